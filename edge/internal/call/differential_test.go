@@ -112,11 +112,12 @@ func closed(c <-chan struct{}) bool {
 	}
 }
 
-// dates are left out where answers cannot be taken apart, as behind the answer to a HEAD.
+// dates all become the same one before answers are taken apart: behind the answer to a HEAD, heads count as a body.
 var dates = regexp.MustCompile(`\w{3}, \d\d \w{3} \d{4} [\d:]{8} GMT`)
 
 // heard takes answers apart: fields have no order, and chunks no lengths that mean anything.
 func heard(raw []byte) (all []string) {
+	raw = dates.ReplaceAll(raw, []byte("Thu, 01 Jan 1970 00:00:00 GMT"))
 	for in := bufio.NewReader(bytes.NewReader(raw)); ; {
 		answer, err := http.ReadResponse(in, nil)
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
@@ -124,7 +125,7 @@ func heard(raw []byte) (all []string) {
 		}
 		if err != nil {
 			rest, _ := io.ReadAll(in)
-			return append(all, fmt.Sprintf("%v %q", err, dates.ReplaceAll(rest, nil)))
+			return append(all, fmt.Sprintf("%v %q", err, rest))
 		}
 		body, err := io.ReadAll(answer.Body)
 		answer.Header.Del("Date")
@@ -209,6 +210,7 @@ func FuzzTheFastLaneChangesNothing(f *testing.F) {
 		}
 	}
 	f.Add([]byte("HEAD"+strings.TrimPrefix(first, "GET")), 0, true, false, true)
+	f.Add([]byte("HEAD /nowhere HTTP/1.1\r\nHost: e\r\n\r\n"), 0, true, true, true)
 	for path := range answers {
 		f.Add([]byte(get(path)+get("/next")), 0, false, false, false)
 		f.Add([]byte(get(path)+get("/next")), len(get(path)), false, false, false)
