@@ -25,6 +25,7 @@ type item struct {
 	alone [1]*wire.Op // where ops mostly points
 	bytes int
 	since time.Time // when the caller came
+	once  bool      // the operation must not be repeated once it may have reached a leader
 
 	// guarded by batcher.mu
 	sent    bool // in a batch that is under way
@@ -58,18 +59,21 @@ type batcher struct {
 // that; any other end is ErrUnknown. While no node knows a leader, Do waits LeaderWait at most. Without a deadline on
 // ctx, an operation with an unknown outcome is repeated for ever.
 func (c *Client) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
-	it := newItem(op)
+	return c.batcher.do(ctx, newItem(op))
+}
+
+func (b *batcher) do(ctx context.Context, it *item) (*wire.OpResult, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotHandedOver, err)
 	}
-	if err := c.batcher.add(it); err != nil {
+	if err := b.add(it); err != nil {
 		return nil, err
 	}
 	select {
 	case <-it.done:
 		return it.result, it.err
 	case <-ctx.Done():
-		return c.batcher.giveUp(it, ctx.Err())
+		return b.giveUp(it, ctx.Err())
 	}
 }
 
@@ -307,6 +311,8 @@ func (b *batcher) finishOrRequeue(batch []*item, o outcome) bool {
 			} else {
 				again = append(again, it)
 			}
+		case it.once && (result == nil || code == wire.Code_CODE_UNKNOWN):
+			b.finish(it, nil, errors.Join(ErrUnknown, o.err))
 		case result == nil || code == wire.Code_CODE_UNKNOWN:
 			it.unknown = true
 			again = append(again, it)

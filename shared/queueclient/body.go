@@ -32,32 +32,36 @@ func bodyClient(secure *tls.Config) *http.Client {
 	return c
 }
 
-// Body is the stored body of a call while its attempt runs, from the leader. It is for one goroutine, but for Close.
+// pieces is the stream of a body from one node.
+type pieces = connect.ServerStreamForClient[wire.ReadPayloadResponse]
+
+// Body is a file, or the stored body of a call while its attempt runs, from the leader. Only Close may be called from
+// another goroutine.
 type Body struct {
 	client *Client
 	ctx    context.Context //nolint:containedctx // the reader's whole life, which ends with Close
 	cancel context.CancelFunc
 	unhook func() bool
-	id     []byte
-	fence  uint64
+	from   func(ctx context.Context, n *node, offset uint64) (*pieces, error)
 	size   uint64
 
-	offset    uint64
-	url       string
-	stream    *connect.ServerStreamForClient[wire.ReadPayloadResponse] // nil: none is open
-	hangUp    context.CancelFunc
-	moved     time.Time // when the last piece came
-	fruitless int       // attempts since
+	offset uint64
+	url    string
+	stream *pieces // nil: none is open
+	hangUp context.CancelFunc
 }
 
 // ReadBody reads the body of size bytes of the call that this fence was granted for. Nothing is asked before the first Next. End it
 // with Close.
 func (c *Client) ReadBody(ctx context.Context, id []byte, fence, size uint64) *Body {
+	return c.body(ctx, size, func(ctx context.Context, n *node, offset uint64) (*pieces, error) {
+		return n.bodies.ReadPayload(ctx, connect.NewRequest(&wire.ReadPayloadRequest{Id: id, Fence: fence, Offset: offset}))
+	})
+}
+
+func (c *Client) body(ctx context.Context, size uint64, from func(context.Context, *node, uint64) (*pieces, error)) *Body {
 	ctx, cancel := context.WithCancel(ctx)
-	return &Body{
-		client: c, ctx: ctx, cancel: cancel, unhook: context.AfterFunc(c.life, cancel),
-		id: id, fence: fence, size: size,
-	}
+	return &Body{client: c, ctx: ctx, cancel: cancel, unhook: context.AfterFunc(c.life, cancel), from: from, size: size}
 }
 
 // Next gives the next piece, io.EOF behind the last. Where the stream broke or the leader changed it goes on at the leader of
@@ -66,14 +70,10 @@ func (b *Body) Next() ([]byte, error) {
 	if b.offset == b.size {
 		return nil, io.EOF
 	}
-	if b.moved.IsZero() {
-		b.moved = time.Now()
-	}
-	for {
+	for began, fruitless := time.Now(), 0; ; fruitless++ {
 		data, err := b.piece()
 		if err == nil {
 			b.offset += uint64(len(data))
-			b.moved, b.fruitless = time.Now(), 0
 			return data, nil
 		}
 		switch {
@@ -81,12 +81,11 @@ func (b *Body) Next() ([]byte, error) {
 			return nil, fmt.Errorf("reading a stored body: %w", ErrClosed)
 		case b.ctx.Err() != nil:
 			return nil, fmt.Errorf("reading a stored body: %w", b.ctx.Err())
-		case over(err) || time.Since(b.moved) > bodyWait:
+		case over(err) || time.Since(began) > bodyWait:
 			return nil, fmt.Errorf("reading a stored body, %d of %d bytes came: %w", b.offset, b.size, err)
-		case b.fruitless > 0 || errors.Is(err, ErrNoLeader):
-			notify.Pause(b.ctx, pause(b.fruitless))
+		case fruitless > 0 || errors.Is(err, ErrNoLeader):
+			notify.Pause(b.ctx, pause(fruitless))
 		}
-		b.fruitless++
 	}
 }
 
@@ -124,7 +123,7 @@ func (b *Body) open() error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(b.ctx)
-	stream, err := b.client.node(url).bodies.ReadPayload(ctx, connect.NewRequest(&wire.ReadPayloadRequest{Id: b.id, Fence: b.fence, Offset: b.offset}))
+	stream, err := b.from(ctx, b.client.node(url), b.offset)
 	if err != nil {
 		cancel()
 		if !over(err) && b.ctx.Err() == nil {

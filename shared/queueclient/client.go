@@ -84,11 +84,13 @@ type Client struct {
 	calls   *http.Client // short calls
 	streams *http.Client // deliveries and pulls, on connections of their own
 	bodies  *http.Client // stored bodies, likewise
+	values  *http.Client // reads of data, likewise
 	life    context.Context
 	end     context.CancelFunc
 	work    sync.WaitGroup
 	leader  finder
 	batcher batcher
+	writes  batcher // of data, so that no call waits behind a value
 
 	mu            sync.Mutex // guards the fields below
 	nodes         map[string]*node
@@ -108,6 +110,8 @@ type node struct {
 	logs    wireconnect.LogServiceClient
 	asks    wireconnect.AskServiceClient
 	stats   wireconnect.StatsServiceClient
+	data    wireconnect.DataServiceClient
+	files   wireconnect.DataServiceClient
 }
 
 // New makes a client; it connects when it is used.
@@ -121,16 +125,19 @@ func New(o Options) *Client {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	c := &Client{options: o, calls: houseClient(o.TLS), streams: houseClient(o.TLS), bodies: bodyClient(o.TLS), nodes: map[string]*node{}}
+	c := &Client{
+		options: o, calls: houseClient(o.TLS), streams: houseClient(o.TLS), bodies: bodyClient(o.TLS),
+		values: houseClient(o.TLS), nodes: map[string]*node{},
+	}
 	c.options.Endpoints = make([]string, len(o.Endpoints))
 	for i, endpoint := range o.Endpoints {
 		c.options.Endpoints[i] = address(endpoint, o.TLS)
 	}
 	// Batches outlive the callers in them, who may give up; Close ends what is left.
 	c.life, c.end = context.WithCancel(context.Background())
-	c.leader.client, c.batcher.client = c, c
+	c.leader.client, c.batcher.client, c.writes.client = c, c, c
 	c.leader.suspects = map[string]time.Time{}
-	c.batcher.lastContact = time.Now()
+	c.batcher.lastContact, c.writes.lastContact = time.Now(), time.Now()
 	return c
 }
 
@@ -163,9 +170,11 @@ func (c *Client) Close() {
 	c.end()
 	c.work.Wait()
 	c.batcher.failAll(ErrClosed)
+	c.writes.failAll(ErrClosed)
 	c.calls.CloseIdleConnections()
 	c.streams.CloseIdleConnections()
 	c.bodies.CloseIdleConnections()
+	c.values.CloseIdleConnections()
 }
 
 // run starts f in a goroutine that Close waits for; false after Close.
@@ -189,12 +198,12 @@ func (c *Client) node(url string) *node {
 	if len(c.nodes) >= maxNodes { // addresses come and go; the few that are needed come back
 		clear(c.nodes)
 	}
-	n := newNode(url, c.options.Token, c.calls, c.streams, c.bodies)
+	n := newNode(url, c.options.Token, c.calls, c.streams, c.bodies, c.values)
 	c.nodes[url] = n
 	return n
 }
 
-func newNode(url, token string, calls, streams, bodies *http.Client) *node {
+func newNode(url, token string, calls, streams, bodies, values *http.Client) *node {
 	options := []connect.ClientOption{
 		connect.WithCodec(wire.Codec{}),
 		connect.WithInterceptors(bearer(token)),
@@ -211,6 +220,8 @@ func newNode(url, token string, calls, streams, bodies *http.Client) *node {
 		logs:    wireconnect.NewLogServiceClient(bodies, url, options...),
 		asks:    wireconnect.NewAskServiceClient(calls, url, options...),
 		stats:   wireconnect.NewStatsServiceClient(calls, url, options...),
+		data:    wireconnect.NewDataServiceClient(values, url, options...),
+		files:   wireconnect.NewDataServiceClient(bodies, url, options...),
 	}
 }
 

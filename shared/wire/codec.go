@@ -183,7 +183,8 @@ func appendVarint(b []byte, number protowire.Number, v uint64) []byte {
 func appendResults(b []byte, results []*OpResult) ([]byte, error) {
 	for _, r := range results {
 		b = protowire.AppendTag(b, 1, protowire.BytesType)
-		if r == nil || r.GetRun() != nil || r.GetCode() < 0 || r.GetReason() < 0 || len(r.unknownFields) > 0 || !utf8.ValidString(r.GetDetail()) {
+		if r == nil || r.GetRun() != nil || r.GetData() != nil || r.GetCode() < 0 || r.GetReason() < 0 ||
+			len(r.unknownFields) > 0 || !utf8.ValidString(r.GetDetail()) {
 			var err error
 			if b, err = appendMessage(b, r); err != nil {
 				return nil, err

@@ -115,13 +115,16 @@ func TestTheCodecKnowsEveryField(t *testing.T) {
 		protoreflect.BytesKind: protoreflect.ValueOfBytes([]byte("b")), protoreflect.StringKind: protoreflect.ValueOfString("s"),
 		protoreflect.Uint64Kind: protoreflect.ValueOfUint64(300), protoreflect.Uint32Kind: protoreflect.ValueOfUint32(300),
 		protoreflect.Fixed32Kind: protoreflect.ValueOfUint32(300), protoreflect.BoolKind: protoreflect.ValueOfBool(true),
-		protoreflect.EnumKind: protoreflect.ValueOfEnum(1), protoreflect.MessageKind: protoreflect.ValueOfMessage((&Grant{Id: []byte("g")}).ProtoReflect()),
+		protoreflect.EnumKind: protoreflect.ValueOfEnum(1),
 	}
 	each := func(of proto.Message, check func(m proto.Message)) {
 		fields := of.ProtoReflect().Descriptor().Fields()
 		for i := range fields.Len() {
 			m := of.ProtoReflect().New()
 			value, ok := some[fields.Get(i).Kind()]
+			if fields.Get(i).Kind() == protoreflect.MessageKind {
+				value, ok = m.NewField(fields.Get(i)), true // an empty message is there, too
+			}
 			if !ok {
 				t.Fatalf("%s: this test has no value of its kind", fields.Get(i).FullName())
 			}

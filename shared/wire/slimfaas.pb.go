@@ -643,6 +643,7 @@ type Op struct {
 	//	*Op_SetScale
 	//	*Op_PutPart
 	//	*Op_DropUpload
+	//	*Op_WriteData
 	Op            isOp_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -793,6 +794,15 @@ func (x *Op) GetDropUpload() *DropUpload {
 	return nil
 }
 
+func (x *Op) GetWriteData() *DataRequest {
+	if x != nil {
+		if x, ok := x.Op.(*Op_WriteData); ok {
+			return x.WriteData
+		}
+	}
+	return nil
+}
+
 type isOp_Op interface {
 	isOp_Op()
 }
@@ -845,6 +855,10 @@ type Op_DropUpload struct {
 	DropUpload *DropUpload `protobuf:"bytes,12,opt,name=drop_upload,json=dropUpload,proto3,oneof"`
 }
 
+type Op_WriteData struct {
+	WriteData *DataRequest `protobuf:"bytes,20,opt,name=write_data,json=writeData,proto3,oneof"` // may be repeated only with an idempotency key
+}
+
 func (*Op_Accept) isOp_Op() {}
 
 func (*Op_AcceptFrame) isOp_Op() {}
@@ -869,6 +883,8 @@ func (*Op_PutPart) isOp_Op() {}
 
 func (*Op_DropUpload) isOp_Op() {}
 
+func (*Op_WriteData) isOp_Op() {}
+
 type OpResult struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Code   Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=slimfaas.v1.Code" json:"code,omitempty"`
@@ -883,6 +899,8 @@ type OpResult struct {
 	// run is the first try of a call that was accepted, given to the session of its accept. It is no message of the stream and has
 	// no payload: the edge has that. Until it knows the answer, the edge lists the call as held with fence 0.
 	Run *Grant `protobuf:"bytes,6,opt,name=run,proto3" json:"run,omitempty"`
+	// data is the answer to write_data, in HTTP. With an answer, any code but CODE_OK says that nothing was written.
+	Data *DataResponse `protobuf:"bytes,7,opt,name=data,proto3" json:"data,omitempty"`
 	// reason says more about CODE_FULL.
 	Reason        Reason `protobuf:"varint,15,opt,name=reason,proto3,enum=slimfaas.v1.Reason" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -957,6 +975,13 @@ func (x *OpResult) GetId() []byte {
 func (x *OpResult) GetRun() *Grant {
 	if x != nil {
 		return x.Run
+	}
+	return nil
+}
+
+func (x *OpResult) GetData() *DataResponse {
+	if x != nil {
+		return x.Data
 	}
 	return nil
 }
@@ -1142,7 +1167,9 @@ type PutPart struct {
 	Data    []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`        // 1 byte to 256 KiB
 	Session uint64                 `protobuf:"varint,4,opt,name=session,proto3" json:"session,omitempty"` // of the edge that takes the call
 	// caller_kind says whose share of the uploads under way the part counts to, as in Accept.
-	CallerKind    CallerKind `protobuf:"varint,5,opt,name=caller_kind,json=callerKind,proto3,enum=slimfaas.v1.CallerKind" json:"caller_kind,omitempty"`
+	CallerKind CallerKind `protobuf:"varint,5,opt,name=caller_kind,json=callerKind,proto3,enum=slimfaas.v1.CallerKind" json:"caller_kind,omitempty"`
+	// file says that the part is of a file (data.proto). Such an upload needs no session, and takes the room of data.
+	File          bool `protobuf:"varint,6,opt,name=file,proto3" json:"file,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1212,10 +1239,18 @@ func (x *PutPart) GetCallerKind() CallerKind {
 	return CallerKind_CALLER_KIND_UNSPECIFIED
 }
 
+func (x *PutPart) GetFile() bool {
+	if x != nil {
+		return x.File
+	}
+	return false
+}
+
 // DropUpload forgets the parts put under an id. One that is not known (any more) is CODE_NOT_FOUND.
 type DropUpload struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	File          bool                   `protobuf:"varint,2,opt,name=file,proto3" json:"file,omitempty"` // as in PutPart
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1255,6 +1290,13 @@ func (x *DropUpload) GetId() []byte {
 		return x.Id
 	}
 	return nil
+}
+
+func (x *DropUpload) GetFile() bool {
+	if x != nil {
+		return x.File
+	}
+	return false
 }
 
 type AcceptFrame struct {
@@ -5711,7 +5753,9 @@ type FunctionRecord struct {
 	// Functions it depends on that are not ready: its calls wait for them, whatever its own replicas are. Events do not.
 	Awaited []string `protobuf:"bytes,13,rep,name=awaited,proto3" json:"awaited,omitempty"`
 	// idle says that the reason is only this: the function was active within its own idle time.
-	Idle          bool `protobuf:"varint,14,opt,name=idle,proto3" json:"idle,omitempty"`
+	Idle bool `protobuf:"varint,14,opt,name=idle,proto3" json:"idle,omitempty"`
+	// own_namespace is the namespace of SlimFaas. A scaler of a release before leaves the field out.
+	OwnNamespace  string `protobuf:"bytes,20,opt,name=own_namespace,json=ownNamespace,proto3" json:"own_namespace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5842,6 +5886,13 @@ func (x *FunctionRecord) GetIdle() bool {
 		return x.Idle
 	}
 	return false
+}
+
+func (x *FunctionRecord) GetOwnNamespace() string {
+	if x != nil {
+		return x.OwnNamespace
+	}
+	return ""
 }
 
 type Replica struct {
@@ -8197,7 +8248,8 @@ var File_slimfaas_proto protoreflect.FileDescriptor
 
 const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
-	"\x0eslimfaas.proto\x12\vslimfaas.v1\x1a\fstored.proto\"K\n" +
+	"\x0eslimfaas.proto\x12\vslimfaas.v1\x1a\n" +
+	"data.proto\x1a\fstored.proto\"K\n" +
 	"\tNotLeader\x12\x1f\n" +
 	"\vleader_name\x18\x01 \x01(\tR\n" +
 	"leaderName\x12\x1d\n" +
@@ -8206,7 +8258,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\rSubmitRequest\x12!\n" +
 	"\x03ops\x18\x01 \x03(\v2\x0f.slimfaas.v1.OpR\x03ops\"A\n" +
 	"\x0eSubmitResponse\x12/\n" +
-	"\aresults\x18\x01 \x03(\v2\x15.slimfaas.v1.OpResultR\aresults\"\xc8\x05\n" +
+	"\aresults\x18\x01 \x03(\v2\x15.slimfaas.v1.OpResultR\aresults\"\x83\x06\n" +
 	"\x02Op\x12-\n" +
 	"\x06accept\x18\x01 \x01(\v2\x13.slimfaas.v1.AcceptH\x00R\x06accept\x12=\n" +
 	"\faccept_frame\x18\x02 \x01(\v2\x18.slimfaas.v1.AcceptFrameH\x00R\vacceptFrame\x123\n" +
@@ -8221,15 +8273,18 @@ const file_slimfaas_proto_rawDesc = "" +
 	" \x01(\v2\x15.slimfaas.v1.SetScaleH\x00R\bsetScale\x121\n" +
 	"\bput_part\x18\v \x01(\v2\x14.slimfaas.v1.PutPartH\x00R\aputPart\x12:\n" +
 	"\vdrop_upload\x18\f \x01(\v2\x17.slimfaas.v1.DropUploadH\x00R\n" +
-	"dropUploadB\x04\n" +
-	"\x02op\"\xde\x01\n" +
+	"dropUpload\x129\n" +
+	"\n" +
+	"write_data\x18\x14 \x01(\v2\x18.slimfaas.v1.DataRequestH\x00R\twriteDataB\x04\n" +
+	"\x02op\"\x8d\x02\n" +
 	"\bOpResult\x12%\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x11.slimfaas.v1.CodeR\x04code\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1a\n" +
 	"\brepeated\x18\x04 \x01(\bR\brepeated\x12\x0e\n" +
 	"\x02id\x18\x05 \x01(\fR\x02id\x12$\n" +
-	"\x03run\x18\x06 \x01(\v2\x12.slimfaas.v1.GrantR\x03run\x12+\n" +
+	"\x03run\x18\x06 \x01(\v2\x12.slimfaas.v1.GrantR\x03run\x12-\n" +
+	"\x04data\x18\a \x01(\v2\x19.slimfaas.v1.DataResponseR\x04data\x12+\n" +
 	"\x06reason\x18\x0f \x01(\x0e2\x13.slimfaas.v1.ReasonR\x06reason\"\xce\x03\n" +
 	"\x06Accept\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
@@ -8250,17 +8305,19 @@ const file_slimfaas_proto_rawDesc = "" +
 	"runSession\x128\n" +
 	"\vcaller_kind\x18\x0e \x01(\x0e2\x17.slimfaas.v1.CallerKindR\n" +
 	"callerKind\x12\x16\n" +
-	"\x06caller\x18\x0f \x01(\fR\x06caller\"\x99\x01\n" +
+	"\x06caller\x18\x0f \x01(\fR\x06caller\"\xad\x01\n" +
 	"\aPutPart\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x18\n" +
 	"\asession\x18\x04 \x01(\x04R\asession\x128\n" +
 	"\vcaller_kind\x18\x05 \x01(\x0e2\x17.slimfaas.v1.CallerKindR\n" +
-	"callerKind\"\x1c\n" +
+	"callerKind\x12\x12\n" +
+	"\x04file\x18\x06 \x01(\bR\x04file\"0\n" +
 	"\n" +
 	"DropUpload\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\fR\x02id\"I\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
+	"\x04file\x18\x02 \x01(\bR\x04file\"I\n" +
 	"\vAcceptFrame\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
@@ -8568,7 +8625,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xc8\x03\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xed\x03\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -8584,7 +8641,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x17trusts_other_namespaces\x18\v \x01(\bR\x15trustsOtherNamespaces\x12\x1c\n" +
 	"\tobstacles\x18\f \x03(\tR\tobstacles\x12\x18\n" +
 	"\aawaited\x18\r \x03(\tR\aawaited\x12\x12\n" +
-	"\x04idle\x18\x0e \x01(\bR\x04idle\"\xc8\x02\n" +
+	"\x04idle\x18\x0e \x01(\bR\x04idle\x12#\n" +
+	"\rown_namespace\x18\x14 \x01(\tR\fownNamespace\"\xc8\x02\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -8855,7 +8913,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x05Facts\x12\x19.slimfaas.v1.FactsRequest\x1a\x1a.slimfaas.v1.FactsResponse\x12?\n" +
 	"\x06Demand\x12\x1a.slimfaas.v1.DemandRequest\x1a\x19.slimfaas.v1.DemandReport\x12D\n" +
 	"\aCluster\x12\x1b.slimfaas.v1.ClusterRequest\x1a\x1c.slimfaas.v1.ClusterResponse\x12R\n" +
-	"\vReadPayload\x12\x1f.slimfaas.v1.ReadPayloadRequest\x1a .slimfaas.v1.ReadPayloadResponse0\x012M\n" +
+	"\vReadPayload\x12\x1f.slimfaas.v1.ReadPayloadRequest\x1a .slimfaas.v1.ReadPayloadResponse0\x012\x9c\x01\n" +
+	"\vDataService\x12?\n" +
+	"\bReadData\x12\x18.slimfaas.v1.DataRequest\x1a\x19.slimfaas.v1.DataResponse\x12L\n" +
+	"\bReadFile\x12\x1c.slimfaas.v1.ReadFileRequest\x1a .slimfaas.v1.ReadPayloadResponse0\x012M\n" +
 	"\fTableService\x12=\n" +
 	"\x04Pull\x12\x18.slimfaas.v1.PullRequest\x1a\x19.slimfaas.v1.PullResponse0\x012\xc2\x03\n" +
 	"\fAdminService\x12;\n" +
@@ -9000,7 +9061,10 @@ var file_slimfaas_proto_goTypes = []any{
 	(*EventShareReply)(nil),      // 116: slimfaas.v1.EventShareReply
 	(*EventResult)(nil),          // 117: slimfaas.v1.EventResult
 	nil,                          // 118: slimfaas.v1.Probe.HeadersEntry
-	(*StoredRequest)(nil),        // 119: slimfaas.v1.StoredRequest
+	(*DataRequest)(nil),          // 119: slimfaas.v1.DataRequest
+	(*DataResponse)(nil),         // 120: slimfaas.v1.DataResponse
+	(*StoredRequest)(nil),        // 121: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 122: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	11,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -9017,132 +9081,138 @@ var file_slimfaas_proto_depIdxs = []int32{
 	25,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	14,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	15,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	0,   // 14: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
-	35,  // 15: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	1,   // 16: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
-	2,   // 17: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
-	2,   // 18: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
-	3,   // 19: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
-	24,  // 20: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
-	0,   // 21: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
-	30,  // 22: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
-	31,  // 23: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
-	40,  // 24: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
-	33,  // 25: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
-	43,  // 26: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
-	34,  // 27: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
-	35,  // 28: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
-	38,  // 29: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
-	39,  // 30: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
-	41,  // 31: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
-	42,  // 32: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
-	8,   // 33: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
-	46,  // 34: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
-	31,  // 35: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
-	32,  // 36: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
-	43,  // 37: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
-	32,  // 38: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
-	4,   // 39: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
-	0,   // 40: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
-	44,  // 41: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
-	45,  // 42: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
-	47,  // 43: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
-	62,  // 44: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
-	62,  // 45: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
-	5,   // 46: slimfaas.v1.ListCallsRequest.state:type_name -> slimfaas.v1.CallState
-	62,  // 47: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
-	0,   // 48: slimfaas.v1.ListCallsResponse.code:type_name -> slimfaas.v1.Code
-	5,   // 49: slimfaas.v1.CancelCallsRequest.state:type_name -> slimfaas.v1.CallState
-	0,   // 50: slimfaas.v1.CancelCallsResponse.code:type_name -> slimfaas.v1.Code
-	0,   // 51: slimfaas.v1.ListDeadResponse.code:type_name -> slimfaas.v1.Code
-	62,  // 52: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
-	5,   // 53: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
-	65,  // 54: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
-	66,  // 55: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
-	67,  // 56: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
-	68,  // 57: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
-	3,   // 58: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	72,  // 59: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
-	71,  // 60: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	72,  // 61: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	83,  // 62: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	84,  // 63: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	85,  // 64: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	87,  // 65: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	6,   // 66: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	88,  // 67: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	88,  // 68: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	7,   // 69: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	118, // 70: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	85,  // 71: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	85,  // 72: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	89,  // 73: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	86,  // 74: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	87,  // 75: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	86,  // 76: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	85,  // 77: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	96,  // 78: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	104, // 79: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	103, // 80: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	103, // 81: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	98,  // 82: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	97,  // 83: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	100, // 84: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	85,  // 85: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	107, // 86: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	72,  // 87: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	106, // 88: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	111, // 89: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	119, // 90: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	115, // 91: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	117, // 92: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	9,   // 93: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	28,  // 94: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	26,  // 95: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	48,  // 96: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	50,  // 97: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	56,  // 98: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	58,  // 99: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	60,  // 100: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	52,  // 101: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	54,  // 102: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	63,  // 103: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	69,  // 104: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	70,  // 105: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	36,  // 106: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	90,  // 107: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	73,  // 108: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	75,  // 109: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	76,  // 110: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	77,  // 111: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	79,  // 112: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	81,  // 113: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	10,  // 114: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	29,  // 115: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	27,  // 116: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	49,  // 117: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	51,  // 118: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	57,  // 119: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	59,  // 120: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	61,  // 121: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	53,  // 122: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	55,  // 123: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	64,  // 124: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	105, // 125: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	71,  // 126: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	37,  // 127: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	91,  // 128: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	74,  // 129: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	78,  // 130: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	78,  // 131: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	78,  // 132: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	80,  // 133: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	82,  // 134: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	114, // [114:135] is the sub-list for method output_type
-	93,  // [93:114] is the sub-list for method input_type
-	93,  // [93:93] is the sub-list for extension type_name
-	93,  // [93:93] is the sub-list for extension extendee
-	0,   // [0:93] is the sub-list for field type_name
+	119, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	0,   // 15: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
+	35,  // 16: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
+	120, // 17: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	1,   // 18: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
+	2,   // 19: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
+	2,   // 20: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
+	3,   // 21: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
+	24,  // 22: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
+	0,   // 23: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
+	30,  // 24: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
+	31,  // 25: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
+	40,  // 26: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
+	33,  // 27: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
+	43,  // 28: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
+	34,  // 29: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
+	35,  // 30: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
+	38,  // 31: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
+	39,  // 32: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
+	41,  // 33: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
+	42,  // 34: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
+	8,   // 35: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
+	46,  // 36: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
+	31,  // 37: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
+	32,  // 38: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
+	43,  // 39: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
+	32,  // 40: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
+	4,   // 41: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
+	0,   // 42: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
+	44,  // 43: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
+	45,  // 44: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
+	47,  // 45: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
+	62,  // 46: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
+	62,  // 47: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
+	5,   // 48: slimfaas.v1.ListCallsRequest.state:type_name -> slimfaas.v1.CallState
+	62,  // 49: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
+	0,   // 50: slimfaas.v1.ListCallsResponse.code:type_name -> slimfaas.v1.Code
+	5,   // 51: slimfaas.v1.CancelCallsRequest.state:type_name -> slimfaas.v1.CallState
+	0,   // 52: slimfaas.v1.CancelCallsResponse.code:type_name -> slimfaas.v1.Code
+	0,   // 53: slimfaas.v1.ListDeadResponse.code:type_name -> slimfaas.v1.Code
+	62,  // 54: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
+	5,   // 55: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
+	65,  // 56: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
+	66,  // 57: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
+	67,  // 58: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
+	68,  // 59: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
+	3,   // 60: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
+	72,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	71,  // 62: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	72,  // 63: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	83,  // 64: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	84,  // 65: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	85,  // 66: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	87,  // 67: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	6,   // 68: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	88,  // 69: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	88,  // 70: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	7,   // 71: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	118, // 72: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	85,  // 73: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	85,  // 74: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	89,  // 75: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	86,  // 76: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	87,  // 77: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	86,  // 78: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	85,  // 79: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	96,  // 80: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	104, // 81: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	103, // 82: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	103, // 83: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	98,  // 84: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	97,  // 85: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	100, // 86: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	85,  // 87: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	107, // 88: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	72,  // 89: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	106, // 90: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	111, // 91: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	121, // 92: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	115, // 93: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	117, // 94: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	9,   // 95: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	28,  // 96: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	26,  // 97: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	48,  // 98: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	50,  // 99: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	56,  // 100: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	58,  // 101: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	60,  // 102: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	52,  // 103: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	54,  // 104: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	63,  // 105: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	69,  // 106: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	70,  // 107: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	36,  // 108: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	119, // 109: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	122, // 110: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	90,  // 111: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	73,  // 112: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	75,  // 113: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	76,  // 114: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	77,  // 115: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	79,  // 116: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	81,  // 117: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	10,  // 118: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	29,  // 119: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	27,  // 120: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	49,  // 121: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	51,  // 122: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	57,  // 123: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	59,  // 124: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	61,  // 125: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	53,  // 126: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	55,  // 127: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	64,  // 128: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	105, // 129: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	71,  // 130: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	37,  // 131: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	120, // 132: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	37,  // 133: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	91,  // 134: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	74,  // 135: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	78,  // 136: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	78,  // 137: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	78,  // 138: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	80,  // 139: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	82,  // 140: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	118, // [118:141] is the sub-list for method output_type
+	95,  // [95:118] is the sub-list for method input_type
+	95,  // [95:95] is the sub-list for extension type_name
+	95,  // [95:95] is the sub-list for extension extendee
+	0,   // [0:95] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -9150,6 +9220,7 @@ func file_slimfaas_proto_init() {
 	if File_slimfaas_proto != nil {
 		return
 	}
+	file_data_proto_init()
 	file_stored_proto_init()
 	file_slimfaas_proto_msgTypes[3].OneofWrappers = []any{
 		(*Op_Accept)(nil),
@@ -9164,6 +9235,7 @@ func file_slimfaas_proto_init() {
 		(*Op_SetScale)(nil),
 		(*Op_PutPart)(nil),
 		(*Op_DropUpload)(nil),
+		(*Op_WriteData)(nil),
 	}
 	file_slimfaas_proto_msgTypes[20].OneofWrappers = []any{
 		(*DeliverUp_Hello)(nil),
@@ -9196,7 +9268,7 @@ func file_slimfaas_proto_init() {
 			NumEnums:      8,
 			NumMessages:   111,
 			NumExtensions: 0,
-			NumServices:   3,
+			NumServices:   4,
 		},
 		GoTypes:           file_slimfaas_proto_goTypes,
 		DependencyIndexes: file_slimfaas_proto_depIdxs,

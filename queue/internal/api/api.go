@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/command"
+	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -97,6 +98,8 @@ type Config struct {
 	MaxUploadBytes uint64
 	// StatsBytes is how much memory statistics may take. 0: none are kept.
 	StatsBytes int64
+	// Data bounds values and files.
+	Data dataapi.Limits
 	// ReadLog gets a log from the leading scaler, see Puller.
 	ReadLog func(ctx context.Context, what *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error
 	Log     *slog.Logger
@@ -106,6 +109,7 @@ type Config struct {
 type Server struct {
 	config  Config
 	waiters waiters
+	data    *dataapi.Service
 
 	instants instants
 }
@@ -117,7 +121,9 @@ var (
 
 // New makes the API. The node must be told of Changed.
 func New(c Config) *Server {
-	return &Server{config: c, waiters: waiters{by: map[command.ID][]notify.Signal{}}}
+	return &Server{
+		config: c, waiters: waiters{by: map[command.ID][]notify.Signal{}}, data: dataapi.New(c.Node, c.Data, c.Log),
+	}
 }
 
 // Handler is what the API listener serves; every request needs the token of a role.
@@ -134,6 +140,7 @@ func (s *Server) Handler(admin *Admin) http.Handler {
 	mux.Handle(wireconnect.NewJobServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewLogServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewAskServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewDataServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewStatsServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewAdminServiceHandler(admin, options...))
 	return serve.RequireToken(s.config.Tokens, withCut(mux))

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/command"
+	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -23,6 +24,11 @@ func (b *submission) putPart(p *wire.PutPart, i int) {
 		b.refuse(i, 1, wire.Code_CODE_INVALID, fmt.Sprintf("part has %d bytes, 1 to %d are allowed", n, wire.PartSize))
 		return
 	}
+	if p.GetFile() {
+		c, err := b.server.data.PutPart(p)
+		b.ofFile(i, c, err)
+		return
+	}
 	part := command.PutPart{
 		ID: id, Session: p.GetSession(), Number: p.GetNumber(), Data: p.GetData(), MaxBytes: b.server.config.MaxUploadBytes, MaxUploads: maxUploads,
 	}
@@ -31,6 +37,18 @@ func (b *submission) putPart(p *wire.PutPart, i int) {
 		part.MaxBytes, part.MaxUploads = cmp.Or(c.share(part.MaxBytes), part.MaxBytes), cmp.Or(c.share(part.MaxUploads), part.MaxUploads)
 	}
 	b.propose(part, owner{first: i, count: 1})
+}
+
+func (b *submission) dropUpload(d *wire.DropUpload, i int) {
+	id, ok := b.id(d.GetId(), i, 1)
+	switch {
+	case !ok:
+	case d.GetFile():
+		c, err := dataapi.DropUpload(d.GetId())
+		b.ofFile(i, c, err)
+	default:
+		b.propose(command.DropUpload{ID: id}, owner{first: i, count: 1})
+	}
 }
 
 var errMovedOn = connect.NewError(connect.CodeNotFound, errors.New("no try of this call with this fence is under way, or it has no body of its own"))

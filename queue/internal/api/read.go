@@ -203,6 +203,7 @@ func (s *Server) Cluster(context.Context, *connect.Request[wire.ClusterRequest])
 
 // Changed ends the waiting for calls that have ended. It does not block.
 func (s *Server) Changed(_ uint64, changes []fsm.Change) {
+	s.data.Changed(changes)
 	if changes == nil { // a snapshot: everything may have ended
 		s.waiters.wakeAll()
 		return

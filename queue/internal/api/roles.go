@@ -24,7 +24,8 @@ const (
 // elsewhere.
 func roleOf(op *wire.Op) string {
 	switch op := op.GetOp().(type) {
-	case *wire.Op_Accept, *wire.Op_AcceptFrame, *wire.Op_PutPart, *wire.Op_DropUpload, *wire.Op_Callback, *wire.Op_Cancel, *wire.Op_SetScale:
+	case *wire.Op_Accept, *wire.Op_AcceptFrame, *wire.Op_PutPart, *wire.Op_DropUpload, *wire.Op_Callback, *wire.Op_Cancel,
+		*wire.Op_SetScale, *wire.Op_WriteData:
 		return RoleEdge
 	case *wire.Op_AcquireLock, *wire.Op_ReleaseLock, *wire.Op_RecordActivity:
 		return RoleScaler
@@ -109,6 +110,9 @@ var allowed = map[string][]string{
 	wireconnect.LogServiceReadProcedure:     {RoleEdge},
 	wireconnect.AskServiceAskProcedure:      {RoleEdge},
 	wireconnect.StatsServiceHandInProcedure: {RoleEdge, RoleScaler}, // and edges report calls only: checkReport
+
+	wireconnect.DataServiceReadDataProcedure: {RoleEdge},
+	wireconnect.DataServiceReadFileProcedure: {RoleEdge},
 
 	wireconnect.AdminServiceNodeProcedure:          {RoleQueue},
 	wireconnect.AdminServiceAddMemberProcedure:     {RoleQueue},

@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/command"
+	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -69,6 +70,8 @@ type submission struct {
 	owners   []owner
 	asked    bool   // the node whether it takes more
 	refusal  string // what it said
+
+	confirmed bool // a read barrier has confirmed the leadership
 }
 
 // owner is the run of operations that one command stands for: an accept and its frames are several. The grant that goes with an
@@ -77,6 +80,7 @@ type owner struct {
 	first, count int
 	callback     bool
 	run          *dispatch.Reservation // of a grant, until it is settled
+	write        *dataapi.Write
 }
 
 // add turns the operation at i, and what belongs to it, into a command or a refusal. n operations are dealt with.
@@ -89,9 +93,9 @@ func (b *submission) add(ctx context.Context, ops []*wire.Op, i int) (n int, err
 	case *wire.Op_PutPart:
 		b.putPart(op.PutPart, i)
 	case *wire.Op_DropUpload:
-		if id, ok := b.id(op.DropUpload.GetId(), i, 1); ok {
-			b.propose(command.DropUpload{ID: id}, owner{first: i, count: 1})
-		}
+		b.dropUpload(op.DropUpload, i)
+	case *wire.Op_WriteData:
+		return 1, b.writeData(ctx, op.WriteData, i)
 	case *wire.Op_Callback:
 		return 1, b.callback(ctx, op.Callback, i)
 	case *wire.Op_Cancel:
@@ -371,6 +375,9 @@ func (b *submission) answer(results []fsm.Result, index uint64) {
 		if a, ok := b.commands[i].(command.Accept); ok && results[i].Repeated && results[i].ID != a.ID {
 			id := results[i].ID
 			r.Id = id[:]
+		}
+		if o.write != nil {
+			r.Detail, r.Data = "", o.write.Answer(results[i])
 		}
 		if o.callback && r.GetCode() == wire.Code_CODE_STALE {
 			r.Code, r.Detail = wire.Code_CODE_NOT_FOUND, noAttempt

@@ -14,6 +14,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/api"
 	"github.com/slimfaas/slimfaas/queue/internal/bus"
+	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/metrics"
@@ -141,6 +142,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		Name: c.Name, Node: cluster, Dispatcher: a.dispatcher, Table: a.table, Tokens: a.secrets.tokens,
 		MaxUnfinished: c.MaxUnfinished, SharePercent: c.SharePercent, MaxKeys: c.MaxKeys,
 		MaxUploadBytes: c.MaxUploadBytes, StatsBytes: c.StatsBytes, Log: a.log,
+		Data: dataapi.Limits{Bytes: c.StoreBytes, Keys: c.MaxKeys, UploadIdle: c.UploadIdle},
 		ReadLog: func(ctx context.Context, what *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
 			return a.puller.Read(ctx, what, send)
 		},
@@ -154,6 +156,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.node.OnChange(service.Changed)
 	a.node.OnLeading(a.dispatcher.Lead)
 	a.node.OnLeading(a.install)
+	a.node.OnLeading(service.LeadData)
 
 	a.api = serve.New(serve.Options{Name: "api", Handler: service.Handler(admin), Log: a.log, MaxStreams: maxStreams, TLS: links.api})
 	if err := a.api.Listen(ctx, c.APIAddress); err != nil {

@@ -57,11 +57,12 @@ type Keep struct {
 	HistoryCount    uint64        `env:"HISTORY_COUNT" envDefault:"1000000" doc:"How many succeeded and cancelled calls are remembered at most; the oldest go first. 0: no limit."`
 	DeadCount       uint64        `env:"DEAD_COUNT" envDefault:"1000000" doc:"How many dead calls are kept at most, all functions together; over it the function with the most gives up its oldest. 0: no limit."`
 	DeadPerFunction uint64        `env:"DEAD_COUNT_PER_FUNCTION" doc:"How many dead calls of one function are kept at most; its oldest go first. 0: as many as QUEUE_DEAD_COUNT."`
-	MaxKeys         uint64        `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"How many idempotency keys are remembered at most, each for 24h; over it calls with a new key are refused (429), and none is forgotten early. 0: no limit."`
+	MaxKeys         uint64        `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"How many idempotency keys are remembered at most, each for 24h; over it calls with a new key are refused (429), and none is forgotten early. Writes to /data have as many again. 0: no limit."`
 	DeadAge         time.Duration `env:"DEAD_AGE" envDefault:"168h" doc:"How long a dead call is kept, payload included."`
 	MaxUploadBytes  uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"How many bytes of bodies over 1 MiB may be here before their calls are accepted, all edges together; over it they are refused (429). Callers from outside without a key are refused from QUEUE_SHARE_PERCENT of it on. 0: no limit."`
 	UploadIdle      time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"A body of which no further part comes for so long, and whose edge lives, is dropped."`
 	StatsBytes      int64         `env:"STATS_BYTES" envDefault:"33554432" doc:"How many bytes the statistics of the last hour and the last week may have; over it the oldest steps go. A function that never rests needs 40 KiB. 0: none are kept."`
+	StoreBytes      uint64        `env:"STORE_BYTES" envDefault:"1073741824" doc:"How many bytes all values and files of /data may have together. Each counts at least 1 KiB. 0: none are taken."`
 	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead."`
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/priority"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -116,7 +117,9 @@ func (o *assigner) apply(index uint64, changes []fsm.Change, now time.Time) {
 				o.facts = index
 			}
 		case fsm.TopicKind:
-			o.jobs = index
+			if c.Kind.Kind == job.Kind.Number {
+				o.jobs = index
+			}
 		case fsm.TopicUpload:
 			o.uploads.change(*c.Upload, now)
 		}

@@ -33,6 +33,12 @@ func (m *Machine) account(b Bucket, key, value []byte) {
 	if b == BucketPayload || b == BucketCall || b == BucketKey || b == BucketMeta && string(key) == string(keyState) {
 		return
 	}
+	if b == BucketKind && len(key) > 0 && m.keeper(key[0]).knowsRecords {
+		if value != nil { // Entry.Remove subtracts
+			m.hash += recordHash(b, key, value)
+		}
+		return
+	}
 	k := sumKey(b, key)
 	m.hash -= m.sums[k]
 	if value == nil {

@@ -24,6 +24,9 @@ type Kind struct {
 	// when commands get a new meaning or a new field. A proposer uses a new version only when every
 	// member can read it (raftnode.Node.KindVersion).
 	Version uint8
+	// KnowsRecords says that the kind uses Entry.Add and Entry.Remove instead of Put and Delete. The
+	// machine then needs no memory for the kind's records, which saves about 100 bytes a record.
+	KnowsRecords bool
 	// New gives the state before the first command.
 	New func() KindState
 }
@@ -80,6 +83,30 @@ func (e *Entry) Put(key, value []byte) {
 // Delete removes a record, if present.
 func (e *Entry) Delete(key []byte) { e.application.remove(BucketKind, e.key(key)) }
 
+// Add stores a record under a key that has none. The method is for a kind with KnowsRecords.
+func (e *Entry) Add(key, value []byte) { e.Put(key, value) }
+
+// Remove removes the record that Add has stored with this key and this value.
+func (e *Entry) Remove(key, value []byte) {
+	e.application.Machine.hash -= recordHash(BucketKind, e.key(key), value)
+	e.Delete(key)
+}
+
+// Next returns a sequence number that is higher than all before.
+func (e *Entry) Next() uint64 {
+	e.application.Machine.seq++
+	return e.application.seq
+}
+
+// PutPart stores one part of large bytes under a number from Next, for raftnode.Node.Part. The
+// memory of part belongs to the machine from now on.
+func (e *Entry) PutPart(seq uint64, number uint32, part []byte) {
+	e.application.put(BucketPayload, PartKey(seq, number), part)
+}
+
+// DeleteParts removes the parts that PutPart has stored.
+func (e *Entry) DeleteParts(seq uint64, parts uint32) { e.application.removeParts(seq, parts) }
+
 func (e *Entry) key(key []byte) []byte {
 	return append(append(make([]byte, 0, 1+len(key)), e.kind), key...)
 }
@@ -112,8 +139,9 @@ func (e *Entry) Changed(what any) {
 
 // keeper holds the state of a kind. The zero value stands for an unknown kind.
 type keeper struct {
-	name  string
-	state KindState
+	name         string
+	state        KindState
+	knowsRecords bool
 }
 
 func keepers(kinds []Kind) (all [MaxKind + 1]keeper) {
@@ -121,7 +149,7 @@ func keepers(kinds []Kind) (all [MaxKind + 1]keeper) {
 		if k.Number == 0 || k.Number > MaxKind || all[k.Number].state != nil {
 			panic(fmt.Sprintf("kind %q: the number %d is taken or not allowed", k.Name, k.Number))
 		}
-		all[k.Number] = keeper{name: k.Name, state: k.New()}
+		all[k.Number] = keeper{name: k.Name, state: k.New(), knowsRecords: k.KnowsRecords}
 	}
 	return all
 }

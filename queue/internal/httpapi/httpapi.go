@@ -14,6 +14,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/shared/callview"
+	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/stats"
 	"github.com/slimfaas/slimfaas/shared/surface"
@@ -30,6 +31,8 @@ type Queue interface {
 	Read(ctx context.Context, read func(*fsm.Machine)) error
 	// NoStats says why no statistics are kept, for people; empty: they are kept.
 	NoStats() string
+	// Data says how much data the state has.
+	Data(*fsm.Machine) data.Summary
 }
 
 // request of an operator.
@@ -51,6 +54,7 @@ type route struct {
 var routes = map[string]route{
 	"GET /async-calls":              {request.listCalls, []callview.Line{}},
 	"DELETE /async-calls":           {request.cancelCalls, struct{ Cancelled uint64 }{}},
+	"GET /data":                     {request.sumData, data.Summary{}},
 	"GET /dead-letters":             {request.countDead, []deadCount{}},
 	"GET /dead-letters/{}":          {request.listDead, []callview.Line{}},
 	"DELETE /dead-letters/{}":       {request.purge, struct{ Purged uint64 }{}},
@@ -69,7 +73,7 @@ func Surface() (facts []string) {
 			facts = append(facts, surface.JSON("json "+name, answer)...)
 		}
 	}
-	return facts
+	return append(facts, surface.JSON("json GET /data/sets", []data.Listed{})...)
 }
 
 // refusal is an answer that tells the caller what to do.
@@ -92,12 +96,12 @@ func badRequest(detail string) error {
 
 // Answer one request.
 func Answer(ctx context.Context, q Queue, ask *wire.AskRequest) (*wire.AskResponse, error) {
-	w := answer{&wire.AskResponse{Header: map[string]string{}}, http.Header{}}
+	w := NewRecorder()
 	value, err := handle(ctx, q, ask)
 	if err == nil {
 		w.header.Set("Content-Type", "application/json; charset=utf-8")
 		w.WriteHeader(http.StatusOK)
-		if w.response.Body, err = json.Marshal(value); err != nil {
+		if w.Response.Body, err = json.Marshal(value); err != nil {
 			err = refuse(wire.Code_CODE_INTERNAL, "Encoding the answer failed: "+err.Error()+".")
 		}
 	}
@@ -109,7 +113,7 @@ func Answer(ctx context.Context, q Queue, ask *wire.AskRequest) (*wire.AskRespon
 	} else if err != nil {
 		return nil, err
 	}
-	return w.response, nil
+	return w.Response, nil
 }
 
 func handle(ctx context.Context, q Queue, ask *wire.AskRequest) (any, error) {
@@ -128,22 +132,30 @@ func handle(ctx context.Context, q Queue, ask *wire.AskRequest) (any, error) {
 	return route(request{Queue: q, function: string(ask.GetFunction()), query: query}, ctx)
 }
 
-// answer is an http.ResponseWriter that fills a message.
-type answer struct {
-	response *wire.AskResponse
+// Recorder is an http.ResponseWriter that fills a message.
+type Recorder struct {
+	Response *wire.AskResponse
 	header   http.Header
 }
 
-func (a answer) Header() http.Header { return a.header }
+// NewRecorder returns a Recorder with an empty message.
+func NewRecorder() Recorder {
+	return Recorder{&wire.AskResponse{Header: map[string]string{}}, http.Header{}}
+}
 
-func (a answer) WriteHeader(status int) {
-	a.response.Status = uint32(status)
-	for name := range a.header {
-		a.response.Header[name] = a.header.Get(name)
+// Header implements http.ResponseWriter.
+func (r Recorder) Header() http.Header { return r.header }
+
+// WriteHeader implements http.ResponseWriter.
+func (r Recorder) WriteHeader(status int) {
+	r.Response.Status = uint32(status)
+	for name := range r.header {
+		r.Response.Header[name] = r.header.Get(name)
 	}
 }
 
-func (a answer) Write(p []byte) (int, error) {
-	a.response.Body = append(a.response.Body, p...)
+// Write implements http.ResponseWriter.
+func (r Recorder) Write(p []byte) (int, error) {
+	r.Response.Body = append(r.Response.Body, p...)
 	return len(p), nil
 }

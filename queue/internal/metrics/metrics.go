@@ -139,6 +139,7 @@ func (Collector) Describe(out chan<- *prometheus.Desc) {
 		logAppends, logFsyncs, logEntries, logBytes, logSeconds,
 		skew, diskUsed, diskLevel, ballast, hanging, votes,
 		busPeers, busClients, busSlow, busDropped,
+		dataItems, dataBytes, dataUsed, dataKeys,
 	} {
 		out <- d
 	}
@@ -162,6 +163,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	var bodyBytes uint64
 	var due map[string]time.Duration
 	var ofJobs jobFigures
+	var ofData []prometheus.Metric
 	now, leads := time.Now(), c.sources.Node.IsLeader()
 	c.sources.Node.View(func(m *fsm.Machine) {
 		index, hash, functions = m.Applied(), m.Hash(), m.Counters()
@@ -169,7 +171,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		remembering = m.Keys()
 		bodies, bodyBytes = m.UploadSizes()
 		due = c.sources.Dispatcher.Oldest(m, now)
-		ofJobs = lookAtJobs(m, leads)
+		ofJobs, ofData = lookAtJobs(m, leads), lookAtData(m)
 		for _, s := range m.Sessions() {
 			if !s.Vanished {
 				live++
@@ -211,6 +213,9 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	gauge(sessions, float64(live))
 
 	ofJobs.collect(out, now)
+	for _, metric := range ofData {
+		out <- metric
+	}
 
 	written := c.sources.Log.LogStats()
 	counter(logAppends, written.Appends)

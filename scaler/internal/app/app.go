@@ -56,6 +56,8 @@ type Options struct {
 	Hosts workload.HostRules
 	// NamespacesTrustEachOther makes replicas internal callers of functions in every namespace.
 	NamespacesTrustEachOther bool
+	// OwnNamespace is the namespace of SlimFaas on Kubernetes; empty elsewhere.
+	OwnNamespace string
 	// Elect takes part in elections by the orchestrator's own means until ctx ends, and calls lead for each term; nil: by a lock in the queue.
 	Elect func(ctx context.Context, lead func(ctx context.Context, term election.Term) error) error
 
@@ -119,6 +121,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 		return nil, err
 	}
 	a.publisher = publisher.New(options.Name, advertise)
+	a.publisher.OwnNamespace, a.publisher.NamespacesTrustEachOther = options.OwnNamespace, options.NamespacesTrustEachOther
 
 	a.queue = queueclient.New(queueclient.Options{Endpoints: options.QueueAPI, Token: options.Token, Name: options.Name, TLS: links.queue, Log: options.Log})
 	a.bus, err = nc.Connect(ctx, nc.Options{URLs: options.BusURLs, Name: options.Name, Role: "scaler", SeedFile: options.BusSeedFile, TLS: links.queue, Log: options.Log})

@@ -1,6 +1,7 @@
 package publisher
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -17,6 +18,12 @@ import (
 // Publisher is the table of the leading scaler. Before the first Begin, and after End, it states nothing. Its methods may be
 // called from many goroutines; only the leader changes it.
 type Publisher struct {
+	// OwnNamespace is that of SlimFaas. Empty: the orchestrator does not keep namespaces apart, so each is SlimFaas' own.
+	// Set this field and the next before Begin.
+	OwnNamespace string
+	// NamespacesTrustEachOther is stated in every record, also in those of jobs.
+	NamespacesTrustEachOther bool
+
 	name string // of this scaler
 	api  string // where it is pulled from
 
@@ -55,6 +62,8 @@ func (c *Publisher) Set(record *wire.FunctionRecord) (*wire.FunctionRecord, bool
 	if !c.leading {
 		return record, false
 	}
+	record.OwnNamespace = cmp.Or(c.OwnNamespace, record.GetNamespace())
+	record.TrustsOtherNamespaces = record.GetTrustsOtherNamespaces() || c.NamespacesTrustEachOther
 	old := c.records[record.GetName()]
 	if old != nil {
 		record.Version = old.GetVersion()

@@ -218,3 +218,16 @@ func TestAnEmptyTableHasAnEpoch(t *testing.T) {
 		t.Errorf("%v", digest)
 	}
 }
+
+func TestRecordsNameTheNamespaceOfSlimFaas(t *testing.T) {
+	t.Parallel()
+	for own, want := range map[string]string{"slimfaas-system": "slimfaas-system", "": "team"} {
+		p := publisher.New("s", "api")
+		p.OwnNamespace, p.NamespacesTrustEachOther = own, own != ""
+		p.Begin(1)
+		record, _ := p.Set(&wire.FunctionRecord{Name: "f", Namespace: "team"})
+		if record.GetOwnNamespace() != want || record.GetTrustsOtherNamespaces() != (own != "") {
+			t.Errorf("with %q: %v", own, record)
+		}
+	}
+}

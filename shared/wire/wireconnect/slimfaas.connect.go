@@ -31,6 +31,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// QueueServiceName is the fully-qualified name of the QueueService service.
 	QueueServiceName = "slimfaas.v1.QueueService"
+	// DataServiceName is the fully-qualified name of the DataService service.
+	DataServiceName = "slimfaas.v1.DataService"
 	// TableServiceName is the fully-qualified name of the TableService service.
 	TableServiceName = "slimfaas.v1.TableService"
 	// AdminServiceName is the fully-qualified name of the AdminService service.
@@ -75,6 +77,10 @@ const (
 	// QueueServiceReadPayloadProcedure is the fully-qualified name of the QueueService's ReadPayload
 	// RPC.
 	QueueServiceReadPayloadProcedure = "/slimfaas.v1.QueueService/ReadPayload"
+	// DataServiceReadDataProcedure is the fully-qualified name of the DataService's ReadData RPC.
+	DataServiceReadDataProcedure = "/slimfaas.v1.DataService/ReadData"
+	// DataServiceReadFileProcedure is the fully-qualified name of the DataService's ReadFile RPC.
+	DataServiceReadFileProcedure = "/slimfaas.v1.DataService/ReadFile"
 	// TableServicePullProcedure is the fully-qualified name of the TableService's Pull RPC.
 	TableServicePullProcedure = "/slimfaas.v1.TableService/Pull"
 	// AdminServiceNodeProcedure is the fully-qualified name of the AdminService's Node RPC.
@@ -531,6 +537,106 @@ func (UnimplementedQueueServiceHandler) Cluster(context.Context, *connect.Reques
 
 func (UnimplementedQueueServiceHandler) ReadPayload(context.Context, *connect.Request[wire.ReadPayloadRequest], *connect.ServerStream[wire.ReadPayloadResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.QueueService.ReadPayload is not implemented"))
+}
+
+// DataServiceClient is a client for the slimfaas.v1.DataService service.
+type DataServiceClient interface {
+	// ReadData carries a GET of /data, or a trial. The leader answers in HTTP. Writes travel in batches: Op.write_data.
+	ReadData(context.Context, *connect.Request[wire.DataRequest]) (*connect.Response[wire.DataResponse], error)
+	// ReadFile sends the parts of a file, from an offset to the end, as fast as the edge takes the parts.
+	ReadFile(context.Context, *connect.Request[wire.ReadFileRequest]) (*connect.ServerStreamForClient[wire.ReadPayloadResponse], error)
+}
+
+// NewDataServiceClient constructs a client for the slimfaas.v1.DataService service. By default, it
+// uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses, and sends
+// uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the connect.WithGRPC() or
+// connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewDataServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) DataServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	dataServiceMethods := wire.File_slimfaas_proto.Services().ByName("DataService").Methods()
+	return &dataServiceClient{
+		readData: connect.NewClient[wire.DataRequest, wire.DataResponse](
+			httpClient,
+			baseURL+DataServiceReadDataProcedure,
+			connect.WithSchema(dataServiceMethods.ByName("ReadData")),
+			connect.WithClientOptions(opts...),
+		),
+		readFile: connect.NewClient[wire.ReadFileRequest, wire.ReadPayloadResponse](
+			httpClient,
+			baseURL+DataServiceReadFileProcedure,
+			connect.WithSchema(dataServiceMethods.ByName("ReadFile")),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// dataServiceClient implements DataServiceClient.
+type dataServiceClient struct {
+	readData *connect.Client[wire.DataRequest, wire.DataResponse]
+	readFile *connect.Client[wire.ReadFileRequest, wire.ReadPayloadResponse]
+}
+
+// ReadData calls slimfaas.v1.DataService.ReadData.
+func (c *dataServiceClient) ReadData(ctx context.Context, req *connect.Request[wire.DataRequest]) (*connect.Response[wire.DataResponse], error) {
+	return c.readData.CallUnary(ctx, req)
+}
+
+// ReadFile calls slimfaas.v1.DataService.ReadFile.
+func (c *dataServiceClient) ReadFile(ctx context.Context, req *connect.Request[wire.ReadFileRequest]) (*connect.ServerStreamForClient[wire.ReadPayloadResponse], error) {
+	return c.readFile.CallServerStream(ctx, req)
+}
+
+// DataServiceHandler is an implementation of the slimfaas.v1.DataService service.
+type DataServiceHandler interface {
+	// ReadData carries a GET of /data, or a trial. The leader answers in HTTP. Writes travel in batches: Op.write_data.
+	ReadData(context.Context, *connect.Request[wire.DataRequest]) (*connect.Response[wire.DataResponse], error)
+	// ReadFile sends the parts of a file, from an offset to the end, as fast as the edge takes the parts.
+	ReadFile(context.Context, *connect.Request[wire.ReadFileRequest], *connect.ServerStream[wire.ReadPayloadResponse]) error
+}
+
+// NewDataServiceHandler builds an HTTP handler from the service implementation. It returns the path
+// on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewDataServiceHandler(svc DataServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	dataServiceMethods := wire.File_slimfaas_proto.Services().ByName("DataService").Methods()
+	dataServiceReadDataHandler := connect.NewUnaryHandler(
+		DataServiceReadDataProcedure,
+		svc.ReadData,
+		connect.WithSchema(dataServiceMethods.ByName("ReadData")),
+		connect.WithHandlerOptions(opts...),
+	)
+	dataServiceReadFileHandler := connect.NewServerStreamHandler(
+		DataServiceReadFileProcedure,
+		svc.ReadFile,
+		connect.WithSchema(dataServiceMethods.ByName("ReadFile")),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/slimfaas.v1.DataService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case DataServiceReadDataProcedure:
+			dataServiceReadDataHandler.ServeHTTP(w, r)
+		case DataServiceReadFileProcedure:
+			dataServiceReadFileHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedDataServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedDataServiceHandler struct{}
+
+func (UnimplementedDataServiceHandler) ReadData(context.Context, *connect.Request[wire.DataRequest]) (*connect.Response[wire.DataResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.DataService.ReadData is not implemented"))
+}
+
+func (UnimplementedDataServiceHandler) ReadFile(context.Context, *connect.Request[wire.ReadFileRequest], *connect.ServerStream[wire.ReadPayloadResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.DataService.ReadFile is not implemented"))
 }
 
 // TableServiceClient is a client for the slimfaas.v1.TableService service.

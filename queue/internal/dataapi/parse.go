@@ -1,0 +1,187 @@
+package dataapi
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"mime"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	"github.com/slimfaas/slimfaas/shared/data"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	// keyKept is how long an idempotency key is remembered.
+	keyKept = 10 * time.Minute
+	// mostTags bounds the ETags of one condition.
+	mostTags = 100
+	// mostDescription bounds the type and the name of a file together, in bytes. Both stay in memory.
+	mostDescription = 1 << 10
+	// digestBytes is how much of a SHA-256 is kept.
+	digestBytes = 16
+)
+
+// parseWrite turns the request into a write at this time, in UTC milliseconds.
+func (r *request) parseWrite(now int64) (w *wire.DataWrite, err error) {
+	w = &wire.DataWrite{Table: r.GetTable(), Namespace: r.GetNamespace()}
+	if strings.Contains(r.GetCount(), "by") && r.query["by"] == "" {
+		return nil, originalError(data.MissingBy)
+	}
+	named := r.id
+	if r.id == "" && r.GetMethod() == http.MethodPost && r.GetCount() == "" {
+		var random [16]byte
+		_, _ = rand.Read(random[:]) // never fails
+		r.id = hex.EncodeToString(random[:])
+	}
+	if err := r.checkID(); err != nil {
+		return nil, err
+	}
+	w.Id = r.id
+	if err := r.parseChange(w, now); err != nil {
+		return nil, err
+	}
+	var matchOK, noneOK bool
+	w.IfMatch, matchOK = parseTags(r.GetIfMatch())
+	if w.IfNoneMatch, noneOK = parseTags(r.GetIfNoneMatch()); !matchOK || !noneOK {
+		return nil, badRequest(`If-Match and If-None-Match take * or the ETag of an earlier answer, such as "17".`)
+	}
+	if key := r.GetIdempotencyKey(); key != "" {
+		w.Key = &wire.DataKey{
+			Digest: digest(r.GetTable(), r.GetNamespace(), named, key),
+			Request: digest(r.GetMethod(), r.GetCount(), r.query["ttl"], r.query["by"], r.GetIfMatch(), r.GetIfNoneMatch(),
+				w.GetContentType(), r.GetContentDisposition(), r.bodyHash()),
+			EndUnixMs: now + keyKept.Milliseconds(), MaxKeys: r.service.limits.Keys,
+		}
+	}
+	return w, nil
+}
+
+// digest hashes a list of values.
+func digest(values ...any) []byte {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q", values))
+	return sum[:digestBytes]
+}
+
+func (r *request) bodyHash() []byte {
+	if r.GetUpload() != nil {
+		return r.GetUpload().GetHash()
+	}
+	sum := sha256.Sum256(r.GetBody())
+	return sum[:]
+}
+
+// parseChange fills in what the write changes, and the end.
+func (r *request) parseChange(w *wire.DataWrite, now int64) error {
+	if r.GetMethod() == http.MethodDelete {
+		w.Change = &wire.DataWrite_Delete{Delete: true}
+		return nil
+	}
+	if text := r.query["ttl"]; text != "" {
+		ttl, err := strconv.ParseInt(text, 10, 64)
+		switch {
+		case err != nil:
+			return badRequest("ttl is a whole number of milliseconds, such as 600000 for ten minutes.")
+		case ttl <= 0 && r.GetCount() != "":
+			return originalError(data.InvalidTTL)
+		case ttl <= 0: // the value is gone at once
+			w.Change = &wire.DataWrite_Delete{Delete: true}
+			return nil
+		}
+		w.EndUnixMs = now + min(ttl, data.LastEnd-now)
+	}
+	switch {
+	case r.GetCount() != "":
+		return r.parseCount(w)
+	case r.GetUpload() != nil:
+		w.Change = &wire.DataWrite_Upload{Upload: r.GetUpload()}
+	default:
+		w.Change = &wire.DataWrite_Body{Body: r.GetBody()}
+	}
+	if r.GetTable() != wire.DataTable_DATA_TABLE_FILES {
+		return nil
+	}
+	w.ContentType = cmp.Or(string(r.GetContentType()), "application/octet-stream")
+	w.Name = fileName(string(r.GetContentDisposition()))
+	if !utf8.ValidString(w.ContentType) || len(w.ContentType)+len(w.Name) > mostDescription {
+		return badRequest("Content-Type and the name of the file are UTF-8, and have at most %d bytes.", mostDescription)
+	}
+	return nil
+}
+
+func (r *request) parseCount(w *wire.DataWrite) error {
+	text, by := r.query["by"], int64(1)
+	switch r.GetCount() {
+	case "incr", "decr":
+	case "incrby", "decrby":
+		var err error
+		if by, err = strconv.ParseInt(text, 10, 64); err != nil {
+			return badRequest("by is a whole number within 64 bits. incrbyfloat takes decimals.")
+		}
+	case "incrbyfloat":
+		if !kind.IsDecimal(text) {
+			return badRequest("by is a decimal number with a point, such as 1.5, and has at most 29 digits before the point.")
+		}
+		w.Change = &wire.DataWrite_AddDecimal{AddDecimal: text}
+		return nil
+	default:
+		p := data.NotFound()
+		p.Detail = "A counter knows incr, decr, incrby, decrby and incrbyfloat."
+		return refuse(p)
+	}
+	if strings.HasPrefix(r.GetCount(), "incr") {
+		w.Change = &wire.DataWrite_Add{Add: by}
+	} else {
+		w.Change = &wire.DataWrite_Subtract{Subtract: by}
+	}
+	return nil
+}
+
+// fileName reads the name in a Content-Disposition; empty: there is none.
+func fileName(disposition string) string {
+	_, parameters, _ := mime.ParseMediaType(disposition)
+	name := parameters["filename"]
+	if _, rest, found := strings.Cut(disposition, "filename="); name == "" && found {
+		// People leave out the quotes around a name with blanks or accents.
+		rest, _, _ = strings.Cut(rest, ";")
+		name = strings.Trim(rest, `" `)
+	}
+	return strings.Map(func(c rune) rune {
+		if unicode.IsControl(c) {
+			return -1
+		}
+		return c
+	}, name)
+}
+
+// parseTags reads the lines of If-Match or If-None-Match. nil: there is no line. ok is false if a line has something
+// that is no ETag of ours. A proxy that compresses answers makes ETags weak, and a shell takes the quotes away.
+func parseTags(lines [][]byte) (tags *wire.DataTags, ok bool) {
+	if len(lines) == 0 {
+		return nil, true
+	}
+	tags, ok = &wire.DataTags{}, true
+	for _, line := range lines {
+		for tag := range strings.SplitSeq(string(line), ",") {
+			tag = strings.TrimSpace(tag)
+			number, err := strconv.ParseUint(strings.Trim(strings.TrimPrefix(tag, "W/"), `"`), 10, 64)
+			switch {
+			case tag == "*":
+				tags.Any = true
+			case err != nil || len(tags.Tags) == mostTags:
+				ok = false
+			default:
+				tags.Tags = append(tags.Tags, number)
+			}
+		}
+	}
+	return tags, ok
+}

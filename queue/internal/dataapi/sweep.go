@@ -1,0 +1,104 @@
+package dataapi
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/command"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	// piece is how many items one entry of the log removes. Calls wait behind at most one piece.
+	piece = 128
+	// betweenPieces leaves the log and the processors to calls.
+	betweenPieces = 5 * time.Millisecond
+	// betweenSweeps lets items that end one after the other share an entry.
+	betweenSweeps = 100 * time.Millisecond
+	// again is when a file that has readers, or a failed proposal, is looked at again.
+	again = time.Second
+	// longestSleep bounds the harm of a jump of the clock.
+	longestSleep = time.Minute
+)
+
+// Lead removes what is over, until ctx ends with the leadership. Without data that ends, Lead sleeps.
+func (s *Service) Lead(ctx context.Context) {
+	defer s.watches.wakeAll() // the waiters find out that this node leads no more
+	defer s.due.Store(0)
+	var inherited bool // readers of the leader before may come
+	s.view(func(state *kind.State) { inherited = state.Used() > 0 })
+	freeFrom := time.Now()
+	if inherited {
+		freeFrom = freeFrom.Add(readerComes)
+	}
+	for {
+		s.due.Store(math.MaxInt64) // any change during the sweep leads to another one
+		var timer <-chan time.Time
+		if next := s.sweep(ctx, freeFrom); !next.IsZero() {
+			s.due.Store(next.UnixMilli())
+			timer = time.After(min(time.Until(next), longestSleep))
+		}
+		select {
+		case <-timer:
+		case <-s.early:
+		case <-ctx.Done():
+		}
+		if !notify.Pause(ctx, betweenSweeps) {
+			return
+		}
+	}
+}
+
+// sweep removes what can be removed now, and returns when to look again; zero: after a change.
+func (s *Service) sweep(ctx context.Context, freeFrom time.Time) (next time.Time) {
+	for {
+		var end int64
+		var ends bool
+		var retired []uint64
+		s.view(func(state *kind.State) {
+			end, ends = state.NextEnd()
+			retired = slices.Collect(state.Retired)
+		})
+		now := time.Now()
+		busy := s.readers.busy(now) // after the view: see promise
+		free := slices.IndexFunc(retired, func(seq uint64) bool { return !busy[seq] })
+		c := &wire.DataCommand{NowUnixMs: now.UnixMilli()}
+		switch {
+		case free >= 0 && !now.Before(freeFrom):
+			c.Command = &wire.DataCommand_Free{Free: retired[free]}
+		case ends && end <= now.UnixMilli():
+			c.Command = &wire.DataCommand_Expire{Expire: piece}
+		case len(retired) > 0 && (!ends || end > now.Add(again).UnixMilli()):
+			return now.Add(again)
+		case ends:
+			return time.UnixMilli(end)
+		default:
+			return time.Time{}
+		}
+		result, err := s.propose(ctx, c)
+		if err != nil {
+			s.log.Debug("removing data failed, trying again later", "err", err)
+			return now.Add(again)
+		}
+		if c.GetExpire() > 0 && !result.More || !notify.Pause(ctx, betweenPieces) {
+			return now
+		}
+	}
+}
+
+func (s *Service) propose(ctx context.Context, c *wire.DataCommand) (fsm.Result, error) {
+	one, err := toKind(c)
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	results, _, err := s.node.Propose(ctx, []command.Command{one})
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	return results[0], nil
+}

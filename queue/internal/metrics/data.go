@@ -1,0 +1,34 @@
+package metrics
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	"github.com/slimfaas/slimfaas/shared/data"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+var (
+	dataItems = prometheus.NewDesc("slimfaas_data_items", "Values or files that are stored.", []string{"table"}, nil)
+	dataBytes = prometheus.NewDesc("slimfaas_data_bytes", "Bytes of these values or files.", []string{"table"}, nil)
+	dataUsed  = single("slimfaas_data_used_bytes", "Bytes that count against QUEUE_STORE_BYTES.")
+	dataKeys  = single("slimfaas_data_idempotency_keys", "Idempotency keys of writes that are remembered.")
+)
+
+// lookAtData reads the figures of data.
+func lookAtData(m *fsm.Machine) []prometheus.Metric {
+	state := fsm.StateOf[*kind.State](m)
+	if state == nil {
+		return nil
+	}
+	gauge := func(d *prometheus.Desc, v uint64, labels ...string) prometheus.Metric {
+		return prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v), labels...)
+	}
+	all := []prometheus.Metric{gauge(dataUsed, state.Used()), gauge(dataKeys, state.Keys())}
+	for t := wire.DataTable_DATA_TABLE_SETS; t <= wire.DataTable_DATA_TABLE_FILES; t++ {
+		count, size := state.Sum(t)
+		all = append(all, gauge(dataItems, count, data.Name(t)), gauge(dataBytes, size, data.Name(t)))
+	}
+	return all
+}
