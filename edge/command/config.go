@@ -23,6 +23,7 @@ type config struct {
 	Traffic  app.Traffic
 	Sync     app.Sync
 	Async    app.Async
+	Data     app.Data
 	Drain    app.Drain
 }
 
@@ -33,7 +34,8 @@ type identityConfig struct {
 // options turns the configuration into what app wants.
 func (c *config) options() (app.Options, error) {
 	o := app.Options{
-		Name: c.Identity.Name, Listen: c.Listen, Neighbor: c.Neighbor, Access: c.Access, Traffic: c.Traffic, Sync: c.Sync, Async: c.Async, Drain: c.Drain,
+		Name: c.Identity.Name, Listen: c.Listen, Neighbor: c.Neighbor, Access: c.Access, Traffic: c.Traffic,
+		Sync: c.Sync, Async: c.Async, Data: c.Data, Drain: c.Drain,
 	}
 	if o.Name == "" {
 		host, err := os.Hostname()

@@ -25,7 +25,7 @@ var upstreamNotes = []struct{ key, note string }{
 	{"slimfaas:kubernetesskiptlsverify", "certificates are verified always"},
 	{"slimfaas:kuberneteswatch:", "the cluster is always watched, and needs no settings for it"},
 	{"slimfaas:exposelogs", "logs of functions are not shown yet"},
-	{"slimfaas:exposedatametadata", "there are no data sets yet"},
+	{"slimfaas:exposedatametadata", "operators see how much data there is, on the live page"},
 	{"slimfaas:deadletterqueue:", "dead calls are always kept, and only operators see them (docs/async.md)"},
 	{"slimfaas:streams:", "there are no durable streams yet"},
 	{"slimfaas:asyncbodyoffloadthresholdbytes", "the queue stores a body with its call, whatever its size"},

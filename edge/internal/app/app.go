@@ -57,6 +57,7 @@ type Options struct {
 	Traffic  Traffic
 	Sync     Sync
 	Async    Async
+	Data     Data
 	Drain    Drain
 	Rules    access.Rules // by which callers are told apart
 }

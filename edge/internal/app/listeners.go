@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 	"errors"
+	"io"
 	"math"
 	"net"
 	"syscall"
@@ -90,6 +91,17 @@ func (a *App) listeners() {
 		Do: a.do, GetCall: a.client.GetCall, GetResult: a.client.GetResult,
 		Polls: polls, Budget: budget, Uploads: uploads, MaxBody: o.Async.MaxBody,
 		KeylessDelay: o.Access.KeylessDelay, Log: a.log,
+	})
+	api.HandleData(httpapi.Data{
+		Public: o.Data.public(a.log), Ask: a.client.AskData, Upload: uploader.File,
+		Download: func(ctx context.Context, file *wire.StoredFile) io.ReadCloser {
+			return async.Checked(a.client.ReadFile(ctx, file), file.GetSize(), file.GetSum())
+		},
+		Values:    message.NewBudget(o.Async.Taking, o.Async.TakingBytes, rule),
+		Files:     message.NewBudget(o.Async.Taking, o.Async.TakingBytes, rule),
+		Uploads:   quota.NewPool("files that go up", o.Data.Transfers, rule),
+		Downloads: quota.NewPool("files that go down", o.Data.Transfers, rule),
+		Polls:     polls, Ending: a.ending, Log: a.log,
 	})
 	api.HandleJobs(httpapi.Jobs{
 		Change: a.client.ChangeJobs, GetRun: a.client.GetJobRun, ListRuns: a.client.ListJobRuns, List: a.client.ListJobs,

@@ -3,6 +3,7 @@ package app
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/gate"
 	"github.com/slimfaas/slimfaas/edge/internal/shed"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // settingsPrefix stands before the names of settings, here in what is said of them.
@@ -28,7 +30,7 @@ type Listen struct {
 	MaxConnections   int           `env:"MAX_CONNECTIONS" envDefault:"10000" doc:"Connections that may be open on the public listener. One more closes the one that has been idle for longest, or, where all have a request under way, is closed itself. Upgraded connections have a limit of their own (EDGE_MAX_UPGRADED). 0: any number."`
 	CallerPercent    int           `env:"CALLER_PERCENT" envDefault:"50" doc:"How much one caller may hold, in percent, of each thing that this edge bounds: connections, upgraded connections, waiting requests, bodies being taken. A caller is the holder of a key, else an address (IPv6: a /64), behind trusted proxies. Internal callers have no such limit. 100: everything."`
 	MaxUpgraded      int           `env:"MAX_UPGRADED" envDefault:"5000" doc:"Upgraded connections (WebSocket and the like) that may be open; more is 503."`
-	MaxPolls         int           `env:"MAX_POLLS" envDefault:"2000" doc:"Requests that may wait for the end of an async call (/async-calls/ID?wait=) at one time; further ones are answered at once. As many callers may follow /status-functions-stream."`
+	MaxPolls         int           `env:"MAX_POLLS" envDefault:"2000" doc:"Requests that may wait (?wait=) for the end of an async call or for a change of data at one time; further ones are answered at once. As many callers may follow /status-functions-stream."`
 	FastLane         bool          `env:"FAST_LANE" envDefault:"true" doc:"Answer plain requests of the public listener without the HTTP server of Go's library, which takes a connection over at its first other request. Callers see no difference but the speed. It does nothing with TLS."`
 	EventLoop        bool          `env:"EVENT_LOOP" envDefault:"true" doc:"On Linux, make warm sync calls of the fast lane on an event loop, without a goroutine for each connection. Callers see no difference but the speed. Switch the loop off to find out whether the loop causes a fault."`
 	IdleTimeout      time.Duration `env:"IDLE_TIMEOUT" envDefault:"300s" alias:"Kestrel__Limits__KeepAliveTimeout" doc:"How long a caller's connection without a request stays open. It has to be longer than a balancer in front keeps its own (AWS: 60s), or requests are lost that cross the close."`
@@ -90,7 +92,7 @@ func (c *Traffic) Validate() error {
 
 // Sync bounds sync calls.
 type Sync struct {
-	MaxBody           int64 `env:"MAX_BODY_BYTES" envDefault:"524288000" alias:"Kestrel__Limits__MaxRequestBodySize" doc:"Largest body of a sync call, in bytes; more is 413. SlimFaas/MaxBodySize sets that of one function."`
+	MaxBody           int64 `env:"MAX_BODY_BYTES" envDefault:"524288000" alias:"Kestrel__Limits__MaxRequestBodySize" doc:"Largest body of a sync call, and largest file, in bytes; more is 413. SlimFaas/MaxBodySize sets that of one function."`
 	ParkedPerFunction int   `env:"PARKED_PER_FUNCTION" envDefault:"1000" doc:"Requests of one function that may wait for a replica; more is 503."`
 	ParkedTotal       int   `env:"PARKED_TOTAL" envDefault:"10000" doc:"Requests of all functions that may wait for a replica; more is 503."`
 	// CallerIdle bounds the pauses of callers.
@@ -110,6 +112,24 @@ type Async struct {
 	TakingBytes      int64  `env:"ASYNC_TAKING_BYTES" envDefault:"134217728" doc:"How much their bodies may take together, in bytes; more is 503."`
 	EventConcurrency int    `env:"EVENT_CONCURRENCY" envDefault:"64" doc:"Calls of one event that are open at one time."`
 	MaxReplicas      int    `env:"SCALE_MAX" envDefault:"64" doc:"What PUT /scale may ask for where a function sets no ReplicaMax. 0: any number (Kubernetes)."`
+}
+
+// Data says who may use values and files, and bounds the files on their way.
+type Data struct {
+	Visibility string `env:"DATA_VISIBILITY" envDefault:"Private" alias:"Data__DefaultVisibility" doc:"Who may use /data. Private: internal callers. Public: everybody, with a key where there are keys."`
+	Transfers  int64  `env:"FILE_TRANSFERS" envDefault:"64" doc:"Files over 256 KiB that may go up at one time, and as many down; more is 429."`
+}
+
+// Validate implements settings.Validator.
+func (c *Data) Validate() error { return positive(map[string]int64{"FILE_TRANSFERS": c.Transfers}) }
+
+// public says whether everybody may use data. A word that cannot be read closes the data, as in annotations.
+func (c *Data) public(log *slog.Logger) bool {
+	word := typed.Word(c.Visibility, "Public", "0", "Private", "1") // the original takes the numbers, too
+	if word < 0 {
+		log.Warn("EDGE_DATA_VISIBILITY is neither Public nor Private, so data is private", "value", c.Visibility)
+	}
+	return word == 0 || word == 1
 }
 
 // Drain says how an edge stops.

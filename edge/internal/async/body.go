@@ -87,6 +87,11 @@ func (s *storedBody) failure() error {
 	return s.err
 }
 
+// Checked reads size bytes of pieces. If their CRC-32C is not sum, the reading fails before the last piece.
+func Checked(pieces Pieces, size uint64, sum uint32) io.ReadCloser {
+	return &bodyReader{of: &storedBody{}, pieces: pieces, left: size, want: sum}
+}
+
 // bodyReader holds each piece back until it may be sent. The last piece ends the request, so the checksum of the whole
 // body is compared first. If it is wrong, the request breaks where the function can see it.
 type bodyReader struct {

@@ -98,6 +98,38 @@ func (u *Uploader) Accept(ctx context.Context, function string, request *wire.St
 	return text, err
 }
 
+// ErrNoRoom says that the queue has no room for the next part of a file.
+var ErrNoRoom = errors.New("the queue has no room for the file")
+
+// File sends the parts of a file, and then lets finish make the file. Parts that finish has not used are dropped.
+// With hashed, the upload has the hash that an idempotency key needs. An error is ErrNoRoom with the size so far, a
+// *RefusedError, or that of reading.
+func (u *Uploader) File(
+	ctx context.Context, body Body, hashed bool, finish func(*wire.DataUpload),
+) (size uint64, err error) {
+	id, err := callid.New()
+	if err != nil {
+		return 0, err
+	}
+	x := &upload{Uploader: u, id: id, file: true, sum: crc32.New(castagnoli)}
+	if hashed {
+		x.hash = sha256.New()
+	}
+	defer x.drop(ctx)
+	err = x.send(ctx, body)
+	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.code == wire.Code_CODE_FULL {
+		return x.size, ErrNoRoom
+	} else if err != nil {
+		return x.size, err
+	}
+	whole := &wire.DataUpload{Id: id[:], Size: x.size, Sum: x.sum.Sum32()}
+	if hashed {
+		whole.Hash = x.hash.Sum(nil)
+	}
+	finish(whole)
+	return x.size, nil
+}
+
 func (u *Uploader) session(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, queueclient.LeaderWait) // as long as a small call waits for a leader
 	defer cancel()
@@ -108,6 +140,7 @@ func (u *Uploader) session(ctx context.Context) (uint64, error) {
 type upload struct {
 	*Uploader
 	id      callid.ID
+	file    bool // the body is that of a file, and needs no session
 	session uint64
 	from    wire.CallerKind // whose share it counts to
 	number  uint32          // of parts
@@ -133,13 +166,13 @@ func (x *upload) send(ctx context.Context, body Body) error {
 		}
 		data := make([]byte, wire.PartSize) // new memory each time, because the client keeps what it was given
 		body.Within(partFromCaller)
-		n, err := io.ReadFull(body, data)
+		n, err := fill(data, body)
 		if cause := context.Cause(ctx); cause != nil {
 			return cause // the first reason: a part was refused in the meantime
 		}
-		last := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+		last := errors.Is(err, io.EOF)
 		if err != nil && !last {
-			return fmt.Errorf("reading the body of call %s: %w", x.id, err)
+			return fmt.Errorf("reading the body of upload %s: %w", x.id, err)
 		}
 		data = data[:n]
 		if n > 0 {
@@ -171,6 +204,16 @@ func (x *upload) send(ctx context.Context, body Body) error {
 	}
 }
 
+// fill reads until data is full. Unlike io.ReadFull, fill keeps the end of a body apart from a body that breaks off.
+func fill(data []byte, body io.Reader) (n int, err error) {
+	for n < len(data) && err == nil {
+		var more int
+		more, err = body.Read(data[n:])
+		n += more
+	}
+	return n, err
+}
+
 // put hands one part to the queue. If the part overtakes the previous one on the way, it is sent again behind it. The
 // error is a *RefusedError, or the end of ctx.
 func (x *upload) put(ctx context.Context, number uint32, data []byte, before <-chan struct{}) error {
@@ -178,7 +221,7 @@ func (x *upload) put(ctx context.Context, number uint32, data []byte, before <-c
 	defer stop()
 	for follows := number == 0; ; {
 		result, err := x.do(ctx, &wire.Op{Op: &wire.Op_PutPart{PutPart: &wire.PutPart{
-			Id: x.id[:], Number: number, Data: data, Session: x.session, CallerKind: x.from,
+			Id: x.id[:], Number: number, Data: data, Session: x.session, CallerKind: x.from, File: x.file,
 		}}})
 		code := result.GetCode()
 		switch {
@@ -225,5 +268,5 @@ func (x *upload) drop(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dropWithin)
 	defer cancel()
-	_, _ = x.Do(ctx, &wire.Op{Op: &wire.Op_DropUpload{DropUpload: &wire.DropUpload{Id: x.id[:]}}})
+	_, _ = x.Do(ctx, &wire.Op{Op: &wire.Op_DropUpload{DropUpload: &wire.DropUpload{Id: x.id[:], File: x.file}}})
 }

@@ -328,3 +328,20 @@ func TestABodyThatIsNotWholeBreaksItsRequest(t *testing.T) {
 		}
 	}
 }
+
+// net/http says io.ErrUnexpectedEOF of a body that breaks off.
+func TestABodyThatBreaksOffIsNeitherCallNorFile(t *testing.T) {
+	t.Parallel()
+	broken := func() Body {
+		return arriving{io.MultiReader(bytes.NewReader(pattern(wire.PartSize+5)), iotest.ErrReader(io.ErrUnexpectedEOF))}
+	}
+	p := &parts{}
+	u := NewUploader(p.do, session1)
+	if _, err := u.Accept(t.Context(), "f", &wire.StoredRequest{}, broken(), message.CallOptions{}); err == nil {
+		t.Errorf("the call was accepted: %v", p.accept)
+	}
+	_, err := u.File(t.Context(), broken(), false, func(whole *wire.DataUpload) { t.Errorf("a file is made: %v", whole) })
+	if !errors.Is(err, io.ErrUnexpectedEOF) || p.dropped != 2 {
+		t.Errorf("%d uploads were dropped: %v", p.dropped, err)
+	}
+}

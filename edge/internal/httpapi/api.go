@@ -100,6 +100,8 @@ type Request struct {
 	limit message.Limit    // limits the body
 	noted accesslog.Writer // wraps the ResponseWriter; is a field to save an allocation
 	shed  bool             // the request was refused because of CPU overload
+
+	namespace string // of the data that the caller may use; empty: that of SlimFaas
 }
 
 // Counted returns the identity under which the caller's use of this edge is counted. Internal
@@ -123,6 +125,7 @@ type API struct {
 	awaiting atomic.Int64 // requests that wait for the table
 	runs     atomic.Int64 // requests of callers that may be runs of jobs, see awaitRun
 	front    *Front       // nil: there is no live page
+	public   bool         // data is public
 
 	unbelieved unbelieved
 }
@@ -351,7 +354,7 @@ func (a *API) permit(w http.ResponseWriter, r *http.Request, in *Request) bool {
 			}
 		}
 	}
-	if !a.opens(w, in, in.Function) {
+	if !a.opens(w, in, in.Function) || dataTables[rt.Family] != 0 && !a.mayUseData(w, r, in) {
 		return false
 	}
 	if !a.limitBody(w, r, in) {
@@ -506,6 +509,12 @@ func (a *API) opens(w http.ResponseWriter, in *Request, f *replica.Function) boo
 	if known && apikey.Opens(in.Holder, holders) {
 		return true
 	}
+	refuseKey(w, known)
+	return false
+}
+
+// refuseKey refuses a caller who has no key, or a known key that does not open what is asked for.
+func refuseKey(w http.ResponseWriter, known bool) {
 	p := problem.Problem{
 		Status: http.StatusUnauthorized, Type: "urn:slimfaas:key-required", Title: "A key is required",
 		Detail: "Show one in the header SlimFaas-Api-Key, or as Authorization: Bearer. Keys are given by whoever runs this SlimFaas (EDGE_API_KEYS_FILE).",
@@ -518,7 +527,6 @@ func (a *API) opens(w http.ResponseWriter, in *Request, f *replica.Function) boo
 		w.Header().Set("WWW-Authenticate", `Bearer realm="slimfaas"`)
 	}
 	problem.Write(w, p)
-	return false
 }
 
 // insider reports whether the caller is internal to f and so needs no key. If the request is about

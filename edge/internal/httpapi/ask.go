@@ -67,6 +67,11 @@ func (a *API) askQueue(q Queue, w http.ResponseWriter, r *http.Request, in *Requ
 	if changes && answer.GetStatus() == http.StatusOK {
 		log.Info("an operator dealt with calls", "did", string(answer.GetBody()))
 	}
+	passOn(w, answer)
+}
+
+// passOn writes what the queue's leader has answered.
+func passOn(w http.ResponseWriter, answer *wire.AskResponse) {
 	for name, value := range answer.GetHeader() {
 		w.Header().Set(name, value)
 	}

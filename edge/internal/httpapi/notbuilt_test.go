@@ -15,12 +15,11 @@ func TestWhatIsNotBuiltSaysSo(t *testing.T) {
 	b := setup(t)
 	b.hooks()
 	for request, want := range map[string]string{
-		"POST /data/sets?id=a":              "a database",
-		"GET /data/files/a":                 "a database",
+		"GET /data/streams/orders":          "not built yet",
 		"GET /Data/dead-letters/fibonacci":  "/dead-letters/{function}",
 		"GET /ws":                           "listen on a port",
 		"POST /publish-stream/orders":       "/publish-event/",
-		"GET /status-data-stream?kind=sets": "not built yet",
+		"GET /status-data-stream?kind=sets": "GET /data/sets",
 		"GET /status-scaling-stream":        "/explain/{function}",
 		"GET /status-log-sources?kind=job":  "/logs/{function}",
 		"GET /status-logs-stream?source=a":  "/logs/{function}",

@@ -12,7 +12,9 @@ import (
 // neighbor is what the address of a replica, or of a run of a job, says of a caller that has it.
 type neighbor struct {
 	namespace string
-	trusted   bool // it is a replica of a Trusted function, or a run
+	trusted   bool   // it is a replica of a Trusted function, or a run
+	own       string // the namespace of SlimFaas; empty: an older scaler has not said
+	shares    bool   // namespaces trust each other
 }
 
 // addAddresses adds the addresses of the replicas of a view. Holds mu.
@@ -60,7 +62,10 @@ func (v *view) neighbors() map[netip.Addr]neighbor {
 		if err != nil || r.GetSharedAddress() || r.GetState() == wire.ReplicaState_REPLICA_STATE_GONE {
 			continue // a host name is no peer's address, and that of an ended replica may be another's by now
 		}
-		all[addr.Unmap().WithZone("")] = neighbor{v.record.GetNamespace(), v.spec.DefaultTrust == function.Trusted}
+		all[addr.Unmap().WithZone("")] = neighbor{
+			namespace: v.record.GetNamespace(), trusted: v.spec.DefaultTrust == function.Trusted,
+			own: v.record.GetOwnNamespace(), shares: v.record.GetTrustsOtherNamespaces(),
+		}
 	}
 	return all
 }

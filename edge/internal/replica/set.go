@@ -29,6 +29,7 @@ type Set struct {
 	functions sync.Map                      // name → *Function; read without a lock
 	hosts     atomic.Pointer[func() *hosts] // nil, or gives nil: no function has a host name
 	neighbors sync.Map                      // netip.Addr of replicas and runs → []neighbor; read without a lock
+	own       sync.Map                      // the names that records have given to the namespace of SlimFaas
 
 	book slotBook
 
@@ -145,6 +146,9 @@ func (s *Set) apply(rec *wire.FunctionRecord, spec *function.Specification) *Fun
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer func() { s.epoch.Store(max(s.epoch.Load(), rec.GetVersion().GetEpoch())) }() // after: who reports it has applied it
+	if own := rec.GetOwnNamespace(); own != "" {
+		s.own.Store(own, nil)
+	}
 	if strings.HasPrefix(rec.GetName(), job.TablePrefix) {
 		s.applyJob(rec, spec)
 		return nil

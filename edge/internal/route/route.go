@@ -51,7 +51,15 @@ const (
 	Live         // what functions do, as a stream
 	Debug        // what triggers read; Rest is what is asked
 	Front        // the files of the page that shows it; Rest is the file
-	NotBuilt     // a route of upstream's that waits to be built; Name is its first segment
+	Data         // how much data there is
+	Sets         // the list of values, and new ones
+	Set          // one value
+	Counter      // a value that counts; the only parameter says how
+	Hashsets
+	Hashset
+	Files
+	File
+	NotBuilt // a route of upstream's that waits to be built; Name is its first segment
 	Home
 )
 
@@ -78,6 +86,7 @@ type pattern struct {
 	family   Family
 	endpoint string // as metrics call it; the original's own words where it has the route
 	literal  string
+	second   string // a second literal; empty: none
 	params   int
 	suffix   string // literal behind the params
 	tail     bool
@@ -89,6 +98,7 @@ type pattern struct {
 	function bool // the name is a function's; access follows its path rules
 	private  bool // no page of another origin may read the answer, or ask whether it may
 	keyed    bool // callers that are not internal need a key, where keys are asked for
+	data     bool // the visibility of data decides who may
 }
 
 var (
@@ -138,7 +148,13 @@ var patterns = []pattern{
 	{family: JobSchedules, endpoint: "/job-schedules/{functionName}", literal: "job-schedules", params: 1, methods: []string{"GET", "POST"}, keyed: true, private: true},
 	{family: JobsStatus, endpoint: "/jobs/status", literal: "jobs", suffix: "status", methods: get, private: true},
 	{family: JobsStatus, endpoint: "/jobs/status", literal: "status-jobs", methods: get, private: true},
-	{family: NotBuilt, literal: "data", methods: anyMethod, any: true, tail: true},
+	ofQueue(Data, "data", 0),
+	ofData(Sets, "sets", 0, "GET", "POST"), ofData(Set, "sets", 1, "GET", "POST", "DELETE"),
+	ofData(Counter, "sets", 2, "POST"),
+	ofData(Hashsets, "hashsets", 0, "GET", "POST"), ofData(Hashset, "hashsets", 1, "GET", "DELETE"),
+	ofData(Files, "files", 0, "GET", "POST"), ofData(File, "files", 1, "GET", "DELETE"),
+	{family: NotBuilt, literal: "data", second: "dead-letters", methods: anyMethod, any: true, tail: true},
+	{family: NotBuilt, literal: "data", second: "streams", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "ws", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "publish-stream", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "status-data-stream", methods: anyMethod, any: true, tail: true},
@@ -152,6 +168,14 @@ var patterns = []pattern{
 func ofQueue(family Family, literal string, params int) pattern {
 	return pattern{
 		family: family, endpoint: "/" + literal, literal: literal, params: params, methods: get, operator: true, queue: true,
+	}
+}
+
+// ofData is a route of values or files: of the table, of one id, or of what is done to a counter.
+func ofData(family Family, table string, params int, methods ...string) pattern {
+	return pattern{
+		family: family, endpoint: "/data/" + table + [...]string{"", "/{id}", "/{id}/{operation}"}[params],
+		literal: "data", second: table, params: params, methods: methods, data: true,
 	}
 }
 
@@ -251,6 +275,12 @@ func (r Route) Prefix() string {
 func (p *pattern) match(path, rest string) (Route, bool) {
 	if p.exact {
 		return Route{}, len(path) == len(p.literal)+1
+	}
+	if p.second != "" {
+		var second string
+		if second, rest, _ = cutSegment(rest); !strings.EqualFold(second, p.second) {
+			return Route{}, false
+		}
 	}
 	var names [3]string
 	for i := range p.params {

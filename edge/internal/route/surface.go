@@ -25,7 +25,11 @@ func Surface() (facts []string) {
 
 // path has {} for a name, and … for whatever may follow.
 func (p *pattern) path() string {
-	path := "/" + p.literal + strings.Repeat("/{}", p.params)
+	path := "/" + p.literal
+	if p.second != "" {
+		path += "/" + p.second
+	}
+	path += strings.Repeat("/{}", p.params)
 	if p.suffix != "" {
 		path += "/" + p.suffix
 	}
@@ -41,6 +45,8 @@ func (p *pattern) who() string {
 		return "operators"
 	case p.keyed:
 		return "callers with a key, where keys are asked for"
+	case p.data:
+		return "callers who may use data"
 	case p.function:
 		return "callers of the function"
 	}

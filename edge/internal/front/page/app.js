@@ -4,7 +4,7 @@ import { alarms, awake, crew, headline, lasts, needsPerson, next, rank, troubleO
 
 // parts of the page that come after the first rows. Until then they show nothing.
 const nothing = () => null;
-const parts = { Failed: nothing, Function: nothing, Jobs: nothing, Past: nothing };
+const parts = { Data: nothing, Failed: nothing, Function: nothing, Jobs: nothing, Past: nothing };
 
 const views = {
   all: ["All", () => true],
@@ -286,6 +286,7 @@ class Page extends Component {
           ${rows.length === 0 && all.length > 0 && html`<p class="more">No function is like that.</p>`}
           ${rows.length > limit && html`<${More} left=${rows.length - limit} more=${() => this.setState({ limit: limit + shown })} />`}
           <${parts.Jobs} open=${Boolean(jobs || job)} job=${job} go=${go} />
+          <${parts.Data} now=${now} />
         </main>
         <footer>
           <strong>SlimFaas ${seen.system.Version}</strong>
@@ -344,7 +345,9 @@ const mayReload = () => performance.now() > 30_000 || performance.getEntriesByTy
 // complete the page with the parts that come after the first rows.
 async function complete() {
   try {
-    const modules = [import("./failed.js"), import("./function.js"), import("./jobs.js"), import("./past.js")];
+    const modules = [
+      import("./data.js"), import("./failed.js"), import("./function.js"), import("./jobs.js"), import("./past.js"),
+    ];
     Object.assign(parts, ...(await Promise.all(modules)));
     show();
   } catch {

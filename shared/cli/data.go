@@ -1,0 +1,213 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/data"
+	"github.com/slimfaas/slimfaas/shared/program"
+)
+
+// dataPlace is the table and the namespace that the flags of a command name.
+type dataPlace struct {
+	file, hashset bool
+	namespace     string
+}
+
+// path returns the path of an id, or of the table if id is empty.
+func (p *dataPlace) path(id string, query url.Values) string {
+	path := "/data/sets"
+	switch {
+	case p.file:
+		path = "/data/files"
+	case p.hashset:
+		path = "/data/hashsets"
+	}
+	if id != "" {
+		path += "/" + id
+	}
+	if p.namespace != "" {
+		query.Set("namespace", p.namespace)
+	}
+	return strings.TrimSuffix(path+"?"+query.Encode(), "?")
+}
+
+func (a asker) data() *cobra.Command {
+	c := Group(&cobra.Command{
+		Use: "data", Short: "List, read, write and delete values and files", GroupID: stored,
+		Example: "  slimfaas data put session-1 '{\"step\":2}' --ttl 10m\n  slimfaas data get session-1\n" +
+			"  slimfaas data put report @report.pdf --file\n  slimfaas data ls --file",
+	})
+	for _, one := range []func(*dataPlace) *cobra.Command{a.listData, a.getData, a.putData, a.removeData} {
+		place := &dataPlace{}
+		sub := one(place)
+		sub.Flags().BoolVar(&place.file, "file", false, "files instead of values")
+		sub.Flags().BoolVar(&place.hashset, "hashset", false, "hashsets instead of values")
+		sub.Flags().StringVar(&place.namespace, "of", "", "the namespace of the functions whose private data is meant")
+		sub.MarkFlagsMutuallyExclusive("file", "hashset")
+		c.AddCommand(sub)
+	}
+	return c
+}
+
+// dataID checks the words of a command whose first word is an id.
+func dataID(least, most int, missing string) cobra.PositionalArgs {
+	return cobra.MatchAll(Words(least, most, missing), func(_ *cobra.Command, args []string) error {
+		if !data.ValidID(args[0]) {
+			return program.Misusef("%q is no id: an id has 1 to %d letters, digits, dots, _ and -", args[0], data.MaxID)
+		}
+		return nil
+	})
+}
+
+func (a asker) listData(place *dataPlace) *cobra.Command {
+	c := &cobra.Command{Use: "ls [PREFIX]", Short: "List ids, and when they end", Args: Words(0, 1, "")}
+	limit := c.Flags().Int("limit", 100, "the most ids to list, up to 10000")
+	after := c.Flags().String("after", "", "only ids that sort behind this one")
+	raw := JSONFlag(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		query := url.Values{"limit": {strconv.Itoa(*limit)}, "after": {*after}, "prefix": args}
+		return a.with(c, func(ctx context.Context, e *Edge) error {
+			var all []data.Listed
+			if err := e.Ask(ctx, http.MethodGet, place.path("", query), nil, &all); err != nil {
+				return err
+			}
+			if *raw {
+				return PrintJSON(c.OutOrStdout(), all)
+			}
+			return printIDs(c, all, *limit)
+		})
+	}
+	return c
+}
+
+func printIDs(c *cobra.Command, all []data.Listed, limit int) error {
+	if len(all) == 0 {
+		fmt.Fprintln(c.OutOrStdout(), "There is none.")
+		return nil
+	}
+	rows := [][]string{{"ID", "ENDS"}}
+	for _, one := range all {
+		ends := "never"
+		if end := one.End(); !end.IsZero() {
+			ends = "in " + short(max(time.Until(end), 0))
+		}
+		rows = append(rows, []string{one.ID, ends})
+	}
+	if err := Table(c.OutOrStdout(), rows); err != nil {
+		return err
+	}
+	if len(all) == limit {
+		fmt.Fprintf(c.ErrOrStderr(), "These are the first %d; --after %s shows more.\n", limit, all[limit-1].ID)
+	}
+	return nil
+}
+
+func (a asker) getData(place *dataPlace) *cobra.Command {
+	return &cobra.Command{
+		Use: "get ID", Short: "Print a value or a file, byte for byte",
+		Args: dataID(1, 1, "name an id; `slimfaas data ls` lists them"),
+		RunE: func(c *cobra.Command, args []string) error {
+			return a.with(c, func(ctx context.Context, e *Edge) error {
+				err := e.transfer(ctx, http.MethodGet, place.path(args[0], url.Values{}), nil, nil, c.OutOrStdout())
+				if missing(err) && !place.file {
+					return fmt.Errorf("%w; for a file, add --file", err)
+				}
+				return err
+			})
+		},
+	}
+}
+
+func (a asker) putData(place *dataPlace) *cobra.Command {
+	c := &cobra.Command{
+		Use: "put ID TEXT|@FILE|@-", Short: "Store a text, the content of a file, or the standard input",
+		Args: dataID(2, 2, "name an id, and a text or @FILE"),
+	}
+	ttl := c.Flags().Duration("ttl", 0, "when it ends, such as 10m; without: never")
+	kind := c.Flags().String("type", "", "the Content-Type of a file; without: by the file's extension")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		query := url.Values{"id": {args[0]}}
+		if c.Flags().Changed("ttl") {
+			if *ttl < time.Millisecond {
+				return program.Misusef("--ttl is at least 1ms; leave it out for no end")
+			}
+			query.Set("ttl", strconv.FormatInt(ttl.Milliseconds(), 10))
+		}
+		body, name, err := source(c, args[1])
+		if err != nil {
+			return err
+		}
+		defer body.Close()
+		contentType := cmp.Or(*kind, mime.TypeByExtension(filepath.Ext(name)), "application/octet-stream")
+		header := http.Header{"Content-Type": {contentType}}
+		if name != "" {
+			header.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
+		}
+		return a.with(c, func(ctx context.Context, e *Edge) error {
+			return e.transfer(ctx, http.MethodPost, place.path("", query), header, body, io.Discard)
+		})
+	}
+	return c
+}
+
+// source opens what a word stands for. name is that of a file; empty: the word names none.
+func source(c *cobra.Command, word string) (body io.ReadCloser, name string, err error) {
+	path, isFile := strings.CutPrefix(word, "@")
+	switch {
+	case !isFile:
+		return io.NopCloser(strings.NewReader(word)), "", nil
+	case path == "-":
+		return io.NopCloser(c.InOrStdin()), "", nil
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, "", fmt.Errorf("reading what is to be stored: %w", err)
+	}
+	if info, err := file.Stat(); err == nil && info.IsDir() {
+		return nil, "", errors.Join(program.Misusef("%s is a folder; name a file", path), file.Close())
+	}
+	return file, filepath.Base(path), nil
+}
+
+func (a asker) removeData(place *dataPlace) *cobra.Command {
+	return &cobra.Command{
+		Use: "rm ID", Short: "Delete a value or a file", Args: dataID(1, 1, "name an id; `slimfaas data ls` lists them"),
+		RunE: func(c *cobra.Command, args []string) error {
+			return a.with(c, func(ctx context.Context, e *Edge) error {
+				return e.Ask(ctx, http.MethodDelete, place.path(args[0], url.Values{}), nil, nil)
+			})
+		},
+	}
+}
+
+// transfer sends a body and copies the answer to out, however long that takes.
+func (e *Edge) transfer(
+	ctx context.Context, method, path string, header http.Header, body io.Reader, out io.Writer,
+) error {
+	answer, err := e.send(ctx, method, path, header, body)
+	if err != nil {
+		return err
+	}
+	defer answer.Body.Close()
+	if err := refusal(answer); err != nil {
+		return err
+	}
+	if _, err := io.Copy(out, answer.Body); err != nil {
+		return fmt.Errorf("the answer broke off: %w", err)
+	}
+	return nil
+}
