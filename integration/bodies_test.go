@@ -35,6 +35,11 @@ func (b body) reader() io.Reader {
 	return io.LimitReader(rand.NewChaCha8(seed), b.size)
 }
 
+func (b body) text() string {
+	all, _ := io.ReadAll(b.reader()) // which never fails
+	return string(all)
+}
+
 // want is what the recorder writes when it got every byte.
 func (b body) want() string {
 	sum := sha256.New()

@@ -168,6 +168,51 @@ func TestJobsWaitForTheUpgrade(t *testing.T) {
 	j.until("hello", j.start("hello", `{}`), "Succeeded")
 }
 
+// TestDataWaitsForTheUpgrade: while one queue node keeps no data, /data is 503 with the reason, whoever leads. Calls
+// notice nothing: `make upgrade BASE=REF`.
+func TestDataWaitsForTheUpgrade(t *testing.T) {
+	base := os.Getenv("SLIMFAAS_BASE_BIN")
+	if base == "" {
+		t.Skip("no other commit to begin with: make upgrade BASE=REF")
+	}
+	upgraded := filepath.Join(t.TempDir(), "upgraded")
+	const old = "queue-0"
+	c := cluster.Start(t, cluster.Options{
+		Prelude: map[string]string{
+			"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s/queue' "$@"`, old, upgraded, base),
+		},
+		Functions: newRecords(t).yaml(fn{name: "large"}),
+	})
+	s := store{t, c, 0}
+	if s.ask("POST sets/a", "x").status == http.StatusOK {
+		t.Skip("the other commit keeps data")
+	}
+	for _, leads := range []bool{true, false} {
+		for (healthy(c, 30*time.Second).GetLeader() == old) != leads {
+			c.Kill(c.QueueLeader(0))
+		}
+		for _, request := range []string{"GET sets/a", "GET files", "POST sets/a/incr", "DELETE hashsets/a", "POST files"} {
+			s.want(request, "", 503, "older release")
+		}
+		if got := s.head("large", 2<<20); got != http.StatusServiceUnavailable {
+			t.Errorf("a large file: %d", got)
+		}
+		x := bodies{t: t, c: c}
+		x.succeeded(x.accepted(0, body{"beside", 2 << 20, 1}, 2<<20, ""))
+	}
+	if err := os.WriteFile(upgraded, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.Signal(old, syscall.SIGTERM)
+	c.Eventually(30*time.Second, "data is taken", func() error {
+		if got := s.ask("POST sets/a/incr", "", "Idempotency-Key: first"); got.body != "1" {
+			return fmt.Errorf("%v", got)
+		}
+		return nil
+	})
+	c.Agreed(30 * time.Second)
+}
+
 // TestKeysOfSchedulesDuringAnUpgrade: while one queue node keeps no keys of schedules, a repeat makes no second
 // schedule, whoever leads, and the answer warns. When that node is upgraded, the key has the schedule: `make upgrade
 // BASE=REF`.

@@ -27,6 +27,7 @@ type held struct {
 	Calls        map[string]call   // by id
 	Dead         int               // letters of the function refuses
 	Answers      map[string]any    // what the release itself answered, by path
+	Data         map[string]string `json:",omitempty"` // ETag and digest of values and files, by path
 	Secrets      map[string]string // hashes of files
 	Certificates map[string]string // the same of what `scaler certs init --dir` makes for containers
 	Authority    time.Time         // until when programs keep the authorities in both

@@ -123,6 +123,9 @@ func (s *stack) has(h held) {
 		}
 		same(s.t, "GET "+path, h.Answers[path], s.answer(path))
 	}
+	for path, before := range h.Data {
+		same(s.t, "/data/"+path, before, s.stored(path))
+	}
 	for id, c := range h.Calls {
 		if c.Result != "" {
 			status, header, answer := s.ask(http.MethodGet, "/async-calls/"+id+"/result", "", nil)

@@ -187,6 +187,7 @@ func (w writer) fill() {
 		w.t.Fatalf("scaling: %d %s", status, answer)
 	}
 	w.work()
+	w.data()
 
 	w.Dead = len(dead)
 	_, _, result := w.ask(http.MethodGet, "/async-calls/"+kept+"/result", "", nil)
@@ -236,6 +237,33 @@ func (w writer) work() {
 	post("/job-schedules/greet",
 		`{"Schedule":"30 2 29 2 *","TimeZone":"Europe/Paris","Args":["leap"],"Since":"2100-01-01T00:00:00Z"}`)
 	w.remember("/job-schedules/greet")
+}
+
+// data stores values and files. Releases before them answer 501.
+func (w writer) data() {
+	w.t.Helper()
+	if status, _, _ := w.ask(http.MethodGet, "/data/sets", "", nil); status != http.StatusOK {
+		w.t.Logf("%s keeps no data", w.By)
+		return
+	}
+	w.Data = map[string]string{}
+	for path, content := range map[string]string{
+		"sets/text": "some text", "sets/number": "41", "hashsets/empty": "", "files/small": "one part",
+		"files/large": strings.Repeat("several parts\n", 50_000),
+	} {
+		table, id, _ := strings.Cut(path, "/")
+		if status, _, answer := w.ask(http.MethodPost, "/data/"+table+"?id="+id, content, nil); status != http.StatusOK {
+			w.t.Fatalf("storing %s: %d %s", path, status, answer)
+		}
+		w.Data[path] = w.stored(path)
+	}
+}
+
+// stored returns the ETag and the digest of a value or a file.
+func (s *stack) stored(path string) string {
+	s.t.Helper()
+	_, header, content := s.ask(http.MethodGet, "/data/"+path, "", nil)
+	return header.Get("ETag") + " " + digest(strings.NewReader(string(content)))
 }
 
 // remember what the release answers. What edges remember of attempts ends with them.

@@ -171,7 +171,9 @@ func (s *stack) ask(method, path string, header http.Header, body string) (statu
 		}
 		return status, answer
 	}
-	if status < 300 && !strings.HasSuffix(path, "/result") { // which is the function's
+	if _, text := value.(string); text { // which has no members
+		s.facts.Add("answer %s %d is a JSON string", route, status)
+	} else if status < 300 && !strings.HasSuffix(path, "/result") { // which is the function's
 		s.check(route, "", value)
 	}
 	return status, answer
@@ -233,7 +235,8 @@ func (s *stack) explore() {
 
 	s.ask(http.MethodPost, "/async-function/steady/events", marked, "text")
 	for _, path := range []string{
-		"/", "/health", "/ready", "/metrics", "/cluster", "/debug/store", "/nowhere", "/data/x", "/logs/steady", "/logs/nobody",
+		"/", "/health", "/ready", "/metrics", "/cluster", "/debug/store", "/nowhere", "/data/streams/x",
+		"/logs/steady", "/logs/nobody",
 		"/status-functions", "/status-function/steady", "/status-function/nobody", "/function/nobody/x", "/function/steady/echo",
 		"/explain/steady", "/explain/asleep", "/explain/nobody", "/explain/job/report",
 		"/async-calls/" + delayed, "/async-calls/00000000-0000-0000-0000-000000000000",
@@ -274,6 +277,7 @@ func (s *stack) explore() {
 	}
 	s.until("/explain/patient", `"Waiting":1`)
 	s.until("/job/report/"+run+"/logs", "SLIMFAAS_JOB_NAME=")
+	s.data()
 	s.live()
 	s.parameters(run, kept)
 	s.demo()
@@ -282,6 +286,19 @@ func (s *stack) explore() {
 	s.ask(http.MethodDelete, "/dead-letters/failing", nil, "")
 	s.ask(http.MethodDelete, "/async-calls/"+delayed, nil, "")
 	s.ask(http.MethodDelete, "/async-calls?function=patient", nil, "")
+}
+
+// data asks for values and files.
+func (s *stack) data() {
+	for _, ask := range []string{
+		"POST /data/sets/a?ttl=600000", "POST /data/sets/n/incr", "POST /data/sets/a/incr", "POST /data/files?id=a",
+		"GET /data/sets/a", "GET /data/files/a", "GET /data/sets?limit=1", "GET /data/sets/nothing", "GET /data",
+		"GET /data/sets/%20",
+	} {
+		method, path, _ := strings.Cut(ask, " ")
+		s.ask(method, path, nil, "")
+	}
+	s.ask(http.MethodPost, "/data/sets/a", http.Header{"If-None-Match": {"*"}}, "")
 }
 
 // demo adds the paths of the demo function, which pages show and tests of others use.

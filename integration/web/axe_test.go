@@ -24,6 +24,7 @@ var views = []struct{ name, address, ready string }{
 	{"a function with failed calls", "#f=busy", has("Send all again")},
 	{"one call", "#f=busy", "document.querySelector('article .steps') !== null || (document.querySelector('.lines a')?.click(), false)"},
 	{"a job", "#job=prints", "document.querySelector('.jobs h2') !== null"},
+	{"the data", "#", "(document.querySelector('.data').open = true) && " + has("Next to end")},
 	{"a question", "#f=busy", "document.querySelector('dialog') !== null || (" + pressed("Delete all") + " && false)"},
 }
 

@@ -96,3 +96,20 @@ func namesThePublicPort(t *testing.T, c *cluster.Cluster, b browser) {
 	other.see("the link is followed", "((a) => (a.target = '', a.click(), true))(document.querySelector('.hands a'))")
 	other.see("the function answers", "document.body.innerText.trim() === 'Hello'")
 }
+
+// showsTheData: the page counts values and files, names what ends next, and follows changes.
+func showsTheData(t *testing.T, c *cluster.Cluster, b browser) {
+	store := func(path string, size int) {
+		if status, answer, err := c.Do(0, "POST", "/data/"+path, nil, make([]byte, size)); err != nil || status != 200 {
+			t.Fatalf("%s: %d %s %v", path, status, answer, err)
+		}
+	}
+	store("sets/kept", 5)
+	store("sets/session-1?ttl=3000000", 7)
+	p := b.page(operators(c, 0))
+	p.see("the part is opened", "document.querySelector('.data') && (document.querySelector('.data').open = true)")
+	p.see("the values are counted", has("2 values with 12 bytes, 0 hashsets with 0 bytes, 0 files with 0 bytes."))
+	store("files?id=report&ttl=1800000", 3<<19)
+	p.see("the file is counted", has("1 file with 1.5 MiB. Data takes 1.5 MiB of 1 GiB."))
+	p.see("the file ends first", `/files\/report\s+1.5 MiB, ends in 30 min\s+sets\/session-1/.test(document.body.innerText)`)
+}

@@ -110,6 +110,7 @@ func TestTheLivePage(t *testing.T) {
 		{"shows the work of all edges", showsAllEdges},
 		{"opens in ten tabs", opensInTenTabs},
 		{"has hands", hasHands},
+		{"shows the data", showsTheData},
 		{"follows logs in many tabs", followsInManyTabs},
 		{"names the port of the functions", namesThePublicPort},
 		{"shows text as text", showsText},
