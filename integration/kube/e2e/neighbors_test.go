@@ -94,6 +94,8 @@ func forTeams(t *testing.T) {
 	with(t, "scale-policy", "labelled-namespaces")
 	apply(t, strings.ReplaceAll(string(permission), "slimfaas-system", namespace))
 	kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-scaler", "SCALER_NAMESPACES=*", "SCALER_HOSTS="+neighborA+"=shop.example.com")
+	// The data stays private afterwards: no other test uses data, and new edges take time.
+	kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-edge", "EDGE_DATA_VISIBILITY=Private")
 	t.Cleanup(func() {
 		kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-scaler", "SCALER_NAMESPACES-", "SCALER_HOSTS-")
 		kubectl(t, "delete", "validatingadmissionpolicy/slimfaas-scale", "validatingadmissionpolicybinding/slimfaas-scale-kubernetes",
@@ -106,6 +108,42 @@ func forTeams(t *testing.T) {
 	}
 	kubectl(t, "label", "namespace", neighborA, neighborB, "slimfaas.io/functions=true")
 	rolledOut(t, "deployment/slimfaas-scaler")
+	rolledOut(t, "deployment/slimfaas-edge")
+	eventually(t, 90*time.Second, "the old edges have gone", func() error {
+		ending := kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o",
+			"jsonpath={.items[*].metadata.deletionTimestamp}")
+		if strings.TrimSpace(ending) != "" {
+			return errNotYet
+		}
+		return nil
+	})
+}
+
+// dataIsItsNamespaces: both teams use one id, and each finds its own value.
+func dataIsItsNamespaces(t *testing.T, edge string, a, b neighbor) {
+	url := edge + "/data/sets/salaries"
+	want := func(who string, status, body, wanted string) {
+		t.Helper()
+		if !strings.HasPrefix(status+" "+body, wanted) {
+			t.Errorf("%s: %s %s, want %s", who, status, body, wanted)
+		}
+	}
+	status, body := a.curl("shop", url, "-d", "of a")
+	want("a writes", status, body, "200")
+	status, body = b.curl("thief", url)
+	want("the other team reads", status, body, "404")
+	status, body = b.curl("thief", url+"?namespace="+neighborA)
+	want("the other team names the namespace", status, body, "404")
+	status, body = b.curl("thief", url, "-d", "of b")
+	want("the other team writes", status, body, "200")
+	status, body = a.curl("vault", url)
+	want("a neighbor in the same namespace reads", status, body, "200 of a")
+	status, body = curl(t, nil, url)
+	want("the node reads", status, body, "404")
+	get := []string{"exec", "-n", namespace, "deployment/slimfaas-edge", "--", "/edge", "data", "get", "salaries"}
+	if got := kubectl(t, append(get, "--of", neighborB)...); strings.TrimSpace(got) != "of b" {
+		t.Errorf("an operator reads %q", got)
+	}
 }
 
 // TestNeighborsAreStrangers: of two teams in one installation neither can take the other's traffic, events, dead letters, replicas or
@@ -183,6 +221,8 @@ func TestNeighborsAreStrangers(t *testing.T) {
 			}
 		}
 	})
+
+	t.Run("data", func(t *testing.T) { dataIsItsNamespaces(t, public, a, b) })
 
 	t.Run("jobs", func(t *testing.T) { jobsAreTheirNamespaces(t, public, a) })
 

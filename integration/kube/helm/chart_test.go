@@ -92,7 +92,9 @@ func TestTheChartInstallsWhatTheDemoOverlayDoes(t *testing.T) {
 	delete(want, "Namespace "+namespace)
 	// The overlay's policies are for the scalers of all namespaces, the chart's for that of its release.
 	got := objects(t, strings.NewReplacer("."+namespace+"\n", "\n", "serviceaccount:"+namespace+":", "serviceaccount:").
-		Replace(manifest(t, namespace, map[string]any{"nodePort": 30021, "jobs": true})))
+		Replace(manifest(t, namespace, map[string]any{"nodePort": 30021, "jobs": true, "edge": map[string]any{
+			"env": []any{map[string]any{"name": "Data__DefaultVisibility", "value": "Public"}},
+		}})))
 	if g, w := slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)); !slices.Equal(g, w) {
 		t.Fatalf("the chart has %v\nthe overlay %v", g, w)
 	}

@@ -11,6 +11,11 @@ images:
   - {name: slimfaas/edge, newTag: dev}
   - {name: slimfaas/queue, newTag: dev}
   - {name: slimfaas/scaler, newTag: dev}
+# Whoever reaches the NodePort may read and write /data (docs/data.md).
+patches:
+  - target: {kind: Deployment, name: slimfaas-edge}
+    patch: |
+      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: Data__DefaultVisibility, value: Public}}
 # The name of the first-run Job carries the version: a Job cannot be changed, and every version may have secrets to add.
 replacements:
   - source: {kind: Deployment, name: slimfaas-scaler, fieldPath: spec.template.spec.containers.0.image, options: {delimiter: ":", index: 1}}
