@@ -16,6 +16,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
@@ -147,7 +148,7 @@ func houseClient(secure *tls.Config) *http.Client {
 	protocols.SetUnencryptedHTTP2(secure == nil)
 	return &http.Client{Transport: &http.Transport{
 		Protocols:   &protocols,
-		DialContext: (&net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}).DialContext,
+		DialContext: (&socket.Dialer{Dialer: net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}}).DialContext,
 		// Cloned: the transport adds what HTTP/2 needs to its own.
 		TLSClientConfig:     secure.Clone(),
 		TLSHandshakeTimeout: handshakeTimeout,

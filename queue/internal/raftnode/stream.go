@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/slimfaas/slimfaas/shared/socket"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
@@ -72,8 +73,11 @@ func (s *stream) Addr() net.Addr { return s.advertise }
 func (s *stream) Accept() (net.Conn, error) {
 	for {
 		conn, err := s.Listener.Accept()
-		if err != nil || s.tls == nil {
-			return conn, err
+		if err != nil {
+			return nil, err
+		}
+		if conn = socket.Quiet(conn); s.tls == nil {
+			return conn, nil
 		}
 		if s.handshakes.Add(1) > maxHandshakes {
 			s.handshakes.Add(-1)
@@ -90,7 +94,7 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	ctx, cancel := context.WithTimeout(s.life, timeout)
 	defer cancel()
 	host, _, _ := decodeAddress(address)
-	dialled, err := (&net.Dialer{}).DialContext(ctx, "tcp", host)
+	dialled, err := (&socket.Dialer{}).DialContext(ctx, "tcp", host)
 	if err != nil {
 		return nil, err // the library says which step failed
 	}
