@@ -152,10 +152,13 @@ func (a *addresses) suffrage(name string) admission.Suffrage {
 
 // ServerAddr implements raft.ServerAddressProvider.
 func (a *addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
-	for _, m := range a.all() {
-		if m.Name == string(id) {
-			return raft.ServerAddress(m.RaftAddress), nil
-		}
+	named := func(m Member) bool { return m.Name == string(id) }
+	members := a.listed // each heartbeat asks, so the log's members are decoded only for a node that is not listed
+	if !slices.ContainsFunc(members, named) {
+		members = a.all()
+	}
+	if i := slices.IndexFunc(members, named); i >= 0 {
+		return raft.ServerAddress(members[i].RaftAddress), nil
 	}
 	return "", fmt.Errorf("node %q is not a member", id)
 }
