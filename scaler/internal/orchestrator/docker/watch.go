@@ -5,13 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
+	"github.com/moby/moby/api/types/network"
 	"golang.org/x/sys/unix"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/docker/plan"
@@ -300,16 +303,8 @@ func (d *Driver) whole(ctx context.Context, first bool) error {
 	if err != nil {
 		return err
 	}
-	ids := make([]string, 0, len(list))
-	for i := range list {
-		ids = append(ids, list[i].ID)
-	}
 	d.mu.Lock()
-	for id := range d.by {
-		if !slices.Contains(ids, id) {
-			ids = append(ids, id)
-		}
-	}
+	ids := d.unsure(list, first)
 	d.mu.Unlock()
 	next := make(chan string)
 	var wait sync.WaitGroup
@@ -325,11 +320,17 @@ func (d *Driver) whole(ctx context.Context, first bool) error {
 	}
 	close(next)
 	wait.Wait()
-	if ctx.Err() != nil || !first {
+	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if !first {
+		for _, w := range d.workloads {
+			d.publish(w) // what is said of a sleeper depends on other functions, too
+		}
+		return nil
+	}
 	if !d.synced {
 		for _, w := range d.workloads {
 			if d.isNew(w) { // `up` has started it beside this program, or before it
@@ -349,6 +350,37 @@ func (d *Driver) whole(ctx context.Context, first bool) error {
 	}
 	d.o.Log.Info("every container was looked at", "functions", len(d.names), "containers", len(d.by))
 	return nil
+}
+
+// unsure returns the containers that a full look must inspect: those of the engine's list, and those that the list
+// lacks. Inspecting sleepers would be most of an idle driver's work. So a sleeper is left out if the list agrees with
+// what is known. After a new connection (first), events may be lost, and nothing is left out. The lock is held.
+func (d *Driver) unsure(list []container.Summary, first bool) (ids []string) {
+	listed := make(map[string]bool, len(list))
+	for i := range list {
+		id := list[i].ID
+		listed[id] = true
+		if w := d.by[id]; first || w == nil || !w.plan.Asleep(id) || !w.facts[id].agree(&list[i]) {
+			ids = append(ids, id)
+		}
+	}
+	for id := range d.by {
+		if !listed[id] {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// agree says that a container has no problem, and that the engine's list shows the known state, name and networks.
+func (f *facts) agree(listed *container.Summary) bool {
+	known := f.inspected
+	if len(f.problems) > 0 || listed.NetworkSettings == nil || known.NetworkSettings == nil {
+		return false
+	}
+	sameNetworks := maps.EqualFunc(listed.NetworkSettings.Networks, known.NetworkSettings.Networks,
+		func(_, _ *network.EndpointSettings) bool { return true })
+	return sameNetworks && listed.State == known.State.Status && slices.Contains(listed.Names, known.Name)
 }
 
 // isNew says that a function runs, and no driver before this one has seen it answer since its start. The lock is held.

@@ -212,6 +212,12 @@ func (f *Function) Observe(now time.Time, c Container, cause Cause, whole bool) 
 	}
 }
 
+// Asleep says that a container is stopped or paused, that this state is wanted, and that its last end is judged.
+func (f *Function) Asleep(id string) bool {
+	m := f.members[id]
+	return m != nil && !m.want && !m.busy && (m.Status == Paused || m.ended() && m.Ended.Equal(m.judge))
+}
+
 // meet takes a container that was not known. What runs is what is wanted.
 func (f *Function) meet(now time.Time, c Container, cause Cause) {
 	m := &member{Container: c, want: c.up(), cause: cause, judge: c.Ended, serves: c.Served || cause == Server}

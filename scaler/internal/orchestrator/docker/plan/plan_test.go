@@ -453,3 +453,25 @@ func TestNobodyCallsWhatIsBeingStopped(t *testing.T) {
 		t.Errorf("while it is being stopped, it is told as %+v", replicas)
 	}
 }
+
+func TestOnlyAContainerWhoseEndIsSettledIsAsleep(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t).up("a").run(time.Minute)
+	want := func(when string, asleep bool) {
+		t.Helper()
+		if got := w.f.Asleep("a"); got != asleep {
+			t.Errorf("%s: asleep %v, want %v", when, got, asleep)
+		}
+	}
+	want("running", false)
+	w.scale(0).run(0)
+	want("stopped", true)
+	w.scale(1)
+	want("wanted again", false)
+	w.run(0)
+	w.deaf = true
+	w.end("a", 1, false)
+	want("ended, and no event has told why", false)
+	w.remove("a")
+	want("removed", false)
+}
