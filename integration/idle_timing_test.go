@@ -19,7 +19,7 @@ import (
 // catches a cost that is clearly too high. How often threads run differs far less. SLIMFAAS_FULL=1 measures for a
 // minute.
 func TestTimingIdleStack(t *testing.T) {
-	const mostPercent, mostRuns = 8, 1600
+	const mostPercent, mostRuns = 6, 1000
 	window := 10 * time.Second
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		window = time.Minute

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/rest"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
@@ -133,6 +134,7 @@ func (p *Program[C]) run(ctx context.Context, t Terminal) int {
 		err = fmt.Errorf("reading the configuration: %w", err)
 	} else {
 		log.Info("starting", append([]any{"version", obs.Version}, settings.Effective(&cfg)...)...)
+		defer rest.Allow()()
 		err = p.Run(ctx, &cfg, log)
 	}
 	if err != nil && (ctx.Err() == nil || !errors.Is(err, context.Canceled)) {

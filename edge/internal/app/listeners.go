@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"net"
+	"net/http"
 	"syscall"
 
 	"github.com/slimfaas/slimfaas/edge/internal/accesslog"
@@ -24,6 +25,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/sums"
 	"github.com/slimfaas/slimfaas/edge/internal/tally"
 	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/rest"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -126,7 +128,7 @@ func (a *App) listeners() {
 		api.HandleHealth(a.ready, nil)
 	}
 	public := serve.Options{
-		Name: "public", Handler: api.Public(), Log: a.log, MaxConns: o.Listen.MaxConnections,
+		Name: "public", Handler: working(api.Public()), Log: a.log, MaxConns: o.Listen.MaxConnections,
 		IdleTimeout: o.Listen.IdleTimeout,
 		// The gate tells the two apart. It also answers who sends up to twice as much: net/http names no limit, and ends HTTP/2 connections.
 		MaxHeaderBytes: 2 * (o.Listen.MaxHeaderBytes + o.Listen.MaxURIBytes),
@@ -136,7 +138,8 @@ func (a *App) listeners() {
 		public.MaxPerAddress, public.Unlimited = int(rule.Part(int64(o.Listen.MaxConnections))), o.Rules.SpeaksForOthers
 	}
 	internal := public
-	internal.Name, internal.Handler, internal.MaxConns, internal.MaxPerAddress = "internal", api.Internal(), 0, 0
+	internal.Name, internal.Handler = "internal", working(api.Internal())
+	internal.MaxConns, internal.MaxPerAddress = 0, 0
 	public.Plain = o.Listen.FastLane
 	if o.Listen.EventLoop {
 		loops = loop.New(loop.Options{API: api, Calls: calls, Pool: a.upstream, Log: a.log})
@@ -151,6 +154,14 @@ func (a *App) listeners() {
 	a.sockets = serve.New(serve.Options{Name: "websocket", Handler: httpapi.WebSocketClients(), Log: a.log, HTTP1Only: true, MaxConns: o.Listen.MaxConnections})
 	a.admin = serve.New(serve.Options{
 		Name: "admin", Handler: serve.Admin{Ready: a.ready, Metrics: exposition, Profile: o.Listen.Profile}.Handler(), Log: a.log, HTTP1Only: true,
+	})
+}
+
+// working ends the program's rest with each request.
+func working(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		rest.Work()
+		next.ServeHTTP(w, r)
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/rest"
 )
 
 // Kind says what a call is.
@@ -126,6 +127,7 @@ type Function struct {
 // used, and End the call at once if not: that order is what makes "zero open" of a draining replica final. open is what is
 // open on the replica with this call.
 func (f *Function) Begin(r *Replica, kind Kind) (call Call, open int64) {
+	rest.Work()
 	open = r.open.Add(1)
 	switch kind {
 	case Quiet:

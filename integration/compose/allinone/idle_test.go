@@ -18,7 +18,7 @@ import (
 func idles(t *testing.T, name string) {
 	window, most := 6*time.Second, 5.0
 	if os.Getenv("SLIMFAAS_FULL") != "" {
-		window, most = time.Minute, 2.5
+		window, most = time.Minute, 2
 		addSleepers(t, 19)
 		notify.Pause(t.Context(), 20*time.Second)
 	}

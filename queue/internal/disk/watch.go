@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/rest"
 )
 
 // Watch tells how long the longest write under way has taken. A hung disk answers nothing, so nobody else would say.
@@ -36,6 +37,7 @@ func (w *Watch) Slot(i int) *Slot { return w.slots[i] }
 
 // Write runs a write under watch.
 func (s *Slot) Write(f func() error) error {
+	rest.Work() // a write keeps its processor for a while
 	s.since.Store(int64(time.Since(s.watch.start)) + 1)
 	defer s.since.Store(0)
 	return f()

@@ -1,0 +1,104 @@
+// Package rest lets a program without work run on one processor.
+//
+// With several processors, Go's runtime wakes a second thread whenever a goroutine becomes ready. For a heartbeat,
+// that wake costs more than the heartbeat does.
+package rest
+
+import (
+	"context"
+	"os"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+const (
+	// lookEvery is how often the program's processor time is read.
+	lookEvery = time.Second
+	// calmLooks is how many looks in a row must find no work before the program rests.
+	calmLooks = 5
+	// mostUsed is the processor time between two looks above which the program has work, also without a call of Work.
+	mostUsed = lookEvery / 20
+)
+
+// process is the state of this process, because GOMAXPROCS belongs to the process.
+var process = state{narrow: func() { runtime.GOMAXPROCS(1) }, widen: runtime.SetDefaultGOMAXPROCS}
+
+// Work says that a piece of work begins. A program that rests has all its processors back when Work returns. In a busy
+// program, Work only reads a flag. Safe for concurrent use.
+func Work() { process.work() }
+
+// Allow lets the program rest until end is called. Where GOMAXPROCS is set, that value alone counts.
+func Allow() (end func()) {
+	if os.Getenv("GOMAXPROCS") != "" {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var watching sync.WaitGroup
+	watching.Go(func() { process.watch(ctx, processorTime) })
+	return func() {
+		cancel()
+		watching.Wait()
+	}
+}
+
+// state says whether a program rests.
+type state struct {
+	narrow, widen func()      // take all processors but one, and give them back
+	calm          atomic.Bool // no work has begun since the last look
+
+	mu    sync.Mutex // guards looks, and orders the calls of narrow and widen
+	looks int        // in a row that found no work; calmLooks: the program rests
+}
+
+func (s *state) work() {
+	if s.calm.Load() {
+		s.stir()
+	}
+}
+
+// stir ends the rest, or the wait for the rest.
+func (s *state) stir() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.looks == calmLooks {
+		s.widen()
+	}
+	s.looks = 0
+	s.calm.Store(false)
+}
+
+// watch looks for work until ctx ends. used returns the processor time that the program has used so far.
+func (s *state) watch(ctx context.Context, used func() time.Duration) {
+	defer s.stir()
+	tick := notify.NewTicker(lookEvery)
+	defer tick.Stop()
+	for before := used(); ; {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		now := used()
+		if now-before > mostUsed {
+			s.stir()
+		}
+		before = now
+		s.look()
+	}
+}
+
+// look counts a look without work, and begins the rest after enough of them.
+func (s *state) look() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.calm.Swap(true) || s.looks == calmLooks {
+		return
+	}
+	if s.looks++; s.looks == calmLooks {
+		s.narrow()
+	}
+}
