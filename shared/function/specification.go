@@ -58,6 +58,8 @@ type Specification struct {
 	AsyncExcept   []RequestFilter `json:",omitempty"`
 	// MaxBodySize (ours) is the largest body of a sync call in bytes. 0: the edge's own limit.
 	MaxBodySize int64 `json:",omitempty"`
+	// MaxMessage (ours) is the largest message that all workers of the function take, in bytes. 0: it has no workers.
+	MaxMessage int64 `json:",omitempty"`
 	// RequireKey (ours): callers that are not internal need a key; KeyHolders are the names of those whose keys do, none: any key.
 	RequireKey bool     `json:",omitempty"`
 	KeyHolders []string `json:",omitempty"`

@@ -105,6 +105,7 @@ type node struct {
 	bodies  wireconnect.QueueServiceClient
 	table   wireconnect.TableServiceClient
 	jobs    wireconnect.JobServiceClient
+	workers wireconnect.WorkerServiceClient
 	logs    wireconnect.LogServiceClient
 	asks    wireconnect.AskServiceClient
 	stats   wireconnect.StatsServiceClient
@@ -208,6 +209,7 @@ func newNode(url, token string, calls, streams, bodies *http.Client) *node {
 		bodies:  wireconnect.NewQueueServiceClient(bodies, url, options...),
 		table:   wireconnect.NewTableServiceClient(streams, url, options...),
 		jobs:    wireconnect.NewJobServiceClient(calls, url, options...),
+		workers: wireconnect.NewWorkerServiceClient(calls, url, options...),
 		logs:    wireconnect.NewLogServiceClient(bodies, url, options...),
 		asks:    wireconnect.NewAskServiceClient(calls, url, options...),
 		stats:   wireconnect.NewStatsServiceClient(calls, url, options...),

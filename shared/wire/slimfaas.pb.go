@@ -5857,7 +5857,9 @@ type Replica struct {
 	// Others have the same address (a pod on its host's network), so the address says nothing of who calls.
 	SharedAddress bool `protobuf:"varint,9,opt,name=shared_address,json=sharedAddress,proto3" json:"shared_address,omitempty"`
 	// Asked before probe, until it has succeeded once. Absent: nothing is.
-	Startup       *Probe `protobuf:"bytes,10,opt,name=startup,proto3" json:"startup,omitempty"`
+	Startup *Probe `protobuf:"bytes,10,opt,name=startup,proto3" json:"startup,omitempty"`
+	// worker is set for a worker, whose id is in instance. A worker has no host and no ports, so an older edge never calls it.
+	Worker        *WorkerPlace `protobuf:"bytes,11,opt,name=worker,proto3" json:"worker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5962,6 +5964,66 @@ func (x *Replica) GetStartup() *Probe {
 	return nil
 }
 
+func (x *Replica) GetWorker() *WorkerPlace {
+	if x != nil {
+		return x.Worker
+	}
+	return nil
+}
+
+// WorkerPlace names the edge that holds a worker's connection.
+type WorkerPlace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Edge          string                 `protobuf:"bytes,1,opt,name=edge,proto3" json:"edge,omitempty"`        // host:port at which other edges reach that edge; empty: they cannot
+	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"` // of that edge
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkerPlace) Reset() {
+	*x = WorkerPlace{}
+	mi := &file_slimfaas_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerPlace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerPlace) ProtoMessage() {}
+
+func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
+func (*WorkerPlace) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *WorkerPlace) GetEdge() string {
+	if x != nil {
+		return x.Edge
+	}
+	return ""
+}
+
+func (x *WorkerPlace) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
 type Probe struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          ProbeKind              `protobuf:"varint,1,opt,name=kind,proto3,enum=slimfaas.v1.ProbeKind" json:"kind,omitempty"`
@@ -5975,7 +6037,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5987,7 +6049,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6000,7 +6062,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{80}
+	return file_slimfaas_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -6054,7 +6116,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6066,7 +6128,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6079,7 +6141,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{81}
+	return file_slimfaas_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -6133,7 +6195,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6145,7 +6207,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6158,7 +6220,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -6179,7 +6241,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6191,7 +6253,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6204,7 +6266,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{83}
+	return file_slimfaas_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -6239,7 +6301,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6251,7 +6313,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6264,7 +6326,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{84}
+	return file_slimfaas_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -6293,7 +6355,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6305,7 +6367,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6318,7 +6380,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{85}
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -6354,7 +6416,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6366,7 +6428,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6379,7 +6441,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -6420,7 +6482,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6432,7 +6494,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6445,7 +6507,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -6538,7 +6600,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6550,7 +6612,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6563,7 +6625,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -6707,7 +6769,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6719,7 +6781,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6732,7 +6794,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -6787,7 +6849,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6799,7 +6861,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6812,7 +6874,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -6839,7 +6901,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6851,7 +6913,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6864,7 +6926,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -6893,7 +6955,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6905,7 +6967,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6918,7 +6980,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -7003,7 +7065,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7015,7 +7077,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7028,7 +7090,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -7061,7 +7123,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7073,7 +7135,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7086,7 +7148,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -7106,7 +7168,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7118,7 +7180,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7131,7 +7193,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -7159,7 +7221,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7171,7 +7233,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7184,7 +7246,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -7227,7 +7289,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7239,7 +7301,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7252,7 +7314,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -7332,7 +7394,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7344,7 +7406,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7357,7 +7419,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -7415,7 +7477,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7427,7 +7489,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7440,7 +7502,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -7537,7 +7599,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7549,7 +7611,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7562,7 +7624,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -7582,7 +7644,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7594,7 +7656,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7607,7 +7669,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -7629,7 +7691,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7641,7 +7703,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7654,7 +7716,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -7697,7 +7759,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7709,7 +7771,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7722,7 +7784,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -7759,7 +7821,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7771,7 +7833,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7784,7 +7846,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -7827,7 +7889,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7839,7 +7901,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7852,7 +7914,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -7892,7 +7954,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7904,7 +7966,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7917,7 +7979,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -7977,7 +8039,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7989,7 +8051,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8002,7 +8064,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -8060,7 +8122,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8072,7 +8134,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8085,7 +8147,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -8123,7 +8185,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8135,7 +8197,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8148,7 +8210,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -8584,7 +8646,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x17trusts_other_namespaces\x18\v \x01(\bR\x15trustsOtherNamespaces\x12\x1c\n" +
 	"\tobstacles\x18\f \x03(\tR\tobstacles\x12\x18\n" +
 	"\aawaited\x18\r \x03(\tR\aawaited\x12\x12\n" +
-	"\x04idle\x18\x0e \x01(\bR\x04idle\"\xc8\x02\n" +
+	"\x04idle\x18\x0e \x01(\bR\x04idle\"\xfa\x02\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -8596,7 +8658,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\twas_ready\x18\b \x01(\bR\bwasReady\x12%\n" +
 	"\x0eshared_address\x18\t \x01(\bR\rsharedAddress\x12,\n" +
 	"\astartup\x18\n" +
-	" \x01(\v2\x12.slimfaas.v1.ProbeR\astartup\"\xee\x01\n" +
+	" \x01(\v2\x12.slimfaas.v1.ProbeR\astartup\x120\n" +
+	"\x06worker\x18\v \x01(\v2\x18.slimfaas.v1.WorkerPlaceR\x06worker\";\n" +
+	"\vWorkerPlace\x12\x12\n" +
+	"\x04edge\x18\x01 \x01(\tR\x04edge\x12\x18\n" +
+	"\asession\x18\x02 \x01(\x04R\asession\"\xee\x01\n" +
 	"\x05Probe\x12*\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x16.slimfaas.v1.ProbeKindR\x04kind\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -8879,7 +8945,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -8969,38 +9035,39 @@ var file_slimfaas_proto_goTypes = []any{
 	(*Version)(nil),              // 85: slimfaas.v1.Version
 	(*FunctionRecord)(nil),       // 86: slimfaas.v1.FunctionRecord
 	(*Replica)(nil),              // 87: slimfaas.v1.Replica
-	(*Probe)(nil),                // 88: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 89: slimfaas.v1.TableDigest
-	(*PullRequest)(nil),          // 90: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 91: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 92: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 93: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 94: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 95: slimfaas.v1.LoadReport
-	(*FunctionLoad)(nil),         // 96: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 97: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 98: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 99: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 100: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 101: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 102: slimfaas.v1.Attempts
-	(*WorkCount)(nil),            // 103: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 104: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 105: slimfaas.v1.DemandReport
-	(*LateSchedule)(nil),         // 106: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 107: slimfaas.v1.FunctionDemand
-	(*FactsChanged)(nil),         // 108: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 109: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 110: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 111: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 112: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 113: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 114: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 115: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 116: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 117: slimfaas.v1.EventResult
-	nil,                          // 118: slimfaas.v1.Probe.HeadersEntry
-	(*StoredRequest)(nil),        // 119: slimfaas.v1.StoredRequest
+	(*WorkerPlace)(nil),          // 88: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 89: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 90: slimfaas.v1.TableDigest
+	(*PullRequest)(nil),          // 91: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 92: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 93: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 94: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 95: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 96: slimfaas.v1.LoadReport
+	(*FunctionLoad)(nil),         // 97: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 98: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 99: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 100: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 101: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 102: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 103: slimfaas.v1.Attempts
+	(*WorkCount)(nil),            // 104: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 105: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 106: slimfaas.v1.DemandReport
+	(*LateSchedule)(nil),         // 107: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 108: slimfaas.v1.FunctionDemand
+	(*FactsChanged)(nil),         // 109: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 110: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 111: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 112: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 113: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 114: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 115: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 116: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 117: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 118: slimfaas.v1.EventResult
+	nil,                          // 119: slimfaas.v1.Probe.HeadersEntry
+	(*StoredRequest)(nil),        // 120: slimfaas.v1.StoredRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	11,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -9070,79 +9137,80 @@ var file_slimfaas_proto_depIdxs = []int32{
 	85,  // 64: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
 	87,  // 65: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
 	6,   // 66: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	88,  // 67: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	88,  // 68: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	7,   // 69: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	118, // 70: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	85,  // 71: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	85,  // 72: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	89,  // 73: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	86,  // 74: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	87,  // 75: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	86,  // 76: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	85,  // 77: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	96,  // 78: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	104, // 79: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	103, // 80: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	103, // 81: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	98,  // 82: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	97,  // 83: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	100, // 84: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	85,  // 85: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	107, // 86: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	72,  // 87: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	106, // 88: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	111, // 89: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	119, // 90: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	115, // 91: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	117, // 92: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	9,   // 93: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	28,  // 94: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	26,  // 95: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	48,  // 96: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	50,  // 97: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	56,  // 98: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	58,  // 99: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	60,  // 100: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	52,  // 101: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	54,  // 102: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	63,  // 103: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	69,  // 104: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	70,  // 105: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	36,  // 106: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	90,  // 107: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	73,  // 108: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	75,  // 109: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	76,  // 110: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	77,  // 111: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	79,  // 112: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	81,  // 113: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	10,  // 114: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	29,  // 115: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	27,  // 116: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	49,  // 117: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	51,  // 118: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	57,  // 119: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	59,  // 120: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	61,  // 121: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	53,  // 122: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	55,  // 123: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	64,  // 124: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	105, // 125: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	71,  // 126: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	37,  // 127: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	91,  // 128: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	74,  // 129: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	78,  // 130: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	78,  // 131: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	78,  // 132: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	80,  // 133: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	82,  // 134: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	114, // [114:135] is the sub-list for method output_type
-	93,  // [93:114] is the sub-list for method input_type
-	93,  // [93:93] is the sub-list for extension type_name
-	93,  // [93:93] is the sub-list for extension extendee
-	0,   // [0:93] is the sub-list for field type_name
+	89,  // 67: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	89,  // 68: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	88,  // 69: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	7,   // 70: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	119, // 71: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	85,  // 72: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	85,  // 73: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	90,  // 74: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	86,  // 75: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	87,  // 76: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	86,  // 77: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	85,  // 78: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	97,  // 79: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	105, // 80: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	104, // 81: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	104, // 82: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	99,  // 83: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	98,  // 84: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	101, // 85: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	85,  // 86: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	108, // 87: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	72,  // 88: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	107, // 89: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	112, // 90: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	120, // 91: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	116, // 92: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	118, // 93: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	9,   // 94: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	28,  // 95: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	26,  // 96: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	48,  // 97: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	50,  // 98: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	56,  // 99: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	58,  // 100: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	60,  // 101: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	52,  // 102: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	54,  // 103: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	63,  // 104: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	69,  // 105: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	70,  // 106: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	36,  // 107: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	91,  // 108: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	73,  // 109: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	75,  // 110: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	76,  // 111: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	77,  // 112: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	79,  // 113: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	81,  // 114: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	10,  // 115: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	29,  // 116: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	27,  // 117: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	49,  // 118: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	51,  // 119: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	57,  // 120: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	59,  // 121: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	61,  // 122: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	53,  // 123: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	55,  // 124: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	64,  // 125: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	106, // 126: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	71,  // 127: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	37,  // 128: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	92,  // 129: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	74,  // 130: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	78,  // 131: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	78,  // 132: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	78,  // 133: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	80,  // 134: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	82,  // 135: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	115, // [115:136] is the sub-list for method output_type
+	94,  // [94:115] is the sub-list for method input_type
+	94,  // [94:94] is the sub-list for extension type_name
+	94,  // [94:94] is the sub-list for extension extendee
+	0,   // [0:94] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -9187,14 +9255,14 @@ func file_slimfaas_proto_init() {
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[103].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[104].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   111,
+			NumMessages:   112,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -73,6 +73,7 @@ type Dispatcher interface {
 	Deliver(ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, cut func()) error
 	Heartbeat(session uint64, incarnation string) (live bool, err error)
 	Callback(id command.ID, function string, success bool) (f command.Finish, found bool, err error)
+	Result(id command.ID, function string, status uint32) (f command.Finish, running bool, err error)
 	Demand() (*wire.DemandReport, error)
 	// Reserve keeps a run slot for a call that is being accepted, to be settled with the result of its grant; nil: it takes its turn.
 	Reserve(id command.ID, function string, session uint64) *dispatch.Reservation
@@ -86,6 +87,8 @@ type Config struct {
 	Dispatcher Dispatcher
 	Table      *table.Table
 	Tokens     map[string]string // role → token
+	// WorkerFunctionsKept is how long a function stays in the table after its last worker has left.
+	WorkerFunctionsKept time.Duration
 	// MaxUnfinished calls in the queue, all functions together; over it accepts are refused. 0: no limit.
 	MaxUnfinished uint64
 	// SharePercent of the calls, the bytes and the idempotency keys is what one function may have at most, and what callers from outside
@@ -108,6 +111,7 @@ type Server struct {
 	waiters waiters
 
 	instants instants
+	watchers watchers
 }
 
 var (
@@ -132,6 +136,7 @@ func (s *Server) Handler(admin *Admin) http.Handler {
 	mux.Handle(wireconnect.NewQueueServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewTableServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewJobServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewWorkerServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewLogServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewAskServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewStatsServiceHandler(s, options...))

@@ -106,6 +106,10 @@ var allowed = map[string][]string{
 	wireconnect.JobServiceListSchedulesProcedure: {RoleEdge},
 	wireconnect.JobServiceWorkProcedure:          {RoleScaler},
 
+	wireconnect.WorkerServiceChangeWorkersProcedure: {RoleEdge},
+	wireconnect.WorkerServiceEndWorkerCallProcedure: {RoleEdge},
+	wireconnect.WorkerServiceWatchWorkersProcedure:  {RoleScaler},
+
 	wireconnect.LogServiceReadProcedure:     {RoleEdge},
 	wireconnect.AskServiceAskProcedure:      {RoleEdge},
 	wireconnect.StatsServiceHandInProcedure: {RoleEdge, RoleScaler}, // and edges report calls only: checkReport

@@ -74,6 +74,7 @@ type App struct {
 	table      *table.Table
 	follower   *table.Follower
 	puller     *api.Puller
+	service    *api.Server
 	dispatcher *dispatch.Dispatcher
 	api        *serve.Server
 	admin      *serve.Server
@@ -139,7 +140,8 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	})
 	service := api.New(api.Config{
 		Name: c.Name, Node: cluster, Dispatcher: a.dispatcher, Table: a.table, Tokens: a.secrets.tokens,
-		MaxUnfinished: c.MaxUnfinished, SharePercent: c.SharePercent, MaxKeys: c.MaxKeys,
+		WorkerFunctionsKept: c.OrphanDeadAfter,
+		MaxUnfinished:       c.MaxUnfinished, SharePercent: c.SharePercent, MaxKeys: c.MaxKeys,
 		MaxUploadBytes: c.MaxUploadBytes, StatsBytes: c.StatsBytes, Log: a.log,
 		ReadLog: func(ctx context.Context, what *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
 			return a.puller.Read(ctx, what, send)
@@ -154,6 +156,9 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.node.OnChange(service.Changed)
 	a.node.OnLeading(a.dispatcher.Lead)
 	a.node.OnLeading(a.install)
+	a.node.OnChange(service.WorkersChanged)
+	a.node.OnLeading(service.LeadWorkers)
+	a.service = service
 
 	a.api = serve.New(serve.Options{Name: "api", Handler: service.Handler(admin), Log: a.log, MaxStreams: maxStreams, TLS: links.api})
 	if err := a.api.Listen(ctx, c.APIAddress); err != nil {
@@ -264,6 +269,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	cancel()
 	a.dispatcher.Drain()
+	a.service.Drain()
 	trafficErr := traffic.stop()
 	if trafficErr != nil {
 		a.log.Warn("the API did not drain", "err", trafficErr)

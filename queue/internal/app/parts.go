@@ -116,6 +116,12 @@ func describe(e *table.Entry) (dispatch.Function, bool) {
 	for _, r := range e.Record.GetReplicas() {
 		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY && r.GetName() != "" && len(r.GetName()) <= maxReplicaName {
 			f.Ready = append(f.Ready, r.GetName())
+			if at := r.GetWorker(); at != nil {
+				if f.Holders == nil {
+					f.Holders = map[string]uint64{}
+				}
+				f.Holders[r.GetName()] = at.GetSession()
+			}
 		}
 	}
 	return f, true

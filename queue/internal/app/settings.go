@@ -62,7 +62,7 @@ type Keep struct {
 	MaxUploadBytes  uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"How many bytes of bodies over 1 MiB may be here before their calls are accepted, all edges together; over it they are refused (429). Callers from outside without a key are refused from QUEUE_SHARE_PERCENT of it on. 0: no limit."`
 	UploadIdle      time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"A body of which no further part comes for so long, and whose edge lives, is dropped."`
 	StatsBytes      int64         `env:"STATS_BYTES" envDefault:"33554432" doc:"How many bytes the statistics of the last hour and the last week may have; over it the oldest steps go. A function that never rests needs 40 KiB. 0: none are kept."`
-	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead."`
+	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead. A function of workers is gone so long after its last worker has left."`
 }
 
 // Guard says how far this node trusts the other nodes and its disk.

@@ -92,6 +92,9 @@ func (o *assigner) grants(now time.Time, limit int) []*pending {
 			}
 			continue // the queue is looked at again when a slot is free or the table changes
 		}
+		if holder := o.holder(l, replica); holder != nil {
+			s = holder
+		}
 		l.due.Pop()
 		l.take(replica)
 		s.load++

@@ -25,6 +25,9 @@ func (o *assigner) reserve(id command.ID, function string, session uint64, now t
 	if !ok {
 		return nil
 	}
+	if holder := o.holder(l, replica); holder != nil && holder != s {
+		return nil
+	}
 	l.take(replica)
 	s.load++
 	p := &pending{place: place{id: id}, functionQueue: l, replica: replica, session: s, spec: l.Spec, direct: true}

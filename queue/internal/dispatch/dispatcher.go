@@ -336,6 +336,18 @@ func (d *Dispatcher) Callback(id command.ID, function string, success bool) (f c
 	return f, found, nil
 }
 
+// Result judges the status that a worker has sent for a call. If an attempt of the call is under way, running is true
+// and the command ends that attempt. Otherwise only the command's outcome means anything.
+func (d *Dispatcher) Result(id command.ID, function string, status uint32) (f command.Finish, running bool, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.assigner == nil {
+		return f, false, ErrNotLeading
+	}
+	f, running = d.assigner.workerResult(id, function, status, time.Now())
+	return f, running, nil
+}
+
 // Demand returns the demand of every function that has calls.
 func (d *Dispatcher) Demand() (*wire.DemandReport, error) {
 	d.mu.Lock()

@@ -14,6 +14,8 @@ type Function struct {
 	Name  string
 	Spec  *function.Specification // nil: the function is not in the table
 	Ready []string                // replicas that may be called, in the table's order
+	// Holders has, for each replica that is a worker, the session of the edge with the worker's connection.
+	Holders map[string]uint64
 }
 
 // place is a call that waits in a function's queue. A place takes only 24 bytes, because a million

@@ -9,10 +9,11 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 )
 
 // kinds are the durable kinds of this program beside calls. A new one is a line here (docs/extending.md).
-var kinds = []fsm.Kind{job.Kind, stats.Kind}
+var kinds = []fsm.Kind{job.Kind, stats.Kind, worker.Kind}
 
 // ErrNotYet says that nothing was handed over, because a member of the cluster runs a program that does not know this kind of command.
 var ErrNotYet = errors.New("not handed over: a member of the cluster runs a release that does not know this command yet")
