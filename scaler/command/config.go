@@ -121,7 +121,7 @@ func (c *config) orchestrator(options *app.Options) error {
 	if err != nil {
 		return fmt.Errorf("%sORCHESTRATOR=%s: %w", prefix, kubernetes, err)
 	}
-	options.Orchestrator = driver
+	options.Orchestrator, options.Namespace = driver, driver.Namespace()
 	options.Elect = driver.Elector(options.Name + "_" + rand.Text()).Run
 	return nil
 }

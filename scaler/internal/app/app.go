@@ -52,6 +52,8 @@ type Options struct {
 	Orchestrator orchestrator.Orchestrator
 	// Local: functions are processes of this machine.
 	Local bool
+	// Namespace is that of SlimFaas. Empty: the orchestrator has a single namespace.
+	Namespace string
 	// Hosts says which namespaces may use which host names.
 	Hosts workload.HostRules
 	// NamespacesTrustEachOther makes replicas internal callers of functions in every namespace.
@@ -95,6 +97,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 	}
 	a.workloads = workload.New(time.Now, options.Log)
 	a.workloads.Hosts, a.workloads.NamespacesTrustEachOther = options.Hosts, options.NamespacesTrustEachOther
+	a.workloads.Namespace = options.Namespace
 	a.loads, a.demand = demand.NewLoads(), demand.NewQueue()
 
 	// The admin listener goes first: whoever asks whether this scaler is ready gets an answer from the start.
@@ -180,6 +183,7 @@ func (a *App) Run(ctx context.Context) error {
 	keep("the API", func(ctx context.Context) error { return a.api.Run(ctx, drainTime) })
 	keep("the watch of the orchestrator", func(ctx context.Context) error { return a.Orchestrator.Watch(ctx, a.workloads) })
 	keep("waking", a.waker.Run)
+	keep("the watch of workers", a.watchWorkers)
 	keep("the watch of jobs", a.jobs.Watch)
 	for range maxQuestions {
 		keep("explaining", a.explain)

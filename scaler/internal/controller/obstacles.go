@@ -28,6 +28,11 @@ func obstacles(f *workload.Function, refusing []string, unraised error) (all []s
 		if r.Phase != orchestrator.Ready || !slices.Contains(refusing, r.Name) || len(all) >= maxObstacles {
 			continue
 		}
+		if r.Worker != nil {
+			all = append(all, fmt.Sprintf("an edge cannot reach the worker %s at %q: the worker's edge has ended, "+
+				"or edges may not connect to each other's EDGE_PEER_ADDRESS", r.Name, r.Worker.Edge))
+			continue
+		}
 		port, by := uint32(f.Spec.Port), "" //nolint:gosec // 0 to 65535
 		if port == 0 && len(r.Ports) > 0 {
 			port = r.Ports[0]

@@ -106,6 +106,14 @@ type Replica struct {
 	WasReady bool
 	// Unplaced: there is no room for it (quota, scheduling). Asking for more would not help.
 	Unplaced bool
+	// Worker is set for a replica that has dialled in. No orchestrator runs such a replica, and it has no address.
+	Worker *Worker
+}
+
+// Worker names the edge that holds the connection of a worker.
+type Worker struct {
+	Edge    string // host:port at which other edges reach that edge
+	Session uint64
 }
 
 // Component is one of our own processes as the orchestrator sees it: edge-0, queue-1, scaler-0.

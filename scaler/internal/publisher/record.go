@@ -42,6 +42,9 @@ func Replica(spec *function.Specification, r *orchestrator.Replica) *wire.Replic
 		Name: r.Name, Host: r.Host, Ports: ports(spec, r.Ports), Detail: r.Detail, Instance: r.Instance, WasReady: r.WasReady,
 		SharedAddress: r.SharedAddress,
 	}
+	if w := r.Worker; w != nil {
+		one.Worker = &wire.WorkerPlace{Edge: w.Edge, Session: w.Session}
+	}
 	one.Probe, one.Startup = probes(spec, r)
 	switch r.Phase {
 	case orchestrator.Ready:

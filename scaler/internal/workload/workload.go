@@ -88,12 +88,15 @@ type Set struct {
 	Hosts HostRules
 	// NamespacesTrustEachOther: replicas are internal callers of functions in every namespace. Set it before the first workload.
 	NamespacesTrustEachOther bool
+	// Namespace is that of SlimFaas. Empty: the orchestrator has a single namespace. Set it before the first worker.
+	Namespace string
 
 	now func() time.Time
 	log *slog.Logger
 
 	mu         sync.Mutex
 	byKey      map[string]*Function
+	workers    map[string]*Function // the functions of workers, by name; nil: nobody has told of them
 	components map[string]bool
 	synced     bool
 	current    bool
@@ -161,6 +164,7 @@ func (f *Set) build() *View {
 			"a "+loser.Kind+" of the same name ("+loser.Key+") is ignored: the first of a name counts")
 		view.Functions[one.Name] = &marked
 	}
+	f.addWorkers(view.Functions)
 	f.hostOwners = f.Hosts.assignHosts(view.Functions, f.hostOwners)
 	return view
 }

@@ -1,0 +1,65 @@
+package workload_test
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
+	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func setOfWorkers(namespace string) (*workload.Set, *wire.WatchWorkersResponse) {
+	set := workload.New(time.Now, slog.New(slog.DiscardHandler))
+	set.Namespace = namespace
+	set.Reset([]orchestrator.Workload{{Key: "shop", Name: "shop", Namespace: "team", Kind: "StatefulSet"}}, nil)
+	list := &wire.WatchWorkersResponse{Workers: []*wire.Worker{
+		{Id: "b", Function: "thumbs", Edge: "10.0.0.1:5004", Session: 7, MaxMessage: 9},
+		{Id: "a", Function: "thumbs", MaxMessage: 5, Silent: true},
+	}}
+	for _, name := range []string{"thumbs", "shop", "shop.team"} {
+		list.Functions = append(list.Functions,
+			&wire.WorkerFunction{Name: name, Specification: function.Encode(function.Default())})
+	}
+	return set, list
+}
+
+func TestWorkersAreFunctionsThatTakeNoWorkloadsName(t *testing.T) {
+	for own, want := range map[string]string{"slimfaas": "slimfaas", "": "team"} {
+		set, list := setOfWorkers(own)
+		set.Workers(list)
+		view := set.View()
+		f := view.Functions["thumbs"]
+		if len(view.Functions) != 2 || view.Functions["shop"].Kind != "StatefulSet" {
+			t.Errorf("the functions are %v", view.Functions)
+		}
+		if !f.Fixed || f.Wanted != 2 || f.Ready() != 1 || f.Spec.MaxMessage != 5 || f.Namespace != want ||
+			f.TrustsOtherNamespaces != (own == "") {
+			t.Errorf("with the namespace %q: %+v", own, f)
+		}
+		if set.Workers(list); set.View() != view {
+			t.Error("the same workers make a new view")
+		}
+	}
+}
+
+func TestANewLeaderKeepsWorkersUntilTheQueueAnswers(t *testing.T) {
+	record := func(set *workload.Set) *wire.FunctionRecord {
+		return publisher.Record(set.View().Functions["thumbs"], 2, "", nil, func(string, string) bool { return false })
+	}
+	before, list := setOfWorkers("slimfaas")
+	before.Workers(list)
+	after, _ := setOfWorkers("slimfaas")
+	if after.InheritWorkers([]*wire.FunctionRecord{record(before)}); !proto.Equal(record(after), record(before)) {
+		t.Errorf("inherited %v, want %v", record(after), record(before))
+	}
+	after.Workers(&wire.WatchWorkersResponse{})
+	if after.InheritWorkers([]*wire.FunctionRecord{record(before)}); after.View().Functions["thumbs"] != nil {
+		t.Error("an old table counts for more than the queue")
+	}
+}
