@@ -53,6 +53,7 @@ var homes = map[string][]string{
 	"github.com/fsnotify/fsnotify":          {"deploy/local/internal/changes"},
 	"github.com/git-pkgs/gitignore":         {"deploy/local/internal/changes"},
 	"golang.org/x/text":                     {"deploy/local/internal/detect"},
+	"github.com/gorilla/websocket":          {"edge/internal/worker", "deploy/local/demo-function", "integration/dialin"},
 	"golang.org/x/term":                     {"shared/cli"},
 	"k8s.io/client-go":                      {"scaler/internal/orchestrator/kube"},
 	"github.com/robfig/cron":                {"shared/cron"},
@@ -73,7 +74,7 @@ var pure = []string{
 	"queue/internal/slots", "scaler/internal/decide", "scaler/internal/decide/scale",
 	"scaler/internal/orchestrator/docker/plan", "edge/internal/access", "edge/internal/route", "edge/internal/gate",
 	"edge/internal/head", "edge/internal/pace", "edge/internal/trouble", "shared/function", "shared/typed",
-	"shared/printable", "shared/ledger/backoff",
+	"shared/printable", "shared/ledger/backoff", "edge/internal/worker/protocol",
 }
 
 // kinds are the durable kinds of the queue, each a package below this path. They are pure, too.

@@ -23,6 +23,7 @@ type config struct {
 	Traffic  app.Traffic
 	Sync     app.Sync
 	Async    app.Async
+	Workers  app.Workers
 	Drain    app.Drain
 }
 
@@ -34,6 +35,7 @@ type identityConfig struct {
 func (c *config) options() (app.Options, error) {
 	o := app.Options{
 		Name: c.Identity.Name, Listen: c.Listen, Neighbor: c.Neighbor, Access: c.Access, Traffic: c.Traffic, Sync: c.Sync, Async: c.Async, Drain: c.Drain,
+		Workers: c.Workers,
 	}
 	if o.Name == "" {
 		host, err := os.Hostname()

@@ -198,6 +198,14 @@ func (k *Keys) Version() Version {
 	return Version{k.current.Load()}
 }
 
+// Holder names the holder of a key; empty: it is no key.
+func (k *Keys) Holder(key string) (name string) {
+	if k != nil && key != "" {
+		name, _ = k.holder(key)
+	}
+	return name
+}
+
 func (k *Keys) holder(key string) (name string, ok bool) {
 	if len(key) > longest {
 		return "", false

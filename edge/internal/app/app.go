@@ -36,6 +36,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/trouble"
 	"github.com/slimfaas/slimfaas/edge/internal/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
+	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -57,6 +58,7 @@ type Options struct {
 	Traffic  Traffic
 	Sync     Sync
 	Async    Async
+	Workers  Workers
 	Drain    Drain
 	Rules    access.Rules // by which callers are told apart
 }
@@ -91,9 +93,12 @@ type App struct {
 	waiting   call.WaitingPage
 	feed      *live.Feed
 	checker   *live.Checker
+	workers   *worker.Hub
+	toPeers   *upstream.Pool         // of connections to other edges
+	reachedAt atomic.Pointer[string] // by other edges; nil: not known yet
 
 	public, internal, admin *serve.Server
-	sockets                 *serve.Server // of WebSocket clients
+	sockets, peers          *serve.Server // of workers, and of other edges that call these workers
 	stopping                atomic.Bool
 	ending                  chan struct{} // closed when no new requests are taken any more
 }
@@ -157,7 +162,11 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 	a.client = queueclient.New(queueclient.Options{Endpoints: o.Neighbor.QueueAPI, Token: token, Name: o.Name, TLS: queue, Log: a.log})
 	a.functions = replica.NewSet(a.loads)
 	a.upstream = upstream.New()
-	a.forwarder = forward.New(a.upstream, a.log)
+	carrier, err := a.makeWorkers(token)
+	if err != nil {
+		return nil, err
+	}
+	a.forwarder = forward.New(carrier, a.log)
 	a.forwarder.CallerIdle = o.Sync.callerIdle()
 	a.wakes = metrics.NewWakes()
 	a.waker = wake.New(wake.Options{
@@ -167,7 +176,7 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 	a.functions.Woken = a.waker.Look
 	a.deliverer = async.New(async.Options{
 		Name: o.Name, Address: o.Listen.Internal, MaxHeld: o.Async.held(), MaxBytes: o.Async.MaxHeldBytes, Drain: o.Drain.Limit,
-		Open: a.open, Do: a.do, ReadBody: a.readBody, Replicas: a.functions, By: a.upstream, Log: a.log, Tracer: a.tracer, Recent: a.recent,
+		Open: a.open, Do: a.do, ReadBody: a.readBody, Replicas: a.functions, By: carrier, Log: a.log, Tracer: a.tracer, Recent: a.recent,
 	})
 	a.functions.SlotsChanged = a.deliverer.SlotsChanged
 	a.roster = &events.Roster{
@@ -175,7 +184,7 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 		Publish: func(m *wire.EdgeHello) error { return a.bus.Publish(wire.SubjectEdgeHello, m) },
 	}
 	a.publisher = events.NewPublisher(events.Options{
-		Functions: a.functions, By: a.upstream, Awake: a.awake, Concurrency: o.Async.EventConcurrency, Bus: a.bus, Roster: a.roster, Drain: o.Drain.Limit, Recent: a.recent, Log: a.log,
+		Functions: a.functions, By: carrier, Awake: a.awake, Concurrency: o.Async.EventConcurrency, Bus: a.bus, Roster: a.roster, Drain: o.Drain.Limit, Recent: a.recent, Log: a.log,
 	})
 	a.reporter = &load.Reporter{
 		Tracker: a.loads, Edge: o.Name, Incarnation: a.deliverer.Incarnation(), Epoch: a.functions.Epoch,
@@ -255,6 +264,7 @@ func (a *App) changed(e *table.Entry) {
 	before := a.functions.Epoch()
 	a.functions.Apply(e.Record, e.Spec)
 	a.deliverer.Changed(e.Record.GetName())
+	a.workers.Changed(e.Record)
 	a.proxies.look(e.Record)
 	if e.Err != nil {
 		a.log.Warn("a function's specification cannot be read; defaults are used", "fn", e.Record.GetName(), "err", e.Err)
@@ -270,7 +280,7 @@ func (a *App) rule() quota.Rule {
 }
 
 // Run runs until ctx ends, or something that cannot be mended does, and drains. The order of the stop: readiness off, a wait
-// for balancers, no new connections, requests under way, events, deliveries and with them the session (a live session is what
+// for balancers, no new connections, requests under way and workers, events, deliveries and with them the session (a live session is what
 // keeps scalers from shrinking under our calls), a last load report, then the plumbing, the bus last.
 func (a *App) Run(ctx context.Context) error {
 	a.log.Info("edge running", "public", a.public.Addr().String(), "internal", a.internal.Addr().String(), "admin", a.admin.Addr().String())
@@ -315,8 +325,12 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	plumbing.Go(func() error { return a.admin.Run(broken, time.Second) })
 	if a.sockets.Addr() != nil {
-		plumbing.Go(func() error { return a.sockets.Run(broken, time.Second) })
+		watch(&traffic, func() error { return a.sockets.Run(serving, time.Second) })
 	}
+	if a.peers.Addr() != nil {
+		watch(&delivery, func() error { return a.peers.Run(delivering, a.options.Drain.Limit) })
+	}
+	watch(&traffic, func() error { a.workers.Run(serving); return nil })
 	report.Go(func() error {
 		sums.Run(reporting, a.functions, stats.NewOutbox(a.client.HandIn, a.bus, a.log))
 		return nil
@@ -407,7 +421,8 @@ func (a *App) Close() {
 	a.bus.Close()
 	a.client.Close()
 	a.upstream.Close()
-	for _, s := range []*serve.Server{a.public, a.internal, a.sockets, a.admin} {
+	a.toPeers.Close()
+	for _, s := range []*serve.Server{a.public, a.internal, a.sockets, a.peers, a.admin} {
 		s.Close()
 	}
 	if err := a.tracer.Close(); err != nil {

@@ -46,7 +46,7 @@ func (a *App) listeners() {
 		Events:   a.publisher.Published,
 		Shares:   a.publisher.Shares,
 	})
-	registry.MustRegister(a.wakes, metrics.Troubles(a.checker.Troubles))
+	registry.MustRegister(a.wakes, metrics.Troubles(a.checker.Troubles), metrics.Workers(a.workers.Connected))
 	exposition := obs.Handler(registry, a.log)
 
 	if o.Traffic.Limit {
@@ -96,7 +96,10 @@ func (a *App) listeners() {
 		ListSchedules: a.client.ListJobSchedules, Polls: polls, Log: a.log,
 	})
 	api.HandleLogs(httpapi.Logs{Read: a.client.ReadLog, GetRun: a.client.GetJobRun, Polls: polls, Ending: a.ending, Log: a.log})
-	api.HandleEvents(httpapi.Events{Publish: a.publisher.Publish, Budget: message.NewBudget(o.Async.Taking, o.Async.TakingBytes, rule), MaxBody: o.Async.EventMaxBody})
+	api.HandleEvents(httpapi.Events{
+		Publish: a.publisher.Publish, MaxMessage: a.publisher.MaxMessage,
+		Budget: message.NewBudget(o.Async.Taking, o.Async.TakingBytes, rule), MaxBody: o.Async.EventMaxBody,
+	})
 	api.HandleOperator(httpapi.Operator{
 		Ask: a.ask, Do: a.do, Cluster: a.client.Cluster, Facts: a.client.Facts, Digest: a.digest,
 		MaxReplicas: o.Async.MaxReplicas, Log: a.log,
@@ -136,17 +139,21 @@ func (a *App) listeners() {
 		public.TLS = a.site.Config()
 	}
 	a.public, a.internal = serve.New(public), serve.New(internal)
-	a.sockets = serve.New(serve.Options{Name: "websocket", Handler: httpapi.WebSocketClients(), Log: a.log, HTTP1Only: true, MaxConns: o.Listen.MaxConnections})
+	dialIn := httpapi.Workers{Accept: a.workers.Accept, Open: o.Workers.Open, OnPublic: o.Workers.OnPublic}
+	a.sockets = serve.New(serve.Options{
+		Name: "websocket", Handler: api.HandleWorkers(dialIn), Log: a.log, HTTP1Only: true, TLS: public.TLS,
+		MaxConns: public.MaxConns, MaxPerAddress: public.MaxPerAddress, Unlimited: public.Unlimited,
+	})
 	a.admin = serve.New(serve.Options{
 		Name: "admin", Handler: serve.Admin{Ready: a.ready, Metrics: exposition, Profile: o.Listen.Profile}.Handler(), Log: a.log, HTTP1Only: true,
 	})
 }
 
-// Listen opens the listeners. The address for WebSocket clients may be taken: an earlier release had none, so two edges on one
-// machine can have the same, and all that callers are told there is that such clients cannot connect yet.
+// Listen opens the listeners. The address for workers may be taken: an earlier release had none, so two edges on one
+// machine can have the same.
 func (a *App) Listen(ctx context.Context) error {
 	var sockets error
-	if address := a.options.Listen.webSocket(); address != "" {
+	if address := a.options.webSocket(); address != "" {
 		sockets = a.sockets.Listen(ctx, address)
 		if errors.Is(sockets, syscall.EADDRINUSE) {
 			a.log.Warn("another program has the address for WebSocket clients, so this edge does not answer them; "+
@@ -156,6 +163,7 @@ func (a *App) Listen(ctx context.Context) error {
 	}
 	return errors.Join(
 		sockets,
+		a.listenForPeers(ctx),
 		a.public.Listen(ctx, a.options.Listen.Public),
 		a.internal.Listen(ctx, a.options.Listen.Internal),
 		a.admin.Listen(ctx, a.options.Listen.Admin),

@@ -20,7 +20,7 @@ const settingsPrefix = "EDGE_"
 type Listen struct {
 	Public           string        `env:"PUBLIC_ADDRESS" envDefault:":5000" doc:"Address of the public HTTP listener (HTTP/1.1, and HTTP/2 by prior knowledge)."`
 	Internal         string        `env:"INTERNAL_ADDRESS" envDefault:":5001" doc:"Address of the internal HTTP listener: the public routes, explain, scale, cluster, dead letters. Every caller is still checked."`
-	WebSocket        string        `env:"WEBSOCKET_ADDRESS" envDefault:":5003" doc:"Address for WebSocket clients, which are functions that connect to SlimFaas. They are not built yet: every request there is answered 501 and told what to do meanwhile. none: nothing listens there."`
+	WebSocket        string        `env:"WEBSOCKET_ADDRESS" envDefault:":5003" doc:"Address at which workers dial in. none: nothing listens there."`
 	Admin            string        `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Address of /metrics, /health and /ready."`
 	Published        []string      `env:"PUBLISHED_PORTS" doc:"At which ports of their machine people reach the listeners, comma list as for docker run -p: 30021:5000,30031:5001. With it the port of the functions leads to the live page, and commands on the page name the right port. It opens no port and gives no right. The local stack, docker-compose.yaml and the all-in-one container set it."`
 	TLSCertFile      string        `env:"TLS_CERT_FILE" doc:"Certificate of the public listener, PEM, with what lies between it and its authority. With it and EDGE_TLS_KEY_FILE the listener speaks TLS (1.2 and 1.3, HTTP/1.1 and HTTP/2) and nothing else; both files are read again when they change. Empty: no TLS."`
@@ -190,14 +190,6 @@ func (c *Listen) publicPort() int {
 // limits of a request's head.
 func (c *Listen) limits() gate.Limits {
 	return gate.Limits{Header: c.MaxHeaderBytes, URI: c.MaxURIBytes}
-}
-
-// webSocket is where WebSocket clients are answered; empty: nowhere.
-func (c *Listen) webSocket() string {
-	if c.WebSocket == "none" {
-		return ""
-	}
-	return c.WebSocket
 }
 
 // held is how many attempts this edge has under way at most; 0: it delivers nothing.

@@ -107,7 +107,7 @@ type connection struct {
 // New returns a Deliverer with a new incarnation.
 func New(opts Options) *Deliverer {
 	return &Deliverer{
-		opts: opts, incarnation: uuid.NewString(), transport: message.Transport{By: opts.By},
+		opts: opts, incarnation: uuid.NewString() + wire.KnowsWorkers, transport: message.Transport{By: opts.By},
 		answers: message.NewBudget(math.MaxInt64, opts.MaxBytes, quota.Rule{Percent: 100}),
 		opened:  make(chan struct{}), held: map[key]*attempt{}, expected: map[callid.ID]struct{}{}, listeners: map[string]map[notify.Signal]struct{}{},
 	}

@@ -88,6 +88,9 @@ func (d *Deliverer) send(ctx context.Context, a *attempt, lease *replica.Lease, 
 		if message.Unreachable(err) {
 			lease.Unreachable(errors.Is(err, syscall.ECONNREFUSED))
 		}
+		if message.Unreachable(err) && lease.Function.OfWorkers() {
+			return released(a, "the worker has left its edge, or cannot be reached")
+		}
 		if dialing, ok := errors.AsType[*upstream.DialError](err); ok && dialing.Timeout() && !lease.Usable() {
 			// A server that does one thing at a time may be too busy for its health checks, too.
 			return released(a, "the replica was busy, and ceased to be ready before it took the connection")

@@ -22,6 +22,7 @@ type delivery struct {
 	f         *replica.Function // nil: this edge does not know it, and run is not called
 	function  string
 	replica   string
+	event     string
 	retry     retry
 	open      chan struct{} // one place per open call
 	request   *wire.StoredRequest
@@ -110,7 +111,7 @@ func (d *delivery) attempt(ctx context.Context) (again bool) {
 	defer cancel()
 	d.result.Tries++
 	began := time.Now()
-	answer, err := d.publisher.transport.Send(ctx, message.To(lease), d.sent(), nil)
+	answer, err := d.publisher.transport.Send(ctx, message.To(lease), d.sent(), d.mark())
 	d.f.Calls.Count(tally.Event, tally.ClassOf(answer.Status), time.Since(began)) // without an answer there is no status
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		d.f.Outcomes.Note(answer.Status)

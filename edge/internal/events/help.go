@@ -96,6 +96,7 @@ func (p *Publisher) help(ctx context.Context, o offer) {
 		for _, name := range t.GetReplicas() {
 			left++
 			d := newDelivery(p, f, t.GetFunction(), name, retryOf(t), open, o.share.GetRequest())
+			d.event = o.share.GetEvent()
 			d.anonymous = t.GetWithoutCredentials()
 			calls.Go(func() {
 				if known {

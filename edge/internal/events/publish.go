@@ -168,7 +168,7 @@ func (p *Publisher) deliver(ctx context.Context, event string, subscribers []*re
 		retry := retryFrom(f.Spec().Configuration.DefaultPublish)
 		for _, r := range f.Ready() {
 			d := newDelivery(p, f, f.Name(), r.Name, retry, open, request)
-			d.anonymous = !credentials(f)
+			d.event, d.anonymous = event, !credentials(f)
 			lines[i], all = append(lines[i], d.result), append(all, d)
 		}
 		return all

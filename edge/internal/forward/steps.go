@@ -26,7 +26,7 @@ const (
 // suitsSteps says whether a call that has ended with this answer could have been made in Steps.
 func (x *exchange) suitsSteps(answer *http.Response) bool {
 	return x.body == nil && !answer.Close && answer.ContentLength >= 0 && answer.ContentLength < StepsAnswer &&
-		time.Since(x.Began) < StepsTime
+		time.Since(x.Began) < StepsTime && !x.lease.Function.OfWorkers()
 }
 
 // Steps is Serve for somebody who reads and writes the connections, as the event loop does. Request and answer are

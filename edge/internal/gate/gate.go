@@ -56,7 +56,7 @@ func Check(h Head, limits Limits) (route.Route, Refusal) {
 	if r.Family == route.Unknown {
 		return r, NotFound()
 	}
-	if r.Family.OfFunction() && !function.ValidName(r.Name) {
+	if r.Family.OfFunction() && !function.ValidName(strings.ToLower(r.Name)) { // workers are found in any case
 		return r, NotFound()
 	}
 	if r.Family.Takes(h.Method) {

@@ -37,7 +37,7 @@ func TestWhatIsRefused(t *testing.T) {
 		{"PRI", "*", nil, 405},
 		{"OPTIONS", "*", nil, 405},
 		{"TRACE", "/nowhere", nil, 404},
-		{"GET", "/function/Fib/x", nil, 404},
+		{"GET", "/function/fi$b/x", nil, 404},
 		{"GET", "/function/../x", nil, 404},
 		{"GET", "/function/%2e%2e/x", nil, 404},
 		{"GET", "/function/.fib/x", nil, 404},

@@ -533,9 +533,13 @@ func (a *API) insider(in *Request, f *replica.Function) bool {
 	return in.Caller.Internal || !in.Caller.Page && a.Functions.Trusts(in.Caller.Addr)
 }
 
-// Find looks a function up by exact name and, if there is no match, as name.namespace.
+// Find looks a function up by exact name and, if there is no match, as name.namespace. The name of a function of
+// workers is found in any case.
 func (a *API) Find(name string) (*replica.Function, bool) {
 	if f, ok := a.Functions.Get(name); ok {
+		return f, true
+	}
+	if f, ok := a.Functions.Get(strings.ToLower(name)); ok && f.OfWorkers() {
 		return f, true
 	}
 	dot := strings.LastIndexByte(name, '.')

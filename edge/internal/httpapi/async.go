@@ -115,7 +115,7 @@ func (o Async) accept(w http.ResponseWriter, r *http.Request, in *Request) {
 		return
 	}
 	options.From, options.Caller = o.api.sender(r, in)
-	if !o.mayDelay(w, options) {
+	if !o.mayDelay(w, options) || !fitsWorkers(w, r, in) {
 		return
 	}
 	share, err := o.Budget.Begin(in.Counted())

@@ -21,6 +21,8 @@ type Events struct {
 	// Publish starts the delivery of an event. permitted is false when no subscriber may be reached by this caller. ended is
 	// called once, when the request is not needed any more.
 	Publish func(ctx context.Context, event string, from access.Caller, credentials bool, request *wire.StoredRequest, ended func()) (report <-chan []*wire.EventResult, permitted bool, err error)
+	// MaxMessage is the largest message that the subscribed workers take, in bytes; 0: there are no such workers.
+	MaxMessage func(event string, from access.Caller) int64
 	// Budget bounds the events under way at a time. MaxBody bounds each body, in bytes.
 	Budget  *message.Budget
 	MaxBody int64
@@ -55,7 +57,7 @@ func (o Events) publish(w http.ResponseWriter, r *http.Request, in *Request) {
 		return
 	}
 	body, ok := readBody(w, r, in.limit, share)
-	if !ok {
+	if !ok || !o.reachesWorkers(w, r, in, int64(len(body))) {
 		share.Release()
 		return
 	}

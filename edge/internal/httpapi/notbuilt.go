@@ -1,18 +1,12 @@
 package httpapi
 
-import (
-	"net/http"
-
-	"github.com/slimfaas/slimfaas/edge/internal/route"
-)
+import "net/http"
 
 // notBuilt maps a route's first segment to a text about an upstream feature that is not built yet.
 // The text says what to use meanwhile.
 var notBuilt = map[string]string{
 	"data": "The store for sets and files is not built yet. Until it is, keep data in a database or an object store of your own. " +
 		"Dead letters are at /dead-letters/{function} of the internal port.",
-	"ws": "WebSocket clients, which are functions that connect to SlimFaas, are not built yet. Until they are, let the function listen on a port " +
-		"and be called there. WebSockets of callers to a function work: /function/{function}/…",
 	"publish-stream": "Durable streams of events are not built yet. POST /publish-event/{event} reaches every replica that is ready, " +
 		"and POST /async-function/{function} is kept until it is done.",
 	"status-data-stream":    "The store for sets and files is not built yet, so there is nothing to follow.",
@@ -23,15 +17,4 @@ var notBuilt = map[string]string{
 
 func sayNotBuilt(w http.ResponseWriter, _ *http.Request, in *Request) {
 	NotImplemented(w, notBuilt[in.Name])
-}
-
-// WebSocketClients is the handler of the port that upstream's WebSocket clients connect to. It serves nothing else, and says so.
-func WebSocketClients() http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		rt := route.Parse(r.RequestURI)
-		if rt.Family != route.NotBuilt {
-			rt.Name = "ws"
-		}
-		NotImplemented(w, notBuilt[rt.Name])
-	})
 }

@@ -14,11 +14,11 @@ func TestWhatIsNotBuiltSaysSo(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
 	b.hooks()
+	sockets := b.api.HandleWorkers(httpapi.Workers{})
 	for request, want := range map[string]string{
 		"POST /data/sets?id=a":              "a database",
 		"GET /data/files/a":                 "a database",
 		"GET /Data/dead-letters/fibonacci":  "/dead-letters/{function}",
-		"GET /ws":                           "listen on a port",
 		"POST /publish-stream/orders":       "/publish-event/",
 		"GET /status-data-stream?kind=sets": "not built yet",
 		"GET /status-scaling-stream":        "/explain/{function}",
@@ -26,20 +26,14 @@ func TestWhatIsNotBuiltSaysSo(t *testing.T) {
 		"GET /status-logs-stream?source=a":  "/logs/{function}",
 	} {
 		method, target, _ := strings.Cut(request, " ")
-		for port, handler := range map[string]http.Handler{"public": b.api.Public(), "WebSocket": httpapi.WebSocketClients()} {
+		for port, handler := range map[string]http.Handler{"public": b.api.Public(), "WebSocket": sockets} {
 			w := do(handler, outsider, method, target)
 			if w.Code != http.StatusNotImplemented || w.Header().Get("Content-Type") != "application/problem+json" || !strings.Contains(w.Body.String(), want) {
 				t.Errorf("%s on the %s port: %d %s %s, want 501 that names %q", request, port, w.Code, w.Header().Get("Content-Type"), w.Body, want)
 			}
 		}
 	}
-	upgrade := []string{"Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=="}
-	for port, handler := range map[string]http.Handler{"public": b.api.Public(), "WebSocket": httpapi.WebSocketClients()} {
-		if w := do(handler, outsider, "GET", "/ws", upgrade...); w.Code != http.StatusNotImplemented {
-			t.Errorf("a WebSocket client on the %s port: %d %s", port, w.Code, w.Body)
-		}
-	}
-	if w := do(httpapi.WebSocketClients(), outsider, "GET", "/function/fibonacci/"); w.Code != http.StatusNotImplemented {
+	if w := do(sockets, outsider, "GET", "/function/fibonacci/"); w.Code != http.StatusNotFound {
 		t.Errorf("a call on the port of WebSocket clients: %d %s", w.Code, w.Body)
 	}
 	if len(b.called) > 0 {

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"encoding/json"
 	"net/http"
+	"slices"
 
 	"github.com/slimfaas/slimfaas/edge/internal/gate"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
@@ -66,7 +67,10 @@ func (a *API) statusFunction(w http.ResponseWriter, _ *http.Request, in *Request
 }
 
 func (a *API) statusFunctions(w http.ResponseWriter, _ *http.Request, in *Request) {
-	all := a.Functions.All()
+	// Nobody can wake a function whose workers have all left, and pages wait until every listed function is ready.
+	all := slices.DeleteFunc(a.Functions.All(), func(f *replica.Function) bool {
+		return f.OfWorkers() && len(f.Replicas()) == 0
+	})
 	list := make([]functionStatus, len(all)) // an empty list is [], never null
 	for i, f := range all {
 		list[i] = in.statusFor(f)

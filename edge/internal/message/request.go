@@ -25,6 +25,9 @@ const (
 	HeaderTryNumber = "SlimFaas-Try-Number"
 )
 
+// HeaderEvent names an event on its way to a worker, escaped as in a query.
+const HeaderEvent = "Slimfaas-Event"
+
 // hostField keeps the name by which a call was called. It stands among the stored fields, where net/http has none of that name.
 const hostField = "Host"
 

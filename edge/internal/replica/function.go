@@ -71,7 +71,7 @@ type Replica struct {
 	Instance string
 	Host     string
 	Port     int    // the first: calls go there
-	Address  string // host:port of it
+	Address  string // host:port of it; of a worker: see WorkerAt
 	State    wire.ReplicaState
 	Probe    *wire.Probe
 	Startup  *wire.Probe // asked before Probe; nil: nothing is
@@ -275,7 +275,7 @@ func (f *Function) rebuild(rec *wire.FunctionRecord, spec *function.Specificatio
 	live := map[string]*slot{}
 	add := func(r *wire.Replica, from *hint) {
 		key := slotKey(r)
-		if r.GetHost() == "" || len(r.GetPorts()) == 0 || live[key] != nil {
+		if r.GetWorker() == nil && (r.GetHost() == "" || len(r.GetPorts()) == 0) || live[key] != nil {
 			return
 		}
 		s := f.lives[key]
@@ -285,8 +285,13 @@ func (f *Function) rebuild(rec *wire.FunctionRecord, spec *function.Specificatio
 		live[key] = s
 		item := &Replica{
 			Name: r.GetName(), Instance: r.GetInstance(), Host: r.GetHost(),
-			Address: net.JoinHostPort(r.GetHost(), strconv.Itoa(int(r.GetPorts()[0]))),
-			Port:    int(r.GetPorts()[0]), State: r.GetState(), Probe: r.GetProbe(), Startup: r.GetStartup(), slot: s,
+			State: r.GetState(), Probe: r.GetProbe(), Startup: r.GetStartup(), slot: s,
+		}
+		if r.GetWorker() != nil {
+			item.Address = workerAddress(r)
+		} else {
+			item.Port = int(r.GetPorts()[0])
+			item.Address = net.JoinHostPort(r.GetHost(), strconv.Itoa(item.Port))
 		}
 		if from != nil {
 			item.Hinted, item.until = true, from.until

@@ -50,6 +50,7 @@ const (
 	ExplainJob   // why the runs of a job wait; Name is `job`, and the only parameter its name
 	Live         // what functions do, as a stream
 	Debug        // what triggers read; Rest is what is asked
+	Worker       // where workers dial in
 	Front        // the files of the page that shows it; Rest is the file
 	NotBuilt     // a route of upstream's that waits to be built; Name is its first segment
 	Home
@@ -128,6 +129,7 @@ var patterns = []pattern{
 	{family: Debug, endpoint: "/debug/{**path}", literal: "debug", tail: true, methods: []string{"GET", "POST"}, operator: true},
 	{family: Live, endpoint: "/live", literal: "live", methods: get, operator: true},
 	{family: Front, endpoint: "/front/{**path}", literal: "front", tail: true, methods: look, private: true},
+	{family: Worker, endpoint: "/ws", literal: "ws", methods: get, private: true},
 	{family: Health, literal: "health", exact: true, methods: anyMethod},
 	{family: Ready, literal: "ready", exact: true, methods: anyMethod},
 	{family: Metrics, literal: "metrics", methods: look},
@@ -139,7 +141,6 @@ var patterns = []pattern{
 	{family: JobsStatus, endpoint: "/jobs/status", literal: "jobs", suffix: "status", methods: get, private: true},
 	{family: JobsStatus, endpoint: "/jobs/status", literal: "status-jobs", methods: get, private: true},
 	{family: NotBuilt, literal: "data", methods: anyMethod, any: true, tail: true},
-	{family: NotBuilt, literal: "ws", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "publish-stream", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "status-data-stream", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "status-scaling-stream", methods: anyMethod, any: true, tail: true},

@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -21,6 +22,9 @@ const (
 // DialError is a connection that was not made: nothing was sent.
 type DialError struct{ err error }
 
+// NotConnected is the error of a carrier whose replica takes no request, for another reason than a failed dial.
+func NotConnected(reason error) error { return &DialError{reason} }
+
 func (e *DialError) Error() string { return "connecting: " + e.err.Error() }
 func (e *DialError) Unwrap() error { return e.err }
 
@@ -39,6 +43,23 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	}
 	return conn, nil
 }
+
+// secure makes the TLS handshake. A failure is a *DialError, and closes the connection.
+func secure(ctx context.Context, raw net.Conn, config *tls.Config) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, DialAgainFor)
+	defer cancel()
+	conn := tls.Client(raw, config)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = raw.Close()
+		return nil, &DialError{err}
+	}
+	return secured{conn}, nil
+}
+
+// secured is a TLS connection whose Close never waits for the other side.
+type secured struct{ *tls.Conn }
+
+func (s secured) Close() error { return s.NetConn().Close() } //nolint:wrapcheck // it is the connection's
 
 // onlyReplicas refuses, after resolution, addresses no replica has: link-local (cloud metadata among them), multicast,
 // unspecified.
@@ -64,6 +85,9 @@ type peeker struct {
 }
 
 func (p *peeker) of(conn net.Conn) {
+	if s, ok := conn.(secured); ok {
+		conn = s.NetConn()
+	}
 	if sc, ok := conn.(syscall.Conn); ok {
 		p.raw, _ = sc.SyscallConn() // of TCP: there is one
 	}

@@ -3,6 +3,7 @@ package upstream
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"maps"
 	"net"
@@ -29,6 +30,8 @@ type Options struct {
 	IdleTimeout time.Duration
 	// MaxHeader bounds an answer's head, all 1xx answers before it included, in bytes.
 	MaxHeader int
+	// TLS is spoken on every connection; nil: none is. An event loop cannot use such a pool.
+	TLS *tls.Config
 }
 
 // Pool is the Carrier to replicas that listen: it owns the connections to them, by address. Close it when done.
@@ -102,6 +105,9 @@ func (p *Pool) get(ctx context.Context, address string, want Connection) (*Conn,
 		}
 	}
 	raw, err := dial(ctx, "tcp", address)
+	if err == nil && p.options.TLS != nil {
+		raw, err = secure(ctx, raw, p.options.TLS)
+	}
 	if err != nil {
 		return nil, err
 	}

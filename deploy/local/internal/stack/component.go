@@ -180,10 +180,13 @@ func (p plan) edge(i int) proc.Spec {
 	name := edgeName(i)
 	byDefault := map[string]string{
 		"EDGE_INTERNAL_CIDRS": "127.0.0.0/8,::1/128", "EDGE_INTERNAL_ON_PUBLIC": "true", "EDGE_DRAIN": (edgeGrace - 2*time.Second).String(),
-		"EDGE_PUBLISHED_PORTS": p.published(name),
+		"EDGE_PUBLISHED_PORTS": p.published(name), "EDGE_WORKERS_ON_PUBLIC": "true",
 	}
 	if p.dockerDir != "" {
 		byDefault = map[string]string{"EDGE_DRAIN": containerDrain.String()}
+	}
+	if byDefault["EDGE_PEER_ADDRESS"] = "none"; p.cluster.Edges > 1 {
+		byDefault["EDGE_PEER_ADDRESS"] = "127.0.0.1:0" // other edges learn the port from the function table
 	}
 	return p.spec(name, "edge", byDefault, map[string]string{
 		"EDGE_NAME": name, "EDGE_PUBLIC_ADDRESS": p.public(i),

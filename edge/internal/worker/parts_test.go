@@ -1,0 +1,100 @@
+package worker
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+func TestNames(t *testing.T) {
+	names, err := ParseNames([]string{"partner=Billing", " partner = reports-* ", "all=*"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for c, want := range map[[2]string]bool{
+		{"partner", "billing"}: true, {"partner", "billing2"}: false, {"partner", "reports-a"}: true,
+		{"partner", "reports"}: false, {"all", "a"}: true, {"other", "billing"}: false,
+	} {
+		if refusal := names.refusal(c[0], c[1]); (refusal == "") != want {
+			t.Errorf("%q: %q", c, refusal)
+		}
+	}
+	for _, wrong := range []string{"billing", "=billing", "partner=", "partner=*-reports", "partner=a b"} {
+		if _, err := ParseNames([]string{wrong}); err == nil {
+			t.Errorf("%q is taken", wrong)
+		}
+	}
+}
+
+func TestWhenAWorkerIsPinged(t *testing.T) {
+	for busy, want := range map[bool][]int{false: {15, 18}, true: {1, 4, 7, 10, 13, 16, 19}} {
+		var p pulse
+		var pinged []int
+		var unanswered time.Duration
+		at := func(second int) time.Time { return time.Unix(int64(1000+second), 0) }
+		for second := range 21 {
+			var ping bool
+			if ping, unanswered = p.look(at(second), false, busy); ping {
+				pinged = append(pinged, second)
+			}
+		}
+		if !slices.Equal(pinged, want) || unanswered != at(20).Sub(at(want[0])) {
+			t.Errorf("busy %t: pinged at %v, and %v without an answer", busy, pinged, unanswered)
+		}
+		if ping, unanswered := p.look(at(21), true, busy); ping || unanswered != 0 {
+			t.Errorf("after a pong: ping %t, %v", ping, unanswered)
+		}
+	}
+}
+
+type spoolReader struct{ *spool }
+
+func (s spoolReader) Read(p []byte) (int, error) { return s.read(p, time.Minute) }
+
+// An answer arrives whole and in order, whether it waits in a file, or its writer has to wait for the reader.
+func TestSpool(t *testing.T) {
+	body := make([]byte, 3<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
+	for _, c := range []struct {
+		name, folder string
+		used         int64
+	}{{"a file", "", 0}, {"no folder", "missing", 0}, {"little room", "", spoolBytes - 100_000}} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Setenv("TMPDIR", filepath.Join(t.TempDir(), c.folder))
+			var disk atomic.Int64
+			disk.Store(c.used)
+			s, written := &spool{disk: &disk, more: notify.New(), room: notify.New()}, make(chan struct{})
+			go func() {
+				defer close(written)
+				for p := range slices.Chunk(body, piece-1) {
+					s.write(t.Context(), p)
+				}
+				s.end(io.EOF)
+			}()
+			if c.name == "a file" {
+				<-written // no reader is needed
+			}
+			if got, err := io.ReadAll(spoolReader{s}); err != nil || !bytes.Equal(got, body) || disk.Load() != c.used {
+				t.Errorf("%d bytes, %v, and %d bytes stay on disk", len(got), err, disk.Load()-c.used)
+			}
+		})
+	}
+	var disk atomic.Int64
+	s := &spool{disk: &disk, more: notify.New(), room: notify.New()}
+	if _, err := s.read(make([]byte, 1), time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("a silent worker: %v", err)
+	}
+	s.write(t.Context(), body)
+	if s.drop(); disk.Load() != 0 {
+		t.Errorf("%d bytes stay on disk after the caller has gone", disk.Load())
+	}
+}

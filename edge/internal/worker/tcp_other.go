@@ -1,0 +1,8 @@
+//go:build !linux
+
+package worker
+
+import "net"
+
+// unacknowledged cannot tell on this system, so a worker that is cut off counts as one that is blocked.
+func unacknowledged(net.Conn) bool { return false }
