@@ -8,8 +8,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
@@ -42,6 +45,18 @@ func TestAPageOfAnotherSiteWakesItsFunctions(t *testing.T) {
   open: {command: [%[1]q], annotations: {SlimFaas/Function: "true"}, environment: {START_DELAY_MS: "1500"}}
   closed: {command: [%[1]q], annotations: {SlimFaas/Function: "true", SlimFaas/DefaultVisibility: Private}}
 `, filepath.Join(cluster.Bin(), "demo-function"))})
+	worker := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "demo-function"),
+		"--ws-mode", "--ws-url", "ws"+strings.TrimPrefix(c.URL(0), "http")+"/ws")
+	if err := worker.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = worker.Wait() }) // the end of the test has killed it
+	c.Eventually(time.Minute, "the list has a worker", func() error {
+		if _, list, err := c.Get(0, "/status-functions"); !strings.Contains(string(list), `"PodType":"WebSocket"`) {
+			return fmt.Errorf("%s %w", list, err)
+		}
+		return nil
+	})
 	_, port, _ := net.SplitHostPort(site.Listener.Addr().String())
 	p := b.open("http://page.example.org:" + port + "/?" + url.Values{"edge": {c.URL(0)}}.Encode())
 	late := lag(p, "the overlay goes", func() error {

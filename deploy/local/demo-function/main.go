@@ -37,6 +37,9 @@ func run() error {
 		time.Sleep(d)
 		return err
 	}
+	if len(os.Args) > 1 && os.Args[1] == "--ws-mode" {
+		return work(os.Args[2:])
+	}
 	if len(os.Args) > 1 {
 		if is, err := job(os.Args[1], os.Args[2:]); is {
 			return err
