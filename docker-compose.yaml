@@ -119,7 +119,7 @@ services:
       # As many ports as there are edges: of more, the engine gives an edge another one at each restart.
       - "${EDGE_PORTS:-30021}:5000"
       - "127.0.0.1:${EDGE_OPERATOR_PORTS:-30031}:5001"
-    tmpfs: [/tmp]
+    tmpfs: ["/tmp:size=64m"] # answers of workers wait here for slow callers, and count as memory
     healthcheck: {test: [CMD, /edge, health], interval: 10s, timeout: 5s, retries: 3}
     volumes: ["secrets-edge:/secrets:ro"]
 

@@ -67,6 +67,7 @@ spec:
             - {name: http, containerPort: 5000}
             - {name: internal, containerPort: 5001}
             - {name: ws, containerPort: 5003}
+            - {name: peers, containerPort: 5004}
             - {name: admin, containerPort: 9090}
           startupProbe: {httpGet: {path: /health, port: admin}, periodSeconds: 1, failureThreshold: 60}
           readinessProbe: {httpGet: {path: /ready, port: admin}, periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 2}

@@ -33,3 +33,6 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - ports: [{port: 5000}, {port: 5001}, {port: 5003}, {port: 9090}]
+    # Edges call each other's workers.
+    - from: [{podSelector: {matchLabels: {app.kubernetes.io/part-of: slimfaas, app.kubernetes.io/component: edge}}}]
+      ports: [{port: 5004}]

@@ -52,9 +52,15 @@ func TestWhatIsInstalledIsWhatWasReviewed(t *testing.T) {
 	}
 }
 
-// TestTheIngressLeadsToOurService: the example for ingress-nginx names a Service and a port that an installation has.
+// TestTheIngressLeadsToOurService: each example of an Ingress names a Service and a port that an installation has.
 func TestTheIngressLeadsToOurService(t *testing.T) {
-	example, err := os.ReadFile("../../../deploy/proxies/ingress-nginx.yaml")
+	leadsToOurService(t, "../../../deploy/proxies/ingress-nginx.yaml")
+	leadsToOurService(t, "../../../deploy/kubernetes/examples/workers-ingress.yaml")
+}
+
+func leadsToOurService(t *testing.T, file string) {
+	t.Helper()
+	example, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}

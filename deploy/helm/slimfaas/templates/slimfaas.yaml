@@ -326,6 +326,8 @@ spec:
           name: internal
         - containerPort: 5003
           name: ws
+        - containerPort: 5004
+          name: peers
         - containerPort: 9090
           name: admin
         readinessProbe:
@@ -898,6 +900,13 @@ spec:
     - port: 5001
     - port: 5003
     - port: 9090
+  - from:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: edge
+          app.kubernetes.io/part-of: slimfaas
+    ports:
+    - port: 5004
   podSelector:
     matchLabels:
       app.kubernetes.io/component: edge

@@ -11,6 +11,13 @@ images:
   - {name: slimfaas/edge, newTag: dev}
   - {name: slimfaas/queue, newTag: dev}
   - {name: slimfaas/scaler, newTag: dev}
+patches:
+  # Warning: whoever reaches port 5003 may register as a worker, as in upstream's demo, and gets the calls of that name.
+  - target: {kind: Deployment, name: slimfaas-edge}
+    patch: |
+      - op: add
+        path: /spec/template/spec/containers/0/env/-
+        value: {name: EDGE_WORKERS_OPEN, value: "true"}
 # The name of the first-run Job carries the version: a Job cannot be changed, and every version may have secrets to add.
 replacements:
   - source: {kind: Deployment, name: slimfaas-scaler, fieldPath: spec.template.spec.containers.0.image, options: {delimiter: ":", index: 1}}

@@ -44,6 +44,10 @@ patches:
       - op: replace
         path: /spec/template/spec/containers/0/env/2
         value: {name: EDGE_BUS_URLS, value: "tls://slimfaas-queue-0.slimfaas-queue:4222"}
+      # Take this out before you start a second edge: edges reach each other's workers there.
+      - op: add
+        path: /spec/template/spec/containers/0/env/-
+        value: {name: EDGE_PEER_ADDRESS, value: none}
 # The name of the first-run Job carries the version: a Job cannot be changed, and every version may have secrets to add.
 replacements:
   - source: {kind: Deployment, name: slimfaas-scaler, fieldPath: spec.template.spec.containers.0.image, options: {delimiter: ":", index: 1}}

@@ -421,6 +421,8 @@ spec:
           value: 30s
         - name: GOMEMLIMIT
           value: 400MiB
+        - name: EDGE_WORKERS_OPEN
+          value: "true"
         image: slimfaas/edge:dev
         livenessProbe:
           failureThreshold: 6
@@ -437,6 +439,8 @@ spec:
           name: internal
         - containerPort: 5003
           name: ws
+        - containerPort: 5004
+          name: peers
         - containerPort: 9090
           name: admin
         readinessProbe:
@@ -1146,6 +1150,13 @@ spec:
     - port: 5001
     - port: 5003
     - port: 9090
+  - from:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: edge
+          app.kubernetes.io/part-of: slimfaas
+    ports:
+    - port: 5004
   podSelector:
     matchLabels:
       app.kubernetes.io/component: edge
