@@ -43,7 +43,7 @@ integration: build-race ## short and long tests, all with the race detector, a s
 	  go test $(race) -trimpath -p 1 -parallel $(if $(CLUSTERS),128,48) -count=1 -timeout 30m ./...
 
 .PHONY: chaos fuzz apps
-chaos_tests := ^Test(Chaos|AFullDisk|AHungDisk|ADirectory|AStranger|Clients|OrdinaryServers)
+chaos_tests := ^Test(Chaos|Workers$$|AFullDisk|AHungDisk|ADirectory|AStranger|Clients|OrdinaryServers)
 chaos: build ## the fault tests at full size: SEED=n again the same, RUN=regexp some, CHAOS_PERCENT=n smaller
 	@cd integration && SLIMFAAS_FULL=1 SLIMFAAS_BIN=$(CURDIR)/bin \
 	  go test -p 1 -count=1 -timeout 8h -run '$(or $(RUN),$(chaos_tests))' -v ./... | $(results)

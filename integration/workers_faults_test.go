@@ -32,7 +32,9 @@ func TestChaosWorkers(t *testing.T) {
 // call is not repeated, and its result counts at the next edge.
 func TestWorkersAtTheEndOfADrain(t *testing.T) {
 	inCompany(t)
-	w := crew{t, cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: "  {}", Env: []string{"EDGE_DRAIN=1s"}})}
+	w := crew{t, cluster.Start(t, cluster.Options{
+		Queues: 1, Edges: 2, Functions: "  {}", Env: []string{"EDGE_DRAIN=1s"},
+	})}
 	calls := make(chan dialin.Call, 10)
 	one := w.start(dialin.Config{
 		URL: w.at(1, 0), Name: "slow", Configuration: inner(`{"DefaultAsync":{"TimeoutRetries":[0]}}`),
@@ -40,8 +42,8 @@ func TestWorkersAtTheEndOfADrain(t *testing.T) {
 	})
 	id := w.enqueue(0, "slow/", nil)
 	next(t, calls)
-	endEdge(w.c, 1)
-	w.until(one, "the worker has moved", func(h dialin.History) bool { return h.Connected && h.URL == w.url(0) })
+	endEdge(w.c, slices.Index([]string{w.url(0), w.url(1)}, one.History().URL))
+	w.until(one, "the worker has moved", moved)
 	must(t, one.Callback(id, 200))
 	if s := w.reaches(id, "Succeeded"); s.Tries != 1 || len(calls) > 0 {
 		t.Errorf("the call was repeated: %+v", s)
@@ -74,7 +76,8 @@ func workersOutliveStops(w crew, n nemesis) {
 	var workers []*dialin.Worker
 	for i := range 4 {
 		url := w.at(i%3, (i+1)%3, (i+2)%3)
-		workers = append(workers, w.start(dialin.Config{URL: url, Name: "steady", Sync: echoing, Pause: 5 * time.Second}))
+		one := w.start(dialin.Config{URL: url, Name: "steady", Sync: echoing, Pause: 5 * time.Second})
+		workers = append(workers, one)
 	}
 	// A balancer sends an edge that stops no new calls.
 	var inUse [3]sync.RWMutex
@@ -105,7 +108,8 @@ func workersOutliveStops(w crew, n nemesis) {
 	var gaps []time.Duration
 	for _, one := range workers {
 		h := one.History()
-		if gaps = append(gaps, h.Gaps...); len(h.Gaps) == 0 || slices.Contains(h.Closes, websocket.CloseAbnormalClosure) {
+		gaps = append(gaps, h.Gaps...)
+		if len(h.Gaps) == 0 || slices.Contains(h.Closes, websocket.CloseAbnormalClosure) {
 			w.t.Errorf("a worker was not sent on with 1001: %+v", h)
 		}
 	}
@@ -149,8 +153,8 @@ func workersOutliveKills(w crew, n nemesis) {
 		func() { strike(syscall.SIGTERM, edge()) },
 		func() { strike(syscall.SIGKILL, "scaler-0", "scaler-1") },
 	}
-	rounds(4, n.runs(500, 20_000), func(number int) {
-		defer pace(8 * time.Millisecond)
+	rounds(16, n.runs(500, 20_000), func(number int) {
+		defer pace(40 * time.Millisecond)
 		status, header, _, _ := w.c.Send(number%3, http.MethodPost, "/async-function/tough/", nil, nil)
 		if status == http.StatusAccepted {
 			mu.Lock()
@@ -182,7 +186,8 @@ func workersOutliveKills(w crew, n nemesis) {
 			w.t.Errorf("call %s never ran", id)
 		}
 	}
-	if w.t.Logf("%d calls, %d repeats, %d kills", len(accepted), repeats, cuts); repeats > cuts*atOnce || len(accepted) == 0 {
+	w.t.Logf("%d calls, %d repeats, %d kills", len(accepted), repeats, cuts)
+	if repeats > cuts*atOnce || len(accepted) == 0 {
 		w.t.Errorf("%d of %d calls ran again, and %d kills can cut only %d each", repeats, len(accepted), cuts, atOnce)
 	}
 }
@@ -204,7 +209,7 @@ func workersWithoutScalers(w crew) {
 	w.c.Signal("scaler-0", syscall.SIGSTOP)
 	w.c.Signal("scaler-1", syscall.SIGSTOP)
 	late := w.dial(dialin.Config{URL: w.at(1), Name: "warm", Sync: echoing})
-	h := w.until(late, "a new worker is answered", func(h dialin.History) bool { return len(h.Closes)+h.Registered > 0 })
+	h := w.until(late, "it is answered", func(h dialin.History) bool { return len(h.Closes)+h.Registered > 0 })
 	if h.Registered > 0 || h.Refusal != "" || h.Closes[0] != websocket.CloseTryAgainLater {
 		w.t.Errorf("without scalers a new worker has %+v", h)
 	}
@@ -246,8 +251,9 @@ func workerLimits(w crew) {
 			pace(2 * time.Millisecond)
 		}
 		w.start(dialin.Config{
-			URL: w.at(i), Name: "limited", Configuration: `{"numberParallelRequest":10,"numberParallelRequestPerPod":4}`,
-			Sync: func(*dialin.Exchange) { work() },
+			URL: w.at(i), Name: "limited",
+			Configuration: `{"numberParallelRequest":10,"numberParallelRequestPerPod":4}`,
+			Sync:          func(*dialin.Exchange) { work() },
 			Async: func(dialin.Call) int {
 				defer done.Add(1)
 				async.add(1)
@@ -282,7 +288,9 @@ func workerLimits(w crew) {
 	send("/async-function", http.StatusAccepted)
 	holds("the function's limit is reached", func() bool { return async.add(0) >= 10 })
 	send("/function", http.StatusOK)
-	holds("each worker's limit is reached", func() bool { return min(each[0].add(0), each[1].add(0), each[2].add(0)) >= 4 })
+	holds("each worker's limit is reached", func() bool {
+		return min(each[0].add(0), each[1].add(0), each[2].add(0)) >= 4
+	})
 	release()
 	holds("all async calls have run", func() bool { return done.Load() >= int64(calls) })
 	all.Wait()
@@ -317,7 +325,7 @@ func workerBlocked(w crew) {
 	first.Blocked.Lock()
 	unblock := sync.OnceFunc(first.Blocked.Unlock)
 	defer unblock()
-	until := time.Now().Add(time.Duration(newNemesis(w.t).runs(14, 60)) * time.Second) // longer than a cut takes to show
+	until := time.Now().Add(time.Duration(newNemesis(w.t).runs(14, 60)) * time.Second) // longer than a cut
 	w.ready("blocked", just(1))
 	for edge := 0; edge < 3 || time.Now().Before(until); edge++ {
 		w.want(edge%3, http.MethodPost, "/function/blocked/", nil, 200)

@@ -72,7 +72,8 @@ func (w crew) registered(name string) (ws *websocket.Conn) {
 	w.t.Helper()
 	w.c.Eventually(workerPatience, name+" is registered", func() error {
 		ws, _ = w.upgrade(w.url(0), nil, nil)
-		if got := say(ws, registerAs(name)); !strings.HasPrefix(got, `{"type":1,"correlationId":"c1","payload":{"success":true,"error":null,`) {
+		got := say(ws, registerAs(name))
+		if !strings.HasPrefix(got, `{"type":1,"correlationId":"c1","payload":{"success":true,"error":null,`) {
 			return errors.New(got)
 		}
 		return nil
@@ -91,7 +92,8 @@ func workerRefusals(w crew) {
 	const first = `{"dependsOn":["a","b"],"subscribeEvents":[{"name":"x"},{"name":"y"}],"numberParallelRequest":4}`
 	w.start(dialin.Config{URL: w.at(0), Name: "twins", Configuration: first})
 	w.start(dialin.Config{
-		URL: w.at(1), Name: "TWINS", Configuration: `{"dependsOn":["b","a"],"subscribeEvents":["y","x"],"numberParallelRequest":4}`,
+		URL: w.at(1), Name: "TWINS",
+		Configuration: `{"dependsOn":["b","a"],"subscribeEvents":["y","x"],"numberParallelRequest":4}`,
 	})
 	w.refused(dialin.Config{URL: w.at(2), Name: "Twins", Configuration: strings.Replace(first, "4", "5", 1)},
 		"Function 'Twins' already has registered clients with a different configuration. All WebSocket clients")
@@ -104,7 +106,8 @@ func workerRefusals(w crew) {
 		w.refused(dialin.Config{URL: w.at(1), Name: name}, want)
 	}
 	ws := w.registered("once")
-	if got := say(ws, registerAs("twice")); !strings.Contains(got, `"success":false,"error":"This connection is already registered."`) {
+	got := say(ws, registerAs("twice"))
+	if !strings.Contains(got, `"success":false,"error":"This connection is already registered."`) {
 		w.t.Errorf("a second registration: %s", got)
 	}
 	w.want(0, http.MethodGet, "/status-function/twice", nil, 404)
@@ -113,13 +116,16 @@ func workerRefusals(w crew) {
 func workerBadMessages(w crew) {
 	w.start(dialin.Config{URL: w.at(0), Name: "bystander", Sync: echoing})
 	ws := w.registered("sloppy")
-	for _, frame := range [][]byte{{}, {0x21, 'a'}, dialin.Frame(0x21, "nobody", []byte("a")), dialin.Frame(0x77, "", nil)} {
+	for _, frame := range [][]byte{
+		{}, {0x21, 'a'}, dialin.Frame(0x21, "nobody", []byte("a")), dialin.Frame(0x77, "", nil),
+	} {
 		must(w.t, ws.WriteMessage(websocket.BinaryMessage, frame))
 	}
 	for _, text := range []string{`{"type":99}`, `{}`, `[1]`, `{"type":3,"payload":{"elementId":"nobody"}}`} {
 		must(w.t, ws.WriteMessage(websocket.TextMessage, []byte(text)))
 	}
-	if got := say(ws, `{"type":5,"correlationId":"p","new":true}`); got != `{"type":6,"correlationId":"p","payload":null}` {
+	got := say(ws, `{"type":5,"correlationId":"p","new":true}`)
+	if got != `{"type":6,"correlationId":"p","payload":null}` {
 		w.t.Errorf("after what is ignored, a ping gets %s", got)
 	}
 	text := func(s string) func(*websocket.Conn) {
@@ -132,7 +138,7 @@ func workerBadMessages(w crew) {
 		"a length beyond the message": {func(ws *websocket.Conn) {
 			_ = ws.WriteMessage(websocket.BinaryMessage, dialin.Frame(0x21, "a", make([]byte, 100))[:50])
 		}, "closed 1007"},
-		"deep JSON":   {text(`{"type":5,"payload":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + "}"), "closed 1007"},
+		"deep JSON":   {text(strings.Repeat(`{"a":`, 100) + "1" + strings.Repeat("}", 100)), "closed 1007"},
 		"a long text": {text(`"` + strings.Repeat("a", 1<<20) + `"`), "closed 1009"},
 		"a message of 1 GB": {func(ws *websocket.Conn) {
 			head := binary.BigEndian.AppendUint64([]byte{0x82, 0x80 | 127}, 1e9)
@@ -254,12 +260,20 @@ func TestWorkersWaitForTheUpgrade(t *testing.T) {
 				Edges: 2, Programs: base, Prelude: u.preludes(), Functions: newRecords(t).yaml(fn{name: "work"}),
 			})
 			w := crew{t, u.c}
-			if status, _, _ := page(t, "http"+w.url(1)[len("ws"):], nil); last == "edge-1" && status != http.StatusNotImplemented {
+			status, _, _ := page(t, "http"+w.url(1)[len("ws"):], nil)
+			if last == "edge-1" && status != http.StatusNotImplemented {
 				t.Skip("the other commit knows workers")
 			}
-			w.reaches(w.enqueue(1, "work/", nil), "Succeeded")
+			u.c.Eventually(workerPatience, "the queue knows edge-1", func() error {
+				if !strings.Contains(u.c.Log("edge-1"), "session with the queue") {
+					return errNotYet
+				}
+				return nil
+			})
 			one := w.dial(dialin.Config{URL: w.at(0), Name: "early", Sync: echoing})
-			h := w.until(one, "the worker is told to wait", func(h dialin.History) bool { return len(h.Closes) > 2 || h.Connected })
+			h := w.until(one, "the worker is told to wait", func(h dialin.History) bool {
+				return len(h.Closes) > 2 || h.Connected
+			})
 			if h.Connected && last != "edge-1" {
 				t.Skip("the other commit knows workers")
 			}

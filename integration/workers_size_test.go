@@ -164,8 +164,9 @@ func workerCrowd(w crew, n nemesis) {
 		var all []*dialin.Worker
 		for i := range count {
 			all = append(all, w.dial(dialin.Config{
-				URL: w.at(edges...), Name: fmt.Sprint("crowd-", i%functions), Configuration: `{"subscribeEvents":["roll"]}`,
-				Pause: time.Duration(n.runs(100, 5000)) * time.Millisecond, Event: func(dialin.Call) { heard.Add(1) },
+				URL: w.at(edges...), Name: fmt.Sprint("crowd-", i%functions),
+				Configuration: `{"subscribeEvents":["roll"]}`,
+				Pause:         time.Duration(n.runs(100, 5000)) * time.Millisecond, Event: func(dialin.Call) { heard.Add(1) },
 			}))
 		}
 		for _, one := range all {

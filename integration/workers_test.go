@@ -117,6 +117,8 @@ func (w crew) ready(function string, wanted func(int) bool) {
 	}
 }
 
+func moved(h dialin.History) bool { return h.Connected && h.Registered == 2 }
+
 func just(want int) func(int) bool { return func(n int) bool { return n == want } }
 
 func (w crew) want(edge int, method, path string, body []byte, status int) (http.Header, string) {
@@ -198,7 +200,8 @@ func workerSyncCalls(w crew) {
 	one := w.start(dialin.Config{URL: w.at(0), Name: "Mirror", Sync: func(x *dialin.Exchange) {
 		body, _ := io.ReadAll(x)
 		x.Start(201, `{"x-seen":["a","b"],"Content-Type":"text/plain","SlimFaas-Outcome":["gone"]}`)
-		_, _ = fmt.Fprintf(x, "%s %s %s %q %q %s", x.Method, x.Path, x.Query, x.Headers["Content-Length"], x.Headers["Host"], body)
+		_, _ = fmt.Fprintf(x, "%s %s %s %q %q %s",
+			x.Method, x.Path, x.Query, x.Headers["Content-Length"], x.Headers["Host"], body)
 	}})
 	for edge := range 3 {
 		host := strings.TrimPrefix(w.c.URL(edge), "http://")
@@ -207,7 +210,8 @@ func workerSyncCalls(w crew) {
 			!slices.Equal(header["X-Seen"], []string{"a", "b"}) || header.Get("Content-Type") != "text/plain" {
 			w.t.Errorf("edge %d: %q with %v, want %q", edge, got, header, want)
 		}
-		if _, got = w.want(edge, http.MethodPost, "/function/mirror", []byte("cat"), 201); got != fmt.Sprintf(`POST   ["3"] [%q] cat`, host) {
+		_, got = w.want(edge, http.MethodPost, "/function/mirror", []byte("cat"), 201)
+		if got != fmt.Sprintf(`POST   ["3"] [%q] cat`, host) {
 			w.t.Errorf("edge %d: %q", edge, got)
 		}
 		w.want(edge, http.MethodHead, "/function/mirror/", nil, 201)
@@ -220,7 +224,7 @@ func workerSyncCalls(w crew) {
 	must(w.t, one.Send(websocket.TextMessage, []byte(`{"type":5,"correlationId":"p","payload":null}`)))
 	w.until(one, "the ping is answered", func(h dialin.History) bool { return h.Pongs == 1 })
 	w.want(1, http.MethodPost, "/wake-function/mirror", nil, http.StatusNoContent)
-	if _, got := w.want(1, http.MethodGet, "/explain/mirror", nil, 200); !strings.Contains(got, "workers, which dial in") {
+	if _, got := w.want(1, http.MethodGet, "/explain/mirror", nil, 200); !strings.Contains(got, "which dial in") {
 		w.t.Errorf("explain: %s", got)
 	}
 	if out, err := edgeCommand(w.t, w.c.URL(2), "", "ls"); err != nil || !strings.Contains(out, "mirror") {
@@ -253,7 +257,8 @@ func workerAsyncCalls(w crew) {
 		w.reaches(id, "Succeeded")
 		w.want(edge, http.MethodPost, "/publish-event/a%20b,c/x?y", body, http.StatusNoContent)
 		for range 2 {
-			if e := next(w.t, events); e.EventName != "a b,c" || e.Path != "x" || e.Query != "?y" || !bytes.Equal(e.Body, body) {
+			e := next(w.t, events)
+			if e.EventName != "a b,c" || e.Path != "x" || e.Query != "?y" || !bytes.Equal(e.Body, body) {
 				w.t.Errorf("edge %d: the event is %.300s", edge, fmt.Sprintf("%+v", e))
 			}
 		}
@@ -279,22 +284,23 @@ func workerCallbacks(w crew) {
 	must(w.t, one.Callback(next(w.t, calls).ElementID, 200))
 	w.reaches(same, "Succeeded")
 
-	moved := w.enqueue(2, "patient/", nil)
+	cut := w.enqueue(2, "patient/", nil)
 	next(w.t, calls)
 	one.Drop()
-	w.reaches(moved, "Waiting")
-	w.until(one, "the worker is at another edge", func(h dialin.History) bool { return h.Connected && h.URL == w.url(1) })
-	must(w.t, stranger.Callback(moved, 201))
-	must(w.t, one.Callback(moved, 500))
-	must(w.t, one.Callback(moved, 200))
-	if s := w.reaches(moved, "Succeeded"); s.Tries != 1 || *s.LastStatus != 200 {
+	w.reaches(cut, "Waiting")
+	w.until(one, "the worker is at another edge", moved)
+	must(w.t, stranger.Callback(cut, 201))
+	must(w.t, one.Callback(cut, 500))
+	must(w.t, one.Callback(cut, 200))
+	if s := w.reaches(cut, "Succeeded"); s.Tries != 1 || *s.LastStatus != 200 {
 		w.t.Errorf("the call is %+v with status %d", s, *s.LastStatus)
 	}
 
 	// The attempt is under way at one worker, and another connection brings its failure.
 	failed := w.enqueue(2, "patient/", nil)
 	next(w.t, calls)
-	must(w.t, w.start(dialin.Config{URL: w.at(2), Name: "patient", Configuration: one.Configuration}).Callback(failed, 404))
+	other := w.start(dialin.Config{URL: w.at(2), Name: "patient", Configuration: one.Configuration})
+	must(w.t, other.Callback(failed, 404))
 	w.reaches(failed, "Dead")
 }
 
@@ -409,13 +415,15 @@ func workerAsAJob(w crew) {
 	j.known("batch")
 	run := j.start("batch", `{"Args":["--ws-mode"]}`)
 	w.ready("fibonacci-batch-ws", just(1))
-	if _, got := w.want(1, http.MethodPost, "/function/fibonacci-batch-ws/", []byte(`{"n":10}`), 200); !strings.Contains(got, `"fibonacci":55`) {
+	_, got := w.want(1, http.MethodPost, "/function/fibonacci-batch-ws/", []byte(`{"n":10}`), 200)
+	if !strings.Contains(got, `"fibonacci":55`) {
 		w.t.Errorf("the demo answers %s", got)
 	}
 	w.reaches(w.enqueue(2, "fibonacci-batch-ws/", []byte("10")), "Succeeded")
 	w.want(2, http.MethodPost, "/publish-event/fibo-public/", []byte("hello"), http.StatusNoContent)
 	w.c.Eventually(workerPatience, "the run prints the event", func() error {
-		if _, log, err := w.c.Get(0, "/job/batch/"+run+"/logs"); !strings.Contains(string(log), "event fibo-public: hello") {
+		_, log, err := w.c.Get(0, "/job/batch/"+run+"/logs")
+		if !strings.Contains(string(log), "event fibo-public: hello") {
 			return fmt.Errorf("%s %w", log, err)
 		}
 		return nil

@@ -83,7 +83,8 @@ func (l *link) send(kind int, message []byte) error {
 }
 
 func (l *link) text(kind int, id, payload string) error {
-	return l.send(websocket.TextMessage, fmt.Appendf(nil, `{"type":%d,"correlationId":%q,"payload":%s}`, kind, id, payload))
+	return l.send(websocket.TextMessage,
+		fmt.Appendf(nil, `{"type":%d,"correlationId":%q,"payload":%s}`, kind, id, payload))
 }
 
 func (l *link) result(id string, status int) error {

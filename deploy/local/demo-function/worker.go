@@ -39,7 +39,7 @@ func work(args []string) error {
 	}
 	flags := flag.NewFlagSet("--ws-mode", flag.ContinueOnError)
 	url := flags.String("ws-url", cmp.Or(os.Getenv("SLIMFAAS_WS_URL"), own), "where to dial in")
-	name := flags.String("function-name", cmp.Or(os.Getenv("SLIMFAAS_FUNCTION_NAME"), "fibonacci-batch"), "what to serve")
+	name := flags.String("function-name", cmp.Or(os.Getenv("SLIMFAAS_FUNCTION_NAME"), "fibonacci-batch"), "its name")
 	events := strings.Split(os.Getenv("SLIMFAAS_SUBSCRIBE_EVENTS"), ",")
 	flags.Func("subscribe", "an event to hear", func(event string) error {
 		events = append(events, event)

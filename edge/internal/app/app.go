@@ -176,7 +176,8 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 	a.functions.Woken = a.waker.Look
 	a.deliverer = async.New(async.Options{
 		Name: o.Name, Address: o.Listen.Internal, MaxHeld: o.Async.held(), MaxBytes: o.Async.MaxHeldBytes, Drain: o.Drain.Limit,
-		Open: a.open, Do: a.do, ReadBody: a.readBody, Replicas: a.functions, By: carrier, Log: a.log, Tracer: a.tracer, Recent: a.recent,
+		Open: a.open, Do: a.do, ReadBody: a.readBody, Replicas: a.functions, By: carrier, Log: a.log,
+		Tracer: a.tracer, Recent: a.recent,
 	})
 	a.functions.SlotsChanged = a.deliverer.SlotsChanged
 	a.roster = &events.Roster{
@@ -184,7 +185,8 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 		Publish: func(m *wire.EdgeHello) error { return a.bus.Publish(wire.SubjectEdgeHello, m) },
 	}
 	a.publisher = events.NewPublisher(events.Options{
-		Functions: a.functions, By: carrier, Awake: a.awake, Concurrency: o.Async.EventConcurrency, Bus: a.bus, Roster: a.roster, Drain: o.Drain.Limit, Recent: a.recent, Log: a.log,
+		Functions: a.functions, By: carrier, Awake: a.awake, Concurrency: o.Async.EventConcurrency,
+		Bus: a.bus, Roster: a.roster, Drain: o.Drain.Limit, Recent: a.recent, Log: a.log,
 	})
 	a.reporter = &load.Reporter{
 		Tracker: a.loads, Edge: o.Name, Incarnation: a.deliverer.Incarnation(), Epoch: a.functions.Epoch,
@@ -280,8 +282,9 @@ func (a *App) rule() quota.Rule {
 }
 
 // Run runs until ctx ends, or something that cannot be mended does, and drains. The order of the stop: readiness off, a wait
-// for balancers, no new connections, requests under way and workers, events, deliveries and with them the session (a live session is what
-// keeps scalers from shrinking under our calls), a last load report, then the plumbing, the bus last.
+// for balancers, no new connections, requests under way and workers, events, deliveries and with them the session (a
+// live session is what keeps scalers from shrinking under our calls), a last load report, then the plumbing, the
+// bus last.
 func (a *App) Run(ctx context.Context) error {
 	a.log.Info("edge running", "public", a.public.Addr().String(), "internal", a.internal.Addr().String(), "admin", a.admin.Addr().String())
 	// The parts outlive ctx, by the bounded steps below only.

@@ -64,7 +64,7 @@ func (a *App) makeWorkers(token string) (upstream.Carrier, error) {
 		return nil, fmt.Errorf("reading EDGE_WORKERS: %w", err)
 	}
 	if o.Workers.Open {
-		a.log.Warn("everybody may register as a worker, and get the calls of any free name: EDGE_WORKERS_OPEN allows it")
+		a.log.Warn("everybody may register as a worker, and get a free name's calls: EDGE_WORKERS_OPEN allows it")
 	}
 	a.workers = worker.NewHub(worker.Options{
 		Queue: a.client, Address: a.peerAddress, Names: names, Drain: o.Drain.Limit, Log: a.log,
@@ -97,7 +97,7 @@ func (a *App) listenForPeers(ctx context.Context) error {
 		host = "127.0.0.1" // the queue is on this machine, so all edges are
 	}
 	if err = a.peers.Listen(ctx, net.JoinHostPort(host, port)); errors.Is(err, syscall.EADDRINUSE) {
-		a.log.Warn("another program has the port of EDGE_PEER_ADDRESS, so this edge takes a free one", "address", address)
+		a.log.Warn("the port of EDGE_PEER_ADDRESS is taken, so this edge uses a free one", "address", address)
 		return a.peers.Listen(ctx, net.JoinHostPort(host, "0"))
 	}
 	return err

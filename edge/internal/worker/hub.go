@@ -207,8 +207,6 @@ func (h *Hub) Connected() int {
 // sent to another edge when its open calls have ended. Run returns when all connections are closed.
 func (h *Hub) Run(ctx context.Context) {
 	var parts sync.WaitGroup
-	defer parts.Wait()
-	defer h.end()
 	parts.Go(func() { h.tellQueue(h.life) })
 	parts.Go(func() { h.watch(h.life) })
 	<-ctx.Done()
@@ -220,4 +218,7 @@ func (h *Hub) Run(ctx context.Context) {
 	}
 	defer time.AfterFunc(h.Drain+linger, h.end).Stop()
 	h.serving.Wait()
+	h.end()
+	parts.Wait()
+	h.tellLast(context.WithoutCancel(ctx))
 }

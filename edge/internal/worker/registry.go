@@ -125,7 +125,7 @@ func (h *Hub) Changed(record *wire.FunctionRecord) {
 // tellQueue hands joins and leaves to the queue until ctx ends. One request is under way at a time, so their order
 // holds, and the next request gathers meanwhile.
 func (h *Hub) tellQueue(ctx context.Context) {
-	for {
+	for ctx.Err() == nil {
 		select {
 		case <-h.changed:
 		case <-ctx.Done():
@@ -140,7 +140,9 @@ func (h *Hub) tellQueue(ctx context.Context) {
 		case errors.Is(err, queueclient.ErrOlder):
 			answer = &wire.ChangeWorkersResponse{NotNow: "a queue node runs an older release"}
 		case err != nil:
-			h.Log.Warn("the queue was not told of workers", "err", err)
+			if ctx.Err() == nil {
+				h.Log.Warn("the queue was not told of workers", "err", err)
+			}
 			answer = &wire.ChangeWorkersResponse{NotNow: "the queue does not answer"}
 			for _, id := range change.GetLeaves() {
 				h.remove(id)
@@ -158,6 +160,18 @@ func (h *Hub) tellQueue(ctx context.Context) {
 			notify.Pause(ctx, againAfter)
 		}
 		h.changed.Send() // more may wait than fits into a request
+	}
+}
+
+// tellLast hands in the leaves that are left at the stop. The end of the session removes these workers, too, but the
+// session lasts until all other requests of the edge have ended.
+func (h *Hub) tellLast(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, linger)
+	defer cancel()
+	for change, _ := h.gather(); len(change.GetLeaves()) > 0; change, _ = h.gather() {
+		if _, err := h.change(ctx, change); err != nil {
+			return
+		}
 	}
 }
 

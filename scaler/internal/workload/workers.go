@@ -70,6 +70,9 @@ func (f *Set) served(record *wire.WorkerFunction, workers []*wire.Worker) *Funct
 		},
 		Seen: f.now(), TrustsOtherNamespaces: f.NamespacesTrustEachOther || f.Namespace == "",
 	}
+	if len(workers) == 0 {
+		one.FixedBy += "; none is connected"
+	}
 	spec, err := function.Decode(record.GetSpecification())
 	if err != nil {
 		spec.DefaultVisibility, one.Problems = function.Private, []string{err.Error()}

@@ -55,7 +55,8 @@ func TestTheInnerConfigurationCounts(t *testing.T) {
 	r := register(t, `{"configuration":
 		"{\"DefaultAsync\":{\"HttpTimeout\":7,\"WaitForCallback\":false,\"HttpStatusSuccess\":[202,404]}}"}`)
 	async := r.Spec.Configuration.DefaultAsync
-	if r.Name != "my-job" || async.HttpTimeout != 7 || async.NoCallback || !reflect.DeepEqual(async.HttpStatusSuccess, []int{404}) {
+	if r.Name != "my-job" || async.HttpTimeout != 7 || async.NoCallback ||
+		!reflect.DeepEqual(async.HttpStatusSuccess, []int{404}) {
 		t.Errorf("%s has %+v", r.Name, async)
 	}
 	if free := register(t, `{"configuration":"version 2"}`); len(free.Warnings) > 0 {
@@ -70,7 +71,8 @@ func TestEachDifferenceButOrderChangesTheFingerprint(t *testing.T) {
 	seen := map[string]string{}
 	for _, configuration := range []string{
 		`{}`, `{"dependsOn":["a"]}`, `{"subscribeEvents":["a"]}`, `{"subscribeEvents":[{"name":"a","visibility":1}]}`,
-		`{"defaultVisibility":1}`, `{"defaultTrust":1}`, `{"pathsStartWithVisibility":{"a":0}}`, `{"configuration":"a"}`,
+		`{"defaultVisibility":1}`, `{"defaultTrust":1}`, `{"pathsStartWithVisibility":{"a":0}}`,
+		`{"configuration":"a"}`,
 		`{"numberParallelRequest":1}`, `{"numberParallelRequestPerPod":1}`,
 		`{"replicasStartAsSoonAsOneFunctionRetrieveARequest":true}`,
 	} {

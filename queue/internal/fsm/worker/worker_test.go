@@ -34,7 +34,9 @@ func newWorld(t *testing.T) *world {
 // apply applies a command, and checks that a node which starts from the records has the same state.
 func (w *world) apply(c command.Command) fsm.Result {
 	w.t.Helper()
-	results, _, ops := w.machine.Apply(w.machine.Applied()+1, command.Batch{NowUnixMs: w.now, Commands: []command.Command{c}})
+	results, _, ops := w.machine.Apply(w.machine.Applied()+1, command.Batch{
+		NowUnixMs: w.now, Commands: []command.Command{c},
+	})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKind && op.Value == nil {
 			delete(w.records, string(op.Key[1:]))
@@ -107,7 +109,8 @@ func TestWorkersEndWithTheirEdgeAndTheirFunctionLater(t *testing.T) {
 	w := newWorld(t)
 	w.join("1", "", "", registered)
 	with := w.List(w.now, 0)
-	if Stale(w.machine, w.now) != nil || len(with.GetWorkers()) != 1 || w.List(w.now, with.GetRevision()).GetWorkers() != nil {
+	if Stale(w.machine, w.now) != nil || len(with.GetWorkers()) != 1 ||
+		w.List(w.now, with.GetRevision()).GetWorkers() != nil {
 		t.Fatalf("with a live edge: %v", with)
 	}
 	w.apply(command.EndSession{Session: w.session, Expired: true})
@@ -142,7 +145,8 @@ func TestASuccessEndsOnlyACallThatTheFunctionMayHave(t *testing.T) {
 	succeed("f", fsm.OK)
 	succeed("f", fsm.NotFound)
 	c, _ := w.machine.Call(id)
-	if counts := w.machine.CountersOf("f"); c.State != fsm.Succeeded || c.LastStatus != statusCreated || !counts.Conserved() {
+	counts := w.machine.CountersOf("f")
+	if c.State != fsm.Succeeded || c.LastStatus != statusCreated || !counts.Conserved() {
 		t.Errorf("%+v with %+v", c, counts)
 	}
 }
