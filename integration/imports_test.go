@@ -53,18 +53,21 @@ var homes = map[string][]string{
 	"github.com/fsnotify/fsnotify":          {"deploy/local/internal/changes"},
 	"github.com/git-pkgs/gitignore":         {"deploy/local/internal/changes"},
 	"golang.org/x/text":                     {"deploy/local/internal/detect"},
-	"golang.org/x/term":                     {"shared/cli"},
-	"k8s.io/client-go":                      {"scaler/internal/orchestrator/kube"},
-	"github.com/robfig/cron":                {"shared/cron"},
-	"github.com/spf13/cobra":                {"shared/cli", "deploy/slimfaas", "deploy/local/command", "deploy/local/files", "deploy/local/up"},
-	"k8s.io/apimachinery/pkg/api":           {"shared/job", "scaler/internal/orchestrator/kube"},
-	"github.com/moby/moby":                  {"scaler/internal/orchestrator/docker"},
-	"github.com/containerd/errdefs":         {"scaler/internal/orchestrator/docker"},
-	"go.opentelemetry.io/otel":              {"edge/internal/tracing"},
-	"github.com/anishathalye/porcupine":     {"integration/history"},
-	"github.com/klauspost/compress":         {"integration/stored"},
-	"github.com/prometheus/prometheus":      {"scaler/internal/triggers"},
-	"github.com/prometheus/client_golang":   {"shared/obs", "edge/internal/metrics", "queue/internal/metrics", "scaler/internal/metrics", "scaler/internal/app"},
+	"github.com/gorilla/websocket": {
+		"edge/internal/worker", "deploy/local/demo-function", "integration/dialin",
+	},
+	"golang.org/x/term":                   {"shared/cli"},
+	"k8s.io/client-go":                    {"scaler/internal/orchestrator/kube"},
+	"github.com/robfig/cron":              {"shared/cron"},
+	"github.com/spf13/cobra":              {"shared/cli", "deploy/slimfaas", "deploy/local/command", "deploy/local/files", "deploy/local/up"},
+	"k8s.io/apimachinery/pkg/api":         {"shared/job", "scaler/internal/orchestrator/kube"},
+	"github.com/moby/moby":                {"scaler/internal/orchestrator/docker"},
+	"github.com/containerd/errdefs":       {"scaler/internal/orchestrator/docker"},
+	"go.opentelemetry.io/otel":            {"edge/internal/tracing"},
+	"github.com/anishathalye/porcupine":   {"integration/history"},
+	"github.com/klauspost/compress":       {"integration/stored"},
+	"github.com/prometheus/prometheus":    {"scaler/internal/triggers"},
+	"github.com/prometheus/client_golang": {"shared/obs", "edge/internal/metrics", "queue/internal/metrics", "scaler/internal/metrics", "scaler/internal/app"},
 }
 
 // pure packages take values and return values: no I/O, no clock of their own, no third-party code.
@@ -73,7 +76,7 @@ var pure = []string{
 	"queue/internal/slots", "scaler/internal/decide", "scaler/internal/decide/scale",
 	"scaler/internal/orchestrator/docker/plan", "edge/internal/access", "edge/internal/route", "edge/internal/gate",
 	"edge/internal/head", "edge/internal/pace", "edge/internal/trouble", "shared/function", "shared/typed",
-	"shared/printable", "shared/ledger/backoff",
+	"shared/printable", "shared/ledger/backoff", "edge/internal/worker/protocol",
 }
 
 // kinds are the durable kinds of the queue, each a package below this path. They are pure, too.

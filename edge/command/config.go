@@ -24,6 +24,7 @@ type config struct {
 	Sync     app.Sync
 	Async    app.Async
 	Data     app.Data
+	Workers  app.Workers
 	Drain    app.Drain
 }
 
@@ -35,7 +36,7 @@ type identityConfig struct {
 func (c *config) options() (app.Options, error) {
 	o := app.Options{
 		Name: c.Identity.Name, Listen: c.Listen, Neighbor: c.Neighbor, Access: c.Access, Traffic: c.Traffic,
-		Sync: c.Sync, Async: c.Async, Data: c.Data, Drain: c.Drain,
+		Sync: c.Sync, Async: c.Async, Data: c.Data, Workers: c.Workers, Drain: c.Drain,
 	}
 	if o.Name == "" {
 		host, err := os.Hostname()

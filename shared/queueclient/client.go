@@ -108,6 +108,7 @@ type node struct {
 	bodies  wireconnect.QueueServiceClient
 	table   wireconnect.TableServiceClient
 	jobs    wireconnect.JobServiceClient
+	workers wireconnect.WorkerServiceClient
 	logs    wireconnect.LogServiceClient
 	asks    wireconnect.AskServiceClient
 	stats   wireconnect.StatsServiceClient
@@ -218,6 +219,7 @@ func newNode(url, token string, calls, streams, bodies, values *http.Client) *no
 		bodies:  wireconnect.NewQueueServiceClient(bodies, url, options...),
 		table:   wireconnect.NewTableServiceClient(streams, url, options...),
 		jobs:    wireconnect.NewJobServiceClient(calls, url, options...),
+		workers: wireconnect.NewWorkerServiceClient(calls, url, options...),
 		logs:    wireconnect.NewLogServiceClient(bodies, url, options...),
 		asks:    wireconnect.NewAskServiceClient(calls, url, options...),
 		stats:   wireconnect.NewStatsServiceClient(calls, url, options...),

@@ -5908,7 +5908,9 @@ type Replica struct {
 	// Others have the same address (a pod on its host's network), so the address says nothing of who calls.
 	SharedAddress bool `protobuf:"varint,9,opt,name=shared_address,json=sharedAddress,proto3" json:"shared_address,omitempty"`
 	// Asked before probe, until it has succeeded once. Absent: nothing is.
-	Startup       *Probe `protobuf:"bytes,10,opt,name=startup,proto3" json:"startup,omitempty"`
+	Startup *Probe `protobuf:"bytes,10,opt,name=startup,proto3" json:"startup,omitempty"`
+	// worker is set for a worker, whose id is in instance. A worker has no host and no ports, so an older edge never calls it.
+	Worker        *WorkerPlace `protobuf:"bytes,11,opt,name=worker,proto3" json:"worker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6013,6 +6015,66 @@ func (x *Replica) GetStartup() *Probe {
 	return nil
 }
 
+func (x *Replica) GetWorker() *WorkerPlace {
+	if x != nil {
+		return x.Worker
+	}
+	return nil
+}
+
+// WorkerPlace names the edge that holds a worker's connection.
+type WorkerPlace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Edge          string                 `protobuf:"bytes,1,opt,name=edge,proto3" json:"edge,omitempty"`        // host:port at which other edges reach that edge; empty: they cannot
+	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"` // of that edge
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkerPlace) Reset() {
+	*x = WorkerPlace{}
+	mi := &file_slimfaas_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerPlace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerPlace) ProtoMessage() {}
+
+func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
+func (*WorkerPlace) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *WorkerPlace) GetEdge() string {
+	if x != nil {
+		return x.Edge
+	}
+	return ""
+}
+
+func (x *WorkerPlace) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
 type Probe struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          ProbeKind              `protobuf:"varint,1,opt,name=kind,proto3,enum=slimfaas.v1.ProbeKind" json:"kind,omitempty"`
@@ -6026,7 +6088,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6038,7 +6100,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6051,7 +6113,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{80}
+	return file_slimfaas_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -6105,7 +6167,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6117,7 +6179,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6130,7 +6192,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{81}
+	return file_slimfaas_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -6184,7 +6246,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6196,7 +6258,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6209,7 +6271,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -6230,7 +6292,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6242,7 +6304,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6255,7 +6317,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{83}
+	return file_slimfaas_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -6290,7 +6352,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6302,7 +6364,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6315,7 +6377,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{84}
+	return file_slimfaas_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -6344,7 +6406,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6356,7 +6418,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6369,7 +6431,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{85}
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -6405,7 +6467,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6417,7 +6479,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6430,7 +6492,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -6471,7 +6533,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6483,7 +6545,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6496,7 +6558,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -6589,7 +6651,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6601,7 +6663,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6614,7 +6676,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -6758,7 +6820,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6770,7 +6832,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6783,7 +6845,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -6838,7 +6900,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6850,7 +6912,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6863,7 +6925,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -6890,7 +6952,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6902,7 +6964,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6915,7 +6977,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -6944,7 +7006,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6956,7 +7018,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6969,7 +7031,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -7054,7 +7116,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7066,7 +7128,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7079,7 +7141,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -7112,7 +7174,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7124,7 +7186,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7137,7 +7199,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -7157,7 +7219,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7169,7 +7231,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7182,7 +7244,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -7210,7 +7272,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7222,7 +7284,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7235,7 +7297,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -7278,7 +7340,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7290,7 +7352,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7303,7 +7365,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -7383,7 +7445,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7395,7 +7457,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7408,7 +7470,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -7466,7 +7528,7 @@ type FunctionDemand struct {
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7478,7 +7540,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7491,7 +7553,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -7588,7 +7650,7 @@ type FactsChanged struct {
 
 func (x *FactsChanged) Reset() {
 	*x = FactsChanged{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7600,7 +7662,7 @@ func (x *FactsChanged) String() string {
 func (*FactsChanged) ProtoMessage() {}
 
 func (x *FactsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7613,7 +7675,7 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
 func (*FactsChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *FactsChanged) GetIndex() uint64 {
@@ -7633,7 +7695,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7645,7 +7707,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7658,7 +7720,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -7680,7 +7742,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7692,7 +7754,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7705,7 +7767,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -7748,7 +7810,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7760,7 +7822,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7773,7 +7835,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -7810,7 +7872,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7822,7 +7884,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7835,7 +7897,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -7878,7 +7940,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7890,7 +7952,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7903,7 +7965,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -7943,7 +8005,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7955,7 +8017,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7968,7 +8030,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -8028,7 +8090,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8040,7 +8102,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8053,7 +8115,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -8111,7 +8173,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8123,7 +8185,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8136,7 +8198,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -8174,7 +8236,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8186,7 +8248,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8199,7 +8261,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -8642,7 +8704,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\tobstacles\x18\f \x03(\tR\tobstacles\x12\x18\n" +
 	"\aawaited\x18\r \x03(\tR\aawaited\x12\x12\n" +
 	"\x04idle\x18\x0e \x01(\bR\x04idle\x12#\n" +
-	"\rown_namespace\x18\x14 \x01(\tR\fownNamespace\"\xc8\x02\n" +
+	"\rown_namespace\x18\x14 \x01(\tR\fownNamespace\"\xfa\x02\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -8654,7 +8716,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\twas_ready\x18\b \x01(\bR\bwasReady\x12%\n" +
 	"\x0eshared_address\x18\t \x01(\bR\rsharedAddress\x12,\n" +
 	"\astartup\x18\n" +
-	" \x01(\v2\x12.slimfaas.v1.ProbeR\astartup\"\xee\x01\n" +
+	" \x01(\v2\x12.slimfaas.v1.ProbeR\astartup\x120\n" +
+	"\x06worker\x18\v \x01(\v2\x18.slimfaas.v1.WorkerPlaceR\x06worker\";\n" +
+	"\vWorkerPlace\x12\x12\n" +
+	"\x04edge\x18\x01 \x01(\tR\x04edge\x12\x18\n" +
+	"\asession\x18\x02 \x01(\x04R\asession\"\xee\x01\n" +
 	"\x05Probe\x12*\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x16.slimfaas.v1.ProbeKindR\x04kind\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -8940,7 +9006,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(Reason)(0),                  // 1: slimfaas.v1.Reason
@@ -9030,41 +9096,42 @@ var file_slimfaas_proto_goTypes = []any{
 	(*Version)(nil),              // 85: slimfaas.v1.Version
 	(*FunctionRecord)(nil),       // 86: slimfaas.v1.FunctionRecord
 	(*Replica)(nil),              // 87: slimfaas.v1.Replica
-	(*Probe)(nil),                // 88: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 89: slimfaas.v1.TableDigest
-	(*PullRequest)(nil),          // 90: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 91: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 92: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 93: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 94: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 95: slimfaas.v1.LoadReport
-	(*FunctionLoad)(nil),         // 96: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 97: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 98: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 99: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 100: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 101: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 102: slimfaas.v1.Attempts
-	(*WorkCount)(nil),            // 103: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 104: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 105: slimfaas.v1.DemandReport
-	(*LateSchedule)(nil),         // 106: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 107: slimfaas.v1.FunctionDemand
-	(*FactsChanged)(nil),         // 108: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 109: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 110: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 111: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 112: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 113: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 114: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 115: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 116: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 117: slimfaas.v1.EventResult
-	nil,                          // 118: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 119: slimfaas.v1.DataRequest
-	(*DataResponse)(nil),         // 120: slimfaas.v1.DataResponse
-	(*StoredRequest)(nil),        // 121: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 122: slimfaas.v1.ReadFileRequest
+	(*WorkerPlace)(nil),          // 88: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 89: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 90: slimfaas.v1.TableDigest
+	(*PullRequest)(nil),          // 91: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 92: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 93: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 94: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 95: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 96: slimfaas.v1.LoadReport
+	(*FunctionLoad)(nil),         // 97: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 98: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 99: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 100: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 101: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 102: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 103: slimfaas.v1.Attempts
+	(*WorkCount)(nil),            // 104: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 105: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 106: slimfaas.v1.DemandReport
+	(*LateSchedule)(nil),         // 107: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 108: slimfaas.v1.FunctionDemand
+	(*FactsChanged)(nil),         // 109: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 110: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 111: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 112: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 113: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 114: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 115: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 116: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 117: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 118: slimfaas.v1.EventResult
+	nil,                          // 119: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 120: slimfaas.v1.DataRequest
+	(*DataResponse)(nil),         // 121: slimfaas.v1.DataResponse
+	(*StoredRequest)(nil),        // 122: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 123: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	11,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -9081,10 +9148,10 @@ var file_slimfaas_proto_depIdxs = []int32{
 	25,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	14,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	15,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	119, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	120, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
 	0,   // 15: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	35,  // 16: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	120, // 17: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	121, // 17: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 18: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 19: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 20: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -9136,83 +9203,84 @@ var file_slimfaas_proto_depIdxs = []int32{
 	85,  // 66: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
 	87,  // 67: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
 	6,   // 68: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	88,  // 69: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	88,  // 70: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	7,   // 71: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	118, // 72: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	85,  // 73: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	85,  // 74: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	89,  // 75: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	86,  // 76: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	87,  // 77: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	86,  // 78: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	85,  // 79: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	96,  // 80: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	104, // 81: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	103, // 82: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	103, // 83: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	98,  // 84: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	97,  // 85: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	100, // 86: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	85,  // 87: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	107, // 88: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	72,  // 89: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	106, // 90: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	111, // 91: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	121, // 92: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	115, // 93: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	117, // 94: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	9,   // 95: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	28,  // 96: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	26,  // 97: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	48,  // 98: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	50,  // 99: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	56,  // 100: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	58,  // 101: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	60,  // 102: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	52,  // 103: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	54,  // 104: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	63,  // 105: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	69,  // 106: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	70,  // 107: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	36,  // 108: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	119, // 109: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	122, // 110: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	90,  // 111: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	73,  // 112: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	75,  // 113: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	76,  // 114: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	77,  // 115: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	79,  // 116: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	81,  // 117: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	10,  // 118: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	29,  // 119: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	27,  // 120: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	49,  // 121: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	51,  // 122: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	57,  // 123: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	59,  // 124: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	61,  // 125: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	53,  // 126: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	55,  // 127: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	64,  // 128: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	105, // 129: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	71,  // 130: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	37,  // 131: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	120, // 132: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	37,  // 133: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	91,  // 134: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	74,  // 135: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	78,  // 136: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	78,  // 137: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	78,  // 138: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	80,  // 139: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	82,  // 140: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	118, // [118:141] is the sub-list for method output_type
-	95,  // [95:118] is the sub-list for method input_type
-	95,  // [95:95] is the sub-list for extension type_name
-	95,  // [95:95] is the sub-list for extension extendee
-	0,   // [0:95] is the sub-list for field type_name
+	89,  // 69: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	89,  // 70: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	88,  // 71: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	7,   // 72: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	119, // 73: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	85,  // 74: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	85,  // 75: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	90,  // 76: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	86,  // 77: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	87,  // 78: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	86,  // 79: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	85,  // 80: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	97,  // 81: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	105, // 82: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	104, // 83: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	104, // 84: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	99,  // 85: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	98,  // 86: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	101, // 87: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	85,  // 88: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	108, // 89: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	72,  // 90: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	107, // 91: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	112, // 92: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	122, // 93: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	116, // 94: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	118, // 95: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	9,   // 96: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	28,  // 97: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	26,  // 98: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	48,  // 99: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	50,  // 100: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	56,  // 101: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	58,  // 102: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	60,  // 103: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	52,  // 104: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	54,  // 105: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	63,  // 106: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	69,  // 107: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	70,  // 108: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	36,  // 109: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	120, // 110: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	123, // 111: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	91,  // 112: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	73,  // 113: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	75,  // 114: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	76,  // 115: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	77,  // 116: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	79,  // 117: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	81,  // 118: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	10,  // 119: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	29,  // 120: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	27,  // 121: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	49,  // 122: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	51,  // 123: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	57,  // 124: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	59,  // 125: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	61,  // 126: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	53,  // 127: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	55,  // 128: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	64,  // 129: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	106, // 130: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	71,  // 131: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	37,  // 132: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	121, // 133: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	37,  // 134: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	92,  // 135: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	74,  // 136: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	78,  // 137: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	78,  // 138: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	78,  // 139: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	80,  // 140: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	82,  // 141: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	119, // [119:142] is the sub-list for method output_type
+	96,  // [96:119] is the sub-list for method input_type
+	96,  // [96:96] is the sub-list for extension type_name
+	96,  // [96:96] is the sub-list for extension extendee
+	0,   // [0:96] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -9259,14 +9327,14 @@ func file_slimfaas_proto_init() {
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[103].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[104].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   111,
+			NumMessages:   112,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

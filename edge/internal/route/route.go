@@ -50,7 +50,8 @@ const (
 	ExplainJob   // why the runs of a job wait; Name is `job`, and the only parameter its name
 	Live         // what functions do, as a stream
 	Debug        // what triggers read; Rest is what is asked
-	Front        // the files of the page that shows it; Rest is the file
+	Front        // the files of the live page; Rest is the file
+	Worker       // where workers dial in
 	Data         // how much data there is
 	Sets         // the list of values, and new ones
 	Set          // one value
@@ -138,6 +139,7 @@ var patterns = []pattern{
 	{family: Debug, endpoint: "/debug/{**path}", literal: "debug", tail: true, methods: []string{"GET", "POST"}, operator: true},
 	{family: Live, endpoint: "/live", literal: "live", methods: get, operator: true},
 	{family: Front, endpoint: "/front/{**path}", literal: "front", tail: true, methods: look, private: true},
+	{family: Worker, endpoint: "/ws", literal: "ws", methods: get, private: true},
 	{family: Health, literal: "health", exact: true, methods: anyMethod},
 	{family: Ready, literal: "ready", exact: true, methods: anyMethod},
 	{family: Metrics, literal: "metrics", methods: look},
@@ -155,7 +157,6 @@ var patterns = []pattern{
 	ofData(Files, "files", 0, "GET", "POST"), ofData(File, "files", 1, "GET", "DELETE"),
 	{family: NotBuilt, literal: "data", second: "dead-letters", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "data", second: "streams", methods: anyMethod, any: true, tail: true},
-	{family: NotBuilt, literal: "ws", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "publish-stream", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "status-data-stream", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "status-scaling-stream", methods: anyMethod, any: true, tail: true},

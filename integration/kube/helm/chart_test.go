@@ -93,7 +93,10 @@ func TestTheChartInstallsWhatTheDemoOverlayDoes(t *testing.T) {
 	// The overlay's policies are for the scalers of all namespaces, the chart's for that of its release.
 	got := objects(t, strings.NewReplacer("."+namespace+"\n", "\n", "serviceaccount:"+namespace+":", "serviceaccount:").
 		Replace(manifest(t, namespace, map[string]any{"nodePort": 30021, "jobs": true, "edge": map[string]any{
-			"env": []any{map[string]any{"name": "Data__DefaultVisibility", "value": "Public"}},
+			"env": []any{
+				map[string]any{"name": "Data__DefaultVisibility", "value": "Public"},
+				map[string]any{"name": "EDGE_WORKERS_OPEN", "value": "true"},
+			},
 		}})))
 	if g, w := slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)); !slices.Equal(g, w) {
 		t.Fatalf("the chart has %v\nthe overlay %v", g, w)

@@ -52,12 +52,12 @@ type Options struct {
 	Orchestrator orchestrator.Orchestrator
 	// Local: functions are processes of this machine.
 	Local bool
+	// Namespace is that of SlimFaas. Empty: the orchestrator has a single namespace.
+	Namespace string
 	// Hosts says which namespaces may use which host names.
 	Hosts workload.HostRules
 	// NamespacesTrustEachOther makes replicas internal callers of functions in every namespace.
 	NamespacesTrustEachOther bool
-	// OwnNamespace is the namespace of SlimFaas on Kubernetes; empty elsewhere.
-	OwnNamespace string
 	// Elect takes part in elections by the orchestrator's own means until ctx ends, and calls lead for each term; nil: by a lock in the queue.
 	Elect func(ctx context.Context, lead func(ctx context.Context, term election.Term) error) error
 
@@ -97,6 +97,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 	}
 	a.workloads = workload.New(time.Now, options.Log)
 	a.workloads.Hosts, a.workloads.NamespacesTrustEachOther = options.Hosts, options.NamespacesTrustEachOther
+	a.workloads.Namespace = options.Namespace
 	a.loads, a.demand = demand.NewLoads(), demand.NewQueue()
 
 	// The admin listener goes first: whoever asks whether this scaler is ready gets an answer from the start.
@@ -121,7 +122,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 		return nil, err
 	}
 	a.publisher = publisher.New(options.Name, advertise)
-	a.publisher.OwnNamespace, a.publisher.NamespacesTrustEachOther = options.OwnNamespace, options.NamespacesTrustEachOther
+	a.publisher.OwnNamespace, a.publisher.NamespacesTrustEachOther = options.Namespace, options.NamespacesTrustEachOther
 
 	a.queue = queueclient.New(queueclient.Options{Endpoints: options.QueueAPI, Token: options.Token, Name: options.Name, TLS: links.queue, Log: options.Log})
 	a.bus, err = nc.Connect(ctx, nc.Options{URLs: options.BusURLs, Name: options.Name, Role: "scaler", SeedFile: options.BusSeedFile, TLS: links.queue, Log: options.Log})
@@ -183,6 +184,7 @@ func (a *App) Run(ctx context.Context) error {
 	keep("the API", func(ctx context.Context) error { return a.api.Run(ctx, drainTime) })
 	keep("the watch of the orchestrator", func(ctx context.Context) error { return a.Orchestrator.Watch(ctx, a.workloads) })
 	keep("waking", a.waker.Run)
+	keep("the watch of workers", a.watchWorkers)
 	keep("the watch of jobs", a.jobs.Watch)
 	for range maxQuestions {
 		keep("explaining", a.explain)

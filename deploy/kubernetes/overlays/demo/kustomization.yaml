@@ -11,11 +11,13 @@ images:
   - {name: slimfaas/edge, newTag: dev}
   - {name: slimfaas/queue, newTag: dev}
   - {name: slimfaas/scaler, newTag: dev}
-# Whoever reaches the NodePort may read and write /data (docs/data.md).
+# Warning: as in upstream's demo, whoever reaches the NodePort may read and write /data (docs/data.md). Whoever reaches
+# port 5003 may register as a worker, and gets the calls of that name (docs/workers.md).
 patches:
   - target: {kind: Deployment, name: slimfaas-edge}
     patch: |
       - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: Data__DefaultVisibility, value: Public}}
+      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: EDGE_WORKERS_OPEN, value: "true"}}
 # The name of the first-run Job carries the version: a Job cannot be changed, and every version may have secrets to add.
 replacements:
   - source: {kind: Deployment, name: slimfaas-scaler, fieldPath: spec.template.spec.containers.0.image, options: {delimiter: ":", index: 1}}

@@ -18,7 +18,7 @@ const (
 )
 
 // index holds records in the order of their keys. Records lie packed in pages, so a million take about 60 MB and give
-// the garbage collector nothing to follow. A tree with an object for each record takes twice as much.
+// the garbage collector nothing to follow.
 //
 // Where pages are split differs between nodes, so no result depends on it. The zero value is empty.
 type index struct {
