@@ -162,7 +162,7 @@ func (w *Worker) connect(ctx context.Context) (code int) {
 	if err != nil {
 		return 0
 	}
-	defer ws.Close()
+	defer func() { _ = ws.Close() }()
 	defer context.AfterFunc(ctx, func() {
 		bye := websocket.FormatCloseMessage(websocket.CloseNormalClosure, "")
 		_ = ws.WriteControl(websocket.CloseMessage, bye, time.Now().Add(time.Second))

@@ -89,7 +89,7 @@ func connect(ctx context.Context, url string, register any) error {
 	if err != nil {
 		return fmt.Errorf("dialling in: %w", err)
 	}
-	defer ws.Close()
+	defer func() { _ = ws.Close() }()
 	defer context.AfterFunc(ctx, func() {
 		bye := websocket.FormatCloseMessage(websocket.CloseNormalClosure, "")
 		_ = ws.WriteControl(websocket.CloseMessage, bye, time.Now().Add(time.Second))

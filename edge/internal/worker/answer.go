@@ -15,7 +15,7 @@ import (
 
 // begin takes the head of the answer to a sync call. A second head is ignored.
 func (x *call) begin(payload []byte) {
-	response, err := responseOf(payload)
+	response, err := responseOf(payload) //nolint:bodyclose // the end of the call frees the body
 	if err != nil {
 		x.decide(nil, fmt.Errorf("%w: %w", upstream.ErrHeader, err))
 		return

@@ -46,7 +46,7 @@ func (h *Hub) PeerHandler(token string) http.Handler {
 			return
 		}
 		x := c.newCall()
-		defer x.Close()
+		defer x.finish(true)
 		defer context.AfterFunc(r.Context(), func() { _ = x.Close() })()
 		if _, err := x.Send(call); err != nil {
 			refusePeer(w, http.StatusMisdirectedRequest, "The worker takes no calls.")

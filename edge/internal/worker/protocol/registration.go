@@ -111,7 +111,7 @@ func (l *items) UnmarshalJSON(b []byte) error {
 
 // ReadRegistration reads the payload of Register. The error's text is the refusal.
 //
-//nolint:staticcheck // refusals are sentences
+//nolint:staticcheck,revive // refusals are sentences
 func ReadRegistration(payload []byte) (*Registration, error) {
 	var p struct {
 		FunctionName  string
