@@ -411,7 +411,7 @@ func workerAbsence(w crew) {
 }
 
 func workerAsAJob(w crew) {
-	j := jobRunner{w.t, w.c}
+	j := jobRunner(w)
 	j.known("batch")
 	run := j.start("batch", `{"Args":["--ws-mode"]}`)
 	w.ready("fibonacci-batch-ws", just(1))
