@@ -11,8 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -103,26 +101,6 @@ func newTLSStack(t *testing.T, rec records, with string) *tlsStack {
 func (s *tlsStack) cpu(t *testing.T) time.Duration {
 	t.Helper()
 	return processorTime(t, s.nodes)
-}
-
-// processorTime that processes have used so far, in the kernel's ticks of 10 ms.
-func processorTime(t *testing.T, pids []int) (all time.Duration) {
-	t.Helper()
-	for _, pid := range pids {
-		raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil {
-			t.Fatal(err)
-		}
-		fields := strings.Fields(string(raw[bytes.LastIndexByte(raw, ')')+1:]))
-		for _, f := range fields[11:13] { // user and system time
-			ticks, err := strconv.ParseInt(f, 10, 64)
-			if err != nil {
-				t.Fatal(err)
-			}
-			all += time.Duration(ticks) * 10 * time.Millisecond
-		}
-	}
-	return all
 }
 
 // accepts of calls for a function that nobody has: how many, in what time, and their median latency.

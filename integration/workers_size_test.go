@@ -6,10 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -144,19 +141,6 @@ func workerSpeed(w crew, n nemesis, answer []byte, listened *atomic.Int64) {
 	}
 }
 
-// processorTime is what a process has used so far.
-func processorTime(t *testing.T, pid int) (used time.Duration) {
-	t.Helper()
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	must(t, err)
-	for _, field := range strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')'):]))[12:14] {
-		ticks, err := strconv.Atoi(field)
-		must(t, err)
-		used += time.Duration(ticks) * 10 * time.Millisecond
-	}
-	return used
-}
-
 func workerCrowd(w crew, n nemesis) {
 	const functions = 50
 	var heard atomic.Int64
@@ -176,9 +160,9 @@ func workerCrowd(w crew, n nemesis) {
 	idle, moving, pid := n.runs(200, 5000), n.runs(50, 1000), w.c.PID("edge-2")
 	before := resident(w.t, pid)
 	join(idle, 2)
-	window, used := time.Duration(n.runs(1, 30))*time.Second, processorTime(w.t, pid)
+	window, used := time.Duration(n.runs(1, 30))*time.Second, processorTime(w.t, []int{pid})
 	pace(window)
-	percent := 100 * float64(processorTime(w.t, pid)-used) / float64(window)
+	percent := 100 * float64(processorTime(w.t, []int{pid})-used) / float64(window)
 	n.judge(w.t, "workers_idle_percent", percent, "≤ 5", percent <= 5)
 	each := (resident(w.t, pid) - before) * 1024 / float64(idle)
 	n.judge(w.t, "workers_idle_kib", each, "≤ 64", each <= 64)
