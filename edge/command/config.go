@@ -29,7 +29,7 @@ type config struct {
 }
 
 type identityConfig struct {
-	Name string `env:"NAME" doc:"Name of this edge, unique among the edges; it is the name of its session in the queue. Empty: the host name."`
+	Name string `env:"NAME" doc:"Unique name of this edge, and of its session in the queue. Empty: the host name."`
 }
 
 // options turns the configuration into what app wants.

@@ -24,16 +24,16 @@ type Listen struct {
 	Internal         string        `env:"INTERNAL_ADDRESS" envDefault:":5001" doc:"Address of the internal HTTP listener: the public routes, explain, scale, cluster, dead letters. Every caller is still checked."`
 	WebSocket        string        `env:"WEBSOCKET_ADDRESS" envDefault:":5003" doc:"Address at which workers dial in. none: nothing listens there."`
 	Admin            string        `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Address of /metrics, /health and /ready."`
-	Published        []string      `env:"PUBLISHED_PORTS" doc:"At which ports of their machine people reach the listeners, comma list as for docker run -p: 30021:5000,30031:5001. With it the port of the functions leads to the live page, and commands on the page name the right port. It opens no port and gives no right. The local stack, docker-compose.yaml and the all-in-one container set it."`
-	TLSCertFile      string        `env:"TLS_CERT_FILE" doc:"Certificate of the public listener, PEM, with what lies between it and its authority. With it and EDGE_TLS_KEY_FILE the listener speaks TLS (1.2 and 1.3, HTTP/1.1 and HTTP/2) and nothing else; both files are read again when they change. Empty: no TLS."`
+	Published        []string      `env:"PUBLISHED_PORTS" doc:"The listeners' published ports, as for docker run -p: 30021:5000,30031:5001. Links to the live page and its commands use these ports. The setting opens no port and gives no right. Our local stack and containers set the value."`
+	TLSCertFile      string        `env:"TLS_CERT_FILE" doc:"Certificate chain of the public listener, PEM. With EDGE_TLS_KEY_FILE, the listener speaks only TLS (1.2 and 1.3, HTTP/1.1 and HTTP/2). Changed files are reread. Empty: no TLS."`
 	TLSKeyFile       string        `env:"TLS_KEY_FILE" doc:"Key of EDGE_TLS_CERT_FILE, PEM."`
-	MaxConnections   int           `env:"MAX_CONNECTIONS" envDefault:"10000" doc:"Connections that may be open on the public listener. One more closes the one that has been idle for longest, or, where all have a request under way, is closed itself. Upgraded connections have a limit of their own (EDGE_MAX_UPGRADED). 0: any number."`
-	CallerPercent    int           `env:"CALLER_PERCENT" envDefault:"50" doc:"How much one caller may hold, in percent, of each thing that this edge bounds: connections, upgraded connections, waiting requests, bodies being taken. A caller is the holder of a key, else an address (IPv6: a /64), behind trusted proxies. Internal callers have no such limit. 100: everything."`
+	MaxConnections   int           `env:"MAX_CONNECTIONS" envDefault:"10000" doc:"Open connections of the public listener, apart from EDGE_MAX_UPGRADED. A further connection replaces the longest idle connection, or is closed if none is idle. 0: no limit."`
+	CallerPercent    int           `env:"CALLER_PERCENT" envDefault:"50" doc:"One external caller's share of connections, upgraded connections, waiting requests and bodies being read. A caller is a key's holder, else an address (IPv6: a /64) behind trusted proxies. 100: everything."`
 	MaxUpgraded      int           `env:"MAX_UPGRADED" envDefault:"5000" doc:"Upgraded connections (WebSocket and the like) that may be open; more is 503."`
-	MaxPolls         int           `env:"MAX_POLLS" envDefault:"2000" doc:"Requests that may wait (?wait=) for the end of an async call or for a change of data at one time; further ones are answered at once. As many callers may follow /status-functions-stream."`
-	FastLane         bool          `env:"FAST_LANE" envDefault:"true" doc:"Answer plain requests of the public listener without the HTTP server of Go's library, which takes a connection over at its first other request. Callers see no difference but the speed. It does nothing with TLS."`
-	EventLoop        bool          `env:"EVENT_LOOP" envDefault:"true" doc:"On Linux, make warm sync calls of the fast lane on an event loop, without a goroutine for each connection. Callers see no difference but the speed. Switch the loop off to find out whether the loop causes a fault."`
-	IdleTimeout      time.Duration `env:"IDLE_TIMEOUT" envDefault:"300s" alias:"Kestrel__Limits__KeepAliveTimeout" doc:"How long a caller's connection without a request stays open. It has to be longer than a balancer in front keeps its own (AWS: 60s), or requests are lost that cross the close."`
+	MaxPolls         int           `env:"MAX_POLLS" envDefault:"2000" doc:"Requests that may wait (?wait=) for an async call or data; further requests are answered at once. As many callers may follow /status-functions-stream."`
+	FastLane         bool          `env:"FAST_LANE" envDefault:"true" doc:"Answer plain requests of the public listener without Go's HTTP server, unless the listener speaks TLS. Only the speed differs."`
+	EventLoop        bool          `env:"EVENT_LOOP" envDefault:"true" doc:"On Linux, make warm sync calls of the fast lane on an event loop, without a goroutine for each connection. Only the speed differs. Switch the loop off to rule out a fault there."`
+	IdleTimeout      time.Duration `env:"IDLE_TIMEOUT" envDefault:"300s" alias:"Kestrel__Limits__KeepAliveTimeout" doc:"How long a caller's idle connection stays open. A balancer in front must close earlier (AWS: 60s), or requests are lost."`
 	MaxHeaderBytes   int           `env:"MAX_HEADER_BYTES" envDefault:"32768" alias:"Kestrel__Limits__MaxRequestHeadersTotalSize" within:"1024,65536" doc:"Header names and values of one request, in bytes, at most 65536 (64 KiB, as Kerberos tokens may need); more is 431."`
 	MaxURIBytes      int           `env:"MAX_URI_BYTES" envDefault:"16384" alias:"Kestrel__Limits__MaxRequestLineSize" within:"1024,49152" doc:"Path and query of one request, in bytes, at most 49152; more is 414."`
 	InternalOnPublic bool          `env:"INTERNAL_ON_PUBLIC" envDefault:"false" doc:"Answer the operators' routes on the public listener, too, to operators on loopback (where EDGE_INTERNAL_CIDRS has it) and to holders of an operator's key."`
@@ -53,22 +53,22 @@ type Neighbor struct {
 // Access says who callers are, and what they may do.
 type Access struct {
 	TrustedProxies   []netip.Prefix `env:"TRUSTED_PROXIES" alias:"SlimFaas__TrustedProxies" doc:"Addresses and networks (CIDR) of proxies whose X-Forwarded-* headers are believed, comma list. Empty: nobody's."`
-	InternalCIDRs    []netip.Prefix `env:"INTERNAL_CIDRS" doc:"Addresses and networks (CIDR, comma list) whose callers count as internal, beside replicas of trusted functions. They are no operators by it: see EDGE_OPERATOR_CIDRS. Empty: none."`
+	InternalCIDRs    []netip.Prefix `env:"INTERNAL_CIDRS" doc:"Addresses and networks (CIDR, comma list) whose callers are internal, like replicas of trusted functions. Operators need EDGE_OPERATOR_CIDRS."`
 	OperatorCIDRs    []string       `env:"OPERATOR_CIDRS" doc:"Addresses and networks (CIDR, comma list) whose callers are operators on the internal listener, beside its loopback. The word gateway stands for the default gateway, the address under which a container sees its host. Empty: none."`
-	OperatorKeysFile string         `env:"OPERATOR_KEYS_FILE" doc:"File with the keys of operators, as EDGE_API_KEYS_FILE. Whoever shows one may use the operators' routes from anywhere that reaches the internal listener. Empty: no keys."`
-	OwnHosts         []string       `env:"OWN_HOSTS" doc:"Host names of this edge (comma list) beside addresses, single labels, localhost and names in a cluster. Callers on loopback or in EDGE_INTERNAL_CIDRS have their rights only under such a name, because a page can have its own name pointed to any address. No function can have one of them (SlimFaas/Host)."`
-	KeysFile         string         `env:"API_KEYS_FILE" doc:"File with the keys of callers, a name and a key a line, or sha256: and the hash of one; it is read again when it changes. With it, callers that are not internal need a key to wake and to publish. Functions with SlimFaas/RequireKey need one in any case. Empty: no keys."`
+	OperatorKeysFile string         `env:"OPERATOR_KEYS_FILE" doc:"File with operators' keys, written like EDGE_API_KEYS_FILE. A key opens the operators' routes of the internal listener from anywhere."`
+	OwnHosts         []string       `env:"OWN_HOSTS" doc:"Host names of this edge (comma list) beside addresses, single labels, localhost and names in a cluster. Callers on loopback or in EDGE_INTERNAL_CIDRS have rights only under these names, which no function can take (SlimFaas/Host)."`
+	KeysFile         string         `env:"API_KEYS_FILE" doc:"File with callers' keys (docs/security.md), reread after a change. External callers then need a key to wake, publish, start jobs and use data. SlimFaas/RequireKey always demands a key."`
 	KeylessDelay     time.Duration  `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay of callers from outside without a key, where there are keys (EDGE_API_KEYS_FILE). 0: as long as anybody's (30 days)."`
 	CorsAllow        string         `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins a browser may call from: * or a comma list."`
 }
 
 // Traffic says what is written of requests, and when they are refused for want of processors.
 type Traffic struct {
-	Log          bool     `env:"ACCESS_LOG" envDefault:"false" doc:"Write a line a request into the log, those for health, readiness and metrics left out."`
-	LogPerSecond int      `env:"ACCESS_LOG_PER_SECOND" envDefault:"1000" doc:"Lines of it a second; of further requests only the number is written."`
+	Log          bool     `env:"ACCESS_LOG" envDefault:"false" doc:"Log each request, except for health, readiness and metrics."`
+	LogPerSecond int      `env:"ACCESS_LOG_PER_SECOND" envDefault:"1000" doc:"Access log lines a second; further requests are only counted."`
 	Limit        bool     `env:"RATE_LIMIT" envDefault:"false" alias:"SlimFaas__RateLimiting__Enabled" doc:"Refuse requests of the public listener (429) while this edge uses too much of its processors."`
 	CPUHigh      float64  `env:"RATE_LIMIT_CPU_HIGH" envDefault:"80" alias:"SlimFaas__RateLimiting__CpuHighThreshold" doc:"Percentage of the processors from which on requests are refused."`
-	CPULow       float64  `env:"RATE_LIMIT_CPU_LOW" envDefault:"60" alias:"SlimFaas__RateLimiting__CpuLowThreshold" doc:"Percentage down to which they still are."`
+	CPULow       float64  `env:"RATE_LIMIT_CPU_LOW" envDefault:"60" alias:"SlimFaas__RateLimiting__CpuLowThreshold" doc:"Percentage below which requests are taken again."`
 	IntervalMs   int64    `env:"RATE_LIMIT_INTERVAL_MS" envDefault:"1000" alias:"SlimFaas__RateLimiting__SampleIntervalMs" doc:"Interval that is measured, in milliseconds, at least 100."`
 	RetryAfter   int64    `env:"RATE_LIMIT_RETRY_AFTER" envDefault:"5" alias:"SlimFaas__RateLimiting__RetryAfterSeconds" doc:"Retry-After of the refused, in seconds. 0: none."`
 	Excluded     []string `env:"RATE_LIMIT_EXCLUDED_PATHS" envDefault:"/health,/metrics,/ready" alias:"SlimFaas__RateLimiting__ExcludedPaths" doc:"Paths that are never refused, comma list, exact, in any case."`
@@ -92,20 +92,20 @@ func (c *Traffic) Validate() error {
 
 // Sync bounds sync calls.
 type Sync struct {
-	MaxBody           int64 `env:"MAX_BODY_BYTES" envDefault:"524288000" alias:"Kestrel__Limits__MaxRequestBodySize" doc:"Largest body of a sync call, and largest file, in bytes; more is 413. SlimFaas/MaxBodySize sets that of one function."`
+	MaxBody           int64 `env:"MAX_BODY_BYTES" envDefault:"524288000" alias:"Kestrel__Limits__MaxRequestBodySize" doc:"Largest body of a sync call, and largest file, in bytes; more is 413. SlimFaas/MaxBodySize overrides the limit for calls."`
 	ParkedPerFunction int   `env:"PARKED_PER_FUNCTION" envDefault:"1000" doc:"Requests of one function that may wait for a replica; more is 503."`
 	ParkedTotal       int   `env:"PARKED_TOTAL" envDefault:"10000" doc:"Requests of all functions that may wait for a replica; more is 503."`
 	// CallerIdle bounds the pauses of callers.
-	CallerIdle  time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may pause while it sends the body of a sync call or takes an answer; then it is cut, because it holds a replica. SlimFaas/CallerIdleTimeout sets that of one function. 0: as long as it likes."`
-	WaitingPage string        `env:"WAITING_PAGE_FILE" doc:"File with a page of your own for people who wait for a function (SlimFaas/WaitingPage). Without it they see ours."`
+	CallerIdle  time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may pause in a sync call's body or answer before being cut. SlimFaas/CallerIdleTimeout overrides the limit. 0: no limit."`
+	WaitingPage string        `env:"WAITING_PAGE_FILE" doc:"File with your own waiting page (SlimFaas/WaitingPage). Empty: our page."`
 }
 
 // Async bounds async calls and events.
 type Async struct {
-	Deliver          bool   `env:"DELIVER" envDefault:"true" doc:"Deliver async calls. Without it this edge takes calls and leaves their delivery to others; it keeps its session."`
+	Deliver          bool   `env:"DELIVER" envDefault:"true" doc:"Deliver async calls. With false, this edge only accepts calls, and keeps its session."`
 	MaxHeld          uint32 `env:"DELIVERIES" envDefault:"512" doc:"Async tries under way at one time, all functions together."`
 	MaxHeldBytes     int64  `env:"DELIVERY_BYTES" envDefault:"134217728" doc:"About how much their payloads may take together, in bytes."`
-	MaxBody          int64  `env:"MAX_ASYNC_BODY" envDefault:"67108864" alias:"EDGE_ASYNC_MAX_BODY_BYTES" doc:"Largest body of an async call, in bytes; more is 413. One over 1 MiB goes to the queue while it comes and is never in memory as a whole."`
+	MaxBody          int64  `env:"MAX_ASYNC_BODY" envDefault:"67108864" alias:"EDGE_ASYNC_MAX_BODY_BYTES" doc:"Largest body of an async call, in bytes; more is 413. Bodies over 1 MiB are streamed to the queue."`
 	Uploads          int64  `env:"ASYNC_UPLOADS" envDefault:"32" doc:"Bodies over 1 MiB being taken at one time, each with up to 2 MiB of memory; more is 503."`
 	EventMaxBody     int64  `env:"EVENT_MAX_BODY_BYTES" envDefault:"1048576" doc:"Largest body of an event, in bytes; more is 413."`
 	Taking           int64  `env:"ASYNC_TAKING" envDefault:"2048" doc:"Async calls and events being taken at one time; more is 503."`

@@ -22,9 +22,9 @@ const settingsPrefix = "QUEUE_"
 type Node struct {
 	Name       string           `env:"NAME" doc:"Name of this node, one of those in QUEUE_MEMBERS. Empty: the name of the host."`
 	DataDir    string           `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory of the Raft log, the snapshots and the state. One process at a time."`
-	Members    Members          `env:"MEMBERS" doc:"All nodes of the first start, the same list on each: comma list of name=host[:raft:api:routes], ports 3262, 3263 and 6222 when left out. Later the Raft log says who is a member, and this only where those are that it lists. Empty: this node alone."`
-	Join       bool             `env:"JOIN" doc:"With an empty data directory, begin no cluster: wait until 'queue add' adds this node to one, under a name that was never used. QUEUE_MEMBERS then lists this node and members that are there. A member that lost its directory is refused: it rejoins (QUEUE_REJOIN)."`
-	LogStore   raftnode.LogKind `env:"LOG_STORE" envDefault:"segments" doc:"Where the entries of the Raft log are kept: segments (one fsync for a group of calls) or bolt (two, and more processor time). A log in bolt moves into segments at the start, not back."`
+	Members    Members          `env:"MEMBERS" doc:"The founding nodes, equal on each node: comma list of name=host[:raft:api:routes], by default with ports 3262, 3263 and 6222. Later the Raft log names the members, and this list only gives addresses. Empty: this node alone."`
+	Join       bool             `env:"JOIN" doc:"With an empty data directory, wait for 'queue add' under a never used name. QUEUE_MEMBERS lists this node and existing members. A member without its directory needs QUEUE_REJOIN instead."`
+	LogStore   raftnode.LogKind `env:"LOG_STORE" envDefault:"segments" doc:"Storage of the Raft log: segments (one fsync a batch) or bolt (two, and more processor time). A start moves bolt into segments, never back."`
 	SecretsDir string           `env:"SECRETS_DIR" doc:"Directory of the secret files: bus keys, routes password, tokens; ca.crt, tls.crt and tls.key when internal links use TLS (docs/security.md)."`
 }
 
@@ -51,29 +51,29 @@ type Listen struct {
 
 // Keep says what is kept, and for how long.
 type Keep struct {
-	MaxUnfinished   uint64        `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"How many calls may wait or run, all functions together; over it new ones are refused (429). 0: no limit."`
-	SharePercent    uint64        `env:"SHARE_PERCENT" envDefault:"50" doc:"How much one function may have at most of the calls (QUEUE_MAX_UNFINISHED), of the idempotency keys (QUEUE_MAX_IDEMPOTENCY_KEYS) and of the bytes that the disk holds before calls are refused; and how much callers from outside without a key may have of them together. Over it their calls are refused (429). 100: all."`
+	MaxUnfinished   uint64        `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Waiting and running calls of all functions; more is 429. 0: no limit."`
+	SharePercent    uint64        `env:"SHARE_PERCENT" envDefault:"50" doc:"One function's share of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk's room for calls. All external callers without a key have such a share together. More is 429. 100: all."`
 	HistoryAge      time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long a succeeded or cancelled call is remembered, at least 10m."`
 	HistoryCount    uint64        `env:"HISTORY_COUNT" envDefault:"1000000" doc:"How many succeeded and cancelled calls are remembered at most; the oldest go first. 0: no limit."`
-	DeadCount       uint64        `env:"DEAD_COUNT" envDefault:"1000000" doc:"How many dead calls are kept at most, all functions together; over it the function with the most gives up its oldest. 0: no limit."`
+	DeadCount       uint64        `env:"DEAD_COUNT" envDefault:"1000000" doc:"Dead calls kept for all functions; beyond, the function with the most loses its oldest. 0: no limit."`
 	DeadPerFunction uint64        `env:"DEAD_COUNT_PER_FUNCTION" doc:"How many dead calls of one function are kept at most; its oldest go first. 0: as many as QUEUE_DEAD_COUNT."`
-	MaxKeys         uint64        `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"How many idempotency keys are remembered at most, each for 24h; over it calls with a new key are refused (429), and none is forgotten early. Writes to /data have as many again. 0: no limit."`
+	MaxKeys         uint64        `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"Idempotency keys remembered, each for a full 24h; further keys get 429. Writes to /data have as many again. 0: no limit."`
 	DeadAge         time.Duration `env:"DEAD_AGE" envDefault:"168h" doc:"How long a dead call is kept, payload included."`
-	MaxUploadBytes  uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"How many bytes of bodies over 1 MiB may be here before their calls are accepted, all edges together; over it they are refused (429). Callers from outside without a key are refused from QUEUE_SHARE_PERCENT of it on. 0: no limit."`
-	UploadIdle      time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"A body of which no further part comes for so long, and whose edge lives, is dropped."`
-	StatsBytes      int64         `env:"STATS_BYTES" envDefault:"33554432" doc:"How many bytes the statistics of the last hour and the last week may have; over it the oldest steps go. A function that never rests needs 40 KiB. 0: none are kept."`
+	MaxUploadBytes  uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"Bytes of all unfinished uploads of bodies over 1 MiB; more is 429. External callers without a key get QUEUE_SHARE_PERCENT of these bytes. 0: no limit."`
+	UploadIdle      time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"How long a living edge's upload may pause before being dropped."`
+	StatsBytes      int64         `env:"STATS_BYTES" envDefault:"33554432" doc:"Bytes for the statistics of the last hour and week; beyond, the oldest steps go. An always busy function needs 40 KiB. 0: none are kept."`
 	StoreBytes      uint64        `env:"STORE_BYTES" envDefault:"1073741824" doc:"How many bytes all values and files of /data may have together. Each counts at least 1 KiB. 0: none are taken."`
 	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead. A function of workers is gone so long after its last worker has left."`
 }
 
 // Guard says how far this node trusts the other nodes and its disk.
 type Guard struct {
-	ElectionTimeout time.Duration `env:"ELECTION_TIMEOUT" envDefault:"500ms" doc:"How long the nodes wait for a silent leader before they elect another, and how long a leader waits for the others before it gives up. The same on every node; 100ms to 30s. Raise it where nodes are far from each other, or get too little processor time."`
+	ElectionTimeout time.Duration `env:"ELECTION_TIMEOUT" envDefault:"500ms" doc:"How long nodes wait for a silent leader, and a leader for silent nodes. Equal on every node; 100ms to 30s. Raise the timeout for distant or starved nodes."`
 	WriteTimeout    time.Duration `env:"WRITE_TIMEOUT" envDefault:"3s" doc:"How long one write to the data directory may take before a leader goes silent, so that another node is elected."`
 	DiskRefuse      float64       `env:"DISK_REFUSE_PERCENT" envDefault:"85" doc:"Use of the disk from which no calls are accepted."`
-	DiskHandOver    float64       `env:"DISK_HANDOVER_PERCENT" envDefault:"90" doc:"Use of the disk from which another node leads, where one has room, and the ballast is given back. Half-way from here to 100 the log does not grow any more."`
+	DiskHandOver    float64       `env:"DISK_HANDOVER_PERCENT" envDefault:"90" doc:"Use of the disk from which the node frees ballast, and lets a node with room lead. Half-way to 100, the log stops growing."`
 	DiskBallast     int64         `env:"DISK_BALLAST_BYTES" envDefault:"67108864" doc:"Space set aside for a disk that fills up, in bytes, at most a twentieth of the disk. 0: none."`
-	Rejoin          string        `env:"REJOIN" doc:"Installation id of the cluster that may fill this node's empty data directory. Set it for the one start after a member's data was lost for good, under the same name ('queue rejoin' does the same for a directory that is refused); empty: an empty directory is refused where a cluster exists. A new node is added instead (QUEUE_JOIN)."`
+	Rejoin          string        `env:"REJOIN" doc:"Installation id of the cluster that may fill this node's empty data directory. Set the id for a single start after a member's data is lost ('queue rejoin' does the same for a refused directory). Empty: an existing cluster refuses an empty directory. New nodes use QUEUE_JOIN."`
 }
 
 // Validate implements settings.Validator.

@@ -43,7 +43,7 @@ func (c *Neighbours) Validate() error {
 
 // Sleep says how long replicas that are to end may go on.
 type Sleep struct {
-	IdleDrain      time.Duration `env:"IDLE_DRAIN_TIMEOUT" envDefault:"30s" doc:"How long a function that goes to sleep waits for every edge to stop routing to it; work on it cancels the sleep at any time. 0 does not wait."`
-	ShrinkDrain    time.Duration `env:"DRAIN_TIMEOUT" envDefault:"300s" doc:"How long a replica an operator's scale takes away may finish what is open on it. 0 does not wait."`
-	VanishedBlocks time.Duration `env:"VANISHED_EDGE_BLOCKS" envDefault:"60s" doc:"How long an edge that vanished without a word keeps every function from shrinking, unless the orchestrator knows that it is dead. 0: not at all."`
+	IdleDrain      time.Duration `env:"IDLE_DRAIN_TIMEOUT" envDefault:"30s" doc:"How long a function going to sleep waits for all edges to stop routing; new work cancels the sleep. 0 does not wait."`
+	ShrinkDrain    time.Duration `env:"DRAIN_TIMEOUT" envDefault:"300s" doc:"How long a replica removed by an operator may finish open calls. 0 does not wait."`
+	VanishedBlocks time.Duration `env:"VANISHED_EDGE_BLOCKS" envDefault:"60s" doc:"How long a vanished edge keeps every function from shrinking, unless the orchestrator confirms the edge's death. 0: not at all."`
 }
