@@ -1,0 +1,51 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestAWorkerIsCalledThroughEveryEdge: a pod dials in at the Service. The other edge finds the worker's edge by an
+// address which nobody has configured, and passes the check of certificates.
+func TestAWorkerIsCalledThroughEveryEdge(t *testing.T) {
+	needsCluster(t)
+	t.Parallel()
+	installed(t)
+	apply(t, `apiVersion: v1
+kind: Pod
+metadata: {name: dials-in}
+spec:
+  containers:
+    - name: demo
+      image: slimfaas/demo-function:dev
+      args: [--ws-mode, --function-name, dialled]
+`)
+	t.Cleanup(func() { kubectl(t, "delete", "pod", "dials-in", "-n", namespace, "--wait=false") })
+	all := edges(t)
+	if len(all) < 2 {
+		t.Fatalf("the edges are %v", all)
+	}
+	for _, edge := range all {
+		eventually(t, time.Minute, "the worker answers through "+edge, func() error {
+			status, body := curl(t, nil, edge+"/function/dialled/", "-d", "10")
+			if status != "200" || !strings.Contains(body, `"fibonacci":55`) {
+				return fmt.Errorf("%s %s", status, body)
+			}
+			return nil
+		})
+	}
+	status, body, header, err := do(http.MethodPost, "/async-function/dialled/", nil, "10")
+	if err != nil || status != http.StatusAccepted {
+		t.Fatalf("an async call: %d %s %v", status, body, err)
+	}
+	eventually(t, time.Minute, "the async call has succeeded", func() error {
+		_, body, _, err := do(http.MethodGet, "/async-calls/"+header.Get("SlimFaas-Element-Id"), nil, "")
+		if err != nil || !strings.Contains(body, "Succeeded") {
+			return fmt.Errorf("%s %w", body, err)
+		}
+		return nil
+	})
+}
