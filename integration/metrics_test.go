@@ -33,7 +33,8 @@ func TestMetricsThatRulesAndDocumentsNameExist(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	file := regexp.MustCompile(`^slimfaas_(linux|darwin|windows)_`) // of a release
+	// Files of a release, and the Python package for workers.
+	other := regexp.MustCompile(`^slimfaas_((linux|darwin|windows)_|client$)`)
 	var readers []string
 	for _, pattern := range []string{
 		"../deploy/prometheus/*.yaml", "../deploy/grafana/*.json", "../docs/*.md", "../docs/develop/*.md", "../*.md",
@@ -43,7 +44,7 @@ func TestMetricsThatRulesAndDocumentsNameExist(t *testing.T) {
 	}
 	for _, path := range readers {
 		for _, n := range name.FindAllString(read(path), -1) {
-			if file.MatchString(n) {
+			if other.MatchString(n) {
 				continue
 			}
 			base := n

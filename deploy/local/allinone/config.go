@@ -84,7 +84,7 @@ func (c *config) engine() (host string, err error) {
 var others = []string{
 	"SlimFaas__CorsAllowOrigin", "SlimFaas__EnableFront", "SlimFaas__JobsConfiguration", "SlimFaas__Namespace", "SlimFaas__RateLimiting",
 	"SlimFaas__TrustedProxies", "Kestrel__Limits__KeepAliveTimeout", "Kestrel__Limits__MaxRequestBodySize", "Kestrel__Limits__MaxRequestHeadersTotalSize",
-	"Kestrel__Limits__MaxRequestLineSize",
+	"Kestrel__Limits__MaxRequestLineSize", "Data__DefaultVisibility", "SlimFaas__WebSocketPort",
 }
 
 // load reads the environment. The warnings are about settings of the original that no program here reads.
