@@ -70,18 +70,22 @@ func (b *Body) Next() ([]byte, error) {
 	if b.offset == b.size {
 		return nil, io.EOF
 	}
-	for began, fruitless := time.Now(), 0; ; fruitless++ {
+	var broke time.Time // a node that hangs is noticed late, and the wait for the next leader begins only then
+	for fruitless := 0; ; fruitless++ {
 		data, err := b.piece()
 		if err == nil {
 			b.offset += uint64(len(data))
 			return data, nil
+		}
+		if fruitless == 0 {
+			broke = time.Now()
 		}
 		switch {
 		case b.client.life.Err() != nil:
 			return nil, fmt.Errorf("reading a stored body: %w", ErrClosed)
 		case b.ctx.Err() != nil:
 			return nil, fmt.Errorf("reading a stored body: %w", b.ctx.Err())
-		case over(err) || time.Since(began) > bodyWait:
+		case over(err) || time.Since(broke) > bodyWait:
 			return nil, fmt.Errorf("reading a stored body, %d of %d bytes came: %w", b.offset, b.size, err)
 		case fruitless > 0 || errors.Is(err, ErrNoLeader):
 			notify.Pause(b.ctx, pause(fruitless))
@@ -150,8 +154,10 @@ func (b *Body) Close() {
 // over says that no other node, and no later time, brings the rest of the body.
 func over(err error) bool {
 	switch connect.CodeOf(err) {
-	case connect.CodeNotFound, connect.CodeInvalidArgument, connect.CodeInternal, connect.CodeDataLoss:
+	case connect.CodeDataLoss:
 		return true
+	case connect.CodeNotFound, connect.CodeInternal:
+		return connect.IsWireError(err)
 	}
-	return final(err)
+	return final(err) || invalid(err)
 }

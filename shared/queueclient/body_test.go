@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -104,5 +106,35 @@ func TestCloseEndsANextUnderWay(t *testing.T) {
 	b.Close()
 	if err := <-done; !errors.Is(err, context.Canceled) {
 		t.Errorf("%v", err)
+	}
+}
+
+// The RPC library calls a message that was cut off "internal" or "invalid". No node has said so.
+func TestABodyGoesOnWhenItsNodeDiesWithinAMessage(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	whole := []byte("0123456789")
+	c.nodes[0].read = func(_ context.Context, r *wire.ReadPayloadRequest, send func([]byte) error) error {
+		return send(whole[r.GetOffset():])
+	}
+	for _, sent := range []string{"\x00\x00", "\x00\x00\x00\x00\x40part"} {
+		dying := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/connect+proto")
+			_, _ = io.WriteString(w, sent)
+		}))
+		defer dying.Close()
+		cut := connect.NewClient[wire.ReadPayloadRequest, wire.ReadPayloadResponse](dying.Client(), dying.URL+"/a/b")
+		asked := 0
+		from := func(ctx context.Context, n *node, offset uint64) (*pieces, error) {
+			request := connect.NewRequest(&wire.ReadPayloadRequest{Offset: offset})
+			if asked++; asked == 1 {
+				return cut.CallServerStream(ctx, request)
+			}
+			return n.bodies.ReadPayload(ctx, request)
+		}
+		got, err := readAll(c.client(t).body(within(t, 10*time.Second), uint64(len(whole)), from))
+		if err != nil || !bytes.Equal(got, whole) {
+			t.Errorf("after %q: %q, %v", sent, got, err)
+		}
 	}
 }

@@ -266,6 +266,12 @@ func notLeader(err error) (*wire.NotLeader, bool) {
 	return nil, false
 }
 
+// invalid says that a node has refused the request itself. The RPC library gives the same code, or "internal", to an
+// answer that was cut off, and such an answer is worth another question.
+func invalid(err error) bool {
+	return connect.CodeOf(err) == connect.CodeInvalidArgument && connect.IsWireError(err)
+}
+
 // final says whether asking again, here or elsewhere, would end the same: the call was refused before anything was done.
 func final(err error) bool {
 	switch connect.CodeOf(err) {

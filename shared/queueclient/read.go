@@ -70,7 +70,7 @@ func askOnce[T any](ctx context.Context, c *Client, what string, patience time.D
 	var broken error
 	answer, err := ask(ctx, c, what, patience, func(ctx context.Context, n *node) (*connect.Response[T], error) {
 		answer, err := call(ctx, n)
-		if err == nil || final(err) || connect.CodeOf(err) == connect.CodeInvalidArgument {
+		if err == nil || final(err) || invalid(err) {
 			return answer, err
 		}
 		if _, elsewhere := notLeader(err); !elsewhere && !unsent(err) {
@@ -111,7 +111,7 @@ func ask[T any](ctx context.Context, c *Client, what string, patience time.Durat
 			if connect.CodeOf(err) == connect.CodeUnimplemented {
 				return nil, fmt.Errorf("%s: %w: %w", what, ErrOlder, err)
 			}
-			if final(err) || connect.CodeOf(err) == connect.CodeInvalidArgument {
+			if final(err) || invalid(err) {
 				return nil, fmt.Errorf("%s: %w: %w", what, ErrNotHandedOver, err)
 			}
 		}
