@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -118,8 +119,11 @@ func callsGoOnBesideFiles(s store, n nemesis) {
 	loads := map[string]func(){
 		"files": four(func(b body) {
 			s.mustPut(b, size, "")
-			if got := s.get(b.key, nil); !strings.HasSuffix(got.body, fmt.Sprint(" ", size)) {
-				s.t.Errorf("reading %s: %v", b.key, got)
+			// Another process reads, as the function does with a body. Otherwise the probes would wait for this test.
+			got, err := exec.CommandContext(s.t.Context(), "curl", "-fsS", "-o", os.DevNull, "-w", "%{size_download}",
+				s.c.URL(0)+"/data/files/"+b.key).CombinedOutput()
+			if err != nil || string(got) != fmt.Sprint(size) {
+				s.t.Errorf("reading %s: %s %v", b.key, got, err)
 			}
 			s.want("DELETE files/"+b.key, "", 204, "")
 		}),
@@ -231,7 +235,7 @@ func aMillionValues(s store, n nemesis) {
 		}
 		s.c.Eventually(time.Minute, "what has ended is removed", func() error {
 			if left := gauge(s.t, s.c, "queue-0", `slimfaas_data_items{table="sets"}`); int(left) != values-values/10 {
-				pace(200 * time.Millisecond)
+				pace(2 * time.Second) // a page of metrics delays the probes, too
 				return fmt.Errorf("%.0f values", left)
 			}
 			return nil
