@@ -15,9 +15,9 @@ import (
 
 const (
 	// piece is how many items one entry of the log removes. Calls wait behind at most one piece.
-	piece = 128
+	piece = 256
 	// betweenPieces leaves the log and the processors to calls.
-	betweenPieces = 5 * time.Millisecond
+	betweenPieces = 15 * time.Millisecond
 	// betweenSweeps lets items that end one after the other share an entry.
 	betweenSweeps = 100 * time.Millisecond
 	// again is when a file that has readers, or a failed proposal, is looked at again.
