@@ -38,7 +38,8 @@ func dialRaw(t *testing.T, address, request string) net.Conn {
 func (w crew) upgrade(url string, from net.IP, header http.Header) (*websocket.Conn, int) {
 	w.t.Helper()
 	dialer := websocket.Dialer{NetDialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}).DialContext}
-	ws, answer, err := dialer.DialContext(w.t.Context(), url, header) //nolint:bodyclose // the library has
+	//nolint:bodyclose // the WebSocket library closes the body
+	ws, answer, err := dialer.DialContext(w.t.Context(), url, header)
 	if answer == nil {
 		w.t.Fatal(err)
 	}

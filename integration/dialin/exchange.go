@@ -34,7 +34,8 @@ func Frame(kind byte, id string, payload []byte) []byte {
 	if kind == 0x22 {
 		frame[37] = 1
 	}
-	return append(binary.BigEndian.AppendUint32(frame, uint32(len(payload))), payload...) //nolint:gosec // a test's
+	//nolint:gosec // the frames of tests are small
+	return append(binary.BigEndian.AppendUint32(frame, uint32(len(payload))), payload...)
 }
 
 func (w *Worker) frame(message []byte, exchanges map[string]*Exchange) {

@@ -85,7 +85,8 @@ func registration(name string, events []string) map[string]any {
 
 // connect serves one connection until it ends.
 func connect(ctx context.Context, url string, register any) error {
-	ws, _, err := websocket.DefaultDialer.DialContext(ctx, url, nil) //nolint:bodyclose // the library has
+	//nolint:bodyclose // the WebSocket library closes the body
+	ws, _, err := websocket.DefaultDialer.DialContext(ctx, url, nil)
 	if err != nil {
 		return fmt.Errorf("dialling in: %w", err)
 	}
@@ -108,7 +109,7 @@ func connect(ctx context.Context, url string, register any) error {
 	return fmt.Errorf("serving the connection: %w", err)
 }
 
-//nolint:wrapcheck // connect does
+//nolint:wrapcheck // connect names the step
 func onText(ws *websocket.Conn, text []byte) error {
 	var m struct {
 		Type    int
@@ -144,7 +145,7 @@ func onFrame(ws *websocket.Conn, frame []byte, bodies map[string][]byte) error {
 	id := string(frame[1:idEnd])
 	send := func(kind, last byte, payload []byte) error {
 		head := append(append([]byte{kind}, id...), last)
-		head = binary.BigEndian.AppendUint32(head, uint32(len(payload))) //nolint:gosec // small
+		head = binary.BigEndian.AppendUint32(head, uint32(len(payload))) //nolint:gosec // an answer has a few bytes
 		return ws.WriteMessage(websocket.BinaryMessage, append(head, payload...))
 	}
 	switch frame[0] {

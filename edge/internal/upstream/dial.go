@@ -59,7 +59,7 @@ func secure(ctx context.Context, raw net.Conn, config *tls.Config) (net.Conn, er
 // secured is a TLS connection whose Close never waits for the other side.
 type secured struct{ *tls.Conn }
 
-func (s secured) Close() error { return s.NetConn().Close() } //nolint:wrapcheck // it is the connection's
+func (s secured) Close() error { return s.NetConn().Close() } //nolint:wrapcheck // the error is the connection's own
 
 // onlyReplicas refuses, after resolution, addresses no replica has: link-local (cloud metadata among them), multicast,
 // unspecified.

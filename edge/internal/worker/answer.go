@@ -31,7 +31,7 @@ func (x *call) begin(payload []byte) {
 func responseOf(payload []byte) (*http.Response, error) {
 	given, err := protocol.ReadAnswer(payload)
 	if err != nil {
-		return nil, err //nolint:wrapcheck // it names the step
+		return nil, err //nolint:wrapcheck // the error names the step
 	}
 	r := &http.Response{StatusCode: given.StatusCode, Header: http.Header{}, Body: http.NoBody, ContentLength: -1}
 	for name, values := range given.Headers {
@@ -49,7 +49,7 @@ func responseOf(payload []byte) (*http.Response, error) {
 		if err != nil || len(lengths) > 1 {
 			return nil, fmt.Errorf("the Content-Length %.100q is not one number", lengths)
 		}
-		r.ContentLength = int64(length) //nolint:gosec // 63 bits
+		r.ContentLength = int64(length) //nolint:gosec // the length was parsed with 63 bits
 	}
 	return r, nil
 }
@@ -69,7 +69,7 @@ func (b *answerBody) Read(p []byte) (int, error) {
 	}
 	n, err := b.call.body.read(p, b.call.conn.syncTimeout)
 	if b.left > 0 {
-		if b.left -= int64(n); err == io.EOF { //nolint:errorlint // the spool has EOF itself
+		if b.left -= int64(n); err == io.EOF { //nolint:errorlint // the spool does not wrap EOF
 			err = io.ErrUnexpectedEOF
 		}
 	}

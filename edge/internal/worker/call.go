@@ -249,7 +249,7 @@ func (x *call) stream(body io.Reader, length int64) (readErr, writeErr error) {
 		if err == nil {
 			continue
 		}
-		if pieces.Put(buffer); err != io.EOF { //nolint:errorlint // a Reader gives EOF itself
+		if pieces.Put(buffer); err != io.EOF { //nolint:errorlint // readers do not wrap EOF
 			return err, nil
 		}
 		if sent < length {
@@ -310,7 +310,7 @@ func (x *call) Answer(func(*http.Response)) (*http.Response, error) {
 		return nil, x.failure
 	}
 	if body, ok := x.response.Body.(*answerBody); ok && body.left < 0 {
-		if n, ended := x.body.unread(); ended == io.EOF { //nolint:errorlint // the spool has EOF itself
+		if n, ended := x.body.unread(); ended == io.EOF { //nolint:errorlint // the spool does not wrap EOF
 			body.left, x.response.ContentLength = n, n
 			x.response.Header.Set("Content-Length", strconv.FormatInt(n, 10))
 		}

@@ -142,7 +142,8 @@ func (x *relayed) Send(h upstream.Head) (sent bool, err error) {
 // await reads the head of the other edge's answer.
 func (x *relayed) await(taken func()) {
 	defer close(x.answered)
-	x.response, x.failure = x.Exchange.Answer(func(*http.Response) { taken() }) //nolint:bodyclose // see Answer
+	//nolint:bodyclose // the caller of Answer gets the body
+	x.response, x.failure = x.Exchange.Answer(func(*http.Response) { taken() })
 	if x.failure != nil {
 		return
 	}

@@ -234,7 +234,7 @@ func (c *conn) stated() *wire.WorkerJoin {
 	}
 	return &wire.WorkerJoin{Function: c.function, Worker: &wire.Worker{
 		Id: c.id, Function: c.function.GetName(), Silent: c.silent.Load(),
-		MaxMessage: uint64(c.maxMessage), //nolint:gosec // not negative
+		MaxMessage: uint64(c.maxMessage), //nolint:gosec // the value is not negative
 	}}
 }
 
@@ -277,7 +277,7 @@ func (c *conn) handIn(call string, status int) {
 		return
 	}
 	result := &wire.EndWorkerCallRequest{
-		Id: id[:], Function: c.function.GetName(), Status: uint32(status), //nolint:gosec // 200 to 999
+		Id: id[:], Function: c.function.GetName(), Status: uint32(status), //nolint:gosec // a status is 200 to 999
 	}
 	c.handing.Go(func() {
 		defer func() { <-c.results }()

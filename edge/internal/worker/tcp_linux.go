@@ -23,7 +23,8 @@ func unacknowledged(c net.Conn) (lost bool) {
 		return false
 	}
 	_ = raw.Control(func(fd uintptr) { // fails on a closed connection, which the reader notices
-		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) //nolint:gosec // a descriptor
+		//nolint:gosec // a descriptor fits an int
+		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
 		lost = err == nil && max(info.Retransmits, info.Probes) >= several
 	})
 	return lost

@@ -42,7 +42,8 @@ func (s *Server) ChangeWorkers(
 			return nil, s.failed(err)
 		}
 		for i, result := range results[len(results)-len(plan.joins):] {
-			plan.answer.Verdicts[plan.joins[i]] = wire.WorkerVerdict(result.Count) //nolint:gosec // a verdict
+			//nolint:gosec // the count holds a verdict
+			plan.answer.Verdicts[plan.joins[i]] = wire.WorkerVerdict(result.Count)
 			if result.Code != fsm.OK {
 				plan.answer.NotNow = result.Detail
 			}

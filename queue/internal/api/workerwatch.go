@@ -132,7 +132,7 @@ func (s *Server) WatchWorkers(
 		}
 	}()
 	wait := min(r.Msg.GetWaitMs(), uint64(maxWait.Milliseconds()))
-	over := time.NewTimer(time.Duration(wait) * time.Millisecond) //nolint:gosec // bounded
+	over := time.NewTimer(time.Duration(wait) * time.Millisecond) //nolint:gosec // the wait is bounded
 	defer over.Stop()
 	for {
 		news, serving := w.next()

@@ -92,7 +92,7 @@ func (f *Set) served(record *wire.WorkerFunction, workers []*wire.Worker) *Funct
 		}
 		one.Replicas = append(one.Replicas, r)
 	}
-	spec.MaxMessage = cmp.Or(int64(smallest), spec.MaxMessage) //nolint:gosec // edges bound it
+	spec.MaxMessage = cmp.Or(int64(smallest), spec.MaxMessage) //nolint:gosec // edges bound the size
 	one.Spec = &spec
 	return one
 }

@@ -70,9 +70,9 @@ type lines []string
 func (l *lines) UnmarshalJSON(b []byte) error {
 	if b[0] == '"' {
 		*l = lines{""}
-		return json.Unmarshal(b, &(*l)[0]) //nolint:wrapcheck // ReadAnswer does
+		return json.Unmarshal(b, &(*l)[0]) //nolint:wrapcheck // ReadAnswer names the step
 	}
-	return json.Unmarshal(b, (*[]string)(l)) //nolint:wrapcheck // ReadAnswer does
+	return json.Unmarshal(b, (*[]string)(l)) //nolint:wrapcheck // ReadAnswer names the step
 }
 
 // ReadAnswer reads the payload of AnswerStart.

@@ -82,16 +82,16 @@ type item struct {
 
 func (i *item) UnmarshalJSON(b []byte) error {
 	if b[0] == '"' {
-		return json.Unmarshal(b, &i.Name) //nolint:wrapcheck // ReadRegistration does
+		return json.Unmarshal(b, &i.Name) //nolint:wrapcheck // ReadRegistration names the step
 	}
 	type plain item
-	return json.Unmarshal(b, (*plain)(i)) //nolint:wrapcheck // ReadRegistration does
+	return json.Unmarshal(b, (*plain)(i)) //nolint:wrapcheck // ReadRegistration names the step
 }
 
 // items are the rules for paths. Early clients send an object, and the order of its members counts.
 type items []item
 
-//nolint:wrapcheck // ReadRegistration does
+//nolint:wrapcheck // ReadRegistration names the step
 func (l *items) UnmarshalJSON(b []byte) error {
 	if b[0] != '{' {
 		return json.Unmarshal(b, (*[]item)(l))
@@ -118,8 +118,8 @@ func ReadRegistration(payload []byte) (*Registration, error) {
 		Configuration configuration
 	}
 	c, defaults := &p.Configuration, function.Default()
-	c.NumberParallelRequest = int32(defaults.NumberParallelRequest)             //nolint:gosec // 10
-	c.NumberParallelRequestPerPod = int32(defaults.NumberParallelRequestPerPod) //nolint:gosec // 10
+	c.NumberParallelRequest = int32(defaults.NumberParallelRequest)             //nolint:gosec // the default is 10
+	c.NumberParallelRequestPerPod = int32(defaults.NumberParallelRequestPerPod) //nolint:gosec // the default is 10
 	err := json.Unmarshal(payload, &p)
 	r := &Registration{Written: strings.TrimSpace(p.FunctionName)}
 	r.Name = strings.ToLower(r.Written)

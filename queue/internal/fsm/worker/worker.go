@@ -94,7 +94,8 @@ func (s *State) at(sessions []uint64) (ids []string) {
 	return ids
 }
 
-func verdict(v wire.WorkerVerdict) fsm.Result { return fsm.Result{Count: uint64(v)} } //nolint:gosec // not negative
+//nolint:gosec // the value is not negative
+func verdict(v wire.WorkerVerdict) fsm.Result { return fsm.Result{Count: uint64(v)} }
 
 func (s *State) join(e *fsm.Entry, j *wire.WorkerJoin) fsm.Result {
 	w, wanted := j.GetWorker(), j.GetFunction()
