@@ -35,6 +35,9 @@ func bodyClient(secure *tls.Config) *http.Client {
 // pieces is the stream of a body from one node.
 type pieces = connect.ServerStreamForClient[wire.ReadPayloadResponse]
 
+// opener asks a node for the pieces from an offset on.
+type opener func(ctx context.Context, n *node, offset uint64) (*pieces, error)
+
 // Body is a file, or the stored body of a call while its attempt runs, from the leader. Only Close may be called from
 // another goroutine.
 type Body struct {
@@ -42,7 +45,7 @@ type Body struct {
 	ctx    context.Context //nolint:containedctx // the reader's whole life, which ends with Close
 	cancel context.CancelFunc
 	unhook func() bool
-	from   func(ctx context.Context, n *node, offset uint64) (*pieces, error)
+	from   opener
 	size   uint64
 
 	offset uint64
@@ -59,7 +62,7 @@ func (c *Client) ReadBody(ctx context.Context, id []byte, fence, size uint64) *B
 	})
 }
 
-func (c *Client) body(ctx context.Context, size uint64, from func(context.Context, *node, uint64) (*pieces, error)) *Body {
+func (c *Client) body(ctx context.Context, size uint64, from opener) *Body {
 	ctx, cancel := context.WithCancel(ctx)
 	return &Body{client: c, ctx: ctx, cancel: cancel, unhook: context.AfterFunc(c.life, cancel), from: from, size: size}
 }
