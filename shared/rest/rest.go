@@ -1,4 +1,4 @@
-// Package rest lets a program without work run on one processor.
+// Package rest lets a program without work run on one processor, and gives a program at work what the program needs.
 //
 // With several processors, Go's runtime wakes a second thread whenever a goroutine becomes ready. For a heartbeat,
 // that wake costs more than the heartbeat does.
@@ -25,11 +25,22 @@ const (
 )
 
 // process is the state of this process, because GOMAXPROCS belongs to the process.
-var process = state{narrow: func() { runtime.GOMAXPROCS(1) }, widen: runtime.SetDefaultGOMAXPROCS}
+var process = state{narrow: func() { runtime.GOMAXPROCS(1) }, widen: widen}
+
+// widen takes the processors which Go finds, and no fewer than least.
+func widen(least int) {
+	if runtime.SetDefaultGOMAXPROCS(); runtime.GOMAXPROCS(0) < least {
+		runtime.GOMAXPROCS(least)
+	}
+}
 
 // Work says that a piece of work begins. A program that rests has all its processors back when Work returns. In a busy
 // program, Work only reads a flag. Safe for concurrent use.
 func Work() { process.work() }
+
+// Need says that the program needs so many of Go's processors for its work, also on a machine with fewer. Need does
+// nothing without Allow. Safe for concurrent use.
+func Need(processors int) { process.need(processors) }
 
 // Allow lets the program rest until end is called. Where GOMAXPROCS is set, that value alone counts.
 func Allow() (end func()) {
@@ -37,21 +48,43 @@ func Allow() (end func()) {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
+	process.allow(true)
 	var watching sync.WaitGroup
 	watching.Go(func() { process.watch(ctx, processorTime) })
 	return func() {
 		cancel()
 		watching.Wait()
+		process.allow(false)
 	}
 }
 
 // state says whether a program rests.
 type state struct {
-	narrow, widen func()      // take all processors but one, and give them back
-	calm          atomic.Bool // no work has begun since the last look
+	narrow func()          // takes all processors but one
+	widen  func(least int) // gives the processors back
+	calm   atomic.Bool     // no work has begun since the last look
 
-	mu    sync.Mutex // guards looks, and orders the calls of narrow and widen
-	looks int        // in a row that found no work; calmLooks: the program rests
+	mu      sync.Mutex // guards the fields below, and orders the calls of narrow and widen
+	looks   int        // in a row that found no work; calmLooks: the program rests
+	least   int        // processors at work
+	allowed bool       // the number of processors may change
+}
+
+func (s *state) allow(changes bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.allowed, s.least = changes, 0
+}
+
+func (s *state) need(processors int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.allowed || processors <= s.least {
+		return
+	}
+	if s.least = processors; s.looks < calmLooks {
+		s.widen(s.least)
+	}
 }
 
 func (s *state) work() {
@@ -65,7 +98,7 @@ func (s *state) stir() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.looks == calmLooks {
-		s.widen()
+		s.widen(s.least)
 	}
 	s.looks = 0
 	s.calm.Store(false)

@@ -27,7 +27,7 @@ func newWatched(t *testing.T) *watched {
 			}
 		}
 	}
-	w.narrow, w.widen = turn(true), turn(false)
+	w.narrow, w.widen = turn(true), func(int) { turn(false)() }
 	ctx, end := context.WithCancel(t.Context())
 	w.end = end
 	go w.watch(ctx, func() time.Duration { return time.Duration(w.used.Load()) })
@@ -100,5 +100,30 @@ func TestOnlyAProgramWithoutGOMAXPROCSGivesUpProcessors(t *testing.T) {
 				t.Errorf("GOMAXPROCS=%s: %d processors at work, want %d", setting, got, all)
 			}
 		})
+	}
+}
+
+func TestOnlyAProgramWithoutGOMAXPROCSGetsTheProcessorsItNeeds(t *testing.T) {
+	runtime.SetDefaultGOMAXPROCS()
+	defer runtime.SetDefaultGOMAXPROCS()
+	all := runtime.GOMAXPROCS(0)
+	for _, c := range []struct {
+		setting    string
+		need, want int
+	}{{"7", all + 1, all}, {"", 1, all}, {"", all + 1, all + 1}} {
+		t.Setenv("GOMAXPROCS", c.setting)
+		end := Allow()
+		Need(c.need)
+		first := runtime.GOMAXPROCS(0)
+		for range calmLooks + 1 {
+			if c.setting == "" {
+				process.look()
+			}
+		}
+		Work()
+		if again := runtime.GOMAXPROCS(0); first != c.want || again != c.want {
+			t.Errorf("%+v: %d processors, and %d after a rest", c, first, again)
+		}
+		end()
 	}
 }

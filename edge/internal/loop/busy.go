@@ -14,14 +14,15 @@ type busy struct {
 	last         atomic.Pointer[period]
 }
 
-// period is a second or more that has been measured.
+// period is a time of periodLength or more that has been measured.
 type period struct {
 	ended time.Time
 	share float64
 }
 
 const (
-	periodLength = time.Second
+	// periodLength is short, so that a burst of calls gets another loop before the burst is over.
+	periodLength = 25 * time.Millisecond
 	// longWait is a pause in the calls. A hurried loop keeps its processor for so long, and the average counts no more.
 	longWait = 5 * time.Millisecond
 )

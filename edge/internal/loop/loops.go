@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/call"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/upstream"
+	"github.com/slimfaas/slimfaas/shared/rest"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
@@ -25,7 +26,7 @@ type Options struct {
 	Calls *call.Handler
 	Pool  *upstream.Pool // the carrier of Calls
 	Log   *slog.Logger
-	// BusyAbove is the share of its time above which a loop gives connections away; 0: 0.8.
+	// BusyAbove is the share of its time above which a loop gives connections away; 0: 0.6.
 	BusyAbove float64
 }
 
@@ -46,7 +47,7 @@ func New(o Options) *Loops {
 	if !supported {
 		return nil
 	}
-	o.BusyAbove = cmp.Or(o.BusyAbove, 0.8)
+	o.BusyAbove = cmp.Or(o.BusyAbove, 0.6)
 	return &Loops{Options: o}
 }
 
@@ -114,7 +115,9 @@ func (s *Loops) start() *loop {
 	}
 	l := newLoop(s, p)
 	s.all = append(s.all, l)
-	s.started.Add(1)
+	if started := s.started.Add(1); started > 1 {
+		rest.Need(int(started) + 1) // each busy loop keeps a processor: see poller.wait
+	}
 	s.running.Go(l.run)
 	return l
 }
