@@ -53,6 +53,7 @@ type Service struct {
 	log     *slog.Logger
 	watches watches
 	readers readers
+	pace    pace
 
 	due   atomic.Int64  // when Lead looks next, in UTC milliseconds
 	early notify.Signal // something is due before that
@@ -194,8 +195,10 @@ func (s *Service) Changed(changes []fsm.Change) {
 		}
 		switch what := changes[i].Kind.What.(type) {
 		case kind.Changed:
+			s.pace.changed()
 			s.watches.wake(what)
 		case kind.Due:
+			s.pace.changed()
 			if int64(what) < s.due.Load() {
 				s.early.Send()
 			}

@@ -28,7 +28,11 @@ func (s *Service) PutPart(p *wire.PutPart) (command.Command, error) {
 	c := &wire.DataCommand{NowUnixMs: now.UnixMilli(), Command: &wire.DataCommand_Part{Part: &wire.DataPart{
 		Id: p.GetId(), Number: p.GetNumber(), Data: p.GetData(), EndUnixMs: now.Add(s.limits.UploadIdle).UnixMilli(),
 	}}}
-	s.view(func(state *kind.State) { c.MaxBytes = s.room(state.Used()) })
+	s.view(func(state *kind.State) {
+		if c.MaxBytes = s.room(state.Used()); state.Used()+wire.PartSize > c.MaxBytes {
+			s.pace.short(now)
+		}
+	})
 	return toKind(c)
 }
 

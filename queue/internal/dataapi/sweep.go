@@ -14,10 +14,6 @@ import (
 )
 
 const (
-	// piece is how many items one entry of the log removes. Calls wait behind at most one piece.
-	piece = 256
-	// betweenPieces leaves the log and the processors to calls.
-	betweenPieces = 15 * time.Millisecond
 	// betweenSweeps lets items that end one after the other share an entry.
 	betweenSweeps = 100 * time.Millisecond
 	// again is when a file that has readers, or a failed proposal, is looked at again.
@@ -72,7 +68,7 @@ func (s *Service) sweep(ctx context.Context, freeFrom time.Time) (next time.Time
 		case free >= 0 && !now.Before(freeFrom):
 			c.Command = &wire.DataCommand_Free{Free: retired[free]}
 		case ends && end <= now.UnixMilli():
-			c.Command = &wire.DataCommand_Expire{Expire: piece}
+			c.Command = &wire.DataCommand_Expire{Expire: s.pace.piece(now)}
 		case len(retired) > 0 && (!ends || end > now.Add(again).UnixMilli()):
 			return now.Add(again)
 		case ends:

@@ -90,6 +90,9 @@ func (w *Write) Answer(result fsm.Result) *wire.DataResponse {
 	case result.Detail == kind.NoRoom:
 		err = r.service.noRoom(w.size, w.room)
 	default:
+		if result.Detail == kind.NoRoomForKey {
+			r.service.pace.short(time.Now())
+		}
 		err = refused(result)
 	}
 	response, _ := r.response(err) // each of these errors is a refusal
@@ -146,8 +149,9 @@ func failedCondition(etag uint64) error {
 	})
 }
 
-// noRoom tells a caller whether coming again may help.
+// noRoom tells a caller whether coming again may help, and hurries the removing of what is over.
 func (s *Service) noRoom(size, room uint64) error {
+	s.pace.short(time.Now())
 	var at int64
 	var ends bool
 	s.view(func(state *kind.State) { at, ends = state.NextRoom() })
