@@ -1902,8 +1902,11 @@ func (x *HeartbeatRequest) GetIncarnation() string {
 }
 
 type HeartbeatResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Code          Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=slimfaas.v1.Code" json:"code,omitempty"` // CODE_OK or CODE_STALE
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Code  Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=slimfaas.v1.Code" json:"code,omitempty"` // CODE_OK or CODE_STALE
+	// These save an idle scaler a question each second. An older queue node says neither.
+	LockTaken     bool `protobuf:"varint,2,opt,name=lock_taken,json=lockTaken,proto3" json:"lock_taken,omitempty"` // another session holds the scalers' lock
+	NoDemand      bool `protobuf:"varint,3,opt,name=no_demand,json=noDemand,proto3" json:"no_demand,omitempty"`    // no function has calls that have not ended
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1943,6 +1946,20 @@ func (x *HeartbeatResponse) GetCode() Code {
 		return x.Code
 	}
 	return Code_CODE_UNSPECIFIED
+}
+
+func (x *HeartbeatResponse) GetLockTaken() bool {
+	if x != nil {
+		return x.LockTaken
+	}
+	return false
+}
+
+func (x *HeartbeatResponse) GetNoDemand() bool {
+	if x != nil {
+		return x.NoDemand
+	}
+	return false
 }
 
 type DeliverUp struct {
@@ -2075,6 +2092,7 @@ func (*DeliverUp_Heartbeat) isDeliverUp_Up() {}
 
 func (*DeliverUp_Slots) isDeliverUp_Up() {}
 
+// An empty DeliverDown answers a heartbeat, so that an idle connection needs no ping.
 type DeliverDown struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Down:
@@ -8417,9 +8435,12 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06for_ms\x18\x03 \x01(\x04R\x05forMs\"N\n" +
 	"\x10HeartbeatRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\tR\vincarnation\":\n" +
+	"\vincarnation\x18\x02 \x01(\tR\vincarnation\"v\n" +
 	"\x11HeartbeatResponse\x12%\n" +
-	"\x04code\x18\x01 \x01(\x0e2\x11.slimfaas.v1.CodeR\x04code\"\x91\x02\n" +
+	"\x04code\x18\x01 \x01(\x0e2\x11.slimfaas.v1.CodeR\x04code\x12\x1d\n" +
+	"\n" +
+	"lock_taken\x18\x02 \x01(\bR\tlockTaken\x12\x1b\n" +
+	"\tno_demand\x18\x03 \x01(\bR\bnoDemand\"\x91\x02\n" +
 	"\tDeliverUp\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.slimfaas.v1.HelloH\x00R\x05hello\x123\n" +
 	"\bcapacity\x18\x02 \x01(\v2\x15.slimfaas.v1.CapacityH\x00R\bcapacity\x120\n" +

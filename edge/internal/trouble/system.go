@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// awayAfter is how long a queue node may be silent. The nodes ask one another each second.
+	// awayAfter is how long a queue node may be silent. The nodes hear one another at least every 2 s.
 	awayAfter = 3 * time.Second
 	// lateAfter is how long the run of a schedule may wait for its start.
 	lateAfter = 5 * time.Minute

@@ -76,6 +76,7 @@ type Dispatcher interface {
 	Callback(id command.ID, function string, success bool) (f command.Finish, found bool, err error)
 	Result(id command.ID, function string, status uint32) (f command.Finish, running bool, err error)
 	Demand() (*wire.DemandReport, error)
+	NoDemand() bool
 	// Reserve keeps a run slot for a call that is being accepted, to be settled with the result of its grant; nil: it takes its turn.
 	Reserve(id command.ID, function string, session uint64) *dispatch.Reservation
 	Settle(r *dispatch.Reservation, granted *fsm.Result) *wire.Grant

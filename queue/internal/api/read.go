@@ -187,11 +187,13 @@ func (s *Server) Heartbeat(
 	if err != nil {
 		return nil, s.NotLeader()
 	}
-	answer := wire.Code_CODE_OK
 	if !live {
-		answer = wire.Code_CODE_STALE
+		return connect.NewResponse(&wire.HeartbeatResponse{Code: wire.Code_CODE_STALE}), nil
 	}
-	return connect.NewResponse(&wire.HeartbeatResponse{Code: answer}), nil
+	answer := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.NoDemand()}
+	lock := command.AcquireLock{Lock: wire.ScalerLock, Session: r.Msg.GetSession()}
+	s.config.Node.View(func(m *fsm.Machine) { answer.LockTaken = m.LockRefusal(lock).Code == fsm.Conflict })
+	return connect.NewResponse(answer), nil
 }
 
 // Cluster as this node sees it; no leader is needed.

@@ -254,15 +254,18 @@ func TestScalersHoldTheLockAndHandItOn(t *testing.T) {
 		return c.submit(client, &wire.Op{Op: &wire.Op_AcquireLock{AcquireLock: &wire.AcquireLock{Lock: wire.ScalerLock, Session: session}}})[0]
 	}
 	a, b := open("scaler-0"), open("scaler-1")
-	beat := func(session uint64) wire.Code {
+	beat := func(session uint64) *wire.HeartbeatResponse {
 		answer, err := client.Heartbeat(t.Context(), connect.NewRequest(&wire.HeartbeatRequest{Session: session, Incarnation: "i"}))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return answer.Msg.GetCode()
+		return answer.Msg
 	}
-	if beat(a) != wire.Code_CODE_OK || beat(b+1000) != wire.Code_CODE_STALE {
+	if beat(a).GetCode() != wire.Code_CODE_OK || beat(b+1000).GetCode() != wire.Code_CODE_STALE {
 		t.Fatal("heartbeats")
+	}
+	if first := beat(b); first.GetLockTaken() || !first.GetNoDemand() {
+		t.Errorf("without a holder and without calls, a heartbeat says %v", first)
 	}
 	token := acquire(a)
 	if token.GetCode() != wire.Code_CODE_OK || token.GetIndex() == 0 {
@@ -278,13 +281,18 @@ func TestScalersHoldTheLockAndHandItOn(t *testing.T) {
 	if grown := leader.node.Commit() - before; grown > 1 { // the installation may get its id just now
 		t.Errorf("%d refusals have written %d entries", questions, grown)
 	}
+	c.function("sleeps", nil)
+	c.accepted(c.as("edge", leader), "sleeps")
+	if holder, other := beat(a), beat(b); holder.GetLockTaken() || !other.GetLockTaken() || holder.GetNoDemand() {
+		t.Errorf("with a call, the holder's heartbeat says %v, and the other's %v", holder, other)
+	}
 	if r := c.submit(client, &wire.Op{Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: a, Incarnation: "i"}}})[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("close: %v", r)
 	}
 	if r := acquire(b); r.GetCode() != wire.Code_CODE_OK || r.GetIndex() <= token.GetIndex() {
 		t.Fatalf("lock after its holder left: %v", r)
 	}
-	if beat(a) != wire.Code_CODE_STALE {
+	if beat(a).GetCode() != wire.Code_CODE_STALE {
 		t.Fatal("a closed session lives")
 	}
 }

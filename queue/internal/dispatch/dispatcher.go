@@ -361,6 +361,21 @@ func (d *Dispatcher) Demand() (*wire.DemandReport, error) {
 	return &wire.DemandReport{Node: d.config.Node, Term: d.config.Log.Term(), Full: true, Parts: 1, Functions: list}, nil
 }
 
+// NoDemand says whether Demand would list no function. False while this node does not lead.
+func (d *Dispatcher) NoDemand() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.assigner == nil {
+		return false
+	}
+	for _, l := range d.assigner.queues {
+		if l.counts != (counts{}) {
+			return false
+		}
+	}
+	return true
+}
+
 // Oldest returns, by function, how long the oldest due call has waited for an attempt. Functions
 // without such calls are left out. The map is nil while this node does not lead. Call Oldest inside
 // the node's View.

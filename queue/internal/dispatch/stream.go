@@ -143,7 +143,9 @@ func (d *Dispatcher) read(o *assigner, s *session, l *link, receive func() (*wir
 		goOn := false
 		d.with(o, func(now time.Time) {
 			if s.link == l && !l.closed {
-				goOn = o.hear(s, up, now)
+				if goOn = o.hear(s, up, now); goOn && up.GetHeartbeat() != nil && len(l.out) == 0 {
+					s.send(outgoing{down: &wire.DeliverDown{}}) // a ping would wake both programs once more
+				}
 			}
 		})
 		if !goOn {

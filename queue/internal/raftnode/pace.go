@@ -8,9 +8,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// beatsPerTimeout is how many beats an election timeout has. Two beats are as far apart as the library's longest
-// pause between two heartbeats, so followers and the leader's lease keep their margin.
-const beatsPerTimeout = 5
+// beatsPerTimeout is how many beats an election timeout has. Followers and the leader's lease then bear a stall of
+// three quarters of the timeout. With the library's longest pause between two heartbeats, they bear four fifths.
+const beatsPerTimeout = 4
 
 // pacer lets the messages of an idle leader wait for common beats. The library has two random timers for each
 // follower, and each timer would wake the leader alone. A message is only delayed: the follower itself answers.

@@ -90,7 +90,7 @@ func TestARepeatRestsUntilTheLogGrows(t *testing.T) {
 	})
 }
 
-// Beats are six seconds apart here, so whatever waits for a beat is noticed on the busiest machine.
+// Beats are 7.5 s apart here, so whatever waits for a beat is noticed on the busiest machine.
 func TestReadsAndWritesOfAnIdleClusterWaitForNoBeat(t *testing.T) {
 	t.Parallel()
 	const timeout = 30 * time.Second

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// Another node is asked after askEvery while all is well, and after askSoon while this node has no vote.
+	// Another node is asked after askEvery while all is well, and after askSoon while this node has no vote. See calm.
 	askEvery = time.Second
 	askSoon  = 50 * time.Millisecond
 	// The membership is looked at for nodes to ask: each meetEvery while something is going on, else each meetSeldom.
@@ -40,6 +40,7 @@ const (
 type peers struct {
 	node     *Node
 	silences silences
+	calm     calm
 	stirred  notify.Signal // the membership may have changed, or a leader has called: see meet
 
 	mu    sync.Mutex // guards rules and met
@@ -160,6 +161,7 @@ func (p *peers) answer(q *raft.RequestPreVoteRequest) *raft.RequestPreVoteRespon
 		if !said.OtherCluster(own) {
 			p.silences.hear(string(q.ID))
 		}
+		p.calm.asked(string(q.ID), said)
 		p.decide(func(rules *admission.Node) {
 			if said.OtherCluster(own) && said.Address != "" && rules.Alone() {
 				// The other node may now see this one as part of another cluster. Its leader then sends nothing here.
@@ -308,6 +310,9 @@ func (p *peers) askOnce(name string) error {
 		return err
 	}
 	own := p.status()
+	if p.calm.needless(p.node.config.Name, name, time.Now(), own) {
+		return nil
+	}
 	began := p.node.config.Clock()
 	said, err := p.question(Member{Name: name, RaftAddress: string(address)}, own)
 	if err != nil {
@@ -322,6 +327,7 @@ func (p *peers) askOnce(name string) error {
 		}
 		p.agree()
 		p.silences.hear(name)
+		p.calm.answered(name, time.Now(), own, said)
 		if other := rules.Peers[name]; other != nil {
 			skew = time.UnixMilli(said.UnixMs).Sub(began.Add(took / 2))
 			was := other.Skewed

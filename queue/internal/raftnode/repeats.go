@@ -7,7 +7,7 @@ import (
 )
 
 // repeatEvery is how often a follower hears the same commit index again while all is well.
-const repeatEvery = time.Second
+const repeatEvery = 10 * time.Second
 
 // repeats finds the messages of one pipeline that would tell the follower nothing.
 //
@@ -27,7 +27,7 @@ type position struct{ term, entry, entryTerm, commit uint64 }
 type contact struct {
 	confirmed time.Time     // when the newest message was sent that the follower has answered
 	failures  uint64        // grows with each heartbeat that fails
-	timeout   time.Duration // of elections; heartbeats follow each other after at most a fifth of that time
+	timeout   time.Duration // of elections; heartbeats follow each other after at most a quarter of that time
 }
 
 // needless says whether the message can be left out. Otherwise the message counts as sent.
@@ -40,7 +40,7 @@ func (r *repeats) needless(now time.Time, q *raft.AppendEntriesRequest, c contac
 		return false
 	}
 	at := position{q.Term, q.PrevLogEntry, q.PrevLogTerm, q.LeaderCommitIndex}
-	well := c.failures == r.failures && now.Sub(c.confirmed) < c.timeout/4
+	well := c.failures == r.failures && now.Sub(c.confirmed) < c.timeout/3
 	if well && at == r.last && now.Sub(r.sent) < repeatEvery {
 		return true
 	}

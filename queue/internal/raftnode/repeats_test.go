@@ -22,8 +22,8 @@ func TestOnlyARepeatToAFollowerThatAnswersIsNeedless(t *testing.T) {
 		needless      bool
 	}{
 		"the same":               {nil, soon, fresh, 0, true},
-		"a second later":         {nil, repeatEvery, fresh, 0, false},
-		"heartbeats are late":    {nil, soon, electionTimeout / 4, 0, false},
+		"much later":             {nil, repeatEvery, fresh, 0, false},
+		"heartbeats are late":    {nil, soon, electionTimeout / 3, 0, false},
 		"a heartbeat has failed": {nil, soon, fresh, 1, false},
 		"more is committed":      {func(q *message) { q.LeaderCommitIndex++ }, soon, fresh, 0, false},
 		"another entry":          {func(q *message) { q.PrevLogEntry++ }, soon, fresh, 0, false},
@@ -70,7 +70,7 @@ func (w noWay) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-func TestAnIdlePipelineSendsOnceASecondWhileHeartbeatsAreAnswered(t *testing.T) {
+func TestAnIdlePipelineSeldomSendsWhileHeartbeatsAreAnswered(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
@@ -98,7 +98,7 @@ func TestAnIdlePipelineSendsOnceASecondWhileHeartbeatsAreAnswered(t *testing.T) 
 				t.Errorf("%s: %d of %d messages are sent, want %d", what, inner.sent, times, want)
 			}
 		}
-		repeat("all is well", 30, "follower", 3)
+		repeat("all is well", 290, "follower", 3)
 		repeat("only another node answers", 5, "other", 5)
 		repeat("the follower answers again", 3, "follower", 0)
 		heartbeat := &raft.AppendEntriesRequest{Term: 2}

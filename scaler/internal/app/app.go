@@ -138,10 +138,15 @@ func New(ctx context.Context, options Options) (*App, error) {
 	a.triggers = triggers.New(triggers.Options{
 		Workloads: a.workloads, Known: a.known, Local: options.Local, Changed: func() { a.leader.Changed() },
 	})
+	var mayHaveDemand notify.Signal // only the queue's election has heartbeats
+	if a.Elect == nil {
+		mayHaveDemand = notify.New()
+	}
 	a.leader = controller.New(controller.Options{
 		Name: options.Name, Orchestrator: a.Orchestrator, Workloads: a.workloads, Loads: a.loads, Demand: a.demand, Publisher: a.publisher,
 		Bus: a.bus, Queue: queue{a.queue}, Waker: a.waker, Triggers: a.triggers, Table: a.queue.PullTable, Log: options.Log,
 		IdleDrain: options.IdleDrain, ShrinkDrain: options.ShrinkDrain, VanishedBlocks: options.VanishedBlocks,
+		MayHaveDemand: mayHaveDemand,
 	})
 	runner, _ := a.Orchestrator.(orchestrator.Runner)
 	runs := jobs.Options{
@@ -155,7 +160,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 	if a.Elect == nil {
 		a.Elect = election.New(election.Options{
 			Queue: queue{a.queue}, Name: options.Name, Incarnation: rand.Text(), Address: advertise, Log: options.Log, Hint: a.hint,
-			Hinted: a.bus.Connected,
+			Hinted: a.bus.Connected, Demand: mayHaveDemand,
 		}).Run
 	}
 	return a, nil

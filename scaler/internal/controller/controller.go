@@ -33,6 +33,8 @@ const (
 	// function this late. This interval is the larger part of the 2 s that asynchronous work may be
 	// late then (TestChaosB1BusGone).
 	demandEvery = time.Second
+	// demandSeldom is that interval while heartbeats say that the queue is empty.
+	demandSeldom = 10 * time.Second
 	// factsTimeout bounds one reading.
 	factsTimeout = 2 * time.Second
 	// factsFresh is the maximum age of the facts. With older facts, nothing shrinks.
@@ -90,7 +92,7 @@ type Triggers interface {
 	Readings(now time.Time, function string, rules *function.Scale) []scale.Reading
 }
 
-// Options configure a Controller. All are required.
+// Options configure a Controller. All are required but MayHaveDemand.
 type Options struct {
 	Name         string // of this scaler
 	Orchestrator orchestrator.Orchestrator
@@ -102,6 +104,8 @@ type Options struct {
 	Queue        Queue
 	Waker        Waker
 	Triggers     Triggers
+	// MayHaveDemand gets a token each demandEvery, unless the queue is known to be empty; nil: that is never known.
+	MayHaveDemand <-chan struct{}
 	// Table reads the function table from a queue node.
 	Table func(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error]
 	Log   *slog.Logger
@@ -241,8 +245,8 @@ func (t *term) loop(ctx context.Context, changed <-chan struct{}, reader *reader
 		if t.breathe(ctx, min(4*time.Since(began), maxPass), changed) {
 			next = began // there is news: look again
 		}
-		if next.IsZero() || next.Sub(began) > wire.DigestEvery {
-			next = began.Add(wire.DigestEvery)
+		if latest := began.Add(2 * wire.DigestEvery); next.IsZero() || next.After(latest) {
+			next = latest // each digest brings a pass before that
 		}
 		timer.Reset(max(time.Until(next), time.Millisecond))
 		if !t.await(ctx, next, timer, digest.C, save.C, changed, reader) {
@@ -376,6 +380,14 @@ func (t *term) readDemand(ctx context.Context) {
 		if t.Demand.Answer(began, time.Now(), report) {
 			t.Changed()
 		}
-		notify.Pause(ctx, time.Until(notify.Due(demandEvery)))
+		if t.MayHaveDemand == nil || len(report.GetFunctions()) > 0 {
+			notify.Pause(ctx, time.Until(notify.Due(demandEvery)))
+			continue
+		}
+		select {
+		case <-t.MayHaveDemand:
+		case <-time.After(time.Until(notify.Due(demandSeldom))):
+		case <-ctx.Done():
+		}
 	}
 }

@@ -395,6 +395,26 @@ func TestQueuedCallsWakeWithoutTheBus(t *testing.T) {
 	})
 }
 
+func TestAnEmptyQueueIsReadWhenAHeartbeatTellsOfCalls(t *testing.T) {
+	t.Parallel()
+	play(t, twoEdges, func(w *world) {
+		told := make(chan struct{}, 1)
+		w.leader.MayHaveDemand = told
+		w.orchestrator.Add("hello", tenSeconds)
+		_ = w.lead(1, func() {
+			w.sleep(11 * time.Second)
+			w.queue.mu.Lock()
+			w.queue.demand = &wire.DemandReport{Term: 1, Functions: []*wire.FunctionDemand{{Function: "hello", Queued: 1}}}
+			w.queue.mu.Unlock()
+			if w.sleep(3 * time.Second); w.wanted("hello") != 0 {
+				w.t.Error("the empty queue is read each second")
+			}
+			told <- struct{}{}
+			w.until("woken by what the queue answers", 100*time.Millisecond, func() bool { return w.wanted("hello") == 1 })
+		})
+	})
+}
+
 func TestDependenciesStartFirst(t *testing.T) {
 	t.Parallel()
 	play(t, twoEdges, func(w *world) {

@@ -16,8 +16,8 @@ import (
 const (
 	// retryEvery paces attempts at the lock while another has it.
 	retryEvery = 500 * time.Millisecond
-	// retryHinted is that pace while hints arrive. These attempts only make up for a lost hint.
-	retryHinted = time.Second
+	// retryHinted is that pace while hints arrive. The next heartbeat makes up for a lost hint.
+	retryHinted = 10 * time.Second
 	// heartbeatTimeout bounds one heartbeat: four fit into a session's life.
 	heartbeatTimeout = 2 * time.Second
 	// margin is how long before the queue could give the lock away the term ends here.
@@ -34,7 +34,7 @@ type Queue interface {
 	Heartbeat(ctx context.Context, request *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error)
 }
 
-// Options of an Elector. All are required but Hint and Hinted.
+// Options of an Elector. All are required but Hint, Hinted and Demand.
 type Options struct {
 	Queue       Queue
 	Name        string // of this scaler
@@ -45,6 +45,8 @@ type Options struct {
 	Hint <-chan struct{}
 	// Hinted says whether Hint would get a token now if the lock became free; nil: never.
 	Hinted func() bool
+	// Demand gets a token with each heartbeat, unless the queue answers that no function has calls.
+	Demand notify.Signal
 }
 
 // Term is one period of leadership.
@@ -65,13 +67,14 @@ func NewTerm(session, token uint64, valid func() bool) Term {
 // Elector takes part in elections.
 type Elector struct {
 	Options
+	free      notify.Signal // a heartbeat has not found the lock taken
 	mu        sync.Mutex
 	session   uint64    // 0: none
 	confirmed time.Time // when the heartbeat that was answered last was sent
 }
 
 // New makes an elector.
-func New(options Options) *Elector { return &Elector{Options: options} }
+func New(options Options) *Elector { return &Elector{Options: options, free: notify.New()} }
 
 // ErrResign is what lead returns to give the lock back and run again.
 var ErrResign = errors.New("the leader resigns")
@@ -139,7 +142,7 @@ func (e *Elector) keep(ctx context.Context, session uint64, lead func(context.Co
 			e.term(alive, session, token, lead)
 			notify.Pause(alive, retryEvery) // the hint that the lock is free is meant for the others
 		case !held && err == nil && e.Hinted != nil && e.Hinted():
-			e.pause(alive, time.Until(notify.Due(retryHinted)))
+			e.awaitLock(alive)
 		default:
 			e.pause(alive, retryEvery)
 		}
@@ -208,6 +211,12 @@ func (e *Elector) beat(ctx context.Context, session uint64) error {
 		one, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 		answer, err := e.Queue.Heartbeat(one, &wire.HeartbeatRequest{Session: session, Incarnation: e.Incarnation})
 		cancel()
+		if !answer.GetLockTaken() {
+			e.free.Send()
+		}
+		if !answer.GetNoDemand() {
+			e.Demand.Send()
+		}
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -269,6 +278,18 @@ func (e *Elector) release(ctx context.Context, session uint64) {
 	_, err := e.Queue.Do(ctx, &wire.Op{Op: &wire.Op_ReleaseLock{ReleaseLock: &wire.ReleaseLock{Lock: wire.ScalerLock, Session: session}}})
 	if err != nil {
 		e.Log.Warn("the lock could not be given back, it goes with the session", "err", err)
+	}
+}
+
+// awaitLock waits until the lock may have become free.
+func (e *Elector) awaitLock(ctx context.Context) {
+	timer := time.NewTimer(time.Until(notify.Due(retryHinted)))
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-timer.C:
+	case <-e.Hint:
+	case <-e.free:
 	}
 }
 

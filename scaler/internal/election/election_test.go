@@ -20,6 +20,8 @@ var errDown = errors.New("the queue is down")
 type queue struct {
 	mu       sync.Mutex
 	down     bool
+	older    bool // heartbeats do not tell of the lock
+	empty    bool // heartbeats say that no function has calls
 	index    uint64
 	sessions map[uint64]*session
 	holder   uint64
@@ -109,7 +111,9 @@ func (q *queue) Heartbeat(_ context.Context, r *wire.HeartbeatRequest) (*wire.He
 		return &wire.HeartbeatResponse{Code: wire.Code_CODE_STALE}, nil
 	}
 	s.heard = time.Now()
-	return &wire.HeartbeatResponse{Code: wire.Code_CODE_OK}, nil
+	return &wire.HeartbeatResponse{
+		Code: wire.Code_CODE_OK, NoDemand: q.empty, LockTaken: !q.older && q.holder != 0 && q.holder != r.GetSession(),
+	}, nil
 }
 
 // scaler is one candidate; leads counts who leads now.
@@ -203,15 +207,17 @@ func hinted(t *testing.T, q election.Queue, name string, connected bool) (*scale
 func TestHowSoonAFreeLockIsTaken(t *testing.T) {
 	t.Parallel()
 	for what, x := range map[string]struct {
-		connected, told bool
-		within          time.Duration
+		connected, told, older bool
+		within                 time.Duration
 	}{
-		"with a hint":      {true, true, 0},
-		"without the bus":  {false, false, 500 * time.Millisecond},
-		"with a lost hint": {true, false, time.Second},
+		"with a hint":                         {true, true, false, 0},
+		"without the bus":                     {false, false, false, 500 * time.Millisecond},
+		"with a lost hint":                    {true, false, false, time.Second},
+		"with a lost hint and an older queue": {true, false, true, time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			q := newQueue()
+			q.older = x.older
 			a := start(t, q, "scaler-0", "1")
 			after(time.Second)
 			b, hint := hinted(t, q, "scaler-1", x.connected)
@@ -226,6 +232,27 @@ func TestHowSoonAFreeLockIsTaken(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestIdleScalersAskForLittleButTheirHeartbeats(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		q, demand := newQueue(), notify.New()
+		q.empty = true
+		startWith(t, election.Options{Queue: q, Name: "scaler-0", Incarnation: "1", Demand: demand})
+		after(time.Second)
+		hinted(t, q, "scaler-1", true)
+		after(time.Minute)
+		q.mu.Lock()
+		if q.index > 12 || len(demand) > 0 {
+			t.Errorf("%d operations in a minute, and %d signals of demand", q.index, len(demand))
+		}
+		q.empty = false
+		q.mu.Unlock()
+		if after(wire.HeartbeatEvery); len(demand) == 0 {
+			t.Error("the leader is not told that the queue has calls")
+		}
+	})
 }
 
 func TestALeaderThatResignsLeavesTheHintToTheOthers(t *testing.T) {
