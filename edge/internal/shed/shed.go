@@ -83,9 +83,14 @@ func (s *Shedder) Run(ctx context.Context) error {
 			return nil
 		}
 		nowUsed, now := processTime(), time.Now()
-		s.sample(percent(nowUsed-used, now.Sub(at), min(float64(runtime.GOMAXPROCS(0)), quota(s.root))))
+		s.sample(percent(nowUsed-used, now.Sub(at), s.processors()))
 		used, at = nowUsed, now
 	}
+}
+
+// processors is how many processors the edge can use. Go may have more than the machine: see rest.Need.
+func (s *Shedder) processors() float64 {
+	return min(float64(min(runtime.GOMAXPROCS(0), runtime.NumCPU())), quota(s.root))
 }
 
 // percent of so many processors that were used.

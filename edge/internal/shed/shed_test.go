@@ -1,8 +1,10 @@
 package shed
 
 import (
+	"runtime"
 	"slices"
 	"testing"
+	"testing/fstest"
 	"time"
 )
 
@@ -67,5 +69,13 @@ func TestPercentIsOfAllProcessors(t *testing.T) {
 	}
 	if processTime() <= 0 {
 		t.Error("this process has used nothing")
+	}
+}
+
+func TestProcessorsThatOnlyGoHasDoNotCount(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + 1))
+	s := &Shedder{root: fstest.MapFS{}}
+	if got := s.processors(); got != float64(runtime.NumCPU()) {
+		t.Errorf("%v processors on a machine with %d", got, runtime.NumCPU())
 	}
 }

@@ -404,13 +404,14 @@ func TestAnEmptyQueueIsReadWhenAHeartbeatTellsOfCalls(t *testing.T) {
 		_ = w.lead(1, func() {
 			w.sleep(11 * time.Second)
 			w.queue.mu.Lock()
-			w.queue.demand = &wire.DemandReport{Term: 1, Functions: []*wire.FunctionDemand{{Function: "hello", Queued: 1}}}
+			calls := &wire.FunctionDemand{Function: "hello", Queued: 1}
+			w.queue.demand = &wire.DemandReport{Term: 1, Functions: []*wire.FunctionDemand{calls}}
 			w.queue.mu.Unlock()
 			if w.sleep(3 * time.Second); w.wanted("hello") != 0 {
 				w.t.Error("the empty queue is read each second")
 			}
 			told <- struct{}{}
-			w.until("woken by what the queue answers", 100*time.Millisecond, func() bool { return w.wanted("hello") == 1 })
+			w.until("woken by the answer", 100*time.Millisecond, func() bool { return w.wanted("hello") == 1 })
 		})
 	})
 }
