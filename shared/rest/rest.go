@@ -1,4 +1,4 @@
-// Package rest lets a program without work run on one processor, and gives a program at work what the program needs.
+// Package rest lets a program without work run on one processor, and gives busy event loops a processor more.
 //
 // With several processors, Go's runtime wakes a second thread whenever a goroutine becomes ready. For a heartbeat,
 // that wake costs more than the heartbeat does.
