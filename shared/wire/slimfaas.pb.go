@@ -2092,7 +2092,7 @@ func (*DeliverUp_Heartbeat) isDeliverUp_Up() {}
 
 func (*DeliverUp_Slots) isDeliverUp_Up() {}
 
-// An empty DeliverDown answers a heartbeat, so that an idle connection needs no ping.
+// An empty DeliverDown answers a heartbeat, so that a ping does not wake idle programs once more.
 type DeliverDown struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Down:
