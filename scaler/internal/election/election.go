@@ -86,12 +86,12 @@ func (e *Elector) Run(ctx context.Context, lead func(ctx context.Context, term T
 		session, err := e.open(ctx)
 		if err != nil {
 			e.Log.Warn("no session in the queue yet", "err", err)
-			e.pause(ctx, retryEvery)
+			e.pause(ctx, retryEvery, nil)
 			continue
 		}
 		if err := e.keep(ctx, session, lead); err != nil && ctx.Err() == nil {
 			e.Log.Warn("the session in the queue ended", "err", err)
-			e.pause(ctx, retryEvery)
+			e.pause(ctx, retryEvery, nil)
 		}
 	}
 	return ctx.Err()
@@ -142,9 +142,9 @@ func (e *Elector) keep(ctx context.Context, session uint64, lead func(context.Co
 			e.term(alive, session, token, lead)
 			notify.Pause(alive, retryEvery) // the hint that the lock is free is meant for the others
 		case !held && err == nil && e.Hinted != nil && e.Hinted():
-			e.awaitLock(alive)
+			e.pause(alive, time.Until(notify.Due(retryHinted)), e.free)
 		default:
-			e.pause(alive, retryEvery)
+			e.pause(alive, retryEvery, nil)
 		}
 		if alive.Err() != nil {
 			return context.Cause(alive)
@@ -281,24 +281,14 @@ func (e *Elector) release(ctx context.Context, session uint64) {
 	}
 }
 
-// awaitLock waits until the lock may have become free.
-func (e *Elector) awaitLock(ctx context.Context) {
-	timer := time.NewTimer(time.Until(notify.Due(retryHinted)))
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	case <-e.Hint:
-	case <-e.free:
-	}
-}
-
-func (e *Elector) pause(ctx context.Context, d time.Duration) {
+// pause waits for d, for a hint, or for a token of also, which may be nil.
+func (e *Elector) pause(ctx context.Context, d time.Duration, also <-chan struct{}) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 	case <-timer.C:
 	case <-e.Hint:
+	case <-also:
 	}
 }
