@@ -30,7 +30,7 @@ func (s *Service) PutPart(p *wire.PutPart) (command.Command, error) {
 	}}}
 	s.view(func(state *kind.State) {
 		if c.MaxBytes = s.room(state.Used()); state.Used()+wire.PartSize > c.MaxBytes {
-			s.pace.short(now)
+			s.pace.noRoom(now)
 		}
 	})
 	return toKind(c)

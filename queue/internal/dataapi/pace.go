@@ -24,8 +24,8 @@ type pace struct {
 // changed notes that an item may have been added.
 func (p *pace) changed() { p.changes.Add(1) }
 
-// short notes that a write has found no room.
-func (p *pace) short(now time.Time) { p.refused.Store(now.UnixMilli()) }
+// noRoom notes that a write has found no room.
+func (p *pace) noRoom(now time.Time) { p.refused.Store(now.UnixMilli()) }
 
 // piece returns the size of the next piece, which keeps up with the writes since the last piece.
 func (p *pace) piece(now time.Time) uint32 {

@@ -22,7 +22,7 @@ func TestRemovingIsSlowUnlessWritesNeedTheRoom(t *testing.T) {
 	want("beside 100 writes", 100, 0, smallPiece+100)
 	want("after these writes", 0, 0, smallPiece)
 	want("beside a flood", 100_000, 0, largePiece)
-	p.short(now)
+	p.noRoom(now)
 	want("after a refusal", 0, hurryFor-time.Millisecond, largePiece)
 	want("long after a refusal", 0, hurryFor, smallPiece)
 	want("after the clock has jumped back", 0, -time.Hour, smallPiece)

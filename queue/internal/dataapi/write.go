@@ -91,7 +91,7 @@ func (w *Write) Answer(result fsm.Result) *wire.DataResponse {
 		err = r.service.noRoom(w.size, w.room)
 	default:
 		if result.Detail == kind.NoRoomForKey {
-			r.service.pace.short(time.Now())
+			r.service.pace.noRoom(time.Now())
 		}
 		err = refused(result)
 	}
@@ -151,7 +151,7 @@ func failedCondition(etag uint64) error {
 
 // noRoom tells a caller whether coming again may help, and hurries the removing of what is over.
 func (s *Service) noRoom(size, room uint64) error {
-	s.pace.short(time.Now())
+	s.pace.noRoom(time.Now())
 	var at int64
 	var ends bool
 	s.view(func(state *kind.State) { at, ends = state.NextRoom() })
