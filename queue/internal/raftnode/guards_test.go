@@ -47,28 +47,6 @@ func (c *cluster) votes() {
 	})
 }
 
-func copyDir(t *testing.T, from string) string {
-	t.Helper()
-	to := filepath.Join(t.TempDir(), "copy")
-	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
-		t.Fatal(err)
-	}
-	return to
-}
-
-func replaceDir(t *testing.T, dir, by string) {
-	t.Helper()
-	if err := os.RemoveAll(dir); err != nil {
-		t.Fatal(err)
-	}
-	if by == "" {
-		return
-	}
-	if err := os.CopyFS(dir, os.DirFS(by)); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // refusal of a directory, at the start or as soon as others have been asked.
 func (c *cluster) refusal(i int) error {
 	c.t.Helper()
@@ -134,7 +112,7 @@ func TestALostOrOlderDirectoryIsRefusedAndTheNodeRejoins(t *testing.T) {
 		{"missing", func() { replaceDir(t, dir, "") }, ErrLostLog},
 		{"log emptied", func() { _ = os.Truncate(filepath.Join(dir, "raft.db"), 0) }, ErrLostLog},
 		{"identity lost", func() { _ = os.Remove(filepath.Join(dir, "member")) }, ErrLostLog},
-		{"another's dir", func() { replaceDir(t, dir, c.configs[2].Dir) }, ErrForeignDir},
+		{"another's dir", func() { replaceDir(t, dir, copyOpenDir(t, c.configs[2].Dir)) }, ErrForeignDir},
 	} {
 		name := damage.name
 		c.kill(victim)

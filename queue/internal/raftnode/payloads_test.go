@@ -45,10 +45,7 @@ func TestTheLogIsKeptForThePayloadsInIt(t *testing.T) {
 	}
 	check(n, all...)
 
-	left := filepath.Join(t.TempDir(), "left")
-	if err := os.CopyFS(left, os.DirFS(c.configs[0].Dir)); err != nil {
-		t.Fatal(err)
-	}
+	left := copyOpenDir(t, c.configs[0].Dir)
 	c.kill(0)
 	c.configs[0].Dir = left // as kill -9 would leave it
 	n = c.start(0)

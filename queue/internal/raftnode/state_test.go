@@ -122,10 +122,7 @@ func TestTheStateIsDurableBeforeTheLogIsCut(t *testing.T) {
 	if err != nil || first < 10 {
 		t.Fatalf("the log was not cut: begins at %d, %v", first, err)
 	}
-	left := filepath.Join(t.TempDir(), "left")
-	if err := os.CopyFS(left, os.DirFS(c.configs[0].Dir)); err != nil {
-		t.Fatal(err)
-	}
+	left := copyOpenDir(t, c.configs[0].Dir)
 	want := c.settle()
 	c.kill(0)
 	c.configs[0].Dir = left

@@ -1,0 +1,78 @@
+package raftnode
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/fstest"
+)
+
+// copyDir copies a directory that no node has open.
+func copyDir(t *testing.T, from string) string {
+	t.Helper()
+	return copyFiles(t, os.DirFS(from))
+}
+
+// copyOpenDir copies the directory of a running node that gets no commands. The copy is of one moment, as kill -9
+// would leave the directory. Such a node still replaces a file now and then, so two readings must agree.
+func copyOpenDir(t *testing.T, from string) string {
+	t.Helper()
+	var last fstest.MapFS
+	eventually(t, "a directory at rest", func() bool {
+		before := last
+		last = readDir(t, from)
+		return last != nil && before != nil &&
+			maps.EqualFunc(before, last, func(a, b *fstest.MapFile) bool { return bytes.Equal(a.Data, b.Data) })
+	})
+	return copyFiles(t, last)
+}
+
+// readDir reads all that a directory has. nil: a file has vanished meanwhile.
+func readDir(t *testing.T, dir string) fstest.MapFS {
+	t.Helper()
+	from, files := os.DirFS(dir), fstest.MapFS{}
+	err := fs.WalkDir(from, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		files[name] = &fstest.MapFile{Mode: entry.Type()}
+		if !entry.IsDir() {
+			files[name].Data, err = fs.ReadFile(from, name)
+		}
+		return err
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+func copyFiles(t *testing.T, files fs.FS) string {
+	t.Helper()
+	to := filepath.Join(t.TempDir(), "copy")
+	if err := os.CopyFS(to, files); err != nil {
+		t.Fatal(err)
+	}
+	return to
+}
+
+// replaceDir puts a copy of another directory, which no node has open, in the place of dir. Empty: nothing.
+func replaceDir(t *testing.T, dir, by string) {
+	t.Helper()
+	if err := os.RemoveAll(dir); err != nil {
+		t.Fatal(err)
+	}
+	if by == "" {
+		return
+	}
+	if err := os.CopyFS(dir, os.DirFS(by)); err != nil {
+		t.Fatal(err)
+	}
+}
