@@ -320,13 +320,14 @@ func TestADirectoryThatIsNotItsOwnIsRefusedAndRejoins(t *testing.T) {
 	})
 	const victim = "queue-1"
 	dir := disk(c, victim)
-	older := filepath.Join(t.TempDir(), "older")
-	// Under a stopped process, so that the copy is of one moment.
-	c.Signal(victim, syscall.SIGSTOP)
-	if err := os.CopyFS(older, os.DirFS(dir)); err != nil {
-		t.Fatal(err)
+	older, foreign := filepath.Join(t.TempDir(), "older"), filepath.Join(t.TempDir(), "foreign")
+	// The node is paused, so that the copy is of one moment.
+	copyDisk := func(to, node string) {
+		defer c.Pause(node)()
+		must(t, os.CopyFS(to, os.DirFS(disk(c, node))))
 	}
-	c.Signal(victim, syscall.SIGCONT)
+	copyDisk(foreign, "queue-2")
+	copyDisk(older, victim)
 	pace(3 * time.Second) // calls, and claims told to the others
 
 	seed := uint64(time.Now().UnixNano())
@@ -361,13 +362,13 @@ func TestADirectoryThatIsNotItsOwnIsRefusedAndRejoins(t *testing.T) {
 			}
 			must(t, os.WriteFile(path, raw, 0o600))
 		}},
-		{"another's", "belongs to", func() { must(t, os.RemoveAll(dir)); must(t, os.CopyFS(dir, os.DirFS(disk(c, "queue-2")))) }},
+		{"another's", "belongs to", func() { must(t, os.RemoveAll(dir)); must(t, os.CopyFS(dir, os.DirFS(foreign))) }},
 	} {
 		if os.Getenv("SLIMFAAS_FULL") == "" && slices.Contains([]string{"missing", "emptied", "log emptied"}, fault.name) {
 			continue // raftnode has them in its own tests
 		}
 		before := len(c.Log(victim))
-		c.Signal(victim, syscall.SIGSTOP)
+		c.Pause(victim)
 		fault.do()
 		c.Kill(victim)
 		c.Eventually(20*time.Second, fault.name+": refused with words", func() error {

@@ -134,7 +134,7 @@ func TestWarmCallsNeedNobody(t *testing.T) {
 	leader := c.QueueLeader(0)
 	for _, name := range c.Queues() {
 		if name != leader {
-			c.Signal(name, syscall.SIGSTOP)
+			c.Pause(name)
 		}
 	}
 	// The first call may be handed over before the leader notices: unknown, in time. Later ones are refused at once.

@@ -195,19 +195,15 @@ func workersOutliveKills(w crew, n nemesis) {
 // workersWithoutScalers: connected workers are called, and who comes is told to try again.
 func workersWithoutScalers(w crew) {
 	w.start(dialin.Config{URL: w.at(0), Name: "warm", Sync: echoing, Async: func(dialin.Call) int { return 200 }})
-	resume := sync.OnceFunc(func() {
-		w.c.Signal("scaler-0", syscall.SIGCONT)
-		w.c.Signal("scaler-1", syscall.SIGCONT)
-	})
 	w.c.Eventually(workerPatience, "both scalers run", func() error {
 		if w.c.PID("scaler-0") == 0 || w.c.PID("scaler-1") == 0 {
 			return errNotYet
 		}
 		return nil
 	})
+	resumeFirst, resumeSecond := w.c.Pause("scaler-0"), w.c.Pause("scaler-1")
+	resume := func() { resumeFirst(); resumeSecond() }
 	defer resume()
-	w.c.Signal("scaler-0", syscall.SIGSTOP)
-	w.c.Signal("scaler-1", syscall.SIGSTOP)
 	late := w.dial(dialin.Config{URL: w.at(1), Name: "warm", Sync: echoing})
 	h := w.until(late, "it is answered", func(h dialin.History) bool { return len(h.Closes)+h.Registered > 0 })
 	if h.Registered > 0 || h.Refusal != "" || h.Closes[0] != websocket.CloseTryAgainLater {

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -209,22 +208,4 @@ func dialler(c *Cluster, conn net.Conn) (string, error) {
 		}
 	}
 	return "", fmt.Errorf("nobody has %s", inode)
-}
-
-// Pause a process of the stack with SIGSTOP and let it go on with the returned function, at the latest when the test ends.
-func (c *Cluster) Pause(name string) (resume func()) {
-	c.t.Helper()
-	pid := c.PID(name)
-	start := startTime(pid)
-	c.Signal(name, syscall.SIGSTOP)
-	var once sync.Once
-	resume = func() {
-		once.Do(func() {
-			if startTime(pid) == start {
-				_ = syscall.Kill(pid, syscall.SIGCONT)
-			}
-		})
-	}
-	c.t.Cleanup(resume)
-	return resume
 }

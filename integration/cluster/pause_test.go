@@ -1,0 +1,27 @@
+package cluster
+
+import (
+	"os/exec"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func TestAProcessCountsAsStoppedOnlyAfterTheSignal(t *testing.T) {
+	t.Parallel()
+	process := exec.CommandContext(t.Context(), "sleep", "60")
+	if err := process.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = process.Wait() })
+	pid := process.Process.Pid
+	if stopped(pid) == nil {
+		t.Fatal("a process counts as stopped without a signal")
+	}
+	if err := process.Process.Signal(syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	if err := Poll(t.Context(), 10*time.Second, func() error { return stopped(pid) }); err != nil {
+		t.Fatal(err)
+	}
+}
