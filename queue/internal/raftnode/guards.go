@@ -62,13 +62,8 @@ func (n *Node) watchDisk() {
 		if to == "" {
 			continue // nobody is better off
 		}
-		address, err := n.where.ServerAddr(raft.ServerID(to))
-		if err != nil {
-			continue // it was just removed
-		}
 		n.log.Warn("disk nearly full: handing the leadership over", "to", to, "used_percent", int(n.disk.Space().Used))
-		future := n.raft.LeadershipTransferToServer(raft.ServerID(to), address)
-		if err := future.Error(); err != nil {
+		if err := n.handOver(n.life, to); err != nil {
 			n.log.Warn("the leadership was not handed over", "to", to, "err", err)
 		}
 	}

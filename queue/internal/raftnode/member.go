@@ -259,23 +259,3 @@ func (n *Node) await(ctx context.Context, future func() error) error {
 		return ctx.Err()
 	}
 }
-
-// TransferTo hands the leadership to this voter. With an empty name, the voter with most of the log gets it. It returns
-// ErrNotLeader if this node does not lead.
-func (n *Node) TransferTo(ctx context.Context, name string) error {
-	if n.raft.State() != raft.Leader {
-		return n.notLeader()
-	}
-	begin := n.raft.LeadershipTransfer
-	if name != "" {
-		address, err := n.where.ServerAddr(raft.ServerID(name))
-		if err != nil {
-			return fmt.Errorf("handing over leadership: %w", err)
-		}
-		begin = func() raft.Future { return n.raft.LeadershipTransferToServer(raft.ServerID(name), address) }
-	}
-	if err := n.await(ctx, func() error { return begin().Error() }); err != nil && n.raft.State() == raft.Leader {
-		return fmt.Errorf("handing over leadership: %w", err)
-	}
-	return nil
-}

@@ -340,24 +340,6 @@ func (n *Node) fail(err error) {
 	})
 }
 
-// Transfer hands leadership to another member, if this node has it. Nil when it does not lead any more.
-func (n *Node) Transfer(ctx context.Context) error {
-	if n.voters() == 1 || n.raft.State() != raft.Leader {
-		return nil
-	}
-	answer := make(chan error, 1)
-	n.background.Go(func() { answer <- n.raft.LeadershipTransfer().Error() })
-	select {
-	case err := <-answer:
-		if err != nil && n.raft.State() == raft.Leader {
-			return fmt.Errorf("handing over leadership: %w", err)
-		}
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("handing over leadership: %w", ctx.Err())
-	}
-}
-
 // Stop refuses new proposals, waits for those under way, hands leadership over, ends what OnLeading started and closes the
 // files. ctx bounds the waiting, not the closing. A second call returns what the first did.
 func (n *Node) Stop(ctx context.Context) error {

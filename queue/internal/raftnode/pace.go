@@ -21,21 +21,28 @@ type pacer struct {
 
 	mu      sync.Mutex    // guards the fields below
 	readers int           // who wait for heartbeats now
+	awake   int           // who wait for the senders of entries now
 	newest  uint64        // index of the last entry that was given to the log
 	read    chan struct{} // closed when a reader comes; nil: nobody waits
-	logged  chan struct{} // closed with the next entry; nil: nobody waits
+	logged  chan struct{} // closed with the next entry, and by keepAwake; nil: nobody waits
 }
 
 // hurry lets heartbeats go without a wait, until done is called.
-func (p *pacer) hurry() (done func()) {
+func (p *pacer) hurry() (done func()) { return p.waitAmong(&p.readers, &p.read) }
+
+// keepAwake lets no repeat rest, until done is called.
+func (p *pacer) keepAwake() (done func()) { return p.waitAmong(&p.awake, &p.logged) }
+
+// waitAmong counts one more who waits, until done is called, and releases what is held for the event.
+func (p *pacer) waitAmong(waiting *int, event *chan struct{}) (done func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.readers++
-	release(&p.read)
+	*waiting++
+	release(event)
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.readers--
+		*waiting--
 	}
 }
 
@@ -74,9 +81,10 @@ func (p *pacer) orderHeartbeats(life context.Context, order func()) {
 	}
 }
 
-// holdRepeat waits for the next beat. It returns false as soon as the log has an entry above index, or stop is closed.
+// holdRepeat waits for the next beat. It returns false as soon as the log has an entry above index, keepAwake is called,
+// or stop is closed.
 func (p *pacer) holdRepeat(stop <-chan struct{}, index uint64) bool {
-	entry := p.unless(&p.logged, func() bool { return p.newest > index })
+	entry := p.unless(&p.logged, func() bool { return p.newest > index || p.awake > 0 })
 	return entry != nil && waitForBeat(notify.Next(time.Now(), p.every), entry, stop)
 }
 

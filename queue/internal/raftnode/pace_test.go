@@ -86,6 +86,11 @@ func TestARepeatRestsUntilTheLogGrows(t *testing.T) {
 		wantHeld(t, "nothing happens", held(repeat(7, true), nil), toTheBeat)
 		wantHeld(t, "an entry comes", held(repeat(7, false), func() { p.logging(8) }), soonAfter)
 		wantHeld(t, "an entry has come", held(repeat(7, false), nil), 0)
+		done := make(chan func(), 1)
+		wantHeld(t, "a hand-over begins", held(repeat(8, false), func() { done <- p.keepAwake() }), soonAfter)
+		wantHeld(t, "a hand-over has begun", held(repeat(8, false), nil), 0)
+		(<-done)()
+		wantHeld(t, "a hand-over has failed", held(repeat(8, true), nil), toTheBeat)
 		wantHeld(t, "the pipeline ends", held(repeat(8, false), func() { close(stop) }), soonAfter)
 	})
 }

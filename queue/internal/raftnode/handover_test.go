@@ -1,0 +1,40 @@
+package raftnode
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// A hand-over that begins among writes waits for the follower's last answers, and no entry comes after them. The
+// election timeout is long here, so that a busy machine spoils no hand-over, and one that hangs is noticed.
+func TestAHandOverAmongWritesWaitsForNoRestingRepeat(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, func(config *Config) { config.ElectionTimeout = 30 * time.Second })
+	c.votes()
+	c.nodes[0].standNow()
+	var written atomic.Uint64
+	for round := range 20 {
+		leader := c.nodes[round%3]
+		eventually(t, "leader", leader.Leading)
+		ctx, cancel := context.WithTimeout(t.Context(), repeatEvery/2)
+		var writers sync.WaitGroup
+		before := leader.Commit()
+		for range 4 {
+			writers.Go(func() {
+				for err := error(nil); err == nil; {
+					_, _, err = leader.Propose(ctx, accept(written.Add(1), []byte("x")))
+				}
+			})
+		}
+		eventually(t, "writes", func() bool { return leader.Commit() > before+2 })
+		err := leader.TransferTo(ctx, c.configs[(round+1)%3].Name)
+		cancel()
+		writers.Wait()
+		if err != nil {
+			t.Fatalf("round %d: %v", round, err)
+		}
+	}
+}
