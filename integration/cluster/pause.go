@@ -27,8 +27,8 @@ func (c *Cluster) Pause(name string) (resume func()) {
 	return resume
 }
 
-// stopped says which thread of a process has not stopped. SIGSTOP takes effect after its sender has gone on, and a
-// thread first ends what it does on a disk.
+// stopped says which thread of a process has not stopped. SIGSTOP is asynchronous: a thread stops only after
+// its disk operation has ended.
 func stopped(pid int) error {
 	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // a process that has ended has none
 	for _, thread := range threads {

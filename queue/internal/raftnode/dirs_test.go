@@ -31,7 +31,7 @@ func copyOpenDir(t *testing.T, from string) string {
 	return copyFiles(t, last)
 }
 
-// readDir reads all that a directory has. nil: a file has vanished meanwhile.
+// readDir reads all files of a directory. readDir returns nil if a file has vanished meanwhile.
 func readDir(t *testing.T, dir string) fstest.MapFS {
 	t.Helper()
 	from, files := os.DirFS(dir), fstest.MapFS{}
@@ -63,7 +63,7 @@ func copyFiles(t *testing.T, files fs.FS) string {
 	return to
 }
 
-// replaceDir puts a copy of another directory, which no node has open, in the place of dir. Empty: nothing.
+// replaceDir replaces dir with a copy of by, which no node may have open. With an empty by, dir is only removed.
 func replaceDir(t *testing.T, dir, by string) {
 	t.Helper()
 	if err := os.RemoveAll(dir); err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Transfer hands leadership to another member, if this node has it. Nil when it does not lead any more.
+// Transfer hands the leadership to another member. Transfer returns nil if this node no longer leads, or is alone.
 func (n *Node) Transfer(ctx context.Context) error {
 	if n.voters() == 1 || n.raft.State() != raft.Leader {
 		return nil
@@ -15,8 +15,8 @@ func (n *Node) Transfer(ctx context.Context) error {
 	return n.handOver(ctx, "")
 }
 
-// TransferTo hands the leadership to this voter. With an empty name, the voter with most of the log gets it. It returns
-// ErrNotLeader if this node does not lead.
+// TransferTo hands the leadership to this voter. An empty name means the voter with most of the log.
+// TransferTo returns ErrNotLeader if this node does not lead.
 func (n *Node) TransferTo(ctx context.Context, name string) error {
 	if n.raft.State() != raft.Leader {
 		return n.notLeader()
@@ -24,8 +24,9 @@ func (n *Node) TransferTo(ctx context.Context, name string) error {
 	return n.handOver(ctx, name)
 }
 
-// handOver is the only way to Raft's transfer. The transfer asks the sender of the follower's entries until the follower
-// has answered them all. So no sender may rest meanwhile: the entry that would wake the sender is refused.
+// handOver is the only caller of Raft's leadership transfer. The transfer waits for the goroutine that replicates to
+// the follower. That goroutine may rest until the next entry, and Raft refuses entries during a transfer. So handOver
+// keeps the goroutine awake.
 func (n *Node) handOver(ctx context.Context, name string) error {
 	begin := n.raft.LeadershipTransfer
 	if name != "" {

@@ -9,7 +9,7 @@ import (
 )
 
 // A hand-over that begins among writes waits for the follower's last answers, and no entry comes after them. The
-// election timeout is long here, so that a busy machine spoils no hand-over, and one that hangs is noticed.
+// election timeout is long here, so a busy machine spoils no hand-over. Only a hang fails the test.
 func TestAHandOverAmongWritesWaitsForNoRestingRepeat(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) { config.ElectionTimeout = 30 * time.Second })

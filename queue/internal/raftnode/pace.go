@@ -21,7 +21,7 @@ type pacer struct {
 
 	mu      sync.Mutex    // guards the fields below
 	readers int           // who wait for heartbeats now
-	awake   int           // who wait for the senders of entries now
+	awake   int           // counts the hand-overs under way
 	newest  uint64        // index of the last entry that was given to the log
 	read    chan struct{} // closed when a reader comes; nil: nobody waits
 	logged  chan struct{} // closed with the next entry, and by keepAwake; nil: nobody waits
@@ -33,7 +33,7 @@ func (p *pacer) hurry() (done func()) { return p.waitAmong(&p.readers, &p.read) 
 // keepAwake lets no repeat rest, until done is called.
 func (p *pacer) keepAwake() (done func()) { return p.waitAmong(&p.awake, &p.logged) }
 
-// waitAmong counts one more who waits, until done is called, and releases what is held for the event.
+// waitAmong raises a count of waiters until done is called. The messages that are held for the event go at once.
 func (p *pacer) waitAmong(waiting *int, event *chan struct{}) (done func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,8 +81,8 @@ func (p *pacer) orderHeartbeats(life context.Context, order func()) {
 	}
 }
 
-// holdRepeat waits for the next beat. It returns false as soon as the log has an entry above index, keepAwake is called,
-// or stop is closed.
+// holdRepeat waits for the next beat. holdRepeat returns false as soon as the log has an entry above index, a
+// hand-over begins, or stop is closed.
 func (p *pacer) holdRepeat(stop <-chan struct{}, index uint64) bool {
 	entry := p.unless(&p.logged, func() bool { return p.newest > index || p.awake > 0 })
 	return entry != nil && waitForBeat(notify.Next(time.Now(), p.every), entry, stop)
