@@ -232,31 +232,6 @@ func (p plan) spec(name, program string, byDefault, certain map[string]string) p
 	return proc.Spec{Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.state.dir, Env: lines(env), Tail: longestLine}
 }
 
-// helper is a process of the manifest.
-func (p plan) helper(m manifest.Process, port int, url string) proc.Spec {
-	env := maps.Clone(p.caller)
-	if m.Inherits != nil {
-		env = map[string]string{}
-		for _, line := range m.Inherits {
-			if name, value, ok := strings.Cut(line, "="); ok {
-				env[name] = value
-			}
-		}
-	}
-	env["SLIMFAAS_URL"] = url
-	for k, v := range m.Environment {
-		env[k] = manifest.Expand(v, port, 0)
-	}
-	if port > 0 {
-		env["PORT"] = strconv.Itoa(port)
-	}
-	argv := make([]string, len(m.Command))
-	for i, word := range m.Command {
-		argv[i] = manifest.Expand(word, port, 0)
-	}
-	return proc.Spec{Name: "process-" + m.Name, Argv: argv, Dir: m.Dir, Env: lines(env)}
-}
-
 func lines(env map[string]string) []string {
 	out := make([]string, 0, len(env))
 	for _, name := range slices.Sorted(maps.Keys(env)) {
