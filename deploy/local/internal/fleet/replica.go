@@ -120,14 +120,14 @@ func (f *Fleet) live(w *workload, r *replica) end {
 		f.end(w.f, r, p, l.url())
 		return end{ready: l.h.was, stopped: true}
 	case followHopeless:
-		p.Stop(w.f.Shutdown.Timeout, f.o.Hurry)
+		p.Stop(f.o.Hurry)
 		reason := fmt.Sprintf("not ready for %v", l.h.conf.StartupTimeout)
 		if l.complaint != "" {
 			reason += ": " + l.complaint
 		}
 		return end{reason: reason, ready: l.h.was}
 	case followTaken:
-		p.Stop(w.f.Shutdown.Timeout, f.o.Hurry)
+		p.Stop(f.o.Hurry)
 		return end{taken: l.taken}
 	}
 	printed := p.Tail()
@@ -197,7 +197,7 @@ func (f *Fleet) end(fn manifest.Function, r *replica, p *proc.Process, base stri
 		cancel()
 		hook.Wait()
 	}
-	p.Stop(fn.Shutdown.Timeout, f.o.Hurry)
+	p.Stop(f.o.Hurry)
 }
 
 // runDebug follows the one replica of a function that somebody else runs.
@@ -236,7 +236,10 @@ func (f *Fleet) spec(fn manifest.Function, r *replica, port int) proc.Spec {
 		expandAll(fn.Environment, port, r.index),
 		map[string]string{"PORT": number, "SLIMFAAS_PORT": number, "SLIMFAAS_REPLICA_INDEX": strconv.Itoa(r.index), "SLIMFAAS_FUNCTION": fn.Name},
 	)
-	return proc.Spec{Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, Tail: lastOutput}
+	return proc.Spec{
+		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, Tail: lastOutput,
+		Owner: proc.FunctionOwner(fn.Name), Grace: fn.Shutdown.Timeout, OpenStdin: true,
+	}
 }
 
 func expandAll(in map[string]string, port, replica int) map[string]string {

@@ -44,14 +44,15 @@ type Options struct {
 // Host starts and reaps the children of this program. There is one per program, and nothing else may start children
 // while it lives: it reaps them all.
 type Host struct {
-	opts    Options
-	null    *os.File
-	starts  chan startRequest // to the one thread that forks
-	sweeps  notify.Signal     // a child died: look for strays
-	child   chan os.Signal
-	quit    chan struct{}
-	workers sync.WaitGroup
-	copies  sync.WaitGroup // of output into logs
+	opts       Options
+	null       *os.File
+	starts     chan startRequest // to the one thread that forks
+	sweeps     notify.Signal     // a process was released: look for strays
+	child      chan os.Signal
+	closing    chan struct{} // closed first by Close: ends all grace periods
+	quit       chan struct{} // closed last by Close: ends the workers
+	workers    sync.WaitGroup
+	perProcess sync.WaitGroup // goroutines that copy output and wait for shutdown
 
 	mu      sync.Mutex // guards what follows; held while forking and reaping
 	running map[int]*Process
@@ -69,6 +70,15 @@ type Spec struct {
 	Dir  string
 	Env  []string
 	Tail int // how many of the last bytes that it prints are remembered
+
+	// Owner names the function, process or job in notices, for example "function shop".
+	// It is empty for SlimFaas' own programs.
+	Owner string
+	// Grace is the time between SIGTERM and SIGKILL, for the process and all of its descendants.
+	Grace time.Duration
+	// OpenStdin gives the process a stdin that stays open and silent, instead of /dev/null.
+	// File watchers such as esbuild and Tailwind exit when their stdin reaches EOF.
+	OpenStdin bool
 }
 
 // Process is one started child.
@@ -79,9 +89,13 @@ type Process struct {
 
 	host   *Host
 	mark   string
-	ticks  uint64 // kernel start time
-	done   chan struct{}
-	status syscall.WaitStatus // valid once done is closed
+	ticks  uint64             // kernel start time
+	exited chan struct{}      // closed when the process itself has been reaped
+	status syscall.WaitStatus // valid once exited is closed
+	done   chan struct{}      // closed when its descendants have exited too
+
+	stop, kill notify.Signal // requests to shut down, with and without the grace period
+	killed     string        // describes a SIGKILL after the grace period; valid once done is closed
 
 	printed chan struct{} // closed when all that it printed has been read
 	last    tail
@@ -111,7 +125,8 @@ func NewHost(o Options) (*Host, error) {
 	}
 	h := &Host{
 		opts: o, null: null,
-		starts: make(chan startRequest), sweeps: notify.New(), child: make(chan os.Signal, 1), quit: make(chan struct{}),
+		starts: make(chan startRequest), sweeps: notify.New(), child: make(chan os.Signal, 1),
+		closing: make(chan struct{}), quit: make(chan struct{}),
 		running: map[int]*Process{}, marks: map[string]bool{}, logs: map[string]*logFile{},
 	}
 	signal.Notify(h.child, unix.SIGCHLD)
@@ -138,6 +153,43 @@ func (h *Host) Start(spec Spec) (*Process, error) {
 		return nil, fmt.Errorf("starting %s: making a pipe: %w", spec.Name, err)
 	}
 	defer write.Close()
+	stdin, closeStdin, err := h.openStdin(spec)
+	if err != nil {
+		read.Close()
+		return nil, fmt.Errorf("starting %s: %w", spec.Name, err)
+	}
+	p, err := h.spawn(path, spec, stdin, write)
+	if err != nil {
+		read.Close()
+		closeStdin()
+		return nil, fmt.Errorf("starting %s: %w", spec.Name, err)
+	}
+	h.perProcess.Go(func() { h.keepOutput(p, read, spec.Tail) })
+	h.perProcess.Go(func() {
+		defer closeStdin()
+		p.supervise(spec)
+	})
+	return p, nil
+}
+
+// openStdin returns the stdin for spec, and a function to call once the process is done.
+// Each process gets its own pipe, because some runtimes make their stdin non-blocking.
+func (h *Host) openStdin(spec Spec) (stdin *os.File, release func(), err error) {
+	if !spec.OpenStdin {
+		return h.null, func() {}, nil
+	}
+	read, write, err := os.Pipe()
+	if err != nil {
+		return nil, nil, fmt.Errorf("creating a pipe for stdin: %w", err)
+	}
+	return read, func() {
+		read.Close()
+		write.Close()
+	}, nil
+}
+
+// spawn marks the process in its environment and has the forking thread start it.
+func (h *Host) spawn(path string, spec Spec, stdin, output *os.File) (*Process, error) {
 	h.mu.Lock()
 	h.started++
 	mark := fmt.Sprintf("%s#%d", spec.Name, h.started)
@@ -152,22 +204,16 @@ func (h *Host) Start(spec Spec) (*Process, error) {
 	env = append(env, markState+"="+h.opts.State, markProcess+"="+mark)
 	out := make(chan startResult, 1)
 	request := startRequest{path: path, spec: spec, mark: mark, out: out, attr: &syscall.ProcAttr{
-		Dir: spec.Dir, Env: env, Files: []uintptr{h.null.Fd(), write.Fd(), write.Fd()},
+		Dir: spec.Dir, Env: env, Files: []uintptr{stdin.Fd(), output.Fd(), output.Fd()},
 		Sys: ownGroup(),
 	}}
 	select {
 	case h.starts <- request:
 	case <-h.quit:
-		read.Close()
-		return nil, fmt.Errorf("starting %s: %w", spec.Name, ErrClosed)
+		return nil, ErrClosed
 	}
 	result := <-out
-	if result.err != nil {
-		read.Close()
-		return nil, fmt.Errorf("starting %s: %w", spec.Name, result.err)
-	}
-	h.copies.Go(func() { h.keepOutput(result.process, read, spec.Tail) })
-	return result.process, nil
+	return result.process, result.err
 }
 
 // ErrClosed is the answer to Start when the host ends.
@@ -199,7 +245,11 @@ func (h *Host) forkOne(r startRequest) (*Process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("running %s in %s: %w", r.spec.Argv[0], r.spec.Dir, err)
 	}
-	p := &Process{Name: r.spec.Name, PID: pid, Started: time.Now(), host: h, mark: r.mark, done: make(chan struct{}), printed: make(chan struct{})}
+	p := &Process{
+		Name: r.spec.Name, PID: pid, Started: time.Now(), host: h, mark: r.mark,
+		exited: make(chan struct{}), done: make(chan struct{}), printed: make(chan struct{}),
+		stop: notify.New(), kill: notify.New(),
+	}
 	if e, err := look(pid); err == nil {
 		p.ticks = e.start
 	}
@@ -238,23 +288,26 @@ func (h *Host) reap() bool {
 			return err == nil
 		}
 		p := h.running[pid]
-		if p != nil {
-			// The group's number stays taken while members live, so this hits only descendants.
-			_ = syscall.Kill(-pid, syscall.SIGKILL)
-			delete(h.running, pid)
-			delete(h.marks, p.mark)
-			p.status = status
-			removePid(h.opts.PidDir, p)
-		}
+		delete(h.running, pid)
 		h.mu.Unlock()
 		if p != nil {
-			close(p.done)
-			h.sweeps.Send()
+			p.status = status
+			close(p.exited)
 		}
 	}
 }
 
-// sweepLoop ends orphans that left the group of a process which is gone.
+// release forgets a process whose shutdown is complete.
+func (h *Host) release(p *Process) {
+	h.mu.Lock()
+	delete(h.marks, p.mark)
+	removePid(h.opts.PidDir, p)
+	h.mu.Unlock()
+	h.sweeps.Send()
+}
+
+// sweepLoop kills what still carries the mark of a released process: anything that the shutdown could not trace,
+// such as a process that a system service started on its behalf.
 func (h *Host) sweepLoop() {
 	for {
 		select {
@@ -277,6 +330,7 @@ func (h *Host) sweepLoop() {
 func (h *Host) Close() error {
 	h.mu.Lock()
 	h.closed = true
+	close(h.closing)
 	for pid := range h.running {
 		_ = syscall.Kill(-pid, syscall.SIGKILL)
 	}
@@ -285,41 +339,16 @@ func (h *Host) Close() error {
 	signal.Stop(h.child)
 	close(h.quit)
 	h.workers.Wait()
-	h.copies.Wait()
+	h.perProcess.Wait()
 	h.null.Close()
 	return err
 }
 
-// Done is closed when the process has ended and its group was killed.
+// Done is closed when the process and all of its descendants have exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
 // Ticks is the kernel's start time of the process. It differs between two processes that had one pid.
 func (p *Process) Ticks() uint64 { return p.ticks }
-
-// Signal goes to the whole group; nothing happens when the process has ended.
-func (p *Process) Signal(s syscall.Signal) {
-	p.host.mu.Lock()
-	defer p.host.mu.Unlock()
-	if p.host.running[p.PID] == p {
-		_ = syscall.Kill(-p.PID, s)
-	}
-}
-
-// Stop asks the group to end and kills it after grace, or when now is closed. It returns when the process is gone.
-func (p *Process) Stop(grace time.Duration, now <-chan struct{}) {
-	p.Signal(syscall.SIGTERM)
-	p.Signal(syscall.SIGCONT) // a stopped process would never see the former
-	timer := time.NewTimer(grace)
-	defer timer.Stop()
-	select {
-	case <-p.done:
-		return
-	case <-timer.C:
-	case <-now:
-	}
-	p.Signal(syscall.SIGKILL)
-	<-p.done
-}
 
 // Tail waits until all that the process printed has been read, and returns the end of it (Spec.Tail).
 func (p *Process) Tail() []byte {

@@ -34,6 +34,9 @@ func (h *Host) keepOutput(p *Process, read *os.File, remember int) {
 		_, _ = io.Copy(io.MultiWriter(log, &p.last), read) // a full disk must not stop a process
 	})
 	<-p.done
+	if p.killed != "" {
+		log.note("%s", p.killed)
+	}
 	log.note("%s", p.Ended())
 }
 

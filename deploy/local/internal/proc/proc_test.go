@@ -45,8 +45,14 @@ var runs atomic.Int64
 // run a process under a name that no other has, not even that of the same test with -count: logs are appended to.
 func run(t *testing.T, name string, argv ...string) *Process {
 	t.Helper()
-	name = fmt.Sprintf("%s-%d", name, runs.Add(1))
-	p, err := shared.Start(Spec{Name: name, Argv: argv, Dir: shared.opts.State, Env: os.Environ()})
+	return start(t, Spec{Name: name, Argv: argv, Dir: shared.opts.State, Grace: time.Minute})
+}
+
+func start(t *testing.T, spec Spec) *Process {
+	t.Helper()
+	spec.Name = fmt.Sprintf("%s-%d", spec.Name, runs.Add(1))
+	spec.Owner, spec.Env = FunctionOwner(spec.Name), os.Environ()
+	p, err := shared.Start(spec)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,10 +81,13 @@ func TestHowAProcessEndedIsTold(t *testing.T) {
 
 func TestOneThatIgnoresTermIsKilledAfterItsGrace(t *testing.T) {
 	t.Parallel()
-	p := run(t, "ignores", "sh", "-c", "trap '' TERM; echo set; while true; do sleep 1; done")
+	p := start(t, Spec{
+		Name: "ignores", Dir: t.TempDir(), Grace: 200 * time.Millisecond,
+		Argv: []string{"sh", "-c", "trap '' TERM; echo set; while true; do sleep 1; done"},
+	})
 	awaitLog(t, p.Name, "set")
 	began := time.Now()
-	p.Stop(200*time.Millisecond, nil)
+	p.Stop(nil)
 	if took := time.Since(began); took < 200*time.Millisecond || took > 5*time.Second || p.Ended() != "killed by signal: killed" {
 		t.Errorf("%s after %v", p.Ended(), took)
 	}
@@ -88,7 +97,7 @@ func TestAStoppedProcessEndsInOrder(t *testing.T) {
 	t.Parallel()
 	p := run(t, "paused", "sh", "-c", "trap 'exit 7' TERM; echo set; kill -STOP $$; while true; do sleep 0.01; done")
 	awaitLog(t, p.Name, "set")
-	p.Stop(5*time.Second, nil)
+	p.Stop(nil)
 	if p.Ended() != "exit status 7" {
 		t.Errorf("%s", p.Ended())
 	}
@@ -102,7 +111,7 @@ func TestThePidFileNamesPidAndStartTime(t *testing.T) {
 	if err != nil || pid != p.PID || start != p.Ticks() || start == 0 || !alive(pid, start) || alive(pid, start+1) {
 		t.Errorf("pid %d start %d, %v", pid, start, err)
 	}
-	p.Stop(time.Second, nil)
+	p.Stop(nil)
 	if _, err := os.Stat(path); err == nil {
 		t.Error("the pid file outlives its process")
 	}
@@ -165,7 +174,7 @@ func TestStatReadsAnyName(t *testing.T) {
 	if err != nil || s.parent != os.Getpid() || s.group != p.PID {
 		t.Errorf("%+v, %v", s, err)
 	}
-	p.Stop(time.Second, nil)
+	p.Stop(nil)
 }
 
 // TestTheFamilyOfAProcess: its children, one that has left the group, and one whose parent has ended.

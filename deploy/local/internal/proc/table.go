@@ -12,6 +12,7 @@ import (
 // entry is a process of this machine, as the kernel lists it.
 type entry struct {
 	pid, parent, group int
+	name               string // of the executable, possibly truncated
 	start              uint64 // differs between two processes that had one pid
 	dead               bool   // ended, and nobody has asked how yet
 
@@ -54,22 +55,30 @@ func (p *Process) Family(thorough bool) []int {
 			return family
 		}
 	}
-	all := list()
-	family := map[int]bool{p.PID: true}
+	family := withDescendants(list(), func(e entry) bool { return e.group == p.PID || p.marks(e.pid) })
+	family[p.PID] = entry{}
+	return slices.Sorted(maps.Keys(family))
+}
+
+// withDescendants returns, by pid, the live processes that match and their live descendants.
+func withDescendants(all []entry, match func(entry) bool) map[int]entry {
+	found := map[int]entry{}
 	for _, e := range all {
-		if !e.dead && (e.group == p.PID || p.marks(e.pid)) {
-			family[e.pid] = true
+		if !e.dead && match(e) {
+			found[e.pid] = e
 		}
 	}
 	for grown := true; grown; {
 		grown = false
 		for _, e := range all {
-			if !family[e.pid] && !e.dead && family[e.parent] {
-				family[e.pid], grown = true, true
+			_, known := found[e.pid]
+			_, parentKnown := found[e.parent]
+			if !known && !e.dead && parentKnown {
+				found[e.pid], grown = e, true
 			}
 		}
 	}
-	return slices.Sorted(maps.Keys(family))
+	return found
 }
 
 // marks says whether a process has the mark of p.

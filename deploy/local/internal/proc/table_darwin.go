@@ -30,7 +30,7 @@ func look(pid int) (entry, error) {
 func of(k *unix.KinfoProc) entry {
 	began := k.Proc.P_starttime
 	return entry{
-		pid: int(k.Proc.P_pid), parent: int(k.Eproc.Ppid), group: int(k.Eproc.Pgid),
+		pid: int(k.Proc.P_pid), parent: int(k.Eproc.Ppid), group: int(k.Eproc.Pgid), name: unix.ByteSliceToString(k.Proc.P_comm[:]),
 		start: uint64(began.Sec)*1_000_000 + uint64(began.Usec), dead: k.Proc.P_stat == zombie,
 	}
 }
@@ -64,3 +64,6 @@ func environment(pid int) []byte {
 
 // descendants: the list of all processes is one call here, and tells them.
 func (p *Process) descendants() ([]int, bool) { return nil, false }
+
+// candidates lists the processes that may belong to p. Orphans go to launchd, so that is all of them.
+func (p *Process) candidates() []entry { return list() }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -38,7 +39,9 @@ func look(pid int) (entry, error) {
 	if at < 0 || len(fields) < 20 {
 		return entry{}, fmt.Errorf("reading stat of process %d: unknown format", pid)
 	}
-	e := entry{pid: pid, dead: fields[0] == "Z" || fields[0] == "X"}
+	e := entry{pid: pid, name: string(content[bytes.IndexByte(content, '(')+1 : at])}
+	// A process whose main thread has exited is shown as a zombie while its other threads still run.
+	e.dead = fields[0] == "X" || fields[0] == "Z" && fields[17] == "1"
 	e.parent, _ = strconv.Atoi(fields[1])
 	e.group, _ = strconv.Atoi(fields[2])
 	e.worked, e.inherited = ticks(fields[11])+ticks(fields[12]), ticks(fields[13])+ticks(fields[14])
@@ -96,6 +99,29 @@ func (p *Process) descendants() (all []int, ok bool) {
 		all = append(all, more...)
 	}
 	return all, true
+}
+
+// candidates lists the processes that may belong to p. That is cheaper than listing all processes: as the subreaper,
+// this program is an ancestor of each of them, and the other processes that it started can be skipped.
+func (p *Process) candidates() []entry {
+	pids, ok := children(os.Getpid())
+	if !ok {
+		return list()
+	}
+	p.host.mu.Lock()
+	pids = slices.DeleteFunc(pids, func(pid int) bool { return pid != p.PID && p.host.running[pid] != nil })
+	p.host.mu.Unlock()
+	var all []entry
+	for i := 0; i < len(pids); i++ {
+		e, err := look(pids[i])
+		if err != nil {
+			continue // it has exited
+		}
+		all = append(all, e)
+		more, _ := children(e.pid)
+		pids = append(pids, more...)
+	}
+	return all
 }
 
 func children(pid int) (all []int, ok bool) {

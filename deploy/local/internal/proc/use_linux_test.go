@@ -12,7 +12,7 @@ func TestAFamilyCountsWithAllItsProcessesAndSharedPagesOnce(t *testing.T) {
 		// The first shell holds nothing, as npm. The second holds the memory and forks, as gunicorn.
 		p := run(t, name, "sh", "-c", `(x=$(head -c 20000000 /dev/zero | tr '\0' x)
 			for i in `+forks+`; do (sleep 600; true) & done; echo set; wait); true`)
-		defer p.Stop(0, nil)
+		defer p.Stop(nil)
 		awaitLog(t, p.Name, "set")
 		memory, processor, err := p.Uses()
 		if err != nil {

@@ -226,7 +226,7 @@ func (r *Runs) attempt(
 	})
 	process, err := r.o.Host.Start(proc.Spec{
 		Name: begun.name, Argv: slices.Concat(j.Command, begun.what.Args), Dir: j.Dir,
-		Env: r.environment(j, begun), Tail: wire.LocalRunOutput,
+		Env: r.environment(j, begun), Tail: wire.LocalRunOutput, Owner: proc.JobOwner(j.Name), Grace: grace,
 	})
 	if err != nil {
 		return 127, err.Error(), "", false
@@ -239,7 +239,7 @@ func (r *Runs) attempt(
 		stopped = true
 	}
 	if stopped = stopped && !isClosed(process.Done()); stopped {
-		process.Stop(grace, r.o.Hurry)
+		process.Stop(r.o.Hurry)
 	}
 	output = strings.ToValidUTF8(string(process.Tail()), "\uFFFD")
 	if !process.Failed() {

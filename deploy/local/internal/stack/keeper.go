@@ -25,7 +25,6 @@ const (
 type keeper struct {
 	spec    proc.Spec
 	restart manifest.Restart
-	grace   time.Duration // between SIGTERM and SIGKILL
 
 	host  *proc.Host
 	tell  func(wire.LocalComponent)
@@ -90,7 +89,7 @@ func (k *keeper) once() (reason string, failed, stopped bool) {
 		}
 		return p.Ended(), p.Failed(), false
 	case <-k.stop:
-		p.Stop(k.grace, k.hurry)
+		p.Stop(k.hurry)
 		return "", false, true
 	}
 }

@@ -31,5 +31,5 @@ func (p plan) helper(m manifest.Process, port int, url string) proc.Spec {
 	for i, word := range m.Command {
 		argv[i] = manifest.Expand(word, port, 0)
 	}
-	return proc.Spec{Name: "process-" + m.Name, Argv: argv, Dir: m.Dir, Env: lines(env)}
+	return proc.Spec{Name: "process-" + m.Name, Argv: argv, Dir: m.Dir, Env: lines(env), Owner: proc.ProcessOwner(m.Name), OpenStdin: true}
 }

@@ -317,8 +317,9 @@ func (r *run) begin(spec proc.Spec, restart manifest.Restart, grace time.Duratio
 	if r.o.NoRestart {
 		restart = manifest.RestartNever
 	}
+	spec.Grace = grace
 	k := &keeper{
-		spec: spec, restart: restart, grace: grace,
+		spec: spec, restart: restart,
 		host: r.host, tell: r.fleet.SetComponent, hurry: r.o.Hurry, log: r.o.Log, stop: make(chan struct{}),
 	}
 	if r.o.DockerDir == "" && !strings.HasPrefix(spec.Name, "process-") {
