@@ -18,9 +18,7 @@ func (f folder) procfile() (p plan) {
 	if !f.has(name) {
 		name = "Procfile.dev" // Rails' bin/dev runs it
 	}
-	if f.has(".env") {
-		p.envFile = ".env"
-	}
+	p.envFile = ".env" // even if it is missing: it may be created while the application runs
 	for text := range strings.Lines(f.read(name)) {
 		m := procfileLine.FindStringSubmatch(strings.TrimSpace(text))
 		switch {

@@ -10,9 +10,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// AddFiles adds what env files have, by the rules of Compose: of two files the later one counts, and over both the
-// environment that the program was started with. shadowed are the names for which that makes a difference. An error names
-// the line and never its content.
+// maxExpandedBytes limits how much text the ${NAME} references of one env file may insert. Without a limit, thirty
+// lines that each double the previous value would take gigabytes.
+const maxExpandedBytes = 128 << 10
+
+// AddFiles adds the variables of env files by the rules of Compose: a later file takes precedence over an earlier one,
+// and the variables already in v over both. shadowed lists the names for which v hides a different value. An error
+// names the line, never its content.
 func (v Variables) AddFiles(paths []string) (shadowed []string, err error) {
 	given := Variables{}
 	for _, path := range paths {
@@ -20,11 +24,11 @@ func (v Variables) AddFiles(paths []string) (shadowed []string, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("reading env file %s: %w", path, err)
 		}
-		if err := given.parse(content, func(line int, err error) error {
-			return fmt.Errorf("reading env file %s: line %d %w", path, line, err)
-		}); err != nil {
-			return nil, err
+		values, invalid := parseEnvFile(content, v, given)
+		if len(invalid) > 0 {
+			return nil, fmt.Errorf("reading env file %s: line %d %w", path, invalid[0].line, invalid[0].err)
 		}
+		maps.Copy(given, stripLiteralMarks(values))
 	}
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		if own, is := v[name]; !is {
@@ -36,88 +40,151 @@ func (v Variables) AddFiles(paths []string) (shadowed []string, err error) {
 	return shadowed, nil
 }
 
-// parse reads lines NAME=value with an optional `export` before them. A `#` at the beginning of a line or behind a blank
-// begins a comment. In single quotes a value stands as it is; in double quotes \n, \r and \t are characters, and other
-// backslashes keep what follows them from ending the value. Both may have several lines. wrong is told of each line that
-// is none, which is passed over unless wrong returns an error.
-func (v Variables) parse(content string, wrong func(line int, err error) error) error {
-	rest := typed.File(content)
-	for line := 1; rest != ""; {
-		before := rest
-		first, after, _ := strings.Cut(rest, "\n")
-		if first = strings.TrimSpace(first); first == "" || first[0] == '#' {
-			rest = after
-		} else if name, value, behind, err := envLine(first, rest); err == nil {
-			v[name], rest = value, behind
-		} else if err := wrong(line, err); err != nil {
-			return err
-		} else {
-			rest = after
-		}
-		line += strings.Count(before[:len(before)-len(rest)], "\n")
-	}
-	return nil
+// invalidLine is a line of an env file that was skipped. err completes the sentence "line 3 …".
+type invalidLine struct {
+	line int
+	err  error
 }
 
-// envLine takes one NAME=value off the text, whose first line is first.
-func envLine(first, text string) (name, value, rest string, err error) {
-	name, _, ok := strings.Cut(first, "=")
+// parseEnvFile parses lines of the form NAME=value, with an optional `export` prefix.
+//
+//   - A # starts a comment at the beginning of a line or after a space, so A=#alerts has a value and A= #alerts has none.
+//   - A single-quoted value is literal. It is passed through markLiteral.
+//   - In double quotes, \n, \r, \t, \", \\ and \$ are escapes. Any other backslash is kept.
+//   - Quoted values may span lines.
+//   - Outside single quotes, ${NAME} is replaced if NAME is defined in overrides, on an earlier line, or in defaults, in
+//     that order of precedence. Any other $ is kept.
+func parseEnvFile(content string, overrides, defaults Variables) (Variables, []invalidLine) {
+	p := envParser{values: Variables{}, overrides: overrides, defaults: defaults}
+	var invalid []invalidLine
+	text := typed.File(content)
+	for line := 1; text != ""; {
+		rest, err := p.parseLine(text)
+		if err != nil {
+			invalid = append(invalid, invalidLine{line, err})
+		}
+		line += strings.Count(text[:len(text)-len(rest)], "\n")
+		text = rest
+	}
+	return p.values, invalid
+}
+
+type envParser struct {
+	values, overrides, defaults Variables
+	expandedBytes               int
+}
+
+// parseLine consumes one assignment, comment or empty line. Even after an error, rest is where parsing continues.
+func (p *envParser) parseLine(text string) (rest string, err error) {
+	line, nextLine, _ := strings.Cut(text, "\n")
+	line = strings.TrimSpace(line)
+	if line == "" || line[0] == '#' {
+		return nextLine, nil
+	}
+	name, _, ok := strings.Cut(line, "=")
 	name = strings.TrimSpace(strings.TrimPrefix(name, "export "))
 	if !ok || !variableName(name) {
-		return "", "", "", errors.New("is not NAME=value")
+		return nextLine, errors.New("is not NAME=value")
 	}
 	_, text, _ = strings.Cut(text, "=")
-	value, rest, err = envValue(strings.TrimLeft(text, " \t"))
-	return name, value, rest, err
+	raw, quote, rest, err := cutEnvValue(text)
+	switch {
+	case err != nil:
+		return nextLine, err
+	case strings.ContainsRune(raw, 0):
+		return rest, errors.New("contains a NUL byte")
+	case quote == '\'':
+		p.values[name] = markLiteral(raw)
+		return rest, nil
+	}
+	value, err := p.expand(raw, quote == '"')
+	if err == nil {
+		p.values[name] = value
+	}
+	return rest, err
 }
 
-// envValue takes one value off the text, with the rest of its line.
-func envValue(text string) (value, rest string, err error) {
-	if text == "" || text[0] != '"' && text[0] != '\'' {
+// cutEnvValue splits the text after an equals sign into the value, without its quotes, and the lines that follow it.
+// quote is 0 for an unquoted value.
+func cutEnvValue(text string) (raw string, quote byte, rest string, err error) {
+	quoted := strings.TrimLeft(text, " \t")
+	if quoted == "" || quoted[0] != '"' && quoted[0] != '\'' {
 		line, rest, _ := strings.Cut(text, "\n")
-		return withoutComment(line), rest, nil
+		return trimComment(line), 0, rest, nil
 	}
+	quote = quoted[0]
+	end := 1
+	for ; end < len(quoted) && quoted[end] != quote; end++ {
+		if quote == '"' && quoted[end] == '\\' {
+			end++
+		}
+	}
+	if end >= len(quoted) {
+		return "", 0, "", fmt.Errorf("begins a value with a quote (%c) that is never closed", quote)
+	}
+	trailing, rest, _ := strings.Cut(quoted[end+1:], "\n")
+	trailing = strings.TrimSpace(trailing)
+	if trailing != "" && trailing[0] != '#' {
+		return "", 0, "", fmt.Errorf("has more text after the closing quote (%c) of its value", quote)
+	}
+	return quoted[1:end], quote, rest, nil
+}
+
+// trimComment removes a trailing comment and surrounding space from an unquoted value.
+func trimComment(value string) string {
+	for i := 1; i < len(value); i++ {
+		if value[i] == '#' && (value[i-1] == ' ' || value[i-1] == '\t') {
+			return strings.TrimSpace(value[:i])
+		}
+	}
+	return strings.TrimSpace(value)
+}
+
+// envEscapes maps the character after a backslash in double quotes to the character that the pair stands for.
+var envEscapes = map[byte]byte{'n': '\n', 'r': '\r', 't': '\t', '"': '"', '\\': '\\', '$': '$'}
+
+// expand replaces references and, if escapes is set, escape sequences. Inserted text is not scanned again.
+func (p *envParser) expand(raw string, escapes bool) (string, error) {
 	var b strings.Builder
-	quote, closed := text[0], 0
-	for i := 1; i < len(text) && closed == 0; i++ {
-		switch c := text[i]; {
-		case c == quote:
-			closed = i
-		case c == '\\' && quote == '"' && i+1 < len(text):
-			i++
-			b.WriteByte(unescaped(text[i]))
-		default:
-			b.WriteByte(c)
+	inserted := 0
+	for raw != "" {
+		if escapes && raw[0] == '\\' && len(raw) > 1 && envEscapes[raw[1]] != 0 {
+			b.WriteByte(envEscapes[raw[1]])
+			raw = raw[2:]
+			continue
 		}
+		value, rest, ok := p.cutReference(raw)
+		if !ok {
+			b.WriteByte(raw[0])
+			raw = raw[1:]
+			continue
+		}
+		inserted += len(value)
+		if p.expandedBytes+inserted > maxExpandedBytes {
+			return "", fmt.Errorf("exceeds the %d KiB that ${NAME} references may add to a file", maxExpandedBytes>>10)
+		}
+		b.WriteString(value)
+		raw = rest
 	}
-	if closed == 0 {
-		return "", "", fmt.Errorf("begins a value with a quote (%c) that nothing closes", quote)
-	}
-	end, rest, _ := strings.Cut(text[closed+1:], "\n")
-	if end = strings.TrimSpace(end); end != "" && end[0] != '#' {
-		return "", "", fmt.Errorf("has more behind the closing quote (%c) of its value", quote)
-	}
-	return b.String(), rest, nil
+	p.expandedBytes += inserted
+	return b.String(), nil
 }
 
-func unescaped(c byte) byte {
-	switch c {
-	case 'n':
-		return '\n'
-	case 'r':
-		return '\r'
-	case 't':
-		return '\t'
+// cutReference returns the value of the ${NAME} at the start of text, and the text after it. ok is false if text does
+// not start with a reference to a defined variable.
+func (p *envParser) cutReference(text string) (value, rest string, ok bool) {
+	text, ok = strings.CutPrefix(text, "${")
+	if !ok {
+		return "", "", false
 	}
-	return c
-}
-
-func withoutComment(line string) string {
-	for i := range len(line) {
-		if line[i] == '#' && (i == 0 || line[i-1] == ' ' || line[i-1] == '\t') {
-			line = line[:i]
-			break
+	end := strings.IndexAny(text, "}$") // stopping at $ keeps a value full of "${" linear
+	if end < 0 || text[end] != '}' || !variableName(text[:end]) {
+		return "", "", false
+	}
+	for _, scope := range []Variables{p.overrides, p.values, p.defaults} {
+		if value, defined := scope[text[:end]]; defined {
+			return value, text[end+1:], true
 		}
 	}
-	return strings.TrimSpace(line)
+	return "", "", false
 }

@@ -21,16 +21,25 @@ func envFile(t *testing.T, content string) string {
 func TestEnvFiles(t *testing.T) {
 	t.Parallel()
 	for content, want := range map[string]Variables{
-		"":                                     {},
-		"A=1\nB=2":                             {"A": "1", "B": "2"},
-		"\ufeffA=1\r\nB=2\r\n":                 {"A": "1", "B": "2"},
-		"# c\n\n  export A = 1 \n":             {"A": "1"},
-		"A=info # or debug\nB=\"\" # note":     {"A": "info", "B": ""},
-		"A=a#b\nB=#b\nC=":                      {"A": "a#b", "B": "", "C": ""},
-		"A='$x \\n'\nB=\"a\\n\\\"b\\\\\"":      {"A": "$x \\n", "B": "a\n\"b\\"},
-		"A=\"-----BEGIN\nabc\n-----END\"\nB=2": {"A": "-----BEGIN\nabc\n-----END", "B": "2"},
-		"URL=postgresql://${PGUSER}@db/a=b$$":  {"URL": "postgresql://${PGUSER}@db/a=b$$"},
-		"A=1\nA=2":                             {"A": "2"},
+		"":                                       {},
+		"A=1\nB=2":                               {"A": "1", "B": "2"},
+		"\ufeffA=1\r\nB=2\r\n":                   {"A": "1", "B": "2"},
+		"# c\n\n  export A = 1 \n":               {"A": "1"},
+		"A=info # or debug\nB=\"\" # note":       {"A": "info", "B": ""},
+		"A=a#b\nB=#b\nC=":                        {"A": "a#b", "B": "#b", "C": ""},
+		"A='$x \\n'\nB=\"a\\n\\\"b\\\\\"":        {"A": "$x \\n", "B": "a\n\"b\\"},
+		"A=\"-----BEGIN\nabc\n-----END\"\nB=2":   {"A": "-----BEGIN\nabc\n-----END", "B": "2"},
+		"URL=postgresql://${PGUSER}@db/a=b$$":    {"URL": "postgresql://${PGUSER}@db/a=b$$"},
+		"A= # note\nB=\t#note\nC=#fff #note":     {"A": "", "B": "", "C": "#fff"},
+		`A="^\d+\.pdf$"`:                         {"A": `^\d+\.pdf$`},
+		`A=C:\new\"dir"`:                         {"A": `C:\new\"dir"`},
+		"A=1\nB=${A}/${A}\nC=\"${B}\"\nD='${A}'": {"A": "1", "B": "1/1", "C": "1/1", "D": "${A}"},
+		"A=1\nB=$A $$ ${A:-x} ${ A} ${A $${A}":   {"A": "1", "B": "$A $$ ${A:-x} ${ A} ${A $1"},
+		"A=1\n" + `B="\${A} \\${A} \$5"`:         {"A": "1", "B": `${A} \1 $5`},
+		"A=${B}\nB=\nC=<${B}>\nD=${A}":           {"A": "${B}", "B": "", "C": "<>", "D": "${B}"},
+		"A='\\n #x'\nB=\"${A}\"\nB=${B}!":        {"A": `\n #x`, "B": `\n #x!`},
+		"A='{port}'":                             {"A": "{port}"},
+		"A=1\nA=2":                               {"A": "2"},
 	} {
 		got := Variables{}
 		if _, err := got.AddFiles([]string{envFile(t, content)}); err != nil || !maps.Equal(got, want) {
@@ -59,15 +68,21 @@ func TestTheShellCountsMoreThanEnvFiles(t *testing.T) {
 
 func FuzzEnvFile(f *testing.F) {
 	f.Add("A=1\nB='2'\nC=\"3\\n\" # x\n")
+	f.Add("A='{port}'\nB=\"${A}\\${HOME}\"\nC=#${B}\x00\n")
 	f.Fuzz(func(t *testing.T, content string) {
 		lines, last := strings.Count(content, "\n")+strings.Count(content, "\r")+1, 0
-		_ = Variables{}.parse(content, func(line int, err error) error {
-			if line <= last || line > lines {
-				t.Errorf("line %d of %d after line %d: %v", line, lines, last, err)
+		values, invalid := parseEnvFile(content, nil, Variables{"HOME": "/home/me"})
+		for _, bad := range invalid {
+			if bad.line <= last || bad.line > lines {
+				t.Errorf("line %d of %d after line %d: %v", bad.line, lines, last, bad.err)
 			}
-			last = line
-			return nil
-		})
+			last = bad.line
+		}
+		for name, value := range values {
+			if strings.ContainsRune(Expand(value, 1, 0), 0) || len(value) > 2*len(content)+maxExpandedBytes {
+				t.Errorf("%s is %q", name, value)
+			}
+		}
 	})
 }
 
@@ -90,10 +105,10 @@ func TestEnvironmentFile(t *testing.T) {
 	}
 	var warnings []string
 	for _, w := range m.Warnings {
-		warnings = append(warnings, w.Text)
+		warnings = append(warnings, w.String())
 	}
 	all := strings.Join(warnings, "\n")
-	if len(warnings) != 3 || !strings.Contains(all, "line 3 of") || !strings.Contains(all, `"absent.env" cannot be read`) ||
+	if len(warnings) != 2 || !strings.HasPrefix(all, file+":3: ") || !strings.Contains(all, "absent.env: env file cannot be read") ||
 		strings.Contains(all, "hunter2") {
 		t.Errorf("warnings: %s", all)
 	}

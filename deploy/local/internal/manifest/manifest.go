@@ -74,6 +74,11 @@ type Function struct {
 	Health      function.Health
 	Guessed     bool // nothing says when it is ready, so Health is the default
 	Shutdown    Shutdown
+	// EnvironmentFile is the absolute path of the env file, or empty. Environment holds that file's variables as they
+	// were when the manifest was read, with EnvironmentOverrides on top. LoadEnvironment returns the current ones.
+	EnvironmentFile string `json:",omitempty"`
+	// EnvironmentOverrides is `environment:` alone. It is set only together with EnvironmentFile.
+	EnvironmentOverrides map[string]string `json:",omitempty"`
 	// Spec is what the annotations say, with defaults where they are broken.
 	Spec function.Specification `json:"-"`
 	// Inherits are the variables that its processes inherit, as lines NAME=value. Nil: those of the stack.
@@ -103,6 +108,10 @@ type Job struct {
 	Configuration job.Configuration // complete
 	Problems      []string          // what was wrong with it, and has its default now
 	Inherits      []string          `json:"-"` // as of a function
+
+	EnvironmentFile      string            `json:",omitempty"` // see Function
+	EnvironmentOverrides map[string]string `json:",omitempty"` // see Function
+	ShutdownTimeout      time.Duration     `json:",omitempty"` // time between SIGTERM and SIGKILL; 0 if not set
 }
 
 // Process is a helper that runs beside the functions.
@@ -115,6 +124,10 @@ type Process struct {
 	AutoPort    bool // from the range of processPorts
 	Restart     Restart
 	Inherits    []string `json:"-"` // as of a function
+
+	EnvironmentFile      string            `json:",omitempty"` // see Function
+	EnvironmentOverrides map[string]string `json:",omitempty"` // see Function
+	ShutdownTimeout      time.Duration     `json:",omitempty"` // time between SIGTERM and SIGKILL; 0 if not set
 }
 
 // Restart says when a process that ended is started again.
@@ -161,12 +174,4 @@ func (e Invalid) Error() string {
 		lines[i] = p.String()
 	}
 	return strings.Join(lines, "\n")
-}
-
-// Expand replaces {port} and {replica} in a text of the manifest. Port 0 leaves {port} as it is.
-func Expand(text string, port, replica int) string {
-	if port > 0 {
-		text = strings.ReplaceAll(text, "{port}", fmt.Sprint(port))
-	}
-	return strings.ReplaceAll(text, "{replica}", fmt.Sprint(replica))
 }

@@ -68,7 +68,7 @@ func readEach(files []string, vars Variables, load func(path string) (*node, []P
 	if err != nil {
 		return nil, fmt.Errorf("finding the folder of %s: %w", files[0], err)
 	}
-	r := &reader{file: files[0], problems: problems}
+	r := &reader{file: files[0], vars: vars, problems: problems}
 	m := r.manifest(tree, dir)
 	if len(r.problems) > 0 {
 		return nil, Invalid(r.problems)
@@ -80,6 +80,7 @@ func readEach(files []string, vars Variables, load func(path string) (*node, []P
 // reader turns a tree into a manifest and gathers what is wrong.
 type reader struct {
 	file     string // for what belongs to no line
+	vars     Variables
 	problems []Problem
 }
 
@@ -200,7 +201,7 @@ func (r *reader) function(m *Manifest, f field) {
 	for _, text := range function.Warnings(f.key, plain(n.get("annotations"), out.Annotations)) {
 		m.Warnings = append(m.Warnings, r.at(n.get("annotations"), key, text))
 	}
-	out.Environment = r.environment(m, n, key)
+	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
 	out.Dir = r.dir(m, n.get("workingDirectory"))
 	out.Command = r.command(n.get("command"), key+".command")
 	if debug := n.get("debugUrl"); debug != nil {
@@ -246,7 +247,7 @@ func (r *reader) annotation(n *node, key string, p function.Problem) Problem {
 // job reads one job. Its mistakes are its own, and no mistakes of the manifest: a value that cannot be used has its
 // default, and a job that could not run is left out.
 func (r *reader) job(m *Manifest, f field) {
-	own := &reader{file: r.file}
+	own := &reader{file: r.file, vars: r.vars}
 	out, runs := own.readJob(m, f)
 	for _, p := range own.problems {
 		if !runs {
@@ -262,8 +263,8 @@ func (r *reader) job(m *Manifest, f field) {
 
 func (r *reader) readJob(m *Manifest, f field) (out Job, runs bool) {
 	key, n := "jobs."+f.key, f.value
-	out = Job{Name: f.key, Dir: r.dir(m, n.get("workingDirectory")),
-		Environment: r.environment(m, n, key)}
+	out = Job{Name: f.key, Dir: r.dir(m, n.get("workingDirectory"))}
+	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
 	if _, err := job.ParseName(f.key); err != nil || strings.ToLower(f.key) != f.key {
 		r.fail(n, key, "a job's name must have 3 to 30 of a-z, 0-9, _ and -")
 	}
@@ -284,6 +285,7 @@ func (r *reader) readJob(m *Manifest, f field) (out Job, runs bool) {
 	if len(r.problems) > 0 {
 		return out, false
 	}
+	out.ShutdownTimeout = r.seconds(n.get("shutdown").get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 0)
 	ttl := r.number(n.get("ttlSecondsAfterFinished"), key+".ttlSecondsAfterFinished", 60, 0, job.MaxTTL)
 	backoff := r.number(n.get("backoffLimit"), key+".backoffLimit", 1, 0, job.MaxBackoffLimit)
 	base := job.Configuration{TtlSecondsAfterFinished: &ttl, BackoffLimit: &backoff}
@@ -314,7 +316,8 @@ func (r *reader) process(m *Manifest, f field) {
 		r.fail(n, key, "command is missing")
 	}
 	out.Dir = r.dir(m, n.get("workingDirectory"))
-	out.Environment = r.environment(m, n, key)
+	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
+	out.ShutdownTimeout = r.seconds(n.get("shutdown").get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 0)
 	switch port := n.get("port"); {
 	case port == nil, strings.EqualFold(port.text, "none"):
 	case strings.EqualFold(port.text, "auto"):
@@ -336,7 +339,11 @@ func (r *reader) process(m *Manifest, f field) {
 		}
 	}
 	if out.Port == 0 && !out.AutoPort {
-		for _, text := range append(slices.Clone(out.Command), values(out.Environment)...) {
+		written := out.Environment
+		if out.EnvironmentFile != "" { // the file may be shared with a function that has a port
+			written = out.EnvironmentOverrides
+		}
+		for _, text := range append(slices.Clone(out.Command), values(written)...) {
 			if strings.Contains(text, "{port}") {
 				r.fail(n, key, "{port} is used, but there is no port: say port: auto, or a number")
 				break
@@ -477,42 +484,6 @@ func (r *reader) pairs(n *node, key string) map[string]string {
 		}
 		out[f.key] = f.value.text
 	}
-	return out
-}
-
-// environment is what the file in environmentFile says, and over it what `environment` says.
-func (r *reader) environment(m *Manifest, n *node, key string) map[string]string {
-	out := r.environmentFile(m, n.get("environmentFile"), key+".environmentFile")
-	for name, value := range r.pairs(n.get("environment"), key+".environment") {
-		if name == "" || strings.ContainsAny(name, "=\x00") {
-			r.fail(n.get("environment").get(name), join(key+".environment", name), "cannot be the name of an environment variable")
-		}
-		out[name] = value
-	}
-	return out
-}
-
-// environmentFile reads a file such as .env. Such a file is often in no repository, and tools pass over lines that are not
-// NAME=value, so neither is a mistake of the manifest.
-func (r *reader) environmentFile(m *Manifest, n *node, key string) map[string]string {
-	out := Variables{}
-	if n == nil {
-		return out
-	}
-	path := n.text
-	if !filepath.IsAbs(path) {
-		path = filepath.Join(m.Dir, path)
-	}
-	content, err := readBounded(path)
-	if err != nil {
-		m.Warnings = append(m.Warnings, r.at(n, key, fmt.Sprintf("%s cannot be read: %v", n.show(), err)))
-		return out
-	}
-	_ = out.parse(content, func(line int, err error) error {
-		m.Warnings = append(m.Warnings, r.at(n, key, fmt.Sprintf("line %d of %s is passed over: it %v", line, n.show(), err)))
-		return nil
-	})
-	maps.DeleteFunc(out, func(_, value string) bool { return strings.ContainsRune(value, 0) })
 	return out
 }
 

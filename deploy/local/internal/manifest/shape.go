@@ -65,10 +65,12 @@ var root = object(map[string]*shape{
 		"command": texts, "workingDirectory": text, "annotations": words,
 		"environment": words, "environmentFile": text,
 		"ttlSecondsAfterFinished": text, "backoffLimit": text, "restartPolicy": text,
+		"shutdown":  object(map[string]*shape{"timeoutSeconds": text}),
 		"resources": object(map[string]*shape{"requests": words, "limits": words}),
 	})),
 	"processes": each(object(map[string]*shape{
 		"command": texts, "workingDirectory": text, "environment": words, "environmentFile": text,
 		"port": text, "restartPolicy": text,
+		"shutdown": object(map[string]*shape{"timeoutSeconds": text}),
 	})),
 })

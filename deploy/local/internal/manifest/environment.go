@@ -1,0 +1,122 @@
+package manifest
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// maxEnvFileWarnings limits the warnings about one env file, which may be the wrong file altogether.
+const maxEnvFileWarnings = 10
+
+// LoadEnvironment reads the function's env file again and returns its variables, with those of `environment:` on top.
+// inherited holds the NAME=value lines that the process inherits: ${NAME} in the file may refer to them, but they are
+// not part of the result. The caller must pass each value through Expand.
+//
+// A file or line that cannot be read is skipped with a warning, which never contains a value.
+func (f Function) LoadEnvironment(inherited []string) (env map[string]string, warnings []string) {
+	return reloadEnvironment(f.Environment, f.EnvironmentFile, f.EnvironmentOverrides, inherited)
+}
+
+// LoadEnvironment is like [Function.LoadEnvironment].
+func (p Process) LoadEnvironment(inherited []string) (env map[string]string, warnings []string) {
+	return reloadEnvironment(p.Environment, p.EnvironmentFile, p.EnvironmentOverrides, inherited)
+}
+
+// LoadEnvironment is like [Function.LoadEnvironment], but the values are final: jobs have no {port} or {replica}. The
+// result replaces Configuration.Environments, which holds the values from when the manifest was read.
+func (j Job) LoadEnvironment(inherited []string) (env map[string]string, warnings []string) {
+	env, warnings = reloadEnvironment(j.Environment, j.EnvironmentFile, j.EnvironmentOverrides, inherited)
+	return stripLiteralMarks(env), warnings
+}
+
+// reloadEnvironment returns a copy of snapshot if there is no file to read, as with parts from an earlier release.
+func reloadEnvironment(snapshot map[string]string, file string, overrides map[string]string, inherited []string) (map[string]string, []string) {
+	if file == "" {
+		env := map[string]string{}
+		maps.Copy(env, snapshot)
+		return env, nil
+	}
+	if isStream(file) { // it has become one since the manifest was read, and opening it could block
+		env, _ := reloadEnvironment(snapshot, "", nil, nil)
+		return env, []string{file + ": is not a regular file, so its earlier values are used"}
+	}
+	env, problems := loadEnvFile(file, overrides, NewVariables(inherited))
+	var warnings []string
+	for _, p := range problems {
+		warnings = append(warnings, p.String())
+	}
+	return env, warnings
+}
+
+// loadEnvFile returns the variables of an env file with overrides on top. Such a file is often not under version
+// control, and other tools skip lines that they cannot parse, so problems are only warnings.
+func loadEnvFile(path string, overrides, inherited Variables) (map[string]string, []Problem) {
+	var warnings []Problem
+	content, err := readBounded(path)
+	if err != nil && (!errors.Is(err, fs.ErrNotExist) || !isProcfileEnv(path)) {
+		warnings = append(warnings, Problem{File: path, Text: fmt.Sprintf("env file cannot be read: %v", err)})
+	}
+	env, invalid := parseEnvFile(content, overrides, inherited)
+	for i, bad := range invalid {
+		if i == maxEnvFileWarnings {
+			warnings = append(warnings, Problem{File: path, Text: fmt.Sprintf("%d more lines are ignored", len(invalid)-i)})
+			break
+		}
+		warnings = append(warnings, Problem{File: path, Line: bad.line, Text: fmt.Sprintf("this line is ignored: it %v", bad.err)})
+	}
+	maps.Copy(env, overrides)
+	return env, warnings
+}
+
+// isProcfileEnv reports whether path is the .env beside a Procfile, which is optional by convention.
+func isProcfileEnv(path string) bool {
+	return filepath.Base(path) == ".env" && slices.ContainsFunc([]string{"Procfile", "Procfile.dev"}, func(name string) bool {
+		_, err := os.Stat(filepath.Join(filepath.Dir(path), name))
+		return err == nil
+	})
+}
+
+// isStream reports whether path is a pipe, device or file descriptor, which another process cannot read a second time.
+func isStream(path string) bool {
+	if path == "/dev/stdin" || strings.HasPrefix(path, "/dev/fd/") {
+		return true
+	}
+	info, err := os.Stat(path)
+	return err == nil && !info.Mode().IsRegular() && !info.IsDir()
+}
+
+// readEnvironment reads `environment:` and `environmentFile:` of a function, job or process. It returns the values for
+// the fields Environment, EnvironmentFile and EnvironmentOverrides.
+func (r *reader) readEnvironment(m *Manifest, n *node, key string) (env map[string]string, file string, overrides map[string]string) {
+	overrides = r.pairs(n.get("environment"), key+".environment")
+	for name := range overrides {
+		if name == "" || strings.ContainsAny(name, "=\x00") {
+			r.fail(n.get("environment").get(name), join(key+".environment", name), "cannot be the name of an environment variable")
+		}
+	}
+	fileNode := n.get("environmentFile")
+	if fileNode == nil {
+		return overrides, "", nil
+	}
+	file = r.dir(m, fileNode)
+	env, warnings := loadEnvFile(file, overrides, r.vars)
+	for _, w := range warnings {
+		if fileNode.secret {
+			w.File = fileNode.show()
+			w = r.at(fileNode, key+".environmentFile", w.String())
+		}
+		if !slices.Contains(m.Warnings, w) { // several entries often share one file
+			m.Warnings = append(m.Warnings, w)
+		}
+	}
+	if isStream(file) {
+		return stripLiteralMarks(env), "", nil
+	}
+	return stripLiteralMarks(env), file, overrides
+}

@@ -1,0 +1,173 @@
+package manifest
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+const sharedEnvFile = `
+functions:
+  api: {command: x, environmentFile: .env, environment: {OWN: manifest}}
+jobs:
+  clean: {command: x, environmentFile: .env, environment: {OWN: manifest}, shutdown: {timeoutSeconds: 20}}
+processes:
+  worker: {command: x, environmentFile: .env, environment: {OWN: manifest}, shutdown: {timeoutSeconds: 30}}
+`
+
+func writeFile(t *testing.T, path, content string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// readAsSupervisor reads sharedEnvFile in dir and passes its parts through JSON.
+func readAsSupervisor(t *testing.T, dir string) (Parts, []Problem) {
+	t.Helper()
+	m, err := ReadText(filepath.Join(dir, "slimfaas.local.yaml"), []byte(sharedEnvFile), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	encoded, err := json.Marshal(m.Parts())
+	if err != nil {
+		t.Fatal(err)
+	}
+	parts, err := ReadParts(encoded, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return parts, m.Warnings
+}
+
+func TestLoadEnvironmentReadsTheFileAgain(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := filepath.Join(dir, ".env")
+	writeFile(t, file, "TOKEN=old\nREMOVED=1\nOWN=file\n")
+	p, _ := readAsSupervisor(t, dir)
+	if got := p.Functions[0].Environment; !maps.Equal(got, Variables{"TOKEN": "old", "REMOVED": "1", "OWN": "manifest"}) {
+		t.Errorf("a supervisor of an earlier release would get %q", got)
+	}
+
+	writeFile(t, file, "TOKEN=new\nOWN=file\nhunter2\nALL=${TOKEN},${OWN},${HOME}\n")
+	want := Variables{"TOKEN": "new", "OWN": "manifest", "ALL": "new,manifest,/home/me"}
+	for kind, load := range map[string]func([]string) (map[string]string, []string){
+		"function": p.Functions[0].LoadEnvironment, "job": p.Jobs[0].LoadEnvironment, "process": p.Processes[0].LoadEnvironment,
+	} {
+		got, warnings := load([]string{"HOME=/home/me", "TOKEN=shell"})
+		if !maps.Equal(got, want) {
+			t.Errorf("%s: got %q, want %q", kind, got, want)
+		}
+		if len(warnings) != 1 || warnings[0] != file+":3: this line is ignored: it is not NAME=value" {
+			t.Errorf("%s: warnings %q", kind, warnings)
+		}
+	}
+
+	if err := os.Remove(file); err != nil {
+		t.Fatal(err)
+	}
+	got, warnings := p.Functions[0].LoadEnvironment(nil)
+	if !maps.Equal(got, Variables{"OWN": "manifest"}) || len(warnings) != 1 {
+		t.Errorf("without the file: %q, warnings %q", got, warnings)
+	}
+}
+
+func TestLoadEnvironmentOfEarlierRelease(t *testing.T) {
+	t.Parallel()
+	p, err := ReadParts([]byte(`{"Functions":[{"Name":"api","Command":["x"],"Environment":{"A":"1"}}]}`), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, warnings := p.Functions[0].LoadEnvironment(nil)
+	if !maps.Equal(got, Variables{"A": "1"}) || warnings != nil {
+		t.Errorf("got %q, warnings %q", got, warnings)
+	}
+}
+
+func TestEnvFileBesideProcfileIsOptional(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	writeFile(t, filepath.Join(dir, "Procfile"), "web: x\n")
+	p, atRead := readAsSupervisor(t, dir)
+	_, atStart := p.Functions[0].LoadEnvironment(nil)
+	if len(atRead) > 0 || len(atStart) > 0 {
+		t.Errorf("warnings: %v, %q", atRead, atStart)
+	}
+	writeFile(t, filepath.Join(dir, ".env"), "A=1\n")
+	if got, _ := p.Functions[0].LoadEnvironment(nil); got["A"] != "1" {
+		t.Errorf("after the file was created: %q", got)
+	}
+}
+
+func TestSingleQuotesProtectPlaceholders(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	writeFile(t, filepath.Join(dir, ".env"), "FORMAT='{port}/{replica}'\nBOTH={port} ${FORMAT}\n")
+	p, _ := readAsSupervisor(t, dir)
+	env, _ := p.Functions[0].LoadEnvironment(nil)
+	if got := Expand(env["BOTH"], 5000, 1); got != "5000 {port}/{replica}" {
+		t.Errorf("function: %q", got)
+	}
+	env, _ = p.Jobs[0].LoadEnvironment(nil)
+	if env["FORMAT"] != "{port}/{replica}" || p.Functions[0].Environment["FORMAT"] != "{port}/{replica}" {
+		t.Errorf("job: %q, snapshot: %q", env, p.Functions[0].Environment)
+	}
+}
+
+func TestEnvFileExpansionIsBounded(t *testing.T) {
+	t.Parallel()
+	file := envFile(t, "A=0123456789\n"+strings.Repeat("A=${A}${A}\n", 100)+"LAST=1\n")
+	env, warnings := Function{EnvironmentFile: file}.LoadEnvironment(nil)
+	if len(env["A"]) > maxExpandedBytes || env["LAST"] != "1" || len(warnings) != maxEnvFileWarnings+1 {
+		t.Errorf("A has %d bytes, LAST is %q, warnings: %q", len(env["A"]), env["LAST"], warnings)
+	}
+}
+
+func TestEnvFileFromPipeIsReadOnce(t *testing.T) {
+	t.Parallel()
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	fmt.Fprintln(w, "A=1")
+	w.Close()
+	m, err := ReadText("m.yaml", fmt.Appendf(nil, "functions: {api: {command: x, environmentFile: /dev/fd/%d}}", r.Fd()), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, warnings := m.Functions[0].LoadEnvironment(nil); got["A"] != "1" || warnings != nil {
+		t.Errorf("got %q, warnings %q", got, warnings)
+	}
+}
+
+func TestEnvFileFlagExpandsWithShellPrecedence(t *testing.T) {
+	t.Parallel()
+	vars := NewVariables([]string{"HOST=shell"})
+	_, err := vars.AddFiles([]string{envFile(t, "HOST=file\nDB=shop"), envFile(t, "URL=${HOST}/${DB}")})
+	if err != nil || vars["URL"] != "shell/shop" {
+		t.Errorf("got %q, %v", vars, err)
+	}
+}
+
+func TestShutdownTimeoutOfJobsAndProcesses(t *testing.T) {
+	t.Parallel()
+	p, _ := readAsSupervisor(t, t.TempDir())
+	if p.Jobs[0].ShutdownTimeout != 20*time.Second || p.Processes[0].ShutdownTimeout != 30*time.Second {
+		t.Errorf("job: %v, process: %v", p.Jobs[0].ShutdownTimeout, p.Processes[0].ShutdownTimeout)
+	}
+	m, err := ReadText("m.yaml", []byte("processes: {worker: {command: x}}"), nil)
+	if err != nil || m.Processes[0].ShutdownTimeout != 0 {
+		t.Errorf("without the key: %+v, %v", m, err)
+	}
+	_, err = ReadText("m.yaml", []byte("processes: {worker: {command: x, shutdown: {timeoutSeconds: 0}}}"), nil)
+	if err == nil || !strings.Contains(err.Error(), "processes.worker.shutdown.timeoutSeconds") {
+		t.Errorf("with 0 seconds: %v", err)
+	}
+}
