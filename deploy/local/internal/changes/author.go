@@ -1,6 +1,8 @@
 package changes
 
 import (
+	"io/fs"
+	"os"
 	"path/filepath"
 	"time"
 )
@@ -13,6 +15,8 @@ const (
 	soon = 10 * time.Second
 	// sure is how many starts in a row must each have been followed by the same change.
 	sure = 2
+	// writebackDelay exceeds the time for which the kernel leaves a written page dirty, which is 30 s by default.
+	writebackDelay = time.Minute
 )
 
 // evidence is what the system says about the writer of a file.
@@ -26,27 +30,44 @@ type evidence struct {
 type author struct {
 	dir     string
 	system  witness
-	told    string          // what was told last
-	at      time.Time       // when
-	again   int             // how often in a row it was the same, and soon
-	learned map[string]bool // files that change with each start
+	streaks map[string]int         // the files last reported, and how often in a row each was reported again soon
+	at      time.Time              // when they were reported
+	learned map[string]bool        // files that change with each start
+	ours    map[string]bool        // files whose last change was the function's
+	ends    map[string]fingerprint // of files that changed recently
 }
 
-func newAuthor(dir string, group func() []int) *author {
-	return &author{dir: dir, system: newWitness(group), learned: map[string]bool{}}
+func newAuthor(o Options) *author {
+	return &author{
+		dir: o.Dir, system: newWitness(o),
+		learned: map[string]bool{}, ours: map[string]bool{}, ends: map[string]fingerprint{},
+	}
 }
 
 // look reads how much the function has written until now, so that more of it can be seen later.
 func (a *author) look() { a.system.look(time.Now()) }
 
 // tell remembers what the function is started again for.
-func (a *author) tell(name string, now time.Time) {
-	if name == a.told && now.Sub(a.at) < soon {
-		a.again++
-	} else {
-		a.again = 0
+func (a *author) tell(names []string, now time.Time) {
+	streaks := make(map[string]int, len(names))
+	for _, name := range names {
+		streaks[name] = 0
+		if before, again := a.streaks[name]; again && now.Sub(a.at) < soon {
+			streaks[name] = before + 1
+		}
 	}
-	a.told, a.at = name, now
+	a.streaks, a.at = streaks, now
+}
+
+// remember takes the fingerprint of a data file if its last page may still be dirty.
+func (a *author) remember(name string, info fs.FileInfo) {
+	if !info.Mode().IsRegular() || time.Since(info.ModTime()) > writebackDelay || ofPeople.MatchString(info.Name()) {
+		return
+	}
+	if len(a.ends) >= maxPaths {
+		clear(a.ends)
+	}
+	a.ends[name] = takeFingerprint(filepath.Join(a.dir, name), info.Size())
 }
 
 // wrote says whether the function has written a file that has just changed.
@@ -54,10 +75,24 @@ func (a *author) wrote(name string, now time.Time) bool {
 	if ofPrograms.MatchString(name) {
 		return true
 	}
-	if filepath.ToSlash(name) == a.told && now.Sub(a.at) < soon && a.again >= sure && len(a.learned) < maxPaths {
+	if a.streaks[name] >= sure && now.Sub(a.at) < soon && len(a.learned) < maxPaths {
 		a.learned[name] = true
 	}
-	return own(filepath.Base(name), a.system.of(filepath.Join(a.dir, name), now), a.learned[name])
+	path := filepath.Join(a.dir, name)
+	info, err := os.Lstat(path)
+	if err != nil {
+		return a.ours[name] || own(filepath.Base(name), a.system.of(path, now, false), a.learned[name])
+	}
+	inPlace := a.ours[name] || info.Mode().IsRegular() && a.ends[name].extendedTo(path, info.Size())
+	ours := own(filepath.Base(name), a.system.of(path, now, inPlace), a.learned[name])
+	if info.Size() > 0 { // the writer of a file that was just truncated is not known yet
+		a.remember(name, info)
+		if len(a.ours) >= maxPaths {
+			clear(a.ours)
+		}
+		a.ours[name] = ours
+	}
+	return ours
 }
 
 // own judges. learned says that the file has changed after each of several starts.

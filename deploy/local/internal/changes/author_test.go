@@ -33,14 +33,14 @@ func TestWhoWroteIt(t *testing.T) {
 // TestWhatChangesWithEachStart is told some times, and then no more: without other evidence this is all there is.
 func TestWhatChangesWithEachStart(t *testing.T) {
 	t.Parallel()
-	a, now := newAuthor(t.TempDir(), nobody), time.Now()
-	a.tell("data.json", now)
+	a, now := newAuthor(Options{Dir: t.TempDir(), Processes: nobody}), time.Now()
+	a.tell([]string{"another.json", "data.json"}, now)
 	for range sure {
 		now = now.Add(time.Second)
 		if a.wrote("data.json", now); a.learned["data.json"] {
 			t.Fatal("learned too soon")
 		}
-		a.tell("data.json", now)
+		a.tell([]string{"another.json", "data.json"}, now)
 	}
 	if a.wrote("data.json", now.Add(2*soon)); a.learned["data.json"] {
 		t.Error("a person who saves a file now and then was taken for the function")

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"strings"
+	"path/filepath"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -63,6 +63,24 @@ require('node:http').createServer((req, res) => {
 `},
 		command: "node server.js; :",
 	},
+	"node that logs all the time": {
+		needs: "command -v node",
+		files: map[string]string{"rows.csv": "id\n", "server.js": `const fs = require('node:fs')
+const log = fs.openSync('server.log', 'a')
+setInterval(() => {
+  console.log('polling '.repeat(10))
+  fs.writeSync(log, 'polling '.repeat(10))
+  fs.appendFileSync('reopened.log', 'polling '.repeat(10))
+}, 20)
+require('node:http').createServer((req, res) => {
+  fs.appendFileSync('rows.csv', Date.now() + '\n')
+  fs.writeFileSync('state.json.new', JSON.stringify({ at: Date.now() }))
+  fs.renameSync('state.json.new', 'state.json')
+  res.end('ok')
+}).listen(process.env.PORT, '127.0.0.1')
+`},
+		command: "node server.js; :",
+	},
 	"Django that migrates when it starts": {
 		needs:   "python3 -c 'import django' && command -v django-admin",
 		prepare: "django-admin startproject mysite .",
@@ -86,13 +104,19 @@ func TestRealApplications(t *testing.T) {
 			var leader atomic.Int64
 			p := newProject(t, app.files)
 			p.shell(app.prepare)
+			p.output = filepath.Join(t.TempDir(), "output")
+			out, err := os.Create(p.output)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer out.Close()
 			p.watch(func() []int { return []int{int(leader.Load())} }) // a shell, which starts the others
 			port := freePort(t)
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", app.command)
 			cmd.Dir, cmd.Env = p.dir, append(os.Environ(), "PORT="+port, "PYTHONDONTWRITEBYTECODE=")
 			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-			var out strings.Builder
-			cmd.Stdout, cmd.Stderr = &out, &out
+			pipe := struct{ io.Writer }{out} // hides the file, so that the output goes through a pipe as under a supervisor
+			cmd.Stdout, cmd.Stderr = pipe, pipe
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
@@ -101,7 +125,8 @@ func TestRealApplications(t *testing.T) {
 				_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 				_ = cmd.Wait() // it was killed
 				if t.Failed() {
-					t.Log(out.String())
+					printed, _ := os.ReadFile(p.output)
+					t.Logf("%s", printed[max(0, len(printed)-2000):])
 				}
 			}()
 			url := "http://127.0.0.1:" + port

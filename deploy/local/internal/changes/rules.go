@@ -73,6 +73,8 @@ func (r *rules) leaveOut(name string, folder bool) bool {
 		}
 	} else if ofEditors.MatchString(base) {
 		return true
+	} else if base == ".env" || strings.HasPrefix(base, ".env.") {
+		return false // usually in .gitignore, and yet written by people
 	}
 	return r.git.MatchPath(filepath.ToSlash(filepath.Join(r.above, name)), folder)
 }

@@ -25,16 +25,26 @@ const (
 	maxPaths = 10_000
 )
 
-// Watch tells of changes below dir until ctx ends. Those that come together are gathered for a moment, and told once,
-// by the path of one of them below dir. It leaves out what .gitignore names, folders of libraries, and what the
-// function has written itself. group lists the function's processes now, at least those that started the others.
-// changed should return soon: no change is seen meanwhile.
-func Watch(ctx context.Context, dir string, group func() []int, changed func(path string)) error {
-	dir, err := filepath.EvalSymlinks(dir)
+// Options configure Watch.
+type Options struct {
+	// Dir is watched with everything below it, except what .gitignore names and the folders of libraries.
+	Dir string
+	// Files are absolute paths that are watched in any case, also outside Dir. They need not exist yet.
+	Files []string
+	// Processes lists the application's processes now, at least those that started the others.
+	Processes func() []int
+	// Output lists the files to which their stdout and stderr are copied. It may be nil.
+	Output func() []string
+}
+
+// Watch reports changes until ctx ends, except those that the application has made itself. Changes that come together
+// are reported in one call, as sorted paths relative to o.Dir. No change is seen while changed runs.
+func Watch(ctx context.Context, o Options, changed func(paths []string)) error {
+	dir, err := filepath.EvalSymlinks(o.Dir)
 	if err != nil {
 		return fmt.Errorf("finding the folder to watch: %w", err)
 	}
-	if dir, err = filepath.Abs(dir); err != nil {
+	if o.Dir, err = filepath.Abs(dir); err != nil {
 		return fmt.Errorf("finding the folder to watch: %w", err)
 	}
 	files, err := fsnotify.NewWatcher()
@@ -42,11 +52,26 @@ func Watch(ctx context.Context, dir string, group func() []int, changed func(pat
 		return fmt.Errorf("watching files: %w", err)
 	}
 	defer func() { _ = files.Close() }() // nothing is lost with it
-	w := &watcher{dir: dir, files: files, author: newAuthor(dir, group), gathered: map[string]bool{}}
+	w := &watcher{dir: o.Dir, extra: resolveLinks(o.Files), files: files, author: newAuthor(o), gathered: map[string]bool{}}
 	if err := w.anew(); err != nil {
 		return err
 	}
 	return w.run(ctx, changed)
+}
+
+// resolveLinks returns the paths under which changes of files are reported: each file itself, and its target if it is
+// a symbolic link.
+func resolveLinks(files []string) map[string]bool {
+	paths := map[string]bool{}
+	for _, file := range files {
+		if dir, err := filepath.EvalSymlinks(filepath.Dir(file)); err == nil {
+			paths[filepath.Join(dir, filepath.Base(file))] = true
+		}
+		if target, err := filepath.EvalSymlinks(file); err == nil {
+			paths[target] = true
+		}
+	}
+	return paths
 }
 
 // watcher is one Watch.
@@ -55,12 +80,14 @@ type watcher struct {
 	files    *fsnotify.Watcher
 	rules    *rules
 	author   *author
-	folders  int
+	extra    map[string]bool // Options.Files
+	folders  map[string]bool // watched for all of their files, by path
 	gathered map[string]bool // what people have changed: whether the file was there before
 	since    time.Time       // of the first of them
+	latest   time.Time       // of the last of them
 }
 
-func (w *watcher) run(ctx context.Context, changed func(string)) error {
+func (w *watcher) run(ctx context.Context, changed func([]string)) error {
 	tell, look := time.NewTimer(0), time.NewTicker(lookEvery)
 	<-tell.C
 	defer tell.Stop()
@@ -87,20 +114,19 @@ func (w *watcher) run(ctx context.Context, changed func(string)) error {
 			if !ok {
 				return errors.New("watching files has ended")
 			}
-			before := len(w.gathered)
 			if err := w.event(e); err != nil {
 				return err
 			}
-			if len(w.gathered) > 0 && (len(w.gathered) > before || time.Since(w.since) < longest) {
-				tell.Reset(min(quiet, max(0, longest-time.Since(w.since))))
+			if len(w.gathered) > 0 {
+				tell.Reset(min(quiet-time.Since(w.latest), longest-time.Since(w.since)))
 			}
 		case <-tell.C:
-			path := w.takeChanged()
-			if path == "" {
+			paths := w.takeChanged()
+			if len(paths) == 0 {
 				continue
 			}
-			w.author.tell(path, time.Now())
-			changed(path)
+			w.author.tell(paths, time.Now())
+			changed(paths)
 		}
 	}
 }
@@ -116,6 +142,16 @@ func (w *watcher) event(e fsnotify.Event) error {
 			return fmt.Errorf("%s, which was watched, has gone", w.dir)
 		}
 		return nil
+	}
+	if w.extra[e.Name] {
+		w.file(name, e.Has(fsnotify.Create))
+		return nil
+	}
+	if !w.folders[filepath.Dir(e.Name)] { // the folder is watched only for a file of Options.Files
+		return nil
+	}
+	if ofPrograms.MatchString(name) {
+		w.author.system.sawLog(e.Name)
 	}
 	info, err := os.Lstat(e.Name)
 	folder := err == nil && info.IsDir()
@@ -147,17 +183,18 @@ func (w *watcher) file(name string, created bool) {
 }
 
 func (w *watcher) gather(name string, before bool) {
+	w.latest = time.Now()
 	if len(w.gathered) == 0 {
-		w.since = time.Now()
+		w.since = w.latest
 	}
 	if _, known := w.gathered[name]; !known && len(w.gathered) < maxPaths {
 		w.gathered[name] = before
 	}
 }
 
-// takeChanged returns one of the gathered files, and forgets all.
+// takeChanged returns the gathered files, sorted, and forgets them.
 // Files that came and went in the meantime were an editor's own.
-func (w *watcher) takeChanged() string {
+func (w *watcher) takeChanged() []string {
 	var all []string
 	for name, before := range w.gathered {
 		if _, err := os.Lstat(filepath.Join(w.dir, name)); before || err == nil {
@@ -165,10 +202,8 @@ func (w *watcher) takeChanged() string {
 		}
 	}
 	clear(w.gathered)
-	if len(all) == 0 {
-		return ""
-	}
-	return filepath.ToSlash(slices.Min(all))
+	slices.Sort(all)
+	return all
 }
 
 // anew reads all rules again, and watches what they leave.
@@ -176,7 +211,10 @@ func (w *watcher) anew() error {
 	for _, path := range w.files.WatchList() {
 		_ = w.files.Remove(path) // it may have gone
 	}
-	w.rules, w.folders = newRules(w.dir), 0
+	w.rules, w.folders = newRules(w.dir), map[string]bool{}
+	for path := range w.extra {
+		_ = w.files.Add(filepath.Dir(path)) // it may have gone, or not be ours to read
+	}
 	return w.add(".", nil)
 }
 
@@ -185,12 +223,13 @@ func (w *watcher) add(name string, found func(file string)) error {
 	below := []string{name}
 	for len(below) > 0 { // the folders on top first
 		name, below = below[0], below[1:]
-		if w.folders++; w.folders > maxFolders {
+		path := filepath.Join(w.dir, name)
+		w.folders[path] = true
+		if len(w.folders) > maxFolders {
 			return fmt.Errorf(
 				"%s has more than %d folders: name those in %s that no person writes", w.dir, maxFolders, ignoreFile,
 			)
 		}
-		path := filepath.Join(w.dir, name)
 		if err := w.files.Add(path); errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EMFILE) {
 			return fmt.Errorf(
 				"this system lets nobody watch more files (%w): name folders in %s that no person writes", err,
@@ -209,6 +248,10 @@ func (w *watcher) add(name string, found func(file string)) error {
 				below = append(below, inner)
 			case found != nil:
 				found(inner)
+			default:
+				if info, err := e.Info(); err == nil {
+					w.author.remember(inner, info)
+				}
 			}
 		}
 	}

@@ -19,7 +19,10 @@ const patience = 10 * time.Second
 type project struct {
 	t    *testing.T
 	dir  string
-	told chan string
+	told chan string // the first path of each change
+
+	files  []string // as in Options
+	output string   // the file in Options.Output
 }
 
 func newProject(t *testing.T, files map[string]string) *project {
@@ -36,7 +39,8 @@ func (p *project) watch(group func() []int) {
 	p.t.Helper()
 	ctx, stop := context.WithCancel(p.t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- Watch(ctx, p.dir, group, func(path string) { p.told <- path }) }()
+	o := Options{Dir: p.dir, Files: p.files, Processes: group, Output: func() []string { return []string{p.output} }}
+	go func() { ended <- Watch(ctx, o, func(paths []string) { p.told <- paths[0] }) }()
 	p.t.Cleanup(func() {
 		stop()
 		if err := <-ended; err != nil {
@@ -166,6 +170,29 @@ func TestPeopleChangeFiles(t *testing.T) {
 	}
 }
 
+func TestEnvFilesAreAlwaysWatched(t *testing.T) {
+	t.Parallel()
+	p := newProject(t, map[string]string{
+		"app/.gitignore": ".env*\n/config/\n", "app/.env": "A=1", "app/config/dev.env": "A=1", "secrets/real.env": "A=1",
+	})
+	p.dir = filepath.Join(p.dir, "app")
+	p.shell("ln -s ../secrets/real.env linked.env")
+	for _, name := range []string{"config/dev.env", "../later.env", "linked.env"} {
+		p.files = append(p.files, filepath.Join(p.dir, name))
+	}
+	p.watch(nobody)
+	for _, c := range []struct{ what, line, path string }{
+		{"an ignored .env", "echo A=2 >.env", ".env"},
+		{"a new .env.local", "echo A=2 >.env.local", ".env.local"},
+		{"in an ignored folder", "sed -i s/1/2/ config/dev.env", "config/dev.env"},
+		{"created outside the folder", "echo A=2 >../later.env", "../later.env"},
+		{"behind a link", "echo A=2 >linked.env", "../secrets/real.env"},
+		{"their neighbours", "echo 1 >../other.js; echo 1 >config/other.js; mkdir ../new; echo 1 >../new/a.js", ""},
+	} {
+		p.after(c.what, func() { p.shell(c.line) }, c.path)
+	}
+}
+
 // TestAFolderOfARepository has the rules of those around it.
 func TestAFolderOfARepository(t *testing.T) {
 	t.Parallel()
@@ -215,7 +242,7 @@ func TestALargeFolder(t *testing.T) {
 func TestAFolderThatGoes(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "gone")
-	if err := Watch(t.Context(), dir, nobody, nil); err == nil {
+	if err := Watch(t.Context(), Options{Dir: dir, Processes: nobody}, nil); err == nil {
 		t.Error("a folder that is not there was watched")
 	}
 }

@@ -1,19 +1,17 @@
 package changes
 
 import (
-	"bytes"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
-	// fresh is how long what was read of the processes serves for further files.
+	// fresh is how long the list of open files serves for further changes.
 	fresh = 2 * time.Millisecond
 	// members is how long the list of processes serves for looks that no change has asked for.
 	members = time.Second
@@ -21,140 +19,202 @@ const (
 	late = 20 * time.Millisecond
 	// maxLooks are remembered, because a busy machine tells of a change seconds later.
 	maxLooks = 50
-	// maxProcesses of a function are looked at.
-	maxProcesses = 200
+	// maxLogFiles limits the log files whose sizes are sampled.
+	maxLogFiles = 100
+	// outputDelay gives the supervisor time to copy printed lines from a pipe into its log.
+	outputDelay = 3 * time.Millisecond
+	// sampleAttempts limits the attempts to get a consistent sample.
+	sampleAttempts = 4
 )
 
-// witness reads in /proc what the processes of a function write.
+// witness infers from /proc whether the application wrote a file.
+//
+// Linux does not tell an unprivileged watcher which process changed a file. It does count, per process, the bytes
+// passed to write and the page-cache bytes dirtied. A change is attributed to the application if those counters grew
+// at that moment by more than its logging explains.
 type witness struct {
 	group  func() []int
+	output func() []string
+	// countsPages is true if the watched file system charges dirtied pages to the writing process.
+	countsPages bool
+
 	pids   []int
-	listed time.Time
-	looks  []sample // the newest last
-	open   map[string]bool
-	asked  time.Time
+	open   map[string]bool // files that the processes have open for writing
+	listed time.Time       // when pids and open were read
+	logs   map[string]bool // log files that have changed; an application may reopen its log for each line
+	looks  []sample        // the newest last
 }
 
-// sample is how much the processes have written until a moment.
+// sample holds the application's counters at one moment.
 type sample struct {
-	at time.Time
-	of map[int]amount
+	at     time.Time
+	of     map[int]amount
+	files  map[string]int64 // sizes of the files that it has open or logs to
+	output map[string]int64 // sizes of the files to which the supervisor copies its stdout and stderr
 }
 
-// amount is what a process has written: with calls, into sockets and pipes, too, and without calls into mapped files,
-// which is known when it goes to a disk. Neither tells all: what is added to a page that already waits for the disk
-// does not count there.
-type amount struct{ calls, disks uint64 }
+func newWitness(o Options) witness {
+	return witness{group: o.Processes, output: o.Output, countsPages: countsDirtiedPages(o.Dir), logs: map[string]bool{}}
+}
 
-func newWitness(group func() []int) witness { return witness{group: group} }
-
-// look reads how much each process has written.
-func (w *witness) look(now time.Time) {
-	if now.Sub(w.listed) > members {
-		w.pids, w.listed = w.processes(), now
+func countsDirtiedPages(dir string) bool {
+	var fs unix.Statfs_t
+	if unix.Statfs(dir, &fs) != nil {
+		return false
 	}
-	amounts := written(w.pids) // before the time is read: the amounts have no later write
-	w.looks = append(w.looks[max(0, len(w.looks)-maxLooks):], sample{time.Now(), amounts})
+	switch uint32(fs.Type) {
+	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, unix.OVERLAYFS_SUPER_MAGIC:
+		return true
+	}
+	return false // for example tmpfs, ZFS, and folders shared with a virtual machine
 }
 
-// processes of the function. A replica that is being stopped has left the group, and may still write.
-func (w *witness) processes() []int {
+// sawLog notes a log file, whose growth explains some of the application's writes from now on.
+func (w *witness) sawLog(path string) {
+	if len(w.logs) >= maxLogFiles {
+		clear(w.logs) // those still in use come back with their next line
+	}
+	w.logs[path] = true
+}
+
+// look records a sample.
+func (w *witness) look(now time.Time) {
+	w.list(now, members)
+	w.looks = append(w.looks[max(0, len(w.looks)-maxLooks):], w.settledSample(w.before(now), ""))
+}
+
+// list reads the processes and their open files, unless that was done within maxAge.
+func (w *witness) list(now time.Time, maxAge time.Duration) {
+	if now.Sub(w.listed) <= maxAge {
+		return
+	}
 	pids := slices.Clone(w.group())
-	if len(w.looks) > 0 {
+	if len(w.looks) > 0 { // a replica that is being stopped has left the group, and may still write
 		pids = slices.AppendSeq(pids, maps.Keys(w.looks[len(w.looks)-1].of))
 	}
 	slices.Sort(pids)
-	return withChildren(slices.Compact(pids))
+	w.pids = withChildren(slices.Compact(pids))
+	w.open, w.listed = openForWriting(w.pids), now
 }
 
-// of says what can be known about the writer of a file that has just changed.
-func (w *witness) of(path string, now time.Time) evidence {
-	if now.Sub(w.asked) > fresh {
-		w.pids, w.listed = w.processes(), now
-		w.open, w.asked = openForWriting(w.pids), now
+// sample reads the counters and the file sizes. It tries a few times for a moment at which nothing is written in
+// between, so that the two agree.
+func (w *witness) sample() sample {
+	files := slices.AppendSeq(slices.Collect(maps.Keys(w.open)), maps.Keys(w.logs))
+	s := sample{of: written(w.pids)}
+	for range sampleAttempts {
+		first := s.of
+		s.files = fileSizes(files)
+		if w.output != nil {
+			s.output = fileSizes(w.output())
+		}
+		s.of = written(w.pids)
+		if maps.Equal(first, s.of) {
+			break
+		}
 	}
-	changed, opening := now, false
-	if stat := new(syscall.Stat_t); syscall.Lstat(path, stat) == nil {
-		changed = time.Unix(stat.Ctim.Unix())
+	s.at = time.Now()
+	return s
+}
+
+// settledSample is like sample, but waits briefly while output that was printed since before may still be on its way
+// through the supervisor's pipe.
+func (w *witness) settledSample(before sample, path string) sample {
+	s := w.sample()
+	for range sampleAttempts {
+		if a := between(before, s, path); a.printed == 0 || a.bytes <= a.printed {
+			break
+		}
+		time.Sleep(outputDelay)
+		s = w.sample()
+	}
+	return s
+}
+
+func fileSizes(paths []string) map[string]int64 {
+	sizes := make(map[string]int64, len(paths))
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
+			sizes[path] = info.Size()
+		}
+	}
+	return sizes
+}
+
+// of returns the evidence about the writer of a file that has just changed.
+// inPlace says that the change may have touched only pages that were dirty already, which nobody is charged for.
+func (w *witness) of(path string, now time.Time, inPlace bool) evidence {
+	w.list(now, fresh)
+	if w.open[path] {
+		return evidence{known: true, holds: true}
+	}
+	var stat syscall.Stat_t
+	if syscall.Lstat(path, &stat) != nil { // deleting leaves no trace in the counters, so any activity counts
+		return evidence{known: true, wrote: between(w.before(now), w.sample(), path).active()}
+	}
+	if stat.Size == 0 && len(w.pids) > 0 {
 		// Opening a file empties it before /proc shows anything, and can take long. A person's write makes another event.
-		opening = stat.Size == 0 && len(w.pids) > 0
+		return evidence{known: true, wrote: true}
 	}
-	return evidence{known: true, holds: w.open[path], wrote: opening || wrote(w.looks, changed, written(w.pids))}
+	changed := time.Unix(stat.Ctim.Unix())
+	if modified := time.Unix(stat.Mtim.Unix()); modified.Before(changed) && changed.Sub(modified) < time.Second {
+		changed = modified // it was written under another name, and then renamed
+	}
+	before := w.before(changed)
+	if w.countsPages && !inPlace {
+		a := between(before, w.sample(), path)
+		return evidence{known: true, wrote: a.exited || a.pages > 0 && a.bytes > 0}
+	}
+	a := between(before, w.settledSample(before, path), path)
+	return evidence{known: true, wrote: a.exited || a.bytes > a.printed}
 }
 
-// wrote says whether a process has written anything since the last look before a change. A process that this look has
-// not seen has written all of it since.
-func wrote(looks []sample, changed time.Time, now map[int]amount) bool {
+// before returns the last sample that was certainly taken before a change.
+func (w *witness) before(changed time.Time) sample {
 	var before sample
-	for i, look := range looks {
+	for i, look := range w.looks {
 		if i == 0 || changed.Sub(look.at) >= late {
 			before = look
 		}
 	}
+	return before
+}
+
+// activity is what the application did between two samples.
+type activity struct {
+	exited  bool  // a process exited, and its last writes can no longer be read
+	bytes   int64 // written to any descriptor, minus the growth of its other files
+	pages   int64 // bytes of page cache dirtied, minus the pages added to its other files
+	printed int64 // bytes of stdout and stderr, which are part of bytes
+}
+
+func (a activity) active() bool { return a.exited || a.bytes > 0 }
+
+// between compares two samples, for the file at path. A process that only the second sample has wrote all of its
+// bytes in between.
+func between(before, after sample, path string) activity {
+	var a activity
 	for pid := range before.of {
-		if _, lives := now[pid]; !lives { // its last writes cannot be read any more
-			return true
+		if _, running := after.of[pid]; !running {
+			a.exited = true
 		}
 	}
-	for pid, amount := range now {
-		if amount.calls > before.of[pid].calls || amount.disks > before.of[pid].disks {
-			return true
+	for pid, now := range after.of {
+		a.bytes += int64(now.calls - before.of[pid].calls)
+		a.pages += int64(now.disks - before.of[pid].disks)
+	}
+	page := int64(os.Getpagesize())
+	roundUp := func(size int64) int64 { return (size + page - 1) / page * page }
+	for file, size := range after.files {
+		if old, known := before.files[file]; known && size > old && file != path {
+			a.bytes -= size - old
+			a.pages -= roundUp(size) - roundUp(old)
 		}
 	}
-	return false
-}
-
-// withChildren adds the processes that others have started: `npm start` writes nothing itself.
-func withChildren(pids []int) []int {
-	all := slices.Clone(pids)
-	for i := 0; i < len(all) && len(all) < maxProcesses; i++ {
-		threads, _ := filepath.Glob(filepath.Join("/proc", strconv.Itoa(all[i]), "task", "*", "children"))
-		for _, thread := range threads {
-			children, _ := os.ReadFile(thread) // none: it has ended
-			for _, word := range strings.Fields(string(children)) {
-				if pid, err := strconv.Atoi(word); err == nil && !slices.Contains(all, pid) {
-					all = append(all, pid)
-				}
-			}
+	for file, size := range after.output {
+		if old, known := before.output[file]; known && size > old {
+			a.printed += size - old
 		}
 	}
-	return all
-}
-
-// written is what each process has written until now.
-func written(pids []int) map[int]amount {
-	out := make(map[int]amount, len(pids))
-	for _, pid := range pids {
-		content, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "io"))
-		if err == nil { // else it has ended
-			out[pid] = amount{calls: counter(content, "wchar: "), disks: counter(content, "\nwrite_bytes: ")}
-		}
-	}
-	return out
-}
-
-func counter(content []byte, name string) uint64 {
-	_, rest, _ := bytes.Cut(content, []byte(name))
-	number, _, _ := bytes.Cut(rest, []byte("\n"))
-	value, _ := strconv.ParseUint(string(number), 10, 64) // the kernel writes digits
-	return value
-}
-
-// openForWriting are the files that processes have open so.
-func openForWriting(pids []int) map[string]bool {
-	out := map[string]bool{}
-	for _, pid := range pids {
-		process := filepath.Join("/proc", strconv.Itoa(pid))
-		files, _ := os.ReadDir(filepath.Join(process, "fd")) // none: it has ended
-		for _, f := range files {
-			path, err := os.Readlink(filepath.Join(process, "fd", f.Name()))
-			if err != nil || !strings.HasPrefix(path, "/") || out[path] {
-				continue
-			}
-			if mode, err := os.Lstat(filepath.Join(process, "fd", f.Name())); err == nil && mode.Mode()&0o200 != 0 {
-				out[strings.TrimSuffix(path, " (deleted)")] = true // the link's own mode says how the file is open
-			}
-		}
-	}
-	return out
+	return a
 }
