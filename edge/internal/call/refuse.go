@@ -52,8 +52,8 @@ func (c *Handler) refuse(w http.ResponseWriter, in *httpapi.Request, waited time
 		p.Detail = "The annotations of " + f.Name() + " are invalid, so it is not started. GET /explain/" + f.Name() + " names each key and what was expected."
 	case errors.Is(err, replica.ErrCrashes):
 		p.Title, p.RetryAfter = "The function does not start", crashRetry
-		p.Detail = f.Name() + " ended by itself at each of its last starts. It is started again and again, " +
-			"and with Prefer: wait=60 a call waits for that. GET /explain/" + f.Name() + " says why it ended."
+		p.Detail = f.Name() + " crashed or timed out at each of its last starts. SlimFaas keeps restarting it; " +
+			"send Prefer: wait=60 to wait for the next attempt. GET /explain/" + f.Name() + " shows the reason."
 		if in.Caller.Internal {
 			p.Detail += f.Known()
 		}

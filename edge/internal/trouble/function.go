@@ -49,7 +49,7 @@ func crashing(f *Function, _ time.Time) (Trouble, bool) {
 	}
 	t := Trouble{
 		Kind: Crashing, Tone: Bad, Text: f.Name + " crashes.",
-		Why: quoting("A replica has ended by itself: ", f.Crash), Do: f.readLogs(),
+		Why: quoting("A replica failed: ", f.Crash), Do: f.readLogs(),
 	}
 	if !f.ReadySince.IsZero() {
 		t.Tone, t.Text = Warn, "A replica of "+f.Name+" crashes."
