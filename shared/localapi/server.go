@@ -62,7 +62,7 @@ type Watcher struct {
 	Next chan []byte
 }
 
-// Options of a Server. All are required but Runs, Joins, Consumers and URL.
+// Options of a Server. All are required but Runs, Joins, Consumers, Restart and URL.
 type Options struct {
 	Backend Backend
 	Runs    Runs   // nil: jobs are not run here
@@ -74,6 +74,8 @@ type Options struct {
 
 	// Consumers lists what is to be measured now. Nil: nothing is measured here.
 	Consumers func(ctx context.Context) []Consumer
+	// Restart serves wire.LocalPathRestart, and returns the errors of Backend. If it is nil, the route is absent.
+	Restart func(request wire.LocalRestart) error
 }
 
 // Server is the API.
@@ -104,6 +106,11 @@ func New(o Options) *Server {
 	}
 	if o.Consumers != nil {
 		mux.HandleFunc("GET "+wire.LocalPathUsage, s.usage)
+	}
+	if o.Restart != nil {
+		mux.HandleFunc("POST "+wire.LocalPathRestart, change(s, func(request wire.LocalRestart) (wire.LocalScaled, error) {
+			return wire.LocalScaled{}, o.Restart(request)
+		}))
 	}
 	if o.Joins != nil {
 		mux.HandleFunc("POST "+wire.LocalPathJoin, s.join)

@@ -13,6 +13,9 @@ type LocalJoin struct {
 	Folder  string          `json:"folder"`
 	Environ []string        `json:"environ"` // lines NAME=value that its programs inherit
 	Parts   json.RawMessage `json:"parts"`   // of type manifest.Parts of deploy/local
+	// ExactNames is set if the user chose the functions' names. They then take over a name that another folder
+	// used earlier, unless that folder is running or calls are stored under the name.
+	ExactNames bool `json:"exactNames,omitempty"`
 }
 
 // Types of LocalJoined.
@@ -28,8 +31,23 @@ type LocalJoined struct {
 	Names map[string]string `json:"names,omitempty"` // of functions: as they were written → as they are here
 	// Processes are the names of helpers in the same way.
 	Processes map[string]string `json:"processes,omitempty"`
+	Jobs      map[string]string `json:"jobs,omitempty"` // likewise
+	// Renamed explains, by the name as written, why a function did not get that name and how to free it.
+	Renamed map[string]string `json:"renamed,omitempty"`
+	// Dashboard is the dashboard's URL. Supervisors of earlier releases do not send it.
+	Dashboard string `json:"dashboard,omitempty"`
 
 	URL   string   `json:"url,omitempty"`   // of the stack's entry
 	Notes []string `json:"notes,omitempty"` // what people want to know of it
 	Error string   `json:"error,omitempty"`
+}
+
+// LocalPathRestart restarts a function or a process at once, also during its crash back-off: POST LocalRestart →
+// LocalScaled with nothing but Error. The response does not wait for the restart. A sleeping function stays asleep.
+const LocalPathRestart = "/v1/restart"
+
+// LocalRestart names either a function or a process, as it is called in the stack.
+type LocalRestart struct {
+	Function string `json:"function,omitempty"`
+	Process  string `json:"process,omitempty"`
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/local/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/local/internal/ports"
@@ -51,8 +52,10 @@ type workload struct {
 	replicas map[int]*replica
 	shared   int  // a port that every replica wants, whatever it is given; 0: there is none
 	settled  bool // it was brought to what it has from its beginning
-	// left is closed when a function that was removed has no process any more. Nil: it is there.
-	left chan struct{}
+	// replacing is set while all replicas are shutting down. No new one starts until they are gone, because it would
+	// read the files that they are still writing.
+	replacing bool
+	removed   bool // it is no longer published, although its processes may still run
 }
 
 // replica is one place of a workload: a process, its successors after crashes, and the waits between.
@@ -60,6 +63,9 @@ type replica struct {
 	name  string
 	index int
 	stop  chan struct{} // closed once: told to stop
+	gone  chan struct{} // closed when its last process has exited
+	// drain is how long open requests may take between stop and the shutdown. It is set before stop is closed.
+	drain time.Duration
 
 	// Guarded by Fleet.mu.
 	published wire.LocalReplica
@@ -69,6 +75,16 @@ type replica struct {
 
 	// logged is the last obstacle to its start that the log has. Only its own goroutine uses it.
 	logged string
+}
+
+func newReplica(name string, index int) *replica {
+	return &replica{name: name, index: index, stop: make(chan struct{}), gone: make(chan struct{})}
+}
+
+// requestStop tells the replica to shut down. Fleet.mu is held.
+func (r *replica) requestStop() {
+	r.stopping, r.published.State, r.published.Detail = true, wire.LocalStopping, ""
+	close(r.stop)
 }
 
 // New makes the workloads, with nothing running.
@@ -109,10 +125,11 @@ func (f *Fleet) startInitial(w *workload) {
 	switch {
 	case w.f.DebugURL != "":
 		w.wanted = 1
-		r := &replica{name: w.f.Name + "-debug", stop: make(chan struct{})}
+		r := newReplica(w.f.Name+"-debug", 0)
 		w.replicas[0] = r
 		f.replicas.Go(func() { f.runDebug(w, r) })
 		f.publish(w)
+	case len(w.f.Spec.DependsOn) > 0: // the scaler starts it, once its dependencies are ready
 	case w.f.Spec.ReplicasMin > 0:
 		f.setWanted(w, w.f.Spec.ReplicasMin, nil)
 	}
@@ -156,19 +173,28 @@ func (f *Fleet) setWanted(w *workload, n int, victims []string) {
 	w.wanted = n
 	live := w.live()
 	for _, r := range choose(live, len(live)-n, victims) {
-		r.stopping, r.published.State, r.published.Detail = true, wire.LocalStopping, ""
-		close(r.stop)
+		r.requestStop()
 	}
-	for index := 0; len(live) < n; index++ {
+	w.replacing = w.replacing || n == 0
+	f.startMissing(w)
+	f.publish(w)
+}
+
+// startMissing starts replicas until the wanted number is reached. The lock is held.
+func (f *Fleet) startMissing(w *workload) {
+	w.replacing = w.replacing && len(w.replicas) > 0
+	if w.replacing || w.removed || f.stopping {
+		return
+	}
+	for index, live := 0, len(w.live()); live < w.wanted; index++ {
 		if w.replicas[index] != nil {
 			continue // also one that is still stopping: its name is not free yet
 		}
-		r := &replica{name: fmt.Sprintf("fn-%s-%d", w.f.Name, index), index: index, stop: make(chan struct{})}
+		r := newReplica(fmt.Sprintf("fn-%s-%d", w.f.Name, index), index)
 		w.replicas[index] = r
-		live = append(live, r)
+		live++
 		f.replicas.Go(func() { f.run(w, r) })
 	}
-	f.publish(w)
 }
 
 // live are the replicas that were not told to stop, by index.
@@ -225,9 +251,8 @@ func (f *Fleet) gone(w *workload, r *replica) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(w.replicas, r.index)
-	if w.left != nil && len(w.replicas) == 0 {
-		close(w.left)
-	}
+	close(r.gone)
+	f.startMissing(w)
 	f.publish(w)
 }
 
@@ -267,20 +292,4 @@ func (f *Fleet) workload(w *workload) wire.LocalWorkload {
 		}
 	}
 	return out
-}
-
-// Stop ends every replica and waits until all are gone. Nothing starts any more.
-func (f *Fleet) Stop() {
-	f.mu.Lock()
-	f.stopping = true
-	for _, name := range f.order {
-		w := f.workloads[name]
-		for _, r := range w.live() {
-			r.stopping, r.published.State = true, wire.LocalStopping
-			close(r.stop)
-		}
-		f.publish(w)
-	}
-	f.mu.Unlock()
-	f.replicas.Wait()
 }

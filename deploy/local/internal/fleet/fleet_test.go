@@ -165,7 +165,8 @@ func TestScalingStopsVictimsThenTheHighestAndFillsTheLowestFreePlaces(t *testing
 	b.await("all gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 && w.Wanted == 0 })
 }
 
-func TestAReplicaBeingStoppedIsNotWantedAnyMoreAndItsPlaceIsLeftAlone(t *testing.T) {
+// A replica that started next to its stopping predecessor would read data that has not been saved yet.
+func TestWakeWaitsForTheStoppingReplica(t *testing.T) {
 	t.Parallel()
 	b := setup(t, nil)
 	b.scale(1, 1)
@@ -181,13 +182,15 @@ func TestAReplicaBeingStoppedIsNotWantedAnyMoreAndItsPlaceIsLeftAlone(t *testing
 	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name}); err != nil {
 		t.Fatal(err)
 	}
-	b.await("woken while one stops", func(w wire.LocalWorkload) bool {
-		return w.Wanted == 2 && slices.Equal(names(w, wire.LocalReady), []string{"1", "2"}) && len(names(w, wire.LocalStopping)) == 1
-	})
+	b.await("the successors", ready("0", "1"))
+	for _, w := range b.seen {
+		if len(names(w, wire.LocalStopping)) > 0 && len(w.Replicas) > 1 {
+			t.Fatalf("a replica started while its predecessor was stopping: %+v", w.Replicas)
+		}
+	}
 	if body, err := io.ReadAll(res.Body); err != nil || !strings.Contains(string(body), "waited") {
 		t.Errorf("the request in the stopped replica ended with %q, %v", body, err)
 	}
-	b.await("the old one gone", ready("1", "2"))
 }
 
 func TestAWakeRaisesZeroOnly(t *testing.T) {
@@ -360,6 +363,9 @@ func TestAReplicaThatNeverGetsReadyIsReplaced(t *testing.T) {
 	b.await("given up", func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "not ready for 300ms")
 	})
+	if detail := b.state.Replicas[0].Detail; !strings.Contains(detail, "start timed out") || !strings.Contains(detail, "startupTimeoutSeconds") {
+		t.Errorf("the reason does not name the timeout and its setting: %q", detail)
+	}
 }
 
 func TestGrandchildrenDieWithTheirReplica(t *testing.T) {

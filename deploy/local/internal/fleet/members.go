@@ -55,15 +55,7 @@ func (f *Fleet) Remove(names []string, hidden func()) {
 		case <-time.After(lookAgain):
 		}
 	}
-	for _, w := range gone {
-		f.mu.Lock()
-		for _, r := range w.live() {
-			r.stopping = true
-			close(r.stop)
-		}
-		f.mu.Unlock()
-		<-w.left
-	}
+	f.stopInOrder(gone)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.leaving = slices.DeleteFunc(f.leaving, func(w *workload) bool { return slices.Contains(gone, w) })
@@ -71,10 +63,7 @@ func (f *Fleet) Remove(names []string, hidden func()) {
 
 // forget a function: its name is free as soon as its processes have ended. The lock is held.
 func (f *Fleet) forget(w *workload) {
-	w.left = make(chan struct{})
-	if len(w.replicas) == 0 {
-		close(w.left)
-	}
+	w.removed = true
 	f.leaving = append(f.leaving, w)
 	delete(f.workloads, w.f.Name)
 	f.order = slices.DeleteFunc(f.order, func(name string) bool { return name == w.f.Name })

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/local/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/local/internal/notice"
 	"github.com/slimfaas/slimfaas/deploy/local/internal/proc"
 	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
 	"github.com/slimfaas/slimfaas/shared/printable"
@@ -117,14 +118,12 @@ func (f *Fleet) live(w *workload, r *replica) end {
 	}
 	switch l.run() {
 	case followStopped:
+		f.awaitRequests(l.port, r.drain)
 		f.end(w.f, r, p, l.url())
 		return end{ready: l.h.was, stopped: true}
 	case followHopeless:
 		p.Stop(f.o.Hurry)
-		reason := fmt.Sprintf("not ready for %v", l.h.conf.StartupTimeout)
-		if l.complaint != "" {
-			reason += ": " + l.complaint
-		}
+		reason := timeoutReason(l.h.conf.StartupTimeout, l.h.was, l.complaint)
 		return end{reason: reason, ready: l.h.was}
 	case followTaken:
 		p.Stop(f.o.Hurry)
@@ -142,6 +141,18 @@ func (f *Fleet) live(w *workload, r *replica) end {
 		reason += fmt.Sprintf(" after %q", said)
 	}
 	return end{reason: reason, ready: l.h.was}
+}
+
+// timeoutReason explains why SlimFaas stopped a process that was not ready for too long.
+func timeoutReason(timeout time.Duration, wasReady bool, lastFailure string) string {
+	reason := fmt.Sprintf("start timed out: not ready for %v", timeout)
+	if wasReady {
+		reason = fmt.Sprintf("health check failed: not ready for %v", timeout)
+	}
+	if lastFailure != "" {
+		reason += ": " + lastFailure
+	}
+	return reason + "; to allow more time, set health.startupTimeoutSeconds in the manifest"
 }
 
 // started states a process for whoever asks. Watchers hear of it with the next change.
@@ -231,14 +242,16 @@ func (f *Fleet) spec(fn manifest.Function, r *replica, port int) proc.Spec {
 	if fn.Inherits != nil {
 		inherits = fn.Inherits
 	}
+	own, warnings := fn.LoadEnvironment(inherits)
+	f.o.Host.NotifyChanged(notice.Function(fn.Name), warnings)
 	env := environment(inherits,
 		map[string]string{"ASPNETCORE_URLS": "http://" + net.JoinHostPort(loopback.String(), number), "SLIMFAAS_URL": f.o.URL},
-		expandAll(fn.Environment, port, r.index),
+		expandAll(own, port, r.index),
 		map[string]string{"PORT": number, "SLIMFAAS_PORT": number, "SLIMFAAS_REPLICA_INDEX": strconv.Itoa(r.index), "SLIMFAAS_FUNCTION": fn.Name},
 	)
 	return proc.Spec{
 		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, Tail: lastOutput,
-		Owner: proc.FunctionOwner(fn.Name), Grace: fn.Shutdown.Timeout, OpenStdin: true,
+		Owner: notice.Function(fn.Name), Grace: fn.Shutdown.Timeout, OpenStdin: true,
 	}
 }
 

@@ -22,7 +22,7 @@ func (f *Fleet) Revision() uint64 { return f.ledger.Revision() }
 
 // publish writes the whole state of a workload into the ledger, unless the workload was removed. The lock is held.
 func (f *Fleet) publish(w *workload) {
-	if w.left == nil {
+	if !w.removed {
 		f.ledger.Publish(f.workload(w))
 		w.revision = f.ledger.Scaled(w.f.Name).Revision
 	}

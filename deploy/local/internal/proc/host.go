@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/slimfaas/slimfaas/deploy/local/internal/lookup"
+	"github.com/slimfaas/slimfaas/deploy/local/internal/notice"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
@@ -54,12 +55,13 @@ type Host struct {
 	workers    sync.WaitGroup
 	perProcess sync.WaitGroup // goroutines that copy output and wait for shutdown
 
-	mu      sync.Mutex // guards what follows; held while forking and reaping
-	running map[int]*Process
-	marks   map[string]bool // of the processes that run
-	started int
-	logs    map[string]*logFile
-	closed  bool
+	mu       sync.Mutex // guards what follows; held while forking and reaping
+	running  map[int]*Process
+	marks    map[string]bool // of the processes that run
+	started  int
+	logs     map[string]*logFile
+	warnings map[notice.Owner][]string // by owner, for NotifyChanged
+	closed   bool
 }
 
 // Spec says what to start. Without a Path, Argv[0] with a slash is relative to Dir, and without one it is looked up in Env's PATH.
@@ -71,9 +73,8 @@ type Spec struct {
 	Env  []string
 	Tail int // how many of the last bytes that it prints are remembered
 
-	// Owner names the function, process or job in notices, for example "function shop".
-	// It is empty for SlimFaas' own programs.
-	Owner string
+	// Owner names the function, process or job in notices. It is empty for SlimFaas' own programs.
+	Owner notice.Owner
 	// Grace is the time between SIGTERM and SIGKILL, for the process and all of its descendants.
 	Grace time.Duration
 	// OpenStdin gives the process a stdin that stays open and silent, instead of /dev/null.
@@ -127,7 +128,7 @@ func NewHost(o Options) (*Host, error) {
 		opts: o, null: null,
 		starts: make(chan startRequest), sweeps: notify.New(), child: make(chan os.Signal, 1),
 		closing: make(chan struct{}), quit: make(chan struct{}),
-		running: map[int]*Process{}, marks: map[string]bool{}, logs: map[string]*logFile{},
+		running: map[int]*Process{}, marks: map[string]bool{}, logs: map[string]*logFile{}, warnings: map[notice.Owner][]string{},
 	}
 	signal.Notify(h.child, unix.SIGCHLD)
 	h.workers.Go(h.fork)

@@ -1,25 +1,29 @@
 package proc
 
-import "strings"
+import (
+	"slices"
 
-// NoticeLog is the name of the log that collects messages about the user's functions, processes and jobs.
-// Each line is "OWNER: text". `slimfaas up` prints the lines of its own folder. It reads them from a file because
-// they must still arrive during a shutdown, when the supervisor's API is already closed.
-const NoticeLog = "notices"
+	"github.com/slimfaas/slimfaas/deploy/local/internal/notice"
+)
 
-// FunctionOwner returns the Spec.Owner of a function's replicas.
-func FunctionOwner(name string) string { return "function " + name }
-
-// ProcessOwner returns the Spec.Owner of a long-running process of the manifest.
-func ProcessOwner(name string) string { return "process " + name }
-
-// JobOwner returns the Spec.Owner of a job's runs.
-func JobOwner(name string) string { return "job " + name }
-
-// Notify reports a problem of a function, process or job in the supervisor's log and in NoticeLog.
-func (h *Host) Notify(owner, text string) {
+// Notify reports a problem of a function, process or job in the supervisor's log and in the log of notices.
+func (h *Host) Notify(owner notice.Owner, text string) {
 	h.opts.Log.Warn("notice", "about", owner, "text", text)
-	log := h.openLog(NoticeLog)
+	log := h.openLog(notice.LogName)
 	defer h.closeLog(log)
-	_, _ = log.Write([]byte(owner + ": " + strings.ReplaceAll(text, "\n", " ") + "\n")) // Write never fails
+	_, _ = log.Write([]byte(notice.Format(owner, text) + "\n")) // Write never fails
+}
+
+// NotifyChanged reports those of the warnings that were not in the previous call for the same owner.
+// It is for warnings that recur at every start.
+func (h *Host) NotifyChanged(owner notice.Owner, warnings []string) {
+	h.mu.Lock()
+	previous := h.warnings[owner]
+	h.warnings[owner] = warnings
+	h.mu.Unlock()
+	for _, text := range warnings {
+		if !slices.Contains(previous, text) {
+			h.Notify(owner, text)
+		}
+	}
 }

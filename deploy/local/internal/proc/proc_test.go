@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/deploy/local/internal/notice"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -51,7 +52,7 @@ func run(t *testing.T, name string, argv ...string) *Process {
 func start(t *testing.T, spec Spec) *Process {
 	t.Helper()
 	spec.Name = fmt.Sprintf("%s-%d", spec.Name, runs.Add(1))
-	spec.Owner, spec.Env = FunctionOwner(spec.Name), os.Environ()
+	spec.Owner, spec.Env = notice.Function(spec.Name), os.Environ()
 	p, err := shared.Start(spec)
 	if err != nil {
 		t.Fatal(err)

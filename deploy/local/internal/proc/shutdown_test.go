@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/deploy/local/internal/notice"
 )
 
 // slowSaver needs a moment after SIGTERM to write the file "saved".
@@ -87,7 +89,7 @@ func TestSIGKILLAfterTheGracePeriodIsReported(t *testing.T) {
 	if !strings.Contains(p.killed, "300ms after SIGTERM") || !strings.Contains(p.killed, "shutdown.timeoutSeconds") {
 		t.Errorf("the report is %q", p.killed)
 	}
-	awaitLog(t, NoticeLog, FunctionOwner(p.Name)+": "+p.killed)
+	awaitLog(t, notice.LogName, notice.Format(notice.Function(p.Name), p.killed))
 	awaitLog(t, p.Name, p.killed)
 }
 

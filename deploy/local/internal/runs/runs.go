@@ -3,6 +3,7 @@
 package runs
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/local/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/local/internal/notice"
 	"github.com/slimfaas/slimfaas/deploy/local/internal/proc"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/ledger"
@@ -208,8 +210,8 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// grace is how long a run may take to end when it is told to.
-const grace = 10 * time.Second
+// defaultGrace is the time between SIGTERM and SIGKILL for a job without shutdown.timeoutSeconds.
+const defaultGrace = 10 * time.Second
 
 // attempt runs one process to its end. stopped: it did not end by itself.
 func (r *Runs) attempt(
@@ -226,7 +228,7 @@ func (r *Runs) attempt(
 	})
 	process, err := r.o.Host.Start(proc.Spec{
 		Name: begun.name, Argv: slices.Concat(j.Command, begun.what.Args), Dir: j.Dir,
-		Env: r.environment(j, begun), Tail: wire.LocalRunOutput, Owner: proc.JobOwner(j.Name), Grace: grace,
+		Env: r.environment(j, begun), Tail: wire.LocalRunOutput, Owner: notice.Job(j.Name), Grace: cmp.Or(j.ShutdownTimeout, defaultGrace),
 	})
 	if err != nil {
 		return 127, err.Error(), "", false
@@ -260,7 +262,10 @@ func (r *Runs) environment(j manifest.Job, begun *run) []string {
 		}
 	}
 	all["SLIMFAAS_URL"] = r.o.URL
-	for _, variable := range begun.what.Environments {
+	own, warnings := j.LoadEnvironment(inherits)
+	r.o.Host.NotifyChanged(notice.Job(j.Name), warnings)
+	maps.Copy(all, own)
+	for _, variable := range begun.asked.Environments {
 		all[variable.Name] = variable.Value
 	}
 	all["SLIMFAAS_JOB_NAME"], all["SLIMFAAS_JOB_RUN_NAME"] = j.Name, begun.name

@@ -54,7 +54,10 @@ func start(t *testing.T, name, script string, request job.Request) (*Runs, func(
 	}
 	r := New(Options{
 		Namespace: "test", Host: host, Ends: t.TempDir(), Environ: os.Environ(), URL: "http://127.0.0.1:1", Log: slog.New(slog.DiscardHandler),
-	}, []manifest.Job{{Name: "script", Command: []string{"sh", "-c", script, "sh"}, Dir: folder, Configuration: configuration}})
+	}, []manifest.Job{{
+		Name: "script", Command: []string{"sh", "-c", script, "sh"}, Dir: folder, Configuration: configuration,
+		Environment: map[string]string{"COLOUR": "red"},
+	}})
 	t.Cleanup(r.Stop)
 	watch := r.WatchRuns()
 	t.Cleanup(func() { r.UnwatchRuns(watch) })
@@ -133,8 +136,8 @@ func TestPythonPrintsAtOnceUnlessItIsToldOtherwise(t *testing.T) {
 		{[]string{"PYTHONUNBUFFERED="}, nil, "PYTHONUNBUFFERED="},
 		{nil, []job.Variable{{Name: "PYTHONUNBUFFERED", Value: "0"}}, "PYTHONUNBUFFERED=0"},
 	} {
-		r := New(Options{Ends: t.TempDir(), Environ: c.shell}, nil)
-		got := r.environment(manifest.Job{}, &run{what: job.Run{Environments: c.written}})
+		r := New(Options{Host: host, Ends: t.TempDir(), Environ: c.shell}, nil)
+		got := r.environment(manifest.Job{}, &run{asked: job.Run{Environments: c.written}})
 		if !slices.Contains(got, c.want) {
 			t.Errorf("shell %q, manifest %v: %q, want %s", c.shell, c.written, got, c.want)
 		}

@@ -134,7 +134,7 @@ func (g *guests) try(folder string, parts *manifest.Parts) (*stay, map[string]ma
 		if other := g.held[o]; other != nil && other.leaving {
 			return nil, nil, nil
 		} else if other != nil {
-			return nil, nil, fmt.Errorf("the %s %s of %s %w, in another terminal: end that one with Ctrl-C, or choose another name with --name",
+			return nil, nil, fmt.Errorf("the %s %s of %s %w: stop it with `slimfaas down`, or choose another name with --name",
 				o.Kind, o.As, folder, localapi.ErrRuns)
 		}
 	}
@@ -157,6 +157,10 @@ func (r *run) Join(ctx context.Context, brought wire.LocalJoin, tell func(wire.L
 	if !r.guests.enter() {
 		return localapi.ErrStopping
 	}
+	obstacles := map[string]string{}
+	if brought.ExactNames {
+		obstacles = r.claimNames(ctx, brought, parts.Functions)
+	}
 	stay, names, err := r.guests.take(ctx, brought.Folder, &parts)
 	if err != nil {
 		r.guests.leave(nil)
@@ -167,9 +171,12 @@ func (r *run) Join(ctx context.Context, brought wire.LocalJoin, tell func(wire.L
 	helpers, err := r.add(parts)
 	if err == nil {
 		tell(wire.LocalJoined{
-			Type: wire.LocalJoinedHere, Names: names[functionKind], Processes: names[processKind], URL: r.url, Notes: r.notes,
+			Type: wire.LocalJoinedHere, Names: names[functionKind], Processes: names[processKind], Jobs: names[jobKind],
+			Renamed: r.guests.explainRenames(names[functionKind], obstacles),
+			URL:     r.url, Dashboard: r.internalURL(), Notes: r.notes,
 		})
 		if r.known(ctx, parts.Functions) {
+			r.wakeDependents(ctx, parts.Functions, brought.Environ)
 			tell(wire.LocalJoined{Type: wire.LocalJoinedReady})
 		}
 		select {
@@ -208,7 +215,7 @@ func (r *run) add(parts manifest.Parts) (helpers []*keeper, err error) {
 		return nil, err
 	}
 	for _, f := range parts.Functions { // who brings an application wants to see it run
-		if f.DebugURL == "" {
+		if f.DebugURL == "" && len(f.Spec.DependsOn) == 0 { // Join wakes the others
 			_, _ = r.fleet.Wake(wire.LocalWake{Function: f.Name}) // it is there, and has no other revision
 		}
 	}
@@ -222,7 +229,7 @@ func (r *run) add(parts manifest.Parts) (helpers []*keeper, err error) {
 		return nil, localapi.ErrStopping
 	}
 	for i, p := range parts.Processes {
-		k := r.begin(r.plan.helper(p, given[i], r.url), p.Restart, helperGrace)
+		k := r.startProcess(p, given[i])
 		if p.AutoPort {
 			k.port = given[i]
 		}
@@ -256,12 +263,12 @@ func (r *run) remove(parts manifest.Parts, helpers []*keeper) {
 			return f.Spec.DefaultVisibility == function.Private // nobody here can ask for these
 		})
 		r.until(ctx, func(missing int) bool { return missing == len(public) }, public)
+		work.Wait() // `slimfaas up` exits when the functions are gone, so the jobs go first
 	})
 	endAll(helpers)
 	for _, k := range helpers {
 		r.ranged.Give(k.port)
 	}
-	work.Wait()
 }
 
 // known waits until the stack is ready and every edge knows the functions.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/local/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/local/internal/proc"
+	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -23,8 +24,10 @@ const (
 
 // keeper keeps one process alive: a component of ours, or a process of the manifest.
 type keeper struct {
-	spec    proc.Spec
-	restart manifest.Restart
+	name    string
+	spec    func() proc.Spec // called for each start
+	policy  manifest.Restart
+	restart notify.Signal // replaces the process now; ignored once the policy has let it end
 
 	host  *proc.Host
 	tell  func(wire.LocalComponent)
@@ -33,6 +36,10 @@ type keeper struct {
 
 	// refused is told of each end by itself, and the last line that was printed; nil: nobody is.
 	refused func(process, ended, line string)
+
+	// exited is called when the process has exited by itself, with the number of exits in quick succession and
+	// whether it will be started again. It may be nil.
+	exited func(reason string, count int, again bool)
 
 	port int // of the range, to be given back; 0: none
 
@@ -47,51 +54,63 @@ func (k *keeper) end() {
 }
 
 func (k *keeper) run() {
-	pause := firstPause
+	pause, exits := firstPause, 0
 	for {
 		began := time.Now()
 		reason, failed, stopped := k.once()
-		if stopped {
-			return
+		if stopped || time.Since(began) > calmAfter {
+			pause, exits = firstPause, 0
 		}
-		if time.Since(began) > calmAfter {
-			pause = firstPause
+		if !stopped {
+			exits++
+			again := k.policy == manifest.RestartAlways || k.policy == manifest.RestartOnFailure && failed
+			k.log.Warn("a process has ended", "process", k.name, "reason", reason, "again", again)
+			if k.exited != nil {
+				k.exited(reason, exits, again)
+			}
+			if !again {
+				<-k.stop
+				return
+			}
+			select {
+			case <-k.stop:
+			case <-k.restart:
+				exits = 0
+			case <-time.After(pause):
+			}
+			pause = min(2*pause, maxPause)
 		}
-		again := k.restart == manifest.RestartAlways || k.restart == manifest.RestartOnFailure && failed
-		k.log.Warn("a process has ended", "process", k.spec.Name, "reason", reason, "again", again)
-		if !again {
-			<-k.stop
-			return
-		}
-		timer := time.NewTimer(pause)
 		select {
 		case <-k.stop:
-			timer.Stop()
 			return
-		case <-timer.C:
+		default:
 		}
-		pause = min(2*pause, maxPause)
 	}
 }
 
-// once runs the process to its end.
+// once runs the process until it exits, or until it is stopped by end or for a restart.
 func (k *keeper) once() (reason string, failed, stopped bool) {
-	p, err := k.host.Start(k.spec)
+	select {
+	case <-k.restart: // this start serves a request that came during the last shutdown
+	default:
+	}
+	p, err := k.host.Start(k.spec())
 	if err != nil {
 		return err.Error(), true, false
 	}
-	k.tell(wire.LocalComponent{Name: k.spec.Name, PID: p.PID, Alive: true})
-	defer k.tell(wire.LocalComponent{Name: k.spec.Name})
+	k.tell(wire.LocalComponent{Name: k.name, PID: p.PID, Alive: true})
+	defer k.tell(wire.LocalComponent{Name: k.name})
 	select {
 	case <-p.Done():
 		if k.refused != nil && p.Failed() && p.ExitCode() < 128 {
-			k.refused(k.spec.Name, p.Ended(), printable.LastLine(string(p.Tail()), longestLine))
+			k.refused(k.name, p.Ended(), printable.LastLine(string(p.Tail()), longestLine))
 		}
 		return p.Ended(), p.Failed(), false
 	case <-k.stop:
-		p.Stop(k.hurry)
-		return "", false, true
+	case <-k.restart:
 	}
+	p.Stop(k.hurry)
+	return "", false, true
 }
 
 // endAll stops several at the same time.

@@ -89,3 +89,13 @@ func (r *register) write() error {
 	}
 	return atomicfile.Write(r.path, text)
 }
+
+// functionNamed matches the function that has this name in the stack.
+func functionNamed(name string) func(owner) bool {
+	return func(o owner) bool { return o.Kind == functionKind && o.Name == name }
+}
+
+// functionWrittenAs matches the function that has this name in its folder.
+func functionWrittenAs(folder, name string) func(owner) bool {
+	return func(o owner) bool { return o.Kind == functionKind && o.Folder == folder && o.As == name }
+}

@@ -1,28 +1,52 @@
 package stack
 
 import (
-	"maps"
+	"cmp"
+	"fmt"
+	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/slimfaas/slimfaas/deploy/local/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/local/internal/notice"
 	"github.com/slimfaas/slimfaas/deploy/local/internal/proc"
+	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// helper is a process of the manifest.
-func (p plan) helper(m manifest.Process, port int, url string) proc.Spec {
-	env := maps.Clone(p.caller)
-	if m.Inherits != nil {
-		env = map[string]string{}
-		for _, line := range m.Inherits {
-			if name, value, ok := strings.Cut(line, "="); ok {
-				env[name] = value
-			}
+// crashLoopExits is the number of exits in quick succession after which further ones are no longer reported.
+const crashLoopExits = 3
+
+func processName(name string) string { return "process-" + name }
+
+// startProcess starts a long-running process of the manifest, and restarts it as its policy says.
+func (r *run) startProcess(m manifest.Process, port int) *keeper {
+	k := r.newKeeper(processName(m.Name), m.Restart, func() proc.Spec { return r.processSpec(m, port) })
+	k.exited = func(reason string, count int, again bool) {
+		switch owner := notice.Process(m.Name); {
+		case !again:
+			r.host.Notify(owner, fmt.Sprintf("exited (%s)", reason))
+		case count < crashLoopExits:
+			r.host.Notify(owner, fmt.Sprintf("exited (%s); restarting it", reason))
+		case count == crashLoopExits:
+			r.host.Notify(owner, fmt.Sprintf("keeps exiting (%s); it is restarted every second without further notice", reason))
 		}
 	}
-	env["SLIMFAAS_URL"] = url
-	for k, v := range m.Environment {
-		env[k] = manifest.Expand(v, port, 0)
+	k.life.Go(k.run)
+	return k
+}
+
+// processSpec describes the next start of a process. It reads the env file again.
+func (r *run) processSpec(m manifest.Process, port int) proc.Spec {
+	inherited := m.Inherits
+	if inherited == nil {
+		inherited = r.o.Environ
+	}
+	own, warnings := m.LoadEnvironment(inherited)
+	r.host.NotifyChanged(notice.Process(m.Name), warnings)
+	env := manifest.NewVariables(inherited)
+	env["SLIMFAAS_URL"] = r.url
+	for name, value := range own {
+		env[name] = manifest.Expand(value, port, 0)
 	}
 	if port > 0 {
 		env["PORT"] = strconv.Itoa(port)
@@ -31,5 +55,23 @@ func (p plan) helper(m manifest.Process, port int, url string) proc.Spec {
 	for i, word := range m.Command {
 		argv[i] = manifest.Expand(word, port, 0)
 	}
-	return proc.Spec{Name: "process-" + m.Name, Argv: argv, Dir: m.Dir, Env: lines(env), Owner: proc.ProcessOwner(m.Name), OpenStdin: true}
+	return proc.Spec{
+		Name: processName(m.Name), Argv: argv, Dir: m.Dir, Env: lines(env),
+		Owner: notice.Process(m.Name), Grace: cmp.Or(m.ShutdownTimeout, helperGrace), OpenStdin: true,
+	}
+}
+
+// restart serves wire.LocalPathRestart.
+func (r *run) restart(request wire.LocalRestart) error {
+	if request.Process == "" {
+		return r.fleet.Restart(request.Function)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	i := slices.IndexFunc(r.helpers, func(k *keeper) bool { return k.name == processName(request.Process) })
+	if i < 0 {
+		return fmt.Errorf("restarting process %q: %w", request.Process, localapi.ErrUnknown)
+	}
+	r.helpers[i].restart.Send()
+	return nil
 }

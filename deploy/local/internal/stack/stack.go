@@ -22,6 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/local/internal/runs"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/secret"
 )
 
@@ -116,7 +117,7 @@ func (r *run) serve(ctx context.Context, token string) error {
 	defer cancel(nil)
 	r.life = ctx
 	options := localapi.Options{
-		Backend: r.fleet, Runs: r.runs, Consumers: r.fleet.Consumers,
+		Backend: r.fleet, Runs: r.runs, Consumers: r.fleet.Consumers, Restart: r.restart,
 		Token: token, Name: r.o.Manifest.Name, URL: r.url, Log: r.o.Log,
 	}
 	if r.o.Guests {
@@ -289,7 +290,10 @@ func (r *run) run(ctx context.Context, cancel context.CancelCauseFunc, serve fun
 	if err := r.startAll(); err != nil {
 		cancel(err)
 	}
-	work.Go(func() { r.awaitReady(ctx) })
+	work.Go(func() {
+		r.awaitReady(ctx)
+		r.wakeDependents(ctx, alwaysOn(r.o.Manifest.Functions), r.o.Environ)
+	})
 	if r.guests != nil {
 		work.Go(func() { r.guests.wait(ctx) })
 	}
@@ -312,33 +316,37 @@ func (r *run) run(ctx context.Context, cancel context.CancelCauseFunc, serve fun
 	return nil
 }
 
-// begin keeps a process alive from now on.
-func (r *run) begin(spec proc.Spec, restart manifest.Restart, grace time.Duration) *keeper {
-	if r.o.NoRestart {
-		restart = manifest.RestartNever
-	}
+// begin starts one of SlimFaas' own programs and keeps it running.
+func (r *run) begin(spec proc.Spec, grace time.Duration) *keeper {
 	spec.Grace = grace
-	k := &keeper{
-		spec: spec, restart: restart,
-		host: r.host, tell: r.fleet.SetComponent, hurry: r.o.Hurry, log: r.o.Log, stop: make(chan struct{}),
-	}
-	if r.o.DockerDir == "" && !strings.HasPrefix(spec.Name, "process-") {
+	k := r.newKeeper(spec.Name, manifest.RestartAlways, func() proc.Spec { return spec })
+	if r.o.DockerDir == "" {
 		k.refused = r.refusals.add
 	}
 	k.life.Go(k.run)
 	return k
 }
 
+func (r *run) newKeeper(name string, policy manifest.Restart, spec func() proc.Spec) *keeper {
+	if r.o.NoRestart {
+		policy = manifest.RestartNever
+	}
+	return &keeper{
+		name: name, spec: spec, policy: policy, restart: notify.New(),
+		host: r.host, tell: r.fleet.SetComponent, hurry: r.o.Hurry, log: r.o.Log, stop: make(chan struct{}),
+	}
+}
+
 func (r *run) startAll() error {
 	c := r.plan.cluster
 	for i := range c.Nodes {
-		r.queues = append(r.queues, r.begin(r.plan.queue(i), manifest.RestartAlways, queueGrace))
+		r.queues = append(r.queues, r.begin(r.plan.queue(i), queueGrace))
 	}
 	for i := range c.Scalers {
-		r.scalers = append(r.scalers, r.begin(r.plan.scaler(i), manifest.RestartAlways, scalerGrace))
+		r.scalers = append(r.scalers, r.begin(r.plan.scaler(i), scalerGrace))
 	}
 	for i := range c.Edges {
-		r.edges = append(r.edges, r.begin(r.plan.edge(i), manifest.RestartAlways, r.plan.edgeGrace()))
+		r.edges = append(r.edges, r.begin(r.plan.edge(i), r.plan.edgeGrace()))
 	}
 	r.fleet.Start()
 	for _, p := range r.o.Manifest.Processes {
@@ -349,7 +357,9 @@ func (r *run) startAll() error {
 				return fmt.Errorf("choosing a port for process %s: %w", p.Name, err)
 			}
 		}
-		r.helpers = append(r.helpers, r.begin(r.plan.helper(p, port, r.url), p.Restart, helperGrace))
+		r.mu.Lock()
+		r.helpers = append(r.helpers, r.startProcess(p, port))
+		r.mu.Unlock()
 	}
 	return nil
 }

@@ -1,0 +1,32 @@
+// Package notice defines the log in which a supervisor reports problems of the user's functions, processes and jobs,
+// such as a SIGKILL after the grace period. `slimfaas up` prints the lines that concern its folder. It reads them from
+// a file, because they must still arrive during a shutdown, when the supervisor's API is already closed.
+package notice
+
+import "strings"
+
+// LogName is the name of the log in the stack's log directory, without its extension.
+const LogName = "notices"
+
+// Owner is the function, process or job that a notice is about.
+type Owner string
+
+// Function returns the Owner of a function's replicas.
+func Function(name string) Owner { return Owner("function " + name) }
+
+// Process returns the Owner of a long-running process of the manifest.
+func Process(name string) Owner { return Owner("process " + name) }
+
+// Job returns the Owner of a job's runs.
+func Job(name string) Owner { return Owner("job " + name) }
+
+// Format returns the line for a notice, without a line break.
+func Format(owner Owner, text string) string {
+	return string(owner) + ": " + strings.ReplaceAll(text, "\n", " ")
+}
+
+// OwnerOf returns the owner of a line that Format produced.
+func OwnerOf(line string) Owner {
+	owner, _, _ := strings.Cut(line, ": ")
+	return Owner(owner)
+}
