@@ -45,7 +45,7 @@ func root(environ []string, ports []int) *cobra.Command {
 	c := cli.New("slimfaas", "Ask and command SlimFaas", p.connect)
 	c.Long, c.Version = about, obs.Version
 	c.PersistentFlags().StringVarP(&p.namespace, "namespace", "n", "", "ask the SlimFaas in this namespace of Kubernetes")
-	c.AddCommand(p.open(), validate(environ), command.New(environ, command.ThisProgram), up.New(environ), up.NewInit(environ), up.NewSupervisor(environ))
+	c.AddCommand(p.open(), validate(environ), command.New(environ, command.ThisProgram), up.New(environ), up.NewDown(environ), up.NewInit(environ), up.NewSupervisor(environ))
 	c.AddCommand(words()...)
 	if logs, _, err := c.Find([]string{"logs"}); err == nil {
 		p.logs(logs)

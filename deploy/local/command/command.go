@@ -114,6 +114,14 @@ func (o *options) read() (*manifest.Manifest, error) { return Read(o.files, o.en
 // DefaultFile is the manifest that is read where none is named.
 const DefaultFile = "slimfaas.local.yaml"
 
+// Files returns the manifests that the values of -f name, or DefaultFile if they name none.
+func Files(flags []string) []string {
+	if files := separate(flags); len(files) > 0 {
+		return files
+	}
+	return []string{DefaultFile}
+}
+
 // Read reads the manifest that a command line names, with the variables of its files.
 func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 	vars := manifest.NewVariables(environ)

@@ -34,3 +34,18 @@ func lock(ctx context.Context, path string) (release func(), err error) {
 		}
 	}
 }
+
+// holdFile takes a POSIX lock on the file. The lock lasts until the file is closed or this process exits.
+func holdFile(file *os.File) error {
+	return unix.FcntlFlock(file.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
+}
+
+// holderOf reports whether another process holds the lock of holdFile, and which. The pid is 0 if that process is in
+// another PID namespace.
+func holderOf(file *os.File) (pid int, held bool) {
+	lock := unix.Flock_t{Type: unix.F_RDLCK}
+	if err := unix.FcntlFlock(file.Fd(), unix.F_GETLK, &lock); err != nil || lock.Type == unix.F_UNLCK {
+		return 0, false
+	}
+	return max(0, int(lock.Pid)), true
+}

@@ -7,7 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -83,3 +85,48 @@ func isReplaced(file *os.File, path string) bool {
 
 // logOf is the log of a replica or of a helper.
 func logOf(state, name string) string { return filepath.Join(state, "logs", name+".log") }
+
+// logFollower follows logs of a stack from the moment it is created until it is closed.
+type logFollower struct {
+	state   string
+	offsets map[string]int64
+	stop    func()
+	start   func(path string, offset int64, line func(string))
+	work    sync.WaitGroup
+
+	mu       sync.Mutex
+	followed []string // paths
+}
+
+// newLogFollower returns a follower that outlives ctx: applications still print while they shut down.
+func newLogFollower(ctx context.Context, state string) *logFollower {
+	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	f := &logFollower{state: state, offsets: sizes(filepath.Join(state, "logs")), stop: stop}
+	f.start = func(path string, offset int64, line func(string)) {
+		f.work.Go(func() { follow(ctx, path, offset, line) })
+	}
+	return f
+}
+
+// add calls line for each new line of the named log. It does nothing if the log is followed already.
+func (f *logFollower) add(name string, line func(string)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if path := logOf(f.state, name); !slices.Contains(f.followed, path) {
+		f.followed = append(f.followed, path)
+		f.start(path, f.offsets[filepath.Base(path)], line)
+	}
+}
+
+// paths lists the followed logs.
+func (f *logFollower) paths() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.followed)
+}
+
+// close delivers the remaining lines and stops.
+func (f *logFollower) close() {
+	f.stop()
+	f.work.Wait()
+}

@@ -12,8 +12,6 @@ const startsWithin = 5 * time.Second
 
 // life is what was told of a function.
 type life struct {
-	restarts func(name string) bool // says whether it goes only to come back
-
 	wanted   int
 	awake    bool
 	troubles map[string]trouble // of replicas
@@ -48,7 +46,7 @@ func (l *life) see(now *wire.LocalWorkload, at time.Time) (all []string) {
 	switch {
 	case awake && !l.awake:
 		all = append(all, "is awake")
-	case now.Wanted == 0 && l.wanted > 0 && !l.restarts(now.Name):
+	case now.Wanted == 0 && l.wanted > 0:
 		all = append(all, "sleeps, and wakes with its next call")
 	}
 	l.wanted, l.awake, l.troubles = now.Wanted, awake, troubles

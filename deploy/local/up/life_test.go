@@ -11,8 +11,7 @@ import (
 // TestWhatIsToldOfAFunction: what it does, why it does not, and nothing twice.
 func TestWhatIsToldOfAFunction(t *testing.T) {
 	t.Parallel()
-	restarts := false
-	l := &life{restarts: func(string) bool { return restarts }}
+	l := &life{}
 	begin := time.Now()
 	replica := func(state, detail string) []wire.LocalReplica {
 		return []wire.LocalReplica{{Name: "fn-shop-0", State: state, Detail: detail}}
@@ -21,24 +20,22 @@ func TestWhatIsToldOfAFunction(t *testing.T) {
 		after    time.Duration
 		wanted   int
 		replicas []wire.LocalReplica
-		restarts bool
 		want     []string
 	}{
-		{0, 1, replica(wire.LocalStarting, ""), false, nil},
-		{1, 1, replica(wire.LocalStarting, "no port"), false, nil},
-		{3, 1, replica(wire.LocalStarting, "no port"), false, nil},
-		{7, 1, replica(wire.LocalStarting, "no port"), false, []string{"is not ready yet: no port"}},
-		{8, 1, replica(wire.LocalStarting, "no port"), false, nil},
-		{9, 1, replica(wire.LocalBackoff, "exit status 1; crash 1"), false, []string{"is down: exit status 1; crash 1"}},
-		{9, 1, replica(wire.LocalBackoff, "exit status 1; crash 1"), false, nil},
-		{10, 1, replica(wire.LocalReady, ""), false, []string{"is awake"}},
-		{11, 0, replica(wire.LocalStopping, ""), false, []string{"sleeps, and wakes with its next call"}},
-		{12, 0, nil, false, nil},
-		{13, 1, replica(wire.LocalReady, ""), false, []string{"is awake"}},
-		{14, 0, replica(wire.LocalStopping, ""), true, nil},
-		{15, 1, replica(wire.LocalReady, ""), false, []string{"is awake"}},
+		{0, 1, replica(wire.LocalStarting, ""), nil},
+		{1, 1, replica(wire.LocalStarting, "no port"), nil},
+		{3, 1, replica(wire.LocalStarting, "no port"), nil},
+		{7, 1, replica(wire.LocalStarting, "no port"), []string{"is not ready yet: no port"}},
+		{8, 1, replica(wire.LocalStarting, "no port"), nil},
+		{9, 1, replica(wire.LocalBackoff, "exit status 1; crash 1"), []string{"is down: exit status 1; crash 1"}},
+		{9, 1, replica(wire.LocalBackoff, "exit status 1; crash 1"), nil},
+		{10, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
+		{11, 0, replica(wire.LocalStopping, ""), []string{"sleeps, and wakes with its next call"}},
+		{12, 0, nil, nil},
+		{13, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
+		{14, 1, replica(wire.LocalStopping, ""), nil}, // a restart
+		{15, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
 	} {
-		restarts = c.restarts
 		at := begin.Add(c.after * time.Second)
 		got := append(l.late(at), l.see(&wire.LocalWorkload{Name: "shop", Wanted: c.wanted, Replicas: c.replicas}, at)...)
 		if !slices.Equal(got, c.want) {

@@ -1,6 +1,7 @@
 package up
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/local/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/local/internal/notice"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -24,19 +26,24 @@ import (
 const (
 	// calmAfter is how long a supervisor must have lived for its death to be the first one.
 	calmAfter = 30 * time.Second
-	// endsWithin is how long the end may take before `up` leaves it to the supervisor.
+	// endsWithin is how long the end may take, beyond the grace periods, before `up` leaves it to the supervisor.
 	endsWithin = time.Minute
+	// processPrefix precedes the name of a manifest's process in the supervisor's events and log files.
+	processPrefix = "process-"
 )
 
 // session is one `slimfaas up`, from its first word to its last.
 type session struct {
-	app     *application
-	place   place
-	folder  string
-	environ []string
-	watch   bool
-	out     *printer
+	app      *application
+	place    place
+	folder   string
+	environ  []string
+	watch    bool
+	detached bool // it runs in the background, for `up -d`
+	out      *printer
+	ready    func() // called once the addresses are printed
 
+	logs   *logFollower
 	client *localapi.Client
 	here   wire.LocalJoined // how it is called in the stack
 	told   bool             // where the functions are
@@ -48,7 +55,9 @@ func (s *session) run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("encoding the application: %w", err)
 	}
-	brought := wire.LocalJoin{Folder: s.folder, Environ: s.environ, Parts: parts}
+	brought := wire.LocalJoin{Folder: s.folder, Environ: s.environ, Parts: parts, ExactNames: s.app.exactNames}
+	s.logs = newLogFollower(ctx, s.place.state)
+	defer s.logs.close()
 	var died, away time.Time
 	for {
 		if s.client, err = s.place.supervisor(ctx, s.environ); err != nil {
@@ -84,7 +93,6 @@ func (s *session) run(ctx context.Context) error {
 
 // join is one stay in a stack.
 func (s *session) join(ctx context.Context, brought wire.LocalJoin) error {
-	logs := sizes(filepath.Join(s.place.state, "logs"))
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -95,7 +103,8 @@ func (s *session) join(ctx context.Context, brought wire.LocalJoin) error {
 			s.here = line
 		case wire.LocalJoinedReady:
 			s.introduce()
-			work.Go(func() { s.show(ctx, logs) })
+			work.Go(func() { s.reportManifestEdits(ctx) })
+			work.Go(func() { s.show(ctx) })
 		}
 	})
 }
@@ -114,7 +123,7 @@ func (s *session) introduce() {
 		name, how := s.called(f.Name), s.app.found[f.Name]
 		names = append(names, name)
 		if name != f.Name {
-			s.out.say("another folder has a function %s: this one is %s", f.Name, name)
+			s.out.say("%s runs as %s: %s", f.Name, name, cmp.Or(s.here.Renamed[f.Name], "another folder has that name"))
 		}
 		starts := fmt.Sprintf("%s starts with `%s` (%s)", name, short(how.command), how.because)
 		if f.DebugURL != "" {
@@ -134,8 +143,17 @@ func (s *session) introduce() {
 		names = append(names, s.called(p.Name))
 		s.out.say("%s runs beside it: `%s`", p.Name, short(written(p.Command)))
 	}
+	s.out.say("dashboard: %s", cmp.Or(s.here.Dashboard, s.here.URL))
+	if s.supervisorIsOlder() {
+		s.out.say("warning: this folder joined a stack of an earlier release, which lets other web sites call your applications " +
+			"and may cut their shutdown short. To replace it, stop every `slimfaas up`, then start them again")
+	}
 	s.out.names(names)
+	s.ready()
 }
+
+// supervisorIsOlder reports whether the stack was started by an earlier release.
+func (s *session) supervisorIsOlder() bool { return s.here.Dashboard == "" }
 
 // called is a function's name in the stack.
 func (s *session) called(name string) string {
@@ -151,28 +169,23 @@ func hostURL(url, host string) string {
 	return scheme + "://" + host + rest[strings.LastIndexByte(rest, ':'):]
 }
 
-// show tells what the functions print, and when they sleep, wake and fail, until ctx ends.
-func (s *session) show(ctx context.Context, logs map[string]int64) {
+// show prints the applications' output, and when they sleep, wake and fail, until ctx ends.
+func (s *session) show(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
-	followed := map[string]bool{}
-	read := func(log, name string) {
-		if followed[log] {
-			return
-		}
-		followed[log] = true
-		path := logOf(s.place.state, log)
-		work.Go(func() { follow(ctx, path, logs[filepath.Base(path)], func(line string) { s.out.printed(name, line) }) })
+	s.showNotices()
+	processes := map[string]bool{}
+	for _, name := range s.here.Processes {
+		processes[processPrefix+name] = true
+		s.logs.add(processPrefix+name, func(line string) { s.out.printed(name, line) })
 	}
-	for _, p := range s.app.manifest.Processes {
-		name := s.here.Processes[p.Name]
-		read("process-"+name, name)
-	}
-	functions, now := map[string]*life{}, &running{}
+	functions, table := map[string]*life{}, newProcessTable()
 	for _, f := range s.app.manifest.Functions {
-		functions[s.called(f.Name)] = &life{restarts: now.restarts}
-		if s.watch && f.DebugURL == "" {
-			work.Go(func() { s.restartOnChange(ctx, f, now) })
+		functions[s.called(f.Name)] = &life{}
+	}
+	if s.watch {
+		for dir, targets := range s.watchTargets() {
+			work.Go(func() { s.restartOnChange(ctx, dir, targets, table) })
 		}
 	}
 	for ctx.Err() == nil { // a watcher that falls behind begins anew
@@ -182,12 +195,15 @@ func (s *session) show(ctx context.Context, logs map[string]int64) {
 					s.out.say("%s %s", name, word)
 				}
 			}
+			if e.Component != nil && processes[e.Component.Name] {
+				table.setProcess(e.Component)
+			}
 			if e.Workload == nil || functions[e.Workload.Name] == nil {
 				return true
 			}
-			now.set(e.Workload)
+			table.setFunction(e.Workload)
 			for _, r := range e.Workload.Replicas {
-				read(r.Name, e.Workload.Name)
+				s.logs.add(r.Name, func(line string) { s.out.printed(e.Workload.Name, line) })
 			}
 			for _, word := range functions[e.Workload.Name].see(e.Workload, time.Now()) {
 				s.out.say("%s %s", e.Workload.Name, word)
@@ -198,12 +214,31 @@ func (s *session) show(ctx context.Context, logs map[string]int64) {
 	}
 }
 
+// showNotices prints the supervisor's notices about this folder's functions, processes and jobs.
+func (s *session) showNotices() {
+	ours := map[notice.Owner]bool{}
+	for _, name := range s.here.Names {
+		ours[notice.Function(name)] = true
+	}
+	for _, name := range s.here.Processes {
+		ours[notice.Process(name)] = true
+	}
+	for _, name := range s.here.Jobs {
+		ours[notice.Job(name)] = true
+	}
+	s.logs.add(notice.LogName, func(line string) {
+		if ours[notice.OwnerOf(line)] && !s.app.warnedOf(line) {
+			s.out.say("%s", line)
+		}
+	})
+}
+
 // goodbye waits until nothing of this folder runs any more. A second Ctrl-C leaves that to the supervisor.
 func (s *session) goodbye() {
 	again := make(chan os.Signal, 1)
 	signal.Notify(again, os.Interrupt, syscall.SIGTERM)
 	defer signal.Stop(again)
-	ctx, cancel := context.WithTimeout(context.Background(), endsWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), endsWithin+s.app.totalGrace())
 	defer cancel()
 	go func() {
 		select {
@@ -241,7 +276,7 @@ func (s *session) isHere(status wire.LocalStatus) bool {
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
-		name := "process-" + s.here.Processes[p.Name]
+		name := processPrefix + s.here.Processes[p.Name]
 		if slices.ContainsFunc(status.Components, func(c wire.LocalComponent) bool { return c.Name == name && c.Alive }) {
 			return true
 		}

@@ -5,6 +5,7 @@ package up
 import (
 	"context"
 	"errors"
+	"os"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -23,3 +24,7 @@ func NewSupervisor([]string) *cobra.Command {
 func detached() *syscall.SysProcAttr { return nil }
 
 func lock(context.Context, string) (release func(), err error) { return nil, errSystem }
+
+func holdFile(*os.File) error { return errSystem }
+
+func holderOf(*os.File) (pid int, held bool) { return 0, false }

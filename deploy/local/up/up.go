@@ -4,19 +4,14 @@
 package up
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/deploy/local/command"
 	"github.com/slimfaas/slimfaas/deploy/local/internal/home"
-	"github.com/slimfaas/slimfaas/deploy/local/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/cli"
-	"github.com/slimfaas/slimfaas/shared/program"
 )
 
 const about = `Run the web application in this folder. It sleeps when nobody calls it, and its next call wakes it.
@@ -26,17 +21,20 @@ Several folders share one SlimFaas, and their applications can call one another.
 Nothing is written into the folder. Async calls that wait are kept, and go on when the folder comes up again.`
 
 const examples = `  slimfaas up                                 # what is in this folder
+  slimfaas up -d                              # in the background, until slimfaas down
   slimfaas up -- npm start
   slimfaas up --name shop -- python3 app.py`
 
 // options are the flags.
 type options struct {
-	files    []string
-	envFiles []string
-	name     string
-	save     bool
-	watch    bool
-	environ  []string
+	files      []string
+	envFiles   []string
+	name       string
+	save       bool
+	watch      bool
+	detach     bool
+	background bool // this is the process that --detach started
+	environ    []string
 }
 
 // New makes the command. environ has lines NAME=value.
@@ -52,7 +50,10 @@ func New(environ []string) *cobra.Command {
 	flags.StringArrayVar(&o.envFiles, "env-file", nil, "file of lines NAME=value for ${NAME} in the manifest; the environment counts more")
 	flags.StringVar(&o.name, "name", "", "name of the function (default: that of the folder)")
 	flags.BoolVar(&o.save, "save", false, "write what was found to slimfaas.local.yaml, to be changed there")
-	flags.BoolVar(&o.watch, "watch", false, "start a function again when its files change")
+	flags.BoolVar(&o.watch, "watch", false, "restart functions and processes when their files change")
+	flags.BoolVarP(&o.detach, "detach", "d", false, "run in the background; stop with slimfaas down")
+	flags.BoolVar(&o.background, backgroundFlag, false, "internal: write to the log of --detach")
+	flags.Lookup(backgroundFlag).Hidden = true
 	return c
 }
 
@@ -71,6 +72,13 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		}
 		fmt.Fprintln(c.OutOrStdout(), "wrote "+command.DefaultFile)
 	}
+	sessions, err := openRegistry(o.environ)
+	if err != nil {
+		return err
+	}
+	if o.detach {
+		return o.startDetached(c, args, sessions, home.Folder(a.manifest.Dir))
+	}
 	for _, p := range append(a.manifest.Warnings, a.manifest.Broken...) {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
 	}
@@ -78,79 +86,21 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	s := &session{app: a, place: p, folder: home.Folder(a.manifest.Dir), environ: o.environ, watch: o.watch, out: newPrinter(c.OutOrStdout())}
+	s := &session{
+		app: a, place: p, folder: home.Folder(a.manifest.Dir), environ: o.environ, watch: o.watch, detached: o.background,
+		out: newPrinter(c.OutOrStdout()), ready: func() {},
+	}
+	record := sessionRecord{Folder: s.folder, WorkingDir: home.Folder(folder)}
+	if o.background {
+		record.Log = sessions.logPath(s.folder)
+		s.out = newPrinter(&cappedLog{file: os.Stdout})
+	}
+	entry, err := sessions.register(record)
+	if err != nil { // a folder with its own state directory needs no writable home
+		fmt.Fprintf(c.ErrOrStderr(), "warning: `slimfaas down` will not find this folder: %v\n", err)
+		return s.run(c.Context())
+	}
+	defer entry.remove()
+	s.ready = entry.markReady
 	return s.run(c.Context())
-}
-
-// application is what runs.
-type application struct {
-	manifest *manifest.Manifest
-	text     []byte // of the manifest that was made up; nil: it was there
-	found    map[string]found
-}
-
-// found says how a function starts, and what said so.
-type found struct{ command, because string }
-
-func (o *options) application(folder string, args []string) (*application, error) {
-	if o.name != "" && !manifest.FunctionName(o.name) {
-		return nil, program.Misusef("%q cannot be the name of a function: take 3 to 63 of a-z, 0-9, _ and -", o.name)
-	}
-	_, err := os.Stat(filepath.Join(folder, command.DefaultFile))
-	if len(args) > 0 && len(o.files) > 0 {
-		return nil, program.Misusef("give a manifest or a command, not both")
-	}
-	if len(args) == 0 && (len(o.files) > 0 || !errors.Is(err, fs.ErrNotExist)) {
-		if o.save {
-			return nil, program.Misusef("--save writes what was found without a manifest, and there is one")
-		}
-		m, err := command.Read(o.files, o.envFiles, o.environ)
-		if err != nil {
-			return nil, err
-		}
-		a := &application{manifest: m, found: map[string]found{}}
-		for _, f := range m.Functions {
-			a.found[f.Name] = found{written(f.Command), filepath.Base(manifestFile(o.files))}
-		}
-		return a, o.rename(a)
-	}
-	return look(o.name, folder, args, o.environ)
-}
-
-func manifestFile(files []string) string {
-	if len(files) == 0 {
-		return command.DefaultFile
-	}
-	return files[0]
-}
-
-// rename gives the function the name that was asked for.
-func (o *options) rename(a *application) error {
-	if o.name == "" {
-		return nil
-	}
-	if len(a.manifest.Functions) != 1 {
-		return program.Misusef("--name is for one function, and here are %d: the manifest names them", len(a.manifest.Functions))
-	}
-	old := a.manifest.Functions[0].Name
-	parts := a.manifest.Parts()
-	parts.Rename(map[string]string{old: o.name}, nil, nil)
-	a.found[o.name] = a.found[old]
-	return nil
-}
-
-// save writes the manifest that was made up.
-func save(folder string, a *application) error {
-	file, err := os.OpenFile(filepath.Join(folder, command.DefaultFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644) //nolint:gosec // for all who share the folder
-	if errors.Is(err, fs.ErrExist) {
-		return program.Misusef("%s is there already: remove it first", command.DefaultFile)
-	}
-	if err != nil {
-		return fmt.Errorf("saving the manifest: %w", err)
-	}
-	_, err = file.Write(a.text)
-	if err = errors.Join(err, file.Close()); err != nil {
-		return fmt.Errorf("saving the manifest: %w", err)
-	}
-	return nil
 }

@@ -1,0 +1,110 @@
+package up
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"sync"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+const (
+	// backgroundFlag marks the process that `up -d` starts.
+	backgroundFlag = "background"
+	// maxDetachedLog is the size at which the log of a detached session starts over.
+	maxDetachedLog = 10 << 20
+)
+
+// startDetached runs `up` again in the background, and shows its output until it has printed its addresses.
+func (o *options) startDetached(c *cobra.Command, command []string, sessions registry, folder string) error {
+	self, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("finding this program: %w", err)
+	}
+	if err := sessions.create(); err != nil {
+		return fmt.Errorf("creating the log's directory: %w; XDG_STATE_HOME can name another place", err)
+	}
+	log, err := os.OpenFile(sessions.logPath(folder), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		return fmt.Errorf("opening the log: %w", err)
+	}
+	defer log.Close()
+	stopShowing := showLog(c.Context(), log.Name(), c.OutOrStdout())
+	child := exec.CommandContext(context.WithoutCancel(c.Context()), self, o.backgroundArgs(command)...) //nolint:gosec // this program
+	child.Env, child.Stdout, child.Stderr, child.SysProcAttr = o.environ, log, log, detached()
+	err = startAndAwaitReady(c.Context(), child, sessions)
+	stopShowing()
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(c.OutOrStdout(), "running in the background; `slimfaas down` stops it. Output: %s\n", log.Name())
+	return nil
+}
+
+// backgroundArgs returns the command line of the background process.
+func (o *options) backgroundArgs(command []string) []string {
+	args := []string{"up", "--" + backgroundFlag, "--name=" + o.name, fmt.Sprint("--watch=", o.watch)}
+	for _, file := range o.files {
+		args = append(args, "--file="+file)
+	}
+	for _, file := range o.envFiles {
+		args = append(args, "--env-file="+file)
+	}
+	return append(append(args, "--"), command...)
+}
+
+// startAndAwaitReady starts a session and waits until it is ready. If ctx ends first, it stops the session.
+func startAndAwaitReady(ctx context.Context, child *exec.Cmd, sessions registry) error {
+	if err := child.Start(); err != nil {
+		return fmt.Errorf("starting the background process: %w", err)
+	}
+	exited := make(chan struct{})
+	go func() { // lives no longer than this command
+		defer close(exited)
+		_ = child.Wait() // its output says why
+	}()
+	for !sessions.isReady(child.Process.Pid) {
+		if !notify.Pause(ctx, askAgain) {
+			_ = child.Process.Signal(syscall.SIGTERM) // fails only if it has exited
+			<-exited
+		}
+		select {
+		case <-exited:
+			return fmt.Errorf("the application was not started (%v)", child.ProcessState)
+		default:
+		}
+	}
+	return nil
+}
+
+// showLog copies the lines that are added to a log from now on. stop copies the rest and returns.
+func showLog(ctx context.Context, path string, to io.Writer) (stop func()) {
+	var offset int64
+	if info, err := os.Stat(path); err == nil {
+		offset = info.Size()
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var copying sync.WaitGroup
+	copying.Go(func() { follow(ctx, path, offset, func(line string) { fmt.Fprintln(to, line) }) })
+	return func() {
+		cancel()
+		copying.Wait()
+	}
+}
+
+// cappedLog appends to a file, and empties it when it has reached maxDetachedLog.
+// The applications' own logs, which `slimfaas logs` reads, are rotated separately.
+type cappedLog struct{ file *os.File }
+
+func (l *cappedLog) Write(text []byte) (int, error) {
+	if info, err := l.file.Stat(); err == nil && info.Size() >= maxDetachedLog {
+		_ = l.file.Truncate(0) // on failure the log only grows
+	}
+	return l.file.Write(text)
+}
