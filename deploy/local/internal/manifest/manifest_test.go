@@ -141,7 +141,7 @@ func TestEveryMistakeIsNamedWithItsLine(t *testing.T) {
 		{"four nodes", "cluster: {nodes: 4}\n", "4 is refused"},
 		{"seven nodes", "cluster: {nodes: 7}\n", "must be a whole number 1–5"},
 		{"schema", "schemaVersion: 2\n", "schemaVersion: must be 1"},
-		{"name", "name: \"a b\"\n", "name: must match"},
+		{"name", "name: \"a b\"\n", "name: must have 1 to 63 letters"},
 		{"log level", "cluster: {nodeLogLevel: loud}\n", "nodeLogLevel: must be one of"},
 		{"mode", "state: {mode: maybe}\n", "state.mode: must be persistent or ephemeral"},
 		{"port", "cluster: {entrypointPort: 70000}\n", "entrypointPort: must be a whole number 1–65535"},
@@ -152,8 +152,8 @@ func TestEveryMistakeIsNamedWithItsLine(t *testing.T) {
 		{"raft over an entry", "cluster: {raftPortBase: 30020}\n", "port 30021 for Raft of queue-1 is already that of edge-0"},
 		{"process over an entry", "processes: {web: {command: [x], port: 30021}}\n", "port 30021 for process web is already that of edge-0"},
 		{"not enough ports", "processPorts: {from: 5000, to: 5001}\nfunctions: {hello: {command: [x], annotations: {SlimFaas/Function: \"true\", SlimFaas/ReplicasAtStart: \"3\"}}}\n", "2 ports (5000–5001) are not enough: the functions at their largest and the processes need 3"},
-		{"function name", "functions: {Hello: {command: [x], annotations: {SlimFaas/Function: \"true\"}}}\n", "functions.Hello: a function's name must match"},
-		{"short name", "functions: {ab: {command: [x], annotations: {SlimFaas/Function: \"true\"}}}\n", "functions.ab: a function's name must match"},
+		{"function name", "functions: {Hello: {command: [x], annotations: {SlimFaas/Function: \"true\"}}}\n", "functions.Hello: a function's name must have 1 to 63 lowercase letters"},
+		{"hyphen at the end", "functions: {ab-: {command: [x], annotations: {SlimFaas/Function: \"true\"}}}\n", "no hyphen at the start or end"},
 		{"not clearly a function", "functions: {hello: {command: [x], annotations: {SlimFaas/Function: perhaps}}}\n", `must be "true", found "perhaps"`},
 		{"a function in other capitals", "functions: {hello: {command: [x], annotations: {slimfaas/function: \"true\"}}}\n", "slimfaas/function has to be written SlimFaas/Function"},
 		{"no command", "functions: {hello: {annotations: {SlimFaas/Function: \"true\"}}}\n", "functions.hello: command is missing"},
@@ -254,8 +254,8 @@ func TestAWrongJobIsAProblemOfThatJobAlone(t *testing.T) {
 		runs          bool
 		want          string
 	}{
-		{"a-name-of-more-than-thirty-letters", "", false, "3 to 30 of a-z"},
-		{"Capital", "", false, "3 to 30 of a-z"},
+		{"a-name-of-more-than-thirty-letters", "", false, "3 to 30 lowercase letters"},
+		{"Capital", "", false, "3 to 30 lowercase letters"},
 		{"retries", "backoffLimit: 1000", true, "backoffLimit: must be a whole number 0–100"},
 		{"for-long", "ttlSecondsAfterFinished: 99999999999", true, "ttlSecondsAfterFinished"},
 		{"again", "restartPolicy: Always", true, "restartPolicy: must be Never"},

@@ -203,7 +203,7 @@ func (l *loader) mapping(n *node, y *yaml.Node, s *shape, key string, depth int)
 		if inner == nil {
 			var known bool
 			if name, inner, known = s.field(written.Value); !known {
-				l.fail(written.Line, join(key, written.Value), "unknown key; known here: %s%s", strings.Join(s.names(), ", "), nearest(written.Value, s.names()))
+				l.fail(written.Line, join(key, written.Value), "unknown key; known here: %s%s", strings.Join(s.names(), ", "), s.hint(written.Value))
 				continue
 			}
 		}

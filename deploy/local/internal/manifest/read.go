@@ -25,9 +25,12 @@ const (
 	maxSeconds        = 24 * 60 * 60
 )
 
+// FunctionNameRule describes the valid names of functions, for error messages.
+const FunctionNameRule = "1 to 63 lowercase letters, digits, hyphens and underscores, with no hyphen at the start or end"
+
 var (
 	stackName    = regexp.MustCompile(`^[A-Za-z0-9._-]{1,63}$`)
-	functionName = regexp.MustCompile(`^[a-z0-9_-]{3,63}$`)
+	functionName = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
 	processName  = regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,62}$`)
 
 	// logLevels maps .NET's names to ours.
@@ -101,7 +104,7 @@ func (r *reader) manifest(tree *node, dir string) *Manifest {
 		r.fail(v, "schemaVersion", "must be 1, found %s", v.show())
 	}
 	if !stackName.MatchString(m.Name) {
-		r.fail(tree.get("name"), "name", "must match %s, found %s", stackName, tree.get("name").show())
+		r.fail(tree.get("name"), "name", "must have 1 to 63 letters, digits, dots, hyphens and underscores, found %s", tree.get("name").show())
 	}
 	r.cluster(m, tree.get("cluster"))
 	ports := tree.get("processPorts")
@@ -188,7 +191,7 @@ func (r *reader) function(m *Manifest, f field) {
 	key, n := "functions."+f.key, f.value
 	out := Function{Name: f.key}
 	if !functionName.MatchString(f.key) || !function.ValidName(f.key) {
-		r.fail(n, key, "a function's name must match %s and start and end with a letter, a digit or _", functionName)
+		r.fail(n, key, "a function's name must have %s", FunctionNameRule)
 	}
 	out.Annotations = r.pairs(n.get("annotations"), key+".annotations")
 	if given := n.get("annotations").get(function.AnnotationFunction); given != nil && !function.IsFunction(out.Annotations) {
@@ -266,7 +269,7 @@ func (r *reader) readJob(m *Manifest, f field) (out Job, runs bool) {
 	out = Job{Name: f.key, Dir: r.dir(m, n.get("workingDirectory"))}
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
 	if _, err := job.ParseName(f.key); err != nil || strings.ToLower(f.key) != f.key {
-		r.fail(n, key, "a job's name must have 3 to 30 of a-z, 0-9, _ and -")
+		r.fail(n, key, "a job's name must have 3 to 30 lowercase letters, digits, hyphens and underscores")
 	}
 	if out.Command = r.command(n.get("command"), key+".command"); len(out.Command) == 0 {
 		r.fail(n, key, "command is missing")
@@ -310,7 +313,7 @@ func (r *reader) process(m *Manifest, f field) {
 	key, n := "processes."+f.key, f.value
 	out := Process{Name: f.key, Restart: RestartAlways}
 	if !processName.MatchString(f.key) {
-		r.fail(n, key, "a process's name must match %s", processName)
+		r.fail(n, key, "a process's name must have 1 to 63 lowercase letters, digits, dots, hyphens and underscores, and start with a letter or digit")
 	}
 	if out.Command = r.command(n.get("command"), key+".command"); len(out.Command) == 0 {
 		r.fail(n, key, "command is missing")

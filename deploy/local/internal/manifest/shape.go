@@ -11,7 +11,8 @@ type shape struct {
 	kind   kind
 	fields map[string]*shape
 	each   *shape
-	orText bool // one text is right, too
+	orText bool              // one text is right, too
+	hints  map[string]string // for unknown keys; see keyHints
 }
 
 // field finds a key of ours without regard to case.
@@ -35,6 +36,11 @@ func (s *shape) names() []string {
 
 func object(fields map[string]*shape) *shape { return &shape{kind: mapping, fields: fields} }
 func each(inner *shape) *shape               { return &shape{kind: mapping, each: inner} }
+
+func (s *shape) withHints(hints map[string]string) *shape {
+	s.hints = hints
+	return s
+}
 
 var (
 	text  = &shape{kind: scalar}
@@ -60,17 +66,17 @@ var root = object(map[string]*shape{
 			"successThreshold": text, "periodSeconds": text, "timeoutSeconds": text, "startupTimeoutSeconds": text,
 		}),
 		"shutdown": object(map[string]*shape{"path": text, "timeoutSeconds": text}),
-	})),
+	}).withHints(functionHints)),
 	"jobs": each(object(map[string]*shape{
 		"command": texts, "workingDirectory": text, "annotations": words,
 		"environment": words, "environmentFile": text,
 		"ttlSecondsAfterFinished": text, "backoffLimit": text, "restartPolicy": text,
 		"shutdown":  object(map[string]*shape{"timeoutSeconds": text}),
 		"resources": object(map[string]*shape{"requests": words, "limits": words}),
-	})),
+	}).withHints(jobHints)),
 	"processes": each(object(map[string]*shape{
 		"command": texts, "workingDirectory": text, "environment": words, "environmentFile": text,
 		"port": text, "restartPolicy": text,
 		"shutdown": object(map[string]*shape{"timeoutSeconds": text}),
-	})),
-})
+	}).withHints(processHints)),
+}).withHints(rootHints)

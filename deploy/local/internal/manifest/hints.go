@@ -1,0 +1,102 @@
+package manifest
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/job"
+)
+
+// keyHints explains what to write instead of keys that users know from Compose, Kubernetes, PM2 and the like. Each map
+// key is a space-separated list of such guesses, in the form that normalizeKey returns.
+type keyHints map[string]string
+
+var (
+	commandHints = keyHints{
+		"cwd dir directory workdir workingdir path folder root context": "use workingDirectory",
+		"env envs envvars environments vars variables":                  "use environment",
+		"envfile envfiles dotenv environmentfiles":                      "use environmentFile",
+		"cmd run start script exec entrypoint":                          "use command",
+		"args arguments":                                                "put the arguments into command",
+		"labels":                                                        "use annotations",
+		"image build volumes container":                                 "a manifest runs commands on this machine; for containers, see docs/compose.md",
+		"stopgraceperiod graceperiod terminationgraceperiodseconds killtimeout stoptimeout shutdowntimeout": "use shutdown: {timeoutSeconds: 30}",
+	}
+
+	functionHints = indexHints(commandHints, keyHints{
+		"port ports containerport expose listen": "no port is needed: the command gets one in $PORT and {port}, and a port of its own is detected; " +
+			"to choose among several, " + annotationHint(function.AnnotationPort, "8080"),
+		"dependson depends dependencies needs requires after links": annotationHint(function.AnnotationDependsOn, "db,cache"),
+		"idletimeout idletimeoutseconds idle idletime sleep sleepafter scaledownafter cooldownperiod": annotationHint(
+			function.AnnotationTimeoutSecondBeforeSetReplicasMin, "300"),
+		"timeout timeoutseconds": "use health.startupTimeoutSeconds for the start or shutdown.timeoutSeconds for the stop; for the idle timeout, " +
+			annotationHint(function.AnnotationTimeoutSecondBeforeSetReplicasMin, "300"),
+		"replicas instances": annotationHint(function.AnnotationReplicasAtStart, "2"),
+		"minreplicas replicasmin mininstances minscale alwayson": annotationHint(function.AnnotationReplicasMin, "1"),
+		"maxreplicas replicasmax maxinstances maxscale scale":    "use the annotation " + function.AnnotationScale + ", see docs/scaling.md",
+		"host hosts hostname domain domains":                     annotationHint(function.AnnotationHost, "app.example.com"),
+		"visibility private public":                              annotationHint(function.AnnotationDefaultVisibility, "Private"),
+		"healthcheck healthpath readiness readinessprobe probe":  "use health: {path: /health} or health: {tcp: true}",
+		"startuptimeout startuptimeoutseconds starttimeout":      "use health: {startupTimeoutSeconds: 120}",
+		"restart restartpolicy":                                  "a function that crashes is always restarted; only processes have a restartPolicy",
+		"schedule schedules cron":                                "use the annotation " + function.AnnotationSchedule + " to wake it on a schedule, or make it a job",
+	})
+
+	jobHints = indexHints(commandHints, keyHints{
+		"dependson depends dependencies needs requires after": annotationHint(job.AnnotationDependsOn, "db,cache"),
+		"schedule schedules cron":                             "use the annotation " + job.AnnotationSchedules,
+		"timeout timeoutseconds activedeadlineseconds":        annotationHint(job.AnnotationActiveDeadline, "600"),
+		"parallelism concurrency":                             annotationHint(job.AnnotationNumberParallelJob, "2"),
+		"retries maxretries attempts restart":                 "use backoffLimit",
+	})
+
+	processHints = indexHints(commandHints, keyHints{
+		"ports":   "use port",
+		"restart": "use restartPolicy",
+		"annotations labels dependson depends idletimeout health healthcheck replicas": "a process runs all the time, without dependencies or " +
+			"health checks; move it to functions for those",
+	})
+
+	rootHints = indexHints(keyHints{
+		"services apps applications servers": "use functions, or processes for programs that never sleep",
+		"workers daemons":                    "use processes",
+		"tasks cron cronjobs":                "use jobs",
+		"version apiversion":                 "use schemaVersion",
+		"port":                               "use cluster: {entrypointPort: 30021}",
+		"command env environment envfile environmentfile annotations": "it belongs to an entry of functions, jobs or processes",
+	})
+)
+
+func annotationHint(name, example string) string {
+	return fmt.Sprintf("use annotations: {%s: %q}", name, example)
+}
+
+// indexHints maps each single guess to its hint. Later tables take precedence.
+func indexHints(tables ...keyHints) map[string]string {
+	all := map[string]string{}
+	for _, hints := range tables {
+		for guesses, hint := range hints {
+			for guess := range strings.FieldsSeq(guesses) {
+				all[guess] = hint
+			}
+		}
+	}
+	return all
+}
+
+// normalizeKey makes depends_on, depends-on and dependsOn equal.
+func normalizeKey(key string) string {
+	return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(key))
+}
+
+// hint suggests a replacement for an unknown key, in parentheses. It is empty if there is no suggestion.
+func (s *shape) hint(key string) string {
+	if hint, ok := s.hints[normalizeKey(key)]; ok {
+		return " (" + hint + ")"
+	}
+	if _, ok := s.fields["annotations"]; ok && strings.HasPrefix(strings.ToLower(key), "slimfaas/") {
+		return " (move it under annotations)"
+	}
+	return nearest(key, s.names())
+}

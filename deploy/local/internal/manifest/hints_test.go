@@ -1,0 +1,71 @@
+package manifest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestGuessedKeysGetAHint(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ section, key, want string }{
+		{"functions", "port", "$PORT"},
+		{"functions", "cwd", "(use workingDirectory)"},
+		{"functions", "env", "(use environment)"},
+		{"functions", "env_file", "(use environmentFile)"},
+		{"functions", "dependsOn", "SlimFaas/DependsOn"},
+		{"functions", "depends_on", "SlimFaas/DependsOn"},
+		{"functions", "idle-timeout", "SlimFaas/TimeoutSecondBeforeSetReplicasMin"},
+		{"functions", "image", "docs/compose.md"},
+		{"functions", "SlimFaas/ReplicasMin", "under annotations"},
+		{"jobs", "cron", "SlimFaas/Schedules"},
+		{"jobs", "stop_grace_period", "shutdown: {timeoutSeconds"},
+		{"processes", "restart", "(use restartPolicy)"},
+		{"processes", "labels", "move it to functions"},
+	} {
+		_, err := ReadText("m.yaml", fmt.Appendf(nil, "%s: {app: {command: x, %s: y}}", c.section, c.key), nil)
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s in %s: %v, want a hint with %q", c.key, c.section, err, c.want)
+		}
+	}
+	_, err := ReadText("m.yaml", []byte("services: {}"), nil)
+	if err == nil || !strings.Contains(err.Error(), "use functions") {
+		t.Errorf("services: %v", err)
+	}
+}
+
+// TestHintedExamplesAreValid pastes each example of a hint into a manifest.
+func TestHintedExamplesAreValid(t *testing.T) {
+	t.Parallel()
+	for section, hints := range map[string]map[string]string{"functions": functionHints, "jobs": jobHints, "processes": processHints} {
+		for _, hint := range hints {
+			end := strings.Index(hint, "}")
+			start := strings.LastIndex(hint[:end+1], "use ")
+			if start < 0 {
+				continue
+			}
+			example := hint[start+len("use ") : end+1]
+			m, err := ReadText("m.yaml", fmt.Appendf(nil, "%s: {app: {command: x, %s}}", section, example), nil)
+			if err != nil || len(m.Broken) > 0 {
+				t.Errorf("%s in %s: %v, %+v", example, section, err, m)
+			}
+		}
+	}
+}
+
+func TestShortNames(t *testing.T) {
+	t.Parallel()
+	m, err := ReadText("m.yaml", []byte(`
+functions:
+  db: {command: x}
+  a: {command: x, annotations: {SlimFaas/DependsOn: db}}
+processes:
+  q: {command: x}
+`), nil)
+	if err != nil || len(m.Broken) > 0 {
+		t.Fatalf("%v, %+v", err, m)
+	}
+	if hosts := m.Functions[0].WithHost().Spec.Hosts; len(hosts) != 1 || hosts[0] != "db.localhost" {
+		t.Errorf("hosts of db: %q", hosts)
+	}
+}
