@@ -2,7 +2,6 @@
 package detect
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -38,6 +37,7 @@ type plan struct {
 // looks are the ways to find out how an application starts. The first one that finds something counts.
 var looks = []func(folder) (*way, error){
 	script, django, python, ruby, php, program, site,
+	detectHugo, detectCargo, detectMaven, detectGradle, detectDotnet, detectAssetScript,
 }
 
 // Look says how the application in dir starts. argv is what stood behind `--`; nil: look for it. environ has lines
@@ -71,28 +71,9 @@ func LookAs(name, dir string, argv, environ []string) (Application, error) {
 		}
 	}
 	if p.web == nil {
-		return Application{}, errors.New(
-			"nothing in " + dir + " says how a web application starts. Say it, as in `slimfaas up -- npm start`. " +
-				"Or add one of these: " + strings.Join(known, ", "),
-		)
+		return Application{}, f.notFoundError()
 	}
 	return f.application(p)
-}
-
-// known is what the error names when nothing fits.
-var known = []string{
-	"slimfaas.local.yaml",
-	"Procfile (with `web:`)",
-	"package.json (with a script `start` or `dev`)",
-	"manage.py (Django)",
-	"app.py or main.py (Flask, FastAPI)",
-	"bin/rails",
-	"config.ru",
-	"app.rb (Sinatra)",
-	"artisan",
-	"index.php",
-	"go.mod",
-	"index.html",
 }
 
 // given is the command line that a person gave. One word with blanks in it is a line for the shell, as in `up -- "npm

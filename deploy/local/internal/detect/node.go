@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
+	"regexp"
 	"strings"
 )
 
@@ -20,8 +22,14 @@ type packageJSON struct {
 	DevDependencies map[string]any
 }
 
-// script starts what package.json says: its script `start` or `dev`, else its main file.
-func script(f folder) (*way, error) {
+// script starts what package.json says: its script `start` or `dev`, else its main file. A script that only builds
+// assets belongs to an application in another language, which the other detectors find.
+func script(f folder) (*way, error) { return f.nodeApplication(true) }
+
+// detectAssetScript is the last resort: without any other application, a plugin of the asset tool may serve the site.
+func detectAssetScript(f folder) (*way, error) { return f.nodeApplication(false) }
+
+func (f folder) nodeApplication(skipAssetScripts bool) (*way, error) {
 	const name = "package.json"
 	text := f.read(name)
 	if text == "" {
@@ -31,18 +39,25 @@ func script(f folder) (*way, error) {
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
 		return nil, fmt.Errorf("reading %s: %s%w", name, lineOf(err, text), err)
 	}
+	usable := func(script string) bool {
+		return word(p.Scripts[script]) != "" && (!skipAssetScripts || !p.onlyBuildsAssets(script))
+	}
 	manager := f.manager(p)
 	w := &way{because: name}
 	switch {
-	case word(p.Scripts["start"]) != "":
+	case usable("start") && usable("dev") && f.startLacksBuild(p):
+		w.command, w.because = []string{manager, "run", "dev"}, name+", no production build"
+	case usable("start"):
 		w.command = map[string][]string{"bun": {"bun", "run", "start"}}[manager]
 		if w.command == nil {
 			w.command = []string{manager, "start"}
 		}
 	case f.has("artisan") || f.has("bin/rails") || f.has("manage.py"):
 		return nil, nil // `dev` makes the styles and scripts of another application
-	case word(p.Scripts["dev"]) != "":
+	case usable("dev"):
 		w.command = []string{manager, "run", "dev"}
+	case word(p.Scripts["start"])+word(p.Scripts["dev"]) != "":
+		return nil, nil // only assets
 	default:
 		file := f.mainFile(p)
 		if file == "" {
@@ -91,11 +106,27 @@ func (f folder) manager(p packageJSON) string {
 // mainFile is what people start by hand when no script does.
 func (f folder) mainFile(p packageJSON) string {
 	for _, name := range []string{cmp.Or(word(p.Main), "index.js"), "server.js", "app.js", "index.js"} {
-		if filepath.IsLocal(name) && f.has(name) {
+		if filepath.IsLocal(name) && f.has(name) && !f.isBrowserScript(name) {
 			return filepath.ToSlash(filepath.Clean(name))
 		}
 	}
 	return ""
+}
+
+var (
+	scriptTag  = regexp.MustCompile(`(?i)<script\b[^>]*\ssrc\s*=\s*["']?([^"'\s>?#]+)`)
+	serverCode = regexp.MustCompile(`\.listen\(|createServer\(|\bserve\(|["'](?:express|fastify|koa|(?:node:)?https?)["']`)
+)
+
+// isBrowserScript reports whether index.html loads the file. A server may share its name with a script that it serves
+// from another folder, so a file that looks like a server is none.
+func (f folder) isBrowserScript(name string) bool {
+	for _, tag := range scriptTag.FindAllStringSubmatch(f.read("index.html"), -1) {
+		if path.Join("/", tag[1]) == path.Join("/", name) {
+			return !serverCode.MatchString(f.read(name))
+		}
+	}
+	return false
 }
 
 // modules says whether Node would find libraries: here or in a folder above, where workspaces have them.

@@ -18,12 +18,15 @@ var pieces = []string{
 	`","scripts":{"start":"`, `"dev":"`, `"}}`, "{", "}", "[", "]", `"main":"../x"`,
 	`"dependencies":{"react-scripts":"1"}`, flaskHello, fastapiHello, djangoManage, goMain, "package main",
 	"require 'sinatra'", "if __name__ == '__main__':\n app.run()",
+	"next start", "npm run start", "run-p *", "tailwindcss", `"workspaces":["`, "../", "[package]\nname='a'\n", "[[bin]]\nname='",
+	"members=['", "spring-boot-maven-plugin", "'application'", `"Microsoft.NET.Sdk.Web"`,
 }
 
 var fileNames = []string{
 	"Procfile", ".env", "package.json", "manage.py", "app.py", "main.py", "wsgi.py", "x y.py", "config.ru",
 	"app.rb", "index.php", "artisan", "go.mod", "main.go", "cmd/a/a.go", "index.html", "yarn.lock", "node_modules/",
-	"bin/rails", venv, ".venv/bin/activate", "Gemfile", "app.js", "it's.rb",
+	"bin/rails", venv, ".venv/bin/activate", "Gemfile", "app.js", "it's.rb", "Cargo.toml", "src/main.rs", "pom.xml", "build.gradle", "a.csproj",
+	"hugo.toml",
 }
 
 // TestNoFolderBreaksIt: whatever lies in a folder, Look answers or says what is wrong, and the local stack takes what
@@ -37,7 +40,7 @@ func TestNoFolderBreaksIt(t *testing.T) {
 	t.Logf("SEED=%d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
 	environ, answered := machine(t, "npm", "python3", "go"), 0
-	for range 400 {
+	for range 500 {
 		dir, content := t.TempDir(), files{}
 		for range 1 + r.IntN(3) {
 			var b strings.Builder

@@ -7,9 +7,15 @@ import (
 	"strings"
 )
 
+// hasActiveEnvironment reports whether the user has activated a Python environment. Conda activates base in every
+// shell by default, so base is not a choice.
+func (f folder) hasActiveEnvironment() bool {
+	return f.variable("VIRTUAL_ENV") != "" || f.variable("CONDA_PREFIX") != "" && f.variable("CONDA_DEFAULT_ENV") != "base"
+}
+
 // virtualenv is the folder's own virtual environment, unless one is active.
 func (f folder) virtualenv() string {
-	if f.variable("VIRTUAL_ENV") != "" || f.variable("CONDA_PREFIX") != "" {
+	if f.hasActiveEnvironment() {
 		return ""
 	}
 	for _, dir := range []string{".venv", "venv"} {
@@ -28,15 +34,20 @@ func (f folder) activated(command string) string {
 	return command
 }
 
-// interpreter is the Python that the application has its libraries in.
-func (f folder) interpreter() string {
+// interpreter returns the command for the Python that has the application's libraries.
+func (f folder) interpreter() []string {
 	if env := f.virtualenv(); env != "" {
-		return env + "/bin/python"
+		return []string{env + "/bin/python"}
+	}
+	for _, tool := range []struct{ name, lockFile string }{{"uv", "uv.lock"}, {"poetry", "poetry.lock"}, {"pipenv", "Pipfile.lock"}} {
+		if f.has(tool.lockFile) && f.installed(tool.name) && !f.hasActiveEnvironment() {
+			return []string{tool.name, "run", "python"}
+		}
 	}
 	if f.variable("VIRTUAL_ENV") == "" && f.installed("python3") || !f.installed("python") {
-		return "python3"
+		return []string{"python3"}
 	}
-	return "python"
+	return []string{"python"}
 }
 
 // django starts Django's own server, without the second process that looks for changed files.
@@ -45,7 +56,7 @@ func django(f folder) (*way, error) {
 		return nil, nil
 	}
 	return &way{
-		command: []string{f.interpreter(), "manage.py", "runserver", "--noreload", "{port}"},
+		command: append(f.interpreter(), "manage.py", "runserver", "--noreload", "{port}"),
 		because: "manage.py, Django",
 	}, nil
 }
@@ -106,7 +117,7 @@ func python(f folder) (*way, error) {
 	}
 	if len(names) > 1 {
 		return nil, fmt.Errorf("%s are web applications: say which one to start, as in `slimfaas up -- %s %s`",
-			strings.Join(names, " and "), f.interpreter(), names[0])
+			strings.Join(names, " and "), strings.Join(f.interpreter(), " "), names[0])
 	}
 	return found, nil
 }
@@ -140,7 +151,7 @@ func (f folder) pythonFile(name string) *way {
 		default:
 			continue
 		}
-		return &way{command: append([]string{f.interpreter()}, words...), because: name + ", " + framework.name}
+		return &way{command: append(f.interpreter(), words...), because: name + ", " + framework.name}
 	}
 	return nil
 }

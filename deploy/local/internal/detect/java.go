@@ -1,0 +1,130 @@
+package detect
+
+import (
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+)
+
+// jvmFrameworks lists how Maven and Gradle start an application, by what the build file mentions. The first match wins.
+var jvmFrameworks = []struct {
+	name         string
+	maven        *regexp.Regexp
+	mavenArgs    []string
+	gradle       *regexp.Regexp
+	gradleArgs   []string
+	portVariable string // empty: the supervisor detects the port
+}{
+	{
+		"Quarkus",
+		regexp.MustCompile(`quarkus-maven-plugin`), append([]string{"quarkus:dev"}, quarkusFlags...),
+		regexp.MustCompile(`io\.quarkus|plugins\.quarkus`), append([]string{"quarkusDev"}, quarkusFlags...),
+		"QUARKUS_HTTP_PORT",
+	},
+	{
+		"Micronaut",
+		regexp.MustCompile(`micronaut-maven-plugin`), []string{"mn:run"},
+		regexp.MustCompile(`io\.micronaut\.(?:minimal\.)?application|plugins\.micronaut`), []string{"run"},
+		"MICRONAUT_SERVER_PORT",
+	},
+	{
+		"Spring Boot",
+		regexp.MustCompile(`spring-boot-(?:maven-plugin|starter-parent)`), []string{"spring-boot:run"},
+		regexp.MustCompile(`["']org\.springframework\.boot["']|plugins\.spring.?(?:framework.?)?[bB]oot`), []string{"bootRun"},
+		"SERVER_PORT",
+	},
+	{
+		"a main class",
+		regexp.MustCompile(`(?s)exec-maven-plugin.*<mainClass>|<exec\.mainClass>`), []string{"compile", "exec:java"},
+		regexp.MustCompile(`(?m)["']application["']|(?:^|[{;])\s*application\s*(?:$|[{};])|io\.ktor\.plugin|plugins\.ktor`), []string{"run"},
+		"",
+	},
+}
+
+// quarkusFlags turn off the debugger's port, the interactive console and the prompt about analytics.
+var quarkusFlags = []string{"-Ddebug=false", "-Dquarkus.console.enabled=false", "-Dquarkus.analytics.disabled=true"}
+
+var (
+	xmlComment     = regexp.MustCompile(`(?s)<!--.*?-->`)
+	mavenParent    = regexp.MustCompile(`<packaging>\s*pom\s*</packaging>`)
+	gradleInactive = regexp.MustCompile(`(?m)^\s*//.*$|^.*apply\W+false.*$`)
+	gradleFiles    = []string{"build.gradle", "build.gradle.kts"}
+)
+
+// detectMaven starts the application of a Maven project with a single module.
+func detectMaven(f folder) (*way, error) {
+	pom := xmlComment.ReplaceAllString(f.read("pom.xml"), "")
+	if mavenParent.MatchString(pom) {
+		return nil, nil
+	}
+	for _, framework := range jvmFrameworks {
+		if framework.maven.MatchString(pom) {
+			return &way{
+				command:     slices.Concat(f.wrapperOr("mvnw", "mvn"), framework.mavenArgs),
+				environment: portEnvironment(framework.portVariable),
+				because:     "pom.xml, " + framework.name,
+			}, nil
+		}
+	}
+	return nil, nil
+}
+
+// detectGradle starts the application of a Gradle project, or of its only subproject that has one.
+func detectGradle(f folder) (*way, error) {
+	if w := f.gradleApplication("."); w != nil {
+		return w, nil
+	}
+	if !f.has("settings.gradle") && !f.has("settings.gradle.kts") {
+		return nil, nil
+	}
+	var found []*way
+	for _, dir := range f.folders(".") {
+		if w := f.gradleApplication(dir); w != nil {
+			found = append(found, w)
+		}
+	}
+	if len(found) != 1 {
+		return nil, nil
+	}
+	return found[0], nil
+}
+
+func (f folder) gradleApplication(dir string) *way {
+	for _, name := range gradleFiles {
+		name = path.Join(dir, name)
+		script := gradleInactive.ReplaceAllString(f.read(name), "")
+		for _, framework := range jvmFrameworks {
+			if !framework.gradle.MatchString(script) {
+				continue
+			}
+			// A shared daemon would run the application outside the function's processes, where it could not be stopped.
+			return &way{
+				command:     slices.Concat(f.wrapperOr("gradlew", "gradle"), []string{"--no-daemon"}, framework.gradleArgs),
+				environment: portEnvironment(framework.portVariable),
+				because:     name + ", " + framework.name,
+			}
+		}
+	}
+	return nil
+}
+
+// wrapperOr returns the command for the project's wrapper script if it has one, and the installed tool otherwise.
+func (f folder) wrapperOr(wrapper, tool string) []string {
+	info, err := os.Stat(filepath.Join(f.dir, wrapper))
+	switch {
+	case err != nil || !info.Mode().IsRegular():
+		return []string{tool}
+	case info.Mode()&0o100 == 0: // a ZIP file or a commit from Windows loses the executable bit
+		return []string{"sh", wrapper}
+	}
+	return []string{"./" + wrapper}
+}
+
+func portEnvironment(variable string) map[string]string {
+	if variable == "" {
+		return nil
+	}
+	return map[string]string{variable: "{port}"}
+}

@@ -1,0 +1,241 @@
+package detect
+
+import (
+	"encoding/json"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// scripts returns a folder with a package.json that has the given pairs of script name and command.
+func scripts(pairs ...string) files {
+	all := map[string]string{}
+	for i := 0; i < len(pairs); i += 2 {
+		all[pairs[i]] = pairs[i+1]
+	}
+	text, _ := json.Marshal(map[string]any{"scripts": all})
+	return files{"package.json": string(text)}
+}
+
+// with returns a copy with the given pairs of file name and content added.
+func (all files) with(pairs ...string) files {
+	all = maps.Clone(all)
+	for i := 0; i < len(pairs); i += 2 {
+		all[pairs[i]] = pairs[i+1]
+	}
+	return all
+}
+
+type commandCase struct {
+	files files
+	want  string
+}
+
+func checkCommands(t *testing.T, environ []string, cases map[string]commandCase) {
+	t.Helper()
+	for name, c := range cases {
+		dir := t.TempDir()
+		c.files.write(t, dir)
+		a, err := Look(dir, nil, environ)
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+			continue
+		}
+		runs(t, dir, a)
+		if got := a.Found[0].Command; got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestDevRunsWhenStartLacksItsBuild(t *testing.T) {
+	t.Parallel()
+	const dev, start = "npm run dev", "npm start"
+	next := func(start string, more ...string) files {
+		return scripts(append([]string{"dev", "next dev", "build", "next build", "start", start}, more...)...)
+	}
+	router := scripts("dev", "react-router dev", "build", "react-router build", "start", "react-router-serve ./build/server/index.js")
+	custom := scripts("dev", "cross-env NODE_ENV=development node server.js", "build", "react-router build", "start", "node server.js").
+		with("server.js", `const BUILD_PATH = "./build/server/index.js"`)
+	nuxt := scripts("dev", "nuxt dev", "build", "nuxt build", "start", "node .output/server/index.mjs")
+	preview := scripts("dev", "vite", "start", "vite preview")
+	checkCommands(t, machine(t, "npm"), map[string]commandCase{
+		"new Next.js":          {next("next start"), dev},
+		"after next dev":       {next("next start").with(".next/dev/trace", "", ".next/build-manifest.json", ""), dev},
+		"built Next.js":        {next("next start").with(".next/BUILD_ID", "x"), start},
+		"flags and variables":  {next("cross-env A=1 next start -p ${PORT:-3000}"), dev},
+		"after a migration":    {next("prisma migrate deploy && next start"), dev},
+		"through a script":     {next("npm run serve", "serve", "next start"), dev},
+		"start builds":         {next("next build && next start"), start},
+		"prestart builds":      {next("next start", "prestart", "npm run build"), start},
+		"start runs dev":       {next("next dev"), start},
+		"no dev script":        {scripts("start", "next start"), start},
+		"built in a subfolder": {next("next start web").with("web/.next/BUILD_ID", "x"), start},
+		"built in distDir":     {next("next start").with("next.config.ts", `{distDir: "out/x"}`, "out/x/BUILD_ID", "x"), start},
+		"computed distDir":     {next("next start").with("next.config.js", `{distDir: dir}`, ".prod/BUILD_ID", "x"), start},
+		"empty distDir":        {next("next start").with("next.config.js", `{distDir: 'build'}`), dev},
+		"standalone Next.js":   {next("node .next/standalone/server.js"), dev},
+		"custom Next.js":       {next("NODE_ENV=production node server.js").with("server.js", `require("next")`), dev},
+		"script calls itself":  {next("npm run start"), start},
+
+		"new React Router":    {router, dev},
+		"built React Router":  {router.with("build/server/index.js", ""), start},
+		"custom server":       {custom, dev},
+		"built custom server": {custom.with("build/server/index.js", ""), start},
+		"Remix":               {scripts("dev", "remix vite:dev", "start", "remix-serve ./build/server/index.js"), dev},
+		"SolidStart":          {scripts("dev", "vinxi dev", "start", "vinxi start").with(".vinxi/x", ""), dev},
+		"built SolidStart":    {scripts("dev", "vinxi dev", "start", "vinxi start").with(".output/server/index.mjs", ""), start},
+		"Nuxt":                {nuxt, dev},
+		"built Nuxt":          {nuxt.with(".output/server/index.mjs", ""), start},
+		"SvelteKit":           {scripts("dev", "vite dev", "build", "vite build", "start", "node build"), dev},
+		"Vite preview":        {preview, dev},
+		"Vite with outDir":    {preview.with("vite.config.js", "outDir: 'www'"), start},
+		"Express":             {scripts("dev", "nodemon", "start", "node server.js"), start},
+		"NestJS":              {scripts("dev", "nest start --watch", "build", "nest build", "start", "nest start"), start},
+	})
+}
+
+func TestAssetScriptsDoNotHideTheApplication(t *testing.T) {
+	t.Parallel()
+	const flask = "python3 -m flask --app app run --port $PORT"
+	page := files{"package.json": "{}", "index.html": `<script defer src="./app.js?v=2"></script>`, "app.js": "document.title = 'x'"}
+	jekyll := files{"_config.yml": "", "index.html": "---\n---\n"}
+	checkCommands(t, machine(t, "npm", "python3"), map[string]commandCase{
+		"Symfony with Encore": {scripts("dev", "encore dev").with("public/index.php", ""), "php -S 127.0.0.1:$PORT -t public"},
+		"Flask with Tailwind": {scripts("dev", "npx @tailwindcss/cli -i a.css -o b.css --watch").with("app.py", flaskHello), flask},
+		"assets in start":     {scripts("start", "sass --watch a:b").with("app.py", flaskHello), flask},
+		"several tools": {
+			scripts("dev", "run-p watch:*", "watch:js", "esbuild a.js --watch", "watch:css", "postcss a.css -w").
+				with("go.mod", "module x", "main.go", goMain), "go run .",
+		},
+		"page with Tailwind":    {scripts("dev", "tailwindcss --watch").with("index.html", ""), "slimfaas files ."},
+		"only an asset script":  {scripts("dev", "tailwindcss --watch").with("index.js", ""), "npm run dev"},
+		"esbuild serves":        {scripts("dev", "esbuild a.js --servedir=.").with("index.html", ""), "npm run dev"},
+		"assets and the server": {scripts("dev", "tailwindcss --watch & flask run").with("app.py", flaskHello), "npm run dev"},
+		"Rollup with a server": {
+			files{
+				"package.json": `{"scripts":{"dev":"rollup -cw"},"devDependencies":{"rollup-plugin-serve":"1"}}`,
+				"index.html":   "", "node_modules/": "",
+			}, "npm run dev",
+		},
+		"browser script":         {page, "slimfaas files ."},
+		"server beside the page": {page.with("server.js", ""), "node server.js"},
+		"server of that name":    {page.with("app.js", "app.listen(3000)"), "node app.js"},
+		"built Jekyll":           {jekyll.with("_site/index.html", ""), "slimfaas files _site"},
+		"unbuilt Jekyll":         {jekyll, "slimfaas files ."},
+	})
+}
+
+func TestPythonEnvironments(t *testing.T) {
+	t.Parallel()
+	const uvicorn = " -m uvicorn main:app --port $PORT"
+	app := files{"main.py": fastapiHello}
+	tools := machine(t, "python3", "uv", "poetry")[0]
+	checkCommands(t, []string{tools, "CONDA_PREFIX=/conda", "CONDA_DEFAULT_ENV=base"}, map[string]commandCase{
+		"venv over conda's base": {app.with(venv, ""), venv + uvicorn},
+		"uv":                     {app.with("uv.lock", ""), "uv run python" + uvicorn},
+		"uv with a venv":         {app.with("uv.lock", "", venv, ""), venv + uvicorn},
+		"Poetry":                 {files{"manage.py": djangoManage, "poetry.lock": ""}, "poetry run python manage.py runserver --noreload $PORT"},
+		"Pipenv, not installed":  {app.with("Pipfile.lock", ""), "python3" + uvicorn},
+	})
+	checkCommands(t, []string{tools, "CONDA_PREFIX=/conda/envs/shop", "CONDA_DEFAULT_ENV=shop"}, map[string]commandCase{
+		"an activated conda environment": {app.with(venv, "", "uv.lock", ""), "python3" + uvicorn},
+	})
+}
+
+const (
+	cargoShop  = "[package]\nname = \"shop\"\nversion = \"0.1.0\"\n"
+	springPom  = "<project><build><plugins><plugin><artifactId>spring-boot-maven-plugin</artifactId></plugin></plugins></build></project>"
+	webProject = `<Project Sdk="Microsoft.NET.Sdk.Web"></Project>`
+)
+
+func TestCompiledProjectsAndHugo(t *testing.T) {
+	t.Parallel()
+	cargo := files{"Cargo.toml": cargoShop, "src/main.rs": ""}
+	hugo := files{"hugo.toml": ""}
+	quarkus := " " + strings.Join(quarkusFlags, " ")
+	const urls = " -- --urls http://127.0.0.1:$PORT"
+	checkCommands(t, machine(t), map[string]commandCase{
+		"Cargo":              {cargo, "cargo run"},
+		"renamed binary":     {cargo.with("Cargo.toml", cargoShop+"[[bin]]\nrequired-features = [\"a\"]\nname = \"x\"\npath = \"src/main.rs\"\n"), "cargo run"},
+		"default-run":        {cargo.with("Cargo.toml", cargoShop+"default-run = \"shop\"\n", "src/bin/tool.rs", ""), "cargo run"},
+		"binary for serving": {cargo.with("src/bin/server/main.rs", ""), "cargo run --bin server"},
+		"Cargo workspace": {
+			files{"Cargo.toml": "[workspace]\nmembers = [\n  \"crates/*\", # all\n]\n", "crates/a/Cargo.toml": cargoShop, "crates/a/src/main.rs": ""},
+			"cargo run --bin shop",
+		},
+		"Cargo beside a page": {cargo.with("index.html", ""), "slimfaas files ."},
+
+		"Spring Boot":   {files{"pom.xml": springPom}, "mvn spring-boot:run"},
+		"Maven wrapper": {files{"pom.xml": springPom, "mvnw": ""}, "./mvnw spring-boot:run"},
+		"Quarkus":       {files{"pom.xml": "<artifactId>quarkus-maven-plugin</artifactId>"}, "mvn quarkus:dev" + quarkus},
+		"main class":    {files{"pom.xml": "<exec.mainClass>App</exec.mainClass>"}, "mvn compile exec:java"},
+		"Gradle": {
+			files{"build.gradle.kts": "plugins {\n  id(\"org.springframework.boot\") version \"3.5.0\"\n}", "gradlew": ""},
+			"./gradlew --no-daemon bootRun",
+		},
+		"Quarkus with Gradle": {files{"build.gradle": "plugins {\n  id 'io.quarkus'\n}"}, "gradle --no-daemon quarkusDev" + quarkus},
+		"gradle init": {
+			files{
+				"settings.gradle.kts": "", "app/build.gradle.kts": "plugins {\n    application\n}",
+				"build.gradle.kts": "plugins {\n  id(\"org.springframework.boot\") apply false\n}",
+			}, "gradle --no-daemon run",
+		},
+
+		"ASP.NET Core": {files{"Shop.csproj": webProject}, "dotnet run --project Shop.csproj" + urls},
+		"solution": {
+			files{"Shop.slnx": "", "src/Api/Api.fsproj": webProject, "Tests/Tests.csproj": `<Project Sdk="Microsoft.NET.Sdk">`},
+			"dotnet run --project src/Api/Api.fsproj" + urls,
+		},
+		"console project": {files{"a.csproj": "<OutputType>Exe</OutputType>"}, "dotnet run --project a.csproj"},
+
+		"Hugo":              {hugo, hugoServer},
+		"older Hugo":        {files{"config.toml": "baseURL = 'x'", "content/": "", "go.mod": "module x"}, hugoServer},
+		"after hugo server": {hugo.with("public/index.html", `<script src="/livereload.js?mindelay=10">`), hugoServer},
+		"built Hugo":        {hugo.with("public/index.html", "<h1>"), "slimfaas files public"},
+	})
+}
+
+func TestSpringBootGetsItsPortAndWrapper(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	files{"pom.xml": springPom, "mvnw": ""}.write(t, dir)
+	if err := os.Chmod(filepath.Join(dir, "mvnw"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	a, err := Look(dir, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := runs(t, dir, a).Functions[0]
+	if f.Environment["SERVER_PORT"] != "{port}" || strings.Join(f.Command, " ") != "sh mvnw spring-boot:run" {
+		t.Errorf("%q with %q", f.Command, f.Environment)
+	}
+}
+
+func TestUndetectedProjectsGetAdvice(t *testing.T) {
+	t.Parallel()
+	packages := files{"apps/web/package.json": `{"scripts":{"dev":"vite"}}`, "apps/lib/package.json": `{}`}
+	for name, c := range map[string]commandCase{
+		"Dockerfile":       {files{"Dockerfile": ""}, "docker run"},
+		"compose file":     {files{"Dockerfile": "", "compose.yaml": ""}, "compose.yaml. To scale its services to zero, see docs/compose.md"},
+		"npm workspaces":   {packages.with("package.json", `{"workspaces":["./apps/*"]}`), "of a package: apps/web"},
+		"Yarn workspaces":  {packages.with("package.json", `{"workspaces":{"packages":["apps/*"]}}`), "of a package: apps/web"},
+		"pnpm workspace":   {packages.with("pnpm-workspace.yaml", "packages:\n  - apps/**\n"), "of a package: apps/web"},
+		"Maven modules":    {files{"pom.xml": "<packaging>pom</packaging>" + springPom}, "in the Maven module"},
+		"Gradle library":   {files{"build.gradle": "plugins { id 'java-library' }"}, "Gradle task"},
+		"Cargo library":    {files{"Cargo.toml": cargoShop, "src/lib.rs": ""}, "has no binary"},
+		"several binaries": {files{"Cargo.toml": cargoShop, "src/bin/a.rs": "", "src/bin/b.rs": ""}, "cargo run --bin a"},
+		"several projects": {files{"a.sln": "", "A/A.csproj": webProject, "B/B.csproj": webProject}, "dotnet run --project A/A.csproj"},
+		"Zola is not Hugo": {files{"config.toml": "base_url = 'x'", "content/": ""}, "add one of these"},
+	} {
+		dir := t.TempDir()
+		c.files.write(t, dir)
+		_, err := Look(dir, nil, machine(t, "npm"))
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want advice with %q", name, err, c.want)
+		}
+	}
+}

@@ -1,0 +1,194 @@
+package detect
+
+import (
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var (
+	commandSeparator = regexp.MustCompile(`[&|;\n]+`)
+	assignment       = regexp.MustCompile(`^\w+=`)
+)
+
+// commands splits a script of package.json into its commands, without leading variables and launchers such as npx. A
+// command that runs other scripts is replaced by theirs. This is no shell parser: callers must treat a command that they
+// do not recognize as one that may do anything.
+func (p packageJSON) commands(script string) []string {
+	return p.appendCommands(nil, script, map[string]bool{})
+}
+
+func (p packageJSON) appendCommands(commands []string, script string, seen map[string]bool) []string {
+	if seen[script] || word(p.Scripts[script]) == "" {
+		return commands
+	}
+	seen[script] = true
+	commands = p.appendCommands(commands, "pre"+script, seen)
+	for _, command := range commandSeparator.Split(word(p.Scripts[script]), -1) {
+		words := strings.Fields(strings.NewReplacer(`"`, "", `'`, "").Replace(command))
+		for len(words) > 0 && (assignment.MatchString(words[0]) || slices.Contains([]string{"npx", "bunx", "cross-env", "env"}, words[0])) {
+			words = words[1:]
+		}
+		if len(words) == 0 {
+			continue
+		}
+		called := p.calledScripts(words)
+		for _, name := range called {
+			commands = p.appendCommands(commands, name, seen)
+		}
+		if len(called) == 0 {
+			words[0] = strings.TrimPrefix(strings.TrimPrefix(words[0], "./"), "node_modules/.bin/")
+			commands = append(commands, strings.Join(words, " "))
+		}
+	}
+	return commands
+}
+
+// calledScripts returns the scripts that a command such as `npm run css` or `run-p watch:*` runs.
+func (p packageJSON) calledScripts(words []string) (scripts []string) {
+	switch words[0] {
+	case "npm", "pnpm", "yarn", "bun":
+		if len(words) > 2 && words[1] == "run" {
+			words = words[1:]
+		}
+		if len(words) == 2 && word(p.Scripts[words[1]]) != "" { // more words could select another package
+			return words[1:]
+		}
+	case "run-p", "run-s", "npm-run-all":
+		for _, pattern := range words[1:] {
+			for _, name := range slices.Sorted(maps.Keys(p.Scripts)) {
+				if matched, _ := path.Match(pattern, name); matched {
+					scripts = append(scripts, name)
+				}
+			}
+		}
+	}
+	return scripts
+}
+
+var (
+	assetTool = regexp.MustCompile(
+		`^(?:encore|tailwindcss|tailwind|@tailwindcss/cli|postcss|sass|node-sass|lessc|tsc|babel|mix|vite build|parcel (?:watch|build))(?:[ @]|$)`)
+	bundler      = regexp.MustCompile(`^(?:esbuild|webpack|rollup)(?: |$)`)
+	serverPlugin = regexp.MustCompile(`serve|browser-sync|nodemon|plugin-run`)
+)
+
+// onlyBuildsAssets reports whether a script compiles styles and scripts, but does not serve the application.
+func (p packageJSON) onlyBuildsAssets(script string) bool {
+	dependencies := slices.Concat(slices.Collect(maps.Keys(p.Dependencies)), slices.Collect(maps.Keys(p.DevDependencies)))
+	hasServerPlugin := slices.ContainsFunc(dependencies, serverPlugin.MatchString)
+	commands := p.commands(script)
+	for _, command := range commands {
+		plainBundler := bundler.MatchString(command) && !strings.Contains(command, "serve") && !hasServerPlugin
+		if !assetTool.MatchString(command) && !plainBundler {
+			return false
+		}
+	}
+	return len(commands) > 0
+}
+
+// productionServers are commands that only serve an existing build, with the paths where that build may be.
+var productionServers = []struct {
+	command *regexp.Regexp
+	builds  []string
+}{
+	{regexp.MustCompile(`\b(?:vinxi|solid-start) start\b`), []string{".output", "dist"}},
+	{regexp.MustCompile(`\bnux[ti] (?:start|preview)\b`), []string{".output", ".nuxt/dist/server"}},
+	{regexp.MustCompile(`\b(?:vite|astro) preview\b`), []string{"dist", "build", ".output", ".svelte-kit/output"}},
+}
+
+var (
+	// mayBuild matches a command that could create the build, or make the next command look for it elsewhere.
+	mayBuild       = regexp.MustCompile(`build|compile|^(?:cd|make|sh|bash)\b|\.sh\b`)
+	nextStart      = regexp.MustCompile(`\bnext start\b(.*)`)
+	routerServe    = regexp.MustCompile(`\b(?:react-router|remix)-serve ([\w./-]+)(?: |$)`)
+	nodeFile       = regexp.MustCompile(`^(?:node|bun)(?: --[\w-]+=\S+| --enable-source-maps)* (\.?[\w/][\w./-]*|\./[\w./-]+)$`)
+	frameworkBuild = regexp.MustCompile(`\b(next|react-router|remix|vinxi|nuxt|nuxi|astro|vite) (?:vite:)?build\b`)
+	nextImport     = regexp.MustCompile(`['"]next['"]`)
+	nextDistDir    = regexp.MustCompile(`\bdistDir\b(?:\s*:\s*['"]([^'"]+)['"])?`)
+)
+
+// startLacksBuild reports whether the start script of a web framework serves a production build that does not exist.
+// In doubt it returns false.
+func (f folder) startLacksBuild(p packageJSON) bool {
+	for _, command := range p.commands("start") {
+		if f.lacksBuild(p, command) {
+			return true
+		}
+		if mayBuild.MatchString(command) {
+			return false
+		}
+	}
+	return false
+}
+
+func (f folder) lacksBuild(p packageJSON, command string) bool {
+	if m := nextStart.FindStringSubmatch(command); m != nil {
+		return !slices.ContainsFunc(append(strings.Fields(m[1]), "."), f.hasNextBuild) // an argument may be the project's folder
+	}
+	if m := routerServe.FindStringSubmatch(command); m != nil {
+		return !f.exists(m[1])
+	}
+	for _, server := range productionServers {
+		if server.command.MatchString(command) {
+			return !slices.ContainsFunc(server.builds, f.exists) && !f.movesBuild(command)
+		}
+	}
+	file, framework := nodeFile.FindStringSubmatch(command), frameworkBuild.FindStringSubmatch(word(p.Scripts["build"]))
+	if file == nil || framework == nil || path.IsAbs(file[1]) {
+		return false
+	}
+	if !f.exists(file[1]) && !f.exists(file[1]+".js") {
+		return true
+	}
+	source := f.read(file[1]) // a custom server, which loads the build
+	switch framework[1] {
+	case "next":
+		return nextImport.MatchString(source) && strings.Contains(word(p.Scripts["start"]), "NODE_ENV=production") && !f.hasNextBuild(".")
+	case "react-router", "remix":
+		return strings.Contains(source, "build/server/") && !f.exists("build/server")
+	}
+	return false
+}
+
+// movesBuild reports whether the command or a configuration file chooses another folder for the build.
+func (f folder) movesBuild(command string) bool {
+	text := command
+	for _, name := range f.files(".", "") {
+		if strings.Contains(name, ".config.") {
+			text += f.read(name)
+		}
+	}
+	return strings.Contains(text, "outDir") || strings.Contains(text, "buildDir")
+}
+
+// hasNextBuild reports whether the Next.js project in dir has a production build. `next dev` creates .next as well, but
+// only `next build` writes BUILD_ID.
+func (f folder) hasNextBuild(dir string) bool {
+	if f.has(path.Join(dir, ".next/BUILD_ID")) {
+		return true
+	}
+	for _, extension := range []string{"js", "mjs", "cjs", "ts", "mts"} {
+		m := nextDistDir.FindStringSubmatch(f.read(path.Join(dir, "next.config."+extension)))
+		if m != nil && m[1] != "" {
+			return f.has(path.Join(dir, m[1], "BUILD_ID"))
+		}
+		if m != nil { // distDir is computed
+			return len(f.glob(path.Join(dir, "*/BUILD_ID")))+len(f.glob(path.Join(dir, "*/*/BUILD_ID"))) > 0
+		}
+	}
+	return false
+}
+
+// exists reports whether there is a file or folder of this name.
+func (f folder) exists(name string) bool { return f.has(name) || f.hasFolder(name) }
+
+// glob returns the relative paths that match a pattern, sorted. An invalid pattern matches nothing.
+func (f folder) glob(pattern string) []string {
+	matches, _ := fs.Glob(os.DirFS(f.dir), path.Clean(pattern))
+	return matches[:min(len(matches), maxNames)]
+}
