@@ -3,12 +3,11 @@ package command
 import (
 	"fmt"
 	"os"
-	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/app"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/settings"
-	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 const prefix = "EDGE_"
@@ -52,11 +51,14 @@ func (c *config) options() (app.Options, error) {
 	resolv, _ := os.ReadFile("/etc/resolv.conf") // without it there are no names to learn
 	own := serviceNames(string(resolv))
 	for _, written := range c.Access.OwnHosts {
-		host, ok := typed.Host(written)
-		if !ok || strings.HasPrefix(host, "*") {
+		host, ok := function.ParseOwnHost(written)
+		if !ok {
 			return o, fmt.Errorf("reading %sOWN_HOSTS: %q: expected the names of hosts, as in edge.example.com", prefix, written)
 		}
 		own = append(own, host)
+	}
+	if c.Access.StrictOrigins {
+		own = nil // each function lists its own
 	}
 	o.Rules = access.Rules{
 		TrustedProxies: c.Access.TrustedProxies, Networks: c.Access.InternalCIDRs,

@@ -47,6 +47,9 @@ const (
 	AnnotationMaxBodySize      = "SlimFaas/MaxBodySize"
 	AnnotationSessionAffinity  = "SlimFaas/SessionAffinity"
 	AnnotationCallerIdle       = "SlimFaas/CallerIdleTimeout"
+	// Ours, read under `slimfaas up`.
+	AnnotationOwnHosts        = "SlimFaas/OwnHosts"
+	AnnotationCorsAllowOrigin = "SlimFaas/CorsAllowOrigin"
 	// Ours, read where Docker runs the functions.
 	AnnotationSleepMode          = "SlimFaas/SleepMode"
 	AnnotationStopTimeoutSeconds = "SlimFaas/StopTimeoutSeconds"
@@ -69,7 +72,7 @@ var (
 		AnnotationNumberParallelRequestSync, AnnotationNumberParallelRequestPerPodSync,
 		AnnotationPreserveHost, AnnotationKeepPrefix, AnnotationFixPaths, AnnotationAsyncPaths,
 		AnnotationAsyncExcept, AnnotationMaxBodySize, AnnotationSessionAffinity,
-		AnnotationCallerIdle,
+		AnnotationCallerIdle, AnnotationOwnHosts, AnnotationCorsAllowOrigin,
 	}
 	// notBuilt are the original's, of its durable streams.
 	notBuilt  = []string{"SlimFaas/SubscribeStream", "SlimFaas/StreamMaxLength", "SlimFaas/StreamMaxAge"}
@@ -169,6 +172,8 @@ func read(name string, annotations map[string]string, r *report) Specification {
 	spec.NoWakePaths = a.quietPaths()
 	spec.NoWakeUserAgents, spec.NoWakeStatuses = a.agents()
 	spec.Hosts = a.hosts()
+	spec.OwnHosts = a.ownHosts()
+	spec.CorsAllowOrigin = strings.Join(a.names(AnnotationCorsAllowOrigin), ",")
 	spec.PreserveHost = a.boolean(AnnotationPreserveHost, false)
 	spec.KeepPrefix = a.boolean(AnnotationKeepPrefix, false)
 	spec.FixPaths = a.boolean(AnnotationFixPaths, false)
@@ -371,6 +376,21 @@ func (a annotationSet) hosts() []string {
 		if !slices.Contains(hosts, host) {
 			hosts = append(hosts, host)
 		}
+	}
+	return hosts
+}
+
+// ownHosts reads SlimFaas/OwnHosts. Invalid names are skipped with a warning.
+func (a annotationSet) ownHosts() []string {
+	var hosts []string
+	for _, item := range a.names(AnnotationOwnHosts) {
+		host, ok := ParseOwnHost(item)
+		if !ok {
+			a.report.warn("%s: the name %q is ignored: expected host names without wildcards, as in faas.example.com",
+				AnnotationOwnHosts, shorten(item))
+			continue
+		}
+		hosts = append(hosts, host)
 	}
 	return hosts
 }

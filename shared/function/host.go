@@ -5,6 +5,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // HostName is the name in a Host header as names are compared: without port and final dot, in lower case.
@@ -13,6 +15,12 @@ func HostName(host string) string {
 		host = host[:colon]
 	}
 	return strings.ToLower(strings.TrimSuffix(host, "."))
+}
+
+// ParseOwnHost parses one name of EDGE_OWN_HOSTS or SlimFaas/OwnHosts. Wildcards are not valid there.
+func ParseOwnHost(text string) (host string, ok bool) {
+	host, ok = typed.Host(text)
+	return host, ok && !strings.HasPrefix(host, "*")
 }
 
 // OwnsHost says whether a Host header names one of the function's own hosts (SlimFaas/Host).

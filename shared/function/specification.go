@@ -36,6 +36,10 @@ type Specification struct {
 	Port int `json:",omitempty"`
 	// Hosts (ours): requests for these host names are for the function, whose root is theirs. Lower case.
 	Hosts []string `json:",omitempty"`
+	// OwnHosts and CorsAllowOrigin (ours) replace the edge's settings of the same names for this function's routes.
+	// Only an edge with EDGE_STRICT_ORIGINS reads them.
+	OwnHosts        []string `json:",omitempty"`
+	CorsAllowOrigin string   `json:",omitempty"`
 	// PreserveHost (ours): the function sees the caller's Host under /function/NAME too, and not its replica's address.
 	PreserveHost bool `json:",omitempty"`
 	// KeepPrefix (ours): the function is sent whole paths, /function/NAME included.

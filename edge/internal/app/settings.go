@@ -60,6 +60,7 @@ type Access struct {
 	KeysFile         string         `env:"API_KEYS_FILE" doc:"File with callers' keys (docs/security.md), reread after a change. External callers then need a key to wake, publish, start jobs and use data. SlimFaas/RequireKey always demands a key."`
 	KeylessDelay     time.Duration  `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay of callers from outside without a key, where there are keys (EDGE_API_KEYS_FILE). 0: as long as anybody's (30 days)."`
 	CorsAllow        string         `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins a browser may call from: * or a comma list."`
+	StrictOrigins    bool           `env:"STRICT_ORIGINS" envDefault:"false" doc:"Refuse unknown host names, and add no CORS headers. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/security.md). Always on under slimfaas up."`
 }
 
 // Traffic says what is written of requests, and when they are refused for want of processors.

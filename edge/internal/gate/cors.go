@@ -25,6 +25,18 @@ func NewCors(allow string) Cors {
 	return c
 }
 
+// Allows reports whether pages of the origin may read responses.
+func (c Cors) Allows(origin string) bool { return c.any || slices.Contains(c.origins, origin) }
+
+// Intersect returns the policy that allows the origins which both c and other allow.
+func (c Cors) Intersect(other Cors) Cors {
+	if c.any {
+		return other
+	}
+	denied := func(origin string) bool { return !other.Allows(origin) }
+	return Cors{origins: slices.DeleteFunc(slices.Clone(c.origins), denied)}
+}
+
 // exposed are the fields of our own answers that scripts of other origins may read, beside those that browsers always show them.
 const exposed = "SlimFaas-Element-Id, Retry-After, Preference-Applied, Server-Timing"
 

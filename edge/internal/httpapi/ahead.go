@@ -22,6 +22,9 @@ func (a *API) Admit(w http.ResponseWriter, r *http.Request, in *Request) *http.R
 		return nil
 	}
 	in.again = a.Tracer == nil && len(w.Header()) == 0
+	if a.StrictOrigins && (in.exception.host != "" || r.Header["Origin"] != nil) {
+		in.again = false // the result depends on annotations, which may change
+	}
 	if !a.permit(&in.noted, r, in) || in.Family != route.Function {
 		return nil
 	}

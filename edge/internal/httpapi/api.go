@@ -36,6 +36,9 @@ type Options struct {
 	Functions *replica.Set
 	Access    access.Rules
 	Cors      gate.Cors
+	// StrictOrigins refuses unknown host names, and replaces Cors with each function's own
+	// SlimFaas/CorsAllowOrigin. See strict.go.
+	StrictOrigins bool
 	// Limits of a request's head.
 	Limits gate.Limits
 	// MaxBody is the largest request body in bytes, unless the function has a limit of its own; more is 413.
@@ -100,6 +103,8 @@ type Request struct {
 	limit message.Limit    // limits the body
 	noted accesslog.Writer // wraps the ResponseWriter; is a field to save an allocation
 	shed  bool             // the request was refused because of CPU overload
+
+	exception exception // with StrictOrigins only
 
 	namespace string // of the data that the caller may use; empty: that of SlimFaas
 }
@@ -293,7 +298,10 @@ func (a *API) read(w http.ResponseWriter, r *http.Request, in *Request) http.Res
 	if r.ProtoMajor == 1 && len(r.TransferEncoding) > 0 {
 		w.Header().Set("Connection", "close")
 	}
-	w, done := a.cors(w, r, in, inside)
+	if a.StrictOrigins && !a.checkHost(w, r, in) {
+		return nil
+	}
+	w, done := a.cors(w, r, in)
 	if done {
 		return nil
 	}
@@ -302,10 +310,13 @@ func (a *API) read(w http.ResponseWriter, r *http.Request, in *Request) http.Res
 		return nil
 	}
 	a.awaitTable(r)
-	judged := a.judge(r, inside)
+	judged := a.judge(r, in)
 	in.basis = a.basis(r, judged, inside)
 	asked := gate.Head{Method: r.Method, Target: r.RequestURI, Header: r.Header, Function: in.basis.owner}
 	rt, refused := gate.Check(asked, a.Limits)
+	if a.StrictOrigins && a.refuseUnknownApplication(w, r, in, rt) {
+		return nil
+	}
 	if refused.Status != 0 {
 		Refuse(w, refused)
 		return nil
@@ -341,7 +352,7 @@ func (a *API) permit(w http.ResponseWriter, r *http.Request, in *Request) bool {
 		}
 		in.Function = f
 		if r.Header["Origin"] == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
-			a.Cors.Unasked(w.Header())
+			a.corsOf(f).Unasked(w.Header())
 		}
 		if inside {
 			// A function's page must not share this listener's origin: pages of this origin may do
@@ -378,13 +389,17 @@ type judgment struct {
 // judge determines who the caller is and which host name the caller used. For most requests both
 // depend only on the connection and Host, so the result is cached for the connection's next
 // request.
-func (a *API) judge(r *http.Request, inside bool) *judgment {
+func (a *API) judge(r *http.Request, in *Request) *judgment {
 	forwarded, site, origin := r.Header["X-Forwarded-For"], r.Header["Sec-Fetch-Site"], r.Header["Origin"]
 	asked := access.Request{
 		Forwarded: forwarded, Host: r.Host, Site: firstOf(site), Origin: firstOf(origin),
-		Agent: firstOf(r.Header["User-Agent"]), Inside: inside,
+		Agent: firstOf(r.Header["User-Agent"]), Inside: in.Inside,
 	}
 	silent := len(forwarded)+len(site)+len(origin) == 0 && !access.Unmarked(asked)
+	rules := a.Access
+	if in.exception.host != "" { // valid for this request's route only, so it must not be cached
+		rules.OwnHosts, silent = []string{in.exception.host}, false
+	}
 	memo := serve.Memo(r)
 	if silent && memo != nil {
 		if last, ok := memo.Load().(*judgment); ok && last.host == r.Host {
@@ -392,7 +407,7 @@ func (a *API) judge(r *http.Request, inside bool) *judgment {
 		}
 	}
 	asked.Peer = access.Peer(r.RemoteAddr)
-	found := &judgment{host: r.Host, own: a.Access.Own(r.Host), caller: a.Access.Caller(asked)}
+	found := &judgment{host: r.Host, own: rules.Own(r.Host), caller: rules.Caller(asked)}
 	a.unbelieved.look(r, &found.caller)
 	if silent && memo != nil {
 		memo.Store(found)
@@ -414,6 +429,9 @@ func (a *API) owner(r *http.Request, by *judgment, inside bool) string {
 		return ""
 	}
 	name, _ := a.Functions.ByHost(r.Host)
+	if name != "" && a.StrictOrigins && a.reservesHost(name, r.Host) {
+		return ""
+	}
 	return name
 }
 

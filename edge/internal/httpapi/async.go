@@ -324,6 +324,11 @@ func (a *API) call(o Async, w http.ResponseWriter, r *http.Request, in *Request)
 // maySee reports whether the caller may know of a function's calls. If not, maySee answers as if
 // there were no such call.
 func (a *API) maySee(w http.ResponseWriter, in *Request, function string) bool {
+	if !a.allowsCallOf(function, in) {
+		dropCORS(w.Header())
+		Refuse(w, gate.NotFound())
+		return false
+	}
 	f, known := a.Find(function)
 	switch {
 	case known && in.MayCall(f, ""):

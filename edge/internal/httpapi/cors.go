@@ -1,7 +1,9 @@
 package httpapi
 
 import (
+	"maps"
 	"net/http"
+	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/gate"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -10,22 +12,26 @@ import (
 // cors adds the headers by which a browser lets pages of other origins read the answer. A preflight
 // for a function goes to the function like any call: then in.Preflight is set, and the answer must
 // be written to out. cors answers all other preflights itself and sets done.
-func (a *API) cors(w http.ResponseWriter, r *http.Request, in *Request, inside bool) (out http.ResponseWriter, done bool) {
+func (a *API) cors(w http.ResponseWriter, r *http.Request, in *Request) (out http.ResponseWriter, done bool) {
 	if r.Header["Origin"] == nil {
 		return w, false
 	}
 	a.awaitTable(r) // the table has the functions' host names
-	family := route.Function
-	if a.owner(r, a.judge(r, inside), inside) == "" {
-		family = route.Parse(r.RequestURI).Family
+	rt, policy := a.routeOf(r, in), a.Cors
+	if a.StrictOrigins {
+		policy = a.strictCors(r, in, rt)
 	}
-	headers, preflight := a.Cors.Answer(r.Method, r.Header)
-	if family.NoPages() {
+	headers, preflight := policy.Answer(r.Method, r.Header)
+	if rt.Family.NoPages() {
 		headers = nil // pages of other origins may not use these routes
 	}
-	if preflight && family == route.Function && r.ContentLength == 0 {
+	if preflight && rt.Family == route.Function && r.ContentLength == 0 {
 		in.Preflight = true
 		return &preflightWriter{ResponseWriter: w, ours: headers}, false
+	}
+	if preflight && a.StrictOrigins && len(headers) == 0 && !rt.Family.NoPages() {
+		Refuse(w, gate.OriginNotAllowed())
+		return w, true
 	}
 	for _, h := range headers {
 		w.Header().Add(h.Name, h.Value)
@@ -34,6 +40,25 @@ func (a *API) cors(w http.ResponseWriter, r *http.Request, in *Request, inside b
 		w.WriteHeader(http.StatusNoContent)
 	}
 	return w, preflight
+}
+
+// routeOf returns the route of a request that has not passed the gate yet.
+func (a *API) routeOf(r *http.Request, in *Request) route.Route {
+	if owner := a.owner(r, a.judge(r, in), in.Inside); owner != "" {
+		return route.Own(owner, r.RequestURI)
+	}
+	return route.Parse(r.RequestURI)
+}
+
+// isSameOrigin reports whether the request's Origin header names the host that it was sent to.
+func isSameOrigin(r *http.Request) bool {
+	_, authority, _ := strings.Cut(r.Header.Get("Origin"), "://")
+	return authority != "" && strings.EqualFold(authority, r.Host)
+}
+
+// dropCORS removes the CORS headers that the edge has added to a response.
+func dropCORS(header http.Header) {
+	maps.DeleteFunc(header, func(name string, _ []string) bool { return strings.HasPrefix(name, "Access-Control-") })
 }
 
 // preflightWriter passes on a function's answer to a preflight if the answer has

@@ -155,7 +155,7 @@ func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 	if ask == nil {
 		return
 	}
-	if r.Header["Origin"] != nil {
+	if w.Header()["Access-Control-Allow-Origin"] != nil {
 		w.Header().Set("Access-Control-Expose-Headers", "ETag, Link, Retry-After, Outcome, Content-Disposition")
 	}
 	var waited *wire.DataResponse

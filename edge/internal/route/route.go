@@ -225,6 +225,16 @@ func (f Family) Endpoint() string { return byFamily[f].endpoint }
 // OfFunction says that Name is a function to call, so its path rules decide who may.
 func (f Family) OfFunction() bool { return byFamily[f].function }
 
+// NamesFunction reports whether the family's routes concern only the function in Route.Name, where
+// they have a name.
+func (f Family) NamesFunction() bool {
+	switch f {
+	case WakeFunction, StatusFunction, Explain, Logs, Scale, Restart, DeadLetters, Activity, History, Savings:
+		return true
+	}
+	return f.OfFunction()
+}
+
 // Parse reads a request target: origin form or absolute form, as it stood in the request line. A target that fits nothing
 // gives Unknown.
 func Parse(target string) Route {

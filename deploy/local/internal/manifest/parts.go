@@ -23,16 +23,22 @@ func (m *Manifest) Parts() Parts {
 }
 
 // ReadParts reads what was written as JSON. inherits are the variables that all processes inherit.
+// Its EDGE_CORS_ALLOW_ORIGIN and EDGE_OWN_HOSTS become annotations of the functions.
 func ReadParts(text []byte, inherits []string) (Parts, error) {
 	var p Parts
 	if err := json.Unmarshal(text, &p); err != nil {
 		return p, fmt.Errorf("reading functions, jobs and processes: %w", err)
+	}
+	exceptions, err := originAnnotations(inherits)
+	if err != nil {
+		return p, err
 	}
 	for i := range p.Functions {
 		f := &p.Functions[i]
 		if !functionName.MatchString(f.Name) || len(f.Command) == 0 && f.DebugURL == "" {
 			return p, fmt.Errorf("reading functions, jobs and processes: %q cannot be a function", f.Name)
 		}
+		f.Annotations = withDefaults(f.Annotations, exceptions)
 		f.Spec, _ = function.Parse(f.Name, f.Annotations) // who wrote it was told what is wrong
 		f.Inherits = inherits
 	}

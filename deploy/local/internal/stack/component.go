@@ -93,6 +93,7 @@ type plan struct {
 	caller   map[string]string // the environment bin/local was given
 
 	dockerDir string // as in Options
+	guests    bool   // as in Options: the stack belongs to `slimfaas up`
 }
 
 func (p plan) address(name, use string) string {
@@ -188,13 +189,17 @@ func (p plan) edge(i int) proc.Spec {
 	if byDefault["EDGE_PEER_ADDRESS"] = "none"; p.cluster.Edges > 1 {
 		byDefault["EDGE_PEER_ADDRESS"] = "127.0.0.1:0" // other edges learn the port from the function table
 	}
-	return p.spec(name, "edge", byDefault, map[string]string{
+	certain := map[string]string{
 		"EDGE_NAME": name, "EDGE_PUBLIC_ADDRESS": p.public(i),
 		"EDGE_INTERNAL_ADDRESS": p.open(name, "internal"), "EDGE_ADMIN_ADDRESS": p.open(name, "admin"),
 		"EDGE_WEBSOCKET_ADDRESS": p.open(name, "websocket"),
 		"EDGE_QUEUE_API":         p.list(p.scheme("http://", "https://"), "api"), "EDGE_BUS_URLS": p.list(p.scheme("nats://", "tls://"), "bus"),
 		"EDGE_SECRETS_DIR": p.secrets(name),
-	})
+	}
+	if p.guests { // not a default: the first folder must not be able to expose the functions of later ones
+		certain["EDGE_STRICT_ORIGINS"] = "true"
+	}
+	return p.spec(name, "edge", byDefault, certain)
 }
 
 func (p plan) scaler(i int) proc.Spec {

@@ -244,7 +244,7 @@ func newRun(o Options, s state, book ports.Book, host *proc.Host, programs map[s
 	}
 	r := &run{
 		o: o, host: host, url: entryURL(m.Cluster.EntrypointPort, caller[certificateVariable]),
-		plan:   plan{cluster: cluster, book: book, state: s, programs: programs, caller: caller, dockerDir: o.DockerDir},
+		plan:   plan{cluster: cluster, book: book, state: s, programs: programs, caller: caller, dockerDir: o.DockerDir, guests: o.Guests},
 		ranged: ports.NewRange(m.Ports.From, m.Ports.To), ready: make(chan struct{}),
 	}
 	functions := m.Functions

@@ -1,0 +1,38 @@
+package manifest
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/typed"
+)
+
+// originAnnotations translates EDGE_CORS_ALLOW_ORIGIN and EDGE_OWN_HOSTS of a folder's environment
+// into annotations. Folders share one edge, so these settings have to travel with the functions.
+func originAnnotations(environ []string) (map[string]string, error) {
+	annotations := map[string]string{}
+	for _, line := range environ {
+		switch name, value, _ := strings.Cut(line, "="); name {
+		case "EDGE_CORS_ALLOW_ORIGIN":
+			annotations[function.AnnotationCorsAllowOrigin] = value
+		case "EDGE_OWN_HOSTS":
+			annotations[function.AnnotationOwnHosts] = value
+		}
+	}
+	for _, item := range typed.List(annotations[function.AnnotationOwnHosts], nil) {
+		if _, ok := function.ParseOwnHost(item); !ok {
+			return nil, fmt.Errorf("reading EDGE_OWN_HOSTS: %q: expected host names without wildcards, as in faas.example.com", item)
+		}
+	}
+	return annotations, nil
+}
+
+// withDefaults returns a copy of annotations with the defaults added for absent keys.
+func withDefaults(annotations, defaults map[string]string) map[string]string {
+	merged := make(map[string]string, len(annotations)+len(defaults))
+	maps.Copy(merged, defaults)
+	maps.Copy(merged, annotations)
+	return merged
+}

@@ -1,0 +1,28 @@
+package manifest
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestFolderEnvironmentBecomesOriginAnnotations(t *testing.T) {
+	t.Parallel()
+	parts := []byte(`{"Functions":[
+		{"Name":"plain","Command":["x"]},
+		{"Name":"annotated","Command":["x"],"Annotations":{"SlimFaas/CorsAllowOrigin":"http://own.example"}}]}`)
+	p, err := ReadParts(parts, []string{`EDGE_CORS_ALLOW_ORIGIN="*"`, "EDGE_OWN_HOSTS=https://Faas.example/; laptop"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.Rename(map[string]string{"plain": "plain-2"}, nil, nil)
+	for i, origins := range []string{"*", "http://own.example"} {
+		spec := p.Functions[i].WithHost().Spec
+		if spec.CorsAllowOrigin != origins || !slices.Equal(spec.OwnHosts, []string{"faas.example", "laptop"}) {
+			t.Errorf("%s: got origins %q and hosts %q", p.Functions[i].Name, spec.CorsAllowOrigin, spec.OwnHosts)
+		}
+	}
+	if _, err := ReadParts(parts, []string{"EDGE_OWN_HOSTS=*.example"}); err == nil || !strings.Contains(err.Error(), "EDGE_OWN_HOSTS") {
+		t.Errorf("a wildcard: got %v, want an error that names the setting", err)
+	}
+}

@@ -1,0 +1,282 @@
+package httpapi_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	foreignOrigin = "http://page.example"
+	foreignHost   = "faas.example"
+)
+
+// setupStrict returns an API that is configured as under `slimfaas up`, without functions. Routes
+// whose handlers need more than a function table respond with 200.
+func setupStrict(t *testing.T) *asyncBundle {
+	t.Helper()
+	b := setupAsync(t)
+	b.set = replica.NewSet(load.NewTracker())
+	b.api.Functions, b.api.StrictOrigins, b.api.InternalOnPublic = b.set, true, true
+	b.api.Access = access.Rules{Networks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true}
+	b.api.HandleHome("test")
+	b.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, in *httpapi.Request) {
+		b.called = append(b.called, in.Function.Name()+" "+in.Rest)
+		w.WriteHeader(http.StatusOK)
+	})
+	for _, family := range []route.Family{route.PublishEvent, route.Logs, route.DeadLetters, route.Job, route.Sets, route.Live} {
+		b.api.Handle(family, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) { _, _ = io.WriteString(w, "ok") })
+	}
+	return b
+}
+
+// declare adds a function that has the host name NAME.localhost and subscribes to the events NAME
+// and "all". annotations alternate between keys and values.
+func (b *bundle) declare(t *testing.T, name string, annotations ...string) {
+	t.Helper()
+	all := map[string]string{function.AnnotationHost: name + ".localhost", function.AnnotationSubscribeEvents: name + ",all"}
+	for i := 0; i < len(annotations); i += 2 {
+		all[annotations[i]] = annotations[i+1]
+	}
+	spec, problems := function.Parse(name, all)
+	if len(problems) > 0 {
+		t.Fatal(problems)
+	}
+	b.put(name, spec, &wire.FunctionRecord{})
+}
+
+// localRequest makes a request from loopback. line is a method and a target, and headers are "Name: value".
+func localRequest(host, line string, headers ...string) *http.Request {
+	method, target, _ := strings.Cut(line, " ")
+	r := httptest.NewRequest(method, target, nil)
+	r.Host, r.RemoteAddr = host, loopback
+	for _, header := range headers {
+		name, value, _ := strings.Cut(header, ": ")
+		r.Header.Add(name, value)
+	}
+	return r
+}
+
+func sendLocal(h http.Handler, host, line string, headers ...string) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, localRequest(host, line, headers...))
+	return w
+}
+
+func preflight(h http.Handler, host, line string) *httptest.ResponseRecorder {
+	method, target, _ := strings.Cut(line, " ")
+	return sendLocal(h, host, "OPTIONS "+target, "Origin: "+foreignOrigin, "Access-Control-Request-Method: "+method)
+}
+
+func hasCORS(w *httptest.ResponseRecorder) bool {
+	return strings.Contains(fmt.Sprint(w.Header()), "Access-Control-")
+}
+
+// routesOf lists the routes that concern one function and that pages may use.
+func routesOf(name string) []string {
+	return []string{
+		"GET /function/" + name + "/x", "POST /async-function/" + name + "/x", "POST /wake-function/" + name,
+		"GET /status-function/" + name, "POST /publish-event/" + name,
+	}
+}
+
+// sharedRoutes concern several functions, and pages may use them.
+var sharedRoutes = []string{"GET /", "GET /status-functions", "POST /wake-functions", "POST /publish-event/all", "GET /metrics"}
+
+func TestStrictOriginsProtectEveryRoute(t *testing.T) {
+	t.Parallel()
+	b := setupStrict(t)
+	b.declare(t, "shop")
+	b.call = &wire.Call{Function: "shop"}
+	lines := append(routesOf("shop"), sharedRoutes...)
+	lines = append(lines, "GET /async-calls/"+callID, "POST /job/j", "GET /data/sets", "GET /live", "GET /ws", "GET /health",
+		"GET /front/app.js", "GET /nothing", "GET /function/nothing", "TRACE /function/shop")
+	listeners := map[string]http.Handler{
+		"public": b.api.Public(), "internal": b.api.Internal(), "workers": b.api.HandleWorkers(httpapi.Workers{}),
+	}
+	for listener, h := range listeners {
+		for _, line := range lines {
+			for _, host := range []string{"127.0.0.1:30021", "shop.localhost:30021", "nope.localhost", foreignHost} {
+				for _, w := range []*httptest.ResponseRecorder{
+					sendLocal(h, host, line), sendLocal(h, host, line, "Origin: "+foreignOrigin), preflight(h, host, line),
+				} {
+					if hasCORS(w) {
+						t.Errorf("%s listener, %s, %s: got CORS headers: %v", listener, host, line, w.Header())
+					}
+					if refused := strings.Contains(w.Body.String(), "host-not-allowed"); refused != (host == foreignHost) {
+						t.Errorf("%s listener, %s, %s: got %d %s", listener, host, line, w.Code, w.Body)
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestStrictRefusalsNameTheSettings(t *testing.T) {
+	t.Parallel()
+	b := setupStrict(t)
+	b.declare(t, "shop")
+	host := wantProblem(t, "host", sendLocal(b.api.Public(), foreignHost, "GET /function/shop/"), http.StatusForbidden)
+	for _, want := range []string{foreignHost, "SlimFaas/Host", "EDGE_OWN_HOSTS", "EDGE_CORS_ALLOW_ORIGIN"} {
+		if !strings.Contains(fmt.Sprint(host["detail"]), want) {
+			t.Errorf("%q lacks %s", host["detail"], want)
+		}
+	}
+	origin := wantProblem(t, "origin", preflight(b.api.Public(), "localhost", "PUT /async-function/shop/"), http.StatusForbidden)
+	if !strings.Contains(fmt.Sprint(origin["detail"]), "EDGE_CORS_ALLOW_ORIGIN") {
+		t.Errorf("%q lacks the setting", origin["detail"])
+	}
+}
+
+func TestAllowedOriginAppliesToItsFunctionOnly(t *testing.T) {
+	t.Parallel()
+	for _, allowed := range []string{"*", foreignOrigin} {
+		b := setupStrict(t)
+		check := func(lines []string, want string) {
+			t.Helper()
+			for _, line := range lines {
+				for _, w := range []*httptest.ResponseRecorder{
+					sendLocal(b.api.Public(), "localhost", line, "Origin: "+foreignOrigin), preflight(b.api.Public(), "localhost", line),
+				} {
+					if got := w.Header().Get("Access-Control-Allow-Origin"); got != want {
+						t.Errorf("%s with %q allowed: Access-Control-Allow-Origin = %q, want %q", line, allowed, got, want)
+					}
+				}
+			}
+		}
+		b.declare(t, "open", function.AnnotationCorsAllowOrigin, allowed)
+		b.put("worker", function.Specification{}, &wire.FunctionRecord{Kind: wire.KindWorker})
+		check(append(sharedRoutes, "GET /function/worker/"), allowed)
+
+		b.declare(t, "closed")
+		b.declare(t, "picky", function.AnnotationCorsAllowOrigin, "http://other.example")
+		check(routesOf("open"), allowed)
+		check(routesOf("closed"), "")
+		check(routesOf("picky"), "")
+		check(append(sharedRoutes, "GET /function/worker/"), "")
+	}
+}
+
+func TestOwnHostAppliesToItsFunctionOnly(t *testing.T) {
+	t.Parallel()
+	b := setupStrict(t)
+	check := func(h http.Handler, allowed bool, lines ...string) {
+		t.Helper()
+		for _, line := range lines {
+			w := sendLocal(h, foreignHost+":30021", line)
+			if allowed && w.Code >= 300 || !allowed && w.Code != http.StatusForbidden {
+				t.Errorf("%s: got %d %s, want allowed = %v", line, w.Code, w.Body, allowed)
+			}
+		}
+	}
+	public, internal := b.api.Public(), b.api.Internal()
+	// The function is private, and its wildcard covers the name: the name is the edge's all the same.
+	b.declare(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationHost, "*.example",
+		function.AnnotationDefaultVisibility, "Private")
+	check(public, true, "GET /status-functions", "GET /cluster", "POST /job/j", "GET /data/sets")
+	check(internal, true, "GET /live")
+
+	b.declare(t, "closed")
+	check(public, true, append(routesOf("open"), "GET /logs/open", "GET /dead-letters/open", "GET /health")...)
+	check(public, false, append(routesOf("closed"), "GET /logs/closed", "GET /dead-letters/closed")...)
+	check(public, false, append(sharedRoutes, "GET /cluster", "POST /job/j", "GET /data/sets", "GET /dead-letters?function=closed")...)
+	check(internal, false, "GET /live", "GET /function/closed/")
+	if strings.Join(b.called, "|") != "open /x" {
+		t.Errorf("functions got %q, want only the call of open", b.called)
+	}
+}
+
+func TestExceptionsCoverOnlyOwnAsyncCalls(t *testing.T) {
+	t.Parallel()
+	b := setupStrict(t)
+	b.declare(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationCorsAllowOrigin, "*")
+	b.declare(t, "closed")
+	h := b.api.Public()
+	for name, allowed := range map[string]bool{"open": true, "closed": false, "departed": false} {
+		b.call, b.ops = &wire.Call{Function: name}, nil
+		for _, line := range []string{"GET /async-calls/" + callID, "DELETE /async-calls/" + callID} {
+			if w := sendLocal(h, foreignHost, line); (w.Code < 300) != allowed {
+				t.Errorf("%s of %s by host name: got %d", line, name, w.Code)
+			}
+			if w := sendLocal(h, "localhost", line, "Origin: "+foreignOrigin); (w.Code < 300) != allowed || hasCORS(w) != allowed {
+				t.Errorf("%s of %s from a page: got %d %v", line, name, w.Code, w.Header())
+			}
+		}
+		if cancelled := len(b.ops) > 0; cancelled != allowed {
+			t.Errorf("call of %s: cancelled = %v", name, cancelled)
+		}
+	}
+	b.call = &wire.Call{Function: "closed"}
+	if w := sendLocal(h, "localhost:1", "DELETE /async-calls/"+callID, "Origin: http://localhost:1"); w.Code != http.StatusNoContent {
+		t.Errorf("a page of the edge's own origin: got %d %s", w.Code, w.Body)
+	}
+}
+
+func TestEventLoopDoesNotReuseExceptions(t *testing.T) {
+	t.Parallel()
+	b := setupStrict(t)
+	b.declare(t, "open", function.AnnotationOwnHosts, foreignHost)
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, c := range []struct {
+		request         *http.Request
+		admitted, again bool
+	}{
+		{localRequest("open.localhost", "POST /"), true, true},
+		{localRequest("other.example", "POST /function/open/"), false, false},
+		{localRequest(foreignHost, "POST /function/open/"), true, false},
+		{localRequest("open.localhost", "POST /", "Origin: "+foreignOrigin), true, false},
+	} {
+		var in httpapi.Request
+		r := b.api.Admit(httptest.NewRecorder(), c.request.WithContext(ended), &in)
+		again := r != nil && b.api.AdmitAgain(httptest.NewRecorder(), r, &in)
+		if (r != nil) != c.admitted || again != c.again {
+			t.Errorf("%s %v: admitted = %v, again = %v; want %v, %v", c.request.Host, c.request.Header, r != nil, again, c.admitted, c.again)
+		}
+	}
+}
+
+func TestUnknownLocalhostNameIsNotFound(t *testing.T) {
+	t.Parallel()
+	b := setupStrict(t)
+	b.declare(t, "my-app", function.AnnotationOwnHosts, "faas.localhost")
+	h := b.api.Public()
+	for host, hint := range map[string]string{
+		"nope.localhost:30021": "slimfaas up", "acme.my-app.localhost": `SlimFaas/Host: "*.my-app.localhost"`,
+		"a.b.my-app.localhost": `"*.my-app.localhost"`,
+	} {
+		for _, line := range []string{"GET /", "POST /", "GET /?x=1", "GET /about"} {
+			p := wantProblem(t, host+" "+line, sendLocal(h, host, line), http.StatusNotFound)
+			if !strings.Contains(fmt.Sprint(p["detail"]), hint) {
+				t.Errorf("%s %s: %q lacks %q", host, line, p["detail"], hint)
+			}
+		}
+		for _, line := range append(routesOf("my-app"), "GET /status-functions", "GET /cluster") {
+			if w := sendLocal(h, host, line); w.Code >= 300 {
+				t.Errorf("%s %s: got %d %s", host, line, w.Code, w.Body)
+			}
+		}
+	}
+	for _, host := range []string{"localhost", "127.0.0.1", "faas.localhost"} {
+		if w := sendLocal(h, host, "GET /"); w.Code != http.StatusOK {
+			t.Errorf("GET / at %s: got %d", host, w.Code)
+		}
+	}
+	b.api.StrictOrigins = false
+	if w := sendLocal(h, "nope.localhost", "GET /"); w.Code != http.StatusOK {
+		t.Errorf("GET / without StrictOrigins: got %d", w.Code)
+	}
+}
