@@ -1,0 +1,194 @@
+package web
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/install"
+)
+
+// crossOriginProbe is a script that sends requests to an address, and reports for each what the
+// page can see of the response.
+const crossOriginProbe = `(async (address) => {
+	const seen = {};
+	for (const [name, options] of Object.entries({
+		"read": {},
+		"read with credentials": {credentials: "include"},
+		"read with a header": {headers: {"X-Probe": "1"}},
+		"simple POST": {method: "POST", body: "x"},
+		"DELETE": {method: "DELETE"},
+	})) {
+		try {
+			const response = await fetch(address, {...options, cache: "no-store"});
+			const exposed = ["X-Exposed", "X-Hidden", "Server-Timing"].map((name) => response.headers.get(name));
+			seen[name] = response.status + " " + JSON.stringify(exposed) + " " + await response.text();
+		} catch {
+			seen[name] = "blocked";
+		}
+	}
+	return seen;
+})(%s)`
+
+// startUp runs `slimfaas up` in a folder, with a state directory of its own.
+func startUp(t *testing.T, folder string, command ...string) *install.Up {
+	t.Helper()
+	t.Setenv("PATH", cluster.Bin()+string(filepath.ListSeparator)+os.Getenv("PATH"))
+	return install.Machine{}.Up(t, folder, command...)
+}
+
+func writeFolder(t *testing.T, files map[string]string) string {
+	t.Helper()
+	folder := filepath.Join(t.TempDir(), "app")
+	if err := os.Mkdir(folder, 0o750); err != nil {
+		t.Fatal(err)
+	}
+	for name, content := range files {
+		if err := os.WriteFile(filepath.Join(folder, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return folder
+}
+
+func portOf(t *testing.T, address string) string {
+	t.Helper()
+	u, err := url.Parse(address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return u.Port()
+}
+
+// navigationStatus returns the HTTP status of the document that a tab shows.
+func navigationStatus(p tab) int {
+	p.t.Helper()
+	status, err := evaluate[int](p, `performance.getEntriesByType("navigation")[0].responseStatus`)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return status
+}
+
+// compareWithDirectAccess checks that pages of other origins get the same from an application behind
+// `slimfaas up` as from its own port. The application must allow origins on localhost and no others,
+// refuse unknown host names, and serve a text with the word "secret" at path.
+func compareWithDirectAccess(t *testing.T, b browser, u *install.Up, directPort, path string) {
+	t.Helper()
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, "<!doctype html><title>another origin</title>")
+	}))
+	defer site.Close()
+	u.Get(path, "secret")
+	edgePort := portOf(t, u.URL)
+
+	for host, allowed := range map[string]bool{"localhost": true, "page.example.org": false} {
+		page := b.open("http://" + host + ":" + portOf(t, site.URL) + "/")
+		probe := func(address string) map[string]string {
+			seen, err := evaluate[map[string]string](page, fmt.Sprintf(crossOriginProbe, quoted(address)))
+			if err != nil {
+				t.Fatalf("probing %s from %s: %v", address, host, err)
+			}
+			return seen
+		}
+		direct := probe("http://127.0.0.1:" + directPort + path)
+		if strings.Contains(direct["read"], "secret") != allowed || (direct["DELETE"] != "blocked") != allowed {
+			t.Fatalf("without SlimFaas, a page at %s gets %q; want allowed = %v", host, direct, allowed)
+		}
+		for _, base := range []string{u.URL, "http://127.0.0.1:" + edgePort + "/function/" + u.Name} {
+			if got := probe(base + path); !maps.Equal(got, direct) {
+				t.Errorf("a page at %s gets from %s\n%q\nbut without SlimFaas\n%q", host, base, got, direct)
+			}
+		}
+	}
+
+	// After DNS rebinding, a site's own name leads to this machine.
+	for _, address := range []string{directPort + path, edgePort + "/function/" + u.Name + path} {
+		page := b.open("http://evil.example:" + address)
+		if status := navigationStatus(page); status != http.StatusForbidden {
+			t.Errorf("evil.example:%s: got %d, want 403\n%s", address, status, page.text())
+		}
+	}
+}
+
+func TestUpKeepsCORSOfPlainServer(t *testing.T) {
+	b := startBrowser(t)
+	var allowedDeletes, foreignDeletes atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		host, _, _ := net.SplitHostPort(r.Host)
+		if host != "127.0.0.1" && !strings.HasSuffix(host, ".localhost") {
+			http.Error(w, "unknown host", http.StatusForbidden)
+			return
+		}
+		origin, deletes := r.Header.Get("Origin"), &foreignDeletes
+		if strings.HasPrefix(origin, "http://localhost:") {
+			deletes = &allowedDeletes
+			w.Header().Set("Access-Control-Allow-Origin", origin)
+			w.Header().Set("Access-Control-Allow-Methods", "DELETE")
+			w.Header().Set("Access-Control-Expose-Headers", "X-Exposed")
+		}
+		if r.Method == http.MethodDelete {
+			deletes.Add(1)
+		}
+		w.Header().Set("X-Exposed", "1")
+		w.Header().Set("X-Hidden", "1")
+		_, _ = io.WriteString(w, "secret")
+	}))
+	defer server.Close()
+	u := startUp(t, writeFolder(t, map[string]string{
+		"slimfaas.local.yaml": fmt.Sprintf("functions:\n  app: {debugUrl: %q}\n", server.URL),
+	}))
+	compareWithDirectAccess(t, b, u, portOf(t, server.URL), "/event")
+	if allowedDeletes.Load() != 3 || foreignDeletes.Load() != 0 {
+		t.Errorf("the server got %d DELETEs from the allowed origin and %d from others, want 3 and 0",
+			allowedDeletes.Load(), foreignDeletes.Load())
+	}
+}
+
+func TestUpKeepsCORSOfVite(t *testing.T) {
+	if os.Getenv("SLIMFAAS_FULL") == "" {
+		t.Skip("installs Vite from npm: set SLIMFAAS_FULL=1")
+	}
+	b := startBrowser(t)
+	folder := writeFolder(t, map[string]string{
+		"package.json": `{"name": "app", "type": "module", "scripts": {"dev": "vite --host 127.0.0.1"}}`,
+		"index.html":   `<script type="module" src="/main.js"></script>`,
+		"main.js":      `console.log("secret")`,
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 10*patience)
+	defer cancel()
+	npm := exec.CommandContext(ctx, "npm", "install", "--save-dev", "--prefer-offline", "--no-audit", "--no-fund", "vite")
+	npm.Dir = folder
+	if out, err := npm.CombinedOutput(); err != nil {
+		t.Fatalf("npm install vite: %v\n%s", err, out)
+	}
+	u := startUp(t, folder)
+	var port []string
+	err := cluster.Poll(t.Context(), patience, func() error {
+		port = viteAddress.FindStringSubmatch(u.Printed())
+		if port == nil {
+			return fmt.Errorf("no address of Vite in:\n%s", u.Printed())
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	compareWithDirectAccess(t, b, u, port[1], "/main.js")
+}
+
+// viteAddress matches the line in which Vite prints its port, with or without colors.
+var viteAddress = regexp.MustCompile(`Local.*http://127\.0\.0\.1:(?:\x1b\[\d+m)?(\d+)`)
