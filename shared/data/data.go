@@ -164,9 +164,13 @@ func WriteProblem(w http.ResponseWriter, p problem.Problem) {
 	problem.Write(w, p)
 }
 
-// WriteText answers with a JSON string. The text needs no escapes.
+// WriteText sends an error as a JSON string, unless w has a problem.Renderer. The text needs no escapes.
 func WriteText(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
+	body, rendered := problem.Render(w, problem.Problem{Status: status, Title: http.StatusText(status), Detail: text})
+	if !rendered {
+		body = []byte(`"` + text + `"`)
+	}
 	w.WriteHeader(status)
-	_, _ = w.Write([]byte(`"` + text + `"`)) // the caller has gone when this fails
+	_, _ = w.Write(body) // the caller has gone when this fails
 }

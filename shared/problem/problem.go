@@ -43,7 +43,7 @@ type Problem struct {
 	Extra map[string]any
 }
 
-// Write sends p. Headers that belong to the answer may be set on w before; a Content-Length set before is dropped.
+// Write sends p, as JSON unless w has a Renderer. Headers that belong to the answer may be set on w before; a Content-Length set before is dropped.
 func Write(w http.ResponseWriter, p Problem) {
 	if p.Status == 0 {
 		p.Status = http.StatusInternalServerError
@@ -72,8 +72,12 @@ func Write(w http.ResponseWriter, p Problem) {
 	if p.RetryAfter > 0 {
 		h.Set("Retry-After", strconv.FormatInt(int64(math.Ceil(p.RetryAfter.Seconds())), 10))
 	}
+	body = append(body, '\n')
+	if rendered, ok := Render(w, p); ok {
+		body = rendered
+	}
 	w.WriteHeader(p.Status)
-	_, _ = w.Write(append(body, '\n'))
+	_, _ = w.Write(body)
 }
 
 // codes is the one table from the wire to HTTP.

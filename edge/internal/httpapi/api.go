@@ -100,9 +100,9 @@ type Request struct {
 	basis basis
 	again bool // AdmitAgain may use the result of read
 	span  tracing.Request
-	limit message.Limit    // limits the body
-	noted accesslog.Writer // wraps the ResponseWriter; is a field to save an allocation
-	shed  bool             // the request was refused because of CPU overload
+	limit message.Limit  // limits the body
+	noted responseWriter // wraps the ResponseWriter; is a field to save an allocation
+	shed  bool           // the request was refused because of CPU overload
 
 	exception exception // with StrictOrigins only
 
@@ -173,7 +173,7 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, inside bool) {
 
 // begin prepares the Request for r, which has just been read. The result is r within its span.
 func (a *API) begin(w http.ResponseWriter, r *http.Request, in *Request, inside bool) *http.Request {
-	*in = Request{Inside: inside, Began: time.Now(), noted: accesslog.Writer{ResponseWriter: w}}
+	*in = Request{Inside: inside, Began: time.Now(), noted: responseWriter{Writer: accesslog.Writer{ResponseWriter: w}, requestHeader: r.Header}}
 	if a.Tracer != nil && !quiet(route.Parse(r.RequestURI).Family) {
 		r, in.span = a.Tracer.Request(r)
 	}

@@ -75,8 +75,7 @@ func passOn(w http.ResponseWriter, answer *wire.AskResponse) {
 	for name, value := range answer.GetHeader() {
 		w.Header().Set(name, value)
 	}
-	w.WriteHeader(int(answer.GetStatus()))
-	_, _ = w.Write(answer.GetBody()) // the caller is gone when this fails
+	writeEncoded(w, int(answer.GetStatus()), answer.GetBody())
 }
 
 // unanswered tells what is known of a request that the queue has not answered.

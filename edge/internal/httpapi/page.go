@@ -14,7 +14,12 @@ func WantsPage(r *http.Request) bool {
 	if mode := r.Header.Get("Sec-Fetch-Mode"); mode != "" && mode != "navigate" {
 		return false // a page is loading a script or an image
 	}
-	for _, line := range r.Header["Accept"] {
+	return acceptsHTML(r.Header)
+}
+
+// acceptsHTML reports whether the Accept header names text/html.
+func acceptsHTML(header http.Header) bool {
+	for _, line := range header["Accept"] {
 		for media := range strings.SplitSeq(line, ",") {
 			media, _, _ = strings.Cut(media, ";")
 			if strings.EqualFold(strings.TrimSpace(media), "text/html") {

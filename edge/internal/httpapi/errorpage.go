@@ -1,0 +1,79 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"html"
+	"net/http"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/edge/internal/accesslog"
+	"github.com/slimfaas/slimfaas/shared/problem"
+)
+
+// responseWriter is the innermost writer of every request. It records the response for the access
+// log, and renders the edge's errors as HTML for browser navigations.
+type responseWriter struct {
+	accesslog.Writer
+	requestHeader http.Header
+}
+
+var _ problem.Renderer = (*responseWriter)(nil)
+
+// RenderProblem implements problem.Renderer.
+func (w *responseWriter) RenderProblem(p problem.Problem, header http.Header) (body []byte, ok bool) {
+	header.Add("Vary", "Sec-Fetch-Mode, Upgrade-Insecure-Requests, Accept")
+	if !isNavigation(w.requestHeader) {
+		return nil, false
+	}
+	header.Set("Content-Type", "text/html; charset=utf-8")
+	header.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'") // frames may show the page
+	return errorPage(p), true
+}
+
+// isNavigation reports whether a browser will show the response as a document.
+//
+// Browsers send Sec-Fetch-Mode only over TLS and to localhost. Elsewhere, a navigation is recognized
+// by Upgrade-Insecure-Requests. Accept alone would not do: Java's HttpURLConnection asks for text/html.
+func isNavigation(header http.Header) bool {
+	if mode := header.Get("Sec-Fetch-Mode"); mode != "" {
+		return mode == "navigate"
+	}
+	return header.Get("Upgrade-Insecure-Requests") == "1" && acceptsHTML(header)
+}
+
+func errorPage(p problem.Problem) []byte {
+	var b strings.Builder
+	b.WriteString(PageHead(fmt.Sprintf("%d %s", p.Status, p.Title), ""))
+	fmt.Fprintf(&b, "<main><h1>%s</h1>\n", html.EscapeString(p.Title))
+	if p.Detail != "" {
+		fmt.Fprintf(&b, "<p style=\"white-space:pre-wrap;overflow-wrap:anywhere\">%s</p>\n", html.EscapeString(p.Detail))
+	}
+	footer := fmt.Sprintf("SlimFaas · %d %s", p.Status, http.StatusText(p.Status))
+	if p.Type != "" {
+		footer += " · " + p.Type
+	}
+	fmt.Fprintf(&b, "<hr><p><small>%s</small></p></main></body></html>\n", html.EscapeString(footer))
+	return []byte(b.String())
+}
+
+// writeEncoded sends a response of SlimFaas whose body is already encoded. If it is an error, that is
+// a problem or a JSON string such as "Invalid id.", a navigation gets the error page instead.
+func writeEncoded(w http.ResponseWriter, status int, body []byte) {
+	if p, ok := decodeError(status, body); ok {
+		if page, rendered := problem.Render(w, p); rendered {
+			body = page
+		}
+	}
+	w.WriteHeader(status)
+	_, _ = w.Write(body) // fails only if the caller is gone
+}
+
+func decodeError(status int, body []byte) (p problem.Problem, ok bool) {
+	if status < http.StatusBadRequest {
+		return p, false
+	}
+	p = problem.Problem{Status: status, Title: http.StatusText(status)}
+	ok = json.Unmarshal(body, &p) == nil || json.Unmarshal(body, &p.Detail) == nil
+	return p, ok
+}

@@ -1,0 +1,100 @@
+package httpapi_test
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const navigate = "Sec-Fetch-Mode: navigate"
+
+func TestOnlyNavigationsGetErrorPages(t *testing.T) {
+	t.Parallel()
+	const browserAccept = "Accept: text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
+	b := setup(t)
+	for name, c := range map[string]struct {
+		method  string
+		headers []string
+		page    bool
+	}{
+		"navigation":                 {"GET", []string{navigate, browserAccept}, true},
+		"form":                       {"POST", []string{navigate, browserAccept, "Origin: http://e"}, true},
+		"navigation over plain HTTP": {"GET", []string{"Upgrade-Insecure-Requests: 1", browserAccept}, true},
+		"fetch":                      {"GET", []string{"Sec-Fetch-Mode: cors", "Upgrade-Insecure-Requests: 1", browserAccept}, false},
+		"fetch over plain HTTP":      {"GET", []string{"User-Agent: Mozilla/5.0", browserAccept}, false},
+		"curl":                       {"GET", []string{"Accept: */*"}, false},
+		"HttpURLConnection":          {"GET", []string{"Accept: text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2"}, false},
+	} {
+		w := do(b.api.Public(), outsider, c.method, "/function/nothing/", c.headers...)
+		want := problem.ContentType
+		if c.page {
+			want = "text/html; charset=utf-8"
+		}
+		if w.Code != http.StatusNotFound || w.Header().Get("Content-Type") != want || strings.HasPrefix(w.Body.String(), "<!doctype") != c.page {
+			t.Errorf("%s: got %d %v %s, want 404 as %s", name, w.Code, w.Header(), w.Body, want)
+		}
+		if !strings.Contains(strings.Join(w.Header()["Vary"], ","), "Sec-Fetch-Mode") {
+			t.Errorf("%s: Vary = %q", name, w.Header()["Vary"])
+		}
+	}
+}
+
+func TestErrorPageEscapesTextAndKeepsHeaders(t *testing.T) {
+	t.Parallel()
+	b := setup(t)
+	b.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		problem.Write(w, problem.Problem{Status: 503, Type: "<x>type", Title: "<x>title", Detail: "<x>detail", RetryAfter: 3 * time.Second})
+	})
+	w := do(b.api.Public(), outsider, "GET", "/function/fibonacci/", navigate)
+	if w.Code != 503 || w.Header().Get("Retry-After") != "3" || w.Header().Get("WWW-Authenticate") != "Bearer" ||
+		w.Header().Get("Cache-Control") != "no-store" || w.Header().Get("Refresh") != "" {
+		t.Errorf("got %d %v", w.Code, w.Header())
+	}
+	for _, text := range []string{"type", "title", "detail"} {
+		if page := w.Body.String(); strings.Contains(page, "<x>") || !strings.Contains(page, "&lt;x&gt;"+text) {
+			t.Errorf("the %s is missing or not escaped:\n%s", text, page)
+		}
+	}
+}
+
+func TestErrorPagesReplaceErrorsOfQueueButNotOfFunctions(t *testing.T) {
+	t.Parallel()
+	const encoded = `{"type":"urn:slimfaas:invalid","title":"Malformed","status":400,"detail":"limit is a number"}`
+	b := setup(t)
+	b.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+		w.Header().Set("Content-Type", problem.ContentType)
+		w.WriteHeader(http.StatusBadRequest)
+		_, _ = io.WriteString(w, encoded)
+	})
+	relayed := encoded
+	b.api.HandleQueue(httpapi.Queue{
+		Log: slog.New(slog.DiscardHandler),
+		Ask: func(context.Context, *wire.AskRequest) (*wire.AskResponse, error) {
+			return &wire.AskResponse{Status: 400, Header: map[string]string{"Content-Type": problem.ContentType}, Body: []byte(relayed)}, nil
+		},
+	})
+	h := b.api.Internal()
+	if w := do(h, loopback, "GET", "/dead-letters", navigate); w.Code != 400 || !strings.Contains(w.Body.String(), ">limit is a number</p>") {
+		t.Errorf("an error of the queue for a browser: got %d %s", w.Code, w.Body)
+	}
+	if w := do(h, loopback, "GET", "/dead-letters"); w.Body.String() != encoded {
+		t.Errorf("an error of the queue for a program: got %s", w.Body)
+	}
+	relayed = `"Invalid id."`
+	if w := do(h, loopback, "GET", "/dead-letters", navigate); w.Code != 400 || !strings.Contains(w.Body.String(), ">Invalid id.</p>") {
+		t.Errorf("a JSON string of the queue for a browser: got %d %s", w.Code, w.Body)
+	}
+	if w := do(h, loopback, "GET", "/function/fibonacci/", navigate); w.Body.String() != encoded || w.Header()["Vary"] != nil {
+		t.Errorf("an error of a function: got %v %s", w.Header(), w.Body)
+	}
+}
