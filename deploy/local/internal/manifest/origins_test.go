@@ -26,3 +26,13 @@ func TestFolderEnvironmentBecomesOriginAnnotations(t *testing.T) {
 		t.Errorf("a wildcard: got %v, want an error that names the setting", err)
 	}
 }
+
+func TestLocalHostJoinsEveryFormOfHostList(t *testing.T) {
+	t.Parallel()
+	for _, list := range []string{"a.example,b.example", `["a.example", "b.example"]`, `"a.example; b.example"`} {
+		f := Function{Name: "shop", Annotations: map[string]string{"SlimFaas/Host": list}}
+		if got := f.WithHost().Spec.Hosts; !slices.Equal(got, []string{"a.example", "b.example", "shop.localhost"}) {
+			t.Errorf("%s: got %q", list, got)
+		}
+	}
+}

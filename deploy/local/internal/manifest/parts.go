@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // Parts are what a manifest brings to a stack: all but what it says about the stack itself. They are written as JSON for a supervisor that may be
@@ -97,14 +98,20 @@ func (f Function) WithHost() Function {
 	if host == "" || slices.Contains(f.Spec.Hosts, host) {
 		return f
 	}
-	annotations := map[string]string{}
-	for key, value := range f.Annotations {
-		annotations[key] = value
-	}
-	annotations[function.AnnotationHost] = strings.TrimPrefix(annotations[function.AnnotationHost]+","+host, ",")
-	f.Annotations = annotations
-	f.Spec, _ = function.Parse(f.Name, annotations)
+	f.Annotations = withLocalHost(f.Name, f.Annotations)
+	f.Spec, _ = function.Parse(f.Name, f.Annotations)
 	return f
+}
+
+// withLocalHost returns a copy of a function's annotations whose SlimFaas/Host also lists NAME.localhost.
+func withLocalHost(name string, annotations map[string]string) map[string]string {
+	all := withDefaults(annotations, nil)
+	if host := LocalHost(name); host != "" {
+		// The list is written anew, because it may be quoted or a JSON array.
+		hosts := typed.List(all[function.AnnotationHost], nil)
+		all[function.AnnotationHost] = strings.Join(append(hosts, host), ",")
+	}
+	return all
 }
 
 // LocalHost is the host name of a function on its own machine; empty: its name cannot be part of one.
