@@ -190,7 +190,7 @@ func read(name string, annotations map[string]string, r *report) Specification {
 	spec.MaxBodySize = a.size(AnnotationMaxBodySize)
 	spec.SessionAffinity = a.affinity()
 	spec.StreamIdleTimeout = a.duration(AnnotationStreamIdle)
-	if text, _ := a.text(AnnotationCallerIdle); strings.TrimSpace(text) == "0" {
+	if d, ok := typed.Duration(a.values[AnnotationCallerIdle], time.Second); ok && d == 0 {
 		spec.CallerIdleTimeout = Never
 	} else {
 		spec.CallerIdleTimeout = a.duration(AnnotationCallerIdle)
@@ -223,18 +223,18 @@ func (a annotationSet) text(key string) (string, bool) {
 	return value, value != ""
 }
 
-// whole reads as .NET does: blanks around and a sign are allowed, 32 bits.
+// whole reads as .NET does: blanks around and a sign are allowed, 32 bits. A time may also have a unit.
 func (a annotationSet) whole(key string, def int, b bounds) int {
 	text, ok := a.text(key)
 	if !ok {
 		return def
 	}
-	n, err := strconv.ParseInt(strings.Trim(text, "\t\n\v\f\r "), 10, 32)
-	if err != nil || !b.hold(int(n)) {
+	n, ok := b.parse(text)
+	if !ok {
 		a.report.problem(key, text, "%v", b)
 		return def
 	}
-	return int(n)
+	return n
 }
 
 func (a annotationSet) boolean(key string, def bool) bool {

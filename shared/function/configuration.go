@@ -134,7 +134,7 @@ func readTarget(scale section) *Target {
 	if !ok {
 		return nil
 	}
-	target := Target{Concurrency: s.positive("Concurrency"), RequestsPerSecond: s.positive("RequestsPerSecond"), QueueSeconds: s.positive("QueueSeconds")}
+	target := Target{Concurrency: s.positive("Concurrency"), RequestsPerSecond: s.positive("RequestsPerSecond"), QueueSeconds: s.positiveSeconds("QueueSeconds")}
 	s.done()
 	if target == (Target{}) {
 		scale.report.warn("%s is without effect: it needs Concurrency, RequestsPerSecond or QueueSeconds", s.at)

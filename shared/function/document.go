@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
@@ -19,7 +20,7 @@ const maxItems = 1000
 
 // section reads one JSON object by the rules of the original: member names are PascalCase and case-sensitive (encoding/json
 // matches them without case, so it only makes the tree here), the last of a doubled name counts, unknown ones are ignored with
-// a warning, null is absent for sections, lists and texts, and a number is a JSON number.
+// a warning, null is absent for sections, lists and texts, and a number is a JSON number. Times may also be strings with a unit.
 type section struct {
 	at      string // annotation and path, for problems
 	members map[string]any
@@ -157,9 +158,27 @@ func (b bounds) String() string {
 		what += " of " + b.unit
 	}
 	if b.most == math.MaxInt32 {
-		return fmt.Sprintf("%s, at least %d", what, b.least)
+		what += fmt.Sprintf(", at least %d", b.least)
+	} else {
+		what += fmt.Sprintf(" from %d to %d", b.least, b.most)
 	}
-	return fmt.Sprintf("%s from %d to %d", what, b.least, b.most)
+	if timeUnits[b.unit] != 0 {
+		what += `, or a time such as "90s" or "5m"`
+	}
+	return what
+}
+
+// timeUnits are the units of bounds whose values may also be written as times.
+var timeUnits = map[string]time.Duration{"seconds": time.Second, "milliseconds": time.Millisecond}
+
+// parse reads a whole number, or a time if b counts one, and reports whether it is within b.
+func (b bounds) parse(text string) (int, bool) {
+	if unit := timeUnits[b.unit]; unit != 0 {
+		n, ok := typed.WholeUnits(text, unit)
+		return n, ok && b.hold(n)
+	}
+	n, err := strconv.ParseInt(text, 10, 32)
+	return int(n), err == nil && b.hold(int(n))
 }
 
 func (b bounds) hold(n int) bool { return n >= b.least && n <= b.most }
@@ -167,12 +186,22 @@ func (b bounds) hold(n int) bool { return n >= b.least && n <= b.most }
 func atLeast(least int, unit string) bounds { return bounds{least, math.MaxInt32, unit} }
 
 func wholeOf(value any, b bounds) (int, bool) {
-	number, ok := value.(json.Number)
-	if !ok {
+	if number, ok := value.(json.Number); ok {
+		return b.parse(number.String())
+	}
+	if _, ok := timeOf(value); !ok {
 		return 0, false
 	}
-	n, err := strconv.ParseInt(number.String(), 10, 32)
-	return int(n), err == nil && b.hold(int(n))
+	return b.parse(fmt.Sprint(value))
+}
+
+// timeOf reads a JSON string that holds a time with a unit. A plain number must be a JSON number.
+func timeOf(value any) (time.Duration, bool) {
+	text, ok := value.(string)
+	if !ok || typed.Text(text) == "0" {
+		return 0, false
+	}
+	return typed.Duration(text, 0)
 }
 
 func (s section) whole(name string, def int, b bounds) int {
@@ -264,6 +293,15 @@ func (s section) positive(name string) float64 {
 	}
 	s.wrong(name, given, "a number above 0")
 	return 0
+}
+
+// positiveSeconds is like positive, and also reads a time such as "500ms".
+func (s section) positiveSeconds(name string) float64 {
+	given, _ := s.get(name)
+	if d, ok := timeOf(given); ok && d > 0 {
+		return d.Seconds()
+	}
+	return s.positive(name)
 }
 
 func (s section) text(name, def string) string {

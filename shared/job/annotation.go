@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
@@ -45,11 +46,8 @@ func (c Configuration) With(annotations map[string]string) (Configuration, []err
 		c.NumberParallelJob = n
 	}
 	if text, ok := annotations[AnnotationActiveDeadline]; ok {
-		n, err := strconv.Atoi(strings.TrimSpace(text))
-		if err == nil {
-			err = checkDeadline(n)
-		}
-		if err != nil {
+		n, valid := typed.WholeUnits(text, time.Second)
+		if !valid || checkDeadline(n) != nil {
 			faults = append(faults, wrong(AnnotationActiveDeadline, text, wantDeadline, MaxActiveDeadline))
 		} else {
 			c.ActiveDeadlineSeconds = &n
@@ -58,7 +56,7 @@ func (c Configuration) With(annotations map[string]string) (Configuration, []err
 	if text := annotations[AnnotationSchedules]; strings.TrimSpace(text) != "" {
 		// One schedule that cannot be read costs only itself.
 		var written []json.RawMessage
-		if err := decode([]byte(text), &written); err != nil {
+		if err := decode([]byte(timesToSeconds(text)), &written); err != nil {
 			err = fmt.Errorf("%s: %w", AnnotationSchedules, err)
 			if !strings.HasPrefix(strings.TrimSpace(text), "[") {
 				err = wrong(AnnotationSchedules, text, `a JSON array of schedules, as in [{"Schedule":"0 8 * * *"}]`)

@@ -189,7 +189,7 @@ func ParseConfigurations(text string) (Configurations, []error) {
 	if strings.TrimSpace(text) == "" {
 		return Configurations{}, nil
 	}
-	if err := decode([]byte(text), &document); err != nil {
+	if err := decode([]byte(timesToSeconds(text)), &document); err != nil {
 		return Configurations{}, []error{err}
 	}
 	all := Configurations{}
