@@ -47,6 +47,9 @@ const (
 	AnnotationMaxBodySize      = "SlimFaas/MaxBodySize"
 	AnnotationSessionAffinity  = "SlimFaas/SessionAffinity"
 	AnnotationCallerIdle       = "SlimFaas/CallerIdleTimeout"
+	// Ours, read under `slimfaas up`.
+	AnnotationOwnHosts        = "SlimFaas/OwnHosts"
+	AnnotationCorsAllowOrigin = "SlimFaas/CorsAllowOrigin"
 	// Ours, read where Docker runs the functions.
 	AnnotationSleepMode          = "SlimFaas/SleepMode"
 	AnnotationStopTimeoutSeconds = "SlimFaas/StopTimeoutSeconds"
@@ -69,7 +72,7 @@ var (
 		AnnotationNumberParallelRequestSync, AnnotationNumberParallelRequestPerPodSync,
 		AnnotationPreserveHost, AnnotationKeepPrefix, AnnotationFixPaths, AnnotationAsyncPaths,
 		AnnotationAsyncExcept, AnnotationMaxBodySize, AnnotationSessionAffinity,
-		AnnotationCallerIdle,
+		AnnotationCallerIdle, AnnotationOwnHosts, AnnotationCorsAllowOrigin,
 	}
 	// notBuilt are the original's, of its durable streams.
 	notBuilt  = []string{"SlimFaas/SubscribeStream", "SlimFaas/StreamMaxLength", "SlimFaas/StreamMaxAge"}
@@ -169,6 +172,8 @@ func read(name string, annotations map[string]string, r *report) Specification {
 	spec.NoWakePaths = a.quietPaths()
 	spec.NoWakeUserAgents, spec.NoWakeStatuses = a.agents()
 	spec.Hosts = a.hosts()
+	spec.OwnHosts = a.ownHosts()
+	spec.CorsAllowOrigin = strings.Join(a.names(AnnotationCorsAllowOrigin), ",")
 	spec.PreserveHost = a.boolean(AnnotationPreserveHost, false)
 	spec.KeepPrefix = a.boolean(AnnotationKeepPrefix, false)
 	spec.FixPaths = a.boolean(AnnotationFixPaths, false)
@@ -185,7 +190,7 @@ func read(name string, annotations map[string]string, r *report) Specification {
 	spec.MaxBodySize = a.size(AnnotationMaxBodySize)
 	spec.SessionAffinity = a.affinity()
 	spec.StreamIdleTimeout = a.duration(AnnotationStreamIdle)
-	if text, _ := a.text(AnnotationCallerIdle); strings.TrimSpace(text) == "0" {
+	if d, ok := typed.Duration(a.values[AnnotationCallerIdle], time.Second); ok && d == 0 {
 		spec.CallerIdleTimeout = Never
 	} else {
 		spec.CallerIdleTimeout = a.duration(AnnotationCallerIdle)
@@ -218,18 +223,18 @@ func (a annotationSet) text(key string) (string, bool) {
 	return value, value != ""
 }
 
-// whole reads as .NET does: blanks around and a sign are allowed, 32 bits.
+// whole reads as .NET does: blanks around and a sign are allowed, 32 bits. A time may also have a unit.
 func (a annotationSet) whole(key string, def int, b bounds) int {
 	text, ok := a.text(key)
 	if !ok {
 		return def
 	}
-	n, err := strconv.ParseInt(strings.Trim(text, "\t\n\v\f\r "), 10, 32)
-	if err != nil || !b.hold(int(n)) {
+	n, ok := b.parse(text)
+	if !ok {
 		a.report.problem(key, text, "%v", b)
 		return def
 	}
-	return int(n)
+	return n
 }
 
 func (a annotationSet) boolean(key string, def bool) bool {
@@ -371,6 +376,21 @@ func (a annotationSet) hosts() []string {
 		if !slices.Contains(hosts, host) {
 			hosts = append(hosts, host)
 		}
+	}
+	return hosts
+}
+
+// ownHosts reads SlimFaas/OwnHosts. Invalid names are skipped with a warning.
+func (a annotationSet) ownHosts() []string {
+	var hosts []string
+	for _, item := range a.names(AnnotationOwnHosts) {
+		host, ok := ParseOwnHost(item)
+		if !ok {
+			a.report.warn("%s: the name %q is ignored: expected host names without wildcards, as in faas.example.com",
+				AnnotationOwnHosts, shorten(item))
+			continue
+		}
+		hosts = append(hosts, host)
 	}
 	return hosts
 }
