@@ -63,7 +63,7 @@ func Again(missing, pause time.Duration) time.Duration {
 }
 
 // Ask puts one question to the replica at host, whose calls go to port. Nil: it gave a good answer. Errors: *StatusError, one that wraps
-// syscall.ECONNREFUSED, and others that say what was wrong.
+// syscall.ECONNREFUSED, ErrNotHTTP or ErrClosed, and others that say what was wrong.
 func (a Asker) Ask(ctx context.Context, host string, port int, how *function.Health) error {
 	if how.None {
 		return nil
@@ -133,7 +133,8 @@ func (a Asker) get(ctx context.Context, conn net.Conn, at *url.URL, how *functio
 		}
 		request.Header.Set(name, value)
 	}
-	if err := request.Write(conn); err != nil {
+	// A server that speaks first may have closed already. Its bytes can still be read.
+	if err := request.Write(conn); err != nil && !isClosed(err) {
 		return nil, silent(ctx, how, err)
 	}
 	most := int64(maxRead)
@@ -141,6 +142,9 @@ func (a Asker) get(ctx context.Context, conn net.Conn, at *url.URL, how *functio
 		most += maxSearched
 	}
 	in := bufio.NewReader(io.LimitReader(conn, most))
+	if err := expectHTTP(in); err != nil {
+		return nil, silent(ctx, how, err)
+	}
 	for {
 		response, err := http.ReadResponse(in, request)
 		switch {

@@ -53,6 +53,8 @@ type follower struct {
 	found     string
 	complaint string // the last that was told
 	logged    bool   // one was
+
+	direct map[int]bool // cached results of servesDirectly
 }
 
 // quickStart is how long a process may take to listen before it is told that it exists. Most need no word of their own about that, and whoever waits
@@ -83,6 +85,8 @@ func (l *follower) run() followed {
 	timer := time.NewTimer(first)
 	defer timer.Stop()
 	asking := false
+	var probedAt time.Time
+	var probedPort int
 	for {
 		var err error
 		select {
@@ -97,12 +101,18 @@ func (l *follower) run() followed {
 			}
 			var host string
 			var port int
-			host, port, err = l.where(time.Now())
-			if port != 0 && !l.enough() && l.taken.port == 0 {
+			now := time.Now()
+			host, port, err = l.where(now)
+			if port != 0 && l.h.guess {
+				err = l.h.protocols[port].cachedError(now)
+			}
+			if port != 0 && err == nil && !l.enough(now) && l.taken.port == 0 {
+				probedAt, probedPort = now, port
+				ask := l.newProbe(now, host, port)
 				question.Go(func() {
 					ctx, cancel := context.WithTimeout(ctx, l.h.conf.Timeout)
 					defer cancel()
-					answers <- asker.Ask(ctx, host, port, &l.h.conf)
+					answers <- ask(ctx)
 				})
 				asking = true
 				timer.Reset(askEarly) // from then on edges ask, too
@@ -110,6 +120,7 @@ func (l *follower) run() followed {
 			}
 		case err = <-answers:
 			asking = false
+			l.recordProbe(probedAt, probedPort, err)
 		}
 		if l.taken.port != 0 {
 			return followTaken
@@ -123,8 +134,8 @@ func (l *follower) run() followed {
 }
 
 // enough says whether it is ready because it listens, so that it need not be asked.
-func (l *follower) enough() bool {
-	return l.h.conf.None || l.ears != nil && l.asked.Port == 0 && l.h.conf.Path == "" && l.h.conf.Port == 0
+func (l *follower) enough(now time.Time) bool {
+	return l.h.conf.None || l.ears != nil && l.asked.Port == 0 && l.h.dueCheck(now).Path == "" && l.h.conf.Port == 0 && !l.needsHold()
 }
 
 // where looks where the process is called, and tells edges of it. The port is 0 where it listens nowhere.
@@ -176,6 +187,7 @@ func (l *follower) moves(to ports.Socket) (host string, port int, err error) {
 			return "", 0, errNowhere
 		}
 	}
+	l.retractOtherProtocol()
 	l.host, l.port, l.reason, l.published = host, port, "", false
 	if l.ears != nil && l.site.said == 0 && port != l.site.given {
 		l.reason = fmt.Sprintf("it listens there, and not on %d, the port in PORT", l.site.given)
@@ -197,11 +209,7 @@ func (l *follower) address() {
 // states where it is called.
 func (l *follower) states(published *wire.LocalReplica) {
 	l.published = true
-	published.Host, published.Port, published.PortReason, published.Health = l.host, l.port, l.reason, nil
-	if !l.h.guess || l.h.known || l.h.was { // else there is one question, which is ours
-		conf := l.h.conf
-		published.Health = &conf
-	}
+	published.Host, published.Port, published.PortReason, published.Health = l.host, l.port, l.reason, l.edgeProbe()
 }
 
 // take an answer, or that there is nobody to ask. It says when to look again, and whether that is no use.
@@ -222,6 +230,9 @@ func (l *follower) take(now time.Time, err error) (pause time.Duration, hopeless
 		if _, _, err := l.moves(at); err != nil {
 			return askEarly, false
 		}
+	}
+	if l.acceptOtherProtocol() {
+		err = nil
 	}
 	if !h.was && l.port == l.site.before && !speaks(err) { // what was right at the last start need not be so now
 		l.site.before = 0
@@ -296,7 +307,7 @@ func (l *follower) complain(now time.Time, err error) {
 	if errors.Is(err, errNowhere) && text != "" {
 		text = l.nowhere(now)
 	}
-	if text == "" {
+	if g := l.h.protocols[l.port]; text == "" || g.suspect() && !g.notHTTP { // the guess is about to end
 		return
 	}
 	if !l.logged && (text != noPort || now.Sub(l.h.since) > takesLong) {

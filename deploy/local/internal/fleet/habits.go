@@ -36,7 +36,7 @@ type habit struct {
 // Values of habit.Health.
 const (
 	hasHealth = "yes"
-	noHealth  = "no"
+	noHealth  = "no" // the path is missing, or the function does not speak HTTP/1
 )
 
 // mostHabits bounds the file.

@@ -35,6 +35,22 @@ type health struct {
 	was    bool // ready once
 	good   int  // answers in a row
 	failed int  // in a row
+
+	// Used only while the path is guessed.
+	probedAt  time.Time             // start of the last HTTP probe
+	protocols map[int]protocolGuess // by port
+}
+
+// guessedPeriod is the interval between requests for a guessed path once the function is ready. An application
+// with one handler for all paths does real work for each of them.
+const guessedPeriod = 30 * time.Second
+
+// dueCheck returns the check to run now. Between two requests for a guessed path, only the port is checked.
+func (h *health) dueCheck(now time.Time) function.Health {
+	if h.guess && h.ready && h.failed == 0 && now.Sub(h.probedAt) < guessedPeriod {
+		return openPort(h.conf)
+	}
+	return h.conf
 }
 
 // answer takes one answer and says whether ready changed.
@@ -110,6 +126,8 @@ func (h *health) complaint(now time.Time, err error) string {
 		return ""
 	case probe.Missing(err):
 		return err.Error() + ": name a path that answers in health.path"
+	case h.conf.Path != "" && (errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) || errors.Is(err, context.DeadlineExceeded)):
+		return err.Error() + "; if this is not an HTTP/1 server, set health: {tcp: true}"
 	}
 	return err.Error()
 }

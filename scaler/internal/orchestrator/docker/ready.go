@@ -146,6 +146,9 @@ func (f *facts) lacks(err error) string {
 			`if it listens on 127.0.0.1 only, let it listen on 0.0.0.0`,
 			f.port, function.PortLine(f.port))
 	}
+	if errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) {
+		return fmt.Sprintf(`%v; if this is not an HTTP/1 server, set the label %s: '{"tcp": true}'`, err, function.AnnotationHealth)
+	}
 	return err.Error()
 }
 

@@ -1,0 +1,95 @@
+package probe
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// serveTCP calls handle for each connection, closes the connection afterwards, and returns the port.
+func serveTCP(t *testing.T, handle func(net.Conn)) int {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = listener.Close() })
+	go func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			go func() {
+				defer conn.Close()
+				handle(conn)
+			}()
+		}
+	}()
+	return listener.Addr().(*net.TCPAddr).Port
+}
+
+func sendAndWait(text string) func(net.Conn) {
+	return func(c net.Conn) {
+		_, _ = io.WriteString(c, text)
+		_, _ = io.Copy(io.Discard, c)
+	}
+}
+
+func TestAskRecognizesOtherProtocols(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		handle func(net.Conn)
+		want   error
+	}{
+		"HTTP/2 settings without a line end": {sendAndWait("\x00\x00\x00\x04\x00\x00\x00\x00\x00"), ErrNotHTTP},
+		"SMTP greeting":                      {sendAndWait("220 mail ESMTP\r\n"), ErrNotHTTP},
+		"one byte":                           {sendAndWait("N"), ErrNotHTTP},
+		"TLS alert":                          {sendAndWait("\x15\x03\x01\x00\x02\x02\x46"), ErrNotHTTP},
+		"echo":                               {func(c net.Conn) { _, _ = io.Copy(c, c) }, ErrNotHTTP},
+		"close before reading":               {func(net.Conn) {}, ErrClosed},
+		"close after reading":                {func(c net.Conn) { _, _ = c.Read(make([]byte, 4096)) }, ErrClosed},
+		"reset":                              {func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) }, ErrClosed},
+		"HTTP/1.0":                           {sendAndWait("HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n"), nil},
+	} {
+		err := Asker{}.Ask(t.Context(), "127.0.0.1", serveTCP(t, c.handle), &function.Health{Path: "/health"})
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+	}
+}
+
+func TestAskReportsSlowServerAsTimeout(t *testing.T) {
+	t.Parallel()
+	for _, sent := range []string{"", "HT", "HTTP/1.1 200 OK\r\n"} {
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		err := Asker{}.Ask(ctx, "127.0.0.1", serveTCP(t, sendAndWait(sent)), &function.Health{Path: "/health"})
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("after %q: got %v, want a timeout", sent, err)
+		}
+	}
+}
+
+func TestHold(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		handle func(net.Conn)
+		hold   time.Duration
+		want   error
+	}{
+		"forwarder without a target": {func(net.Conn) {}, time.Minute, ErrClosed},
+		"server that speaks first":   {sendAndWait("220 mail\r\n"), time.Minute, nil},
+		"server that waits":          {sendAndWait(""), 10 * time.Millisecond, nil},
+	} {
+		err := Asker{}.Hold(t.Context(), "127.0.0.1", serveTCP(t, c.handle), c.hold)
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+	}
+}
