@@ -32,7 +32,7 @@ var answers = map[string]string{
 	"GET /explain/fib":                `{"Function":"fib","Replicas":{"Wanted":1,"Ready":0,"Starting":1},"Reason":"calls wait","WhatWouldChangeIt":"quiet","Facts":{"Parked":2,"LastActiveAgoMs":61000},"NotReady":["fib-0: no such image","fib-1: the same"],"Problems":[]}`,
 	"GET /explain/job/greet":          `{"Job":"greet","Reason":"the oldest of 2 runs waits: it waits for fib","Running":1,"Queued":2,"NumberParallelJob":1,"Awaited":["fib"],"Runs":[{"Id":"` + id + `","State":"Queued","Why":"it waits for fib"}]}`,
 	"POST /wake-function/fib":         "",
-	"PUT /scale/fib":                  `{"Decision":3}`,
+	"PUT /scale/fib":                  `{"Decision":0}`,
 	"POST /restart/fib":               `{"Restarting":true,"Replicas":{"Wanted":1},"Awaited":["1 open on fib-0 at edge-0"]}`,
 	"POST /restart/web":               `{"Replicas":{"Wanted":0}}`,
 	"GET /async-calls":                `[{"Id":"` + id + `","Function":"fib","State":"Waiting","Tries":1,"MaxTries":3,"LastStatus":503}]`,

@@ -225,6 +225,11 @@ func (a asker) scale() *cobra.Command {
 				return PrintJSON(c.OutOrStdout(), answer)
 			}
 			fmt.Fprintf(c.OutOrStdout(), "%s gets %s for %s\n", args[0], count(replicas, "replica"), short(*during))
+			var state sleepState
+			err = json.Unmarshal(answer, &state)
+			if err == nil && replicas == 0 && state.staysAwake() {
+				fmt.Fprintf(c.OutOrStdout(), "%s stays awake for now: %s\n", args[0], state.cause())
+			}
 			return nil
 		})
 	}

@@ -27,6 +27,7 @@ type work struct {
 	readySince    time.Time
 	unreadySince  time.Time // since when the function is awake without a ready replica; else zero
 	drain         *drain.Drain
+	putToSleep    time.Time // see decide.Function.PutToSleep
 	// leaving are replicas that were asked to stop and may still exist. They must not be called.
 	leaving []drain.Victim
 	left    time.Time
@@ -88,6 +89,9 @@ func (t *term) reconcile(ctx context.Context, now time.Time, first bool) (next t
 	for _, f := range functions {
 		w, one := t.work[f.Name], view.Functions[f.Name]
 		w.function, w.decision = f, seen.Decide(f)
+		if w.decision.Kind == decide.Operator && w.decision.Replicas == 0 {
+			w.putToSleep = now
+		}
 		w.restarting(now, one)
 		next = sooner(next, w.decision.Next, now)
 		action := t.step(now, one, w, hold)
@@ -170,7 +174,7 @@ func (t *term) functions(now time.Time, view *workload.View, hold string) []*dec
 		case w.unreadySince.IsZero():
 			w.unreadySince = now
 		}
-		f.UnreadySince, f.StartsWithin = w.unreadySince, one.StartsWithin
+		f.UnreadySince, f.StartsWithin, f.PutToSleep = w.unreadySince, one.StartsWithin, w.putToSleep
 		if f.Ready == 0 {
 			w.ready, w.readySince = false, time.Time{}
 		} else if !w.ready {

@@ -98,7 +98,7 @@ func (s *Facts) wanted(f *Function, waiting []string) Decision {
 	start, floor := StartCount(f.Spec), f.Spec.ReplicasMin
 	timeout := f.Spec.IdleTimeout(s.now)
 	sleepy := !s.now.Before(n.activity.Add(timeout)) && n.cause == ""
-	called := n.cause != "" || (!n.others.IsZero() && s.now.Before(n.others.Add(timeout)))
+	called := n.cause != "" || (n.others.After(f.PutToSleep) && s.now.Before(n.others.Add(timeout)))
 
 	if pinned, ok := f.override(s.now); ok {
 		return s.pinned(f, n, pinned, start)

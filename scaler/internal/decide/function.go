@@ -68,6 +68,9 @@ type Function struct {
 	Woken time.Time
 	// Override is what an operator asked for; nil: nothing.
 	Override *Override
+	// PutToSleep is the last time at which an operator kept it at zero replicas. Earlier activity of other functions
+	// does not wake it.
+	PutToSleep time.Time
 }
 
 // Scaling is what a function with a Target or triggers was seen to do.

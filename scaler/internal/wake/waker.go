@@ -85,6 +85,12 @@ func (a *attempt) overruled(f *workload.Function, now time.Time) bool {
 	return a.up && !a.inFlight && f.Wanted == 0 && f.StoppedByUser && now.Sub(a.until.Add(-decide.WakeHolds)) > stopSeen
 }
 
+// fulfilled reports whether the function has been up since it was last wanted, so that a later stop must not be undone.
+// A wake from the bus counts for WakeHolds anyway, because its caller may have arrived during the stop.
+func (a *attempt) fulfilled(heard, now time.Time) bool {
+	return a.up && !a.inFlight && !now.Before(heard.Add(decide.WakeHolds))
+}
+
 // before orders attempts when there are too many. First come those that the bus handed to this scaler, the longest wait
 // first. Then come those that others have, beginning with the ones that the others will reach last.
 func (a *attempt) before(b *attempt) int {
@@ -138,6 +144,7 @@ func (w *Waker) Raise(function string) {
 	} else {
 		one.until = now.Add(decide.WakeHolds)
 	}
+	w.pending[function].up = false
 	w.mu.Unlock()
 	w.signal.Send()
 }
@@ -251,6 +258,10 @@ func (w *Waker) pass(ctx context.Context, now time.Time, wait *sync.WaitGroup, s
 		if f.Wanted > 0 {
 			one.hold, one.up = time.Time{}, true
 			hints.wanted(name, now)
+			continue
+		}
+		if one.fulfilled(w.heard[name], now) {
+			delete(w.pending, name)
 			continue
 		}
 		if now.Before(one.hold) {

@@ -1,0 +1,44 @@
+package cli_test
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+func TestSleepReportsTheOutcome(t *testing.T) {
+	t.Parallel()
+	const (
+		stream = `{"Decision":1,"Reason":"an operator asked for 0, but calls are in progress","Facts":{"InFlight":3,"Streams":1}}`
+		drain  = `{"Decision":0,"Awaited":["the table"]}`
+	)
+	for name, c := range map[string]struct {
+		command   string
+		responses []string // the last one is repeated
+		want      string
+	}{
+		"open stream":         {"sleep fib", []string{stream}, "fib stays awake: calls are in progress (2 open calls, 1 open stream or WebSocket)\nIt goes"},
+		"call that ends":      {"sleep fib", []string{stream, drain, `{"Decision":0}`}, "fib goes to sleep\n"},
+		"cancelled drain":     {"sleep fib", []string{drain, stream}, "fib stays awake: calls are in progress"},
+		"replicas of another": {"sleep fib", []string{`{"Decision":1,"Reason":"its replicas belong to KEDA"}`}, "fib stays awake: its replicas belong to KEDA\n"},
+		"delayed call":        {"sleep fib", []string{`{"Decision":0,"Facts":{"NextTryInMs":5000}}`}, "fib goes to sleep, and wakes in 5s"},
+		"no scaler":           {"sleep fib", []string{`{"Function":"fib"}`}, "fib may stay awake"},
+		"scale to zero":       {"scale fib 0", []string{stream}, "fib gets 0 replicas for 1m0s\nfib stays awake for now: calls are in progress"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var requests atomic.Int32
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				_, _ = io.WriteString(w, c.responses[min(int(requests.Add(1)), len(c.responses))-1])
+			}))
+			defer server.Close()
+			status, out, errOut := typed(t, server.URL, strings.Fields(c.command)...)
+			if status != 0 || !strings.HasPrefix(out, c.want) {
+				t.Errorf("status %d, output %q %q; want %q", status, out, errOut, c.want)
+			}
+		})
+	}
+}
