@@ -22,7 +22,7 @@ import (
 // Workers says who may dial in, and how other edges reach the workers of this edge.
 type Workers struct {
 	Names    []string `env:"WORKERS" doc:"Names that workers with a key may register, comma list of holder=name: partner=billing,partner=reports-*."`
-	Open     bool     `env:"WORKERS_OPEN" envDefault:"false" doc:"Let everybody register any free name, and get its calls."`
+	Open     bool     `env:"WORKERS_OPEN" envDefault:"false" doc:"Let everybody register any free name, and get its calls and public events."`
 	OnPublic bool     `env:"WORKERS_ON_PUBLIC" envDefault:"false" doc:"Answer /ws on the public listener, too."`
 	Most     int      `env:"MAX_WORKERS" envDefault:"10000" doc:"Workers that may be connected; more is 503."`
 	Port     string   `env:"WEBSOCKET_PORT" alias:"SlimFaas__WebSocketPort" doc:"Replaces the port of EDGE_WEBSOCKET_ADDRESS. 0: nothing listens."`

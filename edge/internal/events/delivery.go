@@ -27,6 +27,7 @@ type delivery struct {
 	open      chan struct{} // one place per open call
 	request   *wire.StoredRequest
 	anonymous bool // the publisher's credentials are not for this function
+	public    bool // external workers may get the event
 	result    *wire.EventResult
 }
 
@@ -111,7 +112,11 @@ func (d *delivery) attempt(ctx context.Context) (again bool) {
 	defer cancel()
 	d.result.Tries++
 	began := time.Now()
-	answer, err := d.publisher.transport.Send(ctx, message.To(lease), d.sent(), d.mark())
+	answer, err := d.publisher.transport.Send(ctx, message.To(lease), d.sent(), d.mark(lease.Replica))
+	if lease.IsWorker() && answer.Status == message.StatusEventWithheld {
+		d.result.Status, d.result.Error = message.StatusEventWithheld, ""
+		return false
+	}
 	d.f.Calls.Count(tally.Event, tally.ClassOf(answer.Status), time.Since(began)) // without an answer there is no status
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		d.f.Outcomes.Note(answer.Status)

@@ -164,11 +164,12 @@ func (p *Publisher) mayHaveCredentials(from access.Caller, everywhere bool) func
 func (p *Publisher) deliver(ctx context.Context, event string, subscribers []*replica.Function, request *wire.StoredRequest, credentials func(*replica.Function) bool) []*wire.EventResult {
 	open := make(chan struct{}, max(1, p.opts.Concurrency))
 	lines := make([][]*wire.EventResult, len(subscribers)) // by subscriber; one goroutine writes each
+	public := isPublic(event, subscribers)
 	deliveries := func(i int, f *replica.Function) (all []*delivery) {
 		retry := retryFrom(f.Spec().Configuration.DefaultPublish)
 		for _, r := range f.Ready() {
 			d := newDelivery(p, f, f.Name(), r.Name, retry, open, request)
-			d.event, d.anonymous = event, !credentials(f)
+			d.event, d.anonymous, d.public = event, !credentials(f), public
 			lines[i], all = append(lines[i], d.result), append(all, d)
 		}
 		return all
@@ -181,6 +182,10 @@ func (p *Publisher) deliver(ctx context.Context, event string, subscribers []*re
 	}
 	var ready []*delivery
 	for i, f := range subscribers {
+		if f.OfWorkers() { // never shared: a share does not say whether the event is public
+			call(deliveries(i, f))
+			continue
+		}
 		if !f.Spec().EventsWake || len(f.Ready()) > 0 {
 			ready = append(ready, deliveries(i, f)...)
 			continue
@@ -202,6 +207,7 @@ func (p *Publisher) deliver(ctx context.Context, event string, subscribers []*re
 	call(mine)
 	calls.Wait()
 	results := slices.Concat([]*wire.EventResult{}, slices.Concat(lines...)) // so that the report is never null
+	results = slices.DeleteFunc(results, p.isWithheld)
 	p.tell(event, results)
 	return results
 }

@@ -17,7 +17,7 @@ import (
 type Workers struct {
 	// Accept takes the connection of a caller that may register.
 	Accept func(http.ResponseWriter, *http.Request, worker.Applicant)
-	// Open lets everybody register any name.
+	// Open lets everybody register any name. A worker that needs this setting is external.
 	Open bool
 	// OnPublic answers /ws on the public and the internal listener, too.
 	OnPublic bool
@@ -57,17 +57,23 @@ func (a *API) dialIn(o Workers, w http.ResponseWriter, r *http.Request, in *Requ
 	if in.Holder == "" {
 		a.awaitRun(r, in)
 	}
+	caller := in.Caller
 	var namespaces []string
-	if !in.Caller.Page {
-		namespaces = a.Functions.TrustedIn(in.Caller.Addr)
+	if !caller.Page {
+		namespaces = a.Functions.TrustedIn(caller.Addr)
 	}
 	who, keys := worker.Applicant{Counted: in.Counted()}, in.basis.keys
 	switch {
 	case len(namespaces) > 0:
 		who = worker.Applicant{Namespace: namespaces[0]}
-	case in.Caller.Internal || o.Open:
+	case caller.Internal:
 	case in.Holder != "":
-		who.Holder, who.Outdated = in.Holder, func() bool { return a.Keys.Version() != keys }
+		who.Holder, who.Open = in.Holder, o.Open
+		who.Outdated = func() bool { return a.Keys.Version() != keys }
+	case o.Open:
+		who.Open = true
+		// A trusted replica can connect before the table has its address. It must not stay external.
+		who.Outdated = func() bool { return !caller.Page && a.Functions.Trusts(caller.Addr) }
 	case !a.Synced():
 		noTable(w)
 		return

@@ -60,6 +60,8 @@ type call struct {
 	id      string
 	method  string
 	opening protocol.Opening
+	// withheld is set for a private event to an external worker.
+	withheld bool
 
 	deadline time.Time
 	sending  sync.Mutex  // held by Send, which Close interrupts
@@ -105,6 +107,10 @@ func (x *call) describe(h *upstream.Head) protocol.Request {
 		try, _ := strconv.Atoi(marks.Get(message.HeaderTryNumber))
 		x.kind, x.opening = async, r.Async(x.id, try, marks.Get(message.HeaderLastTry) == "true")
 	} else if name, _ := url.QueryUnescape(marks.Get(message.HeaderEvent)); name != "" {
+		if x.conn.isExternal() {
+			x.withheld = marks.Get(message.HeaderEventPublic) != "true"
+			removeCredentials(r)
+		}
 		x.kind, x.opening = event, r.Event(newID(), name)
 	} else {
 		x.id = uuid.NewString()
@@ -120,6 +126,10 @@ func (x *call) Send(h upstream.Head) (sent bool, err error) {
 		return false, errClosed
 	}
 	request := x.describe(&h)
+	if x.withheld {
+		x.answer(message.StatusEventWithheld)
+		return true, nil
+	}
 	if x.kind != synchronous && (h.Length < 0 || x.opening.Size(h.Length) > x.conn.maxMessage) {
 		x.answer(http.StatusRequestEntityTooLarge) // the client would close the connection
 		return true, nil
@@ -198,7 +208,7 @@ func (x *call) deliver(body []byte, reserved int64) {
 			if x.conn.hub.bodies.Release(reserved); err != nil {
 				x.fail(errGone)
 			} else if x.kind == event {
-				x.answer(http.StatusNoContent) // a worker answers no event
+				x.answer(message.StatusEventSent)
 			}
 		},
 	})

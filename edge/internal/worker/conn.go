@@ -55,6 +55,7 @@ type conn struct {
 	mu sync.Mutex // guards the fields below; those of the registration do not change from the phase working on
 
 	function                  *wire.WorkerFunction
+	external                  bool // admitted only by EDGE_WORKERS_OPEN
 	limit                     int
 	syncTimeout, asyncTimeout time.Duration
 
@@ -69,7 +70,7 @@ func newConn(h *Hub, ws *websocket.Conn, s *socket, who Applicant, most int64) *
 	c := &conn{
 		hub: h, id: newID(), who: who, maxMessage: most, ws: ws, out: writer{ws: ws, socket: s},
 		verdicts: make(chan verdict, 1), listed: notify.New(), results: make(chan struct{}, maxResults),
-		calls: map[string]*call{},
+		calls: map[string]*call{}, external: who.Open,
 	}
 	c.life, c.end = context.WithCancel(h.life)
 	return c
@@ -145,6 +146,13 @@ func (c *conn) free(x *call) {
 		c.waiting = slices.Delete(c.waiting, i, i+1)
 	}
 	c.move()
+}
+
+// isExternal reports whether the worker was admitted only by EDGE_WORKERS_OPEN.
+func (c *conn) isExternal() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.external
 }
 
 // find returns the call with a place under this id, or nil.

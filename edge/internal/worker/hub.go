@@ -67,7 +67,9 @@ type Applicant struct {
 	Namespace string
 	// Holder restricts the caller to the names of this key's holder; empty: any name will do.
 	Holder string
-	// Outdated says that the caller has to show the key again; nil: never.
+	// Open admits the caller as an external worker for names that it could not register otherwise.
+	Open bool
+	// Outdated reports whether the caller's rights may have changed, so that it has to connect again; nil: never.
 	Outdated func() bool
 	Counted  quota.Caller
 }

@@ -110,7 +110,8 @@ func (c *conn) register(m protocol.Message) error {
 	for _, warning := range r.Warnings {
 		c.hub.Log.Warn("a part of a worker's configuration is not used", "fn", r.Name, "warning", warning)
 	}
-	c.hub.Log.Info("a worker has registered", "fn", r.Name, "replica", wire.WorkerName(c.id), "holder", c.who.Holder)
+	c.hub.Log.Info("a worker has registered", "fn", r.Name, "replica", wire.WorkerName(c.id),
+		"holder", c.who.Holder, "external", c.isExternal())
 	c.ws.SetReadLimit(maxBinary)
 	_ = c.ws.SetReadDeadline(time.Time{}) // fails on a closed connection, as the next read does
 	c.mu.Lock()

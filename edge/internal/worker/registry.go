@@ -36,12 +36,15 @@ type verdict struct {
 // admit registers the worker. Either refusal says why that is never possible, or notNow says why it is not possible at
 // the moment, or both are empty: then this edge's table has the worker.
 func (c *conn) admit(r *protocol.Registration) (refusal, notNow string) {
-	if c.who.Holder != "" {
-		if refusal = c.hub.Names.refusal(c.who.Holder, r.Name); refusal != "" {
-			return refusal, ""
-		}
+	external, refusal := c.who.authorize(c.hub.Names, r.Name)
+	if refusal != "" {
+		return refusal, ""
+	}
+	if external {
+		c.warnOfPrivateSubscriptions(r)
 	}
 	c.mu.Lock()
+	c.external = external
 	c.function = &wire.WorkerFunction{
 		Name: r.Name, Namespace: c.who.Namespace, Specification: function.Encode(r.Spec), Fingerprint: r.Fingerprint,
 	}

@@ -1,0 +1,24 @@
+package worker
+
+import (
+	"testing"
+
+	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/upstream"
+)
+
+// Edges of the previous release do not say whether an event is public.
+func TestUnmarkedEventIsWithheldFromExternalWorker(t *testing.T) {
+	x := newConn(NewHub(Options{}), nil, nil, Applicant{Open: true}, 1<<20).newCall()
+	defer x.Close()
+	_, err := x.Send(upstream.Head{Method: "POST", Target: "/", Fields: func(yield func(name, value string)) {
+		yield(message.HeaderEvent, "paid")
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	response, err := x.Answer(nil) //nolint:bodyclose // there is no body
+	if err != nil || response.StatusCode != message.StatusEventWithheld || x.sent.Load() {
+		t.Errorf("got %+v, %v; sent: %t", response, err, x.sent.Load())
+	}
+}

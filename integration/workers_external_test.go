@@ -1,0 +1,112 @@
+package integration
+
+import (
+	"encoding/json"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/dialin"
+)
+
+// eventReportLine is one line of the report that a publisher can ask for.
+type eventReportLine struct {
+	Function, Error string
+	Status          int
+}
+
+// publish publishes an event as an internal caller and returns the report.
+func (w crew) publish(edge int, path string, header http.Header, body []byte) (report []eventReportLine) {
+	w.t.Helper()
+	all := http.Header{"Prefer": {"return=representation"}}
+	for name, values := range header {
+		all[name] = values
+	}
+	status, _, answer, err := w.c.Send(edge, http.MethodPost, "/publish-event/"+path, all, body)
+	if err != nil || status != http.StatusOK || json.Unmarshal(answer, &report) != nil {
+		w.t.Fatalf("publishing %s at edge %d: %d %.300s %v", path, edge, status, answer, err)
+	}
+	return report
+}
+
+func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
+	inCompany(t)
+	keys := filepath.Join(t.TempDir(), "keys")
+	must(t, os.WriteFile(keys, []byte("partner "+keyOfThePartner+"\n"), 0o600))
+	w := crew{t, cluster.Start(t, cluster.Options{
+		Queues: 1, Edges: 2, Functions: "  {}",
+		Env: []string{
+			"EDGE_WORKERS_OPEN=true", "EDGE_INTERNAL_CIDRS=127.0.0.1",
+			"EDGE_API_KEYS_FILE=" + keys, "EDGE_WORKERS=partner=billing",
+		},
+	})}
+	workers := []struct {
+		name, query, visibility string
+		internal, external      bool
+		events                  chan dialin.Call
+	}{
+		{name: "inside", visibility: "Private", internal: true},
+		{name: "billing", visibility: "Private", query: "?key=" + keyOfThePartner},
+		{name: "asks-private", visibility: "Private", external: true},
+		{name: "asks-public", visibility: "Public", external: true},
+		{name: "not-listed", visibility: "Public", query: "?key=" + keyOfThePartner, external: true},
+	}
+	calls := make(chan dialin.Call, 10)
+	for i := range workers {
+		one, url := &workers[i], w.url(0)+workers[i].query
+		one.events = make(chan dialin.Call, 20)
+		config := dialin.Config{
+			URL: func() string { return url }, Name: one.name,
+			Configuration: `{"subscribeEvents":["news",{"name":"paid","visibility":"` + one.visibility + `"}]}`,
+			Event:         func(c dialin.Call) { one.events <- c },
+			Async:         func(c dialin.Call) int { calls <- c; return 200 },
+		}
+		if !one.internal {
+			config.From = outsider
+		}
+		w.start(config)
+	}
+	header := http.Header{
+		"Authorization": {"Bearer secret"}, "Cookie": {"session=secret"}, "X-Order": {"7"},
+		"Slimfaas-Forward-Credentials": {"true"}, "Slimfaas-Event-Public": {"true"},
+	}
+	for edge := range 2 { // the workers' own edge, and another one
+		for _, body := range [][]byte{[]byte("small"), make([]byte, 100_000)} {
+			for _, event := range []string{"paid", "news"} {
+				var reported, want []string
+				for _, line := range w.publish(edge, event+"/", header, body) {
+					reported = append(reported, line.Function+line.Error)
+				}
+				for _, one := range workers {
+					if one.external && event == "paid" {
+						continue // if it gets the event, it has one too many below
+					}
+					want = append(want, one.name)
+					got := next(t, one.events)
+					credentials := len(got.Headers["Authorization"]) + len(got.Headers["Cookie"])
+					if got.EventName != event || (credentials == 0) != one.external || got.Headers["X-Order"] == nil {
+						t.Errorf("edge %d, %s: %s got %s with %v", edge, event, one.name, got.EventName, got.Headers)
+					}
+				}
+				slices.Sort(want)
+				if !slices.Equal(reported, want) {
+					t.Errorf("edge %d, %s: the report has %q, want %q", edge, event, reported, want)
+				}
+			}
+		}
+		status, _, err := w.c.Do(edge, http.MethodPost, "/async-function/asks-public/", header, nil)
+		if status != http.StatusAccepted {
+			t.Fatal(status, err)
+		}
+		if got := next(t, calls); !slices.Equal(got.Headers["Authorization"], header["Authorization"]) {
+			t.Errorf("edge %d: a call to the worker's own name has %v", edge, got.Headers)
+		}
+	}
+	if !strings.Contains(w.c.Log("edge-0"), "an external worker gets no private events") {
+		t.Error("the edge does not warn of a private subscription that has no effect")
+	}
+}
