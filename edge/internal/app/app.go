@@ -186,7 +186,7 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 		Publish: func(m *wire.EdgeHello) error { return a.bus.Publish(wire.SubjectEdgeHello, m) },
 	}
 	a.publisher = events.NewPublisher(events.Options{
-		Functions: a.functions, By: carrier, Awake: a.awake, Concurrency: o.Async.EventConcurrency,
+		Functions: a.functions, By: carrier.ForEvents(), Awake: a.awake, Concurrency: o.Async.EventConcurrency,
 		Bus: a.bus, Roster: a.roster, Drain: o.Drain.Limit, Recent: a.recent, Log: a.log,
 	})
 	a.reporter = &load.Reporter{

@@ -57,7 +57,7 @@ func (o *Options) webSocket() string {
 const peerHead = 256 << 10
 
 // makeWorkers makes the hub, the listener for other edges, and the carrier to all replicas.
-func (a *App) makeWorkers(token string) (upstream.Carrier, error) {
+func (a *App) makeWorkers(token string) (*worker.Carrier, error) {
 	o := a.options
 	names, err := worker.ParseNames(o.Workers.Names)
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/tally"
@@ -102,7 +101,7 @@ func (d *delivery) sent() *wire.StoredRequest {
 // attempt calls the replica once and says whether that may be repeated. As the original, a timeout counts as 504; a connection
 // that failed may always be repeated.
 func (d *delivery) attempt(ctx context.Context) (again bool) {
-	lease, ok := d.f.Reserve(d.replica, load.Delivery)
+	lease, ok := d.f.ReserveForEvent(d.replica)
 	if !ok {
 		d.result.Error = "the replica is not ready any more"
 		return false
@@ -124,6 +123,9 @@ func (d *delivery) attempt(ctx context.Context) (again bool) {
 	if err == nil {
 		lease.Answered()
 		d.answered(&answer)
+		if lease.IsWorker() && answer.Status == message.StatusEventBacklogFull {
+			d.result.Error = "the worker answers no ping, and its backlog of events is full"
+		}
 		return slices.Contains(d.retry.statuses, uint32(answer.Status))
 	}
 	return d.failed(ctx, lease, err)

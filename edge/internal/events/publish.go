@@ -167,7 +167,7 @@ func (p *Publisher) deliver(ctx context.Context, event string, subscribers []*re
 	public := isPublic(event, subscribers)
 	deliveries := func(i int, f *replica.Function) (all []*delivery) {
 		retry := retryFrom(f.Spec().Configuration.DefaultPublish)
-		for _, r := range f.Ready() {
+		for _, r := range f.EventTargets() {
 			d := newDelivery(p, f, f.Name(), r.Name, retry, open, request)
 			d.event, d.anonymous, d.public = event, !credentials(f), public
 			lines[i], all = append(lines[i], d.result), append(all, d)

@@ -15,7 +15,7 @@ import (
 // MaxMessage is the largest message that all workers take which would get this event, in bytes; 0: there are none.
 func (p *Publisher) MaxMessage(event string, from access.Caller) (most int64) {
 	for _, f := range p.subscribers(event, from) {
-		if own := f.Spec().MaxMessage; own > 0 && (most == 0 || own < most) && len(f.Ready()) > 0 {
+		if own := f.Spec().MaxMessage; own > 0 && (most == 0 || own < most) && len(f.EventTargets()) > 0 {
 			most = own
 		}
 	}

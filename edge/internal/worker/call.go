@@ -202,6 +202,10 @@ func (x *call) start(request protocol.Request, body []byte, inline bool) {
 func (x *call) deliver(body []byte, reserved int64) {
 	x.sent.Store(true)
 	x.whole.Store(true)
+	if x.kind == event && x.offerToBacklog(body) {
+		x.conn.hub.bodies.Release(reserved)
+		return
+	}
 	x.conn.out.send(outgoing{
 		kind: websocket.TextMessage, head: x.opening, body: body, encoded: true, wanted: x.life,
 		written: func(err error) {

@@ -25,8 +25,15 @@ type Carrier struct {
 	// Token is what edges show each other.
 	Token string
 
+	kind kind // event if the carrier is for events only
+
 	mu      sync.Mutex
 	refused map[string]time.Time // by the id of a worker: until when
+}
+
+// ForEvents returns a carrier for events, which also reaches workers that answer no ping.
+func (c *Carrier) ForEvents() *Carrier {
+	return &Carrier{Hub: c.Hub, Listening: c.Listening, Peers: c.Peers, Token: c.Token, kind: event}
 }
 
 // Open implements upstream.Carrier.
@@ -38,7 +45,7 @@ func (c *Carrier) Open(ctx context.Context, address string, want upstream.Connec
 		return c.Listening.Open(ctx, address, want)
 	}
 	if local := c.Hub.find(id); local != nil {
-		return local.open()
+		return local.open(c.kind)
 	}
 	if edge == "" || c.refuses(id) {
 		return nil, upstream.NotConnected(errNotTaken)
@@ -61,10 +68,10 @@ func (c *Carrier) GRPC(request *http.Request) (*http.Response, error) {
 	return c.Listening.GRPC(request) //nolint:wrapcheck // a carrier's error is that of the call
 }
 
-func (c *conn) open() (upstream.Exchange, error) {
+func (c *conn) open(k kind) (upstream.Exchange, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.takes() {
+	if !c.takes(k) {
 		return nil, upstream.NotConnected(errNotTaken)
 	}
 	return c.newCall(), nil

@@ -52,6 +52,9 @@ type conn struct {
 	silent   atomic.Bool // changes under mu
 	pulse    pulse       // belongs to Hub.watch
 
+	backlog          atomic.Int64 // bytes of the events that wait to be written
+	warnOfLostEvents sync.Once
+
 	mu sync.Mutex // guards the fields below; those of the registration do not change from the phase working on
 
 	function                  *wire.WorkerFunction
@@ -63,6 +66,7 @@ type conn struct {
 	session uint64           // under which the queue has the worker; 0: none yet
 	calls   map[string]*call // those with a place, by the id that the worker knows
 	waiting []*call          // for a place, in order
+	moved   chan struct{}    // closed by the next move; nil: nobody waits for it
 	cut     *time.Timer      // ends the phase leaving
 }
 
@@ -96,14 +100,15 @@ func (c *conn) serve() {
 	c.hub.Places.Give(c.who.Counted, 1)
 }
 
-// takes says whether the worker takes new calls, now or after its registration. The caller holds mu.
-func (c *conn) takes() bool { return c.phase < leaving && !c.silent.Load() }
+// takes reports whether the worker takes new calls of this kind, now or after its registration. A silent worker still
+// takes events, because no other worker can take them in its place. The caller holds mu.
+func (c *conn) takes(k kind) bool { return c.phase < leaving && (k == event || !c.silent.Load()) }
 
 // enter queues a call for a place. False: the worker takes no calls.
 func (c *conn) enter(x *call) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.takes() {
+	if !c.takes(x.kind) {
 		return false
 	}
 	if x.kind == event && c.phase == working {
@@ -116,10 +121,15 @@ func (c *conn) enter(x *call) bool {
 }
 
 // move gives free places to the calls that wait, and sends these calls away if the worker takes none. A worker that
-// leaves is closed after its last call. The caller holds mu.
+// leaves is closed after its last call and event. The caller holds mu.
 func (c *conn) move() {
+	if c.moved != nil {
+		close(c.moved)
+		c.moved = nil
+	}
 	for len(c.waiting) > 0 {
-		x, takes := c.waiting[0], c.takes()
+		x := c.waiting[0]
+		takes := c.takes(x.kind)
 		if takes && (c.phase == arriving || x.kind != event && len(c.calls) >= c.limit) {
 			return
 		}
@@ -131,7 +141,7 @@ func (c *conn) move() {
 		}
 		x.placed <- takes
 	}
-	if c.phase == leaving && len(c.calls) == 0 {
+	if c.phase == leaving && len(c.calls) == 0 && c.backlog.Load() == 0 {
 		c.closeLocked(websocket.CloseGoingAway, "connect again")
 	}
 }

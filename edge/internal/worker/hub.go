@@ -80,6 +80,7 @@ type Hub struct {
 	upgrader websocket.Upgrader
 	bodies   *semaphore.Weighted // bytes of large async calls
 	disk     atomic.Int64        // bytes of all spools' files
+	backlog  atomic.Int64        // bytes of the events that wait for all workers
 	life     context.Context     // ends when Run does
 	end      context.CancelFunc
 	serving  sync.WaitGroup // connections, and their results on the way to the queue

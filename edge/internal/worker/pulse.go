@@ -11,7 +11,8 @@ import (
 )
 
 // A worker that answers no ping may be cut off, or its handler may block the whole process. In both cases the worker
-// gets no new calls. Only TCP tells the cases apart: the machine of a blocked worker still acknowledges the pings.
+// gets no new calls, and its events are queued. Only TCP tells the cases apart: the machine of a blocked worker still
+// acknowledges the pings.
 const (
 	pingBusy    = time.Second      // after this quiet time, a worker with calls is pinged
 	pingIdle    = 15 * time.Second // and any other worker
@@ -65,7 +66,7 @@ func (h *Hub) watch(ctx context.Context) {
 
 func (c *conn) look(now time.Time, session uint64) {
 	c.mu.Lock()
-	phase, busy, registered := c.phase, len(c.calls) > 0, c.session
+	phase, busy, registered := c.phase, len(c.calls) > 0 || c.backlog.Load() > 0, c.session
 	c.mu.Unlock()
 	if phase == arriving || phase == closed {
 		return

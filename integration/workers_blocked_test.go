@@ -1,0 +1,76 @@
+package integration
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+)
+
+func TestBlockedWorkerGetsItsEventsLate(t *testing.T) {
+	inCompany(t)
+	w := crew{t, cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: "  {}"})}
+	ws, _ := w.upgrade(w.url(0), nil, nil)
+	w.c.Eventually(workerPatience, "the worker is registered", func() error {
+		got := say(ws, `{"type":0,"payload":{"functionName":"busy","configuration":{"subscribeEvents":["news"]}}}`)
+		if !strings.Contains(got, `"success":true`) {
+			ws, _ = w.upgrade(w.url(0), nil, nil)
+			return fmt.Errorf("the registration got %s", got)
+		}
+		return nil
+	})
+	w.ready("busy", just(1))
+
+	// From here on the worker reads nothing. Its open call makes the edge notice that soon.
+	w.enqueue(0, "busy/", nil)
+	var accepted []string
+	publish := func(size int) eventReportLine {
+		t.Helper()
+		n := len(accepted)
+		report := w.publish(n%2, "news/"+strconv.Itoa(n), nil, make([]byte, size))
+		if len(report) != 1 {
+			t.Fatalf("event %d has the report %+v", n, report)
+		}
+		if report[0].Error == "" {
+			accepted = append(accepted, fmt.Sprintf(`"path":"%d"`, n))
+		}
+		return report[0]
+	}
+	publish(10)
+	w.ready("busy", just(0))
+	const size = 500_000
+	line := publish(10)
+	if line.Status != http.StatusAccepted {
+		t.Errorf("an event that waits is reported as %+v", line)
+	}
+	for line.Error == "" && len(accepted) < 200 {
+		line = publish(size)
+	}
+	if line.Status != http.StatusInsufficientStorage || !strings.Contains(line.Error, "backlog") ||
+		len(accepted)*size < 8<<20 {
+		t.Fatalf("after %d events the report is %+v", len(accepted), line)
+	}
+
+	must(t, ws.SetReadDeadline(time.Now().Add(workerPatience)))
+	expect := func(want string) {
+		t.Helper()
+		got := say(ws, "")
+		for strings.HasPrefix(got, `{"type":2,`) { // the async call
+			got = say(ws, "")
+		}
+		if !strings.Contains(got, want) {
+			t.Fatalf("got %.200s, want the event with %s", got, want)
+		}
+	}
+	for _, want := range accepted {
+		expect(want)
+	}
+	if line = publish(size); line.Error != "" {
+		t.Fatalf("the backlog is still full: %+v", line)
+	}
+	expect(accepted[len(accepted)-1])
+}
