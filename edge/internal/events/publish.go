@@ -140,7 +140,7 @@ func (p *Publisher) Close() {
 
 // subscribers returns the functions that subscribe to the event and that this caller may reach, by name.
 func (p *Publisher) subscribers(event string, from access.Caller) []*replica.Function {
-	return slices.DeleteFunc(p.opts.Functions.All(), func(f *replica.Function) bool {
+	return slices.DeleteFunc(slices.Clone(p.opts.Functions.Subscribers(event)), func(f *replica.Function) bool {
 		subscription, ok := f.Spec().Subscription(event)
 		return !ok || !f.Hears(from.Addr) ||
 			subscription.Visibility != function.Public && !from.Internal && (from.Page || !f.Trusts(from.Addr))
@@ -150,10 +150,7 @@ func (p *Publisher) subscribers(event string, from access.Caller) []*replica.Fun
 // mayHaveCredentials says which subscribers get the publisher's Authorization and Cookie. Those in its own namespace
 // do, because they check them. All do if there is only one namespace, or if the publisher asks for it.
 func (p *Publisher) mayHaveCredentials(from access.Caller, everywhere bool) func(*replica.Function) bool {
-	all := p.opts.Functions.All()
-	if everywhere || !slices.ContainsFunc(all, func(f *replica.Function) bool {
-		return f.Record().GetNamespace() != all[0].Record().GetNamespace()
-	}) {
+	if everywhere || !p.opts.Functions.HasMultipleNamespaces() {
 		return func(*replica.Function) bool { return true }
 	}
 	return func(f *replica.Function) bool { return f.Neighbor(from.Addr) }

@@ -31,6 +31,8 @@ type Set struct {
 	neighbors sync.Map                      // netip.Addr of replicas and runs → []neighbor; read without a lock
 	own       sync.Map                      // the names that records have given to the namespace of SlimFaas
 
+	events eventIndex
+
 	book slotBook
 
 	suspicions atomic.Uint64
@@ -159,6 +161,7 @@ func (s *Set) apply(rec *wire.FunctionRecord, spec *function.Specification) *Fun
 			return nil
 		}
 		s.leave(f.view.Load())
+		s.events.update(f, f.view.Load(), nil)
 		f.apply(&wire.FunctionRecord{Name: rec.GetName(), Version: rec.GetVersion(), Deleted: true}, f.Spec())
 		s.functions.Delete(rec.GetName())
 		if len(f.Spec().Hosts) > 0 {
@@ -174,7 +177,10 @@ func (s *Set) apply(rec *wire.FunctionRecord, spec *function.Specification) *Fun
 	old := f.view.Load()
 	f.apply(rec, spec)
 	if fresh {
+		s.events.update(f, nil, f.view.Load())
 		s.functions.Store(rec.GetName(), f)
+	} else {
+		s.events.update(f, old, f.view.Load())
 	}
 	if !slices.Equal(old.spec.Hosts, spec.Hosts) {
 		s.reindex()
