@@ -22,7 +22,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
-	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
 // Why a call gets no answer, or no whole one.
@@ -67,7 +66,7 @@ type call struct {
 	sending  sync.Mutex  // held by Send, which Close interrupts
 	sent     atomic.Bool // the worker has been sent the call, or its beginning
 	whole    atomic.Bool // and the end of the request
-	body     spool       // of the answer
+	body     *spool      // of the answer
 
 	mu       sync.Mutex
 	decided  chan struct{} // closed when response or failure is set
@@ -78,7 +77,7 @@ type call struct {
 func (c *conn) newCall() *call {
 	x := &call{
 		conn: c, placed: make(chan bool, 1), decided: make(chan struct{}),
-		body: spool{disk: &c.hub.disk, more: notify.New(), room: notify.New()},
+		body: c.hub.spools.newSpool(),
 	}
 	x.life, x.end = context.WithCancel(context.Background())
 	return x
@@ -363,7 +362,7 @@ func (x *call) finish(cancel bool) {
 		return
 	}
 	x.fail(errClosed)
-	x.body.drop()
+	x.body.drop(errClosed)
 	x.sending.Lock()
 	defer x.sending.Unlock()
 	x.conn.abandon(x, cancel)

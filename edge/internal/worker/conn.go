@@ -138,6 +138,7 @@ func (c *conn) move() {
 				before.fail(errSuperseded) // an earlier attempt of the same async call
 			}
 			c.calls[x.id] = x
+			x.body.function = c.function.GetName()
 		}
 		x.placed <- takes
 	}
@@ -156,6 +157,13 @@ func (c *conn) free(x *call) {
 		c.waiting = slices.Delete(c.waiting, i, i+1)
 	}
 	c.move()
+}
+
+// hasOtherCalls reports whether more than one call is open or waits for a place.
+func (c *conn) hasOtherCalls() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.calls)+len(c.waiting) > 1
 }
 
 // isExternal reports whether the worker was admitted only by EDGE_WORKERS_OPEN.

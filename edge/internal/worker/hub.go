@@ -79,9 +79,9 @@ type Hub struct {
 	Options
 	upgrader websocket.Upgrader
 	bodies   *semaphore.Weighted // bytes of large async calls
-	disk     atomic.Int64        // bytes of all spools' files
-	backlog  atomic.Int64        // bytes of the events that wait for all workers
-	life     context.Context     // ends when Run does
+	spools   spoolSpace
+	backlog  atomic.Int64    // bytes of the events that wait for all workers
+	life     context.Context // ends when Run does
 	end      context.CancelFunc
 	serving  sync.WaitGroup // connections, and their results on the way to the queue
 	changed  notify.Signal  // the queue is to be told something
@@ -97,7 +97,8 @@ type Hub struct {
 // NewHub returns a Hub without workers.
 func NewHub(o Options) *Hub {
 	h := &Hub{
-		Options: o, bodies: semaphore.NewWeighted(mostMessage), changed: notify.New(), came: notify.New(),
+		Options: o, spools: spoolSpace{log: o.Log}, bodies: semaphore.NewWeighted(mostMessage),
+		changed: notify.New(), came: notify.New(),
 		conns: map[string]*conn{}, joins: map[*conn]struct{}{}, leaves: map[string]struct{}{},
 		upgrader: websocket.Upgrader{
 			ReadBufferSize: 4 << 10, WriteBufferSize: piece, WriteBufferPool: &sync.Pool{}, HandshakeTimeout: linger,
@@ -176,6 +177,7 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("taking over the connection: %w", err)
 	}
+	limitUnsent(raw)
 	h.socket = &socket{Conn: raw}
 	return h.socket, buffers, nil
 }

@@ -8,11 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
 func TestNames(t *testing.T) {
@@ -70,13 +67,14 @@ func TestSpool(t *testing.T) {
 	}{{"a file", "", 0}, {"no folder", "missing", 0}, {"little room", "", spoolBytes - 100_000}} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Setenv("TMPDIR", filepath.Join(t.TempDir(), c.folder))
-			var disk atomic.Int64
+			space := &spoolSpace{}
+			disk := &space.used
 			disk.Store(c.used)
-			s, written := &spool{disk: &disk, more: notify.New(), room: notify.New()}, make(chan struct{})
+			s, written := space.newSpool(), make(chan struct{})
 			go func() {
 				defer close(written)
 				for p := range slices.Chunk(body, piece-1) {
-					s.write(t.Context(), p)
+					s.write(t.Context(), p, alone)
 				}
 				s.end(io.EOF)
 			}()
@@ -88,13 +86,14 @@ func TestSpool(t *testing.T) {
 			}
 		})
 	}
-	var disk atomic.Int64
-	s := &spool{disk: &disk, more: notify.New(), room: notify.New()}
+	space := &spoolSpace{}
+	s, disk := space.newSpool(), &space.used
 	if _, err := s.read(make([]byte, 1), time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a silent worker: %v", err)
 	}
-	s.write(t.Context(), body)
-	if s.drop(); disk.Load() != 0 {
+	s.write(t.Context(), body, alone)
+	s.drop(errClosed)
+	if disk.Load() != 0 {
 		t.Errorf("%d bytes stay on disk after the caller has gone", disk.Load())
 	}
 }

@@ -77,7 +77,8 @@ func (c *conn) look(now time.Time, session uint64) {
 	if c.who.Outdated != nil && c.who.Outdated() {
 		c.leave()
 	}
-	ping, unanswered := c.pulse.look(now, c.heard.Swap(false), busy)
+	heard, drained := c.heard.Swap(false), c.out.socket.drained.Swap(false)
+	ping, unanswered := c.pulse.look(now, heard || drained, busy)
 	if ping {
 		c.out.control(websocket.PingMessage, "")
 	}

@@ -157,7 +157,7 @@ func (c *conn) binary(r io.Reader) error {
 		case f.Type == protocol.AnswerStart:
 			start = append(start, p...)
 		case f.Type == protocol.AnswerChunk:
-			x.body.write(c.life, p)
+			x.body.write(c.life, p, c.hasOtherCalls)
 		}
 	})
 	switch {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gorilla/websocket"
@@ -18,6 +19,8 @@ const (
 	maxReplies = 1024
 	// maxReason is the longest reason of a close frame, in bytes.
 	maxReason = 123
+	// blockedWrite is from which duration a large write counts as having waited for the worker.
+	blockedWrite = 50 * time.Millisecond
 )
 
 // outgoing is one message for the worker.
@@ -185,6 +188,9 @@ func (w *writer) write(m *outgoing) error {
 // socket is a connection that can gather what is written.
 type socket struct {
 	net.Conn
+	// drained is set when a write had to wait for the worker, and the worker has read. On a slow link that shows that
+	// the worker lives, while a ping is still on its way.
+	drained atomic.Bool
 
 	mu     sync.Mutex // held while the connection is written
 	held   *[piece]byte
@@ -210,7 +216,7 @@ func (s *socket) Write(p []byte) (int, error) {
 	case s.held != nil && len(p) <= piece:
 		s.filled += copy(s.held[s.filled:], p)
 	default:
-		_, s.failed = s.Conn.Write(p)
+		s.writeThrough(p)
 	}
 	if s.failed != nil {
 		return 0, s.failed
@@ -218,10 +224,19 @@ func (s *socket) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// writeThrough writes to the connection. The caller holds mu.
+func (s *socket) writeThrough(p []byte) {
+	began := time.Now()
+	_, s.failed = s.Conn.Write(p)
+	if s.failed == nil && len(p) >= piece/2 && time.Since(began) >= blockedWrite {
+		s.drained.Store(true)
+	}
+}
+
 // empty writes what has gathered. The caller holds mu.
 func (s *socket) empty() {
 	if s.filled > 0 && s.failed == nil {
-		_, s.failed = s.Conn.Write(s.held[:s.filled])
+		s.writeThrough(s.held[:s.filled])
 	}
 	s.filled = 0
 }

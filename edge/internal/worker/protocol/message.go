@@ -123,12 +123,14 @@ type Request struct {
 	Headers map[string][]string `json:"headers"`
 }
 
-// RequestOf splits a target as clients expect it: the path has no leading slash, and the query has its question mark.
+// RequestOf splits a target as clients expect it: the path is decoded and has no leading slash, and the query is raw
+// and has its question mark.
 func RequestOf(method, target string) Request {
 	r := Request{Method: method, Path: strings.TrimPrefix(target, "/"), Headers: map[string][]string{}}
 	if mark := strings.IndexByte(r.Path, '?'); mark >= 0 {
 		r.Path, r.Query = r.Path[:mark], r.Path[mark:]
 	}
+	r.Path = decodePath(r.Path)
 	return r
 }
 
@@ -178,7 +180,8 @@ func opening(t Type, correlation string, payload any) Opening {
 // Room is the size of a body that surely fits into a message of most bytes, beside a caller's request.
 func Room(most int64, host, target string, headers map[string][]string) int64 {
 	const added = 2 << 10 // the members of the message, and the header fields that an edge adds
-	request := Request{Path: target, Headers: map[string][]string{"Host": {host, host}}}
+	request := RequestOf("", target)
+	request.Headers["Host"] = []string{host, host}
 	own, _ := json.Marshal(headers) //nolint:errchkjson // texts cannot fail
 	return max(0, most-added-int64(len(request.Start(""))+len(own))) / 4 * 3
 }

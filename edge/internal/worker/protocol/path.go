@@ -1,0 +1,44 @@
+package protocol
+
+import (
+	"encoding/hex"
+	"strings"
+	"unicode/utf8"
+)
+
+// decodePath decodes the percent escapes of a path once, as Kestrel does for SlimFaas for .NET. %2F stays, so that it
+// does not become a separator. Malformed escapes stay too, and so do those that are not UTF-8, which JSON cannot carry.
+func decodePath(path string) string {
+	if !strings.Contains(path, "%") {
+		return path
+	}
+	var decoded strings.Builder
+	for path != "" {
+		r, size := decodeEscapedRune(path)
+		if size == 0 || r == '/' {
+			decoded.WriteByte(path[0])
+			path = path[1:]
+			continue
+		}
+		decoded.WriteRune(r)
+		path = path[size:]
+	}
+	return decoded.String()
+}
+
+// decodeEscapedRune returns the rune whose escaped bytes begin s, and their length in s. The length is 0 if there is none.
+func decodeEscapedRune(s string) (r rune, size int) {
+	const escape = len("%00")
+	var raw [utf8.UTFMax]byte
+	n := 0
+	for ; n < len(raw) && len(s) >= escape && s[0] == '%'; n, s = n+1, s[escape:] {
+		if _, err := hex.Decode(raw[n:], []byte(s[1:escape])); err != nil {
+			break
+		}
+	}
+	r, size = utf8.DecodeRune(raw[:n])
+	if r == utf8.RuneError && size <= 1 {
+		return 0, 0
+	}
+	return r, size * escape
+}

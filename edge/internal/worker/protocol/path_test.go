@@ -1,0 +1,49 @@
+package protocol
+
+import (
+	"net/url"
+	"strings"
+	"testing"
+	"unicode/utf8"
+)
+
+func TestPathIsDecodedOnceExceptSlashes(t *testing.T) {
+	for target, want := range map[string][2]string{
+		"/users/jos%C3%A9%40example.com": {"users/josé@example.com", ""},
+		"/a%2Fb%2fc/d":                   {"a%2Fb%2fc/d", ""},
+		"/%2541%20+":                     {"%41 +", ""},
+		"/a%3Fb?c=%20":                   {"a?b", "?c=%20"},
+		"/%FF%41%C3%28%E2%82":            {"%FFA%C3(%E2%82", ""},
+		"/%C0%AF%ED%A0%80":               {"%C0%AF%ED%A0%80", ""},
+		"/%F0%9F%98%80%EF%BF%BD":         {"😀\uFFFD", ""},
+		"/100%/%zz/%4":                   {"100%/%zz/%4", ""},
+	} {
+		if r := RequestOf("GET", target); r.Path != want[0] || r.Query != want[1] {
+			t.Errorf("%s: path %q and query %q, want %q", target, r.Path, r.Query, want)
+		}
+	}
+}
+
+// A decoded character can take more bytes in JSON than its escape.
+func TestRoomAllowsForTheDecodedPath(t *testing.T) {
+	target := "/" + strings.Repeat("%3C", 2000)
+	room := Room(LeastMessage, "", target, nil)
+	if size := RequestOf("POST", target).Event("id", "name").Size(room); size > LeastMessage {
+		t.Errorf("a body of %d bytes makes a message of %d", room, size)
+	}
+}
+
+func FuzzDecodePath(f *testing.F) {
+	f.Add("jos%C3%A9/%2F%25%FF%")
+	f.Fuzz(func(t *testing.T, s string) {
+		if !utf8.ValidString(s) {
+			return
+		}
+		if got := decodePath(s); !utf8.ValidString(got) || strings.Count(got, "/") != strings.Count(s, "/") {
+			t.Errorf("%q became %q", s, got)
+		}
+		if got := decodePath(url.PathEscape(s)); got != strings.ReplaceAll(s, "/", "%2F") {
+			t.Errorf("%q was escaped, and became %q", s, got)
+		}
+	})
+}

@@ -1,0 +1,40 @@
+package worker
+
+import (
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+// errSlowCaller ends a response that was evicted from its spool.
+var errSlowCaller = errors.New("the caller reads too slowly, and there is no space to buffer the worker's response")
+
+// spoolSpace is the disk space that the spools of an edge share.
+type spoolSpace struct {
+	log   *slog.Logger
+	used  atomic.Int64 // bytes of all files
+	files sync.Map     // the set of spools that have a file
+}
+
+func (d *spoolSpace) newSpool() *spool {
+	return &spool{space: d, more: notify.New(), room: notify.New()}
+}
+
+// evictLargest breaks off the response with the most unread bytes, so that the spool full can go on. That may be the
+// response in full itself. cause is why there is no space.
+func (d *spoolSpace) evictLargest(full *spool, cause error) {
+	victim := full
+	largest, _ := full.unread()
+	for key := range d.files.Range {
+		s := key.(*spool) //nolint:forcetypeassert // the set has only spools
+		if n, _ := s.unread(); n > largest {
+			victim, largest = s, n
+		}
+	}
+	victim.drop(errSlowCaller)
+	d.log.Warn("no space to buffer a worker's response, so the slowest caller is disconnected; TMPDIR may be too small",
+		"fn", victim.function, "unread_bytes", largest, "err", cause)
+}
