@@ -35,8 +35,6 @@ const (
 	apiDrain = 3 * time.Second
 	// raftStop bounds the last step.
 	raftStop = 5 * time.Second
-	// staleAfter is how long a follower may not hear its leader before it says that it is not ready.
-	staleAfter = 3 * time.Second
 	// maxStreams is how many requests and streams one client may have open on its one connection.
 	maxStreams = 1024
 )

@@ -218,7 +218,7 @@ func (a *App) ready() error {
 		errs = append(errs, errors.New("raft: no leader is known"))
 	case a.node.IsLeader() && !a.node.Leading():
 		errs = append(errs, errors.New("raft: elected, catching up"))
-	case !a.node.IsLeader() && (contact < 0 || contact > staleAfter):
+	case !a.node.IsLeader() && (contact < 0 || contact > a.node.StaleAfter()):
 		errs = append(errs, fmt.Errorf("raft: the leader has not been heard for %s", contact.Round(time.Millisecond)))
 	}
 	return errors.Join(slices.Clip(errs)...)

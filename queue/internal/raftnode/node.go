@@ -111,6 +111,7 @@ type Node struct {
 	applier     *applier
 	batcher     *batcher
 	leadership  *leadership
+	checks      leaderChecks
 	changing    sync.Mutex // held while the membership is being changed, I/O included: one change at a time
 
 	done     chan error // buffered: one failure
@@ -216,6 +217,7 @@ func Open(config Config) (_ *Node, err error) {
 	if n.raft, err = startRaft(rc, n.applier, cache, n.checksummed, n.snapshots, n.filter); err != nil {
 		return nil, err
 	}
+	n.checks.verify = func() error { return n.raft.VerifyLeader().Error() }
 	n.where.raft.Store(n.raft)
 	n.peers.setMembers(n.peers.seats())
 	n.batcher = newBatcher(n)

@@ -27,13 +27,11 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 	}
 	commit := n.raft.CommitIndex()
 	noted := time.Now()
-	verified := make(chan error, 1)
-	future := n.raft.VerifyLeader()
+	check := n.checks.join()
 	defer n.filter.pace.hurry()()
-	go func() { verified <- future.Error() }() // ends with the lease at the latest
 	select {
-	case err := <-verified:
-		if err != nil {
+	case <-check.done:
+		if check.err != nil {
 			return n.notLeader()
 		}
 	case <-ctx.Done():
@@ -114,6 +112,13 @@ func (n *Node) LastContact() time.Duration {
 	}
 	return time.Since(last)
 }
+
+// minStaleAfter is the lower bound of StaleAfter.
+const minStaleAfter = 3 * time.Second
+
+// StaleAfter returns the LastContact above which a follower has lost its leader. It allows for two heartbeats, whose
+// interval grows with the election timeout.
+func (n *Node) StaleAfter() time.Duration { return max(minStaleAfter, 2*n.filter.pace.every) }
 
 // Name is the name of this node.
 func (n *Node) Name() string { return n.config.Name }

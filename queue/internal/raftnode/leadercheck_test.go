@@ -1,0 +1,91 @@
+package raftnode
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestReadersShareOnlyChecksThatBeginAfterThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		results := make(chan error)
+		checks := &leaderChecks{verify: func() error { return <-results }}
+		first := checks.join()
+		synctest.Wait() // the first check is under way
+		second, third := checks.join(), checks.join()
+		if second == first || third != second {
+			t.Fatal("readers who arrive during a check must share the next one")
+		}
+		results <- nil
+		synctest.Wait()
+		select {
+		case <-second.done:
+			t.Fatal("a reader was confirmed by a check that began before it arrived")
+		default:
+		}
+		deposed := errors.New("deposed")
+		results <- deposed
+		<-first.done
+		<-second.done
+		if first.err != nil || !errors.Is(second.err, deposed) {
+			t.Errorf("the checks ended with %v and %v", first.err, second.err)
+		}
+		synctest.Wait()
+		last := checks.join() // after a time without readers
+		results <- nil
+		<-last.done
+	})
+}
+
+func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
+	t.Parallel()
+	const electionTimeout = 2 * time.Second
+	var disks [3]sync.RWMutex
+	var opened atomic.Int32
+	c := newCluster(t, 3, func(config *Config) {
+		config.ElectionTimeout, config.WriteTimeout = electionTimeout, time.Minute
+		disk := &disks[opened.Add(1)-1]
+		config.file = func(f logFile) logFile { return hangingFile{f, disk} }
+	})
+	c.votes()
+	at := c.leader()
+	leader, follower := c.nodes[at], c.nodes[(at+1)%3]
+	term := leader.Term()
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var all sync.WaitGroup
+	defer all.Wait()
+	defer cancel()
+	var reads, timeouts atomic.Int64
+	for range 200 {
+		all.Go(func() {
+			for ctx.Err() == nil && leader.IsLeader() {
+				err := leader.ReadBarrier(ctx)
+				if err == nil {
+					reads.Add(1)
+				} else if errors.Is(err, context.DeadlineExceeded) {
+					timeouts.Add(1)
+				}
+			}
+		})
+	}
+	eventually(t, "reads", func() bool { return reads.Load() > 1000 })
+	disks[at].Lock()
+	resume := sync.OnceFunc(disks[at].Unlock)
+	defer resume()
+	all.Go(func() { _, _, _ = leader.Propose(ctx, accept(1, nil)) })
+	// Each reader times out twice, which takes two election timeouts.
+	eventually(t, "timeouts or an election", func() bool {
+		return timeouts.Load() >= 2*200 || follower.Leader() != leader.Name()
+	})
+	if follower.Leader() != leader.Name() || follower.Term() != term {
+		t.Fatalf("the follower is in term %d with the leader %q", follower.Term(), follower.Leader())
+	}
+	resume()
+	before := reads.Load()
+	eventually(t, "reads after the stall", func() bool { return reads.Load() > before })
+}

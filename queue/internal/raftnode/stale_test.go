@@ -1,0 +1,25 @@
+package raftnode
+
+import (
+	"testing"
+	"time"
+)
+
+func TestIdleFollowerIsNotStaleWithALongElectionTimeout(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, func(config *Config) { config.ElectionTimeout = 16 * time.Second })
+	eventually(t, "members", func() bool {
+		for _, n := range c.nodes {
+			if votes, _ := n.Votes(); !votes {
+				return false
+			}
+		}
+		return true
+	})
+	c.nodes[0].standNow()
+	follower := c.nodes[(c.leader()+1)%3]
+	eventually(t, "a long pause between two heartbeats", func() bool { return follower.LastContact() > minStaleAfter })
+	if contact := follower.LastContact(); contact > follower.StaleAfter() {
+		t.Errorf("the follower counts as stale after %v", contact)
+	}
+}
