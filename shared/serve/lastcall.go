@@ -43,8 +43,24 @@ func (l *lastCall) Accept() (net.Conn, error) {
 	return &conn{TCPConn: c, remote: c.RemoteAddr(), lingering: &l.lingering}, nil
 }
 
+// acceptWithFreeDescriptor accepts a connection. While there is no descriptor for one, it closes idle connections, and
+// lets requests under way have the descriptors first.
+func (l *lastCall) acceptWithFreeDescriptor() (*net.TCPConn, error) {
+	for {
+		c, err := l.AcceptTCP()
+		if !isOutOfDescriptors(err) || l.ending.Load() {
+			return c, err //nolint:wrapcheck // it is the listener
+		}
+		reclaimDescriptors(err)
+		time.Sleep(reclaimPause)
+		for descriptorWaiters.Load() > 0 && !l.ending.Load() {
+			time.Sleep(reclaimPause)
+		}
+	}
+}
+
 func (l *lastCall) accept() (*net.TCPConn, error) {
-	c, err := l.AcceptTCP()
+	c, err := l.acceptWithFreeDescriptor()
 	if err == nil || !l.ending.Load() {
 		return c, err //nolint:wrapcheck // it is the listener
 	}

@@ -150,8 +150,8 @@ func (p *Parked) unpark(early []byte, unfinished func(context.Context, *conn) (r
 	defer p.plain.conns.Done()
 	p.mu.Lock()
 	p.gone = true
-	socket, err := Attach(p.FD)
 	p.mu.Unlock()
+	socket, err := Attach(p.FD)
 	if err != nil {
 		socket = &net.TCPConn{} // all of its methods fail, so the request under way ends as if the caller had left
 	}

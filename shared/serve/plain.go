@@ -57,7 +57,7 @@ func (p *plain) Accept() (net.Conn, error) {
 	}
 }
 
-// accept connections until the listener ends. What else goes wrong is net/http's to judge: it waits where there are no descriptors left.
+// accept connections until the listener ends. What else goes wrong is net/http's to judge.
 func (p *plain) accept() {
 	for {
 		c, err := p.lastCall.Accept()

@@ -165,6 +165,8 @@ func (s *Server) Run(ctx context.Context, drain time.Duration) error {
 	if s.listener == nil {
 		return fmt.Errorf("serving %s: not listening", s.options.Name)
 	}
+	runningServers.Store(s, nil)
+	defer runningServers.Delete(s)
 	guarded, relieve := context.WithCancel(context.WithoutCancel(ctx))
 	var guard sync.WaitGroup
 	guard.Go(func() { s.conns.standGuard(guarded, s.options.IdleTimeout) })

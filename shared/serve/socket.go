@@ -3,14 +3,19 @@
 package serve
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
+
+// attachTimeout is how long Attach waits for a free descriptor.
+const attachTimeout = time.Minute
 
 // peek at the next byte on a socket, and leave it there. It does not wait.
 func peek(fd uintptr) (int, error) {
@@ -27,6 +32,7 @@ func fault(fd uintptr) (int, error) {
 // Duplicate returns another descriptor of a connection's socket. Go's poller does not know this descriptor, and knows
 // the socket no more once the connection is closed.
 func Duplicate(c syscall.Conn) (fd int, err error) {
+	spares.refill() // for the way back
 	raw, err := c.SyscallConn()
 	if err == nil {
 		var failed error
@@ -39,11 +45,24 @@ func Duplicate(c syscall.Conn) (fd int, err error) {
 	return fd, nil
 }
 
-// Attach makes a connection of a descriptor from Duplicate. The descriptor is closed in any case.
+// Attach makes a connection of a descriptor from Duplicate. The descriptor is closed in any case. If the process
+// has no free descriptor, Attach uses a spare one or waits, because a request may be under way on the connection.
 func Attach(fd int) (*net.TCPConn, error) {
+	defer spares.refill()
 	file := os.NewFile(uintptr(fd), "socket")
 	defer file.Close()
-	c, err := net.FileConn(file)
+	var c net.Conn
+	attach := func() (err error) {
+		c, err = net.FileConn(file)
+		return err
+	}
+	err := RetryWithFreeDescriptor(context.Background(), attachTimeout, func() error {
+		err := attach()
+		if isOutOfDescriptors(err) {
+			return spares.lend(err, attach)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, fmt.Errorf("giving a socket to Go's poller: %w", err)
 	}

@@ -119,6 +119,7 @@ func Run(ctx context.Context, o Options, log *slog.Logger) error {
 
 // New makes an edge from what it can see: it connects to nobody yet but the bus, which it never waits for.
 func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
+	o.Listen.MaxConnections = fitConnectionLimit(o.Listen.MaxConnections, openFileLimit(), log)
 	a := &App{
 		options: o, log: log.With("edge", o.Name), loads: load.NewTracker(), table: table.New(), recent: &recent.Log{Edge: o.Name},
 		ending: make(chan struct{}),

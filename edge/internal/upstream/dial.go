@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"syscall"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
 const (
@@ -17,6 +19,8 @@ const (
 	// DialAgainFor is how long a replica that did not take a connection in time, and did not refuse it either, is tried again
 	// when there is no other: a packet may have been lost, or one of the two machines be too busy.
 	DialAgainFor = 3 * time.Second
+	// descriptorTimeout is how long a dial waits for a free file descriptor.
+	descriptorTimeout = 5 * time.Second
 )
 
 // DialError is a connection that was not made: nothing was sent.
@@ -37,7 +41,11 @@ func (e *DialError) Timeout() bool {
 // dial connects to a replica. A failure is a *DialError.
 func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: DialTimeout, KeepAlive: 15 * time.Second, Control: onlyReplicas}
-	conn, err := dialer.DialContext(ctx, network, address)
+	var conn net.Conn
+	err := serve.RetryWithFreeDescriptor(ctx, descriptorTimeout, func() (err error) {
+		conn, err = dialer.DialContext(ctx, network, address)
+		return err
+	})
 	if err != nil {
 		return nil, &DialError{err}
 	}

@@ -1,0 +1,32 @@
+package app
+
+import (
+	"log/slog"
+	"math"
+	"syscall"
+)
+
+// reservedDescriptors is what an edge keeps for its listeners, its event loops, its links to the queue, and files.
+const reservedDescriptors = 64
+
+// openFileLimit returns RLIMIT_NOFILE, which Go has raised to the hard limit at the start.
+func openFileLimit() int {
+	var limit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
+		return math.MaxInt32
+	}
+	return int(min(limit.Cur, math.MaxInt32))
+}
+
+// fitConnectionLimit lowers EDGE_MAX_CONNECTIONS to what the limit of open files allows, and warns if it does. A
+// running call takes two descriptors: one for the caller and one for the function. 0, which is no limit, stays.
+func fitConnectionLimit(wanted, openFiles int, log *slog.Logger) int {
+	possible := max(1, (openFiles-min(reservedDescriptors, openFiles/2))/2)
+	if wanted <= possible {
+		return wanted
+	}
+	log.Warn("the limit of open files is too low for EDGE_MAX_CONNECTIONS, so fewer connections are allowed; "+
+		"raise it with ulimit -n, or with LimitNOFILE for systemd",
+		"open_files", openFiles, "needed", 2*wanted+reservedDescriptors, "max_connections", possible)
+	return possible
+}

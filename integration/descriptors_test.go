@@ -1,0 +1,137 @@
+package integration
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+)
+
+// keptConnection is a caller's keep-alive connection.
+type keptConnection struct {
+	net.Conn
+	responses *bufio.Reader
+}
+
+func dialKept(t *testing.T, c *cluster.Cluster) keptConnection {
+	t.Helper()
+	conn := dialRaw(t, strings.TrimPrefix(c.URL(0), "http://"), "")
+	must(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+	return keptConnection{conn, bufio.NewReader(conn)}
+}
+
+// post calls the function shop, and returns an error unless it responds with 200.
+func (k keptConnection) post(path string) error {
+	_, err := fmt.Fprintf(k, "POST /function/shop/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx", path)
+	if err != nil {
+		return err
+	}
+	response, err := http.ReadResponse(k.responses, nil)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s", response.Status, body)
+	}
+	return err
+}
+
+// startWithFewDescriptors starts a stack whose edge may open 128 files, with the function shop.
+func startWithFewDescriptors(t *testing.T, shop http.HandlerFunc, env ...string) *cluster.Cluster {
+	t.Helper()
+	server := httptest.NewServer(shop)
+	t.Cleanup(server.Close)
+	c := cluster.Start(t, cluster.Options{
+		Queues: 1, Edges: 1, Env: env, Prelude: map[string]string{"edge": "ulimit -n 128"},
+		Functions: newRecords(t).yaml(fn{name: "shop", debugURL: server.URL}),
+	})
+	must(t, dialKept(t, c).post(""))
+	return c
+}
+
+func TestIdleConnectionsGiveWayWhenDescriptorsAreFew(t *testing.T) {
+	inCompany(t)
+	for limit, warning := range map[string]string{
+		"10000": "the limit of open files is too low", "0": "out of file descriptors",
+	} {
+		t.Run("EDGE_MAX_CONNECTIONS="+limit, func(t *testing.T) {
+			c := startWithFewDescriptors(t, func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Connection", "close") // each call needs a new descriptor for the function, too
+			}, "EDGE_MAX_CONNECTIONS="+limit)
+			for i := range 160 {
+				if err := dialKept(t, c).post(""); err != nil {
+					t.Fatalf("caller %d: %v", i, err)
+				}
+			}
+			if !strings.Contains(c.Log("edge-0"), warning) {
+				t.Errorf("the log does not say %q", warning)
+			}
+		})
+	}
+}
+
+// The event loop gives a slow call back to a goroutine, which takes a descriptor for a moment.
+func TestRunningCallsSurviveWithoutFreeDescriptors(t *testing.T) {
+	inCompany(t)
+	const callers = 8
+	began, release := make(chan struct{}, callers), make(chan struct{})
+	finish := sync.OnceFunc(func() { close(release) })
+	defer finish()
+	var warm sync.WaitGroup
+	warm.Add(callers)
+	c := startWithFewDescriptors(t, func(_ http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/warm": // leaves a connection to the function for each caller
+			warm.Done()
+			warm.Wait()
+		case "/slow":
+			began <- struct{}{}
+			<-release
+		}
+	}, "EDGE_MAX_CONNECTIONS=0")
+	results := make(chan error, callers)
+	for range callers {
+		conn := dialKept(t, c)
+		go func() {
+			err := conn.post("warm")
+			for i := 0; i < 20 && err == nil; i++ {
+				err = conn.post("")
+			}
+			if err == nil {
+				err = conn.post("slow")
+			}
+			results <- err
+		}()
+	}
+	for range callers {
+		next(t, began)
+	}
+	for range 150 { // requests that have begun, so that the edge cannot close their connections
+		dialRaw(t, strings.TrimPrefix(c.URL(0), "http://"), "POST /function/shop/ HTTP/1.1\r\n")
+	}
+	c.Eventually(time.Minute, "the edge has no free descriptor", func() error {
+		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", c.PID("edge-0")))
+		if len(open) < 128 {
+			return fmt.Errorf("%d are open: %w", len(open), err)
+		}
+		return nil
+	})
+	pace(time.Second) // longer than a call stays on the event loop
+	finish()
+	for range callers {
+		if err := next(t, results); err != nil {
+			t.Errorf("a running call was cut: %v", err)
+		}
+	}
+}
