@@ -18,6 +18,8 @@ const (
 	betweenSweeps = 100 * time.Millisecond
 	// again is when a file that has readers, or a failed proposal, is looked at again.
 	again = time.Second
+	// maxFreesPerEntry is how many old versions of files one entry of the log frees.
+	maxFreesPerEntry = 64
 	// longestSleep bounds the harm of a jump of the clock.
 	longestSleep = time.Minute
 )
@@ -50,7 +52,8 @@ func (s *Service) Lead(ctx context.Context) {
 	}
 }
 
-// sweep removes what can be removed now, and returns when to look again; zero: after a change.
+// sweep removes what can be removed now, and returns when to look again; zero: after a change. Each entry of the log
+// both frees old versions of files and expires items, so that neither starves the other.
 func (s *Service) sweep(ctx context.Context, freeFrom time.Time) (next time.Time) {
 	for {
 		var end int64
@@ -62,13 +65,17 @@ func (s *Service) sweep(ctx context.Context, freeFrom time.Time) (next time.Time
 		})
 		now := time.Now()
 		busy := s.readers.busy(now) // after the view: see promise
-		free := slices.IndexFunc(retired, func(seq uint64) bool { return !busy[seq] })
-		c := &wire.DataCommand{NowUnixMs: now.UnixMilli()}
+		var commands []*wire.DataCommand
+		for _, seq := range retired {
+			if !busy[seq] && !now.Before(freeFrom) && len(commands) < maxFreesPerEntry {
+				commands = append(commands, &wire.DataCommand{Command: &wire.DataCommand_Free{Free: seq}})
+			}
+		}
+		frees := len(commands)
 		switch {
-		case free >= 0 && !now.Before(freeFrom):
-			c.Command = &wire.DataCommand_Free{Free: retired[free]}
 		case ends && end <= now.UnixMilli():
-			c.Command = &wire.DataCommand_Expire{Expire: s.pace.piece(now)}
+			commands = append(commands, &wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: s.pace.piece(now)}})
+		case frees > 0:
 		case len(retired) > 0 && (!ends || end > now.Add(again).UnixMilli()):
 			return now.Add(again)
 		case ends:
@@ -76,25 +83,30 @@ func (s *Service) sweep(ctx context.Context, freeFrom time.Time) (next time.Time
 		default:
 			return time.Time{}
 		}
-		result, err := s.propose(ctx, c)
+		last, err := s.propose(ctx, now, commands)
 		if err != nil {
 			s.log.Debug("removing data failed, trying again later", "err", err)
 			return now.Add(again)
 		}
-		if c.GetExpire() > 0 && !result.More || !notify.Pause(ctx, betweenPieces) {
+		if frees == 0 && !last.More || !notify.Pause(ctx, betweenPieces) {
 			return now
 		}
 	}
 }
 
-func (s *Service) propose(ctx context.Context, c *wire.DataCommand) (fsm.Result, error) {
-	one, err := toKind(c)
+// propose logs the commands in one entry, and returns the result of the last one.
+func (s *Service) propose(ctx context.Context, now time.Time, all []*wire.DataCommand) (last fsm.Result, err error) {
+	commands := make([]command.Command, len(all))
+	for i, c := range all {
+		c.NowUnixMs = now.UnixMilli()
+		commands[i], err = toKind(c)
+		if err != nil {
+			return fsm.Result{}, err
+		}
+	}
+	results, _, err := s.node.Propose(ctx, commands)
 	if err != nil {
 		return fsm.Result{}, err
 	}
-	results, _, err := s.node.Propose(ctx, []command.Command{one})
-	if err != nil {
-		return fsm.Result{}, err
-	}
-	return results[0], nil
+	return results[len(results)-1], nil
 }
