@@ -24,6 +24,18 @@ const (
 	MissingBy  = "Missing by."
 )
 
+// IDRule says which ids are valid.
+const IDRule = "An id has 1 to 200 letters, digits, dots, underscores and hyphens."
+
+// HeaderDetail explains an error whose body cannot change, because clients compare it.
+const HeaderDetail = "SlimFaas-Detail"
+
+// WriteInvalidID refuses an id that ValidID rejects.
+func WriteInvalidID(w http.ResponseWriter) {
+	w.Header().Set(HeaderDetail, IDRule)
+	WriteText(w, http.StatusBadRequest, InvalidID)
+}
+
 // Name returns the segment of a table's paths: sets, hashsets or files.
 func Name(t wire.DataTable) string {
 	return strings.ToLower(strings.TrimPrefix(t.String(), "DATA_TABLE_"))

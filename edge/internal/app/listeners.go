@@ -96,6 +96,7 @@ func (a *App) listeners() {
 	})
 	api.HandleData(httpapi.Data{
 		Public: o.Data.public(a.log), Ask: a.client.AskData, Upload: uploader.File,
+		DownloadRange: a.client.ReadFileRange,
 		Download: func(ctx context.Context, file *wire.StoredFile) io.ReadCloser {
 			return async.Checked(a.client.ReadFile(ctx, file), file.GetSize(), file.GetSum())
 		},

@@ -41,6 +41,8 @@ type Data struct {
 	// Upload is async.Uploader.File.
 	Upload   func(ctx context.Context, body async.Body, hashed bool, finish func(*wire.DataUpload)) (uint64, error)
 	Download func(context.Context, *wire.StoredFile) io.ReadCloser
+	// DownloadRange reads a part of a file.
+	DownloadRange func(ctx context.Context, file *wire.StoredFile, offset, length uint64) io.ReadCloser
 	// Values and Files bound the requests, and the bodies in memory. Uploads and Downloads bound the larger files.
 	Values, Files             *message.Budget
 	Uploads, Downloads, Polls *quota.Pool
@@ -114,10 +116,17 @@ func dataRequest(w http.ResponseWriter, r *http.Request, in *Request) *wire.Data
 		Method: r.Method, Table: dataTables[in.Family], Namespace: in.namespace, Id: []byte(in.Name),
 		Query: []byte(in.Query), IfMatch: lines(r.Header["If-Match"]), IfNoneMatch: lines(r.Header["If-None-Match"]),
 	}
-	if r.Method == http.MethodGet {
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		ask.Method = http.MethodGet // the queue knows only GET, POST and DELETE
 		return ask
 	}
 	switch {
+	case r.Method == http.MethodPut:
+		if !data.ValidID(in.Name) {
+			refuseID(w)
+			return nil
+		}
+		ask.Method = http.MethodPost
 	case in.Family == route.Counter:
 		ask.Count = strings.ToLower(strings.ToValidUTF8(in.Params[0], "?"))
 	case r.Method == http.MethodPost:
@@ -126,8 +135,7 @@ func dataRequest(w http.ResponseWriter, r *http.Request, in *Request) *wire.Data
 			id = data.ParseQuery(in.Query)["id"]
 		}
 		if id != "" && !data.ValidID(id) {
-			w.Header().Set("Connection", "close") // or the body would be read
-			data.WriteText(w, http.StatusBadRequest, data.InvalidID)
+			refuseID(w)
 			return nil
 		}
 		ask.Id = []byte(id)
@@ -143,6 +151,12 @@ func dataRequest(w http.ResponseWriter, r *http.Request, in *Request) *wire.Data
 	return ask
 }
 
+// refuseID refuses a write to an invalid id before its body is read.
+func refuseID(w http.ResponseWriter) {
+	w.Header().Set("Connection", "close") // or the body would be read
+	data.WriteInvalidID(w)
+}
+
 func lines(values []string) (all [][]byte) {
 	for _, value := range values {
 		all = append(all, []byte(value))
@@ -156,17 +170,18 @@ func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 		return
 	}
 	if r.Header["Origin"] != nil {
-		w.Header().Set("Access-Control-Expose-Headers", "ETag, Link, Retry-After, Outcome, Content-Disposition")
+		w.Header().Set("Access-Control-Expose-Headers",
+			"ETag, Link, Retry-After, Outcome, Content-Disposition, Content-Range, Accept-Ranges, "+data.HeaderDetail)
 	}
 	var waited *wire.DataResponse
-	if r.Method == http.MethodGet && in.Name != "" {
+	if ask.GetMethod() == http.MethodGet && in.Name != "" {
 		var ok bool
 		if waited, ok = o.wait(w, r, in, ask); !ok {
 			return
 		}
 	}
 	budget := o.Values
-	if in.Family == route.Files {
+	if in.Family == route.Files || r.Method == http.MethodPut {
 		budget = o.Files
 	}
 	share, err := budget.Begin(in.Counted())
@@ -179,7 +194,7 @@ func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 	case waited != nil:
 		o.answer(w, r, in, waited, share)
 		return
-	case r.Method == http.MethodPost && in.Family == route.Files:
+	case r.Method == http.MethodPost && in.Family == route.Files, r.Method == http.MethodPut:
 		o.putFile(w, r, in, ask, share)
 		return
 	case r.Method == http.MethodPost && in.Family != route.Counter:
@@ -246,6 +261,10 @@ func (o Data) answer(
 		defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
 	}
 	if answer.GetStatus() == http.StatusOK {
+		if in.Family == route.File {
+			sendSmallFile(w, r, answer)
+			return
+		}
 		w.Header().Set("Content-Length", strconv.Itoa(size))
 	}
 	passOn(w, answer)
@@ -254,7 +273,7 @@ func (o Data) answer(
 // refuseData answers why the edge has not taken a request or its body.
 func refuseData(w http.ResponseWriter, r *http.Request, in *Request, err error) {
 	switch {
-	case errors.Is(err, message.ErrTooLarge) && in.Family != route.Files:
+	case errors.Is(err, message.ErrTooLarge) && dataTables[in.Family] != wire.DataTable_DATA_TABLE_FILES:
 		problem.Write(w, data.TooLarge(fmt.Sprintf(
 			"A value may have %d bytes, and no setting raises this limit. POST /data/files takes up to EDGE_MAX_BODY_BYTES.",
 			min(data.MaxValue, in.limit.Bytes))))

@@ -2,9 +2,7 @@ package httpapi
 
 import (
 	"errors"
-	"io"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/async"
@@ -93,35 +91,4 @@ func (o Data) wouldTake(w http.ResponseWriter, r *http.Request, ask *wire.DataRe
 		return false
 	}
 	return true
-}
-
-// sendFile answers with the parts of a file. If a part cannot be had, the connection breaks where the caller sees it.
-func (o Data) sendFile(w http.ResponseWriter, r *http.Request, in *Request, response *wire.DataResponse) {
-	if !transfer(w, in, o.Downloads) {
-		return
-	}
-	defer o.Downloads.Give(in.Counted(), 1)
-	file := o.Download(r.Context(), response.GetFile())
-	defer file.Close()
-	control := http.NewResponseController(w)
-	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
-	w.Header().Set("Content-Length", strconv.FormatUint(response.GetFile().GetSize(), 10))
-	passOn(w, response.GetAnswer())
-	piece := make([]byte, wire.PartSize/4)
-	for {
-		n, err := file.Read(piece)
-		if errors.Is(err, io.EOF) {
-			return
-		}
-		if err != nil {
-			if r.Context().Err() == nil {
-				o.seldom.warn(o.Log, "a file could not be read to its end", err)
-			}
-			panic(http.ErrAbortHandler)
-		}
-		_ = control.SetWriteDeadline(time.Now().Add(callerTakes)) // writers of tests have none
-		if _, err := w.Write(piece[:n]); err != nil {
-			panic(http.ErrAbortHandler) // the caller has gone
-		}
-	}
 }

@@ -154,7 +154,7 @@ var patterns = []pattern{
 	ofData(Sets, "sets", 0, "GET", "POST"), ofData(Set, "sets", 1, "GET", "POST", "DELETE"),
 	ofData(Counter, "sets", 2, "POST"),
 	ofData(Hashsets, "hashsets", 0, "GET", "POST"), ofData(Hashset, "hashsets", 1, "GET", "DELETE"),
-	ofData(Files, "files", 0, "GET", "POST"), ofData(File, "files", 1, "GET", "DELETE"),
+	ofData(Files, "files", 0, "GET", "POST"), ofData(File, "files", 1, "GET", "HEAD", "PUT", "DELETE"),
 	{family: NotBuilt, literal: "data", second: "dead-letters", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "data", second: "streams", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "publish-stream", methods: anyMethod, any: true, tail: true},

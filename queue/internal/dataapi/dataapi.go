@@ -149,7 +149,11 @@ func (r *request) known(barrier func() error) error {
 func (r *request) checkID() error {
 	reserved := r.GetTable() == wire.DataTable_DATA_TABLE_FILES && data.Reserved(r.id)
 	switch {
-	case !data.ValidID(r.id), reserved && r.GetMethod() == http.MethodPost:
+	case !data.ValidID(r.id):
+		r.w.Header().Set(data.HeaderDetail, data.IDRule)
+		return originalError(data.InvalidID)
+	case reserved && r.GetMethod() == http.MethodPost:
+		r.w.Header().Set(data.HeaderDetail, "Ids of the form sf-internal-*-internal are reserved.")
 		return originalError(data.InvalidID)
 	case reserved:
 		return refuse(data.NotFound())

@@ -6,12 +6,10 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"mime"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 	"unicode/utf8"
 
 	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
@@ -134,7 +132,7 @@ func (r *request) parseCount(w *wire.DataWrite) error {
 		return nil
 	default:
 		p := data.NotFound()
-		p.Detail = "A counter knows incr, decr, incrby, decrby and incrbyfloat."
+		p.Detail = "A counter knows incr, decr, incrby, decrby and incrbyfloat. An id cannot contain a slash. " + data.IDRule
 		return refuse(p)
 	}
 	if strings.HasPrefix(r.GetCount(), "incr") {
@@ -143,23 +141,6 @@ func (r *request) parseCount(w *wire.DataWrite) error {
 		w.Change = &wire.DataWrite_Subtract{Subtract: by}
 	}
 	return nil
-}
-
-// fileName reads the name in a Content-Disposition; empty: there is none.
-func fileName(disposition string) string {
-	_, parameters, _ := mime.ParseMediaType(disposition)
-	name := parameters["filename"]
-	if _, rest, found := strings.Cut(disposition, "filename="); name == "" && found {
-		// People leave out the quotes around a name with blanks or accents.
-		rest, _, _ = strings.Cut(rest, ";")
-		name = strings.Trim(rest, `" `)
-	}
-	return strings.Map(func(c rune) rune {
-		if unicode.IsControl(c) {
-			return -1
-		}
-		return c
-	}, name)
 }
 
 // parseTags reads the lines of If-Match or If-None-Match. nil: there is no line. ok is false if a line has something

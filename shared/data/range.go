@@ -1,0 +1,49 @@
+package data
+
+import (
+	"errors"
+	"math"
+	"net/http"
+	"strconv"
+	"strings"
+)
+
+// Range is a part of a file, in bytes.
+type Range struct{ Offset, Length uint64 }
+
+// SelectRange returns which bytes of a file a GET with this header gets, and the status: 200 for the whole file, 206
+// for a part, or 416. As RFC 9110 allows, it ignores a malformed Range and one with several ranges.
+func SelectRange(header http.Header, etag string, size uint64) (Range, int) {
+	whole := Range{Length: size}
+	unit, spec, _ := strings.Cut(strings.Join(header["Range"], ","), "=")
+	if !strings.EqualFold(unit, "bytes") || size == 0 {
+		return whole, http.StatusOK
+	}
+	if condition, ok := header["If-Range"]; ok && strings.Join(condition, ",") != etag {
+		return whole, http.StatusOK
+	}
+	from, to, found := strings.Cut(strings.TrimSpace(spec), "-")
+	first, hasFirst := parsePosition(from)
+	last, hasLast := parsePosition(to)
+	switch {
+	case from == "" && hasLast: // the last bytes
+		first, last = size-min(last, size), size-1
+	case hasFirst && found && to == "":
+		last = size - 1
+	case !hasFirst || !hasLast || last < first:
+		return whole, http.StatusOK
+	}
+	if first >= size {
+		return Range{}, http.StatusRequestedRangeNotSatisfiable
+	}
+	return Range{Offset: first, Length: min(last, size-1) - first + 1}, http.StatusPartialContent
+}
+
+// parsePosition reads decimal digits. A number beyond 64 bits counts as the largest one.
+func parsePosition(text string) (position uint64, ok bool) {
+	position, err := strconv.ParseUint(text, 10, 64)
+	if errors.Is(err, strconv.ErrRange) && strings.Trim(text, "0123456789") == "" {
+		return math.MaxUint64, true
+	}
+	return position, err == nil
+}
