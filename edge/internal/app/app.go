@@ -119,6 +119,7 @@ func Run(ctx context.Context, o Options, log *slog.Logger) error {
 
 // New makes an edge from what it can see: it connects to nobody yet but the bus, which it never waits for.
 func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
+	o.Listen.MaxConnections = fitConnectionLimit(o.Listen.MaxConnections, openFileLimit(), log)
 	a := &App{
 		options: o, log: log.With("edge", o.Name), loads: load.NewTracker(), table: table.New(), recent: &recent.Log{Edge: o.Name},
 		ending: make(chan struct{}),
@@ -186,7 +187,7 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 		Publish: func(m *wire.EdgeHello) error { return a.bus.Publish(wire.SubjectEdgeHello, m) },
 	}
 	a.publisher = events.NewPublisher(events.Options{
-		Functions: a.functions, By: carrier, Awake: a.awake, Concurrency: o.Async.EventConcurrency,
+		Functions: a.functions, By: carrier.ForEvents(), Awake: a.awake, Concurrency: o.Async.EventConcurrency,
 		Bus: a.bus, Roster: a.roster, Drain: o.Drain.Limit, Recent: a.recent, Log: a.log,
 	})
 	a.reporter = &load.Reporter{

@@ -67,7 +67,9 @@ type Applicant struct {
 	Namespace string
 	// Holder restricts the caller to the names of this key's holder; empty: any name will do.
 	Holder string
-	// Outdated says that the caller has to show the key again; nil: never.
+	// Open admits the caller as an external worker for names that it could not register otherwise.
+	Open bool
+	// Outdated reports whether the caller's rights may have changed, so that it has to connect again; nil: never.
 	Outdated func() bool
 	Counted  quota.Caller
 }
@@ -77,8 +79,9 @@ type Hub struct {
 	Options
 	upgrader websocket.Upgrader
 	bodies   *semaphore.Weighted // bytes of large async calls
-	disk     atomic.Int64        // bytes of all spools' files
-	life     context.Context     // ends when Run does
+	spools   spoolSpace
+	backlog  atomic.Int64    // bytes of the events that wait for all workers
+	life     context.Context // ends when Run does
 	end      context.CancelFunc
 	serving  sync.WaitGroup // connections, and their results on the way to the queue
 	changed  notify.Signal  // the queue is to be told something
@@ -94,7 +97,8 @@ type Hub struct {
 // NewHub returns a Hub without workers.
 func NewHub(o Options) *Hub {
 	h := &Hub{
-		Options: o, bodies: semaphore.NewWeighted(mostMessage), changed: notify.New(), came: notify.New(),
+		Options: o, spools: spoolSpace{log: o.Log}, bodies: semaphore.NewWeighted(mostMessage),
+		changed: notify.New(), came: notify.New(),
 		conns: map[string]*conn{}, joins: map[*conn]struct{}{}, leaves: map[string]struct{}{},
 		upgrader: websocket.Upgrader{
 			ReadBufferSize: 4 << 10, WriteBufferSize: piece, WriteBufferPool: &sync.Pool{}, HandshakeTimeout: linger,
@@ -173,6 +177,7 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("taking over the connection: %w", err)
 	}
+	limitUnsent(raw)
 	h.socket = &socket{Conn: raw}
 	return h.socket, buffers, nil
 }
