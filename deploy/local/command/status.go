@@ -7,12 +7,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/deploy/local/internal/home"
+	"github.com/slimfaas/slimfaas/deploy/local/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/localapi"
@@ -92,7 +94,23 @@ func (o *options) find(ctx context.Context) (wire.LocalStatus, error) {
 	if err != nil {
 		return wire.LocalStatus{}, err
 	}
-	return ask(ctx, m.State.Directory)
+	status, err := ask(ctx, m.State.Directory)
+	if err == nil || m.Says.State {
+		return status, err
+	}
+	for _, stack := range Running(ctx, m.Dir, o.environ) { // `slimfaas up` keeps the state elsewhere
+		if runsAny(stack.Status, m.Functions) {
+			return stack.Status, nil
+		}
+	}
+	return status, err
+}
+
+// runsAny reports whether the stack has one of the functions.
+func runsAny(status wire.LocalStatus, functions []manifest.Function) bool {
+	return slices.ContainsFunc(status.Workloads, func(w wire.LocalWorkload) bool {
+		return slices.ContainsFunc(functions, func(f manifest.Function) bool { return f.Name == w.Name })
+	})
 }
 
 func (o *options) statusCommand() *cobra.Command {
