@@ -161,12 +161,9 @@ func (w *witness) of(path string, now time.Time, inPlace bool) evidence {
 		changed = modified // it was written under another name, and then renamed
 	}
 	before := w.before(changed)
-	if w.countsPages && !inPlace {
-		a := between(before, w.sample(), path)
-		return evidence{known: true, wrote: a.exited || a.pages > 0 && a.bytes > 0}
-	}
 	a := between(before, w.settledSample(before, path), path)
-	return evidence{known: true, wrote: a.exited || a.bytes > a.printed}
+	mustDirtyPages := w.countsPages && !inPlace
+	return evidence{known: true, wrote: a.exited || a.bytes > a.printed && (a.pages > 0 || !mustDirtyPages)}
 }
 
 // before returns the last sample that was certainly taken before a change.
