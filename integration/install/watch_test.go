@@ -53,3 +53,63 @@ func TestWatch(t *testing.T) {
 		t.Errorf("started again %d times:\n%s", n, u.Printed())
 	}
 }
+
+// versioned answers with its version, its TOKEN and the content of config.json. It logs all the time, and has an event
+// stream.
+const versioned = `const fs = require('node:fs'), who = process.argv[2]
+const state = ['version 1', process.env.TOKEN, fs.readFileSync('config.json')].join(' ')
+setInterval(() => console.log('polling'), 20)
+if (who === 'web') require('node:http').createServer((req, res) => {
+  if (req.url === '/events') res.writeHead(200, { 'Content-Type': 'text/event-stream' }).write(': open\n\n')
+  else res.end(state)
+}).listen(process.env.PORT)
+fs.appendFileSync('events.log', who + ' ' + state + '\n')
+`
+
+func TestWatchRestartsForEverySave(t *testing.T) {
+	requirePrograms(t, "node")
+	u := Machine{Flags: []string{"--watch"}}.Up(t, application(t, "shop", map[string]string{
+		"app.js": versioned, "config.json": "{}", ".env": "TOKEN=old", ".gitignore": ".env\n",
+		"assets.sh": "echo assets $TOKEN >>events.log; cat",
+		"Procfile":  "web: node app.js web\nworker: node app.js worker\ncss: sh assets.sh --watch\n",
+	}))
+	expect := func(state string) {
+		t.Helper()
+		u.awaitEvent("web "+state, 1)
+		u.awaitEvent("worker "+state, 1)
+		u.Get("/", state)
+	}
+	expect("version 1 old {}")
+	u.awaitEvent("assets old", 1)
+
+	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, u.URL+"/events", nil)
+	stream, err := Client.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Body.Close()
+	saved := time.Now()
+	writeFile(t, u.folder, "app.js", strings.Replace(versioned, "version 1", "version 2", 1))
+	expect("version 2 old {}")
+	if took := time.Since(saved); took > 20*time.Second { // the scaler would wait 30 s for the stream
+		t.Errorf("an open event stream delayed the restart by %v", took)
+	}
+
+	writeFile(t, u.folder, ".env", "TOKEN=new")
+	expect("version 2 new {}")
+	u.awaitEvent("assets new", 1)
+
+	writeFile(t, u.folder, "config.json", "[]")
+	expect("version 2 new []")
+
+	writeFile(t, u.folder, "app.js", "a typo(")
+	u.awaitOutput("crash 3, again in 4s")
+	writeFile(t, u.folder, "app.js", "process.exit(7)")
+	u.awaitOutput("exit status 7.*crash 1,") // the back-off has started over, instead of running out
+	writeFile(t, u.folder, "app.js", strings.Replace(versioned, "version 1", "version 3", 1))
+	expect("version 3 new []")
+
+	if events := eventLog(u.folder); strings.Count(events, "assets") != 2 {
+		t.Errorf("a process that watches by itself was restarted for more than its env file:\n%s", events)
+	}
+}

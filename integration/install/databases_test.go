@@ -1,0 +1,123 @@
+package install
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// databaseClient counts each request, and each of its own shutdowns, in both Redis and PostgreSQL.
+const databaseClient = `const { execFileSync } = require('node:child_process')
+const run = (...argv) => execFileSync(argv[0], argv.slice(1)).toString().trim()
+const count = () => {
+  const sql = 'create table if not exists n (); insert into n default values; select count(*) from n'
+  const rows = run('psql', '-qAt', '-h', '127.0.0.1', '-p', process.env.DB_PORT, '-U', 'postgres', '-c', sql)
+  const redis = (...words) => run('redis-cli', '-p', process.env.CACHE_PORT, ...words)
+  redis('set', 'key' + rows, 'value')
+  return 'rows=' + rows + ' keys=' + redis('dbsize') + '.'
+}
+process.on('SIGTERM', () => { count(); process.exit() })
+require('node:http').createServer((req, res) => res.end(req.url === '/count' ? count() : 'ok')).listen(process.env.PORT)
+`
+
+func unusedPort(t *testing.T) int {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	return listener.Addr().(*net.TCPAddr).Port
+}
+
+// newPostgres creates a database, and returns the shell command that serves it.
+func newPostgres(t *testing.T) string {
+	t.Helper()
+	initdb := "initdb"
+	if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(found) > 0 { // Debian has it outside PATH
+		initdb = found[len(found)-1]
+	}
+	requirePrograms(t, initdb)
+	//nolint:usetesting // another user must reach the directory
+	dir, err := os.MkdirTemp("", "postgres-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	prefix := ""
+	if os.Geteuid() == 0 { // PostgreSQL refuses to run as root
+		const nobody = 65534
+		prefix = fmt.Sprintf("setpriv --reuid=%d --regid=%d --clear-groups ", nobody, nobody)
+		if err := os.Chown(dir, nobody, nobody); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", prefix+initdb+" --no-sync --locale=C -A trust -U postgres -D "+dir)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("initdb: %v\n%s", err, out)
+	}
+	return prefix + filepath.Join(filepath.Dir(initdb), "postgres") + " -D " + dir + " -k " + dir
+}
+
+func TestDatabasesKeepTheirDataAcrossSleep(t *testing.T) {
+	requirePrograms(t, "node", "psql", "redis-server", "redis-cli")
+	cycles := 2
+	if os.Getenv("SLIMFAAS_FULL") != "" {
+		cycles = 20
+	}
+	u := Machine{}.Up(t, application(t, "api", map[string]string{"app.js": databaseClient, "slimfaas.local.yaml": fmt.Sprintf(`
+functions:
+  api:
+    command: node app.js
+    environment: {DB_PORT: "%[2]d", CACHE_PORT: "%[3]d"}
+    annotations: {SlimFaas/DependsOn: "db,cache"}
+    shutdown: {timeoutSeconds: 30}
+  db:
+    command: %[1]s -h 127.0.0.1 -p %[2]d
+    annotations: {SlimFaas/TimeoutSecondBeforeSetReplicasMin: 1s}
+    shutdown: {timeoutSeconds: 30}
+  cache:
+    command: redis-server --bind 127.0.0.1 --port %[3]d
+    annotations: {SlimFaas/TimeoutSecondBeforeSetReplicasMin: 1s}
+`, newPostgres(t), unusedPort(t), unusedPort(t))}))
+	allStopped := func() bool {
+		var status struct{ Workloads []struct{ Replicas []any } }
+		if err := json.Unmarshal([]byte(u.slimfaas("local", "status", "--json")), &status); err != nil {
+			t.Fatal(err)
+		}
+		running := 0
+		for _, w := range status.Workloads {
+			running += len(w.Replicas)
+		}
+		return running == 0
+	}
+	for cycle := range cycles + 1 {
+		u.Get("/count", fmt.Sprintf("rows=%[1]d keys=%[1]d.", 2*cycle+1))
+		if cycle == cycles {
+			break
+		}
+		u.Sleep()
+		if !until(patience, allStopped) {
+			t.Fatalf("the databases do not sleep:\n%s", u.slimfaas("ls"))
+		}
+	}
+	u.CtrlC()
+	printed := u.Printed()
+	for text, want := range map[string]int{
+		"database system is shut down": cycles + 1, "DB saved on disk": cycles + 1,
+		"not properly shut down": 0, "automatic recovery": 0, "SIGKILL": 0, "is down": 0,
+	} {
+		if got := strings.Count(printed, text); got != want {
+			t.Errorf("%q was printed %d times, want %d", text, got, want)
+		}
+	}
+	if t.Failed() {
+		t.Log(printed)
+	}
+}
