@@ -1,0 +1,176 @@
+package printable
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var (
+	// stackFrame matches a line of a stack trace, with its indentation.
+	stackFrame = anyOf(
+		`\s+at .*`, // JavaScript, Java, .NET, Rust
+		`\s+\.\.\. \d+ (?:more|common frames omitted|lines matching cause stack trace \.\.\.)`,
+		`\s*--- End of .* ---`,
+		`Emitted '\w+' event on .*`,
+		`\s+from .*:\d+(?::in .*)?|\s+\.\.\. \d+ levels\.\.\.`, // Ruby
+		`Stack trace:|#\d+ \S.*|\s+thrown in .* on line \d+`,   // PHP
+		`stack backtrace:|\s+\d+: +\S.*`,                       // Rust
+		`goroutine \d+ .*\]:|runtime stack:|\[signal .*\]|\.\.\..* elided.*`,
+	)
+	// goLocation matches the second line of a Go stack frame. The first is the function.
+	goLocation = anyOf(`\t\S.*:\d+(?: \+0x[0-9a-f]+.*)?`)
+	// caret matches the marker below a quoted line of source code.
+	caret = anyOf(`\s*[\^~]+`)
+
+	// footer matches what runtimes and build tools print after the error.
+	footer = anyOf(
+		`Node\.js v\d.*|Bun v\d.*|\(Use .node --trace-.*`,
+		`npm (?:error|ERR!)(?: +(?:A complete log .*|\S+\.log|To see a list of scripts.*|npm run|(?:code|path|workspace|location|command) .*|`+
+			`Lifecycle script .*|in workspace: .*|at location: .*))?|npm notice.*`,
+		`\s*ELIFECYCLE.*|error Command failed with exit code.*|info Visit https://yarnpkg.*|error: script ".*" exited with code.*`,
+		`exit status \d+|make(?:\[\d+\])?: \*\*\* .*`,
+		`note: .*RUST_BACKTRACE.*`,
+		`\(Background on this error at: .*`,
+		`The build failed\. Fix the build errors and run again\.`,
+		`\[ERROR\](?: (?:To see the full stack trace|Re-run Maven|For more information about|(?:-> )?\[Help \d+\]).*)?`,
+		`\[INFO\](?: -+| BUILD FAILURE| Total time: .*| Finished at: .*)?`,
+		`\[ERROR\] Failed to execute goal .*(?:terminated|finished) with exit code.*`,
+	)
+
+	// exceptionHeader matches the first line of an exception's message.
+	exceptionHeader = anyOf(`(?:Caused by: |Exception in thread ".*" |Unhandled exception\. )?[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::.*)?`)
+	logLine         = anyOf(`(?:[\d\[{]|(?i:debug|info|warn|error\s|fatal|critical)|ERROR).*`)
+	compilerError   = anyOf(`error(?:\[E\d+\])?: .*|.*\.java:\d+: error: .*|e: .*`)
+)
+
+// anyOf returns a regular expression that matches a whole line against any of the patterns.
+func anyOf(patterns ...string) *regexp.Regexp {
+	return regexp.MustCompile(`^(?:` + strings.Join(patterns, "|") + `)$`)
+}
+
+// ErrorLine returns the line of a program's output that best explains why it ended. That is the last line, unless a
+// stack trace or a footer such as "Node.js v20.20.2" follows the error. Errors that the program survived are not
+// searched for. The result has no escape sequences and at most maxBytes bytes; a longer line is cut between words.
+func ErrorLine(output string, maxBytes int) string {
+	lines := strings.Split(strings.TrimSpace(String(output)), "\n")
+	for i, line := range lines {
+		lines[i] = strings.TrimRight(line, " \t")
+	}
+	line := findError(lines)
+	if line == "" {
+		line = lines[len(lines)-1]
+	}
+	return truncateWords(strings.TrimSpace(line), maxBytes)
+}
+
+// findError returns "" if the lines hold nothing but stack frames and footers.
+func findError(lines []string) string {
+	lines, hadTrace := trimTrailer(trimGradleReport(lines))
+	if len(lines) == 0 {
+		return ""
+	}
+	last := lines[len(lines)-1]
+	if strings.HasPrefix(last, "error: could not compile") || strings.Contains(last, "Compilation failed; see the compiler") {
+		if first := slices.IndexFunc(lines, compilerError.MatchString); first >= 0 {
+			return lines[first]
+		}
+	}
+	if description := findSpringFailure(lines); description != "" {
+		return description
+	}
+
+	// The message may have several lines, of which the first says most.
+	const maxMessageLines = 12
+	for i := len(lines) - 1; i >= max(len(lines)-maxMessageLines, 0); i-- {
+		endsPythonTraceback := i > 0 && strings.HasPrefix(lines[i-1], "  ")
+		if exceptionHeader.MatchString(lines[i]) && (hadTrace || endsPythonTraceback) {
+			if strings.HasSuffix(lines[i], ":") { // the message starts on a later line
+				return strings.Join(strings.Fields(strings.Join(lines[i:], " ")), " ")
+			}
+			return lines[i]
+		}
+		if stackFrame.MatchString(lines[i]) || logLine.MatchString(lines[i]) {
+			break
+		}
+	}
+	return last
+}
+
+// trimTrailer removes stack traces, footers and empty lines from the end.
+func trimTrailer(lines []string) (rest []string, hadTrace bool) {
+	for len(lines) > 0 {
+		last := len(lines) - 1
+		switch line := lines[last]; {
+		case line == "" || footer.MatchString(line):
+		case stackFrame.MatchString(line):
+			hadTrace = true
+		case last > 0 && (goLocation.MatchString(line) || caret.MatchString(line)):
+			last--
+		case line == "}":
+			last = findErrorProperties(lines)
+			if last < 0 {
+				return lines, hadTrace
+			}
+			hadTrace = true
+		default:
+			return lines, hadTrace
+		}
+		lines = lines[:last]
+	}
+	return nil, hadTrace
+}
+
+// findErrorProperties returns the index of the stack frame that opens the braces in which Node.js prints an error's
+// properties. The last line must be the closing brace. The result is -1 for any other braces.
+func findErrorProperties(lines []string) int {
+	for i := len(lines) - 2; i >= 0 && strings.HasPrefix(lines[i], " "); i-- {
+		if strings.HasPrefix(lines[i], "    at ") && strings.HasSuffix(lines[i], " {") {
+			return i
+		}
+	}
+	return -1
+}
+
+// findSpringFailure returns the description in Spring Boot's report of a failed start.
+func findSpringFailure(lines []string) string {
+	banner := slices.Index(lines, "APPLICATION FAILED TO START")
+	if banner < 0 {
+		return ""
+	}
+	lines = lines[banner:]
+	if i := slices.Index(lines, "Description:"); i >= 0 && i+2 < len(lines) {
+		return lines[i+2]
+	}
+	return ""
+}
+
+// trimGradleReport removes Gradle's advice from the end, and its whole report if that only says that the program failed.
+func trimGradleReport(lines []string) []string {
+	report, advice := slices.Index(lines, "FAILURE: Build failed with an exception."), slices.Index(lines, "* Try:")
+	if report < 0 || advice < report {
+		return lines
+	}
+	if !strings.Contains(strings.Join(lines[report:advice], "\n"), "finished with non-zero exit value") {
+		return lines[:advice]
+	}
+	return slices.DeleteFunc(slices.Clone(lines[:report]), func(line string) bool { return strings.HasPrefix(line, "> Task ") })
+}
+
+// truncateWords shortens a line to maxBytes, including a final ellipsis. It cuts before a word, unless that would drop
+// more than half of the text and the word is no URL.
+func truncateWords(line string, maxBytes int) string {
+	const ellipsis = " …"
+	if len(line) <= maxBytes {
+		return line
+	}
+	end := maxBytes - len(ellipsis)
+	if end <= 0 {
+		return ""
+	}
+	space := strings.LastIndexAny(line[:end+1], " \t")
+	if space > 0 && (space >= end/2 || strings.Contains(line[space:end], "://")) {
+		end = space
+	}
+	return strings.TrimSpace(strings.ToValidUTF8(line[:end], "")) + ellipsis
+}
