@@ -24,6 +24,18 @@ const (
 	MissingBy  = "Missing by."
 )
 
+// IDRule says which ids are valid.
+const IDRule = "An id has 1 to 200 letters, digits, dots, underscores and hyphens."
+
+// HeaderDetail explains an error whose body cannot change, because clients compare it.
+const HeaderDetail = "SlimFaas-Detail"
+
+// WriteInvalidID refuses an id that ValidID rejects.
+func WriteInvalidID(w http.ResponseWriter) {
+	w.Header().Set(HeaderDetail, IDRule)
+	WriteText(w, http.StatusBadRequest, InvalidID)
+}
+
 // Name returns the segment of a table's paths: sets, hashsets or files.
 func Name(t wire.DataTable) string {
 	return strings.ToLower(strings.TrimPrefix(t.String(), "DATA_TABLE_"))
@@ -164,9 +176,13 @@ func WriteProblem(w http.ResponseWriter, p problem.Problem) {
 	problem.Write(w, p)
 }
 
-// WriteText answers with a JSON string. The text needs no escapes.
+// WriteText sends an error as a JSON string, unless w has a problem.Renderer. The text needs no escapes.
 func WriteText(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
+	body, rendered := problem.Render(w, problem.Problem{Status: status, Title: http.StatusText(status), Detail: text})
+	if !rendered {
+		body = []byte(`"` + text + `"`)
+	}
 	w.WriteHeader(status)
-	_, _ = w.Write([]byte(`"` + text + `"`)) // the caller has gone when this fails
+	_, _ = w.Write(body) // the caller has gone when this fails
 }
