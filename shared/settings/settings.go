@@ -30,6 +30,14 @@ type Validator interface {
 	Validate() error
 }
 
+// Recorder is implemented by a configuration struct that has to tell a setting that was given from
+// one that has its default.
+type Recorder interface {
+	// RecordGiven is called for each of the struct's own fields that the environment sets, also by an
+	// alias. name is as in the field's env tag.
+	RecordGiven(name string)
+}
+
 // Load fills cfg, a pointer to a struct, from environ (lines NAME=value, as os.Environ gives them). prefix, such as "EDGE_",
 // stands before every name that is not shared. All errors are joined; warnings are for the caller to log, one line each, and
 // are complete whether or not there is an error.
@@ -53,6 +61,9 @@ func Load(prefix string, cfg any, environ []string) (warnings []string, err erro
 			warnings = append(warnings, notes...)
 			for _, name := range f.aliases {
 				used[canonical(name)] = true
+			}
+			if recorder, ok := g.value.Addr().Interface().(Recorder); ok && len(values) > 0 {
+				recorder.RecordGiven(f.own)
 			}
 			if err := f.parse(values, from); err != nil {
 				complete = false

@@ -64,7 +64,7 @@ func (a *App) listeners() {
 	api := httpapi.New(httpapi.Options{
 		Functions: a.functions, Access: o.Rules, Cors: gate.NewCors(o.Access.CorsAllow), Keys: a.keys, OperatorKeys: a.operators, Limits: o.Listen.limits(), MaxBody: o.Sync.MaxBody, InternalOnPublic: o.Listen.InternalOnPublic,
 		Synced: a.table.Synced, AwaitSynced: a.table.WaitSynced, Log: requests, Shed: a.shed, Tracer: a.tracer, Requests: answered, Notices: a.log,
-		Troubles: a.checker.Troubles, StrictOrigins: o.Access.StrictOrigins,
+		Troubles: a.checker.Troubles, StrictOrigins: o.Access.StrictOrigins, CorsIsDefault: !o.Access.corsGiven,
 		Published: published.Parse(o.Listen.Published), PublicPort: o.Listen.publicPort(), PublicTLS: a.site != nil,
 	})
 	calls := &call.Handler{
@@ -94,8 +94,13 @@ func (a *App) listeners() {
 		Polls: polls, Budget: budget, Uploads: uploads, MaxBody: o.Async.MaxBody,
 		KeylessDelay: o.Access.KeylessDelay, Log: a.log,
 	})
+	publicData := o.Data.public(a.log)
+	if publicData {
+		a.log.Warn("data is public: every caller of the public listener may read and write /data, with a key if EDGE_API_KEYS_FILE is set; "+
+			"set EDGE_DATA_VISIBILITY=Private to restrict it to internal callers", "keys", a.keys != nil)
+	}
 	api.HandleData(httpapi.Data{
-		Public: o.Data.public(a.log), Ask: a.client.AskData, Upload: uploader.File,
+		Public: publicData, Ask: a.client.AskData, Upload: uploader.File,
 		Download: func(ctx context.Context, file *wire.StoredFile) io.ReadCloser {
 			return async.Checked(a.client.ReadFile(ctx, file), file.GetSize(), file.GetSum())
 		},

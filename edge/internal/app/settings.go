@@ -59,8 +59,17 @@ type Access struct {
 	OwnHosts         []string       `env:"OWN_HOSTS" doc:"Host names of this edge (comma list) beside addresses, single labels, localhost and names in a cluster. Callers on loopback or in EDGE_INTERNAL_CIDRS have rights only under these names, which no function can take (SlimFaas/Host)."`
 	KeysFile         string         `env:"API_KEYS_FILE" doc:"File with callers' keys (docs/security.md), reread after a change. External callers then need a key to wake, publish, start jobs and use data. SlimFaas/RequireKey always demands a key."`
 	KeylessDelay     time.Duration  `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay of callers from outside without a key, where there are keys (EDGE_API_KEYS_FILE). 0: as long as anybody's (30 days)."`
-	CorsAllow        string         `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins a browser may call from: * or a comma list."`
+	CorsAllow        string         `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins a browser may call from: * or a comma list. Public data is open to other origins only if this is set explicitly."`
 	StrictOrigins    bool           `env:"STRICT_ORIGINS" envDefault:"false" doc:"Refuse unknown host names, and add no CORS headers. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/security.md). Always on under slimfaas up."`
+
+	corsGiven bool // CorsAllow was set, if only to its default
+}
+
+// RecordGiven implements settings.Recorder.
+func (c *Access) RecordGiven(name string) {
+	if name == "CORS_ALLOW_ORIGIN" {
+		c.corsGiven = true
+	}
 }
 
 // Traffic says what is written of requests, and when they are refused for want of processors.

@@ -28,6 +28,9 @@ func NewCors(allow string) Cors {
 // Allows reports whether pages of the origin may read responses.
 func (c Cors) Allows(origin string) bool { return c.any || slices.Contains(c.origins, origin) }
 
+// AllowsSome reports whether the policy allows at least one origin.
+func (c Cors) AllowsSome() bool { return c.any || len(c.origins) > 0 }
+
 // Intersect returns the policy that allows the origins which both c and other allow.
 func (c Cors) Intersect(other Cors) Cors {
 	if c.any {

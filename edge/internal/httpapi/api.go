@@ -36,6 +36,8 @@ type Options struct {
 	Functions *replica.Set
 	Access    access.Rules
 	Cors      gate.Cors
+	// CorsIsDefault says that the operator has not set Cors, which then does not apply to public data.
+	CorsIsDefault bool
 	// StrictOrigins refuses unknown host names, and replaces Cors with each function's own
 	// SlimFaas/CorsAllowOrigin. See strict.go.
 	StrictOrigins bool

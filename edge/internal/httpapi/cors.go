@@ -18,7 +18,10 @@ func (a *API) cors(w http.ResponseWriter, r *http.Request, in *Request) (out htt
 	}
 	a.awaitTable(r) // the table has the functions' host names
 	rt, policy := a.routeOf(r, in), a.Cors
-	if a.StrictOrigins {
+	switch {
+	case a.public && dataTables[rt.Family] != 0:
+		policy = a.publicDataCors()
+	case a.StrictOrigins:
 		policy = a.strictCors(r, in, rt)
 	}
 	headers, preflight := policy.Answer(r.Method, r.Header)

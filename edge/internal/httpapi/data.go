@@ -76,6 +76,9 @@ func (a *API) mayUseData(w http.ResponseWriter, r *http.Request, in *Request) bo
 		noTable(w)
 		return false
 	}
+	if a.public && !a.checkDataOrigin(w, r, in) {
+		return false
+	}
 	insider := a.insider(in, nil) || !a.public && a.awaitRun(r, in) && a.insider(in, nil)
 	switch {
 	case !a.public && !insider:

@@ -1,0 +1,83 @@
+package app_test
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/edge/internal/app"
+	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+func TestPublicDataIsLoggedAtStart(t *testing.T) {
+	t.Parallel()
+	for visibility, want := range map[string]bool{"Public": true, "Private": false} {
+		o := options(t)
+		o.Data.Visibility = visibility
+		var out bytes.Buffer
+		a, err := app.New(t.Context(), o, slog.New(slog.NewTextHandler(&out, nil)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.Close()
+		if got := strings.Contains(out.String(), `level=WARN msg="data is public`); got != want {
+			t.Errorf("%s: logged %q", visibility, out.String())
+		}
+	}
+}
+
+func TestExplicitWildcardOpensPublicDataToPages(t *testing.T) {
+	t.Parallel()
+	for variable, want := range map[string]string{
+		"OTHER=1": "", "EDGE_CORS_ALLOW_ORIGIN=": "", "EDGE_CORS_ALLOW_ORIGIN=*": "*", "SlimFaas__CorsAllowOrigin=*": "*",
+	} {
+		t.Run(variable, func(t *testing.T) {
+			t.Parallel()
+			o := options(t)
+			o.Data.Visibility = "Public"
+			if _, err := settings.Load("EDGE_", &o.Access, []string{variable}); err != nil {
+				t.Fatal(err)
+			}
+			r, err := http.NewRequestWithContext(t.Context(), http.MethodOptions, startEdge(t, o)+"/data/sets/a", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.Header = http.Header{"Origin": {"http://page.example"}, "Access-Control-Request-Method": {"DELETE"}}
+			response, err := testkit.Client.Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer response.Body.Close()
+			if got := response.Header.Get("Access-Control-Allow-Origin"); got != want {
+				t.Errorf("Access-Control-Allow-Origin = %q, want %q", got, want)
+			}
+		})
+	}
+}
+
+// startEdge runs an edge until the test ends, and returns the URL of its public listener.
+func startEdge(t *testing.T, o app.Options) string {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	t.Cleanup(cancel)
+	a, err := app.New(ctx, o, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(a.Close)
+	if err := a.Listen(ctx); err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- a.Run(ctx) }()
+	t.Cleanup(func() {
+		if err := <-ended; err != nil {
+			t.Errorf("the edge stopped with %v", err)
+		}
+	})
+	return "http://" + a.PublicAddr().String()
+}
