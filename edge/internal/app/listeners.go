@@ -64,7 +64,8 @@ func (a *App) listeners() {
 	api := httpapi.New(httpapi.Options{
 		Functions: a.functions, Access: o.Rules, Cors: gate.NewCors(o.Access.CorsAllow), Keys: a.keys, OperatorKeys: a.operators, Limits: o.Listen.limits(), MaxBody: o.Sync.MaxBody, InternalOnPublic: o.Listen.InternalOnPublic,
 		Synced: a.table.Synced, AwaitSynced: a.table.WaitSynced, Log: requests, Shed: a.shed, Tracer: a.tracer, Requests: answered, Notices: a.log,
-		Troubles: a.checker.Troubles, StrictOrigins: o.Access.StrictOrigins, CorsIsDefault: !o.Access.corsGiven,
+		Troubles:      a.checker.Troubles,
+		StrictOrigins: o.Access.StrictOrigins, CorsIsDefault: !o.Access.corsGiven, Programs: o.Access.Programs,
 		Published: published.Parse(o.Listen.Published), PublicPort: o.Listen.publicPort(), PublicTLS: a.site != nil,
 	})
 	calls := &call.Handler{

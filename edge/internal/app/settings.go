@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/gate"
 	"github.com/slimfaas/slimfaas/edge/internal/shed"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -57,12 +58,23 @@ type Access struct {
 	OperatorCIDRs    []string       `env:"OPERATOR_CIDRS" doc:"Addresses and networks (CIDR, comma list) whose callers are operators on the internal listener, beside its loopback. The word gateway stands for the default gateway, the address under which a container sees its host. Empty: none."`
 	OperatorKeysFile string         `env:"OPERATOR_KEYS_FILE" doc:"File with operators' keys, written like EDGE_API_KEYS_FILE. A key opens the operators' routes of the internal listener from anywhere."`
 	OwnHosts         []string       `env:"OWN_HOSTS" doc:"Host names of this edge (comma list) beside addresses, single labels, localhost and names in a cluster. Callers on loopback or in EDGE_INTERNAL_CIDRS have rights only under these names, which no function can take (SlimFaas/Host)."`
+	Programs         []string       `env:"PROGRAM_USER_AGENTS" doc:"Parts of the User-Agent (comma list, in any case) of internal programs whose User-Agent begins with Mozilla/. Without this they are taken for browsers, which are never internal."`
 	KeysFile         string         `env:"API_KEYS_FILE" doc:"File with callers' keys (docs/security.md), reread after a change. External callers then need a key to wake, publish, start jobs and use data. SlimFaas/RequireKey always demands a key."`
 	KeylessDelay     time.Duration  `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay of callers from outside without a key, where there are keys (EDGE_API_KEYS_FILE). 0: as long as anybody's (30 days)."`
 	CorsAllow        string         `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins a browser may call from: * or a comma list. Public data is open to other origins only if this is set explicitly."`
 	StrictOrigins    bool           `env:"STRICT_ORIGINS" envDefault:"false" doc:"Refuse unknown host names, and add no CORS headers. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/security.md). Always on under slimfaas up."`
 
 	corsGiven bool // CorsAllow was set, if only to its default
+}
+
+// Validate implements settings.Validator.
+func (c *Access) Validate() error {
+	for _, part := range c.Programs {
+		if (access.Programs{part}).MatchesBrowser() {
+			return fmt.Errorf("EDGE_PROGRAM_USER_AGENTS: %q also matches browsers: expected a part that only your program sends, as in billing/", part)
+		}
+	}
+	return nil
 }
 
 // RecordGiven implements settings.Recorder.

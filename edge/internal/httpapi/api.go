@@ -36,6 +36,8 @@ type Options struct {
 	Functions *replica.Set
 	Access    access.Rules
 	Cors      gate.Cors
+	// Programs are judged by their address even if their User-Agent looks like a browser's.
+	Programs access.Programs
 	// CorsIsDefault says that the operator has not set Cors, which then does not apply to public data.
 	CorsIsDefault bool
 	// StrictOrigins refuses unknown host names, and replaces Cors with each function's own
@@ -396,6 +398,9 @@ func (a *API) judge(r *http.Request, in *Request) *judgment {
 	asked := access.Request{
 		Forwarded: forwarded, Host: r.Host, Site: firstOf(site), Origin: firstOf(origin),
 		Agent: firstOf(r.Header["User-Agent"]), Inside: in.Inside,
+	}
+	if a.Programs.Match(asked.Agent) {
+		asked.Agent = ""
 	}
 	silent := len(forwarded)+len(site)+len(origin) == 0 && !access.Unmarked(asked)
 	rules := a.Access
