@@ -32,30 +32,32 @@ func TestPublicDataIsLoggedAtStart(t *testing.T) {
 
 func TestExplicitWildcardOpensPublicDataToPages(t *testing.T) {
 	t.Parallel()
-	for variable, want := range map[string]string{
+	allowed := map[string]string{
 		"OTHER=1": "", "EDGE_CORS_ALLOW_ORIGIN=": "", "EDGE_CORS_ALLOW_ORIGIN=*": "*", "SlimFaas__CorsAllowOrigin=*": "*",
-	} {
-		t.Run(variable, func(t *testing.T) {
-			t.Parallel()
-			o := options(t)
-			o.Data.Visibility = "Public"
-			if _, err := settings.Load("EDGE_", &o.Access, []string{variable}); err != nil {
-				t.Fatal(err)
-			}
-			r, err := http.NewRequestWithContext(t.Context(), http.MethodOptions, startEdge(t, o)+"/data/sets/a", nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			r.Header = http.Header{"Origin": {"http://page.example"}, "Access-Control-Request-Method": {"DELETE"}}
-			response, err := testkit.Client.Do(r)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer response.Body.Close()
-			if got := response.Header.Get("Access-Control-Allow-Origin"); got != want {
-				t.Errorf("Access-Control-Allow-Origin = %q, want %q", got, want)
-			}
-		})
+	}
+	urls := map[string]string{} // all edges start first, so that their waits for a function table overlap
+	for variable := range allowed {
+		o := options(t)
+		o.Data.Visibility = "Public"
+		if _, err := settings.Load("EDGE_", &o.Access, []string{variable}); err != nil {
+			t.Fatal(err)
+		}
+		urls[variable] = startEdge(t, o)
+	}
+	for variable, want := range allowed {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodOptions, urls[variable]+"/data/sets/a", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header = http.Header{"Origin": {"http://page.example"}, "Access-Control-Request-Method": {"DELETE"}}
+		response, err := testkit.Client.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		if got := response.Header.Get("Access-Control-Allow-Origin"); got != want {
+			t.Errorf("%s: Access-Control-Allow-Origin = %q, want %q", variable, got, want)
+		}
 	}
 }
 
