@@ -201,7 +201,7 @@ func (r *reader) function(m *Manifest, f field) {
 	} else if given == nil { // what stands here is a function
 		out.Annotations[function.AnnotationFunction] = "true"
 	}
-	for _, text := range function.Warnings(f.key, plain(n.get("annotations"), out.Annotations)) {
+	for _, text := range function.Warnings(f.key, withLocalHost(f.key, plain(n.get("annotations"), out.Annotations))) {
 		m.Warnings = append(m.Warnings, r.at(n.get("annotations"), key, text))
 	}
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
@@ -289,7 +289,7 @@ func (r *reader) readJob(m *Manifest, f field) (out Job, runs bool) {
 		return out, false
 	}
 	out.ShutdownTimeout = r.seconds(n.get("shutdown").get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 0)
-	ttl := r.number(n.get("ttlSecondsAfterFinished"), key+".ttlSecondsAfterFinished", 60, 0, job.MaxTTL)
+	ttl := r.wholeSeconds(n.get("ttlSecondsAfterFinished"), key+".ttlSecondsAfterFinished", 60, 0, job.MaxTTL)
 	backoff := r.number(n.get("backoffLimit"), key+".backoffLimit", 1, 0, job.MaxBackoffLimit)
 	base := job.Configuration{TtlSecondsAfterFinished: &ttl, BackoffLimit: &backoff}
 	for _, name := range slices.Sorted(maps.Keys(out.Environment)) {
@@ -433,7 +433,7 @@ func (r *reader) number(n *node, key string, absent, low, high int) int {
 func (r *reader) port(n *node, key string, absent int) int { return r.number(n, key, absent, 1, 65535) }
 
 func (r *reader) seconds(n *node, key string, absent int) time.Duration {
-	return time.Duration(r.number(n, key, absent, 1, maxSeconds)) * time.Second
+	return time.Duration(r.wholeSeconds(n, key, absent, 1, maxSeconds)) * time.Second
 }
 
 func (r *reader) path(n *node, key, absent string) string {

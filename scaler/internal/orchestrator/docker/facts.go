@@ -18,6 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/docker/plan"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
 // defaultGrace is how long the engine waits for a container to end by itself where nothing is written.
@@ -121,8 +122,8 @@ func moment(text string) time.Time {
 
 // labelledGrace is what SlimFaas/StopTimeoutSeconds says.
 func labelledGrace(c *container.Config) (grace time.Duration, said bool) {
-	seconds, err := strconv.Atoi(strings.TrimSpace(c.Labels[function.AnnotationStopTimeoutSeconds]))
-	return time.Duration(seconds) * time.Second, err == nil && seconds >= 0
+	seconds, ok := typed.WholeUnits(c.Labels[function.AnnotationStopTimeoutSeconds], time.Second)
+	return time.Duration(seconds) * time.Second, ok && seconds >= 0
 }
 
 // grace is how long a container may take to end, as far as that is known here.

@@ -1,0 +1,41 @@
+package manifest
+
+import (
+	"testing"
+	"time"
+)
+
+func TestManifestTimesTakeUnits(t *testing.T) {
+	t.Parallel()
+	m, err := ReadText("/shop/m.yaml", []byte(`
+functions:
+  shop:
+    command: [x]
+    shutdown: {timeoutSeconds: 2m}
+    health: {startupTimeoutSeconds: 10 min}
+    annotations: {SlimFaas/TimeoutSecondBeforeSetReplicasMin: 10s}
+jobs:
+  clean: {command: [x], ttlSecondsAfterFinished: 1h}
+`), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := m.Functions[0]
+	if f.Shutdown.Timeout != 2*time.Minute || f.Health.StartupTimeout != 10*time.Minute || f.Spec.TimeoutSecondBeforeSetReplicasMin != 10 {
+		t.Errorf("got %+v", f)
+	}
+	if ttl := *m.Jobs[0].Configuration.TtlSecondsAfterFinished; ttl != 3600 {
+		t.Errorf("got a TTL of %d seconds, want 3600", ttl)
+	}
+}
+
+func TestAsyncPathsNeedNoHostInLocalStack(t *testing.T) {
+	t.Parallel()
+	m, err := ReadText("/shop/m.yaml", []byte("functions: {shop: {command: [x], annotations: {SlimFaas/AsyncPaths: /hooks}}}"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(m.Warnings) > 0 {
+		t.Errorf("got warnings: %v", m.Warnings)
+	}
+}
