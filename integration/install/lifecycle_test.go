@@ -163,11 +163,11 @@ functions:
 func TestEnvFileIsReadAtEveryStart(t *testing.T) {
 	u := Machine{}.Up(t, application(t, "shop", map[string]string{
 		"index.html": "ok", ".env": "TOKEN=old\nGONE=here\n",
-		"Procfile": "web: echo web $TOKEN $GONE. >>events.log; slimfaas files .\nrelease: echo job $TOKEN $GONE. >>events.log\n",
+		"Procfile": "web: echo web $TOKEN $GONE${SELF#$PORT}. >>events.log; slimfaas files .\nrelease: echo job $TOKEN $GONE. >>events.log\n",
 	}))
 	u.Get("/", "ok")
 	u.awaitEvent("web old here.", 1)
-	writeFile(t, u.folder, ".env", "TOKEN=#new\nnot a variable\n")
+	writeFile(t, u.folder, ".env", "TOKEN=#new\nnot a variable\nSELF=${PORT}\n")
 	u.Sleep()
 	u.Get("/", "ok")
 	u.awaitEvent("web #new .", 1)

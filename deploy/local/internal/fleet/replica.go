@@ -242,7 +242,7 @@ func (f *Fleet) spec(fn manifest.Function, r *replica, port int) proc.Spec {
 	if fn.Inherits != nil {
 		inherits = fn.Inherits
 	}
-	own, warnings := fn.LoadEnvironment(inherits)
+	own, warnings := fn.LoadEnvironment(slices.Concat(inherits, []string{"PORT=" + number, "SLIMFAAS_URL=" + f.o.URL}))
 	f.o.Host.NotifyChanged(notice.Function(fn.Name), warnings)
 	env := environment(inherits,
 		map[string]string{"ASPNETCORE_URLS": "http://" + net.JoinHostPort(loopback.String(), number), "SLIMFAAS_URL": f.o.URL},

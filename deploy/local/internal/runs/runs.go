@@ -262,7 +262,7 @@ func (r *Runs) environment(j manifest.Job, begun *run) []string {
 		}
 	}
 	all["SLIMFAAS_URL"] = r.o.URL
-	own, warnings := j.LoadEnvironment(inherits)
+	own, warnings := j.LoadEnvironment(slices.Concat(inherits, []string{"SLIMFAAS_URL=" + r.o.URL}))
 	r.o.Host.NotifyChanged(notice.Job(j.Name), warnings)
 	maps.Copy(all, own)
 	for _, variable := range begun.asked.Environments {

@@ -41,15 +41,17 @@ func (r *run) processSpec(m manifest.Process, port int) proc.Spec {
 	if inherited == nil {
 		inherited = r.o.Environ
 	}
-	own, warnings := m.LoadEnvironment(inherited)
-	r.host.NotifyChanged(notice.Process(m.Name), warnings)
 	env := manifest.NewVariables(inherited)
 	env["SLIMFAAS_URL"] = r.url
-	for name, value := range own {
-		env[name] = manifest.Expand(value, port, 0)
-	}
 	if port > 0 {
-		env["PORT"] = strconv.Itoa(port)
+		env["PORT"] = strconv.Itoa(port) // for ${PORT} in the env file
+	}
+	own, warnings := m.LoadEnvironment(lines(env))
+	r.host.NotifyChanged(notice.Process(m.Name), warnings)
+	for name, value := range own {
+		if name != "PORT" || port == 0 {
+			env[name] = manifest.Expand(value, port, 0)
+		}
 	}
 	argv := make([]string, len(m.Command))
 	for i, word := range m.Command {
