@@ -152,6 +152,9 @@ func New(ctx context.Context, options Options) (*App, error) {
 	runs := jobs.Options{
 		Runner: runner, Queue: a.queue, Ready: a.functionReady, Wake: a.waker.First, CallsFrom: a.leader.JobCallsFrom, Log: options.Log,
 		NamespacesTrustEachOther: options.NamespacesTrustEachOther,
+		Resolve: func(namespace string, dependsOn []string) []string {
+			return a.workloads.View().ResolveDependencies(namespace, dependsOn)
+		},
 	}
 	if runner == nil {
 		runs.Unavailable = "jobs cannot be run here yet: send the work as an async call (POST /async-function/{function}), which is kept and tried again"

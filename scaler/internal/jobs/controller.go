@@ -48,6 +48,8 @@ type Options struct {
 	Queue  Queue
 	// Ready says whether a function is awake and ready; one that there is not is ready.
 	Ready func(function string) bool
+	// Resolve returns the functions that a DependsOn list written in namespace refers to.
+	Resolve func(namespace string, dependsOn []string) []string
 	// Wake wants functions awake. It is called again and again for as long as they are needed.
 	Wake func(functions []string)
 	// CallsFrom tells edges at which addresses runs of a job live. Without runs there are none any more.
@@ -180,6 +182,7 @@ func (t *term) pass(ctx context.Context, epoch uint64) (time.Duration, error) {
 		if !one.Unread {
 			t.asked[one.ID] = one.What
 		}
+		one.What.DependsOn = t.Resolve(jobs[one.Job].Namespace, one.What.DependsOn)
 		facts.Runs = append(facts.Runs, one)
 		records[one.Name] = run
 	}

@@ -46,7 +46,7 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 		Job: name, NumberParallelJob: configured.Configuration.NumberParallelJob, DependsOn: append([]string{}, configured.Configuration.DependsOn...),
 		Awaited: []string{}, Runs: []ExplainedRun{}, Problems: append([]string{}, configured.Problems...), Leader: leader,
 	}
-	for _, function := range e.DependsOn {
+	for _, function := range c.Resolve(configured.Namespace, e.DependsOn) {
 		if !c.Ready(function) {
 			e.Awaited = append(e.Awaited, function)
 		}

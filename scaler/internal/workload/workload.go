@@ -165,6 +165,7 @@ func (f *Set) build() *View {
 		view.Functions[one.Name] = &marked
 	}
 	f.addWorkers(view.Functions)
+	view.qualifyDependencies()
 	f.hostOwners = f.Hosts.assignHosts(view.Functions, f.hostOwners)
 	return view
 }
