@@ -216,6 +216,12 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 			}
 			return nil
 		},
+		Unreachable: func(name string) []string {
+			if f, ok := a.functions.Get(name); ok {
+				return f.UnreachableReplicas()
+			}
+			return nil
+		},
 		Ended: func(name string) (all, failed uint64) {
 			if f, ok := a.functions.Get(name); ok {
 				return f.Calls.Ended()

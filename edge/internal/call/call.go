@@ -230,7 +230,7 @@ func (c *Handler) quietly(w http.ResponseWriter, r *http.Request, in *httpapi.Re
 	lease, ok := in.Function.Choose(load.Quiet, nil)
 	if !ok && in.Function.Full() {
 		if lease, ok = c.awaitPlace(r.Context(), in.Function); !ok {
-			problem.Write(w, forward.Busy(in.Function.Name()))
+			problem.Write(w, forward.DialTimedOut(in.Function))
 			return
 		}
 	}

@@ -60,7 +60,7 @@ func (c *Handler) refuse(w http.ResponseWriter, in *httpapi.Request, waited time
 	case atLimit(f):
 		p = limitReached(f)
 	case f.Full():
-		p = forward.Busy(f.Name())
+		p = forward.DialTimedOut(f)
 	default:
 		p.RetryAfter = retry(5 * time.Second)
 		limit := "DefaultSync.HttpTimeout of SlimFaas/Configuration, or Prefer: wait"

@@ -38,6 +38,7 @@ func (f *Forwarder) connect(ctx context.Context, x *exchange) (upstream.Exchange
 	for {
 		conn, full, err := f.open(ctx, x)
 		if err == nil {
+			x.lease.MarkReached()
 			x.lease.Connected(x.missed > 0)
 			if x.late {
 				x.awaitAnew()

@@ -334,6 +334,9 @@ func TestABusyReplicaIsWaitedForAsLongAsACallMay(t *testing.T) {
 	t.Parallel()
 	listener, _ := testkit.FullListener(t)
 	b := setup(t, listener.Addr().String())
+	earlier, _ := b.fn.Choose(load.Sync, nil)
+	earlier.Answered()
+	earlier.End()
 	b.timeout = 800 * time.Millisecond
 	began := time.Now()
 	resp, body := b.send(t, "GET", "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")

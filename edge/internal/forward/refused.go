@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/upstream"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -29,8 +30,18 @@ func (x *exchange) left() bool {
 	return !x.tooSlow.Load()
 }
 
-// Busy is the answer to a call of a function whose replicas were ready, and took no connection in time.
-func Busy(function string) problem.Problem {
+// DialTimedOut is the response to a call of a function whose replicas were ready, and accepted no connection in time.
+// They are busy if this edge has connected to one of them before, and unreachable otherwise.
+func DialTimedOut(f *replica.Function) problem.Problem {
+	function := f.Name()
+	if f.NeverReached() {
+		return problem.Problem{
+			Status: http.StatusServiceUnavailable, Type: "urn:slimfaas:unreachable", Title: "The function is unreachable",
+			Detail: "No ready replica of " + function + " has ever accepted a connection from this edge; nothing was sent. " +
+				"Check that no network policy or firewall blocks traffic from the edges to the function's port.",
+			RetryAfter: time.Second,
+		}
+	}
 	return problem.Problem{
 		Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "The function is busy",
 		Detail: "The ready replicas of " + function + " took no more connections in time; nothing was sent. They do fewer things at once than they " +
@@ -74,7 +85,7 @@ func (f *Forwarder) refused(w http.ResponseWriter, x *exchange, err error) {
 			Detail: "No answer headers within " + x.HeaderTimeout.String() + " (DefaultSync.HttpTimeout of SlimFaas/Configuration).",
 		}
 	case errors.Is(err, errBusy):
-		p = Busy(x.lease.Function.Name())
+		p = DialTimedOut(x.lease.Function)
 	case errors.Is(err, errAllRefused):
 		p = problem.Problem{
 			RetryAfter: time.Second,

@@ -40,6 +40,8 @@ type Reporter struct {
 	Refusing func(function string) []string
 	// Full lists the replicas of a function that do not take all connections; nil: none are known.
 	Full func(function string) []string
+	// Unreachable lists the ready replicas of a function that have never accepted a connection; nil: none are known.
+	Unreachable func(function string) []string
 	// Ended is how many calls of a function have ended, and how many of them failed; nil: nobody counts.
 	Ended func(function string) (all, failed uint64)
 	// Outcomes is how the last calls of a function have ended; nil: nobody remembers.
@@ -172,6 +174,9 @@ func (r *Reporter) measure(f *Function) (m *wire.FunctionLoad, end int64) {
 	if r.Full != nil {
 		m.Full = r.Full(f.name)
 	}
+	if r.Unreachable != nil {
+		m.Unreachable = r.Unreachable(f.name)
+	}
 	if r.Ended != nil {
 		m.Ended, m.Failed = r.Ended(f.name)
 	}
@@ -203,7 +208,8 @@ func (r *Reporter) refusing(f *Function) []string {
 
 // tells says whether there is anything in a measurement but its age.
 func tells(m *wire.FunctionLoad) bool {
-	return m.InFlight != 0 || m.Streams != 0 || m.Parked != 0 || m.Deliveries != 0 || len(m.Draining) > 0 || len(m.Refusing) > 0
+	return m.InFlight != 0 || m.Streams != 0 || m.Parked != 0 || m.Deliveries != 0 || len(m.Draining) > 0 || len(m.Refusing) > 0 ||
+		len(m.Unreachable) > 0
 }
 
 func figure(n int64) uint32 { return uint32(max(0, n)) }
@@ -215,6 +221,7 @@ func (r *Reporter) differs(m *wire.FunctionLoad, end int64) bool {
 	}
 	return r.ended[m.Function] != end || last.InFlight != m.InFlight || last.Streams != m.Streams ||
 		last.Parked != m.Parked || last.Deliveries != m.Deliveries || !slices.Equal(last.Refusing, m.Refusing) ||
+		!slices.Equal(last.Unreachable, m.Unreachable) ||
 		!slices.EqualFunc(last.Draining, m.Draining, func(a, b *wire.DrainReport) bool { return proto.Equal(a, b) })
 }
 

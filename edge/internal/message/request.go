@@ -112,11 +112,16 @@ type Target struct {
 	Address  string // host:port
 	// Known says whether the replica may still be called; nil: nobody can tell.
 	Known interface{ Usable() bool }
+	// OnConnect, if not nil, is called when the replica has accepted the connection.
+	OnConnect func()
 }
 
 // To is where the calls of a lease go.
 func To(lease *replica.Lease) Target {
-	return Target{Function: lease.Function.Name(), Spec: lease.Function.Spec(), Address: lease.Address, Known: lease.Replica}
+	return Target{
+		Function: lease.Function.Name(), Spec: lease.Function.Spec(), Address: lease.Address, Known: lease.Replica,
+		OnConnect: lease.MarkReached,
+	}
 }
 
 // sight is what the function sees of a stored request, and where its caller finds the function.

@@ -76,7 +76,8 @@ type sending struct {
 
 func (t Transport) sending(to *Target, request *wire.StoredRequest, extra http.Header) *sending {
 	return &sending{
-		by: t.By, spec: to.Spec, peer: upstream.Peer{Address: to.Address, Known: to.Known}, request: request, extra: extra,
+		by: t.By, spec: to.Spec, peer: upstream.Peer{Address: to.Address, Known: to.Known, OnConnect: to.OnConnect},
+		request: request, extra: extra,
 		body: upstream.Body{Size: int64(len(request.GetBody())), Bytes: request.GetBody()}, next: to.sees(request),
 	}
 }

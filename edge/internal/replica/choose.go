@@ -211,6 +211,7 @@ func (l *Lease) suspected() {
 
 // Answered says that response headers came: after PacedAnswers of them a just-woken replica is a replica like any other.
 func (l *Lease) Answered() {
+	l.MarkReached()
 	s := l.slot
 	if s.refusing.Load() != 0 {
 		told := s.confirmed()
@@ -230,10 +231,11 @@ func (l *Lease) Answered() {
 }
 
 // Unreachable says that the dial failed: others are preferred for a while. refused: nothing listens there, so that a replica no record
-// has is none. Otherwise it is busy, as far as anybody can tell: see door.
+// has is none. Otherwise it is busy (see door), or unreachable if it has never accepted a connection.
 func (l *Lease) Unreachable(refused bool) {
 	l.suspected()
 	if !refused {
+		l.slot.firstTimeout.CompareAndSwap(0, time.Now().UnixNano())
 		l.slot.door.shut()
 	} else {
 		now, told := time.Now().UnixNano(), l.slot.confirmed()

@@ -114,11 +114,15 @@ func (r *Replica) full() bool {
 // Full says whether calls of the function wait until one of its replicas takes connections.
 func (f *Function) Full() bool { return slices.ContainsFunc(f.Replicas(), (*Replica).full) }
 
-// FullReplicas lists those that have lately neither taken nor refused a connection of this edge in time.
+// timedOutRecently reports whether the replica has lately neither accepted nor refused a connection in time.
+func (r *Replica) timedOutRecently() bool {
+	return r.slot.door.shutAt.Load() > time.Now().Add(-toldOfFull).UnixNano() && r.Usable() && r.slot.refusing.Load() == 0
+}
+
+// FullReplicas lists the replicas that this edge has reached before, and whose dials have lately timed out.
 func (f *Function) FullReplicas() (names []string) {
-	since := time.Now().Add(-toldOfFull).UnixNano()
 	for _, r := range f.Replicas() {
-		if r.slot.door.shutAt.Load() > since && r.Usable() && r.slot.refusing.Load() == 0 {
+		if r.timedOutRecently() && r.reached() {
 			names = append(names, r.Name)
 		}
 	}

@@ -30,6 +30,7 @@ func TestCallsSqueezeIntoABusyReplicaOneAfterAnother(t *testing.T) {
 	if len(before) != 100 || f.Full() {
 		t.Fatalf("%d calls before anything is known, full: %v", len(before), f.Full())
 	}
+	before[0].MarkReached()
 	for _, lease := range before[50:] { // these find the queue full
 		lease.Unreachable(false)
 	}

@@ -103,11 +103,13 @@ type slot struct {
 	began    atomic.Int64 // unix nanoseconds when it could first be called
 	joined   atomic.Int64 // unix nanoseconds when it came to others; 0: it has its full part of the calls
 
-	refusing   atomic.Int64 // unix nanoseconds since when it refuses every connection; 0: it does not
-	refused    atomic.Int64 // unix nanoseconds when it refused the last one
-	suspect    atomic.Int64 // unix nanoseconds until which others are preferred; 0: it is not suspected
-	suspicions atomic.Int32 // in a row
-	broken     atomic.Int32 // calls in a row that broke before an answer
+	refusing     atomic.Int64 // unix nanoseconds since when it refuses every connection; 0: it does not
+	refused      atomic.Int64 // unix nanoseconds when it refused the last one
+	reached      atomic.Bool  // it has accepted a connection from this edge
+	firstTimeout atomic.Int64 // unix nanoseconds when a dial first timed out; 0: none has
+	suspect      atomic.Int64 // unix nanoseconds until which others are preferred; 0: it is not suspected
+	suspicions   atomic.Int32 // in a row
+	broken       atomic.Int32 // calls in a row that broke before an answer
 
 	recorded bool // a record had it; guarded by Function.mu
 }

@@ -31,6 +31,8 @@ type Peer struct {
 	Address string
 	// Known says whether the replica may still be called; nil: nobody can tell.
 	Known interface{ Usable() bool }
+	// OnConnect, if not nil, is called when the replica has accepted the connection.
+	OnConnect func()
 }
 
 // Once sends a request to a replica, and waits for the answer until ctx ends. Only one that may be repeated is sent a second time, if its
@@ -48,6 +50,9 @@ func Once(ctx context.Context, by Carrier, to Peer, h Head, body Body, read func
 		x, err := openPatiently(ctx, by, to, want)
 		if err != nil {
 			return err
+		}
+		if to.OnConnect != nil {
+			to.OnConnect()
 		}
 		sent, err := once(ctx, x, h, body, read)
 		switch {

@@ -38,6 +38,8 @@ type Load struct {
 	Refusing []string
 	// Full are ready replicas that do not take all connections of an edge, by name.
 	Full []string
+	// Unreachable are ready replicas that have never accepted a connection of an edge that tried, by name.
+	Unreachable []string
 	// Last is the newest end of activity ever reported; zero: none.
 	Last time.Time
 }
@@ -185,6 +187,11 @@ func (l *Loads) Functions() map[string]Load {
 			for _, replica := range f.load.GetFull() {
 				if !slices.Contains(sum.Full, replica) {
 					sum.Full = append(sum.Full, replica)
+				}
+			}
+			for _, replica := range f.load.GetUnreachable() {
+				if !slices.Contains(sum.Unreachable, replica) {
+					sum.Unreachable = append(sum.Unreachable, replica)
 				}
 			}
 			sums[name] = sum
