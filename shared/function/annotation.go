@@ -50,6 +50,8 @@ const (
 	// Ours, read under `slimfaas up`.
 	AnnotationOwnHosts        = "SlimFaas/OwnHosts"
 	AnnotationCorsAllowOrigin = "SlimFaas/CorsAllowOrigin"
+	// Ours, read where Kubernetes runs the functions.
+	AnnotationAllowVolumeDeletion = "SlimFaas/AllowVolumeDeletion"
 	// Ours, read where Docker runs the functions.
 	AnnotationSleepMode          = "SlimFaas/SleepMode"
 	AnnotationStopTimeoutSeconds = "SlimFaas/StopTimeoutSeconds"
@@ -72,6 +74,7 @@ var (
 		AnnotationNumberParallelRequestSync, AnnotationNumberParallelRequestPerPodSync,
 		AnnotationPreserveHost, AnnotationKeepPrefix, AnnotationFixPaths, AnnotationAsyncPaths,
 		AnnotationAsyncExcept, AnnotationMaxBodySize, AnnotationSessionAffinity,
+		AnnotationAllowVolumeDeletion,
 		AnnotationCallerIdle, AnnotationOwnHosts, AnnotationCorsAllowOrigin,
 	}
 	// notBuilt are the original's, of its durable streams.
@@ -196,6 +199,7 @@ func read(name string, annotations map[string]string, r *report) Specification {
 		spec.CallerIdleTimeout = a.duration(AnnotationCallerIdle)
 	}
 	spec.EventsWake = a.boolean(AnnotationEventsWake, false)
+	spec.AllowVolumeDeletion = a.boolean(AnnotationAllowVolumeDeletion, false)
 	spec.RequireKey, spec.KeyHolders = a.requireKey()
 	if text, ok := a.text(AnnotationConfiguration); ok {
 		spec.Configuration = readConfiguration(text, r)

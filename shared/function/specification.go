@@ -69,6 +69,8 @@ type Specification struct {
 	KeyHolders []string `json:",omitempty"`
 	// EventsWake (ours): an event wakes the function where no replica is ready, and is then delivered.
 	EventsWake bool `json:",omitempty"`
+	// AllowVolumeDeletion (ours) lets SlimFaas scale down a StatefulSet whose volumes Kubernetes then deletes.
+	AllowVolumeDeletion bool `json:",omitempty"`
 	// WaitingPage (ours): a browser that asks for a page of a function that sleeps gets one that loads again by itself.
 	WaitingPage bool `json:",omitempty"`
 	// NoWakePaths and NoWakeUserAgents (ours) are what neither wakes the function nor keeps it awake: starts of paths, as

@@ -191,6 +191,13 @@ func (a *API) scale(o Operator, w http.ResponseWriter, r *http.Request, in *Requ
 		Refuse(w, gate.Refusal{Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: err.Error()})
 		return
 	}
+	if record := f.Record(); record.GetNoScaleDown() != "" && replicas < record.GetWanted() {
+		problem.Write(w, problem.Problem{
+			Status: http.StatusConflict, Type: "urn:slimfaas:not-scaled-down", Title: "The function cannot be scaled down",
+			Detail: f.Name() + " keeps its replicas: " + record.GetNoScaleDown() + ".",
+		})
+		return
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
 	defer cancel()
 	result, err := o.Do(ctx, &wire.Op{Op: &wire.Op_SetScale{SetScale: &wire.SetScale{

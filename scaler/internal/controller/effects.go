@@ -117,6 +117,7 @@ func (t *term) request(ctx context.Context, f *workload.Function, w *work, reque
 	if w.drain != nil {
 		victims = w.drain.Going
 	}
+	request.Reason = w.decision.Reason
 	w.busy = true
 	t.asking++
 	from := w.wanted(f).Wanted

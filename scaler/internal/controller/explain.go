@@ -121,6 +121,9 @@ func (t *term) explain(now time.Time, name string) (*Explanation, bool) {
 	if slices.ContainsFunc(f.Replicas, func(r orchestrator.Replica) bool { return r.SharedAddress }) {
 		e.Warnings = append(e.Warnings, "its pods have the address of their node (hostNetwork), which others have, too: so they are no internal callers, and may not call private functions")
 	}
+	if f.NoScaleDown != "" {
+		e.Warnings = append(e.Warnings, f.NoScaleDown)
+	}
 	if len(w.full) > 0 {
 		e.Warnings = append(e.Warnings, fullText(w.full))
 	}

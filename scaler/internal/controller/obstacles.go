@@ -14,18 +14,25 @@ const maxObstacles = 3
 
 // obstacles explains why no replica of a function takes calls, beyond each replica's own status.
 // The list has refusals to create a replica, and replicas that are reported ready but refuse the
-// edges' connections. Each sentence says what to configure. unraised is the orchestrator's refusal
-// to start the function, or nil.
-func obstacles(f *workload.Function, refusing []string, unraised error) (all []string) {
+// edges' connections or cannot be reached. Each sentence says what to configure.
+func (w *work) obstacles(f *workload.Function) (all []string) {
 	if f.Refusal != "" {
 		all = append(all, f.Refusal)
 	}
-	if unraised != nil && f.Wanted == 0 {
-		all = append(all, unraised.Error())
+	if w.unraised != nil && f.Wanted == 0 {
+		all = append(all, w.unraised.Error())
 	}
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
-		if r.Phase != orchestrator.Ready || !slices.Contains(refusing, r.Name) || len(all) >= maxObstacles {
+		if r.Phase != orchestrator.Ready || len(all) >= maxObstacles {
+			continue
+		}
+		if !slices.Contains(w.refusing, r.Name) {
+			// A replica that another edge has reached and finds full is busy.
+			if slices.Contains(w.unreachable, r.Name) && !slices.Contains(w.full, r.Name) {
+				all = append(all, r.Name+" is ready but unreachable: it has never accepted a connection from an edge that tried; "+
+					"check that no network policy or firewall blocks traffic from the edges to "+r.Host)
+			}
 			continue
 		}
 		if r.Worker != nil {
@@ -42,7 +49,8 @@ func obstacles(f *workload.Function, refusing []string, unraised error) (all []s
 		}
 		all = append(all, fmt.Sprintf(`%s is called ready, but refuses connections to its port %d%s: `+
 			`if its application listens on another port, write that one: %s; `+
-			"if it listens on 127.0.0.1 only, let it listen on 0.0.0.0", r.Name, port, by, function.PortLine(int(port))))
+			"if it listens on 127.0.0.1 only, let it listen on 0.0.0.0; a network policy or firewall may also reject the edges",
+			r.Name, port, by, function.PortLine(int(port))))
 	}
 	return all
 }

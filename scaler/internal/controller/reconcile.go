@@ -41,17 +41,18 @@ type work struct {
 	answered *orchestrator.Scaled
 	older    []orchestrator.Revision
 
-	scaling  *scale.History // nil: the function has neither Target nor triggers
-	atMax    time.Duration  // how long ReplicaMax has held the function back
-	heldAt   time.Time      // when the function was last seen held back; zero: not in the last pass
-	restart  *restart       // nil: none is under way
-	decision decide.Decision
-	function *decide.Function
-	refusing []string // replicas that are called ready and refuse connections, as edges say
-	full     []string // replicas that are ready and do not take all connections, as edges say
-	unraised error    // why the orchestrator refuses to start the function
-	awaits   string   // what a drain or a shrink waits for
-	stated   stated
+	scaling     *scale.History // nil: the function has neither Target nor triggers
+	atMax       time.Duration  // how long ReplicaMax has held the function back
+	heldAt      time.Time      // when the function was last seen held back; zero: not in the last pass
+	restart     *restart       // nil: none is under way
+	decision    decide.Decision
+	function    *decide.Function
+	refusing    []string // replicas that are called ready and refuse connections, as edges say
+	full        []string // replicas that are ready and do not take all connections, as edges say
+	unreachable []string // replicas that are ready and have never accepted a connection, as edges say
+	unraised    error    // why the orchestrator refuses to start the function
+	awaits      string   // what a drain or a shrink waits for
+	stated      stated
 }
 
 // stated holds the inputs of the last record. Equal inputs need no new record.
@@ -159,6 +160,7 @@ func (t *term) functions(now time.Time, view *workload.View, hold string) []*dec
 		}
 		load, held := loads[name], queued[name]
 		w.refusing, w.full, w.unraised = load.Refusing, load.Full, refusals[name]
+		w.unreachable = load.Unreachable
 		f := &decide.Function{
 			Name: name, Spec: one.Spec, Broken: len(one.Problems) > 0, Fixed: one.Fixed, FixedBy: one.FixedBy, Autoscaler: one.Autoscaler,
 			StoppedByUser: one.StoppedByUser, Finished: one.Finished,
@@ -246,6 +248,7 @@ func (w *work) noteAnswer(asked orchestrator.Revision, state orchestrator.Scaled
 // step advances the function's drain.
 func (t *term) step(now time.Time, f *workload.Function, w *work, hold string) drain.Action {
 	current := w.wanted(f)
+	w.preventScaleDown(f, current.Wanted)
 	w.pruneLeaving(now, f, current)
 	w.awaits = ""
 	if w.busy {
@@ -420,7 +423,7 @@ func (t *term) state(f *workload.Function, w *work) *wire.FunctionRecord {
 		// Edges repeat a wake until something is wanted: a drain that may still be cancelled must not look like enough.
 		wanted = min(wanted, w.decision.Replicas)
 	}
-	is := stated{function: f, reason: w.decision.Reason, held: w.decision.Held, wanted: wanted, marks: marks, version: w.stated.version, obstacles: obstacles(f, w.refusing, w.unraised)}
+	is := stated{function: f, reason: w.decision.Reason, held: w.decision.Held, wanted: wanted, marks: marks, version: w.stated.version, obstacles: w.obstacles(f)}
 	sameObstacles := slices.Equal(w.stated.obstacles, is.obstacles)
 	if w.stated.function == f && w.stated.reason == is.reason && w.stated.wanted == wanted &&
 		slices.Equal(w.stated.held, is.held) && slices.Equal(w.stated.marks, marks) && sameObstacles {

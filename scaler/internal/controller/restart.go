@@ -55,6 +55,9 @@ func (t *term) restart(now time.Time, name string) (refused string) {
 	if r.replicas == 0 || len(r.old) == 0 {
 		return ""
 	}
+	if f.NoScaleDown != "" {
+		return "a restart scales it down first, and " + f.NoScaleDown
+	}
 	r.whole = r.replicas == 1 || f.Kind == "StatefulSet" || f.Autoscaler != ""
 	w.restart = r
 	t.Log.Info("restarting", "fn", name, "replicas", r.replicas)

@@ -58,6 +58,8 @@ type Workload struct {
 	// and from 0 only.
 	Autoscaler    string
 	AutoscalerMin int
+	// NoScaleDown says why its replicas must never be lowered; the driver refuses such requests. Empty: they may be.
+	NoScaleDown string
 	// StoppedByUser: somebody stopped it past SlimFaas. It stays down until a call, a wake or its user starts it.
 	StoppedByUser bool
 	// Finished: it ended by itself and is to rest. It counts as ready for what depends on it, and is never started.
@@ -130,6 +132,8 @@ type Request struct {
 	Victims []string
 	// End says that replicas that go are to end, also where the orchestrator would pause them.
 	End bool
+	// Reason says why the replicas change, for people.
+	Reason string
 	// Epoch of the asking leader: lower than one seen before is refused.
 	Epoch uint64
 	// IfRevision is the state the decision was made from.

@@ -19,6 +19,7 @@ func Record(f *workload.Function, wanted int, reason string, obstacles []string,
 		Problems: f.Problems, Kind: f.Kind, Namespace: f.Namespace, Reason: reason, Obstacles: obstacles,
 		Idle:                  reason == decide.ReasonIdle,
 		TrustsOtherNamespaces: f.TrustsOtherNamespaces,
+		NoScaleDown:           f.NoScaleDown,
 		Replicas:              make([]*wire.Replica, 0, len(f.Replicas)),
 	}
 	for i := range f.Replicas {

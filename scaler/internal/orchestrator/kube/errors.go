@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"errors"
 	"fmt"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -21,6 +22,8 @@ func expected(err error) bool {
 // classify says what an error of the API server means to those who asked.
 func (d *Driver) classify(err error, o *object) error {
 	switch {
+	case errors.Is(err, orchestrator.ErrRefused):
+		return err
 	case apierrors.IsNotFound(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrNotFound, err)
 	case forbidden(err):

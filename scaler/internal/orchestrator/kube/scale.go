@@ -106,7 +106,13 @@ func (d *Driver) set(ctx context.Context, function string, ifRevision orchestrat
 }
 
 // patch asks for replicas of exactly the object that is known. The body is written by hand: a marshalled Scale leaves out a 0.
+//
+// Every change of replicas goes through patch, so this is where volumes are protected. The resourceVersion
+// precondition ensures that the retention policy checked here is still the current one.
 func (d *Driver) patch(ctx context.Context, o *object, replicas int) (resource string, err error) {
+	if why := o.noScaleDown(); why != "" && replicas < o.replicas {
+		return "", fmt.Errorf("%w: %s", orchestrator.ErrRefused, why)
+	}
 	body := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q},"spec":{"replicas":%d}}`, o.resource, replicas)
 	var after autoscalingv1.Scale
 	err = d.client.apps.Patch(types.MergePatchType).Namespace(o.namespace).Resource(plural(o.kind)).Name(o.name).SubResource("scale").

@@ -32,6 +32,7 @@ func trimStatefulSet(object any) (any, error) {
 	if s, is := object.(*appsv1.StatefulSet); is {
 		s.Spec = appsv1.StatefulSetSpec{
 			Replicas: s.Spec.Replicas, PodManagementPolicy: s.Spec.PodManagementPolicy, Template: trimTemplate(&s.Spec.Template),
+			PersistentVolumeClaimRetentionPolicy: s.Spec.PersistentVolumeClaimRetentionPolicy,
 		}
 		s.Status = appsv1.StatefulSetStatus{}
 	}

@@ -40,10 +40,12 @@ type object struct {
 	// startsWithin is its progress deadline; 0: it has none.
 	startsWithin time.Duration
 	ordered      bool // a StatefulSet that starts one pod after the other
-	image        string
-	labels       map[string]string // of its pods
-	room         room              // that one of its pods requests
-	refusal      string            // why the API server refuses its pods, with what ends it; empty: it does not, or only events tell
+	// deletesVolumes is true for a StatefulSet whose claims Kubernetes deletes when it is scaled down.
+	deletesVolumes bool
+	image          string
+	labels         map[string]string // of its pods
+	room           room              // that one of its pods requests
+	refusal        string            // why the API server refuses its pods, with what ends it; empty: it does not, or only events tell
 	// containers are the names in its template, before those in the template it had last: pods of both live during a rollout.
 	containers, before []string
 }
@@ -55,6 +57,14 @@ func (o *object) revision() orchestrator.Revision {
 
 func (o *object) scaled() orchestrator.Scaled {
 	return orchestrator.Scaled{Wanted: o.replicas, Revision: o.revision()}
+}
+
+// noScaleDown returns why the object's replicas must never be lowered, or "" if they may be.
+func (o *object) noScaleDown() string {
+	if !o.deletesVolumes {
+		return ""
+	}
+	return function.VolumeProtection(o.annotations)
 }
 
 // autoscaler is what is kept of a HorizontalPodAutoscaler.
@@ -174,6 +184,9 @@ func ofStatefulSet(s *appsv1.StatefulSet) *object {
 		created: s.CreationTimestamp.Time, room: roomOf(&s.Spec.Template.Spec),
 		ordered: s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
 		labels:  s.Spec.Template.Labels, containers: namesOf(s.Spec.Template.Spec.Containers),
+	}
+	if policy := s.Spec.PersistentVolumeClaimRetentionPolicy; policy != nil {
+		o.deletesVolumes = policy.WhenScaled == appsv1.DeletePersistentVolumeClaimRetentionPolicyType
 	}
 	for i := range s.Spec.Template.Spec.Containers {
 		if image := s.Spec.Template.Spec.Containers[i].Image; upstreamImage(image) {
@@ -397,7 +410,7 @@ func (v *view) workload(r ref) (w orchestrator.Workload, ok bool) {
 	}
 	w = orchestrator.Workload{
 		Key: r.key(), Name: v.name(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations, Created: o.created,
-		Wanted: o.replicas, Revision: o.revision(), StartsWithin: o.startsWithin,
+		Wanted: o.replicas, Revision: o.revision(), StartsWithin: o.startsWithin, NoScaleDown: o.noScaleDown(),
 	}
 	if o.replicas > 0 {
 		w.Refusal = cmp.Or(o.refusal, v.refusals[r])

@@ -1,0 +1,26 @@
+package httpapi_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestScaleRefusesToLowerProtectedFunction(t *testing.T) {
+	t.Parallel()
+	b := setupOperator(t)
+	record := &wire.FunctionRecord{Name: "db", Version: &wire.Version{Epoch: 1, Seq: 2}, Wanted: 2, NoScaleDown: "its volumes would be deleted"}
+	b.set.Apply(record, &function.Specification{})
+	for _, body := range []string{`{"Replicas":0}`, `{"Replicas":1}`} {
+		w := b.scale(loopback, "db", body)
+		if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), record.GetNoScaleDown()) || len(b.scaled) > 0 {
+			t.Errorf("%s: %d %s; stored %v", body, w.Code, w.Body, b.scaled)
+		}
+	}
+	if w := b.scale(loopback, "db", `{"Replicas":3}`); w.Code != http.StatusOK {
+		t.Errorf("scaling up: %d %s", w.Code, w.Body)
+	}
+}
