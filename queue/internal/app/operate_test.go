@@ -369,6 +369,11 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 	if _, err := c.operate("inspect", c.node("queue-0").config.DataDir); err == nil {
 		t.Error("the directory of a running node was read")
 	}
+	live := c.node("queue-0").config
+	liveSettings := operate.Settings{Name: live.Name, DataDir: live.DataDir, Members: live.raftMembers()}
+	if _, err := c.operateWith(liveSettings, "restore", "--move-aside", file); err == nil || !strings.Contains(err.Error(), "running node") {
+		t.Errorf("restoring into the directory of a running node: %v", err)
+	}
 	configs := []Config{}
 	for _, name := range []string{"queue-0", "queue-1", "queue-2"} {
 		r := c.node(name)
@@ -404,6 +409,39 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 		r.wantCalls(r.acceptSome(3))
 		for _, x := range r.nodes {
 			x.halt(t)
+		}
+	})
+
+	t.Run("restore over old data", func(t *testing.T) {
+		r := &cluster{t: t, secrets: c.secrets, tokens: c.tokens, members: c.members}
+		for _, config := range configs {
+			s := operate.Settings{Name: config.Name, DataDir: config.DataDir, Members: config.raftMembers()}
+			hash := regexp.MustCompile(`hash \w+`).FindString(r.must("inspect", config.DataDir))
+			if _, err := r.operateWith(s, "restore", "--move-aside", bad); err == nil {
+				t.Fatal("a damaged backup was restored")
+			}
+			if out := r.must("inspect", config.DataDir); !strings.Contains(out, hash) {
+				t.Fatalf("a failed restore changed the directory: %s", out)
+			}
+			for range 2 { // repeating it must keep the data that the first run moved
+				if _, err := r.operateWith(s, "restore", "--move-aside", file); err != nil {
+					t.Fatal(err)
+				}
+			}
+			kept, _ := filepath.Glob(filepath.Join(config.DataDir, "before-restore-*")) // the pattern is valid
+			isOldData := func(dir string) bool { return strings.Contains(r.must("inspect", dir), hash) }
+			if len(kept) != 2 || !slices.ContainsFunc(kept, isOldData) {
+				t.Fatalf("want the old data in one of two directories, got %v", kept)
+			}
+			r.nodes = append(r.nodes, r.start(config))
+		}
+		r.wantVoters("queue-0", "queue-1", "queue-2")
+		r.wantCalls(ids)
+		if slices.ContainsFunc(after, r.known) {
+			t.Error("a call accepted after the backup came back")
+		}
+		for _, node := range r.nodes {
+			node.halt(t)
 		}
 	})
 

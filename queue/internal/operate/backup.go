@@ -28,6 +28,7 @@ and whoever redirects it says who may read it: (umask 077; queue backup - > FILE
 const restoreHelp = `Fills the empty data directory of this node (QUEUE_NAME, QUEUE_MEMBERS) from FILE, - for the standard input. The cluster must be stopped, and every
 member of QUEUE_MEMBERS must be given the same FILE in the same way before the first one is started. What was accepted after the
 backup is lost; what ended after it runs again, once more. The installation keeps its id: never run it beside the one it is of.
+With --move-aside the directory may hold data, which moves to a subdirectory before-restore-* once FILE has been read and checked.
 `
 
 // stream stands for standard output or input where a command takes a file.
@@ -195,7 +196,20 @@ func restore(_ context.Context, c *call) error {
 	if h.Index == 0 || h.Term == 0 {
 		return fmt.Errorf("the backup ends at entry %d of term %d: %w", h.Index, h.Term, backup.ErrBackup)
 	}
-	if err := raftnode.Restore(c.dataDir, c.Name, c.Members, h.Index, h.Term, content, c.log); err != nil {
+	fill := func(dir string) error {
+		return raftnode.Restore(dir, c.Name, c.Members, h.Index, h.Term, content, c.log)
+	}
+	if c.moveAside {
+		aside, err := replaceContents(c.dataDir, fill)
+		if err != nil {
+			return err
+		}
+		if aside != "" {
+			c.say("the old data is in %s", aside)
+		}
+	} else if err := fill(c.dataDir); errors.Is(err, raftnode.ErrHasState) {
+		return fmt.Errorf("%w (--move-aside keeps the old data in a subdirectory)", err)
+	} else if err != nil {
 		return fmt.Errorf("%w (the directory must be emptied before the next try if it was empty before)", err)
 	}
 	c.say("%s of %s: installation %s as of entry %d, %s", c.dataDir, c.Name, h.Installation, h.Index, time.UnixMilli(h.CreatedUnixMs).UTC().Format(time.RFC3339))

@@ -71,6 +71,7 @@ type call struct {
 
 	api, secrets, dataDir, installation, to string
 	json, force, even, env, nonVoter        bool
+	moveAside                               bool
 	wait                                    time.Duration
 }
 
@@ -172,6 +173,8 @@ func (c *call) flags(command command) *flag.FlagSet {
 		f.StringVar(&c.to, "to", "", "`name` of the voter that shall lead (default: whoever has most of the log)")
 	case "backup":
 		f.BoolVar(&c.force, "force", false, "replace FILE if it exists")
+	case "restore":
+		f.BoolVar(&c.moveAside, "move-aside", false, "move existing data to a subdirectory instead of refusing it")
 	case "recover":
 		f.StringVar(&c.installation, "installation", "", "the installation `id`, instead of typing it")
 	}

@@ -1,0 +1,121 @@
+package operate
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// These directories are inside the data directory, because that is usually the root of a volume.
+const (
+	asidePrefix = "before-restore-"
+	stagingDir  = "restoring"
+)
+
+// replaceContents calls fill with an empty directory and, if it succeeds, makes the result the contents of dir. The old contents
+// move to a subdirectory, whose path is returned; it is empty if dir held nothing. If fill fails, dir keeps its contents.
+func replaceContents(dir string, fill func(empty string) error) (aside string, err error) {
+	staging := filepath.Join(dir, stagingDir)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", fmt.Errorf("creating the data directory: %w", err)
+	}
+	old, err := listContents(dir)
+	if err != nil {
+		return "", err
+	}
+	unlock, err := lockFiles(dir, old)
+	if err != nil {
+		return "", err
+	}
+	defer unlock()
+
+	// An interrupted restore may have left a part of a backup there.
+	if err := os.RemoveAll(staging); err != nil {
+		return "", fmt.Errorf("clearing %s: %w", staging, err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(staging)) }()
+	if err := fill(staging); err != nil {
+		return "", fmt.Errorf("%w (the old data is unchanged)", err)
+	}
+	restored, err := listContents(staging)
+	if err != nil {
+		return "", err
+	}
+	if len(old) > 0 {
+		aside, err = os.MkdirTemp(dir, asidePrefix+time.Now().UTC().Format("20060102T150405Z")+"-")
+		if err != nil {
+			return "", fmt.Errorf("creating a directory for the old data: %w", err)
+		}
+		if err := moveEntries(old, dir, aside); err != nil {
+			return "", err
+		}
+	}
+	return aside, moveEntries(restored, staging, dir)
+}
+
+// listContents returns the entries of dir that belong to a node.
+func listContents(dir string) ([]os.DirEntry, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, fmt.Errorf("listing the data directory: %w", err)
+	}
+	var contents []os.DirEntry
+	for _, entry := range entries {
+		name := entry.Name()
+		if name != "lost+found" && name != stagingDir && !strings.HasPrefix(name, asidePrefix) {
+			contents = append(contents, entry)
+		}
+	}
+	return contents, nil
+}
+
+// lockFiles locks the regular files among entries. It fails while a node runs in dir, because a node locks its Raft log.
+func lockFiles(dir string, entries []os.DirEntry) (unlock func(), err error) {
+	var files []*os.File
+	unlock = func() {
+		for _, file := range files {
+			_ = file.Close() // nothing was written
+		}
+	}
+	for _, entry := range entries {
+		if !entry.Type().IsRegular() {
+			continue
+		}
+		file, err := os.Open(filepath.Join(dir, entry.Name()))
+		if err != nil {
+			unlock()
+			return nil, fmt.Errorf("opening the old data: %w", err)
+		}
+		files = append(files, file)
+		if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+			unlock()
+			return nil, fmt.Errorf("%s is in use by a running node: stop it first: %w", dir, err)
+		}
+	}
+	return unlock, nil
+}
+
+// moveEntries renames entries from one directory into another, and syncs both.
+func moveEntries(entries []os.DirEntry, from, to string) error {
+	for _, entry := range entries {
+		if err := os.Rename(filepath.Join(from, entry.Name()), filepath.Join(to, entry.Name())); err != nil {
+			return fmt.Errorf("moving the data (repeat the restore before you start the node): %w", err)
+		}
+	}
+	return errors.Join(syncDir(to), syncDir(from))
+}
+
+func syncDir(path string) error {
+	dir, err := os.Open(path)
+	if err == nil {
+		err = errors.Join(dir.Sync(), dir.Close())
+	}
+	if err != nil {
+		return fmt.Errorf("syncing %s: %w", path, err)
+	}
+	return nil
+}
