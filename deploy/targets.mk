@@ -57,5 +57,5 @@ compose-down:
 	@$(COMPOSE) down $(COMPOSE_DOWN)
 
 .PHONY: chart
-chart: ## deploy/helm from deploy/kubernetes/base, with kubectl
-	@deploy/helm/generate.sh
+chart: ## check that the Helm chart renders the same objects as deploy/kubernetes (needs kubectl)
+	@cd integration/kube/helm && GOWORK=off go test -count=1 .

@@ -2,43 +2,141 @@
 registry: slimfaas
 # Tag of the images; empty: the chart's appVersion.
 tag: ""
-# Secrets of this namespace for a registry that asks who pulls: [{name: my-registry}]
+# Secrets of this namespace for a private registry: [{name: my-registry}]
 imagePullSecrets: []
-# Labels of the nodes on which SlimFaas may run: {kubernetes.io/arch: arm64}
+
+# The namespaces whose workloads can be functions: [shop, blog], or ["*"] for all. Empty: the release's namespace.
+# The chart grants the scaler its permissions there, so the namespaces must exist.
+watchNamespaces: []
+
+# These apply to all pods, including the Jobs. edge, queue and scaler have the same values: their labels and annotations are
+# added to these, and their other values replace these.
 nodeSelector: {}
+tolerations: []
+# A podAntiAffinity here replaces podAntiAffinityPreset.
+affinity: {}
+# Not for the Jobs. A constraint without labelSelector selects the pods of its own component.
+topologySpreadConstraints: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
 
 edge:
   replicas: 2
-  # true: something else (a HorizontalPodAutoscaler) owns the number of edges.
+  # true: an autoscaler of your own sets the number of edges.
   autoscaled: false
-  # Further variables (docs/configuration.md): [{name: EDGE_IDLE_TIMEOUT, value: 600s}]
+  # A HorizontalPodAutoscaler for the edges. By default it aims at 700m of CPU per edge.
+  autoscaling:
+    enabled: false
+    minReplicas: 2
+    maxReplicas: 20
+    # A percentage of the CPU request to aim at instead; 0: none.
+    targetCPUUtilizationPercentage: 0
+    # Metrics in the format of autoscaling/v2, which replace the CPU target.
+    metrics: []
+  # Key files (docs/security.md) from Secrets of this namespace. key is the file's name in the Secret.
+  # Jobs cannot mount a Secret whose name starts with "slimfaas-".
+  apiKeys:
+    existingSecret: ""
+    key: keys
+  operatorKeys:
+    existingSecret: ""
+    key: keys
+  # A Secret of type kubernetes.io/tls. Port 5000 then accepts only TLS.
+  tls:
+    existingSecret: ""
+  # Settings (docs/configuration.md), which take precedence over the chart's own: [{name: EDGE_IDLE_TIMEOUT, value: 600s}]
   env: []
   resources:
     requests: {cpu: 100m, memory: 64Mi}
     limits: {memory: 512Mi}
+  # Keep this above EDGE_DRAIN_DELAY (5s) plus twice EDGE_DRAIN (125s).
+  terminationGracePeriodSeconds: 270
+  extraVolumes: []
+  extraVolumeMounts: []
+  # soft: prefer different nodes for these pods; hard: require them.
+  podAntiAffinityPreset: soft
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podAnnotations: {}
+  podLabels: {}
+
 queue:
-  # The number of nodes is that of Raft members and no value: docs/operations.md.
+  # 1, 3 or 5. To change this in an existing installation, follow "Grow and shrink the queue" in docs/kubernetes.md.
+  replicas: 3
+  # true: a node with an empty volume waits for `queue add` instead of founding a cluster. Not for a first installation.
+  join: false
+  # Kubernetes does not allow changing the size or the class after the installation. Empty: the default class; "-": no class.
   storage: 10Gi
+  storageClass: ""
   env: []
   resources:
     requests: {cpu: 100m, memory: 64Mi}
     limits: {memory: 1536Mi}
+  terminationGracePeriodSeconds: 60
+  extraVolumes: []
+  extraVolumeMounts: []
+  # soft: prefer different nodes for these pods; hard: require them.
+  podAntiAffinityPreset: soft
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podAnnotations: {}
+  podLabels: {}
+
 scaler:
   replicas: 2
-  # Functions of other namespaces: [{name: SCALER_NAMESPACES, value: "a,b"}], and a RoleBinding in each (docs/kubernetes.md).
   env: []
   resources:
     requests: {cpu: 100m, memory: 48Mi}
     limits: {memory: 256Mi}
+  terminationGracePeriodSeconds: 30
+  extraVolumes: []
+  extraVolumeMounts: []
+  # soft: prefer different nodes for these pods; hard: require them.
+  podAntiAffinityPreset: soft
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podAnnotations: {}
+  podLabels: {}
 
-# true: the scaler may run jobs (docs/jobs.md), within what an admission policy allows.
+# true: the scaler may run jobs (docs/jobs.md) in the watched namespaces, within what an admission policy allows.
 jobs: false
 
 # true: the scaler may say which pods of a Deployment go first, so that Kubernetes stops none with calls.
 # It has no effect before Kubernetes 1.30.
 deletionCost: true
 
-# A NodePort for the edges; 0: none.
+# An admission policy that limits where the scaler may scale. It needs Kubernetes 1.30.
+scalePolicy:
+  # With watchNamespaces ["*"]: not in kube-system, kube-public and kube-node-lease.
+  enabled: true
+  # true: only in namespaces with the label slimfaas.io/functions=true.
+  labelledNamespaces: false
+
+# `helm uninstall` first wakes every function that is not paused, because nothing wakes them afterwards.
+uninstallHook:
+  enabled: true
+  # How long to wait for the functions. Keep this below the --timeout of `helm uninstall`, by default 300 s.
+  timeoutSeconds: 90
+
+# The Service "slimfaas", with port 5000 for callers and port 5003 for workers.
+service:
+  type: ClusterIP
+  annotations: {}
+  # For NodePort and LoadBalancer. Local keeps the caller's address, on which access rules and limits depend.
+  externalTrafficPolicy: Local
+  loadBalancerSourceRanges: []
+
+# A fixed NodePort for port 5000, in a Service of its own; 0: none.
 nodePort: 0
 
 # An Ingress for the edges. docs/behind-a-proxy.md has the annotations that your controller needs, and says whom the edges must trust.
@@ -50,3 +148,14 @@ ingress:
   hosts: []
   # [{secretName: functions-tls, hosts: [functions.example.com]}]
   tls: []
+
+# A PodMonitor for the Prometheus Operator.
+podMonitor:
+  enabled: false
+  interval: 15s
+  # The labels by which your Prometheus selects PodMonitors: {release: kube-prometheus-stack}
+  labels: {}
+
+# true: cert-manager issues the certificates of the internal links.
+certManager:
+  enabled: false

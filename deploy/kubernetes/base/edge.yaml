@@ -39,8 +39,9 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Longer than EDGE_DRAIN_DELAY and twice EDGE_DRAIN: requests, then deliveries.
-      terminationGracePeriodSeconds: 80
+      # Longer than EDGE_DRAIN_DELAY plus twice EDGE_DRAIN: requests drain first, then async deliveries.
+      # An edge exits as soon as it has no open calls.
+      terminationGracePeriodSeconds: 270
       securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       affinity:
         podAntiAffinity:
@@ -61,7 +62,8 @@ spec:
             # Names, load and reasons of functions are on the port "admin".
             - {name: EDGE_PUBLIC_METRICS, value: "false"}
             - {name: EDGE_DRAIN_DELAY, value: 5s}
-            - {name: EDGE_DRAIN, value: 30s}
+            # Longer than the default HttpTimeout of 120 s.
+            - {name: EDGE_DRAIN, value: 125s}
             - {name: GOMEMLIMIT, value: 400MiB}
           ports:
             - {name: http, containerPort: 5000}

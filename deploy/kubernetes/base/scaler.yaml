@@ -13,8 +13,8 @@ rules:
   - {apiGroups: [apps], resources: [deployments, statefulsets], verbs: [get, list, watch]}
   - {apiGroups: [apps], resources: [deployments/scale, statefulsets/scale], verbs: [get, patch]}
   - {apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [get, list, watch]}
-  # Why a StatefulSet gets no pods stands in its events alone.
-  - {apiGroups: [""], resources: [events], verbs: [list]}
+  # The scaler records Events on workloads, and lists them to learn why a StatefulSet gets no pods.
+  - {apiGroups: [""], resources: [events], verbs: [list, create]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -29,6 +29,7 @@ metadata: {name: slimfaas-scaler-own}
 rules:
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [slimfaas-scaler], verbs: [get, update]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [slimfaas-sleeping], verbs: [get, patch]}
   - {apiGroups: [""], resources: [pods], verbs: [get, list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -36,6 +37,20 @@ kind: RoleBinding
 metadata: {name: slimfaas-scaler-own}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: slimfaas-scaler-own}
 subjects: [{kind: ServiceAccount, name: slimfaas-scaler}]
+---
+# The scaler lists here the workloads that it has scaled to zero. There is no data field, so that an upgrade keeps the list.
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: slimfaas-sleeping}
+---
+# Nothing wakes without a scaler, so a node drain evicts one at a time.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: slimfaas-scaler}
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector: {matchLabels: {app.kubernetes.io/part-of: slimfaas, app.kubernetes.io/component: scaler}}
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -4,8 +4,8 @@ package helm
 
 import (
 	"maps"
-	"os/exec"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -17,9 +17,15 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-const namespace = "slimfaas-demo"
+const (
+	namespace       = "slimfaas-demo"
+	systemNamespace = "slimfaas-system"
+)
 
-// objects by kind and name. What belongs to a namespace has none written in a chart.
+var certsJobHash = regexp.MustCompile(`^(Job slimfaas-certs-.*)-[0-9a-f]{8}$`)
+
+// objects parses a manifest. The keys are "Kind name", followed by " in NAMESPACE" for objects outside the release's namespace.
+// The hash in the name of the certificate Job is left out.
 func objects(t *testing.T, manifest string) map[string]map[string]any {
 	t.Helper()
 	all := map[string]map[string]any{}
@@ -32,10 +38,18 @@ func objects(t *testing.T, manifest string) map[string]map[string]any {
 			continue
 		}
 		metadata, _ := object["metadata"].(map[string]any)
-		if metadata["namespace"] == namespace {
+		key := certsJobHash.ReplaceAllString(object["kind"].(string)+" "+metadata["name"].(string), "$1")
+		_, metadata["name"], _ = strings.Cut(key, " ")
+		switch in := metadata["namespace"]; in {
+		case nil, namespace, systemNamespace:
 			delete(metadata, "namespace")
+		default:
+			key += " in " + in.(string)
 		}
-		all[object["kind"].(string)+" "+metadata["name"].(string)] = object
+		if all[key] != nil {
+			t.Errorf("the manifest has %s twice", key)
+		}
+		all[key] = object
 	}
 	return all
 }
@@ -83,37 +97,10 @@ func renderFor(t *testing.T, version string, c *chart.Chart, namespace string, v
 	return manifest.String()
 }
 
-func TestTheChartInstallsWhatTheDemoOverlayDoes(t *testing.T) {
-	raw, err := exec.CommandContext(t.Context(), "kubectl", "kustomize", "../../../deploy/kubernetes/overlays/demo").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := objects(t, string(raw))
-	delete(want, "Namespace "+namespace)
-	// The overlay's policies are for the scalers of all namespaces, the chart's for that of its release.
-	got := objects(t, strings.NewReplacer("."+namespace+"\n", "\n", "serviceaccount:"+namespace+":", "serviceaccount:").
-		Replace(manifest(t, namespace, map[string]any{"nodePort": 30021, "jobs": true, "edge": map[string]any{
-			"env": []any{
-				map[string]any{"name": "Data__DefaultVisibility", "value": "Public"},
-				map[string]any{"name": "EDGE_WORKERS_OPEN", "value": "true"},
-			},
-		}})))
-	if g, w := slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)); !slices.Equal(g, w) {
-		t.Fatalf("the chart has %v\nthe overlay %v", g, w)
-	}
-	for name := range want {
-		if !reflect.DeepEqual(got[name], want[name]) {
-			g, _ := yaml.Marshal(got[name])
-			w, _ := yaml.Marshal(want[name])
-			t.Errorf("%s\n%s\nin the overlay\n%s", name, g, w)
-		}
-	}
-}
-
 // Two releases share no object that belongs to no namespace: Helm would refuse the second, and removing one would harm the other.
 func TestTwoReleasesShareNothing(t *testing.T) {
 	all := func(namespace string) map[string]map[string]any {
-		return objects(t, manifest(t, namespace, map[string]any{"jobs": true, "deletionCost": true}))
+		return objects(t, manifest(t, namespace, parseValues(t, `{jobs: true, watchNamespaces: ["*"], scalePolicy: {labelledNamespaces: true}}`)))
 	}
 	other := all("other")
 	for name := range all(namespace) {
@@ -149,7 +136,7 @@ func TestValuesOfTheChart(t *testing.T) {
 		}
 	}
 	// Tags may have what names of objects may not.
-	if rendered(t, map[string]any{"tag": "PR_12." + strings.Repeat("x", 60)})["Job slimfaas-certs-pr-12."+strings.Repeat("x", 42)] == nil {
+	if rendered(t, map[string]any{"tag": "PR_12." + strings.Repeat("x", 60)})["Job slimfaas-certs-pr-12."+strings.Repeat("x", 33)] == nil {
 		t.Error("the Job that makes the certificates has a name that Kubernetes refuses")
 	}
 	if strings.Contains(text("Deployment slimfaas-edge"), "replicas:") || got["Service slimfaas-nodeport"] != nil {
@@ -183,8 +170,8 @@ func TestValuesForAClusterOfOthers(t *testing.T) {
 			t.Errorf("pods of %s are pulled with %v and run on %v", name, pod["imagePullSecrets"], pod["nodeSelector"])
 		}
 	}
-	if pods != 5 {
-		t.Errorf("%d objects have pods, want 5", pods)
+	if pods != 6 {
+		t.Errorf("%d objects have pods, want 6", pods)
 	}
 	raw, err := yaml.Marshal(got["StatefulSet slimfaas-queue"])
 	if err != nil {
@@ -211,9 +198,17 @@ func TestValuesOfAnEarlierChart(t *testing.T) {
 		"ingress": nil, "imagePullSecrets": nil, "nodeSelector": nil,
 		"edge": map[string]any{"resources": nil}, "queue": map[string]any{"resources": nil}, "scaler": map[string]any{"resources": nil},
 	})
-	if want := rendered(t, nil); !reflect.DeepEqual(got, want) {
-		t.Errorf("got %v\nwant %v", got, want)
+	compareObjects(t, got, rendered(t, nil))
+
+	earlier, err := loader.Load("../../../deploy/helm/slimfaas")
+	if err != nil {
+		t.Fatal(err)
 	}
+	earlier.Values = parseValues(t, readFile(t, "testdata/e8beddc9/values.yaml")) // instead of today's defaults
+	earlier.Values["edge"].(map[string]any)["resources"] = nil
+	earlier.Values["queue"].(map[string]any)["resources"] = nil
+	earlier.Values["scaler"].(map[string]any)["resources"] = nil
+	compareObjects(t, objects(t, render(t, earlier, namespace, nil)), rendered(t, earlier.Values))
 }
 
 // A value of a wrong type is refused with its name. One that the chart does not know is named after the install.
@@ -234,6 +229,11 @@ func TestValuesThatPeopleMistype(t *testing.T) {
 	edge := func(key string, value any) map[string]any { return map[string]any{"edge": map[string]any{key: value}} }
 	for name, wrong := range map[string]map[string]any{
 		"jobs":             {"jobs": "false"},
+		"queue.replicas":   parseValues(t, "queue: {replicas: 4}"),
+		"watchNamespaces":  parseValues(t, `watchNamespaces: ["*", shop]`),
+		"edge.tls":         parseValues(t, "edge: {tls: {secretName: mine}}"),
+		"edge.apiKeys":     parseValues(t, "edge: {apiKeys: mine}"),
+		"service.type":     parseValues(t, "service: {type: Loadbalancer}"),
 		"deletionCost":     {"deletionCost": "no"},
 		"edge.replicas":    edge("replicas", "two"),
 		"edge.autoscaled":  edge("autoscaled", "false"),
@@ -281,4 +281,13 @@ func TestTheDefaultsFitAnOlderKubernetes(t *testing.T) {
 			t.Errorf("%s: the objects are not those of deletionCost: %v", version, policy)
 		}
 	}
+}
+
+func parseValues(t *testing.T, text string) map[string]any {
+	t.Helper()
+	values, err := chartutil.ReadValues([]byte(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return values
 }

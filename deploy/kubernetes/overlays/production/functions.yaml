@@ -7,8 +7,8 @@ rules:
   - {apiGroups: [apps], resources: [deployments, statefulsets], verbs: [get, list, watch]}
   - {apiGroups: [apps], resources: [deployments/scale, statefulsets/scale], verbs: [get, patch]}
   - {apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [get, list, watch]}
-  # Why a StatefulSet gets no pods stands in its events alone.
-  - {apiGroups: [""], resources: [events], verbs: [list]}
+  # The scaler records Events on workloads, and lists them to learn why a StatefulSet gets no pods.
+  - {apiGroups: [""], resources: [events], verbs: [list, create]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

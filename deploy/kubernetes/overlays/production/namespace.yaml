@@ -2,4 +2,4 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: slimfaas-system
-  labels: {pod-security.kubernetes.io/enforce: restricted}
+  labels: {app.kubernetes.io/component: namespace, pod-security.kubernetes.io/enforce: restricted}

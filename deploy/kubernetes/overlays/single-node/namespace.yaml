@@ -3,4 +3,4 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: slimfaas
-  labels: {pod-security.kubernetes.io/warn: restricted, pod-security.kubernetes.io/audit: restricted}
+  labels: {app.kubernetes.io/component: namespace, pod-security.kubernetes.io/warn: restricted, pod-security.kubernetes.io/audit: restricted}

@@ -165,6 +165,7 @@ rules:
   - events
   verbs:
   - list
+  - create
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -190,6 +191,15 @@ rules:
   verbs:
   - get
   - update
+- apiGroups:
+  - ""
+  resourceNames:
+  - slimfaas-sleeping
+  resources:
+  - configmaps
+  verbs:
+  - get
+  - patch
 - apiGroups:
   - ""
   resources:
@@ -280,6 +290,15 @@ roleRef:
 subjects:
 - kind: ServiceAccount
   name: slimfaas-scaler
+  namespace: slimfaas-demo
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  labels:
+    app.kubernetes.io/name: slimfaas
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-sleeping
   namespace: slimfaas-demo
 ---
 apiVersion: v1
@@ -418,7 +437,7 @@ spec:
         - name: EDGE_DRAIN_DELAY
           value: 5s
         - name: EDGE_DRAIN
-          value: 30s
+          value: 125s
         - name: GOMEMLIMIT
           value: 400MiB
         - name: Data__DefaultVisibility
@@ -484,7 +503,7 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      terminationGracePeriodSeconds: 80
+      terminationGracePeriodSeconds: 270
       volumes:
       - emptyDir: {}
         name: tmp
@@ -697,6 +716,12 @@ spec:
           value: /secrets
         - name: GOMEMLIMIT
           value: 1300MiB
+        - name: QUEUE_REJOIN
+          valueFrom:
+            configMapKeyRef:
+              key: installation
+              name: slimfaas-queue-rejoin
+              optional: true
         image: slimfaas/queue:dev
         livenessProbe:
           failureThreshold: 6
@@ -900,6 +925,22 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/component: queue
+      app.kubernetes.io/part-of: slimfaas
+  unhealthyPodEvictionPolicy: AlwaysAllow
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  labels:
+    app.kubernetes.io/name: slimfaas
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-scaler
+  namespace: slimfaas-demo
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/component: scaler
       app.kubernetes.io/part-of: slimfaas
   unhealthyPodEvictionPolicy: AlwaysAllow
 ---

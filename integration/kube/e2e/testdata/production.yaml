@@ -2,6 +2,7 @@ apiVersion: v1
 kind: Namespace
 metadata:
   labels:
+    app.kubernetes.io/component: namespace
     pod-security.kubernetes.io/enforce: restricted
   name: slimfaas-system
 ---
@@ -123,6 +124,7 @@ rules:
   - events
   verbs:
   - list
+  - create
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -148,6 +150,15 @@ rules:
   verbs:
   - get
   - update
+- apiGroups:
+  - ""
+  resourceNames:
+  - slimfaas-sleeping
+  resources:
+  - configmaps
+  verbs:
+  - get
+  - patch
 - apiGroups:
   - ""
   resources:
@@ -216,6 +227,7 @@ rules:
   - events
   verbs:
   - list
+  - create
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -310,6 +322,15 @@ roleRef:
 subjects:
 - kind: ServiceAccount
   name: slimfaas-scaler
+  namespace: slimfaas-system
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  labels:
+    app.kubernetes.io/name: slimfaas
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-sleeping
   namespace: slimfaas-system
 ---
 apiVersion: v1
@@ -431,7 +452,7 @@ spec:
         - name: EDGE_DRAIN_DELAY
           value: 5s
         - name: EDGE_DRAIN
-          value: 30s
+          value: 125s
         - name: GOMEMLIMIT
           value: 400MiB
         image: slimfaas/edge:dev
@@ -493,7 +514,7 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      terminationGracePeriodSeconds: 80
+      terminationGracePeriodSeconds: 270
       volumes:
       - emptyDir: {}
         name: tmp
@@ -706,6 +727,12 @@ spec:
           value: /secrets
         - name: GOMEMLIMIT
           value: 1300MiB
+        - name: QUEUE_REJOIN
+          valueFrom:
+            configMapKeyRef:
+              key: installation
+              name: slimfaas-queue-rejoin
+              optional: true
         image: slimfaas/queue:dev
         livenessProbe:
           failureThreshold: 6
@@ -909,6 +936,22 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/component: queue
+      app.kubernetes.io/part-of: slimfaas
+  unhealthyPodEvictionPolicy: AlwaysAllow
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  labels:
+    app.kubernetes.io/name: slimfaas
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-scaler
+  namespace: slimfaas-system
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/component: scaler
       app.kubernetes.io/part-of: slimfaas
   unhealthyPodEvictionPolicy: AlwaysAllow
 ---

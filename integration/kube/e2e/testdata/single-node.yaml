@@ -2,6 +2,7 @@ apiVersion: v1
 kind: Namespace
 metadata:
   labels:
+    app.kubernetes.io/component: namespace
     pod-security.kubernetes.io/audit: restricted
     pod-security.kubernetes.io/warn: restricted
   name: slimfaas
@@ -124,6 +125,7 @@ rules:
   - events
   verbs:
   - list
+  - create
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -149,6 +151,15 @@ rules:
   verbs:
   - get
   - update
+- apiGroups:
+  - ""
+  resourceNames:
+  - slimfaas-sleeping
+  resources:
+  - configmaps
+  verbs:
+  - get
+  - patch
 - apiGroups:
   - ""
   resources:
@@ -223,6 +234,15 @@ roleRef:
 subjects:
 - kind: ServiceAccount
   name: slimfaas-scaler
+  namespace: slimfaas
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  labels:
+    app.kubernetes.io/name: slimfaas
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-sleeping
   namespace: slimfaas
 ---
 apiVersion: v1
@@ -361,7 +381,7 @@ spec:
         - name: EDGE_DRAIN_DELAY
           value: 5s
         - name: EDGE_DRAIN
-          value: 30s
+          value: 125s
         - name: GOMEMLIMIT
           value: 400MiB
         - name: EDGE_PEER_ADDRESS
@@ -425,7 +445,7 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      terminationGracePeriodSeconds: 80
+      terminationGracePeriodSeconds: 270
       volumes:
       - emptyDir: {}
         name: tmp
@@ -638,6 +658,12 @@ spec:
           value: /secrets
         - name: GOMEMLIMIT
           value: 1300MiB
+        - name: QUEUE_REJOIN
+          valueFrom:
+            configMapKeyRef:
+              key: installation
+              name: slimfaas-queue-rejoin
+              optional: true
         image: slimfaas/queue:dev
         livenessProbe:
           failureThreshold: 6
@@ -841,6 +867,22 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/component: queue
+      app.kubernetes.io/part-of: slimfaas
+  unhealthyPodEvictionPolicy: AlwaysAllow
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  labels:
+    app.kubernetes.io/name: slimfaas
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-scaler
+  namespace: slimfaas
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/component: scaler
       app.kubernetes.io/part-of: slimfaas
   unhealthyPodEvictionPolicy: AlwaysAllow
 ---

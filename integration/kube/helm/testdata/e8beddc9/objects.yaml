@@ -1,3 +1,128 @@
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: slimfaas
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-edge
+spec:
+  ingress:
+  - ports:
+    - port: 5000
+    - port: 5001
+    - port: 5003
+    - port: 9090
+  - from:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: edge
+          app.kubernetes.io/part-of: slimfaas
+    ports:
+    - port: 5004
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: edge
+      app.kubernetes.io/part-of: slimfaas
+  policyTypes:
+  - Ingress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: slimfaas
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-queue
+spec:
+  ingress:
+  - from:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: queue
+          app.kubernetes.io/part-of: slimfaas
+    ports:
+    - port: 3262
+    - port: 3263
+    - port: 4222
+    - port: 6222
+  - from:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: edge
+          app.kubernetes.io/part-of: slimfaas
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: scaler
+          app.kubernetes.io/part-of: slimfaas
+    ports:
+    - port: 3263
+    - port: 4222
+  - ports:
+    - port: 9090
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: queue
+      app.kubernetes.io/part-of: slimfaas
+  policyTypes:
+  - Ingress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: slimfaas
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-scaler
+spec:
+  ingress:
+  - from:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: queue
+          app.kubernetes.io/part-of: slimfaas
+    ports:
+    - port: 3264
+  - ports:
+    - port: 9090
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: scaler
+      app.kubernetes.io/part-of: slimfaas
+  policyTypes:
+  - Ingress
+
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  labels:
+    app.kubernetes.io/name: slimfaas
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-edge
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/component: edge
+      app.kubernetes.io/part-of: slimfaas
+  unhealthyPodEvictionPolicy: AlwaysAllow
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  labels:
+    app.kubernetes.io/name: slimfaas
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-queue
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/component: queue
+      app.kubernetes.io/part-of: slimfaas
+  unhealthyPodEvictionPolicy: AlwaysAllow
+---
 apiVersion: v1
 automountServiceAccountToken: false
 kind: ServiceAccount
@@ -15,6 +140,60 @@ metadata:
     app.kubernetes.io/name: slimfaas
     app.kubernetes.io/part-of: slimfaas
   name: slimfaas-scaler
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  labels:
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-deletion-cost
+rules:
+- apiGroups:
+  - ""
+  resources:
+  - pods
+  verbs:
+  - patch
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  labels:
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-jobs
+rules:
+- apiGroups:
+  - batch
+  resources:
+  - cronjobs
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - batch
+  resources:
+  - jobs
+  verbs:
+  - get
+  - list
+  - watch
+  - create
+  - delete
+- apiGroups:
+  - ""
+  resources:
+  - pods/log
+  verbs:
+  - get
+- apiGroups:
+  - ""
+  resourceNames:
+  - default
+  resources:
+  - serviceaccounts
+  verbs:
+  - use
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -134,6 +313,36 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   labels:
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-deletion-cost
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: slimfaas-deletion-cost
+subjects:
+- kind: ServiceAccount
+  name: slimfaas-scaler
+  namespace: slimfaas-demo
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  labels:
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-jobs
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: slimfaas-jobs
+subjects:
+- kind: ServiceAccount
+  name: slimfaas-scaler
+  namespace: slimfaas-demo
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  labels:
     app.kubernetes.io/name: slimfaas
     app.kubernetes.io/part-of: slimfaas
   name: slimfaas-certs
@@ -144,7 +353,7 @@ roleRef:
 subjects:
 - kind: ServiceAccount
   name: slimfaas-certs
-  namespace: {{ .Release.Namespace }}
+  namespace: slimfaas-demo
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -160,7 +369,7 @@ roleRef:
 subjects:
 - kind: ServiceAccount
   name: slimfaas-scaler
-  namespace: {{ .Release.Namespace }}
+  namespace: slimfaas-demo
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -176,7 +385,23 @@ roleRef:
 subjects:
 - kind: ServiceAccount
   name: slimfaas-scaler
-  namespace: {{ .Release.Namespace }}
+  namespace: slimfaas-demo
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: slimfaas-nodeport
+spec:
+  type: NodePort
+  externalTrafficPolicy: Local
+  selector:
+    app: slimfaas
+  ports:
+    - name: http
+      port: 5000
+      targetPort: 5000
+      nodePort: 30021
+
 ---
 apiVersion: v1
 kind: Service
@@ -247,9 +472,7 @@ metadata:
     app.kubernetes.io/part-of: slimfaas
   name: slimfaas-edge
 spec:
-  {{- if not .Values.edge.autoscaled }}
-  replicas: {{ .Values.edge.replicas }}
-  {{- end }}
+  replicas: 4
   selector:
     matchLabels:
       app.kubernetes.io/component: edge
@@ -277,19 +500,14 @@ spec:
               topologyKey: kubernetes.io/hostname
             weight: 100
       automountServiceAccountToken: false
-      {{- with .Values.nodeSelector }}
       nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.imagePullSecrets }}
+        kubernetes.io/arch: arm64
       imagePullSecrets:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        - name: my-registry
       containers:
       - env:
-        {{- with .Values.edge.env }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        - name: EDGE_IDLE_TIMEOUT
+          value: 600s
         - name: EDGE_NAME
           valueFrom:
             fieldRef:
@@ -309,8 +527,8 @@ spec:
         - name: EDGE_DRAIN
           value: 30s
         - name: GOMEMLIMIT
-          value: {{ include "slimfaas.goMemory" (list .Values.edge.resources "400MiB") }}
-        image: "{{ .Values.registry }}/edge:{{ .Values.tag | default .Chart.AppVersion }}"
+          value: 800MiB
+        image: "registry.example.com/slimfaas/edge:1.2.3"
         livenessProbe:
           failureThreshold: 6
           httpGet:
@@ -338,15 +556,11 @@ spec:
           periodSeconds: 1
           timeoutSeconds: 2
         resources:
-          {{- with .Values.edge.resources }}
-          {{- toYaml . | nindent 10 }}
-          {{- else }}
           limits:
-            memory: 512Mi
+            memory: 1Gi
           requests:
             cpu: 100m
             memory: 64Mi
-          {{- end }}
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -406,7 +620,7 @@ metadata:
     app.kubernetes.io/part-of: slimfaas
   name: slimfaas-scaler
 spec:
-  replicas: {{ .Values.scaler.replicas }}
+  replicas: 3
   selector:
     matchLabels:
       app.kubernetes.io/component: scaler
@@ -433,19 +647,14 @@ spec:
               topologyKey: kubernetes.io/hostname
             weight: 100
       automountServiceAccountToken: true
-      {{- with .Values.nodeSelector }}
       nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.imagePullSecrets }}
+        kubernetes.io/arch: arm64
       imagePullSecrets:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        - name: my-registry
       containers:
       - env:
-        {{- with .Values.scaler.env }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        - name: SCALER_NAMESPACES
+          value: a,b
         - name: SCALER_ORCHESTRATOR
           value: kubernetes
         - name: SCALER_NAME
@@ -473,8 +682,8 @@ spec:
         - name: HTTP2_PING_TIMEOUT_SECONDS
           value: "3"
         - name: GOMEMLIMIT
-          value: {{ include "slimfaas.goMemory" (list .Values.scaler.resources "200MiB") }}
-        image: "{{ .Values.registry }}/scaler:{{ .Values.tag | default .Chart.AppVersion }}"
+          value: 400MiB
+        image: "registry.example.com/slimfaas/scaler:1.2.3"
         livenessProbe:
           failureThreshold: 6
           httpGet:
@@ -495,15 +704,11 @@ spec:
           periodSeconds: 2
           timeoutSeconds: 2
         resources:
-          {{- with .Values.scaler.resources }}
-          {{- toYaml . | nindent 10 }}
-          {{- else }}
           limits:
-            memory: 256Mi
+            memory: 512Mi
           requests:
             cpu: 100m
             memory: 48Mi
-          {{- end }}
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -587,19 +792,14 @@ spec:
               topologyKey: kubernetes.io/hostname
             weight: 100
       automountServiceAccountToken: false
-      {{- with .Values.nodeSelector }}
       nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.imagePullSecrets }}
+        kubernetes.io/arch: arm64
       imagePullSecrets:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        - name: my-registry
       containers:
       - env:
-        {{- with .Values.queue.env }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        - name: QUEUE_ELECTION_TIMEOUT
+          value: 2s
         - name: QUEUE_NAME
           valueFrom:
             fieldRef:
@@ -609,8 +809,8 @@ spec:
         - name: QUEUE_SECRETS_DIR
           value: /secrets
         - name: GOMEMLIMIT
-          value: {{ include "slimfaas.goMemory" (list .Values.queue.resources "1300MiB") }}
-        image: "{{ .Values.registry }}/queue:{{ .Values.tag | default .Chart.AppVersion }}"
+          value: 1300MiB
+        image: "registry.example.com/slimfaas/queue:1.2.3"
         livenessProbe:
           failureThreshold: 6
           httpGet:
@@ -637,15 +837,11 @@ spec:
           periodSeconds: 2
           timeoutSeconds: 2
         resources:
-          {{- with .Values.queue.resources }}
-          {{- toYaml . | nindent 10 }}
-          {{- else }}
           limits:
             memory: 1536Mi
           requests:
-            cpu: 100m
+            cpu: "1"
             memory: 64Mi
-          {{- end }}
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -722,7 +918,64 @@ spec:
       - ReadWriteOnce
       resources:
         requests:
-          storage: {{ .Values.queue.storage }}
+          storage: 50Gi
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  labels:
+    app.kubernetes.io/name: slimfaas
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-certs-1.2.3
+spec:
+  backoffLimit: 10
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: certs
+        app.kubernetes.io/name: slimfaas
+        app.kubernetes.io/part-of: slimfaas
+    spec:
+      automountServiceAccountToken: true
+      nodeSelector:
+        kubernetes.io/arch: arm64
+      imagePullSecrets:
+        - name: my-registry
+      containers:
+      - args:
+        - certs
+        - init
+        image: "registry.example.com/slimfaas/scaler:1.2.3"
+        name: certs
+        resources:
+          limits:
+            memory: 64Mi
+          requests:
+            cpu: 10m
+            memory: 32Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - mountPath: /tmp
+          name: tmp
+      restartPolicy: OnFailure
+      securityContext:
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: slimfaas-certs
+      volumes:
+      - emptyDir:
+          medium: Memory
+          sizeLimit: 1Mi
+        name: tmp
+  ttlSecondsAfterFinished: 60
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -749,19 +1002,15 @@ spec:
             app.kubernetes.io/part-of: slimfaas
         spec:
           automountServiceAccountToken: true
-          {{- with .Values.nodeSelector }}
           nodeSelector:
-            {{- toYaml . | nindent 12 }}
-          {{- end }}
-          {{- with .Values.imagePullSecrets }}
+            kubernetes.io/arch: arm64
           imagePullSecrets:
-            {{- toYaml . | nindent 12 }}
-          {{- end }}
+            - name: my-registry
           containers:
           - args:
             - certs
             - renew
-            image: "{{ .Values.registry }}/scaler:{{ .Values.tag | default .Chart.AppVersion }}"
+            image: "registry.example.com/slimfaas/scaler:1.2.3"
             name: certs
             resources:
               limits:
@@ -795,186 +1044,202 @@ spec:
   schedule: 17 3 * * 1
   successfulJobsHistoryLimit: 1
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  labels:
-    app.kubernetes.io/name: slimfaas
-    app.kubernetes.io/part-of: slimfaas
-  name: slimfaas-edge
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels:
-      app.kubernetes.io/component: edge
-      app.kubernetes.io/part-of: slimfaas
-  unhealthyPodEvictionPolicy: AlwaysAllow
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  labels:
-    app.kubernetes.io/name: slimfaas
-    app.kubernetes.io/part-of: slimfaas
-  name: slimfaas-queue
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels:
-      app.kubernetes.io/component: queue
-      app.kubernetes.io/part-of: slimfaas
-  unhealthyPodEvictionPolicy: AlwaysAllow
----
-apiVersion: batch/v1
-kind: Job
-metadata:
-  labels:
-    app.kubernetes.io/name: slimfaas
-    app.kubernetes.io/part-of: slimfaas
-  name: slimfaas-certs-{{ .Values.tag | default .Chart.AppVersion | lower | replace "_" "-" | trunc 48 | trimAll "-." }}
-spec:
-  backoffLimit: 10
-  template:
-    metadata:
-      labels:
-        app.kubernetes.io/component: certs
-        app.kubernetes.io/name: slimfaas
-        app.kubernetes.io/part-of: slimfaas
-    spec:
-      automountServiceAccountToken: true
-      {{- with .Values.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      containers:
-      - args:
-        - certs
-        - init
-        image: "{{ .Values.registry }}/scaler:{{ .Values.tag | default .Chart.AppVersion }}"
-        name: certs
-        resources:
-          limits:
-            memory: 64Mi
-          requests:
-            cpu: 10m
-            memory: 32Mi
-        securityContext:
-          allowPrivilegeEscalation: false
-          capabilities:
-            drop:
-            - ALL
-          readOnlyRootFilesystem: true
-        volumeMounts:
-        - mountPath: /tmp
-          name: tmp
-      restartPolicy: OnFailure
-      securityContext:
-        runAsGroup: 65532
-        runAsNonRoot: true
-        runAsUser: 65532
-        seccompProfile:
-          type: RuntimeDefault
-      serviceAccountName: slimfaas-certs
-      volumes:
-      - emptyDir:
-          medium: Memory
-          sizeLimit: 1Mi
-        name: tmp
-  ttlSecondsAfterFinished: 60
----
 apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
+kind: Ingress
 metadata:
-  labels:
-    app.kubernetes.io/name: slimfaas
-    app.kubernetes.io/part-of: slimfaas
-  name: slimfaas-edge
+  name: slimfaas
+  annotations:
+    example.com/a: b
 spec:
-  ingress:
-  - ports:
-    - port: 5000
-    - port: 5001
-    - port: 5003
-    - port: 9090
-  - from:
-    - podSelector:
-        matchLabels:
-          app.kubernetes.io/component: edge
-          app.kubernetes.io/part-of: slimfaas
-    ports:
-    - port: 5004
-  podSelector:
-    matchLabels:
-      app.kubernetes.io/component: edge
-      app.kubernetes.io/part-of: slimfaas
-  policyTypes:
-  - Ingress
+  ingressClassName: nginx
+  tls:
+    - hosts:
+      - functions.example.com
+      secretName: functions-tls
+  rules:
+    - http:
+        paths:
+          - path: /
+            pathType: Prefix
+            backend:
+              service:
+                name: slimfaas
+                port:
+                  name: http
+      host: "functions.example.com"
+
 ---
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
 metadata:
   labels:
-    app.kubernetes.io/name: slimfaas
     app.kubernetes.io/part-of: slimfaas
-  name: slimfaas-queue
+  name: slimfaas-deletion-cost.slimfaas-demo
 spec:
-  ingress:
-  - from:
-    - podSelector:
-        matchLabels:
-          app.kubernetes.io/component: queue
-          app.kubernetes.io/part-of: slimfaas
-    ports:
-    - port: 3262
-    - port: 3263
-    - port: 4222
-    - port: 6222
-  - from:
-    - podSelector:
-        matchLabels:
-          app.kubernetes.io/component: edge
-          app.kubernetes.io/part-of: slimfaas
-    - podSelector:
-        matchLabels:
-          app.kubernetes.io/component: scaler
-          app.kubernetes.io/part-of: slimfaas
-    ports:
-    - port: 3263
-    - port: 4222
-  - ports:
-    - port: 9090
-  podSelector:
-    matchLabels:
-      app.kubernetes.io/component: queue
-      app.kubernetes.io/part-of: slimfaas
-  policyTypes:
-  - Ingress
+  failurePolicy: Fail
+  matchConditions:
+  - expression: request.userInfo.username.startsWith('system:serviceaccount:slimfaas-demo:') &&
+      request.userInfo.username.endsWith(':slimfaas-scaler')
+    name: the-scaler
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - ""
+      apiVersions:
+      - v1
+      operations:
+      - UPDATE
+      resources:
+      - pods
+  validations:
+  - expression: object.spec == oldObject.spec
+    message: the scaler may not change a pod
+  - expression: has(object.metadata.labels) == has(oldObject.metadata.labels) && (!has(object.metadata.labels)
+      || object.metadata.labels == oldObject.metadata.labels)
+    message: the scaler may not change a pod's labels
+  - expression: variables.after.all(k, k == 'controller.kubernetes.io/pod-deletion-cost'
+      || (k in variables.before && variables.before[k] == variables.after[k])) &&
+      variables.before.all(k, k == 'controller.kubernetes.io/pod-deletion-cost' ||
+      k in variables.after)
+    message: the scaler may change no annotation but controller.kubernetes.io/pod-deletion-cost
+  - expression: has(object.metadata.ownerReferences) == has(oldObject.metadata.ownerReferences)
+      && (!has(object.metadata.ownerReferences) || object.metadata.ownerReferences
+      == oldObject.metadata.ownerReferences)
+    message: the scaler may not change a pod's owners
+  - expression: has(object.metadata.finalizers) == has(oldObject.metadata.finalizers)
+      && (!has(object.metadata.finalizers) || object.metadata.finalizers == oldObject.metadata.finalizers)
+    message: the scaler may not change a pod's finalizers
+  variables:
+  - expression: 'has(oldObject.metadata.annotations) ? oldObject.metadata.annotations
+      : {}'
+    name: before
+  - expression: 'has(object.metadata.annotations) ? object.metadata.annotations :
+      {}'
+    name: after
 ---
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
 metadata:
   labels:
-    app.kubernetes.io/name: slimfaas
     app.kubernetes.io/part-of: slimfaas
-  name: slimfaas-scaler
+  name: slimfaas-jobs.slimfaas-demo
 spec:
-  ingress:
-  - from:
-    - podSelector:
-        matchLabels:
-          app.kubernetes.io/component: queue
-          app.kubernetes.io/part-of: slimfaas
-    ports:
-    - port: 3264
-  - ports:
-    - port: 9090
-  podSelector:
-    matchLabels:
-      app.kubernetes.io/component: scaler
-      app.kubernetes.io/part-of: slimfaas
-  policyTypes:
-  - Ingress
+  failurePolicy: Fail
+  matchConditions:
+  - expression: request.userInfo.username.startsWith('system:serviceaccount:slimfaas-demo:') &&
+      request.userInfo.username.endsWith(':slimfaas-scaler')
+    name: the-scaler
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - batch
+      apiVersions:
+      - v1
+      operations:
+      - CREATE
+      resources:
+      - jobs
+  validations:
+  - expression: has(object.metadata.labels) && 'slimfaas.io/runs-of' in object.metadata.labels
+      && object.metadata.labels['slimfaas.io/runs-of'] == request.userInfo.username.split(':')[2]
+    message: the scaler may only create Jobs with its label slimfaas.io/runs-of
+  - expression: '!(has(variables.pod.hostNetwork) && variables.pod.hostNetwork) &&
+      !(has(variables.pod.hostPID) && variables.pod.hostPID) && !(has(variables.pod.hostIPC)
+      && variables.pod.hostIPC)'
+    message: pods of SlimFaas' jobs may not use hostNetwork, hostPID or hostIPC
+  - expression: variables.containers.all(c, !has(c.securityContext) || (!(has(c.securityContext.privileged)
+      && c.securityContext.privileged) && !(has(c.securityContext.capabilities) &&
+      has(c.securityContext.capabilities.add) && c.securityContext.capabilities.add.exists(a,
+      a != 'NET_BIND_SERVICE'))))
+    message: containers of SlimFaas' jobs may not be privileged, nor add capabilities
+      but NET_BIND_SERVICE
+  - expression: variables.volumes.all(v, !has(v.hostPath))
+    message: pods of SlimFaas' jobs may not have hostPath volumes
+  - expression: variables.volumes.all(v, !(has(v.persistentVolumeClaim) && v.persistentVolumeClaim.claimName.startsWith('data-slimfaas-')))
+    message: jobs may not mount the data of the queue (data-slimfaas-…)
+  - expression: authorizer.group('').resource('serviceaccounts').namespace(request.namespace).name(variables.account).check('use').allowed()
+    messageExpression: '''jobs of SlimFaas may not use the service account '' + variables.account
+      + '': add to the Role slimfaas-jobs: - {apiGroups: [""], resources: [serviceaccounts],
+      resourceNames: ['' + variables.account + ''], verbs: [use]}'''
+  - expression: |-
+      variables.volumes.all(v,
+
+        !(has(v.secret) && has(v.secret.secretName) && v.secret.secretName.startsWith('slimfaas-')) &&
+        !(has(v.projected) && has(v.projected.sources) && v.projected.sources.exists(s, has(s.secret) && has(s.secret.name) && s.secret.name.startsWith('slimfaas-')))) &&
+      variables.containers.all(c,
+
+        !(has(c.envFrom) && c.envFrom.exists(e, has(e.secretRef) && has(e.secretRef.name) && e.secretRef.name.startsWith('slimfaas-'))) &&
+        !(has(c.env) && c.env.exists(e, has(e.valueFrom) && has(e.valueFrom.secretKeyRef) && has(e.valueFrom.secretKeyRef.name) && e.valueFrom.secretKeyRef.name.startsWith('slimfaas-'))))
+    message: jobs may not read the Secrets of SlimFaas itself (slimfaas-…)
+  variables:
+  - expression: object.spec.template.spec
+    name: pod
+  - expression: 'variables.pod.containers + (has(variables.pod.initContainers) ? variables.pod.initContainers
+      : [])'
+    name: containers
+  - expression: 'has(variables.pod.volumes) ? variables.pod.volumes : []'
+    name: volumes
+  - expression: 'has(variables.pod.serviceAccountName) && variables.pod.serviceAccountName
+      != '''' ? variables.pod.serviceAccountName : ''default'''
+    name: account
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-jobs-delete.slimfaas-demo
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: request.userInfo.username.startsWith('system:serviceaccount:slimfaas-demo:') &&
+      request.userInfo.username.endsWith(':slimfaas-scaler')
+    name: the-scaler
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - batch
+      apiVersions:
+      - v1
+      operations:
+      - DELETE
+      resources:
+      - jobs
+  validations:
+  - expression: has(oldObject.metadata.labels) && 'slimfaas.io/runs-of' in oldObject.metadata.labels
+      && oldObject.metadata.labels['slimfaas.io/runs-of'] == request.userInfo.username.split(':')[2]
+    message: the scaler may only delete Jobs that it created
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-deletion-cost.slimfaas-demo
+spec:
+  policyName: slimfaas-deletion-cost.slimfaas-demo
+  validationActions:
+  - Deny
+
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-jobs.slimfaas-demo
+spec:
+  policyName: slimfaas-jobs.slimfaas-demo
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/part-of: slimfaas
+  name: slimfaas-jobs-delete.slimfaas-demo
+spec:
+  policyName: slimfaas-jobs-delete.slimfaas-demo
+  validationActions:
+  - Deny

@@ -1,0 +1,62 @@
+{{- /*
+The templates mirror deploy/kubernetes, and `make chart` compares the two.
+`helm upgrade --reuse-values` ignores values.yaml, so the templates repeat the default of every value that an earlier chart lacks.
+*/}}
+
+{{- define "slimfaas.labels" -}}
+{app.kubernetes.io/name: slimfaas, app.kubernetes.io/part-of: slimfaas}
+{{- end }}
+
+{{- /* slimfaas.selector COMPONENT is the labels that select a component's pods. */}}
+{{- define "slimfaas.selector" -}}
+{app.kubernetes.io/part-of: slimfaas, app.kubernetes.io/component: {{ . }}}
+{{- end }}
+
+{{- /* slimfaas.image (list ROOT PROGRAM) is a program's image. */}}
+{{- define "slimfaas.image" -}}
+{{- $root := first . -}}
+{{ printf "%s/%s:%s" $root.Values.registry (last .) ($root.Values.tag | default $root.Chart.AppVersion) | quote }}
+{{- end }}
+
+{{- define "slimfaas.hasAdmissionPolicies" -}}
+{{ if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}true{{ end }}
+{{- end }}
+
+{{- /* slimfaas.disruptionBudget COMPONENT lets a node drain evict one of a component's pods at a time. */}}
+{{- define "slimfaas.disruptionBudget" -}}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: slimfaas-{{ . }}
+  labels: {{ include "slimfaas.labels" . }}
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {{ include "slimfaas.selector" . }}
+{{- end }}
+
+{{- /*
+slimfaas.queueURLs (list ROOT FORMAT) lists the queue nodes that edges and scalers connect to. Three are enough: while a majority of
+five is up, so is one of the first three. Growing to five therefore restarts no edge.
+*/}}
+{{- define "slimfaas.queueURLs" -}}
+{{- $urls := list -}}
+{{- range $i := until (int (min 3 ((first .).Values.queue.replicas | default 3))) -}}
+{{- $urls = append $urls (printf (last $) (printf "slimfaas-queue-%d.slimfaas-queue" $i)) -}}
+{{- end -}}
+{{ join "," $urls | quote }}
+{{- end }}
+
+{{- /* slimfaas.internalTLS (list ROOT PROGRAM) is the projected volume source of a program's certificate for internal links. */}}
+{{- define "slimfaas.internalTLS" -}}
+{{- $program := last . -}}
+secret:
+  {{- if ((first .).Values.certManager).enabled }}
+  name: slimfaas-{{ $program }}-tls
+  items: [{key: ca.crt, path: ca.crt}, {key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+  {{- else }}
+  name: slimfaas-tls
+  items: [{key: ca.crt, path: ca.crt}, {key: {{ $program }}.crt, path: tls.crt}, {key: {{ $program }}.key, path: tls.key}]
+  {{- end }}
+{{- end }}

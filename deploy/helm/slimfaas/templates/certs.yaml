@@ -1,0 +1,78 @@
+{{- /* slimfaas.certsPod (list ROOT COMMAND) is the pod template that runs `scaler certs COMMAND`. */}}
+{{- define "slimfaas.certsPod" -}}
+{{- $root := first . -}}
+metadata:
+  {{- include "slimfaas.podMetadata" (list $root "certs") | nindent 2 }}
+spec:
+  {{- include "slimfaas.scheduling" (list $root "certs") | trim | nindent 2 }}
+  serviceAccountName: slimfaas-certs
+  automountServiceAccountToken: true
+  restartPolicy: OnFailure
+  securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+  containers:
+    - name: certs
+      image: {{ include "slimfaas.image" (list $root "scaler") }}
+      args: [certs, {{ last . }}]
+      securityContext: {{ include "slimfaas.containerSecurityContext" . }}
+      resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 64Mi}}
+      volumeMounts: [{name: tmp, mountPath: /tmp}]
+  volumes: [{name: tmp, emptyDir: {medium: Memory, sizeLimit: 1Mi}}]
+{{- end }}
+# A Job creates the Secrets, and a CronJob renews the certificates. Only these two may read Secrets, and only three of them.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: slimfaas-certs
+  labels: {{ include "slimfaas.labels" . }}
+automountServiceAccountToken: false
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: slimfaas-certs
+  labels: {{ include "slimfaas.labels" . }}
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [create]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [slimfaas-ca, slimfaas-bus, slimfaas-tls], verbs: [get]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [slimfaas-tls], verbs: [update]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: slimfaas-certs
+  labels: {{ include "slimfaas.labels" . }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: slimfaas-certs}
+subjects: [{kind: ServiceAccount, name: slimfaas-certs, namespace: {{ quote .Release.Namespace }}}]
+---
+{{- /* A Job's pod template is immutable, so its hash is part of the name. */}}
+{{- $pod := include "slimfaas.certsPod" (list . "init") }}
+{{- $tag := .Values.tag | default .Chart.AppVersion | lower | replace "_" "-" | trunc 39 | trimAll "-." }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: slimfaas-certs-{{ $tag }}-{{ sha256sum $pod | trunc 8 }}
+  labels: {{ include "slimfaas.labels" . }}
+spec:
+  ttlSecondsAfterFinished: 60
+  backoffLimit: 10
+  template:
+    {{- $pod | nindent 4 }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: slimfaas-certs-renew
+  labels: {{ include "slimfaas.labels" . }}
+spec:
+  schedule: "17 3 * * 1"
+  concurrencyPolicy: Forbid
+  successfulJobsHistoryLimit: 1
+  failedJobsHistoryLimit: 3
+  jobTemplate:
+    metadata:
+      labels: {{ include "slimfaas.labels" . }}
+    spec:
+      backoffLimit: 5
+      ttlSecondsAfterFinished: 86400
+      template:
+        {{- include "slimfaas.certsPod" (list . "renew") | nindent 8 }}

@@ -1,0 +1,97 @@
+{{- define "slimfaas.edgeEnv" -}}
+- {name: EDGE_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+- name: EDGE_QUEUE_API
+  value: {{ include "slimfaas.queueURLs" (list . "https://%s:3263") }}
+- name: EDGE_BUS_URLS
+  value: {{ include "slimfaas.queueURLs" (list . "tls://%s:4222") }}
+- {name: EDGE_SECRETS_DIR, value: /secrets}
+- {name: EDGE_SCALE_MAX, value: "1000"}
+- {name: EDGE_PUBLIC_METRICS, value: "false"}
+- {name: EDGE_DRAIN_DELAY, value: 5s}
+- {name: EDGE_DRAIN, value: 125s}
+- name: GOMEMLIMIT
+  value: {{ include "slimfaas.goMemory" (list .Values.edge.resources "400MiB") }}
+{{- with .Values.edge }}
+{{- if (.apiKeys).existingSecret }}
+- {name: EDGE_API_KEYS_FILE, value: /etc/slimfaas/api-keys/{{ .apiKeys.key | default "keys" }}}
+{{- end }}
+{{- if (.operatorKeys).existingSecret }}
+- {name: EDGE_OPERATOR_KEYS_FILE, value: /etc/slimfaas/operator-keys/{{ .operatorKeys.key | default "keys" }}}
+{{- end }}
+{{- if (.tls).existingSecret }}
+- {name: EDGE_TLS_CERT_FILE, value: /etc/slimfaas/public-tls/tls.crt}
+- {name: EDGE_TLS_KEY_FILE, value: /etc/slimfaas/public-tls/tls.key}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- $edge := .Values.edge }}
+{{- /* The user's Secrets by volume name. They are mounted as directories, so that the edge sees changes. */}}
+{{- $secrets := dict }}
+{{- range $volume, $source := dict "api-keys" $edge.apiKeys "operator-keys" $edge.operatorKeys "public-tls" $edge.tls }}
+{{- with ($source).existingSecret }}{{ $_ := set $secrets $volume . }}{{ end }}
+{{- end }}
+{{ include "slimfaas.disruptionBudget" "edge" }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: slimfaas-edge
+  labels: {app: slimfaas, app.kubernetes.io/name: slimfaas, app.kubernetes.io/part-of: slimfaas}
+spec:
+  {{- if not (or $edge.autoscaled ($edge.autoscaling).enabled) }}
+  replicas: {{ $edge.replicas }}
+  {{- end }}
+  strategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
+  selector:
+    matchLabels: {{ include "slimfaas.selector" "edge" }}
+  template:
+    metadata:
+      {{- include "slimfaas.podMetadata" (list . "edge") | nindent 6 }}
+    spec:
+      {{- include "slimfaas.scheduling" (list . "edge") | trim | nindent 6 }}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ dig "terminationGracePeriodSeconds" 270 $edge | int }}
+      securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: edge
+          image: {{ include "slimfaas.image" (list . "edge") }}
+          env:
+            {{- include "slimfaas.env" (list (include "slimfaas.edgeEnv" .) $edge.env) | nindent 12 }}
+          ports:
+            - {name: http, containerPort: 5000}
+            - {name: internal, containerPort: 5001}
+            - {name: ws, containerPort: 5003}
+            - {name: peers, containerPort: 5004}
+            - {name: admin, containerPort: 9090}
+          startupProbe: {httpGet: {path: /health, port: admin}, periodSeconds: 1, failureThreshold: 60}
+          readinessProbe: {httpGet: {path: /ready, port: admin}, periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 2}
+          livenessProbe: {httpGet: {path: /health, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+          securityContext: {{ include "slimfaas.containerSecurityContext" . }}
+          resources: {{ $edge.resources | default (fromYaml "{requests: {cpu: 100m, memory: 64Mi}, limits: {memory: 512Mi}}") | toJson }}
+          volumeMounts:
+            - {name: secrets, mountPath: /secrets, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+            {{- range $volume, $_ := $secrets }}
+            - {name: {{ $volume }}, mountPath: /etc/slimfaas/{{ $volume }}, readOnly: true}
+            {{- end }}
+            {{- with $edge.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        - name: secrets
+          projected:
+            defaultMode: 0440
+            sources:
+              - {{ include "slimfaas.internalTLS" (list . "edge") | indent 16 | trim }}
+              - secret:
+                  name: slimfaas-bus
+                  items: [{key: bus-edge.seed, path: bus-edge.seed}, {key: token-edge, path: token-edge}]
+        {{- range $volume, $secret := $secrets }}
+        - {name: {{ $volume }}, secret: {secretName: {{ quote $secret }}, defaultMode: 0440}}
+        {{- end }}
+        {{- with $edge.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}

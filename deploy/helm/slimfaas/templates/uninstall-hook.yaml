@@ -1,0 +1,73 @@
+{{- $hook := .Values.uninstallHook | default dict }}
+{{- if dig "enabled" true $hook }}
+{{- $timeout := $hook.timeoutSeconds | default 90 | int }}
+{{- $edgeEnv := include "slimfaas.env" (list (include "slimfaas.edgeEnv" .) .Values.edge.env) | fromYamlArray }}
+# Wakes every function before the scalers are removed. The command exits with 0 whatever happens, at the latest after its timeout.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: slimfaas-uninstall
+  labels: {{ include "slimfaas.labels" . }}
+  annotations:
+    helm.sh/hook: pre-delete
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+    helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
+spec:
+  {{- if not (lookup "v1" "ServiceAccount" .Release.Namespace "") }}
+  # Rendered without a cluster. `helm template | kubectl apply` would run a hook at once, so this Job starts no pod.
+  completions: 0
+  {{- end }}
+  backoffLimit: 2
+  activeDeadlineSeconds: {{ add $timeout 120 }}
+  ttlSecondsAfterFinished: 60
+  template:
+    metadata:
+      {{- include "slimfaas.podMetadata" (list . "uninstall") | nindent 6 }}
+    spec:
+      {{- include "slimfaas.scheduling" (list . "uninstall") | trim | nindent 6 }}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      restartPolicy: Never
+      securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: wake-all
+          image: {{ include "slimfaas.image" (list . "edge") }}
+          args: [pre-uninstall, --timeout, {{ $timeout }}s]
+          env:
+            {{- range $edgeEnv }}
+            {{- if eq .name "EDGE_QUEUE_API" }}
+            - {{ toJson . }}
+            {{- end }}
+            {{- end }}
+            - {name: EDGE_SECRETS_DIR, value: /secrets}
+          securityContext: {{ include "slimfaas.containerSecurityContext" . }}
+          resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 128Mi}}
+          volumeMounts: [{name: secrets, mountPath: /secrets, readOnly: true}]
+      volumes:
+        # Optional, so that the pod also starts in an installation that never got its Secrets.
+        - name: secrets
+          projected:
+            defaultMode: 0440
+            sources:
+              - {{ include "slimfaas.internalTLS" (list . "edge") | indent 16 | trim }}
+                  optional: true
+              - secret:
+                  name: slimfaas-bus
+                  items: [{key: token-edge, path: token-edge}]
+                  optional: true
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: slimfaas-uninstall
+  labels: {{ include "slimfaas.labels" . }}
+spec:
+  podSelector:
+    matchLabels: {{ include "slimfaas.selector" "queue" }}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {{ include "slimfaas.selector" "uninstall" }}
+      ports: [{port: 3263}]
+{{- end }}
