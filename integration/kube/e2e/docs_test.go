@@ -3,7 +3,7 @@ package e2e
 import (
 	"bytes"
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -24,12 +24,13 @@ const repository = "../../.."
 type page struct {
 	path     string
 	text     string
+	dir      string          // the reader's working directory, with deploy and bin as in the repository
 	commands map[string]bool // true: run
 	words    *strings.Replacer
 }
 
 var (
-	inBlock = regexp.MustCompile(`(?m)^ {4,}((?:\(umask|kubectl|curl|helm|make|bin/slimfaas) .*)$`)
+	inBlock = regexp.MustCompile(`(?m)^ {4,}((?:\(umask|kubectl|curl|helm|make|bin/slimfaas|deploy/\S+\.sh) .*)$`)
 	inLine  = regexp.MustCompile("`((?:kubectl|helm) [^` ]+ [^`]+)`")
 	comment = regexp.MustCompile(`\s+#.*$`)
 )
@@ -47,6 +48,16 @@ func open(t *testing.T, path, from, to string, words ...string) *page {
 		text, _, _ = strings.Cut(text, to)
 	}
 	p := &page{path: path, text: text, commands: map[string]bool{}, words: strings.NewReplacer(append([]string{"http://<node>:30021", entry()}, words...)...)}
+	p.dir = t.TempDir()
+	for _, name := range []string{"deploy", "bin"} {
+		target, err := filepath.Abs(filepath.Join(repository, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Symlink(target, filepath.Join(p.dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for _, found := range append(inBlock.FindAllStringSubmatch(text, -1), inLine.FindAllStringSubmatch(text, -1)...) {
 		p.commands[comment.ReplaceAllString(found[1], "")] = false
 	}
@@ -73,7 +84,7 @@ func (p *page) try(t *testing.T, line string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	command := exec.CommandContext(ctx, "bash", "-c", p.words.Replace(line))
-	command.Dir, command.Env = repository, append(os.Environ(), "KUBECONFIG="+os.Getenv("KUBECONFIG_E2E"))
+	command.Dir, command.Env = p.dir, append(os.Environ(), "KUBECONFIG="+os.Getenv("KUBECONFIG_E2E"))
 	var out bytes.Buffer
 	command.Stdout, command.Stderr = &out, &out
 	err := command.Run()
@@ -112,6 +123,57 @@ func (p *page) block(t *testing.T, contains string) string {
 	}
 	t.Fatalf("%s has no block with %q", p.path, contains)
 	return ""
+}
+
+// runBlock types every line of the first block that contains a text.
+func (p *page) runBlock(t *testing.T, contains string) {
+	t.Helper()
+	for line := range strings.Lines(strings.TrimSpace(p.block(t, contains))) {
+		p.run(t, comment.ReplaceAllString(strings.TrimSpace(line), ""))
+	}
+}
+
+// writeFile saves the block that starts with the comment "# name" under that name.
+func (p *page) writeFile(t *testing.T, name string) {
+	t.Helper()
+	path := filepath.Join(p.dir, name)
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, []byte(p.words.Replace(p.block(t, "# "+name))), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// editOverlay changes the reader's kustomization.yaml.
+func (p *page) editOverlay(t *testing.T, edit func(string) string) {
+	t.Helper()
+	path := filepath.Join(p.dir, "my-overlay", "kustomization.yaml")
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, []byte(edit(string(text))), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+var yamlList = regexp.MustCompile(`(?m)^(\w+:\n)((?:  .*\n)+)`)
+
+// addToOverlay adds the items of each list in snippet to the list of that name in the reader's kustomization.yaml.
+func (p *page) addToOverlay(t *testing.T, snippet string) {
+	t.Helper()
+	p.editOverlay(t, func(text string) string {
+		for _, list := range yamlList.FindAllStringSubmatch(snippet, -1) {
+			key := "\n" + list[1]
+			if strings.Contains(text, key) {
+				text = strings.Replace(text, key, key+list[2], 1)
+			} else {
+				text += list[0]
+			}
+		}
+		return text
+	})
 }
 
 // done fails the test for each line that was not run.
@@ -184,12 +246,18 @@ apiVersion: v1
 kind: Service
 metadata: {name: slimfaas}
 spec: {selector: {app: slimfaas}, ports: [{name: http, port: 5000}, {name: slimfaas, port: 3262}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: slimfaas-nodeport}
+spec: {type: NodePort, selector: {app: slimfaas}, ports: [{name: http, port: 5000, targetPort: 5000, nodePort: 30021}]}
 `+strings.Replace(strings.Replace(fn("StatefulSet", "slimfaas"), "slimfaas/demo-function:dev", "axaguildev/slimfaas:latest", 1), `SlimFaas/Function: "true"`, `x: "y"`, 1)+
 		fn("Deployment", "asleep", "TimeoutSecondBeforeSetReplicasMin", "600")+strings.Replace(fn("Deployment", "awake", "TimeoutSecondBeforeSetReplicasMin", "600"), "replicas: 0", "replicas: 1", 1))
 	p.run(t, "kubectl -n slimfaas-demo delete statefulset slimfaas")
 	p.run(t, "kubectl -n slimfaas-demo delete service slimfaas")
-	p.run(t, "kubectl apply -k deploy/kubernetes/overlays/demo")
-	installed(t)
+	p.writeFile(t, "my-overlay/kustomization.yaml")
+	p.run(t, "kubectl apply -k my-overlay")
+	rolledOutIn(t, namespace, 3)
 	for function, want := range map[string]int{"awake": 1, "asleep": 0} {
 		if got, _ := replicas(t, "deployment", function); got != want {
 			t.Errorf("%s has %d replicas", function, got)
@@ -205,174 +273,183 @@ func removeOurs(t *testing.T, path string) {
 	kubectl(t, "delete", "-k", path, "--ignore-not-found", "--timeout=120s")
 }
 
-// TestKubernetesPageLineByLine runs docs/kubernetes.md from its first line to its last.
+// openKubernetesPage opens docs/kubernetes.md and writes the reader's overlay. Only placeholders are replaced.
+func openKubernetesPage(t *testing.T) *page {
+	t.Helper()
+	p := open(t, "docs/kubernetes.md", "", "", "your/http-server", "slimfaas/demo-function:dev", "registry.example.com/slimfaas/", "slimfaas/", "your-tag", "next")
+	p.writeFile(t, "my-overlay/kustomization.yaml")
+	return p
+}
+
+// TestDocumentedOverlaysBuild builds the overlays of the guides where the guides put them. It needs no cluster.
+func TestDocumentedOverlaysBuild(t *testing.T) {
+	if _, err := exec.LookPath("kubectl"); err != nil {
+		t.Skip("needs kubectl")
+	}
+	build := func(p *page, want ...string) string {
+		t.Helper()
+		out, err := exec.CommandContext(t.Context(), "kubectl", "kustomize", filepath.Join(p.dir, "my-overlay")).CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", p.path, err, out)
+		}
+		for _, text := range want {
+			if !strings.Contains(string(out), text) {
+				t.Errorf("the overlay of %s lacks %q", p.path, text)
+			}
+		}
+		if strings.Contains(string(out), "EDGE_WORKERS_OPEN") || strings.Contains(string(out), "Data__DefaultVisibility") {
+			t.Errorf("the overlay of %s opens what the demo opens", p.path)
+		}
+		return string(out)
+	}
+	migration := open(t, "docs/migrate-from-slimfaas.md", "", "")
+	migration.writeFile(t, "my-overlay/kustomization.yaml")
+	build(migration, "name: slimfaas-jobs")
+
+	p := openKubernetesPage(t)
+	build(p, "image: slimfaas/edge:next", "name: slimfaas-certs-next", "EDGE_TRUSTED_PROXIES")
+	p.writeFile(t, "my-overlay/shop/kustomization.yaml")
+	p.addToOverlay(t, p.block(t, "components/selected-namespaces"))
+	p.addToOverlay(t, p.block(t, "components/five-queue-nodes"))
+	out := build(p, "replicas: 5", "slimfaas-queue-4=", "QUEUE_JOIN", "value: shop\n", "namespace: shop\n")
+	for document := range strings.SplitSeq(out, "\n---\n") {
+		if strings.Contains(document, "\nkind: ClusterRoleBinding\n") && strings.Contains(document, "ServiceAccount") {
+			t.Errorf("the scaler keeps a cluster-wide permission:\n%s", document)
+		}
+	}
+}
+
+// TestKubernetesPageLineByLine types the commands of docs/kubernetes.md, and the procedures of docs/operations.md, with kustomize.
+// TestHelmInProduction in ../helm does the same with the chart.
 func TestKubernetesPageLineByLine(t *testing.T) {
 	needsCluster(t)
 	if !full() {
 		t.Skip("installs again and again: make e2e-kube-full has it")
 	}
-	p := open(t, "docs/kubernetes.md", "", "", "your/http-server", "slimfaas/demo-function:dev", "registry.example.com/slimfaas/", "slimfaas/", "your-tag", "next",
-		"http://<node>:5000", entry())
-	ours := filepath.Join(repository, "deploy/kubernetes/overlays")
-	p.leave("helm install slimfaas deploy/helm/slimfaas -n slimfaas --create-namespace --set registry=registry.example.com/slimfaas,tag=your-tag", "TestHelmInstallsUpgradesAndRollsBack has it")
-	p.leave("kubectl delete pod", "prose")
+	const system, status = "slimfaas-system", "kubectl -n slimfaas-system exec slimfaas-queue-0 -- /queue status"
+	p := openKubernetesPage(t)
+	for line := range p.commands {
+		if strings.HasPrefix(line, "helm ") || strings.Contains(line, " create secret ") || strings.HasPrefix(line, "kubectl create namespace ") {
+			p.leave(line, "TestHelmInProduction has it")
+		}
+	}
+	for _, line := range []string{"kubectl delete pod", "kubectl set env", "kubectl delete -k"} {
+		p.leave(line, "prose")
+	}
 	p.leave("kubectl apply edit-last-applied deployment/NAME", "it opens an editor")
+	p.leave("kubectl drain <node> --ignore-daemonsets --delete-emptydir-data", "the only node cannot be drained")
 	removeOurs(t, overlay)
-	t.Cleanup(func() { // where it fails on its way
-		removeOurs(t, filepath.Join(ours, "single-node"))
-		removeOurs(t, filepath.Join(ours, "production"))
+
+	// One installation after the other: two scalers over the same functions would fight.
+	singleNode := filepath.Join(repository, "deploy/kubernetes/overlays/single-node")
+	t.Cleanup(func() {
+		removeOurs(t, singleNode)
+		removeOurs(t, filepath.Join(p.dir, "my-overlay"))
+		kubectl(t, "delete", "namespace", "shop", "--ignore-not-found")
 	})
-
-	// Each of the three installs, one after the other: two scalers over the same functions would fight.
-	p.run(t, "kubectl apply -k deploy/kubernetes/overlays/single-node")
+	kubectl(t, "apply", "-k", singleNode)
 	rolledOutIn(t, "slimfaas", 1)
-	removeOurs(t, filepath.Join(ours, "single-node"))
+	removeOurs(t, singleNode)
 
-	p.run(t, "kubectl apply -k deploy/kubernetes/overlays/production")
-	if nodes := strings.Fields(kubectl(t, "get", "nodes", "-l", "type!=kwok", "-o", "name")); len(nodes) < 3 {
-		// A queue that is never two on one node has one node here.
-		var set map[string]any
-		if err := json.Unmarshal([]byte(kubectl(t, "get", "statefulset", "slimfaas-queue", "-n", "slimfaas-system", "-o", "json")), &set); err != nil {
-			t.Fatal(err)
-		}
-		delete(set["spec"].(map[string]any)["template"].(map[string]any)["spec"].(map[string]any), "affinity") //nolint:errcheck,forcetypeassert // the API server gives every StatefulSet these; a panic is a failed test
-		meta := set["metadata"].(map[string]any)                                                               //nolint:errcheck,forcetypeassert // the same
-		delete(meta, "resourceVersion")
-		delete(meta, "uid")
-		changed, err := json.Marshal(set)
-		if err != nil {
-			t.Fatal(err)
-		}
-		eventually(t, 60*time.Second, "the scheduler has placed one", func() error { // one deleted meanwhile is not placed for minutes
-			if kubectl(t, "get", "pods", "-n", "slimfaas-system", "-l", "app.kubernetes.io/component=queue", "--field-selector=status.phase=Running", "-o", "name") == "" {
-				return errNotYet
-			}
-			return nil
-		})
-		kubectl(t, "delete", "statefulset", "slimfaas-queue", "-n", "slimfaas-system", "--cascade=foreground", "--wait")
-		if _, err := try(t.Context(), string(changed), "create", "-f", "-"); err != nil {
-			t.Fatal(err)
-		}
-	}
-	rolledOutIn(t, "slimfaas-system", 3)
-	kubectl(t, "create", "namespace", "team-a")
-	t.Cleanup(func() { kubectl(t, "delete", "namespace", "team-a", "--wait=false") })
-	p.run(t, "kubectl label namespace team-a slimfaas.io/functions=true")
-	if _, err := try(t.Context(), fn("Deployment", "afar"), "apply", "-n", "team-a", "-f", "-"); err != nil {
-		t.Fatal(err)
-	}
-	inside := "http://" + strings.Fields(kubectl(t, "get", "pods", "-n", "slimfaas-system", "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].status.podIP}"))[0] + ":5000"
-	answers := func(path string) {
+	// This cluster has one node for all queue nodes.
+	p.addToOverlay(t, "patches:\n  - {target: {kind: StatefulSet}, patch: '[{op: remove, path: /spec/template/spec/affinity}]'}\n")
+	applyOverlay := func(queueNodes int) {
 		t.Helper()
-		eventually(t, 60*time.Second, path, func() error {
-			answer, err := client.Get(inside + path)
+		p.run(t, "kubectl apply -k my-overlay")
+		p.runBlock(t, "rollout status deployment/slimfaas-scaler")
+		rolledOutIn(t, system, queueNodes)
+	}
+	callHello := func() {
+		t.Helper()
+		url := "http://" + kubectl(t, "get", "service", "slimfaas", "-n", system, "-o", "jsonpath={.spec.clusterIP}") + ":5000/function/hello.shop/"
+		eventually(t, 60*time.Second, url, func() error {
+			response, err := client.Get(url)
 			if err != nil {
 				return err
 			}
-			_ = answer.Body.Close()
-			if answer.StatusCode != http.StatusOK {
-				return fmt.Errorf("%s", answer.Status)
+			_ = response.Body.Close()
+			if response.StatusCode != http.StatusOK {
+				return errors.New(response.Status)
 			}
 			return nil
 		})
 	}
-	answers("/function/afar.team-a/hello/x")
-	p.run(t, "kubectl -n slimfaas-system set env deployment/slimfaas-scaler SCALER_NAMESPACES=team-a,team-b")
-	p.run(t, "kubectl delete clusterrolebinding slimfaas-functions slimfaas-deletion-cost")
-	p.run(t, "kubectl -n team-a create rolebinding slimfaas-functions --clusterrole=slimfaas-functions --serviceaccount=slimfaas-system:slimfaas-scaler")
-	p.run(t, "kubectl -n team-a create rolebinding slimfaas-deletion-cost --clusterrole=slimfaas-deletion-cost --serviceaccount=slimfaas-system:slimfaas-scaler")
-	if _, err := try(t.Context(), "", "rollout", "status", "-n", "slimfaas-system", "deployment/slimfaas-scaler", "--timeout=120s"); err != nil {
-		t.Fatal(err)
+	applyOverlay(3)
+	p.run(t, "kubectl create namespace shop")
+	p.run(t, "kubectl label namespace shop slimfaas.io/functions=true")
+	p.runBlock(t, "create deployment hello")
+	callHello()
+
+	p.says(t, "bin/slimfaas -n slimfaas-system explain hello.shop", "hello.shop ")
+	p.runBlock(t, "get lease slimfaas-scaler")
+	p.run(t, "kubectl -n slimfaas-system create job --from=cronjob/slimfaas-certs-renew renew-now")
+	kubectl(t, "wait", "-n", system, "--for=condition=complete", "--timeout=60s", "job/renew-now")
+
+	// Leaving out replicas, as "GitOps" advises, keeps the current number.
+	manifest := strings.Replace(fn("Deployment", "gitops", "TimeoutSecondBeforeSetReplicasMin", "600"), "\n  replicas: 0", "", 1)
+	applyInShop := func(manifest string, flags ...string) {
+		t.Helper()
+		if _, err := try(t.Context(), manifest, append([]string{"apply", "-n", "shop", "-f", "-"}, flags...)...); err != nil {
+			t.Fatal(err)
+		}
 	}
-	kubectl(t, "scale", "-n", "team-a", "deployment/afar", "--replicas=0")
-	answers("/function/afar.team-a/hello/x")
-	removeOurs(t, filepath.Join(ours, "production"))
-
-	p.run(t, "kubectl apply -k deploy/kubernetes/overlays/demo")
-	installed(t)
-	p.run(t, "kubectl -n slimfaas-demo create deployment hello --image=your/http-server --port=8080 --replicas=0")
-	p.run(t, `kubectl -n slimfaas-demo patch deployment hello -p '{"spec":{"template":{"metadata":{"annotations":{"SlimFaas/Function":"true"}}}}}'`)
-	p.says(t, "curl http://<node>:30021/function/hello/", "404 page not found") // the demo has nothing there
-
-	t.Run("an overlay of one's own", func(t *testing.T) {
-		dir := t.TempDir()
-		from, err := filepath.Abs(filepath.Join(repository, "deploy/kubernetes"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		relative, err := filepath.Rel(dir, from)
-		if err != nil {
-			t.Fatal(err)
-		}
-		manifest := strings.ReplaceAll(p.words.Replace(p.block(t, "kind: Kustomization")), "deploy/kubernetes", relative)
-		if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte(manifest), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		p.words = strings.NewReplacer("my-overlay", dir, "http://<node>:30021", entry())
-		p.run(t, "kubectl apply -k my-overlay")
-		p.run(t, "kubectl -n slimfaas-demo rollout status deployment/slimfaas-scaler")
-		p.run(t, "kubectl -n slimfaas-demo rollout status deployment/slimfaas-edge")
-		p.run(t, "kubectl -n slimfaas-demo rollout status statefulset/slimfaas-queue")
-		if got := kubectl(t, "get", "deployment", "slimfaas-edge", "-n", namespace, "-o", "jsonpath={.spec.template.spec.containers[0]}"); !strings.Contains(got, "EDGE_TRUSTED_PROXIES") || !strings.Contains(got, "slimfaas/edge:next") {
-			t.Errorf("the edges run %s", got)
-		}
-		eventually(t, 30*time.Second, "hello answers", func() error { return get("/function/hello/hello/x") })
-	})
-	t.Run("replicas left out", func(t *testing.T) {
-		manifest := strings.Replace(fn("Deployment", "gitops", "TimeoutSecondBeforeSetReplicasMin", "600"), "\n  replicas: 0", "", 1)
-		apply(t, manifest)
-		ready(t, "gitops", 1) // what Kubernetes makes of it
-		scaleTo(t, "gitops", 2)
-		ready(t, "gitops", 2)
-		apply(t, strings.Replace(manifest, `"600"`, `"500"`, 1))
-		if _, err := try(t.Context(), manifest, "apply", "--server-side", "--force-conflicts", "--field-manager=another", "-n", namespace, "-f", "-"); err != nil {
-			t.Fatal(err)
-		}
-		if got, _ := replicas(t, "deployment", "gitops"); got != 2 {
-			t.Errorf("%d replicas after it was applied again", got)
-		}
-	})
-	p.says(t, "bin/slimfaas -n slimfaas-demo explain hello", "hello ")
-	p.says(t, "bin/slimfaas -n slimfaas-demo ls", "hello")
-	p.says(t, "kubectl -n slimfaas-demo exec slimfaas-queue-0 -- /queue status", "leader")
-	p.run(t, "kubectl -n slimfaas-demo logs -l app.kubernetes.io/component=scaler")
-	p.says(t, "kubectl -n slimfaas-demo get lease slimfaas-scaler", "slimfaas-scaler")
-	p.run(t, "kubectl -n slimfaas-demo get jobs")
-	p.run(t, "kubectl -n slimfaas-demo create job --from=cronjob/slimfaas-certs-renew renew-now")
-	kubectl(t, "wait", "-n", namespace, "--for=condition=complete", "--timeout=60s", "job/renew-now")
-
-	file := filepath.Join(t.TempDir(), "queue.backup")
-	p.words = strings.NewReplacer("queue.backup", file)
-	p.run(t, "(umask 077; kubectl -n slimfaas-demo exec slimfaas-queue-0 -- /queue backup - > queue.backup)")
-	if info, err := os.Stat(file); err != nil || info.Size() == 0 {
-		t.Errorf("the backup: %v", err)
+	applyInShop(manifest)
+	kubectl(t, "scale", "-n", "shop", "deployment/gitops", "--replicas=2")
+	applyInShop(strings.Replace(manifest, `"600"`, `"500"`, 1))
+	applyInShop(manifest, "--server-side", "--force-conflicts", "--field-manager=another")
+	if got := kubectl(t, "get", "-n", "shop", "deployment/gitops", "-o", "jsonpath={.spec.replicas}"); got != "2" {
+		t.Errorf("%s replicas after it was applied again", got)
 	}
 
-	t.Run("five nodes and three again", func(t *testing.T) {
-		for _, line := range strings.Split(strings.TrimSpace(p.block(t, "QUEUE_JOIN=true")), "\n") {
-			p.run(t, comment.ReplaceAllString(line, ""))
-		}
-		p.says(t, "kubectl -n slimfaas-demo exec slimfaas-queue-0 -- /queue status", "slimfaas-queue-4")
-		for _, line := range strings.Split(strings.TrimSpace(p.block(t, "/queue remove")), "\n") {
-			p.run(t, comment.ReplaceAllString(line, ""))
-		}
-		if out := p.run(t, "kubectl -n slimfaas-demo exec slimfaas-queue-0 -- /queue status"); strings.Contains(out, "slimfaas-queue-4") {
-			t.Errorf("still a member: %s", out)
-		}
-		eventually(t, 30*time.Second, "hello answers", func() error { return get("/function/hello/hello/x") })
-	})
+	operations := open(t, "docs/operations.md", "## On Kubernetes\n", "\n## ")
+	operations.words = strings.NewReplacer("<installation id>", strings.Fields(operations.run(t, status))[1])
+	operations.runBlock(t, "/queue backup")
+	operations.runBlock(t, "create configmap slimfaas-queue-rejoin")
+	operations.says(t, status, "leader")
+	operations.runBlock(t, "restore-queue.sh")
+	operations.says(t, status, "leader")
+	operations.done(t)
 
-	p.run(t, "kubectl -n slimfaas-demo delete deployments,statefulsets,services,cronjobs,jobs,networkpolicies,poddisruptionbudgets,roles,rolebindings,serviceaccounts,configmaps -l app.kubernetes.io/part-of=slimfaas")
-	p.run(t, "kubectl -n slimfaas-demo delete service slimfaas-nodeport")
-	if left := kubectl(t, "get", "all,roles,networkpolicies", "-n", namespace, "-l", "app.kubernetes.io/part-of=slimfaas,!controller-revision-hash,!pod-template-hash", "-o", "name"); left != "" {
+	// Both changes must survive the next apply.
+	p.writeFile(t, "my-overlay/shop/kustomization.yaml")
+	p.addToOverlay(t, p.block(t, "components/selected-namespaces"))
+	p.addToOverlay(t, p.block(t, "components/five-queue-nodes"))
+	p.run(t, "kubectl apply -k my-overlay")
+	p.runBlock(t, "/queue add")
+	applyOverlay(5)
+	p.says(t, status, "slimfaas-queue-4")
+	for ns, want := range map[string]string{"shop": "yes", "default": "no"} {
+		got, _ := try(t.Context(), "", "auth", "can-i", "list", "pods", "-n", ns, "--as=system:serviceaccount:"+system+":slimfaas-scaler") // "no" is exit status 1
+		if strings.TrimSpace(got) != want {
+			t.Errorf("may the scaler list pods in %s? %q, want %s", ns, got, want)
+		}
+	}
+	kubectl(t, "scale", "-n", "shop", "deployment/hello", "--replicas=0")
+	callHello()
+
+	p.runBlock(t, "/queue remove")
+	p.editOverlay(t, func(text string) string {
+		return strings.Replace(text, "  - ../deploy/kubernetes/components/five-queue-nodes\n", "", 1)
+	})
+	applyOverlay(3)
+	p.runBlock(t, "delete pvc")
+	if out := p.run(t, status); strings.Contains(out, "slimfaas-queue-4") {
+		t.Errorf("still a member: %s", out)
+	}
+
+	kubectl(t, "scale", "-n", "shop", "deployment/hello", "--replicas=0")
+	p.runBlock(t, "/edge wake-all")
+	p.run(t, "kubectl delete -k my-overlay --ignore-not-found -l 'app.kubernetes.io/component!=namespace'")
+	if got := kubectl(t, "get", "-n", "shop", "deployment/hello", "-o", "jsonpath={.status.readyReplicas}"); got != "1" {
+		t.Errorf("hello has %q ready replicas after the removal", got)
+	}
+	kinds := "deployments,statefulsets,services,cronjobs,hpa,pdb,networkpolicies,roles,clusterroles,clusterrolebindings,validatingadmissionpolicies"
+	if left := kubectl(t, "get", kinds, "-n", system, "-o", "name"); strings.Contains(left, "slimfaas") {
 		t.Errorf("removed, yet there is %s", left)
 	}
-	if got, _ := replicas(t, "deployment", "hello"); got < 0 {
-		t.Error("the function is gone")
-	}
-	installed(t)
-	eventually(t, 60*time.Second, "all is found again", func() error { return get("/function/hello/hello/x") })
-	p.run(t, "kubectl delete -k deploy/kubernetes/overlays/demo")
+	applyOverlay(3) // on the Secrets and volumes that stayed
+	callHello()
+	p.run(t, "kubectl delete -k my-overlay --ignore-not-found")
 	p.done(t)
 }
 
