@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 )
 
 var (
@@ -53,7 +54,7 @@ func anyOf(patterns ...string) *regexp.Regexp {
 // stack trace or a footer such as "Node.js v20.20.2" follows the error. Errors that the program survived are not
 // searched for. The result has no escape sequences and at most maxBytes bytes; a longer line is cut between words.
 func ErrorLine(output string, maxBytes int) string {
-	lines := strings.Split(strings.TrimSpace(String(output)), "\n")
+	lines := strings.Split(strings.TrimRightFunc(String(output), unicode.IsSpace), "\n")
 	for i, line := range lines {
 		lines[i] = strings.TrimRight(line, " \t")
 	}
