@@ -2,6 +2,7 @@
 #
 #   systemctl enable --now slimfaas       starts it, now and with the machine; then http://127.0.0.1:30021
 #   systemctl restart slimfaas            after a change of this file
+#   slimfaas local status --state /var/lib/slimfaas     as root: shows what runs
 schemaVersion: 1
 name: slimfaas
 cluster:
