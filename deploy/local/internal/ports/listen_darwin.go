@@ -72,14 +72,21 @@ func list(out []byte) (all []Socket) {
 	return all
 }
 
-// HeldBy picks those of some sockets that one of some processes has open.
+// HeldBy picks those of some sockets that one of some processes has open. Sockets of build daemons are left out.
 func HeldBy(pids []int, of []Socket) (held []Socket) {
 	for _, s := range of {
-		if slices.Contains(pids, s.PID) && !slices.ContainsFunc(held, func(h Socket) bool { return h.ID == s.ID }) {
+		if slices.Contains(pids, s.PID) && !slices.ContainsFunc(held, func(h Socket) bool { return h.ID == s.ID }) &&
+			!isBuildDaemon(commandLine(s.PID)) {
 			held = append(held, s)
 		}
 	}
 	return held
+}
+
+// commandLine returns the arguments of a process, or nothing if it has ended.
+func commandLine(pid int) string {
+	out, _ := exec.Command("ps", "-ww", "-o", "command=", "-p", strconv.Itoa(pid)).Output() //nolint:errcheck // see Listening
+	return string(out)
 }
 
 // Owner is the pid and the name of a process that has a socket open.

@@ -186,16 +186,23 @@ func written(fields []string) (s Socket, ok bool) {
 	return s, ok && err == nil
 }
 
-// HeldBy picks those of some sockets that one of some processes has open.
+// HeldBy picks those of some sockets that one of some processes has open. Sockets of build daemons are left out.
 func HeldBy(pids []int, of []Socket) (held []Socket) {
 	for _, pid := range pids {
 		for _, id := range socketsOf(strconv.Itoa(pid)) {
-			if i := slices.IndexFunc(of, func(s Socket) bool { return s.ID == id }); i >= 0 && !slices.Contains(held, of[i]) {
+			i := slices.IndexFunc(of, func(s Socket) bool { return s.ID == id })
+			if i >= 0 && !slices.Contains(held, of[i]) && !isBuildDaemon(commandLine(pid)) {
 				held = append(held, of[i])
 			}
 		}
 	}
 	return held
+}
+
+// commandLine returns the arguments of a process, or nothing if it has ended.
+func commandLine(pid int) string {
+	content, _ := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "cmdline"))
+	return string(content)
 }
 
 func socketsOf(pid string) (ids []uint64) {

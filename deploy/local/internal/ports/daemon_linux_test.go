@@ -1,0 +1,45 @@
+package ports
+
+import (
+	"bufio"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"testing"
+)
+
+func TestHeldByIgnoresBuildDaemons(t *testing.T) {
+	t.Parallel()
+	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	file, err := listener.File()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	all, err := Listening()
+	if err != nil {
+		t.Fatal(err)
+	}
+	socket, _ := At(listener.Addr().(*net.TCPAddr).Port, all)
+
+	for mainClass, want := range map[string]bool{"com.example.Shop": true, "org.gradle.launcher.daemon.bootstrap.GradleDaemon": false} {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", "echo started; read line", mainClass)
+		cmd.ExtraFiles = []*os.File{file}
+		stdin, _ := cmd.StdinPipe()
+		stdout, _ := cmd.StdoutPipe()
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		_, _ = bufio.NewReader(stdout).ReadString('\n')
+		if got := slices.Contains(HeldBy([]int{cmd.Process.Pid}, all), socket); got != want {
+			t.Errorf("%s: held is %v, want %v", mainClass, got, want)
+		}
+		stdin.Close()
+		_ = cmd.Wait() // read fails at the end of its input
+	}
+}
