@@ -1,87 +1,197 @@
 package function
 
 import (
+	"regexp"
 	"strings"
+	"unicode"
 
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// pathRules says who may call which paths. A mistake closes and never opens: a rule that cannot be read closes the paths that it
-// names. False: rules are missing, or one names no path at all, and strangers may not call what no rule is about.
+// The grammar of an item of SlimFaas/PathsStartWithVisibility:
 //
-// Two things differ from upstream, both towards closed: a colon after a slash belongs to the path (`/v1/items:batch`), and a word
-// before the colon that is no visibility (`Privat:/admin`) makes the rule Private instead of Public.
+//	rule    = keyword (":" | "=" | " ") path | path (":" | " ") keyword | path
+//	keyword = "Public" | "Private"
+//	path    = ["/"] segment {"/" segment} ["*" | "/**"]
+//	segment = {letter | digit | "%" hex hex | one of -._~!$&'()+,;=:@}
+//
+// A path without a keyword is public. A segment must not look like a router's parameter or pattern, and a path must not
+// contain a keyword next to ":" or "=". Everything else is invalid, and is handled in rules_invalid.go.
+
+// writtenRule is one item of the list, split into keyword and path.
+type writtenRule struct {
+	item       string
+	path       string
+	visibility Visibility
+	bare       bool   // there is no keyword
+	problem    string // why the rule is invalid; empty if it is valid
+	rejoined   string // the private path that it names together with the next item, if one of the two is invalid
+}
+
+// pathRules parses the rules. It returns false if paths without a rule must be private, because rules are missing or
+// an invalid rule may be about any path.
 func (a annotationSet) pathRules() ([]PathRule, bool) {
 	const key = AnnotationPathsStartWithVisibility
 	items, whole := a.items(key)
 	var rules []PathRule
-	for _, item := range items {
-		paths, visibility, mistake := readRule(item)
+	invalid := 0
+	for _, r := range parseRules(items) {
+		if r.rejoined != "" {
+			rules = append(rules, PathRule{Path: r.rejoined, Visibility: Private})
+		}
+		if r.problem == "" {
+			rules = append(rules, PathRule{Path: trimWildcard(r.path), Visibility: r.visibility})
+			continue
+		}
+		invalid++
+		prefixes, certain := []string{"/"}, false
+		if invalid <= maxProblems && len(r.item) <= maxInvalidRuleLength {
+			prefixes, certain = r.closedPrefixes()
+		}
+		for _, prefix := range prefixes {
+			rules = append(rules, PathRule{Path: prefix, Visibility: Private})
+		}
+		effect := "the rule is ignored"
 		switch {
-		case len(paths) > 0 && mistake != "":
-			a.report.warn("%s: %q: %s; made Private: %s; expected a rule such as Private:/admin",
-				key, shorten(item), mistake, shorten(strings.Join(paths, " ")))
-		case len(paths) == 0 && visibility == Private:
+		case !certain:
 			whole = false
-			a.report.warn("%s: %q names no path, so all that no other rule is about is made Private; expected a rule such as Private:/admin",
-				key, shorten(item))
-		case len(paths) == 0:
-			a.report.warn("%s: %q names no path", key, shorten(item))
+			effect = "every path without a valid rule is made Private"
+		case len(prefixes) > 0:
+			effect = "made Private: " + shorten(strings.Join(prefixes, " "))
 		}
-		for _, path := range paths {
-			rules = append(rules, PathRule{Path: path, Visibility: visibility})
-		}
+		a.report.warn("%s: %q is invalid: %s; %s; expected literal path prefixes such as Private:/admin,Public:/docs",
+			key, shorten(r.item), r.problem, effect)
 	}
 	return rules, whole
 }
 
-// readRule reads one rule. With a mistake the rule is Private, for the paths that could be found in it.
-func readRule(item string) (paths []string, v Visibility, mistake string) {
-	text, v, ok := prefixed(item)
-	if !ok {
-		word, rest := typed.Rule(item, "Public", "Private")
-		name, behind, colon := strings.Cut(rest, ":")
-		switch {
-		case word >= 0:
-			text, v = rest, Visibility(word)
-		case typed.Word(rest, "Public", "Private") >= 0:
-			return nil, Private, "it names no path"
-		case colon && name != "" && !strings.Contains(name, "/"):
-			text, mistake = behind, "what stands before the colon is neither Public nor Private"
-		default:
-			text, v = rest, Public
+// parseRules parses the items of the list. Bare paths that a separator has cut off an invalid rule are invalid too,
+// so that neither `Private:[/a,/b,/c]` nor `Private:,/b` makes /b public.
+func parseRules(items []string) []writtenRule {
+	var rules []writtenRule
+	for _, item := range items {
+		r := parseRule(item)
+		if len(rules) > 0 {
+			previous := &rules[len(rules)-1]
+			checkSplit(previous, &r)
+			if r.continues(*previous) {
+				previous.item += "," + r.item
+				previous.path += "," + r.item
+				continue
+			}
 		}
+		rules = append(rules, r)
 	}
-	paths, clean := ruledPaths(typed.Text(text))
-	if !clean {
-		mistake = "no path has such characters"
-	}
-	if mistake != "" {
-		v = Private
-	}
-	return paths, v, mistake
+	return rules
 }
 
-// ruledPaths are the starts of paths that a rule names. A star at the end says what a rule means anyway. False: no path has such
-// characters, and the paths are what is left between them.
-func ruledPaths(text string) (paths []string, clean bool) {
-	if strings.HasSuffix(text, "/**") {
-		text = text[:len(text)-1]
-	}
-	if trimmed := strings.TrimSuffix(text, "*"); trimmed != "" {
-		text = trimmed
-	}
-	const never = " \t*^|\\\"<>`" // none of these stands in a request line
-	switch {
-	case text == "":
-		return nil, true
-	case !strings.ContainsAny(text, never):
-		return []string{text}, true
-	}
-	for part := range strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune(never, r) }) {
-		if strings.HasPrefix(part, "/") {
-			paths = append(paths, part)
+// parseRule splits an item and checks it against the grammar.
+func parseRule(item string) writtenRule {
+	r := writtenRule{item: item}
+	var ok bool
+	r.path, r.visibility, ok = prefixed(item)
+	if !ok {
+		word, rest := typed.Rule(item, "Public", "Private")
+		name, behind, found := strings.Cut(rest, ":")
+		if (!found || strings.Contains(name, "/")) && !strings.ContainsAny(rest, forbiddenInPath) {
+			name, behind, found = strings.Cut(rest, "=")
+		}
+		switch {
+		case word >= 0:
+			r.path, r.visibility = rest, Visibility(word)
+		case typed.Word(strings.Trim(rest, ":="), "Public", "Private") >= 0:
+			r.path, r.visibility = "", Private
+		case found && name != "" && !strings.Contains(name, "/"):
+			r.path, r.visibility = behind, Private
+			r.problem = "its first word is neither Public nor Private"
+		default:
+			r.path, r.visibility, r.bare = rest, Public, true
 		}
 	}
-	return paths, false
+	r.path = typed.Text(r.path)
+	if r.problem == "" {
+		r.problem = checkRulePath(trimWildcard(r.path))
+	}
+	if r.problem == "" && r.bare && hasGarbledKeyword(r.path) {
+		r.problem = "Private is misspelt or lacks its colon"
+	}
+	return r
+}
+
+// trimWildcard removes a final "*" or "/**", which says what every rule means anyway. The ".*" of a regular
+// expression stays.
+func trimWildcard(path string) string {
+	switch {
+	case strings.HasSuffix(path, "/**"):
+		return strings.TrimSuffix(path, "**")
+	case path == "*", strings.HasSuffix(path, ".*"):
+		return path
+	}
+	return strings.TrimSuffix(path, "*")
+}
+
+var (
+	// embeddedKeyword matches the keyword of another rule. A segment such as /private is an ordinary one.
+	embeddedKeyword = regexp.MustCompile(`(?i)(private|public)\s*[:=]|[:=]\s*(private|public)\b`)
+	// badRelativeStart matches a first segment, written without a slash, that is an operator, a method or a host.
+	badRelativeStart = regexp.MustCompile(`^([^\pL\pN._%/]|[^/]*[:=]|[^/]+\.\pL{2,}/)`)
+	// routerPattern matches segments of valid characters that are parameters or patterns (:id, $id, (group), .+, ...),
+	// or that end in a stray quote or separator.
+	routerPattern = regexp.MustCompile(`^[:$('!]|[:$'&,;]$|\.\+|^\+$|^\.{3}`)
+	// odataSegment matches the literal segments of OData that begin with a dollar sign.
+	odataSegment = regexp.MustCompile(`^\$(metadata|batch|count|value|ref)$`)
+)
+
+// checkRulePath returns why a path without a final wildcard is outside the grammar, or "" if it is valid.
+func checkRulePath(path string) string {
+	switch {
+	case path == "":
+		return "it names no path"
+	case embeddedKeyword.MatchString(path):
+		return "its path contains the keyword of another rule (separate rules with commas)"
+	case badRelativeStart.MatchString(path):
+		return "its path does not begin with a slash"
+	}
+	for segment := range strings.SplitSeq(path, "/") {
+		if !isLiteralSegment(segment) {
+			return "its path contains a pattern, a parameter or a character that must be percent-encoded"
+		}
+	}
+	return ""
+}
+
+func isLiteralSegment(segment string) bool {
+	_, escapesValid := decode(segment, false)
+	invalidRune := func(r rune) bool { return !isWordRune(r) && !strings.ContainsRune("%!$&'()+,;=:@", r) }
+	return escapesValid && !strings.ContainsFunc(segment, invalidRune) &&
+		strings.Count(segment, "(") == strings.Count(segment, ")") &&
+		(!routerPattern.MatchString(segment) || odataSegment.MatchString(segment))
+}
+
+// isWordRune reports whether r is a visible letter or digit of any script, or unreserved punctuation.
+func isWordRune(r rune) bool {
+	if unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector) {
+		return false
+	}
+	return unicode.In(r, unicode.L, unicode.M, unicode.N) || strings.ContainsRune("-._~", r)
+}
+
+// hasGarbledKeyword reports whether a bare path is probably a private rule, as `Private/admin` and `/admin:Privat` are.
+func hasGarbledKeyword(path string) bool {
+	first, _, _ := strings.Cut(path, "/")
+	return resemblesPrivate(first) || trimGarbledKeyword(path) != path
+}
+
+// trimGarbledKeyword removes a suffix such as ":Privat".
+func trimGarbledKeyword(path string) string {
+	for at, c := range path {
+		if (c == ':' || c == '=') && resemblesPrivate(path[at+1:]) {
+			return path[:at]
+		}
+	}
+	return path
+}
+
+func resemblesPrivate(word string) bool {
+	return len(word) <= 2*len("private") && typed.Nearest(word, []string{"private", "privacy"}) == "private"
 }
