@@ -65,21 +65,29 @@ func (k *Keys) reload() (changed bool, err error) {
 	if k.current.Load() != nil && string(raw) == k.content {
 		return false, nil
 	}
-	next, odd, err := parse(string(raw))
+	next, notes, err := parse(string(raw))
 	if err != nil {
 		return false, fmt.Errorf("reading the keys of callers: %s: %w", k.file, err)
 	}
-	for _, text := range odd {
+	for _, text := range notes.warnings {
 		k.log.Warn("a line of the keys of callers is odd", "file", k.file, "text", text)
+	}
+	for _, text := range notes.skipped {
+		k.log.Error("invalid line in the API key file is skipped", "file", k.file, "text", text)
 	}
 	k.current.Store(&next)
 	k.content = string(raw)
 	return true, nil
 }
 
-// parse reads the lines. A mistake is named by its line alone: what was taken for a name may be a key. odd are lines that
-// can be used and were probably meant otherwise.
-func parse(content string) (all holders, odd []string, err error) {
+// lineNotes are messages about lines that do not make the file unusable.
+type lineNotes struct {
+	warnings []string // the line is used, but was probably meant otherwise
+	skipped  []string // the line is invalid, but earlier releases accepted it, so it must not prevent a start
+}
+
+// parse reads the lines. Messages name only the line number, because what was taken for a name may be a key.
+func parse(content string) (all holders, notes lineNotes, err error) {
 	all = holders{}
 	lines := map[[sha256.Size]byte]int{}
 	var errs []error
@@ -112,8 +120,15 @@ func parse(content string) (all holders, odd []string, err error) {
 		case len(key) < shortest:
 			wrong("the key has %d characters, expected at least %d, behind the name of its holder", len(key), shortest)
 			continue
-		case isHash(key):
-			odd = append(odd, fmt.Sprintf("line %d: 64 hexadecimal digits are taken for a key; if they are the SHA-256 of one, write sha256: before them", n))
+		}
+		name = holderName(name)
+		if problem := checkEntry(fields[0], name, key); problem != "" {
+			notes.skipped = append(notes.skipped, fmt.Sprintf("line %d: %s", n, problem))
+			continue
+		}
+		if isHash(key) {
+			notes.warnings = append(notes.warnings,
+				fmt.Sprintf("line %d: 64 hexadecimal digits are taken for a key; if they are the SHA-256 of one, write sha256: before them", n))
 		}
 		if other, taken := all[sum]; taken && other != name {
 			wrong("the key is that of another holder in line %d, too", lines[sum])
@@ -121,10 +136,10 @@ func parse(content string) (all holders, odd []string, err error) {
 		}
 		all[sum], lines[sum] = name, n
 	}
-	if len(errs) == 0 && len(all) == 0 {
-		errs = append(errs, errors.New("there is no key in it"))
+	if len(errs) == 0 && len(all) == 0 && len(notes.skipped) == 0 {
+		errs = append(errs, errors.New("there is no key in it: add a line with a name and a key (openssl rand -hex 24), or unset EDGE_API_KEYS_FILE"))
 	}
-	return all, odd, errors.Join(errs...)
+	return all, notes, errors.Join(errs...)
 }
 
 // hashOf gives what stands behind sha256: in any of its spellings.

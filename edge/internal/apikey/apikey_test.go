@@ -127,12 +127,12 @@ func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
 		"ci SHA256:" + strings.ToUpper(ciHash), "ci sha256=" + ciHash, "ci sha-256:" + ciHash, "ci \"sha256:" + ciHash + "\"",
 	} {
 		all, odd, err := parse(content)
-		if err != nil || len(odd) > 0 || len(all) != 1 || all[sha256.Sum256([]byte(ciKey))] != "ci" {
+		if err != nil || len(odd.warnings)+len(odd.skipped) > 0 || len(all) != 1 || all[sha256.Sum256([]byte(ciKey))] != "ci" {
 			t.Errorf("%q: %d keys, %q, %v", content, len(all), odd, err)
 		}
 	}
 	all, odd, err := parse("ci " + ciHash)
-	if err != nil || len(odd) != 1 || strings.Contains(odd[0], ciHash) || all[sha256.Sum256([]byte(ciHash))] != "ci" {
+	if err != nil || len(odd.warnings) != 1 || strings.Contains(odd.warnings[0], ciHash) || all[sha256.Sum256([]byte(ciHash))] != "ci" {
 		t.Errorf("64 hexadecimal digits: %d keys, %q, %v", len(all), odd, err)
 	}
 }
@@ -140,7 +140,7 @@ func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
 // Nothing that stands in a key file is ever told, whatever is wrong with the file.
 func TestNoContentOfAKeyFileIsTold(t *testing.T) {
 	t.Parallel()
-	parts := []string{"ci", "ci:", ciKey, ciHash, "sha256:" + ciHash, "sha256:" + ciHash[:40], "short-secret", "-", "#", " ", "\t", "\r\n", "\n", "\ufeff", "\"", "=", ":"}
+	parts := []string{"ci", "ci:", ciKey, ciHash, "sha256:" + ciHash, "sha256:" + ciHash[:40], "short-secret", "sha256$" + ciHash, ",", "-", "#", " ", "\t", "\r\n", "\n", "\ufeff", "\"", "=", ":"}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 2_000 {
 		var content strings.Builder
