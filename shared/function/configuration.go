@@ -241,9 +241,11 @@ func (c RetryConfiguration) OwnRetries(status int) bool {
 	return timeouts && status == unavailable || statuses && c.Retries(status)
 }
 
-// Done reports whether an answer with this status says that the work was done.
+// Done reports whether an answer with this status says that the work was done. 304 means that there was
+// nothing to do, unless HttpStatusRetries lists it.
 func (c RetryConfiguration) Done(status int) bool {
-	return status >= 200 && status < 300 || slices.Contains(c.HttpStatusSuccess, status)
+	const notModified = 304
+	return status >= 200 && status < 300 || status == notModified && !c.Retries(status) || slices.Contains(c.HttpStatusSuccess, status)
 }
 
 // Undone says why an answer below 400 does not count as done, and what would change that. place is where it redirected

@@ -57,17 +57,23 @@ func (r redirect) String() string {
 	return strings.ToValidUTF8(place, "?")
 }
 
+// mayRepeat reports whether a redirect asks for the same request at another place. 303, and in practice 302 after
+// a POST, mean that the work is done and point to its result (RFC 9110, 15.4).
+func mayRepeat(status int, method string) bool {
+	switch status {
+	case http.StatusMovedPermanently, http.StatusTemporaryRedirect, http.StatusPermanentRedirect:
+		return true
+	case http.StatusFound:
+		return method == http.MethodGet || method == http.MethodHead
+	}
+	return false
+}
+
 // slashed returns the sight of the same request with a slash more or less at the end of its path, if that is all that
 // the redirect asks for, and else nil. It is not followed twice, nor from a public path to a private one, whose rule
 // was not asked.
 func (s *sight) slashed(to redirect, status int, spec *function.Specification, stored *wire.StoredRequest) *sight {
-	switch status {
-	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect,
-		http.StatusPermanentRedirect:
-	default:
-		return nil
-	}
-	if s.followed || !to.own {
+	if !mayRepeat(status, stored.GetMethod()) || s.followed || !to.own {
 		return nil
 	}
 	path, empty := strings.CutSuffix(s.path, "?") // an empty query, which is sent again

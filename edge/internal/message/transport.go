@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -38,20 +39,23 @@ type Answer struct {
 // Send sends the stored request to a replica and waits for the whole answer, whose body is dropped (at most 1 MiB of it
 // is waited for). The headers decide: a body that breaks off or outlives ctx changes nothing. extra (may be nil) is set
 // over the request's own headers, in the case given. If the function redirects to the same path with a slash more or
-// less at its end, the request is sent there, with its method and body, and the second answer counts.
+// less at its end, the request is sent there, with its method and body, and the second answer counts. Send is for
+// events: it does not follow a status that DefaultPublish lists as a success.
 func (t Transport) Send(ctx context.Context, to Target, request *wire.StoredRequest, extra http.Header) (Answer, error) {
 	s := t.sending(&to, request, extra)
+	s.success = to.Spec.Configuration.DefaultPublish.HttpStatusSuccess
 	err := s.do(ctx)
 	return s.answer, err
 }
 
 // SendKeeping is Send, with a body from elsewhere unless it is nil. It keeps the answer, with a body of at most wire.MaxAnswerBody,
-// within share, which has it from then on. A nil share keeps nothing.
+// within share, which has it from then on. A nil share keeps nothing. It is for async calls, so DefaultAsync lists the successes.
 func (t Transport) SendKeeping(
 	ctx context.Context, to Target, request *wire.StoredRequest, body *upstream.Body, extra http.Header, share *Share,
 ) (answer Answer, err error) {
 	s := t.sending(&to, request, extra)
-	if s.share = share; body != nil {
+	s.share, s.success = share, to.Spec.Configuration.DefaultAsync.HttpStatusSuccess
+	if body != nil {
 		s.body = *body
 	}
 	err = s.do(ctx)
@@ -69,6 +73,7 @@ type sending struct {
 	head    upstream.Head
 	body    upstream.Body
 	share   *Share
+	success []int  // statuses that mean the work is done, and are never followed
 	sees    *sight // as the function sees it now
 	answer  Answer
 	next    *sight // the answer only wants another slash: the sight with that
@@ -110,8 +115,12 @@ func (s *sending) read(resp *http.Response) {
 }
 
 func (s *sending) redirected(resp *http.Response) {
-	if place, ok := s.sees.redirected(resp); ok {
-		s.answer.Redirect = place.String()
+	place, ok := s.sees.redirected(resp)
+	if !ok {
+		return
+	}
+	s.answer.Redirect = place.String()
+	if !slices.Contains(s.success, resp.StatusCode) {
 		s.next = s.sees.slashed(place, resp.StatusCode, s.spec, s.request)
 	}
 }

@@ -1,0 +1,57 @@
+package message
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"sync/atomic"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestRedirectNeverRepeatsFinishedWork(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests.Add(1)
+		status, _ := strconv.Atoi(r.URL.RawQuery)
+		w.Header().Set("Location", "/orders/?"+r.URL.RawQuery)
+		w.WriteHeader(status)
+	}))
+	defer server.Close()
+	to := at(server.Listener.Addr().String())
+	to.Spec = &function.Specification{}
+	to.Spec.Configuration.DefaultAsync.HttpStatusSuccess = []int{307}
+	to.Spec.Configuration.DefaultPublish.HttpStatusSuccess = []int{308}
+	transport := through(t)
+	for _, c := range []struct {
+		method       string
+		status       int
+		async, event int32 // requests that the function gets
+	}{
+		{"POST", 301, 2, 2},
+		{"GET", 302, 2, 2},
+		{"HEAD", 302, 2, 2},
+		{"POST", 302, 1, 1},
+		{"DELETE", 302, 1, 1},
+		{"POST", 303, 1, 1},
+		{"GET", 303, 1, 1},
+		{"GET", 304, 1, 1},
+		{"POST", 307, 1, 2},
+		{"POST", 308, 2, 1},
+	} {
+		request := &wire.StoredRequest{Method: c.method, Path: "/orders", Query: strconv.Itoa(c.status)}
+		if _, err := transport.SendKeeping(t.Context(), to, request, nil, nil, nil); err != nil {
+			t.Fatal(err)
+		}
+		async := requests.Swap(0)
+		if _, err := transport.Send(t.Context(), to, request, nil); err != nil {
+			t.Fatal(err)
+		}
+		if event := requests.Swap(0); async != c.async || event != c.event {
+			t.Errorf("%s, %d: %d requests for a call and %d for an event, want %d and %d", c.method, c.status, async, event, c.async, c.event)
+		}
+	}
+}
