@@ -2,8 +2,10 @@
 package atomicfile
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 )
 
 // Write replaces a file by a file that only the owner can read. The content goes to path.new first, so only one
@@ -16,4 +18,43 @@ func Write(path string, content []byte) error {
 		return fmt.Errorf("putting %s in place: %w", path, err)
 	}
 	return nil
+}
+
+// WriteSync is like Write, but the file also has its old or its new content after a loss of power.
+func WriteSync(path string, content []byte) error { return WriteSyncWith(path, content, nil) }
+
+// WriteSyncWith is like WriteSync, and calls prepare with the temporary file's path before the file is synced and
+// renamed, for example to change its owner. prepare may be nil.
+func WriteSyncWith(path string, content []byte, prepare func(temporary string) error) error {
+	temporary := path + ".new"
+	// A file left by a killed run may belong to another user already.
+	if err := os.Remove(temporary); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("writing %s: %w", path, err)
+	}
+	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return fmt.Errorf("writing %s: %w", path, err)
+	}
+	_, err = file.Write(content)
+	if err == nil && prepare != nil {
+		err = prepare(temporary)
+	}
+	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
+		return fmt.Errorf("writing %s: %w", path, err)
+	}
+	if err := os.Rename(temporary, path); err != nil {
+		return fmt.Errorf("putting %s in place: %w", path, err)
+	}
+	syncDir(filepath.Dir(path))
+	return nil
+}
+
+// syncDir makes a rename durable. Some file systems cannot sync a directory, so errors are ignored.
+func syncDir(path string) {
+	dir, err := os.Open(path)
+	if err != nil {
+		return
+	}
+	_ = dir.Sync()
+	_ = dir.Close()
 }

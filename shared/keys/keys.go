@@ -132,7 +132,11 @@ func putSeed(dir, name string, pair nkeys.KeyPair) error {
 	return put(dir, name, string(seed))
 }
 
-// put writes a secret whole or not at all.
+// put writes a secret durably, unless the file has that value already.
 func put(dir, name, value string) error {
-	return atomicfile.Write(filepath.Join(dir, name), []byte(value+"\n"))
+	stored, err := secret.Read(dir, name)
+	if err == nil && stored == value {
+		return nil
+	}
+	return atomicfile.WriteSync(filepath.Join(dir, name), []byte(value+"\n"))
 }

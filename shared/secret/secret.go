@@ -38,8 +38,9 @@ func Read(dir, name string) (string, error) {
 		return "", fmt.Errorf("reading the secret %s in %s: %w", name, dir, err)
 	}
 	value := strings.TrimSpace(string(raw))
-	if value == "" {
-		return "", fmt.Errorf("reading the secret %s in %s: the file is empty", name, dir)
+	if strings.Trim(value, "\x00") == "" { // some file systems leave zeros after a loss of power
+		return "", fmt.Errorf("reading the secret %s in %s: the file is empty; restore it from a backup, or delete %s and have a new one made: "+
+			"the local stack and the single container do that at their start, `scaler certs init` elsewhere", name, dir, path)
 	}
 	return value, nil
 }

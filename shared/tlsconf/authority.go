@@ -80,7 +80,7 @@ func (a *Authority) Save(certFile, keyFile string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(atomicfile.Write(keyFile, key), atomicfile.Write(certFile, a.pem))
+	return errors.Join(atomicfile.WriteSync(keyFile, key), atomicfile.WriteSync(certFile, a.pem))
 }
 
 // Issue makes a certificate, and its key, that carries the names and serves both sides of a connection until notAfter.
@@ -123,7 +123,7 @@ func (a *Authority) Write(dir string, bundle []byte, notAfter time.Time, names .
 		name    string
 		content []byte
 	}{{CAFile, bundle}, {KeyFile, key}, {CertFile, certificate}} {
-		if err := atomicfile.Write(filepath.Join(dir, f.name), f.content); err != nil {
+		if err := atomicfile.WriteSync(filepath.Join(dir, f.name), f.content); err != nil {
 			return err
 		}
 	}

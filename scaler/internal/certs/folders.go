@@ -2,15 +2,15 @@ package certs
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/atomicfile"
 	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
@@ -32,7 +32,7 @@ func Folders(dir string, now time.Time, chown func(path string, uid, gid int) er
 		return err
 	}
 	for _, role := range roles {
-		if !fresh(own, role, now) {
+		if !fresh(own, role, now) || !intact(own, role) {
 			var further []string
 			if role == "queue" {
 				for i := range QueueNodes {
@@ -86,18 +86,36 @@ func hand(from, folder string, owner int, chown func(path string, uid, gid int) 
 	if err := os.MkdirAll(folder, 0o755); err != nil { //nolint:gosec // its user has to enter; the files are closed
 		return fmt.Errorf("making the folder of %s: %w", to, err)
 	}
-	// What a killed run left belongs to its reader, and could not be opened.
-	if err := os.Remove(to + ".new"); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("removing what an earlier run left of %s: %w", to, err)
+	return atomicfile.WriteSyncWith(to, content, func(temporary string) error {
+		if err := chown(temporary, owner, owner); err != nil {
+			return fmt.Errorf("giving it to user %d, which needs root and the capability CHOWN: %w", owner, err)
+		}
+		return nil
+	})
+}
+
+// intact reports whether a role has its TLS key, and whether its files are not empty and equal the installation's
+// secrets, which may have been made anew.
+func intact(own, role string) bool {
+	dir := filepath.Join(own, role)
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return false
 	}
-	if err := os.WriteFile(to+".new", content, 0o600); err != nil {
-		return fmt.Errorf("writing %s: %w", to, err)
+	hasKey := false
+	for _, entry := range entries {
+		if filepath.Ext(entry.Name()) == ".new" {
+			continue
+		}
+		value, err := secret.Read(dir, entry.Name())
+		if err != nil {
+			return false
+		}
+		original, err := secret.Read(own, entry.Name())
+		if err == nil && original != value {
+			return false
+		}
+		hasKey = hasKey || entry.Name() == tlsconf.KeyFile
 	}
-	if err := chown(to+".new", owner, owner); err != nil {
-		return fmt.Errorf("giving %s to user %d, which needs root and the capability CHOWN: %w", to, owner, err)
-	}
-	if err := os.Rename(to+".new", to); err != nil {
-		return fmt.Errorf("putting %s in place: %w", to, err)
-	}
-	return nil
+	return hasKey
 }

@@ -1,0 +1,55 @@
+package certs_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/certs"
+	"github.com/slimfaas/slimfaas/shared/secret"
+)
+
+// Whichever file a loss of power has emptied, another run repairs it or names a remedy that works.
+func TestEmptySecretIsRepairedOrExplained(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	run := func() error {
+		return certs.Folders(dir, time.Now(), func(string, int, int) error { return nil }, silent)
+	}
+	if err := run(); err != nil {
+		t.Fatal(err)
+	}
+	seeds, _ := filepath.Glob(filepath.Join(dir, "*", "bus-edge.seed"))
+	keys, _ := filepath.Glob(filepath.Join(dir, "*", "edge", "tls.key"))
+	if len(seeds) != 2 || len(keys) != 1 {
+		t.Fatalf("found %v and %v", seeds, keys)
+	}
+	for i, path := range append(seeds, keys...) {
+		if err := os.WriteFile(path, make([]byte, i), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := run(); err != nil {
+			if !strings.Contains(err.Error(), "delete "+path) {
+				t.Fatalf("no remedy for %s: %v", path, err)
+			}
+			_ = os.Remove(path)
+			if err := run(); err != nil {
+				t.Fatalf("after deleting %s: %v", path, err)
+			}
+		}
+		seed, err := secret.Read(filepath.Join(dir, "edge"), "bus-edge.seed")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, other := range seeds {
+			if value, _ := secret.Read(filepath.Dir(other), "bus-edge.seed"); value != seed {
+				t.Errorf("after %s was emptied, %s differs from the edge's seed", path, other)
+			}
+		}
+		if _, err := secret.Read(filepath.Join(dir, "edge"), "tls.key"); err != nil {
+			t.Error(err)
+		}
+	}
+}
