@@ -25,8 +25,8 @@ func (t *Triggers) Evaluate(ctx context.Context, function string, ask *wire.Metr
 	if ask.AtUnixSeconds == nil {
 		at = in.newest()
 	}
-	if at.IsZero() { // upstream says so of 1 + 1, too
-		return 0, errNoNumber
+	if at.IsZero() { // nothing is stored, but a query such as 1 + 1 has a value anyway
+		at = time.Now()
 	}
 	value, err := q.value(ctx, in, defaultInterval, at)
 	if errors.Is(err, errNoData) || err == nil && (math.IsNaN(value) || math.IsInf(value, 0)) {
