@@ -1,0 +1,205 @@
+package integration
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+)
+
+// lockRun is a running `slimfaas lock`.
+type lockRun struct {
+	t       *testing.T
+	command *exec.Cmd
+	stdin   io.WriteCloser
+	stdout  *bufio.Reader
+	stderr  bytes.Buffer
+}
+
+func startLock(t *testing.T, edge, flags, script string) *lockRun {
+	t.Helper()
+	args := append(append([]string{"lock"}, strings.Fields(flags)...), "--", "sh", "-c", script)
+	r := &lockRun{t: t, command: exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), args...)}
+	r.command.Env, r.command.Stderr = append(os.Environ(), "SLIMFAAS_URL="+edge), &r.stderr
+	r.stdin, _ = r.command.StdinPipe()
+	stdout, _ := r.command.StdoutPipe()
+	r.stdout = bufio.NewReader(stdout)
+	if err := r.command.Start(); err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// line waits for the script's next line of output.
+func (r *lockRun) line() string {
+	r.t.Helper()
+	line, err := r.stdout.ReadString('\n')
+	if err != nil {
+		_ = r.command.Wait()
+		r.t.Fatalf("the script printed nothing: %v\n%s", err, &r.stderr)
+	}
+	return strings.TrimSpace(line)
+}
+
+// wait returns the remaining output once every process that could write to it has ended.
+func (r *lockRun) wait(status int, message string) string {
+	r.t.Helper()
+	out, _ := io.ReadAll(r.stdout)
+	_ = r.command.Wait()
+	if got := r.command.ProcessState.ExitCode(); got != status || !strings.Contains(r.stderr.String(), message) {
+		r.t.Errorf("status %d, want %d and %q:\n%s", got, status, message, &r.stderr)
+	}
+	return string(out)
+}
+
+// proxyTo returns the address of a proxy to the edge that lets intercept handle each request.
+func proxyTo(t *testing.T, edge string, intercept func(http.ResponseWriter, *http.Request, http.Handler)) string {
+	t.Helper()
+	target, err := url.Parse(edge)
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := httputil.NewSingleHostReverseProxy(target)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { intercept(w, r, proxy) }))
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func TestLockCommand(t *testing.T) {
+	t.Parallel()
+	c := cluster.Start(t, cluster.Options{Queues: 1})
+	edge := c.URL(0)
+	etag := func(t *testing.T, name string) string {
+		t.Helper()
+		_, header, _, err := c.Send(0, http.MethodGet, "/data/sets/"+name, nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return header.Get("ETag")
+	}
+	const stubborn = `(trap '' TERM; echo started; exec sleep 600) & wait` // a child that ignores SIGTERM
+
+	t.Run("holders exclude each other and get growing numbers", func(t *testing.T) {
+		t.Parallel()
+		dir := t.TempDir()
+		var runs []*lockRun
+		for range 5 {
+			runs = append(runs, startLock(t, edge, "queue", "cd "+dir+" && mkdir held && echo $SLIMFAAS_LOCK_NUMBER >>log && sleep 0.1 && rmdir held"))
+		}
+		for _, r := range runs {
+			r.wait(0, "")
+		}
+		log, _ := os.ReadFile(filepath.Join(dir, "log"))
+		last := uint64(0)
+		for _, text := range strings.Fields(string(log)) {
+			number, _ := strconv.ParseUint(text, 10, 64)
+			if number <= last {
+				t.Errorf("the numbers were %q", log)
+			}
+			last = number
+		}
+		if last == 0 || etag(t, "queue") != "" {
+			t.Errorf("the last number is %d, or the lock was not released", last)
+		}
+	})
+
+	t.Run("renewal survives lost responses and a loser", func(t *testing.T) {
+		t.Parallel()
+		var writes atomic.Int32
+		lossy := proxyTo(t, edge, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			if r.Method == http.MethodPost && writes.Add(1)%3 == 1 {
+				next.ServeHTTP(httptest.NewRecorder(), r)
+				w.WriteHeader(http.StatusBadGateway)
+				return
+			}
+			next.ServeHTTP(w, r)
+		})
+		holder := startLock(t, lossy, "renewed --ttl 12s", "echo started; read line; exit 7")
+		holder.line()
+		if out := startLock(t, edge, "renewed --wait 0", "echo ran").wait(75, "is held by"); out != "" {
+			t.Errorf("the loser printed %q", out)
+		}
+		c.With(t).Eventually(time.Minute, "a renewal after a lost response", func() error {
+			if writes.Load() < 6 {
+				return io.ErrNoProgress
+			}
+			return nil
+		})
+		_ = holder.stdin.Close()
+		holder.wait(7, "exit status 7")
+		if etag(t, "renewed") != "" {
+			t.Error("the lock was not released")
+		}
+	})
+
+	t.Run("the command ends before an unrenewed lock expires", func(t *testing.T) {
+		t.Parallel()
+		var cut atomic.Bool
+		failing := proxyTo(t, edge, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			if cut.Load() {
+				w.WriteHeader(http.StatusServiceUnavailable)
+				return
+			}
+			next.ServeHTTP(w, r)
+		})
+		dir := t.TempDir()
+		holder := startLock(t, failing, "cut --ttl 10s", "cd "+dir+"; exec 9>file; flock 9; trap 'echo terminated' TERM; "+stubborn)
+		holder.line()
+		cut.Store(true)
+		startLock(t, edge, "cut", "flock -n "+dir+"/file true").wait(0, "waiting")
+		if out := holder.wait(1, "could not be renewed"); out != "terminated\n" {
+			t.Errorf("the command printed %q", out)
+		}
+	})
+
+	t.Run("a replaced lock stops the command and stays", func(t *testing.T) {
+		t.Parallel()
+		holder := startLock(t, edge, "replaced --ttl 9s", stubborn)
+		holder.line()
+		status, header, _, err := c.Send(0, http.MethodPost, "/data/sets/replaced", nil, []byte("other"))
+		if err != nil || status != http.StatusOK {
+			t.Fatal(status, err)
+		}
+		holder.wait(1, "replaced")
+		if etag(t, "replaced") != header.Get("ETag") {
+			t.Error("the other holder's lock was changed")
+		}
+	})
+
+	t.Run("signals reach the command", func(t *testing.T) {
+		t.Parallel()
+		holder := startLock(t, edge, "signalled", "echo started; exec sleep 600")
+		holder.line()
+		_ = holder.command.Process.Signal(syscall.SIGTERM)
+		holder.wait(128+int(syscall.SIGTERM), "")
+		if etag(t, "signalled") != "" {
+			t.Error("the lock was not released")
+		}
+		holder = startLock(t, edge, "signalled", "read line; "+stubborn)
+		c.With(t).Eventually(time.Minute, "the command and its watchdog run", func() error {
+			out, _ := exec.CommandContext(t.Context(), "pgrep", "-P", strconv.Itoa(holder.command.Process.Pid)).Output()
+			if len(strings.Fields(string(out))) < 2 {
+				return io.ErrNoProgress
+			}
+			return nil
+		})
+		_ = holder.stdin.Close()
+		holder.line()
+		_ = holder.command.Process.Kill()
+		holder.wait(-1, "")
+	})
+}

@@ -1,0 +1,85 @@
+//go:build unix
+
+package cli
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// processGroup is a command and the processes that it starts.
+type processGroup struct {
+	id       int
+	terminal *os.File // handed to the group; nil if there is none
+	watchdog *exec.Cmd
+	lifeline io.WriteCloser // the watchdog's stdin
+}
+
+// startGroup starts a command in a process group of its own. If this process is in the foreground of the terminal
+// on stdin, the group takes its place, so that it can read input and gets Ctrl-C.
+func startGroup(command *exec.Cmd) (*processGroup, error) {
+	g := &processGroup{}
+	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if in, ok := command.Stdin.(*os.File); ok && isForeground(in) {
+		g.terminal = in
+		command.SysProcAttr.Foreground, command.SysProcAttr.Ctty = true, int(in.Fd())
+		signal.Ignore(syscall.SIGTSTP) // inherited: the shell would not notice that the group is suspended
+	}
+	err := command.Start()
+	if g.terminal != nil {
+		signal.Ignore(syscall.SIGTTOU) // lets this process write, and take the terminal back
+	}
+	if err != nil {
+		g.close()
+		return nil, fmt.Errorf("starting the command: %w", err)
+	}
+	g.id = command.Process.Pid
+	g.startWatchdog()
+	return g, nil
+}
+
+func isForeground(terminal *os.File) bool {
+	id, err := unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPGRP)
+	return err == nil && id == syscall.Getpgrp()
+}
+
+// startWatchdog starts a shell that kills the group if this process dies, because nobody would renew the lock then.
+// Without a shell, as in the edge's image, there is no watchdog.
+func (g *processGroup) startWatchdog() {
+	watchdog := exec.Command("/bin/sh", "-c", `read -r line || kill -s KILL -- "-$0"`, strconv.Itoa(g.id)) //nolint:gosec,noctx // ended by close
+	watchdog.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	lifeline, err := watchdog.StdinPipe()
+	if err == nil && watchdog.Start() == nil {
+		g.watchdog, g.lifeline = watchdog, lifeline
+	}
+}
+
+func (g *processGroup) alive() bool { return syscall.Kill(-g.id, 0) == nil }
+func (g *processGroup) terminate()  { _ = syscall.Kill(-g.id, syscall.SIGTERM) }
+func (g *processGroup) kill()       { _ = syscall.Kill(-g.id, syscall.SIGKILL) }
+
+// close dismisses the watchdog and takes the terminal back.
+func (g *processGroup) close() {
+	if g.watchdog != nil {
+		_, _ = io.WriteString(g.lifeline, "\n")
+		_ = g.watchdog.Wait()
+	}
+	if g.terminal != nil {
+		_ = unix.IoctlSetPointerInt(int(g.terminal.Fd()), unix.TIOCSPGRP, syscall.Getpgrp())
+	}
+}
+
+// exitStatus returns the status that a shell would report.
+func exitStatus(state *os.ProcessState) int {
+	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		return 128 + int(status.Signal())
+	}
+	return state.ExitCode()
+}

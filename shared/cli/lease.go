@@ -1,0 +1,243 @@
+package cli
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/printable"
+)
+
+const (
+	leaseRetryInterval = 100 * time.Millisecond
+	// leaseWatchTime is how long one request waits for a change of the lock.
+	leaseWatchTime = 5 * time.Second
+	releaseTimeout = 3 * time.Second
+)
+
+var errLockLost = errors.New("the lock has expired, or was deleted or replaced")
+
+// lease is one holder's claim to a value in /data that serves as a lock. It is not safe for concurrent use.
+//
+// The value is a text that is unique to the holder. After a write with an unknown outcome, the lease reads the
+// value to find out whether the lock is its own. It never uses the ETag of a 412, which may be another holder's.
+type lease struct {
+	edge   *Edge
+	place  dataPlace
+	name   string
+	holder string
+	ttl    time.Duration
+
+	etag      string    // of the last version known to be ours; empty if there is none
+	renewedAt time.Time // when the last successful write was sent; zero if the lock is not held
+	unsure    bool      // a write had an unknown outcome
+}
+
+func newLease(e *Edge, place dataPlace, name string, ttl time.Duration) *lease {
+	host, _ := os.Hostname() // only for people
+	return &lease{edge: e, place: place, name: name, ttl: ttl, holder: fmt.Sprintf("%s pid %d %s", host, os.Getpid(), rand.Text())}
+}
+
+// renewAt, terminateAt and killAt divide the TTL. They count from when the write was sent, so they are never late.
+func (l *lease) renewAt() time.Time     { return l.renewedAt.Add(l.ttl / 3) }
+func (l *lease) terminateAt() time.Time { return l.renewedAt.Add(l.ttl / 3 * 2) }
+func (l *lease) killAt() time.Time      { return l.renewedAt.Add(l.ttl / 10 * 9) }
+
+// acquire waits for the lock, until giveUpAt unless that is zero. It reports to log whom it waits for.
+func (l *lease) acquire(ctx context.Context, giveUpAt time.Time, log io.Writer) error {
+	reachedEdge, lastHolder := false, ""
+	for {
+		err := l.write(ctx, l.ttl/3)
+		if err == nil {
+			return nil
+		}
+		reachedEdge = reachedEdge || statusOf(err) != 0
+		if !reachedEdge && !errors.Is(err, context.DeadlineExceeded) || !isTransient(err) && statusOf(err) != http.StatusPreconditionFailed {
+			return err
+		}
+		var holder, etag string
+		if statusOf(err) == http.StatusPreconditionFailed {
+			holder, etag, _ = l.read(ctx) // after an error, just try again
+			if holder == l.holder {
+				continue
+			}
+			err = exitError{fmt.Errorf("%s is held by %s", l.name, describeHolder(holder)), exitLockTaken}
+		}
+		watch := leaseWatchTime
+		if !giveUpAt.IsZero() {
+			watch = min(watch, time.Until(giveUpAt))
+		}
+		if watch <= 0 {
+			return err
+		}
+		if etag != "" && holder != lastHolder {
+			lastHolder = holder
+			fmt.Fprintf(log, "waiting: %v\n", err)
+		}
+		if !l.awaitChange(ctx, etag, watch) && !notify.Pause(ctx, leaseRetryInterval) {
+			return ctx.Err()
+		}
+	}
+}
+
+func describeHolder(value string) string {
+	const maxLength = 80
+	if value == "" {
+		return "another process"
+	}
+	if strings.Contains(value, " pid ") {
+		value = value[:strings.LastIndexByte(value, ' ')]
+	}
+	return printable.Escape(value[:min(len(value), maxLength)])
+}
+
+// awaitChange waits for at most d until the lock has another version than etag, and reports whether it could wait.
+func (l *lease) awaitChange(ctx context.Context, etag string, d time.Duration) bool {
+	if etag == "" {
+		return false
+	}
+	query := url.Values{"wait": {fmt.Sprintf("%dms", d.Milliseconds()+1)}}
+	_, _, err := l.request(ctx, d+askTimeout, http.MethodGet, query, http.Header{"If-None-Match": {etag}})
+	return err == nil || missing(err)
+}
+
+// keepAlive renews the lock until ctx ends, and then returns nil. It returns an error at terminateAt at the latest
+// if the lock cannot be renewed.
+func (l *lease) keepAlive(ctx context.Context) error {
+	for notify.Pause(ctx, time.Until(l.renewAt())) {
+		bounded, cancel := context.WithDeadline(ctx, l.terminateAt())
+		err := l.renew(bounded)
+		cancel()
+		if err != nil && ctx.Err() == nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *lease) renew(ctx context.Context) error {
+	for {
+		err := l.write(ctx, l.ttl/6)
+		if statusOf(err) == http.StatusPreconditionFailed {
+			var holder string
+			holder, _, err = l.read(ctx)
+			if missing(err) || err == nil && holder != l.holder {
+				l.renewedAt = time.Time{} // there is no time left for the command
+				return errLockLost
+			}
+			if err == nil {
+				continue
+			}
+		}
+		if err == nil {
+			return nil
+		}
+		if !notify.Pause(ctx, leaseRetryInterval) {
+			return fmt.Errorf("the lock could not be renewed in time: %w", err)
+		}
+	}
+}
+
+// release deletes the lock if it is ours.
+func (l *lease) release(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
+	defer cancel()
+	if l.unsure {
+		if _, _, err := l.read(ctx); err != nil && !missing(err) {
+			return err
+		}
+	}
+	for l.etag != "" {
+		_, _, err := l.request(ctx, releaseTimeout, http.MethodDelete, url.Values{}, http.Header{"If-Match": {l.etag}})
+		if statusOf(err) == http.StatusPreconditionFailed {
+			_, _, err = l.read(ctx) // a renewal may have arrived late
+		} else if err == nil {
+			return nil
+		}
+		if err != nil && !missing(err) && (!isTransient(err) || !notify.Pause(ctx, leaseRetryInterval)) {
+			return err
+		}
+	}
+	return nil
+}
+
+// write creates the lock, or renews our version of it.
+func (l *lease) write(ctx context.Context, timeout time.Duration) error {
+	condition := http.Header{"If-None-Match": {"*"}}
+	if l.etag != "" {
+		condition = http.Header{"If-Match": {l.etag}}
+	}
+	sent := time.Now()
+	_, etag, err := l.request(ctx, timeout, http.MethodPost, url.Values{"ttl": {strconv.FormatInt(l.ttl.Milliseconds(), 10)}}, condition)
+	if err == nil && etag == "" {
+		err = fmt.Errorf("the response of %s has no ETag", l.edge.url)
+	}
+	if err != nil {
+		l.unsure = l.unsure || isTransient(err)
+		return err
+	}
+	l.etag, l.renewedAt = etag, sent
+	return nil
+}
+
+// read returns the lock's value and ETag, and notes whether that version is ours.
+func (l *lease) read(ctx context.Context) (holder, etag string, err error) {
+	holder, etag, err = l.request(ctx, l.ttl/3, http.MethodGet, url.Values{}, nil)
+	switch {
+	case err == nil && holder == l.holder:
+		l.etag = etag
+	case err == nil, missing(err):
+		l.etag = ""
+	}
+	return holder, etag, err
+}
+
+func (l *lease) request(
+	ctx context.Context, timeout time.Duration, method string, query url.Values, header http.Header,
+) (value, etag string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var body io.Reader
+	if method == http.MethodPost {
+		body = strings.NewReader(l.holder)
+	}
+	response, err := l.edge.send(ctx, method, l.place.path(l.name, query), header, body)
+	if err != nil {
+		return "", "", err
+	}
+	defer response.Body.Close()
+	if err := refusal(response); err != nil {
+		return "", "", err
+	}
+	if response.StatusCode >= http.StatusMultipleChoices && response.StatusCode != http.StatusNotModified {
+		return "", "", &refused{status: response.StatusCode, says: "the answer is " + response.Status}
+	}
+	text, err := io.ReadAll(io.LimitReader(response.Body, 1<<10))
+	if err != nil {
+		return "", "", fmt.Errorf("reading the lock: %w", err)
+	}
+	return string(text), strings.TrimPrefix(response.Header.Get("ETag"), "W/"), nil // proxies that compress add W/
+}
+
+// statusOf returns the HTTP status of a refusal, or 0 for any other error.
+func statusOf(err error) int {
+	if r, ok := errors.AsType[*refused](err); ok {
+		return r.status
+	}
+	return 0
+}
+
+// isTransient reports whether a failed request may succeed later.
+func isTransient(err error) bool {
+	status := statusOf(err)
+	return status == 0 || status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
+}

@@ -1,0 +1,146 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/data"
+	"github.com/slimfaas/slimfaas/shared/program"
+)
+
+// Exit statuses of the lock command, beside those of the command that it runs.
+const (
+	exitLockTaken = 75  // EX_TEMPFAIL of sysexits.h
+	exitCannotRun = 127 // as in a shell
+)
+
+// exitError is an error with an exit status.
+type exitError struct {
+	error
+	status int
+}
+
+// ExitStatus implements program.Failure.
+func (e exitError) ExitStatus() int { return e.status }
+
+func (a asker) lock() *cobra.Command {
+	c := &cobra.Command{
+		Use: "lock NAME -- COMMAND [ARGUMENT...]", Short: "Run a command while holding a lock", GroupID: stored,
+		Long: `Wait for the lock NAME, run COMMAND, renew the lock while it runs, and release the lock afterwards.
+
+COMMAND gets the lock's number in SLIMFAAS_LOCK_NUMBER. Each holder has a higher number than the one before.
+If the lock cannot be renewed, COMMAND gets SIGTERM, and SIGKILL before the lock expires.
+
+The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 if the lock was lost.`,
+		Example: "  slimfaas lock migration -- ./migrate.sh\n  slimfaas lock nightly --wait 0 -- ./report.sh",
+		Args: func(c *cobra.Command, args []string) error {
+			switch {
+			case c.ArgsLenAtDash() != 1 || len(args) < 2:
+				return program.Misusef("name a lock, then -- and a command, as in `slimfaas lock migration -- ./migrate.sh`")
+			case !data.ValidID(args[0]):
+				return program.Misusef("%q is not a valid name: use 1 to %d letters, digits, dots, _ and -", args[0], data.MaxID)
+			}
+			return nil
+		},
+	}
+	var place dataPlace
+	c.Flags().StringVar(&place.namespace, "of", "", "the namespace of the functions whose private data is meant")
+	ttl := c.Flags().Duration("ttl", 30*time.Second, "how long the lock lasts without renewal")
+	wait := c.Flags().Duration("wait", 0, "give up if the lock is taken for this long; without: wait indefinitely")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if *ttl < time.Second || *wait < 0 {
+			return program.Misusef("--ttl must be at least 1s, and --wait must not be negative")
+		}
+		if _, err := exec.LookPath(args[1]); err != nil {
+			return exitError{err, exitCannotRun}
+		}
+		return a.with(c, func(ctx context.Context, e *Edge) error {
+			var giveUpAt time.Time
+			if c.Flags().Changed("wait") {
+				giveUpAt = time.Now().Add(*wait)
+			}
+			l := newLease(e, place, args[0], *ttl)
+			err := l.acquire(ctx, giveUpAt, c.ErrOrStderr())
+			if err == nil {
+				err = runLocked(ctx, c, l, args[1:])
+			}
+			if releaseErr := l.release(context.WithoutCancel(ctx)); releaseErr != nil && l.etag != "" {
+				fmt.Fprintf(c.ErrOrStderr(), "lock %s was not released, and expires within %s: %v\n", args[0], short(*ttl), releaseErr)
+			}
+			return err
+		})
+	}
+	return c
+}
+
+// runLocked runs a command and renews the lease until the command has ended. When ctx ends, the command is stopped
+// while the lease is still renewed.
+func runLocked(ctx context.Context, c *cobra.Command, l *lease, argv []string) error {
+	command := exec.Command(argv[0], argv[1:]...) //nolint:gosec,noctx // the user's own command, stopped below
+	command.Env = append(os.Environ(), "SLIMFAAS_LOCK_NUMBER="+strings.Trim(l.etag, `"`))
+	command.Stdin, command.Stdout, command.Stderr = c.InOrStdin(), c.OutOrStdout(), c.ErrOrStderr()
+	command.WaitDelay = time.Second
+	group, err := startGroup(command)
+	if err != nil {
+		return exitError{err, exitCannotRun}
+	}
+	defer group.close()
+	exited := make(chan struct{})
+	go func() {
+		defer close(exited)
+		_ = command.Wait() // the result is in ProcessState
+	}()
+
+	renewing, stopRenewing := context.WithCancel(context.WithoutCancel(ctx))
+	renewalEnded := make(chan struct{})
+	var lost error // valid after renewalEnded
+	go func() {
+		defer close(renewalEnded)
+		lost = l.keepAlive(renewing)
+	}()
+
+	stopping := true
+	select {
+	case <-exited:
+		stopping = false
+	case <-renewalEnded:
+	case <-ctx.Done():
+	}
+	if stopping {
+		group.terminate()
+		awaitGroup(group, l, renewalEnded)
+		group.kill()
+		<-exited
+	}
+	stopRenewing()
+	<-renewalEnded
+
+	status := exitStatus(command.ProcessState)
+	switch {
+	case lost != nil && (stopping || errors.Is(lost, errLockLost)):
+		return fmt.Errorf("lost the lock while %s ran: %w", argv[0], lost)
+	case status != 0:
+		return exitError{fmt.Errorf("%s ended with %v", argv[0], command.ProcessState), status}
+	}
+	return nil
+}
+
+// awaitGroup waits until the group is empty, for at most one TTL, and returns before an unrenewed lease expires.
+func awaitGroup(group *processGroup, l *lease, renewalEnded <-chan struct{}) {
+	const pollInterval = 10 * time.Millisecond
+	deadline := time.Now().Add(l.ttl)
+	for group.alive() && time.Now().Before(deadline) {
+		select {
+		case <-renewalEnded:
+			renewalEnded, deadline = nil, l.killAt()
+		case <-time.After(pollInterval):
+		}
+	}
+}
