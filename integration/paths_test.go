@@ -124,7 +124,7 @@ func forgedHeadersAreOurs(t *testing.T, address, outside string, rec records) {
 	forged := [][]string{
 		{"X-Forwarded-For: 127.0.0.1", "X-Forwarded-For: 10.0.0.1"}, {"x-forwarded-for: 127.0.0.1", "X-FORWARDED-HOST: vault"}, {"X-Forwarded-Proto: https", "X-Forwarded-Prefix: /vault"},
 		{"Forwarded: for=127.0.0.1;host=vault"}, {"Connection: X-Forwarded-For, X-Forwarded-Host, X-Forwarded-Proto, X-Forwarded-Prefix, Host, Content-Length"},
-		{"SlimFaas-Element-Id: x", "SLIMFAAS-LAST-TRY: true", "SlimFaas-Try-Number: 3"}, {"X-SlimFaas-Job: x", "x-slimfaas-anything: y"}, {"Connection: SlimFaas-Element-Id", "SlimFaas-Element-Id: x"},
+		{"SlimFaas-Element-Id: x", "SLIMFAAS-LAST-TRY: true", "SlimFaas-Try-Number: 3", "SlimFaas-Accepted-At: 1"}, {"X-SlimFaas-Job: x", "x-slimfaas-anything: y"}, {"Connection: SlimFaas-Element-Id", "SlimFaas-Element-Id: x"},
 	}
 	for i, headers := range forged {
 		mark := fmt.Sprintf("/forged/%d", i)
@@ -138,7 +138,7 @@ func forgedHeadersAreOurs(t *testing.T, address, outside string, rec records) {
 			}
 			want := map[string]string{
 				"X-Forwarded-For": outside, "X-Forwarded-Host": "x", "X-Forwarded-Proto": "http", "X-Forwarded-Prefix": "/function/doors",
-				"Forwarded": "", "Slimfaas-Element-Id": "", "Slimfaas-Last-Try": "", "Slimfaas-Try-Number": "", "X-Slimfaas-Job": "", "X-Slimfaas-Anything": "",
+				"Forwarded": "", "Slimfaas-Element-Id": "", "Slimfaas-Last-Try": "", "Slimfaas-Try-Number": "", "Slimfaas-Accepted-At": "", "X-Slimfaas-Job": "", "X-Slimfaas-Anything": "",
 			}
 			for name, value := range want {
 				if got := strings.Join(l.Header.Values(name), " and "); got != value {

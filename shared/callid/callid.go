@@ -2,8 +2,10 @@
 package callid
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/google/uuid"
 )
@@ -33,6 +35,11 @@ func Parse(s string) (ID, error) {
 		return ID{}, ErrInvalid
 	}
 	return ID(id), nil
+}
+
+// Time returns when the id was minted, to the millisecond.
+func (id ID) Time() time.Time {
+	return time.UnixMilli(int64(binary.BigEndian.Uint64(id[:8]) >> 16)) //nolint:gosec // 48 bits
 }
 
 func (id ID) String() string { return uuid.UUID(id).String() }

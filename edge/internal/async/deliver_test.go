@@ -80,6 +80,7 @@ func TestAnAttemptCarriesTheCallAndItsNumber(t *testing.T) {
 			}
 			g := grantOf(t, uint64(attempt), request)
 			g.TryNumber = attempt
+			copy(g.GetId(), []byte{0x01, 0x7f, 0x22, 0xe2, 0x79, 0xb0}) // the time of RFC 9562's example
 			s.grant(g)
 			got := receive(t, "the call", calls)
 			if got.method != method || got.uri != "/a%2Fb/?q=%20" || got.body != string(request.GetBody()) || got.header.Get("Accept") != "text/x" {
@@ -88,6 +89,9 @@ func TestAnAttemptCarriesTheCallAndItsNumber(t *testing.T) {
 			if h := got.header; h.Get("SlimFaas-Element-Id") != idOf(g) || h.Get("SlimFaas-Try-Number") != strconv.Itoa(int(attempt-1)) ||
 				h.Get("Slimfaas-Last-Try") != strconv.FormatBool(attempt == 3) || len(h["Slimfaas-Last-Try"]) != 1 {
 				t.Errorf("try %d of 3 carried %v", attempt, h)
+			}
+			if at := got.header.Get("SlimFaas-Accepted-At"); at != "1645557742000" {
+				t.Errorf("try %d was accepted at %q", attempt, at)
 			}
 			r := s.result()
 			if r.GetRetryAfterMs() != 3000 {

@@ -55,9 +55,10 @@ func (d *Deliverer) attempt(ctx context.Context, a *attempt, payload []byte, sha
 	}
 	number := max(g.GetTryNumber(), 1) - 1 // functions count from 0, the queue from 1
 	extra := http.Header{
-		message.HeaderElementID: {a.id.String()},
-		message.HeaderLastTry:   {strconv.FormatBool(g.GetMaxTries() > 0 && g.GetTryNumber() >= g.GetMaxTries())},
-		message.HeaderTryNumber: {strconv.FormatUint(uint64(number), 10)},
+		message.HeaderElementID:  {a.id.String()},
+		message.HeaderLastTry:    {strconv.FormatBool(g.GetMaxTries() > 0 && g.GetTryNumber() >= g.GetMaxTries())},
+		message.HeaderTryNumber:  {strconv.FormatUint(uint64(number), 10)},
+		message.HeaderAcceptedAt: {strconv.FormatInt(a.id.Time().UnixMilli(), 10)},
 	}
 	traced, span := d.opts.Tracer.Attempt(ctx, &request, g.GetFunction(), g.GetReplica(), a.id.String(), number)
 	maps.Copy(extra, traced)

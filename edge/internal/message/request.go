@@ -23,6 +23,8 @@ const (
 	HeaderElementID = "SlimFaas-Element-Id"
 	HeaderLastTry   = "Slimfaas-Last-Try"
 	HeaderTryNumber = "SlimFaas-Try-Number"
+	// HeaderAcceptedAt is the time at which the call was accepted, in Unix milliseconds.
+	HeaderAcceptedAt = "SlimFaas-Accepted-At"
 )
 
 // HeaderEvent names an event on its way to a worker, escaped as in a query.

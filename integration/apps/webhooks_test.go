@@ -1,0 +1,74 @@
+package apps
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"testing"
+	"time"
+)
+
+// signWebhook prints the headers of both senders for the body and the Unix time in its arguments.
+const signWebhook = `
+const [body, time] = process.argv.slice(1), timestamp = Number(time)
+console.log(JSON.stringify({
+  'Stripe-Signature': require('stripe').webhooks.generateTestHeaderString({payload: body, secret: 'whsec_example', timestamp}),
+  'Webhook-Id': 'msg_1', 'Webhook-Timestamp': time,
+  'Webhook-Signature': new (require('standardwebhooks').Webhook)('whsec_ZXhhbXBsZQ==').sign('msg_1', new Date(timestamp * 1000), body),
+}))`
+
+// TestLateWebhooksVerify signs with the real libraries. A signature that is almost five minutes old when it is accepted,
+// and older when it is delivered, stands for an outage.
+func TestLateWebhooksVerify(t *testing.T) {
+	need(t, "npm")
+	dir := example(t, "webhooks")
+	run(t, dir, "npm", "install", "--no-audit", "--no-fund")
+	a := start(t, dir, map[string]int{"webhooks": 60})
+	const body = `{"type":"café.paid"}`
+	calls := []struct {
+		name, body, delay string
+		age               time.Duration
+		status            int
+	}{
+		{"delivered late", body, "15s", 290 * time.Second, http.StatusNoContent},
+		{"accepted late", body, "0s", 310 * time.Second, http.StatusBadRequest},
+		{"changed body", `{"type":"other"}`, "0s", 0, http.StatusBadRequest},
+	}
+	want, names := map[string]int{}, map[string]string{}
+	for _, c := range calls {
+		signedAt := time.Now().Add(-c.age)
+		var signed map[string]string
+		if err := json.Unmarshal([]byte(run(t, dir, "node", "-e", signWebhook, body, strconv.FormatInt(signedAt.Unix(), 10))), &signed); err != nil {
+			t.Fatal(err)
+		}
+		header := http.Header{"Slimfaas-Delay": {c.delay}, "Slimfaas-Accepted-At": {strconv.FormatInt(signedAt.UnixMilli(), 10)}} // forged
+		for name, value := range signed {
+			header.Set(name, value)
+		}
+		for _, path := range []string{"/stripe", "/standard"} {
+			status, response, _, err := a.Send(0, http.MethodPost, "/async-function/webhooks"+path, header, []byte(c.body))
+			if err != nil || status != http.StatusAccepted {
+				t.Fatalf("%s, %s: status %d, %v", path, c.name, status, err)
+			}
+			id := response.Get("SlimFaas-Element-Id")
+			want[id], names[id] = c.status, path+", "+c.name
+		}
+	}
+	for id, status := range want {
+		var call struct{ LastStatus int }
+		a.Eventually(time.Minute, names[id]+" is delivered", func() error {
+			_, text, err := a.Get(0, "/async-calls/"+id)
+			if err != nil {
+				return err
+			}
+			if err := json.Unmarshal(text, &call); err != nil || call.LastStatus == 0 {
+				return fmt.Errorf("the call is %s", text)
+			}
+			return nil
+		})
+		if call.LastStatus != status {
+			t.Errorf("%s: status %d, want %d", names[id], call.LastStatus, status)
+		}
+	}
+}
