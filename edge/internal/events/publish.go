@@ -140,7 +140,7 @@ func (p *Publisher) Close() {
 
 // subscribers returns the functions that subscribe to the event and that this caller may reach, by name.
 func (p *Publisher) subscribers(event string, from access.Caller) []*replica.Function {
-	return slices.DeleteFunc(p.opts.Functions.All(), func(f *replica.Function) bool {
+	return slices.DeleteFunc(slices.Clone(p.opts.Functions.Subscribers(event)), func(f *replica.Function) bool {
 		subscription, ok := f.Spec().Subscription(event)
 		return !ok || !f.Hears(from.Addr) ||
 			subscription.Visibility != function.Public && !from.Internal && (from.Page || !f.Trusts(from.Addr))
@@ -150,10 +150,7 @@ func (p *Publisher) subscribers(event string, from access.Caller) []*replica.Fun
 // mayHaveCredentials says which subscribers get the publisher's Authorization and Cookie. Those in its own namespace
 // do, because they check them. All do if there is only one namespace, or if the publisher asks for it.
 func (p *Publisher) mayHaveCredentials(from access.Caller, everywhere bool) func(*replica.Function) bool {
-	all := p.opts.Functions.All()
-	if everywhere || !slices.ContainsFunc(all, func(f *replica.Function) bool {
-		return f.Record().GetNamespace() != all[0].Record().GetNamespace()
-	}) {
+	if everywhere || !p.opts.Functions.HasMultipleNamespaces() {
 		return func(*replica.Function) bool { return true }
 	}
 	return func(f *replica.Function) bool { return f.Neighbor(from.Addr) }
@@ -164,11 +161,12 @@ func (p *Publisher) mayHaveCredentials(from access.Caller, everywhere bool) func
 func (p *Publisher) deliver(ctx context.Context, event string, subscribers []*replica.Function, request *wire.StoredRequest, credentials func(*replica.Function) bool) []*wire.EventResult {
 	open := make(chan struct{}, max(1, p.opts.Concurrency))
 	lines := make([][]*wire.EventResult, len(subscribers)) // by subscriber; one goroutine writes each
+	public := isPublic(event, subscribers)
 	deliveries := func(i int, f *replica.Function) (all []*delivery) {
 		retry := retryFrom(f.Spec().Configuration.DefaultPublish)
-		for _, r := range f.Ready() {
+		for _, r := range f.EventTargets() {
 			d := newDelivery(p, f, f.Name(), r.Name, retry, open, request)
-			d.event, d.anonymous = event, !credentials(f)
+			d.event, d.anonymous, d.public = event, !credentials(f), public
 			lines[i], all = append(lines[i], d.result), append(all, d)
 		}
 		return all
@@ -181,6 +179,10 @@ func (p *Publisher) deliver(ctx context.Context, event string, subscribers []*re
 	}
 	var ready []*delivery
 	for i, f := range subscribers {
+		if f.OfWorkers() { // never shared: a share does not say whether the event is public
+			call(deliveries(i, f))
+			continue
+		}
 		if !f.Spec().EventsWake || len(f.Ready()) > 0 {
 			ready = append(ready, deliveries(i, f)...)
 			continue
@@ -202,6 +204,7 @@ func (p *Publisher) deliver(ctx context.Context, event string, subscribers []*re
 	call(mine)
 	calls.Wait()
 	results := slices.Concat([]*wire.EventResult{}, slices.Concat(lines...)) // so that the report is never null
+	results = slices.DeleteFunc(results, p.isWithheld)
 	p.tell(event, results)
 	return results
 }

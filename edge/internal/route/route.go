@@ -154,7 +154,7 @@ var patterns = []pattern{
 	ofData(Sets, "sets", 0, "GET", "POST"), ofData(Set, "sets", 1, "GET", "POST", "DELETE"),
 	ofData(Counter, "sets", 2, "POST"),
 	ofData(Hashsets, "hashsets", 0, "GET", "POST"), ofData(Hashset, "hashsets", 1, "GET", "DELETE"),
-	ofData(Files, "files", 0, "GET", "POST"), ofData(File, "files", 1, "GET", "DELETE"),
+	ofData(Files, "files", 0, "GET", "POST"), ofData(File, "files", 1, "GET", "HEAD", "PUT", "DELETE"),
 	{family: NotBuilt, literal: "data", second: "dead-letters", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "data", second: "streams", methods: anyMethod, any: true, tail: true},
 	{family: NotBuilt, literal: "publish-stream", methods: anyMethod, any: true, tail: true},
@@ -224,6 +224,16 @@ func (f Family) Endpoint() string { return byFamily[f].endpoint }
 
 // OfFunction says that Name is a function to call, so its path rules decide who may.
 func (f Family) OfFunction() bool { return byFamily[f].function }
+
+// NamesFunction reports whether the family's routes concern only the function in Route.Name, where
+// they have a name.
+func (f Family) NamesFunction() bool {
+	switch f {
+	case WakeFunction, StatusFunction, Explain, Logs, Scale, Restart, DeadLetters, Activity, History, Savings:
+		return true
+	}
+	return f.OfFunction()
+}
 
 // Parse reads a request target: origin form or absolute form, as it stood in the request line. A target that fits nothing
 // gives Unknown.

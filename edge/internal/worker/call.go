@@ -22,7 +22,6 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
-	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
 // Why a call gets no answer, or no whole one.
@@ -60,12 +59,14 @@ type call struct {
 	id      string
 	method  string
 	opening protocol.Opening
+	// withheld is set for a private event to an external worker.
+	withheld bool
 
 	deadline time.Time
 	sending  sync.Mutex  // held by Send, which Close interrupts
 	sent     atomic.Bool // the worker has been sent the call, or its beginning
 	whole    atomic.Bool // and the end of the request
-	body     spool       // of the answer
+	body     *spool      // of the answer
 
 	mu       sync.Mutex
 	decided  chan struct{} // closed when response or failure is set
@@ -76,7 +77,7 @@ type call struct {
 func (c *conn) newCall() *call {
 	x := &call{
 		conn: c, placed: make(chan bool, 1), decided: make(chan struct{}),
-		body: spool{disk: &c.hub.disk, more: notify.New(), room: notify.New()},
+		body: c.hub.spools.newSpool(),
 	}
 	x.life, x.end = context.WithCancel(context.Background())
 	return x
@@ -105,6 +106,10 @@ func (x *call) describe(h *upstream.Head) protocol.Request {
 		try, _ := strconv.Atoi(marks.Get(message.HeaderTryNumber))
 		x.kind, x.opening = async, r.Async(x.id, try, marks.Get(message.HeaderLastTry) == "true")
 	} else if name, _ := url.QueryUnescape(marks.Get(message.HeaderEvent)); name != "" {
+		if x.conn.isExternal() {
+			x.withheld = marks.Get(message.HeaderEventPublic) != "true"
+			removeCredentials(r)
+		}
 		x.kind, x.opening = event, r.Event(newID(), name)
 	} else {
 		x.id = uuid.NewString()
@@ -120,6 +125,10 @@ func (x *call) Send(h upstream.Head) (sent bool, err error) {
 		return false, errClosed
 	}
 	request := x.describe(&h)
+	if x.withheld {
+		x.answer(message.StatusEventWithheld)
+		return true, nil
+	}
 	if x.kind != synchronous && (h.Length < 0 || x.opening.Size(h.Length) > x.conn.maxMessage) {
 		x.answer(http.StatusRequestEntityTooLarge) // the client would close the connection
 		return true, nil
@@ -192,13 +201,17 @@ func (x *call) start(request protocol.Request, body []byte, inline bool) {
 func (x *call) deliver(body []byte, reserved int64) {
 	x.sent.Store(true)
 	x.whole.Store(true)
+	if x.kind == event && x.offerToBacklog(body) {
+		x.conn.hub.bodies.Release(reserved)
+		return
+	}
 	x.conn.out.send(outgoing{
 		kind: websocket.TextMessage, head: x.opening, body: body, encoded: true, wanted: x.life,
 		written: func(err error) {
 			if x.conn.hub.bodies.Release(reserved); err != nil {
 				x.fail(errGone)
 			} else if x.kind == event {
-				x.answer(http.StatusNoContent) // a worker answers no event
+				x.answer(message.StatusEventSent)
 			}
 		},
 	})
@@ -349,7 +362,7 @@ func (x *call) finish(cancel bool) {
 		return
 	}
 	x.fail(errClosed)
-	x.body.drop()
+	x.body.drop(errClosed)
 	x.sending.Lock()
 	defer x.sending.Unlock()
 	x.conn.abandon(x, cancel)
