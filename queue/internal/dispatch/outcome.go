@@ -24,6 +24,7 @@ const (
 	minPause = time.Second
 
 	statusAccepted      = 202
+	statusNotModified   = 304
 	statusCallbackOK    = 200
 	statusCallbackError = 500
 )
@@ -101,7 +102,7 @@ func (a policy) answered(nowMs int64, e ending) command.Finish {
 		return command.Finish{Outcome: command.OutcomeSucceeded, Status: e.status}
 	case asked.Retries(status):
 		return a.again(nowMs, e.status, fmt.Sprintf("status %d", e.status))
-	case status >= 200 && status < 300:
+	case status >= 200 && status < 300, status == statusNotModified:
 		return command.Finish{Outcome: command.OutcomeSucceeded, Status: e.status}
 	case status < 400:
 		text := cmp.Or(e.text, function.Undone("DefaultAsync", status, "")) // edges of an older release do not say why

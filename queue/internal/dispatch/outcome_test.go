@@ -41,7 +41,8 @@ func TestHowAnAttemptEnds(t *testing.T) {
 	}{
 		"200":                           {spec: two, attempts: 1, ending: answered(200), outcome: command.OutcomeSucceeded, status: 200},
 		"204 on the last try":           {spec: two, attempts: 3, ending: answered(204), outcome: command.OutcomeSucceeded, status: 204},
-		"304 is no work done":           {spec: two, attempts: 1, ending: answered(304), outcome: command.OutcomeDead, status: 304, text: function.Undone("DefaultAsync", 304, "")},
+		"304 is a success":              {spec: two, attempts: 1, ending: answered(304), outcome: command.OutcomeSucceeded, status: 304},
+		"303 is no work done":           {spec: two, attempts: 1, ending: answered(303), outcome: command.OutcomeDead, status: 303, text: function.Undone("DefaultAsync", 303, "")},
 		"a redirect says where to":      {spec: two, attempts: 1, ending: ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 307, text: "to /login"}, outcome: command.OutcomeDead, status: 307, text: "to /login"},
 		"101":                           {spec: two, attempts: 1, ending: answered(101), outcome: command.OutcomeDead, status: 101, text: function.Undone("DefaultAsync", 101, "")},
 		"named as done":                 {spec: forms, attempts: 1, ending: answered(303), outcome: command.OutcomeSucceeded, status: 303},
