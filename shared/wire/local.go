@@ -49,6 +49,8 @@ type LocalWorkload struct {
 	StoppedByUser bool `json:"stoppedByUser,omitempty"`
 	// Finished: it ended by itself and is to rest. It counts as ready for what depends on it, and is not started again.
 	Finished bool `json:"finished,omitempty"`
+	// Restarting is set while a restart keeps the function at zero replicas.
+	Restarting bool `json:"restarting,omitempty"`
 	// Problems are why it cannot run as a function at all, Warnings what is odd about it; each says what to write instead.
 	Problems []string `json:"problems,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`

@@ -46,7 +46,7 @@ func (l *life) see(now *wire.LocalWorkload, at time.Time) (all []string) {
 	switch {
 	case awake && !l.awake:
 		all = append(all, "is awake")
-	case now.Wanted == 0 && l.wanted > 0:
+	case now.Wanted == 0 && l.wanted > 0 && !now.Restarting:
 		all = append(all, "sleeps, and wakes with its next call")
 	}
 	l.wanted, l.awake, l.troubles = now.Wanted, awake, troubles

@@ -43,3 +43,11 @@ func TestWhatIsToldOfAFunction(t *testing.T) {
 		}
 	}
 }
+
+func TestRestartIsNotReportedAsSleep(t *testing.T) {
+	t.Parallel()
+	l := &life{wanted: 1}
+	if got := l.see(&wire.LocalWorkload{Restarting: true}, time.Now()); len(got) > 0 {
+		t.Errorf("a restart is reported as %q", got)
+	}
+}

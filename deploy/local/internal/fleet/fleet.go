@@ -46,6 +46,8 @@ type Fleet struct {
 }
 
 type workload struct {
+	restarting bool // the last scale request was part of a restart
+
 	f        manifest.Function
 	wanted   int
 	revision uint64 // as last published; the status needs the revision after the ledger has forgotten the function
@@ -146,6 +148,7 @@ func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	change, err := f.ledger.AdmitScale(s)
 	if change {
 		f.o.Log.Info("a function is scaled", "fn", s.Function, "from", w.wanted, "to", s.Replicas, "epoch", s.Epoch)
+		w.restarting = s.End
 		f.setWanted(w, s.Replicas, s.Victims)
 	}
 	return f.ledger.Scaled(s.Function), err
@@ -285,6 +288,7 @@ func (f *Fleet) workload(w *workload) wire.LocalWorkload {
 	out := wire.LocalWorkload{
 		Name: w.f.Name, Namespace: f.o.Namespace, Annotations: w.f.Annotations,
 		Wanted: w.wanted, Revision: w.revision, Fixed: w.f.DebugURL != "", Replicas: []wire.LocalReplica{},
+		Restarting: w.restarting && w.wanted == 0,
 	}
 	for _, r := range w.sorted() {
 		if r.shown {
