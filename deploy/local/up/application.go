@@ -50,7 +50,7 @@ type found struct{ command, because string }
 
 func (o *options) application(folder string, args []string) (*application, error) {
 	if o.name != "" && !manifest.FunctionName(o.name) {
-		return nil, program.Misusef("%q cannot be the name of a function: take 3 to 63 of a-z, 0-9, _ and -", o.name)
+		return nil, program.Misusef("%q cannot be the name of a function: use %s", o.name, manifest.FunctionNameRule)
 	}
 	_, err := os.Stat(filepath.Join(folder, command.DefaultFile))
 	if len(args) > 0 && len(o.files) > 0 {

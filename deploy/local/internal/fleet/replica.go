@@ -23,10 +23,10 @@ import (
 
 var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
-// lastOutput is how many of the last bytes of a process are kept. The last line is part of the reason when the process ends by itself.
+// lastOutput is how many of the last bytes of a process are kept. The error line among them is part of the reason when the process ends by itself.
 const (
-	lastOutput    = 4 << 10
-	longestReason = 200
+	lastOutput    = 16 << 10
+	longestReason = 300
 )
 
 // run is the life of one replica until it is told to stop: start, look after, wait, start again.
@@ -137,7 +137,7 @@ func (f *Fleet) live(w *workload, r *replica) end {
 		}
 	}
 	reason := p.Ended()
-	if said := printable.LastLine(string(printed), longestReason); said != "" {
+	if said := printable.ErrorLine(string(printed), longestReason); said != "" {
 		reason += fmt.Sprintf(" after %q", said)
 	}
 	return end{reason: reason, ready: l.h.was}

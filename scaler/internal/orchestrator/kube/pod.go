@@ -239,7 +239,7 @@ func stuck(pod *corev1.Pod) string {
 			text := fmt.Sprintf("container %s: %s", one.Name, waiting.Reason)
 			if ended := one.LastTerminationState.Terminated; ended != nil {
 				text += fmt.Sprintf(" (it ended with exit code %d", ended.ExitCode)
-				if said := printable.LastLine(ended.Message, maxDetail/2); said != "" {
+				if said := printable.ErrorLine(ended.Message, maxDetail/2); said != "" {
 					text += " after " + strconv.Quote(said)
 				}
 				text += ")"
