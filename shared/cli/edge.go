@@ -113,9 +113,10 @@ type refused struct {
 
 func (r *refused) Error() string { return r.says }
 
+// missing reports whether err is a 404 that does not explain itself.
 func missing(err error) bool {
 	var r *refused
-	return errors.As(err, &r) && r.status == http.StatusNotFound
+	return errors.As(err, &r) && r.status == http.StatusNotFound && r.kind != "urn:slimfaas:not-a-function"
 }
 
 // refusal reads why an edge, or a function behind it, refuses. Nil: it does not.

@@ -85,6 +85,10 @@ func (a *API) explain(o Operator, w http.ResponseWriter, r *http.Request, name s
 	switch {
 	case err == nil && answer.GetFound():
 		rawJSON(w, answer.GetJson())
+	case err == nil && answer.GetProblem() != "":
+		Refuse(w, gate.Refusal{
+			Status: http.StatusNotFound, Type: "not-a-function", Title: "Not a function", Detail: answer.GetProblem() + ".",
+		})
 	case err == nil:
 		Refuse(w, gate.NotFound())
 	default:

@@ -24,3 +24,19 @@ func TestScaleRefusesToLowerProtectedFunction(t *testing.T) {
 		t.Errorf("scaling up: %d %s", w.Code, w.Body)
 	}
 }
+
+func TestExplainSaysWhyAWorkloadIsNoFunction(t *testing.T) {
+	t.Parallel()
+	b := setupOperator(t)
+	b.explains = func(string) (*wire.ExplainResponse, error) {
+		return &wire.ExplainResponse{Problem: "Rollout shop/web cannot be scaled"}, nil
+	}
+	w := do(b.api.Internal(), loopback, "GET", "/explain/web")
+	if w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "Rollout shop/web") {
+		t.Errorf("%d %s", w.Code, w.Body)
+	}
+	w = do(b.api.Public(), outsider, "GET", "/explain/web")
+	if w.Code != http.StatusNotFound || strings.Contains(w.Body.String(), "Rollout") {
+		t.Errorf("an external caller: %d %s", w.Code, w.Body)
+	}
+}

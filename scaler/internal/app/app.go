@@ -239,6 +239,9 @@ func (a *App) elect(ctx context.Context) error {
 		defer stop()
 		jobs.Go(func() { a.jobs.Lead(looking, a.leader.Epoch) })
 		jobs.Go(func() { a.triggers.Run(looking) })
+		if maintainer, ok := a.Orchestrator.(orchestrator.Maintainer); ok {
+			jobs.Go(func() { maintainer.Maintain(looking) })
+		}
 		jobs.Go(func() {
 			meter, _ := a.Orchestrator.(orchestrator.Meter)
 			outbox := stats.NewOutbox(a.queue.HandIn, a.bus, a.Log)

@@ -187,6 +187,9 @@ func (a *App) answer(ctx context.Context, q question) {
 		if errors.Is(err, controller.ErrNotLeading) {
 			return // another answers
 		}
+		if diagnoser, ok := a.Orchestrator.(orchestrator.Diagnoser); ok && !response.Found {
+			response.Problem = diagnoser.WhyNoFunction(name)
+		}
 	}
 	if response.Found && answer != nil {
 		if response.Json, err = json.Marshal(answer); err != nil {

@@ -25,6 +25,18 @@ type Orchestrator interface {
 	Wake(ctx context.Context, function string, ifRevision Revision, replicasAtStart int) (Scaled, error)
 }
 
+// Maintainer is an Orchestrator with background work that only the leading scaler may do.
+type Maintainer interface {
+	// Maintain does that work until ctx ends.
+	Maintain(ctx context.Context)
+}
+
+// Diagnoser is an Orchestrator that may know why something that was meant to be a function is none.
+type Diagnoser interface {
+	// WhyNoFunction returns the reason for people, or "" if none is known.
+	WhyNoFunction(name string) string
+}
+
 // Sink receives what Watch sees, from one goroutine at a time. None of its methods may block.
 type Sink interface {
 	// Reset states everything there is: what is not listed does not exist.

@@ -1,5 +1,5 @@
 // Package kube is the orchestrator driver for Kubernetes. It watches Deployments, StatefulSets, their pods and their
-// autoscalers, and changes nothing but the scale subresource (ADR 23). Where it may, it also runs jobs.
+// autoscalers, and changes nothing of them but the scale subresource (ADR 23). Where it may, it also records Events and runs jobs.
 package kube
 
 import (
@@ -13,12 +13,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
 const (
@@ -61,6 +63,7 @@ type Driver struct {
 	client     *client
 	lease      *client
 	work       *client // of jobs
+	events     *client
 	configured job.Configurations
 	log        *slog.Logger
 	lists      atomic.Uint64
@@ -74,6 +77,11 @@ type Driver struct {
 	grantedEvery time.Duration        // or grantedEvery, which tests shorten
 	refused      map[string]time.Time // namespaces that were seen, and since when that is refused; zero: it is not. The watch's own.
 	marks        map[string]time.Time // pods that were marked to go first, by namespace/name
+	sleeping     sleepRecords
+	reported     map[ref]reportedProblems // nil: this scaler does not lead
+
+	sleepChanged  notify.Signal // a sleep record may need saving, or its workload restoring
+	pendingEvents chan *corev1.Event
 
 	runMu sync.Mutex
 	runs  *runSession // what is watched of jobs; nil: none has the whole state
@@ -93,14 +101,17 @@ func New(options Options) (*Driver, error) {
 		return nil, err
 	}
 	d := &Driver{
-		own:          own,
-		log:          log,
-		configured:   options.Jobs,
-		grantedEvery: grantedEvery,
-		published:    map[ref]bool{},
-		hinted:       map[string]bool{},
-		refused:      map[string]time.Time{},
-		marks:        map[string]time.Time{},
+		own:           own,
+		log:           log,
+		configured:    options.Jobs,
+		grantedEvery:  grantedEvery,
+		published:     map[ref]bool{},
+		hinted:        map[string]bool{},
+		refused:       map[string]time.Time{},
+		marks:         map[string]time.Time{},
+		sleeping:      sleepRecords{},
+		sleepChanged:  notify.New(),
+		pendingEvents: make(chan *corev1.Event, maxPendingEvents),
 	}
 	if d.namespaces, err = namespaces(options.Namespaces, own); err != nil {
 		return nil, err
@@ -109,6 +120,10 @@ func New(options Options) (*Driver, error) {
 		return nil, err
 	}
 	if d.work, err = newClient(config, jobQPS, jobBurst, 0); err != nil {
+		return nil, err
+	}
+	d.events, err = newClient(config, eventQPS, eventQPS, requestTimeout)
+	if err != nil {
 		return nil, err
 	}
 	if d.lease, err = newClient(config, leaseQPS, leaseBurst, leaseTimeout); err != nil {

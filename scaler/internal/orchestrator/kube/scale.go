@@ -2,6 +2,7 @@ package kube
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -22,7 +23,7 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orche
 	if d.stale(request.Epoch) {
 		return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", request.Function, orchestrator.ErrStaleEpoch)
 	}
-	return d.set(ctx, request.Function, request.IfRevision, request.Victims, func(orchestrator.Workload, *object) int { return request.Replicas })
+	return d.set(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(orchestrator.Workload, *object) int { return request.Replicas })
 }
 
 // stale says whether a leader of a higher epoch has spoken through this driver.
@@ -37,7 +38,7 @@ func (d *Driver) stale(epoch uint64) bool {
 // Wake implements orchestrator.Orchestrator. Where an autoscaler would raise the function to its minimum twelve seconds later, it is
 // started with that many.
 func (d *Driver) Wake(ctx context.Context, function string, ifRevision orchestrator.Revision, replicasAtStart int) (orchestrator.Scaled, error) {
-	return d.set(ctx, function, ifRevision, nil, func(w orchestrator.Workload, o *object) int {
+	return d.set(ctx, function, ifRevision, nil, "it was called, or is needed by a schedule, a dependent or ReplicasMin", func(w orchestrator.Workload, o *object) int {
 		if o.replicas > 0 {
 			return o.replicas
 		}
@@ -59,8 +60,8 @@ func (d *Driver) known(function string) (w orchestrator.Workload, o *object, err
 	return w, o, nil
 }
 
-// set brings a function to a number of replicas, if its revision is what was expected.
-func (d *Driver) set(ctx context.Context, function string, ifRevision orchestrator.Revision, victims []string, target func(orchestrator.Workload, *object) int) (orchestrator.Scaled, error) {
+// set brings a function to a number of replicas, if its revision is what was expected. reason is for the Event.
+func (d *Driver) set(ctx context.Context, function string, ifRevision orchestrator.Revision, victims []string, reason string, target func(orchestrator.Workload, *object) int) (orchestrator.Scaled, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	for range maxTries {
@@ -84,12 +85,18 @@ func (d *Driver) set(ctx context.Context, function string, ifRevision orchestrat
 		resource, err := d.patch(ctx, o, replicas)
 		switch {
 		case err == nil:
-			after := *o
-			after.replicas, after.resource, after.generation = replicas, resource, o.generation+1
-			d.learn(&after)
+			after := d.learnScale(o, replicas, resource)
+			if replicas == 0 {
+				d.noteSleep(o)
+			}
+			d.recordScaleEvent(o, replicas, reason)
 			return after.scaled(), nil
 		case !apierrors.IsConflict(err):
-			return o.scaled(), fmt.Errorf("scale %s to %d: %w", function, replicas, d.classify(err, o))
+			err = d.classify(err, o)
+			if replicas == 0 && errors.Is(err, orchestrator.ErrUnreachable) {
+				d.noteSleep(o) // the request may have been carried out
+			}
+			return o.scaled(), fmt.Errorf("scale %s to %d: %w", function, replicas, err)
 		}
 		// Its status has changed, or its specification: look at the object itself and decide again.
 		current, err := d.read(ctx, o.ref)
@@ -134,6 +141,20 @@ func (d *Driver) read(ctx context.Context, r ref) (*object, error) {
 		return nil, err
 	}
 	return ofDeployment(&one), nil
+}
+
+// learnScale updates the view after a successful patch of o, and returns the changed object.
+func (d *Driver) learnScale(o *object, replicas int, resource string) *object {
+	after := *o
+	after.replicas, after.resource, after.generation = replicas, resource, o.generation+1
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.view.put(&after)
+	d.view.claimReplicaChange(o.ref, after.generation)
+	if d.session != nil {
+		d.session.tell([]ref{o.ref})
+	}
+	return &after
 }
 
 // learn takes over what a request has shown, before the watch does, and tells it.

@@ -6,6 +6,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // The informers keep what is read here and nothing else: 6,000 whole pods alone would need more memory than this program may take.
@@ -14,6 +16,8 @@ func trimDeployment(object any) (any, error) {
 	if d, is := object.(*appsv1.Deployment); is {
 		d.Spec = appsv1.DeploymentSpec{Replicas: d.Spec.Replicas, ProgressDeadlineSeconds: d.Spec.ProgressDeadlineSeconds, Template: trimTemplate(&d.Spec.Template)}
 		d.Status = appsv1.DeploymentStatus{Conditions: failures(d.Status.Conditions)}
+		trimWorkloadMeta(&d.ObjectMeta, d.Spec.Template.Annotations)
+		return d, nil
 	}
 	return trimMeta(object)
 }
@@ -35,6 +39,8 @@ func trimStatefulSet(object any) (any, error) {
 			PersistentVolumeClaimRetentionPolicy: s.Spec.PersistentVolumeClaimRetentionPolicy,
 		}
 		s.Status = appsv1.StatefulSetStatus{}
+		trimWorkloadMeta(&s.ObjectMeta, s.Spec.Template.Annotations)
+		return s, nil
 	}
 	return trimMeta(object)
 }
@@ -86,6 +92,8 @@ func trimPod(object any) (any, error) {
 	}
 	if hash := p.Labels[hashLabel]; hash != "" {
 		p.Labels = map[string]string{hashLabel: hash}
+	} else if hash := p.Labels[rolloutHashLabel]; hash != "" {
+		p.Labels = map[string]string{rolloutHashLabel: hash}
 	} else {
 		p.Labels = nil
 	}
@@ -128,6 +136,9 @@ func statuses(all []corev1.ContainerStatus) []corev1.ContainerStatus {
 	return kept
 }
 
+// functionPodAnnotations is shared by all pods that are annotated as a function. It is never changed.
+var functionPodAnnotations = map[string]string{function.AnnotationFunction: "true"}
+
 func trimMeta(object any) (any, error) {
 	meta, is := object.(metav1.Object)
 	if !is {
@@ -136,13 +147,14 @@ func trimMeta(object any) (any, error) {
 	meta.SetManagedFields(nil)
 	switch object.(type) {
 	case *corev1.Pod:
-		meta.SetAnnotations(nil)
+		var kept map[string]string
+		if function.IsFunction(meta.GetAnnotations()) {
+			kept = functionPodAnnotations
+		}
+		meta.SetAnnotations(kept)
 	case *corev1.Service:
 		meta.SetLabels(nil)
 		meta.SetAnnotations(nil)
-	case *appsv1.Deployment, *appsv1.StatefulSet:
-		meta.SetLabels(nil)
-		meta.SetAnnotations(annotationsOf(meta.GetAnnotations(), nil))
 	}
 	if meta.GetName() == "" {
 		return nil, fmt.Errorf("an object without a name: %T", object)

@@ -42,6 +42,7 @@ type object struct {
 	ordered      bool // a StatefulSet that starts one pod after the other
 	// deletesVolumes is true for a StatefulSet whose claims Kubernetes deletes when it is scaled down.
 	deletesVolumes bool
+	ownership      replicasOwnership
 	image          string
 	labels         map[string]string // of its pods
 	room           room              // that one of its pods requests
@@ -98,6 +99,8 @@ type view struct {
 	unserviced  map[string]bool         // namespaces whose Services may not be read; an empty one: all
 	unmarked    map[string]bool         // likewise those where the scaler may not say which pods go first
 	own         map[string]room         // of our own pods that run, by name
+	changes     map[ref][]replicaChange // the last changes of each function's replicas, oldest first
+	unscalable  map[string]ref          // owners that cannot be scaled, by namespace/name of their annotated pods
 	odd         func(r ref, why string) // is told what is no function by mistake; nil: nobody is
 }
 
@@ -106,7 +109,7 @@ func newView(namespace string) *view {
 		namespace: namespace, objects: map[ref]*object{}, lives: map[string]*life{}, members: map[ref]map[string]*life{},
 		autoscalers: map[string]*autoscaler{}, targets: map[ref]*autoscaler{}, upstream: map[string]string{},
 		services: map[string][]*service{}, selectors: map[string][]*service{}, unserviced: map[string]bool{}, unmarked: map[string]bool{}, refusals: map[ref]string{},
-		own: map[string]room{},
+		own: map[string]room{}, changes: map[ref][]replicaChange{}, unscalable: map[string]ref{},
 	}
 }
 
@@ -163,6 +166,7 @@ func ofDeployment(d *appsv1.Deployment) *object {
 		replicas: replicasOf(d.Spec.Replicas), annotations: annotationsOf(d.Annotations, d.Spec.Template.Annotations),
 		created: d.CreationTimestamp.Time, refusal: refusalOf(d), room: roomOf(&d.Spec.Template.Spec),
 		labels: d.Spec.Template.Labels, containers: namesOf(d.Spec.Template.Spec.Containers),
+		ownership: readReplicasOwnership(&d.ObjectMeta),
 	}
 	if deadline := d.Spec.ProgressDeadlineSeconds; deadline != nil {
 		o.startsWithin = time.Duration(*deadline) * time.Second
@@ -184,6 +188,7 @@ func ofStatefulSet(s *appsv1.StatefulSet) *object {
 		created: s.CreationTimestamp.Time, room: roomOf(&s.Spec.Template.Spec),
 		ordered: s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
 		labels:  s.Spec.Template.Labels, containers: namesOf(s.Spec.Template.Spec.Containers),
+		ownership: readReplicasOwnership(&s.ObjectMeta),
 	}
 	if policy := s.Spec.PersistentVolumeClaimRetentionPolicy; policy != nil {
 		o.deletesVolumes = policy.WhenScaled == appsv1.DeletePersistentVolumeClaimRetentionPolicyType
@@ -225,6 +230,7 @@ func (v *view) put(o *object) (changed []ref) {
 		if old.generation > o.generation {
 			return nil
 		}
+		v.noteReplicaChange(old, o)
 		if o.before = old.before; !slices.Equal(old.containers, o.containers) {
 			o.before = old.containers
 		}
@@ -241,6 +247,7 @@ func (v *view) put(o *object) (changed []ref) {
 func (v *view) remove(r ref) (changed []ref) {
 	delete(v.objects, r)
 	delete(v.refusals, r)
+	delete(v.changes, r)
 	if r.kind == statefulSet && v.upstream[r.namespace] == r.name {
 		delete(v.upstream, r.namespace)
 		return append(v.in(r.namespace), r)
@@ -261,10 +268,8 @@ func (v *view) putPod(pod *corev1.Pod) []ref {
 	key := pod.Namespace + "/" + pod.Name
 	of, owned := owner(pod)
 	old := v.lives[key]
+	defer v.noteUnscalable(pod)
 	if !owned {
-		if old == nil {
-			return nil
-		}
 		return v.removePod(pod.Namespace, pod.Name)
 	}
 	one := &life{pod: pod, owner: of}
@@ -288,6 +293,7 @@ func (v *view) putPod(pod *corev1.Pod) []ref {
 
 func (v *view) removePod(namespace, name string) []ref {
 	key := namespace + "/" + name
+	delete(v.unscalable, key)
 	old := v.lives[key]
 	if old == nil {
 		return nil
@@ -438,6 +444,9 @@ func (v *view) workload(r ref) (w orchestrator.Workload, ok bool) {
 	if r.kind == deployment && o.annotations["SlimFaas/Scale"] != "" && v.mayNotMark(r.namespace) {
 		w.Notes = append(w.Notes, "Kubernetes chooses which of its pods go when it shrinks, and may choose one with calls; "+
 			"let the scaler mark them: component deletion-cost")
+	}
+	if !w.Fixed {
+		w.Notes = append(w.Notes, v.warnings(o, hints.services)...)
 	}
 	if o.ordered {
 		inOrder(w.Replicas, o.name)

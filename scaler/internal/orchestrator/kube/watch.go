@@ -41,6 +41,9 @@ var errGranted = errors.New("a permission that was missing has been given")
 // Watch implements orchestrator.Orchestrator. A watch that breaks is begun again with a listing of everything: what was missed is
 // never guessed. The API server's own end of a watch after some minutes is no break.
 func (d *Driver) Watch(ctx context.Context, sink orchestrator.Sink) error {
+	var sender sync.WaitGroup
+	defer sender.Wait()
+	sender.Go(func() { d.sendEvents(ctx) })
 	for {
 		began := time.Now()
 		err := d.watchOnce(ctx, sink)
@@ -149,6 +152,8 @@ func (s *session) begin() {
 	clear(s.published)
 	for r := range s.view.objects {
 		s.published[r] = true
+		s.trackSleep(r)
+		s.reportProblems(r)
 		if s.view.lacks(r) {
 			s.finding[r] = true
 			s.find(r)
@@ -423,6 +428,8 @@ func (s *session) change(apply func() []ref) {
 // tell states workloads. The caller holds mu.
 func (s *session) tell(changed []ref) {
 	for _, r := range changed {
+		s.trackSleep(r)
+		s.reportProblems(r)
 		if !s.finding[r] && s.view.lacks(r) {
 			s.finding[r] = true
 			s.find(r)

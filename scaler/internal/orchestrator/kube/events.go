@@ -1,0 +1,123 @@
+package kube
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// Events are written here and not by client-go's recorder, which would link in 44 more packages (ADR 23).
+
+// Reasons of the Events that the scaler records on workloads.
+const (
+	reasonSleep              = "Sleep"
+	reasonWake               = "Wake"
+	reasonRestored           = "Restored"
+	reasonNotRestored        = "NotRestored"
+	reasonInvalidAnnotations = "InvalidAnnotations"
+	reasonFailedStart        = "FailedStart"
+)
+
+const (
+	// Each workload gets eventBurst Events of one reason at once, and then one per eventInterval.
+	eventBurst    = 5
+	eventInterval = time.Minute
+	// eventQPS limits the Events of all workloads together.
+	eventQPS = 10
+	// maxPendingEvents bounds the Events that wait to be sent. Further ones are dropped.
+	maxPendingEvents = 1000
+	// maxEventMessage is in bytes.
+	maxEventMessage = 1024
+)
+
+type eventKey struct{ uid, reason string }
+
+// eventLimiter is a token bucket for each workload and reason. It holds the time at which each bucket is full again.
+type eventLimiter map[eventKey]time.Time
+
+// allow reports whether an Event may be recorded now, and takes a token if so.
+func (l eventLimiter) allow(key eventKey, now time.Time) bool {
+	full := l[key]
+	if full.Before(now) {
+		full = now
+	}
+	if full.Sub(now) > (eventBurst-1)*eventInterval {
+		return false
+	}
+	l[key] = full.Add(eventInterval)
+	return true
+}
+
+// prune forgets the buckets that are full.
+func (l eventLimiter) prune(now time.Time) {
+	maps.DeleteFunc(l, func(_ eventKey, full time.Time) bool { return full.Before(now) })
+}
+
+// recordEvent queues an Event on a workload. It never blocks.
+func (d *Driver) recordEvent(o *object, eventType, reason, message string) {
+	now := metav1.Now()
+	event := &corev1.Event{
+		ObjectMeta: metav1.ObjectMeta{Namespace: o.namespace, Name: fmt.Sprintf("%.200s.%x", o.name, now.UnixNano())},
+		InvolvedObject: corev1.ObjectReference{
+			APIVersion: "apps/v1", Kind: o.kind, Namespace: o.namespace, Name: o.name, UID: types.UID(o.uid),
+		},
+		Type: eventType, Reason: reason, Message: strings.ToValidUTF8(message[:min(len(message), maxEventMessage)], ""),
+		Source: corev1.EventSource{Component: userAgent}, ReportingController: userAgent,
+		FirstTimestamp: now, LastTimestamp: now, Count: 1,
+	}
+	select {
+	case d.pendingEvents <- event:
+	default:
+		d.log.Debug("event dropped: too many are pending", "workload", o.key(), "reason", reason)
+	}
+}
+
+// recordScaleEvent records that the scaler has put a workload to sleep or woken it. Other changes of the replicas are
+// left to the Events of Kubernetes' own controllers.
+func (d *Driver) recordScaleEvent(before *object, replicas int, why string) {
+	if why != "" {
+		why = ": " + why
+	}
+	switch {
+	case replicas == 0:
+		d.recordEvent(before, corev1.EventTypeNormal, reasonSleep, fmt.Sprintf("Scaled from %d to 0%s", before.replicas, why))
+	case before.replicas == 0:
+		d.recordEvent(before, corev1.EventTypeNormal, reasonWake, fmt.Sprintf("Scaled from 0 to %d%s", replicas, why))
+	}
+}
+
+// sendEvents sends queued Events until ctx ends. An Event that cannot be sent is logged instead.
+func (d *Driver) sendEvents(ctx context.Context) {
+	limiter, pruned := eventLimiter{}, time.Now()
+	for {
+		var event *corev1.Event
+		select {
+		case <-ctx.Done():
+			return
+		case event = <-d.pendingEvents:
+		}
+		now := time.Now()
+		if now.Sub(pruned) > eventBurst*eventInterval {
+			limiter.prune(now)
+			pruned = now
+		}
+		if limiter.allow(eventKey{string(event.InvolvedObject.UID), event.Reason}, now) {
+			d.sendEvent(ctx, event)
+		}
+	}
+}
+
+func (d *Driver) sendEvent(ctx context.Context, event *corev1.Event) {
+	err := d.events.core.Post().Namespace(event.Namespace).Resource("events").Body(event).Do(ctx).Error()
+	if err == nil || ctx.Err() != nil {
+		return
+	}
+	d.log.Info("event not recorded", "namespace", event.Namespace, "workload", event.InvolvedObject.Name,
+		"reason", event.Reason, "message", event.Message, "err", err)
+}

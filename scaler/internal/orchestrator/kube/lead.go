@@ -1,0 +1,111 @@
+package kube
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+const (
+	// repeatWarningsInterval is shorter than the hour for which Kubernetes keeps an Event.
+	repeatWarningsInterval = 30 * time.Minute
+	// maintenanceGap is the least time between two passes, so that many sleeps share one write.
+	maintenanceGap = 500 * time.Millisecond
+	// maintenanceRetry is the time until a failed pass is repeated.
+	maintenanceRetry = 5 * time.Second
+)
+
+var _ orchestrator.Maintainer = (*Driver)(nil)
+
+// Maintain implements orchestrator.Maintainer. It restores sleeping workloads that stop being functions, keeps the
+// sleep records in their ConfigMap, and records warning Events.
+func (d *Driver) Maintain(ctx context.Context) {
+	d.setLeading(true)
+	defer d.setLeading(false)
+	repeat := time.NewTicker(repeatWarningsInterval)
+	defer repeat.Stop()
+	var stored sleepRecords // nil: not loaded yet
+	var logged string
+	for ctx.Err() == nil {
+		var err error
+		stored, err = d.syncSleepRecords(ctx, stored)
+		var retry <-chan time.Time
+		switch {
+		case err == nil:
+			logged = ""
+		case forbidden(err) || apierrors.IsNotFound(err):
+			retry = time.After(d.grantedEvery)
+		default:
+			retry = time.After(maintenanceRetry)
+		}
+		if err != nil && err.Error() != logged && ctx.Err() == nil {
+			logged = err.Error()
+			d.log.Warn("a sleeping workload that stops being a function may stay at 0 replicas", "err", err,
+				"hint", "check that the scaler's Roles and the ConfigMap "+sleepingConfigMap+" are those of this release")
+		}
+		notify.Pause(ctx, maintenanceGap)
+		select {
+		case <-ctx.Done():
+		case <-d.sleepChanged:
+		case <-retry:
+		case <-repeat.C:
+			d.repeatWarnings()
+		}
+	}
+	if stored != nil {
+		_, err := d.saveSleepRecords(context.WithoutCancel(ctx), stored)
+		if err != nil {
+			d.log.Warn("sleep records not saved for the next leader", "err", err)
+		}
+	}
+}
+
+// syncSleepRecords makes one pass. Workloads are restored from memory even if the ConfigMap cannot be used.
+func (d *Driver) syncSleepRecords(ctx context.Context, stored sleepRecords) (sleepRecords, error) {
+	var storeErr error
+	if stored == nil {
+		stored, storeErr = d.loadSleepRecords(ctx)
+	}
+	restoreErr := d.restoreWorkloads(ctx)
+	if storeErr == nil {
+		stored, storeErr = d.saveSleepRecords(ctx, stored)
+	}
+	return stored, errors.Join(restoreErr, storeErr)
+}
+
+// setLeading switches the warning Events on or off.
+func (d *Driver) setLeading(leading bool) {
+	d.mu.Lock()
+	d.reported = nil
+	if leading {
+		d.reported = map[ref]reportedProblems{}
+		if d.view != nil {
+			clear(d.view.changes) // a standby cannot tell the leader's sleeps from a user's
+		}
+	}
+	d.mu.Unlock()
+	if leading {
+		d.repeatWarnings()
+	}
+}
+
+// repeatWarnings records the Events of all current problems again, and lets outdated notes expire.
+func (d *Driver) repeatWarnings() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.session == nil {
+		return
+	}
+	clear(d.reported)
+	for r := range d.view.objects {
+		d.reportProblems(r)
+	}
+	for r := range d.view.changes {
+		d.session.tell([]ref{r})
+	}
+}

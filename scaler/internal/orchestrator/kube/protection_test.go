@@ -1,0 +1,214 @@
+package kube
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+// offlineDriver returns a driver with a view and no client, so any request to an API server panics.
+func offlineDriver() *Driver {
+	d := &Driver{
+		log: slog.New(slog.DiscardHandler), view: newView("ns"), published: map[ref]bool{}, sleeping: sleepRecords{},
+		sleepChanged: notify.New(), pendingEvents: make(chan *corev1.Event, maxPendingEvents),
+	}
+	d.session = &session{Driver: d, sink: &seen{wanted: map[string]orchestrator.Scaled{}}, finding: map[ref]bool{}, find: func(ref) {}}
+	return d
+}
+
+func takeEventReasons(d *Driver) string {
+	var reasons []string
+	for len(d.pendingEvents) > 0 {
+		reasons = append(reasons, (<-d.pendingEvents).Reason)
+	}
+	return strings.Join(reasons, " ")
+}
+
+func TestStatefulSetThatDeletesVolumesIsNotScaledDown(t *testing.T) {
+	t.Parallel()
+	for allow, protected := range map[string]bool{"": true, "false": true, "perhaps": true, "true": false} {
+		set := &appsv1.StatefulSet{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "db", Annotations: map[string]string{
+				"SlimFaas/Function": "true", "SlimFaas/AllowVolumeDeletion": allow,
+			}},
+			Spec: appsv1.StatefulSetSpec{
+				Replicas:                             new(int32(3)),
+				PersistentVolumeClaimRetentionPolicy: &appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy{WhenScaled: "Delete"},
+			},
+		}
+		if _, err := trimStatefulSet(set); err != nil {
+			t.Fatal(err)
+		}
+		d := offlineDriver()
+		d.learn(ofStatefulSet(set))
+		if w, _, _ := d.known("db"); (w.NoScaleDown != "") != protected {
+			t.Fatalf("AllowVolumeDeletion %q: NoScaleDown = %q", allow, w.NoScaleDown)
+		}
+		for replicas := 0; protected && replicas < 3; replicas++ {
+			_, err := d.Scale(t.Context(), orchestrator.Request{Function: "db", Replicas: replicas})
+			if !errors.Is(err, orchestrator.ErrRefused) || errors.Is(err, orchestrator.ErrUnreachable) {
+				t.Errorf("scaling to %d: %v", replicas, err)
+			}
+		}
+	}
+}
+
+func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
+	t.Parallel()
+	awake := func(generation int64, replicas int32) *object {
+		return deploymentOf("web", generation, replicas, map[string]string{"SlimFaas/ReplicasAtStart": "3"})
+	}
+	plain := func(generation int64, replicas int32) *object {
+		o := deploymentOf("web", generation, replicas, nil)
+		o.annotations = nil
+		return o
+	}
+	recreated := plain(2, 0)
+	recreated.uid = "another"
+	for name, c := range map[string]struct {
+		seen   []*object // after the sleep, which is generation 2
+		want   int
+		events string
+	}{
+		"still a function":        {[]*object{awake(2, 0), awake(3, 0)}, 0, ""},
+		"annotations removed":     {[]*object{awake(2, 0), plain(3, 0)}, 3, ""},
+		"no new generation":       {[]*object{plain(2, 0)}, 3, ""},
+		"after several rollouts":  {[]*object{awake(3, 0), awake(4, 0), plain(5, 0)}, 3, ""},
+		"false with another size": {[]*object{deploymentOf("web", 3, 0, map[string]string{"SlimFaas/Function": "false", "SlimFaas/ReplicasAtStart": "2"})}, 2, ""},
+		"scaled up by its user":   {[]*object{plain(3, 5)}, 0, ""},
+		"scaled to 0 by its user": {[]*object{awake(3, 1), awake(4, 0), plain(5, 0)}, 0, ""},
+		"changed unseen":          {[]*object{plain(4, 0)}, 0, reasonNotRestored},
+		"recreated":               {[]*object{recreated}, 0, ""},
+	} {
+		d := offlineDriver()
+		d.learn(awake(1, 3))
+		d.noteSleep(awake(1, 3))
+		for _, o := range c.seen {
+			d.learn(o)
+		}
+		got := 0
+		for _, replicas := range d.findAbandoned() {
+			got = replicas
+		}
+		if events := takeEventReasons(d); got != c.want || events != c.events {
+			t.Errorf("%s: restored to %d with events %q, want %d and %q", name, got, events, c.want, c.events)
+		}
+	}
+}
+
+func TestEventLimiterAllowsBurstAndThenOnePerInterval(t *testing.T) {
+	t.Parallel()
+	limiter, start, allowed := eventLimiter{}, time.Unix(1000, 0), 0
+	for elapsed := time.Duration(0); elapsed <= 10*eventInterval; elapsed += time.Second {
+		if limiter.allow(eventKey{"a", reasonSleep}, start.Add(elapsed)) {
+			allowed++
+		}
+	}
+	if allowed != eventBurst+10 {
+		t.Errorf("%d events allowed, want %d", allowed, eventBurst+10)
+	}
+	if !limiter.allow(eventKey{"a", reasonFailedStart}, start) || !limiter.allow(eventKey{"b", reasonSleep}, start) {
+		t.Error("another reason or workload was limited")
+	}
+	limiter.prune(start.Add(time.Hour))
+	if len(limiter) != 0 {
+		t.Errorf("%d buckets are kept", len(limiter))
+	}
+}
+
+func TestLeaderRecordsEachProblemOnce(t *testing.T) {
+	t.Parallel()
+	d := offlineDriver()
+	expect := func(when, want string) {
+		t.Helper()
+		if got := takeEventReasons(d); got != want {
+			t.Errorf("%s: events %q, want %q", when, got, want)
+		}
+	}
+	invalid := map[string]string{"SlimFaas/ReplicasMin": "many"}
+	d.learn(deploymentOf("web", 1, 1, invalid))
+	expect("as a standby", "")
+	d.setLeading(true)
+	expect("as the new leader", reasonInvalidAnnotations)
+	d.learn(deploymentOf("web", 2, 1, invalid))
+	expect("with the same annotations", "")
+	d.learn(deploymentOf("web", 3, 1, nil))
+	expect("with valid annotations", "")
+	for _, reason := range []string{"ContainerCreating", "ImagePullBackOff", "ImagePullBackOff"} {
+		pod := at()
+		pod.Status = corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{
+			{Name: "app", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}},
+		}}
+		d.session.tell(d.view.putPod(pod))
+	}
+	expect("without its image", reasonFailedStart)
+}
+
+func TestResetsAreWarnedAbout(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		manager  string
+		replicas int32
+		rounds   int
+		warned   bool
+	}{
+		"an operator":        {"redis-operator", 2, minResets, true},
+		"only twice":         {"redis-operator", 2, minResets - 1, false},
+		"woken by a standby": {userAgent, 2, 20, false},
+	} {
+		d := offlineDriver()
+		d.learn(deploymentOf("web", 0, c.replicas, nil))
+		for round := range int64(c.rounds) {
+			_, before, _ := d.known("web")
+			d.learn(deploymentOf("web", 2*round+1, 0, nil)) // the watch is faster than the response
+			d.learnScale(before, 0, "")
+			reset := deploymentOf("web", 2*round+2, c.replicas, nil)
+			reset.ownership.manager = c.manager
+			d.learn(reset)
+		}
+		w, o, _ := d.known("web")
+		if strings.Contains(fmt.Sprint(w.Notes), c.manager+`") keeps resetting its replicas to 2`) != c.warned {
+			t.Errorf("%s: notes %q", name, w.Notes)
+		}
+		if late := resetWarning(d.view.changes[o.ref], time.Now().Add(resetWindow)); late != "" {
+			t.Errorf("%s: an hour later: %s", name, late)
+		}
+	}
+}
+
+func TestAnnotatedPodsOfUnscalableOwnersAreExplained(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ apiVersion, kind, owner, label, want string }{
+		{"apps/v1", "ReplicaSet", "web-5d9f", rolloutHashLabel, "Rollout ns/web "},
+		{"apps/v1", "DaemonSet", "web", "", "DaemonSet ns/web "},
+		{"apps.kruise.io/v1beta1", "StatefulSet", "web", "", "apps.kruise.io"},
+		{"apps/v1", "ReplicaSet", "web-5d9f", hashLabel, ""},
+	} {
+		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+			Namespace: "ns", Name: "web-0", Labels: map[string]string{c.label: "5d9f"}, Annotations: map[string]string{"SlimFaas/Function": "true"},
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: c.apiVersion, Kind: c.kind, Name: c.owner, Controller: new(true)}},
+		}}
+		if _, err := trimPod(pod); err != nil {
+			t.Fatal(err)
+		}
+		d := offlineDriver()
+		d.view.putPod(pod)
+		if why := d.WhyNoFunction("web.ns"); !strings.Contains(why, c.want) || (why == "") != (c.want == "") {
+			t.Errorf("%s: %q, want %q", c.kind, why, c.want)
+		}
+		d.view.removePod("ns", "web-0")
+		if why := d.WhyNoFunction("web"); why != "" {
+			t.Errorf("%s without pods: %q", c.kind, why)
+		}
+	}
+}

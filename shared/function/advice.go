@@ -1,0 +1,40 @@
+package function
+
+import (
+	"path"
+	"slices"
+	"strings"
+)
+
+// The warnings below are shared by `slimfaas explain`, which sees running workloads, and `slimfaas validate`, which
+// sees their files.
+
+// ReplicasWarning is for a function whose Kubernetes manifest sets spec.replicas.
+const ReplicasWarning = "its manifest sets spec.replicas, so applying it overrides SlimFaas and may wake or stop the " +
+	"function; remove the field and use " + AnnotationReplicasAtStart
+
+// ServiceWarning is for a function whose pods are selected by the named Kubernetes Service.
+func ServiceWarning(service string) string {
+	return "Service " + service + " selects its pods: calls to that Service bypass the edge, so they neither wake the " +
+		"function nor keep it awake; call it through SlimFaas, or name it in the " + AnnotationDependsOn + " of its callers"
+}
+
+// UnscalableWarning is for annotated pods whose owner, such as "Rollout shop", is of a kind that cannot be scaled.
+func UnscalableWarning(owner string) string {
+	return owner + " is annotated with " + AnnotationFunction + " but is no function: SlimFaas can scale only " +
+		"Deployments and StatefulSets of apps/v1"
+}
+
+// DependentServiceWarning is for a function on which the named Compose service depends, which is no function itself.
+func DependentServiceWarning(service string) string {
+	return "service " + service + " depends on it but is no function, so its connections neither wake the function nor " +
+		"keep it awake; make " + service + " a function, or set " + AnnotationReplicasMin + `: "1" here`
+}
+
+// IsSlimFaasImage reports whether an image is that of SlimFaas itself. Its containers may depend on functions.
+func IsSlimFaasImage(image string) bool {
+	image, _, _ = strings.Cut(image, "@")
+	folder, name := path.Split(image)
+	name, _, _ = strings.Cut(name, ":")
+	return name == "slimfaas" || path.Base(folder) == "slimfaas" && slices.Contains([]string{"edge", "queue", "scaler", "allinone"}, name)
+}
