@@ -25,12 +25,20 @@ FILE - is the standard input. The command ends with 0 if everything can be used,
 		GroupID: cli.System, Args: cli.Words(1, math.MaxInt, "name the files to check"),
 		RunE: func(c *cobra.Command, files []string) error {
 			broken := false
-			for _, file := range files {
-				wrong, err := validateFile(c, environ, file)
+			reports := make([]*check.Report, len(files))
+			for i, file := range files {
+				report, err := validateFile(c, environ, file)
 				if err != nil {
 					return err
 				}
-				broken = broken || wrong
+				reports[i], broken = report, broken || report.Broken()
+			}
+			for i, report := range reports {
+				for _, other := range reports {
+					if other != report {
+						printFindings(c, files[i], report.SelectedBy(other))
+					}
+				}
 			}
 			if broken {
 				return program.Misusef("something is wrong in these files")
@@ -40,19 +48,26 @@ FILE - is the standard input. The command ends with 0 if everything can be used,
 	}
 }
 
-func validateFile(c *cobra.Command, environ []string, file string) (broken bool, err error) {
+func printFindings(c *cobra.Command, file string, findings []check.Finding) {
+	for _, finding := range findings {
+		fmt.Fprintln(c.OutOrStdout(), printable.String(file+":"+finding.String()))
+	}
+}
+
+// validateFile checks one file and prints the result. The report of a local manifest is empty.
+func validateFile(c *cobra.Command, environ []string, file string) (*check.Report, error) {
 	in := c.InOrStdin()
 	if file != "-" {
 		opened, err := os.Open(file)
 		if err != nil {
-			return false, program.Misusef("%w", err)
+			return nil, program.Misusef("%w", err)
 		}
 		defer opened.Close()
 		in = opened
 	}
 	content, err := io.ReadAll(io.LimitReader(in, 64<<20))
 	if err != nil {
-		return false, fmt.Errorf("reading %s: %w", file, err)
+		return nil, fmt.Errorf("reading %s: %w", file, err)
 	}
 	report, err := check.Read(content)
 	if errors.Is(err, check.ErrLocal) {
@@ -61,16 +76,14 @@ func validateFile(c *cobra.Command, environ []string, file string) (broken bool,
 		local.SetOut(c.OutOrStdout())
 		local.SetErr(c.ErrOrStderr())
 		local.SilenceErrors, local.SilenceUsage = true, true
-		return false, local.ExecuteContext(c.Context())
+		return &check.Report{}, local.ExecuteContext(c.Context())
 	}
 	if err != nil {
-		return false, program.Misusef("%s: %w", file, err)
+		return nil, program.Misusef("%s: %w", file, err)
 	}
-	for _, finding := range report.Findings {
-		fmt.Fprintln(c.OutOrStdout(), printable.String(file+":"+finding.String()))
-	}
+	printFindings(c, file, report.Findings)
 	if !report.Broken() {
 		fmt.Fprintf(c.OutOrStdout(), "ok: %s, %s with %d functions and %d jobs\n", file, report.Kind, report.Functions, report.Jobs)
 	}
-	return report.Broken(), nil
+	return report, nil
 }

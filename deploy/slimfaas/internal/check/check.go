@@ -42,6 +42,8 @@ type Report struct {
 
 	functions map[string]bool // names of those that say so
 	without   []Finding       // annotations that do not. Those of a Deployment may stand beside those of its pods
+	workloads []workload
+	services  []service
 }
 
 // Broken says whether something is wrong, and not only odd.
@@ -65,6 +67,7 @@ func Read(content []byte) (*Report, error) {
 					r.Findings = append(r.Findings, finding)
 				}
 			}
+			r.Findings = append(r.Findings, r.SelectedBy(r)...)
 			if !some {
 				r.Findings = append(r.Findings, Finding{Line: 1, Name: "the file", Text: "it is empty"})
 			}
@@ -84,10 +87,13 @@ func Read(content []byte) (*Report, error) {
 			r.Kind = "values of the chart"
 			r.values(root)
 		default:
-			if member(root, "services") != nil {
-				r.Kind = "a compose file"
-			}
 			r.look(root, "")
+			if services := member(root, "services"); services != nil {
+				r.Kind = "a compose file"
+				r.checkDependents(services)
+			} else {
+				r.checkObject(root)
+			}
 		}
 	}
 }

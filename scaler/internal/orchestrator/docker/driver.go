@@ -54,19 +54,20 @@ type Driver struct {
 	slots    chan struct{} // requests under way that change something
 	checks   chan struct{} // health checks that run
 
-	mu        sync.Mutex // guards what follows; never held while waiting
-	root      context.Context
-	synced    bool // everything was looked at once
-	away      bool // the engine does not answer: nothing is asked of it
-	stopping  bool
-	stops     stops
-	workloads map[key]*workload
-	by        map[string]*workload // by container
-	names     map[string]*workload // the one that counts of each name
-	looks     map[string]*look
-	causes    map[string]plan.Cause // who ended containers, as remembered from the last run
-	saved     map[string]plan.Cause
-	lives     map[string]time.Time // of servers, by container: the beginning of the life that was saved last
+	mu         sync.Mutex // guards what follows; never held while waiting
+	root       context.Context
+	synced     bool // everything was looked at once
+	away       bool // the engine does not answer: nothing is asked of it
+	stopping   bool
+	stops      stops
+	workloads  map[key]*workload
+	by         map[string]*workload // by container
+	names      map[string]*workload // the one that counts of each name
+	looks      map[string]*look
+	dependents map[string]dependent  // by container
+	causes     map[string]plan.Cause // who ended containers, as remembered from the last run
+	saved      map[string]plan.Cause
+	lives      map[string]time.Time // of servers, by container: the beginning of the life that was saved last
 }
 
 // key of a workload: two projects may use one name.
@@ -94,9 +95,10 @@ func New(o Options) (*Driver, error) {
 	d := &Driver{
 		o: o, engine: engine, ledger: ledger.NewFunctions(o.Log, lastRevision), first: make(chan struct{}),
 		slots: make(chan struct{}, atOnce), checks: make(chan struct{}, checksAtOnce),
-		away:      true,
-		stops:     stops{},
-		workloads: map[key]*workload{}, by: map[string]*workload{}, names: map[string]*workload{}, looks: map[string]*look{},
+		away:       true,
+		stops:      stops{},
+		dependents: map[string]dependent{},
+		workloads:  map[key]*workload{}, by: map[string]*workload{}, names: map[string]*workload{}, looks: map[string]*look{},
 	}
 	d.runs = newRuns(o, engine, func() (string, []string) {
 		d.mu.Lock()

@@ -59,6 +59,7 @@ func (d *Driver) publish(w *workload) {
 	before, now := d.ledger.Workload(w.name), w.state()
 	d.dependencies(w, now.Annotations)
 	now.Warnings = append(now.Warnings, d.rivals(w)...)
+	now.Warnings = append(now.Warnings, d.dependentWarnings(w)...)
 	if !d.ledger.Publish(now) {
 		return
 	}

@@ -131,6 +131,7 @@ func (d *Driver) take(ctx context.Context, e events.Message) {
 	id, at := e.Actor.ID, time.Unix(0, e.TimeNano)
 	d.mu.Lock()
 	d.stops.take(&e)
+	d.trackDependent(&e)
 	if e.Type == events.NetworkEventType {
 		id = e.Actor.Attributes["container"]
 		// Each start connects a container. Only a remedy is news.
@@ -303,6 +304,7 @@ func (d *Driver) whole(ctx context.Context, first bool) error {
 	if err != nil {
 		return err
 	}
+	d.listDependents(ctx)
 	d.mu.Lock()
 	ids := d.unsure(list, first)
 	d.mu.Unlock()
