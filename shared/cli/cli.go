@@ -28,7 +28,7 @@ func New(name, short string, connect Connect) *cobra.Command {
 	a := asker{connect: connect}
 	root.AddCommand(
 		a.list(), a.top(), a.explain(), a.wake(), a.sleep(), a.scale(), a.restart(), a.call(), a.publish(),
-		a.calls(), a.deadLetters(), a.run(), a.jobs(), a.data(), a.lock(), a.history(), a.savings(),
+		a.calls(), a.deadLetters(), a.run(), a.jobs(), a.workers(), a.data(), a.lock(), a.history(), a.savings(),
 		a.logs(), a.cluster(),
 	)
 	for _, c := range root.Commands() {

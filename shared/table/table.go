@@ -23,7 +23,7 @@ const shards = 256
 // Entry is one function, decoded once. It never changes: a new version is a new Entry.
 type Entry struct {
 	Record *wire.FunctionRecord
-	// Spec is never nil; it is the default one where the record has none or one that cannot be read (Err).
+	// Spec is nil only in a table from NewOpaque; it is the default one where the record has none or one that cannot be read (Err).
 	Spec *function.Specification
 	// Err says why the specification could not be read; the function is then broken, and the others are not.
 	Err error
@@ -32,6 +32,7 @@ type Entry struct {
 // Table is safe for concurrent use. Make it with New.
 type Table struct {
 	seed   maphash.Seed
+	opaque bool // specifications are not decoded
 	shards [shards]atomic.Pointer[map[string]*Entry]
 
 	synced     chan struct{} // closed by MarkSynced
@@ -56,6 +57,14 @@ type state struct {
 // New returns an empty table that has not been synced.
 func New() *Table {
 	return &Table{seed: maphash.MakeSeed(), synced: make(chan struct{}), deletedAt: map[string]time.Time{}}
+}
+
+// NewOpaque returns an empty table that saves memory by not decoding specifications, for a source that only serves its
+// records. Its entries have no Spec.
+func NewOpaque() *Table {
+	t := New()
+	t.opaque = true
+	return t
 }
 
 func (t *Table) shard(name string) *atomic.Pointer[map[string]*Entry] {
@@ -166,7 +175,10 @@ func (t *Table) apply(r *wire.FunctionRecord) bool {
 	} else {
 		delete(t.deletedAt, r.Name)
 	}
-	e := newEntry(r)
+	e := &Entry{Record: r}
+	if !t.opaque {
+		e = newEntry(r)
+	}
 	t.write(r.Name, e)
 	t.past.add(t.state)
 	t.pending = append(t.pending, e)

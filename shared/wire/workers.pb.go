@@ -31,6 +31,7 @@ const (
 	WorkerVerdict_WORKER_VERDICT_WORKLOAD      WorkerVerdict = 2 // a workload has the name
 	WorkerVerdict_WORKER_VERDICT_CONFIGURATION WorkerVerdict = 3 // the other workers have another configuration
 	WorkerVerdict_WORKER_VERDICT_NAMESPACE     WorkerVerdict = 4 // the name belongs to another namespace
+	WorkerVerdict_WORKER_VERDICT_STORED_CALLS  WorkerVerdict = 5 // calls or dead letters of an absent workload are stored under the name
 )
 
 // Enum value maps for WorkerVerdict.
@@ -41,6 +42,7 @@ var (
 		2: "WORKER_VERDICT_WORKLOAD",
 		3: "WORKER_VERDICT_CONFIGURATION",
 		4: "WORKER_VERDICT_NAMESPACE",
+		5: "WORKER_VERDICT_STORED_CALLS",
 	}
 	WorkerVerdict_value = map[string]int32{
 		"WORKER_VERDICT_UNSPECIFIED":   0,
@@ -48,6 +50,7 @@ var (
 		"WORKER_VERDICT_WORKLOAD":      2,
 		"WORKER_VERDICT_CONFIGURATION": 3,
 		"WORKER_VERDICT_NAMESPACE":     4,
+		"WORKER_VERDICT_STORED_CALLS":  5,
 	}
 )
 
@@ -172,6 +175,10 @@ type WorkerFunction struct {
 	Fingerprint   []byte                 `protobuf:"bytes,4,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`                       // equal for workers with the same configuration
 	UntilUnixMs   int64                  `protobuf:"varint,5,opt,name=until_unix_ms,json=untilUnixMs,proto3" json:"until_unix_ms,omitempty"` // when the function leaves the table; 0: the function has workers
 	MaxMessage    uint64                 `protobuf:"varint,6,opt,name=max_message,json=maxMessage,proto3" json:"max_message,omitempty"`      // of the worker that left last
+	// holder is who registered the name: "key:" and the holder of an API key, or "external". It is empty for internal
+	// callers, which count by namespace. No command reads it. Older nodes keep it as an unknown field, which they encode
+	// last, so new fields must have higher numbers for all nodes to store the same bytes.
+	Holder        string `protobuf:"bytes,7,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -246,6 +253,13 @@ func (x *WorkerFunction) GetMaxMessage() uint64 {
 		return x.MaxMessage
 	}
 	return 0
+}
+
+func (x *WorkerFunction) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
 }
 
 type WorkerJoin struct {
@@ -424,7 +438,8 @@ type WatchWorkersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Known         uint64                 `protobuf:"fixed64,1,opt,name=known,proto3" json:"known,omitempty"` // the revision that the scaler has; 0: none
 	WaitMs        uint64                 `protobuf:"varint,2,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	Namespace     string                 `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"` // of SlimFaas; empty: the orchestrator has a single namespace
+	Namespace     string                 `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`      // of SlimFaas; empty: the orchestrator has a single namespace
+	Incremental   bool                   `protobuf:"varint,4,opt,name=incremental,proto3" json:"incremental,omitempty"` // the scaler accepts partial responses, and drops expired functions itself
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -480,11 +495,21 @@ func (x *WatchWorkersRequest) GetNamespace() string {
 	return ""
 }
 
+func (x *WatchWorkersRequest) GetIncremental() bool {
+	if x != nil {
+		return x.Incremental
+	}
+	return false
+}
+
 type WatchWorkersResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"fixed64,1,opt,name=revision,proto3" json:"revision,omitempty"` // equal to known: nothing has changed, and the lists are left out
 	Functions     []*WorkerFunction      `protobuf:"bytes,2,rep,name=functions,proto3" json:"functions,omitempty"`
 	Workers       []*Worker              `protobuf:"bytes,3,rep,name=workers,proto3" json:"workers,omitempty"`
+	Partial       bool                   `protobuf:"varint,4,opt,name=partial,proto3" json:"partial,omitempty"`                        // the lists have only the functions that changed since known, each with all its workers
+	Removed       []string               `protobuf:"bytes,5,rep,name=removed,proto3" json:"removed,omitempty"`                         // with partial: the functions that no longer exist
+	NowUnixMs     int64                  `protobuf:"varint,6,opt,name=now_unix_ms,json=nowUnixMs,proto3" json:"now_unix_ms,omitempty"` // the leader's time, for until_unix_ms; 0: expired functions are left out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -538,6 +563,27 @@ func (x *WatchWorkersResponse) GetWorkers() []*Worker {
 		return x.Workers
 	}
 	return nil
+}
+
+func (x *WatchWorkersResponse) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+func (x *WatchWorkersResponse) GetRemoved() []string {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *WatchWorkersResponse) GetNowUnixMs() int64 {
+	if x != nil {
+		return x.NowUnixMs
+	}
+	return 0
 }
 
 type EndWorkerCallRequest struct {
@@ -733,7 +779,7 @@ const file_workers_proto_rawDesc = "" +
 	"\x04edge\x18\x04 \x01(\tR\x04edge\x12\x1f\n" +
 	"\vmax_message\x18\x05 \x01(\x04R\n" +
 	"maxMessage\x12\x16\n" +
-	"\x06silent\x18\x06 \x01(\bR\x06silent\"\xcf\x01\n" +
+	"\x06silent\x18\x06 \x01(\bR\x06silent\"\xe7\x01\n" +
 	"\x0eWorkerFunction\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12$\n" +
@@ -741,7 +787,8 @@ const file_workers_proto_rawDesc = "" +
 	"\vfingerprint\x18\x04 \x01(\fR\vfingerprint\x12\"\n" +
 	"\runtil_unix_ms\x18\x05 \x01(\x03R\vuntilUnixMs\x12\x1f\n" +
 	"\vmax_message\x18\x06 \x01(\x04R\n" +
-	"maxMessage\"\x91\x01\n" +
+	"maxMessage\x12\x16\n" +
+	"\x06holder\x18\a \x01(\tR\x06holder\"\x91\x01\n" +
 	"\n" +
 	"WorkerJoin\x12+\n" +
 	"\x06worker\x18\x01 \x01(\v2\x13.slimfaas.v1.WorkerR\x06worker\x127\n" +
@@ -754,15 +801,19 @@ const file_workers_proto_rawDesc = "" +
 	"\x06leaves\x18\x03 \x03(\tR\x06leaves\"h\n" +
 	"\x15ChangeWorkersResponse\x126\n" +
 	"\bverdicts\x18\x01 \x03(\x0e2\x1a.slimfaas.v1.WorkerVerdictR\bverdicts\x12\x17\n" +
-	"\anot_now\x18\x02 \x01(\tR\x06notNow\"b\n" +
+	"\anot_now\x18\x02 \x01(\tR\x06notNow\"\x84\x01\n" +
 	"\x13WatchWorkersRequest\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\x06R\x05known\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\x04R\x06waitMs\x12\x1c\n" +
-	"\tnamespace\x18\x03 \x01(\tR\tnamespace\"\x9c\x01\n" +
+	"\tnamespace\x18\x03 \x01(\tR\tnamespace\x12 \n" +
+	"\vincremental\x18\x04 \x01(\bR\vincremental\"\xf0\x01\n" +
 	"\x14WatchWorkersResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x06R\brevision\x129\n" +
 	"\tfunctions\x18\x02 \x03(\v2\x1b.slimfaas.v1.WorkerFunctionR\tfunctions\x12-\n" +
-	"\aworkers\x18\x03 \x03(\v2\x13.slimfaas.v1.WorkerR\aworkers\"Z\n" +
+	"\aworkers\x18\x03 \x03(\v2\x13.slimfaas.v1.WorkerR\aworkers\x12\x18\n" +
+	"\apartial\x18\x04 \x01(\bR\apartial\x12\x18\n" +
+	"\aremoved\x18\x05 \x03(\tR\aremoved\x12\x1e\n" +
+	"\vnow_unix_ms\x18\x06 \x01(\x03R\tnowUnixMs\"Z\n" +
 	"\x14EndWorkerCallRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x16\n" +
@@ -774,13 +825,14 @@ const file_workers_proto_rawDesc = "" +
 	"\x06forget\x18\x03 \x03(\tR\x06forget\x12+\n" +
 	"\x04join\x18\x04 \x01(\v2\x17.slimfaas.v1.WorkerJoinR\x04join\x12?\n" +
 	"\tsucceeded\x18\x05 \x01(\v2!.slimfaas.v1.EndWorkerCallRequestR\tsucceeded\x12\x17\n" +
-	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs*\xab\x01\n" +
+	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs*\xcc\x01\n" +
 	"\rWorkerVerdict\x12\x1e\n" +
 	"\x1aWORKER_VERDICT_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19WORKER_VERDICT_REGISTERED\x10\x01\x12\x1b\n" +
 	"\x17WORKER_VERDICT_WORKLOAD\x10\x02\x12 \n" +
 	"\x1cWORKER_VERDICT_CONFIGURATION\x10\x03\x12\x1c\n" +
-	"\x18WORKER_VERDICT_NAMESPACE\x10\x042\x94\x02\n" +
+	"\x18WORKER_VERDICT_NAMESPACE\x10\x04\x12\x1f\n" +
+	"\x1bWORKER_VERDICT_STORED_CALLS\x10\x052\x94\x02\n" +
 	"\rWorkerService\x12V\n" +
 	"\rChangeWorkers\x12!.slimfaas.v1.ChangeWorkersRequest\x1a\".slimfaas.v1.ChangeWorkersResponse\x12S\n" +
 	"\fWatchWorkers\x12 .slimfaas.v1.WatchWorkersRequest\x1a!.slimfaas.v1.WatchWorkersResponse\x12V\n" +

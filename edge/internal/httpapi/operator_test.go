@@ -123,6 +123,7 @@ func TestOperatorRoutesAreForInternalCallers(t *testing.T) {
 		{"GET", "/explain/fibonacci"}, {"GET", "/cluster"}, {"GET", "/dead-letters/fibonacci"}, {"POST", "/dead-letters/fibonacci/redrive"}, {"DELETE", "/dead-letters/fibonacci?id=" + callID},
 		{"GET", "/async-calls"}, {"DELETE", "/async-calls?function=fibonacci"}, {"GET", "/async-calls/" + callID + "/details"},
 		{"GET", "/activity/fibonacci"}, {"GET", "/history"}, {"GET", "/savings/fibonacci"},
+		{"GET", "/workers"}, {"DELETE", "/workers/reports-*"},
 	} {
 		wantProblem(t, c.target+" from outside", do(b.api.Public(), outsider, c.method, c.target), 404)
 		if got := do(b.api.Internal(), loopback, c.method, c.target); got.Code != 200 {

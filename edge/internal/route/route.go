@@ -34,6 +34,8 @@ const (
 	Cluster
 	DeadLetters
 	AllDeadLetters
+	WorkerNames
+	WorkerName
 	Activity
 	History
 	Savings
@@ -134,6 +136,9 @@ var patterns = []pattern{
 		methods: []string{"GET", "POST", "DELETE"}, operator: true, queue: true},
 	{family: Activity, endpoint: "/activity/{functionName}", literal: "activity", params: 1, methods: get, operator: true},
 	ofQueue(AllDeadLetters, "dead-letters", 0),
+	ofQueue(WorkerNames, "workers", 0),
+	{family: WorkerName, endpoint: "/workers/{functionName}", literal: "workers", params: 1, methods: []string{"DELETE"},
+		operator: true, queue: true},
 	ofQueue(History, "history", 0), ofQueue(History, "history", 1),
 	ofQueue(Savings, "savings", 0), ofQueue(Savings, "savings", 1),
 	{family: Debug, endpoint: "/debug/{**path}", literal: "debug", tail: true, methods: []string{"GET", "POST"}, operator: true},

@@ -23,6 +23,17 @@ func (a Applicant) authorize(names Names, name string) (external bool, refusal s
 	return false, refusal
 }
 
+// quotaHolder returns wire.WorkerFunction.Holder for the applicant's names.
+func (a Applicant) quotaHolder() string {
+	switch {
+	case a.Holder != "":
+		return "key:" + a.Holder
+	case a.Open:
+		return "external"
+	}
+	return ""
+}
+
 // removeCredentials deletes the publisher's credentials, and the proxy headers, which can carry tokens too.
 func removeCredentials(r protocol.Request) {
 	for name := range r.Headers {

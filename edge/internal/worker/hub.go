@@ -91,6 +91,8 @@ type Hub struct {
 	conns    map[string]*conn
 	joins    map[*conn]struct{}
 	leaves   map[string]struct{}
+	listed   map[string][]*conn // the workers of this edge that the function table has, by function
+	standby  map[*conn]struct{} // workers that have lost their name to a workload
 	draining bool
 }
 
@@ -100,6 +102,7 @@ func NewHub(o Options) *Hub {
 		Options: o, spools: spoolSpace{log: o.Log}, bodies: semaphore.NewWeighted(mostMessage),
 		changed: notify.New(), came: notify.New(),
 		conns: map[string]*conn{}, joins: map[*conn]struct{}{}, leaves: map[string]struct{}{},
+		listed: map[string][]*conn{}, standby: map[*conn]struct{}{},
 		upgrader: websocket.Upgrader{
 			ReadBufferSize: 4 << 10, WriteBufferSize: piece, WriteBufferPool: &sync.Pool{}, HandshakeTimeout: linger,
 			CheckOrigin: func(*http.Request) bool { return true }, // the rules of access have judged pages

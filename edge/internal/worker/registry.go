@@ -47,6 +47,7 @@ func (c *conn) admit(r *protocol.Registration) (refusal, notNow string) {
 	c.external = external
 	c.function = &wire.WorkerFunction{
 		Name: r.Name, Namespace: c.who.Namespace, Specification: function.Encode(r.Spec), Fingerprint: r.Fingerprint,
+		Holder: c.who.quotaHolder(),
 	}
 	c.limit = r.Spec.NumberParallelRequestPerPod
 	c.syncTimeout = time.Duration(max(1, r.Spec.Configuration.DefaultSync.HttpTimeout)) * time.Second
@@ -60,6 +61,9 @@ func (c *conn) admit(r *protocol.Registration) (refusal, notNow string) {
 	case wire.WorkerVerdict_WORKER_VERDICT_REGISTERED:
 	case wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD:
 		return fmt.Sprintf(protocol.Workload, r.Written), ""
+	case wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS:
+		return fmt.Sprintf(protocol.Workload, r.Written) + " It is absent, but its async calls or dead letters are still " +
+			"stored. Choose another name, or have an operator cancel the calls and purge the dead letters.", ""
 	case wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION:
 		return fmt.Sprintf(protocol.Different, r.Written), ""
 	case wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE:
@@ -110,27 +114,38 @@ func (h *Hub) remove(id string) {
 // here, is removed: the queue may have taken a registration without this edge hearing of it.
 func (h *Hub) Changed(record *wire.FunctionRecord) {
 	if record.GetKind() != wire.KindWorker {
+		h.updateStandby(record, nil)
 		return
 	}
 	session, _ := h.Session()
+	var listed []*conn
 	for _, r := range record.GetReplicas() {
 		if r.GetWorker().GetSession() != session {
 			continue
 		}
 		if c := h.find(r.GetInstance()); c != nil {
 			c.listed.Send()
+			listed = append(listed, c)
 		} else {
 			h.remove(r.GetInstance())
 		}
 	}
+	h.updateStandby(record, listed)
 }
 
 // tellQueue hands joins and leaves to the queue until ctx ends. One request is under way at a time, so their order
 // holds, and the next request gathers meanwhile.
 func (h *Hub) tellQueue(ctx context.Context) {
+	var retry <-chan time.Time
 	for ctx.Err() == nil {
+		if retry == nil && h.hasStandby() {
+			retry = time.After(standbyInterval)
+		}
 		select {
 		case <-h.changed:
+		case <-retry:
+			retry = nil
+			h.retryStandby()
 		case <-ctx.Done():
 			return
 		}
@@ -260,6 +275,8 @@ func (c *conn) judged(v verdict, session uint64) (again bool) {
 	case v.is == wire.WorkerVerdict_WORKER_VERDICT_UNSPECIFIED:
 		c.hub.join(c)
 		return true
+	case v.is == wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD, v.is == wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS:
+		c.hub.putOnStandby(c)
 	case !registered:
 		c.leave() // others took the name while this edge had no session; the worker is told when it comes back
 	}

@@ -91,6 +91,8 @@ type Config struct {
 	Tokens     map[string]string // role → token
 	// WorkerFunctionsKept is how long a function stays in the table after its last worker has left.
 	WorkerFunctionsKept time.Duration
+	// MaxDepartedNames is how many names without workers each holder may keep; 0: any number.
+	MaxDepartedNames int
 	// MaxUnfinished calls in the queue, all functions together; over it accepts are refused. 0: no limit.
 	MaxUnfinished uint64
 	// SharePercent of the calls, the bytes and the idempotency keys is what one function may have at most, and what callers from outside
@@ -117,6 +119,7 @@ type Server struct {
 
 	instants instants
 	watchers watchers
+	names    workerNames
 }
 
 var (
@@ -128,6 +131,7 @@ var (
 func New(c Config) *Server {
 	return &Server{
 		config: c, waiters: waiters{by: map[command.ID][]notify.Signal{}}, data: dataapi.New(c.Node, c.Data, c.Log),
+		names: workerNames{claimed: notify.New()},
 	}
 }
 

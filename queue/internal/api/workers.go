@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -47,6 +46,9 @@ func (s *Server) ChangeWorkers(
 			if result.Code != fsm.OK {
 				plan.answer.NotNow = result.Detail
 			}
+			if e, ok := s.config.Table.Get(change.GetJoins()[plan.joins[i]].GetFunction().GetName()); ok {
+				s.FunctionChanged(e) // a workload may have taken the name since the plan was made
+			}
 		}
 	}
 	return connect.NewResponse(&plan.answer), nil
@@ -80,7 +82,7 @@ type workerPlan struct {
 
 func (p *workerPlan) make(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 	state := fsm.StateOf[*worker.State](m)
-	first := worker.Stale(m, time.Now().UnixMilli()) // workers of a dead edge must not cause a refusal
+	first := worker.Orphans(m) // workers of a dead edge must not cause a refusal
 	for _, id := range change.GetLeaves() {
 		if state.Worker(id) == nil {
 			continue
@@ -96,17 +98,25 @@ func (p *workerPlan) make(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 	notNow := p.notNow(m)
 	for i, j := range change.GetJoins() {
 		known, f := state.Worker(j.GetWorker().GetId()), j.GetFunction()
+		if p.namespace == "" || f.GetNamespace() == p.namespace {
+			f.Namespace = ""
+		}
+		taken, isNew := p.server.workloadHas(f.GetName()), !state.Has(f.GetName())
 		switch {
-		case known != nil && known.GetSession() == p.session: // the worker has fallen silent, or answers again
+		case known != nil && known.GetSession() == p.session && !taken: // the worker has fallen silent, or answers again
 		case notNow != "":
 			p.answer.NotNow = notNow
 			continue
-		case p.server.workloadHas(f.GetName()):
+		case taken:
 			p.answer.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD
 			continue
-		}
-		if p.namespace == "" || f.GetNamespace() == p.namespace {
-			f.Namespace = ""
+		case isNew && worker.HasStoredCalls(m, f.GetName()):
+			p.answer.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS
+			p.answer.NotNow = "calls of a workload are stored under the name" // for edges that do not know the verdict
+			continue
+		case isNew && p.server.names.isFull(worker.Holder(f)):
+			p.answer.NotNow = "too many departed names have stored calls (QUEUE_MAX_DEPARTED_NAMES)"
+			continue
 		}
 		j.Worker.Session, j.CallsWait = p.session, m.CountersOf(f.GetName()).Unfinished() > 0
 		p.commands, p.joins = append(p.commands, &wire.WorkerCommand{Join: j}), append(p.joins, i)

@@ -86,22 +86,21 @@ func (s *Server) WorkersChanged(_ uint64, changes []fsm.Change) {
 // Drain ends the watches of scalers, because the node stops.
 func (s *Server) Drain() { s.watchers.change(func() { s.watchers.stopping = true }) }
 
-// LeadWorkers removes the workers of edges that have ended, and forgets old functions. ctx ends with the leadership.
+// LeadWorkers removes the workers of edges that have ended, and looks after their names. ctx ends with the leadership.
 func (s *Server) LeadWorkers(ctx context.Context) {
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
 	w := &s.watchers
 	w.change(func() { w.leading = true })
 	defer w.change(func() { w.leading = false })
+	tasks.Go(func() { s.releaseClaimedNames(ctx) })
+	tasks.Go(func() { s.tidyNames(ctx) })
 	for ctx.Err() == nil {
 		news, _ := w.next()
-		var stale *wire.WorkerCommand
-		var later <-chan time.Time
-		s.config.Node.View(func(m *fsm.Machine) {
-			if !fsm.StateOf[*worker.State](m).Empty() {
-				stale, later = worker.Stale(m, time.Now().UnixMilli()), time.After(tidyEvery)
-			}
-		})
-		if stale != nil {
-			if _, err := s.proposeWorkers(ctx, stale); err != nil {
+		var orphans *wire.WorkerCommand
+		s.config.Node.View(func(m *fsm.Machine) { orphans = worker.Orphans(m) })
+		if orphans != nil {
+			if _, err := s.proposeWorkers(ctx, orphans); err != nil {
 				s.config.Log.Debug("removing workers failed, trying again", "err", err)
 				notify.Pause(ctx, watchGap)
 			}
@@ -109,7 +108,6 @@ func (s *Server) LeadWorkers(ctx context.Context) {
 		}
 		select {
 		case <-news:
-		case <-later:
 		case <-ctx.Done():
 		}
 	}
@@ -141,7 +139,12 @@ func (s *Server) WatchWorkers(
 		}
 		var list *wire.WatchWorkersResponse
 		s.config.Node.View(func(m *fsm.Machine) {
-			list = fsm.StateOf[*worker.State](m).List(time.Now().UnixMilli(), r.Msg.GetKnown())
+			state := fsm.StateOf[*worker.State](m)
+			if r.Msg.GetIncremental() {
+				list = state.Changes(time.Now().UnixMilli(), r.Msg.GetKnown())
+			} else {
+				list = state.List(time.Now().UnixMilli(), r.Msg.GetKnown())
+			}
 		})
 		if list.GetRevision() != r.Msg.GetKnown() {
 			return connect.NewResponse(list), nil
@@ -149,6 +152,9 @@ func (s *Server) WatchWorkers(
 		select {
 		case <-news:
 		case <-over.C:
+			if r.Msg.GetIncremental() {
+				list.NowUnixMs = time.Now().UnixMilli()
+			}
 			return connect.NewResponse(list), nil
 		case <-ctx.Done():
 			return nil, s.failed(ctx.Err())

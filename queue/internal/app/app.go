@@ -141,7 +141,8 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		Name: c.Name, Node: cluster, Dispatcher: a.dispatcher, Table: a.table, Tokens: a.secrets.tokens,
 		MaxUnfinished: c.MaxUnfinished, SharePercent: c.SharePercent, MaxKeys: c.MaxKeys,
 		MaxUploadBytes: c.MaxUploadBytes, StatsBytes: c.StatsBytes, WorkerFunctionsKept: c.OrphanDeadAfter, Log: a.log,
-		Data: dataapi.Limits{Bytes: c.StoreBytes, Keys: c.MaxKeys, UploadIdle: c.UploadIdle},
+		MaxDepartedNames: c.MaxDepartedNames,
+		Data:             dataapi.Limits{Bytes: c.StoreBytes, Keys: c.MaxKeys, UploadIdle: c.UploadIdle},
 		ReadLog: func(ctx context.Context, what *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
 			return a.puller.Read(ctx, what, send)
 		},
@@ -156,6 +157,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.node.OnLeading(a.dispatcher.Lead)
 	a.node.OnLeading(a.install)
 	a.node.OnLeading(service.LeadData)
+	a.table.Changed(service.FunctionChanged)
 	a.node.OnChange(service.WorkersChanged)
 	a.node.OnLeading(service.LeadWorkers)
 	a.service = service

@@ -64,6 +64,8 @@ type Keep struct {
 	StatsBytes      int64         `env:"STATS_BYTES" envDefault:"33554432" doc:"Bytes for the statistics of the last hour and week; beyond, the oldest steps go. An always busy function needs 40 KiB. 0: none are kept."`
 	StoreBytes      uint64        `env:"STORE_BYTES" envDefault:"1073741824" doc:"How many bytes all values and files of /data may have together. Each counts at least 1 KiB. 0: none are taken."`
 	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead. A function of workers is gone so long after its last worker has left."`
+
+	MaxDepartedNames int `env:"MAX_DEPARTED_NAMES" envDefault:"1000" doc:"Names of departed workers kept for each key holder or namespace; beyond, the oldest without stored calls are evicted. 0: no limit."`
 }
 
 // Guard says how far this node trusts the other nodes and its disk.
@@ -127,6 +129,8 @@ func (c *Keep) Validate() error {
 		return fmt.Errorf("reading %sDEAD_AGE=%s: expected more than 0", settingsPrefix, c.DeadAge)
 	case c.UploadIdle <= 0:
 		return fmt.Errorf("reading %sUPLOAD_IDLE=%s: expected more than 0", settingsPrefix, c.UploadIdle)
+	case c.MaxDepartedNames < 0:
+		return fmt.Errorf("reading %sMAX_DEPARTED_NAMES=%d: expected 0 or more", settingsPrefix, c.MaxDepartedNames)
 	case c.OrphanDeadAfter <= 0:
 		return fmt.Errorf("reading %sORPHAN_DEAD_AFTER=%s: expected more than 0", settingsPrefix, c.OrphanDeadAfter)
 	}

@@ -33,6 +33,8 @@ type Queue interface {
 	NoStats() string
 	// Data says how much data the state has.
 	Data(*fsm.Machine) data.Summary
+	// ForgetWorkerNames removes names of departed workers.
+	ForgetWorkerNames(ctx context.Context, names []string) error
 }
 
 // request of an operator.
@@ -64,6 +66,8 @@ var routes = map[string]route{
 	"GET /history/{}":               {request.history, stats.History{}},
 	"GET /savings":                  {request.savings, stats.Savings{}},
 	"GET /savings/{}":               {request.savings, stats.Savings{}},
+	"GET /workers":                  {request.listWorkerNames, []workerName{}},
+	"DELETE /workers/{}":            {request.forgetWorkerNames, forgottenNames{}},
 }
 
 // Surface lists the members of the answers for package surface.

@@ -254,7 +254,10 @@ func (a *App) elect(ctx context.Context) error {
 // functionReady says whether a function answers calls; one that there is not keeps nobody waiting.
 func (a *App) functionReady(name string) bool {
 	function, known := a.workloads.View().Functions[name]
-	return !known || function.Finished || function.Ready() > 0
+	if !known {
+		return !a.workloads.IsDeparted(name)
+	}
+	return function.Finished || function.Ready() > 0
 }
 
 // ready says what is missing; nil: the orchestrator is known and the bus is there.

@@ -205,6 +205,7 @@ func (l *Controller) Lead(ctx context.Context, token uint64, valid func() bool) 
 	}
 	l.Publisher.Begin(t.epoch)
 	defer l.Publisher.End()
+	defer l.Workloads.StopWorkerChanges()
 	defer l.epoch.Store(0)
 	defer l.figures.Store(nil)
 	l.Log.Info("stating the table", "epoch", t.epoch)

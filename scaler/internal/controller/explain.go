@@ -81,6 +81,7 @@ func (l *Controller) Explain(ctx context.Context, function string) (explanation 
 	if l.Epoch() == 0 {
 		return nil, false, ErrNotLeading
 	}
+	l.Workloads.Recall(function)
 	bounded, cancel := context.WithTimeout(ctx, factsTimeout/2)
 	one := reading{began: time.Now()}
 	one.facts, err = l.Queue.Facts(bounded)

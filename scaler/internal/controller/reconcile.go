@@ -13,7 +13,6 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
-	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -117,17 +116,7 @@ func (t *term) reconcile(ctx context.Context, now time.Time, first bool) (next t
 		figures = append(figures, Figures{Function: f.Name, Current: f.Wanted, Desired: w.decision.Replicas, Ready: f.Ready, UnreadySince: f.UnreadySince, Scaling: w.decision.Scaling, AtMax: w.held(now)})
 	}
 	t.askForMore(ctx)
-	if view != t.view { // only a new view can lack a function
-		t.view = view
-		for _, name := range t.Publisher.Names() {
-			if view.Functions[name] == nil && !strings.HasPrefix(name, job.TablePrefix) {
-				records = append(records, t.Publisher.Delete(now, name))
-				delete(t.work, name)
-				delete(t.latest, name)
-				delete(t.saved, name)
-			}
-		}
-	}
+	records = append(records, t.publishOutsideView(now, view)...)
 	if !first || len(records) <= maxRestated {
 		for _, record := range records {
 			t.announce(record)

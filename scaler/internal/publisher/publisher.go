@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"slices"
 	"sync"
 	"time"
 
@@ -44,7 +43,7 @@ func (c *Publisher) Begin(epoch uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leading, c.epoch, c.seq = true, epoch, 0
-	c.table, c.records, c.deleted = table.New(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
+	c.table, c.records, c.deleted = table.NewOpaque(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
 	c.table.MarkSynced() // it is its own source
 }
 
@@ -94,20 +93,6 @@ func (c *Publisher) Delete(now time.Time, name string) *wire.FunctionRecord {
 		c.deleted[name] = now
 	}
 	return gone
-}
-
-// Names lists the functions that are stated and not deleted, in order.
-func (c *Publisher) Names() []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	names := make([]string, 0, len(c.records))
-	for name, record := range c.records {
-		if !record.GetDeleted() {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
 }
 
 // Digest of everything that is stated; nil while not leading.

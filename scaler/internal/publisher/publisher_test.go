@@ -197,7 +197,11 @@ func TestAReceiverThatPullsHasWhatTheDigestSays(t *testing.T) {
 	if _, full := pull(t, c, receiver, since); full || !receiver.Matches(c.Digest()) {
 		t.Errorf("small pull: full %v, %v, want %v", full, receiver.Digest(), c.Digest())
 	}
-	if names := c.Names(); !slices.Equal(names, []string{"a", "b"}) {
+	var names []string
+	for _, e := range receiver.All() {
+		names = append(names, e.Record.GetName())
+	}
+	if !slices.Equal(names, []string{"a", "b"}) {
 		t.Errorf("names %v", names)
 	}
 	c.Begin(9) // a new term without b

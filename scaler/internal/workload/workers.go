@@ -5,35 +5,88 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Workers states all functions that workers serve. No orchestrator knows these functions, and no scaler scales them.
+// Workers applies the queue's list of the functions that workers serve, or its changes if the list is partial. No
+// orchestrator knows these functions, and no scaler scales them.
 func (f *Set) Workers(list *wire.WatchWorkersResponse) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.applyWorkers(list) {
+		f.changed()
+	}
+}
+
+// ConnectedWorkers returns the number of workers of all functions.
+func (f *Set) ConnectedWorkers() (n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, one := range f.workers {
+		n += one.Wanted
+	}
+	return n
+}
+
+// applyWorkers applies a list and reports whether anything has changed. The caller holds mu.
+func (f *Set) applyWorkers(list *wire.WatchWorkersResponse) (changed bool) {
+	if f.workers == nil {
+		f.workers = map[string]*Function{}
+	}
 	workers := map[string][]*wire.Worker{}
 	for _, w := range list.GetWorkers() {
 		workers[w.GetFunction()] = append(workers[w.GetFunction()], w)
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	all := make(map[string]*Function, len(list.GetFunctions()))
+	removed := list.GetRemoved()
+	if !list.GetPartial() {
+		removed = f.unlistedWorkers(list)
+	}
 	for _, record := range list.GetFunctions() {
-		one := f.served(record, workers[record.GetName()])
-		if old := f.workers[one.Name]; old != nil {
-			if one.Seen = old.Seen; reflect.DeepEqual(old, one) {
-				one = old // the leader writes no record for a function that it has seen
-			}
+		changed = f.putWorkers(record, workers[record.GetName()]) || changed
+	}
+	for _, name := range slices.Concat(removed, f.departed.expired(list.GetNowUnixMs())) {
+		delete(f.workers, name)
+		delete(f.departed.records, name)
+		f.departed.markChanged(name)
+		changed = true
+	}
+	return changed
+}
+
+// unlistedWorkers returns the known names that a complete list lacks.
+func (f *Set) unlistedWorkers(list *wire.WatchWorkersResponse) []string {
+	listed := make(map[string]bool, len(list.GetFunctions()))
+	for _, record := range list.GetFunctions() {
+		listed[record.GetName()] = true
+	}
+	known := slices.AppendSeq(slices.Collect(maps.Keys(f.workers)), maps.Keys(f.departed.records))
+	return slices.DeleteFunc(known, func(name string) bool { return listed[name] })
+}
+
+// putWorkers stores one function with all of its workers, and reports whether it has changed.
+func (f *Set) putWorkers(record *wire.WorkerFunction, workers []*wire.Worker) bool {
+	name := record.GetName()
+	if len(workers) == 0 {
+		if !f.departed.put(record) {
+			return false
 		}
-		all[one.Name] = one
+		delete(f.workers, name)
+		delete(f.idle, name)
+		return true
 	}
-	same := maps.Equal(f.workers, all)
-	if f.workers = all; !same {
-		f.changed()
+	delete(f.departed.records, name)
+	one := f.place(f.served(record, workers))
+	if old := f.workers[name]; old != nil {
+		one.Seen = old.Seen
+		if reflect.DeepEqual(old, one) {
+			return false // the leader writes no record for a function that it has seen
+		}
 	}
+	f.workers[name] = one
+	return true
 }
 
 // InheritWorkers takes the workers from the table of the leader before, unless the queue has told of them. A new
@@ -44,19 +97,19 @@ func (f *Set) InheritWorkers(records []*wire.FunctionRecord) {
 	if f.workers != nil {
 		return
 	}
-	f.workers = map[string]*Function{}
+	list := &wire.WatchWorkersResponse{}
 	for _, record := range records {
-		var workers []*wire.Worker
 		for _, r := range record.GetReplicas() {
-			workers = append(workers, &wire.Worker{
-				Id: r.GetInstance(), Edge: r.GetWorker().GetEdge(), Session: r.GetWorker().GetSession(),
-				Silent: r.GetState() != wire.ReplicaState_REPLICA_STATE_READY,
+			list.Workers = append(list.Workers, &wire.Worker{
+				Id: r.GetInstance(), Function: record.GetName(), Edge: r.GetWorker().GetEdge(),
+				Session: r.GetWorker().GetSession(), Silent: r.GetState() != wire.ReplicaState_REPLICA_STATE_READY,
 			})
 		}
-		f.workers[record.GetName()] = f.served(&wire.WorkerFunction{
+		list.Functions = append(list.Functions, &wire.WorkerFunction{
 			Name: record.GetName(), Namespace: record.GetNamespace(), Specification: record.GetSpecification(),
-		}, workers)
+		})
 	}
+	f.applyWorkers(list)
 	f.view = nil
 }
 
@@ -100,30 +153,28 @@ func (f *Set) served(record *wire.WorkerFunction, workers []*wire.Worker) *Funct
 // addWorkers adds the functions of workers to the workloads of a view. A workload keeps its name, also as
 // name.namespace. The caller holds mu.
 func (f *Set) addWorkers(functions map[string]*Function) {
-	namespace := "" // the only one, where Namespace is empty
-	for _, one := range f.byKey {
-		namespace = max(namespace, one.Namespace)
+	before := f.departed.namespace
+	f.departed.followWorkloads(functions)
+	if f.Namespace == "" && f.departed.namespace != before {
+		f.departed.markAllChanged()
 	}
-	for name, one := range f.workers {
-		if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
-			if other := functions[name[:dot]]; other != nil && other.Kind != wire.KindWorker &&
-				other.Namespace == name[dot+1:] {
-				continue
+	f.loadDeparted(functions)
+	for _, group := range []map[string]*Function{f.workers, f.idle} {
+		for name, one := range group {
+			if functions[name] == nil && !isAliasOfWorkload(functions, name) {
+				group[name] = f.place(one)
+				functions[name] = group[name]
 			}
 		}
-		if other := functions[name]; other != nil {
-			if one.Wanted > 0 {
-				marked := *other
-				marked.Warnings = append(slices.Clone(other.Warnings), "workers of the same name get no calls")
-				functions[name] = &marked
-			}
-			continue
-		}
-		if f.Namespace == "" && one.Namespace != namespace {
-			placed := *one
-			placed.Namespace = namespace
-			one = &placed
-		}
-		functions[name] = one
 	}
+}
+
+// place returns the function in the namespace of the workloads, if the orchestrator has a single namespace.
+func (f *Set) place(one *Function) *Function {
+	if f.Namespace != "" || one.Namespace == f.departed.namespace {
+		return one
+	}
+	placed := *one
+	placed.Namespace = f.departed.namespace
+	return &placed
 }

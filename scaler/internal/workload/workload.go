@@ -96,7 +96,9 @@ type Set struct {
 
 	mu         sync.Mutex
 	byKey      map[string]*Function
-	workers    map[string]*Function // the functions of workers, by name; nil: nobody has told of them
+	workers    map[string]*Function // the functions with connected workers, by name; nil: nobody has told of them
+	idle       map[string]*Function // the departed names that are in the view
+	departed   departedNames
 	components map[string]bool
 	synced     bool
 	current    bool

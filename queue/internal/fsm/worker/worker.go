@@ -43,6 +43,7 @@ type State struct {
 	functions map[string]*function    // by name
 	bytes     int                     // of the functions' records
 	sum       uint64                  // of the hashes of all records
+	journal   journal
 }
 
 type function struct {
@@ -57,6 +58,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the command cannot be read"}
 	}
 	before := s.sum
+	s.journal.begin(s.revision())
 	defer func() {
 		if s.sum != before {
 			e.Changed(Changed{})
@@ -69,6 +71,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		if f := s.functions[name]; f != nil && f.workers == 0 {
 			s.bytes -= s.remove(e, keyFunction+name, f.record)
 			delete(s.functions, name)
+			s.journal.add(name)
 		}
 	}
 	switch done := c.GetSucceeded(); {
@@ -124,6 +127,7 @@ func (s *State) join(e *fsm.Entry, j *wire.WorkerJoin) fsm.Result {
 		s.sum -= hash(encode(known))
 	}
 	s.workers[w.GetId()] = w
+	s.journal.add(w.GetFunction())
 	s.put(e, keyWorker+w.GetId(), w)
 	return verdict(wire.WorkerVerdict_WORKER_VERDICT_REGISTERED)
 }
@@ -135,6 +139,7 @@ func (s *State) leave(e *fsm.Entry, id string, keepMs int64) {
 	}
 	s.remove(e, keyWorker+id, w)
 	delete(s.workers, id)
+	s.journal.add(w.GetFunction())
 	f := s.functions[w.GetFunction()]
 	if f.workers--; f.workers == 0 {
 		left := proto.CloneOf(f.record)
@@ -208,31 +213,37 @@ func (s *State) Load(key, value []byte) error {
 	return nil
 }
 
-// Expired implements fsm.KindState. What may be forgotten depends on sessions and calls, so Stale says it.
+// Expired implements fsm.KindState. What may be forgotten depends on sessions and calls, so the leader
+// calls Orphans and the function Expired instead.
 func (*State) Expired(int64) []byte { return nil }
 
-// Stale returns the command that removes the workers of ended sessions, and the functions whose time is up. A function
-// with unfinished calls stays, because its name is kept from other namespaces. Nil: nothing is stale.
-func Stale(m *fsm.Machine, nowUnixMs int64) *wire.WorkerCommand {
-	s, c := fsm.StateOf[*State](m), &wire.WorkerCommand{}
+// Orphans returns the command that removes the workers of ended sessions, or nil if there are none.
+func Orphans(m *fsm.Machine) *wire.WorkerCommand {
 	sessions := map[uint64]bool{}
-	for _, w := range s.workers {
+	for _, w := range fsm.StateOf[*State](m).workers {
 		sessions[w.GetSession()] = true
 	}
+	var ended []uint64
 	for _, id := range slices.Sorted(maps.Keys(sessions)) {
 		if session, known := m.Session(id); !known || session.Vanished {
-			c.EndedSessions = append(c.EndedSessions, id)
+			ended = append(ended, id)
 		}
 	}
-	for name, f := range s.functions {
-		if f.over(nowUnixMs) && m.CountersOf(name).Unfinished() == 0 && len(c.Forget) < wire.MaxWorkerChanges {
-			c.Forget = append(c.Forget, name)
-		}
-	}
-	if len(c.GetEndedSessions())+len(c.GetForget()) == 0 {
+	if len(ended) == 0 {
 		return nil
 	}
-	return c
+	return &wire.WorkerCommand{EndedSessions: ended}
+}
+
+// Expired returns the names whose time is up. A name with stored calls stays, because its record is what marks the
+// calls as those of workers, and keeps them from other namespaces.
+func Expired(m *fsm.Machine, nowUnixMs int64) (names []string) {
+	for name, f := range fsm.StateOf[*State](m).functions {
+		if f.over(nowUnixMs) && !HasStoredCalls(m, name) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 func (f *function) over(nowUnixMs int64) bool {
@@ -248,7 +259,7 @@ func (s *State) Worker(id string) *wire.Worker { return s.workers[id] }
 // List returns what belongs in the function table at this time, in no order. If that is the known revision, the
 // lists are left out.
 func (s *State) List(nowUnixMs int64, known uint64) *wire.WatchWorkersResponse {
-	list := &wire.WatchWorkersResponse{Revision: s.sum + 1}
+	list := &wire.WatchWorkersResponse{Revision: s.revision()}
 	var functions []*wire.WorkerFunction
 	for name, f := range s.functions {
 		if f.over(nowUnixMs) {

@@ -97,7 +97,7 @@ func TestANameBelongsToItsNamespaceWhileWorkersOrCallsAreThere(t *testing.T) {
 	w.do(&wire.WorkerCommand{Leaves: []string{"2"}})
 
 	w.now += keep
-	if stale, list := Stale(w.machine, w.now), w.List(w.now, 0); stale != nil || len(list.GetFunctions()) > 0 {
+	if stale, list := Expired(w.machine, w.now), w.List(w.now, 0); stale != nil || len(list.GetFunctions()) > 0 {
 		t.Errorf("a function whose call waits: %v is stale, %v is listed", stale, list)
 	}
 	w.join("3", "b", "x", someoneElse)
@@ -109,21 +109,21 @@ func TestWorkersEndWithTheirEdgeAndTheirFunctionLater(t *testing.T) {
 	w := newWorld(t)
 	w.join("1", "", "", registered)
 	with := w.List(w.now, 0)
-	if Stale(w.machine, w.now) != nil || len(with.GetWorkers()) != 1 ||
+	if Orphans(w.machine) != nil || len(with.GetWorkers()) != 1 ||
 		w.List(w.now, with.GetRevision()).GetWorkers() != nil {
 		t.Fatalf("with a live edge: %v", with)
 	}
 	w.apply(command.EndSession{Session: w.session, Expired: true})
-	w.do(Stale(w.machine, w.now))
+	w.do(Orphans(w.machine))
 	without := w.List(w.now+keep-1, with.GetRevision())
-	if len(without.GetWorkers()) != 0 || len(without.GetFunctions()) != 1 || Stale(w.machine, w.now+keep-1) != nil {
+	if len(without.GetWorkers()) != 0 || len(without.GetFunctions()) != 1 || Expired(w.machine, w.now+keep-1) != nil {
 		t.Fatalf("after the edge: %v", without)
 	}
 	w.now += keep
 	if w.List(w.now, 0).GetRevision() == without.GetRevision() {
 		t.Error("scalers do not hear that the function's time is up")
 	}
-	if w.do(Stale(w.machine, w.now)); len(w.records) > 0 {
+	if w.do(&wire.WorkerCommand{Forget: Expired(w.machine, w.now)}); len(w.records) > 0 {
 		t.Errorf("records stay: %q", w.records)
 	}
 }

@@ -1,0 +1,78 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// workerName is one element of GET /workers.
+type workerName struct {
+	Name    string
+	Holder  string // whose cap the name counts against
+	Workers int    // connected now
+	// HasCalls is set if unfinished calls or dead letters are stored under the name.
+	HasCalls bool
+}
+
+// forgottenNames is the response to DELETE /workers/{name}.
+type forgottenNames struct {
+	Forgotten int
+	Kept      int // names that match, but have workers or stored calls
+}
+
+// findWorkerNames returns the names of workers that match the request's name, sorted. A final star matches any text.
+func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
+	prefix, star := strings.CutSuffix(strings.ToLower(cmp.Or(r.function, "*")), "*")
+	if strings.Contains(prefix, "*") {
+		return nil, badRequest("A star is allowed only at the end of a name, as in reports-*.")
+	}
+	names := []workerName{}
+	err := r.Read(ctx, func(m *fsm.Machine) {
+		for one := range fsm.StateOf[*worker.State](m).Names() {
+			name := one.Record.GetName()
+			if name == prefix || star && strings.HasPrefix(name, prefix) {
+				names = append(names, workerName{name, worker.Holder(one.Record), one.Workers, worker.HasStoredCalls(m, name)})
+			}
+		}
+	})
+	slices.SortFunc(names, func(a, b workerName) int { return cmp.Compare(a.Name, b.Name) })
+	return names, err
+}
+
+func (r request) listWorkerNames(ctx context.Context) (any, error) { return r.findWorkerNames(ctx) }
+
+func (r request) forgetWorkerNames(ctx context.Context) (any, error) {
+	if r.function == "" {
+		return nil, badRequest("Name what to forget, as in DELETE /workers/reports-*.")
+	}
+	names, err := r.findWorkerNames(ctx)
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	case strings.HasSuffix(r.function, "*"):
+	case len(names) == 0:
+		return nil, refuse(wire.Code_CODE_NOT_FOUND, fmt.Sprintf(
+			"No worker has registered the name %q. `slimfaas workers list` shows the names.", r.function))
+	case names[0].Workers > 0:
+		return nil, refuse(wire.Code_CODE_CONFLICT, fmt.Sprintf(
+			"Workers of %s are connected. Stop them first.", names[0].Name))
+	case names[0].HasCalls:
+		return nil, refuse(wire.Code_CODE_CONFLICT, fmt.Sprintf(
+			"Async calls of %s are stored. Cancel them and purge its dead letters first.", names[0].Name))
+	}
+	var forget []string
+	for _, name := range names {
+		if name.Workers == 0 && !name.HasCalls {
+			forget = append(forget, name.Name)
+		}
+	}
+	return forgottenNames{Forgotten: len(forget), Kept: len(names) - len(forget)}, r.ForgetWorkerNames(ctx, forget)
+}

@@ -1,0 +1,51 @@
+package controller
+
+import (
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
+	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// publishOutsideView updates the records of the names that the view lacks, and returns those that changed. A name of
+// departed workers keeps a record, so that its calls are still accepted. Any other name is deleted.
+func (t *term) publishOutsideView(now time.Time, view *workload.View) (records []*wire.FunctionRecord) {
+	names := t.Workloads.TakeWorkerChanges()
+	if view != t.view { // only a new view can lack a function
+		t.view = view
+		for name := range t.work {
+			if view.Functions[name] == nil {
+				names = append(names, name)
+				delete(t.work, name)
+				delete(t.latest, name)
+				delete(t.saved, name)
+			}
+		}
+	}
+	for _, name := range names {
+		if view.Functions[name] != nil {
+			continue
+		}
+		if record := t.publishWorkerName(now, name); record != nil {
+			records = append(records, record)
+		}
+	}
+	return records
+}
+
+// publishWorkerName sets or deletes the record of one name. It returns nil if the record has not changed.
+func (t *term) publishWorkerName(now time.Time, name string) *wire.FunctionRecord {
+	one := t.Workloads.WorkerFunction(name)
+	if one == nil {
+		return t.Publisher.Delete(now, name)
+	}
+	f := &decide.Function{Name: name, Spec: one.Spec, Fixed: true, FixedBy: one.FixedBy, Wanted: one.Wanted}
+	reason := decide.NewFacts(now, []*decide.Function{f}).Decide(f).Reason
+	record, changed := t.Publisher.Set(publisher.Record(one, one.Wanted, reason, nil, func(string, string) bool { return false }))
+	if !changed {
+		return nil
+	}
+	return record
+}

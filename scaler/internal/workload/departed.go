@@ -1,0 +1,185 @@
+package workload
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// maxRecent is how many departed names stay in the view without being needed, and so keep their metrics and statistics.
+const maxRecent = 32
+
+// departedNames holds the functions whose workers have all left. There can be tens of thousands and nothing is decided
+// for them, so they stay out of the view, which every reconcile pass reads in full. The leader publishes each of them
+// once, when TakeWorkerChanges reports it.
+type departedNames struct {
+	records    map[string]*wire.WorkerFunction
+	recent     []string        // departed or recalled last, oldest first
+	nextExpiry int64           // no record expires before this time, in Unix milliseconds
+	shadowed   map[string]bool // names that are a workload's name.namespace, as of the last view
+	namespace  string          // of all functions if the orchestrator has only one, as of the last view
+	changed    map[string]bool // since the last TakeWorkerChanges; nil: nobody tracks changes
+}
+
+func (d *departedNames) markChanged(name string) {
+	if d.changed != nil {
+		d.changed[name] = true
+	}
+}
+
+func (d *departedNames) markAllChanged() {
+	for name := range d.records {
+		d.markChanged(name)
+	}
+}
+
+func (d *departedNames) markRecent(name string) {
+	d.recent = append(slices.DeleteFunc(d.recent, func(other string) bool { return other == name }), name)
+	if len(d.recent) > maxRecent {
+		d.recent = slices.Delete(d.recent, 0, 1)
+	}
+}
+
+// put stores a record, and reports whether it is new or differs.
+func (d *departedNames) put(record *wire.WorkerFunction) bool {
+	name, old := record.GetName(), d.records[record.GetName()]
+	if old != nil && old.GetUntilUnixMs() == record.GetUntilUnixMs() && old.GetNamespace() == record.GetNamespace() &&
+		old.GetMaxMessage() == record.GetMaxMessage() && slices.Equal(old.GetSpecification(), record.GetSpecification()) {
+		return false
+	}
+	if d.records == nil {
+		d.records = map[string]*wire.WorkerFunction{}
+	}
+	d.records[name], d.nextExpiry = record, min(d.nextExpiry, record.GetUntilUnixMs())
+	d.markChanged(name)
+	d.markRecent(name)
+	return true
+}
+
+// expired returns the names whose time is up. It reads all records only when one of them may have expired.
+func (d *departedNames) expired(nowUnixMs int64) (names []string) {
+	if nowUnixMs == 0 || nowUnixMs < d.nextExpiry {
+		return nil
+	}
+	d.nextExpiry = math.MaxInt64
+	for name, record := range d.records {
+		if until := record.GetUntilUnixMs(); until <= nowUnixMs {
+			names = append(names, name)
+		} else {
+			d.nextExpiry = min(d.nextExpiry, until)
+		}
+	}
+	return names
+}
+
+// followWorkloads notes what the workloads of a new view mean for departed names.
+func (d *departedNames) followWorkloads(workloads map[string]*Function) {
+	namespace, shadowed := "", map[string]bool{}
+	for name, one := range workloads {
+		namespace = max(namespace, one.Namespace)
+		if record := d.records[name+"."+one.Namespace]; record != nil {
+			shadowed[record.GetName()] = true
+		}
+	}
+	if !maps.Equal(d.shadowed, shadowed) {
+		for name := range d.shadowed {
+			d.markChanged(name)
+		}
+		for name := range shadowed {
+			d.markChanged(name)
+		}
+	}
+	d.namespace, d.shadowed = namespace, shadowed
+}
+
+// loadDeparted makes f.idle hold the departed names that belong in the view: the recent ones, and those that a function
+// depends on. The caller holds mu.
+func (f *Set) loadDeparted(workloads map[string]*Function) {
+	idle := map[string]*Function{}
+	load := func(names []string) {
+		for _, name := range names {
+			if record := f.departed.records[name]; record != nil {
+				if idle[name] = f.idle[name]; idle[name] == nil {
+					idle[name] = f.served(record, nil)
+				}
+			}
+		}
+	}
+	load(f.departed.recent)
+	for _, functions := range []map[string]*Function{workloads, f.workers} {
+		for _, one := range functions {
+			load(one.Spec.DependsOn)
+		}
+	}
+	f.idle = idle
+}
+
+// Recall brings a departed name back into the view for a while. Other names are ignored.
+func (f *Set) Recall(name string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.departed.records[name] != nil && f.idle[name] == nil {
+		f.departed.markRecent(name)
+		f.changed()
+	}
+}
+
+// IsDeparted reports whether all workers of a function have left.
+func (f *Set) IsDeparted(name string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.departed.records[name] != nil
+}
+
+// TakeWorkerChanges returns the departed names that were added, changed or removed since the last call. The first call,
+// and the first after StopWorkerChanges, returns all departed names.
+func (f *Set) TakeWorkerChanges() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.departed.changed == nil {
+		f.departed.changed = map[string]bool{}
+		f.departed.markAllChanged()
+	}
+	if len(f.departed.changed) == 0 {
+		return nil
+	}
+	names := slices.Collect(maps.Keys(f.departed.changed))
+	f.departed.changed = map[string]bool{}
+	return names
+}
+
+// StopWorkerChanges stops collecting changes for TakeWorkerChanges.
+func (f *Set) StopWorkerChanges() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.departed.changed = nil
+}
+
+// WorkerFunction returns the function of workers with this name, whether or not it is in the view. It returns nil if
+// there is none, or if a workload has the name as name.namespace.
+func (f *Set) WorkerFunction(name string) *Function {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.view == nil {
+		f.view = f.build()
+	}
+	one := cmp.Or(f.workers[name], f.idle[name])
+	if record := f.departed.records[name]; one == nil && record != nil {
+		one = f.served(record, nil)
+	}
+	if one == nil || isAliasOfWorkload(f.view.Functions, name) {
+		return nil
+	}
+	return f.place(one)
+}
+
+// isAliasOfWorkload reports whether name is a workload's name.namespace.
+func isAliasOfWorkload(functions map[string]*Function, name string) bool {
+	dot := strings.LastIndexByte(name, '.')
+	other := functions[name[:max(dot, 0)]]
+	return other != nil && other.Kind != wire.KindWorker && other.Namespace == name[dot+1:]
+}

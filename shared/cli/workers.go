@@ -1,0 +1,79 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/printable"
+)
+
+func (a asker) workers() *cobra.Command {
+	c := Group(&cobra.Command{Use: "workers", Short: "List the names that workers have registered, or forget them", GroupID: stored})
+	c.AddCommand(a.listWorkerNames(), a.forgetWorkerNames())
+	return c
+}
+
+func (a asker) listWorkerNames() *cobra.Command {
+	c := &cobra.Command{Use: "list", Short: "List the names of connected and departed workers", Args: Words(0, 0, "")}
+	asJSON := JSONFlag(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		return a.with(c, func(ctx context.Context, e *Edge) error {
+			var names []struct {
+				Name, Holder string
+				Workers      int
+				HasCalls     bool
+			}
+			err := e.Ask(ctx, http.MethodGet, "/workers", nil, &names)
+			switch {
+			case err != nil:
+				return err
+			case *asJSON:
+				return PrintJSON(c.OutOrStdout(), names)
+			case len(names) == 0:
+				fmt.Fprintln(c.OutOrStdout(), "No worker has registered a name.")
+				return nil
+			}
+			rows := [][]string{{"NAME", "HOLDER", "WORKERS", "STORED CALLS"}}
+			for _, name := range names {
+				calls := "no"
+				if name.HasCalls {
+					calls = "yes"
+				}
+				rows = append(rows, []string{name.Name, printable.Escape(name.Holder), strconv.Itoa(name.Workers), calls})
+			}
+			return Table(c.OutOrStdout(), rows)
+		})
+	}
+	return c
+}
+
+func (a asker) forgetWorkerNames() *cobra.Command {
+	return &cobra.Command{
+		Use: "forget NAME", Short: "Remove the name of workers that have left; a final * matches any text",
+		Long: `Remove the name of workers that have left. A final * matches any text.
+
+Calls to a removed name get 404 until a worker registers it again.
+A name stays while it has connected workers, unfinished async calls or dead letters.`,
+		Example: "  slimfaas workers forget 'reports-*'",
+		Args:    Words(1, 1, "name what to forget, such as reports-7 or 'reports-*'"),
+		RunE: func(c *cobra.Command, args []string) error {
+			return a.with(c, func(ctx context.Context, e *Edge) error {
+				var result struct{ Forgotten, Kept int }
+				err := e.Ask(ctx, http.MethodDelete, "/workers/"+url.PathEscape(args[0]), nil, &result)
+				if err != nil {
+					return err
+				}
+				fmt.Fprintf(c.OutOrStdout(), "names forgotten: %d\n", result.Forgotten)
+				if result.Kept > 0 {
+					fmt.Fprintf(c.OutOrStdout(), "names kept because they have workers or stored calls: %d\n", result.Kept)
+				}
+				return nil
+			})
+		},
+	}
+}
