@@ -66,7 +66,7 @@ type Caller struct {
 // request from there under another name counts as a page's.
 func (r Rules) Caller(request Request) Caller {
 	c := r.unwind(request.Peer, request.Forwarded)
-	loopback, named := c.Addr.IsLoopback(), r.names(request.Host)
+	loopback, named := c.Addr.IsLoopback(), r.names(request.Host) && !r.imitatesClusterName(request, c.Addr)
 	operator := request.Inside && (loopback || contains(r.Operators, c.Addr))
 	c.Page = ofPage(request) || loopback && !named || Unmarked(request) && (!operator || disguised(request.Host))
 	if c.Page || !named || !c.Addr.IsValid() {
@@ -124,6 +124,20 @@ func ofPage(r Request) bool {
 func (r Rules) names(host string) bool {
 	name := function.HostName(host)
 	return name == "" || strings.HasSuffix(name, ".localhost") || r.Own(host)
+}
+
+// imitatesClusterName reports whether a request may come from a page whose host name only looks like a Service's.
+// Clusters choose their domain, so any name with ".svc." counts as the edge's, but anybody can register
+// a.svc.example.org and point it at the edge. Such a name is not trusted from a browser or from this machine.
+func (r Rules) imitatesClusterName(request Request, caller netip.Addr) bool {
+	name := function.HostName(request.Host)
+	_, domain, found := strings.Cut(name, ".svc.")
+	if !found || strings.HasSuffix(domain, ".local") || strings.HasSuffix(name, ".localhost") || slices.Contains(r.OwnHosts, name) {
+		return false
+	}
+	// Sidecar proxies connect from other loopback addresses, such as 127.0.0.6.
+	fromThisMachine := caller == netip.AddrFrom4([4]byte{127, 0, 0, 1}) || caller == netip.IPv6Loopback()
+	return fromThisMachine || strings.HasPrefix(request.Agent, "Mozilla/")
 }
 
 // Own says whether a Host header names the edge itself, so that no function can have the name (SlimFaas/Host).

@@ -1,0 +1,27 @@
+package access
+
+import (
+	"net/netip"
+	"testing"
+)
+
+func TestRegistrableClusterNameGivesPagesNoRights(t *testing.T) {
+	rules := Rules{Operators: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, OwnHosts: []string{"edge.svc.corp.example"}}
+	for _, c := range []struct {
+		peer, host, agent string
+		operator          bool
+	}{
+		{"127.0.0.1", "a.svc.example.org:30031", "Mozilla/5.0", false},
+		{"::1", "a.svc.example.org", "set by the page", false},
+		{"10.0.0.7", "a.svc.example.org", "Mozilla/5.0", false},
+		{"10.0.0.7", "slimfaas.ns.svc.example.org", "curl/8", true},
+		{"127.0.0.6", "slimfaas.ns.svc.example.org", "curl/8", true},
+		{"127.0.0.1", "slimfaas.ns.svc.cluster.local", "Mozilla/5.0", true},
+		{"127.0.0.1", "edge.svc.corp.example", "Mozilla/5.0", true},
+	} {
+		got := rules.Caller(Request{Peer: netip.MustParseAddr(c.peer), Inside: true, Host: c.host, Agent: c.agent})
+		if got.Operator != c.operator {
+			t.Errorf("%s from %s as %q: operator is %t, want %t", c.host, c.peer, c.agent, got.Operator, c.operator)
+		}
+	}
+}
