@@ -277,6 +277,8 @@ func (s *stack) explore() {
 	}
 	s.until("/explain/patient", `"Waiting":1`)
 	s.until("/job/report/"+run+"/logs", "SLIMFAAS_JOB_NAME=")
+	s.ask(http.MethodGet, "/workers", nil, "")
+	s.ask(http.MethodDelete, "/workers/nobody-*", nil, "")
 	s.data()
 	s.live()
 	s.parameters(run, kept)

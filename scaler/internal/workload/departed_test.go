@@ -1,0 +1,88 @@
+package workload_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func departedRecord(name string, until int64) *wire.WorkerFunction {
+	return &wire.WorkerFunction{Name: name, UntilUnixMs: until, Specification: function.Encode(function.Default())}
+}
+
+// setWithDepartedNames has the workload shop and the departed names old-0 to old-999, which expire in that order.
+func setWithDepartedNames() *workload.Set {
+	set, _ := setOfWorkers("slimfaas")
+	list := &wire.WatchWorkersResponse{NowUnixMs: 1}
+	for i := range 1000 {
+		list.Functions = append(list.Functions, departedRecord(fmt.Sprint("old-", i), int64(100+i)))
+	}
+	set.Workers(list)
+	return set
+}
+
+func wantWorkerChanges(t *testing.T, set *workload.Set, want ...string) {
+	t.Helper()
+	set.View()
+	got := set.TakeWorkerChanges()
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
+		t.Errorf("changed names are %v, want %v", got, want)
+	}
+}
+
+func TestDepartedNamesAreReportedOnceAndStayOutOfView(t *testing.T) {
+	set := setWithDepartedNames()
+	if n, changes := len(set.View().Functions), len(set.TakeWorkerChanges()); n > 50 || changes != 1000 {
+		t.Errorf("%d functions in the view, %d changes", n, changes)
+	}
+	if f := set.WorkerFunction("old-0"); f == nil || f.Kind != wire.KindWorker || !set.IsDeparted("old-0") {
+		t.Errorf("old-0 is %+v", f)
+	}
+	set.Workers(&wire.WatchWorkersResponse{
+		Partial: true, NowUnixMs: 101, Removed: []string{"old-7"},
+		Functions: []*wire.WorkerFunction{departedRecord("new", 5000), departedRecord("old-8", 0)},
+		Workers:   []*wire.Worker{{Id: "a", Function: "old-8"}},
+	})
+	wantWorkerChanges(t, set, "new", "old-0", "old-1", "old-7")
+	if set.WorkerFunction("old-1") != nil || set.WorkerFunction("old-7") != nil || set.WorkerFunction("old-2") == nil ||
+		set.View().Functions["old-8"].Ready() != 1 || set.IsDeparted("old-8") {
+		t.Error("the partial list was not applied")
+	}
+	set.Workers(&wire.WatchWorkersResponse{})
+	if n, changes := len(set.View().Functions), len(set.TakeWorkerChanges()); n != 1 || changes != 998 {
+		t.Errorf("after an empty list: %d functions in the view, %d changes", n, changes)
+	}
+}
+
+func TestDepartedNamesAreInViewWhenNeeded(t *testing.T) {
+	set := setWithDepartedNames()
+	set.Workload(orchestrator.Workload{
+		Key: "app", Name: "app", Namespace: "team", Annotations: map[string]string{"SlimFaas/DependsOn": "old-1"},
+	})
+	set.Recall("old-2")
+	if all := set.View().Functions; all["old-1"] == nil || all["old-2"] == nil || all["old-3"] != nil {
+		t.Errorf("the dependency is %v, the recalled name %v, another %v", all["old-1"], all["old-2"], all["old-3"])
+	}
+}
+
+func TestWorkloadShadowsDepartedNameWithNamespace(t *testing.T) {
+	set := setWithDepartedNames()
+	set.Workers(&wire.WatchWorkersResponse{Partial: true, Functions: []*wire.WorkerFunction{departedRecord("app.team", 5000)}})
+	set.TakeWorkerChanges()
+	set.Workload(orchestrator.Workload{Key: "app", Name: "app", Namespace: "team"})
+	wantWorkerChanges(t, set, "app.team")
+	if set.WorkerFunction("app.team") != nil {
+		t.Error("the departed name hides the workload")
+	}
+	set.Deleted("app")
+	wantWorkerChanges(t, set, "app.team")
+	if set.WorkerFunction("app.team") == nil {
+		t.Error("the departed name did not return")
+	}
+}
