@@ -63,7 +63,7 @@ func (l eventLimiter) prune(now time.Time) {
 func (d *Driver) recordEvent(o *object, eventType, reason, message string) {
 	now := metav1.Now()
 	event := &corev1.Event{
-		ObjectMeta: metav1.ObjectMeta{Namespace: o.namespace, Name: fmt.Sprintf("%.200s.%x", o.name, now.UnixNano())},
+		ObjectMeta: metav1.ObjectMeta{Namespace: o.namespace, Name: fmt.Sprintf("%s.%x", o.uid, now.UnixNano())},
 		InvolvedObject: corev1.ObjectReference{
 			APIVersion: "apps/v1", Kind: o.kind, Namespace: o.namespace, Name: o.name, UID: types.UID(o.uid),
 		},

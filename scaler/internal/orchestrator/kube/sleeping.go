@@ -7,6 +7,7 @@ import (
 	"maps"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -89,7 +90,10 @@ func (d *Driver) restoreWorkloads(ctx context.Context) (err error) {
 		bounded, cancel := context.WithTimeout(ctx, requestTimeout)
 		resource, failure := d.patch(bounded, o, replicas)
 		cancel()
-		if failure != nil { // after a conflict, the watch is about to show the newer object
+		if apierrors.IsConflict(failure) {
+			continue // the watch is about to show the newer object, which starts another pass
+		}
+		if failure != nil {
 			err = fmt.Errorf("restore %s: %w", o.key(), failure)
 			continue
 		}
