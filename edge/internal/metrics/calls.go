@@ -7,7 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/tally"
 )
 
-// A function has series of its calls from the first one on. They are a dozen, so its durations have fewer buckets than those of all
+// A function has series of its calls from the first one on. There may be many functions, so its durations have fewer buckets than those of all
 // functions together.
 var (
 	calls = prometheus.NewDesc("slimfaas_edge_calls_total",
@@ -32,7 +32,7 @@ func collectCalls(to chan<- prometheus.Metric, f *replica.Function) {
 			}
 			together.Add(figures)
 		}
-		histogram(to, callSeconds, together, 4, 2, f.Name(), kind.String()) // up to 16 ms, 64 ms … 16 s
+		histogram(to, callSeconds, together, 2, f.Name(), kind.String()) // up to 1 ms, 4 ms … 70 min
 	}
 }
 
@@ -42,16 +42,16 @@ func collectRequests(to chan<- prometheus.Metric, requests *tally.Requests) {
 			if figures.Count > 0 {
 				labels := []string{figures.Class.String(), line.Method, line.Endpoint}
 				to <- prometheus.MustNewConstMetric(received, prometheus.CounterValue, float64(figures.Count), labels...)
-				histogram(to, requestSeconds, figures, 0, 1, labels...)
+				histogram(to, requestSeconds, figures, 1, labels...)
 			}
 		}
 	}
 }
 
 // histogram with every step-th bucket of the figures, from the first one on.
-func histogram(to chan<- prometheus.Metric, desc *prometheus.Desc, f tally.Figures, first, step int, labels ...string) {
+func histogram(to chan<- prometheus.Metric, desc *prometheus.Desc, f tally.Figures, step int, labels ...string) {
 	buckets := map[float64]uint64{}
-	for i := first; i < tally.Buckets-1; i += step {
+	for i := 0; i < tally.Buckets-1; i += step {
 		buckets[tally.Bound(i)] = f.Within[i]
 	}
 	to <- prometheus.MustNewConstHistogram(desc, f.Count, f.Seconds, buckets, labels...)

@@ -81,7 +81,7 @@ func TestFunctionsThatSleepCostNoSeries(t *testing.T) {
 		time.Sleep(time.Hour)
 		asleep := len(exposed(t, many)) - before
 		t.Logf("%d series without functions; a function that is called has %d, and %d once it sleeps again", before, awake, asleep)
-		if awake > 15 || asleep > 11 {
+		if awake > 21 || asleep > 17 {
 			t.Errorf("one function that was called has %d series, and %d once it sleeps again", awake, asleep)
 		}
 	})
@@ -104,6 +104,8 @@ func TestCallsAreShownByFunctionAndUnderTheNamesOfTheOriginal(t *testing.T) {
 		"slimfaas_edge_call_seconds{function=f0,kind=async} sum 2.02",
 		"slimfaas_edge_call_seconds{function=f0,kind=async} up to 0.064 1",
 		"slimfaas_edge_call_seconds{function=f0,kind=async} up to 4.096 2",
+		"slimfaas_edge_call_seconds{function=f0,kind=async} up to 0.001 0",
+		"slimfaas_edge_call_seconds{function=f0,kind=async} up to 262.144 2",
 		"http_requests_received_total{code=5xx,endpoint=/function/{functionName}/{**functionPath},method=POST} 1",
 		"http_request_duration_seconds{code=5xx,endpoint=/function/{functionName}/{**functionPath},method=POST} up to 0.512 0",
 		"http_request_duration_seconds{code=5xx,endpoint=/function/{functionName}/{**functionPath},method=POST} up to 1.024 1",

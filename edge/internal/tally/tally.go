@@ -37,8 +37,8 @@ func ClassOf(status int) Class {
 	return Class(status / 100) //nolint:gosec // 1 to 5
 }
 
-// Buckets are how many durations are told apart: up to 1, 2, 4 … 32,768 ms, as the original does, and longer ones.
-const Buckets = 17
+// Buckets are how many durations are told apart: up to 1, 2, 4 … 4,194,304 ms (70 minutes), and longer ones.
+const Buckets = 24
 
 // Bound of a bucket but the last, in seconds.
 func Bound(bucket int) float64 { return float64(uint64(1)<<bucket) / 1000 }

@@ -9,7 +9,8 @@ func TestACallIsInTheBucketOfItsDuration(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	for took, want := range map[time.Duration]int{ // the first bucket that has it
-		-1: 0, 0: 0, 1: 0, ms: 0, ms + 1: 1, 2 * ms: 1, 2*ms + 1: 2, 1000 * ms: 10, 32768 * ms: 15, 32768*ms + 1: 16, 1000 * time.Hour: 16,
+		-1: 0, 0: 0, 1: 0, ms: 0, ms + 1: 1, 2 * ms: 1, 2*ms + 1: 2, 1000 * ms: 10, 32768 * ms: 15, 32768*ms + 1: 16,
+		240 * time.Second: 18, time.Hour: 22, 1000 * time.Hour: 23,
 	} {
 		var c Calls
 		c.Count(Successful, took)
