@@ -17,6 +17,7 @@ func clientCommands() map[string]func(context.Context, []string, program.Termina
 		return cli.Run(ctx, root, args, t)
 	}
 	all := map[string]func(context.Context, []string, program.Terminal) error{
+		"pre-uninstall": preUninstall,
 		"status": func(ctx context.Context, args []string, t program.Terminal) error {
 			return ask(ctx, append([]string{"ls", "--json"}, args...), t)
 		},

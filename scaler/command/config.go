@@ -71,6 +71,9 @@ func (c *orchestratorConfig) Validate() error {
 func (c *config) options() (options app.Options, err error) {
 	options = app.Options{Identity: c.Identity, Listen: c.Listen, Neighbours: c.Neighbours, Sleep: c.Sleep, Local: c.Orchestrator.Kind == ofProcesses}
 
+	if options.Local {
+		options.LocalStateDir = filepath.Dir(c.Orchestrator.ProcessSocket)
+	}
 	if options.Hosts, err = workload.ParseHostRules(c.Orchestrator.Hosts); err != nil {
 		return options, fmt.Errorf("%sHOSTS: %w", prefix, err)
 	}

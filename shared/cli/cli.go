@@ -27,7 +27,8 @@ func New(name, short string, connect Connect) *cobra.Command {
 	root.AddGroup(&cobra.Group{ID: functions, Title: "Functions:"}, &cobra.Group{ID: stored, Title: "What the queue keeps:"}, &cobra.Group{ID: system, Title: "The system:"})
 	a := asker{connect: connect}
 	root.AddCommand(
-		a.list(), a.top(), a.explain(), a.wake(), a.sleep(), a.scale(), a.restart(), a.call(), a.publish(),
+		a.list(), a.top(), a.explain(), a.wake(), a.sleep(), a.scale(), a.restart(), a.pause(), a.resume(), a.wakeAll(),
+		a.call(), a.publish(),
 		a.calls(), a.deadLetters(), a.run(), a.jobs(), a.data(), a.lock(), a.history(), a.savings(),
 		a.logs(), a.cluster(),
 	)

@@ -43,6 +43,9 @@ type Function struct {
 
 	NumberReady, NumberRequested int
 
+	// Paused is true while an operator holds the function at zero replicas.
+	Paused bool `json:",omitempty"`
+
 	// Trouble is the kind of the function's worst trouble, and TroubleText is its sentence.
 	Trouble, TroubleText string `json:",omitempty"`
 }
@@ -123,9 +126,17 @@ func functionRows(all []Function) [][]string {
 			why = strings.TrimSuffix(f.TroubleText, ".") + "; " + why
 		}
 		ready := fmt.Sprintf("%d/%d", f.NumberReady, f.NumberRequested)
-		rows = append(rows, []string{f.Name, f.State, ready, f.Visibility, why})
+		rows = append(rows, []string{f.Name, displayState(f.State, f.Paused), ready, f.Visibility, why})
 	}
 	return rows
+}
+
+// displayState is a function's state as people read it. Programs see a paused function as Asleep or Draining.
+func displayState(state string, paused bool) string {
+	if paused && state == "Asleep" {
+		return "Paused"
+	}
+	return state
 }
 
 // watchPause is the time between two lists of functions.
@@ -240,6 +251,7 @@ func (a asker) scale() *cobra.Command {
 type explanation struct {
 	Function, Reason, WhatWouldChangeIt, ScaledBy, AsyncCalls, Port, Leader string
 
+	Pause    *struct{ Stopped bool } // nil if the function is not paused
 	Replicas struct{ Wanted, Ready, Starting, Draining int }
 	Facts    struct {
 		InFlight, Streams, Parked, Deliveries, Queued, Running, Awaiting, Waiting int
@@ -307,6 +319,8 @@ func (a asker) explain() *cobra.Command {
 func (x *explanation) print(out io.Writer) error {
 	state := "sleeps"
 	switch {
+	case x.Pause != nil:
+		state = "is paused"
 	case x.Replicas.Ready > 0:
 		state = "is awake"
 	case x.Replicas.Wanted > 0:

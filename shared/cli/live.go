@@ -38,6 +38,8 @@ type liveFunction struct {
 	SleepsAt, Running, Wanted, InFlight, Parked, Queued int64
 
 	Calls, Errors float64
+
+	Paused bool
 }
 
 // after is the scene with a change.

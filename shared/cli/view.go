@@ -94,7 +94,7 @@ func (v view) table(shown []liveFunction, width int) (all []styled) {
 			why = "sleeps in " + short(max(time.Second, time.Duration(f.SleepsAt-v.Now)*time.Millisecond))
 		}
 		rows = append(rows, []string{
-			clipped(f.Name, max(width/3, len(rows[0][0]))), f.State, fmt.Sprintf("%d/%d", f.Running, f.Wanted),
+			clipped(f.Name, max(width/3, len(rows[0][0]))), displayState(f.State, f.Paused), fmt.Sprintf("%d/%d", f.Running, f.Wanted),
 			figure(f.Calls), figure(f.Errors), figure(f.InFlight), figure(f.Parked + f.Queued),
 			cmp.Or(strings.TrimPrefix(f.TroubleText, f.Name+" "), why),
 		})

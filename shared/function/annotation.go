@@ -39,6 +39,7 @@ const (
 	AnnotationHost             = "SlimFaas/Host"
 	AnnotationRequireKey       = "SlimFaas/RequireKey"
 	AnnotationEventsWake       = "SlimFaas/EventsWake"
+	AnnotationWakeOnDeploy     = "SlimFaas/WakeOnDeploy"
 	AnnotationPreserveHost     = "SlimFaas/PreserveHost"
 	AnnotationKeepPrefix       = "SlimFaas/KeepPrefix"
 	AnnotationFixPaths         = "SlimFaas/FixPaths"
@@ -71,7 +72,7 @@ var (
 		AnnotationDependsOn, AnnotationSubscribeEvents, AnnotationDefaultVisibility, AnnotationPathsStartWithVisibility,
 		AnnotationDefaultTrust, AnnotationConfiguration, AnnotationSchedule, AnnotationScale, AnnotationHealth, AnnotationProbeEarly, AnnotationPort, AnnotationStreamIdle,
 		AnnotationWaitingPage, AnnotationNoWakePaths, AnnotationNoWakeUserAgents, AnnotationHost, AnnotationRequireKey, AnnotationEventsWake,
-		AnnotationNumberParallelRequestSync, AnnotationNumberParallelRequestPerPodSync,
+		AnnotationNumberParallelRequestSync, AnnotationNumberParallelRequestPerPodSync, AnnotationWakeOnDeploy,
 		AnnotationPreserveHost, AnnotationKeepPrefix, AnnotationFixPaths, AnnotationAsyncPaths,
 		AnnotationAsyncExcept, AnnotationMaxBodySize, AnnotationSessionAffinity,
 		AnnotationAllowVolumeDeletion,
@@ -199,6 +200,7 @@ func read(name string, annotations map[string]string, r *report) Specification {
 		spec.CallerIdleTimeout = a.duration(AnnotationCallerIdle)
 	}
 	spec.EventsWake = a.boolean(AnnotationEventsWake, false)
+	spec.WakeOnDeploy = a.boolean(AnnotationWakeOnDeploy, false)
 	spec.AllowVolumeDeletion = a.boolean(AnnotationAllowVolumeDeletion, false)
 	spec.RequireKey, spec.KeyHolders = a.requireKey()
 	if text, ok := a.text(AnnotationConfiguration); ok {

@@ -69,6 +69,8 @@ type Specification struct {
 	KeyHolders []string `json:",omitempty"`
 	// EventsWake (ours): an event wakes the function where no replica is ready, and is then delivered.
 	EventsWake bool `json:",omitempty"`
+	// WakeOnDeploy (ours): a changed pod template starts one replica of the sleeping function.
+	WakeOnDeploy bool `json:",omitempty"`
 	// AllowVolumeDeletion (ours) lets SlimFaas scale down a StatefulSet whose volumes Kubernetes then deletes.
 	AllowVolumeDeletion bool `json:",omitempty"`
 	// WaitingPage (ours): a browser that asks for a page of a function that sleeps gets one that loads again by itself.

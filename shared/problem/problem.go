@@ -28,6 +28,7 @@ const (
 	TypeUnknown     = "urn:slimfaas:outcome-unknown"
 	TypeInternal    = "urn:slimfaas:internal"
 	TypeNoReplica   = "urn:slimfaas:no-replica"
+	TypePaused      = "urn:slimfaas:paused"
 	TypeForbidden   = "urn:slimfaas:unauthorized"
 )
 

@@ -265,7 +265,7 @@ func (f *Follower) onDigest(msg []byte, _ string) {
 
 func (f *Follower) onAsk(_ []byte, reply string) {
 	d := f.Table.Digest()
-	d.Sender = f.Name
+	d.Sender, d.SupportsPause = f.Name, true
 	if err := f.Bus.Respond(reply, d); err != nil {
 		f.Log.Debug("answering the table digest", "err", err) // the asker goes on without
 	}

@@ -5847,7 +5847,9 @@ type FunctionRecord struct {
 	// paused_by names the paused function that prevents calls: this one, or a dependency without which it cannot start.
 	PausedBy string `protobuf:"bytes,30,opt,name=paused_by,json=pausedBy,proto3" json:"paused_by,omitempty"`
 	// keep_awake is set while an operator keeps every function awake.
-	KeepAwake     KeepAwake `protobuf:"varint,31,opt,name=keep_awake,json=keepAwake,proto3,enum=slimfaas.v1.KeepAwake" json:"keep_awake,omitempty"`
+	KeepAwake KeepAwake `protobuf:"varint,31,opt,name=keep_awake,json=keepAwake,proto3,enum=slimfaas.v1.KeepAwake" json:"keep_awake,omitempty"`
+	// pause_subject is the name under which a pause of the function is stored. Empty: its own name.
+	PauseSubject  string `protobuf:"bytes,32,opt,name=pause_subject,json=pauseSubject,proto3" json:"pause_subject,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6006,6 +6008,13 @@ func (x *FunctionRecord) GetKeepAwake() KeepAwake {
 		return x.KeepAwake
 	}
 	return KeepAwake_KEEP_AWAKE_UNSPECIFIED
+}
+
+func (x *FunctionRecord) GetPauseSubject() string {
+	if x != nil {
+		return x.PauseSubject
+	}
+	return ""
 }
 
 type Replica struct {
@@ -7816,7 +7825,7 @@ func (x *FactsChanged) GetIndex() uint64 {
 	return 0
 }
 
-// TableAsk is a request on the bus: every edge and queue node answers with the TableDigest it has.
+// TableAsk is a request on the bus: every edge and queue node answers with the TableDigest it has, and every scaler with its name.
 type TableAsk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Scaler        string                 `protobuf:"bytes,1,opt,name=scaler,proto3" json:"scaler,omitempty"`
@@ -7864,11 +7873,10 @@ func (x *TableAsk) GetScaler() string {
 type ExplainRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	Query         *MetricsQuery          `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`                                     // asks for the value of a query, and not for the function
-	Metrics       bool                   `protobuf:"varint,3,opt,name=metrics,proto3" json:"metrics,omitempty"`                                // asks what is kept of metrics
-	Restart       bool                   `protobuf:"varint,4,opt,name=restart,proto3" json:"restart,omitempty"`                                // replaces the function's replicas first
-	CheckPause    bool                   `protobuf:"varint,10,opt,name=check_pause,json=checkPause,proto3" json:"check_pause,omitempty"`       // asks whether the function can be paused. Standby scalers answer too
-	RefreshHolds  bool                   `protobuf:"varint,11,opt,name=refresh_holds,json=refreshHolds,proto3" json:"refresh_holds,omitempty"` // makes every scaler read the pauses from the queue, and answer with its name only
+	Query         *MetricsQuery          `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`                               // asks for the value of a query, and not for the function
+	Metrics       bool                   `protobuf:"varint,3,opt,name=metrics,proto3" json:"metrics,omitempty"`                          // asks what is kept of metrics
+	Restart       bool                   `protobuf:"varint,4,opt,name=restart,proto3" json:"restart,omitempty"`                          // replaces the function's replicas first
+	CheckPause    bool                   `protobuf:"varint,10,opt,name=check_pause,json=checkPause,proto3" json:"check_pause,omitempty"` // asks whether the function can be paused; problem says why not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7934,13 +7942,6 @@ func (x *ExplainRequest) GetRestart() bool {
 func (x *ExplainRequest) GetCheckPause() bool {
 	if x != nil {
 		return x.CheckPause
-	}
-	return false
-}
-
-func (x *ExplainRequest) GetRefreshHolds() bool {
-	if x != nil {
-		return x.RefreshHolds
 	}
 	return false
 }
@@ -8013,8 +8014,7 @@ type ExplainResponse struct {
 	Json          []byte                 `protobuf:"bytes,2,opt,name=json,proto3" json:"json,omitempty"`
 	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`      // why a query has no value, or a function cannot be restarted
 	Restarted     bool                   `protobuf:"varint,4,opt,name=restarted,proto3" json:"restarted,omitempty"` // a restart has begun. An older scaler knows none, and explains only
-	Scaler        string                 `protobuf:"bytes,10,opt,name=scaler,proto3" json:"scaler,omitempty"`       // who answers check_pause or refresh_holds. An older scaler leaves it out
-	Scalers       []string               `protobuf:"bytes,11,rep,name=scalers,proto3" json:"scalers,omitempty"`     // the leader's answer to check_pause: all scalers that run, as far as it knows
+	Scaler        string                 `protobuf:"bytes,10,opt,name=scaler,proto3" json:"scaler,omitempty"`       // who answers check_pause. An older scaler leaves it out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8082,13 +8082,6 @@ func (x *ExplainResponse) GetScaler() string {
 		return x.Scaler
 	}
 	return ""
-}
-
-func (x *ExplainResponse) GetScalers() []string {
-	if x != nil {
-		return x.Scalers
-	}
-	return nil
 }
 
 // EdgeHello, edge → edges, each second: I am there and take shares of events; with leaving: no more.
@@ -8856,7 +8849,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xe5\x04\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\x8a\x05\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -8877,7 +8870,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\rno_scale_down\x18\x15 \x01(\tR\vnoScaleDown\x12\x1b\n" +
 	"\tpaused_by\x18\x1e \x01(\tR\bpausedBy\x125\n" +
 	"\n" +
-	"keep_awake\x18\x1f \x01(\x0e2\x16.slimfaas.v1.KeepAwakeR\tkeepAwake\"\xfa\x02\n" +
+	"keep_awake\x18\x1f \x01(\x0e2\x16.slimfaas.v1.KeepAwakeR\tkeepAwake\x12#\n" +
+	"\rpause_subject\x18  \x01(\tR\fpauseSubject\"\xfa\x02\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -9036,7 +9030,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fFactsChanged\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\"\n" +
 	"\bTableAsk\x12\x16\n" +
-	"\x06scaler\x18\x01 \x01(\tR\x06scaler\"\xd7\x01\n" +
+	"\x06scaler\x18\x01 \x01(\tR\x06scaler\"\xb2\x01\n" +
 	"\x0eExplainRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12/\n" +
 	"\x05query\x18\x02 \x01(\v2\x19.slimfaas.v1.MetricsQueryR\x05query\x12\x18\n" +
@@ -9044,21 +9038,19 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\arestart\x18\x04 \x01(\bR\arestart\x12\x1f\n" +
 	"\vcheck_pause\x18\n" +
 	" \x01(\bR\n" +
-	"checkPause\x12#\n" +
-	"\rrefresh_holds\x18\v \x01(\bR\frefreshHolds\"}\n" +
+	"checkPause\"}\n" +
 	"\fMetricsQuery\x12\x14\n" +
 	"\x05query\x18\x01 \x01(\tR\x05query\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12+\n" +
 	"\x0fat_unix_seconds\x18\x03 \x01(\x03H\x00R\ratUnixSeconds\x88\x01\x01B\x12\n" +
-	"\x10_at_unix_seconds\"\xa5\x01\n" +
+	"\x10_at_unix_seconds\"\x8b\x01\n" +
 	"\x0fExplainResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x12\n" +
 	"\x04json\x18\x02 \x01(\fR\x04json\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x1c\n" +
 	"\trestarted\x18\x04 \x01(\bR\trestarted\x12\x16\n" +
 	"\x06scaler\x18\n" +
-	" \x01(\tR\x06scaler\x12\x18\n" +
-	"\ascalers\x18\v \x03(\tR\ascalers\"[\n" +
+	" \x01(\tR\x06scaler\"[\n" +
 	"\tEdgeHello\x12\x12\n" +
 	"\x04edge\x18\x01 \x01(\tR\x04edge\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x18\n" +

@@ -18,6 +18,7 @@ const (
 	// SubjectDigest: leading scaler → edges, queue nodes, each second. Lost: the next one.
 	SubjectDigest = "slimfaas.table.digest"
 	// SubjectTableAsk: a new scaler leader asks, edges and queue nodes answer their digest on the reply subject.
+	// The leader also asks before a pause, to find programs of earlier releases; scalers answer for that purpose.
 	SubjectTableAsk = "slimfaas.table.ask"
 	// SubjectLoad: edge → every scaler, and edges whose live page somebody looks at; it also names replicas that refuse connections. Lost:
 	// the next second's, and everything every 5 s.

@@ -476,25 +476,30 @@ func (a *App) digest() *wire.TableDigest {
 
 // checkLinks keeps the token and the bus off networks nobody has called trusted, unless the links are encrypted.
 func (a *App) checkLinks() error {
+	open, err := CheckLinks(a.options.Neighbor, a.tls != nil)
+	if open && err == nil {
+		a.log.Warn("links to the queue are not encrypted, and leave this machine: EDGE_INSECURE allows it")
+	}
+	return err
+}
+
+// CheckLinks returns an error if a link to the queue is not allowed. open reports that an unencrypted link leaves this machine.
+func CheckLinks(neighbor Neighbor, encrypted bool) (open bool, err error) {
 	var errs []error
-	open := false
-	for _, raw := range slices.Concat(a.options.Neighbor.QueueAPI, a.options.Neighbor.BusURLs) {
+	for _, raw := range slices.Concat(neighbor.QueueAPI, neighbor.BusURLs) {
 		u, err := url.Parse(strings.TrimSpace(raw))
 		switch {
 		case err != nil || u.Host == "":
 			errs = append(errs, fmt.Errorf("reading the address %q: expected scheme://host:port", raw))
-		case a.tls != nil:
+		case encrypted:
 		case u.Scheme == "https" || u.Scheme == "tls":
 			errs = append(errs, fmt.Errorf("%s asks for TLS: put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR", raw))
 		case serve.Loopback(u.Host):
-		case a.options.Neighbor.Insecure:
+		case neighbor.Insecure:
 			open = true
 		default:
 			errs = append(errs, fmt.Errorf("refusing to send the edge's token unencrypted to %s on another machine: put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR, or allow it with EDGE_INSECURE=true where the network is trusted", u.Host))
 		}
 	}
-	if open && len(errs) == 0 {
-		a.log.Warn("links to the queue are not encrypted, and leave this machine: EDGE_INSECURE allows it")
-	}
-	return errors.Join(errs...)
+	return open, errors.Join(errs...)
 }

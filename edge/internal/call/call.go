@@ -166,7 +166,7 @@ func (c *Handler) wakingly(w http.ResponseWriter, r *http.Request, in *httpapi.R
 func (c *Handler) withoutReplica(w http.ResponseWriter, r *http.Request, in *httpapi.Request, t terms, err error) {
 	crashes := errors.Is(err, replica.ErrCrashes)
 	late := crashes || errors.Is(err, replica.ErrNotInTime)
-	if t.async && (late || errors.Is(err, replica.ErrParkedFull)) {
+	if t.async && (late || errors.Is(err, replica.ErrParkedFull) || errors.Is(err, replica.ErrPaused)) {
 		// The edge has honoured the preference. A function that saw the header would answer 202,
 		// which promises a callback here.
 		r.Header.Del("Prefer")
@@ -228,6 +228,10 @@ func (c *Handler) mayUpgrade(w http.ResponseWriter, in *httpapi.Request) bool {
 // quietly answers a request that neither wakes the function nor keeps it awake.
 func (c *Handler) quietly(w http.ResponseWriter, r *http.Request, in *httpapi.Request, patience time.Duration) {
 	lease, ok := in.Function.Choose(load.Quiet, nil)
+	if !ok && in.Function.PausedBy() != "" {
+		c.refuse(w, in, 0, replica.ErrPaused)
+		return
+	}
 	if !ok && in.Function.Full() {
 		if lease, ok = c.awaitPlace(r.Context(), in.Function); !ok {
 			problem.Write(w, forward.DialTimedOut(in.Function))

@@ -47,6 +47,9 @@ func (c *Handler) refuse(w http.ResponseWriter, in *httpapi.Request, waited time
 	case errors.Is(err, replica.ErrParkedFull):
 		p.Type, p.Title, p.RetryAfter = problem.TypeFull, "Too many requests wait for this function", retry(time.Second)
 		p.Detail = "As many requests as may wait for a replica of " + f.Name() + " do (EDGE_PARKED_PER_FUNCTION, EDGE_PARKED_TOTAL)."
+	case errors.Is(err, replica.ErrPaused):
+		in.Excused = true
+		p = httpapi.PausedProblem(f, in)
 	case errors.Is(err, replica.ErrBroken):
 		p.Type, p.Title = "urn:slimfaas:broken-function", "The function is not started"
 		p.Detail = "The annotations of " + f.Name() + " are invalid, so it is not started. GET /explain/" + f.Name() + " names each key and what was expected."

@@ -26,6 +26,7 @@ type homeFunction struct {
 	functionStatus
 	State  string // Ready, Starting or Asleep; a live.State if the caller may know Reason
 	Reason string // explains the wanted replica count; empty: the caller may not know
+	Paused bool   `json:",omitempty"` // absent if the caller may not know Reason
 
 	Trouble     trouble.Kind `json:",omitempty"` // the function's worst trouble
 	TroubleText string       `json:",omitempty"`
@@ -60,7 +61,7 @@ func (in *Request) homeFor(f *replica.Function) homeFunction {
 	line := homeFunction{functionStatus: s, State: stateOf(f, s)}
 	if in.knowsReasons() && in.knowsLoad(f) || in.internalTo(f) {
 		is := live.Describe(f)
-		line.State, line.Reason = string(is.State), is.Why
+		line.State, line.Reason, line.Paused = string(is.State), is.Why, is.Paused
 	}
 	return line
 }

@@ -50,7 +50,7 @@ type Operator struct {
 	Log    *slog.Logger
 }
 
-// HandleOperator answers /explain, /debug, /scale, /restart, /cluster, /activity and the details of a call.
+// HandleOperator answers /explain, /debug, /scale, /restart, /pause, /keep-awake, /cluster, /activity and the details of a call.
 func (a *API) HandleOperator(o Operator) {
 	a.Handle(route.Explain, func(w http.ResponseWriter, r *http.Request, in *Request) {
 		a.explain(o, w, r, a.fullName(in.Name))
@@ -65,6 +65,8 @@ func (a *API) HandleOperator(o Operator) {
 	})
 	a.Handle(route.Scale, func(w http.ResponseWriter, r *http.Request, in *Request) { a.scale(o, w, r, in) })
 	a.Handle(route.Restart, func(w http.ResponseWriter, r *http.Request, in *Request) { a.restart(o, w, r, in) })
+	a.Handle(route.Pause, func(w http.ResponseWriter, r *http.Request, in *Request) { a.servePause(o, w, r, in) })
+	a.Handle(route.KeepAwake, func(w http.ResponseWriter, r *http.Request, _ *Request) { a.serveKeepAwake(o, w, r) })
 	a.Handle(route.Debug, func(w http.ResponseWriter, r *http.Request, in *Request) { a.debug(o, w, r, in) })
 	a.Handle(route.Cluster, func(w http.ResponseWriter, r *http.Request, _ *Request) { o.cluster(w, r) })
 	a.Handle(route.AsyncDetails, func(w http.ResponseWriter, r *http.Request, in *Request) { o.details(w, r, in) })
@@ -190,6 +192,10 @@ func (a *API) scale(o Operator, w http.ResponseWriter, r *http.Request, in *Requ
 	if !ok {
 		return
 	}
+	if f.Paused() {
+		refusePaused(w, f)
+		return
+	}
 	replicas, lasts, err := readScale(r, f, o.MaxReplicas)
 	if err != nil {
 		Refuse(w, gate.Refusal{Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: err.Error()})
@@ -290,7 +296,7 @@ type clusterMember struct {
 }
 
 type clusterScaler struct {
-	Leader string // empty: the lock is free or could not be read
+	Leader string // empty: no scaler holds the lock in the queue, and none is heard
 	Epoch  uint64 // of the table this edge has
 }
 
@@ -309,13 +315,14 @@ func (o Operator) cluster(w http.ResponseWriter, r *http.Request) {
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No queue node answered. Sync calls to replicas that run go on without the queue."))
 		return
 	}
+	digest := o.Digest() // on Kubernetes only the digest names the leader, because scalers elect it by a Lease
 	s := clusterStatus{
 		Installation: c.GetInstallation(),
 		Queue: clusterQueue{
 			Node: c.GetNode(), Leader: c.GetLeader(), Term: c.GetTerm(),
 			AppliedIndex: c.GetAppliedIndex(), CommitIndex: c.GetCommitIndex(), Members: []clusterMember{},
 		},
-		Scaler: clusterScaler{Epoch: o.Digest().GetVersion().GetEpoch()},
+		Scaler: clusterScaler{Leader: digest.GetLeader(), Epoch: digest.GetVersion().GetEpoch()},
 	}
 	for _, m := range c.GetMembers() {
 		s.Queue.Members = append(s.Queue.Members, clusterMember{Name: m.GetName(), RaftAddress: m.GetRaftAddress(), APIAddress: m.GetApiAddress(), Voter: m.GetVoter()})

@@ -80,7 +80,9 @@ func setupOperator(t *testing.T) *operatorBundle {
 				Locks: []*wire.Lock{{Name: wire.ScalerLock, Holder: "scaler-0"}},
 			}, b.factsErr
 		},
-		Digest:      func() *wire.TableDigest { return &wire.TableDigest{Version: &wire.Version{Epoch: 6}} },
+		Digest: func() *wire.TableDigest {
+			return &wire.TableDigest{Version: &wire.Version{Epoch: 6}, Leader: "scaler-with-lease"}
+		},
 		MaxReplicas: 64, Log: slog.New(slog.DiscardHandler),
 		Recall: func(_ context.Context, ask *wire.AttemptsAsk) ([]*wire.Attempt, error) {
 			return []*wire.Attempt{{Call: ask.GetCall(), Edge: "edge-1", Replica: "f-0", Number: 1, BeganUnixMs: 1, TookMs: 5, Status: 500}}, b.factsErr

@@ -16,6 +16,10 @@ func (a *API) restart(o Operator, w http.ResponseWriter, r *http.Request, in *Re
 	if !ok {
 		return
 	}
+	if f.Paused() {
+		refusePaused(w, f)
+		return
+	}
 	answer, err := o.askScaler(r.Context(), &wire.ExplainRequest{Function: f.Name(), Restart: true})
 	switch {
 	case err != nil:

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/shared/callview"
+	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/surface"
 )
@@ -18,6 +19,7 @@ var answers = map[string]any{
 	"GET /async-calls/{}":            callview.Status{},
 	"GET /async-calls/{}/details":    callDetails{},
 	"GET /activity/{}":               activity{},
+	"GET /keep-awake":                hold.Progress{},
 	"GET /cluster":                   clusterStatus{},
 	"POST /publish-event/{}/…":       []eventResult{},
 	"GET /job/{}":                    []listedRun{},
@@ -33,6 +35,7 @@ var answers = map[string]any{
 // asked are values of the types that routes read as request bodies.
 var asked = map[string]any{
 	"PUT /scale/{}":          scaleRequest{},
+	"PUT /keep-awake":        keepAwakeRequest{},
 	"POST /job/{}":           job.Request{},
 	"POST /job-schedules/{}": job.Schedule{},
 }

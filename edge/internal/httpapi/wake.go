@@ -7,6 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/gate"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
 // HandleWake answers /wake-function and /wake-functions; wake returns at once and coalesces. await answers with ?wait=, when a replica of
@@ -18,6 +19,8 @@ func (a *API) HandleWake(wake func(*replica.Function), await func(w http.Respons
 		switch {
 		case ok && !readable:
 			badRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")
+		case ok && f.PausedBy() != "":
+			problem.Write(w, PausedProblem(f, in))
 		case ok:
 			wake(f)
 			if wait > 0 {

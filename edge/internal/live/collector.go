@@ -167,7 +167,7 @@ func tell(demand *wire.DemandReport, before map[string]waiting, now time.Time) m
 // Describe a function by its record: its state, why, and its replicas.
 func Describe(f *replica.Function) Function {
 	record := f.Record()
-	row := Function{Name: f.Name(), Wanted: record.GetWanted(), Why: record.GetReason()}
+	row := Function{Name: f.Name(), Wanted: record.GetWanted(), Why: record.GetReason(), Paused: f.Paused()}
 	var coming, draining int
 	crashes := slices.ContainsFunc(record.GetObstacles(), replica.Crashes)
 	for _, r := range record.GetReplicas() {

@@ -47,6 +47,7 @@ func factsOf(f *replica.Function, work *sum, async waiting, recent bool) trouble
 	switch {
 	case !course.StartingSince.IsZero() && len(f.Ready()) > 0:
 		facts.StartingSince = time.Time{} // a replica takes sync calls before its orchestrator calls it ready
+	case f.PausedBy() != "": // async calls are meant to wait
 	case recent && !work.partly: // else the calls may move, and this edge has not heard of it
 		facts.DueSince = async.since
 	}

@@ -25,6 +25,8 @@ type Function struct {
 	Name  string
 	State State
 	Why   string
+	// Paused is true while an operator holds the function at zero replicas. State is then Asleep or Draining.
+	Paused bool `json:",omitempty"`
 	// Idle says that Why is only this: the function was active within its idle time.
 	Idle bool `json:",omitempty"`
 	// Trouble is the kind of the function's worst trouble, and TroubleText is its sentence. Empty: all is well.

@@ -31,6 +31,8 @@ const (
 	Explain
 	Scale
 	Restart
+	Pause
+	KeepAwake
 	Cluster
 	DeadLetters
 	AllDeadLetters
@@ -129,6 +131,8 @@ var patterns = []pattern{
 	{family: Logs, endpoint: "/logs/{functionName}", literal: "logs", params: 1, methods: get, operator: true},
 	{family: Scale, endpoint: "/scale/{functionName}", literal: "scale", params: 1, methods: []string{"PUT"}, operator: true},
 	{family: Restart, endpoint: "/restart/{functionName}", literal: "restart", params: 1, methods: []string{"POST"}, operator: true},
+	{family: Pause, endpoint: "/pause/{functionName}", literal: "pause", params: 1, methods: []string{"PUT", "DELETE"}, operator: true},
+	{family: KeepAwake, endpoint: "/keep-awake", literal: "keep-awake", methods: []string{"GET", "PUT", "DELETE"}, operator: true},
 	{family: Cluster, endpoint: "/cluster", literal: "cluster", methods: look, operator: true},
 	{family: DeadLetters, endpoint: "/dead-letters/{functionName}/{**path}", literal: "dead-letters", params: 1, tail: true,
 		methods: []string{"GET", "POST", "DELETE"}, operator: true, queue: true},
@@ -229,7 +233,7 @@ func (f Family) OfFunction() bool { return byFamily[f].function }
 // they have a name.
 func (f Family) NamesFunction() bool {
 	switch f {
-	case WakeFunction, StatusFunction, Explain, Logs, Scale, Restart, DeadLetters, Activity, History, Savings:
+	case WakeFunction, StatusFunction, Explain, Logs, Scale, Restart, Pause, DeadLetters, Activity, History, Savings:
 		return true
 	}
 	return f.OfFunction()

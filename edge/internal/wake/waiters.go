@@ -152,6 +152,11 @@ func (l *waiters) release() {
 		l.sendAway(replica.ErrGone, func(*waiter) bool { return true })
 		return
 	}
+	if l.f.PausedBy() != "" {
+		l.until = time.Time{}
+		l.sendAway(replica.ErrPaused, func(*waiter) bool { return true })
+		return
+	}
 	given := 0
 	for _, x := range l.waiting {
 		lease, ok := l.f.Choose(load.Sync, nil)

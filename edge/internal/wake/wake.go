@@ -126,7 +126,7 @@ func (w *Waker) Look(f *replica.Function) {
 
 // Acquire gives a lease on a usable replica, at once where there is one; else the request is parked and the function
 // woken, for at most `patience`. caller is as whom the waiting is counted. Errors: quota.ErrShare,
-// replica.ErrParkedFull, ErrNotInTime, ErrGone, ErrBroken, ErrCrashes, or ctx's.
+// replica.ErrParkedFull, ErrNotInTime, ErrGone, ErrBroken, ErrCrashes, ErrPaused, or ctx's.
 func (w *Waker) Acquire(ctx context.Context, f *replica.Function, caller quota.Caller, patience time.Duration) (*replica.Lease, replica.Waited, error) {
 	return w.acquire(ctx, f, caller, patience, false)
 }
@@ -155,6 +155,9 @@ func (w *Waker) acquire(
 	}
 	if f.Record().GetDeleted() {
 		return nil, replica.Waited{}, replica.ErrGone
+	}
+	if f.PausedBy() != "" {
+		return nil, replica.Waited{}, replica.ErrPaused
 	}
 	if len(f.Record().GetProblems()) > 0 && !slices.ContainsFunc(f.Replicas(), coming) {
 		return nil, replica.Waited{}, replica.ErrBroken // no scaler starts it: waiting would only use up the patience
@@ -249,6 +252,9 @@ func (w *Waker) Typical(f *replica.Function) time.Duration {
 // Wake asks for the function without calling it, and returns at once: repeated until the table shows it wanted, at most 30 s;
 // a wake under way takes further ones in. For a function that is awake it counts as use.
 func (w *Waker) Wake(f *replica.Function) {
+	if f.PausedBy() != "" {
+		return
+	}
 	f.Load().Touch()
 	l := w.waitersOf(f)
 	now := time.Now()

@@ -107,16 +107,26 @@ func (s *Server) describe(c fsm.Call) *wire.Call {
 }
 
 // Facts reads sessions, locks, history and overrides from one applied index.
-func (s *Server) Facts(ctx context.Context, _ *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error) {
+func (s *Server) Facts(ctx context.Context, r *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error) {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	if err := s.config.Node.ReadBarrier(ctx); err != nil {
-		return nil, s.failed(err)
+	if !r.Msg.GetAllowStale() {
+		if err := s.config.Node.ReadBarrier(ctx); err != nil {
+			return nil, s.failed(err)
+		}
 	}
 	role := serve.Role(ctx)
 	facts := &wire.FactsResponse{NowUnixMs: time.Now().UnixMilli()}
 	s.config.Node.View(func(m *fsm.Machine) {
 		facts.AppliedIndex = m.Applied()
+		for _, x := range m.Overrides() {
+			if x.UntilUnixMs > facts.GetNowUnixMs() {
+				facts.Overrides = append(facts.Overrides, &wire.Override{Function: x.Function, Replicas: x.Replicas, UntilUnixMs: x.UntilUnixMs})
+			}
+		}
+		if r.Msg.GetOverridesOnly() {
+			return
+		}
 		names := map[uint64]string{}
 		for _, x := range m.Sessions() {
 			names[x.ID] = x.Name
@@ -134,11 +144,6 @@ func (s *Server) Facts(ctx context.Context, _ *connect.Request[wire.FactsRequest
 		}
 		for _, x := range m.Activities() {
 			facts.History = append(facts.History, &wire.LastActivity{Function: x.Function, AtUnixMs: x.AtUnixMs})
-		}
-		for _, x := range m.Overrides() {
-			if x.UntilUnixMs > facts.GetNowUnixMs() {
-				facts.Overrides = append(facts.Overrides, &wire.Override{Function: x.Function, Replicas: x.Replicas, UntilUnixMs: x.UntilUnixMs})
-			}
 		}
 	})
 	return connect.NewResponse(facts), nil

@@ -11,6 +11,10 @@ import (
 type overdue struct {
 	at int64
 	id command.ID
+
+	// What is needed to extend the age by the pauses of the function.
+	function               string
+	enqueued, storedExpiry int64
 }
 
 // age tracks a call with a maximum age. When the age ends, a waiting call expires. The state
@@ -32,7 +36,7 @@ func (o *assigner) age(c fsm.Call, now time.Time) {
 		return
 	}
 	o.aging[c.ID] = struct{}{}
-	o.ages.Push(overdue{c.ExpireUnixMs, c.ID})
+	o.ages.Push(overdue{at: c.ExpireUnixMs, id: c.ID, function: c.Function, enqueued: c.EnqueuedUnixMs, storedExpiry: c.ExpireUnixMs})
 	o.setAgesAt(now)
 }
 
@@ -48,7 +52,17 @@ func (o *assigner) compactAges() {
 func (o *assigner) tickAges(now time.Time) {
 	nowMs := now.UnixMilli()
 	for o.ages.Len() > 0 && o.ages.Top().at < nowMs {
-		if a := o.ages.Pop(); o.isAging(a.id) {
+		a := o.ages.Pop()
+		if !o.isAging(a.id) {
+			continue
+		}
+		switch expiry := o.pauses.extend(a.function, a.enqueued, a.storedExpiry); {
+		case expiry == 0:
+			o.pauses.frozen = append(o.pauses.frozen, a)
+		case expiry >= nowMs:
+			a.at = expiry
+			o.ages.Push(a)
+		default:
 			o.overdue = append(o.overdue, a)
 		}
 	}

@@ -41,6 +41,7 @@ type assigner struct {
 	aging        map[command.ID]struct{}  // the calls in ages that have not ended
 	agesAt       time.Time                // when the first maximum age ends
 	refused      map[command.ID]time.Time // calls whose function says "later" without Retry-After, and since when
+	pauses       pauses
 	uploads      uploads
 	slots        syncSlots
 	expiry       time.Time // no session can end before this; zero: look now
@@ -91,6 +92,9 @@ func newAssigner(m *fsm.Machine, now time.Time, settingsOf func(string) (Functio
 		}
 	}
 	o.slots = newSyncSlots(o.sessions)
+	for _, override := range m.Overrides() {
+		o.pauses.update(override)
+	}
 	for c := range m.Unfinished() {
 		o.enter(fsm.Change{Call: c}, now, true)
 	}
@@ -111,6 +115,7 @@ func (o *assigner) apply(index uint64, changes []fsm.Change, now time.Time) {
 		case fsm.TopicSession:
 			o.changeSession(*c.Session, now)
 		case fsm.TopicOverride:
+			o.changeOverride(*c.Override, now)
 			o.facts = index
 		case fsm.TopicLock:
 			if c.Lock.Session == 0 {
@@ -340,7 +345,8 @@ func (o *assigner) judge(r *attempt, e ending, now time.Time) policy {
 
 func (o *assigner) policy(r *attempt) policy {
 	a := policy{
-		id: r.ID, spec: r.spec, attempts: r.Attempts, maxAttempts: r.MaxAttempts, expire: r.ExpireUnixMs, keep: r.KeepResult,
+		id: r.ID, spec: r.spec, attempts: r.Attempts, maxAttempts: r.MaxAttempts, keep: r.KeepResult,
+		expire: o.pauses.extend(r.Call.Function, r.EnqueuedUnixMs, r.ExpireUnixMs),
 	}
 	if a.spec == nil {
 		a.spec = r.functionQueue.Spec

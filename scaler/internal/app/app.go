@@ -52,6 +52,8 @@ type Options struct {
 	Orchestrator orchestrator.Orchestrator
 	// Local: functions are processes of this machine.
 	Local bool
+	// LocalStateDir is the state directory of the local stack, where the paused functions are listed. Empty: there is none.
+	LocalStateDir string
 	// Namespace is that of SlimFaas. Empty: the orchestrator has a single namespace.
 	Namespace string
 	// Hosts says which namespaces may use which host names.
@@ -67,28 +69,29 @@ type Options struct {
 // App is one scaler.
 type App struct {
 	Options
-	workloads  *workload.Set
-	loads      *demand.Loads
-	demand     *demand.Queue
-	publisher  *publisher.Publisher
-	queue      *queueclient.Client
-	bus        *nc.Bus
-	waker      *wake.Waker
-	jobs       *jobs.Controller
-	triggers   *triggers.Triggers
-	leader     *controller.Controller
-	api, admin *serve.Server
-	tls        *tlsconf.Files // nil: internal links are not encrypted
-	hint       notify.Signal
-	explains   chan question
-	queries    chan struct{} // an element for each query that is being evaluated
-	stopping   atomic.Bool
+	workloads     *workload.Set
+	loads         *demand.Loads
+	demand        *demand.Queue
+	publisher     *publisher.Publisher
+	queue         *queueclient.Client
+	bus           *nc.Bus
+	waker         *wake.Waker
+	jobs          *jobs.Controller
+	triggers      *triggers.Triggers
+	leader        *controller.Controller
+	api, admin    *serve.Server
+	tls           *tlsconf.Files // nil: internal links are not encrypted
+	hint          notify.Signal
+	pausesChanged notify.Signal
+	explains      chan question
+	queries       chan struct{} // an element for each query that is being evaluated
+	stopping      atomic.Bool
 }
 
 // New builds a scaler and opens its listeners; nothing runs yet.
 func New(ctx context.Context, options Options) (*App, error) {
 	a := &App{
-		Options: options, hint: notify.New(),
+		Options: options, hint: notify.New(), pausesChanged: notify.New(),
 		explains: make(chan question, maxQuestions), queries: make(chan struct{}, maxQueries),
 	}
 	links, err := a.links()
@@ -98,6 +101,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 	a.workloads = workload.New(time.Now, options.Log)
 	a.workloads.Hosts, a.workloads.NamespacesTrustEachOther = options.Hosts, options.NamespacesTrustEachOther
 	a.workloads.Namespace = options.Namespace
+	a.workloads.RequirePauses()
 	a.loads, a.demand = demand.NewLoads(), demand.NewQueue()
 
 	// The admin listener goes first: whoever asks whether this scaler is ready gets an answer from the start.
@@ -193,6 +197,7 @@ func (a *App) Run(ctx context.Context) error {
 	keep("the watch of the orchestrator", func(ctx context.Context) error { return a.Orchestrator.Watch(ctx, a.workloads) })
 	keep("waking", a.waker.Run)
 	keep("the watch of workers", a.watchWorkers)
+	keep("the watch of pauses", a.watchPauses)
 	keep("the watch of jobs", a.jobs.Watch)
 	for range maxQuestions {
 		keep("explaining", a.explain)

@@ -3,13 +3,11 @@ package app
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/scaler/internal/controller"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/triggers"
@@ -45,12 +43,13 @@ func (a *App) subscribe() (unsubscribe func(), err error) {
 		}
 	}
 	for subject, handle := range map[string]func(msg []byte, reply string){
-		wire.SubjectWake:    a.onWake,
-		wire.SubjectLoad:    a.onLoad,
-		wire.SubjectDemand:  a.onDemand,
-		wire.SubjectFacts:   a.onFacts,
-		wire.SubjectJobs:    func([]byte, string) { a.jobs.Changed() },
-		wire.SubjectExplain: a.onExplain,
+		wire.SubjectWake:     a.onWake,
+		wire.SubjectLoad:     a.onLoad,
+		wire.SubjectDemand:   a.onDemand,
+		wire.SubjectFacts:    a.onFacts,
+		wire.SubjectJobs:     func([]byte, string) { a.jobs.Changed() },
+		wire.SubjectExplain:  a.onExplain,
+		wire.SubjectTableAsk: a.onTableAsk,
 	} {
 		stop, err := a.bus.Subscribe(subject, handle)
 		if err != nil {
@@ -123,6 +122,7 @@ func (a *App) onDemand(msg []byte, _ string) {
 func (a *App) onFacts([]byte, string) {
 	a.leader.FactsChanged()
 	a.hint.Send()
+	a.pausesChanged.Send()
 }
 
 func (a *App) onExplain(msg []byte, reply string) {
@@ -181,11 +181,15 @@ func (a *App) answer(ctx context.Context, q question) {
 			response.Problem, err = a.leader.Restart(ctx, name)
 			response.Restarted = err == nil && response.GetProblem() == ""
 		}
+		if q.request.GetCheckPause() {
+			response.Scaler = a.Name
+			response.Problem, err = a.leader.CheckPause(ctx, name)
+		}
 		if err == nil {
 			answer, response.Found, err = a.leader.Explain(ctx, name)
 		}
-		if errors.Is(err, controller.ErrNotLeading) {
-			return // another answers
+		if err != nil {
+			return // another scaler leads and answers, or the bus is down
 		}
 		if diagnoser, ok := a.Orchestrator.(orchestrator.Diagnoser); ok && !response.Found {
 			response.Problem = diagnoser.WhyNoFunction(name)

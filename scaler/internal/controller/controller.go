@@ -125,6 +125,7 @@ type Controller struct {
 	hint    notify.Signal // the queue's facts changed
 	epoch   atomic.Uint64 // of the term that publishes the table; 0: none
 	last    uint64        // highest epoch of any term of this process
+	started time.Time     // of this process
 	asks    chan ask
 	figures atomic.Pointer[[]Figures]
 	counts  counts
@@ -146,7 +147,7 @@ func (c *counts) passed(took time.Duration) {
 // New makes a controller without a term.
 func New(options Options) *Controller {
 	return &Controller{
-		Options: options, changed: notify.New(), hint: notify.New(), asks: make(chan ask),
+		Options: options, changed: notify.New(), hint: notify.New(), asks: make(chan ask), started: time.Now(),
 	}
 }
 
@@ -176,6 +177,8 @@ type term struct {
 	behind  []growth // functions that this pass found to need more replicas
 	wait    sync.WaitGroup
 	resign  error
+
+	followsKeepAwake bool // the previous leader kept every function awake
 }
 
 // Lead leads until ctx ends, or until another leader has contacted the orchestrator. token is the

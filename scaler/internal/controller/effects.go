@@ -59,13 +59,14 @@ func (t *term) grow(ctx context.Context, now time.Time, f *workload.Function, w 
 		})
 		return time.Time{}
 	}
-	if w.decision.Kind == decide.Untouched || target <= current.Wanted {
+	if w.decision.Kind == decide.Untouched || target <= current.Wanted || !t.Workloads.View().PausesKnown() {
 		return time.Time{}
 	}
 	if now.Before(w.retry) {
 		return w.retry
 	}
-	if current.Wanted == 0 && target == decide.StartCount(f.Spec) {
+	// The waker always waits for dependencies, which a request to keep every function awake may override.
+	if current.Wanted == 0 && target == decide.StartCount(f.Spec) && w.function.KeepAwake == decide.MaySleep {
 		t.Waker.Raise(f.Name)
 		return now.Add(time.Second)
 	}

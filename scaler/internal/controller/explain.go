@@ -24,6 +24,8 @@ type Explanation struct {
 	WhatWouldChangeIt string
 	// Restarting is true while the function's replicas are being replaced.
 	Restarting bool `json:",omitempty"`
+	// Pause is set while an operator holds the function at zero replicas.
+	Pause *Pause `json:",omitempty"`
 	// ScaledBy names what changes the replicas instead of SlimFaas; empty: nothing does.
 	ScaledBy string `json:",omitempty"`
 	// Scaling is set while a function with a Target or triggers is awake, and SlimFaas alone
@@ -129,6 +131,9 @@ func (t *term) explain(now time.Time, name string) (*Explanation, bool) {
 	}
 	if e.ScaledBy != "" && f.Spec.Scale != nil && (f.Spec.Scale.Target != nil || len(f.Spec.Scale.Triggers) > 0) {
 		e.Warnings = append(e.Warnings, "SlimFaas/Scale has no effect, because something else changes the replicas: "+e.ScaledBy)
+	}
+	if known.Paused {
+		e.Pause = &Pause{Stopped: known.Wanted == 0 && known.Left == 0}
 	}
 	slices.Sort(e.Facts.LiveEdges)
 	if w.awaits != "" {

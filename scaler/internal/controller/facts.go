@@ -9,6 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -20,7 +21,12 @@ type facts struct {
 	overrides map[string]*decide.Override
 	live      []demand.Edge
 	vanished  map[string]time.Time // when, by name of the edge
+	scalers   []string             // with a live session
+	keepAwake *keepAwakeRequest    // nil: none is stored
 }
+
+// keepAwakeRequest is an operator's request to keep every function awake.
+type keepAwakeRequest struct{ since, orderedUntil time.Time }
 
 type reading struct {
 	began, ended time.Time
@@ -83,6 +89,7 @@ func (r *reader) run(ctx context.Context, hint <-chan struct{}) {
 // read makes a reading the term's current facts.
 func (t *term) read(one reading) {
 	t.facts = convert(one)
+	t.Workloads.SetPauses(one.began, one.facts.GetOverrides())
 	live := make(map[demand.Edge]bool, len(t.facts.live))
 	for _, edge := range t.facts.live {
 		live[edge] = true
@@ -110,8 +117,13 @@ func convert(one reading) facts {
 	for _, override := range one.facts.GetOverrides() {
 		f.overrides[override.GetFunction()] = &decide.Override{Replicas: int(override.GetReplicas()), Until: at(override.GetUntilUnixMs())}
 	}
+	if request, ok := hold.FindKeepAwake(one.facts.GetOverrides()); ok {
+		f.keepAwake = &keepAwakeRequest{since: at(request.Since), orderedUntil: at(request.Since).Add(request.OrderTimeout)}
+	}
 	for _, session := range one.facts.GetSessions() {
 		switch {
+		case session.GetKind() == wire.SessionKind_SESSION_KIND_SCALER && !session.GetVanished() && session.GetEndedUnixMs() == 0:
+			f.scalers = append(f.scalers, session.GetName())
 		case session.GetKind() != wire.SessionKind_SESSION_KIND_EDGE:
 		case session.GetVanished():
 			f.vanished[session.GetName()] = at(session.GetEndedUnixMs())

@@ -27,6 +27,9 @@ func (t *term) inherit(ctx context.Context) {
 			return
 		}
 		for _, record := range page.GetRecords() {
+			if record.GetKeepAwake() != wire.KeepAwake_KEEP_AWAKE_UNSPECIFIED {
+				t.followsKeepAwake = true
+			}
 			if record.GetKind() == wire.KindWorker {
 				workers = append(workers, record)
 			}

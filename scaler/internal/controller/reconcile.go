@@ -65,6 +65,8 @@ type stated struct {
 	version  drain.Version
 	// obstacles explain to people why no replica takes calls.
 	obstacles []string
+	pausedBy  string
+	keepAwake wire.KeepAwake
 }
 
 // Figures are a function's values for metrics.
@@ -87,6 +89,7 @@ func (t *term) reconcile(ctx context.Context, now time.Time, first bool) (next t
 	seen := decide.NewFacts(now, functions)
 	figures := make([]Figures, 0, len(functions))
 	var records []*wire.FunctionRecord
+	_, next = t.keepAwakeStage(now)
 	for _, f := range functions {
 		w, one := t.work[f.Name], view.Functions[f.Name]
 		w.function, w.decision = f, seen.Decide(f)
@@ -152,6 +155,7 @@ func sooner(a, b, now time.Time) time.Time {
 func (t *term) functions(now time.Time, view *workload.View, hold string) []*decide.Function {
 	loads, queued, woken, refusals := t.Loads.Functions(), t.Demand.Functions(), t.Waker.Woken(), t.Waker.Refusals()
 	all := make([]*decide.Function, 0, len(view.Functions))
+	keepAwake, _ := t.keepAwakeStage(now)
 	for name, one := range view.Functions {
 		w := t.work[name]
 		if w == nil {
@@ -169,6 +173,12 @@ func (t *term) functions(now time.Time, view *workload.View, hold string) []*dec
 			Demand:   decide.Demand(held),
 			Woken:    woken[name],
 			Override: t.facts.overrides[name],
+			Deployed: one.Deployed,
+		}
+		pausedSince, paused := view.PausedSince(one)
+		f.Paused, f.RaisedWhilePaused, f.KeepAwake = paused, paused && one.Raised.After(pausedSince), keepAwake
+		if f.RaisedWhilePaused && w.function != nil && w.function.Wanted == 0 && f.Wanted > 0 {
+			t.Log.Warn("something started a paused function; stopping it again", "fn", name)
 		}
 		switch {
 		case f.Wanted == 0 || f.Ready > 0:
@@ -423,9 +433,14 @@ func (t *term) state(f *workload.Function, w *work) *wire.FunctionRecord {
 		// Edges repeat a wake until something is wanted: a drain that may still be cancelled must not look like enough.
 		wanted = min(wanted, w.decision.Replicas)
 	}
+	if w.decision.PausedBy == f.Name {
+		marks, wanted = allReplicas(f), 0
+	}
 	is := stated{function: f, reason: w.decision.Reason, held: w.decision.Held, wanted: wanted, marks: marks, version: w.stated.version, obstacles: w.obstacles(f)}
+	is.pausedBy, is.keepAwake = w.decision.PausedBy, w.keepAwakeState()
 	sameObstacles := slices.Equal(w.stated.obstacles, is.obstacles)
 	if w.stated.function == f && w.stated.reason == is.reason && w.stated.wanted == wanted &&
+		w.stated.pausedBy == is.pausedBy && w.stated.keepAwake == is.keepAwake &&
 		slices.Equal(w.stated.held, is.held) && slices.Equal(w.stated.marks, marks) && sameObstacles {
 		return nil
 	}
@@ -435,7 +450,10 @@ func (t *term) state(f *workload.Function, w *work) *wire.FunctionRecord {
 	next := publisher.Record(f, wanted, is.reason, is.obstacles, func(name, instance string) bool {
 		return slices.Contains(marks, drain.Victim{Name: name, Instance: instance})
 	})
-	next.Awaited = is.held
+	next.Awaited, next.PausedBy, next.KeepAwake = is.held, is.pausedBy, is.keepAwake
+	if subject := t.Workloads.PauseSubject(f); subject != f.Name {
+		next.PauseSubject = subject
+	}
 	record, changed := t.Publisher.Set(next)
 	is.version = drain.Version{Epoch: record.GetVersion().GetEpoch(), Seq: record.GetVersion().GetSeq()}
 	w.stated = is

@@ -38,12 +38,17 @@ type Decision struct {
 	// Held names the functions without which its calls wait, although it has replicas: it depends on them, and they are coming.
 	Held     []string
 	Warnings []string
+	// PausedBy names the paused function that prevents calls: this one, or a dependency without which it cannot start.
+	PausedBy string
 	// Scaling is how the number of an awake function with a Target came about; nil: it has none, or something else decides.
 	Scaling *scale.Decision
 }
 
 // Decide says how many replicas f should have, given the facts it is part of.
 func (s *Facts) Decide(f *Function) Decision {
+	if f.Paused && !f.Broken && !f.Fixed {
+		return decidePaused(f)
+	}
 	if f.Broken {
 		return Decision{
 			Replicas: f.Wanted, Kind: Untouched, Reason: "its annotations have problems, so its replicas stay as they are",
@@ -61,13 +66,20 @@ func (s *Facts) Decide(f *Function) Decision {
 		}
 	}
 	waiting, warnings := s.dependencies(f)
-	d := s.wanted(f, waiting)
-	d.Warnings = warnings
+	before := waiting // what must be ready before f starts
+	switch f.KeepAwake {
+	case WakeInOrder: // waiting for a paused function would leave f at zero after an uninstall
+		before = slices.DeleteFunc(slices.Clone(waiting), func(name string) bool { return s.by[name].Paused })
+	case WakeNow:
+		before = nil
+	}
+	d := s.wanted(f, before)
+	d.Warnings, d.PausedBy = warnings, s.pausedDependency(f)
 	for _, name := range waiting {
 		on := s.by[name]
 		switch {
 		case f.Wanted == 0: // it starts after them
-		case on.Ready > 0, on.StoppedByUser && on.Wanted == 0:
+		case on.Ready > 0, on.Paused, on.StoppedByUser && on.Wanted == 0:
 		case on.overdue(s.now): // the function may do without it
 		default:
 			d.Held = append(d.Held, name)
@@ -100,7 +112,7 @@ func (s *Facts) wanted(f *Function, waiting []string) Decision {
 	sleepy := !s.now.Before(n.activity.Add(timeout)) && n.cause == ""
 	called := n.cause != "" || (n.others.After(f.PutToSleep) && s.now.Before(n.others.Add(timeout)))
 
-	if pinned, ok := f.override(s.now); ok {
+	if pinned, ok := f.override(s.now); ok && (pinned > 0 || f.KeepAwake == MaySleep) {
 		return s.pinned(f, n, pinned, start)
 	}
 	if f.StoppedByUser && f.Wanted < max(floor, 1) && s.called(f) == "" {
@@ -113,6 +125,9 @@ func (s *Facts) wanted(f *Function, waiting []string) Decision {
 			if _, asked := f.Triggered(); asked > 0 && s.called(f) == "" {
 				d.Replicas = max(asked, floor)
 			}
+			if n.cause == causeDeployed {
+				d.Replicas = max(floor, 1)
+			}
 		}
 		if len(waiting) > 0 {
 			d.Awaited = waiting
@@ -121,6 +136,9 @@ func (s *Facts) wanted(f *Function, waiting []string) Decision {
 			d.Replicas, d.Kind = f.Wanted, Keep
 		}
 		return d
+	}
+	if f.Wanted == 1 && start > 1 && f.triesRelease(s.now) && s.called(f) != "" { // one replica was enough only to try the release
+		return Decision{Replicas: start, Kind: Raise, Reason: s.words(n), Change: s.quiet(n, floor, timeout)}
 	}
 	if sleepy && f.Wanted > floor {
 		until := latest(n.activity, f.Woken).Add(max(timeout, f.startsWithin()))
@@ -243,7 +261,7 @@ func (s *Facts) Activity(name string) time.Time { return s.need[name].activity }
 // dependencies are ready, and the function itself when nothing is left to wait for. Empty: everything is under way.
 func (s *Facts) StartOrder(name string) []string {
 	f, known := s.by[name]
-	if !known || f.Broken || f.Fixed {
+	if !known || f.Broken || f.Fixed || f.Paused {
 		return nil
 	}
 	var raise []string
@@ -253,7 +271,7 @@ func (s *Facts) StartOrder(name string) []string {
 	}
 	for _, other := range order {
 		on := s.by[other]
-		if on.Broken || on.Fixed || on.Wanted > 0 || on.StartFailure != "" || (on.Finished || on.StoppedByUser) && other != name {
+		if on.Broken || on.Fixed || on.Paused || on.Wanted > 0 || on.StartFailure != "" || (on.Finished || on.StoppedByUser) && other != name {
 			continue
 		}
 		if waiting, _ := s.dependencies(on); len(waiting) == 0 {

@@ -12,6 +12,8 @@ type Facts struct {
 	by    map[string]*Function
 	need  map[string]need
 	cycle map[string][]string // functions on a cycle of DependsOn, and the others on it
+
+	anyPaused bool
 }
 
 // need is what keeps a function awake, its own reasons and those of functions that depend on it.
@@ -34,6 +36,7 @@ func NewFacts(now time.Time, functions []*Function) *Facts {
 	}
 	for _, f := range functions {
 		facts.by[f.Name] = f
+		facts.anyPaused = facts.anyPaused || f.Paused
 	}
 	var newest need
 	for _, f := range functions {
@@ -42,7 +45,7 @@ func NewFacts(now time.Time, functions []*Function) *Facts {
 		newest.merge(f.Name, own, "")
 	}
 	for _, f := range functions {
-		if f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest {
+		if f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest && !f.Paused {
 			mine := facts.need[f.Name]
 			if newest.source != f.Name {
 				mine.merge(newest.source, newest, "it starts as soon as any function has work, and "+newest.source+" has")
@@ -56,6 +59,9 @@ func NewFacts(now time.Time, functions []*Function) *Facts {
 
 // own is what f needs by itself.
 func (s *Facts) own(f *Function) need {
+	if f.Paused { // its waiting calls must not keep its dependencies awake
+		return need{}
+	}
 	n := need{cause: s.cause(f), activity: latest(f.Seen, f.LastActive, f.Woken, f.ReadySince), live: latest(f.LastLive, f.Woken)}
 	if n.cause != "" {
 		n.activity, n.live = s.now, s.now
@@ -73,6 +79,8 @@ func (s *Facts) own(f *Function) need {
 	return n
 }
 
+const causeDeployed = "its pod template changed (SlimFaas/WakeOnDeploy)"
+
 // cause says why f itself must run now.
 func (s *Facts) cause(f *Function) string {
 	if called := s.called(f); called != "" {
@@ -80,6 +88,9 @@ func (s *Facts) cause(f *Function) string {
 	}
 	if by, replicas := f.Triggered(); replicas > 0 {
 		return "its trigger " + by + " asks for replicas"
+	}
+	if f.Wanted == 0 && f.triesRelease(s.now) {
+		return causeDeployed
 	}
 	return ""
 }
@@ -103,6 +114,8 @@ func (s *Facts) called(f *Function) string {
 		return "a waiting call is due"
 	case !f.Woken.IsZero() && s.now.Before(f.Woken.Add(WakeHolds)):
 		return "a wake was asked for"
+	case f.KeepAwake != MaySleep:
+		return causeKeepAwake
 	}
 	return ""
 }
@@ -207,6 +220,9 @@ func (s *Facts) dependencies(f *Function) (waiting, warnings []string) {
 			warnings = append(warnings, "DependsOn names "+name+", which is no function here: it counts as ready")
 		case slices.Contains(s.cycle[f.Name], name):
 			warnings = append(warnings, "DependsOn is a cycle ("+strings.Join(s.cycle[f.Name], ", ")+"): the order of start among them is ignored")
+		case on.Paused:
+			warnings = append(warnings, "DependsOn names "+name+", which an operator paused: this function cannot start until it is resumed")
+			waiting = append(waiting, name)
 		case on.Broken:
 			warnings = append(warnings, "DependsOn names "+name+", which is broken: it counts as ready")
 		case on.Finished:

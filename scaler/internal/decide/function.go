@@ -66,6 +66,12 @@ type Function struct {
 	LastLive time.Time
 	// Woken is when a wake was last heard.
 	Woken time.Time
+	// Deployed is when its pod template changed while it slept. Zero: it did not, or it has run and slept again since.
+	Deployed time.Time
+	// Paused: an operator holds it at zero replicas. RaisedWhilePaused: something has started it nevertheless.
+	Paused, RaisedWhilePaused bool
+	// KeepAwake says whether an operator keeps every function awake.
+	KeepAwake KeepAwake
 	// Override is what an operator asked for; nil: nothing.
 	Override *Override
 	// PutToSleep is the last time at which an operator kept it at zero replicas. Earlier activity of other functions
@@ -135,6 +141,11 @@ func (f *Function) startsWithin() time.Duration {
 		return f.StartsWithin
 	}
 	return startMost
+}
+
+// triesRelease reports whether the function is to start, or was started, to show that a new pod template works.
+func (f *Function) triesRelease(now time.Time) bool {
+	return f.Spec.WakeOnDeploy && !f.Deployed.IsZero() && (f.Wanted > 0 || now.Before(f.Deployed.Add(f.startsWithin())))
 }
 
 // overdue says whether it should have been ready by now.

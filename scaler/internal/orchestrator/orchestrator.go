@@ -56,16 +56,17 @@ type Revision string
 
 // Workload is one function as the orchestrator runs it. Values are never changed after they were given to a Sink.
 type Workload struct {
-	Key         string // unique among all workloads; the name where names are unique
-	Name        string
-	Namespace   string
-	Kind        string // Deployment or StatefulSet, as /status-function shows it
-	Annotations map[string]string
-	Created     time.Time // when its object was made; zero: not known
-	Wanted      int       // replicas last asked for
-	Revision    Revision
-	Fixed       bool   // never scaled: something else owns its replicas
-	FixedBy     string // what does, in words; empty: its debugUrl
+	Key          string // unique among all workloads; the name where names are unique
+	Name         string
+	Namespace    string
+	Kind         string // Deployment or StatefulSet, as /status-function shows it
+	Annotations  map[string]string
+	Created      time.Time // when its object was made; zero: not known
+	Wanted       int       // replicas last asked for
+	Revision     Revision
+	TemplateHash string // changes with the pod template; empty: the driver does not tell
+	Fixed        bool   // never scaled: something else owns its replicas
+	FixedBy      string // what does, in words; empty: its debugUrl
 	// Autoscaler changes its replicas between AutoscalerMin and more, and stands aside at 0; empty: nothing does. It is scaled to 0
 	// and from 0 only.
 	Autoscaler    string

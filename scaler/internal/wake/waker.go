@@ -125,7 +125,7 @@ func (w *Waker) heardThat(functions []string, hold time.Duration) {
 	view := w.Workloads.View()
 	w.mu.Lock()
 	for _, name := range functions {
-		if f := view.Functions[name]; f != nil && len(f.Problems) == 0 {
+		if f := view.Functions[name]; f != nil && len(f.Problems) == 0 && !view.Paused(f) {
 			w.heard[f.Name] = now
 			w.want(f.Name, now, hold)
 		}
@@ -186,10 +186,10 @@ func (w *Waker) Refusals() map[string]error {
 	return all
 }
 
-// forget drops wakes that a user's stop has ended. The caller holds mu.
+// forget drops wakes that a user's stop or a pause has ended. The caller holds mu.
 func (w *Waker) forget(view *workload.View, now time.Time) {
 	for name, one := range w.pending {
-		if f := view.Functions[name]; f != nil && one.overruled(f, now) {
+		if f := view.Functions[name]; f != nil && (one.overruled(f, now) || view.Paused(f) && !one.inFlight) {
 			delete(w.pending, name)
 			delete(w.heard, name)
 		}
@@ -353,6 +353,9 @@ func (w *Waker) raise(ctx context.Context, f *workload.Function, revision orches
 
 // startOrder lists what to raise so that a function can run. It looks only at the function and at what it depends on.
 func startOrder(now time.Time, view *workload.View, name string) []string {
+	if !view.PausesKnown() {
+		return nil
+	}
 	var functions []*decide.Function
 	seen := map[string]bool{}
 	for next := []string{name}; len(next) > 0; next = next[1:] {
@@ -363,7 +366,7 @@ func startOrder(now time.Time, view *workload.View, name string) []string {
 		seen[f.Name] = true
 		functions = append(functions, &decide.Function{
 			Name: f.Name, Spec: f.Spec, Broken: len(f.Problems) > 0, Fixed: f.Fixed, FixedBy: f.FixedBy, Autoscaler: f.Autoscaler,
-			StoppedByUser: f.StoppedByUser, Finished: f.Finished,
+			StoppedByUser: f.StoppedByUser, Finished: f.Finished, Paused: view.Paused(f),
 			Wanted: f.Wanted, Ready: f.Ready(), StartFailure: f.StartFailure(),
 		})
 		next = append(next, f.Spec.DependsOn...)

@@ -24,6 +24,8 @@ type Function struct {
 	Seen time.Time
 	// Raised is when this scaler last saw it raised from 0, by whomever. Zero: never.
 	Raised time.Time
+	// Deployed is when its pod template changed while it slept. It is zero again once it has run and gone back to sleep.
+	Deployed time.Time
 	// TrustsOtherNamespaces: replicas of other namespaces are internal callers of it, too.
 	TrustsOtherNamespaces bool
 	// Appeared: it was not there before; otherwise it existed when this scaler first looked.
@@ -80,6 +82,8 @@ type View struct {
 	Synced     bool                 // everything was seen at least once
 	Current    bool                 // the orchestrator is being watched now
 	Connected  int                  // how often the watch has begun; 0: never
+
+	pauses pauses
 }
 
 // Set is an orchestrator.Sink.
@@ -105,6 +109,9 @@ type Set struct {
 	// hostOwners are the functions that have host names of their own, by host name, as of the last view.
 	hostOwners map[string]string
 	watchers   []notify.Signal
+
+	pauses       pauses
+	pausesReadAt time.Time
 }
 
 var _ orchestrator.Sink = (*Set)(nil)
@@ -148,6 +155,7 @@ func (f *Set) InheritHosts(owners map[string]string) {
 func (f *Set) build() *View {
 	view := &View{
 		Functions: make(map[string]*Function, len(f.byKey)), Components: maps.Clone(f.components), Synced: f.synced, Current: f.current, Connected: f.resets,
+		pauses: f.pauses,
 	}
 	for _, one := range f.byKey {
 		other := view.Functions[one.Name]
@@ -238,6 +246,13 @@ func (f *Set) read(old *Function, workload orchestrator.Workload) *Function {
 		one.Seen, one.Appeared, one.Raised = old.Seen, old.Appeared, old.Raised
 		if old.Wanted == 0 && workload.Wanted > 0 {
 			one.Raised = f.now()
+		}
+		switch {
+		case old.Wanted > 0 && workload.Wanted == 0:
+		case workload.Wanted == 0 && old.TemplateHash != workload.TemplateHash:
+			one.Deployed = f.now()
+		default:
+			one.Deployed = old.Deployed
 		}
 		if maps.Equal(old.Annotations, workload.Annotations) && slices.Equal(old.Workload.Problems, workload.Problems) {
 			one.Spec, one.Problems, one.Warnings = old.Spec, old.Problems, old.Warnings

@@ -18,15 +18,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Options of a Fleet. All are required but Habits, NoRestart and Hurry.
+// Options of a Fleet. All are required but Habits, Paused, NoRestart and Hurry.
 type Options struct {
 	Namespace string
 	Host      *proc.Host
 	Ports     *ports.Range
-	Environ   []string // what functions inherit
-	URL       string   // of the entry, given to functions as SLIMFAAS_URL
-	Habits    *Habits  // nil: they are forgotten at once
-	NoRestart bool     // a replica that died stays dead
+	Environ   []string                   // what functions inherit
+	URL       string                     // of the entry, given to functions as SLIMFAAS_URL
+	Habits    *Habits                    // nil: they are forgotten at once
+	Paused    func(function string) bool // nil: no function is paused
+	NoRestart bool                       // a replica that died stays dead
 	Hurry     <-chan struct{}
 	Log       *slog.Logger
 }
@@ -132,6 +133,7 @@ func (f *Fleet) startInitial(w *workload) {
 		f.replicas.Go(func() { f.runDebug(w, r) })
 		f.publish(w)
 	case len(w.f.Spec.DependsOn) > 0: // the scaler starts it, once its dependencies are ready
+	case f.o.Paused != nil && f.o.Paused(w.f.Name): // the scaler starts it, once it is resumed
 	case w.f.Spec.ReplicasMin > 0:
 		f.setWanted(w, w.f.Spec.ReplicasMin, nil)
 	}

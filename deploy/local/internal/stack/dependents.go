@@ -37,14 +37,16 @@ func (r *run) wakeDependents(ctx context.Context, functions []manifest.Function,
 			continue
 		}
 		err := r.wake(ctx, f.Name, environ)
-		if err == nil || ctx.Err() != nil {
+		if err == nil || cli.IsPaused(err) || ctx.Err() != nil {
 			continue
 		}
 		// The scaler starts a function with ReplicasMin as soon as its dependencies are ready. Any other function
 		// starts with its first request.
 		r.o.Log.Warn("could not wake a function through the edge; starting only its dependencies", "fn", f.Name, "err", err)
 		for _, name := range f.Spec.DependsOn {
-			_, _ = r.fleet.Wake(wire.LocalWake{Function: name}) // the scaler warns about unknown names
+			if !r.plan.state.paused(name) {
+				_, _ = r.fleet.Wake(wire.LocalWake{Function: name}) // the scaler warns about unknown names
+			}
 		}
 	}
 }
@@ -59,7 +61,7 @@ func (r *run) wake(ctx context.Context, name string, environ []string) error {
 	defer cancel()
 	for {
 		err := edge.Ask(ctx, http.MethodPost, "/wake-function/"+name, nil, nil)
-		if err == nil || !notify.Pause(ctx, lookAgain) {
+		if err == nil || cli.IsPaused(err) || !notify.Pause(ctx, lookAgain) {
 			return err
 		}
 	}

@@ -173,7 +173,7 @@ func (r *run) Join(ctx context.Context, brought wire.LocalJoin, tell func(wire.L
 		tell(wire.LocalJoined{
 			Type: wire.LocalJoinedHere, Names: names[functionKind], Processes: names[processKind], Jobs: names[jobKind],
 			Renamed: r.guests.explainRenames(names[functionKind], obstacles),
-			URL:     r.url, Dashboard: r.internalURL(), Notes: r.notes,
+			URL:     r.url, Dashboard: r.internalURL(), Notes: slices.Concat(r.notes, r.pauseNotes(parts.Functions)),
 		})
 		if r.known(ctx, parts.Functions) {
 			r.wakeDependents(ctx, parts.Functions, brought.Environ)
@@ -193,6 +193,16 @@ func (r *run) Join(ctx context.Context, brought wire.LocalJoin, tell func(wire.L
 		r.remove(parts, helpers)
 	}
 	return err
+}
+
+// pauseNotes tells a guest which of its functions will not start.
+func (r *run) pauseNotes(functions []manifest.Function) (notes []string) {
+	for i := range functions {
+		if name := functions[i].Name; r.plan.state.paused(name) {
+			notes = append(notes, name+" is paused, and does not start until you run `slimfaas resume "+name+"`")
+		}
+	}
+	return notes
 }
 
 // add takes in all parts or none.
@@ -215,7 +225,7 @@ func (r *run) add(parts manifest.Parts) (helpers []*keeper, err error) {
 		return nil, err
 	}
 	for _, f := range parts.Functions { // who brings an application wants to see it run
-		if f.DebugURL == "" && len(f.Spec.DependsOn) == 0 { // Join wakes the others
+		if f.DebugURL == "" && len(f.Spec.DependsOn) == 0 && !r.plan.state.paused(f.Name) { // Join wakes the others
 			_, _ = r.fleet.Wake(wire.LocalWake{Function: f.Name}) // it is there, and has no other revision
 		}
 	}

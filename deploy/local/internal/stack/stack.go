@@ -257,7 +257,7 @@ func newRun(o Options, s state, book ports.Book, host *proc.Host, programs map[s
 	}
 	r.fleet = fleet.New(fleet.Options{
 		Namespace: m.Name, Host: host, Ports: r.ranged, Environ: o.Environ, URL: r.url, NoRestart: o.NoRestart, Hurry: o.Hurry, Log: o.Log,
-		Habits: fleet.ReadHabits(s.path(habitsFile), o.Log),
+		Habits: fleet.ReadHabits(s.path(habitsFile), o.Log), Paused: s.paused,
 	}, functions)
 	r.runs = runs.New(runs.Options{
 		Namespace: m.Name, Host: host, Ends: s.path("runs"), Environ: o.Environ, URL: r.url, Changes: o.Guests, Hurry: o.Hurry, Log: o.Log,

@@ -8,11 +8,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	holds "github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
@@ -27,6 +29,11 @@ type state struct {
 
 func (s state) path(parts ...string) string {
 	return filepath.Join(append([]string{s.dir}, parts...)...)
+}
+
+// paused reports whether an operator has paused a function, as the scalers last noted.
+func (s state) paused(function string) bool {
+	return slices.Contains(holds.ReadPaused(s.dir), function)
 }
 
 // holdWithin is how long the supervisor before may take to end.
@@ -90,7 +97,7 @@ func (s state) forget(all bool) error {
 	if err != nil {
 		return fmt.Errorf("listing the queue's data: %w", err)
 	}
-	names = append(names, s.path("runs"))
+	names = append(names, s.path("runs"), s.path(holds.PausedFile))
 	if all {
 		names = append(names, s.path("logs"), s.path("ports.json"), s.path(habitsFile), s.path("prometheus.json"), s.path("secrets"))
 	}

@@ -78,7 +78,7 @@ class Row extends Component {
     return html`
       <tr class=${f.State.toLowerCase()} data-tone=${tone}>
         <th scope="row"><a href=${address({ f: detail ? "" : f.Name, c: "" })} data-name=${f.Name} aria-expanded=${String(Boolean(detail))}>${f.Name}</a></th>
-        <td class="state"><i></i>${f.State}</td>
+        <td class="state"><i></i>${f.Paused && f.State === "Asleep" ? "Paused" : f.State}</td>
         <td class="why" title=${reason}>${alarms(f).map((text) => html`<b>${text}</b> `)}${reason} ${next}</td>
         <td class="figure replicas">${wanted}</td>
         ${cell(flight, "flight")} ${cell(f.Calls, "calls")} ${cell(f.Errors, "errors")} 

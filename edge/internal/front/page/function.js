@@ -90,6 +90,15 @@ export class Function extends Component {
   // hands change the replicas. One button wakes and sends to sleep, so that it keeps the focus.
   hands({ f }, { facts, known, note }) {
     const { Name } = f;
+    if (f.Paused) {
+      return html`
+        <p class="actions hands">
+          <button onClick=${() => this.act("DELETE", `pause/${Name}`, null, () => `${Name} is resumed.`)}>Resume</button>
+          <span>Paused: sync calls get a 503, and async calls wait.</span>
+        </p>
+        <p><output role="status">${note}</output></p>
+      `;
+    }
     const asked = facts?.Facts.Override;
     const pinned = asked && (asked.Replicas > 0 || asked.ForMs > sleepSeconds * 1000);
     const address = addressOf(Name, known?.Public);

@@ -50,8 +50,10 @@ func trimTemplate(t *corev1.PodTemplateSpec) corev1.PodTemplateSpec {
 	for i := range t.Spec.Containers {
 		containers = append(containers, corev1.Container{Name: t.Spec.Containers[i].Name, Image: t.Spec.Containers[i].Image})
 	}
+	annotations := annotationsOf(nil, t.Annotations)
+	annotations[templateHashKey] = templateHash(t)
 	return corev1.PodTemplateSpec{
-		ObjectMeta: metav1.ObjectMeta{Annotations: annotationsOf(nil, t.Annotations), Labels: t.Labels},
+		ObjectMeta: metav1.ObjectMeta{Annotations: annotations, Labels: t.Labels},
 		Spec:       corev1.PodSpec{Containers: containers, Resources: requests(&t.Spec)},
 	}
 }

@@ -49,6 +49,8 @@ type object struct {
 	refusal        string            // why the API server refuses its pods, with what ends it; empty: it does not, or only events tell
 	// containers are the names in its template, before those in the template it had last: pods of both live during a rollout.
 	containers, before []string
+
+	templateHash string
 }
 
 // revision of an object's scale: it changes with the specification (also by a rollout, which a decision must see), not with its status.
@@ -166,7 +168,8 @@ func ofDeployment(d *appsv1.Deployment) *object {
 		replicas: replicasOf(d.Spec.Replicas), annotations: annotationsOf(d.Annotations, d.Spec.Template.Annotations),
 		created: d.CreationTimestamp.Time, refusal: refusalOf(d), room: roomOf(&d.Spec.Template.Spec),
 		labels: d.Spec.Template.Labels, containers: namesOf(d.Spec.Template.Spec.Containers),
-		ownership: readReplicasOwnership(&d.ObjectMeta),
+		templateHash: templateHash(&d.Spec.Template),
+		ownership:    readReplicasOwnership(&d.ObjectMeta),
 	}
 	if deadline := d.Spec.ProgressDeadlineSeconds; deadline != nil {
 		o.startsWithin = time.Duration(*deadline) * time.Second
@@ -188,7 +191,8 @@ func ofStatefulSet(s *appsv1.StatefulSet) *object {
 		created: s.CreationTimestamp.Time, room: roomOf(&s.Spec.Template.Spec),
 		ordered: s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
 		labels:  s.Spec.Template.Labels, containers: namesOf(s.Spec.Template.Spec.Containers),
-		ownership: readReplicasOwnership(&s.ObjectMeta),
+		templateHash: templateHash(&s.Spec.Template),
+		ownership:    readReplicasOwnership(&s.ObjectMeta),
 	}
 	if policy := s.Spec.PersistentVolumeClaimRetentionPolicy; policy != nil {
 		o.deletesVolumes = policy.WhenScaled == appsv1.DeletePersistentVolumeClaimRetentionPolicyType
@@ -416,7 +420,7 @@ func (v *view) workload(r ref) (w orchestrator.Workload, ok bool) {
 	}
 	w = orchestrator.Workload{
 		Key: r.key(), Name: v.name(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations, Created: o.created,
-		Wanted: o.replicas, Revision: o.revision(), StartsWithin: o.startsWithin, NoScaleDown: o.noScaleDown(),
+		Wanted: o.replicas, Revision: o.revision(), StartsWithin: o.startsWithin, TemplateHash: o.templateHash, NoScaleDown: o.noScaleDown(),
 	}
 	if o.replicas > 0 {
 		w.Refusal = cmp.Or(o.refusal, v.refusals[r])

@@ -1,0 +1,180 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/gate"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	// A response to /pause waits up to recordTimeout until this edge's function table shows the change.
+	recordTimeout      = 2 * time.Second
+	recordPollInterval = 10 * time.Millisecond
+
+	defaultKeepAwakeSeconds = 90
+	maxKeepAwakeSeconds     = 24 * 60 * 60
+)
+
+// PausedProblem is the response to a request that would need a paused function.
+func PausedProblem(f *replica.Function, in *Request) problem.Problem {
+	p := problem.Problem{
+		Status: http.StatusServiceUnavailable, Type: problem.TypePaused, Title: "The function is paused",
+		Detail: "An operator has paused " + f.Name() + " for maintenance. Async calls are accepted, and wait until `slimfaas resume " + f.Name() + "`.",
+	}
+	if by := f.PausedBy(); by != "" && by != f.Name() {
+		if !in.Caller.Internal && !in.Caller.Operator { // external callers do not learn the names of dependencies
+			by = "another function"
+		}
+		p.Title = "A dependency is paused"
+		p.Detail = f.Name() + " cannot start: it depends on " + by + ", which an operator has paused."
+	}
+	return p
+}
+
+// refusePaused answers an operator's request that would change the replicas of a paused function.
+func refusePaused(w http.ResponseWriter, f *replica.Function) {
+	problem.Write(w, problem.Problem{
+		Status: http.StatusConflict, Type: problem.TypePaused, Title: "The function is paused",
+		Detail: f.Name() + " is paused and stays at zero replicas. Run `slimfaas resume " + f.Name() + "` first.",
+	})
+}
+
+// servePause answers PUT and DELETE /pause/{function}. Both are idempotent.
+func (a *API) servePause(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
+	f, ok := a.find(w, in)
+	if !ok {
+		return
+	}
+	pause := r.Method == http.MethodPut
+	if pause && !o.checkPausable(w, r, f) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
+	defer cancel()
+	facts, err := o.Facts(ctx)
+	if err != nil {
+		o.refuseUnconfirmed(w, err)
+		return
+	}
+	subject := cmp.Or(f.Record().GetPauseSubject(), f.Name())
+	current, paused := hold.ActivePauses(facts.GetOverrides())[subject]
+	var ops []*wire.Op
+	switch {
+	case pause && !paused:
+		ops = append(ops, hold.PauseOp(subject))
+	case !pause && paused:
+		ops = hold.ResumeOps(current)
+	}
+	if !o.store(ctx, w, ops...) {
+		return
+	}
+	o.Log.Info("an operator paused or resumed a function", "fn", f.Name(), "paused", pause)
+	ctx, cancel = context.WithTimeout(r.Context(), recordTimeout)
+	defer cancel()
+	for f.Paused() != pause {
+		if !notify.Pause(ctx, recordPollInterval) {
+			w.WriteHeader(http.StatusAccepted) // stored, for the next leading scaler
+			return
+		}
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+// checkPausable asks the leading scaler whether a pause would hold. If not, it writes the response.
+func (o Operator) checkPausable(w http.ResponseWriter, r *http.Request, f *replica.Function) bool {
+	answer, err := o.askScaler(r.Context(), &wire.ExplainRequest{Function: f.Name(), CheckPause: true})
+	refusal := answer.GetProblem()
+	switch {
+	case err != nil:
+		o.Log.Warn("no answer about a pause from a scaler", "fn", f.Name(), "err", err)
+		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No leading scaler answered within "+explainWithin.String()+", so nothing was changed. Try again.")
+		p.Title = "No scaler leads"
+		problem.Write(w, p)
+		return false
+	case !answer.GetFound():
+		Refuse(w, gate.NotFound())
+		return false
+	case answer.GetScaler() == "":
+		refusal = "the leading scaler is of an earlier release and would wake it; finish the upgrade first"
+	case refusal == "":
+		return true
+	}
+	problem.Write(w, problem.Problem{
+		Status: http.StatusConflict, Type: "urn:slimfaas:not-paused", Title: "The function cannot be paused",
+		Detail: f.Name() + " cannot be paused: " + refusal + ".",
+	})
+	return false
+}
+
+// keepAwakeRequest is the optional body of PUT /keep-awake.
+type keepAwakeRequest struct{ TimeoutSeconds int64 }
+
+// serveKeepAwake answers /keep-awake: PUT wakes every function for good, GET reports the progress, and DELETE undoes it.
+func (a *API) serveKeepAwake(o Operator, w http.ResponseWriter, r *http.Request) {
+	op := hold.AllowSleepOp()
+	switch r.Method {
+	case http.MethodGet:
+		a.writeKeepAwakeProgress(w)
+		return
+	case http.MethodPut:
+		request := keepAwakeRequest{TimeoutSeconds: defaultKeepAwakeSeconds}
+		decoder := json.NewDecoder(io.LimitReader(r.Body, maxScaleBody))
+		decoder.DisallowUnknownFields()
+		err := decoder.Decode(&request)
+		if err != nil && !errors.Is(err, io.EOF) || decoder.More() || request.TimeoutSeconds < 1 || request.TimeoutSeconds > maxKeepAwakeSeconds {
+			badRequest(w, `The body is empty or {"TimeoutSeconds":90}, with a timeout between 1 second and 24 hours.`)
+			return
+		}
+		op = hold.KeepAwakeOp(time.Duration(request.TimeoutSeconds) * time.Second)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
+	defer cancel()
+	if o.store(ctx, w, op) {
+		o.Log.Info("an operator changed whether all functions stay awake", "awake", r.Method == http.MethodPut)
+		w.WriteHeader(http.StatusNoContent)
+	}
+}
+
+func (a *API) writeKeepAwakeProgress(w http.ResponseWriter) {
+	if !a.Synced() {
+		noTable(w)
+		return
+	}
+	var records []*wire.FunctionRecord
+	for _, f := range a.Functions.All() {
+		records = append(records, f.Record())
+	}
+	WriteJSON(w, hold.ProgressOf(records))
+}
+
+// store runs operations on overrides in order. If one fails, it writes the response and returns false.
+func (o Operator) store(ctx context.Context, w http.ResponseWriter, ops ...*wire.Op) bool {
+	for _, op := range ops {
+		result, err := o.Do(ctx, op)
+		// CODE_NOT_FOUND means that the override to remove is already gone.
+		if err == nil && result.GetCode() != wire.Code_CODE_OK && result.GetCode() != wire.Code_CODE_NOT_FOUND {
+			err = errors.New(result.GetCode().String() + ": " + result.GetDetail())
+		}
+		if err != nil {
+			o.refuseUnconfirmed(w, err)
+			return false
+		}
+	}
+	return true
+}
+
+func (o Operator) refuseUnconfirmed(w http.ResponseWriter, err error) {
+	o.Log.Warn("an operator's request was not stored", "err", err)
+	problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not confirm the change. It is safe to repeat the request."))
+}

@@ -1,0 +1,38 @@
+package httpapi_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+func TestHoldsAreForOperatorsOnly(t *testing.T) {
+	t.Parallel()
+	b := setupOperator(t)
+	for _, path := range []string{"/pause/fibonacci", "/keep-awake"} {
+		for _, method := range []string{"PUT", "DELETE"} {
+			public, internal := do(b.api.Public(), outsider, method, path), do(b.api.Internal(), outsider, method, path)
+			if public.Code != 404 || internal.Code < 400 || len(b.scaled) > 0 {
+				t.Errorf("%s %s: %d and %d, stored %v", method, path, public.Code, internal.Code, b.scaled)
+			}
+		}
+	}
+}
+
+func TestPauseIsRefusedUnderAnOlderScaler(t *testing.T) {
+	t.Parallel()
+	b := setupOperator(t) // its scaler only explains, as those of earlier releases do
+	w := do(b.api.Internal(), loopback, "PUT", "/pause/fibonacci")
+	if w.Code != 409 || !strings.Contains(w.Body.String(), "earlier release") || len(b.scaled) > 0 {
+		t.Errorf("%d %s, stored %v", w.Code, w.Body, b.scaled)
+	}
+}
+
+func TestClusterNamesTheScalerWithoutALockInTheQueue(t *testing.T) {
+	t.Parallel()
+	b := setupOperator(t)
+	b.factsErr = errors.New("no leader")
+	if w := do(b.api.Internal(), loopback, "GET", "/cluster"); !strings.Contains(w.Body.String(), `"Leader":"scaler-with-lease"`) {
+		t.Errorf("%d %s", w.Code, w.Body)
+	}
+}

@@ -1,0 +1,178 @@
+package integration
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+)
+
+// runEdgeCommand runs bin/edge with only the given environment.
+func runEdgeCommand(t *testing.T, env []string, args ...string) (string, error) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "edge"), args...)
+	cmd.Env = append([]string{}, env...)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// operate runs an operator's command until it succeeds, because a scaler may still be taking the lead.
+func operate(t *testing.T, c *cluster.Cluster, args ...string) (out string) {
+	t.Helper()
+	c.Eventually(time.Minute, strings.Join(args, " "), func() (err error) {
+		out, err = runEdgeCommand(t, []string{"SLIMFAAS_URL=" + c.URL(0)}, args...)
+		if err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
+	return out
+}
+
+// countStarts returns how many processes of a function have listened so far.
+func countStarts(t *testing.T, rec records, function string) (n int) {
+	t.Helper()
+	for _, l := range rec.read(t, function) {
+		if l.Phase == "listen" {
+			n++
+		}
+	}
+	return n
+}
+
+func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
+	inCompany(t)
+	rec := newRecords(t)
+	const idle = "TimeoutSecondBeforeSetReplicasMin"
+	state := t.TempDir()
+	c := cluster.Start(t, cluster.Options{Queues: 1, Scalers: 2, State: state, Functions: rec.yaml(
+		fn{name: "store", annotations: map[string]string{"ReplicasMin": "1", "SubscribeEvents": "changed", "EventsWake": "true"}},
+		fn{name: "shop", annotations: map[string]string{"DependsOn": "store", idle: "1"}},
+		fn{name: "base", annotations: map[string]string{idle: "1"}, env: map[string]string{"START_DELAY_MS": "300"}},
+		fn{name: "top", annotations: map[string]string{"DependsOn": "base", idle: "1"}},
+	)})
+	calls := life{t: t, c: c, rec: rec}
+	wantPaused := func(method, path, body string, status int) {
+		t.Helper()
+		got, text, err := c.Do(0, method, path, nil, []byte(body))
+		if err != nil || got != status || !bytes.Contains(text, []byte("urn:slimfaas:paused")) {
+			t.Errorf("%s %s: want %d and the problem paused, got %d %s, %v", method, path, status, got, text, err)
+		}
+	}
+
+	// A running call is drained.
+	running := make(chan error, 1)
+	go func() {
+		status, body, err := c.Get(0, "/function/store/?ms=3000")
+		running <- wantStatus(status, http.StatusOK, body, err)
+	}()
+	c.Eventually(time.Minute, "the call has begun", func() error {
+		if len(rec.started(t, "store")) == 0 {
+			return errNotYet
+		}
+		return nil
+	})
+	operate(t, c, "pause", "store")
+	if err := <-running; err != nil || c.Replicas("store") > 0 {
+		t.Fatalf("after the pause: %d replicas, and the running call: %v", c.Replicas("store"), err)
+	}
+	starts := countStarts(t, rec, "store")
+
+	id := calls.accepted("store", "waits", "", map[string]string{"SlimFaas-Max-Age": "30s"})
+	wantPaused(http.MethodGet, "/function/store/", "", http.StatusServiceUnavailable)
+	wantPaused(http.MethodGet, "/function/shop/", "", http.StatusServiceUnavailable)
+	wantPaused(http.MethodPost, "/wake-function/store", "", http.StatusServiceUnavailable)
+	wantPaused(http.MethodPut, "/scale/store", `{"Replicas":2}`, http.StatusConflict)
+	wantPaused(http.MethodPost, "/restart/store", "", http.StatusConflict)
+	for _, path := range []string{"/wake-functions", "/publish-event/changed/"} {
+		if _, _, err := c.Do(0, http.MethodPost, path, nil, nil); err != nil {
+			t.Error(err)
+		}
+	}
+	for want, args := range map[string][]string{"Paused": {"ls"}, `"Paused": true`: {"ls", "--json"}, "store is paused": {"explain", "store"}} {
+		if out := operate(t, c, args...); !strings.Contains(out, want) {
+			t.Errorf("%v does not say %s:\n%s", args, want, out)
+		}
+	}
+
+	// The uninstall hook wakes all other functions, and they stay awake under a new leading scaler.
+	hookEnv := []string{
+		fmt.Sprintf("EDGE_QUEUE_API=http://127.0.0.1:%d", c.Ports()["queue-0"]["api"]), "EDGE_SECRETS_DIR=" + filepath.Join(state, "secrets"),
+	}
+	out, err := runEdgeCommand(t, hookEnv, "pre-uninstall", "--timeout", "1m")
+	if err != nil || !strings.Contains(out, "store is skipped") || !strings.Contains(out, "3 functions ready") {
+		t.Fatalf("the hook: %v\n%s", err, out)
+	}
+	wantReason := func(function, reason string, wanted bool, epochAbove float64) (epoch float64) {
+		t.Helper()
+		c.Eventually(time.Minute, "the reason of "+function, func() error {
+			var e struct {
+				Reason string
+				Epoch  float64
+			}
+			if calls.get("/explain/"+function, &e) != http.StatusOK || e.Epoch <= epochAbove || strings.Contains(e.Reason, reason) != wanted {
+				return fmt.Errorf("%w: %+v", errNotYet, e)
+			}
+			epoch = e.Epoch
+			return nil
+		})
+		return epoch
+	}
+	firstEpoch := wantReason("top", "wake-all", true, 0)
+	for _, scaler := range []string{"scaler-0", "scaler-1"} {
+		c.Signal(scaler, syscall.SIGTERM)
+	}
+	wantReason("top", "wake-all", true, firstEpoch)
+	operate(t, c, "wake-all", "--undo")
+	wantReason("top", "wake-all", false, 0)
+	operate(t, c, "wake-all")
+
+	// After a stop of all programs, functions sleep again but the pause holds.
+	c.Stop(syscall.SIGTERM)
+	c.Run()
+	wantReason("store", "paused", true, 0)
+	wantReason("top", "it sleeps", true, 0)
+	wantPaused(http.MethodGet, "/function/store/", "", http.StatusServiceUnavailable)
+	if n := countStarts(t, rec, "store"); n != starts || c.Replicas("store") > 0 {
+		t.Errorf("the paused function was started %d times, and has %d replicas", n-starts, c.Replicas("store"))
+	}
+
+	operate(t, c, "resume", "store")
+	if s := calls.ended(id, "Succeeded"); s.Tries != 1 {
+		t.Errorf("the call that waited: %+v", s)
+	}
+	status, body, err := c.Get(0, "/function/shop/")
+	if err := wantStatus(status, http.StatusOK, body, err); err != nil {
+		t.Errorf("after the resume: %v", err)
+	}
+}
+
+func TestUninstallHookNeverFails(t *testing.T) {
+	t.Parallel()
+	for name, env := range map[string][]string{
+		"no settings": nil,
+		"no secrets":  {"EDGE_QUEUE_API=" + brokenQueue(t), "EDGE_SECRETS_DIR=" + t.TempDir()},
+		"no queue":    {"EDGE_QUEUE_API=" + brokenQueue(t)},
+	} {
+		out, err := runEdgeCommand(t, env, "pre-uninstall", "--timeout", "300ms")
+		if err != nil || !strings.Contains(out, "The uninstall goes on") {
+			t.Errorf("%s: %v\n%s", name, err, out)
+		}
+	}
+}
+
+// brokenQueue returns the URL of a server that is no queue node.
+func brokenQueue(t *testing.T) string {
+	t.Helper()
+	server := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(server.Close)
+	return server.URL
+}

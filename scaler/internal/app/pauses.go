@@ -1,0 +1,92 @@
+package app
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	// pausesInterval is how often a standby scaler reads the pauses, in case a hint was lost.
+	pausesInterval = 5 * time.Second
+	// pausesTimeout bounds one read.
+	pausesTimeout = time.Second
+	pausesRetry   = 100 * time.Millisecond
+	// staleReadAfter is how long a new scaler waits for the queue to elect a leader.
+	staleReadAfter = 5 * time.Second
+)
+
+// watchPauses follows the pauses until ctx ends. Every scaler does, because every scaler wakes functions.
+func (a *App) watchPauses(ctx context.Context) error {
+	var saved []string
+	started := time.Now()
+	everSaved, retry := false, pausesRetry
+	for ctx.Err() == nil {
+		err := a.readPauses(ctx, time.Since(started) > staleReadAfter)
+		if err != nil {
+			a.Log.Debug("cannot read which functions are paused, trying again", "err", err)
+			notify.Pause(ctx, retry)
+			retry = min(2*retry, pausesTimeout)
+			continue
+		}
+		retry = pausesRetry
+		paused := a.workloads.View().PausedSubjects()
+		if a.LocalStateDir != "" && (!everSaved || !slices.Equal(paused, saved)) {
+			err = hold.WritePaused(a.LocalStateDir, paused)
+			if err != nil {
+				a.Log.Warn("the local stack may start paused functions", "err", err)
+			}
+			saved, everSaved = paused, err == nil
+		}
+		a.waitForPauseChange(ctx)
+	}
+	return nil
+}
+
+// waitForPauseChange waits for a hint or the next poll. The leader does not poll, because its controller does.
+func (a *App) waitForPauseChange(ctx context.Context) {
+	known := a.workloads.View().PausedSubjects()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-a.pausesChanged:
+			return
+		case <-time.After(time.Until(notify.Due(pausesInterval))):
+			if a.leader.Epoch() == 0 || !slices.Equal(known, a.workloads.View().PausedSubjects()) {
+				return
+			}
+		}
+	}
+}
+
+// readPauses reads the pauses from the queue's leader. A scaler that starts while the queue has no majority takes
+// them from any node instead, so that it can still wake functions.
+func (a *App) readPauses(ctx context.Context, allowStale bool) error {
+	read := func(overrides func(context.Context) (*wire.FactsResponse, error), readAt time.Time) error {
+		ctx, cancel := context.WithTimeout(ctx, pausesTimeout)
+		defer cancel()
+		facts, err := overrides(ctx)
+		if err == nil {
+			a.workloads.SetPauses(readAt, facts.GetOverrides())
+		}
+		return err
+	}
+	err := read(a.queue.Overrides, time.Now())
+	if err != nil && allowStale && !a.workloads.View().PausesKnown() {
+		_ = read(a.queue.StaleOverrides, time.Time{}) // any read from the leader takes precedence
+	}
+	return err
+}
+
+// onTableAsk tells the leading scaler that this scaler honors pauses.
+func (a *App) onTableAsk(_ []byte, reply string) {
+	err := a.bus.Respond(reply, &wire.TableDigest{Leader: a.Name, Sender: a.Name, SupportsPause: true})
+	if err != nil {
+		a.Log.Debug("the leading scaler's question was not answered", "err", err)
+	}
+}

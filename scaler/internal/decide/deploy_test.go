@@ -1,0 +1,32 @@
+package decide_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+)
+
+func TestWakeOnDeployStartsOneReplica(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		edit func(*decide.Function)
+		want int
+	}{
+		"changed while asleep":   {func(*decide.Function) {}, 1},
+		"without the annotation": {func(f *decide.Function) { f.Spec.WakeOnDeploy = false }, 0},
+		"paused":                 {func(f *decide.Function) { f.Paused = true }, 0},
+		"long ago":               {func(f *decide.Function) { f.Deployed = ago(time.Hour) }, 0},
+		"starting":               {func(f *decide.Function) { f.Wanted, f.Seen = 1, ago(time.Minute) }, 1},
+		"then called":            {func(f *decide.Function) { f.Wanted, f.Ready, f.Open.InFlight = 1, 1, 1 }, 3},
+		"then idle":              {func(f *decide.Function) { f.Wanted, f.Ready, f.ReadySince = 1, 1, ago(time.Minute) }, 0},
+	} {
+		f := fn("api", func(f *decide.Function) {
+			f.Spec.WakeOnDeploy, f.Spec.ReplicasAtStart, f.Deployed = true, 3, ago(time.Second)
+			c.edit(f)
+		})
+		if d := decide.NewFacts(noon, []*decide.Function{f}).Decide(f); d.Replicas != c.want {
+			t.Errorf("%s: want %d replicas, got %+v", name, c.want, d)
+		}
+	}
+}

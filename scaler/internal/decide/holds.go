@@ -1,0 +1,44 @@
+package decide
+
+// KeepAwake says how far an operator's request to keep every function awake has come.
+type KeepAwake int
+
+// The stages of the request.
+const (
+	MaySleep    KeepAwake = iota
+	WakeInOrder           // functions wait for their dependencies
+	WakeNow               // the time for that is over
+)
+
+const causeKeepAwake = "an operator keeps every function awake (slimfaas wake-all)"
+
+// decidePaused holds a paused function at zero. Open sync calls are left to the drain. Async calls that await their
+// callback have no open connection, so they are waited for here.
+func decidePaused(f *Function) Decision {
+	d := Decision{Kind: Operator, PausedBy: f.Name, Reason: "an operator paused it", Change: "slimfaas resume " + f.Name}
+	if f.Wanted > 0 && f.Demand.Running+f.Demand.Awaiting > 0 {
+		d.Replicas, d.Kind = f.Wanted, Keep
+		d.Reason += "; its running async calls finish first"
+	}
+	if f.RaisedWhilePaused {
+		d.Warnings = []string{"something started it during the pause, such as kubectl, docker or a scaler of an earlier release; SlimFaas stops it again"}
+	}
+	return d
+}
+
+// pausedDependency returns a paused function without which the sleeping function f cannot start, or "".
+func (s *Facts) pausedDependency(f *Function) string {
+	if !s.anyPaused || f.Wanted > 0 {
+		return ""
+	}
+	waiting, _ := s.dependencies(f) // excludes cycles, so the recursion ends
+	for _, name := range waiting {
+		if s.by[name].Paused {
+			return name
+		}
+		if paused := s.pausedDependency(s.by[name]); paused != "" {
+			return paused
+		}
+	}
+	return ""
+}

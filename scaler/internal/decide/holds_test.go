@@ -1,0 +1,78 @@
+package decide_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+)
+
+func TestNothingWakesPausedFunction(t *testing.T) {
+	t.Parallel()
+	for name, edit := range map[string]func(*decide.Function){
+		"sync call":       func(f *decide.Function) { f.Open.Parked = 1 },
+		"async call":      func(f *decide.Function) { f.Demand.Queued = 1 },
+		"wake":            func(f *decide.Function) { f.Woken = noon },
+		"ReplicasMin":     func(f *decide.Function) { f.Spec.ReplicasMin = 2 },
+		"scale":           func(f *decide.Function) { f.Override = &decide.Override{Replicas: 3, Until: noon.Add(time.Hour)} },
+		"wake-all":        func(f *decide.Function) { f.KeepAwake = decide.WakeNow },
+		"any request":     func(f *decide.Function) { f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = true },
+		"scaled by hand":  func(f *decide.Function) { f.Wanted, f.Ready, f.Seen = 2, 2, noon },
+		"with autoscaler": func(f *decide.Function) { f.Wanted, f.Autoscaler = 2, "an HPA" },
+	} {
+		paused := fn("api", edit)
+		paused.Paused, paused.Spec.DependsOn = true, []string{"db"}
+		dependent := fn("web", func(f *decide.Function) { f.Spec.DependsOn, f.Open.Parked = []string{"api"}, 1 })
+		facts := decide.NewFacts(noon, []*decide.Function{paused, dependent, fn("db", nil)})
+		if d := facts.Decide(paused); d.Replicas != 0 || d.PausedBy != "api" {
+			t.Errorf("%s: %+v", name, d)
+		}
+		if d := facts.Decide(dependent); d.Replicas != 0 || d.PausedBy != "api" {
+			t.Errorf("%s: the dependent: %+v", name, d)
+		}
+		for _, raised := range append(facts.StartOrder("web"), facts.StartOrder("api")...) {
+			if raised != "db" {
+				t.Errorf("%s: a standby scaler would start %s", name, raised)
+			}
+		}
+	}
+}
+
+func TestPausedFunctionLetsItsDependenciesSleep(t *testing.T) {
+	t.Parallel()
+	paused := fn("api", func(f *decide.Function) { f.Paused, f.Demand.Queued, f.Spec.DependsOn = true, 5, []string{"db"} })
+	db := fn("db", func(f *decide.Function) { f.Wanted, f.Ready = 1, 1 })
+	if d := decide.NewFacts(noon, []*decide.Function{paused, db}).Decide(db); d.Replicas != 0 {
+		t.Errorf("%+v", d)
+	}
+}
+
+func TestPauseWaitsForCallbacks(t *testing.T) {
+	t.Parallel()
+	f := fn("api", func(f *decide.Function) { f.Paused, f.Wanted, f.Ready, f.Demand.Awaiting = true, 2, 2, 1 })
+	if d := decide.NewFacts(noon, []*decide.Function{f}).Decide(f); d.Replicas != 2 || d.PausedBy != "api" {
+		t.Errorf("%+v", d)
+	}
+}
+
+func TestKeepAwakeRespectsDependenciesUntilItsDeadline(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		stage decide.KeepAwake
+		db    func(*decide.Function)
+		want  int
+	}{
+		"dependency starts":           {decide.WakeInOrder, func(f *decide.Function) { f.Wanted = 1 }, 0},
+		"dependency is ready":         {decide.WakeInOrder, func(f *decide.Function) { f.Wanted, f.Ready = 1, 1 }, 2},
+		"dependency is paused":        {decide.WakeInOrder, func(f *decide.Function) { f.Paused = true }, 2},
+		"dependency never gets ready": {decide.WakeNow, func(f *decide.Function) { f.Wanted = 1 }, 2},
+	} {
+		web := fn("web", func(f *decide.Function) {
+			f.KeepAwake, f.Spec.DependsOn, f.Spec.ReplicasAtStart = c.stage, []string{"db"}, 2
+			f.Override = &decide.Override{Until: noon.Add(time.Hour)} // an earlier `slimfaas sleep`
+		})
+		if d := decide.NewFacts(noon, []*decide.Function{web, fn("db", c.db)}).Decide(web); d.Replicas != c.want {
+			t.Errorf("%s: want %d replicas, got %+v", name, c.want, d)
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package workload
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// pauses says which functions an operator has paused. Its map is never modified.
+type pauses struct {
+	unknown      bool                 // the queue has not been read yet
+	since        map[string]time.Time // by hold.Subject: when this scaler learned of the pause
+	ownNamespace string
+}
+
+// RequirePauses marks the pauses as unknown until SetPauses is called.
+func (f *Set) RequirePauses() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.pauses.unknown, f.view = true, nil
+}
+
+// SetPauses takes the pauses from a read of the queue that began at readAt. It ignores a read older than the last.
+func (f *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if readAt.Before(f.pausesReadAt) {
+		return
+	}
+	f.pausesReadAt = readAt
+	since := map[string]time.Time{}
+	for subject := range hold.ActivePauses(overrides) {
+		at, known := f.pauses.since[subject]
+		if !known {
+			at = f.now()
+		}
+		since[subject] = at
+	}
+	if f.pauses.unknown || !maps.Equal(since, f.pauses.since) {
+		f.pauses = pauses{since: since, ownNamespace: f.Namespace}
+		f.changed()
+	}
+}
+
+// PauseSubject returns the name under which a pause of the function is stored.
+func (f *Set) PauseSubject(one *Function) string {
+	return hold.Subject(one.Name, one.Namespace, f.Namespace)
+}
+
+// PausesKnown reports whether the pauses have been read. Until then, no function may be started.
+func (v *View) PausesKnown() bool { return !v.pauses.unknown }
+
+// PausedSince returns when this scaler learned that f is paused, and whether it is.
+func (v *View) PausedSince(f *Function) (since time.Time, paused bool) {
+	if len(v.pauses.since) == 0 || f.Kind == wire.KindWorker {
+		return time.Time{}, false
+	}
+	since, paused = v.pauses.since[hold.Subject(f.Name, f.Namespace, v.pauses.ownNamespace)]
+	return since, paused
+}
+
+// Paused reports whether an operator has paused f.
+func (v *View) Paused(f *Function) bool {
+	_, paused := v.PausedSince(f)
+	return paused
+}
+
+// PausedSubjects lists all pauses in order, including those of functions that do not exist at the moment.
+func (v *View) PausedSubjects() []string { return slices.Sorted(maps.Keys(v.pauses.since)) }

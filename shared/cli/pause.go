@@ -1,0 +1,112 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/program"
+)
+
+// defaultPauseWait outlasts the scaler's default drain timeout and a replica's shutdown.
+const defaultPauseWait = 6 * time.Minute
+
+// IsPaused reports whether an edge refused a request because the function, or one that it depends on, is paused.
+func IsPaused(err error) bool {
+	var r *refused
+	return errors.As(err, &r) && r.kind == problem.TypePaused
+}
+
+func (a asker) pause() *cobra.Command {
+	c := &cobra.Command{
+		Use: "pause FUNCTION", Short: "Hold a function at zero replicas for maintenance, until it is resumed", GroupID: functions,
+		Long: `Hold a function at zero replicas for maintenance, until it is resumed.
+
+Running calls may finish first. New sync calls get a 503, and async calls wait. Nothing wakes the function, and the
+pause survives restarts of SlimFaas. The command returns when the last replica has stopped.`,
+		Example: "  slimfaas pause fibonacci1", ValidArgsFunction: a.names, Args: Words(1, 1, nameOne),
+	}
+	wait := c.Flags().Duration("wait", defaultPauseWait, "how long to wait until its replicas have stopped; 0 does not wait")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if *wait < 0 {
+			return program.Misusef("--wait %s is negative", *wait)
+		}
+		return a.with(c, func(ctx context.Context, e *Edge) error {
+			name := args[0]
+			err := e.setPaused(ctx, http.MethodPut, name)
+			if err != nil {
+				return err
+			}
+			if *wait > 0 {
+				err = e.waitUntilStopped(ctx, c, name, *wait)
+			}
+			if err == nil {
+				fmt.Fprintf(c.OutOrStdout(), called(c.Root(), "%s is paused; `slimfaas resume %[1]s` ends that\n"), name)
+			}
+			return err
+		})
+	}
+	return c
+}
+
+func (a asker) resume() *cobra.Command {
+	return &cobra.Command{
+		Use: "resume FUNCTION", Short: "End the pause of a function", GroupID: functions,
+		Example: "  slimfaas resume fibonacci1", ValidArgsFunction: a.names, Args: Words(1, 1, nameOne),
+		RunE: func(c *cobra.Command, args []string) error {
+			return a.with(c, func(ctx context.Context, e *Edge) error {
+				err := e.setPaused(ctx, http.MethodDelete, args[0])
+				if err == nil {
+					fmt.Fprintln(c.OutOrStdout(), args[0]+" is resumed; calls wake it again")
+				}
+				return err
+			})
+		},
+	}
+}
+
+func (e *Edge) setPaused(ctx context.Context, method, name string) error {
+	err := e.Ask(ctx, method, "/pause/"+url.PathEscape(name), nil, nil)
+	switch {
+	case !missing(err):
+		return err
+	case e.knows(ctx, name):
+		return e.noOperatorOrOlder()
+	}
+	return e.NoSuch(ctx, name)
+}
+
+// waitUntilStopped waits until a paused function has no replica left, not even a terminating one.
+func (e *Edge) waitUntilStopped(ctx context.Context, c *cobra.Command, name string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	reported := ""
+	for {
+		var state explanation
+		err := e.Ask(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state)
+		switch {
+		case err != nil: // the next leading scaler goes on with the pause
+		case state.Pause == nil:
+			return fmt.Errorf("somebody resumed %s before its replicas had stopped", name)
+		case state.Pause.Stopped:
+			return nil
+		default:
+			if text := strings.Join(state.Awaited, ", "); strings.Contains(text, " open on ") && text != reported {
+				fmt.Fprintln(c.ErrOrStderr(), "waiting for running calls: "+printable.Escape(text))
+				reported = text
+			}
+		}
+		if !notify.Pause(ctx, sleepPollInterval) {
+			return fmt.Errorf("%s is paused, but its replicas have not stopped yet; `slimfaas explain %[1]s` says why: %w", name, ctx.Err())
+		}
+	}
+}

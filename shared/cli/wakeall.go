@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/program"
+)
+
+// DefaultWakeAllTimeout is how long waking every function may take unless the operator says otherwise.
+const DefaultWakeAllTimeout = 90 * time.Second
+
+const wakeAllPollInterval = 250 * time.Millisecond
+
+func (a asker) wakeAll() *cobra.Command {
+	c := &cobra.Command{
+		Use: "wake-all", Short: "Wake every function and keep it awake, before SlimFaas is uninstalled", GroupID: functions,
+		Long: `Wake every function and keep it awake, before SlimFaas is uninstalled.
+
+Functions start after their dependencies. After two thirds of the timeout, the remaining ones start regardless.
+Paused functions are skipped. Nothing goes to sleep until you undo the command, or until all programs of SlimFaas
+have been stopped at the same time, as by an uninstall.`,
+		Example: "  slimfaas wake-all\n  slimfaas wake-all --undo", Args: Words(0, 0, ""),
+	}
+	timeout := c.Flags().Duration("timeout", DefaultWakeAllTimeout, "how long to wait until all functions are ready")
+	undo := c.Flags().Bool("undo", false, "let functions go to sleep again")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if *timeout < time.Second {
+			return program.Misusef("--timeout %s is less than a second", *timeout)
+		}
+		return a.with(c, func(ctx context.Context, e *Edge) error {
+			method, body := http.MethodPut, any(map[string]any{"TimeoutSeconds": int64(*timeout / time.Second)})
+			if *undo {
+				method, body = http.MethodDelete, nil
+			}
+			err := e.Ask(ctx, method, "/keep-awake", body, nil)
+			switch {
+			case missing(err):
+				return e.noOperatorOrOlder()
+			case err != nil:
+				return err
+			case *undo:
+				fmt.Fprintln(c.OutOrStdout(), "functions go to sleep again when they are idle")
+				return nil
+			}
+			ctx, cancel := context.WithTimeout(ctx, *timeout)
+			defer cancel()
+			return WaitUntilAwake(ctx, c.OutOrStdout(), func(ctx context.Context) (hold.Progress, error) {
+				var progress hold.Progress
+				err := e.Ask(ctx, http.MethodGet, "/keep-awake", nil, &progress)
+				return progress, err
+			})
+		})
+	}
+	return c
+}
+
+// noOperatorOrOlder explains a 404 from a route that earlier releases lack.
+func (e *Edge) noOperatorOrOlder() error {
+	return fmt.Errorf("%w. If you are an operator, the edge is of an earlier release: upgrade it", e.noOperator())
+}
+
+// WaitUntilAwake polls until no function is pending or ctx ends, and prints the functions that are not awake.
+// It returns an error if some are still pending.
+func WaitUntilAwake(ctx context.Context, out io.Writer, poll func(context.Context) (hold.Progress, error)) error {
+	progress, err := poll(ctx)
+	for (err != nil || len(progress.Pending) > 0) && notify.Pause(ctx, wakeAllPollInterval) {
+		next, nextErr := poll(ctx)
+		if nextErr == nil {
+			progress, err = next, nil
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("the request is recorded, but the functions' state is unknown: %w", err)
+	}
+	for _, f := range progress.Skipped {
+		fmt.Fprintf(out, "%s is skipped: %s\n", f.Name, printable.Escape(f.Reason))
+	}
+	for _, f := range progress.Pending {
+		state := "is not ready yet"
+		if f.Wanted == 0 {
+			state = "is still at 0 replicas"
+		}
+		fmt.Fprintf(out, "%s %s: %s\n", f.Name, state, printable.Escape(f.Reason))
+	}
+	if n := len(progress.Pending); n > 0 {
+		return fmt.Errorf("%s did not become ready in time; the request stays in effect", count(n, "function"))
+	}
+	fmt.Fprintf(out, "%s ready and kept awake\n", count(progress.Ready, "function"))
+	return nil
+}

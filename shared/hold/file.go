@@ -1,0 +1,29 @@
+package hold
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/atomicfile"
+)
+
+// PausedFile lists the paused functions in the state directory of a local stack, one per line. It is the scalers' copy
+// of what the queue stores, for the supervisor, which starts functions before the queue is up.
+const PausedFile = "paused.txt"
+
+// WritePaused replaces the list of paused functions in a state directory.
+func WritePaused(dir string, names []string) error {
+	err := atomicfile.Write(filepath.Join(dir, PausedFile), []byte(strings.Join(names, "\n")))
+	if err != nil {
+		return fmt.Errorf("saving the list of paused functions: %w", err)
+	}
+	return nil
+}
+
+// ReadPaused returns the paused functions of a state directory, or none if there is no list.
+func ReadPaused(dir string) []string {
+	data, _ := os.ReadFile(filepath.Join(dir, PausedFile)) //nolint:gosec // the stack's own directory
+	return strings.Fields(string(data))
+}

@@ -1,0 +1,53 @@
+package hold
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Progress says how far waking every function has come. It is the JSON of /keep-awake.
+type Progress struct {
+	Ready   int
+	Pending []Function // not ready yet
+	Skipped []Function // paused, or not scaled by SlimFaas and without replicas
+}
+
+// Function is a function that is not awake, with the reason.
+type Function struct {
+	Name   string
+	Wanted int
+	Reason string
+}
+
+// ProgressOf summarizes the records of the function table. Workers are left out, because nothing can wake them.
+func ProgressOf(records []*wire.FunctionRecord) Progress {
+	p := Progress{Pending: []Function{}, Skipped: []Function{}}
+	for _, record := range records {
+		if record.GetDeleted() || record.GetKind() == wire.KindWorker {
+			continue
+		}
+		f := Function{Name: record.GetName(), Wanted: int(record.GetWanted()), Reason: record.GetReason()}
+		ready := false
+		for _, r := range record.GetReplicas() {
+			ready = ready || r.GetState() == wire.ReplicaState_REPLICA_STATE_READY
+			f.Reason = cmp.Or(r.GetDetail(), f.Reason)
+		}
+		switch {
+		case record.GetKeepAwake() == wire.KeepAwake_KEEP_AWAKE_UNSPECIFIED:
+			f.Reason = "no scaler keeps it awake; check that one leads and is of this release"
+			p.Pending = append(p.Pending, f)
+		case ready:
+			p.Ready++
+		case record.GetKeepAwake() == wire.KeepAwake_KEEP_AWAKE_SKIPPED:
+			p.Skipped = append(p.Skipped, f)
+		default:
+			p.Pending = append(p.Pending, f)
+		}
+	}
+	byName := func(a, b Function) int { return cmp.Compare(a.Name, b.Name) }
+	slices.SortFunc(p.Pending, byName)
+	slices.SortFunc(p.Skipped, byName)
+	return p
+}

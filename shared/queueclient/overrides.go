@@ -1,0 +1,50 @@
+package queueclient
+
+import (
+	"context"
+	"fmt"
+
+	"connectrpc.com/connect"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Overrides reads the operators' overrides from the leader.
+func (c *Client) Overrides(ctx context.Context) (*wire.FactsResponse, error) {
+	return ask(ctx, c, "reading the overrides", 0, func(ctx context.Context, n *node) (*connect.Response[wire.FactsResponse], error) {
+		return n.queue.Facts(ctx, connect.NewRequest(&wire.FactsRequest{OverridesOnly: true}))
+	})
+}
+
+// StaleOverrides reads the overrides from every node that answers, and returns the most recent answer. It works
+// without a leader, but may miss the latest changes.
+func (c *Client) StaleOverrides(ctx context.Context) (*wire.FactsResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout)
+	defer cancel()
+	type result struct {
+		response *connect.Response[wire.FactsResponse]
+		err      error
+	}
+	results := make(chan result, len(c.options.Endpoints))
+	for _, url := range c.options.Endpoints {
+		go func() {
+			response, err := c.node(url).queue.Facts(ctx, connect.NewRequest(&wire.FactsRequest{OverridesOnly: true, AllowStale: true}))
+			results <- result{response, err}
+		}()
+	}
+	var newest *wire.FactsResponse
+	lastErr := ErrNotHandedOver
+	for range c.options.Endpoints {
+		r := <-results
+		switch {
+		case r.err != nil:
+			lastErr = r.err
+		case newest == nil || r.response.Msg.GetAppliedIndex() > newest.GetAppliedIndex():
+			newest = r.response.Msg
+		}
+	}
+	if newest == nil {
+		return nil, fmt.Errorf("reading the overrides without a leader: %w", lastErr)
+	}
+	return newest, nil
+}
