@@ -376,6 +376,56 @@ func (CallState) EnumDescriptor() ([]byte, []int) {
 	return file_slimfaas_proto_rawDescGZIP(), []int{5}
 }
 
+// KeepAwake says what `slimfaas wake-all` means for one function.
+type KeepAwake int32
+
+const (
+	KeepAwake_KEEP_AWAKE_UNSPECIFIED KeepAwake = 0 // not in effect, or the scaler is of an older release
+	KeepAwake_KEEP_AWAKE_KEPT        KeepAwake = 1
+	KeepAwake_KEEP_AWAKE_SKIPPED     KeepAwake = 2 // paused, or not scaled by SlimFaas; the record's reason says which
+)
+
+// Enum value maps for KeepAwake.
+var (
+	KeepAwake_name = map[int32]string{
+		0: "KEEP_AWAKE_UNSPECIFIED",
+		1: "KEEP_AWAKE_KEPT",
+		2: "KEEP_AWAKE_SKIPPED",
+	}
+	KeepAwake_value = map[string]int32{
+		"KEEP_AWAKE_UNSPECIFIED": 0,
+		"KEEP_AWAKE_KEPT":        1,
+		"KEEP_AWAKE_SKIPPED":     2,
+	}
+)
+
+func (x KeepAwake) Enum() *KeepAwake {
+	p := new(KeepAwake)
+	*p = x
+	return p
+}
+
+func (x KeepAwake) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (KeepAwake) Descriptor() protoreflect.EnumDescriptor {
+	return file_slimfaas_proto_enumTypes[6].Descriptor()
+}
+
+func (KeepAwake) Type() protoreflect.EnumType {
+	return &file_slimfaas_proto_enumTypes[6]
+}
+
+func (x KeepAwake) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use KeepAwake.Descriptor instead.
+func (KeepAwake) EnumDescriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{6}
+}
+
 type ReplicaState int32
 
 const (
@@ -418,11 +468,11 @@ func (x ReplicaState) String() string {
 }
 
 func (ReplicaState) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[6].Descriptor()
+	return file_slimfaas_proto_enumTypes[7].Descriptor()
 }
 
 func (ReplicaState) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[6]
+	return &file_slimfaas_proto_enumTypes[7]
 }
 
 func (x ReplicaState) Number() protoreflect.EnumNumber {
@@ -431,7 +481,7 @@ func (x ReplicaState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReplicaState.Descriptor instead.
 func (ReplicaState) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{6}
+	return file_slimfaas_proto_rawDescGZIP(), []int{7}
 }
 
 type ProbeKind int32
@@ -470,11 +520,11 @@ func (x ProbeKind) String() string {
 }
 
 func (ProbeKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[7].Descriptor()
+	return file_slimfaas_proto_enumTypes[8].Descriptor()
 }
 
 func (ProbeKind) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[7]
+	return &file_slimfaas_proto_enumTypes[8]
 }
 
 func (x ProbeKind) Number() protoreflect.EnumNumber {
@@ -483,7 +533,7 @@ func (x ProbeKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ProbeKind.Descriptor instead.
 func (ProbeKind) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{7}
+	return file_slimfaas_proto_rawDescGZIP(), []int{8}
 }
 
 // NotLeader is the error detail of a node that does not lead. leader_api is empty while it knows of no leader.
@@ -4340,7 +4390,11 @@ func (x *Call) GetBeginning() []byte {
 }
 
 type FactsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// overrides_only leaves out sessions, locks and history. An older node sends everything.
+	OverridesOnly bool `protobuf:"varint,1,opt,name=overrides_only,json=overridesOnly,proto3" json:"overrides_only,omitempty"`
+	// allow_stale lets any node answer from its own state, without a majority. An older node ignores it.
+	AllowStale    bool `protobuf:"varint,2,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4373,6 +4427,20 @@ func (x *FactsRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use FactsRequest.ProtoReflect.Descriptor instead.
 func (*FactsRequest) Descriptor() ([]byte, []int) {
 	return file_slimfaas_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *FactsRequest) GetOverridesOnly() bool {
+	if x != nil {
+		return x.OverridesOnly
+	}
+	return false
+}
+
+func (x *FactsRequest) GetAllowStale() bool {
+	if x != nil {
+		return x.AllowStale
+	}
+	return false
 }
 
 type FactsResponse struct {
@@ -4920,6 +4988,8 @@ type Member struct {
 	Voter         bool                   `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"`
 	RoutesAddress string                 `protobuf:"bytes,5,opt,name=routes_address,json=routesAddress,proto3" json:"routes_address,omitempty"` // of the bus, for the other nodes
 	SilentMs      uint64                 `protobuf:"varint,6,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`               // since the answering node has heard this member; 0: it is that node, or does not say
+	// How far the member's clock is ahead of the clock that the cluster trusts; negative: behind. 0: the clock is trusted.
+	ClockSkewMs   int64 `protobuf:"zigzag64,7,opt,name=clock_skew_ms,json=clockSkewMs,proto3" json:"clock_skew_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4992,6 +5062,13 @@ func (x *Member) GetRoutesAddress() string {
 func (x *Member) GetSilentMs() uint64 {
 	if x != nil {
 		return x.SilentMs
+	}
+	return 0
+}
+
+func (x *Member) GetClockSkewMs() int64 {
+	if x != nil {
+		return x.ClockSkewMs
 	}
 	return 0
 }
@@ -5773,7 +5850,11 @@ type FunctionRecord struct {
 	// idle says that the reason is only this: the function was active within its own idle time.
 	Idle bool `protobuf:"varint,14,opt,name=idle,proto3" json:"idle,omitempty"`
 	// own_namespace is the namespace of SlimFaas. A scaler of a release before leaves the field out.
-	OwnNamespace  string `protobuf:"bytes,20,opt,name=own_namespace,json=ownNamespace,proto3" json:"own_namespace,omitempty"`
+	OwnNamespace string `protobuf:"bytes,20,opt,name=own_namespace,json=ownNamespace,proto3" json:"own_namespace,omitempty"`
+	// paused_by names the paused function that prevents calls: this one, or a dependency without which it cannot start.
+	PausedBy string `protobuf:"bytes,30,opt,name=paused_by,json=pausedBy,proto3" json:"paused_by,omitempty"`
+	// keep_awake is set while an operator keeps every function awake.
+	KeepAwake     KeepAwake `protobuf:"varint,31,opt,name=keep_awake,json=keepAwake,proto3,enum=slimfaas.v1.KeepAwake" json:"keep_awake,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5911,6 +5992,20 @@ func (x *FunctionRecord) GetOwnNamespace() string {
 		return x.OwnNamespace
 	}
 	return ""
+}
+
+func (x *FunctionRecord) GetPausedBy() string {
+	if x != nil {
+		return x.PausedBy
+	}
+	return ""
+}
+
+func (x *FunctionRecord) GetKeepAwake() KeepAwake {
+	if x != nil {
+		return x.KeepAwake
+	}
+	return KeepAwake_KEEP_AWAKE_UNSPECIFIED
 }
 
 type Replica struct {
@@ -6179,6 +6274,7 @@ type TableDigest struct {
 	Leader        string                 `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`                        // name of the scaler; empty in an answer of an edge or queue node
 	LeaderApi     string                 `protobuf:"bytes,5,opt,name=leader_api,json=leaderApi,proto3" json:"leader_api,omitempty"` // where queue nodes pull from
 	Sender        string                 `protobuf:"bytes,6,opt,name=sender,proto3" json:"sender,omitempty"`
+	SupportsPause bool                   `protobuf:"varint,7,opt,name=supports_pause,json=supportsPause,proto3" json:"supports_pause,omitempty"` // in an answer to TableAsk: the sender honors FunctionRecord.paused_by
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6253,6 +6349,13 @@ func (x *TableDigest) GetSender() string {
 		return x.Sender
 	}
 	return ""
+}
+
+func (x *TableDigest) GetSupportsPause() bool {
+	if x != nil {
+		return x.SupportsPause
+	}
+	return false
 }
 
 type PullRequest struct {
@@ -7751,9 +7854,11 @@ func (x *TableAsk) GetScaler() string {
 type ExplainRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	Query         *MetricsQuery          `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`      // asks for the value of a query, and not for the function
-	Metrics       bool                   `protobuf:"varint,3,opt,name=metrics,proto3" json:"metrics,omitempty"` // asks what is kept of metrics
-	Restart       bool                   `protobuf:"varint,4,opt,name=restart,proto3" json:"restart,omitempty"` // replaces the function's replicas first
+	Query         *MetricsQuery          `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`                                     // asks for the value of a query, and not for the function
+	Metrics       bool                   `protobuf:"varint,3,opt,name=metrics,proto3" json:"metrics,omitempty"`                                // asks what is kept of metrics
+	Restart       bool                   `protobuf:"varint,4,opt,name=restart,proto3" json:"restart,omitempty"`                                // replaces the function's replicas first
+	CheckPause    bool                   `protobuf:"varint,10,opt,name=check_pause,json=checkPause,proto3" json:"check_pause,omitempty"`       // asks whether the function can be paused. Standby scalers answer too
+	RefreshHolds  bool                   `protobuf:"varint,11,opt,name=refresh_holds,json=refreshHolds,proto3" json:"refresh_holds,omitempty"` // makes every scaler read the pauses from the queue, and answer with its name only
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7812,6 +7917,20 @@ func (x *ExplainRequest) GetMetrics() bool {
 func (x *ExplainRequest) GetRestart() bool {
 	if x != nil {
 		return x.Restart
+	}
+	return false
+}
+
+func (x *ExplainRequest) GetCheckPause() bool {
+	if x != nil {
+		return x.CheckPause
+	}
+	return false
+}
+
+func (x *ExplainRequest) GetRefreshHolds() bool {
+	if x != nil {
+		return x.RefreshHolds
 	}
 	return false
 }
@@ -7884,6 +8003,8 @@ type ExplainResponse struct {
 	Json          []byte                 `protobuf:"bytes,2,opt,name=json,proto3" json:"json,omitempty"`
 	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`      // why a query has no value, or a function cannot be restarted
 	Restarted     bool                   `protobuf:"varint,4,opt,name=restarted,proto3" json:"restarted,omitempty"` // a restart has begun. An older scaler knows none, and explains only
+	Scaler        string                 `protobuf:"bytes,10,opt,name=scaler,proto3" json:"scaler,omitempty"`       // who answers check_pause or refresh_holds. An older scaler leaves it out
+	Scalers       []string               `protobuf:"bytes,11,rep,name=scalers,proto3" json:"scalers,omitempty"`     // the leader's answer to check_pause: all scalers that run, as far as it knows
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7944,6 +8065,20 @@ func (x *ExplainResponse) GetRestarted() bool {
 		return x.Restarted
 	}
 	return false
+}
+
+func (x *ExplainResponse) GetScaler() string {
+	if x != nil {
+		return x.Scaler
+	}
+	return ""
+}
+
+func (x *ExplainResponse) GetScalers() []string {
+	if x != nil {
+		return x.Scalers
+	}
+	return nil
 }
 
 // EdgeHello, edge → edges, each second: I am there and take shares of events; with leaving: no more.
@@ -8611,8 +8746,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"last_error\x18\v \x01(\tR\tlastError\x12\x12\n" +
 	"\x04size\x18\f \x01(\x04R\x04size\x12\x18\n" +
 	"\areplica\x18\r \x01(\tR\areplica\x12\x1c\n" +
-	"\tbeginning\x18\x0e \x01(\fR\tbeginning\"\x0e\n" +
-	"\fFactsRequest\"\x99\x02\n" +
+	"\tbeginning\x18\x0e \x01(\fR\tbeginning\"V\n" +
+	"\fFactsRequest\x12%\n" +
+	"\x0eoverrides_only\x18\x01 \x01(\bR\roverridesOnly\x12\x1f\n" +
+	"\vallow_stale\x18\x02 \x01(\bR\n" +
+	"allowStale\"\x99\x02\n" +
 	"\rFactsResponse\x12#\n" +
 	"\rapplied_index\x18\x01 \x01(\x04R\fappliedIndex\x12\x1e\n" +
 	"\vnow_unix_ms\x18\x02 \x01(\x03R\tnowUnixMs\x120\n" +
@@ -8653,7 +8791,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\rapplied_index\x18\x05 \x01(\x04R\fappliedIndex\x12!\n" +
 	"\fcommit_index\x18\x06 \x01(\x04R\vcommitIndex\x12-\n" +
 	"\amembers\x18\a \x03(\v2\x13.slimfaas.v1.MemberR\amembers\x12\"\n" +
-	"\finstallation\x18\b \x01(\tR\finstallation\"\xba\x01\n" +
+	"\finstallation\x18\b \x01(\tR\finstallation\"\xde\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
 	"\fraft_address\x18\x02 \x01(\tR\vraftAddress\x12\x1f\n" +
@@ -8661,7 +8799,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"apiAddress\x12\x14\n" +
 	"\x05voter\x18\x04 \x01(\bR\x05voter\x12%\n" +
 	"\x0eroutes_address\x18\x05 \x01(\tR\rroutesAddress\x12\x1b\n" +
-	"\tsilent_ms\x18\x06 \x01(\x04R\bsilentMs\"\r\n" +
+	"\tsilent_ms\x18\x06 \x01(\x04R\bsilentMs\x12\"\n" +
+	"\rclock_skew_ms\x18\a \x01(\x12R\vclockSkewMs\"\r\n" +
 	"\vNodeRequest\"\xc0\x02\n" +
 	"\fNodeResponse\x126\n" +
 	"\acluster\x18\x01 \x01(\v2\x1c.slimfaas.v1.ClusterResponseR\acluster\x123\n" +
@@ -8708,7 +8847,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xed\x03\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xc1\x04\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -8725,7 +8864,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\tobstacles\x18\f \x03(\tR\tobstacles\x12\x18\n" +
 	"\aawaited\x18\r \x03(\tR\aawaited\x12\x12\n" +
 	"\x04idle\x18\x0e \x01(\bR\x04idle\x12#\n" +
-	"\rown_namespace\x18\x14 \x01(\tR\fownNamespace\"\xfa\x02\n" +
+	"\rown_namespace\x18\x14 \x01(\tR\fownNamespace\x12\x1b\n" +
+	"\tpaused_by\x18\x1e \x01(\tR\bpausedBy\x125\n" +
+	"\n" +
+	"keep_awake\x18\x1f \x01(\x0e2\x16.slimfaas.v1.KeepAwakeR\tkeepAwake\"\xfa\x02\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -8750,7 +8892,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bcontains\x18\x05 \x01(\tR\bcontains\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb6\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x01\n" +
 	"\vTableDigest\x12.\n" +
 	"\aversion\x18\x01 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x12\n" +
@@ -8758,7 +8900,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06leader\x18\x04 \x01(\tR\x06leader\x12\x1d\n" +
 	"\n" +
 	"leader_api\x18\x05 \x01(\tR\tleaderApi\x12\x16\n" +
-	"\x06sender\x18\x06 \x01(\tR\x06sender\"9\n" +
+	"\x06sender\x18\x06 \x01(\tR\x06sender\x12%\n" +
+	"\x0esupports_pause\x18\a \x01(\bR\rsupportsPause\"9\n" +
 	"\vPullRequest\x12*\n" +
 	"\x05since\x18\x01 \x01(\v2\x14.slimfaas.v1.VersionR\x05since\"\x8b\x01\n" +
 	"\fPullResponse\x120\n" +
@@ -8882,22 +9025,29 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fFactsChanged\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\"\n" +
 	"\bTableAsk\x12\x16\n" +
-	"\x06scaler\x18\x01 \x01(\tR\x06scaler\"\x91\x01\n" +
+	"\x06scaler\x18\x01 \x01(\tR\x06scaler\"\xd7\x01\n" +
 	"\x0eExplainRequest\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12/\n" +
 	"\x05query\x18\x02 \x01(\v2\x19.slimfaas.v1.MetricsQueryR\x05query\x12\x18\n" +
 	"\ametrics\x18\x03 \x01(\bR\ametrics\x12\x18\n" +
-	"\arestart\x18\x04 \x01(\bR\arestart\"}\n" +
+	"\arestart\x18\x04 \x01(\bR\arestart\x12\x1f\n" +
+	"\vcheck_pause\x18\n" +
+	" \x01(\bR\n" +
+	"checkPause\x12#\n" +
+	"\rrefresh_holds\x18\v \x01(\bR\frefreshHolds\"}\n" +
 	"\fMetricsQuery\x12\x14\n" +
 	"\x05query\x18\x01 \x01(\tR\x05query\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12+\n" +
 	"\x0fat_unix_seconds\x18\x03 \x01(\x03H\x00R\ratUnixSeconds\x88\x01\x01B\x12\n" +
-	"\x10_at_unix_seconds\"s\n" +
+	"\x10_at_unix_seconds\"\xa5\x01\n" +
 	"\x0fExplainResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x12\n" +
 	"\x04json\x18\x02 \x01(\fR\x04json\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x1c\n" +
-	"\trestarted\x18\x04 \x01(\bR\trestarted\"[\n" +
+	"\trestarted\x18\x04 \x01(\bR\trestarted\x12\x16\n" +
+	"\x06scaler\x18\n" +
+	" \x01(\tR\x06scaler\x12\x18\n" +
+	"\ascalers\x18\v \x03(\tR\ascalers\"[\n" +
 	"\tEdgeHello\x12\x12\n" +
 	"\x04edge\x18\x01 \x01(\tR\x04edge\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x18\n" +
@@ -8973,7 +9123,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x12CALL_STATE_WAITING\x10\x04\x12\x18\n" +
 	"\x14CALL_STATE_SUCCEEDED\x10\x05\x12\x13\n" +
 	"\x0fCALL_STATE_DEAD\x10\x06\x12\x18\n" +
-	"\x14CALL_STATE_CANCELLED\x10\a*\xb1\x01\n" +
+	"\x14CALL_STATE_CANCELLED\x10\a*T\n" +
+	"\tKeepAwake\x12\x1a\n" +
+	"\x16KEEP_AWAKE_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fKEEP_AWAKE_KEPT\x10\x01\x12\x16\n" +
+	"\x12KEEP_AWAKE_SKIPPED\x10\x02*\xb1\x01\n" +
 	"\fReplicaState\x12\x1d\n" +
 	"\x19REPLICA_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15REPLICA_STATE_PENDING\x10\x01\x12\x1a\n" +
@@ -9026,7 +9180,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 	return file_slimfaas_proto_rawDescData
 }
 
-var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
 var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
@@ -9035,273 +9189,275 @@ var file_slimfaas_proto_goTypes = []any{
 	(SessionKind)(0),             // 3: slimfaas.v1.SessionKind
 	(TryOutcome)(0),              // 4: slimfaas.v1.TryOutcome
 	(CallState)(0),               // 5: slimfaas.v1.CallState
-	(ReplicaState)(0),            // 6: slimfaas.v1.ReplicaState
-	(ProbeKind)(0),               // 7: slimfaas.v1.ProbeKind
-	(*NotLeader)(nil),            // 8: slimfaas.v1.NotLeader
-	(*SubmitRequest)(nil),        // 9: slimfaas.v1.SubmitRequest
-	(*SubmitResponse)(nil),       // 10: slimfaas.v1.SubmitResponse
-	(*Op)(nil),                   // 11: slimfaas.v1.Op
-	(*OpResult)(nil),             // 12: slimfaas.v1.OpResult
-	(*Accept)(nil),               // 13: slimfaas.v1.Accept
-	(*PutPart)(nil),              // 14: slimfaas.v1.PutPart
-	(*DropUpload)(nil),           // 15: slimfaas.v1.DropUpload
-	(*AcceptFrame)(nil),          // 16: slimfaas.v1.AcceptFrame
-	(*Callback)(nil),             // 17: slimfaas.v1.Callback
-	(*Cancel)(nil),               // 18: slimfaas.v1.Cancel
-	(*OpenSession)(nil),          // 19: slimfaas.v1.OpenSession
-	(*CloseSession)(nil),         // 20: slimfaas.v1.CloseSession
-	(*AcquireLock)(nil),          // 21: slimfaas.v1.AcquireLock
-	(*ReleaseLock)(nil),          // 22: slimfaas.v1.ReleaseLock
-	(*RecordActivity)(nil),       // 23: slimfaas.v1.RecordActivity
-	(*Activity)(nil),             // 24: slimfaas.v1.Activity
-	(*SetScale)(nil),             // 25: slimfaas.v1.SetScale
-	(*HeartbeatRequest)(nil),     // 26: slimfaas.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),    // 27: slimfaas.v1.HeartbeatResponse
-	(*DeliverUp)(nil),            // 28: slimfaas.v1.DeliverUp
-	(*DeliverDown)(nil),          // 29: slimfaas.v1.DeliverDown
-	(*Hello)(nil),                // 30: slimfaas.v1.Hello
-	(*Capacity)(nil),             // 31: slimfaas.v1.Capacity
-	(*Held)(nil),                 // 32: slimfaas.v1.Held
-	(*HeldHeartbeat)(nil),        // 33: slimfaas.v1.HeldHeartbeat
-	(*Welcome)(nil),              // 34: slimfaas.v1.Welcome
-	(*Grant)(nil),                // 35: slimfaas.v1.Grant
-	(*ReadPayloadRequest)(nil),   // 36: slimfaas.v1.ReadPayloadRequest
-	(*ReadPayloadResponse)(nil),  // 37: slimfaas.v1.ReadPayloadResponse
-	(*GrantFrame)(nil),           // 38: slimfaas.v1.GrantFrame
-	(*Withdraw)(nil),             // 39: slimfaas.v1.Withdraw
-	(*TryResult)(nil),            // 40: slimfaas.v1.TryResult
-	(*ResultAck)(nil),            // 41: slimfaas.v1.ResultAck
-	(*ListHeld)(nil),             // 42: slimfaas.v1.ListHeld
-	(*SlotReport)(nil),           // 43: slimfaas.v1.SlotReport
-	(*FunctionSlots)(nil),        // 44: slimfaas.v1.FunctionSlots
-	(*Slots)(nil),                // 45: slimfaas.v1.Slots
-	(*SlotOrder)(nil),            // 46: slimfaas.v1.SlotOrder
-	(*SlotShare)(nil),            // 47: slimfaas.v1.SlotShare
-	(*GetCallRequest)(nil),       // 48: slimfaas.v1.GetCallRequest
-	(*GetCallResponse)(nil),      // 49: slimfaas.v1.GetCallResponse
-	(*GetResultRequest)(nil),     // 50: slimfaas.v1.GetResultRequest
-	(*GetResultResponse)(nil),    // 51: slimfaas.v1.GetResultResponse
-	(*ListCallsRequest)(nil),     // 52: slimfaas.v1.ListCallsRequest
-	(*ListCallsResponse)(nil),    // 53: slimfaas.v1.ListCallsResponse
-	(*CancelCallsRequest)(nil),   // 54: slimfaas.v1.CancelCallsRequest
-	(*CancelCallsResponse)(nil),  // 55: slimfaas.v1.CancelCallsResponse
-	(*ListDeadRequest)(nil),      // 56: slimfaas.v1.ListDeadRequest
-	(*ListDeadResponse)(nil),     // 57: slimfaas.v1.ListDeadResponse
-	(*RedriveRequest)(nil),       // 58: slimfaas.v1.RedriveRequest
-	(*RedriveResponse)(nil),      // 59: slimfaas.v1.RedriveResponse
-	(*PurgeRequest)(nil),         // 60: slimfaas.v1.PurgeRequest
-	(*PurgeResponse)(nil),        // 61: slimfaas.v1.PurgeResponse
-	(*Call)(nil),                 // 62: slimfaas.v1.Call
-	(*FactsRequest)(nil),         // 63: slimfaas.v1.FactsRequest
-	(*FactsResponse)(nil),        // 64: slimfaas.v1.FactsResponse
-	(*Session)(nil),              // 65: slimfaas.v1.Session
-	(*Lock)(nil),                 // 66: slimfaas.v1.Lock
-	(*LastActivity)(nil),         // 67: slimfaas.v1.LastActivity
-	(*Override)(nil),             // 68: slimfaas.v1.Override
-	(*DemandRequest)(nil),        // 69: slimfaas.v1.DemandRequest
-	(*ClusterRequest)(nil),       // 70: slimfaas.v1.ClusterRequest
-	(*ClusterResponse)(nil),      // 71: slimfaas.v1.ClusterResponse
-	(*Member)(nil),               // 72: slimfaas.v1.Member
-	(*NodeRequest)(nil),          // 73: slimfaas.v1.NodeRequest
-	(*NodeResponse)(nil),         // 74: slimfaas.v1.NodeResponse
-	(*AddMemberRequest)(nil),     // 75: slimfaas.v1.AddMemberRequest
-	(*PromoteMemberRequest)(nil), // 76: slimfaas.v1.PromoteMemberRequest
-	(*RemoveMemberRequest)(nil),  // 77: slimfaas.v1.RemoveMemberRequest
-	(*ChangeResponse)(nil),       // 78: slimfaas.v1.ChangeResponse
-	(*TransferRequest)(nil),      // 79: slimfaas.v1.TransferRequest
-	(*TransferResponse)(nil),     // 80: slimfaas.v1.TransferResponse
-	(*BackupRequest)(nil),        // 81: slimfaas.v1.BackupRequest
-	(*BackupResponse)(nil),       // 82: slimfaas.v1.BackupResponse
-	(*BackupHeader)(nil),         // 83: slimfaas.v1.BackupHeader
-	(*BackupEnd)(nil),            // 84: slimfaas.v1.BackupEnd
-	(*Version)(nil),              // 85: slimfaas.v1.Version
-	(*FunctionRecord)(nil),       // 86: slimfaas.v1.FunctionRecord
-	(*Replica)(nil),              // 87: slimfaas.v1.Replica
-	(*WorkerPlace)(nil),          // 88: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 89: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 90: slimfaas.v1.TableDigest
-	(*PullRequest)(nil),          // 91: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 92: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 93: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 94: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 95: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 96: slimfaas.v1.LoadReport
-	(*FunctionLoad)(nil),         // 97: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 98: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 99: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 100: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 101: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 102: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 103: slimfaas.v1.Attempts
-	(*WorkCount)(nil),            // 104: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 105: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 106: slimfaas.v1.DemandReport
-	(*LateSchedule)(nil),         // 107: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 108: slimfaas.v1.FunctionDemand
-	(*FactsChanged)(nil),         // 109: slimfaas.v1.FactsChanged
-	(*TableAsk)(nil),             // 110: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 111: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 112: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 113: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 114: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 115: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 116: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 117: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 118: slimfaas.v1.EventResult
-	nil,                          // 119: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 120: slimfaas.v1.DataRequest
-	(*DataResponse)(nil),         // 121: slimfaas.v1.DataResponse
-	(*StoredRequest)(nil),        // 122: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 123: slimfaas.v1.ReadFileRequest
+	(KeepAwake)(0),               // 6: slimfaas.v1.KeepAwake
+	(ReplicaState)(0),            // 7: slimfaas.v1.ReplicaState
+	(ProbeKind)(0),               // 8: slimfaas.v1.ProbeKind
+	(*NotLeader)(nil),            // 9: slimfaas.v1.NotLeader
+	(*SubmitRequest)(nil),        // 10: slimfaas.v1.SubmitRequest
+	(*SubmitResponse)(nil),       // 11: slimfaas.v1.SubmitResponse
+	(*Op)(nil),                   // 12: slimfaas.v1.Op
+	(*OpResult)(nil),             // 13: slimfaas.v1.OpResult
+	(*Accept)(nil),               // 14: slimfaas.v1.Accept
+	(*PutPart)(nil),              // 15: slimfaas.v1.PutPart
+	(*DropUpload)(nil),           // 16: slimfaas.v1.DropUpload
+	(*AcceptFrame)(nil),          // 17: slimfaas.v1.AcceptFrame
+	(*Callback)(nil),             // 18: slimfaas.v1.Callback
+	(*Cancel)(nil),               // 19: slimfaas.v1.Cancel
+	(*OpenSession)(nil),          // 20: slimfaas.v1.OpenSession
+	(*CloseSession)(nil),         // 21: slimfaas.v1.CloseSession
+	(*AcquireLock)(nil),          // 22: slimfaas.v1.AcquireLock
+	(*ReleaseLock)(nil),          // 23: slimfaas.v1.ReleaseLock
+	(*RecordActivity)(nil),       // 24: slimfaas.v1.RecordActivity
+	(*Activity)(nil),             // 25: slimfaas.v1.Activity
+	(*SetScale)(nil),             // 26: slimfaas.v1.SetScale
+	(*HeartbeatRequest)(nil),     // 27: slimfaas.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),    // 28: slimfaas.v1.HeartbeatResponse
+	(*DeliverUp)(nil),            // 29: slimfaas.v1.DeliverUp
+	(*DeliverDown)(nil),          // 30: slimfaas.v1.DeliverDown
+	(*Hello)(nil),                // 31: slimfaas.v1.Hello
+	(*Capacity)(nil),             // 32: slimfaas.v1.Capacity
+	(*Held)(nil),                 // 33: slimfaas.v1.Held
+	(*HeldHeartbeat)(nil),        // 34: slimfaas.v1.HeldHeartbeat
+	(*Welcome)(nil),              // 35: slimfaas.v1.Welcome
+	(*Grant)(nil),                // 36: slimfaas.v1.Grant
+	(*ReadPayloadRequest)(nil),   // 37: slimfaas.v1.ReadPayloadRequest
+	(*ReadPayloadResponse)(nil),  // 38: slimfaas.v1.ReadPayloadResponse
+	(*GrantFrame)(nil),           // 39: slimfaas.v1.GrantFrame
+	(*Withdraw)(nil),             // 40: slimfaas.v1.Withdraw
+	(*TryResult)(nil),            // 41: slimfaas.v1.TryResult
+	(*ResultAck)(nil),            // 42: slimfaas.v1.ResultAck
+	(*ListHeld)(nil),             // 43: slimfaas.v1.ListHeld
+	(*SlotReport)(nil),           // 44: slimfaas.v1.SlotReport
+	(*FunctionSlots)(nil),        // 45: slimfaas.v1.FunctionSlots
+	(*Slots)(nil),                // 46: slimfaas.v1.Slots
+	(*SlotOrder)(nil),            // 47: slimfaas.v1.SlotOrder
+	(*SlotShare)(nil),            // 48: slimfaas.v1.SlotShare
+	(*GetCallRequest)(nil),       // 49: slimfaas.v1.GetCallRequest
+	(*GetCallResponse)(nil),      // 50: slimfaas.v1.GetCallResponse
+	(*GetResultRequest)(nil),     // 51: slimfaas.v1.GetResultRequest
+	(*GetResultResponse)(nil),    // 52: slimfaas.v1.GetResultResponse
+	(*ListCallsRequest)(nil),     // 53: slimfaas.v1.ListCallsRequest
+	(*ListCallsResponse)(nil),    // 54: slimfaas.v1.ListCallsResponse
+	(*CancelCallsRequest)(nil),   // 55: slimfaas.v1.CancelCallsRequest
+	(*CancelCallsResponse)(nil),  // 56: slimfaas.v1.CancelCallsResponse
+	(*ListDeadRequest)(nil),      // 57: slimfaas.v1.ListDeadRequest
+	(*ListDeadResponse)(nil),     // 58: slimfaas.v1.ListDeadResponse
+	(*RedriveRequest)(nil),       // 59: slimfaas.v1.RedriveRequest
+	(*RedriveResponse)(nil),      // 60: slimfaas.v1.RedriveResponse
+	(*PurgeRequest)(nil),         // 61: slimfaas.v1.PurgeRequest
+	(*PurgeResponse)(nil),        // 62: slimfaas.v1.PurgeResponse
+	(*Call)(nil),                 // 63: slimfaas.v1.Call
+	(*FactsRequest)(nil),         // 64: slimfaas.v1.FactsRequest
+	(*FactsResponse)(nil),        // 65: slimfaas.v1.FactsResponse
+	(*Session)(nil),              // 66: slimfaas.v1.Session
+	(*Lock)(nil),                 // 67: slimfaas.v1.Lock
+	(*LastActivity)(nil),         // 68: slimfaas.v1.LastActivity
+	(*Override)(nil),             // 69: slimfaas.v1.Override
+	(*DemandRequest)(nil),        // 70: slimfaas.v1.DemandRequest
+	(*ClusterRequest)(nil),       // 71: slimfaas.v1.ClusterRequest
+	(*ClusterResponse)(nil),      // 72: slimfaas.v1.ClusterResponse
+	(*Member)(nil),               // 73: slimfaas.v1.Member
+	(*NodeRequest)(nil),          // 74: slimfaas.v1.NodeRequest
+	(*NodeResponse)(nil),         // 75: slimfaas.v1.NodeResponse
+	(*AddMemberRequest)(nil),     // 76: slimfaas.v1.AddMemberRequest
+	(*PromoteMemberRequest)(nil), // 77: slimfaas.v1.PromoteMemberRequest
+	(*RemoveMemberRequest)(nil),  // 78: slimfaas.v1.RemoveMemberRequest
+	(*ChangeResponse)(nil),       // 79: slimfaas.v1.ChangeResponse
+	(*TransferRequest)(nil),      // 80: slimfaas.v1.TransferRequest
+	(*TransferResponse)(nil),     // 81: slimfaas.v1.TransferResponse
+	(*BackupRequest)(nil),        // 82: slimfaas.v1.BackupRequest
+	(*BackupResponse)(nil),       // 83: slimfaas.v1.BackupResponse
+	(*BackupHeader)(nil),         // 84: slimfaas.v1.BackupHeader
+	(*BackupEnd)(nil),            // 85: slimfaas.v1.BackupEnd
+	(*Version)(nil),              // 86: slimfaas.v1.Version
+	(*FunctionRecord)(nil),       // 87: slimfaas.v1.FunctionRecord
+	(*Replica)(nil),              // 88: slimfaas.v1.Replica
+	(*WorkerPlace)(nil),          // 89: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 90: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 91: slimfaas.v1.TableDigest
+	(*PullRequest)(nil),          // 92: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 93: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 94: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 95: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 96: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 97: slimfaas.v1.LoadReport
+	(*FunctionLoad)(nil),         // 98: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 99: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 100: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 101: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 102: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 103: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 104: slimfaas.v1.Attempts
+	(*WorkCount)(nil),            // 105: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 106: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 107: slimfaas.v1.DemandReport
+	(*LateSchedule)(nil),         // 108: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 109: slimfaas.v1.FunctionDemand
+	(*FactsChanged)(nil),         // 110: slimfaas.v1.FactsChanged
+	(*TableAsk)(nil),             // 111: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 112: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 113: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 114: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 115: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 116: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 117: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 118: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 119: slimfaas.v1.EventResult
+	nil,                          // 120: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 121: slimfaas.v1.DataRequest
+	(*DataResponse)(nil),         // 122: slimfaas.v1.DataResponse
+	(*StoredRequest)(nil),        // 123: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 124: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
-	11,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
-	12,  // 1: slimfaas.v1.SubmitResponse.results:type_name -> slimfaas.v1.OpResult
-	13,  // 2: slimfaas.v1.Op.accept:type_name -> slimfaas.v1.Accept
-	16,  // 3: slimfaas.v1.Op.accept_frame:type_name -> slimfaas.v1.AcceptFrame
-	17,  // 4: slimfaas.v1.Op.callback:type_name -> slimfaas.v1.Callback
-	18,  // 5: slimfaas.v1.Op.cancel:type_name -> slimfaas.v1.Cancel
-	19,  // 6: slimfaas.v1.Op.open_session:type_name -> slimfaas.v1.OpenSession
-	20,  // 7: slimfaas.v1.Op.close_session:type_name -> slimfaas.v1.CloseSession
-	21,  // 8: slimfaas.v1.Op.acquire_lock:type_name -> slimfaas.v1.AcquireLock
-	22,  // 9: slimfaas.v1.Op.release_lock:type_name -> slimfaas.v1.ReleaseLock
-	23,  // 10: slimfaas.v1.Op.record_activity:type_name -> slimfaas.v1.RecordActivity
-	25,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
-	14,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
-	15,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	120, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	12,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
+	13,  // 1: slimfaas.v1.SubmitResponse.results:type_name -> slimfaas.v1.OpResult
+	14,  // 2: slimfaas.v1.Op.accept:type_name -> slimfaas.v1.Accept
+	17,  // 3: slimfaas.v1.Op.accept_frame:type_name -> slimfaas.v1.AcceptFrame
+	18,  // 4: slimfaas.v1.Op.callback:type_name -> slimfaas.v1.Callback
+	19,  // 5: slimfaas.v1.Op.cancel:type_name -> slimfaas.v1.Cancel
+	20,  // 6: slimfaas.v1.Op.open_session:type_name -> slimfaas.v1.OpenSession
+	21,  // 7: slimfaas.v1.Op.close_session:type_name -> slimfaas.v1.CloseSession
+	22,  // 8: slimfaas.v1.Op.acquire_lock:type_name -> slimfaas.v1.AcquireLock
+	23,  // 9: slimfaas.v1.Op.release_lock:type_name -> slimfaas.v1.ReleaseLock
+	24,  // 10: slimfaas.v1.Op.record_activity:type_name -> slimfaas.v1.RecordActivity
+	26,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
+	15,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
+	16,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
+	121, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
 	0,   // 15: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
-	35,  // 16: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	121, // 17: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	36,  // 16: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
+	122, // 17: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	1,   // 18: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	2,   // 19: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	2,   // 20: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
 	3,   // 21: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
-	24,  // 22: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
+	25,  // 22: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
 	0,   // 23: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
-	30,  // 24: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
-	31,  // 25: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
-	40,  // 26: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
-	33,  // 27: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
-	43,  // 28: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
-	34,  // 29: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
-	35,  // 30: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
-	38,  // 31: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
-	39,  // 32: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
-	41,  // 33: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
-	42,  // 34: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
-	8,   // 35: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
-	46,  // 36: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
-	31,  // 37: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
-	32,  // 38: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
-	43,  // 39: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
-	32,  // 40: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
+	31,  // 24: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
+	32,  // 25: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
+	41,  // 26: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
+	34,  // 27: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
+	44,  // 28: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
+	35,  // 29: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
+	36,  // 30: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
+	39,  // 31: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
+	40,  // 32: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
+	42,  // 33: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
+	43,  // 34: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
+	9,   // 35: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
+	47,  // 36: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
+	32,  // 37: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
+	33,  // 38: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
+	44,  // 39: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
+	33,  // 40: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
 	4,   // 41: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
 	0,   // 42: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
-	44,  // 43: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
-	45,  // 44: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
-	47,  // 45: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
-	62,  // 46: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
-	62,  // 47: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
+	45,  // 43: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
+	46,  // 44: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
+	48,  // 45: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
+	63,  // 46: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
+	63,  // 47: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
 	5,   // 48: slimfaas.v1.ListCallsRequest.state:type_name -> slimfaas.v1.CallState
-	62,  // 49: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
+	63,  // 49: slimfaas.v1.ListCallsResponse.calls:type_name -> slimfaas.v1.Call
 	0,   // 50: slimfaas.v1.ListCallsResponse.code:type_name -> slimfaas.v1.Code
 	5,   // 51: slimfaas.v1.CancelCallsRequest.state:type_name -> slimfaas.v1.CallState
 	0,   // 52: slimfaas.v1.CancelCallsResponse.code:type_name -> slimfaas.v1.Code
 	0,   // 53: slimfaas.v1.ListDeadResponse.code:type_name -> slimfaas.v1.Code
-	62,  // 54: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
+	63,  // 54: slimfaas.v1.ListDeadResponse.calls:type_name -> slimfaas.v1.Call
 	5,   // 55: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
-	65,  // 56: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
-	66,  // 57: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
-	67,  // 58: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
-	68,  // 59: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
+	66,  // 56: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
+	67,  // 57: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
+	68,  // 58: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
+	69,  // 59: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
 	3,   // 60: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	72,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
-	71,  // 62: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	72,  // 63: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	83,  // 64: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	84,  // 65: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	85,  // 66: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	87,  // 67: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	6,   // 68: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	89,  // 69: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	89,  // 70: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	88,  // 71: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	7,   // 72: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	119, // 73: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	85,  // 74: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	85,  // 75: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	90,  // 76: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	86,  // 77: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	87,  // 78: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	86,  // 79: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	85,  // 80: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	97,  // 81: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	105, // 82: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	104, // 83: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	104, // 84: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	99,  // 85: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	98,  // 86: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	101, // 87: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	85,  // 88: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	108, // 89: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	72,  // 90: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	107, // 91: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	112, // 92: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	122, // 93: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	116, // 94: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	118, // 95: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	9,   // 96: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	28,  // 97: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	26,  // 98: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	48,  // 99: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	50,  // 100: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	56,  // 101: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	58,  // 102: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	60,  // 103: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	52,  // 104: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	54,  // 105: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	63,  // 106: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	69,  // 107: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	70,  // 108: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	36,  // 109: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	120, // 110: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	123, // 111: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	91,  // 112: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	73,  // 113: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	75,  // 114: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	76,  // 115: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	77,  // 116: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	79,  // 117: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	81,  // 118: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	10,  // 119: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	29,  // 120: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	27,  // 121: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	49,  // 122: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	51,  // 123: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	57,  // 124: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	59,  // 125: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	61,  // 126: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	53,  // 127: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	55,  // 128: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	64,  // 129: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	106, // 130: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	71,  // 131: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	37,  // 132: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	121, // 133: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	37,  // 134: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	92,  // 135: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	74,  // 136: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	78,  // 137: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	78,  // 138: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	78,  // 139: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	80,  // 140: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	82,  // 141: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	119, // [119:142] is the sub-list for method output_type
-	96,  // [96:119] is the sub-list for method input_type
-	96,  // [96:96] is the sub-list for extension type_name
-	96,  // [96:96] is the sub-list for extension extendee
-	0,   // [0:96] is the sub-list for field type_name
+	73,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	72,  // 62: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	73,  // 63: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	84,  // 64: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	85,  // 65: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	86,  // 66: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	88,  // 67: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	6,   // 68: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	7,   // 69: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	90,  // 70: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	90,  // 71: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	89,  // 72: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	8,   // 73: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	120, // 74: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	86,  // 75: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	86,  // 76: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	91,  // 77: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	87,  // 78: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	88,  // 79: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	87,  // 80: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	86,  // 81: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	98,  // 82: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	106, // 83: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	105, // 84: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	105, // 85: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	100, // 86: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	99,  // 87: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	102, // 88: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	86,  // 89: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	109, // 90: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	73,  // 91: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	108, // 92: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	113, // 93: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	123, // 94: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	117, // 95: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	119, // 96: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	10,  // 97: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	29,  // 98: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	27,  // 99: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	49,  // 100: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	51,  // 101: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	57,  // 102: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	59,  // 103: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	61,  // 104: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	53,  // 105: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	55,  // 106: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	64,  // 107: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	70,  // 108: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	71,  // 109: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	37,  // 110: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	121, // 111: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	124, // 112: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	92,  // 113: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	74,  // 114: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	76,  // 115: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	77,  // 116: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	78,  // 117: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	80,  // 118: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	82,  // 119: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	11,  // 120: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	30,  // 121: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	28,  // 122: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	50,  // 123: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	52,  // 124: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	58,  // 125: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	60,  // 126: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	62,  // 127: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	54,  // 128: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	56,  // 129: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	65,  // 130: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	107, // 131: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	72,  // 132: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	38,  // 133: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	122, // 134: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	38,  // 135: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	93,  // 136: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	75,  // 137: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	79,  // 138: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	79,  // 139: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	79,  // 140: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	81,  // 141: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	83,  // 142: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	120, // [120:143] is the sub-list for method output_type
+	97,  // [97:120] is the sub-list for method input_type
+	97,  // [97:97] is the sub-list for extension type_name
+	97,  // [97:97] is the sub-list for extension extendee
+	0,   // [0:97] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -9354,7 +9510,7 @@ func file_slimfaas_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
-			NumEnums:      8,
+			NumEnums:      9,
 			NumMessages:   112,
 			NumExtensions: 0,
 			NumServices:   4,

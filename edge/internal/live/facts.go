@@ -21,6 +21,7 @@ func (l *Collector) facts(system System, answer *wire.DemandReport, now time.Tim
 	for _, m := range answer.GetMembers() {
 		facts.Nodes = append(facts.Nodes, trouble.Node{
 			Name: m.GetName(), Voter: m.GetVoter(), Silent: time.Duration(m.GetSilentMs()) * time.Millisecond,
+			ClockSkew: time.Duration(m.GetClockSkewMs()) * time.Millisecond,
 		})
 	}
 	for _, s := range answer.GetLateSchedules() {

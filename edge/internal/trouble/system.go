@@ -17,6 +17,8 @@ type Node struct {
 	Name   string
 	Voter  bool
 	Silent time.Duration
+	// ClockSkew is how far the node's clock is ahead of the one that the queue trusts. It is 0 for a trusted clock.
+	ClockSkew time.Duration
 }
 
 // LateSchedule is a schedule that was due, and has not succeeded since.

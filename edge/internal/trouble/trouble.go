@@ -22,13 +22,14 @@ const (
 	SlowStart   Kind = "slow-start"
 	Stuck       Kind = "stuck"
 	NodeAway    Kind = "node-away"
+	ClockSkew   Kind = "clock-skew"
 	Schedule    Kind = "schedule"
 	DeadLetters Kind = "dead-letters"
 )
 
 // Kinds are all kinds, the worst first. A cause stands before what follows from it.
 var Kinds = []Kind{
-	NoTable, NoLeader, NoScaler, Crashing, Broken, Failing, SlowStart, Stuck, NodeAway, Schedule, DeadLetters,
+	NoTable, NoLeader, NoScaler, Crashing, Broken, Failing, SlowStart, Stuck, NodeAway, ClockSkew, Schedule, DeadLetters,
 }
 
 // Tone says how bad a trouble is.
@@ -63,7 +64,7 @@ type Facts struct {
 
 // Find all troubles, the worst first. A function or a job has at most one trouble of each kind.
 func Find(facts Facts, now time.Time) []Trouble {
-	found := slices.Concat(ofPrograms(facts), ofNodes(facts.Nodes), ofSchedules(facts.Schedules))
+	found := slices.Concat(ofPrograms(facts), ofNodes(facts.Nodes), findClockSkew(facts.Nodes), ofSchedules(facts.Schedules))
 	for i := range facts.Functions {
 		f := &facts.Functions[i]
 		for _, judge := range ofFunction {

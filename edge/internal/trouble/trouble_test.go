@@ -95,7 +95,7 @@ func TestTroublesOfAFunction(t *testing.T) {
 func TestTroublesOfTheSystem(t *testing.T) {
 	t.Parallel()
 	nodes := func(silent time.Duration) Facts {
-		return Facts{Nodes: []Node{{"a", true, 0}, {"b", true, time.Second}, {"c", true, silent}}}
+		return Facts{Nodes: []Node{{"a", true, 0, 0}, {"b", true, time.Second, 0}, {"c", true, silent, 0}}}
 	}
 	late := func(s LateSchedule) Facts { return Facts{Schedules: []LateSchedule{s, s}} }
 	finds(t, "all nodes", nodes(2*time.Second), "")
