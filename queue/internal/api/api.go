@@ -57,6 +57,8 @@ type Node interface {
 	Payload(seq uint64) ([]byte, error)
 	// Refusal is why no calls are accepted now (the disk is nearly full), for people; empty: they are.
 	Refusal() string
+	// LogFull is why nothing at all can be written because disks are full; empty: the log can grow.
+	LogFull() string
 	// Room is how many more bytes the disk of this node takes before calls are refused.
 	Room() int64
 	// Encoding is the newest version of commands that every member reads.
@@ -67,6 +69,8 @@ type Node interface {
 	Part(seq uint64, number uint32) ([]byte, error)
 	// Cluster describes members and leader as this node sees them, without the installation.
 	Cluster() *wire.ClusterResponse
+	// IsLeader reports whether this node believes that it leads.
+	IsLeader() bool
 }
 
 // Dispatcher is what the leader does beside the log. Its errors mean that this node does not lead.

@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -27,6 +28,10 @@ func (s *Server) ReadData(
 
 // writeData proposes a write of /data, or refuses the write.
 func (b *submission) writeData(ctx context.Context, r *wire.DataRequest, i int) error {
+	if why := b.logFull(); why != "" {
+		b.results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: diskFullResponse(why)}
+		return nil
+	}
 	write, refusal, err := b.server.data.Prepare(r, func() error {
 		if b.confirmed { // all writes of the batch have come before the first barrier
 			return nil
@@ -43,6 +48,24 @@ func (b *submission) writeData(ctx context.Context, r *wire.DataRequest, i int) 
 		b.propose(write.Command, owner{first: i, count: 1, write: write})
 	}
 	return nil
+}
+
+// logFull returns Node.LogFull of a leader, once for each batch. A follower redirects instead, whatever its disk.
+func (b *submission) logFull() string {
+	if !b.askedLog {
+		b.askedLog = true
+		if why := b.server.config.Node.LogFull(); why != "" && b.server.config.Node.IsLeader() {
+			b.whyLogFull = why
+		}
+	}
+	return b.whyLogFull
+}
+
+// diskFullResponse refuses a write of /data at once. The edge would otherwise retry it and blame a missing majority.
+func diskFullResponse(why string) *wire.DataResponse {
+	w := httpapi.NewRecorder()
+	data.WriteProblem(w, data.Unavailable(why+". Free or add disk space, then send the write again."))
+	return &wire.DataResponse{Answer: w.Response}
 }
 
 // ReadFile sends the parts of a file.

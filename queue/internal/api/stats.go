@@ -66,6 +66,9 @@ func (s *Server) HandIn(
 	if err != nil {
 		return nil, s.failed(err)
 	}
+	if report.Room == 0 { // operators wait for this line before they go back to a release without statistics
+		s.config.Log.Info("statistics deleted", "reason", leader{s}.NoStats())
+	}
 	return connect.NewResponse(&wire.StatsReceipt{BeginAnew: results[0].Code == fsm.Stale || report.Room == 0}), nil
 }
 

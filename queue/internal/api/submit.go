@@ -72,6 +72,10 @@ type submission struct {
 	refusal  string // what it said
 
 	confirmed bool // a read barrier has confirmed the leadership
+
+	stateUnixMs int64 // caches stateTime
+	askedLog    bool  // whyLogFull is set
+	whyLogFull  string
 }
 
 // owner is the run of operations that one command stands for: an accept and its frames are several. The grant that goes with an
@@ -266,7 +270,7 @@ func (b *submission) options(a *wire.Accept) (o command.AcceptOptions, wrong str
 	}
 	now := b.now.UnixMilli()
 	if ms := a.GetDelayMs(); ms > 0 {
-		o.NotBeforeUnixMs = now + int64(ms)
+		o.NotBeforeUnixMs = b.stateTime() + int64(ms)
 	}
 	if ms := a.GetMaxAgeMs(); ms > 0 {
 		o.ExpireUnixMs = now + int64(ms)
@@ -282,8 +286,17 @@ func (b *submission) options(a *wire.Accept) (o command.AcceptOptions, wrong str
 		return o, fmt.Sprintf("request hash has %d bytes, want %d", len(a.GetRequestHash()), len(o.RequestHash))
 	}
 	o.Key, o.RequestHash = key, command.Hash(a.GetRequestHash())
-	o.KeyUntilUnixMs, o.MaxKeys = now+wire.IdempotencyWindow.Milliseconds(), b.server.config.MaxKeys
+	o.KeyUntilUnixMs, o.MaxKeys = b.stateTime()+wire.IdempotencyWindow.Milliseconds(), b.server.config.MaxKeys
 	return o, ""
+}
+
+// stateTime returns the time that the state machine will compare delays and idempotency keys with, in UTC milliseconds.
+// It is later than the wall clock after another clock was ahead, until the state's clock is rewound.
+func (b *submission) stateTime() int64 {
+	if b.stateUnixMs == 0 {
+		b.server.config.Node.View(func(m *fsm.Machine) { b.stateUnixMs = max(m.Now(), b.now.UnixMilli()) })
+	}
+	return b.stateUnixMs
 }
 
 // full refuses an accept while the disk has no room for more. One that is there already is told so, as ever.

@@ -80,8 +80,10 @@ func (n node) Cluster() *wire.ClusterResponse {
 		Node: n.Name(), Leader: n.leader(), Term: n.Term(), AppliedIndex: n.Applied(), CommitIndex: n.Commit(),
 	}
 	c.LeaderApi = n.api(c.GetLeader())
+	skewed := n.SkewedClocks()
 	for _, m := range n.Members() {
 		member := describeMember(m)
+		member.ClockSkewMs = skewed[m.Name].Milliseconds()
 		member.SilentMs = uint64(n.Silence(m.Name).Milliseconds())
 		c.Members = append(c.Members, member)
 	}

@@ -10,7 +10,7 @@ import (
 // Version is the newest encoding, the first byte of an entry; every older one is read. An entry is written in the oldest version
 // that has all its kinds, so that nodes of two releases understand one another until something new is used. A node that reads
 // a newer one stops before it applies anything.
-const Version = 5
+const Version = 6
 
 // VersionCallers is the first in which an accept says who sends it (Accept.Outside, Accept.Caller). Every accept of a call from outside
 // does, so a leader uses it only when all members are known to read it.
@@ -19,8 +19,13 @@ const VersionCallers = 4
 // VersionKinds is the first that has commands to durable kinds (ToKind).
 const VersionKinds = 5
 
+// VersionRewind is the first that has RewindClock.
+const VersionRewind = 6
+
 // lastKind of each version, by version.
-var lastKind = [Version + 1]kind{1: kindSetInstallation, 2: kindForgetWith, 3: kindDropUpload, 4: kindAcceptFrom, 5: kindToKind}
+var lastKind = [Version + 1]kind{
+	1: kindSetInstallation, 2: kindForgetWith, 3: kindDropUpload, 4: kindAcceptFrom, 5: kindToKind, 6: kindRewindClock,
+}
 
 // Limits of one entry, checked by the encoder and the decoder alike.
 const (
@@ -92,6 +97,10 @@ const (
 	// Since version 5.
 
 	kindToKind
+
+	// Since version 6.
+
+	kindRewindClock
 )
 
 func (c Accept) kind() kind {
@@ -136,6 +145,7 @@ func (RecordActivity) kind() kind  { return kindRecordActivity }
 func (SetOverride) kind() kind     { return kindSetOverride }
 func (SetInstallation) kind() kind { return kindSetInstallation }
 func (ToKind) kind() kind          { return kindToKind }
+func (RewindClock) kind() kind     { return kindRewindClock }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -292,6 +302,8 @@ func (w *writer) command(c Command) ([]byte, error) {
 		if c.kind() == kindForgetWith {
 			w.uint(c.DeadKeepCount)
 		}
+	case RewindClock:
+		w.int(c.ToUnixMs)
 	case SetInstallation:
 		w.text(c.ID, MaxName)
 	case ToKind:
@@ -443,6 +455,8 @@ func decodeCommand(k kind, body []byte, end int) (Command, error) {
 			f.DeadKeepCount = r.uint()
 		}
 		c = f
+	case kindRewindClock:
+		c = RewindClock{ToUnixMs: r.int()}
 	case kindSetInstallation:
 		c = SetInstallation{ID: r.text(MaxName)}
 	case kindToKind:

@@ -25,6 +25,7 @@ func everyKind() []Command {
 		SetOverride{Function: "a", Replicas: -1, UntilUnixMs: 3},
 		Forget{BeforeUnixMs: 1, DeadBeforeUnixMs: 2, KeepCount: 3, Limit: 4},
 		SetInstallation{ID: "x"},
+		RewindClock{ToUnixMs: 1 << 40},
 		Accept{ID: id, Function: "f", Payload: []byte("body"), AcceptOptions: AcceptOptions{
 			NotBeforeUnixMs: 1, ExpireUnixMs: -2, KeepResultMs: 3, Key: "k", RequestHash: Hash{4, 15: 5}, KeyUntilUnixMs: 6, MaxKeys: 7,
 		}},
@@ -82,6 +83,8 @@ func TestAnEntryHasTheOldestVersionThatCanSayIt(t *testing.T) {
 		}
 		want := byte(1)
 		switch k := c.kind(); {
+		case k > kindToKind:
+			want = 6
 		case k > kindAcceptFrom:
 			want = 5
 		case k > kindDropUpload:

@@ -214,3 +214,6 @@ type ToKind struct {
 	Kind uint8 // fsm.Kind.Number
 	Body []byte
 }
+
+// RewindClock sets the state machine's clock back, which otherwise only advances. A later time changes nothing.
+type RewindClock struct{ ToUnixMs int64 }

@@ -157,7 +157,7 @@ func (o *assigner) enter(c fsm.Change, now time.Time, loading bool) {
 		l.due.Push(place{c.Call.Seq, c.Call.ID})
 		o.look(l)
 	case fsm.Waiting:
-		l.waiting.Push(retry{c.Call.NextAttemptUnixMs, place{c.Call.Seq, c.Call.ID}})
+		l.waiting.Push(retry{dueTime(c.Call, now), place{c.Call.Seq, c.Call.ID}})
 		o.moveDue(l, now)
 	default:
 		delete(o.refused, c.Call.ID)
@@ -304,7 +304,7 @@ func (o *assigner) finish(r *attempt, e ending, now time.Time) {
 	if r.finish != nil {
 		return
 	}
-	f := decide(now.UnixMilli(), o.judge(r, e, now), e)
+	f := r.outcome(o.judge(r, e, now), e, now)
 	f.ID, f.Fence = r.ID, r.Fence
 	r.finish = &f
 	o.ended = append(o.ended, r)

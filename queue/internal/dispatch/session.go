@@ -224,7 +224,7 @@ func (o *assigner) callback(id command.ID, function string, success bool, now ti
 	if success {
 		e.status = statusCallbackOK
 	}
-	f := decide(now.UnixMilli(), o.policy(r), e)
+	f := r.outcome(o.policy(r), e, now)
 	f.ID, f.Fence = r.ID, r.Fence
 	return f, true
 }

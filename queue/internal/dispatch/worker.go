@@ -31,7 +31,7 @@ func (o *assigner) workerResult(
 	if r == nil || r.Function != function {
 		return decide(now.UnixMilli(), policy{id: id, spec: o.queueOf(function, now).Spec, attempts: 1}, e), false
 	}
-	f = decide(now.UnixMilli(), o.policy(r), e)
+	f = r.outcome(o.policy(r), e, now)
 	f.ID, f.Fence = r.ID, r.Fence
 	return f, true
 }

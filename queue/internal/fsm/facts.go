@@ -15,6 +15,8 @@ func applyFacts(a *application, c command.Command) (r Result, known bool) {
 		return a.recordActivity(c), true
 	case command.SetOverride:
 		return a.setOverride(c), true
+	case command.RewindClock:
+		return a.rewindClock(c), true
 	case command.SetInstallation:
 		return a.setInstallation(c), true
 	default:

@@ -72,7 +72,7 @@ type Entry struct {
 // Index returns the entry's index. A later command has the same or a higher index.
 func (e *Entry) Index() uint64 { return e.application.index }
 
-// NowUnixMs is the machine's clock, which never goes back: UTC milliseconds.
+// NowUnixMs is the machine's clock in UTC milliseconds. It goes back only as ClockRewinder describes.
 func (e *Entry) NowUnixMs() int64 { return e.application.now }
 
 // Put stores a record. Key and value are copied. Keys are private to the kind.

@@ -11,7 +11,7 @@ import (
 // safe for concurrent use; its owner locks. Two machines that applied the same entries are equal, and gave the same store operations.
 type Machine struct {
 	applied uint64
-	now     int64  // highest proposer's clock seen, UTC milliseconds
+	now     int64  // highest proposer's clock seen since the last RewindClock, UTC milliseconds
 	seq     uint64 // last sequence number given to an accepted call, a kept answer or an upload
 	issued  uint64 // last session id or lock token
 

@@ -23,6 +23,9 @@ type Node interface {
 	Commit() uint64
 	// Skews of the other nodes' clocks against this one's, by name.
 	Skews() map[string]time.Duration
+	// SkewedClocks are the members whose clocks keep them from leading.
+	SkewedClocks() map[string]time.Duration
+	Name() string
 	Disk() (space disk.Space, level disk.Level, ballast int64)
 	// Hanging is how long a write has been taking too long; 0: none.
 	Hanging() time.Duration
@@ -118,7 +121,11 @@ var (
 	streams  = single("slimfaas_queue_edge_streams", "Edges with an open delivery stream to this node.")
 	synced   = single("slimfaas_queue_table_synced", "1 when this node has had the whole function table; without it nothing is delivered.")
 
-	skew      = prometheus.NewDesc("slimfaas_queue_clock_skew_seconds", "How far another node's wall clock is ahead of this one's.", []string{"peer"}, nil)
+	skew = prometheus.NewDesc("slimfaas_queue_clock_skew_seconds", "How far another node's wall clock is ahead of this one's.", []string{"peer"}, nil)
+
+	clockTrusted = prometheus.NewDesc("slimfaas_queue_clock_trusted",
+		"1 if this node's clock is close enough to the other nodes' for it to lead.", nil, nil)
+
 	diskUsed  = single("slimfaas_queue_disk_used_ratio", "Share of the data directory's disk that is in use.")
 	diskLevel = single("slimfaas_queue_disk_level", "0 room, 1 accepts are refused, 2 another node should lead, 3 the log does not grow.")
 	ballast   = single("slimfaas_queue_disk_ballast_bytes", "Space set aside for a disk that fills up.")
@@ -137,7 +144,7 @@ func (Collector) Describe(out chan<- *prometheus.Desc) {
 		accepted, redriven, succeeded, dead, cancelled, queued, running, waiting, oldest, letters, readyItems, inFlightItems, retryItems,
 		applied, stateHash, stateBytes, stateFree, inLog, remembered, keys, uploads, uploadBytes, sessions, leading, term, commit, runs, granting, streams, direct, synced,
 		logAppends, logFsyncs, logEntries, logBytes, logSeconds,
-		skew, diskUsed, diskLevel, ballast, hanging, votes,
+		skew, clockTrusted, diskUsed, diskLevel, ballast, hanging, votes,
 		busPeers, busClients, busSlow, busDropped,
 		dataItems, dataBytes, dataUsed, dataKeys,
 	} {
@@ -236,6 +243,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	for peer, d := range c.sources.Node.Skews() {
 		gauge(skew, d.Seconds(), peer)
 	}
+	gauge(clockTrusted, flag(c.sources.Node.SkewedClocks()[c.sources.Node.Name()] == 0))
 	space, level, aside := c.sources.Node.Disk()
 	gauge(diskUsed, space.Used/100)
 	gauge(diskLevel, float64(level))

@@ -38,6 +38,7 @@ type nodeLine struct {
 	ContactMs                     int64 // negative: never
 	Unfinished, Dead              uint64
 	Version                       string
+	ClockSkewMs                   int64  `json:",omitempty"` // ahead of the trusted clocks; 0: trusted
 	Error                         string `json:",omitempty"`
 }
 
@@ -87,6 +88,7 @@ func summary(all []answer) (overview, *wire.NodeResponse, error) {
 		case m.GetVoter():
 			l.Role = "voter"
 		}
+		l.ClockSkewMs = clockSkew(m, all)
 		if n := byName[m.GetName()]; n != nil {
 			l.Applied, l.ContactMs, l.Version = n.GetCluster().GetAppliedIndex(), n.GetLastContactMs(), n.GetVersion()
 			l.Unfinished, l.Dead = n.GetUnfinished(), n.GetDead()
@@ -102,6 +104,20 @@ func summary(all []answer) (overview, *wire.NodeResponse, error) {
 		o.Nodes = append(o.Nodes, l)
 	}
 	return o, best.node, errors.Join(notWhole...)
+}
+
+// clockSkew returns the skew of a member's clock as the leader sees it, or else as another node does: a leader of an
+// older release reports none.
+func clockSkew(member *wire.Member, all []answer) (ms int64) {
+	ms = member.GetClockSkewMs()
+	for _, a := range all {
+		for _, m := range a.node.GetCluster().GetMembers() {
+			if ms == 0 && m.GetName() == member.GetName() {
+				ms = m.GetClockSkewMs()
+			}
+		}
+	}
+	return ms
 }
 
 func status(ctx context.Context, c *call) error {
@@ -143,6 +159,12 @@ func (c *call) table(o overview) {
 		state, contact := "ok", (time.Duration(n.ContactMs) * time.Millisecond).String()
 		if n.ContactMs < 0 {
 			contact = "never"
+		}
+		switch skew := (time.Duration(n.ClockSkewMs) * time.Millisecond).Round(time.Second); {
+		case skew > 0:
+			state = fmt.Sprintf("clock is %s ahead", skew)
+		case skew < 0:
+			state = fmt.Sprintf("clock is %s behind", -skew)
 		}
 		if n.Error != "" {
 			state, contact = n.Error, "-"

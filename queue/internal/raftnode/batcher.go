@@ -92,6 +92,9 @@ func (n *Node) Propose(ctx context.Context, commands []command.Command) ([]fsm.R
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
+	if err := n.awaitServing(ctx); err != nil {
+		return nil, 0, err
+	}
 	encoded, err := command.EncodeCommands(commands)
 	if err != nil {
 		return nil, 0, fmt.Errorf("encoding the commands: %w", err)
@@ -261,11 +264,16 @@ func (b *batcher) refuse() {
 }
 
 func (b *batcher) carry(batch []*proposal) {
+	now, leads := b.node.leaderTime()
+	if !leads {
+		b.answerAll(batch, answer{err: b.node.notLeader()})
+		return
+	}
 	var commands [][]byte
 	for _, p := range batch {
 		commands = append(commands, p.commands...)
 	}
-	entry := command.Assemble(b.node.config.Clock().UnixMilli(), commands)
+	entry := command.Assemble(now.UnixMilli(), commands)
 	future := b.node.raft.Apply(entry, enqueueTimeout)
 	failed := make(chan error, 1)
 	// This stays behind only if raft shuts down with the entry in it, because its future is then never answered.

@@ -54,6 +54,13 @@ func (c *calm) asked(other string, said admission.Status) {
 	}
 }
 
+// reset makes the next question to the other node necessary.
+func (c *calm) reset(other string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.last, other)
+}
+
 // needless says whether the node with this name and status can leave out a question now.
 func (c *calm) needless(name, other string, now time.Time, own admission.Status) bool {
 	c.mu.Lock()

@@ -95,8 +95,20 @@ func (n *Node) Refusal() string {
 	if n.disk.Level() >= disk.Refusing {
 		return fmt.Sprintf("the disk of %s is %.0f %% full", n.config.Name, n.disk.Space().Used)
 	}
-	if n.peers.short() {
+	if n.peers.short(disk.Refusing) {
 		return "the disks of most nodes are nearly full"
+	}
+	return ""
+}
+
+// LogFull says why the log takes no entries at all: this node's disk is full, or no majority has room. It returns ""
+// if the log can grow.
+func (n *Node) LogFull() string {
+	if n.disk.Level() >= disk.Halted {
+		return fmt.Sprintf("the disk of the queue node %s is %.0f %% full", n.config.Name, n.disk.Space().Used)
+	}
+	if n.peers.short(disk.Halted) {
+		return "the disks of most queue nodes are full"
 	}
 	return ""
 }

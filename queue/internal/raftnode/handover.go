@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -21,6 +22,9 @@ func (n *Node) TransferTo(ctx context.Context, name string) error {
 	if n.raft.State() != raft.Leader {
 		return n.notLeader()
 	}
+	if skew := n.SkewedClocks()[name]; skew != 0 {
+		return fmt.Errorf("%s cannot lead: its clock is off by %s. Synchronize the clocks first", name, skew.Round(time.Second))
+	}
 	return n.handOver(ctx, name)
 }
 
@@ -29,6 +33,11 @@ func (n *Node) TransferTo(ctx context.Context, name string) error {
 // keeps the goroutine awake.
 func (n *Node) handOver(ctx context.Context, name string) error {
 	begin := n.raft.LeadershipTransfer
+	if name == "" { // Raft's own choice may be a node that would hand the leadership back
+		if v := n.judgeClocks(); len(v.skewed) > 0 && len(v.successors) > 0 {
+			name = v.successors[0]
+		}
+	}
 	if name != "" {
 		address, err := n.where.ServerAddr(raft.ServerID(name))
 		if err != nil {

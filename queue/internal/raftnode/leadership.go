@@ -25,10 +25,12 @@ type leadership struct {
 	changed  chan struct{} // closed and replaced when term changes
 }
 
-// term in which this node leads.
+// term in which this node leads. A jump of the clock begins a new one within the same Raft term.
 type term struct {
 	number uint64
 	ctx    context.Context
+	cancel context.CancelFunc
+	clock  clockLease
 	duties sync.WaitGroup
 }
 
@@ -105,14 +107,32 @@ func (o *leadership) enter() {
 
 // serve does the work of one term, from the barrier to the return of the last duty.
 func (o *leadership) serve(ctx context.Context) {
-	number, ok := o.barrier(ctx)
-	if !ok {
-		return
+	defer o.set(nil) // releases the requests that wait for a term which never began
+	for restarted := false; ; restarted = true {
+		number, ok := o.barrier(ctx)
+		if !ok {
+			return
+		}
+		lease, ok := o.node.acquireClockLease(ctx)
+		if !ok {
+			return
+		}
+		lease.disturbed = lease.disturbed || restarted
+		o.runDuties(ctx, number, lease)
 	}
-	t := &term{number: number, ctx: ctx}
+}
+
+// runDuties runs the leader's duties until ctx or the clock lease ends.
+func (o *leadership) runDuties(ctx context.Context, number uint64, lease clockLease) {
+	t := &term{number: number, clock: lease}
+	t.ctx, t.cancel = context.WithCancel(ctx)
 	o.set(t)
 	o.node.log.Info("leads", "term", number)
-	<-ctx.Done()
+	o.node.holdClockLease(t.ctx, lease)
+	t.cancel()
+	if ctx.Err() == nil {
+		o.node.log.Warn("a clock has changed: comparing the clocks before leading on", "term", number)
+	}
 	o.set(nil)
 	t.duties.Wait()
 	o.node.log.Info("leads no more", "term", number)

@@ -58,7 +58,7 @@ type Config struct {
 	Log *slog.Logger
 	// LogKind is where entries are kept; empty: segments.
 	LogKind LogKind
-	// Clock stamps proposals; nil: time.Now.
+	// Clock is the wall clock, which stamps proposals and is compared with the other nodes'; nil: time.Now.
 	Clock func() time.Time
 
 	// SnapshotBytes of log after which a snapshot is made; 0: 64 MiB. It is by reference: the state is flushed, the log cut.

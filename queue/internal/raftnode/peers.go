@@ -41,6 +41,7 @@ type peers struct {
 	node     *Node
 	silences silences
 	calm     calm
+	clocks   peerClocks
 	stirred  notify.Signal // the membership may have changed, or a leader has called: see meet
 
 	mu    sync.Mutex // guards rules and met
@@ -162,6 +163,9 @@ func (p *peers) answer(q *raft.RequestPreVoteRequest) *raft.RequestPreVoteRespon
 			p.silences.hear(string(q.ID))
 		}
 		p.calm.asked(string(q.ID), said)
+		if p.clocks.hasJumped(string(q.ID), said.UnixMs) {
+			p.calm.reset(string(q.ID))
+		}
 		p.decide(func(rules *admission.Node) {
 			if said.OtherCluster(own) && said.Address != "" && rules.Alone() {
 				// The other node may now see this one as part of another cluster. Its leader then sends nothing here.
@@ -198,6 +202,7 @@ func (p *peers) meet(life context.Context) {
 				end()
 				delete(asked, name)
 				p.silences.forget(name)
+				p.clocks.forget(name)
 			}
 		}
 		for _, s := range seats {
@@ -305,16 +310,12 @@ func (p *peers) question(m Member, own admission.Status) (said admission.Status,
 }
 
 func (p *peers) askOnce(name string) error {
-	address, err := p.node.where.ServerAddr(raft.ServerID(name))
-	if err != nil {
-		return err
-	}
 	own := p.status()
 	if p.calm.needless(p.node.config.Name, name, time.Now(), own) {
 		return nil
 	}
 	began := p.node.config.Clock()
-	said, err := p.question(Member{Name: name, RaftAddress: string(address)}, own)
+	said, err := p.exchangeStatus(name, own)
 	if err != nil {
 		return err
 	}
@@ -328,7 +329,7 @@ func (p *peers) askOnce(name string) error {
 		p.agree()
 		p.silences.hear(name)
 		p.calm.answered(name, time.Now(), own, said)
-		if other := rules.Peers[name]; other != nil {
+		if other := rules.Peers[name]; other != nil && said.UnixMs != 0 {
 			skew = time.UnixMilli(said.UnixMs).Sub(began.Add(took / 2))
 			was := other.Skewed
 			other.Skew, other.Skewed = skew, skew.Abs() > maxSkew+took/2
@@ -342,7 +343,8 @@ func (p *peers) askOnce(name string) error {
 		p.node.log.Error("a member is of another cluster: nothing is taken from it or sent to it. Give it its own data directory back, or have it rejoin",
 			"peer", name, "cluster", own.Cluster, "says", said.Cluster)
 	case skewed:
-		p.node.log.Warn("clocks of two nodes differ: schedules of calls move by as much when the leader changes", "peer", name, "skew", skew.String())
+		p.node.log.Warn("clocks of two nodes differ: synchronize them. A node whose clock is too far from the others' does not lead",
+			"peer", name, "skew", skew.String(), "tolerance", clockTolerance.String())
 	}
 	return nil
 }
@@ -356,11 +358,15 @@ func (p *peers) count(what func(*admission.Peer) bool) (n int) {
 // anyRoomier says whether another node answers whose disk is not nearly full.
 func (p *peers) anyRoomier() bool { return p.roomier() != "" }
 
-// roomier is the best voter to hand over to: the one with the most room on its disk. Empty: none is below the limit.
+// roomier is the best voter to hand over to: the one with the most room on its disk, among those whose clock lets
+// them lead. Empty: none is below the limit.
 func (p *peers) roomier() (name string) {
-	best := 101.0
+	best, skewed := 101.0, p.node.SkewedClocks()
 	p.decide(func(rules *admission.Node) {
 		for _, voter := range rules.Voters() {
+			if skewed[voter] != 0 {
+				continue
+			}
 			other := rules.Peers[voter]
 			if other != nil && other.Answered && other.Last.State == admission.Member.String() && disk.Level(other.Last.DiskLevel) < disk.HandOver && other.Last.DiskPercent < best {
 				name, best = voter, other.Last.DiskPercent
@@ -370,11 +376,11 @@ func (p *peers) roomier() (name string) {
 	return name
 }
 
-// short says that so many other voters are short of disk space that no majority has room. This node checks its own disk
-// first.
-func (p *peers) short() bool {
+// short says that so many other voters have reached this disk level that no majority is below it. This node checks its
+// own disk first.
+func (p *peers) short(level disk.Level) bool {
 	others, majority := p.voters()
-	full := p.count(func(o *admission.Peer) bool { return o.Answered && disk.Level(o.Last.DiskLevel) >= disk.Refusing })
+	full := p.count(func(o *admission.Peer) bool { return o.Answered && disk.Level(o.Last.DiskLevel) >= level })
 	return len(others)+1-full < majority
 }
 

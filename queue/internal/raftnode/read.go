@@ -40,7 +40,8 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 	if err := n.confirmed(ctx, t.number, noted); err != nil {
 		return err
 	}
-	if n.raft.CurrentTerm() != t.number || t.ctx.Err() != nil {
+	_, leads := n.leaderTime()
+	if !leads || n.raft.CurrentTerm() != t.number || t.ctx.Err() != nil {
 		return n.notLeader()
 	}
 	return n.applier.index.wait(ctx, commit)

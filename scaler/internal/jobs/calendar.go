@@ -43,13 +43,18 @@ func (c *Calendar) Next() time.Time {
 	return c.queue[0].at
 }
 
-// Add a schedule of which only instants after last count. One that is known stays as it is.
+// Add a schedule of which only instants after last count. One that is known stays as it is, unless last is
+// earlier: the queue sends a schedule again after setting its clock back.
 func (c *Calendar) Add(id [16]byte, name string, schedule job.Schedule, last time.Time) error {
 	due, err := schedule.Check()
 	if err != nil {
 		return fmt.Errorf("read a schedule of job %s: %w", name, err)
 	}
-	if c.entries[id] != nil {
+	if known := c.entries[id]; known != nil {
+		if last.Before(known.last) {
+			known.last, known.at = last, next(due, last)
+			heap.Fix(&c.queue, known.index)
+		}
 		return nil
 	}
 	if c.entries == nil {

@@ -87,3 +87,15 @@ func TestACalendarOfMany(t *testing.T) {
 		t.Errorf("%d are left, fired were %v", calendar.Len(), fired)
 	}
 }
+
+func TestCalendarFollowsARewoundSchedule(t *testing.T) {
+	var calendar Calendar
+	for _, last := range []string{"2026-12-31 12:00:00", "2026-12-21 12:00:00"} {
+		if err := calendar.Add([16]byte{1}, "j", job.Schedule{Schedule: "* * * * *"}, clock(t, last)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want := clock(t, "2026-12-21 12:01:00"); !calendar.Next().Equal(want) || calendar.Len() != 1 {
+		t.Errorf("%d schedules, the next at %s; want one at %s", calendar.Len(), calendar.Next(), want)
+	}
+}

@@ -1,0 +1,88 @@
+package integration
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+)
+
+// TestGoingBackAfterDroppingStatistics returns to a release that knows no statistics, without a backup. The queue runs
+// with its default settings, then with QUEUE_STATS_BYTES=0, then with the older program. One node misses the second
+// run, refuses to start, and catches up with the newer program: `make upgrade BASE=175a176 BACK=1`.
+func TestGoingBackAfterDroppingStatistics(t *testing.T) {
+	const lagging = "queue-2"
+	newer, older := filepath.Dir(baseQueue(t)), filepath.Join(cluster.Bin(), "queue")
+	programs, flags := newQueuePrograms(t), t.TempDir()
+	c := cluster.Start(t, cluster.Options{
+		Programs: newer, Functions: newRecords(t).yaml(fn{name: "work"}),
+		Prelude: map[string]string{"queue": fmt.Sprintf(`unset QUEUE_STATS_BYTES
+[ -e '%[1]s/no-statistics' ] && export QUEUE_STATS_BYTES=0
+while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
+%[2]s`, flags, programs.prelude())},
+	})
+	setFlag := func(name string) { must(t, os.WriteFile(filepath.Join(flags, name), nil, 0o600)) }
+	calls := []string{enqueueWork(c, "1h", "default")}
+	awaitBodyWith(c, "/history/work", `"Total"`)
+	c.Agreed(30 * time.Second)
+
+	setFlag("no-statistics")
+	setFlag("hold-" + lagging)
+	stop := func(nodes ...string) { // the stack starts them again
+		for _, name := range nodes {
+			before := c.PID(name)
+			c.Signal(name, syscall.SIGTERM)
+			c.Eventually(30*time.Second, name+" has stopped", func() error {
+				if c.PID(name) == before {
+					return errNotYet
+				}
+				return nil
+			})
+		}
+	}
+	logHas := func(text string, nodes ...string) func() error {
+		return func() error {
+			for _, name := range nodes {
+				if strings.Contains(c.Log(name), text) {
+					return nil
+				}
+			}
+			return errNotYet
+		}
+	}
+	stop(lagging, "queue-0", "queue-1")
+	enqueueWork(c, "", "") // the next report of a call deletes the statistics
+	c.Eventually(60*time.Second, "the statistics are deleted", logHas("statistics deleted", "queue-0", "queue-1"))
+	calls = append(calls, enqueueWork(c, "1h", "without statistics"))
+
+	programs.use(older, c.Queues()...)
+	stop("queue-0", "queue-1")
+	calls = append(calls, enqueueWork(c, "1h", "older"))
+
+	must(t, os.Remove(filepath.Join(flags, "hold-"+lagging)))
+	refused := logHas("is not known to this program", lagging)
+	c.Eventually(60*time.Second, lagging+" has refused its directory, or has joined", func() error {
+		if refused() == nil {
+			return nil
+		}
+		_, err := c.Settled()
+		return err
+	})
+	if refused() == nil { // otherwise the older release knows statistics
+		t.Log("the lagging node catches up with the newer program")
+		programs.use("", lagging)
+		c.Agreed(60 * time.Second)
+		programs.use(older, lagging)
+		restartNode(c, lagging)
+	}
+	c.Agreed(30 * time.Second)
+	for _, id := range calls {
+		awaitCallState(c, id, "Waiting")
+	}
+	awaitCallState(c, enqueueWork(c, "", ""), "Succeeded")
+}

@@ -1,0 +1,48 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/slimfaas/slimfaas/queue/internal/command"
+)
+
+func TestRewindClockKeepsDeadlinesAndFreesHighWaterMarks(t *testing.T) {
+	t.Parallel()
+	const right, ahead = int64(1e12), int64(2e12)
+	m := New()
+	apply := func(now int64, c command.Command) Result {
+		results, _, _ := m.Apply(m.Applied()+1, command.Batch{NowUnixMs: now, Commands: []command.Command{c}})
+		return results[0]
+	}
+	delayed := func(id byte, now int64, key string) command.Accept {
+		return command.Accept{ID: command.ID{id}, Function: "f", AcceptOptions: command.AcceptOptions{
+			NotBeforeUnixMs: now + 1000, Key: key, KeyUntilUnixMs: now + 1000,
+		}}
+	}
+	active := func(at int64) command.Command {
+		return command.RecordActivity{Activities: []command.Activity{{Function: "f", AtUnixMs: at}}}
+	}
+	apply(ahead, delayed(1, ahead, "before"))
+	apply(ahead, active(ahead))
+
+	apply(right, command.RewindClock{ToUnixMs: right})
+	apply(right, command.RewindClock{ToUnixMs: ahead})
+	if m.Now() != right {
+		t.Fatalf("the clock is at %d, want %d", m.Now(), right)
+	}
+	apply(right, delayed(2, right, "after"))
+	for id, want := range map[byte]int64{1: ahead + 1000, 2: right + 1000} {
+		if c, _ := m.Call(command.ID{id}); c.State != Waiting || c.NextAttemptUnixMs != want {
+			t.Errorf("call %d is %+v, want it to wait until %d", id, c, want)
+		}
+	}
+	for _, key := range []string{"before", "after"} {
+		if r := apply(right, delayed(3, right, key)); !r.Repeated {
+			t.Errorf("the key %q is forgotten: %+v", key, r)
+		}
+	}
+	apply(right+5, active(right+5))
+	if got := m.Activities(); len(got) != 1 || got[0].AtUnixMs != right+5 {
+		t.Errorf("activities %+v, want one at %d", got, right+5)
+	}
+}

@@ -1,0 +1,46 @@
+package stats
+
+import (
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/queue/internal/command"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestReportsCountAgainAfterARewind(t *testing.T) {
+	w := newWorld(t)
+	called := &wire.StatsEntry{Function: "f", What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{Calls: 1}}}
+	begun := &wire.StatsEntry{What: &wire.StatsEntry_Begins{Begins: &wire.StatsBeginning{}}}
+	awake := &wire.StatsEntry{Function: "f", What: &wire.StatsEntry_Level{Level: &wire.StatsLevel{Replicas: 1}}}
+	right := w.now
+	w.now += 30 * 24 * hour
+	w.report(1, begun, awake, called)
+
+	w.now = right
+	w.index++
+	_, _, ops := w.machine.Apply(w.index, command.Batch{Commands: []command.Command{command.RewindClock{ToUnixMs: right}}})
+	for _, op := range ops {
+		if op.Bucket == fsm.BucketKind {
+			w.records[string(op.Key[1:])] = op.Value
+		}
+	}
+	loaded := w.loaded()
+	if !proto.Equal(loaded.books, w.books) || !proto.Equal(loaded.functions["f"].StatsFunction, w.functions["f"].StatsFunction) {
+		t.Error("the records differ from the state")
+	}
+	if r := w.report(2, begun, awake, called); r.Code != fsm.OK {
+		t.Fatalf("a new scaler's report: %+v", r)
+	}
+	w.now += minute
+	for r := range ranges {
+		if total := w.total("f", r); total.Calls != 1 || total.ReplicaMs != minute {
+			t.Errorf("%s: %+v, want one call and one replica for a minute", r, total)
+		}
+	}
+	if watched, awake := w.slept("f"); watched != minute || awake != minute {
+		t.Errorf("watched for %d ms and awake for %d ms, want a minute", watched, awake)
+	}
+}

@@ -1,0 +1,229 @@
+package raftnode
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/disk"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+)
+
+const day = 24 * time.Hour
+
+func readingsOf(offsets ...time.Duration) (readings []clockReading) {
+	for i, offset := range offsets {
+		readings = append(readings, clockReading{name: string(rune('a' + i)), voter: true, offset: offset})
+	}
+	return readings
+}
+
+func TestFindSkewedClocks(t *testing.T) {
+	t.Parallel()
+	type skews = map[string]time.Duration
+	for name, c := range map[string]struct {
+		readings []clockReading
+		majority int
+		state    time.Duration
+		want     skews
+	}{
+		"alone":                    {readingsOf(0), 1, day, nil},
+		"within the tolerance":     {readingsOf(0, time.Second, -3*time.Second), 2, 0, nil},
+		"each agrees with another": {readingsOf(0, 4*time.Second, 8*time.Second), 2, 0, nil},
+		"one ahead":                {readingsOf(0, 0, day), 2, 0, skews{"c": day}},
+		"one behind":               {readingsOf(0, day, day), 2, 0, skews{"a": -day}},
+		"majority beats the state": {readingsOf(0, 0, day), 2, day, skews{"c": day}},
+		"tie: the earlier clock":   {readingsOf(0, day), 2, 0, skews{"b": day}},
+		"tie: not behind state":    {readingsOf(0, -day), 2, 0, skews{"b": -day}},
+		"tie: all behind state":    {readingsOf(0, day), 2, 3 * day, skews{"a": -day}},
+		"no majority: largest":     {readingsOf(0, day, day), 3, 0, skews{"a": -day}},
+		"non-voters do not count": {
+			append(readingsOf(0), clockReading{name: "x", offset: day}, clockReading{name: "y", offset: day}), 1, 0,
+			skews{"x": day, "y": day},
+		},
+	} {
+		if got := findSkewedClocks(c.readings, c.majority, c.state); !maps.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+// Whatever the clocks show, some node may lead, and all nodes come to the same verdict.
+func TestAllNodesAgreeOnATrustedClock(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(1, 2))
+	offset := func() time.Duration { return time.Duration(random.IntN(40)-20) * time.Second }
+	for range 5000 {
+		offsets := make([]time.Duration, 1+random.IntN(5))
+		for i := range offsets {
+			offsets[i] = offset()
+		}
+		state, majority := offset(), len(offsets)/2+1+random.IntN(2)
+		want := findSkewedClocks(readingsOf(offsets...), majority, state)
+		if len(want) == len(offsets) {
+			t.Fatalf("offsets %v: no clock is trusted", offsets)
+		}
+		for _, own := range offsets {
+			seen := readingsOf(offsets...)
+			for i := range seen {
+				seen[i].offset -= own
+			}
+			random.Shuffle(len(seen), func(i, j int) { seen[i], seen[j] = seen[j], seen[i] })
+			if got := findSkewedClocks(seen, majority, state-own); !maps.Equal(got, want) {
+				t.Fatalf("offsets %v: the node at %s finds %v, another %v", offsets, own, got, want)
+			}
+		}
+	}
+}
+
+func TestAPeerThatReportsNoTimeAgrees(t *testing.T) {
+	t.Parallel()
+	var clocks peerClocks
+	clocks.record("old", 0, time.Now(), time.Second)
+	if sample, known := clocks.get("old"); !known || sample.offset(time.Now()) != 0 {
+		t.Errorf("sample %+v, known: %t", sample, known)
+	}
+}
+
+// clockCluster is a cluster whose wall clocks a test can set.
+type clockCluster struct {
+	*cluster
+	offsets []atomic.Int64
+}
+
+func newClockCluster(t *testing.T, offsets ...time.Duration) *clockCluster {
+	t.Helper()
+	c, next := &clockCluster{offsets: make([]atomic.Int64, len(offsets))}, 0
+	c.cluster = newCluster(t, len(offsets), func(config *Config) {
+		offset := &c.offsets[next]
+		offset.Store(int64(offsets[next]))
+		next++
+		config.Clock = func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
+	})
+	return c
+}
+
+func (c *clockCluster) setClock(i int, offset time.Duration) { c.offsets[i].Store(int64(offset)) }
+
+// wantStateClock proposes a call, and checks the offset of the time that the state gives it.
+func (c *clockCluster) wantStateClock(id uint64, want time.Duration) {
+	c.t.Helper()
+	c.mustPropose(accept(id, nil))
+	var call fsm.Call
+	c.settle()
+	c.nodes[c.leader()].View(func(m *fsm.Machine) { call, _ = m.Call(idOf(id)) })
+	if got := time.Until(time.UnixMilli(call.EnqueuedUnixMs)); (got - want).Abs() > time.Minute {
+		c.t.Fatalf("call %d was accepted at an offset of %s, want %s", id, got, want)
+	}
+}
+
+// forbidFutureState fails the test if any entry moves a node's state clock into the future.
+func (c *clockCluster) forbidFutureState() {
+	for _, n := range c.nodes {
+		n.OnChange(func(index uint64, _ []fsm.Change) {
+			if lead := n.stateClockLead(time.Now()); lead > time.Minute {
+				c.t.Errorf("entry %d moved the state's clock %s ahead", index, lead)
+			}
+		})
+	}
+}
+
+func TestALeaderWhoseClockJumpsWritesNothingAndHandsOver(t *testing.T) {
+	t.Parallel()
+	c := newClockCluster(t, 0, 0, 0)
+	c.votes()
+	c.forbidFutureState()
+	for i, jump := range []time.Duration{30 * day, -day} {
+		old := c.leader()
+		n := c.nodes[old]
+		eventually(t, "samples of all clocks", func() bool { return len(n.judgeClocks().successors) == 2 })
+		c.setClock(old, jump)
+		if err := n.ReadBarrier(t.Context()); err == nil {
+			t.Errorf("a read passed after a jump of %s", jump)
+		}
+		if _, _, err := n.Propose(t.Context(), accept(100, nil)); !isNotHandedOver(err) {
+			t.Errorf("a proposal after a jump of %s: %v", jump, err)
+		}
+		eventually(t, "another leader", func() bool { return c.leader() != old })
+		c.wantStateClock(uint64(i), 0)
+		for _, other := range c.nodes {
+			eventually(t, "a report of the skew", func() bool {
+				skewed := other.SkewedClocks()
+				return len(skewed) == 1 && (skewed[n.Name()]-jump).Abs() < clockTolerance
+			})
+		}
+		if err := c.nodes[c.leader()].TransferTo(t.Context(), n.Name()); err == nil {
+			t.Error("the leadership was transferred to the skewed node")
+		}
+		c.setClock(old, 0)
+		for _, other := range c.nodes {
+			eventually(t, "the end of the report", func() bool { return len(other.SkewedClocks()) == 0 })
+		}
+	}
+}
+
+func TestASkewedElectionWinnerRunsNoDuty(t *testing.T) {
+	t.Parallel()
+	c := newClockCluster(t, 0, 0, 30*day)
+	skewed := c.nodes[2]
+	skewed.OnLeading(func(context.Context) { t.Error("the skewed node served as the leader") })
+	c.votes()
+	c.forbidFutureState()
+	eventually(t, "an election of the skewed node", func() bool {
+		return c.nodes[c.leader()].handOver(t.Context(), skewed.Name()) == nil
+	})
+	c.wantStateClock(1, 0)
+
+	// The two nodes that are left disagree, and the skewed one wins again.
+	c.kill(0)
+	eventually(t, "an election of the skewed node", func() bool {
+		return c.nodes[c.leader()].handOver(t.Context(), skewed.Name()) == nil
+	})
+	c.wantStateClock(2, 0)
+}
+
+func TestNodesThatAllDisagreeElectALeader(t *testing.T) {
+	t.Parallel()
+	c := newClockCluster(t, day, 0, 2*day)
+	c.wantStateClock(1, 0)
+}
+
+func TestTheStateClockFollowsACorrection(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{1, 3} {
+		c := newClockCluster(t, make([]time.Duration, size)...)
+		for id, offset := range []time.Duration{0, 30 * day, 0} {
+			for i := range size {
+				c.setClock(i, offset)
+			}
+			c.wantStateClock(uint64(id), offset)
+		}
+		hash := c.settle()
+		c.kill(0)
+		c.start(0)
+		c.leader()
+		if again := c.settle(); again != hash {
+			t.Errorf("%d nodes: the state's hash is %x after a restart, and was %x", size, again, hash)
+		}
+	}
+}
+
+func TestLogFullNamesTheDisk(t *testing.T) {
+	t.Parallel()
+	var used atomic.Int64
+	n := newCluster(t, 1, func(config *Config) {
+		config.stat = func(string) (disk.Space, error) {
+			return disk.Space{Used: float64(used.Load()), Free: 1 << 30, Total: 2 << 30}, nil
+		}
+	}).nodes[0]
+	for _, step := range []struct {
+		used int64
+		want string
+	}{{98, "the disk of the queue node queue-0 is 98 % full"}, {86, ""}} {
+		used.Store(step.used)
+		eventually(t, "the reason "+step.want, func() bool { return n.LogFull() == step.want })
+	}
+}
