@@ -127,7 +127,9 @@ func TestASkewedQueueNodeIsReportedAndDoesNotLead(t *testing.T) {
 
 	const problem = "The clock of the queue node queue-0 is ahead."
 	c.Eventually(30*time.Second, "ls reports the skew", func() error {
-		out, _ := exec.Command(filepath.Join(cluster.Bin(), "slimfaas"), "ls", "--url", c.URL(0)).CombinedOutput()
+		ls := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), "ls")
+		ls.Env = append(c.Env(), "SLIMFAAS_URL="+c.URL(0))
+		out, _ := ls.CombinedOutput() // the exit code may tell of the problem
 		if !strings.Contains(string(out), problem) {
 			return fmt.Errorf("%w: %s", errNotYet, out)
 		}

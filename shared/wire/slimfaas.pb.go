@@ -5851,6 +5851,8 @@ type FunctionRecord struct {
 	Idle bool `protobuf:"varint,14,opt,name=idle,proto3" json:"idle,omitempty"`
 	// own_namespace is the namespace of SlimFaas. A scaler of a release before leaves the field out.
 	OwnNamespace string `protobuf:"bytes,20,opt,name=own_namespace,json=ownNamespace,proto3" json:"own_namespace,omitempty"`
+	// no_scale_down says why SlimFaas never lowers the function's replicas. Empty: it may.
+	NoScaleDown string `protobuf:"bytes,21,opt,name=no_scale_down,json=noScaleDown,proto3" json:"no_scale_down,omitempty"`
 	// paused_by names the paused function that prevents calls: this one, or a dependency without which it cannot start.
 	PausedBy string `protobuf:"bytes,30,opt,name=paused_by,json=pausedBy,proto3" json:"paused_by,omitempty"`
 	// keep_awake is set while an operator keeps every function awake.
@@ -5990,6 +5992,13 @@ func (x *FunctionRecord) GetIdle() bool {
 func (x *FunctionRecord) GetOwnNamespace() string {
 	if x != nil {
 		return x.OwnNamespace
+	}
+	return ""
+}
+
+func (x *FunctionRecord) GetNoScaleDown() string {
+	if x != nil {
+		return x.NoScaleDown
 	}
 	return ""
 }
@@ -6766,6 +6775,9 @@ type FunctionLoad struct {
 	// For the troubles that other edges tell of. An older edge leaves both out.
 	Outcomes      *Outcomes `protobuf:"bytes,17,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
 	ParkedStillMs uint64    `protobuf:"varint,18,opt,name=parked_still_ms,json=parkedStillMs,proto3" json:"parked_still_ms,omitempty"` // for how long requests wait and none of them has gone on; 0: none waits
+	// unreachable are the names of ready replicas that have never accepted a connection from this edge, and whose dials
+	// timed out in the last minute. An older edge lists them in full.
+	Unreachable   []string `protobuf:"bytes,19,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6924,6 +6936,13 @@ func (x *FunctionLoad) GetParkedStillMs() uint64 {
 		return x.ParkedStillMs
 	}
 	return 0
+}
+
+func (x *FunctionLoad) GetUnreachable() []string {
+	if x != nil {
+		return x.Unreachable
+	}
+	return nil
 }
 
 // Outcomes says how the last calls of a function have ended on one edge. An age of 0 means never.
@@ -8847,7 +8866,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xc1\x04\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xe5\x04\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -8864,7 +8883,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\tobstacles\x18\f \x03(\tR\tobstacles\x12\x18\n" +
 	"\aawaited\x18\r \x03(\tR\aawaited\x12\x12\n" +
 	"\x04idle\x18\x0e \x01(\bR\x04idle\x12#\n" +
-	"\rown_namespace\x18\x14 \x01(\tR\fownNamespace\x12\x1b\n" +
+	"\rown_namespace\x18\x14 \x01(\tR\fownNamespace\x12\"\n" +
+	"\rno_scale_down\x18\x15 \x01(\tR\vnoScaleDown\x12\x1b\n" +
 	"\tpaused_by\x18\x1e \x01(\tR\bpausedBy\x125\n" +
 	"\n" +
 	"keep_awake\x18\x1f \x01(\x0e2\x16.slimfaas.v1.KeepAwakeR\tkeepAwake\"\xfa\x02\n" +
@@ -8928,7 +8948,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\x12\n" +
 	"\x04part\x18\x06 \x01(\rR\x04part\x12\x14\n" +
 	"\x05parts\x18\a \x01(\rR\x05parts\x127\n" +
-	"\tfunctions\x18\b \x03(\v2\x19.slimfaas.v1.FunctionLoadR\tfunctions\"\xea\x04\n" +
+	"\tfunctions\x18\b \x03(\v2\x19.slimfaas.v1.FunctionLoadR\tfunctions\"\x8c\x05\n" +
 	"\fFunctionLoad\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x1b\n" +
 	"\tin_flight\x18\x02 \x01(\rR\binFlight\x12\x18\n" +
@@ -8951,7 +8971,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06failed\x18\x0f \x01(\x04R\x06failed\x12\x12\n" +
 	"\x04full\x18\x10 \x03(\tR\x04full\x121\n" +
 	"\boutcomes\x18\x11 \x01(\v2\x15.slimfaas.v1.OutcomesR\boutcomes\x12&\n" +
-	"\x0fparked_still_ms\x18\x12 \x01(\x04R\rparkedStillMs\"\xbd\x01\n" +
+	"\x0fparked_still_ms\x18\x12 \x01(\x04R\rparkedStillMs\x12 \n" +
+	"\vunreachable\x18\x13 \x03(\tR\vunreachable\"\xbd\x01\n" +
 	"\bOutcomes\x12\x17\n" +
 	"\aages_ms\x18\x01 \x03(\x04R\x06agesMs\x12\x1a\n" +
 	"\bfailures\x18\x02 \x03(\rR\bfailures\x12\x14\n" +

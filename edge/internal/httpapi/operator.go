@@ -85,6 +85,10 @@ func (a *API) explain(o Operator, w http.ResponseWriter, r *http.Request, name s
 	switch {
 	case err == nil && answer.GetFound():
 		rawJSON(w, answer.GetJson())
+	case err == nil && answer.GetProblem() != "":
+		Refuse(w, gate.Refusal{
+			Status: http.StatusNotFound, Type: "not-a-function", Title: "Not a function", Detail: answer.GetProblem() + ".",
+		})
 	case err == nil:
 		Refuse(w, gate.NotFound())
 	default:
@@ -189,6 +193,13 @@ func (a *API) scale(o Operator, w http.ResponseWriter, r *http.Request, in *Requ
 	replicas, lasts, err := readScale(r, f, o.MaxReplicas)
 	if err != nil {
 		Refuse(w, gate.Refusal{Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: err.Error()})
+		return
+	}
+	if record := f.Record(); record.GetNoScaleDown() != "" && replicas < record.GetWanted() {
+		problem.Write(w, problem.Problem{
+			Status: http.StatusConflict, Type: "urn:slimfaas:not-scaled-down", Title: "The function cannot be scaled down",
+			Detail: f.Name() + " keeps its replicas: " + record.GetNoScaleDown() + ".",
+		})
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)

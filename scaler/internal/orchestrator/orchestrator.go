@@ -25,6 +25,18 @@ type Orchestrator interface {
 	Wake(ctx context.Context, function string, ifRevision Revision, replicasAtStart int) (Scaled, error)
 }
 
+// Maintainer is an Orchestrator with background work that only the leading scaler may do.
+type Maintainer interface {
+	// Maintain does that work until ctx ends.
+	Maintain(ctx context.Context)
+}
+
+// Diagnoser is an Orchestrator that may know why something that was meant to be a function is none.
+type Diagnoser interface {
+	// WhyNoFunction returns the reason for people, or "" if none is known.
+	WhyNoFunction(name string) string
+}
+
 // Sink receives what Watch sees, from one goroutine at a time. None of its methods may block.
 type Sink interface {
 	// Reset states everything there is: what is not listed does not exist.
@@ -58,6 +70,8 @@ type Workload struct {
 	// and from 0 only.
 	Autoscaler    string
 	AutoscalerMin int
+	// NoScaleDown says why its replicas must never be lowered; the driver refuses such requests. Empty: they may be.
+	NoScaleDown string
 	// StoppedByUser: somebody stopped it past SlimFaas. It stays down until a call, a wake or its user starts it.
 	StoppedByUser bool
 	// Finished: it ended by itself and is to rest. It counts as ready for what depends on it, and is never started.
@@ -130,6 +144,8 @@ type Request struct {
 	Victims []string
 	// End says that replicas that go are to end, also where the orchestrator would pause them.
 	End bool
+	// Reason says why the replicas change, for people.
+	Reason string
 	// Epoch of the asking leader: lower than one seen before is refused.
 	Epoch uint64
 	// IfRevision is the state the decision was made from.
