@@ -3,9 +3,7 @@ package job
 import (
 	"cmp"
 	"encoding/binary"
-	"encoding/json"
 	"slices"
-	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -17,18 +15,16 @@ const minCorrectionMs = 3 * 60 * 60 * 1000
 
 // RewindClock implements fsm.ClockRewinder. It resumes the schedules that were created or fired while the clock was
 // ahead. Each gets a new place, so that the scaler reads it again.
-func (s *State) RewindClock(e *fsm.Entry) {
+func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 	now, placed := e.NowUnixMs(), s.placed
 	for _, one := range s.schedules {
-		resumeAt := max(now, startTime(one))
-		ahead := one.GetLastUnixMs() - resumeAt
-		if ahead <= 0 || len(one.GetLastRun()) > 0 && ahead < minCorrectionMs {
+		if !isStampedAhead(one, now, fromUnixMs) {
 			continue
 		}
 		e.Delete(scheduleKey(one))
 		s.placed++
-		one.Place, one.LastUnixMs = s.placed, resumeAt
-		one.DoneUnixMs, one.SucceededUnixMs = min(one.GetDoneUnixMs(), resumeAt), min(one.GetSucceededUnixMs(), now)
+		one.Place, one.LastUnixMs = s.placed, now
+		one.DoneUnixMs, one.SucceededUnixMs = min(one.GetDoneUnixMs(), now), min(one.GetSucceededUnixMs(), now)
 		s.keepSchedule(e, one)
 	}
 	if s.placed == placed {
@@ -39,15 +35,13 @@ func (s *State) RewindClock(e *fsm.Entry) {
 	e.Changed(Changed{})
 }
 
-// startTime returns the schedule's Since field in UTC milliseconds, or 0 if it has none.
-func startTime(one *wire.JobSchedule) int64 {
-	var fields struct{ Since string }
-	if err := json.Unmarshal(one.GetSchedule(), &fields); err != nil {
-		return 0
+// isStampedAhead reports whether a schedule waits only because the clock had reached from instead of now.
+func isStampedAhead(one *wire.JobSchedule, now, from int64) bool {
+	last := one.GetLastUnixMs()
+	if len(one.GetLastRun()) > 0 {
+		return last-now >= minCorrectionMs
 	}
-	since, err := time.Parse(time.RFC3339, fields.Since)
-	if err != nil {
-		return 0
-	}
-	return since.UnixMilli()
+	// Before the first run, last is either the time of creation or the caller's Since, which must stay. The record does
+	// not say which. A time that the clock never reached, or a whole second, is taken for a Since.
+	return now < last && last <= from && last%1000 != 0
 }

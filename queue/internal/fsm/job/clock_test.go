@@ -12,21 +12,23 @@ func TestSchedulesResumeAfterARewind(t *testing.T) {
 	for name, c := range map[string]struct {
 		ahead    int64
 		fired    bool
-		since    string
-		wantLast int64 // relative to the right time, which is 2001-09-09T01:46:40Z
+		since    int64 // relative to the right time, like wantLast; 0: none
+		wantLast int64
 	}{
-		"created ahead":              {ahead: hour},
+		"created ahead":              {ahead: hour + 7},
 		"fired far ahead":            {ahead: day, fired: true},
 		"fired a little ahead":       {ahead: hour, fired: true, wantLast: hour + 1},
-		"began in the past":          {ahead: day, fired: true, since: "2000-01-01T00:00:00Z"},
-		"still begins in the future": {ahead: day, since: "2001-09-09T02:46:40Z", wantLast: hour},
+		"begins before the old time": {ahead: day, since: hour, wantLast: hour},
+		"begins after the old time":  {ahead: hour, since: day + 7, wantLast: day + 7},
 	} {
 		w := newWorld(t)
 		right := w.now
 		w.apply(put(2))
 		w.now += c.ahead
 		change := put(1)
-		change.GetPut().GetSchedules()[0].Schedule = []byte(`{"Since":"` + c.since + `"}`)
+		if c.since != 0 {
+			change.GetPut().GetSchedules()[0].LastUnixMs = right + c.since
+		}
 		w.apply(change)
 		if c.fired {
 			w.apply(fire(1, 1, 1, w.now+1, 0))
@@ -38,7 +40,7 @@ func TestSchedulesResumeAfterARewind(t *testing.T) {
 		if got := w.state().Schedule(id(1)).GetLastUnixMs() - right; got != c.wantLast {
 			t.Errorf("%s: the schedule resumes after %d ms, want %d", name, got, c.wantLast)
 		}
-		if resent, want := len(w.state().SchedulesAfter(2)) == 1, c.wantLast < c.ahead; resent != want {
+		if resent, want := len(w.state().SchedulesAfter(2)) == 1, c.wantLast == 0; resent != want {
 			t.Errorf("%s: sent to the scaler again: %t, want %t", name, resent, want)
 		}
 		if r := w.apply(fire(1, 2, 1, right+c.wantLast+1, 0))[0]; r.Code != fsm.OK {

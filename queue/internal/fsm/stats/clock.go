@@ -7,7 +7,7 @@ import (
 
 // RewindClock implements fsm.ClockRewinder, so that reports count again. Steps that now lie in the future are kept,
 // and become visible when their time comes.
-func (s *State) RewindClock(e *fsm.Entry) {
+func (s *State) RewindClock(e *fsm.Entry, _ int64) {
 	if s.Empty() {
 		return
 	}
