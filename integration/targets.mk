@@ -75,7 +75,7 @@ timing: build $(BASE_BIN) ## the figures which a race detector would spoil; or B
 	  -run '$(if $(BASE),^TestTimingAgainstBase$$,^TestTiming)' -v $(if $(BASE),.,./...) | $(results)
 surface: build ## integration/surface/list.txt anew: all that people can build on (docs/develop/develop.md)
 	@cd integration && UPDATE=1 SLIMFAAS_BIN=$(CURDIR)/bin $(processes) -run '^TestSurface$$' ./surface
-upgrade_tests = ^Test(UpgradeUnderLoad$(if $(BACK),,|.*ForTheUpgrade|KeysOfSchedulesDuringAnUpgrade))$$
+upgrade_tests = ^Test(UpgradeUnderLoad$(if $(BACK),|GoingBack.*,|.*ForTheUpgrade|KeysOfSchedulesDuringAnUpgrade))$$
 upgrade: build $(BASE_BIN) ## our programs replace those of BASE=REF under load, in three orders; BACK=1: the way back
 	@cd integration && $(if $(BACK),QUEUE_STATS_BYTES=0) \
 	  SLIMFAAS_BIN=$(if $(BACK),$(BASE_BIN),$(CURDIR)/bin) SLIMFAAS_BASE_BIN=$(if $(BACK),$(CURDIR)/bin,$(BASE_BIN)) \
