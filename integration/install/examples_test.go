@@ -4,10 +4,13 @@ package install
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -20,10 +23,14 @@ type example struct {
 	needs   []string // programs, and modules of Python or Ruby as python3:flask
 	prepare string   // lines for the shell, in the empty folder
 	files   map[string]string
-	alone   string // what its manual has people type
+	alone   string // what its manual has people type; empty: its start includes builds, which vary too much to compare
 	url     string // where it answers then
 	says    string // what GET / answers
 	small   bool   // it needs no package that a machine for tests would not have
+
+	offline bool // it would download something while it runs, such as fonts
+	// check, if set, runs while the application is up, outside the measured times.
+	check func(t *testing.T, u *Up, folder string)
 }
 
 var examples = map[string]example{
@@ -98,6 +105,53 @@ end
 		url:   "http://localhost:5173",
 		says:  "/src/main",
 	},
+	"next": {
+		needs: []string{"npm"}, prepare: "npx -y create-next-app@latest . --yes --use-npm --disable-git </dev/null",
+		says: "Create Next App", offline: true,
+	},
+	// The Procfile.dev and the scripts are those of jsbundling-rails and cssbundling-rails, with a smaller web server.
+	"rails-procfile": {
+		needs:   []string{"npm", "python3"},
+		prepare: "npm install --prefer-offline --no-audit --no-fund esbuild tailwindcss @tailwindcss/cli",
+		files: map[string]string{
+			"Procfile.dev": "web: python3 -m http.server $PORT --bind 127.0.0.1 --directory public\n" +
+				"js: npm run build -- --watch\n" +
+				"css: npm run build:css -- --watch\n",
+			"package.json": `{"private": true, "scripts": {
+"build": "esbuild app/javascript/*.* --bundle --sourcemap --format=esm --outdir=public/assets",
+"build:css": "npx @tailwindcss/cli -i ./app/assets/stylesheets/application.tailwind.css -o ./public/assets/application.css --minify"
+}}`,
+			".gitignore":                    "/node_modules\n/public/assets\n",
+			"app/javascript/application.js": `console.log("first version")`,
+			"app/assets/stylesheets/application.tailwind.css": `@import "tailwindcss";`,
+			"app/views/index.html.erb":                        `<h1 class="mt-3">`,
+			"public/index.html":                               "<h1>Hello from a Procfile</h1>",
+		},
+		says: "Hello from a Procfile", check: checkAssetWatchers,
+	},
+	"cargo": {
+		needs: []string{"cargo"}, prepare: "mv src/main.rs server.rs && cargo init --name hello --vcs none && mv server.rs src/main.rs",
+		files: map[string]string{"src/main.rs": `use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
+fn main() {
+    let listener = TcpListener::bind("127.0.0.1:7878").unwrap();
+    for mut stream in listener.incoming().flatten() {
+        std::thread::spawn(move || {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(|line| line.is_empty());
+            let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 15\r\n\r\nHello from Rust");
+        });
+    }
+}
+`},
+		alone: "cargo run", url: "http://127.0.0.1:7878", says: "Hello from Rust",
+	},
+	"hugo": {
+		needs: []string{"hugo"}, prepare: "hugo new site --force .",
+		files: map[string]string{"layouts/index.html": `<html><head></head><body><a href="{{ "about/" | absURL }}">Hello from Hugo</a></body></html>`},
+		alone: "hugo server", url: "http://localhost:1313", says: "Hello from Hugo",
+		check: func(_ *testing.T, u *Up, _ string) { u.Get("/", `href="/about/"`) },
+	},
 	"go": {
 		needs: []string{"go"}, prepare: "go mod init example.com/hello",
 		files: map[string]string{"main.go": `package main
@@ -169,6 +223,14 @@ func TestTimingOfFirstExamples(t *testing.T) {
 					t.Fatalf("%s: %v\n%s", e.prepare, err, out)
 				}
 			}
+			if e.offline {
+				refuseDownloads(t)
+			}
+			if e.alone == "" {
+				first, woken, _ := e.startAsleep(t, folder)
+				t.Logf("first response after %v, and %v after a sleep", first.Round(time.Millisecond), woken.Round(time.Millisecond))
+				return
+			}
 			for try := 1; ; try++ {
 				alone := e.startAlone(t, folder)
 				first, woken, printed := e.startAsleep(t, folder)
@@ -199,8 +261,56 @@ func (e example) startAsleep(t *testing.T, folder string) (first, woken time.Dur
 	called := time.Now()
 	u.Get("/", e.says)
 	woken = time.Since(called)
+	if e.check != nil {
+		e.check(t, u, folder)
+	}
 	u.CtrlC()
 	return first, woken, u.Printed()
+}
+
+// checkAssetWatchers checks that esbuild and Tailwind have built their output, and rebuild it after an edit. Both exit
+// when their standard input ends, and a restarted process would also rebuild, so their starts are counted too.
+func checkAssetWatchers(t *testing.T, u *Up, folder string) {
+	t.Helper()
+	waitForAsset := func(path, want string) {
+		t.Helper()
+		if !until(patience, func() bool {
+			_, body, _ := get(t.Context(), u.URL+path)
+			return strings.Contains(body, want)
+		}) {
+			t.Fatalf("%s does not contain %q; up has printed:\n%s", path, want, u.Printed())
+		}
+	}
+	waitForAsset("/assets/application.js", "console.log")
+	waitForAsset("/assets/application.css", ".mt-")
+	for range 2 { // the first edit may come before a watcher's initial build
+		class := fmt.Sprintf("mt-%d", time.Now().UnixMilli()%1e6)
+		for name, content := range map[string]string{
+			"app/javascript/application.js": fmt.Sprintf("console.log(%q)", class),
+			"app/views/index.html.erb":      fmt.Sprintf("<h1 class=%q>", class),
+		} {
+			if err := os.WriteFile(filepath.Join(folder, name), []byte(content), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		waitForAsset("/assets/application.js", class)
+		waitForAsset("/assets/application.css", "."+class)
+	}
+	for _, banner := range []string{"> esbuild ", "> npx @tailwindcss/cli "} { // npm prints the script at each start
+		if starts := strings.Count(u.Printed(), banner); starts != 1 {
+			t.Errorf("%q was started %d times; up has printed:\n%s", banner, starts, u.Printed())
+		}
+	}
+}
+
+// refuseDownloads sends the HTTPS requests of the programs that the test starts to a proxy that refuses them, so that
+// the result does not depend on the network.
+func refuseDownloads(t *testing.T) {
+	proxy := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(proxy.Close)
+	t.Setenv("HTTPS_PROXY", proxy.URL)
+	t.Setenv("https_proxy", proxy.URL)
+	t.Setenv("NEXT_TELEMETRY_DISABLED", "1")
 }
 
 // available skips a test whose programs are not installed.
