@@ -21,6 +21,7 @@ func (l *Collector) facts(system System, answer *wire.DemandReport, now time.Tim
 	for _, m := range answer.GetMembers() {
 		facts.Nodes = append(facts.Nodes, trouble.Node{
 			Name: m.GetName(), Voter: m.GetVoter(), Silent: time.Duration(m.GetSilentMs()) * time.Millisecond,
+			ClockSkew: time.Duration(m.GetClockSkewMs()) * time.Millisecond,
 		})
 	}
 	for _, s := range answer.GetLateSchedules() {
@@ -47,6 +48,7 @@ func factsOf(f *replica.Function, work *sum, async waiting, recent bool) trouble
 	switch {
 	case !course.StartingSince.IsZero() && len(f.Ready()) > 0:
 		facts.StartingSince = time.Time{} // a replica takes sync calls before its orchestrator calls it ready
+	case f.PausedBy() != "": // async calls are meant to wait
 	case recent && !work.partly: // else the calls may move, and this edge has not heard of it
 		facts.DueSince = async.since
 	}

@@ -41,6 +41,7 @@ type assigner struct {
 	aging        map[command.ID]struct{}  // the calls in ages that have not ended
 	agesAt       time.Time                // when the first maximum age ends
 	refused      map[command.ID]time.Time // calls whose function says "later" without Retry-After, and since when
+	pauses       pauses
 	uploads      uploads
 	slots        syncSlots
 	expiry       time.Time // no session can end before this; zero: look now
@@ -91,6 +92,9 @@ func newAssigner(m *fsm.Machine, now time.Time, settingsOf func(string) (Functio
 		}
 	}
 	o.slots = newSyncSlots(o.sessions)
+	for _, override := range m.Overrides() {
+		o.pauses.update(override)
+	}
 	for c := range m.Unfinished() {
 		o.enter(fsm.Change{Call: c}, now, true)
 	}
@@ -111,6 +115,7 @@ func (o *assigner) apply(index uint64, changes []fsm.Change, now time.Time) {
 		case fsm.TopicSession:
 			o.changeSession(*c.Session, now)
 		case fsm.TopicOverride:
+			o.changeOverride(*c.Override, now)
 			o.facts = index
 		case fsm.TopicLock:
 			if c.Lock.Session == 0 {
@@ -157,7 +162,7 @@ func (o *assigner) enter(c fsm.Change, now time.Time, loading bool) {
 		l.due.Push(place{c.Call.Seq, c.Call.ID})
 		o.look(l)
 	case fsm.Waiting:
-		l.waiting.Push(retry{c.Call.NextAttemptUnixMs, place{c.Call.Seq, c.Call.ID}})
+		l.waiting.Push(retry{dueTime(c.Call, now), place{c.Call.Seq, c.Call.ID}})
 		o.moveDue(l, now)
 	default:
 		delete(o.refused, c.Call.ID)
@@ -304,7 +309,7 @@ func (o *assigner) finish(r *attempt, e ending, now time.Time) {
 	if r.finish != nil {
 		return
 	}
-	f := decide(now.UnixMilli(), o.judge(r, e, now), e)
+	f := r.outcome(o.judge(r, e, now), e, now)
 	f.ID, f.Fence = r.ID, r.Fence
 	r.finish = &f
 	o.ended = append(o.ended, r)
@@ -340,7 +345,8 @@ func (o *assigner) judge(r *attempt, e ending, now time.Time) policy {
 
 func (o *assigner) policy(r *attempt) policy {
 	a := policy{
-		id: r.ID, spec: r.spec, attempts: r.Attempts, maxAttempts: r.MaxAttempts, expire: r.ExpireUnixMs, keep: r.KeepResult,
+		id: r.ID, spec: r.spec, attempts: r.Attempts, maxAttempts: r.MaxAttempts, keep: r.KeepResult,
+		expire: o.pauses.extend(r.Call.Function, r.EnqueuedUnixMs, r.ExpireUnixMs),
 	}
 	if a.spec == nil {
 		a.spec = r.functionQueue.Spec
