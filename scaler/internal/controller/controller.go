@@ -178,6 +178,9 @@ type term struct {
 	wait    sync.WaitGroup
 	resign  error
 
+	// workerSpec is the specification of the departed name published last. Equal ones share its memory.
+	workerSpec []byte
+
 	followsKeepAwake bool // the previous leader kept every function awake
 }
 

@@ -37,7 +37,7 @@ func (l *Controller) CheckPause(ctx context.Context, function string) (refusal s
 func (t *term) pauseRefusal(name string) string {
 	f, w := t.Workloads.View().Functions[name], t.work[name]
 	if f == nil || w == nil || w.function == nil {
-		return "" // the caller is told that there is no such function
+		return t.refuseWorkerName(name) // if empty, the caller is told that there is no such function
 	}
 	if w.function.Broken || w.function.Fixed {
 		return w.decision.Reason

@@ -39,7 +39,7 @@ func (l *Controller) Restart(ctx context.Context, function string) (refused stri
 func (t *term) restart(now time.Time, name string) (refused string) {
 	f, w := t.Workloads.View().Functions[name], t.work[name]
 	if f == nil || w == nil || w.function == nil {
-		return "" // the caller is told that there is no such function
+		return t.refuseWorkerName(name) // if empty, the caller is told that there is no such function
 	}
 	if w.decision.Kind == decide.Untouched {
 		return w.decision.Reason

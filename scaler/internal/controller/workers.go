@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
@@ -41,11 +42,29 @@ func (t *term) publishWorkerName(now time.Time, name string) *wire.FunctionRecor
 	if one == nil {
 		return t.Publisher.Delete(now, name)
 	}
-	f := &decide.Function{Name: name, Spec: one.Spec, Fixed: true, FixedBy: one.FixedBy, Wanted: one.Wanted}
-	reason := decide.NewFacts(now, []*decide.Function{f}).Decide(f).Reason
-	record, changed := t.Publisher.Set(publisher.Record(one, one.Wanted, reason, nil, func(string, string) bool { return false }))
+	record := publisher.Record(one, one.Wanted, explainWorkers(now, one), nil, func(string, string) bool { return false })
+	if bytes.Equal(record.GetSpecification(), t.workerSpec) {
+		record.Specification = t.workerSpec
+	}
+	t.workerSpec = record.GetSpecification()
+	record, changed := t.Publisher.Set(record)
 	if !changed {
 		return nil
 	}
 	return record
+}
+
+// explainWorkers returns the reason that a reconcile pass would give for the replicas of a function of workers.
+func explainWorkers(now time.Time, one *workload.Function) string {
+	f := &decide.Function{Name: one.Name, Spec: one.Spec, Fixed: true, FixedBy: one.FixedBy, Wanted: one.Wanted}
+	return decide.NewFacts(now, []*decide.Function{f}).Decide(f).Reason
+}
+
+// refuseWorkerName returns why the replicas of a name outside the view cannot be changed, or "" if the name is unknown.
+func (t *term) refuseWorkerName(name string) string {
+	one := t.Workloads.WorkerFunction(name)
+	if one == nil {
+		return ""
+	}
+	return explainWorkers(time.Now(), one)
 }

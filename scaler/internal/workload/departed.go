@@ -18,6 +18,7 @@ const maxRecent = 32
 // once, when TakeWorkerChanges reports it.
 type departedNames struct {
 	records    map[string]*wire.WorkerFunction
+	lastSpec   []byte          // of the record stored last; equal specifications share its memory
 	recent     []string        // departed or recalled last, oldest first
 	nextExpiry int64           // no record expires before this time, in Unix milliseconds
 	shadowed   map[string]bool // names that are a workload's name.namespace, as of the last view
@@ -53,6 +54,13 @@ func (d *departedNames) put(record *wire.WorkerFunction) bool {
 	}
 	if d.records == nil {
 		d.records = map[string]*wire.WorkerFunction{}
+	}
+	if !slices.Equal(d.lastSpec, record.GetSpecification()) {
+		d.lastSpec = record.GetSpecification()
+	}
+	record = &wire.WorkerFunction{
+		Name: name, Namespace: record.GetNamespace(), Specification: d.lastSpec,
+		UntilUnixMs: record.GetUntilUnixMs(), MaxMessage: record.GetMaxMessage(),
 	}
 	d.records[name], d.nextExpiry = record, min(d.nextExpiry, record.GetUntilUnixMs())
 	d.markChanged(name)
