@@ -144,12 +144,14 @@ func roomEnds(s store) {
 		}
 		break
 	}
+	s.waitForFullStoreProblem(true)
 	large := make([]byte, 2<<20)
 	if status, answer, err := s.c.Do(0, http.MethodPost, "/async-function/fibonacci1/x", nil, large); status != 202 {
 		s.t.Errorf("an async call beside a full store: %d %s %v", status, answer, err)
 	}
 	s.has(first, func() { s.want("DELETE files/first", "", 204, "") })
 	s.uses(20*time.Second, 0, storeBytes-size)
+	s.waitForFullStoreProblem(false)
 	s.mustPut(second, -1, "")
 }
 

@@ -20,6 +20,8 @@ func TestFileTransfers(t *testing.T) {
 	t.Run("replaced versions", func(t *testing.T) { testReplacedVersionsAreFreed(store{t, c.With(t), 0}) })
 	t.Run("ranges", func(t *testing.T) { testFileRanges(store{t, c.With(t), 0}) })
 	t.Run("curl", func(t *testing.T) { testCurlUploadsAndResumes(store{t, c.With(t), 0}) })
+	t.Run("encodings", func(t *testing.T) { testFilesKeepContentEncoding(store{t, c.With(t), 0}) })
+	t.Run("counters", func(t *testing.T) { testCounterOptions(store{t, c.With(t), 0}) })
 	t.Run("invalid ids", func(t *testing.T) { testErrorsNameTheRuleForIDs(store{t, c.With(t), 0}) })
 }
 
@@ -106,4 +108,5 @@ func testErrorsNameTheRuleForIDs(s store) {
 		}
 	}
 	s.want("POST sets/user/1", "", 404, rule)
+	s.want("GET sets/user/1", "", 405, rule)
 }

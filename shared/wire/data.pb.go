@@ -93,10 +93,11 @@ type DataRequest struct {
 	Body               []byte                 `protobuf:"bytes,12,opt,name=body,proto3" json:"body,omitempty"`
 	Upload             *DataUpload            `protobuf:"bytes,13,opt,name=upload,proto3" json:"upload,omitempty"` // of a file, instead of the body
 	// trial asks only whether a file of upload.size bytes would be taken. The answer is 204, or the refusal.
-	Trial         bool   `protobuf:"varint,14,opt,name=trial,proto3" json:"trial,omitempty"`
-	WaitMs        uint64 `protobuf:"varint,15,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Trial           bool   `protobuf:"varint,14,opt,name=trial,proto3" json:"trial,omitempty"`
+	WaitMs          uint64 `protobuf:"varint,15,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	ContentEncoding []byte `protobuf:"bytes,16,opt,name=content_encoding,json=contentEncoding,proto3" json:"content_encoding,omitempty"` // of a file. An older edge leaves it out, and an older leader ignores it
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DataRequest) Reset() {
@@ -232,6 +233,13 @@ func (x *DataRequest) GetWaitMs() uint64 {
 		return x.WaitMs
 	}
 	return 0
+}
+
+func (x *DataRequest) GetContentEncoding() []byte {
+	if x != nil {
+		return x.ContentEncoding
+	}
+	return nil
 }
 
 // DataUpload names parts that were put before (PutPart.file).
@@ -487,7 +495,10 @@ type DataCommand struct {
 	//	*DataCommand_DropUpload
 	//	*DataCommand_Expire
 	//	*DataCommand_Free
-	Command       isDataCommand_Command `protobuf_oneof:"command"`
+	Command isDataCommand_Command `protobuf_oneof:"command"`
+	// sequence_floor raises the sequence of ETags to this number before the command, which may then be absent.
+	// Since version 2.
+	SequenceFloor uint64 `protobuf:"varint,8,opt,name=sequence_floor,json=sequenceFloor,proto3" json:"sequence_floor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -588,6 +599,13 @@ func (x *DataCommand) GetFree() uint64 {
 	return 0
 }
 
+func (x *DataCommand) GetSequenceFloor() uint64 {
+	if x != nil {
+		return x.SequenceFloor
+	}
+	return 0
+}
+
 type isDataCommand_Command interface {
 	isDataCommand_Command()
 }
@@ -642,6 +660,7 @@ type DataWrite struct {
 	IfMatch       *DataTags          `protobuf:"bytes,13,opt,name=if_match,json=ifMatch,proto3" json:"if_match,omitempty"`
 	IfNoneMatch   *DataTags          `protobuf:"bytes,14,opt,name=if_none_match,json=ifNoneMatch,proto3" json:"if_none_match,omitempty"`
 	Key           *DataKey           `protobuf:"bytes,15,opt,name=key,proto3" json:"key,omitempty"`
+	KeepEnd       bool               `protobuf:"varint,16,opt,name=keep_end,json=keepEnd,proto3" json:"keep_end,omitempty"` // a counter gets end_unix_ms only when it is created. Since version 2
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -798,6 +817,13 @@ func (x *DataWrite) GetKey() *DataKey {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *DataWrite) GetKeepEnd() bool {
+	if x != nil {
+		return x.KeepEnd
+	}
+	return false
 }
 
 type isDataWrite_Change interface {
@@ -1031,12 +1057,73 @@ func (x *DataPart) GetEndUnixMs() int64 {
 	return 0
 }
 
+// FullDataStore describes a store that refuses writes for lack of capacity, or is about to.
+type FullDataStore struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	CapacityBytes uint64                 `protobuf:"varint,1,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`
+	LimitedByDisk bool                   `protobuf:"varint,2,opt,name=limited_by_disk,json=limitedByDisk,proto3" json:"limited_by_disk,omitempty"` // the capacity is less than QUEUE_STORE_BYTES
+	Refusing      bool                   `protobuf:"varint,3,opt,name=refusing,proto3" json:"refusing,omitempty"`                                  // false: nearly full
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FullDataStore) Reset() {
+	*x = FullDataStore{}
+	mi := &file_data_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FullDataStore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FullDataStore) ProtoMessage() {}
+
+func (x *FullDataStore) ProtoReflect() protoreflect.Message {
+	mi := &file_data_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FullDataStore.ProtoReflect.Descriptor instead.
+func (*FullDataStore) Descriptor() ([]byte, []int) {
+	return file_data_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *FullDataStore) GetCapacityBytes() uint64 {
+	if x != nil {
+		return x.CapacityBytes
+	}
+	return 0
+}
+
+func (x *FullDataStore) GetLimitedByDisk() bool {
+	if x != nil {
+		return x.LimitedByDisk
+	}
+	return false
+}
+
+func (x *FullDataStore) GetRefusing() bool {
+	if x != nil {
+		return x.Refusing
+	}
+	return false
+}
+
 var File_data_proto protoreflect.FileDescriptor
 
 const file_data_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"data.proto\x12\vslimfaas.v1\x1a\task.proto\"\xdd\x03\n" +
+	"data.proto\x12\vslimfaas.v1\x1a\task.proto\"\x88\x04\n" +
 	"\vDataRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12,\n" +
 	"\x05table\x18\x02 \x01(\x0e2\x16.slimfaas.v1.DataTableR\x05table\x12\x1c\n" +
@@ -1053,7 +1140,8 @@ const file_data_proto_rawDesc = "" +
 	"\x04body\x18\f \x01(\fR\x04body\x12/\n" +
 	"\x06upload\x18\r \x01(\v2\x17.slimfaas.v1.DataUploadR\x06upload\x12\x14\n" +
 	"\x05trial\x18\x0e \x01(\bR\x05trial\x12\x17\n" +
-	"\await_ms\x18\x0f \x01(\x04R\x06waitMs\"V\n" +
+	"\await_ms\x18\x0f \x01(\x04R\x06waitMs\x12)\n" +
+	"\x10content_encoding\x18\x10 \x01(\fR\x0fcontentEncoding\"V\n" +
 	"\n" +
 	"DataUpload\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
@@ -1071,7 +1159,7 @@ const file_data_proto_rawDesc = "" +
 	"\x0fReadFileRequest\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\x85\x02\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\xac\x02\n" +
 	"\vDataCommand\x12\x1e\n" +
 	"\vnow_unix_ms\x18\x01 \x01(\x03R\tnowUnixMs\x12\x1b\n" +
 	"\tmax_bytes\x18\x02 \x01(\x04R\bmaxBytes\x12.\n" +
@@ -1080,8 +1168,9 @@ const file_data_proto_rawDesc = "" +
 	"\vdrop_upload\x18\x05 \x01(\fH\x00R\n" +
 	"dropUpload\x12\x18\n" +
 	"\x06expire\x18\x06 \x01(\rH\x00R\x06expire\x12\x14\n" +
-	"\x04free\x18\a \x01(\x04H\x00R\x04freeB\t\n" +
-	"\acommand\"\x95\x04\n" +
+	"\x04free\x18\a \x01(\x04H\x00R\x04free\x12%\n" +
+	"\x0esequence_floor\x18\b \x01(\x04R\rsequenceFloorB\t\n" +
+	"\acommand\"\xb0\x04\n" +
 	"\tDataWrite\x12,\n" +
 	"\x05table\x18\x01 \x01(\x0e2\x16.slimfaas.v1.DataTableR\x05table\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x0e\n" +
@@ -1099,7 +1188,8 @@ const file_data_proto_rawDesc = "" +
 	"\x04name\x18\f \x01(\tR\x04name\x120\n" +
 	"\bif_match\x18\r \x01(\v2\x15.slimfaas.v1.DataTagsR\aifMatch\x129\n" +
 	"\rif_none_match\x18\x0e \x01(\v2\x15.slimfaas.v1.DataTagsR\vifNoneMatch\x12&\n" +
-	"\x03key\x18\x0f \x01(\v2\x14.slimfaas.v1.DataKeyR\x03keyB\b\n" +
+	"\x03key\x18\x0f \x01(\v2\x14.slimfaas.v1.DataKeyR\x03key\x12\x19\n" +
+	"\bkeep_end\x18\x10 \x01(\bR\akeepEndB\b\n" +
 	"\x06change\"0\n" +
 	"\bDataTags\x12\x10\n" +
 	"\x03any\x18\x01 \x01(\bR\x03any\x12\x12\n" +
@@ -1113,7 +1203,11 @@ const file_data_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x1e\n" +
-	"\vend_unix_ms\x18\x04 \x01(\x03R\tendUnixMs*k\n" +
+	"\vend_unix_ms\x18\x04 \x01(\x03R\tendUnixMs\"z\n" +
+	"\rFullDataStore\x12%\n" +
+	"\x0ecapacity_bytes\x18\x01 \x01(\x04R\rcapacityBytes\x12&\n" +
+	"\x0flimited_by_disk\x18\x02 \x01(\bR\rlimitedByDisk\x12\x1a\n" +
+	"\brefusing\x18\x03 \x01(\bR\brefusing*k\n" +
 	"\tDataTable\x12\x1a\n" +
 	"\x16DATA_TABLE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fDATA_TABLE_SETS\x10\x01\x12\x17\n" +
@@ -1133,7 +1227,7 @@ func file_data_proto_rawDescGZIP() []byte {
 }
 
 var file_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_data_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_data_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_data_proto_goTypes = []any{
 	(DataTable)(0),          // 0: slimfaas.v1.DataTable
 	(*DataRequest)(nil),     // 1: slimfaas.v1.DataRequest
@@ -1146,12 +1240,13 @@ var file_data_proto_goTypes = []any{
 	(*DataTags)(nil),        // 8: slimfaas.v1.DataTags
 	(*DataKey)(nil),         // 9: slimfaas.v1.DataKey
 	(*DataPart)(nil),        // 10: slimfaas.v1.DataPart
-	(*AskResponse)(nil),     // 11: slimfaas.v1.AskResponse
+	(*FullDataStore)(nil),   // 11: slimfaas.v1.FullDataStore
+	(*AskResponse)(nil),     // 12: slimfaas.v1.AskResponse
 }
 var file_data_proto_depIdxs = []int32{
 	0,  // 0: slimfaas.v1.DataRequest.table:type_name -> slimfaas.v1.DataTable
 	2,  // 1: slimfaas.v1.DataRequest.upload:type_name -> slimfaas.v1.DataUpload
-	11, // 2: slimfaas.v1.DataResponse.answer:type_name -> slimfaas.v1.AskResponse
+	12, // 2: slimfaas.v1.DataResponse.answer:type_name -> slimfaas.v1.AskResponse
 	4,  // 3: slimfaas.v1.DataResponse.file:type_name -> slimfaas.v1.StoredFile
 	7,  // 4: slimfaas.v1.DataCommand.write:type_name -> slimfaas.v1.DataWrite
 	10, // 5: slimfaas.v1.DataCommand.part:type_name -> slimfaas.v1.DataPart
@@ -1194,7 +1289,7 @@ func file_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_data_proto_rawDesc), len(file_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

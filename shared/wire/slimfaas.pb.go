@@ -7464,7 +7464,8 @@ type DemandReport struct {
 	Functions []*FunctionDemand      `protobuf:"bytes,7,rep,name=functions,proto3" json:"functions,omitempty"`
 	// In answers to requests with_trouble only. An older queue node leaves both out.
 	Members       []*Member       `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
-	LateSchedules []*LateSchedule `protobuf:"bytes,9,rep,name=late_schedules,json=lateSchedules,proto3" json:"late_schedules,omitempty"` // at most 1,000: those with a failure, then the most overdue
+	LateSchedules []*LateSchedule `protobuf:"bytes,9,rep,name=late_schedules,json=lateSchedules,proto3" json:"late_schedules,omitempty"`    // at most 1,000: those with a failure, then the most overdue
+	FullDataStore *FullDataStore  `protobuf:"bytes,10,opt,name=full_data_store,json=fullDataStore,proto3" json:"full_data_store,omitempty"` // absent: the store has capacity, or the node is older
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7558,6 +7559,13 @@ func (x *DemandReport) GetMembers() []*Member {
 func (x *DemandReport) GetLateSchedules() []*LateSchedule {
 	if x != nil {
 		return x.LateSchedules
+	}
+	return nil
+}
+
+func (x *DemandReport) GetFullDataStore() *FullDataStore {
+	if x != nil {
+		return x.FullDataStore
 	}
 	return nil
 }
@@ -8999,7 +9007,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\vDrainReport\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x12\n" +
-	"\x04open\x18\x03 \x01(\rR\x04open\"\xbc\x02\n" +
+	"\x04open\x18\x03 \x01(\rR\x04open\"\x80\x03\n" +
 	"\fDemandReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
@@ -9009,7 +9017,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x05parts\x18\x06 \x01(\rR\x05parts\x129\n" +
 	"\tfunctions\x18\a \x03(\v2\x1b.slimfaas.v1.FunctionDemandR\tfunctions\x12-\n" +
 	"\amembers\x18\b \x03(\v2\x13.slimfaas.v1.MemberR\amembers\x12@\n" +
-	"\x0elate_schedules\x18\t \x03(\v2\x19.slimfaas.v1.LateScheduleR\rlateSchedules\"\x8f\x01\n" +
+	"\x0elate_schedules\x18\t \x03(\v2\x19.slimfaas.v1.LateScheduleR\rlateSchedules\x12B\n" +
+	"\x0ffull_data_store\x18\n" +
+	" \x01(\v2\x1a.slimfaas.v1.FullDataStoreR\rfullDataStore\"\x8f\x01\n" +
 	"\fLateSchedule\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\bschedule\x18\x02 \x01(\tR\bschedule\x12\x1d\n" +
@@ -9317,8 +9327,9 @@ var file_slimfaas_proto_goTypes = []any{
 	nil,                          // 120: slimfaas.v1.Probe.HeadersEntry
 	(*DataRequest)(nil),          // 121: slimfaas.v1.DataRequest
 	(*DataResponse)(nil),         // 122: slimfaas.v1.DataResponse
-	(*StoredRequest)(nil),        // 123: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 124: slimfaas.v1.ReadFileRequest
+	(*FullDataStore)(nil),        // 123: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 124: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 125: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	12,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -9414,61 +9425,62 @@ var file_slimfaas_proto_depIdxs = []int32{
 	109, // 90: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
 	73,  // 91: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
 	108, // 92: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	113, // 93: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	123, // 94: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	117, // 95: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	119, // 96: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	10,  // 97: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	29,  // 98: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	27,  // 99: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	49,  // 100: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	51,  // 101: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	57,  // 102: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
-	59,  // 103: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
-	61,  // 104: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
-	53,  // 105: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
-	55,  // 106: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
-	64,  // 107: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
-	70,  // 108: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	71,  // 109: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	37,  // 110: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	121, // 111: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	124, // 112: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	92,  // 113: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	74,  // 114: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	76,  // 115: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	77,  // 116: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	78,  // 117: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	80,  // 118: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	82,  // 119: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	11,  // 120: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	30,  // 121: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	28,  // 122: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	50,  // 123: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	52,  // 124: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	58,  // 125: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
-	60,  // 126: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
-	62,  // 127: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
-	54,  // 128: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
-	56,  // 129: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
-	65,  // 130: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
-	107, // 131: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	72,  // 132: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	38,  // 133: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	122, // 134: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	38,  // 135: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	93,  // 136: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	75,  // 137: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	79,  // 138: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	79,  // 139: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	79,  // 140: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	81,  // 141: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	83,  // 142: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	120, // [120:143] is the sub-list for method output_type
-	97,  // [97:120] is the sub-list for method input_type
-	97,  // [97:97] is the sub-list for extension type_name
-	97,  // [97:97] is the sub-list for extension extendee
-	0,   // [0:97] is the sub-list for field type_name
+	123, // 93: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	113, // 94: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	124, // 95: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	117, // 96: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	119, // 97: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	10,  // 98: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	29,  // 99: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	27,  // 100: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	49,  // 101: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	51,  // 102: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	57,  // 103: slimfaas.v1.QueueService.ListDead:input_type -> slimfaas.v1.ListDeadRequest
+	59,  // 104: slimfaas.v1.QueueService.Redrive:input_type -> slimfaas.v1.RedriveRequest
+	61,  // 105: slimfaas.v1.QueueService.Purge:input_type -> slimfaas.v1.PurgeRequest
+	53,  // 106: slimfaas.v1.QueueService.ListCalls:input_type -> slimfaas.v1.ListCallsRequest
+	55,  // 107: slimfaas.v1.QueueService.CancelCalls:input_type -> slimfaas.v1.CancelCallsRequest
+	64,  // 108: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	70,  // 109: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	71,  // 110: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	37,  // 111: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	121, // 112: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	125, // 113: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	92,  // 114: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	74,  // 115: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	76,  // 116: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	77,  // 117: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	78,  // 118: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	80,  // 119: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	82,  // 120: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	11,  // 121: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	30,  // 122: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	28,  // 123: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	50,  // 124: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	52,  // 125: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	58,  // 126: slimfaas.v1.QueueService.ListDead:output_type -> slimfaas.v1.ListDeadResponse
+	60,  // 127: slimfaas.v1.QueueService.Redrive:output_type -> slimfaas.v1.RedriveResponse
+	62,  // 128: slimfaas.v1.QueueService.Purge:output_type -> slimfaas.v1.PurgeResponse
+	54,  // 129: slimfaas.v1.QueueService.ListCalls:output_type -> slimfaas.v1.ListCallsResponse
+	56,  // 130: slimfaas.v1.QueueService.CancelCalls:output_type -> slimfaas.v1.CancelCallsResponse
+	65,  // 131: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	107, // 132: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	72,  // 133: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	38,  // 134: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	122, // 135: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	38,  // 136: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	93,  // 137: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	75,  // 138: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	79,  // 139: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	79,  // 140: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	79,  // 141: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	81,  // 142: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	83,  // 143: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	121, // [121:144] is the sub-list for method output_type
+	98,  // [98:121] is the sub-list for method input_type
+	98,  // [98:98] is the sub-list for extension type_name
+	98,  // [98:98] is the sub-list for extension extendee
+	0,   // [0:98] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }

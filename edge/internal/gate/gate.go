@@ -62,7 +62,11 @@ func Check(h Head, limits Limits) (route.Route, Refusal) {
 	if r.Family.Takes(h.Method) {
 		return r, Refusal{}
 	}
-	return r, method(h.Method, r.Family.Methods())
+	refused := method(h.Method, r.Family.Methods())
+	if r.Family == route.Counter { // the rule repeats data.IDRule, which a pure package cannot import
+		refused.Detail += " An id cannot contain a slash. An id has 1 to 200 letters, digits, dots, underscores and hyphens."
+	}
+	return r, refused
 }
 
 // NotFound is the one answer for what does not exist and for what the caller may not see.

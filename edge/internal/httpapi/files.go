@@ -3,6 +3,7 @@ package httpapi
 import (
 	"errors"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/async"
@@ -26,6 +27,7 @@ func transfer(w http.ResponseWriter, in *Request, pool *quota.Pool) bool {
 func (o Data) putFile(w http.ResponseWriter, r *http.Request, in *Request, ask *wire.DataRequest, share *message.Share) {
 	ask.ContentType = []byte(r.Header.Get("Content-Type"))
 	ask.ContentDisposition = []byte(r.Header.Get("Content-Disposition"))
+	ask.ContentEncoding = []byte(strings.Join(r.Header.Values("Content-Encoding"), ", "))
 	body, rest, err := message.BodyOrRest(w, r, wire.PartSize, in.limit.Bytes, share)
 	switch {
 	case err != nil:

@@ -23,6 +23,11 @@ func (l *Collector) facts(system System, answer *wire.DemandReport, now time.Tim
 			Name: m.GetName(), Voter: m.GetVoter(), Silent: time.Duration(m.GetSilentMs()) * time.Millisecond,
 		})
 	}
+	if store := answer.GetFullDataStore(); store != nil {
+		facts.FullStore = &trouble.FullStore{
+			CapacityBytes: store.GetCapacityBytes(), LimitedByDisk: store.GetLimitedByDisk(), Refusing: store.GetRefusing(),
+		}
+	}
 	for _, s := range answer.GetLateSchedules() {
 		facts.Schedules = append(facts.Schedules, trouble.LateSchedule{
 			Job: s.GetJob(), Schedule: s.GetSchedule(), Running: s.GetRunning(), Failure: s.GetFailure(),

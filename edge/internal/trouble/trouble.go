@@ -24,11 +24,13 @@ const (
 	NodeAway    Kind = "node-away"
 	Schedule    Kind = "schedule"
 	DeadLetters Kind = "dead-letters"
+	StoreFull   Kind = "store-full"
 )
 
 // Kinds are all kinds, the worst first. A cause stands before what follows from it.
 var Kinds = []Kind{
 	NoTable, NoLeader, NoScaler, Crashing, Broken, Failing, SlowStart, Stuck, NodeAway, Schedule, DeadLetters,
+	StoreFull,
 }
 
 // Tone says how bad a trouble is.
@@ -59,6 +61,7 @@ type Facts struct {
 	Nodes     []Node
 	Schedules []LateSchedule
 	Functions []Function
+	FullStore *FullStore // nil: the data store has capacity
 }
 
 // Find all troubles, the worst first. A function or a job has at most one trouble of each kind.
@@ -73,6 +76,7 @@ func Find(facts Facts, now time.Time) []Trouble {
 			}
 		}
 	}
+	found = append(found, findFullStore(facts.FullStore)...)
 	slices.SortStableFunc(found, func(a, b Trouble) int { return cmp.Compare(a.rank(), b.rank()) })
 	return found
 }

@@ -63,6 +63,8 @@ type Node interface {
 	Encoding() byte
 	// KindVersion is the newest version of a durable kind's commands that every member reads; 0: one knows none of them.
 	KindVersion(kind string) uint8
+	// SequenceFloor is the number that new ETags must exceed after a restore or a recovery, or 0.
+	SequenceFloor() uint64
 	// Part reads one part of the body with this sequence number.
 	Part(seq uint64, number uint32) ([]byte, error)
 	// Cluster describes members and leader as this node sees them, without the installation.

@@ -160,6 +160,7 @@ func (s *Server) Demand(_ context.Context, r *connect.Request[wire.DemandRequest
 // Functions that have only dead calls are new in it.
 func (s *Server) trouble(report *wire.DemandReport) {
 	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.lateSchedules(time.Now())
+	report.FullDataStore = s.data.FullStore(time.Now())
 	var functions []fsm.FunctionCounters
 	s.config.Node.View(func(m *fsm.Machine) { functions = m.Counters() })
 	by := map[string]*wire.FunctionDemand{}

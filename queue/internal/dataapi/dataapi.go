@@ -37,6 +37,8 @@ type Node interface {
 	// Room is how many more bytes the disk takes before calls are refused.
 	Room() int64
 	KindVersion(kind string) uint8
+	// SequenceFloor is the number that new ETags must exceed after a restore or a recovery, or 0.
+	SequenceFloor() uint64
 }
 
 // Limits of data.
@@ -54,6 +56,8 @@ type Service struct {
 	watches watches
 	readers readers
 	pace    pace
+
+	lastRefused atomic.Pointer[refusedWrite] // for lack of capacity
 
 	due   atomic.Int64  // when Lead looks next, in UTC milliseconds
 	early notify.Signal // something is due before that
@@ -144,6 +148,9 @@ func (r *request) known(barrier func() error) error {
 	}
 	return refuse(data.Unavailable(data.Older))
 }
+
+// supports reports whether every queue node reads this version of the commands.
+func (s *Service) supports(version uint8) bool { return s.node.KindVersion(kind.Kind.Name) >= version }
 
 // checkID refuses an id that nothing can have.
 func (r *request) checkID() error {

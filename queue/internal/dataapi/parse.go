@@ -47,6 +47,9 @@ func (r *request) parseWrite(now int64) (w *wire.DataWrite, err error) {
 	if err := r.parseChange(w, now); err != nil {
 		return nil, err
 	}
+	if err := r.parseTTLMode(w); err != nil {
+		return nil, err
+	}
 	var matchOK, noneOK bool
 	w.IfMatch, matchOK = parseTags(r.GetIfMatch())
 	if w.IfNoneMatch, noneOK = parseTags(r.GetIfNoneMatch()); !matchOK || !noneOK {
@@ -59,8 +62,40 @@ func (r *request) parseWrite(now int64) (w *wire.DataWrite, err error) {
 				w.GetContentType(), r.GetContentDisposition(), r.bodyHash()),
 			EndUnixMs: now + keyKept.Milliseconds(), MaxKeys: r.service.limits.Keys,
 		}
+		if w.GetKeepEnd() { // the digests of other writes stay those of earlier releases
+			w.Key.Request = digest(w.Key.GetRequest(), "create")
+		}
 	}
 	return w, nil
+}
+
+// parseTTLMode reads whether ttl applies to every write of a counter, or only to the one that creates it.
+func (r *request) parseTTLMode(w *wire.DataWrite) error {
+	switch strings.ToLower(r.query["ttlmode"]) {
+	case "", "reset":
+		return nil
+	case "create":
+		if r.GetCount() == "" || w.GetEndUnixMs() == 0 {
+			return badRequest("ttlMode=create needs a counter and a ttl, as in /data/sets/ID/incr?ttl=60000&ttlMode=create.")
+		}
+		w.KeepEnd = true
+		return nil
+	}
+	return badRequest("ttlMode is reset (each write sets the TTL) or create (only the write that creates the counter does).")
+}
+
+// addEncoding makes the write of a file keep its Content-Encoding. While an older node is a member, the encoding is
+// dropped, as that node would do if it were the leader.
+func (r *request) addEncoding(w *wire.DataWrite) error {
+	encoding := string(r.GetContentEncoding())
+	if w.GetContentType() == "" || encoding == "" || !r.service.supports(kind.Version2) {
+		return nil
+	}
+	if !isValidEncoding(encoding) {
+		return badRequest("Content-Encoding is a list of codings, such as gzip, of at most %d bytes.", maxEncodingBytes)
+	}
+	w.ContentType = joinEncoding(w.GetContentType(), encoding)
+	return nil
 }
 
 // digest hashes a list of values.

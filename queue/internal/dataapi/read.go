@@ -97,8 +97,12 @@ func (r *request) content(what kind.Changed, it *kind.Item) (err error) {
 	header.Set("Content-Type", "application/octet-stream")
 	header.Set("X-Content-Type-Options", "nosniff")
 	if isFile {
-		contentType, name := it.File()
+		storedType, name := it.File()
+		contentType, encoding := splitEncoding(storedType)
 		header.Set("Content-Type", contentType)
+		if encoding != "" {
+			header.Set("Content-Encoding", encoding)
+		}
 		header.Set("Content-Disposition", attachment(cmp.Or(name, r.id)))
 		header.Set("Content-Security-Policy", "sandbox") // a stored page never runs in the edge's origin
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/command"
@@ -28,6 +29,9 @@ const (
 func (s *Service) Lead(ctx context.Context) {
 	defer s.watches.wakeAll() // the waiters find out that this node leads no more
 	defer s.due.Store(0)
+	var raising sync.WaitGroup
+	defer raising.Wait()
+	raising.Go(func() { s.raiseSequence(ctx) })
 	var inherited bool // readers of the leader before may come
 	s.view(func(state *kind.State) { inherited = state.Used() > 0 })
 	freeFrom := time.Now()

@@ -44,6 +44,19 @@ func (r *request) prepare(barrier func() error) (*Write, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := r.addEncoding(write); err != nil {
+		return nil, err
+	}
+	var floor uint64
+	if s.supports(kind.Version2) {
+		floor = s.pendingFloor()
+	} else if write.GetKeepEnd() {
+		if err := barrier(); err != nil { // a follower redirects instead
+			return nil, err
+		}
+		return nil, refuse(data.Unavailable(
+			"a queue node runs an older release, which does not support ttlMode. Finish the upgrade of the queue nodes."))
+	}
 	w := &Write{request: r, size: max(uint64(len(write.GetBody())), write.GetUpload().GetSize())}
 	_, hasBody := write.GetChange().(*wire.DataWrite_Body)
 	fits := func() (fits bool) {
@@ -62,7 +75,7 @@ func (r *request) prepare(barrier func() error) (*Write, error) {
 		}
 	}
 	w.Command, err = toKind(&wire.DataCommand{
-		NowUnixMs: now, MaxBytes: w.room, Command: &wire.DataCommand_Write{Write: write},
+		NowUnixMs: now, MaxBytes: w.room, SequenceFloor: floor, Command: &wire.DataCommand_Write{Write: write},
 	})
 	return w, err
 }
@@ -101,10 +114,15 @@ func (w *Write) Answer(result fsm.Result) *wire.DataResponse {
 
 // written answers a write that is done. text is the id, or the value of a counter.
 func (r *request) written(text string) {
+	count := r.GetCount()
+	if by := r.query["by"]; (count == "incr" || count == "decr") && by != "" && by != "1" {
+		// SlimFaas for .NET ignores by here, and its clients must keep working.
+		r.w.Header().Set("Warning", fmt.Sprintf(`299 - "%[1]s ignores by and counts 1. Use %[1]sby."`, count))
+	}
 	switch {
 	case r.GetMethod() == http.MethodDelete:
 		r.w.WriteHeader(http.StatusNoContent)
-	case r.GetCount() != "" || r.GetTable() == wire.DataTable_DATA_TABLE_FILES:
+	case count != "" || r.GetTable() == wire.DataTable_DATA_TABLE_FILES:
 		r.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		r.w.WriteHeader(http.StatusOK)
 		r.w.Response.Body = []byte(text)
@@ -152,6 +170,9 @@ func failedCondition(etag uint64) error {
 // noRoom tells a caller whether coming again may help, and hurries the removing of what is over.
 func (s *Service) noRoom(size, room uint64) error {
 	s.pace.noRoom(time.Now())
+	if kind.Counts(size) <= room {
+		s.lastRefused.Store(&refusedWrite{at: time.Now(), bytes: kind.Counts(size)})
+	}
 	var at int64
 	var ends bool
 	s.view(func(state *kind.State) { at, ends = state.NextRoom() })

@@ -34,6 +34,8 @@ type Identity struct {
 	// Added, with Joining: no node of this name had a vote when the directory was made, so this one has the vote Raft gives it.
 	// Without it the directory stands for a lost one, and its node has no vote before it is filled.
 	Added bool `json:"added,omitempty"`
+	// SequenceFloor is set by a restore or a recovery: new ETags must be higher, because lower ones may have been lost.
+	SequenceFloor uint64 `json:"sequenceFloor,omitempty"`
 }
 
 // ReadIdentity gives the identity of a directory, and whether there is one.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -240,7 +241,9 @@ func Recover(dir string, self Member, log *slog.Logger) (out *Recovered, err err
 		return nil, fmt.Errorf("looking for the recovered state: %w", errors.Join(err, ErrNoState))
 	}
 	identity := disk.Identity{Node: only.Name}
-	applier.view(func(m *fsm.Machine) { identity.Cluster = m.Installation() })
+	applier.view(func(m *fsm.Machine) {
+		identity.Cluster, identity.SequenceFloor = m.Installation(), chooseSequenceFloor(m.Sequence(), time.Now())
+	})
 	if err := renew(dir, d.checksummed, identity); err != nil {
 		return nil, err
 	}
@@ -332,7 +335,9 @@ func Restore(dir, name string, members []Member, index, term uint64, content io.
 	if err := checksummed.SetUint64(keyCurrentTerm, term); err != nil {
 		return fmt.Errorf("writing the term: %w", err)
 	}
-	return renew(dir, checksummed, disk.Identity{Node: name, Cluster: state.Installation()})
+	return renew(dir, checksummed, disk.Identity{
+		Node: name, Cluster: state.Installation(), SequenceFloor: chooseSequenceFloor(state.Sequence(), time.Now()),
+	})
 }
 
 // offline is a data directory that no node uses.

@@ -13,9 +13,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// Version2 is the version of the commands that adds sequence_floor, keep_end and the encoding of files.
+const Version2 = 2
+
 // Kind is the durable kind for data. The command is a wire.DataCommand.
 var Kind = fsm.Kind{
-	Number: 3, Name: "data", Version: 1, KnowsRecords: true, New: func() fsm.KindState { return &State{} },
+	Number: 3, Name: "data", Version: Version2, KnowsRecords: true, New: func() fsm.KindState { return &State{} },
 }
 
 // State is all data.
@@ -48,6 +51,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	if err := proto.Unmarshal(body, &command); err != nil {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the command cannot be read"}
 	}
+	e.RaiseSequence(command.GetSequenceFloor())
 	c := change{State: s, entry: e, now: command.GetNowUnixMs(), maxBytes: command.GetMaxBytes()}
 	switch what := command.GetCommand().(type) {
 	case *wire.DataCommand_Write:
@@ -60,6 +64,9 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return c.expire(int(what.Expire))
 	case *wire.DataCommand_Free:
 		return c.dropKey(retired, seqKey(what.Free))
+	}
+	if command.GetSequenceFloor() != 0 {
+		return fsm.Result{}
 	}
 	return fsm.Result{Code: fsm.Invalid, Detail: "the command is empty"}
 }

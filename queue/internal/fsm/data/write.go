@@ -129,7 +129,7 @@ func (c change) written(t table, w *wire.DataWrite, live *Item) (it *Item, answe
 	if why != "" {
 		return nil, "", &fsm.Result{Code: fsm.Conflict, Detail: why}
 	}
-	if it.End == 0 {
+	if it.End == 0 || w.GetKeepEnd() && live.ETag != 0 {
 		it.End = live.End
 	}
 	it.Size, it.Note = uint64(len(after)), after

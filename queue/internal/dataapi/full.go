@@ -1,0 +1,39 @@
+package dataapi
+
+import (
+	"time"
+
+	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	// nearlyFullPercent is the share of the capacity from which the store is reported before any write is refused.
+	nearlyFullPercent = 95
+	// refusalMemory is how long a refused write is reported, unless it would fit earlier.
+	refusalMemory = time.Minute
+)
+
+// refusedWrite is a write that only an emptier store would have accepted.
+type refusedWrite struct {
+	at    time.Time
+	bytes uint64
+}
+
+// FullStore describes the store if it is full or nearly full, and otherwise returns nil.
+func (s *Service) FullStore(now time.Time) *wire.FullDataStore {
+	var used uint64
+	s.view(func(state *kind.State) { used = state.Used() })
+	if used == 0 { // an empty store is not full, even if its capacity is 0
+		return nil
+	}
+	capacity, needed := s.room(used), kind.Counts(0)
+	if last := s.lastRefused.Load(); last != nil && now.Sub(last.at) < refusalMemory {
+		needed = last.bytes
+	}
+	refusing := used+needed > capacity
+	if !refusing && used < capacity/100*nearlyFullPercent {
+		return nil
+	}
+	return &wire.FullDataStore{CapacityBytes: capacity, LimitedByDisk: capacity < s.limits.Bytes, Refusing: refusing}
+}
