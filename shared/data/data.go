@@ -130,7 +130,7 @@ type Ending struct {
 // NotFound is the one answer for an id that is not there, and for a caller who may not know.
 func NotFound() problem.Problem {
 	return problem.FromCode(wire.Code_CODE_NOT_FOUND,
-		"Nothing has this id, or the data is not for this caller. Data is private unless Data__DefaultVisibility is Public.")
+		"Nothing has this id, or the data is not for this caller. Data is private unless EDGE_DATA_VISIBILITY is Public.")
 }
 
 // Unavailable says that nothing was read or written, and why.

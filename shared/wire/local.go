@@ -73,7 +73,7 @@ type LocalReplica struct {
 	Instance string `json:"instance"`
 	PID      int    `json:"pid,omitempty"`
 	Host     string `json:"host,omitempty"`
-	Port     int    `json:"port,omitempty"`
+	Port     int    `json:"port"` // 0 until it is known
 	// PortReason is why calls go to Port, for people; empty: it is the one that the process was given.
 	PortReason string `json:"portReason,omitempty"`
 
