@@ -245,7 +245,7 @@ func (a *App) elect(ctx context.Context) error {
 		jobs.Go(func() { a.jobs.Lead(looking, a.leader.Epoch) })
 		jobs.Go(func() { a.triggers.Run(looking) })
 		if maintainer, ok := a.Orchestrator.(orchestrator.Maintainer); ok {
-			jobs.Go(func() { maintainer.Maintain(looking) })
+			jobs.Go(func() { maintainer.Maintain(looking, a.isHeld) })
 		}
 		jobs.Go(func() {
 			meter, _ := a.Orchestrator.(orchestrator.Meter)
@@ -254,6 +254,12 @@ func (a *App) elect(ctx context.Context) error {
 		})
 		return a.leader.Lead(ctx, term.Token, term.Valid)
 	})
+}
+
+// isHeld reports whether a workload is paused, or may be because the pauses are not known yet.
+func (a *App) isHeld(name, namespace string) bool {
+	view := a.workloads.View()
+	return !view.PausesKnown() || view.Paused(&workload.Function{Workload: orchestrator.Workload{Name: name, Namespace: namespace}})
 }
 
 // functionReady says whether a function answers calls; one that there is not keeps nobody waiting.

@@ -27,8 +27,8 @@ type Orchestrator interface {
 
 // Maintainer is an Orchestrator with background work that only the leading scaler may do.
 type Maintainer interface {
-	// Maintain does that work until ctx ends.
-	Maintain(ctx context.Context)
+	// Maintain does that work until ctx ends. It starts no workload for which isHeld returns true.
+	Maintain(ctx context.Context, isHeld func(name, namespace string) bool)
 }
 
 // Diagnoser is an Orchestrator that may know why something that was meant to be a function is none.

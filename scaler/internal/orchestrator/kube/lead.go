@@ -24,7 +24,7 @@ var _ orchestrator.Maintainer = (*Driver)(nil)
 
 // Maintain implements orchestrator.Maintainer. It restores sleeping workloads that stop being functions, keeps the
 // sleep records in their ConfigMap, and records warning Events.
-func (d *Driver) Maintain(ctx context.Context) {
+func (d *Driver) Maintain(ctx context.Context, isHeld func(name, namespace string) bool) {
 	d.setLeading(true)
 	defer d.setLeading(false)
 	repeat := time.NewTicker(repeatWarningsInterval)
@@ -32,13 +32,22 @@ func (d *Driver) Maintain(ctx context.Context) {
 	var stored sleepRecords // nil: not loaded yet
 	var logged string
 	for ctx.Err() == nil {
+		// Workloads are restored from memory even if the ConfigMap cannot be used.
 		var err error
-		stored, err = d.syncSleepRecords(ctx, stored)
+		if stored == nil {
+			stored, err = d.loadSleepRecords(ctx)
+		}
+		postponed, restoreErr := d.restoreWorkloads(ctx, isHeld)
+		if err == nil {
+			stored, err = d.saveSleepRecords(ctx, stored)
+		}
+		err = errors.Join(restoreErr, err)
+
 		var retry <-chan time.Time
 		switch {
-		case err == nil:
+		case !postponed && err == nil:
 			logged = ""
-		case forbidden(err) || apierrors.IsNotFound(err):
+		case !postponed && (forbidden(err) || apierrors.IsNotFound(err)):
 			retry = time.After(d.grantedEvery)
 		default:
 			retry = time.After(maintenanceRetry)
@@ -63,19 +72,6 @@ func (d *Driver) Maintain(ctx context.Context) {
 			d.log.Warn("sleep records not saved for the next leader", "err", err)
 		}
 	}
-}
-
-// syncSleepRecords makes one pass. Workloads are restored from memory even if the ConfigMap cannot be used.
-func (d *Driver) syncSleepRecords(ctx context.Context, stored sleepRecords) (sleepRecords, error) {
-	var storeErr error
-	if stored == nil {
-		stored, storeErr = d.loadSleepRecords(ctx)
-	}
-	restoreErr := d.restoreWorkloads(ctx)
-	if storeErr == nil {
-		stored, storeErr = d.saveSleepRecords(ctx, stored)
-	}
-	return stored, errors.Join(restoreErr, storeErr)
 }
 
 // setLeading switches the warning Events on or off.

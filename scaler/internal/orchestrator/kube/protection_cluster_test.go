@@ -82,7 +82,7 @@ func (p *protectionTest) lead() (d *Driver, stop func()) {
 	s := &seen{wanted: map[string]orchestrator.Scaled{}, news: make(chan struct{}, 1)}
 	work.Go(func() { _ = d.Watch(ctx, s) })
 	s.of(p.t, "single")
-	work.Go(func() { d.Maintain(ctx) })
+	work.Go(func() { d.Maintain(ctx, func(string, string) bool { return false }) })
 	return d, stop
 }
 

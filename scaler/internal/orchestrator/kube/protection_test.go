@@ -106,6 +106,17 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 	}
 }
 
+func TestPausedWorkloadIsNotRestored(t *testing.T) {
+	t.Parallel()
+	d := offlineDriver()
+	d.noteSleep(deploymentOf("web", 1, 1, nil))
+	d.learn(deploymentOf("web", 3, 0, map[string]string{"SlimFaas/Function": "false"}))
+	postponed, err := d.restoreWorkloads(t.Context(), func(name, namespace string) bool { return name == "web" && namespace == "ns" })
+	if !postponed || err != nil {
+		t.Errorf("postponed = %v, err = %v", postponed, err)
+	}
+}
+
 func TestEventLimiterAllowsBurstAndThenOnePerInterval(t *testing.T) {
 	t.Parallel()
 	limiter, start, allowed := eventLimiter{}, time.Unix(1000, 0), 0

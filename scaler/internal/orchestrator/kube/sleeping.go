@@ -85,8 +85,16 @@ func (d *Driver) trackSleep(r ref) {
 }
 
 // restoreWorkloads starts the workloads that SlimFaas put to sleep and that are no functions any more.
-func (d *Driver) restoreWorkloads(ctx context.Context) (err error) {
+// postponed is true if one of them has to wait because it is held at zero.
+func (d *Driver) restoreWorkloads(ctx context.Context, isHeld func(name, namespace string) bool) (postponed bool, err error) {
 	for o, replicas := range d.findAbandoned() {
+		d.mu.Lock()
+		name := d.view.name(o.ref)
+		d.mu.Unlock()
+		if isHeld(name, o.namespace) {
+			postponed = true
+			continue
+		}
 		bounded, cancel := context.WithTimeout(ctx, requestTimeout)
 		resource, failure := d.patch(bounded, o, replicas)
 		cancel()
@@ -102,7 +110,7 @@ func (d *Driver) restoreWorkloads(ctx context.Context) (err error) {
 		d.recordEvent(o, corev1.EventTypeNormal, reasonRestored,
 			fmt.Sprintf("Scaled from 0 to %d: SlimFaas had put it to sleep, and it is no function any more", replicas))
 	}
-	return err
+	return postponed, err
 }
 
 // findAbandoned returns the workloads to restore with their replicas, and drops the records of deleted workloads.
