@@ -176,3 +176,22 @@ func brokenQueue(t *testing.T) string {
 	t.Cleanup(server.Close)
 	return server.URL
 }
+
+func TestScalerStartedWithoutMajorityStillWakesAndHonorsPauses(t *testing.T) {
+	inCompany(t)
+	rec := newRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: rec.yaml(
+		fn{name: "paused", annotations: map[string]string{"ReplicasMin": "1"}}, fn{name: "cold"},
+	)})
+	operate(t, c, "pause", "paused")
+	defer c.Pause("queue-1")()
+	defer c.Pause("queue-2")()
+	c.Kill("scaler-0")
+	status, body, err := c.Get(0, "/function/cold/")
+	if err := wantStatus(status, http.StatusOK, body, err); err != nil {
+		t.Errorf("a cold call: %v", err)
+	}
+	if n := c.Replicas("paused"); n > 0 {
+		t.Errorf("the paused function has %d replicas", n)
+	}
+}
