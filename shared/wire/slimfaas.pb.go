@@ -4988,6 +4988,8 @@ type Member struct {
 	Voter         bool                   `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"`
 	RoutesAddress string                 `protobuf:"bytes,5,opt,name=routes_address,json=routesAddress,proto3" json:"routes_address,omitempty"` // of the bus, for the other nodes
 	SilentMs      uint64                 `protobuf:"varint,6,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`               // since the answering node has heard this member; 0: it is that node, or does not say
+	// How far the member's clock is ahead of the clock that the cluster trusts; negative: behind. 0: the clock is trusted.
+	ClockSkewMs   int64 `protobuf:"zigzag64,7,opt,name=clock_skew_ms,json=clockSkewMs,proto3" json:"clock_skew_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5060,6 +5062,13 @@ func (x *Member) GetRoutesAddress() string {
 func (x *Member) GetSilentMs() uint64 {
 	if x != nil {
 		return x.SilentMs
+	}
+	return 0
+}
+
+func (x *Member) GetClockSkewMs() int64 {
+	if x != nil {
+		return x.ClockSkewMs
 	}
 	return 0
 }
@@ -8794,7 +8803,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\rapplied_index\x18\x05 \x01(\x04R\fappliedIndex\x12!\n" +
 	"\fcommit_index\x18\x06 \x01(\x04R\vcommitIndex\x12-\n" +
 	"\amembers\x18\a \x03(\v2\x13.slimfaas.v1.MemberR\amembers\x12\"\n" +
-	"\finstallation\x18\b \x01(\tR\finstallation\"\xba\x01\n" +
+	"\finstallation\x18\b \x01(\tR\finstallation\"\xde\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
 	"\fraft_address\x18\x02 \x01(\tR\vraftAddress\x12\x1f\n" +
@@ -8802,7 +8811,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"apiAddress\x12\x14\n" +
 	"\x05voter\x18\x04 \x01(\bR\x05voter\x12%\n" +
 	"\x0eroutes_address\x18\x05 \x01(\tR\rroutesAddress\x12\x1b\n" +
-	"\tsilent_ms\x18\x06 \x01(\x04R\bsilentMs\"\r\n" +
+	"\tsilent_ms\x18\x06 \x01(\x04R\bsilentMs\x12\"\n" +
+	"\rclock_skew_ms\x18\a \x01(\x12R\vclockSkewMs\"\r\n" +
 	"\vNodeRequest\"\xc0\x02\n" +
 	"\fNodeResponse\x126\n" +
 	"\acluster\x18\x01 \x01(\v2\x1c.slimfaas.v1.ClusterResponseR\acluster\x123\n" +
