@@ -25,11 +25,13 @@ const (
 	ClockSkew   Kind = "clock-skew"
 	Schedule    Kind = "schedule"
 	DeadLetters Kind = "dead-letters"
+	StoreFull   Kind = "store-full"
 )
 
 // Kinds are all kinds, the worst first. A cause stands before what follows from it.
 var Kinds = []Kind{
 	NoTable, NoLeader, NoScaler, Crashing, Broken, Failing, SlowStart, Stuck, NodeAway, ClockSkew, Schedule, DeadLetters,
+	StoreFull,
 }
 
 // Tone says how bad a trouble is.
@@ -60,6 +62,7 @@ type Facts struct {
 	Nodes     []Node
 	Schedules []LateSchedule
 	Functions []Function
+	FullStore *FullStore // nil: the data store has capacity
 }
 
 // Find all troubles, the worst first. A function or a job has at most one trouble of each kind.
@@ -74,6 +77,7 @@ func Find(facts Facts, now time.Time) []Trouble {
 			}
 		}
 	}
+	found = append(found, findFullStore(facts.FullStore)...)
 	slices.SortStableFunc(found, func(a, b Trouble) int { return cmp.Compare(a.rank(), b.rank()) })
 	return found
 }
