@@ -1,0 +1,289 @@
+package helm
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"helm.sh/helm/v3/pkg/chartutil"
+	"sigs.k8s.io/yaml"
+)
+
+const (
+	kubernetesPage = "docs/kubernetes.md"
+	operationsPage = "docs/operations.md"
+	inSystem       = "kubectl -n slimfaas-system "
+	queueStatus    = inSystem + "exec slimfaas-queue-0 -- /queue status"
+	apiKey         = "test-key-of-a-caller"
+	edgeHost       = "functions.example.com"
+)
+
+// TestHelmInProduction follows the docs through the life of a production installation, with a three-tier application under load.
+func TestHelmInProduction(t *testing.T) {
+	if os.Getenv("KUBECONFIG_E2E") == "" || os.Getenv("HELM") == "" {
+		t.Skip("needs a cluster (KUBECONFIG_E2E) and helm (HELM): make e2e-kube-full has both")
+	}
+	op := newOperator(t)
+	op.writeFile("api-keys.txt", "ci "+apiKey+"\n")
+	op.writeFile("operator-keys.txt", "admin test-key-of-an-operator\n")
+	roots := op.writeCertificate()
+	op.editValues("{registry: slimfaas, tag: dev, queue: {podAntiAffinityPreset: soft}}") // this cluster has one node
+	op.follow(kubernetesPage, "helm install")
+	op.sh("kubectl label namespace slimfaas-system pod-security.kubernetes.io/enforce=restricted")
+	op.sh("kubectl apply -f " + op.repository + "/integration/kube/helm/testdata/shop.yaml")
+
+	edge := &edgeClient{
+		url: "https://" + op.sh(inSystem+"get service slimfaas -o jsonpath={.spec.clusterIP}") + ":5000",
+		client: &http.Client{Timeout: 2 * time.Minute, Transport: &http.Transport{
+			DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: edgeHost},
+		}},
+	}
+	op.waitFor("the edges refuse a call without a key", func() error {
+		_, err := edge.call(http.MethodGet, "/function/frontend.shop/", "", http.StatusUnauthorized)
+		return err
+	})
+	const readyTiers = "kubectl -n shop get deployments,statefulsets -o jsonpath={.items[*].status.readyReplicas}"
+	op.waitForOutput(readyTiers, "")
+	if _, err := edge.call(http.MethodGet, "/function/frontend.shop/", apiKey, http.StatusOK); err != nil {
+		t.Fatalf("cold call: %v", err)
+	}
+	if running := op.sh("kubectl -n shop get pods -o name"); strings.Count(running, "pod/") != 3 {
+		t.Fatalf("the cold call did not start all three tiers:\n%s", running)
+	}
+
+	load := startLoad(t, edge)
+	op.editValues("tag: next")
+	op.upgrade()
+	op.editValues("nodeSelector: {kubernetes.io/os: linux}") // changes the pod of the Job that the first upgrade has just created
+	op.upgrade()
+	op.follow(kubernetesPage, "rollout status deployment/slimfaas-scaler")
+
+	const healthyNodes = inSystem + "get pods slimfaas-queue-0 slimfaas-queue-2 -o jsonpath={.items[*].status.containerStatuses[0].containerID}"
+	const volumeName = inSystem + "get pvc data-slimfaas-queue-1 -o jsonpath={.spec.volumeName}"
+	containers, oldVolume := op.sh(healthyNodes), op.sh(volumeName)
+	op.placeholders = strings.NewReplacer("<installation id>", strings.Fields(op.sh(queueStatus))[1])
+	op.follow(operationsPage, "create configmap slimfaas-queue-rejoin")
+	op.waitForQueue(3)
+	if op.sh(healthyNodes) != containers {
+		t.Error("replacing one volume restarted another node")
+	}
+	if op.sh(volumeName) == oldVolume {
+		t.Error("the node still has its old volume")
+	}
+	op.waitForOutput("kubectl get pv "+oldVolume+" -o jsonpath={.status.phase}", "Released")
+
+	op.editValues("queue: {replicas: 5}")
+	if _, err := op.try(op.upgradeCommand()); err == nil || !strings.Contains(err.Error(), "queue.join") {
+		t.Fatalf("growing without queue.join: %v", err)
+	}
+	op.editValues(op.block(kubernetesPage, "# change in my-values.yaml"))
+	op.upgrade()
+	op.follow(kubernetesPage, "/queue add")
+	op.upgrade() // must keep the five nodes
+	op.waitForQueue(5)
+	load.stopAndCheck(op)
+
+	began := time.Now()
+	op.sh(inSystem + "delete --timeout=30s $(" + inSystem + "get pods -l app.kubernetes.io/component=edge -o name | head -1)")
+	t.Logf("figure an idle edge exits after %v", time.Since(began).Round(100*time.Millisecond))
+
+	enqueueDelayed := func() string {
+		header, err := edge.call(http.MethodPost, "/async-function/frontend.shop/hello/later", apiKey, http.StatusAccepted, "SlimFaas-Delay", "1h")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return "/async-calls/" + header.Get("SlimFaas-Element-Id")
+	}
+	inBackup := enqueueDelayed()
+	op.follow(operationsPage, "/queue backup")
+	afterBackup := enqueueDelayed()
+	op.follow(operationsPage, "restore-queue.sh")
+	op.waitForQueue(5)
+	for path, status := range map[string]int{inBackup: http.StatusOK, afterBackup: http.StatusNotFound} {
+		op.waitFor("the queue has the calls of the backup", func() error {
+			_, err := edge.call(http.MethodGet, path, apiKey, status)
+			return err
+		})
+	}
+
+	op.waitForOutput("kubectl -n shop get deployments,statefulsets -o jsonpath={.items[*].spec.replicas}", "0 0 0")
+	op.follow(kubernetesPage, "helm uninstall")
+	op.waitForOutput(inSystem+"get deployments,statefulsets,jobs,configmaps -l app.kubernetes.io/part-of=slimfaas -o name", "")
+	op.waitForOutput(inSystem+"get pods -l app.kubernetes.io/component=scaler -o name", "")
+	op.waitForOutput(readyTiers, "1 1 1")
+	op.waitForOutput("kubectl -n blog get deployment blog -o jsonpath={.status.readyReplicas}", "2")
+	if left := op.sh("kubectl get roles,rolebindings,validatingadmissionpolicies -A -o name"); strings.Contains(left, ".slimfaas-system") {
+		t.Errorf("the uninstall left permissions behind:\n%s", left)
+	}
+}
+
+// operator types commands in a directory that has deploy/ as the repository does, and my-values.yaml.
+type operator struct {
+	t               *testing.T
+	dir, repository string
+	values          map[string]any
+	placeholders    *strings.Replacer
+}
+
+func newOperator(t *testing.T) *operator {
+	t.Helper()
+	repository, err := filepath.Abs("../../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	op := &operator{t: t, dir: t.TempDir(), repository: repository, placeholders: strings.NewReplacer()}
+	for name, target := range map[string]string{"deploy": filepath.Join(repository, "deploy"), "helm": os.Getenv("HELM")} {
+		if err := os.Symlink(target, filepath.Join(op.dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	op.values, err = chartutil.ReadValuesFile(filepath.Join(repository, "deploy/helm/examples/production.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			out, err := op.try(`kubectl get pods,pvc,jobs -A; kubectl get events -A --field-selector type=Warning | tail -30
+				kubectl -n slimfaas-system logs -l app.kubernetes.io/part-of=slimfaas --prefix --tail=15`)
+			t.Log(out, err)
+		}
+		op.sh("helm uninstall slimfaas -n slimfaas-system --no-hooks --ignore-not-found")
+		op.sh("kubectl delete namespace slimfaas-system shop blog --ignore-not-found --wait=false")
+	})
+	return op
+}
+
+func (op *operator) try(command string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(op.t.Context()), 6*time.Minute)
+	defer cancel()
+	out, err := run(ctx, "", "bash", "-ec", `cd "$0"; PATH=$0:$PATH; `+command, op.dir)
+	return strings.TrimSpace(out), err
+}
+
+func (op *operator) sh(command string) string {
+	op.t.Helper()
+	out, err := op.try(command)
+	if err != nil {
+		op.t.Fatal(err)
+	}
+	return out
+}
+
+// block returns the first code block of a page that contains a text.
+func (op *operator) block(page, contains string) string {
+	op.t.Helper()
+	text, err := os.ReadFile(filepath.Join(op.repository, page))
+	if err != nil {
+		op.t.Fatal(err)
+	}
+	for block := range strings.SplitSeq(string(text), "\n\n") {
+		if strings.HasPrefix(block, "    ") && strings.Contains(block, contains) {
+			return strings.ReplaceAll("\n"+block, "\n    ", "\n")[1:]
+		}
+	}
+	op.t.Fatalf("%s has no block with %q", page, contains)
+	return ""
+}
+
+// follow types a block of commands from a page.
+func (op *operator) follow(page, contains string) {
+	op.t.Helper()
+	began := time.Now()
+	out := op.sh(op.placeholders.Replace(op.block(page, contains)))
+	op.t.Logf("figure %s: %v\n%s", contains, time.Since(began).Round(100*time.Millisecond), out)
+}
+
+func (op *operator) upgradeCommand() string {
+	line, _, _ := strings.Cut(op.block(kubernetesPage, "helm upgrade"), "\n")
+	return line
+}
+
+func (op *operator) upgrade() {
+	op.t.Helper()
+	op.sh(op.upgradeCommand())
+}
+
+func (op *operator) writeFile(name, content string) {
+	op.t.Helper()
+	if err := os.WriteFile(filepath.Join(op.dir, name), []byte(content), 0o600); err != nil {
+		op.t.Fatal(err)
+	}
+}
+
+// editValues merges changes into my-values.yaml.
+func (op *operator) editValues(changes string) {
+	op.t.Helper()
+	op.values = chartutil.CoalesceTables(parseValues(op.t, changes), op.values)
+	text, err := yaml.Marshal(op.values)
+	if err != nil {
+		op.t.Fatal(err)
+	}
+	op.writeFile("my-values.yaml", string(text))
+}
+
+// writeCertificate writes a self-signed tls.crt and its tls.key, and returns a pool that trusts it.
+func (op *operator) writeCertificate() *x509.CertPool {
+	op.t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		op.t.Fatal(err)
+	}
+	template := &x509.Certificate{DNSNames: []string{edgeHost}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour)}
+	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	if err != nil {
+		op.t.Fatal(err)
+	}
+	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		op.t.Fatal(err)
+	}
+	certificatePEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})
+	op.writeFile("tls.crt", string(certificatePEM))
+	op.writeFile("tls.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})))
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(certificatePEM)
+	return roots
+}
+
+func (op *operator) waitFor(what string, check func() error) {
+	op.t.Helper()
+	poll := time.NewTicker(500 * time.Millisecond)
+	defer poll.Stop()
+	for deadline := time.Now().Add(2 * time.Minute); ; <-poll.C {
+		err := check()
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			op.t.Fatalf("timed out waiting until %s: %v", what, err)
+		}
+	}
+}
+
+func (op *operator) waitForOutput(command, want string) {
+	op.t.Helper()
+	op.waitFor(fmt.Sprintf("`%s` prints %q", command, want), func() error {
+		out, err := op.try(command)
+		if err == nil && out != want {
+			err = fmt.Errorf("it prints %q", out)
+		}
+		return err
+	})
+}
+
+// waitForQueue waits until `queue status` reports a healthy cluster of so many members.
+func (op *operator) waitForQueue(members int) {
+	op.t.Helper()
+	op.waitForOutput("set -o pipefail; "+queueStatus+" | grep -c ^slimfaas-queue-", fmt.Sprint(members))
+}
