@@ -83,7 +83,7 @@ var (
 	otherKeys = []string{
 		"SlimFaas/Job", "SlimFaas/JobImagesWhitelist", "SlimFaas/NumberParallelJob", "SlimFaas/Schedules",
 		AnnotationSleepMode, AnnotationStopTimeoutSeconds, AnnotationCloneSharedVolumes,
-		"SlimFaas/Namespace", "SlimFaas/template", "SlimFaas/PublishedPorts", "SlimFaas/TtlSecondsAfterFinished",
+		"SlimFaas/Namespace", "SlimFaas/template", "SlimFaas/PublishedPorts", "SlimFaas/TtlSecondsAfterFinished", "SlimFaas/Autoscaler",
 	}
 )
 
