@@ -176,12 +176,18 @@ func TestConformanceOfWarnings(t *testing.T) {
 
 	p.kubectl("expose", "deployment", "clean", "--port=8080")
 	p.waitFor("Service clean selects its pods", notes("clean"))
-	for range minResets {
+	undoSleep := func(command ...string) {
 		if _, err := d.Scale(t.Context(), orchestrator.Request{Function: "clean"}); err != nil {
 			t.Fatal(err)
 		}
-		p.kubectl("scale", "deployment", "clean", "--replicas=1")
+		p.kubectl(command...)
 		p.waitFor("1 [", notes("clean"))
 	}
-	p.waitFor(`(field manager "kubectl") keeps resetting its replicas to 1`, notes("clean"))
+	for range minResets {
+		undoSleep("scale", "deployment", "clean", "--replicas=1")
+	}
+	// The API server records no field manager for a change from 0 through the scale subresource.
+	p.waitFor("keeps resetting its replicas to 1", notes("clean"))
+	undoSleep("patch", "deployment", "clean", "--field-manager=gitops", "-p", `{"spec":{"replicas":1}}`)
+	p.waitFor(`(field manager "gitops") keeps resetting its replicas to 1`, notes("clean"))
 }
