@@ -175,6 +175,7 @@ func deaths(t *testing.T, s *stack) {
 			l.reached(t, calls/3)
 			s.kill(t, id)
 			l.reached(t, calls)
+			s.whole(t) // the results are read through an edge, which may be the one that is restarting
 			l.end(t, "kill -9 of "+victim.name)
 		})
 	}
@@ -230,6 +231,7 @@ func partition(t *testing.T, s *stack) {
 	l.reached(t, calls/3)
 	s.docker(t, "network", "disconnect", "slimfaas", id)
 	l.reached(t, calls)
+	s.whole(t) // the results are read through an edge, which may be the one that is restarting
 	s.docker(t, "network", "connect", "--alias", node, "slimfaas", id)
 	l.end(t, "a partition of the leading queue node")
 	s.whole(t)
