@@ -18,15 +18,16 @@ func openFileLimit() int {
 	return int(min(limit.Cur, math.MaxInt32))
 }
 
-// fitConnectionLimit lowers EDGE_MAX_CONNECTIONS to what the limit of open files allows, and warns if it does. A
-// running call takes two descriptors: one for the caller and one for the function. 0, which is no limit, stays.
+// fitConnectionLimit lowers EDGE_MAX_CONNECTIONS to what the limit of open files allows, and warns if it does. It leaves
+// a third of the descriptors for connections to functions: only a running call needs one, while idle callers and
+// those that wait for a cold start do not. 0, which is no limit, stays.
 func fitConnectionLimit(wanted, openFiles int, log *slog.Logger) int {
-	possible := max(1, (openFiles-min(reservedDescriptors, openFiles/2))/2)
+	possible := max(1, (openFiles-min(reservedDescriptors, openFiles/2))/3*2)
 	if wanted <= possible {
 		return wanted
 	}
 	log.Warn("the limit of open files is too low for EDGE_MAX_CONNECTIONS, so fewer connections are allowed; "+
 		"raise it with ulimit -n, or with LimitNOFILE for systemd",
-		"open_files", openFiles, "needed", 2*wanted+reservedDescriptors, "max_connections", possible)
+		"open_files", openFiles, "needed", (wanted+1)/2*3+reservedDescriptors, "max_connections", possible)
 	return possible
 }

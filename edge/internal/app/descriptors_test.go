@@ -9,7 +9,7 @@ import (
 func TestConnectionLimitFitsTheOpenFileLimit(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ wanted, openFiles, want int }{
-		{10_000, 1 << 20, 10_000}, {10_000, 20_064, 10_000}, {10_000, 1024, 480}, {10_000, 64, 16}, {0, 256, 0},
+		{10_000, 1 << 20, 10_000}, {10_000, 15_064, 10_000}, {10_000, 1024, 640}, {10_000, 64, 20}, {0, 256, 0},
 	} {
 		var log bytes.Buffer
 		got := fitConnectionLimit(c.wanted, c.openFiles, slog.New(slog.NewTextHandler(&log, nil)))
