@@ -114,7 +114,7 @@ for arg in sys.argv[2:]:
 func startGuessed(t *testing.T, command []string, alter func(*manifest.Function)) *bundle {
 	t.Helper()
 	if _, err := exec.LookPath(command[0]); err != nil {
-		t.Skip(err)
+		t.Skipf("this test needs %s: %v", command[0], err)
 	}
 	b := setup(t, func(f *manifest.Function, o *Options) {
 		f.Command, f.Guessed = command, true
@@ -307,7 +307,7 @@ func TestRootlessEnginesAreForwarders(t *testing.T) {
 	t.Parallel()
 	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()
 	if err != nil {
-		t.Skip(err)
+		t.Skipf("this test needs python3: %v", err)
 	}
 	dir := t.TempDir()
 	forwarder := filepath.Join(dir, "rootlessport")
