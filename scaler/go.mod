@@ -12,7 +12,7 @@ require (
 	github.com/moby/moby/client v0.6.3
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/prometheus v0.313.5
-	github.com/slimfaas/slimfaas/shared v0.0.0-20261226150213-c0b2b6bea7a2
+	github.com/slimfaas/slimfaas/shared v0.0.0-20261226150305-da3f7709731c
 	golang.org/x/sys v0.50.0
 	google.golang.org/protobuf v1.36.12
 	k8s.io/api v0.37.2
