@@ -89,7 +89,7 @@ groups:
       # What the live page says, of the kinds that have no alert of their own above. Every edge tells of all edges.
       # Calls that failed once are a trouble for a minute, and ring nobody.
       - alert: SlimFaasTrouble
-        expr: max by (namespace, kind, function) (slimfaas_edge_trouble{kind=~"failing|crashing|broken|stuck|node-away|clock-skew|no-table"})
+        expr: max by (namespace, kind, function) (slimfaas_edge_trouble{kind=~"failing|crashing|broken|stuck|node-away|clock-skew|unwatched|no-table"})
         for: 2m
         labels:
           severity: warning

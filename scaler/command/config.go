@@ -124,7 +124,7 @@ func (c *config) orchestrator(options *app.Options) error {
 	if err != nil {
 		return fmt.Errorf("%sORCHESTRATOR=%s: %w", prefix, kubernetes, err)
 	}
-	options.Orchestrator, options.Namespace = driver, driver.Namespace()
+	options.Orchestrator, options.Namespace, options.Watched = driver, driver.Namespace(), driver.Watched()
 	options.Elect = driver.Elector(options.Name + "_" + rand.Text()).Run
 	return nil
 }

@@ -71,7 +71,8 @@ func OpSize(op *Op) int {
 // plainAccept is the accept that an operation is, if it is one that is encoded here.
 func plainAccept(op *Op) *Accept {
 	if a, ok := op.GetOp().(*Op_Accept); ok && a.Accept != nil && len(op.unknownFields) == 0 && len(a.Accept.unknownFields) == 0 &&
-		a.Accept.GetCallerKind() >= 0 && utf8.ValidString(a.Accept.GetFunction()) && utf8.ValidString(a.Accept.GetIdempotencyKey()) {
+		a.Accept.GetCallerKind() >= 0 && utf8.ValidString(a.Accept.GetFunction()) && utf8.ValidString(a.Accept.GetIdempotencyKey()) &&
+		utf8.ValidString(a.Accept.GetWorkload()) {
 		return a.Accept
 	}
 	return nil
@@ -91,6 +92,9 @@ func acceptSize(a *Accept) int {
 		sizeVarint(uint64(a.GetCallerKind())) + sizeBytes(len(a.GetCaller()))
 	if a.GetBodySum() != 0 {
 		size += 1 + protowire.SizeFixed32()
+	}
+	if n := len(a.GetWorkload()); n > 0 {
+		size += protowire.SizeTag(16) + protowire.SizeBytes(n)
 	}
 	return size
 }
@@ -155,7 +159,8 @@ func appendAccept(b []byte, a *Accept) []byte {
 	}
 	b = appendVarint(b, 13, a.GetRunSession())
 	b = appendVarint(b, 14, uint64(a.GetCallerKind()))
-	return appendBytes(b, 15, a.GetCaller())
+	b = appendBytes(b, 15, a.GetCaller())
+	return appendString(b, 16, a.GetWorkload())
 }
 
 func appendBytes(b []byte, number protowire.Number, v []byte) []byte {
@@ -300,6 +305,8 @@ func (a *Accept) decode(b []byte, likely string) bool {
 			a.CallerKind = CallerKind(f.varint()) //nolint:gosec // as the library cuts it
 		case 15:
 			a.Caller = f.bytes()
+		case 16:
+			a.Workload = f.text(f.bytes())
 		default:
 			return false
 		}

@@ -1066,7 +1066,9 @@ type Accept struct {
 	// caller_kind says whose share of the queue the call counts to. An edge that does not know the field leaves it out.
 	CallerKind CallerKind `protobuf:"varint,14,opt,name=caller_kind,json=callerKind,proto3,enum=slimfaas.v1.CallerKind" json:"caller_kind,omitempty"`
 	// caller tells who uses an idempotency key from others who use it: 8 bytes, the same for all requests of one caller. Empty: not known.
-	Caller        []byte `protobuf:"bytes,15,opt,name=caller,proto3" json:"caller,omitempty"`
+	Caller []byte `protobuf:"bytes,15,opt,name=caller,proto3" json:"caller,omitempty"`
+	// workload is FunctionRecord.workload in the edge's table, which may differ from the queue's for a moment.
+	Workload      string `protobuf:"bytes,16,opt,name=workload,proto3" json:"workload,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1204,6 +1206,13 @@ func (x *Accept) GetCaller() []byte {
 		return x.Caller
 	}
 	return nil
+}
+
+func (x *Accept) GetWorkload() string {
+	if x != nil {
+		return x.Workload
+	}
+	return ""
 }
 
 // PutPart stores one part of the body of a call that will be accepted under this id: parts come in order, all but the last as
@@ -2635,19 +2644,21 @@ func (x *Welcome) GetNode() string {
 // Grant gives one try of a call to this edge, for one replica. size over len(payload) means GrantFrames follow; or, with a
 // body_size, that the body is to be read with ReadPayload.
 type Grant struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Function      string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
-	Fence         uint64                 `protobuf:"varint,3,opt,name=fence,proto3" json:"fence,omitempty"`
-	Replica       string                 `protobuf:"bytes,4,opt,name=replica,proto3" json:"replica,omitempty"`
-	DeadlineMs    uint64                 `protobuf:"varint,5,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"` // from receipt
-	TryNumber     uint32                 `protobuf:"varint,6,opt,name=try_number,json=tryNumber,proto3" json:"try_number,omitempty"`    // 1 is the first
-	MaxTries      uint32                 `protobuf:"varint,7,opt,name=max_tries,json=maxTries,proto3" json:"max_tries,omitempty"`
-	Payload       []byte                 `protobuf:"bytes,8,opt,name=payload,proto3" json:"payload,omitempty"`
-	Size          uint64                 `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`
-	KeepResult    bool                   `protobuf:"varint,10,opt,name=keep_result,json=keepResult,proto3" json:"keep_result,omitempty"` // the caller asked to keep what the function answers: send it with the result
-	BodySize      uint64                 `protobuf:"varint,11,opt,name=body_size,json=bodySize,proto3" json:"body_size,omitempty"`       // over 0: payload is whole and lacks the body, which has so many bytes; size is both
-	BodySum       uint32                 `protobuf:"fixed32,12,opt,name=body_sum,json=bodySum,proto3" json:"body_sum,omitempty"`         // CRC-32C of the body
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Id         []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Function   string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	Fence      uint64                 `protobuf:"varint,3,opt,name=fence,proto3" json:"fence,omitempty"`
+	Replica    string                 `protobuf:"bytes,4,opt,name=replica,proto3" json:"replica,omitempty"`
+	DeadlineMs uint64                 `protobuf:"varint,5,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"` // from receipt
+	TryNumber  uint32                 `protobuf:"varint,6,opt,name=try_number,json=tryNumber,proto3" json:"try_number,omitempty"`    // 1 is the first
+	MaxTries   uint32                 `protobuf:"varint,7,opt,name=max_tries,json=maxTries,proto3" json:"max_tries,omitempty"`
+	Payload    []byte                 `protobuf:"bytes,8,opt,name=payload,proto3" json:"payload,omitempty"`
+	Size       uint64                 `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`
+	KeepResult bool                   `protobuf:"varint,10,opt,name=keep_result,json=keepResult,proto3" json:"keep_result,omitempty"` // the caller asked to keep what the function answers: send it with the result
+	BodySize   uint64                 `protobuf:"varint,11,opt,name=body_size,json=bodySize,proto3" json:"body_size,omitempty"`       // over 0: payload is whole and lacks the body, which has so many bytes; size is both
+	BodySum    uint32                 `protobuf:"fixed32,12,opt,name=body_sum,json=bodySum,proto3" json:"body_sum,omitempty"`         // CRC-32C of the body
+	// workload is FunctionRecord.workload in the queue's table. An edge whose function is another workload releases the call.
+	Workload      string `protobuf:"bytes,13,opt,name=workload,proto3" json:"workload,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2764,6 +2775,13 @@ func (x *Grant) GetBodySum() uint32 {
 		return x.BodySum
 	}
 	return 0
+}
+
+func (x *Grant) GetWorkload() string {
+	if x != nil {
+		return x.Workload
+	}
+	return ""
 }
 
 type ReadPayloadRequest struct {
@@ -5858,7 +5876,10 @@ type FunctionRecord struct {
 	// keep_awake is set while an operator keeps every function awake.
 	KeepAwake KeepAwake `protobuf:"varint,31,opt,name=keep_awake,json=keepAwake,proto3,enum=slimfaas.v1.KeepAwake" json:"keep_awake,omitempty"`
 	// pause_subject is the name under which a pause of the function is stored. Empty: its own name.
-	PauseSubject  string `protobuf:"bytes,32,opt,name=pause_subject,json=pauseSubject,proto3" json:"pause_subject,omitempty"`
+	PauseSubject string `protobuf:"bytes,32,opt,name=pause_subject,json=pauseSubject,proto3" json:"pause_subject,omitempty"`
+	// workload is name.namespace of a Kubernetes workload, however many namespaces are watched. It is empty for workers
+	// and jobs, on other platforms, and from a scaler of an older release.
+	Workload      string `protobuf:"bytes,33,opt,name=workload,proto3" json:"workload,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6022,6 +6043,13 @@ func (x *FunctionRecord) GetKeepAwake() KeepAwake {
 func (x *FunctionRecord) GetPauseSubject() string {
 	if x != nil {
 		return x.PauseSubject
+	}
+	return ""
+}
+
+func (x *FunctionRecord) GetWorkload() string {
+	if x != nil {
+		return x.Workload
 	}
 	return ""
 }
@@ -6293,6 +6321,8 @@ type TableDigest struct {
 	LeaderApi     string                 `protobuf:"bytes,5,opt,name=leader_api,json=leaderApi,proto3" json:"leader_api,omitempty"` // where queue nodes pull from
 	Sender        string                 `protobuf:"bytes,6,opt,name=sender,proto3" json:"sender,omitempty"`
 	SupportsPause bool                   `protobuf:"varint,7,opt,name=supports_pause,json=supportsPause,proto3" json:"supports_pause,omitempty"` // in an answer to TableAsk: the sender honors FunctionRecord.paused_by
+	// namespaces are the Kubernetes namespaces that the leading scaler watches, or "*" for all.
+	Namespaces    []string `protobuf:"bytes,8,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6374,6 +6404,13 @@ func (x *TableDigest) GetSupportsPause() bool {
 		return x.SupportsPause
 	}
 	return false
+}
+
+func (x *TableDigest) GetNamespaces() []string {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
 }
 
 type PullRequest struct {
@@ -7484,6 +7521,7 @@ type DemandReport struct {
 	Members       []*Member       `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
 	LateSchedules []*LateSchedule `protobuf:"bytes,9,rep,name=late_schedules,json=lateSchedules,proto3" json:"late_schedules,omitempty"`    // at most 1,000: those with a failure, then the most overdue
 	FullDataStore *FullDataStore  `protobuf:"bytes,10,opt,name=full_data_store,json=fullDataStore,proto3" json:"full_data_store,omitempty"` // absent: the store has capacity, or the node is older
+	Unwatched     []string        `protobuf:"bytes,11,rep,name=unwatched,proto3" json:"unwatched,omitempty"`                                // functions whose calls wait because their namespace is not watched or not known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7584,6 +7622,13 @@ func (x *DemandReport) GetLateSchedules() []*LateSchedule {
 func (x *DemandReport) GetFullDataStore() *FullDataStore {
 	if x != nil {
 		return x.FullDataStore
+	}
+	return nil
+}
+
+func (x *DemandReport) GetUnwatched() []string {
+	if x != nil {
+		return x.Unwatched
 	}
 	return nil
 }
@@ -8520,7 +8565,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x02id\x18\x05 \x01(\fR\x02id\x12$\n" +
 	"\x03run\x18\x06 \x01(\v2\x12.slimfaas.v1.GrantR\x03run\x12-\n" +
 	"\x04data\x18\a \x01(\v2\x19.slimfaas.v1.DataResponseR\x04data\x12+\n" +
-	"\x06reason\x18\x0f \x01(\x0e2\x13.slimfaas.v1.ReasonR\x06reason\"\xce\x03\n" +
+	"\x06reason\x18\x0f \x01(\x0e2\x13.slimfaas.v1.ReasonR\x06reason\"\xea\x03\n" +
 	"\x06Accept\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +
@@ -8540,7 +8585,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"runSession\x128\n" +
 	"\vcaller_kind\x18\x0e \x01(\x0e2\x17.slimfaas.v1.CallerKindR\n" +
 	"callerKind\x12\x16\n" +
-	"\x06caller\x18\x0f \x01(\fR\x06caller\"\xad\x01\n" +
+	"\x06caller\x18\x0f \x01(\fR\x06caller\x12\x1a\n" +
+	"\bworkload\x18\x10 \x01(\tR\bworkload\"\xad\x01\n" +
 	"\aPutPart\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x12\n" +
@@ -8636,7 +8682,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\aWelcome\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x12\n" +
-	"\x04node\x18\x03 \x01(\tR\x04node\"\xc7\x02\n" +
+	"\x04node\x18\x03 \x01(\tR\x04node\"\xe3\x02\n" +
 	"\x05Grant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x14\n" +
@@ -8653,7 +8699,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	" \x01(\bR\n" +
 	"keepResult\x12\x1b\n" +
 	"\tbody_size\x18\v \x01(\x04R\bbodySize\x12\x19\n" +
-	"\bbody_sum\x18\f \x01(\aR\abodySum\"R\n" +
+	"\bbody_sum\x18\f \x01(\aR\abodySum\x12\x1a\n" +
+	"\bworkload\x18\r \x01(\tR\bworkload\"R\n" +
 	"\x12ReadPayloadRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x16\n" +
@@ -8867,7 +8914,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\x8a\x05\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xa6\x05\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -8889,7 +8936,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\tpaused_by\x18\x1e \x01(\tR\bpausedBy\x125\n" +
 	"\n" +
 	"keep_awake\x18\x1f \x01(\x0e2\x16.slimfaas.v1.KeepAwakeR\tkeepAwake\x12#\n" +
-	"\rpause_subject\x18  \x01(\tR\fpauseSubject\"\xfa\x02\n" +
+	"\rpause_subject\x18  \x01(\tR\fpauseSubject\x12\x1a\n" +
+	"\bworkload\x18! \x01(\tR\bworkload\"\xfa\x02\n" +
 	"\aReplica\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -8914,7 +8962,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bcontains\x18\x05 \x01(\tR\bcontains\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfd\x01\n" +
 	"\vTableDigest\x12.\n" +
 	"\aversion\x18\x01 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x12\n" +
@@ -8923,7 +8971,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"leader_api\x18\x05 \x01(\tR\tleaderApi\x12\x16\n" +
 	"\x06sender\x18\x06 \x01(\tR\x06sender\x12%\n" +
-	"\x0esupports_pause\x18\a \x01(\bR\rsupportsPause\"9\n" +
+	"\x0esupports_pause\x18\a \x01(\bR\rsupportsPause\x12\x1e\n" +
+	"\n" +
+	"namespaces\x18\b \x03(\tR\n" +
+	"namespaces\"9\n" +
 	"\vPullRequest\x12*\n" +
 	"\x05since\x18\x01 \x01(\v2\x14.slimfaas.v1.VersionR\x05since\"\x8b\x01\n" +
 	"\fPullResponse\x120\n" +
@@ -9011,7 +9062,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\vDrainReport\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\tR\areplica\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x12\n" +
-	"\x04open\x18\x03 \x01(\rR\x04open\"\x80\x03\n" +
+	"\x04open\x18\x03 \x01(\rR\x04open\"\x9e\x03\n" +
 	"\fDemandReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
@@ -9023,7 +9074,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\amembers\x18\b \x03(\v2\x13.slimfaas.v1.MemberR\amembers\x12@\n" +
 	"\x0elate_schedules\x18\t \x03(\v2\x19.slimfaas.v1.LateScheduleR\rlateSchedules\x12B\n" +
 	"\x0ffull_data_store\x18\n" +
-	" \x01(\v2\x1a.slimfaas.v1.FullDataStoreR\rfullDataStore\"\x8f\x01\n" +
+	" \x01(\v2\x1a.slimfaas.v1.FullDataStoreR\rfullDataStore\x12\x1c\n" +
+	"\tunwatched\x18\v \x03(\tR\tunwatched\"\x8f\x01\n" +
 	"\fLateSchedule\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\bschedule\x18\x02 \x01(\tR\bschedule\x12\x1d\n" +

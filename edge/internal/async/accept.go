@@ -93,7 +93,7 @@ func acceptOf(id callid.ID, function string, payload []byte, o message.CallOptio
 	return &wire.Accept{
 		Id: id[:], Function: function, Payload: payload, Size: uint64(len(payload)),
 		DelayMs: milliseconds(o.Delay), MaxAgeMs: milliseconds(o.MaxAge), KeepResultMs: milliseconds(o.KeepResult),
-		CallerKind: o.From,
+		CallerKind: o.From, Workload: o.Workload,
 	}
 }
 

@@ -48,6 +48,11 @@ func (d *Deliverer) attempt(ctx context.Context, a *attempt, payload []byte, sha
 		return released(a, "the replica takes no calls as this edge sees it")
 	}
 	defer lease.End()
+	// Just after the watched namespaces have changed, the name may mean another workload here than in the queue.
+	wanted, known := g.GetWorkload(), lease.Function.Record().GetWorkload()
+	if wanted != "" && known != "" && wanted != known {
+		return released(a, "the function is another workload as this edge sees it")
+	}
 	var request wire.StoredRequest
 	if err := proto.Unmarshal(payload, &request); err != nil {
 		d.opts.Log.Error("stored request cannot be read", "call", a.id.String(), "fn", g.GetFunction(), "err", err)

@@ -575,15 +575,13 @@ func (a *API) Find(name string) (*replica.Function, bool) {
 	if f, ok := a.Functions.Get(strings.ToLower(name)); ok && f.OfWorkers() {
 		return f, true
 	}
-	dot := strings.LastIndexByte(name, '.')
-	if dot < 0 {
-		return nil, false
+	if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
+		f, ok := a.Functions.Get(name[:dot])
+		if ok && f.Record().GetNamespace() == name[dot+1:] {
+			return f, true
+		}
 	}
-	f, ok := a.Functions.Get(name[:dot])
-	if !ok || f.Record().GetNamespace() != name[dot+1:] {
-		return nil, false
-	}
-	return f, true
+	return a.Functions.GetInOwnNamespace(name)
 }
 
 // MayCall says whether the caller may call the path (raw, as sent) of the function.

@@ -115,6 +115,7 @@ func (o Async) accept(w http.ResponseWriter, r *http.Request, in *Request) {
 		return
 	}
 	options.From, options.Caller = o.api.sender(r, in)
+	options.Workload = in.Function.Record().GetWorkload()
 	if !o.mayDelay(w, options) || !fitsWorkers(w, r, in) {
 		return
 	}

@@ -16,7 +16,7 @@ const heardWithin = 3 * wire.DigestEvery
 func (l *Collector) facts(system System, answer *wire.DemandReport, now time.Time) trouble.Facts {
 	facts := trouble.Facts{
 		NoTable: !system.Synced, NoLeader: system.Asked && system.Queue == "",
-		NoScaler: system.Scaler == "" && now.Sub(l.Began) > heardWithin,
+		NoScaler: system.Scaler == "" && now.Sub(l.Began) > heardWithin, Unwatched: answer.GetUnwatched(),
 	}
 	for _, m := range answer.GetMembers() {
 		facts.Nodes = append(facts.Nodes, trouble.Node{

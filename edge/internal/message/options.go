@@ -31,6 +31,8 @@ type CallOptions struct {
 	// From says whose share of the queue the call counts to, and Caller who uses the Key.
 	From   wire.CallerKind
 	Caller Caller
+	// Workload is the Kubernetes workload for which the call is accepted, as in wire.FunctionRecord.
+	Workload string
 }
 
 // Caller tells the callers of a function from one another: equal for all requests of one.

@@ -138,6 +138,19 @@ func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
 	}
 }
 
+// GetInOwnNamespace returns the workload with this short name in the namespace of SlimFaas, for a table that calls it
+// name.namespace because several namespaces are watched.
+func (s *Set) GetInOwnNamespace(name string) (*Function, bool) {
+	for own := range s.own.Range {
+		namespace, _ := own.(string)
+		f, ok := s.Get(name + "." + namespace)
+		if ok && f.Record().GetWorkload() == f.Name() && f.Record().GetOwnNamespace() == namespace {
+			return f, true
+		}
+	}
+	return nil, false
+}
+
 // Suspicions counts how often a replica was passed over from then on, because connections to it or calls of it failed.
 func (s *Set) Suspicions() uint64 { return s.suspicions.Load() }
 

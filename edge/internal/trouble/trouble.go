@@ -26,12 +26,13 @@ const (
 	Schedule    Kind = "schedule"
 	DeadLetters Kind = "dead-letters"
 	StoreFull   Kind = "store-full"
+	Unwatched   Kind = "unwatched"
 )
 
 // Kinds are all kinds, the worst first. A cause stands before what follows from it.
 var Kinds = []Kind{
 	NoTable, NoLeader, NoScaler, Crashing, Broken, Failing, SlowStart, Stuck, NodeAway, ClockSkew, Schedule, DeadLetters,
-	StoreFull,
+	StoreFull, Unwatched,
 }
 
 // Tone says how bad a trouble is.
@@ -63,6 +64,7 @@ type Facts struct {
 	Schedules []LateSchedule
 	Functions []Function
 	FullStore *FullStore // nil: the data store has capacity
+	Unwatched []string   // functions whose calls wait for a namespace that is not watched
 }
 
 // Find all troubles, the worst first. A function or a job has at most one trouble of each kind.
@@ -78,6 +80,7 @@ func Find(facts Facts, now time.Time) []Trouble {
 		}
 	}
 	found = append(found, findFullStore(facts.FullStore)...)
+	found = append(found, findUnwatched(facts.Unwatched)...)
 	slices.SortStableFunc(found, func(a, b Trouble) int { return cmp.Compare(a.rank(), b.rank()) })
 	return found
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/table"
@@ -37,6 +38,8 @@ const (
 	maxUploads = 4096
 	// maxName of a function, session or lock, in bytes.
 	maxName = 253
+	// maxStoredName leaves room for a namespace behind the name of a function.
+	maxStoredName = 2 * maxName
 )
 
 // How a proposal or a read can fail. Every other error means as well that nothing was handed over.
@@ -94,6 +97,7 @@ type Config struct {
 	Node       Node
 	Dispatcher Dispatcher
 	Table      *table.Table
+	Names      *naming.Resolver
 	Tokens     map[string]string // role → token
 	// WorkerFunctionsKept is how long a function stays in the table after its last worker has left.
 	WorkerFunctionsKept time.Duration

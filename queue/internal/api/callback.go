@@ -52,6 +52,10 @@ func (s *Server) callback(ctx context.Context, ended *wire.JobRun) (*wire.JobCal
 		s.config.Log.Error("nobody is told how a run has ended", "job", told.GetJob(), "err", err)
 		return nil, nil //nolint:nilnil // the annotation is wrong, and the run has ended all the same
 	}
+	name, err = s.storedName(ctx, name, "")
+	if err != nil {
+		return nil, err
+	}
 	now := time.Now()
 	told.State, told.Detail, told.Output = ended.GetState(), ended.GetDetail(), ended.GetOutput()
 	if ended.GetAttempts() > 0 {

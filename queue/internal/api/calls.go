@@ -26,7 +26,7 @@ func (l leader) Unfinished(ctx context.Context, selection fsm.Selection, page ht
 		if !found && page.After != (command.ID{}) {
 			return nil, false
 		}
-		selection.After = last.Seq
+		selection.Function, selection.After = l.config.Names.Parse(m, selection.Function), last.Seq
 		return m.Select(selection, pageSize(page.Limit)), true
 	})
 }
@@ -52,7 +52,7 @@ func (l leader) Cancel(ctx context.Context, selection fsm.Selection, which httpa
 	if selection.States == nil {
 		selection.States = []fsm.State{fsm.Queued, fsm.Waiting}
 	}
-	after, left := which.After, int(which.Limit)
+	function, after, left := selection.Function, which.After, int(which.Limit)
 	if left == 0 {
 		left = math.MaxInt
 	}
@@ -72,6 +72,7 @@ func (l leader) Cancel(ctx context.Context, selection fsm.Selection, which httpa
 					unknown = httpapi.ErrAfterUnknown
 					return
 				}
+				selection.Function = l.config.Names.Parse(m, function)
 				selection.After, selection.UpTo = last.Seq, m.LastSeq()
 			}
 			page = m.Select(selection, limit)

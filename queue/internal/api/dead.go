@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +70,7 @@ func pageSize(limit uint32) int {
 // Dead lists dead calls, newest first.
 func (l leader) Dead(ctx context.Context, function string, page httpapi.Page) ([]*wire.Call, error) {
 	return l.page(ctx, func(m *fsm.Machine) (some []fsm.Call, found bool) {
-		calls, found := m.DeadOf(function, page.After)
+		calls, found := m.DeadOf(l.config.Names.Parse(m, function), page.After)
 		if !found {
 			return nil, false
 		}
@@ -99,14 +100,17 @@ func (s *Server) eachDead(
 	if function == "" || len(function) > maxName {
 		return 0, connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("function has %d bytes, 1 to %d are allowed", len(function), maxName))
 	}
-	which := command.DeadCalls{Function: function, ID: id, Limit: deadPerCommand}
+	which := command.DeadCalls{ID: id, Limit: deadPerCommand}
 	return s.untilDone(ctx, func(ctx context.Context) (done uint64, more bool, err error) {
-		if which.ID == (command.ID{}) && which.UpTo == 0 {
+		if which.Function == "" {
 			if err := s.config.Node.ReadBarrier(ctx); err != nil {
 				return 0, false, err
 			}
+			which.Function = cmp.Or(s.parseName(function), function)
+		}
+		if which.ID == (command.ID{}) && which.UpTo == 0 {
 			s.config.Node.View(func(m *fsm.Machine) {
-				calls, _ := m.DeadOf(function, command.ID{})
+				calls, _ := m.DeadOf(which.Function, command.ID{})
 				for newest := range calls {
 					which.UpTo = newest.Ended
 					return

@@ -91,7 +91,7 @@ func (s *Server) call(ctx context.Context, id command.ID) (c fsm.Call, ok bool, 
 func (s *Server) describe(c fsm.Call) *wire.Call {
 	attempts := c.MaxAttempts
 	if attempts == 0 {
-		if e, ok := s.config.Table.Get(c.Function); ok { // no attempt yet: as the function asks today
+		if e, ok := s.config.Names.Lookup(c.Function); ok { // no attempt yet: as the function asks today
 			attempts = uint32(1 + len(e.Spec.Configuration.DefaultAsync.TimeoutRetries))
 		}
 	}
@@ -100,7 +100,7 @@ func (s *Server) describe(c fsm.Call) *wire.Call {
 		size += c.Body.Size
 	}
 	return &wire.Call{
-		Id: c.ID[:], Function: c.Function, State: wire.CallState(c.State), Tries: c.Attempts, MaxTries: attempts,
+		Id: c.ID[:], Function: s.config.Names.Public(c.Function), State: wire.CallState(c.State), Tries: c.Attempts, MaxTries: attempts,
 		EnqueuedUnixMs: c.EnqueuedUnixMs, StartedUnixMs: c.StartedUnixMs, NextTryUnixMs: c.NextAttemptUnixMs,
 		FinishedUnixMs: c.FinishedUnixMs, LastStatus: c.LastStatus, LastError: c.LastError, Size: size, Replica: c.Replica,
 	}
@@ -167,7 +167,15 @@ func (s *Server) trouble(report *wire.DemandReport) {
 	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.lateSchedules(time.Now())
 	report.FullDataStore = s.data.FullStore(time.Now())
 	var functions []fsm.FunctionCounters
-	s.config.Node.View(func(m *fsm.Machine) { functions = m.Counters() })
+	s.config.Node.View(func(m *fsm.Machine) {
+		functions = m.Counters()
+		for _, f := range functions {
+			if f.Unfinished() > 0 && s.config.Names.IsUnwatched(m, f.Function) {
+				report.Unwatched = append(report.Unwatched, s.config.Names.Public(f.Function))
+			}
+		}
+	})
+	slices.Sort(report.Unwatched)
 	by := map[string]*wire.FunctionDemand{}
 	for _, d := range report.GetFunctions() {
 		by[d.GetFunction()] = d
@@ -176,9 +184,10 @@ func (s *Server) trouble(report *wire.DemandReport) {
 		if f.DeadLetters == 0 {
 			continue
 		}
-		d := by[f.Function]
+		name := s.config.Names.Public(f.Function)
+		d := by[name]
 		if d == nil {
-			d = &wire.FunctionDemand{Function: f.Function}
+			d = &wire.FunctionDemand{Function: name}
 			report.Functions = append(report.Functions, d)
 		}
 		d.Dead = uint64(f.DeadLetters)

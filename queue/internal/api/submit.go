@@ -91,7 +91,11 @@ type owner struct {
 func (b *submission) add(ctx context.Context, ops []*wire.Op, i int) (n int, err error) {
 	switch op := ops[i].GetOp().(type) {
 	case *wire.Op_Accept:
-		return b.accept(op.Accept, ops, i), nil
+		stored, err := b.server.storedName(ctx, op.Accept.GetFunction(), op.Accept.GetWorkload())
+		if err != nil {
+			return 0, err
+		}
+		return b.accept(op.Accept, stored, ops, i), nil
 	case *wire.Op_AcceptFrame:
 		b.refuse(i, 1, wire.Code_CODE_INVALID, "frame does not follow its accept")
 	case *wire.Op_PutPart:
@@ -178,8 +182,8 @@ func (b *submission) short(what, value string, i int) bool {
 	return true
 }
 
-// accept takes the frames behind it along.
-func (b *submission) accept(a *wire.Accept, ops []*wire.Op, i int) (n int) {
+// accept takes the frames behind it along. stored is the name under which the call is stored.
+func (b *submission) accept(a *wire.Accept, stored string, ops []*wire.Op, i int) (n int) {
 	n = 1
 	for i+n < len(ops) && bytes.Equal(ops[i+n].GetAcceptFrame().GetId(), a.GetId()) && ops[i+n].GetAcceptFrame() != nil {
 		n++
@@ -197,6 +201,8 @@ func (b *submission) accept(a *wire.Accept, ops []*wire.Op, i int) (n int) {
 		return refuse(wire.Code_CODE_INVALID, "function is empty")
 	case len(a.GetFunction()) > maxName:
 		return refuse(wire.Code_CODE_INVALID, fmt.Sprintf("function has %d bytes, at most %d are allowed", len(a.GetFunction()), maxName))
+	case stored == "" || len(stored) > maxStoredName:
+		return refuse(wire.Code_CODE_INVALID, "workload is not of the form name.namespace")
 	case b.full(id, i, n):
 		return n
 	case max(a.GetSize(), uint64(len(a.GetPayload()))) > wire.MaxPayload:
@@ -225,7 +231,7 @@ func (b *submission) accept(a *wire.Accept, ops []*wire.Op, i int) (n int) {
 	if (body.Parts == 0) != (body.Size == 0) || body.Parts == 0 && body.Sum != 0 {
 		return refuse(wire.Code_CODE_INVALID, "parts and size of the body do not go together")
 	}
-	accept := command.Accept{ID: id, Function: a.GetFunction(), Payload: payload, AcceptOptions: options, Body: body}
+	accept := command.Accept{ID: id, Function: stored, Payload: payload, AcceptOptions: options, Body: body}
 	if b.server.config.Node.Encoding() >= command.VersionCallers {
 		accept.Outside = a.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 		if options.Key != "" {
@@ -234,7 +240,7 @@ func (b *submission) accept(a *wire.Accept, ops []*wire.Op, i int) (n int) {
 	}
 	b.propose(accept, owner{first: i, count: n})
 	if a.GetRunSession() != 0 && options.NotBeforeUnixMs == 0 && body.Parts == 0 {
-		if run := b.server.config.Dispatcher.Reserve(id, a.GetFunction(), a.GetRunSession()); run != nil {
+		if run := b.server.config.Dispatcher.Reserve(id, stored, a.GetRunSession()); run != nil {
 			b.propose(run.Grant(), owner{first: i, run: run})
 		}
 	}
@@ -326,13 +332,13 @@ func (b *submission) callback(ctx context.Context, c *wire.Callback, i int) erro
 	if !ok {
 		return nil
 	}
-	dispatcher := b.server.config.Dispatcher
-	f, found, err := dispatcher.Callback(id, c.GetFunction(), c.GetSuccess())
+	dispatcher, stored := b.server.config.Dispatcher, b.server.parseName(c.GetFunction())
+	f, found, err := dispatcher.Callback(id, stored, c.GetSuccess())
 	if err == nil && !found {
 		if err := b.server.config.Node.ReadBarrier(ctx); err != nil {
 			return err
 		}
-		f, found, err = dispatcher.Callback(id, c.GetFunction(), c.GetSuccess())
+		f, found, err = dispatcher.Callback(id, b.server.parseName(c.GetFunction()), c.GetSuccess())
 	}
 	if err != nil {
 		return ErrNotLeader

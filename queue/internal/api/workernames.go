@@ -60,6 +60,7 @@ func (n *workerNames) isFull(holder string) bool {
 func (s *Server) FunctionChanged(e *table.Entry) {
 	if !e.Record.GetDeleted() && e.Record.GetKind() != wire.KindWorker {
 		s.names.claim(e.Record.GetName())
+		s.names.claim(s.config.Names.Stored(e.Record.GetName(), e.Record.GetWorkload()))
 	}
 }
 
@@ -68,6 +69,7 @@ func (s *Server) FunctionChanged(e *table.Entry) {
 func (s *Server) releaseClaimedNames(ctx context.Context) {
 	s.names.swapClaims(map[string]bool{})
 	defer s.names.swapClaims(nil)
+	s.config.Node.View(s.config.Names.Load)
 	for _, e := range s.config.Table.All() {
 		s.FunctionChanged(e)
 	}

@@ -102,6 +102,7 @@ func (p *workerPlan) make(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 			f.Namespace = ""
 		}
 		taken, isNew := p.server.workloadHas(f.GetName()), !state.Has(f.GetName())
+		taken = taken || isNew && p.server.config.Names.IsOwnShortName(f.GetName())
 		switch {
 		case known != nil && known.GetSession() == p.session && !taken: // the worker has fallen silent, or answers again
 		case notNow != "":
@@ -143,9 +144,12 @@ func (p *workerPlan) notNow(m *fsm.Machine) string {
 	return ""
 }
 
-// workloadHas says whether calls of this name are meant for somebody else: a workload has the name, or a function is
-// found under it as name.namespace.
+// workloadHas says whether calls of this name are meant for somebody else: a workload has the name, its calls are
+// stored under the name, or a function is found under it as name.namespace.
 func (s *Server) workloadHas(name string) bool {
+	if e, ok := s.config.Names.Lookup(name); ok && e.Record.GetWorkload() != "" {
+		return true
+	}
 	if e, ok := s.config.Table.Get(name); ok {
 		return e.Record.GetKind() != wire.KindWorker
 	}

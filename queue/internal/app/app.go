@@ -18,8 +18,10 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/metrics"
+	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 	"github.com/slimfaas/slimfaas/shared/nc"
+	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -71,6 +73,7 @@ type App struct {
 	node       *raftnode.Node
 	client     *nc.Bus
 	table      *table.Table
+	names      *naming.Resolver
 	follower   *table.Follower
 	puller     *api.Puller
 	service    *api.Server
@@ -80,6 +83,8 @@ type App struct {
 
 	members  atomic.Pointer[raftnode.Node] // node, once it is open, for connections that are made before
 	draining atomic.Bool
+
+	workloadSeen notify.Signal // the table has a Kubernetes workload, and the home namespace is not recorded yet
 }
 
 type secrets struct {
@@ -93,7 +98,8 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	if c, err = c.complete(); err != nil {
 		return nil, err
 	}
-	a := &App{config: c, log: c.Log, table: table.New()}
+	a := &App{config: c, log: c.Log, table: table.New(), workloadSeen: notify.New()}
+	a.names = naming.NewResolver(a.table, func() *wire.TableDigest { return a.follower.Leader() })
 	if err := a.readSecrets(); err != nil {
 		return nil, err
 	}
@@ -132,13 +138,14 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	limits := c.limits()
 	limits.HousekeepEvery = c.HousekeepEvery
 	a.dispatcher = dispatch.New(dispatch.Config{
-		Node: c.Name, Log: a.node, Table: functions{a.table}, Bus: a.client, Limits: limits, NotLeader: cluster.notLeader, Logger: a.log,
+		Node: c.Name, Log: a.node, Table: functions{a.table, a.names}, Names: a.names, Bus: a.client, Limits: limits,
+		NotLeader: cluster.notLeader, Logger: a.log,
 		NoRoom: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
 			return api.NoRoomForResult(m, c.SharePercent, a.node.Room(), call, bytes)
 		},
 	})
 	service := api.New(api.Config{
-		Name: c.Name, Node: cluster, Dispatcher: a.dispatcher, Table: a.table, Tokens: a.secrets.tokens,
+		Name: c.Name, Node: cluster, Dispatcher: a.dispatcher, Table: a.table, Names: a.names, Tokens: a.secrets.tokens,
 		MaxUnfinished: c.MaxUnfinished, SharePercent: c.SharePercent, MaxKeys: c.MaxKeys,
 		MaxUploadBytes: c.MaxUploadBytes, StatsBytes: c.StatsBytes, WorkerFunctionsKept: c.OrphanDeadAfter, Log: a.log,
 		MaxDepartedNames: c.MaxDepartedNames,
@@ -151,11 +158,12 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	admin := api.NewAdmin(api.AdminConfig{
 		Name: c.Name, Node: cluster, Cluster: cluster, Peers: a.puller, NotLeader: service.NotLeader, Version: obs.Version, Log: a.log,
 	})
-	a.table.Changed(func(e *table.Entry) { a.dispatcher.FunctionChanged(describe(e)) })
+	a.table.Changed(a.tableChanged)
 	a.node.OnChange(a.dispatcher.Changed)
 	a.node.OnChange(service.Changed)
 	a.node.OnLeading(a.dispatcher.Lead)
 	a.node.OnLeading(a.install)
+	a.node.OnLeading(a.recordHome)
 	a.node.OnLeading(service.LeadData)
 	a.table.Changed(service.FunctionChanged)
 	a.node.OnChange(service.WorkersChanged)
@@ -167,7 +175,9 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		return nil, err
 	}
 	registry := obs.Registry("queue")
-	registry.MustRegister(metrics.New(metrics.Sources{Node: a.node, Dispatcher: a.dispatcher, Log: a.node, Bus: a.bus, Client: a.client, Table: a.table}))
+	registry.MustRegister(metrics.New(metrics.Sources{
+		Node: a.node, Dispatcher: a.dispatcher, Log: a.node, Bus: a.bus, Client: a.client, Table: a.table, Names: a.names,
+	}))
 	a.admin = serve.New(serve.Options{
 		Name: "admin", Log: a.log,
 		Handler: serve.Admin{Health: a.healthy, Ready: a.ready, Metrics: obs.Handler(registry, a.log), Profile: c.Profile}.Handler(),

@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/table"
@@ -94,26 +95,33 @@ func (n node) Cluster() *wire.ClusterResponse {
 const maxReplicaName = 512
 
 // functions is the table in the dispatcher's words.
-type functions struct{ table *table.Table }
+type functions struct {
+	table *table.Table
+	names *naming.Resolver
+}
 
 func (f functions) Synced() bool { return f.table.Synced() }
 
-func (f functions) Function(name string) (dispatch.Function, bool) {
+func (f functions) Function(stored string) (dispatch.Function, bool) {
+	e, ok := f.names.Lookup(stored)
+	if !ok {
+		return dispatch.Function{Name: stored}, false
+	}
+	return describe(stored, e), true
+}
+
+func (f functions) ByTableName(name string) (dispatch.Function, bool) {
 	e, ok := f.table.Get(name)
 	if !ok {
 		return dispatch.Function{Name: name}, false
 	}
-	return describe(e)
+	return describe(f.names.Stored(name, e.Record.GetWorkload()), e), true
 }
 
-func describe(e *table.Entry) (dispatch.Function, bool) {
-	f := dispatch.Function{Name: e.Record.GetName()}
-	if e.Record.GetDeleted() {
-		return f, false
-	}
-	f.Spec = e.Spec
+func describe(stored string, e *table.Entry) dispatch.Function {
+	f := dispatch.Function{Name: stored, TableName: e.Record.GetName(), Workload: e.Record.GetWorkload(), Spec: e.Spec}
 	if len(e.Record.GetAwaited()) > 0 {
-		return f, true // calls wait for what it depends on
+		return f // calls wait for what it depends on
 	}
 	for _, r := range e.Record.GetReplicas() {
 		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY && r.GetName() != "" && len(r.GetName()) <= maxReplicaName {
@@ -126,7 +134,7 @@ func describe(e *table.Entry) (dispatch.Function, bool) {
 			}
 		}
 	}
-	return f, true
+	return f
 }
 
 // follow prepares the copy of the table: from the leading scaler, else from another node.

@@ -52,6 +52,8 @@ type assigner struct {
 	unsettled  int    // attempts whose settings are not known yet
 	limits     Limits
 	settingsOf func(name string) (Function, bool)
+	// byTableName is like settingsOf, for the names under which edges ask for sync slots.
+	byTableName func(name string) (Function, bool)
 }
 
 // deadline is an attempt's deadline. The entry is void if the attempt's deadline has changed since.
@@ -70,21 +72,22 @@ type wake struct {
 // not block.
 func newAssigner(m *fsm.Machine, now time.Time, settingsOf func(string) (Function, bool), synced bool, limits Limits) *assigner {
 	o := &assigner{
-		applied:    m.Applied(),
-		synced:     synced,
-		queues:     map[string]*functionQueue{},
-		attempts:   map[command.ID]*attempt{},
-		pending:    map[command.ID]*pending{},
-		sessions:   map[uint64]*session{},
-		deadlines:  priority.New(func(a, b deadline) bool { return a.at.Before(b.at) }),
-		wakes:      priority.New(func(a, b wake) bool { return a.at.Before(b.at) }),
-		aging:      map[command.ID]struct{}{},
-		ages:       priority.New(func(a, b overdue) bool { return a.at < b.at }),
-		refused:    map[command.ID]time.Time{},
-		flipped:    true,
-		limits:     limits,
-		uploads:    newUploads(m, now, limits.UploadIdle),
-		settingsOf: settingsOf,
+		applied:     m.Applied(),
+		synced:      synced,
+		queues:      map[string]*functionQueue{},
+		attempts:    map[command.ID]*attempt{},
+		pending:     map[command.ID]*pending{},
+		sessions:    map[uint64]*session{},
+		deadlines:   priority.New(func(a, b deadline) bool { return a.at.Before(b.at) }),
+		wakes:       priority.New(func(a, b wake) bool { return a.at.Before(b.at) }),
+		aging:       map[command.ID]struct{}{},
+		ages:        priority.New(func(a, b overdue) bool { return a.at < b.at }),
+		refused:     map[command.ID]time.Time{},
+		flipped:     true,
+		limits:      limits,
+		uploads:     newUploads(m, now, limits.UploadIdle),
+		settingsOf:  settingsOf,
+		byTableName: settingsOf,
 	}
 	for _, s := range m.Sessions() {
 		if !s.Vanished {
@@ -503,10 +506,13 @@ func (o *assigner) queueOf(name string, now time.Time) *functionQueue {
 // setFunction applies a record of the table. known is false if the function is not, or no longer,
 // in the table.
 func (o *assigner) setFunction(f Function, known bool, now time.Time) {
-	o.planSlots(now, f.Name)
+	o.planSlots(now, f.tableName())
 	l, ok := o.queues[f.Name]
 	if !ok {
 		return // the settings are read when the first call comes
+	}
+	if l.tableName() != f.tableName() {
+		l.changed, o.flipped = true, true // the scaler must hear of the calls under the new name
 	}
 	if !known {
 		l.Function = Function{Name: f.Name}

@@ -42,9 +42,14 @@ func (o *assigner) directGrant(id command.ID, fence uint64, now time.Time) *wire
 	if r == nil || r.Fence != fence || !r.direct || r.finish != nil || r.State != fsm.Running {
 		return nil
 	}
+	if r.functionQueue.Spec == nil {
+		o.finish(r, released("the workload has left the table"), now) // the name may be another workload's by now
+		return nil
+	}
 	o.wasSent(r, now)
 	return &wire.Grant{
-		Id: id[:], Function: r.Function, Fence: fence, Replica: r.Replica, DeadlineMs: uint64(timeout(o.policy(r).spec).Milliseconds()),
-		TryNumber: r.Attempts, MaxTries: max(r.MaxAttempts, r.Attempts), KeepResult: r.KeepResult,
+		Id: id[:], Function: r.functionQueue.tableName(), Workload: r.functionQueue.Workload, Fence: fence, Replica: r.Replica,
+		DeadlineMs: uint64(timeout(o.policy(r).spec).Milliseconds()),
+		TryNumber:  r.Attempts, MaxTries: max(r.MaxAttempts, r.Attempts), KeepResult: r.KeepResult,
 	}
 }

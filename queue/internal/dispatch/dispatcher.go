@@ -17,6 +17,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -48,7 +49,10 @@ type Log interface {
 
 // Table is this node's copy of the function table. Its methods do not block.
 type Table interface {
-	Function(name string) (Function, bool)
+	// Function returns the function that gets the calls of a stored name.
+	Function(stored string) (Function, bool)
+	// ByTableName returns the function that has this name in the table.
+	ByTableName(name string) (Function, bool)
 	// Synced says whether the copy has ever been complete.
 	Synced() bool
 }
@@ -63,6 +67,7 @@ type Config struct {
 	Node   string
 	Log    Log
 	Table  Table
+	Names  *naming.Resolver
 	Bus    Bus
 	Limits Limits
 	// NoRoom returns why an answer of this size cannot be kept for the call, or "" if there is
@@ -103,7 +108,9 @@ func (d *Dispatcher) Lead(ctx context.Context) {
 	d.config.Log.View(func(m *fsm.Machine) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
+		d.config.Names.Load(m)
 		o = newAssigner(m, time.Now(), d.config.Table.Function, d.config.Table.Synced(), d.config.Limits)
+		o.byTableName = d.config.Table.ByTableName
 		d.assigner = o
 	})
 	d.log.Info("dispatching", "term", d.config.Log.Term(), "calls", len(o.attempts), "functions", len(o.queues))
@@ -136,11 +143,12 @@ func (d *Dispatcher) Changed(index uint64, changes []fsm.Change) {
 	}
 }
 
-// FunctionChanged follows the function table. known is false if the function has left the table.
-func (d *Dispatcher) FunctionChanged(f Function, known bool) {
+// FunctionChanged reads the function of a stored name from the table again.
+func (d *Dispatcher) FunctionChanged(stored string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner != nil {
+		f, known := d.config.Table.Function(stored)
 		d.assigner.setFunction(f, known, time.Now())
 		d.wakeLoops()
 	}
@@ -267,6 +275,7 @@ func (d *Dispatcher) announce(ctx context.Context, o *assigner) {
 			lastFull = time.Now()
 		}
 		d.age(list)
+		d.usePublicNames(list)
 		for _, r := range parts(list, full) {
 			sequence++
 			r.Node, r.Term, r.Sequence = d.config.Node, term, sequence
@@ -358,6 +367,7 @@ func (d *Dispatcher) Demand() (*wire.DemandReport, error) {
 	list := d.assigner.snapshot(time.Now())
 	d.mu.Unlock()
 	d.age(list)
+	d.usePublicNames(list)
 	return &wire.DemandReport{Node: d.config.Node, Term: d.config.Log.Term(), Full: true, Parts: 1, Functions: list}, nil
 }
 
@@ -406,6 +416,13 @@ func (d *Dispatcher) age(list []*wire.FunctionDemand) {
 			}
 		}
 	})
+}
+
+// usePublicNames replaces the stored names in a list by those that scalers and edges know.
+func (d *Dispatcher) usePublicNames(list []*wire.FunctionDemand) {
+	for _, f := range list {
+		f.Function = d.config.Names.Public(f.GetFunction())
+	}
 }
 
 // Drain ends the streams of all edges and accepts no more, because the node stops.

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/command"
@@ -11,12 +12,18 @@ import (
 
 // Function is what the dispatcher knows of a function from the table.
 type Function struct {
-	Name  string
+	Name  string                  // under which its calls are stored
 	Spec  *function.Specification // nil: the function is not in the table
 	Ready []string                // replicas that may be called, in the table's order
 	// Holders has, for each replica that is a worker, the session of the edge with the worker's connection.
 	Holders map[string]uint64
+	// TableName is the name that edges and scalers use. If it is empty, they use Name.
+	TableName string
+	// Workload is name.namespace of a Kubernetes workload, or empty.
+	Workload string
 }
+
+func (f *Function) tableName() string { return cmp.Or(f.TableName, f.Name) }
 
 // place is a call that waits in a function's queue. A place takes only 24 bytes, because a million
 // must fit into memory.

@@ -34,7 +34,12 @@ func (d *Dispatcher) housekeep(ctx context.Context, o *assigner) {
 // the call, and the absence of the function, which this leader has timed itself.
 func (d *Dispatcher) expireOrphans(o *assigner) {
 	var candidates []place
-	d.with(o, func(now time.Time) { candidates = o.orphans(now) })
+	d.config.Log.View(func(m *fsm.Machine) {
+		d.with(o, func(now time.Time) {
+			o.postponeOrphans(func(stored string) bool { return d.config.Names.IsUnwatched(m, stored) }, now)
+			candidates = o.orphans(now)
+		})
+	})
 	if len(candidates) == 0 {
 		return
 	}

@@ -14,6 +14,15 @@ func (o *assigner) gone(l *functionQueue, now time.Time) bool {
 	return o.synced && l.Spec == nil && !l.goneSince.IsZero() && now.Sub(l.goneSince) >= o.limits.OrphanDeadAge
 }
 
+// postponeOrphans restarts the absence of functions whose namespace is not watched, because they may still exist.
+func (o *assigner) postponeOrphans(isUnwatched func(stored string) bool, now time.Time) {
+	for name, l := range o.queues {
+		if l.Spec == nil && isUnwatched(name) {
+			l.goneSince = now
+		}
+	}
+}
+
 // orphans are due calls of functions that have been gone for long.
 func (o *assigner) orphans(now time.Time) []place {
 	var list []place

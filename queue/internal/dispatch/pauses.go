@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/shared/hold"
 )
 
@@ -48,7 +49,7 @@ func (p *pauses) of(function string) []hold.Pause {
 			slices.SortFunc(list, func(a, b hold.Pause) int { return cmp.Compare(a.Start, b.Start) })
 		}
 	}
-	return p.byFunction[function]
+	return p.byFunction[naming.Qualified(function)]
 }
 
 // extend returns a call's expiry, moved by the time for which its function was paused. It returns 0 if the call

@@ -191,7 +191,12 @@ func (d *Dispatcher) write(
 // sendGrant sends one grant. A large payload goes in frames.
 func (d *Dispatcher) sendGrant(o *assigner, r *attempt, send func(*wire.DeliverDown) error) error {
 	valid, allowed := false, time.Duration(0)
-	if !d.with(o, func(now time.Time) { valid, allowed = o.valid(r, now), timeout(o.policy(r).spec) }) {
+	var function, workload string
+	leading := d.with(o, func(now time.Time) {
+		valid, allowed = o.valid(r, now), timeout(o.policy(r).spec)
+		function, workload = r.functionQueue.tableName(), r.functionQueue.Workload
+	})
+	if !leading {
 		return ErrNotLeading
 	}
 	if !valid {
@@ -211,7 +216,7 @@ func (d *Dispatcher) sendGrant(o *assigner, r *attempt, send func(*wire.DeliverD
 	defer d.with(o, func(now time.Time) { o.wasSent(r, now) })
 	head := payload[:min(len(payload), wire.MaxFrame)]
 	grant := &wire.Grant{
-		Id: r.ID[:], Function: r.Function, Fence: r.Fence, Replica: r.Replica,
+		Id: r.ID[:], Function: function, Workload: workload, Fence: r.Fence, Replica: r.Replica,
 		DeadlineMs: uint64(allowed.Milliseconds()), TryNumber: r.Attempts, MaxTries: max(r.MaxAttempts, r.Attempts),
 		Payload: head, Size: uint64(len(payload)), KeepResult: r.KeepResult,
 	}

@@ -158,7 +158,7 @@ func (o *assigner) planSlots(now time.Time, functions ...string) {
 		if len(pools) == 0 {
 			continue
 		}
-		f, known := o.settingsOf(name)
+		f, known := o.byTableName(name)
 		if !known || f.Spec == nil {
 			continue // the limits are not known yet, or the function is gone: edges keep what they have
 		}

@@ -105,7 +105,7 @@ func (r request) countDead(ctx context.Context) (any, error) {
 	err := r.Read(ctx, func(m *fsm.Machine) {
 		for _, f := range m.Counters() {
 			if f.DeadLetters > 0 {
-				all = append(all, deadCount{f.Function, f.DeadLetters})
+				all = append(all, deadCount{r.PublicName(f.Function), f.DeadLetters})
 			}
 		}
 	})

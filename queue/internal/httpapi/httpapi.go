@@ -29,6 +29,8 @@ type Queue interface {
 	Calls
 	// Read shows the state with all that was committed before.
 	Read(ctx context.Context, read func(*fsm.Machine)) error
+	// PublicName returns the name by which operators know the calls of a stored name.
+	PublicName(stored string) string
 	// NoStats says why no statistics are kept, for people; empty: they are kept.
 	NoStats() string
 	// Data says how much data the state has.

@@ -10,6 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 	"github.com/slimfaas/slimfaas/shared/table"
 )
@@ -52,6 +53,7 @@ type Sources struct {
 	}
 	Client interface{ Overruns() uint64 }
 	Table  Table
+	Names  *naming.Resolver
 }
 
 // Table of the functions there are.
@@ -173,6 +175,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	var ofData []prometheus.Metric
 	now, leads := time.Now(), c.sources.Node.IsLeader()
 	c.sources.Node.View(func(m *fsm.Machine) {
+		c.sources.Names.Load(m)
 		index, hash, functions = m.Applied(), m.Hash(), m.Counters()
 		unfinished, finished, deadCalls = m.Sizes()
 		remembering = m.Keys()
@@ -191,6 +194,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	gauge(stateBytes, float64(file))
 	gauge(stateFree, float64(free))
 	gauge(inLog, float64(c.sources.Node.PayloadsInLog()))
+	due = c.usePublicNames(functions, due)
 	for _, f := range append(functions, c.unused(functions)...) {
 		counter(accepted, f.Accepted, f.Function)
 		counter(redriven, f.Redriven, f.Function)
@@ -255,6 +259,26 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	gauge(busClients, float64(c.sources.Bus.Clients()))
 	counter(busSlow, uint64(max(0, c.sources.Bus.SlowConsumers())))
 	counter(busDropped, c.sources.Client.Overruns())
+}
+
+// usePublicNames replaces the stored names in functions, and returns due under the new names. Two functions that are
+// gone may have the same public name. Only the first keeps it, because a duplicate series would fail the scrape.
+func (c Collector) usePublicNames(functions []fsm.FunctionCounters, due map[string]time.Duration) map[string]time.Duration {
+	if !c.sources.Names.HasHome() {
+		return due
+	}
+	renamed := make(map[string]time.Duration, len(functions))
+	for i, f := range functions {
+		name := c.sources.Names.Public(f.Function)
+		for _, taken := renamed[name]; taken; _, taken = renamed[name] {
+			name += "@"
+		}
+		functions[i].Function, renamed[name] = name, due[f.Function]
+	}
+	if due == nil {
+		return nil
+	}
+	return renamed
 }
 
 // unused are the functions of the table that never had a call, with counters of 0. Prometheus sees no increase in a counter that

@@ -56,6 +56,8 @@ type Options struct {
 	LocalStateDir string
 	// Namespace is that of SlimFaas. Empty: the orchestrator has a single namespace.
 	Namespace string
+	// Watched lists the watched Kubernetes namespaces, or "*" for all. It is empty on other platforms.
+	Watched []string
 	// Hosts says which namespaces may use which host names.
 	Hosts workload.HostRules
 	// NamespacesTrustEachOther makes replicas internal callers of functions in every namespace.
@@ -127,6 +129,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 	}
 	a.publisher = publisher.New(options.Name, advertise)
 	a.publisher.OwnNamespace, a.publisher.NamespacesTrustEachOther = options.Namespace, options.NamespacesTrustEachOther
+	a.publisher.Watched = options.Watched
 
 	a.queue = queueclient.New(queueclient.Options{Endpoints: options.QueueAPI, Token: options.Token, Name: options.Name, TLS: links.queue, Log: options.Log})
 	a.bus, err = nc.Connect(ctx, nc.Options{URLs: options.BusURLs, Name: options.Name, Role: "scaler", SeedFile: options.BusSeedFile, TLS: links.queue, Log: options.Log})

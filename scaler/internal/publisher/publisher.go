@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"strings"
 	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -22,6 +24,8 @@ type Publisher struct {
 	OwnNamespace string
 	// NamespacesTrustEachOther is stated in every record, also in those of jobs.
 	NamespacesTrustEachOther bool
+	// Watched lists the watched Kubernetes namespaces, or "*" for all. It is empty on other platforms. Set it before Begin.
+	Watched []string
 
 	name string // of this scaler
 	api  string // where it is pulled from
@@ -63,6 +67,7 @@ func (c *Publisher) Set(record *wire.FunctionRecord) (*wire.FunctionRecord, bool
 	}
 	record.OwnNamespace = cmp.Or(c.OwnNamespace, record.GetNamespace())
 	record.TrustsOtherNamespaces = record.GetTrustsOtherNamespaces() || c.NamespacesTrustEachOther
+	record.Workload = c.workloadOf(record)
 	old := c.records[record.GetName()]
 	if old != nil {
 		record.Version = old.GetVersion()
@@ -76,6 +81,19 @@ func (c *Publisher) Set(record *wire.FunctionRecord) (*wire.FunctionRecord, bool
 	delete(c.deleted, record.GetName())
 	c.table.Apply(record)
 	return record, true
+}
+
+// workloadOf returns name.namespace for the record of a Kubernetes workload, and "" for any other record.
+func (c *Publisher) workloadOf(record *wire.FunctionRecord) string {
+	name := record.GetName()
+	switch {
+	case len(c.Watched) == 0, record.GetDeleted(), record.GetKind() == wire.KindWorker, strings.HasPrefix(name, job.TablePrefix):
+		return ""
+	case len(c.Watched) == 1 && c.Watched[0] != "*":
+		return name + "." + c.Watched[0]
+	default:
+		return name
+	}
 }
 
 // Delete states that a function is gone; nil when it was not there.
@@ -113,6 +131,7 @@ func (c *Publisher) sign(digest *wire.TableDigest, epoch uint64) {
 		digest.Version = &wire.Version{Epoch: epoch}
 	}
 	digest.Leader, digest.LeaderApi, digest.Sender = c.name, c.api, c.name
+	digest.Namespaces = c.Watched
 }
 
 // Forget drops deletions older than age.

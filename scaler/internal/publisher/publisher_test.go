@@ -235,3 +235,27 @@ func TestRecordsNameTheNamespaceOfSlimFaas(t *testing.T) {
 		}
 	}
 }
+
+func TestRecordsNameTheirKubernetesWorkload(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		watched          []string
+		name, kind, want string
+	}{
+		{nil, "api", "Deployment", ""},
+		{[]string{"shop"}, "api", "Deployment", "api.shop"},
+		{[]string{"shop"}, "api.shop", "Deployment", "api.shop.shop"},
+		{[]string{"shop", "blog"}, "api.shop", "StatefulSet", "api.shop"},
+		{[]string{"*"}, "api.shop", "Deployment", "api.shop"},
+		{[]string{"shop"}, "api", wire.KindWorker, ""},
+		{[]string{"shop"}, "job/api", "Job", ""},
+	} {
+		p := publisher.New("s", "api")
+		p.Watched = c.watched
+		p.Begin(1)
+		record, _ := p.Set(&wire.FunctionRecord{Name: c.name, Namespace: "shop", Kind: c.kind})
+		if record.GetWorkload() != c.want || len(p.Digest().GetNamespaces()) != len(c.watched) {
+			t.Errorf("%+v: got %v and %v", c, record, p.Digest())
+		}
+	}
+}

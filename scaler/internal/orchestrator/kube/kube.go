@@ -186,6 +186,14 @@ func namespaces(wanted []string, own string) ([]string, error) {
 // Namespace is the one this scaler runs in.
 func (d *Driver) Namespace() string { return d.own }
 
+// Watched returns the namespaces of the functions, or "*" for all.
+func (d *Driver) Watched() []string {
+	if len(d.namespaces) == 1 && d.namespaces[0] == "" {
+		return []string{everywhere}
+	}
+	return d.namespaces
+}
+
 // Lists counts the listings of all objects of a resource that were asked of the API server.
 func (d *Driver) Lists() uint64 { return d.lists.Load() }
 

@@ -1,0 +1,66 @@
+package app
+
+import (
+	"context"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/command"
+	"github.com/slimfaas/slimfaas/queue/internal/naming"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// tableChanged passes a change of the function table on to the dispatcher, under the stored names that it affects.
+func (a *App) tableChanged(e *table.Entry) {
+	for _, stored := range a.names.TableChanged(e.Record) {
+		a.dispatcher.FunctionChanged(stored)
+	}
+	if e.Record.GetWorkload() != "" && !a.names.HasHome() {
+		a.workloadSeen.Send()
+	}
+}
+
+// recordHome records the home namespace once, when the table first has a Kubernetes workload.
+func (a *App) recordHome(ctx context.Context) {
+	a.node.View(a.names.Load)
+	if a.names.HasHome() || a.table.WaitSynced(ctx) != nil {
+		return
+	}
+	record := a.findWorkload()
+	for ; record == nil; record = a.findWorkload() {
+		select {
+		case <-a.workloadSeen:
+		case <-ctx.Done():
+			return
+		}
+	}
+	set := naming.RecordHome(record, time.Now())
+	for {
+		_, _, err := a.node.Propose(ctx, []command.Command{set})
+		a.node.View(a.names.Load)
+		if a.names.HasHome() {
+			break
+		}
+		a.log.Debug("recording the home namespace failed, trying again", "err", err)
+		if !notify.Pause(ctx, time.Second) {
+			return
+		}
+	}
+	for _, e := range a.table.All() { // the watched namespaces may have changed meanwhile
+		a.dispatcher.FunctionChanged(e.Record.GetName())
+		a.dispatcher.FunctionChanged(a.names.Stored(e.Record.GetName(), e.Record.GetWorkload()))
+	}
+}
+
+// findWorkload returns the record of a Kubernetes workload from the earliest scaler that has one in the table, or nil.
+func (a *App) findWorkload() *wire.FunctionRecord {
+	var found *wire.FunctionRecord
+	for _, e := range a.table.All() {
+		r := e.Record
+		if r.GetWorkload() != "" && (found == nil || r.GetVersion().GetEpoch() < found.GetVersion().GetEpoch()) {
+			found = r
+		}
+	}
+	return found
+}

@@ -1,0 +1,255 @@
+package app
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
+)
+
+// kubeQueue is a queue whose table comes from Kubernetes, with one edge. SlimFaas runs in the namespace "own".
+type kubeQueue struct {
+	*cluster
+	node   *running
+	client wireconnect.QueueServiceClient
+	edge   *edge
+	epoch  uint64
+	asleep bool // workloads are published without replicas
+}
+
+func newKubeQueue(t *testing.T, size int, change ...func(*Config)) *kubeQueue {
+	t.Helper()
+	k := &kubeQueue{cluster: newCluster(t, size, change...)}
+	k.connect()
+	return k
+}
+
+func (k *kubeQueue) connect() {
+	k.node, k.edge = k.attachLeader("edge-0", "a", 10)
+	k.client = k.as("edge", k.node)
+}
+
+// watch publishes the table of a new scaler. Workloads are given as name.namespace. All have a replica of the same
+// name, as StatefulSets do.
+func (k *kubeQueue) watch(namespaces string, workloads ...string) {
+	k.t.Helper()
+	k.epoch++
+	watched := strings.Split(namespaces, ",")
+	spec := function.Default()
+	retries()(&spec)
+	var records []*wire.FunctionRecord
+	for _, workload := range workloads {
+		dot := strings.LastIndexByte(workload, '.')
+		record := &wire.FunctionRecord{
+			Name: workload, Workload: workload, Namespace: workload[dot+1:], OwnNamespace: "own", Kind: "StatefulSet",
+			Version: &wire.Version{Epoch: k.epoch, Seq: uint64(len(records) + 1)}, Specification: function.Encode(spec),
+		}
+		if len(watched) == 1 && namespaces != "*" {
+			record.Name = workload[:dot]
+		}
+		if !k.asleep {
+			record.Replicas = []*wire.Replica{{Name: "api-0", State: wire.ReplicaState_REPLICA_STATE_READY}}
+		}
+		records = append(records, record)
+	}
+	for _, r := range k.nodes {
+		if r != nil {
+			r.names.SetWatched(watched)
+			r.table.ReplaceAll(records, &wire.Version{Epoch: k.epoch, Seq: uint64(len(records))})
+			r.table.MarkSynced()
+		}
+	}
+	k.eventually("the home namespace", k.node.names.HasHome)
+}
+
+// accept submits a call as an edge whose table has the workload under this name.
+func (k *kubeQueue) accept(name, workload string) []byte {
+	k.t.Helper()
+	id := newID()
+	op := accept(id, name, "payload")
+	op.GetAccept().Workload = workload
+	if result := k.submit(k.client, op)[0]; result.GetCode() != wire.Code_CODE_OK {
+		k.t.Fatalf("accepting a call of %s: %v", workload, result)
+	}
+	return id
+}
+
+// deliver expects the next grant to be this call for this function and workload, and responds with status.
+func (k *kubeQueue) deliver(id []byte, name, workload string, status uint32) {
+	k.t.Helper()
+	g := k.edge.grant()
+	if string(g.GetId()) != string(id) || g.GetFunction() != name || g.GetWorkload() != workload {
+		k.t.Fatalf("got grant %v, want call %x for %s, which is %s", g, id, name, workload)
+	}
+	k.edge.answer(g, status)
+	k.edge.ack(g, wire.Code_CODE_OK)
+}
+
+// wantDemand checks which functions have calls, and which of them are reported as unwatched.
+func (k *kubeQueue) wantDemand(functions, unwatched string) {
+	k.t.Helper()
+	report, err := k.client.Demand(k.t.Context(), connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	var names []string
+	for _, f := range report.Msg.GetFunctions() {
+		names = append(names, f.GetFunction())
+	}
+	slices.Sort(names)
+	if strings.Join(names, ",") != functions || strings.Join(report.Msg.GetUnwatched(), ",") != unwatched {
+		k.t.Fatalf("got demand %v, want %q with %q unwatched", report.Msg, functions, unwatched)
+	}
+}
+
+// wantListed checks that a function has exactly this unfinished call, and that a lookup names the function.
+func (k *kubeQueue) wantListed(name string, id []byte) {
+	k.t.Helper()
+	list, err := k.client.ListCalls(k.t.Context(), connect.NewRequest(&wire.ListCallsRequest{Function: name}))
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	calls := list.Msg.GetCalls()
+	if len(calls) != 1 || string(calls[0].GetId()) != string(id) || k.call(k.client, id, 0).GetFunction() != name {
+		k.t.Fatalf("calls of %s: got %v, want %x", name, calls, id)
+	}
+}
+
+func TestCallsFollowTheirWorkloadWhenItIsRenamed(t *testing.T) {
+	t.Parallel()
+	for _, change := range []struct{ before, after, oldName, newName string }{
+		{"x", "x,y", "api", "api.x"},
+		{"x", "*", "api", "api.x"},
+		{"x,y", "x", "api.x", "api"},
+	} {
+		t.Run(change.before+" to "+change.after, func(t *testing.T) {
+			t.Parallel()
+			k := newKubeQueue(t, 1)
+			watch := func(namespaces string) {
+				if namespaces == "x" {
+					k.watch(namespaces, "api.x")
+				} else {
+					k.watch(namespaces, "api.x", "api.y")
+				}
+			}
+			watch(change.before)
+			dead := k.accept(change.oldName, "api.x")
+			k.deliver(dead, change.oldName, "api.x", 404)
+			awaiting := k.accept(change.oldName, "") // from an edge of an older release
+			k.deliver(awaiting, change.oldName, "api.x", 202)
+			k.asleep = true
+			watch(change.before)
+			queued := k.accept(change.oldName, "api.x")
+
+			watch(change.after)
+			k.wantDemand(change.newName, "")
+			if r := k.submit(k.client, callback(awaiting, "api.y", true))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
+				t.Fatalf("callback of another workload: %v", r)
+			}
+			k.submit(k.client, callback(awaiting, change.newName, true))
+			k.ended(k.client, awaiting, stateSucceeded, 1)
+			k.wantListed(change.newName, queued)
+			if want := `slimfaas_dead_letters{function="` + change.newName + `"} 1`; !strings.Contains(k.node.metrics(t), want) {
+				t.Errorf("metrics lack %s", want)
+			}
+			k.asleep = false
+			watch(change.after)
+			k.deliver(queued, change.newName, "api.x", 200)
+
+			letters, err := k.client.ListDead(t.Context(), connect.NewRequest(&wire.ListDeadRequest{Function: change.newName}))
+			if err != nil || len(letters.Msg.GetCalls()) != 1 {
+				t.Fatalf("dead letters: %v, %v", letters, err)
+			}
+			_, err = k.client.Redrive(t.Context(), connect.NewRequest(&wire.RedriveRequest{Function: change.newName}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			k.deliver(dead, change.newName, "api.x", 200)
+		})
+	}
+}
+
+func TestCallsWaitForTheirNamespace(t *testing.T) {
+	t.Parallel()
+	k := newKubeQueue(t, 3)
+	k.asleep = true
+	k.watch("x", "api.x")
+	first := k.accept("api", "api.x")
+	k.asleep = false
+	k.watch("y", "api.y")
+	late := k.accept("api", "api.x") // the edge's table is behind
+	k.deliver(k.accept("api", "api.y"), "api", "api.y", 200)
+	k.wantDemand("api.x", "api.x")
+
+	k.halt(k.node) // the next leader reads the home namespace from the log
+	k.connect()
+	k.deliver(k.accept("api", ""), "api", "api.y", 200)
+	k.wantDemand("api.x", "api.x")
+
+	k.watch("x", "api.x")
+	ofY := k.accept("api", "api.y")
+	k.eventually("both calls of x run", func() bool { return k.node.dispatcher.Stats().Runs == 2 })
+	for _, id := range [][]byte{first, late} {
+		if g := k.edge.grant(); string(g.GetId()) != string(id) || g.GetWorkload() != "api.x" {
+			t.Fatalf("got grant %v, want call %x for api.x", g, id)
+		}
+	}
+	k.wantDemand("api,api.y", "api.y")
+	k.wantListed("api.y", ofY)
+}
+
+func TestDottedNameIsNotAnotherNamespacesWorkload(t *testing.T) {
+	t.Parallel()
+	k := newKubeQueue(t, 1)
+	k.asleep = true
+	k.watch("x", "api.y.x")
+	dotted := k.accept("api.y", "api.y.x")
+	k.asleep = false
+	k.watch("y", "api.y")
+	k.deliver(k.accept("api", "api.y"), "api", "api.y", 200)
+	k.wantListed("api.y.x", dotted)
+
+	k.watch("x", "api.y.x")
+	k.deliver(dotted, "api.y", "api.y.x", 200)
+	ofY := k.accept("api", "api.y")
+	k.wantDemand("api@y", "api@y")
+	k.wantListed("api@y", ofY)
+}
+
+func TestCallOfUnknownNamespaceWaits(t *testing.T) {
+	t.Parallel()
+	k := newKubeQueue(t, 1)
+	id := k.accept("api", "") // stored by an older release
+	k.watch("own,y", "api.own", "api.y")
+	k.wantDemand("api@", "api@")
+	k.watch("y", "api.y")
+	k.deliver(k.accept("api", "api.y"), "api", "api.y", 200)
+	k.wantListed("api@", id)
+	cancelled, err := k.client.CancelCalls(t.Context(), connect.NewRequest(&wire.CancelCallsRequest{Function: "api@"}))
+	if err != nil || cancelled.Msg.GetCount() != 1 {
+		t.Fatalf("cancelling: %v, %v", cancelled, err)
+	}
+}
+
+func TestCallsOfUnwatchedNamespaceAreNoOrphans(t *testing.T) {
+	t.Parallel()
+	k := newKubeQueue(t, 1, func(c *Config) {
+		c.OrphanDeadAfter, c.HousekeepEvery = 100*time.Millisecond, 20*time.Millisecond
+	})
+	k.asleep = true
+	k.watch("x", "api.x")
+	waiting := k.accept("api", "api.x")
+	k.watch("y")
+	k.ended(k.client, k.accept("removed", "removed.y"), stateDead, 1)
+	if call := k.call(k.client, waiting, 0); call.GetState() != wire.CallState_CALL_STATE_QUEUED {
+		t.Fatalf("call of the unwatched namespace: %v", call)
+	}
+	k.watch("x")
+	k.ended(k.client, waiting, stateDead, 1)
+}

@@ -1,0 +1,82 @@
+// Package naming translates between the names in the function table and the names under which calls are stored.
+//
+// On Kubernetes, the table calls a workload "api" while one namespace is watched and "api.shop" while several are.
+// A stored name must keep its meaning when that changes, so it depends only on the workload and on the home
+// namespace, which the leader records once:
+//
+//   - If one namespace was watched then, it is the home. Its workloads are stored as "api", and others as "api@shop".
+//     A dot would be ambiguous, because a workload of the home namespace may itself be called "api.shop".
+//   - If several were watched, there is no home, and every workload is stored as "api.shop".
+//
+// Both names are therefore equal until the watched namespaces change, and always for workers and on other platforms.
+package naming
+
+import (
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/command"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// The home namespace is stored as an override under a name that no function can have, as pauses are (see package hold).
+// The prefix and the separator are part of the stored format.
+const (
+	homePrefix   = "home-namespace/" // + the namespace, or nothing if there is no home
+	homeLifetime = 100 * 365 * 24 * time.Hour
+	separator    = "@"
+)
+
+// RecordHome returns the command that records the home namespace, given the record of any Kubernetes workload.
+func RecordHome(record *wire.FunctionRecord, now time.Time) command.SetOverride {
+	name := homePrefix
+	if record.GetName() != record.GetWorkload() {
+		name += record.GetNamespace()
+	}
+	return command.SetOverride{Function: name, UntilUnixMs: now.Add(homeLifetime).UnixMilli()}
+}
+
+// Qualified returns a stored name with its namespace, if it has one, in the usual form name.namespace.
+func Qualified(stored string) string { return strings.Replace(stored, separator, ".", 1) }
+
+// workload identifies a Kubernetes workload. An empty namespace is unknown.
+type workload struct{ name, namespace string }
+
+// parseWorkload splits name.namespace. A name may contain dots, but a namespace cannot.
+func parseWorkload(qualified string) workload {
+	dot := strings.LastIndexByte(qualified, '.')
+	if dot < 0 {
+		return workload{name: qualified}
+	}
+	return workload{qualified[:dot], qualified[dot+1:]}
+}
+
+func (w workload) qualified() string { return w.name + "." + w.namespace }
+
+// homeNamespace is the namespace that short stored names refer to. It is empty if there is none.
+type homeNamespace string
+
+// encode returns the stored name of a workload.
+func (h homeNamespace) encode(w workload) string {
+	switch {
+	case w.namespace == string(h):
+		return w.name
+	case h == "":
+		return w.qualified()
+	default:
+		return w.name + separator + w.namespace
+	}
+}
+
+// decode is the inverse of encode.
+func (h homeNamespace) decode(stored string) workload {
+	name, namespace, found := strings.Cut(stored, separator)
+	switch {
+	case found:
+		return workload{name, namespace}
+	case h == "":
+		return parseWorkload(stored)
+	default:
+		return workload{stored, string(h)}
+	}
+}
