@@ -505,3 +505,25 @@ func TestRetryAfter(t *testing.T) {
 		}
 	}
 }
+
+func TestGrantForAnotherWorkloadIsReleased(t *testing.T) {
+	t.Parallel()
+	q := newQueue(t)
+	e := run(t, q)
+	e.serve(func(http.ResponseWriter, *http.Request) {})
+	f, _ := e.set.Get("f")
+	e.set.Apply(&wire.FunctionRecord{
+		Name: "f", Workload: "f.y", Version: &wire.Version{Epoch: 2}, Wanted: 1, Replicas: f.Record().GetReplicas(),
+	}, f.Spec())
+	s := q.next().welcome(1)
+
+	other := grantOf(t, 1, post("/"))
+	other.Workload = "f.x"
+	s.grant(other)
+	wantResult(t, s.result(), other, given, 0, "the function is another workload as this edge sees it")
+
+	same := grantOf(t, 2, post("/"))
+	same.Workload = "f.y"
+	s.grant(same)
+	wantResult(t, s.result(), same, answered, 200, "")
+}

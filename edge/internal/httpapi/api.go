@@ -566,8 +566,8 @@ func (a *API) insider(in *Request, f *replica.Function) bool {
 	return in.Caller.Internal || !in.Caller.Page && a.Functions.Trusts(in.Caller.Addr)
 }
 
-// Find looks a function up by exact name and, if there is no match, as name.namespace. The name of a function of
-// workers is found in any case.
+// Find looks a function up by exact name and, if there is no match, as name.namespace or as a short name in the
+// namespace of SlimFaas. The name of a function of workers is found in any case.
 func (a *API) Find(name string) (*replica.Function, bool) {
 	if f, ok := a.Functions.Get(name); ok {
 		return f, true

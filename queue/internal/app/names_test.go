@@ -253,3 +253,38 @@ func TestCallsOfUnwatchedNamespaceAreNoOrphans(t *testing.T) {
 	k.watch("x")
 	k.ended(k.client, waiting, stateDead, 1)
 }
+
+func TestWorkerCannotTakeShortName(t *testing.T) {
+	t.Parallel()
+	k := newKubeQueue(t, 1)
+	k.watch("x", "api.x")
+	k.watch("own,x,y", "api.x", "shop.own", "blog.y")
+	address, _ := k.node.Addr()
+	as := func(role string) wireconnect.WorkerServiceClient {
+		return wireconnect.NewWorkerServiceClient(k.http(), "http://"+address.String(), connect.WithInterceptors(bearer(k.tokens[role])))
+	}
+	session := k.submit(k.client, &wire.Op{Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{
+		Name: "edge-0", Incarnation: "b" + wire.KnowsWorkers, Kind: wire.SessionKind_SESSION_KIND_EDGE,
+	}}})[0].GetIndex()
+	for name, refused := range map[string]bool{"api": true, "shop": true, "blog.y": true, "blog": false} {
+		var answer *wire.ChangeWorkersResponse
+		k.eventually("a verdict", func() bool {
+			_, _ = as("scaler").WatchWorkers(t.Context(), connect.NewRequest(&wire.WatchWorkersRequest{Namespace: "own"}))
+			response, err := as("edge").ChangeWorkers(t.Context(), connect.NewRequest(&wire.ChangeWorkersRequest{
+				Session: session,
+				Joins: []*wire.WorkerJoin{{
+					Worker:   &wire.Worker{Id: "id-" + name, Function: name},
+					Function: &wire.WorkerFunction{Name: name, Specification: function.Encode(function.Default())},
+				}},
+			}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			answer = response.Msg
+			return answer.GetNotNow() == ""
+		})
+		if got := answer.GetVerdicts()[0] == wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD; got != refused {
+			t.Errorf("worker %s: got %v, want refused = %v", name, answer, refused)
+		}
+	}
+}
