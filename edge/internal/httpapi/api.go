@@ -566,8 +566,8 @@ func (a *API) insider(in *Request, f *replica.Function) bool {
 	return in.Caller.Internal || !in.Caller.Page && a.Functions.Trusts(in.Caller.Addr)
 }
 
-// Find looks a function up by exact name and, if there is no match, as name.namespace. The name of a function of
-// workers is found in any case.
+// Find looks a function up by exact name and, if there is no match, as name.namespace or as a short name in the
+// namespace of SlimFaas. The name of a function of workers is found in any case.
 func (a *API) Find(name string) (*replica.Function, bool) {
 	if f, ok := a.Functions.Get(name); ok {
 		return f, true
@@ -575,15 +575,13 @@ func (a *API) Find(name string) (*replica.Function, bool) {
 	if f, ok := a.Functions.Get(strings.ToLower(name)); ok && f.OfWorkers() {
 		return f, true
 	}
-	dot := strings.LastIndexByte(name, '.')
-	if dot < 0 {
-		return nil, false
+	if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
+		f, ok := a.Functions.Get(name[:dot])
+		if ok && f.Record().GetNamespace() == name[dot+1:] {
+			return f, true
+		}
 	}
-	f, ok := a.Functions.Get(name[:dot])
-	if !ok || f.Record().GetNamespace() != name[dot+1:] {
-		return nil, false
-	}
-	return f, true
+	return a.Functions.GetInOwnNamespace(name)
 }
 
 // MayCall says whether the caller may call the path (raw, as sent) of the function.
