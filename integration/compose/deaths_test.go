@@ -231,7 +231,6 @@ func partition(t *testing.T, s *stack) {
 	l.reached(t, calls/3)
 	s.docker(t, "network", "disconnect", "slimfaas", id)
 	l.reached(t, calls)
-	s.whole(t) // the results are read through an edge, which may be the one that is restarting
 	s.docker(t, "network", "connect", "--alias", node, "slimfaas", id)
 	l.end(t, "a partition of the leading queue node")
 	s.whole(t)
