@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"strings"
@@ -16,9 +15,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
-// tunnelBuffer is the buffer size in bytes for each direction of an upgraded connection, held even
-// while idle.
-const tunnelBuffer = 4 << 10
+// Each direction of an upgraded connection holds its buffer even while idle, so the buffer starts small and
+// grows once a read has filled it.
+const (
+	minTunnelBuffer = 256
+	maxTunnelBuffer = 4 << 10
+)
 
 // upgradeOf returns the protocols the request's connection may be switched to, in the caller's
 // order; empty: none. Neither HTTP/1.0 nor HTTP/2 has upgrades.
@@ -96,8 +98,21 @@ func pass(to, from net.Conn, first []byte, moving *rest) {
 			return
 		}
 	}
-	read := onlyReader{movingReader{from, moving}}
-	_, _ = io.CopyBuffer(onlyWriter{to}, read, make([]byte, tunnelBuffer)) // the cause of the end is irrelevant
+	buf := make([]byte, minTunnelBuffer)
+	for {
+		n, err := movingReader{from, moving}.Read(buf)
+		if n > 0 {
+			if _, err := to.Write(buf[:n]); err != nil {
+				return
+			}
+		}
+		if err != nil {
+			return
+		}
+		if n == minTunnelBuffer && len(buf) < maxTunnelBuffer {
+			buf = make([]byte, maxTunnelBuffer)
+		}
+	}
 }
 
 func closeWrite(c net.Conn) error {
@@ -107,10 +122,3 @@ func closeWrite(c net.Conn) error {
 	}
 	return half.CloseWrite() //nolint:wrapcheck // only whether it failed counts
 }
-
-// These wrappers keep io.CopyBuffer from using the connections' ReadFrom and WriteTo, which cost an
-// idle connection more than a small buffer does.
-type (
-	onlyWriter struct{ io.Writer }
-	onlyReader struct{ io.Reader }
-)
