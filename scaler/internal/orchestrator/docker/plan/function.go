@@ -52,6 +52,10 @@ type member struct {
 	cause  Cause
 	judge  time.Time // end of the last life that was judged
 
+	// lingers delays the removal of a clone that stops along with the user's containers. `docker-compose down` may be
+	// about to remove it, and fails if it disappears first.
+	lingers bool
+
 	busy    bool // an action is under way
 	action  Kind
 	since   time.Time // beginning of the action
@@ -245,6 +249,9 @@ func (f *Function) judgeEnd(now time.Time, m *member, unseen bool) {
 	switch {
 	case m.busy && m.action != Start && m.action != Unpause, !m.want:
 		m.cause = Us
+		if m.lingers {
+			m.next = now.Add(userHold)
+		}
 	case m.signal.After(m.Started), m.killed.After(m.Started) && m.Ended.Sub(m.killed) < m.Grace:
 		f.stoppedByUser(now, m)
 	case m.ExitCode == 0 && !m.Restarts && !(unseen && m.Served):
@@ -312,7 +319,7 @@ func (f *Function) stoppedByUser(now time.Time, m *member) {
 	clear(f.slots)
 	for _, c := range f.members {
 		if c.Clone && c.want {
-			c.want, c.cause = false, Us
+			c.want, c.cause, c.lingers = false, Us, true
 		}
 	}
 }

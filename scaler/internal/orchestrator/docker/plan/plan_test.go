@@ -234,7 +234,8 @@ func TestWhatTheUserDoesCounts(t *testing.T) {
 func TestWhatTheUserStopsTakesItsClonesAlong(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t).up("a").scale(2).run(0).expect(2, "clone", "start clone2")
-	w.end("a", 0, true).run(0).expect(0, "stop clone2", "remove clone2")
+	w.end("a", 0, true).run(userHold-time.Millisecond).expect(0, "stop clone2") // compose may be about to remove it
+	w.run(time.Second).expect(0, "remove clone2")
 }
 
 func TestACallStartsWhatTheUserStoppedAMomentLater(t *testing.T) {
