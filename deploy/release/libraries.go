@@ -26,8 +26,10 @@ const librariesFile = "LICENSES-OF-LIBRARIES.txt"
 
 // library is a module that is linked into a program.
 type library struct {
-	Path, Version, Dir string
-	Main               bool // it is ours
+	Path    string `json:"Path"`
+	Version string `json:"Version"`
+	Dir     string `json:"Dir"`
+	Main    bool   `json:"Main"` // it is ours
 
 	folders map[string]bool   // of the packages that are linked
 	texts   map[string]string // by file, with the name that it has in the module
@@ -76,8 +78,8 @@ func (r *release) linked(ctx context.Context) (map[string]*library, error) {
 		}
 		for packages := json.NewDecoder(strings.NewReader(out)); ; {
 			var p struct {
-				Dir    string
-				Module *library
+				Dir    string   `json:"Dir"`
+				Module *library `json:"Module"`
 			}
 			if err := packages.Decode(&p); errors.Is(err, io.EOF) {
 				break

@@ -10,17 +10,17 @@ import (
 
 // Status is the object of /async-calls; null is unknown.
 type Status struct {
-	ID         string `json:"Id"`
-	Function   string
-	State      string
-	Tries      uint32
-	MaxTries   uint32
-	EnqueuedAt *string
-	StartedAt  *string
-	NextTryAt  *string
-	FinishedAt *string
-	LastStatus *uint32
-	LastError  *string
+	ID         string  `json:"Id"`
+	Function   string  `json:"Function"`
+	State      string  `json:"State"`
+	Tries      uint32  `json:"Tries"`
+	MaxTries   uint32  `json:"MaxTries"`
+	EnqueuedAt *string `json:"EnqueuedAt"`
+	StartedAt  *string `json:"StartedAt"`
+	NextTryAt  *string `json:"NextTryAt"`
+	FinishedAt *string `json:"FinishedAt"`
+	LastStatus *uint32 `json:"LastStatus"`
+	LastError  *string `json:"LastError"`
 }
 
 // States are the names that people read.
@@ -38,9 +38,10 @@ var States = map[wire.CallState]string{
 type Line struct {
 	Status
 	// Method and Path are those of the request; empty: it is not kept any more.
-	Method, Path string
-	Size         uint64 // of the request in bytes, with its headers
-	Replica      string // that has the call now; empty: none
+	Method  string `json:"Method"`
+	Path    string `json:"Path"`
+	Size    uint64 `json:"Size"`    // of the request in bytes, with its headers
+	Replica string `json:"Replica"` // that has the call now; empty: none
 }
 
 // LineOf a call that the queue has described.

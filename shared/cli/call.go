@@ -184,8 +184,12 @@ func (a asker) publish() *cobra.Command {
 
 func printDeliveries(out io.Writer, deliveries []byte) error {
 	var all []struct {
-		Function, Replica, Error  string
-		Status, Tries, DurationMs int
+		Function   string `json:"Function"`
+		Replica    string `json:"Replica"`
+		Error      string `json:"Error"`
+		Status     int    `json:"Status"`
+		Tries      int    `json:"Tries"`
+		DurationMs int    `json:"DurationMs"`
 	}
 	if err := json.Unmarshal(deliveries, &all); err != nil {
 		return fmt.Errorf("reading who got it: %w", err)

@@ -27,16 +27,21 @@ func (a asker) cluster() *cobra.Command {
 				return PrintJSON(c.OutOrStdout(), answer)
 			}
 			var all struct {
-				Installation string
+				Installation string `json:"Installation"`
 				Queue        struct {
-					Leader  string
+					Leader  string `json:"Leader"`
 					Members []struct {
-						Name  string
-						Voter bool
-					}
-				}
-				Scaler struct{ Leader string }
-				Edges  []struct{ Name, Address string }
+						Name  string `json:"Name"`
+						Voter bool   `json:"Voter"`
+					} `json:"Members"`
+				} `json:"Queue"`
+				Scaler struct {
+					Leader string `json:"Leader"`
+				} `json:"Scaler"`
+				Edges []struct {
+					Name    string `json:"Name"`
+					Address string `json:"Address"`
+				} `json:"Edges"`
 			}
 			if err := json.Unmarshal(answer, &all); err != nil {
 				return fmt.Errorf("reading the cluster: %w", err)

@@ -124,7 +124,11 @@ func refusal(answer *http.Response) error {
 	if answer.StatusCode < http.StatusBadRequest {
 		return nil
 	}
-	var problem struct{ Type, Title, Detail string }
+	var problem struct {
+		Type   string `json:"Type"`
+		Title  string `json:"Title"`
+		Detail string `json:"Detail"`
+	}
 	_ = json.NewDecoder(io.LimitReader(answer.Body, 64<<10)).Decode(&problem) // anything else than a problem says no more than its status
 	says := "the answer is " + answer.Status
 	if text := cmp.Or(problem.Detail, problem.Title); text != "" {

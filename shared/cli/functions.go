@@ -35,24 +35,28 @@ func (a asker) with(c *cobra.Command, do func(context.Context, *Edge) error) err
 
 // Function is a line of an edge's list of functions.
 type Function struct {
-	Name       string
-	State      string // Ready, Starting, Draining, Asleep, Crashing or Broken
-	Reason     string // why it has its replicas; empty: the caller may not know
-	Visibility string
-	PodType    string
+	Name       string `json:"Name"`
+	State      string `json:"State"`  // Ready, Starting, Draining, Asleep, Crashing or Broken
+	Reason     string `json:"Reason"` // why it has its replicas; empty: the caller may not know
+	Visibility string `json:"Visibility"`
+	PodType    string `json:"PodType"`
 
-	NumberReady, NumberRequested int
+	NumberReady     int `json:"NumberReady"`
+	NumberRequested int `json:"NumberRequested"`
 
 	// Paused is true while an operator holds the function at zero replicas.
-	Paused bool `json:",omitempty"`
+	Paused bool `json:"Paused,omitempty"`
 
 	// Trouble is the kind of the function's worst trouble, and TroubleText is its sentence.
-	Trouble, TroubleText string `json:",omitempty"`
+	Trouble     string `json:"Trouble,omitempty"`
+	TroubleText string `json:"TroubleText,omitempty"`
 }
 
 // Functions lists what the edge knows.
 func (e *Edge) Functions(ctx context.Context) ([]Function, error) {
-	var home struct{ Functions []Function }
+	var home struct {
+		Functions []Function `json:"Functions"`
+	}
 	return home.Functions, e.Ask(ctx, http.MethodGet, "/", nil, &home)
 }
 
@@ -102,7 +106,9 @@ func (a asker) list() *cobra.Command {
 				return e.watchFunctions(ctx, c.OutOrStdout(), *raw)
 			}
 			if *raw {
-				var home struct{ Functions json.RawMessage }
+				var home struct {
+					Functions json.RawMessage `json:"Functions"`
+				}
 				if err := e.Ask(ctx, http.MethodGet, withTroubles, nil, &home); err != nil {
 					return err
 				}
@@ -249,29 +255,62 @@ func (a asker) scale() *cobra.Command {
 
 // explanation is what the leading scaler says of a function.
 type explanation struct {
-	Function, Reason, WhatWouldChangeIt, ScaledBy, AsyncCalls, Port, Leader string
+	Function          string `json:"Function"`
+	Reason            string `json:"Reason"`
+	WhatWouldChangeIt string `json:"WhatWouldChangeIt"`
+	ScaledBy          string `json:"ScaledBy"`
+	AsyncCalls        string `json:"AsyncCalls"`
+	Port              string `json:"Port"`
+	Leader            string `json:"Leader"`
 
-	Pause    *struct{ Stopped bool } // nil if the function is not paused
-	Replicas struct{ Wanted, Ready, Starting, Draining int }
-	Facts    struct {
-		InFlight, Streams, Parked, Deliveries, Queued, Running, Awaiting, Waiting int
+	Pause *struct {
+		Stopped bool `json:"Stopped"`
+	} `json:"Pause"` // nil if the function is not paused
+	Replicas struct {
+		Wanted   int `json:"Wanted"`
+		Ready    int `json:"Ready"`
+		Starting int `json:"Starting"`
+		Draining int `json:"Draining"`
+	} `json:"Replicas"`
+	Facts struct {
+		InFlight   int `json:"InFlight"`
+		Streams    int `json:"Streams"`
+		Parked     int `json:"Parked"`
+		Deliveries int `json:"Deliveries"`
+		Queued     int `json:"Queued"`
+		Running    int `json:"Running"`
+		Awaiting   int `json:"Awaiting"`
+		Waiting    int `json:"Waiting"`
 
-		LastActiveAgoMs, NextTryInMs *int64
-		DependsOn                    []string
-	}
+		LastActiveAgoMs *int64   `json:"LastActiveAgoMs"`
+		NextTryInMs     *int64   `json:"NextTryInMs"`
+		DependsOn       []string `json:"DependsOn"`
+	} `json:"Facts"`
 	Scaling *struct {
-		Wanted, Replicas int
-		Suggested        bool
+		Wanted    int  `json:"Wanted"`
+		Replicas  int  `json:"Replicas"`
+		Suggested bool `json:"Suggested"`
 
-		Signals []struct{ Name, Formula, Unknown string }
-		Limits  []struct{ Name, Words string }
+		Signals []struct {
+			Name    string `json:"Name"`
+			Formula string `json:"Formula"`
+			Unknown string `json:"Unknown"`
+		} `json:"Signals"`
+		Limits []struct {
+			Name  string `json:"Name"`
+			Words string `json:"Words"`
+		} `json:"Limits"`
 		Changes []struct {
-			AgoMs    int64
-			From, To int
-			Reason   string
-		}
-	}
-	Awaited, NotReady, Problems, Warnings []string
+			AgoMs  int64  `json:"AgoMs"`
+			From   int    `json:"From"`
+			To     int    `json:"To"`
+			Reason string `json:"Reason"`
+		} `json:"Changes"`
+	} `json:"Scaling"`
+	Awaited  []string `json:"Awaited"`
+	NotReady []string `json:"NotReady"`
+	Problems []string `json:"Problems"`
+	Warnings []string `json:"Warnings"`
 }
 
 func (a asker) explain() *cobra.Command {

@@ -21,10 +21,10 @@ import (
 // run is one run of a job.
 type run struct {
 	ID       string `json:"Id"`
-	State    string
-	ExitCode *int
-	Reason   string
-	Output   string
+	State    string `json:"State"`
+	ExitCode *int   `json:"ExitCode"`
+	Reason   string `json:"Reason"`
+	Output   string `json:"Output"`
 }
 
 func (a asker) run() *cobra.Command {
@@ -39,10 +39,13 @@ func (a asker) run() *cobra.Command {
 	raw := JSONFlag(c)
 	c.MarkFlagsMutuallyExclusive("logs", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		type variable struct{ Name, Value string }
+		type variable struct {
+			Name  string `json:"Name"`
+			Value string `json:"Value"`
+		}
 		ask := struct {
-			Args         []string
-			Environments []variable `json:",omitempty"`
+			Args         []string   `json:"Args"`
+			Environments []variable `json:"Environments,omitempty"`
 		}{Args: args[1:]}
 		for _, line := range *environment {
 			name, value, ok := strings.Cut(line, "=")
@@ -116,10 +119,11 @@ func (r *run) failure() error {
 
 // jobStatus is a job with its runs that have not ended.
 type jobStatus struct {
-	Name, Visibility string
-	QueueLength      int
-	RunningJobs      []struct{}
-	Problems         []string
+	Name        string     `json:"Name"`
+	Visibility  string     `json:"Visibility"`
+	QueueLength int        `json:"QueueLength"`
+	RunningJobs []struct{} `json:"RunningJobs"`
+	Problems    []string   `json:"Problems"`
 }
 
 func (a asker) jobNames(c *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
@@ -174,10 +178,19 @@ func (a asker) jobs() *cobra.Command {
 // explainJob says in words why the runs of a job wait.
 func explainJob(out io.Writer, answer []byte) error {
 	var x struct {
-		Job, Reason                        string
-		Running, Queued, NumberParallelJob int
-		Awaited, Problems                  []string
-		Runs                               []struct{ ID, Name, State, Why string }
+		Job               string   `json:"Job"`
+		Reason            string   `json:"Reason"`
+		Running           int      `json:"Running"`
+		Queued            int      `json:"Queued"`
+		NumberParallelJob int      `json:"NumberParallelJob"`
+		Awaited           []string `json:"Awaited"`
+		Problems          []string `json:"Problems"`
+		Runs              []struct {
+			ID    string `json:"ID"`
+			Name  string `json:"Name"`
+			State string `json:"State"`
+			Why   string `json:"Why"`
+		} `json:"Runs"`
 	}
 	if err := json.Unmarshal(answer, &x); err != nil {
 		return fmt.Errorf("reading the explanation: %w", err)
@@ -211,9 +224,9 @@ func jobRows(answer []byte) ([][]string, error) {
 func runRows(answer []byte) ([][]string, error) {
 	var all []struct {
 		ID               string `json:"Id"`
-		Status           string
-		InQueueTimestamp int64
-		StartTimestamp   int64
+		Status           string `json:"Status"`
+		InQueueTimestamp int64  `json:"InQueueTimestamp"`
+		StartTimestamp   int64  `json:"StartTimestamp"`
 	}
 	err := json.Unmarshal(answer, &all)
 	rows := [][]string{{"ID", "STATE", "ASKED FOR", "STARTED"}}

@@ -21,25 +21,34 @@ var errSilent = errors.New("the edge is silent")
 
 // scene is what the stream of /live has told. Its messages have the same members. Nobody changes a scene.
 type scene struct {
-	Now       int64
-	System    *liveSystem
-	Troubles  []trouble // nil: an older edge does not tell them
-	Functions []liveFunction
-	Gone      []string
+	Now       int64          `json:"Now"`
+	System    *liveSystem    `json:"System"`
+	Troubles  []trouble      `json:"Troubles"` // nil: an older edge does not tell them
+	Functions []liveFunction `json:"Functions"`
+	Gone      []string       `json:"Gone"`
 }
 
 type liveSystem struct {
-	Asked bool // the edge has asked the queue, so no trouble is missing
+	Asked bool `json:"Asked"` // the edge has asked the queue, so no trouble is missing
 }
 
 type liveFunction struct {
-	Name, State, Why, TroubleText string
+	Name        string `json:"Name"`
+	State       string `json:"State"`
+	Why         string `json:"Why"`
+	TroubleText string `json:"TroubleText"`
 
-	SleepsAt, Running, Wanted, InFlight, Parked, Queued int64
+	SleepsAt int64 `json:"SleepsAt"`
+	Running  int64 `json:"Running"`
+	Wanted   int64 `json:"Wanted"`
+	InFlight int64 `json:"InFlight"`
+	Parked   int64 `json:"Parked"`
+	Queued   int64 `json:"Queued"`
 
-	Calls, Errors float64
+	Calls  float64 `json:"Calls"`
+	Errors float64 `json:"Errors"`
 
-	Paused bool
+	Paused bool `json:"Paused"`
 }
 
 // after is the scene with a change.

@@ -32,7 +32,7 @@ The command ends when no call reaches an old replica any more.`,
 			name := args[0]
 			var now struct {
 				explanation
-				Restarting bool
+				Restarting bool `json:"Restarting"`
 			}
 			err := e.Ask(ctx, http.MethodPost, "/restart/"+url.PathEscape(name), nil, &now)
 			switch {

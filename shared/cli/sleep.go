@@ -66,7 +66,7 @@ func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error
 // sleepState is the explanation of a function for which zero replicas were requested.
 type sleepState struct {
 	explanation
-	Decision *int // nil if no scaler has responded
+	Decision *int `json:"Decision"` // nil if no scaler has responded
 }
 
 // operatorPrefix begins the scaler's reason while the request for zero replicas is in effect.

@@ -26,11 +26,16 @@ const longestWait = time.Minute
 
 // storedCall is a call that the queue keeps.
 type storedCall struct {
-	ID                                           string `json:"Id"`
-	Function, State                              string
-	Tries, MaxTries                              int
-	EnqueuedAt, NextTryAt, FinishedAt, LastError *string
-	LastStatus                                   *int
+	ID         string  `json:"Id"`
+	Function   string  `json:"Function"`
+	State      string  `json:"State"`
+	Tries      int     `json:"Tries"`
+	MaxTries   int     `json:"MaxTries"`
+	EnqueuedAt *string `json:"EnqueuedAt"`
+	NextTryAt  *string `json:"NextTryAt"`
+	FinishedAt *string `json:"FinishedAt"`
+	LastError  *string `json:"LastError"`
+	LastStatus *int    `json:"LastStatus"`
 }
 
 func (s *storedCall) row() []string {
@@ -143,7 +148,9 @@ func (a asker) calls() *cobra.Command {
 }
 
 func (e *Edge) cancelCalls(ctx context.Context, c *cobra.Command, function string, query url.Values, raw bool) error {
-	var answer struct{ Cancelled int }
+	var answer struct {
+		Cancelled int `json:"Cancelled"`
+	}
 	ctx, done := context.WithTimeout(ctx, longestWait)
 	defer done()
 	err := e.ask(ctx, http.MethodDelete, "/async-calls?"+query.Encode(), nil, &answer)
@@ -189,7 +196,9 @@ func (e *Edge) oneCall(ctx context.Context, c *cobra.Command, id string, wait, c
 // follow reads the state of a call or a run, and with wait asks again until it has ended.
 func (e *Edge) follow(ctx context.Context, path string, wait bool) (answer json.RawMessage, err error) {
 	for {
-		var end struct{ FinishedAt *string }
+		var end struct {
+			FinishedAt *string `json:"FinishedAt"`
+		}
 		if !wait {
 			return answer, e.Ask(ctx, http.MethodGet, path, nil, &answer)
 		}
@@ -318,7 +327,10 @@ func (a asker) deal(c *cobra.Command, args []string, raw bool, method, path stri
 	return a.with(c, func(ctx context.Context, e *Edge) error {
 		ctx, cancel := context.WithTimeout(ctx, longestWait+askTimeout)
 		defer cancel()
-		var done struct{ Redriven, Purged int }
+		var done struct {
+			Redriven int `json:"Redriven"`
+			Purged   int `json:"Purged"`
+		}
 		var answer json.RawMessage
 		err := e.ask(ctx, method, path, nil, &answer)
 		if missing(err) {

@@ -12,12 +12,17 @@ import (
 const withTroubles = "/?troubles"
 
 // trouble is something that is not well, in the edge's sentences.
-type trouble struct{ Tone, Text, Why, Do string }
+type trouble struct {
+	Tone string `json:"Tone"`
+	Text string `json:"Text"`
+	Why  string `json:"Why"`
+	Do   string `json:"Do"`
+}
 
 // overview is the answer to withTroubles.
 type overview struct {
-	Functions []Function
-	Troubles  []trouble
+	Functions []Function `json:"Functions"`
+	Troubles  []trouble  `json:"Troubles"`
 }
 
 // print the table, and the troubles below it, where they stay in sight however long the table is.

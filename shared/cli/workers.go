@@ -24,9 +24,10 @@ func (a asker) listWorkerNames() *cobra.Command {
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return a.with(c, func(ctx context.Context, e *Edge) error {
 			var names []struct {
-				Name, Holder string
-				Workers      int
-				HasCalls     bool
+				Name     string `json:"Name"`
+				Holder   string `json:"Holder"`
+				Workers  int    `json:"Workers"`
+				HasCalls bool   `json:"HasCalls"`
 			}
 			err := e.Ask(ctx, http.MethodGet, "/workers", nil, &names)
 			switch {
@@ -63,7 +64,10 @@ A name stays while it has connected workers, unfinished async calls or dead lett
 		Args:    Words(1, 1, "name what to forget, such as reports-7 or 'reports-*'"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.with(c, func(ctx context.Context, e *Edge) error {
-				var result struct{ Forgotten, Kept int }
+				var result struct {
+					Forgotten int `json:"Forgotten"`
+					Kept      int `json:"Kept"`
+				}
 				err := e.Ask(ctx, http.MethodDelete, "/workers/"+url.PathEscape(args[0]), nil, &result)
 				if err != nil {
 					return err

@@ -109,22 +109,28 @@ func (l Listed) End() time.Time {
 
 // Summary is the answer of GET /data, for operators.
 type Summary struct {
-	Sets, Hashsets, Files Sum
+	Sets     Sum `json:"Sets"`
+	Hashsets Sum `json:"Hashsets"`
+	Files    Sum `json:"Files"`
 	// UsedBytes count against LimitBytes: each item with at least 1 KiB, and files on their way in or out.
-	UsedBytes, LimitBytes uint64
-	EndingSoon            []Ending // the next items that end, of all namespaces
+	UsedBytes  uint64   `json:"UsedBytes"`
+	LimitBytes uint64   `json:"LimitBytes"`
+	EndingSoon []Ending `json:"EndingSoon"` // the next items that end, of all namespaces
 }
 
 // Sum is how much one table holds.
-type Sum struct{ Count, Bytes uint64 }
+type Sum struct {
+	Count uint64 `json:"Count"`
+	Bytes uint64 `json:"Bytes"`
+}
 
 // Ending is an item that has an end.
 type Ending struct {
-	Table     string
-	Namespace string // empty: that of SlimFaas
-	ID        string `json:"Id"`
-	Bytes     uint64
-	EndsAt    time.Time
+	Table     string    `json:"Table"`
+	Namespace string    `json:"Namespace"` // empty: that of SlimFaas
+	ID        string    `json:"Id"`
+	Bytes     uint64    `json:"Bytes"`
+	EndsAt    time.Time `json:"EndsAt"`
 }
 
 // NotFound is the one answer for an id that is not there, and for a caller who may not know.

@@ -11,20 +11,20 @@ import (
 // Kubernetes and health checks of containers are stated as one, too.
 type Health struct {
 	// Path is asked with GET, and an answer from 200 to 399 is a good one. Empty: a port that takes connections is enough.
-	Path    string            `json:",omitempty"`
-	Headers map[string]string `json:",omitempty"`
+	Path    string            `json:"Path,omitempty"`
+	Headers map[string]string `json:"Headers,omitempty"`
 	// Contains is a text that the answer's body must have in its first 64 KiB. Empty: any body will do.
-	Contains string `json:",omitempty"`
+	Contains string `json:"Contains,omitempty"`
 	// Port that is asked. 0: the one that calls go to.
-	Port int `json:",omitempty"`
+	Port int `json:"Port,omitempty"`
 	// None: nothing is asked, and the replica is ready when it runs.
-	None bool `json:",omitempty"`
+	None bool `json:"None,omitempty"`
 	// SuccessThreshold is how many good answers in a row, one each Period, make a replica ready. 0 is as 1.
-	SuccessThreshold int           `json:",omitempty"`
-	Period           time.Duration `json:",omitempty"` // between two questions once ready
-	Timeout          time.Duration `json:",omitempty"` // of one question
+	SuccessThreshold int           `json:"SuccessThreshold,omitempty"`
+	Period           time.Duration `json:"Period,omitempty"`  // between two questions once ready
+	Timeout          time.Duration `json:"Timeout,omitempty"` // of one question
 	// StartupTimeout is how long a process of a local stack may be without readiness before it is replaced.
-	StartupTimeout time.Duration `json:",omitempty"`
+	StartupTimeout time.Duration `json:"StartupTimeout,omitempty"`
 }
 
 // Defaults of Health.

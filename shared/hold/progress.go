@@ -9,16 +9,16 @@ import (
 
 // Progress says how far waking every function has come. It is the JSON of /keep-awake.
 type Progress struct {
-	Ready   int
-	Pending []Function // not ready yet
-	Skipped []Function // paused, or not scaled by SlimFaas and without replicas
+	Ready   int        `json:"Ready"`
+	Pending []Function `json:"Pending"` // not ready yet
+	Skipped []Function `json:"Skipped"` // paused, or not scaled by SlimFaas and without replicas
 }
 
 // Function is a function that is not awake, with the reason.
 type Function struct {
-	Name   string
-	Wanted int
-	Reason string
+	Name   string `json:"Name"`
+	Wanted int    `json:"Wanted"`
+	Reason string `json:"Reason"`
 }
 
 // ProgressOf summarizes the records of the function table. Workers are left out, because nothing can wake them.

@@ -32,22 +32,31 @@ const (
 
 // Variable is one environment variable of a run: a value, or a reference that Kubernetes resolves.
 type Variable struct {
-	Name             string
-	Value            string            `json:",omitempty"`
-	SecretRef        *KeyRef           `json:",omitempty"`
-	ConfigMapRef     *KeyRef           `json:",omitempty"`
-	FieldRef         *FieldRef         `json:",omitempty"`
-	ResourceFieldRef *ResourceFieldRef `json:",omitempty"`
+	Name             string            `json:"Name"`
+	Value            string            `json:"Value,omitempty"`
+	SecretRef        *KeyRef           `json:"SecretRef,omitempty"`
+	ConfigMapRef     *KeyRef           `json:"ConfigMapRef,omitempty"`
+	FieldRef         *FieldRef         `json:"FieldRef,omitempty"`
+	ResourceFieldRef *ResourceFieldRef `json:"ResourceFieldRef,omitempty"`
 }
 
 // KeyRef names one key of a Secret or a ConfigMap.
-type KeyRef struct{ Name, Key string }
+type KeyRef struct {
+	Name string `json:"Name"`
+	Key  string `json:"Key"`
+}
 
 // FieldRef names a field of the pod.
-type FieldRef struct{ FieldPath string }
+type FieldRef struct {
+	FieldPath string `json:"FieldPath"`
+}
 
 // ResourceFieldRef names a request or limit of a container.
-type ResourceFieldRef struct{ ContainerName, Resource, Divisor string }
+type ResourceFieldRef struct {
+	ContainerName string `json:"ContainerName"`
+	Resource      string `json:"Resource"`
+	Divisor       string `json:"Divisor"`
+}
 
 // plain: the value stands in the variable itself.
 func (v Variable) plain() bool { return v.sources() == 0 || v.Value != "" }
@@ -66,26 +75,26 @@ func (v Variable) sources() int {
 // Configuration is what runs of a job are made of, and within which limits. It travels as JSON in the function table, so a field keeps its
 // name for ever.
 type Configuration struct {
-	Image           string
-	ImagesWhitelist []string // images that a request may name instead; `*` stands for any text. Image itself is always allowed
-	Visibility      Visibility
+	Image           string     `json:"Image"`
+	ImagesWhitelist []string   `json:"ImagesWhitelist"` // images that a request may name instead; `*` stands for any text. Image itself is always allowed
+	Visibility      Visibility `json:"Visibility"`
 	// NumberParallelJob is how many runs there are at the same time, those that start, retry or end included. 0: 1.
-	NumberParallelJob int
+	NumberParallelJob int `json:"NumberParallelJob"`
 	// BackoffLimit is how often a failed run is tried again.
-	BackoffLimit *int
+	BackoffLimit *int `json:"BackoffLimit"`
 	// TtlSecondsAfterFinished is how long what is left of a run (its pod, its container) stays after its end, in seconds.
-	TtlSecondsAfterFinished *int
-	RestartPolicy           RestartPolicy
+	TtlSecondsAfterFinished *int          `json:"TtlSecondsAfterFinished"`
+	RestartPolicy           RestartPolicy `json:"RestartPolicy"`
 	// ActiveDeadlineSeconds (ours) is how long a run may take at most, all its attempts and the pauses between them
 	// together. Nil: as long as it wants.
-	ActiveDeadlineSeconds *int `json:",omitempty"`
+	ActiveDeadlineSeconds *int `json:"ActiveDeadlineSeconds,omitempty"`
 	// Resources are the most that a request may ask for, and what a run has without one.
-	Resources    *Resources
-	DependsOn    []string   // functions that are awake and ready before a run starts, and stay so while it runs
-	Environments []Variable `json:",omitempty"`
-	Schedules    []Schedule `json:",omitempty"`
+	Resources    *Resources `json:"Resources"`
+	DependsOn    []string   `json:"DependsOn"` // functions that are awake and ready before a run starts, and stay so while it runs
+	Environments []Variable `json:"Environments,omitempty"`
+	Schedules    []Schedule `json:"Schedules,omitempty"`
 	// JobCallbackFunction (ours) is called with the result of each run. Empty: nobody is.
-	JobCallbackFunction string `json:",omitempty"`
+	JobCallbackFunction string `json:"JobCallbackFunction,omitempty"`
 }
 
 // WithoutValues is the configuration for those who only check requests: the values of its variables are secrets to them.
@@ -183,8 +192,8 @@ type Configurations map[string]Configuration
 // fault of a configuration, is an error that names the job.
 func ParseConfigurations(text string) (Configurations, []error) {
 	var document struct {
-		Configurations map[string]Configuration
-		Schedules      map[string][]Schedule
+		Configurations map[string]Configuration `json:"Configurations"`
+		Schedules      map[string][]Schedule    `json:"Schedules"`
 	}
 	if strings.TrimSpace(text) == "" {
 		return Configurations{}, nil

@@ -10,29 +10,29 @@ import (
 
 // Request is what a caller asks of one run; what is absent comes from the configuration.
 type Request struct {
-	Args                    []string
-	Image                   string
-	BackoffLimit            *int          `json:",omitempty"`
-	TtlSecondsAfterFinished *int          `json:",omitempty"`
-	RestartPolicy           RestartPolicy `json:",omitempty"`
-	ActiveDeadlineSeconds   *int          `json:",omitempty"` // ours
-	Resources               *Resources    `json:",omitempty"`
-	Environments            []Variable    `json:",omitempty"`
-	DependsOn               []string      `json:",omitempty"`
+	Args                    []string      `json:"Args"`
+	Image                   string        `json:"Image"`
+	BackoffLimit            *int          `json:"BackoffLimit,omitempty"`
+	TtlSecondsAfterFinished *int          `json:"TtlSecondsAfterFinished,omitempty"`
+	RestartPolicy           RestartPolicy `json:"RestartPolicy,omitempty"`
+	ActiveDeadlineSeconds   *int          `json:"ActiveDeadlineSeconds,omitempty"` // ours
+	Resources               *Resources    `json:"Resources,omitempty"`
+	Environments            []Variable    `json:"Environments,omitempty"`
+	DependsOn               []string      `json:"DependsOn,omitempty"`
 }
 
 // Run is what a checked request asks for. It travels as JSON. Whoever runs it adds the rest from the configuration of that moment, with
 // Configuration.Fill: so no value of a variable has to be stored or sent around.
 type Run struct {
-	Args                    []string `json:",omitempty"`
-	Image                   string   `json:",omitempty"` // empty: the configuration's
-	BackoffLimit            int      // how often it is tried again
-	TtlSecondsAfterFinished int      // how long what is left of it stays
-	RestartPolicy           RestartPolicy
-	ActiveDeadlineSeconds   int        `json:",omitempty"` // 0: the configuration's
-	Resources               *Resources `json:",omitempty"` // nil: the configuration's
-	Environments            []Variable `json:",omitempty"` // in place of the configuration's of the same name, or beside them
-	DependsOn               []string   `json:",omitempty"`
+	Args                    []string      `json:"Args,omitempty"`
+	Image                   string        `json:"Image,omitempty"`         // empty: the configuration's
+	BackoffLimit            int           `json:"BackoffLimit"`            // how often it is tried again
+	TtlSecondsAfterFinished int           `json:"TtlSecondsAfterFinished"` // how long what is left of it stays
+	RestartPolicy           RestartPolicy `json:"RestartPolicy"`
+	ActiveDeadlineSeconds   int           `json:"ActiveDeadlineSeconds,omitempty"` // 0: the configuration's
+	Resources               *Resources    `json:"Resources,omitempty"`             // nil: the configuration's
+	Environments            []Variable    `json:"Environments,omitempty"`          // in place of the configuration's of the same name, or beside them
+	DependsOn               []string      `json:"DependsOn,omitempty"`
 }
 
 // Caller says what a request may change.

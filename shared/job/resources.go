@@ -10,8 +10,8 @@ import (
 
 // Resources are quantities as Kubernetes writes them, such as cpu 100m and memory 100Mi.
 type Resources struct {
-	Requests map[string]string `json:",omitempty"`
-	Limits   map[string]string `json:",omitempty"`
+	Requests map[string]string `json:"Requests,omitempty"`
+	Limits   map[string]string `json:"Limits,omitempty"`
 }
 
 func defaultResources() *Resources {

@@ -21,14 +21,14 @@ const (
 // Schedule starts runs by the clock.
 type Schedule struct {
 	Request
-	Schedule string // five fields, see package cron
-	TimeZone string `json:",omitempty"` // of the IANA database; empty: UTC
+	Schedule string `json:"Schedule"`           // five fields, see package cron
+	TimeZone string `json:"TimeZone,omitempty"` // of the IANA database; empty: UTC
 	// ConcurrencyPolicy and StartingDeadlineSeconds (ours) mean what they mean for a CronJob of Kubernetes.
-	ConcurrencyPolicy       ConcurrencyPolicy `json:",omitempty"`
-	StartingDeadlineSeconds *int              `json:",omitempty"` // 0 or absent: however late
+	ConcurrencyPolicy       ConcurrencyPolicy `json:"ConcurrencyPolicy,omitempty"`
+	StartingDeadlineSeconds *int              `json:"StartingDeadlineSeconds,omitempty"` // 0 or absent: however late
 	// Since (ours) is when the schedule begins, as RFC 3339 has it. Empty: when it is first seen. Of the instants between then and now, the
 	// latest was missed, and runs at once.
-	Since string `json:",omitempty"`
+	Since string `json:"Since,omitempty"`
 }
 
 // ConcurrencyPolicy says what happens when the run before of the same schedule has not ended.

@@ -9,17 +9,17 @@ import (
 
 // Status is a run as callers see it: the object of /job/{name}/{id}, and the body of the call to a JobCallbackFunction.
 type Status struct {
-	ID         string `json:"Id"`
-	Name       string // that of the process, container or Kubernetes Job
-	Job        string
-	State      string
-	Attempts   uint32
-	ExitCode   *int32
-	Reason     *string
-	QueuedAt   *string
-	StartedAt  *string
-	FinishedAt *string
-	Output     *string `json:",omitempty"` // for operators and the job's own function
+	ID         string  `json:"Id"`
+	Name       string  `json:"Name"` // that of the process, container or Kubernetes Job
+	Job        string  `json:"Job"`
+	State      string  `json:"State"`
+	Attempts   uint32  `json:"Attempts"`
+	ExitCode   *int32  `json:"ExitCode"`
+	Reason     *string `json:"Reason"`
+	QueuedAt   *string `json:"QueuedAt"`
+	StartedAt  *string `json:"StartedAt"`
+	FinishedAt *string `json:"FinishedAt"`
+	Output     *string `json:"Output,omitempty"` // for operators and the job's own function
 }
 
 // StatusOf is a run's status, with its output.

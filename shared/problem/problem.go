@@ -34,14 +34,14 @@ const (
 
 // Problem is one error answer.
 type Problem struct {
-	Type   string // urn:slimfaas:…; empty: about:blank
-	Title  string // the same for every problem of a type; empty: the status text
-	Status int    // 0: 500
-	Detail string // what happened this time and what to do about it
+	Type   string `json:"Type"`   // urn:slimfaas:…; empty: about:blank
+	Title  string `json:"Title"`  // the same for every problem of a type; empty: the status text
+	Status int    `json:"Status"` // 0: 500
+	Detail string `json:"Detail"` // what happened this time and what to do about it
 	// RetryAfter becomes the Retry-After header in whole seconds, rounded up. 0: no header.
-	RetryAfter time.Duration
+	RetryAfter time.Duration `json:"RetryAfter"`
 	// Extra members of the JSON object, beside those above, which it cannot replace.
-	Extra map[string]any
+	Extra map[string]any `json:"Extra"`
 }
 
 // Write sends p, as JSON unless w has a Renderer. Headers that belong to the answer may be set on w before; a Content-Length set before is dropped.

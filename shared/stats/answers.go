@@ -8,55 +8,67 @@ import (
 
 // Period that an answer is about. Times are Unix milliseconds.
 type Period struct {
-	Range string // hour or week
-	Now   int64
-	Since int64 // nothing is known before this time
+	Range string `json:"Range"` // hour or week
+	Now   int64  `json:"Now"`
+	Since int64  `json:"Since"` // nothing is known before this time
 }
 
 // History is the answer of GET /history. Each list has one number for each step, and the last step is under way.
 type History struct {
 	Period
-	From, Step               int64 // when the first step begins, and how long each is
-	Calls, Errors, Wakes     []uint64
-	CallMs, Replicas, WakeMs []float64
-	Total                    Figures
+	From     int64     `json:"From"`
+	Step     int64     `json:"Step"` // when the first step begins, and how long each is
+	Calls    []uint64  `json:"Calls"`
+	Errors   []uint64  `json:"Errors"`
+	Wakes    []uint64  `json:"Wakes"`
+	CallMs   []float64 `json:"CallMs"`
+	Replicas []float64 `json:"Replicas"`
+	WakeMs   []float64 `json:"WakeMs"`
+	Total    Figures   `json:"Total"`
 }
 
 // Figures of some time: three counts and three means. A mean of nothing is 0.
 type Figures struct {
-	Calls, Errors, Wakes     uint64
-	CallMs, Replicas, WakeMs float64
+	Calls    uint64  `json:"Calls"`
+	Errors   uint64  `json:"Errors"`
+	Wakes    uint64  `json:"Wakes"`
+	CallMs   float64 `json:"CallMs"`
+	Replicas float64 `json:"Replicas"`
+	WakeMs   float64 `json:"WakeMs"`
 }
 
 // Savings is the answer of GET /savings.
 type Savings struct {
 	Period
 	// Text is Total in a sentence, and Basis says where its figures come from.
-	Text, Basis           string
-	Total                 Saving
-	Own                   Resources // what SlimFaas itself uses
-	Namespaces, Functions []Saving
+	Text       string    `json:"Text"`
+	Basis      string    `json:"Basis"`
+	Total      Saving    `json:"Total"`
+	Own        Resources `json:"Own"` // what SlimFaas itself uses
+	Namespaces []Saving  `json:"Namespaces"`
+	Functions  []Saving  `json:"Functions"`
 }
 
 // Saving of one function, or of several together.
 type Saving struct {
-	Name, Namespace string
-	Seconds         float64 // for which it existed while SlimFaas ran
-	Asleep          float64 // share of that time, from 0 to 1
-	Replicas        float64 // on average
-	ReplicasAtStart int64
+	Name            string  `json:"Name"`
+	Namespace       string  `json:"Namespace"`
+	Seconds         float64 `json:"Seconds"`  // for which it existed while SlimFaas ran
+	Asleep          float64 `json:"Asleep"`   // share of that time, from 0 to 1
+	Replicas        float64 `json:"Replicas"` // on average
+	ReplicasAtStart int64   `json:"ReplicasAtStart"`
 	// ReplicaMemory and ReplicaCores are those of one replica; 0 for several functions.
-	ReplicaMemory int64
-	ReplicaCores  float64
+	ReplicaMemory int64   `json:"ReplicaMemory"`
+	ReplicaCores  float64 `json:"ReplicaCores"`
 	// Resources were free on average. They are below 0 where more than ReplicasAtStart replicas ran on average.
 	Resources
 }
 
 // Resources are memory in bytes, and processors.
 type Resources struct {
-	Memory int64
-	Cores  float64
-	Source string // Measured, Requests or Mixed; empty: not known
+	Memory int64   `json:"Memory"`
+	Cores  float64 `json:"Cores"`
+	Source string  `json:"Source"` // Measured, Requests or Mixed; empty: not known
 }
 
 // Sources of Resources.

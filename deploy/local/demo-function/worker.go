@@ -112,12 +112,15 @@ func connect(ctx context.Context, url string, register any) error {
 //nolint:wrapcheck // connect names the step
 func onText(ws *websocket.Conn, text []byte) error {
 	var m struct {
-		Type    int
+		Type    int `json:"Type"`
 		Payload struct {
-			Success                           bool
-			Error, ElementID, EventName, Path string
-			Body                              []byte
-		}
+			Success   bool   `json:"Success"`
+			Error     string `json:"Error"`
+			ElementID string `json:"ElementID"`
+			EventName string `json:"EventName"`
+			Path      string `json:"Path"`
+			Body      []byte `json:"Body"`
+		} `json:"Payload"`
 	}
 	if err := json.Unmarshal(text, &m); err != nil {
 		return err
@@ -167,7 +170,10 @@ func onFrame(ws *websocket.Conn, frame []byte, bodies map[string][]byte) error {
 
 // compute answers a body that is a number, or JSON with a member n or input, with the Fibonacci number.
 func compute(body []byte) []byte {
-	var asked struct{ N, Input *int }
+	var asked struct {
+		N     *int `json:"N"`
+		Input *int `json:"Input"`
+	}
 	if n, err := strconv.Atoi(strings.TrimSpace(string(body))); err == nil {
 		asked.N = &n
 	} else {

@@ -48,9 +48,9 @@ func typedLoopback(r *http.Request) bool {
 
 // publicAddress is how people reach a function, as far as the edge knows it.
 type publicAddress struct {
-	Port int    `json:",omitempty"` // of the functions, on people's machine
-	Host string `json:",omitempty"` // the function's own name
-	TLS  bool   `json:",omitempty"` // the port speaks https
+	Port int    `json:"Port,omitempty"` // of the functions, on people's machine
+	Host string `json:"Host,omitempty"` // the function's own name
+	TLS  bool   `json:"TLS,omitempty"`  // the port speaks https
 }
 
 func (a *API) publicAddress(f *replica.Function) publicAddress {

@@ -19,10 +19,10 @@ func (a *API) debug(o Operator, w http.ResponseWriter, r *http.Request, in *Requ
 		request.Metrics = true
 	case what == "promql/eval" && r.Method == http.MethodPost:
 		var asked struct {
-			Query          string
-			Deployment     string
-			Source         string
-			NowUnixSeconds *int64
+			Query          string `json:"Query"`
+			Deployment     string `json:"Deployment"`
+			Source         string `json:"Source"`
+			NowUnixSeconds *int64 `json:"NowUnixSeconds"`
 		}
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<16)).Decode(&asked); err != nil {
 			noValue(w, "the body is no JSON such as {\"query\":\"sum(foo)\",\"deployment\":\"shop\"}")

@@ -28,30 +28,30 @@ type Calls struct {
 // callDetails is the object of /async-calls/{id}/details: all that is known of one call.
 type callDetails struct {
 	callview.Line
-	Request  *shownMessage // null: no longer kept
-	Answer   *shownMessage // null: none is kept
-	Attempts []attemptLine // as far as edges remember, newest first
+	Request  *shownMessage `json:"Request"`  // null: no longer kept
+	Answer   *shownMessage `json:"Answer"`   // null: none is kept
+	Attempts []attemptLine `json:"Attempts"` // as far as edges remember, newest first
 }
 
 // shownMessage is a request or an answer as text.
 type shownMessage struct {
-	Line    string   // the start line, without the HTTP version
-	Headers []string // "name: value"
-	Body    string
-	Omitted string `json:",omitempty"` // why the body is missing or truncated
+	Line    string   `json:"Line"`    // the start line, without the HTTP version
+	Headers []string `json:"Headers"` // "name: value"
+	Body    string   `json:"Body"`
+	Omitted string   `json:"Omitted,omitempty"` // why the body is missing or truncated
 }
 
 // attemptLine is one delivery of a call or an event.
 type attemptLine struct {
-	Event      string `json:",omitempty"`
-	Call       string `json:",omitempty"` // the call's id
-	Edge       string
-	Replica    string
-	Number     uint32 // for a call, the attempt's number; for an event, the count of attempts
-	At         *string
-	DurationMs uint64
-	Status     uint32 // 0: there was no answer
-	Error      string `json:",omitempty"`
+	Event      string  `json:"Event,omitempty"`
+	Call       string  `json:"Call,omitempty"` // the call's id
+	Edge       string  `json:"Edge"`
+	Replica    string  `json:"Replica"`
+	Number     uint32  `json:"Number"` // for a call, the attempt's number; for an event, the count of attempts
+	At         *string `json:"At"`
+	DurationMs uint64  `json:"DurationMs"`
+	Status     uint32  `json:"Status"` // 0: there was no answer
+	Error      string  `json:"Error,omitempty"`
 }
 
 func (o Operator) attempts(ctx context.Context, ask *wire.AttemptsAsk) []attemptLine {
@@ -153,11 +153,11 @@ func target(path, query string) string {
 
 // activity is the object of /activity/{function}: what edges know of a function.
 type activity struct {
-	Replicas []knownReplica
-	Hears    []string      // names of events
-	Events   []attemptLine // the latest deliveries, newest first; likewise Calls
-	Calls    []attemptLine
-	Public   publicAddress
+	Replicas []knownReplica `json:"Replicas"`
+	Hears    []string       `json:"Hears"`  // names of events
+	Events   []attemptLine  `json:"Events"` // the latest deliveries, newest first; likewise Calls
+	Calls    []attemptLine  `json:"Calls"`
+	Public   publicAddress  `json:"Public"`
 }
 
 func (a *API) activity(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {

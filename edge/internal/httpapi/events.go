@@ -42,12 +42,12 @@ func (a *API) HandleEvents(o Events) {
 
 // eventResult is a line of the report.
 type eventResult struct {
-	Function   string
-	Replica    string
-	Status     uint32 // 0: no answer
-	Tries      uint32
-	Error      string // empty: delivered
-	DurationMs uint64
+	Function   string `json:"Function"`
+	Replica    string `json:"Replica"`
+	Status     uint32 `json:"Status"` // 0: no answer
+	Tries      uint32 `json:"Tries"`
+	Error      string `json:"Error"` // empty: delivered
+	DurationMs uint64 `json:"DurationMs"`
 }
 
 func (o Events) publish(w http.ResponseWriter, r *http.Request, in *Request) {

@@ -118,7 +118,9 @@ func (o Operator) checkPausable(w http.ResponseWriter, r *http.Request, f *repli
 }
 
 // keepAwakeRequest is the optional body of PUT /keep-awake.
-type keepAwakeRequest struct{ TimeoutSeconds int64 }
+type keepAwakeRequest struct {
+	TimeoutSeconds int64 `json:"TimeoutSeconds"`
+}
 
 // serveKeepAwake answers /keep-awake: PUT wakes every function for good, GET reports the progress, and DELETE undoes it.
 func (a *API) serveKeepAwake(o Operator, w http.ResponseWriter, r *http.Request) {

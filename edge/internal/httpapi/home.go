@@ -16,23 +16,26 @@ import (
 
 // home is the object of `GET /`.
 type home struct {
-	Version   string `json:",omitempty"`
-	Functions []homeFunction
-	Links     []homeLink
-	Troubles  []trouble.Trouble `json:",omitzero"` // absent: not asked for, or the caller may not know
+	Version   string            `json:"Version,omitempty"`
+	Functions []homeFunction    `json:"Functions"`
+	Links     []homeLink        `json:"Links"`
+	Troubles  []trouble.Trouble `json:"Troubles,omitzero"` // absent: not asked for, or the caller may not know
 }
 
 type homeFunction struct {
 	functionStatus
-	State  string // Ready, Starting or Asleep; a live.State if the caller may know Reason
-	Reason string // explains the wanted replica count; empty: the caller may not know
-	Paused bool   `json:",omitempty"` // absent if the caller may not know Reason
+	State  string `json:"State"`            // Ready, Starting or Asleep; a live.State if the caller may know Reason
+	Reason string `json:"Reason"`           // explains the wanted replica count; empty: the caller may not know
+	Paused bool   `json:"Paused,omitempty"` // absent if the caller may not know Reason
 
-	Trouble     trouble.Kind `json:",omitempty"` // the function's worst trouble
-	TroubleText string       `json:",omitempty"`
+	Trouble     trouble.Kind `json:"Trouble,omitempty"` // the function's worst trouble
+	TroubleText string       `json:"TroubleText,omitempty"`
 }
 
-type homeLink struct{ Path, About string }
+type homeLink struct {
+	Path  string `json:"Path"`
+	About string `json:"About"`
+}
 
 var homeLinks = []homeLink{
 	{"/status-functions", "the functions, as JSON"},

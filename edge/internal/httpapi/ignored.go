@@ -59,5 +59,5 @@ func warnOfMember(w http.ResponseWriter, body []byte, into any) {
 type postedSchedule struct {
 	job.Schedule
 	ID      string `json:"Id"`
-	Problem string
+	Problem string `json:"Problem"`
 }

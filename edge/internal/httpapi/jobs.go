@@ -219,12 +219,12 @@ func (o Jobs) run(w http.ResponseWriter, r *http.Request, in *Request, name stri
 
 // listedRun is one item of GET /job/{name}, as the original has it.
 type listedRun struct {
-	Name             string
-	Status           string
+	Name             string `json:"Name"`
+	Status           string `json:"Status"`
 	ID               string `json:"Id"`
-	PositionInQueue  int
-	InQueueTimestamp int64
-	StartTimestamp   int64
+	PositionInQueue  int    `json:"PositionInQueue"`
+	InQueueTimestamp int64  `json:"InQueueTimestamp"`
+	StartTimestamp   int64  `json:"StartTimestamp"`
 }
 
 // ticks is a time as .NET counts it: 100 ns since the year 1. 0 stays 0.
@@ -270,25 +270,25 @@ func (o Jobs) listRuns(w http.ResponseWriter, r *http.Request, in *Request, name
 
 // jobStatus is one item of /jobs/status, as the original has it.
 type jobStatus struct {
-	Name              string
-	Visibility        job.Visibility
-	Image             string
-	ImagesWhitelist   []string
-	NumberParallelJob int
-	Resources         *job.Resources
-	DependsOn         []string
-	Schedules         []nextRun
-	RunningJobs       []runningJob
-	QueueLength       uint64
-	Problems          []string `json:",omitempty"` // not in the original
+	Name              string         `json:"Name"`
+	Visibility        job.Visibility `json:"Visibility"`
+	Image             string         `json:"Image"`
+	ImagesWhitelist   []string       `json:"ImagesWhitelist"`
+	NumberParallelJob int            `json:"NumberParallelJob"`
+	Resources         *job.Resources `json:"Resources"`
+	DependsOn         []string       `json:"DependsOn"`
+	Schedules         []nextRun      `json:"Schedules"`
+	RunningJobs       []runningJob   `json:"RunningJobs"`
+	QueueLength       uint64         `json:"QueueLength"`
+	Problems          []string       `json:"Problems,omitempty"` // not in the original
 }
 
 type runningJob struct {
-	Name             string
-	Status           string
+	Name             string `json:"Name"`
+	Status           string `json:"Status"`
 	ElementID        string `json:"ElementId"`
-	InQueueTimestamp int64
-	StartTimestamp   int64
+	InQueueTimestamp int64  `json:"InQueueTimestamp"`
+	StartTimestamp   int64  `json:"StartTimestamp"`
 }
 
 func (o Jobs) status(w http.ResponseWriter, r *http.Request, in *Request) {

@@ -129,20 +129,20 @@ func (o Operator) askScaler(ctx context.Context, request *wire.ExplainRequest) (
 
 // known is what this edge can tell of a function without a scaler.
 type known struct {
-	Function string
-	Wanted   int32
-	Reason   string
-	Epoch    uint64
-	Seq      uint64
-	Replicas []knownReplica
-	Problems []string
+	Function string         `json:"Function"`
+	Wanted   int32          `json:"Wanted"`
+	Reason   string         `json:"Reason"`
+	Epoch    uint64         `json:"Epoch"`
+	Seq      uint64         `json:"Seq"`
+	Replicas []knownReplica `json:"Replicas"`
+	Problems []string       `json:"Problems"`
 }
 
 type knownReplica struct {
-	Name   string
-	State  string
-	Detail string
-	Usable bool // by this edge, now
+	Name   string `json:"Name"`
+	State  string `json:"State"`
+	Detail string `json:"Detail"`
+	Usable bool   `json:"Usable"` // by this edge, now
 }
 
 var replicaStates = map[wire.ReplicaState]string{
@@ -183,8 +183,8 @@ func (a *API) find(w http.ResponseWriter, in *Request) (f *replica.Function, ok 
 
 // scaleRequest is the body of PUT /scale.
 type scaleRequest struct {
-	Replicas   *int32
-	ForSeconds *int64
+	Replicas   *int32 `json:"Replicas"`
+	ForSeconds *int64 `json:"ForSeconds"`
 }
 
 func (a *API) scale(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
@@ -273,37 +273,37 @@ func readScale(r *http.Request, f *replica.Function, most int) (replicas int32, 
 
 // clusterStatus is the object of /cluster.
 type clusterStatus struct {
-	Installation string
-	Queue        clusterQueue
-	Scaler       clusterScaler
-	Edges        []clusterEdge // null: could not be read
+	Installation string        `json:"Installation"`
+	Queue        clusterQueue  `json:"Queue"`
+	Scaler       clusterScaler `json:"Scaler"`
+	Edges        []clusterEdge `json:"Edges"` // null: could not be read
 }
 
 type clusterQueue struct {
-	Node         string // the node that answered
-	Leader       string // empty: none known
-	Term         uint64
-	AppliedIndex uint64
-	CommitIndex  uint64
-	Members      []clusterMember
+	Node         string          `json:"Node"`   // the node that answered
+	Leader       string          `json:"Leader"` // empty: none known
+	Term         uint64          `json:"Term"`
+	AppliedIndex uint64          `json:"AppliedIndex"`
+	CommitIndex  uint64          `json:"CommitIndex"`
+	Members      []clusterMember `json:"Members"`
 }
 
 type clusterMember struct {
-	Name        string
-	RaftAddress string
+	Name        string `json:"Name"`
+	RaftAddress string `json:"RaftAddress"`
 	APIAddress  string `json:"ApiAddress"`
-	Voter       bool
+	Voter       bool   `json:"Voter"`
 }
 
 type clusterScaler struct {
-	Leader string // empty: no scaler holds the lock in the queue, and none is heard
-	Epoch  uint64 // of the table this edge has
+	Leader string `json:"Leader"` // empty: no scaler holds the lock in the queue, and none is heard
+	Epoch  uint64 `json:"Epoch"`  // of the table this edge has
 }
 
 type clusterEdge struct {
-	Name    string
-	Session uint64
-	Address string
+	Name    string `json:"Name"`
+	Session uint64 `json:"Session"`
+	Address string `json:"Address"`
 }
 
 func (o Operator) cluster(w http.ResponseWriter, r *http.Request) {

@@ -153,22 +153,22 @@ func refuseSchedule(w http.ResponseWriter, err error) {
 // listedSchedule is one item of GET /job-schedules/{name}: the original's members, then ours. An
 // item can be posted back.
 type listedSchedule struct {
-	ID                      string `json:"Id"`
-	Schedule                string
-	Args                    []string
-	Image                   string
-	BackoffLimit            *int                  `json:",omitempty"`
-	TtlSecondsAfterFinished *int                  `json:",omitempty"`
-	RestartPolicy           job.RestartPolicy     `json:",omitempty"`
-	ActiveDeadlineSeconds   *int                  `json:",omitempty"`
-	Resources               *job.Resources        `json:",omitempty"`
-	Environments            []job.Variable        `json:",omitempty"`
-	DependsOn               []string              // never null
-	TimeZone                string                `json:",omitempty"`
-	ConcurrencyPolicy       job.ConcurrencyPolicy `json:",omitempty"`
-	StartingDeadlineSeconds *int                  `json:",omitempty"`
-	Since                   string                `json:",omitempty"`
-	Problem                 string                `json:",omitempty"` // why the schedule could not start a run now
+	ID                      string                `json:"Id"`
+	Schedule                string                `json:"Schedule"`
+	Args                    []string              `json:"Args"`
+	Image                   string                `json:"Image"`
+	BackoffLimit            *int                  `json:"BackoffLimit,omitempty"`
+	TtlSecondsAfterFinished *int                  `json:"TtlSecondsAfterFinished,omitempty"`
+	RestartPolicy           job.RestartPolicy     `json:"RestartPolicy,omitempty"`
+	ActiveDeadlineSeconds   *int                  `json:"ActiveDeadlineSeconds,omitempty"`
+	Resources               *job.Resources        `json:"Resources,omitempty"`
+	Environments            []job.Variable        `json:"Environments,omitempty"`
+	DependsOn               []string              `json:"DependsOn"` // never null
+	TimeZone                string                `json:"TimeZone,omitempty"`
+	ConcurrencyPolicy       job.ConcurrencyPolicy `json:"ConcurrencyPolicy,omitempty"`
+	StartingDeadlineSeconds *int                  `json:"StartingDeadlineSeconds,omitempty"`
+	Since                   string                `json:"Since,omitempty"`
+	Problem                 string                `json:"Problem,omitempty"` // why the schedule could not start a run now
 }
 
 func (o Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request, name string) {
@@ -219,14 +219,14 @@ func (o Jobs) dropSchedule(w http.ResponseWriter, r *http.Request, in *Request, 
 
 // nextRun is one item of the Schedules in /jobs/status, as the original has it.
 type nextRun struct {
-	ID                     string `json:"Id"`
-	Schedule               string
-	Image                  string
-	NextExecutionTimestamp *int64 // Unix seconds
-	Resources              *job.Resources
-	DependsOn              []string
-	TimeZone               *string
-	Problem                string `json:",omitempty"` // not in the original
+	ID                     string         `json:"Id"`
+	Schedule               string         `json:"Schedule"`
+	Image                  string         `json:"Image"`
+	NextExecutionTimestamp *int64         `json:"NextExecutionTimestamp"` // Unix seconds
+	Resources              *job.Resources `json:"Resources"`
+	DependsOn              []string       `json:"DependsOn"`
+	TimeZone               *string        `json:"TimeZone"`
+	Problem                string         `json:"Problem,omitempty"` // not in the original
 }
 
 func nextRuns(configuration job.Configuration, schedules []*wire.JobSchedule) []nextRun {

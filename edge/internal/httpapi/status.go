@@ -13,11 +13,11 @@ import (
 
 // functionStatus is the object of /status-function; the order of its properties is part of the contract.
 type functionStatus struct {
-	NumberReady     int
-	NumberRequested int
-	PodType         string
-	Visibility      string
-	Name            string
+	NumberReady     int    `json:"NumberReady"`
+	NumberRequested int    `json:"NumberRequested"`
+	PodType         string `json:"PodType"`
+	Visibility      string `json:"Visibility"`
+	Name            string `json:"Name"`
 }
 
 func statusOf(f *replica.Function) functionStatus {

@@ -34,8 +34,8 @@ type StatusStream struct {
 
 // state is the data of an event, with the members of the original.
 type state struct {
-	Functions []functionState
-	Queues    []queueState
+	Functions []functionState `json:"Functions"`
+	Queues    []queueState    `json:"Queues"`
 }
 
 type functionState struct {
@@ -44,23 +44,25 @@ type functionState struct {
 }
 
 type functionDetails struct {
-	Trust                             string
-	ReplicasMin, ReplicasAtStart      int
-	TimeoutSecondBeforeSetReplicasMin int
-	NumberParallelRequest             int
-	NumberParallelRequestPerPod       int
-	DependsOn                         []string
-	Pods                              []podState
+	Trust                             string     `json:"Trust"`
+	ReplicasMin                       int        `json:"ReplicasMin"`
+	ReplicasAtStart                   int        `json:"ReplicasAtStart"`
+	TimeoutSecondBeforeSetReplicasMin int        `json:"TimeoutSecondBeforeSetReplicasMin"`
+	NumberParallelRequest             int        `json:"NumberParallelRequest"`
+	NumberParallelRequestPerPod       int        `json:"NumberParallelRequestPerPod"`
+	DependsOn                         []string   `json:"DependsOn"`
+	Pods                              []podState `json:"Pods"`
 }
 
 type podState struct {
-	Name, Status string
-	Ready        bool
+	Name   string `json:"Name"`
+	Status string `json:"Status"`
+	Ready  bool   `json:"Ready"`
 }
 
 type queueState struct {
-	Name   string
-	Length uint64
+	Name   string `json:"Name"`
+	Length uint64 `json:"Length"`
 }
 
 // HandleStatusStream answers GET /status-functions-stream.

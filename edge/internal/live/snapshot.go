@@ -22,63 +22,67 @@ const (
 
 // Function is a line of the page.
 type Function struct {
-	Name  string
-	State State
-	Why   string
+	Name  string `json:"Name"`
+	State State  `json:"State"`
+	Why   string `json:"Why"`
 	// Paused is true while an operator holds the function at zero replicas. State is then Asleep or Draining.
-	Paused bool `json:",omitempty"`
+	Paused bool `json:"Paused,omitempty"`
 	// Idle says that Why is only this: the function was active within its idle time.
-	Idle bool `json:",omitempty"`
+	Idle bool `json:"Idle,omitempty"`
 	// Trouble is the kind of the function's worst trouble, and TroubleText is its sentence. Empty: all is well.
-	Trouble     trouble.Kind `json:",omitempty"`
-	TroubleText string       `json:",omitempty"`
+	Trouble     trouble.Kind `json:"Trouble,omitempty"`
+	TroubleText string       `json:"TroubleText,omitempty"`
 	// SleepsAt is when the function goes to sleep if nobody calls it, in Unix milliseconds. 0: it does not, or this edge cannot know.
-	SleepsAt int64 `json:",omitempty"`
+	SleepsAt int64 `json:"SleepsAt,omitempty"`
 	// Takes is how long starts of the function take, in milliseconds, while it starts. 0: this edge has seen none.
-	Takes int64 `json:",omitempty"`
+	Takes int64 `json:"Takes,omitempty"`
 	// Running replicas are ready, Wanted ones are asked for.
-	Running, Wanted int32
+	Running int32 `json:"Running"`
+	Wanted  int32 `json:"Wanted"`
 	// InFlight are calls under way, and Parked are requests that wait for a replica, on all edges.
-	InFlight, Parked int64 `json:",omitempty"`
+	InFlight int64 `json:"InFlight,omitempty"`
+	Parked   int64 `json:"Parked,omitempty"`
 	// Calls and Errors are those a second that have ended, on all edges.
-	Calls, Errors float64 `json:",omitempty"`
+	Calls  float64 `json:"Calls,omitempty"`
+	Errors float64 `json:"Errors,omitempty"`
 	// Queued are async calls that have not begun, or wait for another attempt.
-	Queued uint64 `json:",omitempty"`
+	Queued uint64 `json:"Queued,omitempty"`
 	// WaitsSince is when the oldest of them that is due began to wait, in Unix milliseconds. 0: none is due.
-	WaitsSince int64 `json:",omitempty"`
+	WaitsSince int64 `json:"WaitsSince,omitempty"`
 	// Dead calls failed for good, and are kept for an operator.
-	Dead uint64 `json:",omitempty"`
+	Dead uint64 `json:"Dead,omitempty"`
 }
 
 // System is what holds for all functions.
 type System struct {
-	Edge, Version string
-	Edges         int    // that share the work
-	Scaler        string // that leads; empty: none is heard
-	Queue         string // the node that leads; empty: none is known
-	Asked         bool   // of late the queue was asked who leads
-	Nodes         int    // of the queue
-	Synced        bool   // the table has been read, so no function is missing
+	Edge    string `json:"Edge"`
+	Version string `json:"Version"`
+	Edges   int    `json:"Edges"`  // that share the work
+	Scaler  string `json:"Scaler"` // that leads; empty: none is heard
+	Queue   string `json:"Queue"`  // the node that leads; empty: none is known
+	Asked   bool   `json:"Asked"`  // of late the queue was asked who leads
+	Nodes   int    `json:"Nodes"`  // of the queue
+	Synced  bool   `json:"Synced"` // the table has been read, so no function is missing
 }
 
 // Snapshot is the state of one moment. Functions are in the order of their names.
 type Snapshot struct {
-	Now       int64 // Unix milliseconds, for those whose clock differs
-	System    System
-	Troubles  []trouble.Trouble // one of each kind, the worst first
-	Functions []Function
+	Now       int64             `json:"Now"` // Unix milliseconds, for those whose clock differs
+	System    System            `json:"System"`
+	Troubles  []trouble.Trouble `json:"Troubles"` // one of each kind, the worst first
+	Functions []Function        `json:"Functions"`
 
 	found []trouble.Trouble // one for each function
 }
 
 // change is the difference between two snapshots.
 type change struct {
-	Now       int64
-	System    *System    `json:",omitempty"`
-	Functions []Function `json:",omitempty"` // new ones, and those that differ
-	Gone      []string   `json:",omitempty"`
+	Now       int64      `json:"Now"`
+	System    *System    `json:"System,omitempty"`
+	Functions []Function `json:"Functions,omitempty"` // new ones, and those that differ
+	Gone      []string   `json:"Gone,omitempty"`
 	// Troubles are the whole list, which may be empty, where the list differs.
-	Troubles []trouble.Trouble `json:",omitzero"`
+	Troubles []trouble.Trouble `json:"Troubles,omitzero"`
 }
 
 // since is what changed since an earlier snapshot. changed is false where only time has passed.

@@ -16,25 +16,25 @@ const lately = 5 * time.Minute
 
 // Collector reads the figures when they are asked for. Label values are function names of the table, never a caller's.
 type Collector struct {
-	Functions    *replica.Set
-	BusConnected func() bool
-	BusOverruns  func() uint64
+	Functions    *replica.Set  `json:"Functions"`
+	BusConnected func() bool   `json:"BusConnected"`
+	BusOverruns  func() uint64 `json:"BusOverruns"`
 	// Delivery is the session in the queue (0: none) and how many attempts are held.
-	Delivery func() (session uint64, held int)
+	Delivery func() (session uint64, held int) `json:"Delivery"`
 	// Uploads is how many bodies over 1 MiB are being taken.
-	Uploads func() int64
+	Uploads func() int64 `json:"Uploads"`
 	// Conns of the public listener: open, and closed to keep their limit so far.
-	Conns func() (open int, turnedAway uint64)
+	Conns func() (open int, turnedAway uint64) `json:"Conns"`
 	// Looped is how many sync calls the event loop has made.
-	Looped func() uint64
+	Looped func() uint64 `json:"Looped"`
 	// Shed is how many requests were refused for want of processors.
-	Shed func() uint64
+	Shed func() uint64 `json:"Shed"`
 	// Requests that were answered.
-	Requests *tally.Requests
+	Requests *tally.Requests `json:"Requests"`
 	// Events that came to their end.
-	Events func() (delivered, failed, unheard uint64)
+	Events func() (delivered, failed, unheard uint64) `json:"Events"`
 	// Shares of events: called by another edge, not taken by it, and repeated because it fell silent.
-	Shares func() (helped, notTaken, silent uint64)
+	Shares func() (helped, notTaken, silent uint64) `json:"Shares"`
 }
 
 var _ prometheus.Collector = (*Collector)(nil)

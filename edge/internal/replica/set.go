@@ -21,9 +21,9 @@ type Set struct {
 	loads *load.Tracker
 	// Woken is called, outside locks, when a replica may have become usable or a paced call ended: parked requests look
 	// again. Set it before the first Apply.
-	Woken func(*Function)
+	Woken func(*Function) `json:"Woken"`
 	// SlotsChanged is called, outside locks, when SlotReport has something new. Set it before the first Apply.
-	SlotsChanged func()
+	SlotsChanged func() `json:"SlotsChanged"`
 
 	epoch     atomic.Uint64                 // the highest of a record applied
 	functions sync.Map                      // name → *Function; read without a lock

@@ -46,12 +46,14 @@ const (
 
 // Trouble is one thing that is not well. No sentence counts seconds, or a screen reader would read it again and again.
 type Trouble struct {
-	Kind     Kind
-	Tone     Tone
-	Function string `json:",omitempty"`
-	Job      string `json:",omitempty"`
+	Kind     Kind   `json:"Kind"`
+	Tone     Tone   `json:"Tone"`
+	Function string `json:"Function,omitempty"`
+	Job      string `json:"Job,omitempty"`
 	// Text says what is wrong, Why gives the reason, and Do says what a person can do. All are whole sentences.
-	Text, Why, Do string
+	Text string `json:"Text"`
+	Why  string `json:"Why"`
+	Do   string `json:"Do"`
 
 	calls uint64 // that failed for good
 }

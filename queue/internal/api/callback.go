@@ -105,7 +105,9 @@ func wantedCallback(setup *wire.JobConfigure, name string) (w wanted, err error)
 		if one.GetName() != name {
 			continue
 		}
-		var configuration struct{ JobCallbackFunction string }
+		var configuration struct {
+			JobCallbackFunction string `json:"JobCallbackFunction"`
+		}
 		if err := json.Unmarshal(one.GetConfiguration(), &configuration); err != nil {
 			return w, fmt.Errorf("read the configuration of job %s: %w", name, err)
 		}

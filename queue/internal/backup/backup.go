@@ -24,13 +24,13 @@ var ErrBackup = errors.New("backup cannot be used")
 
 // Header says what the backup is of.
 type Header struct {
-	Installation  string // id of the installation
-	Node          string // that gave it
-	Version       string // of the program that gave it
-	Index         uint64 // everything up to this entry of the log is in the backup
-	Term          uint64 // of that entry
-	Size          uint64 // of the state, in bytes
-	CreatedUnixMs int64
+	Installation  string `json:"Installation"` // id of the installation
+	Node          string `json:"Node"`         // that gave it
+	Version       string `json:"Version"`      // of the program that gave it
+	Index         uint64 `json:"Index"`        // everything up to this entry of the log is in the backup
+	Term          uint64 `json:"Term"`         // of that entry
+	Size          uint64 `json:"Size"`         // of the state, in bytes
+	CreatedUnixMs int64  `json:"CreatedUnixMs"`
 }
 
 // Writer writes one backup. After Header.Size bytes, Close ends it.

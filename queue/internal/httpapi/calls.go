@@ -75,7 +75,9 @@ func (r request) cancelCalls(ctx context.Context) (any, error) {
 		return nil, badRequest("Calls that run cannot be cancelled; state is Queued or Waiting, or left out for both.")
 	}
 	count, err := r.Cancel(ctx, selection, page)
-	return struct{ Cancelled uint64 }{count}, err
+	return struct {
+		Cancelled uint64 `json:"Cancelled"`
+	}{count}, err
 }
 
 func (r request) listDead(ctx context.Context) (any, error) {
@@ -95,8 +97,8 @@ func (r request) listDead(ctx context.Context) (any, error) {
 }
 
 type deadCount struct {
-	Function string
-	Dead     int
+	Function string `json:"Function"`
+	Dead     int    `json:"Dead"`
 }
 
 // countDead says which functions have dead calls, also functions that exist no more.
@@ -118,7 +120,9 @@ func (r request) redrive(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	count, err := r.RedriveDead(ctx, r.function, id)
-	return struct{ Redriven uint64 }{count}, err
+	return struct {
+		Redriven uint64 `json:"Redriven"`
+	}{count}, err
 }
 
 func (r request) purge(ctx context.Context) (any, error) {
@@ -127,7 +131,9 @@ func (r request) purge(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	count, err := r.PurgeDead(ctx, r.function, id)
-	return struct{ Purged uint64 }{count}, err
+	return struct {
+		Purged uint64 `json:"Purged"`
+	}{count}, err
 }
 
 // misdirected answers a POST that lacks /redrive.

@@ -14,17 +14,17 @@ import (
 
 // workerName is one element of GET /workers.
 type workerName struct {
-	Name    string
-	Holder  string // whose cap the name counts against
-	Workers int    // connected now
+	Name    string `json:"Name"`
+	Holder  string `json:"Holder"`  // whose cap the name counts against
+	Workers int    `json:"Workers"` // connected now
 	// HasCalls is set if unfinished calls or dead letters are stored under the name.
-	HasCalls bool
+	HasCalls bool `json:"HasCalls"`
 }
 
 // forgottenNames is the response to DELETE /workers/{name}.
 type forgottenNames struct {
-	Forgotten int
-	Kept      int // names that match, but have workers or stored calls
+	Forgotten int `json:"Forgotten"`
+	Kept      int `json:"Kept"` // names that match, but have workers or stored calls
 }
 
 // findWorkerNames returns the names of workers that match the request's name, sorted. A final star matches any text.

@@ -31,32 +31,43 @@ cluster. Empty their directories, and add them under new names (queue add).
 
 // contents of a directory or backup, for --json.
 type contents struct {
-	Backup       *backup.Header   `json:",omitempty"`
-	Directory    *directory       `json:",omitempty"`
-	Installation string           // empty: none was given yet
-	Index        uint64           // the state is after this entry
-	Hash         string           // of the state
-	Functions    []functionCounts // by name
+	Backup       *backup.Header   `json:"Backup,omitempty"`
+	Directory    *directory       `json:"Directory,omitempty"`
+	Installation string           `json:"Installation"` // empty: none was given yet
+	Index        uint64           `json:"Index"`        // the state is after this entry
+	Hash         string           `json:"Hash"`         // of the state
+	Functions    []functionCounts `json:"Functions"`    // by name
 }
 
 type directory struct {
-	Path, Node                 string
-	Term, VotedTerm            uint64
-	VotedFor                   string
-	FirstLog, LastLog, LogTerm uint64
-	LogFileBytes               int64
-	LogPayloadBytes            int64
-	Snapshots                  []raftnode.SnapshotInfo
-	Members                    []raftnode.Member
-	MembersIndex               uint64
-	Problems                   []string // that a node refuses the directory for, or that it may lack something
+	Path            string                  `json:"Path"`
+	Node            string                  `json:"Node"`
+	Term            uint64                  `json:"Term"`
+	VotedTerm       uint64                  `json:"VotedTerm"`
+	VotedFor        string                  `json:"VotedFor"`
+	FirstLog        uint64                  `json:"FirstLog"`
+	LastLog         uint64                  `json:"LastLog"`
+	LogTerm         uint64                  `json:"LogTerm"`
+	LogFileBytes    int64                   `json:"LogFileBytes"`
+	LogPayloadBytes int64                   `json:"LogPayloadBytes"`
+	Snapshots       []raftnode.SnapshotInfo `json:"Snapshots"`
+	Members         []raftnode.Member       `json:"Members"`
+	MembersIndex    uint64                  `json:"MembersIndex"`
+	Problems        []string                `json:"Problems"` // that a node refuses the directory for, or that it may lack something
 }
 
 type functionCounts struct {
-	Function                                       string
-	Queued, Running, Awaiting, Waiting             uint64
-	Accepted, Redriven, Succeeded, Dead, Cancelled uint64
-	Conserved                                      bool
+	Function  string `json:"Function"`
+	Queued    uint64 `json:"Queued"`
+	Running   uint64 `json:"Running"`
+	Awaiting  uint64 `json:"Awaiting"`
+	Waiting   uint64 `json:"Waiting"`
+	Accepted  uint64 `json:"Accepted"`
+	Redriven  uint64 `json:"Redriven"`
+	Succeeded uint64 `json:"Succeeded"`
+	Dead      uint64 `json:"Dead"`
+	Cancelled uint64 `json:"Cancelled"`
+	Conserved bool   `json:"Conserved"`
 }
 
 func inspect(_ context.Context, c *call) error {

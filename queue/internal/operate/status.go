@@ -23,23 +23,28 @@ With --env: as a value for QUEUE_MEMBERS, for a node that is to join.
 
 // overview is the cluster as its nodes together see it.
 type overview struct {
-	Installation string
-	Leader       string
-	Term         uint64
-	Commit       uint64
-	Pending      bool
-	Nodes        []nodeLine
+	Installation string     `json:"Installation"`
+	Leader       string     `json:"Leader"`
+	Term         uint64     `json:"Term"`
+	Commit       uint64     `json:"Commit"`
+	Pending      bool       `json:"Pending"`
+	Nodes        []nodeLine `json:"Nodes"`
 }
 
 type nodeLine struct {
-	Name, Role, API, Raft, Routes string
-	Applied                       uint64
-	Lag                           int64 // entries
-	ContactMs                     int64 // negative: never
-	Unfinished, Dead              uint64
-	Version                       string
-	ClockSkewMs                   int64  `json:",omitempty"` // ahead of the trusted clocks; 0: trusted
-	Error                         string `json:",omitempty"`
+	Name        string `json:"Name"`
+	Role        string `json:"Role"`
+	API         string `json:"API"`
+	Raft        string `json:"Raft"`
+	Routes      string `json:"Routes"`
+	Applied     uint64 `json:"Applied"`
+	Lag         int64  `json:"Lag"`       // entries
+	ContactMs   int64  `json:"ContactMs"` // negative: never
+	Unfinished  uint64 `json:"Unfinished"`
+	Dead        uint64 `json:"Dead"`
+	Version     string `json:"Version"`
+	ClockSkewMs int64  `json:"ClockSkewMs,omitempty"` // ahead of the trusted clocks; 0: trusted
+	Error       string `json:"Error,omitempty"`
 }
 
 // summary puts the answers together. The error is one that status ends with 3 for.

@@ -20,11 +20,11 @@ var ErrChanged = errors.New("the membership has changed meanwhile")
 // Member is a member of the cluster. Addresses are host:port, and are resolved at each dial. API and routes are empty
 // if an older version wrote the member into the log, and this node's configuration does not list it.
 type Member struct {
-	Name          string
-	RaftAddress   string
-	APIAddress    string
-	RoutesAddress string
-	Voter         bool // ignored in a Config: at a first start all members vote
+	Name          string `json:"Name"`
+	RaftAddress   string `json:"RaftAddress"`
+	APIAddress    string `json:"APIAddress"`
+	RoutesAddress string `json:"RoutesAddress"`
+	Voter         bool   `json:"Voter"` // ignored in a Config: at a first start all members vote
 }
 
 // Membership is the membership as the log has it.

@@ -54,9 +54,10 @@ type Report struct {
 
 // SnapshotInfo is one snapshot on disk.
 type SnapshotInfo struct {
-	ID          string
-	Index, Term uint64
-	Size        int64 // in bytes
+	ID    string `json:"ID"`
+	Index uint64 `json:"Index"`
+	Term  uint64 `json:"Term"`
+	Size  int64  `json:"Size"` // in bytes
 }
 
 // Inspect reads a copy of a data directory, for opening one repairs what a crash has left. scratch is an empty directory for it.

@@ -44,9 +44,9 @@ var (
 
 // snapshotRecord is the content of that file. A damaged one is worse than none, because the log before it is gone.
 type snapshotRecord struct {
-	Version int
-	Sum     uint32 // CRC-32C of Meta
-	Meta    json.RawMessage
+	Version int             `json:"Version"`
+	Sum     uint32          `json:"Sum"` // CRC-32C of Meta
+	Meta    json.RawMessage `json:"Meta"`
 }
 
 func openSnapshots(dir string, log *checksummedLog) (*snapshots, error) {

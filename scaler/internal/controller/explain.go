@@ -16,61 +16,73 @@ import (
 // Explanation gives the reasons for a function's replica count. The JSON form is what `GET
 // /explain/{function}` answers.
 type Explanation struct {
-	Function          string
-	Replicas          Counts
-	Decision          int // replicas the function should have
-	Reason            string
-	Facts             Facts
-	WhatWouldChangeIt string
+	Function          string `json:"Function"`
+	Replicas          Counts `json:"Replicas"`
+	Decision          int    `json:"Decision"` // replicas the function should have
+	Reason            string `json:"Reason"`
+	Facts             Facts  `json:"Facts"`
+	WhatWouldChangeIt string `json:"WhatWouldChangeIt"`
 	// Restarting is true while the function's replicas are being replaced.
-	Restarting bool `json:",omitempty"`
+	Restarting bool `json:"Restarting,omitempty"`
 	// Pause is set while an operator holds the function at zero replicas.
-	Pause *Pause `json:",omitempty"`
+	Pause *Pause `json:"Pause,omitempty"`
 	// ScaledBy names what changes the replicas instead of SlimFaas; empty: nothing does.
-	ScaledBy string `json:",omitempty"`
+	ScaledBy string `json:"ScaledBy,omitempty"`
 	// Scaling is set while a function with a Target or triggers is awake, and SlimFaas alone
 	// changes the replicas.
-	Scaling *Scaling `json:",omitempty"`
+	Scaling *Scaling `json:"Scaling,omitempty"`
 	// AsyncCalls says how many async calls a busy function gets at once, and why; empty: as many as
 	// configured.
-	AsyncCalls string `json:",omitempty"`
-	Awaited    []string
+	AsyncCalls string   `json:"AsyncCalls,omitempty"`
+	Awaited    []string `json:"Awaited"`
 	// Port is the port on which replicas are called, and why; empty: there is no replica, or
 	// nothing to choose.
-	Port string
+	Port string `json:"Port"`
 	// NotReady lists up to ten reasons why replicas cannot be made or are not ready, as far as the
 	// orchestrator tells, or why edges cannot reach replicas reported as ready.
-	NotReady []string
-	Problems []string
-	Warnings []string
-	Epoch    uint64
-	Leader   string
+	NotReady []string `json:"NotReady"`
+	Problems []string `json:"Problems"`
+	Warnings []string `json:"Warnings"`
+	Epoch    uint64   `json:"Epoch"`
+	Leader   string   `json:"Leader"`
 }
 
 // Counts are numbers of replicas. Wanted is what the orchestrator was asked for; the others count
 // what there is.
-type Counts struct{ Wanted, Ready, Starting, Draining int }
+type Counts struct {
+	Wanted   int `json:"Wanted"`
+	Ready    int `json:"Ready"`
+	Starting int `json:"Starting"`
+	Draining int `json:"Draining"`
+}
 
 // Facts are the inputs of a decision. Ages are in milliseconds; null: never.
 type Facts struct {
-	InFlight, Streams, Parked, Deliveries int
-	Queued, Running, Awaiting, Waiting    uint64
-	NextTryInMs                           *int64
-	AtOnce                                int `json:",omitempty"` // the number in AsyncCalls
-	LastActiveAgoMs                       *int64
-	IdleTimeoutSeconds                    int
-	ReplicasMin, ReplicasAtStart          int
-	DependsOn                             []string
-	Override                              *Override
-	LiveEdges                             []string
+	InFlight           int       `json:"InFlight"`
+	Streams            int       `json:"Streams"`
+	Parked             int       `json:"Parked"`
+	Deliveries         int       `json:"Deliveries"`
+	Queued             uint64    `json:"Queued"`
+	Running            uint64    `json:"Running"`
+	Awaiting           uint64    `json:"Awaiting"`
+	Waiting            uint64    `json:"Waiting"`
+	NextTryInMs        *int64    `json:"NextTryInMs"`
+	AtOnce             int       `json:"AtOnce,omitempty"` // the number in AsyncCalls
+	LastActiveAgoMs    *int64    `json:"LastActiveAgoMs"`
+	IdleTimeoutSeconds int       `json:"IdleTimeoutSeconds"`
+	ReplicasMin        int       `json:"ReplicasMin"`
+	ReplicasAtStart    int       `json:"ReplicasAtStart"`
+	DependsOn          []string  `json:"DependsOn"`
+	Override           *Override `json:"Override"`
+	LiveEdges          []string  `json:"LiveEdges"`
 	// QueueReadAgoMs is the age of the last reading of the queue; null: never read.
-	QueueReadAgoMs *int64
+	QueueReadAgoMs *int64 `json:"QueueReadAgoMs"`
 }
 
 // Override is what an operator asked for.
 type Override struct {
-	Replicas int
-	ForMs    int64
+	Replicas int   `json:"Replicas"`
+	ForMs    int64 `json:"ForMs"`
 }
 
 // ErrNotLeading says that only the leader explains.

@@ -21,7 +21,7 @@ const rollCalls = 4
 // Pause describes the pause of a function in an explanation.
 type Pause struct {
 	// Stopped is true once no replica is left, not even a terminating one.
-	Stopped bool
+	Stopped bool `json:"Stopped"`
 }
 
 // CheckPause returns why a function cannot be paused, or "" if it can. Only the leader answers.

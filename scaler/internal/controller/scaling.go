@@ -60,36 +60,38 @@ func (w *work) held(now time.Time) time.Duration {
 
 // Scaling is how the number of replicas of an awake function came about.
 type Scaling struct {
-	Wanted    int  // what the signals ask for
-	Replicas  int  // the count after applying the limits
-	Suggested bool // Mode is Suggest: nothing is changed
-	Signals   []Signal
-	Limits    []Limit
+	Wanted    int      `json:"Wanted"`    // what the signals ask for
+	Replicas  int      `json:"Replicas"`  // the count after applying the limits
+	Suggested bool     `json:"Suggested"` // Mode is Suggest: nothing is changed
+	Signals   []Signal `json:"Signals"`
+	Limits    []Limit  `json:"Limits"`
 	// Changes lists the latest changes, oldest first.
-	Changes []Change
+	Changes []Change `json:"Changes"`
 }
 
 // Signal is what one member of Target asks for.
 type Signal struct {
-	Name          string
-	Value, Target float64
-	Formula       string
-	Replicas      int
-	Unknown       string `json:",omitempty"`
+	Name     string  `json:"Name"`
+	Value    float64 `json:"Value"`
+	Target   float64 `json:"Target"`
+	Formula  string  `json:"Formula"`
+	Replicas int     `json:"Replicas"`
+	Unknown  string  `json:"Unknown,omitempty"`
 }
 
 // Limit is a rule that changed the number.
 type Limit struct {
-	Name     string
-	Replicas int
-	Words    string
+	Name     string `json:"Name"`
+	Replicas int    `json:"Replicas"`
+	Words    string `json:"Words"`
 }
 
 // Change is one change of the number of replicas.
 type Change struct {
-	AgoMs    int64
-	From, To int
-	Reason   string
+	AgoMs  int64  `json:"AgoMs"`
+	From   int    `json:"From"`
+	To     int    `json:"To"`
+	Reason string `json:"Reason"`
 }
 
 func (w *work) explainScaling(now time.Time) *Scaling {

@@ -12,23 +12,24 @@ const explainedRuns = 10
 
 // Explanation is why the runs of a job wait. Its JSON is what `GET /explain/job/{name}` answers.
 type Explanation struct {
-	Job               string
-	Running, Queued   int // Queued counts those that were looked at: the oldest
-	NumberParallelJob int
-	Reason            string // in one sentence
-	DependsOn         []string
-	Awaited           []string       // of them: not ready
-	Runs              []ExplainedRun // first those that have begun, then those that wait, the oldest first
-	Problems          []string       // of its configuration
-	Leader            string
+	Job               string         `json:"Job"`
+	Running           int            `json:"Running"`
+	Queued            int            `json:"Queued"` // Queued counts those that were looked at: the oldest
+	NumberParallelJob int            `json:"NumberParallelJob"`
+	Reason            string         `json:"Reason"` // in one sentence
+	DependsOn         []string       `json:"DependsOn"`
+	Awaited           []string       `json:"Awaited"`  // of them: not ready
+	Runs              []ExplainedRun `json:"Runs"`     // first those that have begun, then those that wait, the oldest first
+	Problems          []string       `json:"Problems"` // of its configuration
+	Leader            string         `json:"Leader"`
 }
 
 // ExplainedRun is one run that has not ended.
 type ExplainedRun struct {
 	ID    string `json:"Id"`
-	Name  string
-	State string // Running or Queued
-	Why   string // what it waits for, or what the orchestrator says of it
+	Name  string `json:"Name"`
+	State string `json:"State"` // Running or Queued
+	Why   string `json:"Why"`   // what it waits for, or what the orchestrator says of it
 }
 
 // look is what the last look at everything has found.

@@ -17,7 +17,9 @@ const (
 
 // name is that of the application: what package.json says, else the folder's.
 func (f folder) name() string {
-	var p struct{ Name any }
+	var p struct {
+		Name any `json:"Name"`
+	}
 	_ = json.Unmarshal([]byte(f.read("package.json")), &p) // whoever starts it will say what is wrong
 	said := word(p.Name)
 	if at := strings.LastIndex(said, "/"); at >= 0 {

@@ -14,12 +14,12 @@ import (
 
 // packageJSON is what we read of a package.json.
 type packageJSON struct {
-	Name            any
-	Main            any
-	PackageManager  any
-	Scripts         map[string]any
-	Dependencies    map[string]any
-	DevDependencies map[string]any
+	Name            any            `json:"Name"`
+	Main            any            `json:"Main"`
+	PackageManager  any            `json:"PackageManager"`
+	Scripts         map[string]any `json:"Scripts"`
+	Dependencies    map[string]any `json:"Dependencies"`
+	DevDependencies map[string]any `json:"DevDependencies"`
 }
 
 // script starts what package.json says: its script `start` or `dev`, else its main file. A script that only builds

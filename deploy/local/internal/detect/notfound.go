@@ -63,8 +63,14 @@ func (f folder) notFoundError() error {
 
 // workspaceApplications returns the folders of an npm, Yarn or pnpm workspace that have a start or dev script.
 func (f folder) workspaceApplications() (dirs []string) {
-	var npm struct{ Workspaces []string }
-	var yarn struct{ Workspaces struct{ Packages []string } }
+	var npm struct {
+		Workspaces []string `json:"Workspaces"`
+	}
+	var yarn struct {
+		Workspaces struct {
+			Packages []string `json:"Packages"`
+		} `json:"Workspaces"`
+	}
 	var pnpm struct{ Packages []string }
 	root := []byte(f.read("package.json"))
 	// At most one of the three forms fits, so errors are expected.

@@ -13,9 +13,9 @@ import (
 // Parts are what a manifest brings to a stack: all but what it says about the stack itself. They are written as JSON for a supervisor that may be
 // of another release, so a member keeps its name and its meaning.
 type Parts struct {
-	Functions []Function
-	Jobs      []Job
-	Processes []Process
+	Functions []Function `json:"Functions"`
+	Jobs      []Job      `json:"Jobs"`
+	Processes []Process  `json:"Processes"`
 }
 
 // Parts of the manifest.

@@ -93,7 +93,9 @@ func (r *run) unready(ctx context.Context, client *http.Client) []string {
 func (r *run) unknown(ctx context.Context, client *http.Client, functions []manifest.Function) []string {
 	edges := map[string]int{} // that know a function
 	for i := range r.plan.cluster.Edges {
-		var listed []struct{ Name string }
+		var listed []struct {
+			Name string `json:"Name"`
+		}
 		answers(ctx, client, "http://"+r.plan.address(edgeName(i), "internal")+"/status-functions", &listed)
 		for _, f := range listed {
 			edges[f.Name]++

@@ -60,8 +60,8 @@ func (f Frame) Append(b []byte) []byte {
 
 // Answer is the payload of AnswerStart.
 type Answer struct {
-	StatusCode int
-	Headers    map[string]lines
+	StatusCode int              `json:"StatusCode"`
+	Headers    map[string]lines `json:"Headers"`
 }
 
 // lines are the values of a header field. People also write a single value without a list.

@@ -37,9 +37,9 @@ const (
 
 // Message is a text message of a worker.
 type Message struct {
-	Type          Type
-	CorrelationID string
-	Payload       json.RawMessage
+	Type          Type            `json:"Type"`
+	CorrelationID string          `json:"CorrelationID"`
+	Payload       json.RawMessage `json:"Payload"`
 }
 
 // ReadMessage reads a text message. The error is short enough for a close frame.
@@ -80,8 +80,8 @@ func depth(text []byte) (deepest int) {
 // Result reads the payload of AsyncResult. False: the message names no call, or no final status.
 func (m Message) Result() (call string, status int, ok bool) {
 	r := struct {
-		ElementID  string
-		StatusCode int
+		ElementID  string `json:"ElementID"`
+		StatusCode int    `json:"StatusCode"`
 	}{m.CorrelationID, 200}
 	err := json.Unmarshal(m.Payload, &r)
 	return strings.ToLower(r.ElementID), r.StatusCode, err == nil && r.StatusCode >= 200 && r.StatusCode <= 999

@@ -38,14 +38,15 @@ const (
 const maxItems = 256
 
 type configuration struct {
-	DependsOn                                        []string
-	SubscribeEvents                                  []item
-	PathsStartWithVisibility                         items
-	DefaultVisibility, DefaultTrust                  word
-	Configuration                                    string
-	ReplicasStartAsSoonAsOneFunctionRetrieveARequest bool
-	NumberParallelRequest                            int32
-	NumberParallelRequestPerPod                      int32
+	DependsOn                                        []string `json:"DependsOn"`
+	SubscribeEvents                                  []item   `json:"SubscribeEvents"`
+	PathsStartWithVisibility                         items    `json:"PathsStartWithVisibility"`
+	DefaultVisibility                                word     `json:"DefaultVisibility"`
+	DefaultTrust                                     word     `json:"DefaultTrust"`
+	Configuration                                    string   `json:"Configuration"`
+	ReplicasStartAsSoonAsOneFunctionRetrieveARequest bool     `json:"ReplicasStartAsSoonAsOneFunctionRetrieveARequest"`
+	NumberParallelRequest                            int32    `json:"NumberParallelRequest"`
+	NumberParallelRequestPerPod                      int32    `json:"NumberParallelRequestPerPod"`
 }
 
 // word is a value of an enumeration, by name or by number. Empty: it was not given.
@@ -76,8 +77,9 @@ func (w word) visibility(absent function.Visibility) function.Visibility {
 
 // item is an event or a path with its visibility. Early clients send an event as a plain name.
 type item struct {
-	Name, Path string
-	Visibility word
+	Name       string `json:"Name"`
+	Path       string `json:"Path"`
+	Visibility word   `json:"Visibility"`
 }
 
 func (i *item) UnmarshalJSON(b []byte) error {
@@ -114,8 +116,8 @@ func (l *items) UnmarshalJSON(b []byte) error {
 //nolint:staticcheck,revive // refusals are sentences
 func ReadRegistration(payload []byte) (*Registration, error) {
 	var p struct {
-		FunctionName  string
-		Configuration configuration
+		FunctionName  string        `json:"FunctionName"`
+		Configuration configuration `json:"Configuration"`
 	}
 	c, defaults := &p.Configuration, function.Default()
 	c.NumberParallelRequest = int32(defaults.NumberParallelRequest)             //nolint:gosec // the default is 10

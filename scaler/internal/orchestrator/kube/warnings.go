@@ -64,7 +64,11 @@ func replicasManagers(entries []metav1.ManagedFieldsEntry) (kept []metav1.Manage
 
 // lastAppliedHasReplicas reports whether the manifest of the last client-side kubectl apply set the replicas.
 func lastAppliedHasReplicas(annotations map[string]string) bool {
-	var manifest struct{ Spec struct{ Replicas *int } }
+	var manifest struct {
+		Spec struct {
+			Replicas *int `json:"Replicas"`
+		} `json:"Spec"`
+	}
 	err := json.Unmarshal([]byte(annotations[corev1.LastAppliedConfigAnnotation]), &manifest)
 	return err == nil && manifest.Spec.Replicas != nil
 }
