@@ -254,7 +254,8 @@ func manyBodies(x bodies) {
 	x.t.Logf("figure bodies: %d of %d MiB at once, all accepted after %v, all delivered after %v", len(all), size>>20, took, time.Since(began))
 	close(stop)
 	watching.Wait()
-	if slices.Sort(waits); len(waits) > 0 {
+	slices.Sort(waits)
+	if len(waits) > 0 {
 		x.t.Logf("figure bodies: %d small calls meanwhile, median %v, longest %v", len(waits), waits[len(waits)/2], waits[len(waits)-1])
 	}
 	for name, peak := range peaks {

@@ -47,7 +47,8 @@ func (w *callers) are(n int) {
 				}
 				err := w.call(caller)
 				w.mu.Lock()
-				if w.calls++; err != nil {
+				w.calls++
+				if err != nil {
 					w.fails++
 					if w.first == nil {
 						w.first = err

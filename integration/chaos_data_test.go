@@ -44,7 +44,8 @@ func (s store) settled(request, body, key string, headers ...string) (got said, 
 	doubted := false
 	for began := time.Now(); time.Since(began) < time.Minute; pace(20 * time.Millisecond) {
 		got = s.ask(request, body, append(headers, "Idempotency-Key: "+key)...)
-		if doubted = doubted || got.doubt(); !got.doubt() && got.status != http.StatusServiceUnavailable {
+		doubted = doubted || got.doubt()
+		if !got.doubt() && got.status != http.StatusServiceUnavailable {
 			return got, true
 		} else if !doubted {
 			return got, false
@@ -110,7 +111,8 @@ func dataHasOneOrder(t *testing.T, c *cluster.Cluster, network *cluster.RaftNet)
 		s, seen := store{t, c, client % dataEdges}, map[string]uint64{}
 		clients.Go(func() {
 			for ; harming.Err() == nil; pace(rand.N(2 * every)) {
-				if requests.Add(1); s.access(values, seen, client%2 == 0) {
+				requests.Add(1)
+				if s.access(values, seen, client%2 == 0) {
 					doubts.Add(1)
 				}
 			}
@@ -119,7 +121,8 @@ func dataHasOneOrder(t *testing.T, c *cluster.Cluster, network *cluster.RaftNet)
 			for number := begun.Add(1); number <= increments && !t.Failed(); number = begun.Add(1) {
 				for counted := false; !counted && !t.Failed(); {
 					var got said
-					if got, counted = s.settled("POST sets/counted/incr", "", fmt.Sprint(number)); counted && got.status != 200 {
+					got, counted = s.settled("POST sets/counted/incr", "", fmt.Sprint(number))
+					if counted && got.status != 200 {
 						t.Errorf("increment %d: %v", number, got)
 					}
 				}
@@ -178,7 +181,8 @@ func aLockHasOneHolder(t *testing.T, c *cluster.Cluster) {
 				got, _ := s.settled("POST sets/lock?ttl=300", "", fmt.Sprint(rand.Uint64()), "If-None-Match: *")
 				mu.Lock()
 				fate := len(turns) % 3
-				if more = len(turns) < want; got.status == http.StatusOK {
+				more = len(turns) < want
+				if got.status == http.StatusOK {
 					turns = append(turns, turn{got.etag(), asked, time.Now(), fate == 0})
 				} else if asked.After(refused[got.etag()]) {
 					refused[got.etag()] = asked
@@ -357,7 +361,8 @@ func TestChaosFilesPassThrough(t *testing.T) {
 		case http.StatusOK:
 			i++
 		case http.StatusTooManyRequests, 0: // an early answer may be lost with the connection
-			if waits++; waits > 100*files {
+			waits++
+			if waits > 100*files {
 				t.Fatalf("file %d: %v", i, got)
 			}
 			pace(100 * time.Millisecond)

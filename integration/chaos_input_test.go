@@ -381,7 +381,8 @@ func slowBodiesAndReaders(t *testing.T, c *cluster.Cluster, n nemesis) {
 			defer res.Body.Close()
 			for total := 0; ; pace(time.Second) {
 				n, err := io.ReadFull(res.Body, make([]byte, 10<<10))
-				if total += n; err != nil {
+				total += n
+				if err != nil {
 					if total != 614400 || res.StatusCode != 200 {
 						t.Errorf("a slow but honest caller: %d, %d bytes, %v", res.StatusCode, total, err)
 					}

@@ -67,7 +67,8 @@ func TestChaosJobsOutliveTheirLeaders(t *testing.T) {
 	j := jobRunner{t, c}
 	killed := 0
 	harm := func() {
-		if killed++; killed%2 == 1 {
+		killed++
+		if killed%2 == 1 {
 			c.Kill(c.ScalerLeader(0))
 		} else {
 			c.Kill(c.QueueLeader(0))
@@ -297,7 +298,8 @@ func TestChaosSchedulesOutliveTheirLeader(t *testing.T) {
 			}
 			return nil
 		})
-		if resume(); round%2 == 1 {
+		resume()
+		if round%2 == 1 {
 			c.Eventually(30*time.Second, "the old leader knows that it is none", func() error {
 				if deposed() == before {
 					return fmt.Errorf("%s has not said so", leader)
@@ -311,7 +313,8 @@ func TestChaosSchedulesOutliveTheirLeader(t *testing.T) {
 			RunningJobs []any
 			QueueLength int
 		}
-		if j.ask(http.MethodGet, "/jobs/status", "", &status); len(status) != 1 || len(status[0].RunningJobs) > 0 || status[0].QueueLength > 0 {
+		j.ask(http.MethodGet, "/jobs/status", "", &status)
+		if len(status) != 1 || len(status[0].RunningJobs) > 0 || status[0].QueueLength > 0 {
 			return fmt.Errorf("the status is %+v", status)
 		}
 		return nil

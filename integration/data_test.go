@@ -363,7 +363,8 @@ func waitersAreTold(s store) {
 	other.want("GET sets/awaited?wait=100ms", "", 404, anything)
 	last := during("POST sets/awaited", "first", 200, "first")
 	began := time.Now()
-	if other.want("GET sets/awaited?wait=400ms", "", 304, "", unless(last)); time.Since(began) < 390*time.Millisecond {
+	other.want("GET sets/awaited?wait=400ms", "", 304, "", unless(last))
+	if time.Since(began) < 390*time.Millisecond {
 		s.t.Errorf("a wait of 400 ms took %v", time.Since(began))
 	}
 	// Waiters share a request to the queue, which goes on when the first waiter has left.

@@ -63,7 +63,8 @@ func waitersAreToldSoon(s store, n nemesis) {
 			waiters.Go(func() {
 				defer conn.Close()
 				answer, err := http.ReadResponse(bufio.NewReaderSize(conn, 512), nil)
-				if told[i] = time.Now(); err != nil || answer.StatusCode != http.StatusOK {
+				told[i] = time.Now()
+				if err != nil || answer.StatusCode != http.StatusOK {
 					s.t.Errorf("round %d, waiter %d: %v %v", round, i, answer, err)
 					return
 				}

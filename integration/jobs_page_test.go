@@ -51,7 +51,8 @@ func TestTheJobsPage(t *testing.T) {
 			line, _, _ = strings.Cut(line, "\n")
 			if words, command := strings.CutPrefix(line, "bin/slimfaas "); command {
 				words, says, _ := strings.Cut(words, "#")
-				if says = strings.TrimSpace(says); !strings.HasPrefix(says, "hello") {
+				says = strings.TrimSpace(says)
+				if !strings.HasPrefix(says, "hello") {
 					says = "" // what it is, and not what it prints
 				}
 				somebodyAt(t, c).types(words, 0, says)

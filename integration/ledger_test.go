@@ -71,7 +71,8 @@ func workedOff(c *cluster.Cluster, function string, limit time.Duration) history
 		if err != nil {
 			return err
 		}
-		if counts = nodes[0].Functions[function]; counts.Unfinished() > 0 {
+		counts = nodes[0].Functions[function]
+		if counts.Unfinished() > 0 {
 			return fmt.Errorf("%+v", counts)
 		}
 		return history.Agree(nodes)

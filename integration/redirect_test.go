@@ -42,7 +42,8 @@ func lifeOfCallsThatAreRedirected(t *testing.T, l life) {
 	for _, x := range l.rec.started(t, l.fn) {
 		if path, _, _ := strings.Cut(x.URI, "?"); strings.Contains(path, "slashed") {
 			told := x.Body == "paid" || strings.Contains(x.Body, `"State":"Succeeded"`)
-			if seen = append(seen, x.Method+" "+path); !told {
+			seen = append(seen, x.Method+" "+path)
+			if !told {
 				t.Errorf("%s brought %q", path, x.Body)
 			}
 		}

@@ -96,7 +96,8 @@ func TestSchedules(t *testing.T) {
 				return fmt.Errorf("it is %d", status) // the jobs are not known yet
 			}
 			var runs []listed
-			if j.ask(http.MethodGet, "/job/"+job, "", &runs); len(runs) != 1 {
+			j.ask(http.MethodGet, "/job/"+job, "", &runs)
+			if len(runs) != 1 {
 				return fmt.Errorf("there are %+v", runs)
 			}
 			id = runs[0].ID

@@ -107,7 +107,8 @@ func shrinkBesideOneCall(t *testing.T, c *cluster.Cluster, nemesis nemesis) {
 	for again := true; again; {
 		short.are(12) // with the long one they need two replicas, and each has a call all the time
 		worst = max(worst, lateness(c, "single"))
-		if again = time.Since(began) < lasting-time.Minute; again {
+		again = time.Since(began) < lasting-time.Minute
+		if again {
 			short.are(mostReplicas * 8)
 			has(c, "single", exactly(mostReplicas))
 		}

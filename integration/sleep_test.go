@@ -398,7 +398,8 @@ func TestBurstsAroundTheDrainLoseNothing(t *testing.T) {
 				s, f, err := steady(t.Context(), c, list[i].name, rate, stop)
 				timer.Stop()
 				sent.Add(int64(s))
-				if failed.Add(int64(f)); f > 0 {
+				failed.Add(int64(f))
+				if f > 0 {
 					t.Errorf("%s round %d: %d of %d failed, the first: %v", list[i].name, round, f, s, err)
 				}
 				pace(gaps[i][round])

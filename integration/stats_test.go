@@ -164,7 +164,8 @@ func countedByEdge(c *cluster.Cluster, edge int) (counts [2]uint64) {
 	for line := range strings.Lines(string(body)) {
 		if strings.HasPrefix(line, "slimfaas_edge_calls_total{") && strings.Contains(line, `"counted"`) {
 			n, _ := strconv.ParseUint(strings.Fields(line)[1], 10, 64)
-			if counts[0] += n; strings.Contains(line, `"5xx"`) {
+			counts[0] += n
+			if strings.Contains(line, `"5xx"`) {
 				counts[1] += n
 			}
 		}

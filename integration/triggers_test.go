@@ -64,7 +64,8 @@ func badRulesCostTheirFunctionOnly(t *testing.T) scenario {
 		line, sent := strings.Repeat("x", 1<<10-3)+" 1\n", 0
 		for sent < 1<<30 {
 			n, err := io.WriteString(w, line)
-			if sent += n; err != nil {
+			sent += n
+			if err != nil {
 				break
 			}
 		}

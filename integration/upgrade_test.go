@@ -243,7 +243,8 @@ func TestKeysOfSchedulesDuringAnUpgrade(t *testing.T) {
 		t.Helper()
 		c.Eventually(30*time.Second, fmt.Sprintf("a schedule is put (with a warning: %t)", warned), func() error {
 			status, header, answer, err := c.Send(0, http.MethodPost, "/job-schedules/hello", keyed, []byte(body))
-			if id = string(answer); err == nil && status == http.StatusCreated && (header.Get("Warning") != "") != warned {
+			id = string(answer)
+			if err == nil && status == http.StatusCreated && (header.Get("Warning") != "") != warned {
 				if warned && first == "" && time.Since(began) > 10*time.Second {
 					t.Skip("the other commit knows keys of schedules")
 				}
@@ -256,7 +257,8 @@ func TestKeysOfSchedulesDuringAnUpgrade(t *testing.T) {
 	there := func(want ...string) {
 		t.Helper()
 		var all []struct{ Args []string }
-		if j.ask(http.MethodGet, "/job-schedules/hello", "", &all); len(all) != 1 || !slices.Equal(all[0].Args, want) {
+		j.ask(http.MethodGet, "/job-schedules/hello", "", &all)
+		if len(all) != 1 || !slices.Equal(all[0].Args, want) {
 			t.Errorf("there are the schedules %+v, want one with %q", all, want)
 		}
 	}
@@ -267,7 +269,8 @@ func TestKeysOfSchedulesDuringAnUpgrade(t *testing.T) {
 			healthy(c, 30*time.Second)
 		}
 		id := put(schedule, true)
-		if there(); first != "" && id != first {
+		there()
+		if first != "" && id != first {
 			t.Errorf("put as %s, and again as %s (the old node leads: %t)", first, id, leads)
 		}
 		first = id

@@ -69,7 +69,8 @@ func TestBlockedWorkerGetsItsEventsLate(t *testing.T) {
 	for _, want := range accepted {
 		expect(want)
 	}
-	if line = publish(size); line.Error != "" {
+	line = publish(size)
+	if line.Error != "" {
 		t.Fatalf("the backlog is still full: %+v", line)
 	}
 	expect(accepted[len(accepted)-1])

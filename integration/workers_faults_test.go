@@ -182,7 +182,8 @@ func workersOutliveKills(w crew, n nemesis) {
 	defer mu.Unlock()
 	repeats := 0
 	for id := range accepted {
-		if repeats += runs[id] - 1; runs[id] == 0 {
+		repeats += runs[id] - 1
+		if runs[id] == 0 {
 			w.t.Errorf("call %s never ran", id)
 		}
 	}

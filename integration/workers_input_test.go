@@ -147,7 +147,8 @@ func workerBadMessages(w crew) {
 		}, "closed 1009"},
 	} {
 		ws := w.registered("sloppy")
-		if c.send(ws); say(ws, "") != c.want {
+		c.send(ws)
+		if say(ws, "") != c.want {
 			w.t.Errorf("%s: %s, want %s", what, say(ws, ""), c.want)
 		}
 		w.want(0, http.MethodGet, "/function/bystander/", nil, 200)
@@ -175,7 +176,8 @@ func workerTooLarge(w crew) {
 		if !strings.Contains(got, "1048576") || !strings.Contains(got, "?maxMessage=") {
 			w.t.Errorf("%s: %s", path, got)
 		}
-		if w.want(1, http.MethodPost, path, make([]byte, 780_000), status); next(w.t, sizes) != 780_000 {
+		w.want(1, http.MethodPost, path, make([]byte, 780_000), status)
+		if next(w.t, sizes) != 780_000 {
 			w.t.Errorf("%s: the body is not whole", path)
 		}
 	}
@@ -228,7 +230,8 @@ func workerFromOutside(w crew, keys string) {
 	for path, want := range map[string]int{"/": 404, "/open": 200} {
 		answer, err := stranger.Get(w.c.URL(0) + "/function/billing" + path) //nolint:noctx // the edge has a timeout
 		must(w.t, err)
-		if _ = answer.Body.Close(); answer.StatusCode != want {
+		_ = answer.Body.Close()
+		if answer.StatusCode != want {
 			w.t.Errorf("a stranger gets %d for %s, want %d", answer.StatusCode, path, want)
 		}
 	}

@@ -41,7 +41,8 @@ func TestChaosWorkersAtSize(t *testing.T) {
 // judge prints a figure. A figure that misses its bar fails the full size.
 func (n nemesis) judge(t *testing.T, what string, got float64, bar string, ok bool) {
 	t.Helper()
-	if t.Logf("figure %s %.2f (want %s)", what, got, bar); n.full && !ok {
+	t.Logf("figure %s %.2f (want %s)", what, got, bar)
+	if n.full && !ok {
 		t.Errorf("%s is %.2f, want %s", what, got, bar)
 	}
 }
@@ -69,7 +70,8 @@ func workerBodiesTakeNoMemory(w crew, n nemesis) {
 	sent, got := newPattern(size), sha256.New()
 	answer := w.post(1, "/function/bulk/", sent)
 	copied, err := io.Copy(got, answer.Body)
-	if _ = answer.Body.Close(); err != nil || !slices.Equal(got.Sum(nil), sent.sum.Sum(nil)) {
+	_ = answer.Body.Close()
+	if err != nil || !slices.Equal(got.Sum(nil), sent.sum.Sum(nil)) {
 		w.t.Errorf("%d of %d bytes came back: %v", copied, size, err)
 	}
 	median := func() time.Duration {
@@ -92,7 +94,8 @@ func workerBodiesTakeNoMemory(w crew, n nemesis) {
 	}
 	for i, pid := range pids {
 		more := peak(w.t, pid, false) - before[i]
-		if w.t.Logf("figure workers_bodies_mib %.1f (want ≤ 32)", more); more > 32 && !raced() {
+		w.t.Logf("figure workers_bodies_mib %.1f (want ≤ 32)", more)
+		if more > 32 && !raced() {
 			w.t.Errorf("edge %d took %.1f MiB more", i, more)
 		}
 	}

@@ -55,7 +55,8 @@ func (w crew) dial(c dialin.Config) *dialin.Worker {
 	c.Pause = cmp.Or(c.Pause, 100*time.Millisecond)
 	one := dialin.Start(c)
 	w.t.Cleanup(func() {
-		if one.Stop(); len(one.History().Faults) > 0 {
+		one.Stop()
+		if len(one.History().Faults) > 0 {
 			w.t.Errorf("a real client of %s would break: %q", c.Name, one.History().Faults)
 		}
 	})
@@ -66,7 +67,8 @@ func (w crew) until(one *dialin.Worker, what string, holds func(dialin.History) 
 	w.t.Helper()
 	var h dialin.History
 	w.c.Eventually(workerPatience, what, func() error {
-		if h = one.History(); !holds(h) {
+		h = one.History()
+		if !holds(h) {
 			return fmt.Errorf("%+v", h)
 		}
 		return nil
@@ -347,7 +349,8 @@ func workerBrokenAnswers(w crew) {
 	w.start(dialin.Config{
 		URL: w.at(0), Name: "shaky", Configuration: inner(`{"DefaultSync":{"HttpTimeout":3}}`),
 		Sync: func(x *dialin.Exchange) {
-			switch x.Mute = true; x.Path {
+			x.Mute = true
+			switch x.Path {
 			case "falls-silent":
 				_, _ = x.Write([]byte("a"))
 			case "gives-up-late":

@@ -175,7 +175,8 @@ func copied(source, to string, owner int) (all []entry, err error) {
 		name := path.Join(to, filepath.Base(source))
 		return []entry{{name: name, from: source, executable: info.Mode()&0o100 != 0, owner: owner}}, nil
 	}
-	if to = strings.TrimSuffix(to, "/"); to != "" {
+	to = strings.TrimSuffix(to, "/")
+	if to != "" {
 		all = append(all, entry{name: to + "/", owner: owner})
 	}
 	err = fs.WalkDir(os.DirFS(source), ".", func(name string, d fs.DirEntry, err error) error {

@@ -51,7 +51,8 @@ func TestTheComposeFileStarts(t *testing.T) {
 			t.Logf("figure from up to the first answer: %s", time.Since(began).Round(time.Millisecond))
 			return
 		}
-		if <-tick.C; time.Since(began) > 2*time.Minute {
+		<-tick.C
+		if time.Since(began) > 2*time.Minute {
 			t.Fatal(err)
 		}
 	}

@@ -50,7 +50,8 @@ func command(ctx context.Context, args []string) error {
 	if r.root, err = filepath.Abs(*root); err != nil {
 		return fmt.Errorf("finding the clone: %w", err)
 	}
-	if r.out = *out; !filepath.IsAbs(r.out) {
+	r.out = *out
+	if !filepath.IsAbs(r.out) {
 		r.out = filepath.Join(r.root, r.out)
 	}
 	if !versions.MatchString(r.version) {

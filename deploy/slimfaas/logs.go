@@ -27,7 +27,8 @@ func (p *place) logs(c *cobra.Command) {
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var refused error
 		if !parts.MatchString(args[0]) {
-			if refused = ask(c, args); !cli.Elsewhere(refused) || len(args) > 1 {
+			refused = ask(c, args)
+			if !cli.Elsewhere(refused) || len(args) > 1 {
 				return refused
 			}
 		}

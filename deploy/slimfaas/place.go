@@ -115,7 +115,8 @@ func tunnel(ctx context.Context, namespace string) (address string, lost <-chan 
 		defer close(read)
 		_, _ = io.Copy(io.Discard, lines) // a line for each connection
 	}()
-	if address = forwarding.FindString(line); address != "" && inTime {
+	address = forwarding.FindString(line)
+	if address != "" && inTime {
 		return "http://" + address, read, end, nil
 	}
 	end()

@@ -66,7 +66,8 @@ func TestNodeRED(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if _ = res.Body.Close(); res.StatusCode != http.StatusOK {
+		_ = res.Body.Close()
+		if res.StatusCode != http.StatusOK {
 			return fmt.Errorf("status %d", res.StatusCode)
 		}
 		return nil

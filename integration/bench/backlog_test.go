@@ -36,7 +36,8 @@ func TestBenchBacklog(t *testing.T) {
 	accepted := func(id uuid.UUID) {
 		mu.Lock()
 		defer mu.Unlock()
-		if total++; total%(backlog/asked) == 0 {
+		total++
+		if total%(backlog/asked) == 0 {
 			ids = append(ids, id)
 		}
 	}

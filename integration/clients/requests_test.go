@@ -318,7 +318,8 @@ func (w way) answer(conn net.Conn, method, target string) (lines []string, err e
 		return lines, fmt.Errorf("reading the body: %w", err)
 	}
 	for line := range strings.Lines(string(text)) {
-		if line = strings.TrimSuffix(line, "\n"); !strings.HasPrefix(line, "> ") {
+		line = strings.TrimSuffix(line, "\n")
+		if !strings.HasPrefix(line, "> ") {
 			line = "= " + line
 		}
 		lines = append(lines, line)

@@ -48,7 +48,8 @@ func onlyDriverHasTheSocket(t *testing.T, s *stack) {
 			if m.Source != s.socket.path && !strings.Contains(m.Destination, "docker.sock") {
 				continue
 			}
-			if holders++; service != "docker-driver" {
+			holders++
+			if service != "docker-driver" {
 				t.Errorf("%s has the engine's socket", c.Name)
 			}
 		}
@@ -218,7 +219,8 @@ func onlyFunctionsWereTouched(t *testing.T, s *stack, since time.Time) {
 		if err := json.Unmarshal([]byte(line), &event); err != nil {
 			t.Fatalf("%s: %v", line, err)
 		}
-		if seen++; event.Actor.Attributes["SlimFaas/Function"] != "true" {
+		seen++
+		if event.Actor.Attributes["SlimFaas/Function"] != "true" {
 			t.Errorf("%s of %s, which is no function", event.Action, event.Actor.Attributes["name"])
 		}
 	}

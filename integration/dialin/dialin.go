@@ -185,7 +185,8 @@ func (w *Worker) connect(ctx context.Context) (code int) {
 		w.fault("a message was too large")
 	}
 	w.note(func(h *History) {
-		if h.Connected, h.Closes = false, append(h.Closes, code); code == websocket.CloseGoingAway {
+		h.Connected, h.Closes = false, append(h.Closes, code)
+		if code == websocket.CloseGoingAway {
 			w.left = time.Now()
 		}
 	})
@@ -252,7 +253,8 @@ func (w *Worker) registered(url, id string) {
 		w.fault("the connectionId is %q", id)
 	}
 	w.note(func(h *History) {
-		if h.Registered, h.Connected, h.URL = h.Registered+1, true, url; !w.left.IsZero() {
+		h.Registered, h.Connected, h.URL = h.Registered+1, true, url
+		if !w.left.IsZero() {
 			h.Gaps, w.left = append(h.Gaps, time.Since(w.left)), time.Time{}
 		}
 	})

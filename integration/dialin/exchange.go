@@ -84,7 +84,8 @@ func (x *Exchange) run() {
 func (x *Exchange) feed(chunk []byte) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.ended = chunk == nil; !x.ended {
+	x.ended = chunk == nil
+	if !x.ended {
 		x.chunks = append(x.chunks, chunk)
 	}
 	x.more.Signal()
@@ -100,7 +101,8 @@ func (x *Exchange) Read(p []byte) (int, error) {
 		x.more.Wait()
 	}
 	n := copy(p, x.chunks[0])
-	if x.chunks[0] = x.chunks[0][n:]; len(x.chunks[0]) == 0 {
+	x.chunks[0] = x.chunks[0][n:]
+	if len(x.chunks[0]) == 0 {
 		x.chunks[0], x.chunks = nil, x.chunks[1:]
 	}
 	return n, nil

@@ -56,7 +56,8 @@ func TestFoldersShareOneStack(t *testing.T) {
 
 	third := m.Up(t, other)
 	marks = append(marks, third.mark)
-	if third.Get("/", "another shop"); third.Name != "shop-2" {
+	third.Get("/", "another shop")
+	if third.Name != "shop-2" {
 		t.Errorf("a second folder with the name shop has the name %s", third.Name)
 	}
 	if err := third.cmd.Process.Kill(); err != nil {

@@ -89,7 +89,8 @@ func callersMayPause(t *testing.T, ways []way, pause time.Duration) {
 			defer reader.Close() // ends the sender
 			go func() {
 				_, err := io.WriteString(writer, strings.Repeat("x", half))
-				if notify.Pause(t.Context(), pause); err == nil { // the sender's own
+				notify.Pause(t.Context(), pause)
+				if err == nil { // the sender's own
 					_, err = io.WriteString(writer, strings.Repeat("x", half))
 				}
 				_ = writer.CloseWithError(err)

@@ -117,7 +117,8 @@ func everyAsyncCallIsDone(t *testing.T, s stack, function, path string, awake bo
 	for i := range ids {
 		work.Go(func() {
 			got, err := ask(t, http.MethodPost, s.URL(0)+"/async-function/"+function+path, nil)
-			if ids[i] = got.header.Get("SlimFaas-Element-Id"); err != nil || got.status != http.StatusAccepted {
+			ids[i] = got.header.Get("SlimFaas-Element-Id")
+			if err != nil || got.status != http.StatusAccepted {
 				t.Errorf("an async call: %d %s %v", got.status, got.body, err)
 			}
 		})

@@ -24,7 +24,8 @@ func (f Facts) Add(format string, values ...any) {
 func Read(text string) Facts {
 	f := Facts{}
 	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "#") {
 			f[line] = true
 		}
 	}

@@ -55,7 +55,8 @@ const (
 
 // Validate implements settings.Validator.
 func (c *orchestratorConfig) Validate() error {
-	switch c.Kind = strings.ToLower(c.Kind); c.Kind {
+	c.Kind = strings.ToLower(c.Kind)
+	switch c.Kind {
 	case ofProcesses:
 		if c.ProcessSocket == "" {
 			return fmt.Errorf("%sPROCESS_SOCKET is empty: the process orchestrator is reached through bin/local's unix socket", prefix)

@@ -39,7 +39,8 @@ func (r *request) parts() (method string, header http.Header, body io.Reader, er
 	header = http.Header{}
 	for _, line := range r.fields {
 		name, value, ok := strings.Cut(line, ":")
-		if name = strings.TrimSpace(name); !ok || name == "" {
+		name = strings.TrimSpace(name)
+		if !ok || name == "" {
 			return "", nil, nil, program.Misusef("-H %q is no header; write 'Name: value'", line)
 		}
 		header.Add(name, strings.TrimSpace(value))

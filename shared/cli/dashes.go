@@ -39,7 +39,8 @@ func dashed(flags *pflag.FlagSet, args []string) []string {
 		word, long := strings.CutPrefix(out[i], "--")
 		if !long {
 			var short bool
-			if word, short = strings.CutPrefix(word, "-"); !short || word == "" {
+			word, short = strings.CutPrefix(word, "-")
+			if !short || word == "" {
 				continue
 			}
 		}

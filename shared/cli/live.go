@@ -101,7 +101,8 @@ func (e *Edge) followLive(ctx context.Context, see func(scene) bool) error {
 		if err := json.Unmarshal(data, &change); err != nil {
 			return fmt.Errorf("the answer of %s is not that of an edge: %w", e.url, err)
 		}
-		if seen = seen.after(change); seen.System != nil && seen.System.Asked && !see(seen) {
+		seen = seen.after(change)
+		if seen.System != nil && seen.System.Asked && !see(seen) {
 			return nil
 		}
 	}

@@ -33,7 +33,8 @@ func (a asker) logs() *cobra.Command {
 	c.Flags().IntVar(&what.Lines, "tail", 100, "how many of the last lines")
 	c.Flags().StringVar(&what.Replica, "replica", "", "only this replica of the function")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if what.Name = args[0]; len(args) > 1 {
+		what.Name = args[0]
+		if len(args) > 1 {
 			what.Run = args[1]
 		}
 		return a.with(c, func(ctx context.Context, e *Edge) error { return e.Logs(ctx, c.OutOrStdout(), what) })

@@ -99,7 +99,8 @@ func (a asker) views(ctx context.Context, to chan<- view) {
 			})
 			edge.Close()
 		}
-		if v.lost = err; ctx.Err() != nil || !send() || !notify.Pause(ctx, againAfter) {
+		v.lost = err
+		if ctx.Err() != nil || !send() || !notify.Pause(ctx, againAfter) {
 			return
 		}
 	}

@@ -69,7 +69,8 @@ func (v view) sentences() []styled {
 		if t.Tone == "bad" {
 			tone = red
 		}
-		if all = append(all, styled{t.Text, tone}); i == 0 {
+		all = append(all, styled{t.Text, tone})
+		if i == 0 {
 			all = append(all, styled{text: t.Why}, styled{text: t.Do})
 		}
 	}

@@ -39,7 +39,8 @@ func TestAListThatGoesOn(t *testing.T) {
 	var told []string
 	for lines := bufio.NewScanner(read); lines.Scan(); {
 		if fields := strings.Fields(lines.Text()); len(fields) > 1 && fields[0] == "fib" {
-			if told = append(told, fields[1]); len(told) == 2 {
+			told = append(told, fields[1])
+			if len(told) == 2 {
 				stop()
 			}
 		}

@@ -47,7 +47,8 @@ func TestTheGrammarOfExistingSchedules(t *testing.T) {
 	} {
 		schedule, from := parsed(t, fields, ""), start
 		for _, next := range strings.Fields(want) {
-			if from = schedule.Next(from); from.Format("02T15:04") != next {
+			from = schedule.Next(from)
+			if from.Format("02T15:04") != next {
 				t.Errorf("%q: %s, want %s", fields, from, next)
 				break
 			}

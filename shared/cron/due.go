@@ -11,7 +11,8 @@ func (s Schedule) Next(t time.Time) time.Time {
 		return s.nextOfEveryHour(t)
 	}
 	for wall := wallClock(t.In(s.zone)); ; {
-		if wall = s.wall.Next(wall); wall.IsZero() {
+		wall = s.wall.Next(wall)
+		if wall.IsZero() {
 			return time.Time{}
 		}
 		// In the hour that comes twice the first instant may be before t: it was due then.

@@ -161,7 +161,8 @@ func read(name string, annotations map[string]string, r *report) Specification {
 	spec.DefaultTrust = Trust(a.word(AnnotationDefaultTrust, int(Trusted), int(Untrusted), "Trusted", "Untrusted"))
 	spec.SubscribeEvents = a.subscriptions(spec.DefaultVisibility)
 	var whole bool
-	if spec.PathsStartWithVisibility, whole = a.pathRules(); !whole {
+	spec.PathsStartWithVisibility, whole = a.pathRules()
+	if !whole {
 		spec.DefaultVisibility = Private
 	}
 	spec.ProbeEarly = a.boolean(AnnotationProbeEarly, true)
@@ -188,7 +189,8 @@ func read(name string, annotations map[string]string, r *report) Specification {
 	if len(spec.AsyncPaths) > 0 && len(spec.Hosts) == 0 {
 		a.report.warn("%s is for calls by a host name of the function's own, and there is none (%s)", AnnotationAsyncPaths, AnnotationHost)
 	}
-	if spec.AsyncExcept = a.filters(AnnotationAsyncExcept); len(spec.AsyncExcept) > 0 && len(spec.AsyncPaths) == 0 {
+	spec.AsyncExcept = a.filters(AnnotationAsyncExcept)
+	if len(spec.AsyncExcept) > 0 && len(spec.AsyncPaths) == 0 {
 		a.report.warn("%s names exceptions of %s, which names no path", AnnotationAsyncExcept, AnnotationAsyncPaths)
 	}
 	spec.MaxBodySize = a.size(AnnotationMaxBodySize)

@@ -175,7 +175,8 @@ func readDirection(behavior section, name string, def ScaleDirection, window int
 	if given, ok := s.get("SelectPolicy"); ok && given != nil {
 		direction.SelectPolicy = s.word("SelectPolicy", "Max", "Min", "Disabled")
 	}
-	if direction.Tolerance = s.decimal("Tolerance"); direction.Tolerance < 0 {
+	direction.Tolerance = s.decimal("Tolerance")
+	if direction.Tolerance < 0 {
 		s.wrong("Tolerance", direction.Tolerance, "a number, at least 0")
 		direction.Tolerance = 0
 	}

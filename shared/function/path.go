@@ -163,7 +163,8 @@ func readingsOf(path string) ([]string, bool) {
 			if slices.Contains(found, next) {
 				continue
 			}
-			if size += len(next); len(found) == maxReadings || size > maxReadingBytes {
+			size += len(next)
+			if len(found) == maxReadings || size > maxReadingBytes {
 				return nil, false
 			}
 			found = append(found, next)
@@ -296,7 +297,8 @@ func withoutControls(s string) string {
 func withoutTails(s string) string {
 	segments := strings.Split(s, "/")
 	for i, segment := range segments {
-		if segment = strings.TrimRight(segment, " "); segment != "." && segment != ".." {
+		segment = strings.TrimRight(segment, " ")
+		if segment != "." && segment != ".." {
 			segment = strings.TrimRight(segment, " .")
 		}
 		segments[i] = segment

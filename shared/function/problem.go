@@ -80,7 +80,8 @@ func shorten(value string) string {
 	const limit = 80
 	runes := 0
 	for i := range value {
-		if runes++; runes > limit {
+		runes++
+		if runes > limit {
 			return value[:i] + "…"
 		}
 	}

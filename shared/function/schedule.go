@@ -134,7 +134,8 @@ func (s Specification) NextScheduled(now time.Time) (time.Time, bool) {
 	zone := s.Schedule.location()
 	consider := func(rule string, after time.Duration) {
 		for _, at := range around(now, rule, zone) {
-			if at = at.Add(after); at.After(now) && (next.IsZero() || at.Before(next)) {
+			at = at.Add(after)
+			if at.After(now) && (next.IsZero() || at.Before(next)) {
 				next = at
 			}
 		}

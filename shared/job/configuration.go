@@ -178,7 +178,8 @@ func within(n *int, field string, most, fallback int, fault func(error)) *int {
 func names(list []string) []string {
 	var trimmed []string
 	for _, item := range list {
-		if item = strings.TrimSpace(item); item != "" {
+		item = strings.TrimSpace(item)
+		if item != "" {
 			trimmed = append(trimmed, item)
 		}
 	}

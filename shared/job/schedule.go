@@ -88,7 +88,8 @@ func ParseSchedule(body []byte) (Schedule, error) {
 // checked.
 func ParseSchedules(body []byte) (all []Schedule, listed bool, err error) {
 	written := []json.RawMessage{body}
-	if listed = bytes.HasPrefix(bytes.TrimLeft(body, " \t\r\n"), []byte("[")); listed {
+	listed = bytes.HasPrefix(bytes.TrimLeft(body, " \t\r\n"), []byte("["))
+	if listed {
 		written = nil // else the first item would be written over the body
 		if err := decode(body, &written); err != nil {
 			return nil, listed, err

@@ -60,7 +60,8 @@ func (m *meter) measure(ctx context.Context, all []Consumer) wire.LocalUsage {
 	m.round++
 	accounts := make(map[string]*account, len(all))
 	for _, c := range all {
-		if accounts[c.ID] = m.accounts[c.ID]; accounts[c.ID] == nil {
+		accounts[c.ID] = m.accounts[c.ID]
+		if accounts[c.ID] == nil {
 			accounts[c.ID] = &account{cores: -1}
 		}
 	}

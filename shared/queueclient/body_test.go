@@ -127,7 +127,8 @@ func TestABodyGoesOnWhenItsNodeDiesWithinAMessage(t *testing.T) {
 		asked := 0
 		from := func(ctx context.Context, n *node, offset uint64) (*pieces, error) {
 			request := connect.NewRequest(&wire.ReadPayloadRequest{Offset: offset})
-			if asked++; asked == 1 {
+			asked++
+			if asked == 1 {
 				return cut.CallServerStream(ctx, request)
 			}
 			return n.bodies.ReadPayload(ctx, request)

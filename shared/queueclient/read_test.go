@@ -111,7 +111,8 @@ func TestDeliverFindsTheLeaderAgain(t *testing.T) {
 	if took := time.Since(began); took > 4*time.Second {
 		t.Errorf("a paused node was noticed after %v", took)
 	}
-	if _, node = open(); node != "queue-2" {
+	_, node = open()
+	if node != "queue-2" {
 		t.Errorf("welcomed by %s", node)
 	}
 	last, _, err := client.Deliver(t.Context())

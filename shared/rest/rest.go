@@ -29,7 +29,8 @@ var process = state{narrow: func() { runtime.GOMAXPROCS(1) }, widen: widen}
 
 // widen takes the processors which Go finds, and no fewer than least.
 func widen(least int) {
-	if runtime.SetDefaultGOMAXPROCS(); runtime.GOMAXPROCS(0) < least {
+	runtime.SetDefaultGOMAXPROCS()
+	if runtime.GOMAXPROCS(0) < least {
 		runtime.GOMAXPROCS(least)
 	}
 }
@@ -82,7 +83,8 @@ func (s *state) need(processors int) {
 	if !s.allowed || processors <= s.least {
 		return
 	}
-	if s.least = processors; s.looks < calmLooks {
+	s.least = processors
+	if s.looks < calmLooks {
 		s.widen(s.least)
 	}
 }
@@ -131,7 +133,8 @@ func (s *state) look() {
 	if !s.calm.Swap(true) || s.looks == calmLooks {
 		return
 	}
-	if s.looks++; s.looks == calmLooks {
+	s.looks++
+	if s.looks == calmLooks {
 		s.narrow()
 	}
 }

@@ -77,7 +77,8 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 	if len(c.early) > 0 {
 		n := copy(p, c.early)
-		if c.early = c.early[n:]; len(c.early) == 0 {
+		c.early = c.early[n:]
+		if len(c.early) == 0 {
 			c.early = nil // lets the buffer go
 			c.unread.Store(false)
 		}

@@ -92,7 +92,8 @@ func (s *conns) change(c *conn, state http.ConnState) (victim *conn) {
 		s.busy++
 		c.join(&s.active)
 	case http.StateIdle:
-		if c.since = time.Now(); !c.parting {
+		c.since = time.Now()
+		if !c.parting {
 			c.join(&s.idle)
 		}
 	case http.StateClosed, http.StateHijacked:
@@ -150,7 +151,8 @@ func (s *conns) remove(c *conn) {
 	if !c.network.IsValid() {
 		return
 	}
-	if s.from[c.network]--; s.from[c.network] == 0 {
+	s.from[c.network]--
+	if s.from[c.network] == 0 {
 		delete(s.from, c.network)
 	}
 }

@@ -65,7 +65,8 @@ func TestBeyondTheLimitTheLongestIdleConnectionMakesRoomAndElseTheNewOneGoes(t *
 	}
 	first, second := dial(), dial()
 	for i, d := range []dialled{first, second} {
-		if d.ask("/"); !d.answered() {
+		d.ask("/")
+		if !d.answered() {
 			t.Fatalf("connection %d is not answered", i)
 		}
 		idle(i + 1)
@@ -74,7 +75,8 @@ func TestBeyondTheLimitTheLongestIdleConnectionMakesRoomAndElseTheNewOneGoes(t *
 	if first.answered() {
 		t.Error("the connection that was idle for longest is open")
 	}
-	if third.ask("/held"); !second.open() {
+	third.ask("/held")
+	if !second.open() {
 		t.Error("another was closed too")
 	}
 	<-held.in
@@ -92,7 +94,8 @@ func TestBeyondTheLimitTheLongestIdleConnectionMakesRoomAndElseTheNewOneGoes(t *
 		return open == 1
 	})
 	fifth := dial()
-	if fifth.ask("/"); !fifth.answered() {
+	fifth.ask("/")
+	if !fifth.answered() {
 		t.Error("there is a place, and it is not answered")
 	}
 }
@@ -109,7 +112,8 @@ func TestAConnectionOnWhichARequestHasOnlyBegunMakesRoom(t *testing.T) {
 		}
 		defer c.Close()
 		d := dialled{t, c, bufio.NewReader(c)}
-		if d.ask("/"); !d.answered() {
+		d.ask("/")
+		if !d.answered() {
 			t.Fatal("a new connection is not answered")
 		}
 		testkit.Eventually(t, 20*time.Second, "it is idle", func() bool {

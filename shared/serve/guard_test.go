@@ -17,7 +17,8 @@ func TestAGuardRestsUntilItsTimeOrASignal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, signal, looks := time.Now(), notify.New(), make(chan int64, 100)
 		go keepLooking(t.Context(), signal, func(now time.Time) time.Time {
-			if looks <- now.Sub(began).Milliseconds(); len(looks) < 3 {
+			looks <- now.Sub(began).Milliseconds()
+			if len(looks) < 3 {
 				return now
 			}
 			return now.Add(time.Minute)
@@ -58,11 +59,13 @@ func TestAWatchStandsInTimeHoweverLongTheGuardHasRested(t *testing.T) {
 			if !w.Start(httptest.NewRequestWithContext(known(t.Context(), c), http.MethodGet, "/", nil), nil) {
 				t.Fatal("the request is not watched")
 			}
-			if <-time.After(lookEvery - 1); w.state.Load() == standing {
+			<-time.After(lookEvery - 1)
+			if w.state.Load() == standing {
 				t.Errorf("after a rest of %v, the watch of a short request stands", rest)
 			}
 			<-time.After(lookEvery + 1)
-			if synctest.Wait(); w.state.Load() != standing {
+			synctest.Wait()
+			if w.state.Load() != standing {
 				t.Errorf("after a rest of %v, the watch does not stand within two looks", rest)
 			}
 			if _, young := s.lasting(); young {
@@ -83,11 +86,13 @@ func TestAnIdleConnectionIsClosedInTimeHoweverLongTheGuardHasRested(t *testing.T
 			c := unconnected(s, true, http.StateNew, http.StateIdle)
 			touched := unconnected(s, true, http.StateNew, http.StateIdle)
 			touched.unread.Store(true)
-			if <-time.After(IdleTimeout - 1); c.closed.Load() {
+			<-time.After(IdleTimeout - 1)
+			if c.closed.Load() {
 				t.Errorf("after a rest of %v, the connection is closed early", rest)
 			}
 			<-time.After(lookEvery + 1)
-			if synctest.Wait(); !c.closed.Load() || touched.closed.Load() || library.closed.Load() {
+			synctest.Wait()
+			if !c.closed.Load() || touched.closed.Load() || library.closed.Load() {
 				t.Errorf("after a rest of %v, closed are: the stale one %v, one with a request %v, net/http's %v",
 					rest, c.closed.Load(), touched.closed.Load(), library.closed.Load())
 			}

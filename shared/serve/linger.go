@@ -68,7 +68,8 @@ func (l *lingering) begin() bool {
 func (l *lingering) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.open--; l.open == 0 && l.none != nil {
+	l.open--
+	if l.open == 0 && l.none != nil {
 		close(l.none)
 	}
 }

@@ -17,7 +17,8 @@ func TestAConnectionThatComesBackInVainIsParkedEverMoreRarely(t *testing.T) {
 	for _, answered := range []int{0, 1, 7, 0, 0, 0, 0, 0, fruitful} {
 		got, h = append(got, untilParked()), h.after(answered)
 	}
-	if got = append(got, untilParked()); !slices.Equal(got, []int{1, 1, 16, 64, 256, 1024, 4096, 4096, 4096, 1}) {
+	got = append(got, untilParked())
+	if !slices.Equal(got, []int{1, 1, 16, 64, 256, 1024, 4096, 4096, 4096, 1}) {
 		t.Errorf("parked after %v requests", got)
 	}
 	h = habit{fruitless: 2}

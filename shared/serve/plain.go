@@ -153,7 +153,8 @@ func (p *plain) requests(ctx context.Context, c *conn) (handed bool) {
 		if !p.answer(c, r, x, p.server.handle) {
 			return false
 		}
-		if came = c.between.skip(came[size:]); len(came) > 0 {
+		came = c.between.skip(came[size:])
+		if len(came) > 0 {
 			return p.begun(c, &came) && p.handOver(c, came)
 		}
 		p.server.conns.note(c, http.StateIdle)
@@ -341,7 +342,8 @@ func (x *visit) ask() {
 func (x *visit) end() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.over = true; x.asked == nil {
+	x.over = true
+	if x.asked == nil {
 		return
 	}
 	x.cancel()

@@ -113,7 +113,8 @@ func New(o Options) *Server {
 		ErrorLog:          slog.NewLogLogger(o.Log.With("listener", o.Name).Handler(), slog.LevelDebug),
 		BaseContext:       func(net.Listener) context.Context { return root },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			if ctx = known(ctx, c); o.ConnContext != nil {
+			ctx = known(ctx, c)
+			if o.ConnContext != nil {
 				ctx = o.ConnContext(ctx, c)
 			}
 			return ctx

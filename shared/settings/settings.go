@@ -146,7 +146,8 @@ func walkStruct(program, prefix string, v reflect.Value, count *int) ([]group, e
 				f.name = strings.TrimPrefix(prefix, program) + name
 			}
 			for alias := range strings.SplitSeq(sf.Tag.Get("alias"), ",") {
-				if alias = strings.TrimSpace(alias); alias != "" {
+				alias = strings.TrimSpace(alias)
+				if alias != "" {
 					f.aliases = append(f.aliases, alias)
 				}
 			}

@@ -53,7 +53,8 @@ func TestAllBytesArriveInOrder(t *testing.T) {
 	var got []byte
 	for reader, buffer := Quiet(far), make([]byte, 500); ; {
 		n, err := reader.Read(buffer)
-		if got = append(got, buffer[:n]...); errors.Is(err, io.EOF) {
+		got = append(got, buffer[:n]...)
+		if errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
 			t.Fatal(err)

@@ -109,7 +109,8 @@ func (o *Outbox) Run(ctx context.Context, collect func(now time.Time, last bool)
 func (o *Outbox) send(ctx context.Context) {
 	for more := true; more; {
 		if len(o.report.Entries) == 0 {
-			if o.report.Entries, more = o.take(); len(o.report.Entries) == 0 {
+			o.report.Entries, more = o.take()
+			if len(o.report.Entries) == 0 {
 				return
 			}
 			o.report.Sequence++

@@ -363,7 +363,8 @@ func TestATableTheBusHasCompletedNeedsNoSource(t *testing.T) {
 		d := b.leader.Digest()
 		d.Leader = "scaler-0"
 		b.bus.send(wire.SubjectDigest, d)
-		if synctest.Wait(); !b.ours.Synced() {
+		synctest.Wait()
+		if !b.ours.Synced() {
 			time.Sleep(grace)
 			synctest.Wait()
 		}

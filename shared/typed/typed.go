@@ -71,7 +71,8 @@ func separator(text string, whole func(string) bool) int {
 func items(given []string) []string {
 	var all []string
 	for _, item := range given {
-		if item = Text(item); item != "" {
+		item = Text(item)
+		if item != "" {
 			all = append(all, item)
 		}
 	}
@@ -106,12 +107,14 @@ func Word(text string, words ...string) int {
 func Rule(item string, words ...string) (word int, rest string) {
 	item = Text(item)
 	if at := strings.IndexAny(item, ":= \t"); at > 0 {
-		if word = Word(item[:at], words...); word >= 0 {
+		word = Word(item[:at], words...)
+		if word >= 0 {
 			return word, Text(strings.TrimLeft(item[at:], ":= \t"))
 		}
 	}
 	if at := strings.LastIndexAny(item, ": \t"); at > 0 {
-		if word = Word(item[at+1:], words...); word >= 0 {
+		word = Word(item[at+1:], words...)
+		if word >= 0 {
 			return word, Text(strings.TrimRight(item[:at], ": \t"))
 		}
 	}

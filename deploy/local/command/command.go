@@ -101,7 +101,8 @@ func separate(files []string) []string {
 			continue
 		}
 		for part := range strings.SplitSeq(file, ",") {
-			if part = strings.TrimSpace(part); part != "" {
+			part = strings.TrimSpace(part)
+			if part != "" {
 				out = append(out, part)
 			}
 		}
@@ -129,7 +130,8 @@ func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 	if err != nil {
 		return nil, program.Misusef("%w", err)
 	}
-	if files = separate(files); len(files) == 0 {
+	files = separate(files)
+	if len(files) == 0 {
 		files = []string{DefaultFile}
 		if _, err := os.Stat(DefaultFile); errors.Is(err, fs.ErrNotExist) {
 			return nil, program.Misusef("%s: cannot be read: there is none here. Name a manifest with -f, or type `slimfaas init`, which writes one "+

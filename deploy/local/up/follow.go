@@ -50,7 +50,8 @@ func follow(ctx context.Context, path string, from int64, line func(string)) {
 		replaced := file != nil && isReplaced(file, path)
 		for file != nil {
 			text, err := lines.ReadString('\n')
-			if part += text; err != nil {
+			part += text
+			if err != nil {
 				break
 			}
 			if !note.MatchString(part) {

@@ -48,7 +48,8 @@ func fromHere(environ []string) []string {
 	out := make([]string, len(environ))
 	for i, line := range environ {
 		name, value, _ := strings.Cut(line, "=")
-		if out[i] = line; strings.HasSuffix(name, "_FILE") && value != "" {
+		out[i] = line
+		if strings.HasSuffix(name, "_FILE") && value != "" {
 			if path, err := filepath.Abs(value); err == nil {
 				out[i] = name + "=" + path
 			}

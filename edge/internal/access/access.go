@@ -166,7 +166,8 @@ func (r Rules) unwind(peer netip.Addr, values []string) Caller {
 			} else {
 				token, line = line[cut+1:], line[:cut]
 			}
-			if token = strings.TrimSpace(token); token == "" {
+			token = strings.TrimSpace(token)
+			if token == "" {
 				continue
 			}
 			c.Addr = parse(token)

@@ -75,7 +75,8 @@ func TestTraceIDs(t *testing.T) {
 func TestTheWriterNotesTheAnswerNotWhatCameBefore(t *testing.T) {
 	t.Parallel()
 	early := &Writer{ResponseWriter: httptest.NewRecorder()}
-	if early.WriteHeader(103); early.Status != 0 {
+	early.WriteHeader(103)
+	if early.Status != 0 {
 		t.Error("103 is taken for the answer")
 	}
 	inner := httptest.NewRecorder()

@@ -195,7 +195,8 @@ func (k *Keys) Take(h http.Header) (name string, ok bool) {
 		if !ok {
 			name, ok = holder, true
 		}
-		if h["Authorization"] = slices.Delete(slices.Clone(h["Authorization"]), i, i+1); len(h["Authorization"]) == 0 {
+		h["Authorization"] = slices.Delete(slices.Clone(h["Authorization"]), i, i+1)
+		if len(h["Authorization"]) == 0 {
 			delete(h, "Authorization")
 		}
 	}

@@ -340,7 +340,8 @@ func (d *Deliverer) due(c *connection, beat, listed bool) []*wire.DeliverUp {
 		ups = append(ups, &wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: r}})
 	}
 	d.loose = nil
-	if listed = listed || c.list; beat || listed {
+	listed = listed || c.list
+	if beat || listed {
 		c.list = false
 		ups = append(ups, &wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: heartbeat(d.held, d.expected, listed)}})
 	}

@@ -119,7 +119,8 @@ func (d *Deliverer) start(a *attempt) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		a.answer = share
-		if d.setResult(a, result); d.held[a.key] != a {
+		d.setResult(a, result)
+		if d.held[a.key] != a {
 			a.forgetAnswer()
 		}
 	})

@@ -174,7 +174,8 @@ func (d *Deliverer) listen(function string) (changed <-chan struct{}, stop func(
 	return c, func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if delete(d.listeners[function], c); len(d.listeners[function]) == 0 {
+		delete(d.listeners[function], c)
+		if len(d.listeners[function]) == 0 {
 			delete(d.listeners, function)
 		}
 	}

@@ -86,7 +86,8 @@ func (e *edge) say(t testing.TB, what sent, silence time.Duration) []string {
 	for buffer := make([]byte, 16<<10); ; {
 		_ = c.SetReadDeadline(time.Now().Add(what.wait() + silence))
 		n, err := c.Read(buffer)
-		if all = append(all, buffer[:n]...); n > 0 {
+		all = append(all, buffer[:n]...)
+		if n > 0 {
 			answered.Send()
 		}
 		if errors.Is(err, os.ErrDeadlineExceeded) && !closed(written) {

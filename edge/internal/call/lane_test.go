@@ -91,7 +91,8 @@ func TestEachRequestOfAConnectionIsJudgedByWhatItSays(t *testing.T) {
 			t.Errorf("fast %v, an internal caller, another host name and a page: %q", fast, got)
 		}
 		forwarded := strings.Replace(private, "\r\n\r\n", "\r\nX-Forwarded-For: 127.0.0.4\r\n\r\n", 1)
-		if got = e.askFrom(t, 3, private, forwarded, private, forwarded); !slices.Equal(got, []string{"404", "200 ok", "404", "200 ok"}) {
+		got = e.askFrom(t, 3, private, forwarded, private, forwarded)
+		if !slices.Equal(got, []string{"404", "200 ok", "404", "200 ok"}) {
 			t.Errorf("fast %v, a proxy, and an internal caller behind it: %q", fast, got)
 		}
 	}

@@ -57,7 +57,8 @@ func follow(c net.Conn, script func(c net.Conn, r *http.Request)) {
 		if err != nil {
 			return
 		}
-		if _, _ = io.Copy(io.Discard, r.Body); r.URL.Path == "/x" {
+		_, _ = io.Copy(io.Discard, r.Body)
+		if r.URL.Path == "/x" {
 			_, _ = io.WriteString(c, okAnswer)
 		} else {
 			script(c, r)
@@ -141,7 +142,8 @@ func TestEachCallOfTheLoopHasItsOwnSpan(t *testing.T) { // not parallel: sets th
 	}
 	seen := saw.taken()
 	slices.Sort(seen)
-	if seen = slices.Compact(seen); len(seen) != 20 || e.loops.Made() == made {
+	seen = slices.Compact(seen)
+	if len(seen) != 20 || e.loops.Made() == made {
 		t.Errorf("%d calls in the loop, and the function saw these trace contexts: %q", e.loops.Made()-made, seen)
 	}
 	if err := tracer.Close(); err != nil || exported.count("/function/app/traced") != 20 {
@@ -357,7 +359,8 @@ func (e *edge) busyCallers(t *testing.T, n int, answered *atomic.Int64) (wait fu
 				if got.status == 0 {
 					return
 				}
-				if answered.Add(1); got.body != own {
+				answered.Add(1)
+				if got.body != own {
 					t.Errorf("%s got %+v", own, got)
 					return
 				}
@@ -413,7 +416,8 @@ func TestABusyLoopGetsHelp(t *testing.T) {
 		t.Errorf("%d connections are open, want 9", open)
 	}
 	e.stop()
-	if wait(); calls.Load() != answered.Load() {
+	wait()
+	if calls.Load() != answered.Load() {
 		t.Errorf("%d calls, %d answers", calls.Load(), answered.Load())
 	}
 }

@@ -32,7 +32,8 @@ func TestOnlyTheFunctionFailsACall(t *testing.T) {
 				function := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 					conn, _, _ := http.NewResponseController(w).Hijack()
 					defer conn.Close()
-					if io.WriteString(conn, c.answer); !c.fails {
+					io.WriteString(conn, c.answer)
+					if !c.fails {
 						io.Copy(io.Discard, conn)
 					}
 				}))

@@ -107,7 +107,8 @@ func (r *recorder) read(in *bufio.Reader) (saw, answer string) {
 	if err != nil {
 		return fmt.Sprintf("%q, and a body that breaks off", raw), ""
 	}
-	if answer = answers[request.URL.Path]; answer == "" {
+	answer = answers[request.URL.Path]
+	if answer == "" {
 		answer = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok"
 	}
 	return fmt.Sprintf("%q %q %v", raw, body, request.Trailer), answer

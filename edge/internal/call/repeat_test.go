@@ -87,7 +87,8 @@ func (e *edge) warm(l *line, request string) {
 		if got := l.ask(request); got.status != http.StatusOK || tries > 10_000 {
 			l.t.Fatalf("call %d before the event loop has the connection: %+v", tries, got)
 		}
-		if row++; e.loops.Made() == before {
+		row++
+		if e.loops.Made() == before {
 			row = 0
 		}
 	}
@@ -209,7 +210,8 @@ func FuzzOneValueChanges(f *testing.F) {
 			}
 		}
 		before := compose(values)
-		if values[int(part)%len(varied)] = value; values[0] == http.MethodHead {
+		values[int(part)%len(varied)] = value
+		if values[0] == http.MethodHead {
 			return // the reader of answers would wait for a body
 		}
 		after := compose(values)
@@ -401,7 +403,8 @@ func TestAMarkIsTakenOutOfEachRequestOnce(t *testing.T) {
 			t.Fatalf("%+v, after %+v", got, first)
 		}
 	}
-	if made = e.loops.Made() - made; made < 10 { // on a busy machine an answer may come late
+	made = e.loops.Made() - made
+	if made < 10 { // on a busy machine an answer may come late
 		t.Errorf("the loop has made %d of 20 calls", made)
 	}
 }

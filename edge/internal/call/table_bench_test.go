@@ -32,7 +32,8 @@ func TestBenchChangingTable(t *testing.T) {
 	calls := func(changing bool) float64 {
 		before, began := answered.Load(), time.Now()
 		for i := range 50 {
-			if <-tick.C; changing {
+			<-tick.C
+			if changing {
 				e.publish(fmt.Sprint("other-", i), function.Specification{})
 			}
 		}

@@ -109,7 +109,8 @@ func (x *exchange) another(failed error, full bool) error {
 		x.lease, x.missed = next, 0
 		return nil
 	}
-	if x.late = true; x.timer != nil {
+	x.late = true
+	if x.timer != nil {
 		x.timer.Stop() // the wait for the answer begins anew: see awaitAnew
 	}
 	reason := errAllRefused

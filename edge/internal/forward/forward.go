@@ -132,7 +132,8 @@ func (f *Forwarder) Serve(w http.ResponseWriter, r *http.Request, c Call) {
 		x.rest.end()
 		x.lease.End()
 	}()
-	if x.inline = http1.BodyOf(r); x.inline == nil && r.ContentLength != 0 {
+	x.inline = http1.BodyOf(r)
+	if x.inline == nil && r.ContentLength != 0 {
 		x.body, x.control = r.Body, http.NewResponseController(w)
 		x.pace = &pace{control: x.control, idle: x.idle}
 		r.Body = io.NopCloser(x.body) // closed below: see finishBody

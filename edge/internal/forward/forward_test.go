@@ -145,7 +145,8 @@ func readHead(r *bufio.Reader) []string {
 	var lines []string
 	for {
 		line, err := r.ReadString('\n')
-		if line = strings.TrimRight(line, "\r\n"); err != nil || line == "" {
+		line = strings.TrimRight(line, "\r\n")
+		if err != nil || line == "" {
 			return lines
 		}
 		lines = append(lines, line)
@@ -209,7 +210,8 @@ func TestTheFunctionSeesWhatTheCallerSent(t *testing.T) {
 			continue
 		}
 		line, _, _ := strings.Cut(body, "\n")
-		if want = "GET " + want + " HTTP/1.1"; line != want {
+		want = "GET " + want + " HTTP/1.1"
+		if line != want {
 			t.Errorf("%s: the function saw %q, want %q", target, line, want)
 		}
 	}

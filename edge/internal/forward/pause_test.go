@@ -104,7 +104,8 @@ func TestAPausedDownloadOverHTTP2(t *testing.T) {
 			testkit.Eventually(t, 10*time.Second, "a caller that takes nothing is cut", func() bool { return b.tracker.Open() == 0 })
 		}
 		n, err := io.Copy(io.Discard, resp.Body)
-		if _ = resp.Body.Close(); c.whole != (n == size && err == nil) {
+		_ = resp.Body.Close()
+		if c.whole != (n == size && err == nil) {
 			t.Errorf("%d bytes, %v; want all: %v", n, err, c.whole)
 		}
 	}

@@ -65,7 +65,8 @@ func (f *Forwarder) once(ctx context.Context, w http.ResponseWriter, r *http.Req
 		_ = conn.AnswerUntil(time.Time{}, time.Time{}) // the next read reports a closed connection
 	}
 	if resp.StatusCode == http.StatusSwitchingProtocols {
-		if x.awaitReader(settleWithin); !uploaded() {
+		x.awaitReader(settleWithin)
+		if !uploaded() {
 			panic(http.ErrAbortHandler) // what is left of the body would be taken for the new protocol
 		}
 		tunnel(ctx, w, resp, conn, x.rest)
@@ -126,7 +127,8 @@ func (x *exchange) leaves(ctx context.Context) bool {
 // sent writes the request's head and returns the connection. Until keep is called, the end of ctx
 // closes the connection. keep reports whether the connection is still open.
 func (f *Forwarder) sent(ctx context.Context, r *http.Request, x *exchange) (conn upstream.Exchange, keep func() bool, err error) {
-	if conn, x.Sent = x.Sent, nil; conn != nil {
+	conn, x.Sent = x.Sent, nil
+	if conn != nil {
 		return conn, x.guarded(ctx, r, conn), nil
 	}
 	for again := 0; ; {

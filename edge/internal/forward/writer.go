@@ -89,7 +89,8 @@ func (s *streamWriter) begin() {
 func (s *streamWriter) look() {
 	left := s.stalled
 	if since := s.since.Load(); since != 0 {
-		if left -= time.Since(time.Unix(0, since)); left <= 0 {
+		left -= time.Since(time.Unix(0, since))
+		if left <= 0 {
 			_ = s.control.SetWriteDeadline(time.Unix(1, 0)) // fails on a stream that has ended
 			return
 		}
@@ -104,7 +105,8 @@ func (s *streamWriter) look() {
 func (s *streamWriter) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.over = true; s.timer != nil {
+	s.over = true
+	if s.timer != nil {
 		s.timer.Stop()
 	}
 }

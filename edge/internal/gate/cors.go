@@ -18,7 +18,8 @@ func NewCors(allow string) Cors {
 	}
 	var c Cors
 	for o := range strings.SplitSeq(allow, ",") {
-		if o = strings.TrimSpace(o); o != "" {
+		o = strings.TrimSpace(o)
+		if o != "" {
 			c.origins = append(c.origins, strings.TrimSuffix(o, "/"))
 		}
 	}

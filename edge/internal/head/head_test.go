@@ -174,7 +174,8 @@ func TestAFunctionDoesNotSpeakForTheOriginThatItShares(t *testing.T) {
 			"Alt-Svc": {`h2=":8443"`}, "Nel": {`{"report_to":"all","max_age":1}`}, "Report-To": {`{"group":"all","endpoints":[{"url":"https://x"}]}`},
 		}
 		place := head.Place{Shared: shared}
-		if place.Correct(answer); len(answer) != left {
+		place.Correct(answer)
+		if len(answer) != left {
 			t.Errorf("shared %v: %v", shared, answer)
 		}
 	}

@@ -271,7 +271,8 @@ const sandbox = "sandbox allow-scripts allow-forms"
 // answer applies the rules to a request, and hands the request to the handler of its family. The event loop applies the
 // same rules: see Admit. So a rule belongs in permit, and waits only until the request's context ends.
 func (a *API) answer(w http.ResponseWriter, r *http.Request, in *Request) {
-	if w = a.read(w, r, in); w != nil && a.permit(w, r, in) {
+	w = a.read(w, r, in)
+	if w != nil && a.permit(w, r, in) {
 		a.handlers[in.Family](w, r, in)
 	}
 }
@@ -292,7 +293,8 @@ func (a *API) basis(r *http.Request, judged *judgment, inside bool) basis {
 func (a *API) read(w http.ResponseWriter, r *http.Request, in *Request) http.ResponseWriter {
 	inside := in.Inside
 	if offered := r.Header["Upgrade"]; offered != nil {
-		if r.Header["Upgrade"] = head.Upgrades(offered); len(r.Header["Upgrade"]) == 0 {
+		r.Header["Upgrade"] = head.Upgrades(offered)
+		if len(r.Header["Upgrade"]) == 0 {
 			delete(r.Header, "Upgrade")
 		}
 	}
@@ -364,7 +366,8 @@ func (a *API) permit(w http.ResponseWriter, r *http.Request, in *Request) bool {
 			w.Header().Set("Content-Security-Policy", sandbox)
 		}
 		if rt.Host {
-			if in.Accepted = f.Spec().AsyncStatus(r.Method, rt.Rest, rt.Query, r.Header); in.Accepted != 0 {
+			in.Accepted = f.Spec().AsyncStatus(r.Method, rt.Rest, rt.Query, r.Header)
+			if in.Accepted != 0 {
 				in.Family = route.AsyncFunction
 			}
 		}

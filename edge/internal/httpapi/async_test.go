@@ -315,7 +315,8 @@ func TestAsyncBodiesAreBounded(t *testing.T) {
 	send := func(size int, chunked bool) *httptest.ResponseRecorder {
 		r := httptest.NewRequest("POST", "/async-function/fibonacci", io.LimitReader(zeros{}, int64(size)))
 		r.RemoteAddr = outsider
-		if r.ContentLength = int64(size); chunked {
+		r.ContentLength = int64(size)
+		if chunked {
 			r.ContentLength = -1
 		}
 		w := httptest.NewRecorder()

@@ -100,7 +100,8 @@ func (all *watches) join(ctx context.Context, o Data, ask *wire.DataRequest) (on
 	key := version{ask.GetTable(), ask.GetNamespace(), string(ask.GetId()), string(ask.GetIfNoneMatch()[0])}
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if one = all.by[key]; one == nil {
+	one = all.by[key]
+	if one == nil {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		one = &watch{cancel: cancel, done: make(chan struct{})}
 		all.by[key] = one
@@ -113,7 +114,8 @@ func (all *watches) join(ctx context.Context, o Data, ask *wire.DataRequest) (on
 	return one, func() {
 		all.mu.Lock()
 		defer all.mu.Unlock()
-		if one.waiting--; one.waiting == 0 {
+		one.waiting--
+		if one.waiting == 0 {
 			one.cancel()
 			delete(all.by, key)
 		}

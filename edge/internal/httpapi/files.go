@@ -57,7 +57,8 @@ func (o Data) upload(
 		return
 	}
 	size, err := o.Upload(r.Context(), body, ask.GetIdempotencyKey() != "", func(whole *wire.DataUpload) {
-		if body.Close(); !closes {
+		body.Close()
+		if !closes {
 			w.Header().Del("Connection")
 		}
 		ask.Upload = whole

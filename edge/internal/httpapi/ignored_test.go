@@ -22,7 +22,8 @@ func TestWhoIgnoresAKeySaysSo(t *testing.T) {
 		Log: slog.New(slog.DiscardHandler),
 		Change: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
 			result := &wire.OpResult{Code: wire.Code_CODE_OK, Id: make([]byte, 16)}
-			if put = changes[0].GetPut(); put != nil && keeps {
+			put = changes[0].GetPut()
+			if put != nil && keeps {
 				result.Id = put.GetSchedules()[0].GetId()
 			}
 			return []*wire.OpResult{result}, nil

@@ -111,7 +111,8 @@ func (o Jobs) submit(w http.ResponseWriter, r *http.Request, in *Request, name s
 	}
 	submit := &wire.JobSubmit{Id: id[:], Job: name, Request: body}
 	kind, who := o.api.sender(r, in)
-	if submit.CallerKind, submit.Neighbor = kind, o.api.neighbor(in, kind); options.Key != "" {
+	submit.CallerKind, submit.Neighbor = kind, o.api.neighbor(in, kind)
+	if options.Key != "" {
 		hash := sha256.Sum256(body)
 		submit.IdempotencyKey, submit.RequestHash, submit.Caller = options.Key, hash[:wire.RequestHashSize], who[:]
 	}

@@ -102,7 +102,8 @@ func TestTheQueueIsToldWhoseJobsACallerMayHave(t *testing.T) {
 			}
 		}
 	}
-	if ask(b.api.Internal(), loopback, "GET", "/jobs/status", "", "X: y"); told.GetCallerKind() != inside || told.GetNeighbor() != nil {
+	ask(b.api.Internal(), loopback, "GET", "/jobs/status", "", "X: y")
+	if told.GetCallerKind() != inside || told.GetNeighbor() != nil {
 		t.Errorf("an operator: the queue was told %v", told)
 	}
 }

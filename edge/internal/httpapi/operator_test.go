@@ -241,7 +241,8 @@ func TestScale(t *testing.T) {
 	if got := b.scaled[0]; got.GetFunction() != "fibonacci" || got.GetReplicas() != 3 || got.GetForMs() != 120_000 {
 		t.Errorf("scaled %v", got)
 	}
-	if b.scale(loopback, "fibonacci", `{"Replicas":0}`); b.scaled[1].GetForMs() != 60_000 {
+	b.scale(loopback, "fibonacci", `{"Replicas":0}`)
+	if b.scaled[1].GetForMs() != 60_000 {
 		t.Errorf("without ForSeconds: %v", b.scaled[1])
 	}
 	for _, body := range []string{
@@ -296,7 +297,8 @@ func TestCluster(t *testing.T) {
 		t.Errorf("cluster %+v", a)
 	}
 	b.factsErr = errors.New("no leader")
-	if a = read(); a.Edges != nil || a.Queue.Leader != "queue-0" {
+	a = read()
+	if a.Edges != nil || a.Queue.Leader != "queue-0" {
 		t.Errorf("without facts: %+v", a)
 	}
 	b.clusterErr = errors.New("nobody")

@@ -134,7 +134,8 @@ func (a *API) stateFor(ctx context.Context, in *Request, s StatusStream) state {
 		if !inside(f) {
 			continue
 		}
-		if now.Functions[i].functionDetails = detailsOf(f); known {
+		now.Functions[i].functionDetails = detailsOf(f)
+		if known {
 			now.Queues = append(now.Queues, queueState{Name: f.Name(), Length: lengths[f.Name()]})
 		}
 	}

@@ -52,7 +52,8 @@ func TestTheStatusStreamTellsInsidersOfQueuesAndPods(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := uint64(0)
 		_, all := states(t, insider, func(context.Context) (map[string]uint64, error) {
-			if asked++; asked == 3 {
+			asked++
+			if asked == 3 {
 				return nil, io.EOF
 			}
 			return map[string]uint64{"fibonacci": asked, "shady": 7}, nil

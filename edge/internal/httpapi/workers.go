@@ -32,7 +32,8 @@ func (a *API) HandleWorkers(o Workers) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		in := &Request{}
 		a.finish(a.begin(w, r, in, false), in, func(w http.ResponseWriter, r *http.Request, in *Request) {
-			switch w = a.read(w, r, in); {
+			w = a.read(w, r, in)
+			switch {
 			case w == nil:
 			case in.Family == route.Worker:
 				dialIn(w, r, in)

@@ -94,12 +94,14 @@ func (l *Collector) askOnce(ctx context.Context) {
 	incomplete, complete := context.WithCancel(ctx)
 	defer complete()
 	defer l.Hear(func(m *wire.LoadReport) {
-		if l.neighbors.heard(time.Now(), m); !l.neighbors.missing(others) {
+		l.neighbors.heard(time.Now(), m)
+		if !l.neighbors.missing(others) {
 			complete()
 		}
 	})()
 	for range reportAsks {
-		if l.AskLoads(); !notify.Pause(incomplete, reportWithin) {
+		l.AskLoads()
+		if !notify.Pause(incomplete, reportWithin) {
 			return
 		}
 	}

@@ -30,7 +30,8 @@ func TestAScrapeDoesNotWaitForAQueueThatHangs(t *testing.T) {
 		go checker.Run(t.Context())
 		scrape := func() (series int) {
 			all, began := make(chan prometheus.Metric, 100), time.Now()
-			if metrics.Troubles(checker.Troubles).Collect(all); time.Since(began) > 250*time.Millisecond {
+			metrics.Troubles(checker.Troubles).Collect(all)
+			if time.Since(began) > 250*time.Millisecond {
 				t.Errorf("a scrape took %s", time.Since(began))
 			}
 			return len(all)

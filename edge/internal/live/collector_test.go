@@ -229,7 +229,8 @@ func TestFiguresOfAllEdges(t *testing.T) {
 			t.Errorf("after a full report: %+v", f)
 		}
 		stop()
-		if synctest.Wait(); heard != 0 {
+		synctest.Wait()
+		if heard != 0 {
 			t.Error("it still listens although nobody looks")
 		}
 	})

@@ -140,7 +140,8 @@ func TestAViewerGetsEverythingAndThenWhatChanges(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		looks := s.looks.Load()
-		if time.Sleep(time.Minute); s.looks.Load() != looks || s.asks.Load() != 0 {
+		time.Sleep(time.Minute)
+		if s.looks.Load() != looks || s.asks.Load() != 0 {
 			t.Error("it still looks although nobody does")
 		}
 	})

@@ -34,7 +34,8 @@ func TestLengthsAreSharedAndNeverOlderThanTheirReader(t *testing.T) {
 				}
 			})
 		}
-		if readers.Wait(); questions.Load() > 12 {
+		readers.Wait()
+		if questions.Load() > 12 {
 			t.Errorf("%d questions in a second", questions.Load())
 		}
 	})

@@ -83,7 +83,8 @@ func (e *neighbor) full(m *wire.LoadReport) {
 	if m.GetPart() == 0 {
 		e.parts = 0
 	}
-	if e.parts++; m.GetPart()+1 != m.GetParts() || e.parts != m.GetParts() {
+	e.parts++
+	if m.GetPart()+1 != m.GetParts() || e.parts != m.GetParts() {
 		return
 	}
 	e.complete = true

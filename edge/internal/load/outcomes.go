@@ -21,7 +21,8 @@ func tell(calls trouble.Calls, now time.Time) *wire.Outcomes {
 		AttemptAgeMs: age(calls.Attempted, now), AttemptTakesMs: uint64(calls.AttemptTakes.Milliseconds()),
 	}
 	for i, call := range calls.Last {
-		if m.AgesMs[i] = age(call.At, now); call.Failed {
+		m.AgesMs[i] = age(call.At, now)
+		if call.Failed {
 			m.Failures[i] = uint32(max(call.Status, noAnswer))
 		}
 	}

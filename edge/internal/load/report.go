@@ -116,7 +116,8 @@ func (r *Reporter) changed(crossed bool) {
 		case changed || r.differs(now, end):
 			r.again[f.name] = repeats
 		case r.again[f.name] > 0:
-			if r.again[f.name]--; r.again[f.name] == 0 {
+			r.again[f.name]--
+			if r.again[f.name] == 0 {
 				delete(r.again, f.name)
 			}
 		case len(now.Draining) == 0: // somebody waits for what is said of a drain
@@ -232,7 +233,8 @@ func (r *Reporter) publish(functions []*wire.FunctionLoad, full bool) {
 	size := maxReport + 1
 	for _, f := range functions {
 		n := proto.Size(f) + 4
-		if size += n; size > maxReport {
+		size += n
+		if size > maxReport {
 			parts, size = append(parts, nil), n
 		}
 		parts[len(parts)-1] = append(parts[len(parts)-1], f)

@@ -89,12 +89,14 @@ func (l *loop) readRequest(c *caller) {
 	}
 	x := c.x
 	x.came = append(x.came, came...) // a repeated request has its new body where the old body was
-	if again = again && l.API.AdmitAgain(x.steps.Begin(), x.r, &x.in); !again {
+	again = again && l.API.AdmitAgain(x.steps.Begin(), x.r, &x.in)
+	if !again {
 		r, size := x.requests.Read(c.ctx, x.came)
 		if r == nil && size > len(x.came) && size <= serve.PlainBuffer && !c.unread {
 			return // the body is still to come
 		}
-		if x.r = nil; r != nil && size == len(x.came) {
+		x.r = nil
+		if r != nil && size == len(x.came) {
 			r.RemoteAddr, x.head = c.RemoteAddr, size-int(r.ContentLength)
 			x.r = l.API.Admit(x.steps.Begin(), r, &x.in)
 		}
@@ -150,7 +152,8 @@ func (l *loop) readAnswer(c *caller, ends bool) {
 		there = x.early
 	}
 	var answer forward.Relayed
-	if l.out, answer = x.steps.Answer(l.out[:0], there, l.now); answer.Status != 0 {
+	l.out, answer = x.steps.Answer(l.out[:0], there, l.now)
+	if answer.Status != 0 {
 		l.answer(c, answer)
 		return
 	}

@@ -156,7 +156,8 @@ func (r *Rest) Within(t time.Duration) { r.slow = time.Now().Add(t) }
 func (r *Rest) Read(p []byte) (int, error) {
 	if len(r.begin) > 0 {
 		n := copy(p, r.begin)
-		if r.begin = r.begin[n:]; len(r.begin) == 0 {
+		r.begin = r.begin[n:]
+		if len(r.begin) == 0 {
 			r.begin = nil // lets it go
 		}
 		return n, nil

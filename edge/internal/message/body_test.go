@@ -46,7 +46,8 @@ func TestBodyIsReadWithinItsLimit(t *testing.T) {
 		for _, method := range []string{"POST", "GET", "DELETE"} {
 			sent := bytes.Repeat([]byte("x"), int(c.size))
 			r := httptest.NewRequest(method, "/", io.MultiReader(bytes.NewReader(sent)))
-			if r.ContentLength = c.size; c.chunked {
+			r.ContentLength = c.size
+			if c.chunked {
 				r.ContentLength = -1
 			}
 			budget := NewBudget(1, limit+2*readStep, all)
@@ -58,7 +59,8 @@ func TestBodyIsReadWithinItsLimit(t *testing.T) {
 			if !errors.Is(err, c.want) || err == nil && !bytes.Equal(body, sent) {
 				t.Errorf("%s %s: %d bytes, %v; want %v", method, name, len(body), err, c.want)
 			}
-			if share.Release(); budget.bytes.Held() != 0 || budget.calls.Held() != 0 {
+			share.Release()
+			if budget.bytes.Held() != 0 || budget.calls.Held() != 0 {
 				t.Errorf("%s %s: the budget did not get everything back", method, name)
 			}
 		}
@@ -90,7 +92,8 @@ func TestBodyOrRest(t *testing.T) {
 		if c.err != nil {
 			r = httptest.NewRequest("POST", "/", io.NopCloser(source))
 		}
-		if r.ContentLength = c.size; c.chunked {
+		r.ContentLength = c.size
+		if c.chunked {
 			r.ContentLength = -1
 		}
 		budget := NewBudget(1, inline+2*readStep, all)

@@ -76,7 +76,8 @@ func TestRedirects(t *testing.T) {
 		"nonsense": {path: "/hook", location: "http://[/hook/"},
 		"far":      {path: "/hook", location: "/" + strings.Repeat("x", 200), told: "/" + strings.Repeat("x", maxPlace-1) + "…"},
 	} {
-		if seen, status, location = nil, c.status, c.location; status == 0 {
+		seen, status, location = nil, c.status, c.location
+		if status == 0 {
 			status = http.StatusPermanentRedirect
 		}
 		address := server.Listener.Addr().String()

@@ -39,7 +39,8 @@ func (find Troubles) Collect(to chan<- prometheus.Metric) {
 	}
 	counts := map[trouble.Kind]float64{}
 	for _, t := range found {
-		if counts[t.Kind]++; t.Function != "" || counts[t.Kind] == 1 {
+		counts[t.Kind]++
+		if t.Function != "" || counts[t.Kind] == 1 {
 			to <- prometheus.MustNewConstMetric(troubled, prometheus.GaugeValue, 1, string(t.Kind), t.Function)
 		}
 	}

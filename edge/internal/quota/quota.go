@@ -101,7 +101,8 @@ func (p *Pool) Give(c Caller, n int64) {
 	if c == (Caller{}) {
 		return
 	}
-	if p.held[c] -= n; p.held[c] <= 0 {
+	p.held[c] -= n
+	if p.held[c] <= 0 {
 		delete(p.held, c)
 	}
 }

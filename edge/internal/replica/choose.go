@@ -240,7 +240,8 @@ func (l *Lease) Unreachable(refused bool) {
 	} else {
 		now, told := time.Now().UnixNano(), l.slot.confirmed()
 		l.slot.refusing.CompareAndSwap(0, now)
-		if l.slot.refused.Store(now); !told && l.slot.confirmed() {
+		l.slot.refused.Store(now)
+		if !told && l.slot.confirmed() {
 			l.Function.load.Changed() // so that explain knows it, too
 		}
 		l.Function.dropHint(l.Life())

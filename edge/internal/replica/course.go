@@ -45,7 +45,8 @@ func (c Course) after(record *wire.FunctionRecord, now time.Time) Course {
 	}
 	switch {
 	case slices.ContainsFunc(record.GetReplicas(), isReady):
-		if next.ReadySince, next.StartSeen = c.ReadySince, c.StartSeen; c.ReadySince.IsZero() {
+		next.ReadySince, next.StartSeen = c.ReadySince, c.StartSeen
+		if c.ReadySince.IsZero() {
 			next.ReadySince, next.StartSeen = now, c.known
 		}
 		if took := now.Sub(c.StartingSince); c.timed && c.Usual == 0 {

@@ -298,7 +298,8 @@ func (p *pattern) match(path, rest string) (Route, bool) {
 	}
 	if p.second != "" {
 		var second string
-		if second, rest, _ = cutSegment(rest); !strings.EqualFold(second, p.second) {
+		second, rest, _ = cutSegment(rest)
+		if !strings.EqualFold(second, p.second) {
 			return Route{}, false
 		}
 	}
@@ -313,7 +314,8 @@ func (p *pattern) match(path, rest string) (Route, bool) {
 			return Route{}, false
 		}
 		names[i] = name
-		if rest = behind; more {
+		rest = behind
+		if more {
 			rest = "/" + behind
 		}
 		if i+1 < p.params || p.suffix != "" {
@@ -333,7 +335,8 @@ func (p *pattern) match(path, rest string) (Route, bool) {
 		r.Params = slices.Clone(names[1:p.params])
 	}
 	if p.tail {
-		if r.Rest = rest; rest == "" {
+		r.Rest = rest
+		if rest == "" {
 			r.Rest = "/"
 		}
 		return r, true

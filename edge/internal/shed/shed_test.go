@@ -53,7 +53,8 @@ func TestRulesThatCannotBe(t *testing.T) {
 		"retry":         func(r *Rule) { r.RetryAfter = -1 },
 	} {
 		bad := good
-		if change(&bad); bad.Validate() == nil {
+		change(&bad)
+		if bad.Validate() == nil {
 			t.Errorf("%s: accepted", name)
 		}
 	}

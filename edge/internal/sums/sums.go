@@ -60,7 +60,8 @@ func (r *reader) read(now time.Time) {
 // grown adds an entry if the function was called since the last reading, and returns the new reading.
 func (r *reader) grown(f *replica.Function, at time.Time) (now reading) {
 	before := r.readings[f]
-	if now.calls, now.errors = f.Calls.Ended(); now.calls == before.calls {
+	now.calls, now.errors = f.Calls.Ended()
+	if now.calls == before.calls {
 		return before
 	}
 	for _, calls := range f.Calls.Called {

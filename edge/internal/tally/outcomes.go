@@ -92,7 +92,8 @@ func (o *Outcomes) add(call trouble.Call, n uint64) {
 		o.seconds = append(o.seconds, second{began: call.At})
 	}
 	s := &o.seconds[len(o.seconds)-1]
-	if s.ended += n; call.Failed {
+	s.ended += n
+	if call.Failed {
 		s.failed += n
 	}
 }

@@ -134,7 +134,8 @@ func (f *Function) Ended() (all, failed uint64) {
 			for i := range calls.classes[class].buckets {
 				n += calls.classes[class].buckets[i].Load()
 			}
-			if all += n; Class(class) == ServerError || Class(class) == Aborted { //nolint:gosec // one of six
+			all += n
+			if Class(class) == ServerError || Class(class) == Aborted { //nolint:gosec // one of six
 				failed += n
 			}
 		}

@@ -71,7 +71,8 @@ func New(ctx context.Context, name, version string, getenv func(string) string, 
 func foreign(list string) string {
 	var others []string
 	for name := range strings.SplitSeq(list, ",") {
-		if name = strings.TrimSpace(name); name != "" && name != "tracecontext" && name != "baggage" {
+		name = strings.TrimSpace(name)
+		if name != "" && name != "tracecontext" && name != "baggage" {
 			others = append(others, name)
 		}
 	}

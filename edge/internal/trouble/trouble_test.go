@@ -114,7 +114,8 @@ func TestManyTroublesAreAShortListWithTheWorstFirst(t *testing.T) {
 	}
 	found, texts := Find(facts, now), ""
 	for _, one := range Short(found) {
-		if texts += one.Text + " "; len(one.Why) > 200 {
+		texts += one.Text + " "
+		if len(one.Why) > 200 {
 			t.Errorf("a long reason: %s", one.Why)
 		}
 	}

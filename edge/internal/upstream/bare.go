@@ -51,12 +51,14 @@ func (p *Pool) TakeBare(address string, want Connection, by Watcher, now time.Ti
 			u.by.Forget(u.bare.FD)
 		default:
 			fd, err := serve.Duplicate(u.conn.Conn.(syscall.Conn)) // the pool dials TCP
-			if u.close(); err != nil {
+			u.close()
+			if err != nil {
 				return nil
 			}
 			u.bare = &Bare{FD: fd, address: address}
 		}
-		if u.bare.by = by; by.Watch(u.bare.FD) != nil {
+		u.bare.by = by
+		if by.Watch(u.bare.FD) != nil {
 			u.bare.Close()
 			return nil
 		}

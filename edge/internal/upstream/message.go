@@ -166,7 +166,8 @@ func lastChunk(trailer http.Header) []byte {
 func (c *Conn) sendPlain(body io.Reader, length int64, buffer []byte) (readErr, writeErr error) {
 	for sent := int64(0); ; {
 		n, err := body.Read(buffer)
-		if sent += int64(n); sent > length {
+		sent += int64(n)
+		if sent > length {
 			return fmt.Errorf("the body is longer than the %d bytes that were announced", length), nil
 		}
 		if n > 0 {

@@ -230,7 +230,8 @@ func TestConnectionsAreUsedAgainUntilTheyAreOldOrClosed(t *testing.T) {
 	if pool.Idle() != 1 {
 		t.Fatalf("%d are idle", pool.Idle())
 	}
-	if first = get(); !first.used || first.LocalAddr().String() != used || ask(first) != used {
+	first = get()
+	if !first.used || first.LocalAddr().String() != used || ask(first) != used {
 		t.Error("an idle connection is not used again")
 	}
 	first.Done(&http.Response{})

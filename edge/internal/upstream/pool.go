@@ -90,7 +90,8 @@ func (p *Pool) get(ctx context.Context, address string, want Connection) (*Conn,
 	for want != Fresh {
 		var u unused
 		var found bool
-		if u, found, alone = p.take(address, want, nil); !found {
+		u, found, alone = p.take(address, want, nil)
+		if !found {
 			break
 		}
 		if !p.usable(u, time.Now()) {
@@ -193,7 +194,8 @@ func (p *Pool) expire() {
 			p.idle[address] = slices.Clone(idle[n:])
 		}
 	}
-	if p.sweep = nil; len(p.idle) > 0 && !p.closed {
+	p.sweep = nil
+	if len(p.idle) > 0 && !p.closed {
 		p.sweep = time.AfterFunc(p.options.IdleTimeout/2, p.expire)
 	}
 	p.mu.Unlock()
@@ -312,7 +314,8 @@ func (l *headLimit) read(p []byte) (int, error) {
 		return l.Conn.Read(p)
 	}
 	n := copy(p, l.early)
-	if l.early = l.early[n:]; len(l.early) == 0 {
+	l.early = l.early[n:]
+	if len(l.early) == 0 {
 		l.early = nil // lets the buffer go
 	}
 	return n, nil

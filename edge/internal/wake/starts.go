@@ -20,7 +20,8 @@ func (s *starts) end(now time.Time) {
 		return
 	}
 	took := now.Sub(s.began)
-	if s.began = (time.Time{}); s.typical == 0 {
+	s.began = (time.Time{})
+	if s.typical == 0 {
 		s.typical = took
 		return
 	}

@@ -39,7 +39,8 @@ func responseOf(payload []byte) (*http.Response, error) {
 			if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
 				return nil, fmt.Errorf("the header field %.100q has characters that HTTP does not allow", name)
 			}
-			if name = http.CanonicalHeaderKey(name); !head.Hop(name) && !head.Ours(name) {
+			name = http.CanonicalHeaderKey(name)
+			if !head.Hop(name) && !head.Ours(name) {
 				r.Header[name] = append(r.Header[name], value)
 			}
 		}
@@ -69,7 +70,8 @@ func (b *answerBody) Read(p []byte) (int, error) {
 	}
 	n, err := b.call.body.read(p, b.call.conn.syncTimeout)
 	if b.left > 0 {
-		if b.left -= int64(n); err == io.EOF { //nolint:errorlint // the spool does not wrap EOF
+		b.left -= int64(n)
+		if err == io.EOF { //nolint:errorlint // the spool does not wrap EOF
 			err = io.ErrUnexpectedEOF
 		}
 	}

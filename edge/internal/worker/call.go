@@ -102,7 +102,8 @@ func (x *call) describe(h *upstream.Head) protocol.Request {
 		r.Headers["Content-Length"] = []string{strconv.FormatInt(h.Length, 10)}
 	}
 	x.method = h.Method
-	if x.id = marks.Get(message.HeaderElementID); x.id != "" {
+	x.id = marks.Get(message.HeaderElementID)
+	if x.id != "" {
 		try, _ := strconv.Atoi(marks.Get(message.HeaderTryNumber))
 		x.kind, x.opening = async, r.Async(x.id, try, marks.Get(message.HeaderLastTry) == "true")
 	} else if name, _ := url.QueryUnescape(marks.Get(message.HeaderEvent)); name != "" {
@@ -208,7 +209,8 @@ func (x *call) deliver(body []byte, reserved int64) {
 	x.conn.out.send(outgoing{
 		kind: websocket.TextMessage, head: x.opening, body: body, encoded: true, wanted: x.life,
 		written: func(err error) {
-			if x.conn.hub.bodies.Release(reserved); err != nil {
+			x.conn.hub.bodies.Release(reserved)
+			if err != nil {
 				x.fail(errGone)
 			} else if x.kind == event {
 				x.answer(message.StatusEventSent)
@@ -246,7 +248,8 @@ func (x *call) stream(body io.Reader, length int64) (readErr, writeErr error) {
 	buffer, written := pieces.Get().(*[piece]byte), make(chan error, 1)
 	for sent := int64(0); ; {
 		n, err := body.Read(buffer[:])
-		if sent += int64(n); n > 0 {
+		sent += int64(n)
+		if n > 0 {
 			chunk := x.frame(protocol.RequestChunk, buffer[:n])
 			chunk.wanted, chunk.written = x.life, func(err error) { written <- err }
 			x.conn.out.send(chunk)
@@ -262,7 +265,8 @@ func (x *call) stream(body io.Reader, length int64) (readErr, writeErr error) {
 		if err == nil {
 			continue
 		}
-		if pieces.Put(buffer); err != io.EOF { //nolint:errorlint // readers do not wrap EOF
+		pieces.Put(buffer)
+		if err != io.EOF { //nolint:errorlint // readers do not wrap EOF
 			return err, nil
 		}
 		if sent < length {

@@ -113,7 +113,8 @@ func (x *relayed) Send(h upstream.Head) (sent bool, err error) {
 	h.Target, h.Host, h.Upgrade, h.Trailer = "/"+x.id, "edge", "", nil
 	h.Fields = func(yield func(name, value string)) {
 		yield(headerToken, x.carrier.Token)
-		if yield(headerAsked, url.QueryEscape(asked)); streams {
+		yield(headerAsked, url.QueryEscape(asked))
+		if streams {
 			yield(headerStreams, "true")
 		}
 		if fields == nil {
@@ -170,7 +171,8 @@ func (x *relayed) await(taken func()) {
 
 // Answer implements upstream.Exchange.
 func (x *relayed) Answer(func(*http.Response)) (*http.Response, error) {
-	if <-x.answered; x.failure != nil {
+	<-x.answered
+	if x.failure != nil {
 		return nil, x.failure
 	}
 	return x.response, nil

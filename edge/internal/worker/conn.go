@@ -133,7 +133,8 @@ func (c *conn) move() {
 		if takes && (c.phase == arriving || x.kind != event && len(c.calls) >= c.limit) {
 			return
 		}
-		if c.waiting[0], c.waiting = nil, c.waiting[1:]; takes && x.kind != event {
+		c.waiting[0], c.waiting = nil, c.waiting[1:]
+		if takes && x.kind != event {
 			if before := c.calls[x.id]; before != nil {
 				before.fail(errSuperseded) // an earlier attempt of the same async call
 			}
@@ -225,7 +226,8 @@ func (c *conn) closeLocked(code int, reason string) {
 	if c.session != 0 && c.phase != leaving {
 		c.hub.remove(c.id)
 	}
-	if c.phase = closed; c.cut != nil {
+	c.phase = closed
+	if c.cut != nil {
 		c.cut.Stop()
 	}
 	c.end()

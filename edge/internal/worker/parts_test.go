@@ -40,7 +40,8 @@ func TestWhenAWorkerIsPinged(t *testing.T) {
 		at := func(second int) time.Time { return time.Unix(int64(1000+second), 0) }
 		for second := range 21 {
 			var ping bool
-			if ping, unanswered = p.look(at(second), false, busy); ping {
+			ping, unanswered = p.look(at(second), false, busy)
+			if ping {
 				pinged = append(pinged, second)
 			}
 		}

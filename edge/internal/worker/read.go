@@ -46,7 +46,8 @@ func (c *conn) read() error {
 	for {
 		kind, r, err := c.ws.NextReader()
 		if err == nil {
-			if c.hear(); kind == websocket.TextMessage {
+			c.hear()
+			if kind == websocket.TextMessage {
 				err = c.text(r)
 			} else {
 				err = c.binary(r)
@@ -181,7 +182,8 @@ func (c *conn) payload(r io.Reader, length int64, take func([]byte)) error {
 	defer pieces.Put(buffer)
 	for length > 0 {
 		n, err := r.Read(buffer[:min(length, piece)])
-		if length -= int64(n); n > 0 {
+		length -= int64(n)
+		if n > 0 {
 			c.hear()
 			take(buffer[:n])
 		}

@@ -172,7 +172,8 @@ func (s *spool) take(p []byte) (n int, err error) {
 	if n, err = s.file.ReadAt(p[:min(int64(len(p)), s.filled-s.taken)], s.taken); err != nil {
 		return 0, fmt.Errorf("reading an answer from its temporary file: %w", err)
 	}
-	if s.taken += int64(n); s.taken == s.filled {
+	s.taken += int64(n)
+	if s.taken == s.filled {
 		s.closeFile()
 	}
 	return n, nil

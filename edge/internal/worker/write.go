@@ -91,7 +91,8 @@ func (w *writer) control(kind int, data string) {
 func (w *writer) close(code int, reason string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed = true; code != 0 {
+	w.closed = true
+	if code != 0 {
 		frame := websocket.FormatCloseMessage(code, reason[:min(len(reason), maxReason)])
 		w.queue = append(w.queue, outgoing{kind: websocket.CloseMessage, head: frame})
 		w.start()
@@ -111,7 +112,8 @@ func (w *writer) run() {
 	for {
 		w.mu.Lock()
 		batch := w.queue
-		if w.queue = nil; len(batch) == 0 && w.ping == nil && w.pong == nil {
+		w.queue = nil
+		if len(batch) == 0 && w.ping == nil && w.pong == nil {
 			w.running = false
 			w.mu.Unlock()
 			return

@@ -69,7 +69,8 @@ func serve(conn net.Conn) error {
 				break
 			}
 			name, value, _ := bytes.Cut(line, []byte(":"))
-			switch value = bytes.TrimSpace(value); {
+			value = bytes.TrimSpace(value)
+			switch {
 			case bytes.EqualFold(name, []byte("content-length")):
 				if length, err = strconv.Atoi(string(value)); err != nil {
 					return err

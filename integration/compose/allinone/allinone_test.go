@@ -112,7 +112,8 @@ func hello(t *testing.T, name string) func() error {
 func accepted(t *testing.T, name string) (id string) {
 	t.Helper()
 	status, answer, header := ask(t, http.MethodPost, "/async-function/"+name+"/hello/later")
-	if id = header.Get("SlimFaas-Element-Id"); status != http.StatusAccepted || id == "" {
+	id = header.Get("SlimFaas-Element-Id")
+	if status != http.StatusAccepted || id == "" {
 		t.Fatalf("an async call: %d %s", status, answer)
 	}
 	succeeded(t, id)

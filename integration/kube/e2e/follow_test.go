@@ -148,7 +148,8 @@ func (c *crowd) are(n int) {
 				}
 				err := c.call(caller)
 				c.mu.Lock()
-				if c.calls++; err != nil {
+				c.calls++
+				if err != nil {
 					c.fails++
 					if c.first == nil {
 						c.first = fmt.Errorf("at %s: %w", time.Now().Format(time.TimeOnly), err)

@@ -117,7 +117,8 @@ func TestAContainerThatEnds(t *testing.T) {
 				status, body, _, err := do(http.MethodGet, "/function/"+name+"/hello/x", nil, "")
 				mu.Lock()
 				defer mu.Unlock()
-				if calls++; err != nil || status == http.StatusServiceUnavailable {
+				calls++
+				if err != nil || status == http.StatusServiceUnavailable {
 					failed++
 					t.Errorf("end %d, call %d: %d %s, %v", i, n, status, body, err)
 				}

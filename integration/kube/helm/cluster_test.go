@@ -82,7 +82,8 @@ func TestHelmInstallsUpgradesAndRollsBack(t *testing.T) {
 		var last error
 		for began := time.Now(); time.Since(began) < 30*time.Second; time.Sleep(100 * time.Millisecond) {
 			ip, _, _ := strings.Cut(must("kubectl", "get", "pods", "-n", installed, "-l", "app.kubernetes.io/component=edge", "--field-selector=status.phase=Running", "-o", "jsonpath={.items[*].status.podIP}"), " ")
-			if last = hello(client, "http://"+ip+":5000/function/hello/hello/x"); last == nil {
+			last = hello(client, "http://"+ip+":5000/function/hello/hello/x")
+			if last == nil {
 				return
 			}
 		}

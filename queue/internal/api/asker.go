@@ -27,7 +27,8 @@ func (a asker) to(setup *wire.JobConfigure, one *wire.JobConfiguration) (kind wi
 	if a.neighbor == nil || !setup.GetNamespacesApart() || one != nil && slices.Contains(a.neighbor.GetNamespaces(), one.GetNamespace()) {
 		return a.kind, true
 	}
-	if kind = wire.CallerKind_CALLER_KIND_OUTSIDE; a.neighbor.GetElsewhere() == wire.CallerKind_CALLER_KIND_KEY {
+	kind = wire.CallerKind_CALLER_KIND_OUTSIDE
+	if a.neighbor.GetElsewhere() == wire.CallerKind_CALLER_KIND_KEY {
 		kind = a.neighbor.GetElsewhere()
 	}
 	return kind, !a.neighbor.GetLockedOut()

@@ -61,7 +61,8 @@ func (s *Server) callback(ctx context.Context, ended *wire.JobRun) (*wire.JobCal
 	if ended.GetAttempts() > 0 {
 		told.BegunUnixMs, told.Attempts, told.ExitCode = ended.GetBegunUnixMs(), ended.GetAttempts(), ended.GetExitCode()
 	}
-	if told.EndedUnixMs = ended.GetEndedUnixMs(); told.GetEndedUnixMs() == 0 {
+	told.EndedUnixMs = ended.GetEndedUnixMs()
+	if told.GetEndedUnixMs() == 0 {
 		told.EndedUnixMs = now.UnixMilli()
 	}
 	body, err := json.Marshal(job.StatusOf(told))

@@ -75,7 +75,8 @@ func (l leader) Dead(ctx context.Context, function string, page httpapi.Page) ([
 			return nil, false
 		}
 		for c := range calls {
-			if some = append(some, c); len(some) == pageSize(page.Limit) {
+			some = append(some, c)
+			if len(some) == pageSize(page.Limit) {
 				break
 			}
 		}

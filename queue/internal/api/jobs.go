@@ -113,7 +113,8 @@ func (s *Server) admit(ctx context.Context, change *wire.JobChange) (refused *wi
 			Id: change.Cancel.GetId(), State: wire.JobRunState_JOB_RUN_STATE_CANCELLED, Detail: jobs.CancelledEarly,
 		})
 	case *wire.JobChange_Report:
-		if change.Report.Callback = nil; change.Report.GetRun().GetState() >= wire.JobRunState_JOB_RUN_STATE_SUCCEEDED {
+		change.Report.Callback = nil
+		if change.Report.GetRun().GetState() >= wire.JobRunState_JOB_RUN_STATE_SUCCEEDED {
 			change.Report.Callback, err = s.callback(ctx, change.Report.GetRun())
 		}
 	case *wire.JobChange_Put:
@@ -419,7 +420,8 @@ func (s *Server) ListJobs(ctx context.Context, r *connect.Request[wire.ListJobsR
 	var setup *wire.JobConfigure
 	err := s.readJobs(ctx, func(state *jobs.State) {
 		setup = state.Configured()
-		if answer.Unavailable = setup.GetUnavailable(); setup == nil {
+		answer.Unavailable = setup.GetUnavailable()
+		if setup == nil {
 			answer.Unavailable = "no scaler has said yet which jobs there are"
 		}
 		if s.config.Node.KindVersion(jobs.Kind.Name) == 0 {

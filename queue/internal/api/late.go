@@ -91,7 +91,8 @@ func (k *instants) late(all []standing, now time.Time) []*wire.LateSchedule {
 		if !ok {
 			next = one.next()
 		}
-		if known[one.mark] = next; next.at.IsZero() || next.at.After(now) {
+		known[one.mark] = next
+		if next.at.IsZero() || next.at.After(now) {
 			continue
 		}
 		late := &wire.LateSchedule{

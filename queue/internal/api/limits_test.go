@@ -21,7 +21,8 @@ func TestNobodyTakesMoreThanHalfOfTheDisk(t *testing.T) {
 		a := admission{machine: m, config: &Config{SharePercent: 50}, all: m.All(), outside: m.Outside(), added: map[string]fsm.Holding{}}
 		a.most = a.shares(room - held)
 		roomy := a.fitsEveryLimit([]command.Command{c})
-		if reason, why = a.refusal(c); why != "" {
+		reason, why = a.refusal(c)
+		if why != "" {
 			if roomy {
 				t.Errorf("%d bytes of %s are refused at the second look only", size, function)
 			}

@@ -70,7 +70,8 @@ func (s *Server) list(calls []fsm.Call) []*wire.Call {
 	left := readForList
 	for i, c := range calls {
 		all[i] = s.describe(c)
-		if left -= int(c.Size); left >= 0 {
+		left -= int(c.Size)
+		if left >= 0 {
 			request := s.request(c)
 			all[i].Beginning = request[:min(len(request), beginning)]
 		}

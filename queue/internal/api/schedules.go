@@ -34,7 +34,8 @@ func (s *Server) admitPut(put *wire.JobPut) (refused *wire.OpResult) {
 		return refused
 	}
 	key := put.GetKey()
-	if put.Key = nil; len(key) > 0 && s.config.Node.KindVersion(jobs.Kind.Name) < jobs.VersionKeys {
+	put.Key = nil
+	if len(key) > 0 && s.config.Node.KindVersion(jobs.Kind.Name) < jobs.VersionKeys {
 		key = nil // the caller sees that by the result
 	}
 	if len(key) != 0 && len(key) != len(job.KeyOf("", "")) || len(put.GetSchedules()) == 0 {
@@ -270,7 +271,8 @@ func complete(setup *wire.JobConfigure, schedules []*wire.JobSchedule) {
 		if err != nil {
 			one.Problem = err.Error()
 		}
-		if schedule.Since = ""; one.GetLastUnixMs() > time.Now().UnixMilli() {
+		schedule.Since = ""
+		if one.GetLastUnixMs() > time.Now().UnixMilli() {
 			schedule.Since = time.UnixMilli(one.GetLastUnixMs()).UTC().Format(time.RFC3339)
 		}
 		if text, err := json.Marshal(configuration.Shown(schedule)); err == nil {

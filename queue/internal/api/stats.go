@@ -48,8 +48,10 @@ func (s *Server) HandIn(
 	if err := (leader{s}).Read(ctx, func(m *fsm.Machine) { empty = fsm.StateOf[*stats.State](m).Empty() }); err != nil {
 		return nil, err
 	}
-	if report.Room = s.statsRoom(); report.Room == 0 {
-		if report.Entries = nil; empty { // the log stays one that older releases read
+	report.Room = s.statsRoom()
+	if report.Room == 0 {
+		report.Entries = nil
+		if empty { // the log stays one that older releases read
 			return connect.NewResponse(&wire.StatsReceipt{BeginAnew: s.config.StatsBytes > 0}), nil
 		}
 	}

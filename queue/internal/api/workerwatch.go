@@ -125,7 +125,8 @@ func (s *Server) WatchWorkers(
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if w.open--; ctx.Err() == nil { // a scaler that has hung up does not ask again
+		w.open--
+		if ctx.Err() == nil { // a scaler that has hung up does not ask again
 			w.last = time.Now()
 		}
 	}()

@@ -299,7 +299,8 @@ func (c *cluster) tryAttach(r *running, name, incarnation string, capacity uint3
 		}
 	}()
 	first := e.next("welcome")
-	if e.welcome = first.GetWelcome(); e.welcome == nil {
+	e.welcome = first.GetWelcome()
+	if e.welcome == nil {
 		if first.GetNotLeader() == nil {
 			c.t.Fatalf("first is %v", first)
 		}

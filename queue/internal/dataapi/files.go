@@ -29,7 +29,8 @@ func (s *Service) PutPart(p *wire.PutPart) (command.Command, error) {
 		Id: p.GetId(), Number: p.GetNumber(), Data: p.GetData(), EndUnixMs: now.Add(s.limits.UploadIdle).UnixMilli(),
 	}}}
 	s.view(func(state *kind.State) {
-		if c.MaxBytes = s.room(state.Used()); state.Used()+wire.PartSize > c.MaxBytes {
+		c.MaxBytes = s.room(state.Used())
+		if state.Used()+wire.PartSize > c.MaxBytes {
 			s.pace.noRoom(now)
 		}
 	})
@@ -98,7 +99,8 @@ func (r *readers) change(seq uint64, change func(*reading)) {
 		r.by[seq] = &reading{}
 	}
 	one := r.by[seq]
-	if change(one); one.open == 0 && one.expected == 0 {
+	change(one)
+	if one.open == 0 && one.expected == 0 {
 		delete(r.by, seq)
 	}
 }

@@ -52,7 +52,8 @@ func (r *request) parseWrite(now int64) (w *wire.DataWrite, err error) {
 	}
 	var matchOK, noneOK bool
 	w.IfMatch, matchOK = parseTags(r.GetIfMatch())
-	if w.IfNoneMatch, noneOK = parseTags(r.GetIfNoneMatch()); !matchOK || !noneOK {
+	w.IfNoneMatch, noneOK = parseTags(r.GetIfNoneMatch())
+	if !matchOK || !noneOK {
 		return nil, badRequest(`If-Match and If-None-Match take * or the ETag of an earlier answer, such as "17".`)
 	}
 	if key := r.GetIdempotencyKey(); key != "" {

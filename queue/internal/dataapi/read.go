@@ -46,7 +46,8 @@ func (r *request) read(ctx context.Context) error {
 		if it.ETag == 0 {
 			return refuse(data.NotFound())
 		}
-		if r.setETag(it.ETag); wanted != nil && !kind.Matches(wanted, it.ETag) {
+		r.setETag(it.ETag)
+		if wanted != nil && !kind.Matches(wanted, it.ETag) {
 			return failedCondition(it.ETag)
 		}
 		r.w.Header().Set("Cache-Control", "private, no-cache")
@@ -61,7 +62,8 @@ func (r *request) read(ctx context.Context) error {
 		// A write may have removed the content since the look.
 		clear(r.w.Header())
 		before := it.ETag
-		if it = s.look(what); it.ETag == before {
+		it = s.look(what)
+		if it.ETag == before {
 			s.log.Error("stored data cannot be read", "table", data.Name(what.Table), "id", r.id, "err", err)
 			return refuse(problem.FromCode(wire.Code_CODE_INTERNAL, "The queue cannot read the content. Its log says why."))
 		}

@@ -77,7 +77,8 @@ func (w *watches) join(what kind.Changed) (changed <-chan struct{}, leave func()
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.waiting--
-		if one.waiting--; one.waiting == 0 && w.by[what] == one {
+		one.waiting--
+		if one.waiting == 0 && w.by[what] == one {
 			delete(w.by, what)
 		}
 	}, true

@@ -89,7 +89,8 @@ func TestABlockWhoseFirstWriteFailedCanBeUsedAgain(t *testing.T) {
 			check := func(when string, want []byte) {
 				t.Helper()
 				got, err := os.ReadFile(path)
-				if got = bytes.TrimRight(got, "\x00"); err != nil || !bytes.Equal(got, want) {
+				got = bytes.TrimRight(got, "\x00")
+				if err != nil || !bytes.Equal(got, want) {
 					t.Fatalf("%s, the file has %d bytes before its zeros, want %d: %v", when, len(got), len(want), err)
 				}
 			}

@@ -68,7 +68,8 @@ func TestAWriteOnAFullDiskIsTriedAgainOnceTheBallastIsGone(t *testing.T) {
 	tries := 0
 	full := fmt.Errorf("writing: %w", syscall.ENOSPC)
 	write := func() error {
-		if tries++; d.Ballast() > 0 {
+		tries++
+		if d.Ballast() > 0 {
 			return full
 		}
 		return nil

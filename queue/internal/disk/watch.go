@@ -60,7 +60,8 @@ func (w *Watch) Follow(ctx context.Context, limit time.Duration, look func(longe
 	often := max(limit/10, time.Millisecond)
 	for pause := often; notify.Pause(ctx, pause); {
 		began, longest := time.Now(), w.Longest()
-		if pause = often; !look(longest) {
+		pause = often
+		if !look(longest) {
 			pause = max(limit-longest-time.Since(began), often)
 		}
 	}

@@ -83,11 +83,13 @@ func (l *functionQueue) learn(replica string, before int, e ending, later bool, 
 		}
 		b.idle, b.until = time.Time{}, time.Time{}
 		b.done++
-		if b.answers++; b.answers < roomAfter {
+		b.answers++
+		if b.answers < roomAfter {
 			return
 		}
 		b.answers = 0
-		if b.limit++; b.limit >= l.perReplica() {
+		b.limit++
+		if b.limit >= l.perReplica() {
 			delete(l.busy, replica)
 		}
 		return

@@ -15,7 +15,8 @@ func (w *world) acceptDirect(name string, s *session) (id command.ID, reserved *
 	w.ids++
 	binary.BigEndian.PutUint64(id[8:], w.ids)
 	commands := []command.Command{command.Accept{ID: id, Function: name, Payload: []byte("x")}}
-	if reserved = w.assigner.reserve(id, name, s.ID, w.now); reserved != nil {
+	reserved = w.assigner.reserve(id, name, s.ID, w.now)
+	if reserved != nil {
 		commands = append(commands, (&Reservation{w.assigner, reserved}).Grant())
 	}
 	if results := w.commit(commands...); reserved != nil {

@@ -176,7 +176,8 @@ func (l *functionQueue) take(replica string) {
 
 func (l *functionQueue) free(replica string) {
 	l.slots--
-	if l.onReplica[replica]--; l.onReplica[replica] <= 0 {
+	l.onReplica[replica]--
+	if l.onReplica[replica] <= 0 {
 		delete(l.onReplica, replica)
 	}
 }

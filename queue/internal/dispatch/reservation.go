@@ -46,7 +46,8 @@ func (d *Dispatcher) Settle(r *Reservation, granted *fsm.Result) (attempt *wire.
 			r.assigner.takeBack(r.pending, r.seq != 0)
 			return
 		}
-		if attempt = r.assigner.directGrant(r.id, granted.Index, now); attempt != nil {
+		attempt = r.assigner.directGrant(r.id, granted.Index, now)
+		if attempt != nil {
 			d.direct++
 		}
 	})

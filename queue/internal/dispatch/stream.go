@@ -112,7 +112,8 @@ func (d *Dispatcher) attach(ctx context.Context, hello *wire.Hello) (*assigner, 
 	}
 	var l *link
 	d.with(o, func(now time.Time) {
-		if s = o.sessions[id]; s != nil && !s.ending && !d.draining {
+		s = o.sessions[id]
+		if s != nil && !s.ending && !d.draining {
 			l = o.attach(s, hello, d.config.Node, now)
 		}
 	})
@@ -143,7 +144,8 @@ func (d *Dispatcher) read(o *assigner, s *session, l *link, receive func() (*wir
 		goOn := false
 		d.with(o, func(now time.Time) {
 			if s.link == l && !l.closed {
-				if goOn = o.hear(s, up, now); goOn && up.GetHeartbeat() != nil && len(l.out) == 0 {
+				goOn = o.hear(s, up, now)
+				if goOn && up.GetHeartbeat() != nil && len(l.out) == 0 {
 					s.send(outgoing{down: &wire.DeliverDown{}}) // a ping would wake both programs once more
 				}
 			}

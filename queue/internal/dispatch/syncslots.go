@@ -82,7 +82,8 @@ func (s *syncSlots) take(session uint64, r *wire.SlotReport, greeting bool) {
 		pools := s.functions[f.GetFunction()]
 		listed := make(map[poolKey]struct{}, len(f.GetPools()))
 		for _, p := range f.GetPools() {
-			if left--; left < 0 || len(f.GetFunction()) > maxName || max(len(p.GetReplica()), len(p.GetInstance())) > maxName {
+			left--
+			if left < 0 || len(f.GetFunction()) > maxName || max(len(p.GetReplica()), len(p.GetInstance())) > maxName {
 				continue
 			}
 			key := poolKey{p.GetReplica(), p.GetInstance()}

@@ -147,7 +147,8 @@ func TestOneRunSlotGoesRound(t *testing.T) {
 			t.Fatalf("the assigner sleeps for %v over it", at.Sub(w.now))
 		}
 		w.pass(at.Sub(w.now), a, b)
-		if asked, version = w.given(has); asked != "" {
+		asked, version = w.given(has)
+		if asked != "" {
 			break
 		}
 	}

@@ -27,7 +27,8 @@ func (m *Machine) LastSeq() uint64 { return m.seq }
 func (m *Machine) Select(s Selection, limit int) []Call {
 	var of *function
 	if s.Function != "" {
-		if of = m.functions[s.Function]; of == nil {
+		of = m.functions[s.Function]
+		if of == nil {
 			return nil
 		}
 	}

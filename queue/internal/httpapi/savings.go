@@ -82,7 +82,8 @@ func saving(sleeps []kept.Sleep, over int64) (s stats.Saving) {
 			memory += spared * float64(one.Memory)
 		}
 		s.ReplicasAtStart += atStart
-		if s.Source = cmp.Or(s.Source, one.Source); one.Source != "" && one.Source != s.Source {
+		s.Source = cmp.Or(s.Source, one.Source)
+		if one.Source != "" && one.Source != s.Source {
 			s.Source = stats.Mixed
 		}
 		if len(sleeps) == 1 {

@@ -182,7 +182,8 @@ func (l *Log) ReadPart(index uint64, offset int64, part []byte) error {
 		return err
 	}
 	defer s.reading.RUnlock()
-	if from += recordHeader + offset; offset < 0 || from+int64(len(part)) > to {
+	from += recordHeader + offset
+	if offset < 0 || from+int64(len(part)) > to {
 		return fmt.Errorf("reading %d bytes at %d of record %d, behind its end: %w", len(part), offset, index, ErrDamaged)
 	}
 	if _, err := s.file.ReadAt(part, from); err != nil {
@@ -228,7 +229,8 @@ func (l *Log) Tail(size int64) (first uint64) {
 	for _, s := range slices.Backward(l.segments) {
 		i, _ := slices.BinarySearch(s.offsets, uint32(max(s.end-size, 0)))
 		first = max(s.first+uint64(i), l.first)
-		if size -= s.end; i > 0 {
+		size -= s.end
+		if i > 0 {
 			break
 		}
 	}

@@ -84,7 +84,8 @@ func (c *client) add(endpoint string) {
 	if at == "" {
 		return
 	}
-	if endpoint = c.scheme + at; !slices.Contains(c.endpoints, endpoint) {
+	endpoint = c.scheme + at
+	if !slices.Contains(c.endpoints, endpoint) {
 		c.endpoints = append(c.endpoints, endpoint)
 	}
 }

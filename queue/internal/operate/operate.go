@@ -133,7 +133,8 @@ func Run(ctx context.Context, args []string, s Settings, t Terminal) error {
 			}
 			return usagef("queue %s: %w; `queue %s --help` explains", command.name, err, command.name)
 		}
-		if rest = flags.Args(); len(rest) > 0 {
+		rest = flags.Args()
+		if len(rest) > 0 {
 			c.positional, rest = append(c.positional, rest[0]), rest[1:]
 		}
 	}

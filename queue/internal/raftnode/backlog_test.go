@@ -37,7 +37,8 @@ func controlBacklog(n *Node, verb string, number uint64) string {
 		n.View(func(m *fsm.Machine) {
 			every := 0
 			for c := range m.Unfinished() {
-				if every++; every%100 == 0 {
+				every++
+				if every%100 == 0 {
 					calls = append(calls, c)
 				}
 			}

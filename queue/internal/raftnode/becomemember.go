@@ -78,7 +78,8 @@ func (p *peers) filled(leader admission.Progress) admission.Filled {
 	if r == nil {
 		return f
 	}
-	if f.Applied = r.AppliedIndex(); f.Applied < leader.Commit {
+	f.Applied = r.AppliedIndex()
+	if f.Applied < leader.Commit {
 		return f
 	}
 	var l raft.Log

@@ -53,7 +53,8 @@ func TestANodeThatIsNoMemberYetAsksAndIsAskedEachTime(t *testing.T) {
 	for _, pair := range [][2]admission.Status{{member, other}, {other, member}} {
 		var c calm
 		now := time.Unix(1000, 0)
-		if c.answered("m", now, pair[0], pair[1]); c.needless("z", "m", now, pair[0]) {
+		c.answered("m", now, pair[0], pair[1])
+		if c.needless("z", "m", now, pair[0]) {
 			t.Errorf("a node that is %s does not ask a node that is %s", pair[0].State, pair[1].State)
 		}
 	}

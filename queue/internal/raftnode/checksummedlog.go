@@ -113,7 +113,8 @@ func (g *checksummedLog) GetLog(index uint64, l *raft.Log) error {
 	if l.Index != index || n < 0 || !g.fits(l, l.Extensions[:n], binary.BigEndian.Uint32(l.Extensions[n:])) {
 		return g.damage("entry %d fails its checksum", index)
 	}
-	if l.Extensions = l.Extensions[:n]; n == 0 {
+	l.Extensions = l.Extensions[:n]
+	if n == 0 {
 		l.Extensions = nil
 	}
 	return nil

@@ -247,7 +247,8 @@ func TestFlippedBitsAreNeverServed(t *testing.T) {
 				got, said := serveOnce(t, processConfig{Name: c.configs[0].Name, Members: c.configs[0].Members, Dir: dir})
 				switch {
 				case got == "":
-					if refused.Add(1); said == "" {
+					refused.Add(1)
+					if said == "" {
 						t.Error("refused without a word")
 					}
 				case got != want:

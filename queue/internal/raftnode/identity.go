@@ -183,7 +183,8 @@ func (n *Node) identifyAs(identity disk.Identity) error {
 	if identity.Directory == "" {
 		identity.Directory = randomID()
 	}
-	if identity.Epoch++; identity.Joining {
+	identity.Epoch++
+	if identity.Joining {
 		identity.Epoch = max(identity.Epoch, afterFirst)
 	}
 	if err := n.checksummed.writeIdentityCopy(identity); err != nil {

@@ -57,7 +57,8 @@ func (n *Node) understood(commands []command.Command) error {
 func common(a, b map[string]uint8) map[string]uint8 {
 	both := maps.Clone(a)
 	for name, version := range both {
-		if both[name] = min(version, b[name]); both[name] == 0 {
+		both[name] = min(version, b[name])
+		if both[name] == 0 {
 			delete(both, name)
 		}
 	}

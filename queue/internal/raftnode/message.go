@@ -30,7 +30,8 @@ func (g *filter) fill(q *raft.AppendEntriesRequest) {
 		if err := g.log.GetLog(index, next); err != nil {
 			break // the library comes to this entry later, and knows what to do
 		}
-		if bytes += len(next.Data); bytes > filledBytes {
+		bytes += len(next.Data)
+		if bytes > filledBytes {
 			break
 		}
 		entries = append(entries, next)

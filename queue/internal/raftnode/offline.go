@@ -100,7 +100,8 @@ func (d *offline) problems() (found []error) {
 	}
 	add(d.unidentified)
 	stored, copied, err := d.checksummed.identityCopy()
-	if add(err); err == nil && d.unidentified == nil {
+	add(err)
+	if err == nil && d.unidentified == nil {
 		var c *admission.Copy
 		if copied {
 			c = &stored

@@ -224,7 +224,8 @@ func TestHashesAreEqualAtEqualIndex(t *testing.T) {
 		if len(hashes) != 1 {
 			t.Errorf("%d different states at entry %d", len(hashes), index)
 		}
-		if different[hashes[0]] = true; len(nodes) > 1 {
+		different[hashes[0]] = true
+		if len(nodes) > 1 {
 			compared++
 		}
 	}

@@ -76,7 +76,8 @@ func (s *stream) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if conn = socket.Quiet(conn); s.tls == nil {
+		conn = socket.Quiet(conn)
+		if s.tls == nil {
 			return conn, nil
 		}
 		if s.handshakes.Add(1) > maxHandshakes {
@@ -147,7 +148,8 @@ func (a *accepted) Read(p []byte) (int, error) {
 		defer a.stream.handshakes.Add(-1)
 		ctx, cancel := context.WithTimeout(a.stream.life, ioTimeout)
 		defer cancel()
-		if a.failed = a.HandshakeContext(ctx); a.failed != nil {
+		a.failed = a.HandshakeContext(ctx)
+		if a.failed != nil {
 			a.failed = fmt.Errorf("TLS with %s: %w", a.RemoteAddr(), a.failed)
 		}
 	})

@@ -183,7 +183,8 @@ func TestAFullDiskIsWaitedForAndABrokenOneIsNot(t *testing.T) {
 		var broken error
 		s.mu.Lock()
 		s.writeTo = func(l *layer) error {
-			if left--; left >= 0 {
+			left--
+			if left >= 0 {
 				return full
 			}
 			return errors.Join(broken, s.writeLayer(l))

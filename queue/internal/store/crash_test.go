@@ -171,7 +171,8 @@ func killAfter(t *testing.T, dir string, lines int) (committed, flushed uint64) 
 		if word == "flushed" {
 			flushed = index
 		}
-		if lines--; lines == 0 {
+		lines--
+		if lines == 0 {
 			_ = process.Process.Kill() // and read on what it said before
 		}
 	}

@@ -401,7 +401,8 @@ func (s *Store) pending(b fsm.Bucket, key []byte) (value []byte, known bool) {
 		if l == nil {
 			continue
 		}
-		if value, known = l.get(b, key); known {
+		value, known = l.get(b, key)
+		if known {
 			return value, true
 		}
 	}

@@ -161,7 +161,8 @@ func load(ctx context.Context, in Secrets) (dir string, have map[string]bool, er
 		if err != nil {
 			return dir, nil, err
 		}
-		if have[name] = found; !found || into == "" {
+		have[name] = found
+		if !found || into == "" {
 			continue
 		}
 		if err := os.MkdirAll(into, 0o700); err != nil {

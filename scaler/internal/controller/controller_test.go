@@ -407,7 +407,8 @@ func TestAnEmptyQueueIsReadWhenAHeartbeatTellsOfCalls(t *testing.T) {
 			calls := &wire.FunctionDemand{Function: "hello", Queued: 1}
 			w.queue.demand = &wire.DemandReport{Term: 1, Functions: []*wire.FunctionDemand{calls}}
 			w.queue.mu.Unlock()
-			if w.sleep(3 * time.Second); w.wanted("hello") != 0 {
+			w.sleep(3 * time.Second)
+			if w.wanted("hello") != 0 {
 				w.t.Error("the empty queue is read each second")
 			}
 			told <- struct{}{}

@@ -180,7 +180,8 @@ func (t *term) finished(done result) {
 			t.counts.drained.Add(1)
 			w.leaving, w.left = append(w.leaving, done.victims...), now
 		}
-		if w.unsure = false; w.drain != nil {
+		w.unsure = false
+		if w.drain != nil {
 			w.drain = w.drain.Rest()
 		}
 	case errors.As(done.err, &conflict):

@@ -179,7 +179,8 @@ func (t *term) functions(now time.Time, view *workload.View, hold string) []*dec
 		if f.Ready == 0 {
 			w.ready, w.readySince = false, time.Time{}
 		} else if !w.ready {
-			if w.ready = true; w.looked { // otherwise a replica was ready before this leader's first pass
+			w.ready = true
+			if w.looked { // otherwise a replica was ready before this leader's first pass
 				w.readySince = now
 			}
 		}

@@ -75,7 +75,8 @@ func (w *work) restarting(now time.Time, f *workload.Function) {
 		w.restart = nil
 		return
 	}
-	if r.replicas = max(r.replicas, d.Replicas); d.Kind == decide.Idle {
+	r.replicas = max(r.replicas, d.Replicas)
+	if d.Kind == decide.Idle {
 		r.replicas = d.Replicas
 	}
 	wanted := w.wanted(f).Wanted
@@ -100,7 +101,8 @@ func (w *work) restarting(now time.Time, f *workload.Function) {
 	case r.target < 0 && left > 0 && wanted >= r.replicas && ready >= wanted-left:
 		r.whole = r.whole || r.left > 0 && left >= r.left // other replicas were stopped instead of the old
 		r.left, r.moved = left, now
-		if r.target = wanted - min(left, max(wanted/4, 1)); r.whole {
+		r.target = wanted - min(left, max(wanted/4, 1))
+		if r.whole {
 			r.target = 0
 		}
 	}

@@ -227,7 +227,8 @@ func TestHowSoonAFreeLockIsTaken(t *testing.T) {
 			if x.told {
 				hint.Send()
 			}
-			if after(x.within); !b.leading() {
+			after(x.within)
+			if !b.leading() {
 				t.Errorf("%s: nobody leads after %v", what, x.within)
 			}
 		})
@@ -249,7 +250,8 @@ func TestIdleScalersAskForLittleButTheirHeartbeats(t *testing.T) {
 		}
 		q.empty = false
 		q.mu.Unlock()
-		if after(wire.HeartbeatEvery); len(demand) == 0 {
+		after(wire.HeartbeatEvery)
+		if len(demand) == 0 {
 			t.Error("the leader is not told that the queue has calls")
 		}
 	})
@@ -262,7 +264,8 @@ func TestALeaderThatResignsLeavesTheHintToTheOthers(t *testing.T) {
 		after(time.Second)
 		hint.Send()
 		a.resign <- election.ErrResign
-		if after(400 * time.Millisecond); a.leading() {
+		after(400 * time.Millisecond)
+		if a.leading() {
 			t.Error("it has taken the lock back at once")
 		}
 	})

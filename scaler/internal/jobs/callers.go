@@ -57,7 +57,8 @@ func (t *term) tellCallers(ctx context.Context, jobs map[string]orchestrator.Job
 		if err := t.CallsFrom(ctx, name, is.namespace, runs); err != nil {
 			return fmt.Errorf("tell edges where the runs of job %s live: %w", name, err)
 		}
-		if t.callers[name] = is; len(is.addresses) == 0 {
+		t.callers[name] = is
+		if len(is.addresses) == 0 {
 			delete(t.callers, name)
 		}
 	}

@@ -238,7 +238,8 @@ func (t *term) configure(ctx context.Context, epoch uint64, jobs map[string]orch
 		if err != nil {
 			return err
 		}
-		if size += bytes; size <= maxConfigured {
+		size += bytes
+		if size <= maxConfigured {
 			setup.Schedules = append(setup.Schedules, schedules...)
 		} else {
 			t.Log.Error("the schedules in a job's configuration are left out: all jobs together have too many", "job", name, "bytes", size, "limit", maxConfigured)

@@ -166,7 +166,8 @@ func (p *Plan) begin(f Facts, run Run, places map[string]int, trying map[string]
 			}
 		}
 		p.wake(run.What.DependsOn)
-		if p.first[run.Job] = p.Waiting[run.Name]; p.first[run.Job] != "" {
+		p.first[run.Job] = p.Waiting[run.Name]
+		if p.first[run.Job] != "" {
 			return
 		}
 		places[run.Job]++

@@ -56,7 +56,8 @@ func (l *ledger) ChangeJobs(_ context.Context, changes []*wire.JobChange) (resul
 	defer l.mu.Unlock()
 	fires := len(changes) > 0 && changes[0].GetFire() != nil
 	if fires && l.deaf > 0 {
-		if l.deaf--; l.deaf > 0 {
+		l.deaf--
+		if l.deaf > 0 {
 			return nil, errors.New("no leader")
 		}
 		defer func() { results, err = nil, errors.New("the leader died") }()

@@ -76,7 +76,8 @@ func (m *metrics) prepare(f *workload.Function) {
 	}
 	for _, one := range f.Spec.Scale.Triggers {
 		compiled := trigger{Trigger: one}
-		if compiled.query, compiled.err = compile(one.Query, f.Name, f.Namespace); compiled.err == nil {
+		compiled.query, compiled.err = compile(one.Query, f.Name, f.Namespace)
+		if compiled.err == nil {
 			m.feed(one.Source).want(compiled.query, one.Source != "")
 		}
 		m.triggers = append(m.triggers, compiled)

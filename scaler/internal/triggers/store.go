@@ -179,7 +179,8 @@ func (q *querier) Select(_ context.Context, sorted bool, hints *storage.SelectHi
 			}
 			first, _ := slices.BinarySearchFunc(one.points, from, func(p point, at int64) int { return int(p.at - at) })
 			last, _ := slices.BinarySearchFunc(one.points, to+1, func(p point, at int64) int { return int(p.at - at) })
-			if q.read += last - first; q.read > maxSamples {
+			q.read += last - first
+			if q.read > maxSamples {
 				return storage.ErrSeriesSet(errDear)
 			}
 			if first < last {

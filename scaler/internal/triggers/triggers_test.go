@@ -197,7 +197,8 @@ func TestBadMetricsCostTheirFunctionOnly(t *testing.T) {
 			line := []byte(strings.Repeat("x", 1000) + " 1\n")
 			for range 1 << 20 {
 				n, err := rw.Write(line)
-				if sent.Add(int64(n)); err != nil {
+				sent.Add(int64(n))
+				if err != nil {
 					return
 				}
 			}

@@ -137,7 +137,8 @@ func (b *books) close(now time.Time, last bool) {
 	if b.happened || last || b.own.news {
 		b.tell(now, "", &b.own)
 	}
-	if b.happened = false; last {
+	b.happened = false
+	if last {
 		b.add(now, &wire.StatsEntry{What: &wire.StatsEntry_Ends{Ends: true}})
 	}
 }
@@ -171,7 +172,8 @@ func (s *samples) add(use orchestrator.Use) {
 
 // take the means; nil: there is no sample.
 func (s *samples) take() *wire.StatsUse {
-	if s.news = false; s.bytes.n == 0 {
+	s.news = false
+	if s.bytes.n == 0 {
 		return nil
 	}
 	return &wire.StatsUse{

@@ -96,7 +96,8 @@ func (o Options) measure(ctx context.Context, b *books, changed notify.Signal) {
 			o.Log.Debug("the orchestrator did not say what replicas use", "err", err)
 			continue
 		}
-		if empty++; len(used.Replicas) > 0 {
+		empty++
+		if len(used.Replicas) > 0 {
 			empty = 0
 		}
 		b.measured(time.Now(), used, o.Loads.Functions())

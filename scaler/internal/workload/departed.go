@@ -111,7 +111,8 @@ func (f *Set) loadDeparted(workloads map[string]*Function) {
 	load := func(names []string) {
 		for _, name := range names {
 			if record := f.departed.records[name]; record != nil {
-				if idle[name] = f.idle[name]; idle[name] == nil {
+				idle[name] = f.idle[name]
+				if idle[name] == nil {
 					idle[name] = f.served(record, nil)
 				}
 			}

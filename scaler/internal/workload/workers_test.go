@@ -42,7 +42,8 @@ func TestWorkersAreFunctionsThatTakeNoWorkloadsName(t *testing.T) {
 			f.TrustsOtherNamespaces != (own == "") {
 			t.Errorf("with the namespace %q: %+v", own, f)
 		}
-		if set.Workers(list); set.View() != view {
+		set.Workers(list)
+		if set.View() != view {
 			t.Error("the same workers make a new view")
 		}
 	}
@@ -55,11 +56,13 @@ func TestANewLeaderKeepsWorkersUntilTheQueueAnswers(t *testing.T) {
 	before, list := setOfWorkers("slimfaas")
 	before.Workers(list)
 	after, _ := setOfWorkers("slimfaas")
-	if after.InheritWorkers([]*wire.FunctionRecord{record(before)}); !proto.Equal(record(after), record(before)) {
+	after.InheritWorkers([]*wire.FunctionRecord{record(before)})
+	if !proto.Equal(record(after), record(before)) {
 		t.Errorf("inherited %v, want %v", record(after), record(before))
 	}
 	after.Workers(&wire.WatchWorkersResponse{})
-	if after.InheritWorkers([]*wire.FunctionRecord{record(before)}); after.View().Functions["thumbs"] != nil {
+	after.InheritWorkers([]*wire.FunctionRecord{record(before)})
+	if after.View().Functions["thumbs"] != nil {
 		t.Error("an old table counts for more than the queue")
 	}
 }

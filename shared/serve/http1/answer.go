@@ -90,7 +90,8 @@ func (a *Answer) WriteHeader(status int) {
 	for name, values := range a.header {
 		switch name {
 		case "Content-Length":
-			if a.length = lengthOf(values); a.length < 0 || !a.bodied() {
+			a.length = lengthOf(values)
+			if a.length < 0 || !a.bodied() {
 				continue
 			}
 		case "Transfer-Encoding":
@@ -103,7 +104,8 @@ func (a *Answer) WriteHeader(status int) {
 		case "Date":
 			a.dated = len(values) > 0
 		case "Content-Type":
-			if a.typed = true; status == http.StatusNotModified {
+			a.typed = true
+			if status == http.StatusNotModified {
 				continue
 			}
 		case "Content-Encoding":
@@ -137,7 +139,8 @@ func lengthOf(values []string) int64 {
 func (a *Answer) announce(lists []string) {
 	for _, list := range lists {
 		for name := range strings.SplitSeq(list, ",") {
-			if name = strings.TrimSpace(name); name != "" {
+			name = strings.TrimSpace(name)
+			if name != "" {
 				a.trailing, a.trailers = true, append(a.trailers, http.CanonicalHeaderKey(name))
 			}
 		}
@@ -197,7 +200,8 @@ func (a *Answer) frame(p []byte, whole bool) {
 		a.chunked = true
 		a.out = append(a.out, "Transfer-Encoding: chunked\r\n"...)
 	}
-	if a.closes = a.closes || a.ending.Load(); a.closes {
+	a.closes = a.closes || a.ending.Load()
+	if a.closes {
 		a.out = append(a.out, "Connection: close\r\n"...)
 	}
 	a.out = append(a.out, "\r\n"...)
@@ -252,7 +256,8 @@ func (a *Answer) begin(next []byte, whole bool) {
 		return
 	}
 	early := a.early
-	if a.early = nil; len(early) > 0 {
+	a.early = nil
+	if len(early) > 0 {
 		next = early
 	}
 	a.frame(next, whole)

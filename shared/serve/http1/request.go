@@ -82,9 +82,11 @@ func (q *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size in
 	if len(lengths) == 0 {
 		return r, size
 	}
-	if r.ContentLength = Length(lengths[0]); r.ContentLength > 0 {
+	r.ContentLength = Length(lengths[0])
+	if r.ContentLength > 0 {
 		from := size
-		if size += int(r.ContentLength); size > len(b) {
+		size += int(r.ContentLength)
+		if size > len(b) {
 			return nil, size
 		}
 		r.Body = q.body.of(b[from:size:size])

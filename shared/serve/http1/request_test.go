@@ -91,7 +91,8 @@ func asTheLibrary(t *testing.T, wire []byte) (plain bool) {
 		t.Fatalf("the body of %q is %q, and for the library %q", wire, mine, body)
 	}
 	ours.Body, theirs.Body = nil, nil
-	if theirs = theirs.WithContext(t.Context()); !reflect.DeepEqual(ours, theirs) {
+	theirs = theirs.WithContext(t.Context())
+	if !reflect.DeepEqual(ours, theirs) {
 		t.Fatalf("%q is\n%+v\nand for the library\n%+v", wire, ours, theirs)
 	}
 	if strings.ContainsAny(ours.Host, " /\\@,") {

@@ -43,7 +43,8 @@ func (s *Responses) Read(b []byte) (answer *http.Response, size int) {
 		return nil, 0
 	}
 	length, from := Length(lengths[0]), end+len("\r\n")
-	if size = from + int(length); length > int64(len(b)-from) {
+	size = from + int(length)
+	if length > int64(len(b)-from) {
 		return nil, size
 	}
 	s.response = http.Response{

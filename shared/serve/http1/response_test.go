@@ -126,7 +126,8 @@ func responseAsTheLibrary(t *testing.T, wire []byte) (plain bool) {
 		t.Fatalf("%q: behind it is %q, and for the library %q", wire, behind, theirsBehind)
 	}
 	ours.Body, theirs.Body = nil, nil
-	if ours.Status = strings.TrimLeft(ours.Status, " "); !reflect.DeepEqual(ours, theirs) {
+	ours.Status = strings.TrimLeft(ours.Status, " ")
+	if !reflect.DeepEqual(ours, theirs) {
 		t.Fatalf("%q is\n%+v\nand for the library\n%+v", wire, ours, theirs)
 	}
 	return true

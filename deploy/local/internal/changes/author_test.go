@@ -37,15 +37,18 @@ func TestWhatChangesWithEachStart(t *testing.T) {
 	a.tell([]string{"another.json", "data.json"}, now)
 	for range sure {
 		now = now.Add(time.Second)
-		if a.wrote("data.json", now); a.learned["data.json"] {
+		a.wrote("data.json", now)
+		if a.learned["data.json"] {
 			t.Fatal("learned too soon")
 		}
 		a.tell([]string{"another.json", "data.json"}, now)
 	}
-	if a.wrote("data.json", now.Add(2*soon)); a.learned["data.json"] {
+	a.wrote("data.json", now.Add(2*soon))
+	if a.learned["data.json"] {
 		t.Error("a person who saves a file now and then was taken for the function")
 	}
-	if a.wrote("data.json", now.Add(time.Second)); !a.learned["data.json"] {
+	a.wrote("data.json", now.Add(time.Second))
+	if !a.learned["data.json"] {
 		t.Error("not learned")
 	}
 	for name, own := range map[string]bool{

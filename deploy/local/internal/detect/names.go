@@ -39,7 +39,8 @@ func (f folder) name() string {
 func label(text string) string {
 	var b strings.Builder
 	for _, c := range norm.NFKD.String(text) {
-		switch c = unicode.ToLower(c); {
+		c = unicode.ToLower(c)
+		switch {
 		case c >= 'a' && c <= 'z' || c >= '0' && c <= '9':
 			b.WriteRune(c)
 		case unicode.Is(unicode.Mn, c): // the accent of the letter before it

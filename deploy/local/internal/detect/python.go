@@ -139,7 +139,8 @@ func (f folder) pythonFile(name string) *way {
 		switch {
 		case framework.serves != "" && strings.Contains(text, framework.serves),
 			framework.serves == "" && byItself.MatchString(text):
-			if words = []string{name}; strings.Contains(name, "/") {
+			words = []string{name}
+			if strings.Contains(name, "/") {
 				words = []string{"-m", module}
 			}
 		case app != nil:

@@ -216,7 +216,8 @@ func (l *follower) states(published *wire.LocalReplica) {
 func (l *follower) take(now time.Time, err error) (pause time.Duration, hopeless bool) {
 	h := l.h
 	if h.conf.None {
-		if l.address(); l.port == 0 {
+		l.address()
+		if l.port == 0 {
 			return h.listenPause(now), false
 		}
 		return h.conf.Period, false
@@ -288,13 +289,15 @@ func (l *follower) tell(err error) {
 			l.states(published)
 		}
 		published.WasReady = l.h.was
-		if published.State, published.Detail = wire.LocalReady, ""; !l.h.ready {
+		published.State, published.Detail = wire.LocalReady, ""
+		if !l.h.ready {
 			published.State, published.Detail = wire.LocalNotReady, err.Error()
 		}
 	})
 	if err == nil && l.ears != nil && l.site.said == 0 && l.port != 0 {
 		l.f.o.Habits.learn(&l.w.f, func(h *habit) {
-			if h.Port = l.port; l.port == l.site.given {
+			h.Port = l.port
+			if l.port == l.site.given {
 				h.Port = 0
 			}
 		})
@@ -349,7 +352,8 @@ func (l *follower) nowhere(now time.Time) string {
 	if l.wants.port != 0 && t.port == 0 && len(own) == 0 { // some wait for ever, as nodemon for a change of a file
 		l.taken = l.wants
 	}
-	if l.wants = t; t.port != 0 {
+	l.wants = t
+	if t.port != 0 {
 		l.found = t.String()
 	} else if l.site.said != 0 && len(open) > 0 {
 		l.found = fmt.Sprintf("it listens on %s, and not on %d, which %s names: write where it listens, or leave that out",

@@ -82,7 +82,8 @@ func (h *Habits) learn(fn *manifest.Function, change func(*habit)) {
 	defer h.mu.Unlock()
 	before := h.of[key(fn)]
 	now := before
-	if change(&now); now == before {
+	change(&now)
+	if now == before {
 		return
 	}
 	h.of[key(fn)] = now

@@ -158,7 +158,8 @@ func (l *loader) node(y *yaml.Node, s *shape, key string, depth int) *node {
 	}
 	for y.Kind == yaml.AliasNode {
 		y = y.Alias
-		if depth++; depth > maxDepth {
+		depth++
+		if depth > maxDepth {
 			l.fail(y.Line, key, "aliases go round in a circle")
 			return nil
 		}
@@ -166,7 +167,8 @@ func (l *loader) node(y *yaml.Node, s *shape, key string, depth int) *node {
 	n := &node{file: l.file, line: y.Line, text: y.Value}
 	switch y.Kind {
 	case yaml.ScalarNode:
-		if n.kind = scalar; y.Tag == "!!null" {
+		n.kind = scalar
+		if y.Tag == "!!null" {
 			n.kind = null
 			return n // `null` removes, whatever stands there
 		}
@@ -202,7 +204,8 @@ func (l *loader) mapping(n *node, y *yaml.Node, s *shape, key string, depth int)
 		name, inner := written.Value, s.each
 		if inner == nil {
 			var known bool
-			if name, inner, known = s.field(written.Value); !known {
+			name, inner, known = s.field(written.Value)
+			if !known {
 				l.fail(written.Line, join(key, written.Value), "unknown key; known here: %s%s", strings.Join(s.names(), ", "), s.hint(written.Value))
 				continue
 			}

@@ -166,7 +166,8 @@ func (r *reader) cluster(m *Manifest, n *node) {
 	}
 	if level := n.get("nodeLogLevel"); level != nil {
 		known := false
-		if c.LogLevel, known = logLevels[strings.ToLower(level.text)]; !known {
+		c.LogLevel, known = logLevels[strings.ToLower(level.text)]
+		if !known {
 			r.fail(level, "cluster.nodeLogLevel", "must be one of Trace, Debug, Information, Warning, Error, Critical, None, found %s", level.show())
 		}
 	}
@@ -271,7 +272,8 @@ func (r *reader) readJob(m *Manifest, f field) (out Job, runs bool) {
 	if _, err := job.ParseName(f.key); err != nil || strings.ToLower(f.key) != f.key {
 		r.fail(n, key, "a job's name must have 3 to 30 lowercase letters, digits, hyphens and underscores")
 	}
-	if out.Command = r.command(n.get("command"), key+".command"); len(out.Command) == 0 {
+	out.Command = r.command(n.get("command"), key+".command")
+	if len(out.Command) == 0 {
 		r.fail(n, key, "command is missing")
 	} else if n.get("command").kind == scalar { // the shell gives it the arguments of a request
 		out.Command = []string{"sh", "-c", n.get("command").text + ` "$@"`, "sh"}
@@ -315,7 +317,8 @@ func (r *reader) process(m *Manifest, f field) {
 	if !processName.MatchString(f.key) {
 		r.fail(n, key, "a process's name must have 1 to 63 lowercase letters, digits, dots, hyphens and underscores, and start with a letter or digit")
 	}
-	if out.Command = r.command(n.get("command"), key+".command"); len(out.Command) == 0 {
+	out.Command = r.command(n.get("command"), key+".command")
+	if len(out.Command) == 0 {
 		r.fail(n, key, "command is missing")
 	}
 	out.Dir = r.dir(m, n.get("workingDirectory"))

@@ -137,7 +137,8 @@ func (h *Host) openLog(name string) *logFile {
 func (h *Host) closeLog(l *logFile) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if l.users--; l.users > 0 {
+	l.users--
+	if l.users > 0 {
 		return
 	}
 	for name, have := range h.logs {

@@ -199,7 +199,8 @@ func TestTheFamilyOfAProcess(t *testing.T) {
 			}
 			return len(found) >= 3
 		})
-		if slices.Sort(found); !slices.Equal(found, []string{"1001", "1002", "1003"}) {
+		slices.Sort(found)
+		if !slices.Equal(found, []string{"1001", "1002", "1003"}) {
 			t.Errorf("thorough %v: found sleeps %v", thorough, found)
 		}
 	}

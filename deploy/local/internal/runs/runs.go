@@ -240,7 +240,8 @@ func (r *Runs) attempt(
 	case <-late:
 		stopped = true
 	}
-	if stopped = stopped && !isClosed(process.Done()); stopped {
+	stopped = stopped && !isClosed(process.Done())
+	if stopped {
 		process.Stop(r.o.Hurry)
 	}
 	output = strings.ToValidUTF8(string(process.Tail()), "\uFFFD")

@@ -78,7 +78,8 @@ func start(t *testing.T, name, script string, request job.Request) (*Runs, func(
 					return last
 				}
 				if e.Run != nil && e.Run.Name == name {
-					if last = *e.Run; last.State == state {
+					last = *e.Run
+					if last.State == state {
 						return last
 					}
 				}

@@ -186,7 +186,8 @@ func (p plan) edge(i int) proc.Spec {
 	if p.dockerDir != "" {
 		byDefault = map[string]string{"EDGE_DRAIN": containerDrain.String()}
 	}
-	if byDefault["EDGE_PEER_ADDRESS"] = "none"; p.cluster.Edges > 1 {
+	byDefault["EDGE_PEER_ADDRESS"] = "none"
+	if p.cluster.Edges > 1 {
 		byDefault["EDGE_PEER_ADDRESS"] = "127.0.0.1:0" // other edges learn the port from the function table
 	}
 	certain := map[string]string{

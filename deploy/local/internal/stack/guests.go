@@ -82,7 +82,8 @@ func (g *guests) leave(s *stay) (stays bool) {
 	if s != nil {
 		s.leaving = true
 	}
-	if g.here--; g.here == 0 && !g.over {
+	g.here--
+	if g.here == 0 && !g.over {
 		g.over = true
 		g.end(errNobody)
 	}
@@ -215,7 +216,8 @@ func (r *run) add(parts manifest.Parts) (helpers []*keeper, err error) {
 		if holder := ports.Holder(p.Port); p.Port > 0 && holder != "" {
 			return nil, &ports.Busy{Port: p.Port, For: "process " + p.Name, Holder: holder}
 		}
-		if given[i] = p.Port; p.AutoPort {
+		given[i] = p.Port
+		if p.AutoPort {
 			if given[i], err = r.ranged.Take(); err != nil {
 				return nil, fmt.Errorf("choosing a port for process %s: %w", p.Name, err)
 			}

@@ -37,10 +37,12 @@ func (r *refusals) add(process, ended, line string) {
 	program, _, _ := strings.Cut(process, "-")
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ended[process]++; r.over || r.ended[process] != 2 {
+	r.ended[process]++
+	if r.over || r.ended[process] != 2 {
 		return
 	}
-	if r.waiting[program]--; r.waiting[program] == 0 {
+	r.waiting[program]--
+	if r.waiting[program] == 0 {
 		r.over = true
 		r.give(fmt.Errorf("starting %s: it ends again and again (%s): %s (logs: %s)", process, ended, reasonOf(line), r.logs))
 	}

@@ -151,7 +151,8 @@ func (c change) expire(limit int) fsm.Result {
 		for r := range c.index[t].endingBy(&c.now) {
 			it, _ := r.item()
 			over = append(over, it)
-			if limit -= 1 + int(it.Parts); limit <= 0 {
+			limit -= 1 + int(it.Parts)
+			if limit <= 0 {
 				break
 			}
 		}

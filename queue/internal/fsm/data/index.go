@@ -51,7 +51,8 @@ func room(size int) []byte { return make([]byte, 0, (size/pageStep+1)*pageStep) 
 func (p *page) records(yield func(record) bool) {
 	for rest := p.data; len(rest) > 0; {
 		var r []byte
-		if r, rest = cut(rest); !yield(r) {
+		r, rest = cut(rest)
+		if !yield(r) {
 			return
 		}
 	}

@@ -44,7 +44,8 @@ func sameAs(t *testing.T, x *index, want map[string]Item, from string, limit int
 	soonest, size := int64(never), 0
 	for _, key := range slices.Sorted(maps.Keys(want)) {
 		it := want[key]
-		if size += len(it.record()); key >= from {
+		size += len(it.record())
+		if key >= from {
 			behind = append(behind, key)
 		}
 		if it.Over(limit) {

@@ -107,7 +107,8 @@ func (s *State) EndingSoon(n int, now int64) []Ending {
 			one := Ending{Table: wire.DataTable(t), Size: it.Size, End: it.End}
 			one.Namespace, one.ID, _ = strings.Cut(it.Key, "\x00")
 			i, _ := slices.BinarySearchFunc(soon, it.End+1, func(e Ending, end int64) int { return cmp.Compare(e.End, end) })
-			if soon = slices.Insert(soon, i, one); len(soon) >= n {
+			soon = slices.Insert(soon, i, one)
+			if len(soon) >= n {
 				soon = soon[:n]
 				limit = soon[n-1].End - 1
 			}

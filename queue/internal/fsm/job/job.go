@@ -266,7 +266,8 @@ func (s *State) report(e *fsm.Entry, c *wire.JobReport) fsm.Result {
 	}
 	ended := ended(run)
 	if ended {
-		if run.EndedUnixMs = reported.GetEndedUnixMs(); run.GetEndedUnixMs() <= 0 ||
+		run.EndedUnixMs = reported.GetEndedUnixMs()
+		if run.GetEndedUnixMs() <= 0 ||
 			run.GetEndedUnixMs() > e.NowUnixMs() {
 			run.EndedUnixMs = e.NowUnixMs()
 		}

@@ -86,7 +86,8 @@ func (s *State) putUnderKey(e *fsm.Entry, put []*wire.JobSchedule) fsm.Result {
 	for _, one := range put {
 		one.Configured = false
 		before := s.Schedule(one.GetReplaces())
-		if one.Replaces = nil; before != nil && !bytes.Equal(before.GetKey(), key) {
+		one.Replaces = nil
+		if before != nil && !bytes.Equal(before.GetKey(), key) {
 			before = nil
 		}
 		known := s.scheduled[command.ID(one.GetId())]

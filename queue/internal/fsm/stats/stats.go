@@ -72,7 +72,8 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		s.forgetAll()
 		return result
 	}
-	if result.Repeated = s.repeated(&report); !result.Repeated {
+	result.Repeated = s.repeated(&report)
+	if !result.Repeated {
 		now := e.NowUnixMs()
 		s.forgetOld(now)
 		for _, entry := range report.GetEntries() {

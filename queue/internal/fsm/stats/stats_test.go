@@ -142,7 +142,8 @@ func TestStepsAgreeWithAListOfAllEvents(t *testing.T) {
 				for _, e := range events {
 					ms := max(0, min(e.to, from+r.Step())-max(e.from, from))
 					want[i].ReplicaMs += e.replicas * ms
-					if awake += min(e.replicas, 1) * ms; e.from >= from && e.from < from+r.Step() {
+					awake += min(e.replicas, 1) * ms
+					if e.from >= from && e.from < from+r.Step() {
 						want[i].Calls += uint64(e.calls)
 					}
 				}
@@ -203,7 +204,8 @@ func TestWhichTimeCountsWhenScalersChange(t *testing.T) {
 	} {
 		w := newWorld(t)
 		w.report(1, begins("f", "old"), level("f", 1), level("old", 1))
-		if w.now += hour; c.orderly {
+		w.now += hour
+		if c.orderly {
 			w.report(1, ends())
 		}
 		w.now += c.pause
@@ -232,7 +234,8 @@ func TestAFunctionThatIsGoneDoesNotSleepAndIsForgotten(t *testing.T) {
 	}
 	w.report(1, gone("f"))
 	w.now += 8 * 24 * hour
-	if w.report(1, ends()); w.Knows("f") || len(w.records) != 1 {
+	w.report(1, ends())
+	if w.Knows("f") || len(w.records) != 1 {
 		t.Errorf("%d records are left", len(w.records))
 	}
 }
@@ -280,7 +283,8 @@ func TestTheOldestStepsGoWhenRoomIsShort(t *testing.T) {
 		t.Errorf("%d bytes, watched for %d ms, awake for %d, %+v", w.Bytes(), watched, awake, w.total("f", Hour))
 	}
 	w.room = 0
-	if w.report(1); len(w.records) > 0 || !w.Empty() {
+	w.report(1)
+	if len(w.records) > 0 || !w.Empty() {
 		t.Errorf("without room %d records stay", len(w.records))
 	}
 }

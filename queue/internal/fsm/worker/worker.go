@@ -141,7 +141,8 @@ func (s *State) leave(e *fsm.Entry, id string, keepMs int64) {
 	delete(s.workers, id)
 	s.journal.add(w.GetFunction())
 	f := s.functions[w.GetFunction()]
-	if f.workers--; f.workers == 0 {
+	f.workers--
+	if f.workers == 0 {
 		left := proto.CloneOf(f.record)
 		left.UntilUnixMs, left.MaxMessage = max(1, e.NowUnixMs()+keepMs), w.GetMaxMessage()
 		s.putFunction(e, left)

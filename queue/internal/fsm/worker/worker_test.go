@@ -123,7 +123,8 @@ func TestWorkersEndWithTheirEdgeAndTheirFunctionLater(t *testing.T) {
 	if w.List(w.now, 0).GetRevision() == without.GetRevision() {
 		t.Error("scalers do not hear that the function's time is up")
 	}
-	if w.do(&wire.WorkerCommand{Forget: Expired(w.machine, w.now)}); len(w.records) > 0 {
+	w.do(&wire.WorkerCommand{Forget: Expired(w.machine, w.now)})
+	if len(w.records) > 0 {
 		t.Errorf("records stay: %q", w.records)
 	}
 }

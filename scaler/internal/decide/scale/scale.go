@@ -103,7 +103,8 @@ func (h *History) Decide(in Input) Decision {
 		in.Current = h.suggested // as if every suggestion had been followed
 	}
 	d := h.decide(in)
-	if h.suggested = d.Replicas; d.Replicas != in.Current {
+	h.suggested = d.Replicas
+	if d.Replicas != in.Current {
 		h.Changed(in.Now, in.Current, d.Replicas, "suggested: "+d.Reason)
 	}
 	return d

@@ -175,7 +175,8 @@ func TestWhatWasNotCountedIsNoLowLoad(t *testing.T) {
 	}
 	f.unknown = ""
 	for second := range 20 {
-		if f.second(64, 64); f.current < 8 {
+		f.second(64, 64)
+		if f.current < 8 {
 			t.Fatalf("%d s after all is known it has %d replicas for 64 calls: %+v", second, f.current, f.last)
 		}
 	}
@@ -186,11 +187,13 @@ func TestANewLeaderShrinksNothingBeforeItHasSeenEnough(t *testing.T) {
 	t.Parallel()
 	f := follow{current: 8, scale: targets(t, `{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`)}
 	for second := range 5 {
-		if f.second(8, 8); f.current != 8 {
+		f.second(8, 8)
+		if f.current != 8 {
 			t.Fatalf("after %d s it has %d replicas", second, f.current)
 		}
 	}
-	if f.second(8, 8); f.current == 8 {
+	f.second(8, 8)
+	if f.current == 8 {
 		t.Errorf("after 5 s it still has 8 replicas for 8 calls: %+v", f.last)
 	}
 }

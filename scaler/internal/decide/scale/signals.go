@@ -100,7 +100,8 @@ func (h *History) measure(mean *float64, work func(sample) Work, waits func(samp
 		halves := ended(now) - ended(long) + float64(now.Begun) - float64(long.Begun)
 		*mean = max((now.Busy-long.Busy).Seconds(), 0) / (halves / 2)
 	}
-	if l.mean = *mean; l.mean == 0 && now.Open > 0 {
+	l.mean = *mean
+	if l.mean == 0 && now.Open > 0 {
 		l.soFar = max((now.Busy-long.Busy).Seconds(), 0) / float64(now.Open)
 	}
 	window := time.Duration(min(max(2*l.mean, least.Seconds()), memory.Seconds()) * float64(time.Second))

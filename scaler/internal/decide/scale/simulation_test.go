@@ -92,7 +92,8 @@ func simulate(t trace, seed uint64, every float64, decide rule) outcome {
 
 	arrival := func(from float64) float64 {
 		for {
-			if from += random.ExpFloat64() / t.highest; random.Float64()*t.highest < t.rate(from) {
+			from += random.ExpFloat64() / t.highest
+			if random.Float64()*t.highest < t.rate(from) {
 				return from
 			}
 		}

@@ -79,7 +79,8 @@ func TestAHealthCheckThatIsACommand(t *testing.T) {
 		wake(t, scaler, c.name)
 		seen.Wait(t, c.name, "to be ready", ready(1))
 		took := time.Since(began)
-		if t.Logf("%s: ready after %v", c.name, took); took < c.least || took > c.most {
+		t.Logf("%s: ready after %v", c.name, took)
+		if took < c.least || took > c.most {
 			t.Errorf("%s is ready after %v, want %v to %v", c.name, took, c.least, c.most)
 		}
 	}

@@ -251,7 +251,8 @@ func stateOf(c *container.InspectResponse, networks []string) (published wire.Lo
 	published.Detail = how(state)
 	if again {
 		// Somebody has stopped it, or the engine that ends: then the next engine starts it again.
-		if wait = engineEnds - time.Since(ended); wait > 0 {
+		wait = engineEnds - time.Since(ended)
+		if wait > 0 {
 			published.State = wire.LocalRunRetrying
 			return published, wait
 		}

@@ -168,7 +168,8 @@ func load(options Options) (config *rest.Config, own string, err error) {
 func namespaces(wanted []string, own string) ([]string, error) {
 	var all []string
 	for _, one := range wanted {
-		if one = strings.TrimSpace(one); one != "" && !slices.Contains(all, one) {
+		one = strings.TrimSpace(one)
+		if one != "" && !slices.Contains(all, one) {
 			all = append(all, one)
 		}
 	}

@@ -346,7 +346,8 @@ func waitsFor(pod *corev1.Pod) (detail string, image bool) {
 			}
 		}
 	}
-	if detail = stuck(pod); detail != "" {
+	detail = stuck(pod)
+	if detail != "" {
 		return detail, image
 	}
 	if scheduled := condition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {

@@ -53,7 +53,8 @@ func (d *Driver) known(function string) (w orchestrator.Workload, o *object, err
 	if d.view == nil {
 		return w, nil, fmt.Errorf("%w: nothing is listed yet", orchestrator.ErrUnreachable)
 	}
-	if o = d.view.find(function); o == nil {
+	o = d.view.find(function)
+	if o == nil {
 		return w, nil, orchestrator.ErrNotFound
 	}
 	w, _ = d.view.workload(o.ref)

@@ -235,7 +235,8 @@ func (v *view) put(o *object) (changed []ref) {
 			return nil
 		}
 		v.noteReplicaChange(old, o)
-		if o.before = old.before; !slices.Equal(old.containers, o.containers) {
+		o.before = old.before
+		if !slices.Equal(old.containers, o.containers) {
 			o.before = old.containers
 		}
 	}
@@ -352,7 +353,8 @@ func (v *view) removeService(namespace, name string) []*service {
 	delete(v.services, key)
 	label := indexOf(old[0])
 	left := slices.DeleteFunc(v.selectors[label], func(s *service) bool { return s.name == name })
-	if v.selectors[label] = left; len(left) == 0 {
+	v.selectors[label] = left
+	if len(left) == 0 {
 		delete(v.selectors, label)
 	}
 	return old[:1]

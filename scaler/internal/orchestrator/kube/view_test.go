@@ -48,7 +48,8 @@ func TestAWorkloadIsToldWholeWhateverCameFirst(t *testing.T) {
 	if changed := v.removePod("ns", "web-5d9f-abcde"); len(changed) != 1 {
 		t.Errorf("changed %v", changed)
 	}
-	if w, _ = v.workload(ref{"ns", deployment, "web"}); len(w.Replicas) != 0 {
+	w, _ = v.workload(ref{"ns", deployment, "web"})
+	if len(w.Replicas) != 0 {
 		t.Errorf("%+v", w.Replicas)
 	}
 	v.remove(ref{"ns", deployment, "web"})
@@ -198,7 +199,8 @@ func TestBesideAnUpstreamSlimFaasNothingIsScaled(t *testing.T) {
 		if upstream && !slices.Contains(changed, web) {
 			t.Errorf("%s: the others are not told: %v", image, changed)
 		}
-		if changed = v.remove(ref{"ns", statefulSet, "slimfaas"}); upstream && !slices.Contains(changed, web) {
+		changed = v.remove(ref{"ns", statefulSet, "slimfaas"})
+		if upstream && !slices.Contains(changed, web) {
 			t.Errorf("%s: the end is not told: %v", image, changed)
 		}
 	}

@@ -295,7 +295,8 @@ func TestWhatEndedWhileNobodyWatched(t *testing.T) {
 			if f.Finished() != test.finished || f.StoppedByUser() != (test.cause == User) || f.Wanted() != 0 {
 				t.Errorf("finished %v, stopped by its user %v, wanted %d", f.Finished(), f.StoppedByUser(), f.Wanted())
 			}
-			if f.Scale(epoch, 1, nil); (f.Wanted() == 1) != test.starts {
+			f.Scale(epoch, 1, nil)
+			if (f.Wanted() == 1) != test.starts {
 				t.Errorf("a call starts it: %v", !test.starts)
 			}
 		})
