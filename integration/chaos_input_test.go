@@ -52,7 +52,7 @@ func TestChaosInput(t *testing.T) {
 		})
 		t.Run("E4SlowBodiesAndReaders", func(t *testing.T) {
 			if !n.full {
-				t.Skip("a minute and more, and 1 GiB: the limits have tests of their own in edge/internal/forward")
+				t.Skip("a minute and more, and 1 GiB: the limits have tests of their own in edge/internal/proxy")
 			}
 			t.Parallel()
 			slowBodiesAndReaders(t, c.With(t), newNemesis(t))

@@ -63,19 +63,19 @@ var homes = map[string][]string{
 	"k8s.io/apimachinery/pkg/api":         {"shared/job", "scaler/internal/orchestrator/kube"},
 	"github.com/moby/moby":                {"scaler/internal/orchestrator/docker"},
 	"github.com/containerd/errdefs":       {"scaler/internal/orchestrator/docker"},
-	"go.opentelemetry.io/otel":            {"edge/internal/tracing"},
+	"go.opentelemetry.io/otel":            {"edge/internal/telemetry/tracing"},
 	"github.com/anishathalye/porcupine":   {"integration/history"},
 	"github.com/klauspost/compress":       {"integration/stored"},
 	"github.com/prometheus/prometheus":    {"scaler/internal/triggers"},
-	"github.com/prometheus/client_golang": {"shared/obs", "edge/internal/metrics", "queue/internal/metrics", "scaler/internal/metrics", "scaler/internal/app"},
+	"github.com/prometheus/client_golang": {"shared/obs", "edge/internal/telemetry/metrics", "queue/internal/metrics", "scaler/internal/metrics", "scaler/internal/app"},
 }
 
 // pure packages take values and return values: no I/O, no clock of their own, no third-party code.
 var pure = []string{
 	"queue/internal/fsm", "queue/internal/command", "queue/internal/raftnode/admission", "queue/internal/priority",
 	"queue/internal/slots", "scaler/internal/decide", "scaler/internal/decide/scale",
-	"scaler/internal/orchestrator/docker/plan", "edge/internal/access", "edge/internal/route", "edge/internal/gate",
-	"edge/internal/head", "edge/internal/pace", "edge/internal/trouble", "shared/function", "shared/typed",
+	"scaler/internal/orchestrator/docker/plan", "edge/internal/access", "edge/internal/route", "edge/internal/route/validate",
+	"edge/internal/proxy/header", "edge/internal/limit/bodyrate", "edge/internal/health", "shared/function", "shared/typed",
 	"shared/printable", "shared/ledger/backoff", "edge/internal/worker/protocol",
 }
 

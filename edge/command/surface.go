@@ -3,10 +3,10 @@ package command
 import (
 	"slices"
 
+	live "github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/live"
-	"github.com/slimfaas/slimfaas/edge/internal/metrics"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 

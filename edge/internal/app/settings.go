@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/gate"
-	"github.com/slimfaas/slimfaas/edge/internal/shed"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
+	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )

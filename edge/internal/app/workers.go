@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/quota"
-	"github.com/slimfaas/slimfaas/edge/internal/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"

@@ -8,7 +8,7 @@ import (
 	"io"
 	"sync"
 
-	"github.com/slimfaas/slimfaas/edge/internal/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
-	"github.com/slimfaas/slimfaas/edge/internal/quota"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/wire"
 
-	"github.com/slimfaas/slimfaas/edge/internal/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
 func TestAnAnswerIsHandedInWhereItIsWanted(t *testing.T) {

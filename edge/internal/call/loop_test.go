@@ -19,10 +19,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/accesslog"
-	"github.com/slimfaas/slimfaas/edge/internal/forward"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/tracing"
+	forward "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/testkit"

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/published"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 )
 
 func TestWhoIsLedToThePageOfAContainer(t *testing.T) {

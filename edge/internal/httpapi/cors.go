@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/edge/internal/gate"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
 // cors adds the headers by which a browser lets pages of other origins read the answer. A preflight

@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	"github.com/slimfaas/slimfaas/edge/internal/tally"
+	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
 // counted is what the edge has counted: of a function, and of all requests.

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/edge/internal/gate"
+	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
 // publicDataCors returns the origins whose pages may use public data. The default of

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/edge/internal/accesslog"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 

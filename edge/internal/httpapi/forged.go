@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	"github.com/slimfaas/slimfaas/edge/internal/head"
+	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 )
 
 // unbelieved warns the operator the first time a header is hidden from functions because the sender

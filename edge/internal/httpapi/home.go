@@ -6,11 +6,11 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/slimfaas/slimfaas/edge/internal/front"
-	"github.com/slimfaas/slimfaas/edge/internal/live"
+	live "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	front "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
+	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	"github.com/slimfaas/slimfaas/edge/internal/trouble"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/front"
-	"github.com/slimfaas/slimfaas/edge/internal/gate"
+	front "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
 // viewerPatience is how long a write may stall before the viewer, such as a sleeping laptop, is

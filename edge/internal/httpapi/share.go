@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/gate"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
-	"github.com/slimfaas/slimfaas/edge/internal/quota"
+	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

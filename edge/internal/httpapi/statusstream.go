@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/problem"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	"github.com/slimfaas/slimfaas/edge/internal/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
 // states returns the data of the events that a caller gets in two and a half seconds, until the edge stops.

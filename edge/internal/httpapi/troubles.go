@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/trouble"
+	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
 // troublesWithin is long enough to find out that the queue does not answer.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/edge/internal/trouble"
+	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
 func TestOnlyOperatorsWhoAskAreToldOfTroubles(t *testing.T) {

@@ -3,7 +3,7 @@ package load
 import (
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/trouble"
+	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/pace"
-	"github.com/slimfaas/slimfaas/edge/internal/quota"
+	pace "github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
 // Errors of Body.

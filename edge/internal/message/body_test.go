@@ -13,7 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/wire"
 
-	"github.com/slimfaas/slimfaas/edge/internal/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
 // endless counts how much of it was read.

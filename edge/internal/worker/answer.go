@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/slimfaas/slimfaas/edge/internal/head"
-	"github.com/slimfaas/slimfaas/edge/internal/upstream"
+	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 )
 

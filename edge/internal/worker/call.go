@@ -18,9 +18,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/gorilla/websocket"
 
-	"github.com/slimfaas/slimfaas/edge/internal/head"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
-	"github.com/slimfaas/slimfaas/edge/internal/upstream"
+	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 )
 

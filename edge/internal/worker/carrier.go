@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	"github.com/slimfaas/slimfaas/edge/internal/upstream"
 )
 
 // refusedFor is how long a worker at another edge is not asked again after it took no call.

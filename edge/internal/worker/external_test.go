@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
-	"github.com/slimfaas/slimfaas/edge/internal/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 )
 
 // Edges of the previous release do not say whether an event is public.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/edge/internal/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/problem"
 )

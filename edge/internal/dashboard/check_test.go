@@ -1,0 +1,81 @@
+package dashboard_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	live "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestAScrapeDoesNotWaitForAQueueThatHangs(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := collector()
+		var asked atomic.Int32
+		l.Cluster = func(ctx context.Context) (*wire.ClusterResponse, error) {
+			asked.Add(1)
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		checker := live.NewChecker(l)
+		go checker.Run(t.Context())
+		scrape := func() (series int) {
+			all, began := make(chan prometheus.Metric, 100), time.Now()
+			metrics.Troubles(checker.Troubles).Collect(all)
+			if time.Since(began) > 250*time.Millisecond {
+				t.Errorf("a scrape took %s", time.Since(began))
+			}
+			return len(all)
+		}
+		if series := scrape() + scrape(); series != 0 {
+			t.Errorf("%d series before anything is known", series)
+		}
+		if found, _ := checker.Troubles(t.Context()); len(found) != 1 || found[0].Kind != trouble.NoLeader {
+			t.Errorf("who waits is told %+v", found)
+		}
+		time.Sleep(time.Minute)
+		if n := asked.Load(); n != 1 {
+			t.Errorf("the queue was asked %d times for three questions at once and an idle minute", n)
+		}
+		if series := scrape(); series != len(trouble.Kinds)+1 {
+			t.Errorf("the next scrape has %d series", series)
+		}
+	})
+}
+
+func TestStartsAreJudgedByTheirRecords(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := collector(&wire.FunctionRecord{Name: "f"})
+		const coming = wire.ReplicaState_REPLICA_STATE_STARTING
+		starting, crashed, ready := replicas(coming), replicas(coming), replicas(wire.ReplicaState_REPLICA_STATE_READY)
+		crashed[0].Detail = "crash 1"
+		for i, step := range []struct {
+			replicas []*wire.Replica
+			seconds  time.Duration
+			want     trouble.Kind
+		}{
+			{starting, 20, trouble.SlowStart}, {ready, 1, ""}, {nil, 1, ""}, // so 20 s are usual
+			{crashed, 1, trouble.Crashing}, {starting, 600, trouble.Crashing}, {ready, 1, ""}, {nil, 1, ""},
+			{starting, 39, ""}, {starting, 2, trouble.SlowStart}, {nil, 0, ""},
+		} {
+			l.Functions.Apply(&wire.FunctionRecord{
+				Name: "f", Version: &wire.Version{Epoch: 2, Seq: uint64(i)},
+				Wanted: int32(len(step.replicas)), Replicas: step.replicas,
+			}, &function.Specification{})
+			time.Sleep(step.seconds * time.Second)
+			if got := l.Collect(time.Now()).Functions[0].Trouble; got != step.want {
+				t.Errorf("step %d: %q, want %q", i, got, step.want)
+			}
+		}
+	})
+}

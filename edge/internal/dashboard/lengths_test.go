@@ -1,0 +1,42 @@
+package dashboard_test
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	live "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestLengthsAreSharedAndNeverOlderThanTheirReader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var accepted, questions atomic.Uint64
+		lengths := live.NewLengths(func(context.Context) (*wire.DemandReport, error) {
+			questions.Add(1)
+			demand := &wire.FunctionDemand{
+				Function: "f", Queued: accepted.Load(), Running: 1, Awaiting: 2, Waiting: 4, Dead: 8,
+			}
+			<-time.After(30 * time.Millisecond)
+			return &wire.DemandReport{Functions: []*wire.FunctionDemand{demand}}, nil
+		})
+		var readers sync.WaitGroup
+		for range 1000 { // in one second
+			<-time.After(time.Millisecond)
+			own := accepted.Add(1)
+			readers.Go(func() {
+				if got, err := lengths.Read(t.Context()); err != nil || got["f"] < own+7 || got["f"] > 1007 {
+					t.Errorf("after call %d: %v, %v", own, got, err)
+				}
+			})
+		}
+		readers.Wait()
+		if questions.Load() > 12 {
+			t.Errorf("%d questions in a second", questions.Load())
+		}
+	})
+}

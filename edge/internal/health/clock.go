@@ -1,0 +1,33 @@
+package health
+
+import (
+	"fmt"
+	"time"
+)
+
+// findClockSkew reports the queue nodes whose clocks the cluster does not trust.
+func findClockSkew(nodes []Node) []Trouble {
+	var names []string
+	var skew time.Duration
+	for _, n := range nodes {
+		if n.ClockSkew != 0 {
+			names, skew = append(names, n.Name), n.ClockSkew
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	direction := "ahead"
+	if skew < 0 {
+		direction = "behind"
+	}
+	text := fmt.Sprintf("The clock of the queue node %s is %s.", names[0], direction)
+	if len(names) > 1 {
+		text = fmt.Sprintf("The clocks of the queue nodes %s differ from the others.", listed(names))
+	}
+	return []Trouble{{
+		Kind: ClockSkew, Tone: Warn, Text: text,
+		Why: "Delays and TTLs follow the leader's clock, so a node with a different time does not lead.",
+		Do:  "Synchronize the clocks of the queue's machines, for example with NTP. `queue status` shows the difference.",
+	}}
+}

@@ -1,0 +1,17 @@
+package health
+
+import "fmt"
+
+// findUnwatched reports the functions whose calls wait for a namespace that is not watched.
+func findUnwatched(functions []string) []Trouble {
+	if len(functions) == 0 {
+		return nil
+	}
+	return []Trouble{{
+		Kind: Unwatched, Tone: Warn,
+		Text: fmt.Sprintf("Async calls of %s wait for a namespace that is not watched.", listed(functions)),
+		Why:  "The calls were accepted before the watched namespaces changed, and no other workload may get them.",
+		Do: fmt.Sprintf("Add the namespace to SCALER_NAMESPACES again, or cancel the calls. `slimfaas calls %s` lists them.",
+			functions[0]),
+	}}
+}

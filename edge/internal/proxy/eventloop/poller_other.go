@@ -1,0 +1,32 @@
+//go:build !linux
+
+package eventloop
+
+import (
+	"errors"
+	"syscall"
+	"time"
+)
+
+// On other systems than Linux, each connection keeps its goroutine. Nothing below is called.
+const supported = false
+
+type (
+	poller struct{}
+	event  struct{}
+)
+
+func newPoller() (*poller, error) { return nil, errors.ErrUnsupported }
+
+func (*event) fd() int    { return -1 }
+func (*event) ends() bool { return true }
+
+func (*poller) Watch(int) error                          { return errors.ErrUnsupported }
+func (*poller) Forget(int)                               {}
+func (*poller) Quiet(int) bool                           { return false }
+func (*poller) wake()                                    {}
+func (*poller) wait(time.Duration, bool) ([]event, bool) { return nil, false }
+func (*poller) close()                                   {}
+
+func read(int, []byte) (int, syscall.Errno)  { return -1, syscall.ENOSYS }
+func write(int, []byte) (int, syscall.Errno) { return -1, syscall.ENOSYS }

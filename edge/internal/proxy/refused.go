@@ -1,0 +1,112 @@
+package proxy
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/problem"
+)
+
+// mostOfReason caps, in bytes, the reason given to internal callers for an invalid answer. The
+// reason may quote the answer.
+const mostOfReason = 300
+
+// left says whether the caller has gone. net/http ends the request's context as well when a body
+// comes too slowly, and does so before the reader of the body learns why. So left waits for the
+// reader first.
+func (x *exchange) left() bool {
+	if x.inbound.Context().Err() == nil && !x.watch.Gone() {
+		return false
+	}
+	if x.body != nil {
+		x.awaitReader(settleWithin)
+	}
+	return !x.tooSlow.Load()
+}
+
+// DialTimedOut is the response to a call of a function whose replicas were ready, and accepted no connection in time.
+// They are busy if this edge has connected to one of them before, and unreachable otherwise.
+func DialTimedOut(f *replica.Function) problem.Problem {
+	function := f.Name()
+	if f.NeverReached() {
+		return problem.Problem{
+			Status: http.StatusServiceUnavailable, Type: "urn:slimfaas:unreachable", Title: "The function is unreachable",
+			Detail: "No ready replica of " + function + " has ever accepted a connection from this edge; nothing was sent. " +
+				"Check that no network policy or firewall blocks traffic from the edges to the function's port.",
+			RetryAfter: time.Second,
+		}
+	}
+	return problem.Problem{
+		Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "The function is busy",
+		Detail: "The ready replicas of " + function + " took no more connections in time; nothing was sent. They do fewer things at once than they " +
+			`get calls. SlimFaas/NumberParallelRequestPerPodSync: "1", or as many as one replica does at once, lets the others wait in order.`,
+		RetryAfter: time.Second,
+	}
+}
+
+// refused answers in place of a function that gave no answer. Nothing has been written to the
+// caller yet.
+func (f *Forwarder) refused(w http.ResponseWriter, x *exchange, err error) {
+	if x.left() {
+		panic(http.ErrAbortHandler) // the caller has gone
+	}
+	var tooLarge *http.MaxBytesError
+	broke := false
+	p := problem.Problem{
+		Type: "urn:slimfaas:bad-gateway", Title: "The function's answer broke", Status: http.StatusBadGateway,
+		Detail: "The connection to the replica ended before the answer's headers. The function may have run, so the call is not sent again.",
+	}
+	switch {
+	case errors.As(err, &tooLarge):
+		p = message.OfSync(x.lease.Function.Spec().MaxBodySize, tooLarge.Limit).TooLarge()
+	case x.tooSlow.Load():
+		w.Header().Set("Connection", "close")
+		p = problem.Problem{
+			Type: "urn:slimfaas:body-too-slow", Title: "The body came too slowly", Status: http.StatusRequestTimeout,
+			Detail: "No byte of the body came for " + x.idle.String() + " (SlimFaas/CallerIdleTimeout, EDGE_CALLER_IDLE_TIMEOUT), or less than 512 bytes a second. " +
+				"The function has seen the beginning of the request, and that it broke off.",
+		}
+	case x.unreadable.Load():
+		w.Header().Set("Connection", "close")
+		p = problem.Problem{
+			Type: "urn:slimfaas:bad-request", Title: "The body cannot be read", Status: http.StatusBadRequest,
+			Detail: "The body broke off, or its chunks or trailers are malformed. The function has seen the beginning of the request, and that it broke off.",
+		}
+	case errors.Is(err, errNoHeaders):
+		broke = true
+		p = problem.Problem{
+			Type: "urn:slimfaas:timeout", Title: "The function did not answer in time", Status: http.StatusGatewayTimeout,
+			Detail: "No answer headers within " + x.HeaderTimeout.String() + " (DefaultSync.HttpTimeout of SlimFaas/Configuration).",
+		}
+	case errors.Is(err, errBusy):
+		p = DialTimedOut(x.lease.Function)
+	case errors.Is(err, errAllRefused):
+		p = problem.Problem{
+			RetryAfter: time.Second,
+			Type:       "urn:slimfaas:unreachable", Title: "No replica took the connection", Status: http.StatusServiceUnavailable,
+			Detail: "Every ready replica refused the connection, or did not take it in time; nothing was sent. GET /explain tells what is known of them.",
+		}
+		if x.Internal {
+			p.Detail += x.lease.Function.Known()
+		}
+	case errors.Is(err, upstream.ErrHeader): // the replica is alive, and a single caller may have caused this
+		p.Title, p.Detail = "The function's answer is no valid HTTP", "The function has run, and what it answered cannot be passed on."
+		if x.Internal {
+			text := printable.String(err.Error())
+			p.Detail += " " + strings.ToValidUTF8(text[:min(len(text), mostOfReason)], "")
+		}
+	default:
+		broke = true
+	}
+	if broke {
+		x.lease.Broke()
+	}
+	f.log.Info("call not answered by its function", "fn", x.lease.Function.Name(), "replica", x.lease.Name, "status", p.Status, "err", err)
+	problem.Write(w, p)
+}

@@ -1,0 +1,49 @@
+package validate
+
+import (
+	"net/netip"
+	"strings"
+)
+
+// IsLocalHost reports whether a host name is safe from DNS rebinding, because no web site can
+// control what it resolves to. These are IP addresses, localhost and its subdomains (RFC 6761), and
+// the names under which containers reach their host, such as host.docker.internal. An empty name
+// is safe too, since browsers always send one. name must be in the form of function.HostName.
+func IsLocalHost(name string) bool {
+	if name == "" || name == "localhost" || strings.HasSuffix(name, ".localhost") {
+		return true
+	}
+	if isContainerHost(name) {
+		return true
+	}
+	_, err := netip.ParseAddr(strings.Trim(name, "[]"))
+	return err == nil
+}
+
+// isContainerHost matches host.docker.internal, host.containers.internal (Podman),
+// host.lima.internal and the like. The top-level domain .internal cannot be registered.
+func isContainerHost(name string) bool {
+	return name == "gateway.docker.internal" || strings.HasPrefix(name, "host.") && strings.HasSuffix(name, ".internal")
+}
+
+// HostNotAllowed is the refusal of a request whose host name is unknown, or not allowed for its route.
+func HostNotAllowed(name string) Refusal {
+	return Refusal{
+		Status: 403, Type: "host-not-allowed", Title: "Host name not allowed",
+		Detail: "The host name " + name + " is not allowed here, which protects local applications from other web sites. " +
+			"Use NAME.localhost or 127.0.0.1, or give the name to one function with the annotation SlimFaas/Host. " +
+			"To trust the name like localhost for a folder's functions, set EDGE_OWN_HOSTS for that folder's `slimfaas up`. " +
+			"Pages of other origins also need EDGE_CORS_ALLOW_ORIGIN. " + sharedRoutes,
+	}
+}
+
+// OriginNotAllowed is the refusal of a CORS preflight that the edge would have to approve itself.
+func OriginNotAllowed() Refusal {
+	return Refusal{
+		Status: 403, Type: "origin-not-allowed", Title: "Origin not allowed",
+		Detail: "Pages of other origins may not use this route. To allow them for a folder's functions, " +
+			"set EDGE_CORS_ALLOW_ORIGIN to the page's origin for that folder's `slimfaas up`. " + sharedRoutes,
+	}
+}
+
+const sharedRoutes = "Routes that belong to no single function need the setting in every running folder."

@@ -1,0 +1,41 @@
+package counters_test
+
+import (
+	"testing"
+	"time"
+
+	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+)
+
+func TestOutcomesKeepTheirOrderAndAreForgotten(t *testing.T) {
+	t.Parallel()
+	var o tally.Outcomes
+	for range 100 {
+		o.Note(200)
+	}
+	for _, status := range []int{503, 404, 0, 101} {
+		o.Note(status)
+	}
+	now := time.Now()
+	calls, got := o.Read(now), ""
+	for _, call := range calls.Last {
+		got += map[bool]string{true: "x", false: "."}[call.Failed]
+	}
+	if got != "................x.x." || calls.Ended != 104 || calls.Failed != 2 {
+		t.Errorf("%s, and %d of %d have failed", got, calls.Failed, calls.Ended)
+	}
+	if later := o.Read(now.Add(time.Minute)); len(later.Last) != 20 || later.Ended != 0 {
+		t.Errorf("after a minute: %+v", later)
+	}
+	if later := o.Read(now.Add(time.Hour)); len(later.Last) != 0 {
+		t.Errorf("after an hour: %+v", later)
+	}
+}
+
+func BenchmarkNoteASuccess(b *testing.B) {
+	var o tally.Outcomes
+	b.ReportAllocs()
+	for b.Loop() {
+		o.Note(200)
+	}
+}

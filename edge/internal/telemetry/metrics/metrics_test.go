@@ -1,0 +1,118 @@
+package metrics_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+
+	"github.com/slimfaas/slimfaas/edge/internal/load"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// exposed are the series of an edge's own figures, as Prometheus stores them: a histogram is one for each bucket, and two more.
+func exposed(t *testing.T, c *metrics.Collector) (series []string) {
+	t.Helper()
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(c)
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, family := range families {
+		for _, m := range family.GetMetric() {
+			var labels []string
+			for _, l := range m.GetLabel() {
+				labels = append(labels, l.GetName()+"="+l.GetValue())
+			}
+			name := family.GetName() + "{" + strings.Join(labels, ",") + "}"
+			if family.GetType() != dto.MetricType_HISTOGRAM {
+				series = append(series, fmt.Sprint(name, " ", m.GetCounter().GetValue()+m.GetGauge().GetValue()))
+				continue
+			}
+			series = append(series, fmt.Sprint(name, " sum ", m.GetHistogram().GetSampleSum()), fmt.Sprint(name, " count ", m.GetHistogram().GetSampleCount()))
+			for _, b := range m.GetHistogram().GetBucket() {
+				series = append(series, fmt.Sprint(name, " up to ", b.GetUpperBound(), " ", b.GetCumulativeCount()))
+			}
+			series = append(series, name+" up to +Inf")
+		}
+	}
+	return series
+}
+
+func collector(functions int) *metrics.Collector {
+	set := replica.NewSet(load.NewTracker())
+	for i := range functions {
+		set.Apply(&wire.FunctionRecord{Name: fmt.Sprint("f", i), Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{})
+	}
+	return &metrics.Collector{
+		Functions: set, Requests: &tally.Requests{},
+		BusConnected: func() bool { return true }, BusOverruns: func() uint64 { return 0 },
+		Delivery: func() (uint64, int) { return 1, 0 }, Uploads: func() int64 { return 0 }, Conns: func() (int, uint64) { return 0, 0 },
+		Looped: func() uint64 { return 0 },
+		Shed:   func() uint64 { return 0 },
+		Shares: func() (_, _, _ uint64) { return }, Events: func() (_, _, _ uint64) { return },
+	}
+}
+
+// TestFunctionsThatSleepCostNoSeries: 2,000 of them were 8,000 series on each edge.
+func TestFunctionsThatSleepCostNoSeries(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		none, many := collector(0), collector(2000)
+		before := len(exposed(t, none))
+		if n := len(exposed(t, many)); n != before {
+			t.Errorf("%d series with 2,000 functions that nobody has called, %d without functions", n, before)
+		}
+		f, _ := many.Functions.Get("f7")
+		f.Load().Park()()
+		f.Calls.Count(tally.Sync, tally.Successful, 20*time.Millisecond)
+		awake := len(exposed(t, many)) - before
+		time.Sleep(time.Hour)
+		asleep := len(exposed(t, many)) - before
+		t.Logf("%d series without functions; a function that is called has %d, and %d once it sleeps again", before, awake, asleep)
+		if awake > 21 || asleep > 17 {
+			t.Errorf("one function that was called has %d series, and %d once it sleeps again", awake, asleep)
+		}
+	})
+}
+
+func TestCallsAreShownByFunctionAndUnderTheNamesOfTheOriginal(t *testing.T) {
+	t.Parallel()
+	c := collector(1)
+	f, _ := c.Functions.Get("f0")
+	f.Calls.Count(tally.Async, tally.ClientError, 20*time.Millisecond)
+	f.Calls.Count(tally.Async, tally.Aborted, 2*time.Second)
+	c.Requests.Count(route.Function, "POST", tally.ServerError, time.Second)
+	c.Requests.Count(route.Unknown, "BREW", tally.ClientError, time.Second)
+	series := exposed(t, c)
+	for _, want := range []string{
+		"slimfaas_edge_calls_total{code=2xx,function=f0,kind=async} 0",
+		"slimfaas_edge_calls_total{code=4xx,function=f0,kind=async} 1",
+		"slimfaas_edge_calls_total{code=5xx,function=f0,kind=async} 0",
+		"slimfaas_edge_calls_total{code=aborted,function=f0,kind=async} 1",
+		"slimfaas_edge_call_seconds{function=f0,kind=async} sum 2.02",
+		"slimfaas_edge_call_seconds{function=f0,kind=async} up to 0.064 1",
+		"slimfaas_edge_call_seconds{function=f0,kind=async} up to 4.096 2",
+		"slimfaas_edge_call_seconds{function=f0,kind=async} up to 0.001 0",
+		"slimfaas_edge_call_seconds{function=f0,kind=async} up to 262.144 2",
+		"http_requests_received_total{code=5xx,endpoint=/function/{functionName}/{**functionPath},method=POST} 1",
+		"http_request_duration_seconds{code=5xx,endpoint=/function/{functionName}/{**functionPath},method=POST} up to 0.512 0",
+		"http_request_duration_seconds{code=5xx,endpoint=/function/{functionName}/{**functionPath},method=POST} up to 1.024 1",
+		"http_requests_received_total{code=4xx,endpoint=,method=other} 1",
+	} {
+		if !slices.Contains(series, want) {
+			t.Errorf("there is no %s in\n%s", want, strings.Join(series, "\n"))
+		}
+	}
+}

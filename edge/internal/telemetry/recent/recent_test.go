@@ -1,0 +1,60 @@
+package recent_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestFailuresOutliveSuccesses(t *testing.T) {
+	t.Parallel()
+	l := &recent.Log{Edge: "edge-0"}
+	call := []byte("the call")
+	l.Add(&wire.Attempt{Function: "f", Call: call, Number: 1, BeganUnixMs: 1, Error: strings.Repeat("é", 1000)})
+	l.Event("e", 100, []*wire.EventResult{{Function: "f", Replica: "f-1", Status: 200, DurationMs: 10}, {Function: "g", Status: 200}})
+	for i := range int64(5000) {
+		l.Add(&wire.Attempt{Function: "f", Call: []byte("another"), BeganUnixMs: i, Status: 200})
+	}
+	l.Add(&wire.Attempt{Function: "f", Call: call, Number: 2, BeganUnixMs: 9000, Status: 200})
+
+	found := l.Find(&wire.AttemptsAsk{Call: call}).GetAttempts()
+	if len(found) != 2 || found[0].GetNumber() != 2 || found[1].GetNumber() != 1 || found[1].GetEdge() != "edge-0" || len(found[1].GetError()) > 210 {
+		t.Errorf("of the call: %v", found)
+	}
+	if all := l.Find(&wire.AttemptsAsk{Call: []byte("another")}).GetAttempts(); len(all) != 50 || all[0].GetBeganUnixMs() != 4999 {
+		t.Errorf("%d of the others, beginning with %v", len(all), all[0])
+	}
+	of := l.Find(&wire.AttemptsAsk{Function: "f"}).GetAttempts()
+	i := slices.IndexFunc(of, func(a *wire.Attempt) bool { return a.GetEvent() == "e" })
+	if len(of) != 51 || i < 0 || of[i].GetReplica() != "f-1" || of[i].GetBeganUnixMs() != 90 {
+		t.Errorf("%d calls and events of f: %v", len(of), of)
+	}
+}
+
+func TestOtherEdgesAreAsked(t *testing.T) {
+	t.Parallel()
+	one, two := &recent.Log{Edge: "one"}, &recent.Log{Edge: "two"}
+	one.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 1, Status: 500})
+	two.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 2, Status: 200})
+	all, err := one.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(_ context.Context, _ string, ask proto.Message, _ time.Duration) ([][]byte, error) {
+		answer, err := proto.Marshal(two.Find(ask.(*wire.AttemptsAsk)))
+		return [][]byte{answer}, err
+	})
+	if err != nil || len(all) != 2 || all[0].GetEdge() != "two" || all[1].GetEdge() != "one" {
+		t.Errorf("%v, %v", all, err)
+	}
+	all, err = one.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(context.Context, string, proto.Message, time.Duration) ([][]byte, error) {
+		return nil, errors.New("the bus is away")
+	})
+	if err == nil || len(all) != 1 {
+		t.Errorf("without the bus: %v, %v", all, err)
+	}
+}
