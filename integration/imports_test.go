@@ -42,11 +42,11 @@ func list(t *testing.T, module string) []importer {
 var homes = map[string][]string{
 	"github.com/hashicorp/raft":             {"queue/internal/raftnode"},
 	"github.com/hashicorp/raft-boltdb":      {"queue/internal/raftnode"},
-	"go.etcd.io/bbolt":                      {"queue/internal/store", "queue/internal/raftnode"},
-	"github.com/nats-io/nats-server":        {"queue/internal/bus", "integration/bench/peer"}, // the peer of the benchmarks is JetStream
-	"github.com/nats-io/nats.go":            {"shared/nc", "queue/internal/bus", "integration/bench/peer"},
+	"go.etcd.io/bbolt":                      {"queue/internal/storage/statestore", "queue/internal/raftnode"},
+	"github.com/nats-io/nats-server":        {"queue/internal/natsserver", "integration/bench/peer"}, // the peer of the benchmarks is JetStream
+	"github.com/nats-io/nats.go":            {"shared/nc", "queue/internal/natsserver", "integration/bench/peer"},
 	"github.com/caarlos0/env":               {"shared/settings"},
-	"connectrpc.com/connect":                {"shared/wire/wireconnect", "shared/queueclient", "queue/internal/api", "queue/internal/operate", "scaler/internal/api"},
+	"connectrpc.com/connect":                {"shared/wire/wireconnect", "shared/queueclient", "queue/internal/rpc", "queue/internal/operate", "scaler/internal/api"},
 	"net/http/httputil":                     {"integration/bench/proxy"},
 	"github.com/santhosh-tekuri/jsonschema": {"deploy/slimfaas/internal/check"},
 	"go.yaml.in/yaml":                       {"deploy/local/internal/manifest", "deploy/local/internal/detect", "deploy/slimfaas/internal/check"},
@@ -72,8 +72,8 @@ var homes = map[string][]string{
 
 // pure packages take values and return values: no I/O, no clock of their own, no third-party code.
 var pure = []string{
-	"queue/internal/fsm", "queue/internal/command", "queue/internal/raftnode/admission", "queue/internal/priority",
-	"queue/internal/slots", "scaler/internal/decide", "scaler/internal/decide/scale",
+	"queue/internal/fsm", "queue/internal/raftcmd", "queue/internal/raftnode/admission", "queue/internal/priority",
+	"queue/internal/dispatch/slots", "scaler/internal/decide", "scaler/internal/decide/scale",
 	"scaler/internal/orchestrator/docker/plan", "edge/internal/access", "edge/internal/route", "edge/internal/route/validate",
 	"edge/internal/proxy/header", "edge/internal/limit/bodyrate", "edge/internal/health", "shared/function", "shared/typed",
 	"shared/printable", "shared/ledger/backoff", "edge/internal/worker/protocol",

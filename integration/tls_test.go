@@ -25,7 +25,7 @@ import (
 )
 
 // internalLinks are the listeners of a stack that speak TLS from the first byte, with a role that has business there. Routes
-// begin with a line of NATS in the clear; queue/internal/bus tests them.
+// begin with a line of NATS in the clear; queue/internal/natsserver tests them.
 func internalLinks(c *cluster.Cluster) map[string]link {
 	links := map[string]link{}
 	for process, ports := range c.Ports() {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/slimfaas/slimfaas/queue/internal/api"
+	api "github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/slimfaas/slimfaas/queue/internal/api"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
+	api "github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -3,8 +3,8 @@ package dispatch
 import (
 	"time"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // overdue is a call and the end of its maximum age, in UTC milliseconds.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // maxCommands is the most commands in a proposal: half of a log entry, to leave room for other

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // wantRunsAfter checks that a waiting call is granted after wait, and not a millisecond earlier.

@@ -3,7 +3,7 @@ package dispatch
 import (
 	"testing"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

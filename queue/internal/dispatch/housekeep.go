@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // housekeep proposes to forget old calls, and to end calls that have waited too long for a function that is gone.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func TestHowLongTheOldestCallHasBeenDue(t *testing.T) {

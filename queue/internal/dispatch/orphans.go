@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // maxBurials is the most calls that one round of housekeeping ends.

@@ -3,7 +3,7 @@ package dispatch
 import (
 	"time"
 
-	"github.com/slimfaas/slimfaas/queue/internal/slots"
+	"github.com/slimfaas/slimfaas/queue/internal/dispatch/slots"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

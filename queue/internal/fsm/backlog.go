@@ -4,7 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // backlog holds the calls that were accepted and not touched since, in order of acceptance. A

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/priority"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // callState holds calls, their functions, uploads and idempotency keys.

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/slimfaas/slimfaas/queue/internal/command"
+import command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // ClockRewinder is implemented by a KindState that stores high-water marks of time, which would block it until real
 // time has caught up with a clock that was ahead.

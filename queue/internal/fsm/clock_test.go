@@ -3,7 +3,7 @@ package fsm
 import (
 	"testing"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func TestRewindClockKeepsDeadlinesAndFreesHighWaterMarks(t *testing.T) {

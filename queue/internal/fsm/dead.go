@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/slimfaas/slimfaas/queue/internal/command"
+import command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // redrive requeues dead calls. Each call keeps its sequence number, and so its order and payload.
 func (a *application) redrive(c command.Redrive) Result {

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // each gives the whole state as store operations, buckets and keys in order, without payloads: what Load takes.

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/slimfaas/slimfaas/queue/internal/command"
+import command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // factState holds the facts for scalers, and the installation's id.
 type factState struct {

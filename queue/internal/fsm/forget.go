@@ -3,7 +3,7 @@ package fsm
 import (
 	"math"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func (a *application) forget(c command.Forget) Result {

@@ -2,7 +2,7 @@
 // goroutine, no map order in anything it returns.
 package fsm
 
-import "github.com/slimfaas/slimfaas/queue/internal/command"
+import command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // Code classifies a result.
 type Code uint8

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // Machine is the state: calls without their payloads, sessions, locks, history, overrides, and the durable kinds of other packages. Not

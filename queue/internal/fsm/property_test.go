@@ -12,7 +12,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 

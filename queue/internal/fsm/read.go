@@ -5,7 +5,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // Applied is the index of the last entry.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 var update = flag.Bool("update", false, "write what the state machine answers into testdata/*.txt")

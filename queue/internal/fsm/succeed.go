@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/slimfaas/slimfaas/queue/internal/command"
+import command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // Succeed ends a call of the function as succeeded, also while the call waits for its next attempt. A call that was
 // never attempted, or has ended, is not found.

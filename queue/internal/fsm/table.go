@@ -3,7 +3,7 @@ package fsm
 import (
 	"hash/maphash"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // shards is the number of shards in a table. Shards grow separately, so no single entry pays for

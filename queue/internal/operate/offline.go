@@ -10,8 +10,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/slimfaas/slimfaas/queue/internal/backup"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/operate/backup"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
 )
 

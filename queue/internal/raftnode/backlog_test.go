@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // backlogEnv is how many calls TestBacklog queues; it does not run without.

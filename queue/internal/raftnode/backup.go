@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/slimfaas/slimfaas/queue/internal/store"
+	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 // Copy of the state at one index, for a cluster with a log of its own.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/slimfaas/slimfaas/queue/internal/disk"
-	"github.com/slimfaas/slimfaas/queue/internal/logfile"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
+	logfile "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
 // ErrDamaged means that the log's file returned something else than was written to it.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/queue/internal/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
 const day = 24 * time.Hour

@@ -6,9 +6,9 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
-	"github.com/slimfaas/slimfaas/queue/internal/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"github.com/slimfaas/slimfaas/queue/internal/logfile"
-	"github.com/slimfaas/slimfaas/queue/internal/store"
+	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	logfile "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
 // LogKind says where the entries of the Raft log are kept (ADR 13). Term and vote are

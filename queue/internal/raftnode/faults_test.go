@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/slimfaas/slimfaas/queue/internal/disk"
-	"github.com/slimfaas/slimfaas/queue/internal/logfile"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
+	logfile "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
 // faultyFile fails each write with this error, as long as there is one.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/slimfaas/slimfaas/queue/internal/disk"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
 // GiveUp gives up the content of a data directory, so that the leader fills the node at its next start. cluster is the

@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"github.com/slimfaas/slimfaas/queue/internal/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
 // These are the reasons for refusing a data directory.

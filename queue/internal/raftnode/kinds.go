@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"maps"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // kinds are the durable kinds of this program beside calls. A new one is a line here (docs/extending.md).

@@ -17,10 +17,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/slimfaas/slimfaas/queue/internal/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
-	"github.com/slimfaas/slimfaas/queue/internal/store"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
+	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 

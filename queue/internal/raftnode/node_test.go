@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func TestNothingAcknowledgedIsLostAndNothingRefusedIsKeptWhenLeadersDie(t *testing.T) {

@@ -13,10 +13,10 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"github.com/slimfaas/slimfaas/queue/internal/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
-	"github.com/slimfaas/slimfaas/queue/internal/store"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
+	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 // Why a directory is not worked on.

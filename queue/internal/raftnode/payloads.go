@@ -3,8 +3,8 @@ package raftnode
 import (
 	"errors"
 
-	"github.com/slimfaas/slimfaas/queue/internal/logfile"
-	"github.com/slimfaas/slimfaas/queue/internal/store"
+	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	logfile "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
-	"github.com/slimfaas/slimfaas/queue/internal/store"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 // The log is kept for the payloads in it, over a crash, too; when most of its calls have ended it is cut, and what is left of it moves.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/slimfaas/slimfaas/queue/internal/disk"
-	"github.com/slimfaas/slimfaas/queue/internal/store"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
+	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/store"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 func TestARestartBeginsWhereTheStateOnDiskIs(t *testing.T) {

@@ -3,8 +3,8 @@ package job
 import (
 	"testing"
 
-	"github.com/slimfaas/slimfaas/queue/internal/command"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func TestSchedulesResumeAfterARewind(t *testing.T) {

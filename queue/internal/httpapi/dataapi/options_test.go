@@ -1,0 +1,122 @@
+package dataapi
+
+import (
+	"log/slog"
+	"mime"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// writableNode is a localNode that accepts writes.
+type writableNode struct {
+	localNode
+	version uint8
+	floor   uint64
+}
+
+func (n *writableNode) KindVersion(string) uint8 { return n.version }
+func (n *writableNode) SequenceFloor() uint64    { return n.floor }
+func (*writableNode) Refusal() string            { return "" }
+func (*writableNode) Room() int64                { return 1 << 40 }
+
+func newWritable(capacity uint64) (*writableNode, *Service) {
+	node := &writableNode{localNode: localNode{machine: fsm.New(kind.Kind), applied: func() {}}, version: kind.Version2}
+	return node, New(node, Limits{Bytes: capacity}, slog.New(slog.DiscardHandler))
+}
+
+// writeValue writes a value of this size, and returns its ETag, or 0 if the write is refused.
+func writeValue(t *testing.T, s *Service, id string, size int) uint64 {
+	t.Helper()
+	write, refusal, err := s.Prepare(&wire.DataRequest{
+		Method: http.MethodPost, Table: wire.DataTable_DATA_TABLE_SETS, Id: []byte(id), Body: make([]byte, size),
+	}, func() error { return nil })
+	if err != nil {
+		t.Fatal(err)
+	}
+	if refusal != nil {
+		return 0
+	}
+	results, _, err := s.node.Propose(t.Context(), []command.Command{write.Command})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return results[0].Index
+}
+
+func TestSequenceFloorWaitsForAllMembers(t *testing.T) {
+	t.Parallel()
+	node, s := newWritable(1 << 20)
+	node.version, node.floor = 1, 1000
+	if etag := writeValue(t, s, "a", 1); etag != 1 {
+		t.Errorf("beside an older member the ETag is %d, want 1", etag)
+	}
+	node.version = kind.Version2
+	for _, want := range []uint64{1001, 1002} {
+		if etag := writeValue(t, s, "a", 1); etag != want {
+			t.Errorf("the ETag is %d, want %d", etag, want)
+		}
+	}
+}
+
+func TestLeaderRaisesSequenceOnceWithoutAWrite(t *testing.T) {
+	t.Parallel()
+	node, s := newWritable(1 << 20)
+	node.floor = 1000
+	s.raiseSequence(t.Context())
+	s.raiseSequence(t.Context())
+	if node.machine.Sequence() != 1000 || node.machine.Applied() != 1 {
+		t.Errorf("the sequence is %d after %d entries", node.machine.Sequence(), node.machine.Applied())
+	}
+}
+
+func TestFullStoreBeginsAndEnds(t *testing.T) {
+	t.Parallel()
+	_, s := newWritable(100_000)
+	for i, step := range []struct {
+		id             string
+		size           int
+		later          time.Duration
+		full, refusing bool
+	}{
+		{id: "a", size: 60_000},
+		{id: "b", size: 200_000}, // too large for any store
+		{id: "b", size: 50_000, full: true, refusing: true},
+		{id: "b", size: 50_000, later: refusalMemory},
+		{id: "a", size: 40_000}, // the refused write would fit now
+		{id: "a", size: 96_000, later: refusalMemory, full: true},
+		{id: "a", size: 99_500, later: refusalMemory, full: true, refusing: true},
+	} {
+		writeValue(t, s, step.id, step.size)
+		got := s.FullStore(time.Now().Add(step.later))
+		if (got != nil) != step.full || got.GetRefusing() != step.refusing || got.GetLimitedByDisk() {
+			t.Errorf("step %d, %+v: got %v", i, step, got)
+		}
+	}
+}
+
+func FuzzEncodingRoundTrip(f *testing.F) {
+	f.Add("text/plain; charset=utf-8", "gzip, br")
+	f.Add(`text/plain; slimfaas-content-encoding="a"`, "gzip")
+	f.Add(`text/plain; slimfaas-content-encoding="`, "\r\nA: b")
+	f.Fuzz(func(t *testing.T, contentType, encoding string) {
+		if _, got := splitEncoding(contentType + encoding); !isValidEncoding(got) {
+			t.Errorf("%q yields the encoding %q", contentType+encoding, got)
+		}
+		if !isValidEncoding(encoding) || encoding == "" || strings.EqualFold(encoding, "identity") {
+			return
+		}
+		if gotType, got := splitEncoding(joinEncoding(contentType, encoding)); gotType != contentType || got != encoding {
+			t.Errorf("%q and %q come back as %q and %q", contentType, encoding, gotType, got)
+		}
+		if _, _, err := mime.ParseMediaType(joinEncoding("text/plain", encoding)); err != nil {
+			t.Errorf("an older release would serve an invalid type for %q: %v", encoding, err)
+		}
+	})
+}

@@ -1,0 +1,71 @@
+package dataapi
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// localNode applies each proposal to a state machine as one entry, without Raft.
+type localNode struct {
+	Node
+	machine *fsm.Machine
+	applied func() // after each entry
+}
+
+func (n *localNode) View(read func(*fsm.Machine)) { read(n.machine) }
+
+func (n *localNode) Propose(_ context.Context, commands []command.Command) ([]fsm.Result, uint64, error) {
+	results, _, _ := n.machine.Apply(n.machine.Applied()+1, command.Batch{Commands: commands})
+	n.applied()
+	return results, n.machine.Applied(), nil
+}
+
+func TestSweepFreesManyVersionsPerEntryAndExpiresBeside(t *testing.T) {
+	t.Parallel()
+	node := &localNode{machine: fsm.New(kind.Kind), applied: func() {}}
+	s := New(node, Limits{}, slog.New(slog.DiscardHandler))
+	past := time.Now().Add(-time.Minute)
+	apply := func(c *wire.DataCommand) {
+		t.Helper()
+		c.MaxBytes = 1 << 30
+		result, err := s.propose(t.Context(), past, []*wire.DataCommand{c})
+		if err != nil || result.Code != fsm.OK {
+			t.Fatalf("%v: %+v, %v", c, result, err)
+		}
+	}
+	const versions = 3 * maxFreesPerEntry
+	for i := range versions + 1 {
+		id := fmt.Appendf(nil, "%016d", i)
+		apply(&wire.DataCommand{Command: &wire.DataCommand_Part{Part: &wire.DataPart{
+			Id: id, Data: []byte("x"), EndUnixMs: past.Add(time.Hour).UnixMilli(),
+		}}})
+		apply(&wire.DataCommand{Command: &wire.DataCommand_Write{Write: &wire.DataWrite{
+			Table: wire.DataTable_DATA_TABLE_FILES, Id: "frame",
+			Change: &wire.DataWrite_Upload{Upload: &wire.DataUpload{Id: id, Size: 1}},
+		}}})
+	}
+	apply(&wire.DataCommand{Command: &wire.DataCommand_Write{Write: &wire.DataWrite{
+		Table: wire.DataTable_DATA_TABLE_SETS, Id: "short", EndUnixMs: past.Add(time.Second).UnixMilli(),
+		Change: &wire.DataWrite_Body{Body: []byte("x")},
+	}}})
+
+	state, entries := fsm.StateOf[*kind.State](node.machine), 0
+	node.applied = func() {
+		entries++
+		if values, _ := state.Sum(wire.DataTable_DATA_TABLE_SETS); values > 0 {
+			t.Errorf("the expired value is still there after entry %d", entries)
+		}
+	}
+	s.sweep(t.Context(), past)
+	if entries != versions/maxFreesPerEntry || state.Used() > 2*kind.Counts(1) {
+		t.Errorf("after %d entries, %d bytes are used", entries, state.Used())
+	}
+}

@@ -1,0 +1,88 @@
+package raftcmd
+
+import (
+	"hash/crc32"
+	"syscall"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// BenchmarkCodec writes and reads the three commands of 200 calls: accept with a kilobyte, grant, finish. The messages of shared/wire that
+// are most like them stand for these commands in protobuf (ADR 37).
+func BenchmarkCodec(b *testing.B) {
+	const calls = 200
+	id, payload := ID{1, 15: 2}, make([]byte, 1100)
+	// The processor's time is the same on a busy machine.
+	processor := func() int64 {
+		var used syscall.Rusage
+		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
+			b.Fatal(err)
+		}
+		return used.Utime.Nano() + used.Stime.Nano()
+	}
+	report := func(b *testing.B, since int64) { b.ReportMetric(float64(processor()-since)/float64(b.N), "cpu-ns/op") }
+
+	b.Run("own", func(b *testing.B) {
+		var commands []Command
+		for range calls {
+			commands = append(commands, Accept{ID: id, Function: "fibonacci1", Payload: payload},
+				Grant{ID: id, Session: 70_000, Replica: "fibonacci1-0", MaxAttempts: 4},
+				Finish{ID: id, Fence: 80_000, Outcome: OutcomeSucceeded, Status: 200})
+		}
+		b.ReportAllocs()
+		began := processor()
+		for b.Loop() {
+			entry, err := Encode(Batch{NowUnixMs: 1, Commands: commands})
+			if err != nil {
+				b.Fatal(err)
+			}
+			if _, err := Decode(entry); err != nil {
+				b.Fatal(err)
+			}
+		}
+		report(b, began)
+	})
+
+	b.Run("protobuf", func(b *testing.B) {
+		var messages []proto.Message
+		for range calls {
+			messages = append(messages, &wire.Accept{Id: id[:], Function: "fibonacci1", Payload: payload},
+				&wire.Grant{Id: id[:], Fence: 70_000, Replica: "fibonacci1-0", MaxTries: 4},
+				&wire.TryResult{Id: id[:], Fence: 80_000, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200})
+		}
+		empty := []func() proto.Message{
+			func() proto.Message { return &wire.Accept{} }, func() proto.Message { return &wire.Grant{} }, func() proto.Message { return &wire.TryResult{} },
+		}
+		ends := make([]int, len(messages))
+		b.ReportAllocs()
+		began := processor()
+		for b.Loop() {
+			size := 0
+			for _, m := range messages {
+				size += proto.Size(m)
+			}
+			entry := make([]byte, 0, size)
+			for i, m := range messages {
+				var err error
+				if entry, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(entry, m); err != nil {
+					b.Fatal(err)
+				}
+				ends[i] = len(entry)
+			}
+			sum, from := crc32.Checksum(entry, castagnoli), 0
+			if sum != crc32.Checksum(entry, castagnoli) {
+				b.Fatal("another sum")
+			}
+			for i, end := range ends {
+				if err := proto.Unmarshal(entry[from:end], empty[i%len(empty)]()); err != nil {
+					b.Fatal(err)
+				}
+				from = end
+			}
+		}
+		report(b, began)
+	})
+}

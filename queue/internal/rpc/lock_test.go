@@ -1,0 +1,63 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// behind is a node whose state lacks some committed commands until a read barrier.
+type behind struct {
+	Node
+	machine *fsm.Machine
+	lacks   []command.Command
+	err     error
+}
+
+func (n *behind) View(read func(*fsm.Machine)) { read(n.machine) }
+
+func (n *behind) ReadBarrier(context.Context) error {
+	n.machine.Apply(10, command.Batch{Commands: n.lacks})
+	return n.err
+}
+
+func TestOnlyALockThatAnotherCertainlyHoldsIsRefusedWithoutTheLog(t *testing.T) {
+	t.Parallel()
+	const holder, other, ended = 1, 2, 99
+	release := []command.Command{command.ReleaseLock{Lock: "held", Session: holder}}
+	for what, x := range map[string]struct {
+		lock           string
+		session        uint64
+		lacks, earlier []command.Command
+		err            error
+		proposed       bool
+	}{
+		"another holds it":      {lock: "held", session: other},
+		"the node is deposed":   {lock: "held", session: other, err: ErrNotLeader},
+		"it is free":            {lock: "free", session: other, proposed: true},
+		"its holder asks":       {lock: "held", session: holder, proposed: true},
+		"the session has ended": {lock: "held", session: ended, proposed: true},
+		"it was just freed":     {lock: "held", session: other, lacks: release, proposed: true},
+		"the batch frees it":    {lock: "held", session: other, earlier: release, proposed: true},
+	} {
+		m := fsm.New()
+		m.Apply(holder, command.Batch{Commands: []command.Command{command.OpenSession{Name: "scaler-0"}}})
+		m.Apply(other, command.Batch{Commands: []command.Command{command.OpenSession{Name: "scaler-1"}}})
+		m.Apply(3, command.Batch{Commands: []command.Command{command.AcquireLock{Lock: "held", Session: holder}}})
+		server := New(Config{Node: &behind{machine: m, lacks: x.lacks, err: x.err}})
+		b := submission{server: server, results: make([]*wire.OpResult, 1), commands: x.earlier}
+		err := b.acquireLock(t.Context(), &wire.AcquireLock{Lock: x.lock, Session: x.session}, 0)
+		if proposed := len(b.commands) > len(x.earlier); !errors.Is(err, x.err) || proposed != x.proposed {
+			t.Errorf("%s: proposed %v, error %v", what, proposed, err)
+		}
+		r := b.results[0]
+		refused := r.GetCode() == wire.Code_CODE_CONFLICT && r.GetDetail() == "held by scaler-0"
+		if want := !x.proposed && x.err == nil; refused != want || !want && r != nil {
+			t.Errorf("%s: the answer is %v", what, r)
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package statestore
+
+import (
+	"testing"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+)
+
+// The release before durable kinds reads the file until it has a record of one, and refuses it afterwards instead of losing the record.
+func TestAFileIsOfANewerVersionOnceItHasARecordOfAKind(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s, err := Open(dir, 0, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	version := func() (version uint64) {
+		_ = s.db.View(func(tx *bbolt.Tx) error {
+			version, err = numberIn(tx, keyVersion)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return version
+	}
+	commit := func(index uint64, op fsm.Op) {
+		if err := s.Commit(index, []fsm.Op{op}); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Flush(index); err != nil {
+			t.Fatal(err)
+		}
+	}
+	commit(1, fsm.Op{Bucket: fsm.BucketLock, Key: []byte("scaler"), Value: []byte("1")})
+	if got := version(); got != stateVersion {
+		t.Errorf("without a kind: version %d", got)
+	}
+	commit(2, fsm.Op{Bucket: fsm.BucketKind, Key: []byte{1, 'a'}, Value: []byte("record")})
+	if got := version(); got != kindsVersion {
+		t.Errorf("with a record of a kind: version %d", got)
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if s, err = Open(dir, 2, nil); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = s.Close() }()
+	found := ""
+	if err := s.Each(func(op fsm.Op) error {
+		if op.Bucket == fsm.BucketKind {
+			found += string(op.Key[1:]) + string(op.Value)
+		}
+		return nil
+	}); err != nil || found != "arecord" || version() != kindsVersion {
+		t.Errorf("after a restart: %q, version %d, %v", found, version(), err)
+	}
+}
