@@ -46,7 +46,7 @@ var homes = map[string][]string{
 	"github.com/nats-io/nats-server":        {"queue/internal/natsserver", "integration/bench/peer"}, // the peer of the benchmarks is JetStream
 	"github.com/nats-io/nats.go":            {"shared/nc", "queue/internal/natsserver", "integration/bench/peer"},
 	"github.com/caarlos0/env":               {"shared/settings"},
-	"connectrpc.com/connect":                {"shared/wire/wireconnect", "shared/queueclient", "queue/internal/rpc", "queue/internal/operate", "scaler/internal/api"},
+	"connectrpc.com/connect":                {"shared/wire/wireconnect", "shared/queueclient", "queue/internal/rpc", "queue/internal/operate", "scaler/internal/rpc"},
 	"net/http/httputil":                     {"integration/bench/proxy"},
 	"github.com/santhosh-tekuri/jsonschema": {"deploy/slimfaas/internal/check"},
 	"go.yaml.in/yaml":                       {"deploy/local/internal/manifest", "deploy/local/internal/detect", "deploy/slimfaas/internal/check"},
@@ -61,8 +61,8 @@ var homes = map[string][]string{
 	"github.com/robfig/cron":              {"shared/cron"},
 	"github.com/spf13/cobra":              {"shared/cli", "deploy/slimfaas", "deploy/local/command", "deploy/local/files", "deploy/local/up"},
 	"k8s.io/apimachinery/pkg/api":         {"shared/job", "scaler/internal/orchestrator/kube"},
-	"github.com/moby/moby":                {"scaler/internal/orchestrator/docker"},
-	"github.com/containerd/errdefs":       {"scaler/internal/orchestrator/docker"},
+	"github.com/moby/moby":                {"scaler/internal/dockeragent"},
+	"github.com/containerd/errdefs":       {"scaler/internal/dockeragent"},
 	"go.opentelemetry.io/otel":            {"edge/internal/telemetry/tracing"},
 	"github.com/anishathalye/porcupine":   {"integration/history"},
 	"github.com/klauspost/compress":       {"integration/stored"},
@@ -74,7 +74,7 @@ var homes = map[string][]string{
 var pure = []string{
 	"queue/internal/fsm", "queue/internal/raftcmd", "queue/internal/raftnode/admission", "queue/internal/priority",
 	"queue/internal/dispatch/slots", "scaler/internal/decide", "scaler/internal/decide/scale",
-	"scaler/internal/orchestrator/docker/plan", "edge/internal/access", "edge/internal/route", "edge/internal/route/validate",
+	"scaler/internal/dockeragent/plan", "edge/internal/access", "edge/internal/route", "edge/internal/route/validate",
 	"edge/internal/proxy/header", "edge/internal/limit/bodyrate", "edge/internal/health", "shared/function", "shared/typed",
 	"shared/printable", "shared/ledger/backoff", "edge/internal/worker/protocol",
 }

@@ -3,7 +3,7 @@
 COMPOSE_TIMEOUT := 20m
 images_of_bin = $(MAKE) -C $(CURDIR) --no-print-directory images-of-bin
 COMPOSE_TESTS = export SLIMFAAS_E2E_DOCKER_HOST=$${DOCKER_HOST:-unix:///var/run/docker.sock} COMPOSE="$(COMPOSE)" && \
-  (cd $(CURDIR)/scaler/internal/orchestrator/docker && \
+  (cd $(CURDIR)/scaler/internal/dockeragent && \
     $(CURDIR)/bin/compose-conformance.test -test.v -test.run "$(or $(RUN),.)" -test.timeout 5m) && \
   $(CURDIR)/bin/compose-e2e.test -test.v -test.run "^TestCompose$$/$(or $(RUN),.)" -test.timeout $(COMPOSE_TIMEOUT) && \
   cd allinone && $(CURDIR)/bin/allinone-e2e.test -test.v -test.run "$(or $(RUN),.)" -test.timeout $(COMPOSE_TIMEOUT)

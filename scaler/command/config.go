@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/app"
+	process "github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube"
-	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/process"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/keys"

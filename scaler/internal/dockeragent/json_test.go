@@ -1,0 +1,155 @@
+package dockeragent
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/moby/moby/api/types/container"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// withoutEngine makes a driver that carries nothing out, because the driver's context has ended.
+func withoutEngine(t *testing.T) *Driver {
+	t.Helper()
+	d := beforeStandIn(t, http.NotFound)
+	over, cancel := context.WithCancel(t.Context())
+	cancel()
+	d.root, d.runs.root, d.away = over, over, false
+	t.Cleanup(d.work.Wait)
+	t.Cleanup(d.runs.work.Wait)
+	return d
+}
+
+// exited is what the driver reads of a function whose container has ended.
+func exited(name string) *facts {
+	c := runningShop()
+	c.ID, c.Name, c.Config.Labels[function.AnnotationPort] = name, "/"+name, "8080"
+	c.State = &container.State{
+		Status: container.StateExited, StartedAt: "2026-01-02T03:04:05Z", FinishedAt: "2026-01-02T04:04:05Z",
+	}
+	f := read(c, nil)
+	f.problems = nil // the container has no network
+	return f
+}
+
+// Scalers of other releases read these events and answers.
+func TestTheJSONOfFunctionsStays(t *testing.T) {
+	t.Parallel()
+	d := withoutEngine(t)
+	before := d.Revision()
+	d.synced = true
+	d.learn("shop", exited("shop"), true)
+	watch := d.Watch()
+	defer d.Unwatch(watch)
+	all := bytes.NewBuffer(bytes.Join(watch.First, nil))
+	answer := func(scaled wire.LocalScaled, err error) {
+		text, _ := json.Marshal(scaled)
+		fmt.Fprintf(all, "%s %v\n", text, err)
+	}
+	answer(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: before + 1}))
+	answer(d.Scale(wire.LocalScale{Function: "shop", Epoch: 4, IfRevision: before + 1}))
+	answer(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: 9}))
+	answer(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: before + 1, Replicas: 1025}))
+	answer(d.Scale(wire.LocalScale{Function: "nobody", Epoch: 5}))
+	answer(d.Wake(wire.LocalWake{Function: "shop", IfRevision: 9}))
+	answer(d.Wake(wire.LocalWake{Function: "shop", IfRevision: before + 1}))
+	answer(d.Wake(wire.LocalWake{Function: "shop", IfRevision: before + 1}))
+	d.lost()
+	answer(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5}))
+	components, workloads := d.Status()
+	status, _ := json.Marshal(workloads)
+	fmt.Fprintf(all, "status: %d components, %s\n", len(components), status)
+	d.work.Wait()
+	shop := d.by["shop"]
+	d.reconcile(shop) // nothing is new
+	d.learn("shop", nil, true)
+	d.reconcile(shop)
+	for len(watch.Next) > 0 {
+		all.Write(<-watch.Next)
+	}
+	if began := time.UnixMicro(int64(before)); time.Since(began).Abs() > time.Hour {
+		t.Errorf("revisions begin at %d, so the next driver may give one again", before)
+	}
+	text := all.Bytes()
+	for i := range uint64(4) {
+		text = bytes.ReplaceAll(text, fmt.Append(nil, before+i), fmt.Appendf(nil, "START+%d", i))
+	}
+	testkit.Pinned(t, "functions.txt", string(text))
+}
+
+// Scalers of other releases read these events.
+func TestTheJSONOfRunsStays(t *testing.T) {
+	t.Parallel()
+	r := withoutEngine(t).runs
+	r.stateDir = "testdata/state"
+	r.recall()
+	configuration, _ := job.Configuration{Image: "image"}.Complete()
+	learn := func(jobs job.Configurations) {
+		r.configured = jobs
+		if err := r.learn(t.Context(), nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	learn(job.Configurations{"report": configuration})
+	watch := r.WatchRuns()
+	defer r.UnwatchRuns(watch)
+	all := bytes.NewBuffer(bytes.Join(watch.First, nil))
+	learn(r.configured) // nothing is new
+	id := uuid.MustParse("01234567-89ab-7def-8123-456789abcdef")
+	name := job.RunName("report", id)
+	request := wire.LocalRunStart{Name: name, ID: id.String(), Job: "report", Epoch: 5, Run: []byte(`{}`)}
+	if _, err := r.StartRun(request); err != nil {
+		t.Fatal(err)
+	}
+	r.work.Wait()
+	for range 2 {
+		r.tell(r.runs[name], wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, Host: "10.0.0.2"})
+	}
+	r.tell(r.runs[name], wire.LocalRun{State: wire.LocalRunSucceeded, Attempts: 1, EndedUnixMs: 3000})
+	again, err := r.StartRun(request)
+	text, _ := json.Marshal(again)
+	fmt.Fprintf(all, "%s %v\n", text, err)
+	r.forget(r.runs[name])
+	learn(nil)
+	for len(watch.Next) > 0 {
+		all.Write(<-watch.Next)
+	}
+	testkit.Pinned(t, "runs.txt", all.String())
+}
+
+// Other releases write and read these files. The driver reads the files, and writes the same bytes again.
+func TestTheJSONInFilesStays(t *testing.T) {
+	t.Parallel()
+	d := withoutEngine(t)
+	d.o.StateDir, d.runs.stateDir = "testdata/state", "testdata/state"
+	d.causes, _ = d.remember()
+	d.runs.recall()
+	for _, name := range []string{"shop", "task", "web"} {
+		d.learn(name, exited(name), true)
+	}
+	state := t.TempDir()
+	d.o.StateDir, d.runs.stateDir = state, state
+	d.save(time.Now())
+	if kept, err := d.runs.keepEnds(); err != nil || len(kept) != 1 || !kept["report-1"] {
+		t.Errorf("kept are %v, %v", kept, err)
+	}
+	for _, name := range []string{"ends.json", "stopped.json"} {
+		written, err := os.ReadFile(filepath.Join(state, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		testkit.Pinned(t, "state/"+name, string(written))
+	}
+}

@@ -1,0 +1,52 @@
+package dockeragent
+
+import (
+	"testing"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+func TestFilesInTheCacheAreNoMemoryOfAContainer(t *testing.T) {
+	t.Parallel()
+	for want, stats := range map[int64]map[string]uint64{
+		60: {"total_inactive_file": 40, "inactive_file": 1}, 70: {"inactive_file": 30}, 100: {"inactive_file": 101},
+	} {
+		if got := held(&container.MemoryStats{Usage: 100, Stats: stats}); got != want {
+			t.Errorf("100 bytes with %v: %d, expected %d", stats, got, want)
+		}
+	}
+}
+
+func TestUsageIsThatOfReadyContainers(t *testing.T) {
+	g := newGround(t)
+	holds := func(c *container.Config, _ *container.HostConfig) { c.Env = []string{"HOLD_MB=100"} }
+	g.create("stops", nil, holds)
+	g.create("pauses", map[string]string{"SlimFaas/SleepMode": "pause"}, holds)
+	g.create("sleeps", nil, holds)
+	g.drive()
+	scaler, _ := g.scaler()
+	for _, name := range []string{"stops", "pauses"} {
+		if _, err := scaler.Wake(t.Context(), name, "", 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var uses map[string]orchestrator.Use
+	testkit.Eventually(t, time.Minute, "both were measured twice", func() bool {
+		usage, err := scaler.Usage(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		uses = usage.Replicas
+		return len(uses) >= 2 && uses["stops"].Cores >= 0 && uses["pauses"].Cores >= 0
+	})
+	t.Logf("figure containers that hold 100 MB: %+v", uses)
+	for name, use := range uses {
+		if name == "sleeps" || use.Memory < 100e6 || use.Memory > 120e6 || use.KeepsMemory != (name == "pauses") {
+			t.Errorf("%s: %+v", name, use)
+		}
+	}
+}

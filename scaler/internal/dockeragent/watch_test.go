@@ -1,0 +1,46 @@
+package dockeragent
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/network"
+)
+
+func TestAFullLookLeavesOutOnlyUnchangedSleepers(t *testing.T) {
+	t.Parallel()
+	type entry = container.Summary
+	for what, x := range map[string]struct {
+		change  func(*entry, *facts)
+		first   bool
+		inspect []string
+	}{
+		"nothing is new":   {func(*entry, *facts) {}, false, nil},
+		"a new connection": {func(*entry, *facts) {}, true, []string{"shop"}},
+		"started":          {func(e *entry, _ *facts) { e.State = container.StateRunning }, false, []string{"shop"}},
+		"renamed":          {func(e *entry, _ *facts) { e.Names = []string{"/store"} }, false, []string{"shop"}},
+		"replaced":         {func(e *entry, _ *facts) { e.ID = "other" }, false, []string{"other", "shop"}},
+		"disconnected":     {func(e *entry, _ *facts) { clear(e.NetworkSettings.Networks) }, false, []string{"shop"}},
+		"networks unknown": {func(e *entry, _ *facts) { e.NetworkSettings = nil }, false, []string{"shop"}},
+		"broken":           {func(_ *entry, f *facts) { f.problems = []string{"no port"} }, false, []string{"shop"}},
+	} {
+		networks := func() map[string]*network.EndpointSettings {
+			return map[string]*network.EndpointSettings{"front": {}}
+		}
+		d, known := withoutEngine(t), exited("shop")
+		known.namespace, known.inspected.NetworkSettings.Networks = d.o.Namespace, networks()
+		listed := entry{
+			ID: "shop", Names: []string{"/shop"}, State: container.StateExited,
+			NetworkSettings: &container.NetworkSettingsSummary{Networks: networks()},
+		}
+		x.change(&listed, known)
+		d.mu.Lock()
+		d.learn("shop", known, true)
+		got := d.unsure([]entry{listed}, x.first)
+		d.mu.Unlock()
+		if !slices.Equal(got, x.inspect) {
+			t.Errorf("%s: %q are inspected, want %q", what, got, x.inspect)
+		}
+	}
+}
