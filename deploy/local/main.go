@@ -5,7 +5,7 @@ import (
 	"context"
 	"os"
 
-	"github.com/slimfaas/slimfaas/deploy/local/command"
+	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 

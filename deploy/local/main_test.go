@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/local/command"
+	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/obs"

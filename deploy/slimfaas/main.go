@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/deploy/local/command"
-	"github.com/slimfaas/slimfaas/deploy/local/files"
-	"github.com/slimfaas/slimfaas/deploy/local/up"
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/files"
+	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/up"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/program"

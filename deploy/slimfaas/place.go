@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/slimfaas/slimfaas/deploy/local/command"
+	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/slimfaas/slimfaas/deploy/local/command"
-	"github.com/slimfaas/slimfaas/deploy/slimfaas/internal/check"
+	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	check "github.com/slimfaas/slimfaas/deploy/internal/cli/validate"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/program"

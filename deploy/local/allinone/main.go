@@ -15,8 +15,8 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/slimfaas/slimfaas/deploy/local/internal/manifest"
-	"github.com/slimfaas/slimfaas/deploy/local/internal/stack"
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	stack "github.com/slimfaas/slimfaas/deploy/internal/supervisor"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/settings"
 )

@@ -1,0 +1,4 @@
+package local
+
+// own: on Windows nobody runs a local stack that could be asked.
+func own(string) bool { return false }

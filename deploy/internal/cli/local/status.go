@@ -1,0 +1,155 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	home "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/shared/cli"
+	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/secret"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Stack is a local stack that runs.
+type Stack struct {
+	Dir    string // its state directory
+	Status wire.LocalStatus
+}
+
+// Running finds the local stacks that run as this user for dir, or a folder around it: those that keep their state there, as `make run` and
+// manifests have it, and that of `slimfaas up`. Without any it finds the stack that all folders share.
+func Running(ctx context.Context, dir string, environ []string) (all []Stack) {
+	users, err := home.Dir(environ)
+	if err != nil {
+		users = os.DevNull // nothing of `slimfaas up` runs without such a folder
+	}
+	running := func(sockets ...string) {
+		for _, socket := range sockets {
+			if !own(socket) {
+				continue
+			}
+			if status, err := ask(ctx, filepath.Dir(socket)); err == nil {
+				all = append(all, Stack{Dir: filepath.Dir(socket), Status: status})
+			}
+		}
+	}
+	for {
+		sockets, _ := filepath.Glob(filepath.Join(dir, ".slimfaas", "*", wire.LocalSocket)) // the pattern is right
+		running(append(sockets, filepath.Join(home.Own(users, dir), wire.LocalSocket))...)
+		up := filepath.Dir(dir)
+		if len(all) > 0 {
+			return all
+		}
+		if up == dir {
+			running(filepath.Join(home.Shared(users), wire.LocalSocket))
+			return all
+		}
+		dir = up
+	}
+}
+
+// ask the supervisor that holds a state directory.
+func ask(ctx context.Context, dir string) (wire.LocalStatus, error) {
+	token, err := secret.Read(filepath.Join(dir, "secrets"), keys.Local)
+	if err != nil {
+		return wire.LocalStatus{}, fmt.Errorf("nothing has run in %s: %w", dir, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	status, err := localapi.NewClient(dir, token).Status(ctx)
+	if err != nil {
+		return status, fmt.Errorf("nothing answers in %s: %w", dir, err)
+	}
+	return status, nil
+}
+
+// find is the stack that the flags name, or else the one that runs here.
+func (o *options) find(ctx context.Context) (wire.LocalStatus, error) {
+	if o.state != "" {
+		return ask(ctx, o.stateDir(nil))
+	}
+	if _, err := os.Stat(DefaultFile); len(o.files) == 0 && errors.Is(err, fs.ErrNotExist) {
+		here, err := os.Getwd()
+		if err != nil {
+			return wire.LocalStatus{}, fmt.Errorf("finding the working directory: %w", err)
+		}
+		if running := Running(ctx, here, o.environ); len(running) > 0 {
+			return running[0].Status, nil
+		}
+		return wire.LocalStatus{}, errors.New("no local stack runs here; start one with `slimfaas up`, name its manifest with -f, or its state directory with --state")
+	}
+	m, err := o.read()
+	if err != nil {
+		return wire.LocalStatus{}, err
+	}
+	status, err := ask(ctx, m.State.Directory)
+	if err == nil || m.Says.State {
+		return status, err
+	}
+	for _, stack := range Running(ctx, m.Dir, o.environ) { // `slimfaas up` keeps the state elsewhere
+		if runsAny(stack.Status, m.Functions) {
+			return stack.Status, nil
+		}
+	}
+	return status, err
+}
+
+// runsAny reports whether the stack has one of the functions.
+func runsAny(status wire.LocalStatus, functions []manifest.Function) bool {
+	return slices.ContainsFunc(status.Workloads, func(w wire.LocalWorkload) bool {
+		return slices.ContainsFunc(functions, func(f manifest.Function) bool { return f.Name == w.Name })
+	})
+}
+
+func (o *options) statusCommand() *cobra.Command {
+	c := &cobra.Command{Use: "status", Short: "List what runs, and where", Args: noWord}
+	raw := cli.JSONFlag(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		status, err := o.find(c.Context())
+		switch {
+		case err != nil:
+			return err
+		case *raw:
+			return cli.PrintJSON(c.OutOrStdout(), status)
+		}
+		fmt.Fprintf(c.OutOrStdout(), "%s  %s\n\n", status.Name, status.URL)
+		return cli.Table(c.OutOrStdout(), rows(status))
+	}
+	return c
+}
+
+func rows(status wire.LocalStatus) [][]string {
+	all := [][]string{{"PROCESS", "PID", "STATE", "ADDRESS", "DETAIL"}}
+	for _, p := range status.Components {
+		state := "running"
+		if !p.Alive {
+			state = "down"
+		}
+		all = append(all, []string{p.Name, strconv.Itoa(p.PID), state})
+	}
+	for _, w := range status.Workloads {
+		if len(w.Replicas) == 0 {
+			all = append(all, []string{"fn-" + w.Name, "", "asleep", "", fmt.Sprintf("wanted %d", w.Wanted)})
+		}
+		for _, r := range w.Replicas {
+			address := ""
+			if r.Port > 0 {
+				address = fmt.Sprintf("%s:%d", r.Host, r.Port)
+			}
+			all = append(all, []string{r.Name, strconv.Itoa(r.PID), r.State, address, r.Detail})
+		}
+	}
+	return all
+}

@@ -1,0 +1,16 @@
+//go:build !linux && !darwin
+
+package local
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+)
+
+// up needs process groups and signals.
+func (o *options) up(*cobra.Command, *manifest.Manifest) error {
+	return errors.New("the local stack runs on Linux and macOS only; `make up` starts SlimFaas in containers here")
+}

@@ -1,0 +1,90 @@
+package up
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	home "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/shared/cli"
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+// NewDown returns the command that stops what `slimfaas up` runs for the working directory.
+func NewDown(environ []string) *cobra.Command {
+	return &cobra.Command{
+		Use: "down", Short: "Stop what `slimfaas up` runs for this folder", GroupID: cli.System,
+		Long: `Stop this folder's functions, processes and jobs gracefully, as Ctrl-C does, and wait until they have exited.
+
+Other folders keep running. Pending async calls are kept for the next ` + "`slimfaas up`.",
+		Example: "  slimfaas up -d\n  slimfaas down",
+		Args:    cli.Words(0, 0, ""), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(c *cobra.Command, _ []string) error {
+			folder, err := os.Getwd()
+			if err != nil {
+				return fmt.Errorf("finding this folder: %w", err)
+			}
+			sessions, err := openRegistry(environ)
+			if err != nil {
+				return err
+			}
+			return down(c.Context(), sessions, home.Folder(folder), c.OutOrStdout())
+		},
+	}
+}
+
+func down(ctx context.Context, sessions registry, folder string, out io.Writer) error {
+	all, err := sessions.running()
+	if err != nil {
+		return err
+	}
+	var others []string
+	stopped := false
+	for _, s := range all {
+		defer s.file.Close()
+		if s.Folder != folder && s.WorkingDir != folder {
+			others = append(others, s.Folder)
+			continue
+		}
+		if err := s.stop(ctx, out); err != nil {
+			return err
+		}
+		stopped = true
+	}
+	slices.Sort(others)
+	switch {
+	case stopped:
+		fmt.Fprintln(out, "stopped")
+	case len(others) > 0:
+		fmt.Fprintf(out, "nothing is running for this folder; these are running: %s\n", strings.Join(slices.Compact(others), ", "))
+	default:
+		fmt.Fprintln(out, "nothing is running for this folder")
+	}
+	return nil
+}
+
+// stop ends the session as Ctrl-C does and waits for it. It copies a detached session's last output to out.
+func (s runningSession) stop(ctx context.Context, out io.Writer) error {
+	if s.Log != "" {
+		defer showLog(ctx, s.Log, out)()
+	}
+	process, err := os.FindProcess(s.pid)
+	if err == nil {
+		err = process.Signal(syscall.SIGTERM)
+	}
+	if err != nil && !s.hasExited() {
+		return fmt.Errorf("stopping `slimfaas up` (pid %d): %w", s.pid, err)
+	}
+	for !s.hasExited() {
+		if !notify.Pause(ctx, askAgain) {
+			return fmt.Errorf("no longer waiting; the shutdown continues: %w", ctx.Err())
+		}
+	}
+	return nil
+}

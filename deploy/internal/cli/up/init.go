@@ -1,0 +1,34 @@
+package up
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/shared/cli"
+)
+
+// NewInit makes the command that writes the manifest of a folder, and runs nothing.
+func NewInit(environ []string) *cobra.Command {
+	return &cobra.Command{
+		Use: "init [-- COMMAND…]", Aliases: []string{"new"}, Short: "Write a manifest for the web application in this folder",
+		Long: "Write " + command.DefaultFile + " for the web application in this folder. `slimfaas up` then runs what the file says.", GroupID: cli.System,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(c *cobra.Command, args []string) error {
+			folder, err := os.Getwd()
+			if err != nil {
+				return fmt.Errorf("finding this folder: %w", err)
+			}
+			a, err := look("", folder, args, environ)
+			if err == nil {
+				err = save(folder, a)
+			}
+			if err == nil {
+				fmt.Fprintf(c.OutOrStdout(), "wrote %s; `slimfaas up` runs what it says\n", command.DefaultFile)
+			}
+			return err
+		},
+	}
+}

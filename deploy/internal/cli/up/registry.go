@@ -1,0 +1,131 @@
+package up
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	home "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+)
+
+// registry is the directory in which each running `slimfaas up` has a file, so that `up -d` and `down` can find it.
+// The process holds a lock on its file. A file without a lock was left by a process that was killed.
+type registry string
+
+// The extension of a session's file says whether it has printed its addresses yet.
+const (
+	startingExt = ".starting"
+	readyExt    = ".ready"
+)
+
+// sessionRecord is the content of a session's file.
+type sessionRecord struct {
+	Folder     string `json:"folder"`        // of the manifest or the application
+	WorkingDir string `json:"workingDir"`    // differs from Folder with -f
+	Log        string `json:"log,omitempty"` // where a detached session writes its output
+}
+
+func openRegistry(environ []string) (registry, error) {
+	dir, err := home.Dir(environ)
+	return registry(filepath.Join(dir, "sessions")), err
+}
+
+func (r registry) create() error { return os.MkdirAll(string(r), 0o700) }
+
+func (r registry) path(pid int, ext string) string {
+	return filepath.Join(string(r), strconv.Itoa(pid)+ext)
+}
+
+// logPath returns the file to which the detached sessions of a folder write.
+func (r registry) logPath(folder string) string { return home.Own(string(r), folder) + ".log" }
+
+// isReady reports whether the session with this pid has printed its addresses.
+func (r registry) isReady(pid int) bool {
+	file, err := os.Open(r.path(pid, readyExt))
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	holder, _ := holderOf(file)
+	return holder == pid
+}
+
+// registration is this process's file in the registry.
+type registration struct {
+	registry registry
+	file     *os.File
+}
+
+// register adds this process. The file is complete and locked before others can see it.
+func (r registry) register(record sessionRecord) (*registration, error) {
+	if err := r.create(); err != nil {
+		return nil, err
+	}
+	file, err := os.CreateTemp(string(r), "new-")
+	if err != nil {
+		return nil, err
+	}
+	err = errors.Join(holdFile(file), json.NewEncoder(file).Encode(record))
+	if err == nil {
+		err = os.Rename(file.Name(), r.path(os.Getpid(), startingExt))
+	}
+	if err != nil {
+		return nil, errors.Join(err, file.Close(), os.Remove(file.Name()))
+	}
+	return &registration{registry: r, file: file}, nil
+}
+
+func (e *registration) markReady() {
+	_ = os.Rename(e.registry.path(os.Getpid(), startingExt), e.registry.path(os.Getpid(), readyExt)) // fails only if the state was deleted
+}
+
+func (e *registration) remove() {
+	for _, ext := range []string{startingExt, readyExt} {
+		_ = os.Remove(e.registry.path(os.Getpid(), ext)) // only one of them exists
+	}
+	e.file.Close()
+}
+
+// runningSession is another process's entry in the registry. The caller closes file.
+type runningSession struct {
+	sessionRecord
+	pid  int
+	file *os.File
+}
+
+func (s runningSession) hasExited() bool {
+	_, held := holderOf(s.file)
+	return !held
+}
+
+// running lists the sessions that are running, and removes the files of those that were killed.
+func (r registry) running() ([]runningSession, error) {
+	entries, err := os.ReadDir(string(r))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, fmt.Errorf("listing the running folders: %w", err)
+	}
+	var sessions []runningSession
+	for _, entry := range entries {
+		if ext := filepath.Ext(entry.Name()); ext != startingExt && ext != readyExt {
+			continue
+		}
+		file, err := os.Open(filepath.Join(string(r), entry.Name()))
+		if err != nil {
+			continue // it has just exited
+		}
+		pid, held := holderOf(file)
+		s := runningSession{pid: pid, file: file}
+		if pid > 0 && json.NewDecoder(file).Decode(&s.sessionRecord) == nil {
+			sessions = append(sessions, s)
+			continue
+		}
+		if !held {
+			_ = os.Remove(file.Name()) // another command may have been first
+		}
+		file.Close()
+	}
+	return sessions, nil
+}

@@ -1,0 +1,59 @@
+//go:build linux || darwin
+
+package up
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	stack "github.com/slimfaas/slimfaas/deploy/internal/supervisor"
+	"github.com/slimfaas/slimfaas/shared/cli"
+)
+
+// NewSupervisor makes the hidden command that runs a stack in the background for those who join it. Its words are the state directory and the
+// stack's settings.
+func NewSupervisor(environ []string) *cobra.Command {
+	return &cobra.Command{
+		Use: Supervise + " STATE SETTINGS", Short: "Run SlimFaas for those who join it; `slimfaas up` starts this", Hidden: true,
+		Args: cli.Words(2, 2, "`slimfaas up` starts this"),
+		RunE: func(c *cobra.Command, args []string) error {
+			var m manifest.Manifest
+			if err := json.Unmarshal([]byte(args[1]), &m); err != nil {
+				return fmt.Errorf("reading the settings: %w", err)
+			}
+			environ := fromHere(environ)
+			if err := os.Chdir(args[0]); err != nil { // the folder where it was started may go
+				return fmt.Errorf("going to the state directory: %w", err)
+			}
+			ctx, hurry, stop := stack.UntilSignal(syscall.SIGINT, syscall.SIGTERM)
+			defer stop()
+			return stack.Run(ctx, stack.Options{
+				Manifest: &m, State: args[0], Environ: environ, Guests: true, Hurry: hurry, Ready: func(string) {},
+				Log: slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil)),
+			})
+		},
+	}
+}
+
+// fromHere makes the paths in the variables …_FILE of our programs absolute: the supervisor goes to another folder.
+func fromHere(environ []string) []string {
+	out := make([]string, len(environ))
+	for i, line := range environ {
+		name, value, _ := strings.Cut(line, "=")
+		out[i] = line
+		if strings.HasSuffix(name, "_FILE") && value != "" {
+			if path, err := filepath.Abs(value); err == nil {
+				out[i] = name + "=" + path
+			}
+		}
+	}
+	return out
+}

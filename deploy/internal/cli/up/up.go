@@ -1,0 +1,106 @@
+// Package up is `slimfaas up`: it runs the application of a folder, which sleeps when nobody calls it.
+//
+// Several folders share one stack. A supervisor in the background owns it, and each `up` is a client that brings its functions and takes them away.
+package up
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	home "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/shared/cli"
+)
+
+const about = `Run the web application in this folder. It sleeps when nobody calls it, and its next call wakes it.
+
+Without a command, slimfaas.local.yaml says what runs; without that file, slimfaas looks at what is in the folder, and says what it found.
+Several folders share one SlimFaas, and their applications can call one another. Ctrl-C ends what this folder has brought.
+Nothing is written into the folder. Async calls that wait are kept, and go on when the folder comes up again.`
+
+const examples = `  slimfaas up                                 # what is in this folder
+  slimfaas up -d                              # in the background, until slimfaas down
+  slimfaas up -- npm start
+  slimfaas up --name shop -- python3 app.py`
+
+// options are the flags.
+type options struct {
+	files      []string
+	envFiles   []string
+	name       string
+	save       bool
+	watch      bool
+	detach     bool
+	background bool // this is the process that --detach started
+	environ    []string
+}
+
+// New makes the command. environ has lines NAME=value.
+func New(environ []string) *cobra.Command {
+	o := &options{environ: environ}
+	c := &cobra.Command{
+		Use: "up [-- COMMAND…]", Short: "Run the web application in this folder, and let it sleep when nobody calls it", Long: about, Example: examples,
+		GroupID: cli.System, ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(c *cobra.Command, args []string) error { return o.run(c, args) },
+	}
+	flags := c.Flags()
+	flags.StringArrayVarP(&o.files, "file", "f", nil, "manifest (default slimfaas.local.yaml, where there is one)")
+	flags.StringArrayVar(&o.envFiles, "env-file", nil, "file of lines NAME=value for ${NAME} in the manifest; the environment counts more")
+	flags.StringVar(&o.name, "name", "", "name of the function (default: that of the folder)")
+	flags.BoolVar(&o.save, "save", false, "write what was found to slimfaas.local.yaml, to be changed there")
+	flags.BoolVar(&o.watch, "watch", false, "restart functions and processes when their files change")
+	flags.BoolVarP(&o.detach, "detach", "d", false, "run in the background; stop with slimfaas down")
+	flags.BoolVar(&o.background, backgroundFlag, false, "internal: write to the log of --detach")
+	flags.Lookup(backgroundFlag).Hidden = true
+	return c
+}
+
+func (o *options) run(c *cobra.Command, args []string) error {
+	folder, err := os.Getwd()
+	if err != nil {
+		return fmt.Errorf("finding this folder: %w", err)
+	}
+	a, err := o.application(folder, args)
+	if err != nil {
+		return err
+	}
+	if o.save {
+		if err := save(folder, a); err != nil {
+			return err
+		}
+		fmt.Fprintln(c.OutOrStdout(), "wrote "+command.DefaultFile)
+	}
+	sessions, err := openRegistry(o.environ)
+	if err != nil {
+		return err
+	}
+	if o.detach {
+		return o.startDetached(c, args, sessions, home.Folder(a.manifest.Dir))
+	}
+	for _, p := range append(a.manifest.Warnings, a.manifest.Broken...) {
+		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
+	}
+	p, err := o.place(a.manifest)
+	if err != nil {
+		return err
+	}
+	s := &session{
+		app: a, place: p, folder: home.Folder(a.manifest.Dir), environ: o.environ, watch: o.watch, detached: o.background,
+		out: newPrinter(c.OutOrStdout()), ready: func() {},
+	}
+	record := sessionRecord{Folder: s.folder, WorkingDir: home.Folder(folder)}
+	if o.background {
+		record.Log = sessions.logPath(s.folder)
+		s.out = newPrinter(&cappedLog{file: os.Stdout})
+	}
+	entry, err := sessions.register(record)
+	if err != nil { // a folder with its own state directory needs no writable home
+		fmt.Fprintf(c.ErrOrStderr(), "warning: `slimfaas down` will not find this folder: %v\n", err)
+		return s.run(c.Context())
+	}
+	defer entry.remove()
+	s.ready = entry.markReady
+	return s.run(c.Context())
+}

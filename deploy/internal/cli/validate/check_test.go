@@ -1,0 +1,100 @@
+package validate
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestFindings(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		text     string
+		counts   string
+		findings []string // parts of lines, in order
+	}{
+		"objects of Kubernetes": {`
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: shop}
+spec:
+  template:
+    metadata:
+      annotations:
+        SlimFaas/Function: "true"
+        SlimFaas/ReplicaMin: "1"
+        SlimFaas/ReplicasMin: many
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: nightly
+  annotations: {SlimFaas/Job: "true", SlimFaas/Schedule: x}
+`, "1 1", []string{`9: shop: SlimFaas/ReplicasMin="many"`, "9: shop: warning: SlimFaas/ReplicaMin is not known", "17: nightly: warning: SlimFaas/Schedule is no annotation of a job"}},
+		"a compose file": {`
+services:
+  web:
+    image: nginx
+    labels: [SlimFaas/Function=true, "SlimFaas/SubscribeStream=orders"]
+  one:
+    labels: {SlimFaas/Function: perhaps}
+  two:
+    labels: {slimfaas/function: "true"}
+  three:
+    labels: {SlimFaas/Function: "no"}
+  db:
+    image: postgres
+    labels: {SlimFaas/DependsOn: x, other: y}
+`, "1 0", []string{"5: web: warning: SlimFaas/SubscribeStream is ignored", "14: db: warning: it has SlimFaas annotations and is no function: SlimFaas/Function: \"true\" is missing",
+			`7: one: warning: it has SlimFaas annotations and is no function: SlimFaas/Function="perhaps" is neither`, "is no function: slimfaas/function has to be written SlimFaas/Function",
+			"9: two: warning: slimfaas/function is not known", `three: warning: it has SlimFaas annotations and is no function: SlimFaas/Function is "no"`}},
+		"values of the chart": {`
+jobs: "false"
+edge: {replica: 5, replicas: two}
+global: {x: 1}
+`, "0 0", []string{"edge.replicas", `2: jobs: "false" is no value for it: expected true or false without quotes`, "edge.replica: warning: it is not known and is ignored; did you mean replicas?"}},
+	} {
+		r, err := Read([]byte(c.text))
+		if err != nil || r.Kind != name || fmt.Sprint(r.Functions, r.Jobs) != c.counts {
+			t.Errorf("%s: %+v, %v", name, r, err)
+			continue
+		}
+		var told []string
+		for _, finding := range r.Findings {
+			told = append(told, finding.String())
+		}
+		for _, want := range c.findings {
+			if !strings.Contains(strings.Join(told, "\n"), want) {
+				t.Errorf("%s: no word of %q in\n%s", name, want, strings.Join(told, "\n"))
+			}
+		}
+		if len(told) != len(c.findings) {
+			t.Errorf("%s: %d findings, expected %d:\n%s", name, len(told), len(c.findings), strings.Join(told, "\n"))
+		}
+	}
+	if _, err := Read([]byte("functions: {a: {command: [x]}}")); !errors.Is(err, ErrLocal) {
+		t.Errorf("a local manifest: %v", err)
+	}
+	if _, err := Read([]byte("a: [")); err == nil {
+		t.Error("no YAML was taken")
+	}
+	for text, want := range map[string]string{"a:\n\tb: 1\n": "line 2 is indented with a tab", "a: 1\nb: caf\xe9\n": "line 2 has letters that are not UTF-8"} {
+		if _, err := Read([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+	for _, text := range []string{"", "# nothing\n", "---\n"} {
+		if r, err := Read([]byte(text)); err != nil || len(r.Findings) != 1 || !strings.Contains(r.Findings[0].String(), "it is empty") {
+			t.Errorf("%q: %+v, %v", text, r, err)
+		}
+	}
+	usual, err := os.ReadFile("../../../helm/slimfaas/values.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r, err := Read(usual); err != nil || len(r.Findings) > 0 || r.Kind != "values of the chart" {
+		t.Errorf("the chart's own values: %+v, %v", r, err)
+	}
+}

@@ -1,0 +1,57 @@
+package validate
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/job"
+)
+
+// checkDependents warns about functions that can sleep while a Compose service that is no function depends on them.
+func (r *Report) checkDependents(n *yaml.Node) {
+	var services map[string]struct {
+		Image     string
+		Labels    yaml.Node
+		DependsOn yaml.Node `yaml:"depends_on"`
+	}
+	if n.Decode(&services) != nil {
+		return // Compose rejects the file
+	}
+	for _, name := range slices.Sorted(maps.Keys(services)) {
+		dependent := services[name]
+		labels := readListOrMapping(&dependent.Labels)
+		if function.IsFunction(labels) || job.Annotated(labels) || function.IsSlimFaasImage(dependent.Image) {
+			continue
+		}
+		for _, needed := range slices.Sorted(maps.Keys(readListOrMapping(&dependent.DependsOn))) {
+			dependency := services[needed]
+			theirs := readListOrMapping(&dependency.Labels)
+			spec, _ := function.Parse(needed, theirs)
+			if function.IsFunction(theirs) && spec.ReplicasMin == 0 {
+				r.warn(dependent.DependsOn.Line, needed, function.DependentServiceWarning(name))
+			}
+		}
+	}
+}
+
+// readListOrMapping reads a mapping, or a list of name or name=value. A value that is no scalar reads as "".
+func readListOrMapping(n *yaml.Node) map[string]string {
+	all := map[string]string{}
+	var list []string
+	var mapping map[string]yaml.Node
+	if n.IsZero() || n.Decode(&list) != nil && n.Decode(&mapping) != nil {
+		return all
+	}
+	for _, item := range list {
+		name, value, _ := strings.Cut(item, "=")
+		all[name] = value
+	}
+	for name := range mapping {
+		all[name] = mapping[name].Value
+	}
+	return all
+}

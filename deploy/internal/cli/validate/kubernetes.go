@@ -1,0 +1,127 @@
+package validate
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// metadata is the part of an object's or pod template's metadata that is checked.
+type metadata struct {
+	Name, Namespace     string
+	Labels, Annotations map[string]string
+}
+
+// workload is a Deployment or StatefulSet that is a function.
+type workload struct {
+	line            int
+	name, namespace string
+	podLabels       map[string]string
+}
+
+// service is a Kubernetes Service with a selector.
+type service struct {
+	name, namespace string
+	selector        map[string]string
+}
+
+// checkObject warns about what works against the scaling of a Kubernetes object, or of the items of a list.
+// An object that cannot be decoded is left to the API server to reject.
+func (r *Report) checkObject(n *yaml.Node) {
+	if items := member(n, "items"); items != nil {
+		for _, item := range items.Content {
+			r.checkObject(item)
+		}
+		return
+	}
+	if kind := member(n, "kind"); kind != nil && kind.Value == "Service" {
+		r.collectService(n)
+		return
+	}
+	var object struct {
+		APIVersion string `yaml:"apiVersion"`
+		Kind       string
+		Metadata   metadata
+		Spec       struct {
+			Replicas  yaml.Node
+			Template  struct{ Metadata metadata }
+			Retention struct {
+				WhenScaled yaml.Node `yaml:"whenScaled"`
+			} `yaml:"persistentVolumeClaimRetentionPolicy"`
+		}
+	}
+	if n.Decode(&object) != nil || object.Kind == "" {
+		return
+	}
+	name, spec := object.Metadata.Name, &object.Spec
+	annotations := map[string]string{}
+	maps.Copy(annotations, object.Metadata.Annotations)
+	maps.Copy(annotations, spec.Template.Metadata.Annotations)
+	if !function.IsFunction(annotations) {
+		return
+	}
+	if cmp.Or(object.APIVersion, "apps/v1") != "apps/v1" || object.Kind != "Deployment" && object.Kind != "StatefulSet" {
+		r.warn(n.Line, name, function.UnscalableWarning(object.Kind+" "+name))
+		return
+	}
+	if !spec.Replicas.IsZero() && spec.Replicas.ShortTag() != "!!null" {
+		r.warn(spec.Replicas.Line, name, function.ReplicasWarning)
+	}
+	if why := function.VolumeProtection(annotations); why != "" && spec.Retention.WhenScaled.Value == "Delete" {
+		r.warn(spec.Retention.WhenScaled.Line, name, why)
+	}
+	r.workloads = append(r.workloads, workload{n.Line, name, object.Metadata.Namespace, spec.Template.Metadata.Labels})
+}
+
+// collectService remembers a Service that callers may use. As in the scaler, ports for monitoring do not count.
+func (r *Report) collectService(n *yaml.Node) {
+	type port struct{ Name string }
+	var object struct {
+		Metadata metadata
+		Spec     struct {
+			Type     string
+			Selector map[string]string
+			Ports    []port
+		}
+	}
+	if n.Decode(&object) != nil || len(object.Spec.Selector) == 0 || object.Spec.Type == "ExternalName" {
+		return
+	}
+	forCalls := func(p port) bool { return !slices.Contains([]string{"metrics", "prometheus", "admin"}, p.Name) }
+	if len(object.Spec.Ports) == 0 || slices.ContainsFunc(object.Spec.Ports, forCalls) {
+		r.services = append(r.services, service{object.Metadata.Name, object.Metadata.Namespace, object.Spec.Selector})
+	}
+}
+
+// SelectedBy returns a warning for each function of r whose pods a Service of other selects.
+func (r *Report) SelectedBy(other *Report) (findings []Finding) {
+	for _, w := range r.workloads {
+		for _, s := range other.services {
+			if s.selects(w) {
+				findings = append(findings, Finding{Line: w.line, Name: w.name, Text: function.ServiceWarning(s.name)})
+			}
+		}
+	}
+	return findings
+}
+
+// selects reports whether the Service selects a workload's pods. An object without a namespace may end up in any.
+func (s service) selects(w workload) bool {
+	if s.namespace != "" && w.namespace != "" && s.namespace != w.namespace {
+		return false
+	}
+	for key, value := range s.selector {
+		if label, ok := w.podLabels[key]; !ok || label != value {
+			return false
+		}
+	}
+	return true
+}
+
+func (r *Report) warn(line int, name, text string) {
+	r.Findings = append(r.Findings, Finding{Line: line, Name: name, Text: text})
+}

@@ -1,0 +1,75 @@
+package validate
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func manifest(apiVersion, kind, annotations, spec string) string {
+	return fmt.Sprintf(`apiVersion: %s
+kind: %s
+metadata: {name: db, namespace: shop, annotations: {%s}}
+spec:
+  template: {metadata: {labels: {app: db, tier: 1}, annotations: {SlimFaas/Function: "true"}}}
+  %s
+---
+`, apiVersion, kind, annotations, spec)
+}
+
+func serviceManifest(namespace, selector, port string) string {
+	return fmt.Sprintf("{apiVersion: v1, kind: Service, metadata: {name: store, namespace: %q}, "+
+		"spec: {selector: {%s}, ports: [{name: %s}]}}\n---\n", namespace, selector, port)
+}
+
+func TestWarningsDoNotBreakAFile(t *testing.T) {
+	t.Parallel()
+	const deletes = "persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}"
+	const redis = "x-fn: &fn {labels: [SlimFaas/Function=true]}\nservices:\n  redis: {<<: *fn}\n"
+	plain := manifest("apps/v1", "Deployment", "", "")
+	for name, c := range map[string]struct{ text, want string }{
+		"plain":               {plain, ""},
+		"replicas":            {manifest("apps/v1", "Deployment", "", "replicas: 0"), "6: db: warning: its manifest sets spec.replicas"},
+		"null replicas":       {manifest("apps/v1", "Deployment", "", "replicas: null"), ""},
+		"no function":         {"{kind: Deployment, metadata: {name: db}, spec: {replicas: 2}}", ""},
+		"list":                {`{kind: List, items: [{kind: Deployment, metadata: {name: db, annotations: {SlimFaas/Function: "true"}}, spec: {replicas: 2}}]}`, "spec.replicas"},
+		"volumes":             {manifest("apps/v1", "StatefulSet", "", deletes), "6: db: warning: SlimFaas never scales this StatefulSet down"},
+		"volumes allowed":     {manifest("apps/v1", "StatefulSet", `SlimFaas/AllowVolumeDeletion: "true"`, deletes), ""},
+		"whenDeleted":         {manifest("apps/v1", "StatefulSet", "", "persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}"), ""},
+		"rollout":             {manifest("argoproj.io/v1alpha1", "Rollout", "", "replicas: 2"), "Rollout db is annotated"},
+		"foreign StatefulSet": {manifest("apps.kruise.io/v1beta1", "StatefulSet", "", ""), "can scale only"},
+		"service":             {serviceManifest("", "app: db, tier: 1", "redis") + plain, "Service store selects its pods"},
+		"other pods":          {plain + serviceManifest("shop", "app: db, tier: 2", "redis"), ""},
+		"other namespace":     {plain + serviceManifest("blog", "app: db", "redis"), ""},
+		"metrics service":     {plain + serviceManifest("shop", "app: db", "metrics"), ""},
+		"depends_on list":     {redis + "  worker: {depends_on: [redis, gone]}", "4: redis: warning: service worker depends on it"},
+		"depends_on mapping":  {redis + "  worker: {depends_on: {redis: {condition: service_healthy}}}", "service worker depends on it"},
+		"dependent function":  {redis + "  web: {<<: *fn, depends_on: [redis]}", ""},
+		"dependent job":       {redis + "  report: {labels: {SlimFaas/Job: true}, depends_on: [redis]}", ""},
+		"SlimFaas itself":     {redis + "  gateway: {image: 'registry:5000/slimfaas/edge:1', depends_on: [redis]}", ""},
+		"never sleeps":        {"services:\n  redis: {labels: {SlimFaas/Function: true, SlimFaas/ReplicasMin: 1}}\n  worker: {depends_on: [redis]}", ""},
+	} {
+		r, err := Read([]byte(c.text))
+		if err != nil || r.Broken() {
+			t.Fatalf("%s: %+v, %v", name, r, err)
+		}
+		if len(r.Findings) != min(len(c.want), 1) || !strings.Contains(fmt.Sprint(r.Findings), c.want) {
+			t.Errorf("%s: findings %v, want %q", name, r.Findings, c.want)
+		}
+	}
+}
+
+func TestServiceInAnotherFileIsFound(t *testing.T) {
+	t.Parallel()
+	workloads, err := Read([]byte(manifest("apps/v1", "Deployment", "", "")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	services, err := Read([]byte(serviceManifest("shop", "app: db", "redis")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if found := workloads.SelectedBy(services); len(found) != 1 {
+		t.Errorf("findings %v, want one", found)
+	}
+}

@@ -1,0 +1,416 @@
+package detect
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+)
+
+// files of a folder: a name that ends with a slash is a folder.
+type files map[string]string
+
+func (all files) write(t testing.TB, dir string) {
+	t.Helper()
+	for name, content := range all {
+		path := filepath.Join(dir, name)
+		if strings.HasSuffix(name, "/") {
+			if err := os.MkdirAll(path, 0o700); err != nil {
+				t.Fatal(err)
+			}
+			continue
+		}
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(content), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// machine is an environment in which just these programs are installed.
+func machine(t testing.TB, programs ...string) []string {
+	t.Helper()
+	dir := t.TempDir()
+	for _, name := range programs {
+		files{name: "#!/bin/sh\n"}.write(t, dir)
+	}
+	return []string{"PATH=" + dir}
+}
+
+// runs reads the manifest as the local stack does.
+func runs(t testing.TB, dir string, a Application) *manifest.Manifest {
+	t.Helper()
+	file := filepath.Join(dir, "slimfaas.local.yaml")
+	if err := os.WriteFile(file, a.Manifest, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	defer os.Remove(file)
+	m, err := manifest.Read([]string{file}, nil)
+	if err != nil || len(m.Broken) > 0 {
+		t.Fatalf("%v, %v in\n%s", err, m, a.Manifest)
+	}
+	return m
+}
+
+const (
+	flaskHello   = "from flask import Flask\n\napp = Flask(__name__)\n\n@app.route('/')\ndef hello():\n    return ''\n"
+	fastapiHello = "from fastapi import FastAPI\n\napp = FastAPI()\n"
+	djangoManage = "#!/usr/bin/env python\nimport os\nfrom django.core.management import execute_from_command_line\n"
+	goMain       = "package main\n\nfunc main() {}\n"
+	venv         = ".venv/bin/python"
+)
+
+func TestEachApplicationStartsAsPeopleStartIt(t *testing.T) {
+	t.Parallel()
+	everything := []string{
+		"npm", "pnpm", "yarn", "bun", "node", "python3", "python", "ruby", "bundle", "rackup", "php", "go", "flask",
+		"uvicorn",
+	}
+	for _, c := range []struct {
+		name    string
+		files   files
+		environ []string
+		command string // as people type it
+		because string
+	}{
+		{
+			"a Procfile", files{"Procfile": "web: gunicorn app:app\n", "app.py": flaskHello},
+			nil, "gunicorn app:app", "Procfile",
+		},
+		{
+			"a Procfile of Windows", files{"Procfile": "\ufeffweb:   node x.js --port ${PORT:-3000} \r\n"},
+			nil, "node x.js --port ${PORT:-3000}", "Procfile",
+		},
+		{
+			"a Procfile and a virtualenv", files{"Procfile": "web: gunicorn a", venv: "", ".venv/bin/activate": ""},
+			nil, ". .venv/bin/activate; gunicorn a", "Procfile",
+		},
+		{
+			"a Procfile without web",
+			files{"Procfile": "worker: node w.js\n", "package.json": `{"scripts":{"start":"node ."}}`},
+			nil, "npm start", "package.json",
+		},
+		{
+			"npm start", files{"package.json": `{"scripts":{"start":"node .","dev":"vite"}}`},
+			nil, "npm start", "package.json",
+		},
+		{
+			"Vite",
+			files{
+				"package.json": `{"scripts":{"dev":"vite"},"devDependencies":{"vite":"1"}}`,
+				"index.html":   "", "node_modules/": "",
+			},
+			nil, "npm run dev", "package.json",
+		},
+		{
+			"pnpm", files{"package.json": `{"scripts":{"start":"x"}}`, "pnpm-lock.yaml": ""},
+			nil, "pnpm start", "package.json",
+		},
+		{
+			"yarn", files{"package.json": `{"scripts":{"dev":"x"}}`, "yarn.lock": ""},
+			nil, "yarn run dev", "package.json",
+		},
+		{
+			"bun", files{"package.json": `{"scripts":{"start":"x"}}`, "bun.lock": ""},
+			nil, "bun run start", "package.json",
+		},
+		{
+			"a package manager that is said",
+			files{"package.json": `{"packageManager":"yarn@4.1.0","scripts":{"start":"x"}}`, "package-lock.json": ""},
+			nil, "yarn start", "package.json",
+		},
+		{
+			"yarn's lock without yarn", files{"package.json": `{"scripts":{"start":"x"}}`, "yarn.lock": ""},
+			[]string{"npm"}, "npm start", "package.json",
+		},
+		{
+			"Express, as its manual begins",
+			files{"package.json": `{"main":"app.js","scripts":{"test":"exit 1"}}`, "app.js": ""},
+			nil, "node app.js", "package.json",
+		},
+		{
+			"Express with npm init -y", files{"package.json": `{"main":"index.js"}`, "app.js": ""},
+			nil, "node app.js", "package.json",
+		},
+		{
+			"Django", files{"manage.py": djangoManage},
+			nil, "python3 manage.py runserver --noreload $PORT", "manage.py, Django",
+		},
+		{
+			"Django with a virtualenv", files{"manage.py": djangoManage, venv: ""},
+			nil, venv + " manage.py runserver --noreload $PORT", "manage.py, Django",
+		},
+		{
+			"Django with scripts for its pages",
+			files{"manage.py": djangoManage, "package.json": `{"scripts":{"dev":"vite"}}`},
+			nil, "python3 manage.py runserver --noreload $PORT", "manage.py, Django",
+		},
+		{
+			"Flask, as its manual begins", files{"hello.py": flaskHello, "config.py": "import os"},
+			nil, "python3 -m flask --app hello run --port $PORT", "hello.py, Flask",
+		},
+		{
+			"Flask in app.py", files{"app.py": flaskHello, "hello.py": flaskHello, "venv/bin/python": ""},
+			nil, "venv/bin/python -m flask --app app run --port $PORT", "app.py, Flask",
+		},
+		{
+			"Flask that runs itself",
+			files{"app.py": flaskHello + "if __name__ == '__main__':\n    init()\n    app.run(debug=True)\n"},
+			nil, "python3 app.py", "app.py, Flask",
+		},
+		{
+			"Flask with a factory",
+			files{"wsgi.py": "from flask import Flask\ndef create_app():\n    return Flask('x')\n"},
+			nil, "python3 -m flask --app wsgi run --port $PORT", "wsgi.py, Flask",
+		},
+		{
+			"FastAPI", files{"main.py": fastapiHello},
+			nil, "python3 -m uvicorn main:app --port $PORT", "main.py, FastAPI",
+		},
+		{
+			"FastAPI under another name",
+			files{"main.py": "import fastapi\napi: fastapi.FastAPI = fastapi.FastAPI(title='x')\n"},
+			nil, "python3 -m uvicorn main:api --port $PORT", "main.py, FastAPI",
+		},
+		{
+			"FastAPI, as larger applications have it", files{"app/main.py": fastapiHello, "app/__init__.py": ""},
+			nil, "python3 -m uvicorn app.main:app --port $PORT", "app/main.py, FastAPI",
+		},
+		{
+			"Flask, as its tutorial has it",
+			files{
+				"flaskr/__init__.py": "import os\n\nfrom flask import Flask\n\n\ndef create_app(config=None):\n    pass\n",
+				"tests/conftest.py":  "import flask",
+			},
+			nil, "python3 -m flask --app flaskr run --port $PORT", "flaskr/__init__.py, Flask",
+		},
+		{
+			"Streamlit", files{"app.py": "import streamlit as st\nst.write(1)\n"},
+			nil, "python3 -m streamlit run app.py --server.headless true --server.port $PORT", "app.py, Streamlit",
+		},
+		{
+			"Bottle", files{"hello.py": "from bottle import route, run\nrun(host='localhost', port=8080)\n"},
+			nil, "python3 hello.py", "hello.py, Bottle",
+		},
+		{
+			"Rails with bin/dev",
+			files{"Procfile.dev": "web: bin/rails server\ncss: bin/rails tailwindcss:watch\n", "bin/rails": ""},
+			nil, "bin/rails server", "Procfile.dev",
+		},
+		{
+			"Rails", files{"bin/rails": "", "config.ru": "", "package.json": `{"scripts":{"build":"x"}}`},
+			nil, "bin/rails server", "bin/rails",
+		},
+		{"Rack", files{"config.ru": ""}, nil, "rackup --port $PORT", "config.ru"},
+		{
+			"Rack with a Gemfile", files{"config.ru": "", "Gemfile": ""},
+			nil, "bundle exec rackup --port $PORT", "config.ru",
+		},
+		{
+			"Sinatra", files{"myapp.rb": "# myapp.rb\nrequire 'sinatra'\n\nget '/' do\nend\n"},
+			nil, "ruby myapp.rb", "myapp.rb, Sinatra",
+		},
+		{"PHP", files{"index.php": "", "index.html": ""}, nil, "php -S 127.0.0.1:$PORT", "index.php"},
+		{
+			"Laravel", files{"artisan": "", "public/index.php": "", "package.json": `{"scripts":{"dev":"vite"}}`},
+			nil, "php artisan serve --port=$PORT", "artisan, Laravel",
+		},
+		{
+			"Go", files{"go.mod": "module x", "main.go": goMain, "a_test.go": "package main"},
+			nil, "go run .", "go.mod",
+		},
+		{"Go without a module", files{"wiki.go": goMain}, nil, "go run wiki.go", "wiki.go"},
+		{
+			"Go below cmd",
+			files{"go.mod": "module x", "x.go": "package x", "cmd/server/a.go": goMain, "cmd/tool/a.go": goMain},
+			nil, "go run ./cmd/server", "go.mod, cmd/server",
+		},
+		{"a static site", files{"index.html": "<h1>"}, nil, "slimfaas files .", "index.html"},
+		{
+			"a site that was built", files{"mkdocs.yml": "", "_site/index.html": "<h1>"},
+			nil, "slimfaas files _site", "_site/index.html",
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			c.files.write(t, dir)
+			if c.environ == nil {
+				c.environ = everything
+			}
+			a, err := Look(dir, nil, machine(t, c.environ...))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if len(a.Found) != 1 || a.Found[0].Command != c.command || a.Found[0].Because != c.because {
+				t.Errorf("found %+v, expected %s because of %s", a.Found, c.command, c.because)
+			}
+			m := runs(t, dir, a)
+			f := m.Functions[0]
+			typed := strings.Join(f.Command, " ")
+			if f.Command[0] == "sh" {
+				typed = f.Command[2]
+			}
+			if strings.ReplaceAll(typed, "{port}", "$PORT") != c.command || f.Name != a.Found[0].Name {
+				t.Errorf("the manifest runs %s with %q, and people read %+v", f.Name, f.Command, a.Found[0])
+			}
+			if f.Spec.TimeoutSecondBeforeSetReplicasMin != 60 || !f.Guessed || f.Dir != m.Dir {
+				t.Errorf("the function is %+v", f)
+			}
+		})
+	}
+}
+
+func TestWhatIsMissingIsSaid(t *testing.T) {
+	t.Parallel()
+	start := `{"scripts":{"start":"x"},"dependencies":{"x":"1"}}`
+	for name, c := range map[string]struct {
+		files files
+		says  string
+	}{
+		"nothing":               {files{"README.md": "", "package.json": `{}`}, "slimfaas up -- npm start"},
+		"no modules":            {files{"package.json": start}, "type `npm install` first"},
+		"no modules of pnpm":    {files{"package.json": start, "pnpm-lock.yaml": ""}, "type `pnpm install` first"},
+		"a broken package.json": {files{"package.json": "{\n // x\n}", "index.html": ""}, "package.json: line 2: "},
+		"two Flask applications": {
+			files{"one.py": flaskHello, "two.py": flaskHello}, "one.py and two.py are web applications",
+		},
+		"two programs": {
+			files{"go.mod": "module x", "cmd/a/a.go": goMain, "cmd/b/b.go": goMain}, "go run ./cmd/a",
+		},
+		"a Procfile of its own": {files{"Procfile": "worker: x"}, "Procfile (with `web:`)"},
+		"a script in Python": {
+			files{"main.py": "import aiohttp, http.client\nif __name__ == '__main__':\n    asyncio.run(main())\n"},
+			"app.py or main.py",
+		},
+		"a library of JavaScript": {
+			files{"package.json": `{"main":"dist/index.js"}`}, "package.json (with a script `start` or `dev`)",
+		},
+	} {
+		dir := t.TempDir()
+		c.files.write(t, dir)
+		_, err := Look(dir, nil, machine(t, "npm", "pnpm"))
+		if err == nil || !strings.Contains(err.Error(), c.says) || strings.Contains(err.Error(), "\n") {
+			t.Errorf("%s: %v, expected %s", name, err, c.says)
+		}
+	}
+	if _, err := Look(filepath.Join(t.TempDir(), "absent"), nil, nil); err == nil {
+		t.Error("a folder that is not there")
+	}
+}
+
+func TestTheCommandLineCountsMost(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	files{"package.json": `{"name":"shop","scripts":{"start":"x"}}`}.write(t, dir)
+	for _, c := range []struct {
+		argv, command []string
+		shown         string
+	}{
+		{
+			[]string{"python3", "-m", "http.server", "{port}"}, []string{"python3", "-m", "http.server", "{port}"},
+			"python3 -m http.server $PORT",
+		},
+		{
+			[]string{"npm start -- --port $PORT"}, []string{"sh", "-c", "npm start -- --port $PORT"},
+			"npm start -- --port $PORT",
+		},
+		{[]string{"echo", "${HOME}", "it's"}, []string{"echo", "${HOME}", "it's"}, `echo '${HOME}' 'it'\''s'`},
+	} {
+		a, err := Look(dir, c.argv, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if f := runs(t, dir, a).Functions[0]; !slices.Equal(f.Command, c.command) || f.Name != "shop" {
+			t.Errorf("%q runs %q", c.argv, f.Command)
+		}
+		if want := (Found{"shop", c.shown, "the command line"}); a.Found[0] != want {
+			t.Errorf("%q is shown as %+v", c.argv, a.Found[0])
+		}
+	}
+	if _, err := Look(dir, []string{"a\x00b"}, nil); err == nil {
+		t.Error("a NUL byte in a command was taken")
+	}
+}
+
+func TestAProcfileBringsItsHelpers(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	files{
+		"Procfile": "# ours\nweb: node web.js\nWorker: node w.js ${port} {port}\nworker: x\nq: x\nrelease: ./migrate\n",
+		".env":     "SECRET=hunter2\n",
+	}.write(t, dir)
+	a, err := Look(dir, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := runs(t, dir, a)
+	var names []string
+	for _, p := range m.Processes {
+		names = append(names, p.Name)
+		if p.Environment["SECRET"] != "hunter2" || !p.AutoPort {
+			t.Errorf("%s is %+v", p.Name, p)
+		}
+	}
+	if !slices.Equal(names, []string{"worker", "worker-2", "q-process"}) ||
+		m.Functions[0].Environment["SECRET"] != "hunter2" {
+		t.Errorf("processes %v", names)
+	}
+	if j := m.Jobs; len(j) != 1 || j[0].Name != "release" || j[0].Command[2] != "./migrate" {
+		t.Errorf("jobs %+v", j)
+	}
+	if strings.Contains(string(a.Manifest), "hunter2") {
+		t.Error("the manifest, which people commit, has the secret of .env")
+	}
+}
+
+// TestAShellGetsItsLineWhole: {port} is a word of manifests, and means nothing to a shell.
+func TestAShellGetsItsLineWhole(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	line := `port=a; set -- "b c" {port} ${port} $${port}; IFS=:; for x in "$@" {replica}; do printf '[%s]' "$x"; done`
+	a, err := Look(dir, []string{line}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	command := runs(t, dir, a).Functions[0].Command
+	for i, word := range command {
+		command[i] = manifest.Expand(word, 5000, 7)
+	}
+	out, err := exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput()
+	want := regexp.MustCompile(`^\[b c\]\[\{port\}\]\[a\]\[[0-9]+\{port\}\]\[\{replica\}\]$`)
+	if err != nil || !want.Match(out) {
+		t.Errorf("%v: %s", err, out)
+	}
+}
+
+func TestNames(t *testing.T) {
+	t.Parallel()
+	for folder, want := range map[string]string{
+		"My App": "my-app", "café_été": "cafe-ete", "ui": "ui-app", "日本": "my-app", "--x--": "x-app", "a.b": "a-b",
+		strings.Repeat("long-", 20): strings.Repeat("long-", 12) + "lon",
+	} {
+		dir := filepath.Join(t.TempDir(), folder)
+		files{"index.html": ""}.write(t, dir)
+		a, err := Look(dir, nil, nil)
+		if err != nil || a.Found[0].Name != want {
+			t.Errorf("%q: %+v, %v, expected %s", folder, a.Found, err, want)
+			continue
+		}
+		runs(t, dir, a)
+	}
+	for said, want := range map[string]string{`"@team/web"`: "web", `"shop"`: "shop", `7`: "folder", `""`: "folder"} {
+		dir := filepath.Join(t.TempDir(), "folder")
+		files{"index.html": "", "package.json": `{"name":` + said + `}`}.write(t, dir)
+		if a, err := Look(dir, nil, nil); err != nil || a.Found[0].Name != want {
+			t.Errorf("%s: %+v, %v, expected %s", said, a.Found, err, want)
+		}
+	}
+}

@@ -1,0 +1,68 @@
+package supervisor
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/cli"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// wakeTimeout limits how long an edge may refuse a wake. It may not know a private function yet.
+const wakeTimeout = 3 * time.Second
+
+// internalURL is the address of the first edge's internal listener, which serves the dashboard and the operator API.
+func (r *run) internalURL() string { return "http://" + r.plan.address(edgeName(0), "internal") }
+
+// operator returns a client for the operator API, with the API key from environ if there is one.
+func (r *run) operator(environ []string) (*cli.Edge, error) {
+	_, key := cli.Variables(environ)
+	return cli.NewEdge(r.internalURL(), key, nil)
+}
+
+// alwaysOn returns the functions that never scale to zero.
+func alwaysOn(functions []manifest.Function) []manifest.Function {
+	return slices.DeleteFunc(slices.Clone(functions), func(f manifest.Function) bool { return f.Spec.ReplicasMin == 0 })
+}
+
+// wakeDependents wakes those of the functions that have DependsOn. It goes through the edge, so that the scaler starts
+// their dependencies first, as at every later wake.
+func (r *run) wakeDependents(ctx context.Context, functions []manifest.Function, environ []string) {
+	for _, f := range functions {
+		if len(f.Spec.DependsOn) == 0 || f.DebugURL != "" {
+			continue
+		}
+		err := r.wake(ctx, f.Name, environ)
+		if err == nil || cli.IsPaused(err) || ctx.Err() != nil {
+			continue
+		}
+		// The scaler starts a function with ReplicasMin as soon as its dependencies are ready. Any other function
+		// starts with its first request.
+		r.o.Log.Warn("could not wake a function through the edge; starting only its dependencies", "fn", f.Name, "err", err)
+		for _, name := range f.Spec.DependsOn {
+			if !r.plan.state.paused(name) {
+				_, _ = r.fleet.Wake(wire.LocalWake{Function: name}) // the scaler warns about unknown names
+			}
+		}
+	}
+}
+
+func (r *run) wake(ctx context.Context, name string, environ []string) error {
+	edge, err := r.operator(environ)
+	if err != nil {
+		return err
+	}
+	defer edge.Close()
+	ctx, cancel := context.WithTimeout(ctx, wakeTimeout)
+	defer cancel()
+	for {
+		err := edge.Ask(ctx, http.MethodPost, "/wake-function/"+name, nil, nil)
+		if err == nil || cli.IsPaused(err) || !notify.Pause(ctx, lookAgain) {
+			return err
+		}
+	}
+}

@@ -1,0 +1,57 @@
+package jobs
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Scalers of other releases read these events. Other releases write and read the files of ends.
+func TestTheJSONOnTheSocketAndInFilesStays(t *testing.T) {
+	t.Parallel()
+	ends := t.TempDir()
+	if err := os.CopyFS(ends, os.DirFS("testdata/ends")); err != nil {
+		t.Fatal(err)
+	}
+	o := Options{Namespace: "test", Host: host, Ends: ends, Environ: os.Environ(), Log: slog.New(slog.DiscardHandler)}
+	r := New(o, []manifest.Job{{Name: "script", Command: []string{"sh", "-c", "echo no; exit 3"}, Dir: folder}})
+	t.Cleanup(r.Stop)
+	watch := r.WatchRuns()
+	defer r.UnwatchRuns(watch)
+	all := bytes.NewBuffer(bytes.Join(watch.First, nil))
+	hear := func(events int) {
+		for range events {
+			all.Write(<-watch.Next)
+		}
+	}
+	request := wire.LocalRunStart{Name: "pinned", ID: "2", Job: "script", Epoch: 5, Run: []byte(`{}`)}
+	if _, err := r.StartRun(request); err != nil {
+		t.Fatal(err)
+	}
+	hear(3)
+	written, err := os.ReadFile(filepath.Join(ends, "pinned.json"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	fmt.Fprintf(all, "pinned.json: %s\n", written)
+	request.Epoch = 4
+	_, err = r.StartRun(request)
+	fmt.Fprintln(all, err)
+	fmt.Fprintln(all, r.DropRun("earlier", 4))
+	fmt.Fprintln(all, r.DropRun("earlier", 5))
+	r.Remove([]string{"script"})
+	if err := r.Add([]manifest.Job{{Name: "other", Configuration: job.Configuration{Image: "image"}}}); err != nil {
+		t.Fatal(err)
+	}
+	hear(3)
+	testkit.Pinned(t, "socket.txt", regexp.MustCompile(`\d{13}`).ReplaceAllString(all.String(), "NOW"))
+}

@@ -1,0 +1,66 @@
+package supervisor
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+)
+
+func TestLocalhostLeadsToTheEdgeByIPv6Too(t *testing.T) {
+	if l, err := net.Listen("tcp6", "[::1]:0"); err != nil {
+		t.Skip("this machine has no IPv6: ", err)
+	} else {
+		_ = l.Close()
+	}
+	edge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/refused" { // the answer comes before the body has been read, and the connection ends
+			w.Header().Set("Connection", "close")
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+			return
+		}
+		from, _, _ := net.SplitHostPort(r.RemoteAddr)
+		_, _ = io.WriteString(w, from+" ")
+		_, _ = io.Copy(w, r.Body)
+	}))
+	defer edge.Close()
+	address := edge.Listener.Addr().String()
+	also, err := listenLoopback(address)
+	if err != nil || also == nil {
+		t.Fatal(also, err)
+	}
+	if _, err := listenLoopback(address); err == nil || !strings.Contains(err.Error(), "another program") {
+		t.Errorf("a port that is taken: %v", err)
+	}
+	for _, itself := range []string{":30021", "[::]:30021", "[::1]:30021", "192.0.2.1:30021"} {
+		if other, err := listenLoopback(itself); other != nil || err != nil {
+			t.Errorf("beside an edge on %s: %v, %v", itself, other, err)
+		}
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { also.run(ctx, slog.New(slog.DiscardHandler)) })
+
+	_, port, _ := net.SplitHostPort(address)
+	client := &http.Client{Transport: &http.Transport{}}
+	large := strings.Repeat("x", 3<<20)
+	for path, want := range map[string]string{"/": "127.0.0.1 " + large, "/refused": ""} {
+		res, err := client.Post("http://[::1]:"+port+path, "text/plain", strings.NewReader(large))
+		if err != nil {
+			t.Fatal(path, err)
+		}
+		body, err := io.ReadAll(res.Body)
+		_ = res.Body.Close()
+		if err != nil || string(body) != want || (res.StatusCode == 413) != (path == "/refused") {
+			t.Errorf("%s: %d with %d bytes, %v", path, res.StatusCode, len(body), err)
+		}
+	}
+	cancel()
+	client.CloseIdleConnections()
+	running.Wait()
+}

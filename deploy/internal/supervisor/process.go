@@ -1,0 +1,79 @@
+package supervisor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/notice"
+	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// crashLoopExits is the number of exits in quick succession after which further ones are no longer reported.
+const crashLoopExits = 3
+
+func processName(name string) string { return "process-" + name }
+
+// startProcess starts a long-running process of the manifest, and restarts it as its policy says.
+func (r *run) startProcess(m manifest.Process, port int) *keeper {
+	k := r.newKeeper(processName(m.Name), m.Restart, func() proc.Spec { return r.processSpec(m, port) })
+	k.exited = func(reason string, count int, again bool) {
+		switch owner := notice.Process(m.Name); {
+		case !again:
+			r.host.Notify(owner, fmt.Sprintf("exited (%s)", reason))
+		case count < crashLoopExits:
+			r.host.Notify(owner, fmt.Sprintf("exited (%s); restarting it", reason))
+		case count == crashLoopExits:
+			r.host.Notify(owner, fmt.Sprintf("keeps exiting (%s); it is restarted every second without further notice", reason))
+		}
+	}
+	k.life.Go(k.run)
+	return k
+}
+
+// processSpec describes the next start of a process. It reads the env file again.
+func (r *run) processSpec(m manifest.Process, port int) proc.Spec {
+	inherited := m.Inherits
+	if inherited == nil {
+		inherited = r.o.Environ
+	}
+	env := manifest.NewVariables(inherited)
+	env["SLIMFAAS_URL"] = r.url
+	if port > 0 {
+		env["PORT"] = strconv.Itoa(port) // for ${PORT} in the env file
+	}
+	own, warnings := m.LoadEnvironment(lines(env))
+	r.host.NotifyChanged(notice.Process(m.Name), warnings)
+	for name, value := range own {
+		if name != "PORT" || port == 0 {
+			env[name] = manifest.Expand(value, port, 0)
+		}
+	}
+	argv := make([]string, len(m.Command))
+	for i, word := range m.Command {
+		argv[i] = manifest.Expand(word, port, 0)
+	}
+	return proc.Spec{
+		Name: processName(m.Name), Argv: argv, Dir: m.Dir, Env: lines(env),
+		Owner: notice.Process(m.Name), Grace: cmp.Or(m.ShutdownTimeout, helperGrace), OpenStdin: true,
+	}
+}
+
+// restart serves wire.LocalPathRestart.
+func (r *run) restart(request wire.LocalRestart) error {
+	if request.Process == "" {
+		return r.fleet.Restart(request.Function)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	i := slices.IndexFunc(r.helpers, func(k *keeper) bool { return k.name == processName(request.Process) })
+	if i < 0 {
+		return fmt.Errorf("restarting process %q: %w", request.Process, localapi.ErrUnknown)
+	}
+	r.helpers[i].restart.Send()
+	return nil
+}

@@ -1,0 +1,29 @@
+package process
+
+import (
+	"slices"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/notice"
+)
+
+// Notify reports a problem of a function, process or job in the supervisor's log and in the log of notices.
+func (h *Host) Notify(owner notice.Owner, text string) {
+	h.opts.Log.Warn("notice", "about", owner, "text", text)
+	log := h.openLog(notice.LogName)
+	defer h.closeLog(log)
+	_, _ = log.Write([]byte(notice.Format(owner, text) + "\n")) // Write never fails
+}
+
+// NotifyChanged reports those of the warnings that were not in the previous call for the same owner.
+// It is for warnings that recur at every start.
+func (h *Host) NotifyChanged(owner notice.Owner, warnings []string) {
+	h.mu.Lock()
+	previous := h.warnings[owner]
+	h.warnings[owner] = warnings
+	h.mu.Unlock()
+	for _, text := range warnings {
+		if !slices.Contains(previous, text) {
+			h.Notify(owner, text)
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/printable"
+)
+
+// The kernel reports only the exit of a direct child, so a shutdown polls for the others. The interval starts short,
+// because most processes exit at once.
+const (
+	minPollInterval = 2 * time.Millisecond
+	maxPollInterval = 50 * time.Millisecond
+)
+
+// Stop sends SIGTERM and returns when the process and all of its descendants have exited. Those that are still
+// running after Spec.Grace, or when hurry is closed, get SIGKILL.
+func (p *Process) Stop(hurry <-chan struct{}) {
+	p.stop.Send()
+	select {
+	case <-p.done:
+	case <-hurry:
+		p.kill.Send()
+		<-p.done
+	}
+}
+
+// supervise shuts down the process tree once Stop is called or the process exits by itself.
+//
+// The started process is often only a wrapper (sh -c, npm, go run) that exits on SIGTERM while the application is
+// still saving its state. Its exit therefore never shortens the grace period of the others.
+func (p *Process) supervise(spec Spec) {
+	select {
+	case <-p.stop:
+	case <-p.exited:
+	}
+	t := &tree{root: p, members: map[int]entry{p.PID: {pid: p.PID, start: p.ticks}}}
+	if t.terminate(spec.Grace) {
+		p.killed = fmt.Sprintf("sent SIGKILL to %s, still running %v after SIGTERM", t, spec.Grace)
+		if spec.Owner != "" {
+			p.killed += "; to allow more time, set shutdown.timeoutSeconds in the manifest (`slimfaas init` writes one)"
+			p.host.Notify(spec.Owner, p.killed)
+		}
+	}
+	t.kill()
+	select {
+	case <-p.exited:
+	case <-p.host.quit: // it cannot be killed, and Close has reported that
+	}
+	p.host.release(p)
+	close(p.done)
+}
+
+// tree tracks a process, its process group and its descendants during a shutdown.
+type tree struct {
+	root    *Process
+	members map[int]entry // alive at the last refresh, by pid
+	// groupGone is set once the process group is empty. From then on, an unrelated group may reuse its ID.
+	groupGone bool
+}
+
+// terminate sends SIGTERM and waits for the tree to exit. It reports whether the grace period ran out.
+func (t *tree) terminate(grace time.Duration) (expired bool) {
+	if !t.refresh() {
+		return false
+	}
+	unsignaled := maps.Clone(t.members)
+	maps.DeleteFunc(unsignaled, func(_ int, e entry) bool { return t.inGroup(e) })
+	if !t.groupGone {
+		sendTerm(-t.root.PID)
+	}
+	deadline := time.NewTimer(grace)
+	defer deadline.Stop()
+	exited := t.root.exited
+	for interval := minPollInterval; ; interval = min(2*interval, maxPollInterval) {
+		t.signalOrphans(unsignaled)
+		select {
+		case <-t.root.kill:
+			return false
+		case <-t.root.host.closing:
+			return false
+		case <-deadline.C:
+			return t.refresh() && len(t.members) > 0
+		case <-exited:
+			exited = nil
+		case <-time.After(interval):
+		}
+		if !t.refresh() {
+			return false
+		}
+	}
+}
+
+// signalOrphans sends SIGTERM, once, to each process outside the group that has no parent left to stop it.
+// A parent that is still running stops its own children: PostgreSQL, for one, depends on doing that in order.
+func (t *tree) signalOrphans(unsignaled map[int]entry) {
+	for pid, before := range unsignaled {
+		e, running := t.members[pid]
+		_, hasParent := t.members[e.parent]
+		if running && e.start == before.start && !hasParent {
+			sendTerm(pid)
+			delete(unsignaled, pid)
+		}
+	}
+}
+
+// sendTerm sends SIGTERM to a process or, if pid is negative, to a group. SIGCONT lets a suspended process handle it.
+func sendTerm(pid int) {
+	_ = syscall.Kill(pid, syscall.SIGTERM)
+	_ = syscall.Kill(pid, syscall.SIGCONT)
+}
+
+// kill sends SIGKILL to what is left, and waits a bounded time for it to exit.
+func (t *tree) kill() {
+	deadline := time.Now().Add(endWithin)
+	for (len(t.members) > 0 || !t.groupGone) && time.Now().Before(deadline) {
+		if !t.groupGone {
+			_ = syscall.Kill(-t.root.PID, syscall.SIGKILL)
+		}
+		for pid := range t.members {
+			_ = syscall.Kill(pid, syscall.SIGKILL)
+		}
+		time.Sleep(minPollInterval)
+		t.refresh()
+	}
+}
+
+// refresh updates the members, and reports whether anything is still running.
+// Known members are remembered by pid and start time, because a process can leave the group, lose its parent and
+// overwrite the mark in its environment, as servers that set their process title do.
+func (t *tree) refresh() bool {
+	t.groupGone = t.groupGone || errors.Is(syscall.Kill(-t.root.PID, 0), syscall.ESRCH)
+	all := t.root.candidates()
+	for pid := range t.members { // a process that is being reparented can be missing from the candidates
+		if e, err := look(pid); err == nil {
+			all = append(all, e)
+		}
+	}
+	t.members = withDescendants(all, func(e entry) bool {
+		before, known := t.members[e.pid]
+		return known && before.start == e.start || t.inGroup(e) || t.root.marks(e.pid)
+	})
+	return len(t.members) > 0 || !t.groupGone
+}
+
+func (t *tree) inGroup(e entry) bool { return !t.groupGone && e.group == t.root.PID }
+
+// String lists the first few members, for example "node (pid 4711), sh (pid 4712)".
+func (t *tree) String() string {
+	const maxListed = 3
+	var listed []string
+	for i, pid := range slices.Sorted(maps.Keys(t.members)) {
+		if i == maxListed {
+			return fmt.Sprintf("%s and %d more", strings.Join(listed, ", "), len(t.members)-maxListed)
+		}
+		listed = append(listed, fmt.Sprintf("%s (pid %d)", printable.Escape(t.members[pid].name), pid))
+	}
+	return strings.Join(listed, ", ")
+}

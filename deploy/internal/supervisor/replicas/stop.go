@@ -1,0 +1,107 @@
+package replicas
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+	"github.com/slimfaas/slimfaas/shared/localapi"
+)
+
+// restartDrain is how long Restart lets open requests finish. It is short, because a developer is waiting, and an
+// event stream or a WebSocket would never finish.
+const restartDrain = time.Second
+
+// Restart replaces all replicas of a function, including those that are waiting after a crash.
+// New requests wait for the replacements. A sleeping function stays asleep.
+func (f *Fleet) Restart(name string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	w := f.workloads[name]
+	switch {
+	case w == nil:
+		return fmt.Errorf("restarting %q: %w", name, localapi.ErrUnknown)
+	case f.stopping:
+		return fmt.Errorf("restarting %s: %w", name, localapi.ErrStopping)
+	case w.f.DebugURL != "":
+		return fmt.Errorf("restarting %s: %w: it runs elsewhere (debugUrl)", name, localapi.ErrInvalid)
+	}
+	for _, r := range w.live() {
+		r.drain = restartDrain
+		r.requestStop()
+	}
+	w.replacing = len(w.replicas) > 0
+	f.publish(w)
+	return nil
+}
+
+// awaitRequests waits, for at most limit, until nothing is connected to port. It always pauses once, so that edges
+// can learn that the replica is stopping.
+func (f *Fleet) awaitRequests(port int, limit time.Duration) {
+	for deadline := time.Now().Add(limit); port != 0 && time.Now().Before(deadline); {
+		select {
+		case <-f.o.Hurry:
+			return
+		case <-time.After(lookAgain):
+		}
+		if !ports.Called(port) {
+			return
+		}
+	}
+}
+
+// Stop shuts down every replica and waits until all are gone. Nothing starts afterwards.
+func (f *Fleet) Stop() {
+	f.mu.Lock()
+	f.stopping = true
+	all := slices.Concat(slices.Collect(maps.Values(f.workloads)), f.leaving)
+	f.mu.Unlock()
+	f.stopInOrder(all)
+	f.replicas.Wait()
+}
+
+// stopInOrder shuts down workloads and waits for them. A function stops before its dependencies, because its
+// SIGTERM handler may still need them.
+func (f *Fleet) stopInOrder(workloads []*workload) {
+	for len(workloads) > 0 {
+		var next []*workload
+		next, workloads = splitByDependents(workloads)
+		var stopping []*replica
+		f.mu.Lock()
+		for _, w := range next {
+			for _, r := range w.live() {
+				r.requestStop()
+			}
+			stopping = append(stopping, w.sorted()...)
+			f.publish(w)
+		}
+		f.mu.Unlock()
+		for _, r := range stopping {
+			<-r.gone
+		}
+	}
+}
+
+// splitByDependents separates the workloads on which none of the others depends from the rest.
+// If there is no such workload, the dependencies form a cycle, and all are returned as unneeded.
+func splitByDependents(workloads []*workload) (unneeded, needed []*workload) {
+	dependencies := map[string]bool{}
+	for _, w := range workloads {
+		for _, name := range w.f.Spec.DependsOn {
+			dependencies[name] = true
+		}
+	}
+	for _, w := range workloads {
+		if dependencies[w.f.Name] {
+			needed = append(needed, w)
+		} else {
+			unneeded = append(unneeded, w)
+		}
+	}
+	if len(unneeded) == 0 {
+		return needed, nil
+	}
+	return unneeded, needed
+}

@@ -1,0 +1,40 @@
+package supervisor
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestTheStateIsNobodyElses: git leaves it out, and a second supervisor waits for the first one as long as it may.
+func TestTheStateIsNobodyElses(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "state")
+	first, err := hold(t.Context(), dir, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := first.folders(1); err != nil {
+		t.Fatal(err)
+	}
+	if text, err := os.ReadFile(filepath.Join(dir, ".gitignore")); err != nil || !strings.HasSuffix(string(text), "\n*\n") {
+		t.Errorf(".gitignore has %q, %v", text, err)
+	}
+	if _, err := hold(t.Context(), dir, 0); err == nil || !strings.Contains(err.Error(), "is held by another") {
+		t.Errorf("a second supervisor: %v", err)
+	}
+	held := make(chan error, 1)
+	go func() {
+		second, err := hold(t.Context(), dir, time.Minute)
+		if err == nil {
+			second.release()
+		}
+		held <- err
+	}()
+	first.release()
+	if err := <-held; err != nil {
+		t.Errorf("after the end of the first: %v", err)
+	}
+}
