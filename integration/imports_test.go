@@ -59,7 +59,7 @@ var homes = map[string][]string{
 	"golang.org/x/term":                   {"shared/cli"},
 	"k8s.io/client-go":                    {"scaler/internal/orchestrator/kube"},
 	"github.com/robfig/cron":              {"shared/cron"},
-	"github.com/spf13/cobra":              {"shared/cli", "deploy/slimfaas", "deploy/internal/cli/local", "deploy/internal/cli/files", "deploy/internal/cli/up"},
+	"github.com/spf13/cobra":              {"shared/cli", "deploy/slimfaas", "deploy/local/command", "deploy/local/files", "deploy/local/up", "deploy/internal/cli/local", "deploy/internal/cli/files", "deploy/internal/cli/up"},
 	"k8s.io/apimachinery/pkg/api":         {"shared/job", "scaler/internal/orchestrator/kube"},
 	"github.com/moby/moby":                {"scaler/internal/dockeragent"},
 	"github.com/containerd/errdefs":       {"scaler/internal/dockeragent"},

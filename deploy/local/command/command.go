@@ -1,0 +1,49 @@
+// Package command exposes the `slimfaas local` command, which runs, validates and inspects a local stack, to
+// programs that embed it.
+package command
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/program"
+)
+
+// DefaultFile is the manifest that is read when none is named.
+const DefaultFile = local.DefaultFile
+
+// Programs selects where the edge, queue and scaler executables are found.
+type Programs = local.Programs
+
+// Values of Programs.
+const (
+	Beside      = local.Beside      // in the directory of this executable
+	ThisProgram = local.ThisProgram // this executable, started under each program's name
+)
+
+// Stack is a running local stack.
+type Stack = local.Stack
+
+// Files returns the manifests that the values of -f name, or DefaultFile if there are none.
+func Files(flags []string) []string { return local.Files(flags) }
+
+// Main runs a command line of bin/local and returns its exit code.
+func Main(ctx context.Context, args []string, t program.Terminal) int {
+	return local.Main(ctx, args, t)
+}
+
+// New returns the command. Entries of environ have the form NAME=value.
+func New(environ []string, programs Programs) *cobra.Command { return local.New(environ, programs) }
+
+// Read loads and merges the manifest files, expanding variables from envFiles and environ.
+func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
+	return local.Read(files, envFiles, environ)
+}
+
+// Running returns the current user's running stacks for dir or one of its parents, or else the shared stack.
+func Running(ctx context.Context, dir string, environ []string) []Stack {
+	return local.Running(ctx, dir, environ)
+}
