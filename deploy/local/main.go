@@ -5,11 +5,11 @@ import (
 	"context"
 	"os"
 
-	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
 func main() {
 	t := program.Terminal{Environ: os.Environ(), In: os.Stdin, Out: os.Stdout, Err: os.Stderr}
-	os.Exit(command.Main(context.Background(), os.Args[1:], t))
+	os.Exit(local.Main(context.Background(), os.Args[1:], t))
 }

@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -521,7 +521,7 @@ func TestCommandLines(t *testing.T) {
 		{[]string{"version"}, 0, obs.Version},
 	} {
 		var out bytes.Buffer
-		if code := command.Main(t.Context(), c.args, program.Terminal{Out: &out, Err: &out}); code != c.code || !strings.Contains(out.String(), c.want) {
+		if code := local.Main(t.Context(), c.args, program.Terminal{Out: &out, Err: &out}); code != c.code || !strings.Contains(out.String(), c.want) {
 			t.Errorf("%v: exit code %d, want %d:\n%s", c.args, code, c.code, out.String())
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/files"
-	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/deploy/internal/cli/up"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -45,7 +45,7 @@ func root(environ []string, ports []int) *cobra.Command {
 	c := cli.New("slimfaas", "Ask and command SlimFaas", p.connect)
 	c.Long, c.Version = about, obs.Version
 	c.PersistentFlags().StringVarP(&p.namespace, "namespace", "n", "", "ask the SlimFaas in this namespace of Kubernetes")
-	c.AddCommand(p.open(), validate(environ), command.New(environ, command.ThisProgram), up.New(environ), up.NewDown(environ), up.NewInit(environ), up.NewSupervisor(environ))
+	c.AddCommand(p.open(), validate(environ), local.New(environ, local.ThisProgram), up.New(environ), up.NewDown(environ), up.NewInit(environ), up.NewSupervisor(environ))
 	c.AddCommand(words()...)
 	if logs, _, err := c.Find([]string{"logs"}); err == nil {
 		p.logs(logs)

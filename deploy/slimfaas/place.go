@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
@@ -76,12 +76,12 @@ func (p *place) connect(ctx context.Context) (*cli.Edge, error) {
 }
 
 // here lists the local stacks of the working directory.
-func here(ctx context.Context, environ []string) []command.Stack {
+func here(ctx context.Context, environ []string) []local.Stack {
 	dir, err := os.Getwd()
 	if err != nil {
 		return nil // a folder that is gone has no stack
 	}
-	return command.Running(ctx, dir, environ)
+	return local.Running(ctx, dir, environ)
 }
 
 // forwarding is how kubectl says where a tunnel begins.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	check "github.com/slimfaas/slimfaas/deploy/internal/cli/validate"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/printable"
@@ -71,7 +71,7 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 	}
 	report, err := check.Read(content)
 	if errors.Is(err, check.ErrLocal) {
-		local := command.New(environ, command.ThisProgram)
+		local := local.New(environ, local.ThisProgram)
 		local.SetArgs([]string{"validate", "-f", file})
 		local.SetOut(c.OutOrStdout())
 		local.SetErr(c.ErrOrStderr())

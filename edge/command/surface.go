@@ -3,7 +3,7 @@ package command
 import (
 	"slices"
 
-	live "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
@@ -12,6 +12,6 @@ import (
 
 // surface is what an edge offers beside its settings and commands.
 func surface() []string {
-	return slices.Concat(route.Surface(), httpapi.Surface(), live.Surface(),
+	return slices.Concat(route.Surface(), httpapi.Surface(), dashboard.Surface(),
 		obs.Surface(obs.Registry("edge"), &metrics.Collector{}, metrics.NewWakes()))
 }

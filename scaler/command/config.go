@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/app"
-	process "github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
+	agentclient "github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -116,7 +116,7 @@ func (c *config) orchestrator(options *app.Options) error {
 		if socket == "" {
 			socket = filepath.Join(c.Docker.Dir, wire.LocalSocket)
 		}
-		options.Orchestrator = process.New(process.Options{Socket: socket, Token: c.localToken, Log: options.Log})
+		options.Orchestrator = agentclient.New(agentclient.Options{Socket: socket, Token: c.localToken, Log: options.Log})
 		return nil
 	}
 	driver, err := kube.New(kube.Options{

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	docker "github.com/slimfaas/slimfaas/scaler/internal/dockeragent"
+	dockeragent "github.com/slimfaas/slimfaas/scaler/internal/dockeragent"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -54,11 +54,11 @@ func dockerDriver(ctx context.Context, args []string, t program.Terminal) error 
 		return err
 	}
 	if len(args) > 0 && args[0] == "sweep" && (len(args) == 1 || len(args) == 2 && twoDashes(args)[1] == "--all") {
-		where := docker.Options{StateDir: cfg.Docker.Dir}
+		where := dockeragent.Options{StateDir: cfg.Docker.Dir}
 		if len(cfg.Where.Namespaces) == 1 {
 			where.Namespace = cfg.Where.Namespaces[0]
 		}
-		return docker.Sweep(ctx, where, len(args) == 2, os.Stdout)
+		return dockeragent.Sweep(ctx, where, len(args) == 2, os.Stdout)
 	}
 	var beside []string
 	if len(args) > 1 && args[0] == "--" {
@@ -94,11 +94,11 @@ func dockerDriver(ctx context.Context, args []string, t program.Terminal) error 
 		log.Warn("about the settings", "warning", warning)
 	}
 	log.Info("docker-driver starts", settings.Effective(&cfg)...)
-	options := docker.Options{Networks: cfg.Docker.Networks, StateDir: cfg.Docker.Dir, Jobs: configuredJobs(cfg.Where.Jobs, log), Log: log}
+	options := dockeragent.Options{Networks: cfg.Docker.Networks, StateDir: cfg.Docker.Dir, Jobs: configuredJobs(cfg.Where.Jobs, log), Log: log}
 	if len(cfg.Where.Namespaces) == 1 {
 		options.Namespace = cfg.Where.Namespaces[0]
 	}
-	driver, err := docker.New(options)
+	driver, err := dockeragent.New(options)
 	if err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func dockerDriver(ctx context.Context, args []string, t program.Terminal) error 
 
 // publishedPorts is the environment that tells an edge in this container at which ports people reach it. Only the
 // engine knows them.
-func publishedPorts(ctx context.Context, driver *docker.Driver, log *slog.Logger) []string {
+func publishedPorts(ctx context.Context, driver *dockeragent.Driver, log *slog.Logger) []string {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // an engine that starts answers after its containers run
 	defer cancel()
 	ports, err := driver.Published(ctx)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	lookup "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
+	lookpath "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
@@ -69,7 +69,7 @@ func (f folder) files(below, ending string) []string {
 
 // installed says whether a program is in PATH.
 func (f folder) installed(program string) bool {
-	_, err := lookup.Program([]string{program}, f.dir, f.environ)
+	_, err := lookpath.Program([]string{program}, f.dir, f.environ)
 	return err == nil
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
@@ -157,7 +157,7 @@ func (p plan) members() string {
 	return strings.Join(all, ",")
 }
 
-func (p plan) queue(i int) proc.Spec {
+func (p plan) queue(i int) process.Spec {
 	name := queueName(i)
 	return p.spec(name, "queue", nil, map[string]string{
 		"QUEUE_NAME": name, "QUEUE_DATA_DIR": p.state.path(name), "QUEUE_MEMBERS": p.members(),
@@ -177,7 +177,7 @@ func (p plan) public(edge int) string {
 	return net.JoinHostPort(host, strconv.Itoa(p.book[edgeName(edge)]["public"]))
 }
 
-func (p plan) edge(i int) proc.Spec {
+func (p plan) edge(i int) process.Spec {
 	name := edgeName(i)
 	byDefault := map[string]string{
 		"EDGE_INTERNAL_CIDRS": "127.0.0.0/8,::1/128", "EDGE_INTERNAL_ON_PUBLIC": "true", "EDGE_DRAIN": (edgeGrace - 2*time.Second).String(),
@@ -203,7 +203,7 @@ func (p plan) edge(i int) proc.Spec {
 	return p.spec(name, "edge", byDefault, certain)
 }
 
-func (p plan) scaler(i int) proc.Spec {
+func (p plan) scaler(i int) process.Spec {
 	name := scalerName(i)
 	certain := map[string]string{"SCALER_ORCHESTRATOR": "process", "SCALER_PROCESS_SOCKET": localapi.SocketPath(p.state.dir)}
 	if p.dockerDir != "" {
@@ -218,7 +218,7 @@ func (p plan) scaler(i int) proc.Spec {
 }
 
 // spec puts the environment of a component together: ours by default, the caller's of the same prefix, ours for certain.
-func (p plan) spec(name, program string, byDefault, certain map[string]string) proc.Spec {
+func (p plan) spec(name, program string, byDefault, certain map[string]string) process.Spec {
 	env := map[string]string{}
 	if p.dockerDir == "" {
 		env["LOG_FORMAT"] = "text"
@@ -235,7 +235,7 @@ func (p plan) spec(name, program string, byDefault, certain map[string]string) p
 	}
 	absolute(env)
 	maps.Copy(env, certain)
-	return proc.Spec{Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.state.dir, Env: lines(env), Tail: longestLine}
+	return process.Spec{Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.state.dir, Env: lines(env), Tail: longestLine}
 }
 
 func lines(env map[string]string) []string {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -25,11 +25,11 @@ const (
 // keeper keeps one process alive: a component of ours, or a process of the manifest.
 type keeper struct {
 	name    string
-	spec    func() proc.Spec // called for each start
+	spec    func() process.Spec // called for each start
 	policy  manifest.Restart
 	restart notify.Signal // replaces the process now; ignored once the policy has let it end
 
-	host  *proc.Host
+	host  *process.Host
 	tell  func(wire.LocalComponent)
 	hurry <-chan struct{}
 	log   *slog.Logger

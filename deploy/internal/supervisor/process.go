@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -20,7 +20,7 @@ func processName(name string) string { return "process-" + name }
 
 // startProcess starts a long-running process of the manifest, and restarts it as its policy says.
 func (r *run) startProcess(m manifest.Process, port int) *keeper {
-	k := r.newKeeper(processName(m.Name), m.Restart, func() proc.Spec { return r.processSpec(m, port) })
+	k := r.newKeeper(processName(m.Name), m.Restart, func() process.Spec { return r.processSpec(m, port) })
 	k.exited = func(reason string, count int, again bool) {
 		switch owner := notice.Process(m.Name); {
 		case !again:
@@ -36,7 +36,7 @@ func (r *run) startProcess(m manifest.Process, port int) *keeper {
 }
 
 // processSpec describes the next start of a process. It reads the env file again.
-func (r *run) processSpec(m manifest.Process, port int) proc.Spec {
+func (r *run) processSpec(m manifest.Process, port int) process.Spec {
 	inherited := m.Inherits
 	if inherited == nil {
 		inherited = r.o.Environ
@@ -57,7 +57,7 @@ func (r *run) processSpec(m manifest.Process, port int) proc.Spec {
 	for i, word := range m.Command {
 		argv[i] = manifest.Expand(word, port, 0)
 	}
-	return proc.Spec{
+	return process.Spec{
 		Name: processName(m.Name), Argv: argv, Dir: m.Dir, Env: lines(env),
 		Owner: notice.Process(m.Name), Grace: cmp.Or(m.ShutdownTimeout, helperGrace), OpenStdin: true,
 	}

@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	runs "github.com/slimfaas/slimfaas/deploy/internal/supervisor/jobs"
+	jobs "github.com/slimfaas/slimfaas/deploy/internal/supervisor/jobs"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
-	fleet "github.com/slimfaas/slimfaas/deploy/internal/supervisor/replicas"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	replicas "github.com/slimfaas/slimfaas/deploy/internal/supervisor/replicas"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -86,7 +86,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	host, err := proc.NewHost(proc.Options{State: s.dir, PidDir: s.path("pids"), LogDir: s.path("logs"), Output: o.Output, Log: o.Log})
+	host, err := process.NewHost(process.Options{State: s.dir, PidDir: s.path("pids"), LogDir: s.path("logs"), Output: o.Output, Log: o.Log})
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (r *run) serve(ctx context.Context, token string) error {
 
 // prepare makes the state directory ready for a start.
 func prepare(s state, o Options) error {
-	left, err := proc.EndLeftovers(s.dir, s.path("pids"))
+	left, err := process.EndLeftovers(s.dir, s.path("pids"))
 	if len(left) > 0 {
 		o.Log.Warn("ended what an earlier run left", "processes", strings.Join(left, ", "))
 	}
@@ -212,9 +212,9 @@ type run struct {
 	o       Options
 	url     string
 	plan    plan
-	host    *proc.Host
-	fleet   *fleet.Fleet
-	runs    *runs.Runs
+	host    *process.Host
+	fleet   *replicas.Fleet
+	runs    *jobs.Runs
 	ranged  *ports.Range
 	queues  []*keeper
 	edges   []*keeper
@@ -231,7 +231,7 @@ type run struct {
 	ending bool
 }
 
-func newRun(o Options, s state, book ports.Book, host *proc.Host, programs map[string]string) *run {
+func newRun(o Options, s state, book ports.Book, host *process.Host, programs map[string]string) *run {
 	m := o.Manifest
 	caller := map[string]string{}
 	for _, line := range o.Environ {
@@ -255,11 +255,11 @@ func newRun(o Options, s state, book ports.Book, host *proc.Host, programs map[s
 			functions[i] = f.WithHost()
 		}
 	}
-	r.fleet = fleet.New(fleet.Options{
+	r.fleet = replicas.New(replicas.Options{
 		Namespace: m.Name, Host: host, Ports: r.ranged, Environ: o.Environ, URL: r.url, NoRestart: o.NoRestart, Hurry: o.Hurry, Log: o.Log,
-		Habits: fleet.ReadHabits(s.path(habitsFile), o.Log), Paused: s.paused,
+		Habits: replicas.ReadHabits(s.path(habitsFile), o.Log), Paused: s.paused,
 	}, functions)
-	r.runs = runs.New(runs.Options{
+	r.runs = jobs.New(jobs.Options{
 		Namespace: m.Name, Host: host, Ends: s.path("runs"), Environ: o.Environ, URL: r.url, Changes: o.Guests, Hurry: o.Hurry, Log: o.Log,
 	}, m.Jobs)
 	return r
@@ -317,9 +317,9 @@ func (r *run) run(ctx context.Context, cancel context.CancelCauseFunc, serve fun
 }
 
 // begin starts one of SlimFaas' own programs and keeps it running.
-func (r *run) begin(spec proc.Spec, grace time.Duration) *keeper {
+func (r *run) begin(spec process.Spec, grace time.Duration) *keeper {
 	spec.Grace = grace
-	k := r.newKeeper(spec.Name, manifest.RestartAlways, func() proc.Spec { return spec })
+	k := r.newKeeper(spec.Name, manifest.RestartAlways, func() process.Spec { return spec })
 	if r.o.DockerDir == "" {
 		k.refused = r.refusals.add
 	}
@@ -327,7 +327,7 @@ func (r *run) begin(spec proc.Spec, grace time.Duration) *keeper {
 	return k
 }
 
-func (r *run) newKeeper(name string, policy manifest.Restart, spec func() proc.Spec) *keeper {
+func (r *run) newKeeper(name string, policy manifest.Restart, spec func() process.Spec) *keeper {
 	if r.o.NoRestart {
 		policy = manifest.RestartNever
 	}

@@ -16,7 +16,7 @@ import (
 	"syscall"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	stack "github.com/slimfaas/slimfaas/deploy/internal/supervisor"
+	supervisor "github.com/slimfaas/slimfaas/deploy/internal/supervisor"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
@@ -88,9 +88,9 @@ func serve(environ []string, stderr io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("finding my own program: %w", err)
 	}
-	ctx, hurry, stop := stack.UntilSignal(syscall.SIGINT, syscall.SIGTERM)
+	ctx, hurry, stop := supervisor.UntilSignal(syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	err = stack.Run(ctx, stack.Options{
+	err = supervisor.Run(ctx, supervisor.Options{
 		Manifest: &manifest.Manifest{
 			Name: "slimfaas", Cluster: manifest.Cluster{Nodes: 1, Edges: 1, Scalers: 1, EntrypointPort: port}, State: manifest.State{Directory: cfg.DataDir},
 		},

@@ -22,18 +22,18 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/call"
-	live "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/events"
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	forward "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
-	sums "github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
+	statsreport "github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
@@ -86,14 +86,14 @@ type App struct {
 	waker     *wake.Waker
 	reporter  *load.Reporter
 	upstream  *upstream.Pool // of connections to functions
-	forwarder *forward.Forwarder
+	forwarder *proxy.Forwarder
 	deliverer *async.Deliverer
 	publisher *events.Publisher
 	roster    *events.Roster
 	recent    *recent.Log
 	waiting   call.WaitingPage
-	feed      *live.Feed
-	checker   *live.Checker
+	feed      *dashboard.Feed
+	checker   *dashboard.Checker
 	workers   *worker.Hub
 	toPeers   *upstream.Pool         // of connections to other edges
 	reachedAt atomic.Pointer[string] // by other edges; nil: not known yet
@@ -168,7 +168,7 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.forwarder = forward.New(carrier, a.log)
+	a.forwarder = proxy.New(carrier, a.log)
 	a.forwarder.CallerIdle = o.Sync.callerIdle()
 	a.wakes = metrics.NewWakes()
 	a.waker = wake.New(wake.Options{
@@ -228,27 +228,27 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 			}
 			return 0, 0
 		},
-		Outcomes: func(name string, now time.Time) trouble.Calls {
+		Outcomes: func(name string, now time.Time) health.Calls {
 			if f, ok := a.functions.Get(name); ok {
 				return f.Outcomes.Read(now)
 			}
-			return trouble.Calls{}
+			return health.Calls{}
 		},
 		Publish: func(m *wire.LoadReport) error { return a.bus.Publish(wire.SubjectLoad, m) },
 	}
 	a.table.Changed(a.changed)
 	a.follower = &table.Follower{Table: a.table, Bus: a.bus, Name: o.Name, Pull: a.client.PullTable, Log: a.log}
 	collector := a.collector()
-	a.checker = live.NewChecker(a.collector())
-	a.feed = live.NewFeed(collector.Collect, collector.Ask)
+	a.checker = dashboard.NewChecker(a.collector())
+	a.feed = dashboard.NewFeed(collector.Collect, collector.Ask)
 	a.listeners()
 	return a, nil
 }
 
 // collector puts together what this edge knows, for one reader.
-func (a *App) collector() *live.Collector {
+func (a *App) collector() *dashboard.Collector {
 	o := a.options
-	return &live.Collector{
+	return &dashboard.Collector{
 		Edge: o.Name, Version: obs.Version, Functions: a.functions, Synced: a.table.Synced, Digest: a.digest,
 		Others: a.roster.Peers, Demand: a.client.Trouble, Cluster: a.client.Cluster, Typical: a.waker.Typical,
 		Began: time.Now(),
@@ -343,7 +343,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	watch(&traffic, func() error { a.workers.Run(serving); return nil })
 	report.Go(func() error {
-		sums.Run(reporting, a.functions, stats.NewOutbox(a.client.HandIn, a.bus, a.log))
+		statsreport.Run(reporting, a.functions, stats.NewOutbox(a.client.HandIn, a.bus, a.log))
 		return nil
 	})
 	watch(&report, func() error { a.reporter.Run(reporting); return nil })

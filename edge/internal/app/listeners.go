@@ -11,19 +11,19 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/call"
-	live "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
-	loop "github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
+	eventloop "github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
-	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
-	sums "github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
+	statsreport "github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/rest"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -35,8 +35,8 @@ func (a *App) listeners() {
 	o := a.options
 	rule := a.rule()
 	uploads := message.NewBudget(o.Async.Uploads, 0, rule)
-	answered := &tally.Requests{}
-	var loops *loop.Loops // nil: there are none
+	answered := &counters.Requests{}
+	var loops *eventloop.Loops // nil: there are none
 	registry := obs.Registry("edge")
 	registry.MustRegister(&metrics.Collector{
 		Functions: a.functions, BusConnected: a.bus.Connected, BusOverruns: a.bus.Overruns,
@@ -62,7 +62,7 @@ func (a *App) listeners() {
 		requests = accesslog.New(a.log, o.Traffic.LogPerSecond)
 	}
 	api := httpapi.New(httpapi.Options{
-		Functions: a.functions, Access: o.Rules, Cors: gate.NewCors(o.Access.CorsAllow), Keys: a.keys, OperatorKeys: a.operators, Limits: o.Listen.limits(), MaxBody: o.Sync.MaxBody, InternalOnPublic: o.Listen.InternalOnPublic,
+		Functions: a.functions, Access: o.Rules, Cors: validate.NewCors(o.Access.CorsAllow), Keys: a.keys, OperatorKeys: a.operators, Limits: o.Listen.limits(), MaxBody: o.Sync.MaxBody, InternalOnPublic: o.Listen.InternalOnPublic,
 		Synced: a.table.Synced, AwaitSynced: a.table.WaitSynced, Log: requests, Shed: a.shed, Tracer: a.tracer, Requests: answered, Notices: a.log,
 		Troubles:      a.checker.Troubles,
 		StrictOrigins: o.Access.StrictOrigins, CorsIsDefault: !o.Access.corsGiven, Programs: o.Access.Programs,
@@ -75,7 +75,7 @@ func (a *App) listeners() {
 	api.Handle(route.Function, calls.Serve)
 	api.HandleWake(a.waker.Wake, calls.Await)
 	api.HandleStatusStream(httpapi.StatusStream{
-		Lengths: live.NewLengths(a.client.Demand).Read, Ending: a.ending,
+		Lengths: dashboard.NewLengths(a.client.Demand).Read, Ending: a.ending,
 		Viewers: quota.NewPool("status streams", int64(o.Listen.MaxPolls), rule),
 	})
 	api.HandleHome(obs.Describe("edge"))
@@ -130,7 +130,7 @@ func (a *App) listeners() {
 		},
 	})
 	api.HandleQueue(httpapi.Queue{Ask: a.client.Ask, Log: a.log, Freshen: func(ctx context.Context) {
-		sums.Freshen(ctx, a.bus, len(a.roster.Peers())+2) // with this edge and the leading scaler
+		statsreport.Freshen(ctx, a.bus, len(a.roster.Peers())+2) // with this edge and the leading scaler
 	}})
 	if o.Listen.PublicMetrics {
 		api.HandleHealth(a.ready, exposition)
@@ -152,7 +152,7 @@ func (a *App) listeners() {
 	internal.MaxConns, internal.MaxPerAddress = 0, 0
 	public.Plain = o.Listen.FastLane
 	if o.Listen.EventLoop {
-		loops = loop.New(loop.Options{API: api, Calls: calls, Pool: a.upstream, Log: a.log})
+		loops = eventloop.New(eventloop.Options{API: api, Calls: calls, Pool: a.upstream, Log: a.log})
 	}
 	if loops != nil {
 		public.Parking = loops

@@ -11,7 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
@@ -230,8 +230,8 @@ func (c *Listen) publicPort() int {
 }
 
 // limits of a request's head.
-func (c *Listen) limits() gate.Limits {
-	return gate.Limits{Header: c.MaxHeaderBytes, URI: c.MaxURIBytes}
+func (c *Listen) limits() validate.Limits {
+	return validate.Limits{Header: c.MaxHeaderBytes, URI: c.MaxURIBytes}
 }
 
 // held is how many attempts this edge has under way at most; 0: it delivers nothing.

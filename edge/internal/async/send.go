@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -70,7 +70,7 @@ func (d *Deliverer) attempt(ctx context.Context, a *attempt, payload []byte, sha
 	began := time.Now()
 	result := d.send(ctx, a, lease, &request, extra, share)
 	took := time.Since(began)
-	lease.Function.Calls.Count(tally.Async, tally.ClassOf(int(result.GetStatus())), took)
+	lease.Function.Calls.Count(counters.Async, counters.ClassOf(int(result.GetStatus())), took)
 	if !errors.Is(ctx.Err(), context.Canceled) { // else the call was withdrawn, or this edge stops
 		lease.Function.Outcomes.NoteAttempt(int(result.GetStatus()), took)
 	}

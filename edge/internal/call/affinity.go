@@ -12,7 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -123,7 +123,7 @@ func (a *affinity) answered(r *http.Request, in *httpapi.Request) func(*replica.
 	}
 	// The cookie needs the function's path as the browser sees it, including any prefix added by a
 	// proxy.
-	before := (&head.Request{Header: r.Header, Proxied: in.Caller.ViaProxy}).PrefixBefore()
+	before := (&header.Request{Header: r.Header, Proxied: in.Caller.ViaProxy}).PrefixBefore()
 	return func(by *replica.Replica, answer http.Header) {
 		own := mark(in.Function, by)
 		if a.kind == "header" {
@@ -136,7 +136,7 @@ func (a *affinity) answered(r *http.Request, in *httpapi.Request) func(*replica.
 			return
 		}
 		cookie := http.Cookie{ //nolint:gosec // Secure where the caller came by TLS: elsewhere browsers would not send it back
-			Name: affinityCookie, Value: own, Path: head.JoinPrefix(before, in.Prefix()), HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteLaxMode,
+			Name: affinityCookie, Value: own, Path: header.JoinPrefix(before, in.Prefix()), HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteLaxMode,
 		}
 		answer["Set-Cookie"] = append(answer["Set-Cookie"], cookie.String())
 	}

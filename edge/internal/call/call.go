@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	forward "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
@@ -27,7 +27,7 @@ const defaultPatience = 120 * time.Second
 // Handler answers sync calls.
 type Handler struct {
 	Waker     *wake.Waker
-	Forwarder *forward.Forwarder
+	Forwarder *proxy.Forwarder
 	// Upgraded limits the open upgraded connections (WebSocket and the like).
 	Upgraded *quota.Pool
 	// Enqueue answers a request as an async call.
@@ -54,10 +54,10 @@ func (c *Handler) Serve(w http.ResponseWriter, r *http.Request, in *httpapi.Requ
 
 // AtOnce begins the call that Serve would make, if that call needs no wait and the function's answer goes to the caller
 // as it is. The call has the lease of a replica. False: nothing was done, and the request is for Serve.
-func (c *Handler) AtOnce(r *http.Request, in *httpapi.Request) (forward.Call, bool) {
+func (c *Handler) AtOnce(r *http.Request, in *httpapi.Request) (proxy.Call, bool) {
 	t := termsOf(r, in, patienceOf(in.Function.Spec()))
 	if r.Header["Upgrade"] != nil || !wakes(r, in) || t.page {
-		return forward.Call{}, false
+		return proxy.Call{}, false
 	}
 	var lease *replica.Lease
 	var ok bool
@@ -69,13 +69,13 @@ func (c *Handler) AtOnce(r *http.Request, in *httpapi.Request) (forward.Call, bo
 		lease, ok = stays.stay(r.Context(), in, 0)
 	}
 	if !ok {
-		return forward.Call{}, false
+		return proxy.Call{}, false
 	}
 	return callOf(r, in, in.Began, lease, t.patience, stays), true
 }
 
 // Continue goes on with a call of AtOnce, and waits where that is needed.
-func (c *Handler) Continue(w http.ResponseWriter, r *http.Request, in *httpapi.Request, call forward.Call) {
+func (c *Handler) Continue(w http.ResponseWriter, r *http.Request, in *httpapi.Request, call proxy.Call) {
 	c.persist(w, r, in, load.Sync, call)
 }
 
@@ -234,7 +234,7 @@ func (c *Handler) quietly(w http.ResponseWriter, r *http.Request, in *httpapi.Re
 	}
 	if !ok && in.Function.Full() {
 		if lease, ok = c.awaitPlace(r.Context(), in.Function); !ok {
-			problem.Write(w, forward.DialTimedOut(in.Function))
+			problem.Write(w, proxy.DialTimedOut(in.Function))
 			return
 		}
 	}
@@ -261,12 +261,12 @@ func (c *Handler) forward(
 // callOf describes the call of the first replica.
 func callOf(
 	r *http.Request, in *httpapi.Request, began time.Time, first *replica.Lease, patience time.Duration, stays *affinity,
-) forward.Call {
+) proxy.Call {
 	within := patience // bounds the wait for another replica, or for a retry
 	if prefer := httpapi.PreferencesOf(r.Header["Prefer"]); prefer.Limited {
 		within = preferredWait(prefer, patience)
 	}
-	return forward.Call{
+	return proxy.Call{
 		Path: in.Rest, Query: in.Query, Mark: in.Mark, Prefix: in.Prefix(),
 		Began: began, First: first,
 		Patience:      within,
@@ -281,7 +281,7 @@ func callOf(
 
 // persist makes a call. Other replicas are tried as long as no replica has received a byte.
 func (c *Handler) persist(
-	w http.ResponseWriter, r *http.Request, in *httpapi.Request, kind load.Kind, call forward.Call,
+	w http.ResponseWriter, r *http.Request, in *httpapi.Request, kind load.Kind, call proxy.Call,
 ) {
 	began, within := call.Began, call.Patience
 	next := func(tried func(*replica.Replica) bool) (*replica.Lease, bool) { return in.Function.Choose(kind, tried) }

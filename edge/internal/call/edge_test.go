@@ -14,13 +14,13 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	forward "github.com/slimfaas/slimfaas/edge/internal/proxy"
-	loop "github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
+	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	eventloop "github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
-	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -33,10 +33,10 @@ type edge struct {
 	set     *replica.Set
 	record  *wire.FunctionRecord
 	loads   *load.Tracker
-	counted *tally.Requests
+	counted *counters.Requests
 	server  *serve.Server
-	loops   *loop.Loops // nil without the fast lane
-	stop    func()      // drains the edge
+	loops   *eventloop.Loops // nil without the fast lane
+	stop    func()           // drains the edge
 }
 
 // wiring is what a test wants otherwise.
@@ -56,7 +56,7 @@ func newEdge(t testing.TB, fast bool, replicas ...string) *edge {
 func (w wiring) start(t testing.TB, replicas ...string) *edge {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	e := &edge{loads: load.NewTracker(), counted: &tally.Requests{}}
+	e := &edge{loads: load.NewTracker(), counted: &counters.Requests{}}
 	e.set = replica.NewSet(e.loads)
 	rule := quota.Rule{Percent: 100, Log: log}
 	waker := wake.New(wake.Options{
@@ -65,7 +65,7 @@ func (w wiring) start(t testing.TB, replicas ...string) *edge {
 	e.set.Woken = waker.Look
 	pool := upstream.New()
 	rules := httpapi.Options{
-		Functions: e.set, Cors: gate.NewCors("*"), Limits: gate.Limits{Header: 32 << 10, URI: 16 << 10}, MaxBody: 1 << 20, Synced: func() bool { return true },
+		Functions: e.set, Cors: validate.NewCors("*"), Limits: validate.Limits{Header: 32 << 10, URI: 16 << 10}, MaxBody: 1 << 20, Synced: func() bool { return true },
 		Access: access.Rules{
 			TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.3/32")}, Networks: []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32")},
 		}, Requests: e.counted,
@@ -74,12 +74,12 @@ func (w wiring) start(t testing.TB, replicas ...string) *edge {
 		w.api(&rules)
 	}
 	api := httpapi.New(rules)
-	calls := &call.Handler{Waker: waker, Forwarder: forward.New(pool, log), Upgraded: quota.NewPool("upgraded connections", 10, rule)}
+	calls := &call.Handler{Waker: waker, Forwarder: proxy.New(pool, log), Upgraded: quota.NewPool("upgraded connections", 10, rule)}
 	api.Handle(route.Function, calls.Serve)
 	api.HandleHealth(func() error { return nil }, nil)
 	options := serve.Options{Name: "public", Handler: api.Public(), Log: log, Plain: w.fast, MaxHeaderBytes: 48 << 10}
 	if w.fast {
-		e.loops = loop.New(loop.Options{API: api, Calls: calls, Pool: pool, Log: log, BusyAbove: w.busyAbove})
+		e.loops = eventloop.New(eventloop.Options{API: api, Calls: calls, Pool: pool, Log: log, BusyAbove: w.busyAbove})
 	}
 	if e.loops != nil {
 		options.Parking = e.loops

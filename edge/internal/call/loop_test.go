@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	forward "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -167,7 +167,7 @@ func TestIdleConnectionsHaveNoGoroutines(t *testing.T) { // not parallel: counts
 
 func TestAnAnswerThatStopsHalfWayGoesOn(t *testing.T) {
 	t.Parallel()
-	long := strings.Repeat("long ", forward.StepsAnswer/4)
+	long := strings.Repeat("long ", proxy.StepsAnswer/4)
 	const ok, five = "HTTP/1.1 200 OK\r\n", "Content-Length: 5\r\n\r\n"
 	for name, c := range map[string]struct{ first, rest, body string }{
 		"in the head":    {ok + "Content-Le", "ngth: 5\r\n\r\nhello", "hello"},
@@ -186,7 +186,7 @@ func TestAnAnswerThatStopsHalfWayGoesOn(t *testing.T) {
 				<-time.After(<-pauses)
 				_, _ = io.WriteString(to, c.rest)
 			}))
-			for _, pause := range []time.Duration{time.Millisecond, forward.StepsTime + 200*time.Millisecond} {
+			for _, pause := range []time.Duration{time.Millisecond, proxy.StepsTime + 200*time.Millisecond} {
 				pauses <- pause
 				got := l.ask(get("/halts"))
 				if got.body != c.body || got.header.Get("Access-Control-Allow-Origin") != "*" || calls.Swap(0) != 1 {
@@ -254,7 +254,7 @@ func TestACallThatWasSentIsNotJudgedAgain(t *testing.T) {
 	began := make(chan struct{})
 	e, l := inLoop(t, wiring{}, scripted(t, func(c net.Conn, _ *http.Request) {
 		close(began)
-		<-time.After(forward.StepsTime + 200*time.Millisecond)
+		<-time.After(proxy.StepsTime + 200*time.Millisecond)
 		_, _ = io.WriteString(c, okAnswer)
 	}))
 	l.send(get("/slow"))

@@ -10,10 +10,10 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	forward "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
@@ -39,7 +39,7 @@ func (c *Handler) refuse(w http.ResponseWriter, in *httpapi.Request, waited time
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		panic(http.ErrAbortHandler) // the caller has gone, or this edge's drain is over
 	case errors.Is(err, replica.ErrGone):
-		httpapi.Refuse(w, gate.NotFound())
+		httpapi.Refuse(w, validate.NotFound())
 		return
 	case errors.Is(err, quota.ErrShare):
 		httpapi.TooMuch(w, "requests that wait for a replica")
@@ -63,7 +63,7 @@ func (c *Handler) refuse(w http.ResponseWriter, in *httpapi.Request, waited time
 	case atLimit(f):
 		p = limitReached(f)
 	case f.Full():
-		p = forward.DialTimedOut(f)
+		p = proxy.DialTimedOut(f)
 	default:
 		p.RetryAfter = retry(5 * time.Second)
 		limit := "DefaultSync.HttpTimeout of SlimFaas/Configuration, or Prefer: wait"

@@ -22,7 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -186,7 +186,7 @@ func FuzzOneValueChanges(f *testing.F) {
 	keys, _ := keysOf(f)
 	rigs := newRigs(f, func(fast bool, address string) *edge {
 		e := wiring{fast: fast, api: func(o *httpapi.Options) {
-			o.Keys, o.Cors = keys, gate.NewCors("https://shop.example")
+			o.Keys, o.Cors = keys, validate.NewCors("https://shop.example")
 		}}.start(f, address)
 		e.publish("locked", function.Specification{RequireKey: true, KeyHolders: []string{"partner"}, MaxBodySize: 100})
 		e.publish("sticky", function.Specification{SessionAffinity: "header:X-Session"})

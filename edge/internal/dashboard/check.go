@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -26,7 +26,7 @@ type Checker struct {
 	wanted    notify.Signal
 
 	mu    sync.Mutex // guards the fields below
-	found []trouble.Trouble
+	found []health.Trouble
 	at    time.Time     // of the last check
 	done  chan struct{} // closed when the check under way ends; nil: none is under way
 }
@@ -55,7 +55,7 @@ func (c *Checker) Run(ctx context.Context) {
 
 // Troubles are those of now, as trouble.Find gives them. If ctx ends before the queue answers, they are those of the
 // check before, and the check goes on for whoever asks next. known is false where there was no check of late.
-func (c *Checker) Troubles(ctx context.Context) (found []trouble.Trouble, known bool) {
+func (c *Checker) Troubles(ctx context.Context) (found []health.Trouble, known bool) {
 	if done := c.begin(); done != nil {
 		select {
 		case <-done:

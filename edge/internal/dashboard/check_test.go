@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	live "github.com/slimfaas/slimfaas/edge/internal/dashboard"
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -26,7 +26,7 @@ func TestAScrapeDoesNotWaitForAQueueThatHangs(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
-		checker := live.NewChecker(l)
+		checker := dashboard.NewChecker(l)
 		go checker.Run(t.Context())
 		scrape := func() (series int) {
 			all, began := make(chan prometheus.Metric, 100), time.Now()
@@ -39,14 +39,14 @@ func TestAScrapeDoesNotWaitForAQueueThatHangs(t *testing.T) {
 		if series := scrape() + scrape(); series != 0 {
 			t.Errorf("%d series before anything is known", series)
 		}
-		if found, _ := checker.Troubles(t.Context()); len(found) != 1 || found[0].Kind != trouble.NoLeader {
+		if found, _ := checker.Troubles(t.Context()); len(found) != 1 || found[0].Kind != health.NoLeader {
 			t.Errorf("who waits is told %+v", found)
 		}
 		time.Sleep(time.Minute)
 		if n := asked.Load(); n != 1 {
 			t.Errorf("the queue was asked %d times for three questions at once and an idle minute", n)
 		}
-		if series := scrape(); series != len(trouble.Kinds)+1 {
+		if series := scrape(); series != len(health.Kinds)+1 {
 			t.Errorf("the next scrape has %d series", series)
 		}
 	})
@@ -62,11 +62,11 @@ func TestStartsAreJudgedByTheirRecords(t *testing.T) {
 		for i, step := range []struct {
 			replicas []*wire.Replica
 			seconds  time.Duration
-			want     trouble.Kind
+			want     health.Kind
 		}{
-			{starting, 20, trouble.SlowStart}, {ready, 1, ""}, {nil, 1, ""}, // so 20 s are usual
-			{crashed, 1, trouble.Crashing}, {starting, 600, trouble.Crashing}, {ready, 1, ""}, {nil, 1, ""},
-			{starting, 39, ""}, {starting, 2, trouble.SlowStart}, {nil, 0, ""},
+			{starting, 20, health.SlowStart}, {ready, 1, ""}, {nil, 1, ""}, // so 20 s are usual
+			{crashed, 1, health.Crashing}, {starting, 600, health.Crashing}, {ready, 1, ""}, {nil, 1, ""},
+			{starting, 39, ""}, {starting, 2, health.SlowStart}, {nil, 0, ""},
 		} {
 			l.Functions.Apply(&wire.FunctionRecord{
 				Name: "f", Version: &wire.Version{Epoch: 2, Seq: uint64(i)},

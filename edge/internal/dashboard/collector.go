@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -82,7 +82,7 @@ func (l *Collector) Collect(now time.Time) Snapshot {
 	l.count(all, now)
 	p := Snapshot{Now: now.UnixMilli(), System: system, Functions: make([]Function, 0, len(all))}
 	facts := l.facts(system, answer, now)
-	facts.Functions = make([]trouble.Function, 0, len(all))
+	facts.Functions = make([]health.Function, 0, len(all))
 	for _, f := range all {
 		row := Describe(f)
 		work := l.work(f, now)

@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	live "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -23,8 +23,8 @@ func replicas(states ...wire.ReplicaState) (all []*wire.Replica) {
 	return all
 }
 
-func collector(records ...*wire.FunctionRecord) *live.Collector {
-	l := &live.Collector{
+func collector(records ...*wire.FunctionRecord) *dashboard.Collector {
+	l := &dashboard.Collector{
 		Edge: "edge-0", Functions: replica.NewSet(load.NewTracker()), Synced: func() bool { return true }, Others: func() []string { return nil },
 		Hear: func(func(*wire.LoadReport)) func() { return func() {} }, AskLoads: func() {}, Typical: func(*replica.Function) time.Duration { return 0 },
 		Digest:  func() *wire.TableDigest { return &wire.TableDigest{Leader: "scaler-0"} },
@@ -48,19 +48,19 @@ func TestStatesOfFunctions(t *testing.T) {
 	crashing[0].Detail = "back-off: CrashLoopBackOff"
 	for name, c := range map[string]struct {
 		record *wire.FunctionRecord
-		state  live.State
+		state  dashboard.State
 		why    string
 	}{
-		"asleep":    {&wire.FunctionRecord{Reason: "it sleeps"}, live.Asleep, "it sleeps"},
-		"raised":    {&wire.FunctionRecord{Wanted: 1, Reason: "called"}, live.Starting, "called"},
-		"starting":  {&wire.FunctionRecord{Wanted: 1, Reason: "called", Replicas: replicas(starting)}, live.Starting, "called"},
-		"waiting":   {&wire.FunctionRecord{Wanted: 1, Reason: "called", Awaited: []string{"db"}}, live.Starting, "it waits for db"},
-		"ready":     {&wire.FunctionRecord{Wanted: 2, Reason: "called", Replicas: replicas(starting, ready)}, live.Ready, "called"},
-		"draining":  {&wire.FunctionRecord{Reason: "idle", Replicas: replicas(draining)}, live.Draining, "idle"},
-		"crashing":  {&wire.FunctionRecord{Wanted: 1, Reason: "called", Replicas: crashing}, live.Crashing, "back-off: CrashLoopBackOff"},
-		"misspelt":  {&wire.FunctionRecord{Problems: []string{"<img src=x>"}, Replicas: replicas(ready)}, live.Broken, "<img src=x>"},
-		"unplaced":  {&wire.FunctionRecord{Wanted: 1, Obstacles: []string{"no node has room"}}, live.Starting, "no node has room"},
-		"one of 10": {&wire.FunctionRecord{Wanted: 10, Replicas: append(replicas(ready), crashing...)}, live.Ready, ""},
+		"asleep":    {&wire.FunctionRecord{Reason: "it sleeps"}, dashboard.Asleep, "it sleeps"},
+		"raised":    {&wire.FunctionRecord{Wanted: 1, Reason: "called"}, dashboard.Starting, "called"},
+		"starting":  {&wire.FunctionRecord{Wanted: 1, Reason: "called", Replicas: replicas(starting)}, dashboard.Starting, "called"},
+		"waiting":   {&wire.FunctionRecord{Wanted: 1, Reason: "called", Awaited: []string{"db"}}, dashboard.Starting, "it waits for db"},
+		"ready":     {&wire.FunctionRecord{Wanted: 2, Reason: "called", Replicas: replicas(starting, ready)}, dashboard.Ready, "called"},
+		"draining":  {&wire.FunctionRecord{Reason: "idle", Replicas: replicas(draining)}, dashboard.Draining, "idle"},
+		"crashing":  {&wire.FunctionRecord{Wanted: 1, Reason: "called", Replicas: crashing}, dashboard.Crashing, "back-off: CrashLoopBackOff"},
+		"misspelt":  {&wire.FunctionRecord{Problems: []string{"<img src=x>"}, Replicas: replicas(ready)}, dashboard.Broken, "<img src=x>"},
+		"unplaced":  {&wire.FunctionRecord{Wanted: 1, Obstacles: []string{"no node has room"}}, dashboard.Starting, "no node has room"},
+		"one of 10": {&wire.FunctionRecord{Wanted: 10, Replicas: append(replicas(ready), crashing...)}, dashboard.Ready, ""},
 	} {
 		c.record.Name = name
 		got := collector(c.record).Collect(time.Now()).Functions[0]
@@ -97,7 +97,7 @@ func TestCallsASecondAndTheSleepToCome(t *testing.T) {
 		l.Collect(time.Now())
 		for i := range 50 {
 			end := f.Load().Park()
-			f.Calls.Count(tally.Sync, []tally.Class{tally.Successful, tally.ServerError}[i%2], time.Millisecond)
+			f.Calls.Count(counters.Sync, []counters.Class{counters.Successful, counters.ServerError}[i%2], time.Millisecond)
 			end()
 			time.Sleep(100 * time.Millisecond)
 			l.Collect(time.Now())
@@ -134,7 +134,7 @@ func TestWhatTheQueueTells(t *testing.T) {
 		l.Demand = func(context.Context) (*wire.DemandReport, error) {
 			return &wire.DemandReport{Functions: []*wire.FunctionDemand{{Function: "f", Queued: 2, Waiting: 3, Dead: 7, OldestMs: uint64(time.Since(began).Milliseconds())}}}, nil
 		}
-		look := func() live.Snapshot {
+		look := func() dashboard.Snapshot {
 			time.Sleep(600 * time.Millisecond)
 			synctest.Wait()
 			return l.Collect(time.Now())

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -13,24 +13,24 @@ import (
 const heardWithin = 3 * wire.DigestEvery
 
 // facts of the system for the rule of troubles. answer is the queue's recent answer, or nil.
-func (l *Collector) facts(system System, answer *wire.DemandReport, now time.Time) trouble.Facts {
-	facts := trouble.Facts{
+func (l *Collector) facts(system System, answer *wire.DemandReport, now time.Time) health.Facts {
+	facts := health.Facts{
 		NoTable: !system.Synced, NoLeader: system.Asked && system.Queue == "",
 		NoScaler: system.Scaler == "" && now.Sub(l.Began) > heardWithin, Unwatched: answer.GetUnwatched(),
 	}
 	for _, m := range answer.GetMembers() {
-		facts.Nodes = append(facts.Nodes, trouble.Node{
+		facts.Nodes = append(facts.Nodes, health.Node{
 			Name: m.GetName(), Voter: m.GetVoter(), Silent: time.Duration(m.GetSilentMs()) * time.Millisecond,
 			ClockSkew: time.Duration(m.GetClockSkewMs()) * time.Millisecond,
 		})
 	}
 	if store := answer.GetFullDataStore(); store != nil {
-		facts.FullStore = &trouble.FullStore{
+		facts.FullStore = &health.FullStore{
 			CapacityBytes: store.GetCapacityBytes(), LimitedByDisk: store.GetLimitedByDisk(), Refusing: store.GetRefusing(),
 		}
 	}
 	for _, s := range answer.GetLateSchedules() {
-		facts.Schedules = append(facts.Schedules, trouble.LateSchedule{
+		facts.Schedules = append(facts.Schedules, health.LateSchedule{
 			Job: s.GetJob(), Schedule: s.GetSchedule(), Running: s.GetRunning(), Failure: s.GetFailure(),
 			Overdue: time.Duration(s.GetOverdueMs()) * time.Millisecond,
 		})
@@ -39,9 +39,9 @@ func (l *Collector) facts(system System, answer *wire.DemandReport, now time.Tim
 }
 
 // factsOf a function for the rule of troubles. recent says whether the async calls are still as the queue has told.
-func factsOf(f *replica.Function, work *sum, async waiting, recent bool) trouble.Function {
+func factsOf(f *replica.Function, work *sum, async waiting, recent bool) health.Function {
 	record, course := f.Record(), f.Course()
-	facts := trouble.Function{
+	facts := health.Function{
 		Name: f.Name(), Problems: strings.Join(record.GetProblems(), "; "), Crash: course.Crash,
 		StartingSince: course.StartingSince, UsualStart: course.Usual, ReadySince: course.ReadySince,
 		StartSeen: course.StartSeen, Calls: work.outcomes, ParkedSince: work.parkedSince,
@@ -78,10 +78,10 @@ func obstacles(record *wire.FunctionRecord) (all []string) {
 }
 
 // judge gives a snapshot its troubles.
-func (p *Snapshot) judge(facts trouble.Facts, now time.Time) {
-	p.found = trouble.Find(facts, now)
-	p.Troubles = trouble.Short(p.found)
-	worst := trouble.Worst(p.found)
+func (p *Snapshot) judge(facts health.Facts, now time.Time) {
+	p.found = health.Find(facts, now)
+	p.Troubles = health.Short(p.found)
+	worst := health.Worst(p.found)
 	for i := range p.Functions {
 		row := &p.Functions[i]
 		if t, has := worst[row.Name]; has {

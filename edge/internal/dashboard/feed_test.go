@@ -11,13 +11,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	live "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
 )
 
 // stage is a feed whose functions the test changes.
 type stage struct {
-	feed  *live.Feed
-	names atomic.Pointer[[]live.Function]
+	feed  *dashboard.Feed
+	names atomic.Pointer[[]dashboard.Function]
 	looks atomic.Int64
 	asks  atomic.Int64 // that go on
 }
@@ -28,10 +28,10 @@ func begin(t *testing.T, f func(t *testing.T, s *stage)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := &stage{}
-		s.put(live.Function{Name: "a"}, live.Function{Name: "b"})
-		s.feed = live.NewFeed(func(now time.Time) live.Snapshot {
+		s.put(dashboard.Function{Name: "a"}, dashboard.Function{Name: "b"})
+		s.feed = dashboard.NewFeed(func(now time.Time) dashboard.Snapshot {
 			s.looks.Add(1)
-			return live.Snapshot{Now: now.UnixMilli(), Functions: *s.names.Load()}
+			return dashboard.Snapshot{Now: now.UnixMilli(), Functions: *s.names.Load()}
 		}, func(ctx context.Context) {
 			s.asks.Add(1)
 			defer s.asks.Add(-1)
@@ -44,7 +44,7 @@ func begin(t *testing.T, f func(t *testing.T, s *stage)) {
 	})
 }
 
-func (s *stage) put(all ...live.Function) { s.names.Store(&all) }
+func (s *stage) put(all ...dashboard.Function) { s.names.Store(&all) }
 
 // viewer collects what it is told. It takes nothing while hold is not nil.
 type viewer struct {
@@ -108,14 +108,14 @@ func TestAViewerGetsEverythingAndThenWhatChanges(t *testing.T) {
 		if len(first) != 1 || !strings.HasPrefix(first[0], "event: whole\n") || !strings.Contains(first[0], `"Name":"b"`) {
 			t.Fatalf("first came %q", first)
 		}
-		s.put(live.Function{Name: "a"}, live.Function{Name: "c", State: live.Ready})
+		s.put(dashboard.Function{Name: "a"}, dashboard.Function{Name: "c", State: dashboard.Ready})
 		time.Sleep(300 * time.Millisecond)
 		changes := v.heard()
 		if len(changes) != 1 {
 			t.Fatalf("a change made %q", changes)
 		}
 		var c struct {
-			Functions []live.Function
+			Functions []dashboard.Function
 			Gone      []string
 		}
 		_, data, _ := strings.Cut(changes[0], "data: ")
@@ -128,7 +128,7 @@ func TestAViewerGetsEverythingAndThenWhatChanges(t *testing.T) {
 		}
 		before := len(v.heard())
 		for i := range 2000 {
-			s.put(live.Function{Name: "a", Running: int32(i)}) //nolint:gosec // small
+			s.put(dashboard.Function{Name: "a", Running: int32(i)}) //nolint:gosec // small
 			time.Sleep(time.Millisecond)
 		}
 		if n := len(v.heard()) - before; n < 7 || n > 9 {
@@ -153,7 +153,7 @@ func TestAllViewersGetTheSameBytes(t *testing.T) {
 		synctest.Wait()
 		<-one.got
 		<-two.got
-		s.put(live.Function{Name: "a", Running: 1})
+		s.put(dashboard.Function{Name: "a", Running: 1})
 		time.Sleep(300 * time.Millisecond)
 		synctest.Wait()
 		a, b := <-one.got, <-two.got
@@ -169,7 +169,7 @@ func TestASlowViewerGetsTheNewestState(t *testing.T) {
 		s.join(t.Context(), slow)
 		synctest.Wait()
 		for i := range 100 {
-			s.put(live.Function{Name: "a", Running: int32(i)}) //nolint:gosec // small
+			s.put(dashboard.Function{Name: "a", Running: int32(i)}) //nolint:gosec // small
 			time.Sleep(250 * time.Millisecond)
 		}
 		if got := kinds(slow.heard()); got != "whole" {
@@ -179,7 +179,7 @@ func TestASlowViewerGetsTheNewestState(t *testing.T) {
 		if got := slow.heard(); len(got) != 1 || !strings.HasPrefix(got[0], "event: whole") || !strings.Contains(got[0], `"Running":99`) {
 			t.Errorf("then came %q", got)
 		}
-		s.put(live.Function{Name: "a"})
+		s.put(dashboard.Function{Name: "a"})
 		time.Sleep(300 * time.Millisecond)
 		if got := kinds(slow.heard()); got != "change" {
 			t.Errorf("and then %q", got)
@@ -193,7 +193,7 @@ func TestWhoComesLaterSeesNothingOld(t *testing.T) {
 		synctest.Wait()
 		first.end()
 		<-first.why
-		s.put(live.Function{Name: "new"})
+		s.put(dashboard.Function{Name: "new"})
 		if got := s.watch(t).heard(); len(got) != 1 || !strings.Contains(got[0], `"new"`) || strings.Contains(got[0], `"Name":"a"`) {
 			t.Errorf("got %q", got)
 		}
@@ -203,14 +203,14 @@ func TestWhoComesLaterSeesNothingOld(t *testing.T) {
 func TestAnEdgeThatStopsEndsItsStreams(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		feed := live.NewFeed(func(time.Time) live.Snapshot { return live.Snapshot{} }, func(context.Context) {})
+		feed := dashboard.NewFeed(func(time.Time) dashboard.Snapshot { return dashboard.Snapshot{} }, func(context.Context) {})
 		ctx, stop := context.WithCancel(t.Context())
 		go feed.Run(ctx)
 		ended := make(chan error)
 		go func() { ended <- feed.Follow(t.Context(), func([]byte) error { return nil }) }()
 		synctest.Wait()
 		stop()
-		if err := <-ended; !errors.Is(err, live.ErrEnded) {
+		if err := <-ended; !errors.Is(err, dashboard.ErrEnded) {
 			t.Error(err)
 		}
 	})

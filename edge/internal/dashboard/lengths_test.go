@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	live "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -16,7 +16,7 @@ func TestLengthsAreSharedAndNeverOlderThanTheirReader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var accepted, questions atomic.Uint64
-		lengths := live.NewLengths(func(context.Context) (*wire.DemandReport, error) {
+		lengths := dashboard.NewLengths(func(context.Context) (*wire.DemandReport, error) {
 			questions.Add(1)
 			demand := &wire.FunctionDemand{
 				Function: "f", Queued: accepted.Load(), Running: 1, Awaiting: 2, Waiting: 4, Dead: 8,

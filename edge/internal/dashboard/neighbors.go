@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -102,7 +102,7 @@ type sum struct {
 	calls, errors    float64   // a second
 	last             time.Time // when the last work ended; zero: there was none
 	partly           bool      // an edge has not told everything yet
-	outcomes         trouble.Calls
+	outcomes         health.Calls
 	parkedSince      time.Time // on the edge where requests have stood still longest; zero: none waits
 }
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
 // State of a function, in a word.
@@ -30,8 +30,8 @@ type Function struct {
 	// Idle says that Why is only this: the function was active within its idle time.
 	Idle bool `json:"Idle,omitempty"`
 	// Trouble is the kind of the function's worst trouble, and TroubleText is its sentence. Empty: all is well.
-	Trouble     trouble.Kind `json:"Trouble,omitempty"`
-	TroubleText string       `json:"TroubleText,omitempty"`
+	Trouble     health.Kind `json:"Trouble,omitempty"`
+	TroubleText string      `json:"TroubleText,omitempty"`
 	// SleepsAt is when the function goes to sleep if nobody calls it, in Unix milliseconds. 0: it does not, or this edge cannot know.
 	SleepsAt int64 `json:"SleepsAt,omitempty"`
 	// Takes is how long starts of the function take, in milliseconds, while it starts. 0: this edge has seen none.
@@ -67,12 +67,12 @@ type System struct {
 
 // Snapshot is the state of one moment. Functions are in the order of their names.
 type Snapshot struct {
-	Now       int64             `json:"Now"` // Unix milliseconds, for those whose clock differs
-	System    System            `json:"System"`
-	Troubles  []trouble.Trouble `json:"Troubles"` // one of each kind, the worst first
-	Functions []Function        `json:"Functions"`
+	Now       int64            `json:"Now"` // Unix milliseconds, for those whose clock differs
+	System    System           `json:"System"`
+	Troubles  []health.Trouble `json:"Troubles"` // one of each kind, the worst first
+	Functions []Function       `json:"Functions"`
 
-	found []trouble.Trouble // one for each function
+	found []health.Trouble // one for each function
 }
 
 // change is the difference between two snapshots.
@@ -82,7 +82,7 @@ type change struct {
 	Functions []Function `json:"Functions,omitempty"` // new ones, and those that differ
 	Gone      []string   `json:"Gone,omitempty"`
 	// Troubles are the whole list, which may be empty, where the list differs.
-	Troubles []trouble.Trouble `json:"Troubles,omitzero"`
+	Troubles []health.Trouble `json:"Troubles,omitzero"`
 }
 
 // since is what changed since an earlier snapshot. changed is false where only time has passed.
@@ -92,7 +92,7 @@ func (p Snapshot) since(last Snapshot) (c change, changed bool) {
 		c.System = &p.System
 	}
 	if !slices.Equal(p.Troubles, last.Troubles) {
-		c.Troubles = append([]trouble.Trouble{}, p.Troubles...)
+		c.Troubles = append([]health.Trouble{}, p.Troubles...)
 	}
 	old := last.Functions
 	for _, f := range p.Functions {

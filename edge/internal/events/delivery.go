@@ -9,7 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -116,7 +116,7 @@ func (d *delivery) attempt(ctx context.Context) (again bool) {
 		d.result.Status, d.result.Error = message.StatusEventWithheld, ""
 		return false
 	}
-	d.f.Calls.Count(tally.Event, tally.ClassOf(answer.Status), time.Since(began)) // without an answer there is no status
+	d.f.Calls.Count(counters.Event, counters.ClassOf(answer.Status), time.Since(began)) // without an answer there is no status
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		d.f.Outcomes.Note(answer.Status)
 	}

@@ -13,17 +13,17 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
-	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
-	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -35,7 +35,7 @@ import (
 type Options struct {
 	Functions *replica.Set
 	Access    access.Rules
-	Cors      gate.Cors
+	Cors      validate.Cors
 	// Programs are judged by their address even if their User-Agent looks like a browser's.
 	Programs access.Programs
 	// CorsIsDefault says that the operator has not set Cors, which then does not apply to public data.
@@ -44,7 +44,7 @@ type Options struct {
 	// SlimFaas/CorsAllowOrigin. See strict.go.
 	StrictOrigins bool
 	// Limits of a request's head.
-	Limits gate.Limits
+	Limits validate.Limits
 	// MaxBody is the largest request body in bytes, unless the function has a limit of its own; more is 413.
 	MaxBody int64
 	// Keys are the callers' API keys. If nil, no key is required, except by functions that demand a
@@ -61,9 +61,9 @@ type Options struct {
 	// Tracer makes a span of every request; nil: none.
 	Tracer *tracing.Tracer
 	// Requests counts requests; nil: they are not counted.
-	Requests *tally.Requests
+	Requests *counters.Requests
 	// Troubles looks for current problems until ctx ends; nil: none are reported.
-	Troubles func(ctx context.Context) (found []trouble.Trouble, known bool)
+	Troubles func(ctx context.Context) (found []health.Trouble, known bool)
 	// InternalOnPublic answers operators' routes on the public listener, too.
 	InternalOnPublic bool
 	// Synced reports whether a whole function table has been read. Until then, an unknown function
@@ -213,19 +213,19 @@ func (a *API) count(r *http.Request, in *Request, took time.Duration, whole bool
 	if a.Requests == nil || in.shed || quiet(in.Family) {
 		return
 	}
-	class := tally.ClassOf(in.noted.Status)
+	class := counters.ClassOf(in.noted.Status)
 	switch {
 	case !whole:
-		class = tally.Aborted
+		class = counters.Aborted
 	case in.noted.Status != 0:
 	case r.Header["Upgrade"] != nil:
-		class = tally.Informational // the connection was taken over
+		class = counters.Informational // the connection was taken over
 	default:
-		class = tally.Successful // net/http answers 200 if a handler writes nothing
+		class = counters.Successful // net/http answers 200 if a handler writes nothing
 	}
 	a.Requests.Count(in.Family, r.Method, class, took)
 	if in.Function != nil && in.Family == route.Function {
-		in.Function.Calls.Count(tally.Sync, class, took)
+		in.Function.Calls.Count(counters.Sync, class, took)
 		in.noteOutcome(took, whole)
 	}
 }
@@ -293,7 +293,7 @@ func (a *API) basis(r *http.Request, judged *judgment, inside bool) basis {
 func (a *API) read(w http.ResponseWriter, r *http.Request, in *Request) http.ResponseWriter {
 	inside := in.Inside
 	if offered := r.Header["Upgrade"]; offered != nil {
-		r.Header["Upgrade"] = head.Upgrades(offered)
+		r.Header["Upgrade"] = header.Upgrades(offered)
 		if len(r.Header["Upgrade"]) == 0 {
 			delete(r.Header, "Upgrade")
 		}
@@ -318,8 +318,8 @@ func (a *API) read(w http.ResponseWriter, r *http.Request, in *Request) http.Res
 	a.awaitTable(r)
 	judged := a.judge(r, in)
 	in.basis = a.basis(r, judged, inside)
-	asked := gate.Head{Method: r.Method, Target: r.RequestURI, Header: r.Header, Function: in.basis.owner}
-	rt, refused := gate.Check(asked, a.Limits)
+	asked := validate.Head{Method: r.Method, Target: r.RequestURI, Header: r.Header, Function: in.basis.owner}
+	rt, refused := validate.Check(asked, a.Limits)
 	if a.StrictOrigins && a.refuseUnknownApplication(w, r, in, rt) {
 		return nil
 	}
@@ -340,7 +340,7 @@ func (a *API) read(w http.ResponseWriter, r *http.Request, in *Request) http.Res
 func (a *API) permit(w http.ResponseWriter, r *http.Request, in *Request) bool {
 	rt, inside := &in.Route, in.Inside
 	if rt.Family.Operators() && (!in.Caller.Operator || !inside && !a.InternalOnPublic) {
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return false
 	}
 	if rt.Family.OfFunction() {
@@ -353,7 +353,7 @@ func (a *API) permit(w http.ResponseWriter, r *http.Request, in *Request) bool {
 			noTable(w)
 			return false
 		case !ok || !in.MayCall(f, rt.Rest):
-			Refuse(w, gate.NotFound())
+			Refuse(w, validate.NotFound())
 			return false
 		}
 		in.Function = f
@@ -379,7 +379,7 @@ func (a *API) permit(w http.ResponseWriter, r *http.Request, in *Request) bool {
 		return false
 	}
 	if a.handlers[in.Family] == nil {
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return false
 	}
 	warnOfKey(w, r, in)
@@ -598,7 +598,7 @@ func (in *Request) internalTo(f *replica.Function) bool {
 }
 
 // Refuse writes a refusal of the gate as problem+json.
-func Refuse(w http.ResponseWriter, refused gate.Refusal) {
+func Refuse(w http.ResponseWriter, refused validate.Refusal) {
 	if len(refused.Allow) > 0 {
 		w.Header().Set("Allow", strings.Join(refused.Allow, ", "))
 	}

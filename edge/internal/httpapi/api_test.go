@@ -23,7 +23,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -61,7 +61,7 @@ func setup(t testing.TB) *bundle {
 	}})
 	put("my.dotted", function.Specification{}, &wire.FunctionRecord{})
 	b.api = httpapi.New(httpapi.Options{
-		Functions: b.set, Limits: gate.Limits{Header: 16 << 10, URI: 12 << 10}, MaxBody: 100, Cors: gate.NewCors("*"),
+		Functions: b.set, Limits: validate.Limits{Header: 16 << 10, URI: 12 << 10}, MaxBody: 100, Cors: validate.NewCors("*"),
 		Access: access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
 		Synced: func() bool { return b.synced },
 	})

@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -103,7 +103,7 @@ func (a *API) HandleAsync(o Async) {
 
 // inlineBody returns the size in bytes of the largest body that fits into a single queue command,
 // together with the largest allowed headers and URI.
-func inlineBody(limits gate.Limits) int64 {
+func inlineBody(limits validate.Limits) int64 {
 	const others = 8 << 10 // what the edge adds, and what the encoding takes
 	return min(wire.MaxInlineBody, wire.MaxPayload-int64(limits.Header+limits.URI)-others)
 }
@@ -247,7 +247,7 @@ func refuseBody(w http.ResponseWriter, r *http.Request, err error, limit message
 	case r.Context().Err() != nil:
 		panic(http.ErrAbortHandler) // the caller has gone
 	default:
-		Refuse(w, gate.Refusal{
+		Refuse(w, validate.Refusal{
 			Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request",
 			Detail: "The body broke off or came too slowly; nothing was done with it.",
 		})
@@ -293,7 +293,7 @@ func (o Async) callback(w http.ResponseWriter, r *http.Request, in *Request) {
 func (a *API) call(o Async, w http.ResponseWriter, r *http.Request, in *Request) {
 	id, err := callid.Parse(in.Name)
 	if err != nil {
-		Refuse(w, gate.NotFound()) // no call has such an id
+		Refuse(w, validate.NotFound()) // no call has such an id
 		return
 	}
 	wait, give, ok := poll(w, in, o.Polls, "calls")
@@ -314,7 +314,7 @@ func (a *API) call(o Async, w http.ResponseWriter, r *http.Request, in *Request)
 	}
 	c := answer.GetCall()
 	if c == nil {
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return
 	}
 	if a.maySee(w, in, c.GetFunction()) {
@@ -327,7 +327,7 @@ func (a *API) call(o Async, w http.ResponseWriter, r *http.Request, in *Request)
 func (a *API) maySee(w http.ResponseWriter, in *Request, function string) bool {
 	if !a.allowsCallOf(function, in) {
 		dropCORS(w.Header())
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return false
 	}
 	f, known := a.Find(function)
@@ -339,7 +339,7 @@ func (a *API) maySee(w http.ResponseWriter, in *Request, function string) bool {
 	case !known && !a.Synced():
 		noTable(w)
 	default:
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 	}
 	return false
 }
@@ -385,5 +385,5 @@ func waitOf(query string) (time.Duration, bool) {
 func badID(w http.ResponseWriter) { badRequest(w, callid.ErrInvalid.Error()+".") }
 
 func badRequest(w http.ResponseWriter, detail string) {
-	Refuse(w, gate.Refusal{Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: detail})
+	Refuse(w, validate.Refusal{Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: detail})
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
 // cors adds the headers by which a browser lets pages of other origins read the answer. A preflight
@@ -33,7 +33,7 @@ func (a *API) cors(w http.ResponseWriter, r *http.Request, in *Request) (out htt
 		return &preflightWriter{ResponseWriter: w, ours: headers}, false
 	}
 	if preflight && a.StrictOrigins && len(headers) == 0 && !rt.Family.NoPages() {
-		Refuse(w, gate.OriginNotAllowed())
+		Refuse(w, validate.OriginNotAllowed())
 		return w, true
 	}
 	for _, h := range headers {
@@ -71,7 +71,7 @@ func dropCORS(header http.Header) {
 // scripts can read.
 type preflightWriter struct {
 	http.ResponseWriter
-	ours     []gate.Header // empty: the origin is allowed nothing, and the answer is unchanged
+	ours     []validate.Header // empty: the origin is allowed nothing, and the answer is unchanged
 	replaced bool
 }
 

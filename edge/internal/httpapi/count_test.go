@@ -8,11 +8,11 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
 // counted is what the edge has counted: of a function, and of all requests.
-func counted(t *testing.T, b *bundle, requests *tally.Requests) (function, all map[string]uint64) {
+func counted(t *testing.T, b *bundle, requests *counters.Requests) (function, all map[string]uint64) {
 	t.Helper()
 	function, all = map[string]uint64{}, map[string]uint64{}
 	f, _ := b.set.Get("fibonacci")
@@ -36,7 +36,7 @@ func counted(t *testing.T, b *bundle, requests *tally.Requests) (function, all m
 func TestRequestsAreCountedAsTheirCallersSawThem(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
-	requests := &tally.Requests{}
+	requests := &counters.Requests{}
 	b.api.Requests = requests
 	b.api.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
 		switch in.Rest {
@@ -89,7 +89,7 @@ func TestRequestsAreCountedAsTheirCallersSawThem(t *testing.T) {
 // BenchmarkRequest is what the surface adds to a call of a function, without a connection and without the function.
 func BenchmarkRequest(b *testing.B) {
 	bundle := setup(b)
-	bundle.api.Requests = &tally.Requests{}
+	bundle.api.Requests = &counters.Requests{}
 	bundle.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) { w.WriteHeader(http.StatusNoContent) })
 	api := bundle.api.Public()
 	b.ReportAllocs()

@@ -4,18 +4,18 @@ import (
 	"net/http"
 	"strings"
 
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
 // publicDataCors returns the origins whose pages may use public data. The default of
 // EDGE_CORS_ALLOW_ORIGIN does not count: any site could then use a visitor's browser to read and
 // change the data of an edge on the visitor's machine or network.
-func (a *API) publicDataCors() gate.Cors {
+func (a *API) publicDataCors() validate.Cors {
 	switch {
 	case a.StrictOrigins:
 		return commonCors(a.declaredFunctions())
 	case a.CorsIsDefault:
-		return gate.Cors{}
+		return validate.Cors{}
 	}
 	return a.Cors
 }
@@ -32,7 +32,7 @@ func (a *API) checkDataOrigin(w http.ResponseWriter, r *http.Request, in *Reques
 	if policy.Allows(origin) || origin == "" && policy.AllowsSome() {
 		return true
 	}
-	Refuse(w, gate.Refusal{
+	Refuse(w, validate.Refusal{
 		Status: http.StatusForbidden, Type: "origin-not-allowed", Title: "Origin not allowed",
 		Detail: "Pages of other origins may use public data only if EDGE_CORS_ALLOW_ORIGIN is set to their origin, or to *.",
 	})

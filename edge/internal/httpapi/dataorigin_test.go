@@ -5,7 +5,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -26,7 +26,7 @@ func TestPagesNeedConfiguredOriginForPublicData(t *testing.T) {
 			case c.setting == "":
 				b.api.CorsIsDefault = true
 			default:
-				b.api.Cors = gate.NewCors(c.setting)
+				b.api.Cors = validate.NewCors(c.setting)
 			}
 			b.dataOf(true, nil)
 			h := b.api.Public()

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -37,7 +37,7 @@ func (a *API) debug(o Operator, w http.ResponseWriter, r *http.Request, in *Requ
 		}
 		request.Query = &wire.MetricsQuery{Query: asked.Query, Source: asked.Source, AtUnixSeconds: asked.NowUnixSeconds}
 	default:
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return
 	}
 	answer, err := o.askScaler(r.Context(), request)

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -77,7 +77,7 @@ func (o Operator) attempts(ctx context.Context, ask *wire.AttemptsAsk) []attempt
 func (o Operator) details(w http.ResponseWriter, r *http.Request, in *Request) {
 	id, err := callid.Parse(in.Name)
 	if err != nil {
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
@@ -90,7 +90,7 @@ func (o Operator) details(w http.ResponseWriter, r *http.Request, in *Request) {
 	}
 	call := answer.GetCall()
 	if call == nil {
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return
 	}
 	d := callDetails{Line: callview.LineOf(id, call), Attempts: o.attempts(ctx, &wire.AttemptsAsk{Call: id[:]})}

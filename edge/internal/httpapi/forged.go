@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 )
 
 // unbelieved warns the operator the first time a header is hidden from functions because the sender
@@ -23,7 +23,7 @@ func (u *unbelieved) look(r *http.Request, caller *access.Caller) {
 		return
 	}
 	for name := range r.Header {
-		if head.OfProxies(name) && u.warned.CompareAndSwap(false, true) {
+		if header.OfProxies(name) && u.warned.CompareAndSwap(false, true) {
 			u.log.Warn("functions do not see what this caller says in the name of a proxy; if it is a proxy of yours, "+
 				"name its address in EDGE_TRUSTED_PROXIES; this is said once", "header", name, "caller", caller.Addr.String())
 		}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -103,7 +103,7 @@ func (o Operator) checkPausable(w http.ResponseWriter, r *http.Request, f *repli
 		problem.Write(w, p)
 		return false
 	case !answer.GetFound():
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return false
 	case answer.GetScaler() == "":
 		refusal = "the leading scaler is of an earlier release and would wake it; finish the upgrade first"

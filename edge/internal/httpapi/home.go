@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"strings"
 
-	live "github.com/slimfaas/slimfaas/edge/internal/dashboard"
-	front "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	assets "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -16,10 +16,10 @@ import (
 
 // home is the object of `GET /`.
 type home struct {
-	Version   string            `json:"Version,omitempty"`
-	Functions []homeFunction    `json:"Functions"`
-	Links     []homeLink        `json:"Links"`
-	Troubles  []trouble.Trouble `json:"Troubles,omitzero"` // absent: not asked for, or the caller may not know
+	Version   string           `json:"Version,omitempty"`
+	Functions []homeFunction   `json:"Functions"`
+	Links     []homeLink       `json:"Links"`
+	Troubles  []health.Trouble `json:"Troubles,omitzero"` // absent: not asked for, or the caller may not know
 }
 
 type homeFunction struct {
@@ -28,8 +28,8 @@ type homeFunction struct {
 	Reason string `json:"Reason"`           // explains the wanted replica count; empty: the caller may not know
 	Paused bool   `json:"Paused,omitempty"` // absent if the caller may not know Reason
 
-	Trouble     trouble.Kind `json:"Trouble,omitempty"` // the function's worst trouble
-	TroubleText string       `json:"TroubleText,omitempty"`
+	Trouble     health.Kind `json:"Trouble,omitempty"` // the function's worst trouble
+	TroubleText string      `json:"TroubleText,omitempty"`
 }
 
 type homeLink struct {
@@ -63,7 +63,7 @@ func (in *Request) homeFor(f *replica.Function) homeFunction {
 	s := in.statusFor(f)
 	line := homeFunction{functionStatus: s, State: stateOf(f, s)}
 	if in.knowsReasons() && in.knowsLoad(f) || in.internalTo(f) {
-		is := live.Describe(f)
+		is := dashboard.Describe(f)
 		line.State, line.Reason, line.Paused = string(is.State), is.Why, is.Paused
 	}
 	return line
@@ -85,7 +85,7 @@ func (a *API) HandleHome(version string) {
 	a.Handle(route.Home, func(w http.ResponseWriter, r *http.Request, in *Request) {
 		page := WantsPage(r)
 		if page && a.front != nil {
-			if in.Inside && front.Serve(w, r, "index.html") || !in.Inside && a.lead(w, r, in) {
+			if in.Inside && assets.Serve(w, r, "index.html") || !in.Inside && a.lead(w, r, in) {
 				return
 			}
 		}

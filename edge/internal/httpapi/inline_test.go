@@ -3,17 +3,17 @@ package httpapi
 import (
 	"testing"
 
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // A body that is one command of the queue fits into it together with the largest headers and URI.
 func TestTheBodyOfOneCommand(t *testing.T) {
 	t.Parallel()
-	if got := inlineBody(gate.Limits{Header: 32 << 10, URI: 16 << 10}); got != wire.MaxInlineBody {
+	if got := inlineBody(validate.Limits{Header: 32 << 10, URI: 16 << 10}); got != wire.MaxInlineBody {
 		t.Errorf("with the usual limits %d bytes", got)
 	}
-	if got := inlineBody(gate.Limits{Header: 64 << 10, URI: 48 << 10}); got+(112<<10) >= wire.MaxPayload || got < wire.MaxInlineBody/2 {
+	if got := inlineBody(validate.Limits{Header: 64 << 10, URI: 48 << 10}); got+(112<<10) >= wire.MaxPayload || got < wire.MaxInlineBody/2 {
 		t.Errorf("with the highest limits %d bytes", got)
 	}
 }

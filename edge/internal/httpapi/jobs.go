@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -58,7 +58,7 @@ func (a *API) HandleJobs(o Jobs) {
 		id, err := callid.Parse(in.Params[0])
 		switch {
 		case err != nil:
-			Refuse(w, gate.NotFound()) // no run has such an id
+			Refuse(w, validate.NotFound()) // no run has such an id
 		case r.Method == http.MethodDelete:
 			o.cancel(w, r, in, name, id)
 		default:
@@ -74,7 +74,7 @@ func jsonBody(w http.ResponseWriter, r *http.Request, example string) (body []by
 	// A web page can send other types without a preflight, and no page may start a job on a
 	// visitor's laptop.
 	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
-		Refuse(w, gate.Refusal{
+		Refuse(w, validate.Refusal{
 			Status: http.StatusUnsupportedMediaType, Type: "not-json", Title: "The body has to be JSON",
 			Detail: "Send Content-Type: application/json, and a body such as " + example + ".",
 		})
@@ -179,7 +179,7 @@ func (o Jobs) cancel(w http.ResponseWriter, r *http.Request, in *Request, name s
 	case err != nil:
 		o.refuseDeletion(w, err)
 	case result.GetCode() == wire.Code_CODE_NOT_FOUND:
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 	case result.GetCode() != wire.Code_CODE_OK:
 		problem.Write(w, problem.FromCode(result.GetCode(), "The run was not deleted: "+result.GetDetail()+"."))
 	default:
@@ -208,7 +208,7 @@ func (o Jobs) run(w http.ResponseWriter, r *http.Request, in *Request, name stri
 	}
 	run := answer.GetRun()
 	if run == nil {
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return
 	}
 	status := job.StatusOf(run)
@@ -247,7 +247,7 @@ func (o Jobs) listRuns(w http.ResponseWriter, r *http.Request, in *Request, name
 		o.refuse(w, "", err)
 		return
 	case !answer.GetFound():
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return
 	}
 	list := make([]listedRun, 0, len(answer.GetRuns()))

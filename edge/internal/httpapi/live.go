@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	front "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
+	assets "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
 // viewerPatience is how long a write may stall before the viewer, such as a sleeping laptop, is
@@ -34,8 +34,8 @@ func (a *API) HandleFront(f Front) {
 	a.front = &f
 	a.Handle(route.Live, f.live)
 	a.Handle(route.Front, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		if !in.Inside || !front.Serve(w, r, strings.TrimPrefix(in.Rest, "/")) {
-			Refuse(w, gate.NotFound())
+		if !in.Inside || !assets.Serve(w, r, strings.TrimPrefix(in.Rest, "/")) {
+			Refuse(w, validate.NotFound())
 		}
 	})
 }

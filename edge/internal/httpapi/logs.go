@@ -18,7 +18,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/printable"
@@ -142,7 +142,7 @@ func (o Logs) refuse(w http.ResponseWriter, err error) {
 		logHead(w)
 		w.WriteHeader(http.StatusOK) // the log is empty
 	case errors.Is(err, errNothing):
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 	case errors.Is(err, queueclient.ErrNoLog):
 		problem.Write(w, problem.Problem{Status: http.StatusNotFound, Type: "urn:slimfaas:no-output", Title: "Nothing is left of its output", Detail: err.Error() + "."})
 	case errors.Is(err, queueclient.ErrLogRefused):

@@ -17,7 +17,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -58,7 +58,7 @@ func (a *API) HandleOperator(o Operator) {
 	a.Handle(route.ExplainJob, func(w http.ResponseWriter, r *http.Request, in *Request) {
 		name, err := job.ParseName(in.Params[0])
 		if in.Name+"/" != job.TablePrefix || err != nil {
-			Refuse(w, gate.NotFound())
+			Refuse(w, validate.NotFound())
 			return
 		}
 		a.explain(o, w, r, job.TablePrefix+name)
@@ -88,16 +88,16 @@ func (a *API) explain(o Operator, w http.ResponseWriter, r *http.Request, name s
 	case err == nil && answer.GetFound():
 		rawJSON(w, answer.GetJson())
 	case err == nil && answer.GetProblem() != "":
-		Refuse(w, gate.Refusal{
+		Refuse(w, validate.Refusal{
 			Status: http.StatusNotFound, Type: "not-a-function", Title: "Not a function", Detail: answer.GetProblem() + ".",
 		})
 	case err == nil:
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 	default:
 		o.Log.Warn("no explanation from a scaler", "fn", name, "err", err)
 		f, ok := a.Find(name)
 		if !ok && a.Synced() && !strings.HasPrefix(name, job.TablePrefix) {
-			Refuse(w, gate.NotFound())
+			Refuse(w, validate.NotFound())
 			return
 		}
 		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No scaler that leads answered within "+explainWithin.String()+". What this edge knows itself is in Known; calls to replicas that run go on.")
@@ -176,7 +176,7 @@ func (a *API) find(w http.ResponseWriter, in *Request) (f *replica.Function, ok 
 	case !a.Synced():
 		noTable(w)
 	default:
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 	}
 	return f, ok
 }
@@ -198,7 +198,7 @@ func (a *API) scale(o Operator, w http.ResponseWriter, r *http.Request, in *Requ
 	}
 	replicas, lasts, err := readScale(r, f, o.MaxReplicas)
 	if err != nil {
-		Refuse(w, gate.Refusal{Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: err.Error()})
+		Refuse(w, validate.Refusal{Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: err.Error()})
 		return
 	}
 	if record := f.Record(); record.GetNoScaleDown() != "" && replicas < record.GetWanted() {

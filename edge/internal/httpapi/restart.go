@@ -3,7 +3,7 @@ package httpapi
 import (
 	"net/http"
 
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -29,7 +29,7 @@ func (a *API) restart(o Operator, w http.ResponseWriter, r *http.Request, in *Re
 		p.Title = "No scaler leads"
 		problem.Write(w, p)
 	case !answer.GetFound():
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 	case answer.GetProblem() != "":
 		problem.Write(w, problem.Problem{
 			Status: http.StatusConflict, Type: "urn:slimfaas:not-restarted", Title: "The function cannot be restarted",

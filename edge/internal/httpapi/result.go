@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -19,7 +19,7 @@ import (
 func (a *API) cancel(o Async, w http.ResponseWriter, r *http.Request, in *Request) {
 	id, err := callid.Parse(in.Name)
 	if err != nil {
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
@@ -30,7 +30,7 @@ func (a *API) cancel(o Async, w http.ResponseWriter, r *http.Request, in *Reques
 		return
 	}
 	if answer.GetCall() == nil {
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return
 	}
 	if !a.maySee(w, in, answer.GetCall().GetFunction()) {
@@ -46,7 +46,7 @@ func (a *API) cancel(o Async, w http.ResponseWriter, r *http.Request, in *Reques
 	case wire.Code_CODE_OK:
 		w.WriteHeader(http.StatusNoContent)
 	case wire.Code_CODE_NOT_FOUND:
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 	case wire.Code_CODE_CONFLICT:
 		problem.Write(w, problem.FromCode(code, "The call runs at this moment, awaits its callback, or has ended. It can be cancelled before its first try and between two."))
 	default:
@@ -68,7 +68,7 @@ func (o Async) unread(w http.ResponseWriter, r *http.Request, id callid.ID, err 
 func (a *API) result(o Async, w http.ResponseWriter, r *http.Request, in *Request) {
 	id, err := callid.Parse(in.Name)
 	if err != nil {
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
@@ -80,7 +80,7 @@ func (a *API) result(o Async, w http.ResponseWriter, r *http.Request, in *Reques
 	}
 	c := answer.GetCall()
 	if c == nil {
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return
 	}
 	if !a.maySee(w, in, c.GetFunction()) {
@@ -103,7 +103,7 @@ func (a *API) result(o Async, w http.ResponseWriter, r *http.Request, in *Reques
 }
 
 func noResult(w http.ResponseWriter, detail string) {
-	Refuse(w, gate.Refusal{Status: http.StatusNotFound, Type: "no-result", Title: "No result is kept", Detail: detail})
+	Refuse(w, validate.Refusal{Status: http.StatusNotFound, Type: "no-result", Title: "No result is kept", Detail: detail})
 }
 
 // writeStored replays the function's answer. On the internal listener the answer is sandboxed,

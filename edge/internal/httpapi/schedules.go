@@ -11,7 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/cron"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -40,7 +40,7 @@ func (o Jobs) handleSchedules() {
 		}
 		id, err := callid.Parse(in.Params[0])
 		if err != nil {
-			Refuse(w, gate.NotFound()) // no schedule has such an id
+			Refuse(w, validate.NotFound()) // no schedule has such an id
 			return
 		}
 		o.dropSchedule(w, r, in, name, id)
@@ -181,7 +181,7 @@ func (o Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request,
 		o.refuse(w, "", err)
 		return
 	case !answer.GetFound():
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 		return
 	}
 	list := make([]listedSchedule, 0, len(answer.GetSchedules()))
@@ -209,7 +209,7 @@ func (o Jobs) dropSchedule(w http.ResponseWriter, r *http.Request, in *Request, 
 	case err != nil:
 		o.refuseDeletion(w, err)
 	case result.GetCode() == wire.Code_CODE_NOT_FOUND:
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 	case result.GetCode() != wire.Code_CODE_OK:
 		problem.Write(w, problem.FromCode(result.GetCode(), "The schedule was not deleted: "+result.GetDetail()+"."))
 	default:

@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -55,7 +55,7 @@ func (o Async) mayDelay(w http.ResponseWriter, options message.CallOptions) bool
 	if o.api.Keys == nil || o.KeylessDelay <= 0 || options.From != wire.CallerKind_CALLER_KIND_OUTSIDE || options.Delay <= o.KeylessDelay {
 		return true
 	}
-	Refuse(w, gate.Refusal{
+	Refuse(w, validate.Refusal{
 		Status: http.StatusForbidden, Type: "key-required", Title: "A key is required for such a delay",
 		Detail: "Without a key SlimFaas-Delay is at most " + o.KeylessDelay.Round(time.Second).String() + " (EDGE_KEYLESS_MAX_DELAY). Show a key in the header SlimFaas-Api-Key, or as Authorization: Bearer.",
 	})

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -62,7 +62,7 @@ func (a *API) statusFunction(w http.ResponseWriter, _ *http.Request, in *Request
 	case !a.Synced():
 		noTable(w)
 	default:
-		Refuse(w, gate.NotFound())
+		Refuse(w, validate.NotFound())
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -27,7 +27,7 @@ func (e exception) allowedBy(f *replica.Function) bool {
 	if e.host != "" && !slices.Contains(spec.OwnHosts, e.host) {
 		return false
 	}
-	return e.origin == "" || gate.NewCors(spec.CorsAllowOrigin).Allows(e.origin)
+	return e.origin == "" || validate.NewCors(spec.CorsAllowOrigin).Allows(e.origin)
 }
 
 // allowedByAll reports whether there are functions, and all of them allow the exception.
@@ -43,7 +43,7 @@ func (e exception) allowedByAll(functions []*replica.Function) bool {
 // checkHost refuses a request with an unknown host name, and reports whether the request may go on.
 func (a *API) checkHost(w http.ResponseWriter, r *http.Request, in *Request) bool {
 	name := function.HostName(r.Host)
-	if gate.IsLocalHost(name) {
+	if validate.IsLocalHost(name) {
 		return true
 	}
 	a.awaitTable(r)
@@ -57,7 +57,7 @@ func (a *API) checkHost(w http.ResponseWriter, r *http.Request, in *Request) boo
 	case !a.Synced():
 		noTable(w)
 	default:
-		Refuse(w, gate.HostNotAllowed(name))
+		Refuse(w, validate.HostNotAllowed(name))
 	}
 	return false
 }
@@ -70,7 +70,7 @@ func (a *API) reservesHost(name, host string) bool {
 }
 
 // strictCors returns the CORS policy for a request with an Origin header.
-func (a *API) strictCors(r *http.Request, in *Request, rt route.Route) gate.Cors {
+func (a *API) strictCors(r *http.Request, in *Request, rt route.Route) validate.Cors {
 	origin := r.Header.Get("Origin")
 	policy := commonCors(a.scope(rt, exception{origin: origin}))
 	if policy.Allows(origin) && !isSameOrigin(r) {
@@ -80,7 +80,7 @@ func (a *API) strictCors(r *http.Request, in *Request, rt route.Route) gate.Cors
 }
 
 // corsOf returns the CORS policy for a function's routes.
-func (a *API) corsOf(f *replica.Function) gate.Cors {
+func (a *API) corsOf(f *replica.Function) validate.Cors {
 	if !a.StrictOrigins {
 		return a.Cors
 	}
@@ -88,13 +88,13 @@ func (a *API) corsOf(f *replica.Function) gate.Cors {
 }
 
 // commonCors returns the policy that allows the origins which all the functions allow.
-func commonCors(functions []*replica.Function) gate.Cors {
+func commonCors(functions []*replica.Function) validate.Cors {
 	if len(functions) == 0 {
-		return gate.Cors{}
+		return validate.Cors{}
 	}
-	policy := gate.NewCors(functions[0].Spec().CorsAllowOrigin)
+	policy := validate.NewCors(functions[0].Spec().CorsAllowOrigin)
 	for _, f := range functions[1:] {
-		policy = policy.Intersect(gate.NewCors(f.Spec().CorsAllowOrigin))
+		policy = policy.Intersect(validate.NewCors(f.Spec().CorsAllowOrigin))
 	}
 	return policy
 }
@@ -168,7 +168,7 @@ func (a *API) refuseUnknownApplication(w http.ResponseWriter, r *http.Request, i
 		noTable(w)
 		return true
 	}
-	refused := gate.NotFound()
+	refused := validate.NotFound()
 	refused.Detail = "No running application has the host name " + name + ". " + a.hostHint(name)
 	Refuse(w, refused)
 	return true

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
 // troublesWithin is long enough to find out that the queue does not answer.
@@ -23,8 +23,8 @@ func (a *API) addTroubles(h *home, r *http.Request, in *Request) {
 	if !known {
 		return
 	}
-	h.Troubles = trouble.Short(found)
-	worst := trouble.Worst(found)
+	h.Troubles = health.Short(found)
+	worst := health.Worst(found)
 	for i := range h.Functions {
 		line := &h.Functions[i]
 		line.Trouble, line.TroubleText = worst[line.Name].Kind, worst[line.Name].Text

@@ -5,14 +5,14 @@ import (
 	"strings"
 	"testing"
 
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
 func TestOnlyOperatorsWhoAskAreToldOfTroubles(t *testing.T) {
 	t.Parallel()
 	b := setupFront(t)
-	b.api.Troubles = func(context.Context) ([]trouble.Trouble, bool) {
-		return []trouble.Trouble{{Kind: trouble.Crashing, Function: "fibonacci", Text: "fibonacci crashes."}}, true
+	b.api.Troubles = func(context.Context) ([]health.Trouble, bool) {
+		return []health.Trouble{{Kind: health.Crashing, Function: "fibonacci", Text: "fibonacci crashes."}}, true
 	}
 	told := do(b.api.Internal(), loopback, "GET", "/?troubles").Body.String()
 	if !strings.Contains(told, `"TroubleText":"fibonacci crashes."`) || !strings.Contains(told, `"Troubles":[{`) {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
@@ -32,7 +32,7 @@ func (a *API) HandleWake(wake func(*replica.Function), await func(w http.Respons
 		case !a.Synced():
 			noTable(w)
 		default:
-			Refuse(w, gate.NotFound())
+			Refuse(w, validate.NotFound())
 		}
 	})
 	a.Handle(route.WakeFunctions, func(w http.ResponseWriter, _ *http.Request, _ *Request) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -40,7 +40,7 @@ func (a *API) HandleWorkers(o Workers) http.Handler {
 			case in.Family == route.NotBuilt:
 				sayNotBuilt(w, r, in)
 			default:
-				Refuse(w, gate.NotFound())
+				Refuse(w, validate.NotFound())
 			}
 		})
 	})

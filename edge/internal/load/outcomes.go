@@ -3,7 +3,7 @@ package load
 import (
 	"time"
 
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -14,7 +14,7 @@ const (
 )
 
 // tell other edges how calls have ended.
-func tell(calls trouble.Calls, now time.Time) *wire.Outcomes {
+func tell(calls health.Calls, now time.Time) *wire.Outcomes {
 	m := &wire.Outcomes{
 		AgesMs: make([]uint64, len(calls.Last)), Failures: make([]uint32, len(calls.Last)),
 		Ended: calls.Ended, Failed: calls.Failed,
@@ -30,16 +30,16 @@ func tell(calls trouble.Calls, now time.Time) *wire.Outcomes {
 }
 
 // Calls is how calls have ended on another edge, by a report that was heard at some time before now.
-func Calls(load *wire.FunctionLoad, heard, now time.Time) trouble.Calls {
+func Calls(load *wire.FunctionLoad, heard, now time.Time) health.Calls {
 	m := load.GetOutcomes()
 	if m == nil { // an older edge: whatever has ended last there may have been an attempt
-		return trouble.Calls{Attempted: before(heard, load.GetAgeMs()+1)}
+		return health.Calls{Attempted: before(heard, load.GetAgeMs()+1)}
 	}
-	calls := trouble.Calls{
+	calls := health.Calls{
 		Attempted:    before(heard, m.GetAttemptAgeMs()),
 		AttemptTakes: time.Duration(m.GetAttemptTakesMs()) * time.Millisecond,
 	}
-	calls.Last = make([]trouble.Call, min(len(m.GetAgesMs()), len(m.GetFailures()), trouble.LastCalls))
+	calls.Last = make([]health.Call, min(len(m.GetAgesMs()), len(m.GetFailures()), health.LastCalls))
 	for i := range calls.Last {
 		call, failure := &calls.Last[i], m.GetFailures()[i]
 		call.At, call.Failed = before(heard, m.GetAgesMs()[i]), failure != succeeded
@@ -48,7 +48,7 @@ func Calls(load *wire.FunctionLoad, heard, now time.Time) trouble.Calls {
 		}
 	}
 	// An edge speaks no more of what rests, so its sums get old here.
-	if n := len(calls.Last); n > 0 && now.Sub(calls.Last[n-1].At) < trouble.Lately {
+	if n := len(calls.Last); n > 0 && now.Sub(calls.Last[n-1].At) < health.Lately {
 		calls.Ended, calls.Failed = m.GetEnded(), m.GetFailed()
 	}
 	return calls

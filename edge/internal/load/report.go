@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -45,7 +45,7 @@ type Reporter struct {
 	// Ended is how many calls of a function have ended, and how many of them failed; nil: nobody counts.
 	Ended func(function string) (all, failed uint64)
 	// Outcomes is how the last calls of a function have ended; nil: nobody remembers.
-	Outcomes func(function string, now time.Time) trouble.Calls
+	Outcomes func(function string, now time.Time) health.Calls
 	// Publish puts a report on the bus. A lost one is repaired by the repeats of the next seconds, or the next full one.
 	Publish func(*wire.LoadReport) error
 

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	pace "github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
+	bodyrate "github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
@@ -162,7 +162,7 @@ func (r *Rest) Read(p []byte) (int, error) {
 		}
 		return n, nil
 	}
-	deadline := pace.Due(r.began, time.Now(), r.read, bodyIdle)
+	deadline := bodyrate.Due(r.began, time.Now(), r.read, bodyIdle)
 	if !r.slow.IsZero() && r.slow.Before(deadline) {
 		deadline = r.slow
 	}
@@ -209,7 +209,7 @@ func read(w http.ResponseWriter, r *http.Request, limit int64, share *Share) ([]
 			}
 			body = append(make([]byte, 0, int64(cap(body))+step), body...)
 		}
-		_ = control.SetReadDeadline(pace.Due(began, time.Now(), int64(len(body)), bodyIdle))
+		_ = control.SetReadDeadline(bodyrate.Due(began, time.Now(), int64(len(body)), bodyIdle))
 		n, err := from.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
 		var large *http.MaxBytesError

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -38,7 +38,7 @@ const hostField = "Host"
 // decided when it is called.
 func From(r *http.Request, path, query string, body []byte, prefix string, viaProxy bool) *wire.StoredRequest {
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty where there is none, which says so
-	request := head.Request{Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: viaProxy, Prefix: prefix}
+	request := header.Request{Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: viaProxy, Prefix: prefix}
 	fields := newFields(len(r.Header) + forwarding)
 	if r.Host != "" {
 		fields.add(hostField, r.Host)
@@ -90,7 +90,7 @@ func (f *fields) sorted() []*wire.Header {
 func answerHeaders(answer http.Header) []*wire.Header {
 	var kept []*wire.Header
 	for _, name := range slices.Sorted(maps.Keys(answer)) {
-		if !head.Hop(name) && !head.Ours(name) && !head.Listed(answer["Connection"], name) && name != "Content-Length" {
+		if !header.Hop(name) && !header.Ours(name) && !header.Listed(answer["Connection"], name) && name != "Content-Length" {
 			kept = append(kept, &wire.Header{Name: name, Values: answer[name]})
 		}
 	}
@@ -132,7 +132,7 @@ type sight struct {
 	told       string // X-Forwarded-Prefix; empty: there is none
 	toldHost   string // X-Forwarded-Host; likewise
 	followed   bool   // the path is not the caller's: the function wanted another slash at its end
-	place      head.Place
+	place      header.Place
 }
 
 // sees decides that for a target by the function's annotations of this moment: a call that failed for want of one is good after a
@@ -141,19 +141,19 @@ func (to Target) sees(stored *wire.StoredRequest) *sight {
 	asked, told := value(stored, hostField), value(stored, "X-Forwarded-Prefix")
 	prefix := ""
 	if to.Spec.OwnsHost(asked) {
-		prefix = head.Root
+		prefix = header.Root
 	}
-	s := &sight{host: head.Host(to.Spec, asked, to.Address), path: stored.GetPath(), told: told}
+	s := &sight{host: header.Host(to.Spec, asked, to.Address), path: stored.GetPath(), told: told}
 	s.toldHost = value(stored, "X-Forwarded-Host")
 	if !strings.HasPrefix(s.path, "/") {
 		s.path = "/" + s.path
 	}
-	if seen, _ := head.Seen(to.Spec, to.Function, prefix, s.path); seen != s.path {
+	if seen, _ := header.Seen(to.Spec, to.Function, prefix, s.path); seen != s.path {
 		s.told = strings.TrimSuffix(told, seen[:len(seen)-len(s.path)])
 		s.path = seen
 	}
-	s.place = head.Place{Replica: to.Address, Host: asked, FixPaths: to.Spec.FixPaths}
-	if s.told != head.Root {
+	s.place = header.Place{Replica: to.Address, Host: asked, FixPaths: to.Spec.FixPaths}
+	if s.told != header.Root {
 		s.place.Prefix = s.told
 	}
 	return s
@@ -177,7 +177,7 @@ func (s *sight) head(stored *wire.StoredRequest, extra http.Header) upstream.Hea
 	return upstream.Head{Method: stored.GetMethod(), Target: target, Host: s.host, Fields: func(yield func(name, value string)) {
 		for _, h := range stored.GetHeaders() {
 			name := textproto.CanonicalMIMEHeaderKey(h.GetName())
-			if head.Hop(name) || name == hostField || name == "Content-Length" || name == "X-Forwarded-Prefix" || extra[name] != nil {
+			if header.Hop(name) || name == hostField || name == "Content-Length" || name == "X-Forwarded-Prefix" || extra[name] != nil {
 				continue
 			}
 			for _, value := range h.GetValues() {

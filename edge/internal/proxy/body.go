@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	pacing "github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
+	bodyrate "github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
@@ -96,7 +96,7 @@ func (p *pace) before(read int64) {
 	if p.over || now.Sub(p.set) < min(time.Second, p.idle/4) { // not with every piece of a fast body
 		return
 	}
-	if p.control.SetReadDeadline(pacing.Due(p.began, now, read-p.bytes, p.idle)) == nil {
+	if p.control.SetReadDeadline(bodyrate.Due(p.began, now, read-p.bytes, p.idle)) == nil {
 		p.set = now
 	}
 }

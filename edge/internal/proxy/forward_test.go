@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	forward "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
@@ -47,7 +47,7 @@ type bundle struct {
 	timeout time.Duration
 	keep    bool
 	inside  bool // callers are internal
-	forward *forward.Forwarder
+	forward *proxy.Forwarder
 	handler http.Handler // what the edge serves: replaceable before the first request
 
 	mu        sync.Mutex
@@ -75,7 +75,7 @@ func setup(t *testing.T, addresses ...string) *bundle {
 	b.fn, _ = set.Get("fib")
 	pool := upstream.New()
 	t.Cleanup(pool.Close)
-	f := forward.New(pool, slog.New(slog.DiscardHandler))
+	f := proxy.New(pool, slog.New(slog.DiscardHandler))
 	b.forward = f
 	b.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rt := route.Parse(r.RequestURI)
@@ -84,7 +84,7 @@ func setup(t *testing.T, addresses ...string) *bundle {
 			http.Error(w, "no replica", http.StatusTeapot)
 			return
 		}
-		f.Serve(w, r, forward.Call{
+		f.Serve(w, r, proxy.Call{
 			Began: time.Now(),
 			Path:  rt.Rest, Query: rt.Query, Mark: rt.Mark, First: first, HeaderTimeout: b.timeout, KeepForwarded: b.keep, Internal: b.inside,
 			Next: func(tried func(*replica.Replica) bool) (*replica.Lease, bool) { return b.fn.Choose(load.Sync, tried) },

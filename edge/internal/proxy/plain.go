@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
@@ -254,7 +254,7 @@ func (f *Forwarder) relay(w http.ResponseWriter, resp *http.Response, buffered f
 func relayWhole(w http.ResponseWriter, resp *http.Response) (done bool, err error) {
 	out, connection := w.Header(), resp.Header["Connection"]
 	for name, values := range resp.Header {
-		if head.Hop(name) || head.Listed(connection, name) {
+		if header.Hop(name) || header.Listed(connection, name) {
 			continue
 		}
 		if before := out[name]; len(before) > 0 {
@@ -329,7 +329,7 @@ func inform(w http.ResponseWriter, r *http.Request, info *http.Response) {
 	out := w.Header()
 	kept := out.Clone()
 	for name, values := range info.Header {
-		if !head.Hop(name) && !head.Ours(name) {
+		if !header.Hop(name) && !header.Ours(name) {
 			out[name] = values
 		}
 	}
@@ -359,7 +359,7 @@ func (x *exchange) length() int64 {
 // fields yields the header fields the function gets.
 func (x *exchange) fields(yield func(name, value string)) {
 	x.request.Fields(yield)
-	if head.Listed(x.request.Header["Te"], "trailers") {
+	if header.Listed(x.request.Header["Te"], "trailers") {
 		yield("Te", "trailers")
 	}
 }

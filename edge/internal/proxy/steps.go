@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
@@ -55,7 +55,7 @@ type sentHead struct {
 // relayedHead is the head of the last answer, and all that decided on that head.
 type relayedHead struct {
 	came   []byte // empty: nothing is kept
-	place  head.Place
+	place  header.Place
 	preset http.Header // what the edge's rules had set for the answer
 	second int64       // unix, for the field Date
 	out    []byte

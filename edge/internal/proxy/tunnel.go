@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
@@ -25,7 +25,7 @@ const (
 // upgradeOf returns the protocols the request's connection may be switched to, in the caller's
 // order; empty: none. Neither HTTP/1.0 nor HTTP/2 has upgrades.
 func upgradeOf(r *http.Request) string {
-	if r.ProtoMajor != 1 || r.ProtoMinor < 1 || !head.Listed(r.Header["Connection"], "Upgrade") {
+	if r.ProtoMajor != 1 || r.ProtoMinor < 1 || !header.Listed(r.Header["Connection"], "Upgrade") {
 		return ""
 	}
 	return strings.Join(r.Header["Upgrade"], ", ") // already filtered: see head.Upgrades

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -30,9 +30,9 @@ type Function struct {
 	turn atomic.Uint32 // rotates among replicas that are equally loaded
 
 	// Calls that have ended on this edge.
-	Calls tally.Function
+	Calls counters.Function
 	// Outcomes of the last of them.
-	Outcomes tally.Outcomes
+	Outcomes counters.Outcomes
 
 	slots gauge // of NumberParallelRequestSync
 

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 )
@@ -40,7 +40,7 @@ func responseOf(payload []byte) (*http.Response, error) {
 				return nil, fmt.Errorf("the header field %.100q has characters that HTTP does not allow", name)
 			}
 			name = http.CanonicalHeaderKey(name)
-			if !head.Hop(name) && !head.Ours(name) {
+			if !header.Hop(name) && !header.Ours(name) {
 				r.Header[name] = append(r.Header[name], value)
 			}
 		}

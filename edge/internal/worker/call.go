@@ -19,7 +19,7 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
-	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 )
@@ -88,9 +88,9 @@ func (x *call) describe(h *upstream.Head) protocol.Request {
 	r, marks := protocol.RequestOf(h.Method, h.Target), http.Header{}
 	if h.Fields != nil {
 		h.Fields(func(name, value string) {
-			if head.Ours(name) {
+			if header.Ours(name) {
 				marks.Set(name, value)
-			} else if name != "Expect" && !head.Hop(name) {
+			} else if name != "Expect" && !header.Hop(name) {
 				r.Headers[name] = append(r.Headers[name], value)
 			}
 		})

@@ -1,7 +1,7 @@
 package worker
 
 import (
-	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
@@ -37,7 +37,7 @@ func (a Applicant) quotaHolder() string {
 // removeCredentials deletes the publisher's credentials, and the proxy headers, which can carry tokens too.
 func removeCredentials(r protocol.Request) {
 	for name := range r.Headers {
-		if name == "Authorization" || name == "Cookie" || head.OfProxies(name) {
+		if name == "Authorization" || name == "Cookie" || header.OfProxies(name) {
 			delete(r.Headers, name)
 		}
 	}

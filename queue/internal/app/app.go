@@ -17,9 +17,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/metrics"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
-	bus "github.com/slimfaas/slimfaas/queue/internal/natsserver"
+	natsserver "github.com/slimfaas/slimfaas/queue/internal/natsserver"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
-	api "github.com/slimfaas/slimfaas/queue/internal/rpc"
+	rpc "github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -69,14 +69,14 @@ type App struct {
 	secrets secrets
 	tls     *tlsconf.Files // nil: internal links are not encrypted
 
-	bus        *bus.Server
+	bus        *natsserver.Server
 	node       *raftnode.Node
 	client     *nc.Bus
 	table      *table.Table
 	names      *naming.Resolver
 	follower   *table.Follower
-	puller     *api.Puller
-	service    *api.Server
+	puller     *rpc.Puller
+	service    *rpc.Server
 	dispatcher *dispatch.Dispatcher
 	api        *serve.Server
 	admin      *serve.Server
@@ -88,7 +88,7 @@ type App struct {
 }
 
 type secrets struct {
-	keys     map[bus.Role]string
+	keys     map[natsserver.Role]string
 	tokens   map[string]string
 	password string
 }
@@ -113,7 +113,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	}()
 
 	links := a.links()
-	a.bus, err = bus.Start(ctx, bus.Config{
+	a.bus, err = natsserver.Start(ctx, natsserver.Config{
 		Node: c.Name, ClientAddress: c.BusAddress, RoutesAddress: c.RoutesAddress, Peers: c.others(func(m Member) string { return m.RoutesAddress }),
 		RoutesPassword: a.secrets.password, Keys: a.secrets.keys, ClientTLS: links.bus, RoutesTLS: links.routes, Log: a.log,
 	})
@@ -121,7 +121,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		return nil, err
 	}
 	a.client, err = nc.Connect(ctx, nc.Options{
-		Name: c.Name, Role: string(bus.RoleQueue), SeedFile: filepath.Join(c.SecretsDir, "bus-queue.seed"), InProcess: a.bus, Log: a.log,
+		Name: c.Name, Role: string(natsserver.RoleQueue), SeedFile: filepath.Join(c.SecretsDir, "bus-queue.seed"), InProcess: a.bus, Log: a.log,
 	})
 	if err != nil {
 		return nil, err
@@ -141,10 +141,10 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		Node: c.Name, Log: a.node, Table: functions{a.table, a.names}, Names: a.names, Bus: a.client, Limits: limits,
 		NotLeader: cluster.notLeader, Logger: a.log,
 		NoRoom: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
-			return api.NoRoomForResult(m, c.SharePercent, a.node.Room(), call, bytes)
+			return rpc.NoRoomForResult(m, c.SharePercent, a.node.Room(), call, bytes)
 		},
 	})
-	service := api.New(api.Config{
+	service := rpc.New(rpc.Config{
 		Name: c.Name, Node: cluster, Dispatcher: a.dispatcher, Table: a.table, Names: a.names, Tokens: a.secrets.tokens,
 		MaxUnfinished: c.MaxUnfinished, SharePercent: c.SharePercent, MaxKeys: c.MaxKeys,
 		MaxUploadBytes: c.MaxUploadBytes, StatsBytes: c.StatsBytes, WorkerFunctionsKept: c.OrphanDeadAfter, Log: a.log,
@@ -155,7 +155,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		},
 	})
 	a.follow(links.pull)
-	admin := api.NewAdmin(api.AdminConfig{
+	admin := rpc.NewAdmin(rpc.AdminConfig{
 		Name: c.Name, Node: cluster, Cluster: cluster, Peers: a.puller, NotLeader: service.NotLeader, Version: obs.Version, Log: a.log,
 	})
 	a.table.Changed(a.tableChanged)
@@ -220,7 +220,7 @@ func (c Config) raftMembers() []raftnode.Member {
 
 // readSecrets reads what a queue node needs, and says at once all that is missing.
 func (a *App) readSecrets() error {
-	a.secrets = secrets{keys: map[bus.Role]string{}, tokens: map[string]string{}}
+	a.secrets = secrets{keys: map[natsserver.Role]string{}, tokens: map[string]string{}}
 	var errs []error
 	read := func(name string) string {
 		value, err := secret.Read(a.config.SecretsDir, name)
@@ -229,10 +229,10 @@ func (a *App) readSecrets() error {
 		}
 		return value
 	}
-	for _, r := range bus.Roles {
+	for _, r := range natsserver.Roles {
 		a.secrets.keys[r] = read("bus-" + string(r) + ".pub")
 	}
-	for _, r := range []string{api.RoleEdge, api.RoleQueue, api.RoleScaler} {
+	for _, r := range []string{rpc.RoleEdge, rpc.RoleQueue, rpc.RoleScaler} {
 		a.secrets.tokens[r] = read("token-" + r)
 	}
 	// A node alone needs it, too, from the moment on that a second one is added; without it, it opens no routes.

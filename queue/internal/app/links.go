@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	api "github.com/slimfaas/slimfaas/queue/internal/rpc"
+	rpc "github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
@@ -14,7 +14,7 @@ import (
 // openTLS reads the certificates, and refuses to be reached by other machines without them unless that is allowed.
 func (a *App) openTLS() (err error) {
 	c := a.config
-	if a.tls, err = tlsconf.Open(c.SecretsDir, a.log, api.RoleQueue, c.Name); err != nil || a.tls != nil {
+	if a.tls, err = tlsconf.Open(c.SecretsDir, a.log, rpc.RoleQueue, c.Name); err != nil || a.tls != nil {
 		return err
 	}
 	listeners := []struct{ name, address string }{{"raft", c.RaftAddress}, {"API", c.APIAddress}, {"bus", c.BusAddress}}
@@ -45,10 +45,10 @@ func (a *App) links() links {
 		return links{}
 	}
 	return links{
-		api:    a.tls.Server(tlsconf.Names(api.RoleEdge, api.RoleScaler, api.RoleQueue)),
-		bus:    a.tls.Server(tlsconf.Names(api.RoleEdge, api.RoleScaler)), // the node's own client uses no socket
+		api:    a.tls.Server(tlsconf.Names(rpc.RoleEdge, rpc.RoleScaler, rpc.RoleQueue)),
+		bus:    a.tls.Server(tlsconf.Names(rpc.RoleEdge, rpc.RoleScaler)), // the node's own client uses no socket
 		routes: a.tls.Mesh(a.memberNames),
-		pull:   a.tls.Client(tlsconf.Names(api.RoleScaler, api.RoleQueue)),
+		pull:   a.tls.Client(tlsconf.Names(rpc.RoleScaler, rpc.RoleQueue)),
 	}
 }
 

@@ -6,20 +6,20 @@ import (
 	"fmt"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
-	api "github.com/slimfaas/slimfaas/queue/internal/rpc"
+	rpc "github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-var _ api.Cluster = node{}
+var _ rpc.Cluster = node{}
 
 func describeMember(m raftnode.Member) *wire.Member {
 	return &wire.Member{Name: m.Name, RaftAddress: m.RaftAddress, ApiAddress: m.APIAddress, RoutesAddress: m.RoutesAddress, Voter: m.Voter}
 }
 
 // Membership in the API's words.
-func (n node) Membership() api.Membership {
+func (n node) Membership() rpc.Membership {
 	m := n.Node.Membership()
-	out := api.Membership{Version: m.Version, Pending: m.Pending, Leading: n.Leading(), LastContact: n.LastContact()}
+	out := rpc.Membership{Version: m.Version, Pending: m.Pending, Leading: n.Leading(), LastContact: n.LastContact()}
 	for _, x := range m.Members {
 		out.Members = append(out.Members, describeMember(x))
 	}
@@ -27,21 +27,21 @@ func (n node) Membership() api.Membership {
 }
 
 // Change carries out one change of the membership.
-func (n node) Change(ctx context.Context, c api.Change) error {
+func (n node) Change(ctx context.Context, c rpc.Change) error {
 	var err error
 	switch c.Kind {
-	case api.Add:
+	case rpc.Add:
 		m := c.Member
 		err = n.AddNonvoter(ctx, raftnode.Member{
 			Name: m.GetName(), RaftAddress: m.GetRaftAddress(), APIAddress: m.GetApiAddress(), RoutesAddress: m.GetRoutesAddress(),
 		}, c.Version)
-	case api.Promote:
+	case rpc.Promote:
 		err = n.Promote(ctx, c.Member.GetName(), c.Version)
-	case api.Remove:
+	case rpc.Remove:
 		err = n.Remove(ctx, c.Member.GetName(), c.Version)
 	}
 	if errors.Is(err, raftnode.ErrChanged) {
-		return fmt.Errorf("%w: %w", api.ErrChanged, err)
+		return fmt.Errorf("%w: %w", rpc.ErrChanged, err)
 	}
 	return translate(err)
 }
@@ -52,12 +52,12 @@ func (n node) TransferTo(ctx context.Context, name string) error {
 }
 
 // Backup of everything committed.
-func (n node) Backup(ctx context.Context) (*api.Copy, error) {
+func (n node) Backup(ctx context.Context) (*rpc.Copy, error) {
 	c, err := n.Node.Backup(ctx)
 	if err != nil {
 		return nil, translate(err)
 	}
-	return &api.Copy{Index: c.Index, Term: c.Term, Size: c.Size, ReadCloser: c.ReadCloser}, nil
+	return &rpc.Copy{Index: c.Index, Term: c.Term, Size: c.Size, ReadCloser: c.ReadCloser}, nil
 }
 
 // peers are the API addresses of the other members, today.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -37,7 +37,7 @@ func (a *App) recordHome(ctx context.Context) {
 	}
 	set := naming.RecordHome(record, time.Now())
 	for {
-		_, _, err := a.node.Propose(ctx, []command.Command{set})
+		_, _, err := a.node.Propose(ctx, []raftcmd.Command{set})
 		a.node.View(a.names.Load)
 		if a.names.HasHome() {
 			break

@@ -13,9 +13,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
-	api "github.com/slimfaas/slimfaas/queue/internal/rpc"
+	rpc "github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -25,7 +25,7 @@ import (
 type node struct{ *raftnode.Node }
 
 // Propose tells the API's kinds of errors apart.
-func (n node) Propose(ctx context.Context, commands []command.Command) ([]fsm.Result, uint64, error) {
+func (n node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error) {
 	results, index, err := n.Node.Propose(ctx, commands)
 	return results, index, translate(err)
 }
@@ -39,9 +39,9 @@ func translate(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, raftnode.ErrUnknown): // first: it may wrap why the rest was not handed over
-		return fmt.Errorf("%w: %w", api.ErrUnknown, err)
+		return fmt.Errorf("%w: %w", rpc.ErrUnknown, err)
 	case errors.As(err, &elsewhere):
-		return fmt.Errorf("%w: %w", api.ErrNotLeader, err)
+		return fmt.Errorf("%w: %w", rpc.ErrNotLeader, err)
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("not handed over: %w", err)
 	default:
@@ -139,7 +139,7 @@ func describe(stored string, e *table.Entry) dispatch.Function {
 
 // follow prepares the copy of the table: from the leading scaler, else from another node.
 func (a *App) follow(secure *tls.Config) {
-	a.puller = api.NewPuller(a.secrets.tokens[api.RoleQueue], secure, func() string {
+	a.puller = rpc.NewPuller(a.secrets.tokens[rpc.RoleQueue], secure, func() string {
 		if leader := a.follower.Leader(); leader != nil {
 			return leader.GetLeaderApi()
 		}
@@ -184,7 +184,7 @@ func (a *App) install(ctx context.Context) {
 		}
 		var id [16]byte
 		_, _ = rand.Read(id[:]) // never fails
-		if _, _, err := a.node.Propose(ctx, []command.Command{command.SetInstallation{ID: hex.EncodeToString(id[:])}}); err != nil {
+		if _, _, err := a.node.Propose(ctx, []raftcmd.Command{raftcmd.SetInstallation{ID: hex.EncodeToString(id[:])}}); err != nil {
 			a.log.Debug("the installation has no id yet", "err", err)
 		}
 		if !notify.Pause(ctx, time.Second) {

@@ -11,7 +11,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/settings"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -98,7 +98,7 @@ func TestAnIdempotencyKeyIsNobodysAlone(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	leader := c.leader()
-	c.eventually("all nodes to say what they read", func() bool { return leader.node.Encoding() >= command.VersionCallers })
+	c.eventually("all nodes to say what they read", func() bool { return leader.node.Encoding() >= raftcmd.VersionCallers })
 	client := c.as("edge", leader)
 	take := func(hash byte, caller string) (id []byte, r *wire.OpResult) {
 		op := accept(newID(), "shop", "x")

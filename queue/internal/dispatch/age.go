@@ -4,13 +4,13 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // overdue is a call and the end of its maximum age, in UTC milliseconds.
 type overdue struct {
 	at int64
-	id command.ID
+	id raftcmd.ID
 
 	// What is needed to extend the age by the pauses of the function.
 	function               string
@@ -69,7 +69,7 @@ func (o *assigner) tickAges(now time.Time) {
 	o.setAgesAt(now)
 }
 
-func (o *assigner) isAging(id command.ID) bool {
+func (o *assigner) isAging(id raftcmd.ID) bool {
 	_, ok := o.aging[id]
 	return ok
 }

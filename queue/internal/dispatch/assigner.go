@@ -7,7 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/priority"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -25,8 +25,8 @@ type assigner struct {
 	synced   bool   // the table has been complete once; until then nothing is granted
 	queues   map[string]*functionQueue
 	runnable []*functionQueue // queues that may have something to grant, in turn
-	attempts map[command.ID]*attempt
-	pending  map[command.ID]*pending
+	attempts map[raftcmd.ID]*attempt
+	pending  map[raftcmd.ID]*pending
 	sessions map[uint64]*session
 	linked   []*session
 	turn     int // where the search for an edge begins
@@ -38,9 +38,9 @@ type assigner struct {
 	deadlines    priority.Heap[deadline]
 	wakes        priority.Heap[wake]
 	ages         priority.Heap[overdue]   // calls with a maximum age, by expiry time
-	aging        map[command.ID]struct{}  // the calls in ages that have not ended
+	aging        map[raftcmd.ID]struct{}  // the calls in ages that have not ended
 	agesAt       time.Time                // when the first maximum age ends
-	refused      map[command.ID]time.Time // calls whose function says "later" without Retry-After, and since when
+	refused      map[raftcmd.ID]time.Time // calls whose function says "later" without Retry-After, and since when
 	pauses       pauses
 	uploads      uploads
 	slots        syncSlots
@@ -75,14 +75,14 @@ func newAssigner(m *fsm.Machine, now time.Time, settingsOf func(string) (Functio
 		applied:     m.Applied(),
 		synced:      synced,
 		queues:      map[string]*functionQueue{},
-		attempts:    map[command.ID]*attempt{},
-		pending:     map[command.ID]*pending{},
+		attempts:    map[raftcmd.ID]*attempt{},
+		pending:     map[raftcmd.ID]*pending{},
 		sessions:    map[uint64]*session{},
 		deadlines:   priority.New(func(a, b deadline) bool { return a.at.Before(b.at) }),
 		wakes:       priority.New(func(a, b wake) bool { return a.at.Before(b.at) }),
-		aging:       map[command.ID]struct{}{},
+		aging:       map[raftcmd.ID]struct{}{},
 		ages:        priority.New(func(a, b overdue) bool { return a.at < b.at }),
-		refused:     map[command.ID]time.Time{},
+		refused:     map[raftcmd.ID]time.Time{},
 		flipped:     true,
 		limits:      limits,
 		uploads:     newUploads(m, now, limits.UploadIdle),
@@ -274,19 +274,19 @@ func (o *assigner) leaveSession(r *attempt, after fsm.Call) {
 }
 
 // fits reports whether the call's state is the result of this finish.
-func fits(f *command.Finish, after fsm.Call) bool {
-	if f.Outcome == command.OutcomeReleased {
+func fits(f *raftcmd.Finish, after fsm.Call) bool {
+	if f.Outcome == raftcmd.OutcomeReleased {
 		return after.State == fsm.Queued || after.State == fsm.Waiting
 	}
 	return after.State == stateAfter[f.Outcome] && after.LastStatus == f.Status
 }
 
-var stateAfter = map[command.Outcome]fsm.State{
-	command.OutcomeSucceeded: fsm.Succeeded,
-	command.OutcomeRetry:     fsm.Waiting,
-	command.OutcomePostponed: fsm.Waiting,
-	command.OutcomeDead:      fsm.Dead,
-	command.OutcomeAwaiting:  fsm.Awaiting,
+var stateAfter = map[raftcmd.Outcome]fsm.State{
+	raftcmd.OutcomeSucceeded: fsm.Succeeded,
+	raftcmd.OutcomeRetry:     fsm.Waiting,
+	raftcmd.OutcomePostponed: fsm.Waiting,
+	raftcmd.OutcomeDead:      fsm.Dead,
+	raftcmd.OutcomeAwaiting:  fsm.Awaiting,
 }
 
 func (o *assigner) freeSlot(r *attempt) {
@@ -316,7 +316,7 @@ func (o *assigner) finish(r *attempt, e ending, now time.Time) {
 	f.ID, f.Fence = r.ID, r.Fence
 	r.finish = &f
 	o.ended = append(o.ended, r)
-	if f.Outcome != command.OutcomeAwaiting && f.Outcome != command.OutcomeReleased {
+	if f.Outcome != raftcmd.OutcomeAwaiting && f.Outcome != raftcmd.OutcomeReleased {
 		o.freeSlot(r)
 	}
 	if r.session != nil {

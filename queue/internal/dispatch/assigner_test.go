@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -50,14 +50,14 @@ func TestCallsOfAFunctionGoInOrderOfAcceptance(t *testing.T) {
 	g := w.sent(e)[0]
 	w.assigner.finish(g, released("test"), w.now) // keeps its place
 	w.propose()
-	var order []command.ID
+	var order []raftcmd.ID
 	for range 3 {
 		g := w.sent(e)
 		order = append(order, g[0].ID)
 		w.answer(e, g[0], 200)
 		w.propose()
 	}
-	if !slices.Equal(order, []command.ID{first, second, third}) {
+	if !slices.Equal(order, []raftcmd.ID{first, second, third}) {
 		t.Errorf("order %v", order)
 	}
 }
@@ -211,7 +211,7 @@ func TestALeaderFindsRunsOfSessionsThatAreGone(t *testing.T) {
 	id := w.accept("f")
 	w.propose()
 	w.index++ // the old leader ended the session, and died before it ended the call
-	w.machine.Apply(w.index, command.Batch{NowUnixMs: w.now.UnixMilli(), Commands: []command.Command{command.EndSession{Session: e.ID, Expired: true}}})
+	w.machine.Apply(w.index, raftcmd.Batch{NowUnixMs: w.now.UnixMilli(), Commands: []raftcmd.Command{raftcmd.EndSession{Session: e.ID, Expired: true}}})
 	w.newLeader()
 	w.propose()
 	if c := w.state(id); c.State != fsm.Waiting || c.LastError != "edge lost" || c.Attempts != 1 {
@@ -274,7 +274,7 @@ func TestAResultFromTheFutureIsNotJudged(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	e := w.edge("edge-0", 10)
-	var id command.ID
+	var id raftcmd.ID
 	if ahead := w.assigner.result(e, &wire.TryResult{Id: id[:], Fence: w.index + 1}, w.now); !ahead {
 		t.Error("a node that is behind called a result stale")
 	}
@@ -341,7 +341,7 @@ func TestCallsOfAFunctionThatIsGoneWaitAndThenDie(t *testing.T) {
 	w.pass(2*time.Hour, e)
 	bury := func() {
 		w.t.Helper()
-		ripe := map[command.ID]bool{}
+		ripe := map[raftcmd.ID]bool{}
 		for _, p := range w.assigner.orphans(w.now) {
 			c := w.state(p.id)
 			if c.EnqueuedUnixMs <= w.now.Add(-24*time.Hour).UnixMilli() {
@@ -432,7 +432,7 @@ func TestLinksAreBounded(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	e := w.edge("edge-0", 10)
-	var id command.ID
+	var id raftcmd.ID
 	for range maxOutgoing + 1 {
 		w.assigner.result(e, &wire.TryResult{Id: id[:]}, w.now)
 	}

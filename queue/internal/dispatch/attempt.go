@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -33,7 +33,7 @@ type attempt struct {
 	load   bool // the attempt counts in the session's load
 	result bool // an edge wathe until its result is acknowledged
 	// finish is decided and on its way into the log; nil: nothing is decided.
-	finish *command.Finish
+	finish *raftcmd.Finish
 }
 
 // pending is a grant that is being proposed. The attempt takes over the grant's slot.
@@ -56,14 +56,14 @@ type session struct {
 	// The fields below are for edges.
 	capacity uint32
 	load     int // grants that the edge has or will get, except attempts whose end is decided
-	held     map[command.ID]*attempt
+	held     map[raftcmd.ID]*attempt
 	hash     uint64 // over held, as wire.HeldHeartbeat defines it
 	missing  int    // how many in held have missed > 0
 	link     *link  // nil: no stream
 }
 
 func newSession(s fsm.Session, now time.Time) *session {
-	return &session{Session: s, seen: now, held: map[command.ID]*attempt{}}
+	return &session{Session: s, seen: now, held: map[raftcmd.ID]*attempt{}}
 }
 
 func (s *session) ttl() time.Duration {
@@ -96,7 +96,7 @@ func (s *session) send(o outgoing) {
 }
 
 // heldHash is FNV-1a-64 of one grant's id and fence.
-func heldHash(id command.ID, fence uint64) uint64 {
+func heldHash(id raftcmd.ID, fence uint64) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write(id[:])
 	_, _ = h.Write(binary.BigEndian.AppendUint64(nil, fence))
@@ -143,13 +143,13 @@ func (l *link) close() {
 	l.more.Send()
 }
 
-func acknowledge(id command.ID, fence uint64, code wire.Code) outgoing {
+func acknowledge(id raftcmd.ID, fence uint64, code wire.Code) outgoing {
 	return outgoing{down: &wire.DeliverDown{Down: &wire.DeliverDown_ResultAck{
 		ResultAck: &wire.ResultAck{Id: id[:], Fence: fence, Code: code},
 	}}}
 }
 
-func withdraw(id command.ID, fence uint64, reason string) outgoing {
+func withdraw(id raftcmd.ID, fence uint64, reason string) outgoing {
 	return outgoing{down: &wire.DeliverDown{Down: &wire.DeliverDown_Withdraw{
 		Withdraw: &wire.Withdraw{Id: id[:], Fence: fence, Reason: reason},
 	}}}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // maxCommands is the most commands in a proposal: half of a log entry, to leave room for other
@@ -15,7 +15,7 @@ const maxCommands = 512
 // batch is one proposal of the assigner. The ends of attempts come first, so that the following
 // grants may use the freed slots.
 type batch struct {
-	commands []command.Command // finishes, sessions, expired calls, abandoned uploads and grants, in this order
+	commands []raftcmd.Command // finishes, sessions, expired calls, abandoned uploads and grants, in this order
 	finishes []*attempt
 	sessions []*session
 	overdue  []overdue
@@ -39,14 +39,14 @@ func (o *assigner) batch(now time.Time) batch {
 	n = min(len(o.expired), maxCommands-len(b.commands))
 	for _, s := range o.expired[:n] {
 		b.sessions = append(b.sessions, s)
-		b.commands = append(b.commands, command.EndSession{Session: s.ID, Expired: true})
+		b.commands = append(b.commands, raftcmd.EndSession{Session: s.ID, Expired: true})
 	}
 	o.expired = rest(o.expired, n)
 
 	n = min(len(o.overdue), maxCommands-len(b.commands))
 	for _, c := range o.overdue[:n] {
 		b.overdue = append(b.overdue, c)
-		b.commands = append(b.commands, command.Bury{ID: c.id, Error: expired})
+		b.commands = append(b.commands, raftcmd.Bury{ID: c.id, Error: expired})
 	}
 	o.overdue = rest(o.overdue, n)
 
@@ -58,7 +58,7 @@ func (o *assigner) batch(now time.Time) batch {
 	o.orphanGrants = rest(o.orphanGrants, n)
 	b.grants = append(b.grants, o.grants(now, maxCommands-len(b.commands)-n)...)
 	for _, p := range b.grants {
-		b.commands = append(b.commands, command.Grant{
+		b.commands = append(b.commands, raftcmd.Grant{
 			ID: p.id, Session: p.session.ID, Replica: p.replica, MaxAttempts: maxAttempts(p.spec),
 		})
 	}

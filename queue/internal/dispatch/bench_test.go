@@ -6,18 +6,18 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // What beginning to lead costs with a million calls waiting.
 func BenchmarkNewLeaderWithAMillionCalls(b *testing.B) {
 	m := fsm.New()
 	for i := range 1000 {
-		var batch command.Batch
+		var batch raftcmd.Batch
 		for j := range 1000 {
-			var id command.ID
+			var id raftcmd.ID
 			binary.BigEndian.PutUint64(id[8:], uint64(i*1000+j))
-			batch.Commands = append(batch.Commands, command.Accept{ID: id, Function: "f"})
+			batch.Commands = append(batch.Commands, raftcmd.Accept{ID: id, Function: "f"})
 		}
 		m.Apply(uint64(i+1), batch)
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -55,7 +55,7 @@ func (a policy) asked() (c function.RetryConfiguration) {
 func growing(waited, least, most time.Duration) time.Duration { return min(max(waited, least), most) }
 
 // spread shortens a pause by up to a quarter, so calls refused together do not come back together.
-func spread(pause time.Duration, id command.ID, nowMs int64) time.Duration {
+func spread(pause time.Duration, id raftcmd.ID, nowMs int64) time.Duration {
 	mixed := (binary.BigEndian.Uint64(id[8:]) ^ uint64(nowMs)) * 0x9E3779B97F4A7C15
 	return pause - time.Duration(mixed>>54)*pause/4096
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -24,34 +24,34 @@ func TestABusyFunctionCostsNoTryForAnHour(t *testing.T) {
 		status   uint32
 		refused  time.Duration // so far
 		attempts uint32
-		outcome  command.Outcome
+		outcome  raftcmd.Outcome
 		wait     time.Duration // at most; an own pause is at most a quarter shorter
 	}{
-		"408":                     {&def, 408, 0, 1, command.OutcomePostponed, leastWait},
-		"423":                     {&def, 423, 0, 1, command.OutcomePostponed, leastWait},
-		"425":                     {&def, 425, 0, 1, command.OutcomePostponed, leastWait},
-		"429":                     {&def, 429, 0, 1, command.OutcomePostponed, leastWait},
-		"503":                     {&def, 503, 0, 1, command.OutcomePostponed, leastWait},
-		"also on the last try":    {&def, 503, 0, 4, command.OutcomePostponed, leastWait},
-		"500 is no such word":     {&def, 500, 0, 1, command.OutcomeRetry, 2 * time.Second},
-		"the pauses grow":         {&def, 429, 7 * time.Second, 1, command.OutcomePostponed, 7 * time.Second},
-		"to a minute":             {&def, 429, busyFor - 1, 1, command.OutcomePostponed, time.Minute},
-		"then the tries begin":    {&def, 429, busyFor, 1, command.OutcomeRetry, 2 * time.Second},
-		"and end":                 {&def, 429, busyFor + time.Minute, 4, command.OutcomeDead, 0},
-		"own TimeoutRetries: 503": {&timeouts, 503, 0, 1, command.OutcomeRetry, 2 * time.Second},
-		"own TimeoutRetries: 429": {&timeouts, 429, 0, 1, command.OutcomePostponed, leastWait},
-		"own HttpStatusRetries":   {&statuses, 429, 0, 1, command.OutcomeRetry, 2 * time.Second},
-		"without it":              {&statuses, 503, 0, 1, command.OutcomePostponed, leastWait},
-		"of a function that left": {nil, 503, 0, 1, command.OutcomePostponed, leastWait},
+		"408":                     {&def, 408, 0, 1, raftcmd.OutcomePostponed, leastWait},
+		"423":                     {&def, 423, 0, 1, raftcmd.OutcomePostponed, leastWait},
+		"425":                     {&def, 425, 0, 1, raftcmd.OutcomePostponed, leastWait},
+		"429":                     {&def, 429, 0, 1, raftcmd.OutcomePostponed, leastWait},
+		"503":                     {&def, 503, 0, 1, raftcmd.OutcomePostponed, leastWait},
+		"also on the last try":    {&def, 503, 0, 4, raftcmd.OutcomePostponed, leastWait},
+		"500 is no such word":     {&def, 500, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
+		"the pauses grow":         {&def, 429, 7 * time.Second, 1, raftcmd.OutcomePostponed, 7 * time.Second},
+		"to a minute":             {&def, 429, busyFor - 1, 1, raftcmd.OutcomePostponed, time.Minute},
+		"then the tries begin":    {&def, 429, busyFor, 1, raftcmd.OutcomeRetry, 2 * time.Second},
+		"and end":                 {&def, 429, busyFor + time.Minute, 4, raftcmd.OutcomeDead, 0},
+		"own TimeoutRetries: 503": {&timeouts, 503, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
+		"own TimeoutRetries: 429": {&timeouts, 429, 0, 1, raftcmd.OutcomePostponed, leastWait},
+		"own HttpStatusRetries":   {&statuses, 429, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
+		"without it":              {&statuses, 503, 0, 1, raftcmd.OutcomePostponed, leastWait},
+		"of a function that left": {nil, 503, 0, 1, raftcmd.OutcomePostponed, leastWait},
 	} {
-		a := policy{id: command.ID{8: byte(len(name)), 15: 1}, spec: x.spec, attempts: x.attempts, refused: x.refused}
+		a := policy{id: raftcmd.ID{8: byte(len(name)), 15: 1}, spec: x.spec, attempts: x.attempts, refused: x.refused}
 		f := decide(now, a, ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: x.status})
 		wait := time.Duration(f.NextAttemptUnixMs-now) * time.Millisecond
-		if x.outcome == command.OutcomeDead {
+		if x.outcome == raftcmd.OutcomeDead {
 			wait = 0
 		}
 		least := x.wait
-		if x.outcome == command.OutcomePostponed {
+		if x.outcome == raftcmd.OutcomePostponed {
 			least = x.wait * 3 / 4
 		}
 		if f.Outcome != x.outcome || wait > x.wait || wait < least-time.Millisecond || f.Status != x.status || f.Error == "" {
@@ -65,10 +65,10 @@ func TestABusyFunctionIsAskedUntilTheMaximumAge(t *testing.T) {
 	spec := function.Default()
 	now, tries := int64(1_000_000), 0
 	began, expire := now, now+60_000
-	for f := (command.Finish{Outcome: command.OutcomePostponed}); f.Outcome == command.OutcomePostponed; tries++ {
+	for f := (raftcmd.Finish{Outcome: raftcmd.OutcomePostponed}); f.Outcome == raftcmd.OutcomePostponed; tries++ {
 		a := policy{spec: &spec, attempts: 1, expire: expire, refused: time.Duration(now-began) * time.Millisecond}
 		f = decide(now, a, ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 429})
-		if f.Outcome == command.OutcomePostponed {
+		if f.Outcome == raftcmd.OutcomePostponed {
 			now = f.NextAttemptUnixMs
 		}
 	}
@@ -114,7 +114,7 @@ func TestABusyFunctionGetsWhatItCanTake(t *testing.T) {
 			w.functions["f"] = Function{Name: "f", Spec: &spec, Ready: names}
 			w.assigner.setFunction(w.functions["f"], true, w.now)
 			e := w.edge("edge-0", 100)
-			var ids []command.ID
+			var ids []raftcmd.ID
 			for range calls {
 				ids = append(ids, w.accept("f"))
 			}

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // dueTime returns when a waiting call is due on this leader's clock, in UTC milliseconds.
@@ -21,7 +21,7 @@ func dueTime(c fsm.Call, now time.Time) int64 {
 }
 
 // outcome decides how an attempt ends. A retry is scheduled on the clock that stamped the call, as dueTime expects.
-func (r *attempt) outcome(p policy, e ending, now time.Time) command.Finish {
+func (r *attempt) outcome(p policy, e ending, now time.Time) raftcmd.Finish {
 	f := decide(now.UnixMilli(), p, e)
 	if f.NextAttemptUnixMs != 0 {
 		f.NextAttemptUnixMs += max(0, max(r.EnqueuedUnixMs, r.StartedUnixMs)-now.UnixMilli())

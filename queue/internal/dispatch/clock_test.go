@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // wantRunsAfter checks that a waiting call is granted after wait, and not a millisecond earlier.
-func (w *world) wantRunsAfter(id command.ID, wait time.Duration) {
+func (w *world) wantRunsAfter(id raftcmd.ID, wait time.Duration) {
 	w.t.Helper()
 	for _, step := range []struct {
 		by   time.Duration
@@ -34,10 +34,10 @@ func TestDelaysAndRetriesStampedAheadWaitTheirOwnTime(t *testing.T) {
 		w.function("f", 1, 1, "f-0")
 		right := w.now
 		w.now = right.Add(30 * 24 * time.Hour)
-		id := w.acceptWith("f", command.AcceptOptions{NotBeforeUnixMs: w.now.Add(time.Hour).UnixMilli()})
+		id := w.acceptWith("f", raftcmd.AcceptOptions{NotBeforeUnixMs: w.now.Add(time.Hour).UnixMilli()})
 		w.now = right
 		if rewind {
-			w.commit(command.RewindClock{ToUnixMs: right.UnixMilli()})
+			w.commit(raftcmd.RewindClock{ToUnixMs: right.UnixMilli()})
 		}
 		w.newLeader()
 		e := w.edge("edge-0", 10)
@@ -53,9 +53,9 @@ func TestAClockThatWasBehindRunsNoCallEarly(t *testing.T) {
 	w := newWorld(t)
 	w.function("f", 1, 1, "f-0")
 	right := w.now
-	id := w.acceptWith("f", command.AcceptOptions{NotBeforeUnixMs: right.Add(time.Hour).UnixMilli()})
+	id := w.acceptWith("f", raftcmd.AcceptOptions{NotBeforeUnixMs: right.Add(time.Hour).UnixMilli()})
 	w.now = right.Add(-24 * time.Hour)
-	w.commit(command.RewindClock{ToUnixMs: w.now.UnixMilli()})
+	w.commit(raftcmd.RewindClock{ToUnixMs: w.now.UnixMilli()})
 	w.newLeader()
 	w.now = right
 	w.newLeader()

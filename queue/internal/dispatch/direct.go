@@ -4,12 +4,12 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // reserve does the work of Dispatcher.Reserve.
-func (o *assigner) reserve(id command.ID, function string, session uint64, now time.Time) *pending {
+func (o *assigner) reserve(id raftcmd.ID, function string, session uint64, now time.Time) *pending {
 	s := o.sessions[session]
 	if !o.synced || len(o.runnable) > 0 || s == nil || s.ending || s.link == nil || s.link.closed || s.load >= int(s.capacity) {
 		return nil
@@ -37,7 +37,7 @@ func (o *assigner) reserve(id command.ID, function string, session uint64, now t
 
 // directGrant returns the grant that the answer to an accept carries. A lost answer is detected
 // like any lost grant.
-func (o *assigner) directGrant(id command.ID, fence uint64, now time.Time) *wire.Grant {
+func (o *assigner) directGrant(id raftcmd.ID, fence uint64, now time.Time) *wire.Grant {
 	r := o.attempts[id]
 	if r == nil || r.Fence != fence || !r.direct || r.finish != nil || r.State != fsm.Running {
 		return nil

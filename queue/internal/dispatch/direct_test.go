@@ -6,15 +6,15 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // acceptDirect hands a call over by an edge that would deliver it. reserved: its grant was in the same entry.
-func (w *world) acceptDirect(name string, s *session) (id command.ID, reserved *pending, granted *fsm.Result) {
+func (w *world) acceptDirect(name string, s *session) (id raftcmd.ID, reserved *pending, granted *fsm.Result) {
 	w.ids++
 	binary.BigEndian.PutUint64(id[8:], w.ids)
-	commands := []command.Command{command.Accept{ID: id, Function: name, Payload: []byte("x")}}
+	commands := []raftcmd.Command{raftcmd.Accept{ID: id, Function: name, Payload: []byte("x")}}
 	reserved = w.assigner.reserve(id, name, s.ID, w.now)
 	if reserved != nil {
 		commands = append(commands, (&Reservation{w.assigner, reserved}).Grant())
@@ -37,9 +37,9 @@ func (w *world) settle(p *pending, granted *fsm.Result) *wire.Grant {
 // acceptSomehow as acceptDirect, with every way in which it can be answered. It returns the attempt that the edge is told of.
 func (w *world) acceptSomehow(name string, s *session, way int) *attempt {
 	w.ids++
-	id := command.ID{15: byte(w.ids), 14: byte(w.ids >> 8)}
+	id := raftcmd.ID{15: byte(w.ids), 14: byte(w.ids >> 8)}
 	p := w.assigner.reserve(id, name, s.ID, w.now)
-	commands := []command.Command{command.Accept{ID: id, Function: name, Payload: []byte("x")}}
+	commands := []raftcmd.Command{raftcmd.Accept{ID: id, Function: name, Payload: []byte("x")}}
 	if p == nil {
 		w.commit(commands...)
 		return nil
@@ -123,7 +123,7 @@ func TestAReservationThatComesToNothingIsGivenBack(t *testing.T) {
 		w := newWorld(t)
 		w.function("f", 1, 1, "f-0")
 		e := w.edge("edge-0", 1)
-		p := w.assigner.reserve(command.ID{1}, "f", e.ID, w.now)
+		p := w.assigner.reserve(raftcmd.ID{1}, "f", e.ID, w.now)
 		w.settle(p, nil)
 		if w.assigner.queues["f"].slots != 0 || e.load != 0 {
 			t.Error("the slot is lost")
@@ -133,11 +133,11 @@ func TestAReservationThatComesToNothingIsGivenBack(t *testing.T) {
 		w := newWorld(t)
 		w.function("f", 1, 1, "f-0")
 		e := w.edge("edge-0", 1)
-		id := command.ID{1}
+		id := raftcmd.ID{1}
 		p := w.assigner.reserve(id, "f", e.ID, w.now)
 		grant := (&Reservation{w.assigner, p}).Grant()
-		w.commit(command.EndSession{Session: e.ID})
-		results := w.commit(command.Accept{ID: id, Function: "f"}, grant)
+		w.commit(raftcmd.EndSession{Session: e.ID})
+		results := w.commit(raftcmd.Accept{ID: id, Function: "f"}, grant)
 		if w.settle(p, &results[1]) != nil || results[1].Code != fsm.Stale {
 			t.Fatalf("%+v", results)
 		}
@@ -151,10 +151,10 @@ func TestAReservationThatComesToNothingIsGivenBack(t *testing.T) {
 		w := newWorld(t)
 		w.function("f", 1, 1, "f-0")
 		e, other := w.edge("edge-0", 1), w.edge("edge-1", 1)
-		id := command.ID{1}
+		id := raftcmd.ID{1}
 		p := w.assigner.reserve(id, "f", e.ID, w.now)
 		w.assigner.unlink(e)
-		results := w.commit(command.Accept{ID: id, Function: "f"}, (&Reservation{w.assigner, p}).Grant())
+		results := w.commit(raftcmd.Accept{ID: id, Function: "f"}, (&Reservation{w.assigner, p}).Grant())
 		if g := w.settle(p, &results[1]); g != nil {
 			t.Errorf("the edge is told of a try that is given back: %v", g)
 		}
@@ -167,11 +167,11 @@ func TestAReservationThatComesToNothingIsGivenBack(t *testing.T) {
 		w := newWorld(t)
 		w.function("f", 1, 1, "f-0")
 		e := w.edge("edge-0", 1)
-		id := command.ID{1}
+		id := raftcmd.ID{1}
 		p := w.assigner.reserve(id, "f", e.ID, w.now)
 		grant := (&Reservation{w.assigner, p}).Grant()
 		w.settle(p, nil)
-		w.commit(command.Accept{ID: id, Function: "f"}, grant)
+		w.commit(raftcmd.Accept{ID: id, Function: "f"}, grant)
 		w.propose()
 		if g := w.sent(e); len(g) != 1 || g[0].ID != id {
 			t.Fatalf("the stream carried %v", g)
@@ -223,7 +223,7 @@ func TestACallHandedOverTwiceIsGrantedOnce(t *testing.T) {
 	w.assigner.queues["f"].due.Pop()
 	p := w.assigner.reserve(id, "f", e.ID, w.now)
 	w.assigner.queues["f"].due.Push(place{w.state(id).Seq, id})
-	results := w.commit(command.Accept{ID: id, Function: "f"}, (&Reservation{w.assigner, p}).Grant())
+	results := w.commit(raftcmd.Accept{ID: id, Function: "f"}, (&Reservation{w.assigner, p}).Grant())
 	if !results[0].Repeated || w.settle(p, &results[1]) == nil {
 		t.Fatalf("%+v", results)
 	}

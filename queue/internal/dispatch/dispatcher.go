@@ -17,7 +17,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -40,7 +40,7 @@ const (
 // Log is the Raft node.
 type Log interface {
 	// Propose answers within seconds. On return, Changed has been called for everything committed.
-	Propose(ctx context.Context, commands []command.Command) ([]fsm.Result, uint64, error)
+	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
 	View(read func(*fsm.Machine))
 	// Payload returns the stored request of the call with this sequence number.
 	Payload(seq uint64) ([]byte, error)
@@ -335,7 +335,7 @@ func (d *Dispatcher) Heartbeat(id uint64, incarnation string) (live bool, err er
 
 // Callback returns the command that ends a call by its callback. found is false if no attempt of this call and function is
 // under way.
-func (d *Dispatcher) Callback(id command.ID, function string, success bool) (f command.Finish, found bool, err error) {
+func (d *Dispatcher) Callback(id raftcmd.ID, function string, success bool) (f raftcmd.Finish, found bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
@@ -347,7 +347,7 @@ func (d *Dispatcher) Callback(id command.ID, function string, success bool) (f c
 
 // Result judges the status that a worker has sent for a call. If an attempt of the call is under way, running is true
 // and the command ends that attempt. Otherwise only the command's outcome means anything.
-func (d *Dispatcher) Result(id command.ID, function string, status uint32) (f command.Finish, running bool, err error) {
+func (d *Dispatcher) Result(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {

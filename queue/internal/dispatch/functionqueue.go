@@ -6,7 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/priority"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -29,7 +29,7 @@ func (f *Function) tableName() string { return cmp.Or(f.TableName, f.Name) }
 // must fit into memory.
 type place struct {
 	seq uint64
-	id  command.ID
+	id  raftcmd.ID
 }
 
 // retry is a call that is not due yet.

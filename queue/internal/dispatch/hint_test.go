@@ -3,20 +3,20 @@ package dispatch
 import (
 	"testing"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 func TestScalersAreToldOfALockThatBecomesFree(t *testing.T) {
 	t.Parallel()
-	for how, free := range map[string]func(session uint64) command.Command{
-		"given back":          func(s uint64) command.Command { return command.ReleaseLock{Lock: "l", Session: s} },
-		"left by its session": func(s uint64) command.Command { return command.EndSession{Session: s} },
+	for how, free := range map[string]func(session uint64) raftcmd.Command{
+		"given back":          func(s uint64) raftcmd.Command { return raftcmd.ReleaseLock{Lock: "l", Session: s} },
+		"left by its session": func(s uint64) raftcmd.Command { return raftcmd.EndSession{Session: s} },
 	} {
 		w := newWorld(t)
-		open := command.OpenSession{Name: "s", Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_SCALER)}
+		open := raftcmd.OpenSession{Name: "s", Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_SCALER)}
 		session := w.commit(open)[0].Index
-		w.commit(command.AcquireLock{Lock: "l", Session: session})
+		w.commit(raftcmd.AcquireLock{Lock: "l", Session: session})
 		if w.assigner.facts != 0 {
 			t.Error("scalers are told of a lock that is taken")
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // housekeep proposes to forget old calls, and to end calls that have waited too long for a function that is gone.
@@ -44,7 +44,7 @@ func (d *Dispatcher) expireOrphans(o *assigner) {
 		return
 	}
 	before := time.Now().Add(-d.config.Limits.OrphanDeadAge).UnixMilli()
-	old := map[command.ID]bool{}
+	old := map[raftcmd.ID]bool{}
 	d.config.Log.View(func(m *fsm.Machine) {
 		for _, p := range candidates {
 			if c, ok := m.Call(p.id); ok && c.EnqueuedUnixMs <= before {
@@ -61,7 +61,7 @@ func (d *Dispatcher) expireOrphans(o *assigner) {
 func (d *Dispatcher) forget(ctx context.Context) (more bool) {
 	now := time.Now()
 	limits := d.config.Limits
-	c := command.Forget{
+	c := raftcmd.Forget{
 		BeforeUnixMs:     now.Add(-limits.HistoryAge).UnixMilli(),
 		DeadBeforeUnixMs: now.Add(-limits.DeadAge).UnixMilli(),
 		KeepCount:        limits.KeepFinished,
@@ -72,7 +72,7 @@ func (d *Dispatcher) forget(ctx context.Context) (more bool) {
 	if !due {
 		return false
 	}
-	results, _, err := d.config.Log.Propose(ctx, []command.Command{c})
+	results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{c})
 	if err != nil {
 		d.log.Debug("forgetting failed, trying again later", "err", err)
 		return false
@@ -83,7 +83,7 @@ func (d *Dispatcher) forget(ctx context.Context) (more bool) {
 // expire proposes what the durable kinds have to forget. more is true if expire should be called
 // again.
 func (d *Dispatcher) expire(ctx context.Context) (more bool) {
-	var due []command.Command
+	var due []raftcmd.Command
 	d.config.Log.View(func(m *fsm.Machine) { due = m.Expired(time.Now().UnixMilli()) })
 	if len(due) == 0 {
 		return false
@@ -119,7 +119,7 @@ func (d *Dispatcher) thinOut(ctx context.Context) {
 // thinOutOne proposes to forget some dead calls of one function, and returns their number. 0: no
 // function has too many, or the proposal failed.
 func (d *Dispatcher) thinOutOne(ctx context.Context) (function string, count uint64) {
-	c := command.Purge{DeadCalls: command.DeadCalls{UpTo: math.MaxUint64}}
+	c := raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{UpTo: math.MaxUint64}}
 	var over uint64
 	d.config.Log.View(func(m *fsm.Machine) {
 		c.Function, over = m.DeadOver(d.config.Limits.KeepDeadOf, d.config.Limits.KeepDead)
@@ -128,7 +128,7 @@ func (d *Dispatcher) thinOutOne(ctx context.Context) (function string, count uin
 		return "", 0
 	}
 	c.Limit = uint32(min(over, forgetLimit))
-	results, _, err := d.config.Log.Propose(ctx, []command.Command{c})
+	results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{c})
 	if err != nil {
 		d.log.Debug("forgetting dead calls failed, trying again later", "fn", c.Function, "err", err)
 		return "", 0

@@ -4,17 +4,17 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // omit replaces each answer for which there is no room with the reason. The calls still end as they
 // would have: a caller can only be refused before the accept, when the size of the answer is
 // unknown.
-func (d *Dispatcher) omit(commands []command.Command) {
+func (d *Dispatcher) omit(commands []raftcmd.Command) {
 	var bytes uint64 // size of the answers so far, which the machine does not count yet
 	for i, c := range commands {
-		f, ok := c.(command.Finish)
+		f, ok := c.(raftcmd.Finish)
 		if !ok || len(f.Answer) == 0 || d.config.NoRoom == nil {
 			continue
 		}

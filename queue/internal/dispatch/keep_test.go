@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -17,7 +17,7 @@ type readOnly struct{ *fsm.Machine }
 func (l readOnly) View(read func(*fsm.Machine)) { read(l.Machine) }
 func (readOnly) Payload(uint64) ([]byte, error) { return nil, nil }
 func (readOnly) Term() uint64                   { return 1 }
-func (readOnly) Propose(context.Context, []command.Command) ([]fsm.Result, uint64, error) {
+func (readOnly) Propose(context.Context, []raftcmd.Command) ([]fsm.Result, uint64, error) {
 	return nil, 0, nil
 }
 
@@ -31,14 +31,14 @@ func TestAnAnswerWithoutRoomLeavesTheReason(t *testing.T) {
 		}
 		return ""
 	}})
-	answer := func(id command.ID, size int) command.Finish {
-		return command.Finish{ID: id, Outcome: command.OutcomeSucceeded, Status: 203, Answer: make([]byte, size)}
+	answer := func(id raftcmd.ID, size int) raftcmd.Finish {
+		return raftcmd.Finish{ID: id, Outcome: raftcmd.OutcomeSucceeded, Status: 203, Answer: make([]byte, size)}
 	}
-	commands := []command.Command{answer(first, 10), answer(second, 10), command.Cancel{ID: first}, answer(third, 5)}
+	commands := []raftcmd.Command{answer(first, 10), answer(second, 10), raftcmd.Cancel{ID: first}, answer(third, 5)}
 	d.omit(commands)
 	for i, whole := range map[int]bool{0: true, 1: false, 3: true} {
-		f := commands[i].(command.Finish)
-		if f.Outcome != command.OutcomeSucceeded || f.Status != 203 {
+		f := commands[i].(raftcmd.Finish)
+		if f.Outcome != raftcmd.OutcomeSucceeded || f.Status != 203 {
 			t.Errorf("call %d ends otherwise: %+v", i, f)
 		}
 		if whole {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -24,7 +24,7 @@ func TestADelayedCallIsGrantedWhenItIsDue(t *testing.T) {
 	w := newWorld(t)
 	w.function("f", 10, 10, "f-0")
 	e := w.edge("edge-0", 10)
-	delayed := w.acceptWith("f", command.AcceptOptions{NotBeforeUnixMs: w.in(90 * time.Second)})
+	delayed := w.acceptWith("f", raftcmd.AcceptOptions{NotBeforeUnixMs: w.in(90 * time.Second)})
 	now := w.accept("f")
 	w.propose()
 	if g := w.sent(e); len(g) != 1 || g[0].ID != now {
@@ -48,9 +48,9 @@ func TestACallOverItsMaximumAgeDies(t *testing.T) {
 	w := newWorld(t)
 	w.function("f", 1, 1, "f-0")
 	e := w.edge("edge-0", 10)
-	age := command.AcceptOptions{ExpireUnixMs: w.in(5 * time.Second)}
+	age := raftcmd.AcceptOptions{ExpireUnixMs: w.in(5 * time.Second)}
 	running, queued := w.acceptWith("f", age), w.acceptWith("f", age)
-	delayed := w.acceptWith("f", command.AcceptOptions{ExpireUnixMs: age.ExpireUnixMs, NotBeforeUnixMs: w.in(time.Minute)})
+	delayed := w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: age.ExpireUnixMs, NotBeforeUnixMs: w.in(time.Minute)})
 	w.propose()
 	g := w.sent(e)
 	w.pass(5*time.Second, e)
@@ -61,7 +61,7 @@ func TestACallOverItsMaximumAgeDies(t *testing.T) {
 		t.Fatalf("the assigner sleeps for %v over it", at.Sub(w.now))
 	}
 	w.pass(time.Millisecond, e)
-	for _, id := range []command.ID{queued, delayed} {
+	for _, id := range []raftcmd.ID{queued, delayed} {
 		if c := w.state(id); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") || c.Attempts != 0 {
 			t.Fatalf("over its age: %+v", c)
 		}
@@ -85,7 +85,7 @@ func TestACallGivenBackOverItsMaximumAgeDies(t *testing.T) {
 	w := newWorld(t)
 	w.function("f", 1, 1, "f-0")
 	e := w.edge("edge-0", 10)
-	id := w.acceptWith("f", command.AcceptOptions{ExpireUnixMs: w.in(time.Second)})
+	id := w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: w.in(time.Second)})
 	w.propose()
 	g := w.sent(e)
 	w.newLeader() // the new leader finds it running
@@ -105,7 +105,7 @@ func TestAgesOfEndedCallsTakeNoMemory(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	for range 5000 {
-		w.commit(command.Cancel{ID: w.acceptWith("f", command.AcceptOptions{ExpireUnixMs: w.in(time.Hour)})})
+		w.commit(raftcmd.Cancel{ID: w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: w.in(time.Hour)})})
 	}
 	if n := w.assigner.ages.Len(); n > 2048 {
 		t.Fatalf("%d ages of calls that have ended", n)
@@ -171,13 +171,13 @@ func TestARedrivenCallIsGrantedAtOnce(t *testing.T) {
 	w := newWorld(t)
 	w.function("f", 1, 1, "f-0")
 	// It died while it waited for a time far away, so its old place is still there, marked.
-	id := w.acceptWith("f", command.AcceptOptions{ExpireUnixMs: w.in(time.Second), NotBeforeUnixMs: w.in(time.Hour)})
+	id := w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: w.in(time.Second), NotBeforeUnixMs: w.in(time.Hour)})
 	e := w.edge("edge-0", 10)
 	w.pass(2*time.Second, e)
 	if s := w.state(id).State; s != fsm.Dead {
 		t.Fatalf("%v", s)
 	}
-	w.commit(command.Redrive{DeadCalls: command.DeadCalls{Function: "f", ID: id}})
+	w.commit(raftcmd.Redrive{DeadCalls: raftcmd.DeadCalls{Function: "f", ID: id}})
 	w.propose()
 	g := w.sent(e)
 	if len(g) != 1 || g[0].ID != id || g[0].Attempts != 1 {

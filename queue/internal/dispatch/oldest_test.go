@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func TestHowLongTheOldestCallHasBeenDue(t *testing.T) {
@@ -19,20 +19,20 @@ func TestHowLongTheOldestCallHasBeenDue(t *testing.T) {
 		}
 	}
 	want("no calls", map[string]time.Duration{})
-	delayed := w.acceptWith("asleep", command.AcceptOptions{NotBeforeUnixMs: w.now.Add(time.Minute).UnixMilli()})
+	delayed := w.acceptWith("asleep", raftcmd.AcceptOptions{NotBeforeUnixMs: w.now.Add(time.Minute).UnixMilli()})
 	want("one that is not due yet", map[string]time.Duration{})
 	w.pass(10 * time.Second)
 	first := w.accept("asleep")
 	w.pass(55 * time.Second)
 	want("the delayed one is the first, and due for five seconds", map[string]time.Duration{"asleep": 55 * time.Second})
-	w.commit(command.Cancel{ID: first})
+	w.commit(raftcmd.Cancel{ID: first})
 	want("it alone", map[string]time.Duration{"asleep": 5 * time.Second})
 	w.newLeader()
 	want("under a new leader", map[string]time.Duration{"asleep": 5 * time.Second})
-	w.commit(command.Bury{ID: delayed})
+	w.commit(raftcmd.Bury{ID: delayed})
 	want("dead", map[string]time.Duration{})
 	w.pass(time.Hour)
-	w.commit(command.Redrive{DeadCalls: command.DeadCalls{Function: "asleep", ID: delayed}})
+	w.commit(raftcmd.Redrive{DeadCalls: raftcmd.DeadCalls{Function: "asleep", ID: delayed}})
 	w.pass(time.Second)
 	want("put back a second ago", map[string]time.Duration{"asleep": time.Second})
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // maxBurials is the most calls that one round of housekeeping ends.
@@ -41,7 +41,7 @@ func (o *assigner) orphans(now time.Time) []place {
 // expireOrphans proposes a last attempt for each call, because only an attempt can end a call as
 // dead. The attempt ends as soon as the grant is committed. Any live session can carry the attempt.
 // Without a live session, the calls could not have been delivered either.
-func (o *assigner) expireOrphans(old map[command.ID]bool, now time.Time) {
+func (o *assigner) expireOrphans(old map[raftcmd.ID]bool, now time.Time) {
 	var carrier *session
 	for _, s := range o.sessions {
 		if !s.ending {
@@ -87,8 +87,8 @@ func (o *assigner) end(r *attempt, l *functionQueue, now time.Time) {
 		o.finish(r, released("function is back"), now)
 		return
 	}
-	r.finish = &command.Finish{
-		ID: r.ID, Fence: r.Fence, Outcome: command.OutcomeDead,
+	r.finish = &raftcmd.Finish{
+		ID: r.ID, Fence: r.Fence, Outcome: raftcmd.OutcomeDead,
 		Error: fmt.Sprintf("function has not been in the table for %s", o.limits.OrphanDeadAge),
 	}
 	o.ended = append(o.ended, r)

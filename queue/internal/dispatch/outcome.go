@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -60,7 +60,7 @@ func released(text string) ending {
 // policy holds the inputs for deciding how an attempt ends: the attempt's number, and the settings
 // of the function at the time of the attempt, or nil if they are not known.
 type policy struct {
-	id          command.ID
+	id          raftcmd.ID
 	spec        *function.Specification
 	attempts    uint32        // including this attempt
 	maxAttempts uint32        // from when the attempt was granted; used only without spec
@@ -70,13 +70,13 @@ type policy struct {
 }
 
 // decide turns the end of an attempt into a command for the state machine. nowMs is the leader's wall clock.
-func decide(nowMs int64, a policy, e ending) command.Finish {
+func decide(nowMs int64, a policy, e ending) raftcmd.Finish {
 	switch e.outcome {
 	case wire.TryOutcome_TRY_OUTCOME_RELEASED:
-		return command.Finish{Outcome: command.OutcomeReleased, Error: e.text}
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeReleased, Error: e.text}
 	case wire.TryOutcome_TRY_OUTCOME_ANSWERED:
 		f := a.answered(nowMs, e)
-		if a.keep && f.Outcome != command.OutcomeRetry && f.Outcome != command.OutcomePostponed {
+		if a.keep && f.Outcome != raftcmd.OutcomeRetry && f.Outcome != raftcmd.OutcomePostponed {
 			f.Answer = e.answer
 		}
 		return f
@@ -89,34 +89,34 @@ func decide(nowMs int64, a policy, e ending) command.Finish {
 	}
 }
 
-func (a policy) answered(nowMs int64, e ending) command.Finish {
+func (a policy) answered(nowMs int64, e ending) raftcmd.Finish {
 	asked, status := a.asked(), int(e.status)
 	switch {
 	case slices.Contains(asked.HttpStatusSuccess, status) && !e.called:
-		return command.Finish{Outcome: command.OutcomeSucceeded, Status: e.status}
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: e.status}
 	case a.later(e):
 		return a.busy(nowMs, e)
 	case e.status == statusAccepted && a.callsBack():
-		return command.Finish{Outcome: command.OutcomeAwaiting, Status: e.status}
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeAwaiting, Status: e.status}
 	case e.status == statusAccepted:
-		return command.Finish{Outcome: command.OutcomeSucceeded, Status: e.status}
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: e.status}
 	case asked.Retries(status):
 		return a.again(nowMs, e.status, fmt.Sprintf("status %d", e.status))
 	case status >= 200 && status < 300, status == statusNotModified:
-		return command.Finish{Outcome: command.OutcomeSucceeded, Status: e.status}
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: e.status}
 	case status < 400:
 		text := cmp.Or(e.text, function.Undone("DefaultAsync", status, "")) // edges of an older release do not say why
-		return command.Finish{Outcome: command.OutcomeDead, Status: e.status, Error: text}
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeDead, Status: e.status, Error: text}
 	default:
-		return command.Finish{
-			Outcome: command.OutcomeDead, Status: e.status, Error: fmt.Sprintf("status %d is not retried", e.status),
+		return raftcmd.Finish{
+			Outcome: raftcmd.OutcomeDead, Status: e.status, Error: fmt.Sprintf("status %d is not retried", e.status),
 		}
 	}
 }
 
 // busy lets the call wait, as long as the function asks for. If the function does not say for how long, the pauses
 // grow, and after busyFor the usual tries begin.
-func (a policy) busy(nowMs int64, e ending) command.Finish {
+func (a policy) busy(nowMs int64, e ending) raftcmd.Finish {
 	pause := e.pause()
 	if pause == 0 {
 		if a.refused >= busyFor {
@@ -128,8 +128,8 @@ func (a policy) busy(nowMs int64, e ending) command.Finish {
 			pause = min(pause, max(left/2, leastWait))
 		}
 	}
-	return a.unlessExpired(command.Finish{
-		Outcome: command.OutcomePostponed, Status: e.status, NextAttemptUnixMs: nowMs + pause.Milliseconds(),
+	return a.unlessExpired(raftcmd.Finish{
+		Outcome: raftcmd.OutcomePostponed, Status: e.status, NextAttemptUnixMs: nowMs + pause.Milliseconds(),
 		Error: fmt.Sprintf("status %d, to be tried again after %s", e.status, pause.Round(time.Millisecond)),
 	})
 }
@@ -141,17 +141,17 @@ func (a policy) callsBack() bool {
 }
 
 // again returns a retry after the function's next delay, or the end of the call after its last attempt.
-func (a policy) again(nowMs int64, status uint32, text string) command.Finish {
-	f := command.Finish{Outcome: command.OutcomeRetry, Status: status, Error: text, NextAttemptUnixMs: nowMs}
+func (a policy) again(nowMs int64, status uint32, text string) raftcmd.Finish {
+	f := raftcmd.Finish{Outcome: raftcmd.OutcomeRetry, Status: status, Error: text, NextAttemptUnixMs: nowMs}
 	if a.spec == nil {
 		if a.attempts >= a.maxAttempts {
-			f.Outcome, f.NextAttemptUnixMs = command.OutcomeDead, 0
+			f.Outcome, f.NextAttemptUnixMs = raftcmd.OutcomeDead, 0
 		}
 		return a.unlessExpired(f)
 	}
 	delays := a.spec.Configuration.DefaultAsync.TimeoutRetries
 	if int(a.attempts) > len(delays) {
-		f.Outcome, f.NextAttemptUnixMs = command.OutcomeDead, 0
+		f.Outcome, f.NextAttemptUnixMs = raftcmd.OutcomeDead, 0
 		return f
 	}
 	f.NextAttemptUnixMs += int64(max(0, delays[a.attempts-1])) * 1000
@@ -162,10 +162,10 @@ func (a policy) again(nowMs int64, status uint32, text string) command.Finish {
 const expired = "expired: over its maximum age"
 
 // unlessExpired ends the call instead, if its next attempt would begin too late.
-func (a policy) unlessExpired(f command.Finish) command.Finish {
+func (a policy) unlessExpired(f raftcmd.Finish) raftcmd.Finish {
 	if a.expire != 0 && f.NextAttemptUnixMs > a.expire {
-		return command.Finish{
-			Outcome: command.OutcomeDead, Status: f.Status, Error: fmt.Sprintf("%s before its next try (%s)", expired, f.Error),
+		return raftcmd.Finish{
+			Outcome: raftcmd.OutcomeDead, Status: f.Status, Error: fmt.Sprintf("%s before its next try (%s)", expired, f.Error),
 		}
 	}
 	return f

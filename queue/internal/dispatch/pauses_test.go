@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/hold"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -15,7 +15,7 @@ func (w *world) pauseFor(subject string, d time.Duration, meanwhile func()) {
 	store := func(ops ...*wire.Op) {
 		for _, op := range ops {
 			set := op.GetSetScale()
-			w.commit(command.SetOverride{Function: set.GetFunction(), Replicas: set.GetReplicas(), UntilUnixMs: w.now.UnixMilli() + int64(set.GetForMs())})
+			w.commit(raftcmd.SetOverride{Function: set.GetFunction(), Replicas: set.GetReplicas(), UntilUnixMs: w.now.UnixMilli() + int64(set.GetForMs())})
 		}
 	}
 	start := w.now.UnixMilli()
@@ -33,17 +33,17 @@ func TestPauseDoesNotCountTowardsMaximumAge(t *testing.T) {
 		w := newWorld(t)
 		w.function("f", 1, 1)
 		w.function("other", 1, 1)
-		accept := func(function string) command.ID {
-			return w.acceptWith(function, command.AcceptOptions{ExpireUnixMs: w.in(10 * time.Second)})
+		accept := func(function string) raftcmd.ID {
+			return w.acceptWith(function, raftcmd.AcceptOptions{ExpireUnixMs: w.in(10 * time.Second)})
 		}
-		want := func(when string, id command.ID, state fsm.State) {
+		want := func(when string, id raftcmd.ID, state fsm.State) {
 			t.Helper()
 			if got := w.state(id).State; got != state {
 				t.Fatalf("%s, %s: the call is %v, want %v", subject, when, got, state)
 			}
 		}
 		before, other := accept("f"), accept("other")
-		var during command.ID
+		var during raftcmd.ID
 		w.pass(4 * time.Second)
 		w.pauseFor(subject, time.Hour, func() { during = accept("f") })
 		want("another function", other, fsm.Dead)
@@ -64,7 +64,7 @@ func TestCallIsRetriedWithinItsExtendedAge(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.function("f", 1, 1)
-	id := w.acceptWith("f", command.AcceptOptions{ExpireUnixMs: w.in(time.Minute)})
+	id := w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: w.in(time.Minute)})
 	w.pauseFor("f", time.Hour, func() {})
 	w.function("f", 1, 1, "f-0")
 	edge := w.edge("edge-0", 10)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -43,7 +43,7 @@ func TestNothingIsLostInAnyOrder(t *testing.T) {
 			case 0, 1:
 				w.accept(names[r.IntN(3)])
 			case 2:
-				o := command.AcceptOptions{KeepResultMs: uint64(r.IntN(2))}
+				o := raftcmd.AcceptOptions{KeepResultMs: uint64(r.IntN(2))}
 				if r.IntN(2) == 0 {
 					o.NotBeforeUnixMs = w.now.UnixMilli() + int64(r.IntN(5000))
 				}
@@ -52,9 +52,9 @@ func TestNothingIsLostInAnyOrder(t *testing.T) {
 				}
 				w.acceptWith(names[r.IntN(3)], o)
 			case 14:
-				w.commit(command.Redrive{DeadCalls: command.DeadCalls{Function: names[r.IntN(3)], UpTo: 1 << 60, Limit: uint32(r.IntN(4))}})
+				w.commit(raftcmd.Redrive{DeadCalls: raftcmd.DeadCalls{Function: names[r.IntN(3)], UpTo: 1 << 60, Limit: uint32(r.IntN(4))}})
 			case 15:
-				w.commit(command.Purge{DeadCalls: command.DeadCalls{Function: names[r.IntN(3)], UpTo: 1 << 60, Limit: 1}})
+				w.commit(raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{Function: names[r.IntN(3)], UpTo: 1 << 60, Limit: 1}})
 			case 3, 4:
 				granted = append(granted, w.sent(e)...)
 			case 5, 6:
@@ -68,7 +68,7 @@ func TestNothingIsLostInAnyOrder(t *testing.T) {
 					}
 				}
 			case 7:
-				w.commit(command.Cancel{ID: command.ID{15: byte(1 + r.IntN(int(w.ids)+1))}})
+				w.commit(raftcmd.Cancel{ID: raftcmd.ID{15: byte(1 + r.IntN(int(w.ids)+1))}})
 			case 8:
 				if len(granted) > 0 {
 					g := granted[r.IntN(len(granted))]
@@ -144,7 +144,7 @@ func (w *world) check(seed uint64) {
 			load[r.session]++
 		}
 	}
-	places := map[command.ID]int{}
+	places := map[raftcmd.ID]int{}
 	for _, p := range w.assigner.pending {
 		slots[p.functionQueue]++
 		load[p.session]++

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -19,7 +19,7 @@ type Reservation struct {
 // Reserve keeps a slot for a call that would not have to wait: the function's queue is empty, no
 // queue waits for an edge, and both a replica and the edge of this session have room. Reserve
 // returns nil if the call has to wait.
-func (d *Dispatcher) Reserve(id command.ID, function string, session uint64) *Reservation {
+func (d *Dispatcher) Reserve(id raftcmd.ID, function string, session uint64) *Reservation {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil || d.draining {
@@ -33,8 +33,8 @@ func (d *Dispatcher) Reserve(id command.ID, function string, session uint64) *Re
 }
 
 // Grant is the command that follows the accept.
-func (r *Reservation) Grant() command.Grant {
-	return command.Grant{ID: r.id, Session: r.session.ID, Replica: r.replica, MaxAttempts: maxAttempts(r.spec)}
+func (r *Reservation) Grant() raftcmd.Grant {
+	return raftcmd.Grant{ID: r.id, Session: r.session.ID, Replica: r.replica, MaxAttempts: maxAttempts(r.spec)}
 }
 
 // Settle records the result of the grant. granted is nil if the grant was not proposed or the

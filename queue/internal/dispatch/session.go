@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -146,7 +146,7 @@ func (o *assigner) heartbeat(s *session, h *wire.HeldHeartbeat, now time.Time) {
 
 // reconcile goes through the list of what the edge holds.
 func (o *assigner) reconcile(s *session, list []*wire.Held, now time.Time) {
-	listed := make(map[command.ID]uint64, len(list))
+	listed := make(map[raftcmd.ID]uint64, len(list))
 	for _, h := range list {
 		id, ok := callID(h.GetId())
 		if !ok {
@@ -215,10 +215,10 @@ func (o *assigner) result(s *session, t *wire.TryResult, now time.Time) (ahead b
 
 // callback ends a call whose function answered 202, or is about to. ok is false if no attempt of this call and function is
 // under way.
-func (o *assigner) callback(id command.ID, function string, success bool, now time.Time) (command.Finish, bool) {
+func (o *assigner) callback(id raftcmd.ID, function string, success bool, now time.Time) (raftcmd.Finish, bool) {
 	r := o.attempts[id]
 	if r == nil || r.Function != function {
-		return command.Finish{}, false
+		return raftcmd.Finish{}, false
 	}
 	e := ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: statusCallbackError, called: true}
 	if success {
@@ -252,7 +252,7 @@ func (o *assigner) wasSent(r *attempt, now time.Time) {
 	}
 }
 
-func callID(b []byte) (id command.ID, ok bool) {
+func callID(b []byte) (id raftcmd.ID, ok bool) {
 	ok = len(b) == len(id)
 	copy(id[:], b)
 	return id, ok

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -98,7 +98,7 @@ func (d *Dispatcher) attach(ctx context.Context, hello *wire.Hello) (*assigner, 
 		if d.foreign(hello.GetName()) {
 			return nil, nil, nil, errors.New("the name is that of a live session that is no edge's")
 		}
-		results, _, err := d.config.Log.Propose(ctx, []command.Command{command.OpenSession{
+		results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{raftcmd.OpenSession{
 			Name: hello.GetName(), Incarnation: hello.GetIncarnation(), Kind: uint8(wire.SessionKind_SESSION_KIND_EDGE),
 			Address: hello.GetAddress(),
 		}})

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -83,7 +83,7 @@ func TestRunSlotsOfAnEdgeThatGoesAreOthers(t *testing.T) {
 	w.wantGiven(b, "")
 	w.assigner.hearSlots(a, report(version, "f", pool("f-0", 3, 3)), w.now) // one of four calls has ended
 	w.wantGiven(b, "f/f-0:1 ")
-	w.commit(command.EndSession{Session: a.ID})
+	w.commit(raftcmd.EndSession{Session: a.ID})
 	w.wantGiven(b, "f/f-0:4 ")
 	version = w.assigner.slots.version
 	w.assigner.hearSlots(b, report(version, "f"), w.now)

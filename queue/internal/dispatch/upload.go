@@ -4,14 +4,14 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // uploads are bodies that no accept has taken yet, timed by this leader. Usually an upload ends
 // with its edge's session. Without this timer, an upload would stay for ever if a live edge stopped
 // sending parts.
 type uploads struct {
-	by   map[command.ID]*uploading
+	by   map[raftcmd.ID]*uploading
 	idle time.Duration // an upload without a new part for so long is dropped
 	next time.Time     // no upload's time ends before this
 	over []*uploading  // uploads whose drop is to be proposed
@@ -25,7 +25,7 @@ type uploading struct {
 }
 
 func newUploads(m *fsm.Machine, now time.Time, idle time.Duration) uploads {
-	u := uploads{by: map[command.ID]*uploading{}, idle: idle}
+	u := uploads{by: map[raftcmd.ID]*uploading{}, idle: idle}
 	for _, x := range m.Uploads() {
 		u.change(x, now)
 	}
@@ -65,12 +65,12 @@ func (u *uploads) tick(now time.Time) {
 
 // take returns the drops of the next batch. A part that arrives after the time has ended, and before the drop, saves
 // the upload.
-func (u *uploads) take(limit int) (drops []*uploading, commands []command.Command) {
+func (u *uploads) take(limit int) (drops []*uploading, commands []raftcmd.Command) {
 	n := min(len(u.over), limit)
 	for _, x := range u.over[:n] {
 		if u.by[x.ID] == x {
 			drops = append(drops, x)
-			commands = append(commands, command.DropUpload{ID: x.ID, Index: x.Index})
+			commands = append(commands, raftcmd.DropUpload{ID: x.ID, Index: x.Index})
 		}
 	}
 	u.over = rest(u.over, n)

@@ -5,12 +5,12 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func (w *world) part(id byte, owner *session, number uint32) {
 	w.t.Helper()
-	if r := w.commit(command.PutPart{ID: command.ID{id}, Session: owner.ID, Number: number, Data: []byte("part")}); r[0].Code != fsm.OK {
+	if r := w.commit(raftcmd.PutPart{ID: raftcmd.ID{id}, Session: owner.ID, Number: number, Data: []byte("part")}); r[0].Code != fsm.OK {
 		w.t.Fatalf("part %d: %+v", number, r[0])
 	}
 }

@@ -3,7 +3,7 @@ package dispatch
 import (
 	"time"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -24,8 +24,8 @@ func (o *assigner) holder(l *functionQueue, replica string) *session {
 // workerResult judges a status as the answer to the call's attempt. Without such an attempt, running is false and
 // only the outcome means anything.
 func (o *assigner) workerResult(
-	id command.ID, function string, status uint32, now time.Time,
-) (f command.Finish, running bool) {
+	id raftcmd.ID, function string, status uint32, now time.Time,
+) (f raftcmd.Finish, running bool) {
 	e := ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: status}
 	r := o.attempts[id]
 	if r == nil || r.Function != function {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -43,31 +43,31 @@ func (w *world) function(name string, limit, perReplica int, replicas ...string)
 }
 
 // commit applies commands as the log would.
-func (w *world) commit(commands ...command.Command) []fsm.Result {
+func (w *world) commit(commands ...raftcmd.Command) []fsm.Result {
 	w.index++
-	results, changes, _ := w.machine.Apply(w.index, command.Batch{NowUnixMs: w.now.UnixMilli(), Commands: commands})
+	results, changes, _ := w.machine.Apply(w.index, raftcmd.Batch{NowUnixMs: w.now.UnixMilli(), Commands: commands})
 	w.assigner.apply(w.index, changes, w.now)
 	return results
 }
 
-func (w *world) accept(name string) command.ID {
+func (w *world) accept(name string) raftcmd.ID {
 	w.ids++
-	var id command.ID
+	var id raftcmd.ID
 	binary.BigEndian.PutUint64(id[8:], w.ids)
-	w.commit(command.Accept{ID: id, Function: name, Payload: []byte("x")})
+	w.commit(raftcmd.Accept{ID: id, Function: name, Payload: []byte("x")})
 	return id
 }
 
-func (w *world) acceptWith(name string, o command.AcceptOptions) command.ID {
+func (w *world) acceptWith(name string, o raftcmd.AcceptOptions) raftcmd.ID {
 	w.ids++
-	var id command.ID
+	var id raftcmd.ID
 	binary.BigEndian.PutUint64(id[8:], w.ids)
-	w.commit(command.Accept{ID: id, Function: name, Payload: []byte("x"), AcceptOptions: o})
+	w.commit(raftcmd.Accept{ID: id, Function: name, Payload: []byte("x"), AcceptOptions: o})
 	return id
 }
 
 func (w *world) edge(name string, capacity uint32) *session {
-	r := w.commit(command.OpenSession{Name: name, Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_EDGE)})
+	r := w.commit(raftcmd.OpenSession{Name: name, Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_EDGE)})
 	s := w.assigner.sessions[r[0].Index]
 	w.assigner.attach(s, &wire.Hello{Capacity: &wire.Capacity{MaxHeld: capacity}}, "queue-0", w.now)
 	return s
@@ -107,7 +107,7 @@ func (w *world) answer(s *session, r *attempt, status uint32) {
 	w.assigner.result(s, &wire.TryResult{Id: r.ID[:], Fence: r.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status}, w.now)
 }
 
-func (w *world) state(id command.ID) fsm.Call {
+func (w *world) state(id raftcmd.ID) fsm.Call {
 	c, _ := w.machine.Call(id)
 	return c
 }

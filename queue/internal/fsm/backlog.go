@@ -4,7 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // backlog holds the calls that were accepted and not touched since, in order of acceptance. A
@@ -29,7 +29,7 @@ type chunk struct {
 
 // plain is a call that has only been accepted. seq is 0 once the call is removed.
 type plain struct {
-	id       command.ID
+	id       raftcmd.ID
 	seq      uint64
 	enqueued int64
 	function uint32 // the function's number
@@ -44,7 +44,7 @@ func (b *backlog) at(position uint32) *plain {
 	return &b.chunks[position/chunkSize].calls[position%chunkSize]
 }
 
-func (b *backlog) find(id command.ID) (position uint32, ok bool) {
+func (b *backlog) find(id raftcmd.ID) (position uint32, ok bool) {
 	return b.table.find(id, func(p uint32) bool { return b.at(p).id == id })
 }
 
@@ -114,7 +114,7 @@ func (b *backlog) all() iter.Seq[*plain] {
 }
 
 // known says whether the machine has a call, in the backlog or elsewhere.
-func (m *Machine) known(id command.ID) bool {
+func (m *Machine) known(id raftcmd.ID) bool {
 	if _, ok := m.calls[id]; ok {
 		return true
 	}
@@ -123,7 +123,7 @@ func (m *Machine) known(id command.ID) bool {
 }
 
 // find returns a call that is about to change, and takes the call out of the backlog if necessary.
-func (m *Machine) find(id command.ID) (*call, bool) {
+func (m *Machine) find(id raftcmd.ID) (*call, bool) {
 	if c, ok := m.calls[id]; ok {
 		return c, true
 	}

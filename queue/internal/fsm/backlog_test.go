@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -15,7 +15,7 @@ func TestBacklogFindsExactlyWhatIsInIt(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
 	b := backlog{table: newTable()}
-	id := func(seq uint64) (id command.ID) {
+	id := func(seq uint64) (id raftcmd.ID) {
 		binary.BigEndian.PutUint64(id[4:], seq)
 		return id
 	}
@@ -68,8 +68,8 @@ func TestHashIsOfTheRecords(t *testing.T) {
 	accepted := func(payload string, functions ...string) *Machine {
 		m := New()
 		for i, f := range functions {
-			m.Apply(uint64(i+1), command.Batch{Commands: []command.Command{
-				command.Accept{ID: command.ID{byte(i)}, Function: f, Payload: []byte(payload)},
+			m.Apply(uint64(i+1), raftcmd.Batch{Commands: []raftcmd.Command{
+				raftcmd.Accept{ID: raftcmd.ID{byte(i)}, Function: f, Payload: []byte(payload)},
 			}})
 		}
 		return m

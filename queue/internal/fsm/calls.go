@@ -4,7 +4,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // maxKeep bounds what is added to a clock, in milliseconds: a hundred years.
@@ -13,7 +13,7 @@ const maxKeep = 100 * 365 * 24 * 3600 * 1000
 // maxErrorText is how much of an attempt's error is remembered, in bytes.
 const maxErrorText = 500
 
-func (a *application) accept(c command.Accept) Result {
+func (a *application) accept(c raftcmd.Accept) Result {
 	if a.known(c.ID) {
 		return Result{Repeated: true, ID: c.ID}
 	}
@@ -64,7 +64,7 @@ func (a *application) accept(c command.Accept) Result {
 	return Result{ID: c.ID}
 }
 
-func (a *application) grant(c command.Grant) Result {
+func (a *application) grant(c raftcmd.Grant) Result {
 	granted, ok := a.find(c.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
@@ -85,7 +85,7 @@ func (a *application) grant(c command.Grant) Result {
 	return Result{Index: a.index}
 }
 
-func (a *application) finish(c command.Finish) Result {
+func (a *application) finish(c raftcmd.Finish) Result {
 	tried, ok := a.find(c.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
@@ -94,7 +94,7 @@ func (a *application) finish(c command.Finish) Result {
 		return Result{Code: Stale, Detail: "the call has moved on"}
 	}
 	switch c.Outcome {
-	case command.OutcomeReleased:
+	case raftcmd.OutcomeReleased:
 		if tried.state != Running {
 			return Result{Code: Conflict, Detail: "a call that awaits its callback was sent"}
 		}
@@ -104,11 +104,11 @@ func (a *application) finish(c command.Finish) Result {
 		tried.attempt = nil
 		a.move(tried, from)
 		return Result{}
-	case command.OutcomeAwaiting:
+	case raftcmd.OutcomeAwaiting:
 		if tried.state == Awaiting {
 			return Result{Repeated: true}
 		}
-	case command.OutcomeSucceeded, command.OutcomeRetry, command.OutcomeDead, command.OutcomePostponed:
+	case raftcmd.OutcomeSucceeded, raftcmd.OutcomeRetry, raftcmd.OutcomeDead, raftcmd.OutcomePostponed:
 	default:
 		return Result{Code: Invalid, Detail: "unknown outcome"}
 	}
@@ -119,26 +119,26 @@ func (a *application) finish(c command.Finish) Result {
 		a.keep(tried, c.Answer)
 	}
 	switch c.Outcome {
-	case command.OutcomeAwaiting:
+	case raftcmd.OutcomeAwaiting:
 		tried.attempt.session = 0
 		a.move(tried, Awaiting)
-	case command.OutcomeRetry, command.OutcomePostponed:
-		if c.Outcome == command.OutcomePostponed {
+	case raftcmd.OutcomeRetry, raftcmd.OutcomePostponed:
+		if c.Outcome == raftcmd.OutcomePostponed {
 			tried.attempts--
 		}
 		a.dropAnswer(tried)
 		tried.attempt = nil
 		tried.nextAttempt = c.NextAttemptUnixMs
 		a.move(tried, Waiting)
-	case command.OutcomeSucceeded:
+	case raftcmd.OutcomeSucceeded:
 		a.end(tried, Succeeded)
-	case command.OutcomeDead:
+	case raftcmd.OutcomeDead:
 		a.end(tried, Dead)
 	}
 	return Result{}
 }
 
-func (a *application) cancel(c command.Cancel) Result {
+func (a *application) cancel(c raftcmd.Cancel) Result {
 	cancelled, ok := a.find(c.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
@@ -150,7 +150,7 @@ func (a *application) cancel(c command.Cancel) Result {
 	return Result{}
 }
 
-func (a *application) expire(c command.Bury) Result {
+func (a *application) expire(c raftcmd.Bury) Result {
 	expired, ok := a.find(c.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/queue/internal/priority"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // callState holds calls, their functions, uploads and idempotency keys.
@@ -16,7 +16,7 @@ type callState struct {
 	outside Holding // of callers from outside without a key
 
 	backlog   backlog              // accepted, not touched since
-	calls     map[command.ID]*call // all others
+	calls     map[raftcmd.ID]*call // all others
 	functions map[string]*function
 	numbered  []*function // by number
 	// Each member of calls is in exactly one place: unfinished (unordered), finished (in order of
@@ -26,7 +26,7 @@ type callState struct {
 	kept                 priority.Heap[*call]
 	dead                 int // of all functions
 
-	uploads     map[command.ID]*upload
+	uploads     map[raftcmd.ID]*upload
 	uploadBytes uint64 // total size of uploads
 
 	keys      map[keyDigest]key
@@ -41,9 +41,9 @@ type callState struct {
 func newCallState() callState {
 	return callState{
 		backlog:   backlog{table: newTable()},
-		calls:     make(map[command.ID]*call),
+		calls:     make(map[raftcmd.ID]*call),
 		kept:      priority.New(soonerKept),
-		uploads:   make(map[command.ID]*upload),
+		uploads:   make(map[raftcmd.ID]*upload),
 		keys:      make(map[keyDigest]key),
 		keysByAge: priority.New(agingKey.before),
 		functions: make(map[string]*function),
@@ -74,7 +74,7 @@ type call struct {
 	started     int64
 	nextAttempt int64
 	finished    int64
-	id          command.ID
+	id          raftcmd.ID
 	attempts    uint32
 	maxAttempts uint32
 	lastStatus  uint32
@@ -106,27 +106,27 @@ type extras struct {
 	body       *Body // nil: no separate body, or removed with the payload
 }
 
-func applyCalls(a *application, c command.Command) (r Result, known bool) {
+func applyCalls(a *application, c raftcmd.Command) (r Result, known bool) {
 	switch c := c.(type) {
-	case command.Accept:
+	case raftcmd.Accept:
 		return a.accept(c), true
-	case command.Grant:
+	case raftcmd.Grant:
 		return a.grant(c), true
-	case command.Finish:
+	case raftcmd.Finish:
 		return a.finish(c), true
-	case command.PutPart:
+	case raftcmd.PutPart:
 		return a.putPart(c), true
-	case command.DropUpload:
+	case raftcmd.DropUpload:
 		return a.dropUploadCommand(c), true
-	case command.Cancel:
+	case raftcmd.Cancel:
 		return a.cancel(c), true
-	case command.Bury:
+	case raftcmd.Bury:
 		return a.expire(c), true
-	case command.Redrive:
+	case raftcmd.Redrive:
 		return a.redrive(c), true
-	case command.Purge:
+	case raftcmd.Purge:
 		return a.purge(c), true
-	case command.Forget:
+	case raftcmd.Forget:
 		return a.forget(c), true
 	default:
 		return Result{}, false

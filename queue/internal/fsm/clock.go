@@ -1,6 +1,6 @@
 package fsm
 
-import command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // ClockRewinder is implemented by a KindState that stores high-water marks of time, which would block it until real
 // time has caught up with a clock that was ahead.
@@ -12,7 +12,7 @@ type ClockRewinder interface {
 
 // rewindClock sets the machine's clock back, together with the high-water marks that follow it. Deadlines of calls,
 // results, idempotency keys and overrides keep their values, so nothing ends early if the clock jumps forward again.
-func (a *application) rewindClock(c command.RewindClock) Result {
+func (a *application) rewindClock(c raftcmd.RewindClock) Result {
 	from := a.now
 	if c.ToUnixMs >= from {
 		return Result{Repeated: true}

@@ -3,36 +3,36 @@ package fsm
 import (
 	"testing"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func TestRewindClockKeepsDeadlinesAndFreesHighWaterMarks(t *testing.T) {
 	t.Parallel()
 	const right, ahead = int64(1e12), int64(2e12)
 	m := New()
-	apply := func(now int64, c command.Command) Result {
-		results, _, _ := m.Apply(m.Applied()+1, command.Batch{NowUnixMs: now, Commands: []command.Command{c}})
+	apply := func(now int64, c raftcmd.Command) Result {
+		results, _, _ := m.Apply(m.Applied()+1, raftcmd.Batch{NowUnixMs: now, Commands: []raftcmd.Command{c}})
 		return results[0]
 	}
-	delayed := func(id byte, now int64, key string) command.Accept {
-		return command.Accept{ID: command.ID{id}, Function: "f", AcceptOptions: command.AcceptOptions{
+	delayed := func(id byte, now int64, key string) raftcmd.Accept {
+		return raftcmd.Accept{ID: raftcmd.ID{id}, Function: "f", AcceptOptions: raftcmd.AcceptOptions{
 			NotBeforeUnixMs: now + 1000, Key: key, KeyUntilUnixMs: now + 1000,
 		}}
 	}
-	active := func(at int64) command.Command {
-		return command.RecordActivity{Activities: []command.Activity{{Function: "f", AtUnixMs: at}}}
+	active := func(at int64) raftcmd.Command {
+		return raftcmd.RecordActivity{Activities: []raftcmd.Activity{{Function: "f", AtUnixMs: at}}}
 	}
 	apply(ahead, delayed(1, ahead, "before"))
 	apply(ahead, active(ahead))
 
-	apply(right, command.RewindClock{ToUnixMs: right})
-	apply(right, command.RewindClock{ToUnixMs: ahead})
+	apply(right, raftcmd.RewindClock{ToUnixMs: right})
+	apply(right, raftcmd.RewindClock{ToUnixMs: ahead})
 	if m.Now() != right {
 		t.Fatalf("the clock is at %d, want %d", m.Now(), right)
 	}
 	apply(right, delayed(2, right, "after"))
 	for id, want := range map[byte]int64{1: ahead + 1000, 2: right + 1000} {
-		if c, _ := m.Call(command.ID{id}); c.State != Waiting || c.NextAttemptUnixMs != want {
+		if c, _ := m.Call(raftcmd.ID{id}); c.State != Waiting || c.NextAttemptUnixMs != want {
 			t.Errorf("call %d is %+v, want it to wait until %d", id, c, want)
 		}
 	}

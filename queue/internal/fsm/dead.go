@@ -1,9 +1,9 @@
 package fsm
 
-import command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // redrive requeues dead calls. Each call keeps its sequence number, and so its order and payload.
-func (a *application) redrive(c command.Redrive) Result {
+func (a *application) redrive(c raftcmd.Redrive) Result {
 	return a.eachDead(c.DeadCalls, func(c *call) {
 		c.function.dead.remove(c)
 		a.Machine.dead--
@@ -19,17 +19,17 @@ func (a *application) redrive(c command.Redrive) Result {
 }
 
 // purge forgets dead calls early. No counter changes.
-func (a *application) purge(c command.Purge) Result {
+func (a *application) purge(c raftcmd.Purge) Result {
 	return a.eachDead(c.DeadCalls, a.drop)
 }
 
 // eachDead calls do for each selected dead call. do must remove the call from the dead list.
-func (a *application) eachDead(which command.DeadCalls, do func(*call)) Result {
+func (a *application) eachDead(which raftcmd.DeadCalls, do func(*call)) Result {
 	f := a.functions[which.Function]
 	if f == nil {
 		return Result{}
 	}
-	if which.ID != (command.ID{}) {
+	if which.ID != (raftcmd.ID{}) {
 		c := a.calls[which.ID]
 		if c == nil || c.function != f || c.state != Dead {
 			return Result{}

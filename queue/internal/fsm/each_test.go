@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // each gives the whole state as store operations, buckets and keys in order, without payloads: what Load takes.
@@ -49,7 +49,7 @@ func (m *Machine) each(yield func(Op) error) error {
 	for _, digest := range sortedDigests(m.keys) {
 		add(BucketKey, digest[:], m.encodeKey(m.keys[digest]))
 	}
-	for _, id := range slices.SortedFunc(maps.Keys(m.uploads), func(a, b command.ID) int { return bytes.Compare(a[:], b[:]) }) {
+	for _, id := range slices.SortedFunc(maps.Keys(m.uploads), func(a, b raftcmd.ID) int { return bytes.Compare(a[:], b[:]) }) {
 		add(BucketUpload, m.uploads[id].key(), encodeUpload(m.uploads[id]))
 	}
 	for _, o := range ops {

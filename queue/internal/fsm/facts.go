@@ -1,6 +1,6 @@
 package fsm
 
-import command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // factState holds the facts for scalers, and the installation's id.
 type factState struct {
@@ -9,15 +9,15 @@ type factState struct {
 	overrides    map[string]Override
 }
 
-func applyFacts(a *application, c command.Command) (r Result, known bool) {
+func applyFacts(a *application, c raftcmd.Command) (r Result, known bool) {
 	switch c := c.(type) {
-	case command.RecordActivity:
+	case raftcmd.RecordActivity:
 		return a.recordActivity(c), true
-	case command.SetOverride:
+	case raftcmd.SetOverride:
 		return a.setOverride(c), true
-	case command.RewindClock:
+	case raftcmd.RewindClock:
 		return a.rewindClock(c), true
-	case command.SetInstallation:
+	case raftcmd.SetInstallation:
 		return a.setInstallation(c), true
 	default:
 		return Result{}, false
@@ -44,7 +44,7 @@ func loadFacts(m *Machine, o Op) (known bool, err error) {
 	}
 }
 
-func (a *application) setInstallation(c command.SetInstallation) Result {
+func (a *application) setInstallation(c raftcmd.SetInstallation) Result {
 	switch a.installation {
 	case "":
 		if c.ID == "" {
@@ -70,7 +70,7 @@ func (a *application) endOverrides() {
 	}
 }
 
-func (a *application) recordActivity(c command.RecordActivity) Result {
+func (a *application) recordActivity(c raftcmd.RecordActivity) Result {
 	for _, activity := range c.Activities {
 		if activity.Function == "" {
 			continue
@@ -84,7 +84,7 @@ func (a *application) recordActivity(c command.RecordActivity) Result {
 	return Result{}
 }
 
-func (a *application) setOverride(c command.SetOverride) Result {
+func (a *application) setOverride(c raftcmd.SetOverride) Result {
 	if c.Function == "" {
 		return Result{Code: Invalid, Detail: "function is empty"}
 	}

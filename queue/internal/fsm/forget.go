@@ -3,10 +3,10 @@ package fsm
 import (
 	"math"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-func (a *application) forget(c command.Forget) Result {
+func (a *application) forget(c raftcmd.Forget) Result {
 	left := int64(c.Limit)
 	if c.Limit == 0 {
 		left = math.MaxInt64
@@ -40,7 +40,7 @@ func (a *application) forget(c command.Forget) Result {
 // overdue says whether a finished call is to be forgotten. The oldest finished call goes first. If
 // the count is exceeded and only calls with kept answers remain, the call whose answer expires
 // first goes.
-func (m *Machine) overdue(c command.Forget) bool {
+func (m *Machine) overdue(c raftcmd.Forget) bool {
 	if c.KeepCount > 0 && uint64(m.finished.size+m.kept.Len()) > c.KeepCount {
 		return true
 	}
@@ -48,7 +48,7 @@ func (m *Machine) overdue(c command.Forget) bool {
 }
 
 // overdueDead returns the function whose dead call is to be forgotten next, or nil.
-func (m *Machine) overdueDead(c command.Forget) *function {
+func (m *Machine) overdueDead(c raftcmd.Forget) *function {
 	var oldest *function
 	// Leaders of earlier releases wrote DeadKeepCount, which ignores whose calls are dropped.
 	tooMany := c.DeadKeepCount > 0 && uint64(m.dead) > c.DeadKeepCount

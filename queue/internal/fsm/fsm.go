@@ -2,7 +2,7 @@
 // goroutine, no map order in anything it returns.
 package fsm
 
-import command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // Code classifies a result.
 type Code uint8
@@ -26,7 +26,7 @@ type Result struct {
 	// Otherwise the call was already awaiting, the session already open, or the lock already held.
 	Repeated bool
 	More     bool       // forget, redrive, purge: the limit was reached; propose again
-	ID       command.ID // accept, unless refused: the call's id; with a known key, the first call's
+	ID       raftcmd.ID // accept, unless refused: the call's id; with a known key, the first call's
 	Count    uint64     // redrive, purge: number of calls
 }
 
@@ -85,7 +85,7 @@ const (
 
 // Call is the index entry of one call. Times are UTC milliseconds, 0 unknown.
 type Call struct {
-	ID                command.ID
+	ID                raftcmd.ID
 	Seq               uint64 // order of acceptance: FIFO place, key in the store
 	Function          string
 	State             State

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // disk is what a store would hold.
@@ -53,15 +53,15 @@ type generator struct {
 	nameless bool
 }
 
-func (g *generator) batch(now int64) command.Batch {
-	b := command.Batch{NowUnixMs: now + int64(g.IntN(2000)) - 500}
+func (g *generator) batch(now int64) raftcmd.Batch {
+	b := raftcmd.Batch{NowUnixMs: now + int64(g.IntN(2000)) - 500}
 	for range 1 + g.IntN(12) {
 		b.Commands = append(b.Commands, g.command(now))
 	}
 	return b
 }
 
-func (g *generator) id() (id command.ID) {
+func (g *generator) id() (id raftcmd.ID) {
 	n := g.ids - min(g.ids, uint64(g.IntN(60)))
 	binary.BigEndian.PutUint64(id[:], n)
 	return id
@@ -77,7 +77,7 @@ func (g *generator) session() uint64 {
 
 func (g *generator) name(of string, n int) string { return of + string(rune('a'+g.IntN(n))) }
 
-func (g *generator) command(now int64) command.Command {
+func (g *generator) command(now int64) raftcmd.Command {
 	switch p := g.IntN(112); {
 	case p >= 101:
 		return g.upload()
@@ -86,12 +86,12 @@ func (g *generator) command(now int64) command.Command {
 			g.ids++
 		}
 		payload := make([]byte, g.IntN(40))
-		return g.from(command.Accept{ID: g.id(), Function: g.name("f-", 3), Payload: payload, AcceptOptions: g.options(now)})
+		return g.from(raftcmd.Accept{ID: g.id(), Function: g.name("f-", 3), Payload: payload, AcceptOptions: g.options(now)})
 	case p < 55:
-		return command.Grant{ID: g.id(), Session: g.session(), Replica: g.name("r-", 3), MaxAttempts: uint32(g.IntN(4))}
+		return raftcmd.Grant{ID: g.id(), Session: g.session(), Replica: g.name("r-", 3), MaxAttempts: uint32(g.IntN(4))}
 	case p < 80:
-		f := command.Finish{
-			ID: g.id(), Outcome: command.Outcome(g.IntN(8)), Status: uint32(g.IntN(600)), NextAttemptUnixMs: now + int64(g.IntN(5000)),
+		f := raftcmd.Finish{
+			ID: g.id(), Outcome: raftcmd.Outcome(g.IntN(8)), Status: uint32(g.IntN(600)), NextAttemptUnixMs: now + int64(g.IntN(5000)),
 		}
 		if c, ok := g.machine.Call(f.ID); ok && g.IntN(4) > 0 {
 			f.Fence = c.Fence
@@ -106,41 +106,41 @@ func (g *generator) command(now int64) command.Command {
 		}
 		return f
 	case p < 82:
-		return command.Cancel{ID: g.id()}
+		return raftcmd.Cancel{ID: g.id()}
 	case p < 83:
-		return command.Bury{ID: g.id(), Error: "expired"}
+		return raftcmd.Bury{ID: g.id(), Error: "expired"}
 	case p < 84:
-		return command.Redrive{DeadCalls: g.dead()}
+		return raftcmd.Redrive{DeadCalls: g.dead()}
 	case p < 85:
-		return command.Purge{DeadCalls: g.dead()}
+		return raftcmd.Purge{DeadCalls: g.dead()}
 	case p < 87:
-		return command.OpenSession{Name: g.name("s-", 4), Incarnation: g.name("i-", 2), Kind: uint8(1 + g.IntN(2))}
+		return raftcmd.OpenSession{Name: g.name("s-", 4), Incarnation: g.name("i-", 2), Kind: uint8(1 + g.IntN(2))}
 	case p < 89:
-		return command.EndSession{Session: g.session(), Expired: g.IntN(2) == 0}
+		return raftcmd.EndSession{Session: g.session(), Expired: g.IntN(2) == 0}
 	case p < 91:
-		return command.AcquireLock{Lock: g.name("l-", 2), Session: g.session()}
+		return raftcmd.AcquireLock{Lock: g.name("l-", 2), Session: g.session()}
 	case p < 92:
-		return command.ReleaseLock{Lock: g.name("l-", 2), Session: g.session()}
+		return raftcmd.ReleaseLock{Lock: g.name("l-", 2), Session: g.session()}
 	case p < 94:
-		return command.RecordActivity{Activities: []command.Activity{
+		return raftcmd.RecordActivity{Activities: []raftcmd.Activity{
 			{Function: g.name("f-", 3), AtUnixMs: now - int64(g.IntN(3000))}, {Function: g.name("f-", 5), AtUnixMs: now},
 		}}
 	case p < 96:
-		return command.SetOverride{Function: g.name("f-", 3), Replicas: int32(g.IntN(4) - 1), UntilUnixMs: now + int64(g.IntN(4000))}
+		return raftcmd.SetOverride{Function: g.name("f-", 3), Replicas: int32(g.IntN(4) - 1), UntilUnixMs: now + int64(g.IntN(4000))}
 	case p < 99:
-		return command.Forget{
+		return raftcmd.Forget{
 			BeforeUnixMs: now - int64(g.IntN(20000)), DeadBeforeUnixMs: now - int64(g.IntN(40000)),
 			KeepCount: uint64(g.IntN(20)), DeadKeepCount: uint64(g.IntN(40)), Limit: uint32(g.IntN(10)),
 		}
 	default:
-		return command.SetInstallation{ID: g.name("x-", 2)}
+		return raftcmd.SetInstallation{ID: g.name("x-", 2)}
 	}
 }
 
 // upload is a step of a body's way into the queue: often the right one.
-func (g *generator) upload() command.Command {
+func (g *generator) upload() raftcmd.Command {
 	uploads := g.machine.Uploads()
-	begin := command.PutPart{ID: g.id(), Session: g.session(), Data: make([]byte, 1+g.IntN(9)), MaxBytes: 100, MaxUploads: 6}
+	begin := raftcmd.PutPart{ID: g.id(), Session: g.session(), Data: make([]byte, 1+g.IntN(9)), MaxBytes: 100, MaxUploads: 6}
 	if g.IntN(2) == 0 {
 		g.ids++
 		binary.BigEndian.PutUint64(begin.ID[:], g.ids)
@@ -151,13 +151,13 @@ func (g *generator) upload() command.Command {
 	u := uploads[g.IntN(len(uploads))]
 	switch g.IntN(8) {
 	case 0:
-		return command.DropUpload{ID: u.ID, Index: u.Index * uint64(g.IntN(2))}
+		return raftcmd.DropUpload{ID: u.ID, Index: u.Index * uint64(g.IntN(2))}
 	case 1:
-		return command.DropUpload{ID: g.id(), Index: g.machine.applied}
+		return raftcmd.DropUpload{ID: g.id(), Index: g.machine.applied}
 	case 2, 3:
-		return g.from(command.Accept{
+		return g.from(raftcmd.Accept{
 			ID: u.ID, Function: g.name("f-", 3), Payload: []byte("head"), AcceptOptions: g.options(1_000_000),
-			Body: command.Body{Parts: u.Parts, Size: u.Bytes + uint64(g.IntN(5)/4), Sum: g.Uint32()},
+			Body: raftcmd.Body{Parts: u.Parts, Size: u.Bytes + uint64(g.IntN(5)/4), Sum: g.Uint32()},
 		})
 	default:
 		begin.ID, begin.Session, begin.Number = u.ID, u.Session, u.Parts+uint32(g.IntN(8)/7)-uint32(g.IntN(8)/7)
@@ -169,18 +169,18 @@ func (g *generator) upload() command.Command {
 }
 
 // from says who sends an accept, unless the edges of this machine are of a release that did not.
-func (g *generator) from(a command.Accept) command.Accept {
+func (g *generator) from(a raftcmd.Accept) raftcmd.Accept {
 	if g.nameless {
 		return a
 	}
 	a.Outside = g.IntN(2) == 0
 	if a.Key != "" {
-		a.Caller = command.Caller{1 + byte(g.IntN(4))}
+		a.Caller = raftcmd.Caller{1 + byte(g.IntN(4))}
 	}
 	return a
 }
 
-func (g *generator) options(now int64) (o command.AcceptOptions) {
+func (g *generator) options(now int64) (o raftcmd.AcceptOptions) {
 	if g.IntN(4) == 0 {
 		o.NotBeforeUnixMs = now + int64(g.IntN(4000)) - 1000
 	}
@@ -191,14 +191,14 @@ func (g *generator) options(now int64) (o command.AcceptOptions) {
 		o.KeepResultMs = uint64(g.IntN(8000))
 	}
 	if g.IntN(3) == 0 {
-		o.Key, o.RequestHash = g.name("k-", 10), command.Hash{byte(g.IntN(4))}
+		o.Key, o.RequestHash = g.name("k-", 10), raftcmd.Hash{byte(g.IntN(4))}
 		o.KeyUntilUnixMs, o.MaxKeys = now+int64(g.IntN(6000)), uint64(g.IntN(15))
 	}
 	return o
 }
 
-func (g *generator) dead() command.DeadCalls {
-	d := command.DeadCalls{Function: g.name("f-", 3)}
+func (g *generator) dead() raftcmd.DeadCalls {
+	d := raftcmd.DeadCalls{Function: g.name("f-", 3)}
 	if g.IntN(2) == 0 {
 		d.ID = g.id()
 	} else {

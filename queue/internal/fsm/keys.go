@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // keyDigest identifies an idempotency key within a function. A million must fit in memory, so the
@@ -16,10 +16,10 @@ type keyDigest [16]byte
 // key remembers the first accept that used an idempotency key. The struct has no pointers, so the
 // garbage collector need not scan a million keys.
 type key struct {
-	id       command.ID
-	hash     command.Hash
+	id       raftcmd.ID
+	hash     raftcmd.Hash
 	until    int64          // UTC milliseconds; the key is free from then on
-	caller   command.Caller // zero, like the fields below, if an earlier release accepted the call
+	caller   raftcmd.Caller // zero, like the fields below, if an earlier release accepted the call
 	function uint32         // the function's number plus 1
 	outside  bool
 	rival    bool // another caller used the text first: see keyed
@@ -57,13 +57,13 @@ func digestOf(function, text string, of ...string) keyDigest {
 // the second caller gets two other places. The first is found by the request, so a repeat is
 // recognised from any sender. The second is found by the caller, who must not use the text for yet
 // another request.
-func (m *Machine) keyed(c command.Accept) (known *Result, places []keyDigest) {
+func (m *Machine) keyed(c raftcmd.Accept) (known *Result, places []keyDigest) {
 	first := digestOf(c.Function, c.Key)
 	taken, ok := m.liveKey(first)
 	switch {
 	case ok && taken.hash == c.RequestHash:
 		return &Result{Repeated: true, ID: taken.id}, nil
-	case ok && (taken.caller == c.Caller || taken.caller == command.Caller{} || c.Caller == command.Caller{}):
+	case ok && (taken.caller == c.Caller || taken.caller == raftcmd.Caller{} || c.Caller == raftcmd.Caller{}):
 		return usedForAnother(), nil
 	case !ok && m.rivals == 0:
 		return nil, []keyDigest{first}
@@ -93,7 +93,7 @@ func (m *Machine) liveKey(digest keyDigest) (k key, ok bool) {
 
 // useKey claims an accept's key. A non-nil result is the outcome of the accept. nil means the call
 // is new, and the key is now remembered.
-func (a *application) useKey(c command.Accept) *Result {
+func (a *application) useKey(c raftcmd.Accept) *Result {
 	known, places := a.keyed(c)
 	if known != nil {
 		return known
@@ -105,7 +105,7 @@ func (a *application) useKey(c command.Accept) *Result {
 		return &Result{Code: Full, Detail: "as many idempotency keys are remembered as may be"}
 	}
 	k := key{id: c.ID, hash: c.RequestHash, until: c.KeyUntilUnixMs, caller: c.Caller, outside: c.Outside, rival: len(places) > 1}
-	if c.Outside || c.Caller != (command.Caller{}) {
+	if c.Outside || c.Caller != (raftcmd.Caller{}) {
 		k.function = a.intern(c.Function).number + 1
 	}
 	for _, digest := range places {

@@ -3,7 +3,7 @@ package fsm
 import (
 	"fmt"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // MaxKind is the highest number that a kind may have.
@@ -125,12 +125,12 @@ func (e *Entry) DeletePayload(seq uint64) { e.application.remove(BucketPayload, 
 
 // Accept accepts a call in the same entry, as if the command had been proposed by itself: the call
 // exists if and only if the rest of the entry has happened.
-func (e *Entry) Accept(c command.Accept) Result { return e.application.accept(c) }
+func (e *Entry) Accept(c raftcmd.Accept) Result { return e.application.accept(c) }
 
 // UseKey claims the idempotency key of an accept without accepting a call. A non-nil result means
 // the key is known, is used for something else, or does not fit. With nil, the key is remembered
 // from now on, and stands for the accept's ID.
-func (e *Entry) UseKey(c command.Accept) *Result { return e.application.useKey(c) }
+func (e *Entry) UseKey(c raftcmd.Accept) *Result { return e.application.useKey(c) }
 
 // Changed notifies the machine's watchers once the entry has been applied.
 func (e *Entry) Changed(what any) {
@@ -163,9 +163,9 @@ func (m *Machine) keeper(number uint8) keeper {
 
 // Readable says whether the machine keeps all kinds that a batch has commands for. Commands of
 // unknown kinds must not be skipped, or the state would differ from the other nodes' state.
-func (m *Machine) Readable(b command.Batch) error {
+func (m *Machine) Readable(b raftcmd.Batch) error {
 	for _, c := range b.Commands {
-		if k, ok := c.(command.ToKind); ok && m.keeper(k.Kind).state == nil {
+		if k, ok := c.(raftcmd.ToKind); ok && m.keeper(k.Kind).state == nil {
 			return unknownKind(k.Kind)
 		}
 	}
@@ -176,8 +176,8 @@ func unknownKind(number uint8) error {
 	return fmt.Errorf("kind %d is not known to this program: run the one that wrote it, or a newer one", number)
 }
 
-func applyKinds(a *application, c command.Command) (r Result, known bool) {
-	to, ok := c.(command.ToKind)
+func applyKinds(a *application, c raftcmd.Command) (r Result, known bool) {
+	to, ok := c.(raftcmd.ToKind)
 	if !ok {
 		return Result{}, false
 	}
@@ -207,13 +207,13 @@ func loadKinds(m *Machine, o Op) (known bool, err error) {
 
 // Expired returns the commands that forget what no kind needs any more at this time, in UTC
 // milliseconds.
-func (m *Machine) Expired(nowUnixMs int64) (commands []command.Command) {
+func (m *Machine) Expired(nowUnixMs int64) (commands []raftcmd.Command) {
 	for number, k := range m.kinds {
 		if k.state == nil {
 			continue
 		}
 		if body := k.state.Expired(nowUnixMs); body != nil {
-			commands = append(commands, command.ToKind{Kind: uint8(number), Body: body})
+			commands = append(commands, raftcmd.ToKind{Kind: uint8(number), Body: body})
 		}
 	}
 	return commands

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // Machine is the state: calls without their payloads, sessions, locks, history, overrides, and the durable kinds of other packages. Not
@@ -29,7 +29,7 @@ type Machine struct {
 // separate files, and the machine knows a section only through this struct.
 type section struct {
 	// apply carries out a command. known is false for another section's command.
-	apply func(a *application, c command.Command) (r Result, known bool)
+	apply func(a *application, c raftcmd.Command) (r Result, known bool)
 	// load restores a record. known is false for another section's bucket.
 	load func(m *Machine, o Op) (known bool, err error)
 }
@@ -57,7 +57,7 @@ func New(kinds ...Kind) *Machine {
 // Apply carries out the commands of the entry with this index, in order. It returns a result per
 // command, the changes for watchers, and the operations that bring the store to the new state.
 // Indexes never decrease. The operations share the payloads' memory.
-func (m *Machine) Apply(index uint64, b command.Batch) ([]Result, []Change, []Op) {
+func (m *Machine) Apply(index uint64, b raftcmd.Batch) ([]Result, []Change, []Op) {
 	m.applied = max(m.applied, index)
 	m.now = max(m.now, b.NowUnixMs)
 	n := len(b.Commands) // most commands change one call record and bring a payload
@@ -104,7 +104,7 @@ func (a *application) take(n int) []byte {
 // number is like numberKey, but uses the entry's memory.
 func (a *application) number(n uint64) []byte { return binary.BigEndian.AppendUint64(a.take(8), n) }
 
-func (a *application) apply(c command.Command) Result {
+func (a *application) apply(c raftcmd.Command) Result {
 	for i := range sections {
 		if r, known := sections[i].apply(a, c); known {
 			return r

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"testing"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -61,7 +61,7 @@ func run(t *testing.T, seed uint64, entries int) {
 			t.Fatalf("seed %d, entry %d: the reloaded machine differs", seed, index)
 		}
 		for i, c := range b.Commands {
-			r, _, singleOps := single.Apply(index, command.Batch{NowUnixMs: b.NowUnixMs, Commands: []command.Command{c}})
+			r, _, singleOps := single.Apply(index, raftcmd.Batch{NowUnixMs: b.NowUnixMs, Commands: []raftcmd.Command{c}})
 			storedSingly.execute(singleOps)
 			if !reflect.DeepEqual(r[0], results[i]) {
 				t.Fatalf("seed %d, entry %d, command %d alone: %+v, in its batch %+v", seed, index, i, r[0], results[i])
@@ -117,7 +117,7 @@ func runLong(t *testing.T, seed uint64, commands, looks int) {
 		stored.execute(ops)
 		reloaded.Apply(index, b)
 		for i, c := range b.Commands {
-			r, _, _ := single.Apply(index, command.Batch{NowUnixMs: b.NowUnixMs, Commands: []command.Command{c}})
+			r, _, _ := single.Apply(index, raftcmd.Batch{NowUnixMs: b.NowUnixMs, Commands: []raftcmd.Command{c}})
 			if !reflect.DeepEqual(r[0], results[i]) {
 				t.Fatalf("seed %d, entry %d, command %d alone: %+v, in its batch %+v", seed, index, i, r[0], results[i])
 			}
@@ -160,15 +160,15 @@ func (g *generator) reload(t *testing.T, seed, index uint64, stored disk) *Machi
 type keyModel map[[2]string][]keyUse
 
 type keyUse struct {
-	id     command.ID
-	hash   command.Hash
-	caller command.Caller
+	id     raftcmd.ID
+	hash   raftcmd.Hash
+	caller raftcmd.Caller
 	until  int64
 }
 
-func (known keyModel) check(m *Machine, b command.Batch, results []Result) error {
+func (known keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error {
 	for i, c := range b.Commands {
-		a, ok := c.(command.Accept)
+		a, ok := c.(raftcmd.Accept)
 		r := results[i]
 		if !ok || a.Key == "" || r.Repeated && r.ID == a.ID {
 			continue // not keyed, or known by its id
@@ -189,7 +189,7 @@ func (known keyModel) check(m *Machine, b command.Batch, results []Result) error
 				return errors.New("a new key was taken for a repeat")
 			}
 			uses = append(uses, keyUse{a.ID, a.RequestHash, a.Caller, a.KeyUntilUnixMs})
-		case r.Code == Conflict && a.Body != (command.Body{}): // its upload is not as it says: the key stays free
+		case r.Code == Conflict && a.Body != (raftcmd.Body{}): // its upload is not as it says: the key stays free
 		case r.Code != Full || a.MaxKeys == 0:
 			return errors.New("a new key was refused")
 		}
@@ -390,9 +390,9 @@ func BenchmarkApply(b *testing.B) {
 	b.ReportAllocs()
 	b.ResetTimer()
 	for i := range b.N {
-		var id command.ID
+		var id raftcmd.ID
 		binary.BigEndian.PutUint64(id[8:], uint64(i))
-		m.Apply(uint64(i+1), command.Batch{Commands: []command.Command{command.Accept{ID: id, Function: "f", Payload: payload}}})
+		m.Apply(uint64(i+1), raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.Accept{ID: id, Function: "f", Payload: payload}}})
 	}
 	b.StopTimer()
 	b.ReportMetric(float64(heapInUse()-before)/float64(b.N), "B/call")
@@ -413,15 +413,15 @@ func BenchmarkApplyBatch(b *testing.B) {
 	payload := make([]byte, 1024)
 	index := uint64(0)
 	entry := func() {
-		commands := make([]command.Command, batch)
+		commands := make([]raftcmd.Command, batch)
 		for i := range commands {
-			var id command.ID
+			var id raftcmd.ID
 			binary.BigEndian.PutUint64(id[8:], random.Uint64())
-			commands[i] = command.Accept{ID: id, Function: "f", Payload: payload}
+			commands[i] = raftcmd.Accept{ID: id, Function: "f", Payload: payload}
 		}
 		index++
 		b.StartTimer()
-		m.Apply(index, command.Batch{Commands: commands})
+		m.Apply(index, raftcmd.Batch{Commands: commands})
 		b.StopTimer()
 	}
 	b.StopTimer()

@@ -5,7 +5,7 @@ import (
 	"iter"
 	"slices"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // Applied is the index of the last entry.
@@ -18,7 +18,7 @@ func (m *Machine) Now() int64 { return m.now }
 func (m *Machine) Installation() string { return m.installation }
 
 // Call finds a call that lives or is remembered.
-func (m *Machine) Call(id command.ID) (Call, bool) {
+func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
 	if c, ok := m.calls[id]; ok {
 		return c.export(), true
 	}
@@ -82,11 +82,11 @@ func (m *Machine) DeadOver(perFunction, all uint64) (function string, over uint6
 
 // DeadOf returns a function's dead calls, newest first, starting behind the call with the id after.
 // A zero id starts with the newest call. ok is false if after is not a dead call of the function.
-func (m *Machine) DeadOf(function string, after command.ID) (calls iter.Seq[Call], ok bool) {
+func (m *Machine) DeadOf(function string, after raftcmd.ID) (calls iter.Seq[Call], ok bool) {
 	var from *call
 	f := m.functions[function]
 	switch {
-	case after != (command.ID{}):
+	case after != (raftcmd.ID{}):
 		c := m.calls[after]
 		if c == nil || c.state != Dead || c.function != f {
 			return nil, false
@@ -102,7 +102,7 @@ func (m *Machine) DeadOf(function string, after command.ID) (calls iter.Seq[Call
 }
 
 // Known says whether this accept would enqueue nothing: its id or its key is known.
-func (m *Machine) Known(c command.Accept) bool {
+func (m *Machine) Known(c raftcmd.Accept) bool {
 	if m.known(c.ID) {
 		return true
 	}
@@ -123,7 +123,7 @@ func (m *Machine) Sizes() (unfinished, finished, dead int) {
 
 // Forgettable says whether this Forget would do anything. The leader checks before proposing a
 // Forget.
-func (m *Machine) Forgettable(c command.Forget) bool {
+func (m *Machine) Forgettable(c raftcmd.Forget) bool {
 	if m.keepsTooLong() || m.overdue(c) || m.overdueDead(c) != nil || m.keyIsOld() {
 		return true
 	}
@@ -179,10 +179,10 @@ func (m *Machine) Lock(name string) (Lock, bool) {
 }
 
 // Activities returns the last activity of each function that was ever active, sorted by name.
-func (m *Machine) Activities() []command.Activity {
-	all := make([]command.Activity, 0, len(m.activity))
+func (m *Machine) Activities() []raftcmd.Activity {
+	all := make([]raftcmd.Activity, 0, len(m.activity))
 	for _, name := range sortedKeys(m.activity) {
-		all = append(all, command.Activity{Function: name, AtUnixMs: m.activity[name]})
+		all = append(all, raftcmd.Activity{Function: name, AtUnixMs: m.activity[name]})
 	}
 	return all
 }

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 var update = flag.Bool("update", false, "write what the state machine answers into testdata/*.txt")
@@ -83,7 +83,7 @@ func (s *stage) block(lines []string) string {
 	case "state":
 		s.state(&out)
 	case "apply":
-		batch := command.Batch{NowUnixMs: head.int("now")}
+		batch := raftcmd.Batch{NowUnixMs: head.int("now")}
 		for _, line := range lines[1:] {
 			batch.Commands = append(batch.Commands, s.parse(line))
 		}
@@ -158,7 +158,7 @@ func (s *stage) state(out *strings.Builder) {
 	}
 }
 
-func (s *stage) parse(line string) command.Command {
+func (s *stage) parse(line string) raftcmd.Command {
 	f := fieldsOf(line)
 	words := strings.Fields(line)
 	second := ""
@@ -167,67 +167,67 @@ func (s *stage) parse(line string) command.Command {
 	}
 	switch words[0] {
 	case "accept":
-		o := command.AcceptOptions{
+		o := raftcmd.AcceptOptions{
 			NotBeforeUnixMs: f.int("notbefore"), ExpireUnixMs: f.int("expire"), KeepResultMs: uint64(f.int("keep")),
 			Key: f["key"], KeyUntilUnixMs: f.int("until"), MaxKeys: uint64(f.int("maxkeys")),
 		}
 		copy(o.RequestHash[:], f["hash"])
-		var caller command.Caller
+		var caller raftcmd.Caller
 		copy(caller[:], f["caller"])
-		return command.Accept{
+		return raftcmd.Accept{
 			ID: scriptID(second), Function: f["fn"], Payload: []byte(f["payload"]), AcceptOptions: o, Outside: f["outside"] != "", Caller: caller,
-			Body: command.Body{Parts: uint32(f.int("parts")), Size: uint64(f.int("size")), Sum: uint32(f.int("sum"))},
+			Body: raftcmd.Body{Parts: uint32(f.int("parts")), Size: uint64(f.int("size")), Sum: uint32(f.int("sum"))},
 		}
 	case "part":
-		return command.PutPart{
+		return raftcmd.PutPart{
 			ID: scriptID(second), Session: uint64(f.int("session")), Number: uint32(f.int("n")), Data: []byte(f["data"]),
 			MaxBytes: uint64(f.int("maxbytes")), MaxUploads: uint64(f.int("maxuploads")),
 		}
 	case "drop":
-		return command.DropUpload{ID: scriptID(second), Index: uint64(f.int("index"))}
+		return raftcmd.DropUpload{ID: scriptID(second), Index: uint64(f.int("index"))}
 	case "grant":
-		return command.Grant{ID: scriptID(second), Session: uint64(f.int("session")), Replica: f["replica"], MaxAttempts: uint32(f.int("max"))}
+		return raftcmd.Grant{ID: scriptID(second), Session: uint64(f.int("session")), Replica: f["replica"], MaxAttempts: uint32(f.int("max"))}
 	case "finish":
-		outcome := map[string]command.Outcome{
-			"succeeded": command.OutcomeSucceeded, "retry": command.OutcomeRetry, "dead": command.OutcomeDead,
-			"awaiting": command.OutcomeAwaiting, "released": command.OutcomeReleased,
-			"postponed": command.OutcomePostponed,
+		outcome := map[string]raftcmd.Outcome{
+			"succeeded": raftcmd.OutcomeSucceeded, "retry": raftcmd.OutcomeRetry, "dead": raftcmd.OutcomeDead,
+			"awaiting": raftcmd.OutcomeAwaiting, "released": raftcmd.OutcomeReleased,
+			"postponed": raftcmd.OutcomePostponed,
 		}[f["outcome"]]
-		return command.Finish{
+		return raftcmd.Finish{
 			ID: scriptID(second), Fence: uint64(f.int("fence")), Outcome: outcome, Status: uint32(f.int("status")),
 			Error: f["error"], NextAttemptUnixMs: f.int("next"), Answer: []byte(f["answer"]),
 		}
 	case "bury":
-		return command.Bury{ID: scriptID(second), Error: f["error"]}
+		return raftcmd.Bury{ID: scriptID(second), Error: f["error"]}
 	case "redrive", "purge":
-		d := command.DeadCalls{Function: f["fn"], ID: scriptID(second), UpTo: uint64(f.int("upto")), Limit: uint32(f.int("limit"))}
+		d := raftcmd.DeadCalls{Function: f["fn"], ID: scriptID(second), UpTo: uint64(f.int("upto")), Limit: uint32(f.int("limit"))}
 		if words[0] == "redrive" {
-			return command.Redrive{DeadCalls: d}
+			return raftcmd.Redrive{DeadCalls: d}
 		}
-		return command.Purge{DeadCalls: d}
+		return raftcmd.Purge{DeadCalls: d}
 	case "cancel":
-		return command.Cancel{ID: scriptID(second)}
+		return raftcmd.Cancel{ID: scriptID(second)}
 	case "open":
-		return command.OpenSession{Name: second, Incarnation: f["inc"], Kind: uint8(f.int("kind")), Address: f["address"]}
+		return raftcmd.OpenSession{Name: second, Incarnation: f["inc"], Kind: uint8(f.int("kind")), Address: f["address"]}
 	case "close":
-		return command.EndSession{Session: uint64(f.int("session"))}
+		return raftcmd.EndSession{Session: uint64(f.int("session"))}
 	case "expire":
-		return command.EndSession{Session: uint64(f.int("session")), Expired: true}
+		return raftcmd.EndSession{Session: uint64(f.int("session")), Expired: true}
 	case "lock":
-		return command.AcquireLock{Lock: second, Session: uint64(f.int("session"))}
+		return raftcmd.AcquireLock{Lock: second, Session: uint64(f.int("session"))}
 	case "unlock":
-		return command.ReleaseLock{Lock: second, Session: uint64(f.int("session"))}
+		return raftcmd.ReleaseLock{Lock: second, Session: uint64(f.int("session"))}
 	case "active":
-		return command.RecordActivity{Activities: []command.Activity{{Function: second, AtUnixMs: f.int("at")}}}
+		return raftcmd.RecordActivity{Activities: []raftcmd.Activity{{Function: second, AtUnixMs: f.int("at")}}}
 	case "override":
-		return command.SetOverride{Function: second, Replicas: int32(f.int("replicas")), UntilUnixMs: f.int("until")}
+		return raftcmd.SetOverride{Function: second, Replicas: int32(f.int("replicas")), UntilUnixMs: f.int("until")}
 	case "forget":
-		return command.Forget{
+		return raftcmd.Forget{
 			BeforeUnixMs: f.int("before"), DeadBeforeUnixMs: f.int("dead"), KeepCount: uint64(f.int("keep")),
 			DeadKeepCount: uint64(f.int("keepdead")), Limit: uint32(f.int("limit")),
 		}
 	case "install":
-		return command.SetInstallation{ID: second}
+		return raftcmd.SetInstallation{ID: second}
 	}
 	s.t.Fatalf("unknown command %q", line)
 	return nil
@@ -253,12 +253,12 @@ func (f fields) int(key string) int64 {
 	return n
 }
 
-func scriptID(word string) (id command.ID) {
+func scriptID(word string) (id raftcmd.ID) {
 	copy(id[:], word)
 	return id
 }
 
-func word(id command.ID) string { return strings.TrimRight(string(id[:]), "\x00") }
+func word(id raftcmd.ID) string { return strings.TrimRight(string(id[:]), "\x00") }
 
 var (
 	codeNames  = []string{"ok", "not found", "conflict", "stale", "invalid", "full"}
@@ -272,7 +272,7 @@ func showResult(r Result) string {
 	}
 	if r.Repeated {
 		out += " repeated"
-		if r.ID != (command.ID{}) {
+		if r.ID != (raftcmd.ID{}) {
 			out += "=" + word(r.ID)
 		}
 	}
@@ -355,7 +355,7 @@ var scriptBuckets = []string{"meta", "call", "payload", "function", "session", "
 func showKey(o Op) string {
 	switch o.Bucket {
 	case BucketUpload:
-		return fmt.Sprintf("%s/%s", scriptBuckets[o.Bucket], word(command.ID(o.Key)))
+		return fmt.Sprintf("%s/%s", scriptBuckets[o.Bucket], word(raftcmd.ID(o.Key)))
 	case BucketCall, BucketPayload, BucketSession:
 		if len(o.Key) == 12 {
 			return fmt.Sprintf("%s/%d.%d", scriptBuckets[o.Bucket], binary.BigEndian.Uint64(o.Key), binary.BigEndian.Uint32(o.Key[8:]))

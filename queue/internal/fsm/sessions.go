@@ -1,6 +1,6 @@
 package fsm
 
-import command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // sessionState holds the sessions and their locks.
 type sessionState struct {
@@ -9,15 +9,15 @@ type sessionState struct {
 	locks    map[string]Lock
 }
 
-func applySessions(a *application, c command.Command) (r Result, known bool) {
+func applySessions(a *application, c raftcmd.Command) (r Result, known bool) {
 	switch c := c.(type) {
-	case command.OpenSession:
+	case raftcmd.OpenSession:
 		return a.openSession(c), true
-	case command.EndSession:
+	case raftcmd.EndSession:
 		return a.endSession(c), true
-	case command.AcquireLock:
+	case raftcmd.AcquireLock:
 		return a.acquireLock(c), true
-	case command.ReleaseLock:
+	case raftcmd.ReleaseLock:
 		return a.releaseLock(c), true
 	default:
 		return Result{}, false
@@ -48,11 +48,11 @@ func loadSessions(m *Machine, o Op) (known bool, err error) {
 
 // forgettable says whether a Forget drops the session: the session vanished, and the name did not
 // come back.
-func (s *Session) forgettable(c command.Forget) bool {
+func (s *Session) forgettable(c raftcmd.Forget) bool {
 	return s.Vanished && s.EndedUnixMs < c.BeforeUnixMs
 }
 
-func (a *application) forgetSessions(c command.Forget) {
+func (a *application) forgetSessions(c raftcmd.Forget) {
 	for _, id := range sortedKeys(a.sessions) {
 		if s := a.sessions[id]; s.forgettable(c) {
 			a.dropSession(s)
@@ -60,7 +60,7 @@ func (a *application) forgetSessions(c command.Forget) {
 	}
 }
 
-func (a *application) openSession(c command.OpenSession) Result {
+func (a *application) openSession(c raftcmd.OpenSession) Result {
 	if c.Name == "" {
 		return Result{Code: Invalid, Detail: "session name is empty"}
 	}
@@ -79,7 +79,7 @@ func (a *application) openSession(c command.OpenSession) Result {
 	return Result{Index: opened.ID}
 }
 
-func (a *application) endSession(c command.EndSession) Result {
+func (a *application) endSession(c raftcmd.EndSession) Result {
 	s, ok := a.sessions[c.Session]
 	if !ok || s.Vanished {
 		return Result{Code: NotFound, Detail: "session is not live"}
@@ -132,7 +132,7 @@ func (a *application) freeLock(l Lock) {
 
 // LockRefusal is the result with which the machine would refuse the command now. The code OK: the machine would not
 // refuse.
-func (m *Machine) LockRefusal(c command.AcquireLock) Result {
+func (m *Machine) LockRefusal(c raftcmd.AcquireLock) Result {
 	if c.Lock == "" {
 		return Result{Code: Invalid, Detail: "lock name is empty"}
 	}
@@ -145,7 +145,7 @@ func (m *Machine) LockRefusal(c command.AcquireLock) Result {
 	return Result{}
 }
 
-func (a *application) acquireLock(c command.AcquireLock) Result {
+func (a *application) acquireLock(c raftcmd.AcquireLock) Result {
 	if refusal := a.LockRefusal(c); refusal.Code != OK {
 		return refusal
 	}
@@ -159,7 +159,7 @@ func (a *application) acquireLock(c command.AcquireLock) Result {
 	return Result{Index: l.Token}
 }
 
-func (a *application) releaseLock(c command.ReleaseLock) Result {
+func (a *application) releaseLock(c raftcmd.ReleaseLock) Result {
 	held, ok := a.locks[c.Lock]
 	if !ok {
 		return Result{Code: NotFound, Detail: "lock is free"}

@@ -1,10 +1,10 @@
 package fsm
 
-import command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // Succeed ends a call of the function as succeeded, also while the call waits for its next attempt. A call that was
 // never attempted, or has ended, is not found.
-func (e *Entry) Succeed(id command.ID, function string, status uint32) Result {
+func (e *Entry) Succeed(id raftcmd.ID, function string, status uint32) Result {
 	c, ok := e.application.find(id)
 	if !ok || !c.export().Attempted(function) {
 		return Result{Code: NotFound, Detail: "no such call of this function is under way"}

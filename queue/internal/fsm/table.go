@@ -3,7 +3,7 @@ package fsm
 import (
 	"hash/maphash"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // shards is the number of shards in a table. Shards grow separately, so no single entry pays for
@@ -25,7 +25,7 @@ type shard struct {
 
 func newTable() table { return table{seed: maphash.MakeSeed()} }
 
-func (t *table) hash(id command.ID) (s *shard, tag uint32) {
+func (t *table) hash(id raftcmd.ID) (s *shard, tag uint32) {
 	h := maphash.Bytes(t.seed, id[:])
 	return &t.shards[h>>56], uint32(h)
 }
@@ -35,7 +35,7 @@ func wordOf(tag, position uint32) uint64 { return uint64(tag)<<32 | uint64(posit
 func (s *shard) mask() uint32 { return uint32(len(s.words) - 1) }
 
 // find returns the position of id. The callback reports whether a candidate position holds id.
-func (t *table) find(id command.ID, is func(position uint32) bool) (position uint32, ok bool) {
+func (t *table) find(id raftcmd.ID, is func(position uint32) bool) (position uint32, ok bool) {
 	s, tag := t.hash(id)
 	if s.used == 0 {
 		return 0, false
@@ -49,7 +49,7 @@ func (t *table) find(id command.ID, is func(position uint32) bool) (position uin
 }
 
 // add inserts an id that is not in the table.
-func (t *table) add(id command.ID, position uint32) {
+func (t *table) add(id raftcmd.ID, position uint32) {
 	s, tag := t.hash(id)
 	if (s.used+1)*4 > len(s.words)*3 {
 		s.resize(max(8, 2*len(s.words)))
@@ -77,7 +77,7 @@ func (s *shard) put(w uint64) {
 }
 
 // remove deletes an id that is in the table at this position, and closes the gap.
-func (t *table) remove(id command.ID, position uint32) {
+func (t *table) remove(id raftcmd.ID, position uint32) {
 	s, tag := t.hash(id)
 	mask := s.mask()
 	gap := tag & mask

@@ -5,13 +5,13 @@ import (
 	"encoding/binary"
 	"slices"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // upload is a body on its way: parts that no accept has taken yet. An upload is not a call and
 // appears in no counter.
 type upload struct {
-	id      command.ID
+	id      raftcmd.ID
 	seq     uint64 // the sequence number under which the parts are stored
 	session uint64 // always live: the upload ends with the session
 	parts   uint32
@@ -22,7 +22,7 @@ type upload struct {
 
 // Upload is the exported view of an upload.
 type Upload struct {
-	ID      command.ID
+	ID      raftcmd.ID
 	Session uint64
 	Parts   uint32
 	Bytes   uint64 // of its parts so far
@@ -44,7 +44,7 @@ func PartKey(seq uint64, number uint32) []byte {
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(make([]byte, 0, 12), seq), number)
 }
 
-func (a *application) putPart(c command.PutPart) Result {
+func (a *application) putPart(c raftcmd.PutPart) Result {
 	size := uint64(len(c.Data))
 	u := a.uploads[c.ID]
 	switch {
@@ -84,7 +84,7 @@ func (a *application) putPart(c command.PutPart) Result {
 	return Result{}
 }
 
-func (a *application) dropUploadCommand(c command.DropUpload) Result {
+func (a *application) dropUploadCommand(c raftcmd.DropUpload) Result {
 	u := a.uploads[c.ID]
 	switch {
 	case u == nil:
@@ -97,8 +97,8 @@ func (a *application) dropUploadCommand(c command.DropUpload) Result {
 }
 
 // uploaded returns the upload an accept refers to. A refusal says why no upload matches.
-func (m *Machine) uploaded(c command.Accept) (u *upload, refusal *Result) {
-	if c.Body == (command.Body{}) {
+func (m *Machine) uploaded(c raftcmd.Accept) (u *upload, refusal *Result) {
+	if c.Body == (raftcmd.Body{}) {
 		return nil, nil
 	}
 	u = m.uploads[c.ID]

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -24,7 +24,7 @@ var ErrAfterUnknown = refuse(wire.Code_CODE_NOT_FOUND,
 
 // Page of a list of calls.
 type Page struct {
-	After command.ID // the zero value: the page is the first
+	After raftcmd.ID // the zero value: the page is the first
 	Limit uint32     // 0: the caller names none
 }
 
@@ -33,8 +33,8 @@ type Calls interface {
 	Unfinished(context.Context, fsm.Selection, Page) ([]*wire.Call, error)
 	Cancel(context.Context, fsm.Selection, Page) (count uint64, err error)
 	Dead(ctx context.Context, function string, page Page) ([]*wire.Call, error)
-	RedriveDead(ctx context.Context, function string, id command.ID) (count uint64, err error)
-	PurgeDead(ctx context.Context, function string, id command.ID) (count uint64, err error)
+	RedriveDead(ctx context.Context, function string, id raftcmd.ID) (count uint64, err error)
+	PurgeDead(ctx context.Context, function string, id raftcmd.ID) (count uint64, err error)
 }
 
 // unfinished are the states of calls that have not ended, by the names that people give them.
@@ -158,18 +158,18 @@ func (r request) page() (page Page, err error) {
 }
 
 // id reads a parameter of the query; the zero id: the query lacks the parameter.
-func (r request) id(parameter string) (command.ID, error) {
+func (r request) id(parameter string) (raftcmd.ID, error) {
 	if !r.query.Has(parameter) {
-		return command.ID{}, nil
+		return raftcmd.ID{}, nil
 	}
 	id, err := callid.Parse(r.query.Get(parameter))
 	switch {
 	case err != nil:
-		return command.ID{}, badRequest(parameter + ": " + err.Error() + ".")
+		return raftcmd.ID{}, badRequest(parameter + ": " + err.Error() + ".")
 	case id == callid.ID{} && parameter == "id": // a script's empty variable must not mean all calls
-		return command.ID{}, badRequest("id: no call has this id. Leave id out for all dead calls of the function.")
+		return raftcmd.ID{}, badRequest("id: no call has this id. Leave id out for all dead calls of the function.")
 	}
-	return command.ID(id), nil
+	return raftcmd.ID(id), nil
 }
 
 func lines(calls []*wire.Call, err error) (any, error) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	kept "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
+	stats "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -17,7 +17,7 @@ type newQueue struct{ Queue }
 func (newQueue) NoStats() string { return "" }
 
 func (newQueue) Read(_ context.Context, read func(*fsm.Machine)) error {
-	read(fsm.New(kept.Kind))
+	read(fsm.New(stats.Kind))
 	return nil
 }
 
@@ -58,16 +58,16 @@ func TestAnswers(t *testing.T) {
 
 func TestSavingsAddUp(t *testing.T) {
 	const week = 7 * 86400_000
-	function := func(name, namespace string, since, awake, replicas int64, use *wire.StatsUse) kept.Sleep {
-		return kept.Sleep{
+	function := func(name, namespace string, since, awake, replicas int64, use *wire.StatsUse) stats.Sleep {
+		return stats.Sleep{
 			Name: name, Watched: [][2]int64{{week + since, 2 * week}}, AwakeMs: awake, ReplicaMs: awake * replicas,
 			Level: &wire.StatsLevel{ReplicasAtStart: 2, Namespace: namespace}, Use: use,
 		}
 	}
 	use := &wire.StatsUse{Bytes: &wire.StatsMean{Value: 1e9}, Microcores: &wire.StatsMean{Value: 5e5}, Requested: true}
 	paused := &wire.StatsUse{Bytes: use.GetBytes(), KeepsMemory: true}
-	asked := question{within: kept.Week, now: 2 * week}
-	s := savingsOf(asked, []kept.Sleep{
+	asked := question{within: stats.Week, now: 2 * week}
+	s := savingsOf(asked, []stats.Sleep{
 		function("shop", "a", 0, week/10, 2, use), // 1.8 replicas are spared
 		function("new", "b", week/2, 0, 0, use),   // 1 over the whole week
 		function("paused", "b", 0, 0, 0, paused),
@@ -84,7 +84,7 @@ func TestSavingsAddUp(t *testing.T) {
 			t.Errorf("%q lacks %q", s.Basis, says)
 		}
 	}
-	s = savingsOf(asked, []kept.Sleep{function("busy", "", 0, week, 4, use)}, nil, false)
+	s = savingsOf(asked, []stats.Sleep{function("busy", "", 0, week, 4, use)}, nil, false)
 	if want := "Asleep 0 % of the last week; further replicas took 2 GB of memory and 1 core on average."; s.Text != want {
 		t.Errorf("%q, want %q", s.Text, want)
 	}

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -28,12 +28,12 @@ const (
 )
 
 // RecordHome returns the command that records the home namespace, given the record of any Kubernetes workload.
-func RecordHome(record *wire.FunctionRecord, now time.Time) command.SetOverride {
+func RecordHome(record *wire.FunctionRecord, now time.Time) raftcmd.SetOverride {
 	name := homePrefix
 	if record.GetName() != record.GetWorkload() {
 		name += record.GetNamespace()
 	}
-	return command.SetOverride{Function: name, UntilUnixMs: now.Add(homeLifetime).UnixMilli()}
+	return raftcmd.SetOverride{Function: name, UntilUnixMs: now.Add(homeLifetime).UnixMilli()}
 }
 
 // Qualified returns a stored name with its namespace, if it has one, in the usual form name.namespace.

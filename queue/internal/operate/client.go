@@ -14,7 +14,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	api "github.com/slimfaas/slimfaas/queue/internal/rpc"
+	rpc "github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
@@ -46,7 +46,7 @@ func (c *call) client() (*client, error) {
 	if err != nil {
 		return nil, err
 	}
-	files, err := tlsconf.Open(c.secrets, c.log, api.RoleQueue)
+	files, err := tlsconf.Open(c.secrets, c.log, rpc.RoleQueue)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (c *call) client() (*client, error) {
 	var secure *tls.Config
 	if files != nil {
 		// A role, not a member's name: the nodes to begin with may be given by address alone.
-		out.scheme, secure = "https://", files.Client(tlsconf.Names(api.RoleQueue))
+		out.scheme, secure = "https://", files.Client(tlsconf.Names(rpc.RoleQueue))
 	}
 	for _, e := range strings.Split(c.api, ",") {
 		out.add(e)

@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
@@ -26,7 +26,7 @@ var errFailed = errors.New("node has failed, see its log")
 
 // applier is the state machine as raft sees it. Raft calls it from one goroutine, and Persist from another.
 type applier struct {
-	store *store.Store
+	store *statestore.Store
 	log   *slog.Logger
 	fail  func(error)
 
@@ -48,7 +48,7 @@ var (
 )
 
 // newApplier begins at the index of the store's file. Log entries above it are applied again.
-func newApplier(s *store.Store, log *slog.Logger, fail func(error)) (*applier, error) {
+func newApplier(s *statestore.Store, log *slog.Logger, fail func(error)) (*applier, error) {
 	machine, err := load(s)
 	if err != nil {
 		return nil, fmt.Errorf("loading the state: %w", err)
@@ -62,7 +62,7 @@ func newApplier(s *store.Store, log *slog.Logger, fail func(error)) (*applier, e
 }
 
 // load makes a machine from the store's file.
-func load(s *store.Store) (*fsm.Machine, error) {
+func load(s *statestore.Store) (*fsm.Machine, error) {
 	machine, err := fsm.Load(s.Durable(), s.Each, kinds...)
 	if err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func (a *applier) applyBatch(logs []*raft.Log, answers []any) (err error) {
 	if len(logs) == 0 {
 		return nil
 	}
-	batches := make([]command.Batch, len(logs))
+	batches := make([]raftcmd.Batch, len(logs))
 	for i, l := range logs {
 		if l.Type != raft.LogCommand {
 			continue
@@ -127,9 +127,9 @@ func (a *applier) applyBatch(logs []*raft.Log, answers []any) (err error) {
 }
 
 // decode decodes an entry, if this program knows all of its commands.
-func (a *applier) decode(entry []byte) (b command.Batch, err error) {
-	b, err = command.Decode(entry)
-	if err == nil && entry[0] >= command.VersionKinds {
+func (a *applier) decode(entry []byte) (b raftcmd.Batch, err error) {
+	b, err = raftcmd.Decode(entry)
+	if err == nil && entry[0] >= raftcmd.VersionKinds {
 		a.view(func(m *fsm.Machine) { err = m.Readable(b) })
 	}
 	return b, err
@@ -148,7 +148,7 @@ func (a *applier) news(logs []*raft.Log, answers []any) ([]*raft.Log, []any) {
 }
 
 // execute brings the machine and the store to the new state.
-func (a *applier) execute(logs []*raft.Log, batches []command.Batch, results []any, changes [][]fsm.Change) (err error) {
+func (a *applier) execute(logs []*raft.Log, batches []raftcmd.Batch, results []any, changes [][]fsm.Change) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("applying entries %d to %d: panic: %v\n%s", logs[0].Index, logs[len(logs)-1].Index, p, debug.Stack())
@@ -221,13 +221,13 @@ func (a *applier) part(seq uint64, number uint32) ([]byte, error) {
 
 func (a *applier) stored(read func() ([]byte, error)) ([]byte, error) {
 	payload, err := read()
-	if errors.Is(err, store.ErrNotFound) {
+	if errors.Is(err, statestore.ErrNotFound) {
 		// The machine may know a call whose operations are still on their way into the store.
 		a.committing.Lock()
 		payload, err = read()
 		a.committing.Unlock()
 	}
-	if errors.Is(err, store.ErrDamaged) {
+	if errors.Is(err, statestore.ErrDamaged) {
 		a.failed.Store(true)
 		a.fail(err)
 	}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // backlogEnv is how many calls TestBacklog queues; it does not run without.
@@ -81,11 +81,11 @@ func fillSome(n *Node, next *atomic.Uint64, end uint64) error {
 		if last > end {
 			return nil
 		}
-		commands := make([]command.Command, 200)
+		commands := make([]raftcmd.Command, 200)
 		for i := range commands {
 			payload := make([]byte, 1024)
 			_, _ = random.Read(payload)
-			commands[i] = command.Accept{ID: idOf(last - uint64(i)), Function: "asleep", Payload: payload}
+			commands[i] = raftcmd.Accept{ID: idOf(last - uint64(i)), Function: "asleep", Payload: payload}
 		}
 		if _, _, err := n.Propose(context.Background(), commands); err != nil {
 			return err

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 // Copy of the state at one index, for a cluster with a log of its own.
@@ -28,7 +28,7 @@ func (n *Node) Backup(ctx context.Context) (*Copy, error) {
 	if n.applier.failed.Load() {
 		return nil, errFailed // what this node has must not be passed on
 	}
-	snapshot, err := n.store.Snapshot(store.Backup) // waits for the disk only
+	snapshot, err := n.store.Snapshot(statestore.Backup) // waits for the disk only
 	if err != nil {
 		return nil, fmt.Errorf("making a snapshot: %w", err)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -77,7 +77,7 @@ func newBatcher(n *Node) *batcher {
 // With ErrNotLeader, ErrBusy, ErrFull, ErrStopped, ErrNotYet or the context's error, nothing was handed over. With
 // command.ErrTooLarge and the like, the command is impossible. With ErrUnknown, some of it may have happened, or may
 // still happen.
-func (n *Node) Propose(ctx context.Context, commands []command.Command) ([]fsm.Result, uint64, error) {
+func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error) {
 	if !n.IsLeader() {
 		return nil, 0, n.notLeader()
 	}
@@ -95,7 +95,7 @@ func (n *Node) Propose(ctx context.Context, commands []command.Command) ([]fsm.R
 	if err := n.awaitServing(ctx); err != nil {
 		return nil, 0, err
 	}
-	encoded, err := command.EncodeCommands(commands)
+	encoded, err := raftcmd.EncodeCommands(commands)
 	if err != nil {
 		return nil, 0, fmt.Errorf("encoding the commands: %w", err)
 	}
@@ -273,7 +273,7 @@ func (b *batcher) carry(batch []*proposal) {
 	for _, p := range batch {
 		commands = append(commands, p.commands...)
 	}
-	entry := command.Assemble(now.UnixMilli(), commands)
+	entry := raftcmd.Assemble(now.UnixMilli(), commands)
 	future := b.node.raft.Apply(entry, enqueueTimeout)
 	failed := make(chan error, 1)
 	// This stays behind only if raft shuts down with the entry in it, because its future is then never answered.

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	logfile "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
+	wal "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
 // ErrDamaged means that the log's file returned something else than was written to it.
@@ -79,7 +79,7 @@ func (g *checksummedLog) write(slot int, f func() error) error {
 
 // written ends the node after a write that has failed, unless the disk was full.
 func (g *checksummedLog) written(err error) error {
-	if err != nil && (!disk.Full(err) || errors.Is(err, logfile.ErrFailed)) {
+	if err != nil && (!disk.Full(err) || errors.Is(err, wal.ErrFailed)) {
 		g.fail(fmt.Errorf("writing the raft log: %w", err))
 	}
 	return err

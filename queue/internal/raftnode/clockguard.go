@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
@@ -111,14 +111,14 @@ func (n *Node) stateClockLead(wall time.Time) (lead time.Duration) {
 
 // needsRewind reports whether the state's clock is ahead, and can be set back: every member must know the command.
 func (n *Node) needsRewind(wall time.Time) bool {
-	return n.stateClockLead(wall) > clockTolerance && n.Encoding() >= command.VersionRewind && n.disk.Level() < disk.Halted
+	return n.stateClockLead(wall) > clockTolerance && n.Encoding() >= raftcmd.VersionRewind && n.disk.Level() < disk.Halted
 }
 
 // rewindStateClock sets the state's clock back to wall. The caller checks the state to see whether it worked.
 func (n *Node) rewindStateClock(ctx context.Context, wall time.Time) {
 	lead := n.stateClockLead(wall)
-	entry, err := command.Encode(command.Batch{
-		NowUnixMs: wall.UnixMilli(), Commands: []command.Command{command.RewindClock{ToUnixMs: wall.UnixMilli()}},
+	entry, err := raftcmd.Encode(raftcmd.Batch{
+		NowUnixMs: wall.UnixMilli(), Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: wall.UnixMilli()}},
 	})
 	if err == nil {
 		err = n.await(ctx, func() error { return n.raft.Apply(entry, enqueueTimeout).Error() })

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -139,17 +139,17 @@ func eventually(t testing.TB, what string, holds func() bool) {
 	}
 }
 
-func idOf(n uint64) (id command.ID) {
+func idOf(n uint64) (id raftcmd.ID) {
 	binary.BigEndian.PutUint64(id[8:], n)
 	return id
 }
 
-func accept(n uint64, payload []byte) []command.Command {
-	return []command.Command{command.Accept{ID: idOf(n), Function: "f", Payload: payload}}
+func accept(n uint64, payload []byte) []raftcmd.Command {
+	return []raftcmd.Command{raftcmd.Accept{ID: idOf(n), Function: "f", Payload: payload}}
 }
 
 // mustPropose to the leader, whoever it is; for set-up only.
-func (c *cluster) mustPropose(commands []command.Command) []fsm.Result {
+func (c *cluster) mustPropose(commands []raftcmd.Command) []fsm.Result {
 	c.t.Helper()
 	var results []fsm.Result
 	eventually(c.t, "accepted proposal", func() bool {

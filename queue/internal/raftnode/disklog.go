@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
-	logfile "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
+	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	wal "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
 // LogKind says where the entries of the Raft log are kept (ADR 13). Term and vote are
@@ -48,7 +48,7 @@ type diskLog struct {
 	raft.LogStore
 	raft.StableStore
 	bolt     *raftboltdb.BoltStore
-	segments *logfile.Log // nil with LogBolt
+	segments *wal.Log // nil with LogBolt
 	// fsyncs is how many one append needs.
 	fsyncs uint64
 }
@@ -79,7 +79,7 @@ func (d *diskLog) Close() error {
 func openLog(dir string, kind LogKind) (_ *diskLog, err error) {
 	defer loudly(&err)()
 	d := &diskLog{}
-	d.bolt, err = raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, boltFile), BoltOptions: store.LogOptions()})
+	d.bolt, err = raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, boltFile), BoltOptions: statestore.LogOptions()})
 	if err != nil {
 		return nil, fmt.Errorf("opening the raft log (is another process using %s?): %w", dir, err)
 	}
@@ -89,8 +89,8 @@ func openLog(dir string, kind LogKind) (_ *diskLog, err error) {
 			err = errors.Join(err, d.Close())
 		}
 	}()
-	segments, err := logfile.Open(filepath.Join(dir, segmentsDir), newestSegment{d.bolt})
-	if errors.Is(err, logfile.ErrMissing) {
+	segments, err := wal.Open(filepath.Join(dir, segmentsDir), newestSegment{d.bolt})
+	if errors.Is(err, wal.ErrMissing) {
 		return nil, fmt.Errorf("opening the raft log: %w: %w", ErrLostLog, err)
 	}
 	if err != nil {
@@ -164,7 +164,7 @@ func (n newestSegment) Load() (uint64, error) {
 func (n newestSegment) Store(first uint64) error { return n.bolt.SetUint64(keyNewestSegment, first) }
 
 // segmentLog makes the segments a raft.LogStore.
-type segmentLog struct{ log *logfile.Log }
+type segmentLog struct{ log *wal.Log }
 
 // FirstIndex implements raft.LogStore.
 func (s segmentLog) FirstIndex() (uint64, error) {
@@ -184,14 +184,14 @@ const entryHeader = 21
 // GetLog implements raft.LogStore.
 func (s segmentLog) GetLog(index uint64, l *raft.Log) error {
 	raw, err := s.log.Read(index)
-	if errors.Is(err, logfile.ErrNotFound) {
+	if errors.Is(err, wal.ErrNotFound) {
 		return raft.ErrLogNotFound // raft compares it with ==
 	}
 	if err != nil {
 		return err
 	}
 	if len(raw) < entryHeader || uint64(len(raw)-entryHeader) < uint64(binary.BigEndian.Uint32(raw[17:])) {
-		return fmt.Errorf("entry %d has %d bytes: %w", index, len(raw), logfile.ErrDamaged)
+		return fmt.Errorf("entry %d has %d bytes: %w", index, len(raw), wal.ErrDamaged)
 	}
 	*l = raft.Log{Index: index, Term: binary.BigEndian.Uint64(raw), Type: raft.LogType(raw[16])}
 	if at := int64(binary.BigEndian.Uint64(raw[8:])); at != 0 {

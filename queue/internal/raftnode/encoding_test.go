@@ -3,7 +3,7 @@ package raftnode
 import (
 	"testing"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
@@ -11,7 +11,7 @@ import (
 func TestANewEncodingIsUsedWhenEveryMemberReadsIt(t *testing.T) {
 	t.Parallel()
 	n := &Node{}
-	n.peers = &peers{node: n, rules: admission.Node{Remembered: map[string]admission.Memory{"c": {Encoding: command.Version}}}}
+	n.peers = &peers{node: n, rules: admission.Node{Remembered: map[string]admission.Memory{"c": {Encoding: raftcmd.Version}}}}
 	want := func(what string, encoding byte) {
 		t.Helper()
 		if got := n.Encoding(); got != encoding {
@@ -25,17 +25,17 @@ func TestANewEncodingIsUsedWhenEveryMemberReadsIt(t *testing.T) {
 	}
 	want("before the first look", oldestEncoding)
 	n.peers.setMembers(nil)
-	want("alone", command.Version)
+	want("alone", raftcmd.Version)
 	n.peers.setMembers(others)
 	want("nobody was heard", oldestEncoding)
-	say("a", command.Version)
+	say("a", raftcmd.Version)
 	want("one was", oldestEncoding)
-	say("b", command.Version)
-	want("all were", command.Version)
+	say("b", raftcmd.Version)
+	want("all were", raftcmd.Version)
 	say("a", 0)
 	want("one went back to a release before", oldestEncoding)
-	say("a", command.Version)
+	say("a", raftcmd.Version)
 	others = append(others, admission.Seat{Name: "c"})
 	n.peers.setMembers(others)
-	want("one that was heard in a life before", command.Version)
+	want("one that was heard in a life before", raftcmd.Version)
 }

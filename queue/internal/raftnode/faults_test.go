@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	logfile "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
+	wal "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
 // faultyFile fails each write with this error, as long as there is one.
@@ -100,7 +100,7 @@ func TestAnErrorEndsTheNode(t *testing.T) {
 		ends bool
 	}{
 		{nil, false}, {syscall.ENOSPC, false}, {syscall.EDQUOT, false}, {syscall.EIO, true}, {errors.New("a gap"), true},
-		{errors.Join(logfile.ErrFailed, syscall.ENOSPC), true},
+		{errors.Join(wal.ErrFailed, syscall.ENOSPC), true},
 	} {
 		var ended error
 		g := &checksummedLog{fail: func(err error) { ended = err }}

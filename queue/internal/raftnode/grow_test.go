@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -71,7 +71,7 @@ func TestANodeIsAddedKilledAndComesBackAndTheClusterShrinksAgain(t *testing.T) {
 	c := newCluster(t, 1, func(config *Config) {
 		config.SnapshotEntries, config.TrailingBytes, config.PayloadLogBytes = 20, 1<<10, 1<<10
 	})
-	c.mustPropose([]command.Command{command.SetInstallation{ID: "the-cluster"}})
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	for i := range uint64(50) { // more than the log keeps: the first node that is added gets a snapshot
 		c.mustPropose(accept(i+1, make([]byte, 100)))
 	}
@@ -157,7 +157,7 @@ func TestAPromotedNodeVotesBeforeItHasBeenHeardForLong(t *testing.T) {
 func TestAnEmptyDirectoryIsToldWhetherToJoinOrToRejoin(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	c.mustPropose([]command.Command{command.SetInstallation{ID: "the-cluster"}})
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	c.votes()
 	first := c.configs
 
@@ -193,7 +193,7 @@ func TestAnEmptyDirectoryIsToldWhetherToJoinOrToRejoin(t *testing.T) {
 func TestANodeRejoinsAClusterThatHasGrown(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
-	c.mustPropose([]command.Command{command.SetInstallation{ID: "the-cluster"}})
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	c.add(c.join("queue-1"), c.join("queue-2"))
 	c.votes()
 	if err := c.nodes[c.leader()].TransferTo(t.Context(), "queue-2"); err != nil && !isNotHandedOver(err) {
@@ -256,7 +256,7 @@ func TestANodeAloneHearsOfTheClusterItBeganFromWhoeverAsks(t *testing.T) {
 func beginsAnew(t *testing.T, prepare func(*cluster)) (c *cluster, n *Node, stopped error) {
 	t.Helper()
 	c = newCluster(t, 1, nil)
-	c.mustPropose([]command.Command{command.SetInstallation{ID: "the-cluster"}})
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	c.add(c.join("queue-1"), c.join("queue-2"))
 	c.votes()
 	c.kill(0)
@@ -269,7 +269,7 @@ func beginsAnew(t *testing.T, prepare func(*cluster)) (c *cluster, n *Node, stop
 	}
 	c.nodes[0] = n
 	eventually(t, "a cluster of its own", n.Leading)
-	if _, _, err := n.Propose(t.Context(), []command.Command{command.SetInstallation{ID: "another"}}); err != nil {
+	if _, _, err := n.Propose(t.Context(), []raftcmd.Command{raftcmd.SetInstallation{ID: "another"}}); err != nil {
 		t.Fatal(err)
 	}
 	select {
@@ -311,7 +311,7 @@ func TestARemovedNodesMemoryBlocksNobody(t *testing.T) {
 func TestANodeOfAnotherClusterStopsItselfAndNobodyElse(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	c.mustPropose([]command.Command{command.SetInstallation{ID: "the-cluster"}})
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	c.votes()
 	const victim = 2
 	c.kill(victim)
@@ -369,7 +369,7 @@ func (c *cluster) restore() {
 func TestRestoredDirectoriesAreNewOnesAndStartAsACluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	c.mustPropose([]command.Command{command.SetInstallation{ID: "the-cluster"}})
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	c.mustPropose(accept(1, []byte("payload")))
 	c.votes()
 	before := [3]Config(c.configs)
@@ -433,7 +433,7 @@ func TestRestoredDirectoriesAreNewOnesAndStartAsACluster(t *testing.T) {
 func TestADamagedDirectoryIsInspectedAndNotRecovered(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.LogKind = LogBolt })
-	c.mustPropose([]command.Command{command.SetInstallation{ID: "the-cluster"}})
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	payload := []byte("a payload that is easy to find")
 	c.mustPropose(accept(1, nil))
 	c.mustPropose(accept(2, payload))

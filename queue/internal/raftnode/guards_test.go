@@ -20,7 +20,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -75,7 +75,7 @@ func TestALostOrOlderDirectoryIsRefusedAndTheNodeRejoins(t *testing.T) {
 	})
 	c.leader()
 	c.votes()
-	c.mustPropose([]command.Command{command.SetInstallation{ID: "the-cluster"}})
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	for i := range uint64(30) {
 		c.mustPropose(accept(i+1, []byte("payload")))
 	}
@@ -176,7 +176,7 @@ func TestABlankNodeHasNoVote(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.votes()
 	leader := c.leader()
-	c.mustPropose([]command.Command{command.SetInstallation{ID: "the-cluster"}}) // what a leader does first
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}}) // what a leader does first
 	lagging, blank := (leader+1)%3, (leader+2)%3
 	c.kill(lagging)
 	c.mustPropose(accept(1, nil)) // on the leader and the one that will be blank
@@ -472,7 +472,7 @@ func TestAnAppendMessageIsBoundedInBytes(t *testing.T) { // not parallel: heavy
 	if entries.Load() < 5*maxAppendEntries {
 		t.Errorf("no message was long: %d entries at most", entries.Load())
 	}
-	if limit := int64(maxAppendEntries * command.MaxEntry); largest.Load() < limit/2 || largest.Load() > limit || entries.Load() > maxMessageEntries {
+	if limit := int64(maxAppendEntries * raftcmd.MaxEntry); largest.Load() < limit/2 || largest.Load() > limit || entries.Load() > maxMessageEntries {
 		t.Errorf("largest message: %d entries, %d bytes, limits %d and %d", entries.Load(), largest.Load(), maxMessageEntries, limit)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // kinds are the durable kinds of this program beside calls. A new one is a line here (docs/extending.md).
@@ -38,9 +38,9 @@ func (n *Node) KindVersion(name string) uint8 {
 }
 
 // understood says whether every member can read the commands.
-func (n *Node) understood(commands []command.Command) error {
+func (n *Node) understood(commands []raftcmd.Command) error {
 	for _, c := range commands {
-		to, ok := c.(command.ToKind)
+		to, ok := c.(raftcmd.ToKind)
 		if !ok {
 			continue
 		}

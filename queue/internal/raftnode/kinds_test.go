@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
@@ -28,9 +28,9 @@ type note struct {
 }
 
 // writeNote: first letter 'w', then until (8 bytes), then name=text.
-func writeNote(name, text string, until int64) []command.Command {
+func writeNote(name, text string, until int64) []raftcmd.Command {
 	body := binary.BigEndian.AppendUint64([]byte{'w'}, uint64(until))
-	return []command.Command{command.ToKind{Kind: notes.Number, Body: append(body, name+"="+text...)}}
+	return []raftcmd.Command{raftcmd.ToKind{Kind: notes.Number, Body: append(body, name+"="+text...)}}
 }
 
 func (b *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
@@ -49,7 +49,7 @@ func (b *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return fsm.Result{Code: fsm.Invalid, Detail: "no command of notes"}
 	}
 	name, text, _ := bytes.Cut(body[9:], []byte("="))
-	if known := e.UseKey(command.Accept{Function: "note", ID: idOf(e.Index()), AcceptOptions: command.AcceptOptions{
+	if known := e.UseKey(raftcmd.Accept{Function: "note", ID: idOf(e.Index()), AcceptOptions: raftcmd.AcceptOptions{
 		Key: string(name), KeyUntilUnixMs: e.NowUnixMs() + 1e6,
 	}}); known != nil {
 		return *known
@@ -59,7 +59,7 @@ func (b *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	e.Put(name, append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.seq), uint64(n.until)), text...))
 	e.Changed(string(name))
 	if string(name) == "told" {
-		return e.Accept(command.Accept{ID: idOf(1000), Function: "teller", Payload: text})
+		return e.Accept(raftcmd.Accept{ID: idOf(1000), Function: "teller", Payload: text})
 	}
 	return fsm.Result{Index: e.Index()}
 }
@@ -149,7 +149,7 @@ func TestADurableKindNeedsOneFile(t *testing.T) {
 	if r := c.mustPropose(writeNote("a", "2", forever))[0]; !r.Repeated {
 		t.Errorf("the key of a note: %+v", r)
 	}
-	if r := c.mustPropose([]command.Command{command.ToKind{Kind: notes.Number, Body: []byte("?")}})[0]; r.Code != fsm.Invalid {
+	if r := c.mustPropose([]raftcmd.Command{raftcmd.ToKind{Kind: notes.Number, Body: []byte("?")}})[0]; r.Code != fsm.Invalid {
 		t.Errorf("nonsense: %+v", r)
 	}
 
@@ -195,8 +195,8 @@ func TestAKindForgetsWhatIsOver(t *testing.T) {
 	t.Parallel()
 	m := fsm.New(notes)
 	empty := m.Hash()
-	apply := func(index uint64, commands []command.Command) fsm.Result {
-		results, _, _ := m.Apply(index, command.Batch{NowUnixMs: 100, Commands: commands})
+	apply := func(index uint64, commands []raftcmd.Command) fsm.Result {
+		results, _, _ := m.Apply(index, raftcmd.Batch{NowUnixMs: 100, Commands: commands})
 		return results[0]
 	}
 	apply(1, writeNote("soon", "x", 50))
@@ -248,7 +248,7 @@ func TestAKindIsUsedWhenEveryMemberKnowsIt(t *testing.T) {
 func TestAnEntryOfAnUnknownKindIsNotPassedOver(t *testing.T) {
 	t.Parallel()
 	m := fsm.New()
-	if err := m.Readable(command.Batch{Commands: writeNote("a", "b", 0)}); err == nil {
+	if err := m.Readable(raftcmd.Batch{Commands: writeNote("a", "b", 0)}); err == nil {
 		t.Error("the command of a kind that the machine does not keep can be read")
 	}
 	load := func(yield func(fsm.Op) error) error {

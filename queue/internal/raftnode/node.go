@@ -20,7 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
@@ -97,7 +97,7 @@ type Node struct {
 	transport   *raft.NetworkTransport
 	logStore    *diskLog
 	counted     *countedLog // on checksummed
-	store       *store.Store
+	store       *statestore.Store
 	checksummed *checksummedLog
 	snapshots   *snapshots
 	disk        *disk.Disk
@@ -174,7 +174,7 @@ func Open(config Config) (_ *Node, err error) {
 	if n.snapshots, err = openSnapshots(config.Dir, n.checksummed); err != nil {
 		return nil, fmt.Errorf("%w. %s", err, admission.HowToRejoin(""))
 	}
-	if n.store, err = store.Open(filepath.Join(config.Dir, stateDir), n.snapshots.index(), n.logStore.payloads()); err != nil {
+	if n.store, err = statestore.Open(filepath.Join(config.Dir, stateDir), n.snapshots.index(), n.logStore.payloads()); err != nil {
 		return nil, fmt.Errorf("opening the store: %w. %s", err, admission.HowToRejoin(""))
 	}
 	opened = append(opened, n.store.Close)

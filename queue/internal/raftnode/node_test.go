@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func TestNothingAcknowledgedIsLostAndNothingRefusedIsKeptWhenLeadersDie(t *testing.T) {
@@ -356,7 +356,7 @@ func TestALargeProposalIsSplitAndATooLargeCommandRefused(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	n := c.nodes[c.leader()]
-	var commands []command.Command
+	var commands []raftcmd.Command
 	for i := range uint64(2500) {
 		commands = append(commands, accept(i+1, make([]byte, 1000))...)
 	}
@@ -374,7 +374,7 @@ func TestALargeProposalIsSplitAndATooLargeCommandRefused(t *testing.T) {
 	if _, _, err := n.Propose(t.Context(), accept(9999, make([]byte, 1<<20+64<<10))); err != nil {
 		t.Fatalf("the largest payload: %v", err)
 	}
-	if _, _, err := n.Propose(t.Context(), accept(9998, make([]byte, 2<<20))); !errors.Is(err, command.ErrTooLarge) {
+	if _, _, err := n.Propose(t.Context(), accept(9998, make([]byte, 2<<20))); !errors.Is(err, raftcmd.ErrTooLarge) {
 		t.Fatalf("too large: %v", err)
 	}
 }
@@ -390,7 +390,7 @@ func TestAnEntryThatCannotBeReadStopsTheNodeBeforeItApplies(t *testing.T) {
 	if err := future.Error(); err != nil {
 		t.Fatal(err)
 	}
-	var version command.VersionError
+	var version raftcmd.VersionError
 	if err := <-n.Done(); !errors.As(err, &version) || version.Version != 99 {
 		t.Fatalf("done: %v", err)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 // Why a directory is not worked on.
@@ -121,7 +121,7 @@ func duplicate(dir, to string) (err error) {
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%s: %w", dir, ErrNoState)
 	}
-	options := store.LogOptions()
+	options := statestore.LogOptions()
 	options.ReadOnly = true
 	lock, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options})
 	if err != nil {
@@ -313,7 +313,7 @@ func Restore(dir, name string, members []Member, index, term uint64, content io.
 	if err != nil {
 		return err
 	}
-	s, err := store.Open(filepath.Join(dir, stateDir), 0, nil)
+	s, err := statestore.Open(filepath.Join(dir, stateDir), 0, nil)
 	if err != nil {
 		return fmt.Errorf("making the store: %w", err)
 	}
@@ -349,7 +349,7 @@ type offline struct {
 	logs         *diskLog
 	checksummed  *checksummedLog // on logs
 	snapshots    *snapshots
-	store        *store.Store
+	store        *statestore.Store
 	transport    raft.Transport
 	log          *slog.Logger
 }
@@ -385,7 +385,7 @@ func openOffline(dir string, log *slog.Logger) (_ *offline, err error) {
 	if d.snapshots, err = openSnapshots(dir, d.checksummed); err != nil {
 		return nil, errors.Join(err, d.logs.Close())
 	}
-	if d.store, err = store.Open(filepath.Join(dir, stateDir), d.snapshots.index(), d.logs.payloads()); err != nil {
+	if d.store, err = statestore.Open(filepath.Join(dir, stateDir), d.snapshots.index(), d.logs.payloads()); err != nil {
 		return nil, errors.Join(fmt.Errorf("opening the store: %w", err), d.logs.Close())
 	}
 	d.snapshots.store = d.store
@@ -502,7 +502,7 @@ func (d *offline) replay(r *Report) error {
 // ReadState gives the state in a Copy's content, of this index. scratch is an empty directory for it. content must fail instead
 // of ending when it is not whole.
 func ReadState(content io.Reader, index uint64, scratch string, log *slog.Logger) (state *fsm.Machine, err error) {
-	s, err := store.Open(scratch, 0, nil)
+	s, err := statestore.Open(scratch, 0, nil)
 	if err != nil {
 		return nil, fmt.Errorf("opening a scratch store: %w", err)
 	}
@@ -521,7 +521,7 @@ func ReadState(content io.Reader, index uint64, scratch string, log *slog.Logger
 }
 
 // adopt the received state, and read it.
-func adopt(s *store.Store, log *slog.Logger) (state *fsm.Machine, err error) {
+func adopt(s *statestore.Store, log *slog.Logger) (state *fsm.Machine, err error) {
 	if err := s.Adopt(); err != nil {
 		return nil, err
 	}

@@ -3,8 +3,8 @@ package raftnode
 import (
 	"errors"
 
-	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
-	logfile "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
+	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	wal "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
 const (
@@ -18,10 +18,10 @@ const (
 )
 
 // payloadLog lets the store read payloads from the log (ADR 32).
-type payloadLog struct{ segments *logfile.Log }
+type payloadLog struct{ segments *wal.Log }
 
 // payloads returns the log for the store. It is nil with LogBolt, and payloads are then copied.
-func (d *diskLog) payloads() store.Log {
+func (d *diskLog) payloads() statestore.Log {
 	if d.segments == nil {
 		return nil
 	}
@@ -35,10 +35,10 @@ func (p payloadLog) Bounds() (first, last uint64) { return p.segments.Bounds() }
 func (p payloadLog) ReadData(index uint64, offset uint32, part []byte) error {
 	err := p.segments.ReadPart(index, entryHeader+sumSize+int64(offset), part)
 	switch {
-	case errors.Is(err, logfile.ErrNotFound):
-		return store.ErrCut
-	case errors.Is(err, logfile.ErrDamaged):
-		return errors.Join(store.ErrDamaged, err)
+	case errors.Is(err, wal.ErrNotFound):
+		return statestore.ErrCut
+	case errors.Is(err, wal.ErrDamaged):
+		return errors.Join(statestore.ErrDamaged, err)
 	}
 	return err
 }
@@ -55,7 +55,7 @@ func (n *Node) cutting(last uint64) (uint64, error) {
 		last = min(last, max(first, n.logStore.segments.Tail(keep))-1)
 	}
 	err = n.store.Forget(last)
-	if errors.Is(err, store.ErrDamaged) {
+	if errors.Is(err, statestore.ErrDamaged) {
 		n.fail(err) // the node must stop, whether or not somebody asks for the payload
 	}
 	return last, err

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 // The log is kept for the payloads in it, over a crash, too; when most of its calls have ended it is cut, and what is left of it moves.
@@ -54,7 +54,7 @@ func TestTheLogIsKeptForThePayloadsInIt(t *testing.T) {
 
 	for i := range uint64(calls) {
 		if i+1 != 1 && i+1 != calls {
-			c.mustPropose([]command.Command{command.Cancel{ID: idOf(i + 1)}})
+			c.mustPropose([]raftcmd.Command{raftcmd.Cancel{ID: idOf(i + 1)}})
 		}
 	}
 	if err := n.snapshot(); err != nil {
@@ -99,7 +99,7 @@ func TestADamagedPayloadInTheLogEndsTheNodeWhenItIsToMove(t *testing.T) {
 	if err := n.snapshot(); err == nil { // raft does not wrap it
 		t.Error("the log was cut behind a payload that is damaged")
 	}
-	if err := <-n.Done(); !errors.Is(err, store.ErrDamaged) {
+	if err := <-n.Done(); !errors.Is(err, statestore.ErrDamaged) {
 		t.Error(err)
 	}
 }

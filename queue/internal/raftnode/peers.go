@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -55,7 +55,7 @@ type peers struct {
 }
 
 // oldestEncoding counts for a node that does not say what it can read.
-const oldestEncoding = command.VersionCallers - 1
+const oldestEncoding = raftcmd.VersionCallers - 1
 
 func newPeers(n *Node) *peers {
 	p := &peers{node: n, stirred: notify.New(), rules: admission.Node{Name: n.config.Name, Dir: n.config.Dir}}
@@ -122,7 +122,7 @@ func (p *peers) setMembers(seats []admission.Seat) {
 
 // agree finds out what all members can read. The caller holds mu.
 func (p *peers) agree() {
-	all, allKinds := byte(command.Version), kindVersions()
+	all, allKinds := byte(raftcmd.Version), kindVersions()
 	for _, other := range p.rules.Peers {
 		all = min(all, max(other.Encoding, oldestEncoding))
 		allKinds = common(allKinds, other.Kinds)
@@ -143,7 +143,7 @@ func (p *peers) status() admission.Status {
 	space := n.disk.Space()
 	s := admission.Status{
 		Cluster: n.cluster(), State: p.state().String(), DiskPercent: space.Used, DiskLevel: uint8(n.disk.Level()),
-		UnixMs: n.config.Clock().UnixMilli(), Life: n.lifeID, Encoding: command.Version, Kinds: kindVersions(),
+		UnixMs: n.config.Clock().UnixMilli(), Life: n.lifeID, Encoding: raftcmd.Version, Kinds: kindVersions(),
 	}
 	s.Address, _, _ = decodeAddress(n.filter.LocalAddr())
 	if r := n.where.raft.Load(); r != nil {

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
@@ -39,14 +39,14 @@ func TestTheMembershipIsLookedAtWhenSomethingHappensAndElseSeldom(t *testing.T) 
 func TestEveryNodeNoticesMembersThatComeAndGoWithoutTheSlowLook(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(c *Config) { c.meetSeldom = time.Hour })
-	c.mustPropose([]command.Command{command.SetInstallation{ID: "the-cluster"}})
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	everyNode := func(what string, holds func(*Node) bool) {
 		t.Helper()
 		eventually(t, what, func() bool {
 			return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return !holds(n) })
 		})
 	}
-	newest := func(n *Node) bool { return n.Encoding() == command.Version }
+	newest := func(n *Node) bool { return n.Encoding() == raftcmd.Version }
 	comesAndGoes := func() {
 		t.Helper()
 		silent := Member{Name: "queue-9", RaftAddress: "127.0.0.1:1"}

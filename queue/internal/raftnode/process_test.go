@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/heap"
 )
 
@@ -184,7 +184,7 @@ func payloadSum(n *Node) (sum uint64, err error) {
 	})
 	for _, seq := range places {
 		payload, err := n.Payload(seq)
-		if err != nil && !errors.Is(err, store.ErrNotFound) { // gone since
+		if err != nil && !errors.Is(err, statestore.ErrNotFound) { // gone since
 			return 0, err
 		}
 		sum += uint64(crc32.ChecksumIEEE(payload)) * (seq | 1)

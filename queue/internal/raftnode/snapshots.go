@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 const (
@@ -30,8 +30,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // of a later index. Apply skips the entries that such a state already has. Vault's Raft backend works in the same way.
 type snapshots struct {
 	dir   string
-	log   *checksummedLog // has the checksums of the record
-	store *store.Store    // set after open
+	log   *checksummedLog   // has the checksums of the record
+	store *statestore.Store // set after open
 
 	mu     sync.Mutex // guards latest
 	latest *raft.SnapshotMeta
@@ -60,16 +60,16 @@ func openSnapshots(dir string, log *checksummedLog) (*snapshots, error) {
 	}
 	var record snapshotRecord
 	if err := json.Unmarshal(content, &record); err != nil {
-		return nil, fmt.Errorf("reading the snapshot's record: %w", errors.Join(store.ErrDamaged, err))
+		return nil, fmt.Errorf("reading the snapshot's record: %w", errors.Join(statestore.ErrDamaged, err))
 	}
 	if record.Version != snapshotVersion {
 		return nil, fmt.Errorf("snapshot's record has version %d, this program knows %d only", record.Version, snapshotVersion)
 	}
 	if crc32.Checksum(record.Meta, castagnoli) != record.Sum {
-		return nil, fmt.Errorf("checking the snapshot's record: %w", store.ErrDamaged)
+		return nil, fmt.Errorf("checking the snapshot's record: %w", statestore.ErrDamaged)
 	}
 	if err := json.Unmarshal(record.Meta, &s.latest); err != nil {
-		return nil, fmt.Errorf("reading the snapshot's record: %w", errors.Join(store.ErrDamaged, err))
+		return nil, fmt.Errorf("reading the snapshot's record: %w", errors.Join(statestore.ErrDamaged, err))
 	}
 	return s, nil
 }
@@ -110,13 +110,13 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		// Raft opens what it has just received. Restore then adopts it.
 		return &meta, io.NopCloser(eof{}), nil
 	}
-	snapshot, err := s.store.Snapshot(store.Replica)
+	snapshot, err := s.store.Snapshot(statestore.Replica)
 	if err != nil {
 		return nil, nil, err
 	}
 	if snapshot.Index() < meta.Index { // cannot happen: the state was flushed or adopted before
 		snapshot.Release()
-		return nil, nil, fmt.Errorf("opening snapshot %s of state at %d: %w", id, snapshot.Index(), store.ErrLost)
+		return nil, nil, fmt.Errorf("opening snapshot %s of state at %d: %w", id, snapshot.Index(), statestore.ErrLost)
 	}
 	meta.Size = snapshot.Size()
 	return &meta, send(snapshot), nil
@@ -132,7 +132,7 @@ type streamed struct {
 	written sync.WaitGroup
 }
 
-func send(snapshot *store.Snapshot) io.ReadCloser {
+func send(snapshot *statestore.Snapshot) io.ReadCloser {
 	r, w := io.Pipe()
 	s := &streamed{PipeReader: r}
 	s.written.Go(func() {
@@ -168,7 +168,7 @@ func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 type snapshotSink struct {
 	of       *snapshots
 	meta     raft.SnapshotMeta
-	incoming *store.Incoming
+	incoming *statestore.Incoming
 	ended    bool
 	err      error
 }

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 func TestARestartBeginsWhereTheStateOnDiskIs(t *testing.T) {
@@ -58,7 +58,7 @@ func TestStateThatIsGoneAfterTheLogWasCutIsRefused(t *testing.T) {
 	if err := os.Rename(filepath.Join(dir, "state"), kept); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(c.configs[0]); !errors.Is(err, store.ErrLost) {
+	if _, err := Open(c.configs[0]); !errors.Is(err, statestore.ErrLost) {
 		t.Fatalf("without its state: %v", err)
 	}
 	record, err := os.ReadFile(filepath.Join(dir, snapshotFile))
@@ -95,7 +95,7 @@ func TestEntriesThatTheStateHasAreNotAppliedAgain(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.mustPropose([]command.Command{command.OpenSession{Name: "edge", Incarnation: string(rune('a' + i))}})
+		c.mustPropose([]raftcmd.Command{raftcmd.OpenSession{Name: "edge", Incarnation: string(rune('a' + i))}})
 	}
 	want := c.settle()
 	c.kill(0)
@@ -149,10 +149,10 @@ func TestADamagedPayloadEndsTheNodeInsteadOfBeingServed(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := c.start(0)
-	if got, err := n.Payload(1); !errors.Is(err, store.ErrDamaged) || got != nil {
+	if got, err := n.Payload(1); !errors.Is(err, statestore.ErrDamaged) || got != nil {
 		t.Fatalf("%q, %v", got, err)
 	}
-	if err := <-n.Done(); !errors.Is(err, store.ErrDamaged) {
+	if err := <-n.Done(); !errors.Is(err, statestore.ErrDamaged) {
 		t.Fatal(err)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/table"
@@ -52,7 +52,7 @@ var (
 
 // Node is the Raft node.
 type Node interface {
-	Propose(ctx context.Context, commands []command.Command) ([]fsm.Result, uint64, error)
+	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
 	// ReadBarrier returns when View shows all that was committed before.
 	ReadBarrier(ctx context.Context) error
 	View(read func(*fsm.Machine))
@@ -82,12 +82,12 @@ type Node interface {
 type Dispatcher interface {
 	Deliver(ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, cut func()) error
 	Heartbeat(session uint64, incarnation string) (live bool, err error)
-	Callback(id command.ID, function string, success bool) (f command.Finish, found bool, err error)
-	Result(id command.ID, function string, status uint32) (f command.Finish, running bool, err error)
+	Callback(id raftcmd.ID, function string, success bool) (f raftcmd.Finish, found bool, err error)
+	Result(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error)
 	Demand() (*wire.DemandReport, error)
 	NoDemand() bool
 	// Reserve keeps a run slot for a call that is being accepted, to be settled with the result of its grant; nil: it takes its turn.
-	Reserve(id command.ID, function string, session uint64) *dispatch.Reservation
+	Reserve(id raftcmd.ID, function string, session uint64) *dispatch.Reservation
 	Settle(r *dispatch.Reservation, granted *fsm.Result) *wire.Grant
 }
 
@@ -140,7 +140,7 @@ var (
 // New makes the API. The node must be told of Changed.
 func New(c Config) *Server {
 	return &Server{
-		config: c, waiters: waiters{by: map[command.ID][]notify.Signal{}}, data: dataapi.New(c.Node, c.Data, c.Log),
+		config: c, waiters: waiters{by: map[raftcmd.ID][]notify.Signal{}}, data: dataapi.New(c.Node, c.Data, c.Log),
 		names: workerNames{claimed: notify.New()},
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi/dataapi"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -29,7 +29,7 @@ func (b *submission) putPart(p *wire.PutPart, i int) {
 		b.ofFile(i, c, err)
 		return
 	}
-	part := command.PutPart{
+	part := raftcmd.PutPart{
 		ID: id, Session: p.GetSession(), Number: p.GetNumber(), Data: p.GetData(), MaxBytes: b.server.config.MaxUploadBytes, MaxUploads: maxUploads,
 	}
 	if c := &b.server.config; p.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
@@ -47,7 +47,7 @@ func (b *submission) dropUpload(d *wire.DropUpload, i int) {
 		c, err := dataapi.DropUpload(d.GetId())
 		b.ofFile(i, c, err)
 	default:
-		b.propose(command.DropUpload{ID: id}, owner{first: i, count: 1})
+		b.propose(raftcmd.DropUpload{ID: id}, owner{first: i, count: 1})
 	}
 }
 
@@ -99,7 +99,7 @@ func (s *Server) ReadPayload(
 }
 
 // body that the attempt with this fence reads; nil: there is no such attempt any more.
-func (s *Server) body(id command.ID, fence uint64) (body *fsm.Body) {
+func (s *Server) body(id raftcmd.ID, fence uint64) (body *fsm.Body) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if c, ok := m.Call(id); ok && c.State == fsm.Running && c.Fence == fence {
 			body = c.Body

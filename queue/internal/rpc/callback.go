@@ -13,7 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	jobs "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -82,15 +82,15 @@ func (s *Server) callback(ctx context.Context, ended *wire.JobRun) (*wire.JobCal
 // runWithSetup is a run as this node knows it, nil if it knows none, and the configurations of all jobs.
 func (s *Server) runWithSetup(id []byte) (setup *wire.JobConfigure, run *wire.JobRun) {
 	s.config.Node.View(func(m *fsm.Machine) {
-		if state := fsm.StateOf[*jobs.State](m); state != nil && len(id) == len(command.ID{}) {
-			setup, run = state.Configured(), shown(state.Run(command.ID(id)))
+		if state := fsm.StateOf[*jobs.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
+			setup, run = state.Configured(), shown(state.Run(raftcmd.ID(id)))
 		}
 	})
 	return setup, run
 }
 
 // newID is a UUIDv7, as edges mint them for calls.
-func newID(now time.Time) (id command.ID) {
+func newID(now time.Time) (id raftcmd.ID) {
 	_, _ = rand.Read(id[:]) // never fails
 	binary.BigEndian.PutUint64(id[:8], uint64(now.UnixMilli())<<16|uint64(binary.BigEndian.Uint16(id[6:8])))
 	id[6], id[8] = id[6]&0x0f|0x70, id[8]&0x3f|0x80

@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	jobs "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -37,11 +37,11 @@ func TestANodeThatHasJustStartedTellsHowARunHasEnded(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if results, _, _ := before.Apply(index, command.Batch{NowUnixMs: 1, Commands: []command.Command{c}}); results[0].Code != fsm.OK {
+			if results, _, _ := before.Apply(index, raftcmd.Batch{NowUnixMs: 1, Commands: []raftcmd.Command{c}}); results[0].Code != fsm.OK {
 				t.Fatal(results[0])
 			}
 		}
-		id := command.ID{1}
+		id := raftcmd.ID{1}
 		setup := setupOf(t, map[string]job.Configuration{"write": {Image: "img:1", JobCallbackFunction: "told/ended"}})
 		apply(1, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: setup}})
 		apply(2, &wire.JobChange{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: id[:], Job: "write", Request: []byte(`{}`)}}})

@@ -12,7 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -23,7 +23,7 @@ const cancelsPerStep = 5000
 func (l leader) Unfinished(ctx context.Context, selection fsm.Selection, page httpapi.Page) ([]*wire.Call, error) {
 	return l.page(ctx, func(m *fsm.Machine) ([]fsm.Call, bool) {
 		last, found := m.Call(page.After)
-		if !found && page.After != (command.ID{}) {
+		if !found && page.After != (raftcmd.ID{}) {
 			return nil, false
 		}
 		selection.Function, selection.After = l.config.Names.Parse(m, selection.Function), last.Seq
@@ -68,7 +68,7 @@ func (l leader) Cancel(ctx context.Context, selection fsm.Selection, which httpa
 		l.config.Node.View(func(m *fsm.Machine) {
 			if selection.UpTo == 0 {
 				last, ok := m.Call(after)
-				if !ok && after != (command.ID{}) {
+				if !ok && after != (raftcmd.ID{}) {
 					unknown = httpapi.ErrAfterUnknown
 					return
 				}
@@ -80,9 +80,9 @@ func (l leader) Cancel(ctx context.Context, selection fsm.Selection, which httpa
 		if len(page) == 0 {
 			return 0, false, nil
 		}
-		commands := make([]command.Command, len(page))
+		commands := make([]raftcmd.Command, len(page))
 		for i, c := range page {
-			commands[i] = command.Cancel{ID: c.ID}
+			commands[i] = raftcmd.Cancel{ID: c.ID}
 		}
 		results, _, err := l.config.Node.Propose(ctx, commands)
 		if err != nil {

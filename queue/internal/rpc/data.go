@@ -10,7 +10,7 @@ import (
 	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi/dataapi"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -90,7 +90,7 @@ func (s *Server) LeadData(ctx context.Context) { s.data.Lead(ctx) }
 func (l leader) Data(m *fsm.Machine) data.Summary { return l.data.Summary(m) }
 
 // ofFile proposes a command about the parts of a file.
-func (b *submission) ofFile(i int, c command.Command, err error) {
+func (b *submission) ofFile(i int, c raftcmd.Command, err error) {
 	switch {
 	case err != nil:
 		b.refuse(i, 1, wire.Code_CODE_INVALID, err.Error())

@@ -11,7 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -52,11 +52,11 @@ func (s *Server) GetResult(
 	return connect.NewResponse(answer), nil
 }
 
-func oneCall(raw []byte) (command.ID, error) {
-	if len(raw) != len(command.ID{}) {
-		return command.ID{}, connect.NewError(connect.CodeInvalidArgument, errors.New("id must have 16 bytes"))
+func oneCall(raw []byte) (raftcmd.ID, error) {
+	if len(raw) != len(raftcmd.ID{}) {
+		return raftcmd.ID{}, connect.NewError(connect.CodeInvalidArgument, errors.New("id must have 16 bytes"))
 	}
-	return command.ID(raw), nil
+	return raftcmd.ID(raw), nil
 }
 
 // pageSize is how many calls the next page has. limit is what was asked for; 0: nothing was.
@@ -85,23 +85,23 @@ func (l leader) Dead(ctx context.Context, function string, page httpapi.Page) ([
 }
 
 // RedriveDead puts dead calls back into the queue.
-func (l leader) RedriveDead(ctx context.Context, function string, id command.ID) (uint64, error) {
-	return l.eachDead(ctx, function, id, func(d command.DeadCalls) command.Command { return command.Redrive{DeadCalls: d} })
+func (l leader) RedriveDead(ctx context.Context, function string, id raftcmd.ID) (uint64, error) {
+	return l.eachDead(ctx, function, id, func(d raftcmd.DeadCalls) raftcmd.Command { return raftcmd.Redrive{DeadCalls: d} })
 }
 
 // PurgeDead forgets dead calls.
-func (l leader) PurgeDead(ctx context.Context, function string, id command.ID) (uint64, error) {
-	return l.eachDead(ctx, function, id, func(d command.DeadCalls) command.Command { return command.Purge{DeadCalls: d} })
+func (l leader) PurgeDead(ctx context.Context, function string, id raftcmd.ID) (uint64, error) {
+	return l.eachDead(ctx, function, id, func(d raftcmd.DeadCalls) raftcmd.Command { return raftcmd.Purge{DeadCalls: d} })
 }
 
 // eachDead proposes command after command until the calls that are dead now are dealt with.
 func (s *Server) eachDead(
-	ctx context.Context, function string, id command.ID, propose func(command.DeadCalls) command.Command,
+	ctx context.Context, function string, id raftcmd.ID, propose func(raftcmd.DeadCalls) raftcmd.Command,
 ) (count uint64, err error) {
 	if function == "" || len(function) > maxName {
 		return 0, connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("function has %d bytes, 1 to %d are allowed", len(function), maxName))
 	}
-	which := command.DeadCalls{ID: id, Limit: deadPerCommand}
+	which := raftcmd.DeadCalls{ID: id, Limit: deadPerCommand}
 	return s.untilDone(ctx, func(ctx context.Context) (done uint64, more bool, err error) {
 		if which.Function == "" {
 			if err := s.config.Node.ReadBarrier(ctx); err != nil {
@@ -109,9 +109,9 @@ func (s *Server) eachDead(
 			}
 			which.Function = cmp.Or(s.parseName(function), function)
 		}
-		if which.ID == (command.ID{}) && which.UpTo == 0 {
+		if which.ID == (raftcmd.ID{}) && which.UpTo == 0 {
 			s.config.Node.View(func(m *fsm.Machine) {
-				calls, _ := m.DeadOf(which.Function, command.ID{})
+				calls, _ := m.DeadOf(which.Function, raftcmd.ID{})
 				for newest := range calls {
 					which.UpTo = newest.Ended
 					return
@@ -121,7 +121,7 @@ func (s *Server) eachDead(
 				return 0, false, nil // none is dead
 			}
 		}
-		results, _, err := s.config.Node.Propose(ctx, []command.Command{propose(which)})
+		results, _, err := s.config.Node.Propose(ctx, []raftcmd.Command{propose(which)})
 		if err != nil {
 			return 0, false, err
 		}

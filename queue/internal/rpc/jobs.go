@@ -13,8 +13,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	jobs "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	store "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -49,7 +49,7 @@ func (s *Server) Change(ctx context.Context, r *connect.Request[wire.JobChangeRe
 		s.awaitSetup(ctx)
 	}
 	results := make([]*wire.OpResult, len(changes))
-	var commands []command.Command
+	var commands []raftcmd.Command
 	var at []int
 	for i, change := range changes {
 		refused, err := s.admit(ctx, change)
@@ -281,8 +281,8 @@ func (s *Server) noRoomForRun(name string, kind wire.CallerKind) *wire.OpResult 
 // mayFind says whether a run is of this job, and the job may be shown to the caller. What is not known yet is found by nobody.
 func (s *Server) mayFind(id []byte, name string, who asker) (found bool) {
 	s.config.Node.View(func(m *fsm.Machine) {
-		if state := fsm.StateOf[*jobs.State](m); state != nil && len(id) == len(command.ID{}) {
-			run := state.Run(command.ID(id))
+		if state := fsm.StateOf[*jobs.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
+			run := state.Run(raftcmd.ID(id))
 			found = run != nil && shownTo(state.Configured(), name, who) == run.GetJob()
 		}
 	})
@@ -291,10 +291,10 @@ func (s *Server) mayFind(id []byte, name string, who asker) (found bool) {
 
 // GetRun reads one run; with a wait it answers when the run has ended, or the time is up.
 func (s *Server) GetRun(ctx context.Context, r *connect.Request[wire.GetJobRunRequest]) (*connect.Response[wire.GetJobRunResponse], error) {
-	if len(r.Msg.GetId()) != len(command.ID{}) {
+	if len(r.Msg.GetId()) != len(raftcmd.ID{}) {
 		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("id must have 16 bytes"))
 	}
-	id := command.ID(r.Msg.GetId())
+	id := raftcmd.ID(r.Msg.GetId())
 	var run *wire.JobRun
 	err := s.untilEnded(ctx, id, r.Msg.GetWaitMs(), func() (over bool, err error) {
 		err = s.readJobs(ctx, func(state *jobs.State) {
@@ -319,7 +319,7 @@ func (s *Server) GetRun(ctx context.Context, r *connect.Request[wire.GetJobRunRe
 }
 
 // untilEnded looks until what has this id has ended or the time is up; look says whether it has.
-func (s *Server) untilEnded(ctx context.Context, id command.ID, waitMs uint64, look func() (over bool, err error)) error {
+func (s *Server) untilEnded(ctx context.Context, id raftcmd.ID, waitMs uint64, look func() (over bool, err error)) error {
 	wait := time.Duration(min(waitMs, uint64(maxWait/time.Millisecond))) * time.Millisecond
 	var ended <-chan struct{}
 	if wait > 0 {
@@ -466,20 +466,20 @@ func (s *Server) Work(ctx context.Context, r *connect.Request[wire.JobWorkReques
 	var missing, waiting, seen []*wire.JobRun
 	turns := map[*wire.JobRun]int{} // which of its job's places a run that waits would take
 	err := s.readJobs(ctx, func(state *jobs.State) {
-		known := make(map[command.ID]bool, len(r.Msg.GetAlso()))
+		known := make(map[raftcmd.ID]bool, len(r.Msg.GetAlso()))
 		for _, id := range r.Msg.GetAlso() {
-			if len(id) != len(command.ID{}) || known[command.ID(id)] {
+			if len(id) != len(raftcmd.ID{}) || known[raftcmd.ID(id)] {
 				continue
 			}
-			known[command.ID(id)] = true
-			if run := state.Run(command.ID(id)); run != nil {
+			known[raftcmd.ID(id)] = true
+			if run := state.Run(raftcmd.ID(id)); run != nil {
 				seen = append(seen, work(run))
 			}
 		}
 		for _, j := range state.Jobs() {
 			for i, run := range slices.Concat(j.Begun, j.Queued[:min(most, len(j.Queued))]) {
 				switch {
-				case known[command.ID(run.GetId())]:
+				case known[raftcmd.ID(run.GetId())]:
 				case i < len(j.Begun):
 					missing = append(missing, work(run))
 				default:
@@ -536,7 +536,7 @@ func (s *Server) fillRequests(runs []*wire.JobRun, read map[string]bool, room *i
 			continue
 		}
 		request, err := s.config.Node.Payload(run.GetRequestSeq())
-		if errors.Is(err, store.ErrNotFound) {
+		if errors.Is(err, statestore.ErrNotFound) {
 			continue // the run was forgotten a moment ago
 		}
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	jobs "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -28,7 +28,7 @@ type standing struct {
 
 // mark is a schedule with the last instant whose run has succeeded. The next instant follows from both.
 type mark struct {
-	id   command.ID
+	id   raftcmd.ID
 	done int64
 }
 
@@ -60,7 +60,7 @@ func standings(schedules []*wire.JobSchedule, runs map[string]*jobs.Job) []stand
 			}
 		}
 		all[i] = standing{
-			mark: mark{command.ID(one.GetId()), done}, job: name, text: one.GetSchedule(),
+			mark: mark{raftcmd.ID(one.GetId()), done}, job: name, text: one.GetSchedule(),
 			running: running[string(one.GetId())],
 		}
 		if run := ended[string(one.GetId())]; run.GetInstantUnixMs() > done {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	jobs "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
+	job "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -16,11 +16,11 @@ func TestAScheduleIsLateUntilARunSucceeds(t *testing.T) {
 		Id: []byte("0123456789abcdef"), Job: "backup", Schedule: []byte(`{"Schedule":"0 * * * *"}`),
 		LastUnixMs: hour(0), DoneUnixMs: hour(0),
 	}
-	runs := &jobs.Job{Ended: []*wire.JobRun{{Detail: "started by a person"}}}
+	runs := &job.Job{Ended: []*wire.JobRun{{Detail: "started by a person"}}}
 	var known instants
 	is := func(at int, want string) {
 		t.Helper()
-		got, all := "", standings([]*wire.JobSchedule{one}, map[string]*jobs.Job{"backup": runs})
+		got, all := "", standings([]*wire.JobSchedule{one}, map[string]*job.Job{"backup": runs})
 		for _, l := range known.late(all, time.UnixMilli(hour(at)).Add(time.Minute)) {
 			got += fmt.Sprintf("%d min, running %t, %q", l.GetOverdueMs()/60000, l.GetRunning(), l.GetFailure())
 		}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -103,12 +103,12 @@ func anonymousLimit(most fsm.Holding) fsm.Holding {
 
 // fitsEveryLimit reports whether the whole batch fits under the strictest limit, which is the usual case. Then no
 // call needs a check of its own.
-func (a *admission) fitsEveryLimit(commands []command.Command) bool {
+func (a *admission) fitsEveryLimit(commands []raftcmd.Command) bool {
 	within := func(held, more, most uint64) bool { return most == 0 || held+more <= most }
 	n, bytes := uint64(len(commands)), uint64(0)
 	if a.most.Bytes > 0 {
 		for _, c := range commands {
-			if accept, ok := c.(command.Accept); ok {
+			if accept, ok := c.(raftcmd.Accept); ok {
 				bytes += uint64(len(accept.Payload)) + accept.Body.Size
 			}
 		}
@@ -119,13 +119,13 @@ func (a *admission) fitsEveryLimit(commands []command.Command) bool {
 }
 
 // refusal of a command for which there is no room, for people; empty: there is, or it needs none.
-func (a *admission) refusal(c command.Command) (reason wire.Reason, why string) {
+func (a *admission) refusal(c raftcmd.Command) (reason wire.Reason, why string) {
 	limit := a.config.MaxUnfinished
 	full := limit > 0 && a.all.Calls >= limit
-	if p, ok := c.(command.PutPart); ok && p.Number == 0 && full { // before the caller has sent the rest of it
+	if p, ok := c.(raftcmd.PutPart); ok && p.Number == 0 && full { // before the caller has sent the rest of it
 		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.all.Calls, limit)
 	}
-	accept, ok := c.(command.Accept)
+	accept, ok := c.(raftcmd.Accept)
 	if !ok || a.machine.Known(accept) {
 		return 0, ""
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -17,10 +17,10 @@ func TestNobodyTakesMoreThanHalfOfTheDisk(t *testing.T) {
 	m := fsm.New()
 	index, held := uint64(0), int64(0)
 	take := func(function string, outside bool, size int) (reason wire.Reason, why string) {
-		c := command.Accept{ID: command.ID{byte(index + 1)}, Function: function, Payload: make([]byte, size), Outside: outside}
+		c := raftcmd.Accept{ID: raftcmd.ID{byte(index + 1)}, Function: function, Payload: make([]byte, size), Outside: outside}
 		a := admission{machine: m, config: &Config{SharePercent: 50}, all: m.All(), outside: m.Outside(), added: map[string]fsm.Holding{}}
 		a.most = a.shares(room - held)
-		roomy := a.fitsEveryLimit([]command.Command{c})
+		roomy := a.fitsEveryLimit([]raftcmd.Command{c})
 		reason, why = a.refusal(c)
 		if why != "" {
 			if roomy {
@@ -30,7 +30,7 @@ func TestNobodyTakesMoreThanHalfOfTheDisk(t *testing.T) {
 		}
 		index++
 		held += int64(size)
-		m.Apply(index, command.Batch{Commands: []command.Command{c}})
+		m.Apply(index, raftcmd.Batch{Commands: []raftcmd.Command{c}})
 		return 0, ""
 	}
 	for _, x := range []struct {
@@ -54,7 +54,7 @@ func TestNobodyTakesMoreThanHalfOfTheDisk(t *testing.T) {
 	}
 	// A large body counts, too, and one batch cannot have what two could not.
 	a := admission{machine: m, config: &Config{SharePercent: 50}, all: m.All(), added: map[string]fsm.Holding{}, most: fsm.Holding{Bytes: 500}}
-	large := command.Accept{Function: "new", Body: command.Body{Parts: 1, Size: 300}}
+	large := raftcmd.Accept{Function: "new", Body: raftcmd.Body{Parts: 1, Size: 300}}
 	if _, why := a.refusal(large); why != "" {
 		t.Error(why)
 	}
@@ -69,21 +69,21 @@ func TestKeptResultsTakeAtMostHalfOfAShare(t *testing.T) {
 	const room = 1000 // bytes, with nothing in the queue
 	m := fsm.New()
 	index, held := uint64(0), int64(0)
-	m.Apply(1, command.Batch{Commands: []command.Command{command.OpenSession{Name: "edge"}}})
+	m.Apply(1, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.OpenSession{Name: "edge"}}})
 	answer := func(function string, outside bool, size int) string {
-		id := command.ID{byte(index + 1)}
+		id := raftcmd.ID{byte(index + 1)}
 		index += 3
-		m.Apply(index, command.Batch{Commands: []command.Command{
-			command.Accept{ID: id, Function: function, Outside: outside, AcceptOptions: command.AcceptOptions{KeepResultMs: 1000}},
-			command.Grant{ID: id, Session: 1},
+		m.Apply(index, raftcmd.Batch{Commands: []raftcmd.Command{
+			raftcmd.Accept{ID: id, Function: function, Outside: outside, AcceptOptions: raftcmd.AcceptOptions{KeepResultMs: 1000}},
+			raftcmd.Grant{ID: id, Session: 1},
 		}})
 		call, _ := m.Call(id)
 		if why := NoRoomForResult(m, 50, room-held, call, uint64(size)); why != "" {
 			return why
 		}
 		held += int64(size)
-		m.Apply(index+1, command.Batch{Commands: []command.Command{
-			command.Finish{ID: id, Fence: call.Fence, Outcome: command.OutcomeSucceeded, Answer: make([]byte, size)},
+		m.Apply(index+1, raftcmd.Batch{Commands: []raftcmd.Command{
+			raftcmd.Finish{ID: id, Fence: call.Fence, Outcome: raftcmd.OutcomeSucceeded, Answer: make([]byte, size)},
 		}})
 		return ""
 	}
@@ -115,7 +115,7 @@ func TestKeptResultsTakeAtMostHalfOfAShare(t *testing.T) {
 	if all := m.All(); all.Bytes != 525 || all.Results != 525 {
 		t.Errorf("all calls hold %+v", all)
 	}
-	m.Apply(index+2, command.Batch{NowUnixMs: 2000, Commands: []command.Command{command.Forget{}}})
+	m.Apply(index+2, raftcmd.Batch{NowUnixMs: 2000, Commands: []raftcmd.Command{raftcmd.Forget{}}})
 	if m.All().Results != 0 || m.All().Bytes != 0 || m.Outside().Results != 0 || m.HoldingOf("video").Results != 0 {
 		t.Errorf("when their time is up calls hold %+v", m.All())
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -15,7 +15,7 @@ func (b *submission) acquireLock(ctx context.Context, o *wire.AcquireLock, i int
 	if !b.name("lock", o.GetLock(), i) {
 		return nil
 	}
-	c := command.AcquireLock{Lock: o.GetLock(), Session: o.GetSession()}
+	c := raftcmd.AcquireLock{Lock: o.GetLock(), Session: o.GetSession()}
 	// An earlier command of the batch may free the lock, and the state does not show that command yet.
 	if len(b.commands) == 0 && b.lockRefusal(c).Code == fsm.Conflict {
 		if err := b.server.config.Node.ReadBarrier(ctx); err != nil {
@@ -30,7 +30,7 @@ func (b *submission) acquireLock(ctx context.Context, o *wire.AcquireLock, i int
 	return nil
 }
 
-func (b *submission) lockRefusal(c command.AcquireLock) (r fsm.Result) {
+func (b *submission) lockRefusal(c raftcmd.AcquireLock) (r fsm.Result) {
 	b.server.config.Node.View(func(m *fsm.Machine) { r = m.LockRefusal(c) })
 	return r
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -14,25 +14,25 @@ import (
 type behind struct {
 	Node
 	machine *fsm.Machine
-	lacks   []command.Command
+	lacks   []raftcmd.Command
 	err     error
 }
 
 func (n *behind) View(read func(*fsm.Machine)) { read(n.machine) }
 
 func (n *behind) ReadBarrier(context.Context) error {
-	n.machine.Apply(10, command.Batch{Commands: n.lacks})
+	n.machine.Apply(10, raftcmd.Batch{Commands: n.lacks})
 	return n.err
 }
 
 func TestOnlyALockThatAnotherCertainlyHoldsIsRefusedWithoutTheLog(t *testing.T) {
 	t.Parallel()
 	const holder, other, ended = 1, 2, 99
-	release := []command.Command{command.ReleaseLock{Lock: "held", Session: holder}}
+	release := []raftcmd.Command{raftcmd.ReleaseLock{Lock: "held", Session: holder}}
 	for what, x := range map[string]struct {
 		lock           string
 		session        uint64
-		lacks, earlier []command.Command
+		lacks, earlier []raftcmd.Command
 		err            error
 		proposed       bool
 	}{
@@ -45,9 +45,9 @@ func TestOnlyALockThatAnotherCertainlyHoldsIsRefusedWithoutTheLog(t *testing.T) 
 		"the batch frees it":    {lock: "held", session: other, earlier: release, proposed: true},
 	} {
 		m := fsm.New()
-		m.Apply(holder, command.Batch{Commands: []command.Command{command.OpenSession{Name: "scaler-0"}}})
-		m.Apply(other, command.Batch{Commands: []command.Command{command.OpenSession{Name: "scaler-1"}}})
-		m.Apply(3, command.Batch{Commands: []command.Command{command.AcquireLock{Lock: "held", Session: holder}}})
+		m.Apply(holder, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.OpenSession{Name: "scaler-0"}}})
+		m.Apply(other, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.OpenSession{Name: "scaler-1"}}})
+		m.Apply(3, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.AcquireLock{Lock: "held", Session: holder}}})
 		server := New(Config{Node: &behind{machine: m, lacks: x.lacks, err: x.err}})
 		b := submission{server: server, results: make([]*wire.OpResult, 1), commands: x.earlier}
 		err := b.acquireLock(t.Context(), &wire.AcquireLock{Lock: x.lock, Session: x.session}, 0)

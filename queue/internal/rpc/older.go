@@ -9,7 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -99,9 +99,9 @@ func selectionOf(r selecting) (fsm.Selection, httpapi.Page, error) {
 }
 
 // anyCall is a call, or with no bytes every call.
-func anyCall(raw []byte) (command.ID, error) {
+func anyCall(raw []byte) (raftcmd.ID, error) {
 	if len(raw) == 0 {
-		return command.ID{}, nil
+		return raftcmd.ID{}, nil
 	}
 	return oneCall(raw)
 }

@@ -10,8 +10,8 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	jobs "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	job "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -21,10 +21,10 @@ import (
 func (s *Server) GetCall(
 	ctx context.Context, r *connect.Request[wire.GetCallRequest],
 ) (*connect.Response[wire.GetCallResponse], error) {
-	if len(r.Msg.GetId()) != len(command.ID{}) {
+	if len(r.Msg.GetId()) != len(raftcmd.ID{}) {
 		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("id must have 16 bytes"))
 	}
-	id := command.ID(r.Msg.GetId())
+	id := raftcmd.ID(r.Msg.GetId())
 	var call fsm.Call
 	var known bool
 	err := s.untilEnded(ctx, id, r.Msg.GetWaitMs(), func() (over bool, err error) {
@@ -79,7 +79,7 @@ func (s *Server) list(calls []fsm.Call) []*wire.Call {
 	return all
 }
 
-func (s *Server) call(ctx context.Context, id command.ID) (c fsm.Call, ok bool, err error) {
+func (s *Server) call(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	if err := s.config.Node.ReadBarrier(ctx); err != nil {
@@ -207,7 +207,7 @@ func (s *Server) Heartbeat(
 		return connect.NewResponse(&wire.HeartbeatResponse{Code: wire.Code_CODE_STALE}), nil
 	}
 	answer := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.NoDemand()}
-	lock := command.AcquireLock{Lock: wire.ScalerLock, Session: r.Msg.GetSession()}
+	lock := raftcmd.AcquireLock{Lock: wire.ScalerLock, Session: r.Msg.GetSession()}
 	s.config.Node.View(func(m *fsm.Machine) { answer.LockTaken = m.LockRefusal(lock).Code == fsm.Conflict })
 	return connect.NewResponse(answer), nil
 }
@@ -231,7 +231,7 @@ func (s *Server) Changed(_ uint64, changes []fsm.Change) {
 			s.waiters.wake(c.Call.ID)
 		}
 		if c.Topic == fsm.TopicKind {
-			if run, ok := c.Kind.What.(jobs.Changed); ok && run.Ended {
+			if run, ok := c.Kind.What.(job.Changed); ok && run.Ended {
 				s.waiters.wake(run.ID)
 			}
 		}
@@ -241,11 +241,11 @@ func (s *Server) Changed(_ uint64, changes []fsm.Change) {
 // waiters are long polls, by the call they wait for.
 type waiters struct {
 	mu    sync.Mutex // guards both
-	by    map[command.ID][]notify.Signal
+	by    map[raftcmd.ID][]notify.Signal
 	count int
 }
 
-func (w *waiters) add(id command.ID) (wakes <-chan struct{}, stop func(), ok bool) {
+func (w *waiters) add(id raftcmd.ID) (wakes <-chan struct{}, stop func(), ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.count >= maxWaiters {
@@ -257,7 +257,7 @@ func (w *waiters) add(id command.ID) (wakes <-chan struct{}, stop func(), ok boo
 	return c, func() { w.remove(id, c) }, true
 }
 
-func (w *waiters) remove(id command.ID, c notify.Signal) {
+func (w *waiters) remove(id raftcmd.ID, c notify.Signal) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	left := slices.DeleteFunc(w.by[id], func(x notify.Signal) bool { return x == c })
@@ -269,7 +269,7 @@ func (w *waiters) remove(id command.ID, c notify.Signal) {
 	w.count--
 }
 
-func (w *waiters) wake(id command.ID) {
+func (w *waiters) wake(id raftcmd.ID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.by[id] {

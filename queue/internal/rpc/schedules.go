@@ -13,7 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	jobs "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -42,7 +42,7 @@ func (s *Server) admitPut(put *wire.JobPut) (refused *wire.OpResult) {
 		return refusedRun(wire.Code_CODE_INVALID, "a key of schedules has 16 bytes, and there is at least one schedule")
 	}
 	for i, one := range put.GetSchedules() {
-		if len(one.GetId()) != len(command.ID{}) {
+		if len(one.GetId()) != len(raftcmd.ID{}) {
 			return refusedRun(wire.Code_CODE_INVALID, "the id of a schedule has 16 bytes")
 		}
 		if len(one.GetSchedule()) > job.MaxSchedule {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -64,7 +64,7 @@ func (s *Server) HandIn(
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	results, _, err := s.config.Node.Propose(ctx, []command.Command{command.ToKind{Kind: stats.Kind.Number, Body: body}})
+	results, _, err := s.config.Node.Propose(ctx, []raftcmd.Command{raftcmd.ToKind{Kind: stats.Kind.Number, Body: body}})
 	if err != nil {
 		return nil, s.failed(err)
 	}

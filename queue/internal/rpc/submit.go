@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi/dataapi"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -32,7 +32,7 @@ func (s *Server) Submit(
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	b := submission{
-		server: s, role: role, now: time.Now(), results: make([]*wire.OpResult, len(ops)), commands: make([]command.Command, 0, len(ops)), owners: make([]owner, 0, len(ops)),
+		server: s, role: role, now: time.Now(), results: make([]*wire.OpResult, len(ops)), commands: make([]raftcmd.Command, 0, len(ops)), owners: make([]owner, 0, len(ops)),
 	}
 	defer b.releaseReservations()
 	for i := 0; i < len(ops); {
@@ -66,7 +66,7 @@ type submission struct {
 	role     string // of the caller
 	now      time.Time
 	results  []*wire.OpResult
-	commands []command.Command
+	commands []raftcmd.Command
 	owners   []owner
 	asked    bool   // the node whether it takes more
 	refusal  string // what it said
@@ -108,7 +108,7 @@ func (b *submission) add(ctx context.Context, ops []*wire.Op, i int) (n int, err
 		return 1, b.callback(ctx, op.Callback, i)
 	case *wire.Op_Cancel:
 		if id, ok := b.id(op.Cancel.GetId(), i, 1); ok {
-			b.propose(command.Cancel{ID: id}, owner{first: i, count: 1})
+			b.propose(raftcmd.Cancel{ID: id}, owner{first: i, count: 1})
 		}
 	case *wire.Op_OpenSession:
 		o := op.OpenSession
@@ -121,7 +121,7 @@ func (b *submission) add(ctx context.Context, ops []*wire.Op, i int) (n int, err
 				b.refuse(i, 1, wire.Code_CODE_CONFLICT, "the name is that of a live session of another kind")
 				break
 			}
-			b.propose(command.OpenSession{
+			b.propose(raftcmd.OpenSession{
 				Name: o.GetName(), Incarnation: o.GetIncarnation(), Kind: uint8(o.GetKind()), Address: o.GetAddress(),
 			}, owner{first: i, count: 1})
 		}
@@ -130,12 +130,12 @@ func (b *submission) add(ctx context.Context, ops []*wire.Op, i int) (n int, err
 			b.refuse(i, 1, wire.Code_CODE_NOT_FOUND, "the caller has no such session: a session is closed by who opened it, with its incarnation")
 			break
 		}
-		b.propose(command.EndSession{Session: op.CloseSession.GetSession()}, owner{first: i, count: 1})
+		b.propose(raftcmd.EndSession{Session: op.CloseSession.GetSession()}, owner{first: i, count: 1})
 	case *wire.Op_AcquireLock:
 		return 1, b.acquireLock(ctx, op.AcquireLock, i)
 	case *wire.Op_ReleaseLock:
 		if b.name("lock", op.ReleaseLock.GetLock(), i) {
-			b.propose(command.ReleaseLock{Lock: op.ReleaseLock.GetLock(), Session: op.ReleaseLock.GetSession()}, owner{first: i, count: 1})
+			b.propose(raftcmd.ReleaseLock{Lock: op.ReleaseLock.GetLock(), Session: op.ReleaseLock.GetSession()}, owner{first: i, count: 1})
 		}
 	case *wire.Op_RecordActivity:
 		b.activity(op.RecordActivity, i)
@@ -147,7 +147,7 @@ func (b *submission) add(ctx context.Context, ops []*wire.Op, i int) (n int, err
 	return 1, nil
 }
 
-func (b *submission) propose(c command.Command, o owner) {
+func (b *submission) propose(c raftcmd.Command, o owner) {
 	b.commands = append(b.commands, c)
 	b.owners = append(b.owners, o)
 }
@@ -158,12 +158,12 @@ func (b *submission) refuse(i, count int, code wire.Code, detail string) {
 	}
 }
 
-func (b *submission) id(raw []byte, i, count int) (id command.ID, ok bool) {
+func (b *submission) id(raw []byte, i, count int) (id raftcmd.ID, ok bool) {
 	if len(raw) != len(id) {
 		b.refuse(i, count, wire.Code_CODE_INVALID, fmt.Sprintf("id has %d bytes, want %d", len(raw), len(id)))
 		return id, false
 	}
-	return command.ID(raw), true
+	return raftcmd.ID(raw), true
 }
 
 func (b *submission) name(what, value string, i int) bool {
@@ -227,12 +227,12 @@ func (b *submission) accept(a *wire.Accept, stored string, ops []*wire.Op, i int
 	if a.GetSize() != 0 && a.GetSize() != uint64(len(payload)) {
 		return refuse(wire.Code_CODE_INVALID, fmt.Sprintf("payload is announced with %d bytes and has %d", a.GetSize(), len(payload)))
 	}
-	body := command.Body{Parts: a.GetParts(), Size: a.GetBodySize(), Sum: a.GetBodySum()}
+	body := raftcmd.Body{Parts: a.GetParts(), Size: a.GetBodySize(), Sum: a.GetBodySum()}
 	if (body.Parts == 0) != (body.Size == 0) || body.Parts == 0 && body.Sum != 0 {
 		return refuse(wire.Code_CODE_INVALID, "parts and size of the body do not go together")
 	}
-	accept := command.Accept{ID: id, Function: stored, Payload: payload, AcceptOptions: options, Body: body}
-	if b.server.config.Node.Encoding() >= command.VersionCallers {
+	accept := raftcmd.Accept{ID: id, Function: stored, Payload: payload, AcceptOptions: options, Body: body}
+	if b.server.config.Node.Encoding() >= raftcmd.VersionCallers {
 		accept.Outside = a.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 		if options.Key != "" {
 			copy(accept.Caller[:], a.GetCaller())
@@ -262,7 +262,7 @@ func (b *submission) drop(o *owner) {
 }
 
 // options turns what a caller asks for into times on this leader's clock. wrong says why it cannot be had; empty: it can.
-func (b *submission) options(a *wire.Accept) (o command.AcceptOptions, wrong string) {
+func (b *submission) options(a *wire.Accept) (o raftcmd.AcceptOptions, wrong string) {
 	for _, x := range []struct {
 		what string
 		ms   uint64
@@ -291,7 +291,7 @@ func (b *submission) options(a *wire.Accept) (o command.AcceptOptions, wrong str
 	case len(a.GetRequestHash()) != len(o.RequestHash):
 		return o, fmt.Sprintf("request hash has %d bytes, want %d", len(a.GetRequestHash()), len(o.RequestHash))
 	}
-	o.Key, o.RequestHash = key, command.Hash(a.GetRequestHash())
+	o.Key, o.RequestHash = key, raftcmd.Hash(a.GetRequestHash())
 	o.KeyUntilUnixMs, o.MaxKeys = b.stateTime()+wire.IdempotencyWindow.Milliseconds(), b.server.config.MaxKeys
 	return o, ""
 }
@@ -306,7 +306,7 @@ func (b *submission) stateTime() int64 {
 }
 
 // full refuses an accept while the disk has no room for more. One that is there already is told so, as ever.
-func (b *submission) full(id command.ID, i, count int) bool {
+func (b *submission) full(id raftcmd.ID, i, count int) bool {
 	if !b.asked { // once a batch: it looks at the disks of all
 		b.asked, b.refusal = true, b.server.config.Node.Refusal()
 	}
@@ -354,15 +354,15 @@ func (b *submission) callback(ctx context.Context, c *wire.Callback, i int) erro
 const noAttempt = "no try of this call of this function is under way"
 
 func (b *submission) activity(a *wire.RecordActivity, i int) {
-	list := make([]command.Activity, 0, len(a.GetActivities()))
+	list := make([]raftcmd.Activity, 0, len(a.GetActivities()))
 	for _, x := range a.GetActivities() {
 		if !b.name("function", x.GetFunction(), i) {
 			return
 		}
 		age := time.Duration(min(x.GetAgeMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
-		list = append(list, command.Activity{Function: x.GetFunction(), AtUnixMs: b.now.Add(-age).UnixMilli()})
+		list = append(list, raftcmd.Activity{Function: x.GetFunction(), AtUnixMs: b.now.Add(-age).UnixMilli()})
 	}
-	b.propose(command.RecordActivity{Activities: list}, owner{first: i, count: 1})
+	b.propose(raftcmd.RecordActivity{Activities: list}, owner{first: i, count: 1})
 }
 
 func (b *submission) scale(o *wire.SetScale, i int) {
@@ -370,7 +370,7 @@ func (b *submission) scale(o *wire.SetScale, i int) {
 		return
 	}
 	length := time.Duration(min(o.GetForMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
-	b.propose(command.SetOverride{
+	b.propose(raftcmd.SetOverride{
 		Function: o.GetFunction(), Replicas: o.GetReplicas(), UntilUnixMs: b.now.Add(length).UnixMilli(),
 	}, owner{first: i, count: 1})
 }
@@ -391,7 +391,7 @@ func (b *submission) answer(results []fsm.Result, index uint64) {
 		if results[i].Index != 0 {
 			r.Index = results[i].Index
 		}
-		if a, ok := b.commands[i].(command.Accept); ok && results[i].Repeated && results[i].ID != a.ID {
+		if a, ok := b.commands[i].(raftcmd.Accept); ok && results[i].Repeated && results[i].ID != a.ID {
 			id := results[i].ID
 			r.Id = id[:]
 		}

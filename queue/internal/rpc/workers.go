@@ -11,7 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -159,14 +159,14 @@ func (s *Server) workloadHas(name string) bool {
 }
 
 func (s *Server) proposeWorkers(ctx context.Context, all ...*wire.WorkerCommand) ([]fsm.Result, error) {
-	commands := make([]command.Command, len(all))
+	commands := make([]raftcmd.Command, len(all))
 	for i, c := range all {
 		c.KeepMs = s.config.WorkerFunctionsKept.Milliseconds()
 		body, err := proto.Marshal(c)
 		if err != nil {
 			return nil, fmt.Errorf("encoding a change of workers: %w", err)
 		}
-		commands[i] = command.ToKind{Kind: worker.Kind.Number, Body: body}
+		commands[i] = raftcmd.ToKind{Kind: worker.Kind.Number, Body: body}
 	}
 	results, _, err := s.config.Node.Propose(ctx, commands)
 	return results, err
@@ -178,10 +178,10 @@ func (s *Server) EndWorkerCall(
 	ctx context.Context, r *connect.Request[wire.EndWorkerCallRequest],
 ) (*connect.Response[wire.EndWorkerCallResponse], error) {
 	result, done := r.Msg, connect.NewResponse(&wire.EndWorkerCallResponse{})
-	if len(result.GetId()) != len(command.ID{}) {
+	if len(result.GetId()) != len(raftcmd.ID{}) {
 		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("the id is not that of a call"))
 	}
-	id := command.ID(result.GetId())
+	id := raftcmd.ID(result.GetId())
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	var call fsm.Call
@@ -195,10 +195,10 @@ func (s *Server) EndWorkerCall(
 	switch {
 	case err != nil:
 		return nil, s.NotLeader()
-	case finish.Outcome == command.OutcomeSucceeded:
+	case finish.Outcome == raftcmd.OutcomeSucceeded:
 		_, err = s.proposeWorkers(ctx, &wire.WorkerCommand{Succeeded: result})
-	case running && finish.Outcome != command.OutcomeAwaiting:
-		_, _, err = s.config.Node.Propose(ctx, []command.Command{finish})
+	case running && finish.Outcome != raftcmd.OutcomeAwaiting:
+		_, _, err = s.config.Node.Propose(ctx, []raftcmd.Command{finish})
 	}
 	if err != nil {
 		return nil, s.failed(err)

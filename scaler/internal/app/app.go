@@ -21,7 +21,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/jobs"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
-	api "github.com/slimfaas/slimfaas/scaler/internal/rpc"
+	rpc "github.com/slimfaas/slimfaas/scaler/internal/rpc"
 	"github.com/slimfaas/slimfaas/scaler/internal/triggers"
 	"github.com/slimfaas/slimfaas/scaler/internal/usage"
 	"github.com/slimfaas/slimfaas/scaler/internal/wake"
@@ -113,9 +113,9 @@ func New(ctx context.Context, options Options) (*App, error) {
 	if err := a.admin.Listen(ctx, options.AdminAddress); err != nil {
 		return nil, err
 	}
-	logs := api.NewLogs(options.Orchestrator)
+	logs := rpc.NewLogs(options.Orchestrator)
 	a.api = serve.New(serve.Options{Name: "api", Log: options.Log, TLS: links.api, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		api.Handler(a.publisher, logs, options.QueueToken).ServeHTTP(w, r)
+		rpc.Handler(a.publisher, logs, options.QueueToken).ServeHTTP(w, r)
 	})})
 	if err := a.api.Listen(ctx, options.APIAddress); err != nil {
 		a.admin.Close()

@@ -15,7 +15,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
-	process "github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
+	agentclient "github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -105,7 +105,7 @@ func (g *ground) drive() (stop func()) {
 }
 
 // scaler is what a scaler has: a client of the socket. Its connections can be cut.
-func (g *ground) scaler() (*process.Driver, *orchestratortest.Relay) {
+func (g *ground) scaler() (*agentclient.Driver, *orchestratortest.Relay) {
 	g.t.Helper()
 	socket := filepath.Join(g.state, wire.LocalSocket)
 	deadline := time.Now().Add(20 * time.Second)
@@ -116,7 +116,7 @@ func (g *ground) scaler() (*process.Driver, *orchestratortest.Relay) {
 		time.Sleep(5 * time.Millisecond)
 	}
 	relay := orchestratortest.NewRelay(g.t, "unix", socket)
-	client := process.New(process.Options{Socket: relay.Address, Token: "secret"})
+	client := agentclient.New(agentclient.Options{Socket: relay.Address, Token: "secret"})
 	g.t.Cleanup(client.Close)
 	return client, relay
 }

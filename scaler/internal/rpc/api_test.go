@@ -9,7 +9,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	api "github.com/slimfaas/slimfaas/scaler/internal/rpc"
+	rpc "github.com/slimfaas/slimfaas/scaler/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
@@ -27,9 +27,9 @@ func (p *pages) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error)
 	}), p.err
 }
 
-func pull(t *testing.T, table api.Table, token string) (records int, err error) {
+func pull(t *testing.T, table rpc.Table, token string) (records int, err error) {
 	t.Helper()
-	server := httptest.NewServer(api.Handler(table, api.NewLogs(nil), "queue-token"))
+	server := httptest.NewServer(rpc.Handler(table, rpc.NewLogs(nil), "queue-token"))
 	defer server.Close()
 	request := connect.NewRequest(&wire.PullRequest{Since: &wire.Version{Epoch: 3}})
 	request.Header().Set("Authorization", "Bearer "+token)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	lookup "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
+	lookpath "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -199,7 +199,7 @@ func (o *options) absent(m *manifest.Manifest) (all []string) {
 		for name, value := range environment {
 			env = append(env, name+"="+value)
 		}
-		if _, err := lookup.Program(command, manifest.Expand(dir, 0, 0), env); err != nil {
+		if _, err := lookpath.Program(command, manifest.Expand(dir, 0, 0), env); err != nil {
 			all = append(all, key+": "+err.Error())
 		}
 	}

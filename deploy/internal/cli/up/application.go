@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
@@ -52,7 +52,7 @@ func (o *options) application(folder string, args []string) (*application, error
 	if o.name != "" && !manifest.FunctionName(o.name) {
 		return nil, program.Misusef("%q cannot be the name of a function: use %s", o.name, manifest.FunctionNameRule)
 	}
-	_, err := os.Stat(filepath.Join(folder, command.DefaultFile))
+	_, err := os.Stat(filepath.Join(folder, local.DefaultFile))
 	if len(args) > 0 && len(o.files) > 0 {
 		return nil, program.Misusef("give a manifest or a command, not both")
 	}
@@ -60,12 +60,12 @@ func (o *options) application(folder string, args []string) (*application, error
 		if o.save {
 			return nil, program.Misusef("--save writes what was found without a manifest, and there is one")
 		}
-		m, err := command.Read(o.files, o.envFiles, o.environ)
+		m, err := local.Read(o.files, o.envFiles, o.environ)
 		if err != nil {
 			return nil, err
 		}
 		a := &application{manifest: m, found: map[string]found{}, exactNames: true}
-		a.sources = absolute(folder, slices.Concat(command.Files(o.files), o.envFiles)...)
+		a.sources = absolute(folder, slices.Concat(local.Files(o.files), o.envFiles)...)
 		for _, f := range m.Functions {
 			a.found[f.Name] = found{written(f.Command), filepath.Base(a.sources[0])}
 		}
@@ -77,7 +77,7 @@ func (o *options) application(folder string, args []string) (*application, error
 	}
 	a.exactNames = o.name != ""
 	if len(args) == 0 {
-		a.sources = absolute(folder, command.DefaultFile, "Procfile", "Procfile.dev")
+		a.sources = absolute(folder, local.DefaultFile, "Procfile", "Procfile.dev")
 	}
 	return a, nil
 }
@@ -109,9 +109,9 @@ func (o *options) rename(a *application) error {
 
 // save writes the manifest that was made up.
 func save(folder string, a *application) error {
-	file, err := os.OpenFile(filepath.Join(folder, command.DefaultFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644) //nolint:gosec // for all who share the folder
+	file, err := os.OpenFile(filepath.Join(folder, local.DefaultFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644) //nolint:gosec // for all who share the folder
 	if errors.Is(err, fs.ErrExist) {
-		return program.Misusef("%s is there already: remove it first", command.DefaultFile)
+		return program.Misusef("%s is there already: remove it first", local.DefaultFile)
 	}
 	if err != nil {
 		return fmt.Errorf("saving the manifest: %w", err)

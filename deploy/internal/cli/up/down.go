@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	home "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
@@ -34,7 +34,7 @@ Other folders keep running. Pending async calls are kept for the next ` + "`slim
 			if err != nil {
 				return err
 			}
-			return down(c.Context(), sessions, home.Folder(folder), c.OutOrStdout())
+			return down(c.Context(), sessions, statedir.Folder(folder), c.OutOrStdout())
 		},
 	}
 }

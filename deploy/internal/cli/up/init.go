@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
@@ -14,7 +14,7 @@ import (
 func NewInit(environ []string) *cobra.Command {
 	return &cobra.Command{
 		Use: "init [-- COMMAND…]", Aliases: []string{"new"}, Short: "Write a manifest for the web application in this folder",
-		Long: "Write " + command.DefaultFile + " for the web application in this folder. `slimfaas up` then runs what the file says.", GroupID: cli.System,
+		Long: "Write " + local.DefaultFile + " for the web application in this folder. `slimfaas up` then runs what the file says.", GroupID: cli.System,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) error {
 			folder, err := os.Getwd()
@@ -26,7 +26,7 @@ func NewInit(environ []string) *cobra.Command {
 				err = save(folder, a)
 			}
 			if err == nil {
-				fmt.Fprintf(c.OutOrStdout(), "wrote %s; `slimfaas up` runs what it says\n", command.DefaultFile)
+				fmt.Fprintf(c.OutOrStdout(), "wrote %s; `slimfaas up` runs what it says\n", local.DefaultFile)
 			}
 			return err
 		},

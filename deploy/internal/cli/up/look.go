@@ -3,9 +3,9 @@ package up
 import (
 	"path/filepath"
 
-	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/deploy/internal/detect"
-	lookup "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
+	lookpath "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/program"
 )
@@ -16,12 +16,12 @@ func look(name, folder string, argv, environ []string) (*application, error) {
 	if err != nil {
 		return nil, program.Misusef("%w", err)
 	}
-	m, err := manifest.ReadText(filepath.Join(folder, command.DefaultFile), detected.Manifest, manifest.NewVariables(environ))
+	m, err := manifest.ReadText(filepath.Join(folder, local.DefaultFile), detected.Manifest, manifest.NewVariables(environ))
 	if err != nil {
 		return nil, err
 	}
 	for _, f := range m.Functions {
-		if _, err := lookup.Program(f.Command, f.Dir, environ); err != nil && f.DebugURL == "" {
+		if _, err := lookpath.Program(f.Command, f.Dir, environ); err != nil && f.DebugURL == "" {
 			return nil, err
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	home "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
 )
 
 // place is the stack that a folder belongs to.
@@ -21,13 +21,13 @@ type place struct {
 // place finds the stack of a folder. All folders share one, but for those whose manifest says something about the stack, and those that have the
 // data of one already.
 func (o *options) place(m *manifest.Manifest) (place, error) {
-	dir, err := home.Dir(o.environ)
+	dir, err := statedir.Dir(o.environ)
 	if err != nil {
 		return place{}, err
 	}
 	stack := *m
 	stack.Functions, stack.Jobs, stack.Processes, stack.Warnings, stack.Broken = nil, nil, nil, nil, nil
-	p := place{state: home.Own(dir, m.Dir), stack: &stack}
+	p := place{state: statedir.Own(dir, m.Dir), stack: &stack}
 	here := m.State.Directory
 	if !m.Says.State {
 		here = filepath.Join(m.Dir, ".slimfaas", "local") // where `make run` has it
@@ -39,7 +39,7 @@ func (o *options) place(m *manifest.Manifest) (place, error) {
 	case m.Says.State || isDir(here):
 		p.state = here
 	case !m.Says.Stack:
-		p.state, p.shared = home.Shared(dir), true
+		p.state, p.shared = statedir.Shared(dir), true
 		stack.Name = "slimfaas"
 	}
 	if !m.Says.Nodes {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	home "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
 )
 
 // TestWhichStackAFolderBelongsTo: the shared one, unless the manifest or the folder has another.
@@ -45,9 +45,9 @@ func TestWhichStackAFolderBelongsTo(t *testing.T) {
 		want := filepath.Join(folder, c.state)
 		switch c.state {
 		case "":
-			want = home.Shared("/state/slimfaas")
+			want = statedir.Shared("/state/slimfaas")
 		case "own":
-			want = home.Own("/state/slimfaas", folder)
+			want = statedir.Own("/state/slimfaas", folder)
 		}
 		if p.state != want || p.stack.Cluster.Nodes != c.nodes || len(p.stack.Functions) > 0 || len(m.Functions) != 1 {
 			t.Errorf("%s: %s with %d nodes, want %s with %d", c.name, p.state, p.stack.Cluster.Nodes, want, c.nodes)

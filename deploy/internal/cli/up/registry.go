@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	home "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
 )
 
 // registry is the directory in which each running `slimfaas up` has a file, so that `up -d` and `down` can find it.
@@ -29,7 +29,7 @@ type sessionRecord struct {
 }
 
 func openRegistry(environ []string) (registry, error) {
-	dir, err := home.Dir(environ)
+	dir, err := statedir.Dir(environ)
 	return registry(filepath.Join(dir, "sessions")), err
 }
 
@@ -40,7 +40,7 @@ func (r registry) path(pid int, ext string) string {
 }
 
 // logPath returns the file to which the detached sessions of a folder write.
-func (r registry) logPath(folder string) string { return home.Own(string(r), folder) + ".log" }
+func (r registry) logPath(folder string) string { return statedir.Own(string(r), folder) + ".log" }
 
 // isReady reports whether the session with this pid has printed its addresses.
 func (r registry) isReady(pid int) bool {

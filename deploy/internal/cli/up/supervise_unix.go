@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	stack "github.com/slimfaas/slimfaas/deploy/internal/supervisor"
+	supervisor "github.com/slimfaas/slimfaas/deploy/internal/supervisor"
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
@@ -33,9 +33,9 @@ func NewSupervisor(environ []string) *cobra.Command {
 			if err := os.Chdir(args[0]); err != nil { // the folder where it was started may go
 				return fmt.Errorf("going to the state directory: %w", err)
 			}
-			ctx, hurry, stop := stack.UntilSignal(syscall.SIGINT, syscall.SIGTERM)
+			ctx, hurry, stop := supervisor.UntilSignal(syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			return stack.Run(ctx, stack.Options{
+			return supervisor.Run(ctx, supervisor.Options{
 				Manifest: &m, State: args[0], Environ: environ, Guests: true, Hurry: hurry, Ready: func(string) {},
 				Log: slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil)),
 			})

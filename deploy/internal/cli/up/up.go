@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	command "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
-	home "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
@@ -70,14 +70,14 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		if err := save(folder, a); err != nil {
 			return err
 		}
-		fmt.Fprintln(c.OutOrStdout(), "wrote "+command.DefaultFile)
+		fmt.Fprintln(c.OutOrStdout(), "wrote "+local.DefaultFile)
 	}
 	sessions, err := openRegistry(o.environ)
 	if err != nil {
 		return err
 	}
 	if o.detach {
-		return o.startDetached(c, args, sessions, home.Folder(a.manifest.Dir))
+		return o.startDetached(c, args, sessions, statedir.Folder(a.manifest.Dir))
 	}
 	for _, p := range append(a.manifest.Warnings, a.manifest.Broken...) {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
@@ -87,10 +87,10 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		return err
 	}
 	s := &session{
-		app: a, place: p, folder: home.Folder(a.manifest.Dir), environ: o.environ, watch: o.watch, detached: o.background,
+		app: a, place: p, folder: statedir.Folder(a.manifest.Dir), environ: o.environ, watch: o.watch, detached: o.background,
 		out: newPrinter(c.OutOrStdout()), ready: func() {},
 	}
-	record := sessionRecord{Folder: s.folder, WorkingDir: home.Folder(folder)}
+	record := sessionRecord{Folder: s.folder, WorkingDir: statedir.Folder(folder)}
 	if o.background {
 		record.Log = sessions.logPath(s.folder)
 		s.out = newPrinter(&cappedLog{file: os.Stdout})

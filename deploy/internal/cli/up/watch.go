@@ -12,8 +12,8 @@ import (
 	"slices"
 	"time"
 
-	changes "github.com/slimfaas/slimfaas/deploy/internal/filewatch"
-	home "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	filewatch "github.com/slimfaas/slimfaas/deploy/internal/filewatch"
+	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -56,13 +56,13 @@ func (s *session) watchTargets() map[string][]watchTarget {
 
 // restartOnChange restarts the targets when the user changes a file in dir, until ctx ends.
 func (s *session) restartOnChange(ctx context.Context, dir string, targets []watchTarget, state *processTable) {
-	o := changes.Options{Dir: dir, Processes: state.pids, Output: s.logs.paths}
+	o := filewatch.Options{Dir: dir, Processes: state.pids, Output: s.logs.paths}
 	for _, t := range targets {
 		if t.envFile != "" {
 			o.Files = append(o.Files, t.envFile)
 		}
 	}
-	err := changes.Watch(ctx, o, func(paths []string) {
+	err := filewatch.Watch(ctx, o, func(paths []string) {
 		for _, t := range targets {
 			path, affected := s.affectingChange(t, dir, paths)
 			if !affected || !state.active(t.request) {
@@ -82,7 +82,9 @@ func (s *session) restartOnChange(ctx context.Context, dir string, targets []wat
 // affectingChange returns the first of the changed paths below dir that calls for a restart of t.
 func (s *session) affectingChange(t watchTarget, dir string, paths []string) (path string, found bool) {
 	for _, path := range paths {
-		is := func(file string) bool { return home.Folder(file) == home.Folder(filepath.Join(home.Folder(dir), path)) }
+		is := func(file string) bool {
+			return statedir.Folder(file) == statedir.Folder(filepath.Join(statedir.Folder(dir), path))
+		}
 		if t.envFile != "" && is(t.envFile) || !t.watchesItself && !slices.ContainsFunc(s.app.sources, is) {
 			return path, true
 		}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
@@ -26,7 +26,7 @@ import (
 // Options of Runs. All are required but Changes and Hurry.
 type Options struct {
 	Namespace string
-	Host      *proc.Host
+	Host      *process.Host
 	Ends      string   // the folder of what is known of runs that have ended
 	Environ   []string // what runs inherit
 	URL       string   // of the entry, given to runs as SLIMFAAS_URL
@@ -226,7 +226,7 @@ func (r *Runs) attempt(
 			published.StartedUnixMs = time.Now().UnixMilli()
 		}
 	})
-	process, err := r.o.Host.Start(proc.Spec{
+	process, err := r.o.Host.Start(process.Spec{
 		Name: begun.name, Argv: slices.Concat(j.Command, begun.what.Args), Dir: j.Dir,
 		Env: r.environment(j, begun), Tail: wire.LocalRunOutput, Owner: notice.Job(j.Name), Grace: cmp.Or(j.ShutdownTimeout, defaultGrace),
 	})

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -20,7 +20,7 @@ import (
 
 // One host for all tests: it reaps every child of this program.
 var (
-	host   *proc.Host
+	host   *process.Host
 	folder string
 )
 
@@ -37,7 +37,7 @@ func testMain(m *testing.M) int {
 			panic(err)
 		}
 	}
-	host, err = proc.NewHost(proc.Options{State: folder, PidDir: filepath.Join(folder, "pids"), LogDir: filepath.Join(folder, "logs"), Log: slog.New(slog.DiscardHandler)})
+	host, err = process.NewHost(process.Options{State: folder, PidDir: filepath.Join(folder, "pids"), LogDir: filepath.Join(folder, "logs"), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		panic(err)
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
@@ -25,11 +25,11 @@ func (r *Runs) Output(ctx context.Context, w io.Writer, name string, lines int, 
 	if follow {
 		more = func() bool { return !r.ended(name) }
 	}
-	err := proc.ErrNoLog
+	err := process.ErrNoLog
 	if known {
 		err = r.o.Host.CopyLog(ctx, w, name, lines, more)
 	}
-	if errors.Is(err, proc.ErrNoLog) {
+	if errors.Is(err, process.ErrNoLog) {
 		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknown)
 	}
 	return err

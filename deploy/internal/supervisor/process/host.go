@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	lookup "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
+	lookpath "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
@@ -144,7 +144,7 @@ func (h *Host) State() string { return h.opts.State }
 func (h *Host) Start(spec Spec) (*Process, error) {
 	path, err := spec.Path, error(nil)
 	if path == "" {
-		path, err = lookup.Program(spec.Argv, spec.Dir, spec.Env)
+		path, err = lookpath.Program(spec.Argv, spec.Dir, spec.Env)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("starting %s: %w", spec.Name, err)

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 )
 
 // ears hear on what a process, and all that it has started, listens.
 type ears struct {
-	process *proc.Process
+	process *process.Process
 	own     map[uint64]bool      // sockets, by their id
 	others  map[uint64]*stranger // that are none of its own, as far as was found
 }
@@ -100,7 +100,7 @@ func (e *ears) lent(port int, others []ports.Socket, now time.Time) (ports.Socke
 			continue
 		}
 		if pid, _ := ports.Owner(s); pid != 0 {
-			if _, name := proc.Started(pid); name != "" {
+			if _, name := process.Started(pid); name != "" {
 				other.since = time.Time{} // no need to find that out again
 				continue
 			}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -21,7 +21,7 @@ import (
 // Options of a Fleet. All are required but Habits, Paused, NoRestart and Hurry.
 type Options struct {
 	Namespace string
-	Host      *proc.Host
+	Host      *process.Host
 	Ports     *ports.Range
 	Environ   []string                   // what functions inherit
 	URL       string                     // of the entry, given to functions as SLIMFAAS_URL
@@ -72,8 +72,8 @@ type replica struct {
 
 	// Guarded by Fleet.mu.
 	published wire.LocalReplica
-	process   *proc.Process // the last one that was started
-	shown     bool          // a process was started or could not be: from then on watchers see it
+	process   *process.Process // the last one that was started
+	shown     bool             // a process was started or could not be: from then on watchers see it
 	stopping  bool
 
 	// logged is the last obstacle to its start that the log has. Only its own goroutine uses it.

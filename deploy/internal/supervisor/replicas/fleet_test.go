@@ -18,7 +18,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -27,7 +27,7 @@ import (
 
 // One host for all tests: it reaps every child of this program.
 var (
-	host   *proc.Host
+	host   *process.Host
 	folder string
 	demo   string // the demo function's program
 	spare  *ports.Range
@@ -42,7 +42,7 @@ func testMain(m *testing.M) int {
 	}
 	defer os.RemoveAll(folder)
 	demo = filepath.Join(folder, "demo-function")
-	if out, err := exec.Command("go", "build", "-o", demo, "../../demo-function").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-o", demo, "../../../local/demo-function").CombinedOutput(); err != nil {
 		panic(fmt.Sprintf("building the demo function: %v\n%s", err, out))
 	}
 	for _, name := range []string{"pids", "logs"} {
@@ -50,7 +50,7 @@ func testMain(m *testing.M) int {
 			panic(err)
 		}
 	}
-	host, err = proc.NewHost(proc.Options{State: folder, PidDir: filepath.Join(folder, "pids"), LogDir: filepath.Join(folder, "logs"), Log: slog.New(slog.DiscardHandler)})
+	host, err = process.NewHost(process.Options{State: folder, PidDir: filepath.Join(folder, "pids"), LogDir: filepath.Join(folder, "logs"), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		panic(err)
 	}

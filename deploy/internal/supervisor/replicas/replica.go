@@ -15,7 +15,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -156,7 +156,7 @@ func timeoutReason(timeout time.Duration, wasReady bool, lastFailure string) str
 }
 
 // started states a process for whoever asks. Watchers hear of it with the next change.
-func (f *Fleet) started(r *replica, p *proc.Process, published wire.LocalReplica) {
+func (f *Fleet) started(r *replica, p *process.Process, published wire.LocalReplica) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	r.published, r.process, r.shown = published, p, true
@@ -188,7 +188,7 @@ func (l *follower) url() string {
 }
 
 // end stops a process as its function asks: the hook, SIGTERM, SIGKILL.
-func (f *Fleet) end(fn manifest.Function, r *replica, p *proc.Process, base string) {
+func (f *Fleet) end(fn manifest.Function, r *replica, p *process.Process, base string) {
 	if fn.Shutdown.Path != "" {
 		// Not below any caller's context: the replica ends for its own sake, bounded by the hook's time and Hurry.
 		ctx, cancel := context.WithCancel(context.Background())
@@ -232,7 +232,7 @@ func (f *Fleet) runDebug(w *workload, r *replica) {
 }
 
 // spec is the process of a replica: templates filled in, environment put together.
-func (f *Fleet) spec(fn manifest.Function, r *replica, port int) proc.Spec {
+func (f *Fleet) spec(fn manifest.Function, r *replica, port int) process.Spec {
 	argv := make([]string, len(fn.Command))
 	for i, word := range fn.Command {
 		argv[i] = manifest.Expand(word, port, r.index)
@@ -249,7 +249,7 @@ func (f *Fleet) spec(fn manifest.Function, r *replica, port int) proc.Spec {
 		expandAll(own, port, r.index),
 		map[string]string{"PORT": number, "SLIMFAAS_PORT": number, "SLIMFAAS_REPLICA_INDEX": strconv.Itoa(r.index), "SLIMFAAS_FUNCTION": fn.Name},
 	)
-	return proc.Spec{
+	return process.Spec{
 		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, Tail: lastOutput,
 		Owner: notice.Function(fn.Name), Grace: fn.Shutdown.Timeout, OpenStdin: true,
 	}

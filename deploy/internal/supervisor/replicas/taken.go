@@ -9,7 +9,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -106,7 +106,7 @@ func (f *Fleet) owner(fn *manifest.Function, at ports.Socket) taken {
 		return taken{port: at.Port, by: "a program of another user"}
 	}
 	t := taken{port: at.Port, by: fmt.Sprintf("%s (pid %d)", name, pid)}
-	state, process := proc.Started(pid)
+	state, process := process.Started(pid)
 	function, isFunction := strings.CutPrefix(process, "fn-")
 	if !isFunction {
 		return t

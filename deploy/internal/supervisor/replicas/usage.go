@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -33,7 +33,7 @@ func (f *Fleet) Consumers(context.Context) []localapi.Consumer {
 }
 
 func program(pid int) localapi.Consumer {
-	return consumer(strconv.Itoa(pid), "", func() (int64, time.Duration, error) { return proc.Uses(pid) })
+	return consumer(strconv.Itoa(pid), "", func() (int64, time.Duration, error) { return process.Uses(pid) })
 }
 
 func consumer(id, function string, uses func() (int64, time.Duration, error)) localapi.Consumer {

@@ -7,7 +7,7 @@ import (
 	"io"
 	"strings"
 
-	proc "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
@@ -40,7 +40,7 @@ func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica strin
 		replica = first
 	}
 	f.mu.Unlock()
-	err := proc.ErrNoLog
+	err := process.ErrNoLog
 	if of != nil && isReplica(replica, function) {
 		var more func() bool
 		if follow {
@@ -48,7 +48,7 @@ func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica strin
 		}
 		err = f.o.Host.CopyLog(ctx, w, replica, lines, more)
 	}
-	if errors.Is(err, proc.ErrNoLog) {
+	if errors.Is(err, process.ErrNoLog) {
 		return fmt.Errorf("%w: %q has printed nothing", localapi.ErrUnknown, replica)
 	}
 	return err

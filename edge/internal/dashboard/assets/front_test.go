@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	front "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
+	assets "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
 )
 
 // TestThePageIsSmall: all its files have 60 KB at most when they are compressed.
@@ -61,7 +61,7 @@ func TestTheFirstRowsNeedFewFiles(t *testing.T) {
 func get(t *testing.T, name string) []byte {
 	t.Helper()
 	w := httptest.NewRecorder()
-	if !front.Serve(w, httptest.NewRequest("GET", "/", nil), name) || w.Code != 200 {
+	if !assets.Serve(w, httptest.NewRequest("GET", "/", nil), name) || w.Code != 200 {
 		t.Fatalf("%s is not served: %d", name, w.Code)
 	}
 	return w.Body.Bytes()

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	forward "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
@@ -25,17 +25,17 @@ type exchange struct {
 
 	r       *http.Request
 	in      httpapi.Request
-	call    forward.Call   // First is nil until the request is admitted, and has a replica
+	call    proxy.Call     // First is nil until the request is admitted, and has a replica
 	replica *upstream.Bare // nil: nothing was sent
 	unsent  []byte         // what the replica's socket did not take of the request
 	early   []byte         // what has come of the answer
 
 	requests http1.Requests
-	steps    *forward.Steps
+	steps    *proxy.Steps
 	head     int // bytes of came
 }
 
-var exchanges = sync.Pool{New: func() any { return &exchange{steps: forward.NewSteps()} }}
+var exchanges = sync.Pool{New: func() any { return &exchange{steps: proxy.NewSteps()} }}
 
 // attach begins an exchange on an idle connection, in the memory of x; nil: in any.
 func (l *loop) attach(c *caller, x *exchange) {
@@ -126,7 +126,7 @@ func (l *loop) send(c *caller, again bool) bool {
 		return false
 	}
 	lease.Connected(false)
-	x.replica, x.due = to, l.now.Add(forward.StepsTime)
+	x.replica, x.due = to, l.now.Add(proxy.StepsTime)
 	l.enter(to.FD, c)
 	if c.ending {
 		x.due = l.now.Add(restWithin)
@@ -141,7 +141,7 @@ func (l *loop) send(c *caller, again bool) bool {
 // readAnswer reads from a replica, and answers the caller once the answer is there whole.
 func (l *loop) readAnswer(c *caller, ends bool) {
 	x := c.x
-	room := forward.StepsAnswer - len(x.early)
+	room := proxy.StepsAnswer - len(x.early)
 	n, errno := read(x.replica.FD, l.in[:room])
 	if errno == syscall.EAGAIN {
 		return
@@ -151,7 +151,7 @@ func (l *loop) readAnswer(c *caller, ends bool) {
 		x.early = append(x.early, there...)
 		there = x.early
 	}
-	var answer forward.Relayed
+	var answer proxy.Relayed
 	l.out, answer = x.steps.Answer(l.out[:0], there, l.now)
 	if answer.Status != 0 {
 		l.answer(c, answer)
@@ -161,13 +161,13 @@ func (l *loop) readAnswer(c *caller, ends bool) {
 		x.early = append(x.early, there...)
 		x.due = l.now.Add(restWithin)
 	}
-	if n <= 0 || ends || answer.Size <= len(there) || answer.Size > forward.StepsAnswer {
+	if n <= 0 || ends || answer.Size <= len(there) || answer.Size > proxy.StepsAnswer {
 		l.giveBack(c)
 	}
 }
 
 // answer ends a call, and writes l.out to the caller.
-func (l *loop) answer(c *caller, answer forward.Relayed) {
+func (l *loop) answer(c *caller, answer proxy.Relayed) {
 	x := c.x
 	l.callers[x.replica.FD] = nil
 	l.Pool.PutBare(x.replica, l.now) // before the lease ends: a call that waits for the place takes this connection

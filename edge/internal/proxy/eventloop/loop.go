@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	forward "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
@@ -56,7 +56,7 @@ type loop struct {
 }
 
 func newLoop(s *Loops, p *poller) *loop {
-	return &loop{Loops: s, poller: p, in: make([]byte, forward.StepsAnswer)}
+	return &loop{Loops: s, poller: p, in: make([]byte, proxy.StepsAnswer)}
 }
 
 func (l *loop) run() {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
@@ -246,7 +246,7 @@ func (c *Conn) answer(informed func(*http.Response)) (*http.Response, error) {
 // asked says whether each protocol that is switched to is among those that the request has offered.
 func asked(offered, taken string) bool {
 	for protocol := range strings.SplitSeq(taken, ",") {
-		if !head.Listed([]string{offered}, strings.TrimSpace(protocol)) {
+		if !header.Listed([]string{offered}, strings.TrimSpace(protocol)) {
 			return false
 		}
 	}

@@ -7,11 +7,11 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-var limits = gate.Limits{Header: 16 << 10, URI: 12 << 10}
+var limits = validate.Limits{Header: 16 << 10, URI: 12 << 10}
 
 func TestWhatIsRefused(t *testing.T) {
 	t.Parallel()
@@ -64,7 +64,7 @@ func TestWhatIsRefused(t *testing.T) {
 		{"POST", "/", nil, 405},
 		{"GET", "/index.html", nil, 404},
 	} {
-		r, refused := gate.Check(gate.Head{Method: c.method, Target: c.target, Header: c.header}, limits)
+		r, refused := validate.Check(validate.Head{Method: c.method, Target: c.target, Header: c.header}, limits)
 		if refused.Status != c.status {
 			t.Errorf("%s %.60q: %d %s, want %d", c.method, c.target, refused.Status, refused.Detail, c.status)
 		}
@@ -102,7 +102,7 @@ func TestCrossOrigin(t *testing.T) {
 		{"no origin", "*", "GET", nil, "", false},
 		{"nobody", "", "OPTIONS", ask, "", true},
 	} {
-		headers, preflight := gate.NewCors(c.allow).Answer(c.method, c.header)
+		headers, preflight := validate.NewCors(c.allow).Answer(c.method, c.header)
 		var got []string
 		for _, h := range headers {
 			got = append(got, h.Name+"="+h.Value)
@@ -125,7 +125,7 @@ func TestAnAnswerThatNoPageAskedForCanBeReadLater(t *testing.T) {
 		if strings.HasPrefix(allow, "https") {
 			answer["Vary"] = []string{"Accept"}
 		}
-		gate.NewCors(allow).Unasked(answer)
+		validate.NewCors(allow).Unasked(answer)
 		if got := fmt.Sprint(answer); got != want {
 			t.Errorf("%q: %s, want %s", allow, got, want)
 		}
@@ -146,7 +146,7 @@ func FuzzCheck(f *testing.F) {
 			t.Skip()
 		}
 		header := map[string][]string{name: {value}}
-		r, refused := gate.Check(gate.Head{Method: verb, Target: target, Header: header, Function: own}, limits)
+		r, refused := validate.Check(validate.Head{Method: verb, Target: target, Header: header, Function: own}, limits)
 		if refused.Status != 0 {
 			if refused.Status < 400 || refused.Status > 499 || refused.Type == "" || refused.Detail == "" || (refused.Status == 405) != (refused.Allow != nil) {
 				t.Errorf("%q %q: a refusal nobody can act on: %+v", verb, target, refused)

@@ -3,7 +3,7 @@ package validate_test
 import (
 	"testing"
 
-	gate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -20,7 +20,7 @@ func TestIsLocalHost(t *testing.T) {
 		},
 	} {
 		for _, host := range hosts {
-			if got := gate.IsLocalHost(function.HostName(host)); got != want {
+			if got := validate.IsLocalHost(function.HostName(host)); got != want {
 				t.Errorf("IsLocalHost(%q) = %v, want %v", host, got, want)
 			}
 		}

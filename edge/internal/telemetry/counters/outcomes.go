@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
 // remembered is how long a call is among the last ones. After that, the reports of an idle edge say nothing of it.
@@ -19,9 +19,9 @@ const remembered = 10 * time.Minute
 type Outcomes struct {
 	successes atomic.Uint64 // that have no time yet
 
-	mu        sync.Mutex     // guards the fields below
-	last      []trouble.Call // the oldest first
-	seconds   []second       // of trouble.Lately, the oldest first
+	mu        sync.Mutex    // guards the fields below
+	last      []health.Call // the oldest first
+	seconds   []second      // of trouble.Lately, the oldest first
 	attempted time.Time
 	takes     time.Duration
 }
@@ -44,7 +44,7 @@ func (o *Outcomes) Note(status int) {
 	defer o.mu.Unlock()
 	now := time.Now()
 	o.advance(now)
-	o.add(trouble.Call{At: now, Failed: true, Status: status}, 1)
+	o.add(health.Call{At: now, Failed: true, Status: status}, 1)
 }
 
 // NoteAttempt is Note for an attempt of an async call, which also shows that the function's queue moves.
@@ -59,11 +59,11 @@ func (o *Outcomes) NoteAttempt(status int, took time.Duration) {
 }
 
 // Read what is remembered.
-func (o *Outcomes) Read(now time.Time) trouble.Calls {
+func (o *Outcomes) Read(now time.Time) health.Calls {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.advance(now)
-	calls := trouble.Calls{Last: slices.Clone(o.last), Attempted: o.attempted, AttemptTakes: o.takes}
+	calls := health.Calls{Last: slices.Clone(o.last), Attempted: o.attempted, AttemptTakes: o.takes}
 	for _, s := range o.seconds {
 		calls.Ended, calls.Failed = calls.Ended+s.ended, calls.Failed+s.failed
 	}
@@ -72,19 +72,19 @@ func (o *Outcomes) Read(now time.Time) trouble.Calls {
 
 // advance forgets what is old, and gives new successes their time.
 func (o *Outcomes) advance(now time.Time) {
-	o.seconds = slices.DeleteFunc(o.seconds, func(s second) bool { return now.Sub(s.began) > trouble.Lately })
+	o.seconds = slices.DeleteFunc(o.seconds, func(s second) bool { return now.Sub(s.began) > health.Lately })
 	for len(o.last) > 0 && now.Sub(o.last[0].At) > remembered {
 		o.last = o.last[1:]
 	}
 	if n := o.successes.Swap(0); n > 0 {
-		o.add(trouble.Call{At: now}, n)
+		o.add(health.Call{At: now}, n)
 	}
 }
 
 // add a call n times.
-func (o *Outcomes) add(call trouble.Call, n uint64) {
-	kept := int(min(n, trouble.LastCalls))
-	o.last = slices.Delete(o.last, 0, max(0, len(o.last)+kept-trouble.LastCalls))
+func (o *Outcomes) add(call health.Call, n uint64) {
+	kept := int(min(n, health.LastCalls))
+	o.last = slices.Delete(o.last, 0, max(0, len(o.last)+kept-health.LastCalls))
 	for range kept {
 		o.last = append(o.last, call)
 	}

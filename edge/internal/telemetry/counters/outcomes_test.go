@@ -4,12 +4,12 @@ import (
 	"testing"
 	"time"
 
-	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
 func TestOutcomesKeepTheirOrderAndAreForgotten(t *testing.T) {
 	t.Parallel()
-	var o tally.Outcomes
+	var o counters.Outcomes
 	for range 100 {
 		o.Note(200)
 	}
@@ -33,7 +33,7 @@ func TestOutcomesKeepTheirOrderAndAreForgotten(t *testing.T) {
 }
 
 func BenchmarkNoteASuccess(b *testing.B) {
-	var o tally.Outcomes
+	var o counters.Outcomes
 	b.ReportAllocs()
 	for b.Loop() {
 		o.Note(200)

@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
 // A function has series of its calls from the first one on. There may be many functions, so its durations have fewer buckets than those of all
@@ -24,10 +24,10 @@ var (
 
 func collectCalls(to chan<- prometheus.Metric, f *replica.Function) {
 	for kind, all := range f.Calls.Called {
-		var together tally.Figures
+		var together counters.Figures
 		for _, figures := range all.Figures() {
 			// Successes and faults begin at 0, or Prometheus would not see the first one as an increase.
-			if figures.Count > 0 || figures.Class == tally.Successful || figures.Class == tally.ServerError {
+			if figures.Count > 0 || figures.Class == counters.Successful || figures.Class == counters.ServerError {
 				to <- prometheus.MustNewConstMetric(calls, prometheus.CounterValue, float64(figures.Count), f.Name(), kind.String(), figures.Class.String())
 			}
 			together.Add(figures)
@@ -36,7 +36,7 @@ func collectCalls(to chan<- prometheus.Metric, f *replica.Function) {
 	}
 }
 
-func collectRequests(to chan<- prometheus.Metric, requests *tally.Requests) {
+func collectRequests(to chan<- prometheus.Metric, requests *counters.Requests) {
 	for line := range requests.All {
 		for _, figures := range line.Calls.Figures() {
 			if figures.Count > 0 {
@@ -49,10 +49,10 @@ func collectRequests(to chan<- prometheus.Metric, requests *tally.Requests) {
 }
 
 // histogram with every step-th bucket of the figures, from the first one on.
-func histogram(to chan<- prometheus.Metric, desc *prometheus.Desc, f tally.Figures, step int, labels ...string) {
+func histogram(to chan<- prometheus.Metric, desc *prometheus.Desc, f counters.Figures, step int, labels ...string) {
 	buckets := map[float64]uint64{}
-	for i := 0; i < tally.Buckets-1; i += step {
-		buckets[tally.Bound(i)] = f.Within[i]
+	for i := 0; i < counters.Buckets-1; i += step {
+		buckets[counters.Bound(i)] = f.Within[i]
 	}
 	to <- prometheus.MustNewConstHistogram(desc, f.Count, f.Seconds, buckets, labels...)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
 // lately is how long after its last call a function has gauges: Prometheus has read their zeros by then. 2,000 functions that sleep have
@@ -30,7 +30,7 @@ type Collector struct {
 	// Shed is how many requests were refused for want of processors.
 	Shed func() uint64 `json:"Shed"`
 	// Requests that were answered.
-	Requests *tally.Requests `json:"Requests"`
+	Requests *counters.Requests `json:"Requests"`
 	// Events that came to their end.
 	Events func() (delivered, failed, unheard uint64) `json:"Events"`
 	// Shares of events: called by another edge, not taken by it, and repeated because it fell silent.

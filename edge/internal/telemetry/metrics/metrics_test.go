@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	tally "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -56,7 +56,7 @@ func collector(functions int) *metrics.Collector {
 		set.Apply(&wire.FunctionRecord{Name: fmt.Sprint("f", i), Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{})
 	}
 	return &metrics.Collector{
-		Functions: set, Requests: &tally.Requests{},
+		Functions: set, Requests: &counters.Requests{},
 		BusConnected: func() bool { return true }, BusOverruns: func() uint64 { return 0 },
 		Delivery: func() (uint64, int) { return 1, 0 }, Uploads: func() int64 { return 0 }, Conns: func() (int, uint64) { return 0, 0 },
 		Looped: func() uint64 { return 0 },
@@ -76,7 +76,7 @@ func TestFunctionsThatSleepCostNoSeries(t *testing.T) {
 		}
 		f, _ := many.Functions.Get("f7")
 		f.Load().Park()()
-		f.Calls.Count(tally.Sync, tally.Successful, 20*time.Millisecond)
+		f.Calls.Count(counters.Sync, counters.Successful, 20*time.Millisecond)
 		awake := len(exposed(t, many)) - before
 		time.Sleep(time.Hour)
 		asleep := len(exposed(t, many)) - before
@@ -91,10 +91,10 @@ func TestCallsAreShownByFunctionAndUnderTheNamesOfTheOriginal(t *testing.T) {
 	t.Parallel()
 	c := collector(1)
 	f, _ := c.Functions.Get("f0")
-	f.Calls.Count(tally.Async, tally.ClientError, 20*time.Millisecond)
-	f.Calls.Count(tally.Async, tally.Aborted, 2*time.Second)
-	c.Requests.Count(route.Function, "POST", tally.ServerError, time.Second)
-	c.Requests.Count(route.Unknown, "BREW", tally.ClientError, time.Second)
+	f.Calls.Count(counters.Async, counters.ClientError, 20*time.Millisecond)
+	f.Calls.Count(counters.Async, counters.Aborted, 2*time.Second)
+	c.Requests.Count(route.Function, "POST", counters.ServerError, time.Second)
+	c.Requests.Count(route.Unknown, "BREW", counters.ClientError, time.Second)
 	series := exposed(t, c)
 	for _, want := range []string{
 		"slimfaas_edge_calls_total{code=2xx,function=f0,kind=async} 0",

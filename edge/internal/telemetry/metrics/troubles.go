@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	trouble "github.com/slimfaas/slimfaas/edge/internal/health"
+	health "github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
 // troublesWithin is how long a scrape waits for the queue and the other edges.
@@ -21,7 +21,7 @@ var (
 )
 
 // Troubles shows what the rule of troubles finds. No label names a job: strangers may read an edge's metrics.
-type Troubles func(context.Context) (found []trouble.Trouble, known bool)
+type Troubles func(context.Context) (found []health.Trouble, known bool)
 
 // Describe implements prometheus.Collector.
 func (Troubles) Describe(to chan<- *prometheus.Desc) {
@@ -37,14 +37,14 @@ func (find Troubles) Collect(to chan<- prometheus.Metric) {
 	if !known {
 		return // zeros would say that all is well
 	}
-	counts := map[trouble.Kind]float64{}
+	counts := map[health.Kind]float64{}
 	for _, t := range found {
 		counts[t.Kind]++
 		if t.Function != "" || counts[t.Kind] == 1 {
 			to <- prometheus.MustNewConstMetric(troubled, prometheus.GaugeValue, 1, string(t.Kind), t.Function)
 		}
 	}
-	for _, kind := range trouble.Kinds {
+	for _, kind := range health.Kinds {
 		to <- prometheus.MustNewConstMetric(troubles, prometheus.GaugeValue, counts[kind], string(kind))
 	}
 }

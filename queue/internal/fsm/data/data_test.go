@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -48,7 +48,7 @@ func (n *node) apply(c *wire.DataCommand) fsm.Result {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	batch := command.Batch{Commands: []command.Command{command.ToKind{Kind: Kind.Number, Body: body}}}
+	batch := raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: body}}}
 	results, _, ops := n.machine.Apply(n.machine.Applied()+1, batch)
 	for _, op := range ops {
 		if op.Value == nil {

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func TestSchedulesResumeAfterARewind(t *testing.T) {
@@ -35,7 +35,7 @@ func TestSchedulesResumeAfterARewind(t *testing.T) {
 		}
 		w.now = right
 		w.index++
-		w.machine.Apply(w.index, command.Batch{Commands: []command.Command{command.RewindClock{ToUnixMs: right}}})
+		w.machine.Apply(w.index, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: right}}})
 
 		if got := w.state().Schedule(id(1)).GetLastUnixMs() - right; got != c.wantLast {
 			t.Errorf("%s: the schedule resumes after %d ms, want %d", name, got, c.wantLast)

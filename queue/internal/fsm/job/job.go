@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -49,14 +49,14 @@ const (
 
 // State is all jobs. It must only be read inside View.
 type State struct {
-	runs  map[command.ID]*wire.JobRun
+	runs  map[raftcmd.ID]*wire.JobRun
 	jobs  map[string]*Job
 	epoch uint64 // the highest scaler epoch seen
 	// configured is what the scalers said last about the jobs that can be run; nil: nothing yet.
 	configured *wire.JobConfigure
 
 	schedules []*wire.JobSchedule // in the order of their places
-	scheduled map[command.ID]*wire.JobSchedule
+	scheduled map[raftcmd.ID]*wire.JobSchedule
 	placed    uint64 // the highest place that a schedule ever had
 
 	index    uint64 // of the entry that is being applied, and how many runs it has brought so far
@@ -85,16 +85,16 @@ func (c *Counts) fields() [7]*uint64 {
 
 // Changed tells watchers about a run.
 type Changed struct {
-	ID    command.ID
+	ID    raftcmd.ID
 	Ended bool
 }
 
 func newState() *State {
-	return &State{runs: map[command.ID]*wire.JobRun{}, jobs: map[string]*Job{}, scheduled: map[command.ID]*wire.JobSchedule{}}
+	return &State{runs: map[raftcmd.ID]*wire.JobRun{}, jobs: map[string]*Job{}, scheduled: map[raftcmd.ID]*wire.JobSchedule{}}
 }
 
 // Run finds a run. The caller must not modify or retain the run.
-func (s *State) Run(id command.ID) *wire.JobRun { return s.runs[id] }
+func (s *State) Run(id raftcmd.ID) *wire.JobRun { return s.runs[id] }
 
 // Configured is what can be run; nil: no scaler has said so yet. The value never changes, and the
 // caller must not modify it.
@@ -108,12 +108,12 @@ func (s *State) Jobs() map[string]*Job { return s.jobs }
 func (j *Job) Unfinished() int { return len(j.Queued) + len(j.Begun) }
 
 // Command encodes a change as a command of the log.
-func Command(c *wire.JobChange) (command.Command, error) {
+func Command(c *wire.JobChange) (raftcmd.Command, error) {
 	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)
 	if err != nil {
 		return nil, fmt.Errorf("encode a change of jobs: %w", err)
 	}
-	return command.ToKind{Kind: Kind.Number, Body: body}, nil
+	return raftcmd.ToKind{Kind: Kind.Number, Body: body}, nil
 }
 
 // Apply implements fsm.KindState.
@@ -147,16 +147,16 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 }
 
 func (s *State) submit(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
-	if len(c.GetId()) != len(command.ID{}) || c.GetJob() == "" {
+	if len(c.GetId()) != len(raftcmd.ID{}) || c.GetJob() == "" {
 		return fsm.Result{Code: fsm.Invalid, Detail: "a run needs an id of 16 bytes and a job"}
 	}
-	id := command.ID(c.GetId())
+	id := raftcmd.ID(c.GetId())
 	if s.runs[id] != nil {
 		return fsm.Result{Repeated: true, ID: id}
 	}
 	outside := c.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 	if c.GetIdempotencyKey() != "" {
-		accept := command.Accept{ID: id, Function: "job/" + c.GetJob(), Outside: outside, AcceptOptions: command.AcceptOptions{
+		accept := raftcmd.Accept{ID: id, Function: "job/" + c.GetJob(), Outside: outside, AcceptOptions: raftcmd.AcceptOptions{
 			Key: c.GetIdempotencyKey(), KeyUntilUnixMs: e.NowUnixMs() + keyMs,
 		}}
 		copy(accept.RequestHash[:], c.GetRequestHash())
@@ -214,10 +214,10 @@ var (
 )
 
 func (s *State) find(id []byte) *wire.JobRun {
-	if len(id) != len(command.ID{}) {
+	if len(id) != len(raftcmd.ID{}) {
 		return nil
 	}
-	return s.runs[command.ID(id)]
+	return s.runs[raftcmd.ID(id)]
 }
 
 func (s *State) begin(e *fsm.Entry, c *wire.JobBegin) fsm.Result {
@@ -234,8 +234,8 @@ func (s *State) begin(e *fsm.Entry, c *wire.JobBegin) fsm.Result {
 	s.move(run, wire.JobRunState_JOB_RUN_STATE_BEGUN)
 	run.Detail = ""
 	s.keep(e, run)
-	e.Changed(Changed{ID: command.ID(run.GetId())})
-	return fsm.Result{ID: command.ID(run.GetId())}
+	e.Changed(Changed{ID: raftcmd.ID(run.GetId())})
+	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
 func (s *State) report(e *fsm.Entry, c *wire.JobReport) fsm.Result {
@@ -279,8 +279,8 @@ func (s *State) report(e *fsm.Entry, c *wire.JobReport) fsm.Result {
 		callBack(e, c.GetCallback())
 	}
 	s.keep(e, run)
-	e.Changed(Changed{ID: command.ID(run.GetId()), Ended: ended})
-	return fsm.Result{ID: command.ID(run.GetId())}
+	e.Changed(Changed{ID: raftcmd.ID(run.GetId()), Ended: ended})
+	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
 // CancelledEarly is the detail of a run that was cancelled while queued.
@@ -297,10 +297,10 @@ func (s *State) cancel(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
 			j.Ended = slices.Delete(j.Ended, at, at+1)
 		}
 		s.forgetRun(e, run)
-		e.Changed(Changed{ID: command.ID(run.GetId()), Ended: true})
-		return fsm.Result{ID: command.ID(run.GetId())}
+		e.Changed(Changed{ID: raftcmd.ID(run.GetId()), Ended: true})
+		return fsm.Result{ID: raftcmd.ID(run.GetId())}
 	case run.GetCancel():
-		return fsm.Result{ID: command.ID(run.GetId()), Repeated: true}
+		return fsm.Result{ID: raftcmd.ID(run.GetId()), Repeated: true}
 	}
 	run.Cancel = true
 	over := run.GetState() == wire.JobRunState_JOB_RUN_STATE_QUEUED
@@ -311,15 +311,15 @@ func (s *State) cancel(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
 		callBack(e, c.GetCallback())
 	}
 	s.keep(e, run)
-	e.Changed(Changed{ID: command.ID(run.GetId()), Ended: over})
-	return fsm.Result{ID: command.ID(run.GetId())}
+	e.Changed(Changed{ID: raftcmd.ID(run.GetId()), Ended: over})
+	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
 // callBack accepts the call that tells a function how a run has ended. The call is as durable as
 // the end: both are in one entry.
 func callBack(e *fsm.Entry, c *wire.JobCallback) {
-	if len(c.GetId()) == len(command.ID{}) {
-		e.Accept(command.Accept{ID: command.ID(c.GetId()), Function: c.GetFunction(), Payload: c.GetPayload()})
+	if len(c.GetId()) == len(raftcmd.ID{}) {
+		e.Accept(raftcmd.Accept{ID: raftcmd.ID(c.GetId()), Function: c.GetFunction(), Payload: c.GetPayload()})
 	}
 }
 
@@ -369,7 +369,7 @@ func (s *State) forget(e *fsm.Entry) fsm.Result {
 
 // forgetRun forgets a run that is in no list any more.
 func (s *State) forgetRun(e *fsm.Entry, run *wire.JobRun) {
-	delete(s.runs, command.ID(run.GetId()))
+	delete(s.runs, raftcmd.ID(run.GetId()))
 	e.Delete(runKey(run))
 	for _, seq := range []uint64{run.GetRequestSeq(), run.GetOutputSeq()} {
 		if seq > 0 {
@@ -514,10 +514,10 @@ func (s *State) Load(key, value []byte) error {
 		if err := proto.Unmarshal(value, run); err != nil {
 			return fmt.Errorf("decode a run: %w", err)
 		}
-		if len(run.GetId()) != len(command.ID{}) {
+		if len(run.GetId()) != len(raftcmd.ID{}) {
 			return errors.New("a run has no id")
 		}
-		s.runs[command.ID(run.GetId())] = run
+		s.runs[raftcmd.ID(run.GetId())] = run
 		j := s.job(run.GetJob())
 		into := j.list(run)
 		*into = insert(*into, run)

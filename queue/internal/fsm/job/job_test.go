@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -32,7 +32,7 @@ func newWorld(t *testing.T) *world {
 
 func (w *world) apply(changes ...*wire.JobChange) []fsm.Result {
 	w.t.Helper()
-	var commands []command.Command
+	var commands []raftcmd.Command
 	for _, change := range changes {
 		c, err := Command(change)
 		if err != nil {
@@ -41,7 +41,7 @@ func (w *world) apply(changes ...*wire.JobChange) []fsm.Result {
 		commands = append(commands, c)
 	}
 	w.index++
-	results, _, ops := w.machine.Apply(w.index, command.Batch{NowUnixMs: w.now, Commands: commands})
+	results, _, ops := w.machine.Apply(w.index, raftcmd.Batch{NowUnixMs: w.now, Commands: commands})
 	for _, op := range ops {
 		key := fmt.Sprintf("%d %x", op.Bucket, op.Key)
 		if op.Value == nil {
@@ -146,7 +146,7 @@ func TestOldRunsAreForgotten(t *testing.T) {
 		for _, c := range w.machine.Expired(w.now) {
 			commands++
 			w.index++
-			w.machine.Apply(w.index, command.Batch{NowUnixMs: w.now, Commands: []command.Command{c}})
+			w.machine.Apply(w.index, raftcmd.Batch{NowUnixMs: w.now, Commands: []raftcmd.Command{c}})
 		}
 		return commands
 	}

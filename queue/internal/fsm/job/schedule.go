@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -27,10 +27,10 @@ func (s *State) SchedulesAfter(place uint64) []*wire.JobSchedule {
 
 // Schedule finds a schedule; nil: there is none. The caller must not modify or retain the schedule.
 func (s *State) Schedule(id []byte) *wire.JobSchedule {
-	if len(id) != len(command.ID{}) {
+	if len(id) != len(raftcmd.ID{}) {
 		return nil
 	}
-	return s.scheduled[command.ID(id)]
+	return s.scheduled[raftcmd.ID(id)]
 }
 
 // Busy reports whether the schedule's latest run is unfinished.
@@ -64,7 +64,7 @@ func (s *State) Under(key []byte, by wire.CallerKind) (all []*wire.JobSchedule) 
 // key.
 func (s *State) put(e *fsm.Entry, c *wire.JobPut) fsm.Result {
 	for _, one := range c.GetSchedules() {
-		if len(one.GetId()) != len(command.ID{}) || one.GetJob() == "" {
+		if len(one.GetId()) != len(raftcmd.ID{}) || one.GetJob() == "" {
 			return fsm.Result{Code: fsm.Invalid, Detail: "a schedule needs an id of 16 bytes and a job"}
 		}
 	}
@@ -90,7 +90,7 @@ func (s *State) putUnderKey(e *fsm.Entry, put []*wire.JobSchedule) fsm.Result {
 		if before != nil && !bytes.Equal(before.GetKey(), key) {
 			before = nil
 		}
-		known := s.scheduled[command.ID(one.GetId())]
+		known := s.scheduled[raftcmd.ID(one.GetId())]
 		if known == nil {
 			s.schedule(e, one)
 			known = one
@@ -109,7 +109,7 @@ func (s *State) putUnderKey(e *fsm.Entry, put []*wire.JobSchedule) fsm.Result {
 		replaced[one] = !stays[one]
 	}
 	s.unschedule(e, func(one *wire.JobSchedule) bool { return replaced[one] })
-	return fsm.Result{ID: command.ID(put[0].GetId())}
+	return fsm.Result{ID: raftcmd.ID(put[0].GetId())}
 }
 
 // adopt updates a schedule that was put before all members understood keys, or while the caller
@@ -128,7 +128,7 @@ func (s *State) adopt(e *fsm.Entry, known *wire.JobSchedule, key []byte, by wire
 
 // schedule adds a schedule unless the id is known: the same id means the same schedule.
 func (s *State) schedule(e *fsm.Entry, one *wire.JobSchedule) {
-	id := command.ID(one.GetId())
+	id := raftcmd.ID(one.GetId())
 	if s.scheduled[id] != nil {
 		return
 	}
@@ -153,7 +153,7 @@ func (s *State) drop(e *fsm.Entry, c *wire.JobDrop) fsm.Result {
 		return unknownSchedule
 	}
 	s.unschedule(e, func(other *wire.JobSchedule) bool { return other == one })
-	return fsm.Result{ID: command.ID(one.GetId())}
+	return fsm.Result{ID: raftcmd.ID(one.GetId())}
 }
 
 // unschedule forgets all schedules for which gone returns true.
@@ -162,7 +162,7 @@ func (s *State) unschedule(e *fsm.Entry, gone func(*wire.JobSchedule) bool) {
 		if !gone(one) {
 			return false
 		}
-		delete(s.scheduled, command.ID(one.GetId()))
+		delete(s.scheduled, raftcmd.ID(one.GetId()))
 		e.Delete(scheduleKey(one))
 		return true
 	})
@@ -171,15 +171,15 @@ func (s *State) unschedule(e *fsm.Entry, gone func(*wire.JobSchedule) bool) {
 // reschedule replaces the configured schedules with stated. A schedule that stays remembers what
 // was fired.
 func (s *State) reschedule(e *fsm.Entry, stated []*wire.JobSchedule) {
-	wanted := make(map[command.ID]bool, len(stated))
+	wanted := make(map[raftcmd.ID]bool, len(stated))
 	for _, one := range stated {
-		if len(one.GetId()) == len(command.ID{}) && one.GetJob() != "" {
-			wanted[command.ID(one.GetId())] = true
+		if len(one.GetId()) == len(raftcmd.ID{}) && one.GetJob() != "" {
+			wanted[raftcmd.ID(one.GetId())] = true
 		}
 	}
-	s.unschedule(e, func(one *wire.JobSchedule) bool { return one.GetConfigured() && !wanted[command.ID(one.GetId())] })
+	s.unschedule(e, func(one *wire.JobSchedule) bool { return one.GetConfigured() && !wanted[raftcmd.ID(one.GetId())] })
 	for _, one := range stated {
-		if len(one.GetId()) == len(command.ID{}) && one.GetJob() != "" {
+		if len(one.GetId()) == len(raftcmd.ID{}) && one.GetJob() != "" {
 			one.Configured = true
 			s.schedule(e, one)
 		}
@@ -246,10 +246,10 @@ func (s *State) loadSchedule(value []byte) error {
 	if err := proto.Unmarshal(value, one); err != nil {
 		return fmt.Errorf("decode a schedule: %w", err)
 	}
-	if len(one.GetId()) != len(command.ID{}) {
+	if len(one.GetId()) != len(raftcmd.ID{}) {
 		return errors.New("a schedule has no id")
 	}
-	s.scheduled[command.ID(one.GetId())] = one
+	s.scheduled[raftcmd.ID(one.GetId())] = one
 	s.schedules = append(s.schedules, one) // records come in the order of their places
 	return nil
 }

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -21,7 +21,7 @@ func TestReportsCountAgainAfterARewind(t *testing.T) {
 
 	w.now = right
 	w.index++
-	_, _, ops := w.machine.Apply(w.index, command.Batch{Commands: []command.Command{command.RewindClock{ToUnixMs: right}}})
+	_, _, ops := w.machine.Apply(w.index, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: right}}})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKind {
 			w.records[string(op.Key[1:])] = op.Value

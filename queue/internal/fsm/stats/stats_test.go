@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -52,8 +52,8 @@ func (w *world) apply(report *wire.StatsReport) fsm.Result {
 		w.t.Fatal(err)
 	}
 	w.index++
-	results, _, ops := w.machine.Apply(w.index, command.Batch{
-		NowUnixMs: w.now, Commands: []command.Command{command.ToKind{Kind: Kind.Number, Body: body}},
+	results, _, ops := w.machine.Apply(w.index, raftcmd.Batch{
+		NowUnixMs: w.now, Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: body}},
 	})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKind && op.Value == nil {

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -25,20 +25,20 @@ func (w *world) visit(record *wire.WorkerFunction) {
 	w.do(&wire.WorkerCommand{Leaves: []string{"visitor"}})
 }
 
-func (w *world) storeDeadLetter(id command.ID, name string) {
-	w.apply(command.Accept{ID: id, Function: name})
-	fence := w.apply(command.Grant{ID: id, Session: w.session}).Index
-	w.apply(command.Finish{ID: id, Fence: fence, Outcome: command.OutcomeDead, Error: "failed"})
+func (w *world) storeDeadLetter(id raftcmd.ID, name string) {
+	w.apply(raftcmd.Accept{ID: id, Function: name})
+	fence := w.apply(raftcmd.Grant{ID: id, Session: w.session}).Index
+	w.apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeDead, Error: "failed"})
 }
 
 func TestNameWithDeadLettersDoesNotExpire(t *testing.T) {
 	w := newWorld(t)
 	w.visit(&wire.WorkerFunction{Name: "f"})
-	w.storeDeadLetter(command.ID{1}, "f")
+	w.storeDeadLetter(raftcmd.ID{1}, "f")
 	if names := Expired(w.machine, w.now+keep); names != nil {
 		t.Errorf("expired with a dead letter: %v", names)
 	}
-	w.apply(command.Purge{DeadCalls: command.DeadCalls{Function: "f", ID: command.ID{1}}})
+	w.apply(raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{Function: "f", ID: raftcmd.ID{1}}})
 	if names := Expired(w.machine, w.now+keep); len(names) != 1 {
 		t.Errorf("expired after the purge: %v", names)
 	}
@@ -67,8 +67,8 @@ func TestEvictionsTakeOldestNamesWithoutCallsPerHolder(t *testing.T) {
 	for _, name := range []string{"large-1", "large-2"} {
 		w.visit(&wire.WorkerFunction{Name: name, Namespace: "team", Specification: make([]byte, 3*bytesPerName)})
 	}
-	w.apply(command.Accept{ID: command.ID{1}, Function: "waiting"})
-	w.storeDeadLetter(command.ID{2}, "dead")
+	w.apply(raftcmd.Accept{ID: raftcmd.ID{1}, Function: "waiting"})
+	w.storeDeadLetter(raftcmd.ID{2}, "dead")
 	for _, c := range []struct {
 		maxNames int
 		evict    []string
@@ -119,8 +119,8 @@ func TestChangesKeepAReaderUpToDate(t *testing.T) {
 			if random.IntN(2) == 0 {
 				c = &wire.WorkerCommand{Leaves: []string{fmt.Sprint(id)}, Forget: []string{fmt.Sprint("f", random.IntN(6))}}
 			}
-			w.machine.Apply(w.machine.Applied()+1, command.Batch{
-				NowUnixMs: w.now, Commands: []command.Command{command.ToKind{Kind: Kind.Number, Body: encode(c)}},
+			w.machine.Apply(w.machine.Applied()+1, raftcmd.Batch{
+				NowUnixMs: w.now, Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: encode(c)}},
 			})
 		}
 		list := w.Changes(w.now, known)

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -77,8 +77,8 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	switch done := c.GetSucceeded(); {
 	case c.GetJoin() != nil:
 		return s.join(e, c.GetJoin())
-	case len(done.GetId()) == len(command.ID{}):
-		return e.Succeed(command.ID(done.GetId()), done.GetFunction(), done.GetStatus())
+	case len(done.GetId()) == len(raftcmd.ID{}):
+		return e.Succeed(raftcmd.ID(done.GetId()), done.GetFunction(), done.GetStatus())
 	}
 	return fsm.Result{}
 }

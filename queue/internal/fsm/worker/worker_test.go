@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -27,15 +27,15 @@ type world struct {
 func newWorld(t *testing.T) *world {
 	m := fsm.New(Kind)
 	w := &world{State: fsm.StateOf[*State](m), t: t, machine: m, now: 5000, records: map[string][]byte{}}
-	w.session = w.apply(command.OpenSession{Name: "edge"}).Index
+	w.session = w.apply(raftcmd.OpenSession{Name: "edge"}).Index
 	return w
 }
 
 // apply applies a command, and checks that a node which starts from the records has the same state.
-func (w *world) apply(c command.Command) fsm.Result {
+func (w *world) apply(c raftcmd.Command) fsm.Result {
 	w.t.Helper()
-	results, _, ops := w.machine.Apply(w.machine.Applied()+1, command.Batch{
-		NowUnixMs: w.now, Commands: []command.Command{c},
+	results, _, ops := w.machine.Apply(w.machine.Applied()+1, raftcmd.Batch{
+		NowUnixMs: w.now, Commands: []raftcmd.Command{c},
 	})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKind && op.Value == nil {
@@ -62,7 +62,7 @@ func (w *world) apply(c command.Command) fsm.Result {
 func (w *world) do(c *wire.WorkerCommand) fsm.Result {
 	w.t.Helper()
 	c.KeepMs = keep
-	return w.apply(command.ToKind{Kind: Kind.Number, Body: encode(c)})
+	return w.apply(raftcmd.ToKind{Kind: Kind.Number, Body: encode(c)})
 }
 
 func (w *world) join(id, namespace, configuration string, want wire.WorkerVerdict) {
@@ -90,7 +90,7 @@ func TestANameBelongsToItsNamespaceWhileWorkersOrCallsAreThere(t *testing.T) {
 	w.join("1", "a", "x", registered)
 	w.join("2", "a", "y", different)
 	w.join("2", "b", "x", someoneElse)
-	w.apply(command.Accept{ID: command.ID{1}, Function: "f"})
+	w.apply(raftcmd.Accept{ID: raftcmd.ID{1}, Function: "f"})
 	w.do(&wire.WorkerCommand{Leaves: []string{"1", "1", "nobody"}})
 	w.join("2", "b", "x", someoneElse)
 	w.join("2", "a", "y", registered)
@@ -101,7 +101,7 @@ func TestANameBelongsToItsNamespaceWhileWorkersOrCallsAreThere(t *testing.T) {
 		t.Errorf("a function whose call waits: %v is stale, %v is listed", stale, list)
 	}
 	w.join("3", "b", "x", someoneElse)
-	w.apply(command.Cancel{ID: command.ID{1}})
+	w.apply(raftcmd.Cancel{ID: raftcmd.ID{1}})
 	w.join("3", "b", "x", registered)
 }
 
@@ -113,7 +113,7 @@ func TestWorkersEndWithTheirEdgeAndTheirFunctionLater(t *testing.T) {
 		w.List(w.now, with.GetRevision()).GetWorkers() != nil {
 		t.Fatalf("with a live edge: %v", with)
 	}
-	w.apply(command.EndSession{Session: w.session, Expired: true})
+	w.apply(raftcmd.EndSession{Session: w.session, Expired: true})
 	w.do(Orphans(w.machine))
 	without := w.List(w.now+keep-1, with.GetRevision())
 	if len(without.GetWorkers()) != 0 || len(without.GetFunctions()) != 1 || Expired(w.machine, w.now+keep-1) != nil {
@@ -130,7 +130,7 @@ func TestWorkersEndWithTheirEdgeAndTheirFunctionLater(t *testing.T) {
 }
 
 func TestASuccessEndsOnlyACallThatTheFunctionMayHave(t *testing.T) {
-	w, id := newWorld(t), command.ID{1}
+	w, id := newWorld(t), raftcmd.ID{1}
 	succeed := func(function string, want fsm.Code) {
 		t.Helper()
 		done := &wire.EndWorkerCallRequest{Id: id[:], Function: function, Status: statusCreated}
@@ -138,10 +138,10 @@ func TestASuccessEndsOnlyACallThatTheFunctionMayHave(t *testing.T) {
 			t.Errorf("for %s: %+v, want %v", function, got, want)
 		}
 	}
-	w.apply(command.Accept{ID: id, Function: "f"})
+	w.apply(raftcmd.Accept{ID: id, Function: "f"})
 	succeed("f", fsm.NotFound)
-	fence := w.apply(command.Grant{ID: id, Session: w.session}).Index
-	w.apply(command.Finish{ID: id, Fence: fence, Outcome: command.OutcomeRetry, NextAttemptUnixMs: 9000, Error: "cut"})
+	fence := w.apply(raftcmd.Grant{ID: id, Session: w.session}).Index
+	w.apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeRetry, NextAttemptUnixMs: 9000, Error: "cut"})
 	succeed("other", fsm.NotFound)
 	succeed("f", fsm.OK)
 	succeed("f", fsm.NotFound)

@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -26,7 +26,7 @@ import (
 
 // Node is the Raft node.
 type Node interface {
-	Propose(ctx context.Context, commands []command.Command) ([]fsm.Result, uint64, error)
+	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
 	// ReadBarrier returns when View shows all that was committed before.
 	ReadBarrier(ctx context.Context) error
 	View(read func(*fsm.Machine))
@@ -187,12 +187,12 @@ func (s *Service) room(used uint64) uint64 {
 	return min(s.limits.Bytes, (used+uint64(s.node.Room()))/2)
 }
 
-func toKind(c *wire.DataCommand) (command.Command, error) {
+func toKind(c *wire.DataCommand) (raftcmd.Command, error) {
 	body, err := proto.Marshal(c)
 	if err != nil {
 		return nil, fmt.Errorf("encoding a command about data: %w", err)
 	}
-	return command.ToKind{Kind: kind.Kind.Number, Body: body}, nil
+	return raftcmd.ToKind{Kind: kind.Kind.Number, Body: body}, nil
 }
 
 // Changed follows the state machine, and never blocks. nil stands for a snapshot, after which anything may differ.

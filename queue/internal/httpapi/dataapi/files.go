@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	data "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -23,12 +23,12 @@ const (
 var ErrFileGone = errors.New("the parts of the file are gone")
 
 // PutPart returns the command for one part of a file.
-func (s *Service) PutPart(p *wire.PutPart) (command.Command, error) {
+func (s *Service) PutPart(p *wire.PutPart) (raftcmd.Command, error) {
 	now := time.Now()
 	c := &wire.DataCommand{NowUnixMs: now.UnixMilli(), Command: &wire.DataCommand_Part{Part: &wire.DataPart{
 		Id: p.GetId(), Number: p.GetNumber(), Data: p.GetData(), EndUnixMs: now.Add(s.limits.UploadIdle).UnixMilli(),
 	}}}
-	s.view(func(state *kind.State) {
+	s.view(func(state *data.State) {
 		c.MaxBytes = s.room(state.Used())
 		if state.Used()+wire.PartSize > c.MaxBytes {
 			s.pace.noRoom(now)
@@ -38,12 +38,12 @@ func (s *Service) PutPart(p *wire.PutPart) (command.Command, error) {
 }
 
 // DropUpload returns the command that forgets the parts of a file which will not be whole.
-func DropUpload(id []byte) (command.Command, error) {
+func DropUpload(id []byte) (raftcmd.Command, error) {
 	return toKind(&wire.DataCommand{Command: &wire.DataCommand_DropUpload{DropUpload: id}})
 }
 
 // promise keeps the parts of a file for the edge that is told of them.
-func (s *Service) promise(what kind.Changed, it *kind.Item) error {
+func (s *Service) promise(what data.Changed, it *data.Item) error {
 	s.readers.expect(it.Seq, time.Now())
 	if s.look(what).ETag != it.ETag { // the file was retired before the promise, and may be freed
 		return ErrFileGone

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	data "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -28,7 +28,7 @@ func (s *Service) pendingFloor() uint64 {
 // then, but the next leader may be a node that was added after the restore and has none.
 func (s *Service) raiseSequence(ctx context.Context) {
 	for floor := s.pendingFloor(); floor != 0; floor = s.pendingFloor() {
-		if s.supports(kind.Version2) {
+		if s.supports(data.Version2) {
 			_, err := s.propose(ctx, time.Now(), []*wire.DataCommand{{SequenceFloor: floor}})
 			if err == nil {
 				s.log.Info("ETags continue from a higher number after a restore or recovery", "floor", floor)

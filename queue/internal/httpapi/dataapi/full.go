@@ -3,7 +3,7 @@ package dataapi
 import (
 	"time"
 
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	data "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -23,11 +23,11 @@ type refusedWrite struct {
 // FullStore describes the store if it is full or nearly full, and otherwise returns nil.
 func (s *Service) FullStore(now time.Time) *wire.FullDataStore {
 	var used uint64
-	s.view(func(state *kind.State) { used = state.Used() })
+	s.view(func(state *data.State) { used = state.Used() })
 	if used == 0 { // an empty store is not full, even if its capacity is 0
 		return nil
 	}
-	capacity, needed := s.room(used), kind.Counts(0)
+	capacity, needed := s.room(used), data.Counts(0)
 	if last := s.lastRefused.Load(); last != nil && now.Sub(last.at) < refusalMemory {
 		needed = last.bytes
 	}

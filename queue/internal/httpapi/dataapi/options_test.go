@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	data "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -27,7 +27,7 @@ func (*writableNode) Refusal() string            { return "" }
 func (*writableNode) Room() int64                { return 1 << 40 }
 
 func newWritable(capacity uint64) (*writableNode, *Service) {
-	node := &writableNode{localNode: localNode{machine: fsm.New(kind.Kind), applied: func() {}}, version: kind.Version2}
+	node := &writableNode{localNode: localNode{machine: fsm.New(data.Kind), applied: func() {}}, version: data.Version2}
 	return node, New(node, Limits{Bytes: capacity}, slog.New(slog.DiscardHandler))
 }
 
@@ -43,7 +43,7 @@ func writeValue(t *testing.T, s *Service, id string, size int) uint64 {
 	if refusal != nil {
 		return 0
 	}
-	results, _, err := s.node.Propose(t.Context(), []command.Command{write.Command})
+	results, _, err := s.node.Propose(t.Context(), []raftcmd.Command{write.Command})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func TestSequenceFloorWaitsForAllMembers(t *testing.T) {
 	if etag := writeValue(t, s, "a", 1); etag != 1 {
 		t.Errorf("beside an older member the ETag is %d, want 1", etag)
 	}
-	node.version = kind.Version2
+	node.version = data.Version2
 	for _, want := range []uint64{1001, 1002} {
 		if etag := writeValue(t, s, "a", 1); etag != want {
 			t.Errorf("the ETag is %d, want %d", etag, want)

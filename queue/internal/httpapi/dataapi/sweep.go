@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	data "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -33,7 +33,7 @@ func (s *Service) Lead(ctx context.Context) {
 	defer raising.Wait()
 	raising.Go(func() { s.raiseSequence(ctx) })
 	var inherited bool // readers of the leader before may come
-	s.view(func(state *kind.State) { inherited = state.Used() > 0 })
+	s.view(func(state *data.State) { inherited = state.Used() > 0 })
 	freeFrom := time.Now()
 	if inherited {
 		freeFrom = freeFrom.Add(readerComes)
@@ -63,7 +63,7 @@ func (s *Service) sweep(ctx context.Context, freeFrom time.Time) (next time.Time
 		var end int64
 		var ends bool
 		var retired []uint64
-		s.view(func(state *kind.State) {
+		s.view(func(state *data.State) {
 			end, ends = state.NextEnd()
 			retired = slices.Collect(state.Retired)
 		})
@@ -100,7 +100,7 @@ func (s *Service) sweep(ctx context.Context, freeFrom time.Time) (next time.Time
 
 // propose logs the commands in one entry, and returns the result of the last one.
 func (s *Service) propose(ctx context.Context, now time.Time, all []*wire.DataCommand) (last fsm.Result, err error) {
-	commands := make([]command.Command, len(all))
+	commands := make([]raftcmd.Command, len(all))
 	for i, c := range all {
 		c.NowUnixMs = now.UnixMilli()
 		commands[i], err = toKind(c)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	data "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -22,15 +22,15 @@ type localNode struct {
 
 func (n *localNode) View(read func(*fsm.Machine)) { read(n.machine) }
 
-func (n *localNode) Propose(_ context.Context, commands []command.Command) ([]fsm.Result, uint64, error) {
-	results, _, _ := n.machine.Apply(n.machine.Applied()+1, command.Batch{Commands: commands})
+func (n *localNode) Propose(_ context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error) {
+	results, _, _ := n.machine.Apply(n.machine.Applied()+1, raftcmd.Batch{Commands: commands})
 	n.applied()
 	return results, n.machine.Applied(), nil
 }
 
 func TestSweepFreesManyVersionsPerEntryAndExpiresBeside(t *testing.T) {
 	t.Parallel()
-	node := &localNode{machine: fsm.New(kind.Kind), applied: func() {}}
+	node := &localNode{machine: fsm.New(data.Kind), applied: func() {}}
 	s := New(node, Limits{}, slog.New(slog.DiscardHandler))
 	past := time.Now().Add(-time.Minute)
 	apply := func(c *wire.DataCommand) {
@@ -57,7 +57,7 @@ func TestSweepFreesManyVersionsPerEntryAndExpiresBeside(t *testing.T) {
 		Change: &wire.DataWrite_Body{Body: []byte("x")},
 	}}})
 
-	state, entries := fsm.StateOf[*kind.State](node.machine), 0
+	state, entries := fsm.StateOf[*data.State](node.machine), 0
 	node.applied = func() {
 		entries++
 		if values, _ := state.Sum(wire.DataTable_DATA_TABLE_SETS); values > 0 {
@@ -65,7 +65,7 @@ func TestSweepFreesManyVersionsPerEntryAndExpiresBeside(t *testing.T) {
 		}
 	}
 	s.sweep(t.Context(), past)
-	if entries != versions/maxFreesPerEntry || state.Used() > 2*kind.Counts(1) {
+	if entries != versions/maxFreesPerEntry || state.Used() > 2*data.Counts(1) {
 		t.Errorf("after %d entries, %d bytes are used", entries, state.Used())
 	}
 }

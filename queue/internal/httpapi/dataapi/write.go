@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -18,7 +18,7 @@ const soon = time.Minute
 
 // Write is a write on its way through the log.
 type Write struct {
-	Command    command.Command
+	Command    raftcmd.Command
 	request    *request
 	size, room uint64
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // A snapshot is received, and the process dies at each step on the way to having it as its state.
@@ -148,7 +148,7 @@ func TestADrainedBacklogGivesItsSpaceBackAtTheNextStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	for index := range uint64(89) {
-		_, _, ops := m.Apply(91+index, command.Batch{Commands: []command.Command{command.Cancel{ID: command.ID{byte(index + 1)}}}})
+		_, _, ops := m.Apply(91+index, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.Cancel{ID: raftcmd.ID{byte(index + 1)}}}})
 		if err := s.Commit(91+index, ops); err != nil {
 			t.Fatal(err)
 		}

@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	logfile "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
+	wal "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -28,7 +28,7 @@ type payloadWorld struct {
 	gone   map[uint64]bool
 	next   uint64 // sequence number
 	index  uint64
-	log    *logfile.Log // nil: there is none to refer to
+	log    *wal.Log // nil: there is none to refer to
 	logDir string
 }
 
@@ -114,11 +114,11 @@ func (w *payloadWorld) cut() {
 }
 
 // readableLog is a log as the store reads it.
-type readableLog struct{ *logfile.Log }
+type readableLog struct{ *wal.Log }
 
 func (l readableLog) ReadData(index uint64, offset uint32, part []byte) error {
 	err := l.ReadPart(index, int64(offset), part)
-	if errors.Is(err, logfile.ErrNotFound) {
+	if errors.Is(err, wal.ErrNotFound) {
 		return ErrCut
 	}
 	return err
@@ -238,7 +238,7 @@ func newPayloadWorld(t *testing.T, seed uint64, withLog bool) *payloadWorld {
 	w := &payloadWorld{t: t, dir: t.TempDir(), rand: rand.New(rand.NewPCG(seed, 1)), alive: map[uint64][]byte{}, gone: map[uint64]bool{}}
 	if withLog {
 		w.logDir = t.TempDir()
-		log, err := logfile.Open(w.logDir, &newestSegment{})
+		log, err := wal.Open(w.logDir, &newestSegment{})
 		if err != nil {
 			t.Fatal(err)
 		}

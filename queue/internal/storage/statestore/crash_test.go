@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // crashProcessEnv makes the test binary be the process that is killed: its value is the store's directory.
@@ -33,34 +33,34 @@ func TestMain(m *testing.M) {
 }
 
 // entry of the log at an index: the same in every process.
-func entry(index uint64) command.Batch {
-	b := command.Batch{NowUnixMs: int64(index)}
+func entry(index uint64) raftcmd.Batch {
+	b := raftcmd.Batch{NowUnixMs: int64(index)}
 	if index == 1 {
-		b.Commands = append(b.Commands, command.OpenSession{Name: "edge", Incarnation: "a", Kind: 1})
+		b.Commands = append(b.Commands, raftcmd.OpenSession{Name: "edge", Incarnation: "a", Kind: 1})
 	}
 	random := rand.New(rand.NewPCG(index, 7))
 	for i := range uint64(6) {
 		payload := bytes.Repeat(binary.BigEndian.AppendUint64(nil, random.Uint64()), random.IntN(2<<10))
-		b.Commands = append(b.Commands, command.Accept{ID: entryID(index, i), Function: fmt.Sprintf("f-%d", i%2), Payload: payload})
+		b.Commands = append(b.Commands, raftcmd.Accept{ID: entryID(index, i), Function: fmt.Sprintf("f-%d", i%2), Payload: payload})
 	}
 	for i := range uint64(5) { // every sixth waits for ever
 		if index > 3 {
-			b.Commands = append(b.Commands, command.Grant{ID: entryID(index-3, i), Session: 1, Replica: "r-0", MaxAttempts: 2})
+			b.Commands = append(b.Commands, raftcmd.Grant{ID: entryID(index-3, i), Session: 1, Replica: "r-0", MaxAttempts: 2})
 		}
 		if index > 30 {
-			outcome := command.OutcomeSucceeded + command.Outcome(i) // the last is a release
-			b.Commands = append(b.Commands, command.Finish{
+			outcome := raftcmd.OutcomeSucceeded + raftcmd.Outcome(i) // the last is a release
+			b.Commands = append(b.Commands, raftcmd.Finish{
 				ID: entryID(index-30, i), Fence: index - 27, Outcome: outcome, Status: 200, NextAttemptUnixMs: int64(index) + 50, Error: "why",
 			})
 		}
 	}
 	if index%10 == 0 {
-		b.Commands = append(b.Commands, command.Forget{BeforeUnixMs: int64(index) - 200, DeadBeforeUnixMs: int64(index) - 400})
+		b.Commands = append(b.Commands, raftcmd.Forget{BeforeUnixMs: int64(index) - 200, DeadBeforeUnixMs: int64(index) - 400})
 	}
 	return b
 }
 
-func entryID(index, i uint64) (id command.ID) {
+func entryID(index, i uint64) (id raftcmd.ID) {
 	binary.BigEndian.PutUint64(id[:8], index)
 	binary.BigEndian.PutUint64(id[8:], i)
 	return id
@@ -227,8 +227,8 @@ func TestOneFlippedBitIsNeverServed(t *testing.T) {
 	}
 	m := fsm.New()
 	marks := [][]byte{[]byte("the payload of this call"), []byte("the name of the function")}
-	_, _, ops := m.Apply(1, command.Batch{Commands: []command.Command{
-		command.Accept{ID: command.ID{1}, Function: string(marks[1]), Payload: marks[0]},
+	_, _, ops := m.Apply(1, raftcmd.Batch{Commands: []raftcmd.Command{
+		raftcmd.Accept{ID: raftcmd.ID{1}, Function: string(marks[1]), Payload: marks[0]},
 	}})
 	if err := errors.Join(s.Commit(1, ops), s.Close()); err != nil {
 		t.Fatal(err)

@@ -7,18 +7,18 @@ import (
 	"strings"
 	"testing"
 
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // TestEachFormatHasAFolder reminds whoever changes what is on the disks that earlier releases have filled these: the
 // commit before the change stores one of everything, and a test opens that from then on.
 func TestEachFormatHasAFolder(t *testing.T) {
-	const stored = "../../../integration/stored/testdata/"
+	const stored = "../../../../integration/stored/testdata/"
 	list, err := os.ReadFile(filepath.Join(stored, "formats.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	today := fmt.Sprintf("log %d state %d", command.Version, max(stateVersion, kindsVersion))
+	today := fmt.Sprintf("log %d state %d", raftcmd.Version, max(stateVersion, kindsVersion))
 	newest := ""
 	for line := range strings.Lines(string(list)) {
 		format, commit, found := strings.Cut(strings.TrimSpace(line), " after ")

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // Parts can be read one by one, from memory and from the file; they go with their call, and their space is used again.
@@ -14,10 +14,10 @@ func TestPartsOfABody(t *testing.T) {
 	t.Parallel()
 	s, m := open(t), fsm.New()
 	index := uint64(0)
-	commit := func(commands ...command.Command) {
+	commit := func(commands ...raftcmd.Command) {
 		t.Helper()
 		index++
-		results, _, ops := m.Apply(index, command.Batch{NowUnixMs: 1, Commands: commands})
+		results, _, ops := m.Apply(index, raftcmd.Batch{NowUnixMs: 1, Commands: commands})
 		for i, r := range results {
 			if r.Code != fsm.OK {
 				t.Fatalf("command %d: %+v", i, r)
@@ -29,12 +29,12 @@ func TestPartsOfABody(t *testing.T) {
 	}
 	const parts, size = 40, 256 << 10 // more than a layer
 	part := func(n int) []byte { return bytes.Repeat([]byte{byte(n + 1)}, size) }
-	id := command.ID{1}
-	commit(command.OpenSession{Name: "edge-0", Incarnation: "i", Kind: 1})
+	id := raftcmd.ID{1}
+	commit(raftcmd.OpenSession{Name: "edge-0", Incarnation: "i", Kind: 1})
 	for n := range parts {
-		commit(command.PutPart{ID: id, Session: 1, Number: uint32(n), Data: part(n)})
+		commit(raftcmd.PutPart{ID: id, Session: 1, Number: uint32(n), Data: part(n)})
 	}
-	commit(command.Accept{ID: id, Function: "f", Payload: []byte("head"), Body: command.Body{Parts: parts, Size: parts * size}})
+	commit(raftcmd.Accept{ID: id, Function: "f", Payload: []byte("head"), Body: raftcmd.Body{Parts: parts, Size: parts * size}})
 	check := func(m *fsm.Machine) {
 		t.Helper()
 		c, _ := m.Call(id)
@@ -54,7 +54,7 @@ func TestPartsOfABody(t *testing.T) {
 		t.Error("loaded state differs")
 	}
 	c, _ := m.Call(id)
-	commit(command.Cancel{ID: id})
+	commit(raftcmd.Cancel{ID: id})
 	gone := func() {
 		t.Helper()
 		if _, err := s.Part(c.Body.Seq, parts-1); !errors.Is(err, ErrNotFound) {

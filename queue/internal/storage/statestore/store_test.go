@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	command "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func open(t *testing.T) *Store {
@@ -23,8 +23,8 @@ func open(t *testing.T) *Store {
 
 func accept(t *testing.T, m *fsm.Machine, s *Store, index uint64, payload string) {
 	t.Helper()
-	_, _, ops := m.Apply(index, command.Batch{NowUnixMs: int64(index), Commands: []command.Command{
-		command.Accept{ID: command.ID{byte(index)}, Function: "f", Payload: []byte(payload)},
+	_, _, ops := m.Apply(index, raftcmd.Batch{NowUnixMs: int64(index), Commands: []raftcmd.Command{
+		raftcmd.Accept{ID: raftcmd.ID{byte(index)}, Function: "f", Payload: []byte(payload)},
 	}})
 	if err := s.Commit(index, ops); err != nil {
 		t.Fatal(err)

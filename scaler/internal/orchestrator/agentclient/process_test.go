@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	process "github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
+	agentclient "github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -113,9 +113,9 @@ func supervisor(t *testing.T) string {
 	}
 }
 
-func driver(t *testing.T, socket, token string) *process.Driver {
+func driver(t *testing.T, socket, token string) *agentclient.Driver {
 	t.Helper()
-	d := process.New(process.Options{Socket: socket, Token: token})
+	d := agentclient.New(agentclient.Options{Socket: socket, Token: token})
 	t.Cleanup(d.Close)
 	return d
 }
