@@ -44,6 +44,6 @@ func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 }
 
 // Running returns the current user's running stacks for dir or one of its parents, or else the shared stack.
-func Running(ctx context.Context, dir string, environ []string) []Stack {
+func Running(ctx context.Context, dir string, environ []string) (all []Stack) {
 	return local.Running(ctx, dir, environ)
 }

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/httpapi/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/metrics"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	natsserver "github.com/slimfaas/slimfaas/queue/internal/natsserver"

@@ -11,9 +11,9 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/httpapi/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/notify"

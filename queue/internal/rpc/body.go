@@ -8,8 +8,8 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/httpapi/dataapi"
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )

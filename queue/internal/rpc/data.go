@@ -6,10 +6,10 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
-	"github.com/slimfaas/slimfaas/queue/internal/httpapi/dataapi"
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/wire"
