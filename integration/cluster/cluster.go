@@ -22,6 +22,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // Options of a cluster. The zero value is one edge, one scaler, three queue nodes, restarts on.
@@ -430,23 +432,9 @@ func (c *Cluster) Eventually(limit time.Duration, what string, check func() erro
 	}
 }
 
-// Poll a condition until it holds, the time is up or ctx ends. The pause after a check is 20 ms, and up to 100 ms after
-// a slow check: dozens of tests that poll without a pause keep a busy machine from doing what they wait for.
+// Poll is testkit.Poll at an interval that suits real processes.
 func Poll(ctx context.Context, limit time.Duration, check func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for {
-		began := time.Now()
-		err := check()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(min(max(2*time.Since(began), 20*time.Millisecond), 100*time.Millisecond)):
-		}
-	}
+	return testkit.Poll(ctx, limit, 20*time.Millisecond, check)
 }
 
 // CheckNothingLeft fails the test when a process that this cluster ever listed still lives.

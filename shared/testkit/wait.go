@@ -1,34 +1,54 @@
-// Package testkit has what tests of several modules share: waiting for a black box with a deadline, and a TCP proxy that
-// misbehaves on request. Only tests and the integration module import it.
+// Package testkit holds the test helpers that several modules share: polling, measuring, golden files, and networks
+// and disks that fail on request. Only tests and the integration modules import it.
 package testkit
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 )
 
-// Every is the pace at which Eventually looks.
+// Every is the interval at which Eventually and Stays poll.
 const Every = 2 * time.Millisecond
 
-// Eventually polls until holds answers true, and fails the test when it has not within the time. what says what was
-// expected, as the rest of a sentence: "the edge is ready".
+// Poll calls check until it returns nil, the timeout passes or ctx is done, and returns the last error.
+//
+// It pauses for interval between calls. After a slow call it pauses for up to five times as long, because many
+// tests that poll at full speed keep a busy machine from doing what they wait for.
+func Poll(ctx context.Context, timeout, interval time.Duration, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		start := time.Now()
+		err := check()
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return err
+			}
+		case <-time.After(min(max(2*time.Since(start), interval), 5*interval)):
+		}
+	}
+}
+
+var errNotYet = errors.New("the condition is false")
+
+// Eventually polls until holds returns true, and fails the test if that takes longer than within. what describes
+// the condition, such as "the edge is ready".
 func Eventually(t testing.TB, within time.Duration, what string, holds func() bool) {
 	t.Helper()
-	deadline := time.NewTimer(within)
-	defer deadline.Stop()
-	tick := time.NewTicker(Every)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			if holds() {
-				return
-			}
-			t.Fatalf("not within %v: %s", within, what)
-		case <-t.Context().Done():
-			t.Fatalf("the test ended while waiting: %s", what)
+	err := Poll(t.Context(), within, Every, func() error {
+		if !holds() {
+			return errNotYet
 		}
+		return nil
+	})
+	if err != nil {
+		t.Fatalf("not within %v: %s", within, what)
 	}
 }
 

@@ -13,20 +13,12 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/slimfaas/slimfaas/queue/internal/tlstest"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
-
-func newAuthority(t *testing.T) *tlsconf.Authority {
-	t.Helper()
-	a, err := tlsconf.NewAuthority(time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return a
-}
 
 func write(t *testing.T, a *tlsconf.Authority, dir string, names ...string) {
 	t.Helper()
@@ -37,7 +29,7 @@ func write(t *testing.T, a *tlsconf.Authority, dir string, names ...string) {
 
 func TestWithCertificatesEveryLinkIsTLS(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
+	a := tlstest.NewAuthority(t)
 	c := newCluster(t, 3, func(config *Config) {
 		dir := t.TempDir() // the secrets of all, and a certificate of its own
 		if err := os.CopyFS(dir, os.DirFS(config.SecretsDir)); err != nil {
@@ -102,7 +94,7 @@ func TestANodeThatOthersReachNeedsCertificatesOrAPermission(t *testing.T) {
 	if _, err := New(t.Context(), config); err == nil || !strings.Contains(err.Error(), "API: refusing to serve an internal link unencrypted") {
 		t.Fatalf("refused with %v", err)
 	}
-	a := newAuthority(t)
+	a := tlstest.NewAuthority(t)
 	write(t, a, c.secrets, "queue", "queue-7")
 	if _, err := New(t.Context(), config); err == nil || !strings.Contains(err.Error(), `needs "queue-0"`) {
 		t.Fatalf("refused with %v", err)
@@ -116,7 +108,7 @@ func TestANodeThatOthersReachNeedsCertificatesOrAPermission(t *testing.T) {
 
 func TestWithCertificatesTheNamesAreThoseOfTheLiveMembership(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
+	a := tlstest.NewAuthority(t)
 	certified := func(config *Config) {
 		dir := t.TempDir()
 		if err := os.CopyFS(dir, os.DirFS(config.SecretsDir)); err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/queue/internal/tlstest"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
@@ -16,7 +17,7 @@ import (
 func TestConnectionsThatFailTheirHandshakeAreALineASecond(t *testing.T) {
 	t.Parallel()
 	const strangers = 100
-	k, a := newKeyring(t), newAuthority(t)
+	k, a := newKeyring(t), tlstest.NewAuthority(t)
 	var log record
 	s, err := Start(t.Context(), Config{
 		Node: "queue-0", ClientAddress: "127.0.0.1:0", Keys: k.public, ClientTLS: certified(t, a, "queue-0").Server(tlsconf.Names("edge")),

@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/slimfaas/slimfaas/queue/internal/tlstest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -27,15 +28,6 @@ func certified(t *testing.T, a *tlsconf.Authority, names ...string) *tlsconf.Fil
 		t.Fatal(err)
 	}
 	return f
-}
-
-func newAuthority(t *testing.T) *tlsconf.Authority {
-	t.Helper()
-	a, err := tlsconf.NewAuthority(time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return a
 }
 
 // record of a log.
@@ -58,7 +50,7 @@ func (l *record) String() string {
 
 func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	t.Parallel()
-	k, a := newKeyring(t), newAuthority(t)
+	k, a := newKeyring(t), tlstest.NewAuthority(t)
 	members := tlsconf.Names("queue-0", "queue-1", "queue-2", "queue-3")
 	clients := tlsconf.Names("edge", "scaler")
 	routes := testkit.FreeAddresses(t, 5)
@@ -77,8 +69,8 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	}
 	first := node(0, "queue-0", certified(t, a, "queue-0"))
 	second := node(1, "queue-1", certified(t, a, "queue-1"))
-	unnamed := node(2, "queue-2", certified(t, a, "edge"))                   // knows the password, and is no member
-	stranger := node(3, "queue-3", certified(t, newAuthority(t), "queue-3")) // another authority's
+	unnamed := node(2, "queue-2", certified(t, a, "edge"))                           // knows the password, and is no member
+	stranger := node(3, "queue-3", certified(t, tlstest.NewAuthority(t), "queue-3")) // another authority's
 	third := node(4, "queue-2", certified(t, a, "queue-2"))
 	want := func(s *Server, peers ...string) {
 		t.Helper()
@@ -108,7 +100,7 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 		"no TLS":                {},
 		"no certificate":        {nats.Secure(&tls.Config{InsecureSkipVerify: true}), nats.TLSHandshakeFirst()},
 		"a node as a client":    {nats.Secure(certified(t, a, "queue-1").Client(tlsconf.Names("queue-0"))), nats.TLSHandshakeFirst()},
-		"another authority":     {nats.Secure(certified(t, newAuthority(t), "edge").Client(tlsconf.Names("queue-0"))), nats.TLSHandshakeFirst()},
+		"another authority":     {nats.Secure(certified(t, tlstest.NewAuthority(t), "edge").Client(tlsconf.Names("queue-0"))), nats.TLSHandshakeFirst()},
 		"another node is meant": {nats.Secure(certified(t, a, "edge").Client(tlsconf.Names("queue-9"))), nats.TLSHandshakeFirst()},
 	} {
 		c, err := nats.Connect(first.URL(), append(o, seed, nats.Timeout(time.Second))...)

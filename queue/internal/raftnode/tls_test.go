@@ -11,17 +11,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/slimfaas/slimfaas/queue/internal/tlstest"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
-
-func newAuthority(t *testing.T) *tlsconf.Authority {
-	t.Helper()
-	a, err := tlsconf.NewAuthority(time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return a
-}
 
 // certify writes a certificate into a new directory.
 func certify(t *testing.T, a *tlsconf.Authority, names ...string) (*tlsconf.Files, string) {
@@ -49,7 +41,7 @@ func secureCluster(t *testing.T, a *tlsconf.Authority) (c *cluster, dirs []strin
 
 func TestOnlyMembersSpeakRaft(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
+	a := tlstest.NewAuthority(t)
 	c, _ := secureCluster(t, a)
 	c.mustPropose(accept(1, []byte("x")))
 	c.settle()
@@ -57,7 +49,7 @@ func TestOnlyMembersSpeakRaft(t *testing.T) {
 	member, _ := certify(t, a, "queue", "queue-1")
 	outsider, _ := certify(t, a, "queue", "queue-9")
 	edge, _ := certify(t, a, "edge")
-	stranger, _ := certify(t, newAuthority(t), "queue-1")
+	stranger, _ := certify(t, tlstest.NewAuthority(t), "queue-1")
 	for _, d := range []struct {
 		what   string
 		config *tls.Config // nil: no TLS
@@ -103,7 +95,7 @@ func trusting(f *tlsconf.Files) *tls.Config {
 
 func TestANodeDialsTheMemberItMeansAndNoOther(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
+	a := tlstest.NewAuthority(t)
 	impostor, _ := certify(t, a, "queue", "queue-1")
 	l, err := tls.Listen("tcp", "127.0.0.1:0", impostor.Server(tlsconf.Names("queue-0")))
 	if err != nil {
@@ -137,7 +129,7 @@ func TestANodeDialsTheMemberItMeansAndNoOther(t *testing.T) {
 
 func TestASilentDiallerIsCutAndManyHoldUpNobody(t *testing.T) {
 	t.Parallel()
-	a := newAuthority(t)
+	a := tlstest.NewAuthority(t)
 	c, _ := secureCluster(t, a)
 	first := c.leader()
 	address := c.configs[first].Members[first].RaftAddress
@@ -171,7 +163,7 @@ func isTimeout(err error) bool {
 
 func TestCertificatesAndAuthorityRotateWithoutARestart(t *testing.T) {
 	t.Parallel()
-	old, next := newAuthority(t), newAuthority(t)
+	old, next := tlstest.NewAuthority(t), tlstest.NewAuthority(t)
 	c, dirs := secureCluster(t, old)
 	c.mustPropose(accept(1, []byte("x")))
 	both := append(append([]byte{}, old.PEM()...), next.PEM()...)
