@@ -6,7 +6,7 @@ SHELL := /bin/bash
 # The toolchain is pinned: see ADR 1.
 export GOTOOLCHAIN := go1.26.12
 MODULES  := shared edge queue scaler deploy integration
-VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+VERSION  ?= $(shell git describe --tags --match 'v*' --always --dirty 2>/dev/null || echo dev)
 MANIFEST ?= deploy/local/slimfaas.local.yaml
 STATE    ?= .slimfaas/local
 comma    := ,

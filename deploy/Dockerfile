@@ -10,7 +10,8 @@
 
 # 65532 is the user "nonroot" of other minimal images. The empty folder has to come from the build context: there is no mkdir here.
 FROM scratch AS base
-LABEL org.opencontainers.image.title="SlimFaas" org.opencontainers.image.licenses="Apache-2.0"
+LABEL org.opencontainers.image.title="SlimFaas" org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.source="https://github.com/slimfaas/slimfaas"
 COPY --chown=65532:65532 deploy/images/empty /tmp
 USER 65532:65532
 
@@ -68,7 +69,8 @@ FROM golang:1.26 AS build
 WORKDIR /src
 COPY . .
 ARG VERSION=dev
-ENV CGO_ENABLED=0 GOFLAGS=-trimpath
+# A cached golang image may be older than go.work requires; Go then downloads the right toolchain.
+ENV CGO_ENABLED=0 GOFLAGS=-trimpath GOTOOLCHAIN=auto
 RUN mkdir -p /out/bin && ln -s /allinone /out/bin/wget && go build -ldflags "-s -w -X github.com/slimfaas/slimfaas/shared/obs.Version=$VERSION" -o /out/ \
     ./edge ./queue ./scaler ./deploy/local/allinone ./deploy/local/demo-function
 

@@ -1,8 +1,6 @@
 module github.com/slimfaas/slimfaas/deploy
 
-go 1.26.0
-
-toolchain go1.26.12
+go 1.26.12
 
 require (
 	github.com/fsnotify/fsnotify v1.10.1

@@ -1,8 +1,6 @@
 module github.com/slimfaas/slimfaas/scaler
 
-go 1.26.0
-
-toolchain go1.26.12
+go 1.26.12
 
 require (
 	connectrpc.com/connect v1.21.1

@@ -1,11 +1,13 @@
 # Releases, and their tests. The Makefile of the root includes this file.
-.PHONY: release publish-images publish-files
+.PHONY: release publish-images publish-modules publish-files
 # Where images are published. A fork sets its own; nothing else in a release names a registry.
 IMAGES ?= ghcr.io/slimfaas
 release: bin/tools/release ## dist/ from a clean clone, for publishing: VERSION=v0.1.0 IMAGES=ghcr.io/slimfaas
 	@bin/tools/release make -root . -version "$(VERSION)" -images "$(IMAGES)"
 publish-images: bin/tools/release ## the images of dist/ go to IMAGES, as the user of `docker login`: VERSION=v0.1.0
 	@bin/tools/release push -root . -version "$(VERSION)" -images "$(IMAGES)"
+publish-modules: ## tag each module for the release VERSION and push the tags, for `go install …@VERSION`
+	@tags=$$(.tools/modules.sh tag "$(VERSION)") && git push --atomic origin $$tags
 # A version with a hyphen, such as v0.1.0-rc.1, never becomes the latest.
 publish-files: # the files of dist/ become a release on GitHub, with gh
 	@gh release create "$(VERSION)" --verify-tag --title "$(VERSION)" --notes-file dist/notes.txt \

@@ -13,7 +13,7 @@ PODMAN_TESTS = cd allinone && \
 # An engine that answers is used as it is. Where none answers, engine.sh starts an engine in namespaces of its own.
 e2e-compose: build ## docker-compose.yaml on a real engine (root; docker.io and docker-compose): RUN=regexp
 	@cd scaler && CGO_ENABLED=0 go test -c -trimpath -o $(CURDIR)/bin/compose-conformance.test \
-	  ./internal/orchestrator/docker
+	  ./internal/dockeragent
 	@cd integration && CGO_ENABLED=0 go test -c -trimpath -tags compose -o $(CURDIR)/bin/compose-e2e.test ./compose && \
 	  go test -c -trimpath -tags compose -o $(CURDIR)/bin/allinone-e2e.test ./compose/allinone
 	@cd integration/compose && $$(docker version >/dev/null 2>&1 || echo ./engine.sh) \
