@@ -1,4 +1,4 @@
-package integration
+package policy
 
 import (
 	"encoding/json"
@@ -21,7 +21,7 @@ const root = "github.com/slimfaas/slimfaas/"
 func list(t *testing.T, module string) []importer {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-json=ImportPath,Imports,Deps", "./...")
-	cmd.Dir = "../" + module
+	cmd.Dir = "../../" + module
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("go list in %s: %v", module, err)
