@@ -1,21 +1,23 @@
-# Each linter and each exception says why it is here. The import rules of the house are a test (integration/imports_test.go),
-# which sees dependencies of dependencies; depguard repeats the few that people trip over, so that the editor shows them.
+# Each linter and each exception says why it is here. The import rules and the ban on clocks in pure packages are
+# tests in integration/policy; depguard repeats a few of them so that editors show them.
 version: "2"
 run:
-  timeout: 10m
+  timeout: 20m
+  build-tags: [bench, compose, pages, timing]
 linters:
   default: none
   enable:
-    - bodyclose     # an unread answer leaks a connection
+    - bodyclose     # an unclosed response leaks a connection
     - depguard      # see above
     - errcheck      # an ignored error is a decision, written as `_ =`
     - errorlint     # wrapped errors are compared with errors.Is and As
-    - forbidigo     # no clock in the pure core
-    - gosec         # the usual traps
+    - gosec         # common security mistakes
     - govet
     - ineffassign
+    - lll           # lines fit a review window
     - misspell
     - noctx         # requests carry a context
+    - nolintlint    # no exception outlives its cause
     - revive        # doc comments on exported names
     - sloglint      # constant messages, variables as attributes
     - staticcheck
@@ -36,21 +38,16 @@ linters:
               desc: plain Go says what was expected
     errcheck:
       exclude-functions:
-        - fmt.Fprintf # to a ResponseWriter or a terminal: nobody to tell
+        - fmt.Fprintf # to a ResponseWriter or a terminal: the error cannot be reported
         - fmt.Fprintln
         - fmt.Fprint
         - (io.Closer).Close # closing what was only read from
         - (net.Conn).Close
         - (*os.File).Close
         - (net.Listener).Close
-    forbidigo:
-      analyze-types: true
-      forbid:
-        - pattern: ^time\.(Now|Since|Until|After|Sleep|NewTimer|NewTicker)$
-          msg: time enters the pure core as a value (ADR 2)
     gosec:
       excludes:
-        - G104 # errcheck says it better
+        - G104 # errcheck covers it
         - G115 # integer conversions: lengths and ports checked where they enter
         - G204 # bin/local and the tests start programs: that is what they are for
         - G304 # reading the files an operator names
@@ -63,8 +60,14 @@ linters:
         - G306 # and the files in them
         - G703 # paths come from the operator's own command line
         - G704 # forwarding to addresses of the function table is the product
-        - G705 # plain text answers of test functions
+        - G705 # plain text responses of test functions
         - G706 # slog escapes what it logs
+    lll:
+      line-length: 120
+    nolintlint:
+      allow-unused: false
+      require-explanation: true
+      require-specific: true
     revive:
       rules:
         - name: exported
@@ -80,15 +83,13 @@ linters:
       kv-only: false
       no-mixed-args: true
     staticcheck:
-      checks: [all, -ST1000, -ST1003, -QF1001, -QF1008] # package comments once per package; HttpTimeout is upstream's spelling; explicit embedding is a matter of taste
+      checks: [all, -ST1000, -ST1003, -QF1001, -QF1008] # package comments once per package; HttpTimeout is the spelling of SlimFaas for .NET; explicit embedding is a matter of taste
   exclusions:
     generated: strict
     rules:
-      - path-except: (internal/(fsm|command|decide)/|shared/function/)[a-z_]+\.go
-        linters: [forbidigo] # only the pure core has no clock
       - path: _test\.go
-        linters: [forbidigo, gosec, noctx, errcheck, bodyclose] # tests may be blunt
+        linters: [gosec, noctx, errcheck, bodyclose] # tests need not be hardened
       - path: (^|/)integration/
         linters: [gosec, noctx, errcheck, bodyclose, revive]
       - path: demo-function/
-        linters: [gosec] # a demo answers what it is told
+        linters: [gosec] # the demo echoes its input

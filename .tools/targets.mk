@@ -1,5 +1,5 @@
 # Linters, generators, and the care of modules. The Makefile of the root includes this file.
-.PHONY: linters vuln tools protobuf docs tidy pins verify
+.PHONY: linters vuln tools protobuf docs tidy pins apidiff verify
 golangci = $(CURDIR)/bin/tools/golangci-lint run --config $(CURDIR)/.golangci.yml ./...
 linters: bin/tools/golangci-lint
 	@cd integration && go run ./docs check
@@ -17,28 +17,32 @@ vuln: ## govulncheck, where its database can be reached; VULNDB=dir takes the da
 	fi; \
 	for m in $(MODULES); do (cd $$m && $(govulncheck) ./...); done
 
-tools: bin/tools/buf bin/tools/protoc-gen-go bin/tools/golangci-lint ## build the pinned tools from source
+tools: bin/tools/buf bin/tools/protoc-gen-go bin/tools/golangci-lint bin/tools/apidiff ## build the pinned tools from source
 bin/tools/buf: .tools/buf/go.mod
 	@mkdir -p bin/tools && cd .tools/buf && GOWORK=off go build -o ../../bin/tools/ tool
 bin/tools/protoc-gen-go: .tools/protoc/go.mod
 	@mkdir -p bin/tools && cd .tools/protoc && GOWORK=off go build -o ../../bin/tools/ tool
+bin/tools/apidiff: .tools/apidiff/go.mod
+	@mkdir -p bin/tools && cd .tools/apidiff && GOWORK=off go build -o ../../bin/tools/ tool
 bin/tools/golangci-lint: .tools/lint/go.mod
 	@echo "building golangci-lint: the first time it takes some minutes"
 	@mkdir -p bin/tools && cd .tools/lint && GOWORK=off go build -o ../../bin/tools/ tool
 
 protobuf: bin/tools/buf bin/tools/protoc-gen-go
 	@cd shared && PATH=$(CURDIR)/bin/tools:$$PATH ../bin/tools/buf generate
-docs: ## docs/configuration.md from the settings, and ARCHITECTURE.md's list from the package comments
-	@cd integration && go run ./docs packages
+docs: ## docs/configuration.md from the settings
 	@{ cat integration/docs/configuration.header.txt; \
 	  for p in edge queue scaler; do printf '\n## %s\n\n' $$p; (cd $$p && go run . config-doc); done; \
 	  printf '\n## slimfaas, all in one container\n\nIt takes the settings of all the others, too.\n\n'; \
 	  (cd deploy && go run ./local/allinone config-doc); } > docs/configuration.md
 tidy: ## go mod tidy, each module alone
 	@.tools/modules.sh tidy
-pins: ## each module asks for the others as of the newest commit, for `go install`: the last commit of a piece of work
+pins: ## make the modules require each other at HEAD, for `go install`; a workflow runs this after a merge
 	@.tools/modules.sh pins
-verify: tidy generate ## nothing generated, tidied or formatted differs from the commit; each module builds alone
+LAST_RELEASE := e8beddc9
+apidiff: bin/tools/apidiff ## fail if the exported Go API is incompatible with that of LAST_RELEASE
+	@.tools/apidiff/check.sh $(LAST_RELEASE)
+verify: tidy generate apidiff ## generated files are current, each module builds alone, and the Go API is compatible
 	@cd integration && go run ./docs check
 	@.tools/modules.sh vet
 	@git diff --exit-code --stat -- . || { echo "verify: run 'make generate tidy' and commit the result"; exit 1; }

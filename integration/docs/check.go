@@ -71,7 +71,7 @@ func list(root string) ([]string, error) {
 	return files, err
 }
 
-func open(root string) (*repository, error) {
+func openRepository(root string) (*repository, error) {
 	files, err := list(root)
 	if err != nil {
 		return nil, err
@@ -143,14 +143,7 @@ func (r *repository) check() []string {
 			}
 		}
 	}
-	for _, part := range parts {
-		for _, dir := range r.packages(part.dir) {
-			if !strings.Contains(r.text[listPage], "]("+dir+")") {
-				findings = append(findings, fmt.Sprintf("%s: package %s is missing; `make docs` writes the list", listPage, dir))
-			}
-		}
-	}
-	return findings
+	return append(findings, r.checkPackageComments()...)
 }
 
 func (r *repository) line(name, line string) (findings []string) {

@@ -13,7 +13,6 @@ func TestReferencesThatLeadNowhereAreFound(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	for name, text := range map[string]string{
-		"ARCHITECTURE.md":          "[`a`](shared/a)\n",
 		decisionsPage:              "# Decisions\n## 2. Time: `now`, and more\n",
 		"docs/page.md":             "# A page\n## Same\n## Same\n[x](develop/decisions.md#2-time-now-and-more) [y](#same-1) ADR 2, TestA of shared/a/a_test.go, https://x.org/none.md, RFC 9110 §9.2\n",
 		"docs/wrong.md":            "[x](none.md)\n[y](page.md#none)\nADR 3\nTestBoth\nshared/none/x.go\n`none.md`\nsee law 7\n",
@@ -30,7 +29,7 @@ func TestReferencesThatLeadNowhereAreFound(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r, err := open(root)
+	r, err := openRepository(root)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,11 +38,8 @@ func TestReferencesThatLeadNowhereAreFound(t *testing.T) {
 		where, _, _ := strings.Cut(finding, ": ")
 		got = append(got, where)
 	}
-	want := []string{"docs/wrong.md:1", "docs/wrong.md:2", "docs/wrong.md:3", "docs/wrong.md:4", "docs/wrong.md:5", "docs/wrong.md:6", "docs/wrong.md:7", "shared/a/a_test.go:4", "ARCHITECTURE.md"}
+	want := []string{"docs/wrong.md:1", "docs/wrong.md:2", "docs/wrong.md:3", "docs/wrong.md:4", "docs/wrong.md:5", "docs/wrong.md:6", "docs/wrong.md:7", "shared/a/a_test.go:4", "shared/b"}
 	if !slices.Equal(got, want) {
 		t.Errorf("found\n%s\nwant %v", strings.Join(r.check(), "\n"), want)
-	}
-	if _, err := r.packageList(); err == nil || !strings.Contains(err.Error(), "shared/b") {
-		t.Errorf("a package without a comment: %v", err)
 	}
 }

@@ -1,6 +1,5 @@
-// Command docs keeps the pages true. `docs packages` writes the list of all packages into ARCHITECTURE.md, from their own
-// comments. `docs check` fails where a page or a comment names a file, a section, a decision or a test that is not there.
-// The check also warns of pages with many pronouns.
+// Command docs checks the documentation. It fails if a page or a comment refers to a file, section, decision record
+// or test that does not exist, or if a package has no comment. Run `go run ./docs check` in the integration directory.
 package main
 
 import (
@@ -8,39 +7,22 @@ import (
 	"os"
 )
 
-const usage = `usage: docs packages|check   (in the folder integration)`
-
 func main() {
-	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, usage)
+	if len(os.Args) != 2 || os.Args[1] != "check" {
+		fmt.Fprintln(os.Stderr, "usage: docs check   (in the integration directory)")
 		os.Exit(2)
 	}
-	if err := run(os.Args[1]); err != nil {
+	r, err := openRepository("..")
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "docs:", err)
 		os.Exit(1)
 	}
-}
-
-func run(command string) error {
-	r, err := open("..")
-	if err != nil {
-		return err
+	findings := r.check()
+	for _, finding := range findings {
+		fmt.Println(finding)
 	}
-	switch command {
-	case "packages":
-		return r.writePackages()
-	case "check":
-		for _, warning := range r.pronounWarnings() {
-			fmt.Println(warning)
-		}
-		findings := r.check()
-		for _, f := range findings {
-			fmt.Println(f)
-		}
-		if len(findings) > 0 {
-			return fmt.Errorf("%d references lead nowhere", len(findings))
-		}
-		return nil
+	if len(findings) > 0 {
+		fmt.Fprintf(os.Stderr, "docs: %d problems\n", len(findings))
+		os.Exit(1)
 	}
-	return fmt.Errorf("no command %q\n%s", command, usage)
 }
