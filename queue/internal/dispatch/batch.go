@@ -46,7 +46,7 @@ func (o *assigner) batch(now time.Time) batch {
 	n = min(len(o.overdue), maxCommands-len(b.commands))
 	for _, c := range o.overdue[:n] {
 		b.overdue = append(b.overdue, c)
-		b.commands = append(b.commands, raftcmd.Bury{ID: c.id, Error: expired})
+		b.commands = append(b.commands, raftcmd.Expire{ID: c.id, Error: expired})
 	}
 	o.overdue = rest(o.overdue, n)
 

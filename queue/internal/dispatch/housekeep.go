@@ -68,7 +68,7 @@ func (d *Dispatcher) forget(ctx context.Context) (more bool) {
 		Limit:            forgetLimit,
 	}
 	due := false
-	d.config.Log.View(func(m *fsm.Machine) { due = m.Forgettable(c) })
+	d.config.Log.View(func(m *fsm.Machine) { due = m.HasGarbage(c) })
 	if !due {
 		return false
 	}
@@ -122,7 +122,7 @@ func (d *Dispatcher) thinOutOne(ctx context.Context) (function string, count uin
 	c := raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{UpTo: math.MaxUint64}}
 	var over uint64
 	d.config.Log.View(func(m *fsm.Machine) {
-		c.Function, over = m.DeadOver(d.config.Limits.KeepDeadOf, d.config.Limits.KeepDead)
+		c.Function, over = m.ExcessDeadLetters(d.config.Limits.KeepDeadOf, d.config.Limits.KeepDead)
 	})
 	if over == 0 {
 		return "", 0

@@ -29,7 +29,7 @@ func TestHowLongTheOldestCallHasBeenDue(t *testing.T) {
 	want("it alone", map[string]time.Duration{"asleep": 5 * time.Second})
 	w.newLeader()
 	want("under a new leader", map[string]time.Duration{"asleep": 5 * time.Second})
-	w.commit(raftcmd.Bury{ID: delayed})
+	w.commit(raftcmd.Expire{ID: delayed})
 	want("dead", map[string]time.Duration{})
 	w.pass(time.Hour)
 	w.commit(raftcmd.Redrive{DeadCalls: raftcmd.DeadCalls{Function: "asleep", ID: delayed}})

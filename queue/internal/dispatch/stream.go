@@ -224,7 +224,7 @@ func (d *Dispatcher) sendGrant(o *assigner, r *attempt, send func(*wire.DeliverD
 	}
 	if r.Body != nil { // the edge reads the body itself, as fast as the function reads
 		head = payload
-		grant.Payload, grant.BodySize, grant.BodySum = payload, r.Body.Size, r.Body.Sum
+		grant.Payload, grant.BodySize, grant.BodySum = payload, r.Body.Size, r.Body.Checksum
 		// An edge that does not know such bodies waits for this many bytes, and so never calls the
 		// function without the body.
 		grant.Size += r.Body.Size

@@ -14,7 +14,7 @@ func TestBacklogFindsExactlyWhatIsInIt(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
-	b := backlog{table: newTable()}
+	b := backlog{index: newTable()}
 	id := func(seq uint64) (id raftcmd.ID) {
 		binary.BigEndian.PutUint64(id[4:], seq)
 		return id
@@ -36,7 +36,7 @@ func TestBacklogFindsExactlyWhatIsInIt(t *testing.T) {
 	for range 3 { // fill, then drain
 		for range 40_000 {
 			seq++
-			b.add(plain{id: id(seq), seq: seq, size: uint32(seq)})
+			b.add(compactCall{id: id(seq), seq: seq, size: uint32(seq)})
 			held[seq] = true
 			if random.IntN(3) == 0 {
 				remove(1 + random.Uint64N(seq+10))
@@ -112,8 +112,8 @@ func TestHashIsOfTheRecords(t *testing.T) {
 // bytes of memory, about.
 func (b *backlog) bytes() int {
 	words := 0
-	for i := range b.table.shards {
-		words += len(b.table.shards[i].words)
+	for i := range b.index.shards {
+		words += len(b.index.shards[i].slots)
 	}
-	return len(b.order)*chunkSize*40 + words*8
+	return len(b.chunkOrder)*chunkSize*40 + words*8
 }

@@ -7,105 +7,106 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// maxKeep bounds what is added to a clock, in milliseconds: a hundred years.
-const maxKeep = 100 * 365 * 24 * 3600 * 1000
+// maxRetentionMs caps a response's retention period at a hundred years, so that adding it to the clock cannot
+// overflow.
+const maxRetentionMs = 100 * 365 * 24 * 3600 * 1000
 
-// maxErrorText is how much of an attempt's error is remembered, in bytes.
+// maxErrorText is the number of bytes of an attempt's error message that are stored.
 const maxErrorText = 500
 
-func (a *application) accept(c raftcmd.Accept) Result {
-	if a.known(c.ID) {
+func (a *applier) acceptCall(c raftcmd.Accept) Result {
+	if a.hasCall(c.ID) {
 		return Result{Repeated: true, ID: c.ID}
 	}
 	if c.Function == "" {
 		return Result{Code: Invalid, Detail: "function is empty"}
 	}
-	body, refusal := a.uploaded(c)
-	if refusal != nil && !a.Known(c) { // a repeat under the same key needs no body
-		return *refusal
+	body, rejection := a.uploadFor(c)
+	if rejection != nil && !a.Known(c) { // a duplicate of a known key needs no upload
+		return *rejection
 	}
 	if c.Key != "" {
-		if known := a.useKey(c); known != nil {
-			if known.Repeated && body != nil {
+		if keyResult := a.claimKey(c); keyResult != nil {
+			if keyResult.Repeated && body != nil {
 				a.dropUpload(body)
 			}
-			return *known
+			return *keyResult
 		}
 	}
 	a.Machine.seq++
-	added := a.fresh()
-	added.id, added.seq, added.function, added.enqueued, added.size = c.ID, a.seq, a.intern(c.Function), a.now, uint32(len(c.Payload))
-	added.outside = c.Outside
+	added := a.allocCall()
+	added.id, added.seq, added.function, added.enqueuedMs, added.size = c.ID, a.seq, a.internFunction(c.Function), a.nowMs, uint32(len(c.Payload))
+	added.external = c.Outside
 	a.calls[c.ID] = added
 	a.unfinished.push(added)
 	added.function.counters.Accepted++
 	payload := c.Payload
 	if payload == nil {
-		payload = []byte{} // nil would delete
+		payload = []byte{} // a nil value would delete the key
 	}
-	a.put(BucketPayload, a.number(added.seq), payload)
-	if c.PayloadAt != 0 {
-		a.ops[len(a.ops)-1].Source = Source{Index: a.index, Offset: c.PayloadAt}
+	a.putRecord(BucketPayload, a.arenaNumberKey(added.seq), payload)
+	if c.PayloadOffset != 0 {
+		a.ops[len(a.ops)-1].Source = Source{Index: a.index, Offset: c.PayloadOffset}
 	}
 	if c.ExpireUnixMs != 0 || c.KeepResultMs != 0 || body != nil {
-		added.extras = &extras{expire: c.ExpireUnixMs, keepFor: c.KeepResultMs}
+		added.extras = &callExtras{expiresAtMs: c.ExpireUnixMs, retentionMs: c.KeepResultMs}
 	}
 	if body != nil {
-		added.extras.body = &Body{Seq: body.seq, Parts: body.parts, Part: body.part, Size: body.size, Sum: c.Body.Sum}
-		a.endUpload(body)
+		added.extras.body = &Body{Seq: body.seq, Parts: body.parts, Part: body.partSize, Size: body.size, Checksum: c.Body.Sum}
+		a.removeUploadRecord(body)
 	}
-	a.Machine.holdBytes(added)
-	if c.NotBeforeUnixMs > a.now {
-		added.nextAttempt = c.NotBeforeUnixMs
-		a.move(added, Waiting)
+	a.Machine.chargeRequest(added)
+	if c.NotBeforeUnixMs > a.nowMs {
+		added.nextAttemptMs = c.NotBeforeUnixMs
+		a.setCallState(added, Waiting)
 	} else {
-		a.move(added, Queued)
+		a.setCallState(added, Queued)
 	}
 	return Result{ID: c.ID}
 }
 
-func (a *application) grant(c raftcmd.Grant) Result {
-	granted, ok := a.find(c.ID)
+func (a *applier) grantAttempt(c raftcmd.Grant) Result {
+	granted, ok := a.findForUpdate(c.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
 	if granted.state != Queued && granted.state != Waiting {
 		return Result{Code: Conflict, Detail: "call is neither queued nor waiting"}
 	}
-	if !a.live(c.Session) {
+	if !a.isSessionLive(c.Session) {
 		return Result{Code: Stale, Detail: "session is not live"}
 	}
 	granted.attempt = &attempt{
-		session: c.Session, fence: a.index, replica: c.Replica, from: granted.state, started: granted.started,
+		session: c.Session, fence: a.index, replica: c.Replica, previousState: granted.state, previousStartMs: granted.startedMs,
 	}
 	granted.attempts++
 	granted.maxAttempts = c.MaxAttempts
-	granted.started = a.now
-	a.move(granted, Running)
+	granted.startedMs = a.nowMs
+	a.setCallState(granted, Running)
 	return Result{Index: a.index}
 }
 
-func (a *application) finish(c raftcmd.Finish) Result {
-	tried, ok := a.find(c.ID)
+func (a *applier) finishAttempt(c raftcmd.Finish) Result {
+	target, ok := a.findForUpdate(c.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
-	if tried.attempt == nil || tried.attempt.fence != c.Fence {
+	if target.attempt == nil || target.attempt.fence != c.Fence {
 		return Result{Code: Stale, Detail: "the call has moved on"}
 	}
 	switch c.Outcome {
 	case raftcmd.OutcomeReleased:
-		if tried.state != Running {
+		if target.state != Running {
 			return Result{Code: Conflict, Detail: "a call that awaits its callback was sent"}
 		}
-		tried.attempts--
-		tried.started = tried.attempt.started
-		from := tried.attempt.from
-		tried.attempt = nil
-		a.move(tried, from)
+		target.attempts--
+		target.startedMs = target.attempt.previousStartMs
+		from := target.attempt.previousState
+		target.attempt = nil
+		a.setCallState(target, from)
 		return Result{}
 	case raftcmd.OutcomeAwaiting:
-		if tried.state == Awaiting {
+		if target.state == Awaiting {
 			return Result{Repeated: true}
 		}
 	case raftcmd.OutcomeSucceeded, raftcmd.OutcomeRetry, raftcmd.OutcomeDead, raftcmd.OutcomePostponed:
@@ -113,120 +114,122 @@ func (a *application) finish(c raftcmd.Finish) Result {
 		return Result{Code: Invalid, Detail: "unknown outcome"}
 	}
 
-	tried.lastStatus = c.Status
-	tried.lastError = clip(c.Error)
+	target.lastStatus = c.Status
+	target.lastError = truncateError(c.Error)
 	if len(c.Answer) > 0 {
-		a.keep(tried, c.Answer)
+		a.retainResponse(target, c.Answer)
 	}
 	switch c.Outcome {
 	case raftcmd.OutcomeAwaiting:
-		tried.attempt.session = 0
-		a.move(tried, Awaiting)
+		target.attempt.session = 0
+		a.setCallState(target, Awaiting)
 	case raftcmd.OutcomeRetry, raftcmd.OutcomePostponed:
 		if c.Outcome == raftcmd.OutcomePostponed {
-			tried.attempts--
+			target.attempts--
 		}
-		a.dropAnswer(tried)
-		tried.attempt = nil
-		tried.nextAttempt = c.NextAttemptUnixMs
-		a.move(tried, Waiting)
+		a.dropResponse(target)
+		target.attempt = nil
+		target.nextAttemptMs = c.NextAttemptUnixMs
+		a.setCallState(target, Waiting)
 	case raftcmd.OutcomeSucceeded:
-		a.end(tried, Succeeded)
+		a.finishCall(target, Succeeded)
 	case raftcmd.OutcomeDead:
-		a.end(tried, Dead)
+		a.finishCall(target, Dead)
 	}
 	return Result{}
 }
 
-func (a *application) cancel(c raftcmd.Cancel) Result {
-	cancelled, ok := a.find(c.ID)
+func (a *applier) cancelCall(c raftcmd.Cancel) Result {
+	cancelled, ok := a.findForUpdate(c.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
 	if cancelled.state != Queued && cancelled.state != Waiting {
 		return Result{Code: Conflict, Detail: "call runs or has ended"}
 	}
-	a.end(cancelled, Cancelled)
+	a.finishCall(cancelled, Cancelled)
 	return Result{}
 }
 
-func (a *application) expire(c raftcmd.Bury) Result {
-	expired, ok := a.find(c.ID)
+func (a *applier) expireCall(c raftcmd.Expire) Result {
+	expired, ok := a.findForUpdate(c.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
 	if expired.state != Queued && expired.state != Waiting {
 		return Result{Code: Conflict, Detail: "call runs or has ended"}
 	}
-	expired.lastError = clip(c.Error)
-	a.end(expired, Dead)
+	expired.lastError = truncateError(c.Error)
+	a.finishCall(expired, Dead)
 	return Result{}
 }
 
-// end finishes a call for good. A dead call keeps its payload and is a dead letter until forgotten.
-func (a *application) end(c *call, state State) {
+// finishCall moves a call to a final state. A Dead call keeps its payload and remains a dead letter until it
+// is dropped.
+func (a *applier) finishCall(c *call, state State) {
 	c.attempt = nil
-	c.nextAttempt = 0
-	c.finished = a.now
-	a.Machine.ended++
-	c.ended = a.ended
+	c.nextAttemptMs = 0
+	c.finishedMs = a.nowMs
+	a.Machine.lastFinishOrder++
+	c.finishOrder = a.lastFinishOrder
 	a.unfinished.remove(c)
 	if state != Dead {
 		a.removePayload(c)
 	}
-	if c.extras != nil && c.extras.answer != 0 {
-		c.extras.keptUntil = a.now + int64(min(c.extras.keepFor, maxKeep))
+	if c.extras != nil && c.extras.responseSeq != 0 {
+		c.extras.retainedUntilMs = a.nowMs + int64(min(c.extras.retentionMs, maxRetentionMs))
 	}
-	a.Machine.place(c, state)
-	a.move(c, state)
+	a.Machine.addToHistory(c, state)
+	a.setCallState(c, state)
 }
 
-// place files an ended call under dead, kept or finished.
-func (m *Machine) place(c *call, state State) {
+// addToHistory adds a finished call to its function's dead letters, to the calls with a retained response, or
+// to the plain list of finished calls.
+func (m *Machine) addToHistory(c *call, state State) {
 	switch {
 	case state == Dead:
-		c.function.dead.push(c)
-		m.dead++
-	case c.extras != nil && c.extras.keptUntil != 0:
-		m.kept.Push(c)
+		c.function.deadLetters.push(c)
+		m.deadLetterCount++
+	case c.extras != nil && c.extras.retainedUntilMs != 0:
+		m.withResponse.Push(c)
 	default:
 		m.finished.push(c)
 	}
 }
 
-// keep stores the function's answer under a new sequence number, if the caller asked to keep the
-// answer.
-func (a *application) keep(c *call, answer []byte) {
-	if c.extras == nil || c.extras.keepFor == 0 {
+// retainResponse stores the function's response under a new sequence number if the caller asked for it to be
+// retained.
+func (a *applier) retainResponse(c *call, response []byte) {
+	if c.extras == nil || c.extras.retentionMs == 0 {
 		return
 	}
-	a.dropAnswer(c)
+	a.dropResponse(c)
 	a.Machine.seq++
-	c.extras.answer = a.seq
-	a.put(BucketPayload, numberKey(a.seq), answer)
-	a.Machine.holdAnswer(c, uint64(len(answer)))
+	c.extras.responseSeq = a.seq
+	a.putRecord(BucketPayload, numberKey(a.seq), response)
+	a.Machine.chargeResponse(c, uint64(len(response)))
 }
 
-func (a *application) dropAnswer(c *call) {
-	if c.extras != nil && c.extras.answer != 0 {
-		a.remove(BucketPayload, numberKey(c.extras.answer))
-		a.Machine.releaseAnswer(c)
-		c.extras.answer, c.extras.keptUntil = 0, 0
+func (a *applier) dropResponse(c *call) {
+	if c.extras != nil && c.extras.responseSeq != 0 {
+		a.deleteRecord(BucketPayload, numberKey(c.extras.responseSeq))
+		a.Machine.refundResponse(c)
+		c.extras.responseSeq, c.extras.retainedUntilMs = 0, 0
 	}
 }
 
-// move changes the state of a call, and everything that counts states.
-func (a *application) move(c *call, state State) {
+// setCallState changes the state of a call, updates the counters and the usage, and emits a Change.
+func (a *applier) setCallState(c *call, state State) {
 	from := c.state
 	c.state = state
-	c.function.counters.count(from, state)
-	a.Machine.holdCall(c, from, state)
-	a.touch(c)
-	a.changes = append(a.changes, Change{Call: c.export(), From: from})
+	c.function.counters.countTransition(from, state)
+	a.Machine.updateCallUsage(c, from, state)
+	a.markDirty(c)
+	a.changes = append(a.changes, Change{Call: c.toCall(), From: from})
 }
 
-// count updates the counters for a call that changes state. from is 0 for a new call.
-func (n *Counters) count(from, to State) {
+// countTransition updates the counters for a call that changes state. from is 0 for a new call.
+func (n *Counters) countTransition(from, to State) {
 	switch from {
 	case Queued:
 		n.Queued--
@@ -255,18 +258,19 @@ func (n *Counters) count(from, to State) {
 	}
 }
 
-func (c *call) export() Call {
+// toCall returns the exported view of c.
+func (c *call) toCall() Call {
 	e := Call{
 		ID: c.id, Seq: c.seq, Function: c.function.name, State: c.state, Attempts: c.attempts, MaxAttempts: c.maxAttempts,
-		EnqueuedUnixMs: c.enqueued, StartedUnixMs: c.started, FinishedUnixMs: c.finished,
-		LastStatus: c.lastStatus, LastError: c.lastError, Size: c.size, Ended: c.ended, Outside: c.outside,
+		EnqueuedUnixMs: c.enqueuedMs, StartedUnixMs: c.startedMs, FinishedUnixMs: c.finishedMs,
+		LastStatus: c.lastStatus, LastError: c.lastError, Size: c.size, Ended: c.finishOrder, Outside: c.external,
 	}
-	if x := c.extras; x != nil {
-		e.ExpireUnixMs, e.KeepResult, e.Answer, e.KeptUntilMs = x.expire, x.keepFor > 0, x.answer, x.keptUntil
-		e.Body = x.body
+	if extra := c.extras; extra != nil {
+		e.ExpireUnixMs, e.KeepResult, e.Answer, e.KeptUntilMs = extra.expiresAtMs, extra.retentionMs > 0, extra.responseSeq, extra.retainedUntilMs
+		e.Body = extra.body
 	}
 	if c.state == Waiting {
-		e.NextAttemptUnixMs = c.nextAttempt
+		e.NextAttemptUnixMs = c.nextAttemptMs
 	}
 	if c.attempt != nil {
 		e.Session, e.Fence, e.Replica = c.attempt.session, c.attempt.fence, c.attempt.replica
@@ -274,9 +278,9 @@ func (c *call) export() Call {
 	return e
 }
 
-// clip truncates text at a rune boundary. The result is a copy, so a few bytes never keep a whole
-// log entry in memory.
-func clip(text string) string {
+// truncateError truncates text to maxErrorText bytes at a rune boundary. It returns a copy, so that the
+// result does not keep a whole log entry in memory.
+func truncateError(text string) string {
 	if len(text) > maxErrorText {
 		end := maxErrorText
 		for end > 0 && !utf8.RuneStart(text[end]) {

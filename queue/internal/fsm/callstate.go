@@ -10,137 +10,139 @@ import (
 
 // callState holds calls, their functions, uploads and idempotency keys.
 type callState struct {
-	ended uint64 // last place given to a finished call: forgetting goes in this order
+	lastFinishOrder uint64 // highest call.finishOrder assigned so far
 
-	all     Holding // of every function
-	outside Holding // of callers from outside without a key
+	totalUsage    Holding // of all calls
+	externalUsage Holding // of calls from external callers without an API key
 
-	backlog   backlog              // accepted, not touched since
-	calls     map[raftcmd.ID]*call // all others
-	functions map[string]*function
-	numbered  []*function // by number
-	// Each member of calls is in exactly one place: unfinished (unordered), finished (in order of
-	// ending), kept (succeeded, with an answer, until the answer expires), or the function's dead
-	// list (in order of ending).
-	unfinished, finished list
-	kept                 priority.Heap[*call]
-	dead                 int // of all functions
+	backlog           backlog              // calls unchanged since they were accepted
+	calls             map[raftcmd.ID]*call // all other calls
+	functions         map[string]*function
+	functionsByNumber []*function // indexed by function.number
+	// Each call in calls is also in exactly one of these: unfinished (unordered), finished (in finish order),
+	// withResponse (calls whose response is still retained, by expiry), or its function's deadLetters (in
+	// finish order).
+	unfinished, finished callList
+	withResponse         priority.Heap[*call]
+	deadLetterCount      int // across all functions
 
 	uploads     map[raftcmd.ID]*upload
 	uploadBytes uint64 // total size of uploads
 
-	keys      map[keyDigest]key
-	keysByAge priority.Heap[agingKey]
-	rivals    int // entries in keys for a text that another caller used first (useKey)
+	keys          map[keyDigest]keyRecord
+	keysByExpiry  priority.Heap[keyExpiry]
+	secondaryKeys int // number of entries in keys that have isSecondary set
 
-	unplaced []*call // while the state is loaded: calls that have ended, and are in no list yet
+	loadedFinished []*call // used only by Load: finished calls that are not yet in any list
 
-	spare []*call // to be used again
+	spareCalls []*call // zeroed structs for allocCall
 }
 
 func newCallState() callState {
 	return callState{
-		backlog:   backlog{table: newTable()},
-		calls:     make(map[raftcmd.ID]*call),
-		kept:      priority.New(soonerKept),
-		uploads:   make(map[raftcmd.ID]*upload),
-		keys:      make(map[keyDigest]key),
-		keysByAge: priority.New(agingKey.before),
-		functions: make(map[string]*function),
+		backlog:      backlog{index: newTable()},
+		calls:        make(map[raftcmd.ID]*call),
+		withResponse: priority.New(responseExpiresBefore),
+		uploads:      make(map[raftcmd.ID]*upload),
+		keys:         make(map[keyDigest]keyRecord),
+		keysByExpiry: priority.New(keyExpiry.expiresBefore),
+		functions:    make(map[string]*function),
 	}
 }
 
-// function is the one copy of a function's name, and its counters.
+// function holds the per-function state: its interned name, counters, usage and dead letters.
 type function struct {
-	name     string
-	number   uint32 // in numbered; differs from node to node
-	counters Counters
-	holding  Holding
-	dead     list
-	touched  bool
+	name        string
+	number      uint32 // index into functionsByNumber; may differ between nodes
+	counters    Counters
+	usage       Holding
+	deadLetters callList
+	dirty       bool // the counters must be written at the end of the entry
 }
 
-// call is the index entry of one call that is not in the backlog. What only a running call needs is in attempt.
+// call is the in-memory state of a call that is not in the backlog. The payload stays in the store. Times are
+// Unix milliseconds.
 type call struct {
-	previous, next *call // in its list
+	previous, next *call // neighbors in the callList that holds the call
 
-	function    *function
-	attempt     *attempt
-	extras      *extras // nil: none
-	lastError   string
-	seq         uint64
-	ended       uint64 // place in the order of finishing; 0: unfinished
-	enqueued    int64
-	started     int64
-	nextAttempt int64
-	finished    int64
-	id          raftcmd.ID
-	attempts    uint32
-	maxAttempts uint32
-	lastStatus  uint32
-	size        uint32
-	sum         uint64 // its record's hash
-	state       State
-	touched     bool
-	dropped     bool
-	outside     bool // accepted from outside, from a caller without a key
+	function      *function
+	attempt       *attempt
+	extras        *callExtras // nil for most calls
+	lastError     string
+	seq           uint64
+	finishOrder   uint64 // 1 for the first call that finished, and so on; 0 while unfinished
+	enqueuedMs    int64
+	startedMs     int64
+	nextAttemptMs int64
+	finishedMs    int64
+	id            raftcmd.ID
+	attempts      uint32
+	maxAttempts   uint32
+	lastStatus    uint32
+	size          uint32
+	hash          uint64 // hash of the stored record
+	state         State
+	dirty         bool // the record must be written at the end of the entry
+	dropped       bool
+	external      bool // sent by an external caller without an API key
 }
 
-// attempt is the extra state of a running call: who makes the attempt, and what a release restores.
+// attempt is the additional state of a Running or Awaiting call. The previous state and start time are
+// restored if the attempt is released.
 type attempt struct {
-	session uint64 // 0: awaiting
-	fence   uint64
-	replica string
-	from    State
-	started int64 // start of the previous attempt
+	session         uint64 // 0 while the call is Awaiting
+	fence           uint64
+	replica         string
+	previousState   State
+	previousStartMs int64 // start of the previous attempt
 }
 
-// extras holds the fields that few calls need.
-type extras struct {
-	expire  int64  // no attempt begins later, UTC milliseconds; 0: never
-	keepFor uint64 // after the end, milliseconds; 0: the answer is not asked for
-	answer  uint64 // the answer's sequence number; 0: none
-	// answerSize is in bytes. No record stores the size: see Measure.
-	answerSize uint64
-	keptUntil  int64 // once the call has ended with an answer
-	body       *Body // nil: no separate body, or removed with the payload
+// callExtras holds the fields that few calls need, to keep call small.
+type callExtras struct {
+	expiresAtMs int64  // no attempt starts after this time; 0 means never
+	retentionMs uint64 // how long to retain the response; 0 if not requested
+	responseSeq uint64 // payload sequence number of the retained response; 0 if none
+	// responseSize is in bytes. It is not part of any record; see LoadResponseSizes.
+	responseSize    uint64
+	retainedUntilMs int64 // set when the call finishes with a retained response
+	body            *Body // nil if there is no uploaded body, or it has been removed
 }
 
-func applyCalls(a *application, c raftcmd.Command) (r Result, known bool) {
+func applyCallCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	switch c := c.(type) {
 	case raftcmd.Accept:
-		return a.accept(c), true
+		return a.acceptCall(c), true
 	case raftcmd.Grant:
-		return a.grant(c), true
+		return a.grantAttempt(c), true
 	case raftcmd.Finish:
-		return a.finish(c), true
+		return a.finishAttempt(c), true
 	case raftcmd.PutPart:
 		return a.putPart(c), true
 	case raftcmd.DropUpload:
 		return a.dropUploadCommand(c), true
 	case raftcmd.Cancel:
-		return a.cancel(c), true
-	case raftcmd.Bury:
-		return a.expire(c), true
+		return a.cancelCall(c), true
+	case raftcmd.Expire:
+		return a.expireCall(c), true
 	case raftcmd.Redrive:
-		return a.redrive(c), true
+		return a.redriveDeadLetters(c), true
 	case raftcmd.Purge:
-		return a.purge(c), true
+		return a.purgeDeadLetters(c), true
 	case raftcmd.Forget:
-		return a.forget(c), true
+		return a.collectGarbage(c), true
 	default:
 		return Result{}, false
 	}
 }
 
-func loadCalls(m *Machine, o Op) (known bool, err error) {
+func loadCallRecord(m *Machine, o Op) (handled bool, err error) {
 	switch o.Bucket {
-	case BucketPayload: // the state record has all the machine keeps of payloads
+	case BucketPayload: // payloads are not loaded; the state record holds their hash
 		return true, nil
 	case BucketCall:
 		return true, m.loadCall(o)
 	case BucketFunction:
-		return true, decodeCounters(&m.intern(string(o.Key)).counters, o.Value)
+		return true, decodeCounters(&m.internFunction(string(o.Key)).counters, o.Value)
 	case BucketUpload:
 		u, err := decodeUpload(o.Key, o.Value)
 		if err != nil {
@@ -166,66 +168,68 @@ func (m *Machine) loadCall(o Op) error {
 	if err != nil {
 		return err
 	}
-	m.accountCall(c, o.Key, o.Value)
+	m.updateCallHash(c, o.Key, o.Value)
 	m.calls[c.id] = c
-	if !c.state.unfinished() {
-		if c.state == Dead { // of the ended calls, only dead calls keep their payload
-			m.holdBytes(c)
+	if !c.state.isUnfinished() {
+		if c.state == Dead { // dead letters keep their payload, other finished calls do not
+			m.chargeRequest(c)
 		}
-		m.unplaced = append(m.unplaced, c)
+		m.loadedFinished = append(m.loadedFinished, c)
 		return nil
 	}
-	c.function.counters.count(0, c.state)
-	m.holdCall(c, 0, c.state)
-	m.holdBytes(c)
+	c.function.counters.countTransition(0, c.state)
+	m.updateCallUsage(c, 0, c.state)
+	m.chargeRequest(c)
 	m.unfinished.push(c)
-	m.rest(c)
+	m.moveToBacklog(c)
 	return nil
 }
 
-// placeLoaded puts the ended calls into their lists, in the order in which they ended.
-func (m *Machine) placeLoaded() {
-	slices.SortFunc(m.unplaced, func(a, b *call) int { return cmp.Compare(a.ended, b.ended) })
-	for _, c := range m.unplaced {
-		m.place(c, c.state)
+// rebuildHistory adds the finished calls collected during Load to their lists, in finish order.
+func (m *Machine) rebuildHistory() {
+	slices.SortFunc(m.loadedFinished, func(a, b *call) int { return cmp.Compare(a.finishOrder, b.finishOrder) })
+	for _, c := range m.loadedFinished {
+		m.addToHistory(c, c.state)
 	}
-	m.unplaced = nil
+	m.loadedFinished = nil
 }
 
-// flushCalls writes each touched record once, in the order of first touch.
-func (a *application) flushCalls() {
-	for _, c := range a.touched {
-		c.touched = false
+// flushCalls writes each dirty call and function record once, in the order in which they became dirty.
+func (a *applier) flushCalls() {
+	for _, c := range a.dirtyCalls {
+		c.dirty = false
 		if !c.dropped {
-			key, record := a.number(c.seq), appendCall(a.take(callBytes(c)), c)
-			a.put(BucketCall, key, record)
-			a.accountCall(c, key, record)
-			a.rest(c)
+			key, record := a.arenaNumberKey(c.seq), appendCall(a.allocBytes(estimateCallRecordSize(c)), c)
+			a.putRecord(BucketCall, key, record)
+			a.updateCallHash(c, key, record)
+			a.moveToBacklog(c)
 		}
 	}
-	for _, f := range a.touchedFunctions {
-		f.touched = false
-		a.put(BucketFunction, []byte(f.name), encodeCounters(f.counters))
+	for _, f := range a.dirtyFunctions {
+		f.dirty = false
+		a.putRecord(BucketFunction, []byte(f.name), encodeCounters(f.counters))
 	}
 }
 
-func (a *application) touch(c *call) {
-	if !c.touched {
-		c.touched = true
-		a.touched = append(a.touched, c)
+// markDirty schedules the records of c and of its function to be written by flushCalls.
+func (a *applier) markDirty(c *call) {
+	if !c.dirty {
+		c.dirty = true
+		a.dirtyCalls = append(a.dirtyCalls, c)
 	}
-	if !c.function.touched {
-		c.function.touched = true
-		a.touchedFunctions = append(a.touchedFunctions, c.function)
+	if !c.function.dirty {
+		c.function.dirty = true
+		a.dirtyFunctions = append(a.dirtyFunctions, c.function)
 	}
 }
 
-func (m *Machine) intern(name string) *function {
+// internFunction returns the state of the named function, creating it if necessary.
+func (m *Machine) internFunction(name string) *function {
 	f, ok := m.functions[name]
 	if !ok {
-		f = &function{name: name, number: uint32(len(m.numbered))}
+		f = &function{name: name, number: uint32(len(m.functionsByNumber))}
 		m.functions[name] = f
-		m.numbered = append(m.numbered, f)
+		m.functionsByNumber = append(m.functionsByNumber, f)
 	}
 	return f
 }

@@ -2,50 +2,52 @@ package fsm
 
 import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// redrive requeues dead calls. Each call keeps its sequence number, and so its order and payload.
-func (a *application) redrive(c raftcmd.Redrive) Result {
-	return a.eachDead(c.DeadCalls, func(c *call) {
-		c.function.dead.remove(c)
-		a.Machine.dead--
-		a.dropAnswer(c)
-		c.attempts, c.maxAttempts, c.started, c.finished, c.ended = 0, 0, 0, 0, 0
+// redriveDeadLetters requeues dead letters. Each call keeps its sequence number, and therefore its queue
+// position and its payload.
+func (a *applier) redriveDeadLetters(c raftcmd.Redrive) Result {
+	return a.forEachDeadLetter(c.DeadCalls, func(c *call) {
+		c.function.deadLetters.remove(c)
+		a.Machine.deadLetterCount--
+		a.dropResponse(c)
+		c.attempts, c.maxAttempts, c.startedMs, c.finishedMs, c.finishOrder = 0, 0, 0, 0, 0
 		if c.extras != nil {
-			c.extras.expire = 0 // otherwise the call would expire again at once
+			c.extras.expiresAtMs = 0 // otherwise the call would expire again at once
 		}
 		a.unfinished.push(c)
 		c.function.counters.Redriven++
-		a.move(c, Queued)
+		a.setCallState(c, Queued)
 	})
 }
 
-// purge forgets dead calls early. No counter changes.
-func (a *application) purge(c raftcmd.Purge) Result {
-	return a.eachDead(c.DeadCalls, a.drop)
+// purgeDeadLetters deletes dead letters before their retention ends. The counters do not change.
+func (a *applier) purgeDeadLetters(c raftcmd.Purge) Result {
+	return a.forEachDeadLetter(c.DeadCalls, a.dropCall)
 }
 
-// eachDead calls do for each selected dead call. do must remove the call from the dead list.
-func (a *application) eachDead(which raftcmd.DeadCalls, do func(*call)) Result {
-	f := a.functions[which.Function]
+// forEachDeadLetter calls remove for each selected dead letter. remove must take the call out of its
+// function's list of dead letters.
+func (a *applier) forEachDeadLetter(selector raftcmd.DeadCalls, remove func(*call)) Result {
+	f := a.functions[selector.Function]
 	if f == nil {
 		return Result{}
 	}
-	if which.ID != (raftcmd.ID{}) {
-		c := a.calls[which.ID]
+	if selector.ID != (raftcmd.ID{}) {
+		c := a.calls[selector.ID]
 		if c == nil || c.function != f || c.state != Dead {
 			return Result{}
 		}
-		do(c)
+		remove(c)
 		return Result{Count: 1}
 	}
 	var r Result
-	var done int64
-	for c := f.dead.first; c != nil && c.ended <= which.UpTo; c = f.dead.first {
-		if which.Limit > 0 && done >= int64(which.Limit) {
+	var cost int64
+	for c := f.deadLetters.first; c != nil && c.finishOrder <= selector.UpTo; c = f.deadLetters.first {
+		if selector.Limit > 0 && cost >= int64(selector.Limit) {
 			r.More = true
 			break
 		}
-		done += c.weight()
-		do(c)
+		cost += c.dropCost()
+		remove(c)
 		r.Count++
 	}
 	return r

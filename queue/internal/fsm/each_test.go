@@ -15,15 +15,15 @@ func (m *Machine) each(yield func(Op) error) error {
 	ops := []Op{}
 	add := func(b Bucket, key, value []byte) { ops = append(ops, Op{Bucket: b, Key: key, Value: value}) }
 	if m.installation != "" {
-		add(BucketMeta, keyInstallation, []byte(m.installation))
+		add(BucketMeta, metaKeyInstallation, []byte(m.installation))
 	}
-	add(BucketMeta, keyState, m.encodeState())
+	add(BucketMeta, metaKeyState, m.encodeState())
 	calls := make([]*call, 0, len(m.calls)+m.backlog.size)
 	for _, c := range m.calls {
 		calls = append(calls, c)
 	}
 	for p := range m.backlog.all() {
-		calls = append(calls, m.awaken(*p))
+		calls = append(calls, m.expandCall(*p))
 	}
 	slices.SortFunc(calls, func(a, b *call) int { return cmp.Compare(a.seq, b.seq) })
 	for _, c := range calls {
@@ -40,8 +40,8 @@ func (m *Machine) each(yield func(Op) error) error {
 	for _, name := range sortedKeys(m.locks) {
 		add(BucketLock, []byte(name), encodeLock(m.locks[name]))
 	}
-	for _, name := range sortedKeys(m.activity) {
-		add(BucketActivity, []byte(name), encodeTime(m.activity[name]))
+	for _, name := range sortedKeys(m.lastActivityMs) {
+		add(BucketActivity, []byte(name), encodeTime(m.lastActivityMs[name]))
 	}
 	for _, name := range sortedKeys(m.overrides) {
 		add(BucketOverride, []byte(name), encodeOverride(m.overrides[name]))
@@ -50,7 +50,7 @@ func (m *Machine) each(yield func(Op) error) error {
 		add(BucketKey, digest[:], m.encodeKey(m.keys[digest]))
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(m.uploads), func(a, b raftcmd.ID) int { return bytes.Compare(a[:], b[:]) }) {
-		add(BucketUpload, m.uploads[id].key(), encodeUpload(m.uploads[id]))
+		add(BucketUpload, m.uploads[id].storeKey(), encodeUpload(m.uploads[id]))
 	}
 	for _, o := range ops {
 		if err := yield(o); err != nil {
@@ -64,7 +64,7 @@ func (m *Machine) each(yield func(Op) error) error {
 func (m *Machine) DeadLetters() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
 		for _, name := range sortedKeys(m.functions) {
-			for c := range m.functions[name].dead.all() {
+			for c := range m.functions[name].deadLetters.all() {
 				if !yield(c) {
 					return
 				}
@@ -81,15 +81,15 @@ func (m *Machine) Finished() iter.Seq[Call] {
 				return
 			}
 		}
-		for _, c := range m.kept.Items() {
-			if !yield(c.export()) {
+		for _, c := range m.withResponse.Items() {
+			if !yield(c.toCall()) {
 				return
 			}
 		}
 	}
 }
 
-func sortedDigests(keys map[keyDigest]key) []keyDigest {
+func sortedDigests(keys map[keyDigest]keyRecord) []keyDigest {
 	all := make([]keyDigest, 0, len(keys))
 	for digest := range keys {
 		all = append(all, digest)

@@ -2,14 +2,15 @@ package fsm
 
 import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// factState holds the facts for scalers, and the installation's id.
-type factState struct {
-	installation string
-	activity     map[string]int64
-	overrides    map[string]Override
+// scalerState holds what the queue stores on behalf of the scalers: each function's last activity and replica
+// override. It also holds the installation ID.
+type scalerState struct {
+	installation   string
+	lastActivityMs map[string]int64
+	overrides      map[string]Override
 }
 
-func applyFacts(a *application, c raftcmd.Command) (r Result, known bool) {
+func applyScalerCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	switch c := c.(type) {
 	case raftcmd.RecordActivity:
 		return a.recordActivity(c), true
@@ -24,16 +25,16 @@ func applyFacts(a *application, c raftcmd.Command) (r Result, known bool) {
 	}
 }
 
-func loadFacts(m *Machine, o Op) (known bool, err error) {
+func loadScalerRecord(m *Machine, o Op) (handled bool, err error) {
 	switch o.Bucket {
 	case BucketMeta:
-		if string(o.Key) == string(keyInstallation) {
+		if string(o.Key) == string(metaKeyInstallation) {
 			m.installation = string(o.Value)
 			return true, nil
 		}
 		return true, m.decodeState(o.Value)
 	case BucketActivity:
-		m.activity[m.intern(string(o.Key)).name], err = decodeTime(o.Value)
+		m.lastActivityMs[m.internFunction(string(o.Key)).name], err = decodeTime(o.Value)
 		return true, err
 	case BucketOverride:
 		override, err := decodeOverride(o.Key, o.Value)
@@ -44,14 +45,14 @@ func loadFacts(m *Machine, o Op) (known bool, err error) {
 	}
 }
 
-func (a *application) setInstallation(c raftcmd.SetInstallation) Result {
+func (a *applier) setInstallation(c raftcmd.SetInstallation) Result {
 	switch a.installation {
 	case "":
 		if c.ID == "" {
 			return Result{Code: Invalid, Detail: "installation id is empty"}
 		}
 		a.Machine.installation = c.ID
-		a.put(BucketMeta, keyInstallation, []byte(c.ID))
+		a.putRecord(BucketMeta, metaKeyInstallation, []byte(c.ID))
 		a.changes = append(a.changes, Change{Topic: TopicInstallation})
 		return Result{}
 	case c.ID:
@@ -61,30 +62,30 @@ func (a *application) setInstallation(c raftcmd.SetInstallation) Result {
 	}
 }
 
-// endOverrides ends the overrides whose time is up.
-func (a *application) endOverrides() {
+// expireOverrides removes the overrides that have expired.
+func (a *applier) expireOverrides() {
 	for _, name := range sortedKeys(a.overrides) {
-		if o := a.overrides[name]; o.UntilUnixMs <= a.now {
-			a.endOverride(o)
+		if o := a.overrides[name]; o.UntilUnixMs <= a.nowMs {
+			a.removeOverride(o)
 		}
 	}
 }
 
-func (a *application) recordActivity(c raftcmd.RecordActivity) Result {
+func (a *applier) recordActivity(c raftcmd.RecordActivity) Result {
 	for _, activity := range c.Activities {
 		if activity.Function == "" {
 			continue
 		}
-		if known, ok := a.activity[activity.Function]; ok && known >= activity.AtUnixMs {
+		if last, ok := a.lastActivityMs[activity.Function]; ok && last >= activity.AtUnixMs {
 			continue
 		}
-		a.activity[a.intern(activity.Function).name] = activity.AtUnixMs
-		a.put(BucketActivity, []byte(activity.Function), encodeTime(activity.AtUnixMs))
+		a.lastActivityMs[a.internFunction(activity.Function).name] = activity.AtUnixMs
+		a.putRecord(BucketActivity, []byte(activity.Function), encodeTime(activity.AtUnixMs))
 	}
 	return Result{}
 }
 
-func (a *application) setOverride(c raftcmd.SetOverride) Result {
+func (a *applier) setOverride(c raftcmd.SetOverride) Result {
 	if c.Function == "" {
 		return Result{Code: Invalid, Detail: "function is empty"}
 	}
@@ -93,18 +94,18 @@ func (a *application) setOverride(c raftcmd.SetOverride) Result {
 		if _, ok := a.overrides[c.Function]; !ok {
 			return Result{Code: NotFound, Detail: "no override"}
 		}
-		a.endOverride(o)
+		a.removeOverride(o)
 		return Result{}
 	}
 	a.overrides[o.Function] = o
-	a.put(BucketOverride, []byte(o.Function), encodeOverride(o))
+	a.putRecord(BucketOverride, []byte(o.Function), encodeOverride(o))
 	a.changes = append(a.changes, Change{Topic: TopicOverride, Override: &o})
 	return Result{}
 }
 
-func (a *application) endOverride(o Override) {
+func (a *applier) removeOverride(o Override) {
 	delete(a.overrides, o.Function)
-	a.remove(BucketOverride, []byte(o.Function))
+	a.deleteRecord(BucketOverride, []byte(o.Function))
 	o.Replicas = -1
 	a.changes = append(a.changes, Change{Topic: TopicOverride, Override: &o})
 }

@@ -6,109 +6,115 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-func (a *application) forget(c raftcmd.Forget) Result {
-	left := int64(c.Limit)
+// collectGarbage applies a Forget command. The result has More set if the command's limit left work undone.
+func (a *applier) collectGarbage(c raftcmd.Forget) Result {
+	budget := int64(c.Limit)
 	if c.Limit == 0 {
-		left = math.MaxInt64
+		budget = math.MaxInt64
 	}
-	for ; left > 0 && a.keepsTooLong(); left-- {
-		a.endKeeping()
+	for ; budget > 0 && a.hasExpiredResponse(); budget-- {
+		a.expireResponse()
 	}
-	for ; left > 0 && a.overdue(c); left-- {
+	for ; budget > 0 && a.hasExpiredHistory(c); budget-- {
 		if a.finished.first != nil {
-			a.drop(a.finished.first)
+			a.dropCall(a.finished.first)
 		} else {
-			a.drop(a.kept.Top())
+			a.dropCall(a.withResponse.Top())
 		}
 	}
-	for left > 0 {
-		f := a.overdueDead(c)
+	for budget > 0 {
+		f := a.functionWithExpiredDeadLetter(c)
 		if f == nil {
 			break
 		}
-		left -= f.dead.first.weight()
-		a.drop(f.dead.first)
+		budget -= f.deadLetters.first.dropCost()
+		a.dropCall(f.deadLetters.first)
 	}
-	for ; left > 0 && a.keyIsOld(); left-- {
+	for ; budget > 0 && a.hasExpiredKey(); budget-- {
 		a.dropOldestKey()
 	}
-	a.forgetSessions(c)
-	a.endOverrides()
-	return Result{More: a.keepsTooLong() || a.overdue(c) || a.overdueDead(c) != nil || a.keyIsOld()}
+	a.dropExpiredSessions(c)
+	a.expireOverrides()
+	return Result{More: a.hasExpiredResponse() || a.hasExpiredHistory(c) || a.functionWithExpiredDeadLetter(c) != nil || a.hasExpiredKey()}
 }
 
-// overdue says whether a finished call is to be forgotten. The oldest finished call goes first. If
-// the count is exceeded and only calls with kept answers remain, the call whose answer expires
-// first goes.
-func (m *Machine) overdue(c raftcmd.Forget) bool {
-	if c.KeepCount > 0 && uint64(m.finished.size+m.kept.Len()) > c.KeepCount {
+// hasExpiredHistory reports whether c requires a finished call to be dropped, because of its age or because
+// there are too many. The oldest finished call is dropped first. If only calls with retained responses
+// remain, the one whose response expires first is dropped.
+func (m *Machine) hasExpiredHistory(c raftcmd.Forget) bool {
+	if c.KeepCount > 0 && uint64(m.finished.size+m.withResponse.Len()) > c.KeepCount {
 		return true
 	}
-	return m.finished.first != nil && m.finished.first.finished < c.BeforeUnixMs
+	return m.finished.first != nil && m.finished.first.finishedMs < c.BeforeUnixMs
 }
 
-// overdueDead returns the function whose dead call is to be forgotten next, or nil.
-func (m *Machine) overdueDead(c raftcmd.Forget) *function {
+// functionWithExpiredDeadLetter returns the function that has the oldest dead letter that c requires to be
+// dropped, or nil if there is none.
+func (m *Machine) functionWithExpiredDeadLetter(c raftcmd.Forget) *function {
 	var oldest *function
-	// Leaders of earlier releases wrote DeadKeepCount, which ignores whose calls are dropped.
-	tooMany := c.DeadKeepCount > 0 && uint64(m.dead) > c.DeadKeepCount
+	// Only leaders of older releases set DeadKeepCount. It drops the oldest dead letters regardless of their
+	// function.
+	tooMany := c.DeadKeepCount > 0 && uint64(m.deadLetterCount) > c.DeadKeepCount
+	// Finish orders are unique, so the map's iteration order does not affect the result.
 	for _, f := range m.functions {
-		if first := f.dead.first; first != nil && (tooMany || first.finished < c.DeadBeforeUnixMs) &&
-			(oldest == nil || first.ended < oldest.dead.first.ended) { // places are unique: the order of the map does not matter
+		if first := f.deadLetters.first; first != nil && (tooMany || first.finishedMs < c.DeadBeforeUnixMs) &&
+			(oldest == nil || first.finishOrder < oldest.deadLetters.first.finishOrder) {
 			oldest = f
 		}
 	}
 	return oldest
 }
 
-func (m *Machine) keepsTooLong() bool {
-	return m.kept.Len() > 0 && m.kept.Top().extras.keptUntil <= m.now
+func (m *Machine) hasExpiredResponse() bool {
+	return m.withResponse.Len() > 0 && m.withResponse.Top().extras.retainedUntilMs <= m.nowMs
 }
 
-// endKeeping removes the answer whose time is up. The call becomes ordinary history.
-func (a *application) endKeeping() {
-	c := a.kept.Pop()
-	a.dropAnswer(c)
-	a.Machine.ended++
-	c.ended = a.ended
-	a.Machine.place(c, c.state)
-	a.touch(c)
+// expireResponse removes the retained response that expires first, and moves its call to the list of finished
+// calls.
+func (a *applier) expireResponse() {
+	c := a.withResponse.Pop()
+	a.dropResponse(c)
+	a.Machine.lastFinishOrder++
+	c.finishOrder = a.lastFinishOrder
+	a.Machine.addToHistory(c, c.state)
+	a.markDirty(c)
 }
 
-// drop forgets an ended call: the first finished call, the first kept call, or any dead call.
-func (a *application) drop(c *call) {
+// dropCall deletes a finished call. c must be a dead letter, the first call in finished, or the top of
+// withResponse.
+func (a *applier) dropCall(c *call) {
 	switch {
 	case c.state == Dead:
-		c.function.dead.remove(c)
-		a.Machine.dead--
+		c.function.deadLetters.remove(c)
+		a.Machine.deadLetterCount--
 		a.removePayload(c)
-	case c.extras != nil && c.extras.keptUntil != 0:
-		a.kept.Pop()
+	case c.extras != nil && c.extras.retainedUntilMs != 0:
+		a.withResponse.Pop()
 	default:
 		a.finished.remove(c)
 	}
-	a.dropAnswer(c)
+	a.dropResponse(c)
 	delete(a.calls, c.id)
-	a.accountCall(c, nil, nil)
+	a.updateCallHash(c, nil, nil)
 	c.dropped = true
-	a.remove(BucketCall, numberKey(c.seq))
+	a.deleteRecord(BucketCall, numberKey(c.seq))
 }
 
-// soonerKept orders calls by when their kept answers expire.
-func soonerKept(a, b *call) bool {
-	if a.extras.keptUntil != b.extras.keptUntil {
-		return a.extras.keptUntil < b.extras.keptUntil
+// responseExpiresBefore orders calls by the expiry of their retained responses.
+func responseExpiresBefore(a, b *call) bool {
+	if a.extras.retainedUntilMs != b.extras.retainedUntilMs {
+		return a.extras.retainedUntilMs < b.extras.retainedUntilMs
 	}
 	return a.seq < b.seq
 }
 
-// list is a list of calls, linked through the calls themselves. The zero value is empty.
-type list struct {
+// callList is an intrusive doubly linked list of calls. The zero value is an empty list.
+type callList struct {
 	first, last *call
 	size        int
 }
 
-func (l *list) push(c *call) {
+func (l *callList) push(c *call) {
 	c.previous, c.next = l.last, nil
 	if l.last == nil {
 		l.first = c
@@ -119,7 +125,7 @@ func (l *list) push(c *call) {
 	l.size++
 }
 
-func (l *list) remove(c *call) {
+func (l *callList) remove(c *call) {
 	if c.previous == nil {
 		l.first = c.next
 	} else {

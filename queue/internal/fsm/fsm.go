@@ -1,5 +1,13 @@
-// Package fsm is the replicated state machine: commands in, results and store operations out. Pure: no clock, no I/O, no
-// goroutine, no map order in anything it returns.
+// Package fsm implements the queue's replicated state machine. A Machine applies batches of commands from the
+// Raft log, and returns their results, change notifications, and the operations that persist the new state in
+// a key-value store.
+//
+// The machine tracks async calls, the sessions of edges and scalers, locks, uploads and idempotency keys. A
+// dead letter is a call that failed permanently and is kept so that an operator can redrive (requeue) or
+// purge it. Other replicated state is plugged in as a Kind.
+//
+// The package is deterministic, so that all nodes reach the same state: it reads no clock, does no I/O,
+// starts no goroutines, and never lets map iteration order affect its output.
 package fsm
 
 import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
@@ -10,107 +18,107 @@ type Code uint8
 // Values of Code.
 const (
 	OK       Code = iota
-	NotFound      // no such call, session, lock
-	Conflict      // the state forbids the command
-	Stale         // the fence or session has moved on
-	Invalid
-	Full // a limit that the command carries is reached
+	NotFound      // the call, session or lock does not exist
+	Conflict      // the current state does not allow the command
+	Stale         // the fencing token or session is no longer current
+	Invalid       // the command is malformed
+	Full          // a limit given in the command has been reached
 )
 
 // Result is the outcome of a command.
 type Result struct {
 	Code   Code
 	Detail string
-	Index  uint64 // id of the session, token of the lock, fence of the grant; 0 otherwise
-	// Repeated means the command had taken effect before. For an accept, the id or key was known.
-	// Otherwise the call was already awaiting, the session already open, or the lock already held.
+	Index  uint64 // the session ID, lock token or fencing token that was issued; otherwise 0
+	// Repeated reports that the command had already taken effect: the ID or idempotency key of an Accept was
+	// known, the call was already awaiting, the session was already open, or the lock was already held.
 	Repeated bool
-	More     bool       // forget, redrive, purge: the limit was reached; propose again
-	ID       raftcmd.ID // accept, unless refused: the call's id; with a known key, the first call's
-	Count    uint64     // redrive, purge: number of calls
+	More     bool       // Forget, Redrive, Purge: the limit was reached, so propose the command again
+	ID       raftcmd.ID // Accept: the call's ID, or the original call's ID for a duplicate key
+	Count    uint64     // Redrive, Purge: the number of calls affected
 }
 
-// Bucket names a part of the store.
+// Bucket identifies a key space in the store.
 type Bucket uint8
 
 // Buckets of the store. Keys are big endian so that they sort.
 const (
 	BucketMeta Bucket = iota // "state": clock and counters; "installation"
 	BucketCall               // sequence → call record without payload
-	// BucketPayload maps a sequence number to payload bytes. A kept answer has its own sequence
-	// number. So does a large body, whose keys end in the part number (PartKey).
+	// BucketPayload maps a sequence number to payload bytes. A retained response has its own sequence number.
+	// So does an uploaded body, whose keys end in the part number (see PartKey).
 	BucketPayload
-	BucketFunction // function → conservation counters
+	BucketFunction // function → Counters
 	BucketSession  // session id → session record
 	BucketLock     // lock → lock record
 	BucketActivity // function → unix ms
 	BucketOverride // function → override record
 	BucketKey      // digest of function and idempotency key → key record
 	BucketUpload   // id → upload record
-	BucketKind     // kind's number, key → the kind's record; the bucket is created with the first record
+	BucketKind     // kind number and key → the kind's record; created with its first record
 
-	Buckets = int(BucketKind) + 1 // how many there are
+	Buckets = /*→NumBuckets*/ int(BucketKind) + 1 // number of buckets
 )
 
-// Op is one store operation: Value nil deletes the key. All operations of an entry are executed in one transaction together
-// with the applied index.
+// Op is a store operation. It writes Value under Key, or deletes the key if Value is nil. All operations of
+// an entry must be executed in one transaction, together with the update of the applied index.
 type Op struct {
 	Bucket Bucket
 	Key    []byte
 	Value  []byte
-	// Source is set where the value is a part of the entry.
+	// Source is set if Value appears verbatim in the log entry.
 	Source Source
 }
 
-// Source is where a value is stored verbatim in the Raft log, so the log's owner need not write the
-// value again. Zero: nowhere.
+// Source locates a value in the Raft log, so that the store can refer to it instead of writing it again. The
+// zero value means that the value is not in the log.
 type Source struct {
-	Index  uint64 // of the entry
-	Offset uint32 // in the entry's data, in bytes
+	Index  uint64 // log index of the entry
+	Offset uint32 // byte offset in the entry's data
 }
 
-// State of a call. The numbers are wire.CallState's.
+// State is the state of a call. The values match wire.CallState.
 type State uint8
 
 // Values of State.
 const (
-	Queued State = 1 + iota
-	Running
-	Awaiting
-	Waiting
-	Succeeded
-	Dead
-	Cancelled
+	Queued    State = 1 + iota // ready for an attempt
+	Running                    // an edge is making an attempt
+	Awaiting                   // the function responded with 202, and its callback is pending
+	Waiting                    // delayed, or backing off before a retry
+	Succeeded                  // final
+	Dead                       // final: failed permanently, and kept as a dead letter
+	Cancelled                  // final
 )
 
-// Call is the index entry of one call. Times are UTC milliseconds, 0 unknown.
+// Call is a snapshot of an async call, without its payload. Times are Unix milliseconds, and 0 if unset.
 type Call struct {
-	ID                raftcmd.ID
-	Seq               uint64 // order of acceptance: FIFO place, key in the store
-	Function          string
-	State             State
-	Attempts          uint32
-	MaxAttempts       uint32
-	EnqueuedUnixMs    int64
-	StartedUnixMs     int64 // of the last attempt
-	NextAttemptUnixMs int64 // with Waiting
-	ExpireUnixMs      int64 // no attempt begins later; 0: never
-	FinishedUnixMs    int64
-	LastStatus        uint32
-	LastError         string
-	Session           uint64 // with Running
-	Fence             uint64 // with Running and Awaiting
-	Replica           string // with Running and Awaiting
-	Size              uint32 // of the payload, without a Body
-	Body              *Body  // nil: the payload is all there is. Never changed
-	Ended             uint64 // place in the order of ending; 0: unfinished
-	KeepResult        bool   // the caller asked to keep what the function answers
-	Answer            uint64 // sequence of the kept answer; 0: none
-	KeptUntilMs       int64  // with an Answer, once the call has ended: UTC milliseconds
-	Outside           bool   // accepted from outside, from a caller without a key
+	ID                                    raftcmd.ID
+	Seq                                   uint64 // order of acceptance; also the call's key in the store
+	Function                              string
+	State                                 State
+	Attempts                              uint32
+	MaxAttempts                           uint32
+	EnqueuedUnixMs                        int64
+	StartedUnixMs                         int64 // start of the latest attempt
+	NextAttemptUnixMs                     int64 // set while Waiting
+	ExpireUnixMs                          int64 // no attempt starts after this time; 0 means never
+	FinishedUnixMs                        int64
+	LastStatus                            uint32
+	LastError                             string
+	Session                               uint64 // set while Running
+	Fence                                 uint64 // set while Running or Awaiting
+	Replica                               string // set while Running or Awaiting
+	Size                                  uint32 // payload size in bytes, excluding Body
+	Body                                  *Body  // nil unless the body was uploaded in parts; read-only
+	Ended/*→FinishOrder*/ uint64          // increases with each call that finishes; 0 while unfinished
+	KeepResult                            bool // the caller asked for the response to be retained
+	Answer/*→ResponseSeq*/ uint64         // payload sequence number of the retained response; 0 if none
+	KeptUntilMs/*→RetainedUntilMs*/ int64 // when the retained response expires; set once the call has finished
+	Outside/*→External*/ bool             // sent by an external caller without an API key
 }
 
-// Topic says what a Change is about.
+// Topic identifies the type of object that a Change describes.
 type Topic uint8
 
 // Values of Topic. The zero value is the most frequent topic.
@@ -124,38 +132,39 @@ const (
 	TopicKind
 )
 
-// Change tells the shell around the state machine that something moved. The leader's dispatcher
-// updates its queues from changes. Forgetting and activity produce no Change.
+// Change notifies the owner of the machine that an object has changed. The leader's dispatcher updates its
+// queues from changes. Only the fields that belong to Topic are set, and they hold the state after the
+// change. Dropping old calls and recording activity produce no Change.
 type Change struct {
 	Topic Topic
-	Call  Call  // with TopicCall: after the change
-	From  State // with TopicCall: before the change; 0: new
+	Call  Call  // TopicCall
+	From  State // TopicCall: the previous state, or 0 for a new call
 
-	Session  *Session    // with TopicSession: after the change
-	Lock     *Lock       // with TopicLock: after the change; Session 0: free
-	Override *Override   // with TopicOverride: after the change; Replicas < 0: ended
-	Upload   *Upload     // with TopicUpload: after the change
-	Kind     *KindChange // with TopicKind
+	Session  *Session    // TopicSession
+	Lock     *Lock       // TopicLock; its Session is 0 if the lock was released
+	Override *Override   // TopicOverride; its Replicas is negative if the override was removed
+	Upload   *Upload     // TopicUpload
+	Kind     *KindChange // TopicKind
 }
 
-// Session is the session of an edge or a scaler, and is live until ended. A closed session is
-// dropped at once. An expired session is kept as Vanished.
+// Session is the session of an edge or a scaler. It is live until it is closed or expires. A closed session
+// is dropped immediately, whereas an expired one is kept for a while with Expired set.
 type Session struct {
-	ID          uint64 // index of the opening entry, or the next free number if the entry issued several
+	ID          uint64 // log index of the opening entry, or the next free number if that is taken
 	Name        string
 	Incarnation string
 	Kind        uint8 // wire.SessionKind
 	Address     string
-	Vanished    bool
-	Ended       bool  // in a Change only: closed, expired or replaced by another incarnation
-	EndedUnixMs int64 // with Vanished
+	Vanished/*→Expired*/ bool
+	Ended       bool  // set only in a Change: closed, expired or replaced by another incarnation
+	EndedUnixMs int64 // set if Expired
 }
 
 // Lock is a lock held by a live session.
 type Lock struct {
 	Name    string
-	Session uint64 // 0: free (in a Change only)
-	Token   uint64 // grows with every holder of any lock; the granting entry's index, or the next free number
+	Session uint64 // 0 in a Change that reports a release
+	Token   uint64 // fencing token that increases across all locks; issued like Session.ID
 }
 
 // Override is a replica count that an operator has set for a function.
@@ -165,18 +174,19 @@ type Override struct {
 	UntilUnixMs int64
 }
 
-// Counters count the calls of a function. They obey a conservation law: Accepted + Redriven =
-// Succeeded + Dead + Cancelled + Queued + Running + Awaiting + Waiting, where the first five only
-// ever grow (forgetting changes none).
+// Counters counts the calls of a function. The first five fields are totals that never decrease, even when
+// old calls are dropped. The other four are gauges. Every call is accounted for:
+//
+// Accepted + Redriven = Succeeded + Dead + Cancelled + Queued + Running + Awaiting + Waiting
 type Counters struct {
 	Accepted, Redriven, Succeeded, Dead, Cancelled uint64
 	Queued, Running, Awaiting, Waiting             uint64
 }
 
-// Unfinished counts the calls that have not ended.
+// Unfinished returns the number of calls that have not reached a final state.
 func (n Counters) Unfinished() uint64 { return n.Queued + n.Running + n.Awaiting + n.Waiting }
 
-// Conserved says whether the conservation law of Counters holds.
-func (n Counters) Conserved() bool {
+// IsBalanced reports whether the counters satisfy the equation in the documentation of Counters.
+func (n Counters) Conserved /*→IsBalanced*/ () bool {
 	return n.Accepted+n.Redriven == n.Succeeded+n.Dead+n.Cancelled+n.Unfinished()
 }

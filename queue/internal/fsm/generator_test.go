@@ -108,7 +108,7 @@ func (g *generator) command(now int64) raftcmd.Command {
 	case p < 82:
 		return raftcmd.Cancel{ID: g.id()}
 	case p < 83:
-		return raftcmd.Bury{ID: g.id(), Error: "expired"}
+		return raftcmd.Expire{ID: g.id(), Error: "expired"}
 	case p < 84:
 		return raftcmd.Redrive{DeadCalls: g.dead()}
 	case p < 85:
@@ -161,7 +161,7 @@ func (g *generator) upload() raftcmd.Command {
 		})
 	default:
 		begin.ID, begin.Session, begin.Number = u.ID, u.Session, u.Parts+uint32(g.IntN(8)/7)-uint32(g.IntN(8)/7)
-		if size := uint64(g.machine.uploads[u.ID].part); g.IntN(8) > 0 {
+		if size := uint64(g.machine.uploads[u.ID].partSize); g.IntN(8) > 0 {
 			begin.Data = make([]byte, size)
 		}
 		return begin
@@ -202,7 +202,7 @@ func (g *generator) dead() raftcmd.DeadCalls {
 	if g.IntN(2) == 0 {
 		d.ID = g.id()
 	} else {
-		d.UpTo, d.Limit = g.machine.ended-min(g.machine.ended, uint64(g.IntN(3))), uint32(g.IntN(4))
+		d.UpTo, d.Limit = g.machine.lastFinishOrder-min(g.machine.lastFinishOrder, uint64(g.IntN(3))), uint32(g.IntN(4))
 	}
 	return d
 }

@@ -6,103 +6,106 @@ import (
 	"slices"
 )
 
-// Holding is how much of the bounded resources calls use. The figures follow from the state, so
-// every leader has the same.
-type Holding struct {
+// Usage is the amount of quota-limited resources that a set of calls consumes. It is derived from the
+// replicated state, so every leader sees the same figures.
+type Holding /*→Usage*/ struct {
 	Calls uint64 // unfinished calls
-	Bytes uint64 // requests of unfinished and dead calls, plus Results
-	Keys  uint64 // idempotency keys that are remembered
-	// Results are the bytes of answers that callers asked to keep.
-	Results uint64
+	Bytes uint64 // size of the requests of unfinished calls and dead letters, plus ResponseBytes
+	Keys  uint64 // stored idempotency keys
+	// ResponseBytes is the total size of retained responses.
+	Results/*→ResponseBytes*/ uint64
 }
 
-// All is what the calls of every function hold together.
-func (m *Machine) All() Holding { return m.all }
+// TotalUsage returns the usage of all calls.
+func (m *Machine) All /*→TotalUsage*/ () Holding { return m.totalUsage }
 
-// Outside is what callers from outside without a key hold together.
-func (m *Machine) Outside() Holding { return m.outside }
+// ExternalUsage returns the combined usage of external callers without an API key.
+func (m *Machine) Outside /*→ExternalUsage*/ () Holding { return m.externalUsage }
 
-// HoldingOf returns what a function's calls hold; zero if the function never had a call.
-func (m *Machine) HoldingOf(function string) Holding {
+// UsageOf returns the usage of a function's calls, which is zero if the function has never had a call.
+func (m *Machine) HoldingOf /*→UsageOf*/ (function string) Holding {
 	if f := m.functions[function]; f != nil {
-		return f.holding
+		return f.usage
 	}
 	return Holding{}
 }
 
-// hold applies change to each Holding that a function's call or key counts against. f is nil if the
+// updateUsage applies update to each Usage that a call or key of function f counts against. f is nil if the
 // function is unknown.
-func (m *Machine) hold(f *function, outside bool, change func(*Holding)) {
-	change(&m.all)
+func (m *Machine) updateUsage(f *function, external bool, update func(*Holding)) {
+	update(&m.totalUsage)
 	if f != nil {
-		change(&f.holding)
+		update(&f.usage)
 	}
-	if outside {
-		change(&m.outside)
+	if external {
+		update(&m.externalUsage)
 	}
 }
 
-// holdCall counts a call that has moved from one state to another.
-func (m *Machine) holdCall(c *call, from, to State) {
-	before, after := from.unfinished(), to.unfinished()
+// updateCallUsage updates the number of unfinished calls after a state transition.
+func (m *Machine) updateCallUsage(c *call, from, to State) {
+	before, after := from.isUnfinished(), to.isUnfinished()
 	switch {
 	case !before && after:
-		m.hold(c.function, c.outside, func(h *Holding) { h.Calls++ })
+		m.updateUsage(c.function, c.external, func(h *Holding) { h.Calls++ })
 	case before && !after:
-		m.hold(c.function, c.outside, func(h *Holding) { h.Calls-- })
+		m.updateUsage(c.function, c.external, func(h *Holding) { h.Calls-- })
 	}
 }
 
-func (s State) unfinished() bool { return s == Queued || s == Running || s == Awaiting || s == Waiting }
-
-// holdBytes adds a call's stored request to the holdings.
-func (m *Machine) holdBytes(c *call) {
-	n := c.bytes()
-	m.hold(c.function, c.outside, func(h *Holding) { h.Bytes += n })
+func (s State) isUnfinished() bool {
+	return s == Queued || s == Running || s == Awaiting || s == Waiting
 }
 
-// releaseBytes undoes holdBytes before the request is removed.
-func (m *Machine) releaseBytes(c *call) {
-	n := c.bytes()
-	m.hold(c.function, c.outside, func(h *Holding) { h.Bytes -= n })
+// chargeRequest adds the size of a call's stored request to the usage.
+func (m *Machine) chargeRequest(c *call) {
+	n := c.requestSize()
+	m.updateUsage(c.function, c.external, func(h *Holding) { h.Bytes += n })
 }
 
-// holdAnswer counts a kept answer whose size has just become known.
-func (m *Machine) holdAnswer(c *call, size uint64) {
-	c.extras.answerSize = size
-	m.hold(c.function, c.outside, func(h *Holding) { h.Bytes, h.Results = h.Bytes+size, h.Results+size })
+// refundRequest undoes chargeRequest. It must be called before the request is removed.
+func (m *Machine) refundRequest(c *call) {
+	n := c.requestSize()
+	m.updateUsage(c.function, c.external, func(h *Holding) { h.Bytes -= n })
 }
 
-// releaseAnswer undoes holdAnswer before the answer is removed.
-func (m *Machine) releaseAnswer(c *call) {
-	size := c.extras.answerSize
-	c.extras.answerSize = 0
-	m.hold(c.function, c.outside, func(h *Holding) { h.Bytes, h.Results = h.Bytes-size, h.Results-size })
+// chargeResponse records the size of a retained response and adds it to the usage.
+func (m *Machine) chargeResponse(c *call, size uint64) {
+	c.extras.responseSize = size
+	m.updateUsage(c.function, c.external, func(h *Holding) { h.Bytes, h.Results = h.Bytes+size, h.Results+size })
 }
 
-// Measure completes the holdings of a machine that Load has just made: the size of a kept answer is in no record, only in the store.
-// size gives the bytes of the payload with a sequence number.
-func (m *Machine) Measure(size func(seq uint64) (uint64, error)) error {
-	var kept []*call
+// refundResponse undoes chargeResponse. It must be called before the response is removed.
+func (m *Machine) refundResponse(c *call) {
+	size := c.extras.responseSize
+	c.extras.responseSize = 0
+	m.updateUsage(c.function, c.external, func(h *Holding) { h.Bytes, h.Results = h.Bytes-size, h.Results-size })
+}
+
+// LoadResponseSizes completes the usage figures of a machine returned by Load. No record holds the size of a
+// retained response, so it is read from the store: size must return the length of the payload with the given
+// sequence number.
+func (m *Machine) Measure /*→LoadResponseSizes*/ (size func(seq uint64) (uint64, error)) error {
+	var withResponse []*call
 	for _, c := range m.calls {
-		if c.extras != nil && c.extras.answer != 0 {
-			kept = append(kept, c)
+		if c.extras != nil && c.extras.responseSeq != 0 {
+			withResponse = append(withResponse, c)
 		}
 	}
-	// in store order
-	slices.SortFunc(kept, func(a, b *call) int { return cmp.Compare(a.extras.answer, b.extras.answer) })
-	for _, c := range kept {
-		n, err := size(c.extras.answer)
+	// Read in the order of the store's keys.
+	slices.SortFunc(withResponse, func(a, b *call) int { return cmp.Compare(a.extras.responseSeq, b.extras.responseSeq) })
+	for _, c := range withResponse {
+		n, err := size(c.extras.responseSeq)
 		if err != nil {
-			return fmt.Errorf("measuring the answer of call %s: %w", c.id, err)
+			return fmt.Errorf("reading the response size of call %s: %w", c.id, err)
 		}
-		m.holdAnswer(c, n)
+		m.chargeResponse(c, n)
 	}
 	return nil
 }
 
-// bytes returns the size of the request, including the body.
-func (c *call) bytes() uint64 {
+// requestSize returns the size of the request in bytes, including an uploaded body.
+func (c *call) requestSize() uint64 {
 	n := uint64(c.size)
 	if c.extras != nil && c.extras.body != nil {
 		n += c.extras.body.Size

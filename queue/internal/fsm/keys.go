@@ -9,193 +9,196 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// keyDigest identifies an idempotency key within a function. A million must fit in memory, so the
-// texts are not kept.
+// keyDigest identifies an idempotency key within a function. A million keys must fit in memory, so their text
+// is not kept.
 type keyDigest [16]byte
 
-// key remembers the first accept that used an idempotency key. The struct has no pointers, so the
-// garbage collector need not scan a million keys.
-type key struct {
-	id       raftcmd.ID
-	hash     raftcmd.Hash
-	until    int64          // UTC milliseconds; the key is free from then on
-	caller   raftcmd.Caller // zero, like the fields below, if an earlier release accepted the call
-	function uint32         // the function's number plus 1
-	outside  bool
-	rival    bool // another caller used the text first: see keyed
+// keyRecord describes the first Accept that used an idempotency key. It has no pointers, so that the garbage
+// collector need not scan a million keys.
+type keyRecord struct {
+	id          raftcmd.ID
+	hash        raftcmd.Hash
+	expiresAtMs int64          // the key may be reused from this time on
+	caller      raftcmd.Caller // zero, like the fields below, if an older release accepted the call
+	function    uint32         // the function's number plus 1
+	external    bool
+	isSecondary bool // another caller used the same key first; see lookupKey
 }
 
-// agingKey is a key in the order in which keys are forgotten.
-type agingKey struct {
-	until  int64
-	digest keyDigest
+// keyExpiry is an element of the heap that orders keys by expiry.
+type keyExpiry struct {
+	expiresAtMs int64
+	digest      keyDigest
 }
 
-func (k agingKey) before(other agingKey) bool {
-	return k.until < other.until || k.until == other.until && bytes.Compare(k.digest[:], other.digest[:]) < 0
+func (k keyExpiry) expiresBefore(other keyExpiry) bool {
+	return k.expiresAtMs < other.expiresAtMs || k.expiresAtMs == other.expiresAtMs && bytes.Compare(k.digest[:], other.digest[:]) < 0
 }
 
-// tidyKeys is how many old keys are dropped for each new key, so a full table makes room without
-// waiting for a Forget.
-const tidyKeys = 2
+// keysExpiredPerInsert is the number of expired keys that are dropped for each new key, so that a full table
+// frees space without waiting for a Forget.
+const keysExpiredPerInsert = 2
 
-// digestOf returns the digest of a function's key. of holds further inputs to the digest.
-func digestOf(function, text string, of ...string) keyDigest {
-	// No function's name has a zero byte, so no two pairs read the same.
+// digestOf returns the digest of a function's idempotency key, combined with any extra inputs.
+func digestOf(function, text string, extra ...string) keyDigest {
+	// Function names contain no zero byte, so the concatenation is unambiguous.
 	b := append(append([]byte(function), 0), text...)
-	for _, x := range of {
+	for _, x := range extra {
 		b = append(binary.BigEndian.AppendUint64(b, uint64(len(text))), x...)
 	}
 	sum := sha256.Sum256(b)
 	return keyDigest(sum[:len(keyDigest{})])
 }
 
-// keyed looks up an accept's key. A known key gives a result. For a new call the result is nil, and
-// places says where to remember the key.
+// lookupKey looks up the idempotency key of an Accept. If the key is in use, it returns the command's result:
+// a duplicate or a conflict. Otherwise it returns the digests under which to store the key.
 //
-// A key has one place, found by function and text. If another caller's request occupies this place,
-// the second caller gets two other places. The first is found by the request, so a repeat is
-// recognised from any sender. The second is found by the caller, who must not use the text for yet
-// another request.
-func (m *Machine) keyed(c raftcmd.Accept) (known *Result, places []keyDigest) {
-	first := digestOf(c.Function, c.Key)
-	taken, ok := m.liveKey(first)
+// A key is normally stored under its primary digest, of the function and the key text. If another caller's
+// request already occupies that digest, the key is stored under two secondary digests. One includes the
+// request hash, so that a duplicate is recognized from any sender. The other includes the caller, so that
+// this caller cannot reuse the key for a different request.
+func (m *Machine) lookupKey(c raftcmd.Accept) (result *Result, digests []keyDigest) {
+	primary := digestOf(c.Function, c.Key)
+	existing, ok := m.liveKey(primary)
 	switch {
-	case ok && taken.hash == c.RequestHash:
-		return &Result{Repeated: true, ID: taken.id}, nil
-	case ok && (taken.caller == c.Caller || taken.caller == raftcmd.Caller{} || c.Caller == raftcmd.Caller{}):
-		return usedForAnother(), nil
-	case !ok && m.rivals == 0:
-		return nil, []keyDigest{first}
+	case ok && existing.hash == c.RequestHash:
+		return &Result{Repeated: true, ID: existing.id}, nil
+	case ok && (existing.caller == c.Caller || existing.caller == raftcmd.Caller{} || c.Caller == raftcmd.Caller{}):
+		return keyConflictResult(), nil
+	case !ok && m.secondaryKeys == 0:
+		return nil, []keyDigest{primary}
 	}
 	byRequest := digestOf(c.Function, c.Key, string(c.RequestHash[:]))
-	if rival, ok := m.liveKey(byRequest); ok {
-		return &Result{Repeated: true, ID: rival.id}, nil
+	if duplicate, ok := m.liveKey(byRequest); ok {
+		return &Result{Repeated: true, ID: duplicate.id}, nil
 	}
 	byCaller := digestOf(c.Function, c.Key, string(c.Caller[:]))
 	if _, ok := m.liveKey(byCaller); ok { // a different request, or byRequest would have matched
-		return usedForAnother(), nil
+		return keyConflictResult(), nil
 	}
 	if !ok {
-		return nil, []keyDigest{first}
+		return nil, []keyDigest{primary}
 	}
 	return nil, []keyDigest{byRequest, byCaller}
 }
 
-func usedForAnother() *Result {
+func keyConflictResult() *Result {
 	return &Result{Code: Conflict, Detail: "the idempotency key was used for another request"}
 }
 
-func (m *Machine) liveKey(digest keyDigest) (k key, ok bool) {
+// liveKey returns the key with the given digest. ok is false if it is missing or has expired.
+func (m *Machine) liveKey(digest keyDigest) (k keyRecord, ok bool) {
 	k, ok = m.keys[digest]
-	return k, ok && k.until > m.now
+	return k, ok && k.expiresAtMs > m.nowMs
 }
 
-// useKey claims an accept's key. A non-nil result is the outcome of the accept. nil means the call
-// is new, and the key is now remembered.
-func (a *application) useKey(c raftcmd.Accept) *Result {
-	known, places := a.keyed(c)
-	if known != nil {
-		return known
+// claimKey claims the idempotency key of an Accept. It returns nil if the call is new and the key has been
+// stored. Otherwise it returns the result of the Accept.
+func (a *applier) claimKey(c raftcmd.Accept) *Result {
+	result, digests := a.lookupKey(c)
+	if result != nil {
+		return result
 	}
-	for tidied := 0; a.keyIsOld() && (tidied < tidyKeys || a.anyKey(places)); tidied++ {
-		a.dropOldestKey() // continues until expired keys at these places are gone
+	for dropped := 0; a.hasExpiredKey() && (dropped < keysExpiredPerInsert || a.hasAnyKey(digests)); dropped++ {
+		a.dropOldestKey() // repeated until no expired key occupies the new digests
 	}
-	if c.MaxKeys > 0 && uint64(len(a.keys)+len(places)) > c.MaxKeys {
+	if c.MaxKeys > 0 && uint64(len(a.keys)+len(digests)) > c.MaxKeys {
 		return &Result{Code: Full, Detail: "as many idempotency keys are remembered as may be"}
 	}
-	k := key{id: c.ID, hash: c.RequestHash, until: c.KeyUntilUnixMs, caller: c.Caller, outside: c.Outside, rival: len(places) > 1}
+	k := keyRecord{id: c.ID, hash: c.RequestHash, expiresAtMs: c.KeyUntilUnixMs, caller: c.Caller, external: c.Outside, isSecondary: len(digests) > 1}
 	if c.Outside || c.Caller != (raftcmd.Caller{}) {
-		k.function = a.intern(c.Function).number + 1
+		k.function = a.internFunction(c.Function).number + 1
 	}
-	for _, digest := range places {
+	for _, digest := range digests {
 		a.addKey(digest, k)
-		a.put(BucketKey, bytes.Clone(digest[:]), a.encodeKey(k))
+		a.putRecord(BucketKey, bytes.Clone(digest[:]), a.encodeKey(k))
 	}
 	return nil
 }
 
-func (m *Machine) anyKey(at []keyDigest) bool {
-	return slices.ContainsFunc(at, func(digest keyDigest) bool { _, ok := m.keys[digest]; return ok })
+func (m *Machine) hasAnyKey(digests []keyDigest) bool {
+	return slices.ContainsFunc(digests, func(digest keyDigest) bool { _, ok := m.keys[digest]; return ok })
 }
 
-func (m *Machine) keyIsOld() bool { return m.keysByAge.Len() > 0 && m.keysByAge.Top().until <= m.now }
+func (m *Machine) hasExpiredKey() bool {
+	return m.keysByExpiry.Len() > 0 && m.keysByExpiry.Top().expiresAtMs <= m.nowMs
+}
 
-// addKey stores a key at a free place.
-func (m *Machine) addKey(digest keyDigest, k key) {
+// addKey stores a key under a digest that is not in use.
+func (m *Machine) addKey(digest keyDigest, k keyRecord) {
 	m.keys[digest] = k
-	m.accountKey(digest, k, false)
-	m.keysByAge.Push(agingKey{k.until, digest})
-	if k.rival {
-		m.rivals++
+	m.updateKeyHash(digest, k, false)
+	m.keysByExpiry.Push(keyExpiry{k.expiresAtMs, digest})
+	if k.isSecondary {
+		m.secondaryKeys++
 	}
-	m.hold(m.functionOf(k), k.outside, func(h *Holding) { h.Keys++ })
+	m.updateUsage(m.functionOf(k), k.external, func(h *Holding) { h.Keys++ })
 }
 
-func (a *application) dropOldestKey() {
-	old := a.keysByAge.Pop()
+func (a *applier) dropOldestKey() {
+	old := a.keysByExpiry.Pop()
 	k := a.keys[old.digest]
-	a.accountKey(old.digest, k, true)
+	a.updateKeyHash(old.digest, k, true)
 	delete(a.keys, old.digest)
-	if k.rival {
-		a.Machine.rivals--
+	if k.isSecondary {
+		a.Machine.secondaryKeys--
 	}
-	a.Machine.hold(a.functionOf(k), k.outside, func(h *Holding) { h.Keys-- })
-	a.remove(BucketKey, bytes.Clone(old.digest[:]))
+	a.Machine.updateUsage(a.functionOf(k), k.external, func(h *Holding) { h.Keys-- })
+	a.deleteRecord(BucketKey, bytes.Clone(old.digest[:]))
 }
 
 // functionOf returns a key's function, or nil if unknown.
-func (m *Machine) functionOf(k key) *function {
+func (m *Machine) functionOf(k keyRecord) *function {
 	if k.function == 0 {
 		return nil
 	}
-	return m.numbered[k.function-1]
+	return m.functionsByNumber[k.function-1]
 }
 
-// Flags of a key's record.
+// Flags in the stored form of a keyRecord.
 const (
-	keyOutside = 1 << iota
-	keyRival
+	keyFlagExternal = 1 << iota
+	keyFlagSecondary
 )
 
-func (m *Machine) encodeKey(k key) []byte {
+func (m *Machine) encodeKey(k keyRecord) []byte {
 	b := make([]byte, 0, 80)
 	b = append(b, k.id[:]...)
 	b = append(b, k.hash[:]...)
-	b = binary.AppendVarint(b, k.until)
+	b = binary.AppendVarint(b, k.expiresAtMs)
 	f := m.functionOf(k)
 	if f == nil {
-		return b // the format of releases without the further fields
+		return b // older releases stored no further fields
 	}
 	var flags byte
-	if k.outside {
-		flags |= keyOutside
+	if k.external {
+		flags |= keyFlagExternal
 	}
-	if k.rival {
-		flags |= keyRival
+	if k.isSecondary {
+		flags |= keyFlagSecondary
 	}
 	b = append(b, flags)
 	b = append(b, k.caller[:]...)
-	return appendText(b, f.name)
+	return appendString(b, f.name)
 }
 
-func (m *Machine) decodeKey(digest, value []byte) (d keyDigest, k key, err error) {
+func (m *Machine) decodeKey(digest, value []byte) (d keyDigest, k keyRecord, err error) {
 	if len(digest) != len(d) || len(value) < len(k.id)+len(k.hash) {
-		return d, k, errRecord
+		return d, k, errMalformedRecord
 	}
 	copy(d[:], digest)
 	n := copy(k.id[:], value)
 	n += copy(k.hash[:], value[n:])
-	r := record{b: value[n:]}
-	k.until = r.int()
-	if len(r.b) == 0 {
-		return d, k, r.end()
+	r := recordReader{buf: value[n:]}
+	k.expiresAtMs = r.readInt()
+	if len(r.buf) == 0 {
+		return d, k, r.checkEnd()
 	}
-	flags := r.byte()
-	k.outside, k.rival = flags&keyOutside != 0, flags&keyRival != 0
+	flags := r.readByte()
+	k.external, k.isSecondary = flags&keyFlagExternal != 0, flags&keyFlagSecondary != 0
 	for i := range k.caller {
-		k.caller[i] = r.byte()
+		k.caller[i] = r.readByte()
 	}
-	k.function = m.intern(r.text()).number + 1
-	return d, k, r.end()
+	k.function = m.internFunction(r.readString()).number + 1
+	return d, k, r.checkEnd()
 }

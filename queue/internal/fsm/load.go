@@ -2,14 +2,14 @@ package fsm
 
 import "fmt"
 
-// Load rebuilds the state from what a store holds. each calls its argument for every pair of every
-// bucket, keys of a bucket in order; payloads may be left out. index is the applied index stored
-// with the pairs. Call Measure afterwards.
-func Load(index uint64, each func(func(Op) error) error, kinds ...Kind) (*Machine, error) {
+// Load rebuilds a machine from a store. forEachRecord must call its argument for every record of every
+// bucket, in key order within a bucket, and may omit payloads. index is the applied index that was stored
+// with the records. The caller must call LoadResponseSizes afterwards.
+func Load(index uint64, forEachRecord func(func(Op) error) error, kinds ...Kind) (*Machine, error) {
 	m := New(kinds...)
 	m.applied = index
-	err := each(func(o Op) error {
-		if err := m.load(o); err != nil {
+	err := forEachRecord(func(o Op) error {
+		if err := m.loadRecord(o); err != nil {
 			return fmt.Errorf("loading key %x of bucket %d: %w", o.Key, o.Bucket, err)
 		}
 		return nil
@@ -17,18 +17,18 @@ func Load(index uint64, each func(func(Op) error) error, kinds ...Kind) (*Machin
 	if err != nil {
 		return nil, err
 	}
-	m.placeLoaded()
+	m.rebuildHistory()
 	return m, nil
 }
 
-func (m *Machine) load(o Op) error {
-	if o.Bucket != BucketPayload { // the state record already accounts for payloads
-		m.account(o.Bucket, o.Key, o.Value)
+func (m *Machine) loadRecord(o Op) error {
+	if o.Bucket != BucketPayload { // the state record already includes the hash of the payloads
+		m.updateHash(o.Bucket, o.Key, o.Value)
 	}
-	for i := range sections {
-		if known, err := sections[i].load(m, o); known {
+	for i := range subsystems {
+		if handled, err := subsystems[i].load(m, o); handled {
 			return err
 		}
 	}
-	return errRecord
+	return errMalformedRecord
 }

@@ -7,106 +7,110 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// Machine is the state: calls without their payloads, sessions, locks, history, overrides, and the durable kinds of other packages. Not
-// safe for concurrent use; its owner locks. Two machines that applied the same entries are equal, and gave the same store operations.
+// Machine is the replicated state: calls (without their payloads), sessions, locks, overrides and the state
+// of the registered kinds. Two machines that have applied the same entries are equal and have produced the
+// same store operations.
+//
+// A Machine is not safe for concurrent use.
 type Machine struct {
-	applied uint64
-	now     int64  // highest proposer's clock seen since the last RewindClock, UTC milliseconds
-	seq     uint64 // last sequence number given to an accepted call, a kept answer or an upload
-	issued  uint64 // last session id or lock token
+	applied   uint64
+	nowMs     int64  // latest batch timestamp since the last RewindClock
+	seq       uint64 // last sequence number given to a call, a retained response or an upload
+	lastToken uint64 // last session ID or lock token issued
 
-	hash     uint64 // sum of the records' hashes, except the meta state's
-	payloads uint64 // sum of the hashes of all payloads there ever were
-	sums     sums
+	hash         uint64 // sum of the hashes of all records except the state record
+	payloadHash  uint64 // sum of the hashes of all payloads ever stored
+	recordHashes recordHashMap
 
 	callState
 	sessionState
-	factState
-	kinds [MaxKind + 1]keeper // by number
+	scalerState
+	kinds [MaxKind + 1]kindInstance // indexed by Kind.Number
 }
 
-// section is a part of the state: commands and records that affect each other. Each section has
-// separate files, and the machine knows a section only through this struct.
-type section struct {
-	// apply carries out a command. known is false for another section's command.
-	apply func(a *application, c raftcmd.Command) (r Result, known bool)
-	// load restores a record. known is false for another section's bucket.
-	load func(m *Machine, o Op) (known bool, err error)
+// subsystem handles one group of related commands and their records. The machine dispatches to each group
+// only through this struct.
+type subsystem struct {
+	// apply executes a command. handled is false if the command belongs to another subsystem.
+	apply func(a *applier, c raftcmd.Command) (r Result, handled bool)
+	// load restores a record. handled is false if its bucket belongs to another subsystem.
+	load func(m *Machine, o Op) (handled bool, err error)
 }
 
-// sections lists the sections, busiest first.
-var sections = [...]section{
-	{applyCalls, loadCalls},
-	{applySessions, loadSessions},
-	{applyFacts, loadFacts},
-	{applyKinds, loadKinds},
+// subsystems lists the subsystems in the order in which they are tried, busiest first.
+var subsystems = [...]subsystem{
+	{applyCallCommand, loadCallRecord},
+	{applySessionCommand, loadSessionRecord},
+	{applyScalerCommand, loadScalerRecord},
+	{applyKindCommand, loadKindRecord},
 }
 
-// New returns a machine in the state before the first entry. The machine keeps the given kinds in
-// addition to calls and their related state.
+// New returns an empty machine that hosts the given kinds in addition to its built-in state.
 func New(kinds ...Kind) *Machine {
 	return &Machine{
-		sums:         make(sums),
+		recordHashes: make(recordHashMap),
 		callState:    newCallState(),
-		sessionState: sessionState{sessions: make(map[uint64]*Session), names: make(map[string]uint64), locks: make(map[string]Lock)},
-		factState:    factState{activity: make(map[string]int64), overrides: make(map[string]Override)},
-		kinds:        keepers(kinds),
+		sessionState: sessionState{sessions: make(map[uint64]*Session), sessionsByName: make(map[string]uint64), locks: make(map[string]Lock)},
+		scalerState:  scalerState{lastActivityMs: make(map[string]int64), overrides: make(map[string]Override)},
+		kinds:        instantiateKinds(kinds),
 	}
 }
 
-// Apply carries out the commands of the entry with this index, in order. It returns a result per
-// command, the changes for watchers, and the operations that bring the store to the new state.
-// Indexes never decrease. The operations share the payloads' memory.
+// Apply executes the commands of the log entry with the given index, in order. It returns one result per
+// command, the changes for watchers, and the operations that bring the store to the new state. The operations
+// alias the payloads in b. index must not be lower than in the previous call.
 func (m *Machine) Apply(index uint64, b raftcmd.Batch) ([]Result, []Change, []Op) {
 	m.applied = max(m.applied, index)
-	m.now = max(m.now, b.NowUnixMs)
-	n := len(b.Commands) // most commands change one call record and bring a payload
-	a := application{
-		Machine: m, index: index, results: make([]Result, 0, n), changes: make([]Change, 0, n), ops: make([]Op, 0, 2*n+2), touched: make([]*call, 0, n),
-		memory: make([]byte, 0, n*memoryPerCommand),
+	m.nowMs = max(m.nowMs, b.NowUnixMs)
+	n := len(b.Commands) // most commands change one call record and store one payload
+	a := applier{
+		Machine: m, index: index, results: make([]Result, 0, n), changes: make([]Change, 0, n), ops: make([]Op, 0, 2*n+2), dirtyCalls: make([]*call, 0, n),
+		arena: make([]byte, 0, n*arenaBytesPerCommand),
 	}
 	for _, c := range b.Commands {
-		a.results = append(a.results, a.apply(c))
+		a.results = append(a.results, a.applyCommand(c))
 	}
 	a.flush()
 	return a.results, a.changes, a.ops
 }
 
-// application is the machine while an entry is applied, together with the entry's output.
-type application struct {
+// applier applies one log entry to a Machine, and collects the output.
+type applier struct {
 	*Machine
-	index            uint64
-	results          []Result
-	changes          []Change
-	ops              []Op
-	touched          []*call // records that flushCalls writes
-	touchedFunctions []*function
-	memory           []byte // arena for keys and records
+	index          uint64
+	results        []Result
+	changes        []Change
+	ops            []Op
+	dirtyCalls     []*call // written by flushCalls
+	dirtyFunctions []*function
+	arena          []byte // backing memory for keys and records
 }
 
 const (
-	// memoryPerCommand is about what the keys and the record of a call take, in bytes.
-	memoryPerCommand = 88
-	// memoryPiece is how many more bytes are allocated when the estimate was too low.
-	memoryPiece = 1 << 10
+	// arenaBytesPerCommand is the typical size of the keys and the record of a call.
+	arenaBytesPerCommand = 88
+	// arenaGrowthBytes is the minimum size of a new arena when the estimate was too low.
+	arenaGrowthBytes = 1 << 10
 )
 
-// take returns an empty slice of capacity n from the entry's memory.
-func (a *application) take(n int) []byte {
-	if cap(a.memory)-len(a.memory) < n {
-		a.memory = make([]byte, 0, max(n, memoryPiece))
+// allocBytes returns an empty slice of capacity n from the arena.
+func (a *applier) allocBytes(n int) []byte {
+	if cap(a.arena)-len(a.arena) < n {
+		a.arena = make([]byte, 0, max(n, arenaGrowthBytes))
 	}
-	from := len(a.memory)
-	a.memory = a.memory[:from+n]
-	return a.memory[from : from : from+n]
+	from := len(a.arena)
+	a.arena = a.arena[:from+n]
+	return a.arena[from : from : from+n]
 }
 
-// number is like numberKey, but uses the entry's memory.
-func (a *application) number(n uint64) []byte { return binary.BigEndian.AppendUint64(a.take(8), n) }
+// arenaNumberKey is like numberKey, but allocates from the arena.
+func (a *applier) arenaNumberKey(n uint64) []byte {
+	return binary.BigEndian.AppendUint64(a.allocBytes(8), n)
+}
 
-func (a *application) apply(c raftcmd.Command) Result {
-	for i := range sections {
-		if r, known := sections[i].apply(a, c); known {
+func (a *applier) applyCommand(c raftcmd.Command) Result {
+	for i := range subsystems {
+		if r, handled := subsystems[i].apply(a, c); handled {
 			return r
 		}
 	}
@@ -114,26 +118,26 @@ func (a *application) apply(c raftcmd.Command) Result {
 }
 
 // flush writes the records that are written once per entry.
-func (a *application) flush() {
+func (a *applier) flush() {
 	a.flushCalls()
-	a.put(BucketMeta, keyState, a.encodeState())
+	a.putRecord(BucketMeta, metaKeyState, a.encodeState())
 }
 
-func (a *application) put(b Bucket, key, value []byte) {
-	a.account(b, key, value)
+func (a *applier) putRecord(b Bucket, key, value []byte) {
+	a.updateHash(b, key, value)
 	a.ops = append(a.ops, Op{Bucket: b, Key: key, Value: value})
 }
 
-func (a *application) remove(b Bucket, key []byte) {
-	a.account(b, key, nil)
+func (a *applier) deleteRecord(b Bucket, key []byte) {
+	a.updateHash(b, key, nil)
 	a.ops = append(a.ops, Op{Bucket: b, Key: key})
 }
 
-// issue returns a number for a session or a lock: the entry's index or, if already issued, the next
-// free number.
-func (a *application) issue() uint64 {
-	a.Machine.issued = max(a.index, a.Machine.issued+1)
-	return a.Machine.issued
+// issueToken returns a new session ID or lock token. It is the entry's index or, if that has already been
+// issued, the next free number.
+func (a *applier) issueToken() uint64 {
+	a.Machine.lastToken = max(a.index, a.Machine.lastToken+1)
+	return a.Machine.lastToken
 }
 
 func numberKey(n uint64) []byte {

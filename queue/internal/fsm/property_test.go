@@ -174,7 +174,7 @@ func (known keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error
 			continue // not keyed, or known by its id
 		}
 		pair := [2]string{a.Function, a.Key}
-		uses := slices.DeleteFunc(known[pair], func(u keyUse) bool { return u.until <= m.now })
+		uses := slices.DeleteFunc(known[pair], func(u keyUse) bool { return u.until <= m.nowMs })
 		request := slices.IndexFunc(uses, func(u keyUse) bool { return u.hash == a.RequestHash })
 		caller := slices.ContainsFunc(uses, func(u keyUse) bool { return u.caller == a.Caller })
 		switch {
@@ -227,9 +227,9 @@ func holdings(m *Machine, stored disk) error {
 		add(c.Function, c.Outside, Holding{Bytes: bytesOf(c)})
 	}
 	for _, c := range m.calls {
-		if x := c.extras; x != nil && x.answer != 0 {
-			n := uint64(len(stored[BucketPayload][string(numberKey(x.answer))]))
-			add(c.function.name, c.outside, Holding{Bytes: n, Results: n})
+		if x := c.extras; x != nil && x.responseSeq != 0 {
+			n := uint64(len(stored[BucketPayload][string(numberKey(x.responseSeq))]))
+			add(c.function.name, c.external, Holding{Bytes: n, Results: n})
 		}
 	}
 	for _, k := range m.keys {
@@ -237,7 +237,7 @@ func holdings(m *Machine, stored disk) error {
 		if f := m.functionOf(k); f != nil {
 			name = f.name
 		}
-		add(name, k.outside, Holding{Keys: 1})
+		add(name, k.external, Holding{Keys: 1})
 	}
 	if all != m.All() || outside != m.Outside() {
 		return fmt.Errorf("calls hold %+v, those from outside %+v, the machine says %+v and %+v", all, outside, m.All(), m.Outside())
@@ -316,7 +316,7 @@ func lawful(m *Machine, stored disk) error {
 			n = &Counters{}
 			gauges[c.Function] = n
 		}
-		n.count(0, c.State)
+		n.countTransition(0, c.State)
 		if running := c.State == Running || c.State == Awaiting; running != (c.Fence != 0) || (c.State == Running) != (c.Session != 0) {
 			return errors.New("fence or session does not fit the state")
 		}
@@ -367,7 +367,7 @@ func lawful(m *Machine, stored disk) error {
 	if unfinished+finished+dead != len(m.calls)+m.backlog.size || unfinished+finished+dead != len(stored[BucketCall]) {
 		return errors.New("lists, index and store do not hold the same calls")
 	}
-	if len(m.keys) != m.keysByAge.Len() || len(m.keys) != len(stored[BucketKey]) {
+	if len(m.keys) != m.keysByExpiry.Len() || len(m.keys) != len(stored[BucketKey]) {
 		return errors.New("keys, their order and the store differ")
 	}
 	held := map[uint64]bool{}

@@ -8,81 +8,84 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// Applied is the index of the last entry.
+// Applied returns the index of the last applied entry.
 func (m *Machine) Applied() uint64 { return m.applied }
 
-// Now is the machine's clock, UTC milliseconds: the highest a proposer had.
-func (m *Machine) Now() int64 { return m.now }
+// Now returns the machine's clock in Unix milliseconds, which is the latest timestamp of an applied batch.
+func (m *Machine) Now() int64 { return m.nowMs }
 
-// Installation is the id of this installation; empty until set by the first leader.
+// Installation returns the ID of this installation. It is empty until the first leader sets it.
 func (m *Machine) Installation() string { return m.installation }
 
-// Call finds a call that lives or is remembered.
+// Call returns the call with the given ID, if it is unfinished or still in the history.
 func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
 	if c, ok := m.calls[id]; ok {
-		return c.export(), true
+		return c.toCall(), true
 	}
 	position, ok := m.backlog.find(id)
 	if !ok {
 		return Call{}, false
 	}
-	return m.awaken(*m.backlog.at(position)).export(), true
+	return m.expandCall(*m.backlog.callAt(position)).toCall(), true
 }
 
-// Unfinished gives the calls that are Queued, Running, Awaiting or Waiting, in order of acceptance.
+// Unfinished yields the calls that are Queued, Running, Awaiting or Waiting, in order of acceptance.
 func (m *Machine) Unfinished() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
-		touched := make([]*call, 0, m.unfinished.size)
+		expanded := make([]*call, 0, m.unfinished.size)
 		for c := m.unfinished.first; c != nil; c = c.next {
-			touched = append(touched, c)
+			expanded = append(expanded, c)
 		}
-		slices.SortFunc(touched, func(a, b *call) int { return cmp.Compare(a.seq, b.seq) })
+		slices.SortFunc(expanded, func(a, b *call) int { return cmp.Compare(a.seq, b.seq) })
 		for p := range m.backlog.all() {
-			for len(touched) > 0 && touched[0].seq < p.seq {
-				if !yield(touched[0].export()) {
+			for len(expanded) > 0 && expanded[0].seq < p.seq {
+				if !yield(expanded[0].toCall()) {
 					return
 				}
-				touched = touched[1:]
+				expanded = expanded[1:]
 			}
-			if !yield(m.awaken(*p).export()) {
+			if !yield(m.expandCall(*p).toCall()) {
 				return
 			}
 		}
-		for _, c := range touched {
-			if !yield(c.export()) {
+		for _, c := range expanded {
+			if !yield(c.toCall()) {
 				return
 			}
 		}
 	}
 }
 
-// DeadOver names a function that must give up dead calls, and how many. over is the excess over
-// perFunction or, if the total exceeds all, the function's lead over the others. A limit of 0 means
-// no limit. The name is empty if no function has too many.
-func (m *Machine) DeadOver(perFunction, all uint64) (function string, over uint64) {
-	var most, second uint64 // the two highest counts
+// ExcessDeadLetters returns the function that should drop dead letters next, and how many. It picks the
+// function that has the most. If that function exceeds perFunction, excess is the difference. Otherwise, if
+// all functions together exceed total, excess is at most the function's lead over the runner-up, but at least
+// 1.
+//
+// A limit of 0 means no limit. The name is empty if neither limit is exceeded.
+func (m *Machine) ExcessDeadLetters(perFunction, total uint64) (function string, excess uint64) {
+	var highest, second uint64 // the two highest counts
 	for name, f := range m.functions {
-		n := uint64(f.dead.size)
+		n := uint64(f.deadLetters.size)
 		switch {
-		case n > most || n == most && name < function:
-			function, most, second = name, n, most
+		case n > highest || n == highest && name < function:
+			function, highest, second = name, n, highest
 		case n > second:
 			second = n
 		}
 	}
 	switch {
-	case perFunction > 0 && most > perFunction:
-		return function, most - perFunction
-	case all > 0 && uint64(m.dead) > all:
-		return function, max(1, min(uint64(m.dead)-all, most-second))
+	case perFunction > 0 && highest > perFunction:
+		return function, highest - perFunction
+	case total > 0 && uint64(m.deadLetterCount) > total:
+		return function, max(1, min(uint64(m.deadLetterCount)-total, highest-second))
 	default:
 		return "", 0
 	}
 }
 
-// DeadOf returns a function's dead calls, newest first, starting behind the call with the id after.
-// A zero id starts with the newest call. ok is false if after is not a dead call of the function.
-func (m *Machine) DeadOf(function string, after raftcmd.ID) (calls iter.Seq[Call], ok bool) {
+// DeadLettersOf returns a function's dead letters, newest first, starting after the call whose ID is after. A
+// zero ID starts with the newest. ok is false if after is not a dead letter of the function.
+func (m *Machine) DeadOf /*→DeadLettersOf*/ (function string, after raftcmd.ID) (calls iter.Seq[Call], ok bool) {
 	var from *call
 	f := m.functions[function]
 	switch {
@@ -93,54 +96,55 @@ func (m *Machine) DeadOf(function string, after raftcmd.ID) (calls iter.Seq[Call
 		}
 		from = c.previous
 	case f != nil:
-		from = f.dead.last
+		from = f.deadLetters.last
 	}
 	return func(yield func(Call) bool) {
-		for c := from; c != nil && yield(c.export()); c = c.previous {
+		for c := from; c != nil && yield(c.toCall()); c = c.previous {
 		}
 	}, true
 }
 
-// Known says whether this accept would enqueue nothing: its id or its key is known.
-func (m *Machine) Known(c raftcmd.Accept) bool {
-	if m.known(c.ID) {
+// IsDuplicate reports whether c would enqueue nothing because its ID or its idempotency key is already in
+// use.
+func (m *Machine) Known /*→IsDuplicate*/ (c raftcmd.Accept) bool {
+	if m.hasCall(c.ID) {
 		return true
 	}
 	if c.Key == "" {
 		return false
 	}
-	known, _ := m.keyed(c)
-	return known != nil
+	result, _ := m.lookupKey(c)
+	return result != nil
 }
 
-// Keys is how many idempotency keys are remembered.
-func (m *Machine) Keys() int { return len(m.keys) }
+// KeyCount returns the number of stored idempotency keys.
+func (m *Machine) Keys /*→KeyCount*/ () int { return len(m.keys) }
 
-// Sizes counts the unfinished, finished and dead calls.
-func (m *Machine) Sizes() (unfinished, finished, dead int) {
-	return m.unfinished.size + m.backlog.size, m.finished.size + m.kept.Len(), m.dead
+// CallCounts returns the numbers of unfinished calls, finished calls and dead letters.
+func (m *Machine) Sizes /*→CallCounts*/ () (unfinished, finished, dead int) {
+	return m.unfinished.size + m.backlog.size, m.finished.size + m.withResponse.Len(), m.deadLetterCount
 }
 
-// Forgettable says whether this Forget would do anything. The leader checks before proposing a
-// Forget.
-func (m *Machine) Forgettable(c raftcmd.Forget) bool {
-	if m.keepsTooLong() || m.overdue(c) || m.overdueDead(c) != nil || m.keyIsOld() {
+// HasGarbage reports whether c would remove anything. The leader uses it to avoid proposing a Forget that has
+// no effect.
+func (m *Machine) HasGarbage(c raftcmd.Forget) bool {
+	if m.hasExpiredResponse() || m.hasExpiredHistory(c) || m.functionWithExpiredDeadLetter(c) != nil || m.hasExpiredKey() {
 		return true
 	}
 	for _, s := range m.sessions {
-		if s.forgettable(c) {
+		if s.isGarbage(c) {
 			return true
 		}
 	}
 	for _, o := range m.overrides {
-		if o.UntilUnixMs <= m.now {
+		if o.UntilUnixMs <= m.nowMs {
 			return true
 		}
 	}
 	return false
 }
 
-// Sessions returns the live and vanished sessions, sorted by id.
+// Sessions returns the live and expired sessions, sorted by ID.
 func (m *Machine) Sessions() []Session {
 	all := make([]Session, 0, len(m.sessions))
 	for _, id := range sortedKeys(m.sessions) {
@@ -149,7 +153,7 @@ func (m *Machine) Sessions() []Session {
 	return all
 }
 
-// Session finds a session by id, live or vanished.
+// Session returns the live or expired session with the given ID.
 func (m *Machine) Session(id uint64) (Session, bool) {
 	s, ok := m.sessions[id]
 	if !ok {
@@ -158,9 +162,9 @@ func (m *Machine) Session(id uint64) (Session, bool) {
 	return *s, true
 }
 
-// SessionNamed finds the one session of a name, live or vanished.
+// SessionNamed returns the live or expired session with the given name. There is at most one.
 func (m *Machine) SessionNamed(name string) (Session, bool) {
-	return m.Session(m.names[name])
+	return m.Session(m.sessionsByName[name])
 }
 
 // Locks returns the held locks, sorted by name.
@@ -172,7 +176,7 @@ func (m *Machine) Locks() []Lock {
 	return all
 }
 
-// Lock finds a held lock.
+// Lock returns the named lock, if it is held.
 func (m *Machine) Lock(name string) (Lock, bool) {
 	l, ok := m.locks[name]
 	return l, ok
@@ -180,9 +184,9 @@ func (m *Machine) Lock(name string) (Lock, bool) {
 
 // Activities returns the last activity of each function that was ever active, sorted by name.
 func (m *Machine) Activities() []raftcmd.Activity {
-	all := make([]raftcmd.Activity, 0, len(m.activity))
-	for _, name := range sortedKeys(m.activity) {
-		all = append(all, raftcmd.Activity{Function: name, AtUnixMs: m.activity[name]})
+	all := make([]raftcmd.Activity, 0, len(m.lastActivityMs))
+	for _, name := range sortedKeys(m.lastActivityMs) {
+		all = append(all, raftcmd.Activity{Function: name, AtUnixMs: m.lastActivityMs[name]})
 	}
 	return all
 }
@@ -201,7 +205,7 @@ func (m *Machine) Overrides() []Override {
 type FunctionCounters struct {
 	Function string
 	Counters
-	DeadLetters int // dead calls that are kept
+	DeadLetters int // number of dead letters currently stored
 }
 
 // Counters returns the counters of every function that ever had a call, sorted by name.
@@ -209,7 +213,7 @@ func (m *Machine) Counters() []FunctionCounters {
 	all := make([]FunctionCounters, 0, len(m.functions))
 	for _, name := range sortedKeys(m.functions) {
 		if f := m.functions[name]; f.counters != (Counters{}) {
-			all = append(all, FunctionCounters{Function: name, Counters: f.counters, DeadLetters: f.dead.size})
+			all = append(all, FunctionCounters{Function: name, Counters: f.counters, DeadLetters: f.deadLetters.size})
 		}
 	}
 	return all
@@ -223,10 +227,10 @@ func (m *Machine) CountersOf(name string) Counters {
 	return Counters{}
 }
 
-func (l *list) all() iter.Seq[Call] {
+func (l *callList) all() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
 		for c := l.first; c != nil; c = c.next {
-			if !yield(c.export()) {
+			if !yield(c.toCall()) {
 				return
 			}
 		}

@@ -8,30 +8,30 @@ import (
 // This file encodes records for the store. The snapshot's version covers the format of all records.
 
 var (
-	keyState        = []byte("state")
-	keyInstallation = []byte("installation")
+	metaKeyState        = []byte("state")
+	metaKeyInstallation = []byte("installation")
 )
 
-var errRecord = errors.New("record is malformed")
+var errMalformedRecord = errors.New("record is malformed")
 
 func (m *Machine) encodeState() []byte {
-	b := binary.AppendVarint(make([]byte, 0, 50), m.now)
+	b := binary.AppendVarint(make([]byte, 0, 50), m.nowMs)
 	b = binary.AppendUvarint(b, m.seq)
-	b = binary.AppendUvarint(b, m.ended)
-	b = binary.AppendUvarint(b, m.issued)
-	return binary.AppendUvarint(b, m.payloads)
+	b = binary.AppendUvarint(b, m.lastFinishOrder)
+	b = binary.AppendUvarint(b, m.lastToken)
+	return binary.AppendUvarint(b, m.payloadHash)
 }
 
 func (m *Machine) decodeState(value []byte) error {
-	r := record{b: value}
-	m.now, m.seq, m.ended, m.issued, m.payloads = r.int(), r.uint(), r.uint(), r.uint(), r.uint()
-	return r.end()
+	r := recordReader{buf: value}
+	m.nowMs, m.seq, m.lastFinishOrder, m.lastToken, m.payloadHash = r.readInt(), r.readUint(), r.readUint(), r.readUint(), r.readUint()
+	return r.checkEnd()
 }
 
-func encodeCall(c *call) []byte { return appendCall(make([]byte, 0, callBytes(c)), c) }
+func encodeCall(c *call) []byte { return appendCall(make([]byte, 0, estimateCallRecordSize(c)), c) }
 
-// callBytes returns a size large enough for the record of nearly every call.
-func callBytes(c *call) int {
+// estimateCallRecordSize returns a size that is enough for the record of c in nearly all cases.
+func estimateCallRecordSize(c *call) int {
 	n := 48 + len(c.function.name) + len(c.lastError)
 	if c.state != Queued || c.extras != nil {
 		n += 64
@@ -42,70 +42,70 @@ func callBytes(c *call) int {
 func appendCall(b []byte, c *call) []byte {
 	b = append(b, c.id[:]...)
 	b = append(b, byte(c.state))
-	b = appendText(b, c.function.name)
+	b = appendString(b, c.function.name)
 	b = binary.AppendUvarint(b, uint64(c.attempts))
 	b = binary.AppendUvarint(b, uint64(c.maxAttempts))
-	b = binary.AppendVarint(b, c.enqueued)
-	b = binary.AppendVarint(b, c.started)
-	b = binary.AppendVarint(b, c.nextAttempt)
-	b = binary.AppendVarint(b, c.finished)
+	b = binary.AppendVarint(b, c.enqueuedMs)
+	b = binary.AppendVarint(b, c.startedMs)
+	b = binary.AppendVarint(b, c.nextAttemptMs)
+	b = binary.AppendVarint(b, c.finishedMs)
 	b = binary.AppendUvarint(b, uint64(c.lastStatus))
-	b = appendText(b, c.lastError)
+	b = appendString(b, c.lastError)
 	b = binary.AppendUvarint(b, uint64(c.size))
-	b = binary.AppendUvarint(b, c.ended)
+	b = binary.AppendUvarint(b, c.finishOrder)
 	if c.attempt != nil {
 		b = binary.AppendUvarint(b, c.attempt.session)
 		b = binary.AppendUvarint(b, c.attempt.fence)
-		b = appendText(b, c.attempt.replica)
-		b = append(b, byte(c.attempt.from))
-		b = binary.AppendVarint(b, c.attempt.started)
+		b = appendString(b, c.attempt.replica)
+		b = append(b, byte(c.attempt.previousState))
+		b = binary.AppendVarint(b, c.attempt.previousStartMs)
 	}
-	if x := c.extras; x != nil { // four bytes at least
-		b = binary.AppendVarint(b, x.expire)
-		b = binary.AppendUvarint(b, x.keepFor)
-		b = binary.AppendUvarint(b, x.answer)
-		b = binary.AppendVarint(b, x.keptUntil)
+	if x := c.extras; x != nil { // at least four bytes, so it cannot be mistaken for externalMarker
+		b = binary.AppendVarint(b, x.expiresAtMs)
+		b = binary.AppendUvarint(b, x.retentionMs)
+		b = binary.AppendUvarint(b, x.responseSeq)
+		b = binary.AppendVarint(b, x.retainedUntilMs)
 		if x.body != nil {
-			b = appendBody(b, x.body) // five bytes at least
+			b = appendBody(b, x.body) // at least five bytes
 		}
 	}
-	if c.outside {
-		b = append(b, recordOutside)
+	if c.external {
+		b = append(b, externalMarker)
 	}
 	return b
 }
 
-// recordOutside is the last byte of the record of a call that comes from outside. The decoder
-// recognises the marker as the only byte left.
-const recordOutside = 1
+// externalMarker is the last byte of the record of a call from an external caller. The decoder recognizes it
+// because it is the only byte left.
+const externalMarker = 1
 
 func (m *Machine) decodeCall(key, value []byte) (*call, error) {
 	if len(key) != 8 || len(value) < 17 {
-		return nil, errRecord
+		return nil, errMalformedRecord
 	}
 	c := &call{seq: binary.BigEndian.Uint64(key), state: State(value[16])}
 	copy(c.id[:], value)
-	r := record{b: value[17:]}
-	c.function = m.intern(r.text())
-	c.attempts, c.maxAttempts = uint32(r.uint()), uint32(r.uint())
-	c.enqueued, c.started, c.nextAttempt, c.finished = r.int(), r.int(), r.int(), r.int()
-	c.lastStatus = uint32(r.uint())
-	c.lastError = r.text()
-	c.size = uint32(r.uint())
-	c.ended = r.uint()
+	r := recordReader{buf: value[17:]}
+	c.function = m.internFunction(r.readString())
+	c.attempts, c.maxAttempts = uint32(r.readUint()), uint32(r.readUint())
+	c.enqueuedMs, c.startedMs, c.nextAttemptMs, c.finishedMs = r.readInt(), r.readInt(), r.readInt(), r.readInt()
+	c.lastStatus = uint32(r.readUint())
+	c.lastError = r.readString()
+	c.size = uint32(r.readUint())
+	c.finishOrder = r.readUint()
 	if c.state == Running || c.state == Awaiting {
-		c.attempt = &attempt{session: r.uint(), fence: r.uint(), replica: r.text(), from: State(r.uint()), started: r.int()}
+		c.attempt = &attempt{session: r.readUint(), fence: r.readUint(), replica: r.readString(), previousState: State(r.readUint()), previousStartMs: r.readInt()}
 	}
-	if len(r.b) > 1 {
-		c.extras = &extras{expire: r.int(), keepFor: r.uint(), answer: r.uint(), keptUntil: r.int()}
-		if len(r.b) > 1 {
-			c.extras.body = r.body()
+	if len(r.buf) > 1 {
+		c.extras = &callExtras{expiresAtMs: r.readInt(), retentionMs: r.readUint(), responseSeq: r.readUint(), retainedUntilMs: r.readInt()}
+		if len(r.buf) > 1 {
+			c.extras.body = r.readBody()
 		}
 	}
-	if len(r.b) == 1 {
-		c.outside = r.byte() == recordOutside
+	if len(r.buf) == 1 {
+		c.external = r.readByte() == externalMarker
 	}
-	return c, r.end()
+	return c, r.checkEnd()
 }
 
 func encodeCounters(n Counters) []byte {
@@ -116,18 +116,18 @@ func encodeCounters(n Counters) []byte {
 	return b
 }
 
-// decodeCounters leaves the gauges alone: they are counted from the calls.
+// decodeCounters restores the totals in n. The gauges are recomputed from the call records instead.
 func decodeCounters(n *Counters, value []byte) error {
-	r := record{b: value}
-	n.Accepted, n.Redriven, n.Succeeded, n.Dead, n.Cancelled = r.uint(), r.uint(), r.uint(), r.uint(), r.uint()
-	return r.end()
+	r := recordReader{buf: value}
+	n.Accepted, n.Redriven, n.Succeeded, n.Dead, n.Cancelled = r.readUint(), r.readUint(), r.readUint(), r.readUint(), r.readUint()
+	return r.checkEnd()
 }
 
 func encodeSession(s *Session) []byte {
-	b := appendText(nil, s.Name)
-	b = appendText(b, s.Incarnation)
+	b := appendString(nil, s.Name)
+	b = appendString(b, s.Incarnation)
 	b = append(b, s.Kind)
-	b = appendText(b, s.Address)
+	b = appendString(b, s.Address)
 	var vanished byte
 	if s.Vanished {
 		vanished = 1
@@ -138,13 +138,13 @@ func encodeSession(s *Session) []byte {
 
 func decodeSession(key, value []byte) (*Session, error) {
 	if len(key) != 8 {
-		return nil, errRecord
+		return nil, errMalformedRecord
 	}
-	r := record{b: value}
-	s := &Session{ID: binary.BigEndian.Uint64(key), Name: r.text(), Incarnation: r.text(), Kind: r.byte(), Address: r.text()}
-	s.Vanished = r.byte() == 1
-	s.EndedUnixMs = r.int()
-	return s, r.end()
+	r := recordReader{buf: value}
+	s := &Session{ID: binary.BigEndian.Uint64(key), Name: r.readString(), Incarnation: r.readString(), Kind: r.readByte(), Address: r.readString()}
+	s.Vanished = r.readByte() == 1
+	s.EndedUnixMs = r.readInt()
+	return s, r.checkEnd()
 }
 
 func encodeLock(l Lock) []byte {
@@ -152,17 +152,17 @@ func encodeLock(l Lock) []byte {
 }
 
 func decodeLock(key, value []byte) (Lock, error) {
-	r := record{b: value}
-	l := Lock{Name: string(key), Session: r.uint(), Token: r.uint()}
-	return l, r.end()
+	r := recordReader{buf: value}
+	l := Lock{Name: string(key), Session: r.readUint(), Token: r.readUint()}
+	return l, r.checkEnd()
 }
 
 func encodeTime(unixMs int64) []byte { return binary.AppendVarint(nil, unixMs) }
 
 func decodeTime(value []byte) (int64, error) {
-	r := record{b: value}
-	t := r.int()
-	return t, r.end()
+	r := recordReader{buf: value}
+	t := r.readInt()
+	return t, r.checkEnd()
 }
 
 func encodeOverride(o Override) []byte {
@@ -170,65 +170,67 @@ func encodeOverride(o Override) []byte {
 }
 
 func decodeOverride(key, value []byte) (Override, error) {
-	r := record{b: value}
-	o := Override{Function: string(key), Replicas: int32(r.int()), UntilUnixMs: r.int()}
-	return o, r.end()
+	r := recordReader{buf: value}
+	o := Override{Function: string(key), Replicas: int32(r.readInt()), UntilUnixMs: r.readInt()}
+	return o, r.checkEnd()
 }
 
-func appendText(b []byte, s string) []byte {
+func appendString(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// record reads the fields of one value. Malformed data makes end fail.
-type record struct {
-	b   []byte
-	bad bool
+// recordReader decodes the fields of a stored record. Reads of malformed data return zero values, and
+// checkEnd then returns an error.
+type recordReader struct {
+	buf    []byte
+	failed bool
 }
 
-func (r *record) uint() uint64 {
-	v, n := binary.Uvarint(r.b)
-	return advance(r, v, n)
+func (r *recordReader) readUint() uint64 {
+	v, n := binary.Uvarint(r.buf)
+	return consumeVarint(r, v, n)
 }
 
-func (r *record) int() int64 {
-	v, n := binary.Varint(r.b)
-	return advance(r, v, n)
+func (r *recordReader) readInt() int64 {
+	v, n := binary.Varint(r.buf)
+	return consumeVarint(r, v, n)
 }
 
-func advance[T any](r *record, v T, n int) T {
+func consumeVarint[T any](r *recordReader, v T, n int) T {
 	if n <= 0 {
 		var zero T
-		r.b, r.bad = nil, true
+		r.buf, r.failed = nil, true
 		return zero
 	}
-	r.b = r.b[n:]
+	r.buf = r.buf[n:]
 	return v
 }
 
-func (r *record) byte() byte {
-	if len(r.b) == 0 {
-		r.bad = true
+func (r *recordReader) readByte() byte {
+	if len(r.buf) == 0 {
+		r.failed = true
 		return 0
 	}
-	v := r.b[0]
-	r.b = r.b[1:]
+	v := r.buf[0]
+	r.buf = r.buf[1:]
 	return v
 }
 
-func (r *record) text() string {
-	size := r.uint()
-	if size > uint64(len(r.b)) {
-		r.b, r.bad = nil, true
+func (r *recordReader) readString() string {
+	size := r.readUint()
+	if size > uint64(len(r.buf)) {
+		r.buf, r.failed = nil, true
 		return ""
 	}
-	s := string(r.b[:size])
-	r.b = r.b[size:]
+	s := string(r.buf[:size])
+	r.buf = r.buf[size:]
 	return s
 }
 
-func (r *record) end() error {
-	if r.bad || len(r.b) > 0 {
-		return errRecord
+// checkEnd returns an error if a read has failed or unread bytes remain.
+func (r *recordReader) checkEnd() error {
+	if r.failed || len(r.buf) > 0 {
+		return errMalformedRecord
 	}
 	return nil
 }

@@ -198,7 +198,7 @@ func (s *stage) parse(line string) raftcmd.Command {
 			Error: f["error"], NextAttemptUnixMs: f.int("next"), Answer: []byte(f["answer"]),
 		}
 	case "bury":
-		return raftcmd.Bury{ID: scriptID(second), Error: f["error"]}
+		return raftcmd.Expire{ID: scriptID(second), Error: f["error"]}
 	case "redrive", "purge":
 		d := raftcmd.DeadCalls{Function: f["fn"], ID: scriptID(second), UpTo: uint64(f.int("upto")), Limit: uint32(f.int("limit"))}
 		if words[0] == "redrive" {
@@ -303,7 +303,7 @@ func showCall(c Call) string {
 		}
 	}
 	if b := c.Body; b != nil {
-		fmt.Fprintf(&out, " body=#%d/%dx%d size=%d sum=%d", b.Seq, b.Parts, b.Part, b.Size, b.Sum)
+		fmt.Fprintf(&out, " body=#%d/%dx%d size=%d sum=%d", b.Seq, b.Parts, b.Part, b.Size, b.Checksum)
 	}
 	if c.Replica != "" {
 		fmt.Fprintf(&out, " replica=%s", c.Replica)

@@ -9,54 +9,55 @@ import (
 
 // Selection is a filter for unfinished calls.
 type Selection struct {
-	Function string  // empty: of every function
-	States   []State // empty: all unfinished states
+	Function string  // empty selects all functions
+	States   []State // empty selects all unfinished states
 	After    uint64  // only calls with a higher Call.Seq
-	UpTo     uint64  // only calls up to this Call.Seq; 0: all
+	UpTo     uint64  // only calls up to this Call.Seq; 0 means no upper bound
 }
 
-func (s Selection) has(seq uint64, state State) bool {
+func (s Selection) matches(seq uint64, state State) bool {
 	return seq > s.After && (s.UpTo == 0 || seq <= s.UpTo) && (len(s.States) == 0 || slices.Contains(s.States, state))
 }
 
-// LastSeq is the sequence number that was given last.
+// LastSeq returns the most recently allocated sequence number.
 func (m *Machine) LastSeq() uint64 { return m.seq }
 
-// Select returns the first limit calls of a selection, in order of acceptance. Select is meant for
-// operators: it scans every unfinished call, which takes some 100 ms with a million delayed calls.
+// Select returns the first limit calls that match s, in order of acceptance. It is meant for operator
+// queries: it scans every unfinished call, which takes about 100 ms with a million delayed calls.
 func (m *Machine) Select(s Selection, limit int) []Call {
-	var of *function
+	var fn *function
 	if s.Function != "" {
-		of = m.functions[s.Function]
-		if of == nil {
+		fn = m.functions[s.Function]
+		if fn == nil {
 			return nil
 		}
 	}
-	// Touched calls are unordered. A heap keeps the earliest matches, with the latest on top.
-	first := priority.New(func(a, b *call) bool { return a.seq > b.seq })
+	// Calls outside the backlog are unordered. A heap keeps the earliest matches, with the latest of them on
+	// top.
+	earliest := priority.New(func(a, b *call) bool { return a.seq > b.seq })
 	for c := m.unfinished.first; c != nil; c = c.next {
-		if of != nil && c.function != of || !s.has(c.seq, c.state) {
+		if fn != nil && c.function != fn || !s.matches(c.seq, c.state) {
 			continue
 		}
-		if first.Len() < limit {
-			first.Push(c)
-		} else if c.seq < first.Top().seq {
-			first.Pop()
-			first.Push(c)
+		if earliest.Len() < limit {
+			earliest.Push(c)
+		} else if c.seq < earliest.Top().seq {
+			earliest.Pop()
+			earliest.Push(c)
 		}
 	}
-	selected := make([]Call, 0, min(2*limit, first.Len()+m.backlog.size))
-	for _, c := range first.Items() {
-		selected = append(selected, c.export())
+	selected := make([]Call, 0, min(2*limit, earliest.Len()+m.backlog.size))
+	for _, c := range earliest.Items() {
+		selected = append(selected, c.toCall())
 	}
-	if left := limit; len(s.States) == 0 || slices.Contains(s.States, Queued) {
+	if remaining := limit; len(s.States) == 0 || slices.Contains(s.States, Queued) {
 		for p := range m.backlog.all() {
-			if left == 0 {
+			if remaining == 0 {
 				break
 			}
-			if s.has(p.seq, Queued) && (of == nil || p.function == of.number) {
-				selected = append(selected, m.awaken(*p).export())
-				left--
+			if s.matches(p.seq, Queued) && (fn == nil || p.function == fn.number) {
+				selected = append(selected, m.expandCall(*p).toCall())
+				remaining--
 			}
 		}
 	}

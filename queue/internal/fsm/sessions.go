@@ -4,12 +4,12 @@ import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // sessionState holds the sessions and their locks.
 type sessionState struct {
-	sessions map[uint64]*Session // live and vanished
-	names    map[string]uint64   // name → its one session
-	locks    map[string]Lock
+	sessions       map[uint64]*Session // live and expired sessions by ID
+	sessionsByName map[string]uint64   // session IDs; a name has at most one session
+	locks          map[string]Lock
 }
 
-func applySessions(a *application, c raftcmd.Command) (r Result, known bool) {
+func applySessionCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	switch c := c.(type) {
 	case raftcmd.OpenSession:
 		return a.openSession(c), true
@@ -24,7 +24,7 @@ func applySessions(a *application, c raftcmd.Command) (r Result, known bool) {
 	}
 }
 
-func loadSessions(m *Machine, o Op) (known bool, err error) {
+func loadSessionRecord(m *Machine, o Op) (handled bool, err error) {
 	switch o.Bucket {
 	case BucketSession:
 		s, err := decodeSession(o.Key, o.Value)
@@ -32,7 +32,7 @@ func loadSessions(m *Machine, o Op) (known bool, err error) {
 			return true, err
 		}
 		m.sessions[s.ID] = s
-		m.names[s.Name] = s.ID
+		m.sessionsByName[s.Name] = s.ID
 		return true, nil
 	case BucketLock:
 		l, err := decodeLock(o.Key, o.Value)
@@ -46,40 +46,39 @@ func loadSessions(m *Machine, o Op) (known bool, err error) {
 	}
 }
 
-// forgettable says whether a Forget drops the session: the session vanished, and the name did not
-// come back.
-func (s *Session) forgettable(c raftcmd.Forget) bool {
+// isGarbage reports whether c drops the session, which it does if the session expired before c's cutoff time.
+func (s *Session) isGarbage(c raftcmd.Forget) bool {
 	return s.Vanished && s.EndedUnixMs < c.BeforeUnixMs
 }
 
-func (a *application) forgetSessions(c raftcmd.Forget) {
+func (a *applier) dropExpiredSessions(c raftcmd.Forget) {
 	for _, id := range sortedKeys(a.sessions) {
-		if s := a.sessions[id]; s.forgettable(c) {
+		if s := a.sessions[id]; s.isGarbage(c) {
 			a.dropSession(s)
 		}
 	}
 }
 
-func (a *application) openSession(c raftcmd.OpenSession) Result {
+func (a *applier) openSession(c raftcmd.OpenSession) Result {
 	if c.Name == "" {
 		return Result{Code: Invalid, Detail: "session name is empty"}
 	}
-	if id, ok := a.names[c.Name]; ok {
-		known := a.sessions[id]
-		if !known.Vanished && known.Incarnation == c.Incarnation {
+	if id, ok := a.sessionsByName[c.Name]; ok {
+		existing := a.sessions[id]
+		if !existing.Vanished && existing.Incarnation == c.Incarnation {
 			return Result{Index: id, Repeated: true}
 		}
-		a.dropSession(known)
+		a.dropSession(existing)
 	}
-	opened := &Session{ID: a.issue(), Name: c.Name, Incarnation: c.Incarnation, Kind: c.Kind, Address: c.Address}
+	opened := &Session{ID: a.issueToken(), Name: c.Name, Incarnation: c.Incarnation, Kind: c.Kind, Address: c.Address}
 	a.sessions[opened.ID] = opened
-	a.names[opened.Name] = opened.ID
-	a.put(BucketSession, numberKey(opened.ID), encodeSession(opened))
-	a.changeSession(*opened)
+	a.sessionsByName[opened.Name] = opened.ID
+	a.putRecord(BucketSession, numberKey(opened.ID), encodeSession(opened))
+	a.emitSessionChange(*opened)
 	return Result{Index: opened.ID}
 }
 
-func (a *application) endSession(c raftcmd.EndSession) Result {
+func (a *applier) endSession(c raftcmd.EndSession) Result {
 	s, ok := a.sessions[c.Session]
 	if !ok || s.Vanished {
 		return Result{Code: NotFound, Detail: "session is not live"}
@@ -90,32 +89,32 @@ func (a *application) endSession(c raftcmd.EndSession) Result {
 	}
 	a.freeLocks(s.ID)
 	a.dropUploadsOf(s.ID)
-	s.Vanished, s.EndedUnixMs = true, a.now
-	a.put(BucketSession, numberKey(s.ID), encodeSession(s))
+	s.Vanished, s.EndedUnixMs = true, a.nowMs
+	a.putRecord(BucketSession, numberKey(s.ID), encodeSession(s))
 	change := *s
 	change.Ended = true
-	a.changeSession(change)
+	a.emitSessionChange(change)
 	return Result{}
 }
 
-// dropSession removes a session that was closed or whose name came back. A live session ends here;
-// a vanished session has ended before.
-func (a *application) dropSession(s *Session) {
+// dropSession deletes a session that was closed, was replaced by a new one of the same name, or expired long
+// ago. It releases the session's locks and uploads.
+func (a *applier) dropSession(s *Session) {
 	a.freeLocks(s.ID)
 	a.dropUploadsOf(s.ID)
 	delete(a.sessions, s.ID)
-	delete(a.names, s.Name)
-	a.remove(BucketSession, numberKey(s.ID))
+	delete(a.sessionsByName, s.Name)
+	a.deleteRecord(BucketSession, numberKey(s.ID))
 	change := *s
 	change.Ended = true
-	a.changeSession(change)
+	a.emitSessionChange(change)
 }
 
-func (a *application) changeSession(s Session) {
+func (a *applier) emitSessionChange(s Session) {
 	a.changes = append(a.changes, Change{Topic: TopicSession, Session: &s})
 }
 
-func (a *application) freeLocks(session uint64) {
+func (a *applier) freeLocks(session uint64) {
 	for _, name := range sortedKeys(a.locks) {
 		if l := a.locks[name]; l.Session == session {
 			a.freeLock(l)
@@ -123,20 +122,20 @@ func (a *application) freeLocks(session uint64) {
 	}
 }
 
-func (a *application) freeLock(l Lock) {
+func (a *applier) freeLock(l Lock) {
 	delete(a.locks, l.Name)
-	a.remove(BucketLock, []byte(l.Name))
+	a.deleteRecord(BucketLock, []byte(l.Name))
 	l.Session = 0
 	a.changes = append(a.changes, Change{Topic: TopicLock, Lock: &l})
 }
 
-// LockRefusal is the result with which the machine would refuse the command now. The code OK: the machine would not
-// refuse.
-func (m *Machine) LockRefusal(c raftcmd.AcquireLock) Result {
+// CheckAcquireLock returns the result with which the machine would currently reject c, or a result with code
+// OK if it would not.
+func (m *Machine) LockRefusal /*→CheckAcquireLock*/ (c raftcmd.AcquireLock) Result {
 	if c.Lock == "" {
 		return Result{Code: Invalid, Detail: "lock name is empty"}
 	}
-	if !m.live(c.Session) {
+	if !m.isSessionLive(c.Session) {
 		return Result{Code: Stale, Detail: "session is not live"}
 	}
 	if held, ok := m.locks[c.Lock]; ok && held.Session != c.Session {
@@ -145,21 +144,21 @@ func (m *Machine) LockRefusal(c raftcmd.AcquireLock) Result {
 	return Result{}
 }
 
-func (a *application) acquireLock(c raftcmd.AcquireLock) Result {
-	if refusal := a.LockRefusal(c); refusal.Code != OK {
-		return refusal
+func (a *applier) acquireLock(c raftcmd.AcquireLock) Result {
+	if rejection := a.LockRefusal(c); rejection.Code != OK {
+		return rejection
 	}
 	if held, ok := a.locks[c.Lock]; ok {
 		return Result{Index: held.Token, Repeated: true}
 	}
-	l := Lock{Name: c.Lock, Session: c.Session, Token: a.issue()}
+	l := Lock{Name: c.Lock, Session: c.Session, Token: a.issueToken()}
 	a.locks[l.Name] = l
-	a.put(BucketLock, []byte(l.Name), encodeLock(l))
+	a.putRecord(BucketLock, []byte(l.Name), encodeLock(l))
 	a.changes = append(a.changes, Change{Topic: TopicLock, Lock: &l})
 	return Result{Index: l.Token}
 }
 
-func (a *application) releaseLock(c raftcmd.ReleaseLock) Result {
+func (a *applier) releaseLock(c raftcmd.ReleaseLock) Result {
 	held, ok := a.locks[c.Lock]
 	if !ok {
 		return Result{Code: NotFound, Detail: "lock is free"}

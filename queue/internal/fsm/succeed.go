@@ -2,19 +2,20 @@ package fsm
 
 import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// Succeed ends a call of the function as succeeded, also while the call waits for its next attempt. A call that was
-// never attempted, or has ended, is not found.
-func (e *Entry) Succeed(id raftcmd.ID, function string, status uint32) Result {
-	c, ok := e.application.find(id)
-	if !ok || !c.export().Attempted(function) {
+// MarkSucceeded finishes a call of the given function as Succeeded, even if it is waiting for a retry. The
+// result is NotFound if the call has never been attempted or has already finished.
+func (e *Entry) MarkSucceeded(id raftcmd.ID, function string, status uint32) Result {
+	c, ok := e.applier.findForUpdate(id)
+	if !ok || !c.toCall().Attempted(function) {
 		return Result{Code: NotFound, Detail: "no such call of this function is under way"}
 	}
 	c.lastStatus, c.lastError = status, ""
-	e.application.end(c, Succeeded)
+	e.applier.finishCall(c, Succeeded)
 	return Result{}
 }
 
-// Attempted says whether this is an unfinished call that the function may have received.
-func (c Call) Attempted(function string) bool {
+// WasAttemptedBy reports whether c is an unfinished call of the given function that the function may have
+// received.
+func (c Call) Attempted /*→WasAttemptedBy*/ (function string) bool {
 	return c.Function == function && c.State < Succeeded && c.StartedUnixMs != 0
 }

@@ -6,61 +6,61 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// shards is the number of shards in a table. Shards grow separately, so no single entry pays for
-// growing the whole table.
-const shards = 256
+// numShards is the number of shards in an idTable. Shards grow independently, so that no single log entry
+// pays for growing the whole table.
+const numShards = 256
 
-// table maps a call's id to the position of a value, by open addressing. Each value takes one word
-// (half of the id's hash, and the position), so the garbage collector has nothing to scan. The ids
-// are kept with the values, not in the table.
-type table struct {
+// idTable is an open-addressing hash table that maps a call ID to a position in the backlog. Each slot is one
+// uint64 that holds the position and a tag, which is 32 bits of the ID's hash, so the garbage collector has
+// nothing to scan. The IDs themselves are stored only in the backlog.
+type idTable struct {
 	seed   maphash.Seed // differs in each process; affects no output of the machine
-	shards [shards]shard
+	shards [numShards]shard
 }
 
 type shard struct {
-	words []uint64 // hash<<32 | position+1; 0: empty, and some always are
+	slots []uint64 // tag<<32 | position+1, or 0 if empty; never completely full
 	used  int
 }
 
-func newTable() table { return table{seed: maphash.MakeSeed()} }
+func newTable() idTable { return idTable{seed: maphash.MakeSeed()} }
 
-func (t *table) hash(id raftcmd.ID) (s *shard, tag uint32) {
+func (t *idTable) shardAndTag(id raftcmd.ID) (s *shard, tag uint32) {
 	h := maphash.Bytes(t.seed, id[:])
 	return &t.shards[h>>56], uint32(h)
 }
 
-func wordOf(tag, position uint32) uint64 { return uint64(tag)<<32 | uint64(position+1) }
+func packSlot(tag, position uint32) uint64 { return uint64(tag)<<32 | uint64(position+1) }
 
-func (s *shard) mask() uint32 { return uint32(len(s.words) - 1) }
+func (s *shard) mask() uint32 { return uint32(len(s.slots) - 1) }
 
-// find returns the position of id. The callback reports whether a candidate position holds id.
-func (t *table) find(id raftcmd.ID, is func(position uint32) bool) (position uint32, ok bool) {
-	s, tag := t.hash(id)
+// find returns the position of id. matches must report whether a candidate position holds id.
+func (t *idTable) find(id raftcmd.ID, matches func(position uint32) bool) (position uint32, ok bool) {
+	s, tag := t.shardAndTag(id)
 	if s.used == 0 {
 		return 0, false
 	}
-	for i := tag & s.mask(); s.words[i] != 0; i = (i + 1) & s.mask() {
-		if uint32(s.words[i]>>32) == tag && is(uint32(s.words[i])-1) {
-			return uint32(s.words[i]) - 1, true
+	for i := tag & s.mask(); s.slots[i] != 0; i = (i + 1) & s.mask() {
+		if uint32(s.slots[i]>>32) == tag && matches(uint32(s.slots[i])-1) {
+			return uint32(s.slots[i]) - 1, true
 		}
 	}
 	return 0, false
 }
 
 // add inserts an id that is not in the table.
-func (t *table) add(id raftcmd.ID, position uint32) {
-	s, tag := t.hash(id)
-	if (s.used+1)*4 > len(s.words)*3 {
-		s.resize(max(8, 2*len(s.words)))
+func (t *idTable) add(id raftcmd.ID, position uint32) {
+	s, tag := t.shardAndTag(id)
+	if (s.used+1)*4 > len(s.slots)*3 {
+		s.resize(max(8, 2*len(s.slots)))
 	}
-	s.put(wordOf(tag, position))
+	s.put(packSlot(tag, position))
 	s.used++
 }
 
 func (s *shard) resize(size int) {
-	old := s.words
-	s.words = make([]uint64, size)
+	old := s.slots
+	s.slots = make([]uint64, size)
 	for _, w := range old {
 		if w != 0 {
 			s.put(w)
@@ -70,29 +70,30 @@ func (s *shard) resize(size int) {
 
 func (s *shard) put(w uint64) {
 	i := uint32(w>>32) & s.mask()
-	for s.words[i] != 0 {
+	for s.slots[i] != 0 {
 		i = (i + 1) & s.mask()
 	}
-	s.words[i] = w
+	s.slots[i] = w
 }
 
-// remove deletes an id that is in the table at this position, and closes the gap.
-func (t *table) remove(id raftcmd.ID, position uint32) {
-	s, tag := t.hash(id)
+// remove deletes id, which must be in the table with the given position. It shifts later slots back to close
+// the gap.
+func (t *idTable) remove(id raftcmd.ID, position uint32) {
+	s, tag := t.shardAndTag(id)
 	mask := s.mask()
 	gap := tag & mask
-	for s.words[gap] != wordOf(tag, position) {
+	for s.slots[gap] != packSlot(tag, position) {
 		gap = (gap + 1) & mask
 	}
-	for i := (gap + 1) & mask; s.words[i] != 0; i = (i + 1) & mask {
-		if home := uint32(s.words[i]>>32) & mask; (i-home)&mask >= (i-gap)&mask {
-			s.words[gap] = s.words[i]
+	for i := (gap + 1) & mask; s.slots[i] != 0; i = (i + 1) & mask {
+		if home := uint32(s.slots[i]>>32) & mask; (i-home)&mask >= (i-gap)&mask {
+			s.slots[gap] = s.slots[i]
 			gap = i
 		}
 	}
-	s.words[gap] = 0
+	s.slots[gap] = 0
 	s.used--
-	if len(s.words) > 8 && s.used*8 < len(s.words) {
-		s.resize(len(s.words) / 2)
+	if len(s.slots) > 8 && s.used*8 < len(s.slots) {
+		s.resize(len(s.slots) / 2)
 	}
 }

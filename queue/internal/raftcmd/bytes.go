@@ -5,118 +5,119 @@ import (
 	"math"
 )
 
-// writer appends the fields of one command.
+// writer appends the fields of commands to a buffer. It sets tooLarge when a string exceeds its length limit.
 type writer struct {
-	b        []byte
+	buf      []byte
 	tooLarge bool
 }
 
-func (w *writer) id(id ID)      { w.b = append(w.b, id[:]...) }
-func (w *writer) uint(v uint64) { w.b = binary.AppendUvarint(w.b, v) }
-func (w *writer) int(v int64)   { w.b = binary.AppendVarint(w.b, v) }
+func (w *writer) writeID(id ID)      { w.buf = append(w.buf, id[:]...) }
+func (w *writer) writeUint(v uint64) { w.buf = binary.AppendUvarint(w.buf, v) }
+func (w *writer) writeInt(v int64)   { w.buf = binary.AppendVarint(w.buf, v) }
 
-func (w *writer) bool(v bool) {
+func (w *writer) writeBool(v bool) {
 	if v {
-		w.b = append(w.b, 1)
+		w.buf = append(w.buf, 1)
 	} else {
-		w.b = append(w.b, 0)
+		w.buf = append(w.buf, 0)
 	}
 }
 
-func (w *writer) text(s string, limit int) {
+func (w *writer) writeString(s string, limit int) {
 	if len(s) > limit {
 		w.tooLarge = true
 		return
 	}
-	w.uint(uint64(len(s)))
-	w.b = append(w.b, s...)
+	w.writeUint(uint64(len(s)))
+	w.buf = append(w.buf, s...)
 }
 
-// reader takes the fields of one command. After the first field that does not fit it is bad and gives zero values only.
+// reader decodes the fields of one command. After the first malformed field, failed is set and every read
+// returns a zero value, so callers check for failure once, at the end.
 type reader struct {
-	b   []byte
-	bad bool
+	buf    []byte
+	failed bool
 }
 
-func (r *reader) fail() {
-	r.b, r.bad = nil, true
+func (r *reader) markFailed() {
+	r.buf, r.failed = nil, true
 }
 
-func (r *reader) id() (id ID) {
-	if len(r.b) < len(id) {
-		r.fail()
+func (r *reader) readID() (id ID) {
+	if len(r.buf) < len(id) {
+		r.markFailed()
 		return ID{}
 	}
-	copy(id[:], r.b)
-	r.b = r.b[len(id):]
+	copy(id[:], r.buf)
+	r.buf = r.buf[len(id):]
 	return id
 }
 
-func (r *reader) caller() (c Caller) {
-	if len(r.b) < len(c) {
-		r.fail()
+func (r *reader) readCaller() (c Caller) {
+	if len(r.buf) < len(c) {
+		r.markFailed()
 		return Caller{}
 	}
-	copy(c[:], r.b)
-	r.b = r.b[len(c):]
+	copy(c[:], r.buf)
+	r.buf = r.buf[len(c):]
 	return c
 }
 
-func (r *reader) uint() uint64 {
-	v, n := binary.Uvarint(r.b)
+func (r *reader) readUint() uint64 {
+	v, n := binary.Uvarint(r.buf)
 	if n <= 0 {
-		r.fail()
+		r.markFailed()
 		return 0
 	}
-	r.b = r.b[n:]
+	r.buf = r.buf[n:]
 	return v
 }
 
-func (r *reader) uint32() uint32 {
-	v := r.uint()
+func (r *reader) readUint32() uint32 {
+	v := r.readUint()
 	if v > math.MaxUint32 {
-		r.fail()
+		r.markFailed()
 		return 0
 	}
 	return uint32(v)
 }
 
-func (r *reader) uint8() uint8 {
-	v := r.uint()
+func (r *reader) readUint8() uint8 {
+	v := r.readUint()
 	if v > math.MaxUint8 {
-		r.fail()
+		r.markFailed()
 		return 0
 	}
 	return uint8(v)
 }
 
-func (r *reader) int() int64 {
-	v, n := binary.Varint(r.b)
+func (r *reader) readInt() int64 {
+	v, n := binary.Varint(r.buf)
 	if n <= 0 {
-		r.fail()
+		r.markFailed()
 		return 0
 	}
-	r.b = r.b[n:]
+	r.buf = r.buf[n:]
 	return v
 }
 
-func (r *reader) bool() bool {
-	if len(r.b) == 0 || r.b[0] > 1 {
-		r.fail()
+func (r *reader) readBool() bool {
+	if len(r.buf) == 0 || r.buf[0] > 1 {
+		r.markFailed()
 		return false
 	}
-	v := r.b[0] == 1
-	r.b = r.b[1:]
+	v := r.buf[0] == 1
+	r.buf = r.buf[1:]
 	return v
 }
 
-func (r *reader) text(limit int) string {
-	size := r.uint()
-	if r.bad || size > uint64(limit) || size > uint64(len(r.b)) {
-		r.fail()
+func (r *reader) readString(limit int) string {
+	size := r.readUint()
+	if r.failed || size > uint64(limit) || size > uint64(len(r.buf)) {
+		r.markFailed()
 		return ""
 	}
-	s := string(r.b[:size])
-	r.b = r.b[size:]
+	s := string(r.buf[:size])
+	r.buf = r.buf[size:]
 	return s
 }

@@ -7,149 +7,159 @@ import (
 	"hash/crc32"
 )
 
-// Version is the newest encoding, the first byte of an entry; every older one is read. An entry is written in the oldest version
-// that has all its kinds, so that nodes of two releases understand one another until something new is used. A node that reads
-// a newer one stops before it applies anything.
+// Version is the newest encoding version, which is stored in the first byte of an entry. All older versions
+// can still be decoded.
+//
+// An entry is written in the oldest version that supports all of its commands, so nodes of two releases
+// interoperate until a new feature is used. A node that reads a newer version stops before it applies
+// anything.
 const Version = 6
 
-// VersionCallers is the first in which an accept says who sends it (Accept.Outside, Accept.Caller). Every accept of a call from outside
-// does, so a leader uses it only when all members are known to read it.
+// VersionCallers is the first version in which an Accept identifies its sender (Accept.External and
+// Accept.Caller). Every call from an external caller would need it, so a leader sets these fields only when
+// all cluster members are known to support this version.
 const VersionCallers = 4
 
-// VersionKinds is the first that has commands to durable kinds (ToKind).
+// VersionKinds is the first version that supports KindCommand.
 const VersionKinds = 5
 
-// VersionRewind is the first that has RewindClock.
+// VersionRewind is the first version that supports RewindClock.
 const VersionRewind = 6
 
-// lastKind of each version, by version.
-var lastKind = [Version + 1]kind{
-	1: kindSetInstallation, 2: kindForgetWith, 3: kindDropUpload, 4: kindAcceptFrom, 5: kindToKind, 6: kindRewindClock,
+// maxOpcode holds the highest valid opcode of each encoding version.
+var maxOpcode = [Version + 1]opcode{
+	1: opSetInstallation, 2: opForgetWithDeadLimit, 3: opDropUpload, 4: opAcceptWithCaller, 5: opKindCommand, 6: opRewindClock,
 }
 
-// Limits of one entry, checked by the encoder and the decoder alike.
+// Size limits of an entry. Both the encoder and the decoder enforce them.
 const (
-	// MaxName bounds names (function, session, replica, lock, address, installation), in bytes.
+	// MaxName is the maximum length in bytes of a function, session, replica, lock or installation name, and
+	// of an address.
 	MaxName = 1 << 10
-	// MaxErrorText bounds Finish.Error, in bytes.
+	// MaxErrorText is the maximum length of Finish.Error in bytes.
 	MaxErrorText = 4 << 10
-	// MaxKey bounds an idempotency key, in bytes.
+	// MaxKey is the maximum length of an idempotency key in bytes.
 	MaxKey = 200
-	// MaxEntry bounds an encoded entry, in bytes: one payload of wire.MaxPayload and room for names.
+	// MaxEntry is the maximum size of an encoded entry in bytes. It fits one payload of wire.MaxPayload bytes
+	// plus the other fields of its command.
 	MaxEntry = 1<<20 + 128<<10
-	// MaxCommands bounds the commands of one entry.
+	// MaxCommands is the maximum number of commands in an entry.
 	MaxCommands = 1 << 12
-	// HeaderSize is what an entry costs before its first command, in bytes.
+	// HeaderSize is the size in bytes of the entry header: version, checksum and timestamp.
 	HeaderSize = 1 + 4 + 8
 )
 
-// Why an entry cannot be read. The node must stop: the log of this node, or its program, is not the others'.
+// Encoding and decoding errors. A node that cannot decode an entry must stop, because its log or its program
+// differs from those of the other nodes.
 var (
 	ErrChecksum  = errors.New("entry fails its checksum")
 	ErrMalformed = errors.New("entry is malformed")
-	// ErrTooLarge is the encoder's: a command over the limits above is never proposed.
+	// ErrTooLarge is returned by the encoder for a command that exceeds the size limits. Such a command is
+	// never proposed.
 	ErrTooLarge = errors.New("command is too large")
 )
 
-// VersionError is an entry of an encoding this program does not know.
+// VersionError is returned for an entry whose encoding version this program does not support.
 type VersionError struct{ Version byte }
 
 func (e VersionError) Error() string {
 	return fmt.Sprintf("entry has encoding version %d, this program knows 1 to %d only", e.Version, Version)
 }
 
-type kind uint8
+// opcode identifies the type and layout of an encoded command.
+type opcode uint8
 
-// Numbers in the log for ever.
+// Opcodes are stored in the log and must never be renumbered.
 const (
-	kindAccept kind = 1 + iota
-	kindGrant
-	kindFinish
-	kindCancel
-	kindOpenSession
-	kindEndSession
-	kindAcquireLock
-	kindReleaseLock
-	kindRecordActivity
-	kindSetOverride
-	kindForget
-	kindSetInstallation
+	opAccept opcode = 1 + iota
+	opGrant
+	opFinish
+	opCancel
+	opOpenSession
+	opEndSession
+	opAcquireLock
+	opReleaseLock
+	opRecordActivity
+	opSetOverride
+	opForget
+	opSetInstallation
 
-	// Since version 2. The …With kinds are the kinds above with fields that are not zero.
+	// Added in version 2. The extended forms of Accept, Finish and Forget are used only when one of their
+	// additional fields is set.
 
-	kindAcceptWith
-	kindFinishWith
-	kindBury
-	kindRedrive
-	kindPurge
-	kindForgetWith
+	opAcceptWithOptions
+	opFinishExtended
+	opExpire
+	opRedrive
+	opPurge
+	opForgetWithDeadLimit
 
-	// Since version 3.
+	// Added in version 3.
 
-	kindAcceptBody
-	kindPutPart
-	kindDropUpload
+	opAcceptWithBody
+	opPutPart
+	opDropUpload
 
-	// Since version 4.
+	// Added in version 4.
 
-	kindAcceptFrom // with flags that say what follows
+	opAcceptWithCaller // carries acceptFlags that list the optional fields
 
-	// Since version 5.
+	// Added in version 5.
 
-	kindToKind
+	opKindCommand
 
-	// Since version 6.
+	// Added in version 6.
 
-	kindRewindClock
+	opRewindClock
 )
 
-func (c Accept) kind() kind {
+func (c Accept) opcode() opcode {
 	if c.Outside || c.Caller != (Caller{}) {
-		return kindAcceptFrom
+		return opAcceptWithCaller
 	}
 	if c.Body != (Body{}) {
-		return kindAcceptBody
+		return opAcceptWithBody
 	}
 	if c.AcceptOptions != (AcceptOptions{}) {
-		return kindAcceptWith
+		return opAcceptWithOptions
 	}
-	return kindAccept
+	return opAccept
 }
 
-func (c Finish) kind() kind {
+func (c Finish) opcode() opcode {
 	if c.Outcome == OutcomePostponed || len(c.Answer) > 0 {
-		return kindFinishWith
+		return opFinishExtended
 	}
-	return kindFinish
+	return opFinish
 }
 
-func (c Forget) kind() kind {
+func (c Forget) opcode() opcode {
 	if c.DeadKeepCount > 0 {
-		return kindForgetWith
+		return opForgetWithDeadLimit
 	}
-	return kindForget
+	return opForget
 }
 
-func (Grant) kind() kind           { return kindGrant }
-func (Bury) kind() kind            { return kindBury }
-func (PutPart) kind() kind         { return kindPutPart }
-func (DropUpload) kind() kind      { return kindDropUpload }
-func (Redrive) kind() kind         { return kindRedrive }
-func (Purge) kind() kind           { return kindPurge }
-func (Cancel) kind() kind          { return kindCancel }
-func (OpenSession) kind() kind     { return kindOpenSession }
-func (EndSession) kind() kind      { return kindEndSession }
-func (AcquireLock) kind() kind     { return kindAcquireLock }
-func (ReleaseLock) kind() kind     { return kindReleaseLock }
-func (RecordActivity) kind() kind  { return kindRecordActivity }
-func (SetOverride) kind() kind     { return kindSetOverride }
-func (SetInstallation) kind() kind { return kindSetInstallation }
-func (ToKind) kind() kind          { return kindToKind }
-func (RewindClock) kind() kind     { return kindRewindClock }
+func (Grant) opcode() opcode           { return opGrant }
+func (Expire) opcode() opcode          { return opExpire }
+func (PutPart) opcode() opcode         { return opPutPart }
+func (DropUpload) opcode() opcode      { return opDropUpload }
+func (Redrive) opcode() opcode         { return opRedrive }
+func (Purge) opcode() opcode           { return opPurge }
+func (Cancel) opcode() opcode          { return opCancel }
+func (OpenSession) opcode() opcode     { return opOpenSession }
+func (EndSession) opcode() opcode      { return opEndSession }
+func (AcquireLock) opcode() opcode     { return opAcquireLock }
+func (ReleaseLock) opcode() opcode     { return opReleaseLock }
+func (RecordActivity) opcode() opcode  { return opRecordActivity }
+func (SetOverride) opcode() opcode     { return opSetOverride }
+func (SetInstallation) opcode() opcode { return opSetInstallation }
+func (ToKind) opcode() opcode          { return opKindCommand }
+func (RewindClock) opcode() opcode     { return opRewindClock }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Encode gives the entry of a batch.
+// Encode encodes a batch as a Raft log entry.
 func Encode(b Batch) ([]byte, error) {
 	commands, err := EncodeCommands(b.Commands)
 	if err != nil {
@@ -158,10 +168,12 @@ func Encode(b Batch) ([]byte, error) {
 	return Assemble(b.NowUnixMs, commands), nil
 }
 
-// Assemble gives the entry of commands that EncodeCommands made. Limits on the whole are the caller's to keep.
+// Assemble builds an entry from commands encoded by EncodeCommands. The caller must respect MaxEntry and
+// MaxCommands.
 //
-// Entry: version byte, CRC-32C of the rest (little endian), now (8 bytes, big endian), then each command as kind byte,
-// uvarint length, body.
+// An entry consists of the version byte, the CRC-32C of everything after the checksum (little endian), the
+// timestamp (8 bytes, big endian) and the commands. Each command is an opcode byte, a uvarint length and a
+// body.
 func Assemble(nowUnixMs int64, commands [][]byte) []byte {
 	size := HeaderSize
 	for _, c := range commands {
@@ -171,7 +183,7 @@ func Assemble(nowUnixMs int64, commands [][]byte) []byte {
 	entry[0] = 1
 	entry = binary.BigEndian.AppendUint64(entry, uint64(nowUnixMs))
 	for _, c := range commands {
-		for entry[0] < Version && kind(c[0]) > lastKind[entry[0]] {
+		for entry[0] < Version && opcode(c[0]) > maxOpcode[entry[0]] {
 			entry[0]++
 		}
 		entry = append(entry, c...)
@@ -180,153 +192,155 @@ func Assemble(nowUnixMs int64, commands [][]byte) []byte {
 	return entry
 }
 
-// EncodeCommands gives the encoded form of each command, as Assemble takes it. They lie in one piece of memory.
+// EncodeCommands encodes each command for Assemble. The returned slices share one buffer.
 func EncodeCommands(commands []Command) ([][]byte, error) {
-	room := 0
+	capacity := 0
 	for _, c := range commands {
-		room += roomFor(c)
+		capacity += estimateSize(c)
 	}
-	w := writer{b: make([]byte, 0, room)}
-	all := make([][]byte, len(commands))
+	w := writer{buf: make([]byte, 0, capacity)}
+	encoded := make([][]byte, len(commands))
 	for i, c := range commands {
 		var err error
-		if all[i], err = w.command(c); err != nil {
+		if encoded[i], err = w.writeCommand(c); err != nil {
 			return nil, fmt.Errorf("encoding command %d: %w", i, err)
 		}
 	}
-	return all, nil
+	return encoded, nil
 }
 
-// roomFor a command, header included: what nearly all of its kind need at most, in bytes.
-func roomFor(c Command) int {
-	const fields = 96
+// estimateSize returns a size in bytes, including the header, that is enough for c in nearly all cases.
+func estimateSize(c Command) int {
+	const fixedFieldsSize = 96
 	switch c := c.(type) {
 	case Accept:
-		return fields + len(c.Function) + len(c.Payload)
+		return fixedFieldsSize + len(c.Function) + len(c.Payload)
 	case PutPart:
-		return fields + len(c.Data)
+		return fixedFieldsSize + len(c.Data)
 	case Finish:
-		return fields + len(c.Error) + len(c.Answer)
+		return fixedFieldsSize + len(c.Error) + len(c.Answer)
 	case ToKind:
-		return fields + len(c.Body)
+		return fixedFieldsSize + len(c.Body)
 	default:
-		return fields
+		return fixedFieldsSize
 	}
 }
 
-// command appends one, and gives its encoded form.
-func (w *writer) command(c Command) ([]byte, error) {
-	from := len(w.b)
-	w.b = append(w.b, make([]byte, commandHeader)...)
+// writeCommand appends c to the buffer and returns the slice that holds its encoding.
+func (w *writer) writeCommand(c Command) ([]byte, error) {
+	offset := len(w.buf)
+	w.buf = append(w.buf, make([]byte, maxCommandHeaderSize)...)
 	switch c := c.(type) {
 	case Accept:
-		w.id(c.ID)
-		w.text(c.Function, MaxName)
-		has := c.parts()
-		if c.kind() == kindAcceptFrom {
-			w.uint(uint64(has))
+		w.writeID(c.ID)
+		w.writeString(c.Function, MaxName)
+		flags := c.encodingFlags()
+		if c.opcode() == opAcceptWithCaller {
+			w.writeUint(uint64(flags))
 		}
-		if has&withOptions != 0 {
-			w.options(c.AcceptOptions)
+		if flags&flagOptions != 0 {
+			w.writeOptions(c.AcceptOptions)
 		}
-		if has&withBody != 0 {
-			w.uint(uint64(c.Body.Parts))
-			w.uint(c.Body.Size)
-			w.uint(uint64(c.Body.Sum))
+		if flags&flagBody != 0 {
+			w.writeUint(uint64(c.Body.Parts))
+			w.writeUint(c.Body.Size)
+			w.writeUint(uint64(c.Body.Sum))
 		}
-		if has&withCaller != 0 {
-			w.b = append(w.b, c.Caller[:]...)
+		if flags&flagCaller != 0 {
+			w.buf = append(w.buf, c.Caller[:]...)
 		}
-		w.b = append(w.b, c.Payload...)
+		w.buf = append(w.buf, c.Payload...)
 	case PutPart:
-		w.id(c.ID)
-		w.uint(c.Session)
-		w.uint(uint64(c.Number))
-		w.uint(c.MaxBytes)
-		w.uint(c.MaxUploads)
-		w.b = append(w.b, c.Data...)
+		w.writeID(c.ID)
+		w.writeUint(c.Session)
+		w.writeUint(uint64(c.Number))
+		w.writeUint(c.MaxBytes)
+		w.writeUint(c.MaxUploads)
+		w.buf = append(w.buf, c.Data...)
 	case DropUpload:
-		w.id(c.ID)
-		w.uint(c.Index)
+		w.writeID(c.ID)
+		w.writeUint(c.Index)
 	case Grant:
-		w.id(c.ID)
-		w.uint(c.Session)
-		w.text(c.Replica, MaxName)
-		w.uint(uint64(c.MaxAttempts))
+		w.writeID(c.ID)
+		w.writeUint(c.Session)
+		w.writeString(c.Replica, MaxName)
+		w.writeUint(uint64(c.MaxAttempts))
 	case Finish:
-		w.id(c.ID)
-		w.uint(c.Fence)
-		w.uint(uint64(c.Outcome))
-		w.uint(uint64(c.Status))
-		w.text(c.Error, MaxErrorText)
-		w.int(c.NextAttemptUnixMs)
-		w.b = append(w.b, c.Answer...)
+		w.writeID(c.ID)
+		w.writeUint(c.Fence)
+		w.writeUint(uint64(c.Outcome))
+		w.writeUint(uint64(c.Status))
+		w.writeString(c.Error, MaxErrorText)
+		w.writeInt(c.NextAttemptUnixMs)
+		w.buf = append(w.buf, c.Answer...)
 	case Cancel:
-		w.id(c.ID)
-	case Bury:
-		w.id(c.ID)
-		w.text(c.Error, MaxErrorText)
+		w.writeID(c.ID)
+	case Expire:
+		w.writeID(c.ID)
+		w.writeString(c.Error, MaxErrorText)
 	case Redrive:
-		w.dead(c.DeadCalls)
+		w.writeDeadLetterSelector(c.DeadCalls)
 	case Purge:
-		w.dead(c.DeadCalls)
+		w.writeDeadLetterSelector(c.DeadCalls)
 	case OpenSession:
-		w.text(c.Name, MaxName)
-		w.text(c.Incarnation, MaxName)
-		w.uint(uint64(c.Kind))
-		w.text(c.Address, MaxName)
+		w.writeString(c.Name, MaxName)
+		w.writeString(c.Incarnation, MaxName)
+		w.writeUint(uint64(c.Kind))
+		w.writeString(c.Address, MaxName)
 	case EndSession:
-		w.uint(c.Session)
-		w.bool(c.Expired)
+		w.writeUint(c.Session)
+		w.writeBool(c.Expired)
 	case AcquireLock:
-		w.text(c.Lock, MaxName)
-		w.uint(c.Session)
+		w.writeString(c.Lock, MaxName)
+		w.writeUint(c.Session)
 	case ReleaseLock:
-		w.text(c.Lock, MaxName)
-		w.uint(c.Session)
+		w.writeString(c.Lock, MaxName)
+		w.writeUint(c.Session)
 	case RecordActivity:
-		w.uint(uint64(len(c.Activities)))
+		w.writeUint(uint64(len(c.Activities)))
 		for _, a := range c.Activities {
-			w.text(a.Function, MaxName)
-			w.int(a.AtUnixMs)
+			w.writeString(a.Function, MaxName)
+			w.writeInt(a.AtUnixMs)
 		}
 	case SetOverride:
-		w.text(c.Function, MaxName)
-		w.int(int64(c.Replicas))
-		w.int(c.UntilUnixMs)
+		w.writeString(c.Function, MaxName)
+		w.writeInt(int64(c.Replicas))
+		w.writeInt(c.UntilUnixMs)
 	case Forget:
-		w.int(c.BeforeUnixMs)
-		w.int(c.DeadBeforeUnixMs)
-		w.uint(c.KeepCount)
-		w.uint(uint64(c.Limit))
-		if c.kind() == kindForgetWith {
-			w.uint(c.DeadKeepCount)
+		w.writeInt(c.BeforeUnixMs)
+		w.writeInt(c.DeadBeforeUnixMs)
+		w.writeUint(c.KeepCount)
+		w.writeUint(uint64(c.Limit))
+		if c.opcode() == opForgetWithDeadLimit {
+			w.writeUint(c.DeadKeepCount)
 		}
 	case RewindClock:
-		w.int(c.ToUnixMs)
+		w.writeInt(c.ToUnixMs)
 	case SetInstallation:
-		w.text(c.ID, MaxName)
+		w.writeString(c.ID, MaxName)
 	case ToKind:
-		w.uint(uint64(c.Kind))
-		w.b = append(w.b, c.Body...)
+		w.writeUint(uint64(c.Kind))
+		w.buf = append(w.buf, c.Body...)
 	default:
 		return nil, fmt.Errorf("encoding %T: %w", c, ErrMalformed)
 	}
-	if w.tooLarge || HeaderSize+len(w.b)-from > MaxEntry {
+	if w.tooLarge || HeaderSize+len(w.buf)-offset > MaxEntry {
 		return nil, fmt.Errorf("encoding %T: %w", c, ErrTooLarge)
 	}
-	// The header goes right before the body, into the room that was left: no payload is copied for it.
-	var head [commandHeader]byte
-	n := len(binary.AppendUvarint(append(head[:0], byte(c.kind())), uint64(len(w.b)-from-commandHeader)))
-	start := from + commandHeader - n
-	copy(w.b[start:], head[:n])
-	return w.b[start:len(w.b):len(w.b)], nil
+	// Write the header directly before the body, into the space reserved above, so that the payload need not
+	// be moved.
+	var header [maxCommandHeaderSize]byte
+	n := len(binary.AppendUvarint(append(header[:0], byte(c.opcode())), uint64(len(w.buf)-offset-maxCommandHeaderSize)))
+	start := offset + maxCommandHeaderSize - n
+	copy(w.buf[start:], header[:n])
+	return w.buf[start:len(w.buf):len(w.buf)], nil
 }
 
-// commandHeader is the room for kind and length.
-const commandHeader = 1 + binary.MaxVarintLen32
+// maxCommandHeaderSize is the maximum size of a command's opcode and length.
+const maxCommandHeaderSize = 1 + binary.MaxVarintLen32
 
-// Decode reads an entry. Payloads are slices of it: the caller leaves it unchanged for as long as it keeps the batch.
+// Decode decodes a Raft log entry. Payloads in the batch alias entry, so the caller must not modify entry
+// while the batch is in use.
 func Decode(entry []byte) (Batch, error) {
 	if len(entry) == 0 {
 		return Batch{}, fmt.Errorf("decoding an empty entry: %w", ErrMalformed)
@@ -346,9 +360,9 @@ func Decode(entry []byte) (Batch, error) {
 		if len(b.Commands) == MaxCommands {
 			return Batch{}, fmt.Errorf("decoding more than %d commands: %w", MaxCommands, ErrMalformed)
 		}
-		k := kind(rest[0])
-		if k > lastKind[entry[0]] {
-			return Batch{}, fmt.Errorf("decoding command %d: kind %d in version %d: %w", len(b.Commands), k, entry[0], ErrMalformed)
+		op := opcode(rest[0])
+		if op > maxOpcode[entry[0]] {
+			return Batch{}, fmt.Errorf("decoding command %d: kind %d in version %d: %w", len(b.Commands), op, entry[0], ErrMalformed)
 		}
 		size, n := binary.Uvarint(rest[1:])
 		if n <= 0 || size > uint64(len(rest)-1-n) {
@@ -356,7 +370,7 @@ func Decode(entry []byte) (Batch, error) {
 		}
 		start := 1 + n
 		end := start + int(size)
-		c, err := decodeCommand(k, rest[start:end:end], len(entry)-len(rest)+end)
+		c, err := decodeCommand(op, rest[start:end:end], len(entry)-len(rest)+end)
 		if err != nil {
 			return Batch{}, fmt.Errorf("decoding command %d: %w", len(b.Commands), err)
 		}
@@ -366,165 +380,165 @@ func Decode(entry []byte) (Batch, error) {
 	return b, nil
 }
 
-// decodeCommand of a body that ends at a place in its entry.
-func decodeCommand(k kind, body []byte, end int) (Command, error) {
-	r := reader{b: body}
+// decodeCommand decodes the body of one command. end is the offset within the entry at which the body ends.
+func decodeCommand(op opcode, body []byte, end int) (Command, error) {
+	r := reader{buf: body}
 	var c Command
-	switch k {
-	case kindAccept, kindAcceptWith, kindAcceptBody, kindAcceptFrom:
-		a := Accept{ID: r.id(), Function: r.text(MaxName)}
-		var has acceptParts
-		switch k {
-		case kindAcceptWith:
-			has = withOptions
-		case kindAcceptBody:
-			has = withOptions | withBody
-		case kindAcceptFrom:
-			has = acceptParts(r.uint8())
+	switch op {
+	case opAccept, opAcceptWithOptions, opAcceptWithBody, opAcceptWithCaller:
+		a := Accept{ID: r.readID(), Function: r.readString(MaxName)}
+		var flags acceptFlags
+		switch op {
+		case opAcceptWithOptions:
+			flags = flagOptions
+		case opAcceptWithBody:
+			flags = flagOptions | flagBody
+		case opAcceptWithCaller:
+			flags = acceptFlags(r.readUint8())
 		}
-		if has&withOptions != 0 {
-			a.AcceptOptions = r.options()
+		if flags&flagOptions != 0 {
+			a.AcceptOptions = r.readOptions()
 		}
-		if has&withBody != 0 {
-			a.Body = Body{Parts: r.uint32(), Size: r.uint(), Sum: r.uint32()}
+		if flags&flagBody != 0 {
+			a.Body = Body{Parts: r.readUint32(), Size: r.readUint(), Sum: r.readUint32()}
 		}
-		if has&withCaller != 0 {
-			a.Caller = r.caller()
+		if flags&flagCaller != 0 {
+			a.Caller = r.readCaller()
 		}
-		a.Outside = has&fromOutside != 0
-		if k == kindAcceptFrom && (a.kind() != k || a.parts() != has) {
-			r.fail() // flags that mean nothing here, or nothing to us
+		a.Outside = flags&flagExternal != 0
+		if op == opAcceptWithCaller && (a.opcode() != op || a.encodingFlags() != flags) {
+			r.markFailed() // unknown flags, or flags that the encoder would not have written
 		}
-		a.Payload, r.b = r.b, nil
-		a.PayloadAt = uint32(end - len(a.Payload))
+		a.Payload, r.buf = r.buf, nil
+		a.PayloadOffset = uint32(end - len(a.Payload))
 		c = a
-	case kindPutPart:
-		p := PutPart{ID: r.id(), Session: r.uint(), Number: r.uint32(), MaxBytes: r.uint(), MaxUploads: r.uint()}
-		p.Data, r.b = r.b, nil
+	case opPutPart:
+		p := PutPart{ID: r.readID(), Session: r.readUint(), Number: r.readUint32(), MaxBytes: r.readUint(), MaxUploads: r.readUint()}
+		p.Data, r.buf = r.buf, nil
 		c = p
-	case kindDropUpload:
-		c = DropUpload{ID: r.id(), Index: r.uint()}
-	case kindGrant:
-		c = Grant{ID: r.id(), Session: r.uint(), Replica: r.text(MaxName), MaxAttempts: r.uint32()}
-	case kindFinish, kindFinishWith:
+	case opDropUpload:
+		c = DropUpload{ID: r.readID(), Index: r.readUint()}
+	case opGrant:
+		c = Grant{ID: r.readID(), Session: r.readUint(), Replica: r.readString(MaxName), MaxAttempts: r.readUint32()}
+	case opFinish, opFinishExtended:
 		f := Finish{
-			ID: r.id(), Fence: r.uint(), Outcome: Outcome(r.uint8()), Status: r.uint32(), Error: r.text(MaxErrorText),
-			NextAttemptUnixMs: r.int(),
+			ID: r.readID(), Fence: r.readUint(), Outcome: Outcome(r.readUint8()), Status: r.readUint32(), Error: r.readString(MaxErrorText),
+			NextAttemptUnixMs: r.readInt(),
 		}
-		if k == kindFinishWith && len(r.b) > 0 {
-			f.Answer, r.b = r.b, nil
+		if op == opFinishExtended && len(r.buf) > 0 {
+			f.Answer, r.buf = r.buf, nil
 		}
 		c = f
-	case kindCancel:
-		c = Cancel{ID: r.id()}
-	case kindBury:
-		c = Bury{ID: r.id(), Error: r.text(MaxErrorText)}
-	case kindRedrive:
-		c = Redrive{r.dead()}
-	case kindPurge:
-		c = Purge{r.dead()}
-	case kindOpenSession:
-		c = OpenSession{Name: r.text(MaxName), Incarnation: r.text(MaxName), Kind: r.uint8(), Address: r.text(MaxName)}
-	case kindEndSession:
-		c = EndSession{Session: r.uint(), Expired: r.bool()}
-	case kindAcquireLock:
-		c = AcquireLock{Lock: r.text(MaxName), Session: r.uint()}
-	case kindReleaseLock:
-		c = ReleaseLock{Lock: r.text(MaxName), Session: r.uint()}
-	case kindRecordActivity:
-		n := r.uint()
-		if n > uint64(len(r.b)) { // each takes two bytes at least
+	case opCancel:
+		c = Cancel{ID: r.readID()}
+	case opExpire:
+		c = Expire{ID: r.readID(), Error: r.readString(MaxErrorText)}
+	case opRedrive:
+		c = Redrive{r.readDeadLetterSelector()}
+	case opPurge:
+		c = Purge{r.readDeadLetterSelector()}
+	case opOpenSession:
+		c = OpenSession{Name: r.readString(MaxName), Incarnation: r.readString(MaxName), Kind: r.readUint8(), Address: r.readString(MaxName)}
+	case opEndSession:
+		c = EndSession{Session: r.readUint(), Expired: r.readBool()}
+	case opAcquireLock:
+		c = AcquireLock{Lock: r.readString(MaxName), Session: r.readUint()}
+	case opReleaseLock:
+		c = ReleaseLock{Lock: r.readString(MaxName), Session: r.readUint()}
+	case opRecordActivity:
+		n := r.readUint()
+		if n > uint64(len(r.buf)) { // each activity takes at least two bytes
 			return nil, ErrMalformed
 		}
 		a := RecordActivity{}
 		for range n {
-			a.Activities = append(a.Activities, Activity{Function: r.text(MaxName), AtUnixMs: r.int()})
+			a.Activities = append(a.Activities, Activity{Function: r.readString(MaxName), AtUnixMs: r.readInt()})
 		}
 		c = a
-	case kindSetOverride:
-		o := SetOverride{Function: r.text(MaxName)}
-		replicas := r.int()
-		o.Replicas, o.UntilUnixMs = int32(replicas), r.int()
+	case opSetOverride:
+		o := SetOverride{Function: r.readString(MaxName)}
+		replicas := r.readInt()
+		o.Replicas, o.UntilUnixMs = int32(replicas), r.readInt()
 		if int64(o.Replicas) != replicas {
 			return nil, ErrMalformed
 		}
 		c = o
-	case kindForget, kindForgetWith:
-		f := Forget{BeforeUnixMs: r.int(), DeadBeforeUnixMs: r.int(), KeepCount: r.uint(), Limit: r.uint32()}
-		if k == kindForgetWith {
-			f.DeadKeepCount = r.uint()
+	case opForget, opForgetWithDeadLimit:
+		f := Forget{BeforeUnixMs: r.readInt(), DeadBeforeUnixMs: r.readInt(), KeepCount: r.readUint(), Limit: r.readUint32()}
+		if op == opForgetWithDeadLimit {
+			f.DeadKeepCount = r.readUint()
 		}
 		c = f
-	case kindRewindClock:
-		c = RewindClock{ToUnixMs: r.int()}
-	case kindSetInstallation:
-		c = SetInstallation{ID: r.text(MaxName)}
-	case kindToKind:
-		k := ToKind{Kind: r.uint8()}
-		k.Body, r.b = r.b, nil
+	case opRewindClock:
+		c = RewindClock{ToUnixMs: r.readInt()}
+	case opSetInstallation:
+		c = SetInstallation{ID: r.readString(MaxName)}
+	case opKindCommand:
+		k := ToKind{Kind: r.readUint8()}
+		k.Body, r.buf = r.buf, nil
 		c = k
 	default:
-		return nil, fmt.Errorf("kind %d: %w", k, ErrMalformed)
+		return nil, fmt.Errorf("kind %d: %w", op, ErrMalformed)
 	}
-	if r.bad || len(r.b) > 0 {
-		return nil, fmt.Errorf("body of kind %d: %w", k, ErrMalformed)
+	if r.failed || len(r.buf) > 0 {
+		return nil, fmt.Errorf("body of kind %d: %w", op, ErrMalformed)
 	}
 	return c, nil
 }
 
-// acceptParts says what an accept has beside id, function and payload.
-type acceptParts uint8
+// acceptFlags lists the optional fields of an encoded Accept, beyond its ID, function and payload.
+type acceptFlags uint8
 
 const (
-	fromOutside acceptParts = 1 << iota
-	withOptions
-	withBody
-	withCaller
+	flagExternal acceptFlags = 1 << iota
+	flagOptions
+	flagBody
+	flagCaller
 )
 
-func (c Accept) parts() (has acceptParts) {
+func (c Accept) encodingFlags() (flags acceptFlags) {
 	if c.Outside {
-		has |= fromOutside
+		flags |= flagExternal
 	}
 	if c.AcceptOptions != (AcceptOptions{}) {
-		has |= withOptions
+		flags |= flagOptions
 	}
 	if c.Body != (Body{}) {
-		has |= withBody
+		flags |= flagBody
 		if !c.Outside && c.Caller == (Caller{}) {
-			has |= withOptions // kindAcceptBody always has them
+			flags |= flagOptions // opAcceptWithBody always includes the options
 		}
 	}
 	if c.Caller != (Caller{}) {
-		has |= withCaller
+		flags |= flagCaller
 	}
-	return has
+	return flags
 }
 
-func (w *writer) options(o AcceptOptions) {
-	w.int(o.NotBeforeUnixMs)
-	w.int(o.ExpireUnixMs)
-	w.uint(o.KeepResultMs)
-	w.text(o.Key, MaxKey)
-	w.b = append(w.b, o.RequestHash[:]...)
-	w.int(o.KeyUntilUnixMs)
-	w.uint(o.MaxKeys)
+func (w *writer) writeOptions(o AcceptOptions) {
+	w.writeInt(o.NotBeforeUnixMs)
+	w.writeInt(o.ExpireUnixMs)
+	w.writeUint(o.KeepResultMs)
+	w.writeString(o.Key, MaxKey)
+	w.buf = append(w.buf, o.RequestHash[:]...)
+	w.writeInt(o.KeyUntilUnixMs)
+	w.writeUint(o.MaxKeys)
 }
 
-func (r *reader) options() AcceptOptions {
+func (r *reader) readOptions() AcceptOptions {
 	return AcceptOptions{
-		NotBeforeUnixMs: r.int(), ExpireUnixMs: r.int(), KeepResultMs: r.uint(),
-		Key: r.text(MaxKey), RequestHash: Hash(r.id()), KeyUntilUnixMs: r.int(), MaxKeys: r.uint(),
+		NotBeforeUnixMs: r.readInt(), ExpireUnixMs: r.readInt(), KeepResultMs: r.readUint(),
+		Key: r.readString(MaxKey), RequestHash: Hash(r.readID()), KeyUntilUnixMs: r.readInt(), MaxKeys: r.readUint(),
 	}
 }
 
-func (w *writer) dead(d DeadCalls) {
-	w.text(d.Function, MaxName)
-	w.id(d.ID)
-	w.uint(d.UpTo)
-	w.uint(uint64(d.Limit))
+func (w *writer) writeDeadLetterSelector(d DeadCalls) {
+	w.writeString(d.Function, MaxName)
+	w.writeID(d.ID)
+	w.writeUint(d.UpTo)
+	w.writeUint(uint64(d.Limit))
 }
 
-func (r *reader) dead() DeadCalls {
-	return DeadCalls{Function: r.text(MaxName), ID: r.id(), UpTo: r.uint(), Limit: r.uint32()}
+func (r *reader) readDeadLetterSelector() DeadCalls {
+	return DeadCalls{Function: r.readString(MaxName), ID: r.readID(), UpTo: r.readUint(), Limit: r.readUint32()}
 }

@@ -31,7 +31,7 @@ func everyKind() []Command {
 		}},
 		Finish{ID: id, Fence: 1, Outcome: OutcomePostponed, Status: 429, NextAttemptUnixMs: 7},
 		Finish{ID: id, Fence: 1, Outcome: OutcomeSucceeded, Status: 200, Answer: []byte("answer")},
-		Bury{ID: id, Error: "expired"},
+		Expire{ID: id, Error: "expired"},
 		Redrive{DeadCalls{Function: "f", ID: id}},
 		Purge{DeadCalls{Function: "f", UpTo: 9, Limit: 8}},
 		Forget{BeforeUnixMs: 1, DeadKeepCount: 5},
@@ -60,10 +60,10 @@ func TestEveryKindComesBackAsItWas(t *testing.T) {
 	}
 	for i, c := range got.Commands {
 		if a, ok := c.(Accept); ok {
-			if at := entry[a.PayloadAt:]; a.PayloadAt == 0 || !bytes.HasPrefix(at, a.Payload) {
-				t.Errorf("the payload %q of command %d is said to be at %d", a.Payload, i, a.PayloadAt)
+			if at := entry[a.PayloadOffset:]; a.PayloadOffset == 0 || !bytes.HasPrefix(at, a.Payload) {
+				t.Errorf("the payload %q of command %d is said to be at %d", a.Payload, i, a.PayloadOffset)
 			}
-			a.PayloadAt = 0
+			a.PayloadOffset = 0
 			got.Commands[i] = a
 		}
 	}
@@ -82,23 +82,23 @@ func TestAnEntryHasTheOldestVersionThatCanSayIt(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := byte(1)
-		switch k := c.kind(); {
-		case k > kindToKind:
+		switch k := c.opcode(); {
+		case k > opKindCommand:
 			want = 6
-		case k > kindAcceptFrom:
+		case k > opAcceptWithCaller:
 			want = 5
-		case k > kindDropUpload:
+		case k > opDropUpload:
 			want = 4
-		case k > kindForgetWith:
+		case k > opForgetWithDeadLimit:
 			want = 3
-		case k > kindSetInstallation:
+		case k > opSetInstallation:
 			want = 2
 		}
 		if entry[0] != want {
 			t.Errorf("%+v is in version %d, want %d", c, entry[0], want)
 		}
 	}
-	entry, err := Encode(Batch{Commands: []Command{Bury{}}})
+	entry, err := Encode(Batch{Commands: []Command{Expire{}}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,9 @@
-// Package data is the durable kind of values, counters, hashsets and files.
+// Package data implements the kind (see fsm.Kind) that stores key-value data: values and counters (together
+// called sets, as in the HTTP API), hashsets and files.
 //
-// Ids, ends and sizes are in memory, and contents are in the store. Only the text of a number is in memory, too, because
-// a counter changes while a command is applied. Each command carries the leader's time, which decides what is over.
+// Keys, expiry times and sizes are kept in memory, and contents are kept in the store. Values that look like
+// numbers are also kept in memory, because a counter must be read while a command is applied. Each command
+// carries the leader's time, which determines whether an item has expired.
 package data
 
 import (
@@ -13,35 +15,36 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Version2 is the version of the commands that adds sequence_floor, keep_end and the encoding of files.
+// Version2 is the command version that adds sequence_floor, keep_end and the encoding of files.
 const Version2 = 2
 
-// Kind is the durable kind for data. The command is a wire.DataCommand.
+// Kind registers the data state machine. Its commands are wire.DataCommand messages.
 var Kind = fsm.Kind{
-	Number: 3, Name: "data", Version: Version2, KnowsRecords: true, New: func() fsm.KindState { return &State{} },
+	Number: 3, Name: "data", Version: Version2, TracksRecords: true, New: func() fsm.KindState { return &State{} },
 }
 
-// State is all data.
+// State is the in-memory index of all stored data.
 type State struct {
-	index [tables]index
-	sums  [tables]struct{ count, bytes uint64 }
-	used  uint64 // of the limit, in bytes
+	index     [numTables]index
+	totals    [numTables]struct{ count, bytes uint64 }
+	usedBytes uint64 // bytes charged against the storage quota
 }
 
-// Changed tells that an item was written or deleted.
+// Changed is the notification that an item was written or deleted.
 type Changed struct {
 	Table wire.DataTable
 	Key   string
 }
 
-// Due tells that something has to be removed at this time, in UTC milliseconds. 0: at once.
-type Due int64
+// ExpiryScheduled is the notification that an item must be removed at the given time, in Unix milliseconds. 0
+// means immediately.
+type Due /*→ExpiryScheduled*/ int64
 
-// change is the state while a command is applied.
-type change struct {
+// applier applies one command to the State.
+type applier struct {
 	*State
 	entry    *fsm.Entry
-	now      int64
+	nowMs    int64
 	maxBytes uint64
 }
 
@@ -52,18 +55,18 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the command cannot be read"}
 	}
 	e.RaiseSequence(command.GetSequenceFloor())
-	c := change{State: s, entry: e, now: command.GetNowUnixMs(), maxBytes: command.GetMaxBytes()}
-	switch what := command.GetCommand().(type) {
+	c := applier{State: s, entry: e, nowMs: command.GetNowUnixMs(), maxBytes: command.GetMaxBytes()}
+	switch op := command.GetCommand().(type) {
 	case *wire.DataCommand_Write:
-		return c.write(what.Write)
+		return c.applyWrite(op.Write)
 	case *wire.DataCommand_Part:
-		return c.part(what.Part)
+		return c.putPart(op.Part)
 	case *wire.DataCommand_DropUpload:
-		return c.dropKey(uploads, string(what.DropUpload))
+		return c.dropKey(tableUploads, string(op.DropUpload))
 	case *wire.DataCommand_Expire:
-		return c.expire(int(what.Expire))
+		return c.expireItems(int(op.Expire))
 	case *wire.DataCommand_Free:
-		return c.dropKey(retired, seqKey(what.Free))
+		return c.dropKey(tableRetired, seqKey(op.Free))
 	}
 	if command.GetSequenceFloor() != 0 {
 		return fsm.Result{}
@@ -73,61 +76,63 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 
 // Load implements fsm.KindState.
 func (s *State) Load(_, value []byte) error {
-	if len(value) == 0 || value[0] == 0 || table(value[0]) >= tables {
-		return errRecord
+	if len(value) == 0 || value[0] == 0 || table(value[0]) >= numTables {
+		return errMalformedRecord
 	}
 	t, r := table(value[0]), record(value[1:])
-	it, ok := r.item()
+	it, ok := r.decodeItem()
 	if !ok || s.index[t].get(it.Key) != nil {
-		return errRecord
+		return errMalformedRecord
 	}
-	s.remember(t, &it, r)
+	s.addToIndex(t, &it, r)
 	return nil
 }
 
-// Expired implements fsm.KindState. The leader removes data within a second instead, and at a pace: see NextEnd.
+// CleanupCommand implements fsm.KindState. It always returns nil, because the leader removes expired data
+// with its own rate-limited commands, within a second of expiry (see NextExpiry).
 func (*State) Expired(int64) []byte { return nil }
 
 func seqKey(seq uint64) string { return string(binary.BigEndian.AppendUint64(nil, seq)) }
 
-func (s *State) get(t table, key string) (Item, bool) { return s.index[t].get(key).item() }
+func (s *State) getItem(t table, key string) (Item, bool) { return s.index[t].get(key).decodeItem() }
 
-func (s *State) remember(t table, it *Item, r record) {
+func (s *State) addToIndex(t table, it *Item, r record) {
 	s.index[t].add(it.Key, r)
-	s.sums[t].count++
-	s.sums[t].bytes += it.Size
-	if t != keys {
-		s.used += Counts(it.Size)
+	s.totals[t].count++
+	s.totals[t].bytes += it.Size
+	if t != tableIdempotencyKeys {
+		s.usedBytes += Counts(it.Size)
 	}
 }
 
-// add stores the record of an item whose key is free.
-func (c change) add(t table, it *Item) {
-	r := it.record()
-	c.remember(t, it, r)
-	c.entry.Add(stored(t, it.ETag, r))
-	if it.End != 0 || t == retired {
+// addItem indexes and stores the record of an item whose key is not in use.
+func (c applier) addItem(t table, it *Item) {
+	r := it.encodeRecord()
+	c.addToIndex(t, it, r)
+	c.entry.Add(storeKeyValue(t, it.ETag, r))
+	if it.End != 0 || t == tableRetired {
 		c.entry.Changed(Due(it.End))
 	}
 }
 
-// remove removes the record of an item, and leaves the content in the store.
-func (c change) remove(t table, it *Item) {
+// removeItemRecord removes the record of an item, but leaves its content in the store.
+func (c applier) removeItemRecord(t table, it *Item) {
 	c.index[t].remove(it.Key)
-	c.sums[t].count--
-	c.sums[t].bytes -= it.Size
-	if t != keys {
-		c.used -= Counts(it.Size)
+	c.totals[t].count--
+	c.totals[t].bytes -= it.Size
+	if t != tableIdempotencyKeys {
+		c.usedBytes -= Counts(it.Size)
 	}
-	c.entry.Remove(stored(t, it.ETag, it.record()))
+	c.entry.Remove(storeKeyValue(t, it.ETag, it.encodeRecord()))
 }
 
-// drop removes an item with its content. The parts of a file stay until the leader frees them, for whoever is reading.
-func (c change) drop(t table, it *Item) {
-	c.remove(t, it)
+// dropItem removes an item and its content. The parts of a file are moved to the retired table instead, and
+// stay there until the leader frees them, because a download may still be in progress.
+func (c applier) dropItem(t table, it *Item) {
+	c.removeItemRecord(t, it)
 	switch {
-	case t == files && it.Parts > 0:
-		c.add(retired, &Item{Key: seqKey(it.Seq), ETag: it.Seq, Seq: it.Seq, Size: it.Size, Parts: it.Parts})
+	case t == tableFiles && it.Parts > 0:
+		c.addItem(tableRetired, &Item{Key: seqKey(it.Seq), ETag: it.Seq, Seq: it.Seq, Size: it.Size, Parts: it.Parts})
 	case it.Parts > 0:
 		c.entry.DeleteParts(it.Seq, it.Parts)
 	case it.Seq != 0:
@@ -135,38 +140,38 @@ func (c change) drop(t table, it *Item) {
 	}
 }
 
-func (c change) dropKey(t table, key string) fsm.Result {
-	it, ok := c.get(t, key)
+func (c applier) dropKey(t table, key string) fsm.Result {
+	it, ok := c.getItem(t, key)
 	if !ok {
 		return fsm.Result{Code: fsm.NotFound, Detail: "it is gone already"}
 	}
-	c.drop(t, &it)
+	c.dropItem(t, &it)
 	return fsm.Result{}
 }
 
-// expire drops up to limit items that are over.
-func (c change) expire(limit int) fsm.Result {
-	for t := sets; t < tables && limit > 0; t++ {
-		var over []Item
-		for r := range c.index[t].endingBy(&c.now) {
-			it, _ := r.item()
-			over = append(over, it)
+// expireItems drops expired items. Each item and each of its parts counts against limit.
+func (c applier) expireItems(limit int) fsm.Result {
+	for t := tableSets; t < numTables && limit > 0; t++ {
+		var expired []Item
+		for r := range c.index[t].expiringBy(&c.nowMs) {
+			it, _ := r.decodeItem()
+			expired = append(expired, it)
 			limit -= 1 + int(it.Parts)
 			if limit <= 0 {
 				break
 			}
 		}
-		for i := range over {
-			c.drop(t, &over[i])
+		for i := range expired {
+			c.dropItem(t, &expired[i])
 		}
 	}
 	return fsm.Result{More: limit <= 0}
 }
 
-// part stores one part of a file on its way in.
-func (c change) part(p *wire.DataPart) fsm.Result {
+// putPart stores one part of a file upload.
+func (c applier) putPart(p *wire.DataPart) fsm.Result {
 	size := uint64(len(p.GetData()))
-	u, begun := c.get(uploads, string(p.GetId()))
+	u, exists := c.getItem(tableUploads, string(p.GetId()))
 	switch {
 	case size == 0 || size > wire.PartSize || p.GetEndUnixMs() <= 0:
 		return fsm.Result{Code: fsm.Invalid, Detail: "part is empty or too large, or has no end"}
@@ -174,18 +179,18 @@ func (c change) part(p *wire.DataPart) fsm.Result {
 		return fsm.Result{Repeated: true}
 	case p.GetNumber() > u.Parts || u.Size%wire.PartSize != 0:
 		return fsm.Result{Code: fsm.Conflict, Detail: "part does not follow the last one"}
-	case c.used+Counts(u.Size+size) > c.maxBytes+u.Size:
+	case c.usedBytes+Counts(u.Size+size) > c.maxBytes+u.Size:
 		return fsm.Result{Code: fsm.Full, Detail: NoRoom}
 	}
-	if begun {
-		c.remove(uploads, &u)
+	if exists {
+		c.removeItemRecord(tableUploads, &u)
 	} else {
-		seq := c.entry.Next()
+		seq := c.entry.NextSeq()
 		u = Item{Key: string(p.GetId()), ETag: seq, Seq: seq}
 	}
 	c.entry.PutPart(u.Seq, u.Parts, p.GetData())
 	u.Size, u.End = u.Size+size, p.GetEndUnixMs()
-	u.Parts = partsOf(u.Size)
-	c.add(uploads, &u)
+	u.Parts = partCount(u.Size)
+	c.addItem(tableUploads, &u)
 	return fsm.Result{}
 }

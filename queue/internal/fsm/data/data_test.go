@@ -100,9 +100,9 @@ func (n *node) restart() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	if after := fsm.StateOf[*State](loaded); loaded.Hash() != n.machine.Hash() || after.sums != n.state().sums ||
-		after.used != n.state().used {
-		n.t.Fatalf("the loaded state differs: %+v, want %+v", after.sums, n.state().sums)
+	if after := fsm.StateOf[*State](loaded); loaded.Hash() != n.machine.Hash() || after.totals != n.state().totals ||
+		after.usedBytes != n.state().usedBytes {
+		n.t.Fatalf("the loaded state differs: %+v, want %+v", after.totals, n.state().totals)
 	}
 	n.machine = loaded
 }
@@ -241,7 +241,7 @@ func TestAKeyCountsOnceUntilItEnds(t *testing.T) {
 	}
 	n.want("another request", count("a", "2"), fsm.Invalid)
 	n.want("a third key", count("c", "1"), fsm.Full)
-	if content, _ := n.value("n"); content != "2" || n.state().Used() != leastBytes {
+	if content, _ := n.value("n"); content != "2" || n.state().Used() != minChargedBytes {
 		t.Errorf("the counter says %q, and %d bytes count", content, n.state().Used())
 	}
 	n.now += 10
@@ -255,15 +255,15 @@ func TestAKeyCountsOnceUntilItEnds(t *testing.T) {
 func TestRoom(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	n.maxBytes = 3 * leastBytes
+	n.maxBytes = 3 * minChargedBytes
 	n.want("one byte", n.write(put(ofSets, "a", []byte("x"), 0)), fsm.OK)
-	n.want("the rest", n.write(put(ofFiles, "b", make([]byte, 2*leastBytes), n.now+5)), fsm.OK)
+	n.want("the rest", n.write(put(ofFiles, "b", make([]byte, 2*minChargedBytes), n.now+5)), fsm.OK)
 	n.want("an empty value", n.write(put(ofSets, "c", nil, 0)), fsm.Full)
 	n.want("a counter", n.write(&wire.DataWrite{Table: ofSets, Id: "c", Change: &wire.DataWrite_Add{}}), fsm.Full)
 	n.want("a part", n.part("u", 0, 1), fsm.Full)
-	n.want("a value that grows", n.write(put(ofSets, "a", make([]byte, leastBytes+1), 0)), fsm.Full)
+	n.want("a value that grows", n.write(put(ofSets, "a", make([]byte, minChargedBytes+1), 0)), fsm.Full)
 	n.maxBytes = 0
-	n.want("a value that does not grow", n.write(put(ofSets, "a", bytes.Repeat([]byte("y"), leastBytes), 0)), fsm.OK)
+	n.want("a value that does not grow", n.write(put(ofSets, "a", bytes.Repeat([]byte("y"), minChargedBytes), 0)), fsm.OK)
 	if at, ok := n.state().NextRoom(); !ok || at != n.now+5 {
 		t.Errorf("the next room comes at %d, %t", at, ok)
 	}
@@ -288,7 +288,7 @@ func TestAFileIsWholeOrNothing(t *testing.T) {
 
 	n.want("an upload that is left", n.part("left", 0, wire.PartSize), fsm.OK)
 	n.want("a file in its place", n.write(put(ofFiles, "f", []byte("new"), n.now+50)), fsm.OK)
-	if parts := len(n.store[fsm.BucketPayload]); parts != 4 || n.state().Used() != 2*wire.PartSize+7+leastBytes {
+	if parts := len(n.store[fsm.BucketPayload]); parts != 4 || n.state().Used() != 2*wire.PartSize+7+minChargedBytes {
 		t.Errorf("%d payloads and %d bytes: the old file has to stay for its readers", parts, n.state().Used())
 	}
 	n.restart()
@@ -321,7 +321,7 @@ func TestListsStayInTheirNamespace(t *testing.T) {
 			}
 		}
 	}
-	want := []Ending{
+	want := []ExpiringItem{
 		{ofSets, "", "a", 0, 2000}, {ofSets, "a", "a", 0, 2000}, {ofSets, "ab", "a", 0, 2000}, {ofSets, "", "b2", 0, 3000},
 	}
 	if got := n.state().EndingSoon(4, n.now); !slices.Equal(got, want) {

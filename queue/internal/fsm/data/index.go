@@ -9,65 +9,67 @@ import (
 )
 
 const (
-	// pageBytes is the size above which a page is split.
-	pageBytes = 4 << 10
-	// pageStep is by how many bytes the memory of a page grows.
-	pageStep = 256
-	// never stands for no end where ends are compared.
+	// maxPageBytes is the size above which a page is split.
+	maxPageBytes = 4 << 10
+	// pageGrowthBytes is the increment by which a page's buffer grows.
+	pageGrowthBytes = 256
+	// never is the expiry time used in comparisons for an item that does not expire.
 	never = math.MaxInt64
 )
 
-// index holds records in the order of their keys. Records lie packed in pages, so a million take about 60 MB and give
-// the garbage collector nothing to follow.
+// index holds records sorted by key. The records are packed into pages, so a million of them take about 60 MB
+// and contain no pointers for the garbage collector to follow.
 //
-// Where pages are split differs between nodes, so no result depends on it. The zero value is empty.
+// Page boundaries differ between nodes, so no result may depend on them. The zero value is an empty index.
 type index struct {
-	pages []page // none is empty
+	pages []page // no page is empty
 }
 
 type page struct {
-	data    []byte // records, each behind its length
-	soonest int64  // of their ends
+	data           []byte // length-prefixed records
+	earliestExpiry int64  // of the records in data
 }
 
-func endOrNever(r record) int64 {
-	if end := r.end(); end != 0 {
-		return end
+func expiryOrNever(r record) int64 {
+	if expiry := r.expiresAtMs(); expiry != 0 {
+		return expiry
 	}
 	return never
 }
 
 func newPage(data []byte) page {
-	p := page{data: append(room(len(data)), data...), soonest: never}
+	p := page{data: append(allocPageBuffer(len(data)), data...), earliestExpiry: never}
 	for r := range p.records {
-		p.soonest = min(p.soonest, endOrNever(r))
+		p.earliestExpiry = min(p.earliestExpiry, expiryOrNever(r))
 	}
 	return p
 }
 
-// room returns memory for a page of so many bytes.
-func room(size int) []byte { return make([]byte, 0, (size/pageStep+1)*pageStep) }
+// allocPageBuffer returns an empty buffer with capacity for at least size bytes.
+func allocPageBuffer(size int) []byte {
+	return make([]byte, 0, (size/pageGrowthBytes+1)*pageGrowthBytes)
+}
 
 func (p *page) records(yield func(record) bool) {
 	for rest := p.data; len(rest) > 0; {
 		var r []byte
-		r, rest = cut(rest)
+		r, rest = cutLengthPrefixed(rest)
 		if !yield(r) {
 			return
 		}
 	}
 }
 
-// place returns the page in which a key belongs, and where in the page the key's record begins and ends. Without such
-// a record, from and to are equal. The index must have a page.
-func (x *index) place(key string) (i, from, to int) {
+// locateKey returns the page in which key belongs, and the byte range of its record within that page. If
+// there is no such record, from and to both equal the insertion point. The index must not be empty.
+func (x *index) locateKey(key string) (i, from, to int) {
 	i = sort.Search(len(x.pages)-1, func(i int) bool {
-		first, _ := cut(x.pages[i+1].data)
+		first, _ := cutLengthPrefixed(x.pages[i+1].data)
 		return string(record(first).key()) > key
 	})
 	data := x.pages[i].data
 	for from < len(data) {
-		r, rest := cut(data[from:])
+		r, rest := cutLengthPrefixed(data[from:])
 		to = len(data) - len(rest)
 		if other := record(r).key(); string(other) == key {
 			return i, from, to
@@ -84,37 +86,37 @@ func (x *index) get(key string) record {
 	if len(x.pages) == 0 {
 		return nil
 	}
-	i, from, to := x.place(key)
+	i, from, to := x.locateKey(key)
 	if from == to {
 		return nil
 	}
-	r, _ := cut(x.pages[i].data[from:])
+	r, _ := cutLengthPrefixed(x.pages[i].data[from:])
 	return r
 }
 
-// add adds a record. The index has no record with this key.
+// add inserts a record. The key must not be in the index.
 func (x *index) add(key string, r record) {
 	framed := append(binary.AppendUvarint(make([]byte, 0, len(r)+2), uint64(len(r))), r...)
 	if len(x.pages) == 0 {
 		x.pages = []page{newPage(framed)}
 		return
 	}
-	i, at, _ := x.place(key)
+	i, at, _ := x.locateKey(key)
 	p := &x.pages[i]
 	if size := len(p.data) + len(framed); size > cap(p.data) {
-		p.data = append(room(size), p.data...)
+		p.data = append(allocPageBuffer(size), p.data...)
 	}
-	p.data, p.soonest = slices.Insert(p.data, at, framed...), min(p.soonest, endOrNever(r))
-	if len(p.data) > pageBytes {
-		x.split(i)
+	p.data, p.earliestExpiry = slices.Insert(p.data, at, framed...), min(p.earliestExpiry, expiryOrNever(r))
+	if len(p.data) > maxPageBytes {
+		x.splitPage(i)
 	}
 }
 
-func (x *index) split(i int) {
+func (x *index) splitPage(i int) {
 	data := x.pages[i].data
-	_, second := cut(data)
+	_, second := cutLengthPrefixed(data)
 	for len(second) > len(data)/2 {
-		_, rest := cut(second)
+		_, rest := cutLengthPrefixed(second)
 		if len(rest) == 0 {
 			break
 		}
@@ -125,35 +127,35 @@ func (x *index) split(i int) {
 	}
 }
 
-// remove removes the record of a key. The index has such a record.
+// remove deletes the record of a key, which must be in the index.
 func (x *index) remove(key string) {
-	i, from, to := x.place(key)
+	i, from, to := x.locateKey(key)
 	p := &x.pages[i]
-	r, _ := cut(p.data[from:])
-	end := endOrNever(r)
+	r, _ := cutLengthPrefixed(p.data[from:])
+	expiry := expiryOrNever(r)
 	p.data = slices.Delete(p.data, from, to)
 	switch {
 	case len(p.data) == 0:
 		x.pages = slices.Delete(x.pages, i, i+1)
-	case i > 0 && len(x.pages[i-1].data)+len(p.data) < pageBytes/2:
+	case i > 0 && len(x.pages[i-1].data)+len(p.data) < maxPageBytes/2:
 		x.pages = slices.Replace(x.pages, i-1, i+1, newPage(slices.Concat(x.pages[i-1].data, p.data)))
-	case len(p.data)+pageStep < cap(p.data)/2:
+	case len(p.data)+pageGrowthBytes < cap(p.data)/2:
 		*p = newPage(p.data)
-	case end == p.soonest && end != never:
-		p.soonest = never
+	case expiry == p.earliestExpiry && expiry != never:
+		p.earliestExpiry = never
 		for r := range p.records {
-			p.soonest = min(p.soonest, endOrNever(r))
+			p.earliestExpiry = min(p.earliestExpiry, expiryOrNever(r))
 		}
 	}
 }
 
-// from yields the records whose keys are key or greater.
-func (x *index) from(key string) iter.Seq[record] {
+// recordsFrom yields the records whose keys are greater than or equal to key, in key order.
+func (x *index) recordsFrom(key string) iter.Seq[record] {
 	return func(yield func(record) bool) {
 		if len(x.pages) == 0 {
 			return
 		}
-		first, at, _ := x.place(key)
+		first, at, _ := x.locateKey(key)
 		for _, p := range x.pages[first:] {
 			p.data, at = p.data[at:], 0
 			for r := range p.records {
@@ -165,13 +167,14 @@ func (x *index) from(key string) iter.Seq[record] {
 	}
 }
 
-// endingBy yields the records that end at *limit or earlier, by their keys. The caller may lower *limit meanwhile.
-func (x *index) endingBy(limit *int64) iter.Seq[record] {
+// expiringBy yields the records that expire at or before *limit, in key order. The caller may lower *limit
+// during the iteration.
+func (x *index) expiringBy(limit *int64) iter.Seq[record] {
 	return func(yield func(record) bool) {
 		for i := range x.pages {
-			if p := &x.pages[i]; p.soonest <= *limit {
+			if p := &x.pages[i]; p.earliestExpiry <= *limit {
 				for r := range p.records {
-					if endOrNever(r) <= *limit && !yield(r) {
+					if expiryOrNever(r) <= *limit && !yield(r) {
 						return
 					}
 				}
@@ -180,11 +183,11 @@ func (x *index) endingBy(limit *int64) iter.Seq[record] {
 	}
 }
 
-// soonest returns the earliest end, or never.
-func (x *index) soonest() int64 {
-	soonest := int64(never)
+// earliestExpiry returns the earliest expiry time of any record, or never.
+func (x *index) earliestExpiry() int64 {
+	earliest := int64(never)
 	for i := range x.pages {
-		soonest = min(soonest, x.pages[i].soonest)
+		earliest = min(earliest, x.pages[i].earliestExpiry)
 	}
-	return soonest
+	return earliest
 }

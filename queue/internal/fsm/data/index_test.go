@@ -24,12 +24,12 @@ func TestTheIndexIsASortedMap(t *testing.T) {
 		if grows := step/5000%2 == 0; random.IntN(10) < 9 == grows {
 			it := Item{Key: key, ETag: uint64(step + 1), End: random.Int64N(3) * random.Int64N(1000)}
 			if random.IntN(50) == 0 {
-				it.Note = strings.Repeat("n", random.IntN(pageBytes/2))
+				it.Note = strings.Repeat("n", random.IntN(maxPageBytes/2))
 			}
-			x.add(key, it.record())
+			x.add(key, it.encodeRecord())
 			want[key] = it
 		}
-		if got, _ := x.get(key).item(); got != want[key] {
+		if got, _ := x.get(key).decodeItem(); got != want[key] {
 			t.Fatalf("step %d: %s is %+v, want %+v", step, key, got, want[key])
 		}
 		if step%500 == 499 {
@@ -44,44 +44,44 @@ func sameAs(t *testing.T, x *index, want map[string]Item, from string, limit int
 	soonest, size := int64(never), 0
 	for _, key := range slices.Sorted(maps.Keys(want)) {
 		it := want[key]
-		size += len(it.record())
+		size += len(it.encodeRecord())
 		if key >= from {
 			behind = append(behind, key)
 		}
-		if it.Over(limit) {
+		if it.IsExpired(limit) {
 			ending = append(ending, key)
 		}
-		soonest = min(soonest, endOrNever(it.record()))
+		soonest = min(soonest, expiryOrNever(it.encodeRecord()))
 	}
-	for r := range x.from(from) {
+	for r := range x.recordsFrom(from) {
 		gotBehind = append(gotBehind, string(r.key()))
 	}
-	for r := range x.endingBy(&limit) {
+	for r := range x.expiringBy(&limit) {
 		gotEnding = append(gotEnding, string(r.key()))
 	}
-	if !slices.Equal(gotBehind, behind) || !slices.Equal(gotEnding, ending) || x.soonest() != soonest {
+	if !slices.Equal(gotBehind, behind) || !slices.Equal(gotEnding, ending) || x.earliestExpiry() != soonest {
 		t.Fatalf("from %s: %v, want %v\nending by %d: %v, want %v\nsoonest %d, want %d",
-			from, gotBehind, behind, limit, gotEnding, ending, x.soonest(), soonest)
+			from, gotBehind, behind, limit, gotEnding, ending, x.earliestExpiry(), soonest)
 	}
 	held := 0
 	for _, p := range x.pages {
 		held += cap(p.data)
 	}
-	if held > 3*size+len(x.pages)*2*pageStep {
+	if held > 3*size+len(x.pages)*2*pageGrowthBytes {
 		t.Fatalf("%d bytes of records hold %d bytes in %d pages", size, held, len(x.pages))
 	}
 }
 
 func FuzzRecord(f *testing.F) {
 	it := Item{Key: Key("team", "id"), ETag: 900, End: 1e12, Size: 5, Seq: 17, Parts: 2, Sum: 7, Note: "a\nb"}
-	f.Add([]byte(it.record()))
+	f.Add([]byte(it.encodeRecord()))
 	f.Add([]byte{200})
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		it, ok := record(raw).item()
+		it, ok := record(raw).decodeItem()
 		if !ok {
 			return
 		}
-		if again, ok := it.record().item(); !ok || again != it {
+		if again, ok := it.encodeRecord().decodeItem(); !ok || again != it {
 			t.Errorf("%+v is read back as %+v", it, again)
 		}
 	})

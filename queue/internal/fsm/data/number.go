@@ -9,21 +9,22 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A counter's arithmetic is part of the log's meaning: the results must stay the same in every release.
+// Counter arithmetic runs when log entries are replayed, so its results must be the same in every release.
 
 const (
-	// longestNumber is the length in bytes up to which a value can be a number.
-	longestNumber = 64
-	// A decimal is a whole number of 96 bits, divided by a power of ten, as in .NET.
-	decimalBits = 96
-	mostPlaces  = 28
-	// mostExponent keeps the numbers small with which a decimal is computed.
-	mostExponent = 999
+	// maxNumberLength is the maximum length in bytes of a value that can be treated as a number.
+	maxNumberLength = 64
+	// A decimal is a 96-bit integer divided by a power of ten, like System.Decimal in .NET.
+	decimalBits      = 96
+	maxDecimalPlaces = 28
+	// maxExponent limits the size of the intermediate values in decimal arithmetic.
+	maxExponent = 999
 )
 
-// looksLikeNumber says whether a value has to stay in memory, because a counter may read the value.
+// looksLikeNumber reports whether a value might be a number. Such a value is kept in memory, because a
+// counter operation may read it.
 func looksLikeNumber(value []byte) bool {
-	if len(value) == 0 || len(value) > longestNumber {
+	if len(value) == 0 || len(value) > maxNumberLength {
 		return false
 	}
 	for _, c := range value {
@@ -34,10 +35,11 @@ func looksLikeNumber(value []byte) bool {
 	return true
 }
 
-// count returns a counter's next value, or the original's words for why there is none.
-func count(before string, w *wire.DataWrite) (after, refusal string) {
-	if by, ok := w.GetChange().(*wire.DataWrite_AddDecimal); ok {
-		return addDecimals(before, by.AddDecimal)
+// updateCounter returns a counter's value after w. If the operation fails, it returns the error message that
+// SlimFaas for .NET uses.
+func updateCounter(before string, w *wire.DataWrite) (after, failure string) {
+	if delta, ok := w.GetChange().(*wire.DataWrite_AddDecimal); ok {
+		return addDecimals(before, delta.AddDecimal)
 	}
 	n, err := strconv.ParseInt(before, 10, 64)
 	switch {
@@ -46,39 +48,39 @@ func count(before string, w *wire.DataWrite) (after, refusal string) {
 	case w.GetSubtract() == math.MinInt64:
 		return "", "Integer decrement overflow."
 	}
-	by := w.GetAdd() - w.GetSubtract()
-	if sum := n + by; sum > n == (by > 0) {
+	delta := w.GetAdd() - w.GetSubtract()
+	if sum := n + delta; sum > n == (delta > 0) {
 		return strconv.FormatInt(sum, 10), ""
 	}
 	return "", "Integer increment overflow."
 }
 
-func addDecimals(before, by string) (after, refusal string) {
+func addDecimals(before, delta string) (after, failure string) {
 	a, isNumber := parseDecimal(before)
-	b, ok := parseDecimal(by)
+	b, ok := parseDecimal(delta)
 	if !isNumber || !ok {
 		return "", "Value is not a decimal number."
 	}
-	sum, ok := nearest(a.Add(a, b))
+	sum, ok := roundToDecimal(a.Add(a, b))
 	if !ok {
 		return "", "Decimal increment overflow."
 	}
-	return strings.TrimSuffix(strings.TrimRight(sum.FloatString(mostPlaces), "0"), "."), ""
+	return strings.TrimSuffix(strings.TrimRight(sum.FloatString(maxDecimalPlaces), "0"), "."), ""
 }
 
-// IsDecimal says whether a counter can add the text.
+// IsDecimal reports whether text is a decimal number that can be added to a counter.
 func IsDecimal(text string) bool {
 	_, ok := parseDecimal(text)
 	return ok
 }
 
-// parseDecimal reads digits with a sign, a point and an exponent, each of which may be missing.
+// parseDecimal parses digits with an optional sign, decimal point and exponent.
 func parseDecimal(text string) (*big.Rat, bool) {
 	if !looksLikeNumber([]byte(text)) {
 		return nil, false
 	}
 	if i := strings.IndexAny(text, "eE"); i >= 0 {
-		if exponent, err := strconv.Atoi(text[i+1:]); err != nil || exponent > mostExponent || exponent < -mostExponent {
+		if exponent, err := strconv.Atoi(text[i+1:]); err != nil || exponent > maxExponent || exponent < -maxExponent {
 			return nil, false
 		}
 	}
@@ -86,16 +88,17 @@ func parseDecimal(text string) (*big.Rat, bool) {
 	if !ok {
 		return nil, false
 	}
-	return nearest(exact)
+	return roundToDecimal(exact)
 }
 
-// nearest returns the decimal with the most places that is nearest to x. Halves go to the even digit.
-func nearest(x *big.Rat) (*big.Rat, bool) {
+// roundToDecimal rounds x to as many decimal places as fit in decimalBits, with ties going to the even digit.
+// It returns false if x is too large.
+func roundToDecimal(x *big.Rat) (*big.Rat, bool) {
 	ten := big.NewInt(10)
-	scale := new(big.Int).Exp(ten, big.NewInt(mostPlaces), nil)
+	scale := new(big.Int).Exp(ten, big.NewInt(maxDecimalPlaces), nil)
 	for ; scale.Sign() > 0; scale.Quo(scale, ten) {
-		digits, rest := new(big.Int).DivMod(new(big.Int).Mul(x.Num(), scale), x.Denom(), new(big.Int))
-		if half := rest.Lsh(rest, 1).Cmp(x.Denom()); half > 0 || half == 0 && digits.Bit(0) == 1 {
+		digits, remainder := new(big.Int).DivMod(new(big.Int).Mul(x.Num(), scale), x.Denom(), new(big.Int))
+		if half := remainder.Lsh(remainder, 1).Cmp(x.Denom()); half > 0 || half == 0 && digits.Bit(0) == 1 {
 			digits.Add(digits, big.NewInt(1))
 		}
 		if digits.BitLen() <= decimalBits {

@@ -52,7 +52,7 @@ func TestCounters(t *testing.T) {
 		{"1.2.3", plus("1"), "Value is not a decimal number."},
 		{"", plus("1"), "Value is not a decimal number."},
 	} {
-		if after, refusal := count(c.before, c.write); after+refusal != c.want {
+		if after, refusal := updateCounter(c.before, c.write); after+refusal != c.want {
 			t.Errorf("%q with %v: %q %q, want %q", c.before, c.write, after, refusal, c.want)
 		}
 	}

@@ -10,104 +10,110 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Times here are UTC milliseconds. A table is one of sets, hashsets and files.
+// All times in this file are Unix milliseconds. A table argument selects sets, hashsets or files.
 
-// Get returns the item of a key, unless the item is over.
+// Get returns the item with the given key, unless it has expired.
 func (s *State) Get(t wire.DataTable, key string, now int64) (Item, bool) {
-	if it, ok := s.get(table(t), key); ok && !it.Over(now) {
+	if it, ok := s.getItem(table(t), key); ok && !it.IsExpired(now) {
 		return it, true
 	}
 	return Item{}, false
 }
 
-// File returns the type and the name of a file.
+// File returns the content type and the name of a file item.
 func (it *Item) File() (contentType, name string) {
 	contentType, name, _ = strings.Cut(it.Note, "\n")
 	return contentType, name
 }
 
-// List yields the ids of a namespace that begin with prefix and sort behind after, each with its end.
+// List yields the unexpired IDs in a namespace that start with prefix and sort later than after, each with
+// its expiry time.
 func (s *State) List(t wire.DataTable, namespace, prefix, after string, now int64) iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
-		begin := []byte(Key(namespace, prefix))
-		for r := range s.index[t].from(Key(namespace, max(prefix, after+"\x00"))) {
-			if !bytes.HasPrefix(r.key(), begin) {
+		keyPrefix := []byte(Key(namespace, prefix))
+		for r := range s.index[t].recordsFrom(Key(namespace, max(prefix, after+"\x00"))) {
+			if !bytes.HasPrefix(r.key(), keyPrefix) {
 				return
 			}
-			if endOrNever(r) > now && !yield(string(r.key()[len(namespace)+1:]), r.end()) {
+			if expiryOrNever(r) > now && !yield(string(r.key()[len(namespace)+1:]), r.expiresAtMs()) {
 				return
 			}
 		}
 	}
 }
 
-// Used is how many bytes count against the limit.
-func (s *State) Used() uint64 { return s.used }
+// UsedBytes returns the number of bytes charged against the storage quota.
+func (s *State) Used /*→UsedBytes*/ () uint64 { return s.usedBytes }
 
-// Fits says whether a write of this size could find room now.
+// Fits reports whether a write of the given size would currently stay within the quota of maxBytes.
 func (s *State) Fits(w *wire.DataWrite, size, maxBytes uint64) bool {
-	if w.GetUpload() != nil { // parts come before what they replace goes
-		return s.used+Counts(size) <= maxBytes
+	if w.GetUpload() != nil { // the parts are stored before the file that they replace is removed
+		return s.usedBytes+Counts(size) <= maxBytes
 	}
-	_, repeated := s.get(keys, string(w.GetKey().GetDigest()))
-	return repeated || s.fits(table(w.GetTable()), Key(w.GetNamespace(), w.GetId()), size, maxBytes)
+	_, repeated := s.getItem(tableIdempotencyKeys, string(w.GetKey().GetDigest()))
+	return repeated || s.hasCapacity(table(w.GetTable()), Key(w.GetNamespace(), w.GetId()), size, maxBytes)
 }
 
-// NextRoom returns when something ends that takes room. ok is false if nothing will end.
-func (s *State) NextRoom() (at int64, ok bool) {
-	if s.sums[retired].count+s.sums[uploads].count > 0 {
+// NextReclaimTime returns the earliest time at which quota will be freed. It returns 0 if retired files or
+// uploads exist, since they may be freed at any moment. ok is false if nothing will expire.
+func (s *State) NextRoom /*→NextReclaimTime*/ () (at int64, ok bool) {
+	if s.totals[tableRetired].count+s.totals[tableUploads].count > 0 {
 		return 0, true
 	}
-	at = min(s.index[sets].soonest(), s.index[hashsets].soonest(), s.index[files].soonest())
+	at = min(s.index[tableSets].earliestExpiry(), s.index[tableHashsets].earliestExpiry(), s.index[tableFiles].earliestExpiry())
 	return at, at != never
 }
 
-// NextEnd returns when a command that expires has something to remove. ok is false if nothing will end.
-func (s *State) NextEnd() (at int64, ok bool) {
+// NextExpiry returns the earliest time at which an expire command has something to remove. ok is false if
+// nothing will expire.
+func (s *State) NextEnd /*→NextExpiry*/ () (at int64, ok bool) {
 	at = never
 	for t := range s.index {
-		at = min(at, s.index[t].soonest())
+		at = min(at, s.index[t].earliestExpiry())
 	}
 	return at, at != never
 }
 
-// Retired yields the sequence numbers of the files that wait to be freed.
+// Retired yields the sequence numbers of deleted files whose parts are waiting to be freed.
 func (s *State) Retired(yield func(seq uint64) bool) {
-	for r := range s.index[retired].from("") {
-		if it, _ := r.item(); !yield(it.Seq) {
+	for r := range s.index[tableRetired].recordsFrom("") {
+		if it, _ := r.decodeItem(); !yield(it.Seq) {
 			return
 		}
 	}
 }
 
-// Sum returns how much a table holds, with what is over and not removed yet.
-func (s *State) Sum(t wire.DataTable) (count, size uint64) { return s.sums[t].count, s.sums[t].bytes }
+// TableSize returns the number and total size of the items in a table, including expired items that have not
+// been removed yet.
+func (s *State) Sum /*→TableSize*/ (t wire.DataTable) (count, size uint64) {
+	return s.totals[t].count, s.totals[t].bytes
+}
 
-// Keys is how many idempotency keys are remembered.
-func (s *State) Keys() uint64 { return s.sums[keys].count }
+// KeyCount returns the number of stored idempotency keys.
+func (s *State) Keys /*→KeyCount*/ () uint64 { return s.totals[tableIdempotencyKeys].count }
 
-// Ending is an item that has an end.
-type Ending struct {
+// ExpiringItem describes an item that has an expiry time.
+type ExpiringItem struct {
 	Table         wire.DataTable
 	Namespace, ID string
 	Size          uint64
-	End           int64
+	End/*→ExpiresAtMs*/ int64
 }
 
-// EndingSoon returns the next n items that end.
-func (s *State) EndingSoon(n int, now int64) []Ending {
-	soon := make([]Ending, 0, n+1)
+// ExpiringSoon returns the next n items to expire after now, earliest first.
+func (s *State) EndingSoon /*→ExpiringSoon*/ (n int, now int64) []ExpiringItem {
+	soon := make([]ExpiringItem, 0, n+1)
 	limit := int64(never - 1)
-	for t := sets; t <= files; t++ {
-		for r := range s.index[t].endingBy(&limit) {
-			it, _ := r.item()
-			if it.Over(now) {
+	for t := tableSets; t <= tableFiles; t++ {
+		for r := range s.index[t].expiringBy(&limit) {
+			it, _ := r.decodeItem()
+			if it.IsExpired(now) {
 				continue
 			}
-			one := Ending{Table: wire.DataTable(t), Size: it.Size, End: it.End}
-			one.Namespace, one.ID, _ = strings.Cut(it.Key, "\x00")
-			i, _ := slices.BinarySearchFunc(soon, it.End+1, func(e Ending, end int64) int { return cmp.Compare(e.End, end) })
-			soon = slices.Insert(soon, i, one)
+			item := ExpiringItem{Table: wire.DataTable(t), Size: it.Size, End: it.End}
+			item.Namespace, item.ID, _ = strings.Cut(it.Key, "\x00")
+			i, _ := slices.BinarySearchFunc(soon, it.End+1, func(e ExpiringItem, end int64) int { return cmp.Compare(e.End, end) })
+			soon = slices.Insert(soon, i, item)
 			if len(soon) >= n {
 				soon = soon[:n]
 				limit = soon[n-1].End - 1

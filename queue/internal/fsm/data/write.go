@@ -9,47 +9,50 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Details of refused writes. A counter's refusal is fsm.Conflict with the original's words instead.
+// Values of fsm.Result.Detail for rejected writes. A failed counter operation has the code fsm.Conflict and
+// the error message of SlimFaas for .NET instead.
 const (
-	NoRoom       = "data takes as many bytes as it may"                // fsm.Full
-	NoRoomForKey = "as many idempotency keys are remembered as may be" // fsm.Full
-	KeyReused    = "the idempotency key was used for another request"  // fsm.Invalid
-	UploadGone   = "the parts of the file are not all there"           // fsm.NotFound
+	NoRoom       = /*→DetailQuotaExceeded*/ "data takes as many bytes as it may"              // fsm.Full
+	NoRoomForKey = /*→DetailTooManyKeys*/ "as many idempotency keys are remembered as may be" // fsm.Full
+	KeyReused    = /*→DetailKeyReused*/ "the idempotency key was used for another request"    // fsm.Invalid
+	UploadGone   = /*→DetailUploadIncomplete*/ "the parts of the file are not all there"      // fsm.NotFound
 )
 
-// write carries out a write. In the result, Index is the ETag, and Detail the id or a counter's value. A condition that
-// fails is fsm.Stale, with the ETag of what is there.
-func (c change) write(w *wire.DataWrite) fsm.Result {
+// applyWrite executes a write unless its idempotency key marks it as a duplicate. In the result, Index is the
+// ETag and Detail is the item's ID or the counter's new value. A failed precondition yields fsm.Stale with
+// the current ETag.
+func (c applier) applyWrite(w *wire.DataWrite) fsm.Result {
 	t := table(w.GetTable())
-	if t < sets || t > files || w.GetChange() == nil {
+	if t < tableSets || t > tableFiles || w.GetChange() == nil {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the write names no table or no change"}
 	}
 	key := w.GetKey()
-	known, used := c.get(keys, string(key.GetDigest()))
+	keyItem, keyExists := c.getItem(tableIdempotencyKeys, string(key.GetDigest()))
 	switch {
 	case key == nil:
-		return c.once(t, w)
-	case used && !known.Over(c.now):
-		return repeat(&known, key)
-	case !used && key.GetMaxKeys() > 0 && c.sums[keys].count >= key.GetMaxKeys():
+		return c.executeWrite(t, w)
+	case keyExists && !keyItem.IsExpired(c.nowMs):
+		return replayResult(&keyItem, key)
+	case !keyExists && key.GetMaxKeys() > 0 && c.totals[tableIdempotencyKeys].count >= key.GetMaxKeys():
 		return fsm.Result{Code: fsm.Full, Detail: NoRoomForKey}
 	}
-	result := c.once(t, w)
-	if result.Code == fsm.OK { // a refused write has done nothing, and may be judged again
-		if used {
-			c.drop(keys, &known)
+	result := c.executeWrite(t, w)
+	if result.Code == fsm.OK { // a rejected write has no effect, so it may be retried with the same key
+		if keyExists {
+			c.dropItem(tableIdempotencyKeys, &keyItem)
 		}
-		c.add(keys, &Item{
-			Key: string(key.GetDigest()), ETag: c.entry.Next(), End: key.GetEndUnixMs(),
+		c.addItem(tableIdempotencyKeys, &Item{
+			Key: string(key.GetDigest()), ETag: c.entry.NextSeq(), End: key.GetEndUnixMs(),
 			Note: string(key.GetRequest()) + strconv.FormatUint(result.Index, 10) + " " + result.Detail,
 		})
 	}
 	return result
 }
 
-// repeat answers a write whose idempotency key is known.
-func repeat(known *Item, key *wire.DataKey) fsm.Result {
-	outcome, same := strings.CutPrefix(known.Note, string(key.GetRequest()))
+// replayResult returns the saved result of the earlier write with the same idempotency key, or an error if
+// the requests differ.
+func replayResult(keyItem *Item, key *wire.DataKey) fsm.Result {
+	outcome, same := strings.CutPrefix(keyItem.Note, string(key.GetRequest()))
 	if !same {
 		return fsm.Result{Code: fsm.Invalid, Detail: KeyReused}
 	}
@@ -58,47 +61,49 @@ func repeat(known *Item, key *wire.DataKey) fsm.Result {
 	return fsm.Result{Repeated: true, Index: etag, Detail: detail}
 }
 
-// Matches says whether tags name what is there. An ETag of 0 stands for nothing.
+// Matches reports whether etag matches the tags of an If-Match or If-None-Match condition. An ETag of 0 means
+// that the item does not exist, and never matches.
 func Matches(tags *wire.DataTags, etag uint64) bool {
 	return etag != 0 && (tags.GetAny() || slices.Contains(tags.GetTags(), etag))
 }
 
-// once carries out a write that is no repeat.
-func (c change) once(t table, w *wire.DataWrite) fsm.Result {
+// executeWrite executes a write that is not a duplicate.
+func (c applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
 	key := Key(w.GetNamespace(), w.GetId())
-	old, there := c.get(t, key)
+	old, exists := c.getItem(t, key)
 	live := old
-	if old.Over(c.now) {
+	if old.IsExpired(c.nowMs) {
 		live = Item{}
 	}
 	if w.GetIfMatch() != nil && !Matches(w.GetIfMatch(), live.ETag) || Matches(w.GetIfNoneMatch(), live.ETag) {
 		return fsm.Result{Code: fsm.Stale, Index: live.ETag}
 	}
-	it, answer, refusal := c.written(t, w, &live)
+	it, detail, rejection := c.prepareItem(t, w, &live)
 	switch {
-	case refusal != nil:
-		return *refusal
-	case it != nil && w.GetUpload() == nil && !c.fits(t, key, it.Size, c.maxBytes):
+	case rejection != nil:
+		return *rejection
+	case it != nil && w.GetUpload() == nil && !c.hasCapacity(t, key, it.Size, c.maxBytes):
 		return fsm.Result{Code: fsm.Full, Detail: NoRoom}
 	}
-	if there {
-		c.drop(t, &old)
+	if exists {
+		c.dropItem(t, &old)
 	}
 	c.entry.Changed(Changed{Table: w.GetTable(), Key: key})
 	if it == nil {
-		return fsm.Result{Index: c.entry.Next(), Detail: answer}
+		return fsm.Result{Index: c.entry.NextSeq(), Detail: detail}
 	}
-	c.store(t, w, it)
+	c.storeContent(t, w, it)
 	it.Key = key
-	c.add(t, it)
-	return fsm.Result{Index: it.ETag, Detail: answer}
+	c.addItem(t, it)
+	return fsm.Result{Index: it.ETag, Detail: detail}
 }
 
-// written returns the item that a write leaves, without key and ETag, and the text of the answer. The item is nil if
-// the write leaves nothing. live is what was there. written changes nothing.
-func (c change) written(t table, w *wire.DataWrite, live *Item) (it *Item, answer string, refusal *fsm.Result) {
+// prepareItem computes the item that results from a write, without its key and ETag, and the Detail of the
+// result. The item is nil for a deletion. live is the current item, or the zero Item if there is none.
+// prepareItem does not modify the state.
+func (c applier) prepareItem(t table, w *wire.DataWrite, live *Item) (it *Item, detail string, rejection *fsm.Result) {
 	it = &Item{End: w.GetEndUnixMs()}
-	if t == files {
+	if t == tableFiles {
 		it.Note = w.GetContentType() + "\n" + w.GetName()
 	}
 	switch change := w.GetChange().(type) {
@@ -106,28 +111,28 @@ func (c change) written(t table, w *wire.DataWrite, live *Item) (it *Item, answe
 		return nil, w.GetId(), nil
 	case *wire.DataWrite_Body:
 		it.Size = uint64(len(change.Body))
-		if t == sets && looksLikeNumber(change.Body) {
+		if t == tableSets && looksLikeNumber(change.Body) {
 			it.Note = string(change.Body)
 		}
 		return it, w.GetId(), nil
 	case *wire.DataWrite_Upload:
-		u, ok := c.get(uploads, string(change.Upload.GetId()))
-		if !ok || t != files || u.Size != change.Upload.GetSize() {
+		u, ok := c.getItem(tableUploads, string(change.Upload.GetId()))
+		if !ok || t != tableFiles || u.Size != change.Upload.GetSize() {
 			return nil, "", &fsm.Result{Code: fsm.NotFound, Detail: UploadGone}
 		}
 		it.Size, it.Seq, it.Parts, it.Sum = u.Size, u.Seq, u.Parts, change.Upload.GetSum()
 		return it, w.GetId(), nil
 	}
-	if t != sets {
+	if t != tableSets {
 		return nil, "", &fsm.Result{Code: fsm.Invalid, Detail: "only sets have counters"}
 	}
 	before := "0"
 	if live.ETag != 0 {
 		before = live.Note
 	}
-	after, why := count(before, w)
-	if why != "" {
-		return nil, "", &fsm.Result{Code: fsm.Conflict, Detail: why}
+	after, failure := updateCounter(before, w)
+	if failure != "" {
+		return nil, "", &fsm.Result{Code: fsm.Conflict, Detail: failure}
 	}
 	if it.End == 0 || w.GetKeepEnd() && live.ETag != 0 {
 		it.End = live.End
@@ -136,25 +141,26 @@ func (c change) written(t table, w *wire.DataWrite, live *Item) (it *Item, answe
 	return it, after, nil
 }
 
-// store gives an item its content and its ETag.
-func (c change) store(t table, w *wire.DataWrite, it *Item) {
+// storeContent stores an item's content and assigns its ETag.
+func (c applier) storeContent(t table, w *wire.DataWrite, it *Item) {
 	switch {
 	case w.GetUpload() != nil:
-		u, _ := c.get(uploads, string(w.GetUpload().GetId()))
-		c.remove(uploads, &u)
-	case it.Size > 0 && (t == files || it.Note == ""):
+		u, _ := c.getItem(tableUploads, string(w.GetUpload().GetId()))
+		c.removeItemRecord(tableUploads, &u)
+	case it.Size > 0 && (t == tableFiles || it.Note == ""):
 		it.Seq = c.entry.PutPayload(w.GetBody())
 		it.ETag = it.Seq
 		return
 	}
-	it.ETag = c.entry.Next()
+	it.ETag = c.entry.NextSeq()
 }
 
-// fits says whether there is room for an item of this size under the key. What makes data no larger always fits.
-func (s *State) fits(t table, key string, size, maxBytes uint64) bool {
+// hasCapacity reports whether an item of the given size can be stored under key within the quota. A write
+// that does not increase the usage always fits.
+func (s *State) hasCapacity(t table, key string, size, maxBytes uint64) bool {
 	freed := uint64(0)
-	if old, ok := s.get(t, key); ok && old.Parts == 0 { // parts stay for their readers
+	if old, ok := s.getItem(t, key); ok && old.Parts == 0 { // parts are not freed at once, because they may have readers
 		freed = Counts(old.Size)
 	}
-	return Counts(size) <= freed || s.used+Counts(size) <= maxBytes+freed
+	return Counts(size) <= freed || s.usedBytes+Counts(size) <= maxBytes+freed
 }

@@ -9,39 +9,42 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// minCorrectionMs is how far a schedule's last due time must lie in the future before the schedule starts over at the
-// new time. After a smaller step back it waits, so that no due time runs twice. cron(8) draws the same line.
+// minCorrectionMs is how far in the future a schedule's last due time must be for the schedule to restart at
+// the corrected time. After a smaller clock correction the schedule just waits, so that no due time runs
+// twice. cron(8) uses the same threshold.
 const minCorrectionMs = 3 * 60 * 60 * 1000
 
-// RewindClock implements fsm.ClockRewinder. It resumes the schedules that were created or fired while the clock was
-// ahead. Each gets a new place, so that the scaler reads it again.
+// RewindClock implements fsm.ClockRewinder. It resumes the schedules that were created or fired while the
+// clock was ahead. Each gets a new position, so that the scaler reads it again.
 func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
-	now, placed := e.NowUnixMs(), s.placed
-	for _, one := range s.schedules {
-		if !isStampedAhead(one, now, fromUnixMs) {
+	now, oldPosition := e.NowUnixMs(), s.lastSchedulePosition
+	for _, schedule := range s.schedules {
+		if !isStampedAhead(schedule, now, fromUnixMs) {
 			continue
 		}
-		e.Delete(scheduleKey(one))
-		s.placed++
-		one.Place, one.LastUnixMs = s.placed, now
-		one.DoneUnixMs, one.SucceededUnixMs = min(one.GetDoneUnixMs(), now), min(one.GetSucceededUnixMs(), now)
-		s.keepSchedule(e, one)
+		e.Delete(scheduleKey(schedule))
+		s.lastSchedulePosition++
+		schedule.Place, schedule.LastUnixMs = s.lastSchedulePosition, now
+		schedule.DoneUnixMs, schedule.SucceededUnixMs = min(schedule.GetDoneUnixMs(), now), min(schedule.GetSucceededUnixMs(), now)
+		s.saveSchedule(e, schedule)
 	}
-	if s.placed == placed {
+	if s.lastSchedulePosition == oldPosition {
 		return
 	}
 	slices.SortFunc(s.schedules, func(a, b *wire.JobSchedule) int { return cmp.Compare(a.GetPlace(), b.GetPlace()) })
-	e.Put([]byte{recordPlaced}, binary.BigEndian.AppendUint64(nil, s.placed))
+	e.Put([]byte{recordLastPosition}, binary.BigEndian.AppendUint64(nil, s.lastSchedulePosition))
 	e.Changed(Changed{})
 }
 
-// isStampedAhead reports whether a schedule waits only because the clock had reached from instead of now.
-func isStampedAhead(one *wire.JobSchedule, now, from int64) bool {
-	last := one.GetLastUnixMs()
-	if len(one.GetLastRun()) > 0 {
+// isStampedAhead reports whether a schedule's last due time is in the future only because the clock was
+// ahead, at from, before it was set back to now.
+func isStampedAhead(schedule *wire.JobSchedule, now, from int64) bool {
+	last := schedule.GetLastUnixMs()
+	if len(schedule.GetLastRun()) > 0 {
 		return last-now >= minCorrectionMs
 	}
-	// Before the first run, last is either the time of creation or the caller's Since, which must stay. The record does
-	// not say which. A time that the clock never reached, or a whole second, is taken for a Since.
+	// Before the first run, last is either the creation time or a Since time chosen by the caller, which must
+	// be preserved. The record does not say which, so a time that the clock never reached, or a whole second,
+	// is assumed to be a Since time.
 	return now < last && last <= from && last%1000 != 0
 }

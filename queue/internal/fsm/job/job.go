@@ -1,11 +1,15 @@
-// Package job is the durable kind of jobs: which runs wait, which have begun, and how they ended; and the schedules that start runs.
+// Package job implements the kind (see fsm.Kind) that stores job runs and the schedules that start them. A
+// run is one execution of a job. It is queued, then active (the BEGUN state), then finished.
 //
-// A run takes one of its job's places when it begins, before anybody starts it, and gives the place back when its end is in the log. So
-// runs that start, retry or end are counted, whoever leads. Who may begin is the leading scaler's decision; the state refuses one whose
-// epoch is lower than the highest it has seen.
+// A run takes one of its job's concurrency slots when it becomes active, before any process is started, and
+// releases the slot when its end is in the log. Runs that are starting, retrying or stopping are therefore
+// counted across leader changes. The leading scaler decides which runs may begin. Its commands carry its
+// epoch, a fencing token, and are rejected if a higher epoch has been seen.
 //
-// A schedule remembers the last instant that was fired. The run of an instant and this memory come into the state together, so that no
-// instant has two runs, whoever leads.
+// A schedule remembers the last due time for which it fired. That time is stored atomically with the run, so
+// no due time gets two runs, even across leader changes.
+//
+// Runs and schedules are ordered by their position, an increasing number that is stored in their Place field.
 package job
 
 import (
@@ -24,94 +28,94 @@ import (
 // VersionKeys is the first command version in which schedules may have an idempotency key.
 const VersionKeys = 2
 
-// Kind is the durable kind for jobs.
+// Kind registers the job state machine. Its commands are wire.JobChange messages.
 var Kind = fsm.Kind{Number: 1, Name: "job", Version: VersionKeys, New: func() fsm.KindState { return newState() }}
 
-// How long runs are remembered after their end.
+// Retention of finished runs and idempotency keys.
 const (
-	keptRuns   = 5_000                   // of one job
-	keptMs     = 7 * 24 * 60 * 60 * 1000 // but no longer than this
-	leastMs    = 60 * 1000               // and at least this long, however many they are
-	forgetRuns = 1_000                   // at most, in one command
-	keyMs      = 24 * 60 * 60 * 1000     // of an idempotency key
+	maxFinishedRuns     = 5_000                   // per job
+	maxRetentionMs      = 7 * 24 * 60 * 60 * 1000 // older runs are always dropped
+	minRetentionMs      = 60 * 1000               // younger runs are kept even beyond maxFinishedRuns
+	maxRunsPerCleanup   = 1_000                   // runs dropped by one command
+	idempotencyKeyTTLMs = 24 * 60 * 60 * 1000
 )
 
-// Records, by the first byte of their keys.
+// Record types, identified by the first byte of the key.
 const (
-	recordSetup = 'c' // → wire.JobConfigure
-	recordEpoch = 'e' // → 8 bytes
-	recordJob   = 'j' // and the job's name → its counters
-	recordRun   = 'r' // and the run's place → wire.JobRun
+	recordConfig = 'c' // → wire.JobConfigure
+	recordEpoch  = 'e' // → 8 bytes
+	recordJob    = 'j' // followed by the job's name → its Counts
+	recordRun    = 'r' // followed by the run's position → wire.JobRun
 
-	recordPlaced   = 'p' // → 8 bytes: the highest place of a schedule so far
-	recordSchedule = 's' // and the schedule's place → wire.JobSchedule
+	recordLastPosition = 'p' // → 8 bytes: the highest schedule position so far
+	recordSchedule     = 's' // followed by the schedule's position → wire.JobSchedule
 )
 
-// State is all jobs. It must only be read inside View.
+// State holds all jobs, runs and schedules. It must only be read inside raftnode.Node.View.
 type State struct {
 	runs  map[raftcmd.ID]*wire.JobRun
 	jobs  map[string]*Job
 	epoch uint64 // the highest scaler epoch seen
-	// configured is what the scalers said last about the jobs that can be run; nil: nothing yet.
+	// configured is the latest job configuration from a scaler, or nil if there has been none.
 	configured *wire.JobConfigure
 
-	schedules []*wire.JobSchedule // in the order of their places
-	scheduled map[raftcmd.ID]*wire.JobSchedule
-	placed    uint64 // the highest place that a schedule ever had
+	schedules            []*wire.JobSchedule // sorted by position
+	schedulesByID        map[raftcmd.ID]*wire.JobSchedule
+	lastSchedulePosition uint64 // highest position ever assigned to a schedule
 
-	index    uint64 // of the entry that is being applied, and how many runs it has brought so far
-	accepted uint64
+	entryIndex  uint64 // log index of the entry that last submitted a run
+	runsInEntry uint64 // number of runs submitted by that entry so far
 }
 
-// Job is what is known of the runs of one job. Each list is in the order in which the runs were accepted.
+// Job holds the runs of one job. Each list is in order of submission.
 type Job struct {
-	Queued, Begun, Ended []*wire.JobRun
-	Outside              int // unfinished runs from outside callers without a key
+	Queued, Begun /*→Active*/, Ended/*→Finished*/ []*wire.JobRun
+	Outside/*→External*/ int // number of unfinished runs from external callers without an API key
 	Counts
 }
 
-// Counts are totals since the job was first heard of. Accepted = Succeeded + Failed + Cancelled +
-// queued and begun runs.
+// Counts holds the lifetime totals of a job. Accepted equals Succeeded + Failed + Cancelled plus the queued
+// and active runs.
 type Counts struct {
 	Accepted, Succeeded, Failed, Cancelled uint64
 	Fired                                  uint64 // accepted runs that a schedule started
 	Started, WaitedMs                      uint64 // runs whose first attempt has begun, and their total wait until then
 }
 
-// fields returns the counters in record order.
-func (c *Counts) fields() [7]*uint64 {
+// counterFields returns pointers to the counters, in the order in which they are stored.
+func (c *Counts) counterFields() [7]*uint64 {
 	return [...]*uint64{&c.Accepted, &c.Succeeded, &c.Failed, &c.Cancelled, &c.Fired, &c.Started, &c.WaitedMs}
 }
 
-// Changed tells watchers about a run.
+// Changed is the notification that a run has changed. ID is zero if the schedules have changed instead.
 type Changed struct {
-	ID    raftcmd.ID
-	Ended bool
+	ID raftcmd.ID
+	Ended/*→Finished*/ bool
 }
 
 func newState() *State {
-	return &State{runs: map[raftcmd.ID]*wire.JobRun{}, jobs: map[string]*Job{}, scheduled: map[raftcmd.ID]*wire.JobSchedule{}}
+	return &State{runs: map[raftcmd.ID]*wire.JobRun{}, jobs: map[string]*Job{}, schedulesByID: map[raftcmd.ID]*wire.JobSchedule{}}
 }
 
-// Run finds a run. The caller must not modify or retain the run.
+// Run returns the run with the given ID, or nil. The caller must not modify or retain it.
 func (s *State) Run(id raftcmd.ID) *wire.JobRun { return s.runs[id] }
 
-// Configured is what can be run; nil: no scaler has said so yet. The value never changes, and the
-// caller must not modify it.
+// Configured returns the configuration of the jobs that can be run, or nil if no scaler has sent one yet. The
+// value is immutable.
 func (s *State) Configured() *wire.JobConfigure { return s.configured }
 
-// Jobs are all jobs that were ever run, by name. The caller must not modify or retain any part of
+// Jobs returns all jobs that have ever had a run, by name. The caller must not modify or retain any part of
 // the result.
 func (s *State) Jobs() map[string]*Job { return s.jobs }
 
-// Unfinished counts runs that are queued or have begun.
+// Unfinished returns the number of queued and active runs.
 func (j *Job) Unfinished() int { return len(j.Queued) + len(j.Begun) }
 
-// Command encodes a change as a command of the log.
+// Command encodes a change as a Raft log command.
 func Command(c *wire.JobChange) (raftcmd.Command, error) {
 	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)
 	if err != nil {
-		return nil, fmt.Errorf("encode a change of jobs: %w", err)
+		return nil, fmt.Errorf("encoding job change: %w", err)
 	}
 	return raftcmd.ToKind{Kind: Kind.Number, Body: body}, nil
 }
@@ -124,29 +128,29 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	}
 	switch change := c.GetChange().(type) {
 	case *wire.JobChange_Submit:
-		return s.submit(e, change.Submit)
+		return s.submitRun(e, change.Submit)
 	case *wire.JobChange_Begin:
-		return s.begin(e, change.Begin)
+		return s.beginRun(e, change.Begin)
 	case *wire.JobChange_Report:
-		return s.report(e, change.Report)
+		return s.applyReport(e, change.Report)
 	case *wire.JobChange_Cancel:
-		return s.cancel(e, change.Cancel)
+		return s.cancelRun(e, change.Cancel)
 	case *wire.JobChange_Forget:
-		return s.forget(e)
+		return s.dropExpiredRuns(e)
 	case *wire.JobChange_Configure:
-		return s.configure(e, change.Configure)
+		return s.applyConfig(e, change.Configure)
 	case *wire.JobChange_Put:
-		return s.put(e, change.Put)
+		return s.putSchedules(e, change.Put)
 	case *wire.JobChange_Drop:
-		return s.drop(e, change.Drop)
+		return s.dropSchedule(e, change.Drop)
 	case *wire.JobChange_Fire:
-		return s.fire(e, change.Fire)
+		return s.fireSchedule(e, change.Fire)
 	default:
 		return fsm.Result{Code: fsm.Invalid, Detail: "no change of jobs that is known"}
 	}
 }
 
-func (s *State) submit(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
+func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 	if len(c.GetId()) != len(raftcmd.ID{}) || c.GetJob() == "" {
 		return fsm.Result{Code: fsm.Invalid, Detail: "a run needs an id of 16 bytes and a job"}
 	}
@@ -154,50 +158,51 @@ func (s *State) submit(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 	if s.runs[id] != nil {
 		return fsm.Result{Repeated: true, ID: id}
 	}
-	outside := c.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
+	external := c.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 	if c.GetIdempotencyKey() != "" {
-		accept := raftcmd.Accept{ID: id, Function: "job/" + c.GetJob(), Outside: outside, AcceptOptions: raftcmd.AcceptOptions{
-			Key: c.GetIdempotencyKey(), KeyUntilUnixMs: e.NowUnixMs() + keyMs,
+		accept := raftcmd.Accept{ID: id, Function: "job/" + c.GetJob(), Outside: external, AcceptOptions: raftcmd.AcceptOptions{
+			Key: c.GetIdempotencyKey(), KeyUntilUnixMs: e.NowUnixMs() + idempotencyKeyTTLMs,
 		}}
 		copy(accept.RequestHash[:], c.GetRequestHash())
 		copy(accept.Caller[:], c.GetCaller())
-		if known := e.UseKey(accept); known != nil {
-			return *known
+		if keyResult := e.UseKey(accept); keyResult != nil {
+			return *keyResult
 		}
 	}
 	run := &wire.JobRun{
-		Id: c.GetId(), Job: c.GetJob(), RequestSeq: e.PutPayload(c.GetRequest()), State: wire.JobRunState_JOB_RUN_STATE_QUEUED, Place: s.place(e),
+		Id: c.GetId(), Job: c.GetJob(), RequestSeq: e.PutPayload(c.GetRequest()), State: wire.JobRunState_JOB_RUN_STATE_QUEUED, Place: s.nextRunPosition(e),
 		QueuedUnixMs: e.NowUnixMs(), CallerKind: c.GetCallerKind(),
 	}
 	s.runs[id] = run
-	j := s.job(run.GetJob())
-	j.Queued = insert(j.Queued, run)
+	j := s.getOrCreateJob(run.GetJob())
+	j.Queued = insertRun(j.Queued, run)
 	j.Accepted++
-	if outside {
+	if external {
 		j.Outside++
 	}
-	s.keep(e, run)
-	s.count(e, run.GetJob())
+	s.saveRun(e, run)
+	s.saveCounters(e, run.GetJob())
 	e.Changed(Changed{ID: id})
 	return fsm.Result{ID: id}
 }
 
-// maxAccepted bounds the runs accepted in a log entry, and exceeds the number of commands in an
-// entry.
-const maxAccepted = 1 << 12
+// maxRunsPerEntry is the number of run positions reserved for each log entry. It covers the maximum number of
+// commands in an entry.
+const maxRunsPerEntry = 1 << 12
 
-// place returns a new run's position. The position follows from the entry alone, so a node that has
-// forgotten all runs computes the same.
-func (s *State) place(e *fsm.Entry) uint64 {
-	if e.Index() != s.index {
-		s.index, s.accepted = e.Index(), 0
+// nextRunPosition returns the position of a new run. It depends only on the log entry, so a node that has
+// dropped all earlier runs computes the same value.
+func (s *State) nextRunPosition(e *fsm.Entry) uint64 {
+	if e.Index() != s.entryIndex {
+		s.entryIndex, s.runsInEntry = e.Index(), 0
 	}
-	s.accepted++
-	return e.Index()*maxAccepted + s.accepted
+	s.runsInEntry++
+	return e.Index()*maxRunsPerEntry + s.runsInEntry
 }
 
-// led says whether the command comes from the leading scaler, as far as is known, and remembers the epoch.
-func (s *State) led(e *fsm.Entry, epoch uint64) bool {
+// acceptEpoch reports whether a scaler's epoch is at least the highest seen so far, and stores it if it is
+// higher.
+func (s *State) acceptEpoch(e *fsm.Entry, epoch uint64) bool {
 	if epoch < s.epoch {
 		return false
 	}
@@ -213,37 +218,37 @@ var (
 	unknownRun = fsm.Result{Code: fsm.NotFound, Detail: "there is no such run"}
 )
 
-func (s *State) find(id []byte) *wire.JobRun {
+func (s *State) findRun(id []byte) *wire.JobRun {
 	if len(id) != len(raftcmd.ID{}) {
 		return nil
 	}
 	return s.runs[raftcmd.ID(id)]
 }
 
-func (s *State) begin(e *fsm.Entry, c *wire.JobBegin) fsm.Result {
-	if !s.led(e, c.GetEpoch()) {
+func (s *State) beginRun(e *fsm.Entry, c *wire.JobBegin) fsm.Result {
+	if !s.acceptEpoch(e, c.GetEpoch()) {
 		return staleEpoch
 	}
-	run := s.find(c.GetId())
+	run := s.findRun(c.GetId())
 	if run == nil {
 		return unknownRun
 	}
 	if run.GetState() != wire.JobRunState_JOB_RUN_STATE_QUEUED {
 		return fsm.Result{Code: fsm.Conflict, Detail: "the run does not wait"}
 	}
-	s.move(run, wire.JobRunState_JOB_RUN_STATE_BEGUN)
+	s.setRunState(run, wire.JobRunState_JOB_RUN_STATE_BEGUN)
 	run.Detail = ""
-	s.keep(e, run)
+	s.saveRun(e, run)
 	e.Changed(Changed{ID: raftcmd.ID(run.GetId())})
 	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
-func (s *State) report(e *fsm.Entry, c *wire.JobReport) fsm.Result {
-	if !s.led(e, c.GetEpoch()) {
+func (s *State) applyReport(e *fsm.Entry, c *wire.JobReport) fsm.Result {
+	if !s.acceptEpoch(e, c.GetEpoch()) {
 		return staleEpoch
 	}
 	reported := c.GetRun()
-	run := s.find(reported.GetId())
+	run := s.findRun(reported.GetId())
 	switch {
 	case run == nil:
 		return unknownRun
@@ -254,18 +259,18 @@ func (s *State) report(e *fsm.Entry, c *wire.JobReport) fsm.Result {
 		return fsm.Result{Code: fsm.Invalid, Detail: "no state of a run"}
 	}
 	if run.GetBegunUnixMs() == 0 && reported.GetBegunUnixMs() > 0 {
-		j := s.job(run.GetJob())
+		j := s.getOrCreateJob(run.GetJob())
 		j.Started++
-		j.WaitedMs += uint64(max(0, reported.GetBegunUnixMs()-run.GetQueuedUnixMs())) // the clocks differ
-		s.count(e, run.GetJob())
+		j.WaitedMs += uint64(max(0, reported.GetBegunUnixMs()-run.GetQueuedUnixMs())) // the times come from different clocks
+		s.saveCounters(e, run.GetJob())
 	}
 	run.BegunUnixMs, run.Attempts = reported.GetBegunUnixMs(), reported.GetAttempts()
 	run.ExitCode, run.Detail = reported.GetExitCode(), reported.GetDetail()
 	if reported.GetState() != run.GetState() {
-		s.move(run, reported.GetState())
+		s.setRunState(run, reported.GetState())
 	}
-	ended := ended(run)
-	if ended {
+	finished := isFinished(run)
+	if finished {
 		run.EndedUnixMs = reported.GetEndedUnixMs()
 		if run.GetEndedUnixMs() <= 0 ||
 			run.GetEndedUnixMs() > e.NowUnixMs() {
@@ -274,57 +279,58 @@ func (s *State) report(e *fsm.Entry, c *wire.JobReport) fsm.Result {
 		if len(reported.GetOutput()) > 0 {
 			run.OutputSeq = e.PutPayload(reported.GetOutput())
 		}
-		s.count(e, run.GetJob())
-		s.done(e, run)
-		callBack(e, c.GetCallback())
+		s.saveCounters(e, run.GetJob())
+		s.recordScheduleSuccess(e, run)
+		enqueueCallback(e, c.GetCallback())
 	}
-	s.keep(e, run)
-	e.Changed(Changed{ID: raftcmd.ID(run.GetId()), Ended: ended})
+	s.saveRun(e, run)
+	e.Changed(Changed{ID: raftcmd.ID(run.GetId()), Ended: finished})
 	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
-// CancelledEarly is the detail of a run that was cancelled while queued.
-const CancelledEarly = "cancelled before it began"
+// DetailCancelledWhileQueued is the Detail of a run that was cancelled before it began.
+const CancelledEarly = /*→DetailCancelledWhileQueued*/ "cancelled before it began"
 
-func (s *State) cancel(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
-	run := s.find(c.GetId())
+// cancelRun cancels a queued run, asks the scaler to stop an active run, or deletes a finished run.
+func (s *State) cancelRun(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
+	run := s.findRun(c.GetId())
 	switch {
 	case run == nil:
 		return unknownRun
-	case ended(run):
-		j := s.job(run.GetJob())
-		if at, found := placeOf(j.Ended, run); found {
+	case isFinished(run):
+		j := s.getOrCreateJob(run.GetJob())
+		if at, found := searchRun(j.Ended, run); found {
 			j.Ended = slices.Delete(j.Ended, at, at+1)
 		}
-		s.forgetRun(e, run)
+		s.deleteRun(e, run)
 		e.Changed(Changed{ID: raftcmd.ID(run.GetId()), Ended: true})
 		return fsm.Result{ID: raftcmd.ID(run.GetId())}
 	case run.GetCancel():
 		return fsm.Result{ID: raftcmd.ID(run.GetId()), Repeated: true}
 	}
 	run.Cancel = true
-	over := run.GetState() == wire.JobRunState_JOB_RUN_STATE_QUEUED
-	if over {
-		s.move(run, wire.JobRunState_JOB_RUN_STATE_CANCELLED)
+	cancelledNow := run.GetState() == wire.JobRunState_JOB_RUN_STATE_QUEUED
+	if cancelledNow {
+		s.setRunState(run, wire.JobRunState_JOB_RUN_STATE_CANCELLED)
 		run.EndedUnixMs, run.Detail = e.NowUnixMs(), CancelledEarly
-		s.count(e, run.GetJob())
-		callBack(e, c.GetCallback())
+		s.saveCounters(e, run.GetJob())
+		enqueueCallback(e, c.GetCallback())
 	}
-	s.keep(e, run)
-	e.Changed(Changed{ID: raftcmd.ID(run.GetId()), Ended: over})
+	s.saveRun(e, run)
+	e.Changed(Changed{ID: raftcmd.ID(run.GetId()), Ended: cancelledNow})
 	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
-// callBack accepts the call that tells a function how a run has ended. The call is as durable as
-// the end: both are in one entry.
-func callBack(e *fsm.Entry, c *wire.JobCallback) {
+// enqueueCallback enqueues the async call that reports a run's result to a function. It is in the same log
+// entry as the end of the run, so neither can be lost without the other.
+func enqueueCallback(e *fsm.Entry, c *wire.JobCallback) {
 	if len(c.GetId()) == len(raftcmd.ID{}) {
 		e.Accept(raftcmd.Accept{ID: raftcmd.ID(c.GetId()), Function: c.GetFunction(), Payload: c.GetPayload()})
 	}
 }
 
-func (s *State) configure(e *fsm.Entry, c *wire.JobConfigure) fsm.Result {
-	if !s.led(e, c.GetEpoch()) {
+func (s *State) applyConfig(e *fsm.Entry, c *wire.JobConfigure) fsm.Result {
+	if !s.acceptEpoch(e, c.GetEpoch()) {
 		return staleEpoch
 	}
 	schedules := c.GetSchedules()
@@ -333,42 +339,45 @@ func (s *State) configure(e *fsm.Entry, c *wire.JobConfigure) fsm.Result {
 	if err != nil {
 		return fsm.Result{Code: fsm.Invalid, Detail: "a configuration is no text"}
 	}
-	if c.GetUnavailable() == "" { // otherwise the schedules are unknown, and what was fired must not be forgotten
-		s.reschedule(e, schedules)
+	if c.GetUnavailable() == "" { // otherwise the schedules are unknown, and their last due times must be kept
+		s.replaceConfiguredSchedules(e, schedules)
 	}
 	s.configured = c
-	e.Put([]byte{recordSetup}, record)
+	e.Put([]byte{recordConfig}, record)
 	return fsm.Result{}
 }
 
-func ended(run *wire.JobRun) bool { return run.GetState() >= wire.JobRunState_JOB_RUN_STATE_SUCCEEDED }
+func isFinished(run *wire.JobRun) bool {
+	return run.GetState() >= wire.JobRunState_JOB_RUN_STATE_SUCCEEDED
+}
 
-// old says whether the oldest run that ended may be forgotten.
-func (j *Job) old(nowUnixMs int64) bool {
+// hasExpiredRun reports whether the job's oldest finished run is past its retention.
+func (j *Job) hasExpiredRun(nowUnixMs int64) bool {
 	if len(j.Ended) == 0 {
 		return false
 	}
-	since := nowUnixMs - j.Ended[0].GetEndedUnixMs()
-	return since > keptMs || len(j.Ended) > keptRuns && since > leastMs
+	ageMs := nowUnixMs - j.Ended[0].GetEndedUnixMs()
+	return ageMs > maxRetentionMs || len(j.Ended) > maxFinishedRuns && ageMs > minRetentionMs
 }
 
-func (s *State) forget(e *fsm.Entry) fsm.Result {
-	forgotten := 0
-	for _, name := range s.names() {
-		for j := s.jobs[name]; j.old(e.NowUnixMs()); forgotten++ {
-			if forgotten == forgetRuns {
+func (s *State) dropExpiredRuns(e *fsm.Entry) fsm.Result {
+	dropped := 0
+	for _, name := range s.sortedJobNames() {
+		for j := s.jobs[name]; j.hasExpiredRun(e.NowUnixMs()); dropped++ {
+			if dropped == maxRunsPerCleanup {
 				return fsm.Result{More: true}
 			}
 			run := j.Ended[0]
 			j.Ended = j.Ended[1:]
-			s.forgetRun(e, run)
+			s.deleteRun(e, run)
 		}
 	}
 	return fsm.Result{}
 }
 
-// forgetRun forgets a run that is in no list any more.
-func (s *State) forgetRun(e *fsm.Entry, run *wire.JobRun) {
+// deleteRun deletes a run and its payloads. The caller must already have removed the run from its job's
+// lists.
+func (s *State) deleteRun(e *fsm.Entry, run *wire.JobRun) {
 	delete(s.runs, raftcmd.ID(run.GetId()))
 	e.Delete(runKey(run))
 	for _, seq := range []uint64{run.GetRequestSeq(), run.GetOutputSeq()} {
@@ -381,7 +390,7 @@ func (s *State) forgetRun(e *fsm.Entry, run *wire.JobRun) {
 // Expired implements fsm.KindState.
 func (s *State) Expired(nowUnixMs int64) []byte {
 	for _, j := range s.jobs {
-		if j.old(nowUnixMs) {
+		if j.hasExpiredRun(nowUnixMs) {
 			body, err := proto.MarshalOptions{Deterministic: true}.Marshal(&wire.JobChange{Change: &wire.JobChange_Forget{Forget: &wire.JobForget{}}})
 			if err != nil { // the message has no fields
 				return nil
@@ -392,7 +401,7 @@ func (s *State) Expired(nowUnixMs int64) []byte {
 	return nil
 }
 
-func (s *State) names() []string {
+func (s *State) sortedJobNames() []string {
 	names := make([]string, 0, len(s.jobs))
 	for name := range s.jobs {
 		names = append(names, name)
@@ -401,7 +410,7 @@ func (s *State) names() []string {
 	return names
 }
 
-func (s *State) job(name string) *Job {
+func (s *State) getOrCreateJob(name string) *Job {
 	j := s.jobs[name]
 	if j == nil {
 		j = &Job{}
@@ -410,10 +419,10 @@ func (s *State) job(name string) *Job {
 	return j
 }
 
-// list returns the list for the run's state.
-func (j *Job) list(run *wire.JobRun) *[]*wire.JobRun {
+// listFor returns the list that holds runs in the same state as run.
+func (j *Job) listFor(run *wire.JobRun) *[]*wire.JobRun {
 	switch {
-	case ended(run):
+	case isFinished(run):
 		return &j.Ended
 	case run.GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN:
 		return &j.Begun
@@ -422,17 +431,17 @@ func (j *Job) list(run *wire.JobRun) *[]*wire.JobRun {
 	}
 }
 
-// move gives a run another state.
-func (s *State) move(run *wire.JobRun, to wire.JobRunState) {
-	j := s.job(run.GetJob())
-	from := j.list(run)
-	if at, found := placeOf(*from, run); found {
+// setRunState changes a run's state, moves it to the matching list and updates the job's counters.
+func (s *State) setRunState(run *wire.JobRun, to wire.JobRunState) {
+	j := s.getOrCreateJob(run.GetJob())
+	from := j.listFor(run)
+	if at, found := searchRun(*from, run); found {
 		*from = slices.Delete(*from, at, at+1)
 	}
 	run.State = to
-	into := j.list(run)
-	*into = insert(*into, run)
-	if ended(run) && run.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
+	into := j.listFor(run)
+	*into = insertRun(*into, run)
+	if isFinished(run) && run.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
 		j.Outside--
 	}
 	switch to {
@@ -445,14 +454,15 @@ func (s *State) move(run *wire.JobRun, to wire.JobRunState) {
 	}
 }
 
-func placeOf(list []*wire.JobRun, run *wire.JobRun) (at int, found bool) {
+// searchRun returns the index at which run is, or would be inserted, in a list sorted by position.
+func searchRun(list []*wire.JobRun, run *wire.JobRun) (at int, found bool) {
 	if n := len(list); n == 0 || list[n-1].GetPlace() < run.GetPlace() {
 		return n, false // the usual case: the run is the newest
 	}
-	return slices.BinarySearchFunc(list, run, func(a, b *wire.JobRun) int { return compare(a.GetPlace(), b.GetPlace()) })
+	return slices.BinarySearchFunc(list, run, func(a, b *wire.JobRun) int { return comparePositions(a.GetPlace(), b.GetPlace()) })
 }
 
-func compare(a, b uint64) int {
+func comparePositions(a, b uint64) int {
 	switch {
 	case a < b:
 		return -1
@@ -462,8 +472,8 @@ func compare(a, b uint64) int {
 	return 0
 }
 
-func insert(list []*wire.JobRun, run *wire.JobRun) []*wire.JobRun {
-	at, _ := placeOf(list, run)
+func insertRun(list []*wire.JobRun, run *wire.JobRun) []*wire.JobRun {
+	at, _ := searchRun(list, run)
 	return slices.Insert(list, at, run)
 }
 
@@ -471,19 +481,19 @@ func runKey(run *wire.JobRun) []byte {
 	return binary.BigEndian.AppendUint64([]byte{recordRun}, run.GetPlace())
 }
 
-// keep writes the record of a run.
-func (s *State) keep(e *fsm.Entry, run *wire.JobRun) {
+// saveRun writes the record of a run.
+func (s *State) saveRun(e *fsm.Entry, run *wire.JobRun) {
 	record, err := proto.MarshalOptions{Deterministic: true}.Marshal(run)
 	if err != nil { // only for invalid UTF-8, which the API rejects
-		panic(fmt.Sprintf("a run that was accepted cannot be written: %v", err))
+		panic(fmt.Sprintf("encoding an accepted run: %v", err))
 	}
 	e.Put(runKey(run), record)
 }
 
-// count writes the counters of a job.
-func (s *State) count(e *fsm.Entry, name string) {
+// saveCounters writes the counters of a job.
+func (s *State) saveCounters(e *fsm.Entry, name string) {
 	var record []byte
-	for _, n := range s.jobs[name].fields() {
+	for _, n := range s.jobs[name].counterFields() {
 		record = binary.BigEndian.AppendUint64(record, *n)
 	}
 	e.Put(append([]byte{recordJob}, name...), record)
@@ -492,19 +502,19 @@ func (s *State) count(e *fsm.Entry, name string) {
 // Load implements fsm.KindState.
 func (s *State) Load(key, value []byte) error {
 	switch {
-	case len(key) == 1 && key[0] == recordSetup:
+	case len(key) == 1 && key[0] == recordConfig:
 		s.configured = &wire.JobConfigure{}
 		if err := proto.Unmarshal(value, s.configured); err != nil {
-			return fmt.Errorf("decode the configurations: %w", err)
+			return fmt.Errorf("decoding job configuration: %w", err)
 		}
 	case len(key) == 1 && key[0] == recordEpoch && len(value) == 8:
 		s.epoch = binary.BigEndian.Uint64(value)
-	case len(key) == 1 && key[0] == recordPlaced && len(value) == 8:
-		s.placed = binary.BigEndian.Uint64(value)
+	case len(key) == 1 && key[0] == recordLastPosition && len(value) == 8:
+		s.lastSchedulePosition = binary.BigEndian.Uint64(value)
 	case len(key) == 9 && key[0] == recordSchedule:
 		return s.loadSchedule(value)
 	case len(key) > 1 && key[0] == recordJob && len(value)%8 == 0:
-		for i, n := range s.job(string(key[1:])).fields() {
+		for i, n := range s.getOrCreateJob(string(key[1:])).counterFields() {
 			if len(value) >= 8*(i+1) { // a record written before a counter existed lacks the counter
 				*n = binary.BigEndian.Uint64(value[8*i:])
 			}
@@ -512,20 +522,20 @@ func (s *State) Load(key, value []byte) error {
 	case len(key) == 9 && key[0] == recordRun:
 		run := &wire.JobRun{}
 		if err := proto.Unmarshal(value, run); err != nil {
-			return fmt.Errorf("decode a run: %w", err)
+			return fmt.Errorf("decoding run: %w", err)
 		}
 		if len(run.GetId()) != len(raftcmd.ID{}) {
-			return errors.New("a run has no id")
+			return errors.New("run record has no ID")
 		}
 		s.runs[raftcmd.ID(run.GetId())] = run
-		j := s.job(run.GetJob())
-		into := j.list(run)
-		*into = insert(*into, run)
-		if !ended(run) && run.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
+		j := s.getOrCreateJob(run.GetJob())
+		into := j.listFor(run)
+		*into = insertRun(*into, run)
+		if !isFinished(run) && run.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
 			j.Outside++
 		}
 	default:
-		return fmt.Errorf("record of %d bytes under the key %q is none of jobs", len(value), key)
+		return fmt.Errorf("malformed job record of %d bytes with key %q", len(value), key)
 	}
 	return nil
 }

@@ -139,7 +139,7 @@ func TestARunKeepsItsTurnWhenItGivesItsPlaceBack(t *testing.T) {
 func TestOldRunsAreForgotten(t *testing.T) {
 	testkit.Sequential(t)
 	w := newWorld(t)
-	for n := range keptRuns + 10 {
+	for n := range maxFinishedRuns + 10 {
 		w.apply(submit(n), begin(n, 1), report(n, 1, succeeded))
 	}
 	forget := func() (commands int) {
@@ -153,12 +153,12 @@ func TestOldRunsAreForgotten(t *testing.T) {
 	if forget() != 0 {
 		t.Error("runs that have just ended are forgotten")
 	}
-	w.now += leastMs + 1
+	w.now += minRetentionMs + 1
 	forget()
-	if j := w.state().Jobs()["daisy"]; len(j.Ended) != keptRuns || j.Ended[0].GetId()[15] != 10 || len(w.state().runs) != keptRuns {
+	if j := w.state().Jobs()["daisy"]; len(j.Ended) != maxFinishedRuns || j.Ended[0].GetId()[15] != 10 || len(w.state().runs) != maxFinishedRuns {
 		t.Errorf("%d are left", len(j.Ended))
 	}
-	w.now += keptMs + 1
+	w.now += maxRetentionMs + 1
 	for forget() > 0 {
 	}
 	if left := len(w.state().runs); left != 0 {

@@ -15,241 +15,242 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Schedules are all schedules in the order of their places. The caller must not modify or retain
-// them.
+// Schedules returns all schedules, sorted by position. The caller must not modify or retain them.
 func (s *State) Schedules() []*wire.JobSchedule { return s.schedules }
 
-// SchedulesAfter returns the schedules with a higher place.
-func (s *State) SchedulesAfter(place uint64) []*wire.JobSchedule {
-	at, _ := slices.BinarySearchFunc(s.schedules, place+1, func(one *wire.JobSchedule, place uint64) int { return cmp.Compare(one.GetPlace(), place) })
+// SchedulesAfter returns the schedules whose position is higher than the given one.
+func (s *State) SchedulesAfter(position uint64) []*wire.JobSchedule {
+	at, _ := slices.BinarySearchFunc(s.schedules, position+1, func(sched *wire.JobSchedule, position uint64) int { return cmp.Compare(sched.GetPlace(), position) })
 	return s.schedules[at:]
 }
 
-// Schedule finds a schedule; nil: there is none. The caller must not modify or retain the schedule.
+// Schedule returns the schedule with the given ID, or nil. The caller must not modify or retain it.
 func (s *State) Schedule(id []byte) *wire.JobSchedule {
 	if len(id) != len(raftcmd.ID{}) {
 		return nil
 	}
-	return s.scheduled[raftcmd.ID(id)]
+	return s.schedulesByID[raftcmd.ID(id)]
 }
 
-// Busy reports whether the schedule's latest run is unfinished.
-func (s *State) Busy(schedule *wire.JobSchedule) bool {
+// HasUnfinishedRun reports whether the schedule's latest run is unfinished.
+func (s *State) Busy /*→HasUnfinishedRun*/ (schedule *wire.JobSchedule) bool {
 	run := s.LastRun(schedule)
-	return run != nil && !ended(run)
+	return run != nil && !isFinished(run)
 }
 
-// LastRun returns the schedule's latest run, or nil if there is none or the run is forgotten. The
-// caller must not modify or retain the run.
+// LastRun returns the schedule's latest run, or nil if there is none or it has been deleted. The caller must
+// not modify or retain the run.
 func (s *State) LastRun(schedule *wire.JobSchedule) *wire.JobRun {
-	return s.find(schedule.GetLastRun())
+	return s.findRun(schedule.GetLastRun())
 }
 
 var unknownSchedule = fsm.Result{Code: fsm.NotFound, Detail: "there is no such schedule"}
 
-// Under returns the schedules under an idempotency key that this kind of caller may replace.
-// Outside callers without an API key may replace only the schedules of such callers. The result
+// SchedulesWithKey returns the schedules with the given idempotency key that a caller of this kind may
+// replace. External callers without an API key may replace only the schedules of such callers. The result
 // must not be modified or retained.
-func (s *State) Under(key []byte, by wire.CallerKind) (all []*wire.JobSchedule) {
-	const outside = wire.CallerKind_CALLER_KIND_OUTSIDE
-	for _, one := range s.schedules {
-		if len(key) > 0 && bytes.Equal(one.GetKey(), key) && (by != outside || one.GetCallerKind() == outside) {
-			all = append(all, one)
+func (s *State) Under /*→SchedulesWithKey*/ (key []byte, callerKind wire.CallerKind) (all []*wire.JobSchedule) {
+	const external = wire.CallerKind_CALLER_KIND_OUTSIDE
+	for _, sched := range s.schedules {
+		if len(key) > 0 && bytes.Equal(sched.GetKey(), key) && (callerKind != external || sched.GetCallerKind() == external) {
+			all = append(all, sched)
 		}
 	}
 	return all
 }
 
-// put adds all of the schedules or none. Schedules with a key replace all others under the same
-// key.
-func (s *State) put(e *fsm.Entry, c *wire.JobPut) fsm.Result {
-	for _, one := range c.GetSchedules() {
-		if len(one.GetId()) != len(raftcmd.ID{}) || one.GetJob() == "" {
+// putSchedules adds the schedules atomically. Schedules with an idempotency key replace all others with the
+// same key.
+func (s *State) putSchedules(e *fsm.Entry, c *wire.JobPut) fsm.Result {
+	for _, sched := range c.GetSchedules() {
+		if len(sched.GetId()) != len(raftcmd.ID{}) || sched.GetJob() == "" {
 			return fsm.Result{Code: fsm.Invalid, Detail: "a schedule needs an id of 16 bytes and a job"}
 		}
 	}
 	if len(c.GetSchedules()) > 0 && len(c.GetSchedules()[0].GetKey()) > 0 {
-		return s.putUnderKey(e, c.GetSchedules())
+		return s.putSchedulesWithKey(e, c.GetSchedules())
 	}
-	for _, one := range c.GetSchedules() {
-		one.Configured = false
-		s.schedule(e, one)
+	for _, sched := range c.GetSchedules() {
+		sched.Configured = false
+		s.addSchedule(e, sched)
 	}
 	return fsm.Result{}
 }
 
-// putUnderKey puts schedules whose ids follow from the key and from their content. So a known
-// schedule stays unchanged and remembers what was fired.
-func (s *State) putUnderKey(e *fsm.Entry, put []*wire.JobSchedule) fsm.Result {
-	key, by := put[0].GetKey(), put[0].GetCallerKind()
-	stays := make(map[*wire.JobSchedule]bool, len(put))
-	for _, one := range put {
-		one.Configured = false
-		before := s.Schedule(one.GetReplaces())
-		one.Replaces = nil
-		if before != nil && !bytes.Equal(before.GetKey(), key) {
-			before = nil
+// putSchedulesWithKey makes schedules the only ones with their idempotency key. Their IDs are derived from
+// the key and their content, so a schedule that already exists is kept, together with its last due time.
+func (s *State) putSchedulesWithKey(e *fsm.Entry, schedules []*wire.JobSchedule) fsm.Result {
+	key, callerKind := schedules[0].GetKey(), schedules[0].GetCallerKind()
+	keep := make(map[*wire.JobSchedule]bool, len(schedules))
+	for _, sched := range schedules {
+		sched.Configured = false
+		predecessor := s.Schedule(sched.GetReplaces())
+		sched.Replaces = nil
+		if predecessor != nil && !bytes.Equal(predecessor.GetKey(), key) {
+			predecessor = nil
 		}
-		known := s.scheduled[raftcmd.ID(one.GetId())]
-		if known == nil {
-			s.schedule(e, one)
-			known = one
-			if before != nil {
-				one.LastUnixMs, one.LastRun = before.GetLastUnixMs(), before.GetLastRun()
-				one.SucceededUnixMs, one.DoneUnixMs = before.GetSucceededUnixMs(), before.GetDoneUnixMs()
-				s.keepSchedule(e, one)
+		existing := s.schedulesByID[raftcmd.ID(sched.GetId())]
+		if existing == nil {
+			s.addSchedule(e, sched)
+			existing = sched
+			if predecessor != nil {
+				sched.LastUnixMs, sched.LastRun = predecessor.GetLastUnixMs(), predecessor.GetLastRun()
+				sched.SucceededUnixMs, sched.DoneUnixMs = predecessor.GetSucceededUnixMs(), predecessor.GetDoneUnixMs()
+				s.saveSchedule(e, sched)
 			}
 		} else {
-			s.adopt(e, known, key, by)
+			s.updateScheduleOwner(e, existing, key, callerKind)
 		}
-		stays[known] = true
+		keep[existing] = true
 	}
 	replaced := map[*wire.JobSchedule]bool{}
-	for _, one := range s.Under(key, by) {
-		replaced[one] = !stays[one]
+	for _, sched := range s.Under(key, callerKind) {
+		replaced[sched] = !keep[sched]
 	}
-	s.unschedule(e, func(one *wire.JobSchedule) bool { return replaced[one] })
-	return fsm.Result{ID: raftcmd.ID(put[0].GetId())}
+	s.deleteSchedulesFunc(e, func(sched *wire.JobSchedule) bool { return replaced[sched] })
+	return fsm.Result{ID: raftcmd.ID(schedules[0].GetId())}
 }
 
-// adopt updates a schedule that was put before all members understood keys, or while the caller
-// still seemed to be from outside.
-func (s *State) adopt(e *fsm.Entry, known *wire.JobSchedule, key []byte, by wire.CallerKind) {
-	const outside = wire.CallerKind_CALLER_KIND_OUTSIDE
-	kind := known.GetCallerKind()
-	if kind == outside {
-		kind = by
+// updateScheduleOwner sets the key and caller kind of an existing schedule that was created before all
+// cluster members supported keys, or while its caller was still classified as external.
+func (s *State) updateScheduleOwner(e *fsm.Entry, existing *wire.JobSchedule, key []byte, callerKind wire.CallerKind) {
+	const external = wire.CallerKind_CALLER_KIND_OUTSIDE
+	kind := existing.GetCallerKind()
+	if kind == external {
+		kind = callerKind
 	}
-	if len(known.GetKey()) == 0 || kind != known.GetCallerKind() {
-		known.Key, known.CallerKind = key, kind
-		s.keepSchedule(e, known)
+	if len(existing.GetKey()) == 0 || kind != existing.GetCallerKind() {
+		existing.Key, existing.CallerKind = key, kind
+		s.saveSchedule(e, existing)
 	}
 }
 
-// schedule adds a schedule unless the id is known: the same id means the same schedule.
-func (s *State) schedule(e *fsm.Entry, one *wire.JobSchedule) {
-	id := raftcmd.ID(one.GetId())
-	if s.scheduled[id] != nil {
+// addSchedule adds a schedule unless one with the same ID exists. Equal IDs imply equal content.
+func (s *State) addSchedule(e *fsm.Entry, sched *wire.JobSchedule) {
+	id := raftcmd.ID(sched.GetId())
+	if s.schedulesByID[id] != nil {
 		return
 	}
-	s.placed++
-	one.Place, one.LastRun = s.placed, nil
-	if one.GetLastUnixMs() == 0 {
-		one.LastUnixMs = e.NowUnixMs()
+	s.lastSchedulePosition++
+	sched.Place, sched.LastRun = s.lastSchedulePosition, nil
+	if sched.GetLastUnixMs() == 0 {
+		sched.LastUnixMs = e.NowUnixMs()
 	}
-	one.SucceededUnixMs, one.DoneUnixMs = 0, one.GetLastUnixMs()
-	s.scheduled[id] = one
-	s.schedules = append(s.schedules, one)
-	// A place is never reused, even after the last schedule is gone. So a reader that continues
-	// from a place misses no schedule.
-	e.Put([]byte{recordPlaced}, binary.BigEndian.AppendUint64(nil, s.placed))
-	s.keepSchedule(e, one)
+	sched.SucceededUnixMs, sched.DoneUnixMs = 0, sched.GetLastUnixMs()
+	s.schedulesByID[id] = sched
+	s.schedules = append(s.schedules, sched)
+	// Positions are never reused, even after the last schedule is deleted, so a reader that resumes from a
+	// position misses no schedule.
+	e.Put([]byte{recordLastPosition}, binary.BigEndian.AppendUint64(nil, s.lastSchedulePosition))
+	s.saveSchedule(e, sched)
 	e.Changed(Changed{})
 }
 
-func (s *State) drop(e *fsm.Entry, c *wire.JobDrop) fsm.Result {
-	one := s.Schedule(c.GetId())
-	if one == nil || one.GetConfigured() {
+func (s *State) dropSchedule(e *fsm.Entry, c *wire.JobDrop) fsm.Result {
+	sched := s.Schedule(c.GetId())
+	if sched == nil || sched.GetConfigured() {
 		return unknownSchedule
 	}
-	s.unschedule(e, func(other *wire.JobSchedule) bool { return other == one })
-	return fsm.Result{ID: raftcmd.ID(one.GetId())}
+	s.deleteSchedulesFunc(e, func(other *wire.JobSchedule) bool { return other == sched })
+	return fsm.Result{ID: raftcmd.ID(sched.GetId())}
 }
 
-// unschedule forgets all schedules for which gone returns true.
-func (s *State) unschedule(e *fsm.Entry, gone func(*wire.JobSchedule) bool) {
-	s.schedules = slices.DeleteFunc(s.schedules, func(one *wire.JobSchedule) bool {
-		if !gone(one) {
+// deleteSchedulesFunc deletes all schedules for which shouldDelete returns true.
+func (s *State) deleteSchedulesFunc(e *fsm.Entry, shouldDelete func(*wire.JobSchedule) bool) {
+	s.schedules = slices.DeleteFunc(s.schedules, func(sched *wire.JobSchedule) bool {
+		if !shouldDelete(sched) {
 			return false
 		}
-		delete(s.scheduled, raftcmd.ID(one.GetId()))
-		e.Delete(scheduleKey(one))
+		delete(s.schedulesByID, raftcmd.ID(sched.GetId()))
+		e.Delete(scheduleKey(sched))
 		return true
 	})
 }
 
-// reschedule replaces the configured schedules with stated. A schedule that stays remembers what
-// was fired.
-func (s *State) reschedule(e *fsm.Entry, stated []*wire.JobSchedule) {
-	wanted := make(map[raftcmd.ID]bool, len(stated))
-	for _, one := range stated {
-		if len(one.GetId()) == len(raftcmd.ID{}) && one.GetJob() != "" {
-			wanted[raftcmd.ID(one.GetId())] = true
+// replaceConfiguredSchedules replaces the schedules that come from the job configuration. A schedule that
+// remains keeps its last due time.
+func (s *State) replaceConfiguredSchedules(e *fsm.Entry, configured []*wire.JobSchedule) {
+	wanted := make(map[raftcmd.ID]bool, len(configured))
+	for _, sched := range configured {
+		if len(sched.GetId()) == len(raftcmd.ID{}) && sched.GetJob() != "" {
+			wanted[raftcmd.ID(sched.GetId())] = true
 		}
 	}
-	s.unschedule(e, func(one *wire.JobSchedule) bool { return one.GetConfigured() && !wanted[raftcmd.ID(one.GetId())] })
-	for _, one := range stated {
-		if len(one.GetId()) == len(raftcmd.ID{}) && one.GetJob() != "" {
-			one.Configured = true
-			s.schedule(e, one)
+	s.deleteSchedulesFunc(e, func(sched *wire.JobSchedule) bool { return sched.GetConfigured() && !wanted[raftcmd.ID(sched.GetId())] })
+	for _, sched := range configured {
+		if len(sched.GetId()) == len(raftcmd.ID{}) && sched.GetJob() != "" {
+			sched.Configured = true
+			s.addSchedule(e, sched)
 		}
 	}
 }
 
-// fire starts the run of an instant, and remembers the instant: both happen, or neither.
-func (s *State) fire(e *fsm.Entry, c *wire.JobFire) fsm.Result {
-	if !s.led(e, c.GetEpoch()) {
+// fireSchedule submits the run for one due time of a schedule, and atomically records that time so that it
+// cannot fire again.
+func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
+	if !s.acceptEpoch(e, c.GetEpoch()) {
 		return staleEpoch
 	}
-	one := s.Schedule(c.GetSchedule())
-	if one == nil {
+	sched := s.Schedule(c.GetSchedule())
+	if sched == nil {
 		return unknownSchedule
 	}
-	if c.GetInstantUnixMs() <= one.GetLastUnixMs() {
+	if c.GetInstantUnixMs() <= sched.GetLastUnixMs() {
 		return fsm.Result{Code: fsm.Conflict, Detail: "this instant was fired before, or a later one"}
 	}
-	before, busy := one.GetLastRun(), s.Busy(one)
+	previousRun, busy := sched.GetLastRun(), s.Busy(sched)
 	if busy && c.GetConcurrency() == wire.JobConcurrency_JOB_CONCURRENCY_FORBID {
 		return fsm.Result{Code: fsm.Full, Detail: "the run before has not ended"}
 	}
-	started := s.submit(e, c.GetRun())
+	started := s.submitRun(e, c.GetRun())
 	if started.Code != fsm.OK || started.Repeated {
 		return started
 	}
 	if busy && c.GetConcurrency() == wire.JobConcurrency_JOB_CONCURRENCY_REPLACE {
-		s.cancel(e, &wire.JobCancel{Id: before, Callback: c.GetCallback()})
+		s.cancelRun(e, &wire.JobCancel{Id: previousRun, Callback: c.GetCallback()})
 	}
-	one.LastUnixMs, one.LastRun = c.GetInstantUnixMs(), started.ID[:]
-	s.keepSchedule(e, one)
+	sched.LastUnixMs, sched.LastRun = c.GetInstantUnixMs(), started.ID[:]
+	s.saveSchedule(e, sched)
 	run := s.runs[started.ID]
-	run.Schedule, run.InstantUnixMs = one.GetId(), one.GetLastUnixMs()
-	s.keep(e, run)
-	s.job(run.GetJob()).Fired++
-	s.count(e, run.GetJob())
+	run.Schedule, run.InstantUnixMs = sched.GetId(), sched.GetLastUnixMs()
+	s.saveRun(e, run)
+	s.getOrCreateJob(run.GetJob()).Fired++
+	s.saveCounters(e, run.GetJob())
 	return started
 }
 
-// done remembers the success of a run that a schedule has started.
-func (s *State) done(e *fsm.Entry, run *wire.JobRun) {
-	one := s.Schedule(run.GetSchedule())
-	if one == nil || run.GetState() != wire.JobRunState_JOB_RUN_STATE_SUCCEEDED {
+// recordScheduleSuccess updates the last success of the schedule that started run, if there is one and the
+// run succeeded.
+func (s *State) recordScheduleSuccess(e *fsm.Entry, run *wire.JobRun) {
+	sched := s.Schedule(run.GetSchedule())
+	if sched == nil || run.GetState() != wire.JobRunState_JOB_RUN_STATE_SUCCEEDED {
 		return
 	}
-	one.SucceededUnixMs, one.DoneUnixMs = max(one.GetSucceededUnixMs(), run.GetEndedUnixMs()), max(one.GetDoneUnixMs(), run.GetInstantUnixMs())
-	s.keepSchedule(e, one)
+	sched.SucceededUnixMs, sched.DoneUnixMs = max(sched.GetSucceededUnixMs(), run.GetEndedUnixMs()), max(sched.GetDoneUnixMs(), run.GetInstantUnixMs())
+	s.saveSchedule(e, sched)
 }
 
-func scheduleKey(one *wire.JobSchedule) []byte {
-	return binary.BigEndian.AppendUint64([]byte{recordSchedule}, one.GetPlace())
+func scheduleKey(sched *wire.JobSchedule) []byte {
+	return binary.BigEndian.AppendUint64([]byte{recordSchedule}, sched.GetPlace())
 }
 
-func (s *State) keepSchedule(e *fsm.Entry, one *wire.JobSchedule) {
-	record, err := proto.MarshalOptions{Deterministic: true}.Marshal(one)
+func (s *State) saveSchedule(e *fsm.Entry, sched *wire.JobSchedule) {
+	record, err := proto.MarshalOptions{Deterministic: true}.Marshal(sched)
 	if err != nil { // only for invalid UTF-8, with which the command could not have been decoded
-		panic(fmt.Sprintf("a schedule that was accepted cannot be written: %v", err))
+		panic(fmt.Sprintf("encoding an accepted schedule: %v", err))
 	}
-	e.Put(scheduleKey(one), record)
+	e.Put(scheduleKey(sched), record)
 }
 
 func (s *State) loadSchedule(value []byte) error {
-	one := &wire.JobSchedule{}
-	if err := proto.Unmarshal(value, one); err != nil {
-		return fmt.Errorf("decode a schedule: %w", err)
+	sched := &wire.JobSchedule{}
+	if err := proto.Unmarshal(value, sched); err != nil {
+		return fmt.Errorf("decoding schedule: %w", err)
 	}
-	if len(one.GetId()) != len(raftcmd.ID{}) {
-		return errors.New("a schedule has no id")
+	if len(sched.GetId()) != len(raftcmd.ID{}) {
+		return errors.New("schedule record has no ID")
 	}
-	s.scheduled[raftcmd.ID(one.GetId())] = one
-	s.schedules = append(s.schedules, one) // records come in the order of their places
+	s.schedulesByID[raftcmd.ID(sched.GetId())] = sched
+	s.schedules = append(s.schedules, sched) // records are loaded in position order
 	return nil
 }

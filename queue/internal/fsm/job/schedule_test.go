@@ -131,7 +131,7 @@ func TestSchedulesOfConfigurationsFollowThem(t *testing.T) {
 }
 
 func sameSchedules(a, b *State) bool {
-	if len(a.schedules) != len(b.schedules) || len(a.scheduled) != len(b.scheduled) || a.placed != b.placed {
+	if len(a.schedules) != len(b.schedules) || len(a.schedulesByID) != len(b.schedulesByID) || a.lastSchedulePosition != b.lastSchedulePosition {
 		return false
 	}
 	for i := range a.schedules {

@@ -5,26 +5,27 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// RewindClock implements fsm.ClockRewinder, so that reports count again. Steps that now lie in the future are kept,
-// and become visible when their time comes.
+// RewindClock implements fsm.ClockRewinder. It clamps the stored high-water marks to the new time, so that
+// new reports are counted again. Steps that now lie in the future are kept, and become visible when their
+// time comes.
 func (s *State) RewindClock(e *fsm.Entry, _ int64) {
 	if s.Empty() {
 		return
 	}
-	s.changed = map[record]bool{{table: ofBooks}: true}
-	defer s.write(e)
+	s.dirty = map[recordKey]bool{{table: tableMeta}: true}
+	defer s.flushDirty(e)
 	now := e.NowUnixMs()
-	for r := range ranges {
-		s.books.KeptFrom[r] = min(s.books.KeptFrom[r], now)
+	for r := range numRanges {
+		s.meta.KeptFrom[r] = min(s.meta.KeptFrom[r], now)
 	}
-	if s.books.Term != nil {
-		clampSpan(s.books.Term, now)
+	if s.meta.Term != nil {
+		clampSpan(s.meta.Term, now)
 	}
 	for _, f := range s.functions {
 		if f.GetLevelSince() <= now { // no span ends later than this
 			continue
 		}
-		f.LevelSince, s.changed[f.record()] = now, true
+		f.LevelSince, s.dirty[f.recordKey()] = now, true
 		for _, span := range f.Watched {
 			clampSpan(span, now)
 		}

@@ -28,14 +28,14 @@ func TestReportsCountAgainAfterARewind(t *testing.T) {
 		}
 	}
 	loaded := w.loaded()
-	if !proto.Equal(loaded.books, w.books) || !proto.Equal(loaded.functions["f"].StatsFunction, w.functions["f"].StatsFunction) {
+	if !proto.Equal(loaded.meta, w.meta) || !proto.Equal(loaded.functions["f"].StatsFunction, w.functions["f"].StatsFunction) {
 		t.Error("the records differ from the state")
 	}
 	if r := w.report(2, begun, awake, called); r.Code != fsm.OK {
 		t.Fatalf("a new scaler's report: %+v", r)
 	}
 	w.now += minute
-	for r := range ranges {
+	for r := range numRanges {
 		if total := w.total("f", r); total.Calls != 1 || total.ReplicaMs != minute {
 			t.Errorf("%s: %+v, want one call and one replica for a minute", r, total)
 		}

@@ -5,69 +5,70 @@ import (
 	"slices"
 )
 
-// functionBytes is about what a function takes beside its pages.
+// functionBytes is the approximate memory overhead of a function, excluding its pages.
 const functionBytes = 512
 
-// Bytes is about how much memory the statistics take.
-func (s *State) Bytes() int64 { return int64(s.pages*pageBytes + len(s.functions)*functionBytes) }
+// Bytes returns the approximate memory usage of the statistics.
+func (s *State) Bytes() int64 { return int64(s.pageCount*pageBytes + len(s.functions)*functionBytes) }
 
-// forgetOld forgets the pages that have left their range.
-func (s *State) forgetOld(now int64) {
-	for r := range ranges {
-		if first := r.From(now) / r.pageLength(); first*r.pageLength() > s.books.KeptFrom[r] {
-			s.forget(r, first, now)
+// dropExpiredPages drops the pages that are older than their range.
+func (s *State) dropExpiredPages(now int64) {
+	for r := range numRanges {
+		if first := r.From(now) / r.pageDurationMs(); first*r.pageDurationMs() > s.meta.KeptFrom[r] {
+			s.dropPagesBefore(r, first, now)
 		}
 	}
 }
 
-// fit forgets the oldest pages of all functions until the rest has room.
-func (s *State) fit(room, now int64) {
-	for s.pages > 0 && s.Bytes() > room {
+// shrinkToFit drops the oldest pages of all functions until the statistics use at most maxBytes.
+func (s *State) shrinkToFit(maxBytes, now int64) {
+	for s.pageCount > 0 && s.Bytes() > maxBytes {
 		oldest, end := Hour, int64(math.MaxInt64)
-		for r := range ranges {
+		for r := range numRanges {
 			for _, f := range s.functions {
-				if pages := f.pages[r]; len(pages) > 0 && (pages[0].number+1)*r.pageLength() < end {
-					oldest, end = r, (pages[0].number+1)*r.pageLength()
+				if pages := f.pages[r]; len(pages) > 0 && (pages[0].number+1)*r.pageDurationMs() < end {
+					oldest, end = r, (pages[0].number+1)*r.pageDurationMs()
 				}
 			}
 		}
-		s.forget(oldest, end/oldest.pageLength(), now)
+		s.dropPagesBefore(oldest, end/oldest.pageDurationMs(), now)
 	}
 }
 
-// forget drops the pages before first, and functions that are gone and have left nothing.
-func (s *State) forget(r Range, first, now int64) {
-	s.books.KeptFrom[r] = max(s.books.KeptFrom[r], min(first*r.pageLength(), now))
+// dropPagesBefore drops the pages of range r whose number is less than first. It also drops deleted functions
+// that have no data left.
+func (s *State) dropPagesBefore(r Range, first, now int64) {
+	s.meta.KeptFrom[r] = max(s.meta.KeptFrom[r], min(first*r.pageDurationMs(), now))
 	for _, f := range s.functions {
-		n, _ := f.find(r, first)
+		n, _ := f.findPage(r, first)
 		s.dropPages(f, r, n)
-		if f.Level == nil && f.GetLevelSince() <= s.books.KeptFrom[Week] && len(f.pages[Hour])+len(f.pages[Week]) == 0 {
-			s.drop(f)
+		if f.Level == nil && f.GetLevelSince() <= s.meta.KeptFrom[Week] && len(f.pages[Hour])+len(f.pages[Week]) == 0 {
+			s.dropFunction(f)
 		}
 	}
 }
 
-func (s *State) forgetAll() {
+func (s *State) dropAll() {
 	for _, f := range s.functions {
-		s.drop(f)
+		s.dropFunction(f)
 	}
-	s.books = newBooks()
+	s.meta = newMeta()
 }
 
-func (s *State) drop(f *function) {
-	for r := range ranges {
+func (s *State) dropFunction(f *function) {
+	for r := range numRanges {
 		s.dropPages(f, r, len(f.pages[r]))
 	}
 	delete(s.functions, f.GetName())
 	delete(s.byID, f.id)
-	s.changed[f.record()] = true
+	s.dirty[f.recordKey()] = true
 }
 
 // dropPages drops the oldest n pages.
 func (s *State) dropPages(f *function, r Range, n int) {
 	for _, p := range f.pages[r][:n] {
-		s.changed[f.pageRecord(r, p.number)] = true
+		s.dirty[f.pageKey(r, p.number)] = true
 	}
 	f.pages[r] = slices.Delete(f.pages[r], 0, n)
-	s.pages -= n
+	s.pageCount -= n
 }

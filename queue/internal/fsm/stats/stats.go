@@ -1,7 +1,10 @@
-// Package stats is the durable kind of statistics: calls, replicas and wakes of each function, as sums in fixed steps.
+// Package stats implements the kind (see fsm.Kind) that stores usage statistics: the calls, replicas and
+// wakes of each function, summed over fixed time intervals called steps. Consecutive steps are stored
+// together in a page.
 //
-// A step in which a function slept is all zeros, and takes no room. A number of replicas holds until the next one is
-// reported. So nothing is written while nothing happens.
+// A function's level is its replica count, which holds until the next one is reported. Only the leading
+// scaler may report levels, and its time as leader is called its term. A step during which a function slept
+// is all zeros and takes no space, so nothing is written while the system is idle.
 package stats
 
 import (
@@ -15,86 +18,90 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Kind is the durable kind for statistics. The only command is a wire.StatsReport.
+// Kind registers the statistics state machine. Its only command is a wire.StatsReport.
 var Kind = fsm.Kind{Number: 2, Name: "stats", Version: 1, New: func() fsm.KindState { return newState() }}
 
 const (
-	// maxSenders is how many senders are remembered, so that a repeated report counts once.
+	// maxSenders is the number of senders whose last sequence number is kept to detect duplicate reports.
 	maxSenders = 512
-	// maxSpans bounds how often a function may come and go in a week before its oldest times are forgotten.
+	// maxSpans is the number of intervals of existence that are kept for a function that is repeatedly
+	// deleted and recreated.
 	maxSpans = 256
-	// handover is the longest time between two scalers that counts as watched, in milliseconds.
-	handover = 60_000
-	// maxSamples is the weight of old measurements, so that a mean follows a new release of a function.
+	// maxHandoverGapMs is the longest gap between two scalers' terms that still counts as observed time.
+	maxHandoverGapMs = 60_000
+	// maxSamples caps the weight of old measurements, so that a mean adapts to a new release of a function.
 	maxSamples = 1000
 	// maxUse bounds bytes and microcores, so that no product with maxSamples overflows.
 	maxUse = 1 << 48
 )
 
-// State is all statistics.
+// State holds the statistics of all functions.
 type State struct {
-	books     *wire.StatsBooks
+	meta      *wire.StatsBooks // global metadata: senders, the scaler's term and retention cutoffs
 	functions map[string]*function
 	byID      map[uint32]*function
-	pages     int
-	changed   map[record]bool // by the command that is being applied
+	pageCount int
+	dirty     map[recordKey]bool // records changed by the current command
 }
 
-// function is the statistics of one function.
+// function holds the statistics of one function.
 type function struct {
 	*wire.StatsFunction
 	id    uint32
-	pages [ranges][]*page // the oldest first
+	pages [numRanges][]*page // oldest first
 }
 
 func newState() *State {
-	return &State{books: newBooks(), functions: map[string]*function{}, byID: map[uint32]*function{}}
+	return &State{meta: newMeta(), functions: map[string]*function{}, byID: map[uint32]*function{}}
 }
 
-func newBooks() *wire.StatsBooks { return &wire.StatsBooks{KeptFrom: make([]int64, ranges)} }
+func newMeta() *wire.StatsBooks { return &wire.StatsBooks{KeptFrom: make([]int64, numRanges)} }
 
-// Empty says that the state has no record.
-func (s *State) Empty() bool { return len(s.books.GetSenders()) == 0 }
+// IsEmpty reports whether the state has no records.
+func (s *State) Empty /*→IsEmpty*/ () bool { return len(s.meta.GetSenders()) == 0 }
 
-// Expired implements fsm.KindState. Old steps go with the next report, so an idle queue writes nothing.
+// CleanupCommand implements fsm.KindState. It always returns nil: old steps are dropped by the next report,
+// so that an idle queue writes nothing.
 func (*State) Expired(int64) []byte { return nil }
 
-// Apply implements fsm.KindState. The result is fsm.Stale where the report has levels of a scaler that has not begun.
+// Apply implements fsm.KindState. The result is fsm.Stale if the report has scaler entries but its sender
+// does not hold the current term.
 func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	var report wire.StatsReport
 	if proto.Unmarshal(body, &report) != nil {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the report cannot be read"}
 	}
-	s.changed = map[record]bool{{table: ofBooks}: true}
-	defer s.write(e)
+	s.dirty = map[recordKey]bool{{table: tableMeta}: true}
+	defer s.flushDirty(e)
 	result := fsm.Result{Code: fsm.OK}
 	if report.GetRoom() <= 0 {
-		s.forgetAll()
+		s.dropAll()
 		return result
 	}
-	result.Repeated = s.repeated(&report)
+	result.Repeated = s.deduplicateReport(&report)
 	if !result.Repeated {
 		now := e.NowUnixMs()
-		s.forgetOld(now)
+		s.dropExpiredPages(now)
 		for _, entry := range report.GetEntries() {
-			s.take(report.GetSender(), entry, now-min(max(0, report.GetNowMs()-entry.GetAtMs()), Week.length()))
-			s.fit(report.GetRoom(), now)
+			s.applyEntry(report.GetSender(), entry, now-min(max(0, report.GetNowMs()-entry.GetAtMs()), Week.durationMs()))
+			s.shrinkToFit(report.GetRoom(), now)
 		}
 	}
-	if report.GetSender() != s.books.GetScaler() && OfScaler(&report) {
+	if report.GetSender() != s.meta.GetScaler() && OfScaler(&report) {
 		result.Code = fsm.Stale
 	}
 	return result
 }
 
-// OfScaler says whether a report has entries that only a scaler may send.
-func OfScaler(report *wire.StatsReport) bool {
+// HasScalerEntries reports whether a report has entries that only a scaler may send.
+func OfScaler /*→HasScalerEntries*/ (report *wire.StatsReport) bool {
 	return slices.ContainsFunc(report.GetEntries(), func(e *wire.StatsEntry) bool { return e.GetCalls() == nil })
 }
 
-// repeated says whether the report was applied before, and remembers it otherwise.
-func (s *State) repeated(report *wire.StatsReport) bool {
-	senders := s.books.GetSenders()
+// deduplicateReport reports whether the report has already been applied. If not, it records the report's
+// sequence number.
+func (s *State) deduplicateReport(report *wire.StatsReport) bool {
+	senders := s.meta.GetSenders()
 	i := slices.IndexFunc(senders, func(known *wire.StatsSender) bool { return known.Sender == report.GetSender() })
 	switch {
 	case i >= 0 && senders[i].GetSequence() >= report.GetSequence():
@@ -104,79 +111,80 @@ func (s *State) repeated(report *wire.StatsReport) bool {
 	case len(senders) == maxSenders:
 		senders = slices.Delete(senders, 0, 1)
 	}
-	s.books.Senders = append(senders, &wire.StatsSender{Sender: report.GetSender(), Sequence: report.GetSequence()})
+	s.meta.Senders = append(senders, &wire.StatsSender{Sender: report.GetSender(), Sequence: report.GetSequence()})
 	return false
 }
 
-// take applies an entry that happened at the given time.
-func (s *State) take(sender uint64, entry *wire.StatsEntry, at int64) {
+// applyEntry applies an entry that happened at the given time.
+func (s *State) applyEntry(sender uint64, entry *wire.StatsEntry, at int64) {
 	name := entry.GetFunction()
-	switch what := entry.GetWhat().(type) {
+	switch event := entry.GetWhat().(type) {
 	case *wire.StatsEntry_Calls:
-		c := what.Calls
-		s.count(s.function(name), at, step{Calls: c.GetCalls(), Errors: c.GetErrors(), CallSeconds: c.GetSeconds()})
+		c := event.Calls
+		s.addToAllRanges(s.getOrCreateFunction(name), at, step{Calls: c.GetCalls(), Errors: c.GetErrors(), CallSeconds: c.GetSeconds()})
 	case *wire.StatsEntry_WakeSeconds:
-		s.count(s.function(name), at, step{Wakes: 1, WakeSeconds: what.WakeSeconds})
+		s.addToAllRanges(s.getOrCreateFunction(name), at, step{Wakes: 1, WakeSeconds: event.WakeSeconds})
 	case *wire.StatsEntry_Begins:
-		s.begin(sender, what.Begins, at)
+		s.beginTerm(sender, event.Begins, at)
 	}
-	if s.books.Term == nil || sender != s.books.GetScaler() {
+	if s.meta.Term == nil || sender != s.meta.GetScaler() {
 		return
 	}
-	switch what := entry.GetWhat().(type) {
+	switch event := entry.GetWhat().(type) {
 	case *wire.StatsEntry_Level:
-		s.setLevel(s.function(name), what.Level, at)
+		s.setLevel(s.getOrCreateFunction(name), event.Level, at)
 	case *wire.StatsEntry_Gone:
-		s.setLevel(s.function(name), nil, at)
+		s.setLevel(s.getOrCreateFunction(name), nil, at)
 	case *wire.StatsEntry_Ends:
-		s.books.Term.To = at
+		s.meta.Term.To = at
 	case *wire.StatsEntry_Use:
 		if name == "" {
-			s.books.Own = mergeUse(s.books.GetOwn(), what.Use)
+			s.meta.Own = mergeUse(s.meta.GetOwn(), event.Use)
 			return
 		}
-		f := s.function(name)
-		f.Use, s.changed[f.record()] = mergeUse(f.GetUse(), what.Use), true
+		f := s.getOrCreateFunction(name)
+		f.Use, s.dirty[f.recordKey()] = mergeUse(f.GetUse(), event.Use), true
 	}
 }
 
-// function returns the named function, which is created if necessary.
-func (s *State) function(name string) *function {
+// getOrCreateFunction returns the statistics of the named function, creating them if necessary.
+func (s *State) getOrCreateFunction(name string) *function {
 	f := s.functions[name]
 	if f == nil {
-		s.books.LastId++
-		f = &function{StatsFunction: &wire.StatsFunction{Name: name}, id: s.books.GetLastId()}
-		s.functions[name], s.byID[f.id], s.changed[f.record()] = f, f, true
+		s.meta.LastId++
+		f = &function{StatsFunction: &wire.StatsFunction{Name: name}, id: s.meta.GetLastId()}
+		s.functions[name], s.byID[f.id], s.dirty[f.recordKey()] = f, f, true
 	}
 	return f
 }
 
-// begin starts the term of a scaler. The time in which SlimFaas was stopped counts for no function.
-func (s *State) begin(sender uint64, b *wire.StatsBeginning, at int64) {
-	before := s.books.GetTerm()
-	if at < before.GetFrom() { // a scaler that has lost the lead reports late
+// beginTerm starts the term of a scaler. Time during which SlimFaas was stopped is not counted for any
+// function.
+func (s *State) beginTerm(sender uint64, b *wire.StatsBeginning, at int64) {
+	previous := s.meta.GetTerm()
+	if at < previous.GetFrom() { // a late report from a former leader
 		return
 	}
-	exists := slices.Sorted(slices.Values(b.GetFunctions()))
-	stopped := before.GetTo() != 0 && at-before.GetTo() > handover
+	nameHashes := slices.Sorted(slices.Values(b.GetFunctions()))
+	stopped := previous.GetTo() != 0 && at-previous.GetTo() > maxHandoverGapMs
 	for _, name := range slices.Sorted(maps.Keys(s.functions)) {
 		if stopped {
-			s.setLevel(s.functions[name], nil, before.GetTo())
-		} else if _, found := slices.BinarySearch(exists, crc32.ChecksumIEEE([]byte(name))); !found {
+			s.setLevel(s.functions[name], nil, previous.GetTo())
+		} else if _, found := slices.BinarySearch(nameHashes, crc32.ChecksumIEEE([]byte(name))); !found {
 			s.setLevel(s.functions[name], nil, at)
 		}
 	}
-	s.books.Scaler, s.books.Term = sender, &wire.StatsSpan{From: at}
+	s.meta.Scaler, s.meta.Term = sender, &wire.StatsSpan{From: at}
 }
 
-// setLevel writes the replicas up to this time into the steps, and goes on with another level. A
-// nil level means the function is gone.
+// setLevel adds the replica time of the old level, up to at, to the steps, and then switches to the new
+// level. A nil level means that the function has been deleted.
 func (s *State) setLevel(f *function, level *wire.StatsLevel, at int64) {
 	if proto.Equal(f.GetLevel(), level) {
 		return
 	}
 	at = max(at, f.GetLevelSince())
-	s.spread(f, f.GetLevelSince(), at, f.GetLevel().GetReplicas())
+	s.addReplicaTime(f, f.GetLevelSince(), at, f.GetLevel().GetReplicas())
 	switch {
 	case f.Level == nil:
 		f.Watched = append(f.Watched, &wire.StatsSpan{From: at})
@@ -184,10 +192,11 @@ func (s *State) setLevel(f *function, level *wire.StatsLevel, at int64) {
 	case level == nil:
 		f.Watched[len(f.Watched)-1].To = at
 	}
-	f.Level, f.LevelSince, s.changed[f.record()] = level, at, true
+	f.Level, f.LevelSince, s.dirty[f.recordKey()] = level, at, true
 }
 
-// mergeUse adds new measurements to the old. Resource requests replace what was there.
+// mergeUse merges new measurements into the old ones. Figures that come from resource requests are never
+// averaged: if either side has them, added replaces old.
 func mergeUse(old, added *wire.StatsUse) *wire.StatsUse {
 	if old.GetRequested() || added.GetRequested() {
 		old = nil
@@ -199,7 +208,8 @@ func mergeUse(old, added *wire.StatsUse) *wire.StatsUse {
 	}
 }
 
-// mergeMean uses whole numbers, because processors round products of fractions in different ways.
+// mergeMean returns the weighted mean of old and added. It uses integers, because CPUs differ in how they
+// round floating-point products.
 func mergeMean(old, added *wire.StatsMean) *wire.StatsMean {
 	n := min(added.GetSamples(), maxSamples)
 	if n <= 0 {

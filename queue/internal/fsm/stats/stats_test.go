@@ -134,8 +134,8 @@ func TestStepsAgreeWithAListOfAllEvents(t *testing.T) {
 			e.to = w.now
 			events = append(events, e)
 		}
-		for r := range ranges {
-			want := make([]Sums, r.steps())
+		for r := range numRanges {
+			want := make([]Sums, r.stepCount())
 			var awake int64
 			for i := range want {
 				from := r.From(w.now) + int64(i)*r.Step()

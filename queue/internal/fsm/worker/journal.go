@@ -22,15 +22,15 @@ type journalEntry struct {
 	function string
 }
 
-// begin starts a command that is applied at the given revision.
-func (j *journal) begin(revision uint64) {
+// beginCommand starts a command that is applied at the given revision.
+func (j *journal) beginCommand(revision uint64) {
 	j.revision = revision
 	if len(j.entries) < maxJournal {
 		return
 	}
 	cut := len(j.entries) / 2
 	for cut < len(j.entries) && j.entries[cut].revision == j.entries[cut-1].revision {
-		cut++ // the entries of one command stay or go together
+		cut++ // keep or drop the entries of one command together
 	}
 	j.entries = slices.Delete(j.entries, 0, cut)
 }
@@ -40,8 +40,8 @@ func (j *journal) add(function string) {
 	j.entries = append(j.entries, journalEntry{j.revision, function})
 }
 
-// since returns the functions that changed after the given revision, or nil if the journal does not reach back to it.
-func (j *journal) since(revision uint64) map[string]bool {
+// changedSince returns the functions that changed after the given revision, or nil if the journal does not reach back to it.
+func (j *journal) changedSince(revision uint64) map[string]bool {
 	changed, found := map[string]bool{}, false
 	for _, entry := range slices.Backward(j.entries) {
 		if found && entry.revision != revision {
@@ -56,16 +56,16 @@ func (j *journal) since(revision uint64) map[string]bool {
 }
 
 // revision identifies the content of all records. It is the same on every node.
-func (s *State) revision() uint64 { return s.sum + 1 }
+func (s *State) revision() uint64 { return s.hashSum + 1 }
 
-// Changes returns what has changed since the known revision, or all records if that revision is too old. Unlike List,
-// it includes expired functions, which the scaler drops itself.
-func (s *State) Changes(nowUnixMs int64, known uint64) *wire.WatchWorkersResponse {
+// Changes returns what has changed since knownRevision, or all records if that revision is too old. Unlike
+// List, it includes expired functions, which the scaler drops itself.
+func (s *State) Changes(nowUnixMs int64, knownRevision uint64) *wire.WatchWorkersResponse {
 	list := &wire.WatchWorkersResponse{Revision: s.revision(), NowUnixMs: nowUnixMs, Partial: true}
-	if known == s.revision() {
+	if knownRevision == s.revision() {
 		return list
 	}
-	changed := s.journal.since(known)
+	changed := s.journal.changedSince(knownRevision)
 	if changed == nil {
 		list.Partial, list.Workers = false, slices.Collect(maps.Values(s.workers))
 		for _, f := range s.functions {

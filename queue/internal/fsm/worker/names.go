@@ -11,28 +11,32 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The functions of this file help the leader to choose commands. They keep one invariant: the calls that are stored
-// under a name are meant for workers if, and only if, the name has a record here. So a record stays while it has stored
-// calls, and goes as soon as a workload takes the name.
+// The functions in this file help the leader to choose commands. They maintain one invariant: the calls
+// stored under a function name are meant for workers if and only if the name has a record here. A record is
+// therefore kept while it has stored calls, and is removed as soon as an orchestrator's workload takes the
+// name.
+//
+// A name is unused while no worker is connected under it.
 
 const (
-	// bytesPerName is the average size that a holder's departed names may have at the cap. Most need about 600 bytes.
+	// bytesPerName is the average record size that a quota owner's unused names may have when the owner is at
+	// its limit. Most records need about 600 bytes.
 	bytesPerName = 1 << 10
-	// reserveBytes is the space that is freed when the records of all holders together have reached their limit.
+	// reserveBytes is the space that is freed when all records together have reached maxFunctionBytes.
 	reserveBytes = 128 << 10
 )
 
-// Name describes a function of workers.
-type Name struct {
+// FunctionInfo describes a function that is served by workers.
+type FunctionInfo struct {
 	Record  *wire.WorkerFunction
-	Workers int
+	Workers int // number of connected workers
 }
 
-// Names returns all functions of workers, in no order.
-func (s *State) Names() iter.Seq[Name] {
-	return func(yield func(Name) bool) {
+// Functions yields all worker functions in no particular order.
+func (s *State) Names /*→Functions*/ () iter.Seq[FunctionInfo] {
+	return func(yield func(FunctionInfo) bool) {
 		for _, f := range s.functions {
-			if !yield(Name{f.record, f.workers}) {
+			if !yield(FunctionInfo{f.record, f.workers}) {
 				return
 			}
 		}
@@ -51,9 +55,9 @@ func HasStoredCalls(m *fsm.Machine, name string) bool {
 	return m.CountersOf(name).Unfinished() > 0
 }
 
-// Release returns the command that takes names away from workers, including connected ones. It returns nil if workers
-// have none of the names.
-func (s *State) Release(names map[string]bool) *wire.WorkerCommand {
+// ReleaseNamesCommand returns the command that deletes the worker functions with the given names and
+// unregisters their workers. It returns nil if none of the names belongs to workers.
+func (s *State) Release /*→ReleaseNamesCommand*/ (names map[string]bool) *wire.WorkerCommand {
 	c := &wire.WorkerCommand{}
 	for name := range names {
 		if s.Has(name) {
@@ -71,8 +75,9 @@ func (s *State) Release(names map[string]bool) *wire.WorkerCommand {
 	return c
 }
 
-// Holder returns whose quota a name counts against: an API key's holder, all external workers, or a namespace.
-func Holder(record *wire.WorkerFunction) string {
+// QuotaOwner returns whose quota a name counts against: the holder of an API key, all external workers
+// together, or a namespace.
+func Holder /*→QuotaOwner*/ (record *wire.WorkerFunction) string {
 	switch {
 	case record.GetHolder() != "":
 		return record.GetHolder()
@@ -82,56 +87,56 @@ func Holder(record *wire.WorkerFunction) string {
 	return "internal"
 }
 
-// usage is what the departed names of a holder take up.
+// usage is the number and total record size of a quota owner's unused names.
 type usage struct{ names, bytes int }
 
 func (u usage) exceeds(maxNames int) bool {
 	return maxNames > 0 && (u.names > maxNames || u.names > 1 && u.bytes/bytesPerName > maxNames)
 }
 
-// Evictions returns the departed names to forget, oldest first, so that no holder keeps more than maxNames of them
-// (0: any number) and new names fit. Names with stored calls are never evicted; full has the holders that remain above
-// the cap for that reason.
-func Evictions(m *fsm.Machine, maxNames int) (evict []string, full map[string]bool) {
+// Evictions returns the unused names to delete, oldest first, so that no quota owner keeps more than maxNames
+// of them and there is space for new names. A maxNames of 0 means no limit. Names with stored calls are never
+// evicted, and overQuota lists the owners that remain above the limit for that reason.
+func Evictions(m *fsm.Machine, maxNames int) (evict []string, overQuota map[string]bool) {
 	s := fsm.StateOf[*State](m)
-	var departed []*wire.WorkerFunction
+	var unused []*wire.WorkerFunction
 	used := map[string]usage{}
 	for _, f := range s.functions {
 		if f.workers == 0 {
-			holder := Holder(f.record)
-			used[holder] = usage{used[holder].names + 1, used[holder].bytes + proto.Size(f.record)}
-			departed = append(departed, f.record)
+			owner := Holder(f.record)
+			used[owner] = usage{used[owner].names + 1, used[owner].bytes + proto.Size(f.record)}
+			unused = append(unused, f.record)
 		}
 	}
-	excess := 0 // bytes that any holder's names may free
-	if s.bytes >= maxFunctionBytes {
-		excess = s.bytes - maxFunctionBytes + reserveBytes
+	excess := 0 // bytes to free, from any owner
+	if s.functionBytes >= maxFunctionBytes {
+		excess = s.functionBytes - maxFunctionBytes + reserveBytes
 	} else {
-		departed = slices.DeleteFunc(departed, func(r *wire.WorkerFunction) bool {
+		unused = slices.DeleteFunc(unused, func(r *wire.WorkerFunction) bool {
 			return !used[Holder(r)].exceeds(maxNames)
 		})
 	}
-	slices.SortFunc(departed, func(a, b *wire.WorkerFunction) int {
+	slices.SortFunc(unused, func(a, b *wire.WorkerFunction) int {
 		return cmp.Or(cmp.Compare(a.GetUntilUnixMs(), b.GetUntilUnixMs()), cmp.Compare(a.GetName(), b.GetName()))
 	})
-	// Holders above their cap give up names first, and all others only if that frees too little.
-	for _, anyHolder := range []bool{false, true} {
-		departed = slices.DeleteFunc(departed, func(r *wire.WorkerFunction) bool {
-			holder, size := Holder(r), proto.Size(r)
-			wanted := used[holder].exceeds(maxNames) || anyHolder && excess > 0
+	// Evict from owners above their limit first, and from the others only if that frees too little.
+	for _, anyOwner := range []bool{false, true} {
+		unused = slices.DeleteFunc(unused, func(r *wire.WorkerFunction) bool {
+			owner, size := Holder(r), proto.Size(r)
+			wanted := used[owner].exceeds(maxNames) || anyOwner && excess > 0
 			if !wanted || HasStoredCalls(m, r.GetName()) {
 				return false
 			}
-			used[holder] = usage{used[holder].names - 1, used[holder].bytes - size}
+			used[owner] = usage{used[owner].names - 1, used[owner].bytes - size}
 			evict, excess = append(evict, r.GetName()), excess-size
 			return true
 		})
 	}
-	full = map[string]bool{}
-	for holder, u := range used {
+	overQuota = map[string]bool{}
+	for owner, u := range used {
 		if u.exceeds(maxNames) {
-			full[holder] = true
+			overQuota[owner] = true
 		}
 	}
-	return evict, full
+	return evict, overQuota
 }

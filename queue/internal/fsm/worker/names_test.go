@@ -120,7 +120,7 @@ func TestChangesKeepAReaderUpToDate(t *testing.T) {
 				c = &wire.WorkerCommand{Leaves: []string{fmt.Sprint(id)}, Forget: []string{fmt.Sprint("f", random.IntN(6))}}
 			}
 			w.machine.Apply(w.machine.Applied()+1, raftcmd.Batch{
-				NowUnixMs: w.now, Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: encode(c)}},
+				NowUnixMs: w.now, Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: encodeRecord(c)}},
 			})
 		}
 		list := w.Changes(w.now, known)

@@ -1,5 +1,7 @@
-// Package worker is the durable kind of workers: which workers are registered at which edge, and the functions that
-// they serve. A function outlives its last worker, so that its calls are kept. Pure.
+// Package worker implements the kind (see fsm.Kind) that tracks workers: which workers are registered at
+// which edge, and the functions that they serve. A worker is a process that connects to an edge to receive
+// calls, instead of being started by an orchestrator. A function's record outlives its last worker, so that
+// its stored calls are kept.
 package worker
 
 import (
@@ -17,33 +19,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Kind of workers.
+// Kind registers the worker state machine. Its commands are wire.WorkerCommand messages.
 var Kind = fsm.Kind{Number: 4, Name: "worker", Version: 1, New: func() fsm.KindState {
 	return &State{workers: map[string]*wire.Worker{}, functions: map[string]*function{}}
 }}
 
-// The limits keep all records within one answer to a scaler. They belong to version 1 of the commands.
+// These limits ensure that all records fit in one response to a scaler. They affect the results of commands,
+// so they are part of command version 1.
 const (
 	maxWorkers       = 50_000
 	maxFunctionBytes = 12 << 20
 )
 
-// Keys of records begin with one of these.
+// Prefixes of record keys.
 const (
-	keyFunction = "f"
-	keyWorker   = "w"
+	functionKeyPrefix = "f"
+	workerKeyPrefix   = "w"
 )
 
-// Changed tells watchers that a record has changed.
+// Changed is the notification that a record has changed.
 type Changed struct{}
 
-// State has all registrations. Records that State hands out never change.
+// State holds all registered workers and their functions. The records that its methods return are immutable.
 type State struct {
-	workers   map[string]*wire.Worker // by id
-	functions map[string]*function    // by name
-	bytes     int                     // of the functions' records
-	sum       uint64                  // of the hashes of all records
-	journal   journal
+	workers       map[string]*wire.Worker // by id
+	functions     map[string]*function    // by name
+	functionBytes int                     // total size of the function records
+	hashSum       uint64                  // sum of the hashes of all records
+	journal       journal
 }
 
 type function struct {
@@ -57,34 +60,35 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	if err := proto.Unmarshal(body, &c); err != nil {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the command cannot be read"}
 	}
-	before := s.sum
-	s.journal.begin(s.revision())
+	before := s.hashSum
+	s.journal.beginCommand(s.revision())
 	defer func() {
-		if s.sum != before {
+		if s.hashSum != before {
 			e.Changed(Changed{})
 		}
 	}()
-	for _, id := range slices.Concat(s.at(c.GetEndedSessions()), c.GetLeaves()) {
-		s.leave(e, id, c.GetKeepMs())
+	for _, id := range slices.Concat(s.workersOfSessions(c.GetEndedSessions()), c.GetLeaves()) {
+		s.unregisterWorker(e, id, c.GetKeepMs())
 	}
 	for _, name := range c.GetForget() {
 		if f := s.functions[name]; f != nil && f.workers == 0 {
-			s.bytes -= s.remove(e, keyFunction+name, f.record)
+			s.functionBytes -= s.deleteRecord(e, functionKeyPrefix+name, f.record)
 			delete(s.functions, name)
 			s.journal.add(name)
 		}
 	}
-	switch done := c.GetSucceeded(); {
+	switch succeeded := c.GetSucceeded(); {
 	case c.GetJoin() != nil:
-		return s.join(e, c.GetJoin())
-	case len(done.GetId()) == len(raftcmd.ID{}):
-		return e.Succeed(raftcmd.ID(done.GetId()), done.GetFunction(), done.GetStatus())
+		return s.registerWorker(e, c.GetJoin())
+	case len(succeeded.GetId()) == len(raftcmd.ID{}):
+		return e.MarkSucceeded(raftcmd.ID(succeeded.GetId()), succeeded.GetFunction(), succeeded.GetStatus())
 	}
 	return fsm.Result{}
 }
 
-// at lists the workers of these sessions, by id.
-func (s *State) at(sessions []uint64) (ids []string) {
+// workersOfSessions returns the sorted IDs of the workers that are registered through the given edge
+// sessions.
+func (s *State) workersOfSessions(sessions []uint64) (ids []string) {
 	if len(sessions) == 0 {
 		return nil
 	}
@@ -98,54 +102,54 @@ func (s *State) at(sessions []uint64) (ids []string) {
 }
 
 //nolint:gosec // the value is not negative
-func verdict(v wire.WorkerVerdict) fsm.Result { return fsm.Result{Count: uint64(v)} }
+func verdictResult(v wire.WorkerVerdict) fsm.Result { return fsm.Result{Count: uint64(v)} }
 
-func (s *State) join(e *fsm.Entry, j *wire.WorkerJoin) fsm.Result {
+func (s *State) registerWorker(e *fsm.Entry, j *wire.WorkerJoin) fsm.Result {
 	w, wanted := j.GetWorker(), j.GetFunction()
-	known := s.workers[w.GetId()]
+	existing := s.workers[w.GetId()]
 	if w.GetId() == "" || wanted.GetName() == "" || w.GetFunction() != wanted.GetName() ||
-		known != nil && known.GetFunction() != w.GetFunction() {
+		existing != nil && existing.GetFunction() != w.GetFunction() {
 		return fsm.Result{Code: fsm.Invalid, Detail: "a worker needs an id and one function"}
 	}
 	f := s.functions[wanted.GetName()]
 	served := f != nil && f.workers > 0
 	switch {
 	case f != nil && f.record.GetNamespace() != wanted.GetNamespace() && (served || j.GetCallsWait()):
-		return verdict(wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE)
+		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE)
 	case served && !bytes.Equal(f.record.GetFingerprint(), wanted.GetFingerprint()):
-		return verdict(wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION)
-	case known == nil && len(s.workers) >= maxWorkers, f == nil && s.bytes >= maxFunctionBytes:
+		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION)
+	case existing == nil && len(s.workers) >= maxWorkers, f == nil && s.functionBytes >= maxFunctionBytes:
 		return fsm.Result{Code: fsm.Full, Detail: "the queue holds as many workers, or functions of workers, as it can"}
 	}
 	if !served {
 		wanted.UntilUnixMs = 0
 		f = s.putFunction(e, wanted)
 	}
-	if known == nil {
+	if existing == nil {
 		f.workers++
 	} else {
-		s.sum -= hash(encode(known))
+		s.hashSum -= hashRecord(encodeRecord(existing))
 	}
 	s.workers[w.GetId()] = w
 	s.journal.add(w.GetFunction())
-	s.put(e, keyWorker+w.GetId(), w)
-	return verdict(wire.WorkerVerdict_WORKER_VERDICT_REGISTERED)
+	s.putRecord(e, workerKeyPrefix+w.GetId(), w)
+	return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_REGISTERED)
 }
 
-func (s *State) leave(e *fsm.Entry, id string, keepMs int64) {
+func (s *State) unregisterWorker(e *fsm.Entry, id string, retentionMs int64) {
 	w := s.workers[id]
 	if w == nil {
 		return
 	}
-	s.remove(e, keyWorker+id, w)
+	s.deleteRecord(e, workerKeyPrefix+id, w)
 	delete(s.workers, id)
 	s.journal.add(w.GetFunction())
 	f := s.functions[w.GetFunction()]
 	f.workers--
 	if f.workers == 0 {
-		left := proto.CloneOf(f.record)
-		left.UntilUnixMs, left.MaxMessage = max(1, e.NowUnixMs()+keepMs), w.GetMaxMessage()
-		s.putFunction(e, left)
+		updated := proto.CloneOf(f.record)
+		updated.UntilUnixMs, updated.MaxMessage = max(1, e.NowUnixMs()+retentionMs), w.GetMaxMessage()
+		s.putFunction(e, updated)
 	}
 }
 
@@ -155,35 +159,35 @@ func (s *State) putFunction(e *fsm.Entry, record *wire.WorkerFunction) *function
 		f = &function{}
 		s.functions[record.GetName()] = f
 	} else {
-		old := encode(f.record)
-		s.sum -= hash(old)
-		s.bytes -= len(old)
+		old := encodeRecord(f.record)
+		s.hashSum -= hashRecord(old)
+		s.functionBytes -= len(old)
 	}
 	f.record = record
-	s.bytes += s.put(e, keyFunction+record.GetName(), record)
+	s.functionBytes += s.putRecord(e, functionKeyPrefix+record.GetName(), record)
 	return f
 }
 
-func (s *State) put(e *fsm.Entry, key string, record proto.Message) (size int) {
-	value := encode(record)
+func (s *State) putRecord(e *fsm.Entry, key string, record proto.Message) (size int) {
+	value := encodeRecord(record)
 	e.Put([]byte(key), value)
-	s.sum += hash(value)
+	s.hashSum += hashRecord(value)
 	return len(value)
 }
 
-func (s *State) remove(e *fsm.Entry, key string, record proto.Message) (size int) {
-	value := encode(record)
+func (s *State) deleteRecord(e *fsm.Entry, key string, record proto.Message) (size int) {
+	value := encodeRecord(record)
 	e.Delete([]byte(key))
-	s.sum -= hash(value)
+	s.hashSum -= hashRecord(value)
 	return len(value)
 }
 
-func encode(record proto.Message) []byte {
-	value, _ := proto.MarshalOptions{Deterministic: true}.Marshal(record) // what was decoded can be encoded
+func encodeRecord(record proto.Message) []byte {
+	value, _ := proto.MarshalOptions{Deterministic: true}.Marshal(record) // a decoded message can always be encoded
 	return value
 }
 
-func hash(value []byte) uint64 {
+func hashRecord(value []byte) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write(value) // a hash never fails
 	return h.Sum64()
@@ -191,14 +195,14 @@ func hash(value []byte) uint64 {
 
 // Load implements fsm.KindState. The keys of functions sort before the keys of workers.
 func (s *State) Load(key, value []byte) error {
-	s.sum += hash(value)
-	if bytes.HasPrefix(key, []byte(keyFunction)) {
+	s.hashSum += hashRecord(value)
+	if bytes.HasPrefix(key, []byte(functionKeyPrefix)) {
 		record := &wire.WorkerFunction{}
 		if err := proto.Unmarshal(value, record); err != nil {
 			return fmt.Errorf("decoding a function: %w", err)
 		}
 		s.functions[record.GetName()] = &function{record: record}
-		s.bytes += len(value)
+		s.functionBytes += len(value)
 		return nil
 	}
 	w := &wire.Worker{}
@@ -207,19 +211,19 @@ func (s *State) Load(key, value []byte) error {
 	}
 	f := s.functions[w.GetFunction()]
 	if f == nil {
-		return errors.New("a worker has no function")
+		return errors.New("worker record refers to an unknown function")
 	}
 	f.workers++
 	s.workers[w.GetId()] = w
 	return nil
 }
 
-// Expired implements fsm.KindState. What may be forgotten depends on sessions and calls, so the leader
-// calls Orphans and the function Expired instead.
+// CleanupCommand implements fsm.KindState. It always returns nil, because cleanup depends on sessions and
+// calls. The leader uses RemoveOrphansCommand and ExpiredNames instead.
 func (*State) Expired(int64) []byte { return nil }
 
-// Orphans returns the command that removes the workers of ended sessions, or nil if there are none.
-func Orphans(m *fsm.Machine) *wire.WorkerCommand {
+// RemoveOrphansCommand returns the command that removes the workers of ended sessions, or nil if there are none.
+func Orphans /*→RemoveOrphansCommand*/ (m *fsm.Machine) *wire.WorkerCommand {
 	sessions := map[uint64]bool{}
 	for _, w := range fsm.StateOf[*State](m).workers {
 		sessions[w.GetSession()] = true
@@ -236,40 +240,41 @@ func Orphans(m *fsm.Machine) *wire.WorkerCommand {
 	return &wire.WorkerCommand{EndedSessions: ended}
 }
 
-// Expired returns the names whose time is up. A name with stored calls stays, because its record is what marks the
-// calls as those of workers, and keeps them from other namespaces.
-func Expired(m *fsm.Machine, nowUnixMs int64) (names []string) {
+// ExpiredNames returns the names of the functions that have had no worker for their whole retention period.
+// It omits names with stored calls, because the record marks those calls as meant for workers and protects
+// them from other namespaces.
+func Expired /*→ExpiredNames*/ (m *fsm.Machine, nowUnixMs int64) (names []string) {
 	for name, f := range fsm.StateOf[*State](m).functions {
-		if f.over(nowUnixMs) && !HasStoredCalls(m, name) {
+		if f.isExpired(nowUnixMs) && !HasStoredCalls(m, name) {
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-func (f *function) over(nowUnixMs int64) bool {
+func (f *function) isExpired(nowUnixMs int64) bool {
 	return f.workers == 0 && f.record.GetUntilUnixMs() <= nowUnixMs
 }
 
-// Empty says that there is no record.
-func (s *State) Empty() bool { return len(s.functions) == 0 }
+// IsEmpty reports whether the state has no records.
+func (s *State) Empty /*→IsEmpty*/ () bool { return len(s.functions) == 0 }
 
-// Worker finds a worker by its id; nil: it is not registered.
+// Worker returns the worker with the given ID, or nil if it is not registered.
 func (s *State) Worker(id string) *wire.Worker { return s.workers[id] }
 
-// List returns what belongs in the function table at this time, in no order. If that is the known revision, the
-// lists are left out.
-func (s *State) List(nowUnixMs int64, known uint64) *wire.WatchWorkersResponse {
+// List returns the unexpired functions and all workers, in no particular order, for the function table. If
+// the resulting revision equals knownRevision, the lists are omitted.
+func (s *State) List(nowUnixMs int64, knownRevision uint64) *wire.WatchWorkersResponse {
 	list := &wire.WatchWorkersResponse{Revision: s.revision()}
 	var functions []*wire.WorkerFunction
 	for name, f := range s.functions {
-		if f.over(nowUnixMs) {
-			list.Revision += hash([]byte(name))
+		if f.isExpired(nowUnixMs) {
+			list.Revision += hashRecord([]byte(name))
 		} else {
 			functions = append(functions, f.record)
 		}
 	}
-	if list.GetRevision() != known {
+	if list.GetRevision() != knownRevision {
 		list.Functions, list.Workers = functions, slices.Collect(maps.Values(s.workers))
 	}
 	return list

@@ -53,7 +53,7 @@ func (w *world) apply(c raftcmd.Command) fsm.Result {
 	same := maps.EqualFunc(loaded.functions, w.functions, func(a, b *function) bool {
 		return a.workers == b.workers && proto.Equal(a.record, b.record)
 	})
-	if !same || loaded.sum != w.sum || loaded.bytes != w.bytes || len(loaded.workers) != len(w.workers) {
+	if !same || loaded.hashSum != w.hashSum || loaded.functionBytes != w.functionBytes || len(loaded.workers) != len(w.workers) {
 		w.t.Fatalf("loaded %+v, applied %+v", loaded, w.State)
 	}
 	return results[0]
@@ -62,7 +62,7 @@ func (w *world) apply(c raftcmd.Command) fsm.Result {
 func (w *world) do(c *wire.WorkerCommand) fsm.Result {
 	w.t.Helper()
 	c.KeepMs = keep
-	return w.apply(raftcmd.ToKind{Kind: Kind.Number, Body: encode(c)})
+	return w.apply(raftcmd.ToKind{Kind: Kind.Number, Body: encodeRecord(c)})
 }
 
 func (w *world) join(id, namespace, configuration string, want wire.WorkerVerdict) {
