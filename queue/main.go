@@ -1,4 +1,5 @@
-// Command queue is one node of the queue: every durable fact of SlimFaas, and the bus.
+// Command queue runs one node of the SlimFaas queue, which stores all durable state and hosts the message
+// bus.
 package main
 
 import "github.com/slimfaas/slimfaas/queue/command"

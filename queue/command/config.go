@@ -5,10 +5,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-// prefix of this program's variables.
-const prefix = "QUEUE_"
+// envPrefix is the prefix of this program's environment variables.
+const envPrefix = "QUEUE_"
 
-// Config is everything the environment says.
+// Config is the configuration of a queue node, which is read from environment variables.
 type Config struct {
 	Log     settings.Log
 	Node    app.Node

@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-func TestMembers(t *testing.T) {
+func TestParseMembers(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"":                                "",
@@ -51,7 +51,7 @@ func TestMembers(t *testing.T) {
 func TestConfigurationComesFromTheEnvironment(t *testing.T) {
 	t.Parallel()
 	var c Config
-	warnings, err := settings.Load(prefix, &c, []string{
+	warnings, err := settings.Load(envPrefix, &c, []string{
 		"QUEUE_NAME=queue-1", "SlimData__Directory=/database", "QUEUE_MEMBERS=queue-0=a,queue-1=b,queue-2=c", "QUEUE_INSECURE=true", "LOG_LEVEL=debug",
 	})
 	if err != nil || len(warnings) != 0 {
@@ -60,69 +60,69 @@ func TestConfigurationComesFromTheEnvironment(t *testing.T) {
 	if c.Node.DataDir != "/database" || len(c.Node.Members) != 3 || c.Node.Members[2].APIAddress != "c:3263" || c.Listen.BusAddress != ":4222" || c.Keep.HistoryCount != 1_000_000 {
 		t.Errorf("%+v", c)
 	}
-	_, err = settings.Load(prefix, &Config{}, []string{"QUEUE_HISTORY_AGE=1m", "QUEUE_API_ADDRESS=nowhere", "QUEUE_MEMBERS=a=x,b=y"})
+	_, err = settings.Load(envPrefix, &Config{}, []string{"QUEUE_HISTORY_AGE=1m", "QUEUE_API_ADDRESS=nowhere", "QUEUE_MEMBERS=a=x,b=y"})
 	if err == nil {
-		t.Fatal("accepted")
+		t.Fatal("invalid settings were accepted")
 	}
 	for _, want := range []string{"QUEUE_HISTORY_AGE", "QUEUE_API_ADDRESS", "2 members"} {
 		if !strings.Contains(err.Error(), want) {
-			t.Errorf("the error does not speak of %s: %v", want, err)
+			t.Errorf("error does not mention %s: %v", want, err)
 		}
 	}
 }
 
-func TestSettingsAsPeopleTypeThem(t *testing.T) {
+func TestSettingsHandleCommonInputVariants(t *testing.T) {
 	t.Parallel()
 	for _, members := range []string{"queue-0=a;queue-1=b;queue-2=c", "\"queue-0=a, queue-1=b, queue-2=c\"", "queue-0=a\r\nqueue-1=b\r\nqueue-2=c\r\n"} {
 		var c Config
-		if _, err := settings.Load(prefix, &c, []string{"QUEUE_NAME=queue-1", "QUEUE_INSECURE=true", "QUEUE_MEMBERS=" + members}); err != nil || len(c.Node.Members) != 3 {
+		if _, err := settings.Load(envPrefix, &c, []string{"QUEUE_NAME=queue-1", "QUEUE_INSECURE=true", "QUEUE_MEMBERS=" + members}); err != nil || len(c.Node.Members) != 3 {
 			t.Errorf("%q has %d members: %v", members, len(c.Node.Members), err)
 		}
 	}
-	_, err := settings.Load(prefix, &Config{}, []string{"QUEUE_DISK_REFUSE_PERCENT=0.85"})
+	_, err := settings.Load(envPrefix, &Config{}, []string{"QUEUE_DISK_REFUSE_PERCENT=0.85"})
 	if err == nil || !strings.Contains(err.Error(), "QUEUE_DISK_REFUSE_PERCENT") || !strings.Contains(err.Error(), "85 and not 0.85") {
-		t.Errorf("a part for a percentage: %v", err)
+		t.Errorf("fraction given as a percentage: got %v, want an error with a hint", err)
 	}
 }
 
-func TestOnlyWhoJoinsMayListAnEvenNumber(t *testing.T) {
+func TestEvenMemberCountRequiresJoin(t *testing.T) {
 	t.Parallel()
 	load := func(environ ...string) error {
-		_, err := settings.Load(prefix, &Config{}, append(environ, "QUEUE_INSECURE=true"))
+		_, err := settings.Load(envPrefix, &Config{}, append(environ, "QUEUE_INSECURE=true"))
 		return err
 	}
 	if err := load("QUEUE_MEMBERS=a=x,b=y,c=z,d=w"); err == nil || !strings.Contains(err.Error(), "4 members") {
-		t.Errorf("four begin a cluster: %v", err)
+		t.Errorf("bootstrapping with four members: got %v, want an error", err)
 	}
 	if err := load("QUEUE_MEMBERS=a=x,b=y,c=z,d=w", "QUEUE_JOIN=true"); err != nil {
 		t.Error(err)
 	}
 	if err := load("QUEUE_MEMBERS=a=x", "QUEUE_JOIN=true"); err == nil {
-		t.Error("joins itself")
+		t.Error("joining a cluster with no other member succeeded, want an error")
 	}
 }
 
 func TestCommands(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{"version": "queue ", "--help": "queue health", "config-doc": "`QUEUE_MEMBERS`"} {
-		if status, out := command(t, args, nil); status != program.ExitOK || !strings.Contains(out, want) {
+		if status, out := runCommand(t, args, nil); status != program.ExitOK || !strings.Contains(out, want) {
 			t.Errorf("%s: %d, %s", args, status, out)
 		}
 	}
-	if status, _ := command(t, "dance", nil); status != program.ExitUsage {
-		t.Errorf("a wrong command ends with %d", status)
+	if status, _ := runCommand(t, "dance", nil); status != program.ExitUsage {
+		t.Errorf("unknown command: exit status %d", status)
 	}
-	if status, _ := command(t, "rejoin", nil); status != program.ExitUsage {
-		t.Errorf("rejoin without an id ends with %d", status)
+	if status, _ := runCommand(t, "rejoin", nil); status != program.ExitUsage {
+		t.Errorf("rejoin without an ID: exit status %d", status)
 	}
-	if status, _ := command(t, "health", []string{"QUEUE_ADMIN_ADDRESS=127.0.0.1:1", "QUEUE_INSECURE=true"}); status != program.ExitError {
-		t.Errorf("nobody is healthy: %d", status)
+	if status, _ := runCommand(t, "health", []string{"QUEUE_ADMIN_ADDRESS=127.0.0.1:1", "QUEUE_INSECURE=true"}); status != program.ExitError {
+		t.Errorf("health check without a running node: exit status %d", status)
 	}
 }
 
-func command(t *testing.T, name string, environ []string) (status int, out string) {
+func runCommand(t *testing.T, name string, environ []string) (status int, out string) {
 	t.Helper()
-	var written bytes.Buffer
-	status = queue.Do(t.Context(), []string{name}, program.Terminal{Environ: environ, Out: &written, Err: &written})
-	return status, written.String()
+	var output bytes.Buffer
+	status = queueProgram.Do(t.Context(), []string{name}, program.Terminal{Environ: environ, Out: &output, Err: &output})
+	return status, output.String()
 }

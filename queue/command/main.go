@@ -1,4 +1,5 @@
-// Package command is the command line of a queue node: it reads the settings and runs one, or repairs what one has stored.
+// Package command implements the queue program's command line. It loads the settings and runs a node, or runs
+// a subcommand that operates a cluster or repairs a node's data directory.
 package command
 
 import (
@@ -29,25 +30,26 @@ operating a cluster (docs/operations.md; each explains itself with --help):
 
 `
 
-// profileRate is how many bytes are allocated, about, between two samples of the heap's profile. An entry is some 256 KiB: at Go's 512 KiB
-// every other one is sampled, which takes a hundredth of a busy node's time.
-const profileRate = 8 << 20
+// memProfileRate is the average number of bytes allocated between samples of the heap profile. A log entry is
+// about 256 KiB, so at Go's default of 512 KiB every second entry would be sampled, which costs 1% of a busy
+// node's CPU time.
+const memProfileRate = 8 << 20
 
-var queue = program.Program[Config]{
-	Name: "queue", Usage: usage + operate.Usage(), Run: run, Commands: commands(), Surface: surface,
+var queueProgram = program.Program[Config]{
+	Name: "queue", Usage: usage + operate.Usage(), Run: runNode, Commands: subcommands(), Surface: publicInterface,
 	Log:   func(c *Config) *settings.Log { return &c.Log },
 	Admin: func(c *Config) string { return c.Listen.AdminAddress },
 }
 
-// Main runs the command line of this process. It does not return.
+// Main runs the queue program with the arguments of this process. It does not return.
 func Main() {
-	runtime.MemProfileRate = profileRate
-	queue.Main()
+	runtime.MemProfileRate = memProfileRate
+	queueProgram.Main()
 }
 
-// commands for operators.
-func commands() map[string]func(context.Context, []string, program.Terminal) error {
-	all := map[string]func(context.Context, []string, program.Terminal) error{"rejoin": rejoin}
+// subcommands returns the operator subcommands by name.
+func subcommands() map[string]func(context.Context, []string, program.Terminal) error {
+	all := map[string]func(context.Context, []string, program.Terminal) error{"rejoin": runRejoin}
 	for _, name := range operate.Names() {
 		all[name] = func(ctx context.Context, args []string, t program.Terminal) error {
 			return runOperation(ctx, append([]string{name}, args...), t)
@@ -56,13 +58,14 @@ func commands() map[string]func(context.Context, []string, program.Terminal) err
 	return all
 }
 
-// rejoin is for a directory that was refused: lost, damaged, or an older copy.
-func rejoin(_ context.Context, args []string, t program.Terminal) error {
+// runRejoin resets a data directory that the node refuses to start from, because it is lost, damaged or an
+// older copy. The leader fills it again at the next start.
+func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 	if len(args) != 1 || strings.HasPrefix(args[0], "-") {
 		return program.Misusef("usage: queue rejoin INSTALLATION-ID (GET /cluster on an edge shows it, and so does the node's refusal)")
 	}
 	var c Config
-	if _, err := settings.Load(prefix, &c, t.Environ); err != nil {
+	if _, err := settings.Load(envPrefix, &c, t.Environ); err != nil {
 		return fmt.Errorf("reading the configuration: %w", err)
 	}
 	if err := c.Node.Complete(); err != nil {
@@ -75,7 +78,7 @@ func rejoin(_ context.Context, args []string, t program.Terminal) error {
 	return nil
 }
 
-func run(ctx context.Context, c *Config, log *slog.Logger) error {
+func runNode(ctx context.Context, c *Config, log *slog.Logger) error {
 	defer heap.HoldFloor()()
 	if err := c.Node.Complete(); err != nil {
 		return err

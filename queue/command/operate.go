@@ -14,8 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-// operatorConfig is what the sub-commands for operators read: of a node's settings those that say where it is. The rest of a
-// node's environment may be anything, or nothing at all.
+// operatorConfig is the subset of a node's settings that the operator subcommands need to locate the node.
+// Its other settings may be invalid or missing.
 type operatorConfig struct {
 	Name       string      `env:"NAME"`
 	DataDir    string      `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY"`
@@ -28,11 +28,11 @@ type operatorConfig struct {
 
 func runOperation(ctx context.Context, args []string, t program.Terminal) error {
 	var c operatorConfig
-	if _, err := settings.Load(prefix, &c, t.Environ); err != nil { // warnings are the node's to give
+	if _, err := settings.Load(envPrefix, &c, t.Environ); err != nil { // warnings are reported by the node itself
 		return fmt.Errorf("reading the configuration: %w", err)
 	}
 	if c.Name == "" {
-		c.Name, _ = os.Hostname() // only restore needs it, and says so
+		c.Name, _ = os.Hostname() // only restore needs the name, and it reports a missing one
 	}
 	s := operate.Settings{
 		Name: c.Name, DataDir: c.DataDir, SecretsDir: c.SecretsDir, API: c.API, Version: obs.Version,
@@ -50,7 +50,7 @@ func runOperation(ctx context.Context, args []string, t program.Terminal) error 
 		},
 	}
 	members := c.Members
-	if len(members) == 0 && args[0] == "restore" { // as the node does without QUEUE_MEMBERS
+	if len(members) == 0 && args[0] == "restore" { // a single-node cluster, as when a node starts without QUEUE_MEMBERS
 		members = app.Members{{Name: c.Name, RaftAddress: c.Raft, APIAddress: c.API, RoutesAddress: c.Routes}}
 	}
 	for _, m := range members {

@@ -9,7 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 
-// surface is what a queue node offers beside its settings and commands.
-func surface() []string {
+// publicInterface lists the parts of a queue node's public interface, such as routes and metrics, other than
+// its settings and subcommand names.
+func publicInterface() []string {
 	return slices.Concat(operate.Surface(), httpapi.Surface(), obs.Surface(obs.Registry("queue"), metrics.Collector{}))
 }

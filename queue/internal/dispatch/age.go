@@ -7,76 +7,75 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// overdue is a call and the end of its maximum age, in UTC milliseconds.
-type overdue struct {
-	at int64
-	id raftcmd.ID
+// callExpiry is the time at which a call exceeds its maximum age. Times are Unix milliseconds.
+type callExpiry struct {
+	atMs int64
+	id   raftcmd.ID
 
-	// What is needed to extend the age by the pauses of the function.
-	function               string
-	enqueued, storedExpiry int64
+	// These fields are needed to extend the expiry by the time for which the function was paused.
+	function                   string
+	enqueuedMs, storedExpiryMs int64
 }
 
-// age tracks a call with a maximum age. When the age ends, a waiting call expires. The state
-// machine refuses to expire a running call, so such a call is checked again when it returns to
-// waiting.
-func (o *assigner) age(c fsm.Call, now time.Time) {
+// trackExpiry starts or stops tracking the maximum age of a call whose state has changed. The state machine
+// refuses to expire a running call, so such a call is checked again when it returns to the queue.
+func (o *assigner) trackExpiry(c fsm.Call, now time.Time) {
 	if c.ExpireUnixMs == 0 {
 		return
 	}
 	if c.FinishedUnixMs != 0 {
-		delete(o.aging, c.ID)
-		if o.ages.Len() > 2*len(o.aging)+1024 { // because most calls end long before their age does
-			o.compactAges()
+		delete(o.expiryTracked, c.ID)
+		if o.callExpiries.Len() > 2*len(o.expiryTracked)+1024 { // most calls finish long before they expire
+			o.compactExpiries()
 		}
 		return
 	}
-	waits := c.State == fsm.Queued || c.State == fsm.Waiting
-	if _, known := o.aging[c.ID]; known && !(waits && c.ExpireUnixMs < now.UnixMilli()) {
+	isWaiting := c.State == fsm.Queued || c.State == fsm.Waiting
+	if _, tracked := o.expiryTracked[c.ID]; tracked && !(isWaiting && c.ExpireUnixMs < now.UnixMilli()) {
 		return
 	}
-	o.aging[c.ID] = struct{}{}
-	o.ages.Push(overdue{at: c.ExpireUnixMs, id: c.ID, function: c.Function, enqueued: c.EnqueuedUnixMs, storedExpiry: c.ExpireUnixMs})
-	o.setAgesAt(now)
+	o.expiryTracked[c.ID] = struct{}{}
+	o.callExpiries.Push(callExpiry{atMs: c.ExpireUnixMs, id: c.ID, function: c.Function, enqueuedMs: c.EnqueuedUnixMs, storedExpiryMs: c.ExpireUnixMs})
+	o.updateNextCallExpiry(now)
 }
 
-func (o *assigner) compactAges() {
-	for _, a := range o.ages.Take() {
-		if o.isAging(a.id) {
-			o.ages.Push(a)
+func (o *assigner) compactExpiries() {
+	for _, entry := range o.callExpiries.Drain() {
+		if o.isExpiryTracked(entry.id) {
+			o.callExpiries.Push(entry)
 		}
 	}
 }
 
-// tickAges adds calls whose age has ended to the next proposal.
-func (o *assigner) tickAges(now time.Time) {
+// expireCalls schedules the calls that have exceeded their maximum age for the next proposal.
+func (o *assigner) expireCalls(now time.Time) {
 	nowMs := now.UnixMilli()
-	for o.ages.Len() > 0 && o.ages.Top().at < nowMs {
-		a := o.ages.Pop()
-		if !o.isAging(a.id) {
+	for o.callExpiries.Len() > 0 && o.callExpiries.Top().atMs < nowMs {
+		entry := o.callExpiries.Pop()
+		if !o.isExpiryTracked(entry.id) {
 			continue
 		}
-		switch expiry := o.pauses.extend(a.function, a.enqueued, a.storedExpiry); {
+		switch expiry := o.pauses.extendExpiry(entry.function, entry.enqueuedMs, entry.storedExpiryMs); {
 		case expiry == 0:
-			o.pauses.frozen = append(o.pauses.frozen, a)
+			o.pauses.suspendedExpiries = append(o.pauses.suspendedExpiries, entry)
 		case expiry >= nowMs:
-			a.at = expiry
-			o.ages.Push(a)
+			entry.atMs = expiry
+			o.callExpiries.Push(entry)
 		default:
-			o.overdue = append(o.overdue, a)
+			o.callsToExpire = append(o.callsToExpire, entry)
 		}
 	}
-	o.setAgesAt(now)
+	o.updateNextCallExpiry(now)
 }
 
-func (o *assigner) isAging(id raftcmd.ID) bool {
-	_, ok := o.aging[id]
+func (o *assigner) isExpiryTracked(id raftcmd.ID) bool {
+	_, ok := o.expiryTracked[id]
 	return ok
 }
 
-// setAgesAt records on the monotonic clock when the next maximum age ends.
-func (o *assigner) setAgesAt(now time.Time) {
-	if o.ages.Len() > 0 {
-		o.agesAt = now.Add(time.Duration(o.ages.Top().at+1-now.UnixMilli()) * time.Millisecond)
+// updateNextCallExpiry converts the earliest expiry to a time on the monotonic clock.
+func (o *assigner) updateNextCallExpiry(now time.Time) {
+	if o.callExpiries.Len() > 0 {
+		o.nextCallExpiry = now.Add(time.Duration(o.callExpiries.Top().atMs+1-now.UnixMilli()) * time.Millisecond)
 	}
 }

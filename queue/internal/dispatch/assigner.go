@@ -12,101 +12,105 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// avoidReplica is how long a replica is skipped after an edge released a call meant for the
-// replica.
-const avoidReplica = 200 * time.Millisecond
+// replicaAvoidTime is how long a replica is skipped after an edge has released a call meant for it.
+const replicaAvoidTime = 200 * time.Millisecond
 
-// assigner is what a leader knows beyond the state machine: queues, slots, sessions with their
-// timers, and what to propose next. The assigner is built from the state when the node begins to
-// lead, and then follows each change. The code is pure except for the queues of the links: time is
-// an argument, nothing blocks, and the owner locks.
+// assigner makes the leader's scheduling decisions. It holds the state that is not replicated: per-function
+// queues, concurrency slots, session timers, and the commands to propose next. It is built from the state
+// machine when the node becomes leader, and then follows every change.
+//
+// Apart from the send queues of edge streams, the assigner has no side effects: the time is an argument,
+// nothing blocks, and its owner does the locking.
 type assigner struct {
-	applied  uint64 // index of the last change seen
-	synced   bool   // the table has been complete once; until then nothing is granted
-	queues   map[string]*functionQueue
-	runnable []*functionQueue // queues that may have something to grant, in turn
-	attempts map[raftcmd.ID]*attempt
-	pending  map[raftcmd.ID]*pending
-	sessions map[uint64]*session
-	linked   []*session
-	turn     int // where the search for an edge begins
+	applied        uint64 // log index of the last change seen
+	tableSynced    bool   // nothing is granted until the function table has been complete once
+	queues         map[string]*functionQueue
+	runnable       []*functionQueue // queues that may have a call to grant, in round-robin order
+	attempts       map[raftcmd.ID]*attempt
+	pendingGrants  map[raftcmd.ID]*pendingGrant
+	sessions       map[uint64]*session
+	connectedEdges []*session
+	edgeCursor     int // rotates the starting point of pickEdge
 
-	ended        []*attempt // attempts whose finish is to be proposed
-	expired      []*session
-	orphanGrants []*pending // calls of functions that are long gone
-	overdue      []overdue  // calls whose maximum age has ended
-	deadlines    priority.Heap[deadline]
-	wakes        priority.Heap[wake]
-	ages         priority.Heap[overdue]   // calls with a maximum age, by expiry time
-	aging        map[raftcmd.ID]struct{}  // the calls in ages that have not ended
-	agesAt       time.Time                // when the first maximum age ends
-	refused      map[raftcmd.ID]time.Time // calls whose function says "later" without Retry-After, and since when
-	pauses       pauses
-	uploads      uploads
-	slots        syncSlots
-	expiry       time.Time // no session can end before this; zero: look now
+	attemptsToFinish  []*attempt // attempts whose Finish has yet to be proposed
+	sessionsToExpire  []*session
+	orphanGrants      []*pendingGrant // grants that dead-letter the calls of long-deleted functions
+	callsToExpire     []callExpiry    // calls that have exceeded their maximum age
+	deadlines         priority.Heap[attemptDeadline]
+	queueTimers       priority.Heap[queueTimer]
+	callExpiries      priority.Heap[callExpiry] // calls that have a maximum age
+	expiryTracked     map[raftcmd.ID]struct{}   // the unfinished calls in callExpiries
+	nextCallExpiry    time.Time                 // the top of callExpiries, on the monotonic clock
+	busySince         map[raftcmd.ID]time.Time  // when each call first got a busy response without Retry-After
+	pauses            pauseTracker
+	uploads           uploadTracker
+	syncSlots         syncSlots
+	nextSessionExpiry time.Time // no session expires earlier; zero means check now
 
-	flipped    bool   // a count went from zero or to zero since the last demand report
-	facts      uint64 // index of the last change of an override that was not announced yet; 0: none
-	jobs       uint64 // the same for job runs
-	unsettled  int    // attempts whose settings are not known yet
-	limits     Limits
-	settingsOf func(name string) (Function, bool)
-	// byTableName is like settingsOf, for the names under which edges ask for sync slots.
-	byTableName func(name string) (Function, bool)
+	demandUrgent        bool   // a call count reached or left zero since the last demand report
+	factsChangedIndex   uint64 // log index of the last unannounced override change or lock release, or 0
+	jobsChangedIndex    uint64 // log index of the last unannounced job change, or 0
+	attemptsWithoutSpec int    // number of attempts whose function settings are not known yet
+	limits              Limits
+	lookupFunction      func(name string) (Function, bool)
+	// lookupByTableName is like lookupFunction, but takes the names under which edges request sync slots.
+	lookupByTableName func(name string) (Function, bool)
 }
 
-// deadline is an attempt's deadline. The entry is void if the attempt's deadline has changed since.
-type deadline struct {
+// attemptDeadline is an entry in the heap of deadlines. It is obsolete if the attempt's deadline has since
+// changed.
+type attemptDeadline struct {
 	at time.Time
 	*attempt
 }
 
-// wake is when a function's queue is looked at again: a waiting call is due, or a replica may be tried again.
-type wake struct {
+// queueTimer is a time at which a function's queue must be checked, because a waiting call becomes due or a
+// skipped replica becomes usable.
+type queueTimer struct {
 	at time.Time
 	*functionQueue
 }
 
-// newAssigner builds an assigner from the state. settingsOf returns a function's settings and must
-// not block.
-func newAssigner(m *fsm.Machine, now time.Time, settingsOf func(string) (Function, bool), synced bool, limits Limits) *assigner {
+// newAssigner builds an assigner from the state machine. lookupFunction returns a function's settings and
+// must not block.
+func newAssigner(m *fsm.Machine, now time.Time, lookupFunction func(string) (Function, bool), synced bool, limits Limits) *assigner {
 	o := &assigner{
-		applied:     m.Applied(),
-		synced:      synced,
-		queues:      map[string]*functionQueue{},
-		attempts:    map[raftcmd.ID]*attempt{},
-		pending:     map[raftcmd.ID]*pending{},
-		sessions:    map[uint64]*session{},
-		deadlines:   priority.New(func(a, b deadline) bool { return a.at.Before(b.at) }),
-		wakes:       priority.New(func(a, b wake) bool { return a.at.Before(b.at) }),
-		aging:       map[raftcmd.ID]struct{}{},
-		ages:        priority.New(func(a, b overdue) bool { return a.at < b.at }),
-		refused:     map[raftcmd.ID]time.Time{},
-		flipped:     true,
-		limits:      limits,
-		uploads:     newUploads(m, now, limits.UploadIdle),
-		settingsOf:  settingsOf,
-		byTableName: settingsOf,
+		applied:           m.Applied(),
+		tableSynced:       synced,
+		queues:            map[string]*functionQueue{},
+		attempts:          map[raftcmd.ID]*attempt{},
+		pendingGrants:     map[raftcmd.ID]*pendingGrant{},
+		sessions:          map[uint64]*session{},
+		deadlines:         priority.New(func(a, b attemptDeadline) bool { return a.at.Before(b.at) }),
+		queueTimers:       priority.New(func(a, b queueTimer) bool { return a.at.Before(b.at) }),
+		expiryTracked:     map[raftcmd.ID]struct{}{},
+		callExpiries:      priority.New(func(a, b callExpiry) bool { return a.atMs < b.atMs }),
+		busySince:         map[raftcmd.ID]time.Time{},
+		demandUrgent:      true,
+		limits:            limits,
+		uploads:           newUploadTracker(m, now, limits.UploadIdle),
+		lookupFunction:    lookupFunction,
+		lookupByTableName: lookupFunction,
 	}
 	for _, s := range m.Sessions() {
 		if !s.Vanished {
 			o.sessions[s.ID] = newSession(s, now)
 		}
 	}
-	o.slots = newSyncSlots(o.sessions)
+	o.syncSlots = newSyncSlots(o.sessions)
 	for _, override := range m.Overrides() {
-		o.pauses.update(override)
+		o.pauses.applyOverride(override)
 	}
 	for c := range m.Unfinished() {
-		o.enter(fsm.Change{Call: c}, now, true)
+		o.onCallChanged(fsm.Change{Call: c}, now, true)
 	}
 	o.tick(now)
 	return o
 }
 
-// apply follows the state machine. Changes seen before are skipped.
-func (o *assigner) apply(index uint64, changes []fsm.Change, now time.Time) {
+// applyChanges updates the assigner with the changes of one log entry. Entries that it has already seen are
+// ignored.
+func (o *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Time) {
 	if index <= o.applied {
 		return
 	}
@@ -114,167 +118,169 @@ func (o *assigner) apply(index uint64, changes []fsm.Change, now time.Time) {
 	for _, c := range changes {
 		switch c.Topic {
 		case fsm.TopicCall:
-			o.enter(c, now, false)
+			o.onCallChanged(c, now, false)
 		case fsm.TopicSession:
-			o.changeSession(*c.Session, now)
+			o.onSessionChanged(*c.Session, now)
 		case fsm.TopicOverride:
-			o.changeOverride(*c.Override, now)
-			o.facts = index
+			o.onOverrideChanged(*c.Override, now)
+			o.factsChangedIndex = index
 		case fsm.TopicLock:
 			if c.Lock.Session == 0 {
-				o.facts = index
+				o.factsChangedIndex = index
 			}
 		case fsm.TopicKind:
 			if c.Kind.Kind == job.Kind.Number {
-				o.jobs = index
+				o.jobsChangedIndex = index
 			}
 		case fsm.TopicUpload:
-			o.uploads.change(*c.Upload, now)
+			o.uploads.onUploadChanged(*c.Upload, now)
 		}
 	}
 }
 
-// enter notes the new state of a call. loading says that the call was found when the node began to lead, and did not move
-// just now.
-func (o *assigner) enter(c fsm.Change, now time.Time, loading bool) {
-	l := o.queueOf(c.Call.Function, now)
-	o.count(l, c)
-	o.age(c.Call, now)
-	known := o.attempts[c.Call.ID]
+// onCallChanged handles the new state of a call. loading is true if the call was found in the state machine
+// when the node became leader, and did not just change.
+func (o *assigner) onCallChanged(c fsm.Change, now time.Time, loading bool) {
+	l := o.getOrCreateQueue(c.Call.Function, now)
+	o.updateCounts(l, c)
+	o.trackExpiry(c.Call, now)
+	current := o.attempts[c.Call.ID]
 	switch c.Call.State {
 	case fsm.Running:
-		o.start(l, c.Call, now, loading)
+		o.onAttemptStarted(l, c.Call, now, loading)
 		return
 	case fsm.Awaiting:
-		o.await(l, known, c.Call, now)
+		o.onAttemptAwaiting(l, current, c.Call, now)
 		return
 	}
-	if known != nil {
-		o.close(known, c.Call)
+	if current != nil {
+		o.onAttemptEnded(current, c.Call)
 	}
 	switch c.Call.State {
 	case fsm.Queued:
-		if c.From == fsm.Dead { // a redriven call returns to its old place, which may be marked cancelled
-			l.sweep()
-			l.redriven = now
+		if c.From == fsm.Dead { // a redriven call returns to its old position, which may be marked as cancelled
+			l.purgeCancelled()
+			l.redrivenAt = now
 		}
-		if p := o.pending[c.Call.ID]; p != nil && p.direct && known == nil {
-			p.seq = c.Call.Seq // the grant is in the same entry, or is taken back
+		if p := o.pendingGrants[c.Call.ID]; p != nil && p.direct && current == nil {
+			p.seq = c.Call.Seq // the grant follows in the same entry, or will be rolled back
 			return
 		}
-		l.due.Push(place{c.Call.Seq, c.Call.ID})
-		o.look(l)
+		l.due.Push(queuedCall{c.Call.Seq, c.Call.ID})
+		o.markRunnable(l)
 	case fsm.Waiting:
-		l.waiting.Push(retry{dueTime(c.Call, now), place{c.Call.Seq, c.Call.ID}})
-		o.moveDue(l, now)
+		l.waiting.Push(delayedCall{dueTime(c.Call, now), queuedCall{c.Call.Seq, c.Call.ID}})
+		o.promoteDueCalls(l, now)
 	default:
-		delete(o.refused, c.Call.ID)
-		if known == nil && (c.From == fsm.Queued || c.From == fsm.Waiting) {
-			if p := o.pending[c.Call.ID]; p == nil {
+		delete(o.busySince, c.Call.ID)
+		if current == nil && (c.From == fsm.Queued || c.From == fsm.Waiting) {
+			if p := o.pendingGrants[c.Call.ID]; p == nil {
 				l.cancelled[c.Call.Seq] = struct{}{}
 			}
 		}
 	}
 }
 
-// start notes a grant that was committed.
-func (o *assigner) start(l *functionQueue, c fsm.Call, now time.Time, loading bool) {
-	r := &attempt{Call: c, functionQueue: l, spec: l.Spec, since: now, session: o.sessions[c.Session], sent: loading}
-	p := o.pending[c.ID]
+// onAttemptStarted handles a committed grant, and queues it for sending to the edge.
+func (o *assigner) onAttemptStarted(l *functionQueue, c fsm.Call, now time.Time, loading bool) {
+	r := &attempt{Call: c, functionQueue: l, spec: l.Spec, startedAt: now, session: o.sessions[c.Session], sent: loading}
+	p := o.pendingGrants[c.ID]
 	if p != nil {
-		delete(o.pending, c.ID)
-		r.spec, r.slot, r.load, r.direct = p.spec, true, true, p.direct
+		delete(o.pendingGrants, c.ID)
+		r.spec, r.holdsSlot, r.countsAsLoad, r.direct = p.spec, true, true, p.direct
 	} else {
-		l.take(c.Replica)
-		r.slot = true
+		l.acquireSlot(c.Replica)
+		r.holdsSlot = true
 		if r.session != nil {
 			r.session.load++
-			r.load = true
+			r.countsAsLoad = true
 		}
 	}
 	if r.spec == nil {
-		o.unsettled++
+		o.attemptsWithoutSpec++
 	}
-	r.before = l.answered(r.Replica)
+	r.responsesAtStart = l.responseCount(r.Replica)
 	o.attempts[c.ID] = r
 	o.setDeadline(r, now)
-	if p != nil && p.orphan {
-		o.end(r, l, now)
+	if p != nil && p.isOrphan {
+		o.finishOrphan(r, l, now)
 		return
 	}
 	if r.session == nil {
-		o.finish(r, noAnswer("edge lost"), now)
+		o.finishAttempt(r, noResponseResult("edge lost"), now)
 		return
 	}
-	r.session.hold(r)
+	r.session.addAttempt(r)
 	if loading {
 		return
 	}
-	if r.session.link == nil || r.session.link.closed {
-		o.finish(r, released("edge has no stream"), now)
+	if r.session.stream == nil || r.session.stream.closed {
+		o.finishAttempt(r, releasedResult("edge has no stream"), now)
 		return
 	}
 	if r.direct {
-		r.taken, r.sent = true, true
+		r.sendStarted, r.sent = true, true
 		return
 	}
-	r.session.send(outgoing{grant: r})
+	r.session.send(outboundItem{grant: r})
 }
 
-// await notes that the function answered 202. The call keeps its slot and leaves its session.
-func (o *assigner) await(l *functionQueue, r *attempt, c fsm.Call, now time.Time) {
+// onAttemptAwaiting handles a call whose function responded with 202. The call keeps its concurrency slot but
+// no longer belongs to a session.
+func (o *assigner) onAttemptAwaiting(l *functionQueue, r *attempt, c fsm.Call, now time.Time) {
 	if r == nil {
-		r = &attempt{functionQueue: l, spec: l.Spec, slot: true}
+		r = &attempt{functionQueue: l, spec: l.Spec, holdsSlot: true}
 		if r.spec == nil {
-			o.unsettled++
+			o.attemptsWithoutSpec++
 		}
-		l.take(c.Replica)
+		l.acquireSlot(c.Replica)
 		o.attempts[c.ID] = r
 	} else {
-		o.leaveSession(r, c)
+		o.detachFromSession(r, c)
 	}
-	r.Call, r.finish, r.since = c, nil, now
-	if !r.slot {
-		l.take(r.Replica)
-		r.slot = true
+	r.Call, r.finish, r.startedAt = c, nil, now
+	if !r.holdsSlot {
+		l.acquireSlot(r.Replica)
+		r.holdsSlot = true
 	}
 	o.setDeadline(r, now)
 }
 
-// close notes the end of an attempt.
-func (o *assigner) close(r *attempt, after fsm.Call) {
+// onAttemptEnded releases the resources of an attempt whose end has been committed. after is the call's new
+// state.
+func (o *assigner) onAttemptEnded(r *attempt, after fsm.Call) {
 	delete(o.attempts, r.ID)
 	if r.spec == nil {
-		o.unsettled--
+		o.attemptsWithoutSpec--
 	}
-	o.leaveSession(r, after)
-	o.freeSlot(r)
+	o.detachFromSession(r, after)
+	o.releaseSlot(r)
 	r.deadline = time.Time{}
 }
 
-// leaveSession tells the edge that the result is durable, or that the call has moved on without the
-// edge.
-func (o *assigner) leaveSession(r *attempt, after fsm.Call) {
+// detachFromSession removes an attempt from its edge's session. It acknowledges the edge's result, or
+// withdraws the grant if the call has changed state without one.
+func (o *assigner) detachFromSession(r *attempt, after fsm.Call) {
 	s := r.session
 	if s == nil {
 		return
 	}
-	s.drop(r)
-	o.freeLoad(r)
+	s.removeAttempt(r)
+	o.releaseEdgeLoad(r)
 	switch {
-	case r.result && r.finish != nil && fits(r.finish, after):
-		s.send(acknowledge(r.ID, r.Fence, codeOK))
-	case r.result:
-		s.send(acknowledge(r.ID, r.Fence, codeStale))
-	case r.sent || r.taken:
-		s.send(withdraw(r.ID, r.Fence, "call has moved on to "+stateName(after.State)))
+	case r.resultUnacked && r.finish != nil && isResultOf(r.finish, after):
+		s.send(newResultAck(r.ID, r.Fence, codeOK))
+	case r.resultUnacked:
+		s.send(newResultAck(r.ID, r.Fence, codeStale))
+	case r.sent || r.sendStarted:
+		s.send(newWithdrawal(r.ID, r.Fence, "call has moved on to "+stateName(after.State)))
 	}
 	r.session = nil
-	r.result = false
+	r.resultUnacked = false
 }
 
-// fits reports whether the call's state is the result of this finish.
-func fits(f *raftcmd.Finish, after fsm.Call) bool {
+// isResultOf reports whether the call state after is what applying f produces.
+func isResultOf(f *raftcmd.Finish, after fsm.Call) bool {
 	if f.Outcome == raftcmd.OutcomeReleased {
 		return after.State == fsm.Queued || after.State == fsm.Waiting
 	}
@@ -289,72 +295,75 @@ var stateAfter = map[raftcmd.Outcome]fsm.State{
 	raftcmd.OutcomeAwaiting:  fsm.Awaiting,
 }
 
-func (o *assigner) freeSlot(r *attempt) {
-	if r.slot {
-		r.slot = false
-		r.functionQueue.free(r.Replica)
-		o.look(r.functionQueue)
+func (o *assigner) releaseSlot(r *attempt) {
+	if r.holdsSlot {
+		r.holdsSlot = false
+		r.functionQueue.releaseSlot(r.Replica)
+		o.markRunnable(r.functionQueue)
 	}
 }
 
-func (o *assigner) freeLoad(r *attempt) {
-	if r.load {
-		r.load = false
+func (o *assigner) releaseEdgeLoad(r *attempt) {
+	if r.countsAsLoad {
+		r.countsAsLoad = false
 		r.session.load--
 	}
 }
 
-// finish decides the end of an attempt, for the next batch to propose. The slot is free from now
-// on, whatever becomes of the proposal, because the attempt is over. The slot of a released call is
-// an exception: the call first returns to its place, and is next in line. An end that is already
-// decided stays.
-func (o *assigner) finish(r *attempt, e ending, now time.Time) {
+// finishAttempt decides the outcome of an attempt and schedules its Finish for the next batch. It does
+// nothing if the outcome is already decided.
+//
+// The concurrency slot is released immediately, whether or not the proposal succeeds, because the attempt is
+// over. There are two exceptions: a call that awaits a callback keeps its slot, and a released call keeps it
+// until it is back at the head of its queue, so that no later call overtakes it.
+func (o *assigner) finishAttempt(r *attempt, e attemptResult, now time.Time) {
 	if r.finish != nil {
 		return
 	}
-	f := r.outcome(o.judge(r, e, now), e, now)
+	f := r.decideFinish(o.observeResult(r, e, now), e, now)
 	f.ID, f.Fence = r.ID, r.Fence
 	r.finish = &f
-	o.ended = append(o.ended, r)
+	o.attemptsToFinish = append(o.attemptsToFinish, r)
 	if f.Outcome != raftcmd.OutcomeAwaiting && f.Outcome != raftcmd.OutcomeReleased {
-		o.freeSlot(r)
+		o.releaseSlot(r)
 	}
 	if r.session != nil {
-		o.freeLoad(r)
+		o.releaseEdgeLoad(r)
 	}
 }
 
-// judge returns the policy for the end of an attempt, and records whether the function is busy.
-func (o *assigner) judge(r *attempt, e ending, now time.Time) policy {
-	a := o.policy(r)
+// observeResult records whether the result shows the function to be busy, and returns the retry policy to
+// apply to it.
+func (o *assigner) observeResult(r *attempt, e attemptResult, now time.Time) retryPolicy {
+	policy := o.retryPolicyFor(r)
 	if e.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED {
-		return a // the function has not seen the call
+		return policy // the function has not seen the call
 	}
-	later := a.later(e)
-	if r.slot {
-		r.functionQueue.learn(r.Replica, r.before, e, later, now)
+	isBusy := policy.isBusyResponse(e)
+	if r.holdsSlot {
+		r.functionQueue.updateThrottle(r.Replica, r.responsesAtStart, e, isBusy, now)
 	}
-	since, before := o.refused[r.ID]
+	since, wasBusy := o.busySince[r.ID]
 	switch {
-	case !later && before:
-		delete(o.refused, r.ID)
-	case later && before:
-		a.refused = now.Sub(since)
-	case later && e.later <= 0:
-		o.refused[r.ID] = now
+	case !isBusy && wasBusy:
+		delete(o.busySince, r.ID)
+	case isBusy && wasBusy:
+		policy.busyDuration = now.Sub(since)
+	case isBusy && e.retryAfter <= 0:
+		o.busySince[r.ID] = now
 	}
-	return a
+	return policy
 }
 
-func (o *assigner) policy(r *attempt) policy {
-	a := policy{
-		id: r.ID, spec: r.spec, attempts: r.Attempts, maxAttempts: r.MaxAttempts, keep: r.KeepResult,
-		expire: o.pauses.extend(r.Call.Function, r.EnqueuedUnixMs, r.ExpireUnixMs),
+func (o *assigner) retryPolicyFor(r *attempt) retryPolicy {
+	policy := retryPolicy{
+		id: r.ID, spec: r.spec, attempts: r.Attempts, maxAttempts: r.MaxAttempts, retainResponse: r.KeepResult,
+		expiresAtMs: o.pauses.extendExpiry(r.Call.Function, r.EnqueuedUnixMs, r.ExpireUnixMs),
 	}
-	if a.spec == nil {
-		a.spec = r.functionQueue.Spec
+	if policy.spec == nil {
+		policy.spec = r.functionQueue.Spec
 	}
-	return a
+	return policy
 }
 
 func (o *assigner) setDeadline(r *attempt, now time.Time) {
@@ -362,202 +371,204 @@ func (o *assigner) setDeadline(r *attempt, now time.Time) {
 	if spec == nil {
 		spec = r.functionQueue.Spec
 	}
-	r.deadline = now.Add(timeout(spec))
+	r.deadline = now.Add(attemptTimeout(spec))
 	if r.State == fsm.Running {
-		r.deadline = r.deadline.Add(backstop)
+		r.deadline = r.deadline.Add(timeoutGrace)
 	}
-	o.deadlines.Push(deadline{r.deadline, r})
+	o.deadlines.Push(attemptDeadline{r.deadline, r})
 	if o.deadlines.Len() > 2*len(o.attempts)+1024 {
-		o.compact()
+		o.compactDeadlines()
 	}
 }
 
-// compact removes void deadlines, because most attempts end long before their deadline.
-func (o *assigner) compact() {
-	o.deadlines.Take()
+// compactDeadlines removes obsolete entries from the heap. They accumulate because most attempts end long
+// before their deadline.
+func (o *assigner) compactDeadlines() {
+	o.deadlines.Drain()
 	for _, r := range o.attempts {
-		o.deadlines.Push(deadline{r.deadline, r})
+		o.deadlines.Push(attemptDeadline{r.deadline, r})
 	}
 }
 
-// tick does the time-driven work: ending sessions and attempts, and finding due calls. The timing
-// is exact if tick is called at the time returned by next.
+// tick does the time-driven work: it times out attempts, sessions, calls and uploads, and finds calls that
+// have become due. The timing is exact if tick is called at nextTickTime.
 func (o *assigner) tick(now time.Time) {
 	for o.deadlines.Len() > 0 && !o.deadlines.Top().at.After(now) {
 		d := o.deadlines.Pop()
 		if d.attempt.deadline != d.at || o.attempts[d.ID] != d.attempt {
 			continue
 		}
-		what := "result"
+		awaited := "result"
 		if d.State == fsm.Awaiting {
-			what = "callback"
+			awaited = "callback"
 		}
 		text := fmt.Sprintf(
-			"no %s within %s (DefaultAsync.HttpTimeout of SlimFaas/Configuration)", what, timeout(o.policy(d.attempt).spec),
+			"no %s within %s (DefaultAsync.HttpTimeout of SlimFaas/Configuration)", awaited, attemptTimeout(o.retryPolicyFor(d.attempt).spec),
 		)
-		o.finish(d.attempt, noAnswer(text), now)
+		o.finishAttempt(d.attempt, noResponseResult(text), now)
 	}
-	for o.wakes.Len() > 0 && !o.wakes.Top().at.After(now) {
-		w := o.wakes.Pop()
-		if w.functionQueue.wakeAt != w.at {
+	for o.queueTimers.Len() > 0 && !o.queueTimers.Top().at.After(now) {
+		w := o.queueTimers.Pop()
+		if w.functionQueue.timerAt != w.at {
 			continue
 		}
-		w.functionQueue.wakeAt = time.Time{}
-		w.functionQueue.tidy(now)
-		o.moveDue(w.functionQueue, now)
-		o.look(w.functionQueue)
+		w.functionQueue.timerAt = time.Time{}
+		w.functionQueue.pruneAvoided(now)
+		o.promoteDueCalls(w.functionQueue, now)
+		o.markRunnable(w.functionQueue)
 	}
-	o.tickAges(now)
-	o.tickSlots(now)
+	o.expireCalls(now)
+	o.rotateSlots(now)
 	o.uploads.tick(now)
-	if !o.expiry.After(now) {
-		o.expire(now)
+	if !o.nextSessionExpiry.After(now) {
+		o.expireSessions(now)
 	}
 }
 
-func (o *assigner) expire(now time.Time) {
-	o.expiry = now.Add(time.Minute)
+func (o *assigner) expireSessions(now time.Time) {
+	o.nextSessionExpiry = now.Add(time.Minute)
 	for _, s := range o.sessions {
-		if s.ending {
+		if s.expiring {
 			continue
 		}
-		end := s.seen.Add(s.ttl())
+		end := s.lastSeen.Add(s.ttl())
 		if end.After(now) {
-			o.expiry = earlier(o.expiry, end)
+			o.nextSessionExpiry = minTime(o.nextSessionExpiry, end)
 			continue
 		}
-		s.ending = true
-		o.expired = append(o.expired, s)
+		s.expiring = true
+		o.sessionsToExpire = append(o.sessionsToExpire, s)
 	}
 }
 
-// next returns when tick has something to do.
-func (o *assigner) next() time.Time {
-	at := o.expiry
+// nextTickTime returns the next time at which tick has work to do.
+func (o *assigner) nextTickTime() time.Time {
+	at := o.nextSessionExpiry
 	if o.deadlines.Len() > 0 {
-		at = earlier(at, o.deadlines.Top().at)
+		at = minTime(at, o.deadlines.Top().at)
 	}
-	if o.wakes.Len() > 0 {
-		at = earlier(at, o.wakes.Top().at)
+	if o.queueTimers.Len() > 0 {
+		at = minTime(at, o.queueTimers.Top().at)
 	}
-	if o.ages.Len() > 0 {
-		at = earlier(at, o.agesAt)
+	if o.callExpiries.Len() > 0 {
+		at = minTime(at, o.nextCallExpiry)
 	}
-	if len(o.uploads.by) > 0 {
-		at = earlier(at, o.uploads.next)
+	if len(o.uploads.byID) > 0 {
+		at = minTime(at, o.uploads.nextExpiry)
 	}
-	if !o.slots.turn.IsZero() {
-		at = earlier(at, o.slots.turn)
+	if !o.syncSlots.nextRotation.IsZero() {
+		at = minTime(at, o.syncSlots.nextRotation)
 	}
 	return at
 }
 
-// recheck reevaluates everything that depends on the wall clock, because the clock may have been
-// set.
-func (o *assigner) recheck(now time.Time) {
+// recheckWallClock reevaluates everything that depends on the wall clock, in case the clock has been
+// adjusted.
+func (o *assigner) recheckWallClock(now time.Time) {
 	for _, l := range o.queues {
 		if l.waiting.Len() > 0 {
-			o.moveDue(l, now)
+			o.promoteDueCalls(l, now)
 		}
 	}
-	o.tickAges(now)
+	o.expireCalls(now)
 }
 
-func (o *assigner) moveDue(l *functionQueue, now time.Time) {
+// promoteDueCalls makes the waiting calls that have become due eligible for a grant, and sets a timer for the
+// next one.
+func (o *assigner) promoteDueCalls(l *functionQueue, now time.Time) {
 	nowMs := now.UnixMilli()
-	moved, next := l.moveDue(nowMs)
+	moved, next := l.promoteDue(nowMs)
 	if moved {
-		o.look(l)
+		o.markRunnable(l)
 	}
 	if next > 0 {
-		o.wakeAt(l, now.Add(time.Duration(next-nowMs)*time.Millisecond))
+		o.scheduleQueueTimer(l, now.Add(time.Duration(next-nowMs)*time.Millisecond))
 	}
 }
 
-func (o *assigner) wakeAt(l *functionQueue, at time.Time) {
-	if l.wakeAt.IsZero() || at.Before(l.wakeAt) {
-		l.wakeAt = at
-		o.wakes.Push(wake{at, l})
+func (o *assigner) scheduleQueueTimer(l *functionQueue, at time.Time) {
+	if l.timerAt.IsZero() || at.Before(l.timerAt) {
+		l.timerAt = at
+		o.queueTimers.Push(queueTimer{at, l})
 	}
 }
 
-// look adds a function's queue to those that may have something to grant.
-func (o *assigner) look(l *functionQueue) {
+// markRunnable adds a function's queue to the runnable list if it has due calls.
+func (o *assigner) markRunnable(l *functionQueue) {
 	if !l.runnable && l.due.Len() > 0 {
 		l.runnable = true
 		o.runnable = append(o.runnable, l)
 	}
 }
 
-func (o *assigner) queueOf(name string, now time.Time) *functionQueue {
+func (o *assigner) getOrCreateQueue(name string, now time.Time) *functionQueue {
 	l, ok := o.queues[name]
 	if !ok {
 		l = newFunctionQueue(name)
 		o.queues[name] = l
-		if f, known := o.settingsOf(name); known {
+		if f, known := o.lookupFunction(name); known {
 			l.Function = f
 		} else {
-			l.goneSince = now
+			l.missingSince = now
 		}
 	}
 	return l
 }
 
-// setFunction applies a record of the table. known is false if the function is not, or no longer,
-// in the table.
+// setFunction applies a change of the function table. known is false if the function is not in the table.
 func (o *assigner) setFunction(f Function, known bool, now time.Time) {
 	o.planSlots(now, f.tableName())
 	l, ok := o.queues[f.Name]
 	if !ok {
-		return // the settings are read when the first call comes
+		return // the settings are read when the first call arrives
 	}
 	if l.tableName() != f.tableName() {
-		l.changed, o.flipped = true, true // the scaler must hear of the calls under the new name
+		l.countsChanged, o.demandUrgent = true, true // report the calls to the scaler under the new name
 	}
 	if !known {
 		l.Function = Function{Name: f.Name}
-		if l.goneSince.IsZero() {
-			l.goneSince = now
+		if l.missingSince.IsZero() {
+			l.missingSince = now
 		}
 		return
 	}
-	l.Function, l.goneSince = f, time.Time{}
-	clear(l.avoid)
-	for name := range l.busy {
-		if !l.has(name) { // a different replica may come back under the same name
-			delete(l.busy, name)
+	l.Function, l.missingSince = f, time.Time{}
+	clear(l.avoidUntil)
+	for name := range l.throttles {
+		if !l.isReplicaReady(name) { // a different replica may come back under the same name
+			delete(l.throttles, name)
 		}
 	}
-	if o.unsettled > 0 {
+	if o.attemptsWithoutSpec > 0 {
 		o.applySettings(l, f.Spec)
 	}
-	o.look(l)
+	o.markRunnable(l)
 }
 
-// applySettings gives settings and deadlines to attempts that were found before the table was
-// known.
+// applySettings sets the settings and deadlines of attempts that were loaded before their function was in the
+// table.
 func (o *assigner) applySettings(l *functionQueue, spec *function.Specification) {
 	for _, r := range o.attempts {
 		if r.functionQueue == l && r.spec == nil {
 			r.spec = spec
-			o.unsettled--
+			o.attemptsWithoutSpec--
 			if r.finish == nil {
-				o.setDeadline(r, r.since)
+				o.setDeadline(r, r.startedAt)
 			}
 		}
 	}
 }
 
-// setSynced notes that the table is complete.
-func (o *assigner) setSynced(now time.Time) {
-	o.synced = true
+// markTableSynced records that the function table is complete, which allows grants to be made.
+func (o *assigner) markTableSynced(now time.Time) {
+	o.tableSynced = true
 	o.planAllSlots(now)
 	for _, l := range o.queues {
-		o.look(l)
+		o.markRunnable(l)
 	}
 }
 
-func earlier(a, b time.Time) time.Time {
+func minTime(a, b time.Time) time.Time {
 	if b.Before(a) {
 		return b
 	}

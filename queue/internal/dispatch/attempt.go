@@ -12,58 +12,57 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// attempt is an attempt under way. Either an edge with a session is delivering the call, or the
-// call awaits a callback.
+// attempt is an attempt in progress. Either an edge is delivering the call, or the call awaits a callback.
 type attempt struct {
 	fsm.Call
 	functionQueue *functionQueue
-	session       *session // nil while the callback is awaited, and if the session was not live
-	// spec has the settings of the function at the time of the attempt. spec is nil if the leader
-	// found the attempt before knowing the table.
-	spec     *function.Specification
-	since    time.Time // when this state began, this node began to lead, or the grant was sent
-	deadline time.Time
+	session       *session // nil while awaiting a callback, or if the session was not live
+	// spec holds the function's settings at the time of the attempt. It is nil if the leader loaded the
+	// attempt before it knew the function.
+	spec      *function.Specification
+	startedAt time.Time // start of the timeout: the last state change, leader change or send
+	deadline  time.Time
 
-	direct bool // the grant travels in the accept's answer, not on the stream
-	taken  bool // sending of the grant has begun
-	sent   bool // the edge has the grant, or may have
-	before int  // the replica's count of answers when the attempt began
-	missed int  // how many consecutive lists from the edge lacked the attempt
-	slot   bool // the attempt holds a slot in the function's queue
-	load   bool // the attempt counts in the session's load
-	result bool // an edge wathe until its result is acknowledged
-	// finish is decided and on its way into the log; nil: nothing is decided.
+	direct           bool // the grant is sent in the response to the submission, not on the stream
+	sendStarted      bool // the stream's writer has begun to send the grant
+	sent             bool // the edge has received the grant, or may have
+	responsesAtStart int  // the replica's responseCount when the attempt began
+	missedLists      int  // consecutive lists of held grants from the edge that lacked this one
+	holdsSlot        bool // the attempt holds one of the function's concurrency slots
+	countsAsLoad     bool // the attempt is counted in session.load
+	resultUnacked    bool // the edge has reported a result and awaits the acknowledgement
+	// finish is the decided outcome, which is about to be or is being proposed. It is nil while undecided.
 	finish *raftcmd.Finish
 }
 
-// pending is a grant that is being proposed. The attempt takes over the grant's slot.
-type pending struct {
-	place
+// pendingGrant is a grant that is being proposed. It holds a concurrency slot, which the attempt takes over.
+type pendingGrant struct {
+	queuedCall
 	functionQueue *functionQueue
 	replica       string
 	session       *session
 	spec          *function.Specification
-	orphan        bool // the grant only ends the call and goes to no edge
-	direct        bool // the grant belongs to a Reservation; place is set when the accept is applied
+	isOrphan      bool // the grant only serves to dead-letter the call, and is not sent
+	direct        bool // the grant belongs to a Reservation; seq is set when the Accept is applied
 }
 
-// session is the session of an edge or a scaler, timed by this leader.
+// session is the leader's view of the session of an edge or a scaler.
 type session struct {
 	fsm.Session
-	seen   time.Time
-	ending bool // the session's end is being proposed
+	lastSeen time.Time
+	expiring bool // the session has timed out, and its EndSession is being proposed
 
-	// The fields below are for edges.
-	capacity uint32
-	load     int // grants that the edge has or will get, except attempts whose end is decided
-	held     map[raftcmd.ID]*attempt
-	hash     uint64 // over held, as wire.HeldHeartbeat defines it
-	missing  int    // how many in held have missed > 0
-	link     *link  // nil: no stream
+	// The remaining fields are used only for edges.
+	capacity     uint32 // maximum load, as announced by the edge
+	load         int    // pending grants and attempts whose outcome is not yet decided
+	attempts     map[raftcmd.ID]*attempt
+	attemptsHash uint64      // sum of the grantHash of all attempts, as in wire.HeldHeartbeat
+	missingCount int         // number of attempts with missedLists > 0
+	stream       *edgeStream // nil while the edge is not connected
 }
 
 func newSession(s fsm.Session, now time.Time) *session {
-	return &session{Session: s, seen: now, held: map[raftcmd.ID]*attempt{}}
+	return &session{Session: s, lastSeen: now, attempts: map[raftcmd.ID]*attempt{}}
 }
 
 func (s *session) ttl() time.Duration {
@@ -73,84 +72,85 @@ func (s *session) ttl() time.Duration {
 	return wire.EdgeSessionTTL
 }
 
-func (s *session) hold(r *attempt) {
-	s.held[r.ID] = r
-	s.hash += heldHash(r.ID, r.Fence)
+func (s *session) addAttempt(r *attempt) {
+	s.attempts[r.ID] = r
+	s.attemptsHash += grantHash(r.ID, r.Fence)
 }
 
-func (s *session) drop(r *attempt) {
-	if s.held[r.ID] != r {
+func (s *session) removeAttempt(r *attempt) {
+	if s.attempts[r.ID] != r {
 		return
 	}
-	delete(s.held, r.ID)
-	s.hash -= heldHash(r.ID, r.Fence)
-	if r.missed > 0 {
-		s.missing--
+	delete(s.attempts, r.ID)
+	s.attemptsHash -= grantHash(r.ID, r.Fence)
+	if r.missedLists > 0 {
+		s.missingCount--
 	}
 }
 
-func (s *session) send(o outgoing) {
-	if s != nil && s.link != nil {
-		s.link.push(o)
+func (s *session) send(item outboundItem) {
+	if s != nil && s.stream != nil {
+		s.stream.enqueue(item)
 	}
 }
 
-// heldHash is FNV-1a-64 of one grant's id and fence.
-func heldHash(id raftcmd.ID, fence uint64) uint64 {
+// grantHash returns the 64-bit FNV-1a hash of a grant's call ID and fencing token.
+func grantHash(id raftcmd.ID, fence uint64) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write(id[:])
 	_, _ = h.Write(binary.BigEndian.AppendUint64(nil, fence))
 	return h.Sum64()
 }
 
-// outgoing is an item to send to the edge: a message, or a grant whose payload is read just before
-// sending.
-type outgoing struct {
-	down  *wire.DeliverDown
-	grant *attempt
+// outboundItem is an item to send to an edge: either a message, or a grant whose payload is read just before
+// it is sent.
+type outboundItem struct {
+	message *wire.DeliverDown
+	grant   *attempt
 }
 
-// maxOutgoing bounds the send queue of an edge. Both unread acknowledgements and grants within the
-// edge's capacity count.
-const maxOutgoing = 16 << 10
+// maxOutboundItems is the maximum length of an edge's send queue, which holds both acknowledgements and
+// grants.
+const maxOutboundItems = 16 << 10
 
-// link is the assigner's view of an edge's stream: a bounded queue, and a signal for new items.
-type link struct {
-	out    []outgoing
+// edgeStream is the assigner's side of the stream to an edge: a bounded send queue and a signal for its
+// writer.
+type edgeStream struct {
+	outbox []outboundItem
 	closed bool
-	more   notify.Signal // something is to be sent, or the link is closed
-	gone   chan struct{} // closed when closed is set
+	wake   notify.Signal // signalled when an item is queued or the stream is closed
+	done   chan struct{} // closed when closed is set
 }
 
-func newLink() *link { return &link{more: notify.New(), gone: make(chan struct{})} }
+func newEdgeStream() *edgeStream { return &edgeStream{wake: notify.New(), done: make(chan struct{})} }
 
-func (l *link) push(o outgoing) {
+func (l *edgeStream) enqueue(item outboundItem) {
 	if l.closed {
 		return
 	}
-	l.out = append(l.out, o)
-	if len(l.out) > maxOutgoing {
-		l.close() // The edge is not reading. After reconnecting, the edge lists the grants it holds.
+	l.outbox = append(l.outbox, item)
+	if len(l.outbox) > maxOutboundItems {
+		l.close() // The edge is not reading. When it reconnects, it lists the grants that it holds.
 	}
-	l.more.Send()
+	l.wake.Send()
 }
 
-func (l *link) close() {
+func (l *edgeStream) close() {
 	if !l.closed {
 		l.closed = true
-		close(l.gone)
+		close(l.done)
 	}
-	l.more.Send()
+	l.wake.Send()
 }
 
-func acknowledge(id raftcmd.ID, fence uint64, code wire.Code) outgoing {
-	return outgoing{down: &wire.DeliverDown{Down: &wire.DeliverDown_ResultAck{
+func newResultAck(id raftcmd.ID, fence uint64, code wire.Code) outboundItem {
+	return outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_ResultAck{
 		ResultAck: &wire.ResultAck{Id: id[:], Fence: fence, Code: code},
 	}}}
 }
 
-func withdraw(id raftcmd.ID, fence uint64, reason string) outgoing {
-	return outgoing{down: &wire.DeliverDown{Down: &wire.DeliverDown_Withdraw{
+func newWithdrawal(id raftcmd.ID, fence uint64, reason string) outboundItem {
+	return outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Withdraw{
 		Withdraw: &wire.Withdraw{Id: id[:], Fence: fence, Reason: reason},
 	}}}
 }

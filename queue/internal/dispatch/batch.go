@@ -8,55 +8,56 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// maxCommands is the most commands in a proposal: half of a log entry, to leave room for other
-// commands.
+// maxCommands is the maximum number of commands in one batch. It is half of what the Raft node puts in a log
+// entry, to leave space for other proposals.
 const maxCommands = 512
 
-// batch is one proposal of the assigner. The ends of attempts come first, so that the following
-// grants may use the freed slots.
+// batch is one proposal of the assigner. The Finish commands come first, so that the grants that follow may
+// use the slots they free.
 type batch struct {
-	commands []raftcmd.Command // finishes, sessions, expired calls, abandoned uploads and grants, in this order
-	finishes []*attempt
-	sessions []*session
-	overdue  []overdue
-	drops    []*uploading
-	grants   []*pending
+	commands    []raftcmd.Command // for finishes, sessions, expiries, uploadDrops and grants, in that order
+	finishes    []*attempt
+	sessions    []*session
+	expiries    []callExpiry
+	uploadDrops []*trackedUpload
+	grants      []*pendingGrant
 }
 
-// batch gathers the next proposal. A batch without commands means there is nothing to propose.
-func (o *assigner) batch(now time.Time) batch {
+// nextBatch collects the commands of the next proposal. It returns a batch without commands if there is
+// nothing to propose.
+func (o *assigner) nextBatch(now time.Time) batch {
 	var b batch
-	n := min(len(o.ended), maxCommands)
-	for _, r := range o.ended[:n] {
+	n := min(len(o.attemptsToFinish), maxCommands)
+	for _, r := range o.attemptsToFinish[:n] {
 		if o.attempts[r.ID] != r || r.finish == nil {
-			continue // the attempt has ended in another way meanwhile
+			continue // the attempt has since ended in another way
 		}
 		b.finishes = append(b.finishes, r)
 		b.commands = append(b.commands, *r.finish)
 	}
-	o.ended = rest(o.ended, n)
+	o.attemptsToFinish = dropFirst(o.attemptsToFinish, n)
 
-	n = min(len(o.expired), maxCommands-len(b.commands))
-	for _, s := range o.expired[:n] {
+	n = min(len(o.sessionsToExpire), maxCommands-len(b.commands))
+	for _, s := range o.sessionsToExpire[:n] {
 		b.sessions = append(b.sessions, s)
 		b.commands = append(b.commands, raftcmd.EndSession{Session: s.ID, Expired: true})
 	}
-	o.expired = rest(o.expired, n)
+	o.sessionsToExpire = dropFirst(o.sessionsToExpire, n)
 
-	n = min(len(o.overdue), maxCommands-len(b.commands))
-	for _, c := range o.overdue[:n] {
-		b.overdue = append(b.overdue, c)
-		b.commands = append(b.commands, raftcmd.Expire{ID: c.id, Error: expired})
+	n = min(len(o.callsToExpire), maxCommands-len(b.commands))
+	for _, c := range o.callsToExpire[:n] {
+		b.expiries = append(b.expiries, c)
+		b.commands = append(b.commands, raftcmd.Expire{ID: c.id, Error: expiredErrorText})
 	}
-	o.overdue = rest(o.overdue, n)
+	o.callsToExpire = dropFirst(o.callsToExpire, n)
 
-	drops, commands := o.uploads.take(maxCommands - len(b.commands))
-	b.drops, b.commands = drops, append(b.commands, commands...)
+	drops, commands := o.uploads.takeDrops(maxCommands - len(b.commands))
+	b.uploadDrops, b.commands = drops, append(b.commands, commands...)
 
 	n = min(len(o.orphanGrants), maxCommands-len(b.commands))
 	b.grants = append(b.grants, o.orphanGrants[:n]...)
-	o.orphanGrants = rest(o.orphanGrants, n)
-	b.grants = append(b.grants, o.grants(now, maxCommands-len(b.commands)-n)...)
+	o.orphanGrants = dropFirst(o.orphanGrants, n)
+	b.grants = append(b.grants, o.assignCalls(now, maxCommands-len(b.commands)-n)...)
 	for _, p := range b.grants {
 		b.commands = append(b.commands, raftcmd.Grant{
 			ID: p.id, Session: p.session.ID, Replica: p.replica, MaxAttempts: maxAttempts(p.spec),
@@ -65,145 +66,147 @@ func (o *assigner) batch(now time.Time) batch {
 	return b
 }
 
-// grants gives run slots to due calls. The functions take turns. Within a function the oldest call
-// goes first, and gets the replica and the edge with the fewest calls.
-func (o *assigner) grants(now time.Time, limit int) []*pending {
-	if !o.synced {
+// assignCalls creates up to limit grants for due calls. Functions are served round-robin. Within a function
+// the oldest call goes first, to the least loaded replica and edge.
+func (o *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
+	if !o.tableSynced {
 		return nil
 	}
-	var granted []*pending
-	looked := 0
-	for looked < len(o.runnable) && len(granted) < limit {
-		s := o.freeEdge()
+	var granted []*pendingGrant
+	visited := 0
+	for visited < len(o.runnable) && len(granted) < limit {
+		s := o.pickEdge()
 		if s == nil {
 			break
 		}
-		l := o.runnable[looked]
-		looked++
+		l := o.runnable[visited]
+		visited++
 		l.runnable = false
-		call, ok := l.first()
+		call, ok := l.peekDue()
 		if !ok {
 			continue
 		}
-		replica, ok := l.slot(now)
+		replica, ok := l.pickReplica(now)
 		if !ok {
-			if at := l.passedOverUntil(now); !at.IsZero() {
-				o.wakeAt(l, at)
+			if at := l.nextReplicaRetry(now); !at.IsZero() {
+				o.scheduleQueueTimer(l, at)
 			}
-			continue // the queue is looked at again when a slot is free or the table changes
+			continue // the queue becomes runnable again when a slot is released or the table changes
 		}
-		if holder := o.holder(l, replica); holder != nil {
-			s = holder
+		if workerEdge := o.edgeForWorker(l, replica); workerEdge != nil {
+			s = workerEdge
 		}
 		l.due.Pop()
-		l.take(replica)
+		l.acquireSlot(replica)
 		s.load++
-		p := &pending{place: call, functionQueue: l, replica: replica, session: s, spec: l.Spec}
-		o.pending[call.id] = p
+		p := &pendingGrant{queuedCall: call, functionQueue: l, replica: replica, session: s, spec: l.Spec}
+		o.pendingGrants[call.id] = p
 		granted = append(granted, p)
-		o.look(l)
+		o.markRunnable(l)
 	}
-	o.runnable = rest(o.runnable, looked)
+	o.runnable = dropFirst(o.runnable, visited)
 	return granted
 }
 
-// freeEdge returns the edge with spare capacity and the fewest grants, or nil if all edges are
-// full.
-func (o *assigner) freeEdge() *session {
+// pickEdge returns the least loaded edge that has spare capacity, or nil if all edges are full.
+func (o *assigner) pickEdge() *session {
 	var best *session
-	for i := range o.linked {
-		s := o.linked[(i+o.turn)%len(o.linked)]
-		if s.ending || s.link == nil || s.link.closed || s.load >= int(s.capacity) {
+	for i := range o.connectedEdges {
+		s := o.connectedEdges[(i+o.edgeCursor)%len(o.connectedEdges)]
+		if s.expiring || s.stream == nil || s.stream.closed || s.load >= int(s.capacity) {
 			continue
 		}
 		if best == nil || s.load < best.load {
 			best = s
 		}
 	}
-	o.turn++
+	o.edgeCursor++
 	return best
 }
 
-// committed handles the results of a batch. The changes have been applied already.
-func (o *assigner) committed(b batch, results []fsm.Result, now time.Time) {
+// onBatchCommitted handles the results of a committed batch. Its changes have already been applied.
+func (o *assigner) onBatchCommitted(b batch, results []fsm.Result, now time.Time) {
 	results = slices.Clip(results)
 	for i, r := range b.finishes {
-		o.finishRefused(r, results[i], now)
+		o.onFinishResult(r, results[i], now)
 	}
 	results = results[len(b.finishes):]
 	for i, s := range b.sessions {
 		if results[i].Code != fsm.OK {
-			o.forgetSession(s, now)
+			o.removeSession(s, now)
 		}
 	}
 	results = results[len(b.sessions):]
-	// A call that did not expire is running, or has ended in another way. The age is checked again
-	// if the call returns to waiting. An upload that was not dropped has moved on, or is gone.
-	results = results[len(b.overdue)+len(b.drops):]
+	// Rejected expiries and upload drops need no handling. Such a call is running or has already finished,
+	// and its age is checked again if it returns to the queue. Such an upload has received another part or no
+	// longer exists.
+	results = results[len(b.expiries)+len(b.uploadDrops):]
 	for i, p := range b.grants {
 		if results[i].Code != fsm.OK {
-			o.takeBack(p, results[i].Code == fsm.Stale)
+			o.rollBackGrant(p, results[i].Code == fsm.Stale)
 		}
 	}
 }
 
-// finishRefused handles a finish that the state machine refused. Either the call has moved on in another way, and that
-// change was applied. Or the call waits for its callback and cannot be released.
-func (o *assigner) finishRefused(r *attempt, result fsm.Result, now time.Time) {
+// onFinishResult handles the result of a Finish, which matters only if it was rejected. In that case either
+// the call has changed state in another way, which has already been applied, or it awaits a callback and
+// cannot be released, so the attempt is resumed.
+func (o *assigner) onFinishResult(r *attempt, result fsm.Result, now time.Time) {
 	if result.Code == fsm.OK || o.attempts[r.ID] != r || r.finish == nil {
 		return
 	}
 	r.finish = nil
-	if r.result && r.session != nil {
-		r.session.send(acknowledge(r.ID, r.Fence, codeStale))
-		r.result = false
+	if r.resultUnacked && r.session != nil {
+		r.session.send(newResultAck(r.ID, r.Fence, codeStale))
+		r.resultUnacked = false
 	}
-	if !r.slot {
-		r.functionQueue.take(r.Replica)
-		r.slot = true
+	if !r.holdsSlot {
+		r.functionQueue.acquireSlot(r.Replica)
+		r.holdsSlot = true
 	}
 	o.setDeadline(r, now)
 }
 
-// failed handles a batch that was not committed, or whose outcome is unknown. Everything is
-// proposed again. The state machine refuses what was committed after all.
-func (o *assigner) failed(b batch) {
+// onBatchFailed handles a batch that was not committed, or whose outcome is unknown. All of its commands are
+// proposed again, and the state machine rejects any that were in fact committed.
+func (o *assigner) onBatchFailed(b batch) {
 	for _, r := range b.finishes {
 		if o.attempts[r.ID] == r && r.finish != nil {
-			o.ended = append(o.ended, r)
+			o.attemptsToFinish = append(o.attemptsToFinish, r)
 		}
 	}
 	for _, s := range b.sessions {
 		if o.sessions[s.ID] == s {
-			o.expired = append(o.expired, s)
+			o.sessionsToExpire = append(o.sessionsToExpire, s)
 		}
 	}
-	o.overdue = append(o.overdue, b.overdue...)
-	o.uploads.failed(b.drops)
+	o.callsToExpire = append(o.callsToExpire, b.expiries...)
+	o.uploads.requeueDrops(b.uploadDrops)
 	for _, p := range b.grants {
-		o.takeBack(p, true)
+		o.rollBackGrant(p, true)
 	}
 }
 
-// takeBack frees the slot of a refused grant. again is true if the call still waits.
-func (o *assigner) takeBack(p *pending, again bool) {
-	if o.pending[p.id] != p {
+// rollBackGrant releases the slot of a grant that did not take effect. If requeue is true, the call returns
+// to its queue.
+func (o *assigner) rollBackGrant(p *pendingGrant, requeue bool) {
+	if o.pendingGrants[p.id] != p {
 		return
 	}
-	delete(o.pending, p.id)
+	delete(o.pendingGrants, p.id)
 	p.session.load--
-	p.functionQueue.free(p.replica)
-	if again {
-		p.functionQueue.due.Push(p.place)
+	p.functionQueue.releaseSlot(p.replica)
+	if requeue {
+		p.functionQueue.due.Push(p.queuedCall)
 	}
-	o.look(p.functionQueue)
+	o.markRunnable(p.functionQueue)
 }
 
-// rest removes the first elements. The array is kept while still in use.
-func rest[T any](s []T, taken int) []T {
-	if taken == len(s) {
+// dropFirst returns s without its first n elements. It releases the backing array if no elements remain.
+func dropFirst[T any](s []T, n int) []T {
+	if n == len(s) {
 		return nil
 	}
-	clear(s[:taken])
-	return s[taken:]
+	clear(s[:n])
+	return s[n:]
 }

@@ -9,7 +9,7 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// What beginning to lead costs with a million calls waiting.
+// BenchmarkNewLeaderWithAMillionCalls measures building an assigner when a million calls are queued.
 func BenchmarkNewLeaderWithAMillionCalls(b *testing.B) {
 	m := fsm.New()
 	for i := range 1000 {
@@ -27,18 +27,18 @@ func BenchmarkNewLeaderWithAMillionCalls(b *testing.B) {
 	}
 }
 
-// One accept, grant, result round, without log and network.
-func BenchmarkRound(b *testing.B) {
-	w := newWorld(b)
-	w.function("f", 1000, 1000, "f-0")
-	e := w.edge("edge-0", 1000)
+// BenchmarkCallLifecycle measures accepting, granting and finishing one call, without a Raft log or network.
+func BenchmarkCallLifecycle(b *testing.B) {
+	w := newFixture(b)
+	w.setFunction("f", 1000, 1000, "f-0")
+	e := w.connectEdge("edge-0", 1000)
 	b.ReportAllocs()
 	for b.Loop() {
 		w.accept("f")
-		w.propose()
-		for _, g := range w.sent(e) {
-			w.answer(e, g, 200)
+		w.proposeUntilIdle()
+		for _, g := range w.sendGrants(e) {
+			w.respond(e, g, 200)
 		}
-		w.propose()
+		w.proposeUntilIdle()
 	}
 }

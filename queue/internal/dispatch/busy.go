@@ -10,148 +10,155 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A busy function answers with a status from saysLater. The function's calls then wait without
-// losing a try, and the replica is limited to the number of calls it was handling at the time. The
-// limit keeps waiting cheap: nearly all waiting calls are never sent.
+// A function signals that it is busy by responding with one of busyStatuses. The call is then postponed
+// without using up an attempt, and the replica is throttled to the number of calls that it was handling at
+// the time. Throttling keeps waiting cheap, because most waiting calls are not sent at all until there is
+// capacity.
 
 const (
-	// busyFor is how long a function may say "later" to a call, without Retry-After, before the
-	// call uses up tries.
-	busyFor = time.Hour
-	// A call to a busy function pauses for as long as the call has waited so far, within these
+	// maxBusyTime is how long a function may give busy responses without Retry-After to a call before they
+	// start to count as failed attempts.
+	maxBusyTime = time.Hour
+	// After a busy response, a call is delayed for as long as it has been postponed so far, within these
 	// bounds.
-	leastWait, mostWait = 100 * time.Millisecond, time.Minute
-	// A replica that refuses calls while handling none of ours is paused by the same rule, within
-	// these bounds.
-	leastRest, mostRest = 50 * time.Millisecond, 10 * time.Second
-	// roomAfter is how many consecutive answers raise a replica's concurrency limit by 1.
-	roomAfter = 20
+	minCallBackoff, maxCallBackoff = 100 * time.Millisecond, time.Minute
+	// A replica that is busy while it handles no other async calls is skipped for as long as this has lasted
+	// so far, within these bounds.
+	minReplicaBackoff, maxReplicaBackoff = 50 * time.Millisecond, 10 * time.Second
+	// responsesPerLimitIncrease is the number of consecutive non-busy responses that raise a throttled
+	// replica's concurrency limit by 1.
+	responsesPerLimitIncrease = 20
 )
 
-// saysLater are the statuses of a function that is busy or not ready for this request. They say
-// nothing about the request itself.
-var saysLater = []uint32{408, 423, 425, 429, 503}
+// busyStatuses are the HTTP statuses which indicate that a function is overloaded or not ready, rather than
+// that the request is at fault.
+var busyStatuses = []uint32{408, 423, 425, 429, 503}
 
-// later says whether the function is busy. Without Retry-After, the function's own retry settings
-// take precedence.
-func (a policy) later(e ending) bool {
-	if e.outcome != wire.TryOutcome_TRY_OUTCOME_ANSWERED || e.called || !slices.Contains(saysLater, e.status) {
+// isBusyResponse reports whether the result indicates that the function is busy. Without Retry-After, the
+// function's own retry settings take precedence.
+func (p retryPolicy) isBusyResponse(e attemptResult) bool {
+	if e.outcome != wire.TryOutcome_TRY_OUTCOME_ANSWERED || e.fromCallback || !slices.Contains(busyStatuses, e.status) {
 		return false
 	}
-	asked, status := a.asked(), int(e.status)
-	return !slices.Contains(asked.HttpStatusSuccess, status) &&
-		(e.later > 0 || a.spec == nil || !asked.OwnRetries(status))
+	config, status := p.asyncConfig(), int(e.status)
+	return !slices.Contains(config.HttpStatusSuccess, status) &&
+		(e.retryAfter > 0 || p.spec == nil || !config.OwnRetries(status))
 }
 
-// asked returns the function's settings for async calls, or the zero value if they are unknown.
-func (a policy) asked() (c function.RetryConfiguration) {
-	if a.spec != nil {
-		c = a.spec.Configuration.DefaultAsync
+// asyncConfig returns the function's settings for async calls, or the zero value if they are unknown.
+func (p retryPolicy) asyncConfig() (c function.RetryConfiguration) {
+	if p.spec != nil {
+		c = p.spec.Configuration.DefaultAsync
 	}
 	return c
 }
 
-// growing returns the next pause: as long as the time waited so far, within the bounds.
-func growing(waited, least, most time.Duration) time.Duration { return min(max(waited, least), most) }
+// backoffAfter returns the next delay, which is the time waited so far, clamped to the bounds. The total wait
+// thus doubles with each delay.
+func backoffAfter(waited, minDelay, maxDelay time.Duration) time.Duration {
+	return min(max(waited, minDelay), maxDelay)
+}
 
-// spread shortens a pause by up to a quarter, so calls refused together do not come back together.
-func spread(pause time.Duration, id raftcmd.ID, nowMs int64) time.Duration {
+// addJitter shortens a delay by up to a quarter, so that calls that were postponed together are not retried
+// together.
+func addJitter(pause time.Duration, id raftcmd.ID, nowMs int64) time.Duration {
 	mixed := (binary.BigEndian.Uint64(id[8:]) ^ uint64(nowMs)) * 0x9E3779B97F4A7C15
 	return pause - time.Duration(mixed>>54)*pause/4096
 }
 
-// busy is what the leader knows of a replica that has said "later". A new leader starts without
-// this knowledge and learns anew.
-type busy struct {
-	limit   int       // how many calls the replica gets at once
-	answers int       // in a row, since the limit has changed
-	done    int       // answers in all
-	status  uint32    // the status of the last "later"
-	at      time.Time // the time of the last "later"
-	// idle is when the replica began to refuse calls while handling none of ours. until is when the
-	// replica gets the next call. Both are zero while the replica works.
-	idle, until time.Time
+// replicaThrottle is the adaptive concurrency limit of a replica that has given a busy response. It is not
+// replicated, so a new leader starts without throttles.
+type replicaThrottle struct {
+	limit          int // maximum number of concurrent calls
+	streak         int // consecutive non-busy responses since limit last changed
+	totalResponses int // all non-busy responses
+	lastBusyStatus uint32
+	lastBusyAt     time.Time
+	// unavailableSince is when the replica began to give busy responses while it handled no other async
+	// calls. It gets no calls before blockedUntil. Both are zero while the replica is working.
+	unavailableSince, blockedUntil time.Time
 }
 
-// learn records a replica's answer to an attempt that still holds a slot. before is the result of
-// answered when the attempt began.
-func (l *functionQueue) learn(replica string, before int, e ending, later bool, now time.Time) {
-	b := l.busy[replica]
-	if !later {
+// updateThrottle adjusts a replica's throttle for the result of an attempt that still holds its slot.
+// responsesAtStart is the value of responseCount when the attempt began.
+func (l *functionQueue) updateThrottle(replica string, responsesAtStart int, e attemptResult, isBusy bool, now time.Time) {
+	b := l.throttles[replica]
+	if !isBusy {
 		if b == nil || e.outcome != wire.TryOutcome_TRY_OUTCOME_ANSWERED {
 			return
 		}
-		b.idle, b.until = time.Time{}, time.Time{}
-		b.done++
-		b.answers++
-		if b.answers < roomAfter {
+		b.unavailableSince, b.blockedUntil = time.Time{}, time.Time{}
+		b.totalResponses++
+		b.streak++
+		if b.streak < responsesPerLimitIncrease {
 			return
 		}
-		b.answers = 0
+		b.streak = 0
 		b.limit++
-		if b.limit >= l.perReplica() {
-			delete(l.busy, replica)
+		if b.limit >= l.replicaLimit() {
+			delete(l.throttles, replica)
 		}
 		return
 	}
 	if b == nil {
-		b = &busy{limit: l.perReplica()}
-		l.busy[replica] = b
+		b = &replicaThrottle{limit: l.replicaLimit()}
+		l.throttles[replica] = b
 	}
-	// Calls that have ended since the attempt began were still running then. The attempt fitted
-	// within the limit, so the other calls were fewer than the limit.
-	others := min(l.onReplica[replica]-1+b.done-before, b.limit-1)
-	b.limit, b.answers, b.status, b.at = max(1, others), 0, e.status, now
+	// Estimate how many other calls the replica was handling. Calls that have finished since the attempt
+	// began were still running then. The attempt was within the limit, so there were at most limit-1 others.
+	others := min(l.slotsByReplica[replica]-1+b.totalResponses-responsesAtStart, b.limit-1)
+	b.limit, b.streak, b.lastBusyStatus, b.lastBusyAt = max(1, others), 0, e.status, now
 	if others > 0 {
 		return
 	}
-	if b.idle.IsZero() {
-		b.idle = now
+	if b.unavailableSince.IsZero() {
+		b.unavailableSince = now
 	}
-	rest := growing(now.Sub(b.idle), leastRest, mostRest)
-	if asked := e.pause(); asked > 0 {
-		rest = asked
+	backoff := backoffAfter(now.Sub(b.unavailableSince), minReplicaBackoff, maxReplicaBackoff)
+	if retryAfter := e.clampedRetryAfter(); retryAfter > 0 {
+		backoff = retryAfter
 	}
-	b.until = now.Add(rest)
+	b.blockedUntil = now.Add(backoff)
 }
 
-// answered counts the answers of a replica that has been busy.
-func (l *functionQueue) answered(replica string) int {
-	if b := l.busy[replica]; b != nil {
-		return b.done
+// responseCount returns the number of non-busy responses from a throttled replica, or 0 if it is not
+// throttled.
+func (l *functionQueue) responseCount(replica string) int {
+	if b := l.throttles[replica]; b != nil {
+		return b.totalResponses
 	}
 	return 0
 }
 
-// perReplica is how many calls a replica gets at once while not busy.
-func (l *functionQueue) perReplica() int {
+// replicaLimit returns the concurrency limit of a replica that is not throttled.
+func (l *functionQueue) replicaLimit() int {
 	if l.Spec == nil {
 		return 1
 	}
 	return max(1, l.Spec.NumberParallelRequestPerPod)
 }
 
-// limited adds the function's concurrency limit and the reason to d, if the limit is lower than
-// configured.
-func (l *functionQueue) limited(d *wire.FunctionDemand, now time.Time) {
-	if len(l.busy) == 0 || l.Spec == nil {
+// addThrottleInfo adds the function's effective concurrency limit and its latest busy response to d, if
+// throttling has lowered the limit below the configured one.
+func (l *functionQueue) addThrottleInfo(d *wire.FunctionDemand, now time.Time) {
+	if len(l.throttles) == 0 || l.Spec == nil {
 		return
 	}
 	total := 0
-	var last *busy
+	var last *replicaThrottle
 	for _, name := range l.Ready {
-		b := l.busy[name]
+		b := l.throttles[name]
 		if b == nil {
-			total += l.perReplica()
+			total += l.replicaLimit()
 			continue
 		}
-		total += min(b.limit, l.perReplica())
-		if last == nil || b.at.After(last.at) {
+		total += min(b.limit, l.replicaLimit())
+		if last == nil || b.lastBusyAt.After(last.lastBusyAt) {
 			last = b
 		}
 	}
 	if last != nil && total < max(1, l.Spec.NumberParallelRequest) {
-		d.AtOnce, d.BusyStatus = uint32(total), last.status
-		d.BusyAgoMs = uint64(max(now.Sub(last.at), 0).Milliseconds())
+		d.AtOnce, d.BusyStatus = uint32(total), last.lastBusyStatus
+		d.BusyAgoMs = uint64(max(now.Sub(last.lastBusyAt), 0).Milliseconds())
 	}
 }

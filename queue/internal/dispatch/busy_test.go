@@ -12,108 +12,110 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestABusyFunctionCostsNoTryForAnHour(t *testing.T) {
+func TestBusyResponsesUseNoAttemptsForAnHour(t *testing.T) {
 	t.Parallel()
 	const now = 1_000_000
 	def := function.Default()
 	timeouts, statuses := function.Default(), function.Default()
 	timeouts.Configuration.DefaultAsync.OwnTimeouts = true
 	statuses.Configuration.DefaultAsync.HttpStatusRetries = []int{429, 500}
-	for name, x := range map[string]struct {
-		spec     *function.Specification
-		status   uint32
-		refused  time.Duration // so far
-		attempts uint32
-		outcome  raftcmd.Outcome
-		wait     time.Duration // at most; an own pause is at most a quarter shorter
+	for name, tc := range map[string]struct {
+		spec         *function.Specification
+		status       uint32
+		busyDuration time.Duration
+		attempts     uint32
+		outcome      raftcmd.Outcome
+		wait         time.Duration // upper bound; jitter may shorten a backoff by up to a quarter
 	}{
-		"408":                     {&def, 408, 0, 1, raftcmd.OutcomePostponed, leastWait},
-		"423":                     {&def, 423, 0, 1, raftcmd.OutcomePostponed, leastWait},
-		"425":                     {&def, 425, 0, 1, raftcmd.OutcomePostponed, leastWait},
-		"429":                     {&def, 429, 0, 1, raftcmd.OutcomePostponed, leastWait},
-		"503":                     {&def, 503, 0, 1, raftcmd.OutcomePostponed, leastWait},
-		"also on the last try":    {&def, 503, 0, 4, raftcmd.OutcomePostponed, leastWait},
-		"500 is no such word":     {&def, 500, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
-		"the pauses grow":         {&def, 429, 7 * time.Second, 1, raftcmd.OutcomePostponed, 7 * time.Second},
-		"to a minute":             {&def, 429, busyFor - 1, 1, raftcmd.OutcomePostponed, time.Minute},
-		"then the tries begin":    {&def, 429, busyFor, 1, raftcmd.OutcomeRetry, 2 * time.Second},
-		"and end":                 {&def, 429, busyFor + time.Minute, 4, raftcmd.OutcomeDead, 0},
-		"own TimeoutRetries: 503": {&timeouts, 503, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
-		"own TimeoutRetries: 429": {&timeouts, 429, 0, 1, raftcmd.OutcomePostponed, leastWait},
-		"own HttpStatusRetries":   {&statuses, 429, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
-		"without it":              {&statuses, 503, 0, 1, raftcmd.OutcomePostponed, leastWait},
-		"of a function that left": {nil, 503, 0, 1, raftcmd.OutcomePostponed, leastWait},
+		"408":                                    {&def, 408, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"423":                                    {&def, 423, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"425":                                    {&def, 425, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"429":                                    {&def, 429, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"503":                                    {&def, 503, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"503 on the last attempt":                {&def, 503, 0, 4, raftcmd.OutcomePostponed, minCallBackoff},
+		"500 is not a busy status":               {&def, 500, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
+		"backoff grows":                          {&def, 429, 7 * time.Second, 1, raftcmd.OutcomePostponed, 7 * time.Second},
+		"backoff is capped at a minute":          {&def, 429, maxBusyTime - 1, 1, raftcmd.OutcomePostponed, time.Minute},
+		"attempts are counted after maxBusyTime": {&def, 429, maxBusyTime, 1, raftcmd.OutcomeRetry, 2 * time.Second},
+		"last attempt after maxBusyTime":         {&def, 429, maxBusyTime + time.Minute, 4, raftcmd.OutcomeDead, 0},
+		"own TimeoutRetries: 503":                {&timeouts, 503, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
+		"own TimeoutRetries: 429":                {&timeouts, 429, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"own HttpStatusRetries":                  {&statuses, 429, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
+		"status not in own HttpStatusRetries":    {&statuses, 503, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"deleted function":                       {nil, 503, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
 	} {
-		a := policy{id: raftcmd.ID{8: byte(len(name)), 15: 1}, spec: x.spec, attempts: x.attempts, refused: x.refused}
-		f := decide(now, a, ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: x.status})
+		a := retryPolicy{id: raftcmd.ID{8: byte(len(name)), 15: 1}, spec: tc.spec, attempts: tc.attempts, busyDuration: tc.busyDuration}
+		f := decideOutcome(now, a, attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: tc.status})
 		wait := time.Duration(f.NextAttemptUnixMs-now) * time.Millisecond
-		if x.outcome == raftcmd.OutcomeDead {
+		if tc.outcome == raftcmd.OutcomeDead {
 			wait = 0
 		}
-		least := x.wait
-		if x.outcome == raftcmd.OutcomePostponed {
-			least = x.wait * 3 / 4
+		minWait := tc.wait
+		if tc.outcome == raftcmd.OutcomePostponed {
+			minWait = tc.wait * 3 / 4
 		}
-		if f.Outcome != x.outcome || wait > x.wait || wait < least-time.Millisecond || f.Status != x.status || f.Error == "" {
+		if f.Outcome != tc.outcome || wait > tc.wait || wait < minWait-time.Millisecond || f.Status != tc.status || f.Error == "" {
 			t.Errorf("%s: %+v, after %s", name, f, wait)
 		}
 	}
 }
 
-func TestABusyFunctionIsAskedUntilTheMaximumAge(t *testing.T) {
+func TestBusyFunctionIsRetriedUntilCallExpires(t *testing.T) {
 	t.Parallel()
 	spec := function.Default()
-	now, tries := int64(1_000_000), 0
-	began, expire := now, now+60_000
-	for f := (raftcmd.Finish{Outcome: raftcmd.OutcomePostponed}); f.Outcome == raftcmd.OutcomePostponed; tries++ {
-		a := policy{spec: &spec, attempts: 1, expire: expire, refused: time.Duration(now-began) * time.Millisecond}
-		f = decide(now, a, ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 429})
+	now, attempts := int64(1_000_000), 0
+	start, expire := now, now+60_000
+	for f := (raftcmd.Finish{Outcome: raftcmd.OutcomePostponed}); f.Outcome == raftcmd.OutcomePostponed; attempts++ {
+		a := retryPolicy{spec: &spec, attempts: 1, expiresAtMs: expire, busyDuration: time.Duration(now-start) * time.Millisecond}
+		f = decideOutcome(now, a, attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 429})
 		if f.Outcome == raftcmd.OutcomePostponed {
 			now = f.NextAttemptUnixMs
 		}
 	}
-	if now < expire-200 || now > expire || tries > 40 {
-		t.Errorf("asked %d times, the last time %d ms before the end", tries, expire-now)
+	if now < expire-200 || now > expire || attempts > 40 {
+		t.Errorf("%d attempts, the last one %d ms before the expiry", attempts, expire-now)
 	}
 }
 
-// worker is a replica that does so many calls at once and answers 429 to more.
-type worker struct {
-	takes int
-	doing int
-	later time.Duration // its Retry-After
-	lets  time.Duration // for how long after an answer it still counts the call
-	slow  time.Duration // how much longer than usual a message to it or back may take
+// fakeReplica simulates a replica that handles a fixed number of concurrent calls, and responds with 429 to
+// any more.
+type fakeReplica struct {
+	capacity     int
+	inFlight     int
+	retryAfter   time.Duration // sent with each 429
+	releaseDelay time.Duration // how long a call still occupies capacity after its response
+	jitter       time.Duration // maximum extra network delay in each direction
 }
 
-// A thousand calls to functions that take few at once are done in the time that they need, and hardly any is refused.
-func TestABusyFunctionGetsWhatItCanTake(t *testing.T) {
+// A thousand calls to a function with little capacity must finish almost as fast as that capacity allows,
+// with few 429 responses.
+func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 	t.Parallel()
-	const calls, work, way = 1000, 50 * time.Millisecond, time.Millisecond
-	for name, replicas := range map[string][]worker{
-		"two at once":                   {{takes: 2}},
-		"one at once":                   {{takes: 1}},
-		"seven at once":                 {{takes: 7}},
-		"with Retry-After":              {{takes: 2, later: time.Second}},
-		"two replicas":                  {{takes: 2}, {takes: 3}},
-		"that is free after the answer": {{takes: 2, lets: 500 * time.Microsecond}},
-		"far away":                      {{takes: 2, slow: 10 * time.Millisecond}},
+	const calls, work, latency = 1000, 50 * time.Millisecond, time.Millisecond
+	for name, replicas := range map[string][]fakeReplica{
+		"two at once":                       {{capacity: 2}},
+		"one at once":                       {{capacity: 1}},
+		"seven at once":                     {{capacity: 7}},
+		"with Retry-After":                  {{capacity: 2, retryAfter: time.Second}},
+		"two replicas":                      {{capacity: 2}, {capacity: 3}},
+		"capacity freed after the response": {{capacity: 2, releaseDelay: 500 * time.Microsecond}},
+		"high network latency":              {{capacity: 2, jitter: 10 * time.Millisecond}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t)
+			w := newFixture(t)
 			var names []string
-			workers := map[string]*worker{}
-			places := 0
+			byName := map[string]*fakeReplica{}
+			totalCapacity := 0
 			for i := range replicas {
 				names = append(names, fmt.Sprintf("f-%d", i))
-				workers[names[i]] = &replicas[i]
-				places += replicas[i].takes
+				byName[names[i]] = &replicas[i]
+				totalCapacity += replicas[i].capacity
 			}
 			spec := function.Default()
 			w.functions["f"] = Function{Name: "f", Spec: &spec, Ready: names}
 			w.assigner.setFunction(w.functions["f"], true, w.now)
-			e := w.edge("edge-0", 100)
+			e := w.connectEdge("edge-0", 100)
 			var ids []raftcmd.ID
 			for range calls {
 				ids = append(ids, w.accept("f"))
@@ -125,108 +127,111 @@ func TestABusyFunctionGetsWhatItCanTake(t *testing.T) {
 			var events []event
 			after := func(d time.Duration, do func()) { events = append(events, event{w.now.Add(d), do}) }
 			random := rand.New(rand.NewPCG(1, 2))
-			trip := func(to *worker) time.Duration { return way + time.Duration(random.Float64()*float64(to.slow)) }
-			began, refused, done := w.now, 0, 0
+			networkDelay := func(to *fakeReplica) time.Duration {
+				return latency + time.Duration(random.Float64()*float64(to.jitter))
+			}
+			start, rejected, done := w.now, 0, 0
 			for done < calls {
-				w.propose()
-				for _, g := range w.sent(e) {
-					replica := workers[g.Replica]
-					after(trip(replica), func() {
-						if replica.doing == replica.takes {
-							refused++
-							after(trip(replica), func() { w.later(e, g, 429, replica.later) })
+				w.proposeUntilIdle()
+				for _, g := range w.sendGrants(e) {
+					replica := byName[g.Replica]
+					after(networkDelay(replica), func() {
+						if replica.inFlight == replica.capacity {
+							rejected++
+							after(networkDelay(replica), func() { w.respondBusy(e, g, 429, replica.retryAfter) })
 							return
 						}
-						replica.doing++
+						replica.inFlight++
 						after(work, func() {
-							after(replica.lets, func() { replica.doing-- })
-							after(trip(replica), func() { w.answer(e, g, 200); done++ })
+							after(replica.releaseDelay, func() { replica.inFlight-- })
+							after(networkDelay(replica), func() { w.respond(e, g, 200); done++ })
 						})
 					})
 				}
-				next := w.assigner.next()
+				next := w.assigner.nextTickTime()
 				first := -1
-				for i, x := range events {
-					if x.at.Before(next) {
-						next, first = x.at, i
+				for i, ev := range events {
+					if ev.at.Before(next) {
+						next, first = ev.at, i
 					}
 				}
 				if next.After(w.now) {
 					w.now = next
 				}
-				e.seen = w.now
+				e.lastSeen = w.now
 				if first >= 0 {
-					x := events[first]
+					ev := events[first]
 					events = append(events[:first], events[first+1:]...)
-					x.do()
+					ev.do()
 				}
-				if w.now.Sub(began) > 10*time.Minute {
+				if w.now.Sub(start) > 10*time.Minute {
 					t.Fatalf("%d of %d done after 10 minutes", done, calls)
 				}
 			}
-			w.propose()
-			took, alone := w.now.Sub(began), calls/time.Duration(places)*(work+2*way+replicas[0].slow)
-			t.Logf("%s, %d refused; %s with callers who wait", took, refused, alone)
-			if took > alone*115/100+replicas[0].later {
-				t.Errorf("took %s, and callers who wait would need %s", took, alone)
+			w.proposeUntilIdle()
+			took, ideal := w.now.Sub(start), calls/time.Duration(totalCapacity)*(work+2*latency+replicas[0].jitter)
+			t.Logf("took %s with %d rejections; ideal is %s", took, rejected, ideal)
+			if took > ideal*115/100+replicas[0].retryAfter {
+				t.Errorf("took %s, ideal is %s", took, ideal)
 			}
-			if refused > calls/10 {
-				t.Errorf("%d calls were refused", refused)
+			if rejected > calls/10 {
+				t.Errorf("%d calls were rejected", rejected)
 			}
 			for _, id := range ids {
-				if c := w.state(id); c.State != fsm.Succeeded || c.Attempts != 1 {
+				if c := w.getCall(id); c.State != fsm.Succeeded || c.Attempts != 1 {
 					t.Fatalf("call %+v", c)
 				}
 			}
-			if n := len(w.assigner.refused); n != 0 {
-				t.Errorf("%d calls are remembered as refused", n)
+			if n := len(w.assigner.busySince); n != 0 {
+				t.Errorf("%d calls are left in busySince", n)
 			}
 		})
 	}
 }
 
-// A function that does nothing but refuse is asked seldom, and its calls die in the end, one by one.
-func TestAFunctionThatOnlyRefusesIsAskedSeldom(t *testing.T) {
+// A function that gives only busy responses is called rarely, and its calls eventually become dead letters,
+// one by one.
+func TestAlwaysBusyFunctionIsCalledRarely(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newFixture(t)
 	spec := function.Default()
 	w.functions["f"] = Function{Name: "f", Spec: &spec, Ready: []string{"f-0"}}
 	w.assigner.setFunction(w.functions["f"], true, w.now)
-	e := w.edge("edge-0", 100)
+	e := w.connectEdge("edge-0", 100)
 	for range 50 {
 		w.accept("f")
 	}
-	w.propose()
-	asked := 0
-	for began := w.now; w.now.Sub(began) < busyFor; {
-		for _, g := range w.sent(e) {
-			asked++
-			w.later(e, g, 503, 0)
+	w.proposeUntilIdle()
+	requests := 0
+	for start := w.now; w.now.Sub(start) < maxBusyTime; {
+		for _, g := range w.sendGrants(e) {
+			requests++
+			w.respondBusy(e, g, 503, 0)
 		}
-		w.pass(time.Second, e)
+		w.advanceClock(time.Second, e)
 	}
 	counts := w.machine.CountersOf("f")
-	if asked > 600 || counts.Dead > 0 {
-		t.Errorf("asked %d times in an hour, %+v", asked, counts)
+	if requests > 600 || counts.Dead > 0 {
+		t.Errorf("%d requests in an hour, %+v", requests, counts)
 	}
-	d := w.assigner.snapshot(w.now)[0]
-	if d.GetAtOnce() != 1 || d.GetBusyStatus() != 503 || d.GetBusyAgoMs() > uint64(mostRest.Milliseconds()) {
+	d := w.assigner.demandSnapshot(w.now)[0]
+	if d.GetAtOnce() != 1 || d.GetBusyStatus() != 503 || d.GetBusyAgoMs() > uint64(maxReplicaBackoff.Milliseconds()) {
 		t.Errorf("demand %v", d)
 	}
 	for range 3600 {
-		for _, g := range w.sent(e) {
-			w.later(e, g, 503, 0)
+		for _, g := range w.sendGrants(e) {
+			w.respondBusy(e, g, 503, 0)
 		}
-		w.pass(time.Second, e)
+		w.advanceClock(time.Second, e)
 	}
 	if counts := w.machine.CountersOf("f"); counts.Dead == 0 {
 		t.Errorf("after two hours %+v", counts)
 	}
-	for range 60 { // then it is well again, and has its old number of calls soon
-		for _, g := range w.sent(e) {
-			w.answer(e, g, 200)
+	for range 60 { // the function recovers, and soon gets its normal concurrency again
+		for _, g := range w.sendGrants(e) {
+			w.respond(e, g, 200)
 		}
-		w.pass(time.Minute, e)
+		w.advanceClock(time.Minute, e)
 	}
 	if counts := w.machine.CountersOf("f"); counts.Dead+counts.Succeeded != 50 {
 		t.Errorf("in the end %+v", counts)

@@ -8,48 +8,48 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// reserve does the work of Dispatcher.Reserve.
-func (o *assigner) reserve(id raftcmd.ID, function string, session uint64, now time.Time) *pending {
+// reserveSlot implements Dispatcher.Reserve.
+func (o *assigner) reserveSlot(id raftcmd.ID, function string, session uint64, now time.Time) *pendingGrant {
 	s := o.sessions[session]
-	if !o.synced || len(o.runnable) > 0 || s == nil || s.ending || s.link == nil || s.link.closed || s.load >= int(s.capacity) {
+	if !o.tableSynced || len(o.runnable) > 0 || s == nil || s.expiring || s.stream == nil || s.stream.closed || s.load >= int(s.capacity) {
 		return nil
 	}
-	if o.pending[id] != nil || o.attempts[id] != nil {
+	if o.pendingGrants[id] != nil || o.attempts[id] != nil {
 		return nil // the edge has submitted the call again
 	}
-	l := o.queueOf(function, now)
-	if _, waits := l.first(); waits {
+	l := o.getOrCreateQueue(function, now)
+	if _, hasDueCalls := l.peekDue(); hasDueCalls {
 		return nil
 	}
-	replica, ok := l.slot(now)
+	replica, ok := l.pickReplica(now)
 	if !ok {
 		return nil
 	}
-	if holder := o.holder(l, replica); holder != nil && holder != s {
+	if workerEdge := o.edgeForWorker(l, replica); workerEdge != nil && workerEdge != s {
 		return nil
 	}
-	l.take(replica)
+	l.acquireSlot(replica)
 	s.load++
-	p := &pending{place: place{id: id}, functionQueue: l, replica: replica, session: s, spec: l.Spec, direct: true}
-	o.pending[id] = p
+	p := &pendingGrant{queuedCall: queuedCall{id: id}, functionQueue: l, replica: replica, session: s, spec: l.Spec, direct: true}
+	o.pendingGrants[id] = p
 	return p
 }
 
-// directGrant returns the grant that the answer to an accept carries. A lost answer is detected
-// like any lost grant.
+// directGrant returns the grant to send in the response to a submitted call, or nil if its attempt is no
+// longer valid. If that response is lost, the loss is detected like that of any other grant.
 func (o *assigner) directGrant(id raftcmd.ID, fence uint64, now time.Time) *wire.Grant {
 	r := o.attempts[id]
 	if r == nil || r.Fence != fence || !r.direct || r.finish != nil || r.State != fsm.Running {
 		return nil
 	}
 	if r.functionQueue.Spec == nil {
-		o.finish(r, released("the workload has left the table"), now) // the name may be another workload's by now
+		o.finishAttempt(r, releasedResult("the workload has left the table"), now) // the name may now belong to another workload
 		return nil
 	}
-	o.wasSent(r, now)
+	o.markSent(r, now)
 	return &wire.Grant{
 		Id: id[:], Function: r.functionQueue.tableName(), Workload: r.functionQueue.Workload, Fence: fence, Replica: r.Replica,
-		DeadlineMs: uint64(timeout(o.policy(r).spec).Milliseconds()),
+		DeadlineMs: uint64(attemptTimeout(o.retryPolicyFor(r).spec).Milliseconds()),
 		TryNumber:  r.Attempts, MaxTries: max(r.MaxAttempts, r.Attempts), KeepResult: r.KeepResult,
 	}
 }

@@ -1,8 +1,11 @@
-// Package dispatch decides, on the leader of the queue, which edge delivers which call to which replica. It knows run slots,
-// waiting calls, the timers of sessions, outcomes and demand. It proposes and never applies.
+// Package dispatch runs on the queue's leader and decides which edge delivers which async call to which
+// replica. It manages concurrency slots, retries and session timeouts, and reports demand (the number of
+// unfinished calls of each function) to the scalers. A grant is the permission for one edge to make one
+// attempt. The package proposes commands to the Raft log, but never changes the state machine directly.
 //
-// The package has two halves, in files of their own. The assigner decides: it gets the time as a value and waits for nothing. The
-// Dispatcher is the shell around it: streams, timers and proposals. TestTheAssignerIsPure keeps them apart.
+// The package has two layers, in separate files. The assigner makes all decisions, takes the time as an
+// argument, and never blocks. The Dispatcher wraps it with streams, timers and proposals. TestAssignerIsPure
+// enforces the separation.
 package dispatch
 
 import (
@@ -23,23 +26,25 @@ import (
 )
 
 const (
-	// safetyTick is how often everything is rechecked, in case an event was missed. Normally
-	// nothing waits for this tick.
-	safetyTick = time.Second
-	// retryPause follows a failed proposal, so that a leader without a majority does not try without end.
-	retryPause = 50 * time.Millisecond
-	// reportSpacing coalesces reports of counts that change faster than receivers can react.
-	reportSpacing = 20 * time.Millisecond
-	// hintSpacing coalesces hints. The time is short because a caller may be waiting for a job run
-	// to start.
-	hintSpacing = 5 * time.Millisecond
-	// forgetLimit is how many calls one command forgets.
-	forgetLimit = 10_000
+	// recheckInterval is how often the assigner reevaluates its state, in case an event was missed. Normally
+	// no work depends on it.
+	recheckInterval = time.Second
+	// proposeRetryDelay is the pause after a failed proposal, so that a leader without a quorum does not
+	// spin.
+	proposeRetryDelay = 50 * time.Millisecond
+	// minReportInterval coalesces demand reports when counts change faster than receivers can react.
+	minReportInterval = 20 * time.Millisecond
+	// minHintInterval coalesces change hints. It is short because a caller may be waiting for a job run to
+	// start.
+	minHintInterval = 5 * time.Millisecond
+	// maxDropsPerCommand is the limit given to each Forget or Purge command.
+	maxDropsPerCommand = 10_000
 )
 
-// Log is the Raft node.
+// Log is the part of the Raft node that the dispatcher uses.
 type Log interface {
-	// Propose answers within seconds. On return, Changed has been called for everything committed.
+	// Propose commits commands and returns their results and log index. It returns within a few seconds. By
+	// then, Dispatcher.Changed has been called for everything that was committed.
 	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
 	View(read func(*fsm.Machine))
 	// Payload returns the stored request of the call with this sequence number.
@@ -49,20 +54,20 @@ type Log interface {
 
 // Table is this node's copy of the function table. Its methods do not block.
 type Table interface {
-	// Function returns the function that gets the calls of a stored name.
+	// Function returns the function whose calls are stored under the given name (see package naming).
 	Function(stored string) (Function, bool)
 	// ByTableName returns the function that has this name in the table.
 	ByTableName(name string) (Function, bool)
-	// Synced says whether the copy has ever been complete.
+	// Synced reports whether the copy has ever been complete.
 	Synced() bool
 }
 
-// Bus publishes hints.
+// Bus publishes demand reports and change hints.
 type Bus interface {
 	Publish(subject string, m proto.Message) error
 }
 
-// Config is what a Dispatcher needs.
+// Config holds the dependencies and settings of a Dispatcher.
 type Config struct {
 	Node   string
 	Log    Log
@@ -70,39 +75,41 @@ type Config struct {
 	Names  *naming.Resolver
 	Bus    Bus
 	Limits Limits
-	// NoRoom returns why an answer of this size cannot be kept for the call, or "" if there is
-	// room. If NoRoom is nil, there is always room.
-	NoRoom func(m *fsm.Machine, c fsm.Call, bytes uint64) string
-	// NotLeader names the leader, for redirecting edges.
+	// CheckResponseQuota returns the reason why a response of the given size cannot be retained for the call,
+	// or "" if it can. If it is nil, there is no quota.
+	NoRoom/*→CheckResponseQuota*/ func(m *fsm.Machine, c fsm.Call, bytes uint64) string
+	// NotLeader returns the message that redirects an edge to the current leader.
 	NotLeader func() *wire.NotLeader
 	Logger    *slog.Logger
 }
 
-// Dispatcher works while this node leads and refuses requests otherwise.
+// Dispatcher dispatches calls while this node is the leader, and rejects requests otherwise.
 type Dispatcher struct {
-	config Config
-	log    *slog.Logger
-	wake   notify.Signal // the assigner may have something to propose
-	report notify.Signal // a demand went from zero or to zero
-	news   notify.Signal // an override or a run of a job has changed
+	config             Config
+	log                *slog.Logger
+	wakeProposer       notify.Signal // the assigner may have something to propose
+	wakeDemandReporter notify.Signal // a call count has reached or left zero
+	wakeHintPublisher  notify.Signal // an override, a lock or a job run has changed
 
-	mu       sync.Mutex // guards the fields below and all in assigner; taken after the node's own lock (View), never before
-	assigner *assigner  // nil: this node does not lead
-	draining bool       // no more streams
-	direct   uint64     // first attempts that were granted with their accept
+	// mu guards the fields below and the whole assigner. It may be taken inside Log.View, but Log.View must
+	// not be called while it is held.
+	mu           sync.Mutex
+	assigner     *assigner // nil while this node is not the leader
+	draining     bool      // new streams are rejected
+	directGrants uint64    // number of first attempts granted together with their Accept
 }
 
-// New makes a dispatcher. The node must be set up to call Lead and Changed.
+// New returns a Dispatcher. The caller must arrange for the Raft node to call Lead and Changed.
 func New(c Config) *Dispatcher {
-	c.Limits = c.Limits.complete()
-	return &Dispatcher{config: c, log: c.Logger, wake: make(chan struct{}, 1), report: make(chan struct{}, 1), news: make(chan struct{}, 1)}
+	c.Limits = c.Limits.withDefaults()
+	return &Dispatcher{config: c, log: c.Logger, wakeProposer: make(chan struct{}, 1), wakeDemandReporter: make(chan struct{}, 1), wakeHintPublisher: make(chan struct{}, 1)}
 }
 
-// ErrNotLeading means that this node does not lead, or has not applied yet all that was committed before.
+// ErrNotLeading means that this node is not the leader, or has not yet applied all entries of earlier terms.
 var ErrNotLeading = errors.New("node does not lead")
 
-// Lead does the leader's work. The node calls Lead on becoming leader. Lead returns soon after ctx
-// has ended, and ctx ends with the leadership.
+// Lead dispatches calls until ctx is cancelled, and returns soon afterwards. The node calls it on becoming
+// leader, with a context that ends when the leadership does.
 func (d *Dispatcher) Lead(ctx context.Context) {
 	var o *assigner
 	d.config.Log.View(func(m *fsm.Machine) {
@@ -110,40 +117,40 @@ func (d *Dispatcher) Lead(ctx context.Context) {
 		defer d.mu.Unlock()
 		d.config.Names.Load(m)
 		o = newAssigner(m, time.Now(), d.config.Table.Function, d.config.Table.Synced(), d.config.Limits)
-		o.byTableName = d.config.Table.ByTableName
+		o.lookupByTableName = d.config.Table.ByTableName
 		d.assigner = o
 	})
 	d.log.Info("dispatching", "term", d.config.Log.Term(), "calls", len(o.attempts), "functions", len(o.queues))
 	var work sync.WaitGroup
-	work.Go(func() { d.dispatch(ctx, o) })
-	work.Go(func() { d.announce(ctx, o) })
-	work.Go(func() { d.hint(ctx, o) })
-	work.Go(func() { d.housekeep(ctx, o) })
+	work.Go(func() { d.runProposer(ctx, o) })
+	work.Go(func() { d.runDemandReporter(ctx, o) })
+	work.Go(func() { d.runHintPublisher(ctx, o) })
+	work.Go(func() { d.runHousekeeping(ctx, o) })
 	work.Wait()
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.assigner = nil
-	for _, s := range o.linked {
-		s.link.close()
+	for _, s := range o.connectedEdges {
+		s.stream.close()
 	}
 }
 
-// Changed follows the state machine. The node calls Changed for each log entry, in order. Changed
-// does not block.
+// Changed passes the changes of a log entry to the dispatcher. The node calls it for every entry, in order.
+// It does not block.
 func (d *Dispatcher) Changed(index uint64, changes []fsm.Change) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
 		return
 	}
-	d.assigner.apply(index, changes, time.Now())
+	d.assigner.applyChanges(index, changes, time.Now())
 	if len(changes) > 0 {
 		d.wakeLoops()
 	}
 }
 
-// FunctionChanged reads the function of a stored name from the table again.
+// FunctionChanged reloads the function with the given stored name from the table.
 func (d *Dispatcher) FunctionChanged(stored string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -154,32 +161,32 @@ func (d *Dispatcher) FunctionChanged(stored string) {
 	}
 }
 
-// TableSynced says that the table is complete for the first time.
+// TableSynced tells the dispatcher that the function table is complete for the first time.
 func (d *Dispatcher) TableSynced() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner != nil {
-		d.assigner.setSynced(time.Now())
+		d.assigner.markTableSynced(time.Now())
 		d.wakeLoops()
 	}
 }
 
 // wakeLoops wakes the dispatcher's loops. The caller holds mu.
 func (d *Dispatcher) wakeLoops() {
-	d.wake.Send()
+	d.wakeProposer.Send()
 	if d.assigner != nil {
 		d.wakeReporters()
 	}
 }
 
-// dispatch proposes the assigner's batches. Two proposals are under way at a time, and the next
-// batch gathers meanwhile.
-func (d *Dispatcher) dispatch(ctx context.Context, o *assigner) {
-	var flying sync.WaitGroup
-	defer flying.Wait()
+// runProposer proposes the assigner's batches until ctx ends. Up to wire.MaxBatchesInFlight proposals are in
+// flight at a time, while the next batch accumulates.
+func (d *Dispatcher) runProposer(ctx context.Context, o *assigner) {
+	var inFlight sync.WaitGroup
+	defer inFlight.Wait()
 	slots := make(chan struct{}, wire.MaxBatchesInFlight)
-	safety := notify.NewTicker(safetyTick)
-	defer safety.Stop()
+	recheck := notify.NewTicker(recheckInterval)
+	defer recheck.Stop()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -188,25 +195,25 @@ func (d *Dispatcher) dispatch(ctx context.Context, o *assigner) {
 		case <-ctx.Done():
 			return
 		}
-		b, next := d.gather(o)
+		b, next := d.collectBatch(o)
 		if len(b.commands) > 0 {
-			flying.Go(func() {
+			inFlight.Go(func() {
 				defer func() { <-slots }()
-				d.propose(ctx, o, b)
+				d.proposeBatch(ctx, o, b)
 			})
 			continue
 		}
 		<-slots
 		timer.Reset(time.Until(next))
 		select {
-		case <-d.wake:
+		case <-d.wakeProposer:
 		case <-timer.C:
-		case <-safety.C:
-			d.with(o, func(now time.Time) {
-				if !o.synced && d.config.Table.Synced() {
-					o.setSynced(now)
+		case <-recheck.C:
+			d.withAssigner(o, func(now time.Time) {
+				if !o.tableSynced && d.config.Table.Synced() {
+					o.markTableSynced(now)
 				}
-				o.recheck(now)
+				o.recheckWallClock(now)
 			})
 		case <-ctx.Done():
 			return
@@ -214,8 +221,9 @@ func (d *Dispatcher) dispatch(ctx context.Context, o *assigner) {
 	}
 }
 
-// with runs f under the lock. If the assigner has ended, with skips f and returns false.
-func (d *Dispatcher) with(o *assigner, f func(now time.Time)) bool {
+// withAssigner calls f with mu held. If the given assigner belongs to a leadership that has ended, it returns
+// false without calling f.
+func (d *Dispatcher) withAssigner(o *assigner, f func(now time.Time)) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner != o {
@@ -227,41 +235,41 @@ func (d *Dispatcher) with(o *assigner, f func(now time.Time)) bool {
 }
 
 func (d *Dispatcher) wakeReporters() {
-	if d.assigner.flipped {
-		d.report.Send()
+	if d.assigner.demandUrgent {
+		d.wakeDemandReporter.Send()
 	}
-	if d.assigner.facts > 0 || d.assigner.jobs > 0 {
-		d.news.Send()
+	if d.assigner.factsChangedIndex > 0 || d.assigner.jobsChangedIndex > 0 {
+		d.wakeHintPublisher.Send()
 	}
 }
 
-func (d *Dispatcher) gather(o *assigner) (b batch, next time.Time) {
-	d.with(o, func(now time.Time) {
+func (d *Dispatcher) collectBatch(o *assigner) (b batch, next time.Time) {
+	d.withAssigner(o, func(now time.Time) {
 		o.tick(now)
-		b, next = o.batch(now), o.next()
+		b, next = o.nextBatch(now), o.nextTickTime()
 	})
 	return b, next
 }
 
-func (d *Dispatcher) propose(ctx context.Context, o *assigner, b batch) {
-	d.omit(b.commands)
+func (d *Dispatcher) proposeBatch(ctx context.Context, o *assigner, b batch) {
+	d.omitResponsesOverQuota(b.commands)
 	results, _, err := d.config.Log.Propose(ctx, b.commands)
 	if err == nil {
-		d.with(o, func(now time.Time) { o.committed(b, results, now) })
-		d.wake.Send()
+		d.withAssigner(o, func(now time.Time) { o.onBatchCommitted(b, results, now) })
+		d.wakeProposer.Send()
 		return
 	}
 	if ctx.Err() == nil {
-		d.log.Warn("proposing runs and results failed, trying again", "err", err, "commands", len(b.commands))
-		notify.Pause(ctx, retryPause)
+		d.log.Warn("dispatch proposal failed, retrying", "err", err, "commands", len(b.commands))
+		notify.Pause(ctx, proposeRetryDelay)
 	}
-	d.with(o, func(time.Time) { o.failed(b) })
-	d.wake.Send()
+	d.withAssigner(o, func(time.Time) { o.onBatchFailed(b) })
+	d.wakeProposer.Send()
 }
 
-// announce publishes demand: at once when a count went from zero or to zero, each second what has changed, and every
-// five seconds everything.
-func (d *Dispatcher) announce(ctx context.Context, o *assigner) {
+// runDemandReporter publishes demand until ctx ends. It reports immediately when a count reaches or leaves
+// zero, sends other changes every second, and sends a full report every five seconds.
+func (d *Dispatcher) runDemandReporter(ctx context.Context, o *assigner) {
 	term := d.config.Log.Term()
 	var sequence uint64
 	var lastFull time.Time
@@ -270,35 +278,36 @@ func (d *Dispatcher) announce(ctx context.Context, o *assigner) {
 	for {
 		full := time.Since(lastFull) >= wire.FullReportEvery
 		var list []*wire.FunctionDemand
-		d.with(o, func(now time.Time) { list = o.demand(full, now) })
+		d.withAssigner(o, func(now time.Time) { list = o.takeDemand(full, now) })
 		if full {
 			lastFull = time.Now()
 		}
-		d.age(list)
+		d.addLongestWaits(list)
 		d.usePublicNames(list)
-		for _, r := range parts(list, full) {
+		for _, r := range splitReport(list, full) {
 			sequence++
 			r.Node, r.Term, r.Sequence = d.config.Node, term, sequence
 			d.publish(wire.SubjectDemand, r)
 		}
-		spaced := time.Now().Add(reportSpacing)
+		earliestNext := time.Now().Add(minReportInterval)
 		select {
-		case <-d.report:
+		case <-d.wakeDemandReporter:
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		notify.Pause(ctx, time.Until(spaced))
+		notify.Pause(ctx, time.Until(earliestNext))
 	}
 }
 
-// hint tells scalers when an operator's override or the runs of jobs have changed, or a lock has become free.
-func (d *Dispatcher) hint(ctx context.Context, o *assigner) {
+// runHintPublisher notifies the scalers when an override or a job run has changed or a lock has been
+// released.
+func (d *Dispatcher) runHintPublisher(ctx context.Context, o *assigner) {
 	for {
 		var facts, jobs uint64
-		d.with(o, func(time.Time) {
-			facts, o.facts = o.facts, 0
-			jobs, o.jobs = o.jobs, 0
+		d.withAssigner(o, func(time.Time) {
+			facts, o.factsChangedIndex = o.factsChangedIndex, 0
+			jobs, o.jobsChangedIndex = o.jobsChangedIndex, 0
 		})
 		if facts > 0 {
 			d.publish(wire.SubjectFacts, &wire.FactsChanged{Index: facts})
@@ -306,54 +315,56 @@ func (d *Dispatcher) hint(ctx context.Context, o *assigner) {
 		if jobs > 0 {
 			d.publish(wire.SubjectJobs, &wire.JobsChanged{Index: jobs})
 		}
-		notify.Pause(ctx, hintSpacing)
+		notify.Pause(ctx, minHintInterval)
 		select {
-		case <-d.news:
+		case <-d.wakeHintPublisher:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// publish sends a hint. If the hint is lost, the next full report or poll brings the same
-// information.
+// publish sends a message on the bus. Failures are harmless, because the next full report or poll delivers
+// the same information.
 func (d *Dispatcher) publish(subject string, m proto.Message) {
 	if err := d.config.Bus.Publish(subject, m); err != nil {
 		d.log.Debug("hint not published", "subject", subject, "err", err)
 	}
 }
 
-// Heartbeat keeps a scaler's session alive. live is false if the session has ended or belongs to another program.
+// Heartbeat keeps a scaler's session alive. live is false if the session has ended or belongs to another
+// incarnation.
 func (d *Dispatcher) Heartbeat(id uint64, incarnation string) (live bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
 		return false, ErrNotLeading
 	}
-	return d.assigner.touch(id, incarnation, time.Now()), nil
+	return d.assigner.renewSession(id, incarnation, time.Now()), nil
 }
 
-// Callback returns the command that ends a call by its callback. found is false if no attempt of this call and function is
-// under way.
+// Callback returns the command that finishes an attempt according to the function's callback. found is false
+// if the call has no attempt in progress for this function.
 func (d *Dispatcher) Callback(id raftcmd.ID, function string, success bool) (f raftcmd.Finish, found bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
 		return f, false, ErrNotLeading
 	}
-	f, found = d.assigner.callback(id, function, success, time.Now())
+	f, found = d.assigner.finishForCallback(id, function, success, time.Now())
 	return f, found, nil
 }
 
-// Result judges the status that a worker has sent for a call. If an attempt of the call is under way, running is true
-// and the command ends that attempt. Otherwise only the command's outcome means anything.
-func (d *Dispatcher) Result(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error) {
+// WorkerResult returns the command for the status that a worker has reported for a call. If an attempt is in
+// progress, running is true and the command finishes that attempt. Otherwise only the command's Outcome is
+// meaningful.
+func (d *Dispatcher) Result /*→WorkerResult*/ (id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
 		return f, false, ErrNotLeading
 	}
-	f, running = d.assigner.workerResult(id, function, status, time.Now())
+	f, running = d.assigner.finishForWorkerResult(id, function, status, time.Now())
 	return f, running, nil
 }
 
@@ -364,42 +375,42 @@ func (d *Dispatcher) Demand() (*wire.DemandReport, error) {
 		d.mu.Unlock()
 		return nil, ErrNotLeading
 	}
-	list := d.assigner.snapshot(time.Now())
+	list := d.assigner.demandSnapshot(time.Now())
 	d.mu.Unlock()
-	d.age(list)
+	d.addLongestWaits(list)
 	d.usePublicNames(list)
 	return &wire.DemandReport{Node: d.config.Node, Term: d.config.Log.Term(), Full: true, Parts: 1, Functions: list}, nil
 }
 
-// NoDemand says whether Demand would list no function. False while this node does not lead.
-func (d *Dispatcher) NoDemand() bool {
+// IsIdle reports whether no function has unfinished calls. It returns false while this node is not the
+// leader.
+func (d *Dispatcher) NoDemand /*→IsIdle*/ () bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
 		return false
 	}
 	for _, l := range d.assigner.queues {
-		if l.counts != (counts{}) {
+		if l.counts != (callCounts{}) {
 			return false
 		}
 	}
 	return true
 }
 
-// Oldest returns, by function, how long the oldest due call has waited for an attempt. Functions
-// without such calls are left out. The map is nil while this node does not lead. Call Oldest inside
-// the node's View.
-func (d *Dispatcher) Oldest(m *fsm.Machine, now time.Time) map[string]time.Duration {
+// LongestWaits returns, for each function with due calls, the longest time that one of them has waited for an
+// attempt. It returns nil while this node is not the leader. It must be called inside the node's View.
+func (d *Dispatcher) Oldest /*→LongestWaits*/ (m *fsm.Machine, now time.Time) map[string]time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
 		return nil
 	}
-	return d.assigner.oldest(m, now)
+	return d.assigner.longestWaits(m, now)
 }
 
-// age adds to demand for how long the oldest due call of each function has waited.
-func (d *Dispatcher) age(list []*wire.FunctionDemand) {
+// addLongestWaits sets OldestMs, the longest wait of a due call, in each element of list.
+func (d *Dispatcher) addLongestWaits(list []*wire.FunctionDemand) {
 	if !slices.ContainsFunc(list, func(f *wire.FunctionDemand) bool { return f.GetQueued()+f.GetWaiting() > 0 }) {
 		return
 	}
@@ -412,7 +423,7 @@ func (d *Dispatcher) age(list []*wire.FunctionDemand) {
 		now := time.Now()
 		for _, f := range list {
 			if l := d.assigner.queues[f.GetFunction()]; l != nil {
-				f.OldestMs = uint64(max(0, l.oldest(m, now).Milliseconds()))
+				f.OldestMs = uint64(max(0, l.longestWait(m, now).Milliseconds()))
 			}
 		}
 	})
@@ -425,35 +436,35 @@ func (d *Dispatcher) usePublicNames(list []*wire.FunctionDemand) {
 	}
 }
 
-// Drain ends the streams of all edges and accepts no more, because the node stops.
+// Drain closes the streams of all edges and rejects new ones. It is called when the node shuts down.
 func (d *Dispatcher) Drain() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.draining = true
 	if d.assigner != nil {
-		for _, s := range slices.Clone(d.assigner.linked) {
-			d.assigner.unlink(s)
+		for _, s := range slices.Clone(d.assigner.connectedEdges) {
+			d.assigner.closeStream(s)
 		}
 	}
 }
 
-// Stats are figures for metrics. All but Direct are zero while the node does not lead.
+// Stats holds figures for metrics. All but Direct are zero while the node is not the leader.
 type Stats struct {
 	Leading  bool
-	Runs     int // slots in use by attempts, awaiting callbacks included
+	Runs     int // attempts in progress, including those that await a callback
 	Granting int // grants being proposed
 	Sessions int
 	Streams  int
-	Direct   uint64 // first attempts given with the accept, since the process started
+	Direct   uint64 // first attempts granted together with their Accept, since the process started
 }
 
-// Stats returns the figures of this moment.
+// Stats returns the current figures.
 func (d *Dispatcher) Stats() Stats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	o := d.assigner
 	if o == nil {
-		return Stats{Direct: d.direct}
+		return Stats{Direct: d.directGrants}
 	}
-	return Stats{Leading: true, Runs: len(o.attempts), Granting: len(o.pending), Sessions: len(o.sessions), Streams: len(o.linked), Direct: d.direct}
+	return Stats{Leading: true, Runs: len(o.attempts), Granting: len(o.pendingGrants), Sessions: len(o.sessions), Streams: len(o.connectedEdges), Direct: d.directGrants}
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Function is what the dispatcher knows of a function from the table.
+// Function is the dispatcher's view of an entry in the function table.
 type Function struct {
-	Name  string                  // under which its calls are stored
-	Spec  *function.Specification // nil: the function is not in the table
+	Name  string                  // the name under which its calls are stored
+	Spec  *function.Specification // nil if the function is not in the table
 	Ready []string                // replicas that may be called, in the table's order
-	// Holders has, for each replica that is a worker, the session of the edge with the worker's connection.
-	Holders map[string]uint64
+	// WorkerSessions maps each replica that is a worker to the session of the edge that holds its connection.
+	Holders/*→WorkerSessions*/ map[string]uint64
 	// TableName is the name that edges and scalers use. If it is empty, they use Name.
 	TableName string
 	// Workload is name.namespace of a Kubernetes workload, or empty.
@@ -25,47 +25,49 @@ type Function struct {
 
 func (f *Function) tableName() string { return cmp.Or(f.TableName, f.Name) }
 
-// place is a call that waits in a function's queue. A place takes only 24 bytes, because a million
-// must fit into memory.
-type place struct {
+// queuedCall is a call in a function's queue. It takes only 24 bytes, because a million of them must fit in
+// memory.
+type queuedCall struct {
 	seq uint64
 	id  raftcmd.ID
 }
 
-// retry is a call that is not due yet.
-type retry struct {
-	at int64 // UTC milliseconds
-	place
+// delayedCall is a call that is not due yet.
+type delayedCall struct {
+	dueAtMs int64 // Unix milliseconds
+	queuedCall
 }
 
-// functionQueue is what the leader knows about one function: its waiting calls and its run slots.
+// functionQueue is the leader's state for one function: its queued calls and its concurrency slots.
 type functionQueue struct {
 	Function
 
-	due     priority.Heap[place] // Queued, or Waiting and due; FIFO by seq
-	waiting priority.Heap[retry] // Waiting, by time
-	// cancelled marks places in the two heaps whose calls have moved on, by seq.
+	due     priority.Heap[queuedCall]  // Queued, or Waiting and due; FIFO by seq
+	waiting priority.Heap[delayedCall] // Waiting and not yet due, by due time
+	// cancelled holds the sequence numbers of calls that have finished but are still in one of the heaps.
+	// They are removed lazily.
 	cancelled map[uint64]struct{}
 
-	counts    counts
-	slots     int // attempts, and grants being proposed
-	onReplica map[string]int
-	// avoid has replicas for which an edge just gave a call back, because the edge's table is newer than ours. They are
-	// passed over until the given time.
-	avoid map[string]time.Time
-	busy  map[string]*busy // replicas that have said "later"
+	counts         callCounts
+	usedSlots      int // held by attempts and pending grants
+	slotsByReplica map[string]int
+	// avoidUntil holds the replicas for which an edge has just released a call, usually because the edge's
+	// function table is newer than ours. They are skipped until the given time.
+	avoidUntil map[string]time.Time
+	throttles  map[string]*replicaThrottle // by replica name
 
-	runnable  bool      // is in the assigner's list of queues to look at
-	changed   bool      // counts have changed since the last demand report
-	wakeAt    time.Time // when the assigner's timer checks the queue; zero: never
-	goneSince time.Time // when the function was first missing from the table; zero: present
-	redriven  time.Time // when dead calls were last redriven; zero: not while this node has led
+	runnable      bool      // the queue is in assigner.runnable
+	countsChanged bool      // counts have changed since the last demand report
+	timerAt       time.Time // time of the pending queueTimer, or zero
+	missingSince  time.Time // when the function left the table; zero while it is present
+	redrivenAt    time.Time // when dead letters were last redriven under this leader, or zero
 }
 
-// counts are the numbers of calls by state, as in the state machine.
-type counts struct{ queued, running, awaiting, waiting uint64 }
+// callCounts holds the number of unfinished calls in each state.
+type callCounts struct{ queued, running, awaiting, waiting uint64 }
 
-func (c *counts) at(s fsm.State) *uint64 {
+// counterFor returns the counter for a state, or nil for a final state.
+func (c *callCounts) counterFor(s fsm.State) *uint64 {
 	switch s {
 	case fsm.Queued:
 		return &c.queued
@@ -82,47 +84,49 @@ func (c *counts) at(s fsm.State) *uint64 {
 
 func newFunctionQueue(name string) *functionQueue {
 	return &functionQueue{
-		Function:  Function{Name: name},
-		due:       priority.New(func(a, b place) bool { return a.seq < b.seq }),
-		waiting:   priority.New(func(a, b retry) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }),
-		cancelled: map[uint64]struct{}{},
-		onReplica: map[string]int{},
-		avoid:     map[string]time.Time{},
-		busy:      map[string]*busy{},
+		Function:       Function{Name: name},
+		due:            priority.New(func(a, b queuedCall) bool { return a.seq < b.seq }),
+		waiting:        priority.New(func(a, b delayedCall) bool { return a.dueAtMs < b.dueAtMs || a.dueAtMs == b.dueAtMs && a.seq < b.seq }),
+		cancelled:      map[uint64]struct{}{},
+		slotsByReplica: map[string]int{},
+		avoidUntil:     map[string]time.Time{},
+		throttles:      map[string]*replicaThrottle{},
 	}
 }
 
-// moveDue moves calls whose time has come from waiting to due. next is when the earliest remaining
-// call is due, or 0 if none waits.
-func (l *functionQueue) moveDue(nowMs int64) (moved bool, next int64) {
+// promoteDue moves the calls that have become due from waiting to due. next is when the earliest remaining
+// call is due, or 0 if there is none.
+func (l *functionQueue) promoteDue(nowMs int64) (moved bool, next int64) {
 	for l.waiting.Len() > 0 {
 		first := l.waiting.Top()
-		if l.dropCancelled(first.seq) {
+		if l.consumeCancelled(first.seq) {
 			l.waiting.Pop()
 			continue
 		}
-		if first.at > nowMs {
-			return moved, first.at
+		if first.dueAtMs > nowMs {
+			return moved, first.dueAtMs
 		}
 		l.waiting.Pop()
-		l.due.Push(first.place)
+		l.due.Push(first.queuedCall)
 		moved = true
 	}
 	return moved, 0
 }
 
-// first returns the next due call.
-func (l *functionQueue) first() (place, bool) {
+// peekDue returns the next due call without removing it.
+func (l *functionQueue) peekDue() (queuedCall, bool) {
 	for l.due.Len() > 0 {
-		if p := l.due.Top(); !l.dropCancelled(p.seq) {
+		if p := l.due.Top(); !l.consumeCancelled(p.seq) {
 			return p, true
 		}
 		l.due.Pop()
 	}
-	return place{}, false
+	return queuedCall{}, false
 }
 
-func (l *functionQueue) dropCancelled(seq uint64) bool {
+// consumeCancelled reports whether a call is marked as cancelled, and clears the mark. If so, the caller must
+// remove the call from its heap.
+func (l *functionQueue) consumeCancelled(seq uint64) bool {
 	if _, cancelled := l.cancelled[seq]; !cancelled {
 		return false
 	}
@@ -130,85 +134,87 @@ func (l *functionQueue) dropCancelled(seq uint64) bool {
 	return true
 }
 
-// sweep removes the marked places from the heaps.
-func (l *functionQueue) sweep() {
+// purgeCancelled removes all cancelled calls from the heaps.
+func (l *functionQueue) purgeCancelled() {
 	if len(l.cancelled) == 0 {
 		return
 	}
-	for _, p := range l.due.Take() {
-		if !l.dropCancelled(p.seq) {
+	for _, p := range l.due.Drain() {
+		if !l.consumeCancelled(p.seq) {
 			l.due.Push(p)
 		}
 	}
-	for _, r := range l.waiting.Take() {
-		if !l.dropCancelled(r.seq) {
+	for _, r := range l.waiting.Drain() {
+		if !l.consumeCancelled(r.seq) {
 			l.waiting.Push(r)
 		}
 	}
 	clear(l.cancelled)
 }
 
-// slot chooses the ready replica with the fewest running calls, within both limits of the function.
-func (l *functionQueue) slot(now time.Time) (replica string, ok bool) {
-	if l.Spec == nil || l.slots >= max(1, l.Spec.NumberParallelRequest) {
+// pickReplica returns the ready replica with the fewest running calls. ok is false if the function or all of
+// its usable replicas are at their concurrency limits.
+func (l *functionQueue) pickReplica(now time.Time) (replica string, ok bool) {
+	if l.Spec == nil || l.usedSlots >= max(1, l.Spec.NumberParallelRequest) {
 		return "", false
 	}
-	least := l.perReplica()
+	fewest := l.replicaLimit()
 	for _, name := range l.Ready {
-		if until, avoided := l.avoid[name]; avoided && now.Before(until) {
+		if until, avoided := l.avoidUntil[name]; avoided && now.Before(until) {
 			continue
 		}
-		n := l.onReplica[name]
-		if b := l.busy[name]; b != nil && (n >= b.limit || now.Before(b.until)) {
+		n := l.slotsByReplica[name]
+		if b := l.throttles[name]; b != nil && (n >= b.limit || now.Before(b.blockedUntil)) {
 			continue
 		}
-		if n < least {
-			replica, least, ok = name, n, true
+		if n < fewest {
+			replica, fewest, ok = name, n, true
 		}
 	}
 	return replica, ok
 }
 
-func (l *functionQueue) take(replica string) {
-	l.slots++
-	l.onReplica[replica]++
+func (l *functionQueue) acquireSlot(replica string) {
+	l.usedSlots++
+	l.slotsByReplica[replica]++
 }
 
-func (l *functionQueue) free(replica string) {
-	l.slots--
-	l.onReplica[replica]--
-	if l.onReplica[replica] <= 0 {
-		delete(l.onReplica, replica)
+func (l *functionQueue) releaseSlot(replica string) {
+	l.usedSlots--
+	l.slotsByReplica[replica]--
+	if l.slotsByReplica[replica] <= 0 {
+		delete(l.slotsByReplica, replica)
 	}
 }
 
-// passedOverUntil returns when the first skipped replica is usable again; zero: none is skipped.
-func (l *functionQueue) passedOverUntil(now time.Time) (at time.Time) {
-	soonest := func(until time.Time) {
+// nextReplicaRetry returns the earliest time at which an avoided or blocked replica becomes usable again, or
+// the zero time if there is none.
+func (l *functionQueue) nextReplicaRetry(now time.Time) (at time.Time) {
+	consider := func(until time.Time) {
 		if until.After(now) && (at.IsZero() || until.Before(at)) {
 			at = until
 		}
 	}
-	for _, until := range l.avoid {
-		soonest(until)
+	for _, until := range l.avoidUntil {
+		consider(until)
 	}
-	for _, b := range l.busy {
-		soonest(b.until)
+	for _, b := range l.throttles {
+		consider(b.blockedUntil)
 	}
 	return at
 }
 
-// tidy removes expired entries from avoid.
-func (l *functionQueue) tidy(now time.Time) {
-	for name, until := range l.avoid {
+// pruneAvoided removes expired entries from avoidUntil.
+func (l *functionQueue) pruneAvoided(now time.Time) {
+	for name, until := range l.avoidUntil {
 		if !until.After(now) {
-			delete(l.avoid, name)
+			delete(l.avoidUntil, name)
 		}
 	}
 }
 
-// has says whether the replica may be called.
-func (l *functionQueue) has(replica string) bool {
+// isReplicaReady reports whether the replica may be called.
+func (l *functionQueue) isReplicaReady(replica string) bool {
 	for _, name := range l.Ready {
 		if name == replica {
 			return true
@@ -217,23 +223,23 @@ func (l *functionQueue) has(replica string) bool {
 	return false
 }
 
-// idle reports whether the queue can be dropped: the queue is empty, and the function has left the
-// table.
-func (l *functionQueue) idle() bool {
-	return l.counts == counts{} && l.slots == 0 && l.Spec == nil && !l.changed
+// isObsolete reports whether the queue can be deleted, because it is empty, has nothing left to report, and
+// its function has left the table.
+func (l *functionQueue) isObsolete() bool {
+	return l.counts == callCounts{} && l.usedSlots == 0 && l.Spec == nil && !l.countsChanged
 }
 
-// earliest says when the next waiting call is due, in UTC milliseconds. The time is 0 for a call
-// that is due and waits for a slot.
-func (l *functionQueue) earliest() (at int64, ok bool) {
+// nextDueTime returns when the next call in the Waiting state is due, in Unix milliseconds. It returns 0 if
+// such a call is already due and only waits for a slot. ok is false if no call is Waiting.
+func (l *functionQueue) nextDueTime() (at int64, ok bool) {
 	if l.counts.waiting == 0 {
 		return 0, false
 	}
-	for l.waiting.Len() > 0 && l.dropCancelled(l.waiting.Top().seq) {
+	for l.waiting.Len() > 0 && l.consumeCancelled(l.waiting.Top().seq) {
 		l.waiting.Pop()
 	}
 	if uint64(l.waiting.Len()) < l.counts.waiting || l.waiting.Len() == 0 {
 		return 0, true
 	}
-	return l.waiting.Top().at, true
+	return l.waiting.Top().dueAtMs, true
 }

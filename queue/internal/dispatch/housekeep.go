@@ -11,126 +11,125 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// housekeep proposes to forget old calls, and to end calls that have waited too long for a function that is gone.
-func (d *Dispatcher) housekeep(ctx context.Context, o *assigner) {
-	every := time.NewTicker(d.config.Limits.HousekeepEvery)
-	defer every.Stop()
+// runHousekeeping periodically removes expired state and dead-letters orphaned calls, until ctx ends.
+func (d *Dispatcher) runHousekeeping(ctx context.Context, o *assigner) {
+	ticker := time.NewTicker(d.config.Limits.HousekeepEvery)
+	defer ticker.Stop()
 	for {
 		select {
-		case <-every.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return
 		}
 		d.expireOrphans(o)
-		for d.forget(ctx) {
+		for d.collectGarbage(ctx) {
 		}
-		d.thinOut(ctx)
-		for d.expire(ctx) {
+		d.trimDeadLetters(ctx)
+		for d.cleanUpKinds(ctx) {
 		}
 	}
 }
 
-// expireOrphans ends calls that have waited too long for a function that is gone. Both must be old:
-// the call, and the absence of the function, which this leader has timed itself.
+// expireOrphans dead-letters calls that have waited too long for a function that is no longer in the table.
+// Both the call's age and the function's absence, as timed by this leader, must have reached OrphanDeadAge.
 func (d *Dispatcher) expireOrphans(o *assigner) {
-	var candidates []place
+	var candidates []queuedCall
 	d.config.Log.View(func(m *fsm.Machine) {
-		d.with(o, func(now time.Time) {
+		d.withAssigner(o, func(now time.Time) {
 			o.postponeOrphans(func(stored string) bool { return d.config.Names.IsUnwatched(m, stored) }, now)
-			candidates = o.orphans(now)
+			candidates = o.findOrphans(now)
 		})
 	})
 	if len(candidates) == 0 {
 		return
 	}
-	before := time.Now().Add(-d.config.Limits.OrphanDeadAge).UnixMilli()
+	cutoffMs := time.Now().Add(-d.config.Limits.OrphanDeadAge).UnixMilli()
 	old := map[raftcmd.ID]bool{}
 	d.config.Log.View(func(m *fsm.Machine) {
 		for _, p := range candidates {
-			if c, ok := m.Call(p.id); ok && c.EnqueuedUnixMs <= before {
+			if c, ok := m.Call(p.id); ok && c.EnqueuedUnixMs <= cutoffMs {
 				old[p.id] = true
 			}
 		}
 	})
-	d.with(o, func(now time.Time) { o.expireOrphans(old, now) })
-	d.wake.Send()
+	d.withAssigner(o, func(now time.Time) { o.expireOrphans(old, now) })
+	d.wakeProposer.Send()
 }
 
-// forget proposes one Forget if there is something to forget. more is true if forget should be
+// collectGarbage proposes one Forget command if there is anything to remove. more is true if it should be
 // called again.
-func (d *Dispatcher) forget(ctx context.Context) (more bool) {
+func (d *Dispatcher) collectGarbage(ctx context.Context) (more bool) {
 	now := time.Now()
 	limits := d.config.Limits
 	c := raftcmd.Forget{
 		BeforeUnixMs:     now.Add(-limits.HistoryAge).UnixMilli(),
 		DeadBeforeUnixMs: now.Add(-limits.DeadAge).UnixMilli(),
 		KeepCount:        limits.KeepFinished,
-		Limit:            forgetLimit,
+		Limit:            maxDropsPerCommand,
 	}
-	due := false
-	d.config.Log.View(func(m *fsm.Machine) { due = m.HasGarbage(c) })
-	if !due {
+	hasGarbage := false
+	d.config.Log.View(func(m *fsm.Machine) { hasGarbage = m.HasGarbage(c) })
+	if !hasGarbage {
 		return false
 	}
 	results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{c})
 	if err != nil {
-		d.log.Debug("forgetting failed, trying again later", "err", err)
+		d.log.Debug("garbage collection failed, will retry", "err", err)
 		return false
 	}
 	return results[0].More
 }
 
-// expire proposes what the durable kinds have to forget. more is true if expire should be called
+// cleanUpKinds proposes the cleanup commands of all kinds (see fsm.Kind). more is true if it should be called
 // again.
-func (d *Dispatcher) expire(ctx context.Context) (more bool) {
-	var due []raftcmd.Command
-	d.config.Log.View(func(m *fsm.Machine) { due = m.Expired(time.Now().UnixMilli()) })
-	if len(due) == 0 {
+func (d *Dispatcher) cleanUpKinds(ctx context.Context) (more bool) {
+	var commands []raftcmd.Command
+	d.config.Log.View(func(m *fsm.Machine) { commands = m.Expired(time.Now().UnixMilli()) })
+	if len(commands) == 0 {
 		return false
 	}
-	results, _, err := d.config.Log.Propose(ctx, due)
+	results, _, err := d.config.Log.Propose(ctx, commands)
 	if err != nil {
-		d.log.Debug("forgetting records of kinds failed, trying again later", "err", err)
+		d.log.Debug("cleanup of expired kind records failed, will retry", "err", err)
 		return false
 	}
 	return slices.ContainsFunc(results, func(r fsm.Result) bool { return r.More })
 }
 
-// thinOut forgets the oldest dead calls of functions that have too many. The number is logged,
-// because these calls can no longer be redriven. A function never loses calls because another
-// function has more. Otherwise a function whose calls die by the thousand would push out the dead
-// calls of all others.
-func (d *Dispatcher) thinOut(ctx context.Context) {
-	forgotten := map[string]uint64{}
+// trimDeadLetters deletes the oldest dead letters of functions that have too many, and logs how many, since
+// they can no longer be redriven. A function never loses dead letters while another has more. Otherwise one
+// function that fails thousands of calls would evict the dead letters of all others.
+func (d *Dispatcher) trimDeadLetters(ctx context.Context) {
+	deleted := map[string]uint64{}
 	for {
-		function, count := d.thinOutOne(ctx)
+		function, count := d.purgeExcessDeadLetters(ctx)
 		if count == 0 {
 			break
 		}
-		forgotten[function] += count
+		deleted[function] += count
 	}
-	for _, function := range slices.Sorted(maps.Keys(forgotten)) {
-		d.log.Warn("the oldest dead calls of a function are deleted: there are more than the limits allow",
-			"fn", function, "deleted", forgotten[function],
+	for _, function := range slices.Sorted(maps.Keys(deleted)) {
+		d.log.Warn("dead letter limit exceeded, oldest dead letters deleted",
+			"fn", function, "deleted", deleted[function],
 			"QUEUE_DEAD_COUNT_PER_FUNCTION", d.config.Limits.KeepDeadOf, "QUEUE_DEAD_COUNT", d.config.Limits.KeepDead)
 	}
 }
 
-// thinOutOne proposes to forget some dead calls of one function, and returns their number. 0: no
-// function has too many, or the proposal failed.
-func (d *Dispatcher) thinOutOne(ctx context.Context) (function string, count uint64) {
+// purgeExcessDeadLetters proposes one Purge for the function with the most dead letters, and returns how many
+// were deleted. count is 0 if no limit is exceeded or the proposal failed.
+func (d *Dispatcher) purgeExcessDeadLetters(ctx context.Context) (function string, count uint64) {
 	c := raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{UpTo: math.MaxUint64}}
-	var over uint64
+	var excess uint64
 	d.config.Log.View(func(m *fsm.Machine) {
-		c.Function, over = m.ExcessDeadLetters(d.config.Limits.KeepDeadOf, d.config.Limits.KeepDead)
+		c.Function, excess = m.ExcessDeadLetters(d.config.Limits.KeepDeadOf, d.config.Limits.KeepDead)
 	})
-	if over == 0 {
+	if excess == 0 {
 		return "", 0
 	}
-	c.Limit = uint32(min(over, forgetLimit))
+	c.Limit = uint32(min(excess, maxDropsPerCommand))
 	results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{c})
 	if err != nil {
-		d.log.Debug("forgetting dead calls failed, trying again later", "fn", c.Function, "err", err)
+		d.log.Debug("purging dead letters failed, will retry", "fn", c.Function, "err", err)
 		return "", 0
 	}
 	return c.Function, results[0].Count

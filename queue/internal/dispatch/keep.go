@@ -8,26 +8,26 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// omit replaces each answer for which there is no room with the reason. The calls still end as they
-// would have: a caller can only be refused before the accept, when the size of the answer is
-// unknown.
-func (d *Dispatcher) omit(commands []raftcmd.Command) {
-	var bytes uint64 // size of the answers so far, which the machine does not count yet
+// omitResponsesOverQuota replaces each response in commands that exceeds the storage quota with a note that
+// gives the reason. The calls still finish as they otherwise would, because a caller can only be rejected at
+// submission, when the size of the response is not yet known.
+func (d *Dispatcher) omitResponsesOverQuota(commands []raftcmd.Command) {
+	var bytes uint64 // size of this batch's responses so far, which the state machine has not counted yet
 	for i, c := range commands {
 		f, ok := c.(raftcmd.Finish)
 		if !ok || len(f.Answer) == 0 || d.config.NoRoom == nil {
 			continue
 		}
 		bytes += uint64(len(f.Answer))
-		var why string
+		var reason string
 		d.config.Log.View(func(m *fsm.Machine) {
 			if call, known := m.Call(f.ID); known {
-				why = d.config.NoRoom(m, call, bytes)
+				reason = d.config.NoRoom(m, call, bytes)
 			}
 		})
-		if why != "" {
+		if reason != "" {
 			bytes -= uint64(len(f.Answer))
-			f.Answer, _ = proto.Marshal(&wire.StoredAnswer{Status: f.Status, Omitted: why}) // fails for invalid UTF-8 only
+			f.Answer, _ = proto.Marshal(&wire.StoredAnswer{Status: f.Status, Omitted: reason}) // fails for invalid UTF-8 only
 			commands[i] = f
 		}
 	}

@@ -11,45 +11,45 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// readOnly is the log of a machine in memory: it takes nothing.
-type readOnly struct{ *fsm.Machine }
+// readOnlyLog is a Log backed by an in-memory state machine. It ignores proposals.
+type readOnlyLog struct{ *fsm.Machine }
 
-func (l readOnly) View(read func(*fsm.Machine)) { read(l.Machine) }
-func (readOnly) Payload(uint64) ([]byte, error) { return nil, nil }
-func (readOnly) Term() uint64                   { return 1 }
-func (readOnly) Propose(context.Context, []raftcmd.Command) ([]fsm.Result, uint64, error) {
+func (l readOnlyLog) View(read func(*fsm.Machine)) { read(l.Machine) }
+func (readOnlyLog) Payload(uint64) ([]byte, error) { return nil, nil }
+func (readOnlyLog) Term() uint64                   { return 1 }
+func (readOnlyLog) Propose(context.Context, []raftcmd.Command) ([]fsm.Result, uint64, error) {
 	return nil, 0, nil
 }
 
-func TestAnAnswerWithoutRoomLeavesTheReason(t *testing.T) {
+func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newFixture(t)
 	first, second, third := w.accept("f"), w.accept("f"), w.accept("f")
-	d := New(Config{Log: readOnly{w.machine}, NoRoom: func(_ *fsm.Machine, c fsm.Call, bytes uint64) string {
+	d := New(Config{Log: readOnlyLog{w.machine}, NoRoom: func(_ *fsm.Machine, c fsm.Call, bytes uint64) string {
 		if c.Function == "f" && bytes > 15 {
-			return "no room"
+			return "over quota"
 		}
 		return ""
 	}})
-	answer := func(id raftcmd.ID, size int) raftcmd.Finish {
+	finishWithResponse := func(id raftcmd.ID, size int) raftcmd.Finish {
 		return raftcmd.Finish{ID: id, Outcome: raftcmd.OutcomeSucceeded, Status: 203, Answer: make([]byte, size)}
 	}
-	commands := []raftcmd.Command{answer(first, 10), answer(second, 10), raftcmd.Cancel{ID: first}, answer(third, 5)}
-	d.omit(commands)
-	for i, whole := range map[int]bool{0: true, 1: false, 3: true} {
+	commands := []raftcmd.Command{finishWithResponse(first, 10), finishWithResponse(second, 10), raftcmd.Cancel{ID: first}, finishWithResponse(third, 5)}
+	d.omitResponsesOverQuota(commands)
+	for i, retained := range map[int]bool{0: true, 1: false, 3: true} {
 		f := commands[i].(raftcmd.Finish)
 		if f.Outcome != raftcmd.OutcomeSucceeded || f.Status != 203 {
-			t.Errorf("call %d ends otherwise: %+v", i, f)
+			t.Errorf("outcome of command %d changed: %+v", i, f)
 		}
-		if whole {
+		if retained {
 			if len(f.Answer) != 10-5*(i/3) {
-				t.Errorf("answer %d has %d bytes", i, len(f.Answer))
+				t.Errorf("response %d has %d bytes", i, len(f.Answer))
 			}
 			continue
 		}
 		var stored wire.StoredAnswer
-		if err := proto.Unmarshal(f.Answer, &stored); err != nil || stored.GetStatus() != 203 || stored.GetOmitted() != "no room" {
-			t.Errorf("answer %d: %v, %v", i, &stored, err)
+		if err := proto.Unmarshal(f.Answer, &stored); err != nil || stored.GetStatus() != 203 || stored.GetOmitted() != "over quota" {
+			t.Errorf("response %d: %v, %v", i, &stored, err)
 		}
 	}
 }

@@ -10,181 +10,183 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func (w *world) later(s *session, r *attempt, status uint32, after time.Duration) {
-	w.assigner.result(s, &wire.TryResult{
-		Id: r.ID[:], Fence: r.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status, RetryAfterMs: uint64(after.Milliseconds()),
+// respondBusy reports a response with the given status and Retry-After, and commits the outcome.
+func (w *fixture) respondBusy(s *session, r *attempt, status uint32, retryAfter time.Duration) {
+	w.assigner.handleResult(s, &wire.TryResult{
+		Id: r.ID[:], Fence: r.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status, RetryAfterMs: uint64(retryAfter.Milliseconds()),
 	}, w.now)
-	w.propose()
+	w.proposeUntilIdle()
 }
 
-func (w *world) in(d time.Duration) int64 { return w.now.Add(d).UnixMilli() }
+// unixMsAfter returns the simulated time d from now, in Unix milliseconds.
+func (w *fixture) unixMsAfter(d time.Duration) int64 { return w.now.Add(d).UnixMilli() }
 
-func TestADelayedCallIsGrantedWhenItIsDue(t *testing.T) {
+func TestDelayedCallIsGrantedWhenDue(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.function("f", 10, 10, "f-0")
-	e := w.edge("edge-0", 10)
-	delayed := w.acceptWith("f", raftcmd.AcceptOptions{NotBeforeUnixMs: w.in(90 * time.Second)})
-	now := w.accept("f")
-	w.propose()
-	if g := w.sent(e); len(g) != 1 || g[0].ID != now {
+	w := newFixture(t)
+	w.setFunction("f", 10, 10, "f-0")
+	e := w.connectEdge("edge-0", 10)
+	delayed := w.acceptWith("f", raftcmd.AcceptOptions{NotBeforeUnixMs: w.unixMsAfter(90 * time.Second)})
+	immediate := w.accept("f")
+	w.proposeUntilIdle()
+	if g := w.sendGrants(e); len(g) != 1 || g[0].ID != immediate {
 		t.Fatalf("granted at once: %d calls", len(g))
 	}
-	w.pass(89*time.Second, e)
-	if g := w.sent(e); len(g) != 0 {
+	w.advanceClock(89*time.Second, e)
+	if g := w.sendGrants(e); len(g) != 0 {
 		t.Fatal("granted before its time")
 	}
-	if at := w.assigner.next(); at.After(w.now.Add(time.Second)) {
-		t.Fatalf("the assigner sleeps for %v over it", at.Sub(w.now))
+	if at := w.assigner.nextTickTime(); at.After(w.now.Add(time.Second)) {
+		t.Fatalf("the next tick is too late, in %v", at.Sub(w.now))
 	}
-	w.pass(time.Second, e)
-	if g := w.sent(e); len(g) != 1 || g[0].ID != delayed {
+	w.advanceClock(time.Second, e)
+	if g := w.sendGrants(e); len(g) != 1 || g[0].ID != delayed {
 		t.Fatal("not granted when due")
 	}
 }
 
-func TestACallOverItsMaximumAgeDies(t *testing.T) {
+func TestExpiredCallBecomesDeadLetter(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.function("f", 1, 1, "f-0")
-	e := w.edge("edge-0", 10)
-	age := raftcmd.AcceptOptions{ExpireUnixMs: w.in(5 * time.Second)}
-	running, queued := w.acceptWith("f", age), w.acceptWith("f", age)
-	delayed := w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: age.ExpireUnixMs, NotBeforeUnixMs: w.in(time.Minute)})
-	w.propose()
-	g := w.sent(e)
-	w.pass(5*time.Second, e)
-	if s := w.state(queued).State; s != fsm.Queued {
-		t.Fatalf("at its last moment: %v", s)
+	w := newFixture(t)
+	w.setFunction("f", 1, 1, "f-0")
+	e := w.connectEdge("edge-0", 10)
+	options := raftcmd.AcceptOptions{ExpireUnixMs: w.unixMsAfter(5 * time.Second)}
+	running, queued := w.acceptWith("f", options), w.acceptWith("f", options)
+	delayed := w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: options.ExpireUnixMs, NotBeforeUnixMs: w.unixMsAfter(time.Minute)})
+	w.proposeUntilIdle()
+	g := w.sendGrants(e)
+	w.advanceClock(5*time.Second, e)
+	if s := w.getCall(queued).State; s != fsm.Queued {
+		t.Fatalf("exactly at its expiry time: %v", s)
 	}
-	if at := w.assigner.next(); at.After(w.now.Add(2 * time.Millisecond)) {
-		t.Fatalf("the assigner sleeps for %v over it", at.Sub(w.now))
+	if at := w.assigner.nextTickTime(); at.After(w.now.Add(2 * time.Millisecond)) {
+		t.Fatalf("the next tick is too late, in %v", at.Sub(w.now))
 	}
-	w.pass(time.Millisecond, e)
+	w.advanceClock(time.Millisecond, e)
 	for _, id := range []raftcmd.ID{queued, delayed} {
-		if c := w.state(id); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") || c.Attempts != 0 {
-			t.Fatalf("over its age: %+v", c)
+		if c := w.getCall(id); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") || c.Attempts != 0 {
+			t.Fatalf("after its expiry time: %+v", c)
 		}
 	}
-	// An attempt under way is let finish; only a further one would be too late.
-	if c := w.state(running); c.State != fsm.Running {
+	// An attempt in progress may finish, but is not retried.
+	if c := w.getCall(running); c.State != fsm.Running {
 		t.Fatalf("the running one: %+v", c)
 	}
-	w.answer(e, g[0], 500)
-	w.propose()
-	if c := w.state(running); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") || c.LastStatus != 500 {
-		t.Fatalf("after its try: %+v", c)
+	w.respond(e, g[0], 500)
+	w.proposeUntilIdle()
+	if c := w.getCall(running); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") || c.LastStatus != 500 {
+		t.Fatalf("after its attempt: %+v", c)
 	}
-	if len(w.assigner.aging) != 0 {
-		t.Fatal("dead calls still age")
+	if len(w.assigner.expiryTracked) != 0 {
+		t.Fatal("the expiries of dead letters are still tracked")
 	}
 }
 
-func TestACallGivenBackOverItsMaximumAgeDies(t *testing.T) {
+func TestCallReleasedAfterExpiryBecomesDeadLetter(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.function("f", 1, 1, "f-0")
-	e := w.edge("edge-0", 10)
-	id := w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: w.in(time.Second)})
-	w.propose()
-	g := w.sent(e)
-	w.newLeader() // the new leader finds it running
-	w.assigner.attach(w.assigner.sessions[e.ID], &wire.Hello{
+	w := newFixture(t)
+	w.setFunction("f", 1, 1, "f-0")
+	e := w.connectEdge("edge-0", 10)
+	id := w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: w.unixMsAfter(time.Second)})
+	w.proposeUntilIdle()
+	g := w.sendGrants(e)
+	w.changeLeader() // the new leader finds it running
+	w.assigner.attachStream(w.assigner.sessions[e.ID], &wire.Hello{
 		Capacity: &wire.Capacity{MaxHeld: 1}, Held: []*wire.Held{{Id: id[:], Fence: g[0].Fence}},
 	}, "queue-1", w.now)
 	e = w.assigner.sessions[e.ID]
-	w.pass(2*time.Second, e)
-	w.assigner.result(e, &wire.TryResult{Id: id[:], Fence: g[0].Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_RELEASED}, w.now)
-	w.propose()
-	if c := w.state(id); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") {
+	w.advanceClock(2*time.Second, e)
+	w.assigner.handleResult(e, &wire.TryResult{Id: id[:], Fence: g[0].Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_RELEASED}, w.now)
+	w.proposeUntilIdle()
+	if c := w.getCall(id); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") {
 		t.Fatalf("%+v", c)
 	}
 }
 
-func TestAgesOfEndedCallsTakeNoMemory(t *testing.T) {
+func TestExpiriesOfFinishedCallsAreCompacted(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newFixture(t)
 	for range 5000 {
-		w.commit(raftcmd.Cancel{ID: w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: w.in(time.Hour)})})
+		w.commit(raftcmd.Cancel{ID: w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: w.unixMsAfter(time.Hour)})})
 	}
-	if n := w.assigner.ages.Len(); n > 2048 {
-		t.Fatalf("%d ages of calls that have ended", n)
+	if n := w.assigner.callExpiries.Len(); n > 2048 {
+		t.Fatalf("%d expiries of finished calls remain", n)
 	}
 }
 
-func TestAReplicaThatSaysLaterIsLeftAloneAndNoAttemptIsBurnt(t *testing.T) {
+func TestRetryAfterBlocksReplicaWithoutUsingAttempt(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.function("f", 10, 1, "f-0", "f-1")
-	e := w.edge("edge-0", 10)
+	w := newFixture(t)
+	w.setFunction("f", 10, 1, "f-0", "f-1")
+	e := w.connectEdge("edge-0", 10)
 	first := w.accept("f")
-	w.propose()
-	g := w.sent(e)
-	paused := g[0].Replica
-	w.later(e, g[0], 429, 30*time.Second)
-	if c := w.state(first); c.State != fsm.Waiting || c.Attempts != 0 || c.LastStatus != 429 || c.NextAttemptUnixMs != w.in(30*time.Second) {
+	w.proposeUntilIdle()
+	g := w.sendGrants(e)
+	blocked := g[0].Replica
+	w.respondBusy(e, g[0], 429, 30*time.Second)
+	if c := w.getCall(first); c.State != fsm.Waiting || c.Attempts != 0 || c.LastStatus != 429 || c.NextAttemptUnixMs != w.unixMsAfter(30*time.Second) {
 		t.Fatalf("the call: %+v", c)
 	}
-	// Others go to the other replica only, one at a time.
+	// Later calls go only to the other replica, one at a time.
 	w.accept("f")
 	w.accept("f")
-	w.propose()
-	g = w.sent(e)
-	if len(g) != 1 || g[0].Replica == paused {
+	w.proposeUntilIdle()
+	g = w.sendGrants(e)
+	if len(g) != 1 || g[0].Replica == blocked {
 		t.Fatalf("%d grants, the first for %s", len(g), g[0].Replica)
 	}
-	w.later(e, g[0], 503, 40*time.Second)
-	w.pass(29*time.Second, e)
-	if g := w.sent(e); len(g) != 0 {
-		t.Fatal("granted while all replicas asked for a pause")
+	w.respondBusy(e, g[0], 503, 40*time.Second)
+	w.advanceClock(29*time.Second, e)
+	if g := w.sendGrants(e); len(g) != 0 {
+		t.Fatal("granted while all replicas are blocked by Retry-After")
 	}
-	w.function("f", 10, 1, "f-0", "f-1") // the table says the same again: the pause stays
-	w.propose()
-	if at := w.assigner.next(); len(w.sent(e)) != 0 || at.After(w.now.Add(time.Second)) {
-		t.Fatalf("next look in %v", at.Sub(w.now))
+	w.setFunction("f", 10, 1, "f-0", "f-1") // an unchanged table entry must not unblock the replicas
+	w.proposeUntilIdle()
+	if at := w.assigner.nextTickTime(); len(w.sendGrants(e)) != 0 || at.After(w.now.Add(time.Second)) {
+		t.Fatalf("next tick in %v", at.Sub(w.now))
 	}
-	w.pass(time.Second, e)
-	if g := w.sent(e); len(g) != 1 || g[0].ID != first || g[0].Replica != paused || g[0].Attempts != 1 {
+	w.advanceClock(time.Second, e)
+	if g := w.sendGrants(e); len(g) != 1 || g[0].ID != first || g[0].Replica != blocked || g[0].Attempts != 1 {
 		t.Fatalf("after the pause: %+v", g)
 	}
 }
 
-func TestAReplicaThatLeftIsNotPausedWhenItsNameComesBack(t *testing.T) {
+func TestRecreatedReplicaIsNotThrottled(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.function("f", 10, 1, "f-0")
-	e := w.edge("edge-0", 10)
+	w := newFixture(t)
+	w.setFunction("f", 10, 1, "f-0")
+	e := w.connectEdge("edge-0", 10)
 	w.accept("f")
-	w.propose()
-	w.later(e, w.sent(e)[0], 503, 5*time.Minute)
+	w.proposeUntilIdle()
+	w.respondBusy(e, w.sendGrants(e)[0], 503, 5*time.Minute)
 	next := w.accept("f")
-	w.function("f", 10, 1)
-	w.function("f", 10, 1, "f-0")
-	w.propose()
-	if g := w.sent(e); len(g) != 1 || g[0].ID != next {
+	w.setFunction("f", 10, 1)
+	w.setFunction("f", 10, 1, "f-0")
+	w.proposeUntilIdle()
+	if g := w.sendGrants(e); len(g) != 1 || g[0].ID != next {
 		t.Fatalf("%d grants", len(g))
 	}
 }
 
-func TestARedrivenCallIsGrantedAtOnce(t *testing.T) {
+func TestRedrivenCallIsGrantedImmediately(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.function("f", 1, 1, "f-0")
-	// It died while it waited for a time far away, so its old place is still there, marked.
-	id := w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: w.in(time.Second), NotBeforeUnixMs: w.in(time.Hour)})
-	e := w.edge("edge-0", 10)
-	w.pass(2*time.Second, e)
-	if s := w.state(id).State; s != fsm.Dead {
+	w := newFixture(t)
+	w.setFunction("f", 1, 1, "f-0")
+	// The call expires while delayed, so its entry is still in the waiting heap, marked as cancelled.
+	id := w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: w.unixMsAfter(time.Second), NotBeforeUnixMs: w.unixMsAfter(time.Hour)})
+	e := w.connectEdge("edge-0", 10)
+	w.advanceClock(2*time.Second, e)
+	if s := w.getCall(id).State; s != fsm.Dead {
 		t.Fatalf("%v", s)
 	}
 	w.commit(raftcmd.Redrive{DeadCalls: raftcmd.DeadCalls{Function: "f", ID: id}})
-	w.propose()
-	g := w.sent(e)
+	w.proposeUntilIdle()
+	g := w.sendGrants(e)
 	if len(g) != 1 || g[0].ID != id || g[0].Attempts != 1 {
 		t.Fatalf("%d grants", len(g))
 	}
-	w.answer(e, g[0], 200)
-	w.pass(2*time.Hour, e)
+	w.respond(e, g[0], 200)
+	w.advanceClock(2*time.Hour, e)
 	if n := w.machine.CountersOf("f"); n.Redriven != 1 || n.Succeeded != 1 || !n.Conserved() {
 		t.Fatalf("%+v", n)
 	}

@@ -2,22 +2,22 @@ package dispatch
 
 import "time"
 
-// Limits say what the queue remembers, and for how long.
+// Limits controls what the queue retains, and for how long. A count of 0 means no limit.
 type Limits struct {
-	HistoryAge     time.Duration // of succeeded and cancelled calls; never below 10 min, in which a repeated accept is recognised
-	DeadAge        time.Duration // of dead calls
-	KeepFinished   uint64        // succeeded and cancelled calls at most; 0: no limit
-	KeepDead       uint64        // dead calls at most, of all functions; the function with the most gives up its oldest. 0: no limit
-	KeepDeadOf     uint64        // dead calls of one function at most; 0: no limit
-	OrphanDeadAge  time.Duration // calls of a function that left the table are dead after this
-	UploadIdle     time.Duration // an upload without a new part is dropped after this; 0: 60 s
-	HousekeepEvery time.Duration // 0: 30 s
+	HistoryAge                               time.Duration // retention of succeeded and cancelled calls; at least minHistoryAge
+	DeadAge                                  time.Duration // retention of dead letters; default 7 days
+	KeepFinished/*→MaxFinishedCalls*/ uint64 // succeeded and cancelled calls
+	KeepDead/*→MaxDeadLetters*/ uint64       // across all functions; the function with the most loses its oldest
+	KeepDeadOf/*→MaxDeadLettersPerFunction*/ uint64
+	OrphanDeadAge                                         time.Duration // when calls of a deleted function become dead letters; default 24 h
+	UploadIdle/*→UploadIdleTimeout*/ time.Duration        // an upload without a new part for this long is dropped; default 60 s
+	HousekeepEvery/*→HousekeepingInterval*/ time.Duration // default 30 s
 }
 
-// minHistoryAge is how long a repeated accept is recognised.
+// minHistoryAge is the minimum time for which a resubmitted call ID is recognized as a duplicate.
 const minHistoryAge = 10 * time.Minute
 
-func (l Limits) complete() Limits {
+func (l Limits) withDefaults() Limits {
 	l.HistoryAge = max(l.HistoryAge, minHistoryAge)
 	if l.DeadAge <= 0 {
 		l.DeadAge = 7 * 24 * time.Hour

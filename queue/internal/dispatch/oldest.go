@@ -6,35 +6,35 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// lookedAt is how many due calls of a function are examined to find the longest wait. The head of
-// the queue was accepted first, but may have become due only just now, after a delay or for a
-// retry. Then a later call has waited longer.
-const lookedAt = 16
+// waitSampleSize is the number of due calls of a function that are examined to find the longest wait. The
+// head of the queue was accepted first, but after a delay or a retry it may have become due only recently, so
+// a later call may have waited longer.
+const waitSampleSize = 16
 
-// oldest does the work of Dispatcher.Oldest.
-func (o *assigner) oldest(m *fsm.Machine, now time.Time) map[string]time.Duration {
-	all := map[string]time.Duration{}
+// longestWaits implements Dispatcher.LongestWaits.
+func (o *assigner) longestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration {
+	waits := map[string]time.Duration{}
 	for name, l := range o.queues {
-		if _, ok := l.first(); ok {
-			all[name] = l.oldest(m, now)
+		if _, ok := l.peekDue(); ok {
+			waits[name] = l.longestWait(m, now)
 		}
 	}
-	return all
+	return waits
 }
 
-func (l *functionQueue) oldest(m *fsm.Machine, now time.Time) (age time.Duration) {
-	if _, ok := l.first(); !ok {
+func (l *functionQueue) longestWait(m *fsm.Machine, now time.Time) (age time.Duration) {
+	if _, ok := l.peekDue(); !ok {
 		return 0
 	}
-	places := l.due.Items() // heap order: the first items are roughly the next calls
-	for _, p := range places[:min(len(places), lookedAt)] {
+	calls := l.due.Items() // heap order: the first items are roughly the next calls
+	for _, p := range calls[:min(len(calls), waitSampleSize)] {
 		c, ok := m.Call(p.id)
 		if !ok || c.State != fsm.Queued && c.State != fsm.Waiting {
 			continue
 		}
 		since := time.UnixMilli(max(c.EnqueuedUnixMs, c.NextAttemptUnixMs))
-		if l.redriven.After(since) {
-			since = l.redriven // the call may have been dead for days, but is due only since the redrive
+		if l.redrivenAt.After(since) {
+			since = l.redrivenAt // the call may have been dead for days, but is due only since the redrive
 		}
 		age = max(age, now.Sub(since))
 	}

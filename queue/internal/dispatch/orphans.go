@@ -7,27 +7,31 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// maxBurials is the most calls that one round of housekeeping ends.
+// maxOrphans is the maximum number of orphans that one round of housekeeping dead-letters. An orphan is a
+// call whose function is no longer in the table.
 const maxOrphans = 2048
 
-func (o *assigner) gone(l *functionQueue, now time.Time) bool {
-	return o.synced && l.Spec == nil && !l.goneSince.IsZero() && now.Sub(l.goneSince) >= o.limits.OrphanDeadAge
+// isLongDeleted reports whether the queue's function has been missing from the table for at least
+// OrphanDeadAge.
+func (o *assigner) isLongDeleted(l *functionQueue, now time.Time) bool {
+	return o.tableSynced && l.Spec == nil && !l.missingSince.IsZero() && now.Sub(l.missingSince) >= o.limits.OrphanDeadAge
 }
 
-// postponeOrphans restarts the absence of functions whose namespace is not watched, because they may still exist.
+// postponeOrphans resets missingSince for functions whose namespace is not watched, because they may still
+// exist.
 func (o *assigner) postponeOrphans(isUnwatched func(stored string) bool, now time.Time) {
 	for name, l := range o.queues {
 		if l.Spec == nil && isUnwatched(name) {
-			l.goneSince = now
+			l.missingSince = now
 		}
 	}
 }
 
-// orphans are due calls of functions that have been gone for long.
-func (o *assigner) orphans(now time.Time) []place {
-	var list []place
+// findOrphans returns up to maxOrphans due calls of long-deleted functions.
+func (o *assigner) findOrphans(now time.Time) []queuedCall {
+	var list []queuedCall
 	for _, l := range o.queues {
-		if !o.gone(l, now) {
+		if !o.isLongDeleted(l, now) {
 			continue
 		}
 		list = append(list, l.due.Items()[:min(l.due.Len(), maxOrphans-len(list))]...)
@@ -38,37 +42,38 @@ func (o *assigner) orphans(now time.Time) []place {
 	return list
 }
 
-// expireOrphans proposes a last attempt for each call, because only an attempt can end a call as
-// dead. The attempt ends as soon as the grant is committed. Any live session can carry the attempt.
-// Without a live session, the calls could not have been delivered either.
-func (o *assigner) expireOrphans(old map[raftcmd.ID]bool, now time.Time) {
-	var carrier *session
+// expireOrphans schedules a final grant for each call in expired, so that a Finish can turn it into a dead
+// letter. The grant is never sent, and finishOrphan ends the attempt as soon as it is committed. Any live
+// session can own the grant. If there is none, nothing happens, since the calls could not have been delivered
+// either.
+func (o *assigner) expireOrphans(expired map[raftcmd.ID]bool, now time.Time) {
+	var owner *session
 	for _, s := range o.sessions {
-		if !s.ending {
-			carrier = s
+		if !s.expiring {
+			owner = s
 			break
 		}
 	}
-	if carrier == nil {
+	if owner == nil {
 		return
 	}
 	for _, l := range o.queues {
-		if !o.gone(l, now) {
+		if !o.isLongDeleted(l, now) {
 			continue
 		}
-		var kept []place
+		var kept []queuedCall
 		for l.due.Len() > 0 {
 			p := l.due.Pop()
 			switch {
-			case l.dropCancelled(p.seq):
-			case !old[p.id]:
+			case l.consumeCancelled(p.seq):
+			case !expired[p.id]:
 				kept = append(kept, p)
 			default:
-				b := &pending{place: p, functionQueue: l, session: carrier, orphan: true}
-				l.take(b.replica)
-				carrier.load++
-				o.pending[p.id] = b
-				o.orphanGrants = append(o.orphanGrants, b)
+				grant := &pendingGrant{queuedCall: p, functionQueue: l, session: owner, isOrphan: true}
+				l.acquireSlot(grant.replica)
+				owner.load++
+				o.pendingGrants[p.id] = grant
+				o.orphanGrants = append(o.orphanGrants, grant)
 			}
 		}
 		for _, p := range kept {
@@ -77,23 +82,23 @@ func (o *assigner) expireOrphans(old map[raftcmd.ID]bool, now time.Time) {
 	}
 }
 
-// end is the second half of expireOrphans. A function that has come back meanwhile gets the call
-// after all.
-func (o *assigner) end(r *attempt, l *functionQueue, now time.Time) {
+// finishOrphan ends an attempt that expireOrphans started. If the function has reappeared in the meantime,
+// the call is released for normal delivery instead.
+func (o *assigner) finishOrphan(r *attempt, l *functionQueue, now time.Time) {
 	if r.session != nil {
-		r.session.hold(r)
+		r.session.addAttempt(r)
 	}
 	if l.Spec != nil {
-		o.finish(r, released("function is back"), now)
+		o.finishAttempt(r, releasedResult("function is back"), now)
 		return
 	}
 	r.finish = &raftcmd.Finish{
 		ID: r.ID, Fence: r.Fence, Outcome: raftcmd.OutcomeDead,
 		Error: fmt.Sprintf("function has not been in the table for %s", o.limits.OrphanDeadAge),
 	}
-	o.ended = append(o.ended, r)
-	o.freeSlot(r)
+	o.attemptsToFinish = append(o.attemptsToFinish, r)
+	o.releaseSlot(r)
 	if r.session != nil {
-		o.freeLoad(r)
+		o.releaseEdgeLoad(r)
 	}
 }

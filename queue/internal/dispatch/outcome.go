@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// unknownTimeout is the timeout for an attempt of a function that has left the table, because
-	// the configured timeout is unknown.
-	unknownTimeout = 120 * time.Second
-	// backstop is how long after the timeout the leader ends an attempt. The edge should have done
+	// defaultAttemptTimeout applies when the function's timeout is unset, or unknown because it has left the
+	// table.
+	defaultAttemptTimeout = 120 * time.Second
+	// timeoutGrace is how long after the timeout the leader ends an attempt itself. The edge should have done
 	// so by then.
-	backstop = 5 * time.Second
+	timeoutGrace = 5 * time.Second
 
-	// A function's Retry-After counts as at least minPause and at most maxPause.
-	maxPause = 10 * time.Minute
-	minPause = time.Second
+	// A function's Retry-After is clamped to this range.
+	maxRetryAfter = 10 * time.Minute
+	minRetryAfter = time.Second
 
 	statusAccepted      = 202
 	statusNotModified   = 304
@@ -29,83 +29,84 @@ const (
 	statusCallbackError = 500
 )
 
-// ending is how one attempt ended, as an edge, a callback or a timer reports it.
-type ending struct {
+// attemptResult describes how an attempt ended, as reported by an edge, a callback or a timeout.
+type attemptResult struct {
 	outcome wire.TryOutcome
-	status  uint32 // the function's status, with ANSWERED
-	text    string // the reason, for people; with ANSWERED why an answer below 400 does not count as done
-	// later is the function's Retry-After, with ANSWERED; 0: there was none.
-	later  time.Duration
-	answer []byte // the function's answer, if the caller asked to keep it
-	called bool   // the function called back, and status stands for the callback's verdict
+	status  uint32 // the function's HTTP status, if it responded
+	reason  string // human-readable; for a status below 400, why it does not count as success
+	// retryAfter is the response's Retry-After, or 0 if it had none.
+	retryAfter   time.Duration
+	response     []byte // the function's response, if the caller asked to retain it
+	fromCallback bool   // the result comes from a callback, and status stands for success or failure
 }
 
-// pause returns how long a busy function wants no calls, according to Retry-After; 0: no
-// Retry-After.
-func (e ending) pause() time.Duration {
-	if e.later <= 0 {
+// clampedRetryAfter returns Retry-After within the allowed range, or 0 if the response had none.
+func (e attemptResult) clampedRetryAfter() time.Duration {
+	if e.retryAfter <= 0 {
 		return 0
 	}
-	return min(max(e.later, minPause), maxPause)
+	return min(max(e.retryAfter, minRetryAfter), maxRetryAfter)
 }
 
-func noAnswer(text string) ending {
-	return ending{outcome: wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, text: text}
+func noResponseResult(text string) attemptResult {
+	return attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, reason: text}
 }
 
-func released(text string) ending {
-	return ending{outcome: wire.TryOutcome_TRY_OUTCOME_RELEASED, text: text}
+// releasedResult returns the result of an attempt whose request was never sent, and that is therefore not
+// counted.
+func releasedResult(text string) attemptResult {
+	return attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_RELEASED, reason: text}
 }
 
-// policy holds the inputs for deciding how an attempt ends: the attempt's number, and the settings
-// of the function at the time of the attempt, or nil if they are not known.
-type policy struct {
-	id          raftcmd.ID
-	spec        *function.Specification
-	attempts    uint32        // including this attempt
-	maxAttempts uint32        // from when the attempt was granted; used only without spec
-	expire      int64         // no attempt begins later than this, in UTC milliseconds; 0: no limit
-	keep        bool          // the caller asked to keep the answer
-	refused     time.Duration // how long the function has kept saying "later" to this call
+// retryPolicy holds the inputs, apart from the result itself, for deciding what happens after an attempt.
+type retryPolicy struct {
+	id             raftcmd.ID
+	spec           *function.Specification // settings at the time of the attempt; nil if unknown
+	attempts       uint32                  // including this attempt
+	maxAttempts    uint32                  // as recorded in the grant; used only if spec is nil
+	expiresAtMs    int64                   // no attempt starts after this time; 0 means no limit
+	retainResponse bool                    // the caller asked for the response to be retained
+	busyDuration   time.Duration           // how long the function has been giving busy responses to this call
 }
 
-// decide turns the end of an attempt into a command for the state machine. nowMs is the leader's wall clock.
-func decide(nowMs int64, a policy, e ending) raftcmd.Finish {
+// decideOutcome turns the result of an attempt into a Finish command, without its ID and fence. nowMs is the
+// leader's wall clock.
+func decideOutcome(nowMs int64, p retryPolicy, e attemptResult) raftcmd.Finish {
 	switch e.outcome {
 	case wire.TryOutcome_TRY_OUTCOME_RELEASED:
-		return raftcmd.Finish{Outcome: raftcmd.OutcomeReleased, Error: e.text}
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeReleased, Error: e.reason}
 	case wire.TryOutcome_TRY_OUTCOME_ANSWERED:
-		f := a.answered(nowMs, e)
-		if a.keep && f.Outcome != raftcmd.OutcomeRetry && f.Outcome != raftcmd.OutcomePostponed {
-			f.Answer = e.answer
+		f := p.finishForResponse(nowMs, e)
+		if p.retainResponse && f.Outcome != raftcmd.OutcomeRetry && f.Outcome != raftcmd.OutcomePostponed {
+			f.Answer = e.response
 		}
 		return f
 	default:
-		text := e.text
+		text := e.reason
 		if text == "" {
 			text = "no answer"
 		}
-		return a.again(nowMs, 0, text)
+		return p.retryOrFail(nowMs, 0, text)
 	}
 }
 
-func (a policy) answered(nowMs int64, e ending) raftcmd.Finish {
-	asked, status := a.asked(), int(e.status)
+func (p retryPolicy) finishForResponse(nowMs int64, e attemptResult) raftcmd.Finish {
+	config, status := p.asyncConfig(), int(e.status)
 	switch {
-	case slices.Contains(asked.HttpStatusSuccess, status) && !e.called:
+	case slices.Contains(config.HttpStatusSuccess, status) && !e.fromCallback:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: e.status}
-	case a.later(e):
-		return a.busy(nowMs, e)
-	case e.status == statusAccepted && a.callsBack():
+	case p.isBusyResponse(e):
+		return p.postponeCall(nowMs, e)
+	case e.status == statusAccepted && p.expectsCallback():
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeAwaiting, Status: e.status}
 	case e.status == statusAccepted:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: e.status}
-	case asked.Retries(status):
-		return a.again(nowMs, e.status, fmt.Sprintf("status %d", e.status))
+	case config.Retries(status):
+		return p.retryOrFail(nowMs, e.status, fmt.Sprintf("status %d", e.status))
 	case status >= 200 && status < 300, status == statusNotModified:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: e.status}
 	case status < 400:
-		text := cmp.Or(e.text, function.Undone("DefaultAsync", status, "")) // edges of an older release do not say why
+		text := cmp.Or(e.reason, function.Undone("DefaultAsync", status, "")) // older edges send no reason
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeDead, Status: e.status, Error: text}
 	default:
 		return raftcmd.Finish{
@@ -114,64 +115,67 @@ func (a policy) answered(nowMs int64, e ending) raftcmd.Finish {
 	}
 }
 
-// busy lets the call wait, as long as the function asks for. If the function does not say for how long, the pauses
-// grow, and after busyFor the usual tries begin.
-func (a policy) busy(nowMs int64, e ending) raftcmd.Finish {
-	pause := e.pause()
-	if pause == 0 {
-		if a.refused >= busyFor {
-			return a.again(nowMs, e.status, fmt.Sprintf("status %d, for more than %s", e.status, busyFor))
+// postponeCall delays a call after a busy response, for the time given in Retry-After. Without that header
+// the delays grow, and after maxBusyTime the normal retry rules apply.
+func (p retryPolicy) postponeCall(nowMs int64, e attemptResult) raftcmd.Finish {
+	delay := e.clampedRetryAfter()
+	if delay == 0 {
+		if p.busyDuration >= maxBusyTime {
+			return p.retryOrFail(nowMs, e.status, fmt.Sprintf("status %d, for more than %s", e.status, maxBusyTime))
 		}
-		pause = spread(growing(a.refused, leastWait, mostWait), a.id, nowMs)
-		if a.expire != 0 { // keep trying until the call's maximum age
-			left := time.Duration(a.expire-nowMs) * time.Millisecond
-			pause = min(pause, max(left/2, leastWait))
+		delay = addJitter(backoffAfter(p.busyDuration, minCallBackoff, maxCallBackoff), p.id, nowMs)
+		if p.expiresAtMs != 0 { // keep trying until the call's maximum age
+			remaining := time.Duration(p.expiresAtMs-nowMs) * time.Millisecond
+			delay = min(delay, max(remaining/2, minCallBackoff))
 		}
 	}
-	return a.unlessExpired(raftcmd.Finish{
-		Outcome: raftcmd.OutcomePostponed, Status: e.status, NextAttemptUnixMs: nowMs + pause.Milliseconds(),
-		Error: fmt.Sprintf("status %d, to be tried again after %s", e.status, pause.Round(time.Millisecond)),
+	return p.failIfExpired(raftcmd.Finish{
+		Outcome: raftcmd.OutcomePostponed, Status: e.status, NextAttemptUnixMs: nowMs + delay.Milliseconds(),
+		Error: fmt.Sprintf("status %d, to be tried again after %s", e.status, delay.Round(time.Millisecond)),
 	})
 }
 
-// callsBack reports whether a 202 of the function promises a callback, which will end the call.
-// This holds unless the function's configuration has "WaitForCallback": false.
-func (a policy) callsBack() bool {
-	return a.spec == nil || !a.spec.Configuration.DefaultAsync.NoCallback
+// expectsCallback reports whether a 202 response means that the function will report the result by callback.
+// This is the case unless its configuration has "WaitForCallback": false.
+func (p retryPolicy) expectsCallback() bool {
+	return p.spec == nil || !p.spec.Configuration.DefaultAsync.NoCallback
 }
 
-// again returns a retry after the function's next delay, or the end of the call after its last attempt.
-func (a policy) again(nowMs int64, status uint32, text string) raftcmd.Finish {
+// retryOrFail schedules a retry after the function's next configured delay, or dead-letters the call if this
+// was its last attempt.
+func (p retryPolicy) retryOrFail(nowMs int64, status uint32, text string) raftcmd.Finish {
 	f := raftcmd.Finish{Outcome: raftcmd.OutcomeRetry, Status: status, Error: text, NextAttemptUnixMs: nowMs}
-	if a.spec == nil {
-		if a.attempts >= a.maxAttempts {
+	if p.spec == nil {
+		if p.attempts >= p.maxAttempts {
 			f.Outcome, f.NextAttemptUnixMs = raftcmd.OutcomeDead, 0
 		}
-		return a.unlessExpired(f)
+		return p.failIfExpired(f)
 	}
-	delays := a.spec.Configuration.DefaultAsync.TimeoutRetries
-	if int(a.attempts) > len(delays) {
+	delays := p.spec.Configuration.DefaultAsync.TimeoutRetries
+	if int(p.attempts) > len(delays) {
 		f.Outcome, f.NextAttemptUnixMs = raftcmd.OutcomeDead, 0
 		return f
 	}
-	f.NextAttemptUnixMs += int64(max(0, delays[a.attempts-1])) * 1000
-	return a.unlessExpired(f)
+	f.NextAttemptUnixMs += int64(max(0, delays[p.attempts-1])) * 1000
+	return p.failIfExpired(f)
 }
 
-// expired begins the last error of a call whose maximum age has ended.
-const expired = "expired: over its maximum age"
+// expiredErrorText is the start of the stored error of a call that exceeded its maximum age.
+const expiredErrorText = "expired: over its maximum age"
 
-// unlessExpired ends the call instead, if its next attempt would begin too late.
-func (a policy) unlessExpired(f raftcmd.Finish) raftcmd.Finish {
-	if a.expire != 0 && f.NextAttemptUnixMs > a.expire {
+// failIfExpired returns f, or a Finish that dead-letters the call if its next attempt would start after it
+// expires.
+func (p retryPolicy) failIfExpired(f raftcmd.Finish) raftcmd.Finish {
+	if p.expiresAtMs != 0 && f.NextAttemptUnixMs > p.expiresAtMs {
 		return raftcmd.Finish{
-			Outcome: raftcmd.OutcomeDead, Status: f.Status, Error: fmt.Sprintf("%s before its next try (%s)", expired, f.Error),
+			Outcome: raftcmd.OutcomeDead, Status: f.Status, Error: fmt.Sprintf("%s before its next try (%s)", expiredErrorText, f.Error),
 		}
 	}
 	return f
 }
 
-// maxAttempts is how many attempts a call of this function has: the first, and one for each delay.
+// maxAttempts returns the number of attempts that a function allows: the first, plus one for each retry
+// delay.
 func maxAttempts(spec *function.Specification) uint32 {
 	if spec == nil {
 		return 1
@@ -179,10 +183,10 @@ func maxAttempts(spec *function.Specification) uint32 {
 	return uint32(1 + len(spec.Configuration.DefaultAsync.TimeoutRetries))
 }
 
-// timeout is how long one attempt may take.
-func timeout(spec *function.Specification) time.Duration {
+// attemptTimeout returns how long one attempt may take.
+func attemptTimeout(spec *function.Specification) time.Duration {
 	if spec == nil || spec.Configuration.DefaultAsync.HttpTimeout <= 0 {
-		return unknownTimeout
+		return defaultAttemptTimeout
 	}
 	return time.Duration(spec.Configuration.DefaultAsync.HttpTimeout) * time.Second
 }

@@ -12,118 +12,120 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func specification(delays []int, statuses ...int) *function.Specification {
+// specWithRetries returns function settings with the given retry delays in seconds and the statuses to retry.
+// The test cases call these statuses listed.
+func specWithRetries(delays []int, statuses ...int) *function.Specification {
 	s := function.Default()
 	s.Configuration.DefaultAsync = function.RetryConfiguration{HttpTimeout: 30, TimeoutRetries: delays, HttpStatusRetries: statuses}
 	return &s
 }
 
-func TestHowAnAttemptEnds(t *testing.T) {
+func TestDecideOutcome(t *testing.T) {
 	t.Parallel()
 	const now = 1_000_000
-	two := specification([]int{2, 4}, 500, 202, 302)
-	forms := specification([]int{2}, 503, 409)
-	forms.Configuration.DefaultAsync.HttpStatusSuccess = []int{303, 409, 500}
-	silent := specification([]int{2, 4}, 500, 202)
-	silent.Configuration.DefaultAsync.NoCallback = true
-	answered := func(status uint32) ending {
-		return ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: status}
+	twoRetries := specWithRetries([]int{2, 4}, 500, 202, 302)
+	customSuccess := specWithRetries([]int{2}, 503, 409)
+	customSuccess.Configuration.DefaultAsync.HttpStatusSuccess = []int{303, 409, 500}
+	noCallback := specWithRetries([]int{2, 4}, 500, 202)
+	noCallback.Configuration.DefaultAsync.NoCallback = true
+	responded := func(status uint32) attemptResult {
+		return attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: status}
 	}
-	for name, x := range map[string]struct {
-		spec        *function.Specification
-		attempts    uint32
-		ending      ending
-		outcome     raftcmd.Outcome
-		status      uint32
-		next        int64
-		text        string
-		maxAttempts uint32
+	for name, tc := range map[string]struct {
+		spec          *function.Specification
+		attempts      uint32
+		result        attemptResult
+		outcome       raftcmd.Outcome
+		status        uint32
+		nextAttemptMs int64
+		text          string
+		maxAttempts   uint32
 	}{
-		"200":                           {spec: two, attempts: 1, ending: answered(200), outcome: raftcmd.OutcomeSucceeded, status: 200},
-		"204 on the last try":           {spec: two, attempts: 3, ending: answered(204), outcome: raftcmd.OutcomeSucceeded, status: 204},
-		"304 is a success":              {spec: two, attempts: 1, ending: answered(304), outcome: raftcmd.OutcomeSucceeded, status: 304},
-		"303 is no work done":           {spec: two, attempts: 1, ending: answered(303), outcome: raftcmd.OutcomeDead, status: 303, text: function.Undone("DefaultAsync", 303, "")},
-		"a redirect says where to":      {spec: two, attempts: 1, ending: ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 307, text: "to /login"}, outcome: raftcmd.OutcomeDead, status: 307, text: "to /login"},
-		"101":                           {spec: two, attempts: 1, ending: answered(101), outcome: raftcmd.OutcomeDead, status: 101, text: function.Undone("DefaultAsync", 101, "")},
-		"named as done":                 {spec: forms, attempts: 1, ending: answered(303), outcome: raftcmd.OutcomeSucceeded, status: 303},
-		"named as done and as retried":  {spec: forms, attempts: 1, ending: answered(409), outcome: raftcmd.OutcomeSucceeded, status: 409},
-		"a callback that failed":        {spec: forms, attempts: 1, ending: ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 500, called: true}, outcome: raftcmd.OutcomeDead, status: 500, text: "status 500 is not retried"},
-		"202 awaits, even if listed":    {spec: two, attempts: 3, ending: answered(202), outcome: raftcmd.OutcomeAwaiting, status: 202},
-		"202 without callbacks":         {spec: silent, attempts: 1, ending: answered(202), outcome: raftcmd.OutcomeSucceeded, status: 202},
-		"500 without callbacks":         {spec: silent, attempts: 1, ending: answered(500), outcome: raftcmd.OutcomeRetry, status: 500, next: now + 2000, text: "status 500"},
-		"listed below 400 is retried":   {spec: two, attempts: 1, ending: answered(302), outcome: raftcmd.OutcomeRetry, status: 302, next: now + 2000, text: "status 302"},
-		"listed, first try":             {spec: two, attempts: 1, ending: answered(500), outcome: raftcmd.OutcomeRetry, status: 500, next: now + 2000, text: "status 500"},
-		"listed, second try":            {spec: two, attempts: 2, ending: answered(500), outcome: raftcmd.OutcomeRetry, status: 500, next: now + 4000, text: "status 500"},
-		"listed, last try":              {spec: two, attempts: 3, ending: answered(500), outcome: raftcmd.OutcomeDead, status: 500, text: "status 500"},
-		"settings were shortened":       {spec: two, attempts: 9, ending: answered(500), outcome: raftcmd.OutcomeDead, status: 500, text: "status 500"},
-		"not listed":                    {spec: two, attempts: 1, ending: answered(503), outcome: raftcmd.OutcomeDead, status: 503, text: "status 503 is not retried"},
-		"no answer, nothing listed":     {spec: specification([]int{1}), attempts: 1, ending: noAnswer("cut"), outcome: raftcmd.OutcomeRetry, next: now + 1000, text: "cut"},
-		"no answer, no word":            {spec: specification(nil), attempts: 1, ending: noAnswer(""), outcome: raftcmd.OutcomeDead, text: "no answer"},
-		"unspecified counts as none":    {spec: two, attempts: 1, ending: ending{}, outcome: raftcmd.OutcomeRetry, next: now + 2000, text: "no answer"},
-		"released":                      {spec: two, attempts: 3, ending: released("gone"), outcome: raftcmd.OutcomeReleased, text: "gone"},
-		"unknown function, 200":         {attempts: 1, maxAttempts: 3, ending: answered(200), outcome: raftcmd.OutcomeSucceeded, status: 200},
-		"unknown function, 500":         {attempts: 1, maxAttempts: 3, ending: answered(500), outcome: raftcmd.OutcomeDead, status: 500, text: "status 500 is not retried"},
-		"unknown function, no answer":   {attempts: 1, maxAttempts: 3, ending: noAnswer("x"), outcome: raftcmd.OutcomeRetry, next: now, text: "x"},
-		"unknown function, last answer": {attempts: 3, maxAttempts: 3, ending: noAnswer("x"), outcome: raftcmd.OutcomeDead, text: "x"},
+		"200":                                       {spec: twoRetries, attempts: 1, result: responded(200), outcome: raftcmd.OutcomeSucceeded, status: 200},
+		"204 on the last attempt":                   {spec: twoRetries, attempts: 3, result: responded(204), outcome: raftcmd.OutcomeSucceeded, status: 204},
+		"304 is a success":                          {spec: twoRetries, attempts: 1, result: responded(304), outcome: raftcmd.OutcomeSucceeded, status: 304},
+		"303 is a failure":                          {spec: twoRetries, attempts: 1, result: responded(303), outcome: raftcmd.OutcomeDead, status: 303, text: function.Undone("DefaultAsync", 303, "")},
+		"a redirect keeps the edge's reason":        {spec: twoRetries, attempts: 1, result: attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 307, reason: "to /login"}, outcome: raftcmd.OutcomeDead, status: 307, text: "to /login"},
+		"101":                                       {spec: twoRetries, attempts: 1, result: responded(101), outcome: raftcmd.OutcomeDead, status: 101, text: function.Undone("DefaultAsync", 101, "")},
+		"configured as success":                     {spec: customSuccess, attempts: 1, result: responded(303), outcome: raftcmd.OutcomeSucceeded, status: 303},
+		"configured as both success and retry":      {spec: customSuccess, attempts: 1, result: responded(409), outcome: raftcmd.OutcomeSucceeded, status: 409},
+		"a callback that failed":                    {spec: customSuccess, attempts: 1, result: attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 500, fromCallback: true}, outcome: raftcmd.OutcomeDead, status: 500, text: "status 500 is not retried"},
+		"202 awaits, even if listed":                {spec: twoRetries, attempts: 3, result: responded(202), outcome: raftcmd.OutcomeAwaiting, status: 202},
+		"202 without callbacks":                     {spec: noCallback, attempts: 1, result: responded(202), outcome: raftcmd.OutcomeSucceeded, status: 202},
+		"500 without callbacks":                     {spec: noCallback, attempts: 1, result: responded(500), outcome: raftcmd.OutcomeRetry, status: 500, nextAttemptMs: now + 2000, text: "status 500"},
+		"listed below 400 is retried":               {spec: twoRetries, attempts: 1, result: responded(302), outcome: raftcmd.OutcomeRetry, status: 302, nextAttemptMs: now + 2000, text: "status 302"},
+		"listed, first attempt":                     {spec: twoRetries, attempts: 1, result: responded(500), outcome: raftcmd.OutcomeRetry, status: 500, nextAttemptMs: now + 2000, text: "status 500"},
+		"listed, second attempt":                    {spec: twoRetries, attempts: 2, result: responded(500), outcome: raftcmd.OutcomeRetry, status: 500, nextAttemptMs: now + 4000, text: "status 500"},
+		"listed, last attempt":                      {spec: twoRetries, attempts: 3, result: responded(500), outcome: raftcmd.OutcomeDead, status: 500, text: "status 500"},
+		"retries were reduced in the settings":      {spec: twoRetries, attempts: 9, result: responded(500), outcome: raftcmd.OutcomeDead, status: 500, text: "status 500"},
+		"not listed":                                {spec: twoRetries, attempts: 1, result: responded(503), outcome: raftcmd.OutcomeDead, status: 503, text: "status 503 is not retried"},
+		"no response, nothing listed":               {spec: specWithRetries([]int{1}), attempts: 1, result: noResponseResult("cut"), outcome: raftcmd.OutcomeRetry, nextAttemptMs: now + 1000, text: "cut"},
+		"no response and no reason":                 {spec: specWithRetries(nil), attempts: 1, result: noResponseResult(""), outcome: raftcmd.OutcomeDead, text: "no answer"},
+		"unspecified outcome counts as no response": {spec: twoRetries, attempts: 1, result: attemptResult{}, outcome: raftcmd.OutcomeRetry, nextAttemptMs: now + 2000, text: "no answer"},
+		"released":                                  {spec: twoRetries, attempts: 3, result: releasedResult("gone"), outcome: raftcmd.OutcomeReleased, text: "gone"},
+		"unknown function, 200":                     {attempts: 1, maxAttempts: 3, result: responded(200), outcome: raftcmd.OutcomeSucceeded, status: 200},
+		"unknown function, 500":                     {attempts: 1, maxAttempts: 3, result: responded(500), outcome: raftcmd.OutcomeDead, status: 500, text: "status 500 is not retried"},
+		"unknown function, no response":             {attempts: 1, maxAttempts: 3, result: noResponseResult("x"), outcome: raftcmd.OutcomeRetry, nextAttemptMs: now, text: "x"},
+		"unknown function, last attempt":            {attempts: 3, maxAttempts: 3, result: noResponseResult("x"), outcome: raftcmd.OutcomeDead, text: "x"},
 	} {
-		got := decide(now, policy{spec: x.spec, attempts: x.attempts, maxAttempts: x.maxAttempts}, x.ending)
-		want := raftcmd.Finish{Outcome: x.outcome, Status: x.status, NextAttemptUnixMs: x.next, Error: x.text}
+		got := decideOutcome(now, retryPolicy{spec: tc.spec, attempts: tc.attempts, maxAttempts: tc.maxAttempts}, tc.result)
+		want := raftcmd.Finish{Outcome: tc.outcome, Status: tc.status, NextAttemptUnixMs: tc.nextAttemptMs, Error: tc.text}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, want %+v", name, got, want)
 		}
 	}
 }
 
-func TestAFunctionThatSaysLaterIsLeftAlone(t *testing.T) {
+func TestRetryAfterPostponesCall(t *testing.T) {
 	t.Parallel()
 	const now = 1_000_000
-	spec := specification([]int{2}, 503)
-	for name, x := range map[string]struct {
-		status  uint32
-		later   time.Duration
-		expire  int64
-		outcome raftcmd.Outcome
-		next    int64
+	spec := specWithRetries([]int{2}, 503)
+	for name, tc := range map[string]struct {
+		status        uint32
+		retryAfter    time.Duration
+		expiresAtMs   int64
+		outcome       raftcmd.Outcome
+		nextAttemptMs int64
 	}{
-		"429":                          {status: 429, later: 7 * time.Second, outcome: raftcmd.OutcomePostponed, next: now + 7000},
-		"503, also where it is listed": {status: 503, later: 7 * time.Second, outcome: raftcmd.OutcomePostponed, next: now + 7000},
-		"at least a second":            {status: 503, later: time.Millisecond, outcome: raftcmd.OutcomePostponed, next: now + 1000},
-		"at most ten minutes":          {status: 429, later: time.Hour, outcome: raftcmd.OutcomePostponed, next: now + 600_000},
-		"408":                          {status: 408, later: 7 * time.Second, outcome: raftcmd.OutcomePostponed, next: now + 7000},
-		"503 without Retry-After, with TimeoutRetries": {status: 503, outcome: raftcmd.OutcomeRetry, next: now + 2000},
-		"another status with it":                       {status: 500, later: time.Second, outcome: raftcmd.OutcomeDead},
-		"beyond its maximum age":                       {status: 429, later: 7 * time.Second, expire: now + 6999, outcome: raftcmd.OutcomeDead},
-		"just within it":                               {status: 429, later: 7 * time.Second, expire: now + 7000, outcome: raftcmd.OutcomePostponed, next: now + 7000},
+		"429":                          {status: 429, retryAfter: 7 * time.Second, outcome: raftcmd.OutcomePostponed, nextAttemptMs: now + 7000},
+		"503, also where it is listed": {status: 503, retryAfter: 7 * time.Second, outcome: raftcmd.OutcomePostponed, nextAttemptMs: now + 7000},
+		"at least a second":            {status: 503, retryAfter: time.Millisecond, outcome: raftcmd.OutcomePostponed, nextAttemptMs: now + 1000},
+		"at most ten minutes":          {status: 429, retryAfter: time.Hour, outcome: raftcmd.OutcomePostponed, nextAttemptMs: now + 600_000},
+		"408":                          {status: 408, retryAfter: 7 * time.Second, outcome: raftcmd.OutcomePostponed, nextAttemptMs: now + 7000},
+		"503 without Retry-After, with TimeoutRetries": {status: 503, outcome: raftcmd.OutcomeRetry, nextAttemptMs: now + 2000},
+		"non-busy status with Retry-After":             {status: 500, retryAfter: time.Second, outcome: raftcmd.OutcomeDead},
+		"beyond its maximum age":                       {status: 429, retryAfter: 7 * time.Second, expiresAtMs: now + 6999, outcome: raftcmd.OutcomeDead},
+		"just within its maximum age":                  {status: 429, retryAfter: 7 * time.Second, expiresAtMs: now + 7000, outcome: raftcmd.OutcomePostponed, nextAttemptMs: now + 7000},
 	} {
-		f := decide(now, policy{spec: spec, attempts: 1, expire: x.expire}, ending{
-			outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: x.status, later: x.later,
+		f := decideOutcome(now, retryPolicy{spec: spec, attempts: 1, expiresAtMs: tc.expiresAtMs}, attemptResult{
+			outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: tc.status, retryAfter: tc.retryAfter,
 		})
-		if f.Outcome != x.outcome || f.NextAttemptUnixMs != x.next || f.Status != x.status || f.Error == "" {
+		if f.Outcome != tc.outcome || f.NextAttemptUnixMs != tc.nextAttemptMs || f.Status != tc.status || f.Error == "" {
 			t.Errorf("%s: %+v", name, f)
 		}
 	}
 }
 
-func TestARetryBeyondTheMaximumAgeIsTheEnd(t *testing.T) {
+func TestRetryAfterExpiryBecomesDeadLetter(t *testing.T) {
 	t.Parallel()
-	a := policy{spec: specification([]int{2}), attempts: 1, expire: 2999}
-	if f := decide(1000, a, noAnswer("cut")); f.Outcome != raftcmd.OutcomeDead || !strings.HasPrefix(f.Error, "expired") || !strings.Contains(f.Error, "cut") {
+	policy := retryPolicy{spec: specWithRetries([]int{2}), attempts: 1, expiresAtMs: 2999}
+	if f := decideOutcome(1000, policy, noResponseResult("cut")); f.Outcome != raftcmd.OutcomeDead || !strings.HasPrefix(f.Error, "expired") || !strings.Contains(f.Error, "cut") {
 		t.Errorf("too late: %+v", f)
 	}
-	a.expire = 3000
-	if f := decide(1000, a, noAnswer("cut")); f.Outcome != raftcmd.OutcomeRetry || f.NextAttemptUnixMs != 3000 {
+	policy.expiresAtMs = 3000
+	if f := decideOutcome(1000, policy, noResponseResult("cut")); f.Outcome != raftcmd.OutcomeRetry || f.NextAttemptUnixMs != 3000 {
 		t.Errorf("in time: %+v", f)
 	}
 }
 
-func TestAnAnswerIsKeptWhenItWasAskedForAndIsTheLast(t *testing.T) {
+func TestOnlyFinalResponseIsRetainedOnRequest(t *testing.T) {
 	t.Parallel()
 	for status, want := range map[uint32]bool{200: true, 202: true, 404: true, 500: false, 429: false} {
 		for _, keep := range []bool{true, false} {
-			a := policy{spec: specification([]int{2}, 500), attempts: 1, keep: keep}
-			f := decide(0, a, ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: status, later: time.Second, answer: []byte("x")})
+			policy := retryPolicy{spec: specWithRetries([]int{2}, 500), attempts: 1, retainResponse: keep}
+			f := decideOutcome(0, policy, attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: status, retryAfter: time.Second, response: []byte("x")})
 			if got := bytes.Equal(f.Answer, []byte("x")); got != (want && keep) {
-				t.Errorf("status %d, asked for %v: kept %v", status, keep, got)
+				t.Errorf("status %d, retention requested %v: retained %v", status, keep, got)
 			}
 		}
 	}

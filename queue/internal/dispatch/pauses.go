@@ -11,16 +11,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/hold"
 )
 
-// pauses tracks when functions were paused, because that time does not count towards a call's maximum age.
-// The stored expiry of a call never changes; the leader extends it before it decides that the call has expired.
-type pauses struct {
-	byOverride map[string]hold.Pause
-	byFunction map[string][]hold.Pause // sorted by start; nil: to be rebuilt
-	frozen     []overdue               // calls whose stored expiry has passed while their function is paused
+// pauseTracker tracks when operators paused functions, because that time does not count towards a call's
+// maximum age. Pauses are stored as overrides (see package hold). The stored expiry of a call never changes;
+// the leader extends it before it decides that the call has expired.
+type pauseTracker struct {
+	byOverride        map[string]hold.Pause
+	byFunction        map[string][]hold.Pause // cache, sorted by start; nil if it must be rebuilt
+	suspendedExpiries []callExpiry            // calls whose stored expiry has passed while their function is paused
 }
 
-// update follows a change of an override, and reports whether it concerns a pause.
-func (p *pauses) update(o fsm.Override) bool {
+// applyOverride records a changed override, and reports whether it represents a pause.
+func (p *pauseTracker) applyOverride(o fsm.Override) bool {
 	pause, ok := hold.ParsePause(o.Function, o.UntilUnixMs)
 	if !ok {
 		return false
@@ -35,7 +36,7 @@ func (p *pauses) update(o fsm.Override) bool {
 	return true
 }
 
-func (p *pauses) of(function string) []hold.Pause {
+func (p *pauseTracker) pausesOf(function string) []hold.Pause {
 	if p.byFunction == nil {
 		p.byFunction = map[string][]hold.Pause{}
 		for _, pause := range p.byOverride {
@@ -52,37 +53,37 @@ func (p *pauses) of(function string) []hold.Pause {
 	return p.byFunction[naming.Qualified(function)]
 }
 
-// extend returns a call's expiry, moved by the time for which its function was paused. It returns 0 if the call
+// extendExpiry returns a call's expiry, moved by the time for which its function was paused. It returns 0 if the call
 // has no maximum age, or if its function was paused before it expired and still is.
-func (p *pauses) extend(function string, enqueued, expiry int64) int64 {
+func (p *pauseTracker) extendExpiry(function string, enqueued, expiry int64) int64 {
 	if expiry == 0 {
 		return 0
 	}
-	counted := enqueued
-	for _, pause := range p.of(function) {
+	countedUntil := enqueued
+	for _, pause := range p.pausesOf(function) {
 		switch {
 		case pause.Start > expiry:
 			return expiry
 		case pause.End == 0:
 			return 0
-		case pause.End > counted:
-			expiry += pause.End - max(pause.Start, counted)
-			counted = pause.End
+		case pause.End > countedUntil:
+			expiry += pause.End - max(pause.Start, countedUntil)
+			countedUntil = pause.End
 		}
 	}
 	return expiry
 }
 
-// changeOverride follows a change of an override. After a pause has changed, the frozen calls are checked again.
-func (o *assigner) changeOverride(override fsm.Override, now time.Time) {
-	if !o.pauses.update(override) {
+// onOverrideChanged handles a changed override. If it is a pause, the suspended expiries are checked again.
+func (o *assigner) onOverrideChanged(override fsm.Override, now time.Time) {
+	if !o.pauses.applyOverride(override) {
 		return
 	}
-	for _, call := range o.pauses.frozen {
-		if o.isAging(call.id) {
-			o.ages.Push(call)
+	for _, call := range o.pauses.suspendedExpiries {
+		if o.isExpiryTracked(call.id) {
+			o.callExpiries.Push(call)
 		}
 	}
-	o.pauses.frozen = nil
-	o.setAgesAt(now)
+	o.pauses.suspendedExpiries = nil
+	o.updateNextCallExpiry(now)
 }

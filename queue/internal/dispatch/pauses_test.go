@@ -10,8 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// pauseFor pauses a function, lets the time pass under a new leader, and resumes it.
-func (w *world) pauseFor(subject string, d time.Duration, meanwhile func()) {
+// pauseFor pauses a function for d and then resumes it. Halfway through, it calls meanwhile and simulates a
+// leader change.
+func (w *fixture) pauseFor(subject string, d time.Duration, meanwhile func()) {
 	store := func(ops ...*wire.Op) {
 		for _, op := range ops {
 			set := op.GetSetScale()
@@ -20,58 +21,58 @@ func (w *world) pauseFor(subject string, d time.Duration, meanwhile func()) {
 	}
 	start := w.now.UnixMilli()
 	store(hold.PauseOp(subject))
-	w.pass(d / 2)
+	w.advanceClock(d / 2)
 	meanwhile()
-	w.newLeader()
-	w.pass(d / 2)
+	w.changeLeader()
+	w.advanceClock(d / 2)
 	store(hold.ResumeOps(hold.Pause{Subject: subject, Start: start})...)
 }
 
 func TestPauseDoesNotCountTowardsMaximumAge(t *testing.T) {
 	t.Parallel()
 	for _, subject := range []string{"f", "f.shop"} {
-		w := newWorld(t)
-		w.function("f", 1, 1)
-		w.function("other", 1, 1)
+		w := newFixture(t)
+		w.setFunction("f", 1, 1)
+		w.setFunction("other", 1, 1)
 		accept := func(function string) raftcmd.ID {
-			return w.acceptWith(function, raftcmd.AcceptOptions{ExpireUnixMs: w.in(10 * time.Second)})
+			return w.acceptWith(function, raftcmd.AcceptOptions{ExpireUnixMs: w.unixMsAfter(10 * time.Second)})
 		}
 		want := func(when string, id raftcmd.ID, state fsm.State) {
 			t.Helper()
-			if got := w.state(id).State; got != state {
+			if got := w.getCall(id).State; got != state {
 				t.Fatalf("%s, %s: the call is %v, want %v", subject, when, got, state)
 			}
 		}
 		before, other := accept("f"), accept("other")
 		var during raftcmd.ID
-		w.pass(4 * time.Second)
+		w.advanceClock(4 * time.Second)
 		w.pauseFor(subject, time.Hour, func() { during = accept("f") })
 		want("another function", other, fsm.Dead)
-		w.pass(2 * time.Second)
+		w.advanceClock(2 * time.Second)
 		w.pauseFor(subject, time.Minute, func() {})
-		w.pass(4 * time.Second)
+		w.advanceClock(4 * time.Second)
 		want("after 10 s outside pauses", before, fsm.Queued)
-		w.pass(time.Millisecond)
+		w.advanceClock(time.Millisecond)
 		want("after more than 10 s", before, fsm.Dead)
-		w.pass(4*time.Second - time.Millisecond)
+		w.advanceClock(4*time.Second - time.Millisecond)
 		want("accepted during a pause, after 10 s", during, fsm.Queued)
-		w.pass(time.Millisecond)
+		w.advanceClock(time.Millisecond)
 		want("accepted during a pause, after more than 10 s", during, fsm.Dead)
 	}
 }
 
 func TestCallIsRetriedWithinItsExtendedAge(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.function("f", 1, 1)
-	id := w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: w.in(time.Minute)})
+	w := newFixture(t)
+	w.setFunction("f", 1, 1)
+	id := w.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: w.unixMsAfter(time.Minute)})
 	w.pauseFor("f", time.Hour, func() {})
-	w.function("f", 1, 1, "f-0")
-	edge := w.edge("edge-0", 10)
-	w.propose()
-	w.answer(edge, w.sent(edge)[0], 500)
-	w.propose()
-	if c := w.state(id); c.State != fsm.Waiting || c.Attempts != 1 {
+	w.setFunction("f", 1, 1, "f-0")
+	edge := w.connectEdge("edge-0", 10)
+	w.proposeUntilIdle()
+	w.respond(edge, w.sendGrants(edge)[0], 500)
+	w.proposeUntilIdle()
+	if c := w.getCall(id); c.State != fsm.Waiting || c.Attempts != 1 {
 		t.Fatalf("after its first attempt: %+v", c)
 	}
 }

@@ -13,32 +13,32 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Whatever happens, in whatever order: no limit is exceeded, every slot belongs to an attempt, every call that waits has exactly one
-// place, and at the end everything ends.
-func TestNothingIsLostInAnyOrder(t *testing.T) {
+// For any order of events, no limit is exceeded, every slot belongs to an attempt or a pending grant, every
+// waiting call is in its queue, and all calls eventually finish.
+func TestRandomEventsPreserveInvariants(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
 	for seed := range uint64(60) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		w := newWorld(t)
+		w := newFixture(t)
 		names := []string{"a", "b", "c"}
 		for _, n := range names {
-			w.function(n, 1+r.IntN(4), 1+r.IntN(2), n+"-0", n+"-1")
+			w.setFunction(n, 1+r.IntN(4), 1+r.IntN(2), n+"-0", n+"-1")
 		}
-		edges := []*session{w.edge("edge-0", 3), w.edge("edge-1", 5)}
+		edges := []*session{w.connectEdge("edge-0", 3), w.connectEdge("edge-1", 5)}
 		var granted []*attempt
-		var unknown []batch
+		var inFlight []batch
 		for range 400 {
 			e := edges[r.IntN(len(edges))]
 			if w.assigner.sessions[e.ID] != e {
 				i := slices.Index(edges, e)
-				edges[i] = w.edge(e.Name, uint32(1+r.IntN(5)))
+				edges[i] = w.connectEdge(e.Name, uint32(1+r.IntN(5)))
 				continue
 			}
 			switch r.IntN(18) {
 			case 16, 17:
-				if told := w.acceptSomehow(names[r.IntN(3)], e, r.IntN(4)); told != nil {
-					granted = append(granted, told)
+				if direct := w.acceptDirectWithFault(names[r.IntN(3)], e, r.IntN(4)); direct != nil {
+					granted = append(granted, direct)
 				}
 			case 0, 1:
 				w.accept(names[r.IntN(3)])
@@ -56,127 +56,127 @@ func TestNothingIsLostInAnyOrder(t *testing.T) {
 			case 15:
 				w.commit(raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{Function: names[r.IntN(3)], UpTo: 1 << 60, Limit: 1}})
 			case 3, 4:
-				granted = append(granted, w.sent(e)...)
+				granted = append(granted, w.sendGrants(e)...)
 			case 5, 6:
 				if len(granted) > 0 {
 					g := granted[r.IntN(len(granted))]
 					if g.session != nil {
-						w.assigner.result(g.session, &wire.TryResult{
+						w.assigner.handleResult(g.session, &wire.TryResult{
 							Id: g.ID[:], Fence: g.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED,
 							Status: []uint32{200, 202, 500, 404, 429}[r.IntN(5)], RetryAfterMs: uint64(r.IntN(3000)), Answer: []byte("answer"),
 						}, w.now)
 					}
 				}
 			case 7:
-				w.commit(raftcmd.Cancel{ID: raftcmd.ID{15: byte(1 + r.IntN(int(w.ids)+1))}})
+				w.commit(raftcmd.Cancel{ID: raftcmd.ID{15: byte(1 + r.IntN(int(w.lastID)+1))}})
 			case 8:
 				if len(granted) > 0 {
 					g := granted[r.IntN(len(granted))]
-					if f, ok := w.assigner.callback(g.ID, g.Function, r.IntN(2) == 0, w.now); ok {
+					if f, ok := w.assigner.finishForCallback(g.ID, g.Function, r.IntN(2) == 0, w.now); ok {
 						w.commit(f)
 					}
 				}
 			case 9:
-				b := w.assigner.batch(w.now)
+				b := w.assigner.nextBatch(w.now)
 				switch r.IntN(3) {
 				case 0:
-					w.assigner.failed(b)
+					w.assigner.onBatchFailed(b)
 				case 1:
 					w.commit(b.commands...)
-					w.assigner.failed(b)
+					w.assigner.onBatchFailed(b)
 				default:
-					unknown = append(unknown, b)
+					inFlight = append(inFlight, b)
 				}
 			case 10:
-				w.pass(time.Duration(r.IntN(3000))*time.Millisecond, edges[r.IntN(2)])
+				w.advanceClock(time.Duration(r.IntN(3000))*time.Millisecond, edges[r.IntN(2)])
 			case 11:
-				w.assigner.heartbeat(e, &wire.HeldHeartbeat{Listed: true}, w.now)
+				w.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Listed: true}, w.now)
 			case 12:
-				w.function(names[r.IntN(3)], 1+r.IntN(4), 1+r.IntN(2), "x-0", "x-1")
+				w.setFunction(names[r.IntN(3)], 1+r.IntN(4), 1+r.IntN(2), "x-0", "x-1")
 			default:
-				w.propose()
+				w.proposeUntilIdle()
 			}
-			for len(unknown) > 0 && r.IntN(2) == 0 { // answered late, in order
-				b := unknown[0]
-				unknown = unknown[1:]
-				w.assigner.committed(b, w.commit(b.commands...), w.now)
+			for len(inFlight) > 0 && r.IntN(2) == 0 { // commit delayed proposals, in order
+				b := inFlight[0]
+				inFlight = inFlight[1:]
+				w.assigner.onBatchCommitted(b, w.commit(b.commands...), w.now)
 			}
-			w.check(seed)
+			w.checkInvariants(seed)
 		}
-		for _, b := range unknown {
-			w.assigner.failed(b)
+		for _, b := range inFlight {
+			w.assigner.onBatchFailed(b)
 		}
 		for _, n := range names {
-			w.function(n, 5, 5, "z-0")
+			w.setFunction(n, 5, 5, "z-0")
 		}
-		last := w.edge("edge-9", 100)
+		last := w.connectEdge("edge-9", 100)
 		for range 300 {
-			w.pass(time.Second, last)
-			for _, g := range w.sent(last) {
-				w.answer(last, g, 200)
+			w.advanceClock(time.Second, last)
+			for _, g := range w.sendGrants(last) {
+				w.respond(last, g, 200)
 			}
 		}
-		w.propose()
+		w.proposeUntilIdle()
 		if unfinished, _, _ := w.machine.Sizes(); unfinished != 0 {
-			t.Fatalf("seed %d: %d calls never end", seed, unfinished)
+			t.Fatalf("seed %d: %d calls never finish", seed, unfinished)
 		}
-		for name, l := range w.assigner.queues {
-			if l.slots != 0 || len(l.onReplica) != 0 || l.counts != (counts{}) {
-				t.Fatalf("seed %d: %s keeps %d slots %v, counts %+v", seed, name, l.slots, l.onReplica, l.counts)
+		for name, q := range w.assigner.queues {
+			if q.usedSlots != 0 || len(q.slotsByReplica) != 0 || q.counts != (callCounts{}) {
+				t.Fatalf("seed %d: %s keeps %d slots %v, counts %+v", seed, name, q.usedSlots, q.slotsByReplica, q.counts)
 			}
 		}
-		if len(w.assigner.aging) != 0 {
-			t.Fatalf("seed %d: %d ended calls still age", seed, len(w.assigner.aging))
+		if len(w.assigner.expiryTracked) != 0 {
+			t.Fatalf("seed %d: the expiries of %d finished calls are still tracked", seed, len(w.assigner.expiryTracked))
 		}
 	}
 }
 
-// check the laws that hold at every moment.
-func (w *world) check(seed uint64) {
+// checkInvariants checks the assigner's bookkeeping against its own attempts and the state machine.
+func (w *fixture) checkInvariants(seed uint64) {
 	w.t.Helper()
 	slots := map[*functionQueue]int{}
 	load := map[*session]int{}
 	for _, r := range w.assigner.attempts {
-		if r.slot {
+		if r.holdsSlot {
 			slots[r.functionQueue]++
 		}
-		if r.load {
+		if r.countsAsLoad {
 			load[r.session]++
 		}
 	}
-	places := map[raftcmd.ID]int{}
-	for _, p := range w.assigner.pending {
+	queueEntries := map[raftcmd.ID]int{}
+	for _, p := range w.assigner.pendingGrants {
 		slots[p.functionQueue]++
 		load[p.session]++
-		places[p.id]++
+		queueEntries[p.id]++
 	}
-	for name, l := range w.assigner.queues {
-		if l.slots != slots[l] {
-			w.t.Fatalf("seed %d: %s counts %d slots and has %d", seed, name, l.slots, slots[l])
+	for name, q := range w.assigner.queues {
+		if q.usedSlots != slots[q] {
+			w.t.Fatalf("seed %d: %s counts %d slots and has %d", seed, name, q.usedSlots, slots[q])
 		}
 		onReplicas := 0
-		for _, n := range l.onReplica {
+		for _, n := range q.slotsByReplica {
 			onReplicas += n
 		}
-		if onReplicas != l.slots {
-			w.t.Fatalf("seed %d: %s has %d slots and %d on replicas", seed, name, l.slots, onReplicas)
+		if onReplicas != q.usedSlots {
+			w.t.Fatalf("seed %d: %s has %d slots and %d on replicas", seed, name, q.usedSlots, onReplicas)
 		}
-		marked := maps.Clone(l.cancelled)
-		count := func(p place) {
-			if _, ok := marked[p.seq]; ok {
-				delete(marked, p.seq)
+		cancelled := maps.Clone(q.cancelled)
+		count := func(p queuedCall) {
+			if _, ok := cancelled[p.seq]; ok {
+				delete(cancelled, p.seq)
 			} else {
-				places[p.id]++
+				queueEntries[p.id]++
 			}
 		}
-		for _, p := range l.due.Items() {
+		for _, p := range q.due.Items() {
 			count(p)
 		}
-		for _, p := range l.waiting.Items() {
-			count(p.place)
+		for _, p := range q.waiting.Items() {
+			count(p.queuedCall)
 		}
-		if n := w.machine.CountersOf(name); n.Queued != l.counts.queued || n.Running != l.counts.running || n.Awaiting != l.counts.awaiting || n.Waiting != l.counts.waiting {
-			w.t.Fatalf("seed %d: %s counts %+v, the state %+v", seed, name, l.counts, n)
+		if n := w.machine.CountersOf(name); n.Queued != q.counts.queued || n.Running != q.counts.running || n.Awaiting != q.counts.awaiting || n.Waiting != q.counts.waiting {
+			w.t.Fatalf("seed %d: %s counts %+v, the state %+v", seed, name, q.counts, n)
 		}
 	}
 	for _, s := range w.assigner.sessions {
@@ -184,22 +184,22 @@ func (w *world) check(seed uint64) {
 			w.t.Fatalf("seed %d: %s counts a load of %d and has %d", seed, s.Name, s.load, load[s])
 		}
 		var hash uint64
-		for _, r := range s.held {
-			hash += heldHash(r.ID, r.Fence)
+		for _, r := range s.attempts {
+			hash += grantHash(r.ID, r.Fence)
 		}
-		if hash != s.hash {
+		if hash != s.attemptsHash {
 			w.t.Fatalf("seed %d: hash of %s", seed, s.Name)
 		}
 	}
 	for c := range w.machine.Unfinished() {
 		switch c.State {
 		case fsm.Queued, fsm.Waiting:
-			if places[c.ID] == 0 {
-				w.t.Fatalf("seed %d: %s waits nowhere", seed, c.ID)
+			if queueEntries[c.ID] == 0 {
+				w.t.Fatalf("seed %d: waiting call %s is in no queue", seed, c.ID)
 			}
 		default:
 			if w.assigner.attempts[c.ID] == nil {
-				w.t.Fatalf("seed %d: %s runs nowhere", seed, c.ID)
+				w.t.Fatalf("seed %d: running call %s has no attempt", seed, c.ID)
 			}
 		}
 	}

@@ -10,16 +10,17 @@ import (
 	"testing"
 )
 
-// TestTheAssignerIsPure holds the two halves of the package apart, file by file. Files with methods of Dispatcher are the shell. All
-// others decide: they get the time as a value, wait for nothing, and know neither the log nor the shell.
-func TestTheAssignerIsPure(t *testing.T) {
+// TestAssignerIsPure enforces the separation of the package's two layers, file by file. Only files with
+// methods of Dispatcher may do I/O, read the clock or start goroutines. All other files hold decision logic,
+// which takes the time as an argument and must not refer to the Dispatcher.
+func TestAssignerIsPure(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
 	forbidden := []string{"context", "log/slog", "net", "net/http", "os", "sync", "sync/atomic"}
 	clock := []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "Tick", "NewTimer", "NewTicker"}
-	shells := 0
+	dispatcherFiles := 0
 	for _, name := range files {
 		if strings.HasSuffix(name, "_test.go") {
 			continue
@@ -28,8 +29,8 @@ func TestTheAssignerIsPure(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if owners := receivers(file); slices.Contains(owners, "Dispatcher") {
-			shells++
+		if owners := receiverTypes(file); slices.Contains(owners, "Dispatcher") {
+			dispatcherFiles++
 			if slices.Contains(owners, "assigner") {
 				t.Errorf("%s has methods of Dispatcher and of assigner: move one kind to a file of its own", name)
 			}
@@ -37,42 +38,42 @@ func TestTheAssignerIsPure(t *testing.T) {
 		}
 		for _, i := range file.Imports {
 			if path := strings.Trim(i.Path.Value, `"`); slices.Contains(forbidden, path) {
-				t.Errorf("%s decides, and imports %s: only files with methods of Dispatcher may", name, path)
+				t.Errorf("%s holds decision logic but imports %s, which only files with methods of Dispatcher may", name, path)
 			}
 		}
 		ast.Inspect(file, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.GoStmt:
-				t.Errorf("%s decides, and starts a goroutine", name)
+				t.Errorf("%s holds decision logic but starts a goroutine", name)
 			case *ast.Ident:
 				if n.Name == "Dispatcher" {
-					t.Errorf("%s decides, and knows the Dispatcher", name)
+					t.Errorf("%s holds decision logic but refers to Dispatcher", name)
 				}
 			case *ast.SelectorExpr:
 				if x, ok := n.X.(*ast.Ident); ok && x.Name == "time" && slices.Contains(clock, n.Sel.Name) {
-					t.Errorf("%s decides, and calls time.%s: take the time as an argument", name, n.Sel.Name)
+					t.Errorf("%s holds decision logic but calls time.%s: take the time as an argument", name, n.Sel.Name)
 				}
 			}
 			return true
 		})
 	}
-	if shells == 0 || shells == len(files) {
-		t.Errorf("%d of %d files are the shell: the test looks for the wrong names", shells, len(files))
+	if dispatcherFiles == 0 || dispatcherFiles == len(files) {
+		t.Errorf("%d of %d files have methods of Dispatcher: has the type been renamed?", dispatcherFiles, len(files))
 	}
 }
 
-// receivers are the types that have methods in a file.
-func receivers(file *ast.File) (names []string) {
+// receiverTypes returns the names of the types that have methods in a file.
+func receiverTypes(file *ast.File) (names []string) {
 	for _, d := range file.Decls {
 		f, ok := d.(*ast.FuncDecl)
 		if !ok || f.Recv == nil {
 			continue
 		}
-		of := f.Recv.List[0].Type
-		if p, ok := of.(*ast.StarExpr); ok {
-			of = p.X
+		typ := f.Recv.List[0].Type
+		if p, ok := typ.(*ast.StarExpr); ok {
+			typ = p.X
 		}
-		if name, ok := of.(*ast.Ident); ok {
+		if name, ok := typ.(*ast.Ident); ok {
 			names = append(names, name.Name)
 		}
 	}

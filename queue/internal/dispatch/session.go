@@ -10,259 +10,262 @@ import (
 )
 
 const (
-	// maxHeld is the most grants that one edge may ask for.
-	maxHeld = 8192
-	// missesToRelease is how many lists in a row must lack a grant before the grant counts as never
-	// received.
+	// maxEdgeCapacity caps the number of concurrent grants that an edge may request.
+	maxEdgeCapacity = 8192
+	// missesToRelease is the number of consecutive lists of held grants that must lack a grant before it is
+	// considered lost.
 	missesToRelease = 2
-	// maxText is the longest error that is kept with a call, in bytes.
-	maxText = 500
+	// maxErrorBytes is the maximum length of the error message that is stored with a call.
+	maxErrorBytes = 500
 
 	codeOK    = wire.Code_CODE_OK
 	codeStale = wire.Code_CODE_STALE
 )
 
-// changeSession follows the state machine.
-func (o *assigner) changeSession(s fsm.Session, now time.Time) {
-	known := o.sessions[s.ID]
+// onSessionChanged handles a session that was opened or ended in the state machine.
+func (o *assigner) onSessionChanged(s fsm.Session, now time.Time) {
+	existing := o.sessions[s.ID]
 	switch {
-	case s.Ended && known != nil:
-		o.forgetSession(known, now)
-	case !s.Ended && known == nil:
+	case s.Ended && existing != nil:
+		o.removeSession(existing, now)
+	case !s.Ended && existing == nil:
 		o.sessions[s.ID] = newSession(s, now)
-		o.expiry = earlier(o.expiry, now.Add(o.sessions[s.ID].ttl()))
+		o.nextSessionExpiry = minTime(o.nextSessionExpiry, now.Add(o.sessions[s.ID].ttl()))
 	}
 }
 
-// forgetSession ends the attempts of an ended session, because their results will never arrive.
-func (o *assigner) forgetSession(s *session, now time.Time) {
+// removeSession removes an ended session and fails its attempts, because their results will never arrive.
+func (o *assigner) removeSession(s *session, now time.Time) {
 	if o.sessions[s.ID] != s {
 		return
 	}
 	delete(o.sessions, s.ID)
-	o.unlink(s)
-	o.leaveSlots(s, now)
-	for _, r := range s.held {
-		o.finish(r, noAnswer("edge lost"), now)
+	o.closeStream(s)
+	o.releaseSessionSlots(s, now)
+	for _, r := range s.attempts {
+		o.finishAttempt(r, noResponseResult("edge lost"), now)
 	}
 }
 
-// named returns the live session of a name and incarnation.
-func (o *assigner) named(name, incarnation string) *session {
+// findSession returns the live session with the given name and incarnation, or nil.
+func (o *assigner) findSession(name, incarnation string) *session {
 	for _, s := range o.sessions {
-		if s.Name == name && s.Incarnation == incarnation && !s.ending {
+		if s.Name == name && s.Incarnation == incarnation && !s.expiring {
 			return s
 		}
 	}
 	return nil
 }
 
-// touch restarts the timer of a session. It returns false if the session is not live, or belongs to another program.
-func (o *assigner) touch(id uint64, incarnation string, now time.Time) bool {
+// renewSession restarts a session's timeout. It returns false if the session is not live or belongs to
+// another incarnation.
+func (o *assigner) renewSession(id uint64, incarnation string, now time.Time) bool {
 	s := o.sessions[id]
-	if s == nil || s.ending || s.Incarnation != incarnation {
+	if s == nil || s.expiring || s.Incarnation != incarnation {
 		return false
 	}
-	s.seen = now
+	s.lastSeen = now
 	return true
 }
 
-// attach replaces a session's stream. Unsent grants go out on the new stream. A grant that was
-// sent, but is not held by the edge, counts as missing from one list.
-func (o *assigner) attach(s *session, hello *wire.Hello, node string, now time.Time) *link {
-	var unsent []outgoing
-	if s.link != nil {
-		unsent = s.link.out
-		s.link.out = nil
-		o.unlink(s)
+// attachStream gives a session a new stream, replacing any existing one. Unsent grants move to the new
+// stream. The hello's list of held grants is reconciled like any other.
+func (o *assigner) attachStream(s *session, hello *wire.Hello, node string, now time.Time) *edgeStream {
+	var unsent []outboundItem
+	if s.stream != nil {
+		unsent = s.stream.outbox
+		s.stream.outbox = nil
+		o.closeStream(s)
 	}
-	s.seen = now
-	s.link = newLink()
-	s.capacity = min(hello.GetCapacity().GetMaxHeld(), maxHeld)
-	o.linked = append(o.linked, s)
-	s.link.push(outgoing{down: &wire.DeliverDown{Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{
+	s.lastSeen = now
+	s.stream = newEdgeStream()
+	s.capacity = min(hello.GetCapacity().GetMaxHeld(), maxEdgeCapacity)
+	o.connectedEdges = append(o.connectedEdges, s)
+	s.stream.enqueue(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{
 		Session: s.ID, TtlMs: uint64(s.ttl().Milliseconds()), Node: node,
 	}}}})
-	o.reconcile(s, hello.GetHeld(), now)
-	o.greetSlots(s, hello.GetSlots(), now)
+	o.reconcileGrants(s, hello.GetHeld(), now)
+	o.handleInitialSlotReport(s, hello.GetSlots(), now)
 	for _, out := range unsent {
 		if out.grant != nil {
-			s.link.push(out)
+			s.stream.enqueue(out)
 		}
 	}
-	return s.link
+	return s.stream
 }
 
-// unlink closes the stream of a session, if any.
-func (o *assigner) unlink(s *session) {
-	if s.link == nil {
+// closeStream closes the stream of a session, if any.
+func (o *assigner) closeStream(s *session) {
+	if s.stream == nil {
 		return
 	}
-	s.link.close()
-	s.link = nil
-	o.linked = slices.DeleteFunc(o.linked, func(x *session) bool { return x == s })
+	s.stream.close()
+	s.stream = nil
+	o.connectedEdges = slices.DeleteFunc(o.connectedEdges, func(x *session) bool { return x == s })
 }
 
-// detach handles the end of a stream. Unsent grants move to the replacing stream, or are released.
-func (o *assigner) detach(s *session, l *link, unsent []outgoing, now time.Time) {
-	unsent = append(unsent, l.out...)
-	l.out = nil
+// detachStream handles the end of a stream. Unsent grants move to the stream that replaced it, or are
+// released if there is none.
+func (o *assigner) detachStream(s *session, l *edgeStream, unsent []outboundItem, now time.Time) {
+	unsent = append(unsent, l.outbox...)
+	l.outbox = nil
 	l.close()
-	if s.link == l {
-		o.unlink(s)
+	if s.stream == l {
+		o.closeStream(s)
 	}
 	for _, out := range unsent {
 		r := out.grant
 		if r == nil || o.attempts[r.ID] != r || r.sent || r.finish != nil {
 			continue
 		}
-		if s.link != nil && !s.link.closed {
-			s.link.push(out)
+		if s.stream != nil && !s.stream.closed {
+			s.stream.enqueue(out)
 		} else {
-			o.finish(r, released("edge has no stream"), now)
+			o.finishAttempt(r, releasedResult("edge has no stream"), now)
 		}
 	}
 }
 
-// heartbeat compares what an edge holds with the leader's records, and asks for the list if they
-// differ.
-func (o *assigner) heartbeat(s *session, h *wire.HeldHeartbeat, now time.Time) {
-	s.seen = now
+// handleHeartbeat compares the count and hash of the grants that an edge holds with the leader's, and
+// requests the full list if they differ.
+func (o *assigner) handleHeartbeat(s *session, h *wire.HeldHeartbeat, now time.Time) {
+	s.lastSeen = now
 	if h.GetListed() {
-		o.reconcile(s, h.GetHeld(), now)
+		o.reconcileGrants(s, h.GetHeld(), now)
 		return
 	}
-	if int(h.GetCount()) != len(s.held) || h.GetHash() != s.hash {
-		s.send(outgoing{down: &wire.DeliverDown{Down: &wire.DeliverDown_ListHeld{ListHeld: &wire.ListHeld{}}}})
+	if int(h.GetCount()) != len(s.attempts) || h.GetHash() != s.attemptsHash {
+		s.send(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_ListHeld{ListHeld: &wire.ListHeld{}}}})
 		return
 	}
-	if s.missing > 0 {
-		for _, r := range s.held {
-			r.missed = 0
+	if s.missingCount > 0 {
+		for _, r := range s.attempts {
+			r.missedLists = 0
 		}
-		s.missing = 0
+		s.missingCount = 0
 	}
 }
 
-// reconcile goes through the list of what the edge holds.
-func (o *assigner) reconcile(s *session, list []*wire.Held, now time.Time) {
+// reconcileGrants compares the list of grants that an edge holds with the leader's attempts. It withdraws
+// obsolete grants, and releases those that the edge has repeatedly failed to list.
+func (o *assigner) reconcileGrants(s *session, list []*wire.Held, now time.Time) {
 	listed := make(map[raftcmd.ID]uint64, len(list))
 	for _, h := range list {
-		id, ok := callID(h.GetId())
+		id, ok := parseCallID(h.GetId())
 		if !ok {
 			continue
 		}
 		listed[id] = max(listed[id], h.GetFence())
 		if h.GetFence() == 0 {
-			continue // the edge still waits for the answer to its accept
+			continue // the edge is still waiting for the response to its submission
 		}
-		if r := s.held[id]; (r == nil || r.Fence != h.GetFence()) && h.GetFence() <= o.applied {
-			s.send(withdraw(id, h.GetFence(), "call has moved on"))
+		if r := s.attempts[id]; (r == nil || r.Fence != h.GetFence()) && h.GetFence() <= o.applied {
+			s.send(newWithdrawal(id, h.GetFence(), "call has moved on"))
 		}
 	}
-	s.missing = 0
-	for _, r := range s.held {
+	s.missingCount = 0
+	for _, r := range s.attempts {
 		fence, ok := listed[r.ID]
 		if ok && fence == r.Fence {
-			r.missed = 0
+			r.missedLists = 0
 			r.sent = true
 			continue
 		}
 		if ok && fence == 0 && r.direct {
-			continue // the accept's answer may reach the edge at any moment
+			continue // the response with the direct grant may still be on its way
 		}
 		if !r.sent || r.finish != nil {
 			continue
 		}
-		r.missed++
-		s.missing++
-		if r.missed >= missesToRelease {
-			o.finish(r, released("edge does not hold it"), now)
+		r.missedLists++
+		s.missingCount++
+		if r.missedLists >= missesToRelease {
+			o.finishAttempt(r, releasedResult("edge does not hold it"), now)
 		}
 	}
 }
 
-// result takes the result of an attempt from an edge. ahead is true if the fence is newer than
-// anything this node has seen, so this node cannot judge the result.
-func (o *assigner) result(s *session, t *wire.TryResult, now time.Time) (ahead bool) {
-	id, ok := callID(t.GetId())
+// handleResult handles the result of an attempt from an edge. ahead is true if the fencing token is newer
+// than anything this node has applied, so that the node cannot evaluate the result.
+func (o *assigner) handleResult(s *session, t *wire.TryResult, now time.Time) (ahead bool) {
+	id, ok := parseCallID(t.GetId())
 	if !ok {
 		return false
 	}
-	s.seen = now
-	r := s.held[id]
+	s.lastSeen = now
+	r := s.attempts[id]
 	if r == nil || r.Fence != t.GetFence() {
 		if t.GetFence() > o.applied {
 			return true
 		}
-		s.send(acknowledge(id, t.GetFence(), codeStale))
+		s.send(newResultAck(id, t.GetFence(), codeStale))
 		return false
 	}
-	r.sent, r.result = true, true
-	e := ending{
-		outcome: t.GetOutcome(), status: t.GetStatus(), text: clip(t.GetError()),
-		later: time.Duration(min(t.GetRetryAfterMs(), uint64(maxPause.Milliseconds()))) * time.Millisecond, answer: t.GetAnswer(),
+	r.sent, r.resultUnacked = true, true
+	e := attemptResult{
+		outcome: t.GetOutcome(), status: t.GetStatus(), reason: truncateError(t.GetError()),
+		retryAfter: time.Duration(min(t.GetRetryAfterMs(), uint64(maxRetryAfter.Milliseconds()))) * time.Millisecond, response: t.GetAnswer(),
 	}
-	if len(e.answer) > wire.MaxPayload {
-		e.answer = nil // our edges send nothing so large, and no log entry has the room
+	if len(e.response) > wire.MaxPayload {
+		e.response = nil // too large for a log entry; our edges never send this much
 	}
 	if e.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED && r.finish == nil {
-		r.functionQueue.avoid[r.Replica] = now.Add(avoidReplica)
+		r.functionQueue.avoidUntil[r.Replica] = now.Add(replicaAvoidTime)
 	}
-	o.finish(r, e, now)
+	o.finishAttempt(r, e, now)
 	return false
 }
 
-// callback ends a call whose function answered 202, or is about to. ok is false if no attempt of this call and function is
-// under way.
-func (o *assigner) callback(id raftcmd.ID, function string, success bool, now time.Time) (raftcmd.Finish, bool) {
+// finishForCallback returns the command that finishes an attempt according to its callback, which may arrive
+// before the 202 response does. It returns false if the call has no attempt in progress for this function.
+func (o *assigner) finishForCallback(id raftcmd.ID, function string, success bool, now time.Time) (raftcmd.Finish, bool) {
 	r := o.attempts[id]
 	if r == nil || r.Function != function {
 		return raftcmd.Finish{}, false
 	}
-	e := ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: statusCallbackError, called: true}
+	e := attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: statusCallbackError, fromCallback: true}
 	if success {
 		e.status = statusCallbackOK
 	}
-	f := r.outcome(o.policy(r), e, now)
+	f := r.decideFinish(o.retryPolicyFor(r), e, now)
 	f.ID, f.Fence = r.ID, r.Fence
 	return f, true
 }
 
-// valid says whether a grant is still worth sending. If the replica is gone, the grant is released
-// without being sent.
-func (o *assigner) valid(r *attempt, now time.Time) bool {
+// beginSend reports whether a queued grant should still be sent, and if so marks it as being sent. If the
+// replica is no longer ready, the grant is released instead.
+func (o *assigner) beginSend(r *attempt, now time.Time) bool {
 	if o.attempts[r.ID] != r || r.finish != nil || r.State != fsm.Running {
 		return false
 	}
-	if !r.functionQueue.has(r.Replica) {
-		o.finish(r, released("replica is gone"), now)
+	if !r.functionQueue.isReplicaReady(r.Replica) {
+		o.finishAttempt(r, releasedResult("replica is gone"), now)
 		return false
 	}
-	r.taken = true
+	r.sendStarted = true
 	return true
 }
 
-// wasSent notes that the edge has the grant, or may have. The attempt's timeout starts now.
-func (o *assigner) wasSent(r *attempt, now time.Time) {
+// markSent records that the edge has, or may have, received the grant, and restarts the attempt's timeout.
+func (o *assigner) markSent(r *attempt, now time.Time) {
 	r.sent = true
 	if o.attempts[r.ID] == r && r.finish == nil && r.State == fsm.Running {
-		r.since = now
+		r.startedAt = now
 		o.setDeadline(r, now)
 	}
 }
 
-func callID(b []byte) (id raftcmd.ID, ok bool) {
+func parseCallID(b []byte) (id raftcmd.ID, ok bool) {
 	ok = len(b) == len(id)
 	copy(id[:], b)
 	return id, ok
 }
 
-func clip(text string) string {
-	if len(text) <= maxText {
+func truncateError(text string) string {
+	if len(text) <= maxErrorBytes {
 		return text
 	}
-	end := maxText
+	end := maxErrorBytes
 	for end > 0 && text[end]&0xC0 == 0x80 {
 		end--
 	}
@@ -290,18 +293,18 @@ func stateName(s fsm.State) string {
 	}
 }
 
-// hear handles a message from an edge, and returns false if the stream must end.
-func (o *assigner) hear(s *session, up *wire.DeliverUp, now time.Time) bool {
+// handleMessage handles a message from an edge. It returns false if the stream must be closed.
+func (o *assigner) handleMessage(s *session, up *wire.DeliverUp, now time.Time) bool {
 	switch m := up.GetUp().(type) {
 	case *wire.DeliverUp_Capacity:
-		s.capacity = min(m.Capacity.GetMaxHeld(), maxHeld)
-		s.seen = now
+		s.capacity = min(m.Capacity.GetMaxHeld(), maxEdgeCapacity)
+		s.lastSeen = now
 	case *wire.DeliverUp_Heartbeat:
-		o.heartbeat(s, m.Heartbeat, now)
+		o.handleHeartbeat(s, m.Heartbeat, now)
 	case *wire.DeliverUp_Slots:
-		o.hearSlots(s, m.Slots, now)
+		o.handleSlotReport(s, m.Slots, now)
 	case *wire.DeliverUp_Result:
-		return !o.result(s, m.Result, now)
+		return !o.handleResult(s, m.Result, now)
 	case *wire.DeliverUp_Hello:
 		return false
 	}

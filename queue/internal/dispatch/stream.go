@@ -12,19 +12,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// lastWords is how long an ended stream may take to send a last message before being cut.
-const lastWords = time.Second
+// finalSendTimeout is how long a closed stream may take to send its last message before it is aborted.
+const finalSendTimeout = time.Second
 
-// maxName is the longest name, incarnation or address of an edge, in bytes.
-const maxName = 253
+// maxNameLength is the maximum length in bytes of a name, incarnation or address that an edge sends.
+const maxNameLength = 253
 
 // ErrBadHello means that the first message of a stream is not a hello, or lacks a name or an incarnation.
 var ErrBadHello = errors.New("stream must begin with a hello that has name and incarnation, of at most 253 bytes each")
 
-// Deliver serves one edge until its stream, its session or this node's leadership ends. cut must
-// make a blocked receive or send return. cut is called once, at the end.
+// Deliver serves the delivery stream of one edge until the stream, the edge's session or this node's
+// leadership ends. abort must unblock any pending receive or send. It is called once, when an attached stream
+// ends.
 func (d *Dispatcher) Deliver(
-	ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, cut func(),
+	ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, abort func(),
 ) error {
 	first, err := receive()
 	if err != nil {
@@ -32,60 +33,60 @@ func (d *Dispatcher) Deliver(
 	}
 	hello := first.GetHello()
 	if hello.GetName() == "" || hello.GetIncarnation() == "" ||
-		max(len(hello.GetName()), len(hello.GetIncarnation()), len(hello.GetAddress())) > maxName {
+		max(len(hello.GetName()), len(hello.GetIncarnation()), len(hello.GetAddress())) > maxNameLength {
 		return ErrBadHello
 	}
-	o, s, l, err := d.attach(ctx, hello)
+	o, s, stream, err := d.attachEdge(ctx, hello)
 	if err != nil {
 		d.log.Debug("stream refused", "edge", hello.GetName(), "err", err)
-		return d.refer(send)
+		return d.sendRedirect(send)
 	}
 	d.log.Info("edge attached", "edge", s.Name, "session", s.ID, "holds", len(hello.GetHeld()))
-	over := make(chan struct{})
-	var helpers sync.WaitGroup
-	helpers.Go(func() {
-		d.read(o, s, l, receive)
+	finished := make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		d.readLoop(o, s, stream, receive)
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		l.close()
+		stream.close()
 	})
-	helpers.Go(func() {
+	wg.Go(func() {
 		select {
-		case <-l.gone:
-			timer := time.NewTimer(lastWords)
+		case <-stream.done:
+			timer := time.NewTimer(finalSendTimeout)
 			defer timer.Stop()
 			select {
 			case <-timer.C:
-			case <-over:
+			case <-finished:
 			}
-		case <-over:
+		case <-finished:
 		}
-		cut()
+		abort()
 	})
-	unsent, err := d.write(ctx, o, s, l, send)
-	d.with(o, func(now time.Time) { o.detach(s, l, unsent, now) })
-	d.wake.Send()
+	unsent, err := d.writeLoop(ctx, o, s, stream, send)
+	d.withAssigner(o, func(now time.Time) { o.detachStream(s, stream, unsent, now) })
+	d.wakeProposer.Send()
 	if err == nil {
-		err = d.refer(send)
+		err = d.sendRedirect(send)
 	}
-	close(over)
-	helpers.Wait()
+	close(finished)
+	wg.Wait()
 	d.log.Info("edge detached", "edge", s.Name, "session", s.ID, "err", err)
 	return nil
 }
 
-// refer tells the edge who leads.
-func (d *Dispatcher) refer(send func(*wire.DeliverDown) error) error {
+// sendRedirect tells the edge which node is the leader.
+func (d *Dispatcher) sendRedirect(send func(*wire.DeliverDown) error) error {
 	return send(&wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: d.config.NotLeader()}})
 }
 
-// attach opens the session if there is none yet, and attaches this stream.
-func (d *Dispatcher) attach(ctx context.Context, hello *wire.Hello) (*assigner, *session, *link, error) {
+// attachEdge attaches a new stream to the edge's session, first opening the session if necessary.
+func (d *Dispatcher) attachEdge(ctx context.Context, hello *wire.Hello) (*assigner, *session, *edgeStream, error) {
 	d.mu.Lock()
 	o, draining := d.assigner, d.draining
 	var s *session
 	if o != nil {
-		s = o.named(hello.GetName(), hello.GetIncarnation())
+		s = o.findSession(hello.GetName(), hello.GetIncarnation())
 	}
 	d.mu.Unlock()
 	if o == nil || draining {
@@ -95,8 +96,8 @@ func (d *Dispatcher) attach(ctx context.Context, hello *wire.Hello) (*assigner, 
 	if s != nil {
 		id = s.ID
 	} else {
-		if d.foreign(hello.GetName()) {
-			return nil, nil, nil, errors.New("the name is that of a live session that is no edge's")
+		if d.isNonEdgeSession(hello.GetName()) {
+			return nil, nil, nil, errors.New("name is in use by a live session that is not an edge's")
 		}
 		results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{raftcmd.OpenSession{
 			Name: hello.GetName(), Incarnation: hello.GetIncarnation(), Kind: uint8(wire.SessionKind_SESSION_KIND_EDGE),
@@ -110,68 +111,71 @@ func (d *Dispatcher) attach(ctx context.Context, hello *wire.Hello) (*assigner, 
 		}
 		id = results[0].Index
 	}
-	var l *link
-	d.with(o, func(now time.Time) {
+	var stream *edgeStream
+	d.withAssigner(o, func(now time.Time) {
 		s = o.sessions[id]
-		if s != nil && !s.ending && !d.draining {
-			l = o.attach(s, hello, d.config.Node, now)
+		if s != nil && !s.expiring && !d.draining {
+			stream = o.attachStream(s, hello, d.config.Node, now)
 		}
 	})
-	if l == nil {
-		return nil, nil, nil, errors.New("session has ended, or the leadership")
+	if stream == nil {
+		return nil, nil, nil, errors.New("session or leadership ended while attaching the stream")
 	}
-	d.wake.Send()
-	return o, s, l, nil
+	d.wakeProposer.Send()
+	return o, s, stream, nil
 }
 
-// foreign says whether a live session of another kind has this name. Opening an edge's session
-// would end the other session.
-func (d *Dispatcher) foreign(name string) (foreign bool) {
+// isNonEdgeSession reports whether a live session that is not an edge's has this name. Opening an edge
+// session with the name would end that session.
+func (d *Dispatcher) isNonEdgeSession(name string) (nonEdge bool) {
 	d.config.Log.View(func(m *fsm.Machine) {
 		s, ok := m.SessionNamed(name)
-		foreign = ok && !s.Vanished && s.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE)
+		nonEdge = ok && !s.Vanished && s.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE)
 	})
-	return foreign
+	return nonEdge
 }
 
-// read handles what the edge says until the stream or the link ends.
-func (d *Dispatcher) read(o *assigner, s *session, l *link, receive func() (*wire.DeliverUp, error)) {
+// readLoop handles messages from the edge until receiving fails or the stream is closed.
+func (d *Dispatcher) readLoop(o *assigner, s *session, stream *edgeStream, receive func() (*wire.DeliverUp, error)) {
 	for {
 		up, err := receive()
 		if err != nil {
 			return
 		}
-		goOn := false
-		d.with(o, func(now time.Time) {
-			if s.link == l && !l.closed {
-				goOn = o.hear(s, up, now)
-				if goOn && up.GetHeartbeat() != nil && len(l.out) == 0 {
-					s.send(outgoing{down: &wire.DeliverDown{}}) // a ping would wake both programs once more
+		keepOpen := false
+		d.withAssigner(o, func(now time.Time) {
+			if s.stream == stream && !stream.closed {
+				keepOpen = o.handleMessage(s, up, now)
+				if keepOpen && up.GetHeartbeat() != nil && len(stream.outbox) == 0 {
+					// Reply with an empty message, which saves a separate ping that would wake both
+					// processes.
+					s.send(outboundItem{message: &wire.DeliverDown{}})
 				}
 			}
 		})
-		if !goOn {
+		if !keepOpen {
 			return
 		}
-		d.wake.Send()
+		d.wakeProposer.Send()
 	}
 }
 
-// write sends what the assigner has for the edge. unsent is what was taken from the queue and did not go out.
-func (d *Dispatcher) write(
-	ctx context.Context, o *assigner, s *session, l *link, send func(*wire.DeliverDown) error,
-) (unsent []outgoing, err error) {
+// writeLoop sends queued items to the edge until the stream ends. unsent holds the items that it took from
+// the queue but did not send.
+func (d *Dispatcher) writeLoop(
+	ctx context.Context, o *assigner, s *session, stream *edgeStream, send func(*wire.DeliverDown) error,
+) (unsent []outboundItem, err error) {
 	for {
 		d.mu.Lock()
-		batch, closed := l.out, l.closed
-		l.out = nil
+		batch, closed := stream.outbox, stream.closed
+		stream.outbox = nil
 		d.mu.Unlock()
 		if closed {
 			return batch, nil
 		}
 		for i, out := range batch {
 			if out.grant == nil {
-				err = send(out.down)
+				err = send(out.message)
 			} else {
 				err = d.sendGrant(o, out.grant, send)
 			}
@@ -183,59 +187,59 @@ func (d *Dispatcher) write(
 			continue
 		}
 		select {
-		case <-l.more:
+		case <-stream.wake:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
 }
 
-// sendGrant sends one grant. A large payload goes in frames.
+// sendGrant sends one grant, splitting a large payload into frames.
 func (d *Dispatcher) sendGrant(o *assigner, r *attempt, send func(*wire.DeliverDown) error) error {
-	valid, allowed := false, time.Duration(0)
+	valid, timeout := false, time.Duration(0)
 	var function, workload string
-	leading := d.with(o, func(now time.Time) {
-		valid, allowed = o.valid(r, now), timeout(o.policy(r).spec)
+	leading := d.withAssigner(o, func(now time.Time) {
+		valid, timeout = o.beginSend(r, now), attemptTimeout(o.retryPolicyFor(r).spec)
 		function, workload = r.functionQueue.tableName(), r.functionQueue.Workload
 	})
 	if !leading {
 		return ErrNotLeading
 	}
 	if !valid {
-		d.wake.Send()
+		d.wakeProposer.Send()
 		return nil
 	}
 	payload, err := d.config.Log.Payload(r.Seq)
 	if err != nil {
-		d.log.Error("payload cannot be read, the call is given back", "fn", r.Function, "id", r.ID.String(), "err", err)
-		d.with(o, func(now time.Time) {
-			r.functionQueue.avoid[r.Replica] = now.Add(avoidReplica)
-			o.finish(r, released("payload cannot be read"), now)
+		d.log.Error("reading call payload failed, releasing the call", "fn", r.Function, "id", r.ID.String(), "err", err)
+		d.withAssigner(o, func(now time.Time) {
+			r.functionQueue.avoidUntil[r.Replica] = now.Add(replicaAvoidTime)
+			o.finishAttempt(r, releasedResult("payload cannot be read"), now)
 		})
-		d.wake.Send()
+		d.wakeProposer.Send()
 		return nil
 	}
-	defer d.with(o, func(now time.Time) { o.wasSent(r, now) })
-	head := payload[:min(len(payload), wire.MaxFrame)]
+	defer d.withAssigner(o, func(now time.Time) { o.markSent(r, now) })
+	firstFrame := payload[:min(len(payload), wire.MaxFrame)]
 	grant := &wire.Grant{
 		Id: r.ID[:], Function: function, Workload: workload, Fence: r.Fence, Replica: r.Replica,
-		DeadlineMs: uint64(allowed.Milliseconds()), TryNumber: r.Attempts, MaxTries: max(r.MaxAttempts, r.Attempts),
-		Payload: head, Size: uint64(len(payload)), KeepResult: r.KeepResult,
+		DeadlineMs: uint64(timeout.Milliseconds()), TryNumber: r.Attempts, MaxTries: max(r.MaxAttempts, r.Attempts),
+		Payload: firstFrame, Size: uint64(len(payload)), KeepResult: r.KeepResult,
 	}
-	if r.Body != nil { // the edge reads the body itself, as fast as the function reads
-		head = payload
+	if r.Body != nil { // the edge fetches an uploaded body itself, at the pace at which the function reads it
+		firstFrame = payload
 		grant.Payload, grant.BodySize, grant.BodySum = payload, r.Body.Size, r.Body.Checksum
-		// An edge that does not know such bodies waits for this many bytes, and so never calls the
+		// An older edge that does not support uploaded bodies waits for Size bytes, and so never calls the
 		// function without the body.
 		grant.Size += r.Body.Size
 	}
 	err = send(&wire.DeliverDown{Down: &wire.DeliverDown_Grant{Grant: grant}})
-	for at := len(head); err == nil && at < len(payload); {
-		piece := payload[at:min(len(payload), at+wire.MaxFrame)]
+	for offset := len(firstFrame); err == nil && offset < len(payload); {
+		frame := payload[offset:min(len(payload), offset+wire.MaxFrame)]
 		err = send(&wire.DeliverDown{Down: &wire.DeliverDown_GrantFrame{GrantFrame: &wire.GrantFrame{
-			Id: r.ID[:], Fence: r.Fence, Offset: uint64(at), Data: piece,
+			Id: r.ID[:], Fence: r.Fence, Offset: uint64(offset), Data: frame,
 		}}})
-		at += len(piece)
+		offset += len(frame)
 	}
 	return err
 }

@@ -8,62 +8,63 @@ import (
 )
 
 const (
-	// maxPools is the most pools in one report. There is a pool for each function and for each
-	// replica.
-	maxPools = 8192
-	// maxPooled is how many pools an assigner keeps. Further pools give out no slots.
-	maxPooled = 1 << 17
+	// maxPoolsPerReport is the maximum number of pools that are read from one report. There is a pool for
+	// each function and for each replica.
+	maxPoolsPerReport = 8192
+	// maxTotalPools is the maximum number of pools that an assigner tracks. No slots are granted for further
+	// pools.
+	maxTotalPools = 1 << 17
 )
 
-// poolKey names a pool. A pool belongs to one life of a replica, or to the whole function if both
-// fields are empty.
+// poolKey identifies a pool of a function. The pool belongs to one incarnation of a replica, or to the whole
+// function if both fields are empty.
 type poolKey struct{ replica, instance string }
 
-// syncSlots says how many sync calls each edge may have under way, for functions with a limit. This
-// state is not in the log. Each edge reports the slots it holds to a new leader. The leader gives
-// out nothing until every edge has reported or lost its session.
+// syncSlots tracks how many concurrent sync calls each edge may make to functions that have a concurrency
+// limit. This state is not replicated. Instead, each edge reports the slots that it holds to a new leader,
+// which grants none until every edge has reported or lost its session.
 type syncSlots struct {
-	functions map[string]map[poolKey]*slots.Pool
-	pools     int
-	version   uint64              // number of the last order
-	blind     map[uint64]struct{} // sessions of edges that have not reported their slots yet
-	turn      time.Time           // when pools with fewer slots than edges are shared out again; zero: there are none
+	functions    map[string]map[poolKey]*slots.Pool
+	poolCount    int
+	version      uint64              // of the latest wire.SlotOrder
+	unreported   map[uint64]struct{} // sessions of edges that have not reported their slots yet
+	nextRotation time.Time           // when oversubscribed pools rotate their slots; zero if there are none
 }
 
 func newSyncSlots(sessions map[uint64]*session) syncSlots {
-	s := syncSlots{functions: map[string]map[poolKey]*slots.Pool{}, blind: map[uint64]struct{}{}}
+	s := syncSlots{functions: map[string]map[poolKey]*slots.Pool{}, unreported: map[uint64]struct{}{}}
 	for id, session := range sessions {
 		if wire.SessionKind(session.Kind) == wire.SessionKind_SESSION_KIND_EDGE {
-			s.blind[id] = struct{}{}
+			s.unreported[id] = struct{}{}
 		}
 	}
 	return s
 }
 
-// greetSlots records an edge's slots when a stream begins. Unlisted slots from an earlier stream
-// are freed.
-func (o *assigner) greetSlots(s *session, r *wire.SlotReport, now time.Time) {
-	o.slots.leave(s.ID)
-	o.slots.take(s.ID, r, true)
-	if _, blind := o.slots.blind[s.ID]; blind {
-		delete(o.slots.blind, s.ID)
+// handleInitialSlotReport records an edge's slots at the start of a stream. Slots from an earlier stream that
+// it does not list are freed.
+func (o *assigner) handleInitialSlotReport(s *session, r *wire.SlotReport, now time.Time) {
+	o.syncSlots.removeSession(s.ID)
+	o.syncSlots.applyReport(s.ID, r, true)
+	if _, unreported := o.syncSlots.unreported[s.ID]; unreported {
+		delete(o.syncSlots.unreported, s.ID)
 		o.planAllSlots(now)
 		return
 	}
 	o.planSlots(now, functionsOf(r)...)
 }
 
-// hearSlots takes later reports of an edge.
-func (o *assigner) hearSlots(s *session, r *wire.SlotReport, now time.Time) {
-	s.seen = now
-	o.slots.take(s.ID, r, false)
+// handleSlotReport records an edge's later reports.
+func (o *assigner) handleSlotReport(s *session, r *wire.SlotReport, now time.Time) {
+	s.lastSeen = now
+	o.syncSlots.applyReport(s.ID, r, false)
 	o.planSlots(now, functionsOf(r)...)
 }
 
-// leaveSlots frees the slots of a session that has ended.
-func (o *assigner) leaveSlots(s *session, now time.Time) {
-	o.slots.leave(s.ID)
-	delete(o.slots.blind, s.ID)
+// releaseSessionSlots frees the slots of a session that has ended.
+func (o *assigner) releaseSessionSlots(s *session, now time.Time) {
+	o.syncSlots.removeSession(s.ID)
+	delete(o.syncSlots.unreported, s.ID)
 	o.planAllSlots(now)
 }
 
@@ -75,21 +76,21 @@ func functionsOf(r *wire.SlotReport) []string {
 	return names
 }
 
-// take handles one report.
-func (s *syncSlots) take(session uint64, r *wire.SlotReport, greeting bool) {
-	left := maxPools
+// applyReport passes an edge's report to the pools, creating them as needed.
+func (s *syncSlots) applyReport(session uint64, r *wire.SlotReport, initial bool) {
+	remaining := maxPoolsPerReport
 	for _, f := range r.GetFunctions() {
 		pools := s.functions[f.GetFunction()]
 		listed := make(map[poolKey]struct{}, len(f.GetPools()))
 		for _, p := range f.GetPools() {
-			left--
-			if left < 0 || len(f.GetFunction()) > maxName || max(len(p.GetReplica()), len(p.GetInstance())) > maxName {
+			remaining--
+			if remaining < 0 || len(f.GetFunction()) > maxNameLength || max(len(p.GetReplica()), len(p.GetInstance())) > maxNameLength {
 				continue
 			}
 			key := poolKey{p.GetReplica(), p.GetInstance()}
 			pool := pools[key]
 			if pool == nil {
-				if s.pools >= maxPooled {
+				if s.poolCount >= maxTotalPools {
 					continue
 				}
 				if pools == nil {
@@ -98,40 +99,40 @@ func (s *syncSlots) take(session uint64, r *wire.SlotReport, greeting bool) {
 				}
 				pool = &slots.Pool{}
 				pools[key] = pool
-				s.pools++
+				s.poolCount++
 			}
 			listed[key] = struct{}{}
-			if held, wanted := min(p.GetHeld(), slots.Most), min(p.GetWanted(), slots.Most); greeting {
-				pool.Greet(session, held, wanted)
+			if held, wanted := min(p.GetHeld(), slots.MaxSlots), min(p.GetWanted(), slots.MaxSlots); initial {
+				pool.ResetShare(session, held, wanted)
 			} else {
-				pool.Say(session, held, wanted, r.GetApplied())
+				pool.Report(session, held, wanted, r.GetApplied())
 			}
 		}
 		for key, pool := range pools {
 			if _, ok := listed[key]; !ok {
-				pool.Say(session, 0, 0, r.GetApplied())
+				pool.Report(session, 0, 0, r.GetApplied())
 			}
 		}
-		s.tidy(f.GetFunction())
+		s.dropEmptyPools(f.GetFunction())
 	}
 }
 
-func (s *syncSlots) leave(session uint64) {
+func (s *syncSlots) removeSession(session uint64) {
 	for name, pools := range s.functions {
 		for _, pool := range pools {
-			pool.Leave(session)
+			pool.RemoveSession(session)
 		}
-		s.tidy(name)
+		s.dropEmptyPools(name)
 	}
 }
 
-// tidy forgets pools in which no edge has a slot.
-func (s *syncSlots) tidy(function string) {
+// dropEmptyPools deletes the function's pools in which no edge holds or wants a slot.
+func (s *syncSlots) dropEmptyPools(function string) {
 	pools := s.functions[function]
 	for key, pool := range pools {
-		if pool.Empty() {
+		if pool.IsEmpty() {
 			delete(pools, key)
-			s.pools--
+			s.poolCount--
 		}
 	}
 	if len(pools) == 0 {
@@ -140,28 +141,28 @@ func (s *syncSlots) tidy(function string) {
 }
 
 func (o *assigner) planAllSlots(now time.Time) {
-	names := make([]string, 0, len(o.slots.functions))
-	for name := range o.slots.functions {
+	names := make([]string, 0, len(o.syncSlots.functions))
+	for name := range o.syncSlots.functions {
 		names = append(names, name)
 	}
 	o.planSlots(now, names...)
 }
 
-// planSlots shares out the slots of functions, and tells the edges.
+// planSlots redistributes the slots of the given functions, and sends the changes to the edges.
 func (o *assigner) planSlots(now time.Time, functions ...string) {
-	if len(o.slots.blind) > 0 || len(functions) == 0 {
+	if len(o.syncSlots.unreported) > 0 || len(functions) == 0 {
 		return
 	}
-	o.slots.version++
+	o.syncSlots.version++
 	bySession := map[uint64]*wire.SlotOrder{}
 	for _, name := range functions {
-		pools := o.slots.functions[name]
+		pools := o.syncSlots.functions[name]
 		if len(pools) == 0 {
 			continue
 		}
-		f, known := o.byTableName(name)
+		f, known := o.lookupByTableName(name)
 		if !known || f.Spec == nil {
-			continue // the limits are not known yet, or the function is gone: edges keep what they have
+			continue // the limits are unknown or the function was deleted, so the edges keep their slots
 		}
 		for key, pool := range pools {
 			limit := f.Spec.NumberParallelRequestPerPodSync
@@ -169,32 +170,32 @@ func (o *assigner) planSlots(now time.Time, functions ...string) {
 				limit = f.Spec.NumberParallelRequestSync
 			}
 			if limit <= 0 {
-				continue // the function has no limit any more, or an edge heard of a limit first
+				continue // the limit was removed, or an edge learned of a new limit before this node did
 			}
-			orders, next := pool.Plan(uint32(limit), now, o.slots.version)
-			for _, order := range orders {
-				m := bySession[order.Session]
+			grants, next := pool.Plan(uint32(limit), now, o.syncSlots.version)
+			for _, grant := range grants {
+				m := bySession[grant.Session]
 				if m == nil {
-					m = &wire.SlotOrder{Version: o.slots.version}
-					bySession[order.Session] = m
+					m = &wire.SlotOrder{Version: o.syncSlots.version}
+					bySession[grant.Session] = m
 				}
-				m.Shares = append(m.Shares, &wire.SlotShare{Function: name, Replica: key.replica, Instance: key.instance, Given: order.Given})
+				m.Shares = append(m.Shares, &wire.SlotShare{Function: name, Replica: key.replica, Instance: key.instance, Given: grant.Slots})
 			}
-			if !next.IsZero() && (o.slots.turn.IsZero() || next.Before(o.slots.turn)) {
-				o.slots.turn = next
+			if !next.IsZero() && (o.syncSlots.nextRotation.IsZero() || next.Before(o.syncSlots.nextRotation)) {
+				o.syncSlots.nextRotation = next
 			}
 		}
 	}
 	for id, m := range bySession {
-		o.sessions[id].send(outgoing{down: &wire.DeliverDown{Down: &wire.DeliverDown_Slots{Slots: m}}})
+		o.sessions[id].send(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Slots{Slots: m}}})
 	}
 }
 
-// tickSlots rotates the slots of pools with fewer slots than interested edges.
-func (o *assigner) tickSlots(now time.Time) {
-	if o.slots.turn.IsZero() || o.slots.turn.After(now) {
+// rotateSlots rotates the slots of pools with fewer slots than interested edges.
+func (o *assigner) rotateSlots(now time.Time) {
+	if o.syncSlots.nextRotation.IsZero() || o.syncSlots.nextRotation.After(now) {
 		return
 	}
-	o.slots.turn = time.Time{}
+	o.syncSlots.nextRotation = time.Time{}
 	o.planAllSlots(now)
 }

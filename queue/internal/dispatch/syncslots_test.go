@@ -10,152 +10,154 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func (w *world) limited(name string, all, perReplica int) {
-	s := specification(nil)
-	s.NumberParallelRequestSync, s.NumberParallelRequestPerPodSync = all, perReplica
+func (w *fixture) setSyncLimits(name string, total, perReplica int) {
+	s := specWithRetries(nil)
+	s.NumberParallelRequestSync, s.NumberParallelRequestPerPodSync = total, perReplica
 	w.functions[name] = Function{Name: name, Spec: s}
 	w.assigner.setFunction(w.functions[name], true, w.now)
 }
 
-// pool is one as an edge reports it; without a replica that of the function.
-func pool(replica string, held, wanted uint32) *wire.Slots {
+// poolReport returns an edge's report for one replica's pool, or for the function's pool if replica is empty.
+func poolReport(replica string, held, wanted uint32) *wire.Slots {
 	p := &wire.Slots{Replica: replica, Held: held, Wanted: wanted}
 	if replica != "" {
-		p.Instance = "life"
+		p.Instance = "incarnation-1"
 	}
 	return p
 }
 
-func report(applied uint64, function string, pools ...*wire.Slots) *wire.SlotReport {
+func slotReport(applied uint64, function string, pools ...*wire.Slots) *wire.SlotReport {
 	return &wire.SlotReport{Applied: applied, Functions: []*wire.FunctionSlots{{Function: function, Pools: pools}}}
 }
 
-// given takes the orders that go to the edge, and its last version.
-func (w *world) given(s *session) (text string, version uint64) {
-	out := s.link.out
-	s.link.out = nil
-	for _, x := range out {
-		for _, share := range x.down.GetSlots().GetShares() {
+// takeSlotGrants empties the edge's send queue. It returns the slot grants in it, each formatted as
+// "function/replica:slots ", and their highest version.
+func (w *fixture) takeSlotGrants(s *session) (text string, version uint64) {
+	out := s.stream.outbox
+	s.stream.outbox = nil
+	for _, item := range out {
+		for _, share := range item.message.GetSlots().GetShares() {
 			text += fmt.Sprintf("%s/%s:%d ", share.GetFunction(), share.GetReplica(), share.GetGiven())
 		}
-		version = max(version, x.down.GetSlots().GetVersion())
+		version = max(version, item.message.GetSlots().GetVersion())
 	}
 	return text, version
 }
 
-func (w *world) wantGiven(s *session, want string) (version uint64) {
+func (w *fixture) wantSlotGrants(s *session, want string) (version uint64) {
 	w.t.Helper()
-	got, version := w.given(s)
+	got, version := w.takeSlotGrants(s)
 	if got != want {
-		w.t.Fatalf("orders %q, want %q", got, want)
+		w.t.Fatalf("slot grants %q, want %q", got, want)
 	}
 	return version
 }
 
-func TestRunSlotsAreTheTablesLimits(t *testing.T) {
+func TestSyncSlotsFollowConfiguredLimits(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	e := w.edge("edge-0", 10)
-	w.given(e)
-	w.assigner.hear(e, &wire.DeliverUp{Up: &wire.DeliverUp_Slots{Slots: report(0, "f", pool("", 0, 9), pool("f-0", 0, 9))}}, w.now)
-	w.wantGiven(e, "") // an edge knew first
-	w.limited("f", 7, 0)
-	w.wantGiven(e, "f/:7 ")
-	w.limited("f", 0, 3)
-	w.wantGiven(e, "f/f-0:3 ")
+	w := newFixture(t)
+	e := w.connectEdge("edge-0", 10)
+	w.takeSlotGrants(e)
+	w.assigner.handleMessage(e, &wire.DeliverUp{Up: &wire.DeliverUp_Slots{Slots: slotReport(0, "f", poolReport("", 0, 9), poolReport("f-0", 0, 9))}}, w.now)
+	w.wantSlotGrants(e, "") // the edge learned of the limit before the leader did
+	w.setSyncLimits("f", 7, 0)
+	w.wantSlotGrants(e, "f/:7 ")
+	w.setSyncLimits("f", 0, 3)
+	w.wantSlotGrants(e, "f/f-0:3 ")
 	delete(w.functions, "f")
 	w.assigner.setFunction(Function{Name: "f"}, false, w.now)
-	w.wantGiven(e, "")
+	w.wantSlotGrants(e, "")
 }
 
-func TestRunSlotsOfAnEdgeThatGoesAreOthers(t *testing.T) {
+func TestSyncSlotsOfEndedSessionAreReassigned(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.limited("f", 0, 4)
-	a, b := w.edge("edge-0", 10), w.edge("edge-1", 10)
-	w.assigner.hearSlots(a, report(0, "f", pool("f-0", 0, 4)), w.now)
-	w.given(b)
-	if got, _ := w.given(a); got != "f/f-0:4 " {
+	w := newFixture(t)
+	w.setSyncLimits("f", 0, 4)
+	a, b := w.connectEdge("edge-0", 10), w.connectEdge("edge-1", 10)
+	w.assigner.handleSlotReport(a, slotReport(0, "f", poolReport("f-0", 0, 4)), w.now)
+	w.takeSlotGrants(b)
+	if got, _ := w.takeSlotGrants(a); got != "f/f-0:4 " {
 		t.Fatalf("the first edge was given %q", got)
 	}
-	w.assigner.hearSlots(b, report(0, "f", pool("f-0", 0, 4)), w.now)
-	version := w.wantGiven(a, "f/f-0:2 ")
-	w.wantGiven(b, "")
-	w.assigner.hearSlots(a, report(version, "f", pool("f-0", 3, 3)), w.now) // one of four calls has ended
-	w.wantGiven(b, "f/f-0:1 ")
+	w.assigner.handleSlotReport(b, slotReport(0, "f", poolReport("f-0", 0, 4)), w.now)
+	version := w.wantSlotGrants(a, "f/f-0:2 ")
+	w.wantSlotGrants(b, "")
+	w.assigner.handleSlotReport(a, slotReport(version, "f", poolReport("f-0", 3, 3)), w.now) // one of four calls has ended
+	w.wantSlotGrants(b, "f/f-0:1 ")
 	w.commit(raftcmd.EndSession{Session: a.ID})
-	w.wantGiven(b, "f/f-0:4 ")
-	version = w.assigner.slots.version
-	w.assigner.hearSlots(b, report(version, "f"), w.now)
-	if len(w.assigner.slots.functions) != 0 || w.assigner.slots.pools != 0 {
-		t.Errorf("%d pools are kept of which nobody has anything", w.assigner.slots.pools)
+	w.wantSlotGrants(b, "f/f-0:4 ")
+	version = w.assigner.syncSlots.version
+	w.assigner.handleSlotReport(b, slotReport(version, "f"), w.now)
+	if len(w.assigner.syncSlots.functions) != 0 || w.assigner.syncSlots.poolCount != 0 {
+		t.Errorf("%d empty pools remain", w.assigner.syncSlots.poolCount)
 	}
 }
 
-// A leader that has just come hears from every edge what it has before it gives anything, or sees its session end.
-func TestANewLeaderGivesRunSlotsWhenItKnowsAll(t *testing.T) {
+// A new leader grants no slots until every edge has reported the slots that it holds, or has lost its
+// session.
+func TestNewLeaderGrantsSyncSlotsAfterAllEdgesReport(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.limited("f", 0, 4)
-	w.edge("edge-0", 10)
-	w.edge("edge-1", 10)
-	w.edge("edge-2", 10)
-	w.newLeader()
+	w := newFixture(t)
+	w.setSyncLimits("f", 0, 4)
+	w.connectEdge("edge-0", 10)
+	w.connectEdge("edge-1", 10)
+	w.connectEdge("edge-2", 10)
+	w.changeLeader()
 	ids := make([]uint64, 0, 3)
 	for id := range w.assigner.sessions {
 		ids = append(ids, id)
 	}
 	slices.Sort(ids)
 	a, b := w.assigner.sessions[ids[0]], w.assigner.sessions[ids[1]]
-	w.assigner.attach(a, &wire.Hello{Slots: report(0, "f", pool("f-0", 0, 4))}, "queue-1", w.now)
-	w.given(a)
-	w.assigner.hearSlots(a, report(0, "f", pool("f-0", 0, 4)), w.now)
-	w.wantGiven(a, "")
-	w.assigner.attach(b, &wire.Hello{Slots: report(0, "f", pool("f-0", 3, 3))}, "queue-1", w.now)
-	if got, _ := w.given(b); got != "" {
-		t.Fatalf("while edge-2 has said nothing, edge-1 was given %q", got)
+	w.assigner.attachStream(a, &wire.Hello{Slots: slotReport(0, "f", poolReport("f-0", 0, 4))}, "queue-1", w.now)
+	w.takeSlotGrants(a)
+	w.assigner.handleSlotReport(a, slotReport(0, "f", poolReport("f-0", 0, 4)), w.now)
+	w.wantSlotGrants(a, "")
+	w.assigner.attachStream(b, &wire.Hello{Slots: slotReport(0, "f", poolReport("f-0", 3, 3))}, "queue-1", w.now)
+	if got, _ := w.takeSlotGrants(b); got != "" {
+		t.Fatalf("edge-2 has not reported yet, but edge-1 was granted %q", got)
 	}
-	w.wantGiven(a, "")
-	w.pass(wire.EdgeSessionTTL, a, b)
-	w.wantGiven(a, "f/f-0:1 ")
+	w.wantSlotGrants(a, "")
+	w.advanceClock(wire.EdgeSessionTTL, a, b)
+	w.wantSlotGrants(a, "f/f-0:1 ")
 }
 
-func TestOneRunSlotGoesRound(t *testing.T) {
+func TestSingleSyncSlotRotatesBetweenEdges(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.limited("f", 1, 0)
-	a, b := w.edge("edge-0", 10), w.edge("edge-1", 10)
+	w := newFixture(t)
+	w.setSyncLimits("f", 1, 0)
+	a, b := w.connectEdge("edge-0", 10), w.connectEdge("edge-1", 10)
 	for _, s := range []*session{a, b} {
-		w.assigner.hearSlots(s, report(0, "f", pool("", 0, 1)), w.now)
+		w.assigner.handleSlotReport(s, slotReport(0, "f", poolReport("", 0, 1)), w.now)
 	}
-	first, version := w.given(a)
-	has, waits := a, b
+	first, version := w.takeSlotGrants(a)
+	holder, waiter := a, b
 	if first == "" {
-		first, version = w.given(b)
-		has, waits = b, a
+		first, version = w.takeSlotGrants(b)
+		holder, waiter = b, a
 	} else {
-		w.given(b)
+		w.takeSlotGrants(b)
 	}
 	if first != "f/:1 " {
 		t.Fatalf("given %q", first)
 	}
-	w.assigner.hearSlots(has, report(version, "f", pool("", 1, 1)), w.now)
-	asked := ""
+	w.assigner.handleSlotReport(holder, slotReport(version, "f", poolReport("", 1, 1)), w.now)
+	revocation := ""
 	for range 4 {
-		at := w.assigner.next()
+		at := w.assigner.nextTickTime()
 		if at.Sub(w.now) > time.Second {
-			t.Fatalf("the assigner sleeps for %v over it", at.Sub(w.now))
+			t.Fatalf("the next tick is too late, in %v", at.Sub(w.now))
 		}
-		w.pass(at.Sub(w.now), a, b)
-		asked, version = w.given(has)
-		if asked != "" {
+		w.advanceClock(at.Sub(w.now), a, b)
+		revocation, version = w.takeSlotGrants(holder)
+		if revocation != "" {
 			break
 		}
 	}
-	if asked != "f/:0 " {
-		t.Fatalf("who has it was told %q", asked)
+	if revocation != "f/:0 " {
+		t.Fatalf("the slot's holder was sent %q", revocation)
 	}
-	w.wantGiven(waits, "")
-	w.assigner.hearSlots(has, report(version, "f", pool("", 0, 1)), w.now)
-	w.wantGiven(waits, "f/:1 ")
+	w.wantSlotGrants(waiter, "")
+	w.assigner.handleSlotReport(holder, slotReport(version, "f", poolReport("", 0, 1)), w.now)
+	w.wantSlotGrants(waiter, "f/:1 ")
 }

@@ -7,75 +7,74 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// uploads are bodies that no accept has taken yet, timed by this leader. Usually an upload ends
-// with its edge's session. Without this timer, an upload would stay for ever if a live edge stopped
-// sending parts.
-type uploads struct {
-	by   map[raftcmd.ID]*uploading
-	idle time.Duration // an upload without a new part for so long is dropped
-	next time.Time     // no upload's time ends before this
-	over []*uploading  // uploads whose drop is to be proposed
+// uploadTracker times out uploads, which are request bodies that no Accept has claimed yet. An upload is
+// normally dropped with its edge's session, but it would stay forever if a live edge stopped sending parts.
+type uploadTracker struct {
+	byID        map[raftcmd.ID]*trackedUpload
+	idleTimeout time.Duration    // an upload without a new part for this long is dropped
+	nextExpiry  time.Time        // no upload times out earlier
+	toDrop      []*trackedUpload // uploads whose DropUpload has yet to be proposed
 }
 
-// uploading is the state of an upload since the last part. Each part creates a new value.
-type uploading struct {
+// trackedUpload is the state of an upload since its latest part. Each part replaces it with a new value.
+type trackedUpload struct {
 	fsm.Upload
-	seen   time.Time // when this leader saw the part, or began to lead
-	ending bool      // the drop is being proposed
+	lastPartAt time.Time // when this leader saw the latest part, or became leader
+	dropping   bool      // the drop is being proposed
 }
 
-func newUploads(m *fsm.Machine, now time.Time, idle time.Duration) uploads {
-	u := uploads{by: map[raftcmd.ID]*uploading{}, idle: idle}
-	for _, x := range m.Uploads() {
-		u.change(x, now)
+func newUploadTracker(m *fsm.Machine, now time.Time, idleTimeout time.Duration) uploadTracker {
+	u := uploadTracker{byID: map[raftcmd.ID]*trackedUpload{}, idleTimeout: idleTimeout}
+	for _, upload := range m.Uploads() {
+		u.onUploadChanged(upload, now)
 	}
 	return u
 }
 
-// change follows the state machine.
-func (u *uploads) change(x fsm.Upload, now time.Time) {
-	if x.Ended {
-		delete(u.by, x.ID)
+// onUploadChanged handles an upload that has received a part or has ended.
+func (u *uploadTracker) onUploadChanged(upload fsm.Upload, now time.Time) {
+	if upload.Ended {
+		delete(u.byID, upload.ID)
 		return
 	}
-	if len(u.by) == 0 || now.Add(u.idle).Before(u.next) {
-		u.next = now.Add(u.idle)
+	if len(u.byID) == 0 || now.Add(u.idleTimeout).Before(u.nextExpiry) {
+		u.nextExpiry = now.Add(u.idleTimeout)
 	}
-	u.by[x.ID] = &uploading{Upload: x, seen: now}
+	u.byID[upload.ID] = &trackedUpload{Upload: upload, lastPartAt: now}
 }
 
 // tick adds timed-out uploads to the next proposal.
-func (u *uploads) tick(now time.Time) {
-	if len(u.by) == 0 || u.next.After(now) {
+func (u *uploadTracker) tick(now time.Time) {
+	if len(u.byID) == 0 || u.nextExpiry.After(now) {
 		return
 	}
-	u.next = now.Add(u.idle)
-	for _, x := range u.by {
-		end := x.seen.Add(u.idle)
+	u.nextExpiry = now.Add(u.idleTimeout)
+	for _, upload := range u.byID {
+		end := upload.lastPartAt.Add(u.idleTimeout)
 		switch {
-		case x.ending:
+		case upload.dropping:
 		case end.After(now):
-			u.next = earlier(u.next, end)
+			u.nextExpiry = minTime(u.nextExpiry, end)
 		default:
-			x.ending = true
-			u.over = append(u.over, x)
+			upload.dropping = true
+			u.toDrop = append(u.toDrop, upload)
 		}
 	}
 }
 
-// take returns the drops of the next batch. A part that arrives after the time has ended, and before the drop, saves
-// the upload.
-func (u *uploads) take(limit int) (drops []*uploading, commands []raftcmd.Command) {
-	n := min(len(u.over), limit)
-	for _, x := range u.over[:n] {
-		if u.by[x.ID] == x {
-			drops = append(drops, x)
-			commands = append(commands, raftcmd.DropUpload{ID: x.ID, Index: x.Index})
+// takeDrops returns up to limit DropUpload commands for the next batch. An upload is spared if another part
+// arrives between its timeout and the drop.
+func (u *uploadTracker) takeDrops(limit int) (drops []*trackedUpload, commands []raftcmd.Command) {
+	n := min(len(u.toDrop), limit)
+	for _, upload := range u.toDrop[:n] {
+		if u.byID[upload.ID] == upload {
+			drops = append(drops, upload)
+			commands = append(commands, raftcmd.DropUpload{ID: upload.ID, Index: upload.Index})
 		}
 	}
-	u.over = rest(u.over, n)
+	u.toDrop = dropFirst(u.toDrop, n)
 	return drops, commands
 }
 
-// failed puts back drops that were not committed, or whose outcome is unknown.
-func (u *uploads) failed(drops []*uploading) { u.over = append(u.over, drops...) }
+// requeueDrops schedules drops again that were not committed, or whose outcome is unknown.
+func (u *uploadTracker) requeueDrops(drops []*trackedUpload) { u.toDrop = append(u.toDrop, drops...) }

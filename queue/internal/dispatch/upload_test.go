@@ -8,108 +8,109 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-func (w *world) part(id byte, owner *session, number uint32) {
+func (w *fixture) putPart(id byte, owner *session, number uint32) {
 	w.t.Helper()
 	if r := w.commit(raftcmd.PutPart{ID: raftcmd.ID{id}, Session: owner.ID, Number: number, Data: []byte("part")}); r[0].Code != fsm.OK {
 		w.t.Fatalf("part %d: %+v", number, r[0])
 	}
 }
 
-// elapse lets time go by, the edge's heartbeats included.
-func (w *world) elapse(t time.Duration, edges ...*session) {
+// advanceInSteps advances the clock by d, one second at a time, while the given edges keep sending
+// heartbeats.
+func (w *fixture) advanceInSteps(d time.Duration, edges ...*session) {
 	w.t.Helper()
-	for end := w.now.Add(t); w.now.Before(end); {
+	for end := w.now.Add(d); w.now.Before(end); {
 		w.now = w.now.Add(time.Second)
 		for _, s := range edges {
-			s.seen = w.now
+			s.lastSeen = w.now
 		}
-		w.propose()
+		w.proposeUntilIdle()
 	}
 }
 
-func (w *world) uploads(want int) {
+func (w *fixture) wantUploads(want int) {
 	w.t.Helper()
 	if n, _ := w.machine.UploadSizes(); n != want {
 		w.t.Errorf("%d uploads, want %d", n, want)
 	}
 }
 
-func TestAnUploadThatStandsStillIsDropped(t *testing.T) {
+func TestIdleUploadIsDropped(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	e := w.edge("edge-0", 1)
-	w.part(1, e, 0)
-	w.elapse(40*time.Second, e)
-	w.part(2, e, 0)
-	w.part(1, e, 1) // goes on: its time begins anew
-	if next := w.assigner.next(); next.After(w.now.Add(time.Minute)) {
-		t.Errorf("looked at again only after %s", next.Sub(w.now))
+	w := newFixture(t)
+	e := w.connectEdge("edge-0", 1)
+	w.putPart(1, e, 0)
+	w.advanceInSteps(40*time.Second, e)
+	w.putPart(2, e, 0)
+	w.putPart(1, e, 1) // a new part restarts the timeout
+	if next := w.assigner.nextTickTime(); next.After(w.now.Add(time.Minute)) {
+		t.Errorf("the next tick is too late, in %s", next.Sub(w.now))
 	}
-	w.elapse(59*time.Second, e)
-	w.uploads(2)
-	w.elapse(time.Second, e)
-	w.uploads(0)
-	w.part(1, e, 0)
-	w.uploads(1) // the id is free again
+	w.advanceInSteps(59*time.Second, e)
+	w.wantUploads(2)
+	w.advanceInSteps(time.Second, e)
+	w.wantUploads(0)
+	w.putPart(1, e, 0)
+	w.wantUploads(1) // the id is free again
 }
 
-func TestANewLeaderGivesUploadsTheirWholeTimeAgain(t *testing.T) {
+func TestNewLeaderRestartsUploadTimeouts(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	e := w.edge("edge-0", 1)
-	w.part(1, e, 0)
-	w.elapse(50*time.Second, e)
-	w.newLeader()
+	w := newFixture(t)
+	e := w.connectEdge("edge-0", 1)
+	w.putPart(1, e, 0)
+	w.advanceInSteps(50*time.Second, e)
+	w.changeLeader()
 	for _, s := range w.assigner.sessions {
 		e = s
 	}
-	w.elapse(59*time.Second, e)
-	w.uploads(1)
-	w.elapse(time.Second, e)
-	w.uploads(0)
+	w.advanceInSteps(59*time.Second, e)
+	w.wantUploads(1)
+	w.advanceInSteps(time.Second, e)
+	w.wantUploads(0)
 }
 
-// The drop is on its way, and so is a part: the part wins, wherever they meet.
-func TestAPartSavesItsUploadFromTheDrop(t *testing.T) {
+// A part that is committed while a DropUpload is being proposed keeps the upload alive.
+func TestPartArrivingBeforeDropKeepsUpload(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	e := w.edge("edge-0", 1)
-	w.part(1, e, 0)
+	w := newFixture(t)
+	e := w.connectEdge("edge-0", 1)
+	w.putPart(1, e, 0)
 	w.now = w.now.Add(time.Minute)
-	e.seen = w.now
+	e.lastSeen = w.now
 	w.assigner.tick(w.now)
-	b := w.assigner.batch(w.now)
-	if len(b.drops) != 1 {
+	b := w.assigner.nextBatch(w.now)
+	if len(b.uploadDrops) != 1 {
 		t.Fatalf("batch %+v", b)
 	}
-	w.part(1, e, 1) // before the drop in the log
-	w.assigner.committed(b, w.commit(b.commands...), w.now)
-	w.uploads(1)
-	w.elapse(time.Minute, e)
-	w.uploads(0)
+	w.putPart(1, e, 1) // committed before the drop
+	w.assigner.onBatchCommitted(b, w.commit(b.commands...), w.now)
+	w.wantUploads(1)
+	w.advanceInSteps(time.Minute, e)
+	w.wantUploads(0)
 }
 
-func TestADropThatFailedIsProposedAgain(t *testing.T) {
+func TestFailedUploadDropIsRetried(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	e := w.edge("edge-0", 1)
-	w.part(1, e, 0)
+	w := newFixture(t)
+	e := w.connectEdge("edge-0", 1)
+	w.putPart(1, e, 0)
 	w.now = w.now.Add(time.Minute)
-	e.seen = w.now
+	e.lastSeen = w.now
 	w.assigner.tick(w.now)
-	w.assigner.failed(w.assigner.batch(w.now))
-	w.propose()
-	w.uploads(0)
+	w.assigner.onBatchFailed(w.assigner.nextBatch(w.now))
+	w.proposeUntilIdle()
+	w.wantUploads(0)
 }
 
-func TestUploadsGoWithTheirSessionAndTakeNoTimer(t *testing.T) {
+func TestUploadsAreDroppedWithTheirSession(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	e := w.edge("edge-0", 1)
-	w.part(1, e, 0)
-	w.elapse(5 * time.Second) // no heartbeat
-	w.uploads(0)
-	if len(w.assigner.uploads.by) != 0 {
-		t.Error("a timer is left")
+	w := newFixture(t)
+	e := w.connectEdge("edge-0", 1)
+	w.putPart(1, e, 0)
+	w.advanceInSteps(5 * time.Second) // no heartbeat
+	w.wantUploads(0)
+	if len(w.assigner.uploads.byID) != 0 {
+		t.Error("the upload is still tracked")
 	}
 }

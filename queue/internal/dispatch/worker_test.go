@@ -2,12 +2,12 @@ package dispatch
 
 import "testing"
 
-func TestTheEdgeWithTheConnectionDeliversWhileItHasRoom(t *testing.T) {
-	w := newWorld(t)
-	other, holder := w.edge("other", 10), w.edge("holder", 3)
-	w.function("f", 10, 10, "ws-1")
+func TestWorkerCallsPreferEdgeWithWorkerConnection(t *testing.T) {
+	w := newFixture(t)
+	other, workerEdge := w.connectEdge("other", 10), w.connectEdge("holder", 3)
+	w.setFunction("f", 10, 10, "ws-1")
 	f := w.functions["f"]
-	f.Holders = map[string]uint64{"ws-1": holder.ID}
+	f.Holders = map[string]uint64{"ws-1": workerEdge.ID}
 	w.functions["f"] = f
 	w.assigner.setFunction(f, true, w.now)
 	if _, reserved, _ := w.acceptDirect("f", other); reserved != nil {
@@ -16,8 +16,8 @@ func TestTheEdgeWithTheConnectionDeliversWhileItHasRoom(t *testing.T) {
 	for range 3 {
 		w.accept("f")
 	}
-	w.propose()
-	if near, far := len(w.sent(holder)), len(w.sent(other)); near != 3 || far != 1 {
-		t.Errorf("the holder delivers %d calls, and the other edge %d", near, far)
+	w.proposeUntilIdle()
+	if viaWorkerEdge, viaOther := len(w.sendGrants(workerEdge)), len(w.sendGrants(other)); viaWorkerEdge != 3 || viaOther != 1 {
+		t.Errorf("the worker's edge delivers %d calls, and the other edge %d", viaWorkerEdge, viaOther)
 	}
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// Against a map: calls come in order and leave in any; each is found while it is there, and only then; memory goes with them.
-func TestBacklogFindsExactlyWhatIsInIt(t *testing.T) {
+// Calls are added in order and removed in random order. The backlog must find exactly the calls that a map
+// holds, and release its memory when it is drained.
+func TestBacklogMatchesMapModel(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
@@ -19,17 +20,17 @@ func TestBacklogFindsExactlyWhatIsInIt(t *testing.T) {
 		binary.BigEndian.PutUint64(id[4:], seq)
 		return id
 	}
-	held := map[uint64]bool{}
+	present := map[uint64]bool{}
 	remove := func(seq uint64) {
 		position, ok := b.find(id(seq))
-		if ok != held[seq] {
-			t.Fatalf("call %d: found %t, held %t", seq, ok, held[seq])
+		if ok != present[seq] {
+			t.Fatalf("call %d: found %t, want %t", seq, ok, present[seq])
 		}
 		if ok {
 			if p := b.remove(position); p.seq != seq || p.id != id(seq) {
 				t.Fatalf("removed %+v, want %d", p, seq)
 			}
-			delete(held, seq)
+			delete(present, seq)
 		}
 	}
 	seq := uint64(0)
@@ -37,35 +38,36 @@ func TestBacklogFindsExactlyWhatIsInIt(t *testing.T) {
 		for range 40_000 {
 			seq++
 			b.add(compactCall{id: id(seq), seq: seq, size: uint32(seq)})
-			held[seq] = true
+			present[seq] = true
 			if random.IntN(3) == 0 {
 				remove(1 + random.Uint64N(seq+10))
 			}
 		}
 		last, n := uint64(0), 0
 		for p := range b.all() {
-			if p.seq <= last || !held[p.seq] {
+			if p.seq <= last || !present[p.seq] {
 				t.Fatalf("%d after %d", p.seq, last)
 			}
 			last = p.seq
 			n++
 		}
-		if n != len(held) || b.size != n {
-			t.Fatalf("%d calls, %d said, %d held", n, b.size, len(held))
+		if n != len(present) || b.size != n {
+			t.Fatalf("iterated %d calls, size is %d, want %d", n, b.size, len(present))
 		}
-		for s := range held {
+		for s := range present {
 			remove(s)
 		}
-		if b.bytes() > 64<<10 || b.size != 0 {
-			t.Fatalf("%d bytes for %d calls", b.bytes(), b.size)
+		if b.approxBytes() > 64<<10 || b.size != 0 {
+			t.Fatalf("%d bytes for %d calls", b.approxBytes(), b.size)
 		}
 	}
 }
 
-// The incremental hash is that of the records, in whatever order they came; one different bit anywhere is another one.
-func TestHashIsOfTheRecords(t *testing.T) {
+// The incrementally updated hash must equal the sum of the record hashes, and must change if any bit of the
+// state does.
+func TestStateHashIsSumOfRecordHashes(t *testing.T) {
 	t.Parallel()
-	accepted := func(payload string, functions ...string) *Machine {
+	machineWithCalls := func(payload string, functions ...string) *Machine {
 		m := New()
 		for i, f := range functions {
 			m.Apply(uint64(i+1), raftcmd.Batch{Commands: []raftcmd.Command{
@@ -74,21 +76,21 @@ func TestHashIsOfTheRecords(t *testing.T) {
 		}
 		return m
 	}
-	m := accepted("payload", "a", "b", "a")
+	m := machineWithCalls("payload", "a", "b", "a")
 	var want uint64
-	if err := m.each(func(o Op) error { want += recordHash(o.Bucket, o.Key, o.Value); return nil }); err != nil {
+	if err := m.forEachRecord(func(o Op) error { want += recordHash(o.Bucket, o.Key, o.Value); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if m.Hash() != want {
-		t.Fatalf("%x, records say %x", m.Hash(), want)
+		t.Fatalf("hash is %x, sum of record hashes is %x", m.Hash(), want)
 	}
 	seen := map[uint64]int{m.Hash(): -1}
 	for i, other := range []*Machine{
-		New(), accepted("pbyload", "a", "b", "a"), accepted("payload", "b", "a", "a"), accepted("payload", "a", "b"),
-		accepted("payload", "a", "b", "a", "a"),
+		New(), machineWithCalls("pbyload", "a", "b", "a"), machineWithCalls("payload", "b", "a", "a"), machineWithCalls("payload", "a", "b"),
+		machineWithCalls("payload", "a", "b", "a", "a"),
 	} {
-		if twin, ok := seen[other.Hash()]; ok {
-			t.Fatalf("states %d and %d have the same hash", i, twin)
+		if previous, ok := seen[other.Hash()]; ok {
+			t.Fatalf("states %d and %d have the same hash", i, previous)
 		}
 		seen[other.Hash()] = i
 	}
@@ -109,11 +111,11 @@ func TestHashIsOfTheRecords(t *testing.T) {
 	}
 }
 
-// bytes of memory, about.
-func (b *backlog) bytes() int {
-	words := 0
+// approxBytes returns the approximate memory usage of the backlog.
+func (b *backlog) approxBytes() int {
+	slots := 0
 	for i := range b.index.shards {
-		words += len(b.index.shards[i].slots)
+		slots += len(b.index.shards[i].slots)
 	}
-	return len(b.chunkOrder)*chunkSize*40 + words*8
+	return len(b.chunkOrder)*chunkSize*40 + slots*8
 }

@@ -10,8 +10,8 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// each gives the whole state as store operations, buckets and keys in order, without payloads: what Load takes.
-func (m *Machine) each(yield func(Op) error) error {
+// forEachRecord yields the whole state except payloads as store operations, in the order that Load expects.
+func (m *Machine) forEachRecord(yield func(Op) error) error {
 	ops := []Op{}
 	add := func(b Bucket, key, value []byte) { ops = append(ops, Op{Bucket: b, Key: key, Value: value}) }
 	if m.installation != "" {
@@ -60,7 +60,7 @@ func (m *Machine) each(yield func(Op) error) error {
 	return nil
 }
 
-// DeadLetters gives the dead calls, function by function in order of their names, in order of their death.
+// DeadLetters yields all dead letters, sorted by function name and then by finish order.
 func (m *Machine) DeadLetters() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
 		for _, name := range sortedKeys(m.functions) {
@@ -73,7 +73,8 @@ func (m *Machine) DeadLetters() iter.Seq[Call] {
 	}
 }
 
-// Finished gives the remembered succeeded and cancelled calls: in order of their end, then those with a kept answer.
+// Finished yields the succeeded and cancelled calls in the history, in finish order, followed by those with a
+// retained response.
 func (m *Machine) Finished() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
 		for c := range m.finished.all() {

@@ -16,15 +16,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// Properties, after every entry of any commands: conservation, redriving, purging and burying included; the store holds exactly the
-// state, payloads exactly of unfinished and dead calls, the parts of bodies and of uploads, and the kept answers; no upload outlives its
-// session; a key leads to the same id until its time is up; a machine loaded from the store answers everything after as the one that
-// lived on; one command per entry gives the same as many.
-func TestRandomCommandsKeepTheLaws(t *testing.T) {
+// After every entry of random commands, the following must hold:
+//   - the counters are balanced, also after redrives, purges and expiries;
+//   - the store holds exactly the state, the payloads of unfinished calls and dead letters,
+//     the parts of bodies and uploads, and the retained responses;
+//   - no upload outlives its session;
+//   - an idempotency key maps to the same call ID until it expires;
+//   - a machine loaded from the store behaves like the one that kept running;
+//   - applying commands one per entry gives the same result as batching them.
+func TestRandomCommandsPreserveInvariants(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
 	for seed := range uint64(20) {
-		entries := 600 // the checks after each entry grow with what there is: a few go deep, many go wide
+		entries := 600 // the checks get slower as the state grows, so only a few seeds run long
 		switch {
 		case testing.Short():
 			entries = 200
@@ -35,23 +39,23 @@ func TestRandomCommandsKeepTheLaws(t *testing.T) {
 		}
 		t.Run("", func(t *testing.T) {
 			t.Parallel()
-			run(t, seed, entries)
+			runRandomEntries(t, seed, entries)
 		})
 	}
 }
 
-func run(t *testing.T, seed uint64, entries int) {
+func runRandomEntries(t *testing.T, seed uint64, entries int) {
 	t.Helper()
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 1)), machine: New(), nameless: seed%2 == 1}
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 1)), machine: New(), omitCaller: seed%2 == 1}
 	reloaded, single := New(), New()
-	stored, storedSingly := disk{}, disk{}
+	stored, singleStored := memStore{}, memStore{}
 	now := int64(1_000_000)
 	keys := keyModel{}
 	for index := uint64(1); index <= uint64(entries); index++ {
 		now += int64(g.IntN(1000))
-		b := g.batch(now)
+		b := g.randomBatch(now)
 		results, changes, ops := g.machine.Apply(index, b)
-		stored.execute(ops)
+		stored.applyOps(ops)
 		if err := keys.check(g.machine, b, results); err != nil {
 			t.Fatalf("seed %d, entry %d: %v", seed, index, err)
 		}
@@ -62,59 +66,60 @@ func run(t *testing.T, seed uint64, entries int) {
 		}
 		for i, c := range b.Commands {
 			r, _, singleOps := single.Apply(index, raftcmd.Batch{NowUnixMs: b.NowUnixMs, Commands: []raftcmd.Command{c}})
-			storedSingly.execute(singleOps)
+			singleStored.applyOps(singleOps)
 			if !reflect.DeepEqual(r[0], results[i]) {
 				t.Fatalf("seed %d, entry %d, command %d alone: %+v, in its batch %+v", seed, index, i, r[0], results[i])
 			}
 		}
-		if err := lawful(g.machine, stored); err != nil {
+		if err := checkInvariants(g.machine, stored); err != nil {
 			t.Fatalf("seed %d, entry %d: %v", seed, index, err)
 		}
 		if g.IntN(20) == 0 {
 			var records uint64
-			_ = g.machine.each(func(o Op) error { records += recordHash(o.Bucket, o.Key, o.Value); return nil })
+			_ = g.machine.forEachRecord(func(o Op) error { records += recordHash(o.Bucket, o.Key, o.Value); return nil })
 			if records != g.machine.Hash() {
-				t.Fatalf("seed %d, entry %d: hash is not that of the records", seed, index)
+				t.Fatalf("seed %d, entry %d: hash differs from the sum of the record hashes", seed, index)
 			}
 			reloaded = g.reload(t, seed, index, stored)
 		}
 	}
-	if single.Hash() != g.machine.Hash() || !reflect.DeepEqual(stored, storedSingly) {
+	if single.Hash() != g.machine.Hash() || !reflect.DeepEqual(stored, singleStored) {
 		t.Fatalf("seed %d: splitting the batches made a difference", seed)
 	}
 }
 
-// The same at length: as many commands as a busy node sees in minutes, whole entries against single commands, and at random moments
-// the laws, and a machine loaded from the store that goes on in the place of another. SLIMFAAS_FULL=1 is a million commands for each of
-// a hundred seeds.
+// TestAMillionRandomCommands checks the same invariants over as many commands as a busy node sees in minutes,
+// but only after randomly chosen entries. With SLIMFAAS_FULL=1 it runs a million commands for each of a
+// hundred seeds.
 func TestAMillionRandomCommands(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
-	seeds, commands, looks := uint64(2), 10_000, 100
+	seeds, commands, checkEvery := uint64(2), 10_000, 100
 	if os.Getenv("SLIMFAAS_FULL") != "" {
-		seeds, commands, looks = 100, 1_000_000, 3000
+		seeds, commands, checkEvery = 100, 1_000_000, 3000
 	}
 	for seed := range seeds {
 		t.Run("", func(t *testing.T) {
 			t.Parallel()
-			runLong(t, seed, commands, looks)
+			runLongSequence(t, seed, commands, checkEvery)
 		})
 	}
 }
 
-// runLong looks at everything once in so many entries.
-func runLong(t *testing.T, seed uint64, commands, looks int) {
+// runLongSequence applies the given number of random commands, and checks the invariants and reloads the
+// machine about once in checkEvery entries.
+func runLongSequence(t *testing.T, seed uint64, commands, checkEvery int) {
 	t.Helper()
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 2)), machine: New(), nameless: seed%2 == 1}
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 2)), machine: New(), omitCaller: seed%2 == 1}
 	reloaded, single := New(), New()
-	stored := disk{}
+	stored := memStore{}
 	now := int64(1_000_000)
 	for index := uint64(1); commands > 0; index++ {
 		now += int64(g.IntN(1000))
-		b := g.batch(now)
+		b := g.randomBatch(now)
 		commands -= len(b.Commands)
 		results, _, ops := g.machine.Apply(index, b)
-		stored.execute(ops)
+		stored.applyOps(ops)
 		reloaded.Apply(index, b)
 		for i, c := range b.Commands {
 			r, _, _ := single.Apply(index, raftcmd.Batch{NowUnixMs: b.NowUnixMs, Commands: []raftcmd.Command{c}})
@@ -122,23 +127,23 @@ func runLong(t *testing.T, seed uint64, commands, looks int) {
 				t.Fatalf("seed %d, entry %d, command %d alone: %+v, in its batch %+v", seed, index, i, r[0], results[i])
 			}
 		}
-		if g.IntN(looks) > 0 && commands > 0 {
+		if g.IntN(checkEvery) > 0 && commands > 0 {
 			continue
 		}
 		if h := g.machine.Hash(); h != reloaded.Hash() || h != single.Hash() {
 			t.Fatalf("seed %d, entry %d: hashes %x, reloaded %x, singly %x", seed, index, h, reloaded.Hash(), single.Hash())
 		}
-		if err := lawful(g.machine, stored); err != nil {
+		if err := checkInvariants(g.machine, stored); err != nil {
 			t.Fatalf("seed %d, entry %d: %v", seed, index, err)
 		}
 		reloaded = g.reload(t, seed, index, stored)
 	}
 }
 
-// reload gives the machine that the store makes, which must be as the one that lives.
-func (g *generator) reload(t *testing.T, seed, index uint64, stored disk) *Machine {
+// reload loads a machine from the store, and checks that it equals the running one.
+func (g *generator) reload(t *testing.T, seed, index uint64, stored memStore) *Machine {
 	t.Helper()
-	loaded, err := Load(index, stored.each)
+	loaded, err := Load(index, stored.forEachRecord)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,13 +155,14 @@ func (g *generator) reload(t *testing.T, seed, index uint64, stored disk) *Machi
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if err := holdings(loaded, stored); err != nil {
+	if err := checkUsage(loaded, stored); err != nil {
 		t.Fatalf("seed %d, entry %d: loaded: %v", seed, index, err)
 	}
 	return loaded
 }
 
-// keyModel is the promise of idempotency keys, kept the simple way: every use of each key.
+// keyModel is a simple reference model of idempotency keys. It records every use of each function and key
+// pair.
 type keyModel map[[2]string][]keyUse
 
 type keyUse struct {
@@ -166,53 +172,53 @@ type keyUse struct {
 	until  int64
 }
 
-func (known keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error {
+func (model keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error {
 	for i, c := range b.Commands {
 		a, ok := c.(raftcmd.Accept)
 		r := results[i]
 		if !ok || a.Key == "" || r.Repeated && r.ID == a.ID {
-			continue // not keyed, or known by its id
+			continue // no key, or a duplicate by ID
 		}
 		pair := [2]string{a.Function, a.Key}
-		uses := slices.DeleteFunc(known[pair], func(u keyUse) bool { return u.until <= m.nowMs })
+		uses := slices.DeleteFunc(model[pair], func(u keyUse) bool { return u.until <= m.nowMs })
 		request := slices.IndexFunc(uses, func(u keyUse) bool { return u.hash == a.RequestHash })
 		caller := slices.ContainsFunc(uses, func(u keyUse) bool { return u.caller == a.Caller })
 		switch {
 		case request >= 0 && (!r.Repeated || r.ID != uses[request].id):
-			return errors.New("a repeat was not recognised")
+			return errors.New("a duplicate was not recognized")
 		case request >= 0:
 		case caller && r.Code != Conflict:
-			return errors.New("another request of one caller under a key was let through")
+			return errors.New("a caller reused a key for a different request without a conflict")
 		case caller:
 		case r.Code == OK:
 			if r.Repeated {
-				return errors.New("a new key was taken for a repeat")
+				return errors.New("a new key was treated as a duplicate")
 			}
 			uses = append(uses, keyUse{a.ID, a.RequestHash, a.Caller, a.KeyUntilUnixMs})
-		case r.Code == Conflict && a.Body != (raftcmd.Body{}): // its upload is not as it says: the key stays free
+		case r.Code == Conflict && a.Body != (raftcmd.Body{}): // the upload does not match, so the key stays unused
 		case r.Code != Full || a.MaxKeys == 0:
 			return errors.New("a new key was refused")
 		}
-		known[pair] = uses
+		model[pair] = uses
 	}
 	return nil
 }
 
-// holdings counts anew what the machine keeps count of.
-func holdings(m *Machine, stored disk) error {
-	var all, outside Holding
+// checkUsage recomputes the usage from scratch and compares it with the machine's running totals.
+func checkUsage(m *Machine, stored memStore) error {
+	var all, external Holding
 	functions := map[string]Holding{}
-	add := func(function string, strange bool, h Holding) {
+	add := func(function string, isExternal bool, h Holding) {
 		plus := func(to *Holding) {
 			to.Calls, to.Bytes, to.Keys, to.Results = to.Calls+h.Calls, to.Bytes+h.Bytes, to.Keys+h.Keys, to.Results+h.Results
 		}
 		plus(&all)
-		if strange {
-			plus(&outside)
+		if isExternal {
+			plus(&external)
 		}
-		of := functions[function]
-		plus(&of)
-		functions[function] = of
+		usage := functions[function]
+		plus(&usage)
+		functions[function] = usage
 	}
 	bytesOf := func(c Call) uint64 {
 		if c.Body != nil {
@@ -239,24 +245,25 @@ func holdings(m *Machine, stored disk) error {
 		}
 		add(name, k.external, Holding{Keys: 1})
 	}
-	if all != m.All() || outside != m.Outside() {
-		return fmt.Errorf("calls hold %+v, those from outside %+v, the machine says %+v and %+v", all, outside, m.All(), m.Outside())
+	if all != m.All() || external != m.Outside() {
+		return fmt.Errorf("total usage is %+v and external usage %+v, but the machine reports %+v and %+v", all, external, m.All(), m.Outside())
 	}
 	for name := range m.functions {
 		if m.HoldingOf(name) != functions[name] {
-			return fmt.Errorf("%s holds %+v, the machine says %+v", name, functions[name], m.HoldingOf(name))
+			return fmt.Errorf("usage of %s is %+v, but the machine reports %+v", name, functions[name], m.HoldingOf(name))
 		}
 	}
 	return nil
 }
 
-func lawful(m *Machine, stored disk) error {
-	if err := holdings(m, stored); err != nil {
+// checkInvariants checks that the machine is consistent in itself and with the store.
+func checkInvariants(m *Machine, stored memStore) error {
+	if err := checkUsage(m, stored); err != nil {
 		return err
 	}
 	gauges := map[string]*Counters{}
 	payloads := 0
-	hasAnswer := func(c Call) bool {
+	hasResponse := func(c Call) bool {
 		if c.Answer == 0 {
 			return true
 		}
@@ -264,26 +271,26 @@ func lawful(m *Machine, stored disk) error {
 		_, ok := stored[BucketPayload][string(numberKey(c.Answer))]
 		return ok && c.KeepResult
 	}
-	hasParts := func(seq uint64, parts uint32, size uint64) error {
+	checkParts := func(seq uint64, parts uint32, size uint64) error {
 		bytes := uint64(0)
 		for n := range parts {
 			value, ok := stored[BucketPayload][string(PartKey(seq, n))]
 			if !ok {
-				return errors.New("a part is gone")
+				return errors.New("a part is missing from the store")
 			}
 			bytes += uint64(len(value))
 			payloads++
 		}
 		if bytes != size || parts == 0 {
-			return errors.New("parts have not the bytes they should")
+			return errors.New("parts have the wrong total size")
 		}
 		return nil
 	}
-	hasBody := func(c Call) error {
+	checkBody := func(c Call) error {
 		if c.Body == nil {
 			return nil
 		}
-		return hasParts(c.Body.Seq, c.Body.Parts, c.Body.Size)
+		return checkParts(c.Body.Seq, c.Body.Parts, c.Body.Size)
 	}
 	live := map[uint64]bool{}
 	for _, s := range m.Sessions() {
@@ -294,13 +301,13 @@ func lawful(m *Machine, stored disk) error {
 		if !live[u.Session] {
 			return errors.New("an upload outlived its session")
 		}
-		if err := hasParts(m.uploads[u.ID].seq, u.Parts, u.Bytes); err != nil {
+		if err := checkParts(m.uploads[u.ID].seq, u.Parts, u.Bytes); err != nil {
 			return err
 		}
 		uploading += u.Bytes
 	}
 	if uploads, bytes := m.UploadSizes(); uploads != len(stored[BucketUpload]) || bytes != uploading || bytes > 100 || uploads > 6 {
-		return errors.New("uploads are not counted right, or over their limits")
+		return errors.New("uploads are miscounted or exceed their limits")
 	}
 	seen := uint64(0)
 	for c := range m.Unfinished() {
@@ -308,8 +315,8 @@ func lawful(m *Machine, stored disk) error {
 			return errors.New("unfinished calls are out of order")
 		}
 		seen = c.Seq
-		if !hasAnswer(c) || c.Answer != 0 && c.State != Awaiting {
-			return errors.New("answer of an unfinished call does not fit")
+		if !hasResponse(c) || c.Answer != 0 && c.State != Awaiting {
+			return errors.New("retained response of an unfinished call is inconsistent")
 		}
 		n := gauges[c.Function]
 		if n == nil {
@@ -318,36 +325,36 @@ func lawful(m *Machine, stored disk) error {
 		}
 		n.countTransition(0, c.State)
 		if running := c.State == Running || c.State == Awaiting; running != (c.Fence != 0) || (c.State == Running) != (c.Session != 0) {
-			return errors.New("fence or session does not fit the state")
+			return errors.New("fence or session does not match the state")
 		}
 		if (c.State == Waiting) != (c.NextAttemptUnixMs != 0) {
-			return errors.New("next try does not fit the state")
+			return errors.New("next attempt time does not match the state")
 		}
 		if _, ok := stored[BucketPayload][string(numberKey(c.Seq))]; !ok {
-			return errors.New("payload of an unfinished call is gone")
+			return errors.New("payload of an unfinished call is missing")
 		}
 		payloads++
-		if err := hasBody(c); err != nil {
+		if err := checkBody(c); err != nil {
 			return err
 		}
 	}
 	for c := range m.Finished() {
 		if c.Body != nil {
-			return errors.New("a call that ended well has its body still")
+			return errors.New("a succeeded or cancelled call still has its body")
 		}
-		if !hasAnswer(c) || (c.Answer != 0) != (c.KeptUntilMs != 0) {
-			return errors.New("answer of a finished call does not fit")
+		if !hasResponse(c) || (c.Answer != 0) != (c.KeptUntilMs != 0) {
+			return errors.New("retained response of a finished call is inconsistent")
 		}
 	}
 	for c := range m.DeadLetters() {
-		if !hasAnswer(c) {
-			return errors.New("answer of a dead letter does not fit")
+		if !hasResponse(c) {
+			return errors.New("retained response of a dead letter is inconsistent")
 		}
 		if _, ok := stored[BucketPayload][string(numberKey(c.Seq))]; !ok {
-			return errors.New("payload of a dead letter is gone")
+			return errors.New("payload of a dead letter is missing")
 		}
 		payloads++
-		if err := hasBody(c); err != nil {
+		if err := checkBody(c); err != nil {
 			return err
 		}
 	}
@@ -356,7 +363,7 @@ func lawful(m *Machine, stored disk) error {
 	}
 	for _, n := range m.Counters() {
 		if !n.Conserved() {
-			return errors.New("not conserved: " + n.Function)
+			return errors.New("counters are not balanced: " + n.Function)
 		}
 		want := cmp.Or(gauges[n.Function], &Counters{})
 		if n.Queued != want.Queued || n.Running != want.Running || n.Awaiting != want.Awaiting || n.Waiting != want.Waiting {
@@ -368,21 +375,22 @@ func lawful(m *Machine, stored disk) error {
 		return errors.New("lists, index and store do not hold the same calls")
 	}
 	if len(m.keys) != m.keysByExpiry.Len() || len(m.keys) != len(stored[BucketKey]) {
-		return errors.New("keys, their order and the store differ")
+		return errors.New("key map, expiry heap and store differ")
 	}
-	held := map[uint64]bool{}
+	liveSessions := map[uint64]bool{}
 	for _, s := range m.Sessions() {
-		held[s.ID] = !s.Vanished
+		liveSessions[s.ID] = !s.Vanished
 	}
 	for _, l := range m.Locks() {
-		if !held[l.Session] {
+		if !liveSessions[l.Session] {
 			return errors.New("a lock is held by no live session")
 		}
 	}
 	return nil
 }
 
-// BenchmarkApply measures one accept, and what a queued call takes in memory (B/call; payloads are the store's).
+// BenchmarkApply measures one Accept, and reports the memory of a queued call, without its payload, as
+// B/call.
 func BenchmarkApply(b *testing.B) {
 	m := New()
 	payload := make([]byte, 1024)
@@ -406,7 +414,8 @@ func heapInUse() uint64 {
 	return stats.HeapAlloc
 }
 
-// BenchmarkApplyBatch measures one accept of entries of 200, where half a million wait.
+// BenchmarkApplyBatch measures the time per Accept in entries of 200 commands, with half a million calls
+// queued.
 func BenchmarkApplyBatch(b *testing.B) {
 	const batch = 200
 	m, random := New(), rand.New(rand.NewPCG(5, 6))

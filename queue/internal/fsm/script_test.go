@@ -14,10 +14,12 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-var update = flag.Bool("update", false, "write what the state machine answers into testdata/*.txt")
+var update = flag.Bool("update", false, "rewrite the expected output in testdata/*.txt")
 
-// A script is blocks of "input, ----, expected output", separated by empty lines. Input is `apply now=ms` and one command per
-// line, which make one entry; or `state`. Entries are numbered from 1. IDs of calls are short words.
+// TestScripts runs the golden files in testdata. A file consists of blocks, separated by empty lines, each
+// with an input, a "----" line and the expected output. The input is either "state", or "apply now=ms"
+// followed by one command per line, which together form one log entry. Entries are numbered from 1, and call
+// IDs are short words.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*.txt")
@@ -31,7 +33,7 @@ func TestScripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := play(t, string(content))
+			got := runScript(t, string(content))
 			if *update {
 				if err := os.WriteFile(file, []byte(got), 0o600); err != nil {
 					t.Fatal(err)
@@ -45,9 +47,10 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-func play(t *testing.T, script string) string {
+// runScript executes a script, and returns it with the actual output in place of the expected one.
+func runScript(t *testing.T, script string) string {
 	t.Helper()
-	s := stage{t: t, machine: New(), stored: map[string]string{}}
+	s := scriptRunner{t: t, machine: New(), stored: map[string]string{}}
 	var out strings.Builder
 	for block := range strings.SplitSeq(strings.TrimRight(script, "\n"), "\n\n") {
 		input, _, hasOutput := strings.Cut(block, "\n----")
@@ -62,49 +65,49 @@ func play(t *testing.T, script string) string {
 			}
 		}
 		if len(lines) == 0 && !hasOutput {
-			continue // a remark
+			continue // only comments
 		}
-		out.WriteString("----\n" + s.block(lines))
+		out.WriteString("----\n" + s.runBlock(lines))
 	}
 	return out.String()
 }
 
-type stage struct {
+type scriptRunner struct {
 	t       *testing.T
 	machine *Machine
 	stored  map[string]string
 	index   uint64
 }
 
-func (s *stage) block(lines []string) string {
+func (s *scriptRunner) runBlock(lines []string) string {
 	var out strings.Builder
-	head := fieldsOf(lines[0])
+	head := parseFields(lines[0])
 	switch head[""] {
 	case "state":
-		s.state(&out)
+		s.printState(&out)
 	case "apply":
-		batch := raftcmd.Batch{NowUnixMs: head.int("now")}
+		batch := raftcmd.Batch{NowUnixMs: head.getInt("now")}
 		for _, line := range lines[1:] {
-			batch.Commands = append(batch.Commands, s.parse(line))
+			batch.Commands = append(batch.Commands, s.parseCommand(line))
 		}
 		s.index++
 		results, changes, ops := s.machine.Apply(s.index, batch)
 		fmt.Fprintf(&out, "entry %d\n", s.index)
 		for _, r := range results {
-			fmt.Fprintf(&out, "  %s\n", showResult(r))
+			fmt.Fprintf(&out, "  %s\n", formatResult(r))
 		}
 		for _, c := range changes {
-			fmt.Fprintf(&out, "  change %s\n", showChange(c))
+			fmt.Fprintf(&out, "  change %s\n", formatChange(c))
 		}
 		for _, o := range ops {
-			key := showKey(o)
+			key := formatKey(o)
 			if o.Value == nil {
 				delete(s.stored, key)
 			} else {
 				s.stored[key] = string(o.Value)
 			}
-			if o.Bucket != BucketMeta || string(o.Key) != "state" { // each entry writes that one
-				fmt.Fprintf(&out, "  %s\n", showOp(key, o))
+			if o.Bucket != BucketMeta || string(o.Key) != "state" { // omitted, because every entry writes it
+				fmt.Fprintf(&out, "  %s\n", formatOp(key, o))
 			}
 		}
 	default:
@@ -113,25 +116,25 @@ func (s *stage) block(lines []string) string {
 	return out.String()
 }
 
-func (s *stage) state(out *strings.Builder) {
+func (s *scriptRunner) printState(out *strings.Builder) {
 	m := s.machine
 	for c := range m.Unfinished() {
-		fmt.Fprintf(out, "%s\n", showCall(c))
+		fmt.Fprintf(out, "%s\n", formatCall(c))
 	}
 	for c := range m.Finished() {
-		fmt.Fprintf(out, "%s\n", showCall(c))
+		fmt.Fprintf(out, "%s\n", formatCall(c))
 	}
 	for c := range m.DeadLetters() {
-		fmt.Fprintf(out, "%s\n", showCall(c))
+		fmt.Fprintf(out, "%s\n", formatCall(c))
 	}
 	for _, n := range m.Counters() {
 		fmt.Fprintf(out, "counters %s %+v\n", n.Function, n.Counters)
 		if !n.Conserved() {
-			s.t.Errorf("not conserved: %+v", n)
+			s.t.Errorf("counters are not balanced: %+v", n)
 		}
 	}
 	for _, session := range m.Sessions() {
-		fmt.Fprintf(out, "session %s\n", showSession(session))
+		fmt.Fprintf(out, "session %s\n", formatSession(session))
 	}
 	for _, l := range m.Locks() {
 		fmt.Fprintf(out, "lock %s session=%d token=%d\n", l.Name, l.Session, l.Token)
@@ -146,47 +149,47 @@ func (s *stage) state(out *strings.Builder) {
 		fmt.Fprintf(out, "installation %s\n", m.Installation())
 	}
 	for _, u := range m.Uploads() {
-		fmt.Fprintf(out, "upload %s\n", showUpload(u))
+		fmt.Fprintf(out, "upload %s\n", formatUpload(u))
 	}
 	if m.Keys() != 0 {
 		fmt.Fprintf(out, "keys %d\n", m.Keys())
 	}
 	for c := range m.Unfinished() {
 		if _, ok := s.stored[fmt.Sprintf("payload/%d", c.Seq)]; !ok {
-			s.t.Errorf("no payload for %s", showCall(c))
+			s.t.Errorf("no payload for %s", formatCall(c))
 		}
 	}
 }
 
-func (s *stage) parse(line string) raftcmd.Command {
-	f := fieldsOf(line)
+func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
+	f := parseFields(line)
 	words := strings.Fields(line)
-	second := ""
+	subject := ""
 	if len(words) > 1 && !strings.Contains(words[1], "=") {
-		second = words[1]
+		subject = words[1]
 	}
 	switch words[0] {
 	case "accept":
 		o := raftcmd.AcceptOptions{
-			NotBeforeUnixMs: f.int("notbefore"), ExpireUnixMs: f.int("expire"), KeepResultMs: uint64(f.int("keep")),
-			Key: f["key"], KeyUntilUnixMs: f.int("until"), MaxKeys: uint64(f.int("maxkeys")),
+			NotBeforeUnixMs: f.getInt("notbefore"), ExpireUnixMs: f.getInt("expire"), KeepResultMs: uint64(f.getInt("keep")),
+			Key: f["key"], KeyUntilUnixMs: f.getInt("until"), MaxKeys: uint64(f.getInt("maxkeys")),
 		}
 		copy(o.RequestHash[:], f["hash"])
 		var caller raftcmd.Caller
 		copy(caller[:], f["caller"])
 		return raftcmd.Accept{
-			ID: scriptID(second), Function: f["fn"], Payload: []byte(f["payload"]), AcceptOptions: o, Outside: f["outside"] != "", Caller: caller,
-			Body: raftcmd.Body{Parts: uint32(f.int("parts")), Size: uint64(f.int("size")), Sum: uint32(f.int("sum"))},
+			ID: scriptID(subject), Function: f["fn"], Payload: []byte(f["payload"]), AcceptOptions: o, Outside: f["outside"] != "", Caller: caller,
+			Body: raftcmd.Body{Parts: uint32(f.getInt("parts")), Size: uint64(f.getInt("size")), Sum: uint32(f.getInt("sum"))},
 		}
 	case "part":
 		return raftcmd.PutPart{
-			ID: scriptID(second), Session: uint64(f.int("session")), Number: uint32(f.int("n")), Data: []byte(f["data"]),
-			MaxBytes: uint64(f.int("maxbytes")), MaxUploads: uint64(f.int("maxuploads")),
+			ID: scriptID(subject), Session: uint64(f.getInt("session")), Number: uint32(f.getInt("n")), Data: []byte(f["data"]),
+			MaxBytes: uint64(f.getInt("maxbytes")), MaxUploads: uint64(f.getInt("maxuploads")),
 		}
 	case "drop":
-		return raftcmd.DropUpload{ID: scriptID(second), Index: uint64(f.int("index"))}
+		return raftcmd.DropUpload{ID: scriptID(subject), Index: uint64(f.getInt("index"))}
 	case "grant":
-		return raftcmd.Grant{ID: scriptID(second), Session: uint64(f.int("session")), Replica: f["replica"], MaxAttempts: uint32(f.int("max"))}
+		return raftcmd.Grant{ID: scriptID(subject), Session: uint64(f.getInt("session")), Replica: f["replica"], MaxAttempts: uint32(f.getInt("max"))}
 	case "finish":
 		outcome := map[string]raftcmd.Outcome{
 			"succeeded": raftcmd.OutcomeSucceeded, "retry": raftcmd.OutcomeRetry, "dead": raftcmd.OutcomeDead,
@@ -194,50 +197,50 @@ func (s *stage) parse(line string) raftcmd.Command {
 			"postponed": raftcmd.OutcomePostponed,
 		}[f["outcome"]]
 		return raftcmd.Finish{
-			ID: scriptID(second), Fence: uint64(f.int("fence")), Outcome: outcome, Status: uint32(f.int("status")),
-			Error: f["error"], NextAttemptUnixMs: f.int("next"), Answer: []byte(f["answer"]),
+			ID: scriptID(subject), Fence: uint64(f.getInt("fence")), Outcome: outcome, Status: uint32(f.getInt("status")),
+			Error: f["error"], NextAttemptUnixMs: f.getInt("next"), Answer: []byte(f["answer"]),
 		}
 	case "bury":
-		return raftcmd.Expire{ID: scriptID(second), Error: f["error"]}
+		return raftcmd.Expire{ID: scriptID(subject), Error: f["error"]}
 	case "redrive", "purge":
-		d := raftcmd.DeadCalls{Function: f["fn"], ID: scriptID(second), UpTo: uint64(f.int("upto")), Limit: uint32(f.int("limit"))}
+		d := raftcmd.DeadCalls{Function: f["fn"], ID: scriptID(subject), UpTo: uint64(f.getInt("upto")), Limit: uint32(f.getInt("limit"))}
 		if words[0] == "redrive" {
 			return raftcmd.Redrive{DeadCalls: d}
 		}
 		return raftcmd.Purge{DeadCalls: d}
 	case "cancel":
-		return raftcmd.Cancel{ID: scriptID(second)}
+		return raftcmd.Cancel{ID: scriptID(subject)}
 	case "open":
-		return raftcmd.OpenSession{Name: second, Incarnation: f["inc"], Kind: uint8(f.int("kind")), Address: f["address"]}
+		return raftcmd.OpenSession{Name: subject, Incarnation: f["inc"], Kind: uint8(f.getInt("kind")), Address: f["address"]}
 	case "close":
-		return raftcmd.EndSession{Session: uint64(f.int("session"))}
+		return raftcmd.EndSession{Session: uint64(f.getInt("session"))}
 	case "expire":
-		return raftcmd.EndSession{Session: uint64(f.int("session")), Expired: true}
+		return raftcmd.EndSession{Session: uint64(f.getInt("session")), Expired: true}
 	case "lock":
-		return raftcmd.AcquireLock{Lock: second, Session: uint64(f.int("session"))}
+		return raftcmd.AcquireLock{Lock: subject, Session: uint64(f.getInt("session"))}
 	case "unlock":
-		return raftcmd.ReleaseLock{Lock: second, Session: uint64(f.int("session"))}
+		return raftcmd.ReleaseLock{Lock: subject, Session: uint64(f.getInt("session"))}
 	case "active":
-		return raftcmd.RecordActivity{Activities: []raftcmd.Activity{{Function: second, AtUnixMs: f.int("at")}}}
+		return raftcmd.RecordActivity{Activities: []raftcmd.Activity{{Function: subject, AtUnixMs: f.getInt("at")}}}
 	case "override":
-		return raftcmd.SetOverride{Function: second, Replicas: int32(f.int("replicas")), UntilUnixMs: f.int("until")}
+		return raftcmd.SetOverride{Function: subject, Replicas: int32(f.getInt("replicas")), UntilUnixMs: f.getInt("until")}
 	case "forget":
 		return raftcmd.Forget{
-			BeforeUnixMs: f.int("before"), DeadBeforeUnixMs: f.int("dead"), KeepCount: uint64(f.int("keep")),
-			DeadKeepCount: uint64(f.int("keepdead")), Limit: uint32(f.int("limit")),
+			BeforeUnixMs: f.getInt("before"), DeadBeforeUnixMs: f.getInt("dead"), KeepCount: uint64(f.getInt("keep")),
+			DeadKeepCount: uint64(f.getInt("keepdead")), Limit: uint32(f.getInt("limit")),
 		}
 	case "install":
-		return raftcmd.SetInstallation{ID: second}
+		return raftcmd.SetInstallation{ID: subject}
 	}
 	s.t.Fatalf("unknown command %q", line)
 	return nil
 }
 
-type fields map[string]string
+type scriptFields map[string]string
 
-// fieldsOf a line: the first word under "", then key=value words.
-func fieldsOf(line string) fields {
-	f := fields{}
+// parseFields returns the key=value pairs of a line, and its first word under the empty key.
+func parseFields(line string) scriptFields {
+	f := scriptFields{}
 	for i, word := range strings.Fields(line) {
 		if i == 0 {
 			f[""] = word
@@ -248,7 +251,7 @@ func fieldsOf(line string) fields {
 	return f
 }
 
-func (f fields) int(key string) int64 {
+func (f scriptFields) getInt(key string) int64 {
 	n, _ := strconv.ParseInt(cmp.Or(f[key], "0"), 10, 64)
 	return n
 }
@@ -258,14 +261,14 @@ func scriptID(word string) (id raftcmd.ID) {
 	return id
 }
 
-func word(id raftcmd.ID) string { return strings.TrimRight(string(id[:]), "\x00") }
+func formatID(id raftcmd.ID) string { return strings.TrimRight(string(id[:]), "\x00") }
 
 var (
 	codeNames  = []string{"ok", "not found", "conflict", "stale", "invalid", "full"}
 	stateNames = []string{"new", "Queued", "Running", "Awaiting", "Waiting", "Succeeded", "Dead", "Cancelled"}
 )
 
-func showResult(r Result) string {
+func formatResult(r Result) string {
 	out := codeNames[r.Code]
 	if r.Index != 0 {
 		out += fmt.Sprintf(" index=%d", r.Index)
@@ -273,7 +276,7 @@ func showResult(r Result) string {
 	if r.Repeated {
 		out += " repeated"
 		if r.ID != (raftcmd.ID{}) {
-			out += "=" + word(r.ID)
+			out += "=" + formatID(r.ID)
 		}
 	}
 	if r.Count != 0 {
@@ -288,9 +291,9 @@ func showResult(r Result) string {
 	return out
 }
 
-func showCall(c Call) string {
+func formatCall(c Call) string {
 	var out strings.Builder
-	fmt.Fprintf(&out, "%s #%d %s %s try=%d/%d", word(c.ID), c.Seq, c.Function, stateNames[c.State], c.Attempts, c.MaxAttempts)
+	fmt.Fprintf(&out, "%s #%d %s %s try=%d/%d", formatID(c.ID), c.Seq, c.Function, stateNames[c.State], c.Attempts, c.MaxAttempts)
 	for _, field := range []struct {
 		name  string
 		value int64
@@ -314,15 +317,15 @@ func showCall(c Call) string {
 	return out.String()
 }
 
-func showUpload(u Upload) string {
-	out := fmt.Sprintf("%s session=%d parts=%d bytes=%d index=%d", word(u.ID), u.Session, u.Parts, u.Bytes, u.Index)
+func formatUpload(u Upload) string {
+	out := fmt.Sprintf("%s session=%d parts=%d bytes=%d index=%d", formatID(u.ID), u.Session, u.Parts, u.Bytes, u.Index)
 	if u.Ended {
 		out += " ended"
 	}
 	return out
 }
 
-func showSession(s Session) string {
+func formatSession(s Session) string {
 	out := fmt.Sprintf("%d %s/%s", s.ID, s.Name, s.Incarnation)
 	if s.Vanished {
 		out += fmt.Sprintf(" vanished at=%d", s.EndedUnixMs)
@@ -333,18 +336,18 @@ func showSession(s Session) string {
 	return out
 }
 
-func showChange(c Change) string {
+func formatChange(c Change) string {
 	switch c.Topic {
 	case TopicCall:
-		return fmt.Sprintf("%s→%s: %s", stateNames[c.From], stateNames[c.Call.State], showCall(c.Call))
+		return fmt.Sprintf("%s→%s: %s", stateNames[c.From], stateNames[c.Call.State], formatCall(c.Call))
 	case TopicSession:
-		return "session " + showSession(*c.Session)
+		return "session " + formatSession(*c.Session)
 	case TopicLock:
 		return fmt.Sprintf("lock %s session=%d token=%d", c.Lock.Name, c.Lock.Session, c.Lock.Token)
 	case TopicOverride:
 		return fmt.Sprintf("override %s replicas=%d until=%d", c.Override.Function, c.Override.Replicas, c.Override.UntilUnixMs)
 	case TopicUpload:
-		return "upload " + showUpload(*c.Upload)
+		return "upload " + formatUpload(*c.Upload)
 	default:
 		return "installation"
 	}
@@ -352,10 +355,10 @@ func showChange(c Change) string {
 
 var scriptBuckets = []string{"meta", "call", "payload", "function", "session", "lock", "activity", "override", "key", "upload"}
 
-func showKey(o Op) string {
+func formatKey(o Op) string {
 	switch o.Bucket {
 	case BucketUpload:
-		return fmt.Sprintf("%s/%s", scriptBuckets[o.Bucket], word(raftcmd.ID(o.Key)))
+		return fmt.Sprintf("%s/%s", scriptBuckets[o.Bucket], formatID(raftcmd.ID(o.Key)))
 	case BucketCall, BucketPayload, BucketSession:
 		if len(o.Key) == 12 {
 			return fmt.Sprintf("%s/%d.%d", scriptBuckets[o.Bucket], binary.BigEndian.Uint64(o.Key), binary.BigEndian.Uint32(o.Key[8:]))
@@ -368,7 +371,7 @@ func showKey(o Op) string {
 	}
 }
 
-func showOp(key string, o Op) string {
+func formatOp(key string, o Op) string {
 	if o.Value == nil {
 		return "delete " + key
 	}

@@ -22,7 +22,7 @@ import (
 // The home namespace is stored as an override under a name that no function can have, as pauses are (see package hold).
 // The prefix and the separator are part of the stored format.
 const (
-	homePrefix   = "home-namespace/" // + the namespace, or nothing if there is no home
+	homePrefix   = "home-namespace/" // followed by the namespace, which is empty if there is no home
 	homeLifetime = 100 * 365 * 24 * time.Hour
 	separator    = "@"
 )

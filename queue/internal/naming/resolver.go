@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// allNamespaces stands for every namespace in wire.TableDigest.
+// allNamespaces is the wildcard in the namespace list of a wire.TableDigest.
 const allNamespaces = "*"
 
 // Resolver translates names with the help of a node's function table. It is safe for concurrent use and never blocks.
@@ -22,9 +22,9 @@ type Resolver struct {
 	table  *table.Table
 	digest func() *wire.TableDigest
 
-	home    atomic.Pointer[homeNamespace]
-	own     atomic.Pointer[string]   // the namespace of SlimFaas
-	watched atomic.Pointer[[]string] // as last heard from a leading scaler
+	home         atomic.Pointer[homeNamespace]
+	ownNamespace atomic.Pointer[string]   // the namespace in which SlimFaas runs
+	watched      atomic.Pointer[[]string] // the watched namespaces, as last reported by a leading scaler
 
 	mu        sync.Mutex
 	workloads map[string]string // FunctionRecord.Workload by table name, because a deletion does not carry it
@@ -66,7 +66,7 @@ func (r *Resolver) Load(m *fsm.Machine) {
 	}
 }
 
-// SetWatched notes which namespaces the leading scaler watches.
+// SetWatched records which namespaces the leading scaler watches.
 func (r *Resolver) SetWatched(namespaces []string) { r.watched.Store(&namespaces) }
 
 // watchedNamespaces returns the watched namespaces, or nil if no scaler has named them yet.
@@ -101,7 +101,7 @@ func (r *Resolver) TableChanged(record *wire.FunctionRecord) []string {
 		delete(r.workloads, name)
 	} else {
 		own := record.GetOwnNamespace()
-		r.own.Store(&own)
+		r.ownNamespace.Store(&own)
 		r.workloads[name] = current
 	}
 	r.mu.Unlock()
@@ -177,12 +177,13 @@ func (r *Resolver) isTaken(name string) bool {
 	return ok && e.Record.GetWorkload() == name || r.IsOwnShortName(name)
 }
 
-// IsOwnShortName reports whether the table has a workload of SlimFaas' own namespace as name.namespace.
+// IsOwnShortName reports whether name is the short name of a workload in SlimFaas's own namespace that the
+// table lists as name.namespace.
 func (r *Resolver) IsOwnShortName(name string) bool {
-	if r == nil || r.own.Load() == nil {
+	if r == nil || r.ownNamespace.Load() == nil {
 		return false
 	}
-	qualified := workload{name, *r.own.Load()}.qualified()
+	qualified := workload{name, *r.ownNamespace.Load()}.qualified()
 	e, ok := r.table.Get(qualified)
 	return ok && e.Record.GetWorkload() == qualified
 }

@@ -1,5 +1,6 @@
-// Package natsserver embeds the NATS server that every queue node runs. The servers form a cluster with core subjects only. Each role
-// has one nkey, and may use only the subjects that it needs. No other package imports nats-server.
+// Package natsserver embeds the NATS server that every queue node runs. Together the servers form the bus, a
+// core NATS cluster without persistence. Each role (edge, queue or scaler) authenticates with one nkey and
+// may use only the subjects that it needs. No other package imports nats-server.
 package natsserver
 
 import (
@@ -20,36 +21,36 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// House values, with the reason where it is not obvious.
+// Fixed settings of the NATS server.
 const (
-	pingEvery   = 5 * time.Second // a silent cut is noticed after 10–15 s, not minutes
-	pingsOut    = 2
-	maxPending  = 8 << 20 // bytes waiting for one client; over it the client is cut as slow
-	maxClients  = 4096    // edges and scalers, with room for reconnects after a fault
-	maxSubs     = 64      // per client: fixed subjects and an inbox
-	authTimeout = 2.0     // seconds
-	tlsTimeout  = 2.0     // seconds for a handshake
-	writeLimit  = 5 * time.Second
+	pingInterval = 5 * time.Second // detects a dead connection in 10 to 15 s instead of minutes
+	maxPingsOut  = 2
+	maxPending   = 8 << 20 // bytes buffered per client before it is disconnected as a slow consumer
+	maxClients   = 4096    // edges and scalers, with headroom for reconnects after a fault
+	maxSubs      = 64      // per client: fixed subjects and an inbox
+	authTimeout  = 2.0     // seconds
+	tlsTimeout   = 2.0     // seconds for a handshake
+	writeTimeout = 5 * time.Second
 
-	lameDuckGrace = 100 * time.Millisecond // between the announcement and the first cut
-	lameDuckSpan  = 600 * time.Millisecond // within which all clients are cut
+	lameDuckGrace    = 100 * time.Millisecond // from the shutdown announcement to the first disconnect
+	lameDuckDuration = 600 * time.Millisecond // time within which all clients are disconnected
 
-	account    = "slimfaas"
-	routesUser = "routes"
+	accountName = "slimfaas"
+	routesUser  = "routes"
 )
 
-// Config of one node's server.
+// Config configures the NATS server of one node.
 type Config struct {
 	Node          string // name of this node, unique in the cluster
-	ClientAddress string // host:port for clients; port 0 takes a free one
-	RoutesAddress string // host:port for other nodes; not opened when there are neither Peers nor a RoutesPassword
+	ClientAddress string // host:port for clients; port 0 picks a free port
+	RoutesAddress string // host:port for other nodes; unused without Peers and RoutesPassword
 	Peers         []string
-	// RoutesPassword is what nodes show to one another.
+	// RoutesPassword is the shared secret with which nodes authenticate to each other.
 	RoutesPassword string
-	// Keys are the public nkeys of the roles; all of them are needed.
+	// Keys holds the public nkey of each role. All roles are required.
 	Keys map[Role]string
-	// ClientTLS and RoutesTLS are for clients and for the other nodes; nil: unencrypted. The node's own client, which uses no
-	// socket, needs none.
+	// ClientTLS and RoutesTLS secure the connections of clients and of other nodes. nil means no encryption.
+	// The node's own in-process client needs no TLS.
 	ClientTLS, RoutesTLS *tls.Config
 	Log                  *slog.Logger
 }
@@ -59,9 +60,10 @@ type Server struct {
 	nats *server.Server
 }
 
-// Start opens the listeners and returns when clients are accepted, at the latest after 10 s. Peers connect in their own time.
+// Start starts the server and waits up to 10 seconds until it accepts clients. Connections to peers are made
+// in the background.
 func Start(ctx context.Context, c Config) (*Server, error) {
-	options, err := c.options()
+	options, err := c.serverOptions()
 	if err != nil {
 		return nil, fmt.Errorf("configuring the bus: %w", err)
 	}
@@ -69,7 +71,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("creating the bus: %w", err)
 	}
-	s.SetLoggerV2(logger{c.Log, &obs.Seldom{}}, false, false, false)
+	s.SetLoggerV2(slogAdapter{c.Log, &obs.Seldom{}}, false, false, false)
 	s.Start() // returns once the listeners' goroutines run; the server owns them until Shutdown
 	deadline := time.Now().Add(10 * time.Second)
 	for !s.ReadyForConnections(100 * time.Millisecond) {
@@ -82,46 +84,46 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	return &Server{nats: s}, nil
 }
 
-func (c Config) options() (*server.Options, error) {
+func (c Config) serverOptions() (*server.Options, error) {
 	host, port, err := splitAddress(c.ClientAddress)
 	if err != nil {
 		return nil, fmt.Errorf("client address: %w", err)
 	}
-	tenant := server.NewAccount(account)
+	account := server.NewAccount(accountName)
 	users := make([]*server.NkeyUser, 0, len(Roles))
 	for _, r := range Roles {
 		key := c.Keys[r]
 		if key == "" {
 			return nil, fmt.Errorf("public key of role %s is missing", r)
 		}
-		users = append(users, &server.NkeyUser{Nkey: key, Account: tenant, Permissions: permissions(r)})
+		users = append(users, &server.NkeyUser{Nkey: key, Account: account, Permissions: permissionsFor(r)})
 	}
 	o := &server.Options{
 		ServerName: c.Node,
 		Host:       host,
 		Port:       port,
 		NoSigs:     true, // the process handles signals, not the server
-		Accounts:   []*server.Account{tenant},
+		Accounts:   []*server.Account{account},
 		Nkeys:      users,
-		// Nobody administers the server over the bus, so there is no account to break into.
+		// The server is not administered over the bus, so omit the system account as an attack surface.
 		NoSystemAccount:     true,
 		MaxPayload:          wire.MaxBusMessage,
 		MaxPending:          maxPending,
 		MaxConn:             maxClients,
 		MaxSubs:             maxSubs,
-		PingInterval:        pingEvery,
-		MaxPingsOut:         pingsOut,
+		PingInterval:        pingInterval,
+		MaxPingsOut:         maxPingsOut,
 		AuthTimeout:         authTimeout,
-		WriteDeadline:       writeLimit,
+		WriteDeadline:       writeTimeout,
 		LameDuckGracePeriod: lameDuckGrace,
-		LameDuckDuration:    lameDuckSpan,
+		LameDuckDuration:    lameDuckDuration,
 	}
 	if c.ClientTLS != nil {
 		o.TLSConfig, o.TLSTimeout = c.ClientTLS.Clone(), tlsTimeout
-		o.TLSHandshakeFirst = true // nobody is told the server's version before he has shown a certificate
+		o.TLSHandshakeFirst = true // do not reveal the server's version before the client has shown a certificate
 	}
 	if len(c.Peers) == 0 && c.RoutesPassword == "" {
-		return o, nil // alone, and nobody could be let in
+		return o, nil // single node; without a password no peer could connect
 	}
 	if c.RoutesPassword == "" {
 		return nil, errors.New("routes password is missing")
@@ -136,10 +138,10 @@ func (c Config) options() (*server.Options, error) {
 		Username:       routesUser,
 		Password:       c.RoutesPassword,
 		AuthTimeout:    authTimeout,
-		NoAdvertise:    true, // clients keep to the addresses they were given
-		PoolSize:       1,    // the traffic is small
-		PingInterval:   pingEvery,
-		MaxPingsOut:    pingsOut,
+		NoAdvertise:    true, // clients use only the addresses that they were configured with
+		PoolSize:       1,    // traffic between nodes is low
+		PingInterval:   pingInterval,
+		MaxPingsOut:    maxPingsOut,
 		ConnectBackoff: true,
 	}
 	if c.RoutesTLS != nil {
@@ -151,7 +153,8 @@ func (c Config) options() (*server.Options, error) {
 	return o, nil
 }
 
-// splitAddress takes host:port apart in the server's terms: every interface is spelled out, a free port is -1.
+// splitAddress splits host:port into the form that nats-server expects: an empty host becomes 0.0.0.0, and
+// port 0 becomes server.RANDOM_PORT.
 func splitAddress(address string) (host string, port int, err error) {
 	host, p, err := net.SplitHostPort(address)
 	if err != nil {
@@ -169,7 +172,7 @@ func splitAddress(address string) (host string, port int, err error) {
 	return host, port, nil
 }
 
-// Ready says why clients cannot be served, or nil.
+// Ready returns an error if the server does not accept clients.
 func (s *Server) Ready() error {
 	if !s.nats.Running() || !s.nats.ReadyForConnections(time.Millisecond) {
 		return errors.New("bus: not accepting clients")
@@ -177,7 +180,8 @@ func (s *Server) Ready() error {
 	return nil
 }
 
-// Peers names the other nodes with an open route, sorted. Routes are counted by node: one node may have several connections.
+// Peers returns the sorted names of the other nodes that have an open route. A node with several connections
+// is listed once.
 func (s *Server) Peers() []string {
 	routes, err := s.nats.Routez(nil)
 	if err != nil {
@@ -191,13 +195,13 @@ func (s *Server) Peers() []string {
 	return slices.Compact(names)
 }
 
-// Clients counts open client connections.
+// Clients returns the number of open client connections.
 func (s *Server) Clients() int { return s.nats.NumClients() }
 
-// SlowConsumers counts clients that were cut because they did not read.
+// SlowConsumers returns the number of clients that were disconnected for not reading fast enough.
 func (s *Server) SlowConsumers() int64 { return s.nats.NumSlowConsumers() }
 
-// URL is where a client on this machine connects.
+// URL returns the URL at which a client on this machine can connect.
 func (s *Server) URL() string {
 	a, ok := s.nats.Addr().(*net.TCPAddr)
 	if !ok {
@@ -210,13 +214,14 @@ func (s *Server) URL() string {
 	return "nats://" + net.JoinHostPort(host, strconv.Itoa(a.Port))
 }
 
-// LameDuck refuses new clients, asks the others to go elsewhere, cuts who stays, and shuts down. It takes under a second.
+// LameDuck shuts the server down gracefully. It rejects new clients, asks connected ones to move to another
+// node, and then disconnects those that remain. It takes less than a second.
 func (s *Server) LameDuck() {
 	s.nats.LameDuckShutdown()
 	s.nats.WaitForShutdown()
 }
 
-// Stop shuts down at once; after LameDuck it does nothing.
+// Stop shuts the server down immediately. It does nothing after LameDuck.
 func (s *Server) Stop() {
 	s.nats.Shutdown()
 	s.nats.WaitForShutdown()

@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// keyring holds an nkey pair for each role.
 type keyring struct {
 	public map[Role]string
 	pair   map[Role]nkeys.KeyPair
@@ -50,7 +51,7 @@ func (k keyring) connect(t *testing.T, url string, r Role, extra ...nats.Option)
 	return c, errs
 }
 
-func start(t *testing.T, c Config) *Server {
+func startServer(t *testing.T, c Config) *Server {
 	t.Helper()
 	c.Log = slog.New(slog.DiscardHandler)
 	c.ClientAddress = "127.0.0.1:0"
@@ -68,24 +69,14 @@ func startMesh(t *testing.T, k keyring) []*Server {
 	var servers []*Server
 	for i := range 3 {
 		peers := slices.Delete(slices.Clone(routes), i, i+1)
-		servers = append(servers, start(t, Config{
+		servers = append(servers, startServer(t, Config{
 			Node: "queue-" + string(rune('0'+i)), RoutesAddress: routes[i], Peers: peers, RoutesPassword: "secret", Keys: k.public,
 		}))
 	}
 	for _, s := range servers {
-		eventually(t, "two peers", func() bool { return len(s.Peers()) == 2 })
+		testkit.Eventually(t, 10*time.Second, "two peers", func() bool { return len(s.Peers()) == 2 })
 	}
 	return servers
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if ok() {
-			return
-		}
-	}
-	t.Fatalf("not in time: %s", what)
 }
 
 func TestMessagesReachEveryNodeOfTheMesh(t *testing.T) {
@@ -103,9 +94,9 @@ func TestMessagesReachEveryNodeOfTheMesh(t *testing.T) {
 		}
 	}
 	scaler, _ := k.connect(t, servers[0].URL(), RoleScaler)
-	// Interest travels between nodes in its own time, so the record is repeated, as the digest would be.
+	// Subscriptions propagate between nodes asynchronously, so publish repeatedly.
 	seen := map[string]bool{}
-	eventually(t, "record on three nodes", func() bool {
+	testkit.Eventually(t, 10*time.Second, "record on three nodes", func() bool {
 		_ = scaler.Publish(wire.SubjectRecord, []byte("x"))
 		_ = scaler.Flush()
 		for {
@@ -120,19 +111,19 @@ func TestMessagesReachEveryNodeOfTheMesh(t *testing.T) {
 	})
 }
 
-func TestEachRoleHasItsSubjectsAndNoOthers(t *testing.T) {
+func TestRolesMayUseOnlyTheirSubjects(t *testing.T) {
 	t.Parallel()
 	k := newKeyring(t)
-	s := start(t, Config{Node: "queue-0", Keys: k.public})
+	s := startServer(t, Config{Node: "queue-0", Keys: k.public})
 	var subjects []string
-	for _, l := range lines {
+	for _, l := range subjectRules {
 		subjects = append(subjects, l.subject)
 	}
 	subjects = append(subjects, "slimfaas.>", ">", "$SYS.REQ.SERVER.PING", "_INBOX.>", "somebody.else")
 	for _, r := range Roles {
-		publishTo, listenTo := permissions(r).Publish.Allow, permissions(r).Subscribe.Allow
+		publishTo, listenTo := permissionsFor(r).Publish.Allow, permissionsFor(r).Subscribe.Allow
 		for _, subject := range subjects {
-			if allowed := slices.Contains(listenTo, subject); refused(t, k, s, r, func(c *nats.Conn) error {
+			if allowed := slices.Contains(listenTo, subject); isDenied(t, k, s, r, func(c *nats.Conn) error {
 				_, err := c.SubscribeSync(subject)
 				return err
 			}) == allowed {
@@ -141,7 +132,7 @@ func TestEachRoleHasItsSubjectsAndNoOthers(t *testing.T) {
 			if slices.Contains([]byte(subject), '>') {
 				continue
 			}
-			if allowed := slices.Contains(publishTo, subject); refused(t, k, s, r, func(c *nats.Conn) error {
+			if allowed := slices.Contains(publishTo, subject); isDenied(t, k, s, r, func(c *nats.Conn) error {
 				return c.Publish(subject, nil)
 			}) == allowed {
 				t.Errorf("%s publishes to %s: want allowed=%v", r, subject, allowed)
@@ -150,12 +141,12 @@ func TestEachRoleHasItsSubjectsAndNoOthers(t *testing.T) {
 	}
 }
 
-// refused runs do on a connection of its own and says whether the server refused it.
-func refused(t *testing.T, k keyring, s *Server, r Role, do func(*nats.Conn) error) bool {
+// isDenied runs action on a new connection and reports whether the server denied permission.
+func isDenied(t *testing.T, k keyring, s *Server, r Role, action func(*nats.Conn) error) bool {
 	t.Helper()
 	c, errs := k.connect(t, s.URL(), r)
 	defer c.Close()
-	if err := do(c); err != nil {
+	if err := action(c); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Flush(); err != nil {
@@ -164,10 +155,10 @@ func refused(t *testing.T, k keyring, s *Server, r Role, do func(*nats.Conn) err
 	return errors.Is(c.LastError(), nats.ErrPermissionViolation) || len(errs) > 0
 }
 
-func TestAnswersReachTheInboxOfTheRoleThatAsked(t *testing.T) {
+func TestRepliesReachRequestingRoleInbox(t *testing.T) {
 	t.Parallel()
 	k := newKeyring(t)
-	s := start(t, Config{Node: "queue-0", Keys: k.public})
+	s := startServer(t, Config{Node: "queue-0", Keys: k.public})
 	queue, _ := k.connect(t, s.URL(), RoleQueue)
 	if _, err := queue.Subscribe(wire.SubjectTableAsk, func(m *nats.Msg) { _ = m.Respond([]byte("digest")) }); err != nil {
 		t.Fatal(err)
@@ -176,23 +167,23 @@ func TestAnswersReachTheInboxOfTheRoleThatAsked(t *testing.T) {
 		t.Fatal(err)
 	}
 	scaler, _ := k.connect(t, s.URL(), RoleScaler)
-	answer, err := scaler.Request(wire.SubjectTableAsk, nil, 2*time.Second)
-	if err != nil || string(answer.Data) != "digest" {
-		t.Fatalf("answer %v, error %v", answer, err)
+	reply, err := scaler.Request(wire.SubjectTableAsk, nil, 2*time.Second)
+	if err != nil || string(reply.Data) != "digest" {
+		t.Fatalf("reply %v, error %v", reply, err)
 	}
 }
 
-func TestStrangersAreRefused(t *testing.T) {
+func TestInvalidCredentialsAreRejected(t *testing.T) {
 	t.Parallel()
 	k := newKeyring(t)
-	s := start(t, Config{Node: "queue-0", Keys: k.public})
-	stranger := newKeyring(t)
+	s := startServer(t, Config{Node: "queue-0", Keys: k.public})
+	otherKeys := newKeyring(t)
 	for name, option := range map[string]nats.Option{
-		"no credentials":  nats.Timeout(2 * time.Second),
-		"password":        nats.UserInfo("edge", "edge"),
-		"unknown key":     nats.Nkey(stranger.public[RoleEdge], stranger.pair[RoleEdge].Sign),
-		"key of another":  nats.Nkey(k.public[RoleEdge], stranger.pair[RoleEdge].Sign),
-		"routes' secrets": nats.UserInfo(routesUser, "secret"),
+		"no credentials":    nats.Timeout(2 * time.Second),
+		"password":          nats.UserInfo("edge", "edge"),
+		"unknown key":       nats.Nkey(otherKeys.public[RoleEdge], otherKeys.pair[RoleEdge].Sign),
+		"wrong signature":   nats.Nkey(k.public[RoleEdge], otherKeys.pair[RoleEdge].Sign),
+		"route credentials": nats.UserInfo(routesUser, "secret"),
 	} {
 		if c, err := nats.Connect(s.URL(), option); err == nil {
 			c.Close()
@@ -203,27 +194,27 @@ func TestStrangersAreRefused(t *testing.T) {
 	}
 }
 
-func TestANodeWithAWrongPasswordStaysOutside(t *testing.T) {
+func TestNodeWithWrongPasswordCannotJoin(t *testing.T) {
 	t.Parallel()
 	k := newKeyring(t)
 	servers := startMesh(t, k)
-	forged := start(t, Config{
+	intruder := startServer(t, Config{
 		Node: "queue-9", RoutesAddress: testkit.FreeAddresses(t, 1)[0], Peers: []string{servers[0].nats.ClusterAddr().String()},
 		RoutesPassword: "guess", Keys: k.public,
 	})
-	inside, _ := k.connect(t, servers[0].URL(), RoleScaler)
-	outside, _ := k.connect(t, forged.URL(), RoleEdge)
-	sub, err := outside.SubscribeSync(wire.SubjectRecord)
-	if err != nil || outside.Flush() != nil {
+	member, _ := k.connect(t, servers[0].URL(), RoleScaler)
+	intruderClient, _ := k.connect(t, intruder.URL(), RoleEdge)
+	sub, err := intruderClient.SubscribeSync(wire.SubjectRecord)
+	if err != nil || intruderClient.Flush() != nil {
 		t.Fatal(err)
 	}
 	for range 20 {
-		if err := inside.Publish(wire.SubjectRecord, nil); err != nil {
+		if err := member.Publish(wire.SubjectRecord, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if _, err := sub.NextMsg(300 * time.Millisecond); !errors.Is(err, nats.ErrTimeout) {
-		t.Fatalf("a node with the wrong password heard the bus: %v", err)
+		t.Fatalf("a node with the wrong password received a message: %v", err)
 	}
 	if n := len(servers[0].Peers()); n != 2 {
 		t.Fatalf("%d peers", n)
@@ -233,7 +224,7 @@ func TestANodeWithAWrongPasswordStaysOutside(t *testing.T) {
 func TestOversizedMessagesAreRefusedAtTheClient(t *testing.T) {
 	t.Parallel()
 	k := newKeyring(t)
-	s := start(t, Config{Node: "queue-0", Keys: k.public})
+	s := startServer(t, Config{Node: "queue-0", Keys: k.public})
 	c, _ := k.connect(t, s.URL(), RoleEdge)
 	if err := c.Publish(wire.SubjectLoad, make([]byte, wire.MaxBusMessage+1)); !errors.Is(err, nats.ErrMaxPayload) {
 		t.Fatalf("error %v", err)
@@ -244,16 +235,16 @@ func TestLameDuckSendsClientsToAnotherNode(t *testing.T) {
 	t.Parallel()
 	k := newKeyring(t)
 	servers := startMesh(t, k)
-	again := make(chan string, 1)
+	reconnectedTo := make(chan string, 1)
 	c, _ := k.connect(t, servers[0].URL()+","+servers[1].URL(), RoleEdge, nats.DontRandomize(), nats.MaxReconnects(-1),
-		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectHandler(func(c *nats.Conn) { again <- c.ConnectedServerName() }))
+		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectHandler(func(c *nats.Conn) { reconnectedTo <- c.ConnectedServerName() }))
 	begin := time.Now()
 	servers[0].LameDuck()
 	if took := time.Since(begin); took > 3*time.Second {
 		t.Errorf("lame duck took %s", took)
 	}
 	select {
-	case name := <-again:
+	case name := <-reconnectedTo:
 		if name != "queue-1" {
 			t.Fatalf("client is at %s", name)
 		}
@@ -261,11 +252,11 @@ func TestLameDuckSendsClientsToAnotherNode(t *testing.T) {
 		t.Fatalf("client did not move; status %s", c.Status())
 	}
 	if servers[0].Ready() == nil {
-		t.Error("a stopped bus says it is ready")
+		t.Error("a stopped server reports that it is ready")
 	}
 }
 
-func TestMissingSecretsStopTheStart(t *testing.T) {
+func TestStartRejectsInvalidConfig(t *testing.T) {
 	t.Parallel()
 	k := newKeyring(t)
 	for name, c := range map[string]Config{

@@ -15,18 +15,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// An edge has a conversation with each edge that helps it with an event, and may have several large events at once. The server refuses a
-// client's 65th subscription, and tells nobody who waits for an answer there.
-func TestAHundredConversationsAreAllAnswered(t *testing.T) {
+// When an edge fans out a large event, it has an open request to every edge that shares the work, and it may
+// handle several such events at once. The server silently rejects a client's 65th subscription, so the
+// requests must not need one each.
+func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	t.Parallel()
-	const talks = 100
+	const requests = 100
 	k := newKeyring(t)
-	s := start(t, Config{Node: "queue-0", Keys: k.public})
-	helper, _ := k.connect(t, s.URL(), RoleEdge)
-	if _, err := helper.Subscribe(wire.SubjectEventShare+".helper", func(m *nats.Msg) { _ = m.Respond([]byte("done")) }); err != nil {
+	s := startServer(t, Config{Node: "queue-0", Keys: k.public})
+	peer, _ := k.connect(t, s.URL(), RoleEdge)
+	if _, err := peer.Subscribe(wire.SubjectEventShare+".helper", func(m *nats.Msg) { _ = m.Respond([]byte("done")) }); err != nil {
 		t.Fatal(err)
 	}
-	if err := helper.Flush(); err != nil {
+	if err := peer.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	seed, err := k.pair[RoleEdge].Seed()
@@ -42,18 +43,18 @@ func TestAHundredConversationsAreAllAnswered(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer edge.Close()
-	var answered atomic.Int64
-	for range talks { // all stay open until the last has begun
-		stop, err := edge.Converse(wire.SubjectEventShare+".helper", &wire.EventShare{}, func(answer []byte, err error) {
-			if string(answer) != "done" || err != nil {
-				t.Errorf("%q, %v", answer, err)
+	var replies atomic.Int64
+	for range requests { // all requests stay open until the last has been sent
+		stop, err := edge.Converse(wire.SubjectEventShare+".helper", &wire.EventShare{}, func(reply []byte, err error) {
+			if string(reply) != "done" || err != nil {
+				t.Errorf("%q, %v", reply, err)
 			}
-			answered.Add(1)
+			replies.Add(1)
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer stop()
 	}
-	testkit.Eventually(t, 20*time.Second, "all are answered", func() bool { return answered.Load() == talks })
+	testkit.Eventually(t, 20*time.Second, "all requests get a reply", func() bool { return replies.Load() == requests })
 }

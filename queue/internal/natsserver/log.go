@@ -8,26 +8,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 
-// insecureRoutes is a line of the server that is not true here.
-const insecureRoutes = "TLS certificate chain and hostname of solicited routes will not be verified. DO NOT USE IN PRODUCTION!"
+// insecureRoutesWarning is a nats-server warning that does not apply to our TLS configuration.
+const insecureRoutesWarning = "TLS certificate chain and hostname of solicited routes will not be verified. DO NOT USE IN PRODUCTION!"
 
-// logger puts the server's lines into ours. Its notices are about routine and go to debug.
-type logger struct {
-	log    *slog.Logger
-	seldom *obs.Seldom
+// slogAdapter forwards the NATS server's log to slog. Its notices are routine, so they are logged at debug
+// level.
+type slogAdapter struct {
+	log     *slog.Logger
+	limiter *obs.Seldom
 }
 
-// warn of what the server says, each message once a second: whoever reaches the port can make it write one for each connection.
-func (l logger) warn(format string, v ...any) {
+// warnRateLimited logs each distinct message at most once a second, because anyone who can reach the port can
+// cause one warning per connection.
+func (l slogAdapter) warnRateLimited(format string, v ...any) {
 	text := fmt.Sprintf(format, v...)
-	// What differs from one connection to the next is its number and its address.
-	kind := strings.Map(func(c rune) rune {
+	// Ignore digits, since messages for different connections differ only in their number and address.
+	key := strings.Map(func(c rune) rune {
 		if c >= '0' && c <= '9' {
 			return -1
 		}
 		return c
 	}, text)
-	l.seldom.Write(kind, func(repeated int) {
+	l.limiter.Write(key, func(repeated int) {
 		if repeated > 0 {
 			l.log.Warn("bus", "message", text, "repeated", repeated)
 			return
@@ -36,23 +38,24 @@ func (l logger) warn(format string, v ...any) {
 	})
 }
 
-func (l logger) Noticef(format string, v ...any) {
+func (l slogAdapter) Noticef(format string, v ...any) {
 	l.log.Debug("bus", "message", fmt.Sprintf(format, v...))
 }
-func (l logger) Warnf(format string, v ...any) {
-	// Said of every configuration with a verification of its own; ours verifies chain and names (shared/tlsconf), as bus_test proves.
-	if format == insecureRoutes {
+func (l slogAdapter) Warnf(format string, v ...any) {
+	// The server warns about every TLS configuration with custom verification. Ours verifies the chain and
+	// the names (see shared/tlsconf), as tls_test.go checks.
+	if format == insecureRoutesWarning {
 		return
 	}
-	l.warn(format, v...)
+	l.warnRateLimited(format, v...)
 }
-func (l logger) Errorf(format string, v ...any) { l.warn(format, v...) }
+func (l slogAdapter) Errorf(format string, v ...any) { l.warnRateLimited(format, v...) }
 
-// Fatalf does not end the process: the server is then not ready, and readiness says so.
-func (l logger) Fatalf(format string, v ...any) {
+// Fatalf logs an error but does not exit. The failure shows in the readiness check instead.
+func (l slogAdapter) Fatalf(format string, v ...any) {
 	l.log.Error("bus", "message", fmt.Sprintf(format, v...))
 }
-func (l logger) Debugf(format string, v ...any) {
+func (l slogAdapter) Debugf(format string, v ...any) {
 	l.log.Debug("bus", "message", fmt.Sprintf(format, v...))
 }
-func (l logger) Tracef(string, ...any) {}
+func (l slogAdapter) Tracef(string, ...any) {}

@@ -8,19 +8,21 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/tlstest"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// Whoever reaches the port could fill the disk of logs: 20,000 connections without a handshake were 20,000 lines.
-func TestConnectionsThatFailTheirHandshakeAreALineASecond(t *testing.T) {
+// Without a rate limit, anyone who can reach the port could fill the disk with one log line per connection.
+func TestHandshakeFailureLogsAreRateLimited(t *testing.T) {
 	t.Parallel()
-	const strangers = 100
-	k, a := newKeyring(t), tlstest.NewAuthority(t)
-	var log record
+	const connections = 100
+	k, ca := newKeyring(t), tlstest.NewAuthority(t)
+	var log logBuffer
 	s, err := Start(t.Context(), Config{
-		Node: "queue-0", ClientAddress: "127.0.0.1:0", Keys: k.public, ClientTLS: certified(t, a, "queue-0").Server(tlsconf.Names("edge")),
+		Node: "queue-0", ClientAddress: "127.0.0.1:0", Keys: k.public, ClientTLS: issueCertificate(t, ca, "queue-0").Server(tlsconf.Names("edge")),
 		Log: slog.New(slog.NewTextHandler(&log, nil)),
 	})
 	if err != nil {
@@ -28,13 +30,13 @@ func TestConnectionsThatFailTheirHandshakeAreALineASecond(t *testing.T) {
 	}
 	t.Cleanup(s.Stop)
 	_, address, _ := strings.Cut(s.URL(), "://")
-	nobody := &tls.Config{InsecureSkipVerify: true} // without a certificate
-	for range strangers {
-		c, err := (&tls.Dialer{Config: nobody}).DialContext(t.Context(), "tcp", address)
+	noClientCert := &tls.Config{InsecureSkipVerify: true}
+	for range connections {
+		c, err := (&tls.Dialer{Config: noClientCert}).DialContext(t.Context(), "tcp", address)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, _ = io.Copy(io.Discard, c) // until the server has looked for one
+		_, _ = io.Copy(io.Discard, c) // wait until the server rejects the missing certificate
 		_ = c.Close()
 	}
 	repeated := regexp.MustCompile(`repeated=(\d+)`)
@@ -44,23 +46,23 @@ func TestConnectionsThatFailTheirHandshakeAreALineASecond(t *testing.T) {
 			t.Logf("%.3000s", log.String())
 		}
 	}()
-	eventually(t, "every failure is told of", func() bool {
+	testkit.Eventually(t, 10*time.Second, "every failure is counted in the log", func() bool {
 		lines = 0
-		told := 0
+		reported := 0
 		for line := range strings.Lines(log.String()) {
 			if !strings.Contains(line, "TLS handshake error") {
 				continue
 			}
 			lines++
-			told++
+			reported++
 			if n := repeated.FindStringSubmatch(line); n != nil {
 				more, _ := strconv.Atoi(n[1])
-				told += more
+				reported += more
 			}
 		}
-		return told >= strangers
+		return reported >= connections
 	})
-	if lines > strangers/4 {
-		t.Errorf("%d lines about %d connections", lines, strangers)
+	if lines > connections/4 {
+		t.Errorf("%d lines about %d connections", lines, connections)
 	}
 }

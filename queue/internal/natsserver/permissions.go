@@ -8,32 +8,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Role is a program on the bus; each has one nkey.
+// Role identifies a program on the bus. Each role has one nkey.
 type Role string
 
-// Roles.
+// Values of Role.
 const (
 	RoleEdge   Role = "edge"
 	RoleQueue  Role = "queue"
 	RoleScaler Role = "scaler"
 )
 
-// Roles lists them in a fixed order.
+// Roles lists all roles in a fixed order.
 var Roles = []Role{RoleEdge, RoleQueue, RoleScaler}
 
-// Inbox is the subject tree in which a role receives answers; shared/nc gives its clients this inbox prefix.
+// Inbox returns the wildcard subject on which the role receives replies. The clients of shared/nc use the
+// same prefix.
 func (r Role) Inbox() string { return "_INBOX." + string(r) + ".>" }
 
-// line says who may publish and who may subscribe to one subject.
-type line struct {
-	subject    string
-	publishers []Role
-	listeners  []Role
+// subjectRule lists the roles that may publish and subscribe to a subject.
+type subjectRule struct {
+	subject     string
+	publishers  []Role
+	subscribers []Role
 }
 
-// lines is the whole traffic of the bus; whatever is not here is refused by the server. Answers go to the inbox of the role
-// that asks, so each role that answers may publish there; inboxes of single clients are random and cannot be listed.
-var lines = []line{
+// subjectRules lists all allowed traffic on the bus; the server denies everything else. Replies go to the
+// inbox of the requesting role, so each replying role may publish there. The inboxes of individual clients
+// are random and cannot be listed.
+var subjectRules = []subjectRule{
 	{wire.SubjectWake, []Role{RoleEdge}, []Role{RoleScaler}},
 	{wire.SubjectReplicaHint, []Role{RoleScaler}, []Role{RoleEdge, RoleScaler}},
 	{wire.SubjectRecord, []Role{RoleScaler}, []Role{RoleEdge, RoleQueue, RoleScaler}},
@@ -52,18 +54,18 @@ var lines = []line{
 
 	{RoleEdge.Inbox(), []Role{RoleEdge, RoleScaler}, []Role{RoleEdge}},                // explain, event shares, attempts
 	{RoleScaler.Inbox(), []Role{RoleEdge, RoleQueue, RoleScaler}, []Role{RoleScaler}}, // table digests
-	{RoleQueue.Inbox(), nil, []Role{RoleQueue}},                                       // the queue asks nothing yet
+	{RoleQueue.Inbox(), nil, []Role{RoleQueue}},                                       // the queue sends no requests
 }
 
-// permissions of one role, derived from lines.
-func permissions(r Role) *server.Permissions {
+// permissionsFor derives the permissions of a role from subjectRules.
+func permissionsFor(r Role) *server.Permissions {
 	var publish, subscribe []string
-	for _, l := range lines {
-		if slices.Contains(l.publishers, r) {
-			publish = append(publish, l.subject)
+	for _, rule := range subjectRules {
+		if slices.Contains(rule.publishers, r) {
+			publish = append(publish, rule.subject)
 		}
-		if slices.Contains(l.listeners, r) {
-			subscribe = append(subscribe, l.subject)
+		if slices.Contains(rule.subscribers, r) {
+			subscribe = append(subscribe, rule.subject)
 		}
 	}
 	return &server.Permissions{

@@ -1,37 +1,37 @@
-// Package priority has the priority queue of the state machine and of the dispatcher.
+// Package priority provides a generic priority queue for the state machine and the dispatcher.
 package priority
 
-// Heap is a binary heap of values. Make it with New.
+// Heap is a binary min-heap. Use New to create one.
 type Heap[T any] struct {
-	items  []T
-	before func(a, b T) bool
+	items []T
+	less  func(a, b T) bool
 }
 
-// New returns an empty heap; before says which of two comes first.
-func New[T any](before func(a, b T) bool) Heap[T] { return Heap[T]{before: before} }
+// New returns an empty heap that is ordered by less.
+func New[T any](less func(a, b T) bool) Heap[T] { return Heap[T]{less: less} }
 
-// Items in no order that means anything; they are the heap's and must not be changed.
+// Items returns the elements in heap order, which is not sorted. The caller must not modify the slice.
 func (h *Heap[T]) Items() []T { return h.items }
 
-// Take empties the heap and returns what was in it, in no order that means anything.
-func (h *Heap[T]) Take() []T {
+// Drain empties the heap and returns its elements in no particular order.
+func (h *Heap[T]) Drain() []T {
 	items := h.items
 	h.items = nil
 	return items
 }
 
-// Len is how many are in it.
+// Len returns the number of elements.
 func (h *Heap[T]) Len() int { return len(h.items) }
 
-// Top is what comes first; only for a heap that is not empty.
+// Top returns the smallest element. The heap must not be empty.
 func (h *Heap[T]) Top() T { return h.items[0] }
 
-// Push puts x into it.
+// Push adds x to the heap.
 func (h *Heap[T]) Push(x T) {
 	h.items = append(h.items, x)
 	for i := len(h.items) - 1; i > 0; {
 		parent := (i - 1) / 2
-		if !h.before(h.items[i], h.items[parent]) {
+		if !h.less(h.items[i], h.items[parent]) {
 			return
 		}
 		h.items[i], h.items[parent] = h.items[parent], h.items[i]
@@ -39,7 +39,7 @@ func (h *Heap[T]) Push(x T) {
 	}
 }
 
-// Pop takes what comes first; only for a heap that is not empty.
+// Pop removes and returns the smallest element. The heap must not be empty.
 func (h *Heap[T]) Pop() T {
 	first := h.items[0]
 	last := len(h.items) - 1
@@ -52,10 +52,10 @@ func (h *Heap[T]) Pop() T {
 		if child >= last {
 			break
 		}
-		if right := child + 1; right < last && h.before(h.items[right], h.items[child]) {
+		if right := child + 1; right < last && h.less(h.items[right], h.items[child]) {
 			child = right
 		}
-		if !h.before(h.items[child], h.items[i]) {
+		if !h.less(h.items[child], h.items[i]) {
 			break
 		}
 		h.items[i], h.items[child] = h.items[child], h.items[i]

@@ -10,12 +10,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// BenchmarkCodec writes and reads the three commands of 200 calls: accept with a kilobyte, grant, finish. The messages of shared/wire that
-// are most like them stand for these commands in protobuf (ADR 37).
+// BenchmarkCodec encodes and decodes the Accept (with a 1 KB payload), Grant and Finish commands of 200
+// calls. For comparison, it does the same with the most similar protobuf messages in shared/wire (ADR 37).
 func BenchmarkCodec(b *testing.B) {
 	const calls = 200
 	id, payload := ID{1, 15: 2}, make([]byte, 1100)
-	// The processor's time is the same on a busy machine.
+	// CPU time, unlike wall time, is not inflated on a busy machine.
 	processor := func() int64 {
 		var used syscall.Rusage
 		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
@@ -33,7 +33,7 @@ func BenchmarkCodec(b *testing.B) {
 				Finish{ID: id, Fence: 80_000, Outcome: OutcomeSucceeded, Status: 200})
 		}
 		b.ReportAllocs()
-		began := processor()
+		startCPU := processor()
 		for b.Loop() {
 			entry, err := Encode(Batch{NowUnixMs: 1, Commands: commands})
 			if err != nil {
@@ -43,7 +43,7 @@ func BenchmarkCodec(b *testing.B) {
 				b.Fatal(err)
 			}
 		}
-		report(b, began)
+		report(b, startCPU)
 	})
 
 	b.Run("protobuf", func(b *testing.B) {
@@ -58,7 +58,7 @@ func BenchmarkCodec(b *testing.B) {
 		}
 		ends := make([]int, len(messages))
 		b.ReportAllocs()
-		began := processor()
+		startCPU := processor()
 		for b.Loop() {
 			size := 0
 			for _, m := range messages {
@@ -74,7 +74,7 @@ func BenchmarkCodec(b *testing.B) {
 			}
 			sum, from := crc32.Checksum(entry, castagnoli), 0
 			if sum != crc32.Checksum(entry, castagnoli) {
-				b.Fatal("another sum")
+				b.Fatal("checksum mismatch")
 			}
 			for i, end := range ends {
 				if err := proto.Unmarshal(entry[from:end], empty[i%len(empty)]()); err != nil {
@@ -83,6 +83,6 @@ func BenchmarkCodec(b *testing.B) {
 				from = end
 			}
 		}
-		report(b, began)
+		report(b, startCPU)
 	})
 }

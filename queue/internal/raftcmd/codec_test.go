@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-func everyKind() []Command {
+// sampleCommands returns at least one command for every opcode.
+func sampleCommands() []Command {
 	id := ID{1, 2, 3, 15: 9}
 	return []Command{
 		Accept{ID: id, Function: "fibonacci", Payload: []byte("body")},
@@ -47,9 +48,9 @@ func everyKind() []Command {
 	}
 }
 
-func TestEveryKindComesBackAsItWas(t *testing.T) {
+func TestAllCommandsRoundTrip(t *testing.T) {
 	t.Parallel()
-	want := Batch{NowUnixMs: 1_764_000_000_123, Commands: everyKind()}
+	want := Batch{NowUnixMs: 1_764_000_000_123, Commands: sampleCommands()}
 	entry, err := Encode(want)
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +62,7 @@ func TestEveryKindComesBackAsItWas(t *testing.T) {
 	for i, c := range got.Commands {
 		if a, ok := c.(Accept); ok {
 			if at := entry[a.PayloadOffset:]; a.PayloadOffset == 0 || !bytes.HasPrefix(at, a.Payload) {
-				t.Errorf("the payload %q of command %d is said to be at %d", a.Payload, i, a.PayloadOffset)
+				t.Errorf("payload %q of command %d is not at its PayloadOffset %d", a.Payload, i, a.PayloadOffset)
 			}
 			a.PayloadOffset = 0
 			got.Commands[i] = a
@@ -72,11 +73,11 @@ func TestEveryKindComesBackAsItWas(t *testing.T) {
 	}
 }
 
-// A node of the release before must be able to read everything that uses nothing new, and must stop, with the version in its
-// message, at everything else.
-func TestAnEntryHasTheOldestVersionThatCanSayIt(t *testing.T) {
+// A node of an older release must be able to read every entry that uses no new feature, and must report the
+// version of any other.
+func TestEntryUsesOldestSufficientVersion(t *testing.T) {
 	t.Parallel()
-	for _, c := range everyKind() {
+	for _, c := range sampleCommands() {
 		entry, err := Encode(Batch{Commands: []Command{Cancel{}, c, Cancel{}}})
 		if err != nil {
 			t.Fatal(err)
@@ -104,23 +105,23 @@ func TestAnEntryHasTheOldestVersionThatCanSayIt(t *testing.T) {
 	}
 	entry[0] = 1
 	if _, err := Decode(entry); !errors.Is(err, ErrMalformed) {
-		t.Errorf("a kind of version 2 in an entry of version 1: %v", err)
+		t.Errorf("version 2 opcode in a version 1 entry: %v", err)
 	}
 	if entry, err = Encode(Batch{Commands: []Command{PutPart{Data: []byte("part")}}}); err != nil {
 		t.Fatal(err)
 	}
 	entry[0] = 2
 	if _, err := Decode(entry); !errors.Is(err, ErrMalformed) {
-		t.Errorf("a kind of version 3 in an entry of version 2: %v", err)
+		t.Errorf("version 3 opcode in a version 2 entry: %v", err)
 	}
 	entry[0] = Version + 1
 	var version VersionError
 	if _, err := Decode(entry); !errors.As(err, &version) || version.Version != Version+1 {
-		t.Errorf("a version of the future: %v", err)
+		t.Errorf("unsupported newer version: %v", err)
 	}
 }
 
-func TestPayloadIsASliceOfTheEntry(t *testing.T) {
+func TestDecodedPayloadAliasesEntry(t *testing.T) {
 	t.Parallel()
 	entry, err := Encode(Batch{Commands: []Command{Accept{Payload: []byte("payload")}}})
 	if err != nil {
@@ -137,9 +138,9 @@ func TestPayloadIsASliceOfTheEntry(t *testing.T) {
 	}
 }
 
-func TestDamageIsATypedError(t *testing.T) {
+func TestCorruptEntryReturnsTypedError(t *testing.T) {
 	t.Parallel()
-	good, err := Encode(Batch{NowUnixMs: 1, Commands: everyKind()})
+	good, err := Encode(Batch{NowUnixMs: 1, Commands: sampleCommands()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,12 +155,12 @@ func TestDamageIsATypedError(t *testing.T) {
 	}
 	for i := range good {
 		if _, err := Decode(good[:i]); err == nil {
-			t.Fatalf("cut at %d was accepted", i)
+			t.Fatalf("entry truncated to %d bytes was accepted", i)
 		}
 	}
 }
 
-func TestEncoderRefusesWhatTheDecoderWould(t *testing.T) {
+func TestEncoderEnforcesSizeLimits(t *testing.T) {
 	t.Parallel()
 	for _, c := range []Command{
 		Accept{Function: strings.Repeat("f", MaxName+1)},
@@ -173,9 +174,9 @@ func TestEncoderRefusesWhatTheDecoderWould(t *testing.T) {
 	}
 }
 
-// Property: Decode never panics, and what it accepts encodes to an entry that decodes to the same.
+// Decode must never panic, and any batch that it returns must survive a round trip.
 func FuzzDecode(f *testing.F) {
-	for _, c := range everyKind() {
+	for _, c := range sampleCommands() {
 		encoded, err := EncodeCommands([]Command{c})
 		if err != nil {
 			f.Fatal(err)
@@ -187,7 +188,7 @@ func FuzzDecode(f *testing.F) {
 		if len(commands) == 0 {
 			return
 		}
-		b, err := Decode(Assemble(5, [][]byte{commands})) // past the checksum
+		b, err := Decode(Assemble(5, [][]byte{commands})) // Assemble adds a valid checksum
 		if err != nil {
 			return
 		}

@@ -1,8 +1,9 @@
-// Package slots shares run slots of synchronous calls among edges. Pure: a pool takes what the edges say and the time, and returns
-// what each is to be told. Nothing of it is in the log: after a change of leader the edges say what they have.
+// Package slots divides the concurrency limit of a function's sync calls among the edges. A Pool takes the
+// edges' reports and the current time, and returns the number of slots that each edge may use. It has no side
+// effects and is not replicated: after a leader change, the edges report the slots that they hold.
 //
-// An edge uses the slots it was given without asking. A slot moves only when its edge has said that it does not use it any more, so
-// that no two edges have it, whatever is lost or late.
+// An edge uses its slots without asking. A slot moves to another edge only after its holder has reported that
+// it no longer uses it, so the limit holds even if messages are lost or delayed.
 package slots
 
 import (
@@ -13,25 +14,26 @@ import (
 	"time"
 )
 
-// RotateEvery is how long an edge keeps a slot when there are fewer slots than edges that want one.
-const RotateEvery = 250 * time.Millisecond
+// RotationInterval is how long an edge keeps a slot when there are fewer slots than edges that want one.
+const RotationInterval = 250 * time.Millisecond
 
-// Pool is one limit, of a function or of a replica, and the share of each session in it. Its zero value is empty.
+// Pool tracks how one concurrency limit, of a function or of a replica, is divided among edge sessions. The
+// zero value is an empty pool.
 type Pool struct {
 	shares map[uint64]*share
 }
 
-// share of one session.
+// share is the state of one session in a Pool.
 type share struct {
-	given   uint32 // what it was last told that it may use
-	counted uint32 // what it may be using, as far as anybody knows; given or more
-	wanted  uint32
-	version uint64 // of the message that told it given; 0: it has said so itself
+	granted  uint32 // slots that the session was last told it may use
+	reserved uint32 // slots that it may still be using; at least granted
+	wanted   uint32
+	version  uint64 // of the message that set granted; 0 if the session reported the value itself
 }
 
-// Say is what a session says of its share: held is all it uses and all it may use, wanted what it could use now. applied is the last
-// version that it had taken when it said so.
-func (p *Pool) Say(session uint64, held, wanted uint32, applied uint64) {
+// Report records a session's report. held is the number of slots that it uses or may use, wanted is the
+// number that it could use now, and applied is the version of the last Grant that it had applied at the time.
+func (p *Pool) Report(session uint64, held, wanted uint32, applied uint64) {
 	if p.shares == nil {
 		p.shares = map[uint64]*share{}
 	}
@@ -42,102 +44,106 @@ func (p *Pool) Say(session uint64, held, wanted uint32, applied uint64) {
 	}
 	s.wanted = wanted
 	if applied < s.version {
-		return // it did not know yet what it was given
+		return // the report predates the latest grant
 	}
-	s.counted = held
-	s.given = min(s.given, held)
+	s.reserved = held
+	s.granted = min(s.granted, held)
 	if s.version == 0 {
-		s.given = held // found with it, by a new leader or on a new connection
+		s.granted = held // the session already had these slots before a leader change or a reconnect
 	}
-	s.drop(p, session)
+	s.removeIfUnused(p, session)
 }
 
-// Greet is Say of a session whose connection is new: what it was told on the last one and does not have, it has not got.
-func (p *Pool) Greet(session uint64, held, wanted uint32) {
+// ResetShare is like Report for a session that has just connected. Grants from its previous connection that
+// it does not report are considered lost.
+func (p *Pool) ResetShare(session uint64, held, wanted uint32) {
 	delete(p.shares, session)
-	p.Say(session, held, wanted, 0)
+	p.Report(session, held, wanted, 0)
 }
 
-// Leave ends a session's share.
-func (p *Pool) Leave(session uint64) { delete(p.shares, session) }
+// RemoveSession frees the share of a session.
+func (p *Pool) RemoveSession(session uint64) { delete(p.shares, session) }
 
-// Empty says that nobody has or wants anything of the pool.
-func (p *Pool) Empty() bool { return len(p.shares) == 0 }
+// IsEmpty reports whether no session holds or wants a slot.
+func (p *Pool) IsEmpty() bool { return len(p.shares) == 0 }
 
-func (s *share) drop(p *Pool, session uint64) {
-	if s.counted == 0 && s.wanted == 0 && s.given == 0 {
+func (s *share) removeIfUnused(p *Pool, session uint64) {
+	if s.reserved == 0 && s.wanted == 0 && s.granted == 0 {
 		delete(p.shares, session)
 	}
 }
 
-// Order tells a session what it may use from now on.
-type Order struct {
+// Grant tells a session how many slots it may use from now on.
+type Grant struct {
 	Session uint64
-	Given   uint32
+	Slots   uint32
 }
 
-// Plan shares out limit: evenly among those that want more than an even part, and what nobody wants stays where it is. version is
-// that of the message that carries the orders. next is when to plan again though nobody says anything; zero: not.
-func (p *Pool) Plan(limit uint32, now time.Time, version uint64) (orders []Order, next time.Time) {
+// Plan divides limit among the sessions by max-min fairness, and returns a Grant for each session whose share
+// changes. Slots that no other session wants stay where they are. version is the version of the messages that
+// will carry the grants. next is when Plan must be called again even if no report arrives, or zero if that is
+// not necessary.
+func (p *Pool) Plan(limit uint32, now time.Time, version uint64) (grants []Grant, next time.Time) {
 	ids := slices.Sorted(maps.Keys(p.shares))
-	targets, next := p.targets(ids, limit, now)
+	targets, next := p.fairShares(ids, limit, now)
 	before := make([]uint32, len(ids))
-	counted, given, need := int64(0), int64(0), int64(0)
+	reserved, granted, need := int64(0), int64(0), int64(0)
 	for i, id := range ids {
 		s := p.shares[id]
-		before[i] = s.given
-		counted += int64(s.counted)
-		given += int64(s.given)
-		need += max(0, int64(targets[i])-int64(s.given))
+		before[i] = s.granted
+		reserved += int64(s.reserved)
+		granted += int64(s.granted)
+		need += max(0, int64(targets[i])-int64(s.granted))
 	}
-	order := make([]int, len(ids)) // those that lack most first, those that have most to spare last
-	lack := func(i int) int64 { return int64(targets[i]) - int64(p.shares[ids[i]].given) }
-	for i := range order {
-		order[i] = i
+	byDeficit := make([]int, len(ids)) // largest deficit first, largest surplus last
+	deficit := func(i int) int64 { return int64(targets[i]) - int64(p.shares[ids[i]].granted) }
+	for i := range byDeficit {
+		byDeficit[i] = i
 	}
-	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(lack(b), lack(a)) })
+	slices.SortStableFunc(byDeficit, func(a, b int) int { return cmp.Compare(deficit(b), deficit(a)) })
 
-	free := int64(limit) - counted
-	for _, i := range order {
-		s, more := p.shares[ids[i]], lack(i)
-		if more <= 0 {
+	free := int64(limit) - reserved
+	for _, i := range byDeficit {
+		s, extra := p.shares[ids[i]], deficit(i)
+		if extra <= 0 {
 			break
 		}
-		// What it is still using of a former, larger share it need not be given again.
-		more = min(more, int64(s.counted-s.given)+max(0, free))
-		s.given += uint32(more)
-		given += more
-		if s.given > s.counted {
-			free -= int64(s.given - s.counted)
-			s.counted = s.given
+		// Slots still reserved from an earlier, larger share can be granted again without using free ones.
+		extra = min(extra, int64(s.reserved-s.granted)+max(0, free))
+		s.granted += uint32(extra)
+		granted += extra
+		if s.granted > s.reserved {
+			free -= int64(s.granted - s.reserved)
+			s.reserved = s.granted
 		}
-		need -= more
+		need -= extra
 	}
 	returning := int64(0)
 	for _, id := range ids {
-		returning += int64(p.shares[id].counted - p.shares[id].given)
+		returning += int64(p.shares[id].reserved - p.shares[id].granted)
 	}
-	take := max(need-max(0, free)-returning, given-int64(limit))
-	for _, i := range slices.Backward(order) {
-		surplus := -lack(i)
-		if take <= 0 || surplus <= 0 {
+	toReclaim := max(need-max(0, free)-returning, granted-int64(limit))
+	for _, i := range slices.Backward(byDeficit) {
+		surplus := -deficit(i)
+		if toReclaim <= 0 || surplus <= 0 {
 			break
 		}
-		surplus = min(surplus, take)
-		p.shares[ids[i]].given -= uint32(surplus)
-		take -= surplus
+		surplus = min(surplus, toReclaim)
+		p.shares[ids[i]].granted -= uint32(surplus)
+		toReclaim -= surplus
 	}
 	for i, id := range ids {
-		if s := p.shares[id]; s.given != before[i] {
+		if s := p.shares[id]; s.granted != before[i] {
 			s.version = version
-			orders = append(orders, Order{id, s.given})
+			grants = append(grants, Grant{id, s.granted})
 		}
 	}
-	return orders, next
+	return grants, next
 }
 
-// targets is the even share of each. Where there are fewer slots than there are sessions that want one, they go round.
-func (p *Pool) targets(ids []uint64, limit uint32, now time.Time) (targets []uint32, next time.Time) {
+// fairShares returns the max-min fair share of each session. If there are fewer slots than sessions that want
+// one, the slots rotate, and next is the time of the next rotation.
+func (p *Pool) fairShares(ids []uint64, limit uint32, now time.Time) (targets []uint32, next time.Time) {
 	targets = make([]uint32, len(ids))
 	byWant := make([]int, 0, len(ids))
 	for i, id := range ids {
@@ -146,28 +152,29 @@ func (p *Pool) targets(ids []uint64, limit uint32, now time.Time) (targets []uin
 		}
 	}
 	slices.SortStableFunc(byWant, func(a, b int) int { return cmp.Compare(p.shares[ids[a]].wanted, p.shares[ids[b]].wanted) })
-	left := limit
+	remaining := limit
 	for n, i := range byWant {
-		even := left / uint32(len(byWant)-n)
+		even := remaining / uint32(len(byWant)-n)
 		if want := p.shares[ids[i]].wanted; want <= even {
 			targets[i] = want
-			left -= want
+			remaining -= want
 			continue
 		}
-		// All the rest want more than that. What does not divide goes to some of them.
-		rest := slices.Clone(byWant[n:])
-		slices.Sort(rest)
-		odd := int(left) - int(even)*len(rest)
+		// All remaining sessions want more than an even share. Some of them get one slot each of the
+		// remainder.
+		unsatisfied := slices.Clone(byWant[n:])
+		slices.Sort(unsatisfied)
+		remainder := int(remaining) - int(even)*len(unsatisfied)
 		first := 0
-		if even == 0 && odd > 0 {
-			turn := now.UnixNano() / int64(RotateEvery)
-			first = int(turn % int64(len(rest)))
-			next = time.Unix(0, (turn+1)*int64(RotateEvery))
+		if even == 0 && remainder > 0 {
+			turn := now.UnixNano() / int64(RotationInterval)
+			first = int(turn % int64(len(unsatisfied)))
+			next = time.Unix(0, (turn+1)*int64(RotationInterval))
 		}
-		for k := range rest {
-			targets[rest[(first+k)%len(rest)]] = even
-			if k < odd {
-				targets[rest[(first+k)%len(rest)]]++
+		for k := range unsatisfied {
+			targets[unsatisfied[(first+k)%len(unsatisfied)]] = even
+			if k < remainder {
+				targets[unsatisfied[(first+k)%len(unsatisfied)]]++
 			}
 		}
 		break
@@ -175,13 +182,13 @@ func (p *Pool) targets(ids []uint64, limit uint32, now time.Time) (targets []uin
 	return targets, next
 }
 
-// Sum of what may be in use; for tests and metrics.
-func (p *Pool) Sum() (counted uint64) {
+// Reserved returns the number of slots that may be in use. It is meant for tests and metrics.
+func (p *Pool) Reserved() (reserved uint64) {
 	for _, s := range p.shares {
-		counted += uint64(s.counted)
+		reserved += uint64(s.reserved)
 	}
-	return counted
+	return reserved
 }
 
-// Most is the largest number a limit or a want can be.
-const Most = math.MaxInt32
+// MaxSlots is the largest allowed limit or reported number of slots.
+const MaxSlots = math.MaxInt32

@@ -8,86 +8,88 @@ import (
 	"time"
 )
 
-// at is a moment at the beginning of a turn.
-var at = time.Unix(1_800_000_000, 0)
+// rotationStart is a time at the start of a rotation interval.
+var rotationStart = time.Unix(1_800_000_000, 0)
 
-func given(orders []Order) string {
-	slices.SortFunc(orders, func(a, b Order) int { return int(a.Session) - int(b.Session) })
+// formatGrants formats grants as "session:slots " pairs, sorted by session.
+func formatGrants(grants []Grant) string {
+	slices.SortFunc(grants, func(a, b Grant) int { return int(a.Session) - int(b.Session) })
 	text := ""
-	for _, o := range orders {
-		text += fmt.Sprintf("%d:%d ", o.Session, o.Given)
+	for _, o := range grants {
+		text += fmt.Sprintf("%d:%d ", o.Session, o.Slots)
 	}
 	return text
 }
 
-func TestSlotsAreSharedOut(t *testing.T) {
+func TestPlanDividesSlotsFairly(t *testing.T) {
 	t.Parallel()
-	type say struct {
+	type report struct {
 		session      uint64
 		held, wanted uint32
 	}
 	for _, tt := range []struct {
-		name  string
-		limit uint32
-		says  []say
-		want  string
+		name    string
+		limit   uint32
+		reports []report
+		want    string
 	}{
-		{"one edge has what it wants", 10, []say{{1, 0, 4}}, "1:4 "},
-		{"one edge has at most the limit", 10, []say{{1, 0, 400}}, "1:10 "},
-		{"two have even parts", 10, []say{{1, 0, 400}, {2, 0, 400}}, "1:5 2:5 "},
-		{"what does not divide goes to one", 10, []say{{1, 0, 400}, {2, 0, 400}, {3, 0, 400}}, "1:4 2:3 3:3 "},
-		{"who wants little leaves the rest to others", 10, []say{{1, 0, 1}, {2, 0, 400}, {3, 0, 2}}, "1:1 2:7 3:2 "},
-		{"what is held is not given again", 10, []say{{1, 10, 10}, {2, 0, 400}}, "1:5 "},
-		{"what is idle is asked back as far as it is wanted", 10, []say{{1, 10, 0}, {2, 0, 3}}, "1:7 "},
-		{"what is idle and not wanted stays", 10, []say{{1, 6, 0}, {2, 0, 3}}, "2:3 "},
-		{"a limit that was lowered", 4, []say{{1, 6, 6}, {2, 2, 2}}, "1:2 "},
-		{"no limit is known yet", 0, []say{{1, 0, 400}}, ""},
-		{"fewer slots than edges: one has its turn", 1, []say{{1, 0, 1}, {2, 0, 1}}, "1:1 "},
+		{"one edge gets what it wants", 10, []report{{1, 0, 4}}, "1:4 "},
+		{"one edge gets at most the limit", 10, []report{{1, 0, 400}}, "1:10 "},
+		{"two edges get equal shares", 10, []report{{1, 0, 400}, {2, 0, 400}}, "1:5 2:5 "},
+		{"the remainder goes to one edge", 10, []report{{1, 0, 400}, {2, 0, 400}, {3, 0, 400}}, "1:4 2:3 3:3 "},
+		{"unused share goes to other edges", 10, []report{{1, 0, 1}, {2, 0, 400}, {3, 0, 2}}, "1:1 2:7 3:2 "},
+		{"held slots are not granted twice", 10, []report{{1, 10, 10}, {2, 0, 400}}, "1:5 "},
+		{"idle slots are reclaimed as needed", 10, []report{{1, 10, 0}, {2, 0, 3}}, "1:7 "},
+		{"idle slots stay if nobody wants them", 10, []report{{1, 6, 0}, {2, 0, 3}}, "2:3 "},
+		{"a limit that was lowered", 4, []report{{1, 6, 6}, {2, 2, 2}}, "1:2 "},
+		{"no limit is known yet", 0, []report{{1, 0, 400}}, ""},
+		{"fewer slots than edges", 1, []report{{1, 0, 1}, {2, 0, 1}}, "1:1 "},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			var p Pool
-			for _, s := range tt.says {
-				p.Greet(s.session, s.held, s.wanted)
+			for _, s := range tt.reports {
+				p.ResetShare(s.session, s.held, s.wanted)
 			}
-			orders, _ := p.Plan(tt.limit, at, 1)
-			if got := given(orders); got != tt.want {
-				t.Errorf("orders %q, want %q", got, tt.want)
+			grants, _ := p.Plan(tt.limit, rotationStart, 1)
+			if got := formatGrants(grants); got != tt.want {
+				t.Errorf("grants %q, want %q", got, tt.want)
 			}
-			if again, _ := p.Plan(tt.limit, at, 2); len(again) > 0 {
-				t.Errorf("planned again, without news: %q", given(again))
+			if again, _ := p.Plan(tt.limit, rotationStart, 2); len(again) > 0 {
+				t.Errorf("a second plan without new reports changed grants: %q", formatGrants(again))
 			}
 		})
 	}
 }
 
-// The slot goes round, and moves only when it has been given back.
-func TestOneSlotGoesRound(t *testing.T) {
+// A single slot rotates between edges, but moves only after its holder has released it.
+func TestSingleSlotRotates(t *testing.T) {
 	t.Parallel()
 	var p Pool
-	p.Greet(1, 0, 1)
-	p.Greet(2, 0, 1)
-	p.Plan(1, at, 1)
-	p.Say(1, 1, 1, 1)
-	_, next := p.Plan(1, at, 2)
-	if next.Sub(at) != RotateEvery {
-		t.Fatalf("next turn %v later, want %v", next.Sub(at), RotateEvery)
+	p.ResetShare(1, 0, 1)
+	p.ResetShare(2, 0, 1)
+	p.Plan(1, rotationStart, 1)
+	p.Report(1, 1, 1, 1)
+	_, next := p.Plan(1, rotationStart, 2)
+	if next.Sub(rotationStart) != RotationInterval {
+		t.Fatalf("next rotation after %v, want %v", next.Sub(rotationStart), RotationInterval)
 	}
-	if orders, _ := p.Plan(1, next, 3); given(orders) != "1:0 " {
-		t.Fatalf("at the next turn: %q", given(orders))
+	if grants, _ := p.Plan(1, next, 3); formatGrants(grants) != "1:0 " {
+		t.Fatalf("at the next rotation: %q", formatGrants(grants))
 	}
-	p.Say(1, 1, 1, 3) // its call is not over
-	if orders, _ := p.Plan(1, next, 4); len(orders) > 0 {
-		t.Fatalf("before it was given back: %q", given(orders))
+	p.Report(1, 1, 1, 3) // its call is still running
+	if grants, _ := p.Plan(1, next, 4); len(grants) > 0 {
+		t.Fatalf("before it was given back: %q", formatGrants(grants))
 	}
-	p.Say(1, 0, 1, 3)
-	if orders, _ := p.Plan(1, next, 5); given(orders) != "2:1 " {
-		t.Fatalf("when it was given back: %q", given(orders))
+	p.Report(1, 0, 1, 3)
+	if grants, _ := p.Plan(1, next, 5); formatGrants(grants) != "2:1 " {
+		t.Fatalf("after the slot was released: %q", formatGrants(grants))
 	}
 }
 
-// world is edges and a leader, with messages under way that are late or, with their connection, lost.
-type world struct {
+// simulation models a leader and its edges. Messages between them may be delayed, or lost with their
+// connection.
+type simulation struct {
 	*rand.Rand
 	limit   uint32
 	pool    *Pool
@@ -97,183 +99,185 @@ type world struct {
 }
 
 type edge struct {
-	session   uint64
-	cap, used uint32
-	wants     uint32
-	applied   uint64
-	greeted   bool // the leader knows of it
-	up, down  []message
-	starts    int
+	session              uint64
+	granted, used        uint32
+	queuedCalls          uint32
+	applied              uint64
+	reported             bool // the current leader has received its initial report
+	toLeader, fromLeader []message
+	startedCalls         int
 }
 
+// message is either a report from an edge (held, wanted) or a grant from the leader (granted).
 type message struct {
-	held, wanted, cap uint32
-	version           uint64 // of up: applied
-	greeting          bool
+	held, wanted, granted uint32
+	version               uint64 // in a report, the version of the last grant applied
+	initial               bool
 }
 
-func (e *edge) message(greeting bool) message {
-	return message{held: max(e.cap, e.used), wanted: e.wants + e.used, version: e.applied, greeting: greeting}
+func (e *edge) newReport(initial bool) message {
+	return message{held: max(e.granted, e.used), wanted: e.queuedCalls + e.used, version: e.applied, initial: initial}
 }
 
-func (e *edge) say() {
-	if len(e.up) > 0 || e.greeted {
-		e.up = append(e.up, e.message(false))
+func (e *edge) sendReport() {
+	if len(e.toLeader) > 0 || e.reported {
+		e.toLeader = append(e.toLeader, e.newReport(false))
 	}
 }
 
-// connect anew: what was under way is lost.
-func (e *edge) connect() {
+// reconnect simulates a new connection. All messages in flight are lost.
+func (e *edge) reconnect() {
 	e.applied = 0
-	e.up, e.down = []message{e.message(true)}, nil
+	e.toLeader, e.fromLeader = []message{e.newReport(true)}, nil
 }
 
-func (w *world) plan() {
-	if slices.ContainsFunc(w.edges, func(e *edge) bool { return !e.greeted }) {
-		return // somebody may have slots that nobody knows of
+func (sim *simulation) plan() {
+	if slices.ContainsFunc(sim.edges, func(e *edge) bool { return !e.reported }) {
+		return // an edge that has not reported may hold slots
 	}
-	w.version++
-	orders, _ := w.pool.Plan(w.limit, w.now, w.version)
-	for _, o := range orders {
-		for _, e := range w.edges {
-			if e.session == o.Session && !(len(e.up) > 0 && e.up[0].greeting) { // else it goes to a connection that is gone
-				e.down = append(e.down, message{cap: o.Given, version: w.version})
+	sim.version++
+	grants, _ := sim.pool.Plan(sim.limit, sim.now, sim.version)
+	for _, o := range grants {
+		for _, e := range sim.edges {
+			if e.session == o.Session && !(len(e.toLeader) > 0 && e.toLeader[0].initial) { // otherwise it is sent on a closed connection
+				e.fromLeader = append(e.fromLeader, message{granted: o.Slots, version: sim.version})
 			}
 		}
 	}
 }
 
-func (w *world) hear(e *edge) {
-	m := e.up[0]
-	e.up = e.up[1:]
-	if m.greeting {
-		e.greeted = true
-		w.pool.Greet(e.session, m.held, m.wanted)
+func (sim *simulation) deliverReport(e *edge) {
+	m := e.toLeader[0]
+	e.toLeader = e.toLeader[1:]
+	if m.initial {
+		e.reported = true
+		sim.pool.ResetShare(e.session, m.held, m.wanted)
 	} else {
-		w.pool.Say(e.session, m.held, m.wanted, m.version)
+		sim.pool.Report(e.session, m.held, m.wanted, m.version)
 	}
-	w.plan()
+	sim.plan()
 }
 
-func (e *edge) obey() {
-	m := e.down[0]
-	e.down = e.down[1:]
-	e.cap, e.applied = m.cap, m.version
-	e.say()
+func (e *edge) applyGrant() {
+	m := e.fromLeader[0]
+	e.fromLeader = e.fromLeader[1:]
+	e.granted, e.applied = m.granted, m.version
+	e.sendReport()
 }
 
-func (e *edge) start() {
-	if e.wants > 0 && e.used < e.cap {
-		e.wants--
+func (e *edge) tryStartCall() {
+	if e.queuedCalls > 0 && e.used < e.granted {
+		e.queuedCalls--
 		e.used++
-		e.starts++
+		e.startedCalls++
 	}
 }
 
-func (w *world) step() {
-	e := w.edges[w.IntN(len(w.edges))]
-	switch w.IntN(40) {
+func (sim *simulation) randomStep() {
+	e := sim.edges[sim.IntN(len(sim.edges))]
+	switch sim.IntN(40) {
 	case 0:
-		e.connect()
-	case 1: // another node leads
-		w.pool = &Pool{}
-		for _, e := range w.edges {
-			e.greeted = false
-			e.connect()
+		e.reconnect()
+	case 1: // leader change
+		sim.pool = &Pool{}
+		for _, e := range sim.edges {
+			e.reported = false
+			e.reconnect()
 		}
-	case 2: // killed, and its session ended
-		w.pool.Leave(e.session)
-		*e = edge{session: e.session + 1000, greeted: true}
-		w.plan()
+	case 2: // the edge is killed and replaced
+		sim.pool.RemoveSession(e.session)
+		*e = edge{session: e.session + 1000, reported: true}
+		sim.plan()
 	case 3:
-		w.now = w.now.Add(RotateEvery)
-		w.plan()
+		sim.now = sim.now.Add(RotationInterval)
+		sim.plan()
 	case 4, 5, 6, 7:
-		e.wants += uint32(w.IntN(4))
-		e.say()
+		e.queuedCalls += uint32(sim.IntN(4))
+		e.sendReport()
 	case 8, 9, 10, 11, 12, 13:
 		if e.used > 0 {
 			e.used--
-			if e.used >= e.cap {
-				e.say()
+			if e.used >= e.granted {
+				e.sendReport()
 			}
 		}
 	default:
-		if len(e.up) > 0 && w.IntN(2) == 0 {
-			w.hear(e)
-		} else if len(e.down) > 0 {
-			e.obey()
+		if len(e.toLeader) > 0 && sim.IntN(2) == 0 {
+			sim.deliverReport(e)
+		} else if len(e.fromLeader) > 0 {
+			e.applyGrant()
 		}
 	}
-	e.start()
+	e.tryStartCall()
 }
 
-func TestNoSlotIsUsedTwiceAndAllAreUsed(t *testing.T) {
+func TestLimitHoldsAndSlotsAreFullyUsed(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(300) {
-		w := &world{Rand: rand.New(rand.NewPCG(seed, 0)), pool: &Pool{}, now: at}
-		w.limit = uint32(1 + w.IntN(12))
-		for i := range 1 + w.IntN(4) {
-			w.edges = append(w.edges, &edge{session: uint64(i + 1), greeted: true})
+		sim := &simulation{Rand: rand.New(rand.NewPCG(seed, 0)), pool: &Pool{}, now: rotationStart}
+		sim.limit = uint32(1 + sim.IntN(12))
+		for i := range 1 + sim.IntN(4) {
+			sim.edges = append(sim.edges, &edge{session: uint64(i + 1), reported: true})
 		}
 		for range 2000 {
-			w.step()
+			sim.randomStep()
 			used := uint32(0)
-			for _, e := range w.edges {
+			for _, e := range sim.edges {
 				used += e.used
 			}
-			if used > w.limit {
-				t.Fatalf("seed %d: %d calls at one time, limit %d", seed, used, w.limit)
+			if used > sim.limit {
+				t.Fatalf("seed %d: %d concurrent calls, limit %d", seed, used, sim.limit)
 			}
 		}
-		w.settle(t, seed)
+		sim.checkFairnessUnderLoad(t, seed)
 	}
 }
 
-// settle lets every edge have more to do than there are slots, and everything arrive.
-func (w *world) settle(t *testing.T, seed uint64) {
+// checkFairnessUnderLoad gives every edge more calls than there are slots and delivers all messages, and
+// checks that each edge gets its fair share.
+func (sim *simulation) checkFairnessUnderLoad(t *testing.T, seed uint64) {
 	t.Helper()
-	for _, e := range w.edges {
-		e.starts = 0
+	for _, e := range sim.edges {
+		e.startedCalls = 0
 	}
 	for range 40 {
-		w.now = w.now.Add(RotateEvery)
-		for _, e := range w.edges {
-			e.wants = w.limit * 2
+		sim.now = sim.now.Add(RotationInterval)
+		for _, e := range sim.edges {
+			e.queuedCalls = sim.limit * 2
 			e.used = 0
-			e.say()
+			e.sendReport()
 		}
-		for again := true; again; {
-			again = false
-			for _, e := range w.edges {
-				for ; len(e.up) > 0; again = true {
-					w.hear(e)
+		for progress := true; progress; {
+			progress = false
+			for _, e := range sim.edges {
+				for ; len(e.toLeader) > 0; progress = true {
+					sim.deliverReport(e)
 				}
-				for ; len(e.down) > 0; again = true {
-					e.obey()
+				for ; len(e.fromLeader) > 0; progress = true {
+					e.applyGrant()
 				}
 			}
 		}
 		used := uint32(0)
-		for _, e := range w.edges {
-			for e.wants > 0 && e.used < e.cap {
-				e.start()
+		for _, e := range sim.edges {
+			for e.queuedCalls > 0 && e.used < e.granted {
+				e.tryStartCall()
 			}
 			used += e.used
 		}
-		if used > w.limit {
-			t.Fatalf("seed %d: %d calls at one time, limit %d", seed, used, w.limit)
+		if used > sim.limit {
+			t.Fatalf("seed %d: %d concurrent calls, limit %d", seed, used, sim.limit)
 		}
 	}
-	// Two turns may go by until everybody has his part.
-	n, even := len(w.edges), int(w.limit)/len(w.edges)
-	least, most := 38*even, 40*(even+1)
+	// It may take two rotations until every edge has its share.
+	n, even := len(sim.edges), int(sim.limit)/len(sim.edges)
+	minCalls, maxCalls := 38*even, 40*(even+1)
 	if even == 0 {
-		least, most = 38*int(w.limit)/n-n, 40*int(w.limit)/n+n
+		minCalls, maxCalls = 38*int(sim.limit)/n-n, 40*int(sim.limit)/n+n
 	}
-	for _, e := range w.edges {
-		if e.starts < least || e.starts > most {
-			t.Errorf("seed %d: of %d slots, one of %d edges had %d calls in 40 turns, want %d to %d", seed, w.limit, n, e.starts, least, most)
+	for _, e := range sim.edges {
+		if e.startedCalls < minCalls || e.startedCalls > maxCalls {
+			t.Errorf("seed %d: of %d slots, one of %d edges had %d calls in 40 rotations, want %d to %d", seed, sim.limit, n, e.startedCalls, minCalls, maxCalls)
 		}
 	}
 }

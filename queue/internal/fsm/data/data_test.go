@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	ofSets  = wire.DataTable_DATA_TABLE_SETS
-	ofFiles = wire.DataTable_DATA_TABLE_FILES
+	setsTable  = wire.DataTable_DATA_TABLE_SETS
+	filesTable = wire.DataTable_DATA_TABLE_FILES
 )
 
-// node is a machine with a store.
-type node struct {
+// fixture is a state machine with the data kind and an in-memory store.
+type fixture struct {
 	t        *testing.T
 	machine  *fsm.Machine
 	store    [fsm.Buckets]map[string][]byte
@@ -30,18 +30,18 @@ type node struct {
 	maxBytes uint64
 }
 
-func newNode(t *testing.T) *node {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	n := &node{t: t, machine: fsm.New(Kind), now: 1000, maxBytes: 1 << 30}
+	n := &fixture{t: t, machine: fsm.New(Kind), now: 1000, maxBytes: 1 << 30}
 	for i := range n.store {
 		n.store[i] = map[string][]byte{}
 	}
 	return n
 }
 
-func (n *node) state() *State { return fsm.StateOf[*State](n.machine) }
+func (n *fixture) state() *State { return fsm.StateOf[*State](n.machine) }
 
-func (n *node) apply(c *wire.DataCommand) fsm.Result {
+func (n *fixture) apply(c *wire.DataCommand) fsm.Result {
 	n.t.Helper()
 	c.NowUnixMs, c.MaxBytes = n.now, n.maxBytes
 	body, err := proto.Marshal(c)
@@ -60,19 +60,20 @@ func (n *node) apply(c *wire.DataCommand) fsm.Result {
 	return results[0]
 }
 
-func (n *node) write(w *wire.DataWrite) fsm.Result {
+func (n *fixture) write(w *wire.DataWrite) fsm.Result {
 	n.t.Helper()
 	return n.apply(&wire.DataCommand{Command: &wire.DataCommand_Write{Write: w}})
 }
 
-func (n *node) part(id string, number uint32, size int) fsm.Result {
+func (n *fixture) putPart(id string, number uint32, size int) fsm.Result {
 	n.t.Helper()
 	part := &wire.DataPart{Id: []byte(id), Number: number, Data: make([]byte, size), EndUnixMs: n.now + 50}
 	return n.apply(&wire.DataCommand{Command: &wire.DataCommand_Part{Part: part}})
 }
 
-// sweep does what the leader does when nobody reads.
-func (n *node) sweep() {
+// removeExpired removes expired items and frees retired files, as the leader does when no download is in
+// progress.
+func (n *fixture) removeExpired() {
 	n.t.Helper()
 	for n.apply(&wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: 3}}).More {
 	}
@@ -82,7 +83,7 @@ func (n *node) sweep() {
 }
 
 // restart loads the machine from the store.
-func (n *node) restart() {
+func (n *fixture) restart() {
 	n.t.Helper()
 	loaded, err := fsm.Load(n.machine.Applied(), func(yield func(fsm.Op) error) error {
 		for b, pairs := range n.store {
@@ -108,15 +109,15 @@ func (n *node) restart() {
 }
 
 // value returns the content of a value.
-func (n *node) value(id string) (content string, it Item) {
-	it, _ = n.state().Get(ofSets, Key("", id), n.now)
+func (n *fixture) value(id string) (content string, it Item) {
+	it, _ = n.state().Get(setsTable, Key("", id), n.now)
 	if it.Seq == 0 {
 		return it.Note, it
 	}
 	return string(n.store[fsm.BucketPayload][seqKey(it.Seq)]), it
 }
 
-func (n *node) want(what string, got fsm.Result, code fsm.Code) fsm.Result {
+func (n *fixture) wantCode(what string, got fsm.Result, code fsm.Code) fsm.Result {
 	n.t.Helper()
 	if got.Code != code {
 		n.t.Fatalf("%s: %+v, want the code %d", what, got, code)
@@ -124,59 +125,60 @@ func (n *node) want(what string, got fsm.Result, code fsm.Code) fsm.Result {
 	return got
 }
 
-func put(t wire.DataTable, id string, body []byte, end int64) *wire.DataWrite {
+func putWrite(t wire.DataTable, id string, body []byte, end int64) *wire.DataWrite {
 	return &wire.DataWrite{Table: t, Id: id, EndUnixMs: end, Change: &wire.DataWrite_Body{Body: body}}
 }
 
-func finish(id, upload string, size uint64) *wire.DataWrite {
-	whole := &wire.DataUpload{Id: []byte(upload), Size: size}
-	return &wire.DataWrite{Table: ofFiles, Id: id, Change: &wire.DataWrite_Upload{Upload: whole}}
+func completeUploadWrite(id, upload string, size uint64) *wire.DataWrite {
+	parts := &wire.DataUpload{Id: []byte(upload), Size: size}
+	return &wire.DataWrite{Table: filesTable, Id: id, Change: &wire.DataWrite_Upload{Upload: parts}}
 }
 
-// modelled is what a value should be.
-type modelled struct {
-	content string
-	etag    uint64
-	end     int64
+// modelValue is the expected state of a value. An etag of 0 means that it does not exist.
+type modelValue struct {
+	content     string
+	etag        uint64
+	expiresAtMs int64
 }
 
-// expect returns what a write makes of a value, and the write's code.
-func (m modelled) expect(w *wire.DataWrite) (modelled, fsm.Code) {
+// applyWrite returns the expected value after w, and the expected result code.
+func (m modelValue) applyWrite(w *wire.DataWrite) (modelValue, fsm.Code) {
 	if w.GetIfMatch() != nil && (m.etag == 0 || w.GetIfMatch().GetTags()[0] != m.etag) ||
 		w.GetIfNoneMatch() != nil && m.etag != 0 {
 		return m, fsm.Stale
 	}
 	switch change := w.GetChange().(type) {
 	case *wire.DataWrite_Body:
-		return modelled{content: string(change.Body), etag: 1, end: w.GetEndUnixMs()}, fsm.OK
+		return modelValue{content: string(change.Body), etag: 1, expiresAtMs: w.GetEndUnixMs()}, fsm.OK
 	case *wire.DataWrite_Add:
 		number, err := strconv.Atoi(m.content)
 		if err != nil && m.etag != 0 {
 			return m, fsm.Conflict
 		}
 		if w.GetEndUnixMs() != 0 {
-			m.end = w.GetEndUnixMs()
+			m.expiresAtMs = w.GetEndUnixMs()
 		}
-		return modelled{content: strconv.Itoa(number + 1), etag: 1, end: m.end}, fsm.OK
+		return modelValue{content: strconv.Itoa(number + 1), etag: 1, expiresAtMs: m.expiresAtMs}, fsm.OK
 	}
-	return modelled{}, fsm.OK
+	return modelValue{}, fsm.OK
 }
 
-// Random writes beside a model, with sweeps and restarts between them. In the end everything has left the store.
-func TestValuesFollowTheirModel(t *testing.T) {
+// Random writes, mixed with cleanups and restarts, must match a model. After everything has expired, the
+// store must be empty.
+func TestRandomWritesMatchModel(t *testing.T) {
 	t.Parallel()
-	random, n := rand.New(rand.NewPCG(3, 4)), newNode(t)
-	model := map[string]modelled{}
+	random, n := rand.New(rand.NewPCG(3, 4)), newFixture(t)
+	model := map[string]modelValue{}
 	highest := uint64(0)
 	for step := range 5000 {
 		n.now += random.Int64N(3)
 		id := fmt.Sprint("id-", random.IntN(20))
 		before := model[id]
-		if before.end != 0 && before.end <= n.now {
-			before = modelled{}
+		if before.expiresAtMs != 0 && before.expiresAtMs <= n.now {
+			before = modelValue{}
 		}
 		bodies := []string{"", "41", "text", "1-1", fmt.Sprintf("%0200d text", step)}
-		w := put(ofSets, id, []byte(bodies[random.IntN(len(bodies))]), random.Int64N(2)*(n.now+1+random.Int64N(40)))
+		w := putWrite(setsTable, id, []byte(bodies[random.IntN(len(bodies))]), random.Int64N(2)*(n.now+1+random.Int64N(40)))
 		switch random.IntN(8) {
 		case 0:
 			w.Change = &wire.DataWrite_Delete{Delete: true}
@@ -189,8 +191,8 @@ func TestValuesFollowTheirModel(t *testing.T) {
 		case 1:
 			w.IfMatch = &wire.DataTags{Tags: []uint64{model[id].etag - random.Uint64N(2)}}
 		}
-		after, code := before.expect(w)
-		if result := n.want(fmt.Sprint(step, w, before), n.write(w), code); code == fsm.OK {
+		after, code := before.applyWrite(w)
+		if result := n.wantCode(fmt.Sprint(step, w, before), n.write(w), code); code == fsm.OK {
 			if result.Index <= highest {
 				t.Fatalf("step %d: the ETag %d follows %d", step, result.Index, highest)
 			}
@@ -202,107 +204,107 @@ func TestValuesFollowTheirModel(t *testing.T) {
 		case 0:
 			n.restart()
 		case 1, 2:
-			n.sweep()
+			n.removeExpired()
 		}
-		if content, it := n.value(id); (modelled{content, it.ETag, it.End}) != after {
+		if content, it := n.value(id); (modelValue{content, it.ETag, it.End}) != after {
 			t.Fatalf("step %d, %v: %q %+v, want %+v", step, w, content, it, after)
 		}
 	}
 	for id := range model {
-		n.write(put(ofSets, id, []byte("last"), n.now+1))
+		n.write(putWrite(setsTable, id, []byte("last"), n.now+1))
 	}
 	n.now++
-	n.sweep()
-	n.isEmpty()
+	n.removeExpired()
+	n.wantEmpty()
 }
 
-func (n *node) isEmpty() {
+func (n *fixture) wantEmpty() {
 	n.t.Helper()
 	n.restart()
 	if records, payloads := len(n.store[fsm.BucketKind]), len(n.store[fsm.BucketPayload]); records+payloads > 0 ||
 		n.state().Used() > 0 {
-		n.t.Errorf("%d records and %d payloads are left, and %d bytes count", records, payloads, n.state().Used())
+		n.t.Errorf("%d records and %d payloads are left, and %d bytes are charged", records, payloads, n.state().Used())
 	}
 }
 
-func TestAKeyCountsOnceUntilItEnds(t *testing.T) {
+func TestIdempotencyKeyDeduplicatesUntilExpiry(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
-	count := func(key, request string) fsm.Result {
-		return n.write(&wire.DataWrite{Table: ofSets, Id: "n", Change: &wire.DataWrite_Add{Add: 1}, Key: &wire.DataKey{
+	n := newFixture(t)
+	increment := func(key, request string) fsm.Result {
+		return n.write(&wire.DataWrite{Table: setsTable, Id: "n", Change: &wire.DataWrite_Add{Add: 1}, Key: &wire.DataKey{
 			Digest: []byte(key), Request: []byte(request), EndUnixMs: n.now + 10, MaxKeys: 2,
 		}})
 	}
-	first := n.want("the first", count("a", "1"), fsm.OK)
-	n.want("another key", count("b", "1"), fsm.OK)
+	first := n.wantCode("the first", increment("a", "1"), fsm.OK)
+	n.wantCode("another key", increment("b", "1"), fsm.OK)
 	n.restart()
-	if again := count("a", "1"); !again.Repeated || again.Detail != "1" || again.Index != first.Index {
-		t.Errorf("the repeat: %+v, the first: %+v", again, first)
+	if again := increment("a", "1"); !again.Repeated || again.Detail != "1" || again.Index != first.Index {
+		t.Errorf("duplicate: %+v, original: %+v", again, first)
 	}
-	n.want("another request", count("a", "2"), fsm.Invalid)
-	n.want("a third key", count("c", "1"), fsm.Full)
+	n.wantCode("another request", increment("a", "2"), fsm.Invalid)
+	n.wantCode("a third key", increment("c", "1"), fsm.Full)
 	if content, _ := n.value("n"); content != "2" || n.state().Used() != minChargedBytes {
-		t.Errorf("the counter says %q, and %d bytes count", content, n.state().Used())
+		t.Errorf("the counter is %q, and %d bytes are charged", content, n.state().Used())
 	}
 	n.now += 10
-	if late := count("a", "2"); late.Detail != "3" {
-		t.Errorf("after the key's end: %+v", late)
+	if late := increment("a", "2"); late.Detail != "3" {
+		t.Errorf("after the key expired: %+v", late)
 	}
-	n.sweep()
-	n.want("a third key after a sweep", count("c", "1"), fsm.OK)
+	n.removeExpired()
+	n.wantCode("a third key after cleanup", increment("c", "1"), fsm.OK)
 }
 
-func TestRoom(t *testing.T) {
+func TestStorageQuota(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newFixture(t)
 	n.maxBytes = 3 * minChargedBytes
-	n.want("one byte", n.write(put(ofSets, "a", []byte("x"), 0)), fsm.OK)
-	n.want("the rest", n.write(put(ofFiles, "b", make([]byte, 2*minChargedBytes), n.now+5)), fsm.OK)
-	n.want("an empty value", n.write(put(ofSets, "c", nil, 0)), fsm.Full)
-	n.want("a counter", n.write(&wire.DataWrite{Table: ofSets, Id: "c", Change: &wire.DataWrite_Add{}}), fsm.Full)
-	n.want("a part", n.part("u", 0, 1), fsm.Full)
-	n.want("a value that grows", n.write(put(ofSets, "a", make([]byte, minChargedBytes+1), 0)), fsm.Full)
+	n.wantCode("one byte", n.write(putWrite(setsTable, "a", []byte("x"), 0)), fsm.OK)
+	n.wantCode("the rest of the quota", n.write(putWrite(filesTable, "b", make([]byte, 2*minChargedBytes), n.now+5)), fsm.OK)
+	n.wantCode("an empty value", n.write(putWrite(setsTable, "c", nil, 0)), fsm.Full)
+	n.wantCode("a counter", n.write(&wire.DataWrite{Table: setsTable, Id: "c", Change: &wire.DataWrite_Add{}}), fsm.Full)
+	n.wantCode("a part", n.putPart("u", 0, 1), fsm.Full)
+	n.wantCode("a value that grows", n.write(putWrite(setsTable, "a", make([]byte, minChargedBytes+1), 0)), fsm.Full)
 	n.maxBytes = 0
-	n.want("a value that does not grow", n.write(put(ofSets, "a", bytes.Repeat([]byte("y"), minChargedBytes), 0)), fsm.OK)
+	n.wantCode("a value that does not grow", n.write(putWrite(setsTable, "a", bytes.Repeat([]byte("y"), minChargedBytes), 0)), fsm.OK)
 	if at, ok := n.state().NextRoom(); !ok || at != n.now+5 {
-		t.Errorf("the next room comes at %d, %t", at, ok)
+		t.Errorf("next reclaim time is %d, %t", at, ok)
 	}
 }
 
-func TestAFileIsWholeOrNothing(t *testing.T) {
+func TestFileUploadIsAtomic(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
-	n.want("a part without a first one", n.part("u", 1, 1), fsm.Conflict)
-	n.want("the first part", n.part("u", 0, wire.PartSize), fsm.OK)
-	n.want("the first part again", n.part("u", 0, wire.PartSize), fsm.OK)
-	n.want("a gap", n.part("u", 2, 1), fsm.Conflict)
+	n := newFixture(t)
+	n.wantCode("a part without a first one", n.putPart("u", 1, 1), fsm.Conflict)
+	n.wantCode("the first part", n.putPart("u", 0, wire.PartSize), fsm.OK)
+	n.wantCode("the first part again", n.putPart("u", 0, wire.PartSize), fsm.OK)
+	n.wantCode("a gap", n.putPart("u", 2, 1), fsm.Conflict)
 	n.restart()
-	n.want("the last part", n.part("u", 1, 7), fsm.OK)
-	n.want("a part behind the last", n.part("u", 2, 7), fsm.Conflict)
-	n.want("another size", n.write(finish("f", "u", wire.PartSize)), fsm.NotFound)
-	for id := range n.state().List(ofFiles, "", "", "", n.now) {
-		t.Errorf("%s is listed before its end has come", id)
+	n.wantCode("the last part", n.putPart("u", 1, 7), fsm.OK)
+	n.wantCode("a part after the last", n.putPart("u", 2, 7), fsm.Conflict)
+	n.wantCode("another size", n.write(completeUploadWrite("f", "u", wire.PartSize)), fsm.NotFound)
+	for id := range n.state().List(filesTable, "", "", "", n.now) {
+		t.Errorf("%s is listed before its upload is complete", id)
 	}
-	n.want("the file", n.write(finish("f", "u", wire.PartSize+7)), fsm.OK)
-	n.want("the file again", n.write(finish("g", "u", wire.PartSize+7)), fsm.NotFound)
+	n.wantCode("the file", n.write(completeUploadWrite("f", "u", wire.PartSize+7)), fsm.OK)
+	n.wantCode("the file again", n.write(completeUploadWrite("g", "u", wire.PartSize+7)), fsm.NotFound)
 
-	n.want("an upload that is left", n.part("left", 0, wire.PartSize), fsm.OK)
-	n.want("a file in its place", n.write(put(ofFiles, "f", []byte("new"), n.now+50)), fsm.OK)
+	n.wantCode("an abandoned upload", n.putPart("left", 0, wire.PartSize), fsm.OK)
+	n.wantCode("replacing the file", n.write(putWrite(filesTable, "f", []byte("new"), n.now+50)), fsm.OK)
 	if parts := len(n.store[fsm.BucketPayload]); parts != 4 || n.state().Used() != 2*wire.PartSize+7+minChargedBytes {
 		t.Errorf("%d payloads and %d bytes: the old file has to stay for its readers", parts, n.state().Used())
 	}
 	n.restart()
 	n.now += 50
-	n.sweep()
-	n.isEmpty()
+	n.removeExpired()
+	n.wantEmpty()
 }
 
-func TestListsStayInTheirNamespace(t *testing.T) {
+func TestListIsScopedToNamespace(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newFixture(t)
 	for _, namespace := range []string{"", "a", "ab"} {
-		for end, id := range []string{"b1", "over", "a", "b2", "c"} {
-			w := put(ofSets, id, nil, int64(end)*n.now)
+		for end, id := range []string{"b1", "outdated", "a", "b2", "c"} {
+			w := putWrite(setsTable, id, nil, int64(end)*n.now)
 			w.Namespace = namespace
 			n.write(w)
 		}
@@ -313,7 +315,7 @@ func TestListsStayInTheirNamespace(t *testing.T) {
 	} {
 		for _, namespace := range []string{"", "a", "ab"} {
 			var ids []string
-			for id := range n.state().List(ofSets, namespace, c.prefix, c.after, n.now) {
+			for id := range n.state().List(setsTable, namespace, c.prefix, c.after, n.now) {
 				ids = append(ids, id)
 			}
 			if got := fmt.Sprint(ids); got != c.want {
@@ -322,9 +324,9 @@ func TestListsStayInTheirNamespace(t *testing.T) {
 		}
 	}
 	want := []ExpiringItem{
-		{ofSets, "", "a", 0, 2000}, {ofSets, "a", "a", 0, 2000}, {ofSets, "ab", "a", 0, 2000}, {ofSets, "", "b2", 0, 3000},
+		{setsTable, "", "a", 0, 2000}, {setsTable, "a", "a", 0, 2000}, {setsTable, "ab", "a", 0, 2000}, {setsTable, "", "b2", 0, 3000},
 	}
 	if got := n.state().EndingSoon(4, n.now); !slices.Equal(got, want) {
-		t.Errorf("the next to end: %v", got)
+		t.Errorf("next items to expire: %v", got)
 	}
 }

@@ -9,15 +9,15 @@ import (
 	"testing"
 )
 
-// The index grows and shrinks beside a map, with records from a few bytes to half a page.
-func TestTheIndexIsASortedMap(t *testing.T) {
+// The index must match a map while it grows and shrinks, with records from a few bytes to half a page.
+func TestIndexMatchesMapModel(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
 	var x index
 	want := map[string]Item{}
 	for step := range 30_000 {
 		key := fmt.Sprintf("%03x", random.IntN(3000))
-		if _, there := want[key]; there {
+		if _, exists := want[key]; exists {
 			x.remove(key)
 			delete(want, key)
 		}
@@ -33,42 +33,42 @@ func TestTheIndexIsASortedMap(t *testing.T) {
 			t.Fatalf("step %d: %s is %+v, want %+v", step, key, got, want[key])
 		}
 		if step%500 == 499 {
-			sameAs(t, &x, want, key, random.Int64N(1000))
+			checkIndex(t, &x, want, key, random.Int64N(1000))
 		}
 	}
 }
 
-func sameAs(t *testing.T, x *index, want map[string]Item, from string, limit int64) {
+func checkIndex(t *testing.T, x *index, want map[string]Item, from string, limit int64) {
 	t.Helper()
-	var behind, ending, gotBehind, gotEnding []string
-	soonest, size := int64(never), 0
+	var wantFrom, wantExpiring, gotFrom, gotExpiring []string
+	earliest, size := int64(never), 0
 	for _, key := range slices.Sorted(maps.Keys(want)) {
 		it := want[key]
 		size += len(it.encodeRecord())
 		if key >= from {
-			behind = append(behind, key)
+			wantFrom = append(wantFrom, key)
 		}
 		if it.IsExpired(limit) {
-			ending = append(ending, key)
+			wantExpiring = append(wantExpiring, key)
 		}
-		soonest = min(soonest, expiryOrNever(it.encodeRecord()))
+		earliest = min(earliest, expiryOrNever(it.encodeRecord()))
 	}
 	for r := range x.recordsFrom(from) {
-		gotBehind = append(gotBehind, string(r.key()))
+		gotFrom = append(gotFrom, string(r.key()))
 	}
 	for r := range x.expiringBy(&limit) {
-		gotEnding = append(gotEnding, string(r.key()))
+		gotExpiring = append(gotExpiring, string(r.key()))
 	}
-	if !slices.Equal(gotBehind, behind) || !slices.Equal(gotEnding, ending) || x.earliestExpiry() != soonest {
-		t.Fatalf("from %s: %v, want %v\nending by %d: %v, want %v\nsoonest %d, want %d",
-			from, gotBehind, behind, limit, gotEnding, ending, x.earliestExpiry(), soonest)
+	if !slices.Equal(gotFrom, wantFrom) || !slices.Equal(gotExpiring, wantExpiring) || x.earliestExpiry() != earliest {
+		t.Fatalf("from %s: %v, want %v\nexpiring by %d: %v, want %v\nearliest expiry %d, want %d",
+			from, gotFrom, wantFrom, limit, gotExpiring, wantExpiring, x.earliestExpiry(), earliest)
 	}
-	held := 0
+	allocated := 0
 	for _, p := range x.pages {
-		held += cap(p.data)
+		allocated += cap(p.data)
 	}
-	if held > 3*size+len(x.pages)*2*pageGrowthBytes {
-		t.Fatalf("%d bytes of records hold %d bytes in %d pages", size, held, len(x.pages))
+	if allocated > 3*size+len(x.pages)*2*pageGrowthBytes {
+		t.Fatalf("%d bytes of records use %d bytes in %d pages", size, allocated, len(x.pages))
 	}
 }
 

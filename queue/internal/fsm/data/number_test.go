@@ -7,13 +7,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const mostDecimal = "79228162514264337593543950335"
+const maxDecimal = "79228162514264337593543950335"
 
 func TestCounters(t *testing.T) {
 	t.Parallel()
 	add := func(n int64) *wire.DataWrite { return &wire.DataWrite{Change: &wire.DataWrite_Add{Add: n}} }
-	less := func(n int64) *wire.DataWrite { return &wire.DataWrite{Change: &wire.DataWrite_Subtract{Subtract: n}} }
-	plus := func(n string) *wire.DataWrite {
+	subtract := func(n int64) *wire.DataWrite { return &wire.DataWrite{Change: &wire.DataWrite_Subtract{Subtract: n}} }
+	addDecimal := func(n string) *wire.DataWrite {
 		return &wire.DataWrite{Change: &wire.DataWrite_AddDecimal{AddDecimal: n}}
 	}
 	for _, c := range []struct {
@@ -21,50 +21,51 @@ func TestCounters(t *testing.T) {
 		write  *wire.DataWrite
 		want   string
 	}{
-		{"12", less(5), "7"},
-		{"0", less(3), "-3"},
+		{"12", subtract(5), "7"},
+		{"0", subtract(3), "-3"},
 		{"+7", add(0), "7"},
 		{"007", add(-8), "-1"},
 		{"9223372036854775806", add(1), "9223372036854775807"},
 		{"9223372036854775807", add(1), "Integer increment overflow."},
-		{"-9223372036854775808", less(1), "Integer increment overflow."},
+		{"-9223372036854775808", subtract(1), "Integer increment overflow."},
 		{"0", add(math.MinInt64), "-9223372036854775808"},
-		{"-1", less(math.MinInt64), "Integer decrement overflow."},
+		{"-1", subtract(math.MinInt64), "Integer decrement overflow."},
 		{"9223372036854775808", add(1), "Value is not an integer."},
 		{"", add(1), "Value is not an integer."},
 		{"2.5", add(1), "Value is not an integer."},
-		{"1", plus("1.5"), "2.5"},
-		{"1.50", plus("0.50"), "2"},
-		{"0.1", plus("0.2"), "0.3"},
-		{"-1.5e3", plus("1500"), "0"},
-		{"1E-05", plus("0"), "0.00001"},
-		{"99", plus("1"), "100"},
-		{"010", plus(".5"), "10.5"},
-		{"5.", plus("-7"), "-2"},
-		{"0", plus("0.00000000000000000000000000015"), "0.0000000000000000000000000002"},
-		{"0", plus("-0.00000000000000000000000000025"), "-0.0000000000000000000000000002"},
-		{"10000000000000000000000000000", plus("0.6"), "10000000000000000000000000001"},
-		{mostDecimal, plus("0.4"), mostDecimal},
-		{mostDecimal, plus("1"), "Decimal increment overflow."},
-		{"-" + mostDecimal, plus("-1"), "Decimal increment overflow."},
-		{"1e29", plus("1"), "Value is not a decimal number."},
-		{"1e999999999", plus("1"), "Value is not a decimal number."},
-		{"1.2.3", plus("1"), "Value is not a decimal number."},
-		{"", plus("1"), "Value is not a decimal number."},
+		{"1", addDecimal("1.5"), "2.5"},
+		{"1.50", addDecimal("0.50"), "2"},
+		{"0.1", addDecimal("0.2"), "0.3"},
+		{"-1.5e3", addDecimal("1500"), "0"},
+		{"1E-05", addDecimal("0"), "0.00001"},
+		{"99", addDecimal("1"), "100"},
+		{"010", addDecimal(".5"), "10.5"},
+		{"5.", addDecimal("-7"), "-2"},
+		{"0", addDecimal("0.00000000000000000000000000015"), "0.0000000000000000000000000002"},
+		{"0", addDecimal("-0.00000000000000000000000000025"), "-0.0000000000000000000000000002"},
+		{"10000000000000000000000000000", addDecimal("0.6"), "10000000000000000000000000001"},
+		{maxDecimal, addDecimal("0.4"), maxDecimal},
+		{maxDecimal, addDecimal("1"), "Decimal increment overflow."},
+		{"-" + maxDecimal, addDecimal("-1"), "Decimal increment overflow."},
+		{"1e29", addDecimal("1"), "Value is not a decimal number."},
+		{"1e999999999", addDecimal("1"), "Value is not a decimal number."},
+		{"1.2.3", addDecimal("1"), "Value is not a decimal number."},
+		{"", addDecimal("1"), "Value is not a decimal number."},
 	} {
-		if after, refusal := updateCounter(c.before, c.write); after+refusal != c.want {
-			t.Errorf("%q with %v: %q %q, want %q", c.before, c.write, after, refusal, c.want)
+		if after, failure := updateCounter(c.before, c.write); after+failure != c.want {
+			t.Errorf("%q with %v: %q %q, want %q", c.before, c.write, after, failure, c.want)
 		}
 	}
 }
 
-// What a counter writes stays in memory, and is read back as the same number.
+// Any sum that a counter stores must be recognized as a number, so that it stays in memory, and must parse to
+// the same value.
 func FuzzDecimals(f *testing.F) {
 	f.Add("1.50", "-1.5e3")
-	f.Add(mostDecimal, "1e-28")
+	f.Add(maxDecimal, "1e-28")
 	f.Fuzz(func(t *testing.T, a, b string) {
-		sum, refusal := addDecimals(a, b)
-		if refusal != "" {
+		sum, failure := addDecimals(a, b)
+		if failure != "" {
 			return
 		}
 		if again, _ := addDecimals(sum, "0"); again != sum || !looksLikeNumber([]byte(sum)) {

@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// world is a machine that knows jobs only, with the store that its operations make.
-type world struct {
+// fixture is a state machine with only the job kind, and an in-memory store.
+type fixture struct {
 	t       *testing.T
 	machine *fsm.Machine
 	index   uint64
@@ -26,11 +26,11 @@ type world struct {
 	store   map[string]fsm.Op
 }
 
-func newWorld(t *testing.T) *world {
-	return &world{t: t, machine: fsm.New(Kind), now: 1e12, store: map[string]fsm.Op{}}
+func newFixture(t *testing.T) *fixture {
+	return &fixture{t: t, machine: fsm.New(Kind), now: 1e12, store: map[string]fsm.Op{}}
 }
 
-func (w *world) apply(changes ...*wire.JobChange) []fsm.Result {
+func (w *fixture) apply(changes ...*wire.JobChange) []fsm.Result {
 	w.t.Helper()
 	var commands []raftcmd.Command
 	for _, change := range changes {
@@ -53,24 +53,24 @@ func (w *world) apply(changes ...*wire.JobChange) []fsm.Result {
 	return results
 }
 
-func (w *world) state() *State { return fsm.StateOf[*State](w.machine) }
+func (w *fixture) state() *State { return fsm.StateOf[*State](w.machine) }
 
-func id(n int) []byte { return []byte{15: byte(n), 14: byte(n >> 8)} }
+func testID(n int) []byte { return []byte{15: byte(n), 14: byte(n >> 8)} }
 
-func submit(n int) *wire.JobChange {
-	return &wire.JobChange{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: id(n), Job: "daisy", Request: []byte(`{}`), CallerKind: wire.CallerKind(n % 4)}}}
+func submitChange(n int) *wire.JobChange {
+	return &wire.JobChange{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: testID(n), Job: "daisy", Request: []byte(`{}`), CallerKind: wire.CallerKind(n % 4)}}}
 }
 
-func begin(n int, epoch uint64) *wire.JobChange {
-	return &wire.JobChange{Change: &wire.JobChange_Begin{Begin: &wire.JobBegin{Id: id(n), Epoch: epoch}}}
+func beginChange(n int, epoch uint64) *wire.JobChange {
+	return &wire.JobChange{Change: &wire.JobChange_Begin{Begin: &wire.JobBegin{Id: testID(n), Epoch: epoch}}}
 }
 
-func report(n int, epoch uint64, state wire.JobRunState) *wire.JobChange {
-	return &wire.JobChange{Change: &wire.JobChange_Report{Report: &wire.JobReport{Epoch: epoch, Run: &wire.JobRun{Id: id(n), State: state, Attempts: 1, Output: []byte("out")}}}}
+func reportChange(n int, epoch uint64, state wire.JobRunState) *wire.JobChange {
+	return &wire.JobChange{Change: &wire.JobChange_Report{Report: &wire.JobReport{Epoch: epoch, Run: &wire.JobRun{Id: testID(n), State: state, Attempts: 1, Output: []byte("out")}}}}
 }
 
-func cancel(n int) *wire.JobChange {
-	return &wire.JobChange{Change: &wire.JobChange_Cancel{Cancel: &wire.JobCancel{Id: id(n)}}}
+func cancelChange(n int) *wire.JobChange {
+	return &wire.JobChange{Change: &wire.JobChange_Cancel{Cancel: &wire.JobCancel{Id: testID(n)}}}
 }
 
 const (
@@ -80,53 +80,53 @@ const (
 	cancelled = wire.JobRunState_JOB_RUN_STATE_CANCELLED
 )
 
-func TestALifeOfRuns(t *testing.T) {
-	w := newWorld(t)
+func TestRunLifecycle(t *testing.T) {
+	w := newFixture(t)
 	for _, step := range []struct {
-		what   string
+		name   string
 		change *wire.JobChange
 		want   fsm.Code
 	}{
-		{"submit", submit(1), fsm.OK},
-		{"begin", begin(1, 5), fsm.OK},
-		{"begin twice", begin(1, 5), fsm.Conflict},
-		{"a deposed leader reports", report(1, 4, succeeded), fsm.Stale},
-		{"end", report(1, 5, succeeded), fsm.OK},
-		{"end twice", report(1, 5, succeeded), fsm.Conflict},
-		{"submit another", submit(2), fsm.OK},
-		{"cancel it while it waits", cancel(2), fsm.OK},
-		{"begin what is cancelled", begin(2, 5), fsm.Conflict},
-		{"submit a third", submit(3), fsm.OK},
-		{"begin it", begin(3, 6), fsm.OK},
-		{"it gives its place back", report(3, 6, queued), fsm.OK},
-		{"begin it again", begin(3, 6), fsm.OK},
-		{"ask for its end", cancel(3), fsm.OK},
-		{"the old leader begins", begin(3, 5), fsm.Stale},
-		{"it is gone", report(3, 6, cancelled), fsm.OK},
-		{"begin what nobody knows", begin(9, 6), fsm.NotFound},
-		{"no state", report(3, 6, 77), fsm.Conflict},
+		{"submit", submitChange(1), fsm.OK},
+		{"begin", beginChange(1, 5), fsm.OK},
+		{"begin twice", beginChange(1, 5), fsm.Conflict},
+		{"a deposed leader reports", reportChange(1, 4, succeeded), fsm.Stale},
+		{"end", reportChange(1, 5, succeeded), fsm.OK},
+		{"end twice", reportChange(1, 5, succeeded), fsm.Conflict},
+		{"submit another", submitChange(2), fsm.OK},
+		{"cancel it while it waits", cancelChange(2), fsm.OK},
+		{"begin what is cancelled", beginChange(2, 5), fsm.Conflict},
+		{"submit a third", submitChange(3), fsm.OK},
+		{"begin it", beginChange(3, 6), fsm.OK},
+		{"requeue it", reportChange(3, 6, queued), fsm.OK},
+		{"begin it again", beginChange(3, 6), fsm.OK},
+		{"request its cancellation", cancelChange(3), fsm.OK},
+		{"the old leader begins", beginChange(3, 5), fsm.Stale},
+		{"report it as cancelled", reportChange(3, 6, cancelled), fsm.OK},
+		{"begin an unknown run", beginChange(9, 6), fsm.NotFound},
+		{"report an invalid state", reportChange(3, 6, 77), fsm.Conflict},
 	} {
 		if got := w.apply(step.change)[0]; got.Code != step.want {
-			t.Errorf("%s: %+v, want code %v", step.what, got, step.want)
+			t.Errorf("%s: %+v, want code %v", step.name, got, step.want)
 		}
 	}
 	j := w.state().Jobs()["daisy"]
 	if want := (Counts{Accepted: 3, Succeeded: 1, Cancelled: 2}); j.Counts != want || j.Unfinished() != 0 {
 		t.Errorf("counted %+v and %d unfinished, want %+v", j.Counts, j.Unfinished(), want)
 	}
-	if again := w.apply(submit(1))[0]; !again.Repeated {
+	if again := w.apply(submitChange(1))[0]; !again.Repeated {
 		t.Errorf("a repeated submit is %+v", again)
 	}
-	if gone := w.apply(cancel(1), cancel(1)); gone[0].Code != fsm.OK || gone[1].Code != fsm.NotFound || len(w.store) != 8 {
-		t.Errorf("a run that has ended is forgotten by %+v, and %d records are left", gone, len(w.store))
+	if results := w.apply(cancelChange(1), cancelChange(1)); results[0].Code != fsm.OK || results[1].Code != fsm.NotFound || len(w.store) != 8 {
+		t.Errorf("cancelling a finished run twice gave %+v, and %d records are left", results, len(w.store))
 	}
 }
 
-func TestARunKeepsItsTurnWhenItGivesItsPlaceBack(t *testing.T) {
-	w := newWorld(t)
-	w.apply(submit(1), submit(2), submit(3))
-	w.apply(begin(2, 1))
-	w.apply(report(2, 1, queued))
+func TestRequeuedRunKeepsItsPosition(t *testing.T) {
+	w := newFixture(t)
+	w.apply(submitChange(1), submitChange(2), submitChange(3))
+	w.apply(beginChange(2, 1))
+	w.apply(reportChange(2, 1, queued))
 	var order []byte
 	for _, run := range w.state().Jobs()["daisy"].Queued {
 		order = append(order, run.GetId()[15])
@@ -136,13 +136,13 @@ func TestARunKeepsItsTurnWhenItGivesItsPlaceBack(t *testing.T) {
 	}
 }
 
-func TestOldRunsAreForgotten(t *testing.T) {
+func TestOldRunsAreDeleted(t *testing.T) {
 	testkit.Sequential(t)
-	w := newWorld(t)
+	w := newFixture(t)
 	for n := range maxFinishedRuns + 10 {
-		w.apply(submit(n), begin(n, 1), report(n, 1, succeeded))
+		w.apply(submitChange(n), beginChange(n, 1), reportChange(n, 1, succeeded))
 	}
-	forget := func() (commands int) {
+	cleanUp := func() (commands int) {
 		for _, c := range w.machine.Expired(w.now) {
 			commands++
 			w.index++
@@ -150,62 +150,63 @@ func TestOldRunsAreForgotten(t *testing.T) {
 		}
 		return commands
 	}
-	if forget() != 0 {
-		t.Error("runs that have just ended are forgotten")
+	if cleanUp() != 0 {
+		t.Error("runs that have just finished were deleted")
 	}
 	w.now += minRetentionMs + 1
-	forget()
+	cleanUp()
 	if j := w.state().Jobs()["daisy"]; len(j.Ended) != maxFinishedRuns || j.Ended[0].GetId()[15] != 10 || len(w.state().runs) != maxFinishedRuns {
 		t.Errorf("%d are left", len(j.Ended))
 	}
 	w.now += maxRetentionMs + 1
-	for forget() > 0 {
+	for cleanUp() > 0 {
 	}
 	if left := len(w.state().runs); left != 0 {
 		t.Errorf("%d are left after a week", left)
 	}
 }
 
-// Whatever the commands, the counters agree with the runs, and a machine made from the records is the machine.
-func TestRandomCommandsAgainstTheRecords(t *testing.T) {
+// After any sequence of commands, the counters must agree with the runs, and a state loaded from the records
+// must equal the original.
+func TestRandomCommandsMatchReloadedState(t *testing.T) {
 	testkit.Sequential(t)
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		w := newWorld(t)
+		w := newFixture(t)
 		for range 400 {
 			n, epoch := random.IntN(40), uint64(random.IntN(3))
 			w.now += random.Int64N(100)
 			w.apply([]*wire.JobChange{
-				submit(n), submit(n + 100), begin(n, epoch), report(n, epoch, wire.JobRunState(random.IntN(6))), cancel(n),
-				put(n, n+1), drop(n), configure(epoch, n+50, n+51), fire(n, n+200, epoch, w.now+random.Int64N(100), wire.JobConcurrency(random.IntN(3))),
-				under(byte(n%3), wire.CallerKind(n%4), id(random.IntN(90)), n, n+60),
+				submitChange(n), submitChange(n + 100), beginChange(n, epoch), reportChange(n, epoch, wire.JobRunState(random.IntN(6))), cancelChange(n),
+				putChange(n, n+1), dropChange(n), configureChange(epoch, n+50, n+51), fireChange(n, n+200, epoch, w.now+random.Int64N(100), wire.JobConcurrency(random.IntN(3))),
+				putWithKeyChange(byte(n%3), wire.CallerKind(n%4), testID(random.IntN(90)), n, n+60),
 			}[random.IntN(10)])
 		}
-		again := newState()
-		for _, op := range sorted(w.store) {
+		reloaded := newState()
+		for _, op := range sortedOps(w.store) {
 			if op.Bucket == fsm.BucketKind {
-				if err := again.Load(op.Key[1:], op.Value); err != nil {
+				if err := reloaded.Load(op.Key[1:], op.Value); err != nil {
 					t.Fatal(err)
 				}
 			}
 		}
 		s := w.state()
-		if !sameSchedules(s, again) {
-			t.Fatalf("seed %d: the records give the schedules %v, the machine has %v", seed, again.schedules, s.schedules)
+		if !sameSchedules(s, reloaded) {
+			t.Fatalf("seed %d: the records give the schedules %v, the machine has %v", seed, reloaded.schedules, s.schedules)
 		}
 		for name, j := range s.Jobs() {
 			if j.Accepted != j.Succeeded+j.Failed+j.Cancelled+uint64(j.Unfinished()) {
 				t.Fatalf("seed %d: %+v and %d unfinished", seed, j.Counts, j.Unfinished())
 			}
-			other := again.Jobs()[name]
-			if other == nil || j.Counts != other.Counts || j.Outside != other.Outside || !same(j.Queued, other.Queued) || !same(j.Begun, other.Begun) || !same(j.Ended, other.Ended) || s.epoch != again.epoch {
+			other := reloaded.Jobs()[name]
+			if other == nil || j.Counts != other.Counts || j.Outside != other.Outside || !equalRuns(j.Queued, other.Queued) || !equalRuns(j.Begun, other.Begun) || !equalRuns(j.Ended, other.Ended) || s.epoch != reloaded.epoch {
 				t.Fatalf("seed %d: the records give %+v, the machine has %+v", seed, other, j)
 			}
 		}
 	}
 }
 
-func same(a, b []*wire.JobRun) bool {
+func equalRuns(a, b []*wire.JobRun) bool {
 	if len(a) != len(b) {
 		return false
 	}
@@ -217,17 +218,17 @@ func same(a, b []*wire.JobRun) bool {
 	return true
 }
 
-func sorted(store map[string]fsm.Op) []fsm.Op {
+func sortedOps(store map[string]fsm.Op) []fsm.Op {
 	return slices.SortedFunc(maps.Values(store), func(a, b fsm.Op) int { return bytes.Compare(a.Key, b.Key) })
 }
 
-// TestTheEndOfARunCallsBackOnce: the call is there when the run has ended, and no change that ends nothing brings one.
-func TestTheEndOfARunCallsBackOnce(t *testing.T) {
-	w := newWorld(t)
+// A callback is enqueued when a run finishes, and by no other change.
+func TestFinishedRunEnqueuesOneCallback(t *testing.T) {
+	w := newFixture(t)
 	calls := 0
-	with := func(change *wire.JobChange) *wire.JobChange {
+	withCallback := func(change *wire.JobChange) *wire.JobChange {
 		calls++
-		callback := &wire.JobCallback{Id: id(1000 + calls), Function: "told", Payload: []byte("how it ended")}
+		callback := &wire.JobCallback{Id: testID(1000 + calls), Function: "on-finish", Payload: []byte("result")}
 		switch c := change.GetChange().(type) {
 		case *wire.JobChange_Report:
 			c.Report.Callback = callback
@@ -237,25 +238,25 @@ func TestTheEndOfARunCallsBackOnce(t *testing.T) {
 		return change
 	}
 	for _, step := range []struct {
-		what    string
-		change  *wire.JobChange
-		accepts bool
+		name         string
+		change       *wire.JobChange
+		wantCallback bool
 	}{
-		{"submit", submit(1), false},
-		{"begin", begin(1, 5), false},
-		{"it goes on", with(report(1, 5, begun)), false},
-		{"somebody wants it to end", with(cancel(1)), false},
-		{"a deposed leader reports", with(report(1, 4, succeeded)), false},
-		{"end", with(report(1, 5, succeeded)), true},
-		{"end again", with(report(1, 5, succeeded)), false},
-		{"forget it", with(cancel(1)), false},
-		{"submit another", submit(2), false},
-		{"cancel it while it waits", with(cancel(2)), true},
+		{"submit", submitChange(1), false},
+		{"begin", beginChange(1, 5), false},
+		{"report it as still running", withCallback(reportChange(1, 5, begun)), false},
+		{"request its cancellation", withCallback(cancelChange(1)), false},
+		{"a deposed leader reports", withCallback(reportChange(1, 4, succeeded)), false},
+		{"end", withCallback(reportChange(1, 5, succeeded)), true},
+		{"end again", withCallback(reportChange(1, 5, succeeded)), false},
+		{"delete the finished run", withCallback(cancelChange(1)), false},
+		{"submit another", submitChange(2), false},
+		{"cancel it while it waits", withCallback(cancelChange(2)), true},
 	} {
 		before := w.machine.All().Calls
 		w.apply(step.change)
-		if accepted := w.machine.All().Calls - before; accepted != map[bool]uint64{true: 1}[step.accepts] {
-			t.Errorf("%s accepts %d calls", step.what, accepted)
+		if accepted := w.machine.All().Calls - before; accepted != map[bool]uint64{true: 1}[step.wantCallback] {
+			t.Errorf("%s enqueued %d calls", step.name, accepted)
 		}
 	}
 }

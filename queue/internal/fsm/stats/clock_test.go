@@ -10,28 +10,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestReportsCountAgainAfterARewind(t *testing.T) {
-	w := newWorld(t)
-	called := &wire.StatsEntry{Function: "f", What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{Calls: 1}}}
-	begun := &wire.StatsEntry{What: &wire.StatsEntry_Begins{Begins: &wire.StatsBeginning{}}}
-	awake := &wire.StatsEntry{Function: "f", What: &wire.StatsEntry_Level{Level: &wire.StatsLevel{Replicas: 1}}}
-	right := w.now
+func TestReportsAreCountedAfterClockRewind(t *testing.T) {
+	w := newFixture(t)
+	oneCall := &wire.StatsEntry{Function: "f", What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{Calls: 1}}}
+	termStart := &wire.StatsEntry{What: &wire.StatsEntry_Begins{Begins: &wire.StatsBeginning{}}}
+	oneReplica := &wire.StatsEntry{Function: "f", What: &wire.StatsEntry_Level{Level: &wire.StatsLevel{Replicas: 1}}}
+	correctTime := w.now
 	w.now += 30 * 24 * hour
-	w.report(1, begun, awake, called)
+	w.report(1, termStart, oneReplica, oneCall)
 
-	w.now = right
+	w.now = correctTime
 	w.index++
-	_, _, ops := w.machine.Apply(w.index, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: right}}})
+	_, _, ops := w.machine.Apply(w.index, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: correctTime}}})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKind {
 			w.records[string(op.Key[1:])] = op.Value
 		}
 	}
-	loaded := w.loaded()
+	loaded := w.reloadState()
 	if !proto.Equal(loaded.meta, w.meta) || !proto.Equal(loaded.functions["f"].StatsFunction, w.functions["f"].StatsFunction) {
 		t.Error("the records differ from the state")
 	}
-	if r := w.report(2, begun, awake, called); r.Code != fsm.OK {
+	if r := w.report(2, termStart, oneReplica, oneCall); r.Code != fsm.OK {
 		t.Fatalf("a new scaler's report: %+v", r)
 	}
 	w.now += minute
@@ -40,7 +40,7 @@ func TestReportsCountAgainAfterARewind(t *testing.T) {
 			t.Errorf("%s: %+v, want one call and one replica for a minute", r, total)
 		}
 	}
-	if watched, awake := w.slept("f"); watched != minute || awake != minute {
+	if watched, awake := w.observedAndAwakeMs("f"); watched != minute || awake != minute {
 		t.Errorf("watched for %d ms and awake for %d ms, want a minute", watched, awake)
 	}
 }

@@ -24,29 +24,29 @@ const (
 	hour   = 60 * minute
 )
 
-// world is a machine with statistics only, and the records that it has written.
-type world struct {
+// fixture is a state machine with only the statistics kind, and the records that it has written.
+type fixture struct {
 	*State
-	t         *testing.T
-	machine   *fsm.Machine
-	index     uint64
-	now, room int64
-	records   map[string][]byte
+	t             *testing.T
+	machine       *fsm.Machine
+	index         uint64
+	now, maxBytes int64
+	records       map[string][]byte
 }
 
-func newWorld(t *testing.T) *world {
+func newFixture(t *testing.T) *fixture {
 	m := fsm.New(Kind)
-	return &world{
-		State: fsm.StateOf[*State](m), t: t, machine: m, now: 18e11 + 1234, room: 1 << 30, records: map[string][]byte{},
+	return &fixture{
+		State: fsm.StateOf[*State](m), t: t, machine: m, now: 18e11 + 1234, maxBytes: 1 << 30, records: map[string][]byte{},
 	}
 }
 
-func (w *world) report(sender uint64, entries ...*wire.StatsEntry) fsm.Result {
+func (w *fixture) report(sender uint64, entries ...*wire.StatsEntry) fsm.Result {
 	return w.apply(&wire.StatsReport{Sender: sender, Sequence: w.index + 1, Entries: entries})
 }
 
-func (w *world) apply(report *wire.StatsReport) fsm.Result {
-	report.Room = w.room
+func (w *fixture) apply(report *wire.StatsReport) fsm.Result {
+	report.Room = w.maxBytes
 	body, err := proto.Marshal(report)
 	if err != nil {
 		w.t.Fatal(err)
@@ -65,8 +65,8 @@ func (w *world) apply(report *wire.StatsReport) fsm.Result {
 	return results[0]
 }
 
-// loaded is the state after a restart.
-func (w *world) loaded() *State {
+// reloadState returns the state that a restarted node would load from the records.
+func (w *fixture) reloadState() *State {
 	s := newState()
 	for _, key := range slices.Sorted(maps.Keys(w.records)) {
 		if err := s.Load([]byte(key), w.records[key]); err != nil {
@@ -76,7 +76,7 @@ func (w *world) loaded() *State {
 	return s
 }
 
-func (w *world) total(name string, r Range) (total Sums) {
+func (w *fixture) total(name string, r Range) (total Sums) {
 	steps, _ := w.Steps(name, r, w.now)
 	for _, s := range steps {
 		total.Add(s)
@@ -84,8 +84,9 @@ func (w *world) total(name string, r Range) (total Sums) {
 	return total
 }
 
-// slept says for how long a function was watched in the last week, and for how long it was awake.
-func (w *world) slept(name string) (watched, awake int64) {
+// observedAndAwakeMs returns how long a function was observed in the last week, and for how much of that time
+// it had replicas.
+func (w *fixture) observedAndAwakeMs(name string) (watched, awake int64) {
 	for _, s := range w.Sleeps(name, Week, w.now) {
 		for _, span := range s.Watched {
 			watched += span[1] - span[0]
@@ -95,7 +96,7 @@ func (w *world) slept(name string) (watched, awake int64) {
 	return watched, awake
 }
 
-func begins(names ...string) *wire.StatsEntry {
+func termStartEntry(names ...string) *wire.StatsEntry {
 	b := &wire.StatsBeginning{}
 	for _, name := range names {
 		b.Functions = append(b.Functions, crc32.ChecksumIEEE([]byte(name)))
@@ -103,33 +104,35 @@ func begins(names ...string) *wire.StatsEntry {
 	return &wire.StatsEntry{What: &wire.StatsEntry_Begins{Begins: b}}
 }
 
-func ends() *wire.StatsEntry { return &wire.StatsEntry{What: &wire.StatsEntry_Ends{Ends: true}} }
+func termEndEntry() *wire.StatsEntry {
+	return &wire.StatsEntry{What: &wire.StatsEntry_Ends{Ends: true}}
+}
 
-func gone(name string) *wire.StatsEntry {
+func deletionEntry(name string) *wire.StatsEntry {
 	return &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Gone{Gone: true}}
 }
 
-func level(name string, replicas uint32) *wire.StatsEntry {
+func levelEntry(name string, replicas uint32) *wire.StatsEntry {
 	return &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Level{Level: &wire.StatsLevel{Replicas: replicas}}}
 }
 
-func calls(name string, n uint32, seconds float32) *wire.StatsEntry {
+func callsEntry(name string, n uint32, seconds float32) *wire.StatsEntry {
 	sums := &wire.StatsCalls{Calls: n, Seconds: seconds}
 	return &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Calls{Calls: sums}}
 }
 
-// The model keeps every event, and adds up each step anew.
-func TestStepsAgreeWithAListOfAllEvents(t *testing.T) {
+// The steps must match a model that keeps every event and recomputes each step from scratch.
+func TestStepsMatchEventModel(t *testing.T) {
 	testkit.Sequential(t)
 	type event struct{ from, to, replicas, calls int64 }
 	for seed := range uint64(20) {
-		random, w := rand.New(rand.NewPCG(seed, 1)), newWorld(t)
-		w.report(1, begins("f"))
+		random, w := rand.New(rand.NewPCG(seed, 1)), newFixture(t)
+		w.report(1, termStartEntry("f"))
 		var events []event
 		for range 60 {
 			e := event{from: w.now, replicas: random.Int64N(4), calls: random.Int64N(9)}
-			w.report(1, level("f", uint32(e.replicas)))
-			w.report(2, calls("f", uint32(e.calls), 0))
+			w.report(1, levelEntry("f", uint32(e.replicas)))
+			w.report(2, callsEntry("f", uint32(e.calls), 0))
 			w.now += 1 + random.Int64N([]int64{5000, minute, 10 * minute, 30 * hour}[random.IntN(4)])
 			e.to = w.now
 			events = append(events, e)
@@ -148,7 +151,7 @@ func TestStepsAgreeWithAListOfAllEvents(t *testing.T) {
 					}
 				}
 			}
-			for what, s := range map[string]*State{"running": w.State, "loaded": w.loaded()} {
+			for what, s := range map[string]*State{"running": w.State, "loaded": w.reloadState()} {
 				if got, _ := s.Steps("", r, w.now); !slices.Equal(got, want) {
 					t.Fatalf("seed %d, %v, %s: steps\n%v, want\n%v", seed, r, what, got, want)
 				}
@@ -160,21 +163,21 @@ func TestStepsAgreeWithAListOfAllEvents(t *testing.T) {
 	}
 }
 
-func TestNodesAgreeWhateverComesAndWhoeverRestarts(t *testing.T) {
-	random, a, b := rand.New(rand.NewPCG(7, 7)), newWorld(t), newWorld(t)
+func TestNodesAgreeAfterRandomReportsAndRestarts(t *testing.T) {
+	random, a, b := rand.New(rand.NewPCG(7, 7)), newFixture(t), newFixture(t)
 	for i := range 1500 {
 		name := fmt.Sprint(random.IntN(6))
 		entry := []*wire.StatsEntry{
-			begins(name, "1"), ends(), gone(name), level(name, 0), level(name, 2), level(name, math.MaxUint32),
-			calls(name, math.MaxUint32, float32(math.NaN())), calls(name, 1, 0.5), {},
+			termStartEntry(name, "1"), termEndEntry(), deletionEntry(name), levelEntry(name, 0), levelEntry(name, 2), levelEntry(name, math.MaxUint32),
+			callsEntry(name, math.MaxUint32, float32(math.NaN())), callsEntry(name, 1, 0.5), {},
 		}[random.IntN(9)]
 		entry.AtMs = 1000 - random.Int64N(2*minute)
-		sender, pause, room := random.Uint64N(2), random.Int64N(hour), random.Int64N(60)*pageBytes
-		for _, w := range []*world{a, b} {
-			w.now, w.room = w.now+pause, room
+		sender, pause, maxBytes := random.Uint64N(2), random.Int64N(hour), random.Int64N(60)*pageBytes
+		for _, w := range []*fixture{a, b} {
+			w.now, w.maxBytes = w.now+pause, maxBytes
 			w.report(sender, entry)
 		}
-		*b.State = *b.loaded()
+		*b.State = *b.reloadState()
 		if !reflect.DeepEqual(a.records, b.records) || a.Bytes() != b.Bytes() {
 			t.Fatalf("the nodes differ after entry %d: %v", i, entry)
 		}
@@ -184,70 +187,70 @@ func TestNodesAgreeWhateverComesAndWhoeverRestarts(t *testing.T) {
 	}
 }
 
-func TestAReportThatComesTwiceCountsOnce(t *testing.T) {
-	w := newWorld(t)
-	report := &wire.StatsReport{Sender: 9, Sequence: 1, Entries: []*wire.StatsEntry{calls("f", 3, 1)}}
+func TestDuplicateReportIsCountedOnce(t *testing.T) {
+	w := newFixture(t)
+	report := &wire.StatsReport{Sender: 9, Sequence: 1, Entries: []*wire.StatsEntry{callsEntry("f", 3, 1)}}
 	w.apply(report)
 	if result := w.apply(report); !result.Repeated || w.total("f", Hour).Calls != 3 {
 		t.Errorf("%+v, and %+v", result, w.total("f", Hour))
 	}
 }
 
-func TestWhichTimeCountsWhenScalersChange(t *testing.T) {
+func TestObservedTimeAcrossScalerChanges(t *testing.T) {
 	for name, c := range map[string]struct {
-		orderly     bool
+		graceful    bool
 		pause, want int64
 	}{
-		"another takes over":         {true, 5000, 2*hour + 5000},
-		"one is killed":              {false, 9000, 2*hour + 9000},
-		"all stops over the weekend": {true, 60 * hour, 2 * hour},
+		"graceful handover":                {true, 5000, 2*hour + 5000},
+		"the leader is killed":             {false, 9000, 2*hour + 9000},
+		"all scalers are stopped for days": {true, 60 * hour, 2 * hour},
 	} {
-		w := newWorld(t)
-		w.report(1, begins("f", "old"), level("f", 1), level("old", 1))
+		w := newFixture(t)
+		w.report(1, termStartEntry("f", "old"), levelEntry("f", 1), levelEntry("old", 1))
 		w.now += hour
-		if c.orderly {
-			w.report(1, ends())
+		if c.graceful {
+			w.report(1, termEndEntry())
 		}
 		w.now += c.pause
-		w.report(2, begins("f"), level("f", 1))
-		late := begins()
+		w.report(2, termStartEntry("f"), levelEntry("f", 1))
+		late := termStartEntry()
 		late.AtMs = -1000
-		if result := w.report(1, late, level("f", 0), ends()); result.Code != fsm.Stale {
-			t.Errorf("%s: the scaler before is answered %+v", name, result)
+		if result := w.report(1, late, levelEntry("f", 0), termEndEntry()); result.Code != fsm.Stale {
+			t.Errorf("%s: the previous scaler's report has the result %+v", name, result)
 		}
 		w.now += hour
-		if watched, awake := w.slept(""); watched != c.want || awake != c.want {
+		if watched, awake := w.observedAndAwakeMs(""); watched != c.want || awake != c.want {
 			t.Errorf("%s: watched for %d ms and awake for %d, want %d", name, watched, awake, c.want)
 		}
 	}
 }
 
-func TestAFunctionThatIsGoneDoesNotSleepAndIsForgotten(t *testing.T) {
-	w := newWorld(t)
-	w.report(1, begins())
-	for _, entry := range []*wire.StatsEntry{level("f", 1), gone("f"), level("f", 0)} {
+func TestDeletedFunctionIsNotObservedAndExpires(t *testing.T) {
+	w := newFixture(t)
+	w.report(1, termStartEntry())
+	for _, entry := range []*wire.StatsEntry{levelEntry("f", 1), deletionEntry("f"), levelEntry("f", 0)} {
 		w.report(1, entry)
 		w.now += hour
 	}
-	if watched, awake := w.slept("f"); watched != 2*hour || awake != hour {
+	if watched, awake := w.observedAndAwakeMs("f"); watched != 2*hour || awake != hour {
 		t.Errorf("watched for %d ms and awake for %d", watched, awake)
 	}
-	w.report(1, gone("f"))
+	w.report(1, deletionEntry("f"))
 	w.now += 8 * 24 * hour
-	w.report(1, ends())
+	w.report(1, termEndEntry())
 	if w.Knows("f") || len(w.records) != 1 {
 		t.Errorf("%d records are left", len(w.records))
 	}
 }
 
-func TestAHundredBusyFunctionsTakeFourMiB(t *testing.T) {
+func TestHundredBusyFunctionsFitInFourMiB(t *testing.T) {
 	testkit.Sequential(t)
-	w := newWorld(t)
-	w.report(1, begins())
+	w := newFixture(t)
+	w.report(1, termStartEntry())
 	for day := range uint32(4) {
 		var entries []*wire.StatsEntry
 		for i := range 100 {
-			entries = append(entries, level(fmt.Sprintf("%063d", i), 1+day))
+			entries = append(entries, levelEntry(fmt.Sprintf("%063d", i), 1+day))
 		}
 		w.now += 4*24*hour + minute
 		w.report(1, entries...)
@@ -264,7 +267,7 @@ func TestAHundredBusyFunctionsTakeFourMiB(t *testing.T) {
 		return int(m.HeapAlloc)
 	}
 	before := heap()
-	s := w.loaded()
+	s := w.reloadState()
 	memory := heap() - before
 	t.Logf("%d bytes of records, %d of memory", stored, memory)
 	if stored < 100*1368*28 || max(stored, memory) > 4<<20 || s.Bytes() != w.Bytes() {
@@ -273,19 +276,19 @@ func TestAHundredBusyFunctionsTakeFourMiB(t *testing.T) {
 	runtime.KeepAlive(w)
 }
 
-func TestTheOldestStepsGoWhenRoomIsShort(t *testing.T) {
-	w := newWorld(t)
-	w.report(1, begins(), level("f", 1))
-	w.now, w.room = w.now+100*hour, 30*pageBytes
-	w.report(1, level("f", 2), calls("f", 5, 1))
-	watched, awake := w.slept("f")
-	if w.Bytes() > w.room || watched < 20*hour || watched > 30*hour || awake != watched || w.total("f", Hour).Calls != 5 {
+func TestOldestStepsAreDroppedAtSizeLimit(t *testing.T) {
+	w := newFixture(t)
+	w.report(1, termStartEntry(), levelEntry("f", 1))
+	w.now, w.maxBytes = w.now+100*hour, 30*pageBytes
+	w.report(1, levelEntry("f", 2), callsEntry("f", 5, 1))
+	watched, awake := w.observedAndAwakeMs("f")
+	if w.Bytes() > w.maxBytes || watched < 20*hour || watched > 30*hour || awake != watched || w.total("f", Hour).Calls != 5 {
 		t.Errorf("%d bytes, watched for %d ms, awake for %d, %+v", w.Bytes(), watched, awake, w.total("f", Hour))
 	}
-	w.room = 0
+	w.maxBytes = 0
 	w.report(1)
 	if len(w.records) > 0 || !w.Empty() {
-		t.Errorf("without room %d records stay", len(w.records))
+		t.Errorf("%d records remain with a size limit of 0", len(w.records))
 	}
 }
 

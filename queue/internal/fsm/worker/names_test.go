@@ -18,94 +18,95 @@ func joinCommand(id string, record *wire.WorkerFunction) *wire.WorkerCommand {
 	return &wire.WorkerCommand{Join: &wire.WorkerJoin{Worker: &wire.Worker{Id: id, Function: record.GetName()}, Function: record}}
 }
 
-// visit registers a name and leaves it, later than all before.
-func (w *world) visit(record *wire.WorkerFunction) {
+// joinAndLeave advances the clock, and then registers and unregisters a worker, which leaves the function's
+// name unused.
+func (w *fixture) joinAndLeave(record *wire.WorkerFunction) {
 	w.now++
-	w.do(joinCommand("visitor", record))
-	w.do(&wire.WorkerCommand{Leaves: []string{"visitor"}})
+	w.applyWorkerCommand(joinCommand("visitor", record))
+	w.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"visitor"}})
 }
 
-func (w *world) storeDeadLetter(id raftcmd.ID, name string) {
+func (w *fixture) storeDeadLetter(id raftcmd.ID, name string) {
 	w.apply(raftcmd.Accept{ID: id, Function: name})
 	fence := w.apply(raftcmd.Grant{ID: id, Session: w.session}).Index
 	w.apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeDead, Error: "failed"})
 }
 
 func TestNameWithDeadLettersDoesNotExpire(t *testing.T) {
-	w := newWorld(t)
-	w.visit(&wire.WorkerFunction{Name: "f"})
+	w := newFixture(t)
+	w.joinAndLeave(&wire.WorkerFunction{Name: "f"})
 	w.storeDeadLetter(raftcmd.ID{1}, "f")
-	if names := Expired(w.machine, w.now+keep); names != nil {
+	if names := Expired(w.machine, w.now+retentionMs); names != nil {
 		t.Errorf("expired with a dead letter: %v", names)
 	}
 	w.apply(raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{Function: "f", ID: raftcmd.ID{1}}})
-	if names := Expired(w.machine, w.now+keep); len(names) != 1 {
+	if names := Expired(w.machine, w.now+retentionMs); len(names) != 1 {
 		t.Errorf("expired after the purge: %v", names)
 	}
 }
 
-func TestReleaseRemovesConnectedAndDepartedNames(t *testing.T) {
-	w := newWorld(t)
-	w.visit(&wire.WorkerFunction{Name: "departed"})
+func TestReleaseRemovesConnectedAndUnusedNames(t *testing.T) {
+	w := newFixture(t)
+	w.joinAndLeave(&wire.WorkerFunction{Name: "departed"})
 	for id, name := range map[string]string{"1": "connected", "2": "connected", "3": "other"} {
-		w.do(joinCommand(id, &wire.WorkerFunction{Name: name}))
+		w.applyWorkerCommand(joinCommand(id, &wire.WorkerFunction{Name: name}))
 	}
 	claims := map[string]bool{"departed": true, "connected": true, "unknown": true}
-	w.do(w.Release(claims))
+	w.applyWorkerCommand(w.Release(claims))
 	if w.Release(claims) != nil || len(w.functions) != 1 || len(w.workers) != 1 || !w.Has("other") {
 		t.Errorf("left: %v and %v", w.functions, w.workers)
 	}
 }
 
-func TestEvictionsTakeOldestNamesWithoutCallsPerHolder(t *testing.T) {
-	w := newWorld(t)
-	w.visit(&wire.WorkerFunction{Name: "modest", Holder: "key:b"})
-	w.do(joinCommand("1", &wire.WorkerFunction{Name: "connected", Holder: "key:a"}))
+func TestEvictionsPickOldestNamesWithoutCallsPerOwner(t *testing.T) {
+	w := newFixture(t)
+	w.joinAndLeave(&wire.WorkerFunction{Name: "modest", Holder: "key:b"})
+	w.applyWorkerCommand(joinCommand("1", &wire.WorkerFunction{Name: "connected", Holder: "key:a"}))
 	for _, name := range []string{"waiting", "dead", "old", "older-than-new", "new"} {
-		w.visit(&wire.WorkerFunction{Name: name, Holder: "key:a"})
+		w.joinAndLeave(&wire.WorkerFunction{Name: name, Holder: "key:a"})
 	}
 	for _, name := range []string{"large-1", "large-2"} {
-		w.visit(&wire.WorkerFunction{Name: name, Namespace: "team", Specification: make([]byte, 3*bytesPerName)})
+		w.joinAndLeave(&wire.WorkerFunction{Name: name, Namespace: "team", Specification: make([]byte, 3*bytesPerName)})
 	}
 	w.apply(raftcmd.Accept{ID: raftcmd.ID{1}, Function: "waiting"})
 	w.storeDeadLetter(raftcmd.ID{2}, "dead")
 	for _, c := range []struct {
-		maxNames int
-		evict    []string
-		full     bool
+		maxNames  int
+		evict     []string
+		overQuota bool
 	}{
 		{0, nil, false},
 		{3, []string{"old", "older-than-new", "large-1"}, false},
 		{1, []string{"old", "older-than-new", "new", "large-1"}, true},
 	} {
-		evict, full := Evictions(w.machine, c.maxNames)
-		if !slices.Equal(evict, c.evict) || full["key:a"] != c.full || full["key:b"] || full["namespace:team"] {
-			t.Errorf("cap %d: evict %v, full %v; want %v, %v", c.maxNames, evict, full, c.evict, c.full)
+		evict, overQuota := Evictions(w.machine, c.maxNames)
+		if !slices.Equal(evict, c.evict) || overQuota["key:a"] != c.overQuota || overQuota["key:b"] || overQuota["namespace:team"] {
+			t.Errorf("cap %d: evict %v, full %v; want %v, %v", c.maxNames, evict, overQuota, c.evict, c.overQuota)
 		}
 	}
 }
 
-func TestEvictionsMakeRoomWhenAllHoldersFillTheQueue(t *testing.T) {
-	w := newWorld(t)
+func TestEvictionsFreeSpaceAtTotalSizeLimit(t *testing.T) {
+	w := newFixture(t)
 	for i := range 4 {
-		w.visit(&wire.WorkerFunction{Name: fmt.Sprint(i), Holder: fmt.Sprint(i), Specification: make([]byte, maxFunctionBytes/4)})
+		w.joinAndLeave(&wire.WorkerFunction{Name: fmt.Sprint(i), Holder: fmt.Sprint(i), Specification: make([]byte, maxFunctionBytes/4)})
 	}
 	join := joinCommand("1", &wire.WorkerFunction{Name: "new"})
-	if result := w.do(join); result.Code != fsm.Full {
+	if result := w.applyWorkerCommand(join); result.Code != fsm.Full {
 		t.Fatalf("join into a full queue: %+v", result)
 	}
 	evict, _ := Evictions(w.machine, 1000)
-	w.do(&wire.WorkerCommand{Forget: evict})
-	if result := w.do(join); result.Code != fsm.OK || !slices.Equal(evict, []string{"0"}) {
+	w.applyWorkerCommand(&wire.WorkerCommand{Forget: evict})
+	if result := w.applyWorkerCommand(join); result.Code != fsm.OK || !slices.Equal(evict, []string{"0"}) {
 		t.Errorf("after evicting %v: %+v", evict, result)
 	}
 }
 
 // A reader that applies Changes after any number of commands has the same records as the state.
-func TestChangesKeepAReaderUpToDate(t *testing.T) {
-	random, w := rand.New(rand.NewPCG(1, 2)), newWorld(t)
+func TestChangesKeepReaderUpToDate(t *testing.T) {
+	random, w := rand.New(rand.NewPCG(1, 2)), newFixture(t)
 	functions, workers := map[string]*wire.WorkerFunction{}, map[string]*wire.Worker{}
-	var known uint64
+	var knownRevision uint64
 	partial, complete := 0, 0
 	for round := range 300 {
 		commands := random.IntN(5)
@@ -123,8 +124,8 @@ func TestChangesKeepAReaderUpToDate(t *testing.T) {
 				NowUnixMs: w.now, Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: encodeRecord(c)}},
 			})
 		}
-		list := w.Changes(w.now, known)
-		known = list.GetRevision()
+		list := w.Changes(w.now, knownRevision)
+		knownRevision = list.GetRevision()
 		if list.GetPartial() {
 			partial++
 		} else {
@@ -134,15 +135,15 @@ func TestChangesKeepAReaderUpToDate(t *testing.T) {
 		for _, name := range list.GetRemoved() {
 			delete(functions, name)
 		}
-		maps.DeleteFunc(workers, func(_ string, one *wire.Worker) bool {
-			return functions[one.GetFunction()] == nil ||
-				slices.ContainsFunc(list.GetFunctions(), func(f *wire.WorkerFunction) bool { return f.GetName() == one.GetFunction() })
+		maps.DeleteFunc(workers, func(_ string, worker *wire.Worker) bool {
+			return functions[worker.GetFunction()] == nil ||
+				slices.ContainsFunc(list.GetFunctions(), func(f *wire.WorkerFunction) bool { return f.GetName() == worker.GetFunction() })
 		})
 		for _, f := range list.GetFunctions() {
 			functions[f.GetName()] = f
 		}
-		for _, one := range list.GetWorkers() {
-			workers[one.GetId()] = one
+		for _, worker := range list.GetWorkers() {
+			workers[worker.GetId()] = worker
 		}
 		if !maps.EqualFunc(functions, w.functions, func(a *wire.WorkerFunction, b *function) bool { return proto.Equal(a, b.record) }) ||
 			!maps.EqualFunc(workers, w.workers, func(a, b *wire.Worker) bool { return proto.Equal(a, b) }) {

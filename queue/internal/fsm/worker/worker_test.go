@@ -12,10 +12,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const keep = 1000
+const retentionMs = 1000
 
-// world is a machine with workers and one edge, and the records that it has written.
-type world struct {
+// fixture is a state machine with the worker kind and one edge session, and the records that it has written.
+type fixture struct {
 	*State
 	t       *testing.T
 	machine *fsm.Machine
@@ -24,15 +24,15 @@ type world struct {
 	records map[string][]byte
 }
 
-func newWorld(t *testing.T) *world {
+func newFixture(t *testing.T) *fixture {
 	m := fsm.New(Kind)
-	w := &world{State: fsm.StateOf[*State](m), t: t, machine: m, now: 5000, records: map[string][]byte{}}
+	w := &fixture{State: fsm.StateOf[*State](m), t: t, machine: m, now: 5000, records: map[string][]byte{}}
 	w.session = w.apply(raftcmd.OpenSession{Name: "edge"}).Index
 	return w
 }
 
 // apply applies a command, and checks that a node which starts from the records has the same state.
-func (w *world) apply(c raftcmd.Command) fsm.Result {
+func (w *fixture) apply(c raftcmd.Command) fsm.Result {
 	w.t.Helper()
 	results, _, ops := w.machine.Apply(w.machine.Applied()+1, raftcmd.Batch{
 		NowUnixMs: w.now, Commands: []raftcmd.Command{c},
@@ -59,15 +59,15 @@ func (w *world) apply(c raftcmd.Command) fsm.Result {
 	return results[0]
 }
 
-func (w *world) do(c *wire.WorkerCommand) fsm.Result {
+func (w *fixture) applyWorkerCommand(c *wire.WorkerCommand) fsm.Result {
 	w.t.Helper()
-	c.KeepMs = keep
+	c.KeepMs = retentionMs
 	return w.apply(raftcmd.ToKind{Kind: Kind.Number, Body: encodeRecord(c)})
 }
 
-func (w *world) join(id, namespace, configuration string, want wire.WorkerVerdict) {
+func (w *fixture) wantJoinVerdict(id, namespace, configuration string, want wire.WorkerVerdict) {
 	w.t.Helper()
-	result := w.do(&wire.WorkerCommand{Join: &wire.WorkerJoin{
+	result := w.applyWorkerCommand(&wire.WorkerCommand{Join: &wire.WorkerJoin{
 		Worker:    &wire.Worker{Id: id, Function: "f", Session: w.session},
 		Function:  &wire.WorkerFunction{Name: "f", Namespace: namespace, Fingerprint: []byte(configuration)},
 		CallsWait: w.machine.CountersOf("f").Unfinished() > 0,
@@ -78,63 +78,63 @@ func (w *world) join(id, namespace, configuration string, want wire.WorkerVerdic
 }
 
 const (
-	registered    = wire.WorkerVerdict_WORKER_VERDICT_REGISTERED
-	different     = wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION
-	someoneElse   = wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE
-	statusCreated = 201
+	registered        = wire.WorkerVerdict_WORKER_VERDICT_REGISTERED
+	configConflict    = wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION
+	namespaceConflict = wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE
+	statusCreated     = 201
 )
 
-func TestANameBelongsToItsNamespaceWhileWorkersOrCallsAreThere(t *testing.T) {
-	w := newWorld(t)
-	w.join("1", "a", "x", registered)
-	w.join("1", "a", "x", registered)
-	w.join("2", "a", "y", different)
-	w.join("2", "b", "x", someoneElse)
+func TestNameIsReservedForNamespaceWhileInUse(t *testing.T) {
+	w := newFixture(t)
+	w.wantJoinVerdict("1", "a", "x", registered)
+	w.wantJoinVerdict("1", "a", "x", registered)
+	w.wantJoinVerdict("2", "a", "y", configConflict)
+	w.wantJoinVerdict("2", "b", "x", namespaceConflict)
 	w.apply(raftcmd.Accept{ID: raftcmd.ID{1}, Function: "f"})
-	w.do(&wire.WorkerCommand{Leaves: []string{"1", "1", "nobody"}})
-	w.join("2", "b", "x", someoneElse)
-	w.join("2", "a", "y", registered)
-	w.do(&wire.WorkerCommand{Leaves: []string{"2"}})
+	w.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"1", "1", "nobody"}})
+	w.wantJoinVerdict("2", "b", "x", namespaceConflict)
+	w.wantJoinVerdict("2", "a", "y", registered)
+	w.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"2"}})
 
-	w.now += keep
+	w.now += retentionMs
 	if stale, list := Expired(w.machine, w.now), w.List(w.now, 0); stale != nil || len(list.GetFunctions()) > 0 {
 		t.Errorf("a function whose call waits: %v is stale, %v is listed", stale, list)
 	}
-	w.join("3", "b", "x", someoneElse)
+	w.wantJoinVerdict("3", "b", "x", namespaceConflict)
 	w.apply(raftcmd.Cancel{ID: raftcmd.ID{1}})
-	w.join("3", "b", "x", registered)
+	w.wantJoinVerdict("3", "b", "x", registered)
 }
 
-func TestWorkersEndWithTheirEdgeAndTheirFunctionLater(t *testing.T) {
-	w := newWorld(t)
-	w.join("1", "", "", registered)
-	with := w.List(w.now, 0)
-	if Orphans(w.machine) != nil || len(with.GetWorkers()) != 1 ||
-		w.List(w.now, with.GetRevision()).GetWorkers() != nil {
-		t.Fatalf("with a live edge: %v", with)
+func TestWorkersEndWithSessionAndFunctionExpiresLater(t *testing.T) {
+	w := newFixture(t)
+	w.wantJoinVerdict("1", "", "", registered)
+	withWorker := w.List(w.now, 0)
+	if Orphans(w.machine) != nil || len(withWorker.GetWorkers()) != 1 ||
+		w.List(w.now, withWorker.GetRevision()).GetWorkers() != nil {
+		t.Fatalf("with a live edge: %v", withWorker)
 	}
 	w.apply(raftcmd.EndSession{Session: w.session, Expired: true})
-	w.do(Orphans(w.machine))
-	without := w.List(w.now+keep-1, with.GetRevision())
-	if len(without.GetWorkers()) != 0 || len(without.GetFunctions()) != 1 || Expired(w.machine, w.now+keep-1) != nil {
-		t.Fatalf("after the edge: %v", without)
+	w.applyWorkerCommand(Orphans(w.machine))
+	withoutWorker := w.List(w.now+retentionMs-1, withWorker.GetRevision())
+	if len(withoutWorker.GetWorkers()) != 0 || len(withoutWorker.GetFunctions()) != 1 || Expired(w.machine, w.now+retentionMs-1) != nil {
+		t.Fatalf("after the edge: %v", withoutWorker)
 	}
-	w.now += keep
-	if w.List(w.now, 0).GetRevision() == without.GetRevision() {
-		t.Error("scalers do not hear that the function's time is up")
+	w.now += retentionMs
+	if w.List(w.now, 0).GetRevision() == withoutWorker.GetRevision() {
+		t.Error("the revision did not change when the function expired")
 	}
-	w.do(&wire.WorkerCommand{Forget: Expired(w.machine, w.now)})
+	w.applyWorkerCommand(&wire.WorkerCommand{Forget: Expired(w.machine, w.now)})
 	if len(w.records) > 0 {
 		t.Errorf("records stay: %q", w.records)
 	}
 }
 
-func TestASuccessEndsOnlyACallThatTheFunctionMayHave(t *testing.T) {
-	w, id := newWorld(t), raftcmd.ID{1}
+func TestSuccessReportFinishesOnlyAttemptedCalls(t *testing.T) {
+	w, id := newFixture(t), raftcmd.ID{1}
 	succeed := func(function string, want fsm.Code) {
 		t.Helper()
 		done := &wire.EndWorkerCallRequest{Id: id[:], Function: function, Status: statusCreated}
-		if got := w.do(&wire.WorkerCommand{Succeeded: done}); got.Code != want {
+		if got := w.applyWorkerCommand(&wire.WorkerCommand{Succeeded: done}); got.Code != want {
 			t.Errorf("for %s: %+v, want %v", function, got, want)
 		}
 	}
