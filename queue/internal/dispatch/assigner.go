@@ -7,7 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/priority"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -74,7 +74,7 @@ type queueTimer struct {
 // newAssigner builds an assigner from the state machine. lookupFunction returns a function's settings and
 // must not block.
 func newAssigner(m *fsm.Machine, now time.Time, lookupFunction func(string) (Function, bool), synced bool, limits Limits) *assigner {
-	o := &assigner{
+	a := &assigner{
 		applied:           m.Applied(),
 		tableSynced:       synced,
 		queues:            map[string]*functionQueue{},
@@ -94,189 +94,189 @@ func newAssigner(m *fsm.Machine, now time.Time, lookupFunction func(string) (Fun
 	}
 	for _, s := range m.Sessions() {
 		if !s.Vanished {
-			o.sessions[s.ID] = newSession(s, now)
+			a.sessions[s.ID] = newSession(s, now)
 		}
 	}
-	o.syncSlots = newSyncSlots(o.sessions)
+	a.syncSlots = newSyncSlots(a.sessions)
 	for _, override := range m.Overrides() {
-		o.pauses.applyOverride(override)
+		a.pauses.applyOverride(override)
 	}
 	for c := range m.Unfinished() {
-		o.onCallChanged(fsm.Change{Call: c}, now, true)
+		a.onCallChanged(fsm.Change{Call: c}, now, true)
 	}
-	o.tick(now)
-	return o
+	a.tick(now)
+	return a
 }
 
 // applyChanges updates the assigner with the changes of one log entry. Entries that it has already seen are
 // ignored.
-func (o *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Time) {
-	if index <= o.applied {
+func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Time) {
+	if index <= a.applied {
 		return
 	}
-	o.applied = index
+	a.applied = index
 	for _, c := range changes {
 		switch c.Topic {
 		case fsm.TopicCall:
-			o.onCallChanged(c, now, false)
+			a.onCallChanged(c, now, false)
 		case fsm.TopicSession:
-			o.onSessionChanged(*c.Session, now)
+			a.onSessionChanged(*c.Session, now)
 		case fsm.TopicOverride:
-			o.onOverrideChanged(*c.Override, now)
-			o.factsChangedIndex = index
+			a.onOverrideChanged(*c.Override, now)
+			a.factsChangedIndex = index
 		case fsm.TopicLock:
 			if c.Lock.Session == 0 {
-				o.factsChangedIndex = index
+				a.factsChangedIndex = index
 			}
 		case fsm.TopicKind:
 			if c.Kind.Kind == job.Kind.Number {
-				o.jobsChangedIndex = index
+				a.jobsChangedIndex = index
 			}
 		case fsm.TopicUpload:
-			o.uploads.onUploadChanged(*c.Upload, now)
+			a.uploads.onUploadChanged(*c.Upload, now)
 		}
 	}
 }
 
 // onCallChanged handles the new state of a call. loading is true if the call was found in the state machine
 // when the node became leader, and did not just change.
-func (o *assigner) onCallChanged(c fsm.Change, now time.Time, loading bool) {
-	l := o.getOrCreateQueue(c.Call.Function, now)
-	o.updateCounts(l, c)
-	o.trackExpiry(c.Call, now)
-	current := o.attempts[c.Call.ID]
+func (a *assigner) onCallChanged(c fsm.Change, now time.Time, loading bool) {
+	q := a.getOrCreateQueue(c.Call.Function, now)
+	a.updateCounts(q, c)
+	a.trackExpiry(c.Call, now)
+	current := a.attempts[c.Call.ID]
 	switch c.Call.State {
 	case fsm.Running:
-		o.onAttemptStarted(l, c.Call, now, loading)
+		a.onAttemptStarted(q, c.Call, now, loading)
 		return
 	case fsm.Awaiting:
-		o.onAttemptAwaiting(l, current, c.Call, now)
+		a.onAttemptAwaiting(q, current, c.Call, now)
 		return
 	}
 	if current != nil {
-		o.onAttemptEnded(current, c.Call)
+		a.onAttemptEnded(current, c.Call)
 	}
 	switch c.Call.State {
 	case fsm.Queued:
 		if c.From == fsm.Dead { // a redriven call returns to its old position, which may be marked as cancelled
-			l.purgeCancelled()
-			l.redrivenAt = now
+			q.purgeCancelled()
+			q.redrivenAt = now
 		}
-		if p := o.pendingGrants[c.Call.ID]; p != nil && p.direct && current == nil {
+		if p := a.pendingGrants[c.Call.ID]; p != nil && p.direct && current == nil {
 			p.seq = c.Call.Seq // the grant follows in the same entry, or will be rolled back
 			return
 		}
-		l.due.Push(queuedCall{c.Call.Seq, c.Call.ID})
-		o.markRunnable(l)
+		q.due.Push(queuedCall{c.Call.Seq, c.Call.ID})
+		a.markRunnable(q)
 	case fsm.Waiting:
-		l.waiting.Push(delayedCall{dueTime(c.Call, now), queuedCall{c.Call.Seq, c.Call.ID}})
-		o.promoteDueCalls(l, now)
+		q.waiting.Push(delayedCall{dueTime(c.Call, now), queuedCall{c.Call.Seq, c.Call.ID}})
+		a.promoteDueCalls(q, now)
 	default:
-		delete(o.busySince, c.Call.ID)
+		delete(a.busySince, c.Call.ID)
 		if current == nil && (c.From == fsm.Queued || c.From == fsm.Waiting) {
-			if p := o.pendingGrants[c.Call.ID]; p == nil {
-				l.cancelled[c.Call.Seq] = struct{}{}
+			if p := a.pendingGrants[c.Call.ID]; p == nil {
+				q.cancelled[c.Call.Seq] = struct{}{}
 			}
 		}
 	}
 }
 
 // onAttemptStarted handles a committed grant, and queues it for sending to the edge.
-func (o *assigner) onAttemptStarted(l *functionQueue, c fsm.Call, now time.Time, loading bool) {
-	r := &attempt{Call: c, functionQueue: l, spec: l.Spec, startedAt: now, session: o.sessions[c.Session], sent: loading}
-	p := o.pendingGrants[c.ID]
+func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time, loading bool) {
+	att := &attempt{Call: c, functionQueue: q, spec: q.Spec, startedAt: now, session: a.sessions[c.Session], sent: loading}
+	p := a.pendingGrants[c.ID]
 	if p != nil {
-		delete(o.pendingGrants, c.ID)
-		r.spec, r.holdsSlot, r.countsAsLoad, r.direct = p.spec, true, true, p.direct
+		delete(a.pendingGrants, c.ID)
+		att.spec, att.holdsSlot, att.countsAsLoad, att.direct = p.spec, true, true, p.direct
 	} else {
-		l.acquireSlot(c.Replica)
-		r.holdsSlot = true
-		if r.session != nil {
-			r.session.load++
-			r.countsAsLoad = true
+		q.acquireSlot(c.Replica)
+		att.holdsSlot = true
+		if att.session != nil {
+			att.session.load++
+			att.countsAsLoad = true
 		}
 	}
-	if r.spec == nil {
-		o.attemptsWithoutSpec++
+	if att.spec == nil {
+		a.attemptsWithoutSpec++
 	}
-	r.responsesAtStart = l.responseCount(r.Replica)
-	o.attempts[c.ID] = r
-	o.setDeadline(r, now)
+	att.responsesAtStart = q.responseCount(att.Replica)
+	a.attempts[c.ID] = att
+	a.setDeadline(att, now)
 	if p != nil && p.isOrphan {
-		o.finishOrphan(r, l, now)
+		a.finishOrphan(att, q, now)
 		return
 	}
-	if r.session == nil {
-		o.finishAttempt(r, noResponseResult("edge lost"), now)
+	if att.session == nil {
+		a.finishAttempt(att, noResponseResult("edge lost"), now)
 		return
 	}
-	r.session.addAttempt(r)
+	att.session.addAttempt(att)
 	if loading {
 		return
 	}
-	if r.session.stream == nil || r.session.stream.closed {
-		o.finishAttempt(r, releasedResult("edge has no stream"), now)
+	if att.session.stream == nil || att.session.stream.closed {
+		a.finishAttempt(att, releasedResult("edge has no stream"), now)
 		return
 	}
-	if r.direct {
-		r.sendStarted, r.sent = true, true
+	if att.direct {
+		att.sendStarted, att.sent = true, true
 		return
 	}
-	r.session.send(outboundItem{grant: r})
+	att.session.send(outboundItem{grant: att})
 }
 
 // onAttemptAwaiting handles a call whose function responded with 202. The call keeps its concurrency slot but
 // no longer belongs to a session.
-func (o *assigner) onAttemptAwaiting(l *functionQueue, r *attempt, c fsm.Call, now time.Time) {
-	if r == nil {
-		r = &attempt{functionQueue: l, spec: l.Spec, holdsSlot: true}
-		if r.spec == nil {
-			o.attemptsWithoutSpec++
+func (a *assigner) onAttemptAwaiting(q *functionQueue, att *attempt, c fsm.Call, now time.Time) {
+	if att == nil {
+		att = &attempt{functionQueue: q, spec: q.Spec, holdsSlot: true}
+		if att.spec == nil {
+			a.attemptsWithoutSpec++
 		}
-		l.acquireSlot(c.Replica)
-		o.attempts[c.ID] = r
+		q.acquireSlot(c.Replica)
+		a.attempts[c.ID] = att
 	} else {
-		o.detachFromSession(r, c)
+		a.detachFromSession(att, c)
 	}
-	r.Call, r.finish, r.startedAt = c, nil, now
-	if !r.holdsSlot {
-		l.acquireSlot(r.Replica)
-		r.holdsSlot = true
+	att.Call, att.finish, att.startedAt = c, nil, now
+	if !att.holdsSlot {
+		q.acquireSlot(att.Replica)
+		att.holdsSlot = true
 	}
-	o.setDeadline(r, now)
+	a.setDeadline(att, now)
 }
 
 // onAttemptEnded releases the resources of an attempt whose end has been committed. after is the call's new
 // state.
-func (o *assigner) onAttemptEnded(r *attempt, after fsm.Call) {
-	delete(o.attempts, r.ID)
-	if r.spec == nil {
-		o.attemptsWithoutSpec--
+func (a *assigner) onAttemptEnded(att *attempt, after fsm.Call) {
+	delete(a.attempts, att.ID)
+	if att.spec == nil {
+		a.attemptsWithoutSpec--
 	}
-	o.detachFromSession(r, after)
-	o.releaseSlot(r)
-	r.deadline = time.Time{}
+	a.detachFromSession(att, after)
+	a.releaseSlot(att)
+	att.deadline = time.Time{}
 }
 
 // detachFromSession removes an attempt from its edge's session. It acknowledges the edge's result, or
 // withdraws the grant if the call has changed state without one.
-func (o *assigner) detachFromSession(r *attempt, after fsm.Call) {
-	s := r.session
+func (a *assigner) detachFromSession(att *attempt, after fsm.Call) {
+	s := att.session
 	if s == nil {
 		return
 	}
-	s.removeAttempt(r)
-	o.releaseEdgeLoad(r)
+	s.removeAttempt(att)
+	a.releaseEdgeLoad(att)
 	switch {
-	case r.resultUnacked && r.finish != nil && isResultOf(r.finish, after):
-		s.send(newResultAck(r.ID, r.Fence, codeOK))
-	case r.resultUnacked:
-		s.send(newResultAck(r.ID, r.Fence, codeStale))
-	case r.sent || r.sendStarted:
-		s.send(newWithdrawal(r.ID, r.Fence, "call has moved on to "+stateName(after.State)))
+	case att.resultUnacked && att.finish != nil && isResultOf(att.finish, after):
+		s.send(newResultAck(att.ID, att.Fence, codeOK))
+	case att.resultUnacked:
+		s.send(newResultAck(att.ID, att.Fence, codeStale))
+	case att.sent || att.sendStarted:
+		s.send(newWithdrawal(att.ID, att.Fence, "call has moved on to "+stateName(after.State)))
 	}
-	r.session = nil
-	r.resultUnacked = false
+	att.session = nil
+	att.resultUnacked = false
 }
 
 // isResultOf reports whether the call state after is what applying f produces.
@@ -295,18 +295,18 @@ var stateAfter = map[raftcmd.Outcome]fsm.State{
 	raftcmd.OutcomeAwaiting:  fsm.Awaiting,
 }
 
-func (o *assigner) releaseSlot(r *attempt) {
-	if r.holdsSlot {
-		r.holdsSlot = false
-		r.functionQueue.releaseSlot(r.Replica)
-		o.markRunnable(r.functionQueue)
+func (a *assigner) releaseSlot(att *attempt) {
+	if att.holdsSlot {
+		att.holdsSlot = false
+		att.functionQueue.releaseSlot(att.Replica)
+		a.markRunnable(att.functionQueue)
 	}
 }
 
-func (o *assigner) releaseEdgeLoad(r *attempt) {
-	if r.countsAsLoad {
-		r.countsAsLoad = false
-		r.session.load--
+func (a *assigner) releaseEdgeLoad(att *attempt) {
+	if att.countsAsLoad {
+		att.countsAsLoad = false
+		att.session.load--
 	}
 }
 
@@ -316,86 +316,86 @@ func (o *assigner) releaseEdgeLoad(r *attempt) {
 // The concurrency slot is released immediately, whether or not the proposal succeeds, because the attempt is
 // over. There are two exceptions: a call that awaits a callback keeps its slot, and a released call keeps it
 // until it is back at the head of its queue, so that no later call overtakes it.
-func (o *assigner) finishAttempt(r *attempt, e attemptResult, now time.Time) {
-	if r.finish != nil {
+func (a *assigner) finishAttempt(att *attempt, e attemptResult, now time.Time) {
+	if att.finish != nil {
 		return
 	}
-	f := r.decideFinish(o.observeResult(r, e, now), e, now)
-	f.ID, f.Fence = r.ID, r.Fence
-	r.finish = &f
-	o.attemptsToFinish = append(o.attemptsToFinish, r)
+	f := att.decideFinish(a.observeResult(att, e, now), e, now)
+	f.ID, f.Fence = att.ID, att.Fence
+	att.finish = &f
+	a.attemptsToFinish = append(a.attemptsToFinish, att)
 	if f.Outcome != raftcmd.OutcomeAwaiting && f.Outcome != raftcmd.OutcomeReleased {
-		o.releaseSlot(r)
+		a.releaseSlot(att)
 	}
-	if r.session != nil {
-		o.releaseEdgeLoad(r)
+	if att.session != nil {
+		a.releaseEdgeLoad(att)
 	}
 }
 
 // observeResult records whether the result shows the function to be busy, and returns the retry policy to
 // apply to it.
-func (o *assigner) observeResult(r *attempt, e attemptResult, now time.Time) retryPolicy {
-	policy := o.retryPolicyFor(r)
+func (a *assigner) observeResult(att *attempt, e attemptResult, now time.Time) retryPolicy {
+	policy := a.retryPolicyFor(att)
 	if e.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED {
 		return policy // the function has not seen the call
 	}
 	isBusy := policy.isBusyResponse(e)
-	if r.holdsSlot {
-		r.functionQueue.updateThrottle(r.Replica, r.responsesAtStart, e, isBusy, now)
+	if att.holdsSlot {
+		att.functionQueue.updateThrottle(att.Replica, att.responsesAtStart, e, isBusy, now)
 	}
-	since, wasBusy := o.busySince[r.ID]
+	since, wasBusy := a.busySince[att.ID]
 	switch {
 	case !isBusy && wasBusy:
-		delete(o.busySince, r.ID)
+		delete(a.busySince, att.ID)
 	case isBusy && wasBusy:
 		policy.busyDuration = now.Sub(since)
 	case isBusy && e.retryAfter <= 0:
-		o.busySince[r.ID] = now
+		a.busySince[att.ID] = now
 	}
 	return policy
 }
 
-func (o *assigner) retryPolicyFor(r *attempt) retryPolicy {
+func (a *assigner) retryPolicyFor(att *attempt) retryPolicy {
 	policy := retryPolicy{
-		id: r.ID, spec: r.spec, attempts: r.Attempts, maxAttempts: r.MaxAttempts, retainResponse: r.KeepResult,
-		expiresAtMs: o.pauses.extendExpiry(r.Call.Function, r.EnqueuedUnixMs, r.ExpireUnixMs),
+		id: att.ID, spec: att.spec, attempts: att.Attempts, maxAttempts: att.MaxAttempts, retainResponse: att.KeepResult,
+		expiresAtMs: a.pauses.extendExpiry(att.Call.Function, att.EnqueuedUnixMs, att.ExpireUnixMs),
 	}
 	if policy.spec == nil {
-		policy.spec = r.functionQueue.Spec
+		policy.spec = att.functionQueue.Spec
 	}
 	return policy
 }
 
-func (o *assigner) setDeadline(r *attempt, now time.Time) {
-	spec := r.spec
+func (a *assigner) setDeadline(att *attempt, now time.Time) {
+	spec := att.spec
 	if spec == nil {
-		spec = r.functionQueue.Spec
+		spec = att.functionQueue.Spec
 	}
-	r.deadline = now.Add(attemptTimeout(spec))
-	if r.State == fsm.Running {
-		r.deadline = r.deadline.Add(timeoutGrace)
+	att.deadline = now.Add(attemptTimeout(spec))
+	if att.State == fsm.Running {
+		att.deadline = att.deadline.Add(timeoutGrace)
 	}
-	o.deadlines.Push(attemptDeadline{r.deadline, r})
-	if o.deadlines.Len() > 2*len(o.attempts)+1024 {
-		o.compactDeadlines()
+	a.deadlines.Push(attemptDeadline{att.deadline, att})
+	if a.deadlines.Len() > 2*len(a.attempts)+1024 {
+		a.compactDeadlines()
 	}
 }
 
 // compactDeadlines removes obsolete entries from the heap. They accumulate because most attempts end long
 // before their deadline.
-func (o *assigner) compactDeadlines() {
-	o.deadlines.Drain()
-	for _, r := range o.attempts {
-		o.deadlines.Push(attemptDeadline{r.deadline, r})
+func (a *assigner) compactDeadlines() {
+	a.deadlines.Drain()
+	for _, att := range a.attempts {
+		a.deadlines.Push(attemptDeadline{att.deadline, att})
 	}
 }
 
 // tick does the time-driven work: it times out attempts, sessions, calls and uploads, and finds calls that
 // have become due. The timing is exact if tick is called at nextTickTime.
-func (o *assigner) tick(now time.Time) {
-	for o.deadlines.Len() > 0 && !o.deadlines.Top().at.After(now) {
-		d := o.deadlines.Pop()
-		if d.attempt.deadline != d.at || o.attempts[d.ID] != d.attempt {
+func (a *assigner) tick(now time.Time) {
+	for a.deadlines.Len() > 0 && !a.deadlines.Top().at.After(now) {
+		d := a.deadlines.Pop()
+		if d.attempt.deadline != d.at || a.attempts[d.ID] != d.attempt {
 			continue
 		}
 		awaited := "result"
@@ -403,168 +403,168 @@ func (o *assigner) tick(now time.Time) {
 			awaited = "callback"
 		}
 		text := fmt.Sprintf(
-			"no %s within %s (DefaultAsync.HttpTimeout of SlimFaas/Configuration)", awaited, attemptTimeout(o.retryPolicyFor(d.attempt).spec),
+			"no %s within %s (DefaultAsync.HttpTimeout of SlimFaas/Configuration)", awaited, attemptTimeout(a.retryPolicyFor(d.attempt).spec),
 		)
-		o.finishAttempt(d.attempt, noResponseResult(text), now)
+		a.finishAttempt(d.attempt, noResponseResult(text), now)
 	}
-	for o.queueTimers.Len() > 0 && !o.queueTimers.Top().at.After(now) {
-		w := o.queueTimers.Pop()
+	for a.queueTimers.Len() > 0 && !a.queueTimers.Top().at.After(now) {
+		w := a.queueTimers.Pop()
 		if w.functionQueue.timerAt != w.at {
 			continue
 		}
 		w.functionQueue.timerAt = time.Time{}
 		w.functionQueue.pruneAvoided(now)
-		o.promoteDueCalls(w.functionQueue, now)
-		o.markRunnable(w.functionQueue)
+		a.promoteDueCalls(w.functionQueue, now)
+		a.markRunnable(w.functionQueue)
 	}
-	o.expireCalls(now)
-	o.rotateSlots(now)
-	o.uploads.tick(now)
-	if !o.nextSessionExpiry.After(now) {
-		o.expireSessions(now)
+	a.expireCalls(now)
+	a.rotateSlots(now)
+	a.uploads.tick(now)
+	if !a.nextSessionExpiry.After(now) {
+		a.expireSessions(now)
 	}
 }
 
-func (o *assigner) expireSessions(now time.Time) {
-	o.nextSessionExpiry = now.Add(time.Minute)
-	for _, s := range o.sessions {
+func (a *assigner) expireSessions(now time.Time) {
+	a.nextSessionExpiry = now.Add(time.Minute)
+	for _, s := range a.sessions {
 		if s.expiring {
 			continue
 		}
 		end := s.lastSeen.Add(s.ttl())
 		if end.After(now) {
-			o.nextSessionExpiry = minTime(o.nextSessionExpiry, end)
+			a.nextSessionExpiry = minTime(a.nextSessionExpiry, end)
 			continue
 		}
 		s.expiring = true
-		o.sessionsToExpire = append(o.sessionsToExpire, s)
+		a.sessionsToExpire = append(a.sessionsToExpire, s)
 	}
 }
 
 // nextTickTime returns the next time at which tick has work to do.
-func (o *assigner) nextTickTime() time.Time {
-	at := o.nextSessionExpiry
-	if o.deadlines.Len() > 0 {
-		at = minTime(at, o.deadlines.Top().at)
+func (a *assigner) nextTickTime() time.Time {
+	at := a.nextSessionExpiry
+	if a.deadlines.Len() > 0 {
+		at = minTime(at, a.deadlines.Top().at)
 	}
-	if o.queueTimers.Len() > 0 {
-		at = minTime(at, o.queueTimers.Top().at)
+	if a.queueTimers.Len() > 0 {
+		at = minTime(at, a.queueTimers.Top().at)
 	}
-	if o.callExpiries.Len() > 0 {
-		at = minTime(at, o.nextCallExpiry)
+	if a.callExpiries.Len() > 0 {
+		at = minTime(at, a.nextCallExpiry)
 	}
-	if len(o.uploads.byID) > 0 {
-		at = minTime(at, o.uploads.nextExpiry)
+	if len(a.uploads.byID) > 0 {
+		at = minTime(at, a.uploads.nextExpiry)
 	}
-	if !o.syncSlots.nextRotation.IsZero() {
-		at = minTime(at, o.syncSlots.nextRotation)
+	if !a.syncSlots.nextRotation.IsZero() {
+		at = minTime(at, a.syncSlots.nextRotation)
 	}
 	return at
 }
 
 // recheckWallClock reevaluates everything that depends on the wall clock, in case the clock has been
 // adjusted.
-func (o *assigner) recheckWallClock(now time.Time) {
-	for _, l := range o.queues {
-		if l.waiting.Len() > 0 {
-			o.promoteDueCalls(l, now)
+func (a *assigner) recheckWallClock(now time.Time) {
+	for _, q := range a.queues {
+		if q.waiting.Len() > 0 {
+			a.promoteDueCalls(q, now)
 		}
 	}
-	o.expireCalls(now)
+	a.expireCalls(now)
 }
 
 // promoteDueCalls makes the waiting calls that have become due eligible for a grant, and sets a timer for the
 // next one.
-func (o *assigner) promoteDueCalls(l *functionQueue, now time.Time) {
+func (a *assigner) promoteDueCalls(q *functionQueue, now time.Time) {
 	nowMs := now.UnixMilli()
-	moved, next := l.promoteDue(nowMs)
+	moved, next := q.promoteDue(nowMs)
 	if moved {
-		o.markRunnable(l)
+		a.markRunnable(q)
 	}
 	if next > 0 {
-		o.scheduleQueueTimer(l, now.Add(time.Duration(next-nowMs)*time.Millisecond))
+		a.scheduleQueueTimer(q, now.Add(time.Duration(next-nowMs)*time.Millisecond))
 	}
 }
 
-func (o *assigner) scheduleQueueTimer(l *functionQueue, at time.Time) {
-	if l.timerAt.IsZero() || at.Before(l.timerAt) {
-		l.timerAt = at
-		o.queueTimers.Push(queueTimer{at, l})
+func (a *assigner) scheduleQueueTimer(q *functionQueue, at time.Time) {
+	if q.timerAt.IsZero() || at.Before(q.timerAt) {
+		q.timerAt = at
+		a.queueTimers.Push(queueTimer{at, q})
 	}
 }
 
 // markRunnable adds a function's queue to the runnable list if it has due calls.
-func (o *assigner) markRunnable(l *functionQueue) {
-	if !l.runnable && l.due.Len() > 0 {
-		l.runnable = true
-		o.runnable = append(o.runnable, l)
+func (a *assigner) markRunnable(q *functionQueue) {
+	if !q.runnable && q.due.Len() > 0 {
+		q.runnable = true
+		a.runnable = append(a.runnable, q)
 	}
 }
 
-func (o *assigner) getOrCreateQueue(name string, now time.Time) *functionQueue {
-	l, ok := o.queues[name]
+func (a *assigner) getOrCreateQueue(name string, now time.Time) *functionQueue {
+	q, ok := a.queues[name]
 	if !ok {
-		l = newFunctionQueue(name)
-		o.queues[name] = l
-		if f, known := o.lookupFunction(name); known {
-			l.Function = f
+		q = newFunctionQueue(name)
+		a.queues[name] = q
+		if f, known := a.lookupFunction(name); known {
+			q.Function = f
 		} else {
-			l.missingSince = now
+			q.missingSince = now
 		}
 	}
-	return l
+	return q
 }
 
 // setFunction applies a change of the function table. known is false if the function is not in the table.
-func (o *assigner) setFunction(f Function, known bool, now time.Time) {
-	o.planSlots(now, f.tableName())
-	l, ok := o.queues[f.Name]
+func (a *assigner) setFunction(f Function, known bool, now time.Time) {
+	a.planSlots(now, f.tableName())
+	q, ok := a.queues[f.Name]
 	if !ok {
 		return // the settings are read when the first call arrives
 	}
-	if l.tableName() != f.tableName() {
-		l.countsChanged, o.demandUrgent = true, true // report the calls to the scaler under the new name
+	if q.tableName() != f.tableName() {
+		q.countsChanged, a.demandUrgent = true, true // report the calls to the scaler under the new name
 	}
 	if !known {
-		l.Function = Function{Name: f.Name}
-		if l.missingSince.IsZero() {
-			l.missingSince = now
+		q.Function = Function{Name: f.Name}
+		if q.missingSince.IsZero() {
+			q.missingSince = now
 		}
 		return
 	}
-	l.Function, l.missingSince = f, time.Time{}
-	clear(l.avoidUntil)
-	for name := range l.throttles {
-		if !l.isReplicaReady(name) { // a different replica may come back under the same name
-			delete(l.throttles, name)
+	q.Function, q.missingSince = f, time.Time{}
+	clear(q.avoidUntil)
+	for name := range q.throttles {
+		if !q.isReplicaReady(name) { // a different replica may come back under the same name
+			delete(q.throttles, name)
 		}
 	}
-	if o.attemptsWithoutSpec > 0 {
-		o.applySettings(l, f.Spec)
+	if a.attemptsWithoutSpec > 0 {
+		a.applySettings(q, f.Spec)
 	}
-	o.markRunnable(l)
+	a.markRunnable(q)
 }
 
 // applySettings sets the settings and deadlines of attempts that were loaded before their function was in the
 // table.
-func (o *assigner) applySettings(l *functionQueue, spec *function.Specification) {
-	for _, r := range o.attempts {
-		if r.functionQueue == l && r.spec == nil {
-			r.spec = spec
-			o.attemptsWithoutSpec--
-			if r.finish == nil {
-				o.setDeadline(r, r.startedAt)
+func (a *assigner) applySettings(q *functionQueue, spec *function.Specification) {
+	for _, att := range a.attempts {
+		if att.functionQueue == q && att.spec == nil {
+			att.spec = spec
+			a.attemptsWithoutSpec--
+			if att.finish == nil {
+				a.setDeadline(att, att.startedAt)
 			}
 		}
 	}
 }
 
 // markTableSynced records that the function table is complete, which allows grants to be made.
-func (o *assigner) markTableSynced(now time.Time) {
-	o.tableSynced = true
-	o.planAllSlots(now)
-	for _, l := range o.queues {
-		o.markRunnable(l)
+func (a *assigner) markTableSynced(now time.Time) {
+	a.tableSynced = true
+	a.planAllSlots(now)
+	for _, q := range a.queues {
+		a.markRunnable(q)
 	}
 }
 

@@ -10,30 +10,30 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 func TestBacklogDoesNotStarveOtherFunctions(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.setFunction("busy", 100, 100, "busy-0")
-	w.setFunction("quiet", 100, 100, "quiet-0")
+	fx := newFixture(t)
+	fx.setFunction("busy", 100, 100, "busy-0")
+	fx.setFunction("quiet", 100, 100, "quiet-0")
 	for range 50 {
-		w.accept("busy")
+		fx.accept("busy")
 	}
-	w.accept("quiet")
-	w.accept("quiet")
-	e := w.connectEdge("edge-0", 1)
+	fx.accept("quiet")
+	fx.accept("quiet")
+	e := fx.connectEdge("edge-0", 1)
 	var order []string
 	for range 5 {
-		w.proposeUntilIdle()
-		g := w.sendGrants(e)
+		fx.proposeUntilIdle()
+		g := fx.sendGrants(e)
 		if len(g) != 1 {
 			t.Fatalf("%d grants for a capacity of one", len(g))
 		}
 		order = append(order, g[0].Function)
-		w.respond(e, g[0], 200)
+		fx.respond(e, g[0], 200)
 	}
 	if got := strings.Join(order, " "); got != "busy quiet busy quiet busy" {
 		t.Errorf("functions were served in the order %s", got)
@@ -42,20 +42,20 @@ func TestBacklogDoesNotStarveOtherFunctions(t *testing.T) {
 
 func TestCallsAreGrantedInOrderOfAcceptance(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.setFunction("f", 1, 1, "f-0")
-	first, second, third := w.accept("f"), w.accept("f"), w.accept("f")
-	e := w.connectEdge("edge-0", 10)
-	w.proposeUntilIdle()
-	g := w.sendGrants(e)[0]
-	w.assigner.finishAttempt(g, releasedResult("test"), w.now) // the call keeps its queue position
-	w.proposeUntilIdle()
+	fx := newFixture(t)
+	fx.setFunction("f", 1, 1, "f-0")
+	first, second, third := fx.accept("f"), fx.accept("f"), fx.accept("f")
+	e := fx.connectEdge("edge-0", 10)
+	fx.proposeUntilIdle()
+	g := fx.sendGrants(e)[0]
+	fx.assigner.finishAttempt(g, releasedResult("test"), fx.now) // the call keeps its queue position
+	fx.proposeUntilIdle()
 	var order []raftcmd.ID
 	for range 3 {
-		g := w.sendGrants(e)
+		g := fx.sendGrants(e)
 		order = append(order, g[0].ID)
-		w.respond(e, g[0], 200)
-		w.proposeUntilIdle()
+		fx.respond(e, g[0], 200)
+		fx.proposeUntilIdle()
 	}
 	if !slices.Equal(order, []raftcmd.ID{first, second, third}) {
 		t.Errorf("order %v", order)
@@ -64,15 +64,15 @@ func TestCallsAreGrantedInOrderOfAcceptance(t *testing.T) {
 
 func TestLeastLoadedReplicaAndEdgeAreChosen(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.setFunction("f", 100, 3, "f-0", "f-1", "f-2")
-	a, b, none := w.connectEdge("edge-0", 100), w.connectEdge("edge-1", 2), w.connectEdge("edge-2", 0)
+	fx := newFixture(t)
+	fx.setFunction("f", 100, 3, "f-0", "f-1", "f-2")
+	a, b, none := fx.connectEdge("edge-0", 100), fx.connectEdge("edge-1", 2), fx.connectEdge("edge-2", 0)
 	for range 20 {
-		w.accept("f")
+		fx.accept("f")
 	}
-	w.proposeUntilIdle()
+	fx.proposeUntilIdle()
 	replicas := map[string]int{}
-	for _, r := range w.assigner.attempts {
+	for _, r := range fx.assigner.attempts {
 		replicas[r.Replica]++
 	}
 	if replicas["f-0"] != 3 || replicas["f-1"] != 3 || replicas["f-2"] != 3 {
@@ -85,59 +85,59 @@ func TestLeastLoadedReplicaAndEdgeAreChosen(t *testing.T) {
 
 func TestGrantRequiresSyncedTableAndReadyReplica(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.assigner.tableSynced = false
-	w.setFunction("f", 10, 10, "f-0")
-	w.connectEdge("edge-0", 10)
-	w.accept("f")
-	w.proposeUntilIdle()
-	if len(w.assigner.attempts) != 0 {
+	fx := newFixture(t)
+	fx.assigner.tableSynced = false
+	fx.setFunction("f", 10, 10, "f-0")
+	fx.connectEdge("edge-0", 10)
+	fx.accept("f")
+	fx.proposeUntilIdle()
+	if len(fx.assigner.attempts) != 0 {
 		t.Fatal("granted without a table")
 	}
-	w.setFunction("f", 10, 10)
-	w.assigner.markTableSynced(w.now)
-	w.proposeUntilIdle()
-	if len(w.assigner.attempts) != 0 {
+	fx.setFunction("f", 10, 10)
+	fx.assigner.markTableSynced(fx.now)
+	fx.proposeUntilIdle()
+	if len(fx.assigner.attempts) != 0 {
 		t.Fatal("granted without a replica")
 	}
-	w.setFunction("f", 10, 10, "f-0")
-	w.proposeUntilIdle()
-	if len(w.assigner.attempts) != 1 {
+	fx.setFunction("f", 10, 10, "f-0")
+	fx.proposeUntilIdle()
+	if len(fx.assigner.attempts) != 1 {
 		t.Fatal("not granted")
 	}
 }
 
 func TestReplicaRemovedBeforeSendDoesNotUseAttempt(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.setFunction("f", 1, 1, "f-0")
-	id := w.accept("f")
-	e := w.connectEdge("edge-0", 10)
-	w.proposeUntilIdle()
-	w.setFunction("f", 1, 1, "f-1")
-	if g := w.sendGrants(e); len(g) != 0 {
+	fx := newFixture(t)
+	fx.setFunction("f", 1, 1, "f-0")
+	id := fx.accept("f")
+	e := fx.connectEdge("edge-0", 10)
+	fx.proposeUntilIdle()
+	fx.setFunction("f", 1, 1, "f-1")
+	if g := fx.sendGrants(e); len(g) != 0 {
 		t.Fatalf("sent %v", g)
 	}
-	w.proposeUntilIdle()
-	if g := w.sendGrants(e); len(g) != 1 || g[0].Replica != "f-1" || w.getCall(id).Attempts != 1 {
+	fx.proposeUntilIdle()
+	if g := fx.sendGrants(e); len(g) != 1 || g[0].Replica != "f-1" || fx.getCall(id).Attempts != 1 {
 		t.Fatalf("sent %v", g)
 	}
 }
 
 func TestFinishAndNextGrantShareBatch(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.setFunction("f", 1, 1, "f-0")
-	e := w.connectEdge("edge-0", 1)
-	w.accept("f")
-	w.accept("f")
-	w.proposeUntilIdle()
-	w.respond(e, w.sendGrants(e)[0], 200)
-	b := w.assigner.nextBatch(w.now)
+	fx := newFixture(t)
+	fx.setFunction("f", 1, 1, "f-0")
+	e := fx.connectEdge("edge-0", 1)
+	fx.accept("f")
+	fx.accept("f")
+	fx.proposeUntilIdle()
+	fx.respond(e, fx.sendGrants(e)[0], 200)
+	b := fx.assigner.nextBatch(fx.now)
 	if len(b.finishes) != 1 || len(b.grants) != 1 {
 		t.Fatalf("%d finishes and %d grants", len(b.finishes), len(b.grants))
 	}
-	w.assigner.onBatchCommitted(b, w.commit(b.commands...), w.now)
+	fx.assigner.onBatchCommitted(b, fx.commit(b.commands...), fx.now)
 	out := e.stream.outbox
 	if len(out) != 2 || out[0].message.GetResultAck().GetCode() != wire.Code_CODE_OK || out[1].grant == nil {
 		t.Errorf("the edge is sent %v", out)
@@ -146,162 +146,162 @@ func TestFinishAndNextGrantShareBatch(t *testing.T) {
 
 func TestAttemptAndCallbackTimeouts(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.setFunction("f", 10, 10, "f-0")
-	e := w.connectEdge("edge-0", 10)
-	unanswered, awaiting := w.accept("f"), w.accept("f")
-	w.proposeUntilIdle()
-	g := w.sendGrants(e)
-	w.respond(e, g[1], 202)
-	w.proposeUntilIdle()
-	if w.getCall(awaiting).State != fsm.Awaiting || e.attempts[awaiting] != nil || w.assigner.queues["f"].usedSlots != 2 {
-		t.Fatalf("after the 202: %+v, %d slots", w.getCall(awaiting), w.assigner.queues["f"].usedSlots)
+	fx := newFixture(t)
+	fx.setFunction("f", 10, 10, "f-0")
+	e := fx.connectEdge("edge-0", 10)
+	unanswered, awaiting := fx.accept("f"), fx.accept("f")
+	fx.proposeUntilIdle()
+	g := fx.sendGrants(e)
+	fx.respond(e, g[1], 202)
+	fx.proposeUntilIdle()
+	if fx.getCall(awaiting).State != fsm.Awaiting || e.attempts[awaiting] != nil || fx.assigner.queues["f"].usedSlots != 2 {
+		t.Fatalf("after the 202: %+v, %d slots", fx.getCall(awaiting), fx.assigner.queues["f"].usedSlots)
 	}
-	w.advanceClock(29*time.Second, e)
-	if w.getCall(unanswered).State != fsm.Running || w.getCall(awaiting).State != fsm.Awaiting {
+	fx.advanceClock(29*time.Second, e)
+	if fx.getCall(unanswered).State != fsm.Running || fx.getCall(awaiting).State != fsm.Awaiting {
 		t.Fatal("ended early")
 	}
-	w.advanceClock(2*time.Second, e)
-	if c := w.getCall(awaiting); c.State != fsm.Waiting || !strings.HasPrefix(c.LastError, "no callback within 30s (DefaultAsync.HttpTimeout") || c.Attempts != 1 {
+	fx.advanceClock(2*time.Second, e)
+	if c := fx.getCall(awaiting); c.State != fsm.Waiting || !strings.HasPrefix(c.LastError, "no callback within 30s (DefaultAsync.HttpTimeout") || c.Attempts != 1 {
 		t.Fatalf("awaiting: %+v", c)
 	}
-	if w.getCall(unanswered).State != fsm.Running {
+	if fx.getCall(unanswered).State != fsm.Running {
 		t.Fatal("the attempt was ended before timeoutGrace had passed")
 	}
-	w.advanceClock(5*time.Second, e)
-	if c := w.getCall(unanswered); c.State != fsm.Waiting || !strings.HasPrefix(c.LastError, "no result within 30s (DefaultAsync.HttpTimeout") {
+	fx.advanceClock(5*time.Second, e)
+	if c := fx.getCall(unanswered); c.State != fsm.Waiting || !strings.HasPrefix(c.LastError, "no result within 30s (DefaultAsync.HttpTimeout") {
 		t.Fatalf("call without a result: %+v", c)
 	}
 }
 
 func TestNewLeaderRestartsTimeouts(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.setFunction("f", 10, 10, "f-0")
-	e := w.connectEdge("edge-0", 10)
-	id := w.accept("f")
-	w.proposeUntilIdle()
-	w.respond(e, w.sendGrants(e)[0], 202)
-	w.proposeUntilIdle()
-	w.advanceClock(3 * time.Second)
-	w.changeLeader()
-	w.advanceClock(3 * time.Second)
-	if w.assigner.sessions[e.ID] == nil {
+	fx := newFixture(t)
+	fx.setFunction("f", 10, 10, "f-0")
+	e := fx.connectEdge("edge-0", 10)
+	id := fx.accept("f")
+	fx.proposeUntilIdle()
+	fx.respond(e, fx.sendGrants(e)[0], 202)
+	fx.proposeUntilIdle()
+	fx.advanceClock(3 * time.Second)
+	fx.changeLeader()
+	fx.advanceClock(3 * time.Second)
+	if fx.assigner.sessions[e.ID] == nil {
 		t.Fatal("the session expired before a full TTL under the new leader")
 	}
-	w.advanceClock(2 * time.Second)
-	if s, _ := w.machine.Session(e.ID); !s.Vanished {
+	fx.advanceClock(2 * time.Second)
+	if s, _ := fx.machine.Session(e.ID); !s.Vanished {
 		t.Fatal("a session without heartbeats did not expire")
 	}
-	w.advanceClock(24 * time.Second)
-	if c := w.getCall(id); c.State != fsm.Awaiting {
+	fx.advanceClock(24 * time.Second)
+	if c := fx.getCall(id); c.State != fsm.Awaiting {
 		t.Fatalf("the callback timeout was not restarted: %+v", c)
 	}
-	w.advanceClock(2 * time.Second)
-	if c := w.getCall(id); c.State != fsm.Waiting {
+	fx.advanceClock(2 * time.Second)
+	if c := fx.getCall(id); c.State != fsm.Waiting {
 		t.Fatalf("call %+v", c)
 	}
 }
 
 func TestNewLeaderRetriesAttemptsOfEndedSessions(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.setFunction("f", 10, 10, "f-0")
-	e := w.connectEdge("edge-0", 10)
-	id := w.accept("f")
-	w.proposeUntilIdle()
-	w.index++ // the old leader ended the session, and died before it ended the call
-	w.machine.Apply(w.index, raftcmd.Batch{NowUnixMs: w.now.UnixMilli(), Commands: []raftcmd.Command{raftcmd.EndSession{Session: e.ID, Expired: true}}})
-	w.changeLeader()
-	w.proposeUntilIdle()
-	if c := w.getCall(id); c.State != fsm.Waiting || c.LastError != "edge lost" || c.Attempts != 1 {
+	fx := newFixture(t)
+	fx.setFunction("f", 10, 10, "f-0")
+	e := fx.connectEdge("edge-0", 10)
+	id := fx.accept("f")
+	fx.proposeUntilIdle()
+	fx.index++ // the old leader ended the session, and died before it ended the call
+	fx.machine.Apply(fx.index, raftcmd.Batch{NowUnixMs: fx.now.UnixMilli(), Commands: []raftcmd.Command{raftcmd.EndSession{Session: e.ID, Expired: true}}})
+	fx.changeLeader()
+	fx.proposeUntilIdle()
+	if c := fx.getCall(id); c.State != fsm.Waiting || c.LastError != "edge lost" || c.Attempts != 1 {
 		t.Fatalf("call %+v", c)
 	}
 }
 
 func TestWallClockJumpAdvancesRetriesButKeepsSessions(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.setFunction("f", 1, 1, "f-0")
-	e := w.connectEdge("edge-0", 10)
-	id := w.accept("f")
-	w.proposeUntilIdle()
-	w.respond(e, w.sendGrants(e)[0], 500)
-	w.proposeUntilIdle()
-	if at := w.assigner.nextTickTime(); at.After(w.now.Add(10 * time.Second)) {
-		t.Fatalf("next tick in %s", at.Sub(w.now))
+	fx := newFixture(t)
+	fx.setFunction("f", 1, 1, "f-0")
+	e := fx.connectEdge("edge-0", 10)
+	id := fx.accept("f")
+	fx.proposeUntilIdle()
+	fx.respond(e, fx.sendGrants(e)[0], 500)
+	fx.proposeUntilIdle()
+	if at := fx.assigner.nextTickTime(); at.After(fx.now.Add(10 * time.Second)) {
+		t.Fatalf("next tick in %s", at.Sub(fx.now))
 	}
-	w.assigner.recheckWallClock(w.now.Add(11 * time.Second)) // as after a jump: only the wall clock is ahead
-	w.proposeUntilIdle()
-	if c := w.getCall(id); c.State != fsm.Running || c.Attempts != 2 {
+	fx.assigner.recheckWallClock(fx.now.Add(11 * time.Second)) // as after a jump: only the wall clock is ahead
+	fx.proposeUntilIdle()
+	if c := fx.getCall(id); c.State != fsm.Running || c.Attempts != 2 {
 		t.Fatalf("call %+v", c)
 	}
-	if w.assigner.sessions[e.ID] == nil {
+	if fx.assigner.sessions[e.ID] == nil {
 		t.Error("the session ended")
 	}
 }
 
 func TestFailedProposalLosesNoCallsOrSlots(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.setFunction("f", 2, 2, "f-0")
-	e := w.connectEdge("edge-0", 10)
-	a, b := w.accept("f"), w.accept("f")
-	w.assigner.onBatchFailed(w.assigner.nextBatch(w.now)) // grants
-	if q := w.assigner.queues["f"]; q.usedSlots != 0 || e.load != 0 || len(w.assigner.pendingGrants) != 0 {
+	fx := newFixture(t)
+	fx.setFunction("f", 2, 2, "f-0")
+	e := fx.connectEdge("edge-0", 10)
+	a, b := fx.accept("f"), fx.accept("f")
+	fx.assigner.onBatchFailed(fx.assigner.nextBatch(fx.now)) // grants
+	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || e.load != 0 || len(fx.assigner.pendingGrants) != 0 {
 		t.Fatalf("left behind: %d slots, load %d", q.usedSlots, e.load)
 	}
-	w.proposeUntilIdle()
-	g := w.sendGrants(e)
+	fx.proposeUntilIdle()
+	g := fx.sendGrants(e)
 	if len(g) != 2 || g[0].ID != a {
 		t.Fatalf("grants %v", g)
 	}
-	w.respond(e, g[0], 200)
-	w.respond(e, g[1], 200)
-	lost := w.assigner.nextBatch(w.now)
-	w.commit(lost.commands...) // committed, but the proposer never learns of it
-	w.assigner.onBatchFailed(lost)
-	w.proposeUntilIdle()
-	if w.getCall(a).State != fsm.Succeeded || w.getCall(b).State != fsm.Succeeded {
+	fx.respond(e, g[0], 200)
+	fx.respond(e, g[1], 200)
+	lost := fx.assigner.nextBatch(fx.now)
+	fx.commit(lost.commands...) // committed, but the proposer never learns of it
+	fx.assigner.onBatchFailed(lost)
+	fx.proposeUntilIdle()
+	if fx.getCall(a).State != fsm.Succeeded || fx.getCall(b).State != fsm.Succeeded {
 		t.Error("results are lost")
 	}
-	if q := w.assigner.queues["f"]; q.usedSlots != 0 || e.load != 0 || len(e.attempts) != 0 || e.attemptsHash != 0 {
+	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || e.load != 0 || len(e.attempts) != 0 || e.attemptsHash != 0 {
 		t.Errorf("left behind: %d slots, load %d", q.usedSlots, e.load)
 	}
 }
 
 func TestResultWithUnappliedFenceIsNotReportedStale(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	e := w.connectEdge("edge-0", 10)
+	fx := newFixture(t)
+	e := fx.connectEdge("edge-0", 10)
 	var id raftcmd.ID
-	if ahead := w.assigner.handleResult(e, &wire.TryResult{Id: id[:], Fence: w.index + 1}, w.now); !ahead {
+	if ahead := fx.assigner.handleResult(e, &wire.TryResult{Id: id[:], Fence: fx.index + 1}, fx.now); !ahead {
 		t.Error("a lagging node reported a result as stale")
 	}
-	if ahead := w.assigner.handleResult(e, &wire.TryResult{Id: id[:], Fence: w.index}, w.now); ahead || len(e.stream.outbox) != 2 {
+	if ahead := fx.assigner.handleResult(e, &wire.TryResult{Id: id[:], Fence: fx.index}, fx.now); ahead || len(e.stream.outbox) != 2 {
 		t.Errorf("an old result was not acknowledged: %v", e.stream.outbox)
 	}
 }
 
 func TestHeartbeatHashMismatchRequestsGrantList(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.setFunction("f", 10, 10, "f-0")
-	e := w.connectEdge("edge-0", 10)
+	fx := newFixture(t)
+	fx.setFunction("f", 10, 10, "f-0")
+	e := fx.connectEdge("edge-0", 10)
 	for range 3 {
-		w.accept("f")
+		fx.accept("f")
 	}
-	w.proposeUntilIdle()
-	g := w.sendGrants(e)
+	fx.proposeUntilIdle()
+	g := fx.sendGrants(e)
 	var hash uint64
 	for _, r := range g {
 		hash += grantHash(r.ID, r.Fence)
 	}
-	w.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Count: 3, Hash: hash}, w.now)
+	fx.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Count: 3, Hash: hash}, fx.now)
 	if len(e.stream.outbox) != 0 {
 		t.Errorf("hashes match, but the edge was sent %v", e.stream.outbox)
 	}
-	w.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Count: 3, Hash: hash + 1}, w.now)
+	fx.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Count: 3, Hash: hash + 1}, fx.now)
 	if len(e.stream.outbox) != 1 || e.stream.outbox[0].message.GetListHeld() == nil {
 		t.Errorf("hashes differ, but the edge was sent %v instead of a list request", e.stream.outbox)
 	}
@@ -309,93 +309,93 @@ func TestHeartbeatHashMismatchRequestsGrantList(t *testing.T) {
 
 func TestGrantIsReleasedAfterMissingFromTwoLists(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.setFunction("f", 10, 10, "f-0")
-	e := w.connectEdge("edge-0", 10)
-	id := w.accept("f")
-	w.proposeUntilIdle()
+	fx := newFixture(t)
+	fx.setFunction("f", 10, 10, "f-0")
+	e := fx.connectEdge("edge-0", 10)
+	id := fx.accept("f")
+	fx.proposeUntilIdle()
 	empty := &wire.HeldHeartbeat{Listed: true}
-	w.assigner.handleHeartbeat(e, empty, w.now) // not counted, because the grant has not been sent yet
-	w.assigner.handleHeartbeat(e, empty, w.now)
-	r := w.sendGrants(e)[0]
-	w.assigner.handleHeartbeat(e, empty, w.now)
-	w.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Listed: true, Held: []*wire.Held{{Id: r.ID[:], Fence: r.Fence}}}, w.now)
-	w.assigner.handleHeartbeat(e, empty, w.now)
+	fx.assigner.handleHeartbeat(e, empty, fx.now) // not counted, because the grant has not been sent yet
+	fx.assigner.handleHeartbeat(e, empty, fx.now)
+	r := fx.sendGrants(e)[0]
+	fx.assigner.handleHeartbeat(e, empty, fx.now)
+	fx.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Listed: true, Held: []*wire.Held{{Id: r.ID[:], Fence: r.Fence}}}, fx.now)
+	fx.assigner.handleHeartbeat(e, empty, fx.now)
 	if r.finish != nil {
 		t.Fatal("released too early")
 	}
-	w.assigner.handleHeartbeat(e, empty, w.now)
-	w.proposeUntilIdle()
-	if c := w.getCall(id); c.State != fsm.Running || c.Fence == r.Fence || c.Attempts != 1 {
+	fx.assigner.handleHeartbeat(e, empty, fx.now)
+	fx.proposeUntilIdle()
+	if c := fx.getCall(id); c.State != fsm.Running || c.Fence == r.Fence || c.Attempts != 1 {
 		t.Fatalf("call %+v", c)
 	}
 }
 
 func TestCallsOfDeletedFunctionBecomeDeadLetters(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	e := w.connectEdge("edge-0", 10)
-	old := w.accept("gone")
-	w.advanceClock(23*time.Hour, e)
-	young := w.accept("gone")
-	w.advanceClock(2*time.Hour, e)
+	fx := newFixture(t)
+	e := fx.connectEdge("edge-0", 10)
+	old := fx.accept("gone")
+	fx.advanceClock(23*time.Hour, e)
+	young := fx.accept("gone")
+	fx.advanceClock(2*time.Hour, e)
 	expireOrphans := func() {
-		w.t.Helper()
+		fx.t.Helper()
 		expired := map[raftcmd.ID]bool{}
-		for _, p := range w.assigner.findOrphans(w.now) {
-			c := w.getCall(p.id)
-			if c.EnqueuedUnixMs <= w.now.Add(-24*time.Hour).UnixMilli() {
+		for _, p := range fx.assigner.findOrphans(fx.now) {
+			c := fx.getCall(p.id)
+			if c.EnqueuedUnixMs <= fx.now.Add(-24*time.Hour).UnixMilli() {
 				expired[p.id] = true
 			}
 		}
-		w.assigner.expireOrphans(expired, w.now)
-		w.proposeUntilIdle()
+		fx.assigner.expireOrphans(expired, fx.now)
+		fx.proposeUntilIdle()
 	}
 	expireOrphans()
-	if c := w.getCall(old); c.State != fsm.Dead || !strings.Contains(c.LastError, "not been in the table") {
+	if c := fx.getCall(old); c.State != fsm.Dead || !strings.Contains(c.LastError, "not been in the table") {
 		t.Fatalf("old: %+v", c)
 	}
-	if c := w.getCall(young); c.State != fsm.Queued {
+	if c := fx.getCall(young); c.State != fsm.Queued {
 		t.Fatalf("young: %+v", c)
 	}
-	w.setFunction("gone", 1, 1, "gone-0")
-	w.advanceClock(25*time.Hour, e)
+	fx.setFunction("gone", 1, 1, "gone-0")
+	fx.advanceClock(25*time.Hour, e)
 	expireOrphans()
-	if c := w.getCall(young); c.State != fsm.Running {
+	if c := fx.getCall(young); c.State != fsm.Running {
 		t.Fatalf("young: %+v", c)
 	}
 }
 
 func TestDemandReportsOnlyChanges(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	w.assigner.takeDemand(true, w.now)
-	w.setFunction("f", 1, 1, "f-0")
-	w.accept("f")
-	if !w.assigner.demandUrgent {
+	fx := newFixture(t)
+	fx.assigner.takeDemand(true, fx.now)
+	fx.setFunction("f", 1, 1, "f-0")
+	fx.accept("f")
+	if !fx.assigner.demandUrgent {
 		t.Error("0 → 1 is not announced")
 	}
-	d := w.assigner.takeDemand(false, w.now)
+	d := fx.assigner.takeDemand(false, fx.now)
 	if len(d) != 1 || d[0].GetQueued() != 1 || d[0].GetHasNextTry() {
 		t.Fatalf("demand %v", d)
 	}
-	w.accept("f")
-	if w.assigner.demandUrgent {
+	fx.accept("f")
+	if fx.assigner.demandUrgent {
 		t.Error("1 → 2 is announced at once")
 	}
-	e := w.connectEdge("edge-0", 10)
-	w.proposeUntilIdle()
-	w.respond(e, w.sendGrants(e)[0], 500)
-	w.proposeUntilIdle()
-	d = w.assigner.takeDemand(false, w.now)
+	e := fx.connectEdge("edge-0", 10)
+	fx.proposeUntilIdle()
+	fx.respond(e, fx.sendGrants(e)[0], 500)
+	fx.proposeUntilIdle()
+	d = fx.assigner.takeDemand(false, fx.now)
 	if len(d) != 1 || d[0].GetWaiting() != 1 || d[0].GetRunning() != 1 || !d[0].GetHasNextTry() || d[0].GetNextTryInMs() != 10_000 {
 		t.Fatalf("demand %v", d)
 	}
-	if d := w.assigner.takeDemand(false, w.now); len(d) != 0 {
+	if d := fx.assigner.takeDemand(false, fx.now); len(d) != 0 {
 		t.Errorf("nothing changed: %v", d)
 	}
-	w.advanceClock(11*time.Second, e)
-	if d := w.assigner.takeDemand(true, w.now); len(d) != 1 || d[0].GetNextTryInMs() != 0 || d[0].GetWaiting() != 1 {
+	fx.advanceClock(11*time.Second, e)
+	if d := fx.assigner.takeDemand(true, fx.now); len(d) != 1 || d[0].GetNextTryInMs() != 0 || d[0].GetWaiting() != 1 {
 		t.Errorf("a due call that waits for a slot: %v", d)
 	}
 }
@@ -430,11 +430,11 @@ func TestDemandReportsFitInBusMessages(t *testing.T) {
 
 func TestStreamIsClosedWhenSendQueueOverflows(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	e := w.connectEdge("edge-0", 10)
+	fx := newFixture(t)
+	e := fx.connectEdge("edge-0", 10)
 	var id raftcmd.ID
 	for range maxOutboundItems + 1 {
-		w.assigner.handleResult(e, &wire.TryResult{Id: id[:]}, w.now)
+		fx.assigner.handleResult(e, &wire.TryResult{Id: id[:]}, fx.now)
 	}
 	if !e.stream.closed {
 		t.Error("the stream of an edge that reads nothing is still open")

@@ -6,9 +6,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
-	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -72,18 +71,18 @@ func (s *session) ttl() time.Duration {
 	return wire.EdgeSessionTTL
 }
 
-func (s *session) addAttempt(r *attempt) {
-	s.attempts[r.ID] = r
-	s.attemptsHash += grantHash(r.ID, r.Fence)
+func (s *session) addAttempt(att *attempt) {
+	s.attempts[att.ID] = att
+	s.attemptsHash += grantHash(att.ID, att.Fence)
 }
 
-func (s *session) removeAttempt(r *attempt) {
-	if s.attempts[r.ID] != r {
+func (s *session) removeAttempt(att *attempt) {
+	if s.attempts[att.ID] != att {
 		return
 	}
-	delete(s.attempts, r.ID)
-	s.attemptsHash -= grantHash(r.ID, r.Fence)
-	if r.missedLists > 0 {
+	delete(s.attempts, att.ID)
+	s.attemptsHash -= grantHash(att.ID, att.Fence)
+	if att.missedLists > 0 {
 		s.missingCount--
 	}
 }
@@ -100,57 +99,4 @@ func grantHash(id raftcmd.ID, fence uint64) uint64 {
 	_, _ = h.Write(id[:])
 	_, _ = h.Write(binary.BigEndian.AppendUint64(nil, fence))
 	return h.Sum64()
-}
-
-// outboundItem is an item to send to an edge: either a message, or a grant whose payload is read just before
-// it is sent.
-type outboundItem struct {
-	message *wire.DeliverDown
-	grant   *attempt
-}
-
-// maxOutboundItems is the maximum length of an edge's send queue, which holds both acknowledgements and
-// grants.
-const maxOutboundItems = 16 << 10
-
-// edgeStream is the assigner's side of the stream to an edge: a bounded send queue and a signal for its
-// writer.
-type edgeStream struct {
-	outbox []outboundItem
-	closed bool
-	wake   notify.Signal // signalled when an item is queued or the stream is closed
-	done   chan struct{} // closed when closed is set
-}
-
-func newEdgeStream() *edgeStream { return &edgeStream{wake: notify.New(), done: make(chan struct{})} }
-
-func (l *edgeStream) enqueue(item outboundItem) {
-	if l.closed {
-		return
-	}
-	l.outbox = append(l.outbox, item)
-	if len(l.outbox) > maxOutboundItems {
-		l.close() // The edge is not reading. When it reconnects, it lists the grants that it holds.
-	}
-	l.wake.Send()
-}
-
-func (l *edgeStream) close() {
-	if !l.closed {
-		l.closed = true
-		close(l.done)
-	}
-	l.wake.Send()
-}
-
-func newResultAck(id raftcmd.ID, fence uint64, code wire.Code) outboundItem {
-	return outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_ResultAck{
-		ResultAck: &wire.ResultAck{Id: id[:], Fence: fence, Code: code},
-	}}}
-}
-
-func newWithdrawal(id raftcmd.ID, fence uint64, reason string) outboundItem {
-	return outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Withdraw{
-		Withdraw: &wire.Withdraw{Id: id[:], Fence: fence, Reason: reason},
-	}}}
 }

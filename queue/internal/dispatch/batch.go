@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // maxCommands is the maximum number of commands in one batch. It is half of what the Raft node puts in a log
@@ -25,39 +25,39 @@ type batch struct {
 
 // nextBatch collects the commands of the next proposal. It returns a batch without commands if there is
 // nothing to propose.
-func (o *assigner) nextBatch(now time.Time) batch {
+func (a *assigner) nextBatch(now time.Time) batch {
 	var b batch
-	n := min(len(o.attemptsToFinish), maxCommands)
-	for _, r := range o.attemptsToFinish[:n] {
-		if o.attempts[r.ID] != r || r.finish == nil {
+	n := min(len(a.attemptsToFinish), maxCommands)
+	for _, att := range a.attemptsToFinish[:n] {
+		if a.attempts[att.ID] != att || att.finish == nil {
 			continue // the attempt has since ended in another way
 		}
-		b.finishes = append(b.finishes, r)
-		b.commands = append(b.commands, *r.finish)
+		b.finishes = append(b.finishes, att)
+		b.commands = append(b.commands, *att.finish)
 	}
-	o.attemptsToFinish = dropFirst(o.attemptsToFinish, n)
+	a.attemptsToFinish = dropFirst(a.attemptsToFinish, n)
 
-	n = min(len(o.sessionsToExpire), maxCommands-len(b.commands))
-	for _, s := range o.sessionsToExpire[:n] {
+	n = min(len(a.sessionsToExpire), maxCommands-len(b.commands))
+	for _, s := range a.sessionsToExpire[:n] {
 		b.sessions = append(b.sessions, s)
 		b.commands = append(b.commands, raftcmd.EndSession{Session: s.ID, Expired: true})
 	}
-	o.sessionsToExpire = dropFirst(o.sessionsToExpire, n)
+	a.sessionsToExpire = dropFirst(a.sessionsToExpire, n)
 
-	n = min(len(o.callsToExpire), maxCommands-len(b.commands))
-	for _, c := range o.callsToExpire[:n] {
+	n = min(len(a.callsToExpire), maxCommands-len(b.commands))
+	for _, c := range a.callsToExpire[:n] {
 		b.expiries = append(b.expiries, c)
 		b.commands = append(b.commands, raftcmd.Expire{ID: c.id, Error: expiredErrorText})
 	}
-	o.callsToExpire = dropFirst(o.callsToExpire, n)
+	a.callsToExpire = dropFirst(a.callsToExpire, n)
 
-	drops, commands := o.uploads.takeDrops(maxCommands - len(b.commands))
+	drops, commands := a.uploads.takeDrops(maxCommands - len(b.commands))
 	b.uploadDrops, b.commands = drops, append(b.commands, commands...)
 
-	n = min(len(o.orphanGrants), maxCommands-len(b.commands))
-	b.grants = append(b.grants, o.orphanGrants[:n]...)
-	o.orphanGrants = dropFirst(o.orphanGrants, n)
-	b.grants = append(b.grants, o.assignCalls(now, maxCommands-len(b.commands)-n)...)
+	n = min(len(a.orphanGrants), maxCommands-len(b.commands))
+	b.grants = append(b.grants, a.orphanGrants[:n]...)
+	a.orphanGrants = dropFirst(a.orphanGrants, n)
+	b.grants = append(b.grants, a.assignCalls(now, maxCommands-len(b.commands)-n)...)
 	for _, p := range b.grants {
 		b.commands = append(b.commands, raftcmd.Grant{
 			ID: p.id, Session: p.session.ID, Replica: p.replica, MaxAttempts: maxAttempts(p.spec),
@@ -68,51 +68,51 @@ func (o *assigner) nextBatch(now time.Time) batch {
 
 // assignCalls creates up to limit grants for due calls. Functions are served round-robin. Within a function
 // the oldest call goes first, to the least loaded replica and edge.
-func (o *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
-	if !o.tableSynced {
+func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
+	if !a.tableSynced {
 		return nil
 	}
 	var granted []*pendingGrant
 	visited := 0
-	for visited < len(o.runnable) && len(granted) < limit {
-		s := o.pickEdge()
+	for visited < len(a.runnable) && len(granted) < limit {
+		s := a.pickEdge()
 		if s == nil {
 			break
 		}
-		l := o.runnable[visited]
+		q := a.runnable[visited]
 		visited++
-		l.runnable = false
-		call, ok := l.peekDue()
+		q.runnable = false
+		call, ok := q.peekDue()
 		if !ok {
 			continue
 		}
-		replica, ok := l.pickReplica(now)
+		replica, ok := q.pickReplica(now)
 		if !ok {
-			if at := l.nextReplicaRetry(now); !at.IsZero() {
-				o.scheduleQueueTimer(l, at)
+			if at := q.nextReplicaRetry(now); !at.IsZero() {
+				a.scheduleQueueTimer(q, at)
 			}
 			continue // the queue becomes runnable again when a slot is released or the table changes
 		}
-		if workerEdge := o.edgeForWorker(l, replica); workerEdge != nil {
+		if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil {
 			s = workerEdge
 		}
-		l.due.Pop()
-		l.acquireSlot(replica)
+		q.due.Pop()
+		q.acquireSlot(replica)
 		s.load++
-		p := &pendingGrant{queuedCall: call, functionQueue: l, replica: replica, session: s, spec: l.Spec}
-		o.pendingGrants[call.id] = p
+		p := &pendingGrant{queuedCall: call, functionQueue: q, replica: replica, session: s, spec: q.Spec}
+		a.pendingGrants[call.id] = p
 		granted = append(granted, p)
-		o.markRunnable(l)
+		a.markRunnable(q)
 	}
-	o.runnable = dropFirst(o.runnable, visited)
+	a.runnable = dropFirst(a.runnable, visited)
 	return granted
 }
 
 // pickEdge returns the least loaded edge that has spare capacity, or nil if all edges are full.
-func (o *assigner) pickEdge() *session {
+func (a *assigner) pickEdge() *session {
 	var best *session
-	for i := range o.connectedEdges {
-		s := o.connectedEdges[(i+o.edgeCursor)%len(o.connectedEdges)]
+	for i := range a.connectedEdges {
+		s := a.connectedEdges[(i+a.edgeCursor)%len(a.connectedEdges)]
 		if s.expiring || s.stream == nil || s.stream.closed || s.load >= int(s.capacity) {
 			continue
 		}
@@ -120,20 +120,20 @@ func (o *assigner) pickEdge() *session {
 			best = s
 		}
 	}
-	o.edgeCursor++
+	a.edgeCursor++
 	return best
 }
 
 // onBatchCommitted handles the results of a committed batch. Its changes have already been applied.
-func (o *assigner) onBatchCommitted(b batch, results []fsm.Result, now time.Time) {
+func (a *assigner) onBatchCommitted(b batch, results []fsm.Result, now time.Time) {
 	results = slices.Clip(results)
-	for i, r := range b.finishes {
-		o.onFinishResult(r, results[i], now)
+	for i, att := range b.finishes {
+		a.onFinishResult(att, results[i], now)
 	}
 	results = results[len(b.finishes):]
 	for i, s := range b.sessions {
 		if results[i].Code != fsm.OK {
-			o.removeSession(s, now)
+			a.removeSession(s, now)
 		}
 	}
 	results = results[len(b.sessions):]
@@ -143,7 +143,7 @@ func (o *assigner) onBatchCommitted(b batch, results []fsm.Result, now time.Time
 	results = results[len(b.expiries)+len(b.uploadDrops):]
 	for i, p := range b.grants {
 		if results[i].Code != fsm.OK {
-			o.rollBackGrant(p, results[i].Code == fsm.Stale)
+			a.rollBackGrant(p, results[i].Code == fsm.Stale)
 		}
 	}
 }
@@ -151,55 +151,55 @@ func (o *assigner) onBatchCommitted(b batch, results []fsm.Result, now time.Time
 // onFinishResult handles the result of a Finish, which matters only if it was rejected. In that case either
 // the call has changed state in another way, which has already been applied, or it awaits a callback and
 // cannot be released, so the attempt is resumed.
-func (o *assigner) onFinishResult(r *attempt, result fsm.Result, now time.Time) {
-	if result.Code == fsm.OK || o.attempts[r.ID] != r || r.finish == nil {
+func (a *assigner) onFinishResult(att *attempt, result fsm.Result, now time.Time) {
+	if result.Code == fsm.OK || a.attempts[att.ID] != att || att.finish == nil {
 		return
 	}
-	r.finish = nil
-	if r.resultUnacked && r.session != nil {
-		r.session.send(newResultAck(r.ID, r.Fence, codeStale))
-		r.resultUnacked = false
+	att.finish = nil
+	if att.resultUnacked && att.session != nil {
+		att.session.send(newResultAck(att.ID, att.Fence, codeStale))
+		att.resultUnacked = false
 	}
-	if !r.holdsSlot {
-		r.functionQueue.acquireSlot(r.Replica)
-		r.holdsSlot = true
+	if !att.holdsSlot {
+		att.functionQueue.acquireSlot(att.Replica)
+		att.holdsSlot = true
 	}
-	o.setDeadline(r, now)
+	a.setDeadline(att, now)
 }
 
 // onBatchFailed handles a batch that was not committed, or whose outcome is unknown. All of its commands are
 // proposed again, and the state machine rejects any that were in fact committed.
-func (o *assigner) onBatchFailed(b batch) {
-	for _, r := range b.finishes {
-		if o.attempts[r.ID] == r && r.finish != nil {
-			o.attemptsToFinish = append(o.attemptsToFinish, r)
+func (a *assigner) onBatchFailed(b batch) {
+	for _, att := range b.finishes {
+		if a.attempts[att.ID] == att && att.finish != nil {
+			a.attemptsToFinish = append(a.attemptsToFinish, att)
 		}
 	}
 	for _, s := range b.sessions {
-		if o.sessions[s.ID] == s {
-			o.sessionsToExpire = append(o.sessionsToExpire, s)
+		if a.sessions[s.ID] == s {
+			a.sessionsToExpire = append(a.sessionsToExpire, s)
 		}
 	}
-	o.callsToExpire = append(o.callsToExpire, b.expiries...)
-	o.uploads.requeueDrops(b.uploadDrops)
+	a.callsToExpire = append(a.callsToExpire, b.expiries...)
+	a.uploads.requeueDrops(b.uploadDrops)
 	for _, p := range b.grants {
-		o.rollBackGrant(p, true)
+		a.rollBackGrant(p, true)
 	}
 }
 
 // rollBackGrant releases the slot of a grant that did not take effect. If requeue is true, the call returns
 // to its queue.
-func (o *assigner) rollBackGrant(p *pendingGrant, requeue bool) {
-	if o.pendingGrants[p.id] != p {
+func (a *assigner) rollBackGrant(p *pendingGrant, requeue bool) {
+	if a.pendingGrants[p.id] != p {
 		return
 	}
-	delete(o.pendingGrants, p.id)
+	delete(a.pendingGrants, p.id)
 	p.session.load--
 	p.functionQueue.releaseSlot(p.replica)
 	if requeue {
 		p.functionQueue.due.Push(p.queuedCall)
 	}
-	o.markRunnable(p.functionQueue)
+	a.markRunnable(p.functionQueue)
 }
 
 // dropFirst returns s without its first n elements. It releases the backing array if no elements remain.

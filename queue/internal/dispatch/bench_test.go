@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // BenchmarkNewLeaderWithAMillionCalls measures building an assigner when a million calls are queued.
@@ -29,16 +29,16 @@ func BenchmarkNewLeaderWithAMillionCalls(b *testing.B) {
 
 // BenchmarkCallLifecycle measures accepting, granting and finishing one call, without a Raft log or network.
 func BenchmarkCallLifecycle(b *testing.B) {
-	w := newFixture(b)
-	w.setFunction("f", 1000, 1000, "f-0")
-	e := w.connectEdge("edge-0", 1000)
+	fx := newFixture(b)
+	fx.setFunction("f", 1000, 1000, "f-0")
+	e := fx.connectEdge("edge-0", 1000)
 	b.ReportAllocs()
 	for b.Loop() {
-		w.accept("f")
-		w.proposeUntilIdle()
-		for _, g := range w.sendGrants(e) {
-			w.respond(e, g, 200)
+		fx.accept("f")
+		fx.proposeUntilIdle()
+		for _, g := range fx.sendGrants(e) {
+			fx.respond(e, g, 200)
 		}
-		w.proposeUntilIdle()
+		fx.proposeUntilIdle()
 	}
 }

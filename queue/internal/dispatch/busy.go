@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -81,8 +81,8 @@ type replicaThrottle struct {
 
 // updateThrottle adjusts a replica's throttle for the result of an attempt that still holds its slot.
 // responsesAtStart is the value of responseCount when the attempt began.
-func (l *functionQueue) updateThrottle(replica string, responsesAtStart int, e attemptResult, isBusy bool, now time.Time) {
-	b := l.throttles[replica]
+func (q *functionQueue) updateThrottle(replica string, responsesAtStart int, e attemptResult, isBusy bool, now time.Time) {
+	b := q.throttles[replica]
 	if !isBusy {
 		if b == nil || e.outcome != wire.TryOutcome_TRY_OUTCOME_ANSWERED {
 			return
@@ -95,18 +95,18 @@ func (l *functionQueue) updateThrottle(replica string, responsesAtStart int, e a
 		}
 		b.streak = 0
 		b.limit++
-		if b.limit >= l.replicaLimit() {
-			delete(l.throttles, replica)
+		if b.limit >= q.replicaLimit() {
+			delete(q.throttles, replica)
 		}
 		return
 	}
 	if b == nil {
-		b = &replicaThrottle{limit: l.replicaLimit()}
-		l.throttles[replica] = b
+		b = &replicaThrottle{limit: q.replicaLimit()}
+		q.throttles[replica] = b
 	}
 	// Estimate how many other calls the replica was handling. Calls that have finished since the attempt
 	// began were still running then. The attempt was within the limit, so there were at most limit-1 others.
-	others := min(l.slotsByReplica[replica]-1+b.totalResponses-responsesAtStart, b.limit-1)
+	others := min(q.slotsByReplica[replica]-1+b.totalResponses-responsesAtStart, b.limit-1)
 	b.limit, b.streak, b.lastBusyStatus, b.lastBusyAt = max(1, others), 0, e.status, now
 	if others > 0 {
 		return
@@ -123,41 +123,41 @@ func (l *functionQueue) updateThrottle(replica string, responsesAtStart int, e a
 
 // responseCount returns the number of non-busy responses from a throttled replica, or 0 if it is not
 // throttled.
-func (l *functionQueue) responseCount(replica string) int {
-	if b := l.throttles[replica]; b != nil {
+func (q *functionQueue) responseCount(replica string) int {
+	if b := q.throttles[replica]; b != nil {
 		return b.totalResponses
 	}
 	return 0
 }
 
 // replicaLimit returns the concurrency limit of a replica that is not throttled.
-func (l *functionQueue) replicaLimit() int {
-	if l.Spec == nil {
+func (q *functionQueue) replicaLimit() int {
+	if q.Spec == nil {
 		return 1
 	}
-	return max(1, l.Spec.NumberParallelRequestPerPod)
+	return max(1, q.Spec.NumberParallelRequestPerPod)
 }
 
 // addThrottleInfo adds the function's effective concurrency limit and its latest busy response to d, if
 // throttling has lowered the limit below the configured one.
-func (l *functionQueue) addThrottleInfo(d *wire.FunctionDemand, now time.Time) {
-	if len(l.throttles) == 0 || l.Spec == nil {
+func (q *functionQueue) addThrottleInfo(d *wire.FunctionDemand, now time.Time) {
+	if len(q.throttles) == 0 || q.Spec == nil {
 		return
 	}
 	total := 0
 	var last *replicaThrottle
-	for _, name := range l.Ready {
-		b := l.throttles[name]
+	for _, name := range q.Ready {
+		b := q.throttles[name]
 		if b == nil {
-			total += l.replicaLimit()
+			total += q.replicaLimit()
 			continue
 		}
-		total += min(b.limit, l.replicaLimit())
+		total += min(b.limit, q.replicaLimit())
 		if last == nil || b.lastBusyAt.After(last.lastBusyAt) {
 			last = b
 		}
 	}
-	if last != nil && total < max(1, l.Spec.NumberParallelRequest) {
+	if last != nil && total < max(1, q.Spec.NumberParallelRequest) {
 		d.AtOnce, d.BusyStatus = uint32(total), last.lastBusyStatus
 		d.BusyAgoMs = uint64(max(now.Sub(last.lastBusyAt), 0).Milliseconds())
 	}

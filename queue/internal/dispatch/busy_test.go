@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -103,7 +103,7 @@ func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newFixture(t)
+			fx := newFixture(t)
 			var names []string
 			byName := map[string]*fakeReplica{}
 			totalCapacity := 0
@@ -113,63 +113,63 @@ func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 				totalCapacity += replicas[i].capacity
 			}
 			spec := function.Default()
-			w.functions["f"] = Function{Name: "f", Spec: &spec, Ready: names}
-			w.assigner.setFunction(w.functions["f"], true, w.now)
-			e := w.connectEdge("edge-0", 100)
+			fx.functions["f"] = Function{Name: "f", Spec: &spec, Ready: names}
+			fx.assigner.setFunction(fx.functions["f"], true, fx.now)
+			e := fx.connectEdge("edge-0", 100)
 			var ids []raftcmd.ID
 			for range calls {
-				ids = append(ids, w.accept("f"))
+				ids = append(ids, fx.accept("f"))
 			}
 			type event struct {
 				at time.Time
 				do func()
 			}
 			var events []event
-			after := func(d time.Duration, do func()) { events = append(events, event{w.now.Add(d), do}) }
+			after := func(d time.Duration, do func()) { events = append(events, event{fx.now.Add(d), do}) }
 			random := rand.New(rand.NewPCG(1, 2))
 			networkDelay := func(to *fakeReplica) time.Duration {
 				return latency + time.Duration(random.Float64()*float64(to.jitter))
 			}
-			start, rejected, done := w.now, 0, 0
+			start, rejected, done := fx.now, 0, 0
 			for done < calls {
-				w.proposeUntilIdle()
-				for _, g := range w.sendGrants(e) {
+				fx.proposeUntilIdle()
+				for _, g := range fx.sendGrants(e) {
 					replica := byName[g.Replica]
 					after(networkDelay(replica), func() {
 						if replica.inFlight == replica.capacity {
 							rejected++
-							after(networkDelay(replica), func() { w.respondBusy(e, g, 429, replica.retryAfter) })
+							after(networkDelay(replica), func() { fx.respondBusy(e, g, 429, replica.retryAfter) })
 							return
 						}
 						replica.inFlight++
 						after(work, func() {
 							after(replica.releaseDelay, func() { replica.inFlight-- })
-							after(networkDelay(replica), func() { w.respond(e, g, 200); done++ })
+							after(networkDelay(replica), func() { fx.respond(e, g, 200); done++ })
 						})
 					})
 				}
-				next := w.assigner.nextTickTime()
+				next := fx.assigner.nextTickTime()
 				first := -1
 				for i, ev := range events {
 					if ev.at.Before(next) {
 						next, first = ev.at, i
 					}
 				}
-				if next.After(w.now) {
-					w.now = next
+				if next.After(fx.now) {
+					fx.now = next
 				}
-				e.lastSeen = w.now
+				e.lastSeen = fx.now
 				if first >= 0 {
 					ev := events[first]
 					events = append(events[:first], events[first+1:]...)
 					ev.do()
 				}
-				if w.now.Sub(start) > 10*time.Minute {
+				if fx.now.Sub(start) > 10*time.Minute {
 					t.Fatalf("%d of %d done after 10 minutes", done, calls)
 				}
 			}
-			w.proposeUntilIdle()
-			took, ideal := w.now.Sub(start), calls/time.Duration(totalCapacity)*(work+2*latency+replicas[0].jitter)
+			fx.proposeUntilIdle()
+			took, ideal := fx.now.Sub(start), calls/time.Duration(totalCapacity)*(work+2*latency+replicas[0].jitter)
 			t.Logf("took %s with %d rejections; ideal is %s", took, rejected, ideal)
 			if took > ideal*115/100+replicas[0].retryAfter {
 				t.Errorf("took %s, ideal is %s", took, ideal)
@@ -178,11 +178,11 @@ func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 				t.Errorf("%d calls were rejected", rejected)
 			}
 			for _, id := range ids {
-				if c := w.getCall(id); c.State != fsm.Succeeded || c.Attempts != 1 {
+				if c := fx.getCall(id); c.State != fsm.Succeeded || c.Attempts != 1 {
 					t.Fatalf("call %+v", c)
 				}
 			}
-			if n := len(w.assigner.busySince); n != 0 {
+			if n := len(fx.assigner.busySince); n != 0 {
 				t.Errorf("%d calls are left in busySince", n)
 			}
 		})
@@ -193,47 +193,47 @@ func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 // one by one.
 func TestAlwaysBusyFunctionIsCalledRarely(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
+	fx := newFixture(t)
 	spec := function.Default()
-	w.functions["f"] = Function{Name: "f", Spec: &spec, Ready: []string{"f-0"}}
-	w.assigner.setFunction(w.functions["f"], true, w.now)
-	e := w.connectEdge("edge-0", 100)
+	fx.functions["f"] = Function{Name: "f", Spec: &spec, Ready: []string{"f-0"}}
+	fx.assigner.setFunction(fx.functions["f"], true, fx.now)
+	e := fx.connectEdge("edge-0", 100)
 	for range 50 {
-		w.accept("f")
+		fx.accept("f")
 	}
-	w.proposeUntilIdle()
+	fx.proposeUntilIdle()
 	requests := 0
-	for start := w.now; w.now.Sub(start) < maxBusyTime; {
-		for _, g := range w.sendGrants(e) {
+	for start := fx.now; fx.now.Sub(start) < maxBusyTime; {
+		for _, g := range fx.sendGrants(e) {
 			requests++
-			w.respondBusy(e, g, 503, 0)
+			fx.respondBusy(e, g, 503, 0)
 		}
-		w.advanceClock(time.Second, e)
+		fx.advanceClock(time.Second, e)
 	}
-	counts := w.machine.CountersOf("f")
+	counts := fx.machine.CountersOf("f")
 	if requests > 600 || counts.Dead > 0 {
 		t.Errorf("%d requests in an hour, %+v", requests, counts)
 	}
-	d := w.assigner.demandSnapshot(w.now)[0]
+	d := fx.assigner.demandSnapshot(fx.now)[0]
 	if d.GetAtOnce() != 1 || d.GetBusyStatus() != 503 || d.GetBusyAgoMs() > uint64(maxReplicaBackoff.Milliseconds()) {
 		t.Errorf("demand %v", d)
 	}
 	for range 3600 {
-		for _, g := range w.sendGrants(e) {
-			w.respondBusy(e, g, 503, 0)
+		for _, g := range fx.sendGrants(e) {
+			fx.respondBusy(e, g, 503, 0)
 		}
-		w.advanceClock(time.Second, e)
+		fx.advanceClock(time.Second, e)
 	}
-	if counts := w.machine.CountersOf("f"); counts.Dead == 0 {
+	if counts := fx.machine.CountersOf("f"); counts.Dead == 0 {
 		t.Errorf("after two hours %+v", counts)
 	}
 	for range 60 { // the function recovers, and soon gets its normal concurrency again
-		for _, g := range w.sendGrants(e) {
-			w.respond(e, g, 200)
+		for _, g := range fx.sendGrants(e) {
+			fx.respond(e, g, 200)
 		}
-		w.advanceClock(time.Minute, e)
+		fx.advanceClock(time.Minute, e)
 	}
-	if counts := w.machine.CountersOf("f"); counts.Dead+counts.Succeeded != 50 {
+	if counts := fx.machine.CountersOf("f"); counts.Dead+counts.Succeeded != 50 {
 		t.Errorf("in the end %+v", counts)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // dueTime returns when a waiting call is due on this leader's clock, in Unix milliseconds.
@@ -22,10 +22,10 @@ func dueTime(c fsm.Call, now time.Time) int64 {
 
 // decideFinish returns the Finish command for the result of this attempt. A retry is scheduled on the clock
 // that stamped the call, as dueTime expects.
-func (r *attempt) decideFinish(p retryPolicy, e attemptResult, now time.Time) raftcmd.Finish {
+func (att *attempt) decideFinish(p retryPolicy, e attemptResult, now time.Time) raftcmd.Finish {
 	f := decideOutcome(now.UnixMilli(), p, e)
 	if f.NextAttemptUnixMs != 0 {
-		f.NextAttemptUnixMs += max(0, max(r.EnqueuedUnixMs, r.StartedUnixMs)-now.UnixMilli())
+		f.NextAttemptUnixMs += max(0, max(att.EnqueuedUnixMs, att.StartedUnixMs)-now.UnixMilli())
 	}
 	return f
 }

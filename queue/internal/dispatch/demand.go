@@ -16,17 +16,17 @@ import (
 const maxReportBytes = wire.MaxBusMessage - 4<<10
 
 // updateCounts updates a queue's call counts for a state transition.
-func (o *assigner) updateCounts(l *functionQueue, c fsm.Change) {
-	before := l.counts
-	if n := l.counts.counterFor(c.From); n != nil && *n > 0 {
+func (a *assigner) updateCounts(q *functionQueue, c fsm.Change) {
+	before := q.counts
+	if n := q.counts.counterFor(c.From); n != nil && *n > 0 {
 		*n--
 	}
-	if n := l.counts.counterFor(c.Call.State); n != nil {
+	if n := q.counts.counterFor(c.Call.State); n != nil {
 		*n++
 	}
-	l.countsChanged = true
-	if before.zeroFlags() != l.counts.zeroFlags() {
-		o.demandUrgent = true
+	q.countsChanged = true
+	if before.zeroFlags() != q.counts.zeroFlags() {
+		a.demandUrgent = true
 	}
 }
 
@@ -38,44 +38,44 @@ func (c callCounts) zeroFlags() [3]bool {
 
 // takeDemand returns the demand of the functions that have changed since the last report, sorted by name, and
 // marks them as reported. If all is true, it also includes every other function that has calls.
-func (o *assigner) takeDemand(all bool, now time.Time) []*wire.FunctionDemand {
+func (a *assigner) takeDemand(all bool, now time.Time) []*wire.FunctionDemand {
 	var list []*wire.FunctionDemand
-	for name, l := range o.queues {
-		if !l.countsChanged && (!all || l.counts == callCounts{}) {
+	for name, q := range a.queues {
+		if !q.countsChanged && (!all || q.counts == callCounts{}) {
 			continue
 		}
-		l.countsChanged = false
-		list = append(list, l.currentDemand(now))
-		if l.isObsolete() {
-			delete(o.queues, name)
+		q.countsChanged = false
+		list = append(list, q.currentDemand(now))
+		if q.isObsolete() {
+			delete(a.queues, name)
 		}
 	}
-	o.demandUrgent = false
+	a.demandUrgent = false
 	slices.SortFunc(list, func(a, b *wire.FunctionDemand) int { return strings.Compare(a.GetFunction(), b.GetFunction()) })
 	return list
 }
 
 // demandSnapshot returns the demand of all functions that have calls, without marking anything as reported.
-func (o *assigner) demandSnapshot(now time.Time) []*wire.FunctionDemand {
+func (a *assigner) demandSnapshot(now time.Time) []*wire.FunctionDemand {
 	var list []*wire.FunctionDemand
-	for _, l := range o.queues {
-		if l.counts != (callCounts{}) {
-			list = append(list, l.currentDemand(now))
+	for _, q := range a.queues {
+		if q.counts != (callCounts{}) {
+			list = append(list, q.currentDemand(now))
 		}
 	}
 	slices.SortFunc(list, func(a, b *wire.FunctionDemand) int { return strings.Compare(a.GetFunction(), b.GetFunction()) })
 	return list
 }
 
-func (l *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
+func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 	d := &wire.FunctionDemand{
-		Function: l.Name, Queued: l.counts.queued, Running: l.counts.running, Awaiting: l.counts.awaiting, Waiting: l.counts.waiting,
+		Function: q.Name, Queued: q.counts.queued, Running: q.counts.running, Awaiting: q.counts.awaiting, Waiting: q.counts.waiting,
 	}
-	if at, ok := l.nextDueTime(); ok {
+	if at, ok := q.nextDueTime(); ok {
 		d.HasNextTry = true
 		d.NextTryInMs = uint64(max(0, at-now.UnixMilli()))
 	}
-	l.addThrottleInfo(d, now)
+	q.addThrottleInfo(d, now)
 	return d
 }
 

@@ -20,7 +20,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -111,27 +111,27 @@ var ErrNotLeading = errors.New("node does not lead")
 // Lead dispatches calls until ctx is cancelled, and returns soon afterwards. The node calls it on becoming
 // leader, with a context that ends when the leadership does.
 func (d *Dispatcher) Lead(ctx context.Context) {
-	var o *assigner
+	var a *assigner
 	d.config.Log.View(func(m *fsm.Machine) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.config.Names.Load(m)
-		o = newAssigner(m, time.Now(), d.config.Table.Function, d.config.Table.Synced(), d.config.Limits)
-		o.lookupByTableName = d.config.Table.ByTableName
-		d.assigner = o
+		a = newAssigner(m, time.Now(), d.config.Table.Function, d.config.Table.Synced(), d.config.Limits)
+		a.lookupByTableName = d.config.Table.ByTableName
+		d.assigner = a
 	})
-	d.log.Info("dispatching", "term", d.config.Log.Term(), "calls", len(o.attempts), "functions", len(o.queues))
+	d.log.Info("dispatching", "term", d.config.Log.Term(), "calls", len(a.attempts), "functions", len(a.queues))
 	var work sync.WaitGroup
-	work.Go(func() { d.runProposer(ctx, o) })
-	work.Go(func() { d.runDemandReporter(ctx, o) })
-	work.Go(func() { d.runHintPublisher(ctx, o) })
-	work.Go(func() { d.runHousekeeping(ctx, o) })
+	work.Go(func() { d.runProposer(ctx, a) })
+	work.Go(func() { d.runDemandReporter(ctx, a) })
+	work.Go(func() { d.runHintPublisher(ctx, a) })
+	work.Go(func() { d.runHousekeeping(ctx, a) })
 	work.Wait()
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.assigner = nil
-	for _, s := range o.connectedEdges {
+	for _, s := range a.connectedEdges {
 		s.stream.close()
 	}
 }
@@ -181,7 +181,7 @@ func (d *Dispatcher) wakeLoops() {
 
 // runProposer proposes the assigner's batches until ctx ends. Up to wire.MaxBatchesInFlight proposals are in
 // flight at a time, while the next batch accumulates.
-func (d *Dispatcher) runProposer(ctx context.Context, o *assigner) {
+func (d *Dispatcher) runProposer(ctx context.Context, a *assigner) {
 	var inFlight sync.WaitGroup
 	defer inFlight.Wait()
 	slots := make(chan struct{}, wire.MaxBatchesInFlight)
@@ -195,11 +195,11 @@ func (d *Dispatcher) runProposer(ctx context.Context, o *assigner) {
 		case <-ctx.Done():
 			return
 		}
-		b, next := d.collectBatch(o)
+		b, next := d.collectBatch(a)
 		if len(b.commands) > 0 {
 			inFlight.Go(func() {
 				defer func() { <-slots }()
-				d.proposeBatch(ctx, o, b)
+				d.proposeBatch(ctx, a, b)
 			})
 			continue
 		}
@@ -209,11 +209,11 @@ func (d *Dispatcher) runProposer(ctx context.Context, o *assigner) {
 		case <-d.wakeProposer:
 		case <-timer.C:
 		case <-recheck.C:
-			d.withAssigner(o, func(now time.Time) {
-				if !o.tableSynced && d.config.Table.Synced() {
-					o.markTableSynced(now)
+			d.withAssigner(a, func(now time.Time) {
+				if !a.tableSynced && d.config.Table.Synced() {
+					a.markTableSynced(now)
 				}
-				o.recheckWallClock(now)
+				a.recheckWallClock(now)
 			})
 		case <-ctx.Done():
 			return
@@ -223,10 +223,10 @@ func (d *Dispatcher) runProposer(ctx context.Context, o *assigner) {
 
 // withAssigner calls f with mu held. If the given assigner belongs to a leadership that has ended, it returns
 // false without calling f.
-func (d *Dispatcher) withAssigner(o *assigner, f func(now time.Time)) bool {
+func (d *Dispatcher) withAssigner(a *assigner, f func(now time.Time)) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.assigner != o {
+	if d.assigner != a {
 		return false
 	}
 	f(time.Now())
@@ -243,19 +243,19 @@ func (d *Dispatcher) wakeReporters() {
 	}
 }
 
-func (d *Dispatcher) collectBatch(o *assigner) (b batch, next time.Time) {
-	d.withAssigner(o, func(now time.Time) {
-		o.tick(now)
-		b, next = o.nextBatch(now), o.nextTickTime()
+func (d *Dispatcher) collectBatch(a *assigner) (b batch, next time.Time) {
+	d.withAssigner(a, func(now time.Time) {
+		a.tick(now)
+		b, next = a.nextBatch(now), a.nextTickTime()
 	})
 	return b, next
 }
 
-func (d *Dispatcher) proposeBatch(ctx context.Context, o *assigner, b batch) {
+func (d *Dispatcher) proposeBatch(ctx context.Context, a *assigner, b batch) {
 	d.omitResponsesOverQuota(b.commands)
 	results, _, err := d.config.Log.Propose(ctx, b.commands)
 	if err == nil {
-		d.withAssigner(o, func(now time.Time) { o.onBatchCommitted(b, results, now) })
+		d.withAssigner(a, func(now time.Time) { a.onBatchCommitted(b, results, now) })
 		d.wakeProposer.Send()
 		return
 	}
@@ -263,13 +263,13 @@ func (d *Dispatcher) proposeBatch(ctx context.Context, o *assigner, b batch) {
 		d.log.Warn("dispatch proposal failed, retrying", "err", err, "commands", len(b.commands))
 		notify.Pause(ctx, proposeRetryDelay)
 	}
-	d.withAssigner(o, func(time.Time) { o.onBatchFailed(b) })
+	d.withAssigner(a, func(time.Time) { a.onBatchFailed(b) })
 	d.wakeProposer.Send()
 }
 
 // runDemandReporter publishes demand until ctx ends. It reports immediately when a count reaches or leaves
 // zero, sends other changes every second, and sends a full report every five seconds.
-func (d *Dispatcher) runDemandReporter(ctx context.Context, o *assigner) {
+func (d *Dispatcher) runDemandReporter(ctx context.Context, a *assigner) {
 	term := d.config.Log.Term()
 	var sequence uint64
 	var lastFull time.Time
@@ -278,7 +278,7 @@ func (d *Dispatcher) runDemandReporter(ctx context.Context, o *assigner) {
 	for {
 		full := time.Since(lastFull) >= wire.FullReportEvery
 		var list []*wire.FunctionDemand
-		d.withAssigner(o, func(now time.Time) { list = o.takeDemand(full, now) })
+		d.withAssigner(a, func(now time.Time) { list = a.takeDemand(full, now) })
 		if full {
 			lastFull = time.Now()
 		}
@@ -302,12 +302,12 @@ func (d *Dispatcher) runDemandReporter(ctx context.Context, o *assigner) {
 
 // runHintPublisher notifies the scalers when an override or a job run has changed or a lock has been
 // released.
-func (d *Dispatcher) runHintPublisher(ctx context.Context, o *assigner) {
+func (d *Dispatcher) runHintPublisher(ctx context.Context, a *assigner) {
 	for {
 		var facts, jobs uint64
-		d.withAssigner(o, func(time.Time) {
-			facts, o.factsChangedIndex = o.factsChangedIndex, 0
-			jobs, o.jobsChangedIndex = o.jobsChangedIndex, 0
+		d.withAssigner(a, func(time.Time) {
+			facts, a.factsChangedIndex = a.factsChangedIndex, 0
+			jobs, a.jobsChangedIndex = a.jobsChangedIndex, 0
 		})
 		if facts > 0 {
 			d.publish(wire.SubjectFacts, &wire.FactsChanged{Index: facts})
@@ -390,8 +390,8 @@ func (d *Dispatcher) NoDemand /*→IsIdle*/ () bool {
 	if d.assigner == nil {
 		return false
 	}
-	for _, l := range d.assigner.queues {
-		if l.counts != (callCounts{}) {
+	for _, q := range d.assigner.queues {
+		if q.counts != (callCounts{}) {
 			return false
 		}
 	}
@@ -422,8 +422,8 @@ func (d *Dispatcher) addLongestWaits(list []*wire.FunctionDemand) {
 		}
 		now := time.Now()
 		for _, f := range list {
-			if l := d.assigner.queues[f.GetFunction()]; l != nil {
-				f.OldestMs = uint64(max(0, l.longestWait(m, now).Milliseconds()))
+			if q := d.assigner.queues[f.GetFunction()]; q != nil {
+				f.OldestMs = uint64(max(0, q.longestWait(m, now).Milliseconds()))
 			}
 		}
 	})
@@ -462,9 +462,9 @@ type Stats struct {
 func (d *Dispatcher) Stats() Stats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	o := d.assigner
-	if o == nil {
+	a := d.assigner
+	if a == nil {
 		return Stats{Direct: d.directGrants}
 	}
-	return Stats{Leading: true, Runs: len(o.attempts), Granting: len(o.pendingGrants), Sessions: len(o.sessions), Streams: len(o.connectedEdges), Direct: d.directGrants}
+	return Stats{Leading: true, Runs: len(a.attempts), Granting: len(a.pendingGrants), Sessions: len(a.sessions), Streams: len(a.connectedEdges), Direct: d.directGrants}
 }

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // callExpiry is the time at which a call exceeds its maximum age. Times are Unix milliseconds.
@@ -19,63 +19,63 @@ type callExpiry struct {
 
 // trackExpiry starts or stops tracking the maximum age of a call whose state has changed. The state machine
 // refuses to expire a running call, so such a call is checked again when it returns to the queue.
-func (o *assigner) trackExpiry(c fsm.Call, now time.Time) {
+func (a *assigner) trackExpiry(c fsm.Call, now time.Time) {
 	if c.ExpireUnixMs == 0 {
 		return
 	}
 	if c.FinishedUnixMs != 0 {
-		delete(o.expiryTracked, c.ID)
-		if o.callExpiries.Len() > 2*len(o.expiryTracked)+1024 { // most calls finish long before they expire
-			o.compactExpiries()
+		delete(a.expiryTracked, c.ID)
+		if a.callExpiries.Len() > 2*len(a.expiryTracked)+1024 { // most calls finish long before they expire
+			a.compactExpiries()
 		}
 		return
 	}
 	isWaiting := c.State == fsm.Queued || c.State == fsm.Waiting
-	if _, tracked := o.expiryTracked[c.ID]; tracked && !(isWaiting && c.ExpireUnixMs < now.UnixMilli()) {
+	if _, tracked := a.expiryTracked[c.ID]; tracked && !(isWaiting && c.ExpireUnixMs < now.UnixMilli()) {
 		return
 	}
-	o.expiryTracked[c.ID] = struct{}{}
-	o.callExpiries.Push(callExpiry{atMs: c.ExpireUnixMs, id: c.ID, function: c.Function, enqueuedMs: c.EnqueuedUnixMs, storedExpiryMs: c.ExpireUnixMs})
-	o.updateNextCallExpiry(now)
+	a.expiryTracked[c.ID] = struct{}{}
+	a.callExpiries.Push(callExpiry{atMs: c.ExpireUnixMs, id: c.ID, function: c.Function, enqueuedMs: c.EnqueuedUnixMs, storedExpiryMs: c.ExpireUnixMs})
+	a.updateNextCallExpiry(now)
 }
 
-func (o *assigner) compactExpiries() {
-	for _, entry := range o.callExpiries.Drain() {
-		if o.isExpiryTracked(entry.id) {
-			o.callExpiries.Push(entry)
+func (a *assigner) compactExpiries() {
+	for _, entry := range a.callExpiries.Drain() {
+		if a.isExpiryTracked(entry.id) {
+			a.callExpiries.Push(entry)
 		}
 	}
 }
 
 // expireCalls schedules the calls that have exceeded their maximum age for the next proposal.
-func (o *assigner) expireCalls(now time.Time) {
+func (a *assigner) expireCalls(now time.Time) {
 	nowMs := now.UnixMilli()
-	for o.callExpiries.Len() > 0 && o.callExpiries.Top().atMs < nowMs {
-		entry := o.callExpiries.Pop()
-		if !o.isExpiryTracked(entry.id) {
+	for a.callExpiries.Len() > 0 && a.callExpiries.Top().atMs < nowMs {
+		entry := a.callExpiries.Pop()
+		if !a.isExpiryTracked(entry.id) {
 			continue
 		}
-		switch expiry := o.pauses.extendExpiry(entry.function, entry.enqueuedMs, entry.storedExpiryMs); {
+		switch expiry := a.pauses.extendExpiry(entry.function, entry.enqueuedMs, entry.storedExpiryMs); {
 		case expiry == 0:
-			o.pauses.suspendedExpiries = append(o.pauses.suspendedExpiries, entry)
+			a.pauses.suspendedExpiries = append(a.pauses.suspendedExpiries, entry)
 		case expiry >= nowMs:
 			entry.atMs = expiry
-			o.callExpiries.Push(entry)
+			a.callExpiries.Push(entry)
 		default:
-			o.callsToExpire = append(o.callsToExpire, entry)
+			a.callsToExpire = append(a.callsToExpire, entry)
 		}
 	}
-	o.updateNextCallExpiry(now)
+	a.updateNextCallExpiry(now)
 }
 
-func (o *assigner) isExpiryTracked(id raftcmd.ID) bool {
-	_, ok := o.expiryTracked[id]
+func (a *assigner) isExpiryTracked(id raftcmd.ID) bool {
+	_, ok := a.expiryTracked[id]
 	return ok
 }
 
 // updateNextCallExpiry converts the earliest expiry to a time on the monotonic clock.
-func (o *assigner) updateNextCallExpiry(now time.Time) {
-	if o.callExpiries.Len() > 0 {
-		o.nextCallExpiry = now.Add(time.Duration(o.callExpiries.Top().atMs+1-now.UnixMilli()) * time.Millisecond)
+func (a *assigner) updateNextCallExpiry(now time.Time) {
+	if a.callExpiries.Len() > 0 {
+		a.nextCallExpiry = now.Add(time.Duration(a.callExpiries.Top().atMs+1-now.UnixMilli()) * time.Millisecond)
 	}
 }

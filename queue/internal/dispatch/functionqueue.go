@@ -6,7 +6,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/priority"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -96,75 +96,75 @@ func newFunctionQueue(name string) *functionQueue {
 
 // promoteDue moves the calls that have become due from waiting to due. next is when the earliest remaining
 // call is due, or 0 if there is none.
-func (l *functionQueue) promoteDue(nowMs int64) (moved bool, next int64) {
-	for l.waiting.Len() > 0 {
-		first := l.waiting.Top()
-		if l.consumeCancelled(first.seq) {
-			l.waiting.Pop()
+func (q *functionQueue) promoteDue(nowMs int64) (moved bool, next int64) {
+	for q.waiting.Len() > 0 {
+		first := q.waiting.Top()
+		if q.consumeCancelled(first.seq) {
+			q.waiting.Pop()
 			continue
 		}
 		if first.dueAtMs > nowMs {
 			return moved, first.dueAtMs
 		}
-		l.waiting.Pop()
-		l.due.Push(first.queuedCall)
+		q.waiting.Pop()
+		q.due.Push(first.queuedCall)
 		moved = true
 	}
 	return moved, 0
 }
 
 // peekDue returns the next due call without removing it.
-func (l *functionQueue) peekDue() (queuedCall, bool) {
-	for l.due.Len() > 0 {
-		if p := l.due.Top(); !l.consumeCancelled(p.seq) {
+func (q *functionQueue) peekDue() (queuedCall, bool) {
+	for q.due.Len() > 0 {
+		if p := q.due.Top(); !q.consumeCancelled(p.seq) {
 			return p, true
 		}
-		l.due.Pop()
+		q.due.Pop()
 	}
 	return queuedCall{}, false
 }
 
 // consumeCancelled reports whether a call is marked as cancelled, and clears the mark. If so, the caller must
 // remove the call from its heap.
-func (l *functionQueue) consumeCancelled(seq uint64) bool {
-	if _, cancelled := l.cancelled[seq]; !cancelled {
+func (q *functionQueue) consumeCancelled(seq uint64) bool {
+	if _, cancelled := q.cancelled[seq]; !cancelled {
 		return false
 	}
-	delete(l.cancelled, seq)
+	delete(q.cancelled, seq)
 	return true
 }
 
 // purgeCancelled removes all cancelled calls from the heaps.
-func (l *functionQueue) purgeCancelled() {
-	if len(l.cancelled) == 0 {
+func (q *functionQueue) purgeCancelled() {
+	if len(q.cancelled) == 0 {
 		return
 	}
-	for _, p := range l.due.Drain() {
-		if !l.consumeCancelled(p.seq) {
-			l.due.Push(p)
+	for _, p := range q.due.Drain() {
+		if !q.consumeCancelled(p.seq) {
+			q.due.Push(p)
 		}
 	}
-	for _, r := range l.waiting.Drain() {
-		if !l.consumeCancelled(r.seq) {
-			l.waiting.Push(r)
+	for _, r := range q.waiting.Drain() {
+		if !q.consumeCancelled(r.seq) {
+			q.waiting.Push(r)
 		}
 	}
-	clear(l.cancelled)
+	clear(q.cancelled)
 }
 
 // pickReplica returns the ready replica with the fewest running calls. ok is false if the function or all of
 // its usable replicas are at their concurrency limits.
-func (l *functionQueue) pickReplica(now time.Time) (replica string, ok bool) {
-	if l.Spec == nil || l.usedSlots >= max(1, l.Spec.NumberParallelRequest) {
+func (q *functionQueue) pickReplica(now time.Time) (replica string, ok bool) {
+	if q.Spec == nil || q.usedSlots >= max(1, q.Spec.NumberParallelRequest) {
 		return "", false
 	}
-	fewest := l.replicaLimit()
-	for _, name := range l.Ready {
-		if until, avoided := l.avoidUntil[name]; avoided && now.Before(until) {
+	fewest := q.replicaLimit()
+	for _, name := range q.Ready {
+		if until, avoided := q.avoidUntil[name]; avoided && now.Before(until) {
 			continue
 		}
-		n := l.slotsByReplica[name]
-		if b := l.throttles[name]; b != nil && (n >= b.limit || now.Before(b.blockedUntil)) {
+		n := q.slotsByReplica[name]
+		if b := q.throttles[name]; b != nil && (n >= b.limit || now.Before(b.blockedUntil)) {
 			continue
 		}
 		if n < fewest {
@@ -174,48 +174,48 @@ func (l *functionQueue) pickReplica(now time.Time) (replica string, ok bool) {
 	return replica, ok
 }
 
-func (l *functionQueue) acquireSlot(replica string) {
-	l.usedSlots++
-	l.slotsByReplica[replica]++
+func (q *functionQueue) acquireSlot(replica string) {
+	q.usedSlots++
+	q.slotsByReplica[replica]++
 }
 
-func (l *functionQueue) releaseSlot(replica string) {
-	l.usedSlots--
-	l.slotsByReplica[replica]--
-	if l.slotsByReplica[replica] <= 0 {
-		delete(l.slotsByReplica, replica)
+func (q *functionQueue) releaseSlot(replica string) {
+	q.usedSlots--
+	q.slotsByReplica[replica]--
+	if q.slotsByReplica[replica] <= 0 {
+		delete(q.slotsByReplica, replica)
 	}
 }
 
 // nextReplicaRetry returns the earliest time at which an avoided or blocked replica becomes usable again, or
 // the zero time if there is none.
-func (l *functionQueue) nextReplicaRetry(now time.Time) (at time.Time) {
+func (q *functionQueue) nextReplicaRetry(now time.Time) (at time.Time) {
 	consider := func(until time.Time) {
 		if until.After(now) && (at.IsZero() || until.Before(at)) {
 			at = until
 		}
 	}
-	for _, until := range l.avoidUntil {
+	for _, until := range q.avoidUntil {
 		consider(until)
 	}
-	for _, b := range l.throttles {
+	for _, b := range q.throttles {
 		consider(b.blockedUntil)
 	}
 	return at
 }
 
 // pruneAvoided removes expired entries from avoidUntil.
-func (l *functionQueue) pruneAvoided(now time.Time) {
-	for name, until := range l.avoidUntil {
+func (q *functionQueue) pruneAvoided(now time.Time) {
+	for name, until := range q.avoidUntil {
 		if !until.After(now) {
-			delete(l.avoidUntil, name)
+			delete(q.avoidUntil, name)
 		}
 	}
 }
 
 // isReplicaReady reports whether the replica may be called.
-func (l *functionQueue) isReplicaReady(replica string) bool {
-	for _, name := range l.Ready {
+func (q *functionQueue) isReplicaReady(replica string) bool {
+	for _, name := range q.Ready {
 		if name == replica {
 			return true
 		}
@@ -225,21 +225,21 @@ func (l *functionQueue) isReplicaReady(replica string) bool {
 
 // isObsolete reports whether the queue can be deleted, because it is empty, has nothing left to report, and
 // its function has left the table.
-func (l *functionQueue) isObsolete() bool {
-	return l.counts == callCounts{} && l.usedSlots == 0 && l.Spec == nil && !l.countsChanged
+func (q *functionQueue) isObsolete() bool {
+	return q.counts == callCounts{} && q.usedSlots == 0 && q.Spec == nil && !q.countsChanged
 }
 
 // nextDueTime returns when the next call in the Waiting state is due, in Unix milliseconds. It returns 0 if
 // such a call is already due and only waits for a slot. ok is false if no call is Waiting.
-func (l *functionQueue) nextDueTime() (at int64, ok bool) {
-	if l.counts.waiting == 0 {
+func (q *functionQueue) nextDueTime() (at int64, ok bool) {
+	if q.counts.waiting == 0 {
 		return 0, false
 	}
-	for l.waiting.Len() > 0 && l.consumeCancelled(l.waiting.Top().seq) {
-		l.waiting.Pop()
+	for q.waiting.Len() > 0 && q.consumeCancelled(q.waiting.Top().seq) {
+		q.waiting.Pop()
 	}
-	if uint64(l.waiting.Len()) < l.counts.waiting || l.waiting.Len() == 0 {
+	if uint64(q.waiting.Len()) < q.counts.waiting || q.waiting.Len() == 0 {
 		return 0, true
 	}
-	return l.waiting.Top().dueAtMs, true
+	return q.waiting.Top().dueAtMs, true
 }

@@ -3,7 +3,7 @@ package dispatch
 import (
 	"testing"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -13,15 +13,15 @@ func TestScalersAreNotifiedOfReleasedLock(t *testing.T) {
 		"released explicitly":            func(s uint64) raftcmd.Command { return raftcmd.ReleaseLock{Lock: "l", Session: s} },
 		"released by ending its session": func(s uint64) raftcmd.Command { return raftcmd.EndSession{Session: s} },
 	} {
-		w := newFixture(t)
+		fx := newFixture(t)
 		open := raftcmd.OpenSession{Name: "s", Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_SCALER)}
-		session := w.commit(open)[0].Index
-		w.commit(raftcmd.AcquireLock{Lock: "l", Session: session})
-		if w.assigner.factsChangedIndex != 0 {
+		session := fx.commit(open)[0].Index
+		fx.commit(raftcmd.AcquireLock{Lock: "l", Session: session})
+		if fx.assigner.factsChangedIndex != 0 {
 			t.Error("scalers are notified of an acquired lock")
 		}
-		w.commit(release(session))
-		if w.assigner.factsChangedIndex != w.index {
+		fx.commit(release(session))
+		if fx.assigner.factsChangedIndex != fx.index {
 			t.Errorf("scalers are not notified of a lock that is %s", how)
 		}
 	}

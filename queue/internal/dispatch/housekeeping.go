@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // runHousekeeping periodically removes expired state and dead-letters orphaned calls, until ctx ends.
-func (d *Dispatcher) runHousekeeping(ctx context.Context, o *assigner) {
+func (d *Dispatcher) runHousekeeping(ctx context.Context, a *assigner) {
 	ticker := time.NewTicker(d.config.Limits.HousekeepEvery)
 	defer ticker.Stop()
 	for {
@@ -21,7 +21,7 @@ func (d *Dispatcher) runHousekeeping(ctx context.Context, o *assigner) {
 		case <-ctx.Done():
 			return
 		}
-		d.expireOrphans(o)
+		d.expireOrphans(a)
 		for d.collectGarbage(ctx) {
 		}
 		d.trimDeadLetters(ctx)
@@ -32,12 +32,12 @@ func (d *Dispatcher) runHousekeeping(ctx context.Context, o *assigner) {
 
 // expireOrphans dead-letters calls that have waited too long for a function that is no longer in the table.
 // Both the call's age and the function's absence, as timed by this leader, must have reached OrphanDeadAge.
-func (d *Dispatcher) expireOrphans(o *assigner) {
+func (d *Dispatcher) expireOrphans(a *assigner) {
 	var candidates []queuedCall
 	d.config.Log.View(func(m *fsm.Machine) {
-		d.withAssigner(o, func(now time.Time) {
-			o.postponeOrphans(func(stored string) bool { return d.config.Names.IsUnwatched(m, stored) }, now)
-			candidates = o.findOrphans(now)
+		d.withAssigner(a, func(now time.Time) {
+			a.postponeOrphans(func(stored string) bool { return d.config.Names.IsUnwatched(m, stored) }, now)
+			candidates = a.findOrphans(now)
 		})
 	})
 	if len(candidates) == 0 {
@@ -52,7 +52,7 @@ func (d *Dispatcher) expireOrphans(o *assigner) {
 			}
 		}
 	})
-	d.withAssigner(o, func(now time.Time) { o.expireOrphans(old, now) })
+	d.withAssigner(a, func(now time.Time) { a.expireOrphans(old, now) })
 	d.wakeProposer.Send()
 }
 

@@ -4,14 +4,23 @@ import "time"
 
 // Limits controls what the queue retains, and for how long. A count of 0 means no limit.
 type Limits struct {
-	HistoryAge                               time.Duration // retention of succeeded and cancelled calls; at least minHistoryAge
-	DeadAge                                  time.Duration // retention of dead letters; default 7 days
-	KeepFinished/*→MaxFinishedCalls*/ uint64 // succeeded and cancelled calls
-	KeepDead/*→MaxDeadLetters*/ uint64       // across all functions; the function with the most loses its oldest
+	// HistoryAge is how long succeeded and cancelled calls are retained. It is at least minHistoryAge.
+	HistoryAge time.Duration
+	// DeadAge is how long dead letters are retained. The default is 7 days.
+	DeadAge time.Duration
+	// MaxFinishedCalls limits the number of retained succeeded and cancelled calls.
+	KeepFinished/*→MaxFinishedCalls*/ uint64
+	// MaxDeadLetters limits the dead letters of all functions together. The function with the most loses its oldest.
+	KeepDead/*→MaxDeadLetters*/ uint64
+	// MaxDeadLettersPerFunction limits the dead letters of each function.
 	KeepDeadOf/*→MaxDeadLettersPerFunction*/ uint64
-	OrphanDeadAge                                         time.Duration // when calls of a deleted function become dead letters; default 24 h
-	UploadIdle/*→UploadIdleTimeout*/ time.Duration        // an upload without a new part for this long is dropped; default 60 s
-	HousekeepEvery/*→HousekeepingInterval*/ time.Duration // default 30 s
+	// OrphanDeadAge is how long the calls of a deleted function wait before they become dead letters. The default
+	// is 24 hours.
+	OrphanDeadAge time.Duration
+	// UploadIdleTimeout is how long an upload is kept without a new part. The default is 60 seconds.
+	UploadIdle/*→UploadIdleTimeout*/ time.Duration
+	// HousekeepingInterval is how often these limits are enforced. The default is 30 seconds.
+	HousekeepEvery/*→HousekeepingInterval*/ time.Duration
 }
 
 // minHistoryAge is the minimum time for which a resubmitted call ID is recognized as a duplicate.

@@ -12,29 +12,29 @@ import (
 const waitSampleSize = 16
 
 // longestWaits implements Dispatcher.LongestWaits.
-func (o *assigner) longestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration {
+func (a *assigner) longestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration {
 	waits := map[string]time.Duration{}
-	for name, l := range o.queues {
-		if _, ok := l.peekDue(); ok {
-			waits[name] = l.longestWait(m, now)
+	for name, q := range a.queues {
+		if _, ok := q.peekDue(); ok {
+			waits[name] = q.longestWait(m, now)
 		}
 	}
 	return waits
 }
 
-func (l *functionQueue) longestWait(m *fsm.Machine, now time.Time) (age time.Duration) {
-	if _, ok := l.peekDue(); !ok {
+func (q *functionQueue) longestWait(m *fsm.Machine, now time.Time) (age time.Duration) {
+	if _, ok := q.peekDue(); !ok {
 		return 0
 	}
-	calls := l.due.Items() // heap order: the first items are roughly the next calls
+	calls := q.due.Items() // heap order: the first items are roughly the next calls
 	for _, p := range calls[:min(len(calls), waitSampleSize)] {
 		c, ok := m.Call(p.id)
 		if !ok || c.State != fsm.Queued && c.State != fsm.Waiting {
 			continue
 		}
 		since := time.UnixMilli(max(c.EnqueuedUnixMs, c.NextAttemptUnixMs))
-		if l.redrivenAt.After(since) {
-			since = l.redrivenAt // the call may have been dead for days, but is due only since the redrive
+		if q.redrivenAt.After(since) {
+			since = q.redrivenAt // the call may have been dead for days, but is due only since the redrive
 		}
 		age = max(age, now.Sub(since))
 	}

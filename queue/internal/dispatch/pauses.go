@@ -21,17 +21,17 @@ type pauseTracker struct {
 }
 
 // applyOverride records a changed override, and reports whether it represents a pause.
-func (p *pauseTracker) applyOverride(o fsm.Override) bool {
-	pause, ok := hold.ParsePause(o.Function, o.UntilUnixMs)
+func (p *pauseTracker) applyOverride(a fsm.Override) bool {
+	pause, ok := hold.ParsePause(a.Function, a.UntilUnixMs)
 	if !ok {
 		return false
 	}
 	if p.byOverride == nil {
 		p.byOverride = map[string]hold.Pause{}
 	}
-	p.byOverride[o.Function], p.byFunction = pause, nil
-	if o.Replicas < 0 {
-		delete(p.byOverride, o.Function)
+	p.byOverride[a.Function], p.byFunction = pause, nil
+	if a.Replicas < 0 {
+		delete(p.byOverride, a.Function)
 	}
 	return true
 }
@@ -75,15 +75,15 @@ func (p *pauseTracker) extendExpiry(function string, enqueued, expiry int64) int
 }
 
 // onOverrideChanged handles a changed override. If it is a pause, the suspended expiries are checked again.
-func (o *assigner) onOverrideChanged(override fsm.Override, now time.Time) {
-	if !o.pauses.applyOverride(override) {
+func (a *assigner) onOverrideChanged(override fsm.Override, now time.Time) {
+	if !a.pauses.applyOverride(override) {
 		return
 	}
-	for _, call := range o.pauses.suspendedExpiries {
-		if o.isExpiryTracked(call.id) {
-			o.callExpiries.Push(call)
+	for _, call := range a.pauses.suspendedExpiries {
+		if a.isExpiryTracked(call.id) {
+			a.callExpiries.Push(call)
 		}
 	}
-	o.pauses.suspendedExpiries = nil
-	o.updateNextCallExpiry(now)
+	a.pauses.suspendedExpiries = nil
+	a.updateNextCallExpiry(now)
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -20,123 +20,123 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(60) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		w := newFixture(t)
+		fx := newFixture(t)
 		names := []string{"a", "b", "c"}
 		for _, n := range names {
-			w.setFunction(n, 1+r.IntN(4), 1+r.IntN(2), n+"-0", n+"-1")
+			fx.setFunction(n, 1+r.IntN(4), 1+r.IntN(2), n+"-0", n+"-1")
 		}
-		edges := []*session{w.connectEdge("edge-0", 3), w.connectEdge("edge-1", 5)}
+		edges := []*session{fx.connectEdge("edge-0", 3), fx.connectEdge("edge-1", 5)}
 		var granted []*attempt
 		var inFlight []batch
 		for range 400 {
 			e := edges[r.IntN(len(edges))]
-			if w.assigner.sessions[e.ID] != e {
+			if fx.assigner.sessions[e.ID] != e {
 				i := slices.Index(edges, e)
-				edges[i] = w.connectEdge(e.Name, uint32(1+r.IntN(5)))
+				edges[i] = fx.connectEdge(e.Name, uint32(1+r.IntN(5)))
 				continue
 			}
 			switch r.IntN(18) {
 			case 16, 17:
-				if direct := w.acceptDirectWithFault(names[r.IntN(3)], e, r.IntN(4)); direct != nil {
+				if direct := fx.acceptDirectWithFault(names[r.IntN(3)], e, r.IntN(4)); direct != nil {
 					granted = append(granted, direct)
 				}
 			case 0, 1:
-				w.accept(names[r.IntN(3)])
+				fx.accept(names[r.IntN(3)])
 			case 2:
 				o := raftcmd.AcceptOptions{KeepResultMs: uint64(r.IntN(2))}
 				if r.IntN(2) == 0 {
-					o.NotBeforeUnixMs = w.now.UnixMilli() + int64(r.IntN(5000))
+					o.NotBeforeUnixMs = fx.now.UnixMilli() + int64(r.IntN(5000))
 				}
 				if r.IntN(2) == 0 {
-					o.ExpireUnixMs = w.now.UnixMilli() + int64(r.IntN(5000))
+					o.ExpireUnixMs = fx.now.UnixMilli() + int64(r.IntN(5000))
 				}
-				w.acceptWith(names[r.IntN(3)], o)
+				fx.acceptWith(names[r.IntN(3)], o)
 			case 14:
-				w.commit(raftcmd.Redrive{DeadCalls: raftcmd.DeadCalls{Function: names[r.IntN(3)], UpTo: 1 << 60, Limit: uint32(r.IntN(4))}})
+				fx.commit(raftcmd.Redrive{DeadCalls: raftcmd.DeadCalls{Function: names[r.IntN(3)], UpTo: 1 << 60, Limit: uint32(r.IntN(4))}})
 			case 15:
-				w.commit(raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{Function: names[r.IntN(3)], UpTo: 1 << 60, Limit: 1}})
+				fx.commit(raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{Function: names[r.IntN(3)], UpTo: 1 << 60, Limit: 1}})
 			case 3, 4:
-				granted = append(granted, w.sendGrants(e)...)
+				granted = append(granted, fx.sendGrants(e)...)
 			case 5, 6:
 				if len(granted) > 0 {
 					g := granted[r.IntN(len(granted))]
 					if g.session != nil {
-						w.assigner.handleResult(g.session, &wire.TryResult{
+						fx.assigner.handleResult(g.session, &wire.TryResult{
 							Id: g.ID[:], Fence: g.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED,
 							Status: []uint32{200, 202, 500, 404, 429}[r.IntN(5)], RetryAfterMs: uint64(r.IntN(3000)), Answer: []byte("answer"),
-						}, w.now)
+						}, fx.now)
 					}
 				}
 			case 7:
-				w.commit(raftcmd.Cancel{ID: raftcmd.ID{15: byte(1 + r.IntN(int(w.lastID)+1))}})
+				fx.commit(raftcmd.Cancel{ID: raftcmd.ID{15: byte(1 + r.IntN(int(fx.lastID)+1))}})
 			case 8:
 				if len(granted) > 0 {
 					g := granted[r.IntN(len(granted))]
-					if f, ok := w.assigner.finishForCallback(g.ID, g.Function, r.IntN(2) == 0, w.now); ok {
-						w.commit(f)
+					if f, ok := fx.assigner.finishForCallback(g.ID, g.Function, r.IntN(2) == 0, fx.now); ok {
+						fx.commit(f)
 					}
 				}
 			case 9:
-				b := w.assigner.nextBatch(w.now)
+				b := fx.assigner.nextBatch(fx.now)
 				switch r.IntN(3) {
 				case 0:
-					w.assigner.onBatchFailed(b)
+					fx.assigner.onBatchFailed(b)
 				case 1:
-					w.commit(b.commands...)
-					w.assigner.onBatchFailed(b)
+					fx.commit(b.commands...)
+					fx.assigner.onBatchFailed(b)
 				default:
 					inFlight = append(inFlight, b)
 				}
 			case 10:
-				w.advanceClock(time.Duration(r.IntN(3000))*time.Millisecond, edges[r.IntN(2)])
+				fx.advanceClock(time.Duration(r.IntN(3000))*time.Millisecond, edges[r.IntN(2)])
 			case 11:
-				w.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Listed: true}, w.now)
+				fx.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Listed: true}, fx.now)
 			case 12:
-				w.setFunction(names[r.IntN(3)], 1+r.IntN(4), 1+r.IntN(2), "x-0", "x-1")
+				fx.setFunction(names[r.IntN(3)], 1+r.IntN(4), 1+r.IntN(2), "x-0", "x-1")
 			default:
-				w.proposeUntilIdle()
+				fx.proposeUntilIdle()
 			}
 			for len(inFlight) > 0 && r.IntN(2) == 0 { // commit delayed proposals, in order
 				b := inFlight[0]
 				inFlight = inFlight[1:]
-				w.assigner.onBatchCommitted(b, w.commit(b.commands...), w.now)
+				fx.assigner.onBatchCommitted(b, fx.commit(b.commands...), fx.now)
 			}
-			w.checkInvariants(seed)
+			fx.checkInvariants(seed)
 		}
 		for _, b := range inFlight {
-			w.assigner.onBatchFailed(b)
+			fx.assigner.onBatchFailed(b)
 		}
 		for _, n := range names {
-			w.setFunction(n, 5, 5, "z-0")
+			fx.setFunction(n, 5, 5, "z-0")
 		}
-		last := w.connectEdge("edge-9", 100)
+		last := fx.connectEdge("edge-9", 100)
 		for range 300 {
-			w.advanceClock(time.Second, last)
-			for _, g := range w.sendGrants(last) {
-				w.respond(last, g, 200)
+			fx.advanceClock(time.Second, last)
+			for _, g := range fx.sendGrants(last) {
+				fx.respond(last, g, 200)
 			}
 		}
-		w.proposeUntilIdle()
-		if unfinished, _, _ := w.machine.Sizes(); unfinished != 0 {
+		fx.proposeUntilIdle()
+		if unfinished, _, _ := fx.machine.Sizes(); unfinished != 0 {
 			t.Fatalf("seed %d: %d calls never finish", seed, unfinished)
 		}
-		for name, q := range w.assigner.queues {
+		for name, q := range fx.assigner.queues {
 			if q.usedSlots != 0 || len(q.slotsByReplica) != 0 || q.counts != (callCounts{}) {
 				t.Fatalf("seed %d: %s keeps %d slots %v, counts %+v", seed, name, q.usedSlots, q.slotsByReplica, q.counts)
 			}
 		}
-		if len(w.assigner.expiryTracked) != 0 {
-			t.Fatalf("seed %d: the expiries of %d finished calls are still tracked", seed, len(w.assigner.expiryTracked))
+		if len(fx.assigner.expiryTracked) != 0 {
+			t.Fatalf("seed %d: the expiries of %d finished calls are still tracked", seed, len(fx.assigner.expiryTracked))
 		}
 	}
 }
 
 // checkInvariants checks the assigner's bookkeeping against its own attempts and the state machine.
-func (w *fixture) checkInvariants(seed uint64) {
-	w.t.Helper()
+func (fx *fixture) checkInvariants(seed uint64) {
+	fx.t.Helper()
 	slots := map[*functionQueue]int{}
 	load := map[*session]int{}
-	for _, r := range w.assigner.attempts {
+	for _, r := range fx.assigner.attempts {
 		if r.holdsSlot {
 			slots[r.functionQueue]++
 		}
@@ -145,21 +145,21 @@ func (w *fixture) checkInvariants(seed uint64) {
 		}
 	}
 	queueEntries := map[raftcmd.ID]int{}
-	for _, p := range w.assigner.pendingGrants {
+	for _, p := range fx.assigner.pendingGrants {
 		slots[p.functionQueue]++
 		load[p.session]++
 		queueEntries[p.id]++
 	}
-	for name, q := range w.assigner.queues {
+	for name, q := range fx.assigner.queues {
 		if q.usedSlots != slots[q] {
-			w.t.Fatalf("seed %d: %s counts %d slots and has %d", seed, name, q.usedSlots, slots[q])
+			fx.t.Fatalf("seed %d: %s counts %d slots and has %d", seed, name, q.usedSlots, slots[q])
 		}
 		onReplicas := 0
 		for _, n := range q.slotsByReplica {
 			onReplicas += n
 		}
 		if onReplicas != q.usedSlots {
-			w.t.Fatalf("seed %d: %s has %d slots and %d on replicas", seed, name, q.usedSlots, onReplicas)
+			fx.t.Fatalf("seed %d: %s has %d slots and %d on replicas", seed, name, q.usedSlots, onReplicas)
 		}
 		cancelled := maps.Clone(q.cancelled)
 		count := func(p queuedCall) {
@@ -175,31 +175,31 @@ func (w *fixture) checkInvariants(seed uint64) {
 		for _, p := range q.waiting.Items() {
 			count(p.queuedCall)
 		}
-		if n := w.machine.CountersOf(name); n.Queued != q.counts.queued || n.Running != q.counts.running || n.Awaiting != q.counts.awaiting || n.Waiting != q.counts.waiting {
-			w.t.Fatalf("seed %d: %s counts %+v, the state %+v", seed, name, q.counts, n)
+		if n := fx.machine.CountersOf(name); n.Queued != q.counts.queued || n.Running != q.counts.running || n.Awaiting != q.counts.awaiting || n.Waiting != q.counts.waiting {
+			fx.t.Fatalf("seed %d: %s counts %+v, the state %+v", seed, name, q.counts, n)
 		}
 	}
-	for _, s := range w.assigner.sessions {
+	for _, s := range fx.assigner.sessions {
 		if s.load != load[s] {
-			w.t.Fatalf("seed %d: %s counts a load of %d and has %d", seed, s.Name, s.load, load[s])
+			fx.t.Fatalf("seed %d: %s counts a load of %d and has %d", seed, s.Name, s.load, load[s])
 		}
 		var hash uint64
 		for _, r := range s.attempts {
 			hash += grantHash(r.ID, r.Fence)
 		}
 		if hash != s.attemptsHash {
-			w.t.Fatalf("seed %d: hash of %s", seed, s.Name)
+			fx.t.Fatalf("seed %d: hash of %s", seed, s.Name)
 		}
 	}
-	for c := range w.machine.Unfinished() {
+	for c := range fx.machine.Unfinished() {
 		switch c.State {
 		case fsm.Queued, fsm.Waiting:
 			if queueEntries[c.ID] == 0 {
-				w.t.Fatalf("seed %d: waiting call %s is in no queue", seed, c.ID)
+				fx.t.Fatalf("seed %d: waiting call %s is in no queue", seed, c.ID)
 			}
 		default:
-			if w.assigner.attempts[c.ID] == nil {
-				w.t.Fatalf("seed %d: running call %s has no attempt", seed, c.ID)
+			if fx.assigner.attempts[c.ID] == nil {
+				fx.t.Fatalf("seed %d: running call %s has no attempt", seed, c.ID)
 			}
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -27,7 +27,8 @@ func (d *Dispatcher) omitResponsesOverQuota(commands []raftcmd.Command) {
 		})
 		if reason != "" {
 			bytes -= uint64(len(f.Answer))
-			f.Answer, _ = proto.Marshal(&wire.StoredAnswer{Status: f.Status, Omitted: reason}) // fails for invalid UTF-8 only
+			// Marshal fails only for invalid UTF-8.
+			f.Answer, _ = proto.Marshal(&wire.StoredAnswer{Status: f.Status, Omitted: reason})
 			commands[i] = f
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -23,9 +23,9 @@ func (readOnlyLog) Propose(context.Context, []raftcmd.Command) ([]fsm.Result, ui
 
 func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t)
-	first, second, third := w.accept("f"), w.accept("f"), w.accept("f")
-	d := New(Config{Log: readOnlyLog{w.machine}, NoRoom: func(_ *fsm.Machine, c fsm.Call, bytes uint64) string {
+	fx := newFixture(t)
+	first, second, third := fx.accept("f"), fx.accept("f"), fx.accept("f")
+	d := New(Config{Log: readOnlyLog{fx.machine}, NoRoom: func(_ *fsm.Machine, c fsm.Call, bytes uint64) string {
 		if c.Function == "f" && bytes > 15 {
 			return "over quota"
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -36,7 +36,7 @@ func (d *Dispatcher) Deliver(
 		max(len(hello.GetName()), len(hello.GetIncarnation()), len(hello.GetAddress())) > maxNameLength {
 		return ErrBadHello
 	}
-	o, s, stream, err := d.attachEdge(ctx, hello)
+	a, s, stream, err := d.attachEdge(ctx, hello)
 	if err != nil {
 		d.log.Debug("stream refused", "edge", hello.GetName(), "err", err)
 		return d.sendRedirect(send)
@@ -45,7 +45,7 @@ func (d *Dispatcher) Deliver(
 	finished := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		d.readLoop(o, s, stream, receive)
+		d.readLoop(a, s, stream, receive)
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		stream.close()
@@ -63,8 +63,8 @@ func (d *Dispatcher) Deliver(
 		}
 		abort()
 	})
-	unsent, err := d.writeLoop(ctx, o, s, stream, send)
-	d.withAssigner(o, func(now time.Time) { o.detachStream(s, stream, unsent, now) })
+	unsent, err := d.writeLoop(ctx, a, s, stream, send)
+	d.withAssigner(a, func(now time.Time) { a.detachStream(s, stream, unsent, now) })
 	d.wakeProposer.Send()
 	if err == nil {
 		err = d.sendRedirect(send)
@@ -83,13 +83,13 @@ func (d *Dispatcher) sendRedirect(send func(*wire.DeliverDown) error) error {
 // attachEdge attaches a new stream to the edge's session, first opening the session if necessary.
 func (d *Dispatcher) attachEdge(ctx context.Context, hello *wire.Hello) (*assigner, *session, *edgeStream, error) {
 	d.mu.Lock()
-	o, draining := d.assigner, d.draining
+	a, draining := d.assigner, d.draining
 	var s *session
-	if o != nil {
-		s = o.findSession(hello.GetName(), hello.GetIncarnation())
+	if a != nil {
+		s = a.findSession(hello.GetName(), hello.GetIncarnation())
 	}
 	d.mu.Unlock()
-	if o == nil || draining {
+	if a == nil || draining {
 		return nil, nil, nil, ErrNotLeading
 	}
 	id := uint64(0)
@@ -112,17 +112,17 @@ func (d *Dispatcher) attachEdge(ctx context.Context, hello *wire.Hello) (*assign
 		id = results[0].Index
 	}
 	var stream *edgeStream
-	d.withAssigner(o, func(now time.Time) {
-		s = o.sessions[id]
+	d.withAssigner(a, func(now time.Time) {
+		s = a.sessions[id]
 		if s != nil && !s.expiring && !d.draining {
-			stream = o.attachStream(s, hello, d.config.Node, now)
+			stream = a.attachStream(s, hello, d.config.Node, now)
 		}
 	})
 	if stream == nil {
 		return nil, nil, nil, errors.New("session or leadership ended while attaching the stream")
 	}
 	d.wakeProposer.Send()
-	return o, s, stream, nil
+	return a, s, stream, nil
 }
 
 // isNonEdgeSession reports whether a live session that is not an edge's has this name. Opening an edge
@@ -136,16 +136,16 @@ func (d *Dispatcher) isNonEdgeSession(name string) (nonEdge bool) {
 }
 
 // readLoop handles messages from the edge until receiving fails or the stream is closed.
-func (d *Dispatcher) readLoop(o *assigner, s *session, stream *edgeStream, receive func() (*wire.DeliverUp, error)) {
+func (d *Dispatcher) readLoop(a *assigner, s *session, stream *edgeStream, receive func() (*wire.DeliverUp, error)) {
 	for {
 		up, err := receive()
 		if err != nil {
 			return
 		}
 		keepOpen := false
-		d.withAssigner(o, func(now time.Time) {
+		d.withAssigner(a, func(now time.Time) {
 			if s.stream == stream && !stream.closed {
-				keepOpen = o.handleMessage(s, up, now)
+				keepOpen = a.handleMessage(s, up, now)
 				if keepOpen && up.GetHeartbeat() != nil && len(stream.outbox) == 0 {
 					// Reply with an empty message, which saves a separate ping that would wake both
 					// processes.
@@ -163,7 +163,7 @@ func (d *Dispatcher) readLoop(o *assigner, s *session, stream *edgeStream, recei
 // writeLoop sends queued items to the edge until the stream ends. unsent holds the items that it took from
 // the queue but did not send.
 func (d *Dispatcher) writeLoop(
-	ctx context.Context, o *assigner, s *session, stream *edgeStream, send func(*wire.DeliverDown) error,
+	ctx context.Context, a *assigner, s *session, stream *edgeStream, send func(*wire.DeliverDown) error,
 ) (unsent []outboundItem, err error) {
 	for {
 		d.mu.Lock()
@@ -177,7 +177,7 @@ func (d *Dispatcher) writeLoop(
 			if out.grant == nil {
 				err = send(out.message)
 			} else {
-				err = d.sendGrant(o, out.grant, send)
+				err = d.sendGrant(a, out.grant, send)
 			}
 			if err != nil {
 				return batch[i+1:], err
@@ -195,12 +195,12 @@ func (d *Dispatcher) writeLoop(
 }
 
 // sendGrant sends one grant, splitting a large payload into frames.
-func (d *Dispatcher) sendGrant(o *assigner, r *attempt, send func(*wire.DeliverDown) error) error {
+func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.DeliverDown) error) error {
 	valid, timeout := false, time.Duration(0)
 	var function, workload string
-	leading := d.withAssigner(o, func(now time.Time) {
-		valid, timeout = o.beginSend(r, now), attemptTimeout(o.retryPolicyFor(r).spec)
-		function, workload = r.functionQueue.tableName(), r.functionQueue.Workload
+	leading := d.withAssigner(a, func(now time.Time) {
+		valid, timeout = a.beginSend(att, now), attemptTimeout(a.retryPolicyFor(att).spec)
+		function, workload = att.functionQueue.tableName(), att.functionQueue.Workload
 	})
 	if !leading {
 		return ErrNotLeading
@@ -209,35 +209,35 @@ func (d *Dispatcher) sendGrant(o *assigner, r *attempt, send func(*wire.DeliverD
 		d.wakeProposer.Send()
 		return nil
 	}
-	payload, err := d.config.Log.Payload(r.Seq)
+	payload, err := d.config.Log.Payload(att.Seq)
 	if err != nil {
-		d.log.Error("reading call payload failed, releasing the call", "fn", r.Function, "id", r.ID.String(), "err", err)
-		d.withAssigner(o, func(now time.Time) {
-			r.functionQueue.avoidUntil[r.Replica] = now.Add(replicaAvoidTime)
-			o.finishAttempt(r, releasedResult("payload cannot be read"), now)
+		d.log.Error("reading call payload failed, releasing the call", "fn", att.Function, "id", att.ID.String(), "err", err)
+		d.withAssigner(a, func(now time.Time) {
+			att.functionQueue.avoidUntil[att.Replica] = now.Add(replicaAvoidTime)
+			a.finishAttempt(att, releasedResult("payload cannot be read"), now)
 		})
 		d.wakeProposer.Send()
 		return nil
 	}
-	defer d.withAssigner(o, func(now time.Time) { o.markSent(r, now) })
+	defer d.withAssigner(a, func(now time.Time) { a.markSent(att, now) })
 	firstFrame := payload[:min(len(payload), wire.MaxFrame)]
 	grant := &wire.Grant{
-		Id: r.ID[:], Function: function, Workload: workload, Fence: r.Fence, Replica: r.Replica,
-		DeadlineMs: uint64(timeout.Milliseconds()), TryNumber: r.Attempts, MaxTries: max(r.MaxAttempts, r.Attempts),
-		Payload: firstFrame, Size: uint64(len(payload)), KeepResult: r.KeepResult,
+		Id: att.ID[:], Function: function, Workload: workload, Fence: att.Fence, Replica: att.Replica,
+		DeadlineMs: uint64(timeout.Milliseconds()), TryNumber: att.Attempts, MaxTries: max(att.MaxAttempts, att.Attempts),
+		Payload: firstFrame, Size: uint64(len(payload)), KeepResult: att.KeepResult,
 	}
-	if r.Body != nil { // the edge fetches an uploaded body itself, at the pace at which the function reads it
+	if att.Body != nil { // the edge fetches an uploaded body itself, at the pace at which the function reads it
 		firstFrame = payload
-		grant.Payload, grant.BodySize, grant.BodySum = payload, r.Body.Size, r.Body.Checksum
+		grant.Payload, grant.BodySize, grant.BodySum = payload, att.Body.Size, att.Body.Checksum
 		// An older edge that does not support uploaded bodies waits for Size bytes, and so never calls the
 		// function without the body.
-		grant.Size += r.Body.Size
+		grant.Size += att.Body.Size
 	}
 	err = send(&wire.DeliverDown{Down: &wire.DeliverDown_Grant{Grant: grant}})
 	for offset := len(firstFrame); err == nil && offset < len(payload); {
 		frame := payload[offset:min(len(payload), offset+wire.MaxFrame)]
 		err = send(&wire.DeliverDown{Down: &wire.DeliverDown_GrantFrame{GrantFrame: &wire.GrantFrame{
-			Id: r.ID[:], Fence: r.Fence, Offset: uint64(offset), Data: frame,
+			Id: att.ID[:], Fence: att.Fence, Offset: uint64(offset), Data: frame,
 		}}})
 		offset += len(frame)
 	}

@@ -43,29 +43,29 @@ func newSyncSlots(sessions map[uint64]*session) syncSlots {
 
 // handleInitialSlotReport records an edge's slots at the start of a stream. Slots from an earlier stream that
 // it does not list are freed.
-func (o *assigner) handleInitialSlotReport(s *session, r *wire.SlotReport, now time.Time) {
-	o.syncSlots.removeSession(s.ID)
-	o.syncSlots.applyReport(s.ID, r, true)
-	if _, unreported := o.syncSlots.unreported[s.ID]; unreported {
-		delete(o.syncSlots.unreported, s.ID)
-		o.planAllSlots(now)
+func (a *assigner) handleInitialSlotReport(s *session, r *wire.SlotReport, now time.Time) {
+	a.syncSlots.removeSession(s.ID)
+	a.syncSlots.applyReport(s.ID, r, true)
+	if _, unreported := a.syncSlots.unreported[s.ID]; unreported {
+		delete(a.syncSlots.unreported, s.ID)
+		a.planAllSlots(now)
 		return
 	}
-	o.planSlots(now, functionsOf(r)...)
+	a.planSlots(now, functionsOf(r)...)
 }
 
 // handleSlotReport records an edge's later reports.
-func (o *assigner) handleSlotReport(s *session, r *wire.SlotReport, now time.Time) {
+func (a *assigner) handleSlotReport(s *session, r *wire.SlotReport, now time.Time) {
 	s.lastSeen = now
-	o.syncSlots.applyReport(s.ID, r, false)
-	o.planSlots(now, functionsOf(r)...)
+	a.syncSlots.applyReport(s.ID, r, false)
+	a.planSlots(now, functionsOf(r)...)
 }
 
 // releaseSessionSlots frees the slots of a session that has ended.
-func (o *assigner) releaseSessionSlots(s *session, now time.Time) {
-	o.syncSlots.removeSession(s.ID)
-	delete(o.syncSlots.unreported, s.ID)
-	o.planAllSlots(now)
+func (a *assigner) releaseSessionSlots(s *session, now time.Time) {
+	a.syncSlots.removeSession(s.ID)
+	delete(a.syncSlots.unreported, s.ID)
+	a.planAllSlots(now)
 }
 
 func functionsOf(r *wire.SlotReport) []string {
@@ -140,27 +140,27 @@ func (s *syncSlots) dropEmptyPools(function string) {
 	}
 }
 
-func (o *assigner) planAllSlots(now time.Time) {
-	names := make([]string, 0, len(o.syncSlots.functions))
-	for name := range o.syncSlots.functions {
+func (a *assigner) planAllSlots(now time.Time) {
+	names := make([]string, 0, len(a.syncSlots.functions))
+	for name := range a.syncSlots.functions {
 		names = append(names, name)
 	}
-	o.planSlots(now, names...)
+	a.planSlots(now, names...)
 }
 
 // planSlots redistributes the slots of the given functions, and sends the changes to the edges.
-func (o *assigner) planSlots(now time.Time, functions ...string) {
-	if len(o.syncSlots.unreported) > 0 || len(functions) == 0 {
+func (a *assigner) planSlots(now time.Time, functions ...string) {
+	if len(a.syncSlots.unreported) > 0 || len(functions) == 0 {
 		return
 	}
-	o.syncSlots.version++
+	a.syncSlots.version++
 	bySession := map[uint64]*wire.SlotOrder{}
 	for _, name := range functions {
-		pools := o.syncSlots.functions[name]
+		pools := a.syncSlots.functions[name]
 		if len(pools) == 0 {
 			continue
 		}
-		f, known := o.lookupByTableName(name)
+		f, known := a.lookupByTableName(name)
 		if !known || f.Spec == nil {
 			continue // the limits are unknown or the function was deleted, so the edges keep their slots
 		}
@@ -172,30 +172,30 @@ func (o *assigner) planSlots(now time.Time, functions ...string) {
 			if limit <= 0 {
 				continue // the limit was removed, or an edge learned of a new limit before this node did
 			}
-			grants, next := pool.Plan(uint32(limit), now, o.syncSlots.version)
+			grants, next := pool.Plan(uint32(limit), now, a.syncSlots.version)
 			for _, grant := range grants {
 				m := bySession[grant.Session]
 				if m == nil {
-					m = &wire.SlotOrder{Version: o.syncSlots.version}
+					m = &wire.SlotOrder{Version: a.syncSlots.version}
 					bySession[grant.Session] = m
 				}
 				m.Shares = append(m.Shares, &wire.SlotShare{Function: name, Replica: key.replica, Instance: key.instance, Given: grant.Slots})
 			}
-			if !next.IsZero() && (o.syncSlots.nextRotation.IsZero() || next.Before(o.syncSlots.nextRotation)) {
-				o.syncSlots.nextRotation = next
+			if !next.IsZero() && (a.syncSlots.nextRotation.IsZero() || next.Before(a.syncSlots.nextRotation)) {
+				a.syncSlots.nextRotation = next
 			}
 		}
 	}
 	for id, m := range bySession {
-		o.sessions[id].send(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Slots{Slots: m}}})
+		a.sessions[id].send(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Slots{Slots: m}}})
 	}
 }
 
 // rotateSlots rotates the slots of pools with fewer slots than interested edges.
-func (o *assigner) rotateSlots(now time.Time) {
-	if o.syncSlots.nextRotation.IsZero() || o.syncSlots.nextRotation.After(now) {
+func (a *assigner) rotateSlots(now time.Time) {
+	if a.syncSlots.nextRotation.IsZero() || a.syncSlots.nextRotation.After(now) {
 		return
 	}
-	o.syncSlots.nextRotation = time.Time{}
-	o.planAllSlots(now)
+	a.syncSlots.nextRotation = time.Time{}
+	a.planAllSlots(now)
 }

@@ -3,19 +3,19 @@ package dispatch
 import (
 	"time"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // edgeForWorker returns the edge that holds a worker replica's connection, so that the call need not pass
 // through a second edge. It returns nil, meaning that any edge will do, if the replica is not a worker or its
 // edge has no capacity.
-func (o *assigner) edgeForWorker(l *functionQueue, replica string) *session {
-	id, isWorker := l.Holders[replica]
+func (a *assigner) edgeForWorker(q *functionQueue, replica string) *session {
+	id, isWorker := q.Holders[replica]
 	if !isWorker {
 		return nil
 	}
-	s := o.sessions[id]
+	s := a.sessions[id]
 	if s == nil || s.expiring || s.stream == nil || s.stream.closed || s.load >= int(s.capacity) {
 		return nil
 	}
@@ -24,15 +24,15 @@ func (o *assigner) edgeForWorker(l *functionQueue, replica string) *session {
 
 // finishForWorkerResult treats a worker's status as the response to the call's attempt. If there is no such
 // attempt, running is false and only the Outcome is meaningful.
-func (o *assigner) finishForWorkerResult(
+func (a *assigner) finishForWorkerResult(
 	id raftcmd.ID, function string, status uint32, now time.Time,
 ) (f raftcmd.Finish, running bool) {
 	e := attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: status}
-	r := o.attempts[id]
-	if r == nil || r.Function != function {
-		return decideOutcome(now.UnixMilli(), retryPolicy{id: id, spec: o.getOrCreateQueue(function, now).Spec, attempts: 1}, e), false
+	att := a.attempts[id]
+	if att == nil || att.Function != function {
+		return decideOutcome(now.UnixMilli(), retryPolicy{id: id, spec: a.getOrCreateQueue(function, now).Spec, attempts: 1}, e), false
 	}
-	f = r.decideFinish(o.retryPolicyFor(r), e, now)
-	f.ID, f.Fence = r.ID, r.Fence
+	f = att.decideFinish(a.retryPolicyFor(att), e, now)
+	f.ID, f.Fence = att.ID, att.Fence
 	return f, true
 }

@@ -3,21 +3,21 @@ package dispatch
 import "testing"
 
 func TestWorkerCallsPreferEdgeWithWorkerConnection(t *testing.T) {
-	w := newFixture(t)
-	other, workerEdge := w.connectEdge("other", 10), w.connectEdge("holder", 3)
-	w.setFunction("f", 10, 10, "ws-1")
-	f := w.functions["f"]
+	fx := newFixture(t)
+	other, workerEdge := fx.connectEdge("other", 10), fx.connectEdge("holder", 3)
+	fx.setFunction("f", 10, 10, "ws-1")
+	f := fx.functions["f"]
 	f.Holders = map[string]uint64{"ws-1": workerEdge.ID}
-	w.functions["f"] = f
-	w.assigner.setFunction(f, true, w.now)
-	if _, reserved, _ := w.acceptDirect("f", other); reserved != nil {
+	fx.functions["f"] = f
+	fx.assigner.setFunction(f, true, fx.now)
+	if _, reserved, _ := fx.acceptDirect("f", other); reserved != nil {
 		t.Error("another edge makes the first attempt")
 	}
 	for range 3 {
-		w.accept("f")
+		fx.accept("f")
 	}
-	w.proposeUntilIdle()
-	if viaWorkerEdge, viaOther := len(w.sendGrants(workerEdge)), len(w.sendGrants(other)); viaWorkerEdge != 3 || viaOther != 1 {
+	fx.proposeUntilIdle()
+	if viaWorkerEdge, viaOther := len(fx.sendGrants(workerEdge)), len(fx.sendGrants(other)); viaWorkerEdge != 3 || viaOther != 1 {
 		t.Errorf("the worker's edge delivers %d calls, and the other edge %d", viaWorkerEdge, viaOther)
 	}
 }

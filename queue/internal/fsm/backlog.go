@@ -4,7 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // backlog is a compact store, in order of acceptance, for calls that have not changed since they were
@@ -97,7 +97,8 @@ func (b *backlog) remove(position uint32) compactCall {
 	if c.remaining > 0 {
 		return p
 	}
-	if i := slices.Index(b.chunkOrder, number); c.added == chunkSize || i < len(b.chunkOrder)-1 { // usually the oldest chunk
+	// Free the empty chunk unless it is still being filled. It is usually the oldest, so the search is short.
+	if i := slices.Index(b.chunkOrder, number); c.added == chunkSize || i < len(b.chunkOrder)-1 {
 		b.chunkOrder = slices.Delete(b.chunkOrder, i, i+1)
 		b.chunks[number] = nil
 		b.freeChunks = append(b.freeChunks, number)

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // maxRetentionMs caps a response's retention period at a hundred years, so that adding it to the clock cannot

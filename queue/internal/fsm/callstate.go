@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/queue/internal/priority"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // callState holds calls, their functions, uploads and idempotency keys.

@@ -1,6 +1,6 @@
 package fsm
 
-import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // ClockRewinder is implemented by a KindState that stores high-water marks of time. After a leader's clock
 // was ahead, such marks would block the kind until real time caught up with them.

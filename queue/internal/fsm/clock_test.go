@@ -3,7 +3,7 @@ package fsm
 import (
 	"testing"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func TestRewindClockKeepsDeadlinesAndResetsHighWaterMarks(t *testing.T) {

@@ -1,6 +1,6 @@
 package fsm
 
-import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // redriveDeadLetters requeues dead letters. Each call keeps its sequence number, and therefore its queue
 // position and its payload.

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // forEachRecord yields the whole state except payloads as store operations, in the order that Load expects.

@@ -10,7 +10,7 @@
 // starts no goroutines, and never lets map iteration order affect its output.
 package fsm
 
-import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // Code classifies a result.
 type Code uint8

@@ -3,7 +3,7 @@ package fsm
 import (
 	"math"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // collectGarbage applies a Forget command. The result has More set if the command's limit left work undone.
@@ -106,36 +106,4 @@ func responseExpiresBefore(a, b *call) bool {
 		return a.extras.retainedUntilMs < b.extras.retainedUntilMs
 	}
 	return a.seq < b.seq
-}
-
-// callList is an intrusive doubly linked list of calls. The zero value is an empty list.
-type callList struct {
-	first, last *call
-	size        int
-}
-
-func (l *callList) push(c *call) {
-	c.previous, c.next = l.last, nil
-	if l.last == nil {
-		l.first = c
-	} else {
-		l.last.next = c
-	}
-	l.last = c
-	l.size++
-}
-
-func (l *callList) remove(c *call) {
-	if c.previous == nil {
-		l.first = c.next
-	} else {
-		c.previous.next = c.next
-	}
-	if c.next == nil {
-		l.last = c.previous
-	} else {
-		c.next.previous = c.previous
-	}
-	c.previous, c.next = nil, nil
-	l.size--
 }

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // memStore is an in-memory store to which the machine's operations are applied.

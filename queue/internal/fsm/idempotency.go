@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // keyDigest identifies an idempotency key within a function. A million keys must fit in memory, so their text

@@ -3,7 +3,7 @@ package fsm
 import (
 	"hash/maphash"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // numShards is the number of shards in an idTable. Shards grow independently, so that no single log entry

@@ -3,7 +3,7 @@ package fsm
 import (
 	"fmt"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // MaxKind is the highest number that a kind may have.

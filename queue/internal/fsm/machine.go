@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // Machine is the replicated state: calls (without their payloads), sessions, locks, overrides and the state

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"testing"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 

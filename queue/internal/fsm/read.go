@@ -5,7 +5,7 @@ import (
 	"iter"
 	"slices"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // Applied returns the index of the last applied entry.
@@ -225,14 +225,4 @@ func (m *Machine) CountersOf(name string) Counters {
 		return f.counters
 	}
 	return Counters{}
-}
-
-func (l *callList) all() iter.Seq[Call] {
-	return func(yield func(Call) bool) {
-		for c := l.first; c != nil; c = c.next {
-			if !yield(c.toCall()) {
-				return
-			}
-		}
-	}
 }

@@ -1,6 +1,6 @@
 package fsm
 
-import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // scalerState holds what the queue stores on behalf of the scalers: each function's last activity and replica
 // override. It also holds the installation ID.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 var update = flag.Bool("update", false, "rewrite the expected output in testdata/*.txt")

@@ -1,6 +1,6 @@
 package fsm
 
-import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // sessionState holds the sessions and their locks.
 type sessionState struct {

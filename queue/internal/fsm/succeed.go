@@ -1,6 +1,6 @@
 package fsm
 
-import raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
 // MarkSucceeded finishes a call of the given function as Succeeded, even if it is waiting for a retry. The
 // result is NotFound if the call has never been attempted or has already finished.

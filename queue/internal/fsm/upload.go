@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // upload is a request body whose parts have not yet been claimed by an Accept. It is not a call, and appears

@@ -128,7 +128,8 @@ func (c Config) serverOptions() (*server.Options, error) {
 	if c.RoutesPassword == "" {
 		return nil, errors.New("routes password is missing")
 	}
-	if host, port, err = splitAddress(c.RoutesAddress); err != nil {
+	host, port, err = splitAddress(c.RoutesAddress)
+	if err != nil {
 		return nil, fmt.Errorf("routes address: %w", err)
 	}
 	o.Cluster = server.ClusterOpts{
@@ -163,7 +164,8 @@ func splitAddress(address string) (host string, port int, err error) {
 	if host == "" {
 		host = "0.0.0.0"
 	}
-	if port, err = strconv.Atoi(p); err != nil || port < 0 || port > 65535 {
+	port, err = strconv.Atoi(p)
+	if err != nil || port < 0 || port > 65535 {
 		return "", 0, fmt.Errorf("%q is not a port", p)
 	}
 	if port == 0 {

@@ -28,7 +28,8 @@ func newKeyring(t *testing.T) keyring {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if k.public[r], err = pair.PublicKey(); err != nil {
+		k.public[r], err = pair.PublicKey()
+		if err != nil {
 			t.Fatal(err)
 		}
 		k.pair[r] = pair

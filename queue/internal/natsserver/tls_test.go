@@ -69,7 +69,8 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	}
 	first := startNode(0, "queue-0", issueCertificate(t, ca, "queue-0"))
 	second := startNode(1, "queue-1", issueCertificate(t, ca, "queue-1"))
-	nonMember := startNode(2, "queue-2", issueCertificate(t, ca, "edge")) // has the password, but not a member's certificate
+	// This node has the password, but not a member's certificate.
+	nonMember := startNode(2, "queue-2", issueCertificate(t, ca, "edge"))
 	otherCA := startNode(3, "queue-3", issueCertificate(t, tlstest.NewAuthority(t), "queue-3"))
 	third := startNode(4, "queue-2", issueCertificate(t, ca, "queue-2"))
 	waitForPeers := func(s *Server, peers ...string) {

@@ -16,14 +16,14 @@ func BenchmarkCodec(b *testing.B) {
 	const calls = 200
 	id, payload := ID{1, 15: 2}, make([]byte, 1100)
 	// CPU time, unlike wall time, is not inflated on a busy machine.
-	processor := func() int64 {
+	cpuNanos := func() int64 {
 		var used syscall.Rusage
 		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
 			b.Fatal(err)
 		}
 		return used.Utime.Nano() + used.Stime.Nano()
 	}
-	report := func(b *testing.B, since int64) { b.ReportMetric(float64(processor()-since)/float64(b.N), "cpu-ns/op") }
+	report := func(b *testing.B, since int64) { b.ReportMetric(float64(cpuNanos()-since)/float64(b.N), "cpu-ns/op") }
 
 	b.Run("own", func(b *testing.B) {
 		var commands []Command
@@ -33,7 +33,7 @@ func BenchmarkCodec(b *testing.B) {
 				Finish{ID: id, Fence: 80_000, Outcome: OutcomeSucceeded, Status: 200})
 		}
 		b.ReportAllocs()
-		startCPU := processor()
+		startCPU := cpuNanos()
 		for b.Loop() {
 			entry, err := Encode(Batch{NowUnixMs: 1, Commands: commands})
 			if err != nil {
@@ -58,7 +58,7 @@ func BenchmarkCodec(b *testing.B) {
 		}
 		ends := make([]int, len(messages))
 		b.ReportAllocs()
-		startCPU := processor()
+		startCPU := cpuNanos()
 		for b.Loop() {
 			size := 0
 			for _, m := range messages {
@@ -67,7 +67,8 @@ func BenchmarkCodec(b *testing.B) {
 			entry := make([]byte, 0, size)
 			for i, m := range messages {
 				var err error
-				if entry, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(entry, m); err != nil {
+				entry, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(entry, m)
+				if err != nil {
 					b.Fatal(err)
 				}
 				ends[i] = len(entry)

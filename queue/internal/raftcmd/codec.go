@@ -202,7 +202,8 @@ func EncodeCommands(commands []Command) ([][]byte, error) {
 	encoded := make([][]byte, len(commands))
 	for i, c := range commands {
 		var err error
-		if encoded[i], err = w.writeCommand(c); err != nil {
+		encoded[i], err = w.writeCommand(c)
+		if err != nil {
 			return nil, fmt.Errorf("encoding command %d: %w", i, err)
 		}
 	}

@@ -107,7 +107,8 @@ func TestEntryUsesOldestSufficientVersion(t *testing.T) {
 	if _, err := Decode(entry); !errors.Is(err, ErrMalformed) {
 		t.Errorf("version 2 opcode in a version 1 entry: %v", err)
 	}
-	if entry, err = Encode(Batch{Commands: []Command{PutPart{Data: []byte("part")}}}); err != nil {
+	entry, err = Encode(Batch{Commands: []Command{PutPart{Data: []byte("part")}}})
+	if err != nil {
 		t.Fatal(err)
 	}
 	entry[0] = 2

@@ -79,7 +79,7 @@ func TestSingleSlotRotates(t *testing.T) {
 	}
 	p.Report(1, 1, 1, 3) // its call is still running
 	if grants, _ := p.Plan(1, next, 4); len(grants) > 0 {
-		t.Fatalf("before it was given back: %q", formatGrants(grants))
+		t.Fatalf("before the slot was released: %q", formatGrants(grants))
 	}
 	p.Report(1, 0, 1, 3)
 	if grants, _ := p.Plan(1, next, 5); formatGrants(grants) != "2:1 " {
@@ -139,7 +139,8 @@ func (sim *simulation) plan() {
 	grants, _ := sim.pool.Plan(sim.limit, sim.now, sim.version)
 	for _, o := range grants {
 		for _, e := range sim.edges {
-			if e.session == o.Session && !(len(e.toLeader) > 0 && e.toLeader[0].initial) { // otherwise it is sent on a closed connection
+			// A grant to an edge that is reconnecting goes to its closed connection, and is lost.
+			if e.session == o.Session && !(len(e.toLeader) > 0 && e.toLeader[0].initial) {
 				e.fromLeader = append(e.fromLeader, message{granted: o.Slots, version: sim.version})
 			}
 		}

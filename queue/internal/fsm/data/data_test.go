@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -32,61 +32,61 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	n := &fixture{t: t, machine: fsm.New(Kind), now: 1000, maxBytes: 1 << 30}
-	for i := range n.store {
-		n.store[i] = map[string][]byte{}
+	fx := &fixture{t: t, machine: fsm.New(Kind), now: 1000, maxBytes: 1 << 30}
+	for i := range fx.store {
+		fx.store[i] = map[string][]byte{}
 	}
-	return n
+	return fx
 }
 
-func (n *fixture) state() *State { return fsm.StateOf[*State](n.machine) }
+func (fx *fixture) state() *State { return fsm.StateOf[*State](fx.machine) }
 
-func (n *fixture) apply(c *wire.DataCommand) fsm.Result {
-	n.t.Helper()
-	c.NowUnixMs, c.MaxBytes = n.now, n.maxBytes
+func (fx *fixture) apply(c *wire.DataCommand) fsm.Result {
+	fx.t.Helper()
+	c.NowUnixMs, c.MaxBytes = fx.now, fx.maxBytes
 	body, err := proto.Marshal(c)
 	if err != nil {
-		n.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
 	batch := raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: body}}}
-	results, _, ops := n.machine.Apply(n.machine.Applied()+1, batch)
+	results, _, ops := fx.machine.Apply(fx.machine.Applied()+1, batch)
 	for _, op := range ops {
 		if op.Value == nil {
-			delete(n.store[op.Bucket], string(op.Key))
+			delete(fx.store[op.Bucket], string(op.Key))
 		} else {
-			n.store[op.Bucket][string(op.Key)] = op.Value
+			fx.store[op.Bucket][string(op.Key)] = op.Value
 		}
 	}
 	return results[0]
 }
 
-func (n *fixture) write(w *wire.DataWrite) fsm.Result {
-	n.t.Helper()
-	return n.apply(&wire.DataCommand{Command: &wire.DataCommand_Write{Write: w}})
+func (fx *fixture) write(w *wire.DataWrite) fsm.Result {
+	fx.t.Helper()
+	return fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Write{Write: w}})
 }
 
-func (n *fixture) putPart(id string, number uint32, size int) fsm.Result {
-	n.t.Helper()
-	part := &wire.DataPart{Id: []byte(id), Number: number, Data: make([]byte, size), EndUnixMs: n.now + 50}
-	return n.apply(&wire.DataCommand{Command: &wire.DataCommand_Part{Part: part}})
+func (fx *fixture) putPart(id string, number uint32, size int) fsm.Result {
+	fx.t.Helper()
+	part := &wire.DataPart{Id: []byte(id), Number: number, Data: make([]byte, size), EndUnixMs: fx.now + 50}
+	return fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Part{Part: part}})
 }
 
 // removeExpired removes expired items and frees retired files, as the leader does when no download is in
 // progress.
-func (n *fixture) removeExpired() {
-	n.t.Helper()
-	for n.apply(&wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: 3}}).More {
+func (fx *fixture) removeExpired() {
+	fx.t.Helper()
+	for fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: 3}}).More {
 	}
-	for _, seq := range slices.Collect(n.state().Retired) {
-		n.apply(&wire.DataCommand{Command: &wire.DataCommand_Free{Free: seq}})
+	for _, seq := range slices.Collect(fx.state().Retired) {
+		fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Free{Free: seq}})
 	}
 }
 
 // restart loads the machine from the store.
-func (n *fixture) restart() {
-	n.t.Helper()
-	loaded, err := fsm.Load(n.machine.Applied(), func(yield func(fsm.Op) error) error {
-		for b, pairs := range n.store {
+func (fx *fixture) restart() {
+	fx.t.Helper()
+	loaded, err := fsm.Load(fx.machine.Applied(), func(yield func(fsm.Op) error) error {
+		for b, pairs := range fx.store {
 			for _, key := range slices.Sorted(maps.Keys(pairs)) {
 				if fsm.Bucket(b) == fsm.BucketPayload {
 					break
@@ -99,28 +99,28 @@ func (n *fixture) restart() {
 		return nil
 	}, Kind)
 	if err != nil {
-		n.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
-	if after := fsm.StateOf[*State](loaded); loaded.Hash() != n.machine.Hash() || after.totals != n.state().totals ||
-		after.usedBytes != n.state().usedBytes {
-		n.t.Fatalf("the loaded state differs: %+v, want %+v", after.totals, n.state().totals)
+	if after := fsm.StateOf[*State](loaded); loaded.Hash() != fx.machine.Hash() || after.totals != fx.state().totals ||
+		after.usedBytes != fx.state().usedBytes {
+		fx.t.Fatalf("the loaded state differs: %+v, want %+v", after.totals, fx.state().totals)
 	}
-	n.machine = loaded
+	fx.machine = loaded
 }
 
 // value returns the content of a value.
-func (n *fixture) value(id string) (content string, it Item) {
-	it, _ = n.state().Get(setsTable, Key("", id), n.now)
+func (fx *fixture) value(id string) (content string, it Item) {
+	it, _ = fx.state().Get(setsTable, Key("", id), fx.now)
 	if it.Seq == 0 {
 		return it.Note, it
 	}
-	return string(n.store[fsm.BucketPayload][seqKey(it.Seq)]), it
+	return string(fx.store[fsm.BucketPayload][seqKey(it.Seq)]), it
 }
 
-func (n *fixture) wantCode(what string, got fsm.Result, code fsm.Code) fsm.Result {
-	n.t.Helper()
+func (fx *fixture) wantCode(what string, got fsm.Result, code fsm.Code) fsm.Result {
+	fx.t.Helper()
 	if got.Code != code {
-		n.t.Fatalf("%s: %+v, want the code %d", what, got, code)
+		fx.t.Fatalf("%s: %+v, want the code %d", what, got, code)
 	}
 	return got
 }
@@ -167,18 +167,18 @@ func (m modelValue) applyWrite(w *wire.DataWrite) (modelValue, fsm.Code) {
 // store must be empty.
 func TestRandomWritesMatchModel(t *testing.T) {
 	t.Parallel()
-	random, n := rand.New(rand.NewPCG(3, 4)), newFixture(t)
+	random, fx := rand.New(rand.NewPCG(3, 4)), newFixture(t)
 	model := map[string]modelValue{}
 	highest := uint64(0)
 	for step := range 5000 {
-		n.now += random.Int64N(3)
+		fx.now += random.Int64N(3)
 		id := fmt.Sprint("id-", random.IntN(20))
 		before := model[id]
-		if before.expiresAtMs != 0 && before.expiresAtMs <= n.now {
+		if before.expiresAtMs != 0 && before.expiresAtMs <= fx.now {
 			before = modelValue{}
 		}
 		bodies := []string{"", "41", "text", "1-1", fmt.Sprintf("%0200d text", step)}
-		w := putWrite(setsTable, id, []byte(bodies[random.IntN(len(bodies))]), random.Int64N(2)*(n.now+1+random.Int64N(40)))
+		w := putWrite(setsTable, id, []byte(bodies[random.IntN(len(bodies))]), random.Int64N(2)*(fx.now+1+random.Int64N(40)))
 		switch random.IntN(8) {
 		case 0:
 			w.Change = &wire.DataWrite_Delete{Delete: true}
@@ -192,7 +192,7 @@ func TestRandomWritesMatchModel(t *testing.T) {
 			w.IfMatch = &wire.DataTags{Tags: []uint64{model[id].etag - random.Uint64N(2)}}
 		}
 		after, code := before.applyWrite(w)
-		if result := n.wantCode(fmt.Sprint(step, w, before), n.write(w), code); code == fsm.OK {
+		if result := fx.wantCode(fmt.Sprint(step, w, before), fx.write(w), code); code == fsm.OK {
 			if result.Index <= highest {
 				t.Fatalf("step %d: the ETag %d follows %d", step, result.Index, highest)
 			}
@@ -202,111 +202,111 @@ func TestRandomWritesMatchModel(t *testing.T) {
 		model[id] = after
 		switch random.IntN(100) {
 		case 0:
-			n.restart()
+			fx.restart()
 		case 1, 2:
-			n.removeExpired()
+			fx.removeExpired()
 		}
-		if content, it := n.value(id); (modelValue{content, it.ETag, it.End}) != after {
+		if content, it := fx.value(id); (modelValue{content, it.ETag, it.End}) != after {
 			t.Fatalf("step %d, %v: %q %+v, want %+v", step, w, content, it, after)
 		}
 	}
 	for id := range model {
-		n.write(putWrite(setsTable, id, []byte("last"), n.now+1))
+		fx.write(putWrite(setsTable, id, []byte("last"), fx.now+1))
 	}
-	n.now++
-	n.removeExpired()
-	n.wantEmpty()
+	fx.now++
+	fx.removeExpired()
+	fx.wantEmpty()
 }
 
-func (n *fixture) wantEmpty() {
-	n.t.Helper()
-	n.restart()
-	if records, payloads := len(n.store[fsm.BucketKind]), len(n.store[fsm.BucketPayload]); records+payloads > 0 ||
-		n.state().Used() > 0 {
-		n.t.Errorf("%d records and %d payloads are left, and %d bytes are charged", records, payloads, n.state().Used())
+func (fx *fixture) wantEmpty() {
+	fx.t.Helper()
+	fx.restart()
+	if records, payloads := len(fx.store[fsm.BucketKind]), len(fx.store[fsm.BucketPayload]); records+payloads > 0 ||
+		fx.state().Used() > 0 {
+		fx.t.Errorf("%d records and %d payloads are left, and %d bytes are charged", records, payloads, fx.state().Used())
 	}
 }
 
 func TestIdempotencyKeyDeduplicatesUntilExpiry(t *testing.T) {
 	t.Parallel()
-	n := newFixture(t)
+	fx := newFixture(t)
 	increment := func(key, request string) fsm.Result {
-		return n.write(&wire.DataWrite{Table: setsTable, Id: "n", Change: &wire.DataWrite_Add{Add: 1}, Key: &wire.DataKey{
-			Digest: []byte(key), Request: []byte(request), EndUnixMs: n.now + 10, MaxKeys: 2,
+		return fx.write(&wire.DataWrite{Table: setsTable, Id: "n", Change: &wire.DataWrite_Add{Add: 1}, Key: &wire.DataKey{
+			Digest: []byte(key), Request: []byte(request), EndUnixMs: fx.now + 10, MaxKeys: 2,
 		}})
 	}
-	first := n.wantCode("the first", increment("a", "1"), fsm.OK)
-	n.wantCode("another key", increment("b", "1"), fsm.OK)
-	n.restart()
+	first := fx.wantCode("the first", increment("a", "1"), fsm.OK)
+	fx.wantCode("another key", increment("b", "1"), fsm.OK)
+	fx.restart()
 	if again := increment("a", "1"); !again.Repeated || again.Detail != "1" || again.Index != first.Index {
 		t.Errorf("duplicate: %+v, original: %+v", again, first)
 	}
-	n.wantCode("another request", increment("a", "2"), fsm.Invalid)
-	n.wantCode("a third key", increment("c", "1"), fsm.Full)
-	if content, _ := n.value("n"); content != "2" || n.state().Used() != minChargedBytes {
-		t.Errorf("the counter is %q, and %d bytes are charged", content, n.state().Used())
+	fx.wantCode("another request", increment("a", "2"), fsm.Invalid)
+	fx.wantCode("a third key", increment("c", "1"), fsm.Full)
+	if content, _ := fx.value("n"); content != "2" || fx.state().Used() != minChargedBytes {
+		t.Errorf("the counter is %q, and %d bytes are charged", content, fx.state().Used())
 	}
-	n.now += 10
+	fx.now += 10
 	if late := increment("a", "2"); late.Detail != "3" {
 		t.Errorf("after the key expired: %+v", late)
 	}
-	n.removeExpired()
-	n.wantCode("a third key after cleanup", increment("c", "1"), fsm.OK)
+	fx.removeExpired()
+	fx.wantCode("a third key after cleanup", increment("c", "1"), fsm.OK)
 }
 
 func TestStorageQuota(t *testing.T) {
 	t.Parallel()
-	n := newFixture(t)
-	n.maxBytes = 3 * minChargedBytes
-	n.wantCode("one byte", n.write(putWrite(setsTable, "a", []byte("x"), 0)), fsm.OK)
-	n.wantCode("the rest of the quota", n.write(putWrite(filesTable, "b", make([]byte, 2*minChargedBytes), n.now+5)), fsm.OK)
-	n.wantCode("an empty value", n.write(putWrite(setsTable, "c", nil, 0)), fsm.Full)
-	n.wantCode("a counter", n.write(&wire.DataWrite{Table: setsTable, Id: "c", Change: &wire.DataWrite_Add{}}), fsm.Full)
-	n.wantCode("a part", n.putPart("u", 0, 1), fsm.Full)
-	n.wantCode("a value that grows", n.write(putWrite(setsTable, "a", make([]byte, minChargedBytes+1), 0)), fsm.Full)
-	n.maxBytes = 0
-	n.wantCode("a value that does not grow", n.write(putWrite(setsTable, "a", bytes.Repeat([]byte("y"), minChargedBytes), 0)), fsm.OK)
-	if at, ok := n.state().NextRoom(); !ok || at != n.now+5 {
+	fx := newFixture(t)
+	fx.maxBytes = 3 * minChargedBytes
+	fx.wantCode("one byte", fx.write(putWrite(setsTable, "a", []byte("x"), 0)), fsm.OK)
+	fx.wantCode("the rest of the quota", fx.write(putWrite(filesTable, "b", make([]byte, 2*minChargedBytes), fx.now+5)), fsm.OK)
+	fx.wantCode("an empty value", fx.write(putWrite(setsTable, "c", nil, 0)), fsm.Full)
+	fx.wantCode("a counter", fx.write(&wire.DataWrite{Table: setsTable, Id: "c", Change: &wire.DataWrite_Add{}}), fsm.Full)
+	fx.wantCode("a part", fx.putPart("u", 0, 1), fsm.Full)
+	fx.wantCode("a value that grows", fx.write(putWrite(setsTable, "a", make([]byte, minChargedBytes+1), 0)), fsm.Full)
+	fx.maxBytes = 0
+	fx.wantCode("a value that does not grow", fx.write(putWrite(setsTable, "a", bytes.Repeat([]byte("y"), minChargedBytes), 0)), fsm.OK)
+	if at, ok := fx.state().NextRoom(); !ok || at != fx.now+5 {
 		t.Errorf("next reclaim time is %d, %t", at, ok)
 	}
 }
 
 func TestFileUploadIsAtomic(t *testing.T) {
 	t.Parallel()
-	n := newFixture(t)
-	n.wantCode("a part without a first one", n.putPart("u", 1, 1), fsm.Conflict)
-	n.wantCode("the first part", n.putPart("u", 0, wire.PartSize), fsm.OK)
-	n.wantCode("the first part again", n.putPart("u", 0, wire.PartSize), fsm.OK)
-	n.wantCode("a gap", n.putPart("u", 2, 1), fsm.Conflict)
-	n.restart()
-	n.wantCode("the last part", n.putPart("u", 1, 7), fsm.OK)
-	n.wantCode("a part after the last", n.putPart("u", 2, 7), fsm.Conflict)
-	n.wantCode("another size", n.write(completeUploadWrite("f", "u", wire.PartSize)), fsm.NotFound)
-	for id := range n.state().List(filesTable, "", "", "", n.now) {
+	fx := newFixture(t)
+	fx.wantCode("a part without a first one", fx.putPart("u", 1, 1), fsm.Conflict)
+	fx.wantCode("the first part", fx.putPart("u", 0, wire.PartSize), fsm.OK)
+	fx.wantCode("the first part again", fx.putPart("u", 0, wire.PartSize), fsm.OK)
+	fx.wantCode("a gap", fx.putPart("u", 2, 1), fsm.Conflict)
+	fx.restart()
+	fx.wantCode("the last part", fx.putPart("u", 1, 7), fsm.OK)
+	fx.wantCode("a part after the last", fx.putPart("u", 2, 7), fsm.Conflict)
+	fx.wantCode("another size", fx.write(completeUploadWrite("f", "u", wire.PartSize)), fsm.NotFound)
+	for id := range fx.state().List(filesTable, "", "", "", fx.now) {
 		t.Errorf("%s is listed before its upload is complete", id)
 	}
-	n.wantCode("the file", n.write(completeUploadWrite("f", "u", wire.PartSize+7)), fsm.OK)
-	n.wantCode("the file again", n.write(completeUploadWrite("g", "u", wire.PartSize+7)), fsm.NotFound)
+	fx.wantCode("the file", fx.write(completeUploadWrite("f", "u", wire.PartSize+7)), fsm.OK)
+	fx.wantCode("the file again", fx.write(completeUploadWrite("g", "u", wire.PartSize+7)), fsm.NotFound)
 
-	n.wantCode("an abandoned upload", n.putPart("left", 0, wire.PartSize), fsm.OK)
-	n.wantCode("replacing the file", n.write(putWrite(filesTable, "f", []byte("new"), n.now+50)), fsm.OK)
-	if parts := len(n.store[fsm.BucketPayload]); parts != 4 || n.state().Used() != 2*wire.PartSize+7+minChargedBytes {
-		t.Errorf("%d payloads and %d bytes: the old file has to stay for its readers", parts, n.state().Used())
+	fx.wantCode("an abandoned upload", fx.putPart("left", 0, wire.PartSize), fsm.OK)
+	fx.wantCode("replacing the file", fx.write(putWrite(filesTable, "f", []byte("new"), fx.now+50)), fsm.OK)
+	if parts := len(fx.store[fsm.BucketPayload]); parts != 4 || fx.state().Used() != 2*wire.PartSize+7+minChargedBytes {
+		t.Errorf("%d payloads and %d bytes: the old file has to stay for its readers", parts, fx.state().Used())
 	}
-	n.restart()
-	n.now += 50
-	n.removeExpired()
-	n.wantEmpty()
+	fx.restart()
+	fx.now += 50
+	fx.removeExpired()
+	fx.wantEmpty()
 }
 
 func TestListIsScopedToNamespace(t *testing.T) {
 	t.Parallel()
-	n := newFixture(t)
+	fx := newFixture(t)
 	for _, namespace := range []string{"", "a", "ab"} {
 		for end, id := range []string{"b1", "outdated", "a", "b2", "c"} {
-			w := putWrite(setsTable, id, nil, int64(end)*n.now)
+			w := putWrite(setsTable, id, nil, int64(end)*fx.now)
 			w.Namespace = namespace
-			n.write(w)
+			fx.write(w)
 		}
 	}
 	for _, c := range []struct{ prefix, after, want string }{
@@ -315,7 +315,7 @@ func TestListIsScopedToNamespace(t *testing.T) {
 	} {
 		for _, namespace := range []string{"", "a", "ab"} {
 			var ids []string
-			for id := range n.state().List(setsTable, namespace, c.prefix, c.after, n.now) {
+			for id := range fx.state().List(setsTable, namespace, c.prefix, c.after, fx.now) {
 				ids = append(ids, id)
 			}
 			if got := fmt.Sprint(ids); got != c.want {
@@ -326,7 +326,7 @@ func TestListIsScopedToNamespace(t *testing.T) {
 	want := []ExpiringItem{
 		{setsTable, "", "a", 0, 2000}, {setsTable, "a", "a", 0, 2000}, {setsTable, "ab", "a", 0, 2000}, {setsTable, "", "b2", 0, 3000},
 	}
-	if got := n.state().EndingSoon(4, n.now); !slices.Equal(got, want) {
+	if got := fx.state().EndingSoon(4, fx.now); !slices.Equal(got, want) {
 		t.Errorf("next items to expire: %v", got)
 	}
 }

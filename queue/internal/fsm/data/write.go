@@ -159,7 +159,8 @@ func (c applier) storeContent(t table, w *wire.DataWrite, it *Item) {
 // that does not increase the usage always fits.
 func (s *State) hasCapacity(t table, key string, size, maxBytes uint64) bool {
 	freed := uint64(0)
-	if old, ok := s.getItem(t, key); ok && old.Parts == 0 { // parts are not freed at once, because they may have readers
+	// The parts of a replaced file are not freed immediately, because they may have readers.
+	if old, ok := s.getItem(t, key); ok && old.Parts == 0 {
 		freed = Counts(old.Size)
 	}
 	return Counts(size) <= freed || s.usedBytes+Counts(size) <= maxBytes+freed

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func TestSchedulesResumeAfterClockRewind(t *testing.T) {
@@ -21,29 +21,29 @@ func TestSchedulesResumeAfterClockRewind(t *testing.T) {
 		"Since is before the wrong time": {ahead: day, since: hour, wantLast: hour},
 		"Since is after the wrong time":  {ahead: hour, since: day + 7, wantLast: day + 7},
 	} {
-		w := newFixture(t)
-		correctTime := w.now
-		w.apply(putChange(2))
-		w.now += c.ahead
+		fx := newFixture(t)
+		correctTime := fx.now
+		fx.apply(putChange(2))
+		fx.now += c.ahead
 		change := putChange(1)
 		if c.since != 0 {
 			change.GetPut().GetSchedules()[0].LastUnixMs = correctTime + c.since
 		}
-		w.apply(change)
+		fx.apply(change)
 		if c.fired {
-			w.apply(fireChange(1, 1, 1, w.now+1, 0))
+			fx.apply(fireChange(1, 1, 1, fx.now+1, 0))
 		}
-		w.now = correctTime
-		w.index++
-		w.machine.Apply(w.index, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: correctTime}}})
+		fx.now = correctTime
+		fx.index++
+		fx.machine.Apply(fx.index, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: correctTime}}})
 
-		if got := w.state().Schedule(testID(1)).GetLastUnixMs() - correctTime; got != c.wantLast {
+		if got := fx.state().Schedule(testID(1)).GetLastUnixMs() - correctTime; got != c.wantLast {
 			t.Errorf("%s: the schedule resumes after %d ms, want %d", name, got, c.wantLast)
 		}
-		if resent, want := len(w.state().SchedulesAfter(2)) == 1, c.wantLast == 0; resent != want {
+		if resent, want := len(fx.state().SchedulesAfter(2)) == 1, c.wantLast == 0; resent != want {
 			t.Errorf("%s: sent to the scaler again: %t, want %t", name, resent, want)
 		}
-		if r := w.apply(fireChange(1, 2, 1, correctTime+c.wantLast+1, 0))[0]; r.Code != fsm.OK {
+		if r := fx.apply(fireChange(1, 2, 1, correctTime+c.wantLast+1, 0))[0]; r.Code != fsm.OK {
 			t.Errorf("%s: the next due time: %+v", name, r)
 		}
 	}

@@ -21,7 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -261,7 +261,8 @@ func (s *State) applyReport(e *fsm.Entry, c *wire.JobReport) fsm.Result {
 	if run.GetBegunUnixMs() == 0 && reported.GetBegunUnixMs() > 0 {
 		j := s.getOrCreateJob(run.GetJob())
 		j.Started++
-		j.WaitedMs += uint64(max(0, reported.GetBegunUnixMs()-run.GetQueuedUnixMs())) // the times come from different clocks
+		// The two times come from different clocks, so their difference may be negative.
+		j.WaitedMs += uint64(max(0, reported.GetBegunUnixMs()-run.GetQueuedUnixMs()))
 		s.saveCounters(e, run.GetJob())
 	}
 	run.BegunUnixMs, run.Attempts = reported.GetBegunUnixMs(), reported.GetAttempts()

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -30,30 +30,30 @@ func newFixture(t *testing.T) *fixture {
 	return &fixture{t: t, machine: fsm.New(Kind), now: 1e12, store: map[string]fsm.Op{}}
 }
 
-func (w *fixture) apply(changes ...*wire.JobChange) []fsm.Result {
-	w.t.Helper()
+func (fx *fixture) apply(changes ...*wire.JobChange) []fsm.Result {
+	fx.t.Helper()
 	var commands []raftcmd.Command
 	for _, change := range changes {
 		c, err := Command(change)
 		if err != nil {
-			w.t.Fatal(err)
+			fx.t.Fatal(err)
 		}
 		commands = append(commands, c)
 	}
-	w.index++
-	results, _, ops := w.machine.Apply(w.index, raftcmd.Batch{NowUnixMs: w.now, Commands: commands})
+	fx.index++
+	results, _, ops := fx.machine.Apply(fx.index, raftcmd.Batch{NowUnixMs: fx.now, Commands: commands})
 	for _, op := range ops {
 		key := fmt.Sprintf("%d %x", op.Bucket, op.Key)
 		if op.Value == nil {
-			delete(w.store, key)
+			delete(fx.store, key)
 		} else {
-			w.store[key] = op
+			fx.store[key] = op
 		}
 	}
 	return results
 }
 
-func (w *fixture) state() *State { return fsm.StateOf[*State](w.machine) }
+func (fx *fixture) state() *State { return fsm.StateOf[*State](fx.machine) }
 
 func testID(n int) []byte { return []byte{15: byte(n), 14: byte(n >> 8)} }
 
@@ -81,7 +81,7 @@ const (
 )
 
 func TestRunLifecycle(t *testing.T) {
-	w := newFixture(t)
+	fx := newFixture(t)
 	for _, step := range []struct {
 		name   string
 		change *wire.JobChange
@@ -106,29 +106,29 @@ func TestRunLifecycle(t *testing.T) {
 		{"begin an unknown run", beginChange(9, 6), fsm.NotFound},
 		{"report an invalid state", reportChange(3, 6, 77), fsm.Conflict},
 	} {
-		if got := w.apply(step.change)[0]; got.Code != step.want {
+		if got := fx.apply(step.change)[0]; got.Code != step.want {
 			t.Errorf("%s: %+v, want code %v", step.name, got, step.want)
 		}
 	}
-	j := w.state().Jobs()["daisy"]
+	j := fx.state().Jobs()["daisy"]
 	if want := (Counts{Accepted: 3, Succeeded: 1, Cancelled: 2}); j.Counts != want || j.Unfinished() != 0 {
 		t.Errorf("counted %+v and %d unfinished, want %+v", j.Counts, j.Unfinished(), want)
 	}
-	if again := w.apply(submitChange(1))[0]; !again.Repeated {
+	if again := fx.apply(submitChange(1))[0]; !again.Repeated {
 		t.Errorf("a repeated submit is %+v", again)
 	}
-	if results := w.apply(cancelChange(1), cancelChange(1)); results[0].Code != fsm.OK || results[1].Code != fsm.NotFound || len(w.store) != 8 {
-		t.Errorf("cancelling a finished run twice gave %+v, and %d records are left", results, len(w.store))
+	if results := fx.apply(cancelChange(1), cancelChange(1)); results[0].Code != fsm.OK || results[1].Code != fsm.NotFound || len(fx.store) != 8 {
+		t.Errorf("cancelling a finished run twice gave %+v, and %d records are left", results, len(fx.store))
 	}
 }
 
 func TestRequeuedRunKeepsItsPosition(t *testing.T) {
-	w := newFixture(t)
-	w.apply(submitChange(1), submitChange(2), submitChange(3))
-	w.apply(beginChange(2, 1))
-	w.apply(reportChange(2, 1, queued))
+	fx := newFixture(t)
+	fx.apply(submitChange(1), submitChange(2), submitChange(3))
+	fx.apply(beginChange(2, 1))
+	fx.apply(reportChange(2, 1, queued))
 	var order []byte
-	for _, run := range w.state().Jobs()["daisy"].Queued {
+	for _, run := range fx.state().Jobs()["daisy"].Queued {
 		order = append(order, run.GetId()[15])
 	}
 	if !reflect.DeepEqual(order, []byte{1, 2, 3}) {
@@ -138,30 +138,30 @@ func TestRequeuedRunKeepsItsPosition(t *testing.T) {
 
 func TestOldRunsAreDeleted(t *testing.T) {
 	testkit.Sequential(t)
-	w := newFixture(t)
+	fx := newFixture(t)
 	for n := range maxFinishedRuns + 10 {
-		w.apply(submitChange(n), beginChange(n, 1), reportChange(n, 1, succeeded))
+		fx.apply(submitChange(n), beginChange(n, 1), reportChange(n, 1, succeeded))
 	}
 	cleanUp := func() (commands int) {
-		for _, c := range w.machine.Expired(w.now) {
+		for _, c := range fx.machine.Expired(fx.now) {
 			commands++
-			w.index++
-			w.machine.Apply(w.index, raftcmd.Batch{NowUnixMs: w.now, Commands: []raftcmd.Command{c}})
+			fx.index++
+			fx.machine.Apply(fx.index, raftcmd.Batch{NowUnixMs: fx.now, Commands: []raftcmd.Command{c}})
 		}
 		return commands
 	}
 	if cleanUp() != 0 {
 		t.Error("runs that have just finished were deleted")
 	}
-	w.now += minRetentionMs + 1
+	fx.now += minRetentionMs + 1
 	cleanUp()
-	if j := w.state().Jobs()["daisy"]; len(j.Ended) != maxFinishedRuns || j.Ended[0].GetId()[15] != 10 || len(w.state().runs) != maxFinishedRuns {
+	if j := fx.state().Jobs()["daisy"]; len(j.Ended) != maxFinishedRuns || j.Ended[0].GetId()[15] != 10 || len(fx.state().runs) != maxFinishedRuns {
 		t.Errorf("%d are left", len(j.Ended))
 	}
-	w.now += maxRetentionMs + 1
+	fx.now += maxRetentionMs + 1
 	for cleanUp() > 0 {
 	}
-	if left := len(w.state().runs); left != 0 {
+	if left := len(fx.state().runs); left != 0 {
 		t.Errorf("%d are left after a week", left)
 	}
 }
@@ -172,25 +172,25 @@ func TestRandomCommandsMatchReloadedState(t *testing.T) {
 	testkit.Sequential(t)
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		w := newFixture(t)
+		fx := newFixture(t)
 		for range 400 {
 			n, epoch := random.IntN(40), uint64(random.IntN(3))
-			w.now += random.Int64N(100)
-			w.apply([]*wire.JobChange{
+			fx.now += random.Int64N(100)
+			fx.apply([]*wire.JobChange{
 				submitChange(n), submitChange(n + 100), beginChange(n, epoch), reportChange(n, epoch, wire.JobRunState(random.IntN(6))), cancelChange(n),
-				putChange(n, n+1), dropChange(n), configureChange(epoch, n+50, n+51), fireChange(n, n+200, epoch, w.now+random.Int64N(100), wire.JobConcurrency(random.IntN(3))),
+				putChange(n, n+1), dropChange(n), configureChange(epoch, n+50, n+51), fireChange(n, n+200, epoch, fx.now+random.Int64N(100), wire.JobConcurrency(random.IntN(3))),
 				putWithKeyChange(byte(n%3), wire.CallerKind(n%4), testID(random.IntN(90)), n, n+60),
 			}[random.IntN(10)])
 		}
 		reloaded := newState()
-		for _, op := range sortedOps(w.store) {
+		for _, op := range sortedOps(fx.store) {
 			if op.Bucket == fsm.BucketKind {
 				if err := reloaded.Load(op.Key[1:], op.Value); err != nil {
 					t.Fatal(err)
 				}
 			}
 		}
-		s := w.state()
+		s := fx.state()
 		if !sameSchedules(s, reloaded) {
 			t.Fatalf("seed %d: the records give the schedules %v, the machine has %v", seed, reloaded.schedules, s.schedules)
 		}
@@ -224,7 +224,7 @@ func sortedOps(store map[string]fsm.Op) []fsm.Op {
 
 // A callback is enqueued when a run finishes, and by no other change.
 func TestFinishedRunEnqueuesOneCallback(t *testing.T) {
-	w := newFixture(t)
+	fx := newFixture(t)
 	calls := 0
 	withCallback := func(change *wire.JobChange) *wire.JobChange {
 		calls++
@@ -253,9 +253,9 @@ func TestFinishedRunEnqueuesOneCallback(t *testing.T) {
 		{"submit another", submitChange(2), false},
 		{"cancel it while it waits", withCallback(cancelChange(2)), true},
 	} {
-		before := w.machine.All().Calls
-		w.apply(step.change)
-		if accepted := w.machine.All().Calls - before; accepted != map[bool]uint64{true: 1}[step.wantCallback] {
+		before := fx.machine.All().Calls
+		fx.apply(step.change)
+		if accepted := fx.machine.All().Calls - before; accepted != map[bool]uint64{true: 1}[step.wantCallback] {
 			t.Errorf("%s enqueued %d calls", step.name, accepted)
 		}
 	}

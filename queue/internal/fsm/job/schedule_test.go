@@ -52,8 +52,8 @@ func fireChange(schedule, n int, epoch uint64, dueMs int64, concurrency wire.Job
 }
 
 func TestEachDueTimeFiresOnce(t *testing.T) {
-	w := newFixture(t)
-	now := w.now
+	fx := newFixture(t)
+	now := fx.now
 	for _, step := range []struct {
 		name   string
 		change *wire.JobChange
@@ -80,11 +80,11 @@ func TestEachDueTimeFiresOnce(t *testing.T) {
 		{"drop twice", dropChange(1), fsm.NotFound, "3 0 2"},
 		{"a dropped one starts nothing", fireChange(1, 16, 6, now+300, 0), fsm.NotFound, "3 0 2"},
 	} {
-		if got := w.apply(step.change)[0]; got.Code != step.want {
+		if got := fx.apply(step.change)[0]; got.Code != step.want {
 			t.Errorf("%s: %+v, want code %v", step.name, got, step.want)
 		}
 		runs := "0 0 0"
-		if j := w.state().Jobs()["daisy"]; j != nil {
+		if j := fx.state().Jobs()["daisy"]; j != nil {
 			runs = fmt.Sprint(len(j.Queued), len(j.Begun), len(j.Ended))
 		}
 		if runs != step.runs {
@@ -94,38 +94,38 @@ func TestEachDueTimeFiresOnce(t *testing.T) {
 }
 
 func TestConfiguredSchedulesFollowConfiguration(t *testing.T) {
-	w := newFixture(t)
+	fx := newFixture(t)
 	formatSchedules := func() string {
 		var all []string
-		for _, sched := range w.state().Schedules() {
+		for _, sched := range fx.state().Schedules() {
 			all = append(all, fmt.Sprintf("%d:%d@%d", sched.GetId()[15], sched.GetPlace(), sched.GetLastUnixMs()-1e12))
 		}
 		return strings.Join(all, " ")
 	}
-	w.apply(putChange(9))
-	w.apply(configureChange(1, 1, 2))
-	w.apply(fireChange(2, 20, 1, 1e12+60, 0))
-	w.now += 100
-	w.apply(configureChange(2, 2, 3))
+	fx.apply(putChange(9))
+	fx.apply(configureChange(1, 1, 2))
+	fx.apply(fireChange(2, 20, 1, 1e12+60, 0))
+	fx.now += 100
+	fx.apply(configureChange(2, 2, 3))
 	if got, want := formatSchedules(), "9:1@0 2:3@60 3:4@100"; got != want {
 		t.Errorf("there are %s, want %s", got, want)
 	}
-	w.apply(&wire.JobChange{Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{Epoch: 2, Unavailable: "no rights"}}})
+	fx.apply(&wire.JobChange{Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{Epoch: 2, Unavailable: "no rights"}}})
 	if got, want := formatSchedules(), "9:1@0 2:3@60 3:4@100"; got != want {
 		t.Errorf("while no job can be run there are %s, want %s", got, want)
 	}
-	if got := w.apply(dropChange(3))[0]; got.Code != fsm.NotFound {
+	if got := fx.apply(dropChange(3))[0]; got.Code != fsm.NotFound {
 		t.Errorf("a caller dropped a schedule of a configuration: %+v", got)
 	}
-	w.apply(configureChange(2))
-	w.apply(putChange(4))
+	fx.apply(configureChange(2))
+	fx.apply(putChange(4))
 	if got, want := formatSchedules(), "9:1@0 4:5@100"; got != want {
 		t.Errorf("without configurations there are %s, want %s: positions are never reused", got, want)
 	}
-	if after := w.state().SchedulesAfter(1); len(after) != 1 || after[0].GetPlace() != 5 {
+	if after := fx.state().SchedulesAfter(1); len(after) != 1 || after[0].GetPlace() != 5 {
 		t.Errorf("schedules after position 1: %v", after)
 	}
-	if w.state().Configured().GetSchedules() != nil {
+	if fx.state().Configured().GetSchedules() != nil {
 		t.Error("schedules are kept twice")
 	}
 }
@@ -144,8 +144,8 @@ func sameSchedules(a, b *State) bool {
 
 func TestPutWithKeyReplacesEarlierSchedules(t *testing.T) {
 	const internal, external = wire.CallerKind_CALLER_KIND_INTERNAL, wire.CallerKind_CALLER_KIND_OUTSIDE
-	w := newFixture(t)
-	now := w.now
+	fx := newFixture(t)
+	now := fx.now
 	for _, step := range []struct {
 		name   string
 		change *wire.JobChange
@@ -171,12 +171,12 @@ func TestPutWithKeyReplacesEarlierSchedules(t *testing.T) {
 		{"then given a key", putWithKeyChange(4, internal, nil, 11), "2@100 7@100 10@100 11@100"},
 		{"and replaced", putWithKeyChange(4, internal, nil, 12), "2@100 7@100 10@100 12@100"},
 	} {
-		if got := w.apply(step.change)[0]; got.Code != fsm.OK {
+		if got := fx.apply(step.change)[0]; got.Code != fsm.OK {
 			t.Errorf("%s: %+v", step.name, got)
 		}
-		w.now = now + 100
+		fx.now = now + 100
 		var all []string
-		for _, sched := range w.state().Schedules() {
+		for _, sched := range fx.state().Schedules() {
 			text := fmt.Sprintf("%d@%d", sched.GetId()[15], sched.GetLastUnixMs()-now)
 			if sched.GetCallerKind() == external {
 				text += "O"
@@ -187,7 +187,7 @@ func TestPutWithKeyReplacesEarlierSchedules(t *testing.T) {
 			t.Errorf("%s: there are %s, want %s", step.name, got, step.want)
 		}
 	}
-	if run := w.state().Schedule(testID(12)).GetLastRun(); run != nil {
+	if run := fx.state().Schedule(testID(12)).GetLastRun(); run != nil {
 		t.Errorf("a schedule has the run of another key: %x", run)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -41,43 +41,43 @@ func newFixture(t *testing.T) *fixture {
 	}
 }
 
-func (w *fixture) report(sender uint64, entries ...*wire.StatsEntry) fsm.Result {
-	return w.apply(&wire.StatsReport{Sender: sender, Sequence: w.index + 1, Entries: entries})
+func (fx *fixture) report(sender uint64, entries ...*wire.StatsEntry) fsm.Result {
+	return fx.apply(&wire.StatsReport{Sender: sender, Sequence: fx.index + 1, Entries: entries})
 }
 
-func (w *fixture) apply(report *wire.StatsReport) fsm.Result {
-	report.Room = w.maxBytes
+func (fx *fixture) apply(report *wire.StatsReport) fsm.Result {
+	report.Room = fx.maxBytes
 	body, err := proto.Marshal(report)
 	if err != nil {
-		w.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
-	w.index++
-	results, _, ops := w.machine.Apply(w.index, raftcmd.Batch{
-		NowUnixMs: w.now, Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: body}},
+	fx.index++
+	results, _, ops := fx.machine.Apply(fx.index, raftcmd.Batch{
+		NowUnixMs: fx.now, Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: body}},
 	})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKind && op.Value == nil {
-			delete(w.records, string(op.Key[1:]))
+			delete(fx.records, string(op.Key[1:]))
 		} else if op.Bucket == fsm.BucketKind {
-			w.records[string(op.Key[1:])] = op.Value
+			fx.records[string(op.Key[1:])] = op.Value
 		}
 	}
 	return results[0]
 }
 
 // reloadState returns the state that a restarted node would load from the records.
-func (w *fixture) reloadState() *State {
+func (fx *fixture) reloadState() *State {
 	s := newState()
-	for _, key := range slices.Sorted(maps.Keys(w.records)) {
-		if err := s.Load([]byte(key), w.records[key]); err != nil {
-			w.t.Fatal(err)
+	for _, key := range slices.Sorted(maps.Keys(fx.records)) {
+		if err := s.Load([]byte(key), fx.records[key]); err != nil {
+			fx.t.Fatal(err)
 		}
 	}
 	return s
 }
 
-func (w *fixture) total(name string, r Range) (total Sums) {
-	steps, _ := w.Steps(name, r, w.now)
+func (fx *fixture) total(name string, r Range) (total Sums) {
+	steps, _ := fx.Steps(name, r, fx.now)
 	for _, s := range steps {
 		total.Add(s)
 	}
@@ -86,8 +86,8 @@ func (w *fixture) total(name string, r Range) (total Sums) {
 
 // observedAndAwakeMs returns how long a function was observed in the last week, and for how much of that time
 // it had replicas.
-func (w *fixture) observedAndAwakeMs(name string) (watched, awake int64) {
-	for _, s := range w.Sleeps(name, Week, w.now) {
+func (fx *fixture) observedAndAwakeMs(name string) (watched, awake int64) {
+	for _, s := range fx.Sleeps(name, Week, fx.now) {
 		for _, span := range s.Watched {
 			watched += span[1] - span[0]
 		}
@@ -126,22 +126,22 @@ func TestStepsMatchEventModel(t *testing.T) {
 	testkit.Sequential(t)
 	type event struct{ from, to, replicas, calls int64 }
 	for seed := range uint64(20) {
-		random, w := rand.New(rand.NewPCG(seed, 1)), newFixture(t)
-		w.report(1, termStartEntry("f"))
+		random, fx := rand.New(rand.NewPCG(seed, 1)), newFixture(t)
+		fx.report(1, termStartEntry("f"))
 		var events []event
 		for range 60 {
-			e := event{from: w.now, replicas: random.Int64N(4), calls: random.Int64N(9)}
-			w.report(1, levelEntry("f", uint32(e.replicas)))
-			w.report(2, callsEntry("f", uint32(e.calls), 0))
-			w.now += 1 + random.Int64N([]int64{5000, minute, 10 * minute, 30 * hour}[random.IntN(4)])
-			e.to = w.now
+			e := event{from: fx.now, replicas: random.Int64N(4), calls: random.Int64N(9)}
+			fx.report(1, levelEntry("f", uint32(e.replicas)))
+			fx.report(2, callsEntry("f", uint32(e.calls), 0))
+			fx.now += 1 + random.Int64N([]int64{5000, minute, 10 * minute, 30 * hour}[random.IntN(4)])
+			e.to = fx.now
 			events = append(events, e)
 		}
 		for r := range numRanges {
 			want := make([]Sums, r.stepCount())
 			var awake int64
 			for i := range want {
-				from := r.From(w.now) + int64(i)*r.Step()
+				from := r.From(fx.now) + int64(i)*r.Step()
 				for _, e := range events {
 					ms := max(0, min(e.to, from+r.Step())-max(e.from, from))
 					want[i].ReplicaMs += e.replicas * ms
@@ -151,11 +151,11 @@ func TestStepsMatchEventModel(t *testing.T) {
 					}
 				}
 			}
-			for what, s := range map[string]*State{"running": w.State, "loaded": w.reloadState()} {
-				if got, _ := s.Steps("", r, w.now); !slices.Equal(got, want) {
+			for what, s := range map[string]*State{"running": fx.State, "loaded": fx.reloadState()} {
+				if got, _ := s.Steps("", r, fx.now); !slices.Equal(got, want) {
 					t.Fatalf("seed %d, %v, %s: steps\n%v, want\n%v", seed, r, what, got, want)
 				}
-				if got := s.Sleeps("f", r, w.now)[0].AwakeMs; got != awake {
+				if got := s.Sleeps("f", r, fx.now)[0].AwakeMs; got != awake {
 					t.Fatalf("seed %d, %v, %s: awake for %d ms, want %d", seed, r, what, got, awake)
 				}
 			}
@@ -173,9 +173,9 @@ func TestNodesAgreeAfterRandomReportsAndRestarts(t *testing.T) {
 		}[random.IntN(9)]
 		entry.AtMs = 1000 - random.Int64N(2*minute)
 		sender, pause, maxBytes := random.Uint64N(2), random.Int64N(hour), random.Int64N(60)*pageBytes
-		for _, w := range []*fixture{a, b} {
-			w.now, w.maxBytes = w.now+pause, maxBytes
-			w.report(sender, entry)
+		for _, fx := range []*fixture{a, b} {
+			fx.now, fx.maxBytes = fx.now+pause, maxBytes
+			fx.report(sender, entry)
 		}
 		*b.State = *b.reloadState()
 		if !reflect.DeepEqual(a.records, b.records) || a.Bytes() != b.Bytes() {
@@ -188,11 +188,11 @@ func TestNodesAgreeAfterRandomReportsAndRestarts(t *testing.T) {
 }
 
 func TestDuplicateReportIsCountedOnce(t *testing.T) {
-	w := newFixture(t)
+	fx := newFixture(t)
 	report := &wire.StatsReport{Sender: 9, Sequence: 1, Entries: []*wire.StatsEntry{callsEntry("f", 3, 1)}}
-	w.apply(report)
-	if result := w.apply(report); !result.Repeated || w.total("f", Hour).Calls != 3 {
-		t.Errorf("%+v, and %+v", result, w.total("f", Hour))
+	fx.apply(report)
+	if result := fx.apply(report); !result.Repeated || fx.total("f", Hour).Calls != 3 {
+		t.Errorf("%+v, and %+v", result, fx.total("f", Hour))
 	}
 }
 
@@ -205,58 +205,58 @@ func TestObservedTimeAcrossScalerChanges(t *testing.T) {
 		"the leader is killed":             {false, 9000, 2*hour + 9000},
 		"all scalers are stopped for days": {true, 60 * hour, 2 * hour},
 	} {
-		w := newFixture(t)
-		w.report(1, termStartEntry("f", "old"), levelEntry("f", 1), levelEntry("old", 1))
-		w.now += hour
+		fx := newFixture(t)
+		fx.report(1, termStartEntry("f", "old"), levelEntry("f", 1), levelEntry("old", 1))
+		fx.now += hour
 		if c.graceful {
-			w.report(1, termEndEntry())
+			fx.report(1, termEndEntry())
 		}
-		w.now += c.pause
-		w.report(2, termStartEntry("f"), levelEntry("f", 1))
+		fx.now += c.pause
+		fx.report(2, termStartEntry("f"), levelEntry("f", 1))
 		late := termStartEntry()
 		late.AtMs = -1000
-		if result := w.report(1, late, levelEntry("f", 0), termEndEntry()); result.Code != fsm.Stale {
+		if result := fx.report(1, late, levelEntry("f", 0), termEndEntry()); result.Code != fsm.Stale {
 			t.Errorf("%s: the previous scaler's report has the result %+v", name, result)
 		}
-		w.now += hour
-		if watched, awake := w.observedAndAwakeMs(""); watched != c.want || awake != c.want {
+		fx.now += hour
+		if watched, awake := fx.observedAndAwakeMs(""); watched != c.want || awake != c.want {
 			t.Errorf("%s: watched for %d ms and awake for %d, want %d", name, watched, awake, c.want)
 		}
 	}
 }
 
 func TestDeletedFunctionIsNotObservedAndExpires(t *testing.T) {
-	w := newFixture(t)
-	w.report(1, termStartEntry())
+	fx := newFixture(t)
+	fx.report(1, termStartEntry())
 	for _, entry := range []*wire.StatsEntry{levelEntry("f", 1), deletionEntry("f"), levelEntry("f", 0)} {
-		w.report(1, entry)
-		w.now += hour
+		fx.report(1, entry)
+		fx.now += hour
 	}
-	if watched, awake := w.observedAndAwakeMs("f"); watched != 2*hour || awake != hour {
+	if watched, awake := fx.observedAndAwakeMs("f"); watched != 2*hour || awake != hour {
 		t.Errorf("watched for %d ms and awake for %d", watched, awake)
 	}
-	w.report(1, deletionEntry("f"))
-	w.now += 8 * 24 * hour
-	w.report(1, termEndEntry())
-	if w.Knows("f") || len(w.records) != 1 {
-		t.Errorf("%d records are left", len(w.records))
+	fx.report(1, deletionEntry("f"))
+	fx.now += 8 * 24 * hour
+	fx.report(1, termEndEntry())
+	if fx.Knows("f") || len(fx.records) != 1 {
+		t.Errorf("%d records are left", len(fx.records))
 	}
 }
 
 func TestHundredBusyFunctionsFitInFourMiB(t *testing.T) {
 	testkit.Sequential(t)
-	w := newFixture(t)
-	w.report(1, termStartEntry())
+	fx := newFixture(t)
+	fx.report(1, termStartEntry())
 	for day := range uint32(4) {
 		var entries []*wire.StatsEntry
 		for i := range 100 {
 			entries = append(entries, levelEntry(fmt.Sprintf("%063d", i), 1+day))
 		}
-		w.now += 4*24*hour + minute
-		w.report(1, entries...)
+		fx.now += 4*24*hour + minute
+		fx.report(1, entries...)
 	}
 	stored := 0
-	for key, value := range w.records {
+	for key, value := range fx.records {
 		stored += len(key) + len(value)
 	}
 	heap := func() int {
@@ -267,28 +267,28 @@ func TestHundredBusyFunctionsFitInFourMiB(t *testing.T) {
 		return int(m.HeapAlloc)
 	}
 	before := heap()
-	s := w.reloadState()
+	s := fx.reloadState()
 	memory := heap() - before
 	t.Logf("%d bytes of records, %d of memory", stored, memory)
-	if stored < 100*1368*28 || max(stored, memory) > 4<<20 || s.Bytes() != w.Bytes() {
+	if stored < 100*1368*28 || max(stored, memory) > 4<<20 || s.Bytes() != fx.Bytes() {
 		t.Errorf("want all steps, in at most %d bytes", 4<<20)
 	}
-	runtime.KeepAlive(w)
+	runtime.KeepAlive(fx)
 }
 
 func TestOldestStepsAreDroppedAtSizeLimit(t *testing.T) {
-	w := newFixture(t)
-	w.report(1, termStartEntry(), levelEntry("f", 1))
-	w.now, w.maxBytes = w.now+100*hour, 30*pageBytes
-	w.report(1, levelEntry("f", 2), callsEntry("f", 5, 1))
-	watched, awake := w.observedAndAwakeMs("f")
-	if w.Bytes() > w.maxBytes || watched < 20*hour || watched > 30*hour || awake != watched || w.total("f", Hour).Calls != 5 {
-		t.Errorf("%d bytes, watched for %d ms, awake for %d, %+v", w.Bytes(), watched, awake, w.total("f", Hour))
+	fx := newFixture(t)
+	fx.report(1, termStartEntry(), levelEntry("f", 1))
+	fx.now, fx.maxBytes = fx.now+100*hour, 30*pageBytes
+	fx.report(1, levelEntry("f", 2), callsEntry("f", 5, 1))
+	watched, awake := fx.observedAndAwakeMs("f")
+	if fx.Bytes() > fx.maxBytes || watched < 20*hour || watched > 30*hour || awake != watched || fx.total("f", Hour).Calls != 5 {
+		t.Errorf("%d bytes, watched for %d ms, awake for %d, %+v", fx.Bytes(), watched, awake, fx.total("f", Hour))
 	}
-	w.maxBytes = 0
-	w.report(1)
-	if len(w.records) > 0 || !w.Empty() {
-		t.Errorf("%d records remain with a size limit of 0", len(w.records))
+	fx.maxBytes = 0
+	fx.report(1)
+	if len(fx.records) > 0 || !fx.Empty() {
+		t.Errorf("%d records remain with a size limit of 0", len(fx.records))
 	}
 }
 

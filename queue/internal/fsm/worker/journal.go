@@ -40,7 +40,8 @@ func (j *journal) add(function string) {
 	j.entries = append(j.entries, journalEntry{j.revision, function})
 }
 
-// changedSince returns the functions that changed after the given revision, or nil if the journal does not reach back to it.
+// changedSince returns the functions that changed after the given revision, or nil if the journal does not
+// reach back to it.
 func (j *journal) changedSince(revision uint64) map[string]bool {
 	changed, found := map[string]bool{}, false
 	for _, entry := range slices.Backward(j.entries) {

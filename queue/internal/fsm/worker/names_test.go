@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -20,56 +20,56 @@ func joinCommand(id string, record *wire.WorkerFunction) *wire.WorkerCommand {
 
 // joinAndLeave advances the clock, and then registers and unregisters a worker, which leaves the function's
 // name unused.
-func (w *fixture) joinAndLeave(record *wire.WorkerFunction) {
-	w.now++
-	w.applyWorkerCommand(joinCommand("visitor", record))
-	w.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"visitor"}})
+func (fx *fixture) joinAndLeave(record *wire.WorkerFunction) {
+	fx.now++
+	fx.applyWorkerCommand(joinCommand("visitor", record))
+	fx.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"visitor"}})
 }
 
-func (w *fixture) storeDeadLetter(id raftcmd.ID, name string) {
-	w.apply(raftcmd.Accept{ID: id, Function: name})
-	fence := w.apply(raftcmd.Grant{ID: id, Session: w.session}).Index
-	w.apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeDead, Error: "failed"})
+func (fx *fixture) storeDeadLetter(id raftcmd.ID, name string) {
+	fx.apply(raftcmd.Accept{ID: id, Function: name})
+	fence := fx.apply(raftcmd.Grant{ID: id, Session: fx.session}).Index
+	fx.apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeDead, Error: "failed"})
 }
 
 func TestNameWithDeadLettersDoesNotExpire(t *testing.T) {
-	w := newFixture(t)
-	w.joinAndLeave(&wire.WorkerFunction{Name: "f"})
-	w.storeDeadLetter(raftcmd.ID{1}, "f")
-	if names := Expired(w.machine, w.now+retentionMs); names != nil {
+	fx := newFixture(t)
+	fx.joinAndLeave(&wire.WorkerFunction{Name: "f"})
+	fx.storeDeadLetter(raftcmd.ID{1}, "f")
+	if names := Expired(fx.machine, fx.now+retentionMs); names != nil {
 		t.Errorf("expired with a dead letter: %v", names)
 	}
-	w.apply(raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{Function: "f", ID: raftcmd.ID{1}}})
-	if names := Expired(w.machine, w.now+retentionMs); len(names) != 1 {
+	fx.apply(raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{Function: "f", ID: raftcmd.ID{1}}})
+	if names := Expired(fx.machine, fx.now+retentionMs); len(names) != 1 {
 		t.Errorf("expired after the purge: %v", names)
 	}
 }
 
 func TestReleaseRemovesConnectedAndUnusedNames(t *testing.T) {
-	w := newFixture(t)
-	w.joinAndLeave(&wire.WorkerFunction{Name: "departed"})
+	fx := newFixture(t)
+	fx.joinAndLeave(&wire.WorkerFunction{Name: "departed"})
 	for id, name := range map[string]string{"1": "connected", "2": "connected", "3": "other"} {
-		w.applyWorkerCommand(joinCommand(id, &wire.WorkerFunction{Name: name}))
+		fx.applyWorkerCommand(joinCommand(id, &wire.WorkerFunction{Name: name}))
 	}
 	claims := map[string]bool{"departed": true, "connected": true, "unknown": true}
-	w.applyWorkerCommand(w.Release(claims))
-	if w.Release(claims) != nil || len(w.functions) != 1 || len(w.workers) != 1 || !w.Has("other") {
-		t.Errorf("left: %v and %v", w.functions, w.workers)
+	fx.applyWorkerCommand(fx.Release(claims))
+	if fx.Release(claims) != nil || len(fx.functions) != 1 || len(fx.workers) != 1 || !fx.Has("other") {
+		t.Errorf("left: %v and %v", fx.functions, fx.workers)
 	}
 }
 
 func TestEvictionsPickOldestNamesWithoutCallsPerOwner(t *testing.T) {
-	w := newFixture(t)
-	w.joinAndLeave(&wire.WorkerFunction{Name: "modest", Holder: "key:b"})
-	w.applyWorkerCommand(joinCommand("1", &wire.WorkerFunction{Name: "connected", Holder: "key:a"}))
+	fx := newFixture(t)
+	fx.joinAndLeave(&wire.WorkerFunction{Name: "modest", Holder: "key:b"})
+	fx.applyWorkerCommand(joinCommand("1", &wire.WorkerFunction{Name: "connected", Holder: "key:a"}))
 	for _, name := range []string{"waiting", "dead", "old", "older-than-new", "new"} {
-		w.joinAndLeave(&wire.WorkerFunction{Name: name, Holder: "key:a"})
+		fx.joinAndLeave(&wire.WorkerFunction{Name: name, Holder: "key:a"})
 	}
 	for _, name := range []string{"large-1", "large-2"} {
-		w.joinAndLeave(&wire.WorkerFunction{Name: name, Namespace: "team", Specification: make([]byte, 3*bytesPerName)})
+		fx.joinAndLeave(&wire.WorkerFunction{Name: name, Namespace: "team", Specification: make([]byte, 3*bytesPerName)})
 	}
-	w.apply(raftcmd.Accept{ID: raftcmd.ID{1}, Function: "waiting"})
-	w.storeDeadLetter(raftcmd.ID{2}, "dead")
+	fx.apply(raftcmd.Accept{ID: raftcmd.ID{1}, Function: "waiting"})
+	fx.storeDeadLetter(raftcmd.ID{2}, "dead")
 	for _, c := range []struct {
 		maxNames  int
 		evict     []string
@@ -79,7 +79,7 @@ func TestEvictionsPickOldestNamesWithoutCallsPerOwner(t *testing.T) {
 		{3, []string{"old", "older-than-new", "large-1"}, false},
 		{1, []string{"old", "older-than-new", "new", "large-1"}, true},
 	} {
-		evict, overQuota := Evictions(w.machine, c.maxNames)
+		evict, overQuota := Evictions(fx.machine, c.maxNames)
 		if !slices.Equal(evict, c.evict) || overQuota["key:a"] != c.overQuota || overQuota["key:b"] || overQuota["namespace:team"] {
 			t.Errorf("cap %d: evict %v, full %v; want %v, %v", c.maxNames, evict, overQuota, c.evict, c.overQuota)
 		}
@@ -87,24 +87,24 @@ func TestEvictionsPickOldestNamesWithoutCallsPerOwner(t *testing.T) {
 }
 
 func TestEvictionsFreeSpaceAtTotalSizeLimit(t *testing.T) {
-	w := newFixture(t)
+	fx := newFixture(t)
 	for i := range 4 {
-		w.joinAndLeave(&wire.WorkerFunction{Name: fmt.Sprint(i), Holder: fmt.Sprint(i), Specification: make([]byte, maxFunctionBytes/4)})
+		fx.joinAndLeave(&wire.WorkerFunction{Name: fmt.Sprint(i), Holder: fmt.Sprint(i), Specification: make([]byte, maxFunctionBytes/4)})
 	}
 	join := joinCommand("1", &wire.WorkerFunction{Name: "new"})
-	if result := w.applyWorkerCommand(join); result.Code != fsm.Full {
+	if result := fx.applyWorkerCommand(join); result.Code != fsm.Full {
 		t.Fatalf("join into a full queue: %+v", result)
 	}
-	evict, _ := Evictions(w.machine, 1000)
-	w.applyWorkerCommand(&wire.WorkerCommand{Forget: evict})
-	if result := w.applyWorkerCommand(join); result.Code != fsm.OK || !slices.Equal(evict, []string{"0"}) {
+	evict, _ := Evictions(fx.machine, 1000)
+	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: evict})
+	if result := fx.applyWorkerCommand(join); result.Code != fsm.OK || !slices.Equal(evict, []string{"0"}) {
 		t.Errorf("after evicting %v: %+v", evict, result)
 	}
 }
 
 // A reader that applies Changes after any number of commands has the same records as the state.
 func TestChangesKeepReaderUpToDate(t *testing.T) {
-	random, w := rand.New(rand.NewPCG(1, 2)), newFixture(t)
+	random, fx := rand.New(rand.NewPCG(1, 2)), newFixture(t)
 	functions, workers := map[string]*wire.WorkerFunction{}, map[string]*wire.Worker{}
 	var knownRevision uint64
 	partial, complete := 0, 0
@@ -114,17 +114,17 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 			commands = 3 * maxJournal
 		}
 		for range commands {
-			w.now++
+			fx.now++
 			id := random.IntN(12)
 			c := joinCommand(fmt.Sprint(id), &wire.WorkerFunction{Name: fmt.Sprint("f", id/2)})
 			if random.IntN(2) == 0 {
 				c = &wire.WorkerCommand{Leaves: []string{fmt.Sprint(id)}, Forget: []string{fmt.Sprint("f", random.IntN(6))}}
 			}
-			w.machine.Apply(w.machine.Applied()+1, raftcmd.Batch{
-				NowUnixMs: w.now, Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: encodeRecord(c)}},
+			fx.machine.Apply(fx.machine.Applied()+1, raftcmd.Batch{
+				NowUnixMs: fx.now, Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: encodeRecord(c)}},
 			})
 		}
-		list := w.Changes(w.now, knownRevision)
+		list := fx.Changes(fx.now, knownRevision)
 		knownRevision = list.GetRevision()
 		if list.GetPartial() {
 			partial++
@@ -145,12 +145,12 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 		for _, worker := range list.GetWorkers() {
 			workers[worker.GetId()] = worker
 		}
-		if !maps.EqualFunc(functions, w.functions, func(a *wire.WorkerFunction, b *function) bool { return proto.Equal(a, b.record) }) ||
-			!maps.EqualFunc(workers, w.workers, func(a, b *wire.Worker) bool { return proto.Equal(a, b) }) {
-			t.Fatalf("round %d: the reader has %v and %v, the state %v and %v", round, functions, workers, w.functions, w.workers)
+		if !maps.EqualFunc(functions, fx.functions, func(a *wire.WorkerFunction, b *function) bool { return proto.Equal(a, b.record) }) ||
+			!maps.EqualFunc(workers, fx.workers, func(a, b *wire.Worker) bool { return proto.Equal(a, b) }) {
+			t.Fatalf("round %d: the reader has %v and %v, the state %v and %v", round, functions, workers, fx.functions, fx.workers)
 		}
 	}
-	if complete != 2 || len(w.journal.entries) > maxJournal+2 {
-		t.Errorf("%d complete and %d partial lists, %d journal entries", complete, partial, len(w.journal.entries))
+	if complete != 2 || len(fx.journal.entries) > maxJournal+2 {
+		t.Errorf("%d complete and %d partial lists, %d journal entries", complete, partial, len(fx.journal.entries))
 	}
 }

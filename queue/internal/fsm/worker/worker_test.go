@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -26,54 +26,54 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	m := fsm.New(Kind)
-	w := &fixture{State: fsm.StateOf[*State](m), t: t, machine: m, now: 5000, records: map[string][]byte{}}
-	w.session = w.apply(raftcmd.OpenSession{Name: "edge"}).Index
-	return w
+	fx := &fixture{State: fsm.StateOf[*State](m), t: t, machine: m, now: 5000, records: map[string][]byte{}}
+	fx.session = fx.apply(raftcmd.OpenSession{Name: "edge"}).Index
+	return fx
 }
 
 // apply applies a command, and checks that a node which starts from the records has the same state.
-func (w *fixture) apply(c raftcmd.Command) fsm.Result {
-	w.t.Helper()
-	results, _, ops := w.machine.Apply(w.machine.Applied()+1, raftcmd.Batch{
-		NowUnixMs: w.now, Commands: []raftcmd.Command{c},
+func (fx *fixture) apply(c raftcmd.Command) fsm.Result {
+	fx.t.Helper()
+	results, _, ops := fx.machine.Apply(fx.machine.Applied()+1, raftcmd.Batch{
+		NowUnixMs: fx.now, Commands: []raftcmd.Command{c},
 	})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKind && op.Value == nil {
-			delete(w.records, string(op.Key[1:]))
+			delete(fx.records, string(op.Key[1:]))
 		} else if op.Bucket == fsm.BucketKind {
-			w.records[string(op.Key[1:])] = op.Value
+			fx.records[string(op.Key[1:])] = op.Value
 		}
 	}
 	loaded := Kind.New().(*State)
-	for _, key := range slices.Sorted(maps.Keys(w.records)) {
-		if err := loaded.Load([]byte(key), w.records[key]); err != nil {
-			w.t.Fatal(err)
+	for _, key := range slices.Sorted(maps.Keys(fx.records)) {
+		if err := loaded.Load([]byte(key), fx.records[key]); err != nil {
+			fx.t.Fatal(err)
 		}
 	}
-	same := maps.EqualFunc(loaded.functions, w.functions, func(a, b *function) bool {
+	same := maps.EqualFunc(loaded.functions, fx.functions, func(a, b *function) bool {
 		return a.workers == b.workers && proto.Equal(a.record, b.record)
 	})
-	if !same || loaded.hashSum != w.hashSum || loaded.functionBytes != w.functionBytes || len(loaded.workers) != len(w.workers) {
-		w.t.Fatalf("loaded %+v, applied %+v", loaded, w.State)
+	if !same || loaded.hashSum != fx.hashSum || loaded.functionBytes != fx.functionBytes || len(loaded.workers) != len(fx.workers) {
+		fx.t.Fatalf("loaded %+v, applied %+v", loaded, fx.State)
 	}
 	return results[0]
 }
 
-func (w *fixture) applyWorkerCommand(c *wire.WorkerCommand) fsm.Result {
-	w.t.Helper()
+func (fx *fixture) applyWorkerCommand(c *wire.WorkerCommand) fsm.Result {
+	fx.t.Helper()
 	c.KeepMs = retentionMs
-	return w.apply(raftcmd.ToKind{Kind: Kind.Number, Body: encodeRecord(c)})
+	return fx.apply(raftcmd.ToKind{Kind: Kind.Number, Body: encodeRecord(c)})
 }
 
-func (w *fixture) wantJoinVerdict(id, namespace, configuration string, want wire.WorkerVerdict) {
-	w.t.Helper()
-	result := w.applyWorkerCommand(&wire.WorkerCommand{Join: &wire.WorkerJoin{
-		Worker:    &wire.Worker{Id: id, Function: "f", Session: w.session},
+func (fx *fixture) wantJoinVerdict(id, namespace, configuration string, want wire.WorkerVerdict) {
+	fx.t.Helper()
+	result := fx.applyWorkerCommand(&wire.WorkerCommand{Join: &wire.WorkerJoin{
+		Worker:    &wire.Worker{Id: id, Function: "f", Session: fx.session},
 		Function:  &wire.WorkerFunction{Name: "f", Namespace: namespace, Fingerprint: []byte(configuration)},
-		CallsWait: w.machine.CountersOf("f").Unfinished() > 0,
+		CallsWait: fx.machine.CountersOf("f").Unfinished() > 0,
 	}})
 	if got := wire.WorkerVerdict(result.Count); got != want {
-		w.t.Errorf("%s of %q with %q: %v, want %v", id, namespace, configuration, got, want)
+		fx.t.Errorf("%s of %q with %q: %v, want %v", id, namespace, configuration, got, want)
 	}
 }
 
@@ -85,68 +85,68 @@ const (
 )
 
 func TestNameIsReservedForNamespaceWhileInUse(t *testing.T) {
-	w := newFixture(t)
-	w.wantJoinVerdict("1", "a", "x", registered)
-	w.wantJoinVerdict("1", "a", "x", registered)
-	w.wantJoinVerdict("2", "a", "y", configConflict)
-	w.wantJoinVerdict("2", "b", "x", namespaceConflict)
-	w.apply(raftcmd.Accept{ID: raftcmd.ID{1}, Function: "f"})
-	w.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"1", "1", "nobody"}})
-	w.wantJoinVerdict("2", "b", "x", namespaceConflict)
-	w.wantJoinVerdict("2", "a", "y", registered)
-	w.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"2"}})
+	fx := newFixture(t)
+	fx.wantJoinVerdict("1", "a", "x", registered)
+	fx.wantJoinVerdict("1", "a", "x", registered)
+	fx.wantJoinVerdict("2", "a", "y", configConflict)
+	fx.wantJoinVerdict("2", "b", "x", namespaceConflict)
+	fx.apply(raftcmd.Accept{ID: raftcmd.ID{1}, Function: "f"})
+	fx.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"1", "1", "nobody"}})
+	fx.wantJoinVerdict("2", "b", "x", namespaceConflict)
+	fx.wantJoinVerdict("2", "a", "y", registered)
+	fx.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"2"}})
 
-	w.now += retentionMs
-	if stale, list := Expired(w.machine, w.now), w.List(w.now, 0); stale != nil || len(list.GetFunctions()) > 0 {
+	fx.now += retentionMs
+	if stale, list := Expired(fx.machine, fx.now), fx.List(fx.now, 0); stale != nil || len(list.GetFunctions()) > 0 {
 		t.Errorf("a function whose call waits: %v is stale, %v is listed", stale, list)
 	}
-	w.wantJoinVerdict("3", "b", "x", namespaceConflict)
-	w.apply(raftcmd.Cancel{ID: raftcmd.ID{1}})
-	w.wantJoinVerdict("3", "b", "x", registered)
+	fx.wantJoinVerdict("3", "b", "x", namespaceConflict)
+	fx.apply(raftcmd.Cancel{ID: raftcmd.ID{1}})
+	fx.wantJoinVerdict("3", "b", "x", registered)
 }
 
 func TestWorkersEndWithSessionAndFunctionExpiresLater(t *testing.T) {
-	w := newFixture(t)
-	w.wantJoinVerdict("1", "", "", registered)
-	withWorker := w.List(w.now, 0)
-	if Orphans(w.machine) != nil || len(withWorker.GetWorkers()) != 1 ||
-		w.List(w.now, withWorker.GetRevision()).GetWorkers() != nil {
+	fx := newFixture(t)
+	fx.wantJoinVerdict("1", "", "", registered)
+	withWorker := fx.List(fx.now, 0)
+	if Orphans(fx.machine) != nil || len(withWorker.GetWorkers()) != 1 ||
+		fx.List(fx.now, withWorker.GetRevision()).GetWorkers() != nil {
 		t.Fatalf("with a live edge: %v", withWorker)
 	}
-	w.apply(raftcmd.EndSession{Session: w.session, Expired: true})
-	w.applyWorkerCommand(Orphans(w.machine))
-	withoutWorker := w.List(w.now+retentionMs-1, withWorker.GetRevision())
-	if len(withoutWorker.GetWorkers()) != 0 || len(withoutWorker.GetFunctions()) != 1 || Expired(w.machine, w.now+retentionMs-1) != nil {
+	fx.apply(raftcmd.EndSession{Session: fx.session, Expired: true})
+	fx.applyWorkerCommand(Orphans(fx.machine))
+	withoutWorker := fx.List(fx.now+retentionMs-1, withWorker.GetRevision())
+	if len(withoutWorker.GetWorkers()) != 0 || len(withoutWorker.GetFunctions()) != 1 || Expired(fx.machine, fx.now+retentionMs-1) != nil {
 		t.Fatalf("after the edge: %v", withoutWorker)
 	}
-	w.now += retentionMs
-	if w.List(w.now, 0).GetRevision() == withoutWorker.GetRevision() {
+	fx.now += retentionMs
+	if fx.List(fx.now, 0).GetRevision() == withoutWorker.GetRevision() {
 		t.Error("the revision did not change when the function expired")
 	}
-	w.applyWorkerCommand(&wire.WorkerCommand{Forget: Expired(w.machine, w.now)})
-	if len(w.records) > 0 {
-		t.Errorf("records stay: %q", w.records)
+	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: Expired(fx.machine, fx.now)})
+	if len(fx.records) > 0 {
+		t.Errorf("records stay: %q", fx.records)
 	}
 }
 
 func TestSuccessReportFinishesOnlyAttemptedCalls(t *testing.T) {
-	w, id := newFixture(t), raftcmd.ID{1}
+	fx, id := newFixture(t), raftcmd.ID{1}
 	succeed := func(function string, want fsm.Code) {
 		t.Helper()
 		done := &wire.EndWorkerCallRequest{Id: id[:], Function: function, Status: statusCreated}
-		if got := w.applyWorkerCommand(&wire.WorkerCommand{Succeeded: done}); got.Code != want {
+		if got := fx.applyWorkerCommand(&wire.WorkerCommand{Succeeded: done}); got.Code != want {
 			t.Errorf("for %s: %+v, want %v", function, got, want)
 		}
 	}
-	w.apply(raftcmd.Accept{ID: id, Function: "f"})
+	fx.apply(raftcmd.Accept{ID: id, Function: "f"})
 	succeed("f", fsm.NotFound)
-	fence := w.apply(raftcmd.Grant{ID: id, Session: w.session}).Index
-	w.apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeRetry, NextAttemptUnixMs: 9000, Error: "cut"})
+	fence := fx.apply(raftcmd.Grant{ID: id, Session: fx.session}).Index
+	fx.apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeRetry, NextAttemptUnixMs: 9000, Error: "cut"})
 	succeed("other", fsm.NotFound)
 	succeed("f", fsm.OK)
 	succeed("f", fsm.NotFound)
-	c, _ := w.machine.Call(id)
-	counts := w.machine.CountersOf("f")
+	c, _ := fx.machine.Call(id)
+	counts := fx.machine.CountersOf("f")
 	if c.State != fsm.Succeeded || c.LastStatus != statusCreated || !counts.Conserved() {
 		t.Errorf("%+v with %+v", c, counts)
 	}

@@ -1,0 +1,45 @@
+package fsm
+
+import "iter"
+
+// callList is an intrusive doubly linked list of calls. The zero value is an empty list.
+type callList struct {
+	first, last *call
+	size        int
+}
+
+func (l *callList) push(c *call) {
+	c.previous, c.next = l.last, nil
+	if l.last == nil {
+		l.first = c
+	} else {
+		l.last.next = c
+	}
+	l.last = c
+	l.size++
+}
+
+func (l *callList) remove(c *call) {
+	if c.previous == nil {
+		l.first = c.next
+	} else {
+		c.previous.next = c.next
+	}
+	if c.next == nil {
+		l.last = c.previous
+	} else {
+		c.next.previous = c.previous
+	}
+	c.previous, c.next = nil, nil
+	l.size--
+}
+
+func (l *callList) all() iter.Seq[Call] {
+	return func(yield func(Call) bool) {
+		for c := l.first; c != nil; c = c.next {
+			if !yield(c.toCall()) {
+				return
+			}
+		}
+	}
+}
