@@ -7,274 +7,280 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/priority"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// avoidReplica is how long a replica is skipped after an edge released a call meant for the
-// replica.
-const avoidReplica = 200 * time.Millisecond
+// replicaAvoidTime is how long a replica is skipped after an edge has released a call meant for it.
+const replicaAvoidTime = 200 * time.Millisecond
 
-// assigner is what a leader knows beyond the state machine: queues, slots, sessions with their
-// timers, and what to propose next. The assigner is built from the state when the node begins to
-// lead, and then follows each change. The code is pure except for the queues of the links: time is
-// an argument, nothing blocks, and the owner locks.
+// assigner makes the leader's scheduling decisions. It holds the state that is not replicated: per-function
+// queues, concurrency slots, session timers, and the commands to propose next. It is built from the state
+// machine when the node becomes leader, and then follows every change.
+//
+// Apart from the send queues of edge streams, the assigner has no side effects: the time is an argument,
+// nothing blocks, and its owner does the locking.
 type assigner struct {
-	applied  uint64 // index of the last change seen
-	synced   bool   // the table has been complete once; until then nothing is granted
-	queues   map[string]*functionQueue
-	runnable []*functionQueue // queues that may have something to grant, in turn
-	attempts map[raftcmd.ID]*attempt
-	pending  map[raftcmd.ID]*pending
-	sessions map[uint64]*session
-	linked   []*session
-	turn     int // where the search for an edge begins
+	applied        uint64 // log index of the last change seen
+	tableSynced    bool   // nothing is granted until the function table has been complete once
+	queues         map[string]*functionQueue
+	runnable       []*functionQueue // queues that may have a call to grant, in round-robin order
+	attempts       map[raftcmd.ID]*attempt
+	pendingGrants  map[raftcmd.ID]*pendingGrant
+	sessions       map[uint64]*session
+	connectedEdges []*session
+	edgeCursor     int // rotates the starting point of pickEdge
 
-	ended        []*attempt // attempts whose finish is to be proposed
-	expired      []*session
-	orphanGrants []*pending // calls of functions that are long gone
-	overdue      []overdue  // calls whose maximum age has ended
-	deadlines    priority.Heap[deadline]
-	wakes        priority.Heap[wake]
-	ages         priority.Heap[overdue]   // calls with a maximum age, by expiry time
-	aging        map[raftcmd.ID]struct{}  // the calls in ages that have not ended
-	agesAt       time.Time                // when the first maximum age ends
-	refused      map[raftcmd.ID]time.Time // calls whose function says "later" without Retry-After, and since when
-	pauses       pauses
-	uploads      uploads
-	slots        syncSlots
-	expiry       time.Time // no session can end before this; zero: look now
+	attemptsToFinish  []*attempt // attempts whose Finish has yet to be proposed
+	sessionsToExpire  []*session
+	orphanGrants      []*pendingGrant // grants that dead-letter the calls of long-deleted functions
+	callsToExpire     []callExpiry    // calls that have exceeded their maximum age
+	deadlines         priority.Heap[attemptDeadline]
+	queueTimers       priority.Heap[queueTimer]
+	callExpiries      priority.Heap[callExpiry] // calls that have a maximum age
+	expiryTracked     map[raftcmd.ID]struct{}   // the unfinished calls in callExpiries
+	nextCallExpiry    time.Time                 // the top of callExpiries, on the monotonic clock
+	busySince         map[raftcmd.ID]time.Time  // when each call first got a busy response without Retry-After
+	pauses            pauseTracker
+	uploads           uploadTracker
+	syncSlots         syncSlots
+	nextSessionExpiry time.Time // no session expires earlier; zero means check now
 
-	flipped    bool   // a count went from zero or to zero since the last demand report
-	facts      uint64 // index of the last change of an override that was not announced yet; 0: none
-	jobs       uint64 // the same for job runs
-	unsettled  int    // attempts whose settings are not known yet
-	limits     Limits
-	settingsOf func(name string) (Function, bool)
-	// byTableName is like settingsOf, for the names under which edges ask for sync slots.
-	byTableName func(name string) (Function, bool)
+	demandUrgent        bool   // a call count reached or left zero since the last demand report
+	factsChangedIndex   uint64 // log index of the last unannounced override change or lock release, or 0
+	jobsChangedIndex    uint64 // log index of the last unannounced job change, or 0
+	attemptsWithoutSpec int    // number of attempts whose function settings are not known yet
+	limits              Limits
+	lookupFunction      func(name string) (Function, bool)
+	// lookupByTableName is like lookupFunction, but takes the names under which edges request sync slots.
+	lookupByTableName func(name string) (Function, bool)
 }
 
-// deadline is an attempt's deadline. The entry is void if the attempt's deadline has changed since.
-type deadline struct {
+// attemptDeadline is an entry in the heap of deadlines. It is obsolete if the attempt's deadline has since
+// changed.
+type attemptDeadline struct {
 	at time.Time
 	*attempt
 }
 
-// wake is when a function's queue is looked at again: a waiting call is due, or a replica may be tried again.
-type wake struct {
+// queueTimer is a time at which a function's queue must be checked, because a waiting call becomes due or a
+// skipped replica becomes usable.
+type queueTimer struct {
 	at time.Time
 	*functionQueue
 }
 
-// newAssigner builds an assigner from the state. settingsOf returns a function's settings and must
-// not block.
-func newAssigner(m *fsm.Machine, now time.Time, settingsOf func(string) (Function, bool), synced bool, limits Limits) *assigner {
-	o := &assigner{
-		applied:     m.Applied(),
-		synced:      synced,
-		queues:      map[string]*functionQueue{},
-		attempts:    map[raftcmd.ID]*attempt{},
-		pending:     map[raftcmd.ID]*pending{},
-		sessions:    map[uint64]*session{},
-		deadlines:   priority.New(func(a, b deadline) bool { return a.at.Before(b.at) }),
-		wakes:       priority.New(func(a, b wake) bool { return a.at.Before(b.at) }),
-		aging:       map[raftcmd.ID]struct{}{},
-		ages:        priority.New(func(a, b overdue) bool { return a.at < b.at }),
-		refused:     map[raftcmd.ID]time.Time{},
-		flipped:     true,
-		limits:      limits,
-		uploads:     newUploads(m, now, limits.UploadIdle),
-		settingsOf:  settingsOf,
-		byTableName: settingsOf,
+// newAssigner builds an assigner from the state machine. lookupFunction returns a function's settings and
+// must not block.
+func newAssigner(m *fsm.Machine, now time.Time, lookupFunction func(string) (Function, bool), synced bool, limits Limits) *assigner {
+	a := &assigner{
+		applied:           m.Applied(),
+		tableSynced:       synced,
+		queues:            map[string]*functionQueue{},
+		attempts:          map[raftcmd.ID]*attempt{},
+		pendingGrants:     map[raftcmd.ID]*pendingGrant{},
+		sessions:          map[uint64]*session{},
+		deadlines:         priority.New(func(a, b attemptDeadline) bool { return a.at.Before(b.at) }),
+		queueTimers:       priority.New(func(a, b queueTimer) bool { return a.at.Before(b.at) }),
+		expiryTracked:     map[raftcmd.ID]struct{}{},
+		callExpiries:      priority.New(func(a, b callExpiry) bool { return a.atMs < b.atMs }),
+		busySince:         map[raftcmd.ID]time.Time{},
+		demandUrgent:      true,
+		limits:            limits,
+		uploads:           newUploadTracker(m, now, limits.UploadIdle),
+		lookupFunction:    lookupFunction,
+		lookupByTableName: lookupFunction,
 	}
 	for _, s := range m.Sessions() {
 		if !s.Vanished {
-			o.sessions[s.ID] = newSession(s, now)
+			a.sessions[s.ID] = newSession(s, now)
 		}
 	}
-	o.slots = newSyncSlots(o.sessions)
+	a.syncSlots = newSyncSlots(a.sessions)
 	for _, override := range m.Overrides() {
-		o.pauses.update(override)
+		a.pauses.applyOverride(override)
 	}
 	for c := range m.Unfinished() {
-		o.enter(fsm.Change{Call: c}, now, true)
+		a.onCallChanged(fsm.Change{Call: c}, now, true)
 	}
-	o.tick(now)
-	return o
+	a.tick(now)
+	return a
 }
 
-// apply follows the state machine. Changes seen before are skipped.
-func (o *assigner) apply(index uint64, changes []fsm.Change, now time.Time) {
-	if index <= o.applied {
+// applyChanges updates the assigner with the changes of one log entry. Entries that it has already seen are
+// ignored.
+func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Time) {
+	if index <= a.applied {
 		return
 	}
-	o.applied = index
+	a.applied = index
 	for _, c := range changes {
 		switch c.Topic {
 		case fsm.TopicCall:
-			o.enter(c, now, false)
+			a.onCallChanged(c, now, false)
 		case fsm.TopicSession:
-			o.changeSession(*c.Session, now)
+			a.onSessionChanged(*c.Session, now)
 		case fsm.TopicOverride:
-			o.changeOverride(*c.Override, now)
-			o.facts = index
+			a.onOverrideChanged(*c.Override, now)
+			a.factsChangedIndex = index
 		case fsm.TopicLock:
 			if c.Lock.Session == 0 {
-				o.facts = index
+				a.factsChangedIndex = index
 			}
 		case fsm.TopicKind:
 			if c.Kind.Kind == job.Kind.Number {
-				o.jobs = index
+				a.jobsChangedIndex = index
 			}
 		case fsm.TopicUpload:
-			o.uploads.change(*c.Upload, now)
+			a.uploads.onUploadChanged(*c.Upload, now)
 		}
 	}
 }
 
-// enter notes the new state of a call. loading says that the call was found when the node began to lead, and did not move
-// just now.
-func (o *assigner) enter(c fsm.Change, now time.Time, loading bool) {
-	l := o.queueOf(c.Call.Function, now)
-	o.count(l, c)
-	o.age(c.Call, now)
-	known := o.attempts[c.Call.ID]
+// onCallChanged handles the new state of a call. loading is true if the call was found in the state machine
+// when the node became leader, and did not just change.
+func (a *assigner) onCallChanged(c fsm.Change, now time.Time, loading bool) {
+	q := a.getOrCreateQueue(c.Call.Function, now)
+	a.updateCounts(q, c)
+	a.trackExpiry(c.Call, now)
+	current := a.attempts[c.Call.ID]
 	switch c.Call.State {
 	case fsm.Running:
-		o.start(l, c.Call, now, loading)
+		a.onAttemptStarted(q, c.Call, now, loading)
 		return
 	case fsm.Awaiting:
-		o.await(l, known, c.Call, now)
+		a.onAttemptAwaiting(q, current, c.Call, now)
 		return
 	}
-	if known != nil {
-		o.close(known, c.Call)
+	if current != nil {
+		a.onAttemptEnded(current, c.Call)
 	}
 	switch c.Call.State {
 	case fsm.Queued:
-		if c.From == fsm.Dead { // a redriven call returns to its old place, which may be marked cancelled
-			l.sweep()
-			l.redriven = now
+		if c.From == fsm.Dead { // a redriven call returns to its old position, which may be marked as cancelled
+			q.purgeCancelled()
+			q.redrivenAt = now
 		}
-		if p := o.pending[c.Call.ID]; p != nil && p.direct && known == nil {
-			p.seq = c.Call.Seq // the grant is in the same entry, or is taken back
+		if p := a.pendingGrants[c.Call.ID]; p != nil && p.direct && current == nil {
+			p.seq = c.Call.Seq // the grant follows in the same entry, or will be rolled back
 			return
 		}
-		l.due.Push(place{c.Call.Seq, c.Call.ID})
-		o.look(l)
+		q.due.Push(queuedCall{c.Call.Seq, c.Call.ID})
+		a.markRunnable(q)
 	case fsm.Waiting:
-		l.waiting.Push(retry{dueTime(c.Call, now), place{c.Call.Seq, c.Call.ID}})
-		o.moveDue(l, now)
+		q.waiting.Push(delayedCall{dueTime(c.Call, now), queuedCall{c.Call.Seq, c.Call.ID}})
+		a.promoteDueCalls(q, now)
 	default:
-		delete(o.refused, c.Call.ID)
-		if known == nil && (c.From == fsm.Queued || c.From == fsm.Waiting) {
-			if p := o.pending[c.Call.ID]; p == nil {
-				l.cancelled[c.Call.Seq] = struct{}{}
+		delete(a.busySince, c.Call.ID)
+		if current == nil && (c.From == fsm.Queued || c.From == fsm.Waiting) {
+			if p := a.pendingGrants[c.Call.ID]; p == nil {
+				q.cancelled[c.Call.Seq] = struct{}{}
 			}
 		}
 	}
 }
 
-// start notes a grant that was committed.
-func (o *assigner) start(l *functionQueue, c fsm.Call, now time.Time, loading bool) {
-	r := &attempt{Call: c, functionQueue: l, spec: l.Spec, since: now, session: o.sessions[c.Session], sent: loading}
-	p := o.pending[c.ID]
+// onAttemptStarted handles a committed grant, and queues it for sending to the edge.
+func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time, loading bool) {
+	att := &attempt{Call: c, functionQueue: q, spec: q.Spec, startedAt: now, session: a.sessions[c.Session], sent: loading}
+	p := a.pendingGrants[c.ID]
 	if p != nil {
-		delete(o.pending, c.ID)
-		r.spec, r.slot, r.load, r.direct = p.spec, true, true, p.direct
+		delete(a.pendingGrants, c.ID)
+		att.spec, att.holdsSlot, att.countsAsLoad, att.direct = p.spec, true, true, p.direct
 	} else {
-		l.take(c.Replica)
-		r.slot = true
-		if r.session != nil {
-			r.session.load++
-			r.load = true
+		q.acquireSlot(c.Replica)
+		att.holdsSlot = true
+		if att.session != nil {
+			att.session.load++
+			att.countsAsLoad = true
 		}
 	}
-	if r.spec == nil {
-		o.unsettled++
+	if att.spec == nil {
+		a.attemptsWithoutSpec++
 	}
-	r.before = l.answered(r.Replica)
-	o.attempts[c.ID] = r
-	o.setDeadline(r, now)
-	if p != nil && p.orphan {
-		o.end(r, l, now)
+	att.responsesAtStart = q.responseCount(att.Replica)
+	a.attempts[c.ID] = att
+	a.setDeadline(att, now)
+	if p != nil && p.isOrphan {
+		a.finishOrphan(att, q, now)
 		return
 	}
-	if r.session == nil {
-		o.finish(r, noAnswer("edge lost"), now)
+	if att.session == nil {
+		a.finishAttempt(att, noResponseResult("edge lost"), now)
 		return
 	}
-	r.session.hold(r)
+	att.session.addAttempt(att)
 	if loading {
 		return
 	}
-	if r.session.link == nil || r.session.link.closed {
-		o.finish(r, released("edge has no stream"), now)
+	if att.session.stream == nil || att.session.stream.closed {
+		a.finishAttempt(att, releasedResult("edge has no stream"), now)
 		return
 	}
-	if r.direct {
-		r.taken, r.sent = true, true
+	if att.direct {
+		att.sendStarted, att.sent = true, true
 		return
 	}
-	r.session.send(outgoing{grant: r})
+	att.session.send(outboundItem{grant: att})
 }
 
-// await notes that the function answered 202. The call keeps its slot and leaves its session.
-func (o *assigner) await(l *functionQueue, r *attempt, c fsm.Call, now time.Time) {
-	if r == nil {
-		r = &attempt{functionQueue: l, spec: l.Spec, slot: true}
-		if r.spec == nil {
-			o.unsettled++
+// onAttemptAwaiting handles a call whose function responded with 202. The call keeps its concurrency slot but
+// no longer belongs to a session.
+func (a *assigner) onAttemptAwaiting(q *functionQueue, att *attempt, c fsm.Call, now time.Time) {
+	if att == nil {
+		att = &attempt{functionQueue: q, spec: q.Spec, holdsSlot: true}
+		if att.spec == nil {
+			a.attemptsWithoutSpec++
 		}
-		l.take(c.Replica)
-		o.attempts[c.ID] = r
+		q.acquireSlot(c.Replica)
+		a.attempts[c.ID] = att
 	} else {
-		o.leaveSession(r, c)
+		a.detachFromSession(att, c)
 	}
-	r.Call, r.finish, r.since = c, nil, now
-	if !r.slot {
-		l.take(r.Replica)
-		r.slot = true
+	att.Call, att.finish, att.startedAt = c, nil, now
+	if !att.holdsSlot {
+		q.acquireSlot(att.Replica)
+		att.holdsSlot = true
 	}
-	o.setDeadline(r, now)
+	a.setDeadline(att, now)
 }
 
-// close notes the end of an attempt.
-func (o *assigner) close(r *attempt, after fsm.Call) {
-	delete(o.attempts, r.ID)
-	if r.spec == nil {
-		o.unsettled--
+// onAttemptEnded releases the resources of an attempt whose end has been committed. after is the call's new
+// state.
+func (a *assigner) onAttemptEnded(att *attempt, after fsm.Call) {
+	delete(a.attempts, att.ID)
+	if att.spec == nil {
+		a.attemptsWithoutSpec--
 	}
-	o.leaveSession(r, after)
-	o.freeSlot(r)
-	r.deadline = time.Time{}
+	a.detachFromSession(att, after)
+	a.releaseSlot(att)
+	att.deadline = time.Time{}
 }
 
-// leaveSession tells the edge that the result is durable, or that the call has moved on without the
-// edge.
-func (o *assigner) leaveSession(r *attempt, after fsm.Call) {
-	s := r.session
+// detachFromSession removes an attempt from its edge's session. It acknowledges the edge's result, or
+// withdraws the grant if the call has changed state without one.
+func (a *assigner) detachFromSession(att *attempt, after fsm.Call) {
+	s := att.session
 	if s == nil {
 		return
 	}
-	s.drop(r)
-	o.freeLoad(r)
+	s.removeAttempt(att)
+	a.releaseEdgeLoad(att)
 	switch {
-	case r.result && r.finish != nil && fits(r.finish, after):
-		s.send(acknowledge(r.ID, r.Fence, codeOK))
-	case r.result:
-		s.send(acknowledge(r.ID, r.Fence, codeStale))
-	case r.sent || r.taken:
-		s.send(withdraw(r.ID, r.Fence, "call has moved on to "+stateName(after.State)))
+	case att.resultUnacked && att.finish != nil && isResultOf(att.finish, after):
+		s.send(newResultAck(att.ID, att.Fence, codeOK))
+	case att.resultUnacked:
+		s.send(newResultAck(att.ID, att.Fence, codeStale))
+	case att.sent || att.sendStarted:
+		s.send(newWithdrawal(att.ID, att.Fence, "call has moved on to "+stateName(after.State)))
 	}
-	r.session = nil
-	r.result = false
+	att.session = nil
+	att.resultUnacked = false
 }
 
-// fits reports whether the call's state is the result of this finish.
-func fits(f *raftcmd.Finish, after fsm.Call) bool {
+// isResultOf reports whether the call state after is what applying f produces.
+func isResultOf(f *raftcmd.Finish, after fsm.Call) bool {
 	if f.Outcome == raftcmd.OutcomeReleased {
 		return after.State == fsm.Queued || after.State == fsm.Waiting
 	}
@@ -289,275 +295,280 @@ var stateAfter = map[raftcmd.Outcome]fsm.State{
 	raftcmd.OutcomeAwaiting:  fsm.Awaiting,
 }
 
-func (o *assigner) freeSlot(r *attempt) {
-	if r.slot {
-		r.slot = false
-		r.functionQueue.free(r.Replica)
-		o.look(r.functionQueue)
+func (a *assigner) releaseSlot(att *attempt) {
+	if att.holdsSlot {
+		att.holdsSlot = false
+		att.functionQueue.releaseSlot(att.Replica)
+		a.markRunnable(att.functionQueue)
 	}
 }
 
-func (o *assigner) freeLoad(r *attempt) {
-	if r.load {
-		r.load = false
-		r.session.load--
+func (a *assigner) releaseEdgeLoad(att *attempt) {
+	if att.countsAsLoad {
+		att.countsAsLoad = false
+		att.session.load--
 	}
 }
 
-// finish decides the end of an attempt, for the next batch to propose. The slot is free from now
-// on, whatever becomes of the proposal, because the attempt is over. The slot of a released call is
-// an exception: the call first returns to its place, and is next in line. An end that is already
-// decided stays.
-func (o *assigner) finish(r *attempt, e ending, now time.Time) {
-	if r.finish != nil {
+// finishAttempt decides the outcome of an attempt and schedules its Finish for the next batch. It does
+// nothing if the outcome is already decided.
+//
+// The concurrency slot is released immediately, whether or not the proposal succeeds, because the attempt is
+// over. There are two exceptions: a call that awaits a callback keeps its slot, and a released call keeps it
+// until it is back at the head of its queue, so that no later call overtakes it.
+func (a *assigner) finishAttempt(att *attempt, e attemptResult, now time.Time) {
+	if att.finish != nil {
 		return
 	}
-	f := r.outcome(o.judge(r, e, now), e, now)
-	f.ID, f.Fence = r.ID, r.Fence
-	r.finish = &f
-	o.ended = append(o.ended, r)
+	f := att.decideFinish(a.observeResult(att, e, now), e, now)
+	f.ID, f.Fence = att.ID, att.Fence
+	att.finish = &f
+	a.attemptsToFinish = append(a.attemptsToFinish, att)
 	if f.Outcome != raftcmd.OutcomeAwaiting && f.Outcome != raftcmd.OutcomeReleased {
-		o.freeSlot(r)
+		a.releaseSlot(att)
 	}
-	if r.session != nil {
-		o.freeLoad(r)
+	if att.session != nil {
+		a.releaseEdgeLoad(att)
 	}
 }
 
-// judge returns the policy for the end of an attempt, and records whether the function is busy.
-func (o *assigner) judge(r *attempt, e ending, now time.Time) policy {
-	a := o.policy(r)
+// observeResult records whether the result shows the function to be busy, and returns the retry policy to
+// apply to it.
+func (a *assigner) observeResult(att *attempt, e attemptResult, now time.Time) retryPolicy {
+	policy := a.retryPolicyFor(att)
 	if e.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED {
-		return a // the function has not seen the call
+		return policy // the function has not seen the call
 	}
-	later := a.later(e)
-	if r.slot {
-		r.functionQueue.learn(r.Replica, r.before, e, later, now)
+	isBusy := policy.isBusyResponse(e)
+	if att.holdsSlot {
+		att.functionQueue.updateThrottle(att.Replica, att.responsesAtStart, e, isBusy, now)
 	}
-	since, before := o.refused[r.ID]
+	since, wasBusy := a.busySince[att.ID]
 	switch {
-	case !later && before:
-		delete(o.refused, r.ID)
-	case later && before:
-		a.refused = now.Sub(since)
-	case later && e.later <= 0:
-		o.refused[r.ID] = now
+	case !isBusy && wasBusy:
+		delete(a.busySince, att.ID)
+	case isBusy && wasBusy:
+		policy.busyDuration = now.Sub(since)
+	case isBusy && e.retryAfter <= 0:
+		a.busySince[att.ID] = now
 	}
-	return a
+	return policy
 }
 
-func (o *assigner) policy(r *attempt) policy {
-	a := policy{
-		id: r.ID, spec: r.spec, attempts: r.Attempts, maxAttempts: r.MaxAttempts, keep: r.KeepResult,
-		expire: o.pauses.extend(r.Call.Function, r.EnqueuedUnixMs, r.ExpireUnixMs),
+func (a *assigner) retryPolicyFor(att *attempt) retryPolicy {
+	policy := retryPolicy{
+		id: att.ID, spec: att.spec, attempts: att.Attempts, maxAttempts: att.MaxAttempts, retainResponse: att.KeepResult,
+		expiresAtMs: a.pauses.extendExpiry(att.Call.Function, att.EnqueuedUnixMs, att.ExpireUnixMs),
 	}
-	if a.spec == nil {
-		a.spec = r.functionQueue.Spec
+	if policy.spec == nil {
+		policy.spec = att.functionQueue.Spec
 	}
-	return a
+	return policy
 }
 
-func (o *assigner) setDeadline(r *attempt, now time.Time) {
-	spec := r.spec
+func (a *assigner) setDeadline(att *attempt, now time.Time) {
+	spec := att.spec
 	if spec == nil {
-		spec = r.functionQueue.Spec
+		spec = att.functionQueue.Spec
 	}
-	r.deadline = now.Add(timeout(spec))
-	if r.State == fsm.Running {
-		r.deadline = r.deadline.Add(backstop)
+	att.deadline = now.Add(attemptTimeout(spec))
+	if att.State == fsm.Running {
+		att.deadline = att.deadline.Add(timeoutGrace)
 	}
-	o.deadlines.Push(deadline{r.deadline, r})
-	if o.deadlines.Len() > 2*len(o.attempts)+1024 {
-		o.compact()
-	}
-}
-
-// compact removes void deadlines, because most attempts end long before their deadline.
-func (o *assigner) compact() {
-	o.deadlines.Take()
-	for _, r := range o.attempts {
-		o.deadlines.Push(deadline{r.deadline, r})
+	a.deadlines.Push(attemptDeadline{att.deadline, att})
+	if a.deadlines.Len() > 2*len(a.attempts)+1024 {
+		a.compactDeadlines()
 	}
 }
 
-// tick does the time-driven work: ending sessions and attempts, and finding due calls. The timing
-// is exact if tick is called at the time returned by next.
-func (o *assigner) tick(now time.Time) {
-	for o.deadlines.Len() > 0 && !o.deadlines.Top().at.After(now) {
-		d := o.deadlines.Pop()
-		if d.attempt.deadline != d.at || o.attempts[d.ID] != d.attempt {
+// compactDeadlines removes obsolete entries from the heap. They accumulate because most attempts end long
+// before their deadline.
+func (a *assigner) compactDeadlines() {
+	a.deadlines.Drain()
+	for _, att := range a.attempts {
+		a.deadlines.Push(attemptDeadline{att.deadline, att})
+	}
+}
+
+// tick does the time-driven work: it times out attempts, sessions, calls and uploads, and finds calls that
+// have become due. The timing is exact if tick is called at nextTickTime.
+func (a *assigner) tick(now time.Time) {
+	for a.deadlines.Len() > 0 && !a.deadlines.Top().at.After(now) {
+		d := a.deadlines.Pop()
+		if d.attempt.deadline != d.at || a.attempts[d.ID] != d.attempt {
 			continue
 		}
-		what := "result"
+		awaited := "result"
 		if d.State == fsm.Awaiting {
-			what = "callback"
+			awaited = "callback"
 		}
 		text := fmt.Sprintf(
-			"no %s within %s (DefaultAsync.HttpTimeout of SlimFaas/Configuration)", what, timeout(o.policy(d.attempt).spec),
+			"no %s within %s (DefaultAsync.HttpTimeout of SlimFaas/Configuration)", awaited, attemptTimeout(a.retryPolicyFor(d.attempt).spec),
 		)
-		o.finish(d.attempt, noAnswer(text), now)
+		a.finishAttempt(d.attempt, noResponseResult(text), now)
 	}
-	for o.wakes.Len() > 0 && !o.wakes.Top().at.After(now) {
-		w := o.wakes.Pop()
-		if w.functionQueue.wakeAt != w.at {
+	for a.queueTimers.Len() > 0 && !a.queueTimers.Top().at.After(now) {
+		w := a.queueTimers.Pop()
+		if w.functionQueue.timerAt != w.at {
 			continue
 		}
-		w.functionQueue.wakeAt = time.Time{}
-		w.functionQueue.tidy(now)
-		o.moveDue(w.functionQueue, now)
-		o.look(w.functionQueue)
+		w.functionQueue.timerAt = time.Time{}
+		w.functionQueue.pruneAvoided(now)
+		a.promoteDueCalls(w.functionQueue, now)
+		a.markRunnable(w.functionQueue)
 	}
-	o.tickAges(now)
-	o.tickSlots(now)
-	o.uploads.tick(now)
-	if !o.expiry.After(now) {
-		o.expire(now)
+	a.expireCalls(now)
+	a.rotateSlots(now)
+	a.uploads.tick(now)
+	if !a.nextSessionExpiry.After(now) {
+		a.expireSessions(now)
 	}
 }
 
-func (o *assigner) expire(now time.Time) {
-	o.expiry = now.Add(time.Minute)
-	for _, s := range o.sessions {
-		if s.ending {
+func (a *assigner) expireSessions(now time.Time) {
+	a.nextSessionExpiry = now.Add(time.Minute)
+	for _, s := range a.sessions {
+		if s.expiring {
 			continue
 		}
-		end := s.seen.Add(s.ttl())
+		end := s.lastSeen.Add(s.ttl())
 		if end.After(now) {
-			o.expiry = earlier(o.expiry, end)
+			a.nextSessionExpiry = minTime(a.nextSessionExpiry, end)
 			continue
 		}
-		s.ending = true
-		o.expired = append(o.expired, s)
+		s.expiring = true
+		a.sessionsToExpire = append(a.sessionsToExpire, s)
 	}
 }
 
-// next returns when tick has something to do.
-func (o *assigner) next() time.Time {
-	at := o.expiry
-	if o.deadlines.Len() > 0 {
-		at = earlier(at, o.deadlines.Top().at)
+// nextTickTime returns the next time at which tick has work to do.
+func (a *assigner) nextTickTime() time.Time {
+	at := a.nextSessionExpiry
+	if a.deadlines.Len() > 0 {
+		at = minTime(at, a.deadlines.Top().at)
 	}
-	if o.wakes.Len() > 0 {
-		at = earlier(at, o.wakes.Top().at)
+	if a.queueTimers.Len() > 0 {
+		at = minTime(at, a.queueTimers.Top().at)
 	}
-	if o.ages.Len() > 0 {
-		at = earlier(at, o.agesAt)
+	if a.callExpiries.Len() > 0 {
+		at = minTime(at, a.nextCallExpiry)
 	}
-	if len(o.uploads.by) > 0 {
-		at = earlier(at, o.uploads.next)
+	if len(a.uploads.byID) > 0 {
+		at = minTime(at, a.uploads.nextExpiry)
 	}
-	if !o.slots.turn.IsZero() {
-		at = earlier(at, o.slots.turn)
+	if !a.syncSlots.nextRotation.IsZero() {
+		at = minTime(at, a.syncSlots.nextRotation)
 	}
 	return at
 }
 
-// recheck reevaluates everything that depends on the wall clock, because the clock may have been
-// set.
-func (o *assigner) recheck(now time.Time) {
-	for _, l := range o.queues {
-		if l.waiting.Len() > 0 {
-			o.moveDue(l, now)
+// recheckWallClock reevaluates everything that depends on the wall clock, in case the clock has been
+// adjusted.
+func (a *assigner) recheckWallClock(now time.Time) {
+	for _, q := range a.queues {
+		if q.waiting.Len() > 0 {
+			a.promoteDueCalls(q, now)
 		}
 	}
-	o.tickAges(now)
+	a.expireCalls(now)
 }
 
-func (o *assigner) moveDue(l *functionQueue, now time.Time) {
+// promoteDueCalls makes the waiting calls that have become due eligible for a grant, and sets a timer for the
+// next one.
+func (a *assigner) promoteDueCalls(q *functionQueue, now time.Time) {
 	nowMs := now.UnixMilli()
-	moved, next := l.moveDue(nowMs)
+	moved, next := q.promoteDue(nowMs)
 	if moved {
-		o.look(l)
+		a.markRunnable(q)
 	}
 	if next > 0 {
-		o.wakeAt(l, now.Add(time.Duration(next-nowMs)*time.Millisecond))
+		a.scheduleQueueTimer(q, now.Add(time.Duration(next-nowMs)*time.Millisecond))
 	}
 }
 
-func (o *assigner) wakeAt(l *functionQueue, at time.Time) {
-	if l.wakeAt.IsZero() || at.Before(l.wakeAt) {
-		l.wakeAt = at
-		o.wakes.Push(wake{at, l})
+func (a *assigner) scheduleQueueTimer(q *functionQueue, at time.Time) {
+	if q.timerAt.IsZero() || at.Before(q.timerAt) {
+		q.timerAt = at
+		a.queueTimers.Push(queueTimer{at, q})
 	}
 }
 
-// look adds a function's queue to those that may have something to grant.
-func (o *assigner) look(l *functionQueue) {
-	if !l.runnable && l.due.Len() > 0 {
-		l.runnable = true
-		o.runnable = append(o.runnable, l)
+// markRunnable adds a function's queue to the runnable list if it has due calls.
+func (a *assigner) markRunnable(q *functionQueue) {
+	if !q.runnable && q.due.Len() > 0 {
+		q.runnable = true
+		a.runnable = append(a.runnable, q)
 	}
 }
 
-func (o *assigner) queueOf(name string, now time.Time) *functionQueue {
-	l, ok := o.queues[name]
+func (a *assigner) getOrCreateQueue(name string, now time.Time) *functionQueue {
+	q, ok := a.queues[name]
 	if !ok {
-		l = newFunctionQueue(name)
-		o.queues[name] = l
-		if f, known := o.settingsOf(name); known {
-			l.Function = f
+		q = newFunctionQueue(name)
+		a.queues[name] = q
+		if f, known := a.lookupFunction(name); known {
+			q.Function = f
 		} else {
-			l.goneSince = now
+			q.missingSince = now
 		}
 	}
-	return l
+	return q
 }
 
-// setFunction applies a record of the table. known is false if the function is not, or no longer,
-// in the table.
-func (o *assigner) setFunction(f Function, known bool, now time.Time) {
-	o.planSlots(now, f.tableName())
-	l, ok := o.queues[f.Name]
+// setFunction applies a change of the function table. known is false if the function is not in the table.
+func (a *assigner) setFunction(f Function, known bool, now time.Time) {
+	a.planSlots(now, f.tableName())
+	q, ok := a.queues[f.Name]
 	if !ok {
-		return // the settings are read when the first call comes
+		return // the settings are read when the first call arrives
 	}
-	if l.tableName() != f.tableName() {
-		l.changed, o.flipped = true, true // the scaler must hear of the calls under the new name
+	if q.tableName() != f.tableName() {
+		q.countsChanged, a.demandUrgent = true, true // report the calls to the scaler under the new name
 	}
 	if !known {
-		l.Function = Function{Name: f.Name}
-		if l.goneSince.IsZero() {
-			l.goneSince = now
+		q.Function = Function{Name: f.Name}
+		if q.missingSince.IsZero() {
+			q.missingSince = now
 		}
 		return
 	}
-	l.Function, l.goneSince = f, time.Time{}
-	clear(l.avoid)
-	for name := range l.busy {
-		if !l.has(name) { // a different replica may come back under the same name
-			delete(l.busy, name)
+	q.Function, q.missingSince = f, time.Time{}
+	clear(q.avoidUntil)
+	for name := range q.throttles {
+		if !q.isReplicaReady(name) { // a different replica may come back under the same name
+			delete(q.throttles, name)
 		}
 	}
-	if o.unsettled > 0 {
-		o.applySettings(l, f.Spec)
+	if a.attemptsWithoutSpec > 0 {
+		a.applySettings(q, f.Spec)
 	}
-	o.look(l)
+	a.markRunnable(q)
 }
 
-// applySettings gives settings and deadlines to attempts that were found before the table was
-// known.
-func (o *assigner) applySettings(l *functionQueue, spec *function.Specification) {
-	for _, r := range o.attempts {
-		if r.functionQueue == l && r.spec == nil {
-			r.spec = spec
-			o.unsettled--
-			if r.finish == nil {
-				o.setDeadline(r, r.since)
+// applySettings sets the settings and deadlines of attempts that were loaded before their function was in the
+// table.
+func (a *assigner) applySettings(q *functionQueue, spec *function.Specification) {
+	for _, att := range a.attempts {
+		if att.functionQueue == q && att.spec == nil {
+			att.spec = spec
+			a.attemptsWithoutSpec--
+			if att.finish == nil {
+				a.setDeadline(att, att.startedAt)
 			}
 		}
 	}
 }
 
-// setSynced notes that the table is complete.
-func (o *assigner) setSynced(now time.Time) {
-	o.synced = true
-	o.planAllSlots(now)
-	for _, l := range o.queues {
-		o.look(l)
+// markTableSynced records that the function table is complete, which allows grants to be made.
+func (a *assigner) markTableSynced(now time.Time) {
+	a.tableSynced = true
+	a.planAllSlots(now)
+	for _, q := range a.queues {
+		a.markRunnable(q)
 	}
 }
 
-func earlier(a, b time.Time) time.Time {
+func minTime(a, b time.Time) time.Time {
 	if b.Before(a) {
 		return b
 	}

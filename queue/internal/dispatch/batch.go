@@ -5,58 +5,59 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// maxCommands is the most commands in a proposal: half of a log entry, to leave room for other
-// commands.
+// maxCommands is the maximum number of commands in one batch. It is half of what the Raft node puts in a log
+// entry, to leave space for other proposals.
 const maxCommands = 512
 
-// batch is one proposal of the assigner. The ends of attempts come first, so that the following
-// grants may use the freed slots.
+// batch is one proposal of the assigner. The Finish commands come first, so that the grants that follow may
+// use the slots they free.
 type batch struct {
-	commands []raftcmd.Command // finishes, sessions, expired calls, abandoned uploads and grants, in this order
-	finishes []*attempt
-	sessions []*session
-	overdue  []overdue
-	drops    []*uploading
-	grants   []*pending
+	commands    []raftcmd.Command // for finishes, sessions, expiries, uploadDrops and grants, in that order
+	finishes    []*attempt
+	sessions    []*session
+	expiries    []callExpiry
+	uploadDrops []*trackedUpload
+	grants      []*pendingGrant
 }
 
-// batch gathers the next proposal. A batch without commands means there is nothing to propose.
-func (o *assigner) batch(now time.Time) batch {
+// nextBatch collects the commands of the next proposal. It returns a batch without commands if there is
+// nothing to propose.
+func (a *assigner) nextBatch(now time.Time) batch {
 	var b batch
-	n := min(len(o.ended), maxCommands)
-	for _, r := range o.ended[:n] {
-		if o.attempts[r.ID] != r || r.finish == nil {
-			continue // the attempt has ended in another way meanwhile
+	n := min(len(a.attemptsToFinish), maxCommands)
+	for _, att := range a.attemptsToFinish[:n] {
+		if a.attempts[att.ID] != att || att.finish == nil {
+			continue // the attempt has since ended in another way
 		}
-		b.finishes = append(b.finishes, r)
-		b.commands = append(b.commands, *r.finish)
+		b.finishes = append(b.finishes, att)
+		b.commands = append(b.commands, *att.finish)
 	}
-	o.ended = rest(o.ended, n)
+	a.attemptsToFinish = dropFirst(a.attemptsToFinish, n)
 
-	n = min(len(o.expired), maxCommands-len(b.commands))
-	for _, s := range o.expired[:n] {
+	n = min(len(a.sessionsToExpire), maxCommands-len(b.commands))
+	for _, s := range a.sessionsToExpire[:n] {
 		b.sessions = append(b.sessions, s)
 		b.commands = append(b.commands, raftcmd.EndSession{Session: s.ID, Expired: true})
 	}
-	o.expired = rest(o.expired, n)
+	a.sessionsToExpire = dropFirst(a.sessionsToExpire, n)
 
-	n = min(len(o.overdue), maxCommands-len(b.commands))
-	for _, c := range o.overdue[:n] {
-		b.overdue = append(b.overdue, c)
-		b.commands = append(b.commands, raftcmd.Bury{ID: c.id, Error: expired})
+	n = min(len(a.callsToExpire), maxCommands-len(b.commands))
+	for _, c := range a.callsToExpire[:n] {
+		b.expiries = append(b.expiries, c)
+		b.commands = append(b.commands, raftcmd.Expire{ID: c.id, Error: expiredErrorText})
 	}
-	o.overdue = rest(o.overdue, n)
+	a.callsToExpire = dropFirst(a.callsToExpire, n)
 
-	drops, commands := o.uploads.take(maxCommands - len(b.commands))
-	b.drops, b.commands = drops, append(b.commands, commands...)
+	drops, commands := a.uploads.takeDrops(maxCommands - len(b.commands))
+	b.uploadDrops, b.commands = drops, append(b.commands, commands...)
 
-	n = min(len(o.orphanGrants), maxCommands-len(b.commands))
-	b.grants = append(b.grants, o.orphanGrants[:n]...)
-	o.orphanGrants = rest(o.orphanGrants, n)
-	b.grants = append(b.grants, o.grants(now, maxCommands-len(b.commands)-n)...)
+	n = min(len(a.orphanGrants), maxCommands-len(b.commands))
+	b.grants = append(b.grants, a.orphanGrants[:n]...)
+	a.orphanGrants = dropFirst(a.orphanGrants, n)
+	b.grants = append(b.grants, a.assignCalls(now, maxCommands-len(b.commands)-n)...)
 	for _, p := range b.grants {
 		b.commands = append(b.commands, raftcmd.Grant{
 			ID: p.id, Session: p.session.ID, Replica: p.replica, MaxAttempts: maxAttempts(p.spec),
@@ -65,145 +66,147 @@ func (o *assigner) batch(now time.Time) batch {
 	return b
 }
 
-// grants gives run slots to due calls. The functions take turns. Within a function the oldest call
-// goes first, and gets the replica and the edge with the fewest calls.
-func (o *assigner) grants(now time.Time, limit int) []*pending {
-	if !o.synced {
+// assignCalls creates up to limit grants for due calls. Functions are served round-robin. Within a function
+// the oldest call goes first, to the least loaded replica and edge.
+func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
+	if !a.tableSynced {
 		return nil
 	}
-	var granted []*pending
-	looked := 0
-	for looked < len(o.runnable) && len(granted) < limit {
-		s := o.freeEdge()
+	var granted []*pendingGrant
+	visited := 0
+	for visited < len(a.runnable) && len(granted) < limit {
+		s := a.pickEdge()
 		if s == nil {
 			break
 		}
-		l := o.runnable[looked]
-		looked++
-		l.runnable = false
-		call, ok := l.first()
+		q := a.runnable[visited]
+		visited++
+		q.runnable = false
+		call, ok := q.peekDue()
 		if !ok {
 			continue
 		}
-		replica, ok := l.slot(now)
+		replica, ok := q.pickReplica(now)
 		if !ok {
-			if at := l.passedOverUntil(now); !at.IsZero() {
-				o.wakeAt(l, at)
+			if at := q.nextReplicaRetry(now); !at.IsZero() {
+				a.scheduleQueueTimer(q, at)
 			}
-			continue // the queue is looked at again when a slot is free or the table changes
+			continue // the queue becomes runnable again when a slot is released or the table changes
 		}
-		if holder := o.holder(l, replica); holder != nil {
-			s = holder
+		if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil {
+			s = workerEdge
 		}
-		l.due.Pop()
-		l.take(replica)
+		q.due.Pop()
+		q.acquireSlot(replica)
 		s.load++
-		p := &pending{place: call, functionQueue: l, replica: replica, session: s, spec: l.Spec}
-		o.pending[call.id] = p
+		p := &pendingGrant{queuedCall: call, functionQueue: q, replica: replica, session: s, spec: q.Spec}
+		a.pendingGrants[call.id] = p
 		granted = append(granted, p)
-		o.look(l)
+		a.markRunnable(q)
 	}
-	o.runnable = rest(o.runnable, looked)
+	a.runnable = dropFirst(a.runnable, visited)
 	return granted
 }
 
-// freeEdge returns the edge with spare capacity and the fewest grants, or nil if all edges are
-// full.
-func (o *assigner) freeEdge() *session {
+// pickEdge returns the least loaded edge that has spare capacity, or nil if all edges are full.
+func (a *assigner) pickEdge() *session {
 	var best *session
-	for i := range o.linked {
-		s := o.linked[(i+o.turn)%len(o.linked)]
-		if s.ending || s.link == nil || s.link.closed || s.load >= int(s.capacity) {
+	for i := range a.connectedEdges {
+		s := a.connectedEdges[(i+a.edgeCursor)%len(a.connectedEdges)]
+		if s.expiring || s.stream == nil || s.stream.closed || s.load >= int(s.capacity) {
 			continue
 		}
 		if best == nil || s.load < best.load {
 			best = s
 		}
 	}
-	o.turn++
+	a.edgeCursor++
 	return best
 }
 
-// committed handles the results of a batch. The changes have been applied already.
-func (o *assigner) committed(b batch, results []fsm.Result, now time.Time) {
+// onBatchCommitted handles the results of a committed batch. Its changes have already been applied.
+func (a *assigner) onBatchCommitted(b batch, results []fsm.Result, now time.Time) {
 	results = slices.Clip(results)
-	for i, r := range b.finishes {
-		o.finishRefused(r, results[i], now)
+	for i, att := range b.finishes {
+		a.onFinishResult(att, results[i], now)
 	}
 	results = results[len(b.finishes):]
 	for i, s := range b.sessions {
 		if results[i].Code != fsm.OK {
-			o.forgetSession(s, now)
+			a.removeSession(s, now)
 		}
 	}
 	results = results[len(b.sessions):]
-	// A call that did not expire is running, or has ended in another way. The age is checked again
-	// if the call returns to waiting. An upload that was not dropped has moved on, or is gone.
-	results = results[len(b.overdue)+len(b.drops):]
+	// Rejected expiries and upload drops need no handling. Such a call is running or has already finished,
+	// and its age is checked again if it returns to the queue. Such an upload has received another part or no
+	// longer exists.
+	results = results[len(b.expiries)+len(b.uploadDrops):]
 	for i, p := range b.grants {
 		if results[i].Code != fsm.OK {
-			o.takeBack(p, results[i].Code == fsm.Stale)
+			a.rollBackGrant(p, results[i].Code == fsm.Stale)
 		}
 	}
 }
 
-// finishRefused handles a finish that the state machine refused. Either the call has moved on in another way, and that
-// change was applied. Or the call waits for its callback and cannot be released.
-func (o *assigner) finishRefused(r *attempt, result fsm.Result, now time.Time) {
-	if result.Code == fsm.OK || o.attempts[r.ID] != r || r.finish == nil {
+// onFinishResult handles the result of a Finish, which matters only if it was rejected. In that case either
+// the call has changed state in another way, which has already been applied, or it awaits a callback and
+// cannot be released, so the attempt is resumed.
+func (a *assigner) onFinishResult(att *attempt, result fsm.Result, now time.Time) {
+	if result.Code == fsm.OK || a.attempts[att.ID] != att || att.finish == nil {
 		return
 	}
-	r.finish = nil
-	if r.result && r.session != nil {
-		r.session.send(acknowledge(r.ID, r.Fence, codeStale))
-		r.result = false
+	att.finish = nil
+	if att.resultUnacked && att.session != nil {
+		att.session.send(newResultAck(att.ID, att.Fence, codeStale))
+		att.resultUnacked = false
 	}
-	if !r.slot {
-		r.functionQueue.take(r.Replica)
-		r.slot = true
+	if !att.holdsSlot {
+		att.functionQueue.acquireSlot(att.Replica)
+		att.holdsSlot = true
 	}
-	o.setDeadline(r, now)
+	a.setDeadline(att, now)
 }
 
-// failed handles a batch that was not committed, or whose outcome is unknown. Everything is
-// proposed again. The state machine refuses what was committed after all.
-func (o *assigner) failed(b batch) {
-	for _, r := range b.finishes {
-		if o.attempts[r.ID] == r && r.finish != nil {
-			o.ended = append(o.ended, r)
+// onBatchFailed handles a batch that was not committed, or whose outcome is unknown. All of its commands are
+// proposed again, and the state machine rejects any that were in fact committed.
+func (a *assigner) onBatchFailed(b batch) {
+	for _, att := range b.finishes {
+		if a.attempts[att.ID] == att && att.finish != nil {
+			a.attemptsToFinish = append(a.attemptsToFinish, att)
 		}
 	}
 	for _, s := range b.sessions {
-		if o.sessions[s.ID] == s {
-			o.expired = append(o.expired, s)
+		if a.sessions[s.ID] == s {
+			a.sessionsToExpire = append(a.sessionsToExpire, s)
 		}
 	}
-	o.overdue = append(o.overdue, b.overdue...)
-	o.uploads.failed(b.drops)
+	a.callsToExpire = append(a.callsToExpire, b.expiries...)
+	a.uploads.requeueDrops(b.uploadDrops)
 	for _, p := range b.grants {
-		o.takeBack(p, true)
+		a.rollBackGrant(p, true)
 	}
 }
 
-// takeBack frees the slot of a refused grant. again is true if the call still waits.
-func (o *assigner) takeBack(p *pending, again bool) {
-	if o.pending[p.id] != p {
+// rollBackGrant releases the slot of a grant that did not take effect. If requeue is true, the call returns
+// to its queue.
+func (a *assigner) rollBackGrant(p *pendingGrant, requeue bool) {
+	if a.pendingGrants[p.id] != p {
 		return
 	}
-	delete(o.pending, p.id)
+	delete(a.pendingGrants, p.id)
 	p.session.load--
-	p.functionQueue.free(p.replica)
-	if again {
-		p.functionQueue.due.Push(p.place)
+	p.functionQueue.releaseSlot(p.replica)
+	if requeue {
+		p.functionQueue.due.Push(p.queuedCall)
 	}
-	o.look(p.functionQueue)
+	a.markRunnable(p.functionQueue)
 }
 
-// rest removes the first elements. The array is kept while still in use.
-func rest[T any](s []T, taken int) []T {
-	if taken == len(s) {
+// dropFirst returns s without its first n elements. It releases the backing array if no elements remain.
+func dropFirst[T any](s []T, n int) []T {
+	if n == len(s) {
 		return nil
 	}
-	clear(s[:taken])
-	return s[taken:]
+	clear(s[:n])
+	return s[n:]
 }

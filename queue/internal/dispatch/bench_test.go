@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// What beginning to lead costs with a million calls waiting.
+// BenchmarkNewLeaderWithAMillionCalls measures building an assigner when a million calls are queued.
 func BenchmarkNewLeaderWithAMillionCalls(b *testing.B) {
 	m := fsm.New()
 	for i := range 1000 {
@@ -27,18 +27,18 @@ func BenchmarkNewLeaderWithAMillionCalls(b *testing.B) {
 	}
 }
 
-// One accept, grant, result round, without log and network.
-func BenchmarkRound(b *testing.B) {
-	w := newWorld(b)
-	w.function("f", 1000, 1000, "f-0")
-	e := w.edge("edge-0", 1000)
+// BenchmarkCallLifecycle measures accepting, granting and finishing one call, without a Raft log or network.
+func BenchmarkCallLifecycle(b *testing.B) {
+	fx := newFixture(b)
+	fx.setFunction("f", 1000, 1000, "f-0")
+	e := fx.connectEdge("edge-0", 1000)
 	b.ReportAllocs()
 	for b.Loop() {
-		w.accept("f")
-		w.propose()
-		for _, g := range w.sent(e) {
-			w.answer(e, g, 200)
+		fx.accept("f")
+		fx.proposeUntilIdle()
+		for _, g := range fx.sendGrants(e) {
+			fx.respond(e, g, 200)
 		}
-		w.propose()
+		fx.proposeUntilIdle()
 	}
 }

@@ -5,60 +5,60 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // wantRunsAfter checks that a waiting call is granted after wait, and not a millisecond earlier.
-func (w *world) wantRunsAfter(id raftcmd.ID, wait time.Duration) {
-	w.t.Helper()
+func (fx *fixture) wantRunsAfter(id raftcmd.ID, wait time.Duration) {
+	fx.t.Helper()
 	for _, step := range []struct {
 		by   time.Duration
 		want fsm.State
 	}{{wait - time.Millisecond, fsm.Waiting}, {time.Millisecond, fsm.Running}} {
-		w.now = w.now.Add(step.by)
-		for _, s := range w.assigner.sessions {
-			s.seen = w.now
+		fx.now = fx.now.Add(step.by)
+		for _, s := range fx.assigner.sessions {
+			s.lastSeen = fx.now
 		}
-		w.assigner.recheck(w.now)
-		w.propose()
-		if c := w.state(id); c.State != step.want {
-			w.t.Fatalf("the call is %+v, want state %d", c, step.want)
+		fx.assigner.recheckWallClock(fx.now)
+		fx.proposeUntilIdle()
+		if c := fx.getCall(id); c.State != step.want {
+			fx.t.Fatalf("the call is %+v, want state %d", c, step.want)
 		}
 	}
 }
 
-func TestDelaysAndRetriesStampedAheadWaitTheirOwnTime(t *testing.T) {
+func TestDelaysKeepTheirDurationAfterClockCorrection(t *testing.T) {
 	t.Parallel()
-	for _, rewind := range []bool{true, false} { // false: an older member prevents it
-		w := newWorld(t)
-		w.function("f", 1, 1, "f-0")
-		right := w.now
-		w.now = right.Add(30 * 24 * time.Hour)
-		id := w.acceptWith("f", raftcmd.AcceptOptions{NotBeforeUnixMs: w.now.Add(time.Hour).UnixMilli()})
-		w.now = right
+	for _, rewind := range []bool{true, false} { // false simulates a cluster member too old for RewindClock
+		fx := newFixture(t)
+		fx.setFunction("f", 1, 1, "f-0")
+		correctTime := fx.now
+		fx.now = correctTime.Add(30 * 24 * time.Hour)
+		id := fx.acceptWith("f", raftcmd.AcceptOptions{NotBeforeUnixMs: fx.now.Add(time.Hour).UnixMilli()})
+		fx.now = correctTime
 		if rewind {
-			w.commit(raftcmd.RewindClock{ToUnixMs: right.UnixMilli()})
+			fx.commit(raftcmd.RewindClock{ToUnixMs: correctTime.UnixMilli()})
 		}
-		w.newLeader()
-		e := w.edge("edge-0", 10)
-		w.wantRunsAfter(id, time.Hour)
-		w.answer(e, w.sent(e)[0], 500)
-		w.propose()
-		w.wantRunsAfter(id, 10*time.Second)
+		fx.changeLeader()
+		e := fx.connectEdge("edge-0", 10)
+		fx.wantRunsAfter(id, time.Hour)
+		fx.respond(e, fx.sendGrants(e)[0], 500)
+		fx.proposeUntilIdle()
+		fx.wantRunsAfter(id, 10*time.Second)
 	}
 }
 
-func TestAClockThatWasBehindRunsNoCallEarly(t *testing.T) {
+func TestClockThatWasBehindRunsNoCallEarly(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.function("f", 1, 1, "f-0")
-	right := w.now
-	id := w.acceptWith("f", raftcmd.AcceptOptions{NotBeforeUnixMs: right.Add(time.Hour).UnixMilli()})
-	w.now = right.Add(-24 * time.Hour)
-	w.commit(raftcmd.RewindClock{ToUnixMs: w.now.UnixMilli()})
-	w.newLeader()
-	w.now = right
-	w.newLeader()
-	w.edge("edge-0", 10)
-	w.wantRunsAfter(id, time.Hour)
+	fx := newFixture(t)
+	fx.setFunction("f", 1, 1, "f-0")
+	correctTime := fx.now
+	id := fx.acceptWith("f", raftcmd.AcceptOptions{NotBeforeUnixMs: correctTime.Add(time.Hour).UnixMilli()})
+	fx.now = correctTime.Add(-24 * time.Hour)
+	fx.commit(raftcmd.RewindClock{ToUnixMs: fx.now.UnixMilli()})
+	fx.changeLeader()
+	fx.now = correctTime
+	fx.changeLeader()
+	fx.connectEdge("edge-0", 10)
+	fx.wantRunsAfter(id, time.Hour)
 }

@@ -2,22 +2,31 @@ package dispatch
 
 import "time"
 
-// Limits say what the queue remembers, and for how long.
+// Limits controls what the queue retains, and for how long. A count of 0 means no limit.
 type Limits struct {
-	HistoryAge     time.Duration // of succeeded and cancelled calls; never below 10 min, in which a repeated accept is recognised
-	DeadAge        time.Duration // of dead calls
-	KeepFinished   uint64        // succeeded and cancelled calls at most; 0: no limit
-	KeepDead       uint64        // dead calls at most, of all functions; the function with the most gives up its oldest. 0: no limit
-	KeepDeadOf     uint64        // dead calls of one function at most; 0: no limit
-	OrphanDeadAge  time.Duration // calls of a function that left the table are dead after this
-	UploadIdle     time.Duration // an upload without a new part is dropped after this; 0: 60 s
-	HousekeepEvery time.Duration // 0: 30 s
+	// HistoryAge is how long succeeded and cancelled calls are retained. It is at least minHistoryAge.
+	HistoryAge time.Duration
+	// DeadAge is how long dead letters are retained. The default is 7 days.
+	DeadAge time.Duration
+	// MaxFinishedCalls limits the number of retained succeeded and cancelled calls.
+	KeepFinished/*→MaxFinishedCalls*/ uint64
+	// MaxDeadLetters limits the dead letters of all functions together. The function with the most loses its oldest.
+	KeepDead/*→MaxDeadLetters*/ uint64
+	// MaxDeadLettersPerFunction limits the dead letters of each function.
+	KeepDeadOf/*→MaxDeadLettersPerFunction*/ uint64
+	// OrphanDeadAge is how long the calls of a deleted function wait before they become dead letters. The default
+	// is 24 hours.
+	OrphanDeadAge time.Duration
+	// UploadIdleTimeout is how long an upload is kept without a new part. The default is 60 seconds.
+	UploadIdle/*→UploadIdleTimeout*/ time.Duration
+	// HousekeepingInterval is how often these limits are enforced. The default is 30 seconds.
+	HousekeepEvery/*→HousekeepingInterval*/ time.Duration
 }
 
-// minHistoryAge is how long a repeated accept is recognised.
+// minHistoryAge is the minimum time for which a resubmitted call ID is recognized as a duplicate.
 const minHistoryAge = 10 * time.Minute
 
-func (l Limits) complete() Limits {
+func (l Limits) withDefaults() Limits {
 	l.HistoryAge = max(l.HistoryAge, minHistoryAge)
 	if l.DeadAge <= 0 {
 		l.DeadAge = 7 * 24 * time.Hour

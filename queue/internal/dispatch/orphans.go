@@ -4,33 +4,37 @@ import (
 	"fmt"
 	"time"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// maxBurials is the most calls that one round of housekeeping ends.
+// maxOrphans is the maximum number of orphans that one round of housekeeping dead-letters. An orphan is a
+// call whose function is no longer in the table.
 const maxOrphans = 2048
 
-func (o *assigner) gone(l *functionQueue, now time.Time) bool {
-	return o.synced && l.Spec == nil && !l.goneSince.IsZero() && now.Sub(l.goneSince) >= o.limits.OrphanDeadAge
+// isLongDeleted reports whether the queue's function has been missing from the table for at least
+// OrphanDeadAge.
+func (a *assigner) isLongDeleted(q *functionQueue, now time.Time) bool {
+	return a.tableSynced && q.Spec == nil && !q.missingSince.IsZero() && now.Sub(q.missingSince) >= a.limits.OrphanDeadAge
 }
 
-// postponeOrphans restarts the absence of functions whose namespace is not watched, because they may still exist.
-func (o *assigner) postponeOrphans(isUnwatched func(stored string) bool, now time.Time) {
-	for name, l := range o.queues {
-		if l.Spec == nil && isUnwatched(name) {
-			l.goneSince = now
+// postponeOrphans resets missingSince for functions whose namespace is not watched, because they may still
+// exist.
+func (a *assigner) postponeOrphans(isUnwatched func(stored string) bool, now time.Time) {
+	for name, q := range a.queues {
+		if q.Spec == nil && isUnwatched(name) {
+			q.missingSince = now
 		}
 	}
 }
 
-// orphans are due calls of functions that have been gone for long.
-func (o *assigner) orphans(now time.Time) []place {
-	var list []place
-	for _, l := range o.queues {
-		if !o.gone(l, now) {
+// findOrphans returns up to maxOrphans due calls of long-deleted functions.
+func (a *assigner) findOrphans(now time.Time) []queuedCall {
+	var list []queuedCall
+	for _, q := range a.queues {
+		if !a.isLongDeleted(q, now) {
 			continue
 		}
-		list = append(list, l.due.Items()[:min(l.due.Len(), maxOrphans-len(list))]...)
+		list = append(list, q.due.Items()[:min(q.due.Len(), maxOrphans-len(list))]...)
 		if len(list) == maxOrphans {
 			break
 		}
@@ -38,62 +42,63 @@ func (o *assigner) orphans(now time.Time) []place {
 	return list
 }
 
-// expireOrphans proposes a last attempt for each call, because only an attempt can end a call as
-// dead. The attempt ends as soon as the grant is committed. Any live session can carry the attempt.
-// Without a live session, the calls could not have been delivered either.
-func (o *assigner) expireOrphans(old map[raftcmd.ID]bool, now time.Time) {
-	var carrier *session
-	for _, s := range o.sessions {
-		if !s.ending {
-			carrier = s
+// expireOrphans schedules a final grant for each call in expired, so that a Finish can turn it into a dead
+// letter. The grant is never sent, and finishOrphan ends the attempt as soon as it is committed. Any live
+// session can own the grant. If there is none, nothing happens, since the calls could not have been delivered
+// either.
+func (a *assigner) expireOrphans(expired map[raftcmd.ID]bool, now time.Time) {
+	var owner *session
+	for _, s := range a.sessions {
+		if !s.expiring {
+			owner = s
 			break
 		}
 	}
-	if carrier == nil {
+	if owner == nil {
 		return
 	}
-	for _, l := range o.queues {
-		if !o.gone(l, now) {
+	for _, q := range a.queues {
+		if !a.isLongDeleted(q, now) {
 			continue
 		}
-		var kept []place
-		for l.due.Len() > 0 {
-			p := l.due.Pop()
+		var kept []queuedCall
+		for q.due.Len() > 0 {
+			p := q.due.Pop()
 			switch {
-			case l.dropCancelled(p.seq):
-			case !old[p.id]:
+			case q.consumeCancelled(p.seq):
+			case !expired[p.id]:
 				kept = append(kept, p)
 			default:
-				b := &pending{place: p, functionQueue: l, session: carrier, orphan: true}
-				l.take(b.replica)
-				carrier.load++
-				o.pending[p.id] = b
-				o.orphanGrants = append(o.orphanGrants, b)
+				grant := &pendingGrant{queuedCall: p, functionQueue: q, session: owner, isOrphan: true}
+				q.acquireSlot(grant.replica)
+				owner.load++
+				a.pendingGrants[p.id] = grant
+				a.orphanGrants = append(a.orphanGrants, grant)
 			}
 		}
 		for _, p := range kept {
-			l.due.Push(p)
+			q.due.Push(p)
 		}
 	}
 }
 
-// end is the second half of expireOrphans. A function that has come back meanwhile gets the call
-// after all.
-func (o *assigner) end(r *attempt, l *functionQueue, now time.Time) {
-	if r.session != nil {
-		r.session.hold(r)
+// finishOrphan ends an attempt that expireOrphans started. If the function has reappeared in the meantime,
+// the call is released for normal delivery instead.
+func (a *assigner) finishOrphan(att *attempt, q *functionQueue, now time.Time) {
+	if att.session != nil {
+		att.session.addAttempt(att)
 	}
-	if l.Spec != nil {
-		o.finish(r, released("function is back"), now)
+	if q.Spec != nil {
+		a.finishAttempt(att, releasedResult("function is back"), now)
 		return
 	}
-	r.finish = &raftcmd.Finish{
-		ID: r.ID, Fence: r.Fence, Outcome: raftcmd.OutcomeDead,
-		Error: fmt.Sprintf("function has not been in the table for %s", o.limits.OrphanDeadAge),
+	att.finish = &raftcmd.Finish{
+		ID: att.ID, Fence: att.Fence, Outcome: raftcmd.OutcomeDead,
+		Error: fmt.Sprintf("function has not been in the table for %s", a.limits.OrphanDeadAge),
 	}
-	o.ended = append(o.ended, r)
-	o.freeSlot(r)
-	if r.session != nil {
-		o.freeLoad(r)
+	a.attemptsToFinish = append(a.attemptsToFinish, att)
+	a.releaseSlot(att)
+	if att.session != nil {
+		a.releaseEdgeLoad(att)
 	}
 }

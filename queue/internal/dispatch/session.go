@@ -5,264 +5,267 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
-	// maxHeld is the most grants that one edge may ask for.
-	maxHeld = 8192
-	// missesToRelease is how many lists in a row must lack a grant before the grant counts as never
-	// received.
+	// maxEdgeCapacity caps the number of concurrent grants that an edge may request.
+	maxEdgeCapacity = 8192
+	// missesToRelease is the number of consecutive lists of held grants that must lack a grant before it is
+	// considered lost.
 	missesToRelease = 2
-	// maxText is the longest error that is kept with a call, in bytes.
-	maxText = 500
+	// maxErrorBytes is the maximum length of the error message that is stored with a call.
+	maxErrorBytes = 500
 
 	codeOK    = wire.Code_CODE_OK
 	codeStale = wire.Code_CODE_STALE
 )
 
-// changeSession follows the state machine.
-func (o *assigner) changeSession(s fsm.Session, now time.Time) {
-	known := o.sessions[s.ID]
+// onSessionChanged handles a session that was opened or ended in the state machine.
+func (a *assigner) onSessionChanged(s fsm.Session, now time.Time) {
+	existing := a.sessions[s.ID]
 	switch {
-	case s.Ended && known != nil:
-		o.forgetSession(known, now)
-	case !s.Ended && known == nil:
-		o.sessions[s.ID] = newSession(s, now)
-		o.expiry = earlier(o.expiry, now.Add(o.sessions[s.ID].ttl()))
+	case s.Ended && existing != nil:
+		a.removeSession(existing, now)
+	case !s.Ended && existing == nil:
+		a.sessions[s.ID] = newSession(s, now)
+		a.nextSessionExpiry = minTime(a.nextSessionExpiry, now.Add(a.sessions[s.ID].ttl()))
 	}
 }
 
-// forgetSession ends the attempts of an ended session, because their results will never arrive.
-func (o *assigner) forgetSession(s *session, now time.Time) {
-	if o.sessions[s.ID] != s {
+// removeSession removes an ended session and fails its attempts, because their results will never arrive.
+func (a *assigner) removeSession(s *session, now time.Time) {
+	if a.sessions[s.ID] != s {
 		return
 	}
-	delete(o.sessions, s.ID)
-	o.unlink(s)
-	o.leaveSlots(s, now)
-	for _, r := range s.held {
-		o.finish(r, noAnswer("edge lost"), now)
+	delete(a.sessions, s.ID)
+	a.closeStream(s)
+	a.releaseSessionSlots(s, now)
+	for _, att := range s.attempts {
+		a.finishAttempt(att, noResponseResult("edge lost"), now)
 	}
 }
 
-// named returns the live session of a name and incarnation.
-func (o *assigner) named(name, incarnation string) *session {
-	for _, s := range o.sessions {
-		if s.Name == name && s.Incarnation == incarnation && !s.ending {
+// findSession returns the live session with the given name and incarnation, or nil.
+func (a *assigner) findSession(name, incarnation string) *session {
+	for _, s := range a.sessions {
+		if s.Name == name && s.Incarnation == incarnation && !s.expiring {
 			return s
 		}
 	}
 	return nil
 }
 
-// touch restarts the timer of a session. It returns false if the session is not live, or belongs to another program.
-func (o *assigner) touch(id uint64, incarnation string, now time.Time) bool {
-	s := o.sessions[id]
-	if s == nil || s.ending || s.Incarnation != incarnation {
+// renewSession restarts a session's timeout. It returns false if the session is not live or belongs to
+// another incarnation.
+func (a *assigner) renewSession(id uint64, incarnation string, now time.Time) bool {
+	s := a.sessions[id]
+	if s == nil || s.expiring || s.Incarnation != incarnation {
 		return false
 	}
-	s.seen = now
+	s.lastSeen = now
 	return true
 }
 
-// attach replaces a session's stream. Unsent grants go out on the new stream. A grant that was
-// sent, but is not held by the edge, counts as missing from one list.
-func (o *assigner) attach(s *session, hello *wire.Hello, node string, now time.Time) *link {
-	var unsent []outgoing
-	if s.link != nil {
-		unsent = s.link.out
-		s.link.out = nil
-		o.unlink(s)
+// attachStream gives a session a new stream, replacing any existing one. Unsent grants move to the new
+// stream. The hello's list of held grants is reconciled like any other.
+func (a *assigner) attachStream(s *session, hello *wire.Hello, node string, now time.Time) *edgeStream {
+	var unsent []outboundItem
+	if s.stream != nil {
+		unsent = s.stream.outbox
+		s.stream.outbox = nil
+		a.closeStream(s)
 	}
-	s.seen = now
-	s.link = newLink()
-	s.capacity = min(hello.GetCapacity().GetMaxHeld(), maxHeld)
-	o.linked = append(o.linked, s)
-	s.link.push(outgoing{down: &wire.DeliverDown{Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{
+	s.lastSeen = now
+	s.stream = newEdgeStream()
+	s.capacity = min(hello.GetCapacity().GetMaxHeld(), maxEdgeCapacity)
+	a.connectedEdges = append(a.connectedEdges, s)
+	s.stream.enqueue(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{
 		Session: s.ID, TtlMs: uint64(s.ttl().Milliseconds()), Node: node,
 	}}}})
-	o.reconcile(s, hello.GetHeld(), now)
-	o.greetSlots(s, hello.GetSlots(), now)
+	a.reconcileGrants(s, hello.GetHeld(), now)
+	a.handleInitialSlotReport(s, hello.GetSlots(), now)
 	for _, out := range unsent {
 		if out.grant != nil {
-			s.link.push(out)
+			s.stream.enqueue(out)
 		}
 	}
-	return s.link
+	return s.stream
 }
 
-// unlink closes the stream of a session, if any.
-func (o *assigner) unlink(s *session) {
-	if s.link == nil {
+// closeStream closes the stream of a session, if any.
+func (a *assigner) closeStream(s *session) {
+	if s.stream == nil {
 		return
 	}
-	s.link.close()
-	s.link = nil
-	o.linked = slices.DeleteFunc(o.linked, func(x *session) bool { return x == s })
+	s.stream.close()
+	s.stream = nil
+	a.connectedEdges = slices.DeleteFunc(a.connectedEdges, func(x *session) bool { return x == s })
 }
 
-// detach handles the end of a stream. Unsent grants move to the replacing stream, or are released.
-func (o *assigner) detach(s *session, l *link, unsent []outgoing, now time.Time) {
-	unsent = append(unsent, l.out...)
-	l.out = nil
+// detachStream handles the end of a stream. Unsent grants move to the stream that replaced it, or are
+// released if there is none.
+func (a *assigner) detachStream(s *session, l *edgeStream, unsent []outboundItem, now time.Time) {
+	unsent = append(unsent, l.outbox...)
+	l.outbox = nil
 	l.close()
-	if s.link == l {
-		o.unlink(s)
+	if s.stream == l {
+		a.closeStream(s)
 	}
 	for _, out := range unsent {
-		r := out.grant
-		if r == nil || o.attempts[r.ID] != r || r.sent || r.finish != nil {
+		att := out.grant
+		if att == nil || a.attempts[att.ID] != att || att.sent || att.finish != nil {
 			continue
 		}
-		if s.link != nil && !s.link.closed {
-			s.link.push(out)
+		if s.stream != nil && !s.stream.closed {
+			s.stream.enqueue(out)
 		} else {
-			o.finish(r, released("edge has no stream"), now)
+			a.finishAttempt(att, releasedResult("edge has no stream"), now)
 		}
 	}
 }
 
-// heartbeat compares what an edge holds with the leader's records, and asks for the list if they
-// differ.
-func (o *assigner) heartbeat(s *session, h *wire.HeldHeartbeat, now time.Time) {
-	s.seen = now
+// handleHeartbeat compares the count and hash of the grants that an edge holds with the leader's, and
+// requests the full list if they differ.
+func (a *assigner) handleHeartbeat(s *session, h *wire.HeldHeartbeat, now time.Time) {
+	s.lastSeen = now
 	if h.GetListed() {
-		o.reconcile(s, h.GetHeld(), now)
+		a.reconcileGrants(s, h.GetHeld(), now)
 		return
 	}
-	if int(h.GetCount()) != len(s.held) || h.GetHash() != s.hash {
-		s.send(outgoing{down: &wire.DeliverDown{Down: &wire.DeliverDown_ListHeld{ListHeld: &wire.ListHeld{}}}})
+	if int(h.GetCount()) != len(s.attempts) || h.GetHash() != s.attemptsHash {
+		s.send(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_ListHeld{ListHeld: &wire.ListHeld{}}}})
 		return
 	}
-	if s.missing > 0 {
-		for _, r := range s.held {
-			r.missed = 0
+	if s.missingCount > 0 {
+		for _, att := range s.attempts {
+			att.missedLists = 0
 		}
-		s.missing = 0
+		s.missingCount = 0
 	}
 }
 
-// reconcile goes through the list of what the edge holds.
-func (o *assigner) reconcile(s *session, list []*wire.Held, now time.Time) {
+// reconcileGrants compares the list of grants that an edge holds with the leader's attempts. It withdraws
+// obsolete grants, and releases those that the edge has repeatedly failed to list.
+func (a *assigner) reconcileGrants(s *session, list []*wire.Held, now time.Time) {
 	listed := make(map[raftcmd.ID]uint64, len(list))
 	for _, h := range list {
-		id, ok := callID(h.GetId())
+		id, ok := parseCallID(h.GetId())
 		if !ok {
 			continue
 		}
 		listed[id] = max(listed[id], h.GetFence())
 		if h.GetFence() == 0 {
-			continue // the edge still waits for the answer to its accept
+			continue // the edge is still waiting for the response to its submission
 		}
-		if r := s.held[id]; (r == nil || r.Fence != h.GetFence()) && h.GetFence() <= o.applied {
-			s.send(withdraw(id, h.GetFence(), "call has moved on"))
+		if att := s.attempts[id]; (att == nil || att.Fence != h.GetFence()) && h.GetFence() <= a.applied {
+			s.send(newWithdrawal(id, h.GetFence(), "call has moved on"))
 		}
 	}
-	s.missing = 0
-	for _, r := range s.held {
-		fence, ok := listed[r.ID]
-		if ok && fence == r.Fence {
-			r.missed = 0
-			r.sent = true
+	s.missingCount = 0
+	for _, att := range s.attempts {
+		fence, ok := listed[att.ID]
+		if ok && fence == att.Fence {
+			att.missedLists = 0
+			att.sent = true
 			continue
 		}
-		if ok && fence == 0 && r.direct {
-			continue // the accept's answer may reach the edge at any moment
+		if ok && fence == 0 && att.direct {
+			continue // the response with the direct grant may still be on its way
 		}
-		if !r.sent || r.finish != nil {
+		if !att.sent || att.finish != nil {
 			continue
 		}
-		r.missed++
-		s.missing++
-		if r.missed >= missesToRelease {
-			o.finish(r, released("edge does not hold it"), now)
+		att.missedLists++
+		s.missingCount++
+		if att.missedLists >= missesToRelease {
+			a.finishAttempt(att, releasedResult("edge does not hold it"), now)
 		}
 	}
 }
 
-// result takes the result of an attempt from an edge. ahead is true if the fence is newer than
-// anything this node has seen, so this node cannot judge the result.
-func (o *assigner) result(s *session, t *wire.TryResult, now time.Time) (ahead bool) {
-	id, ok := callID(t.GetId())
+// handleResult handles the result of an attempt from an edge. ahead is true if the fencing token is newer
+// than anything this node has applied, so that the node cannot evaluate the result.
+func (a *assigner) handleResult(s *session, t *wire.TryResult, now time.Time) (ahead bool) {
+	id, ok := parseCallID(t.GetId())
 	if !ok {
 		return false
 	}
-	s.seen = now
-	r := s.held[id]
-	if r == nil || r.Fence != t.GetFence() {
-		if t.GetFence() > o.applied {
+	s.lastSeen = now
+	att := s.attempts[id]
+	if att == nil || att.Fence != t.GetFence() {
+		if t.GetFence() > a.applied {
 			return true
 		}
-		s.send(acknowledge(id, t.GetFence(), codeStale))
+		s.send(newResultAck(id, t.GetFence(), codeStale))
 		return false
 	}
-	r.sent, r.result = true, true
-	e := ending{
-		outcome: t.GetOutcome(), status: t.GetStatus(), text: clip(t.GetError()),
-		later: time.Duration(min(t.GetRetryAfterMs(), uint64(maxPause.Milliseconds()))) * time.Millisecond, answer: t.GetAnswer(),
+	att.sent, att.resultUnacked = true, true
+	e := attemptResult{
+		outcome: t.GetOutcome(), status: t.GetStatus(), reason: truncateError(t.GetError()),
+		retryAfter: time.Duration(min(t.GetRetryAfterMs(), uint64(maxRetryAfter.Milliseconds()))) * time.Millisecond, response: t.GetAnswer(),
 	}
-	if len(e.answer) > wire.MaxPayload {
-		e.answer = nil // our edges send nothing so large, and no log entry has the room
+	if len(e.response) > wire.MaxPayload {
+		e.response = nil // too large for a log entry; our edges never send this much
 	}
-	if e.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED && r.finish == nil {
-		r.functionQueue.avoid[r.Replica] = now.Add(avoidReplica)
+	if e.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED && att.finish == nil {
+		att.functionQueue.avoidUntil[att.Replica] = now.Add(replicaAvoidTime)
 	}
-	o.finish(r, e, now)
+	a.finishAttempt(att, e, now)
 	return false
 }
 
-// callback ends a call whose function answered 202, or is about to. ok is false if no attempt of this call and function is
-// under way.
-func (o *assigner) callback(id raftcmd.ID, function string, success bool, now time.Time) (raftcmd.Finish, bool) {
-	r := o.attempts[id]
-	if r == nil || r.Function != function {
+// finishForCallback returns the command that finishes an attempt according to its callback, which may arrive
+// before the 202 response does. It returns false if the call has no attempt in progress for this function.
+func (a *assigner) finishForCallback(id raftcmd.ID, function string, success bool, now time.Time) (raftcmd.Finish, bool) {
+	att := a.attempts[id]
+	if att == nil || att.Function != function {
 		return raftcmd.Finish{}, false
 	}
-	e := ending{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: statusCallbackError, called: true}
+	e := attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: statusCallbackError, fromCallback: true}
 	if success {
 		e.status = statusCallbackOK
 	}
-	f := r.outcome(o.policy(r), e, now)
-	f.ID, f.Fence = r.ID, r.Fence
+	f := att.decideFinish(a.retryPolicyFor(att), e, now)
+	f.ID, f.Fence = att.ID, att.Fence
 	return f, true
 }
 
-// valid says whether a grant is still worth sending. If the replica is gone, the grant is released
-// without being sent.
-func (o *assigner) valid(r *attempt, now time.Time) bool {
-	if o.attempts[r.ID] != r || r.finish != nil || r.State != fsm.Running {
+// beginSend reports whether a queued grant should still be sent, and if so marks it as being sent. If the
+// replica is no longer ready, the grant is released instead.
+func (a *assigner) beginSend(att *attempt, now time.Time) bool {
+	if a.attempts[att.ID] != att || att.finish != nil || att.State != fsm.Running {
 		return false
 	}
-	if !r.functionQueue.has(r.Replica) {
-		o.finish(r, released("replica is gone"), now)
+	if !att.functionQueue.isReplicaReady(att.Replica) {
+		a.finishAttempt(att, releasedResult("replica is gone"), now)
 		return false
 	}
-	r.taken = true
+	att.sendStarted = true
 	return true
 }
 
-// wasSent notes that the edge has the grant, or may have. The attempt's timeout starts now.
-func (o *assigner) wasSent(r *attempt, now time.Time) {
-	r.sent = true
-	if o.attempts[r.ID] == r && r.finish == nil && r.State == fsm.Running {
-		r.since = now
-		o.setDeadline(r, now)
+// markSent records that the edge has, or may have, received the grant, and restarts the attempt's timeout.
+func (a *assigner) markSent(att *attempt, now time.Time) {
+	att.sent = true
+	if a.attempts[att.ID] == att && att.finish == nil && att.State == fsm.Running {
+		att.startedAt = now
+		a.setDeadline(att, now)
 	}
 }
 
-func callID(b []byte) (id raftcmd.ID, ok bool) {
+func parseCallID(b []byte) (id raftcmd.ID, ok bool) {
 	ok = len(b) == len(id)
 	copy(id[:], b)
 	return id, ok
 }
 
-func clip(text string) string {
-	if len(text) <= maxText {
+func truncateError(text string) string {
+	if len(text) <= maxErrorBytes {
 		return text
 	}
-	end := maxText
+	end := maxErrorBytes
 	for end > 0 && text[end]&0xC0 == 0x80 {
 		end--
 	}
@@ -290,18 +293,18 @@ func stateName(s fsm.State) string {
 	}
 }
 
-// hear handles a message from an edge, and returns false if the stream must end.
-func (o *assigner) hear(s *session, up *wire.DeliverUp, now time.Time) bool {
+// handleMessage handles a message from an edge. It returns false if the stream must be closed.
+func (a *assigner) handleMessage(s *session, up *wire.DeliverUp, now time.Time) bool {
 	switch m := up.GetUp().(type) {
 	case *wire.DeliverUp_Capacity:
-		s.capacity = min(m.Capacity.GetMaxHeld(), maxHeld)
-		s.seen = now
+		s.capacity = min(m.Capacity.GetMaxHeld(), maxEdgeCapacity)
+		s.lastSeen = now
 	case *wire.DeliverUp_Heartbeat:
-		o.heartbeat(s, m.Heartbeat, now)
+		a.handleHeartbeat(s, m.Heartbeat, now)
 	case *wire.DeliverUp_Slots:
-		o.hearSlots(s, m.Slots, now)
+		a.handleSlotReport(s, m.Slots, now)
 	case *wire.DeliverUp_Result:
-		return !o.result(s, m.Result, now)
+		return !a.handleResult(s, m.Result, now)
 	case *wire.DeliverUp_Hello:
 		return false
 	}

@@ -5,111 +5,112 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-func (w *world) part(id byte, owner *session, number uint32) {
-	w.t.Helper()
-	if r := w.commit(raftcmd.PutPart{ID: raftcmd.ID{id}, Session: owner.ID, Number: number, Data: []byte("part")}); r[0].Code != fsm.OK {
-		w.t.Fatalf("part %d: %+v", number, r[0])
+func (fx *fixture) putPart(id byte, owner *session, number uint32) {
+	fx.t.Helper()
+	if r := fx.commit(raftcmd.PutPart{ID: raftcmd.ID{id}, Session: owner.ID, Number: number, Data: []byte("part")}); r[0].Code != fsm.OK {
+		fx.t.Fatalf("part %d: %+v", number, r[0])
 	}
 }
 
-// elapse lets time go by, the edge's heartbeats included.
-func (w *world) elapse(t time.Duration, edges ...*session) {
-	w.t.Helper()
-	for end := w.now.Add(t); w.now.Before(end); {
-		w.now = w.now.Add(time.Second)
+// advanceInSteps advances the clock by d, one second at a time, while the given edges keep sending
+// heartbeats.
+func (fx *fixture) advanceInSteps(d time.Duration, edges ...*session) {
+	fx.t.Helper()
+	for end := fx.now.Add(d); fx.now.Before(end); {
+		fx.now = fx.now.Add(time.Second)
 		for _, s := range edges {
-			s.seen = w.now
+			s.lastSeen = fx.now
 		}
-		w.propose()
+		fx.proposeUntilIdle()
 	}
 }
 
-func (w *world) uploads(want int) {
-	w.t.Helper()
-	if n, _ := w.machine.UploadSizes(); n != want {
-		w.t.Errorf("%d uploads, want %d", n, want)
+func (fx *fixture) wantUploads(want int) {
+	fx.t.Helper()
+	if n, _ := fx.machine.UploadSizes(); n != want {
+		fx.t.Errorf("%d uploads, want %d", n, want)
 	}
 }
 
-func TestAnUploadThatStandsStillIsDropped(t *testing.T) {
+func TestIdleUploadIsDropped(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	e := w.edge("edge-0", 1)
-	w.part(1, e, 0)
-	w.elapse(40*time.Second, e)
-	w.part(2, e, 0)
-	w.part(1, e, 1) // goes on: its time begins anew
-	if next := w.assigner.next(); next.After(w.now.Add(time.Minute)) {
-		t.Errorf("looked at again only after %s", next.Sub(w.now))
+	fx := newFixture(t)
+	e := fx.connectEdge("edge-0", 1)
+	fx.putPart(1, e, 0)
+	fx.advanceInSteps(40*time.Second, e)
+	fx.putPart(2, e, 0)
+	fx.putPart(1, e, 1) // a new part restarts the timeout
+	if next := fx.assigner.nextTickTime(); next.After(fx.now.Add(time.Minute)) {
+		t.Errorf("the next tick is too late, in %s", next.Sub(fx.now))
 	}
-	w.elapse(59*time.Second, e)
-	w.uploads(2)
-	w.elapse(time.Second, e)
-	w.uploads(0)
-	w.part(1, e, 0)
-	w.uploads(1) // the id is free again
+	fx.advanceInSteps(59*time.Second, e)
+	fx.wantUploads(2)
+	fx.advanceInSteps(time.Second, e)
+	fx.wantUploads(0)
+	fx.putPart(1, e, 0)
+	fx.wantUploads(1) // the id is free again
 }
 
-func TestANewLeaderGivesUploadsTheirWholeTimeAgain(t *testing.T) {
+func TestNewLeaderRestartsUploadTimeouts(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	e := w.edge("edge-0", 1)
-	w.part(1, e, 0)
-	w.elapse(50*time.Second, e)
-	w.newLeader()
-	for _, s := range w.assigner.sessions {
+	fx := newFixture(t)
+	e := fx.connectEdge("edge-0", 1)
+	fx.putPart(1, e, 0)
+	fx.advanceInSteps(50*time.Second, e)
+	fx.changeLeader()
+	for _, s := range fx.assigner.sessions {
 		e = s
 	}
-	w.elapse(59*time.Second, e)
-	w.uploads(1)
-	w.elapse(time.Second, e)
-	w.uploads(0)
+	fx.advanceInSteps(59*time.Second, e)
+	fx.wantUploads(1)
+	fx.advanceInSteps(time.Second, e)
+	fx.wantUploads(0)
 }
 
-// The drop is on its way, and so is a part: the part wins, wherever they meet.
-func TestAPartSavesItsUploadFromTheDrop(t *testing.T) {
+// A part that is committed while a DropUpload is being proposed keeps the upload alive.
+func TestPartArrivingBeforeDropKeepsUpload(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	e := w.edge("edge-0", 1)
-	w.part(1, e, 0)
-	w.now = w.now.Add(time.Minute)
-	e.seen = w.now
-	w.assigner.tick(w.now)
-	b := w.assigner.batch(w.now)
-	if len(b.drops) != 1 {
+	fx := newFixture(t)
+	e := fx.connectEdge("edge-0", 1)
+	fx.putPart(1, e, 0)
+	fx.now = fx.now.Add(time.Minute)
+	e.lastSeen = fx.now
+	fx.assigner.tick(fx.now)
+	b := fx.assigner.nextBatch(fx.now)
+	if len(b.uploadDrops) != 1 {
 		t.Fatalf("batch %+v", b)
 	}
-	w.part(1, e, 1) // before the drop in the log
-	w.assigner.committed(b, w.commit(b.commands...), w.now)
-	w.uploads(1)
-	w.elapse(time.Minute, e)
-	w.uploads(0)
+	fx.putPart(1, e, 1) // committed before the drop
+	fx.assigner.onBatchCommitted(b, fx.commit(b.commands...), fx.now)
+	fx.wantUploads(1)
+	fx.advanceInSteps(time.Minute, e)
+	fx.wantUploads(0)
 }
 
-func TestADropThatFailedIsProposedAgain(t *testing.T) {
+func TestFailedUploadDropIsRetried(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	e := w.edge("edge-0", 1)
-	w.part(1, e, 0)
-	w.now = w.now.Add(time.Minute)
-	e.seen = w.now
-	w.assigner.tick(w.now)
-	w.assigner.failed(w.assigner.batch(w.now))
-	w.propose()
-	w.uploads(0)
+	fx := newFixture(t)
+	e := fx.connectEdge("edge-0", 1)
+	fx.putPart(1, e, 0)
+	fx.now = fx.now.Add(time.Minute)
+	e.lastSeen = fx.now
+	fx.assigner.tick(fx.now)
+	fx.assigner.onBatchFailed(fx.assigner.nextBatch(fx.now))
+	fx.proposeUntilIdle()
+	fx.wantUploads(0)
 }
 
-func TestUploadsGoWithTheirSessionAndTakeNoTimer(t *testing.T) {
+func TestUploadsAreDroppedWithTheirSession(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	e := w.edge("edge-0", 1)
-	w.part(1, e, 0)
-	w.elapse(5 * time.Second) // no heartbeat
-	w.uploads(0)
-	if len(w.assigner.uploads.by) != 0 {
-		t.Error("a timer is left")
+	fx := newFixture(t)
+	e := fx.connectEdge("edge-0", 1)
+	fx.putPart(1, e, 0)
+	fx.advanceInSteps(5 * time.Second) // no heartbeat
+	fx.wantUploads(0)
+	if len(fx.assigner.uploads.byID) != 0 {
+		t.Error("the upload is still tracked")
 	}
 }

@@ -15,14 +15,14 @@ import (
 	"strings"
 	"time"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // The home namespace is stored as an override under a name that no function can have, as pauses are (see package hold).
 // The prefix and the separator are part of the stored format.
 const (
-	homePrefix   = "home-namespace/" // + the namespace, or nothing if there is no home
+	homePrefix   = "home-namespace/" // followed by the namespace, which is empty if there is no home
 	homeLifetime = 100 * 365 * 24 * time.Hour
 	separator    = "@"
 )

@@ -10,20 +10,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// BenchmarkCodec writes and reads the three commands of 200 calls: accept with a kilobyte, grant, finish. The messages of shared/wire that
-// are most like them stand for these commands in protobuf (ADR 37).
+// BenchmarkCodec encodes and decodes the Accept (with a 1 KB payload), Grant and Finish commands of 200
+// calls. For comparison, it does the same with the most similar protobuf messages in shared/wire (ADR 37).
 func BenchmarkCodec(b *testing.B) {
 	const calls = 200
 	id, payload := ID{1, 15: 2}, make([]byte, 1100)
-	// The processor's time is the same on a busy machine.
-	processor := func() int64 {
+	// CPU time, unlike wall time, is not inflated on a busy machine.
+	cpuNanos := func() int64 {
 		var used syscall.Rusage
 		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
 			b.Fatal(err)
 		}
 		return used.Utime.Nano() + used.Stime.Nano()
 	}
-	report := func(b *testing.B, since int64) { b.ReportMetric(float64(processor()-since)/float64(b.N), "cpu-ns/op") }
+	report := func(b *testing.B, since int64) { b.ReportMetric(float64(cpuNanos()-since)/float64(b.N), "cpu-ns/op") }
 
 	b.Run("own", func(b *testing.B) {
 		var commands []Command
@@ -33,7 +33,7 @@ func BenchmarkCodec(b *testing.B) {
 				Finish{ID: id, Fence: 80_000, Outcome: OutcomeSucceeded, Status: 200})
 		}
 		b.ReportAllocs()
-		began := processor()
+		startCPU := cpuNanos()
 		for b.Loop() {
 			entry, err := Encode(Batch{NowUnixMs: 1, Commands: commands})
 			if err != nil {
@@ -43,7 +43,7 @@ func BenchmarkCodec(b *testing.B) {
 				b.Fatal(err)
 			}
 		}
-		report(b, began)
+		report(b, startCPU)
 	})
 
 	b.Run("protobuf", func(b *testing.B) {
@@ -58,7 +58,7 @@ func BenchmarkCodec(b *testing.B) {
 		}
 		ends := make([]int, len(messages))
 		b.ReportAllocs()
-		began := processor()
+		startCPU := cpuNanos()
 		for b.Loop() {
 			size := 0
 			for _, m := range messages {
@@ -67,14 +67,15 @@ func BenchmarkCodec(b *testing.B) {
 			entry := make([]byte, 0, size)
 			for i, m := range messages {
 				var err error
-				if entry, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(entry, m); err != nil {
+				entry, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(entry, m)
+				if err != nil {
 					b.Fatal(err)
 				}
 				ends[i] = len(entry)
 			}
 			sum, from := crc32.Checksum(entry, castagnoli), 0
 			if sum != crc32.Checksum(entry, castagnoli) {
-				b.Fatal("another sum")
+				b.Fatal("checksum mismatch")
 			}
 			for i, end := range ends {
 				if err := proto.Unmarshal(entry[from:end], empty[i%len(empty)]()); err != nil {
@@ -83,6 +84,6 @@ func BenchmarkCodec(b *testing.B) {
 				from = end
 			}
 		}
-		report(b, began)
+		report(b, startCPU)
 	})
 }

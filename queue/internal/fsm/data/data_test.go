@@ -12,17 +12,17 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
-	ofSets  = wire.DataTable_DATA_TABLE_SETS
-	ofFiles = wire.DataTable_DATA_TABLE_FILES
+	setsTable  = wire.DataTable_DATA_TABLE_SETS
+	filesTable = wire.DataTable_DATA_TABLE_FILES
 )
 
-// node is a machine with a store.
-type node struct {
+// fixture is a state machine with the data kind and an in-memory store.
+type fixture struct {
 	t        *testing.T
 	machine  *fsm.Machine
 	store    [fsm.Buckets]map[string][]byte
@@ -30,62 +30,63 @@ type node struct {
 	maxBytes uint64
 }
 
-func newNode(t *testing.T) *node {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	n := &node{t: t, machine: fsm.New(Kind), now: 1000, maxBytes: 1 << 30}
-	for i := range n.store {
-		n.store[i] = map[string][]byte{}
+	fx := &fixture{t: t, machine: fsm.New(Kind), now: 1000, maxBytes: 1 << 30}
+	for i := range fx.store {
+		fx.store[i] = map[string][]byte{}
 	}
-	return n
+	return fx
 }
 
-func (n *node) state() *State { return fsm.StateOf[*State](n.machine) }
+func (fx *fixture) state() *State { return fsm.StateOf[*State](fx.machine) }
 
-func (n *node) apply(c *wire.DataCommand) fsm.Result {
-	n.t.Helper()
-	c.NowUnixMs, c.MaxBytes = n.now, n.maxBytes
+func (fx *fixture) apply(c *wire.DataCommand) fsm.Result {
+	fx.t.Helper()
+	c.NowUnixMs, c.MaxBytes = fx.now, fx.maxBytes
 	body, err := proto.Marshal(c)
 	if err != nil {
-		n.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
 	batch := raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: body}}}
-	results, _, ops := n.machine.Apply(n.machine.Applied()+1, batch)
+	results, _, ops := fx.machine.Apply(fx.machine.Applied()+1, batch)
 	for _, op := range ops {
 		if op.Value == nil {
-			delete(n.store[op.Bucket], string(op.Key))
+			delete(fx.store[op.Bucket], string(op.Key))
 		} else {
-			n.store[op.Bucket][string(op.Key)] = op.Value
+			fx.store[op.Bucket][string(op.Key)] = op.Value
 		}
 	}
 	return results[0]
 }
 
-func (n *node) write(w *wire.DataWrite) fsm.Result {
-	n.t.Helper()
-	return n.apply(&wire.DataCommand{Command: &wire.DataCommand_Write{Write: w}})
+func (fx *fixture) write(w *wire.DataWrite) fsm.Result {
+	fx.t.Helper()
+	return fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Write{Write: w}})
 }
 
-func (n *node) part(id string, number uint32, size int) fsm.Result {
-	n.t.Helper()
-	part := &wire.DataPart{Id: []byte(id), Number: number, Data: make([]byte, size), EndUnixMs: n.now + 50}
-	return n.apply(&wire.DataCommand{Command: &wire.DataCommand_Part{Part: part}})
+func (fx *fixture) putPart(id string, number uint32, size int) fsm.Result {
+	fx.t.Helper()
+	part := &wire.DataPart{Id: []byte(id), Number: number, Data: make([]byte, size), EndUnixMs: fx.now + 50}
+	return fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Part{Part: part}})
 }
 
-// sweep does what the leader does when nobody reads.
-func (n *node) sweep() {
-	n.t.Helper()
-	for n.apply(&wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: 3}}).More {
+// removeExpired removes expired items and frees retired files, as the leader does when no download is in
+// progress.
+func (fx *fixture) removeExpired() {
+	fx.t.Helper()
+	for fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: 3}}).More {
 	}
-	for _, seq := range slices.Collect(n.state().Retired) {
-		n.apply(&wire.DataCommand{Command: &wire.DataCommand_Free{Free: seq}})
+	for _, seq := range slices.Collect(fx.state().Retired) {
+		fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Free{Free: seq}})
 	}
 }
 
 // restart loads the machine from the store.
-func (n *node) restart() {
-	n.t.Helper()
-	loaded, err := fsm.Load(n.machine.Applied(), func(yield func(fsm.Op) error) error {
-		for b, pairs := range n.store {
+func (fx *fixture) restart() {
+	fx.t.Helper()
+	loaded, err := fsm.Load(fx.machine.Applied(), func(yield func(fsm.Op) error) error {
+		for b, pairs := range fx.store {
 			for _, key := range slices.Sorted(maps.Keys(pairs)) {
 				if fsm.Bucket(b) == fsm.BucketPayload {
 					break
@@ -98,85 +99,86 @@ func (n *node) restart() {
 		return nil
 	}, Kind)
 	if err != nil {
-		n.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
-	if after := fsm.StateOf[*State](loaded); loaded.Hash() != n.machine.Hash() || after.sums != n.state().sums ||
-		after.used != n.state().used {
-		n.t.Fatalf("the loaded state differs: %+v, want %+v", after.sums, n.state().sums)
+	if after := fsm.StateOf[*State](loaded); loaded.Hash() != fx.machine.Hash() || after.totals != fx.state().totals ||
+		after.usedBytes != fx.state().usedBytes {
+		fx.t.Fatalf("the loaded state differs: %+v, want %+v", after.totals, fx.state().totals)
 	}
-	n.machine = loaded
+	fx.machine = loaded
 }
 
 // value returns the content of a value.
-func (n *node) value(id string) (content string, it Item) {
-	it, _ = n.state().Get(ofSets, Key("", id), n.now)
+func (fx *fixture) value(id string) (content string, it Item) {
+	it, _ = fx.state().Get(setsTable, Key("", id), fx.now)
 	if it.Seq == 0 {
 		return it.Note, it
 	}
-	return string(n.store[fsm.BucketPayload][seqKey(it.Seq)]), it
+	return string(fx.store[fsm.BucketPayload][seqKey(it.Seq)]), it
 }
 
-func (n *node) want(what string, got fsm.Result, code fsm.Code) fsm.Result {
-	n.t.Helper()
+func (fx *fixture) wantCode(what string, got fsm.Result, code fsm.Code) fsm.Result {
+	fx.t.Helper()
 	if got.Code != code {
-		n.t.Fatalf("%s: %+v, want the code %d", what, got, code)
+		fx.t.Fatalf("%s: %+v, want the code %d", what, got, code)
 	}
 	return got
 }
 
-func put(t wire.DataTable, id string, body []byte, end int64) *wire.DataWrite {
+func putWrite(t wire.DataTable, id string, body []byte, end int64) *wire.DataWrite {
 	return &wire.DataWrite{Table: t, Id: id, EndUnixMs: end, Change: &wire.DataWrite_Body{Body: body}}
 }
 
-func finish(id, upload string, size uint64) *wire.DataWrite {
-	whole := &wire.DataUpload{Id: []byte(upload), Size: size}
-	return &wire.DataWrite{Table: ofFiles, Id: id, Change: &wire.DataWrite_Upload{Upload: whole}}
+func completeUploadWrite(id, upload string, size uint64) *wire.DataWrite {
+	parts := &wire.DataUpload{Id: []byte(upload), Size: size}
+	return &wire.DataWrite{Table: filesTable, Id: id, Change: &wire.DataWrite_Upload{Upload: parts}}
 }
 
-// modelled is what a value should be.
-type modelled struct {
-	content string
-	etag    uint64
-	end     int64
+// modelValue is the expected state of a value. An etag of 0 means that it does not exist.
+type modelValue struct {
+	content     string
+	etag        uint64
+	expiresAtMs int64
 }
 
-// expect returns what a write makes of a value, and the write's code.
-func (m modelled) expect(w *wire.DataWrite) (modelled, fsm.Code) {
+// applyWrite returns the expected value after w, and the expected result code.
+func (m modelValue) applyWrite(w *wire.DataWrite) (modelValue, fsm.Code) {
 	if w.GetIfMatch() != nil && (m.etag == 0 || w.GetIfMatch().GetTags()[0] != m.etag) ||
 		w.GetIfNoneMatch() != nil && m.etag != 0 {
 		return m, fsm.Stale
 	}
 	switch change := w.GetChange().(type) {
 	case *wire.DataWrite_Body:
-		return modelled{content: string(change.Body), etag: 1, end: w.GetEndUnixMs()}, fsm.OK
+		return modelValue{content: string(change.Body), etag: 1, expiresAtMs: w.GetEndUnixMs()}, fsm.OK
 	case *wire.DataWrite_Add:
 		number, err := strconv.Atoi(m.content)
 		if err != nil && m.etag != 0 {
 			return m, fsm.Conflict
 		}
 		if w.GetEndUnixMs() != 0 {
-			m.end = w.GetEndUnixMs()
+			m.expiresAtMs = w.GetEndUnixMs()
 		}
-		return modelled{content: strconv.Itoa(number + 1), etag: 1, end: m.end}, fsm.OK
+		return modelValue{content: strconv.Itoa(number + 1), etag: 1, expiresAtMs: m.expiresAtMs}, fsm.OK
 	}
-	return modelled{}, fsm.OK
+	return modelValue{}, fsm.OK
 }
 
-// Random writes beside a model, with sweeps and restarts between them. In the end everything has left the store.
-func TestValuesFollowTheirModel(t *testing.T) {
+// Random writes, mixed with cleanups and restarts, must match a model. After everything has expired, the
+// store must be empty.
+func TestRandomWritesMatchModel(t *testing.T) {
 	t.Parallel()
-	random, n := rand.New(rand.NewPCG(3, 4)), newNode(t)
-	model := map[string]modelled{}
+	random, fx := rand.New(rand.NewPCG(3, 4)), newFixture(t)
+	model := map[string]modelValue{}
 	highest := uint64(0)
 	for step := range 5000 {
-		n.now += random.Int64N(3)
+		fx.now += random.Int64N(3)
 		id := fmt.Sprint("id-", random.IntN(20))
 		before := model[id]
-		if before.end != 0 && before.end <= n.now {
-			before = modelled{}
+		if before.expiresAtMs != 0 && before.expiresAtMs <= fx.now {
+			before = modelValue{}
 		}
 		bodies := []string{"", "41", "text", "1-1", fmt.Sprintf("%0200d text", step)}
-		w := put(ofSets, id, []byte(bodies[random.IntN(len(bodies))]), random.Int64N(2)*(n.now+1+random.Int64N(40)))
+		w := putWrite(setsTable, id, []byte(bodies[random.IntN(len(bodies))]), random.Int64N(2)*(fx.now+1+random.Int64N(40)))
 		switch random.IntN(8) {
 		case 0:
 			w.Change = &wire.DataWrite_Delete{Delete: true}
@@ -189,8 +191,8 @@ func TestValuesFollowTheirModel(t *testing.T) {
 		case 1:
 			w.IfMatch = &wire.DataTags{Tags: []uint64{model[id].etag - random.Uint64N(2)}}
 		}
-		after, code := before.expect(w)
-		if result := n.want(fmt.Sprint(step, w, before), n.write(w), code); code == fsm.OK {
+		after, code := before.applyWrite(w)
+		if result := fx.wantCode(fmt.Sprint(step, w, before), fx.write(w), code); code == fsm.OK {
 			if result.Index <= highest {
 				t.Fatalf("step %d: the ETag %d follows %d", step, result.Index, highest)
 			}
@@ -200,111 +202,111 @@ func TestValuesFollowTheirModel(t *testing.T) {
 		model[id] = after
 		switch random.IntN(100) {
 		case 0:
-			n.restart()
+			fx.restart()
 		case 1, 2:
-			n.sweep()
+			fx.removeExpired()
 		}
-		if content, it := n.value(id); (modelled{content, it.ETag, it.End}) != after {
+		if content, it := fx.value(id); (modelValue{content, it.ETag, it.End}) != after {
 			t.Fatalf("step %d, %v: %q %+v, want %+v", step, w, content, it, after)
 		}
 	}
 	for id := range model {
-		n.write(put(ofSets, id, []byte("last"), n.now+1))
+		fx.write(putWrite(setsTable, id, []byte("last"), fx.now+1))
 	}
-	n.now++
-	n.sweep()
-	n.isEmpty()
+	fx.now++
+	fx.removeExpired()
+	fx.wantEmpty()
 }
 
-func (n *node) isEmpty() {
-	n.t.Helper()
-	n.restart()
-	if records, payloads := len(n.store[fsm.BucketKind]), len(n.store[fsm.BucketPayload]); records+payloads > 0 ||
-		n.state().Used() > 0 {
-		n.t.Errorf("%d records and %d payloads are left, and %d bytes count", records, payloads, n.state().Used())
+func (fx *fixture) wantEmpty() {
+	fx.t.Helper()
+	fx.restart()
+	if records, payloads := len(fx.store[fsm.BucketKind]), len(fx.store[fsm.BucketPayload]); records+payloads > 0 ||
+		fx.state().Used() > 0 {
+		fx.t.Errorf("%d records and %d payloads are left, and %d bytes are charged", records, payloads, fx.state().Used())
 	}
 }
 
-func TestAKeyCountsOnceUntilItEnds(t *testing.T) {
+func TestIdempotencyKeyDeduplicatesUntilExpiry(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
-	count := func(key, request string) fsm.Result {
-		return n.write(&wire.DataWrite{Table: ofSets, Id: "n", Change: &wire.DataWrite_Add{Add: 1}, Key: &wire.DataKey{
-			Digest: []byte(key), Request: []byte(request), EndUnixMs: n.now + 10, MaxKeys: 2,
+	fx := newFixture(t)
+	increment := func(key, request string) fsm.Result {
+		return fx.write(&wire.DataWrite{Table: setsTable, Id: "n", Change: &wire.DataWrite_Add{Add: 1}, Key: &wire.DataKey{
+			Digest: []byte(key), Request: []byte(request), EndUnixMs: fx.now + 10, MaxKeys: 2,
 		}})
 	}
-	first := n.want("the first", count("a", "1"), fsm.OK)
-	n.want("another key", count("b", "1"), fsm.OK)
-	n.restart()
-	if again := count("a", "1"); !again.Repeated || again.Detail != "1" || again.Index != first.Index {
-		t.Errorf("the repeat: %+v, the first: %+v", again, first)
+	first := fx.wantCode("the first", increment("a", "1"), fsm.OK)
+	fx.wantCode("another key", increment("b", "1"), fsm.OK)
+	fx.restart()
+	if again := increment("a", "1"); !again.Repeated || again.Detail != "1" || again.Index != first.Index {
+		t.Errorf("duplicate: %+v, original: %+v", again, first)
 	}
-	n.want("another request", count("a", "2"), fsm.Invalid)
-	n.want("a third key", count("c", "1"), fsm.Full)
-	if content, _ := n.value("n"); content != "2" || n.state().Used() != leastBytes {
-		t.Errorf("the counter says %q, and %d bytes count", content, n.state().Used())
+	fx.wantCode("another request", increment("a", "2"), fsm.Invalid)
+	fx.wantCode("a third key", increment("c", "1"), fsm.Full)
+	if content, _ := fx.value("n"); content != "2" || fx.state().Used() != minChargedBytes {
+		t.Errorf("the counter is %q, and %d bytes are charged", content, fx.state().Used())
 	}
-	n.now += 10
-	if late := count("a", "2"); late.Detail != "3" {
-		t.Errorf("after the key's end: %+v", late)
+	fx.now += 10
+	if late := increment("a", "2"); late.Detail != "3" {
+		t.Errorf("after the key expired: %+v", late)
 	}
-	n.sweep()
-	n.want("a third key after a sweep", count("c", "1"), fsm.OK)
+	fx.removeExpired()
+	fx.wantCode("a third key after cleanup", increment("c", "1"), fsm.OK)
 }
 
-func TestRoom(t *testing.T) {
+func TestStorageQuota(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
-	n.maxBytes = 3 * leastBytes
-	n.want("one byte", n.write(put(ofSets, "a", []byte("x"), 0)), fsm.OK)
-	n.want("the rest", n.write(put(ofFiles, "b", make([]byte, 2*leastBytes), n.now+5)), fsm.OK)
-	n.want("an empty value", n.write(put(ofSets, "c", nil, 0)), fsm.Full)
-	n.want("a counter", n.write(&wire.DataWrite{Table: ofSets, Id: "c", Change: &wire.DataWrite_Add{}}), fsm.Full)
-	n.want("a part", n.part("u", 0, 1), fsm.Full)
-	n.want("a value that grows", n.write(put(ofSets, "a", make([]byte, leastBytes+1), 0)), fsm.Full)
-	n.maxBytes = 0
-	n.want("a value that does not grow", n.write(put(ofSets, "a", bytes.Repeat([]byte("y"), leastBytes), 0)), fsm.OK)
-	if at, ok := n.state().NextRoom(); !ok || at != n.now+5 {
-		t.Errorf("the next room comes at %d, %t", at, ok)
+	fx := newFixture(t)
+	fx.maxBytes = 3 * minChargedBytes
+	fx.wantCode("one byte", fx.write(putWrite(setsTable, "a", []byte("x"), 0)), fsm.OK)
+	fx.wantCode("the rest of the quota", fx.write(putWrite(filesTable, "b", make([]byte, 2*minChargedBytes), fx.now+5)), fsm.OK)
+	fx.wantCode("an empty value", fx.write(putWrite(setsTable, "c", nil, 0)), fsm.Full)
+	fx.wantCode("a counter", fx.write(&wire.DataWrite{Table: setsTable, Id: "c", Change: &wire.DataWrite_Add{}}), fsm.Full)
+	fx.wantCode("a part", fx.putPart("u", 0, 1), fsm.Full)
+	fx.wantCode("a value that grows", fx.write(putWrite(setsTable, "a", make([]byte, minChargedBytes+1), 0)), fsm.Full)
+	fx.maxBytes = 0
+	fx.wantCode("a value that does not grow", fx.write(putWrite(setsTable, "a", bytes.Repeat([]byte("y"), minChargedBytes), 0)), fsm.OK)
+	if at, ok := fx.state().NextRoom(); !ok || at != fx.now+5 {
+		t.Errorf("next reclaim time is %d, %t", at, ok)
 	}
 }
 
-func TestAFileIsWholeOrNothing(t *testing.T) {
+func TestFileUploadIsAtomic(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
-	n.want("a part without a first one", n.part("u", 1, 1), fsm.Conflict)
-	n.want("the first part", n.part("u", 0, wire.PartSize), fsm.OK)
-	n.want("the first part again", n.part("u", 0, wire.PartSize), fsm.OK)
-	n.want("a gap", n.part("u", 2, 1), fsm.Conflict)
-	n.restart()
-	n.want("the last part", n.part("u", 1, 7), fsm.OK)
-	n.want("a part behind the last", n.part("u", 2, 7), fsm.Conflict)
-	n.want("another size", n.write(finish("f", "u", wire.PartSize)), fsm.NotFound)
-	for id := range n.state().List(ofFiles, "", "", "", n.now) {
-		t.Errorf("%s is listed before its end has come", id)
+	fx := newFixture(t)
+	fx.wantCode("a part without a first one", fx.putPart("u", 1, 1), fsm.Conflict)
+	fx.wantCode("the first part", fx.putPart("u", 0, wire.PartSize), fsm.OK)
+	fx.wantCode("the first part again", fx.putPart("u", 0, wire.PartSize), fsm.OK)
+	fx.wantCode("a gap", fx.putPart("u", 2, 1), fsm.Conflict)
+	fx.restart()
+	fx.wantCode("the last part", fx.putPart("u", 1, 7), fsm.OK)
+	fx.wantCode("a part after the last", fx.putPart("u", 2, 7), fsm.Conflict)
+	fx.wantCode("another size", fx.write(completeUploadWrite("f", "u", wire.PartSize)), fsm.NotFound)
+	for id := range fx.state().List(filesTable, "", "", "", fx.now) {
+		t.Errorf("%s is listed before its upload is complete", id)
 	}
-	n.want("the file", n.write(finish("f", "u", wire.PartSize+7)), fsm.OK)
-	n.want("the file again", n.write(finish("g", "u", wire.PartSize+7)), fsm.NotFound)
+	fx.wantCode("the file", fx.write(completeUploadWrite("f", "u", wire.PartSize+7)), fsm.OK)
+	fx.wantCode("the file again", fx.write(completeUploadWrite("g", "u", wire.PartSize+7)), fsm.NotFound)
 
-	n.want("an upload that is left", n.part("left", 0, wire.PartSize), fsm.OK)
-	n.want("a file in its place", n.write(put(ofFiles, "f", []byte("new"), n.now+50)), fsm.OK)
-	if parts := len(n.store[fsm.BucketPayload]); parts != 4 || n.state().Used() != 2*wire.PartSize+7+leastBytes {
-		t.Errorf("%d payloads and %d bytes: the old file has to stay for its readers", parts, n.state().Used())
+	fx.wantCode("an abandoned upload", fx.putPart("left", 0, wire.PartSize), fsm.OK)
+	fx.wantCode("replacing the file", fx.write(putWrite(filesTable, "f", []byte("new"), fx.now+50)), fsm.OK)
+	if parts := len(fx.store[fsm.BucketPayload]); parts != 4 || fx.state().Used() != 2*wire.PartSize+7+minChargedBytes {
+		t.Errorf("%d payloads and %d bytes: the old file has to stay for its readers", parts, fx.state().Used())
 	}
-	n.restart()
-	n.now += 50
-	n.sweep()
-	n.isEmpty()
+	fx.restart()
+	fx.now += 50
+	fx.removeExpired()
+	fx.wantEmpty()
 }
 
-func TestListsStayInTheirNamespace(t *testing.T) {
+func TestListIsScopedToNamespace(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	fx := newFixture(t)
 	for _, namespace := range []string{"", "a", "ab"} {
-		for end, id := range []string{"b1", "over", "a", "b2", "c"} {
-			w := put(ofSets, id, nil, int64(end)*n.now)
+		for end, id := range []string{"b1", "outdated", "a", "b2", "c"} {
+			w := putWrite(setsTable, id, nil, int64(end)*fx.now)
 			w.Namespace = namespace
-			n.write(w)
+			fx.write(w)
 		}
 	}
 	for _, c := range []struct{ prefix, after, want string }{
@@ -313,7 +315,7 @@ func TestListsStayInTheirNamespace(t *testing.T) {
 	} {
 		for _, namespace := range []string{"", "a", "ab"} {
 			var ids []string
-			for id := range n.state().List(ofSets, namespace, c.prefix, c.after, n.now) {
+			for id := range fx.state().List(setsTable, namespace, c.prefix, c.after, fx.now) {
 				ids = append(ids, id)
 			}
 			if got := fmt.Sprint(ids); got != c.want {
@@ -321,10 +323,10 @@ func TestListsStayInTheirNamespace(t *testing.T) {
 			}
 		}
 	}
-	want := []Ending{
-		{ofSets, "", "a", 0, 2000}, {ofSets, "a", "a", 0, 2000}, {ofSets, "ab", "a", 0, 2000}, {ofSets, "", "b2", 0, 3000},
+	want := []ExpiringItem{
+		{setsTable, "", "a", 0, 2000}, {setsTable, "a", "a", 0, 2000}, {setsTable, "ab", "a", 0, 2000}, {setsTable, "", "b2", 0, 3000},
 	}
-	if got := n.state().EndingSoon(4, n.now); !slices.Equal(got, want) {
-		t.Errorf("the next to end: %v", got)
+	if got := fx.state().EndingSoon(4, fx.now); !slices.Equal(got, want) {
+		t.Errorf("next items to expire: %v", got)
 	}
 }

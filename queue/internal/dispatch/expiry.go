@@ -1,0 +1,81 @@
+package dispatch
+
+import (
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+)
+
+// callExpiry is the time at which a call exceeds its maximum age. Times are Unix milliseconds.
+type callExpiry struct {
+	atMs int64
+	id   raftcmd.ID
+
+	// These fields are needed to extend the expiry by the time for which the function was paused.
+	function                   string
+	enqueuedMs, storedExpiryMs int64
+}
+
+// trackExpiry starts or stops tracking the maximum age of a call whose state has changed. The state machine
+// refuses to expire a running call, so such a call is checked again when it returns to the queue.
+func (a *assigner) trackExpiry(c fsm.Call, now time.Time) {
+	if c.ExpireUnixMs == 0 {
+		return
+	}
+	if c.FinishedUnixMs != 0 {
+		delete(a.expiryTracked, c.ID)
+		if a.callExpiries.Len() > 2*len(a.expiryTracked)+1024 { // most calls finish long before they expire
+			a.compactExpiries()
+		}
+		return
+	}
+	isWaiting := c.State == fsm.Queued || c.State == fsm.Waiting
+	if _, tracked := a.expiryTracked[c.ID]; tracked && !(isWaiting && c.ExpireUnixMs < now.UnixMilli()) {
+		return
+	}
+	a.expiryTracked[c.ID] = struct{}{}
+	a.callExpiries.Push(callExpiry{atMs: c.ExpireUnixMs, id: c.ID, function: c.Function, enqueuedMs: c.EnqueuedUnixMs, storedExpiryMs: c.ExpireUnixMs})
+	a.updateNextCallExpiry(now)
+}
+
+func (a *assigner) compactExpiries() {
+	for _, entry := range a.callExpiries.Drain() {
+		if a.isExpiryTracked(entry.id) {
+			a.callExpiries.Push(entry)
+		}
+	}
+}
+
+// expireCalls schedules the calls that have exceeded their maximum age for the next proposal.
+func (a *assigner) expireCalls(now time.Time) {
+	nowMs := now.UnixMilli()
+	for a.callExpiries.Len() > 0 && a.callExpiries.Top().atMs < nowMs {
+		entry := a.callExpiries.Pop()
+		if !a.isExpiryTracked(entry.id) {
+			continue
+		}
+		switch expiry := a.pauses.extendExpiry(entry.function, entry.enqueuedMs, entry.storedExpiryMs); {
+		case expiry == 0:
+			a.pauses.suspendedExpiries = append(a.pauses.suspendedExpiries, entry)
+		case expiry >= nowMs:
+			entry.atMs = expiry
+			a.callExpiries.Push(entry)
+		default:
+			a.callsToExpire = append(a.callsToExpire, entry)
+		}
+	}
+	a.updateNextCallExpiry(now)
+}
+
+func (a *assigner) isExpiryTracked(id raftcmd.ID) bool {
+	_, ok := a.expiryTracked[id]
+	return ok
+}
+
+// updateNextCallExpiry converts the earliest expiry to a time on the monotonic clock.
+func (a *assigner) updateNextCallExpiry(now time.Time) {
+	if a.callExpiries.Len() > 0 {
+		a.nextCallExpiry = now.Add(time.Duration(a.callExpiries.Top().atMs+1-now.UnixMilli()) * time.Millisecond)
+	}
+}

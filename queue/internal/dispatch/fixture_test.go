@@ -1,0 +1,129 @@
+package dispatch
+
+import (
+	"encoding/binary"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// fixture connects an assigner to a real state machine, without a Raft log, clock or network. The test drives
+// every step.
+type fixture struct {
+	t         testing.TB
+	machine   *fsm.Machine
+	assigner  *assigner
+	now       time.Time
+	index     uint64
+	lastID    uint64
+	functions map[string]Function
+}
+
+func newFixture(t testing.TB) *fixture {
+	fx := &fixture{t: t, machine: fsm.New(), now: time.UnixMilli(1_700_000_000_000), functions: map[string]Function{}}
+	fx.changeLeader()
+	return fx
+}
+
+// changeLeader rebuilds the assigner from the state machine and the function table, as a new leader does.
+func (fx *fixture) changeLeader() {
+	fx.assigner = newAssigner(fx.machine, fx.now, func(name string) (Function, bool) {
+		f, ok := fx.functions[name]
+		return f, ok
+	}, true, Limits{}.withDefaults())
+}
+
+// setFunction puts a function into the table, with its concurrency limits and ready replicas. It retries
+// status 500 after 10 and 20 seconds.
+func (fx *fixture) setFunction(name string, limit, perReplica int, replicas ...string) {
+	s := specWithRetries([]int{10, 20}, 500)
+	s.NumberParallelRequest, s.NumberParallelRequestPerPod = limit, perReplica
+	fx.functions[name] = Function{Name: name, Spec: s, Ready: replicas}
+	fx.assigner.setFunction(fx.functions[name], true, fx.now)
+}
+
+// commit applies commands as one log entry, and passes the changes to the assigner.
+func (fx *fixture) commit(commands ...raftcmd.Command) []fsm.Result {
+	fx.index++
+	results, changes, _ := fx.machine.Apply(fx.index, raftcmd.Batch{NowUnixMs: fx.now.UnixMilli(), Commands: commands})
+	fx.assigner.applyChanges(fx.index, changes, fx.now)
+	return results
+}
+
+// accept submits a call to the named function and returns its ID.
+func (fx *fixture) accept(name string) raftcmd.ID {
+	fx.lastID++
+	var id raftcmd.ID
+	binary.BigEndian.PutUint64(id[8:], fx.lastID)
+	fx.commit(raftcmd.Accept{ID: id, Function: name, Payload: []byte("x")})
+	return id
+}
+
+func (fx *fixture) acceptWith(name string, o raftcmd.AcceptOptions) raftcmd.ID {
+	fx.lastID++
+	var id raftcmd.ID
+	binary.BigEndian.PutUint64(id[8:], fx.lastID)
+	fx.commit(raftcmd.Accept{ID: id, Function: name, Payload: []byte("x"), AcceptOptions: o})
+	return id
+}
+
+// connectEdge opens a session for an edge that can hold capacity grants, and attaches a stream to it.
+func (fx *fixture) connectEdge(name string, capacity uint32) *session {
+	r := fx.commit(raftcmd.OpenSession{Name: name, Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_EDGE)})
+	s := fx.assigner.sessions[r[0].Index]
+	fx.assigner.attachStream(s, &wire.Hello{Capacity: &wire.Capacity{MaxHeld: capacity}}, "queue-0", fx.now)
+	return s
+}
+
+// proposeUntilIdle commits the assigner's batches until it has nothing left to propose.
+func (fx *fixture) proposeUntilIdle() {
+	fx.t.Helper()
+	for range 1000 {
+		fx.assigner.tick(fx.now)
+		b := fx.assigner.nextBatch(fx.now)
+		if len(b.commands) == 0 {
+			return
+		}
+		fx.assigner.onBatchCommitted(b, fx.commit(b.commands...), fx.now)
+	}
+	fx.t.Fatal("the assigner never stops proposing")
+}
+
+// sendGrants empties the edge's send queue as the stream's writer would, and returns the grants that were
+// sent.
+func (fx *fixture) sendGrants(s *session) (grants []*attempt) {
+	if s.stream == nil {
+		return nil
+	}
+	out := s.stream.outbox
+	s.stream.outbox = nil
+	for _, item := range out {
+		if item.grant != nil && fx.assigner.beginSend(item.grant, fx.now) {
+			fx.assigner.markSent(item.grant, fx.now)
+			grants = append(grants, item.grant)
+		}
+	}
+	return grants
+}
+
+// respond reports the function's HTTP status for an attempt, as an edge would.
+func (fx *fixture) respond(s *session, r *attempt, status uint32) {
+	fx.assigner.handleResult(s, &wire.TryResult{Id: r.ID[:], Fence: r.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status}, fx.now)
+}
+
+func (fx *fixture) getCall(id raftcmd.ID) fsm.Call {
+	c, _ := fx.machine.Call(id)
+	return c
+}
+
+// advanceClock advances the clock by d, renews the sessions in alive, and commits whatever has become due.
+func (fx *fixture) advanceClock(d time.Duration, alive ...*session) {
+	fx.now = fx.now.Add(d)
+	for _, s := range alive {
+		s.lastSeen = fx.now
+	}
+	fx.proposeUntilIdle()
+}

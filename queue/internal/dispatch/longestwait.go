@@ -1,0 +1,42 @@
+package dispatch
+
+import (
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+)
+
+// waitSampleSize is the number of due calls of a function that are examined to find the longest wait. The
+// head of the queue was accepted first, but after a delay or a retry it may have become due only recently, so
+// a later call may have waited longer.
+const waitSampleSize = 16
+
+// longestWaits implements Dispatcher.LongestWaits.
+func (a *assigner) longestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration {
+	waits := map[string]time.Duration{}
+	for name, q := range a.queues {
+		if _, ok := q.peekDue(); ok {
+			waits[name] = q.longestWait(m, now)
+		}
+	}
+	return waits
+}
+
+func (q *functionQueue) longestWait(m *fsm.Machine, now time.Time) (age time.Duration) {
+	if _, ok := q.peekDue(); !ok {
+		return 0
+	}
+	calls := q.due.Items() // heap order: the first items are roughly the next calls
+	for _, p := range calls[:min(len(calls), waitSampleSize)] {
+		c, ok := m.Call(p.id)
+		if !ok || c.State != fsm.Queued && c.State != fsm.Waiting {
+			continue
+		}
+		since := time.UnixMilli(max(c.EnqueuedUnixMs, c.NextAttemptUnixMs))
+		if q.redrivenAt.After(since) {
+			since = q.redrivenAt // the call may have been dead for days, but is due only since the redrive
+		}
+		age = max(age, now.Sub(since))
+	}
+	return age
+}

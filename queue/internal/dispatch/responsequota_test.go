@@ -1,0 +1,55 @@
+package dispatch
+
+import (
+	"context"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// readOnlyLog is a Log backed by an in-memory state machine. It ignores proposals.
+type readOnlyLog struct{ *fsm.Machine }
+
+func (l readOnlyLog) View(read func(*fsm.Machine)) { read(l.Machine) }
+func (readOnlyLog) Payload(uint64) ([]byte, error) { return nil, nil }
+func (readOnlyLog) Term() uint64                   { return 1 }
+func (readOnlyLog) Propose(context.Context, []raftcmd.Command) ([]fsm.Result, uint64, error) {
+	return nil, 0, nil
+}
+
+func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
+	t.Parallel()
+	fx := newFixture(t)
+	first, second, third := fx.accept("f"), fx.accept("f"), fx.accept("f")
+	d := New(Config{Log: readOnlyLog{fx.machine}, NoRoom: func(_ *fsm.Machine, c fsm.Call, bytes uint64) string {
+		if c.Function == "f" && bytes > 15 {
+			return "over quota"
+		}
+		return ""
+	}})
+	finishWithResponse := func(id raftcmd.ID, size int) raftcmd.Finish {
+		return raftcmd.Finish{ID: id, Outcome: raftcmd.OutcomeSucceeded, Status: 203, Answer: make([]byte, size)}
+	}
+	commands := []raftcmd.Command{finishWithResponse(first, 10), finishWithResponse(second, 10), raftcmd.Cancel{ID: first}, finishWithResponse(third, 5)}
+	d.omitResponsesOverQuota(commands)
+	for i, retained := range map[int]bool{0: true, 1: false, 3: true} {
+		f := commands[i].(raftcmd.Finish)
+		if f.Outcome != raftcmd.OutcomeSucceeded || f.Status != 203 {
+			t.Errorf("outcome of command %d changed: %+v", i, f)
+		}
+		if retained {
+			if len(f.Answer) != 10-5*(i/3) {
+				t.Errorf("response %d has %d bytes", i, len(f.Answer))
+			}
+			continue
+		}
+		var stored wire.StoredAnswer
+		if err := proto.Unmarshal(f.Answer, &stored); err != nil || stored.GetStatus() != 203 || stored.GetOmitted() != "over quota" {
+			t.Errorf("response %d: %v, %v", i, &stored, err)
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package fsm
+
+import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+
+// redriveDeadLetters requeues dead letters. Each call keeps its sequence number, and therefore its queue
+// position and its payload.
+func (a *applier) redriveDeadLetters(c raftcmd.Redrive) Result {
+	return a.forEachDeadLetter(c.DeadCalls, func(c *call) {
+		c.function.deadLetters.remove(c)
+		a.Machine.deadLetterCount--
+		a.dropResponse(c)
+		c.attempts, c.maxAttempts, c.startedMs, c.finishedMs, c.finishOrder = 0, 0, 0, 0, 0
+		if c.extras != nil {
+			c.extras.expiresAtMs = 0 // otherwise the call would expire again at once
+		}
+		a.unfinished.push(c)
+		c.function.counters.Redriven++
+		a.setCallState(c, Queued)
+	})
+}
+
+// purgeDeadLetters deletes dead letters before their retention ends. The counters do not change.
+func (a *applier) purgeDeadLetters(c raftcmd.Purge) Result {
+	return a.forEachDeadLetter(c.DeadCalls, a.dropCall)
+}
+
+// forEachDeadLetter calls remove for each selected dead letter. remove must take the call out of its
+// function's list of dead letters.
+func (a *applier) forEachDeadLetter(selector raftcmd.DeadCalls, remove func(*call)) Result {
+	f := a.functions[selector.Function]
+	if f == nil {
+		return Result{}
+	}
+	if selector.ID != (raftcmd.ID{}) {
+		c := a.calls[selector.ID]
+		if c == nil || c.function != f || c.state != Dead {
+			return Result{}
+		}
+		remove(c)
+		return Result{Count: 1}
+	}
+	var r Result
+	var cost int64
+	for c := f.deadLetters.first; c != nil && c.finishOrder <= selector.UpTo; c = f.deadLetters.first {
+		if selector.Limit > 0 && cost >= int64(selector.Limit) {
+			r.More = true
+			break
+		}
+		cost += c.dropCost()
+		remove(c)
+		r.Count++
+	}
+	return r
+}
