@@ -12,207 +12,209 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
-// errFinished ends the reading of a body when the function has answered without waiting for the
-// rest.
-var errFinished = errors.New("the answer is complete")
+// errResponseDone stops reads of the request body after the function has responded without reading all of it.
+var errResponseDone = errors.New("response already complete")
 
 // callerBody wraps the caller's body for a single attempt and records what is read. Close signals
 // that the attempt has stopped reading. The underlying body stays open for the next attempt after a
 // failed dial.
 type callerBody struct {
-	r    io.Reader
-	x    *exchange
-	done chan struct{}
-	end  func()
+	r        io.Reader
+	x        *exchange
+	done     chan struct{}
+	markDone func()
 }
 
-// reading gives the caller's body to the next attempt, which is the only reader from now on.
-func (x *exchange) reading(r io.Reader) *callerBody {
+// newBodyReader wraps the caller's body for the next attempt, which becomes its only reader.
+func (x *exchange) newBodyReader(r io.Reader) *callerBody {
 	b := &callerBody{r: r, x: x, done: make(chan struct{})}
-	b.end = sync.OnceFunc(func() { close(b.done) })
+	b.markDone = sync.OnceFunc(func() { close(b.done) })
 	x.reader.Store(b)
 	return b
 }
 
 func (b *callerBody) Read(p []byte) (int, error) {
 	x := b.x
-	x.pace.before(x.read.Load())
-	x.pauses.Store(true)
+	x.bodyRate.setReadDeadline(x.bodyBytesRead.Load())
+	x.bodyReadBlocked.Store(true)
 	n, err := b.r.Read(p)
-	x.pauses.Store(false)
-	x.read.Add(int64(n))
-	x.readAt.Store(time.Now().UnixNano())
-	x.rest.move()
+	x.bodyReadBlocked.Store(false)
+	x.bodyBytesRead.Add(int64(n))
+	x.lastBodyRead.Store(time.Now().UnixNano())
+	x.idleStream.recordActivity()
 	switch {
 	case errors.Is(err, io.EOF):
 		for name := range x.trailer {
 			x.trailer[name] = x.inbound.Trailer[name]
 		}
-		x.whole.Store(true)
-		x.pace.end()
-	case x.finished.Load() && n == 0:
-		return 0, errFinished
+		x.bodyComplete.Store(true)
+		x.bodyRate.stop()
+	case x.bodyClosed.Load() && n == 0:
+		return 0, errResponseDone
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		x.tooSlow.Store(true) // noted here: net/http ends the request's context now, as if the caller had gone
+		x.bodyTooSlow.Store(true) // Record the cause now: net/http cancels the request context as if the caller had left.
 	case err != nil:
-		x.unreadable.Store(true)
+		x.bodyUnreadable.Store(true)
 	}
 	return n, err
 }
 
 func (b *callerBody) Close() error {
-	b.end()
+	b.markDone()
 	return nil
 }
 
-// pace disconnects a caller whose body stalls or comes too slowly while the function waits, because
-// the caller holds a replica meanwhile. Once the answer has begun, both sides are in a dialogue and
-// may be silent.
-type pace struct {
-	control *http.ResponseController
-	idle    time.Duration
+// bodyRateLimit disconnects a caller whose request body stalls or arrives too slowly, because that caller
+// occupies a replica in the meantime. It stops applying once the response has begun, since either side of a
+// bidirectional stream may then be silent.
+type bodyRateLimit struct {
+	control     *http.ResponseController
+	idleTimeout time.Duration
 
-	mu    sync.Mutex // guards all below
-	began time.Time  // the rate is measured from this time
-	bytes int64      // bytes read before began
-	last  time.Time  // time of the previous read
-	set   time.Time  // when the current deadline was set; zero: none
-	over  bool
+	mu                sync.Mutex // guards all below
+	windowStart       time.Time  // start of the rate measurement
+	bytesBeforeWindow int64      // excluded from the rate
+	lastRead          time.Time  // time of the previous read
+	deadlineSetAt     time.Time  // when the current deadline was set; zero: none
+	stopped           bool
 }
 
-// before sets the deadline for the next read. read is the number of bytes so far.
-func (p *pace) before(read int64) {
-	if p.idle <= 0 {
+// setReadDeadline sets the deadline for the next read, given the number of bytes read so far.
+func (p *bodyRateLimit) setReadDeadline(read int64) {
+	if p.idleTimeout <= 0 {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	// A pause does not count against the rate: a dump may be silent again and again.
-	if p.last.IsZero() || now.Sub(p.last) > p.idle/2 {
-		p.began, p.bytes = now, read
+	// A pause restarts the measurement, because a source such as a database dump may pause repeatedly.
+	if p.lastRead.IsZero() || now.Sub(p.lastRead) > p.idleTimeout/2 {
+		p.windowStart, p.bytesBeforeWindow = now, read
 	}
-	p.last = now
-	if p.over || now.Sub(p.set) < min(time.Second, p.idle/4) { // not with every piece of a fast body
+	p.lastRead = now
+	if p.stopped || now.Sub(p.deadlineSetAt) < min(time.Second, p.idleTimeout/4) { // avoid a deadline update per read
 		return
 	}
-	if p.control.SetReadDeadline(bodyrate.Due(p.began, now, read-p.bytes, p.idle)) == nil {
-		p.set = now
+	if p.control.SetReadDeadline(bodyrate.Due(p.windowStart, now, read-p.bytesBeforeWindow, p.idleTimeout)) == nil {
+		p.deadlineSetAt = now
 	}
 }
 
-// end lifts the deadline for the body and for the connection's next request.
-func (p *pace) end() {
+// stop clears the read deadline so that it affects neither the body nor the connection's next request.
+func (p *bodyRateLimit) stop() {
 	if p == nil {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.over && !p.set.IsZero() {
+	if !p.stopped && !p.deadlineSetAt.IsZero() {
 		_ = p.control.SetReadDeadline(time.Time{}) // fails when the connection is gone
 	}
-	p.over = true
+	p.stopped = true
 }
 
-// These limits apply when an answer begins before the caller's body has arrived: see keepOrClose.
+// These limits apply when a response begins before the request body has been read. See decideKeepAlive.
 const (
-	settleWithin = 100 * time.Millisecond
-	// stopWithin is how long the reader of a body may take to notice a request to stop.
-	stopWithin = 5 * time.Second
-	// restWithin is how long the server may take to discard the rest of a body.
-	restWithin = 30 * time.Second
-	// settleBytes is how much of a body net/http reads and drops after an answer.
-	settleBytes = 256 << 10
+	// bodySettleTimeout is how long to wait for the body's reader to stop, or for the remaining bytes to
+	// arrive.
+	bodySettleTimeout = 100 * time.Millisecond
+	// readerStopTimeout is how long the reader of a body may take to notice a request to stop.
+	readerStopTimeout = 5 * time.Second
+	// discardTimeout is how long the server may take to discard the rest of a body.
+	discardTimeout = 30 * time.Second
+	// maxDiscardBytes is how much of an unread body net/http discards after a response.
+	maxDiscardBytes = 256 << 10
 )
 
-// keepOrClose decides whether an HTTP/1 connection stays open when the answer begins before the
-// caller's body is fully read. The decision goes into the answer's head. Otherwise the caller would
-// send the next request on a closing connection, and the request would be lost.
+// decideKeepAlive decides whether an HTTP/1 connection stays open when the response begins before the request
+// body is fully read. The decision must go into the response header. Otherwise the caller could send its next
+// request on a closing connection and lose it.
 //
-// If the rest is known to be short, the server discards it before reading the next request. If the
-// length is unknown or the connection uses TLS, the edge waits a moment for the rest. Otherwise the
-// connection is closed after the answer.
-func (x *exchange) keepOrClose(status int) {
-	if x.body == nil || x.whole.Load() || x.out.Get("Connection") == "close" {
+// If the remainder is known to be short, the server discards it before reading the next request. If its
+// length is unknown or the connection uses TLS, the edge waits briefly for it. In all other cases the
+// connection is closed after the response.
+func (x *exchange) decideKeepAlive(status int) {
+	if x.body == nil || x.bodyComplete.Load() || x.respHeader.Get("Connection") == "close" {
 		return
 	}
-	left := x.inbound.ContentLength - x.read.Load()
+	remaining := x.inbound.ContentLength - x.bodyBytesRead.Load()
 	switch {
-	case x.tooSlow.Load(), x.unreadable.Load(), left > settleBytes:
-	case x.read.Load() == 0 && x.request.Header["Expect"] != nil: // the caller has not begun to send, and need not
+	case x.bodyTooSlow.Load(), x.bodyUnreadable.Load(), remaining > maxDiscardBytes:
+	case x.bodyBytesRead.Load() == 0 && x.request.Header["Expect"] != nil: // the caller is waiting for 100 Continue
 	case x.inbound.ContentLength >= 0 && serve.CanLeaveRest(x.inbound):
-		x.leavesRest = true
+		x.serverDiscardsBody = true
 		return
-	case x.restComes(status):
+	case x.drainBody(status):
 		return
 	}
-	x.out.Set("Connection", "close")
+	x.respHeader.Set("Connection", "close")
 }
 
-// restComes waits until the body is fully read. The result is false if the wait takes too long, or
-// if caller and function are in a dialogue.
-func (x *exchange) restComes(status int) bool {
-	if _, sized := x.out["Content-Length"]; !sized && status == http.StatusOK && x.inbound.ContentLength < 0 {
+// drainBody reads the request body to its end and reports whether that succeeded. It gives up after a short
+// time, and does not try if the call looks like a bidirectional stream.
+func (x *exchange) drainBody(status int) bool {
+	if _, sized := x.respHeader["Content-Length"]; !sized && status == http.StatusOK && x.inbound.ContentLength < 0 {
 		return false // neither side has declared a length: each may be waiting for the other
 	}
-	x.pace.end()
-	ended := x.awaitReader(settleWithin)
+	x.bodyRate.stop()
+	stopped := x.waitForBodyReader(bodySettleTimeout)
 	switch {
-	case x.whole.Load():
+	case x.bodyComplete.Load():
 		return true
-	case !ended:
+	case !stopped:
 		return false // the function is still reading
 	}
-	if x.control.SetReadDeadline(time.Now().Add(settleWithin)) != nil {
+	if x.control.SetReadDeadline(time.Now().Add(bodySettleTimeout)) != nil {
 		return false
 	}
-	_, err := io.CopyN(io.Discard, x.body, settleBytes+1)
+	_, err := io.CopyN(io.Discard, x.body, maxDiscardBytes+1)
 	if !errors.Is(err, io.EOF) {
 		return false
 	}
-	x.whole.Store(true)
+	x.bodyComplete.Store(true)
 	return x.control.SetReadDeadline(time.Time{}) == nil
 }
 
-// awaitReader waits up to within for the body's reader to stop, and reports whether the reader has
-// stopped.
-func (x *exchange) awaitReader(within time.Duration) (ended bool) {
+// waitForBodyReader waits up to timeout for the body's reader to stop and reports whether it did.
+func (x *exchange) waitForBodyReader(timeout time.Duration) (stopped bool) {
 	reader := x.reader.Load()
 	if reader == nil {
 		return true
 	}
-	late := time.NewTimer(within)
-	defer late.Stop()
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
 	select {
 	case <-reader.done:
 		return true
-	case <-late.C:
+	case <-timer.C:
 		return false
 	}
 }
 
-// finishBody ends the reading of the caller's body. If the function did not read the whole body, a
-// read may be blocked on the caller, so this read is interrupted first. The rest is left to the
-// server if keepOrClose decided so. Otherwise the body is closed (with full duplex net/http does
-// not close it: golang/go#68560), and the connection is not used again.
+// finishBody stops reading the request body. If the function did not read all of it, a read may be blocked on
+// the caller and is interrupted first. The server discards the remainder if decideKeepAlive chose that.
+// Otherwise the body is closed (net/http does not close it in full-duplex mode, see golang/go#68560) and the
+// connection is not reused.
 func (x *exchange) finishBody() {
-	x.pace.end()
-	if x.finished.Swap(true) {
+	x.bodyRate.stop()
+	if x.bodyClosed.Swap(true) {
 		return
 	}
-	if x.leavesRest && !x.whole.Load() {
+	if x.serverDiscardsBody && !x.bodyComplete.Load() {
 		serve.StopReading(x.inbound)
-		if x.awaitReader(stopWithin) {
-			serve.LeaveRest(x.inbound, restWithin)
+		if x.waitForBodyReader(readerStopTimeout) {
+			serve.LeaveRest(x.inbound, discardTimeout)
 			return
 		}
 	}
-	if x.inbound.ProtoMajor == 1 && !x.whole.Load() {
+	if x.inbound.ProtoMajor == 1 && !x.bodyComplete.Load() {
 		_ = x.control.SetReadDeadline(time.Unix(1, 0)) // fails on an upgraded connection, which has no body
 	}
 	_ = x.body.Close()
 }
 
+// emptyBody is a request body without content that, unlike http.NoBody, keeps net/http from retrying the
+// request.
 type emptyBody struct{}
 
 func (emptyBody) Read([]byte) (int, error) { return 0, io.EOF }

@@ -13,124 +13,124 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// These errors say why no replica got the call.
+// These errors explain why no replica received the call.
 var (
-	errAllRefused = errors.New("no replica could be connected to")
-	errBusy       = errors.New("no replica took the connection in time")
+	errAllRefused = errors.New("could not connect to any replica")
+	errBusy       = errors.New("no replica accepted the connection in time")
 )
 
 const (
-	// squeeze is the least time the kernel of a busy replica gets to answer a connection request.
-	// When the accept queue is full, the request is dropped silently and retransmitted only after a
-	// second. So the edge gives up and dials again.
-	squeeze = 50 * time.Millisecond
-	// patientSqueeze allows for slow networks: every patientSqueeze-th dial gets
-	// upstream.DialTimeout.
-	patientSqueeze = 4
-	// acceptsWithin is how soon after an answer a single-threaded server accepts the next
-	// connection.
-	acceptsWithin = time.Millisecond
+	// minBusyDialTimeout is the shortest dial timeout for a busy replica. When the accept backlog is full,
+	// the kernel drops the SYN silently and retransmits it only after a second, so the edge gives up early
+	// and dials again.
+	minBusyDialTimeout = 50 * time.Millisecond
+	// longDialPeriod allows for slow networks: one in every longDialPeriod dials to a busy replica gets the
+	// full upstream.DialTimeout.
+	longDialPeriod = 4
+	// acceptDelay is how soon after a response a single-threaded server accepts its next connection.
+	acceptDelay = time.Millisecond
 )
 
-// connect opens an exchange with the call's replica or, if connecting fails, with another replica.
-// Nothing was sent yet, so the call may wait for a place.
+// connect opens an exchange with the call's replica, failing over to another if the dial fails. Nothing has
+// been sent yet, so the call may also wait for a replica to become available.
 func (f *Forwarder) connect(ctx context.Context, x *exchange) (upstream.Exchange, error) {
 	for {
-		conn, full, err := f.open(ctx, x)
+		conn, backlogFull, err := f.dialReplica(ctx, x)
 		if err == nil {
 			x.lease.MarkReached()
-			x.lease.Connected(x.missed > 0)
-			if x.late {
-				x.awaitAnew()
+			x.lease.Connected(x.dialTimeouts > 0)
+			if x.waitedForReplica {
+				x.restartHeaderTimeout()
 			}
 			return conn, nil
 		}
-		var dialing *upstream.DialError
+		var dialErr *upstream.DialError
 		switch {
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
-		case !errors.As(err, &dialing):
-			return nil, err // the carrier's error is the call's error
+		case !errors.As(err, &dialErr):
+			return nil, err // not a dial failure, so there is no failover
 		}
-		if err := x.another(dialing, full); err != nil {
+		if err := x.failOver(dialErr, backlogFull); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// open opens an exchange with the call's replica. full is true if the replica neither accepted nor
-// refused the connection.
-func (f *Forwarder) open(ctx context.Context, x *exchange) (conn upstream.Exchange, full bool, err error) {
+// dialReplica opens an exchange with the call's replica. backlogFull reports that the replica neither
+// accepted nor refused the connection. A dial to a replica that is known to be busy uses a short timeout, and
+// is abandoned early when another call to it ends, so that it can be repeated at once.
+func (f *Forwarder) dialReplica(ctx context.Context, x *exchange) (conn upstream.Exchange, backlogFull bool, err error) {
 	if !x.lease.Squeezes() {
-		conn, err = f.by.Open(ctx, x.lease.Address, x.want)
-		return conn, err != nil && timedOut(err), err // the carrier's error is the call's error
+		conn, err = f.transport.Open(ctx, x.lease.Address, x.reuse)
+		return conn, err != nil && isDialTimeout(err), err
 	}
-	within := squeeze + rand.N(squeeze)
-	if (x.missed+1)%patientSqueeze == 0 {
-		within = upstream.DialTimeout
+	timeout := minBusyDialTimeout + rand.N(minBusyDialTimeout)
+	if (x.dialTimeouts+1)%longDialPeriod == 0 {
+		timeout = upstream.DialTimeout
 	}
-	trying, cancel := context.WithTimeout(ctx, within)
+	dialCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	freed := make(chan bool, 1)
 	go func() {
 		select {
 		case <-x.lease.Free():
-			freed <- notify.Pause(trying, acceptsWithin)
+			freed <- notify.Pause(dialCtx, acceptDelay)
 			cancel()
-		case <-trying.Done():
+		case <-dialCtx.Done():
 			freed <- false
 		}
 	}()
-	conn, err = f.by.Open(trying, x.lease.Address, x.want)
+	conn, err = f.transport.Open(dialCtx, x.lease.Address, x.reuse)
 	cancel()
-	again := <-freed
-	return conn, err != nil && (again || timedOut(err)), err // as above
+	redial := <-freed
+	return conn, err != nil && (redial || isDialTimeout(err)), err
 }
 
-func timedOut(err error) bool {
-	var dialing *upstream.DialError
-	return errors.As(err, &dialing) && dialing.Timeout()
+func isDialTimeout(err error) bool {
+	var dialErr *upstream.DialError
+	return errors.As(err, &dialErr) && dialErr.Timeout()
 }
 
-// another finds a replica after a failed connection. A replica that may be called at once comes
-// first. Otherwise the call waits until the same replica, or any other, accepts the connection. The
-// error says why no replica was found.
-func (x *exchange) another(failed error, full bool) error {
-	x.lease.Unreachable(!full)
-	mine := x.lease.Life()
-	if !full && !slices.Contains(x.refused, mine) { // a replica may refuse again after a wait
-		x.refused = append(x.refused, mine)
+// failOver chooses the replica for the next dial after a connection failure. It prefers another replica that
+// is available now. Otherwise it redials the same replica if that one is merely busy, or waits for any
+// replica. It returns an error if none is found.
+func (x *exchange) failOver(cause error, backlogFull bool) error {
+	x.lease.Unreachable(!backlogFull)
+	current := x.lease.Life()
+	if !backlogFull && !slices.Contains(x.refused, current) { // a replica may refuse again after a wait
+		x.refused = append(x.refused, current)
 	}
 	next, ok := x.Next(func(r *replica.Replica) bool {
-		return r.Life() == mine || slices.Contains(x.refused, r.Life())
+		return r.Life() == current || slices.Contains(x.refused, r.Life())
 	})
 	if ok {
 		x.lease.End()
-		x.lease, x.missed = next, 0
+		x.lease, x.dialTimeouts = next, 0
 		return nil
 	}
-	x.late = true
+	x.waitedForReplica = true
 	if x.timer != nil {
-		x.timer.Stop() // the wait for the answer begins anew: see awaitAnew
+		x.timer.Stop() // restarted by restartHeaderTimeout
 	}
 	reason := errAllRefused
-	if full {
+	if backlogFull {
 		reason = errBusy
 	}
-	if full && time.Since(x.Began) < x.Patience && x.lease.Stay() {
-		x.missed++
+	if backlogFull && time.Since(x.Began) < x.Patience && x.lease.Stay() {
+		x.dialTimeouts++
 		return nil
 	}
-	x.lease.End() // the call may be about to wait for this very place
+	x.lease.End() // Wait may need the concurrency slot that this lease holds
 	if next, ok = x.Wait(); !ok {
-		return fmt.Errorf("%w: %w", reason, failed)
+		return fmt.Errorf("%w: %w", reason, cause)
 	}
-	x.lease, x.missed = next, 0
+	x.lease, x.dialTimeouts = next, 0
 	return nil
 }
 
-// awaitAnew restarts the timeout for the answer after the call has waited for a place.
-func (x *exchange) awaitAnew() {
+// restartHeaderTimeout restarts the response header timeout after the call has waited for a replica.
+func (x *exchange) restartHeaderTimeout() {
 	x.Began = time.Now()
 	if x.timer != nil {
 		x.timer.Reset(x.HeaderTimeout)

@@ -28,7 +28,7 @@ func FuzzFields(f *testing.F) {
 			Header: in.Header, Host: in.Host, Peer: "203.0.113.5", Proxied: trusted, Prefix: "/function/f",
 		}}
 		var fields []byte
-		x.fields(func(name, value string) { fields = http1.AppendField(fields, name, value) })
+		x.yieldHeaderFields(func(name, value string) { fields = http1.AppendField(fields, name, value) })
 		rest := bufio.NewReader(strings.NewReader("GET / HTTP/1.1\r\nHost: h\r\n" + string(fields) + "\r\nEND"))
 		out, err := http.ReadRequest(rest)
 		if err != nil {

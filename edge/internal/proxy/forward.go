@@ -1,7 +1,10 @@
-// Package proxy sends a request on to a replica, by a carrier of package upstream, and streams the answer back.
+// Package proxy is the edge's reverse proxy. It forwards a caller's request to a replica of a function over
+// an upstream.Transport and streams the response back. A lease (replica.Lease) is the call's claim on the
+// chosen replica.
 //
-// A request goes to one replica once. It is tried on another, or again, when not a byte of it was written: the dial failed, or an idle
-// connection turned out to be closed. Only requests that may be repeated are sent again after that: see exchange.repeats.
+// A request is delivered at most once. It is retried, on the same or another replica, only if none of it was
+// written: the dial failed, or an idle connection turned out to be closed. The exception is an idempotent
+// request without a body; see exchange.prepareRetry.
 package proxy
 
 import (
@@ -22,166 +25,165 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-var errNoHeaders = errors.New("no answer headers in time")
+var errHeaderTimeout = errors.New("timeout awaiting response headers")
 
 // Forwarder forwards requests. Safe for concurrent use.
 type Forwarder struct {
-	// CallerIdle is how long a caller may send nothing of its body before the answer has begun, or
-	// take nothing of the answer. Then the caller is disconnected, because the call holds a replica
-	// meanwhile. The same applies to a body slower than 512 bytes a second.
-	// SlimFaas/CallerIdleTimeout takes precedence. Set the field before the first call.
-	CallerIdle time.Duration
+	// CallerIdleTimeout is how long a caller may stall, either while sending its body before the response has
+	// begun or while reading the response. A caller that stalls for longer, or sends less than 512 bytes per
+	// second, is disconnected because it occupies a replica. The annotation SlimFaas/CallerIdleTimeout takes
+	// precedence. Set the field before the first call.
+	CallerIdle/*→CallerIdleTimeout*/ time.Duration
 
-	by      upstream.Carrier
-	buffers buffers
-	log     *slog.Logger
+	transport upstream.Carrier
+	buffers   bufferPool
+	log       *slog.Logger
 }
 
-// New returns a forwarder that calls replicas through the carrier. Calls answered in the function's
-// place are logged to log.
-func New(by upstream.Carrier, log *slog.Logger) *Forwarder {
-	return &Forwarder{CallerIdle: time.Minute, by: by, log: log}
+// New returns a Forwarder that reaches replicas through transport and logs the calls that get no response
+// from their function.
+func New(transport upstream.Carrier, log *slog.Logger) *Forwarder {
+	return &Forwarder{CallerIdle: time.Minute, transport: transport, log: log}
 }
 
 // Call is one request to forward.
 type Call struct {
-	// Path is the raw path behind the function's name, and Query the raw query; Mark keeps the
+	// Path is the raw path after the function's name, and Query is the raw query. ForceQuery keeps the
 	// question mark of an empty query.
 	Path, Query string
-	Mark        bool
-	// Prefix is the path under which the caller reached the function: see head.Request.
+	Mark/*→ForceQuery*/ bool
+	// Prefix is the path under which the caller reached the function. See header.Request.
 	Prefix string
-	// Began is when the call began.
-	Began time.Time
+	// Start is when the call began.
+	Began/*→Start*/ time.Time
 	// First is the lease of the replica to use. Serve ends the lease.
 	First *replica.Lease
-	// Sent, if not nil, is the exchange with this replica, which has the whole request already: see Steps.
+	// Sent, if not nil, is an exchange on which the whole request was already sent to First. See SteppedCall.
 	Sent upstream.Exchange
-	// Next returns an untried replica, if any may be called at once.
+	// Next leases an untried replica, if one is available without waiting.
 	Next func(tried func(*replica.Replica) bool) (*replica.Lease, bool)
-	// Wait blocks until a replica may be called, unless waiting is pointless. The call has no lease
-	// meanwhile.
+	// Wait blocks until it can lease a replica, or returns false if waiting is pointless. The call holds no
+	// lease in the meantime.
 	Wait func() (*replica.Lease, bool)
-	// Patience bounds the wait for a replica that takes the connection, from Began.
-	Patience time.Duration
-	// HeaderTimeout bounds the wait for the answer's headers, counted from the last byte of the request's body.
+	// ConnectTimeout limits how long after Start a busy replica is redialed.
+	Patience/*→ConnectTimeout*/ time.Duration
+	// HeaderTimeout limits the wait for the response header, counted from the last byte of the request body.
 	HeaderTimeout time.Duration
 	// StreamIdle is the idle time after which a stream stops keeping the function awake. 0: never.
 	StreamIdle time.Duration
-	// Answered, if not nil, is called with the answering replica and the answer's head before the
-	// head goes to the caller.
-	Answered func(*replica.Replica, http.Header)
-	// Internal callers are told what is known of replicas that refuse connections.
+	// OnResponse, if not nil, is called with the replica and its response header before the header is sent to
+	// the caller.
+	Answered/*→OnResponse*/ func(*replica.Replica, http.Header)
+	// Internal marks an internal caller, whose error responses include diagnostic details.
 	Internal bool
 	// KeepForwarded keeps the X-Forwarded-* headers of the peer, a trusted proxy.
 	KeepForwarded bool
-	// BrokeOff, if not nil, is set when the function, and not the caller, cuts an answer that has
-	// begun.
-	BrokeOff *bool
+	// Truncated, if not nil, is set to true when the function, rather than the caller, cuts a response short.
+	BrokeOff/*→Truncated*/ *bool
 }
 
-// exchange is a Call under way.
+// exchange holds the state of a Call in progress.
 type exchange struct {
 	Call
-	request    head.Request
-	place      head.Place
-	out        http.Header // of the answer to the caller
-	lease      *replica.Lease
-	want       upstream.Connection // Any: the request may be resent; Fresh: the request was resent
-	rest       *rest               // detects an idle stream; nil: the stream always counts as load
-	refused    []string            // names and instances of replicas that refused the connection
-	late       bool                // the call has waited for a replica that takes connections
-	missed     int                 // connections that the replica has not taken in time
-	idle       time.Duration       // the caller may pause for so long; function.Never: for ever
-	inbound    *http.Request
-	trailer    http.Header                // the caller's trailers to pass on: see announced
-	watch      serve.Watch                // detects the caller's leaving, where possible
-	guard      guardedWriter              // to an HTTP/1 caller
-	inline     []byte                     // the caller's body if already complete; sent with the request's head
-	body       io.ReadCloser              // the caller's; nil: there is none to be read
-	control    *http.ResponseController   // nil without a body
-	cancel     context.CancelCauseFunc    // nil in a plain exchange without a body
-	timer      *time.Timer                // nil when cancel is nil
-	decided    atomic.Bool                // headers came, or the time was up: whichever was first
-	read       atomic.Int64               // bytes taken from the caller's body
-	readAt     atomic.Int64               // time of the last read, in unix nanoseconds
-	pauses     atomic.Bool                // a read is waiting for more of the caller's body
-	finished   atomic.Bool                // the body must not be read any more
-	leavesRest bool                       // the rest of the body is left to the server
-	whole      atomic.Bool                // the body was read to its end
-	pace       *pace                      // of the body; nil: there is none
-	reader     atomic.Pointer[callerBody] // the body's current or last reader; nil: none yet
-	tooSlow    atomic.Bool                // the body was cut off for being too slow
-	// unreadable: the caller's body broke off, or is framed wrongly.
-	unreadable atomic.Bool
+	request            head.Request
+	rewriter           head.Place
+	respHeader         http.Header // sent to the caller
+	lease              *replica.Lease
+	reuse              upstream.Connection // ReuseAny: may be retried; ReuseNever: is being retried
+	idleStream         *idleStream         // nil if the stream always counts as load
+	refused            []string            // incarnations of the replicas that refused the connection
+	waitedForReplica   bool                // the header timeout must restart after connecting
+	dialTimeouts       int                 // consecutive timeouts on the current replica
+	callerIdleTimeout  time.Duration       // function.Never disables it
+	inbound            *http.Request
+	trailer            http.Header              // request trailers to forward; see declaredTrailers
+	watch              serve.Watch              // detects a caller's disconnect, where possible
+	writer             deadlineWriter           // used for HTTP/1 callers only
+	inlineBody         []byte                   // a fully buffered request body, sent with the header
+	body               io.ReadCloser            // a streamed request body, or nil
+	control            *http.ResponseController // nil without a body
+	cancel             context.CancelCauseFunc  // nil for a non-gRPC call without a streamed body
+	timer              *time.Timer              // header timeout; nil when cancel is nil
+	headerWaitOver     atomic.Bool              // set by the response header or its timeout, whichever is first
+	bodyBytesRead      atomic.Int64
+	lastBodyRead       atomic.Int64               // Unix nanoseconds
+	bodyReadBlocked    atomic.Bool                // a read is waiting for the caller
+	bodyClosed         atomic.Bool                // the body must not be read any more
+	serverDiscardsBody bool                       // the HTTP server discards the unread remainder
+	bodyComplete       atomic.Bool                // the body was read to its end
+	bodyRate           *bodyRateLimit             // nil without a streamed body
+	reader             atomic.Pointer[callerBody] // the body's current or last reader; nil: none yet
+	bodyTooSlow        atomic.Bool                // the body was cut off by bodyRate
+	// bodyUnreadable is set if the request body was truncated or malformed.
+	bodyUnreadable atomic.Bool
 }
 
 const never = time.Duration(1<<63 - 1)
 
-// Serve forwards and answers. After headers went out, a broken answer aborts the caller's connection (it panics with
-// http.ErrAbortHandler, as net/http wants).
+// Serve forwards r and writes the response to w. If the response fails after its header was sent, Serve
+// aborts the caller's connection by panicking with http.ErrAbortHandler.
 func (f *Forwarder) Serve(w http.ResponseWriter, r *http.Request, c Call) {
-	x := &exchange{Call: c, lease: c.First, inbound: r, out: w.Header()}
-	x.describe(r)
-	x.idle = f.Idle(x.lease.Function)
+	x := &exchange{Call: c, lease: c.First, inbound: r, respHeader: w.Header()}
+	x.initHeaderRules(r)
+	x.callerIdleTimeout = f.IdleTimeoutFor(x.lease.Function)
 	if c.StreamIdle > 0 {
-		x.rest = &rest{after: c.StreamIdle}
-		w = &movingWriter{w, x.rest}
+		x.idleStream = &idleStream{timeout: c.StreamIdle}
+		w = &activityWriter{w, x.idleStream}
 	}
 	defer func() {
-		x.rest.end()
+		x.idleStream.stop()
 		x.lease.End()
 	}()
-	x.inline = http1.BodyOf(r)
-	if x.inline == nil && r.ContentLength != 0 {
+	x.inlineBody = http1.BodyOf(r)
+	if x.inlineBody == nil && r.ContentLength != 0 {
 		x.body, x.control = r.Body, http.NewResponseController(w)
-		x.pace = &pace{control: x.control, idle: x.idle}
+		x.bodyRate = &bodyRateLimit{control: x.control, idleTimeout: x.callerIdleTimeout}
 		r.Body = io.NopCloser(x.body) // closed below: see finishBody
 		if r.ProtoMajor == 1 {
-			// Without full duplex, net/http discards the rest of the body when the answer begins,
-			// and the function gets only a part.
+			// Without full duplex, net/http discards the rest of the body when the response begins, and the
+			// function receives only part of it.
 			_ = x.control.EnableFullDuplex() // fails only for a wrapped writer
 		}
 		defer x.finishBody()
 	}
 	switch {
 	case r.ProtoMajor == 1:
-		x.guard = guardedWriter{ResponseWriter: w, stalled: x.idle, exchange: x}
-		defer x.guard.clear()
-		w = &x.guard
-	case x.idle > 0:
-		guard := &streamWriter{ResponseWriter: w, control: http.NewResponseController(w), stalled: x.idle}
-		defer guard.end()
+		x.writer = deadlineWriter{ResponseWriter: w, timeout: x.callerIdleTimeout, exchange: x}
+		defer x.writer.clearDeadline()
+		w = &x.writer
+	case x.callerIdleTimeout > 0:
+		guard := &http2Writer{ResponseWriter: w, control: http.NewResponseController(w), timeout: x.callerIdleTimeout}
+		defer guard.stop()
 		w = guard
 	}
-	x.want = upstream.WantedBy(r.Method, x.body != nil || x.inline != nil)
+	x.reuse = upstream.ReusePolicyFor(r.Method, x.body != nil || x.inlineBody != nil)
 	if isGRPC(r) {
-		f.grpc(w, r, x)
+		f.serveGRPC(w, r, x)
 	} else {
-		f.plain(w, r, x)
+		f.serveHTTP(w, r, x)
 	}
 }
 
-// Idle is how long a caller of the function may pause; function.Never: for ever.
-func (f *Forwarder) Idle(called *replica.Function) time.Duration {
-	return cmp.Or(called.Spec().CallerIdleTimeout, f.CallerIdle)
+// IdleTimeoutFor returns how long a caller of fn may stall. function.Never means no limit.
+func (f *Forwarder) IdleTimeoutFor(fn *replica.Function) time.Duration {
+	return cmp.Or(fn.Spec().CallerIdleTimeout, f.CallerIdle)
 }
 
-// errBrokeOff marks an error in reading the body of an answer.
-var errBrokeOff = errors.New("the answer broke off")
+// errResponseTruncated marks an error in reading the response body.
+var errResponseTruncated = errors.New("response truncated")
 
-// abort cuts the caller's connection after an error of relay. A replica that is being stopped may
-// cut its streams.
-func (x *exchange) abort(err error) {
-	if x.BrokeOff != nil && errors.Is(err, errBrokeOff) {
-		left := x.inbound.Context().Err() != nil || x.watch.Gone() || x.unreadable.Load()
-		*x.BrokeOff = !left && x.lease.Usable()
+// abortResponse aborts the caller's connection after relayResponse has failed. It does not blame the function
+// if the caller left or the replica is being stopped.
+func (x *exchange) abortResponse(err error) {
+	if x.BrokeOff != nil && errors.Is(err, errResponseTruncated) {
+		callerGone := x.inbound.Context().Err() != nil || x.watch.Gone() || x.bodyUnreadable.Load()
+		*x.BrokeOff = !callerGone && x.lease.Usable()
 	}
 	panic(http.ErrAbortHandler)
 }
 
-// describe collects what package head needs to know about the request and the function.
-func (x *exchange) describe(r *http.Request) {
+// initHeaderRules collects what package header needs to know about the request and the function.
+func (x *exchange) initHeaderRules(r *http.Request) {
 	function := x.lease.Function
 	spec := function.Spec()
 	x.Path, x.Prefix = head.Seen(spec, function.Name(), x.Prefix, x.Path)
@@ -189,70 +191,71 @@ func (x *exchange) describe(r *http.Request) {
 	x.request = head.Request{
 		Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: x.KeepForwarded, Prefix: x.Prefix,
 	}
-	x.trailer = x.announced()
-	x.place = head.Place{Host: r.Host, Before: x.request.PrefixBefore(), FixPaths: spec.FixPaths}
+	x.trailer = x.declaredTrailers()
+	x.rewriter = head.Place{Host: r.Host, ProxyPrefix: x.request.PrefixBefore(), FixPaths: spec.FixPaths}
 	if x.Prefix != head.Root {
-		x.place.Prefix, x.place.Shared = x.Prefix, true
+		x.rewriter.Prefix, x.rewriter.SharedOrigin = x.Prefix, true
 	}
 }
 
-// host returns the Host that the function sees.
-func (x *exchange) host() string {
+// upstreamHost returns the Host that the function sees.
+func (x *exchange) upstreamHost() string {
 	return head.Host(x.lease.Function.Spec(), x.request.Host, x.lease.Address)
 }
 
-// await starts a timer that calls cancel unless the answer's headers come within HeaderTimeout.
-// Call end to stop the timer.
-func (x *exchange) await(cancel context.CancelCauseFunc) (end func()) {
+// startHeaderTimer starts a timer that calls cancel unless the response header arrives within HeaderTimeout.
+// The returned function stops the timer.
+func (x *exchange) startHeaderTimer(cancel context.CancelCauseFunc) (stop func()) {
 	x.cancel = cancel
-	x.timer = time.AfterFunc(never, x.timeUp)
-	x.timer.Reset(x.HeaderTimeout) // not before x.timer is set: timeUp may reset the timer
+	x.timer = time.AfterFunc(never, x.onHeaderTimeout)
+	x.timer.Reset(x.HeaderTimeout) // only after x.timer is set, because the callback uses it
 	return func() {
-		x.decided.Store(true)
+		x.headerWaitOver.Store(true)
 		x.timer.Stop()
 	}
 }
 
-// timeUp cancels an exchange whose function has not answered within HeaderTimeout of receiving the
-// whole request.
-func (x *exchange) timeUp() {
-	if x.pauses.Load() && !x.decided.Load() {
+// onHeaderTimeout cancels the exchange if the function has not responded within HeaderTimeout of receiving
+// the last request byte. While the body is still being uploaded, it extends the timer.
+func (x *exchange) onHeaderTimeout() {
+	if x.bodyReadBlocked.Load() && !x.headerWaitOver.Load() {
 		x.timer.Reset(x.HeaderTimeout)
 		return
 	}
-	if last := x.readAt.Load(); last != 0 {
-		if left := x.HeaderTimeout - time.Since(time.Unix(0, last)); left > 0 && !x.decided.Load() {
-			x.timer.Reset(left)
+	if last := x.lastBodyRead.Load(); last != 0 {
+		if remaining := x.HeaderTimeout - time.Since(time.Unix(0, last)); remaining > 0 && !x.headerWaitOver.Load() {
+			x.timer.Reset(remaining)
 			return
 		}
 	}
-	if x.decided.CompareAndSwap(false, true) {
-		x.cancel(errNoHeaders)
+	if x.headerWaitOver.CompareAndSwap(false, true) {
+		x.cancel(errHeaderTimeout)
 	}
 }
 
-// answered is called with the answer's headers, 101 included.
-func (x *exchange) answered(header http.Header) error {
-	if x.timer != nil && !x.decided.CompareAndSwap(false, true) {
-		return errNoHeaders // the time was up just now
+// processResponseHeader stops the timeouts, updates the lease, and rewrites the received header for the
+// caller. It is called for the final response, including 101.
+func (x *exchange) processResponseHeader(received http.Header) error {
+	if x.timer != nil && !x.headerWaitOver.CompareAndSwap(false, true) {
+		return errHeaderTimeout // the timer has just fired
 	}
 	if x.timer != nil {
 		x.timer.Stop()
 	}
-	x.pace.end()
+	x.bodyRate.stop()
 	x.lease.Answered()
 	x.lease.Stream()
-	x.rest.begin(x.lease)
-	for name := range header {
+	x.idleStream.start(x.lease)
+	for name := range received {
 		if head.Ours(name) || name == "Alt-Svc" {
-			delete(header, name)
+			delete(received, name)
 		}
 	}
-	x.place.Replica = x.lease.Address
-	x.place.Correct(header)
-	head.ChooseCORS(header, x.out)
+	x.rewriter.Replica = x.lease.Address
+	x.rewriter.Correct(received)
+	head.ResolveCORS(received, x.respHeader)
 	if x.Answered != nil {
-		x.Answered(x.lease.Replica, header)
+		x.Answered(x.lease.Replica, received)
 	}
 	return nil
 }

@@ -17,58 +17,58 @@ func isGRPC(r *http.Request) bool {
 	if r.ProtoMajor != 2 {
 		return false
 	}
-	kind := r.Header.Get("Content-Type")
-	return strings.HasPrefix(kind, media) && !strings.HasPrefix(kind[len(media):], "-web")
+	contentType := r.Header.Get("Content-Type")
+	return strings.HasPrefix(contentType, media) && !strings.HasPrefix(contentType[len(media):], "-web")
 }
 
-// grpc forwards a gRPC call.
-func (f *Forwarder) grpc(w http.ResponseWriter, r *http.Request, x *exchange) {
+// serveGRPC forwards a gRPC call.
+func (f *Forwarder) serveGRPC(w http.ResponseWriter, r *http.Request, x *exchange) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
-	defer x.await(cancel)()
-	resp, err := f.called(ctx, r, x)
+	defer x.startHeaderTimer(cancel)()
+	resp, err := f.roundTripGRPC(ctx, r, x)
 	if err == nil {
 		defer resp.Body.Close()
-		err = x.answered(resp.Header)
+		err = x.processResponseHeader(resp.Header)
 	}
 	if err != nil {
-		f.refused(w, x, x.reason(ctx, err))
+		f.writeError(w, x, x.failureCause(ctx, err))
 		return
 	}
-	if err := f.relay(w, resp, func() int { return 0 }); err != nil {
-		x.abort(err)
+	if err := f.relayResponse(w, resp, func() int { return 0 }); err != nil {
+		x.abortResponse(err)
 	}
 }
 
-// called sends the call to the exchange's replica, and to another replica if connecting fails.
-func (f *Forwarder) called(ctx context.Context, r *http.Request, x *exchange) (*http.Response, error) {
-	fields := http.Header{"User-Agent": {""}} // none, instead of Go's own
-	x.fields(func(name, value string) {
+// roundTripGRPC sends the call to the exchange's replica, and fails over to another if the dial fails.
+func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *exchange) (*http.Response, error) {
+	fields := http.Header{"User-Agent": {""}} // suppresses Go's default
+	x.yieldHeaderFields(func(name, value string) {
 		if name == "User-Agent" {
 			fields[name] = nil
 		}
 		fields[name] = append(fields[name], value)
 	})
 	for {
-		x.lease.Connected(true) // do not make others wait for the answer: net/http does not report the connect
+		x.lease.Connected(true) // Release other dialers now, since net/http does not report the connect.
 		path := x.Path
-		if strings.HasPrefix(path, "//") { // net/url takes what follows // for a host
+		if strings.HasPrefix(path, "//") { // net/url would parse what follows as a host
 			path = "//" + x.lease.Address + path
 		}
 		out := (&http.Request{
-			Method: r.Method, URL: &url.URL{Scheme: "http", Host: x.lease.Address, Opaque: path, RawQuery: x.Query, ForceQuery: x.Mark}, Host: x.host(),
+			Method: r.Method, URL: &url.URL{Scheme: "http", Host: x.lease.Address, Opaque: path, RawQuery: x.Query, ForceQuery: x.Mark}, Host: x.upstreamHost(),
 			// Without a Body, net/http may send the request twice.
 			Proto: "HTTP/2.0", ProtoMajor: 2, Header: fields, ContentLength: r.ContentLength, Body: emptyBody{},
 		}).WithContext(ctx)
 		if x.body != nil {
-			out.Body = x.reading(r.Body)
+			out.Body = x.newBodyReader(r.Body)
 		}
-		resp, err := f.by.GRPC(out)
-		var dialing *upstream.DialError
-		if err == nil || ctx.Err() != nil || !errors.As(err, &dialing) || x.read.Load() > 0 {
-			return resp, err //nolint:wrapcheck // the caller of the function is told in our words
+		resp, err := f.transport.GRPC(out)
+		var dialErr *upstream.DialError
+		if err == nil || ctx.Err() != nil || !errors.As(err, &dialErr) || x.bodyBytesRead.Load() > 0 {
+			return resp, err //nolint:wrapcheck // writeError translates it for the caller
 		}
-		if err := x.another(dialing, dialing.Timeout()); err != nil {
+		if err := x.failOver(dialErr, dialErr.Timeout()); err != nil {
 			return nil, err
 		}
 	}

@@ -14,218 +14,220 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-// plain forwards a request that is not gRPC.
-func (f *Forwarder) plain(w http.ResponseWriter, r *http.Request, x *exchange) {
+// serveHTTP forwards a request that is not gRPC.
+func (f *Forwarder) serveHTTP(w http.ResponseWriter, r *http.Request, x *exchange) {
 	ctx := r.Context()
 	if x.body != nil {
-		with, cancel := context.WithCancelCause(ctx)
+		bodyCtx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
-		defer x.await(cancel)()
-		ctx = with
+		defer x.startHeaderTimer(cancel)()
+		ctx = bodyCtx
 	}
-	for f.once(ctx, w, r, x) {
+	for f.attemptRequest(ctx, w, r, x) {
 	}
 }
 
-// once sends the request and passes the answer on. again is true if no answer came and the request
-// may be resent to the replica now in x.
-func (f *Forwarder) once(ctx context.Context, w http.ResponseWriter, r *http.Request, x *exchange) (again bool) {
-	conn, keep, err := f.sent(ctx, r, x)
+// attemptRequest sends the request and relays the response. It returns true if no response arrived and the
+// request should be retried on the replica that x now holds.
+func (f *Forwarder) attemptRequest(ctx context.Context, w http.ResponseWriter, r *http.Request, x *exchange) (retry bool) {
+	conn, stopWatch, err := f.sendHeader(ctx, r, x)
 	if err != nil {
-		f.refused(w, x, err)
+		f.writeError(w, x, err)
 		return false
 	}
 	// A connection must not be reused once closing has begun.
-	whole := false
+	reusable := false
 	var resp *http.Response
 	defer func() {
-		if keep() && whole {
+		if stopWatch() && reusable {
 			conn.Done(resp)
 		} else {
 			_ = conn.Close()
 		}
 	}()
-	uploaded := func() bool { return true }
+	finishUpload := func() bool { return true }
 	if x.body != nil {
-		uploaded = f.upload(r, x, conn)
-		defer uploaded()
+		finishUpload = f.startUpload(r, x, conn)
+		defer finishUpload()
 	}
-	resp, err = conn.Answer(func(info *http.Response) { inform(w, r, info) }) //nolint:bodyclose // its Close would read what is left; the connection is closed instead
-	if err != nil && x.want != upstream.Sure && upstream.Ended(conn, x.reason(ctx, err)) && x.repeats(ctx, err) {
+	resp, err = conn.Answer(func(info *http.Response) { relayInformational(w, r, info) }) //nolint:bodyclose // Close would drain the body
+	if err != nil && x.reuse != upstream.Sure && upstream.ClosedBeforeResponse(conn, x.failureCause(ctx, err)) && x.prepareRetry(ctx, err) {
 		return true
 	}
 	if err == nil {
-		err = x.answered(resp.Header)
+		err = x.processResponseHeader(resp.Header)
 	}
 	if err != nil {
-		f.refused(w, x, x.reason(ctx, err))
+		f.writeError(w, x, x.failureCause(ctx, err))
 		return false
 	}
-	if http1.Whole(resp.Body) == nil && (resp.ContentLength < 0 || int64(conn.Buffered()) < resp.ContentLength) { // there is more to wait for
+	if http1.Whole(resp.Body) == nil && (resp.ContentLength < 0 || int64(conn.Buffered()) < resp.ContentLength) { // more of the body is to come
 		_ = conn.AnswerUntil(time.Time{}, time.Time{}) // the next read reports a closed connection
 	}
 	if resp.StatusCode == http.StatusSwitchingProtocols {
-		x.awaitReader(settleWithin)
-		if !uploaded() {
-			panic(http.ErrAbortHandler) // what is left of the body would be taken for the new protocol
+		x.waitForBodyReader(bodySettleTimeout)
+		if !finishUpload() {
+			panic(http.ErrAbortHandler) // the rest of the body would be parsed as the new protocol
 		}
-		tunnel(ctx, w, resp, conn, x.rest)
+		runTunnel(ctx, w, resp, conn, x.idleStream)
 		return false
 	}
-	if err := f.relay(w, resp, conn.Buffered); err != nil {
-		x.abort(err)
+	if err := f.relayResponse(w, resp, conn.Buffered); err != nil {
+		x.abortResponse(err)
 	}
-	whole = uploaded()
-	if x.suitsSteps(resp) {
+	reusable = finishUpload()
+	if x.qualifiesForStepping(resp) {
 		serve.MayPark(r)
 	}
 	return false
 }
 
-// repeats reports whether to resend a repeatable request whose connection ended without a byte (RFC
-// 9110 section 9.2.2, ADR 21). The request is resent once on a new connection to the same replica, and
-// then to other replicas if this replica is going away.
-func (x *exchange) repeats(ctx context.Context, err error) bool {
-	if x.want != upstream.Fresh && x.lease.Usable() {
-		x.want = upstream.Fresh
+// prepareRetry prepares to retry an idempotent request whose connection closed before any response byte (RFC
+// 9110 section 9.2.2, ADR 21), and reports whether a retry is possible. The request is retried once on a new
+// connection to the same replica, and then on other replicas if that one is shutting down.
+func (x *exchange) prepareRetry(ctx context.Context, err error) bool {
+	if x.reuse != upstream.ReuseNever && x.lease.Usable() {
+		x.reuse = upstream.ReuseNever
 		return true
 	}
-	return x.leaves(ctx) && x.another(err, false) == nil
+	return x.replicaIsLeaving(ctx) && x.failOver(err, false) == nil
 }
 
-// reopens is how many idle connections in a row may turn out to be closed by their function.
-const reopens = 64
+// maxStaleConns limits how many pooled connections in a row may turn out to be closed by the function.
+const maxStaleConns = 64
 
 const (
-	// toldWithin is how much later than the function an edge may learn that a replica is going
-	// away. Both are notified at the same moment, by different paths.
-	toldWithin = 150 * time.Millisecond
-	lookEvery  = 5 * time.Millisecond
+	// shutdownNoticeTimeout is how much later than the function an edge may learn that a replica is shutting
+	// down. Both are notified at the same moment, but by different paths.
+	shutdownNoticeTimeout = 150 * time.Millisecond
+	shutdownPollInterval  = 5 * time.Millisecond
 )
 
-// leaves says whether the replica goes away, once the table has had time to say so.
-func (x *exchange) leaves(ctx context.Context) bool {
+// replicaIsLeaving reports whether the replica is shutting down. It waits up to shutdownNoticeTimeout for the
+// function table to show that.
+func (x *exchange) replicaIsLeaving(ctx context.Context) bool {
 	if !x.lease.Usable() {
 		return true
 	}
-	late := time.NewTimer(toldWithin)
-	defer late.Stop()
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
+	timeout := time.NewTimer(shutdownNoticeTimeout)
+	defer timeout.Stop()
+	ticker := time.NewTicker(shutdownPollInterval)
+	defer ticker.Stop()
 	for !x.lease.Leaving() {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-late.C:
-			return x.lease.Leaving() // on a busy machine the last look may be old
-		case <-look.C:
+		case <-timeout.C:
+			return x.lease.Leaving() // on a busy machine the last poll may be stale
+		case <-ticker.C:
 		}
 	}
 	return true
 }
 
-// sent writes the request's head and returns the connection. Until keep is called, the end of ctx
-// closes the connection. keep reports whether the connection is still open.
-func (f *Forwarder) sent(ctx context.Context, r *http.Request, x *exchange) (conn upstream.Exchange, keep func() bool, err error) {
+// sendHeader connects and writes the request header, unless Call.Sent already did. For stopWatch, see
+// watchConn.
+func (f *Forwarder) sendHeader(ctx context.Context, r *http.Request, x *exchange) (conn upstream.Exchange, stopWatch func() bool, err error) {
 	conn, x.Sent = x.Sent, nil
 	if conn != nil {
-		return conn, x.guarded(ctx, r, conn), nil
+		return conn, x.watchConn(ctx, r, conn), nil
 	}
-	for again := 0; ; {
+	for staleConns := 0; ; {
 		if conn, err = f.connect(ctx, x); err != nil {
 			return nil, nil, err
 		}
-		keep = x.guarded(ctx, r, conn)
-		sent, err := conn.Send(x.head(x.fields))
+		stopWatch = x.watchConn(ctx, r, conn)
+		sent, err := conn.Send(x.requestHeader(x.yieldHeaderFields))
 		if err == nil {
-			return conn, keep, nil
+			return conn, stopWatch, nil
 		}
-		keep()
+		stopWatch()
 		_ = conn.Close()
-		if cause := x.over(ctx); cause != nil {
+		if cause := x.cancelCause(ctx); cause != nil {
 			return nil, nil, cause
 		}
-		if sent || again == reopens {
+		if sent || staleConns == maxStaleConns {
 			return nil, nil, err
 		}
-		again++ // the function had closed this idle connection, and perhaps others
+		staleConns++ // the function had closed this idle connection, and perhaps others
 	}
 }
 
-// guarded bounds the wait for the answer. Until keep is called, the end of ctx closes the connection.
-func (x *exchange) guarded(ctx context.Context, r *http.Request, conn upstream.Exchange) (keep func() bool) {
+// watchConn sets the response header deadline, and closes conn if ctx is canceled or the caller disconnects.
+// stopWatch ends the watch and reports whether conn is still open.
+func (x *exchange) watchConn(ctx context.Context, r *http.Request, conn upstream.Exchange) (stopWatch func() bool) {
 	if x.body == nil && x.watch.Start(r, conn) {
-		keep = x.watch.Stop
+		stopWatch = x.watch.Stop
 	} else {
-		keep = context.AfterFunc(ctx, func() { _ = conn.Close() })
+		stopWatch = context.AfterFunc(ctx, func() { _ = conn.Close() })
 	}
-	var deadline time.Time // with a body, a timer enforces the timeout: see await
+	var deadline time.Time // with a streamed body, startHeaderTimer enforces the timeout
 	if x.body == nil {
 		deadline = x.Began.Add(x.HeaderTimeout)
 	}
 	_ = conn.AnswerUntil(x.Began, deadline) // the next write or read reports a closed connection
-	return keep
+	return stopWatch
 }
 
-// head is the request as the call's replica gets it. fields is x.fields.
-func (x *exchange) head(fields func(yield func(name, value string))) upstream.Head {
+// requestHeader returns the request as it is sent to the replica. fields is x.yieldHeaderFields, passed in so
+// that the method value can be allocated once and reused.
+func (x *exchange) requestHeader(fields func(yield func(name, value string))) upstream.Head {
 	return upstream.Head{
-		Method: x.inbound.Method, Target: target(x), Host: x.host(), Fields: fields,
-		Length: x.length(), Body: x.inline, Trailer: x.trailer, Upgrade: upgradeOf(x.inbound),
+		Method: x.inbound.Method, Target: requestTarget(x), Host: x.upstreamHost(), Fields: fields,
+		Length: x.contentLength(), Body: x.inlineBody, Trailer: x.trailer, Upgrade: upgradeProtocols(x.inbound),
 	}
 }
 
-// over says what has ended the exchange; nil: nothing has.
-func (x *exchange) over(ctx context.Context) error {
+// cancelCause returns why the exchange was canceled, or nil if it was not.
+func (x *exchange) cancelCause(ctx context.Context) error {
 	if x.watch.Gone() {
-		return context.Canceled // as the context will say in a moment
+		return context.Canceled // the context is about to report the same
 	}
 	return context.Cause(ctx)
 }
 
-// reason returns why an exchange failed: the cause of the cancellation, if any, rather than the
+// failureCause returns why an exchange failed: the cause of the cancellation, if any, rather than the
 // resulting connection error.
-func (x *exchange) reason(ctx context.Context, err error) error {
-	if cause := x.over(ctx); cause != nil {
+func (x *exchange) failureCause(ctx context.Context, err error) error {
+	if cause := x.cancelCause(ctx); cause != nil {
 		return cause
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return errNoHeaders
+		return errHeaderTimeout
 	}
 	return err
 }
 
-// upload sends the caller's body while the answer is awaited and passed on, so both sides may
-// stream at once. The returned function ends the upload and reports whether the whole body was
-// sent.
-func (f *Forwarder) upload(r *http.Request, x *exchange, conn upstream.Exchange) (ended func() bool) {
-	whole := false // valid once body.done is closed
-	body := x.reading(r.Body)
+// startUpload sends the request body in the background, so that both sides can stream at once. The returned
+// function ends the upload and reports whether the whole body was sent.
+func (f *Forwarder) startUpload(r *http.Request, x *exchange, conn upstream.Exchange) (finish func() bool) {
+	complete := false // valid once body.done is closed
+	body := x.newBodyReader(r.Body)
 	go func() {
 		defer func() { _ = body.Close() }()
-		readErr, writeErr := conn.SendBody(body, x.length())
+		readErr, writeErr := conn.SendBody(body, x.contentLength())
 		if readErr != nil {
 			x.cancel(readErr)
 		}
-		whole = readErr == nil && writeErr == nil
+		complete = readErr == nil && writeErr == nil
 	}()
 	return func() bool {
 		select {
 		case <-body.done:
-		default: // the function has answered without the whole body, or is gone
+		default: // the function responded early or disconnected
 			_ = conn.Close()
 			x.finishBody()
 			<-body.done
 		}
-		return whole
+		return complete
 	}
 }
 
-// relay passes an answer on as the bytes arrive. Output is flushed whenever buffered reports no
-// more bytes from the function.
-func (f *Forwarder) relay(w http.ResponseWriter, resp *http.Response, buffered func() int) error {
-	announced := len(resp.Trailer)
-	if done, err := relayWhole(w, resp); done {
+// relayResponse streams a response and its trailers to the caller. It flushes whenever buffered reports that
+// no more bytes from the function are waiting.
+func (f *Forwarder) relayResponse(w http.ResponseWriter, resp *http.Response, buffered func() int) error {
+	declared := len(resp.Trailer)
+	if done, err := relayBuffered(w, resp); done {
 		return err
 	}
 	if err := f.relayBody(w, resp, buffered); err != nil {
@@ -234,14 +236,14 @@ func (f *Forwarder) relay(w http.ResponseWriter, resp *http.Response, buffered f
 	if len(resp.Trailer) == 0 {
 		return nil
 	}
-	if err := flush(w); err != nil { // or a short body would get a length, and no trailers
+	if err := flush(w); err != nil { // otherwise a short body gets a Content-Length and no trailers
 		return err
 	}
 	for name, values := range resp.Trailer {
 		if len(values) == 0 {
-			continue // announced but not sent; a trailer without a value would keep an HTTP/2 answer from ending
+			continue // declared but not sent; an empty trailer would keep an HTTP/2 response from ending
 		}
-		if len(resp.Trailer) != announced {
+		if len(resp.Trailer) != declared {
 			name = http.TrailerPrefix + name
 		}
 		w.Header()[name] = values
@@ -249,34 +251,34 @@ func (f *Forwarder) relay(w http.ResponseWriter, resp *http.Response, buffered f
 	return nil
 }
 
-// relayWhole passes on the head of an answer, and a body that has come whole. done is false if the body is still to be
-// read.
-func relayWhole(w http.ResponseWriter, resp *http.Response) (done bool, err error) {
+// relayBuffered writes the response header, and the body too if it is fully buffered. done is false if the
+// body still has to be streamed.
+func relayBuffered(w http.ResponseWriter, resp *http.Response) (done bool, err error) {
 	out, connection := w.Header(), resp.Header["Connection"]
 	for name, values := range resp.Header {
 		if header.Hop(name) || header.Listed(connection, name) {
 			continue
 		}
-		if before := out[name]; len(before) > 0 {
-			values = append(before[:len(before):len(before)], values...)
+		if existing := out[name]; len(existing) > 0 {
+			values = append(existing[:len(existing):len(existing)], values...)
 		}
 		out[name] = values
 	}
-	if _, typed := out["Content-Type"]; !typed {
-		out["Content-Type"] = nil // or net/http guesses a type
+	if _, hasType := out["Content-Type"]; !hasType {
+		out["Content-Type"] = nil // prevents content sniffing by net/http
 	}
 	for name := range resp.Trailer {
 		out.Add("Trailer", name)
 	}
-	if guarded, ok := w.(*guardedWriter); ok && resp.ContentLength >= 0 && resp.ContentLength <= unguarded {
-		guarded.off = true
+	if dw, ok := w.(*deadlineWriter); ok && resp.ContentLength >= 0 && resp.ContentLength <= maxBufferedBody {
+		dw.skipDeadline = true
 	}
 	w.WriteHeader(resp.StatusCode)
-	whole := http1.Whole(resp.Body)
-	if whole == nil {
+	body := http1.Whole(resp.Body)
+	if body == nil {
 		return resp.Body == http.NoBody, nil
 	}
-	_, err = w.Write(whole)
+	_, err = w.Write(body)
 	return true, err
 }
 
@@ -286,45 +288,45 @@ func (f *Forwarder) relayBody(w http.ResponseWriter, resp *http.Response, buffer
 			return err
 		}
 	}
-	pooled := f.buffers.take()
-	defer f.buffers.give(pooled)
+	pooled := f.buffers.get()
+	defer f.buffers.put(pooled)
 	buffer := *pooled
-	for left := resp.ContentLength; ; {
+	for remaining := resp.ContentLength; ; {
 		n, err := resp.Body.Read(buffer)
 		if n > 0 {
-			if left > 0 {
-				left -= int64(n)
+			if remaining > 0 {
+				remaining -= int64(n)
 			}
 			if _, err := w.Write(buffer[:n]); err != nil {
 				return err
 			}
-			if err == nil && left != 0 && buffered() == 0 {
+			if err == nil && remaining != 0 && buffered() == 0 {
 				if err := flush(w); err != nil {
 					return err
 				}
 			}
 		}
-		if err == io.EOF { //nolint:errorlint // a Reader gives EOF itself
+		if err == io.EOF { //nolint:errorlint // Read returns io.EOF unwrapped
 			return nil
 		}
 		if err != nil {
-			return errors.Join(errBrokeOff, err)
+			return errors.Join(errResponseTruncated, err)
 		}
 	}
 }
 
 func flush(w http.ResponseWriter) error {
-	if guarded, ok := w.(*guardedWriter); ok {
-		guarded.arm()
-		return guarded.controller().Flush()
+	if dw, ok := w.(*deadlineWriter); ok {
+		dw.setDeadline()
+		return dw.controller().Flush()
 	}
 	return http.NewResponseController(w).Flush()
 }
 
-// inform passes an informational (1xx) response on to the caller.
-func inform(w http.ResponseWriter, r *http.Request, info *http.Response) {
+// relayInformational passes an informational (1xx) response on to the caller.
+func relayInformational(w http.ResponseWriter, r *http.Request, info *http.Response) {
 	if info.StatusCode == http.StatusContinue || !r.ProtoAtLeast(1, 1) {
-		return // not asked for, or the caller would take the 1xx for the answer (RFC 9110 §15.2)
+		return // unrequested, or an HTTP/1.0 caller would treat it as final (RFC 9110 §15.2)
 	}
 	out := w.Header()
 	kept := out.Clone()
@@ -340,36 +342,36 @@ func inform(w http.ResponseWriter, r *http.Request, info *http.Response) {
 	}
 }
 
-// target returns the target of the request line.
-func target(x *exchange) string {
+// requestTarget returns the target of the request line.
+func requestTarget(x *exchange) string {
 	if x.Query == "" && !x.Mark {
 		return x.Path
 	}
 	return x.Path + "?" + x.Query
 }
 
-// length returns the body length to declare to the function.
-func (x *exchange) length() int64 {
+// contentLength returns the body length to declare to the function.
+func (x *exchange) contentLength() int64 {
 	if len(x.trailer) > 0 {
 		return -1 // only a chunked body has trailers
 	}
 	return x.inbound.ContentLength
 }
 
-// fields yields the header fields the function gets.
-func (x *exchange) fields(yield func(name, value string)) {
+// yieldHeaderFields yields the header fields the function gets.
+func (x *exchange) yieldHeaderFields(yield func(name, value string)) {
 	x.request.Fields(yield)
 	if header.Listed(x.request.Header["Te"], "trailers") {
 		yield("Te", "trailers")
 	}
 }
 
-// announced returns the trailers that the caller has declared and the function may receive. Their
+// declaredTrailers returns the trailers that the caller has declared and the function may receive. Their
 // values come with the end of the body.
-func (x *exchange) announced() http.Header {
+func (x *exchange) declaredTrailers() http.Header {
 	var kept http.Header
 	for name := range x.inbound.Trailer {
-		if x.request.Passes(name) {
+		if x.request.ShouldForward(name) {
 			if kept == nil {
 				kept = http.Header{}
 			}

@@ -13,25 +13,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// mostOfReason caps, in bytes, the reason given to internal callers for an invalid answer. The
-// reason may quote the answer.
-const mostOfReason = 300
+// maxReasonBytes caps the explanation that internal callers get for an invalid response, which may quote that
+// response.
+const maxReasonBytes = 300
 
-// left says whether the caller has gone. net/http ends the request's context as well when a body
-// comes too slowly, and does so before the reader of the body learns why. So left waits for the
-// reader first.
-func (x *exchange) left() bool {
+// callerDisconnected reports whether the caller has gone. net/http also cancels the request context when a
+// body is too slow, before the body's reader learns the cause, so this waits for the reader first.
+func (x *exchange) callerDisconnected() bool {
 	if x.inbound.Context().Err() == nil && !x.watch.Gone() {
 		return false
 	}
 	if x.body != nil {
-		x.awaitReader(settleWithin)
+		x.waitForBodyReader(bodySettleTimeout)
 	}
-	return !x.tooSlow.Load()
+	return !x.bodyTooSlow.Load()
 }
 
-// DialTimedOut is the response to a call of a function whose replicas were ready, and accepted no connection in time.
-// They are busy if this edge has connected to one of them before, and unreachable otherwise.
+// DialTimedOut returns the problem to report when the ready replicas of f accepted no connection in time.
+// They count as busy if this edge has connected to one of them before, and as unreachable otherwise.
 func DialTimedOut(f *replica.Function) problem.Problem {
 	function := f.Name()
 	if f.NeverReached() {
@@ -50,14 +49,14 @@ func DialTimedOut(f *replica.Function) problem.Problem {
 	}
 }
 
-// refused answers in place of a function that gave no answer. Nothing has been written to the
-// caller yet.
-func (f *Forwarder) refused(w http.ResponseWriter, x *exchange, err error) {
-	if x.left() {
+// writeError sends the caller a problem response for a call that got no response from its function. Nothing
+// must have been written to w yet.
+func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
+	if x.callerDisconnected() {
 		panic(http.ErrAbortHandler) // the caller has gone
 	}
 	var tooLarge *http.MaxBytesError
-	broke := false
+	replicaFailed := false
 	p := problem.Problem{
 		Type: "urn:slimfaas:bad-gateway", Title: "The function's answer broke", Status: http.StatusBadGateway,
 		Detail: "The connection to the replica ended before the answer's headers. The function may have run, so the call is not sent again.",
@@ -65,21 +64,21 @@ func (f *Forwarder) refused(w http.ResponseWriter, x *exchange, err error) {
 	switch {
 	case errors.As(err, &tooLarge):
 		p = message.OfSync(x.lease.Function.Spec().MaxBodySize, tooLarge.Limit).TooLarge()
-	case x.tooSlow.Load():
+	case x.bodyTooSlow.Load():
 		w.Header().Set("Connection", "close")
 		p = problem.Problem{
 			Type: "urn:slimfaas:body-too-slow", Title: "The body came too slowly", Status: http.StatusRequestTimeout,
-			Detail: "No byte of the body came for " + x.idle.String() + " (SlimFaas/CallerIdleTimeout, EDGE_CALLER_IDLE_TIMEOUT), or less than 512 bytes a second. " +
+			Detail: "No byte of the body came for " + x.callerIdleTimeout.String() + " (SlimFaas/CallerIdleTimeout, EDGE_CALLER_IDLE_TIMEOUT), or less than 512 bytes a second. " +
 				"The function has seen the beginning of the request, and that it broke off.",
 		}
-	case x.unreadable.Load():
+	case x.bodyUnreadable.Load():
 		w.Header().Set("Connection", "close")
 		p = problem.Problem{
 			Type: "urn:slimfaas:bad-request", Title: "The body cannot be read", Status: http.StatusBadRequest,
 			Detail: "The body broke off, or its chunks or trailers are malformed. The function has seen the beginning of the request, and that it broke off.",
 		}
-	case errors.Is(err, errNoHeaders):
-		broke = true
+	case errors.Is(err, errHeaderTimeout):
+		replicaFailed = true
 		p = problem.Problem{
 			Type: "urn:slimfaas:timeout", Title: "The function did not answer in time", Status: http.StatusGatewayTimeout,
 			Detail: "No answer headers within " + x.HeaderTimeout.String() + " (DefaultSync.HttpTimeout of SlimFaas/Configuration).",
@@ -99,14 +98,14 @@ func (f *Forwarder) refused(w http.ResponseWriter, x *exchange, err error) {
 		p.Title, p.Detail = "The function's answer is no valid HTTP", "The function has run, and what it answered cannot be passed on."
 		if x.Internal {
 			text := printable.String(err.Error())
-			p.Detail += " " + strings.ToValidUTF8(text[:min(len(text), mostOfReason)], "")
+			p.Detail += " " + strings.ToValidUTF8(text[:min(len(text), maxReasonBytes)], "")
 		}
 	default:
-		broke = true
+		replicaFailed = true
 	}
-	if broke {
+	if replicaFailed {
 		x.lease.Broke()
 	}
-	f.log.Info("call not answered by its function", "fn", x.lease.Function.Name(), "replica", x.lease.Name, "status", p.Status, "err", err)
+	f.log.Info("no response from function", "fn", x.lease.Function.Name(), "replica", x.lease.Name, "status", p.Status, "err", err)
 	problem.Write(w, p)
 }

@@ -10,63 +10,65 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
-// rest stops an idle stream from keeping the function awake (SlimFaas/StreamIdleTimeout). The next
-// byte then counts as a new call. A nil rest does nothing.
-type rest struct {
-	after   time.Duration
-	moved   atomic.Int64 // unix nanoseconds of the last byte
-	resting atomic.Bool
+// idleStream stops a silent stream from keeping its function awake (SlimFaas/StreamIdleTimeout). The next
+// byte then counts as a new call. The methods of a nil idleStream do nothing.
+type idleStream struct {
+	timeout      time.Duration
+	lastActivity atomic.Int64 // unix nanoseconds of the last byte
+	isIdle       atomic.Bool
 
-	mu    sync.Mutex // guards the fields below, and what the lease counts as
+	mu    sync.Mutex // guards the fields below and the lease's idle state
 	lease *replica.Lease
-	timer *time.Timer // nil before begin and after end
+	timer *time.Timer // nil before start and after stop
 }
 
-// begin starts to watch a stream that has just been answered.
-func (r *rest) begin(lease *replica.Lease) {
+// start begins to watch a stream whose response header has just arrived.
+func (r *idleStream) start(lease *replica.Lease) {
 	if r == nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.moved.Store(time.Now().UnixNano())
+	r.lastActivity.Store(time.Now().UnixNano())
 	r.lease = lease
-	r.timer = time.AfterFunc(r.after, r.look)
+	r.timer = time.AfterFunc(r.timeout, r.checkIdle)
 }
 
-func (r *rest) look() {
+// checkIdle marks the lease as idle if the timeout has passed since the last byte, and rearms the timer
+// otherwise.
+func (r *idleStream) checkIdle() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.timer == nil || r.resting.Load() {
+	if r.timer == nil || r.isIdle.Load() {
 		return
 	}
-	if left := r.after - time.Since(time.Unix(0, r.moved.Load())); left > 0 {
-		r.timer.Reset(left)
+	if remaining := r.timeout - time.Since(time.Unix(0, r.lastActivity.Load())); remaining > 0 {
+		r.timer.Reset(remaining)
 		return
 	}
 	r.lease.Rest()
-	r.resting.Store(true)
+	r.isIdle.Store(true)
 }
 
-// move says that a byte went through, in either direction.
-func (r *rest) move() {
+// recordActivity notes that a byte passed in either direction, and reactivates an idle stream.
+func (r *idleStream) recordActivity() {
 	if r == nil {
 		return
 	}
-	r.moved.Store(time.Now().UnixNano())
-	if !r.resting.Load() {
+	r.lastActivity.Store(time.Now().UnixNano())
+	if !r.isIdle.Load() {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.timer != nil && r.resting.Swap(false) {
+	if r.timer != nil && r.isIdle.Swap(false) {
 		r.lease.Stir()
-		r.timer.Reset(r.after)
+		r.timer.Reset(r.timeout)
 	}
 }
 
-// end must be called before the lease ends.
-func (r *rest) end() {
+// stop ends the watch. It must be called before the lease ends.
+func (r *idleStream) stop() {
 	if r == nil {
 		return
 	}
@@ -78,30 +80,30 @@ func (r *rest) end() {
 	}
 }
 
-// movingWriter reports each write to the caller as activity.
-type movingWriter struct {
+// activityWriter reports each write to the caller as activity.
+type activityWriter struct {
 	http.ResponseWriter
-	rest *rest
+	stream *idleStream
 }
 
-func (w *movingWriter) Write(p []byte) (int, error) {
-	w.rest.move()
+func (w *activityWriter) Write(p []byte) (int, error) {
+	w.stream.recordActivity()
 	return w.ResponseWriter.Write(p)
 }
 
 // Unwrap is for http.ResponseController.
-func (w *movingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w *activityWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// movingReader reports each read as activity.
-type movingReader struct {
+// activityReader reports each read as activity.
+type activityReader struct {
 	io.Reader
-	rest *rest
+	stream *idleStream
 }
 
-func (r movingReader) Read(p []byte) (int, error) {
+func (r activityReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
 	if n > 0 {
-		r.rest.move()
+		r.stream.recordActivity()
 	}
 	return n, err
 }

@@ -15,138 +15,144 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-// A call is made in Steps only within these limits.
+// Limits on a SteppedCall.
 const (
-	// StepsAnswer is the size of the answer with its head, in bytes.
-	StepsAnswer = 32 << 10
-	// StepsTime is the wait for the answer. The shortest timeout of a function is longer.
-	StepsTime = 500 * time.Millisecond
+	// MaxSteppedResponse is the maximum size of a response, including its header, in bytes.
+	StepsAnswer = /*→MaxSteppedResponse*/ 32 << 10
+	// SteppedTimeout is the maximum wait for the response. It is shorter than any function's timeout.
+	StepsTime = /*→SteppedTimeout*/ 500 * time.Millisecond
 )
 
-// suitsSteps says whether a call that has ended with this answer could have been made in Steps.
-func (x *exchange) suitsSteps(answer *http.Response) bool {
-	return x.body == nil && !answer.Close && answer.ContentLength >= 0 && answer.ContentLength < StepsAnswer &&
+// qualifiesForStepping reports whether the call that ended with resp could have been a SteppedCall.
+func (x *exchange) qualifiesForStepping(resp *http.Response) bool {
+	return x.body == nil && !resp.Close && resp.ContentLength >= 0 && resp.ContentLength < StepsAnswer &&
 		time.Since(x.Began) < StepsTime && !x.lease.Function.OfWorkers()
 }
 
-// Steps is Serve for somebody who reads and writes the connections, as the event loop does. Request and answer are
-// plain, and each is there whole. In any other case the call goes on by Serve, with Call.Sent where the request is out.
+// SteppedCall is the non-blocking form of Forwarder.Serve for code that does its own socket I/O, such as the
+// event loop. It handles only simple, fully buffered requests and responses. Any other call must continue in
+// Serve, with Call.Sent set if the request was already written.
 //
-// Steps makes one call after the other: Begin, Request, Answer. The rules give the same head for the same input, so
-// Steps keeps the last head of each direction with that input.
-type Steps struct {
-	x       exchange
-	fields  func(yield func(name, value string)) // x.fields, made once
-	encoder upstream.Encoder
-	answers http1.Responses
-	w       *http1.Answer
-	to      output // where w writes
-	sent    sentHead
-	relayed relayedHead
+// A SteppedCall is reused for one call after another, each going through Begin, AppendRequest and
+// AppendResponse. The header rules are deterministic, so it caches the last header in each direction together
+// with its inputs.
+type SteppedCall struct {
+	x            exchange
+	fields       func(yield func(name, value string)) // x.yieldHeaderFields, bound once
+	encoder      upstream.Encoder
+	parser       http1.Responses
+	w            *http1.Answer
+	sink         bufferConn // receives what w writes
+	lastRequest  requestHeaderCache
+	lastResponse responseHeaderCache
 }
 
-// sentHead is the head of the last request, and what decided on that head beside the request.
-type sentHead struct {
+// requestHeaderCache holds the last encoded request header and the inputs, other than the request, that
+// determined it.
+type requestHeaderCache struct {
 	spec    *function.Specification
 	address string
-	out     []byte
+	encoded []byte
 }
 
-// relayedHead is the head of the last answer, and all that decided on that head.
-type relayedHead struct {
-	came   []byte // empty: nothing is kept
-	place  header.Place
-	preset http.Header // what the edge's rules had set for the answer
-	second int64       // unix, for the field Date
-	out    []byte
-	Relayed
+// responseHeaderCache holds the last encoded response header and all inputs that determined it.
+type responseHeaderCache struct {
+	received []byte // empty if nothing is cached
+	rewriter header.Place
+	preset   http.Header // fields that the edge set before forwarding
+	dateUnix int64       // the second in the Date field
+	encoded  []byte
+	ResponseInfo
 }
 
-// Relayed describes an answer.
-type Relayed struct {
-	// Status is 0 if the answer is not plain, or not there whole.
+// ResponseInfo describes a response parsed by AppendResponse.
+type ResponseInfo struct {
+	// Status is 0 if the response is incomplete or not simple.
 	Status int
-	// Size is that of a plain answer as the replica sends it, and Body the body's part of Size.
-	Size, Body int
+	// Size is the length in bytes of a simple response as the replica sends it, and BodySize is the body's
+	// share.
+	Size, BodySize int
 }
 
-// output collects what is written to a connection.
-type output struct {
-	net.Conn // nil: an answer that is there whole needs nothing but Write
+// bufferConn is a net.Conn that collects what is written to it.
+type bufferConn struct {
+	net.Conn // nil; a fully buffered response needs only Write
 	bytes    []byte
 }
 
-func (o *output) Write(p []byte) (int, error) {
+func (o *bufferConn) Write(p []byte) (int, error) {
 	o.bytes = append(o.bytes, p...)
 	return len(p), nil
 }
 
-// notEnding is for all answers: a server that ends takes its connections back first.
-var notEnding atomic.Bool
+// neverShuttingDown is the shutdown flag for all stepped responses. It stays false, because a server that
+// shuts down first takes its connections back from the event loop.
+var neverShuttingDown atomic.Bool
 
-// NewSteps returns Steps without a call.
-func NewSteps() *Steps {
-	s := &Steps{relayed: relayedHead{preset: http.Header{}}}
-	s.fields, s.w = s.x.fields, http1.NewAnswer(&s.to, &notEnding)
+// NewSteppedCall returns a SteppedCall that is ready for Begin.
+func NewSteppedCall() *SteppedCall {
+	s := &SteppedCall{lastResponse: responseHeaderCache{preset: http.Header{}}}
+	s.fields, s.w = s.x.yieldHeaderFields, http1.NewAnswer(&s.sink, &neverShuttingDown)
 	return s
 }
 
-// Begin returns the writer for the rules that judge the next request. Only the header of the writer counts.
-func (s *Steps) Begin() http.ResponseWriter {
+// Begin starts the next call and returns the writer to pass to the admission checks. Only the header fields
+// set on the writer are used.
+func (s *SteppedCall) Begin() http.ResponseWriter {
 	s.w.Drop()
 	s.w.Reset()
-	s.to.bytes = nil
+	s.sink.bytes = nil
 	return s.w
 }
 
-// Request adds to b what the call's replica is to be sent, and says on which connection. again says that r is the
-// request of the last call, but for the bytes of its body.
-func (s *Steps) Request(b []byte, r *http.Request, c *Call, again bool) (_ []byte, want upstream.Connection) {
-	x, last, lease := &s.x, &s.sent, c.First
-	if spec := lease.Function.Spec(); !again || spec != last.spec || lease.Address != last.address {
-		*x = exchange{Call: *c, lease: lease, inbound: r, inline: http1.BodyOf(r)}
-		x.describe(r)
-		first := x.head(s.fields)
-		first.Body = nil
-		*last = sentHead{spec: spec, address: lease.Address, out: s.encoder.Append(last.out[:0], first)}
+// AppendRequest appends to b the request to send to the call's replica, and returns its connection reuse
+// policy. repeated indicates that r equals the previous request except for the content of its body.
+func (s *SteppedCall) AppendRequest(b []byte, r *http.Request, c *Call, repeated bool) (_ []byte, want upstream.Connection) {
+	x, last, lease := &s.x, &s.lastRequest, c.First
+	if spec := lease.Function.Spec(); !repeated || spec != last.spec || lease.Address != last.address {
+		*x = exchange{Call: *c, lease: lease, inbound: r, inlineBody: http1.BodyOf(r)}
+		x.initHeaderRules(r)
+		reqHeader := x.requestHeader(s.fields)
+		reqHeader.Body = nil
+		*last = requestHeaderCache{spec: spec, address: lease.Address, encoded: s.encoder.Append(last.encoded[:0], reqHeader)}
 	}
-	x.lease, x.out = lease, s.w.Header()
-	return append(append(b, last.out...), x.inline...), upstream.WantedBy(r.Method, x.inline != nil)
+	x.lease, x.respHeader = lease, s.w.Header()
+	return append(append(b, last.encoded...), x.inlineBody...), upstream.ReusePolicyFor(r.Method, x.inlineBody != nil)
 }
 
-// Answer adds to b what the caller gets for the bytes that have come from the replica, if these bytes are exactly one
-// plain answer. The lease stays open.
-func (s *Steps) Answer(b, came []byte, now time.Time) ([]byte, Relayed) {
-	x, last := &s.x, &s.relayed
-	x.place.Replica = x.lease.Address
-	if len(came) == last.Size && last.repeats(came, x, now) {
+// AppendResponse appends to b the response for the caller, provided that received holds exactly one simple
+// response from the replica. It does not end the lease.
+func (s *SteppedCall) AppendResponse(b, received []byte, now time.Time) ([]byte, ResponseInfo) {
+	x, last := &s.x, &s.lastResponse
+	x.rewriter.Replica = x.lease.Address
+	if len(received) == last.Size && last.matches(received, x, now) {
 		x.lease.Answered()
-		return append(append(b, last.out...), came[len(last.came):]...), last.Relayed
+		return append(append(b, last.encoded...), received[len(last.received):]...), last.ResponseInfo
 	}
-	answer, size := s.answers.Read(came) //nolint:bodyclose // the body is a part of came
-	if answer == nil || size != len(came) {
-		return b, Relayed{Size: size}
+	resp, size := s.parser.Read(received) //nolint:bodyclose // the body is a part of came
+	if resp == nil || size != len(received) {
+		return b, ResponseInfo{Size: size}
 	}
 	clear(last.preset)
-	maps.Copy(last.preset, x.out)
-	s.to.bytes = b
-	_ = x.answered(answer.Header)  // fails only with a timer
-	_, _ = relayWhole(s.w, answer) // the output takes everything
+	maps.Copy(last.preset, x.respHeader)
+	s.sink.bytes = b
+	_ = x.processResponseHeader(resp.Header) // cannot fail without a timer
+	_, _ = relayBuffered(s.w, resp)          // writes to the sink cannot fail
 	s.w.End()
-	out := s.to.bytes
-	s.to.bytes = nil
-	body := len(http1.Whole(answer.Body))
-	last.Relayed = Relayed{Status: answer.StatusCode, Size: size, Body: body}
-	last.came, last.place, last.second = last.came[:0], x.place, now.Unix()
+	out := s.sink.bytes
+	s.sink.bytes = nil
+	body := len(http1.Whole(resp.Body))
+	last.ResponseInfo = ResponseInfo{Status: resp.StatusCode, Size: size, BodySize: body}
+	last.received, last.rewriter, last.dateUnix = last.received[:0], x.rewriter, now.Unix()
 	if x.Answered == nil {
-		last.came = append(last.came, came[:size-body]...)
-		last.out = append(last.out[:0], out[len(b):len(out)-body]...)
+		last.received = append(last.received, received[:size-body]...)
+		last.encoded = append(last.encoded[:0], out[len(b):len(out)-body]...)
 	}
-	return out, last.Relayed
+	return out, last.ResponseInfo
 }
 
-// repeats says whether the rules would make the same of this answer's head.
-func (h *relayedHead) repeats(came []byte, x *exchange, now time.Time) bool {
-	return len(h.came) > 0 && bytes.HasPrefix(came, h.came) && x.Answered == nil && h.place == x.place &&
-		h.second == now.Unix() && maps.EqualFunc(h.preset, x.out, slices.Equal)
+// matches reports whether the cached header is valid for the received response.
+func (h *responseHeaderCache) matches(received []byte, x *exchange, now time.Time) bool {
+	return len(h.received) > 0 && bytes.HasPrefix(received, h.received) && x.Answered == nil && h.rewriter == x.rewriter &&
+		h.dateUnix == now.Unix() && maps.EqualFunc(h.preset, x.respHeader, slices.Equal)
 }

@@ -22,77 +22,77 @@ const (
 	maxTunnelBuffer = 4 << 10
 )
 
-// upgradeOf returns the protocols the request's connection may be switched to, in the caller's
+// upgradeProtocols returns the protocols the request's connection may be switched to, in the caller's
 // order; empty: none. Neither HTTP/1.0 nor HTTP/2 has upgrades.
-func upgradeOf(r *http.Request) string {
+func upgradeProtocols(r *http.Request) string {
 	if r.ProtoMajor != 1 || r.ProtoMinor < 1 || !header.Listed(r.Header["Connection"], "Upgrade") {
 		return ""
 	}
-	return strings.Join(r.Header["Upgrade"], ", ") // already filtered: see head.Upgrades
+	return strings.Join(r.Header["Upgrade"], ", ") // already filtered by header.FilterUpgrades
 }
 
-// tunnel passes bytes both ways once the function has switched protocols, until either side ends or ctx does.
-func tunnel(ctx context.Context, w http.ResponseWriter, resp *http.Response, conn upstream.Exchange, moving *rest) {
-	var answer bytes.Buffer
-	answer.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
+// runTunnel copies bytes in both directions after the function has switched protocols, until either side
+// closes or ctx is canceled.
+func runTunnel(ctx context.Context, w http.ResponseWriter, resp *http.Response, conn upstream.Exchange, stream *idleStream) {
+	var handshake bytes.Buffer
+	handshake.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
 	out := w.Header()
 	for name, values := range resp.Header {
 		out[name] = values
 	}
-	if err := out.Write(&answer); err != nil { // writing to a buffer cannot fail
+	if err := out.Write(&handshake); err != nil { // writing to a buffer cannot fail
 		panic(http.ErrAbortHandler)
 	}
-	answer.WriteString("\r\n")
+	handshake.WriteString("\r\n")
 	caller, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		panic(http.ErrAbortHandler) // the caller is gone
 	}
 	defer caller.Close()
 	function, early := conn.Detach()
-	answer.Write(early)
+	handshake.Write(early)
 	sent, _ := buffered.Reader.Peek(buffered.Reader.Buffered()) // peeking at buffered bytes cannot fail
-	end := sync.OnceFunc(func() {
+	closeBoth := sync.OnceFunc(func() {
 		_ = caller.Close()
 		_ = function.Close()
 	})
-	defer context.AfterFunc(ctx, end)()
+	defer context.AfterFunc(ctx, closeBoth)()
 	functionDone := make(chan struct{}) // closed when the function has finished sending
-	var up sync.WaitGroup
-	up.Go(func() {
-		defer end()
-		pass(function, caller, sent, moving)
+	var upload sync.WaitGroup
+	upload.Go(func() {
+		defer closeBoth()
+		copyStream(function, caller, sent, stream)
 		// A caller may have finished sending and still listen, as `docker exec -i` does when its
 		// input ends.
 		if closeWrite(function) == nil {
-			awaitGone(caller, functionDone)
+			waitForDisconnect(caller, functionDone)
 		}
 	})
-	pass(caller, function, answer.Bytes(), moving)
+	copyStream(caller, function, handshake.Bytes(), stream)
 	close(functionDone)
-	end()
-	up.Wait()
+	closeBoth()
+	upload.Wait()
 }
 
-// goneEvery is the time between checks of a caller that has finished sending.
-const goneEvery = 5 * time.Second
+// disconnectPollInterval is the time between checks of a caller that has finished sending.
+const disconnectPollInterval = 5 * time.Second
 
-// awaitGone waits until a caller that has half-closed the connection is gone, or over is closed.
-// Nothing can be read from such a caller, but the kernel sends keep-alive probes and records their
-// failure.
-func awaitGone(caller net.Conn, over <-chan struct{}) {
-	look := time.NewTicker(goneEvery)
-	defer look.Stop()
+// waitForDisconnect waits until a caller that has half-closed its connection is gone, or stop is closed.
+// Nothing can be read from such a caller, but the kernel sends keep-alive probes and records their failure.
+func waitForDisconnect(caller net.Conn, stop <-chan struct{}) {
+	ticker := time.NewTicker(disconnectPollInterval)
+	defer ticker.Stop()
 	for !serve.Gone(caller) {
 		select {
-		case <-over:
+		case <-stop:
 			return
-		case <-look.C:
+		case <-ticker.C:
 		}
 	}
 }
 
-// pass writes first, and then copies until either end is closed.
-func pass(to, from net.Conn, first []byte, moving *rest) {
+// copyStream writes first, and then copies until either end is closed.
+func copyStream(to, from net.Conn, first []byte, stream *idleStream) {
 	if len(first) > 0 {
 		if _, err := to.Write(first); err != nil {
 			return
@@ -100,7 +100,7 @@ func pass(to, from net.Conn, first []byte, moving *rest) {
 	}
 	buf := make([]byte, minTunnelBuffer)
 	for {
-		n, err := movingReader{from, moving}.Read(buf)
+		n, err := activityReader{from, stream}.Read(buf)
 		if n > 0 {
 			if _, err := to.Write(buf[:n]); err != nil {
 				return

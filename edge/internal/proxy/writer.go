@@ -7,130 +7,131 @@ import (
 	"time"
 )
 
-// guardedWriter bounds each write to an HTTP/1 caller. An answer that is silent for hours is not touched: only writes are timed.
-type guardedWriter struct {
+// deadlineWriter sets a deadline on each write to an HTTP/1 caller. Only writes are timed, so a response may
+// be silent for hours.
+type deadlineWriter struct {
 	http.ResponseWriter
-	exchange *exchange
-	control  *http.ResponseController // see controller
-	stalled  time.Duration
-	set      time.Time // when the current deadline was set; zero: none
-	off      bool      // the answer fits into buffers, so writes never block
+	exchange      *exchange
+	control       *http.ResponseController // see controller
+	timeout       time.Duration
+	deadlineSetAt time.Time // when the current deadline was set; zero: none
+	skipDeadline  bool      // the response fits in buffers, so writes never block
 }
 
 // controller creates the response's controller on first use. Small answers need none.
-func (g *guardedWriter) controller() *http.ResponseController {
+func (g *deadlineWriter) controller() *http.ResponseController {
 	if g.control == nil {
 		g.control = http.NewResponseController(g.ResponseWriter)
 	}
 	return g.control
 }
 
-// unguarded is the length of bodies that net/http keeps until the handler has returned, in bytes.
-const unguarded = 2 << 10
+// maxBufferedBody is the largest body, in bytes, that net/http buffers until the handler returns.
+const maxBufferedBody = 2 << 10
 
-// WriteHeader implements http.ResponseWriter. The head of the answer also says what becomes of the connection.
-func (g *guardedWriter) WriteHeader(status int) {
+// WriteHeader implements http.ResponseWriter. It also decides whether the connection is kept alive.
+func (g *deadlineWriter) WriteHeader(status int) {
 	if status >= http.StatusOK {
-		g.exchange.keepOrClose(status)
+		g.exchange.decideKeepAlive(status)
 	}
 	g.ResponseWriter.WriteHeader(status)
 }
 
-func (g *guardedWriter) Write(p []byte) (int, error) {
-	g.arm()
+func (g *deadlineWriter) Write(p []byte) (int, error) {
+	g.setDeadline()
 	return g.ResponseWriter.Write(p)
 }
 
-// arm sets the deadline of the next write.
-func (g *guardedWriter) arm() {
-	if g.off || g.stalled <= 0 {
+// setDeadline sets the deadline of the next write.
+func (g *deadlineWriter) setDeadline() {
+	if g.skipDeadline || g.timeout <= 0 {
 		return
 	}
-	if now := time.Now(); now.Sub(g.set) > min(time.Second, g.stalled/4) { // not with every chunk of a fast answer
-		if g.controller().SetWriteDeadline(now.Add(g.stalled)) == nil {
-			g.set = now
+	if now := time.Now(); now.Sub(g.deadlineSetAt) > min(time.Second, g.timeout/4) { // avoid a deadline update per write
+		if g.controller().SetWriteDeadline(now.Add(g.timeout)) == nil {
+			g.deadlineSetAt = now
 		}
 	}
 }
 
 // Unwrap is for http.ResponseController: flush, hijack, deadlines.
-func (g *guardedWriter) Unwrap() http.ResponseWriter { return g.ResponseWriter }
+func (g *deadlineWriter) Unwrap() http.ResponseWriter { return g.ResponseWriter }
 
-// clear removes the write deadline before the connection's next request.
-func (g *guardedWriter) clear() {
-	if !g.set.IsZero() {
+// clearDeadline removes the write deadline before the connection's next request.
+func (g *deadlineWriter) clearDeadline() {
+	if !g.deadlineSetAt.IsZero() {
 		_ = g.controller().SetWriteDeadline(time.Time{}) // fails when the connection is gone
 	}
 }
 
-// streamWriter bounds each write to an HTTP/2 caller. A deadline of such a stream ends the stream
-// even if nothing is being written, so the writes are watched instead.
-type streamWriter struct {
+// http2Writer limits the duration of each write to an HTTP/2 caller. A write deadline would reset the stream
+// even while nothing is being written, so a timer watches the writes instead.
+type http2Writer struct {
 	http.ResponseWriter
-	control *http.ResponseController
-	stalled time.Duration
-	since   atomic.Int64 // unix nanoseconds when the write under way began; 0: none is
+	control    *http.ResponseController
+	timeout    time.Duration
+	writeStart atomic.Int64 // Unix nanoseconds; 0 if no write is in progress
 
-	mu    sync.Mutex  // guards timer
-	timer *time.Timer // nil before the first write and after the end
-	over  bool
+	mu      sync.Mutex  // guards timer
+	timer   *time.Timer // nil before the first write and after the end
+	stopped bool
 }
 
-func (s *streamWriter) begin() {
-	s.since.Store(time.Now().UnixNano())
+func (s *http2Writer) beginWrite() {
+	s.writeStart.Store(time.Now().UnixNano())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.timer == nil && !s.over {
-		s.timer = time.AfterFunc(s.stalled, s.look)
+	if s.timer == nil && !s.stopped {
+		s.timer = time.AfterFunc(s.timeout, s.checkStalled)
 	}
 }
 
-// look checks the current write and disconnects a stalled caller.
-func (s *streamWriter) look() {
-	left := s.stalled
-	if since := s.since.Load(); since != 0 {
-		left -= time.Since(time.Unix(0, since))
-		if left <= 0 {
+// checkStalled checks the current write and disconnects a stalled caller.
+func (s *http2Writer) checkStalled() {
+	remaining := s.timeout
+	if since := s.writeStart.Load(); since != 0 {
+		remaining -= time.Since(time.Unix(0, since))
+		if remaining <= 0 {
 			_ = s.control.SetWriteDeadline(time.Unix(1, 0)) // fails on a stream that has ended
 			return
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.over {
-		s.timer.Reset(left)
+	if !s.stopped {
+		s.timer.Reset(remaining)
 	}
 }
 
-func (s *streamWriter) end() {
+func (s *http2Writer) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.over = true
+	s.stopped = true
 	if s.timer != nil {
 		s.timer.Stop()
 	}
 }
 
-func (s *streamWriter) Write(p []byte) (int, error) {
-	s.begin()
-	defer s.since.Store(0)
+func (s *http2Writer) Write(p []byte) (int, error) {
+	s.beginWrite()
+	defer s.writeStart.Store(0)
 	return s.ResponseWriter.Write(p)
 }
 
 // FlushError is for http.ResponseController.
-func (s *streamWriter) FlushError() error {
-	s.begin()
-	defer s.since.Store(0)
+func (s *http2Writer) FlushError() error {
+	s.beginWrite()
+	defer s.writeStart.Store(0)
 	return s.control.Flush()
 }
 
 // Unwrap is for http.ResponseController: deadlines.
-func (s *streamWriter) Unwrap() http.ResponseWriter { return s.ResponseWriter }
+func (s *http2Writer) Unwrap() http.ResponseWriter { return s.ResponseWriter }
 
-// buffers keeps copy buffers of 32 KiB.
-type buffers struct{ pool sync.Pool }
+// bufferPool recycles 32 KiB copy buffers.
+type bufferPool struct{ pool sync.Pool }
 
-func (b *buffers) take() *[]byte {
+func (b *bufferPool) get() *[]byte {
 	if p, ok := b.pool.Get().(*[]byte); ok {
 		return p
 	}
@@ -138,4 +139,4 @@ func (b *buffers) take() *[]byte {
 	return &p
 }
 
-func (b *buffers) give(p *[]byte) { b.pool.Put(p) }
+func (b *bufferPool) put(p *[]byte) { b.pool.Put(p) }

@@ -5,50 +5,53 @@ import (
 	"time"
 )
 
-// busy measures the share of its time that a loop works. Any goroutine may call share.
-type busy struct {
-	since  time.Time // the beginning of this period
-	worked time.Duration
-	// waits and works are moving averages over the last turns of the loop.
-	waits, works time.Duration
-	last         atomic.Pointer[period]
+// utilization measures the fraction of time that a loop spends working. Only busyFraction may be called from
+// other goroutines.
+type utilization struct {
+	periodStart time.Time
+	worked      time.Duration
+	// avgWait and avgWork are moving averages over recent iterations of the loop.
+	avgWait, avgWork time.Duration
+	last             atomic.Pointer[period]
 }
 
-// period is a time of periodLength or more that has been measured.
+// period is a completed measurement that lasted at least periodLength.
 type period struct {
-	ended time.Time
-	share float64
+	end          time.Time
+	busyFraction float64
 }
 
 const (
 	// periodLength is short, so that a burst of calls gets another loop before the burst is over.
 	periodLength = 25 * time.Millisecond
-	// longWait is a pause in the calls. A hurried loop keeps its processor for so long, and the average counts no more.
-	longWait = 5 * time.Millisecond
+	// maxHeldWait is how long a hot loop may hold on to its scheduler P while waiting. It also caps each
+	// sample of avgWait.
+	maxHeldWait = 5 * time.Millisecond
 )
 
-// note a wait and the work after the wait. ended: a period is over.
-func (b *busy) note(waited, worked time.Duration, now time.Time) (ended bool) {
-	b.waits += (min(waited, longWait) - b.waits) / 16
-	b.works += (worked - b.works) / 16
+// record adds one iteration's waiting and working time, and reports whether that completed a period.
+func (b *utilization) record(waited, worked time.Duration, now time.Time) (periodEnded bool) {
+	b.avgWait += (min(waited, maxHeldWait) - b.avgWait) / 16
+	b.avgWork += (worked - b.avgWork) / 16
 	b.worked += worked
-	length := now.Sub(b.since)
+	length := now.Sub(b.periodStart)
 	if length < periodLength {
 		return false
 	}
-	b.last.Store(&period{ended: now, share: float64(b.worked) / float64(length)})
-	b.since, b.worked = now, 0
+	b.last.Store(&period{end: now, busyFraction: float64(b.worked) / float64(length)})
+	b.periodStart, b.worked = now, 0
 	return true
 }
 
-// hurried says whether the loop has worked for a fifth of the last moments. Only then may the loop keep its processor
-// while it waits: see poller.wait.
-func (b *busy) hurried() bool { return b.waits < 4*b.works }
+// isHot reports whether the loop has recently worked more than a fifth of the time. Only a hot loop may hold
+// on to its scheduler P while waiting; see poller.wait.
+func (b *utilization) isHot() bool { return b.avgWait < 4*b.avgWork }
 
-// share of the last period. A loop without events ends no period, and is not busy.
-func (b *busy) share(now time.Time) float64 {
-	if last := b.last.Load(); last != nil && now.Sub(last.ended) < 2*periodLength {
-		return last.share
+// busyFraction returns the result of the last period, or 0 if that is stale because the loop has had no
+// events.
+func (b *utilization) busyFraction(now time.Time) float64 {
+	if last := b.last.Load(); last != nil && now.Sub(last.end) < 2*periodLength {
+		return last.busyFraction
 	}
 	return 0
 }

@@ -14,215 +14,217 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-// restWithin is how long the loop waits for the rest of a request or an answer. Many programs write head and body one
-// after the other.
-const restWithin = 10 * time.Millisecond
+// partialReadTimeout is how long the loop waits for the remainder of a request or response. Many programs
+// write the header and the body separately.
+const partialReadTimeout = 10 * time.Millisecond
 
-// exchange is a request and its answer, from the first byte on. The memory is used again for later exchanges.
+// exchange holds one request and its response, from the first byte on. Exchanges are pooled.
 type exchange struct {
-	came []byte    // of the request
-	due  time.Time // when the exchange goes back to a goroutine
+	rawRequest []byte    // bytes received from the caller so far
+	deadline   time.Time // when the exchange is handed off to a goroutine
 
-	r       *http.Request
-	in      httpapi.Request
-	call    proxy.Call     // First is nil until the request is admitted, and has a replica
-	replica *upstream.Bare // nil: nothing was sent
-	unsent  []byte         // what the replica's socket did not take of the request
-	early   []byte         // what has come of the answer
+	r           *http.Request
+	admitted    httpapi.Request
+	call        proxy.Call        // First is nil until the request is admitted and has a replica
+	replica     *upstream.RawConn // nil until the request is sent
+	unsent      []byte            // the part of the request that did not fit in the socket buffer
+	rawResponse []byte            // bytes received from the replica so far
 
-	requests http1.Requests
-	steps    *proxy.Steps
-	head     int // bytes of came
+	parser    http1.Requests
+	stepped   *proxy.SteppedCall
+	headerLen int // length of the header within rawRequest
 }
 
-var exchanges = sync.Pool{New: func() any { return &exchange{steps: proxy.NewSteps()} }}
+var exchangePool = sync.Pool{New: func() any { return &exchange{stepped: proxy.NewSteppedCall()} }}
 
-// attach begins an exchange on an idle connection, in the memory of x; nil: in any.
-func (l *loop) attach(c *caller, x *exchange) {
+// beginExchange starts an exchange on an idle connection. It reuses x, or takes one from the pool if x is
+// nil.
+func (l *loop) beginExchange(c *callerConn, x *exchange) {
 	if x == nil {
-		x = exchanges.Get().(*exchange) // what the pool has
+		x = exchangePool.Get().(*exchange)
 	}
-	c.x, c.at = x, len(l.open)
+	c.x, c.openIndex = x, len(l.open)
 	l.open = append(l.open, c)
-	x.came, x.early, x.unsent, x.call.First = x.came[:0], x.early[:0], nil, nil
-	x.due = l.now.Add(restWithin)
+	x.rawRequest, x.rawResponse, x.unsent, x.call.First = x.rawRequest[:0], x.rawResponse[:0], nil, nil
+	x.deadline = l.now.Add(partialReadTimeout)
 }
 
-// detach takes the exchange from its connection; nil: there is none.
-func (l *loop) detach(c *caller) *exchange {
+// takeExchange removes and returns the connection's exchange, or returns nil if it has none.
+func (l *loop) takeExchange(c *callerConn) *exchange {
 	x := c.x
 	if x == nil {
 		return nil
 	}
 	last := len(l.open) - 1
-	l.open[c.at] = l.open[last]
-	l.open[c.at].at = c.at
+	l.open[c.openIndex] = l.open[last]
+	l.open[c.openIndex].openIndex = c.openIndex
 	l.open[last], l.open, c.x = nil, l.open[:last], nil
 	return x
 }
 
-// readRequest reads from a caller, and begins the call once the request is there whole.
-func (l *loop) readRequest(c *caller) {
-	room := serve.PlainBuffer
+// readRequest reads from a caller and starts the call once the request is complete.
+func (l *loop) readRequest(c *callerConn) {
+	space := serve.PlainBuffer
 	if c.x != nil {
-		room -= len(c.x.came)
+		space -= len(c.x.rawRequest)
 	}
-	n, errno := read(c.FD, l.in[:room])
+	n, errno := read(c.FD, l.readBuf[:space])
 	switch {
 	case errno == syscall.EAGAIN:
-		c.unread, c.ending = false, false
+		c.readable, c.peerClosed = false, false
 		return
 	case n <= 0 && c.x != nil:
-		l.giveBack(c) // a request that breaks off
+		l.handOff(c) // truncated request
 		return
 	case n <= 0, c.x == nil && !c.Begin():
 		l.close(c)
 		return
 	}
-	c.unread = n == room || c.ending
-	came := l.in[:n]
-	again := false
+	c.readable = n == space || c.peerClosed
+	data := l.readBuf[:n]
+	repeated := false
 	if c.x == nil {
-		again = c.last.x != nil && c.last.x.repeatedBy(came)
-		l.attach(c, c.last.x)
-		c.last.x = nil
+		repeated = c.previous.x != nil && c.previous.x.isRepeatedBy(data)
+		l.beginExchange(c, c.previous.x)
+		c.previous.x = nil
 	}
 	x := c.x
-	x.came = append(x.came, came...) // a repeated request has its new body where the old body was
-	again = again && l.API.AdmitAgain(x.steps.Begin(), x.r, &x.in)
-	if !again {
-		r, size := x.requests.Read(c.ctx, x.came)
-		if r == nil && size > len(x.came) && size <= serve.PlainBuffer && !c.unread {
+	x.rawRequest = append(x.rawRequest, data...) // a repeated request overwrites the previous body in place
+	repeated = repeated && l.API.AdmitAgain(x.stepped.Begin(), x.r, &x.admitted)
+	if !repeated {
+		r, size := x.parser.Read(c.ctx, x.rawRequest)
+		if r == nil && size > len(x.rawRequest) && size <= serve.PlainBuffer && !c.readable {
 			return // the body is still to come
 		}
 		x.r = nil
-		if r != nil && size == len(x.came) {
-			r.RemoteAddr, x.head = c.RemoteAddr, size-int(r.ContentLength)
-			x.r = l.API.Admit(x.steps.Begin(), r, &x.in)
+		if r != nil && size == len(x.rawRequest) {
+			r.RemoteAddr, x.headerLen = c.RemoteAddr, size-int(r.ContentLength)
+			x.r = l.API.Admit(x.stepped.Begin(), r, &x.admitted)
 		}
 	}
-	if x.r == nil || !l.send(c, again) {
-		l.giveBack(c)
+	if x.r == nil || !l.sendRequest(c, repeated) {
+		l.handOff(c)
 	}
 }
 
-// send writes an admitted request to a replica. False: the loop cannot go on.
-func (l *loop) send(c *caller, again bool) bool {
+// sendRequest writes an admitted request to a replica. It returns false if the call must be handed off to a
+// goroutine.
+func (l *loop) sendRequest(c *callerConn, repeated bool) bool {
 	x := c.x
 	var ok bool
-	if x.call, ok = l.Calls.AtOnce(x.r, &x.in); !ok {
+	if x.call, ok = l.Calls.AtOnce(x.r, &x.admitted); !ok {
 		return false
 	}
-	var want upstream.Connection
-	l.out, want = x.steps.Request(l.out[:0], x.r, &x.call, again)
+	var reuse upstream.Connection
+	l.writeBuf, reuse = x.stepped.AppendRequest(l.writeBuf[:0], x.r, &x.call, repeated)
 	lease := x.call.First
-	to := l.Pool.TakeBare(lease.Address, want, l.poller, x.in.Began)
-	if to == nil {
-		return false // dialling waits
+	conn := l.Pool.TakeRaw(lease.Address, reuse, l.poller, x.admitted.Began)
+	if conn == nil {
+		return false // dialing would block
 	}
-	n, _ := write(to.FD, l.out)
+	n, _ := write(conn.FD, l.writeBuf)
 	if n <= 0 {
-		to.Close() // the function has closed the connection just now, and has seen nothing
+		conn.Close() // the function has just closed the connection and received nothing
 		return false
 	}
 	lease.Connected(false)
-	x.replica, x.due = to, l.now.Add(proxy.StepsTime)
-	l.enter(to.FD, c)
-	if c.ending {
-		x.due = l.now.Add(restWithin)
+	x.replica, x.deadline = conn, l.now.Add(proxy.StepsTime)
+	l.mapFD(conn.FD, c)
+	if c.peerClosed {
+		x.deadline = l.now.Add(partialReadTimeout)
 	}
-	if n < len(l.out) {
-		x.unsent = bytes.Clone(l.out[n:])
+	if n < len(l.writeBuf) {
+		x.unsent = bytes.Clone(l.writeBuf[n:])
 		return false
 	}
 	return true
 }
 
-// readAnswer reads from a replica, and answers the caller once the answer is there whole.
-func (l *loop) readAnswer(c *caller, ends bool) {
+// readResponse reads from a replica and responds to the caller once the response is complete.
+func (l *loop) readResponse(c *callerConn, peerClosed bool) {
 	x := c.x
-	room := proxy.StepsAnswer - len(x.early)
-	n, errno := read(x.replica.FD, l.in[:room])
+	space := proxy.StepsAnswer - len(x.rawResponse)
+	n, errno := read(x.replica.FD, l.readBuf[:space])
 	if errno == syscall.EAGAIN {
 		return
 	}
-	there := l.in[:max(n, 0)]
-	if len(x.early) > 0 {
-		x.early = append(x.early, there...)
-		there = x.early
+	data := l.readBuf[:max(n, 0)]
+	if len(x.rawResponse) > 0 {
+		x.rawResponse = append(x.rawResponse, data...)
+		data = x.rawResponse
 	}
-	var answer proxy.Relayed
-	l.out, answer = x.steps.Answer(l.out[:0], there, l.now)
-	if answer.Status != 0 {
-		l.answer(c, answer)
+	var info proxy.ResponseInfo
+	l.writeBuf, info = x.stepped.AppendResponse(l.writeBuf[:0], data, l.now)
+	if info.Status != 0 {
+		l.writeResponse(c, info)
 		return
 	}
-	if len(x.early) == 0 {
-		x.early = append(x.early, there...)
-		x.due = l.now.Add(restWithin)
+	if len(x.rawResponse) == 0 {
+		x.rawResponse = append(x.rawResponse, data...)
+		x.deadline = l.now.Add(partialReadTimeout)
 	}
-	if n <= 0 || ends || answer.Size <= len(there) || answer.Size > proxy.StepsAnswer {
-		l.giveBack(c)
+	if n <= 0 || peerClosed || info.Size <= len(data) || info.Size > proxy.StepsAnswer {
+		l.handOff(c)
 	}
 }
 
-// answer ends a call, and writes l.out to the caller.
-func (l *loop) answer(c *caller, answer proxy.Relayed) {
+// writeResponse completes a call and writes l.writeBuf to the caller.
+func (l *loop) writeResponse(c *callerConn, info proxy.ResponseInfo) {
 	x := c.x
-	l.callers[x.replica.FD] = nil
-	l.Pool.PutBare(x.replica, l.now) // before the lease ends: a call that waits for the place takes this connection
+	l.connsByFD[x.replica.FD] = nil
+	l.Pool.PutRaw(x.replica, l.now) // before the lease ends, so that a waiting call can reuse it
 	x.replica = nil
 	x.call.First.End()
-	l.API.End(x.r, &x.in, answer.Status, answer.Body)
-	l.made.Add(1)
-	method, called := x.r.Method, x.in.Function
-	c.last.keep(l.detach(c))
+	l.API.End(x.r, &x.admitted, info.Status, info.BodySize)
+	l.completed.Add(1)
+	method, fn := x.r.Method, x.admitted.Function
+	c.previous.store(l.takeExchange(c))
 
-	n, errno := write(c.FD, l.out)
+	n, errno := write(c.FD, l.writeBuf)
 	switch {
 	case errno != 0 && errno != syscall.EAGAIN:
 		l.close(c)
 		return
-	case n < len(l.out):
-		l.leave(c)
-		c.Finish(method, bytes.Clone(l.out[max(n, 0):]), l.Calls.Forwarder.Idle(called))
+	case n < len(l.writeBuf):
+		l.unregister(c)
+		c.Finish(method, bytes.Clone(l.writeBuf[max(n, 0):]), l.Calls.Forwarder.IdleTimeoutFor(fn))
 		return
 	}
 	c.End(method)
 	c.active = true
-	if to := c.moves; to != nil {
-		c.moves = nil
-		l.leave(c)
-		l.give(c, to)
-	} else if c.unread {
+	if to := c.moveTo; to != nil {
+		c.moveTo = nil
+		l.unregister(c)
+		l.assignConn(c, to)
+	} else if c.readable {
 		l.readRequest(c)
 	}
 }
 
-// giveBack gives a connection to a goroutine, which goes on where the loop stands.
-func (l *loop) giveBack(c *caller) {
-	l.leave(c)
-	x := l.detach(c)
+// handOff returns a connection to a goroutine of the HTTP server, which continues where the loop stopped.
+func (l *loop) handOff(c *callerConn) {
+	l.unregister(c)
+	x := l.takeExchange(c)
 	switch {
 	case x == nil:
 		c.Return(nil)
 	case x.call.First == nil:
-		c.Return(bytes.Clone(x.came))
-		exchanges.Put(x)
-	default: // the request is not judged again: the function may have the request, whatever the rules say by now
+		c.Return(bytes.Clone(x.rawRequest))
+		exchangePool.Put(x)
+	default: // do not repeat admission, because the function may already have the request
 		if x.replica != nil {
-			l.callers[x.replica.FD] = nil
+			l.connsByFD[x.replica.FD] = nil
 		}
-		c.Continue(x.r, func(w http.ResponseWriter, r *http.Request) { l.resume(w, r, x) })
+		c.Continue(x.r, func(w http.ResponseWriter, r *http.Request) { l.resumeCall(w, r, x) })
 	}
 }
 
-// resume makes the rest of a call on the caller's goroutine.
-func (s *Loops) resume(w http.ResponseWriter, r *http.Request, x *exchange) {
+// resumeCall completes a call on the caller's goroutine.
+func (s *Loops) resumeCall(w http.ResponseWriter, r *http.Request, x *exchange) {
 	if x.replica != nil {
-		x.call.Sent = s.Pool.Resume(x.replica, x.unsent, x.early)
+		x.call.Sent = s.Pool.Resume(x.replica, x.unsent, x.rawResponse)
 	}
-	s.API.Continue(w, r, &x.in, func(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
+	s.API.Continue(w, r, &x.admitted, func(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
 		s.Calls.Continue(w, r, in, x.call)
 	})
 }

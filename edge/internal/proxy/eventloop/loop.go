@@ -13,175 +13,177 @@ import (
 )
 
 const (
-	// lookEvery is how often a loop looks for exchanges that are overdue, while there are exchanges.
-	lookEvery = 20 * time.Millisecond
-	// forever is a wait without a bound.
+	// expiryInterval is how often a loop with open exchanges checks their deadlines.
+	expiryInterval = 20 * time.Millisecond
+	// forever makes poller.wait block without a timeout.
 	forever time.Duration = -1
 )
 
-// caller is the connection of a caller.
-type caller struct {
+// callerConn is a caller's connection while a loop owns it.
+type callerConn struct {
 	*serve.Parked
-	ctx  context.Context // has ended, so that no rule waits
-	x    *exchange       // nil: the connection is idle
-	last last
-	at   int // in loop.open, with x
-	// unread: something may have come since the last read. The poller tells of each arrival only once.
-	unread bool
-	ending bool  // the poller has told of the connection's end
-	active bool  // a call has ended since the loop last gave connections away
-	moves  *loop // gets the connection after the next call; nil: the connection stays
+	ctx       context.Context // already canceled, so that admission never blocks
+	x         *exchange       // nil: the connection is idle
+	previous  requestCache
+	openIndex int // index in loop.open while x is set
+	// readable is set if data may have arrived since the last read. The poller is edge-triggered.
+	readable   bool
+	peerClosed bool  // the poller has reported a hangup
+	active     bool  // a call has completed since the last rebalance
+	moveTo     *loop // if set, takes over the connection after the next call
 }
 
-func newCaller(p *serve.Parked) *caller {
+func newCallerConn(p *serve.Parked) *callerConn {
 	ctx, cancel := context.WithCancel(p.Context)
 	cancel()
-	return &caller{Parked: p, ctx: ctx}
+	return &callerConn{Parked: p, ctx: ctx}
 }
 
-// loop is one thread with its connections.
+// loop is an event loop: one OS thread and the connections it serves.
 type loop struct {
 	*Loops
-	poller *poller
-	come   []*caller // given to the loop, and not seen yet; guarded by Loops.mu
-	busy   busy
-	made   atomic.Uint64
+	poller    *poller
+	incoming  []*callerConn // assigned but not yet registered; guarded by Loops.mu
+	usage     utilization
+	completed atomic.Uint64
 
-	// callers are by descriptor: that of the caller, and during an exchange that of the replica, too.
-	callers []*caller
-	open    []*caller // those with an exchange
-	now     time.Time // when the last events came
-	in      []byte    // for each read
-	out     []byte    // for each write
+	// connsByFD maps a caller's descriptor, and during an exchange also the replica's, to the caller's
+	// connection.
+	connsByFD []*callerConn
+	open      []*callerConn // connections with an exchange in progress
+	now       time.Time     // when the last wait returned
+	readBuf   []byte
+	writeBuf  []byte
 }
 
 func newLoop(s *Loops, p *poller) *loop {
-	return &loop{Loops: s, poller: p, in: make([]byte, proxy.StepsAnswer)}
+	return &loop{Loops: s, poller: p, readBuf: make([]byte, proxy.StepsAnswer)}
 }
 
 func (l *loop) run() {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	defer l.poller.close()
-	idle := time.Now()
-	looked := idle
-	l.busy.since = idle
-	spare := int32(runtime.GOMAXPROCS(0)) - 1 // a processor stays free for the rest of the program
+	waitStart := time.Now()
+	lastExpiry := waitStart
+	l.usage.periodStart = waitStart
+	spareProcs := int32(runtime.GOMAXPROCS(0)) - 1 // leave one P for the rest of the program
 	for {
-		within := forever
+		timeout := forever
 		if len(l.open) > 0 {
-			within = lookEvery
+			timeout = expiryInterval
 		}
-		events, woken := l.poller.wait(within, l.busy.hurried() && l.started.Load() <= spare)
+		events, woken := l.poller.wait(timeout, l.usage.isHot() && l.started.Load() <= spareProcs)
 		l.now = time.Now()
 		for i := range events {
-			l.hear(events[i].fd(), events[i].ends())
+			l.handleEvent(events[i].fd(), events[i].isHangup())
 		}
-		if woken && !l.welcome() {
-			l.dismiss()
+		if woken && !l.registerIncoming() {
+			l.handOffAll()
 			return
 		}
-		if l.now.Sub(looked) >= lookEvery {
-			looked = l.now
-			l.look()
+		if l.now.Sub(lastExpiry) >= expiryInterval {
+			lastExpiry = l.now
+			l.expireOverdue()
 		}
-		waited := l.now.Sub(idle)
-		idle = time.Now()
-		if l.busy.note(waited, idle.Sub(l.now), idle) {
-			spare = int32(runtime.GOMAXPROCS(0)) - 1
-			l.share(idle)
+		waited := l.now.Sub(waitStart)
+		waitStart = time.Now()
+		if l.usage.record(waited, waitStart.Sub(l.now), waitStart) {
+			spareProcs = int32(runtime.GOMAXPROCS(0)) - 1
+			l.rebalance(waitStart)
 		}
 	}
 }
 
-// hear handles an event of a socket. An event may be of an earlier socket with the same number, so each step reads
-// what there really is.
-func (l *loop) hear(fd int, ends bool) {
-	if fd >= len(l.callers) || l.callers[fd] == nil {
+// handleEvent handles a socket event. The event may belong to an earlier socket with the same descriptor, so
+// it is only a hint to try a read.
+func (l *loop) handleEvent(fd int, peerClosed bool) {
+	if fd >= len(l.connsByFD) || l.connsByFD[fd] == nil {
 		return // an idle connection to a replica, which the pool checks before the next use
 	}
-	c := l.callers[fd]
-	defer l.rescue(c)
+	c := l.connsByFD[fd]
+	defer l.recoverPanic(c)
 	if fd != c.FD {
-		l.readAnswer(c, ends)
+		l.readResponse(c, peerClosed)
 		return
 	}
-	c.unread, c.ending = true, c.ending || ends
+	c.readable, c.peerClosed = true, c.peerClosed || peerClosed
 	switch {
 	case c.x == nil || c.x.replica == nil:
 		l.readRequest(c)
-	case ends:
-		c.x.due = l.now // the ordinary way knows what to do about a caller who leaves
+	case peerClosed:
+		c.x.deadline = l.now // hand off: the goroutine path handles disconnects
 	}
 }
 
-// rescue lets a panic cost one connection, as the HTTP server does.
-func (l *loop) rescue(c *caller) {
+// recoverPanic limits the damage of a panic to one connection, as the HTTP server does.
+func (l *loop) recoverPanic(c *callerConn) {
 	failure := recover()
 	if failure == nil {
 		return
 	}
-	l.Log.Error("a call in the event loop has panicked", "panic", failure, "stack", string(debug.Stack()))
+	l.Log.Error("panic serving call in event loop", "panic", failure, "stack", string(debug.Stack()))
 	if x := c.x; x != nil {
 		if x.call.First != nil {
 			x.call.First.End()
 		}
 		if x.replica != nil {
-			l.callers[x.replica.FD] = nil
+			l.connsByFD[x.replica.FD] = nil
 			x.replica.Close()
 		}
 	}
-	if l.callers[c.FD] == c {
+	if l.connsByFD[c.FD] == c {
 		l.close(c)
 	}
 }
 
-// welcome the connections that were given to the loop. False: the loop is to end.
-func (l *loop) welcome() bool {
-	come, closed := l.news(l)
-	for _, c := range come {
+// registerIncoming adds newly assigned connections to the poller. It returns false when the loop is shutting
+// down.
+func (l *loop) registerIncoming() bool {
+	incoming, closed := l.takeIncoming(l)
+	for _, c := range incoming {
 		if l.poller.Watch(c.FD) != nil {
 			c.Return(nil)
 			continue
 		}
-		l.enter(c.FD, c) // the poller tells at once of what has come already
+		l.mapFD(c.FD, c) // the poller immediately reports data that is already there
 	}
 	return !closed
 }
 
-// enter says whose a descriptor is.
-func (l *loop) enter(fd int, c *caller) {
-	if fd >= len(l.callers) {
-		l.callers = append(l.callers, make([]*caller, fd+1-len(l.callers))...)
+// mapFD routes the events of fd to c.
+func (l *loop) mapFD(fd int, c *callerConn) {
+	if fd >= len(l.connsByFD) {
+		l.connsByFD = append(l.connsByFD, make([]*callerConn, fd+1-len(l.connsByFD))...)
 	}
-	l.callers[fd] = c
+	l.connsByFD[fd] = c
 }
 
-// dismiss gives all connections back.
-func (l *loop) dismiss() {
-	for fd, c := range l.callers {
+// handOffAll returns all connections to the HTTP server.
+func (l *loop) handOffAll() {
+	for fd, c := range l.connsByFD {
 		if c != nil && c.FD == fd {
-			l.giveBack(c)
+			l.handOff(c)
 		}
 	}
 }
 
-// look gives overdue exchanges back.
-func (l *loop) look() {
-	for i := range slices.Backward(l.open) { // giveBack moves the last one to this place
-		if c := l.open[i]; !l.now.Before(c.x.due) {
-			l.giveBack(c)
+// expireOverdue hands off the exchanges that have passed their deadline.
+func (l *loop) expireOverdue() {
+	for i := range slices.Backward(l.open) { // backward, because handOff moves the last element to index i
+		if c := l.open[i]; !l.now.Before(c.x.deadline) {
+			l.handOff(c)
 		}
 	}
 }
 
-// share lets half of the active connections of a busy loop move to another loop.
-func (l *loop) share(now time.Time) {
-	if l.busy.share(now) <= l.BusyAbove {
+// rebalance marks half of an overloaded loop's active connections to move to another loop.
+func (l *loop) rebalance(now time.Time) {
+	if l.usage.busyFraction(now) <= l.BusyAbove {
 		return
 	}
-	var active []*caller
-	for fd, c := range l.callers {
+	var active []*callerConn
+	for fd, c := range l.connsByFD {
 		if c != nil && c.FD == fd && c.active {
 			c.active, active = false, append(active, c)
 		}
@@ -189,21 +191,21 @@ func (l *loop) share(now time.Time) {
 	if len(active) < 2 {
 		return
 	}
-	to := l.relief(l, now)
+	to := l.pickSpareLoop(l, now)
 	for i := 1; i < len(active); i += 2 {
-		active[i].moves = to
+		active[i].moveTo = to
 	}
 }
 
-// leave takes a connection that stays open out of the loop.
-func (l *loop) leave(c *caller) {
-	l.callers[c.FD] = nil
-	l.poller.Forget(c.FD)
+// unregister removes a connection from the loop without closing it.
+func (l *loop) unregister(c *callerConn) {
+	l.connsByFD[c.FD] = nil
+	l.poller.Unwatch(c.FD)
 }
 
-// close ends a connection without a call under way.
-func (l *loop) close(c *caller) {
-	l.detach(c)
-	l.callers[c.FD] = nil
+// close closes a connection that has no call in progress.
+func (l *loop) close(c *callerConn) {
+	l.takeExchange(c)
+	l.connsByFD[c.FD] = nil
 	c.Close()
 }

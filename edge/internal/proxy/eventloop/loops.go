@@ -1,8 +1,10 @@
-// Package eventloop makes warm sync calls on an event loop, without a goroutine for each connection.
+// Package eventloop serves small, fast sync calls to running functions on epoll loops, without a goroutine
+// per connection.
 //
-// A connection comes here after a call that the loop could have made (serve.MayPark). The loop only reads and writes.
-// Every rule is the code of the ordinary way: httpapi.API.Admit, call.Handler.AtOnce and forward.Steps. Whatever is
-// unusual or needs a wait goes back to a goroutine, also in the middle of a call. The reasons are in ADR 46.
+// The HTTP server detaches a connection and passes it here after a call that a loop could have served. A loop
+// only does socket I/O. It shares all routing, admission and header logic with the goroutine path through
+// packages httpapi and call and proxy.SteppedCall. Anything unusual or blocking is handed off to a goroutine,
+// even in the middle of a call. See ADR 46.
 package eventloop
 
 import (
@@ -20,29 +22,30 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
-// Options are the parts of the ordinary way.
+// Options holds the components that the loops share with the goroutine path.
 type Options struct {
 	API   *httpapi.API
 	Calls *call.Handler
-	Pool  *upstream.Pool // the carrier of Calls
+	Pool  *upstream.Pool // the transport that Calls uses
 	Log   *slog.Logger
-	// BusyAbove is the share of its time above which a loop gives connections away; 0: 0.6.
-	BusyAbove float64
+	// BusyThreshold is the fraction of working time above which a loop moves connections to another. Zero
+	// means 0.6.
+	BusyAbove/*→BusyThreshold*/ float64
 }
 
-// Loops are the event loops of one listener, and implement serve.Parking. The first loop starts with the first
-// connection, and another loop starts when all are busy. Safe for concurrent use.
+// Loops is the set of event loops of one listener. The first loop starts with the first connection, and more
+// start when all are busy. It is safe for concurrent use.
 type Loops struct {
 	Options
 	running sync.WaitGroup
 	started atomic.Int32
 
 	mu     sync.Mutex // guards the fields below
-	all    []*loop
-	closed bool // no connection is taken any more
+	loops  []*loop
+	closed bool // no more connections are accepted
 }
 
-// New returns the loops, or nil on a system without them.
+// New returns an empty set of loops, or nil if the platform does not support them.
 func New(o Options) *Loops {
 	if !supported {
 		return nil
@@ -51,108 +54,112 @@ func New(o Options) *Loops {
 	return &Loops{Options: o}
 }
 
-// Park implements serve.Parking.
-func (s *Loops) Park(p *serve.Parked) { s.give(newCaller(p), nil) }
+// Park takes over an idle connection from the HTTP server.
+func (s *Loops) Park(p *serve.Parked) { s.assignConn(newCallerConn(p), nil) }
 
-// give an idle connection to a loop; nil: to the first loop that is not busy.
-func (s *Loops) give(c *caller, to *loop) {
+// assignConn assigns an idle connection to a loop. If to is nil, pickLoop chooses one.
+func (s *Loops) assignConn(c *callerConn, to *loop) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if to == nil {
-		to = s.first(time.Now())
+		to = s.pickLoop(time.Now())
 	}
 	if s.closed || to == nil {
 		c.Return(nil)
 		return
 	}
-	to.come = append(to.come, c)
-	if len(to.come) == 1 {
+	to.incoming = append(to.incoming, c)
+	if len(to.incoming) == 1 {
 		to.poller.wake()
 	}
 }
 
-// first is the first loop that is not busy, or else the last loop; nil: no loop can run. Holds mu.
-func (s *Loops) first(now time.Time) *loop {
-	if len(s.all) == 0 {
-		return s.start()
+// pickLoop returns the first loop that is not busy, or else the last one. It returns nil if no loop can run.
+// s.mu must be held.
+func (s *Loops) pickLoop(now time.Time) *loop {
+	if len(s.loops) == 0 {
+		return s.startLoop()
 	}
-	for _, l := range s.all {
-		if l.busy.share(now) <= s.BusyAbove {
+	for _, l := range s.loops {
+		if l.usage.busyFraction(now) <= s.BusyAbove {
 			return l
 		}
 	}
-	return s.all[len(s.all)-1]
+	return s.loops[len(s.loops)-1]
 }
 
-// relief is a loop with room for half of the work of a busy loop; nil: there is none.
-func (s *Loops) relief(busy *loop, now time.Time) *loop {
+// pickSpareLoop returns a loop that can take half of the overloaded loop's work, starting one if needed. It
+// returns nil if there is none.
+func (s *Loops) pickSpareLoop(overloaded *loop, now time.Time) *loop {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, l := range s.all {
-		if l != busy && l.busy.share(now) < s.BusyAbove/2 {
+	for _, l := range s.loops {
+		if l != overloaded && l.usage.busyFraction(now) < s.BusyAbove/2 {
 			return l
 		}
 	}
-	if len(s.all) >= mostLoops(runtime.GOMAXPROCS(0)) {
+	if len(s.loops) >= maxLoops(runtime.GOMAXPROCS(0)) {
 		return nil
 	}
-	return s.start()
+	return s.startLoop()
 }
 
-// mostLoops leaves a quarter of the processors to the rest of the program, where there are more than two.
-func mostLoops(processors int) int { return max(min(processors, 2), processors*3/4) }
+// maxLoops returns the limit on loops. With more than two CPUs it leaves a quarter to the rest of the
+// program.
+func maxLoops(procs int) int { return max(min(procs, 2), procs*3/4) }
 
-// start another loop; nil: that is not possible. Holds mu.
-func (s *Loops) start() *loop {
+// startLoop starts another loop, or returns nil if it cannot. s.mu must be held.
+func (s *Loops) startLoop() *loop {
 	if s.closed {
 		return nil
 	}
 	p, err := newPoller()
 	if err != nil {
-		s.Log.Warn("an event loop could not be started, so its calls take the ordinary way", "err", err)
-		s.closed = len(s.all) == 0
+		s.Log.Warn("event loop not started; serving its calls on goroutines", "err", err)
+		s.closed = len(s.loops) == 0
 		return nil
 	}
 	l := newLoop(s, p)
-	s.all = append(s.all, l)
+	s.loops = append(s.loops, l)
 	if started := s.started.Add(1); started > 1 {
-		rest.Need(int(started) + 1) // each busy loop keeps a processor: see poller.wait
+		rest.Need(int(started) + 1) // each busy loop holds a P; see poller.wait
 	}
 	s.running.Go(l.run)
 	return l
 }
 
-// news takes the connections that were given to a loop. closed: the loop is to end.
-func (s *Loops) news(l *loop) (come []*caller, closed bool) {
+// takeIncoming returns the connections newly assigned to l, and whether l must shut down.
+func (s *Loops) takeIncoming(l *loop) (incoming []*callerConn, closed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	come, l.come = l.come, nil
-	return come, s.closed
+	incoming, l.incoming = l.incoming, nil
+	return incoming, s.closed
 }
 
-// Recall implements serve.Parking: the loops end.
+// Recall returns all connections to the HTTP server and waits for the loops to exit.
 func (s *Loops) Recall() {
 	s.mu.Lock()
 	s.closed = true
-	for _, l := range s.all {
+	for _, l := range s.loops {
 		l.poller.wake()
 	}
 	s.mu.Unlock()
 	s.running.Wait()
 }
 
-// Started is how many loops have been started.
+// Started returns the number of loops that have been started.
 func (s *Loops) Started() int { return int(s.started.Load()) }
 
-// Made is how many calls the loops have made from beginning to end. The nil Loops have made none.
-func (s *Loops) Made() (calls uint64) {
+// CompletedCalls returns the number of calls that the loops served without a handoff. It returns 0 if s is
+// nil.
+func (s *Loops) Made /*→CompletedCalls*/ () (calls uint64) {
 	if s == nil {
 		return 0
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, l := range s.all {
-		calls += l.made.Load()
+	for _, l := range s.loops {
+		calls += l.completed.Load()
 	}
 	return calls
 }

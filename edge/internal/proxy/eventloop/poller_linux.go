@@ -12,14 +12,14 @@ import (
 
 const supported = true
 
-// poller is an epoll instance, and implements upstream.Watcher. Go's own poller must not know the instance: that poller
-// would wake another thread with each event.
+// poller is an epoll instance that implements upstream.Watcher. It must not be registered with Go's
+// netpoller, which would wake another thread for every event.
 type poller struct {
 	epoll  int
-	waker  int // an eventfd
+	wakeFD int // an eventfd
 	events [256]event
 
-	mu     sync.RWMutex // guards closed, so that no other goroutine uses the descriptors after their end
+	mu     sync.RWMutex // guards closed, so that the descriptors are not used after close
 	closed bool
 }
 
@@ -27,26 +27,26 @@ type event unix.EpollEvent
 
 func (e *event) fd() int { return int(e.Fd) }
 
-// ends says that nothing more will come.
-func (e *event) ends() bool { return e.Events&(unix.EPOLLRDHUP|unix.EPOLLHUP|unix.EPOLLERR) != 0 }
+// isHangup reports whether the peer has closed the socket or the socket has failed.
+func (e *event) isHangup() bool { return e.Events&(unix.EPOLLRDHUP|unix.EPOLLHUP|unix.EPOLLERR) != 0 }
 
 func newPoller() (p *poller, err error) {
 	p = &poller{}
 	if p.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return nil, fmt.Errorf("creating an epoll instance: %w", err)
 	}
-	if p.waker, err = unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC); err != nil {
+	if p.wakeFD, err = unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC); err != nil {
 		_ = unix.Close(p.epoll)
 		return nil, fmt.Errorf("creating an eventfd: %w", err)
 	}
-	if err := p.Watch(p.waker); err != nil {
+	if err := p.Watch(p.wakeFD); err != nil {
 		p.close()
 		return nil, err
 	}
 	return p, nil
 }
 
-// Watch implements upstream.Watcher. Each arrival is told once.
+// Watch implements upstream.Watcher. Events are edge-triggered.
 func (p *poller) Watch(fd int) error {
 	wanted := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET, Fd: int32(fd)}
 	if err := unix.EpollCtl(p.epoll, unix.EPOLL_CTL_ADD, fd, &wanted); err != nil {
@@ -56,7 +56,7 @@ func (p *poller) Watch(fd int) error {
 }
 
 // Forget implements upstream.Watcher.
-func (p *poller) Forget(fd int) {
+func (p *poller) Unwatch(fd int) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	if !p.closed {
@@ -65,49 +65,50 @@ func (p *poller) Forget(fd int) {
 }
 
 // Quiet implements upstream.Watcher.
-func (*poller) Quiet(fd int) bool {
+func (*poller) IsIdle(fd int) bool {
 	var one [1]byte
-	_, errno := transfer(unix.SYS_RECVFROM, fd, one[:], unix.MSG_PEEK)
+	_, errno := socketIO(unix.SYS_RECVFROM, fd, one[:], unix.MSG_PEEK)
 	return errno == syscall.EAGAIN
 }
 
-// wake ends the wait that is under way, or the next wait. Any goroutine may call wake.
+// wake interrupts the current or the next wait. Any goroutine may call it.
 func (p *poller) wake() {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	if !p.closed {
-		_, _ = unix.Write(p.waker, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // fails only if wakes have piled up
+		_, _ = unix.Write(p.wakeFD, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // fails only if wakes have piled up
 	}
 }
 
-// wait for events of sockets, or for wake.
+// wait blocks until there are socket events, wake is called, or the timeout passes.
 //
-// Go takes the processor from a thread that stays in a system call for 20 µs, and keeps another thread looking for
-// such calls. That costs more than a short wait gains. With hold, the beginning of the wait is hidden from Go.
-func (p *poller) wait(within time.Duration, hold bool) (events []event, woken bool) {
-	hidden := uintptr(0)
-	if hold {
-		hidden = uintptr(longWait.Milliseconds())
+// The Go runtime takes the P from a thread that stays in a system call for 20 µs, and keeps another thread
+// polling for such calls. For short waits that costs more than it gains. If holdP is set, the wait therefore
+// begins as a raw system call that the runtime does not see.
+func (p *poller) wait(timeout time.Duration, holdP bool) (events []event, woken bool) {
+	rawTimeoutMs := uintptr(0)
+	if holdP {
+		rawTimeoutMs = uintptr(maxHeldWait.Milliseconds())
 	}
-	first, most := unsafe.Pointer(&p.events[0]), uintptr(len(p.events)) //nolint:gosec // the kernel fills the array
-	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.epoll), uintptr(first), most, hidden, 0, 0)
+	first, maxEvents := unsafe.Pointer(&p.events[0]), uintptr(len(p.events)) //nolint:gosec // the kernel fills the array
+	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.epoll), uintptr(first), maxEvents, rawTimeoutMs, 0, 0)
 	if errno == 0 && n == 0 {
 		ms := -1
-		if within != forever {
-			ms = int(within.Milliseconds())
+		if timeout != forever {
+			ms = int(timeout.Milliseconds())
 		}
-		n, _, errno = unix.Syscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.epoll), uintptr(first), most, uintptr(ms), 0, 0)
+		n, _, errno = unix.Syscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.epoll), uintptr(first), maxEvents, uintptr(ms), 0, 0)
 	}
 	if errno != 0 {
-		return nil, false // a signal
+		return nil, false // interrupted by a signal
 	}
 	events = p.events[:n]
 	for i := range events {
-		woken = woken || events[i].fd() == p.waker
+		woken = woken || events[i].fd() == p.wakeFD
 	}
 	if woken {
 		var count [8]byte
-		_, _ = unix.Read(p.waker, count[:]) // fails only if there was no wake
+		_, _ = unix.Read(p.wakeFD, count[:]) // fails only if there was no wake
 	}
 	return events, woken
 }
@@ -116,19 +117,19 @@ func (p *poller) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = true
-	_ = unix.Close(p.waker)
+	_ = unix.Close(p.wakeFD)
 	_ = unix.Close(p.epoll)
 }
 
-func read(fd int, b []byte) (int, syscall.Errno) { return transfer(unix.SYS_RECVFROM, fd, b, 0) }
+func read(fd int, b []byte) (int, syscall.Errno) { return socketIO(unix.SYS_RECVFROM, fd, b, 0) }
 
 func write(fd int, b []byte) (int, syscall.Errno) {
-	return transfer(unix.SYS_SENDTO, fd, b, unix.MSG_NOSIGNAL)
+	return socketIO(unix.SYS_SENDTO, fd, b, unix.MSG_NOSIGNAL)
 }
 
-// transfer receives or sends on a socket. The call never blocks, so Go need not know of the call.
-func transfer(call uintptr, fd int, b []byte, flags uintptr) (int, syscall.Errno) {
-	n, _, errno := unix.RawSyscall6(call, uintptr(fd),
+// socketIO receives or sends on a socket. It never blocks, so it can use a raw system call.
+func socketIO(trap uintptr, fd int, b []byte, flags uintptr) (int, syscall.Errno) {
+	n, _, errno := unix.RawSyscall6(trap, uintptr(fd),
 		uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), //nolint:gosec // the kernel keeps to the length
 		flags|unix.MSG_DONTWAIT, 0, 0)
 	if errno != 0 {

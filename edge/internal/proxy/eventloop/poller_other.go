@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// On other systems than Linux, each connection keeps its goroutine. Nothing below is called.
+// supported is false outside Linux, where each connection keeps its goroutine. The stubs below are never
+// called.
 const supported = false
 
 type (
@@ -18,12 +19,12 @@ type (
 
 func newPoller() (*poller, error) { return nil, errors.ErrUnsupported }
 
-func (*event) fd() int    { return -1 }
-func (*event) ends() bool { return true }
+func (*event) fd() int        { return -1 }
+func (*event) isHangup() bool { return true }
 
 func (*poller) Watch(int) error                          { return errors.ErrUnsupported }
-func (*poller) Forget(int)                               {}
-func (*poller) Quiet(int) bool                           { return false }
+func (*poller) Unwatch(int)                              {}
+func (*poller) IsIdle(int) bool                          { return false }
 func (*poller) wake()                                    {}
 func (*poller) wait(time.Duration, bool) ([]event, bool) { return nil, false }
 func (*poller) close()                                   {}

@@ -5,27 +5,28 @@ import (
 	"hash/maphash"
 )
 
-// last is what a connection keeps of its last call. A connection that has sent the same head twice keeps the whole
-// exchange, so that the next such request is not read again.
-type last struct {
-	sum uint64    // of the request's head
-	x   *exchange // nil: none is kept
+// requestCache remembers a connection's last call. Once a connection has sent the same header twice, it keeps
+// the whole exchange so that further identical requests need no parsing.
+type requestCache struct {
+	headerHash uint64
+	x          *exchange // nil if nothing is cached
 }
 
 var seed = maphash.MakeSeed()
 
-// keep an exchange that has ended, or let other connections use its memory.
-func (l *last) keep(x *exchange) {
-	sum := maphash.Bytes(seed, x.came[:x.head])
-	if sum != l.sum {
-		l.sum = sum
-		exchanges.Put(x)
+// store caches a finished exchange if its header repeats the previous one, and returns it to the pool
+// otherwise.
+func (l *requestCache) store(x *exchange) {
+	sum := maphash.Bytes(seed, x.rawRequest[:x.headerLen])
+	if sum != l.headerHash {
+		l.headerHash = sum
+		exchangePool.Put(x)
 		return
 	}
-	l.x, x.early = x, nil // an idle connection holds little memory
+	l.x, x.rawResponse = x, nil // an idle connection holds little memory
 }
 
-// repeatedBy says whether a request is that of the exchange, but for the bytes of its body.
-func (x *exchange) repeatedBy(came []byte) bool {
-	return len(came) == len(x.came) && bytes.Equal(came[:x.head], x.came[:x.head])
+// isRepeatedBy reports whether data equals the exchange's request except for the content of its body.
+func (x *exchange) isRepeatedBy(data []byte) bool {
+	return len(data) == len(x.rawRequest) && bytes.Equal(data[:x.headerLen], x.rawRequest[:x.headerLen])
 }

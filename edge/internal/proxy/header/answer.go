@@ -5,27 +5,29 @@ import (
 	"strings"
 )
 
-// Place is where callers find a function. Its answers name places (redirects, cookies) as the function knows them, and
-// Correct puts these right for the caller.
-type Place struct {
-	// Replica is the address (host:port) of the replica that answered.
+// LocationRewriter translates the URLs and paths in a function's response header (redirects and cookies) into
+// those under which the caller reaches the function.
+type Place /*→LocationRewriter*/ struct {
+	// Replica is the address (host:port) of the replica that responded.
 	Replica string
-	// Host is the name by which the caller called.
+	// Host is the host that the caller requested.
 	Host string
-	// Before is the path under which a proxy in front shows this edge; empty: there is none.
-	Before string
-	// Prefix is the path under which the edge shows the function, which the function does not know. Empty: it is called by a
-	// host name of its own, or it is sent whole paths (SlimFaas/KeepPrefix).
+	// ProxyPrefix is the path under which a proxy in front exposes this edge, if any.
+	ProxyPrefix string
+	// Prefix is the path prefix that the edge strips before forwarding. It is empty if the function is called
+	// by its own host name or receives full paths (SlimFaas/KeepPrefix).
 	Prefix string
-	// Shared says that the function shares its origin with others, for it is called under a path of the edge.
-	Shared bool
-	// FixPaths is SlimFaas/FixPaths: the function takes itself for the only one on its host.
+	// SharedOrigin is set if the function is called under a path, and so shares its origin with other
+	// functions.
+	SharedOrigin bool
+	// FixPaths (SlimFaas/FixPaths) adds the prefix to paths, for a function that assumes it is served at the
+	// root.
 	FixPaths bool
 }
 
-// ofOrigin says whether a field speaks for a whole origin: a service worker for every path, the end of all cookies and stored data, TLS
-// from now on, another server in place of this one, and reports to somebody of each request that the browser makes to the origin.
-func ofOrigin(name string) bool {
+// affectsWholeOrigin reports whether a response field applies to the entire origin: service worker scope,
+// clearing of cookies and storage, HSTS, alternative servers, and network reporting.
+func affectsWholeOrigin(name string) bool {
 	switch name {
 	case "Service-Worker-Allowed", "Clear-Site-Data", "Strict-Transport-Security", "Alt-Svc", "Nel", "Report-To":
 		return true
@@ -33,80 +35,80 @@ func ofOrigin(name string) bool {
 	return false
 }
 
-// Correct changes the fields of an answer that name places:
-//   - An address of the replica itself, which no caller can reach, becomes a path at the caller's host, as nginx does by
-//     default.
-//   - With FixPaths, paths of redirects and cookies get the prefix.
-//   - Under a prefix, what the function says for its whole origin is left out: the origin has other functions, too.
-func (p *Place) Correct(answer Header) {
-	for name, values := range answer { // which are few: looking for each name costs more
+// Rewrite modifies a response header in place:
+//   - A URL with the replica's own address, which callers cannot reach, becomes a path, as in nginx.
+//   - With FixPaths, the paths of redirects and cookies get the prefix.
+//   - On a shared origin, fields that would affect the other functions are removed.
+func (p *Place) Correct /*→Rewrite*/ (resp Header) {
+	for name, values := range resp { // cheaper than a lookup per name, as headers are small
 		switch {
-		case p.Shared && ofOrigin(name):
-			delete(answer, name)
+		case p.SharedOrigin && affectsWholeOrigin(name):
+			delete(resp, name)
 		case name == "Location" && len(values) == 1:
-			if place, changed := p.correct(values[0]); changed {
-				answer[name] = []string{place}
+			if location, changed := p.rewriteURL(values[0]); changed {
+				resp[name] = []string{location}
 			}
 		case name == "Refresh" && len(values) == 1:
-			if wait, place, ok := cutFold(values[0], "url="); ok {
-				if place, changed := p.correct(place); changed {
-					answer[name] = []string{wait + "url=" + place}
+			if wait, location, ok := cutFold(values[0], "url="); ok {
+				if location, changed := p.rewriteURL(location); changed {
+					resp[name] = []string{wait + "url=" + location}
 				}
 			}
 		case name == "Set-Cookie" && p.FixPaths && p.Prefix != "":
 			cookies := slices.Clone(values)
 			for i := range cookies {
-				cookies[i] = p.cookie(cookies[i])
+				cookies[i] = p.rewriteCookie(cookies[i])
 			}
-			answer[name] = cookies
+			resp[name] = cookies
 		}
 	}
 }
 
-// correct one reference. changed: it is not as it was.
-func (p *Place) correct(place string) (corrected string, changed bool) {
-	authority, path := split(place)
+// rewriteURL rewrites one URL reference and reports whether it changed.
+func (p *Place) rewriteURL(location string) (rewritten string, changed bool) {
+	authority, path := splitAuthority(location)
 	switch {
 	case authority != "" && strings.EqualFold(authority, p.Replica):
-		return p.outside(path), true
-	case !p.FixPaths || p.Prefix == "" || !strings.HasPrefix(path, "/") || under(path, p.Before+p.Prefix):
-		return place, false
+		return p.externalPath(path), true
+	case !p.FixPaths || p.Prefix == "" || !strings.HasPrefix(path, "/") || hasPathPrefix(path, p.ProxyPrefix+p.Prefix):
+		return location, false
 	case authority == "":
-		return p.outside(path), true
+		return p.externalPath(path), true
 	case strings.EqualFold(authority, p.Host):
-		return place[:len(place)-len(path)] + p.outside(path), true
+		return location[:len(location)-len(path)] + p.externalPath(path), true
 	}
-	return place, false
+	return location, false
 }
 
-// outside is a path of the function as the caller has to write it.
-func (p *Place) outside(path string) string {
+// externalPath converts a path of the function into the path that the caller must use.
+func (p *Place) externalPath(path string) string {
 	if path == "" || path[0] != '/' {
 		path = "/" + path
 	}
-	if place := p.Before + p.Prefix; !under(path, place) {
-		path = place + path
+	if prefix := p.ProxyPrefix + p.Prefix; !hasPathPrefix(path, prefix) {
+		path = prefix + path
 	}
-	if strings.HasPrefix(path, "//") { // which would name a host
+	if strings.HasPrefix(path, "//") { // would be parsed as a host
 		path = "/" + strings.TrimLeft(path, "/")
 	}
 	return path
 }
 
-// under says whether a path lies at or below a prefix; an empty prefix has every path.
-func under(path, prefix string) bool {
+// hasPathPrefix reports whether path is at or below prefix. An empty prefix matches every path.
+func hasPathPrefix(path, prefix string) bool {
 	rest, ok := strings.CutPrefix(path, prefix)
 	return ok && (rest == "" || prefix == "" || strings.IndexByte("/?#", rest[0]) >= 0)
 }
 
-// split an absolute reference into authority and the rest. A path alone has no authority.
-func split(place string) (authority, path string) {
-	scheme, rest, ok := strings.Cut(place, "://")
+// splitAuthority splits a URL reference into its authority, which is empty for a bare path, and the
+// remainder.
+func splitAuthority(location string) (authority, path string) {
+	scheme, rest, ok := strings.Cut(location, "://")
 	if !ok || !strings.EqualFold(scheme, "http") && !strings.EqualFold(scheme, "https") {
-		if behind, relative := strings.CutPrefix(place, "//"); relative {
-			rest = behind
+		if after, relative := strings.CutPrefix(location, "//"); relative {
+			rest = after
 		} else {
-			return "", place
+			return "", location
 		}
 	}
 	end := strings.IndexAny(rest, "/?#")
@@ -116,23 +118,24 @@ func split(place string) (authority, path string) {
 	return rest[:end], rest[end:]
 }
 
-// cookie gives the cookie's Path the prefix. One without a Path has that of its request, which is right already. Browsers refuse a cookie
-// whose name begins with __Host- and whose Path is not / (RFC 6265bis, "The __Host- Prefix").
-func (p *Place) cookie(cookie string) string {
-	const bound = "__Host-"
-	if len(cookie) > len(bound) && strings.EqualFold(cookie[:len(bound)], bound) {
+// rewriteCookie adds the prefix to a cookie's Path. A cookie without a Path defaults to that of the request,
+// which is already correct. __Host- cookies are left alone, because browsers reject them unless their Path is
+// / (RFC 6265bis).
+func (p *Place) rewriteCookie(cookie string) string {
+	const hostPrefix = "__Host-"
+	if len(cookie) > len(hostPrefix) && strings.EqualFold(cookie[:len(hostPrefix)], hostPrefix) {
 		return cookie
 	}
 	attributes := strings.Split(cookie, ";")
 	for i, attribute := range attributes[1:] {
 		name, path, _ := strings.Cut(attribute, "=")
 		path = strings.TrimSpace(path)
-		place := p.Before + p.Prefix
-		if !strings.EqualFold(strings.TrimSpace(name), "path") || !strings.HasPrefix(path, "/") || under(path, place) {
+		prefix := p.ProxyPrefix + p.Prefix
+		if !strings.EqualFold(strings.TrimSpace(name), "path") || !strings.HasPrefix(path, "/") || hasPathPrefix(path, prefix) {
 			continue
 		}
-		// Without a slash at its end, the path of the whole function has /function/NAME itself, too.
-		attributes[i+1] = " Path=" + strings.TrimSuffix(place+path, "/")
+		// Drop the trailing slash so that the cookie also matches /function/NAME itself.
+		attributes[i+1] = " Path=" + strings.TrimSuffix(prefix+path, "/")
 	}
 	return strings.Join(attributes, ";")
 }

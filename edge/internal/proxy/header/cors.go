@@ -4,20 +4,20 @@ import "strings"
 
 const corsPrefix = "Access-Control-"
 
-// ChooseCORS decides who speaks to browsers of other origins (CORS): the function, if its answer has an
-// Access-Control-Allow-Origin, else the edge. ours are the fields of the edge that are to go out with the answer. A mixture of both
-// would often say what no browser accepts, such as any origin together with credentials.
-func ChooseCORS(answer, ours Header) {
-	loser := ours
-	if _, its := answer[corsPrefix+"Allow-Origin"]; !its {
-		if _, any := ours[corsPrefix+"Allow-Origin"]; !any {
-			return // nobody is allowed, and what the function says without it means nothing
+// ResolveCORS keeps the CORS fields of only one of the two headers: the function's if it has
+// Access-Control-Allow-Origin, and the edge's otherwise. Browsers would often reject a mixture, such as a
+// wildcard origin together with credentials.
+func ResolveCORS(fromFunction, fromEdge Header) {
+	discarded := fromEdge
+	if _, functionAllows := fromFunction[corsPrefix+"Allow-Origin"]; !functionAllows {
+		if _, edgeAllows := fromEdge[corsPrefix+"Allow-Origin"]; !edgeAllows {
+			return // without an allowed origin, the other CORS fields have no effect
 		}
-		loser = answer
+		discarded = fromFunction
 	}
-	for name := range loser {
+	for name := range discarded {
 		if strings.HasPrefix(name, corsPrefix) {
-			delete(loser, name)
+			delete(discarded, name)
 		}
 	}
 }

@@ -119,7 +119,7 @@ func TestPlacesInAnswersAreTheCallers(t *testing.T) {
 	fixed, own, behind := prefixed, prefixed, prefixed
 	fixed.FixPaths = true
 	own.Prefix, own.Host = "", "app.example.com"
-	behind.Before, behind.FixPaths = "/shop", true
+	behind.ProxyPrefix, behind.FixPaths = "/shop", true
 	for _, c := range []struct {
 		name       string
 		place      head.Place
@@ -173,7 +173,7 @@ func TestAFunctionDoesNotSpeakForTheOriginThatItShares(t *testing.T) {
 			"Service-Worker-Allowed": {"/"}, "Clear-Site-Data": {"*"}, "Strict-Transport-Security": {"max-age=1"}, "X": {"1"},
 			"Alt-Svc": {`h2=":8443"`}, "Nel": {`{"report_to":"all","max_age":1}`}, "Report-To": {`{"group":"all","endpoints":[{"url":"https://x"}]}`},
 		}
-		place := head.Place{Shared: shared}
+		place := head.Place{SharedOrigin: shared}
 		place.Correct(answer)
 		if len(answer) != left {
 			t.Errorf("shared %v: %v", shared, answer)
@@ -191,7 +191,7 @@ func TestOneSpeaksForTheAnswerToOtherOrigins(t *testing.T) {
 		"the edge":       {head.Header{credentials: {"true"}, "X": {"1"}}, head.Header{origin: {"*"}}, head.Header{origin: {"*"}, "X": {"1"}}},
 		"nobody allowed": {head.Header{credentials: {"true"}}, head.Header{}, head.Header{credentials: {"true"}}},
 	} {
-		head.ChooseCORS(c.answer, c.ours)
+		head.ResolveCORS(c.answer, c.ours)
 		both := maps.Clone(c.ours)
 		maps.Copy(both, c.answer)
 		if !maps.EqualFunc(both, c.want, slices.Equal) {

@@ -1,5 +1,6 @@
-// Package header has the rules for headers and paths: what a function sees of its caller's request, and what the caller sees of
-// the function's answer. Sync calls, async calls and events follow the same rules. Pure.
+// Package header holds the rules for headers and paths: what a function sees of the caller's request, and
+// what the caller sees of the function's response. Sync calls, async calls and events follow the same rules.
+// The package does no I/O.
 package header
 
 import (
@@ -8,56 +9,59 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Header has the fields of a message by their canonical names, as http.Header does.
+// Header maps canonical field names to values, like http.Header.
 type Header = map[string][]string
 
 // Request is what the rules need to know of a request as its caller sent it.
 type Request struct {
 	Header Header
-	// Host is the name by which the caller called, with its port if it sent one.
+	// Host is the host that the caller requested, including the port if it sent one.
 	Host string
-	// Peer is the address at the other end of the connection, without its port. Empty: it is not known.
+	// Peer is the connection's remote address without the port, or empty if unknown.
 	Peer string
-	// Secure says that the request came by TLS.
+	// Secure is set if the request arrived over TLS.
 	Secure bool
-	// Proxied says that the peer is a trusted proxy: what it says of the caller (X-Forwarded-*, Forwarded) goes on.
+	// Proxied is set if the peer is a trusted proxy, whose X-Forwarded-* and Forwarded fields are kept.
 	Proxied bool
-	// Prefix is the path under which the caller reached the function: /function/NAME, or / by a host name of the function's
-	// own. Empty: the function is told of none.
+	// Prefix is the path under which the caller reached the function: /function/NAME, or / for the function's
+	// own host name. If it is empty, the edge adds nothing to X-Forwarded-Prefix.
 	Prefix string
 }
 
-// Fields calls yield with each header field that the function is sent. Host and the framing of the body are not among them:
-// whoever writes the message gives these. A field with several lines comes line by line.
+// Fields calls yield for each value of each header field to send to the function. It omits Host and the body
+// framing fields, which the transport writes.
 func (r *Request) Fields(yield func(name, value string)) {
 	connection := r.Header["Connection"]
 	for name, values := range r.Header {
-		if !r.passes(name, connection) {
+		if !r.shouldForward(name, connection) {
 			continue
 		}
 		for _, value := range values {
 			yield(name, value)
 		}
 	}
-	r.forwarded(yield)
+	r.yieldForwardedFields(yield)
 }
 
-// Passes says whether a field of the caller's goes on as it is. The fields behind a body follow the same rule.
-func (r *Request) Passes(name string) bool { return r.passes(name, r.Header["Connection"]) }
-
-func (r *Request) passes(name string, connection []string) bool {
-	return !Hop(name) && !Ours(name) && !forwarding(name) && (r.Proxied || !OfProxies(name)) && !Listed(connection, name)
+// ShouldForward reports whether a header or trailer field from the caller is forwarded unchanged.
+func (r *Request) ShouldForward(name string) bool {
+	return r.shouldForward(name, r.Header["Connection"])
 }
 
-// forwarded says who called, and by which way. What a stranger said of that is left out.
-func (r *Request) forwarded(yield func(name, value string)) {
-	var before Header // what a trusted proxy said; nil: there is none
+func (r *Request) shouldForward(name string, connection []string) bool {
+	return !Hop(name) && !Ours(name) && !isSetByEdge(name) && (r.Proxied || !OfProxies(name)) && !Listed(connection, name)
+}
+
+// yieldForwardedFields yields the X-Forwarded-* and Forwarded fields. Incoming values are kept only if they
+// come from a trusted proxy.
+func (r *Request) yieldForwardedFields(yield func(name, value string)) {
+	var trusted Header // nil unless the peer is a trusted proxy
 	if r.Proxied {
-		before = r.Header
+		trusted = r.Header
 	}
 	if r.Peer != "" {
 		chain := r.Peer
-		if earlier := before["X-Forwarded-For"]; len(earlier) > 0 {
+		if earlier := trusted["X-Forwarded-For"]; len(earlier) > 0 {
 			chain = strings.Join(earlier, ", ") + ", " + r.Peer
 		}
 		yield("X-Forwarded-For", chain)
@@ -66,17 +70,18 @@ func (r *Request) forwarded(yield func(name, value string)) {
 	if r.Secure {
 		proto = "https"
 	}
-	keepOr(before, "X-Forwarded-Host", r.Host, yield)
-	keepOr(before, "X-Forwarded-Proto", proto, yield)
+	yieldOrDefault(trusted, "X-Forwarded-Host", r.Host, yield)
+	yieldOrDefault(trusted, "X-Forwarded-Proto", proto, yield)
 	if prefix := JoinPrefix(r.PrefixBefore(), r.Prefix); prefix != "" {
 		yield("X-Forwarded-Prefix", prefix)
 	}
-	keepOr(before, "Forwarded", "", yield)
+	yieldOrDefault(trusted, "Forwarded", "", yield)
 }
 
-// keepOr yields the field as it was, or else the value if there is one.
-func keepOr(before Header, name, value string, yield func(name, value string)) {
-	values, kept := before[name]
+// yieldOrDefault yields the field's values from trusted if it is present there, and otherwise value unless it
+// is empty.
+func yieldOrDefault(trusted Header, name, value string, yield func(name, value string)) {
+	values, kept := trusted[name]
 	for _, v := range values {
 		yield(name, v)
 	}
@@ -85,57 +90,59 @@ func keepOr(before Header, name, value string, yield func(name, value string)) {
 	}
 }
 
-// PrefixBefore is the path under which a trusted proxy in front shows this edge; empty: there is none.
-func (r *Request) PrefixBefore() string {
+// ProxyPrefix returns the path under which a trusted proxy exposes this edge, or "" if there is none.
+func (r *Request) PrefixBefore /*→ProxyPrefix*/ () string {
 	if values := r.Header["X-Forwarded-Prefix"]; r.Proxied && len(values) > 0 {
 		return values[0]
 	}
 	return ""
 }
 
-// JoinPrefix puts the prefix of a proxy in front before one of ours.
-func JoinPrefix(before, prefix string) string {
-	if before == "" {
+// JoinPrefix joins the path prefix of a proxy in front with the edge's own prefix.
+func JoinPrefix(proxyPrefix, prefix string) string {
+	if proxyPrefix == "" {
 		return prefix
 	}
-	before = strings.TrimRight(before, "/")
-	if prefix == Root && before != "" {
-		return before
+	proxyPrefix = strings.TrimRight(proxyPrefix, "/")
+	if prefix == Root && proxyPrefix != "" {
+		return proxyPrefix
 	}
-	return before + prefix
+	return proxyPrefix + prefix
 }
 
 // Root is the prefix of a function that is called by a host name of its own.
 const Root = "/"
 
-// Seen gives the path that the function sees, and the prefix that it is told of (X-Forwarded-Prefix). path is raw and behind the
-// function's name, and prefix is the one under which the caller reached it. With SlimFaas/KeepPrefix the function sees whole
-// paths and is told of no prefix: frameworks would put it before their links a second time.
-func Seen(spec *function.Specification, name, prefix, path string) (seen, told string) {
+// UpstreamPath returns the path that the function sees and its X-Forwarded-Prefix. path is the raw path after
+// the function's name, and prefix is the one under which the caller reached the function. With
+// SlimFaas/KeepPrefix the function gets the full path and no prefix, because frameworks would otherwise add
+// the prefix to links twice.
+func Seen /*→UpstreamPath*/ (spec *function.Specification, name, prefix, path string) (upstreamPath, forwardedPrefix string) {
 	if !spec.KeepPrefix || prefix == Root {
 		return path, prefix
 	}
 	return "/function/" + name + path, ""
 }
 
-// Host is the name that the function sees as Host: the one it was called by where it is the function's own, or where
-// SlimFaas/PreserveHost asks for it; else the address of its replica (host:port), as upstream has it.
-func Host(spec *function.Specification, asked, replica string) string {
-	if asked != "" && (spec.PreserveHost || spec.OwnsHost(asked)) {
-		return asked
+// Host returns the Host to send to the function. That is the requested host if the function owns it or sets
+// SlimFaas/PreserveHost, and otherwise the replica's address (host:port), as in SlimFaas for .NET.
+func Host(spec *function.Specification, requested, replica string) string {
+	if requested != "" && (spec.PreserveHost || spec.OwnsHost(requested)) {
+		return requested
 	}
 	return replica
 }
 
-// Ours says whether a field is reserved for SlimFaas. Servers that hand fields to programs as variables (CGI, WSGI, PHP) take
-// an underscore for a hyphen, and so do we.
-func Ours(name string) bool {
+// IsReserved reports whether a field name is reserved for SlimFaas. Underscores count as hyphens, because
+// CGI, WSGI and PHP servers do not distinguish them.
+func Ours /*→IsReserved*/ (name string) bool {
 	const prefix, extended = "slimfaas-", "x-slimfaas-"
-	return hasPrefix(name, prefix) || hasPrefix(name, extended)
+	return hasFieldPrefix(name, prefix) || hasFieldPrefix(name, extended)
 }
 
-// hasPrefix compares without case; prefix is in lower case, and its hyphens may be underscores in name.
-func hasPrefix(name, prefix string) bool {
+// hasFieldPrefix reports whether name starts with the lower-case prefix, ignoring case and treating
+// underscores as hyphens.
+func hasFieldPrefix(name, prefix string) bool {
 	if len(name) < len(prefix) {
 		return false
 	}
@@ -154,9 +161,9 @@ func hasPrefix(name, prefix string) bool {
 	return true
 }
 
-// Hop says whether a field belongs to one connection (RFC 9110 §7.6.1), or to the framing of the body on it, which is written
-// anew on the next. The name is canonical.
-func Hop(name string) bool {
+// IsHopByHop reports whether the canonical field name applies to a single connection (RFC 9110 §7.6.1) or to
+// the body framing on it.
+func Hop /*→IsHopByHop*/ (name string) bool {
 	switch name {
 	case "Connection", "Proxy-Connection", "Keep-Alive", "Proxy-Authenticate", "Proxy-Authorization", "Te", "Trailer",
 		"Transfer-Encoding", "Upgrade", "Http2-Settings":
@@ -165,8 +172,9 @@ func Hop(name string) bool {
 	return false
 }
 
-// forwarding says whether a field is one that forwarded writes, or whoever writes the message.
-func forwarding(name string) bool {
+// isSetByEdge reports whether the edge writes the field itself, or whether name is a proxy-only field spelled
+// with underscores.
+func isSetByEdge(name string) bool {
 	switch name {
 	case "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Prefix", "Forwarded", "Content-Length", "Host":
 		return true
@@ -174,14 +182,14 @@ func forwarding(name string) bool {
 	return strings.IndexByte(name, '_') >= 0 && OfProxies(name)
 }
 
-// OfProxies says whether a field tells of the caller what only a proxy can know: X-Forwarded-Port, X-Forwarded-Ssl, X-Real-IP and the like.
-// Frameworks believe these fields, whatever their name, so nobody may send them but a trusted proxy.
-func OfProxies(name string) bool {
-	return hasPrefix(name, "x-forwarded-") || name == "Forwarded" || len(name) == len("x-real-ip") && hasPrefix(name, "x-real-ip")
+// IsProxyOnly reports whether a field describes the original client, such as X-Forwarded-Port,
+// X-Forwarded-Ssl or X-Real-IP. Frameworks trust these fields, so only a trusted proxy may send them.
+func OfProxies /*→IsProxyOnly*/ (name string) bool {
+	return hasFieldPrefix(name, "x-forwarded-") || name == "Forwarded" || len(name) == len("x-real-ip") && hasFieldPrefix(name, "x-real-ip")
 }
 
-// Listed says whether comma-separated lists have the name, in any case.
-func Listed(lists []string, name string) bool {
+// ContainsToken reports whether any of the comma-separated lists contains name, ignoring case.
+func Listed /*→ContainsToken*/ (lists []string, name string) bool {
 	for _, list := range lists {
 		for item := range strings.SplitSeq(list, ",") {
 			if strings.EqualFold(strings.TrimSpace(item), name) {

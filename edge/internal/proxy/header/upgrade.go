@@ -2,10 +2,10 @@ package header
 
 import "strings"
 
-// Upgrades lists the protocols that the function may be asked to switch the connection to. A server may ignore an offer
-// (RFC 9110 §7.8), and we ignore those of another HTTP or of TLS: Java's client offers h2c with every call, and whoever got
-// through with one would speak to the function past the edge.
-func Upgrades(offered []string) []string {
+// FilterUpgrades returns the offered Upgrade protocols that may be forwarded to the function. It drops HTTP
+// versions and TLS, as RFC 9110 §7.8 allows: Java's client offers h2c on every request, and a caller that
+// obtained such an upgrade could send requests that bypass the edge's checks.
+func Upgrades /*→FilterUpgrades*/ (offered []string) []string {
 	var kept []string
 	for _, line := range offered {
 		for protocol := range strings.SplitSeq(line, ",") {

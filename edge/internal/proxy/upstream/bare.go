@@ -9,76 +9,78 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 
-// Watcher hears what comes on sockets in place of Go's poller: an event loop. Any goroutine may call its methods.
+// Watcher polls sockets in place of Go's netpoller. The event loop implements it. Any goroutine may call its
+// methods.
 type Watcher interface {
-	// Watch begins to hear of a socket.
+	// Watch starts polling a socket.
 	Watch(fd int) error
-	// Forget ends that, for a socket that stays open.
-	Forget(fd int)
-	// Quiet says that nothing has come on a socket: neither bytes nor the end.
-	Quiet(fd int) bool
+	// Unwatch stops polling a socket that stays open.
+	Unwatch(fd int)
+	// IsIdle reports whether a socket has neither unread data nor a pending EOF.
+	IsIdle(fd int) bool
 }
 
-// Bare is a connection to a replica that a Watcher reads and writes.
+// RawConn is a connection to a replica in the form of a file descriptor, polled by a Watcher.
 //
-// Idle connections of both forms wait in the same pool, and change their form for whoever needs a connection. A server
-// that serves one connection at a time would else wait on the idle connection of one form, and not take the other.
-type Bare struct {
-	// FD is the socket, which does not block.
+// Idle RawConns and Conns share one pool and are converted on demand. With separate pools, a server that
+// handles one connection at a time would block on an idle connection of one form and never accept the other.
+type RawConn struct {
+	// FD is the non-blocking socket.
 	FD int
 
 	address string
-	by      Watcher
+	watcher Watcher
 }
 
-// Close ends the connection.
-func (b *Bare) Close() { _ = syscall.Close(b.FD) }
+// Close closes the socket.
+func (b *RawConn) Close() { _ = syscall.Close(b.FD) }
 
-// TakeBare takes an idle connection to a replica, which the watcher then hears of. End with PutBare, Resume or Close.
-// Nil: the request needs a new connection.
-func (p *Pool) TakeBare(address string, want Connection, by Watcher, now time.Time) *Bare {
+// TakeRaw takes an idle connection to address and registers it with watcher. It returns nil if a new
+// connection would have to be dialed. Release the result with PutRaw, Resume or Close.
+func (p *Pool) TakeRaw(address string, reuse Connection, watcher Watcher, now time.Time) *RawConn {
 	for {
-		u, found, _ := p.take(address, want, by)
+		u, found, _ := p.takeIdle(address, reuse, watcher)
 		switch {
 		case !found:
 			return nil
-		case !p.usable(u, now):
+		case !p.isUsable(u, now):
 			u.close()
 			continue
-		case u.by == by:
-			return u.bare
+		case u.watcher == watcher:
+			return u.raw
 		case u.conn == nil:
-			u.by.Forget(u.bare.FD)
+			u.watcher.Unwatch(u.raw.FD)
 		default:
 			fd, err := serve.Duplicate(u.conn.Conn.(syscall.Conn)) // the pool dials TCP
 			u.close()
 			if err != nil {
 				return nil
 			}
-			u.bare = &Bare{FD: fd, address: address}
+			u.raw = &RawConn{FD: fd, address: address}
 		}
-		u.bare.by = by
-		if by.Watch(u.bare.FD) != nil {
-			u.bare.Close()
+		u.raw.watcher = watcher
+		if watcher.Watch(u.raw.FD) != nil {
+			u.raw.Close()
 			return nil
 		}
-		return u.bare
+		return u.raw
 	}
 }
 
-// PutBare takes a connection back whose answer has been read to its end.
-func (p *Pool) PutBare(b *Bare, now time.Time) {
-	p.put(b.address, unused{bare: b, by: b.by, since: now})
+// PutRaw returns a connection to the pool after its response has been fully read.
+func (p *Pool) PutRaw(b *RawConn, now time.Time) {
+	p.putIdle(b.address, idleConn{raw: b, watcher: b.watcher, since: now})
 }
 
-// Resume goes on with a request on a bare connection. unsent is the part of the request that the socket did not take,
-// and early is what has come of the answer. Answer is the next step of the exchange, and tells of any failure.
-func (p *Pool) Resume(b *Bare, unsent, early []byte) Exchange {
-	c, err := p.attach(b)
+// Resume converts a RawConn with a request in flight into an Exchange. unsent is the part of the request
+// still to be written, and received is the part of the response already read. The next step is ReadResponse,
+// which also reports any failure of Resume.
+func (p *Pool) Resume(b *RawConn, unsent, received []byte) Exchange {
+	c, err := p.toNetConn(b)
 	if err != nil {
 		return newConn(&net.TCPConn{}, p, b.address) // each read fails
 	}
-	c.early = early
+	c.prefetched = received
 	if len(unsent) > 0 {
 		_ = c.SetWriteDeadline(time.Now().Add(DialTimeout)) // fails on a closed connection, as the write does
 		if _, err := c.Write(unsent); err != nil || c.SetWriteDeadline(time.Time{}) != nil {
@@ -88,14 +90,14 @@ func (p *Pool) Resume(b *Bare, unsent, early []byte) Exchange {
 	return c
 }
 
-// attach gives a bare connection to Go's poller, or closes the connection.
-func (p *Pool) attach(b *Bare) (*Conn, error) {
-	b.by.Forget(b.FD)
+// toNetConn moves b to Go's netpoller. On failure the connection is closed.
+func (p *Pool) toNetConn(b *RawConn) (*Conn, error) {
+	b.watcher.Unwatch(b.FD)
 	raw, err := serve.Attach(b.FD)
 	if err != nil {
 		return nil, fmt.Errorf("taking over a connection to %s: %w", b.address, err)
 	}
 	c := newConn(raw, p, b.address)
-	c.used = true
+	c.reused = true
 	return c, nil
 }

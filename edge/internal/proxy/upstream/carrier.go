@@ -1,9 +1,10 @@
-// Package upstream owns the connections to functions, and is the one way to call a replica: sync calls, async deliveries and events
-// all go through a Carrier. Pool is the carrier to replicas that listen on an address.
+// Package upstream owns the connections to functions. Sync calls, async calls and events all reach a replica
+// through a Transport, and each request with its response is an Exchange. Pool is the Transport for replicas
+// that listen on a network address.
 //
-// Pool speaks HTTP/1.1 over connections of its own: one request at a time on each, written and read by the goroutine that serves the
-// caller. net/http's Transport needs two goroutines and a dozen channel operations for the same, which is half of what a proxied call
-// costs (ADR 18). Only gRPC, which needs HTTP/2, is left to net/http.
+// Pool has its own HTTP/1.1 client, in which the goroutine that serves the caller also does the upstream I/O.
+// http.Transport needs two more goroutines and a dozen channel operations, which is half the cost of a
+// proxied call (ADR 18). Only gRPC, which needs HTTP/2, uses net/http.
 package upstream
 
 import (
@@ -16,88 +17,92 @@ import (
 	"time"
 )
 
-// Carrier takes requests to replicas that are reached in one way. Safe for concurrent use.
-type Carrier interface {
-	// Open begins an exchange with the replica at the address of its lease, on a connection as it is wanted. A *DialError says that the
-	// replica could not be reached, so that nothing was sent.
-	Open(ctx context.Context, address string, want Connection) (Exchange, error)
-	// GRPC sends a request that needs HTTP/2 all the way. The address is the host of its URL. Errors are those of Open, too.
-	GRPC(request *http.Request) (*http.Response, error)
+// Transport delivers requests to replicas. Implementations are safe for concurrent use.
+type Carrier /*→Transport*/ interface {
+	// Open starts an exchange with the replica at address. A *DialError means that the replica could not be
+	// reached and nothing was sent.
+	Open(ctx context.Context, address string, reuse Connection) (Exchange, error)
+	// RoundTripGRPC sends a request over HTTP/2 to the host in its URL. It reports dial failures as Open
+	// does.
+	GRPC /*→RoundTripGRPC*/ (request *http.Request) (*http.Response, error)
 }
 
-// Connection says which connection a request wants. A function may close one that it was used on before at any moment, also while the next
-// request is on its way there.
-type Connection int
+// ReusePolicy determines whether a request may use a pooled connection. Reuse is a risk, because a function
+// may close an idle connection while the next request is in transit.
+type Connection /*→ReusePolicy*/ int
 
 // Values of Connection.
 const (
-	// Any connection will do: the request can be sent again.
-	Any Connection = iota
-	// Sure is for a request that cannot be sent again: a new connection where the replica has lately ended used ones under a request.
-	Sure
-	// Fresh is one that has not been used before.
-	Fresh
+	// ReuseAny allows any connection. It is for requests that can be retried.
+	Any/*→ReuseAny*/ Connection = iota
+	// ReuseIfReliable is for requests that cannot be retried. It requires a new connection if the replica has
+	// recently closed a reused one during a request.
+	Sure /*→ReuseIfReliable*/
+	// ReuseNever requires a new connection.
+	ReuseNever
 )
 
-// WantedBy a request by this method, with a body or without. RFC 9110 §9.2.2 allows to repeat what is idempotent, and a body can be read
-// only once.
-func WantedBy(method string, body bool) Connection {
+// ReusePolicyFor returns the policy for a request. Only idempotent methods may be retried (RFC 9110 §9.2.2),
+// and only without a body, which can be read just once.
+func ReusePolicyFor(method string, hasBody bool) Connection {
 	switch method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPut, http.MethodDelete:
-		if !body {
+		if !hasBody {
 			return Any
 		}
 	}
 	return Sure
 }
 
-// Ended says whether an exchange failed because its connection ended, and before a byte of an answer had come.
-func Ended(x Exchange, err error) bool {
+// ClosedBeforeResponse reports whether err means that the connection closed before the first byte of a
+// response.
+func ClosedBeforeResponse(x Exchange, err error) bool {
 	return x.Silent() && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
-// Exchange carries one request to a replica and the answer back: Send, Answer, the body of the answer, and Done or Close. One goroutine
-// uses it; SendBody may run on another, and Close may be called from any.
+// Exchange carries one request to a replica and its response back. Call Send and ReadResponse, read the
+// response body, and finish with Done or Close. It is for use by one goroutine, except that SendBody may run
+// on a second one and Close may be called from any.
 type Exchange interface {
-	// Send writes the head of the request. sent is false where the replica has not seen a byte of it, so that it may be sent again.
+	// Send writes the request header. sent is false if no byte was written, in which case a retry is safe.
 	Send(h Head) (sent bool, err error)
-	// SendBody writes the body as the head has announced it, until its end. readErr is what reading the body failed with, writeErr what
-	// writing did.
+	// SendBody writes the whole request body, and reports errors in reading it and in writing it separately.
 	SendBody(body io.Reader, length int64) (readErr, writeErr error)
-	// AnswerUntil bounds the wait for the next bytes of the answer; now is the time, about. The zero deadline: no bound. What is late
-	// fails with os.ErrDeadlineExceeded.
-	AnswerUntil(now, deadline time.Time) error
-	// Answer reads the head of the answer; informed is called with each 1xx answer before it. The body of the answer is read from the
-	// replica as its reader asks for it. An answer of status 101 is the last: see Detach.
-	Answer(informed func(*http.Response)) (*http.Response, error)
-	// Silent says that not a byte of an answer has come.
-	Silent() bool
-	// Buffered is how many bytes have come from the replica that were not read yet.
+	// SetResponseDeadline sets the deadline after which reads fail with os.ErrDeadlineExceeded. now is the
+	// approximate current time. A zero deadline means none.
+	AnswerUntil /*→SetResponseDeadline*/ (now, deadline time.Time) error
+	// ReadResponse reads the response header, calling on1xx for each informational response before it. The
+	// body is streamed as it is read. Status 101 counts as final; see Detach.
+	Answer /*→ReadResponse*/ (on1xx func(*http.Response)) (*http.Response, error)
+	// NothingReceived reports whether no byte of a response has arrived.
+	Silent /*→NothingReceived*/ () bool
+	// Buffered returns the number of bytes received from the replica but not yet read.
 	Buffered() int
-	// Detach gives the connection itself, after a 101. early has come behind the answer already.
-	Detach() (raw net.Conn, early []byte)
-	// Done ends the exchange after the body of the answer was read to its end.
-	Done(answer *http.Response)
-	// Close breaks the exchange off, unless it is done.
+	// Detach returns the underlying connection after a 101 response, and any bytes already received after its
+	// header.
+	Detach() (raw net.Conn, buffered []byte)
+	// Done ends the exchange after the response body has been fully read.
+	Done(resp *http.Response)
+	// Close aborts the exchange unless it is done.
 	Close() error
 }
 
-// Head of a request, as it is written.
-type Head struct {
+// RequestHeader describes the request line and header to send to a replica.
+type Head /*→RequestHeader*/ struct {
 	Method string
-	// Target is path and query, and goes out byte for byte, but for bytes that would end it: they are percent-encoded.
+	// Target is the path and query. It is sent verbatim, except that spaces and control characters are
+	// percent-encoded.
 	Target string
 	Host   string
-	// Fields calls yield with each header field, line by line. Host, the framing of the body and Upgrade are not among them. Nil: there
-	// are none.
+	// Fields, if not nil, yields the header fields other than Host, Upgrade and the body framing.
 	Fields func(yield func(name, value string))
-	// Length of the body in bytes; 0: there is none; -1: unknown, it is sent in chunks.
+	// Length is the body's length in bytes, or -1 for a chunked body of unknown length.
 	Length int64
-	// Body is a whole body of Length bytes that goes out together with the head. Nil: SendBody sends the body.
+	// Body, if not nil, is the whole body, which is written together with the header. Otherwise use SendBody.
 	Body []byte
-	// Trailer has the fields that follow a body of unknown length. Their names are announced, and their values read when the body has
-	// come to its end. Empty: none follow.
+	// Trailer holds the trailers of a chunked body. Their names are declared in the header, and their values
+	// are read once the body has ended.
 	Trailer http.Header
-	// Upgrade lists the protocols the connection may be switched to, as the field has them; empty: none.
+	// Upgrade is the value of the Upgrade field, or empty for none.
 	Upgrade string
 }

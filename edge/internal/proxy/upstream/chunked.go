@@ -5,39 +5,39 @@ import (
 	"bytes"
 )
 
-// chunkedOnce leaves one line `Transfer-Encoding: chunked` in the head that r reads next. Applications that pass on the
-// answer of another server often say it twice, and have framed the body once. http.ReadResponse refuses such an answer.
-// Other codings stay as they are, and so does a head that is larger than r's buffer.
-func chunkedOnce(r *bufio.Reader) {
+// dedupeChunkedField removes repeated "Transfer-Encoding: chunked" lines from the header that r reads next.
+// Applications that relay another server's response often send the field twice while framing the body once,
+// and http.ReadResponse rejects that. Other codings, and headers larger than r's buffer, are left unchanged.
+func dedupeChunkedField(r *bufio.Reader) {
 	if first, _ := r.Peek(len("HTTP/1.")); string(first) != "HTTP/1." {
-		return // here and below http.ReadResponse meets the same, and says it
+		return // here and below, http.ReadResponse will report the error
 	}
-	said := false
+	seen := false
 	for from := 0; ; {
-		there, _ := r.Peek(r.Buffered()) // of what is there: cannot fail
-		n := bytes.IndexByte(there[from:], '\n')
-		// The byte behind a line says whether the line goes on; there is one behind each but the last.
-		if to := from + n + 1; n < 0 || to == len(there) && !blank(there[from:to]) {
-			if _, err := r.Peek(len(there) + 1); err != nil {
+		buf, _ := r.Peek(r.Buffered()) // cannot fail
+		n := bytes.IndexByte(buf[from:], '\n')
+		// The byte after a line is needed to detect a continuation line. Only the final blank line has none.
+		if to := from + n + 1; n < 0 || to == len(buf) && !isBlankLine(buf[from:to]) {
+			if _, err := r.Peek(len(buf) + 1); err != nil {
 				return
 			}
 			continue
-		} else if line := there[from:to]; blank(line) {
+		} else if line := buf[from:to]; isBlankLine(line) {
 			return
-		} else if !chunked(line) || there[to] == ' ' || there[to] == '\t' {
+		} else if !isChunkedField(line) || buf[to] == ' ' || buf[to] == '\t' {
 			from = to
-		} else if !said {
-			said, from = true, to
-		} else { // what is before the line takes its place
-			copy(there[to-from:to], there[:from])
-			_, _ = r.Discard(to - from) // as above
+		} else if !seen {
+			seen, from = true, to
+		} else { // drop the line by shifting the preceding bytes over it
+			copy(buf[to-from:to], buf[:from])
+			_, _ = r.Discard(to - from) // cannot fail
 		}
 	}
 }
 
-func blank(line []byte) bool { return len(bytes.TrimRight(line, "\r\n")) == 0 }
+func isBlankLine(line []byte) bool { return len(bytes.TrimRight(line, "\r\n")) == 0 }
 
-func chunked(line []byte) bool {
+func isChunkedField(line []byte) bool {
 	name, value, _ := bytes.Cut(line, []byte(":"))
 	return bytes.EqualFold(name, []byte("Transfer-Encoding")) && bytes.EqualFold(bytes.TrimSpace(value), []byte("chunked"))
 }

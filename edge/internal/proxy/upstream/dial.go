@@ -14,33 +14,33 @@ import (
 )
 
 const (
-	// DialTimeout bounds one attempt at a connection.
+	// DialTimeout limits a single dial.
 	DialTimeout = 500 * time.Millisecond
-	// DialAgainFor is how long a replica that did not take a connection in time, and did not refuse it either, is tried again
-	// when there is no other: a packet may have been lost, or one of the two machines be too busy.
-	DialAgainFor = 3 * time.Second
+	// RedialTimeout is how long a replica whose dials time out is redialed when there is no alternative. A
+	// packet may have been lost, or either machine may be overloaded.
+	RedialTimeout = 3 * time.Second
 	// descriptorTimeout is how long a dial waits for a free file descriptor.
 	descriptorTimeout = 5 * time.Second
 )
 
-// DialError is a connection that was not made: nothing was sent.
+// DialError reports that no connection was made, so nothing was sent.
 type DialError struct{ err error }
 
-// NotConnected is the error of a carrier whose replica takes no request, for another reason than a failed dial.
-func NotConnected(reason error) error { return &DialError{reason} }
+// NewDialError returns a *DialError, for other transports to report that a replica cannot take a request.
+func NotConnected /*→NewDialError*/ (reason error) error { return &DialError{reason} }
 
 func (e *DialError) Error() string { return "connecting: " + e.err.Error() }
 func (e *DialError) Unwrap() error { return e.err }
 
-// Timeout says that the replica did not answer within DialTimeout; false: it refused, or cannot be reached at all.
+// Timeout reports whether the dial timed out, as opposed to being refused or finding no route.
 func (e *DialError) Timeout() bool {
-	var timing net.Error
-	return errors.As(e.err, &timing) && timing.Timeout()
+	var netErr net.Error
+	return errors.As(e.err, &netErr) && netErr.Timeout()
 }
 
 // dial connects to a replica. A failure is a *DialError.
 func dial(ctx context.Context, network, address string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: DialTimeout, KeepAlive: 15 * time.Second, Control: onlyReplicas}
+	dialer := net.Dialer{Timeout: DialTimeout, KeepAlive: 15 * time.Second, Control: checkDialAddress}
 	var conn net.Conn
 	err := serve.RetryWithFreeDescriptor(ctx, descriptorTimeout, func() (err error) {
 		conn, err = dialer.DialContext(ctx, network, address)
@@ -52,26 +52,26 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return conn, nil
 }
 
-// secure makes the TLS handshake. A failure is a *DialError, and closes the connection.
-func secure(ctx context.Context, raw net.Conn, config *tls.Config) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, DialAgainFor)
+// handshakeTLS makes the TLS handshake. A failure is a *DialError, and closes the connection.
+func handshakeTLS(ctx context.Context, raw net.Conn, config *tls.Config) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, RedialTimeout)
 	defer cancel()
 	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		return nil, &DialError{err}
 	}
-	return secured{conn}, nil
+	return tlsConn{conn}, nil
 }
 
-// secured is a TLS connection whose Close never waits for the other side.
-type secured struct{ *tls.Conn }
+// tlsConn is a TLS connection whose Close never waits for the other side.
+type tlsConn struct{ *tls.Conn }
 
-func (s secured) Close() error { return s.NetConn().Close() } //nolint:wrapcheck // the error is the connection's own
+func (s tlsConn) Close() error { return s.NetConn().Close() } //nolint:wrapcheck // the error is the connection's own
 
-// onlyReplicas refuses, after resolution, addresses no replica has: link-local (cloud metadata among them), multicast,
-// unspecified.
-func onlyReplicas(_, address string, _ syscall.RawConn) error {
+// checkDialAddress rejects resolved addresses that no replica can have: link-local (which includes cloud
+// metadata services), multicast and unspecified.
+func checkDialAddress(_, address string, _ syscall.RawConn) error {
 	ap, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return fmt.Errorf("reading the address %q: %w", address, err)
@@ -83,34 +83,34 @@ func onlyReplicas(_, address string, _ syscall.RawConn) error {
 	return nil
 }
 
-// peeker looks at what has come on a connection without waiting and without taking anything. It is used once or twice a request and
-// allocates nothing.
+// peeker checks a connection for pending input without blocking or consuming it. It runs once or twice per
+// request and does not allocate.
 type peeker struct {
-	raw  syscall.RawConn // nil: nothing is known of the connection
-	look func(fd uintptr)
-	one  [1]byte
-	seen error
+	raw     syscall.RawConn // nil if the connection has no descriptor
+	peekFD  func(fd uintptr)
+	buf     [1]byte
+	peekErr error
 }
 
-func (p *peeker) of(conn net.Conn) {
-	if s, ok := conn.(secured); ok {
+func (p *peeker) init(conn net.Conn) {
+	if s, ok := conn.(tlsConn); ok {
 		conn = s.NetConn()
 	}
 	if sc, ok := conn.(syscall.Conn); ok {
-		p.raw, _ = sc.SyscallConn() // of TCP: there is one
+		p.raw, _ = sc.SyscallConn() // cannot fail for TCP
 	}
-	p.look = func(fd uintptr) {
-		_, _, p.seen = syscall.Recvfrom(int(fd), p.one[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
+	p.peekFD = func(fd uintptr) {
+		_, _, p.peekErr = syscall.Recvfrom(int(fd), p.buf[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
 	}
 }
 
-// quiet says that nothing has come on an idle connection: neither its end nor bytes nobody asked for.
-func (p *peeker) quiet() bool {
+// isIdle reports whether the connection has neither unexpected data nor a pending EOF.
+func (p *peeker) isIdle() bool {
 	if p.raw == nil {
 		return true
 	}
-	if err := p.raw.Control(p.look); err != nil {
+	if err := p.raw.Control(p.peekFD); err != nil {
 		return false // closed on our side
 	}
-	return p.seen == syscall.EAGAIN //nolint:errorlint // it is the errno itself
+	return p.peekErr == syscall.EAGAIN //nolint:errorlint // it is the errno itself
 }

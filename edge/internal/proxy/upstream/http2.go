@@ -2,10 +2,10 @@ package upstream
 
 import "net/http"
 
-// newHTTP2 makes connections that speak HTTP/2 from the first byte on (h2c), to functions that are called with gRPC. Nobody asks by PING
-// whether a silent function lives: gRPC servers take more than one each five minutes for misuse, and end the connection with every call on
-// it. The keep-alive of TCP finds a machine that is gone.
-func newHTTP2(o Options) *http.Transport {
+// newHTTP2Transport returns the cleartext HTTP/2 (h2c) transport for gRPC calls. It sends no PINGs, because
+// gRPC servers treat more than one in five minutes as abuse and close the connection with all its calls. TCP
+// keep-alive detects dead hosts instead.
+func newHTTP2Transport(o Options) *http.Transport {
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true)
 	return &http.Transport{
@@ -17,7 +17,7 @@ func newHTTP2(o Options) *http.Transport {
 	}
 }
 
-// GRPC implements Carrier.
+// RoundTripGRPC implements Carrier.
 func (p *Pool) GRPC(request *http.Request) (*http.Response, error) {
-	return p.http2.RoundTrip(request) //nolint:wrapcheck // a carrier's error is that of the call
+	return p.http2.RoundTrip(request) //nolint:wrapcheck // returned to the proxy unchanged
 }

@@ -22,7 +22,7 @@ func TestASilentFunctionIsNotAskedWhetherItLives(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		edge, function := net.Pipe()
-		transport := newHTTP2(Options{IdleTimeout: time.Minute})
+		transport := newHTTP2Transport(Options{IdleTimeout: time.Minute})
 		transport.DialContext = func(context.Context, string, string) (net.Conn, error) { return edge, nil }
 		pings := make(chan int, 1)
 		go func() { pings <- computes(function, 20*time.Minute) }()

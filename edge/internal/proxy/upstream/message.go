@@ -15,24 +15,25 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-// ErrHeader says that an answer's head is none that is passed on: it is no valid HTTP, too large, or no answer to this request.
-var ErrHeader = errors.New("no acceptable answer head")
+// ErrInvalidResponse reports a response header that is malformed, too large, or inconsistent with the
+// request.
+var ErrHeader = /*→ErrInvalidResponse*/ errors.New("invalid response header")
 
-// heads keeps the buffers requests are put together in.
-var heads = sync.Pool{New: func() any { b := make([]byte, 0, 4<<10); return &b }}
+// headerBuffers recycles the buffers in which requests are encoded.
+var headerBuffers = sync.Pool{New: func() any { b := make([]byte, 0, 4<<10); return &b }}
 
-// maxKeptHead is the largest buffer that is kept, in bytes.
-const maxKeptHead = 64 << 10
+// maxPooledHeaderBuffer is the largest buffer that is kept, in bytes.
+const maxPooledHeaderBuffer = 64 << 10
 
-// Send implements Exchange: the head is written in one piece.
+// Send implements Exchange with a single write.
 func (c *Conn) Send(h Head) (sent bool, err error) {
-	buffer := heads.Get().(*[]byte)
-	b := c.encoder.append((*buffer)[:0], h, c.alone)
+	buffer := headerBuffers.Get().(*[]byte)
+	b := c.encoder.appendRequest((*buffer)[:0], h, c.singleUse)
 	c.method, c.upgrade, c.trailer = h.Method, h.Upgrade, h.Trailer
 	n, err := c.Conn.Write(b)
-	if cap(b) <= maxKeptHead {
+	if cap(b) <= maxPooledHeaderBuffer {
 		*buffer = b
-		heads.Put(buffer)
+		headerBuffers.Put(buffer)
 	}
 	if err != nil {
 		return n > 0, fmt.Errorf("sending the request: %w", err)
@@ -42,30 +43,30 @@ func (c *Conn) Send(h Head) (sent bool, err error) {
 
 // Encoder writes requests as Send does. The zero Encoder is ready, and must not be copied after its first use.
 type Encoder struct {
-	out   []byte                   // the request that is being written
-	field func(name, value string) // appends to out; made once
+	out         []byte                   // the request that is being written
+	appendField func(name, value string) // appends to out; made once
 }
 
-// Append adds a request's head to b, and the body that goes out together with the head.
-func (e *Encoder) Append(b []byte, h Head) []byte { return e.append(b, h, false) }
+// Append appends the encoded header and h.Body to b.
+func (e *Encoder) Append(b []byte, h Head) []byte { return e.appendRequest(b, h, false) }
 
-// append is Append. alone: the connection is for this request only.
-func (e *Encoder) append(b []byte, h Head, alone bool) []byte {
-	if e.field == nil {
-		e.field = func(name, value string) { e.out = http1.AppendField(e.out, name, value) }
+// appendRequest implements Append. If singleUse is set, it adds "Connection: close".
+func (e *Encoder) appendRequest(b []byte, h Head, singleUse bool) []byte {
+	if e.appendField == nil {
+		e.appendField = func(name, value string) { e.out = http1.AppendField(e.out, name, value) }
 	}
-	e.out = appendHead(b, h)
-	if alone {
+	e.out = appendRequestStart(b, h)
+	if singleUse {
 		e.out = append(e.out, "Connection: close\r\n"...)
 	}
 	if h.Fields != nil {
-		h.Fields(e.field)
+		h.Fields(e.appendField)
 	}
 	b, e.out = append(append(e.out, "\r\n"...), h.Body...), nil
 	return b
 }
 
-func appendHead(b []byte, h Head) []byte {
+func appendRequestStart(b []byte, h Head) []byte {
 	b = append(b, h.Method...)
 	b = append(b, ' ')
 	b = appendTarget(b, h.Target)
@@ -89,7 +90,8 @@ func appendHead(b []byte, h Head) []byte {
 	return b
 }
 
-// appendTarget writes what a request line can carry: over HTTP/2 a path comes with no line around it that its bytes could end.
+// appendTarget appends the request target, percent-encoding spaces and control characters. A path received
+// over HTTP/2 may contain bytes that would end an HTTP/1 request line.
 func appendTarget(b []byte, target string) []byte {
 	if target == "" || target[0] != '/' {
 		b = append(b, '/')
@@ -105,28 +107,28 @@ func appendTarget(b []byte, target string) []byte {
 	return b
 }
 
-// buffers keeps those that bodies are sent with, of 32 KiB.
-var buffers = sync.Pool{New: func() any { b := make([]byte, 32<<10); return &b }}
+// bodyBuffers recycles the 32 KiB buffers used to send bodies.
+var bodyBuffers = sync.Pool{New: func() any { b := make([]byte, 32<<10); return &b }}
 
-// chunkRoom is before and behind a piece, for its size and line ends: eight digits are 4 GiB.
+// Space reserved around a chunk's payload: up to eight hex digits and CRLF before it, and CRLF after it.
 const (
-	chunkBefore = 10
-	chunkBehind = 2
+	chunkPrefixLen = 10
+	chunkSuffixLen = 2
 )
 
 // SendBody implements Exchange.
 func (c *Conn) SendBody(body io.Reader, length int64) (readErr, writeErr error) {
-	pooled := buffers.Get().(*[]byte)
-	defer buffers.Put(pooled)
+	pooled := bodyBuffers.Get().(*[]byte)
+	defer bodyBuffers.Put(pooled)
 	buffer := *pooled
 	if length >= 0 {
-		return c.sendPlain(body, length, buffer)
+		return c.sendFixedLength(body, length, buffer)
 	}
-	room := buffer[chunkBefore : len(buffer)-chunkBehind]
+	payload := buffer[chunkPrefixLen : len(buffer)-chunkSuffixLen]
 	for {
-		n, err := body.Read(room)
+		n, err := body.Read(payload)
 		if n > 0 {
-			if _, err := c.Conn.Write(chunk(buffer, n)); err != nil {
+			if _, err := c.Conn.Write(frameChunk(buffer, n)); err != nil {
 				return nil, fmt.Errorf("sending the body: %w", err)
 			}
 		}
@@ -142,17 +144,17 @@ func (c *Conn) SendBody(body io.Reader, length int64) (readErr, writeErr error) 
 	}
 }
 
-// chunk frames the n bytes that are in the buffer behind chunkBefore, in place.
-func chunk(buffer []byte, n int) []byte {
-	var digits [chunkBefore]byte
+// frameChunk adds chunk framing, in place, around the n bytes at buffer[chunkPrefixLen:].
+func frameChunk(buffer []byte, n int) []byte {
+	var digits [chunkPrefixLen]byte
 	size := append(strconv.AppendInt(digits[:0], int64(n), 16), "\r\n"...)
-	from, end := chunkBefore-len(size), chunkBefore+n
+	from, end := chunkPrefixLen-len(size), chunkPrefixLen+n
 	copy(buffer[from:], size)
 	copy(buffer[end:], "\r\n")
-	return buffer[from : end+chunkBehind]
+	return buffer[from : end+chunkSuffixLen]
 }
 
-// lastChunk ends a body in chunks, with the fields that follow it.
+// lastChunk returns the terminating chunk followed by the trailers.
 func lastChunk(trailer http.Header) []byte {
 	b := []byte("0\r\n")
 	for name, values := range trailer {
@@ -163,7 +165,7 @@ func lastChunk(trailer http.Header) []byte {
 	return append(b, "\r\n"...)
 }
 
-func (c *Conn) sendPlain(body io.Reader, length int64, buffer []byte) (readErr, writeErr error) {
+func (c *Conn) sendFixedLength(body io.Reader, length int64, buffer []byte) (readErr, writeErr error) {
 	for sent := int64(0); ; {
 		n, err := body.Read(buffer)
 		sent += int64(n)
@@ -186,25 +188,25 @@ func (c *Conn) sendPlain(body io.Reader, length int64, buffer []byte) (readErr, 
 	}
 }
 
-// toHead is what http.ReadResponse wants to know of a request: whether its answer has a body.
-var toHead = &http.Request{Method: http.MethodHead}
+// headRequest tells http.ReadResponse that the response has no body.
+var headRequest = &http.Request{Method: http.MethodHead}
 
-// Answer implements Exchange.
-func (c *Conn) Answer(informed func(*http.Response)) (*http.Response, error) {
-	resp, err := c.answer(informed)
-	if err != nil && c.used && Ended(c, err) {
-		c.pool.ended(c.address)
+// ReadResponse implements Exchange.
+func (c *Conn) Answer(on1xx func(*http.Response)) (*http.Response, error) {
+	resp, err := c.readFinalResponse(on1xx)
+	if err != nil && c.reused && ClosedBeforeResponse(c, err) {
+		c.pool.markUnreliable(c.address)
 	}
 	return resp, err
 }
 
-func (c *Conn) answer(informed func(*http.Response)) (*http.Response, error) {
+func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, error) {
 	var request *http.Request
 	if c.method == http.MethodHead {
-		request = toHead
+		request = headRequest
 	}
-	c.left, c.limited, c.broke = c.maxHeader, true, nil
-	defer func() { c.limited = false }()
+	c.headerBudget, c.readingHeader, c.headerErr = c.maxHeader, true, nil
+	defer func() { c.readingHeader = false }()
 	if request == nil {
 		switch _, err := c.r.Peek(1); {
 		case err == io.EOF: //nolint:errorlint // a Reader gives EOF itself
@@ -217,35 +219,35 @@ func (c *Conn) answer(informed func(*http.Response)) (*http.Response, error) {
 		}
 	}
 	for {
-		chunkedOnce(c.r)
+		dedupeChunkedField(c.r)
 		resp, err := http.ReadResponse(c.r, request)
 		switch {
-		case err != nil && c.broke != nil && c.broke != io.EOF: //nolint:errorlint // a Reader gives EOF itself
-			// What had come by then may look like a malformed head.
-			return nil, fmt.Errorf("reading the answer: %w", c.broke)
+		case err != nil && c.headerErr != nil && c.headerErr != io.EOF: //nolint:errorlint // a Reader gives EOF itself
+			// The parse error may only be a symptom of the failed read.
+			return nil, fmt.Errorf("reading the answer: %w", c.headerErr)
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, ErrHeader):
 			return nil, fmt.Errorf("reading the answer: %w", err)
 		case err != nil:
 			return nil, fmt.Errorf("reading the answer: %w: %w", ErrHeader, err)
 		case resp.StatusCode == http.StatusSwitchingProtocols && c.upgrade == "":
 			return nil, fmt.Errorf("reading the answer: 101 to a request that asked for no upgrade: %w", ErrHeader)
-		case resp.StatusCode == http.StatusSwitchingProtocols && !asked(c.upgrade, resp.Header.Get("Upgrade")):
+		case resp.StatusCode == http.StatusSwitchingProtocols && !wasOffered(c.upgrade, resp.Header.Get("Upgrade")):
 			return nil, fmt.Errorf("reading the answer: a switch to %q where %q was asked for: %w", resp.Header.Get("Upgrade"), c.upgrade, ErrHeader)
 		case resp.StatusCode == http.StatusSwitchingProtocols:
 			return resp, nil
 		case resp.StatusCode < 100 || resp.StatusCode > 999:
 			return nil, fmt.Errorf("reading the answer: status %d: %w", resp.StatusCode, ErrHeader)
 		case resp.StatusCode < 200:
-			informed(resp)
+			on1xx(resp)
 		default:
 			return resp, nil
 		}
 	}
 }
 
-// asked says whether each protocol that is switched to is among those that the request has offered.
-func asked(offered, taken string) bool {
-	for protocol := range strings.SplitSeq(taken, ",") {
+// wasOffered says whether each protocol that is switched to is among those that the request has offered.
+func wasOffered(offered, selected string) bool {
+	for protocol := range strings.SplitSeq(selected, ",") {
 		if !header.Listed([]string{offered}, strings.TrimSpace(protocol)) {
 			return false
 		}
@@ -253,13 +255,13 @@ func asked(offered, taken string) bool {
 	return true
 }
 
-// Silent implements Exchange. It speaks of the request that Answer was last called for.
-func (c *Conn) Silent() bool { return c.left == c.maxHeader }
+// NothingReceived implements Exchange. It refers to the last call of ReadResponse.
+func (c *Conn) Silent() bool { return c.headerBudget == c.maxHeader }
 
 // Detach implements Exchange.
-func (c *Conn) Detach() (raw net.Conn, early []byte) {
-	early, _ = c.r.Peek(c.r.Buffered()) // of what is there: cannot fail
-	early = append(bytes.Clone(early), c.early...)
-	c.r = nil // its buffer is as large as all the rest of a silent connection
-	return c.Conn, early
+func (c *Conn) Detach() (raw net.Conn, buffered []byte) {
+	buffered, _ = c.r.Peek(c.r.Buffered()) // cannot fail
+	buffered = append(bytes.Clone(buffered), c.prefetched...)
+	c.r = nil // free the buffer, which would double the memory of an idle tunnel
+	return c.Conn, buffered
 }

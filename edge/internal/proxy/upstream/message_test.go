@@ -33,7 +33,7 @@ func TestHeads(t *testing.T) {
 		"no length":         {Head{Method: "GET", Target: "/", Host: "h", Length: -1}, "GET / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n"},
 		"POST without body": {Head{Method: "POST", Target: "/", Host: "h"}, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n"},
 	} {
-		if got := string(appendHead(nil, c.head)); got != c.want {
+		if got := string(appendRequestStart(nil, c.head)); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
@@ -47,7 +47,7 @@ func FuzzHead(f *testing.F) {
 	f.Add("/a?b", "value")
 	f.Add("/a HTTP/1.1\r\nX: y\r\n\r\nGET /b", "v\r\nX: y")
 	f.Fuzz(func(t *testing.T, target, value string) {
-		b := http1.AppendField(appendHead(nil, Head{Method: "GET", Target: target, Host: "h"}), "X-Value", value)
+		b := http1.AppendField(appendRequestStart(nil, Head{Method: "GET", Target: target, Host: "h"}), "X-Value", value)
 		if lines := bytes.Count(b, []byte("\r\n")); lines != 3 || bytes.Count(b, []byte("\n")) != 3 {
 			t.Fatalf("%q has %d lines", b, lines)
 		}
@@ -141,7 +141,7 @@ func TestAnswers(t *testing.T) {
 		s := &sink{}
 		s.WriteString(c.wire)
 		conn := &Conn{Conn: s, maxHeader: 1000, method: c.method}
-		conn.r = bufio.NewReaderSize((*headLimit)(conn), 16)
+		conn.r = bufio.NewReaderSize((*headerLimitReader)(conn), 16)
 		informed := 0
 		resp, err := conn.Answer(func(*http.Response) { informed++ })
 		if c.status == 0 {
@@ -158,7 +158,7 @@ func TestAnswers(t *testing.T) {
 		if err != nil || string(body) != c.body {
 			t.Errorf("%s: body %q, %v", name, body, err)
 		}
-		if got := conn.reusable(resp); got != c.reusable {
+		if got := conn.isReusable(resp); got != c.reusable {
 			t.Errorf("%s: reusable is %v", name, got)
 		}
 	}
@@ -182,7 +182,7 @@ func TestChunkedIsSaidOnce(t *testing.T) {
 			"whole": strings.NewReader(head), "by bytes": iotest.OneByteReader(strings.NewReader(head)),
 		} {
 			buffered := bufio.NewReader(r)
-			chunkedOnce(buffered)
+			dedupeChunkedField(buffered)
 			if got, err := io.ReadAll(buffered); err != nil || string(got) != cmp.Or(want, head) {
 				t.Errorf("%s, %s: %q, %v", head, name, got, err)
 			}
@@ -200,7 +200,7 @@ func TestConnectionsAreUsedAgainUntilTheyAreOldOrClosed(t *testing.T) {
 	pool := NewPool(Options{MaxIdle: 1, IdleTimeout: time.Minute, MaxHeader: 10000})
 	defer pool.Close()
 	get := func() *Conn {
-		c, err := pool.get(t.Context(), address, Any)
+		c, err := pool.getConn(t.Context(), address, Any)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -215,36 +215,36 @@ func TestConnectionsAreUsedAgainUntilTheyAreOldOrClosed(t *testing.T) {
 			t.Fatal(err)
 		}
 		body, err := io.ReadAll(resp.Body)
-		if err != nil || !c.reusable(resp) {
+		if err != nil || !c.isReusable(resp) {
 			t.Fatal(err)
 		}
 		return string(body)
 	}
 	first, second := get(), get()
-	if first.used || ask(first) == ask(second) {
+	if first.reused || ask(first) == ask(second) {
 		t.Fatal("two at once share a connection")
 	}
 	used := first.LocalAddr().String()
 	first.Done(&http.Response{})
 	second.Done(&http.Response{}) // one too many
-	if pool.Idle() != 1 {
-		t.Fatalf("%d are idle", pool.Idle())
+	if pool.IdleCount() != 1 {
+		t.Fatalf("%d are idle", pool.IdleCount())
 	}
 	first = get()
-	if !first.used || first.LocalAddr().String() != used || ask(first) != used {
+	if !first.reused || first.LocalAddr().String() != used || ask(first) != used {
 		t.Error("an idle connection is not used again")
 	}
 	first.Done(&http.Response{})
 	server.CloseClientConnections()
-	testkit.Eventually(t, 5*time.Second, "the connection's end has come", func() bool { return !first.peek.quiet() })
-	if fresh := get(); fresh.used {
+	testkit.Eventually(t, 5*time.Second, "the connection's end has come", func() bool { return !first.peek.isIdle() })
+	if fresh := get(); fresh.reused {
 		t.Error("a connection that its function had closed is given")
 	} else {
 		ask(fresh)
 		fresh.Done(&http.Response{})
 	}
 	pool.options.IdleTimeout = 0
-	if fresh := get(); fresh.used {
+	if fresh := get(); fresh.reused {
 		t.Error("a connection that was idle for too long is given")
 	} else {
 		_ = fresh.Close()

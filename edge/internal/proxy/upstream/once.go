@@ -11,123 +11,126 @@ import (
 )
 
 const (
-	// inline is the size up to which a body goes out together with the head of its request, in bytes.
-	inline = 16 << 10
-	// reopens is how many idle connections in a row may turn out to be closed by their function.
-	reopens = 64
+	// maxInlineBody is the largest body, in bytes, that is written together with the request header.
+	maxInlineBody = 16 << 10
+	// maxStaleConns limits how many pooled connections in a row may turn out to be closed by the function.
+	maxStaleConns = 64
 )
 
-// Body of a request that is sent whole. The zero Body: there is none.
+// Body is a request body of known size. The zero value is an empty body.
 type Body struct {
 	Size int64
-	// Bytes is the body where it is in memory.
+	// Bytes holds the body if it is in memory.
 	Bytes []byte
-	// Open gives the body from its beginning where it is not in memory. Close ends a Read that is under way.
+	// Open returns a new reader for a body that is not in memory. Closing the reader must interrupt a pending
+	// Read.
 	Open func(ctx context.Context) io.ReadCloser
 }
 
-// Peer is the replica that a request is for. The request can go to no other.
+// Peer is the one replica that a request must go to.
 type Peer struct {
 	Address string
-	// Known says whether the replica may still be called; nil: nobody can tell.
-	Known interface{ Usable() bool }
+	// Status, if not nil, reports whether the replica may still be called.
+	Known/*→Status*/ interface{ Usable() bool }
 	// OnConnect, if not nil, is called when the replica has accepted the connection.
 	OnConnect func()
 }
 
-// Once sends a request to a replica, and waits for the answer until ctx ends. Only one that may be repeated is sent a second time, if its
-// connection ends without a byte. read gets the answer, and reads as much of its body as it wants. h is without the body.
+// RoundTrip sends a request to one replica and passes the response to read, which may consume as much of the
+// body as it needs. h must not include the body. A request that can be retried is sent a second time if its
+// connection closes before any response byte.
 //
-// A replica that does not take the connection in time, and does not refuse it either, is busy as long as it may be called: it is tried
-// again until ctx ends. If that is not known, DialAgainFor is the limit. A *DialError says that it never took one.
-func Once(ctx context.Context, by Carrier, to Peer, h Head, body Body, read func(*http.Response)) error {
+// A replica whose dials time out is considered busy and is redialed until ctx ends or to.Status reports it
+// unusable. Without a Status, the limit is RedialTimeout. A *DialError means that no connection was made.
+func Once /*→RoundTrip*/ (ctx context.Context, transport Carrier, to Peer, h Head, body Body, read func(*http.Response)) error {
 	h.Length = body.Size
-	if body.Open == nil && body.Size <= inline {
+	if body.Open == nil && body.Size <= maxInlineBody {
 		h.Body = body.Bytes
 	}
-	want := WantedBy(h.Method, body.Size > 0)
-	for again := 0; ; again++ {
-		x, err := openPatiently(ctx, by, to, want)
+	reuse := ReusePolicyFor(h.Method, body.Size > 0)
+	for attempt := 0; ; attempt++ {
+		x, err := openWithRedial(ctx, transport, to, reuse)
 		if err != nil {
 			return err
 		}
 		if to.OnConnect != nil {
 			to.OnConnect()
 		}
-		sent, err := once(ctx, x, h, body, read)
+		sent, err := runExchange(ctx, x, h, body, read)
 		switch {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
-			return fmt.Errorf("calling the replica: %w", ctx.Err()) // and not what that looked like on the connection
-		case sent && want == Any && Ended(x, err):
-			want = Fresh
-		case sent || again == reopens:
+			return fmt.Errorf("calling the replica: %w", ctx.Err()) // not the resulting connection error
+		case sent && reuse == Any && ClosedBeforeResponse(x, err):
+			reuse = ReuseNever
+		case sent || attempt == maxStaleConns:
 			return err
-		} // else an idle connection that its function had closed: not a byte went out, so this is still the first time
+		} // otherwise the pooled connection was stale and nothing was sent, so a retry is safe
 	}
 }
 
-// openPatiently opens an exchange, and tries again while the replica is busy.
-func openPatiently(ctx context.Context, by Carrier, to Peer, want Connection) (Exchange, error) {
-	for began := time.Now(); ; {
-		x, err := by.Open(ctx, to.Address, want)
-		var dialing *DialError
-		if err == nil || !errors.As(err, &dialing) || !dialing.Timeout() || ctx.Err() != nil || !to.busy(began) {
-			return x, err //nolint:wrapcheck // a carrier's error is that of the call
+// openWithRedial opens an exchange, redialing while the replica is busy.
+func openWithRedial(ctx context.Context, transport Carrier, to Peer, reuse Connection) (Exchange, error) {
+	for start := time.Now(); ; {
+		x, err := transport.Open(ctx, to.Address, reuse)
+		var dialErr *DialError
+		if err == nil || !errors.As(err, &dialErr) || !dialErr.Timeout() || ctx.Err() != nil || !to.shouldRedial(start) {
+			return x, err //nolint:wrapcheck // returned unchanged
 		}
 	}
 }
 
-// busy says whether a replica that has not taken a connection since began may do so yet.
-func (p Peer) busy(began time.Time) bool {
+// shouldRedial reports whether a replica that has accepted no connection since start is worth another dial.
+func (p Peer) shouldRedial(start time.Time) bool {
 	if p.Known != nil {
 		return p.Known.Usable()
 	}
-	return time.Since(began) <= DialAgainFor-DialTimeout
+	return time.Since(start) <= RedialTimeout-DialTimeout
 }
 
-// once uses the exchange up.
-func once(ctx context.Context, x Exchange, h Head, body Body, read func(*http.Response)) (sent bool, err error) {
-	keep := context.AfterFunc(ctx, func() { _ = x.Close() })
+// runExchange sends the request on x, passes the response to read, and releases x.
+func runExchange(ctx context.Context, x Exchange, h Head, body Body, read func(*http.Response)) (sent bool, err error) {
+	stopWatch := context.AfterFunc(ctx, func() { _ = x.Close() })
 	var up *upload
 	reusable := false
-	var answer *http.Response
+	var resp *http.Response
 	defer func() {
-		if keep() && reusable {
-			x.Done(answer)
+		if stopWatch() && reusable {
+			x.Done(resp)
 			return
 		}
 		_ = x.Close()
 		up.stop()
 	}()
-	_ = x.AnswerUntil(time.Time{}, time.Time{}) // fails on a connection that is closed, which Send says
+	_ = x.AnswerUntil(time.Time{}, time.Time{}) // Send reports a closed connection
 	if sent, err = x.Send(h); err != nil {
 		return sent, err
 	}
 	if h.Length > 0 && h.Body == nil {
-		up = begin(ctx, x, body)
+		up = startUpload(ctx, x, body)
 	}
-	if answer, err = x.Answer(func(*http.Response) {}); err != nil {
+	if resp, err = x.Answer(func(*http.Response) {}); err != nil {
 		return true, err
 	}
-	rest := &ending{Reader: answer.Body, ended: answer.Body == http.NoBody}
-	if !rest.ended {
-		answer.Body = rest
+	tracked := &eofTracker{Reader: resp.Body, sawEOF: resp.Body == http.NoBody}
+	if !tracked.sawEOF {
+		resp.Body = tracked
 	}
-	read(answer)
-	reusable = rest.ended && up.whole() && answer.StatusCode != http.StatusSwitchingProtocols
+	read(resp)
+	reusable = tracked.sawEOF && up.succeeded() && resp.StatusCode != http.StatusSwitchingProtocols
 	return true, nil
 }
 
-// upload sends a body while the answer is awaited: a function may answer before it has read everything. The nil upload is over.
+// upload sends a body in the background, because a function may respond before it has read all of it. A nil
+// upload counts as complete.
 type upload struct {
 	body io.ReadCloser
 	done chan struct{}
 	ok   bool // valid once done is closed
 }
 
-func begin(ctx context.Context, x Exchange, body Body) *upload {
+func startUpload(ctx context.Context, x Exchange, body Body) *upload {
 	u := &upload{done: make(chan struct{})}
 	if body.Open != nil {
 		u.body = body.Open(ctx)
@@ -139,15 +142,15 @@ func begin(ctx context.Context, x Exchange, body Body) *upload {
 		defer u.body.Close()
 		readErr, writeErr := x.SendBody(u.body, body.Size)
 		if readErr != nil {
-			_ = x.Close() // the function has to see that its request broke off
+			_ = x.Close() // let the function see that the request was truncated
 		}
 		u.ok = readErr == nil && writeErr == nil
 	}()
 	return u
 }
 
-// whole says whether the body has gone out.
-func (u *upload) whole() bool {
+// succeeded reports whether the whole body has been sent.
+func (u *upload) succeeded() bool {
 	if u == nil {
 		return true
 	}
@@ -159,7 +162,7 @@ func (u *upload) whole() bool {
 	}
 }
 
-// stop ends the upload over an exchange that is closed.
+// stop ends the upload and waits for it. The exchange must already be closed.
 func (u *upload) stop() {
 	if u != nil {
 		_ = u.body.Close()
@@ -167,17 +170,17 @@ func (u *upload) stop() {
 	}
 }
 
-// ending is a body that notes whether it was read to its end.
-type ending struct {
+// eofTracker is a response body that records whether it was read to its end.
+type eofTracker struct {
 	io.Reader
-	ended bool
+	sawEOF bool
 }
 
-func (e *ending) Read(p []byte) (int, error) {
+func (e *eofTracker) Read(p []byte) (int, error) {
 	n, err := e.Reader.Read(p)
-	e.ended = e.ended || err == io.EOF //nolint:errorlint // a Reader gives EOF itself
-	return n, err                      //nolint:wrapcheck // it is the body's
+	e.sawEOF = e.sawEOF || err == io.EOF //nolint:errorlint // a Reader gives EOF itself
+	return n, err                        //nolint:wrapcheck // it is the body's
 }
 
-// Close implements io.Closer: a body that is not read to its end costs its connection.
-func (e *ending) Close() error { return nil }
+// Close does nothing. If the body was not read to its end, runExchange closes the connection.
+func (e *eofTracker) Close() error { return nil }

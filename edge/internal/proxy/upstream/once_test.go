@@ -31,7 +31,7 @@ func TestAListenerThatIsFullIsDialledAgain(t *testing.T) {
 		t.Fatalf("a full listener: %v", err)
 	}
 	time.AfterFunc(2*DialTimeout, free)
-	conn, err := openPatiently(t.Context(), pool, Peer{Address: listener.Addr().String()}, Any)
+	conn, err := openWithRedial(t.Context(), pool, Peer{Address: listener.Addr().String()}, Any)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func TestAListenerThatIsFullIsDialledAgain(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	began := time.Now()
-	if _, err := openPatiently(ctx, pool, Peer{Address: listener.Addr().String()}, Any); !errors.Is(err, context.Canceled) || time.Since(began) > DialAgainFor/2 {
+	if _, err := openWithRedial(ctx, pool, Peer{Address: listener.Addr().String()}, Any); !errors.Is(err, context.Canceled) || time.Since(began) > RedialTimeout/2 {
 		t.Errorf("cancelled: %v after %v", err, time.Since(began))
 	}
 }

@@ -13,135 +13,140 @@ import (
 	"time"
 )
 
-// New returns the carrier to replicas that listen, with the limits of this edge.
+// New returns a Pool with the edge's default limits.
 func New() *Pool {
 	return NewPool(Options{MaxIdle: 512, IdleTimeout: 1500 * time.Millisecond, MaxHeader: 64 << 10})
 }
 
-// readBuffer holds the head of almost every answer and the whole of many, in bytes.
-const readBuffer = 8 << 10
+// readBufferSize, in bytes, fits almost every response header and many whole responses.
+const readBufferSize = 8 << 10
 
-// Options of a pool.
+// Options configures a Pool.
 type Options struct {
-	// MaxIdle connections are kept per address; 0: none. With fewer than there are callers at one time, nearly every call pays for a new one.
+	// MaxIdle is the number of idle connections kept per address; 0 keeps none. If it is below the number of
+	// concurrent calls, nearly every call has to dial.
 	MaxIdle int
-	// IdleTimeout is how long an unused connection is kept. Shorter than what servers use themselves (2 s and up), so that this side
-	// closes first: a request that meets a connection its function is just closing cannot be sent again.
+	// IdleTimeout is how long an idle connection is kept. It should be shorter than the servers' own timeouts
+	// (2 s and up) so that the pool closes first, because a request that races with the function's close may
+	// not be retryable.
 	IdleTimeout time.Duration
-	// MaxHeader bounds an answer's head, all 1xx answers before it included, in bytes.
+	// MaxHeader limits the size in bytes of a response header, including any 1xx responses before it.
 	MaxHeader int
-	// TLS is spoken on every connection; nil: none is. An event loop cannot use such a pool.
+	// TLS, if not nil, is used on every connection. An event loop cannot use such a pool.
 	TLS *tls.Config
 }
 
-// Pool is the Carrier to replicas that listen: it owns the connections to them, by address. Close it when done.
+// Pool is the Transport for replicas that listen on a network address. It keeps idle connections per address.
+// Close it when done.
 type Pool struct {
 	options Options
-	http2   *http.Transport // of gRPC
+	http2   *http.Transport // for gRPC
 
-	mu     sync.Mutex // guards all below
-	idle   map[string][]unused
-	sweep  *time.Timer // nil: nothing is idle
-	closed bool
-	// enders are the addresses whose functions end used connections under a request, with the time at which that is forgotten.
-	enders map[string]time.Time
+	mu          sync.Mutex // guards all below
+	idle        map[string][]idleConn
+	expiryTimer *time.Timer // nil: nothing is idle
+	closed      bool
+	// unreliableUntil holds the addresses that have closed a reused connection during a request, and when
+	// each entry expires.
+	unreliableUntil map[string]time.Time
 }
 
-// unused is a connection that waits for the next request, in one of its two forms.
-type unused struct {
-	conn  *Conn
-	bare  *Bare
-	by    Watcher // of bare
-	since time.Time
+// idleConn is a pooled connection. Exactly one of conn and raw is set.
+type idleConn struct {
+	conn    *Conn
+	raw     *RawConn
+	watcher Watcher // polls raw
+	since   time.Time
 }
 
-func (u unused) close() {
+func (u idleConn) close() {
 	if u.conn != nil {
 		_ = u.conn.Close()
 	} else {
-		u.bare.Close()
+		u.raw.Close()
 	}
 }
 
 const (
-	// rememberEnder is for how long requests that cannot be sent again get new connections after a function has ended a used one. A
-	// function that replaces its processes does so again and again. What this costs is a connection for each of these requests.
-	rememberEnder = time.Hour
-	// partWithin is how long a function has to close a connection that it was told is the request's own.
-	partWithin = 50 * time.Millisecond
+	// unreliableTTL is how long non-retryable requests get their own connection after a function has closed a
+	// reused one. It is long because a function that recycles its worker processes does so repeatedly, and
+	// the cost is only a dial per request.
+	unreliableTTL = time.Hour
+	// closeGracePeriod is how long a function gets to close a single-use connection before the pool does.
+	closeGracePeriod = 50 * time.Millisecond
 )
 
 // NewPool returns an empty pool.
 func NewPool(o Options) *Pool {
-	return &Pool{options: o, http2: newHTTP2(o), idle: map[string][]unused{}, enders: map[string]time.Time{}}
+	return &Pool{options: o, http2: newHTTP2Transport(o), idle: map[string][]idleConn{}, unreliableUntil: map[string]time.Time{}}
 }
 
-// Open implements Carrier. The exchange has the connection that was used last where some are idle and may be used, and else a new one.
-func (p *Pool) Open(ctx context.Context, address string, want Connection) (Exchange, error) {
-	c, err := p.get(ctx, address, want)
+// Open implements Transport. It uses the most recently used idle connection that the policy allows, or dials.
+func (p *Pool) Open(ctx context.Context, address string, reuse Connection) (Exchange, error) {
+	c, err := p.getConn(ctx, address, reuse)
 	if err != nil {
-		return nil, err // without it, a nil *Conn would be an Exchange
+		return nil, err // avoid a non-nil Exchange that holds a nil *Conn
 	}
 	return c, nil
 }
 
-func (p *Pool) get(ctx context.Context, address string, want Connection) (*Conn, error) {
-	alone := false
-	for want != Fresh {
-		var u unused
+func (p *Pool) getConn(ctx context.Context, address string, reuse Connection) (*Conn, error) {
+	singleUse := false
+	for reuse != ReuseNever {
+		var u idleConn
 		var found bool
-		u, found, alone = p.take(address, want, nil)
+		u, found, singleUse = p.takeIdle(address, reuse, nil)
 		if !found {
 			break
 		}
-		if !p.usable(u, time.Now()) {
+		if !p.isUsable(u, time.Now()) {
 			u.close()
 			continue
 		}
 		if u.conn != nil {
 			return u.conn, nil
 		}
-		if c, err := p.attach(u.bare); err == nil {
+		if c, err := p.toNetConn(u.raw); err == nil {
 			return c, nil
 		}
 	}
 	raw, err := dial(ctx, "tcp", address)
 	if err == nil && p.options.TLS != nil {
-		raw, err = secure(ctx, raw, p.options.TLS)
+		raw, err = handshakeTLS(ctx, raw, p.options.TLS)
 	}
 	if err != nil {
 		return nil, err
 	}
 	c := newConn(raw, p, address)
-	c.alone = alone
+	c.singleUse = singleUse
 	return c, nil
 }
 
-// usable says whether an idle connection can take a request.
-func (p *Pool) usable(u unused, now time.Time) bool {
+// isUsable reports whether an idle connection can take a request.
+func (p *Pool) isUsable(u idleConn, now time.Time) bool {
 	if now.Sub(u.since) >= p.options.IdleTimeout {
 		return false
 	}
 	if u.conn != nil {
-		return u.conn.Buffered() == 0 && u.conn.peek.quiet()
+		return u.conn.Buffered() == 0 && u.conn.peek.isIdle()
 	}
-	return u.by.Quiet(u.bare.FD)
+	return u.watcher.IsIdle(u.raw.FD)
 }
 
-// take the idle connection that was used last, by the watcher if there is such a connection; nil stands for Go's
-// poller. alone: the request is to have a connection of its own.
-func (p *Pool) take(address string, want Connection, by Watcher) (u unused, found, alone bool) {
+// takeIdle removes the most recently used idle connection, preferring one that watcher already polls (nil
+// stands for Go's netpoller). singleUse reports that the request needs a connection of its own.
+func (p *Pool) takeIdle(address string, reuse Connection, watcher Watcher) (u idleConn, found, singleUse bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if want == Sure && len(p.enders) > 0 && time.Now().Before(p.enders[address]) {
-		return unused{}, false, true
+	if reuse == Sure && len(p.unreliableUntil) > 0 && time.Now().Before(p.unreliableUntil[address]) {
+		return idleConn{}, false, true
 	}
 	idle := p.idle[address]
 	if len(idle) == 0 {
-		return unused{}, false, false
+		return idleConn{}, false, false
 	}
 	at := len(idle) - 1
-	for at >= 0 && idle[at].by != by {
+	for at >= 0 && idle[at].watcher != watcher {
 		at--
 	}
 	if at < 0 {
@@ -152,17 +157,17 @@ func (p *Pool) take(address string, want Connection, by Watcher) (u unused, foun
 	return u, true, false
 }
 
-// ended remembers that a function has ended a used connection under a request.
-func (p *Pool) ended(address string) {
+// markUnreliable records that address has closed a reused connection during a request.
+func (p *Pool) markUnreliable(address string) {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.enders, func(_ string, until time.Time) bool { return now.After(until) })
-	p.enders[address] = now.Add(rememberEnder)
+	maps.DeleteFunc(p.unreliableUntil, func(_ string, until time.Time) bool { return now.After(until) })
+	p.unreliableUntil[address] = now.Add(unreliableTTL)
 }
 
-// put a connection back whose answer has been read to its end.
-func (p *Pool) put(address string, u unused) {
+// putIdle returns a connection to the pool after its response has been fully read.
+func (p *Pool) putIdle(address string, u idleConn) {
 	p.mu.Lock()
 	idle := p.idle[address]
 	if p.closed || len(idle) >= p.options.MaxIdle {
@@ -171,41 +176,41 @@ func (p *Pool) put(address string, u unused) {
 		return
 	}
 	p.idle[address] = append(idle, u)
-	if p.sweep == nil {
-		p.sweep = time.AfterFunc(p.options.IdleTimeout, p.expire)
+	if p.expiryTimer == nil {
+		p.expiryTimer = time.AfterFunc(p.options.IdleTimeout, p.closeExpired)
 	}
 	p.mu.Unlock()
 }
 
-// expire closes what was idle for too long, and comes again while something is left.
-func (p *Pool) expire() {
+// closeExpired closes the connections that exceeded IdleTimeout, and reschedules itself while any remain.
+func (p *Pool) closeExpired() {
 	now := time.Now()
-	var old []unused
+	var expired []idleConn
 	p.mu.Lock()
 	for address, idle := range p.idle {
 		n := 0
 		for n < len(idle) && now.Sub(idle[n].since) >= p.options.IdleTimeout { // the oldest are first
 			n++
 		}
-		old = append(old, idle[:n]...)
+		expired = append(expired, idle[:n]...)
 		if n == len(idle) {
 			delete(p.idle, address)
 		} else if n > 0 {
 			p.idle[address] = slices.Clone(idle[n:])
 		}
 	}
-	p.sweep = nil
+	p.expiryTimer = nil
 	if len(p.idle) > 0 && !p.closed {
-		p.sweep = time.AfterFunc(p.options.IdleTimeout/2, p.expire)
+		p.expiryTimer = time.AfterFunc(p.options.IdleTimeout/2, p.closeExpired)
 	}
 	p.mu.Unlock()
-	for _, u := range old {
+	for _, u := range expired {
 		u.close()
 	}
 }
 
-// Idle is how many connections wait to be used again.
-func (p *Pool) Idle() (n int) {
+// IdleCount returns the number of idle connections.
+func (p *Pool) IdleCount() (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, idle := range p.idle {
@@ -219,9 +224,9 @@ func (p *Pool) Close() {
 	p.http2.CloseIdleConnections()
 	p.mu.Lock()
 	all := p.idle
-	p.idle, p.closed = map[string][]unused{}, true
-	if p.sweep != nil {
-		p.sweep.Stop()
+	p.idle, p.closed = map[string][]idleConn{}, true
+	if p.expiryTimer != nil {
+		p.expiryTimer.Stop()
 	}
 	p.mu.Unlock()
 	for _, idle := range all {
@@ -234,89 +239,90 @@ func (p *Pool) Close() {
 // Conn is a connection that one request at a time is sent over. It implements Exchange.
 type Conn struct {
 	net.Conn
-	pool      *Pool
-	address   string
-	r         *bufio.Reader
-	peek      peeker
-	early     []byte    // has come while the connection was bare, and is read first
-	due       time.Time // its read deadline; zero: none
-	maxHeader int
-	left      int    // bytes of the head that may still come
-	limited   bool   // a head is being read
-	broke     error  // why reading it ended; nil: it did not
-	used      bool   // it has carried a request before this one
-	alone     bool   // it is for one request
-	method    string // of the last request
-	upgrade   string // what the last request asked for
-	trailer   http.Header
-	encoder   Encoder
+	pool          *Pool
+	address       string
+	r             *bufio.Reader
+	peek          peeker
+	prefetched    []byte    // received while it was a RawConn; read first
+	readDeadline  time.Time // zero: none
+	maxHeader     int
+	headerBudget  int // bytes that the response header may still use
+	readingHeader bool
+	headerErr     error  // the last read error while readingHeader
+	reused        bool   // has carried an earlier request
+	singleUse     bool   // sends "Connection: close"
+	method        string // of the last request
+	upgrade       string // Upgrade field of the last request
+	trailer       http.Header
+	encoder       Encoder
 }
 
 func newConn(raw net.Conn, pool *Pool, address string) *Conn {
 	c := &Conn{Conn: raw, pool: pool, address: address, maxHeader: pool.options.MaxHeader}
-	c.r = bufio.NewReaderSize((*headLimit)(c), readBuffer)
-	c.peek.of(raw)
+	c.r = bufio.NewReaderSize((*headerLimitReader)(c), readBufferSize)
+	c.peek.init(raw)
 	return c
 }
 
-// AnswerUntil implements Exchange. A deadline that is set already, and a twentieth of the wait early at most, stays: setting one costs
-// more than all the rest of a pool.
+// SetResponseDeadline implements Exchange. It keeps the current deadline if that is earlier by at most 5% of
+// the wait, because setting one costs more than everything else the pool does.
 func (c *Conn) AnswerUntil(now, deadline time.Time) error {
-	if early := deadline.Sub(c.due); !c.due.IsZero() && early >= 0 && early <= deadline.Sub(now)/20 || c.due.Equal(deadline) {
+	if early := deadline.Sub(c.readDeadline); !c.readDeadline.IsZero() && early >= 0 && early <= deadline.Sub(now)/20 || c.readDeadline.Equal(deadline) {
 		return nil
 	}
-	c.due = deadline
+	c.readDeadline = deadline
 	if err := c.SetReadDeadline(deadline); err != nil {
 		return fmt.Errorf("bounding the wait for the answer: %w", err)
 	}
 	return nil
 }
 
-// Done implements Exchange: the connection takes the next request, if it can.
-func (c *Conn) Done(answer *http.Response) {
+// Done implements Exchange. It returns the connection to the pool if it can be reused.
+func (c *Conn) Done(resp *http.Response) {
 	switch {
-	case c.alone: // who closes first keeps the port for a minute, and this side has few for one replica
-		time.AfterFunc(partWithin, func() { _ = c.Close() })
-	case c.reusable(answer):
-		c.used = true
-		c.pool.put(c.address, unused{conn: c, since: time.Now()})
+	case c.singleUse: // let the function close first, so that TIME_WAIT does not exhaust the edge's ports
+		time.AfterFunc(closeGracePeriod, func() { _ = c.Close() })
+	case c.isReusable(resp):
+		c.reused = true
+		c.pool.putIdle(c.address, idleConn{conn: c, since: time.Now()})
 	default:
 		_ = c.Close()
 	}
 }
 
-func (c *Conn) reusable(answer *http.Response) bool { return !answer.Close && c.Buffered() == 0 }
+func (c *Conn) isReusable(resp *http.Response) bool { return !resp.Close && c.Buffered() == 0 }
 
 // Buffered implements Exchange.
-func (c *Conn) Buffered() int { return c.r.Buffered() + len(c.early) }
+func (c *Conn) Buffered() int { return c.r.Buffered() + len(c.prefetched) }
 
-// headLimit is the connection as its bufio.Reader sees it.
-type headLimit Conn
+// headerLimitReader is the source of a Conn's bufio.Reader. It serves prefetched bytes first and enforces
+// MaxHeader.
+type headerLimitReader Conn
 
-func (l *headLimit) Read(p []byte) (int, error) {
-	if !l.limited {
+func (l *headerLimitReader) Read(p []byte) (int, error) {
+	if !l.readingHeader {
 		return l.read(p)
 	}
-	if l.left <= 0 {
+	if l.headerBudget <= 0 {
 		return 0, fmt.Errorf("the answer's head is larger than %d bytes: %w", l.maxHeader, ErrHeader)
 	}
-	if len(p) > l.left {
-		p = p[:l.left]
+	if len(p) > l.headerBudget {
+		p = p[:l.headerBudget]
 	}
 	n, err := l.read(p)
-	l.left -= n
-	l.broke = err
+	l.headerBudget -= n
+	l.headerErr = err
 	return n, err
 }
 
-func (l *headLimit) read(p []byte) (int, error) {
-	if len(l.early) == 0 {
+func (l *headerLimitReader) read(p []byte) (int, error) {
+	if len(l.prefetched) == 0 {
 		return l.Conn.Read(p)
 	}
-	n := copy(p, l.early)
-	l.early = l.early[n:]
-	if len(l.early) == 0 {
-		l.early = nil // lets the buffer go
+	n := copy(p, l.prefetched)
+	l.prefetched = l.prefetched[n:]
+	if len(l.prefetched) == 0 {
+		l.prefetched = nil // lets the buffer go
 	}
 	return n, nil
 }
