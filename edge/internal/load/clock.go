@@ -2,31 +2,37 @@ package load
 
 import "sync/atomic"
 
-// clock sums the time of calls, open ones included. One word has both the number of open calls and the sum of their
-// times, so that they are read together: read apart, one call that begins in between would count with its whole age.
-type clock struct {
-	begun atomic.Uint64
-	// word is (sum of ends - sum of begins) << openBits + open calls, in microseconds. The sums wrap around.
-	word atomic.Uint64
+// busyTime sums the durations of calls, including those still open. The number of open calls and the sum of
+// timestamps share one word so that they are read atomically. If they were read separately, a call that began
+// in between would add its whole timestamp to the total.
+type busyTime struct {
+	// started is the number of calls begun so far.
+	started atomic.Uint64
+	// packed is (sum of end times - sum of start times) << openBits + open calls. Times are in microseconds,
+	// and the sums wrap around.
+	packed atomic.Uint64
 
-	// last and busy belong to the reporter: the sum as last read, and without its wraps.
-	last uint64
-	busy int64
+	// These fields are used only by the Reporter. lastSum is the wrapping sum at the last read, and totalUs
+	// is the unwrapped total.
+	lastSum uint64
+	totalUs int64
 }
 
-// openBits leave room for a million open calls. The sum then wraps after 200 days, and is read each second.
+// openBits allows for a million open calls. The remaining bits wrap after 200 days, and are read every
+// second.
 const openBits = 20
 
-func (c *clock) begin(us uint64) { c.word.Add(1 - us<<openBits) }
+func (c *busyTime) begin(nowUs uint64) { c.packed.Add(1 - nowUs<<openBits) }
 
-func (c *clock) end(us uint64) { c.word.Add(us<<openBits - 1) }
+func (c *busyTime) end(nowUs uint64) { c.packed.Add(nowUs<<openBits - 1) }
 
-// read is the time of all calls up to now, in microseconds. now is read after the word: no call begins after it.
-func (c *clock) read(now func() uint64) (busy uint64) {
-	word := c.word.Load()
-	open := word & (1<<openBits - 1)
-	sum := word>>openBits + open*now()
-	c.busy += int64((sum-c.last)<<openBits) >> openBits // with its sign: a call may have ended a moment before the last reading
-	c.last = sum
-	return uint64(max(c.busy, 0))
+// read returns the total duration of all calls in microseconds. It calls now after loading the counter, so
+// that no counted call starts later than that time.
+func (c *busyTime) read(now func() uint64) (busy uint64) {
+	packed := c.packed.Load()
+	open := packed & (1<<openBits - 1)
+	sum := packed>>openBits + open*now()
+	c.totalUs += int64((sum-c.lastSum)<<openBits) >> openBits // signed, because a call may have ended just before the last read
+	c.lastSum = sum
+	return uint64(max(c.totalUs, 0))
 }

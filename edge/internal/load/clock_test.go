@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-func TestClockSumsTheTimeOfCalls(t *testing.T) {
+func TestBusyTimeIncludesOpenCalls(t *testing.T) {
 	t.Parallel()
-	var c clock
+	var c busyTime
 	at := func(us uint64) func() uint64 { return func() uint64 { return us } }
 	c.begin(100)
 	c.begin(150)
@@ -24,14 +24,14 @@ func TestClockSumsTheTimeOfCalls(t *testing.T) {
 	}
 }
 
-func TestClockIsReadWhileCallsComeAndGo(t *testing.T) {
+func TestBusyTimeStaysBoundedUnderConcurrentCalls(t *testing.T) {
 	t.Parallel()
-	var c clock
+	var c busyTime
 	tracker := NewTracker()
-	now := func() uint64 { return uint64(tracker.now()) / 1000 }
+	now := func() uint64 { return uint64(tracker.nowNanos()) / 1000 }
 	var callers sync.WaitGroup
-	const many, calls = 8, 2000
-	for range many {
+	const goroutines, calls = 8, 2000
+	for range goroutines {
 		callers.Go(func() {
 			for range calls {
 				c.begin(now())
@@ -41,17 +41,17 @@ func TestClockIsReadWhileCallsComeAndGo(t *testing.T) {
 	}
 	done := make(chan struct{})
 	go func() { callers.Wait(); close(done) }()
-	for open := true; open; {
+	for running := true; running; {
 		select {
 		case <-done:
-			open = false
+			running = false
 		default:
 		}
-		if busy, most := c.read(now), many*now(); busy > most {
-			t.Fatalf("%d us of calls, but %d callers had %d us", busy, many, most)
+		if busy, limit := c.read(now), goroutines*now(); busy > limit {
+			t.Fatalf("%d us of calls, but %d callers had %d us", busy, goroutines, limit)
 		}
 	}
-	if open := c.word.Load() & (1<<openBits - 1); open != 0 {
+	if open := c.packed.Load() & (1<<openBits - 1); open != 0 {
 		t.Errorf("%d calls are open", open)
 	}
 }

@@ -3,72 +3,73 @@ package load
 import (
 	"time"
 
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Values of wire.Outcomes.Failures that are no status.
+// Special values of wire.Outcomes.Failures. All others are HTTP status codes.
 const (
-	succeeded = 0
-	noAnswer  = 1
+	codeSuccess    = 0
+	codeNoResponse = 1
 )
 
-// tell other edges how calls have ended.
-func tell(calls health.Calls, now time.Time) *wire.Outcomes {
+// encodeOutcomes converts recent call outcomes to the form in which they are reported to other edges.
+func encodeOutcomes(calls health.Calls, now time.Time) *wire.Outcomes {
 	m := &wire.Outcomes{
 		AgesMs: make([]uint64, len(calls.Last)), Failures: make([]uint32, len(calls.Last)),
 		Ended: calls.Ended, Failed: calls.Failed,
-		AttemptAgeMs: age(calls.Attempted, now), AttemptTakesMs: uint64(calls.AttemptTakes.Milliseconds()),
+		AttemptAgeMs: ageMs(calls.Attempted, now), AttemptTakesMs: uint64(calls.AttemptTakes.Milliseconds()),
 	}
 	for i, call := range calls.Last {
-		m.AgesMs[i] = age(call.At, now)
+		m.AgesMs[i] = ageMs(call.At, now)
 		if call.Failed {
-			m.Failures[i] = uint32(max(call.Status, noAnswer))
+			m.Failures[i] = uint32(max(call.Status, codeNoResponse))
 		}
 	}
 	return m
 }
 
-// Calls is how calls have ended on another edge, by a report that was heard at some time before now.
-func Calls(load *wire.FunctionLoad, heard, now time.Time) health.Calls {
+// DecodeOutcomes returns the recent call outcomes in another edge's report, which arrived at receivedAt.
+func Calls /*→DecodeOutcomes*/ (load *wire.FunctionLoad, receivedAt, now time.Time) health.Calls {
 	m := load.GetOutcomes()
-	if m == nil { // an older edge: whatever has ended last there may have been an attempt
-		return health.Calls{Attempted: before(heard, load.GetAgeMs()+1)}
+	if m == nil { // an older edge: assume that its last activity was an attempt
+		return health.Calls{Attempted: timeFromAge(receivedAt, load.GetAgeMs()+1)}
 	}
 	calls := health.Calls{
-		Attempted:    before(heard, m.GetAttemptAgeMs()),
+		Attempted:    timeFromAge(receivedAt, m.GetAttemptAgeMs()),
 		AttemptTakes: time.Duration(m.GetAttemptTakesMs()) * time.Millisecond,
 	}
 	calls.Last = make([]health.Call, min(len(m.GetAgesMs()), len(m.GetFailures()), health.LastCalls))
 	for i := range calls.Last {
 		call, failure := &calls.Last[i], m.GetFailures()[i]
-		call.At, call.Failed = before(heard, m.GetAgesMs()[i]), failure != succeeded
-		if failure > noAnswer {
+		call.At, call.Failed = timeFromAge(receivedAt, m.GetAgesMs()[i]), failure != codeSuccess
+		if failure > codeNoResponse {
 			call.Status = int(failure)
 		}
 	}
-	// An edge speaks no more of what rests, so its sums get old here.
+	// An edge stops reporting an idle function, so ignore totals that have become stale.
 	if n := len(calls.Last); n > 0 && now.Sub(calls.Last[n-1].At) < health.Lately {
 		calls.Ended, calls.Failed = m.GetEnded(), m.GetFailed()
 	}
 	return calls
 }
 
-// ParkedSince is Function.ParkedSince of another edge, by a report and the time at which it was heard.
-func ParkedSince(load *wire.FunctionLoad, heard time.Time) time.Time {
-	return before(heard, load.GetParkedStillMs())
+// ReportedPendingSince returns the value of Function.PendingSince on another edge, from its report that
+// arrived at receivedAt.
+func ParkedSince /*→ReportedPendingSince*/ (load *wire.FunctionLoad, receivedAt time.Time) time.Time {
+	return timeFromAge(receivedAt, load.GetParkedStillMs())
 }
 
-// age of a moment in milliseconds; 0 only for the zero time.
-func age(at, now time.Time) uint64 {
+// ageMs returns the milliseconds from at to now. It returns 0 only for the zero time.
+func ageMs(at, now time.Time) uint64 {
 	if at.IsZero() {
 		return 0
 	}
 	return uint64(max(1, now.Sub(at).Milliseconds()))
 }
 
-// before is the way back from an age.
-func before(now time.Time, ms uint64) time.Time {
+// timeFromAge is the inverse of ageMs.
+func timeFromAge(now time.Time, ms uint64) time.Time {
 	if ms == 0 {
 		return time.Time{}
 	}

@@ -1,6 +1,9 @@
-// Package load counts the open work of this edge and reports it to the scalers. It counts calls, open streams, waiting
-// requests and deliveries for each function, their number and time since the edge began, and everything that is open on each
-// replica. Counting takes a few atomic additions, and functions share no lock.
+// Package load counts the work in progress on this edge and reports it to the scalers, which scale functions
+// by it.
+//
+// For each function it counts sync calls, open streams, pending requests (those waiting for a replica) and
+// deliveries (async attempts and event calls), as well as the total number and duration of calls. It also
+// counts the open calls on each replica. Counting takes a few atomic additions, and functions share no lock.
 package load
 
 import (
@@ -13,39 +16,39 @@ import (
 	"github.com/slimfaas/slimfaas/shared/rest"
 )
 
-// Kind says what a call is.
+// Kind classifies a call for counting.
 type Kind uint8
 
 const (
-	// Sync is a caller's request that waits for the answer.
+	// Sync is a request whose caller waits for the response.
 	Sync Kind = iota
 	// Delivery is an async attempt or an event call.
 	Delivery
-	// Quiet is a caller's request that does not keep the function awake: it is counted on the replica, which is not stopped
-	// under it, and is no activity of the function.
-	Quiet
+	// NonWaking is a request that does not keep the function awake. It counts on its replica, which therefore
+	// is not stopped during the request, but not as activity of the function.
+	Quiet /*→NonWaking*/
 )
 
 // Tracker holds the counters of every function this edge has seen in the table. Safe for concurrent use.
 type Tracker struct {
-	start  time.Time
-	whole  atomic.Bool   // the next report is a full one
-	signal notify.Signal // capacity 1: something crossed 0 ↔ n, or a drain moved
+	start         time.Time
+	fullReportDue atomic.Bool
+	signal        notify.Signal // wakes the Reporter for an immediate report
 
-	mu        sync.Mutex // guards functions; the hot path keeps *Function and never looks here
+	mu        sync.Mutex // guards functions; not taken on the hot path
 	functions map[string]*Function
 
-	changing sync.Mutex  // guards changed
-	changed  []*Function // those that are dirty: of ten thousand functions a few
+	changedMu sync.Mutex  // guards changed
+	changed   []*Function // the dirty functions, listed to avoid scanning all
 }
 
-// NewTracker returns an empty tracker; ages count from now.
+// NewTracker returns an empty Tracker.
 func NewTracker() *Tracker {
 	return &Tracker{start: time.Now(), signal: notify.New(), functions: map[string]*Function{}}
 }
 
-// Function returns the counters of a function, made at the first call. Call it only with names the table knows: the map
-// grows with it.
+// Function returns the counters of a function, creating them on first use. name must come from the function
+// table, or the map could grow without bound.
 func (t *Tracker) Function(name string) *Function {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -57,23 +60,25 @@ func (t *Tracker) Function(name string) *Function {
 	return f
 }
 
-// Forget drops the counters of a function that left the table. Calls under way keep counting on the old value.
-func (t *Tracker) Forget(name string) {
+// Remove drops the counters of a function that has left the table. Calls in progress keep using the old
+// counters.
+func (t *Tracker) Remove(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.functions, name)
 }
 
-// Open is the number of calls and deliveries under way, all functions together: what a drain of this edge waits for.
+// Open returns the number of calls, deliveries and pending requests over all functions. A draining edge waits
+// for it to reach zero.
 func (t *Tracker) Open() int64 {
 	var n int64
-	for _, f := range t.list() {
-		n += f.inFlight.Load() + f.deliveries.Load() + f.parked.Load()
+	for _, f := range t.allFunctions() {
+		n += f.inFlight.Load() + f.deliveries.Load() + f.pending.Load()
 	}
 	return n
 }
 
-func (t *Tracker) list() []*Function {
+func (t *Tracker) allFunctions() []*Function {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := make([]*Function, 0, len(t.functions))
@@ -83,27 +88,27 @@ func (t *Tracker) list() []*Function {
 	return all
 }
 
-// takeChanged gives the functions that are to be reported whatever their figures, each once for all its changes up to now.
+// takeChanged returns the dirty functions, each once, and clears their dirty flags.
 func (t *Tracker) takeChanged() []*Function {
-	t.changing.Lock()
+	t.changedMu.Lock()
 	changed := t.changed
 	t.changed = nil
-	t.changing.Unlock()
+	t.changedMu.Unlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.DeleteFunc(changed, func(f *Function) bool {
 		f.dirty.Store(false)
-		return t.functions[f.name] != f // it was forgotten
+		return t.functions[f.name] != f // removed in the meantime
 	})
 }
 
-// now is nanoseconds since the tracker began, at least 1: 0 means never.
-func (t *Tracker) now() int64 { return max(1, int64(time.Since(t.start))) }
+// nowNanos returns the nanoseconds since the tracker was created. It is at least 1, so that 0 can mean never.
+func (t *Tracker) nowNanos() int64 { return max(1, int64(time.Since(t.start))) }
 
-func (t *Tracker) micros() uint64 { return uint64(t.now()) / uint64(time.Microsecond) }
+func (t *Tracker) nowMicros() uint64 { return uint64(t.nowNanos()) / uint64(time.Microsecond) }
 
-func (t *Tracker) notify() {
-	t.signal.Send() // a report is due already
+func (t *Tracker) signalReporter() {
+	t.signal.Send()
 }
 
 // Function is the load of one function on this edge.
@@ -111,21 +116,21 @@ type Function struct {
 	name    string
 	tracker *Tracker
 
-	active     atomic.Int64 // calls + parked + deliveries: crossing 0 is reported at once
-	inFlight   atomic.Int64
-	streams    atomic.Int64
-	parked     atomic.Int64
-	deliveries atomic.Int64
-	lastEnd    atomic.Int64 // tracker.now() of the last end of anything; 0 never
-	moved      atomic.Int64 // tracker.now() when the first request was parked, or the last one went on
-	calls      clock        // of sync calls
-	work       clock        // of deliveries
-	dirty      atomic.Bool  // to be sent with the next report, whatever the figures; it is among the tracker's changed
+	active          atomic.Int64 // inFlight + pending + deliveries; changes to and from 0 are reported at once
+	inFlight        atomic.Int64
+	streams         atomic.Int64
+	pending         atomic.Int64
+	deliveries      atomic.Int64
+	lastEnd         atomic.Int64 // nowNanos of the last activity's end; 0 if there was none
+	pendingProgress atomic.Int64 // nowNanos when the first request began to wait, or one last stopped waiting
+	syncTime        busyTime
+	deliveryTime    busyTime
+	dirty           atomic.Bool // listed in Tracker.changed; reported even if the counts are unchanged
 }
 
-// Begin counts a call of this kind on a replica. The caller must look again, afterwards, whether the replica may still be
-// used, and End the call at once if not: that order is what makes "zero open" of a draining replica final. open is what is
-// open on the replica with this call.
+// Begin counts a call on a replica, and returns the replica's open calls including this one. Afterwards the
+// caller must check again that the replica is usable, and End the call at once if it is not. This order
+// guarantees that a draining replica gets no call after it was reported with zero open calls.
 func (f *Function) Begin(r *Replica, kind Kind) (call Call, open int64) {
 	rest.Work()
 	open = r.open.Add(1)
@@ -134,101 +139,106 @@ func (f *Function) Begin(r *Replica, kind Kind) (call Call, open int64) {
 		return Call{f: f, r: r, kind: kind}, open
 	case Delivery:
 		f.deliveries.Add(1)
-		f.work.begun.Add(1)
-		f.work.begin(f.tracker.micros())
+		f.deliveryTime.started.Add(1)
+		f.deliveryTime.begin(f.tracker.nowMicros())
 	default:
 		f.inFlight.Add(1)
-		f.calls.begun.Add(1)
-		f.calls.begin(f.tracker.micros())
+		f.syncTime.started.Add(1)
+		f.syncTime.begin(f.tracker.nowMicros())
 	}
-	f.enter()
+	f.incActive()
 	return Call{f: f, r: r, kind: kind}, open
 }
 
-// Park counts a request that waits for a replica. End the wait with the returned function, once.
-func (f *Function) Park() (end func()) {
-	if f.parked.Load() == 0 { // before the count: who sees a request sees its time
-		f.moved.Store(f.tracker.now())
+// BeginPending counts a request that waits for a replica. Call the returned function once when the wait ends.
+func (f *Function) Park /*→BeginPending*/ () (end func()) {
+	if f.pending.Load() == 0 { // store the time first, so that readers of the count see it
+		f.pendingProgress.Store(f.tracker.nowNanos())
 	}
-	f.parked.Add(1)
-	f.enter()
+	f.pending.Add(1)
+	f.incActive()
 	return func() {
-		f.moved.Store(f.tracker.now())
-		f.parked.Add(-1)
-		f.leave()
+		f.pendingProgress.Store(f.tracker.nowNanos())
+		f.pending.Add(-1)
+		f.decActive()
 	}
 }
 
-// Figures are a function's counts of one moment; Streams are among InFlight.
-type Figures struct{ InFlight, Streams, Parked, Deliveries int64 }
-
-// Figures reads the counts.
-func (f *Function) Figures() Figures {
-	return Figures{InFlight: f.inFlight.Load(), Streams: f.streams.Load(), Parked: f.parked.Load(), Deliveries: f.deliveries.Load()}
+// Counts is a snapshot of a function's counters. InFlight includes Streams.
+type Counts struct {
+	InFlight, Streams, Parked /*→Pending*/, Deliveries int64
 }
 
-// Active says whether anything is under way, or was so short a time ago.
-func (f *Function) Active(within time.Duration) bool {
+// Counts returns the current counts.
+func (f *Function) Figures /*→Counts*/ () Counts {
+	return Counts{InFlight: f.inFlight.Load(), Streams: f.streams.Load(), Parked: f.pending.Load(), Deliveries: f.deliveries.Load()}
+}
+
+// ActiveWithin reports whether the function is active now or was within the given window.
+func (f *Function) ActiveWithin(window time.Duration) bool {
 	last := f.lastEnd.Load()
-	return f.active.Load() != 0 || last != 0 && f.tracker.now()-last < int64(within)
+	return f.active.Load() != 0 || last != 0 && f.tracker.nowNanos()-last < int64(window)
 }
 
-// Resting says for how long nothing has been under way. It is false while something is, and before the first call.
-func (f *Function) Resting() (since time.Duration, ok bool) {
+// IdleFor returns how long the function has been idle. ok is false while it is active and before its first
+// call.
+func (f *Function) Resting /*→IdleFor*/ () (idle time.Duration, ok bool) {
 	last := f.lastEnd.Load()
 	if last == 0 || f.active.Load() != 0 {
 		return 0, false
 	}
-	return time.Duration(f.tracker.now() - last), true
+	return time.Duration(f.tracker.nowNanos() - last), true
 }
 
-// Parked is how many requests wait.
-func (f *Function) Parked() int64 { return f.parked.Load() }
+// Pending returns the number of requests waiting for a replica.
+func (f *Function) Pending() int64 { return f.pending.Load() }
 
-// ParkedSince is since when requests wait and none of them has gone on; the zero time: none waits.
-func (f *Function) ParkedSince() time.Time {
-	if f.parked.Load() == 0 {
+// PendingSince returns since when requests have been waiting without any of them making progress, or the zero
+// time if none is waiting.
+func (f *Function) ParkedSince /*→PendingSince*/ () time.Time {
+	if f.pending.Load() == 0 {
 		return time.Time{}
 	}
-	return f.tracker.start.Add(time.Duration(f.moved.Load()))
+	return f.tracker.start.Add(time.Duration(f.pendingProgress.Load()))
 }
 
-// Touch says that somebody asked for the function without calling it (a wake): it counts as activity that ended now.
-func (f *Function) Touch() { f.lastEnd.Store(f.tracker.now()) }
+// Touch records activity without a call, such as an explicit wake.
+func (f *Function) Touch() { f.lastEnd.Store(f.tracker.nowNanos()) }
 
-// Changed asks for a report of this function at once; used when a record with draining replicas was applied.
-func (f *Function) Changed() {
+// MarkChanged requests an immediate report of this function, whether or not its counts have changed.
+func (f *Function) MarkChanged() {
 	if t := f.tracker; !f.dirty.Swap(true) {
-		t.changing.Lock()
+		t.changedMu.Lock()
 		t.changed = append(t.changed, f)
-		t.changing.Unlock()
+		t.changedMu.Unlock()
 	}
-	f.tracker.notify()
+	f.tracker.signalReporter()
 }
 
-func (f *Function) enter() {
+func (f *Function) incActive() {
 	if f.active.Add(1) == 1 {
-		f.Changed()
+		f.MarkChanged()
 	}
 }
 
-func (f *Function) leave() {
-	f.lastEnd.Store(f.tracker.now())
+func (f *Function) decActive() {
+	f.lastEnd.Store(f.tracker.nowNanos())
 	if f.active.Add(-1) == 0 {
-		f.Changed()
+		f.MarkChanged()
 	}
 }
 
-// Replica counts what is open on one replica in one life.
+// Replica counts the open calls on one incarnation of a replica.
 type Replica struct {
 	open     atomic.Int64
 	draining atomic.Bool
 }
 
-// Open is calls, streams and deliveries under way on the replica.
+// Open returns the number of calls, streams and deliveries in progress on the replica.
 func (r *Replica) Open() int64 { return r.open.Load() }
 
-// SetDraining makes the end of the last call on the replica a reason to report at once.
+// SetDraining sets whether the replica is draining, in which case the end of its last call is reported
+// immediately.
 func (r *Replica) SetDraining(on bool) { r.draining.Store(on) }
 
 // Call is one counted call. The zero Call counts nothing. Not safe for concurrent use.
@@ -239,8 +249,9 @@ type Call struct {
 	stream bool
 }
 
-// Stream marks that response headers went out (or the connection was upgraded) and the body is still open.
-func (c *Call) Stream() {
+// MarkStreaming records that the response header was sent, or the connection upgraded, and the body is still
+// open.
+func (c *Call) MarkStreaming() {
 	if c.f == nil || c.stream || c.kind != Sync {
 		return
 	}
@@ -248,31 +259,32 @@ func (c *Call) Stream() {
 	c.f.streams.Add(1)
 }
 
-// Rest makes a stream quiet: it counts on its replica, and is no activity of the function any more. Stir ends that.
-func (c *Call) Rest() {
+// MarkIdle stops counting a stream as activity of the function, until MarkActive. It still counts on its
+// replica.
+func (c *Call) MarkIdle() {
 	if c.f == nil || !c.stream || c.kind != Sync {
 		return
 	}
 	c.kind = Quiet
 	c.f.streams.Add(-1)
 	c.f.inFlight.Add(-1)
-	c.f.calls.end(c.f.tracker.micros())
-	c.f.leave()
+	c.f.syncTime.end(c.f.tracker.nowMicros())
+	c.f.decActive()
 }
 
-// Stir makes a stream that rests activity again.
-func (c *Call) Stir() {
+// MarkActive counts an idle stream as activity again.
+func (c *Call) MarkActive() {
 	if c.f == nil || !c.stream || c.kind != Quiet {
 		return
 	}
 	c.kind = Sync
 	c.f.streams.Add(1)
 	c.f.inFlight.Add(1)
-	c.f.calls.begin(c.f.tracker.micros())
-	c.f.enter()
+	c.f.syncTime.begin(c.f.tracker.nowMicros())
+	c.f.incActive()
 }
 
-// End takes the call off the counts. Only the first End counts.
+// End stops counting the call. Further calls of End do nothing.
 func (c *Call) End() {
 	if c.f == nil {
 		return
@@ -286,15 +298,15 @@ func (c *Call) End() {
 	case Quiet:
 	case Delivery:
 		f.deliveries.Add(-1)
-		f.work.end(f.tracker.micros())
+		f.deliveryTime.end(f.tracker.nowMicros())
 	default:
 		f.inFlight.Add(-1)
-		f.calls.end(f.tracker.micros())
+		f.syncTime.end(f.tracker.nowMicros())
 	}
 	if r.open.Add(-1) == 0 && r.draining.Load() {
-		f.Changed()
+		f.MarkChanged()
 	}
 	if c.kind != Quiet {
-		f.leave()
+		f.decActive()
 	}
 }

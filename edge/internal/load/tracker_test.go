@@ -2,47 +2,47 @@ package load
 
 import "testing"
 
-// A call that must not keep its function awake is nothing but open on its replica, whose drain waits for it.
-func TestAQuietCallIsNoActivity(t *testing.T) {
+// A non-waking call counts only as open on its replica, so that a drain waits for it.
+func TestNonWakingCallIsNotActivity(t *testing.T) {
 	t.Parallel()
 	tracker := NewTracker()
 	f := tracker.Function("f")
 	var r Replica
 	call, open := f.Begin(&r, Quiet)
-	call.Stream()
-	if open != 1 || r.Open() != 1 || f.Figures() != (Figures{}) || tracker.Open() != 0 {
+	call.MarkStreaming()
+	if open != 1 || r.Open() != 1 || f.Figures() != (Counts{}) || tracker.Open() != 0 {
 		t.Errorf("open %d, %+v", open, f.Figures())
 	}
 	call.End()
 	call.End()
-	if r.Open() != 0 || f.lastEnd.Load() != 0 || f.Figures() != (Figures{}) {
+	if r.Open() != 0 || f.lastEnd.Load() != 0 || f.Figures() != (Counts{}) {
 		t.Errorf("after its end: open %d, last end %d", r.Open(), f.lastEnd.Load())
 	}
 }
 
-func TestAStreamThatRestsIsNoActivity(t *testing.T) {
+func TestIdleStreamIsNotActivity(t *testing.T) {
 	t.Parallel()
 	tracker := NewTracker()
 	f, r := tracker.Function("chat"), &Replica{}
 	stream, _ := f.Begin(r, Sync)
-	stream.Rest() // no stream yet
-	stream.Stream()
-	want := func(when string, figures Figures) {
+	stream.MarkIdle() // no effect before MarkStreaming
+	stream.MarkStreaming()
+	check := func(when string, counts Counts) {
 		t.Helper()
-		if got := f.Figures(); got != figures || r.Open() != 1 {
+		if got := f.Figures(); got != counts || r.Open() != 1 {
 			t.Errorf("%s: %+v, open on the replica %d", when, got, r.Open())
 		}
 	}
-	want("at first", Figures{InFlight: 1, Streams: 1})
-	stream.Rest()
-	stream.Rest()
-	want("at rest", Figures{})
-	stream.Stir()
-	stream.Stir()
-	want("when something moves", Figures{InFlight: 1, Streams: 1})
-	stream.Rest()
+	check("at first", Counts{InFlight: 1, Streams: 1})
+	stream.MarkIdle()
+	stream.MarkIdle()
+	check("while idle", Counts{})
+	stream.MarkActive()
+	stream.MarkActive()
+	check("active again", Counts{InFlight: 1, Streams: 1})
+	stream.MarkIdle()
 	stream.End()
-	if got := f.Figures(); got != (Figures{}) || r.Open() != 0 {
+	if got := f.Figures(); got != (Counts{}) || r.Open() != 0 {
 		t.Errorf("at the end: %+v, open %d", got, r.Open())
 	}
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-func TestAnswersAreStreamedAsTheyCome(t *testing.T) {
+func TestResponseIsStreamedWithTrailers(t *testing.T) {
 	t.Parallel()
 	more := make(chan struct{})
-	b := setup(t, serve(t, func(w http.ResponseWriter, _ *http.Request) {
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Trailer", "X-Announced")
 		_, _ = io.WriteString(w, "first")
 		w.(http.Flusher).Flush()
@@ -29,7 +29,7 @@ func TestAnswersAreStreamedAsTheyCome(t *testing.T) {
 		w.Header().Set("X-Announced", "1")
 		w.Header().Set(http.TrailerPrefix+"X-Late", "2")
 	}))
-	resp, err := testkit.Client.Get(b.url + "/function/fib")
+	resp, err := testkit.Client.Get(p.url + "/function/fib")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func TestAnswersAreStreamedAsTheyCome(t *testing.T) {
 	if _, err := io.ReadFull(resp.Body, first); err != nil || string(first) != "first" {
 		t.Fatalf("%q %v", first, err)
 	}
-	if b.tracker.Open() != 1 {
+	if p.tracker.Open() != 1 {
 		t.Error("an open stream is not counted")
 	}
 	close(more)
@@ -49,19 +49,19 @@ func TestAnswersAreStreamedAsTheyCome(t *testing.T) {
 	if resp.Trailer.Get("X-Announced") != "1" || resp.Trailer.Get("X-Late") != "2" {
 		t.Errorf("trailers %v", resp.Trailer)
 	}
-	b.idle(t)
+	p.waitForIdle(t)
 }
 
-// A trailer that is announced and never sent: a caller by HTTP/2 waited for the end of the answer for ever.
-func TestAnAnnouncedTrailerThatDoesNotCome(t *testing.T) {
+// A trailer that is declared but never sent must not keep an HTTP/2 response from ending.
+func TestResponseEndsWithoutDeclaredTrailer(t *testing.T) {
 	t.Parallel()
-	b := setup(t, raw(t, func(c net.Conn, r *bufio.Reader) {
-		readHead(r)
+	p := startProxy(t, startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
+		readHeaderLines(r)
 		_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nTrailer: X-Late\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n")
 	}))
-	for _, client := range []*http.Client{testkit.Client, overHTTP2(t)} {
+	for _, client := range []*http.Client{testkit.Client, newH2CClient(t)} {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		request, _ := http.NewRequestWithContext(ctx, http.MethodGet, b.url+"/function/fib", nil)
+		request, _ := http.NewRequestWithContext(ctx, http.MethodGet, p.url+"/function/fib", nil)
 		resp, err := client.Do(request)
 		if err != nil {
 			t.Fatal(err)
@@ -76,7 +76,7 @@ func TestAnAnnouncedTrailerThatDoesNotCome(t *testing.T) {
 
 func TestEarlyHintsAreRelayed(t *testing.T) {
 	t.Parallel()
-	b := setup(t, serve(t, func(w http.ResponseWriter, _ *http.Request) {
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Link", "</a.css>")
 		w.WriteHeader(http.StatusEarlyHints)
 		w.WriteHeader(http.StatusOK)
@@ -86,7 +86,7 @@ func TestEarlyHintsAreRelayed(t *testing.T) {
 		hints = append(hints, fmt.Sprint(code, h.Get("Link")))
 		return nil
 	}})
-	req, _ := http.NewRequestWithContext(ctx, "GET", b.url+"/function/fib", nil)
+	req, _ := http.NewRequestWithContext(ctx, "GET", p.url+"/function/fib", nil)
 	resp, err := testkit.Client.Do(req)
 	if err != nil {
 		t.Fatal(err)
@@ -97,33 +97,33 @@ func TestEarlyHintsAreRelayed(t *testing.T) {
 	}
 }
 
-// A caller of HTTP/1.0 knows no status below 200, and would take it for the answer.
+// An HTTP/1.0 client would mistake a 1xx response for the final one.
 func TestNoEarlyHintsForHTTP10(t *testing.T) {
 	t.Parallel()
-	b := setup(t, serve(t, func(w http.ResponseWriter, _ *http.Request) {
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusEarlyHints)
 		_, _ = io.WriteString(w, "page")
 	}))
-	c, err := net.Dial("tcp", b.addr)
+	c, err := net.Dial("tcp", p.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
 	_, _ = io.WriteString(c, "GET /function/fib HTTP/1.0\r\n\r\n")
-	answer, err := io.ReadAll(c)
-	if err != nil || !strings.HasPrefix(string(answer), "HTTP/1.0 200") || !strings.HasSuffix(string(answer), "page") {
-		t.Errorf("%v, %q", err, answer)
+	response, err := io.ReadAll(c)
+	if err != nil || !strings.HasPrefix(string(response), "HTTP/1.0 200") || !strings.HasSuffix(string(response), "page") {
+		t.Errorf("%v, %q", err, response)
 	}
 }
 
-func TestWebSocketsGoThroughAndCountAsOpen(t *testing.T) {
+func TestWebSocketIsTunneledAndCountedAsOpen(t *testing.T) {
 	t.Parallel()
-	b := setup(t, raw(t, func(c net.Conn, r *bufio.Reader) {
-		readHead(r)
+	p := startProxy(t, startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
+		readHeaderLines(r)
 		_, _ = io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 		_, _ = io.Copy(c, r)
 	}))
-	c, err := net.Dial("tcp", b.addr)
+	c, err := net.Dial("tcp", p.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,60 +131,60 @@ func TestWebSocketsGoThroughAndCountAsOpen(t *testing.T) {
 	_ = c.SetDeadline(time.Now().Add(10 * time.Second))
 	fmt.Fprint(c, "GET /function/fib/ws HTTP/1.1\r\nHost: e\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 	r := bufio.NewReader(c)
-	if head := readHead(r); head[0] != "HTTP/1.1 101 Switching Protocols" {
-		t.Fatalf("%q", head)
+	if lines := readHeaderLines(r); lines[0] != "HTTP/1.1 101 Switching Protocols" {
+		t.Fatalf("%q", lines)
 	}
 	fmt.Fprint(c, "ping")
 	echo := make([]byte, 4)
 	if _, err := io.ReadFull(r, echo); err != nil || string(echo) != "ping" {
 		t.Fatalf("%q %v", echo, err)
 	}
-	if b.tracker.Open() != 1 {
+	if p.tracker.Open() != 1 {
 		t.Error("an upgraded connection is not counted")
 	}
 	_ = c.Close()
-	b.idle(t)
+	p.waitForIdle(t)
 }
 
-func TestTheCallersAbortCancelsTheFunction(t *testing.T) {
+func TestCallerDisconnectCancelsUpstreamRequest(t *testing.T) {
 	t.Parallel()
-	in, cut := make(chan struct{}), make(chan struct{})
-	b := setup(t, serve(t, func(_ http.ResponseWriter, r *http.Request) {
-		close(in)
+	started, canceled := make(chan struct{}), make(chan struct{})
+	p := startProxy(t, startFunction(t, func(_ http.ResponseWriter, r *http.Request) {
+		close(started)
 		<-r.Context().Done()
-		close(cut)
+		close(canceled)
 	}))
 	ctx, cancel := context.WithCancel(t.Context())
-	req, _ := http.NewRequestWithContext(ctx, "GET", b.url+"/function/fib", nil)
+	req, _ := http.NewRequestWithContext(ctx, "GET", p.url+"/function/fib", nil)
 	go func() {
-		<-in
+		<-started
 		cancel()
 	}()
 	if _, err := testkit.Client.Do(req); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
 	select {
-	case <-cut:
+	case <-canceled:
 	case <-time.After(5 * time.Second):
 		t.Fatal("the function was not cancelled")
 	}
-	b.idle(t)
+	p.waitForIdle(t)
 }
 
-func TestATruncatedAnswerIsVisible(t *testing.T) {
+func TestTruncatedResponseIsVisibleToCaller(t *testing.T) {
 	t.Parallel()
-	for name, head := range map[string]string{
+	for name, partial := range map[string]string{
 		"length":  "HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhalf",
 		"chunked": "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n",
 	} {
-		b := setup(t, raw(t, func(c net.Conn, r *bufio.Reader) {
-			readHead(r)
-			_, _ = io.WriteString(c, head)
+		p := startProxy(t, startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
+			readHeaderLines(r)
+			_, _ = io.WriteString(c, partial)
 		}))
-		var p2 http.Protocols
-		p2.SetUnencryptedHTTP2(true)
-		for _, transport := range []*http.Transport{{}, {Protocols: &p2}} {
-			req, _ := http.NewRequestWithContext(t.Context(), "GET", b.url+"/function/fib", nil)
+		var h2c http.Protocols
+		h2c.SetUnencryptedHTTP2(true)
+		for _, transport := range []*http.Transport{{}, {Protocols: &h2c}} {
+			req, _ := http.NewRequestWithContext(t.Context(), "GET", p.url+"/function/fib", nil)
 			resp, err := transport.RoundTrip(req)
 			if err != nil {
 				t.Fatal(err)
@@ -192,17 +192,17 @@ func TestATruncatedAnswerIsVisible(t *testing.T) {
 			body, err := io.ReadAll(resp.Body)
 			_ = resp.Body.Close()
 			if err == nil {
-				t.Errorf("%s, %s: a broken answer looks whole: %q", name, resp.Proto, body)
+				t.Errorf("%s, %s: a truncated response looks complete: %q", name, resp.Proto, body)
 			}
 			transport.CloseIdleConnections()
 		}
-		b.idle(t)
+		p.waitForIdle(t)
 	}
 }
 
-func TestACallerThatStopsReadingIsCut(t *testing.T) {
+func TestCallerThatStopsReadingIsDisconnected(t *testing.T) {
 	t.Parallel()
-	b := setup(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
 		chunk := make([]byte, 1<<20)
 		for range 1 << 10 {
 			if _, err := w.Write(chunk); err != nil {
@@ -210,31 +210,31 @@ func TestACallerThatStopsReadingIsCut(t *testing.T) {
 			}
 		}
 	}))
-	b.forward.CallerIdle = 50 * time.Millisecond
-	c, err := net.Dial("tcp", b.addr)
+	p.forwarder.CallerIdle = 50 * time.Millisecond
+	c, err := net.Dial("tcp", p.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
 	fmt.Fprint(c, "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
-	if _, err := c.Read(make([]byte, 1)); err != nil { // the answer has begun
+	if _, err := c.Read(make([]byte, 1)); err != nil { // the response has begun
 		t.Fatal(err)
 	}
-	b.idle(t)
+	p.waitForIdle(t)
 }
 
-func TestASilentStreamIsLeftAlone(t *testing.T) {
+func TestSilentStreamIsNotDisconnected(t *testing.T) {
 	t.Parallel()
-	b := setup(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
 		for range 3 {
 			_, _ = io.WriteString(w, "x")
 			w.(http.Flusher).Flush()
-			time.Sleep(120 * time.Millisecond) // a stream with nothing to say
+			time.Sleep(120 * time.Millisecond) // longer than the caller's idle timeout
 		}
 	}))
-	b.forward.CallerIdle = 50 * time.Millisecond
+	p.forwarder.CallerIdle = 50 * time.Millisecond
 	for range 2 {
-		resp, err := testkit.Client.Get(b.url + "/function/fib")
+		resp, err := testkit.Client.Get(p.url + "/function/fib")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	bodyrate "github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 

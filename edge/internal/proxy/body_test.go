@@ -16,17 +16,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// A caller whose body stops holds a replica no longer than it may, is told, and the function sees the request break. What is too slow,
-// pace_test.go says.
-func TestABodyThatDoesNotMoveIsCut(t *testing.T) {
+// A stalled body must release its replica, and the function must see the request fail. The minimum rate is
+// tested in package bodyrate.
+func TestStalledBodyGets408(t *testing.T) {
 	t.Parallel()
-	saw := make(chan error, 1)
-	b := setup(t, serve(t, func(_ http.ResponseWriter, r *http.Request) {
+	readErr := make(chan error, 1)
+	p := startProxy(t, startFunction(t, func(_ http.ResponseWriter, r *http.Request) {
 		_, err := io.ReadAll(r.Body)
-		saw <- err
+		readErr <- err
 	}))
-	b.forward.CallerIdle = 200 * time.Millisecond
-	c, err := net.Dial("tcp", b.addr)
+	p.forwarder.CallerIdle = 200 * time.Millisecond
+	c, err := net.Dial("tcp", p.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,21 +41,21 @@ func TestABodyThatDoesNotMoveIsCut(t *testing.T) {
 	if resp.StatusCode != http.StatusRequestTimeout || !resp.Close || !strings.Contains(string(body), "body-too-slow") {
 		t.Errorf("%s %s", resp.Status, body)
 	}
-	if err := <-saw; err == nil {
-		t.Error("the function took a part of the body for the whole")
+	if err := <-readErr; err == nil {
+		t.Error("the function saw a truncated body as complete")
 	}
-	b.idle(t)
+	p.waitForIdle(t)
 }
 
-// A body that moves may take its time, and a connection is as it was for the request behind it.
-func TestASlowBodyThatMovesIsForwarded(t *testing.T) {
+// The body's read deadline must not affect the next request on the connection.
+func TestReadDeadlineIsClearedAfterBody(t *testing.T) {
 	t.Parallel()
-	b := setup(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
 		n, err := io.Copy(io.Discard, r.Body)
 		fmt.Fprint(w, n, err)
 	}))
-	b.noteDeadlines()
-	c, err := net.Dial("tcp", b.addr)
+	p.recordDeadlines()
+	c, err := net.Dial("tcp", p.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,18 +73,18 @@ func TestASlowBodyThatMovesIsForwarded(t *testing.T) {
 		if body, _ := io.ReadAll(resp.Body); string(body) != "10000 <nil>" {
 			t.Errorf("%s %s", resp.Status, body)
 		}
-		if !b.paced(t) {
-			t.Error("a body that has come leaves a deadline behind: an idle connection is not a slow body")
+		if !p.deadlineWasSetAndCleared(t) {
+			t.Error("read deadline still set after the body was read")
 		}
 	}
 }
 
-// Once the answer has begun, both sides may be silent.
-func TestATalkInBothDirectionsMayBeSilent(t *testing.T) {
+// Once the response has begun, both sides of a bidirectional stream may be silent.
+func TestReadDeadlineIsClearedOnceResponseBegins(t *testing.T) {
 	t.Parallel()
-	b := setup(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).EnableFullDuplex()
-		first := make([]byte, 1) // the edge reads the body by then
+		first := make([]byte, 1) // ensures that the edge has begun to read the body
 		if _, err := io.ReadFull(r.Body, first); err != nil {
 			t.Error(err)
 		}
@@ -93,9 +93,9 @@ func TestATalkInBothDirectionsMayBeSilent(t *testing.T) {
 		w.(http.Flusher).Flush()
 		_, _ = io.Copy(w, r.Body)
 	}))
-	b.noteDeadlines()
-	from, to := io.Pipe()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, b.url+"/function/fib", io.MultiReader(strings.NewReader("1"), from))
+	p.recordDeadlines()
+	pipeReader, pipeWriter := io.Pipe()
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, p.url+"/function/fib", io.MultiReader(strings.NewReader("1"), pipeReader))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,13 +104,13 @@ func TestATalkInBothDirectionsMayBeSilent(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if !b.paced(t) {
-		t.Error("an answer that has begun leaves the deadline of the body in force")
+	if !p.deadlineWasSetAndCleared(t) {
+		t.Error("read deadline still set after the response began")
 	}
-	if _, err := to.Write([]byte("late")); err != nil {
+	if _, err := pipeWriter.Write([]byte("late")); err != nil {
 		t.Fatal(err)
 	}
-	_ = to.Close()
+	_ = pipeWriter.Close()
 	if body, err := io.ReadAll(resp.Body); err != nil || string(body) != "1late" {
 		t.Errorf("%q %v", body, err)
 	}
@@ -118,7 +118,7 @@ func TestATalkInBothDirectionsMayBeSilent(t *testing.T) {
 
 func TestMethodsAndBodies(t *testing.T) {
 	t.Parallel()
-	b := setup(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		w.Header().Set("X-Saw", fmt.Sprint(r.Method, " ", r.ContentLength, " ", len(body), " ", r.TransferEncoding))
 		w.Header().Set("Content-Length", "5")
@@ -134,7 +134,7 @@ func TestMethodsAndBodies(t *testing.T) {
 		{"PUT", "body", "PUT 4 4 []"},
 		{"PATCH", "body", "PATCH 4 4 []"},
 	} {
-		resp, _ := b.send(t, c.method, fmt.Sprintf("%s /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", c.method, len(c.body), c.body))
+		resp, _ := p.sendRaw(t, c.method, fmt.Sprintf("%s /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", c.method, len(c.body), c.body))
 		if got := resp.Header.Get("X-Saw"); got != c.want {
 			t.Errorf("%s: the function saw %q, want %q", c.method, got, c.want)
 		}
@@ -142,24 +142,24 @@ func TestMethodsAndBodies(t *testing.T) {
 			t.Errorf("%s: length %d", c.method, resp.ContentLength)
 		}
 	}
-	resp, _ := b.send(t, "POST", "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n")
+	resp, _ := p.sendRaw(t, "POST", "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n")
 	if got := resp.Header.Get("X-Saw"); got != "POST -1 3 [chunked]" {
 		t.Errorf("chunked: %q", got)
 	}
-	b.idle(t)
+	p.waitForIdle(t)
 }
 
-func TestALargeBodyIsStreamedByteExact(t *testing.T) {
+func TestLargeBodyIsStreamedUnchanged(t *testing.T) {
 	t.Parallel()
-	b := setup(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if err := http.NewResponseController(w).EnableFullDuplex(); err != nil { // it answers while it reads
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
+		if err := http.NewResponseController(w).EnableFullDuplex(); err != nil { // it responds while it reads
 			t.Error(err)
 		}
 		_, _ = io.Copy(w, r.Body)
 	}))
 	body := make([]byte, 8<<20)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(body)
-	resp, err := testkit.Client.Post(b.url+"/function/fib", "application/octet-stream", io.MultiReader(bytes.NewReader(body))) // no length known
+	resp, err := testkit.Client.Post(p.url+"/function/fib", "application/octet-stream", io.MultiReader(bytes.NewReader(body))) // hides the length
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,53 +173,53 @@ func TestALargeBodyIsStreamedByteExact(t *testing.T) {
 	}
 }
 
-func TestABodyOverTheLimitIs413(t *testing.T) {
+func TestOversizedBodyGets413(t *testing.T) {
 	t.Parallel()
-	b := setup(t, serve(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
-	inner := b.handler
-	b.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
+	inner := p.handler
+	p.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, 100)
 		inner.ServeHTTP(w, r)
 	})
-	resp, body := b.send(t, "POST", "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n80\r\n"+strings.Repeat("x", 128)+"\r\n0\r\n\r\n")
+	resp, body := p.sendRaw(t, "POST", "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n80\r\n"+strings.Repeat("x", 128)+"\r\n0\r\n\r\n")
 	if resp.StatusCode != 413 || !strings.Contains(body, "100 bytes here (EDGE_MAX_BODY_BYTES") {
 		t.Errorf("%d %s", resp.StatusCode, body)
 	}
-	b.idle(t)
+	p.waitForIdle(t)
 }
 
-func TestABodyThatCannotBeReadIsTheCallersFault(t *testing.T) {
+func TestMalformedBodyGets400WithoutSuspectingReplica(t *testing.T) {
 	t.Parallel()
 	for name, body := range map[string]string{
 		"a bad size": "zz\r\nhello\r\n0\r\n\r\n", "a bad trailer": "5\r\nhello\r\n0\r\nno field\r\n\r\n", "no end of a chunk": "5\r\nhelloXX0\r\n\r\n",
 	} {
-		b := setup(t, serve(t, func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
-		for range 4 { // more than it takes to suspect a replica whose calls break
-			resp, problem := b.send(t, "POST", "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n"+body)
+		p := startProxy(t, startFunction(t, func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
+		for range 4 { // enough failures to make a replica suspected
+			resp, problem := p.sendRaw(t, "POST", "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n"+body)
 			if resp.StatusCode != 400 || !resp.Close {
 				t.Errorf("%s: %d %s, closes: %v", name, resp.StatusCode, problem, resp.Close)
 			}
 		}
-		b.idle(t)
-		if n := b.set.Suspicions(); n != 0 {
-			t.Errorf("%s: the replica is suspected for it", name)
+		p.waitForIdle(t)
+		if n := p.set.Suspicions(); n != 0 {
+			t.Errorf("%s: the replica was suspected", name)
 		}
 	}
 }
 
-func TestASlowUploadIsNotATimeout(t *testing.T) {
+func TestSlowUploadDoesNotTriggerHeaderTimeout(t *testing.T) {
 	t.Parallel()
-	b := setup(t, serve(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
-	b.timeout = time.Second
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
+	p.timeout = time.Second
 	r, w := io.Pipe()
 	go func() {
 		for range 6 {
 			_, _ = io.WriteString(w, "x")
-			time.Sleep(b.timeout / 4) // a slow caller
+			time.Sleep(p.timeout / 4) // a slow caller
 		}
 		_ = w.Close()
 	}()
-	resp, err := testkit.Client.Post(b.url+"/function/fib", "text/plain", r)
+	resp, err := testkit.Client.Post(p.url+"/function/fib", "text/plain", r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -229,14 +229,14 @@ func TestASlowUploadIsNotATimeout(t *testing.T) {
 	}
 }
 
-func TestAnEarlyAnswerEndsTheCallThoughTheBodyIsNotSent(t *testing.T) {
+func TestEarlyResponseEndsCallWithIncompleteBody(t *testing.T) {
 	t.Parallel()
-	b := setup(t, raw(t, func(c net.Conn, r *bufio.Reader) {
-		readHead(r)
+	p := startProxy(t, startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
+		readHeaderLines(r)
 		_, _ = io.WriteString(c, "HTTP/1.1 401 Unauthorized\r\nContent-Length: 2\r\n\r\nno")
 		_, _ = io.Copy(io.Discard, r)
 	}))
-	c, err := net.Dial("tcp", b.addr)
+	c, err := net.Dial("tcp", p.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -250,35 +250,35 @@ func TestAnEarlyAnswerEndsTheCallThoughTheBodyIsNotSent(t *testing.T) {
 	if body, err := io.ReadAll(resp.Body); resp.StatusCode != 401 || string(body) != "no" {
 		t.Fatalf("%d %q %v", resp.StatusCode, body, err)
 	}
-	b.idle(t)
+	p.waitForIdle(t)
 }
 
-// deadlines notes how long a caller's body may be silent: when and how often that is set, pace_test.go says.
-type deadlines struct {
+// deadlineRecorder is a ResponseWriter that records the read deadlines set on it.
+type deadlineRecorder struct {
 	http.ResponseWriter
-	b *bundle
+	proxy *testProxy
 }
 
-func (d deadlines) SetReadDeadline(t time.Time) error {
-	d.b.mu.Lock()
-	d.b.deadlines = append(d.b.deadlines, t)
-	d.b.mu.Unlock()
+func (d deadlineRecorder) SetReadDeadline(t time.Time) error {
+	d.proxy.mu.Lock()
+	d.proxy.deadlines = append(d.proxy.deadlines, t)
+	d.proxy.mu.Unlock()
 	return http.NewResponseController(d.ResponseWriter).SetReadDeadline(t)
 }
 
-func (d deadlines) Unwrap() http.ResponseWriter { return d.ResponseWriter }
+func (d deadlineRecorder) Unwrap() http.ResponseWriter { return d.ResponseWriter }
 
-func (b *bundle) noteDeadlines() {
-	inner := b.handler
-	b.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { inner.ServeHTTP(deadlines{w, b}, r) })
+func (p *testProxy) recordDeadlines() {
+	inner := p.handler
+	p.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { inner.ServeHTTP(deadlineRecorder{w, p}, r) })
 }
 
-// paced says whether the body of the last request had a deadline, and has none any more. It forgets them.
-func (b *bundle) paced(t *testing.T) bool {
+// deadlineWasSetAndCleared reports whether a read deadline was set and then cleared since the last call.
+func (p *testProxy) deadlineWasSetAndCleared(t *testing.T) bool {
 	t.Helper()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	all := b.deadlines
-	b.deadlines = nil
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := p.deadlines
+	p.deadlines = nil
 	return len(all) > 1 && !all[0].IsZero() && all[len(all)-1].IsZero()
 }

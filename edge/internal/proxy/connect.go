@@ -38,7 +38,7 @@ func (f *Forwarder) connect(ctx context.Context, x *exchange) (upstream.Exchange
 		conn, backlogFull, err := f.dialReplica(ctx, x)
 		if err == nil {
 			x.lease.MarkReached()
-			x.lease.Connected(x.dialTimeouts > 0)
+			x.lease.MarkConnected(x.dialTimeouts > 0)
 			if x.waitedForReplica {
 				x.restartHeaderTimeout()
 			}
@@ -61,7 +61,7 @@ func (f *Forwarder) connect(ctx context.Context, x *exchange) (upstream.Exchange
 // accepted nor refused the connection. A dial to a replica that is known to be busy uses a short timeout, and
 // is abandoned early when another call to it ends, so that it can be repeated at once.
 func (f *Forwarder) dialReplica(ctx context.Context, x *exchange) (conn upstream.Exchange, backlogFull bool, err error) {
-	if !x.lease.Squeezes() {
+	if !x.lease.IsDialLimited() {
 		conn, err = f.transport.Open(ctx, x.lease.Address, x.reuse)
 		return conn, err != nil && isDialTimeout(err), err
 	}
@@ -74,7 +74,7 @@ func (f *Forwarder) dialReplica(ctx context.Context, x *exchange) (conn upstream
 	freed := make(chan bool, 1)
 	go func() {
 		select {
-		case <-x.lease.Free():
+		case <-x.lease.BacklogFreed():
 			freed <- notify.Pause(dialCtx, acceptDelay)
 			cancel()
 		case <-dialCtx.Done():
@@ -117,7 +117,7 @@ func (x *exchange) failOver(cause error, backlogFull bool) error {
 	if backlogFull {
 		reason = errBusy
 	}
-	if backlogFull && time.Since(x.Began) < x.Patience && x.lease.Stay() {
+	if backlogFull && time.Since(x.Began) < x.Patience && x.lease.TryRedial() {
 		x.dialTimeouts++
 		return nil
 	}

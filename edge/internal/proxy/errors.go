@@ -104,7 +104,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 		replicaFailed = true
 	}
 	if replicaFailed {
-		x.lease.Broke()
+		x.lease.MarkFailed()
 	}
 	f.log.Info("no response from function", "fn", x.lease.Function.Name(), "replica", x.lease.Name, "status", p.Status, "err", err)
 	problem.Write(w, p)

@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	head "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -85,8 +85,8 @@ type Call struct {
 // exchange holds the state of a Call in progress.
 type exchange struct {
 	Call
-	request            head.Request
-	rewriter           head.Place
+	request            header.Request
+	rewriter           header.Place
 	respHeader         http.Header // sent to the caller
 	lease              *replica.Lease
 	reuse              upstream.Connection // ReuseAny: may be retried; ReuseNever: is being retried
@@ -186,21 +186,21 @@ func (x *exchange) abortResponse(err error) {
 func (x *exchange) initHeaderRules(r *http.Request) {
 	function := x.lease.Function
 	spec := function.Spec()
-	x.Path, x.Prefix = head.Seen(spec, function.Name(), x.Prefix, x.Path)
+	x.Path, x.Prefix = header.Seen(spec, function.Name(), x.Prefix, x.Path)
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if there is no peer address
-	x.request = head.Request{
+	x.request = header.Request{
 		Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: x.KeepForwarded, Prefix: x.Prefix,
 	}
 	x.trailer = x.declaredTrailers()
-	x.rewriter = head.Place{Host: r.Host, ProxyPrefix: x.request.PrefixBefore(), FixPaths: spec.FixPaths}
-	if x.Prefix != head.Root {
+	x.rewriter = header.Place{Host: r.Host, ProxyPrefix: x.request.PrefixBefore(), FixPaths: spec.FixPaths}
+	if x.Prefix != header.Root {
 		x.rewriter.Prefix, x.rewriter.SharedOrigin = x.Prefix, true
 	}
 }
 
 // upstreamHost returns the Host that the function sees.
 func (x *exchange) upstreamHost() string {
-	return head.Host(x.lease.Function.Spec(), x.request.Host, x.lease.Address)
+	return header.Host(x.lease.Function.Spec(), x.request.Host, x.lease.Address)
 }
 
 // startHeaderTimer starts a timer that calls cancel unless the response header arrives within HeaderTimeout.
@@ -244,16 +244,16 @@ func (x *exchange) processResponseHeader(received http.Header) error {
 	}
 	x.bodyRate.stop()
 	x.lease.Answered()
-	x.lease.Stream()
+	x.lease.MarkStreaming()
 	x.idleStream.start(x.lease)
 	for name := range received {
-		if head.Ours(name) || name == "Alt-Svc" {
+		if header.Ours(name) || name == "Alt-Svc" {
 			delete(received, name)
 		}
 	}
 	x.rewriter.Replica = x.lease.Address
 	x.rewriter.Correct(received)
-	head.ResolveCORS(received, x.respHeader)
+	header.ResolveCORS(received, x.respHeader)
 	if x.Answered != nil {
 		x.Answered(x.lease.Replica, received)
 	}

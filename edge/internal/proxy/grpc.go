@@ -50,7 +50,7 @@ func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *excha
 		fields[name] = append(fields[name], value)
 	})
 	for {
-		x.lease.Connected(true) // Release other dialers now, since net/http does not report the connect.
+		x.lease.MarkConnected(true) // Release other dialers now, since net/http does not report the connect.
 		path := x.Path
 		if strings.HasPrefix(path, "//") { // net/url would parse what follows as a host
 			path = "//" + x.lease.Address + path

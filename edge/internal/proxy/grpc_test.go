@@ -14,20 +14,21 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-type text = wrapperspb.StringValue
+type stringMsg = wrapperspb.StringValue
 
-// talker is a gRPC service of all four kinds.
-func talker() http.Handler {
+// newGRPCService returns a service with a unary, a server-streaming, a client-streaming and a bidirectional
+// method.
+func newGRPCService() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("/t.T/Unary", connect.NewUnaryHandler("/t.T/Unary", func(_ context.Context, r *connect.Request[text]) (*connect.Response[text], error) {
+	mux.Handle("/t.T/Unary", connect.NewUnaryHandler("/t.T/Unary", func(_ context.Context, r *connect.Request[stringMsg]) (*connect.Response[stringMsg], error) {
 		if r.Msg.GetValue() == "fail" {
 			return nil, connect.NewError(connect.CodeFailedPrecondition, errors.New("as asked"))
 		}
-		answer := connect.NewResponse(wrapperspb.String("hello " + r.Msg.GetValue() + r.Header().Get("X-Forwarded-Prefix")))
-		answer.Trailer().Set("X-Late", "1")
-		return answer, nil
+		resp := connect.NewResponse(wrapperspb.String("hello " + r.Msg.GetValue() + r.Header().Get("X-Forwarded-Prefix")))
+		resp.Trailer().Set("X-Late", "1")
+		return resp, nil
 	}))
-	mux.Handle("/t.T/Down", connect.NewServerStreamHandler("/t.T/Down", func(_ context.Context, r *connect.Request[text], s *connect.ServerStream[text]) error {
+	mux.Handle("/t.T/Down", connect.NewServerStreamHandler("/t.T/Down", func(_ context.Context, r *connect.Request[stringMsg], s *connect.ServerStream[stringMsg]) error {
 		for i := range 3 {
 			if err := s.Send(wrapperspb.String(fmt.Sprint(r.Msg.GetValue(), i))); err != nil {
 				return err
@@ -35,14 +36,14 @@ func talker() http.Handler {
 		}
 		return nil
 	}))
-	mux.Handle("/t.T/Up", connect.NewClientStreamHandler("/t.T/Up", func(_ context.Context, s *connect.ClientStream[text]) (*connect.Response[text], error) {
+	mux.Handle("/t.T/Up", connect.NewClientStreamHandler("/t.T/Up", func(_ context.Context, s *connect.ClientStream[stringMsg]) (*connect.Response[stringMsg], error) {
 		all := ""
 		for s.Receive() {
 			all += s.Msg().GetValue()
 		}
 		return connect.NewResponse(wrapperspb.String(all)), s.Err()
 	}))
-	mux.Handle("/t.T/Both", connect.NewBidiStreamHandler("/t.T/Both", func(_ context.Context, s *connect.BidiStream[text, text]) error {
+	mux.Handle("/t.T/Both", connect.NewBidiStreamHandler("/t.T/Both", func(_ context.Context, s *connect.BidiStream[stringMsg, stringMsg]) error {
 		for {
 			m, err := s.Receive()
 			if errors.Is(err, io.EOF) {
@@ -59,40 +60,40 @@ func talker() http.Handler {
 	return mux
 }
 
-// overHTTP2 is a client of the bundle that speaks h2c.
-func overHTTP2(t *testing.T) *http.Client {
+// newH2CClient returns a client that speaks cleartext HTTP/2.
+func newH2CClient(t *testing.T) *http.Client {
 	t.Helper()
-	var p http.Protocols
-	p.SetUnencryptedHTTP2(true)
-	transport := &http.Transport{Protocols: &p}
+	var protocols http.Protocols
+	protocols.SetUnencryptedHTTP2(true)
+	transport := &http.Transport{Protocols: &protocols}
 	t.Cleanup(transport.CloseIdleConnections)
 	return &http.Client{Transport: transport}
 }
 
-func TestGRPCOfAllFourKinds(t *testing.T) {
+func TestGRPCUnaryAndStreamingCalls(t *testing.T) {
 	t.Parallel()
-	var p http.Protocols
-	p.SetUnencryptedHTTP2(true)
-	function := httptest.NewUnstartedServer(talker())
-	function.Config.Protocols = &p
+	var protocols http.Protocols
+	protocols.SetUnencryptedHTTP2(true)
+	function := httptest.NewUnstartedServer(newGRPCService())
+	function.Config.Protocols = &protocols
 	function.Start()
 	defer function.Close()
-	b := setup(t, function.Listener.Addr().String())
+	tp := startProxy(t, function.Listener.Addr().String())
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	call := func(method string) *connect.Client[text, text] {
-		return connect.NewClient[text, text](overHTTP2(t), b.url+"/function/fib/t.T/"+method, connect.WithGRPC())
+	clientFor := func(method string) *connect.Client[stringMsg, stringMsg] {
+		return connect.NewClient[stringMsg, stringMsg](newH2CClient(t), tp.url+"/function/fib/t.T/"+method, connect.WithGRPC())
 	}
 
-	answer, err := call("Unary").CallUnary(ctx, connect.NewRequest(wrapperspb.String("you")))
-	if err != nil || answer.Msg.GetValue() != "hello you" || answer.Trailer().Get("X-Late") != "1" {
-		t.Errorf("unary: %v, %v", answer, err)
+	resp, err := clientFor("Unary").CallUnary(ctx, connect.NewRequest(wrapperspb.String("you")))
+	if err != nil || resp.Msg.GetValue() != "hello you" || resp.Trailer().Get("X-Late") != "1" {
+		t.Errorf("unary: %v, %v", resp, err)
 	}
-	if _, err := call("Unary").CallUnary(ctx, connect.NewRequest(wrapperspb.String("fail"))); connect.CodeOf(err) != connect.CodeFailedPrecondition {
+	if _, err := clientFor("Unary").CallUnary(ctx, connect.NewRequest(wrapperspb.String("fail"))); connect.CodeOf(err) != connect.CodeFailedPrecondition {
 		t.Errorf("an error of the function came as %v", err)
 	}
 
-	down, err := call("Down").CallServerStream(ctx, connect.NewRequest(wrapperspb.String("n")))
+	down, err := clientFor("Down").CallServerStream(ctx, connect.NewRequest(wrapperspb.String("n")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,42 +106,42 @@ func TestGRPCOfAllFourKinds(t *testing.T) {
 	}
 	_ = down.Close()
 
-	up := call("Up").CallClientStream(ctx)
+	up := clientFor("Up").CallClientStream(ctx)
 	for _, part := range []string{"a", "b", "c"} {
 		if err := up.Send(wrapperspb.String(part)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if answer, err := up.CloseAndReceive(); err != nil || answer.Msg.GetValue() != "abc" {
-		t.Errorf("client stream: %v, %v", answer, err)
+	if resp, err := up.CloseAndReceive(); err != nil || resp.Msg.GetValue() != "abc" {
+		t.Errorf("client stream: %v, %v", resp, err)
 	}
 
-	both := call("Both").CallBidiStream(ctx)
-	for _, part := range []string{"a", "b"} { // each answer before the next question
-		if err := both.Send(wrapperspb.String(part)); err != nil {
+	bidi := clientFor("Both").CallBidiStream(ctx)
+	for _, part := range []string{"a", "b"} { // each response is read before the next message is sent
+		if err := bidi.Send(wrapperspb.String(part)); err != nil {
 			t.Fatal(err)
 		}
-		if m, err := both.Receive(); err != nil || m.GetValue() != "echo "+part {
-			t.Fatalf("both: %v, %v", m, err)
+		if m, err := bidi.Receive(); err != nil || m.GetValue() != "echo "+part {
+			t.Fatalf("bidirectional stream: %v, %v", m, err)
 		}
 	}
-	if err := both.CloseRequest(); err != nil {
+	if err := bidi.CloseRequest(); err != nil {
 		t.Error(err)
 	}
-	if _, err := both.Receive(); !errors.Is(err, io.EOF) {
-		t.Errorf("both ended with %v", err)
+	if _, err := bidi.Receive(); !errors.Is(err, io.EOF) {
+		t.Errorf("bidirectional stream ended with %v", err)
 	}
-	_ = both.CloseResponse()
-	b.idle(t)
+	_ = bidi.CloseResponse()
+	tp.waitForIdle(t)
 }
 
-// A gRPC call of a function that speaks HTTP/1 only ends with an error of ours, and nothing hangs.
-func TestGRPCToAFunctionThatDoesNotSpeakItIsRefused(t *testing.T) {
+// A gRPC call to a function that only speaks HTTP/1 must fail rather than hang.
+func TestGRPCToHTTP1FunctionIsUnavailable(t *testing.T) {
 	t.Parallel()
-	b := setup(t, serve(t, func(http.ResponseWriter, *http.Request) {}))
-	client := connect.NewClient[text, text](overHTTP2(t), b.url+"/function/fib/t.T/Unary", connect.WithGRPC())
+	tp := startProxy(t, startFunction(t, func(http.ResponseWriter, *http.Request) {}))
+	client := connect.NewClient[stringMsg, stringMsg](newH2CClient(t), tp.url+"/function/fib/t.T/Unary", connect.WithGRPC())
 	if _, err := client.CallUnary(t.Context(), connect.NewRequest(wrapperspb.String("you"))); connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Errorf("%v", err)
 	}
-	b.idle(t)
+	tp.waitForIdle(t)
 }

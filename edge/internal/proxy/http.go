@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
@@ -113,12 +113,12 @@ func (x *exchange) replicaIsLeaving(ctx context.Context) bool {
 	defer timeout.Stop()
 	ticker := time.NewTicker(shutdownPollInterval)
 	defer ticker.Stop()
-	for !x.lease.Leaving() {
+	for !x.lease.IsLeaving() {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-timeout.C:
-			return x.lease.Leaving() // on a busy machine the last poll may be stale
+			return x.lease.IsLeaving() // on a busy machine the last poll may be stale
 		case <-ticker.C:
 		}
 	}

@@ -46,7 +46,7 @@ func (r *idleStream) checkIdle() {
 		r.timer.Reset(remaining)
 		return
 	}
-	r.lease.Rest()
+	r.lease.MarkIdle()
 	r.isIdle.Store(true)
 }
 
@@ -62,7 +62,7 @@ func (r *idleStream) recordActivity() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.timer != nil && r.isIdle.Swap(false) {
-		r.lease.Stir()
+		r.lease.MarkActive()
 		r.timer.Reset(r.timeout)
 	}
 }

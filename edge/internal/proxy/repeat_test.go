@@ -19,10 +19,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// endsUsed is a function whose connections take one request and end with the next, as those of a process that is being replaced.
-func endsUsed(t *testing.T, requests *atomic.Int32) string {
-	return raw(t, func(c net.Conn, r *bufio.Reader) {
-		for n := 0; len(readHead(r)) > 0; n++ {
+// startOneShotFunction starts a function that responds to the first request on each connection and closes the
+// connection on the second, like a process that is being replaced.
+func startOneShotFunction(t *testing.T, requests *atomic.Int32) string {
+	return startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
+		for n := 0; len(readHeaderLines(r)) > 0; n++ {
 			requests.Add(1)
 			if n > 0 {
 				return
@@ -32,35 +33,35 @@ func endsUsed(t *testing.T, requests *atomic.Int32) string {
 	})
 }
 
-func TestAUsedConnectionMayEndUnderARequest(t *testing.T) {
+func TestIdempotentRequestIsRetriedWhenReusedConnectionCloses(t *testing.T) {
 	t.Parallel()
 	for _, method := range []string{"GET", "HEAD", "OPTIONS", "PUT", "DELETE"} {
 		var requests atomic.Int32
-		b := setup(t, endsUsed(t, &requests))
+		p := startProxy(t, startOneShotFunction(t, &requests))
 		for n := range 10 {
-			resp, body := b.send(t, method, method+" /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\n\r\n")
+			resp, body := p.sendRaw(t, method, method+" /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\n\r\n")
 			if resp.StatusCode != 200 {
 				t.Errorf("%s %d: %d %s", method, n, resp.StatusCode, body)
 			}
 		}
-		if got := requests.Load(); got < 15 || got > 19 { // each second one meets a used connection, at least
+		if got := requests.Load(); got < 15 || got > 19 { // at least every second call reuses a connection
 			t.Errorf("%s: the function has seen %d requests", method, got)
 		}
 	}
 }
 
-// What may not be repeated fails once, and has new connections from then on.
-func TestAFunctionThatEndsUsedConnectionsGetsNewOnes(t *testing.T) {
+// A request that cannot be retried fails once. Later ones get new connections.
+func TestNonIdempotentRequestsAvoidReuseAfterFailure(t *testing.T) {
 	t.Parallel()
 	for _, request := range []string{
 		"POST /function/fib HTTP/1.1\r\nHost: e\r\nIdempotency-Key: k\r\nContent-Length: 0\r\n\r\n",
 		"PATCH /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\n\r\n",
 	} {
 		var requests atomic.Int32
-		b := setup(t, endsUsed(t, &requests))
+		p := startProxy(t, startOneShotFunction(t, &requests))
 		var statuses []int
 		for range 10 {
-			resp, _ := b.send(t, "POST", request)
+			resp, _ := p.sendRaw(t, "POST", request)
 			statuses = append(statuses, resp.StatusCode)
 		}
 		if want := []int{200, 502, 200, 200, 200, 200, 200, 200, 200, 200}; !slices.Equal(statuses, want) || requests.Load() != 10 {
@@ -69,68 +70,69 @@ func TestAFunctionThatEndsUsedConnectionsGetsNewOnes(t *testing.T) {
 	}
 }
 
-// drain says in the table that a replica goes away.
-func (b *bundle) drain(replica int) {
-	rec := proto.Clone(b.record).(*wire.FunctionRecord)
+// markDraining applies a record in which the replica with the given index is draining.
+func (p *testProxy) markDraining(replica int) {
+	rec := proto.Clone(p.record).(*wire.FunctionRecord)
 	rec.Version.Seq++
 	rec.Replicas[replica].State = wire.ReplicaState_REPLICA_STATE_DRAINING
-	b.set.Apply(rec, &function.Specification{NumberParallelRequestPerPod: 10})
+	p.set.Apply(rec, &function.Specification{NumberParallelRequestPerPod: 10})
 }
 
-// A replica that ends in the middle of a call, with or without the table knowing that it is to go.
-func TestACallThatBreaksOnAReplicaThatGoesAwayIsRepeatedWhereThatIsSafe(t *testing.T) {
+// A replica closes the connection in the middle of a call, with or without the table showing that it is
+// draining.
+func TestFailoverFromDrainingReplicaOnlyWhenSafe(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		method, body  string
-		drained, some bool // some: part of an answer has come
-		status        int
-		calls         int32
-		late          time.Duration // after the break the table says so
+		method, body             string
+		drained, partialResponse bool
+		status                   int
+		calls                    int32
+		drainDelay               time.Duration // between the failure and the table's update
 	}{
-		"GET":                           {"GET", "", true, false, 200, 2, 0},
-		"GET, the table is late":        {"GET", "", true, false, 200, 3, 30 * time.Millisecond},
-		"HEAD":                          {"HEAD", "", true, false, 200, 2, 0},
-		"DELETE":                        {"DELETE", "", true, false, 200, 2, 0},
-		"PUT without a body":            {"PUT", "", true, false, 200, 2, 0},
-		"POST":                          {"POST", "", true, false, 502, 1, 0},
-		"PATCH":                         {"PATCH", "", true, false, 502, 1, 0},
-		"PUT with a body":               {"PUT", "body", true, false, 502, 1, 0},
-		"GET, part of the answer came":  {"GET", "", true, true, 502, 1, 0},
-		"GET, the replica was to stay":  {"GET", "", false, false, 502, 2, 0},
-		"POST, the replica was to stay": {"POST", "body", false, false, 502, 1, 0},
+		"GET":                        {"GET", "", true, false, 200, 2, 0},
+		"GET, the table is late":     {"GET", "", true, false, 200, 3, 30 * time.Millisecond},
+		"HEAD":                       {"HEAD", "", true, false, 200, 2, 0},
+		"DELETE":                     {"DELETE", "", true, false, 200, 2, 0},
+		"PUT without a body":         {"PUT", "", true, false, 200, 2, 0},
+		"POST":                       {"POST", "", true, false, 502, 1, 0},
+		"PATCH":                      {"PATCH", "", true, false, 502, 1, 0},
+		"PUT with a body":            {"PUT", "body", true, false, 502, 1, 0},
+		"GET, partial response":      {"GET", "", true, true, 502, 1, 0},
+		"GET, replica not draining":  {"GET", "", false, false, 502, 2, 0},
+		"POST, replica not draining": {"POST", "body", false, false, 502, 1, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var b *bundle
+			var p *testProxy
 			var calls atomic.Int32
-			ends := raw(t, func(conn net.Conn, r *bufio.Reader) {
-				if len(readHead(r)) == 0 {
+			failing := startRawFunction(t, func(conn net.Conn, r *bufio.Reader) {
+				if len(readHeaderLines(r)) == 0 {
 					return
 				}
 				calls.Add(1)
 				_, _ = io.CopyN(io.Discard, r, int64(len(c.body)))
-				if c.drained && c.late > 0 {
-					late := time.AfterFunc(c.late, func() { b.drain(0) })
-					t.Cleanup(func() { late.Stop() })
+				if c.drained && c.drainDelay > 0 {
+					timer := time.AfterFunc(c.drainDelay, func() { p.markDraining(0) })
+					t.Cleanup(func() { timer.Stop() })
 				} else if c.drained {
-					b.drain(0)
+					p.markDraining(0)
 				}
-				if c.some {
+				if c.partialResponse {
 					_, _ = io.WriteString(conn, "HTTP/1.1 20")
 				}
 			})
-			stays := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+			healthy := startFunction(t, func(w http.ResponseWriter, _ *http.Request) {
 				calls.Add(1)
 				w.Header().Set("X-From", "the other")
 			})
-			b = setup(t, ends, stays)
-			hold, _ := b.fn.Choose(load.Sync, nil) // the first call goes to the replica that ends
+			p = startProxy(t, failing, healthy)
+			hold, _ := p.fn.Choose(load.Sync, nil) // load the healthy replica, so that the call goes to the failing one
 			if hold.Name == "fn-fib-0" {
 				hold.End()
-				hold, _ = b.fn.Choose(load.Sync, nil)
+				hold, _ = p.fn.Choose(load.Sync, nil)
 			}
 			defer hold.End()
-			req, err := http.NewRequestWithContext(t.Context(), c.method, b.url+"/function/fib", strings.NewReader(c.body))
+			req, err := http.NewRequestWithContext(t.Context(), c.method, p.url+"/function/fib", strings.NewReader(c.body))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -10,13 +10,13 @@ import (
 	"testing"
 )
 
-func TestTrailersOfARequestReachTheFunction(t *testing.T) {
+func TestRequestTrailersAreFilteredAndForwarded(t *testing.T) {
 	t.Parallel()
-	b := setup(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		fmt.Fprintf(w, "%s %v %v", body, err, r.Trailer)
 	}))
-	conn, err := net.Dial("tcp", b.addr)
+	conn, err := net.Dial("tcp", p.addr)
 	if err != nil {
 		t.Fatal(err)
 	}

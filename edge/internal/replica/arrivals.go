@@ -11,68 +11,70 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// arrivalWithin is how long after it was announced the address of a run is expected.
-const arrivalWithin = 10 * time.Second
+// runAddressTimeout is how long the address of a job run is expected after the run appears in the table.
+const runAddressTimeout = 10 * time.Second
 
-// arrivals are runs of jobs that may call already, from addresses that are not known yet. The zero value has none.
-type arrivals struct {
-	until atomic.Int64 // unix nanoseconds until which an address is expected; 0: none is
+// expectedRuns tracks job runs that are starting and may already be calling the edge, although the function
+// table does not have their addresses yet. The zero value is ready to use.
+type expectedRuns struct {
+	until atomic.Int64 // Unix nanoseconds until which an address is expected; 0 if none is
 
-	mu   sync.Mutex
-	news chan struct{} // closed when addresses of runs have changed; nil: nobody waits
+	mu      sync.Mutex
+	changed chan struct{} // closed when the runs change; nil if nobody is waiting
 }
 
-// follow a change of the runs in the table. before is what it said of the job that has changed; nil: nothing.
-func (a *arrivals) follow(now time.Time, before *view, jobs map[string]*view) {
+// update recomputes the deadline after a job's record has changed, and wakes the waiters. previous is that
+// job's former view, or nil if it is new.
+func (a *expectedRuns) update(now time.Time, previous *view, jobs map[string]*view) {
 	until := int64(0)
 	for _, v := range jobs {
 		for _, run := range v.record.GetReplicas() {
-			if !arrives(run) {
+			if !lacksAddress(run) {
 				continue
 			}
 			until = max(until, a.until.Load())
-			if before == nil || !slices.ContainsFunc(before.record.GetReplicas(), func(r *wire.Replica) bool { return r.GetName() == run.GetName() }) {
-				until = now.Add(arrivalWithin).UnixNano()
+			if previous == nil || !slices.ContainsFunc(previous.record.GetReplicas(), func(r *wire.Replica) bool { return r.GetName() == run.GetName() }) {
+				until = now.Add(runAddressTimeout).UnixNano()
 			}
 		}
 	}
 	a.until.Store(until)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.news != nil {
-		close(a.news)
-		a.news = nil
+	if a.changed != nil {
+		close(a.changed)
+		a.changed = nil
 	}
 }
 
-func arrives(run *wire.Replica) bool {
+func lacksAddress(run *wire.Replica) bool {
 	return run.GetHost() == "" && run.GetState() == wire.ReplicaState_REPLICA_STATE_STARTING
 }
 
-func (a *arrivals) next() <-chan struct{} {
+func (a *expectedRuns) changeSignal() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.news == nil {
-		a.news = make(chan struct{})
+	if a.changed == nil {
+		a.changed = make(chan struct{})
 	}
-	return a.news
+	return a.changed
 }
 
-// Arriving says whether a caller at addr may be a run of a job whose address is not known yet.
-func (s *Set) Arriving(addr netip.Addr) bool {
-	until := s.arrivals.until.Load()
-	return until != 0 && time.Now().UnixNano() < until && len(s.at(addr)) == 0
+// MayBeNewRun reports whether a caller at addr could be a job run whose address is not in the table yet.
+func (s *Set) Arriving /*→MayBeNewRun*/ (addr netip.Addr) bool {
+	until := s.expectedRuns.until.Load()
+	return until != 0 && time.Now().UnixNano() < until && len(s.ownersOf(addr)) == 0
 }
 
-// AwaitArrival waits until addr is known, or no run is expected any more, or ctx ends.
-func (s *Set) AwaitArrival(ctx context.Context, addr netip.Addr) {
+// WaitForRunAddress waits until addr is known, no run's address is expected any more, or ctx ends.
+func (s *Set) AwaitArrival /*→WaitForRunAddress*/ (ctx context.Context, addr netip.Addr) {
 	for {
-		news := s.arrivals.next()
+		changed := s.expectedRuns.changeSignal()
 		if !s.Arriving(addr) {
 			return
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-ctx.Done():
 			return
 		}

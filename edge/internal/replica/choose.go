@@ -10,267 +10,279 @@ import (
 )
 
 const (
-	// compareAll is up to how many replicas all are compared; of more, two at random.
-	compareAll = 8
-	// A replica is suspected after one connection that did not come about, or after brokenInARow calls in a row that broke, or
-	// timed out, before an answer. It is passed over while there are others: for suspectFor, then until a trial, one call at a
-	// time, is answered. Each trial doubles the time to the next, up to suspectMost.
-	brokenInARow = 3
-	suspectFor   = time.Second
-	suspectMost  = 30 * time.Second
-	// slowStart is how long a replica that joins others takes to get a full part of the calls. It begins at a tenth.
-	slowStart   = 5 * time.Second
-	fullWeight  = 100
-	firstWeight = fullWeight / 10
+	// maxFullScan is the largest number of replicas that are all compared. With more, two are picked at
+	// random.
+	maxFullScan = 8
+	// A replica becomes suspected after one failed dial, or after failureThreshold consecutive calls that
+	// failed or timed out before a response. While there are alternatives, it is avoided for minSuspicion and
+	// then gets single trial calls until one is answered. Each trial doubles the time to the next, up to
+	// maxSuspicion.
+	failureThreshold = 3
+	minSuspicion     = time.Second
+	maxSuspicion     = 30 * time.Second
+	// slowStart is how long a replica that joins others takes to ramp up from initialWeight to fullWeight.
+	slowStart     = 5 * time.Second
+	fullWeight    = 100
+	initialWeight = fullWeight / 10
 )
 
-// Lease is one counted call on one replica. End it exactly when the call is over, body included.
+// Lease is one call's claim on a replica. It counts as load until End, which must be called when the call is
+// over, including its body.
 type Lease struct {
 	*Replica
-	Function *Function
-	call     load.Call
-	slots    slotted
-	inside   bool // the door of its replica counts it
+	Function        *Function
+	call            load.Call
+	slots           heldSlots
+	holdsDialPermit bool // counted by the replica's dialLimiter
 }
 
-// Choose counts a call, of a caller that waits, on the least loaded usable replica. skip (may be nil) passes over replicas already
-// tried. False: none may be used now, the function's limits of sync calls are reached, or they wait for what it depends on.
+// Choose leases the least loaded usable replica. skip, if not nil, excludes replicas that were already tried.
+// It returns false if no replica is available now, a sync concurrency limit is reached, or the function is
+// waiting for a dependency.
 func (f *Function) Choose(kind load.Kind, skip func(*Replica) bool) (*Lease, bool) {
 	if kind == load.Sync && len(f.Awaited()) > 0 {
 		return nil, false
 	}
-	// A replica that closes between the look and the count is undone and the choice repeated; each repeat needs a change
-	// of the table, a pace reached or a trial begun meanwhile, so a few are plenty.
-	if f.Spec().NumberParallelRequestSync > 0 && !f.slots.room() {
+	if f.Spec().NumberParallelRequestSync > 0 && !f.slots.hasCapacity() {
 		return nil, false
 	}
+	// tryLease fails only if the table changed, a limit was reached or a trial began since pickReplica, so a
+	// few attempts are enough.
 	for range 4 {
-		r := f.least(skip)
+		r := f.pickReplica(skip)
 		if r == nil {
 			return nil, false
 		}
-		if lease, ok := f.begin(r, kind, true); ok {
+		if lease, ok := f.tryLease(r, kind, true); ok {
 			return lease, true
 		}
 	}
 	return nil, false
 }
 
-// Reserve counts a call on the named replica, whatever its load and pace. False: it may not be used now.
+// Reserve leases the named replica regardless of its load and warm-up limit. It returns false if the replica
+// is not available now.
 func (f *Function) Reserve(name string, kind load.Kind) (*Lease, bool) {
 	for _, r := range f.Replicas() {
 		if r.Name == name && r.Usable() {
-			return f.begin(r, kind, false)
+			return f.tryLease(r, kind, false)
 		}
 	}
 	return nil, false
 }
 
-// begin counts first and looks afterwards: a draining replica reported with zero open gets no call after the report.
-func (f *Function) begin(r *Replica, kind load.Kind, paced bool) (*Lease, bool) {
-	slots, ok := f.takeSlots(r, kind)
+// tryLease leases r if its limits allow. It counts the call before checking that r is still usable, so that a
+// draining replica gets no call after it was reported with zero open calls.
+func (f *Function) tryLease(r *Replica, kind load.Kind, enforceWarmup bool) (*Lease, bool) {
+	slots, ok := f.acquireSlots(r, kind)
 	if !ok {
 		return nil, false
 	}
-	inside := false
-	if kind != load.Delivery { // the queue decides how many of those there are
-		if inside, ok = r.slot.door.enter(); !ok {
-			f.freeSlots(r.slot, slots)
+	holdsDialPermit := false
+	if kind != load.Delivery { // the queue limits deliveries
+		if holdsDialPermit, ok = r.shared.dials.acquire(); !ok {
+			f.releaseSlots(r.shared, slots)
 			return nil, false
 		}
 	}
-	call, open := f.load.Begin(&r.slot.load, kind)
-	if !r.slot.usable() || paced && (r.slot.paced.Load() && open > f.pace() || !r.slot.trial()) {
+	call, open := f.load.Begin(&r.shared.load, kind)
+	if !r.shared.isUsable() || enforceWarmup && (r.shared.warmingUp.Load() && open > f.warmupLimit() || !r.shared.admitTrial()) {
 		call.End()
-		f.freeSlots(r.slot, slots)
-		if inside {
-			r.slot.door.leave()
+		f.releaseSlots(r.shared, slots)
+		if holdsDialPermit {
+			r.shared.dials.release()
 		}
 		return nil, false
 	}
-	return &Lease{Replica: r, Function: f, call: call, slots: slots, inside: inside}, true
+	return &Lease{Replica: r, Function: f, call: call, slots: slots, holdsDialPermit: holdsDialPermit}, true
 }
 
-func (f *Function) pace() int64 { return int64(max(1, f.Spec().NumberParallelRequestPerPod)) }
+// warmupLimit returns the maximum number of open calls on a replica that is warming up.
+func (f *Function) warmupLimit() int64 { return int64(max(1, f.Spec().NumberParallelRequestPerPod)) }
 
-// least is the usable replica with the fewest open calls; ties go round. Nil: there is none, or a call had better wait for a busy one.
-func (f *Function) least(skip func(*Replica) bool) *Replica {
-	best := f.lightest(skip)
-	if best != nil && best.slot.refusing.Load() != 0 && best.suspected() && f.Full() {
+// pickReplica returns the best replica for a call, or nil if there is none. It also returns nil if the best
+// one refuses connections while another is merely busy, because waiting for that one is better.
+func (f *Function) pickReplica(skip func(*Replica) bool) *Replica {
+	best := f.leastLoaded(skip)
+	if best != nil && best.shared.refusingSince.Load() != 0 && best.isSuspected() && f.Full() {
 		return nil
 	}
 	return best
 }
 
-func (f *Function) lightest(skip func(*Replica) bool) *Replica {
+// leastLoaded returns the available replica with the fewest open calls, breaking ties round-robin.
+func (f *Function) leastLoaded(skip func(*Replica) bool) *Replica {
 	all := f.Replicas()
 	if len(all) == 0 {
 		return nil
 	}
-	turn := int(f.turn.Add(1))
-	if len(all) > compareAll {
+	offset := int(f.roundRobin.Add(1))
+	if len(all) > maxFullScan {
 		a, b := all[rand.IntN(len(all))], all[rand.IntN(len(all))]
-		if best := f.better(f.better(nil, a, skip), b, skip); best != nil {
+		if best := f.preferredOf(f.preferredOf(nil, a, skip), b, skip); best != nil {
 			return best
 		}
-		// Both closed or tried: look at everything.
+		// Neither is available, so scan them all.
 	}
 	var best *Replica
 	for i := range all {
-		best = f.better(best, all[(turn+i)%len(all)], skip)
+		best = f.preferredOf(best, all[(offset+i)%len(all)], skip)
 	}
 	return best
 }
 
-// better is r where it may be used and beats best, else best.
-func (f *Function) better(best, r *Replica, skip func(*Replica) bool) *Replica {
-	if !r.Usable() || !r.slot.door.room() || skip != nil && skip(r) {
+// preferredOf returns r if it is available and preferable to best, and best otherwise. best may be nil.
+func (f *Function) preferredOf(best, r *Replica, skip func(*Replica) bool) *Replica {
+	if !r.Usable() || !r.shared.dials.hasCapacity() || skip != nil && skip(r) {
 		return best
 	}
-	if r.slot.paced.Load() && r.slot.load.Open() >= f.pace() {
+	if r.shared.warmingUp.Load() && r.shared.load.Open() >= f.warmupLimit() {
 		return best
 	}
-	if f.Spec().NumberParallelRequestPerPodSync > 0 && !r.slot.slots.room() {
+	if f.Spec().NumberParallelRequestPerPodSync > 0 && !r.shared.slots.hasCapacity() {
 		return best
 	}
 	if best == nil {
 		return r
 	}
-	if a, b := r.suspected(), best.suspected(); a != b {
+	if a, b := r.isSuspected(), best.isSuspected(); a != b {
 		if b {
 			return r
 		}
 		return best
 	}
-	if r.slot.lighter(best.slot) {
+	if r.shared.isLessLoaded(best.shared) {
 		return r
 	}
 	return best
 }
 
-func (r *Replica) suspected() bool {
-	until := r.slot.suspect.Load()
+func (r *Replica) isSuspected() bool {
+	until := r.shared.suspectedUntil.Load()
 	return until != 0 && time.Now().UnixNano() < until
 }
 
-// lighter says whether one more call is less to s than to other, for its weight.
-func (s *slot) lighter(other *slot) bool {
+// isLessLoaded reports whether s is less loaded than other, taking slow-start weights into account.
+func (s *replicaState) isLessLoaded(other *replicaState) bool {
 	mine, others := s.load.Open(), other.load.Open()
-	if s.joined.Load() == 0 && other.joined.Load() == 0 {
+	if s.slowStartSince.Load() == 0 && other.slowStartSince.Load() == 0 {
 		return mine < others
 	}
 	now := time.Now()
 	return (mine+1)*other.weight(now) < (others+1)*s.weight(now)
 }
 
-// weight is the part of the calls that a replica gets, of fullWeight.
-func (s *slot) weight(now time.Time) int64 {
-	joined := s.joined.Load()
+// weight returns the replica's relative share of calls, up to fullWeight.
+func (s *replicaState) weight(now time.Time) int64 {
+	joined := s.slowStartSince.Load()
 	if joined == 0 {
 		return fullWeight
 	}
 	age := now.UnixNano() - joined
 	if age >= int64(slowStart) {
-		s.joined.Store(0)
+		s.slowStartSince.Store(0)
 		return fullWeight
 	}
-	return max(firstWeight, fullWeight*age/int64(slowStart))
+	return max(initialWeight, fullWeight*age/int64(slowStart))
 }
 
-// trial says whether a call may go to a replica that is chosen: to one that was suspected, only the first in its time.
-func (s *slot) trial() bool {
-	until := s.suspect.Load()
+// admitTrial reports whether a call may go to the chosen replica. When a suspicion has expired, only the
+// first call is admitted, as a trial, and the suspicion is extended.
+func (s *replicaState) admitTrial() bool {
+	until := s.suspectedUntil.Load()
 	if until == 0 {
 		return true
 	}
 	now := time.Now()
 	if now.UnixNano() < until {
-		return true // all are suspected
+		return true // it was chosen despite the suspicion, so there is no alternative
 	}
-	if !s.suspect.CompareAndSwap(until, now.Add(suspicion(s.suspicions.Load()+1)).UnixNano()) {
+	if !s.suspectedUntil.CompareAndSwap(until, now.Add(suspicionDuration(s.suspicions.Load()+1)).UnixNano()) {
 		return false
 	}
 	s.suspicions.Add(1)
 	return true
 }
 
-// suspicion is how long the n-th in a row is, from 1.
-func suspicion(n int32) time.Duration {
-	return min(suspectFor<<min(max(n-1, 0), 10), suspectMost)
+// suspicionDuration returns the length of the nth consecutive suspicion, counting from 1.
+func suspicionDuration(n int32) time.Duration {
+	return min(minSuspicion<<min(max(n-1, 0), 10), maxSuspicion)
 }
 
-// suspected from now on, unless it is.
-func (l *Lease) suspected() {
-	s := l.slot
-	until, now := s.suspect.Load(), time.Now()
-	if now.UnixNano() >= until && s.suspect.CompareAndSwap(until, now.Add(suspicion(s.suspicions.Load()+1)).UnixNano()) {
+// markSuspected starts a suspicion of the replica, unless one is in effect.
+func (l *Lease) markSuspected() {
+	s := l.shared
+	until, now := s.suspectedUntil.Load(), time.Now()
+	if now.UnixNano() >= until && s.suspectedUntil.CompareAndSwap(until, now.Add(suspicionDuration(s.suspicions.Load()+1)).UnixNano()) {
 		s.suspicions.Add(1)
 		l.Function.set.suspicions.Add(1)
 	}
 }
 
-// Answered says that response headers came: after PacedAnswers of them a just-woken replica is a replica like any other.
-func (l *Lease) Answered() {
+// MarkResponded records that a response header arrived. This clears the replica's failure state and counts
+// towards the end of its warm-up.
+func (l *Lease) Answered /*→MarkResponded*/ () {
 	l.MarkReached()
-	s := l.slot
-	if s.refusing.Load() != 0 {
-		told := s.confirmed()
-		s.refusing.Store(0)
-		if told {
-			l.Function.load.Changed()
+	s := l.shared
+	if s.refusingSince.Load() != 0 {
+		wasConfirmed := s.isRefusalConfirmed()
+		s.refusingSince.Store(0)
+		if wasConfirmed {
+			l.Function.load.MarkChanged()
 		}
 	}
-	if s.broken.Load() != 0 || s.suspect.Load() != 0 {
-		s.broken.Store(0)
+	if s.failures.Load() != 0 || s.suspectedUntil.Load() != 0 {
+		s.failures.Store(0)
 		s.suspicions.Store(0)
-		s.suspect.Store(0)
+		s.suspectedUntil.Store(0)
 	}
-	if s.paced.Load() && s.answers.Add(1) >= PacedAnswers && s.paced.Swap(false) {
-		l.Function.set.woken(l.Function)
+	if s.warmingUp.Load() && s.warmupResponses.Add(1) >= WarmupResponses && s.warmingUp.Swap(false) {
+		l.Function.set.notifyAvailable(l.Function)
 	}
 }
 
-// Unreachable says that the dial failed: others are preferred for a while. refused: nothing listens there, so that a replica no record
-// has is none. Otherwise it is busy (see door), or unreachable if it has never accepted a connection.
-func (l *Lease) Unreachable(refused bool) {
-	l.suspected()
+// MarkDialFailed records a failed dial, so that other replicas are preferred for a while. If the connection
+// was refused, nothing listens there and a hint for the replica is dropped. Otherwise the replica is busy
+// (see dialLimiter), or unreachable if it has never accepted a connection.
+func (l *Lease) Unreachable /*→MarkDialFailed*/ (refused bool) {
+	l.markSuspected()
 	if !refused {
-		l.slot.firstTimeout.CompareAndSwap(0, time.Now().UnixNano())
-		l.slot.door.shut()
+		l.shared.firstTimeout.CompareAndSwap(0, time.Now().UnixNano())
+		l.shared.dials.onDialTimeout()
 	} else {
-		now, told := time.Now().UnixNano(), l.slot.confirmed()
-		l.slot.refusing.CompareAndSwap(0, now)
-		l.slot.refused.Store(now)
-		if !told && l.slot.confirmed() {
-			l.Function.load.Changed() // so that explain knows it, too
+		now, wasConfirmed := time.Now().UnixNano(), l.shared.isRefusalConfirmed()
+		l.shared.refusingSince.CompareAndSwap(0, now)
+		l.shared.lastRefusal.Store(now)
+		if !wasConfirmed && l.shared.isRefusalConfirmed() {
+			l.Function.load.MarkChanged() // report it now, for the explain route
 		}
 		l.Function.dropHint(l.Life())
 	}
 }
 
-// comesBack is how long a replica may refuse connections, while the orchestrator calls it ready, and still be taken for one that starts
-// again. One that refuses for longer has another fault, such as a wrong port.
-const comesBack = 10 * time.Second
+// restartWindow is how long a ready replica may refuse connections and still be assumed to be restarting.
+// After that it probably has another fault, such as a wrong port.
+const restartWindow = 10 * time.Second
 
-// ComesBack says whether a replica that refuses connections is likely to take them soon: its process has ended and starts again, which the
-// orchestrator has not noticed yet.
-func (f *Function) ComesBack() bool {
+// MayBeRestarting reports whether a replica began refusing connections only recently. Its process has
+// probably exited and will be back soon, and the orchestrator has not noticed yet.
+func (f *Function) ComesBack /*→MayBeRestarting*/ () bool {
 	now := time.Now().UnixNano()
 	return slices.ContainsFunc(f.Replicas(), func(r *Replica) bool {
-		since := r.slot.refusing.Load()
-		return r.Usable() && since != 0 && now-since < int64(comesBack)
+		since := r.shared.refusingSince.Load()
+		return r.Usable() && since != 0 && now-since < int64(restartWindow)
 	})
 }
 
-// Broke says that the call broke, or was not answered in time, and that it was not the caller's doing.
-func (l *Lease) Broke() {
-	if l.slot.broken.Add(1) >= brokenInARow {
-		l.suspected()
+// MarkFailed records that the call failed or timed out before a response, through no fault of the caller.
+func (l *Lease) MarkFailed() {
+	if l.shared.failures.Add(1) >= failureThreshold {
+		l.markSuspected()
 	}
 }
 
-// Leaving says whether the table has the replica on its way out, or not at all any more.
-func (l *Lease) Leaving() bool {
+// IsLeaving reports whether the table shows the replica as draining or gone, or no longer lists it.
+func (l *Lease) IsLeaving() bool {
 	for _, r := range l.Function.Replicas() {
 		if r.Name == l.Name {
 			return r.State == wire.ReplicaState_REPLICA_STATE_DRAINING || r.State == wire.ReplicaState_REPLICA_STATE_GONE
@@ -279,27 +291,28 @@ func (l *Lease) Leaving() bool {
 	return true
 }
 
-// Stream marks the call as an open stream: response headers went out, or the connection was upgraded.
-func (l *Lease) Stream() { l.call.Stream() }
+// MarkStreaming records that the response header was sent or the connection was upgraded.
+func (l *Lease) MarkStreaming() { l.call.MarkStreaming() }
 
-// Rest says that nothing moves in the stream: it keeps the function awake no longer, until Stir. Not at the same time as End.
-func (l *Lease) Rest() { l.call.Rest() }
+// MarkIdle stops a silent stream from keeping the function awake, until MarkActive. It must not be called
+// concurrently with End.
+func (l *Lease) MarkIdle() { l.call.MarkIdle() }
 
-// Stir ends a Rest.
-func (l *Lease) Stir() { l.call.Stir() }
+// MarkActive undoes MarkIdle.
+func (l *Lease) MarkActive() { l.call.MarkActive() }
 
-// End takes the call off the counts. Only the first End counts.
+// End releases the lease. Only the first call changes the load counts.
 func (l *Lease) End() {
 	l.call.End()
 	slots := l.slots
-	l.slots = slotted{}
-	l.Function.freeSlots(l.slot, slots)
-	l.leaveDoor()
-	full := l.slot.door.most.Load() != 0
-	if full {
-		l.slot.door.ended()
+	l.slots = heldSlots{}
+	l.Function.releaseSlots(l.shared, slots)
+	l.releaseDialPermit()
+	dialsLimited := l.shared.dials.limit.Load() != 0
+	if dialsLimited {
+		l.shared.dials.onCallEnded()
 	}
-	if full || l.slot.paced.Load() || slots != (slotted{}) && l.Function.load.Parked() > 0 {
-		l.Function.set.woken(l.Function)
+	if dialsLimited || l.shared.warmingUp.Load() || slots != (heldSlots{}) && l.Function.load.Pending() > 0 {
+		l.Function.set.notifyAvailable(l.Function)
 	}
 }

@@ -7,58 +7,58 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Course is how a function's starts go, by its records. All edges get the same records, so all see the same course,
-// whichever of them has the callers.
-type Course struct {
-	StartingSince time.Time     // replicas are wanted, and none is ready; zero: that is not so
-	ReadySince    time.Time     // zero: no replica is ready
-	StartSeen     bool          // else ReadySince is only when this edge first heard of the function
-	Usual         time.Duration // of starts, weighted towards the last; 0: none was seen
-	Crash         string        // what was said of a replica that has crashed, and is not ready again
+// StartHistory summarizes a function's starts. It is derived from the records, which all edges receive, so
+// every edge sees the same history whether or not it has callers.
+type StartHistory struct {
+	StartingSince                        time.Time // since when replicas are wanted but none is ready; otherwise zero
+	ReadySince                           time.Time // zero if no replica is ready
+	StartSeen                            bool      // if false, ReadySince is only when this edge learned of the function
+	Usual/*→TypicalStart*/ time.Duration // moving average of start durations; 0 if none was seen
+	Crash                                string // status detail of a crashed replica that is not ready again
 
-	crashed string // the name of that replica
-	known   bool   // there was a record
-	timed   bool   // the start under way was seen from its beginning, and had no crash
+	crashedReplica string // the replica that Crash describes
+	hasRecord      bool   // at least one record was applied
+	measurable     bool   // the current start was seen from its beginning, without a crash
 }
 
-// Course of the function up to its newest record.
-func (f *Function) Course() Course { return f.view.Load().course }
+// StartHistory returns the function's history up to its newest record.
+func (f *Function) Course /*→StartHistory*/ () StartHistory { return f.view.Load().history }
 
 func isReady(r *wire.Replica) bool { return r.GetState() == wire.ReplicaState_REPLICA_STATE_READY }
 
-func isComing(r *wire.Replica) bool {
+func isStarting(r *wire.Replica) bool {
 	s := r.GetState()
 	return s == wire.ReplicaState_REPLICA_STATE_PENDING || s == wire.ReplicaState_REPLICA_STATE_STARTING
 }
 
-// after is the course with one more record.
-func (c Course) after(record *wire.FunctionRecord, now time.Time) Course {
-	next := Course{Usual: c.Usual, known: true}
+// withRecord returns the history updated with a new record.
+func (c StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) StartHistory {
+	next := StartHistory{Usual: c.Usual, hasRecord: true}
 	for _, r := range record.GetReplicas() {
 		switch {
-		case !isComing(r):
+		case !isStarting(r):
 		case Crashes(r.GetDetail()):
-			next.crashed, next.Crash = r.GetName(), r.GetDetail()
-		case r.GetName() == c.crashed: // while the next start is under way, nobody speaks of the crash
-			next.crashed, next.Crash = c.crashed, c.Crash
+			next.crashedReplica, next.Crash = r.GetName(), r.GetDetail()
+		case r.GetName() == c.crashedReplica: // the record omits the crash while the replica restarts
+			next.crashedReplica, next.Crash = c.crashedReplica, c.Crash
 		}
 	}
 	switch {
 	case slices.ContainsFunc(record.GetReplicas(), isReady):
 		next.ReadySince, next.StartSeen = c.ReadySince, c.StartSeen
 		if c.ReadySince.IsZero() {
-			next.ReadySince, next.StartSeen = now, c.known
+			next.ReadySince, next.StartSeen = now, c.hasRecord
 		}
-		if took := now.Sub(c.StartingSince); c.timed && c.Usual == 0 {
+		if took := now.Sub(c.StartingSince); c.measurable && c.Usual == 0 {
 			next.Usual = took
-		} else if c.timed {
+		} else if c.measurable {
 			next.Usual = (2*c.Usual + took) / 3
 		}
 	case record.GetWanted() == 0:
 	case c.StartingSince.IsZero():
-		next.StartingSince, next.timed = now, c.known && c.ReadySince.IsZero() && next.Crash == ""
+		next.StartingSince, next.measurable = now, c.hasRecord && c.ReadySince.IsZero() && next.Crash == ""
 	default:
-		next.StartingSince, next.timed = c.StartingSince, c.timed && next.Crash == ""
+		next.StartingSince, next.measurable = c.StartingSince, c.measurable && next.Crash == ""
 	}
 	return next
 }

@@ -7,66 +7,67 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A function does not start if each of its replicas that are to come has ended this often since it was last ready,
-// the first time this long ago. Less may be an application that waits for its database.
+// A function is in a crash loop if every starting replica has crashed crashLoopCount times since it was last
+// ready, beginning at least crashLoopDuration ago. Anything less may be an application waiting for its
+// database.
 const (
-	crashesInRow = 3
-	crashesFor   = 30 * time.Second
+	crashLoopCount    = 3
+	crashLoopDuration = 30 * time.Second
 )
 
-// crashes are those of a function's replicas since they were last ready. The zero crashes has none. One goroutine at
-// a time uses it.
-type crashes struct {
-	by   map[string]crash // by name of the replica
-	last bool             // the last start ended in one, also if the function sleeps since
-	why  string           // said of the last one. While the next start is under way nobody says it
+// crashTracker counts the crashes of a function's replicas since each was last ready. The zero value is ready
+// to use. It is not safe for concurrent use.
+type crashTracker struct {
+	byReplica        map[string]replicaCrashes // keyed by replica name
+	lastStartCrashed bool                      // stays set while the function sleeps
+	lastDetail       string                    // kept because the record omits it during a restart
 }
 
-type crash struct {
-	reported string // by whoever runs the replica: after each crash another number, or a longer pause
-	times    int
-	first    time.Time
+type replicaCrashes struct {
+	detail string // from the orchestrator; changes with each crash (restart count or backoff)
+	count  int
+	first  time.Time
 }
 
-// see takes a record over. It returns from when on nobody need wait for the function; the zero time: it can be
-// expected to start.
-func (c *crashes) see(now time.Time, record *wire.FunctionRecord) (hopeless time.Time) {
-	coming, failing := 0, 0
-	there := map[string]bool{}
+// observe updates the counts from a record. It returns the time from which the function counts as being in a
+// crash loop, or the zero time if it can be expected to start.
+func (c *crashTracker) observe(now time.Time, record *wire.FunctionRecord) (crashLoopFrom time.Time) {
+	starting, failing := 0, 0
+	present := map[string]bool{}
 	for _, r := range record.GetReplicas() {
 		name, detail := r.GetName(), r.GetDetail()
-		there[name] = true
+		present[name] = true
 		switch r.GetState() {
 		case wire.ReplicaState_REPLICA_STATE_READY:
-			delete(c.by, name)
-			c.last, c.why = false, ""
+			delete(c.byReplica, name)
+			c.lastStartCrashed, c.lastDetail = false, ""
 			continue
 		case wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING:
-			coming++
+			starting++
 		default:
 			continue
 		}
-		one := c.by[name]
-		if Crashes(detail) && detail != one.reported {
-			if one.times == 0 {
-				one.first = now
+		entry := c.byReplica[name]
+		if Crashes(detail) && detail != entry.detail {
+			if entry.count == 0 {
+				entry.first = now
 			}
-			one.reported, one.times, c.last, c.why = detail, one.times+1, true, detail
-			if c.by == nil {
-				c.by = map[string]crash{}
+			entry.detail, entry.count, c.lastStartCrashed, c.lastDetail = detail, entry.count+1, true, detail
+			if c.byReplica == nil {
+				c.byReplica = map[string]replicaCrashes{}
 			}
-			c.by[name] = one
+			c.byReplica[name] = entry
 		}
-		if one.times >= crashesInRow {
+		if entry.count >= crashLoopCount {
 			failing++
-			if at := one.first.Add(crashesFor); at.After(hopeless) {
-				hopeless = at
+			if at := entry.first.Add(crashLoopDuration); at.After(crashLoopFrom) {
+				crashLoopFrom = at
 			}
 		}
 	}
-	maps.DeleteFunc(c.by, func(name string, _ crash) bool { return !there[name] })
-	if failing < coming {
+	maps.DeleteFunc(c.byReplica, func(name string, _ replicaCrashes) bool { return !present[name] })
+	if failing < starting {
 		return time.Time{}
 	}
-	return hopeless
+	return crashLoopFrom
 }

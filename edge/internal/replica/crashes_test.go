@@ -10,57 +10,57 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestAFunctionThatCrashesAtEveryStartIsHopeless(t *testing.T) {
+func TestCrashLoopDetection(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, f := bundle(t, record(1, 1))
+		s, f := newSet(t, newRecord(1, 1))
 		seq := uint64(1)
-		put := func(replicas ...*wire.Replica) {
+		apply := func(replicas ...*wire.Replica) {
 			seq++
-			s.Apply(record(1, seq, replicas...), spec())
+			s.Apply(newRecord(1, seq, replicas...), defaultSpec())
 		}
 		crashed := func(n, times int) *wire.Replica {
-			r := one(n, pending)
+			r := newReplica(n, pending)
 			r.Detail = fmt.Sprintf("exit status 1; crash %d, again in 4s", times)
 			return r
 		}
-		is := func(hopeless, well bool) {
+		check := func(inCrashLoop, canStart bool) {
 			t.Helper()
-			if got := f.Hopeless(time.Now()); got != hopeless {
-				t.Errorf("hopeless: %v", got)
+			if got := f.InCrashLoop(time.Now()); got != inCrashLoop {
+				t.Errorf("InCrashLoop = %v", got)
 			}
-			if got := f.Well(); got != well {
-				t.Errorf("well: %v", got)
+			if got := f.Well(); got != canStart {
+				t.Errorf("CanStart = %v", got)
 			}
 		}
-		is(false, true)
+		check(false, true)
 		for times := 1; times <= 3; times++ {
-			put(crashed(1, times))
-			put(crashed(1, times)) // another record about the same one
-			is(false, false)
+			apply(crashed(1, times))
+			apply(crashed(1, times)) // a second record about the same crash
+			check(false, false)
 			time.Sleep(5 * time.Second)
-			put(one(1, starting))
+			apply(newReplica(1, starting))
 		}
-		is(false, false)
-		if known := f.Known(); !strings.Contains(known, "exit status 1; crash 3") { // also while the next start is under way
-			t.Errorf("known: %q", known)
+		check(false, false)
+		if diagnosis := f.Known(); !strings.Contains(diagnosis, "exit status 1; crash 3") { // kept during the restart
+			t.Errorf("Diagnosis = %q", diagnosis)
 		}
 		time.Sleep(14 * time.Second)
-		is(false, false)
-		time.Sleep(time.Second) // 30 s since the first
-		is(true, false)
-		put(crashed(1, 3), one(2, starting))
-		is(false, false) // another may be better
-		put(crashed(1, 4))
-		is(true, false)
-		put()
-		is(false, false) // it was put to sleep: the next call starts it anew
-		put(crashed(1, 1))
-		is(false, false)
-		put(one(1, ready))
-		is(false, true)
-		if known := f.Known(); known != "" {
-			t.Errorf("it is ready, and known: %q", known)
+		check(false, false)
+		time.Sleep(time.Second) // 30 s since the first crash
+		check(true, false)
+		apply(crashed(1, 3), newReplica(2, starting))
+		check(false, false) // the other replica may start
+		apply(crashed(1, 4))
+		check(true, false)
+		apply()
+		check(false, false) // asleep: the next call starts afresh
+		apply(crashed(1, 1))
+		check(false, false)
+		apply(newReplica(1, ready))
+		check(false, true)
+		if diagnosis := f.Known(); diagnosis != "" {
+			t.Errorf("Diagnosis of a ready function = %q", diagnosis)
 		}
 	})
 }

@@ -8,121 +8,128 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// door lets calls connect one after another to a replica that neither takes nor refuses connections: it does so few things at once that
-// the queue is full in which its system keeps new connections. All others wait in the edge, and do not call at that queue again and again.
-// It opens when connections are taken at once. The zero door is open.
-type door struct {
-	most   atomic.Int32 // calls that may be connecting at once; 0: the door is open, and nobody counts them
-	inside atomic.Int32 // calls that are counted
-	shutAt atomic.Int64 // unix nanoseconds, the last time
-	ends   atomic.Uint32
-	free   notify.Signal // a call has ended, so the replica may take a connection now
+// dialLimiter caps concurrent dials to a replica whose accept backlog is full, which shows as dials that are
+// neither accepted nor refused. Other calls then wait in the edge instead of competing for the backlog. The
+// cap starts at 1, doubles after each fast dial, and is lifted at liftLimitAt. The zero value has no cap.
+type dialLimiter struct {
+	limit        atomic.Int32 // maximum concurrent dials; 0 means no cap, and dials are not counted
+	dialing      atomic.Int32 // permits in use
+	lastTimeout  atomic.Int64 // Unix nanoseconds
+	callsEnded   atomic.Uint32
+	backlogFreed notify.Signal // a call has ended, so the replica may accept a connection now
 }
 
 const (
-	// doorOpens is how many may connect at once when the door opens: it doubles with each connection that is taken at once.
-	doorOpens = 32
-	// leftToOthers: after each so many-th call that ends here, the place is another edge's to take.
-	leftToOthers = 4
-	// toldOfFull is how long a replica that took no connection is called full for those who ask.
-	toldOfFull = time.Minute
+	// liftLimitAt is the value at which the growing cap is removed.
+	liftLimitAt = 32
+	// yieldPeriod leaves one in every yieldPeriod freed backlog entries to other edges.
+	yieldPeriod = 4
+	// timeoutMemory is how long a replica is reported as full or unreachable after a dial timeout.
+	timeoutMemory = time.Minute
 )
 
-// room says whether one more call may connect.
-func (d *door) room() bool {
-	most := d.most.Load()
-	return most == 0 || d.inside.Load() < most
+// hasCapacity reports whether another dial may start.
+func (d *dialLimiter) hasCapacity() bool {
+	limit := d.limit.Load()
+	return limit == 0 || d.dialing.Load() < limit
 }
 
-// enter to connect. counted: the door is not open, and leave has to follow.
-func (d *door) enter() (counted, ok bool) {
-	most := d.most.Load()
-	if most == 0 {
+// acquire reports whether a dial may start. If counted is true, a cap is in effect and release must be
+// called.
+func (d *dialLimiter) acquire() (counted, ok bool) {
+	limit := d.limit.Load()
+	if limit == 0 {
 		return false, true
 	}
-	if d.inside.Add(1) > most {
-		d.inside.Add(-1)
+	if d.dialing.Add(1) > limit {
+		d.dialing.Add(-1)
 		return false, false
 	}
 	return true, true
 }
 
-func (d *door) leave() { d.inside.Add(-1) }
+func (d *dialLimiter) release() { d.dialing.Add(-1) }
 
-func (d *door) shut() {
-	d.shutAt.Store(time.Now().UnixNano())
-	d.most.Store(1)
+func (d *dialLimiter) onDialTimeout() {
+	d.lastTimeout.Store(time.Now().UnixNano())
+	d.limit.Store(1)
 }
 
-// wider, after a connection that was taken at once.
-func (d *door) wider() {
-	most := d.most.Load()
-	next := 2 * most
-	if next >= doorOpens {
+// raiseLimit doubles the cap after a dial that connected without delay.
+func (d *dialLimiter) raiseLimit() {
+	limit := d.limit.Load()
+	next := 2 * limit
+	if next >= liftLimitAt {
 		next = 0
 	}
-	d.most.CompareAndSwap(most, next) // else it was shut, or another call has widened it
+	d.limit.CompareAndSwap(limit, next) // a concurrent timeout or raise takes precedence
 }
 
-// ended says that a call has.
-func (d *door) ended() {
-	if d.ends.Add(1)%leftToOthers != 0 {
-		d.free.Send()
+// onCallEnded wakes one waiting dialer. It skips every yieldPeriod-th call, so that other edges get a share
+// of the backlog.
+func (d *dialLimiter) onCallEnded() {
+	if d.callsEnded.Add(1)%yieldPeriod != 0 {
+		d.backlogFreed.Send()
 	}
 }
 
-// Squeezes says whether the call connects to a replica that took no connections a moment ago, while others wait for it to do so.
-func (l *Lease) Squeezes() bool { return l.inside }
+// IsDialLimited reports whether the lease holds one of the few permits to dial a replica with a full backlog.
+func (l *Lease) IsDialLimited() bool { return l.holdsDialPermit }
 
-// Free tells when the replica of a call that squeezes may have a place.
-func (l *Lease) Free() <-chan struct{} { return l.slot.door.free }
+// BacklogFreed returns a channel that signals when the replica may have room for a dial-limited call.
+func (l *Lease) BacklogFreed() <-chan struct{} { return l.shared.dials.backlogFreed }
 
-// Stay with a replica that has not taken the connection in time. False: other calls do that already, or the replica goes away.
-func (l *Lease) Stay() bool {
-	if l.inside || !l.Usable() {
-		return l.inside && l.Usable()
+// TryRedial reports whether the call may dial its replica again after a timeout, acquiring a permit if
+// needed. It returns false if other calls hold all permits or the replica is no longer usable.
+func (l *Lease) TryRedial() bool {
+	if l.holdsDialPermit || !l.Usable() {
+		return l.holdsDialPermit && l.Usable()
 	}
-	counted, ok := l.slot.door.enter()
-	l.inside = counted
+	counted, ok := l.shared.dials.acquire()
+	l.holdsDialPermit = counted
 	return ok
 }
 
-// Connected says that the replica has taken the connection; late: not at once.
-func (l *Lease) Connected(late bool) {
-	if !l.inside {
+// MarkConnected records that the replica accepted the connection, and releases the dial permit. Unless the
+// connection was delayed, it also raises the dial cap.
+func (l *Lease) MarkConnected(delayed bool) {
+	if !l.holdsDialPermit {
 		return
 	}
-	if !late {
-		l.slot.door.wider()
+	if !delayed {
+		l.shared.dials.raiseLimit()
 	}
-	l.leaveDoor()
-	l.Function.set.woken(l.Function)
+	l.releaseDialPermit()
+	l.Function.set.notifyAvailable(l.Function)
 }
 
-func (l *Lease) leaveDoor() {
-	if l.inside {
-		l.inside = false
-		l.slot.door.leave()
+func (l *Lease) releaseDialPermit() {
+	if l.holdsDialPermit {
+		l.holdsDialPermit = false
+		l.shared.dials.release()
 	}
 }
 
-// full says whether a replica that may be called, and refuses no connections, takes one call at a time.
-func (r *Replica) full() bool {
-	return r.Usable() && r.slot.door.most.Load() != 0 && r.slot.refusing.Load() == 0
+// isBacklogFull reports whether the replica is usable and has a dial cap, but does not refuse connections.
+func (r *Replica) isBacklogFull() bool {
+	return r.Usable() && r.shared.dials.limit.Load() != 0 && r.shared.refusingSince.Load() == 0
 }
 
-// Full says whether calls of the function wait until one of its replicas takes connections.
-func (f *Function) Full() bool { return slices.ContainsFunc(f.Replicas(), (*Replica).full) }
+// HasFullBacklog reports whether dials to any of the function's replicas are capped because its backlog is
+// full.
+func (f *Function) Full /*→HasFullBacklog*/ () bool {
+	return slices.ContainsFunc(f.Replicas(), (*Replica).isBacklogFull)
+}
 
 // timedOutRecently reports whether the replica has lately neither accepted nor refused a connection in time.
 func (r *Replica) timedOutRecently() bool {
-	return r.slot.door.shutAt.Load() > time.Now().Add(-toldOfFull).UnixNano() && r.Usable() && r.slot.refusing.Load() == 0
+	return r.shared.dials.lastTimeout.Load() > time.Now().Add(-timeoutMemory).UnixNano() && r.Usable() && r.shared.refusingSince.Load() == 0
 }
 
 // FullReplicas lists the replicas that this edge has reached before, and whose dials have lately timed out.
 func (f *Function) FullReplicas() (names []string) {
 	for _, r := range f.Replicas() {
-		if r.timedOutRecently() && r.reached() {
+		if r.timedOutRecently() && r.wasReached() {
 			names = append(names, r.Name)
 		}
 	}

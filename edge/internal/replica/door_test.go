@@ -9,8 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
-// choose takes n calls at most, and says how many there were.
-func choose(f *replica.Function, n int) (all []*replica.Lease) {
+// leaseUpTo takes as many leases as are available, up to n.
+func leaseUpTo(f *replica.Function, n int) (all []*replica.Lease) {
 	for range n {
 		lease, ok := f.Choose(load.Sync, nil)
 		if !ok {
@@ -21,79 +21,79 @@ func choose(f *replica.Function, n int) (all []*replica.Lease) {
 	return all
 }
 
-func TestCallsSqueezeIntoABusyReplicaOneAfterAnother(t *testing.T) {
+func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 	t.Parallel()
-	s, f := bundle(t, record(1, 1, one(1, ready)))
-	woken := 0
-	s.Woken = func(*replica.Function) { woken++ }
-	before := choose(f, 100)
-	if len(before) != 100 || f.Full() {
-		t.Fatalf("%d calls before anything is known, full: %v", len(before), f.Full())
+	s, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
+	notifications := 0
+	s.Woken = func(*replica.Function) { notifications++ }
+	initial := leaseUpTo(f, 100)
+	if len(initial) != 100 || f.Full() {
+		t.Fatalf("%d leases before any timeout, full: %v", len(initial), f.Full())
 	}
-	before[0].MarkReached()
-	for _, lease := range before[50:] { // these find the queue full
+	initial[0].MarkReached()
+	for _, lease := range initial[50:] { // these dials time out
 		lease.Unreachable(false)
 	}
-	stays := 0
-	for _, lease := range before[50:] {
-		if lease.Stay() {
-			stays++
+	redialing := 0
+	for _, lease := range initial[50:] {
+		if lease.TryRedial() {
+			redialing++
 		} else {
 			lease.End()
 		}
 	}
-	if stays != 1 || !f.Full() || len(choose(f, 1)) != 0 || len(f.FullReplicas()) != 1 {
-		t.Fatalf("%d calls stay, full: %v", stays, f.Full())
+	if redialing != 1 || !f.Full() || len(leaseUpTo(f, 1)) != 0 || len(f.FullReplicas()) != 1 {
+		t.Fatalf("%d calls may redial, full: %v", redialing, f.Full())
 	}
 	if delivery, ok := f.Reserve("fn-fib-1", load.Delivery); !ok {
-		t.Error("deliveries are the queue's to limit")
+		t.Error("the dial cap was applied to a delivery")
 	} else {
 		delivery.End()
 	}
-	before[50].Connected(true) // after a wait: the queue is full again
-	if woken == 0 {
-		t.Error("those who wait are not told")
+	initial[50].MarkConnected(true) // a delayed connection does not raise the cap
+	if notifications == 0 {
+		t.Error("pending requests were not notified")
 	}
-	if next := choose(f, 5); len(next) != 1 || !next[0].Squeezes() {
+	if next := leaseUpTo(f, 5); len(next) != 1 || !next[0].IsDialLimited() {
 		t.Fatalf("%d calls may connect after one that had to wait", len(next))
 	} else {
-		next[0].Connected(false)
+		next[0].MarkConnected(false)
 	}
-	for _, want := range []int{2, 4, 8, 16, 100} { // each taken at once
-		next := choose(f, 100)
+	for _, want := range []int{2, 4, 8, 16, 100} { // each fast dial doubles the cap
+		next := leaseUpTo(f, 100)
 		if len(next) != want {
 			t.Errorf("%d calls may connect, want %d", len(next), want)
 		}
-		next[0].Connected(false)
+		next[0].MarkConnected(false)
 		for _, lease := range next[1:] {
 			lease.End()
 		}
 	}
 	if f.Full() {
-		t.Error("it is full for ever")
+		t.Error("the cap was never lifted")
 	}
 }
 
-func TestABusyReplicaIsBetterThanOneThatRefuses(t *testing.T) {
+func TestBusyReplicaIsPreferredToRefusingOne(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, f := bundle(t, record(1, 1, one(1, ready), one(2, ready)))
+		_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready)))
 		busy, _ := f.Reserve("fn-fib-1", load.Sync)
 		dead, _ := f.Reserve("fn-fib-2", load.Sync)
 		busy.Unreachable(false)
-		if next := choose(f, 1); len(next) != 1 || next[0].Name != "fn-fib-2" {
+		if next := leaseUpTo(f, 1); len(next) != 1 || next[0].Name != "fn-fib-2" {
 			t.Fatalf("%v, want the other one", next)
 		}
-		if !busy.Stay() {
-			t.Fatal("nobody waits for the busy one")
+		if !busy.TryRedial() {
+			t.Fatal("the call may not redial the busy replica")
 		}
 		dead.Unreachable(true)
-		if next := choose(f, 1); len(next) != 0 {
-			t.Errorf("%s is called, which refuses", next[0].Name)
+		if next := leaseUpTo(f, 1); len(next) != 0 {
+			t.Errorf("%s was chosen although it refuses connections", next[0].Name)
 		}
 		time.Sleep(2 * time.Second)
-		if next := choose(f, 5); len(next) != 1 || next[0].Name != "fn-fib-2" {
-			t.Errorf("%d calls, want one to see whether it is back", len(next))
+		if next := leaseUpTo(f, 5); len(next) != 1 || next[0].Name != "fn-fib-2" {
+			t.Errorf("%d calls, want one trial call", len(next))
 		}
 	})
 }

@@ -12,193 +12,204 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// PacedAnswers is after how many answers a just-woken replica takes calls without a cap.
-const PacedAnswers = 10
+// WarmupResponses is the number of responses after which a newly woken replica is no longer limited to
+// NumberParallelRequestPerPod open calls.
+const WarmupResponses = 10
 
-// Function is one function as this edge may call it. Reading takes no lock: every record makes a new view.
+// Function is this edge's view of one function and its replicas. Reads take no lock, because each record
+// replaces the view atomically.
 type Function struct {
-	name string
-	set  *Set
-	load *load.Function
-	view atomic.Pointer[view]
-	turn atomic.Uint32 // rotates among replicas that are equally loaded
+	name       string
+	set        *Set
+	load       *load.Function
+	view       atomic.Pointer[view]
+	roundRobin atomic.Uint32 // rotates among replicas that are equally loaded
 
-	// Calls that have ended on this edge.
+	// Calls counts the calls that have ended on this edge.
 	Calls counters.Function
-	// Outcomes of the last of them.
+	// Outcomes remembers how the most recent calls ended.
 	Outcomes counters.Outcomes
 
-	slots gauge // of NumberParallelRequestSync
+	slots slotPool // for NumberParallelRequestSync
 
-	mu    sync.Mutex // guards writers of view and the fields below
-	lives map[string]*slot
-	hints []hint
-	ended crashes
-	// departed replicas were in a record and are not any more: a hint of one is an old one that was late, and would be believed for
-	// wire.ReplicaHintKept. By slotKey, with the time they are forgotten.
+	mu sync.Mutex // guards writers of view and the fields below
+	// states is keyed by incarnationKey.
+	states  map[string]*replicaState
+	hints   []hint
+	crashes crashTracker
+	// departed holds replicas that were dropped from the record, by incarnationKey, with each entry's expiry.
+	// A late hint for one of them must be ignored, or it would be used for wire.ReplicaHintKept.
 	departed map[string]time.Time
 }
 
-// view is what one record and the hints of the moment say. Immutable; its slots live on.
+// view is an immutable snapshot built from one record and the current hints.
 type view struct {
 	record   *wire.FunctionRecord
 	spec     *function.Specification
 	replicas []*Replica
-	// hopeless is from when on nobody need wait for the function, because it crashes at every start. Zero: it can be
-	// expected to start.
-	hopeless time.Time
-	crashed  bool   // at its last start
-	why      string // it did, as far as somebody knows
-	course   Course
+	// crashLoopFrom is the time from which the function counts as being in a crash loop, or zero.
+	crashLoopFrom    time.Time
+	lastStartCrashed bool
+	crashDetail      string // the orchestrator's description of the last crash
+	history          StartHistory
 }
 
-// hint is used until `until`, or until a record of a higher epoch than the one known when it came.
+// hint is a replica that a scaler announced ahead of the table. It is used until it expires or a record
+// arrives with an epoch higher than the one current when the hint was received.
 type hint struct {
 	replica *wire.Replica
 	epoch   uint64
-	until   time.Time
+	expiry  time.Time
 }
 
-// Replica is one replica with an address, as one view has it.
+// Replica is an immutable description of one replica that has an address.
 type Replica struct {
-	Name     string
-	Instance string
-	Host     string
-	Port     int    // the first: calls go there
-	Address  string // host:port of it; of a worker: see WorkerAt
-	State    wire.ReplicaState
-	Probe    *wire.Probe
-	Startup  *wire.Probe // asked before Probe; nil: nothing is
-	Hinted   bool
-	slot     *slot
-	until    time.Time // with Hinted: not used after
+	Name       string
+	Instance   string
+	Host       string
+	Port       int    // the replica's first port, which receives the calls
+	Address    string // host:port; for a worker, see ParseWorkerAddress
+	State      wire.ReplicaState
+	Probe      *wire.Probe
+	Startup    *wire.Probe // must succeed before Probe is tried; may be nil
+	Hinted     bool        // known only from a hint
+	shared     *replicaState
+	hintExpiry time.Time // set if Hinted
 }
 
-// Values of slot.route.
+// Values of replicaState.route, which determine whether a replica may receive calls.
 const (
 	routeNever  int32 = iota
-	routeProbed       // only after an early probe succeeded
+	routeProbed       // only after this edge's own probe has succeeded
 	routeReady
 )
 
-// slot is what outlives a view: one replica in one life.
-type slot struct {
-	load     load.Replica
-	slots    gauge // of NumberParallelRequestPerPodSync
-	door     door
-	route    atomic.Int32
-	started  atomic.Bool  // its startup probe has succeeded
-	probed   atomic.Bool  // an early probe succeeded
-	used     atomic.Bool  // has been usable: pacing is decided once
-	wasReady atomic.Bool  // a record said Ready: from then on the orchestrator's word rules
-	paced    atomic.Bool  // just woken: NumberParallelRequestPerPod holds
-	answers  atomic.Int32 // while paced
-	probes   atomic.Int32 // open now
-	began    atomic.Int64 // unix nanoseconds when it could first be called
-	joined   atomic.Int64 // unix nanoseconds when it came to others; 0: it has its full part of the calls
+// replicaState is the mutable state of one incarnation of a replica. It is shared by successive views. Times
+// are in Unix nanoseconds.
+type replicaState struct {
+	load            load.Replica
+	slots           slotPool // for NumberParallelRequestPerPodSync
+	dials           dialLimiter
+	route           atomic.Int32
+	started         atomic.Bool  // the startup probe has succeeded
+	probed          atomic.Bool  // this edge's readiness probe has succeeded
+	everUsable      atomic.Bool  // warm-up or slow start is chosen only once
+	wasReady        atomic.Bool  // once a record has said Ready, only the orchestrator decides
+	warmingUp       atomic.Bool  // newly woken, so limited to NumberParallelRequestPerPod
+	warmupResponses atomic.Int32 // counted while warmingUp
+	openProbes      atomic.Int32
+	usableSince     atomic.Int64
+	slowStartSince  atomic.Int64 // 0 once it has its full weight
 
-	refusing     atomic.Int64 // unix nanoseconds since when it refuses every connection; 0: it does not
-	refused      atomic.Int64 // unix nanoseconds when it refused the last one
-	reached      atomic.Bool  // it has accepted a connection from this edge
-	firstTimeout atomic.Int64 // unix nanoseconds when a dial first timed out; 0: none has
-	suspect      atomic.Int64 // unix nanoseconds until which others are preferred; 0: it is not suspected
-	suspicions   atomic.Int32 // in a row
-	broken       atomic.Int32 // calls in a row that broke before an answer
+	refusingSince  atomic.Int64 // start of the current run of refused connections, or 0
+	lastRefusal    atomic.Int64
+	reached        atomic.Bool  // has accepted a connection from this edge
+	firstTimeout   atomic.Int64 // when a dial first timed out, or 0
+	suspectedUntil atomic.Int64 // other replicas are preferred until then; 0 if not suspected
+	suspicions     atomic.Int32 // consecutive suspicions
+	failures       atomic.Int32 // consecutive calls that failed before a response
 
-	recorded bool // a record had it; guarded by Function.mu
+	inRecord bool // has appeared in a record, not just a hint; guarded by Function.mu
 }
 
 func newFunction(name string, s *Set) *Function {
-	f := &Function{name: name, set: s, load: s.loads.Function(name), lives: map[string]*slot{}, departed: map[string]time.Time{}}
+	f := &Function{name: name, set: s, load: s.loads.Function(name), states: map[string]*replicaState{}, departed: map[string]time.Time{}}
 	f.view.Store(&view{record: &wire.FunctionRecord{Name: name}, spec: &function.Specification{}})
 	return f
 }
 
-// Name is the function's key in the table.
+// Name returns the function's key in the table.
 func (f *Function) Name() string { return f.name }
 
-// Record is the newest record applied. Do not change it.
+// Record returns the newest record applied. The caller must not modify it.
 func (f *Function) Record() *wire.FunctionRecord { return f.view.Load().record }
 
-// Spec is the specification of Record. Do not change it.
+// Spec returns the specification in Record. The caller must not modify it.
 func (f *Function) Spec() *function.Specification { return f.view.Load().spec }
 
-// Awaited are functions that it depends on and that are coming: calls wait for them, whatever its own replicas are.
-func (f *Function) Awaited() []string { return f.Record().GetAwaited() }
+// PendingDependencies returns the dependencies that are still starting. Calls wait for them even if the
+// function's own replicas are ready.
+func (f *Function) Awaited /*→PendingDependencies*/ () []string { return f.Record().GetAwaited() }
 
-// Load is the function's counters.
+// Load returns the function's load counters.
 func (f *Function) Load() *load.Function { return f.load }
 
-// Replicas lists those with an address, of the record and of hints, in any state.
+// Replicas returns the replicas that have an address, from the record and from hints, in any state.
 func (f *Function) Replicas() []*Replica { return f.view.Load().replicas }
 
-// Ready lists those a call may use now.
+// Ready returns the replicas that can take a call now.
 func (f *Function) Ready() []*Replica {
 	return slices.DeleteFunc(slices.Clone(f.Replicas()), func(r *Replica) bool { return !r.Usable() })
 }
 
-// Draining says of every draining replica which version said so and what is still open on it. Read in this order (view,
-// then counter) a zero is final: a call counted later finds the replica closed and undoes itself.
+// Draining returns, for each draining replica, the record's version and the number of open calls. Because the
+// view is read before the counter, a zero is final: a call that is counted later finds the replica unusable
+// and backs out.
 func (f *Function) Draining() []*wire.DrainReport {
 	v := f.view.Load()
 	var all []*wire.DrainReport
 	for _, r := range v.replicas {
 		if r.State == wire.ReplicaState_REPLICA_STATE_DRAINING {
 			all = append(all, &wire.DrainReport{
-				Replica: r.Name, Version: v.record.GetVersion(), Open: uint32(max(0, r.slot.load.Open())),
+				Replica: r.Name, Version: v.record.GetVersion(), Open: uint32(max(0, r.shared.load.Open())),
 			})
 		}
 	}
 	return all
 }
 
-// Busy lists the replicas that have calls and are not draining, those with most first. The scaler takes away one of the others,
-// if it has the choice. It has none where there is one replica.
+// Busy returns the replicas that have open calls and are not draining, busiest first, so that the scaler can
+// prefer to remove another. It returns nil if there is only one replica, since there is no choice then.
 func (f *Function) Busy() []*wire.BusyReplica {
-	const most = 100 // names of 253 bytes fit into a message
+	const maxReplicas = 100 // this many 253-byte names fit in a bus message
 	v := f.view.Load()
 	if len(v.replicas) < 2 {
 		return nil
 	}
 	var all []*wire.BusyReplica
 	for _, r := range v.replicas {
-		if open := r.slot.load.Open(); open > 0 && r.State != wire.ReplicaState_REPLICA_STATE_DRAINING {
+		if open := r.shared.load.Open(); open > 0 && r.State != wire.ReplicaState_REPLICA_STATE_DRAINING {
 			all = append(all, &wire.BusyReplica{Replica: r.Name, Open: uint32(open)})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b *wire.BusyReplica) int { return cmp.Compare(b.GetOpen(), a.GetOpen()) })
-	return all[:min(len(all), most)]
+	return all[:min(len(all), maxReplicas)]
 }
 
-// Fails says whether the function does not start: its annotations or whoever runs it forbid it, or its replicas end again and again.
-func (f *Function) Fails() bool {
+// FailsToStart reports whether invalid annotations, the orchestrator or crashing replicas keep the function
+// from starting.
+func (f *Function) Fails /*→FailsToStart*/ () bool {
 	record := f.Record()
 	return len(record.GetProblems()) > 0 || len(record.GetObstacles()) > 0 ||
 		slices.ContainsFunc(record.GetReplicas(), func(r *wire.Replica) bool { return Crashes(r.GetDetail()) })
 }
 
-// Well says whether the function can be expected to start: nothing forbids it, and its last start did not fail.
-func (f *Function) Well() bool { return !f.Fails() && !f.view.Load().crashed }
+// CanStart reports whether the function can be expected to start: nothing prevents it, and its last start did
+// not crash.
+func (f *Function) Well /*→CanStart*/ () bool { return !f.Fails() && !f.view.Load().lastStartCrashed }
 
-// Hopeless says whether nobody need wait for the function, because it crashes at every start.
-func (f *Function) Hopeless(now time.Time) bool {
-	from := f.view.Load().hopeless
+// InCrashLoop reports whether the function crashes at every start, so that waiting for it is pointless.
+func (f *Function) InCrashLoop(now time.Time) bool {
+	from := f.view.Load().crashLoopFrom
 	return !from.IsZero() && !now.Before(from)
 }
 
-// Crashes says whether a replica with this detail ended and is started again. Kubernetes, Docker and bin/local all have this word for it.
-func Crashes(detail string) bool { return strings.Contains(strings.ToLower(detail), "crash") }
+// IsCrashDetail reports whether a replica's status detail describes a crash. Kubernetes, Docker and bin/local
+// all use the word "crash" for that.
+func Crashes /*→IsCrashDetail*/ (detail string) bool {
+	return strings.Contains(strings.ToLower(detail), "crash")
+}
 
-// Known is what stands in the way of the function's replicas, as far as whoever runs them and other edges tell: a sentence that begins with
-// a blank. Empty: nothing is known. It is not for callers from outside.
-func (f *Function) Known() string {
-	const most = 3
+// Diagnosis returns a sentence, with a leading space, on what is known to keep the function's replicas from
+// running, or "" if nothing is. It must not be shown to external callers.
+func (f *Function) Known /*→Diagnosis*/ () string {
+	const maxDetails = 3
 	record := f.Record()
 	all := slices.Clone(record.GetObstacles())
 	for _, r := range record.GetReplicas() {
@@ -206,54 +217,56 @@ func (f *Function) Known() string {
 			all = append(all, text)
 		}
 	}
-	if why := f.view.Load().why; why != "" && !slices.ContainsFunc(all, Crashes) {
-		all = append(all, why)
+	if detail := f.view.Load().crashDetail; detail != "" && !slices.ContainsFunc(all, Crashes) {
+		all = append(all, detail)
 	}
 	if len(all) == 0 {
 		return ""
 	}
-	return " What is known: " + strings.Join(all[:min(len(all), most)], "; ") + "."
+	return " What is known: " + strings.Join(all[:min(len(all), maxDetails)], "; ") + "."
 }
 
-// confirmedAfter is how long a replica refuses connections before it is told of: one whose process ends is noticed by then.
-const confirmedAfter = time.Second
+// confirmDelay is how long dials to a replica must fail before that is reported. By then, the orchestrator
+// has noticed a process that merely exited.
+const confirmDelay = time.Second
 
-// Refusing lists the replicas that may be called, by the table, and have refused every connection of this edge for confirmedAfter.
+// Refusing returns the usable replicas that have refused every connection from this edge for confirmDelay.
 func (f *Function) Refusing() (names []string) {
 	for _, r := range f.view.Load().replicas {
-		if r.slot.confirmed() && r.slot.usable() {
+		if r.shared.isRefusalConfirmed() && r.shared.isUsable() {
 			names = append(names, r.Name)
 		}
 	}
 	return names
 }
 
-// confirmed says whether a replica refused connections over confirmedAfter, none in between having come about.
-func (s *slot) confirmed() bool {
-	since := s.refusing.Load()
-	return since != 0 && s.refused.Load()-since >= int64(confirmedAfter)
+// isRefusalConfirmed reports whether the replica has refused connections for confirmDelay without a success
+// in between.
+func (s *replicaState) isRefusalConfirmed() bool {
+	since := s.refusingSince.Load()
+	return since != 0 && s.lastRefusal.Load()-since >= int64(confirmDelay)
 }
 
-// apply makes a record the current view. The caller holds Set.mu, which orders records.
-func (f *Function) apply(rec *wire.FunctionRecord, spec *function.Specification) {
+// applyRecord makes rec the current view. Set.mu must be held, which keeps records in order.
+func (f *Function) applyRecord(rec *wire.FunctionRecord, spec *function.Specification) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	epoch := rec.GetVersion().GetEpoch()
 	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool { return epoch > s.epoch || rec.GetDeleted() })
-	f.rebuild(rec, spec)
+	f.rebuildView(rec, spec)
 }
 
-func (f *Function) hint(r *wire.Replica, until time.Time) {
+func (f *Function) addHint(r *wire.Replica, until time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	v := f.view.Load()
-	key := slotKey(r)
+	key := incarnationKeyOf(r)
 	if time.Now().Before(f.departed[key]) {
 		return
 	}
-	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool { return slotKey(s.replica) == key })
-	f.hints = append(f.hints, hint{replica: r, epoch: v.record.GetVersion().GetEpoch(), until: until})
-	f.rebuild(v.record, v.spec)
+	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool { return incarnationKeyOf(s.replica) == key })
+	f.hints = append(f.hints, hint{replica: r, epoch: v.record.GetVersion().GetEpoch(), expiry: until})
+	f.rebuildView(v.record, v.spec)
 }
 
 // dropHint forgets a hint that turned out to be wrong.
@@ -261,33 +274,33 @@ func (f *Function) dropHint(key string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	before := len(f.hints)
-	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool { return slotKey(s.replica) == key })
+	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool { return incarnationKeyOf(s.replica) == key })
 	if len(f.hints) < before {
 		v := f.view.Load()
-		f.rebuild(v.record, v.spec)
+		f.rebuildView(v.record, v.spec)
 	}
 }
 
-// rebuild makes the view from a record and the hints. Holds f.mu.
-func (f *Function) rebuild(rec *wire.FunctionRecord, spec *function.Specification) {
+// rebuildView replaces the view with one built from rec and the hints. f.mu must be held.
+func (f *Function) rebuildView(rec *wire.FunctionRecord, spec *function.Specification) {
 	old := f.view.Load()
 	cold := old.record.GetVersion() != nil && !slices.ContainsFunc(old.replicas, (*Replica).Usable)
-	next := &view{record: rec, spec: spec, hopeless: f.ended.see(time.Now(), rec), crashed: f.ended.last, why: f.ended.why}
-	next.course = old.course.after(rec, time.Now())
-	live := map[string]*slot{}
+	next := &view{record: rec, spec: spec, crashLoopFrom: f.crashes.observe(time.Now(), rec), lastStartCrashed: f.crashes.lastStartCrashed, crashDetail: f.crashes.lastDetail}
+	next.history = old.history.withRecord(rec, time.Now())
+	live := map[string]*replicaState{}
 	add := func(r *wire.Replica, from *hint) {
-		key := slotKey(r)
+		key := incarnationKeyOf(r)
 		if r.GetWorker() == nil && (r.GetHost() == "" || len(r.GetPorts()) == 0) || live[key] != nil {
 			return
 		}
-		s := f.lives[key]
+		s := f.states[key]
 		if s == nil {
-			s = &slot{door: door{free: notify.New()}}
+			s = &replicaState{dials: dialLimiter{backlogFreed: notify.New()}}
 		}
 		live[key] = s
 		item := &Replica{
 			Name: r.GetName(), Instance: r.GetInstance(), Host: r.GetHost(),
-			State: r.GetState(), Probe: r.GetProbe(), Startup: r.GetStartup(), slot: s,
+			State: r.GetState(), Probe: r.GetProbe(), Startup: r.GetStartup(), shared: s,
 		}
 		if r.GetWorker() != nil {
 			item.Address = workerAddress(r)
@@ -296,40 +309,41 @@ func (f *Function) rebuild(rec *wire.FunctionRecord, spec *function.Specificatio
 			item.Address = net.JoinHostPort(r.GetHost(), strconv.Itoa(item.Port))
 		}
 		if from != nil {
-			item.Hinted, item.until = true, from.until
+			item.Hinted, item.hintExpiry = true, from.expiry
 		} else {
-			s.recorded = true
+			s.inRecord = true
 		}
-		s.take(r, cold)
+		s.updateRoute(r, cold)
 		next.replicas = append(next.replicas, item)
 	}
 	for _, r := range rec.GetReplicas() {
 		add(r, nil)
 	}
 	now := time.Now()
-	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool { return now.After(s.until) || live[slotKey(s.replica)] != nil })
+	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool { return now.After(s.expiry) || live[incarnationKeyOf(s.replica)] != nil })
 	for i := range f.hints {
 		add(f.hints[i].replica, &f.hints[i])
 	}
 	maps.DeleteFunc(f.departed, func(_ string, until time.Time) bool { return now.After(until) })
-	for key, s := range f.lives {
+	for key, s := range f.states {
 		if live[key] == nil {
-			if s.recorded {
+			if s.inRecord {
 				f.departed[key] = now.Add(2 * wire.ReplicaHintKept)
 			}
 			s.route.Store(routeNever)
 			s.load.SetDraining(false)
 			if s.load.Open() > 0 {
-				live[key] = s // should the replica come back to be drained, its open calls still count
+				live[key] = s // keep counting its open calls in case it reappears as draining
 			}
 		}
 	}
-	f.lives = live
-	f.view.Store(next) // after the slots are closed: see Draining
+	f.states = live
+	f.view.Store(next) // after removed replicas were made unusable; see Draining
 }
 
-// take sets what a slot may be used for from its replica's newest state.
-func (s *slot) take(r *wire.Replica, cold bool) {
+// updateRoute sets whether the replica may receive calls, from its newest state. cold indicates that the
+// function had no usable replica before.
+func (s *replicaState) updateRoute(r *wire.Replica, cold bool) {
 	route := routeNever
 	switch r.GetState() {
 	case wire.ReplicaState_REPLICA_STATE_READY:
@@ -341,81 +355,85 @@ func (s *slot) take(r *wire.Replica, cold bool) {
 		}
 	}
 	s.load.SetDraining(r.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING)
-	if route == routeReady && !s.used.Swap(true) {
-		s.begins(cold)
+	if route == routeReady && !s.everUsable.Swap(true) {
+		s.markUsable(cold)
 	}
 	s.route.Store(route)
 }
 
-// begins to be used: paced where it is the first, with a small part of the calls where there are others.
-func (s *slot) begins(first bool) {
-	s.began.Store(time.Now().UnixNano())
+// markUsable starts the warm-up if this is the function's first usable replica, and the slow start otherwise.
+func (s *replicaState) markUsable(first bool) {
+	s.usableSince.Store(time.Now().UnixNano())
 	if first {
-		s.paced.Store(true)
+		s.warmingUp.Store(true)
 	} else {
-		s.joined.Store(time.Now().UnixNano())
+		s.slowStartSince.Store(time.Now().UnixNano())
 	}
 }
 
-func (s *slot) usable() bool {
+func (s *replicaState) isUsable() bool {
 	route := s.route.Load()
 	return route == routeReady || route == routeProbed && s.probed.Load()
 }
 
-func slotKey(r *wire.Replica) string { return life(r.GetName(), r.GetInstance()) }
+func incarnationKeyOf(r *wire.Replica) string { return incarnationKey(r.GetName(), r.GetInstance()) }
 
-// Life tells a replica from another one of its name, before or after it.
-func (r *Replica) Life() string { return life(r.Name, r.Instance) }
+// IncarnationKey returns a key that distinguishes the replica from earlier and later ones with the same name.
+func (r *Replica) Life /*→IncarnationKey*/ () string { return incarnationKey(r.Name, r.Instance) }
 
-func life(name, instance string) string { return name + "\x00" + instance }
+func incarnationKey(name, instance string) string { return name + "\x00" + instance }
 
-// Woken says whether there are replicas that may be called, and none of them could be called longer than this time ago.
-func (f *Function) Woken(within time.Duration) bool {
-	since := time.Now().Add(-within).UnixNano()
+// WokeWithin reports whether the function has usable replicas and all of them became usable within the
+// window.
+func (f *Function) Woken /*→WokeWithin*/ (window time.Duration) bool {
+	since := time.Now().Add(-window).UnixNano()
 	ready := f.Ready()
-	return len(ready) > 0 && !slices.ContainsFunc(ready, func(r *Replica) bool { return r.slot.began.Load() < since })
+	return len(ready) > 0 && !slices.ContainsFunc(ready, func(r *Replica) bool { return r.shared.usableSince.Load() < since })
 }
 
-// Usable says whether a call may go there now.
-func (r *Replica) Usable() bool { return r.slot.usable() && !(r.Hinted && time.Now().After(r.until)) }
-
-// Probable says whether an early probe may decide: it is starting, has never been ready, and no probe has succeeded yet.
-func (r *Replica) Probable() bool {
-	return r.slot.route.Load() == routeProbed && !r.slot.probed.Load() && r.Asked()
+// Usable reports whether the replica can take a call now.
+func (r *Replica) Usable() bool {
+	return r.shared.isUsable() && !(r.Hinted && time.Now().After(r.hintExpiry))
 }
 
-// Asked says whether an edge may ask the replica itself.
-func (r *Replica) Asked() bool {
+// NeedsProbe reports whether the edge should probe the replica: it is starting, has never been ready, and has
+// not yet passed a probe.
+func (r *Replica) NeedsProbe() bool {
+	return r.shared.route.Load() == routeProbed && !r.shared.probed.Load() && r.HasDirectProbe()
+}
+
+// HasDirectProbe reports whether the replica's probe is one that an edge can run itself (HTTP or TCP).
+func (r *Replica) HasDirectProbe() bool {
 	return r.Probe.GetKind() == wire.ProbeKind_PROBE_KIND_HTTP || r.Probe.GetKind() == wire.ProbeKind_PROBE_KIND_TCP
 }
 
-// Started says whether its startup probe has succeeded here, or there is none.
-func (r *Replica) Started() bool { return r.Startup == nil || r.slot.started.Load() }
+// PassedStartupProbe reports whether the startup probe has succeeded on this edge, or there is none.
+func (r *Replica) PassedStartupProbe() bool { return r.Startup == nil || r.shared.started.Load() }
 
-// HasStarted says that its startup probe has succeeded.
-func (r *Replica) HasStarted() { r.slot.started.Store(true) }
+// MarkStartupProbePassed records that the startup probe has succeeded.
+func (r *Replica) MarkStartupProbePassed() { r.shared.started.Store(true) }
 
-// BeginProbe takes one of the `most` probes that may be open on this replica, and says which of them: 1 when none was. 0: all are taken.
-// End it with EndProbe.
-func (r *Replica) BeginProbe(most int32) (nth int32) {
-	nth = r.slot.probes.Add(1)
-	if nth > most {
-		r.slot.probes.Add(-1)
+// BeginProbe registers a probe and returns how many are now open on the replica. It returns 0 if limit are
+// already open. Otherwise EndProbe must be called.
+func (r *Replica) BeginProbe(limit int32) (nth int32) {
+	nth = r.shared.openProbes.Add(1)
+	if nth > limit {
+		r.shared.openProbes.Add(-1)
 		return 0
 	}
 	return nth
 }
 
-// EndProbe says how a probe ended. The first success lets the replica be used, paced, and wakes those who wait.
+// EndProbe records a probe's result. The first success makes the replica usable and wakes pending requests.
 func (r *Replica) EndProbe(f *Function, ok bool) {
-	r.slot.probes.Add(-1)
+	r.shared.openProbes.Add(-1)
 	if !ok {
 		return
 	}
-	if !r.slot.used.Swap(true) {
-		r.slot.begins(!slices.ContainsFunc(f.Replicas(), (*Replica).Usable))
+	if !r.shared.everUsable.Swap(true) {
+		r.shared.markUsable(!slices.ContainsFunc(f.Replicas(), (*Replica).Usable))
 	}
-	if !r.slot.probed.Swap(true) {
-		f.set.woken(f)
+	if !r.shared.probed.Swap(true) {
+		f.set.notifyAvailable(f)
 	}
 }

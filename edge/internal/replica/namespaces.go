@@ -2,34 +2,34 @@ package replica
 
 import "net/netip"
 
-// DataOf returns the namespace whose private data a caller at addr uses. Empty stands for the namespace of SlimFaas,
-// whatever its name, and for a caller that is no trusted function. ok is false while the table does not tell: an older
-// scaler leads, or replicas of two namespaces have the address.
-func (s *Set) DataOf(addr netip.Addr) (namespace string, ok bool) {
+// DataNamespaceOf returns the namespace whose private data a caller at addr uses. The empty string stands for
+// the namespace of SlimFaas, and is also returned for a caller that is not a trusted function. ok is false if
+// the table cannot tell, because an older scaler leads or replicas in two namespaces share the address.
+func (s *Set) DataOf /*→DataNamespaceOf*/ (addr netip.Addr) (namespace string, ok bool) {
 	found := false
-	for _, n := range s.at(addr) {
+	for _, n := range s.ownersOf(addr) {
 		if !n.trusted {
 			continue
 		}
-		its := n.namespace
-		if its == n.own || n.shares {
-			its = ""
+		candidate := n.namespace
+		if candidate == n.systemNamespace || n.crossNamespace {
+			candidate = ""
 		}
-		if its != "" && n.own == "" || found && its != namespace {
+		if candidate != "" && n.systemNamespace == "" || found && candidate != namespace {
 			return "", false
 		}
-		namespace, found = its, true
+		namespace, found = candidate, true
 	}
 	return namespace, true
 }
 
-// DataNamed returns the namespace of data that a caller means by a name, as DataOf does. ok is false while no record
-// tells the namespace of SlimFaas.
-func (s *Set) DataNamed(name string) (namespace string, ok bool) {
-	if _, own := s.own.Load(name); own {
+// ResolveDataNamespace converts a namespace name given by a caller to the form that DataNamespaceOf returns.
+// ok is false until a record has revealed the namespace of SlimFaas.
+func (s *Set) DataNamed /*→ResolveDataNamespace*/ (name string) (namespace string, ok bool) {
+	if _, own := s.systemNamespaces.Load(name); own {
 		return "", true
 	}
-	for range s.own.Range {
+	for range s.systemNamespaces.Range {
 		return name, true
 	}
 	return "", false

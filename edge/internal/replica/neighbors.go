@@ -9,37 +9,38 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// neighbor is what the address of a replica, or of a run of a job, says of a caller that has it.
-type neighbor struct {
-	namespace string
-	trusted   bool   // it is a replica of a Trusted function, or a run
-	own       string // the namespace of SlimFaas; empty: an older scaler has not said
-	shares    bool   // namespaces trust each other
+// addressOwner describes the replica or job run that has an IP address. It is used to identify callers.
+type addressOwner struct {
+	namespace       string
+	trusted         bool   // a replica of a Trusted function, or a job run
+	systemNamespace string // the namespace of SlimFaas; empty with an older scaler
+	crossNamespace  bool   // namespaces trust each other
 }
 
-// addAddresses adds the addresses of the replicas of a view. Holds mu.
+// addAddresses indexes the addresses of a view's replicas. s.mu must be held.
 func (s *Set) addAddresses(v *view) {
-	for addr, n := range v.neighbors() {
-		s.neighbors.Store(addr, append(slices.Clone(s.at(addr)), n)) // readers keep the slice they have
+	for addr, n := range v.addressOwners() {
+		s.owners.Store(addr, append(slices.Clone(s.ownersOf(addr)), n)) // copy on write, for lock-free readers
 	}
 }
 
-// leave takes them away again. Holds mu.
-func (s *Set) leave(v *view) {
-	for addr, n := range v.neighbors() {
-		all := slices.Clone(s.at(addr))
+// removeAddresses undoes addAddresses. s.mu must be held.
+func (s *Set) removeAddresses(v *view) {
+	for addr, n := range v.addressOwners() {
+		all := slices.Clone(s.ownersOf(addr))
 		if i := slices.Index(all, n); i >= 0 {
 			all = slices.Delete(all, i, i+1)
 		}
 		if len(all) == 0 {
-			s.neighbors.Delete(addr)
+			s.owners.Delete(addr)
 		} else {
-			s.neighbors.Store(addr, all)
+			s.owners.Store(addr, all)
 		}
 	}
 }
 
-// applyJob takes over from which addresses runs of a job call. A job is no function: nobody calls it. Holds mu.
+// applyJob records the addresses of a job's runs. Jobs make calls but receive none, so they have no Function.
+// s.mu must be held.
 func (s *Set) applyJob(rec *wire.FunctionRecord, spec *function.Specification) {
 	old := s.jobs[rec.GetName()]
 	delete(s.jobs, rec.GetName())
@@ -49,47 +50,48 @@ func (s *Set) applyJob(rec *wire.FunctionRecord, spec *function.Specification) {
 		s.addAddresses(v)
 	}
 	if old != nil {
-		s.leave(old) // after: an address in both is known all the time
+		s.removeAddresses(old) // after adding, so that an unchanged address is never missing
 	}
-	s.arrivals.follow(time.Now(), old, s.jobs)
+	s.expectedRuns.update(time.Now(), old, s.jobs)
 }
 
-// neighbors are the addresses that tell who calls: each belongs to a replica or a run that lives, and to nobody else.
-func (v *view) neighbors() map[netip.Addr]neighbor {
-	all := map[netip.Addr]neighbor{}
+// addressOwners returns the addresses that identify a caller: those that belong exclusively to a live replica
+// or run.
+func (v *view) addressOwners() map[netip.Addr]addressOwner {
+	all := map[netip.Addr]addressOwner{}
 	for _, r := range v.record.GetReplicas() {
 		addr, err := netip.ParseAddr(r.GetHost())
 		if err != nil || r.GetSharedAddress() || r.GetState() == wire.ReplicaState_REPLICA_STATE_GONE {
-			continue // a host name is no peer's address, and that of an ended replica may be another's by now
+			continue // a host name is not an IP address, and a gone replica's address may have been reassigned
 		}
-		all[addr.Unmap().WithZone("")] = neighbor{
+		all[addr.Unmap().WithZone("")] = addressOwner{
 			namespace: v.record.GetNamespace(), trusted: v.spec.DefaultTrust == function.Trusted,
-			own: v.record.GetOwnNamespace(), shares: v.record.GetTrustsOtherNamespaces(),
+			systemNamespace: v.record.GetOwnNamespace(), crossNamespace: v.record.GetTrustsOtherNamespaces(),
 		}
 	}
 	return all
 }
 
-func (s *Set) at(addr netip.Addr) []neighbor {
-	all, _ := s.neighbors.Load(addr.Unmap().WithZone(""))
-	neighbors, _ := all.([]neighbor)
-	return neighbors
+func (s *Set) ownersOf(addr netip.Addr) []addressOwner {
+	all, _ := s.owners.Load(addr.Unmap().WithZone(""))
+	owners, _ := all.([]addressOwner)
+	return owners
 }
 
-// Trusts says whether a caller at addr is internal to the function: addr is that of a replica of a Trusted function, or of a run of a
-// job, in its namespace, or in any, where the operator lets namespaces trust each other.
+// Trusts reports whether a caller at addr is internal to the function. That holds for job runs and replicas
+// of Trusted functions in the same namespace, or in any namespace if namespaces trust each other.
 func (f *Function) Trusts(addr netip.Addr) bool {
-	return slices.ContainsFunc(f.set.at(addr), func(n neighbor) bool { return n.trusted && f.near(n) })
+	return slices.ContainsFunc(f.set.ownersOf(addr), func(n addressOwner) bool { return n.trusted && f.sharesNamespace(n) })
 }
 
-// Trusts says whether addr is that of a replica of any Trusted function, or of a run of any job.
+// Trusts reports whether addr belongs to a replica of any Trusted function or to any job run.
 func (s *Set) Trusts(addr netip.Addr) bool {
-	return slices.ContainsFunc(s.at(addr), func(n neighbor) bool { return n.trusted })
+	return slices.ContainsFunc(s.ownersOf(addr), func(n addressOwner) bool { return n.trusted })
 }
 
-// TrustedIn are the namespaces in which a caller at addr is internal.
+// TrustedIn returns the namespaces in which a caller at addr is internal.
 func (s *Set) TrustedIn(addr netip.Addr) (namespaces []string) {
-	for _, n := range s.at(addr) {
+	for _, n := range s.ownersOf(addr) {
 		if n.trusted && !slices.Contains(namespaces, n.namespace) {
 			namespaces = append(namespaces, n.namespace)
 		}
@@ -97,17 +99,20 @@ func (s *Set) TrustedIn(addr netip.Addr) (namespaces []string) {
 	return namespaces
 }
 
-// Hears says whether events of a publisher at addr are for the function. What a function publishes is heard in its own namespace, and
-// what anybody else does is heard everywhere.
-func (f *Function) Hears(addr netip.Addr) bool {
-	publishers := f.set.at(addr)
-	return len(publishers) == 0 || slices.ContainsFunc(publishers, f.near)
+// AcceptsEventsFrom reports whether the function receives events published from addr. Events from a function
+// stay within its namespace, while those from anyone else reach all namespaces.
+func (f *Function) Hears /*→AcceptsEventsFrom*/ (addr netip.Addr) bool {
+	publishers := f.set.ownersOf(addr)
+	return len(publishers) == 0 || slices.ContainsFunc(publishers, f.sharesNamespace)
 }
 
-// Neighbor says whether addr is that of a replica in the function's own namespace, or in any, where namespaces trust each other.
-func (f *Function) Neighbor(addr netip.Addr) bool { return slices.ContainsFunc(f.set.at(addr), f.near) }
+// SharesNamespaceWith reports whether addr belongs to a replica in the function's namespace, or in any
+// namespace if namespaces trust each other.
+func (f *Function) Neighbor /*→SharesNamespaceWith*/ (addr netip.Addr) bool {
+	return slices.ContainsFunc(f.set.ownersOf(addr), f.sharesNamespace)
+}
 
-func (f *Function) near(n neighbor) bool {
+func (f *Function) sharesNamespace(n addressOwner) bool {
 	record := f.Record()
 	return n.namespace == record.GetNamespace() || record.GetTrustsOtherNamespaces()
 }

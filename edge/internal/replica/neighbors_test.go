@@ -10,37 +10,38 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// An address tells who calls if it belongs to one living replica and to nobody else, and it tells functions of its own namespace only.
-func TestWhomAnAddressSpeaksFor(t *testing.T) {
+// An address identifies a caller only if it belongs exclusively to one live replica, and the resulting trust
+// is limited to that replica's namespace.
+func TestCallerIsIdentifiedByAddress(t *testing.T) {
 	t.Parallel()
 	s := replica.NewSet(load.NewTracker())
-	put := func(name, namespace string, open bool, replicas ...*wire.Replica) {
+	apply := func(name, namespace string, crossNamespace bool, replicas ...*wire.Replica) {
 		s.Apply(&wire.FunctionRecord{
-			Name: name, Namespace: namespace, Version: &wire.Version{Epoch: 1, Seq: 1}, Replicas: replicas, TrustsOtherNamespaces: open,
+			Name: name, Namespace: namespace, Version: &wire.Version{Epoch: 1, Seq: 1}, Replicas: replicas, TrustsOtherNamespaces: crossNamespace,
 		}, &function.Specification{})
 	}
-	onNode, ended := one(2, ready), one(3, wire.ReplicaState_REPLICA_STATE_GONE)
+	onNode, ended := newReplica(2, ready), newReplica(3, wire.ReplicaState_REPLICA_STATE_GONE)
 	onNode.SharedAddress = true
-	put("mine", "team-a", false, one(1, ready), onNode, ended)
-	put("friend", "team-a", false)
-	put("other", "team-b", false, one(4, ready))
-	put("open", "team-b", true)
-	put("job/report", "team-a", false, one(5, ready))
-	put("job/over", "team-a", false, one(6, ready))
+	apply("mine", "team-a", false, newReplica(1, ready), onNode, ended)
+	apply("friend", "team-a", false)
+	apply("other", "team-b", false, newReplica(4, ready))
+	apply("open", "team-b", true)
+	apply("job/report", "team-a", false, newReplica(5, ready))
+	apply("job/over", "team-a", false, newReplica(6, ready))
 	s.Apply(&wire.FunctionRecord{Name: "job/over", Deleted: true, Version: &wire.Version{Epoch: 1, Seq: 2}}, nil)
 	for _, c := range []struct {
-		address, function string
-		trusts, hears     bool
+		address, function     string
+		trusts, acceptsEvents bool
 	}{
 		{"10.0.0.1", "friend", true, true},
 		{"::ffff:10.0.0.1", "friend", true, true},
-		{"10.0.0.1", "other", false, false}, // what a function publishes ends at its namespace
+		{"10.0.0.1", "other", false, false}, // a function's events stay in its namespace
 		{"10.0.0.1", "open", true, true},
-		{"10.0.0.2", "friend", false, true}, // a node's address is many people's
-		{"10.0.0.3", "friend", false, true}, // an ended pod's may be another's by now
-		{"10.0.0.5", "friend", true, true},  // a run of a job calls as a function of its namespace does
+		{"10.0.0.2", "friend", false, true}, // a node's address is shared
+		{"10.0.0.3", "friend", false, true}, // a gone pod's address may have been reassigned
+		{"10.0.0.5", "friend", true, true},  // a job run is treated like a function in its namespace
 		{"10.0.0.5", "other", false, false},
-		{"10.0.0.6", "friend", false, true}, // it has ended
+		{"10.0.0.6", "friend", false, true}, // the job was deleted
 		{"203.0.113.9", "friend", false, true},
 		{"203.0.113.9", "other", false, true},
 	} {
@@ -52,8 +53,8 @@ func TestWhomAnAddressSpeaksFor(t *testing.T) {
 		if got := f.Trusts(addr); got != c.trusts {
 			t.Errorf("%s is trusted by %s: %v", c.address, c.function, got)
 		}
-		if got := f.Hears(addr); got != c.hears {
-			t.Errorf("%s is heard by %s: %v", c.address, c.function, got)
+		if got := f.Hears(addr); got != c.acceptsEvents {
+			t.Errorf("events from %s are accepted by %s: %v", c.address, c.function, got)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 func TestReplicaIsUnreachableUntilItAcceptsAConnection(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, f := bundle(t, record(1, 1, one(1, ready)))
+		_, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
 		lease, _ := f.Choose(load.Sync, nil)
 		defer lease.End()
 		check := func(when string, unreachable, full int) {

@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -22,26 +23,29 @@ const (
 	gone     = wire.ReplicaState_REPLICA_STATE_GONE
 )
 
-// one makes a replica "fn-fib-<n>" on 10.0.0.<n>.
-func one(n int, state wire.ReplicaState) *wire.Replica {
+// newReplica returns the replica "fn-fib-<n>" at 10.0.0.<n>.
+func newReplica(n int, state wire.ReplicaState) *wire.Replica {
 	return &wire.Replica{
 		Name: fmt.Sprintf("fn-fib-%d", n), Instance: fmt.Sprint("life-", n), Host: fmt.Sprintf("10.0.0.%d", n),
 		Ports: []uint32{8080}, State: state, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
 	}
 }
 
-func record(epoch, seq uint64, replicas ...*wire.Replica) *wire.FunctionRecord {
+func newRecord(epoch, seq uint64, replicas ...*wire.Replica) *wire.FunctionRecord {
 	return &wire.FunctionRecord{
 		Name: "fib", Version: &wire.Version{Epoch: epoch, Seq: seq}, Wanted: int32(len(replicas)), Replicas: replicas,
 	}
 }
 
-func spec() *function.Specification { return &function.Specification{NumberParallelRequestPerPod: 10} }
+func defaultSpec() *function.Specification {
+	return &function.Specification{NumberParallelRequestPerPod: 10}
+}
 
-func bundle(t *testing.T, rec *wire.FunctionRecord) (*replica.Set, *replica.Function) {
+// newSet returns a Set with rec applied, and its function "fib".
+func newSet(t *testing.T, rec *wire.FunctionRecord) (*replica.Set, *replica.Function) {
 	t.Helper()
 	s := replica.NewSet(load.NewTracker())
-	s.Apply(rec, spec())
+	s.Apply(rec, defaultSpec())
 	f, ok := s.Get("fib")
 	if !ok {
 		t.Fatal("the function is not there")
@@ -49,7 +53,8 @@ func bundle(t *testing.T, rec *wire.FunctionRecord) (*replica.Set, *replica.Func
 	return s, f
 }
 
-func open(f *replica.Function) map[string]int {
+// openOnDraining returns the number of open calls on each draining replica.
+func openOnDraining(f *replica.Function) map[string]int {
 	counts := map[string]int{}
 	for _, d := range f.Draining() {
 		counts[d.Replica] = int(d.Open)
@@ -57,10 +62,10 @@ func open(f *replica.Function) map[string]int {
 	return counts
 }
 
-// Case A14: 3 ready replicas, 6 reservations that are not released: 2 each.
-func TestSixReservationsOnThreeReplicasAreTwoEach(t *testing.T) {
+// Six open leases on three ready replicas are two each.
+func TestLeasesAreSpreadEvenly(t *testing.T) {
 	t.Parallel()
-	_, f := bundle(t, record(1, 1, one(1, ready), one(2, ready), one(3, ready), one(4, pending)))
+	_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready), newReplica(3, ready), newReplica(4, pending)))
 	got := map[string]int{}
 	for range 6 {
 		lease, ok := f.Choose(load.Sync, nil)
@@ -77,15 +82,16 @@ func TestSixReservationsOnThreeReplicasAreTwoEach(t *testing.T) {
 	}
 }
 
-// Case A15: 300 concurrent reservations on 3 replicas: each 50 to 150. Also with so many replicas that two are drawn.
+// With 100 concurrent leases per replica, each gets 50 to 150. The run with 20
+// replicas covers the choice between two random ones.
 func TestConcurrentReservationsAreSpread(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{3, 20} {
 		var replicas []*wire.Replica
 		for i := range n {
-			replicas = append(replicas, one(i+1, ready))
+			replicas = append(replicas, newReplica(i+1, ready))
 		}
-		_, f := bundle(t, record(1, 1, replicas...))
+		_, f := newSet(t, newRecord(1, 1, replicas...))
 		var mu sync.Mutex
 		got := map[string]int{}
 		var all sync.WaitGroup
@@ -113,13 +119,13 @@ func TestConcurrentReservationsAreSpread(t *testing.T) {
 	}
 }
 
-func TestWhichReplicasMayBeUsed(t *testing.T) {
+func TestUsabilityFollowsReplicaState(t *testing.T) {
 	t.Parallel()
-	fallen := one(6, starting)
-	fallen.WasReady = true
-	noPort := one(7, ready)
+	noLongerReady := newReplica(6, starting)
+	noLongerReady.WasReady = true
+	noPort := newReplica(7, ready)
 	noPort.Ports = nil
-	_, f := bundle(t, record(1, 1, one(1, ready), one(2, starting), one(3, draining), one(4, gone), one(5, pending), fallen, noPort))
+	_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, starting), newReplica(3, draining), newReplica(4, gone), newReplica(5, pending), noLongerReady, noPort))
 	var names []string
 	for _, r := range f.Ready() {
 		names = append(names, r.Name)
@@ -128,8 +134,8 @@ func TestWhichReplicasMayBeUsed(t *testing.T) {
 		t.Errorf("usable: %v", names)
 	}
 	for _, r := range f.Replicas() {
-		if want := r.Name == "fn-fib-2"; r.Probable() != want {
-			t.Errorf("%s probable: %v, want %v", r.Name, r.Probable(), want)
+		if want := r.Name == "fn-fib-2"; r.NeedsProbe() != want {
+			t.Errorf("%s: NeedsProbe = %v, want %v", r.Name, r.NeedsProbe(), want)
 		}
 	}
 	if _, ok := f.Reserve("fn-fib-3", load.Delivery); ok {
@@ -143,11 +149,11 @@ func TestWhichReplicasMayBeUsed(t *testing.T) {
 	}
 }
 
-func TestAnEarlyProbeOpensAStartingReplicaUntilTheOrchestratorHasSpoken(t *testing.T) {
+func TestEdgeProbeAppliesOnlyUntilFirstReady(t *testing.T) {
 	t.Parallel()
-	s, f := bundle(t, record(1, 1, one(1, starting)))
-	woken := 0
-	s.Woken = func(*replica.Function) { woken++ }
+	s, f := newSet(t, newRecord(1, 1, newReplica(1, starting)))
+	notifications := 0
+	s.Woken = func(*replica.Function) { notifications++ }
 	r := f.Replicas()[0]
 	for _, want := range []int32{1, 2, 0} {
 		if nth := r.BeginProbe(2); nth != want {
@@ -155,36 +161,36 @@ func TestAnEarlyProbeOpensAStartingReplicaUntilTheOrchestratorHasSpoken(t *testi
 		}
 	}
 	r.EndProbe(f, false)
-	if len(f.Ready()) != 0 || woken != 0 {
-		t.Fatal("a failed probe opened the replica")
+	if len(f.Ready()) != 0 || notifications != 0 {
+		t.Fatal("a failed probe made the replica usable")
 	}
 	r.EndProbe(f, true)
-	if len(f.Ready()) != 1 || woken != 1 {
-		t.Fatal("a good probe did not open the replica")
+	if len(f.Ready()) != 1 || notifications != 1 {
+		t.Fatal("a successful probe did not make the replica usable")
 	}
-	s.Apply(record(1, 2, one(1, starting)), spec()) // the orchestrator lags behind: still open
+	s.Apply(newRecord(1, 2, newReplica(1, starting)), defaultSpec()) // the orchestrator lags behind: still usable
 	if len(f.Ready()) != 1 {
-		t.Fatal("a record closed the replica though it has not been ready yet")
+		t.Fatal("a lagging record overrode the successful probe")
 	}
-	s.Apply(record(1, 3, one(1, ready)), spec())
-	s.Apply(record(1, 4, one(1, starting)), spec()) // was ready, fails now: the orchestrator's word rules
+	s.Apply(newRecord(1, 3, newReplica(1, ready)), defaultSpec())
+	s.Apply(newRecord(1, 4, newReplica(1, starting)), defaultSpec()) // after Ready, only the orchestrator decides
 	if len(f.Ready()) != 0 {
 		t.Fatal("a replica that is not ready any more is used")
 	}
-	other := one(1, starting)
+	other := newReplica(1, starting)
 	other.Instance = "life-1b"
-	s.Apply(record(1, 5, other), spec())
-	if len(f.Ready()) != 0 || !f.Replicas()[0].Probable() {
-		t.Fatal("a new life must be probed anew")
+	s.Apply(newRecord(1, 5, other), defaultSpec())
+	if len(f.Ready()) != 0 || !f.Replicas()[0].NeedsProbe() {
+		t.Fatal("a new incarnation must be probed again")
 	}
 }
 
-func TestAJustWokenReplicaIsPacedUntilTenAnswers(t *testing.T) {
+func TestWarmupLimitEndsAfterTenResponses(t *testing.T) {
 	t.Parallel()
-	s, f := bundle(t, record(1, 1))
-	perPod := spec()
+	s, f := newSet(t, newRecord(1, 1))
+	perPod := defaultSpec()
 	perPod.NumberParallelRequestPerPod = 2
-	s.Apply(record(1, 2, one(1, ready)), perPod)
+	s.Apply(newRecord(1, 2, newReplica(1, ready)), perPod)
 	var leases []*replica.Lease
 	for range 2 {
 		lease, ok := f.Choose(load.Sync, nil)
@@ -197,7 +203,7 @@ func TestAJustWokenReplicaIsPacedUntilTenAnswers(t *testing.T) {
 		t.Fatal("a third call went to a just-woken replica that may have two")
 	}
 	if d, ok := f.Reserve("fn-fib-1", load.Delivery); !ok {
-		t.Fatal("a granted delivery is the queue's to pace")
+		t.Fatal("the warm-up limit was applied to a delivery")
 	} else {
 		d.End()
 	}
@@ -205,21 +211,21 @@ func TestAJustWokenReplicaIsPacedUntilTenAnswers(t *testing.T) {
 	for range 10 {
 		lease, ok := f.Choose(load.Sync, nil)
 		if !ok {
-			t.Fatal("no room after an end")
+			t.Fatal("no capacity after a call ended")
 		}
 		lease.Answered()
 		lease.End()
 	}
 	for range 20 {
 		if _, ok := f.Choose(load.Sync, nil); !ok {
-			t.Fatal("still paced after ten answers")
+			t.Fatal("still limited after ten responses")
 		}
 	}
 }
 
-func TestADialThatFailedMakesOthersPreferred(t *testing.T) {
+func TestFailedDialMakesOtherReplicasPreferred(t *testing.T) {
 	t.Parallel()
-	_, f := bundle(t, record(1, 1, one(1, ready), one(2, ready)))
+	_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready)))
 	bad, _ := f.Choose(load.Sync, nil)
 	bad.Unreachable(true)
 	bad.End()
@@ -231,71 +237,73 @@ func TestADialThatFailedMakesOthersPreferred(t *testing.T) {
 	}
 }
 
-func TestHintsAreUsedUntilARecordConfirmsOrANewEpoch(t *testing.T) {
+func TestHintLastsUntilRecordOrNewEpoch(t *testing.T) {
 	t.Parallel()
-	s, f := bundle(t, record(3, 1))
-	s.Hint(&wire.ReplicaHint{Function: "fib", Replica: one(1, ready)})
+	s, f := newSet(t, newRecord(3, 1))
+	s.Hint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
 	if len(f.Ready()) != 1 || !f.Ready()[0].Hinted {
 		t.Fatal("the hinted replica is not used")
 	}
-	s.Apply(record(3, 2), spec()) // a record of the same epoch without it: not yet in the table
+	s.Apply(newRecord(3, 2), defaultSpec()) // a record of the same epoch without it: not yet in the table
 	if len(f.Ready()) != 1 {
-		t.Fatal("an older view of the same leader took the hint away")
+		t.Fatal("a record of the same epoch removed the hint")
 	}
-	s.Apply(record(3, 3, one(1, starting)), spec())
+	s.Apply(newRecord(3, 3, newReplica(1, starting)), defaultSpec())
 	if len(f.Replicas()) != 1 || f.Replicas()[0].Hinted {
 		t.Fatal("the record did not take over")
 	}
-	s.Hint(&wire.ReplicaHint{Function: "fib", Replica: one(2, ready)})
-	s.Apply(record(4, 1), spec())
+	s.Hint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(2, ready)})
+	s.Apply(newRecord(4, 1), defaultSpec())
 	if len(f.Replicas()) != 0 {
 		t.Fatal("a hint outlived a new epoch")
 	}
-	s.Hint(&wire.ReplicaHint{Function: "other", Replica: one(2, ready)})
+	s.Hint(&wire.ReplicaHint{Function: "other", Replica: newReplica(2, ready)})
 	if _, ok := s.Get("other"); ok {
-		t.Fatal("a hint made a function")
+		t.Fatal("a hint created a function")
 	}
 }
 
-// Hints come late, twice and in any order: one of a replica that was there and is gone would send calls to nobody for half a minute.
-func TestAHintOfAReplicaThatHasGoneIsNotBelieved(t *testing.T) {
+// Hints may arrive late, twice or out of order. One for a removed replica would send calls to a dead address
+// for half a minute.
+func TestStaleHintIsIgnored(t *testing.T) {
 	t.Parallel()
-	s, f := bundle(t, record(3, 1, one(1, ready)))
-	s.Apply(record(3, 2), spec())
-	s.Hint(&wire.ReplicaHint{Function: "fib", Replica: one(1, ready)})
+	s, f := newSet(t, newRecord(3, 1, newReplica(1, ready)))
+	s.Apply(newRecord(3, 2), defaultSpec())
+	s.Hint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
 	if len(f.Replicas()) != 0 {
 		t.Fatal("a replica that has gone is used again")
 	}
-	s.Apply(record(3, 3, one(1, ready)), spec())
+	s.Apply(newRecord(3, 3, newReplica(1, ready)), defaultSpec())
 	if len(f.Ready()) != 1 {
-		t.Fatal("what a record says is not believed")
+		t.Fatal("a record did not bring the replica back")
 	}
-	// One that no record had: the first call finds out.
-	s.Apply(record(3, 4), spec())
-	s.Hint(&wire.ReplicaHint{Function: "fib", Replica: one(2, ready)})
+	// A hint for a replica that was never in a record is dropped when a connection is refused.
+	s.Apply(newRecord(3, 4), defaultSpec())
+	s.Hint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(2, ready)})
 	lease, ok := f.Choose(load.Sync, nil)
 	if !ok {
 		t.Fatal("the hinted replica is not used")
 	}
 	lease.Unreachable(false)
 	if len(f.Ready()) != 1 {
-		t.Fatal("a replica that was slow once is none any more")
+		t.Fatal("a dial timeout dropped the hint")
 	}
 	lease.Unreachable(true)
 	lease.End()
 	if len(f.Replicas()) != 0 {
-		t.Fatal("a replica nobody listens at is kept")
+		t.Fatal("a refused connection did not drop the hint")
 	}
 }
 
-// What makes a drain safe: after a report said zero, no call begins on the replica, however the two race.
+// Draining is safe only if no call begins on a replica after a report of zero open calls, however the two
+// race.
 func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 	t.Parallel()
-	s, f := bundle(t, record(1, 1, one(1, ready), one(2, ready)))
+	s, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready)))
 	stop := make(chan struct{})
 	var callers sync.WaitGroup
-	var mu sync.Mutex // guards zeroed: set before a call that began may be told from one that came after
-	zeroed := map[string]bool{}
+	var mu sync.Mutex // guards reportedZero
+	reportedZero := map[string]bool{}
 	for range 4 {
 		callers.Go(func() {
 			for {
@@ -305,7 +313,7 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 				default:
 				}
 				mu.Lock()
-				before := zeroed["fn-fib-1"]
+				before := reportedZero["fn-fib-1"]
 				mu.Unlock()
 				lease, ok := f.Choose(load.Sync, nil)
 				if !ok {
@@ -313,7 +321,7 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 				}
 				if before && lease.Name == "fn-fib-1" {
 					mu.Lock()
-					still := zeroed["fn-fib-1"]
+					still := reportedZero["fn-fib-1"]
 					mu.Unlock()
 					if still {
 						t.Error("a call began on a replica that had reported zero")
@@ -324,60 +332,64 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 		})
 	}
 	for seq := uint64(2); seq < 400; seq += 2 {
-		s.Apply(record(1, seq, one(1, draining), one(2, ready)), spec())
-		for deadline := time.Now().Add(5 * time.Second); open(f)["fn-fib-1"] != 0; {
-			if time.Now().After(deadline) {
-				t.Fatal("the draining replica never got empty")
+		s.Apply(newRecord(1, seq, newReplica(1, draining), newReplica(2, ready)), defaultSpec())
+		err := testkit.Poll(t.Context(), 5*time.Second, 0, func() error {
+			if n := openOnDraining(f)["fn-fib-1"]; n != 0 {
+				return fmt.Errorf("%d calls are open", n)
 			}
+			return nil
+		})
+		if err != nil {
+			t.Fatalf("the draining replica never got empty: %v", err)
 		}
 		mu.Lock()
-		zeroed["fn-fib-1"] = true
+		reportedZero["fn-fib-1"] = true
 		mu.Unlock()
 		for range 50 {
-			if n := open(f)["fn-fib-1"]; n > 4 {
+			if n := openOnDraining(f)["fn-fib-1"]; n > 4 {
 				t.Errorf("open %d after zero", n)
 			}
 		}
 		mu.Lock()
-		zeroed["fn-fib-1"] = false
+		reportedZero["fn-fib-1"] = false
 		mu.Unlock()
-		s.Apply(record(1, seq+1, one(1, ready), one(2, ready)), spec())
+		s.Apply(newRecord(1, seq+1, newReplica(1, ready), newReplica(2, ready)), defaultSpec())
 	}
 	close(stop)
 	callers.Wait()
 }
 
-func TestCallsOfALostReplicaStillCountWhenItComesBackToDrain(t *testing.T) {
+func TestOpenCallsSurviveReplicaReappearingAsDraining(t *testing.T) {
 	t.Parallel()
-	s, f := bundle(t, record(1, 1, one(1, ready)))
+	s, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
 	lease, _ := f.Choose(load.Sync, nil)
-	s.Apply(record(2, 1), spec())
-	s.Apply(record(2, 2, one(1, draining)), spec())
-	if open(f)["fn-fib-1"] != 1 {
+	s.Apply(newRecord(2, 1), defaultSpec())
+	s.Apply(newRecord(2, 2, newReplica(1, draining)), defaultSpec())
+	if openOnDraining(f)["fn-fib-1"] != 1 {
 		t.Error("the open call was forgotten")
 	}
 	lease.End()
-	if open(f)["fn-fib-1"] != 0 {
+	if openOnDraining(f)["fn-fib-1"] != 0 {
 		t.Error("the end was not counted")
 	}
 }
 
 func TestTrustedAddressesFollowTheTable(t *testing.T) {
 	t.Parallel()
-	s, _ := bundle(t, record(1, 1, one(1, ready), one(2, starting)))
-	is := func(a string) bool { return s.Trusts(netip.MustParseAddr(a)) }
-	if !is("10.0.0.1") || !is("10.0.0.2") || is("10.0.0.12") || !is("::ffff:10.0.0.1") {
+	s, _ := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, starting)))
+	trusts := func(a string) bool { return s.Trusts(netip.MustParseAddr(a)) }
+	if !trusts("10.0.0.1") || !trusts("10.0.0.2") || trusts("10.0.0.12") || !trusts("::ffff:10.0.0.1") {
 		t.Error("addresses of trusted replicas are wrong")
 	}
-	untrusted := spec()
+	untrusted := defaultSpec()
 	untrusted.DefaultTrust = function.Untrusted
-	s.Apply(record(1, 2, one(1, ready)), untrusted)
-	if is("10.0.0.1") || is("10.0.0.2") {
+	s.Apply(newRecord(1, 2, newReplica(1, ready)), untrusted)
+	if trusts("10.0.0.1") || trusts("10.0.0.2") {
 		t.Error("an untrusted function's replica is trusted")
 	}
-	s.Apply(record(1, 3, one(1, ready)), spec())
+	s.Apply(newRecord(1, 3, newReplica(1, ready)), defaultSpec())
 	s.Apply(&wire.FunctionRecord{Name: "fib", Version: &wire.Version{Epoch: 1, Seq: 4}, Deleted: true}, nil)
-	if is("10.0.0.1") {
+	if trusts("10.0.0.1") {
 		t.Error("a deleted function's replica is trusted")
 	}
 	if _, ok := s.Get("fib"); ok || len(s.All()) != 0 {
@@ -389,42 +401,42 @@ func TestHostNamesBelongToOneFunction(t *testing.T) {
 	t.Parallel()
 	s := replica.NewSet(load.NewTracker())
 	var seq uint64
-	put := func(name string, hosts ...string) {
+	applyHosts := func(name string, hosts ...string) {
 		seq++
-		sp := spec()
+		sp := defaultSpec()
 		sp.Hosts = hosts
 		s.Apply(&wire.FunctionRecord{Name: name, Version: &wire.Version{Epoch: 1, Seq: seq}}, sp)
 	}
-	want := func(host, name string) {
+	checkOwner := func(host, name string) {
 		t.Helper()
 		if got, ok := s.ByHost(host); got != name || ok != (name != "") {
-			t.Errorf("%s is of %q, %v; want %q", host, got, ok, name)
+			t.Errorf("ByHost(%s) = %q, %v; want %q", host, got, ok, name)
 		}
 	}
-	want("app.example", "")
-	put("b", "app.example", "b.example")
-	put("c", "app.example")
-	want("app.example", "b")
-	want("APP.example.:8080", "b")
-	want("other.example", "")
-	put("all", "*.example")
-	put("shops", "*.shop.example", "*.example")
-	want("other.example", "all")
-	want("app.example", "b")
-	want("a.b.SHOP.example:80", "shops")
-	want("shop.example", "all")
-	want(".example", "")
-	want("example", "")
-	put("all")
-	put("shops")
-	want("other.example", "")
-	want("[::1]:80", "")
-	put("a", "app.example")
-	want("app.example", "a") // the first by name
-	put("a")
-	want("app.example", "b")
+	checkOwner("app.example", "")
+	applyHosts("b", "app.example", "b.example")
+	applyHosts("c", "app.example")
+	checkOwner("app.example", "b")
+	checkOwner("APP.example.:8080", "b")
+	checkOwner("other.example", "")
+	applyHosts("all", "*.example")
+	applyHosts("shops", "*.shop.example", "*.example")
+	checkOwner("other.example", "all")
+	checkOwner("app.example", "b")
+	checkOwner("a.b.SHOP.example:80", "shops")
+	checkOwner("shop.example", "all")
+	checkOwner(".example", "")
+	checkOwner("example", "")
+	applyHosts("all")
+	applyHosts("shops")
+	checkOwner("other.example", "")
+	checkOwner("[::1]:80", "")
+	applyHosts("a", "app.example")
+	checkOwner("app.example", "a") // the first by name
+	applyHosts("a")
+	checkOwner("app.example", "b")
 	seq++
 	s.Apply(&wire.FunctionRecord{Name: "b", Version: &wire.Version{Epoch: 1, Seq: seq}, Deleted: true}, nil)
-	want("app.example", "c")
-	want("b.example", "")
+	checkOwner("app.example", "c")
+	checkOwner("b.example", "")
 }

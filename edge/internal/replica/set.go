@@ -1,5 +1,11 @@
-// Package replica knows which replicas of a function may be called now, chooses one, and counts the call on it. It is built
-// from table records and hints. Choosing takes no lock.
+// Package replica is the edge's load balancer. It tracks which replicas of each function can take calls,
+// chooses one without taking a lock, and counts the call on it as a Lease.
+//
+// Its state comes from the records of the function table and from hints, with which a scaler announces a new
+// replica before the table shows it. The first replica of a woken function warms up, with a limit on its open
+// calls. Later ones get a slow start, in which their share of calls grows. A replica that fails is suspected
+// and avoided for a while. Concurrency slots, granted by the queue, enforce limits on sync calls across all
+// edges.
 package replica
 
 import (
@@ -16,34 +22,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Set is every function of the table, as this edge may call it. Safe for concurrent use.
+// Set holds all functions of the function table. It is safe for concurrent use.
 type Set struct {
 	loads *load.Tracker
-	// Woken is called, outside locks, when a replica may have become usable or a paced call ended: parked requests look
-	// again. Set it before the first Apply.
-	Woken func(*Function) `json:"Woken"`
+	// OnAvailable is called, without locks held, when a function may be able to take another call, so that
+	// pending requests can try again. Set it before the first Apply.
+	Woken/*→OnAvailable*/ func(*Function) `json:"Woken"`
 	// SlotsChanged is called, outside locks, when SlotReport has something new. Set it before the first Apply.
 	SlotsChanged func() `json:"SlotsChanged"`
 
-	epoch     atomic.Uint64                 // the highest of a record applied
-	functions sync.Map                      // name → *Function; read without a lock
-	hosts     atomic.Pointer[func() *hosts] // nil, or gives nil: no function has a host name
-	neighbors sync.Map                      // netip.Addr of replicas and runs → []neighbor; read without a lock
-	own       sync.Map                      // the names that records have given to the namespace of SlimFaas
+	epoch            atomic.Uint64                     // the highest epoch applied
+	functions        sync.Map                          // name → *Function; read without a lock
+	hostIndex        atomic.Pointer[func() *hostTable] // lazily built; nil, or returns nil, if no function has a host name
+	owners           sync.Map                          // netip.Addr → []addressOwner; read without a lock
+	systemNamespaces sync.Map                          // set of the names that records give for the namespace of SlimFaas
 
 	events eventIndex
 
-	book slotBook
+	slotReports slotReportState
 
 	suspicions atomic.Uint64
 
-	arrivals arrivals // of runs whose address is not known yet
+	expectedRuns expectedRuns
 
 	mu   sync.Mutex       // guards writers of the maps
-	jobs map[string]*view // what the table says of a job: where runs of it call from
+	jobs map[string]*view // by record name; used for the addresses of job runs
 }
 
-// NewSet returns an empty set that counts on loads.
+// NewSet returns an empty Set that counts its calls in loads.
 func NewSet(loads *load.Tracker) *Set {
 	return &Set{loads: loads, jobs: map[string]*view{}}
 }
@@ -57,9 +63,9 @@ func (s *Set) Get(name string) (*Function, bool) {
 	return f.(*Function), true
 }
 
-// ByHost finds the function whose own a host name is: as in a Host header, a port is ignored.
+// ByHost returns the name of the function that owns a host name. A port in host is ignored.
 func (s *Set) ByHost(host string) (name string, ok bool) {
-	index := s.hosts.Load()
+	index := s.hostIndex.Load()
 	if index == nil {
 		return "", false
 	}
@@ -70,48 +76,49 @@ func (s *Set) ByHost(host string) (name string, ok bool) {
 	return hosts.find(function.HostName(host))
 }
 
-// hosts has the names of functions by the host names that are their own: by whole names, and by what follows the star
-// of wildcards, as in .example.com.
-type hosts struct{ exact, wild map[string]string }
+// hostTable maps host names to function names. Wildcards are keyed by what follows the star, such as
+// ".example.com".
+type hostTable struct{ exact, wildcard map[string]string }
 
-// find the function whose a name is: an exact name first, then the longest wildcard.
-func (h *hosts) find(host string) (name string, ok bool) {
+// find returns the function for host, preferring an exact match and then the longest wildcard.
+func (h *hostTable) find(host string) (name string, ok bool) {
 	name, ok = h.exact[host]
-	for i := 1; len(h.wild) > 0 && !ok && i < len(host); i++ {
+	for i := 1; len(h.wildcard) > 0 && !ok && i < len(host); i++ {
 		if host[i] == '.' {
-			name, ok = h.wild[host[i:]]
+			name, ok = h.wildcard[host[i:]]
 		}
 	}
 	return name, ok
 }
 
-// reindex lets the next request that asks for a host name index them anew. A table of thousands comes at once, and nobody asks meanwhile.
-func (s *Set) reindex() {
-	index := sync.OnceValue(s.index)
-	s.hosts.Store(&index)
+// invalidateHostIndex makes the next lookup rebuild the index. Building lazily avoids a rebuild per record
+// when thousands arrive at once.
+func (s *Set) invalidateHostIndex() {
+	index := sync.OnceValue(s.buildHostTable)
+	s.hostIndex.Store(&index)
 }
 
-// index the host names. Where two functions want one, the first by name has it.
-func (s *Set) index() *hosts {
-	all := &hosts{exact: map[string]string{}, wild: map[string]string{}}
+// buildHostTable indexes the host names. If two functions claim the same one, the first by name wins.
+func (s *Set) buildHostTable() *hostTable {
+	all := &hostTable{exact: map[string]string{}, wildcard: map[string]string{}}
 	for _, f := range s.All() {
 		for _, host := range f.Spec().Hosts {
 			names := all.exact
 			if suffix, star := strings.CutPrefix(host, "*"); star {
-				names, host = all.wild, suffix
+				names, host = all.wildcard, suffix
 			}
 			if _, taken := names[host]; !taken {
 				names[host] = f.name
 			}
 		}
 	}
-	if len(all.exact)+len(all.wild) == 0 {
+	if len(all.exact)+len(all.wildcard) == 0 {
 		return nil
 	}
 	return all
 }
 
-// All lists the functions by name.
+// All returns the functions sorted by name.
 func (s *Set) All() []*Function {
 	var all []*Function
 	for _, f := range s.functions.Range {
@@ -121,17 +128,18 @@ func (s *Set) All() []*Function {
 	return all
 }
 
-// Apply takes over a record, in the order the table applied them. spec is its decoded specification, nil with a deletion.
+// Apply updates the set with a record. Records must arrive in table order. spec is the record's decoded
+// specification, or nil for a deletion.
 func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
-	f := s.apply(rec, spec)
+	f := s.applyRecord(rec, spec)
 	if f == nil {
 		return
 	}
 	if len(f.Draining()) > 0 {
-		f.load.Changed()
+		f.load.MarkChanged()
 	}
 	if f.Limited() {
-		s.say(f.name) // what goes back with a replica, and what those that wait may have of a new one
+		s.markSlotsChanged(f.name) // return the slots of removed replicas, and request some for new ones
 	}
 	if s.Woken != nil {
 		s.Woken(f)
@@ -141,7 +149,7 @@ func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
 // GetInOwnNamespace returns the workload with this short name in the namespace of SlimFaas, for a table that calls it
 // name.namespace because several namespaces are watched.
 func (s *Set) GetInOwnNamespace(name string) (*Function, bool) {
-	for own := range s.own.Range {
+	for own := range s.systemNamespaces.Range {
 		namespace, _ := own.(string)
 		f, ok := s.Get(name + "." + namespace)
 		if ok && f.Record().GetWorkload() == f.Name() && f.Record().GetOwnNamespace() == namespace {
@@ -151,18 +159,19 @@ func (s *Set) GetInOwnNamespace(name string) (*Function, bool) {
 	return nil, false
 }
 
-// Suspicions counts how often a replica was passed over from then on, because connections to it or calls of it failed.
+// Suspicions returns how many times a replica became suspected because of failed dials or calls.
 func (s *Set) Suspicions() uint64 { return s.suspicions.Load() }
 
-// Epoch is the highest epoch of the records applied; 0 before the first.
+// Epoch returns the highest epoch of the records applied, or 0 before the first.
 func (s *Set) Epoch() uint64 { return s.epoch.Load() }
 
-func (s *Set) apply(rec *wire.FunctionRecord, spec *function.Specification) *Function {
+func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification) *Function {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	defer func() { s.epoch.Store(max(s.epoch.Load(), rec.GetVersion().GetEpoch())) }() // after: who reports it has applied it
+	// Publish the epoch last, so that a report under it reflects this record.
+	defer func() { s.epoch.Store(max(s.epoch.Load(), rec.GetVersion().GetEpoch())) }()
 	if own := rec.GetOwnNamespace(); own != "" {
-		s.own.Store(own, nil)
+		s.systemNamespaces.Store(own, nil)
 	}
 	if strings.HasPrefix(rec.GetName(), job.TablePrefix) {
 		s.applyJob(rec, spec)
@@ -173,52 +182,53 @@ func (s *Set) apply(rec *wire.FunctionRecord, spec *function.Specification) *Fun
 		if f == nil {
 			return nil
 		}
-		s.leave(f.view.Load())
+		s.removeAddresses(f.view.Load())
 		s.events.update(f, f.view.Load(), nil)
-		f.apply(&wire.FunctionRecord{Name: rec.GetName(), Version: rec.GetVersion(), Deleted: true}, f.Spec())
+		f.applyRecord(&wire.FunctionRecord{Name: rec.GetName(), Version: rec.GetVersion(), Deleted: true}, f.Spec())
 		s.functions.Delete(rec.GetName())
 		if len(f.Spec().Hosts) > 0 {
-			s.reindex()
+			s.invalidateHostIndex()
 		}
-		s.loads.Forget(rec.GetName())
-		return f // its parked requests must hear that it is gone
+		s.loads.Remove(rec.GetName())
+		return f // its pending requests must be told that it is gone
 	}
-	fresh := f == nil
-	if fresh {
+	isNew := f == nil
+	if isNew {
 		f = newFunction(rec.GetName(), s)
 	}
 	old := f.view.Load()
-	f.apply(rec, spec)
-	if fresh {
+	f.applyRecord(rec, spec)
+	if isNew {
 		s.events.update(f, nil, f.view.Load())
 		s.functions.Store(rec.GetName(), f)
 	} else {
 		s.events.update(f, old, f.view.Load())
 	}
 	if !slices.Equal(old.spec.Hosts, spec.Hosts) {
-		s.reindex()
+		s.invalidateHostIndex()
 	}
 	s.addAddresses(f.view.Load())
-	s.leave(old) // after: an address in both is known all the time
+	s.removeAddresses(old) // after adding, so that an unchanged address is never missing
 	return f
 }
 
-// Hint adds a replica that a scaler saw before the table did. It is used until a record with that replica or of a higher
-// epoch comes, at most wire.ReplicaHintKept. A hint of an unknown function is ignored: access rules are in the record.
-func (s *Set) Hint(m *wire.ReplicaHint) {
+// AddHint adds a replica that a scaler saw before the table did. The hint is used for at most
+// wire.ReplicaHintKept, or until a record lists the replica or has a higher epoch. Hints for unknown
+// functions are ignored, because the access rules are in the record.
+func (s *Set) Hint /*→AddHint*/ (m *wire.ReplicaHint) {
 	f, ok := s.Get(m.GetFunction())
 	if !ok || m.GetReplica().GetHost() == "" || len(m.GetReplica().GetPorts()) == 0 {
 		return
 	}
 	s.mu.Lock()
-	f.hint(m.GetReplica(), time.Now().Add(wire.ReplicaHintKept))
+	f.addHint(m.GetReplica(), time.Now().Add(wire.ReplicaHintKept))
 	s.mu.Unlock()
 	if s.Woken != nil {
 		s.Woken(f)
 	}
 }
 
-func (s *Set) woken(f *Function) {
+func (s *Set) notifyAvailable(f *Function) {
 	if s.Woken != nil {
 		s.Woken(f)
 	}

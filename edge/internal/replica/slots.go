@@ -11,26 +11,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// gauge is what this edge may have under way of one pool of run slots without asking, and what it has. Its zero value has nothing.
-type gauge struct{ given, used atomic.Int64 }
+// slotPool counts the concurrency slots that the queue has granted this edge for one limit, and how many are
+// in use. The zero value has none.
+type slotPool struct{ granted, used atomic.Int64 }
 
-func (g *gauge) room() bool { return g.used.Load() < g.given.Load() }
+func (g *slotPool) hasCapacity() bool { return g.used.Load() < g.granted.Load() }
 
-// held is what nobody else may use.
-func (g *gauge) held() int64 { return max(g.given.Load(), g.used.Load()) }
+// held returns the number of slots that other edges cannot use.
+func (g *slotPool) held() int64 { return max(g.granted.Load(), g.used.Load()) }
 
-// take a slot. late: it was asked back at this moment, which is to be said.
-func (g *gauge) take() (ok, late bool) {
+// acquire takes a slot. revoked reports that the grant was lowered concurrently, which must be reported to
+// the queue.
+func (g *slotPool) acquire() (ok, revoked bool) {
 	for {
 		used := g.used.Load()
-		if used >= g.given.Load() {
+		if used >= g.granted.Load() {
 			return false, false
 		}
 		if !g.used.CompareAndSwap(used, used+1) {
 			continue
 		}
-		// Counted first, looked at again afterwards: who lowers given and then reads used knows of every call.
-		if used < g.given.Load() {
+		// Check again after counting, so that whoever lowers granted and then reads used sees every call.
+		if used < g.granted.Load() {
 			return true, false
 		}
 		g.used.Add(-1)
@@ -38,174 +40,178 @@ func (g *gauge) take() (ok, late bool) {
 	}
 }
 
-// free a slot; true: it was asked back, which is to be said.
-func (g *gauge) free() bool { return g.used.Add(-1) >= g.given.Load() }
+// release frees a slot. It returns true if the slot had been revoked, which must be reported to the queue.
+func (g *slotPool) release() bool { return g.used.Add(-1) >= g.granted.Load() }
 
-// limits of a function's sync calls; 0: none.
-func (f *Function) limits() (all, perReplica int) {
+// syncLimits returns the function's concurrency limits for sync calls. Zero means no limit.
+func (f *Function) syncLimits() (perFunction, perReplica int) {
 	spec := f.Spec()
 	return spec.NumberParallelRequestSync, spec.NumberParallelRequestPerPodSync
 }
 
-// Limited says whether calls of the function need run slots.
-func (f *Function) Limited() bool {
-	all, each := f.limits()
-	return all > 0 || each > 0
+// HasSyncLimit reports whether the function's sync calls need concurrency slots.
+func (f *Function) Limited /*→HasSyncLimit*/ () bool {
+	perFunction, perReplica := f.syncLimits()
+	return perFunction > 0 || perReplica > 0
 }
 
-// Hungry asks for run slots: a call waits. Cheap where the function has no limits.
-func (f *Function) Hungry() {
+// RequestSlots asks the queue for concurrency slots because a call is waiting. It is cheap if the function
+// has no limit.
+func (f *Function) RequestSlots() {
 	if f.Limited() {
-		f.set.say(f.name)
+		f.set.markSlotsChanged(f.name)
 	}
 }
 
-// slotted is which slots a lease has.
-type slotted struct{ function, replica bool }
+// heldSlots records which concurrency slots a lease holds.
+type heldSlots struct{ function, replica bool }
 
-// takeSlots that a call on the replica needs.
-func (f *Function) takeSlots(r *Replica, kind load.Kind) (took slotted, ok bool) {
-	all, each := f.limits()
-	if kind == load.Delivery || all <= 0 && each <= 0 { // the queue keeps the slots of deliveries
-		return took, true
+// acquireSlots takes all concurrency slots that a call on r needs, or none.
+func (f *Function) acquireSlots(r *Replica, kind load.Kind) (held heldSlots, ok bool) {
+	perFunction, perReplica := f.syncLimits()
+	if kind == load.Delivery || perFunction <= 0 && perReplica <= 0 { // the queue manages the slots of deliveries
+		return held, true
 	}
 	for _, need := range []struct {
-		limit int
-		gauge *gauge
-		took  *bool
-	}{{all, &f.slots, &took.function}, {each, &r.slot.slots, &took.replica}} {
+		limit    int
+		slotPool *slotPool
+		took     *bool
+	}{{perFunction, &f.slots, &held.function}, {perReplica, &r.shared.slots, &held.replica}} {
 		if need.limit <= 0 {
 			continue
 		}
-		ok, late := need.gauge.take()
-		if late {
-			f.set.say(f.name)
+		ok, revoked := need.slotPool.acquire()
+		if revoked {
+			f.set.markSlotsChanged(f.name)
 		}
 		if !ok {
-			f.freeSlots(r.slot, took)
-			return slotted{}, false
+			f.releaseSlots(r.shared, held)
+			return heldSlots{}, false
 		}
 		*need.took = true
 	}
-	return took, true
+	return held, true
 }
 
-func (f *Function) freeSlots(s *slot, took slotted) {
-	over := took.function && f.slots.free()
-	over = took.replica && s.slots.free() || over
-	if over {
-		f.set.say(f.name)
+func (f *Function) releaseSlots(s *replicaState, held heldSlots) {
+	revoked := held.function && f.slots.release()
+	revoked = held.replica && s.slots.release() || revoked
+	if revoked {
+		f.set.markSlotsChanged(f.name)
 	}
 }
 
-// slotBook is which functions have or want run slots, for the reports to the queue.
-type slotBook struct {
+// slotReportState tracks which functions hold or want concurrency slots, for the reports to the queue.
+type slotReportState struct {
 	mu       sync.Mutex
-	marked   map[string]struct{}            // to be reported
-	reported map[string]*wire.FunctionSlots // what was reported last, where it was not nothing
+	dirty    map[string]struct{}            // functions to include in the next report
+	reported map[string]*wire.FunctionSlots // each function's last report, unless it was empty
 }
 
-// say marks a function for the next report, and asks for one.
-func (s *Set) say(name string) {
-	s.book.mu.Lock()
-	if s.book.marked == nil {
-		s.book.marked = map[string]struct{}{}
+// markSlotsChanged includes a function in the next slot report and requests one.
+func (s *Set) markSlotsChanged(name string) {
+	s.slotReports.mu.Lock()
+	if s.slotReports.dirty == nil {
+		s.slotReports.dirty = map[string]struct{}{}
 	}
-	s.book.marked[name] = struct{}{}
-	s.book.mu.Unlock()
+	s.slotReports.dirty[name] = struct{}{}
+	s.slotReports.mu.Unlock()
 	if s.SlotsChanged != nil {
 		s.SlotsChanged()
 	}
 }
 
-// SlotReport is what this edge has and wants of the run slots of functions for which that changed, or, whole, of all. Nil: nothing is
-// to be said. Read the version of the last order taken before the call, for what is reported is at least as new.
-func (s *Set) SlotReport(whole bool) []*wire.FunctionSlots {
-	s.book.mu.Lock()
-	defer s.book.mu.Unlock()
-	names := s.book.marked
-	s.book.marked = nil
-	if whole {
+// SlotReport returns the slots that this edge holds and wants, for the functions where that has changed or,
+// if full is set, for all. It returns nil if there is nothing to report. Read the version of the last applied
+// order before calling it, so that the report is at least as new as that version.
+func (s *Set) SlotReport(full bool) []*wire.FunctionSlots {
+	s.slotReports.mu.Lock()
+	defer s.slotReports.mu.Unlock()
+	names := s.slotReports.dirty
+	s.slotReports.dirty = nil
+	if full {
 		names = maps.Clone(names)
 		if names == nil {
 			names = map[string]struct{}{}
 		}
-		for name := range s.book.reported {
+		for name := range s.slotReports.reported {
 			names[name] = struct{}{}
 		}
 	}
 	var out []*wire.FunctionSlots
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		now := &wire.FunctionSlots{Function: name}
+		current := &wire.FunctionSlots{Function: name}
 		if f, ok := s.Get(name); ok {
-			now.Pools = f.pools()
+			current.Pools = f.slotUsage()
 		}
-		before := s.book.reported[name]
-		if !whole && same(before.GetPools(), now.Pools) {
+		before := s.slotReports.reported[name]
+		if !full && equalSlots(before.GetPools(), current.Pools) {
 			continue
 		}
-		if len(now.Pools) == 0 {
-			delete(s.book.reported, name)
+		if len(current.Pools) == 0 {
+			delete(s.slotReports.reported, name)
 		} else {
-			if s.book.reported == nil {
-				s.book.reported = map[string]*wire.FunctionSlots{}
+			if s.slotReports.reported == nil {
+				s.slotReports.reported = map[string]*wire.FunctionSlots{}
 			}
-			s.book.reported[name] = now
+			s.slotReports.reported[name] = current
 		}
-		if len(now.Pools) > 0 || before != nil {
-			out = append(out, now)
+		if len(current.Pools) > 0 || before != nil {
+			out = append(out, current)
 		}
 	}
 	return out
 }
 
-func same(a, b []*wire.Slots) bool {
+func equalSlots(a, b []*wire.Slots) bool {
 	return slices.EqualFunc(a, b, func(a, b *wire.Slots) bool {
 		return a.GetReplica() == b.GetReplica() && a.GetInstance() == b.GetInstance() && a.GetHeld() == b.GetHeld() && a.GetWanted() == b.GetWanted()
 	})
 }
 
-// pools of a function, and what is held and wanted of each. What is held of replicas on their way out goes back.
-func (f *Function) pools() (pools []*wire.Slots) {
-	all, each := f.limits()
-	parked := f.load.Parked()
-	add := func(replica, instance string, g *gauge, limit int, use bool) {
-		if limit <= 0 || !use {
-			g.given.Store(0)
+// slotUsage returns the held and wanted slots of each of the function's pools. It gives up the grants for
+// replicas that are going away.
+func (f *Function) slotUsage() (pools []*wire.Slots) {
+	perFunction, perReplica := f.syncLimits()
+	parked := f.load.Pending()
+	add := func(replica, instance string, g *slotPool, limit int, wanted bool) {
+		if limit <= 0 || !wanted {
+			g.granted.Store(0)
 		}
 		if limit <= 0 {
 			return
 		}
 		used := g.used.Load()
 		p := &wire.Slots{Replica: replica, Instance: instance, Held: uint32(g.held()), Wanted: uint32(used)}
-		if use {
-			p.Wanted = uint32(min(used+parked, int64(limit))) // more makes no difference
+		if wanted {
+			p.Wanted = uint32(min(used+parked, int64(limit))) // more than the limit would be useless
 		}
 		if p.Held > 0 || p.Wanted > 0 {
 			pools = append(pools, p)
 		}
 	}
-	add("", "", &f.slots, all, true)
+	add("", "", &f.slots, perFunction, true)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	coming := map[string]bool{}
+	live := map[string]bool{}
 	for _, r := range f.view.Load().replicas {
 		if r.State == wire.ReplicaState_REPLICA_STATE_STARTING || r.State == wire.ReplicaState_REPLICA_STATE_READY {
-			coming[r.Life()] = true
+			live[r.Life()] = true
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(f.lives)) {
+	for _, key := range slices.Sorted(maps.Keys(f.states)) {
 		name, instance, _ := strings.Cut(key, "\x00")
-		add(name, instance, &f.lives[key].slots, each, coming[key])
+		add(name, instance, &f.states[key].slots, perReplica, live[key])
 	}
 	return pools
 }
 
-// ObeySlots takes an order of the queue's leader. What it names and is not here is given back with the next report.
-func (s *Set) ObeySlots(order *wire.SlotOrder) {
-	woken := map[*Function]struct{}{}
+// ApplySlotOrder applies the slot grants sent by the queue's leader. Grants for unknown functions or replicas
+// are returned with the next report.
+func (s *Set) ObeySlots /*→ApplySlotOrder*/ (order *wire.SlotOrder) {
+	affected := map[*Function]struct{}{}
 	for _, share := range order.GetShares() {
-		s.say(share.GetFunction())
+		s.markSlotsChanged(share.GetFunction())
 		f, ok := s.Get(share.GetFunction())
 		if !ok {
 			continue
@@ -213,17 +219,17 @@ func (s *Set) ObeySlots(order *wire.SlotOrder) {
 		g := &f.slots
 		if share.GetReplica() != "" {
 			f.mu.Lock()
-			had := f.lives[life(share.GetReplica(), share.GetInstance())]
+			state := f.states[incarnationKey(share.GetReplica(), share.GetInstance())]
 			f.mu.Unlock()
-			if had == nil {
+			if state == nil {
 				continue
 			}
-			g = &had.slots
+			g = &state.slots
 		}
-		g.given.Store(int64(share.GetGiven()))
-		woken[f] = struct{}{}
+		g.granted.Store(int64(share.GetGiven()))
+		affected[f] = struct{}{}
 	}
-	for f := range woken {
-		s.woken(f)
+	for f := range affected {
+		s.notifyAvailable(f)
 	}
 }

@@ -13,47 +13,48 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// limited is a set with one function of one replica, and how often it has something to say.
-type limited struct {
+// slotFixture is a Set with the function "f" and its one replica "f-0". It counts the calls of SlotsChanged.
+type slotFixture struct {
 	*testing.T
 	*Set
-	said atomic.Int32
-	spec function.Specification
-	seq  uint64
+	reportRequests atomic.Int32
+	spec           function.Specification
+	seq            uint64
 }
 
-func newLimited(t *testing.T, all, perReplica int) *limited {
-	l := &limited{T: t, Set: NewSet(load.NewTracker())}
-	l.SlotsChanged = func() { l.said.Add(1) }
-	l.spec = function.Specification{NumberParallelRequestSync: all, NumberParallelRequestPerPodSync: perReplica}
-	l.replica(wire.ReplicaState_REPLICA_STATE_READY)
+func newSlotFixture(t *testing.T, perFunction, perReplica int) *slotFixture {
+	l := &slotFixture{T: t, Set: NewSet(load.NewTracker())}
+	l.SlotsChanged = func() { l.reportRequests.Add(1) }
+	l.spec = function.Specification{NumberParallelRequestSync: perFunction, NumberParallelRequestPerPodSync: perReplica}
+	l.setReplicaState(wire.ReplicaState_REPLICA_STATE_READY)
 	return l
 }
 
-func (l *limited) replica(state wire.ReplicaState) {
+func (l *slotFixture) setReplicaState(state wire.ReplicaState) {
 	l.seq++
 	l.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: l.seq}, Replicas: []*wire.Replica{
 		{Name: "f-0", Instance: "life", Host: "127.0.0.1", Ports: []uint32{80}, State: state},
 	}}, &l.spec)
 }
 
-func (l *limited) function() *Function {
+func (l *slotFixture) function() *Function {
 	f, _ := l.Get("f")
 	return f
 }
 
-func (l *limited) obey(function, replica string, given uint32) {
-	share := &wire.SlotShare{Function: function, Replica: replica, Given: given}
+func (l *slotFixture) grantSlots(function, replica string, granted uint32) {
+	share := &wire.SlotShare{Function: function, Replica: replica, Given: granted}
 	if replica != "" {
 		share.Instance = "life"
 	}
 	l.ObeySlots(&wire.SlotOrder{Version: 1, Shares: []*wire.SlotShare{share}})
 }
 
-// report is what is new, or all, as held/wanted of each pool.
-func (l *limited) report(whole bool) string {
+// formatReport formats SlotReport as each function's name followed by replica=held/wanted for each pool. The
+// function-wide pool has an empty replica name.
+func (l *slotFixture) formatReport(full bool) string {
 	var text []string
-	for _, f := range l.SlotReport(whole) {
+	for _, f := range l.SlotReport(full) {
 		text = append(text, f.GetFunction())
 		for _, p := range f.GetPools() {
 			text = append(text, fmt.Sprintf("%s=%d/%d", p.GetReplica(), p.GetHeld(), p.GetWanted()))
@@ -62,16 +63,16 @@ func (l *limited) report(whole bool) string {
 	return strings.Join(text, " ")
 }
 
-func (l *limited) wantReport(whole bool, want string) {
+func (l *slotFixture) wantReport(full bool, want string) {
 	l.Helper()
-	if got := l.report(whole); got != want {
+	if got := l.formatReport(full); got != want {
 		l.Fatalf("report %q, want %q", got, want)
 	}
 }
 
-func TestACallNeedsItsRunSlots(t *testing.T) {
+func TestSyncCallNeedsFunctionAndReplicaSlots(t *testing.T) {
 	t.Parallel()
-	l := newLimited(t, 3, 2)
+	l := newSlotFixture(t, 3, 2)
 	f := l.function()
 	choose := func(want bool) *Lease {
 		t.Helper()
@@ -82,20 +83,20 @@ func TestACallNeedsItsRunSlots(t *testing.T) {
 		return lease
 	}
 	choose(false)
-	park := f.Load().Park()
-	f.Hungry()
+	endPending := f.Load().Park()
+	f.RequestSlots()
 	l.wantReport(false, "f =0/1 f-0=0/1")
-	l.obey("f", "", 3)
+	l.grantSlots("f", "", 3)
 	choose(false)
-	l.obey("f", "f-0", 1)
-	park()
+	l.grantSlots("f", "f-0", 1)
+	endPending()
 	first := choose(true)
 	choose(false)
 	l.wantReport(false, "f =3/1 f-0=1/1")
 	l.wantReport(false, "")
 	l.wantReport(true, "f =3/1 f-0=1/1")
 	if delivery, ok := f.Reserve("f-0", load.Delivery); !ok {
-		t.Error("a delivery needs a run slot of sync calls")
+		t.Error("a delivery was made to wait for a sync call's slot")
 	} else {
 		delivery.End()
 	}
@@ -104,81 +105,81 @@ func TestACallNeedsItsRunSlots(t *testing.T) {
 
 	spec := l.spec
 	l.spec.NumberParallelRequestSync, l.spec.NumberParallelRequestPerPodSync = 0, 0
-	l.replica(wire.ReplicaState_REPLICA_STATE_READY)
+	l.setReplicaState(wire.ReplicaState_REPLICA_STATE_READY)
 	for range 5 {
 		choose(true)
 	}
 	l.wantReport(true, "f")
 	l.wantReport(true, "")
 	l.spec = spec
-	l.replica(wire.ReplicaState_REPLICA_STATE_READY)
-	choose(false) // what it had is given back
+	l.setReplicaState(wire.ReplicaState_REPLICA_STATE_READY)
+	choose(false) // the earlier grants were returned
 }
 
-func TestARunSlotThatIsAskedBackIsGivenBackWhenItsCallIsOver(t *testing.T) {
+func TestRevokedSlotIsReturnedWhenCallEnds(t *testing.T) {
 	t.Parallel()
-	l := newLimited(t, 0, 5)
-	l.obey("f", "f-0", 2)
+	l := newSlotFixture(t, 0, 5)
+	l.grantSlots("f", "f-0", 2)
 	lease, ok := l.function().Choose(load.Sync, nil)
 	if !ok {
 		t.Fatal("no slot")
 	}
 	l.wantReport(false, "f f-0=2/1")
-	l.obey("f", "f-0", 0)
+	l.grantSlots("f", "f-0", 0)
 	l.wantReport(false, "f f-0=1/1")
 	if _, ok := l.function().Choose(load.Sync, nil); ok {
 		t.Fatal("another call began")
 	}
-	before := l.said.Load()
+	before := l.reportRequests.Load()
 	lease.End()
-	if l.said.Load() == before {
-		t.Fatal("nothing is said")
+	if l.reportRequests.Load() == before {
+		t.Fatal("no report was requested")
 	}
 	l.wantReport(false, "f")
-	lease.End() // once more: nothing happens
+	lease.End() // a second End has no effect
 	l.wantReport(true, "")
 }
 
-func TestRunSlotsOfAReplicaOnItsWayOutGoBack(t *testing.T) {
+func TestSlotsOfDrainingReplicaAreReturned(t *testing.T) {
 	t.Parallel()
-	l := newLimited(t, 0, 5)
-	l.obey("f", "f-0", 4)
+	l := newSlotFixture(t, 0, 5)
+	l.grantSlots("f", "f-0", 4)
 	lease, _ := l.function().Choose(load.Sync, nil)
 	l.wantReport(false, "f f-0=4/1")
-	l.replica(wire.ReplicaState_REPLICA_STATE_DRAINING)
+	l.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
 	l.wantReport(false, "f f-0=1/1")
 	lease.End()
 	l.wantReport(false, "f")
 }
 
-func TestRunSlotsOfWhatIsNotHereGoBack(t *testing.T) {
+func TestSlotsOfUnknownFunctionOrReplicaAreReturned(t *testing.T) {
 	t.Parallel()
-	l := newLimited(t, 0, 5)
-	l.obey("f", "f-9", 4)
-	l.obey("another", "", 4)
+	l := newSlotFixture(t, 0, 5)
+	l.grantSlots("f", "f-9", 4)
+	l.grantSlots("another", "", 4)
 	l.wantReport(true, "")
-	l.obey("f", "f-0", 4)
+	l.grantSlots("f", "f-0", 4)
 	l.wantReport(false, "f f-0=4/0")
 	l.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 99}, Deleted: true}, nil)
 	l.wantReport(true, "f")
 }
 
-// Who gives a gauge less and then reads what is held knows of every call: none begins afterwards. A call and a change meet here again and
-// again, each time a little later.
-func TestNoCallBeginsBeyondWhatIsHeld(t *testing.T) {
+// After lowering the grant, held must include every call that acquired a slot. Each round races the two with
+// a slightly different delay.
+func TestAcquireRacingWithRevokeIsCountedAsHeld(t *testing.T) {
 	t.Parallel()
-	const rounds = 20_000 // with the race detector, some thousand find a guard that is missing
-	var g gauge
+	const rounds = 20_000 // a few thousand rounds expose a missing check under the race detector
+	var g slotPool
 	var begun, ended atomic.Int64 // rounds
-	var took atomic.Bool
+	var acquired atomic.Bool
 	var calls sync.WaitGroup
 	calls.Go(func() {
 		for round := range int64(rounds) {
 			for begun.Load() <= round {
 				runtime.Gosched()
 			}
-			ok, _ := g.take()
-			took.Store(ok)
+			ok, _ := g.acquire()
+			acquired.Store(ok)
 			ended.Store(round + 1)
 		}
 	})
@@ -186,30 +187,30 @@ func TestNoCallBeginsBeyondWhatIsHeld(t *testing.T) {
 	defer begun.Store(rounds)
 	for round := range int64(rounds) {
 		g.used.Store(0)
-		g.given.Store(1)
+		g.granted.Store(1)
 		begun.Store(round + 1)
 		for range round % 100 {
-			g.room()
+			g.hasCapacity()
 		}
-		g.given.Store(0)
+		g.granted.Store(0)
 		held := g.held()
 		for ended.Load() <= round {
 			runtime.Gosched()
 		}
-		if took.Load() && held == 0 {
+		if acquired.Load() && held == 0 {
 			t.Fatalf("round %d: a call runs, and nothing is held", round)
 		}
 	}
 }
 
-// A report of the drain may have said by then that nothing is open.
-func TestACallDoesNotBeginOnAReplicaThatDrainsSinceItWasChosen(t *testing.T) {
+// By then, a drain report may already have shown zero open calls.
+func TestLeaseFailsIfReplicaDrainsAfterBeingPicked(t *testing.T) {
 	t.Parallel()
-	l := newLimited(t, 0, 0)
+	l := newSlotFixture(t, 0, 0)
 	f := l.function()
-	chosen := f.least(nil)
-	l.replica(wire.ReplicaState_REPLICA_STATE_DRAINING)
-	if _, ok := f.begin(chosen, load.Sync, true); ok {
+	chosen := f.pickReplica(nil)
+	l.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
+	if _, ok := f.tryLease(chosen, load.Sync, true); ok {
 		t.Error("the call has begun")
 	}
 	if open := f.Draining()[0].GetOpen(); open != 0 {

@@ -13,8 +13,8 @@ import (
 // do not subscribe to it. Writers hold Set.mu; readers take no lock.
 type eventIndex struct {
 	subscribers sync.Map             // event name → []*Function, sorted by name and never modified
-	namespaces  map[string]int       // how many functions each has
-	namespaceOf map[*Function]string // under which each function is counted
+	namespaces  map[string]int       // number of functions in each namespace
+	namespaceOf map[*Function]string // the namespace under which each function is counted
 	multiple    atomic.Bool          // there is more than one namespace
 }
 

@@ -8,11 +8,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// workerAddress is Replica.Address of a worker: its id, and where the edge with its connection is reached.
+// workerAddress returns the Replica.Address of a worker: its id, "@", and the address of the edge that holds
+// its connection.
 func workerAddress(r *wire.Replica) string { return r.GetInstance() + "@" + r.GetWorker().GetEdge() }
 
-// WorkerAt takes the address of a worker apart. False: the address is that of a replica that listens.
-func WorkerAt(address string) (id, edge string, ok bool) { return strings.Cut(address, "@") }
+// ParseWorkerAddress splits a worker's address. ok is false for the address of an ordinary replica.
+func WorkerAt /*→ParseWorkerAddress*/ (address string) (id, edge string, ok bool) {
+	return strings.Cut(address, "@")
+}
 
 // IsWorker reports whether the replica is a worker.
 func (r *Replica) IsWorker() bool {
@@ -20,23 +23,27 @@ func (r *Replica) IsWorker() bool {
 	return ok
 }
 
-// OfWorkers says whether the function's replicas are workers, which have dialled in.
-func (f *Function) OfWorkers() bool { return f.Record().GetKind() == wire.KindWorker }
+// HasWorkers reports whether the function's replicas are workers, which connect to an edge instead of
+// listening.
+func (f *Function) OfWorkers /*→HasWorkers*/ () bool {
+	return f.Record().GetKind() == wire.KindWorker
+}
 
-// EventTargets lists the replicas that get events: those that are ready, and every connected worker. The events of a
-// worker that answers no ping wait at its edge.
+// EventTargets returns the replicas that receive events: the usable ones and every connected worker. Events
+// for a worker that does not answer pings wait at its edge.
 func (f *Function) EventTargets() []*Replica {
 	return slices.DeleteFunc(slices.Clone(f.Replicas()), func(r *Replica) bool { return !r.IsWorker() && !r.Usable() })
 }
 
-// ReserveForEvent counts a delivery on the named replica. It reports false if that is none of EventTargets any more.
+// ReserveForEvent leases the named replica for an event. It returns false if the replica is no longer among
+// the EventTargets.
 func (f *Function) ReserveForEvent(name string) (*Lease, bool) {
 	if !f.OfWorkers() {
 		return f.Reserve(name, load.Delivery)
 	}
 	for _, r := range f.Replicas() {
 		if r.Name == name && r.IsWorker() {
-			call, _ := f.load.Begin(&r.slot.load, load.Delivery)
+			call, _ := f.load.Begin(&r.shared.load, load.Delivery)
 			return &Lease{Replica: r, Function: f, call: call}, true
 		}
 	}

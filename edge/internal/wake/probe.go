@@ -13,106 +13,111 @@ import (
 )
 
 const (
-	probeEvery   = 25 * time.Millisecond
-	probesAtOnce = 2 // open per replica
-	probeTimeout = time.Second
-	// quickConnect is how long all but one of the probes that are open try to connect. Networks swallow the first packet to an address
-	// that they do not know the way to yet, and the kernel sends another after a second only; a new connection sends one at once. The
-	// one has probeTimeout, for a network where connecting takes longer.
-	quickConnect = 50 * time.Millisecond
+	probeInterval = 25 * time.Millisecond
+	maxOpenProbes = 2 // per replica
+	probeTimeout  = time.Second
+	// fastConnectTimeout is the connect timeout of every open probe but the first. A network may drop the
+	// first packet to an address it has no route to yet. The kernel retransmits only after a second, whereas
+	// a new connection sends a packet at once. The first probe gets the full probeTimeout, for networks where
+	// connecting is slow.
+	fastConnectTimeout = 50 * time.Millisecond
 )
 
-// probe starts one probe at each replica that may be decided by one and has less than two open. True: there are such, look
-// again soon.
-func (l *waiters) probe(ctx context.Context, running *sync.WaitGroup) bool {
-	any := false
+// startProbes starts a probe on each replica that needs one and has fewer than maxOpenProbes open. It reports
+// whether any replica still needs probing.
+func (l *waitQueue) startProbes(ctx context.Context, running *sync.WaitGroup) bool {
+	probing := false
 	for _, r := range l.f.Replicas() {
-		if !r.Probable() {
+		if !r.NeedsProbe() {
 			continue
 		}
-		any = true
-		if l.missing.rests(r, time.Now()) {
+		probing = true
+		if l.backoff.isBackingOff(r, time.Now()) {
 			continue
 		}
-		nth := r.BeginProbe(probesAtOnce)
+		nth := r.BeginProbe(maxOpenProbes)
 		if nth == 0 {
 			continue
 		}
-		by := l.w.quick
+		p := l.w.fastProber
 		if nth == 1 {
-			by = l.w.patient
+			p = l.w.slowProber
 		}
 		running.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
-			err := by.ask(ctx, r)
-			l.missing.note(r, time.Now(), err)
+			err := p.probeReplica(ctx, r)
+			l.backoff.record(r, time.Now(), err)
 			r.EndProbe(l.f, err == nil)
 		})
 	}
-	return any
+	return probing
 }
 
-// missing are replicas that answer, and do not have the path that they are asked for. The zero missing has none.
-type missing struct {
-	mu sync.Mutex // guards by
-	by map[string]pause
+// probeBackoff slows down the probing of replicas that respond but do not serve the probe's path. The zero
+// value is ready to use.
+type probeBackoff struct {
+	mu        sync.Mutex // guards byReplica
+	byReplica map[string]backoffWindow
 }
 
-type pause struct{ since, until time.Time }
+// backoffWindow records since when a replica has lacked the probe's path, and until when it is not probed.
+type backoffWindow struct{ since, until time.Time }
 
-// note how a question ended.
-func (m *missing) note(r *replica.Replica, now time.Time, err error) {
+// record extends the replica's backoff if err shows that the probe's path is missing.
+func (m *probeBackoff) record(r *replica.Replica, now time.Time, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !probe.Missing(err) {
 		return
 	}
-	p := m.by[r.Life()]
+	p := m.byReplica[r.Life()]
 	if p.since.IsZero() {
 		p.since = now
 	}
-	p.until = now.Add(probe.Again(now.Sub(p.since), probeEvery))
-	if m.by == nil {
-		m.by = map[string]pause{}
+	p.until = now.Add(probe.Again(now.Sub(p.since), probeInterval))
+	if m.byReplica == nil {
+		m.byReplica = map[string]backoffWindow{}
 	}
-	m.by[r.Life()] = p
+	m.byReplica[r.Life()] = p
 }
 
-// rests says whether it is too early to ask a replica again.
-func (m *missing) rests(r *replica.Replica, now time.Time) bool {
+// isBackingOff reports whether it is too early to probe the replica again.
+func (m *probeBackoff) isBackingOff(r *replica.Replica, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return now.Before(m.by[r.Life()].until)
+	return now.Before(m.byReplica[r.Life()].until)
 }
 
-// forget all: they belong to an earlier start.
-func (m *missing) forget() {
+// reset discards the backoffs of an earlier start.
+func (m *probeBackoff) reset() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	clear(m.by)
+	clear(m.byReplica)
 }
 
-// prober asks on a connection of its own each time.
+// prober runs probes, each on a new connection.
 type prober struct{ probe.Asker }
 
-// errNoReplica: the address of a record is none that a replica can have.
-var errNoReplica = errors.New("no replica has such an address")
+// errForbiddenAddress is returned for a link-local, multicast or unspecified address, which no replica can
+// have.
+var errForbiddenAddress = errors.New("no replica has such an address")
 
-// ask probes a replica as its record says. Nil: it may be called.
-func (p prober) ask(ctx context.Context, r *replica.Replica) error {
+// probeReplica runs the replica's startup probe, if still needed, and then its readiness probe. It returns
+// nil if the replica is ready.
+func (p prober) probeReplica(ctx context.Context, r *replica.Replica) error {
 	if a, err := netip.ParseAddr(r.Host); err == nil && (a.IsLinkLocalUnicast() || a.IsMulticast() || a.IsUnspecified()) {
-		return errNoReplica // as in forward
+		return errForbiddenAddress // the same check as in package upstream
 	}
-	if !r.Started() {
+	if !r.PassedStartupProbe() {
 		if err := p.Ask(ctx, r.Host, r.Port, probe.FromWire(r.Startup)); err != nil {
-			return err // read here alone
+			return err
 		}
-		r.HasStarted()
+		r.MarkStartupProbePassed()
 	}
-	return p.Ask(ctx, r.Host, r.Port, probe.FromWire(r.Probe)) // as above
+	return p.Ask(ctx, r.Host, r.Port, probe.FromWire(r.Probe))
 }
 
-func asks(dial func(ctx context.Context, network, address string) (net.Conn, error), connect time.Duration) prober {
-	return prober{probe.Asker{UserAgent: "slimfaas-edge-probe", Dial: dial, Connect: connect}}
+func newProber(dial func(ctx context.Context, network, address string) (net.Conn, error), connectTimeout time.Duration) prober {
+	return prober{probe.Asker{UserAgent: "slimfaas-edge-probe", Dial: dial, Connect: connectTimeout}}
 }

@@ -2,25 +2,27 @@ package wake
 
 import "time"
 
-// starts is what the starts of a function's first replica took. Of values; its waiters lock.
-type starts struct {
-	began   time.Time     // of the one under way; zero: none is
-	typical time.Duration // weighted towards the last; 0: none was seen
+// startEstimator estimates how long a function's cold start takes from earlier ones. It is guarded by
+// waitQueue.mu.
+type startEstimator struct {
+	startedAt time.Time     // zero if no start is in progress
+	typical   time.Duration // moving average; 0 until a start has completed
 }
 
-// begin where none is under way: who comes again later waits for the same one.
-func (s *starts) begin(now time.Time) {
-	if s.began.IsZero() || s.typical > 0 && now.Sub(s.began) > 10*s.typical {
-		s.began = now
+// begin records the beginning of a cold start. Later requests join the start in progress, unless it has taken
+// ten times the typical duration and is presumed abandoned.
+func (s *startEstimator) begin(now time.Time) {
+	if s.startedAt.IsZero() || s.typical > 0 && now.Sub(s.startedAt) > 10*s.typical {
+		s.startedAt = now
 	}
 }
 
-func (s *starts) end(now time.Time) {
-	if s.began.IsZero() {
+func (s *startEstimator) end(now time.Time) {
+	if s.startedAt.IsZero() {
 		return
 	}
-	took := now.Sub(s.began)
-	s.began = (time.Time{})
+	took := now.Sub(s.startedAt)
+	s.startedAt = (time.Time{})
 	if s.typical == 0 {
 		s.typical = took
 		return
@@ -28,13 +30,14 @@ func (s *starts) end(now time.Time) {
 	s.typical = (2*s.typical + took) / 3
 }
 
-// left of the one under way, or of one that would begin now; not negative.
-func (s *starts) left(now time.Time) (left time.Duration, known bool) {
+// remaining estimates the time left of the start in progress, or of one that would begin now. It is never
+// negative.
+func (s *startEstimator) remaining(now time.Time) (left time.Duration, known bool) {
 	if s.typical == 0 {
 		return 0, false
 	}
-	if s.began.IsZero() {
+	if s.startedAt.IsZero() {
 		return s.typical, true
 	}
-	return max(0, s.typical-now.Sub(s.began)), true
+	return max(0, s.typical-now.Sub(s.startedAt)), true
 }

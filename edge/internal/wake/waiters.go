@@ -13,67 +13,68 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// waiters are the requests that wait for one function, first come first served. One goroutine serves them while somebody waits or a
-// wake is wanted.
-type waiters struct {
-	w    *Waker
-	f    *replica.Function
-	kick notify.Signal // capacity 1: look again
+// waitQueue is the FIFO queue of one function's pending requests. One goroutine serves it while a request is
+// waiting or an explicit wake is outstanding.
+type waitQueue struct {
+	w       *Waker
+	f       *replica.Function
+	recheck notify.Signal // wakes the serving goroutine
 
-	mu      sync.Mutex // guards the fields below; never held across I/O
-	waiting []*waiter
-	running bool
-	until   time.Time // a wake without a request is wanted until then
-	touched time.Time // last publication for a function that was awake already
-	starts  starts
+	mu            sync.Mutex // guards the fields below; never held across I/O
+	waiting       []*waiter
+	running       bool
+	wakeUntil     time.Time // an explicit wake is repeated until then
+	lastKeepAwake time.Time // when a wake was last published for a function that was awake
+	starts        startEstimator
 
-	missing missing
+	backoff probeBackoff
 
-	// Of the serving goroutine only.
-	woken, addressed time.Time // when the table first showed wanted ≥ 1, a replica its address; zero before
-	nextWake         time.Time
-	pause            time.Duration
+	// The fields below are used only by the serving goroutine.
+	wantedAt, addressedAt time.Time // when replicas were first wanted, and one first had an address
+	nextWake              time.Time
+	wakeBackoff           time.Duration
 }
 
-// waiter is one parked request.
+// waiter is one pending request.
 type waiter struct {
-	caller  quota.Caller
-	insists bool // on its time, whatever the function does
-	since   time.Time
-	lease   chan leased // capacity 1
+	caller          quota.Caller
+	ignoreCrashLoop bool // keep waiting even if the function is in a crash loop
+	since           time.Time
+	result          chan waitResult // capacity 1
 }
 
-// leased is what a waiter gets: a lease, or why there will be none.
-type leased struct {
+// waitResult is a lease, or the reason why the waiter gets none.
+type waitResult struct {
 	lease  *replica.Lease
 	waited replica.Waited
 	err    error
 }
 
-// push parks at the end. Errors: replica.ErrParkedFull when as many wait as may, quota.ErrShare when as many of the caller do.
-func (l *waiters) push(caller quota.Caller, insists bool) (*waiter, error) {
-	x := &waiter{caller: caller, insists: insists, since: time.Now(), lease: make(chan leased, 1)}
-	l.mu.Lock()
-	if len(l.waiting) >= l.w.MaxPerFunction {
-		l.mu.Unlock()
+// enqueue adds a request to the end of the queue. It returns replica.ErrTooManyPending if the queue is full,
+// and quota.ErrCallerLimit if the caller has used up its share.
+func (q *waitQueue) enqueue(caller quota.Caller, ignoreCrashLoop bool) (*waiter, error) {
+	x := &waiter{caller: caller, ignoreCrashLoop: ignoreCrashLoop, since: time.Now(), result: make(chan waitResult, 1)}
+	q.mu.Lock()
+	if len(q.waiting) >= q.w.MaxPerFunction {
+		q.mu.Unlock()
 		return nil, replica.ErrParkedFull
 	}
-	if most := l.w.Rule.Part(int64(l.w.MaxPerFunction)); caller != (quota.Caller{}) && l.of(caller) >= most {
-		l.mu.Unlock()
+	if limit := q.w.Rule.Part(int64(q.w.MaxPerFunction)); caller != (quota.Caller{}) && q.countOf(caller) >= limit {
+		q.mu.Unlock()
 		return nil, quota.ErrShare
 	}
-	if len(l.waiting) == 0 && !slices.ContainsFunc(l.f.Replicas(), (*replica.Replica).Usable) {
-		l.starts.begin(x.since)
+	if len(q.waiting) == 0 && !slices.ContainsFunc(q.f.Replicas(), (*replica.Replica).Usable) {
+		q.starts.begin(x.since)
 	}
-	l.waiting = append(l.waiting, x)
-	l.mu.Unlock()
-	l.start()
+	q.waiting = append(q.waiting, x)
+	q.mu.Unlock()
+	q.ensureRunning()
 	return x, nil
 }
 
-// of counts the requests of a caller that wait. Holds mu.
-func (l *waiters) of(caller quota.Caller) (n int64) {
-	for _, x := range l.waiting {
+// countOf returns the number of a caller's pending requests. q.mu must be held.
+func (q *waitQueue) countOf(caller quota.Caller) (n int64) {
+	for _, x := range q.waiting {
 		if x.caller == caller {
 			n++
 		}
@@ -81,123 +82,124 @@ func (l *waiters) of(caller quota.Caller) (n int64) {
 	return n
 }
 
-// leave takes a waiter off; false when it has been given a lease already.
-func (l *waiters) leave(x *waiter) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	i := slices.Index(l.waiting, x)
+// remove takes a waiter out of the queue. It returns false if the waiter has already been sent its result.
+func (q *waitQueue) remove(x *waiter) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	i := slices.Index(q.waiting, x)
 	if i < 0 {
 		return false
 	}
-	l.waiting = slices.Delete(l.waiting, i, i+1)
+	q.waiting = slices.Delete(q.waiting, i, i+1)
 	return true
 }
 
-// start makes sure the waiters are served and looks now.
-func (l *waiters) start() {
-	l.mu.Lock()
-	run := !l.running
-	l.running = true
-	l.mu.Unlock()
-	if run && !l.w.serve(l) {
-		l.mu.Lock()
-		l.running = false
-		l.mu.Unlock()
+// ensureRunning starts the serving goroutine if needed, and makes it check the queue now.
+func (q *waitQueue) ensureRunning() {
+	q.mu.Lock()
+	run := !q.running
+	q.running = true
+	q.mu.Unlock()
+	if run && !q.w.startServing(q) {
+		q.mu.Lock()
+		q.running = false
+		q.mu.Unlock()
 		return
 	}
-	l.kick.Send()
+	q.recheck.Send()
 }
 
-// run serves the waiters until nobody waits and no wake is wanted.
-func (l *waiters) run(ctx context.Context) {
+// run serves the queue until it is empty and no explicit wake is outstanding.
+func (q *waitQueue) run(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	l.missing.forget()
-	l.woken, l.addressed, l.nextWake, l.pause = time.Time{}, time.Time{}, time.Time{}, firstPause
+	q.backoff.reset()
+	q.wantedAt, q.addressedAt, q.nextWake, q.wakeBackoff = time.Time{}, time.Time{}, time.Time{}, minWakeBackoff
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		l.mark()
-		l.release()
-		if l.finished() {
+		q.recordPhases()
+		q.grantLeases()
+		if q.stopIfDone() {
 			return
 		}
-		wait := idlePause
-		if left, wanted := l.wake(); wanted {
+		wait := fallbackPollInterval
+		if left, wanted := q.publishWakeIfDue(); wanted {
 			wait = min(wait, left)
 		}
-		if l.probe(ctx, &probes) {
-			wait = min(wait, probeEvery)
+		if q.startProbes(ctx, &probes) {
+			wait = min(wait, probeInterval)
 		}
 		timer.Reset(wait)
 		select {
 		case <-ctx.Done():
-			l.mu.Lock()
-			l.running = false
-			l.mu.Unlock()
+			q.mu.Lock()
+			q.running = false
+			q.mu.Unlock()
 			return
-		case <-l.kick:
+		case <-q.recheck:
 		case <-timer.C:
 		}
 	}
 }
 
-// release gives leases in order, as many as there are. Who can expect none any more is told so.
-func (l *waiters) release() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.f.Record().GetDeleted() {
-		l.sendAway(replica.ErrGone, func(*waiter) bool { return true })
+// grantLeases hands out as many leases as are available, in arrival order, and fails the waiters that can no
+// longer expect one.
+func (q *waitQueue) grantLeases() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.f.Record().GetDeleted() {
+		q.failWaiters(replica.ErrGone, func(*waiter) bool { return true })
 		return
 	}
-	if l.f.PausedBy() != "" {
-		l.until = time.Time{}
-		l.sendAway(replica.ErrPaused, func(*waiter) bool { return true })
+	if q.f.PausedBy() != "" {
+		q.wakeUntil = time.Time{}
+		q.failWaiters(replica.ErrPaused, func(*waiter) bool { return true })
 		return
 	}
-	given := 0
-	for _, x := range l.waiting {
-		lease, ok := l.f.Choose(load.Sync, nil)
+	granted := 0
+	for _, x := range q.waiting {
+		lease, ok := q.f.Choose(load.Sync, nil)
 		if !ok {
 			break
 		}
-		l.starts.end(time.Now())
-		x.lease <- leased{lease: lease, waited: l.timing(x)} // never blocks: a waiter is given one lease
-		given++
+		q.starts.end(time.Now())
+		x.result <- waitResult{lease: lease, waited: q.waitTimes(x)} // never blocks: each waiter gets one result
+		granted++
 	}
-	l.waiting = slices.Delete(l.waiting, 0, given)
-	if l.f.Hopeless(time.Now()) {
-		l.sendAway(replica.ErrCrashes, func(x *waiter) bool { return !x.insists })
+	q.waiting = slices.Delete(q.waiting, 0, granted)
+	if q.f.InCrashLoop(time.Now()) {
+		q.failWaiters(replica.ErrCrashes, func(x *waiter) bool { return !x.ignoreCrashLoop })
 	}
 }
 
-// sendAway tells waiters why they get no lease. Holds mu.
-func (l *waiters) sendAway(why error, whom func(*waiter) bool) {
-	l.waiting = slices.DeleteFunc(l.waiting, func(x *waiter) bool {
-		if !whom(x) {
+// failWaiters removes the matching waiters and sends them err. q.mu must be held.
+func (q *waitQueue) failWaiters(err error, match func(*waiter) bool) {
+	q.waiting = slices.DeleteFunc(q.waiting, func(x *waiter) bool {
+		if !match(x) {
 			return false
 		}
-		x.lease <- leased{err: why}
+		x.result <- waitResult{err: err}
 		return true
 	})
 }
 
-// mark notes when the way to a replica was got past, for Server-Timing.
-func (l *waiters) mark() {
+// recordPhases notes when the cold start reaches each phase, for the Server-Timing header.
+func (q *waitQueue) recordPhases() {
 	now := time.Now()
-	all := l.f.Replicas()
-	if l.addressed.IsZero() && slices.ContainsFunc(all, coming) {
-		l.addressed = now
+	all := q.f.Replicas()
+	if q.addressedAt.IsZero() && slices.ContainsFunc(all, isStartingOrReady) {
+		q.addressedAt = now
 	}
-	if l.woken.IsZero() && (l.raised() || !l.addressed.IsZero()) {
-		l.woken = now
+	if q.wantedAt.IsZero() && (q.isWanted() || !q.addressedAt.IsZero()) {
+		q.wantedAt = now
 	}
 }
 
-// timing splits the wait: until somebody raised the function, until a replica had an address, until it could be used.
-func (l *waiters) timing(x *waiter) replica.Waited {
+// waitTimes splits the wait of x into the phases of the cold start.
+func (q *waitQueue) waitTimes(x *waiter) replica.Waited {
 	now := time.Now()
 	clamp := func(t time.Time) time.Time {
 		if t.IsZero() || t.After(now) {
@@ -208,57 +210,58 @@ func (l *waiters) timing(x *waiter) replica.Waited {
 		}
 		return t
 	}
-	woken, addressed := clamp(l.woken), clamp(l.addressed)
-	return replica.Waited{Wake: woken.Sub(x.since), Start: max(0, addressed.Sub(woken)), Probe: now.Sub(addressed)}
+	wantedAt, addressedAt := clamp(q.wantedAt), clamp(q.addressedAt)
+	return replica.Waited{Wake: wantedAt.Sub(x.since), Start: max(0, addressedAt.Sub(wantedAt)), Probe: now.Sub(addressedAt)}
 }
 
-// finished ends the service; the next push starts another.
-func (l *waiters) finished() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.waiting) > 0 || time.Now().Before(l.until) && !l.raised() && !l.f.Record().GetDeleted() {
+// stopIfDone marks the queue as not running if there is nothing left to do, and reports whether it did.
+func (q *waitQueue) stopIfDone() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.waiting) > 0 || time.Now().Before(q.wakeUntil) && !q.isWanted() && !q.f.Record().GetDeleted() {
 		return false
 	}
-	l.running, l.until = false, time.Time{}
+	q.running, q.wakeUntil = false, time.Time{}
 	return true
 }
 
-// raised says whether the table shows the function wanted, under the current epoch: an older record may be what a dead
-// scaler wished.
-func (l *waiters) raised() bool {
-	rec := l.f.Record()
-	return rec.GetWanted() >= 1 && rec.GetVersion().GetEpoch() >= l.w.Epoch()
+// isWanted reports whether the table shows that replicas are wanted. The record must be from the current
+// epoch, since an older one may be the decision of a scaler that has died.
+func (q *waitQueue) isWanted() bool {
+	rec := q.f.Record()
+	return rec.GetWanted() >= 1 && rec.GetVersion().GetEpoch() >= q.w.Epoch()
 }
 
-// wake publishes when due and says when it is due next; false when no wake is needed now.
-func (l *waiters) wake() (left time.Duration, wanted bool) {
+// publishWakeIfDue publishes a wake, with exponential backoff, and returns the time until the next one.
+// wanted is false if no wake is needed.
+func (q *waitQueue) publishWakeIfDue() (left time.Duration, wanted bool) {
 	now := time.Now()
-	if l.raised() && !l.onlyDraining() {
-		l.nextWake, l.pause = time.Time{}, firstPause
+	if q.isWanted() && !q.hasOnlyDraining() {
+		q.nextWake, q.wakeBackoff = time.Time{}, minWakeBackoff
 		return 0, false
 	}
-	if now.Before(l.nextWake) {
-		return l.nextWake.Sub(now), true
+	if now.Before(q.nextWake) {
+		return q.nextWake.Sub(now), true
 	}
-	pause := l.pause
-	if err := l.w.Publish(&wire.Wake{Functions: []string{l.f.Name()}, Edge: l.w.Name}); err != nil {
-		pause = firstPause // the bus is away; the loop is the retry, and the wait is bounded by the caller's patience
+	delay := q.wakeBackoff
+	if err := q.w.Publish(&wire.Wake{Functions: []string{q.f.Name()}, Edge: q.w.Name}); err != nil {
+		delay = minWakeBackoff // the bus is down; retry soon, until the callers time out
 	} else {
-		l.pause = min(2*l.pause, lastPause)
+		q.wakeBackoff = min(2*q.wakeBackoff, maxWakeBackoff)
 	}
-	l.nextWake = now.Add(pause)
-	return pause, true
+	q.nextWake = now.Add(delay)
+	return delay, true
 }
 
-// coming: a replica that is on its way or here, not one on its way out.
-func coming(r *replica.Replica) bool {
+func isStartingOrReady(r *replica.Replica) bool {
 	return r.State == wire.ReplicaState_REPLICA_STATE_STARTING || r.State == wire.ReplicaState_REPLICA_STATE_READY
 }
 
-// onlyDraining: the scaler is asked to keep one, though it wants some.
-func (l *waiters) onlyDraining() bool {
+// hasOnlyDraining reports whether all live replicas are draining. A wake is then needed even though replicas
+// are wanted, so that the scaler keeps one.
+func (q *waitQueue) hasOnlyDraining() bool {
 	draining := false
-	for _, r := range l.f.Record().GetReplicas() {
+	for _, r := range q.f.Record().GetReplicas() {
 		switch r.GetState() {
 		case wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING, wire.ReplicaState_REPLICA_STATE_READY:
 			return false

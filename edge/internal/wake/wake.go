@@ -1,9 +1,9 @@
-// Package wake holds requests for functions that have no ready replica, and wakes those functions. The number of waiting
-// requests is bounded, and the first to come is the first to go on. For each function one goroutine repeats the wake, probes
-// the replicas that are starting, and gives leases as soon as a replica may be used.
+// Package wake holds requests for functions that have no ready replica, and wakes those functions (scale from
+// zero). Pending requests are limited in number and served in arrival order. For each function, one goroutine
+// publishes wakes, probes the starting replicas, and hands out leases as soon as a replica is usable.
 //
-// Waking needs no leader and no queue: any scaler that hears a wake raises the function. A lost wake is repeated until the
-// table shows the function wanted.
+// Waking needs neither a leader nor the queue's log: any scaler that receives a wake starts the function. A
+// wake is repeated until the function table shows that replicas are wanted, in case it was lost.
 package wake
 
 import (
@@ -23,40 +23,41 @@ import (
 )
 
 const (
-	firstPause = 50 * time.Millisecond // between wakes, doubling
-	lastPause  = time.Second
-	idlePause  = time.Second // looked again without a reason: the net under a lost kick
-	// wakeFor is how long a wake without a request is repeated.
-	wakeFor = 30 * time.Second
-	// touchEvery is how often a wake of a function that is awake is published: it says "in use" to every scaler.
-	touchEvery = time.Second
+	minWakeBackoff       = 50 * time.Millisecond // between wakes; doubles each time
+	maxWakeBackoff       = time.Second
+	fallbackPollInterval = time.Second // guards against a missed recheck signal
+	// explicitWakeTimeout is how long a wake without a pending request is repeated.
+	explicitWakeTimeout = 30 * time.Second
+	// keepAwakeInterval is the minimum time between wakes for a function that is already awake. Such a wake
+	// tells every scaler that the function is in use.
+	keepAwakeInterval = time.Second
 )
 
-// Options of a Waker.
+// Options configures a Waker.
 type Options struct {
-	Name string // of this edge
-	// Publish puts a wake on the bus.
+	Name string // this edge's name
+	// Publish sends a wake on the bus.
 	Publish func(*wire.Wake) error
-	// Epoch is the table's current epoch.
+	// Epoch returns the function table's current epoch.
 	Epoch func() uint64
-	// Waited is told of every request that got its replica after a wait. Nil: nobody is.
-	Waited func(replica.Waited)
-	// Dial connects probes; nil: as the system does.
+	// OnWaited, if not nil, is called for each request that got its replica after a wait.
+	Waited/*→OnWaited*/ func(replica.Waited)
+	// Dial opens the connections for probes. If it is nil, a default net.Dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// MaxPerFunction and MaxTotal bound the parked requests, and Rule says how many of them one caller may have.
+	// MaxPerFunction and MaxTotal limit the pending requests, and Rule limits one caller's share of each.
 	MaxPerFunction, MaxTotal int
 	Rule                     quota.Rule
 }
 
-// Waker parks requests and wakes functions. Run it before the first Wait.
+// Waker holds pending requests and wakes functions. Requests are served only while Run is running.
 type Waker struct {
 	Options
-	patient, quick prober
-	parked         *quota.Pool
+	slowProber, fastProber prober
+	pending                *quota.Pool
 
 	mu      sync.Mutex // guards the fields below
-	waiters map[*replica.Function]*waiters
-	ctx     context.Context // of Run; nil before and after: nothing is served
+	queues  map[*replica.Function]*waitQueue
+	ctx     context.Context // Run's context; nil before and after Run
 	serving sync.WaitGroup
 }
 
@@ -66,19 +67,19 @@ func New(o Options) *Waker {
 		o.Dial = (&net.Dialer{}).DialContext
 	}
 	return &Waker{
-		Options: o, patient: asks(o.Dial, probeTimeout), quick: asks(o.Dial, quickConnect), waiters: map[*replica.Function]*waiters{},
-		parked: quota.NewPool("requests that wait for a replica", int64(o.MaxTotal), o.Rule),
+		Options: o, slowProber: newProber(o.Dial, probeTimeout), fastProber: newProber(o.Dial, fastConnectTimeout), queues: map[*replica.Function]*waitQueue{},
+		pending: quota.NewPool("requests that wait for a replica", int64(o.MaxTotal), o.Rule),
 	}
 }
 
-// Run serves until ctx ends, and returns when everything it started has.
+// Run serves pending requests until ctx ends, and then waits for its goroutines to exit.
 func (w *Waker) Run(ctx context.Context) {
 	w.mu.Lock()
 	w.ctx = ctx
-	early := slices.Collect(maps.Values(w.waiters))
+	queues := slices.Collect(maps.Values(w.queues))
 	w.mu.Unlock()
-	for _, l := range early { // somebody may have parked before
-		l.start()
+	for _, q := range queues { // requests may have arrived before Run
+		q.ensureRunning()
 	}
 	<-ctx.Done()
 	w.mu.Lock()
@@ -87,68 +88,68 @@ func (w *Waker) Run(ctx context.Context) {
 	w.serving.Wait()
 }
 
-// serve starts the goroutine that serves the waiters of one function; false outside Run.
-func (w *Waker) serve(l *waiters) bool {
+// startServing starts the goroutine that serves q. It returns false if Run is not running.
+func (w *Waker) startServing(q *waitQueue) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.ctx == nil {
 		return false
 	}
 	ctx := w.ctx
-	w.serving.Go(func() { l.run(ctx) })
+	w.serving.Go(func() { q.run(ctx) })
 	return true
 }
 
-func (w *Waker) waitersOf(f *replica.Function) *waiters {
+func (w *Waker) queueFor(f *replica.Function) *waitQueue {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	l := w.waiters[f]
-	if l == nil {
-		l = &waiters{w: w, f: f, kick: notify.New()}
-		w.waiters[f] = l
+	q := w.queues[f]
+	if q == nil {
+		q = &waitQueue{w: w, f: f, recheck: notify.New()}
+		w.queues[f] = q
 	}
-	return l
+	return q
 }
 
-// Look makes parked requests of the function look again: a record, a hint, a probe or the end of a paced call may have
-// made room. Cheap when nobody waits.
-func (w *Waker) Look(f *replica.Function) {
+// Recheck makes the function's pending requests try again, after a record, hint, probe or finished call may
+// have made a replica available. It is cheap if no request is waiting.
+func (w *Waker) Look /*→Recheck*/ (f *replica.Function) {
 	w.mu.Lock()
-	l := w.waiters[f]
-	if l != nil && f.Record().GetDeleted() {
-		delete(w.waiters, f)
+	q := w.queues[f]
+	if q != nil && f.Record().GetDeleted() {
+		delete(w.queues, f)
 	}
 	w.mu.Unlock()
-	if l != nil {
-		l.kick.Send()
+	if q != nil {
+		q.recheck.Send()
 	}
 }
 
-// Acquire gives a lease on a usable replica, at once where there is one; else the request is parked and the function
-// woken, for at most `patience`. caller is as whom the waiting is counted. Errors: quota.ErrShare,
-// replica.ErrParkedFull, ErrNotInTime, ErrGone, ErrBroken, ErrCrashes, ErrPaused, or ctx's.
-func (w *Waker) Acquire(ctx context.Context, f *replica.Function, caller quota.Caller, patience time.Duration) (*replica.Lease, replica.Waited, error) {
-	return w.acquire(ctx, f, caller, patience, false)
+// Acquire leases a usable replica of f. If there is none, it wakes the function and waits up to timeout,
+// counting the request against the caller's quota. It fails with quota.ErrCallerLimit, ctx's error, or one of
+// replica.ErrTooManyPending, ErrWaitTimeout, ErrGone, ErrInvalidConfig, ErrCrashLoop and ErrPaused.
+func (w *Waker) Acquire(ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration) (*replica.Lease, replica.Waited, error) {
+	return w.acquire(ctx, f, caller, timeout, false)
 }
 
-// Insist is Acquire for a caller who has said how long to wait: it does so, too, while the function crashes at every
-// start.
-func (w *Waker) Insist(
-	ctx context.Context, f *replica.Function, caller quota.Caller, patience time.Duration,
+// AcquireDespiteCrashLoop is like Acquire, but keeps waiting while the function is in a crash loop. It is for
+// callers that have asked for a specific timeout.
+func (w *Waker) Insist /*→AcquireDespiteCrashLoop*/ (
+	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration,
 ) (*replica.Lease, replica.Waited, error) {
-	return w.acquire(ctx, f, caller, patience, true)
+	return w.acquire(ctx, f, caller, timeout, true)
 }
 
-// AtOnce is Acquire for a caller who does not wait, and wakes nothing.
-func AtOnce(f *replica.Function) (*replica.Lease, bool) {
-	if f.Load().Parked() > 0 {
-		return nil, false // those who wait go first
+// TryAcquire leases a replica only if that is possible without waiting. It does not wake the function.
+func AtOnce /*→TryAcquire*/ (f *replica.Function) (*replica.Lease, bool) {
+	if f.Load().Pending() > 0 {
+		return nil, false // pending requests go first
 	}
 	return f.Choose(load.Sync, nil)
 }
 
 func (w *Waker) acquire(
-	ctx context.Context, f *replica.Function, caller quota.Caller, patience time.Duration, insists bool,
+	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration, ignoreCrashLoop bool,
 ) (*replica.Lease, replica.Waited, error) {
 	if lease, ok := AtOnce(f); ok {
 		return lease, replica.Waited{}, nil
@@ -159,65 +160,65 @@ func (w *Waker) acquire(
 	if f.PausedBy() != "" {
 		return nil, replica.Waited{}, replica.ErrPaused
 	}
-	if len(f.Record().GetProblems()) > 0 && !slices.ContainsFunc(f.Replicas(), coming) {
-		return nil, replica.Waited{}, replica.ErrBroken // no scaler starts it: waiting would only use up the patience
+	if len(f.Record().GetProblems()) > 0 && !slices.ContainsFunc(f.Replicas(), isStartingOrReady) {
+		return nil, replica.Waited{}, replica.ErrBroken // no scaler starts it, so waiting is pointless
 	}
-	if !insists && f.Hopeless(time.Now()) {
+	if !ignoreCrashLoop && f.InCrashLoop(time.Now()) {
 		return nil, replica.Waited{}, replica.ErrCrashes
 	}
-	leave, err := w.Hold(caller)
+	release, err := w.Hold(caller)
 	if err != nil {
 		return nil, replica.Waited{}, err
 	}
-	defer leave()
+	defer release()
 	defer f.Load().Park()()
-	f.Hungry() // after Park: what waits is what is asked for
-	return w.wait(ctx, w.waitersOf(f), caller, patience, insists)
+	f.RequestSlots() // after counting this request, since slots are requested per pending request
+	return w.waitForLease(ctx, w.queueFor(f), caller, timeout, ignoreCrashLoop)
 }
 
-// Hold takes a place among the requests that wait, of all functions together, until leave is called. Errors: quota.ErrShare,
-// replica.ErrParkedFull.
-func (w *Waker) Hold(caller quota.Caller) (leave func(), err error) {
-	switch err := w.parked.Take(caller, 1); {
+// ReservePending counts a request against the limit on pending requests over all functions, until release is
+// called. It fails with quota.ErrCallerLimit or replica.ErrTooManyPending.
+func (w *Waker) Hold /*→ReservePending*/ (caller quota.Caller) (release func(), err error) {
+	switch err := w.pending.Take(caller, 1); {
 	case errors.Is(err, quota.ErrShare):
-		return nil, err //nolint:wrapcheck // callers know it
+		return nil, err //nolint:wrapcheck // a sentinel error
 	case err != nil:
 		return nil, replica.ErrParkedFull
 	}
-	return func() { w.parked.Give(caller, 1) }, nil
+	return func() { w.pending.Give(caller, 1) }, nil
 }
 
-func (w *Waker) wait(
-	ctx context.Context, l *waiters, caller quota.Caller, patience time.Duration, insists bool,
+func (w *Waker) waitForLease(
+	ctx context.Context, q *waitQueue, caller quota.Caller, timeout time.Duration, ignoreCrashLoop bool,
 ) (*replica.Lease, replica.Waited, error) {
-	x, err := l.push(caller, insists)
+	x, err := q.enqueue(caller, ignoreCrashLoop)
 	if err != nil {
 		return nil, replica.Waited{}, err
 	}
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
-	case got := <-x.lease:
-		return w.unpack(got)
+	case got := <-x.result:
+		return w.finishWait(got)
 	case <-timer.C:
 		err = replica.ErrNotInTime
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
-	if l.leave(x) {
-		l.kick.Send()
+	if q.remove(x) {
+		q.recheck.Send()
 		return nil, replica.Waited{}, err
 	}
-	got := <-x.lease // given at the last moment
+	got := <-x.result // the result was sent just as the wait ended
 	if ctx.Err() != nil && got.lease != nil {
 		got.lease.End()
-		l.kick.Send()
+		q.recheck.Send()
 		return nil, replica.Waited{}, err
 	}
-	return w.unpack(got)
+	return w.finishWait(got)
 }
 
-func (w *Waker) unpack(g leased) (*replica.Lease, replica.Waited, error) {
+func (w *Waker) finishWait(g waitResult) (*replica.Lease, replica.Waited, error) {
 	if g.err != nil {
 		return nil, replica.Waited{}, g.err
 	}
@@ -227,47 +228,48 @@ func (w *Waker) unpack(g leased) (*replica.Lease, replica.Waited, error) {
 	return g.lease, g.waited, nil
 }
 
-// Estimate is how long the start of a replica that is under way will take yet, by what earlier ones of the function took. False:
-// none was seen on this edge.
-func (w *Waker) Estimate(f *replica.Function) (left time.Duration, known bool) {
+// EstimateRemaining estimates the time left until the function's cold start completes. known is false if this
+// edge has not seen an earlier start.
+func (w *Waker) Estimate /*→EstimateRemaining*/ (f *replica.Function) (left time.Duration, known bool) {
 	w.mu.Lock()
-	l := w.waiters[f]
+	q := w.queues[f]
 	w.mu.Unlock()
-	if l == nil {
+	if q == nil {
 		return 0, false
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.starts.left(time.Now())
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.starts.remaining(time.Now())
 }
 
-// Typical is what starts of the function take on this edge; 0: none was seen.
-func (w *Waker) Typical(f *replica.Function) time.Duration {
-	l := w.waitersOf(f)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.starts.typical
+// TypicalStart returns the function's typical cold start time as seen by this edge, or 0 if it has seen none.
+func (w *Waker) Typical /*→TypicalStart*/ (f *replica.Function) time.Duration {
+	q := w.queueFor(f)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.starts.typical
 }
 
-// Wake asks for the function without calling it, and returns at once: repeated until the table shows it wanted, at most 30 s;
-// a wake under way takes further ones in. For a function that is awake it counts as use.
+// Wake starts the function without calling it, and returns immediately. The wake is repeated until the table
+// shows that replicas are wanted, for at most 30 s, and concurrent wakes are merged. For a function that is
+// already awake, it counts as activity.
 func (w *Waker) Wake(f *replica.Function) {
 	if f.PausedBy() != "" {
 		return
 	}
 	f.Load().Touch()
-	l := w.waitersOf(f)
+	q := w.queueFor(f)
 	now := time.Now()
-	l.mu.Lock()
-	l.until = now.Add(wakeFor)
-	touch := l.raised() && now.Sub(l.touched) >= touchEvery
-	if touch {
-		l.touched = now
+	q.mu.Lock()
+	q.wakeUntil = now.Add(explicitWakeTimeout)
+	keepAwake := q.isWanted() && now.Sub(q.lastKeepAwake) >= keepAwakeInterval
+	if keepAwake {
+		q.lastKeepAwake = now
 	}
-	l.mu.Unlock()
-	if touch {
-		_ = w.Publish(&wire.Wake{Functions: []string{f.Name()}, Edge: w.Name}) // lost: the load report says it too
+	q.mu.Unlock()
+	if keepAwake {
+		_ = w.Publish(&wire.Wake{Functions: []string{f.Name()}, Edge: w.Name}) // if it is lost, the load report shows the activity too
 		return
 	}
-	l.start()
+	q.ensureRunning()
 }

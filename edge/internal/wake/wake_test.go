@@ -32,135 +32,137 @@ const (
 	draining = wire.ReplicaState_REPLICA_STATE_DRAINING
 )
 
-type bundle struct {
+// fixture is a running Waker for the function "fib", with a fake bus that records the wakes.
+type fixture struct {
 	set     *replica.Set
 	fn      *replica.Function
 	tracker *load.Tracker
 	waker   *wake.Waker
 	seq     uint64
 
-	mu    sync.Mutex
-	start time.Time
-	wakes []time.Duration // when each wake was published
-	err   error           // of Publish
+	mu         sync.Mutex
+	start      time.Time
+	wakes      []time.Duration // when each wake was published
+	publishErr error           // returned by Publish
 }
 
-func setup(t *testing.T) *bundle {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	return setupWith(t, nil)
+	return newFixtureWithDialer(t, nil)
 }
 
-func setupWith(t *testing.T, dial func(ctx context.Context, network, address string) (net.Conn, error)) *bundle {
+func newFixtureWithDialer(t *testing.T, dial func(ctx context.Context, network, address string) (net.Conn, error)) *fixture {
 	t.Helper()
-	b := &bundle{tracker: load.NewTracker(), start: time.Now()}
-	b.set = replica.NewSet(b.tracker)
-	b.waker = wake.New(wake.Options{
-		Name: "edge-0", Epoch: b.set.Epoch, MaxPerFunction: 5, MaxTotal: 8, Dial: dial,
+	fx := &fixture{tracker: load.NewTracker(), start: time.Now()}
+	fx.set = replica.NewSet(fx.tracker)
+	fx.waker = wake.New(wake.Options{
+		Name: "edge-0", Epoch: fx.set.Epoch, MaxPerFunction: 5, MaxTotal: 8, Dial: dial,
 		Publish: func(m *wire.Wake) error {
-			b.mu.Lock()
-			defer b.mu.Unlock()
+			fx.mu.Lock()
+			defer fx.mu.Unlock()
 			if len(m.Functions) != 1 || m.Edge != "edge-0" {
 				t.Errorf("wake %v", m)
 			}
-			b.wakes = append(b.wakes, time.Since(b.start))
-			return b.err
+			fx.wakes = append(fx.wakes, time.Since(fx.start))
+			return fx.publishErr
 		},
 	})
-	b.set.Woken = b.waker.Look
+	fx.set.Woken = fx.waker.Look
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	go func() { defer close(done); b.waker.Run(ctx) }()
+	go func() { defer close(done); fx.waker.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-done })
-	b.apply(1, 0)
-	b.fn, _ = b.set.Get("fib")
-	return b
+	fx.apply(1, 0)
+	fx.fn, _ = fx.set.Get("fib")
+	return fx
 }
 
-func (b *bundle) apply(epoch uint64, wanted int32, replicas ...*wire.Replica) {
-	b.seq++
-	b.set.Apply(&wire.FunctionRecord{
-		Name: "fib", Version: &wire.Version{Epoch: epoch, Seq: b.seq}, Wanted: wanted, Replicas: replicas,
+func (fx *fixture) apply(epoch uint64, wanted int32, replicas ...*wire.Replica) {
+	fx.seq++
+	fx.set.Apply(&wire.FunctionRecord{
+		Name: "fib", Version: &wire.Version{Epoch: epoch, Seq: fx.seq}, Wanted: wanted, Replicas: replicas,
 	}, &function.Specification{NumberParallelRequestPerPod: 2})
 }
 
-// times returns and forgets when wakes were published, in milliseconds.
-func (b *bundle) times() []int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+// takeWakeTimes returns when the wakes since the last call were published, in milliseconds after start.
+func (fx *fixture) takeWakeTimes() []int64 {
+	fx.mu.Lock()
+	defer fx.mu.Unlock()
 	var ms []int64
-	for _, d := range b.wakes {
+	for _, d := range fx.wakes {
 		ms = append(ms, d.Milliseconds())
 	}
-	b.wakes = nil
+	fx.wakes = nil
 	return ms
 }
 
-func (b *bundle) refuse(err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.err = err
+func (fx *fixture) setPublishError(err error) {
+	fx.mu.Lock()
+	defer fx.mu.Unlock()
+	fx.publishErr = err
 }
 
-func one(n int, state wire.ReplicaState) *wire.Replica {
+func newReplica(n int, state wire.ReplicaState) *wire.Replica {
 	return &wire.Replica{Name: fmt.Sprint("fn-fib-", n), Instance: "a", Host: "10.0.0.1", Ports: []uint32{uint32(8000 + n)}, State: state}
 }
 
-type got struct {
-	lease  *replica.Lease
-	waited replica.Waited
-	err    error
-	after  time.Duration
+type acquireResult struct {
+	lease   *replica.Lease
+	waited  replica.Waited
+	err     error
+	elapsed time.Duration
 }
 
-// call acquires in the background.
-func (b *bundle) call(ctx context.Context, patience time.Duration) <-chan got {
-	c := make(chan got, 1)
+// acquireAsync calls Acquire in the background.
+func (fx *fixture) acquireAsync(ctx context.Context, timeout time.Duration) <-chan acquireResult {
+	c := make(chan acquireResult, 1)
 	since := time.Now()
 	go func() {
-		lease, waited, err := b.waker.Acquire(ctx, b.fn, quota.Caller{}, patience)
-		c <- got{lease, waited, err, time.Since(since)}
+		lease, waited, err := fx.waker.Acquire(ctx, fx.fn, quota.Caller{}, timeout)
+		c <- acquireResult{lease, waited, err, time.Since(since)}
 	}()
 	return c
 }
 
-func bubble(t *testing.T, name string, f func(t *testing.T, b *bundle)) {
+// runInBubble runs f as a subtest with a new fixture and synctest's fake clock.
+func runInBubble(t *testing.T, name string, f func(t *testing.T, fx *fixture)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			b := setup(t)
+			fx := newFixture(t)
 			synctest.Wait()
-			f(t, b)
+			f(t, fx)
 		})
 	})
 }
 
 func TestWaking(t *testing.T) {
 	t.Parallel()
-	bubble(t, "a warm call waits for nothing", func(t *testing.T, b *bundle) {
-		b.apply(1, 1, one(1, ready))
-		g := <-b.call(t.Context(), time.Second)
-		if g.err != nil || g.waited != (replica.Waited{}) || len(b.times()) != 0 {
-			t.Errorf("%+v", g)
+	runInBubble(t, "a warm call does not wait", func(t *testing.T, fx *fixture) {
+		fx.apply(1, 1, newReplica(1, ready))
+		res := <-fx.acquireAsync(t.Context(), time.Second)
+		if res.err != nil || res.waited != (replica.Waited{}) || len(fx.takeWakeTimes()) != 0 {
+			t.Errorf("%+v", res)
 		}
 	})
-	bubble(t, "the wake is repeated, doubling, until the table shows the function wanted; one loop for all that wait", func(t *testing.T, b *bundle) {
-		var calls []<-chan got
+	runInBubble(t, "pending requests share one wake, repeated with backoff until replicas are wanted", func(t *testing.T, fx *fixture) {
+		var calls []<-chan acquireResult
 		for range 3 {
-			calls = append(calls, b.call(t.Context(), time.Minute))
-			synctest.Wait() // so that they park in this order
+			calls = append(calls, fx.acquireAsync(t.Context(), time.Minute))
+			synctest.Wait() // so that they queue in this order
 		}
 		time.Sleep(3500 * time.Millisecond)
 		want := []int64{0, 50, 150, 350, 750, 1550, 2550}
-		if times := b.times(); fmt.Sprint(times) != fmt.Sprint(want) {
+		if times := fx.takeWakeTimes(); fmt.Sprint(times) != fmt.Sprint(want) {
 			t.Errorf("wakes at %v ms, want %v", times, want)
 		}
-		b.apply(1, 1, one(1, pending))
+		fx.apply(1, 1, newReplica(1, pending))
 		time.Sleep(5 * time.Second)
-		if times := b.times(); len(times) != 0 {
+		if times := fx.takeWakeTimes(); len(times) != 0 {
 			t.Errorf("still waking a function that is wanted: %v", times)
 		}
-		b.apply(1, 1, one(1, starting)) // no probe declared: the orchestrator's word
+		fx.apply(1, 1, newReplica(1, starting)) // without a probe, only the orchestrator decides
 		time.Sleep(2 * time.Second)
-		b.apply(1, 1, one(1, ready))
+		fx.apply(1, 1, newReplica(1, ready))
 		first := <-calls[0]
 		if first.err != nil {
 			t.Fatal(first.err)
@@ -176,100 +178,100 @@ func TestWaking(t *testing.T) {
 		for _, c := range calls[1:] {
 			(<-c).lease.End()
 		}
-		if n := b.tracker.Open(); n != 0 {
+		if n := fx.tracker.Open(); n != 0 {
 			t.Errorf("%d open", n)
 		}
 	})
-	bubble(t, "what a dead scaler wished is not believed", func(t *testing.T, b *bundle) {
-		b.apply(1, 1)
-		b.set.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 2, Seq: 1}}, &function.Specification{})
-		b.start = time.Now()
-		c := b.call(t.Context(), 200*time.Millisecond)
-		if g := <-c; !errors.Is(g.err, replica.ErrNotInTime) || g.after != 200*time.Millisecond {
-			t.Errorf("%+v", g)
+	runInBubble(t, "a record from an older epoch does not stop the wakes", func(t *testing.T, fx *fixture) {
+		fx.apply(1, 1)
+		fx.set.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 2, Seq: 1}}, &function.Specification{})
+		fx.start = time.Now()
+		c := fx.acquireAsync(t.Context(), 200*time.Millisecond)
+		if res := <-c; !errors.Is(res.err, replica.ErrNotInTime) || res.elapsed != 200*time.Millisecond {
+			t.Errorf("%+v", res)
 		}
-		if times := b.times(); fmt.Sprint(times) != "[0 50 150]" {
+		if times := fx.takeWakeTimes(); fmt.Sprint(times) != "[0 50 150]" {
 			t.Errorf("wakes at %v", times)
 		}
 	})
-	bubble(t, "while the bus is away the wake is tried again at once", func(t *testing.T, b *bundle) {
-		b.refuse(errors.New("away"))
+	runInBubble(t, "failed publishes are retried without backoff", func(t *testing.T, fx *fixture) {
+		fx.setPublishError(errors.New("away"))
 		ctx, cancel := context.WithCancel(t.Context())
-		c := b.call(ctx, time.Minute)
+		c := fx.acquireAsync(ctx, time.Minute)
 		time.Sleep(1010 * time.Millisecond)
-		if n := len(b.times()); n != 21 {
+		if n := len(fx.takeWakeTimes()); n != 21 {
 			t.Errorf("%d attempts in a second", n)
 		}
-		b.refuse(nil)
+		fx.setPublishError(nil)
 		time.Sleep(300 * time.Millisecond)
-		if n := len(b.times()); n == 0 || n > 4 {
+		if n := len(fx.takeWakeTimes()); n == 0 || n > 4 {
 			t.Errorf("%d wakes after the bus is back", n)
 		}
 		cancel()
-		if g := <-c; !errors.Is(g.err, context.Canceled) {
-			t.Errorf("%+v", g)
+		if res := <-c; !errors.Is(res.err, context.Canceled) {
+			t.Errorf("%+v", res)
 		}
-		b.times()
+		fx.takeWakeTimes()
 		time.Sleep(5 * time.Second)
-		if times := b.times(); len(times) != 0 {
-			t.Errorf("waking for nobody: %v", times)
+		if times := fx.takeWakeTimes(); len(times) != 0 {
+			t.Errorf("wakes without a pending request: %v", times)
 		}
 	})
-	bubble(t, "a function that crashes at every start is waited for by nobody but who insists", func(t *testing.T, b *bundle) {
-		first := b.call(t.Context(), time.Minute)
-		insisting := make(chan error, 1)
+	runInBubble(t, "a crash loop fails Acquire but not AcquireDespiteCrashLoop", func(t *testing.T, fx *fixture) {
+		first := fx.acquireAsync(t.Context(), time.Minute)
+		persistent := make(chan error, 1)
 		go func() {
-			_, _, err := b.waker.Insist(t.Context(), b.fn, quota.Caller{}, time.Minute)
-			insisting <- err
+			_, _, err := fx.waker.Insist(t.Context(), fx.fn, quota.Caller{}, time.Minute)
+			persistent <- err
 		}()
 		for times := range 4 {
-			r := one(1, pending)
+			r := newReplica(1, pending)
 			r.Detail = fmt.Sprint("exit status 1; crash ", times)
-			b.apply(1, 1, r)
+			fx.apply(1, 1, r)
 			time.Sleep(time.Second)
 		}
-		if g := <-first; !errors.Is(g.err, replica.ErrCrashes) || g.after < 30*time.Second || g.after > 31*time.Second {
-			t.Errorf("the first to wait: %+v", g)
+		if res := <-first; !errors.Is(res.err, replica.ErrCrashes) || res.elapsed < 30*time.Second || res.elapsed > 31*time.Second {
+			t.Errorf("pending Acquire: %+v", res)
 		}
-		if g := <-b.call(t.Context(), time.Minute); !errors.Is(g.err, replica.ErrCrashes) || g.after != 0 {
-			t.Errorf("who comes later: %+v", g)
+		if res := <-fx.acquireAsync(t.Context(), time.Minute); !errors.Is(res.err, replica.ErrCrashes) || res.elapsed != 0 {
+			t.Errorf("later Acquire: %+v", res)
 		}
-		if err := <-insisting; !errors.Is(err, replica.ErrNotInTime) || time.Since(b.start) != time.Minute {
-			t.Errorf("who insists: %v after %v", err, time.Since(b.start))
+		if err := <-persistent; !errors.Is(err, replica.ErrNotInTime) || time.Since(fx.start) != time.Minute {
+			t.Errorf("AcquireDespiteCrashLoop: %v after %v", err, time.Since(fx.start))
 		}
 	})
-	bubble(t, "only draining replicas: park and wake; a cancelled drain lets the call go on", func(t *testing.T, b *bundle) {
-		b.apply(1, 1, one(1, ready))
-		b.apply(1, 1, one(1, draining)) // also while the record still says one is wanted
-		b.start = time.Now()
-		c := b.call(t.Context(), time.Minute)
+	runInBubble(t, "a call wakes a draining function and proceeds when the drain is canceled", func(t *testing.T, fx *fixture) {
+		fx.apply(1, 1, newReplica(1, ready))
+		fx.apply(1, 1, newReplica(1, draining)) // also while the record still says one is wanted
+		fx.start = time.Now()
+		c := fx.acquireAsync(t.Context(), time.Minute)
 		time.Sleep(60 * time.Millisecond)
-		if times := b.times(); fmt.Sprint(times) != "[0 50]" {
+		if times := fx.takeWakeTimes(); fmt.Sprint(times) != "[0 50]" {
 			t.Errorf("wakes at %v", times)
 		}
-		b.apply(1, 1, one(1, ready))
-		if g := <-c; g.err != nil || g.after != 60*time.Millisecond {
-			t.Errorf("%+v", g)
+		fx.apply(1, 1, newReplica(1, ready))
+		if res := <-c; res.err != nil || res.elapsed != 60*time.Millisecond {
+			t.Errorf("%+v", res)
 		}
 	})
-	bubble(t, "a hint releases without a record", func(t *testing.T, b *bundle) {
-		c := b.call(t.Context(), time.Minute)
+	runInBubble(t, "a hint releases pending requests without a record", func(t *testing.T, fx *fixture) {
+		c := fx.acquireAsync(t.Context(), time.Minute)
 		time.Sleep(20 * time.Millisecond)
-		b.set.Hint(&wire.ReplicaHint{Function: "fib", Replica: one(1, ready)})
-		if g := <-c; g.err != nil || g.lease.Address != "10.0.0.1:8001" {
-			t.Errorf("%+v", g)
+		fx.set.Hint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
+		if res := <-c; res.err != nil || res.lease.Address != "10.0.0.1:8001" {
+			t.Errorf("%+v", res)
 		}
 		time.Sleep(31 * time.Second)
-		if g := <-b.call(t.Context(), time.Second); !errors.Is(g.err, replica.ErrNotInTime) {
-			t.Errorf("a hint is used after 30 s without a record: %+v", g)
+		if res := <-fx.acquireAsync(t.Context(), time.Second); !errors.Is(res.err, replica.ErrNotInTime) {
+			t.Errorf("a hint is used after 30 s without a record: %+v", res)
 		}
 	})
-	bubble(t, "first come, first served, at the pace of a just-woken replica", func(t *testing.T, b *bundle) {
+	runInBubble(t, "requests are served in order within the warm-up limit", func(t *testing.T, fx *fixture) {
 		order := make(chan int, 5)
 		release := make(chan struct{})
 		for i := range 5 {
 			go func() {
-				lease, _, err := b.waker.Acquire(t.Context(), b.fn, quota.Caller{}, time.Minute)
+				lease, _, err := fx.waker.Acquire(t.Context(), fx.fn, quota.Caller{}, time.Minute)
 				if err != nil {
 					t.Error(err)
 					return
@@ -281,37 +283,37 @@ func TestWaking(t *testing.T) {
 			}()
 			synctest.Wait()
 		}
-		if b.fn.Load().Parked() != 5 {
-			t.Errorf("%d parked", b.fn.Load().Parked())
+		if fx.fn.Load().Pending() != 5 {
+			t.Errorf("%d pending", fx.fn.Load().Pending())
 		}
-		b.apply(1, 1, one(1, ready)) // two at a time
+		fx.apply(1, 1, newReplica(1, ready)) // two at a time
 		for i := range 5 {
 			synctest.Wait()
 			if open := i + len(order); open > 5 || len(order) > 2 {
 				t.Errorf("%d at one time", len(order))
 			}
 			if n := <-order; n != i && n != i^1 {
-				t.Errorf("place %d went to %d", i, n)
+				t.Errorf("position %d went to request %d", i, n)
 			}
 			release <- struct{}{}
 		}
 	})
-	bubble(t, "bounds: per function, in all; a full queue refuses at once", func(t *testing.T, b *bundle) {
+	runInBubble(t, "requests over the per-function or total limit are rejected immediately", func(t *testing.T, fx *fixture) {
 		ctx, cancel := context.WithCancel(t.Context())
-		var calls []<-chan got
+		var calls []<-chan acquireResult
 		for range 5 {
-			calls = append(calls, b.call(ctx, time.Minute))
+			calls = append(calls, fx.acquireAsync(ctx, time.Minute))
 		}
 		synctest.Wait()
-		if g := <-b.call(ctx, time.Minute); !errors.Is(g.err, replica.ErrParkedFull) || g.after != 0 {
-			t.Errorf("the sixth: %+v", g)
+		if res := <-fx.acquireAsync(ctx, time.Minute); !errors.Is(res.err, replica.ErrParkedFull) || res.elapsed != 0 {
+			t.Errorf("the sixth: %+v", res)
 		}
-		b.set.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{})
-		other, _ := b.set.Get("other")
+		fx.set.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{})
+		other, _ := fx.set.Get("other")
 		for i := range 4 {
 			c := make(chan error, 1)
 			go func() {
-				_, _, err := b.waker.Acquire(ctx, other, quota.Caller{}, time.Minute)
+				_, _, err := fx.waker.Acquire(ctx, other, quota.Caller{}, time.Minute)
 				c <- err
 			}()
 			synctest.Wait()
@@ -322,7 +324,7 @@ func TestWaking(t *testing.T) {
 				}
 			default:
 				if i == 3 {
-					t.Error("nine are parked where eight may")
+					t.Error("nine requests are pending with a limit of eight")
 				}
 			}
 		}
@@ -331,72 +333,72 @@ func TestWaking(t *testing.T) {
 			<-c
 		}
 		synctest.Wait()
-		if n := b.tracker.Open(); n != 0 {
+		if n := fx.tracker.Open(); n != 0 {
 			t.Errorf("%d open", n)
 		}
 	})
-	bubble(t, "a function that leaves the table sends its callers away", func(t *testing.T, b *bundle) {
-		c := b.call(t.Context(), time.Minute)
+	runInBubble(t, "deleting the function fails its pending requests", func(t *testing.T, fx *fixture) {
+		c := fx.acquireAsync(t.Context(), time.Minute)
 		synctest.Wait()
-		b.set.Apply(&wire.FunctionRecord{Name: "fib", Version: &wire.Version{Epoch: 1, Seq: 99}, Deleted: true}, nil)
-		if g := <-c; !errors.Is(g.err, replica.ErrGone) || g.after != 0 {
-			t.Errorf("%+v", g)
+		fx.set.Apply(&wire.FunctionRecord{Name: "fib", Version: &wire.Version{Epoch: 1, Seq: 99}, Deleted: true}, nil)
+		if res := <-c; !errors.Is(res.err, replica.ErrGone) || res.elapsed != 0 {
+			t.Errorf("%+v", res)
 		}
 	})
-	bubble(t, "a wake without a call: coalesced, until wanted, thirty seconds at most; awake, it counts as use", func(t *testing.T, b *bundle) {
+	runInBubble(t, "explicit wakes are merged, end after thirty seconds, and keep a function awake", func(t *testing.T, fx *fixture) {
 		for range 10 {
-			b.waker.Wake(b.fn)
+			fx.waker.Wake(fx.fn)
 		}
 		time.Sleep(100 * time.Millisecond)
-		if times := b.times(); fmt.Sprint(times) != "[0 50]" {
+		if times := fx.takeWakeTimes(); fmt.Sprint(times) != "[0 50]" {
 			t.Errorf("wakes at %v", times)
 		}
 		time.Sleep(time.Minute)
-		times := b.times()
+		times := fx.takeWakeTimes()
 		if n := len(times); n < 30 || times[n-1] > 30_100 {
 			t.Errorf("%d wakes, the last at %v ms", n, times[n-1])
 		}
-		b.apply(1, 1, one(1, ready))
+		fx.apply(1, 1, newReplica(1, ready))
 		for range 5 {
-			b.waker.Wake(b.fn)
+			fx.waker.Wake(fx.fn)
 		}
-		if n := len(b.times()); n != 1 {
+		if n := len(fx.takeWakeTimes()); n != 1 {
 			t.Errorf("%d wakes of a function that is awake", n)
 		}
 	})
 }
 
-// target is a record's replica at the address of a real listener.
-func target(t *testing.T, address string, probe *wire.Probe) *wire.Replica {
+// startingReplicaAt returns a starting replica with the given address and probe.
+func startingReplicaAt(t *testing.T, address string, probe *wire.Probe) *wire.Replica {
 	t.Helper()
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	n, _ := strconv.Atoi(port)
-	r := one(1, starting)
+	r := newReplica(1, starting)
 	r.Host, r.Ports, r.Probe = host, []uint32{uint32(n)}, probe
 	return r
 }
 
-func TestEarlyProbes(t *testing.T) {
+func TestEdgeProbesReleasePendingRequests(t *testing.T) {
 	t.Parallel()
-	t.Run("http: the first 2xx or 3xx releases", func(t *testing.T) {
+	t.Run("http: the first 2xx or 3xx releases the request", func(t *testing.T) {
 		t.Parallel()
-		b := setup(t)
-		var asked atomic.Int32
-		began := time.Now()
+		fx := newFixture(t)
+		var probes atomic.Int32
+		start := time.Now()
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/health" {
 				t.Errorf("asked %s", r.URL.Path)
 			}
-			switch asked.Add(1) {
+			switch probes.Add(1) {
 			case 1:
 				w.WriteHeader(http.StatusServiceUnavailable)
 			case 2, 3:
-				<-r.Context().Done() // hangs: two are open, no third is begun until one has timed out
+				<-r.Context().Done() // with two probes open, no third starts until one times out
 			default:
-				if took := time.Since(began); took < time.Second { // the server hears of a probe's end later than the edge
+				if took := time.Since(start); took < time.Second { // by time, as the server sees a probe end later than the edge
 					t.Errorf("a third probe came after %v, while two were open", took)
 				}
 				w.WriteHeader(http.StatusEarlyHints)
@@ -404,47 +406,47 @@ func TestEarlyProbes(t *testing.T) {
 			}
 		}))
 		defer srv.Close()
-		c := b.call(t.Context(), 10*time.Second)
-		b.apply(1, 1, target(t, srv.Listener.Addr().String(), &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health"}))
-		g := <-c
-		if g.err != nil {
-			t.Fatal(g.err)
+		c := fx.acquireAsync(t.Context(), 10*time.Second)
+		fx.apply(1, 1, startingReplicaAt(t, srv.Listener.Addr().String(), &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health"}))
+		res := <-c
+		if res.err != nil {
+			t.Fatal(res.err)
 		}
-		if asked.Load() < 4 {
-			t.Errorf("%d probes", asked.Load())
+		if probes.Load() < 4 {
+			t.Errorf("%d probes", probes.Load())
 		}
-		g.lease.End()
+		res.lease.End()
 	})
-	t.Run("http: a path that is missing is asked for less and less, and found soon when it is there", func(t *testing.T) {
+	t.Run("http: a missing path is probed with backoff and found soon after it appears", func(t *testing.T) {
 		t.Parallel()
-		b := setup(t)
-		var asked atomic.Int32
-		const late = 800 * time.Millisecond
-		began := time.Now()
+		fx := newFixture(t)
+		var probes atomic.Int32
+		const pathDelay = 800 * time.Millisecond
+		start := time.Now()
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			asked.Add(1)
-			if time.Since(began) < late {
+			probes.Add(1)
+			if time.Since(start) < pathDelay {
 				http.NotFound(w, r)
 			}
 		}))
 		defer srv.Close()
-		c := b.call(t.Context(), 10*time.Second)
-		b.apply(1, 1, target(t, srv.Listener.Addr().String(), &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health"}))
-		g := <-c
-		if took := time.Since(began); g.err != nil || asked.Load() > 20 || took > 2*late {
-			t.Fatalf("%d questions in %v, %v", asked.Load(), took, g.err)
+		c := fx.acquireAsync(t.Context(), 10*time.Second)
+		fx.apply(1, 1, startingReplicaAt(t, srv.Listener.Addr().String(), &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health"}))
+		res := <-c
+		if took := time.Since(start); res.err != nil || probes.Load() > 20 || took > 2*pathDelay {
+			t.Fatalf("%d probes in %v, %v", probes.Load(), took, res.err)
 		}
-		g.lease.End()
+		res.lease.End()
 	})
-	t.Run("tcp: as soon as somebody listens", func(t *testing.T) {
+	t.Run("tcp: the request is released once the port is open", func(t *testing.T) {
 		t.Parallel()
-		b := setup(t)
+		fx := newFixture(t)
 		address := testkit.FreeAddresses(t, 1)[0]
-		c := b.call(t.Context(), 10*time.Second)
-		b.apply(1, 1, target(t, address, &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP}))
+		c := fx.acquireAsync(t.Context(), 10*time.Second)
+		fx.apply(1, 1, startingReplicaAt(t, address, &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP}))
 		select {
-		case g := <-c:
-			t.Fatalf("released though nobody listens: %+v", g)
+		case res := <-c:
+			t.Fatalf("released though nobody listens: %+v", res)
 		case <-time.After(80 * time.Millisecond):
 		}
 		l, err := net.Listen("tcp", address)
@@ -453,42 +455,42 @@ func TestEarlyProbes(t *testing.T) {
 		}
 		defer l.Close()
 		since := time.Now()
-		g := <-c
-		if g.err != nil {
-			t.Fatal(g.err)
+		res := <-c
+		if res.err != nil {
+			t.Fatal(res.err)
 		}
-		if late := time.Since(since); late > time.Second {
-			t.Errorf("released %v after the listener was there", late)
+		if delay := time.Since(since); delay > time.Second {
+			t.Errorf("released %v after the listener was there", delay)
 		}
-		g.lease.End()
+		res.lease.End()
 	})
 }
 
-// A network that swallows the first packets to a new address costs a probe, not the second after which the kernel sends another; one on
-// which connecting takes long is waited for.
-func TestProbesOfAnAddressThatSaysNothing(t *testing.T) {
+// A network that drops the first packets to a new address must cost only one short probe, not the kernel's
+// one-second retransmission. A network on which connecting is slow must still work.
+func TestProbesCopeWithDroppedPacketsAndSlowConnects(t *testing.T) {
 	t.Parallel()
 	for name, network := range map[string]struct {
-		silent, slow, atMost time.Duration // since the replica had its address; of connecting
+		dropFor, connectTime, maxWait time.Duration
 	}{
-		"at first":                  {silent: 200 * time.Millisecond, atMost: 275 * time.Millisecond},
-		"for long":                  {silent: 5 * time.Second, atMost: 5075 * time.Millisecond},
-		"connecting takes its time": {slow: 300 * time.Millisecond, atMost: 300 * time.Millisecond},
+		"brief packet loss": {dropFor: 200 * time.Millisecond, maxWait: 275 * time.Millisecond},
+		"long packet loss":  {dropFor: 5 * time.Second, maxWait: 5075 * time.Millisecond},
+		"slow connect":      {connectTime: 300 * time.Millisecond, maxWait: 300 * time.Millisecond},
 	} {
 		for _, kind := range []wire.ProbeKind{wire.ProbeKind_PROBE_KIND_TCP, wire.ProbeKind_PROBE_KIND_HTTP} {
 			t.Run(name+"/"+kind.String(), func(t *testing.T) {
 				t.Parallel()
 				synctest.Test(t, func(t *testing.T) {
 					var open atomic.Int32
-					began := time.Now()
-					b := setupWith(t, func(ctx context.Context, _, _ string) (net.Conn, error) {
+					start := time.Now()
+					fx := newFixtureWithDialer(t, func(ctx context.Context, _, _ string) (net.Conn, error) {
 						if open.Add(1) > 2 {
 							t.Error("more than two connect at one time")
 						}
 						defer open.Add(-1)
 						var connected <-chan time.Time
-						if time.Since(began) >= network.silent {
-							connected = time.After(network.slow)
+						if time.Since(start) >= network.dropFor {
+							connected = time.After(network.connectTime)
 						}
 						select {
 						case <-ctx.Done():
@@ -504,42 +506,42 @@ func TestProbesOfAnAddressThatSaysNothing(t *testing.T) {
 						}()
 						return ours, nil
 					})
-					c := b.call(t.Context(), 20*time.Second)
-					r := one(1, starting)
+					c := fx.acquireAsync(t.Context(), 20*time.Second)
+					r := newReplica(1, starting)
 					r.Probe = &wire.Probe{Kind: kind, Path: "/health"}
-					b.apply(1, 1, r)
-					g := <-c
-					if g.err != nil || g.after > network.atMost {
-						t.Fatalf("%v after %v, want after %v at most", g.err, g.after, network.atMost)
+					fx.apply(1, 1, r)
+					res := <-c
+					if res.err != nil || res.elapsed > network.maxWait {
+						t.Fatalf("%v after %v, want after %v at most", res.err, res.elapsed, network.maxWait)
 					}
-					g.lease.End()
+					res.lease.End()
 				})
 			})
 		}
 	}
 }
 
-func TestManyCallersAndARestlessTable(t *testing.T) {
+func TestConcurrentAcquireWhileReplicaStateChanges(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	fx := newFixture(t)
 	stop := make(chan struct{})
 	var table sync.WaitGroup
 	table.Go(func() {
 		for i := 0; ; i++ {
 			select {
 			case <-stop:
-				b.apply(1, 1, one(1, ready))
+				fx.apply(1, 1, newReplica(1, ready))
 				return
 			default:
 			}
-			b.apply(1, 1, one(1, []wire.ReplicaState{ready, draining, starting, pending}[i%4]))
+			fx.apply(1, 1, newReplica(1, []wire.ReplicaState{ready, draining, starting, pending}[i%4]))
 		}
 	})
 	var callers sync.WaitGroup
 	for range 5 {
 		callers.Go(func() {
 			for range 300 {
-				lease, _, err := b.waker.Acquire(t.Context(), b.fn, quota.Caller{}, 10*time.Second)
+				lease, _, err := fx.waker.Acquire(t.Context(), fx.fn, quota.Caller{}, 10*time.Second)
 				if err != nil {
 					t.Error(err)
 					return
@@ -552,7 +554,7 @@ func TestManyCallersAndARestlessTable(t *testing.T) {
 	callers.Wait()
 	close(stop)
 	table.Wait()
-	if n := b.tracker.Open(); n != 0 {
+	if n := fx.tracker.Open(); n != 0 {
 		t.Errorf("%d open", n)
 	}
 }

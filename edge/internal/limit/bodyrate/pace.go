@@ -1,17 +1,19 @@
-// Package bodyrate says how slowly a caller's body may come. A body that is awaited holds something: a replica, or memory. Pure.
+// Package bodyrate computes read deadlines that enforce a minimum rate on request bodies. A slow body ties up
+// a replica or memory for as long as it takes. The package does no I/O and reads no clock.
 package bodyrate
 
 import "time"
 
-// Slowest is how many bytes a caller must send per second, on average and after the time that a body may stand still.
-const Slowest = 512
+// MinBytesPerSecond is the lowest average rate allowed, after a grace period of one idle timeout.
+const MinBytesPerSecond = 512
 
-// Due is until when the next piece of a body must come that began at began and of which read bytes have come by now. idle is how long a
-// body may stand still.
-func Due(began, now time.Time, read int64, idle time.Duration) time.Time {
-	moves, fast := now.Add(idle), began.Add(idle+time.Duration(read/Slowest)*time.Second)
-	if fast.Before(moves) {
-		return fast
+// Deadline returns the deadline for the next read of a body that began at start and has delivered bytesRead
+// bytes so far. It is the earlier of two times: idleTimeout from now, and when the average rate would fall
+// below the minimum.
+func Due /*→Deadline*/ (start, now time.Time, bytesRead int64, idleTimeout time.Duration) time.Time {
+	idleDeadline, rateDeadline := now.Add(idleTimeout), start.Add(idleTimeout+time.Duration(bytesRead/MinBytesPerSecond)*time.Second)
+	if rateDeadline.Before(idleDeadline) {
+		return rateDeadline
 	}
-	return moves
+	return idleDeadline
 }

@@ -1,5 +1,6 @@
-// Package quota keeps one caller from using up what an edge has for all callers together: waiting places, long polls, upgraded
-// connections, bodies being read. One caller gets only a part of each.
+// Package quota keeps one caller from exhausting a resource that all callers of an edge share, such as
+// pending requests, long polls, upgraded connections or bodies being read. Each caller may hold only a
+// percentage of each.
 package quota
 
 import (
@@ -10,81 +11,84 @@ import (
 	"time"
 )
 
-// Errors of Take.
+// Errors returned by Pool.Take.
 var (
-	// ErrFull: all callers together hold as much as they may.
-	ErrFull = errors.New("all that there is for callers is in use")
-	// ErrShare: this caller holds as much as one may.
-	ErrShare = errors.New("this caller holds as much as one may")
+	// ErrFull means that the pool's capacity is exhausted.
+	ErrFull = errors.New("capacity exhausted")
+	// ErrCallerLimit means that the caller already holds its maximum share.
+	ErrShare = /*→ErrCallerLimit*/ errors.New("per-caller limit reached")
 )
 
-// Caller is whose use is counted together. The zero Caller is nobody in particular, and has no part of its own: an internal caller.
+// Caller identifies whose usage is counted together. The zero Caller stands for internal callers, which have
+// no per-caller limit.
 type Caller struct {
-	holder  string // of a key
-	network netip.Prefix
+	keyHolder string // name of the API key's holder
+	network   netip.Prefix
 }
 
-// CallerOf names the holder of a key, or else the address. Who has one IPv6 address mostly has all of its /64.
-func CallerOf(holder string, addr netip.Addr) Caller {
-	if holder != "" {
-		return Caller{holder: holder}
+// CallerOf identifies a caller by its API key's holder, or else by its address. IPv6 addresses are grouped by
+// /64, since one client usually controls the whole prefix.
+func CallerOf(keyHolder string, addr netip.Addr) Caller {
+	if keyHolder != "" {
+		return Caller{keyHolder: keyHolder}
 	}
 	bits := addr.BitLen()
 	if addr.Is6() {
 		bits = 64
 	}
-	network, _ := addr.Prefix(bits) // fails for the zero Addr only, which is nobody's: those share one part
+	network, _ := addr.Prefix(bits) // fails only for the zero Addr, which yields the zero Caller
 	return Caller{network: network}
 }
 
-// Name is the caller for people.
+// Name returns a description of the caller for logs.
 func (c Caller) Name() string {
-	if c.holder != "" {
-		return "holder of the key " + c.holder
+	if c.keyHolder != "" {
+		return "holder of the key " + c.keyHolder
 	}
 	return c.network.String()
 }
 
-// Rule says how much one caller may hold, and where it is said that one does.
+// Rule configures the per-caller limit, and the logger that is warned when a caller reaches it.
 type Rule struct {
-	// Percent of what is bounded, from 1 to 100.
+	// Percent is the share of a resource that one caller may hold, from 1 to 100.
 	Percent int
 	Log     *slog.Logger
 }
 
-// Part of a number that one caller may hold: at least 1.
-func (r Rule) Part(of int64) int64 {
+// CallerLimit returns how much of capacity one caller may hold, which is at least 1.
+func (r Rule) Part /*→CallerLimit*/ (capacity int64) int64 {
 	percent := int64(min(r.Percent, 100))
-	return max(1, of/100*percent+of%100*percent/100)
+	return max(1, capacity/100*percent+capacity%100*percent/100)
 }
 
-// Pool is one thing that is bounded. Safe for concurrent use.
+// Pool tracks the usage of one limited resource. It is safe for concurrent use.
 type Pool struct {
-	what string
-	rule Rule
-	most int64
+	resource string
+	rule     Rule
+	capacity int64
 
-	mu    sync.Mutex // guards all below
-	total int64
-	held  map[Caller]int64
-	told  time.Time // when the log was told last
+	mu          sync.Mutex // guards all below
+	total       int64
+	held        map[Caller]int64
+	lastWarning time.Time
 }
 
-// NewPool bounds what (its name for people, in the plural) to most, for all callers together.
-func NewPool(what string, most int64, rule Rule) *Pool {
-	return &Pool{what: what, rule: rule, most: most, held: map[Caller]int64{}}
+// NewPool returns a pool with the given total capacity. resource is a plural noun phrase that names it in
+// logs.
+func NewPool(resource string, capacity int64, rule Rule) *Pool {
+	return &Pool{resource: resource, rule: rule, capacity: capacity, held: map[Caller]int64{}}
 }
 
-// Take n for a caller, who has to give them back. With ErrFull or ErrShare nothing was taken.
+// Take reserves n units for c, which must be released later. It reserves nothing if it returns an error.
 func (p *Pool) Take(c Caller, n int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case p.total+n > p.most:
+	case p.total+n > p.capacity:
 		return ErrFull
 	case c == Caller{}:
-	case p.held[c]+n > p.rule.Part(p.most):
-		p.tell(c)
+	case p.held[c]+n > p.rule.Part(p.capacity):
+		p.warnThrottled(c)
 		return ErrShare
 	default:
 		p.held[c] += n
@@ -93,8 +97,8 @@ func (p *Pool) Take(c Caller, n int64) error {
 	return nil
 }
 
-// Give back n that a caller has taken.
-func (p *Pool) Give(c Caller, n int64) {
+// Release returns n units that c has taken.
+func (p *Pool) Give /*→Release*/ (c Caller, n int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.total -= n
@@ -107,26 +111,28 @@ func (p *Pool) Give(c Caller, n int64) {
 	}
 }
 
-// Held is how much all callers hold together.
+// Held returns the number of units in use by all callers.
 func (p *Pool) Held() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.total
 }
 
-// tellEvery is how often a line is written about callers at their limit.
-const tellEvery = time.Minute
+// warnInterval is the minimum time between warnings about callers at their limit.
+const warnInterval = time.Minute
 
-// tell the log, which may be of one caller or of many behind one address. Holds mu.
-func (p *Pool) tell(c Caller) {
-	if now := time.Now(); now.Sub(p.told) >= tellEvery {
-		p.told = now
-		Tell(p.rule.Log, p.what, c.Name(), p.rule.Part(p.most))
+// warnThrottled logs at most once per warnInterval that c is at its limit. c may in fact be many clients
+// behind one address. p.mu must be held.
+func (p *Pool) warnThrottled(c Caller) {
+	if now := time.Now(); now.Sub(p.lastWarning) >= warnInterval {
+		p.lastWarning = now
+		WarnCallerLimit(p.rule.Log, p.resource, c.Name(), p.rule.Part(p.capacity))
 	}
 }
 
-// Tell the log that one caller is at its limit.
-func Tell(log *slog.Logger, what, caller string, most int64) {
-	log.Warn("one caller holds as much as one may, and is refused more; if it is a proxy, name it in EDGE_TRUSTED_PROXIES, or raise EDGE_CALLER_PERCENT",
-		"what", what, "caller", caller, "most", most)
+// WarnCallerLimit logs that a caller has reached its limit for a resource.
+func WarnCallerLimit(log *slog.Logger, resource, caller string, limit int64) {
+	log.Warn("per-caller limit reached; if the caller is a proxy, add it to EDGE_TRUSTED_PROXIES, "+
+		"or raise EDGE_CALLER_PERCENT",
+		"what", resource, "caller", caller, "most", limit)
 }

@@ -8,40 +8,42 @@ import (
 	"strings"
 )
 
-// quota is how many processors the limits of this process's groups allow it, such as 0.5; infinite without a limit. GOMAXPROCS follows them,
-// too, but in whole processors and never below 2. root is the file system of the machine.
-func quota(root fs.FS) float64 {
-	least := math.Inf(1)
+// cgroupCPULimit returns the number of CPUs that the process's cgroup and its ancestors allow, such as 0.5,
+// or +Inf if there is no limit. GOMAXPROCS also follows these limits, but only in whole CPUs and never below
+// 2. root is the machine's root file system.
+func cgroupCPULimit(root fs.FS) float64 {
+	lowest := math.Inf(1)
 	groups, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil {
-		return least
+		return lowest
 	}
 	for line := range strings.Lines(string(groups)) {
-		group, ok := strings.CutPrefix(strings.TrimSpace(line), "0::") // that of version 2, which all current systems have
+		group, ok := strings.CutPrefix(strings.TrimSpace(line), "0::") // the cgroup v2 entry
 		if !ok {
 			continue
 		}
 		for ; ; group = path.Dir(group) {
-			least = min(least, limit(root, path.Join("sys/fs/cgroup", group, "cpu.max")))
+			lowest = min(lowest, readCPUMax(root, path.Join("sys/fs/cgroup", group, "cpu.max")))
 			if group == "/" || group == "." {
 				break
 			}
 		}
 	}
-	return least
+	return lowest
 }
 
-// limit reads a cpu.max: microseconds that may be used, or max, and those of a period.
-func limit(root fs.FS, file string) float64 {
+// readCPUMax returns the limit in a cpu.max file in CPUs, or +Inf if there is none. The file holds a quota
+// (or "max") and a period, both in microseconds.
+func readCPUMax(root fs.FS, file string) float64 {
 	content, err := fs.ReadFile(root, file)
 	if err != nil {
-		return math.Inf(1) // the root group has none
+		return math.Inf(1) // the root cgroup has no such file
 	}
-	used, period, _ := strings.Cut(strings.TrimSpace(string(content)), " ")
-	may, usedErr := strconv.ParseFloat(used, 64)
-	of, periodErr := strconv.ParseFloat(period, 64)
-	if usedErr != nil || periodErr != nil || may <= 0 || of <= 0 {
+	quotaText, periodText, _ := strings.Cut(strings.TrimSpace(string(content)), " ")
+	quotaUs, quotaErr := strconv.ParseFloat(quotaText, 64)
+	periodUs, periodErr := strconv.ParseFloat(periodText, 64)
+	if quotaErr != nil || periodErr != nil || quotaUs <= 0 || periodUs <= 0 {
 		return math.Inf(1)
 	}
-	return may / of
+	return quotaUs / periodUs
 }

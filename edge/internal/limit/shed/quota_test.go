@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestTheLowestLimitOfAllGroupsCounts(t *testing.T) {
+func TestCgroupCPULimitIsLowestInHierarchy(t *testing.T) {
 	t.Parallel()
 	root := func(files map[string]string) fstest.MapFS {
 		fsys := fstest.MapFS{}
@@ -27,34 +27,34 @@ func TestTheLowestLimitOfAllGroupsCounts(t *testing.T) {
 			"proc/self/cgroup": "0::/kubepods/pod1/c1\n", "sys/fs/cgroup/kubepods/pod1/cpu.max": "50000 100000\n",
 			"sys/fs/cgroup/kubepods/pod1/c1/cpu.max": "max 100000\n",
 		}, 0.5},
-		"no limit":            {map[string]string{"proc/self/cgroup": "0::/user.slice\n", "sys/fs/cgroup/user.slice/cpu.max": "max 100000\n"}, math.Inf(1)},
-		"groups of version 1": {map[string]string{"proc/self/cgroup": "4:cpu,cpuacct:/docker/x\n"}, math.Inf(1)},
-		"not Linux":           {nil, math.Inf(1)},
+		"no limit":  {map[string]string{"proc/self/cgroup": "0::/user.slice\n", "sys/fs/cgroup/user.slice/cpu.max": "max 100000\n"}, math.Inf(1)},
+		"cgroup v1": {map[string]string{"proc/self/cgroup": "4:cpu,cpuacct:/docker/x\n"}, math.Inf(1)},
+		"not Linux": {nil, math.Inf(1)},
 	} {
-		if got := quota(root(c.files)); got != c.want {
-			t.Errorf("%s: %v processors, want %v", name, got, c.want)
+		if got := cgroupCPULimit(root(c.files)); got != c.want {
+			t.Errorf("%s: %v CPUs, want %v", name, got, c.want)
 		}
 	}
-	// All that one processor allows is 100 %, whatever GOMAXPROCS says.
-	if got := percent(time.Second, time.Second, min(float64(max(2, runtime.GOMAXPROCS(0))), 1)); got != 100 {
-		t.Errorf("all that a quota allows is %v %%", got)
+	// With a limit of one CPU, one busy CPU is 100 % regardless of GOMAXPROCS.
+	if got := cpuPercent(time.Second, time.Second, min(float64(max(2, runtime.GOMAXPROCS(0))), 1)); got != 100 {
+		t.Errorf("full use of the quota is %v %%, want 100", got)
 	}
 }
 
-// This quota is so small that a process which only measures uses all of it.
-func TestAnEdgeThatUsesItsQuotaRefuses(t *testing.T) {
+// The quota is so small that the measurement alone exhausts it.
+func TestSheddingStartsAtCgroupLimit(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	turned := false
-	s := New(Rule{High: 80, Low: 60, Every: shortest}, func(bool, float64) {
-		turned = true
+	changed := false
+	s := New(Rule{High: 80, Low: 60, Every: minInterval}, func(bool, float64) {
+		changed = true
 		cancel()
 	})
 	s.root = fstest.MapFS{
 		"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/cpu.max": {Data: []byte("1 1000000\n")},
 	}
-	if err := s.Run(ctx); err != nil || !turned {
-		t.Errorf("it has refused nobody: %v", err)
+	if err := s.Run(ctx); err != nil || !changed {
+		t.Errorf("shedding did not start: %v", err)
 	}
 }

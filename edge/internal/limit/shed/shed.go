@@ -1,5 +1,6 @@
-// Package shed refuses requests while this process uses too much of its processors, as the original does. It accepts them
-// again once the process uses clearly less. A refusal costs next to nothing, so accepted requests can finish.
+// Package shed implements load shedding: it rejects requests while the process's CPU usage is too high, as
+// SlimFaas for .NET does, and accepts them again once usage is clearly lower. Rejecting is cheap, so the
+// requests already accepted can finish.
 package shed
 
 import (
@@ -16,29 +17,29 @@ import (
 	"time"
 )
 
-// Rule says when. The zero Rule sheds nothing.
+// Rule configures when requests are shed.
 type Rule struct {
-	// High is from which percentage of the processors on requests are refused, Low down to which they are still.
+	// Shedding starts when CPU usage reaches High percent, and stops when it falls to Low percent.
 	High, Low float64
-	// Every is the interval that is measured.
-	Every time.Duration
-	// RetryAfter is what the refused are told; 0: nothing.
+	// Interval is the time between CPU measurements.
+	Every/*→Interval*/ time.Duration
+	// RetryAfter is the delay suggested to rejected callers. Zero omits it.
 	RetryAfter time.Duration
-	// Excluded paths are never refused: exact, in any case.
+	// Excluded lists paths that are never rejected. They match exactly, ignoring case.
 	Excluded []string
 }
 
-// shortest interval that says anything: the kernel counts in hundredths of a second.
-const shortest = 100 * time.Millisecond
+// minInterval is the shortest meaningful interval, since the kernel accounts CPU time in 10 ms ticks.
+const minInterval = 100 * time.Millisecond
 
-// Validate as the original does.
+// Validate checks the rule against the same constraints as SlimFaas for .NET.
 func (r Rule) Validate() error {
 	var errs []error
 	if r.Low < 0 || r.High > 100 || r.Low >= r.High {
 		errs = append(errs, fmt.Errorf("limits of %v %% and %v %%: expected 0 <= low < high <= 100", r.Low, r.High))
 	}
-	if r.Every < shortest {
-		errs = append(errs, fmt.Errorf("an interval of %v: expected at least %v", r.Every, shortest))
+	if r.Every < minInterval {
+		errs = append(errs, fmt.Errorf("an interval of %v: expected at least %v", r.Every, minInterval))
 	}
 	if r.RetryAfter < 0 {
 		errs = append(errs, fmt.Errorf("a Retry-After of %v: expected at least 0", r.RetryAfter))
@@ -46,97 +47,100 @@ func (r Rule) Validate() error {
 	return errors.Join(errs...)
 }
 
-// next says whether to refuse, given whether requests are refused now and the percentage of the last interval.
-func (r Rule) next(refusing bool, percent float64) bool {
+// shouldShed returns the next state, given the current one and the CPU usage of the last interval.
+func (r Rule) shouldShed(shedding bool, percent float64) bool {
 	switch {
 	case percent >= r.High:
 		return true
 	case percent <= r.Low:
 		return false
 	}
-	return refusing
+	return shedding
 }
 
-// Shedder measures and remembers. The nil Shedder sheds nothing. Safe for concurrent use.
+// Shedder measures CPU usage and decides whether to reject requests. It is safe for concurrent use. A nil
+// Shedder rejects nothing.
 type Shedder struct {
 	rule     Rule
-	root     fs.FS // of the machine
-	changed  func(refusing bool, percent float64)
-	refusing atomic.Bool
-	refused  atomic.Uint64
+	root     fs.FS // for reading cgroup limits
+	onChange func(refusing bool, percent float64)
+	shedding atomic.Bool
+	rejected atomic.Uint64
 }
 
-// New returns a Shedder that takes everything until Run has measured. changed is told of every turn.
-func New(rule Rule, changed func(refusing bool, percent float64)) *Shedder {
-	return &Shedder{rule: rule, root: os.DirFS("/"), changed: changed}
+// New returns a Shedder that accepts all requests until Run has taken a measurement. onChange is called
+// whenever shedding starts or stops.
+func New(rule Rule, onChange func(refusing bool, percent float64)) *Shedder {
+	return &Shedder{rule: rule, root: os.DirFS("/"), onChange: onChange}
 }
 
 // Run measures until ctx ends.
 func (s *Shedder) Run(ctx context.Context) error {
 	tick := time.NewTicker(s.rule.Every)
 	defer tick.Stop()
-	used, at := processTime(), time.Now()
+	used, at := processCPUTime(), time.Now()
 	for {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return nil
 		}
-		nowUsed, now := processTime(), time.Now()
-		s.sample(percent(nowUsed-used, now.Sub(at), s.processors()))
+		nowUsed, now := processCPUTime(), time.Now()
+		s.recordSample(cpuPercent(nowUsed-used, now.Sub(at), s.availableCPUs()))
 		used, at = nowUsed, now
 	}
 }
 
-// processors is how many processors the edge can use. Go may have more than the machine: see rest.Need.
-func (s *Shedder) processors() float64 {
-	return min(float64(min(runtime.GOMAXPROCS(0), runtime.NumCPU())), quota(s.root))
+// availableCPUs returns how many CPUs the edge can use. GOMAXPROCS alone is not enough, because package rest
+// may raise it above the machine's count.
+func (s *Shedder) availableCPUs() float64 {
+	return min(float64(min(runtime.GOMAXPROCS(0), runtime.NumCPU())), cgroupCPULimit(s.root))
 }
 
-// percent of so many processors that were used.
-func percent(used, elapsed time.Duration, processors float64) float64 {
+// cpuPercent returns the CPU time used as a percentage of what cpus could have provided.
+func cpuPercent(used, elapsed time.Duration, cpus float64) float64 {
 	if elapsed <= 0 {
 		return 0
 	}
-	return float64(used) / (float64(elapsed) * processors) * 100
+	return float64(used) / (float64(elapsed) * cpus) * 100
 }
 
-func (s *Shedder) sample(percent float64) {
-	before := s.refusing.Load()
-	if after := s.rule.next(before, percent); after != before {
-		s.refusing.Store(after)
-		s.changed(after, percent)
+func (s *Shedder) recordSample(percent float64) {
+	before := s.shedding.Load()
+	if after := s.rule.shouldShed(before, percent); after != before {
+		s.shedding.Store(after)
+		s.onChange(after, percent)
 	}
 }
 
-// Refuses says whether a request for the path is to be refused now, and what its sender is to be told.
-func (s *Shedder) Refuses(path string) (retryAfter time.Duration, refuses bool) {
-	if s == nil || !s.refusing.Load() {
+// ShouldReject reports whether a request for path must be rejected now, and counts the rejection.
+func (s *Shedder) Refuses /*→ShouldReject*/ (path string) (retryAfter time.Duration, refuses bool) {
+	if s == nil || !s.shedding.Load() {
 		return 0, false
 	}
 	if slices.ContainsFunc(s.rule.Excluded, func(e string) bool { return strings.EqualFold(e, path) }) {
 		return 0, false
 	}
-	s.refused.Add(1)
+	s.rejected.Add(1)
 	return s.rule.RetryAfter, true
 }
 
-// Refusing says whether requests are refused now.
-func (s *Shedder) Refusing() bool { return s != nil && s.refusing.Load() }
+// IsShedding reports whether requests are currently being rejected.
+func (s *Shedder) Refusing /*→IsShedding*/ () bool { return s != nil && s.shedding.Load() }
 
-// Refused is how many requests were.
-func (s *Shedder) Refused() uint64 {
+// RejectedCount returns the number of requests rejected so far.
+func (s *Shedder) Refused /*→RejectedCount*/ () uint64 {
 	if s == nil {
 		return 0
 	}
-	return s.refused.Load()
+	return s.rejected.Load()
 }
 
-// processTime is what this process has used of the processors.
-func processTime() time.Duration {
+// processCPUTime returns the user and system CPU time that the process has used.
+func processCPUTime() time.Duration {
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
-		return 0 // cannot fail for oneself
+		return 0 // cannot fail for RUSAGE_SELF
 	}
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }

@@ -8,37 +8,37 @@ import (
 	"time"
 )
 
-func TestItTurnsAtTheLimitsAndKeepsItsMindBetween(t *testing.T) {
+func TestSheddingHasHysteresis(t *testing.T) {
 	t.Parallel()
-	var turns []float64
+	var transitions []float64
 	s := New(Rule{High: 80, Low: 60, Every: time.Second, RetryAfter: 5 * time.Second, Excluded: []string{"/health"}},
-		func(_ bool, percent float64) { turns = append(turns, percent) })
+		func(_ bool, percent float64) { transitions = append(transitions, percent) })
 	for _, step := range []struct {
-		percent float64
-		refuses bool
+		percent  float64
+		rejected bool
 	}{{79.9, false}, {80, true}, {70, true}, {60.1, true}, {60, false}, {70, false}, {100, true}, {0, false}} {
-		s.sample(step.percent)
+		s.recordSample(step.percent)
 		after, refuses := s.Refuses("/function/f")
-		if refuses != step.refuses || refuses && after != 5*time.Second {
+		if refuses != step.rejected || refuses && after != 5*time.Second {
 			t.Errorf("at %v %%: %v, %v", step.percent, refuses, after)
 		}
 		if _, refuses := s.Refuses("/HEALTH"); refuses {
 			t.Errorf("at %v %% an excluded path is refused", step.percent)
 		}
 	}
-	if want := []float64{80, 60, 100, 0}; !slices.Equal(turns, want) {
-		t.Errorf("it turned at %v, want %v", turns, want)
+	if want := []float64{80, 60, 100, 0}; !slices.Equal(transitions, want) {
+		t.Errorf("state changed at %v, want %v", transitions, want)
 	}
 	if s.Refused() != 4 {
-		t.Errorf("%d were refused", s.Refused())
+		t.Errorf("%d requests rejected, want 4", s.Refused())
 	}
-	var none *Shedder
-	if _, refuses := none.Refuses("/"); refuses || none.Refused() != 0 {
-		t.Error("no shedder refuses")
+	var nilShedder *Shedder
+	if _, refuses := nilShedder.Refuses("/"); refuses || nilShedder.Refused() != 0 {
+		t.Error("a nil Shedder rejected a request")
 	}
 }
 
-func TestRulesThatCannotBe(t *testing.T) {
+func TestValidateRejectsInvalidRules(t *testing.T) {
 	t.Parallel()
 	good := Rule{High: 80, Low: 60, Every: time.Second}
 	if err := good.Validate(); err != nil {
@@ -60,23 +60,23 @@ func TestRulesThatCannotBe(t *testing.T) {
 	}
 }
 
-func TestPercentIsOfAllProcessors(t *testing.T) {
+func TestCPUPercentIsRelativeToAllCPUs(t *testing.T) {
 	t.Parallel()
-	if got := percent(time.Second, time.Second, 2); got != 50 {
+	if got := cpuPercent(time.Second, time.Second, 2); got != 50 {
 		t.Error(got)
 	}
-	if got := percent(time.Second, 0, 2); got != 0 {
+	if got := cpuPercent(time.Second, 0, 2); got != 0 {
 		t.Error(got)
 	}
-	if processTime() <= 0 {
-		t.Error("this process has used nothing")
+	if processCPUTime() <= 0 {
+		t.Error("process CPU time is not positive")
 	}
 }
 
-func TestProcessorsThatOnlyGoHasDoNotCount(t *testing.T) {
+func TestAvailableCPUsIgnoresExcessGOMAXPROCS(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + 1))
 	s := &Shedder{root: fstest.MapFS{}}
-	if got := s.processors(); got != float64(runtime.NumCPU()) {
-		t.Errorf("%v processors on a machine with %d", got, runtime.NumCPU())
+	if got := s.availableCPUs(); got != float64(runtime.NumCPU()) {
+		t.Errorf("%v CPUs on a machine with %d", got, runtime.NumCPU())
 	}
 }

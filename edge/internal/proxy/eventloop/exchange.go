@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
@@ -127,7 +127,7 @@ func (l *loop) sendRequest(c *callerConn, repeated bool) bool {
 		conn.Close() // the function has just closed the connection and received nothing
 		return false
 	}
-	lease.Connected(false)
+	lease.MarkConnected(false)
 	x.replica, x.deadline = conn, l.now.Add(proxy.StepsTime)
 	l.mapFD(conn.FD, c)
 	if c.peerClosed {

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/shared/serve"
 )
 

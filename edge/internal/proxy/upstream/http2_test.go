@@ -14,63 +14,64 @@ import (
 // Types and flags of HTTP/2 frames.
 const (
 	frameHeaders, frameSettings, framePing = 1, 4, 6
-	endStream, endHeaders, acknowledged    = 1, 4, 1
+	endStream, endHeaders, flagAck         = 1, 4, 1
 )
 
-// gRPC servers end a connection that asks more often than each five minutes whether they live, with all calls on it.
-func TestASilentFunctionIsNotAskedWhetherItLives(t *testing.T) {
+// gRPC servers close a connection, with all its calls, if it sends pings more often than every five minutes.
+func TestHTTP2TransportSendsNoPings(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		edge, function := net.Pipe()
 		transport := newHTTP2Transport(Options{IdleTimeout: time.Minute})
 		transport.DialContext = func(context.Context, string, string) (net.Conn, error) { return edge, nil }
 		pings := make(chan int, 1)
-		go func() { pings <- computes(function, 20*time.Minute) }()
+		go func() { pings <- serveSlowHTTP2(function, 20*time.Minute) }()
 		r, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://function/", nil)
-		answer, err := transport.RoundTrip(r)
+		resp, err := transport.RoundTrip(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = answer.Body.Close()
+		_ = resp.Body.Close()
 		transport.CloseIdleConnections()
 		_ = edge.Close()
-		if n := <-pings; n != 0 || answer.StatusCode != http.StatusOK {
-			t.Errorf("%d after %d pings", answer.StatusCode, n)
+		if n := <-pings; n != 0 || resp.StatusCode != http.StatusOK {
+			t.Errorf("%d after %d pings", resp.StatusCode, n)
 		}
 	})
 }
 
-// computes is a function that answers its one call after a time, and counts the pings until the connection ends.
-func computes(c net.Conn, takes time.Duration) (pings int) {
-	out := make(chan []byte, 64) // a pipe has no room, and both sides begin by writing
+// serveSlowHTTP2 is a minimal HTTP/2 server that responds to one request after delay. It returns the number
+// of pings received by the time the connection closes.
+func serveSlowHTTP2(c net.Conn, delay time.Duration) (pings int) {
+	out := make(chan []byte, 64) // net.Pipe is unbuffered, and both sides begin by writing
 	defer close(out)
 	go func() {
 		for frame := range out {
-			_, _ = c.Write(frame) // a connection that has ended is seen below
+			_, _ = c.Write(frame) // the read loop below notices a closed connection
 		}
 	}()
-	frame := func(kind, flags byte, stream uint32, payload ...byte) {
-		head := []byte{0, 0, byte(len(payload)), kind, flags}
-		out <- append(binary.BigEndian.AppendUint32(head, stream), payload...)
+	sendFrame := func(kind, flags byte, stream uint32, payload ...byte) {
+		frameHeader := []byte{0, 0, byte(len(payload)), kind, flags}
+		out <- append(binary.BigEndian.AppendUint32(frameHeader, stream), payload...)
 	}
-	answer := time.AfterFunc(time.Hour, func() { frame(frameHeaders, endStream|endHeaders, 1, 0x88) }) // :status 200
-	defer answer.Stop()
+	respond := time.AfterFunc(time.Hour, func() { sendFrame(frameHeaders, endStream|endHeaders, 1, 0x88) }) // :status 200
+	defer respond.Stop()
 	_, _ = io.CopyN(io.Discard, c, int64(len("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")))
-	frame(frameSettings, 0, 0)
-	for head := make([]byte, 9); ; {
-		if _, err := io.ReadFull(c, head); err != nil {
+	sendFrame(frameSettings, 0, 0)
+	for frameHeader := make([]byte, 9); ; {
+		if _, err := io.ReadFull(c, frameHeader); err != nil {
 			return pings
 		}
-		payload := make([]byte, int(head[0])<<16|int(head[1])<<8|int(head[2]))
+		payload := make([]byte, int(frameHeader[0])<<16|int(frameHeader[1])<<8|int(frameHeader[2]))
 		_, _ = io.ReadFull(c, payload)
-		switch kind := head[3]; {
-		case kind == frameSettings && head[4]&acknowledged == 0:
-			frame(frameSettings, acknowledged, 0)
+		switch kind := frameHeader[3]; {
+		case kind == frameSettings && frameHeader[4]&flagAck == 0:
+			sendFrame(frameSettings, flagAck, 0)
 		case kind == frameHeaders:
-			answer.Reset(takes)
+			respond.Reset(delay)
 		case kind == framePing:
 			pings++
-			frame(framePing, acknowledged, 0, payload...)
+			sendFrame(framePing, flagAck, 0, payload...)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 

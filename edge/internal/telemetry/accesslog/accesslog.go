@@ -1,5 +1,5 @@
-// Package accesslog writes a log line for each request, if that is switched on. Its cost is bounded: beyond a number of
-// requests a second it only counts them.
+// Package accesslog writes an optional log line for each request. To bound its cost, requests beyond a
+// per-second limit are only counted.
 package accesslog
 
 import (
@@ -11,22 +11,22 @@ import (
 )
 
 const (
-	// longest path and user agent in a line, in bytes.
-	longest = 256
+	// maxFieldBytes limits the length of the method, path and user agent in a line.
+	maxFieldBytes = 256
 )
 
-// Entry is what is known of a request that has been answered.
+// Entry describes a completed request.
 type Entry struct {
-	Began    time.Time
+	Began/*→Start*/ time.Time
 	Method   string
 	Path     string // as sent, without its query, which often carries secrets
-	Function string // empty: none of the table
-	Caller   string // address, behind trusted proxies
-	Agent    string
-	Trace    string // the trace id of a traceparent; empty: none
-	Status   int    // 0: the connection was cut, or taken over by an upgrade
-	Bytes    int64  // of the answer's body
-	Aborted  bool   // the answer broke off
+	Function string // empty if the request matched no function
+	Caller   string // client address, resolved through trusted proxies
+	Agent/*→UserAgent*/ string
+	Trace   string // trace ID from the traceparent header, if any
+	Status  int    // 0 if the connection was closed or hijacked for an upgrade
+	Bytes   int64  // size of the response body
+	Aborted bool   // the response was cut short
 }
 
 // Log writes entries. Safe for concurrent use.
@@ -36,35 +36,35 @@ type Log struct {
 	now       func() time.Time
 
 	mu      sync.Mutex // guards all below
-	second  int64      // unix
-	written int        // in it
-	left    int        // not written, since the last line that said so
+	second  int64      // the current Unix second
+	written int        // lines written in that second
+	dropped int        // lines dropped since the last warning about them
 }
 
-// New returns a log of at most so many lines a second.
+// New returns a Log that writes at most perSecond lines per second.
 func New(out *slog.Logger, perSecond int) *Log {
 	return &Log{out: out, perSecond: perSecond, now: time.Now}
 }
 
-// Write writes the entry, or counts it.
+// Write logs the entry, or only counts it if the rate limit is reached.
 func (l *Log) Write(e Entry) {
 	now := l.now()
-	left, ok := l.turn(now)
-	if left > 0 {
-		l.out.Warn("access log: requests without a line", "requests", left, "limit", l.perSecond)
+	dropped, ok := l.reserveLine(now)
+	if dropped > 0 {
+		l.out.Warn("access log lines dropped by rate limit", "requests", dropped, "limit", l.perSecond)
 	}
 	if !ok {
 		return
 	}
 	attrs := []slog.Attr{
-		slog.String("method", cut(e.Method)), slog.String("path", cut(e.Path)), slog.Int("status", e.Status), slog.Int64("bytes", e.Bytes),
+		slog.String("method", truncate(e.Method)), slog.String("path", truncate(e.Path)), slog.Int("status", e.Status), slog.Int64("bytes", e.Bytes),
 		slog.Float64("ms", float64(now.Sub(e.Began).Microseconds())/1000), slog.String("caller", e.Caller),
 	}
 	if e.Function != "" {
 		attrs = append(attrs, slog.String("fn", e.Function))
 	}
 	if e.Agent != "" {
-		attrs = append(attrs, slog.String("agent", cut(e.Agent)))
+		attrs = append(attrs, slog.String("agent", truncate(e.Agent)))
 	}
 	if e.Trace != "" {
 		attrs = append(attrs, slog.String("trace", e.Trace))
@@ -75,30 +75,32 @@ func (l *Log) Write(e Entry) {
 	l.out.LogAttrs(context.Background(), slog.LevelInfo, "request", attrs...)
 }
 
-// turn says whether a line may be written, and how many were left out in the seconds before.
-func (l *Log) turn(now time.Time) (left int, ok bool) {
+// reserveLine reports whether a line may be written now. On the first call in a new second, it also returns
+// how many lines were dropped before.
+func (l *Log) reserveLine(now time.Time) (dropped int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s := now.Unix(); s != l.second {
-		left, l.left = l.left, 0
+		dropped, l.dropped = l.dropped, 0
 		l.second, l.written = s, 0
 	}
 	if l.written >= l.perSecond {
-		l.left++
-		return left, false
+		l.dropped++
+		return dropped, false
 	}
 	l.written++
-	return left, true
+	return dropped, true
 }
 
-func cut(s string) string {
-	if len(s) > longest {
-		return s[:longest] + "…"
+func truncate(s string) string {
+	if len(s) > maxFieldBytes {
+		return s[:maxFieldBytes] + "…"
 	}
 	return s
 }
 
-// TraceID of a traceparent header (W3C trace context, version 00 and what is like it); empty: it is none.
+// TraceID returns the trace ID in a W3C traceparent header (version 00 or compatible), or "" if it is
+// malformed.
 func TraceID(traceparent string) string {
 	const from, to = len("00-"), len("00-") + 32
 	if len(traceparent) < to+1 || traceparent[2] != '-' || traceparent[to] != '-' {
@@ -113,10 +115,10 @@ func TraceID(traceparent string) string {
 	return id
 }
 
-// Writer notes what is answered.
+// Writer is an http.ResponseWriter that records the response's status and size.
 type Writer struct {
 	http.ResponseWriter
-	Status int // 0: nothing yet
+	Status int // 0 until the header is written
 	Bytes  int64
 }
 

@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-func TestALineSaysWhatHappenedAndNoQuery(t *testing.T) {
+func TestLineHasAllFieldsAndTruncatedPath(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	l := New(slog.New(slog.NewJSONHandler(&out, nil)), 10)
-	began := time.Unix(100, 0)
-	l.now = func() time.Time { return began.Add(1500 * time.Microsecond) }
+	start := time.Unix(100, 0)
+	l.now = func() time.Time { return start.Add(1500 * time.Microsecond) }
 	l.Write(Entry{
-		Began: began, Method: "GET", Path: "/function/f/" + strings.Repeat("a", 300), Function: "f", Caller: "192.0.2.1", Agent: "curl",
+		Began: start, Method: "GET", Path: "/function/f/" + strings.Repeat("a", 300), Function: "f", Caller: "192.0.2.1", Agent: "curl",
 		Trace: "t", Status: 200, Bytes: 5, Aborted: true,
 	})
 	var line map[string]any
@@ -31,12 +31,12 @@ func TestALineSaysWhatHappenedAndNoQuery(t *testing.T) {
 			t.Errorf("%s is %v, want %v", key, line[key], want)
 		}
 	}
-	if path := line["path"].(string); len(path) > longest+3 {
+	if path := line["path"].(string); len(path) > maxFieldBytes+3 {
 		t.Errorf("the path has %d bytes", len(path))
 	}
 }
 
-func TestMoreThanSoManyLinesASecondAreCounted(t *testing.T) {
+func TestLinesOverRateLimitAreCounted(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	l := New(slog.New(slog.NewTextHandler(&out, nil)), 2)
@@ -72,12 +72,12 @@ func TestTraceIDs(t *testing.T) {
 	}
 }
 
-func TestTheWriterNotesTheAnswerNotWhatCameBefore(t *testing.T) {
+func TestWriterRecordsOnlyFinalStatus(t *testing.T) {
 	t.Parallel()
 	early := &Writer{ResponseWriter: httptest.NewRecorder()}
 	early.WriteHeader(103)
 	if early.Status != 0 {
-		t.Error("103 is taken for the answer")
+		t.Error("103 was recorded as the final status")
 	}
 	inner := httptest.NewRecorder()
 	w := &Writer{ResponseWriter: inner}
@@ -87,6 +87,6 @@ func TestTheWriterNotesTheAnswerNotWhatCameBefore(t *testing.T) {
 		t.Errorf("%+v", w)
 	}
 	if w := (&Writer{ResponseWriter: httptest.NewRecorder()}); func() int { _, _ = w.Write(nil); return w.Status }() != 200 {
-		t.Error("a body without a status is no 200")
+		t.Error("Write without WriteHeader was not recorded as 200")
 	}
 }

@@ -4,10 +4,10 @@ import (
 	"testing"
 	"time"
 
-	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
-func TestOutcomesKeepTheirOrderAndAreForgotten(t *testing.T) {
+func TestOutcomesKeepOrderAndExpire(t *testing.T) {
 	t.Parallel()
 	var o counters.Outcomes
 	for range 100 {
@@ -32,7 +32,7 @@ func TestOutcomesKeepTheirOrderAndAreForgotten(t *testing.T) {
 	}
 }
 
-func BenchmarkNoteASuccess(b *testing.B) {
+func BenchmarkRecordSuccess(b *testing.B) {
 	var o counters.Outcomes
 	b.ReportAllocs()
 	for b.Loop() {

@@ -8,38 +8,40 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 )
 
-// methods that are told apart; all others count as the last one, because callers may send any.
+// methods lists the HTTP methods that are counted separately. All others count as "other", because callers
+// can send arbitrary methods.
 var methods = [...]string{
 	http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete, http.MethodPatch, http.MethodHead, http.MethodOptions, "other",
 }
 
-// Requests counts requests by method and route. The zero Requests has none. Safe for concurrent use.
+// Requests counts requests by method and route. The zero value is ready to use, and it is safe for concurrent
+// use.
 type Requests struct {
 	routes [route.Home + 1][len(methods)]atomic.Pointer[Calls]
 }
 
-// Count a request that has been answered.
+// Count records a completed request.
 func (q *Requests) Count(family route.Family, method string, class Class, took time.Duration) {
 	i := 0
 	for i < len(methods)-1 && methods[i] != method {
 		i++
 	}
-	made(&q.routes[family][i]).Count(class, took)
+	loadOrCreate(&q.routes[family][i]).Count(class, took)
 }
 
-// Line is what there was of one method and route.
-type Line struct {
+// RouteStats holds the counters for one method and route.
+type RouteStats struct {
 	Method   string
-	Endpoint string // a template, as route.Family.Endpoint has it
+	Endpoint string // the route's path template
 	Calls    *Calls
 }
 
-// All gives a line for each method and route that was requested.
-func (q *Requests) All(yield func(Line) bool) {
+// All yields the counters of each method and route that has had a request.
+func (q *Requests) All(yield func(RouteStats) bool) {
 	for family := range q.routes {
 		for i := range methods {
 			calls := q.routes[family][i].Load()
-			if calls != nil && !yield(Line{methods[i], route.Family(family).Endpoint(), calls}) { //nolint:gosec // a Family
+			if calls != nil && !yield(RouteStats{methods[i], route.Family(family).Endpoint(), calls}) { //nolint:gosec // a Family
 				return
 			}
 		}

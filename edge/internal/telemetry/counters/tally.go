@@ -1,5 +1,5 @@
-// Package counters counts calls that have ended, by class of status, and how long they took. Counting is two atomic additions: it looks
-// nothing up and takes no memory.
+// Package counters counts completed calls and their durations by status class. Counting takes two atomic
+// additions, with no map lookup or allocation.
 package counters
 
 import (
@@ -9,27 +9,27 @@ import (
 	"time"
 )
 
-// Class of a status.
+// Class is a class of HTTP status codes.
 type Class uint8
 
 // The classes of HTTP, from 1xx to 5xx, and one for calls without a status.
 const (
-	// Aborted calls got no whole answer: the caller left, the function broke off, or it did not answer in time.
+	// Aborted calls got no complete response: the caller left, or the function failed or timed out.
 	Aborted Class = iota
 	Informational
 	Successful
 	Redirected
 	ClientError
 	ServerError
-	classes
+	numClasses
 )
 
-// String is the class as the original writes it: `2xx`.
+// String returns the class as SlimFaas for .NET labels it, such as "2xx".
 func (c Class) String() string {
-	return [classes]string{"aborted", "1xx", "2xx", "3xx", "4xx", "5xx"}[c]
+	return [numClasses]string{"aborted", "1xx", "2xx", "3xx", "4xx", "5xx"}[c]
 }
 
-// ClassOf a status; one that HTTP does not know counts as Aborted.
+// ClassOf returns the class of a status. An invalid status counts as Aborted.
 func ClassOf(status int) Class {
 	if status < http.StatusContinue || status > 599 {
 		return Aborted
@@ -37,97 +37,101 @@ func ClassOf(status int) Class {
 	return Class(status / 100) //nolint:gosec // 1 to 5
 }
 
-// Buckets are how many durations are told apart: up to 1, 2, 4 … 4,194,304 ms (70 minutes), and longer ones.
-const Buckets = 24
+// NumBuckets is the number of duration buckets: up to 1, 2, 4 … 4,194,304 ms (70 minutes), and one for
+// longer calls.
+const NumBuckets = 24
 
-// Bound of a bucket but the last, in seconds.
-func Bound(bucket int) float64 { return float64(uint64(1)<<bucket) / 1000 }
+// BucketBound returns the upper bound in seconds of any bucket but the last.
+func BucketBound(bucket int) float64 { return float64(uint64(1)<<bucket) / 1000 }
 
-// Calls counts calls of one kind. The zero Calls has none. Safe for concurrent use.
+// Calls holds a duration histogram for each status class. The zero value is ready to use, and it is safe for
+// concurrent use.
 type Calls struct {
-	classes [classes]durations
+	classes [numClasses]histogram
 }
 
-type durations struct {
-	buckets [Buckets]atomic.Uint64
+type histogram struct {
+	buckets [NumBuckets]atomic.Uint64
 	nanos   atomic.Uint64
 }
 
-// Count a call that has ended.
+// Count records a completed call.
 func (c *Calls) Count(class Class, took time.Duration) {
 	d := &c.classes[class]
 	nanos := uint64(max(took, 1)) //nolint:gosec // above 0
 	d.nanos.Add(nanos)
-	d.buckets[min(bits.Len64((nanos-1)/uint64(time.Millisecond)), Buckets-1)].Add(1)
+	d.buckets[min(bits.Len64((nanos-1)/uint64(time.Millisecond)), NumBuckets-1)].Add(1)
 }
 
-// Figures of the calls of one class.
-type Figures struct {
-	Class   Class
-	Count   uint64
-	Seconds float64         // of all of them together
-	Within  [Buckets]uint64 // by bucket: how many took no longer than its Bound; the last has all
+// ClassStats is a snapshot of the calls in one status class.
+type ClassStats struct {
+	Class      Class
+	Count      uint64
+	Seconds    float64            // total duration
+	Cumulative [NumBuckets]uint64 // calls that took at most each bucket's bound; the last has all
 }
 
-// Figures by class, all zero where there were no such calls.
-func (c *Calls) Figures() (all [classes]Figures) {
+// Stats returns a snapshot for every class, including those without calls.
+func (c *Calls) Figures /*→Stats*/ () (all [numClasses]ClassStats) {
 	for class := range all {
 		f, d := &all[class], &c.classes[class]
-		f.Class, f.Seconds = Class(class), time.Duration(d.nanos.Load()).Seconds() //nolint:gosec // five; and 292 years of calls
+		f.Class, f.Seconds = Class(class), time.Duration(d.nanos.Load()).Seconds() //nolint:gosec // fits for 292 years
 		for i := range d.buckets {
 			f.Count += d.buckets[i].Load()
-			f.Within[i] = f.Count
+			f.Cumulative[i] = f.Count
 		}
 	}
 	return all
 }
 
-// Add the figures of other calls; the class stays.
-func (f *Figures) Add(other Figures) {
+// Add adds the counts of other to f. It leaves f.Class unchanged.
+func (f *ClassStats) Add(other ClassStats) {
 	f.Count += other.Count
 	f.Seconds += other.Seconds
-	for i, n := range other.Within {
-		f.Within[i] += n
+	for i, n := range other.Cumulative {
+		f.Cumulative[i] += n
 	}
 }
 
-// Kind says who called a function.
+// Kind is the way in which a function was called.
 type Kind uint8
 
 const (
-	// Sync are calls of callers who wait for the answer.
+	// Sync is a call whose caller waits for the response.
 	Sync Kind = iota
-	// Async are attempts of async calls.
+	// Async is an attempt of an async call.
 	Async
-	// Event are calls with an event.
+	// Event is the delivery of an event.
 	Event
-	kinds
+	numKinds
 )
 
-// String is the kind in a word.
-func (k Kind) String() string { return [kinds]string{"sync", "async", "event"}[k] }
+// String returns the kind's metric label.
+func (k Kind) String() string { return [numKinds]string{"sync", "async", "event"}[k] }
 
-// Function counts the calls of one function. One that is never called takes next to no memory. Safe for concurrent use.
+// Function counts the calls of one function. Counters are allocated on first use, so a function that is never
+// called takes almost no memory. It is safe for concurrent use.
 type Function struct {
-	kinds [kinds]atomic.Pointer[Calls]
+	kinds [numKinds]atomic.Pointer[Calls]
 }
 
-// Count a call of a kind that has ended.
+// Count records a completed call.
 func (f *Function) Count(kind Kind, class Class, took time.Duration) {
-	made(&f.kinds[kind]).Count(class, took)
+	loadOrCreate(&f.kinds[kind]).Count(class, took)
 }
 
-// Called gives the kinds of calls there were.
-func (f *Function) Called(yield func(Kind, *Calls) bool) {
-	for kind := range kinds {
+// ByKind yields the counters of each kind of call that has occurred.
+func (f *Function) Called /*→ByKind*/ (yield func(Kind, *Calls) bool) {
+	for kind := range numKinds {
 		if calls := f.kinds[kind].Load(); calls != nil && !yield(kind, calls) {
 			return
 		}
 	}
 }
 
-// Ended is how many calls of all kinds have ended, and how many of them failed: with a status from 500 on, or with none.
-func (f *Function) Ended() (all, failed uint64) {
+// Totals returns how many calls of all kinds have ended, and how many of those failed with a 5xx status or
+// were aborted.
+func (f *Function) Ended /*→Totals*/ () (all, failed uint64) {
 	for _, calls := range f.Called {
 		for class := range calls.classes {
 			var n uint64
@@ -143,11 +147,11 @@ func (f *Function) Ended() (all, failed uint64) {
 	return all, failed
 }
 
-// made is what the pointer points to, made at the first call.
-func made(at *atomic.Pointer[Calls]) *Calls {
-	if calls := at.Load(); calls != nil {
+// loadOrCreate returns the counters that ptr points to, allocating them on first use.
+func loadOrCreate(ptr *atomic.Pointer[Calls]) *Calls {
+	if calls := ptr.Load(); calls != nil {
 		return calls
 	}
-	at.CompareAndSwap(nil, new(Calls))
-	return at.Load()
+	ptr.CompareAndSwap(nil, new(Calls))
+	return ptr.Load()
 }

@@ -5,31 +5,31 @@ import (
 	"time"
 )
 
-func TestACallIsInTheBucketOfItsDuration(t *testing.T) {
+func TestDurationBuckets(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
-	for took, want := range map[time.Duration]int{ // the first bucket that has it
+	for took, want := range map[time.Duration]int{ // duration → first bucket that includes it
 		-1: 0, 0: 0, 1: 0, ms: 0, ms + 1: 1, 2 * ms: 1, 2*ms + 1: 2, 1000 * ms: 10, 32768 * ms: 15, 32768*ms + 1: 16,
 		240 * time.Second: 18, time.Hour: 22, 1000 * time.Hour: 23,
 	} {
 		var c Calls
 		c.Count(Successful, took)
 		f := c.Figures()[Successful]
-		if f.Count != 1 || f.Within[Buckets-1] != 1 {
+		if f.Count != 1 || f.Cumulative[NumBuckets-1] != 1 {
 			t.Errorf("%v: %+v", took, f)
 		}
-		for i, n := range f.Within {
+		for i, n := range f.Cumulative {
 			if (n == 1) != (i >= want) {
 				t.Errorf("%v: bucket %d has %d; the first that has it should be %d", took, i, n, want)
 			}
-			if i < Buckets-1 && took > 0 && (n == 1) != (took.Seconds() <= Bound(i)) {
-				t.Errorf("%v: bucket %d, up to %v s, has %d", took, i, Bound(i), n)
+			if i < NumBuckets-1 && took > 0 && (n == 1) != (took.Seconds() <= BucketBound(i)) {
+				t.Errorf("%v: bucket %d, up to %v s, has %d", took, i, BucketBound(i), n)
 			}
 		}
 	}
 }
 
-func TestClasses(t *testing.T) {
+func TestClassOf(t *testing.T) {
 	t.Parallel()
 	for status, want := range map[int]string{0: "aborted", 99: "aborted", 101: "1xx", 200: "2xx", 308: "3xx", 404: "4xx", 599: "5xx", 600: "aborted", 999: "aborted"} {
 		if got := ClassOf(status).String(); got != want {
@@ -38,7 +38,7 @@ func TestClasses(t *testing.T) {
 	}
 }
 
-func TestAFunctionHasTheKindsOfCallsThatItGot(t *testing.T) {
+func TestByKindYieldsOnlyCountedKinds(t *testing.T) {
 	t.Parallel()
 	var f Function
 	for kind := range f.Called {
@@ -53,7 +53,7 @@ func TestAFunctionHasTheKindsOfCallsThatItGot(t *testing.T) {
 	}
 }
 
-func TestCountingTakesNoMemory(t *testing.T) { //nolint:paralleltest // it counts allocations
+func TestCountDoesNotAllocate(t *testing.T) { //nolint:paralleltest // it counts allocations
 	var f Function
 	if n := testing.AllocsPerRun(100, func() { f.Count(Event, ServerError, time.Second) }); n != 0 {
 		t.Errorf("a call takes %v allocations", n)

@@ -14,14 +14,15 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// exposed are the series of an edge's own figures, as Prometheus stores them: a histogram is one for each bucket, and two more.
-func exposed(t *testing.T, c *metrics.Collector) (series []string) {
+// gatherSeries returns one line per series that Prometheus would store. A histogram has one per bucket, plus
+// its sum and count.
+func gatherSeries(t *testing.T, c *metrics.Collector) (series []string) {
 	t.Helper()
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(c)
@@ -50,7 +51,7 @@ func exposed(t *testing.T, c *metrics.Collector) (series []string) {
 	return series
 }
 
-func collector(functions int) *metrics.Collector {
+func newCollector(functions int) *metrics.Collector {
 	set := replica.NewSet(load.NewTracker())
 	for i := range functions {
 		set.Apply(&wire.FunctionRecord{Name: fmt.Sprint("f", i), Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{})
@@ -65,21 +66,21 @@ func collector(functions int) *metrics.Collector {
 	}
 }
 
-// TestFunctionsThatSleepCostNoSeries: 2,000 of them were 8,000 series on each edge.
-func TestFunctionsThatSleepCostNoSeries(t *testing.T) {
+// Four gauges for each of 2,000 sleeping functions would be 8,000 series on every edge.
+func TestSleepingFunctionsExportNoSeries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		none, many := collector(0), collector(2000)
-		before := len(exposed(t, none))
-		if n := len(exposed(t, many)); n != before {
+		none, many := newCollector(0), newCollector(2000)
+		before := len(gatherSeries(t, none))
+		if n := len(gatherSeries(t, many)); n != before {
 			t.Errorf("%d series with 2,000 functions that nobody has called, %d without functions", n, before)
 		}
 		f, _ := many.Functions.Get("f7")
 		f.Load().Park()()
 		f.Calls.Count(counters.Sync, counters.Successful, 20*time.Millisecond)
-		awake := len(exposed(t, many)) - before
+		awake := len(gatherSeries(t, many)) - before
 		time.Sleep(time.Hour)
-		asleep := len(exposed(t, many)) - before
+		asleep := len(gatherSeries(t, many)) - before
 		t.Logf("%d series without functions; a function that is called has %d, and %d once it sleeps again", before, awake, asleep)
 		if awake > 21 || asleep > 17 {
 			t.Errorf("one function that was called has %d series, and %d once it sleeps again", awake, asleep)
@@ -87,15 +88,15 @@ func TestFunctionsThatSleepCostNoSeries(t *testing.T) {
 	})
 }
 
-func TestCallsAreShownByFunctionAndUnderTheNamesOfTheOriginal(t *testing.T) {
+func TestCallAndRequestSeries(t *testing.T) {
 	t.Parallel()
-	c := collector(1)
+	c := newCollector(1)
 	f, _ := c.Functions.Get("f0")
 	f.Calls.Count(counters.Async, counters.ClientError, 20*time.Millisecond)
 	f.Calls.Count(counters.Async, counters.Aborted, 2*time.Second)
 	c.Requests.Count(route.Function, "POST", counters.ServerError, time.Second)
 	c.Requests.Count(route.Unknown, "BREW", counters.ClientError, time.Second)
-	series := exposed(t, c)
+	series := gatherSeries(t, c)
 	for _, want := range []string{
 		"slimfaas_edge_calls_total{code=2xx,function=f0,kind=async} 0",
 		"slimfaas_edge_calls_total{code=4xx,function=f0,kind=async} 1",

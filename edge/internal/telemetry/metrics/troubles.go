@@ -6,45 +6,46 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
-// troublesWithin is how long a scrape waits for the queue and the other edges.
-const troublesWithin = 250 * time.Millisecond
+// healthTimeout is how long a scrape waits for the queue and the other edges.
+const healthTimeout = 250 * time.Millisecond
 
 var (
-	troubles = gauge("slimfaas_edge_troubles",
+	issueCountDesc = newDesc("slimfaas_edge_troubles",
 		"How many troubles of a kind the live page tells of. Every edge counts those of all edges.", "kind")
-	troubled = gauge("slimfaas_edge_trouble",
+	issueDesc = newDesc("slimfaas_edge_trouble",
 		"1 while there is this trouble. The function is empty for troubles of jobs and of SlimFaas itself.",
 		"kind", "function")
 )
 
-// Troubles shows what the rule of troubles finds. No label names a job: strangers may read an edge's metrics.
-type Troubles func(context.Context) (found []health.Trouble, known bool)
+// HealthCollector exports the health issues that the function returns. known is false if they could not be
+// determined. No label names a job, because external callers may read an edge's metrics.
+type Troubles /*→HealthCollector*/ func(context.Context) (found []health.Trouble, known bool)
 
 // Describe implements prometheus.Collector.
-func (Troubles) Describe(to chan<- *prometheus.Desc) {
-	to <- troubles
-	to <- troubled
+func (Troubles) Describe(ch chan<- *prometheus.Desc) {
+	ch <- issueCountDesc
+	ch <- issueDesc
 }
 
 // Collect implements prometheus.Collector.
-func (find Troubles) Collect(to chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(context.Background(), troublesWithin)
+func (find Troubles) Collect(ch chan<- prometheus.Metric) {
+	ctx, cancel := context.WithTimeout(context.Background(), healthTimeout)
 	defer cancel()
 	found, known := find(ctx)
 	if !known {
-		return // zeros would say that all is well
+		return // zeros would claim that all is well
 	}
 	counts := map[health.Kind]float64{}
 	for _, t := range found {
 		counts[t.Kind]++
 		if t.Function != "" || counts[t.Kind] == 1 {
-			to <- prometheus.MustNewConstMetric(troubled, prometheus.GaugeValue, 1, string(t.Kind), t.Function)
+			ch <- prometheus.MustNewConstMetric(issueDesc, prometheus.GaugeValue, 1, string(t.Kind), t.Function)
 		}
 	}
 	for _, kind := range health.Kinds {
-		to <- prometheus.MustNewConstMetric(troubles, prometheus.GaugeValue, counts[kind], string(kind))
+		ch <- prometheus.MustNewConstMetric(issueCountDesc, prometheus.GaugeValue, counts[kind], string(kind))
 	}
 }

@@ -8,11 +8,12 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
-// Wakes is how long requests waited for a replica, phase by phase, all functions together: their number times that of the buckets
-// would be too much to keep. Server-Timing has it for each call.
+// Wakes is a histogram of how long requests waited for a replica, by phase. It has no function label, which
+// would create too many series. The Server-Timing header has the phases of each call.
 type Wakes struct{ *prometheus.HistogramVec }
 
-// NewWakes has buckets from 1 ms, where a replica was just coming, to two minutes, which the default patience is.
+// NewWakes returns the histogram. Its buckets range from 1 ms, for a replica that was almost ready, to an
+// hour.
 func NewWakes() *Wakes {
 	return &Wakes{prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "slimfaas_edge_wake_seconds",
@@ -21,7 +22,7 @@ func NewWakes() *Wakes {
 	}, []string{"phase"})}
 }
 
-// Observe one request that got its replica after a wait.
+// Observe records a request that got its replica after a wait.
 func (w *Wakes) Observe(waited replica.Waited) {
 	for phase, took := range map[string]time.Duration{
 		"wake": waited.Wake, "start": waited.Start, "probe": waited.Probe, "all": waited.Wake + waited.Start + waited.Probe,

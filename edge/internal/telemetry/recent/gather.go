@@ -12,36 +12,38 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// answersWithin is how long other edges have to answer.
-const answersWithin = 250 * time.Millisecond
+// gatherTimeout is how long other edges have to respond.
+const gatherTimeout = 250 * time.Millisecond
 
-// Gather asks this log and the other edges. With an error the attempts are those of this edge alone.
+// Gather returns the matching attempts from this log and from the other edges. If it returns an error, the
+// attempts are incomplete but include those of this edge.
 func (l *Log) Gather(
-	ctx context.Context, ask *wire.AttemptsAsk, others func(context.Context, string, proto.Message, time.Duration) ([][]byte, error),
+	ctx context.Context, query *wire.AttemptsAsk, askOtherEdges func(context.Context, string, proto.Message, time.Duration) ([][]byte, error),
 ) ([]*wire.Attempt, error) {
-	ask.Edge = l.Edge
-	all := l.Find(ask).GetAttempts()
-	answers, err := others(ctx, wire.SubjectAttempts, ask, answersWithin)
+	query.Edge = l.Edge
+	all := l.Find(query).GetAttempts()
+	responses, err := askOtherEdges(ctx, wire.SubjectAttempts, query, gatherTimeout)
 	if err != nil {
 		return all, fmt.Errorf("asking other edges for attempts: %w", err)
 	}
-	for _, raw := range answers {
-		var answer wire.Attempts
-		if err := proto.Unmarshal(raw, &answer); err != nil {
+	for _, raw := range responses {
+		var resp wire.Attempts
+		if err := proto.Unmarshal(raw, &resp); err != nil {
 			return all, fmt.Errorf("reading the attempts of another edge: %w", err)
 		}
-		all = append(all, answer.GetAttempts()...)
+		all = append(all, resp.GetAttempts()...)
 	}
-	return newest(all), nil
+	return keepNewest(all), nil
 }
 
-// newest sorts attempts, the newest first, and keeps as many calls and events as an answer has.
-func newest(all []*wire.Attempt) []*wire.Attempt {
+// keepNewest sorts attempts newest first and keeps up to maxResults each of async attempts and event
+// deliveries.
+func keepNewest(all []*wire.Attempt) []*wire.Attempt {
 	slices.SortStableFunc(all, func(a, b *wire.Attempt) int { return cmp.Compare(b.GetBeganUnixMs(), a.GetBeganUnixMs()) })
-	had := map[bool]int{}
+	count := map[bool]int{}
 	return slices.DeleteFunc(all, func(a *wire.Attempt) bool {
-		event := a.GetEvent() != ""
-		had[event]++
-		return had[event] > mostFound
+		isEvent := a.GetEvent() != ""
+		count[isEvent]++
+		return count[isEvent] > maxResults
 	})
 }

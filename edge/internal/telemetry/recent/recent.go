@@ -1,4 +1,5 @@
-// Package recent remembers the last deliveries of async calls and events, for operators who ask what happened.
+// Package recent keeps the latest async attempts and event deliveries in memory, so that operators can see
+// what happened to them.
 package recent
 
 import (
@@ -9,35 +10,37 @@ import (
 )
 
 const (
-	// kept is how many attempts of each kind are remembered.
-	kept = 1024
-	// mostFound is how many calls, and how many events, an answer has. mostText bounds a name or reason in it, so that it fits into a
-	// message of the bus.
-	mostFound = 50
-	mostText  = 200
+	// ringSize is the number of attempts kept in each ring.
+	ringSize = 1024
+	// maxResults limits the async attempts, and separately the event deliveries, in a result. maxTextBytes
+	// limits each name or error text. Together they keep a result within one bus message.
+	maxResults   = 50
+	maxTextBytes = 200
 )
 
-// Log has the attempts of one edge. Make it with the edge's name. It is safe for concurrent use. A nil Log remembers nothing.
+// Log holds the recent attempts of the edge named Edge. It is safe for concurrent use. Adding to a nil Log
+// does nothing.
 type Log struct {
 	Edge string
 
-	mu sync.Mutex // guards kinds
-	// kinds are calls and events, and those of each that failed: many successes push out no failure.
-	kinds [4]ring
+	mu sync.Mutex // guards rings
+	// rings holds successful calls, successful events, failed calls and failed events separately, so that a
+	// flood of successes cannot evict a failure.
+	rings [4]ring
 }
 
-// ring has the last attempts; next is the place of the oldest, once all places are taken.
+// ring is a circular buffer. Once it is full, next is the index of the oldest entry.
 type ring struct {
-	all  []*wire.Attempt
-	next int
+	entries []*wire.Attempt
+	next    int
 }
 
-// Add an attempt that has ended. The log keeps it, so do not change it.
+// Add records a finished attempt. The log takes ownership of a.
 func (l *Log) Add(a *wire.Attempt) {
 	if l == nil {
 		return
 	}
-	a.Edge, a.Event, a.Error = l.Edge, clip(a.GetEvent()), clip(a.GetError())
+	a.Edge, a.Event, a.Error = l.Edge, truncate(a.GetEvent()), truncate(a.GetError())
 	kind := 0
 	if a.GetEvent() != "" {
 		kind = 1
@@ -47,17 +50,17 @@ func (l *Log) Add(a *wire.Attempt) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := &l.kinds[kind]
-	if len(r.all) < kept {
-		r.all = append(r.all, a)
+	r := &l.rings[kind]
+	if len(r.entries) < ringSize {
+		r.entries = append(r.entries, a)
 		return
 	}
-	r.all[r.next] = a
-	r.next = (r.next + 1) % kept
+	r.entries[r.next] = a
+	r.next = (r.next + 1) % ringSize
 }
 
-// Event adds the deliveries of an event that has ended now.
-func (l *Log) Event(event string, nowUnixMs int64, results []*wire.EventResult) {
+// AddEvent records the deliveries of an event that has just finished.
+func (l *Log) Event /*→AddEvent*/ (event string, nowUnixMs int64, results []*wire.EventResult) {
 	for _, r := range results {
 		l.Add(&wire.Attempt{
 			Function: r.GetFunction(), Event: event, Replica: r.GetReplica(), Number: r.GetTries(), Status: r.GetStatus(), Error: r.GetError(),
@@ -66,35 +69,36 @@ func (l *Log) Event(event string, nowUnixMs int64, results []*wire.EventResult) 
 	}
 }
 
-// Find what is remembered of the call, or of the calls and events that reached the function. The newest come first.
-func (l *Log) Find(ask *wire.AttemptsAsk) *wire.Attempts {
+// Find returns the attempts of the queried call or, if the query names no call, of the queried function,
+// newest first.
+func (l *Log) Find(query *wire.AttemptsAsk) *wire.Attempts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var found []*wire.Attempt
-	for kind := range l.kinds {
-		r := &l.kinds[kind]
-		of := 0
-		for i := len(r.all) - 1; i >= 0 && of < mostFound; i-- {
-			if a := r.all[(r.next+i)%len(r.all)]; meant(ask, a) {
+	for kind := range l.rings {
+		r := &l.rings[kind]
+		matches := 0
+		for i := len(r.entries) - 1; i >= 0 && matches < maxResults; i-- {
+			if a := r.entries[(r.next+i)%len(r.entries)]; matchesQuery(query, a) {
 				found = append(found, a)
-				of++
+				matches++
 			}
 		}
 	}
-	return &wire.Attempts{Attempts: newest(found)}
+	return &wire.Attempts{Attempts: keepNewest(found)}
 }
 
-func meant(ask *wire.AttemptsAsk, a *wire.Attempt) bool {
-	if call := ask.GetCall(); len(call) > 0 {
+func matchesQuery(query *wire.AttemptsAsk, a *wire.Attempt) bool {
+	if call := query.GetCall(); len(call) > 0 {
 		return string(call) == string(a.GetCall())
 	}
-	return a.GetFunction() == ask.GetFunction()
+	return a.GetFunction() == query.GetFunction()
 }
 
-// clip bounds a text. It copies what it cuts, so that a long one is not kept in memory.
-func clip(text string) string {
-	if len(text) <= mostText {
+// truncate shortens text to maxTextBytes. It copies the result so that the long original can be freed.
+func truncate(text string) string {
+	if len(text) <= maxTextBytes {
 		return text
 	}
-	return strings.ToValidUTF8(strings.Clone(text[:mostText]), "") + "…"
+	return strings.ToValidUTF8(strings.Clone(text[:maxTextBytes]), "") + "…"
 }

@@ -27,32 +27,32 @@ func TestFailuresOutliveSuccesses(t *testing.T) {
 
 	found := l.Find(&wire.AttemptsAsk{Call: call}).GetAttempts()
 	if len(found) != 2 || found[0].GetNumber() != 2 || found[1].GetNumber() != 1 || found[1].GetEdge() != "edge-0" || len(found[1].GetError()) > 210 {
-		t.Errorf("of the call: %v", found)
+		t.Errorf("attempts of the call: %v", found)
 	}
 	if all := l.Find(&wire.AttemptsAsk{Call: []byte("another")}).GetAttempts(); len(all) != 50 || all[0].GetBeganUnixMs() != 4999 {
 		t.Errorf("%d of the others, beginning with %v", len(all), all[0])
 	}
-	of := l.Find(&wire.AttemptsAsk{Function: "f"}).GetAttempts()
-	i := slices.IndexFunc(of, func(a *wire.Attempt) bool { return a.GetEvent() == "e" })
-	if len(of) != 51 || i < 0 || of[i].GetReplica() != "f-1" || of[i].GetBeganUnixMs() != 90 {
-		t.Errorf("%d calls and events of f: %v", len(of), of)
+	byFunction := l.Find(&wire.AttemptsAsk{Function: "f"}).GetAttempts()
+	i := slices.IndexFunc(byFunction, func(a *wire.Attempt) bool { return a.GetEvent() == "e" })
+	if len(byFunction) != 51 || i < 0 || byFunction[i].GetReplica() != "f-1" || byFunction[i].GetBeganUnixMs() != 90 {
+		t.Errorf("%d calls and events of f: %v", len(byFunction), byFunction)
 	}
 }
 
-func TestOtherEdgesAreAsked(t *testing.T) {
+func TestGatherMergesOtherEdges(t *testing.T) {
 	t.Parallel()
 	one, two := &recent.Log{Edge: "one"}, &recent.Log{Edge: "two"}
 	one.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 1, Status: 500})
 	two.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 2, Status: 200})
-	all, err := one.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(_ context.Context, _ string, ask proto.Message, _ time.Duration) ([][]byte, error) {
-		answer, err := proto.Marshal(two.Find(ask.(*wire.AttemptsAsk)))
-		return [][]byte{answer}, err
+	all, err := one.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(_ context.Context, _ string, query proto.Message, _ time.Duration) ([][]byte, error) {
+		resp, err := proto.Marshal(two.Find(query.(*wire.AttemptsAsk)))
+		return [][]byte{resp}, err
 	})
 	if err != nil || len(all) != 2 || all[0].GetEdge() != "two" || all[1].GetEdge() != "one" {
 		t.Errorf("%v, %v", all, err)
 	}
 	all, err = one.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(context.Context, string, proto.Message, time.Duration) ([][]byte, error) {
-		return nil, errors.New("the bus is away")
+		return nil, errors.New("bus unavailable")
 	})
 	if err == nil || len(all) != 1 {
 		t.Errorf("without the bus: %v, %v", all, err)

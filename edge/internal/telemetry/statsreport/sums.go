@@ -1,5 +1,5 @@
-// Package statsreport hands the calls of this edge to the queue's statistics. It reads the counters of the metrics, so a call
-// costs nothing more.
+// Package statsreport submits this edge's call counts to the statistics that the queue stores. It samples the
+// counters kept for the metrics, so it adds no cost per call.
 package statsreport
 
 import (
@@ -13,65 +13,66 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// readEvery is the shortest step of the statistics.
-const readEvery = 10 * time.Second
+// sampleInterval is the finest resolution of the statistics.
+const sampleInterval = 10 * time.Second
 
-// Run reads the counters at the end of each step and hands in what they have grown by, until ctx ends.
+// Run samples the counters at the end of each interval and submits their increase, until ctx ends.
 func Run(ctx context.Context, functions *replica.Set, outbox *stats.Outbox) {
-	r := &reader{functions: functions, add: outbox.Add, at: time.Now()}
+	r := &sampler{functions: functions, add: outbox.Add, lastSample: time.Now()}
 	var sending sync.WaitGroup
 	defer sending.Wait()
-	sending.Go(func() { outbox.Run(ctx, func(now time.Time, _ bool) { r.read(now) }) })
-	for notify.Pause(ctx, time.Until(time.Now().Truncate(readEvery).Add(readEvery))) {
-		r.read(time.Now())
+	sending.Go(func() { outbox.Run(ctx, func(now time.Time, _ bool) { r.sampleAll(now) }) })
+	for notify.Pause(ctx, time.Until(time.Now().Truncate(sampleInterval).Add(sampleInterval))) {
+		r.sampleAll(time.Now())
 	}
 }
 
-type reader struct {
+// sampler turns the functions' cumulative counters into per-interval entries.
+type sampler struct {
 	functions *replica.Set
 	add       func(time.Time, *wire.StatsEntry)
 
-	mu       sync.Mutex // guards the fields below
-	at       time.Time  // of the last reading
-	readings map[*replica.Function]reading
+	mu         sync.Mutex // guards the fields below
+	lastSample time.Time
+	previous   map[*replica.Function]totals
 }
 
-type reading struct {
+type totals struct {
 	calls, errors uint64
 	seconds       float64
 }
 
-func (r *reader) read(now time.Time) {
+func (r *sampler) sampleAll(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	middle := now.Add(-now.Sub(r.at) / 2) // it lies in the right step although clocks differ a little
-	readings := make(map[*replica.Function]reading, len(r.readings))
+	middle := now.Add(-now.Sub(r.lastSample) / 2) // falls in the right interval despite small clock skew
+	current := make(map[*replica.Function]totals, len(r.previous))
 	for _, f := range r.functions.All() {
-		readings[f] = r.grown(f, middle)
+		current[f] = r.submitDelta(f, middle)
 	}
-	for f := range r.readings {
-		if _, exists := readings[f]; !exists {
-			r.grown(f, middle) // the last calls of a function that has gone
+	for f := range r.previous {
+		if _, exists := current[f]; !exists {
+			r.submitDelta(f, middle) // the last calls of a removed function
 		}
 	}
-	r.at, r.readings = now, readings
+	r.lastSample, r.previous = now, current
 }
 
-// grown adds an entry if the function was called since the last reading, and returns the new reading.
-func (r *reader) grown(f *replica.Function, at time.Time) (now reading) {
-	before := r.readings[f]
-	now.calls, now.errors = f.Calls.Ended()
-	if now.calls == before.calls {
+// submitDelta adds an entry if the function was called since the last sample, and returns its current totals.
+func (r *sampler) submitDelta(f *replica.Function, at time.Time) (current totals) {
+	before := r.previous[f]
+	current.calls, current.errors = f.Calls.Ended()
+	if current.calls == before.calls {
 		return before
 	}
 	for _, calls := range f.Calls.Called {
 		for _, class := range calls.Figures() {
-			now.seconds += class.Seconds
+			current.seconds += class.Seconds
 		}
 	}
 	r.add(at, &wire.StatsEntry{Function: f.Name(), What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{
-		Calls: uint32(now.calls - before.calls), Errors: uint32(now.errors - before.errors),
-		Seconds: float32(now.seconds - before.seconds),
+		Calls: uint32(current.calls - before.calls), Errors: uint32(current.errors - before.errors),
+		Seconds: float32(current.seconds - before.seconds),
 	}}})
-	return now
+	return current
 }

@@ -1,5 +1,6 @@
-// Package tracing makes OpenTelemetry spans for requests and attempts, and passes the trace context on. It is the only package
-// that knows OpenTelemetry. A nil Tracer makes no spans, and a caller's context then reaches the function unchanged.
+// Package tracing creates OpenTelemetry spans for requests and attempts, and propagates the trace context. It
+// is the only package that imports OpenTelemetry. A nil Tracer creates no spans, and the caller's trace
+// context then reaches the function unchanged.
 package tracing
 
 import (
@@ -24,12 +25,12 @@ import (
 
 const (
 	scope = "github.com/slimfaas/slimfaas/edge"
-	// shutdownWithin bounds the export of what is left at the stop.
-	shutdownWithin = 2 * time.Second
+	// shutdownTimeout limits the final export in Close.
+	shutdownTimeout = 2 * time.Second
 )
 
-// carrier reads and writes traceparent and tracestate.
-var carrier propagation.TraceContext
+// propagator reads and writes traceparent and tracestate.
+var propagator propagation.TraceContext
 
 // Tracer makes spans and exports them. Close it when done.
 type Tracer struct {
@@ -37,38 +38,39 @@ type Tracer struct {
 	tracer   trace.Tracer
 }
 
-// New reads the standard variables of OpenTelemetry with getenv and the process's environment. nil: none asks for traces, or for some that
-// can be made here. Clusters give these variables to every pod, so what is not known here is a warning and never ends a start.
+// New configures a Tracer from the standard OpenTelemetry variables, read with getenv and from the process
+// environment. It returns nil if tracing is not requested or the configuration is unsupported. Clusters often
+// inject these variables into every pod, so an unsupported value is only logged and never prevents startup.
 func New(ctx context.Context, name, version string, getenv func(string) string, log *slog.Logger) *Tracer {
-	wanted, err := wanted(getenv)
+	enabled, err := tracingEnabled(getenv)
 	if err != nil {
-		log.Warn("there are no traces", "reason", err)
+		log.Warn("tracing disabled", "reason", err)
 	}
-	if err != nil || !wanted {
+	if err != nil || !enabled {
 		return nil
 	}
-	if others := foreign(getenv("OTEL_PROPAGATORS")); others != "" {
-		log.Warn("the trace context of callers is read in the W3C's form only", "OTEL_PROPAGATORS", others)
+	if others := unsupportedPropagators(getenv("OTEL_PROPAGATORS")); others != "" {
+		log.Warn("ignoring unsupported propagators; only W3C trace context is read", "OTEL_PROPAGATORS", others)
 	}
 	exporter, err := otlptracehttp.New(ctx)
 	if err != nil {
-		log.Warn("there are no traces", "reason", fmt.Errorf("OTEL_EXPORTER_OTLP_…: %w", err))
+		log.Warn("tracing disabled", "reason", fmt.Errorf("OTEL_EXPORTER_OTLP_…: %w", err))
 		return nil
 	}
-	about, err := resource.New(ctx,
+	res, err := resource.New(ctx,
 		resource.WithAttributes(attribute.String("service.name", "slimfaas-edge"), attribute.String("service.instance.id", name), attribute.String("service.version", version)),
 		resource.WithFromEnv(),
 	)
-	if err != nil { // about has all that could be read
-		log.Warn("some attributes of traces are left out", "OTEL_RESOURCE_ATTRIBUTES", err)
+	if err != nil { // res still has the attributes that could be read
+		log.Warn("ignoring invalid trace resource attributes", "OTEL_RESOURCE_ATTRIBUTES", err)
 	}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("exporting traces", "err", err) }))
-	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(about))
+	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(res))
 	return &Tracer{provider: provider, tracer: provider.Tracer(scope)}
 }
 
-// foreign are the propagators of a list that are not ours.
-func foreign(list string) string {
+// unsupportedPropagators returns the entries of a comma-separated list that the edge does not support.
+func unsupportedPropagators(list string) string {
 	var others []string
 	for name := range strings.SplitSeq(list, ",") {
 		name = strings.TrimSpace(name)
@@ -79,37 +81,37 @@ func foreign(list string) string {
 	return strings.Join(others, ", ")
 }
 
-func wanted(getenv func(string) string) (bool, error) {
+func tracingEnabled(getenv func(string) string) (bool, error) {
 	if strings.EqualFold(getenv("OTEL_SDK_DISABLED"), "true") {
 		return false, nil
 	}
-	somewhere := getenv("OTEL_EXPORTER_OTLP_ENDPOINT") != "" || getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") != ""
+	hasEndpoint := getenv("OTEL_EXPORTER_OTLP_ENDPOINT") != "" || getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") != ""
 	switch exporter := getenv("OTEL_TRACES_EXPORTER"); exporter {
 	case "none":
 		return false, nil
 	case "otlp":
-		somewhere = true
+		hasEndpoint = true
 	case "":
 	default:
-		return false, fmt.Errorf("OTEL_TRACES_EXPORTER=%s: otlp and none are known", exporter)
+		return false, fmt.Errorf("OTEL_TRACES_EXPORTER=%s: only otlp and none are supported", exporter)
 	}
 	for _, name := range []string{"OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"} {
-		if protocol := getenv(name); somewhere && protocol != "" {
+		if protocol := getenv(name); hasEndpoint && protocol != "" {
 			if protocol != "http/protobuf" {
-				return false, fmt.Errorf("%s=%s: http/protobuf is what is spoken (port 4318 of a collector)", name, protocol)
+				return false, fmt.Errorf("%s=%s: only http/protobuf is supported (collector port 4318)", name, protocol)
 			}
 			break
 		}
 	}
-	return somewhere, nil
+	return hasEndpoint, nil
 }
 
-// Close exports what is left, for at most 2 s.
+// Close exports the remaining spans, waiting at most 2 s.
 func (t *Tracer) Close() error {
 	if t == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), shutdownWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	if err := t.provider.Shutdown(ctx); err != nil {
 		return fmt.Errorf("exporting the last traces: %w", err)
@@ -117,23 +119,23 @@ func (t *Tracer) Close() error {
 	return nil
 }
 
-// Request is the span of a caller's request.
-type Request struct{ span trace.Span }
+// RequestSpan is the span of a caller's request.
+type Request /*→RequestSpan*/ struct{ span trace.Span }
 
-// Request begins the span of a request, within the trace of the caller where it names one, and puts the span's context in its
-// headers: whoever is sent them is within it.
-func (t *Tracer) Request(r *http.Request) (*http.Request, Request) {
+// StartRequest starts the span of a request, continuing the caller's trace if there is one. It writes the
+// span's context into the request header, so that the function's spans become its children.
+func (t *Tracer) Request /*→StartRequest*/ (r *http.Request) (*http.Request, Request) {
 	if t == nil {
 		return r, Request{}
 	}
-	ctx, span := t.tracer.Start(carrier.Extract(r.Context(), propagation.HeaderCarrier(r.Header)), r.Method,
+	ctx, span := t.tracer.Start(propagator.Extract(r.Context(), propagation.HeaderCarrier(r.Header)), r.Method,
 		trace.WithSpanKind(trace.SpanKindServer), trace.WithAttributes(attribute.String("http.request.method", r.Method)))
 	r.Header.Del("Tracestate") // Inject writes it again, unless the trace is a new one
-	carrier.Inject(ctx, propagation.HeaderCarrier(r.Header))
+	propagator.Inject(ctx, propagation.HeaderCarrier(r.Header))
 	return r.WithContext(ctx), Request{span}
 }
 
-// End the span of a request for this path; function is empty where it was for none. status 0: it was not answered.
+// End ends the span. function is empty if the request matched none, and status is 0 if no response was sent.
 func (s Request) End(path, function string, status int, aborted bool) {
 	if s.span == nil {
 		return
@@ -155,14 +157,15 @@ func (s Request) End(path, function string, status int, aborted bool) {
 	s.span.End()
 }
 
-// Phase is a part of a wait, by its length.
+// Phase is a named part of a wait.
 type Phase struct {
 	Name string
-	Took time.Duration
+	Took/*→Duration*/ time.Duration
 }
 
-// Waited adds to the span of ctx what a request has waited for until now, one phase after the other.
-func Waited(ctx context.Context, phases ...Phase) {
+// RecordWait adds a child span to the span in ctx for each phase. The phases are consecutive, and the last
+// ends now.
+func Waited /*→RecordWait*/ (ctx context.Context, phases ...Phase) {
 	parent := trace.SpanFromContext(ctx)
 	if !parent.IsRecording() {
 		return
@@ -179,14 +182,14 @@ func Waited(ctx context.Context, phases ...Phase) {
 	}
 }
 
-// Attempt is the span of one attempt of an asynchronous call.
-type Attempt struct{ span trace.Span }
+// AttemptSpan is the span of one attempt of an asynchronous call.
+type AttemptSpan struct{ span trace.Span }
 
-// Attempt begins the span of an attempt, within the trace that its request was accepted in, and returns the header fields that put the
-// function within it; nil: the request's own do.
-func (t *Tracer) Attempt(ctx context.Context, request *wire.StoredRequest, function, replica, call string, number uint32) (http.Header, Attempt) {
+// StartAttempt starts the span of an attempt, in the trace in which its request was accepted. It returns the
+// trace header fields to send to the function, or nil if the stored request's own fields apply.
+func (t *Tracer) Attempt /*→StartAttempt*/ (ctx context.Context, request *wire.StoredRequest, function, replica, call string, number uint32) (http.Header, AttemptSpan) {
 	if t == nil {
-		return nil, Attempt{}
+		return nil, AttemptSpan{}
 	}
 	header := http.Header{}
 	for _, h := range request.GetHeaders() {
@@ -194,17 +197,17 @@ func (t *Tracer) Attempt(ctx context.Context, request *wire.StoredRequest, funct
 			header[name] = h.GetValues()
 		}
 	}
-	ctx, span := t.tracer.Start(carrier.Extract(ctx, propagation.HeaderCarrier(header)), "try "+function,
+	ctx, span := t.tracer.Start(propagator.Extract(ctx, propagation.HeaderCarrier(header)), "try "+function,
 		trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
 			attribute.String("slimfaas.function", function), attribute.String("slimfaas.replica", replica),
 			attribute.String("slimfaas.call", call), attribute.Int64("slimfaas.try", int64(number)),
 		))
-	carrier.Inject(ctx, propagation.HeaderCarrier(header))
-	return header, Attempt{span}
+	propagator.Inject(ctx, propagation.HeaderCarrier(header))
+	return header, AttemptSpan{span}
 }
 
-// End the span of an attempt. reason says why it failed; empty: the status says enough. status 0: there was no answer.
-func (s Attempt) End(status uint32, reason string) {
+// End ends the span. reason optionally explains a failure, and status is 0 if there was no response.
+func (s AttemptSpan) End(status uint32, reason string) {
 	if s.span == nil {
 		return
 	}

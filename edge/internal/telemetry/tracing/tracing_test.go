@@ -15,12 +15,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestWhoAsksForTraces(t *testing.T) {
+func TestTracingEnabledByEnvironment(t *testing.T) {
 	t.Parallel()
 	const endpoint = "OTEL_EXPORTER_OTLP_ENDPOINT"
 	for _, c := range []struct {
-		environment map[string]string
-		wanted, bad bool
+		environment          map[string]string
+		wantEnabled, wantErr bool
 	}{
 		{nil, false, false},
 		{map[string]string{endpoint: "http://c:4318"}, true, false},
@@ -34,36 +34,37 @@ func TestWhoAsksForTraces(t *testing.T) {
 		{map[string]string{endpoint: "http://c:4318", "OTEL_EXPORTER_OTLP_PROTOCOL": "grpc", "OTEL_EXPORTER_OTLP_TRACES_PROTOCOL": "http/protobuf"}, true, false},
 		{map[string]string{"OTEL_EXPORTER_OTLP_PROTOCOL": "grpc"}, false, false},
 	} {
-		got, err := wanted(func(name string) string { return c.environment[name] })
-		if got != c.wanted || (err != nil) != c.bad {
+		got, err := tracingEnabled(func(name string) string { return c.environment[name] })
+		if got != c.wantEnabled || (err != nil) != c.wantErr {
 			t.Errorf("%v: %v, %v", c.environment, got, err)
 		}
 	}
 }
 
-func TestWithoutATracerTheCallersContextGoesOn(t *testing.T) {
+func TestNilTracerLeavesTraceContextUnchanged(t *testing.T) {
 	t.Parallel()
 	const parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
-	var none *Tracer
+	var nilTracer *Tracer
 	r := httptest.NewRequest(http.MethodGet, "/", nil)
 	r.Header.Set("Traceparent", parent)
-	same, span := none.Request(r)
+	same, span := nilTracer.Request(r)
 	Waited(same.Context(), Phase{"wake", 1})
 	span.End("/", "f", 200, false)
-	fields, attempt := none.Attempt(t.Context(), &wire.StoredRequest{}, "f", "r", "id", 1)
+	fields, attempt := nilTracer.Attempt(t.Context(), &wire.StoredRequest{}, "f", "r", "id", 1)
 	attempt.End(200, "")
-	if same != r || r.Header.Get("Traceparent") != parent || fields != nil || none.Close() != nil {
+	if same != r || r.Header.Get("Traceparent") != parent || fields != nil || nilTracer.Close() != nil {
 		t.Errorf("the request is changed: %v, %v", r.Header, fields)
 	}
 }
 
-// Clusters give these variables to every pod (OpenTelemetry, "Environment Variable Specification").
-func TestASettingThatCannotBeUsedIsAWarning(t *testing.T) {
+// Clusters often inject these variables into every pod, so they must not prevent startup (OpenTelemetry,
+// "Environment Variable Specification").
+func TestUnsupportedSettingOnlyWarns(t *testing.T) {
 	collector := httptest.NewTLSServer(http.NotFoundHandler())
 	defer collector.Close()
-	authority := filepath.Join(t.TempDir(), "ca.pem")
+	caFile := filepath.Join(t.TempDir(), "ca.pem")
 	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: collector.Certificate().Raw})
-	if err := os.WriteFile(authority, text, 0o600); err != nil {
+	if err := os.WriteFile(caFile, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -72,7 +73,7 @@ func TestASettingThatCannotBeUsedIsAWarning(t *testing.T) {
 	}{
 		{"OTEL_EXPORTER_OTLP_PROTOCOL", "grpc", "grpc", false},
 		{"OTEL_TRACES_EXPORTER", "zipkin", "zipkin", false},
-		{"OTEL_EXPORTER_OTLP_CERTIFICATE", authority, "TLS", false}, // the endpoint is http://
+		{"OTEL_EXPORTER_OTLP_CERTIFICATE", caFile, "TLS", false}, // the endpoint is http://
 		{"OTEL_PROPAGATORS", "tracecontext,b3", "OTEL_PROPAGATORS=b3", true},
 		{"OTEL_RESOURCE_ATTRIBUTES", "team", "OTEL_RESOURCE_ATTRIBUTES", true},
 	} {
@@ -85,14 +86,14 @@ func TestASettingThatCannotBeUsedIsAWarning(t *testing.T) {
 				t.Error(err)
 			}
 			if traces := tracer != nil; traces != c.traces || !strings.Contains(log.String(), c.warning) {
-				t.Errorf("there are traces: %v; the log says %q", traces, log.String())
+				t.Errorf("tracing enabled: %v; log: %q", traces, log.String())
 			}
 		})
 	}
 }
 
 // The rule is that of W3C Trace Context, "Mutating the traceparent Field".
-func TestANewTraceHasNoStateOfAnother(t *testing.T) {
+func TestNewTraceDropsIncomingTracestate(t *testing.T) {
 	t.Parallel()
 	tracer := &Tracer{tracer: sdktrace.NewTracerProvider().Tracer(scope)}
 	for parent, want := range map[string]string{
@@ -102,7 +103,7 @@ func TestANewTraceHasNoStateOfAnother(t *testing.T) {
 		r.Header = http.Header{"Traceparent": {parent}, "Tracestate": {"vendor=1"}}
 		r, _ = tracer.Request(r)
 		if got := r.Header.Get("Tracestate"); got != want {
-			t.Errorf("behind the parent %s the state is %q, want %q", parent, got, want)
+			t.Errorf("with traceparent %s, tracestate = %q, want %q", parent, got, want)
 		}
 	}
 }
