@@ -32,7 +32,8 @@ func (c *busyTime) read(now func() uint64) (busy uint64) {
 	packed := c.packed.Load()
 	open := packed & (1<<openBits - 1)
 	sum := packed>>openBits + open*now()
-	c.totalUs += int64((sum-c.lastSum)<<openBits) >> openBits // signed, because a call may have ended just before the last read
+	// The difference is signed, because a call may have ended just before the last read.
+	c.totalUs += int64((sum-c.lastSum)<<openBits) >> openBits
 	c.lastSum = sum
 	return uint64(max(c.totalUs, 0))
 }

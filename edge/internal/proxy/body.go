@@ -52,7 +52,8 @@ func (b *callerBody) Read(p []byte) (int, error) {
 	case x.bodyClosed.Load() && n == 0:
 		return 0, errResponseDone
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		x.bodyTooSlow.Store(true) // Record the cause now: net/http cancels the request context as if the caller had left.
+		// Record the cause now: net/http cancels the request context as if the caller had left.
+		x.bodyTooSlow.Store(true)
 	case err != nil:
 		x.bodyUnreadable.Store(true)
 	}

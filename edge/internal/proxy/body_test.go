@@ -159,7 +159,8 @@ func TestLargeBodyIsStreamedUnchanged(t *testing.T) {
 	}))
 	body := make([]byte, 8<<20)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(body)
-	resp, err := testkit.Client.Post(p.url+"/function/fib", "application/octet-stream", io.MultiReader(bytes.NewReader(body))) // hides the length
+	// MultiReader hides the length, so the body is chunked.
+	resp, err := testkit.Client.Post(p.url+"/function/fib", "application/octet-stream", io.MultiReader(bytes.NewReader(body)))
 	if err != nil {
 		t.Fatal(err)
 	}

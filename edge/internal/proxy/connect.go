@@ -122,7 +122,8 @@ func (x *exchange) failOver(cause error, backlogFull bool) error {
 		return nil
 	}
 	x.lease.End() // Wait may need the concurrency slot that this lease holds
-	if next, ok = x.Wait(); !ok {
+	next, ok = x.Wait()
+	if !ok {
 		return fmt.Errorf("%w: %w", reason, cause)
 	}
 	x.lease, x.dialTimeouts = next, 0

@@ -129,7 +129,7 @@ func (s *SteppedCall) AppendResponse(b, received []byte, now time.Time) ([]byte,
 		x.lease.Answered()
 		return append(append(b, last.encoded...), received[len(last.received):]...), last.ResponseInfo
 	}
-	resp, size := s.parser.Read(received) //nolint:bodyclose // the body is a part of came
+	resp, size := s.parser.Read(received) //nolint:bodyclose // the body is a slice of received
 	if resp == nil || size != len(received) {
 		return b, ResponseInfo{Size: size}
 	}

@@ -18,7 +18,7 @@ type deadlineWriter struct {
 	skipDeadline  bool      // the response fits in buffers, so writes never block
 }
 
-// controller creates the response's controller on first use. Small answers need none.
+// controller creates the response's controller on first use. Small responses need none.
 func (g *deadlineWriter) controller() *http.ResponseController {
 	if g.control == nil {
 		g.control = http.NewResponseController(g.ResponseWriter)
@@ -47,7 +47,8 @@ func (g *deadlineWriter) setDeadline() {
 	if g.skipDeadline || g.timeout <= 0 {
 		return
 	}
-	if now := time.Now(); now.Sub(g.deadlineSetAt) > min(time.Second, g.timeout/4) { // avoid a deadline update per write
+	// Avoid a deadline update per write.
+	if now := time.Now(); now.Sub(g.deadlineSetAt) > min(time.Second, g.timeout/4) {
 		if g.controller().SetWriteDeadline(now.Add(g.timeout)) == nil {
 			g.deadlineSetAt = now
 		}

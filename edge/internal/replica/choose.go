@@ -80,7 +80,8 @@ func (f *Function) tryLease(r *Replica, kind load.Kind, enforceWarmup bool) (*Le
 	}
 	holdsDialPermit := false
 	if kind != load.Delivery { // the queue limits deliveries
-		if holdsDialPermit, ok = r.shared.dials.acquire(); !ok {
+		holdsDialPermit, ok = r.shared.dials.acquire()
+		if !ok {
 			f.releaseSlots(r.shared, slots)
 			return nil, false
 		}

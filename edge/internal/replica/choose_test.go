@@ -43,7 +43,8 @@ func TestNewReplicaGetsSlowStart(t *testing.T) {
 				t.Errorf("%v later: %v, want about %d for the third", want.after, got, want.calls)
 			}
 		}
-		s.Apply(newRecord(1, 3, newReplica(1, ready), newReplica(2, ready), newReplica(3, ready)), defaultSpec()) // a new record must not restart the slow start
+		// A new record must not restart the slow start.
+		s.Apply(newRecord(1, 3, newReplica(1, ready), newReplica(2, ready), newReplica(3, ready)), defaultSpec())
 		if got := distributeCalls(t, f, 21); got["fn-fib-3"] != 7 {
 			t.Errorf("after another record: %v", got)
 		}

@@ -33,9 +33,9 @@ type Set struct {
 
 	epoch            atomic.Uint64                     // the highest epoch applied
 	functions        sync.Map                          // name → *Function; read without a lock
-	hostIndex        atomic.Pointer[func() *hostTable] // lazily built; nil, or returns nil, if no function has a host name
+	hostIndex        atomic.Pointer[func() *hostTable] // lazily built; nil, or returns nil, without host names
 	owners           sync.Map                          // netip.Addr → []addressOwner; read without a lock
-	systemNamespaces sync.Map                          // set of the names that records give for the namespace of SlimFaas
+	systemNamespaces sync.Map                          // set of names seen for SlimFaas's own namespace
 
 	events eventIndex
 
@@ -61,61 +61,6 @@ func (s *Set) Get(name string) (*Function, bool) {
 		return nil, false
 	}
 	return f.(*Function), true
-}
-
-// ByHost returns the name of the function that owns a host name. A port in host is ignored.
-func (s *Set) ByHost(host string) (name string, ok bool) {
-	index := s.hostIndex.Load()
-	if index == nil {
-		return "", false
-	}
-	hosts := (*index)()
-	if hosts == nil {
-		return "", false
-	}
-	return hosts.find(function.HostName(host))
-}
-
-// hostTable maps host names to function names. Wildcards are keyed by what follows the star, such as
-// ".example.com".
-type hostTable struct{ exact, wildcard map[string]string }
-
-// find returns the function for host, preferring an exact match and then the longest wildcard.
-func (h *hostTable) find(host string) (name string, ok bool) {
-	name, ok = h.exact[host]
-	for i := 1; len(h.wildcard) > 0 && !ok && i < len(host); i++ {
-		if host[i] == '.' {
-			name, ok = h.wildcard[host[i:]]
-		}
-	}
-	return name, ok
-}
-
-// invalidateHostIndex makes the next lookup rebuild the index. Building lazily avoids a rebuild per record
-// when thousands arrive at once.
-func (s *Set) invalidateHostIndex() {
-	index := sync.OnceValue(s.buildHostTable)
-	s.hostIndex.Store(&index)
-}
-
-// buildHostTable indexes the host names. If two functions claim the same one, the first by name wins.
-func (s *Set) buildHostTable() *hostTable {
-	all := &hostTable{exact: map[string]string{}, wildcard: map[string]string{}}
-	for _, f := range s.All() {
-		for _, host := range f.Spec().Hosts {
-			names := all.exact
-			if suffix, star := strings.CutPrefix(host, "*"); star {
-				names, host = all.wildcard, suffix
-			}
-			if _, taken := names[host]; !taken {
-				names[host] = f.name
-			}
-		}
-	}
-	if len(all.exact)+len(all.wildcard) == 0 {
-		return nil
-	}
-	return all
 }
 
 // All returns the functions sorted by name.

@@ -12,7 +12,7 @@ import (
 type StartHistory struct {
 	StartingSince                        time.Time // since when replicas are wanted but none is ready; otherwise zero
 	ReadySince                           time.Time // zero if no replica is ready
-	StartSeen                            bool      // if false, ReadySince is only when this edge learned of the function
+	StartSeen                            bool      // if false, ReadySince is the first record's arrival
 	Usual/*→TypicalStart*/ time.Duration // moving average of start durations; 0 if none was seen
 	Crash                                string // status detail of a crashed replica that is not ready again
 

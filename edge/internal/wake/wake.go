@@ -268,7 +268,8 @@ func (w *Waker) Wake(f *replica.Function) {
 	}
 	q.mu.Unlock()
 	if keepAwake {
-		_ = w.Publish(&wire.Wake{Functions: []string{f.Name()}, Edge: w.Name}) // if it is lost, the load report shows the activity too
+		// If this wake is lost, the load report shows the activity too.
+		_ = w.Publish(&wire.Wake{Functions: []string{f.Name()}, Edge: w.Name})
 		return
 	}
 	q.ensureRunning()

@@ -242,7 +242,7 @@ func TestWaking(t *testing.T) {
 	})
 	runInBubble(t, "a call wakes a draining function and proceeds when the drain is canceled", func(t *testing.T, fx *fixture) {
 		fx.apply(1, 1, newReplica(1, ready))
-		fx.apply(1, 1, newReplica(1, draining)) // also while the record still says one is wanted
+		fx.apply(1, 1, newReplica(1, draining)) // although the record still wants one replica
 		fx.start = time.Now()
 		c := fx.acquireAsync(t.Context(), time.Minute)
 		time.Sleep(60 * time.Millisecond)
@@ -398,7 +398,8 @@ func TestEdgeProbesReleasePendingRequests(t *testing.T) {
 			case 2, 3:
 				<-r.Context().Done() // with two probes open, no third starts until one times out
 			default:
-				if took := time.Since(start); took < time.Second { // by time, as the server sees a probe end later than the edge
+				// Check by time, because the server sees a probe end later than the edge does.
+				if took := time.Since(start); took < time.Second {
 					t.Errorf("a third probe came after %v, while two were open", took)
 				}
 				w.WriteHeader(http.StatusEarlyHints)

@@ -36,7 +36,7 @@ func CallerOf(keyHolder string, addr netip.Addr) Caller {
 	if addr.Is6() {
 		bits = 64
 	}
-	network, _ := addr.Prefix(bits) // fails only for the zero Addr, which yields the zero Caller
+	network, _ := addr.Prefix(bits) // bits is always valid; the zero Addr yields the zero Caller
 	return Caller{network: network}
 }
 

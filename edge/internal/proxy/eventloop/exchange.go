@@ -112,7 +112,8 @@ func (l *loop) readRequest(c *callerConn) {
 func (l *loop) sendRequest(c *callerConn, repeated bool) bool {
 	x := c.x
 	var ok bool
-	if x.call, ok = l.Calls.AtOnce(x.r, &x.admitted); !ok {
+	x.call, ok = l.Calls.AtOnce(x.r, &x.admitted)
+	if !ok {
 		return false
 	}
 	var reuse upstream.Connection

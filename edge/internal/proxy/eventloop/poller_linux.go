@@ -32,10 +32,12 @@ func (e *event) isHangup() bool { return e.Events&(unix.EPOLLRDHUP|unix.EPOLLHUP
 
 func newPoller() (p *poller, err error) {
 	p = &poller{}
-	if p.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
+	p.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	if err != nil {
 		return nil, fmt.Errorf("creating an epoll instance: %w", err)
 	}
-	if p.wakeFD, err = unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC); err != nil {
+	p.wakeFD, err = unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
+	if err != nil {
 		_ = unix.Close(p.epoll)
 		return nil, fmt.Errorf("creating an eventfd: %w", err)
 	}
@@ -130,7 +132,7 @@ func write(fd int, b []byte) (int, syscall.Errno) {
 // socketIO receives or sends on a socket. It never blocks, so it can use a raw system call.
 func socketIO(trap uintptr, fd int, b []byte, flags uintptr) (int, syscall.Errno) {
 	n, _, errno := unix.RawSyscall6(trap, uintptr(fd),
-		uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), //nolint:gosec // the kernel keeps to the length
+		uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), //nolint:gosec // the kernel stays within len(b)
 		flags|unix.MSG_DONTWAIT, 0, 0)
 	if errno != 0 {
 		return -1, errno

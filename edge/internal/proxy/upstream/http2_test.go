@@ -54,7 +54,8 @@ func serveSlowHTTP2(c net.Conn, delay time.Duration) (pings int) {
 		frameHeader := []byte{0, 0, byte(len(payload)), kind, flags}
 		out <- append(binary.BigEndian.AppendUint32(frameHeader, stream), payload...)
 	}
-	respond := time.AfterFunc(time.Hour, func() { sendFrame(frameHeaders, endStream|endHeaders, 1, 0x88) }) // :status 200
+	// 0x88 encodes ":status: 200".
+	respond := time.AfterFunc(time.Hour, func() { sendFrame(frameHeaders, endStream|endHeaders, 1, 0x88) })
 	defer respond.Stop()
 	_, _ = io.CopyN(io.Discard, c, int64(len("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")))
 	sendFrame(frameSettings, 0, 0)

@@ -133,7 +133,7 @@ func (c *Conn) SendBody(body io.Reader, length int64) (readErr, writeErr error) 
 			}
 		}
 		switch {
-		case err == io.EOF: //nolint:errorlint // a Reader gives EOF itself
+		case err == io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
 			if _, err := c.Conn.Write(lastChunk(c.trailer)); err != nil {
 				return nil, fmt.Errorf("ending the body: %w", err)
 			}
@@ -178,7 +178,7 @@ func (c *Conn) sendFixedLength(body io.Reader, length int64, buffer []byte) (rea
 			}
 		}
 		switch {
-		case err == io.EOF && sent < length: //nolint:errorlint // a Reader gives EOF itself
+		case err == io.EOF && sent < length: //nolint:errorlint // Read returns io.EOF unwrapped
 			return io.ErrUnexpectedEOF, nil
 		case err == io.EOF: //nolint:errorlint // as above
 			return nil, nil
@@ -209,7 +209,7 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 	defer func() { c.readingHeader = false }()
 	if request == nil {
 		switch _, err := c.r.Peek(1); {
-		case err == io.EOF: //nolint:errorlint // a Reader gives EOF itself
+		case err == io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
 			return nil, fmt.Errorf("reading the answer: %w", io.ErrUnexpectedEOF)
 		case err != nil:
 			return nil, fmt.Errorf("reading the answer: %w", err)
@@ -222,7 +222,7 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 		dedupeChunkedField(c.r)
 		resp, err := http.ReadResponse(c.r, request)
 		switch {
-		case err != nil && c.headerErr != nil && c.headerErr != io.EOF: //nolint:errorlint // a Reader gives EOF itself
+		case err != nil && c.headerErr != nil && c.headerErr != io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
 			// The parse error may only be a symptom of the failed read.
 			return nil, fmt.Errorf("reading the answer: %w", c.headerErr)
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, ErrHeader):
@@ -245,7 +245,7 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 	}
 }
 
-// wasOffered says whether each protocol that is switched to is among those that the request has offered.
+// wasOffered reports whether every protocol that the response selected was offered by the request.
 func wasOffered(offered, selected string) bool {
 	for protocol := range strings.SplitSeq(selected, ",") {
 		if !header.Listed([]string{offered}, strings.TrimSpace(protocol)) {

@@ -104,13 +104,15 @@ func runExchange(ctx context.Context, x Exchange, h Head, body Body, read func(*
 		up.stop()
 	}()
 	_ = x.AnswerUntil(time.Time{}, time.Time{}) // Send reports a closed connection
-	if sent, err = x.Send(h); err != nil {
+	sent, err = x.Send(h)
+	if err != nil {
 		return sent, err
 	}
 	if h.Length > 0 && h.Body == nil {
 		up = startUpload(ctx, x, body)
 	}
-	if resp, err = x.Answer(func(*http.Response) {}); err != nil {
+	resp, err = x.Answer(func(*http.Response) {})
+	if err != nil {
 		return true, err
 	}
 	tracked := &eofTracker{Reader: resp.Body, sawEOF: resp.Body == http.NoBody}
@@ -178,8 +180,8 @@ type eofTracker struct {
 
 func (e *eofTracker) Read(p []byte) (int, error) {
 	n, err := e.Reader.Read(p)
-	e.sawEOF = e.sawEOF || err == io.EOF //nolint:errorlint // a Reader gives EOF itself
-	return n, err                        //nolint:wrapcheck // it is the body's
+	e.sawEOF = e.sawEOF || err == io.EOF //nolint:errorlint // Read returns io.EOF unwrapped
+	return n, err                        //nolint:wrapcheck // a transparent wrapper
 }
 
 // Close does nothing. If the body was not read to its end, runExchange closes the connection.

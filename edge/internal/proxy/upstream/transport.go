@@ -31,7 +31,7 @@ type Carrier /*→Transport*/ interface {
 // may close an idle connection while the next request is in transit.
 type Connection /*→ReusePolicy*/ int
 
-// Values of Connection.
+// Values of ReusePolicy.
 const (
 	// ReuseAny allows any connection. It is for requests that can be retried.
 	Any/*→ReuseAny*/ Connection = iota
