@@ -1,0 +1,60 @@
+package shed
+
+import (
+	"context"
+	"math"
+	"runtime"
+	"testing"
+	"testing/fstest"
+	"time"
+)
+
+func TestCgroupCPULimitIsLowestInHierarchy(t *testing.T) {
+	t.Parallel()
+	root := func(files map[string]string) fstest.MapFS {
+		fsys := fstest.MapFS{}
+		for name, content := range files {
+			fsys[name] = &fstest.MapFile{Data: []byte(content)}
+		}
+		return fsys
+	}
+	for name, c := range map[string]struct {
+		files map[string]string
+		want  float64
+	}{
+		"docker run --cpus 1": {map[string]string{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/cpu.max": "100000 100000\n"}, 1},
+		"a pod's container": {map[string]string{
+			"proc/self/cgroup": "0::/kubepods/pod1/c1\n", "sys/fs/cgroup/kubepods/pod1/cpu.max": "50000 100000\n",
+			"sys/fs/cgroup/kubepods/pod1/c1/cpu.max": "max 100000\n",
+		}, 0.5},
+		"no limit":  {map[string]string{"proc/self/cgroup": "0::/user.slice\n", "sys/fs/cgroup/user.slice/cpu.max": "max 100000\n"}, math.Inf(1)},
+		"cgroup v1": {map[string]string{"proc/self/cgroup": "4:cpu,cpuacct:/docker/x\n"}, math.Inf(1)},
+		"not Linux": {nil, math.Inf(1)},
+	} {
+		if got := cgroupCPULimit(root(c.files)); got != c.want {
+			t.Errorf("%s: %v CPUs, want %v", name, got, c.want)
+		}
+	}
+	// With a limit of one CPU, one busy CPU is 100 % regardless of GOMAXPROCS.
+	if got := cpuPercent(time.Second, time.Second, min(float64(max(2, runtime.GOMAXPROCS(0))), 1)); got != 100 {
+		t.Errorf("full use of the quota is %v %%, want 100", got)
+	}
+}
+
+// The quota is so small that the measurement alone exhausts it.
+func TestSheddingStartsAtCgroupLimit(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	changed := false
+	s := New(Rule{High: 80, Low: 60, Every: minInterval}, func(bool, float64) {
+		changed = true
+		cancel()
+	})
+	s.root = fstest.MapFS{
+		"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/cpu.max": {Data: []byte("1 1000000\n")},
+	}
+	if err := s.Run(ctx); err != nil || !changed {
+		t.Errorf("shedding did not start: %v", err)
+	}
+}

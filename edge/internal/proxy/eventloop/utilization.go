@@ -1,0 +1,57 @@
+package eventloop
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// utilization measures the fraction of time that a loop spends working. Only busyFraction may be called from
+// other goroutines.
+type utilization struct {
+	periodStart time.Time
+	worked      time.Duration
+	// avgWait and avgWork are moving averages over recent iterations of the loop.
+	avgWait, avgWork time.Duration
+	last             atomic.Pointer[period]
+}
+
+// period is a completed measurement that lasted at least periodLength.
+type period struct {
+	end          time.Time
+	busyFraction float64
+}
+
+const (
+	// periodLength is short, so that a burst of calls gets another loop before the burst is over.
+	periodLength = 25 * time.Millisecond
+	// maxHeldWait is how long a hot loop may hold on to its scheduler P while waiting. It also caps each
+	// sample of avgWait.
+	maxHeldWait = 5 * time.Millisecond
+)
+
+// record adds one iteration's waiting and working time, and reports whether that completed a period.
+func (b *utilization) record(waited, worked time.Duration, now time.Time) (periodEnded bool) {
+	b.avgWait += (min(waited, maxHeldWait) - b.avgWait) / 16
+	b.avgWork += (worked - b.avgWork) / 16
+	b.worked += worked
+	length := now.Sub(b.periodStart)
+	if length < periodLength {
+		return false
+	}
+	b.last.Store(&period{end: now, busyFraction: float64(b.worked) / float64(length)})
+	b.periodStart, b.worked = now, 0
+	return true
+}
+
+// isHot reports whether the loop has recently worked more than a fifth of the time. Only a hot loop may hold
+// on to its scheduler P while waiting; see poller.wait.
+func (b *utilization) isHot() bool { return b.avgWait < 4*b.avgWork }
+
+// busyFraction returns the result of the last period, or 0 if that is stale because the loop has had no
+// events.
+func (b *utilization) busyFraction(now time.Time) float64 {
+	if last := b.last.Load(); last != nil && now.Sub(last.end) < 2*periodLength {
+		return last.busyFraction
+	}
+	return 0
+}

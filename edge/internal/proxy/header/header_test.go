@@ -1,0 +1,201 @@
+package header_test
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// forwardedFields returns the fields that r.Fields yields as sorted lines.
+func forwardedFields(r header.Request) string {
+	var lines []string
+	r.Fields(func(name, value string) { lines = append(lines, name+": "+value) })
+	slices.Sort(lines)
+	return strings.Join(lines, "\n")
+}
+
+func TestFieldsKeepsForwardedHeadersOnlyFromTrustedProxy(t *testing.T) {
+	t.Parallel()
+	incoming := header.Header{
+		"Accept": {"a", "b"}, "Connection": {"keep-alive, X-Hop"}, "X-Hop": {"1"}, "Keep-Alive": {"5"}, "Http2-Settings": {"AAAA"}, "Upgrade": {"x"},
+		"Slimfaas-Try-Number": {"7"}, "X-Slimfaas-Job": {"j"}, "Slimfaas_element_id": {"forged"}, "X_slimfaas_job": {"forged"},
+		"X-Forwarded-For": {"10.0.0.1", "10.0.0.2"}, "X_forwarded_for": {"127.0.0.1"}, "X-Forwarded-Host": {"shop.example"},
+		"X-Forwarded-Proto": {"https"}, "X-Forwarded-Prefix": {"/shop/"}, "Forwarded": {"for=10.0.0.1"},
+		"X-Forwarded-Port": {"666"}, "X-Forwarded-Ssl": {"on"}, "X-Real-Ip": {"10.0.0.1"}, "X_real_ip": {"10.0.0.1"}, "X-Really": {"1"}, "My_field": {"1"},
+	}
+	request := header.Request{Header: incoming, Host: "edge:80", Peer: "203.0.113.9", Prefix: "/function/f"}
+	if got, want := forwardedFields(request), `Accept: a
+Accept: b
+My_field: 1
+X-Forwarded-For: 203.0.113.9
+X-Forwarded-Host: edge:80
+X-Forwarded-Prefix: /function/f
+X-Forwarded-Proto: http
+X-Really: 1`; got != want {
+		t.Errorf("from an untrusted peer:\n%s", got)
+	}
+	request.Proxied = true
+	if got, want := forwardedFields(request), `Accept: a
+Accept: b
+Forwarded: for=10.0.0.1
+My_field: 1
+X-Forwarded-For: 10.0.0.1, 10.0.0.2, 203.0.113.9
+X-Forwarded-Host: shop.example
+X-Forwarded-Port: 666
+X-Forwarded-Prefix: /shop/function/f
+X-Forwarded-Proto: https
+X-Forwarded-Ssl: on
+X-Real-Ip: 10.0.0.1
+X-Really: 1`; got != want {
+		t.Errorf("from a trusted proxy:\n%s", got)
+	}
+}
+
+func TestJoinPrefix(t *testing.T) {
+	t.Parallel()
+	for _, c := range [][3]string{
+		{"", "/", "/"}, {"", "/function/f", "/function/f"}, {"/shop/", "/", "/shop"},
+		{"/shop", "/function/f", "/shop/function/f"}, {"/shop", "", "/shop"}, {"", "", ""},
+	} {
+		if got := header.JoinPrefix(c[0], c[1]); got != c[2] {
+			t.Errorf("%q behind %q: %q, want %q", c[1], c[0], got, c[2])
+		}
+	}
+}
+
+func TestUpstreamHostAndPath(t *testing.T) {
+	t.Parallel()
+	ownHost := &function.Specification{Hosts: []string{"app.example.com"}}
+	for _, c := range []struct {
+		spec            *function.Specification
+		requested, want string
+	}{
+		{ownHost, "App.example.com:8443", "App.example.com:8443"},
+		{ownHost, "edge:30021", "10.1.1.1:80"},
+		{ownHost, "", "10.1.1.1:80"},
+		{&function.Specification{}, "edge:30021", "10.1.1.1:80"},
+		{&function.Specification{PreserveHost: true}, "edge:30021", "edge:30021"},
+	} {
+		if got := header.Host(c.spec, c.requested, "10.1.1.1:80"); got != c.want {
+			t.Errorf("Host for %q = %q, want %q", c.requested, got, c.want)
+		}
+	}
+	for _, c := range []struct {
+		keepPrefix                    bool
+		prefix, path, forwardedPrefix string
+	}{
+		{false, "/function/f", "/x", "/function/f"},
+		{true, "/function/f", "/function/f/x", ""},
+		{true, "/function/f.team", "/function/f/x", ""},
+		{true, header.Root, "/x", header.Root},
+		{true, "", "/function/f/x", ""}, // an event
+	} {
+		path, told := header.Seen(&function.Specification{KeepPrefix: c.keepPrefix}, "f", c.prefix, "/x")
+		if path != c.path || told != c.forwardedPrefix {
+			t.Errorf("%+v: got path %s and prefix %q", c, path, told)
+		}
+	}
+}
+
+func TestFilterUpgrades(t *testing.T) {
+	t.Parallel()
+	for offered, want := range map[string]string{
+		"websocket": "websocket", "h2c": "", "websocket, h2c": "websocket", "H2C,WebSocket": "WebSocket", "TLS/1.0, HTTP/2.0": "",
+		"SPDY/3.1": "SPDY/3.1", "tcp": "tcp", "tailscale-control-protocol": "tailscale-control-protocol", "": "", " , ": "", "HTTP/1.1|websocket": "websocket",
+	} {
+		if got := strings.Join(header.Upgrades(strings.Split(offered, "|")), ","); got != want {
+			t.Errorf("%q: forwarded %q, want %q", offered, got, want)
+		}
+	}
+}
+
+func TestRewriteLocationsAndCookies(t *testing.T) {
+	t.Parallel()
+	prefixed := header.Place{Replica: "10.1.1.1:80", Host: "edge:30021", Prefix: "/function/f"}
+	fixPaths, ownHost, behindProxy := prefixed, prefixed, prefixed
+	fixPaths.FixPaths = true
+	ownHost.Prefix, ownHost.Host = "", "app.example.com"
+	behindProxy.ProxyPrefix, behindProxy.FixPaths = "/shop", true
+	for _, c := range []struct {
+		name           string
+		rewriter       header.Place
+		location, want string
+	}{
+		{"replica address", prefixed, "http://10.1.1.1:80/docs/?a=1#b", "/function/f/docs/?a=1#b"},
+		{"replica address without a path", prefixed, "http://10.1.1.1:80", "/function/f/"},
+		{"replica address with the prefix", prefixed, "http://10.1.1.1:80/function/f/docs", "/function/f/docs"},
+		{"replica address, function with its own host", ownHost, "http://10.1.1.1:80/docs", "/docs"},
+		{"a double slash would be a host", ownHost, "http://10.1.1.1:80//evil.example/x", "/evil.example/x"},
+		{"behind a proxy's path", behindProxy, "http://10.1.1.1:80/docs", "/shop/function/f/docs"},
+		{"path without FixPaths", prefixed, "/login", "/login"},
+		{"another host", prefixed, "https://login.example/x", "https://login.example/x"},
+		{"another port", prefixed, "http://10.1.1.1:8080/x", "http://10.1.1.1:8080/x"},
+		{"relative", fixPaths, "next?page=2", "next?page=2"},
+		{"a path, fixed", fixPaths, "/login?next=/", "/function/f/login?next=/"},
+		{"the root, fixed", fixPaths, "/", "/function/f/"},
+		{"fixed already", fixPaths, "/function/f/login", "/function/f/login"},
+		{"another name with the same prefix", fixPaths, "/function/fib", "/function/f/function/fib"},
+		{"the caller's host, fixed", fixPaths, "http://edge:30021/login", "http://edge:30021/function/f/login"},
+		{"the caller's host", prefixed, "http://edge:30021/login", "http://edge:30021/login"},
+		{"another host, fixed", fixPaths, "http://login.example/x", "http://login.example/x"},
+		{"nonsense", fixPaths, "http://", "http://"},
+	} {
+		answer := header.Header{"Location": {c.location}, "Refresh": {"5; URL=" + c.location}}
+		c.rewriter.Correct(answer)
+		if got := answer["Location"][0]; got != c.want {
+			t.Errorf("%s: %s became %s, want %s", c.name, c.location, got, c.want)
+		}
+		if got := answer["Refresh"][0]; !strings.HasSuffix(got, "="+c.want) {
+			t.Errorf("%s: Refresh became %s", c.name, got)
+		}
+	}
+	cookies := []string{"a=1; Path=/; HttpOnly", "b=2; path=/admin", "c=3", "d=4; Path=/function/f/x", "path=/", "__Host-e=5; Secure; Path=/"}
+	answer := header.Header{"Set-Cookie": cookies}
+	prefixed.Correct(answer)
+	if !slices.Equal(answer["Set-Cookie"], cookies) {
+		t.Errorf("cookies were changed: %q", answer["Set-Cookie"])
+	}
+	fixPaths.Correct(answer)
+	if want := []string{"a=1; Path=/function/f; HttpOnly", "b=2; Path=/function/f/admin", "c=3", "d=4; Path=/function/f/x", "path=/", "__Host-e=5; Secure; Path=/"}; !slices.Equal(answer["Set-Cookie"], want) {
+		t.Errorf("fixed cookies are %q", answer["Set-Cookie"])
+	}
+}
+
+// Otherwise one visit to a function's page could give it lasting control over the whole origin.
+func TestOriginWideFieldsAreRemovedOnSharedOrigin(t *testing.T) {
+	t.Parallel()
+	for shared, wantFields := range map[bool]int{true: 1, false: 7} {
+		answer := header.Header{
+			"Service-Worker-Allowed": {"/"}, "Clear-Site-Data": {"*"}, "Strict-Transport-Security": {"max-age=1"}, "X": {"1"},
+			"Alt-Svc": {`h2=":8443"`}, "Nel": {`{"report_to":"all","max_age":1}`}, "Report-To": {`{"group":"all","endpoints":[{"url":"https://x"}]}`},
+		}
+		place := header.Place{SharedOrigin: shared}
+		place.Correct(answer)
+		if len(answer) != wantFields {
+			t.Errorf("shared %v: %v", shared, answer)
+		}
+	}
+}
+
+func TestResolveCORSKeepsOneSource(t *testing.T) {
+	t.Parallel()
+	const origin, credentials, expose = "Access-Control-Allow-Origin", "Access-Control-Allow-Credentials", "Access-Control-Expose-Headers"
+	for name, c := range map[string]struct{ resp, edge, want header.Header }{
+		"the function": {
+			header.Header{origin: {"https://a"}, credentials: {"true"}}, header.Header{origin: {"*"}, expose: {"x"}}, header.Header{origin: {"https://a"}, credentials: {"true"}},
+		},
+		"the edge":       {header.Header{credentials: {"true"}, "X": {"1"}}, header.Header{origin: {"*"}}, header.Header{origin: {"*"}, "X": {"1"}}},
+		"nobody allowed": {header.Header{credentials: {"true"}}, header.Header{}, header.Header{credentials: {"true"}}},
+	} {
+		header.ResolveCORS(c.resp, c.edge)
+		merged := maps.Clone(c.edge)
+		maps.Copy(merged, c.resp)
+		if !maps.EqualFunc(merged, c.want, slices.Equal) {
+			t.Errorf("%s: %v, want %v", name, merged, c.want)
+		}
+	}
+}

@@ -1,0 +1,264 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"os"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/serve/http1"
+)
+
+// serveHTTP forwards a request that is not gRPC.
+func (f *Forwarder) serveHTTP(w http.ResponseWriter, r *http.Request, x *exchange) {
+	ctx := r.Context()
+	if x.body != nil {
+		bodyCtx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		defer x.startHeaderTimer(cancel)()
+		ctx = bodyCtx
+	}
+	for f.attemptRequest(ctx, w, r, x) {
+	}
+}
+
+// attemptRequest sends the request and relays the response. It returns true if no response arrived and the
+// request should be retried on the replica that x now holds.
+func (f *Forwarder) attemptRequest(ctx context.Context, w http.ResponseWriter, r *http.Request, x *exchange) (retry bool) {
+	conn, stopWatch, err := f.sendHeader(ctx, r, x)
+	if err != nil {
+		f.writeError(w, x, err)
+		return false
+	}
+	// A connection must not be reused once closing has begun.
+	reusable := false
+	var resp *http.Response
+	defer func() {
+		if stopWatch() && reusable {
+			conn.Done(resp)
+		} else {
+			_ = conn.Close()
+		}
+	}()
+	finishUpload := func() bool { return true }
+	if x.body != nil {
+		finishUpload = f.startUpload(r, x, conn)
+		defer finishUpload()
+	}
+	resp, err = conn.Answer(func(info *http.Response) { relayInformational(w, r, info) }) //nolint:bodyclose // Close would drain the body
+	if err != nil && x.reuse != upstream.Sure && upstream.ClosedBeforeResponse(conn, x.failureCause(ctx, err)) && x.prepareRetry(ctx, err) {
+		return true
+	}
+	if err == nil {
+		err = x.processResponseHeader(resp.Header)
+	}
+	if err != nil {
+		f.writeError(w, x, x.failureCause(ctx, err))
+		return false
+	}
+	// If more of the body is to come, clear the header deadline.
+	if http1.Whole(resp.Body) == nil && (resp.ContentLength < 0 || int64(conn.Buffered()) < resp.ContentLength) {
+		_ = conn.AnswerUntil(time.Time{}, time.Time{}) // the next read reports a closed connection
+	}
+	if resp.StatusCode == http.StatusSwitchingProtocols {
+		x.waitForBodyReader(bodySettleTimeout)
+		if !finishUpload() {
+			panic(http.ErrAbortHandler) // the rest of the body would be parsed as the new protocol
+		}
+		runTunnel(ctx, w, resp, conn, x.idleStream)
+		return false
+	}
+	if err := f.relayResponse(w, resp, conn.Buffered); err != nil {
+		x.abortResponse(err)
+	}
+	reusable = finishUpload()
+	if x.qualifiesForStepping(resp) {
+		serve.MayPark(r)
+	}
+	return false
+}
+
+// prepareRetry prepares to retry an idempotent request whose connection closed before any response byte (RFC
+// 9110 section 9.2.2, ADR 21), and reports whether a retry is possible. The request is retried once on a new
+// connection to the same replica, and then on other replicas if that one is shutting down.
+func (x *exchange) prepareRetry(ctx context.Context, err error) bool {
+	if x.reuse != upstream.ReuseNever && x.lease.Usable() {
+		x.reuse = upstream.ReuseNever
+		return true
+	}
+	return x.replicaIsLeaving(ctx) && x.failOver(err, false) == nil
+}
+
+// maxStaleConns limits how many pooled connections in a row may turn out to be closed by the function.
+const maxStaleConns = 64
+
+const (
+	// shutdownNoticeTimeout is how much later than the function an edge may learn that a replica is shutting
+	// down. Both are notified at the same moment, but by different paths.
+	shutdownNoticeTimeout = 150 * time.Millisecond
+	shutdownPollInterval  = 5 * time.Millisecond
+)
+
+// replicaIsLeaving reports whether the replica is shutting down. It waits up to shutdownNoticeTimeout for the
+// function table to show that.
+func (x *exchange) replicaIsLeaving(ctx context.Context) bool {
+	if !x.lease.Usable() {
+		return true
+	}
+	timeout := time.NewTimer(shutdownNoticeTimeout)
+	defer timeout.Stop()
+	ticker := time.NewTicker(shutdownPollInterval)
+	defer ticker.Stop()
+	for !x.lease.IsLeaving() {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-timeout.C:
+			return x.lease.IsLeaving() // on a busy machine the last poll may be stale
+		case <-ticker.C:
+		}
+	}
+	return true
+}
+
+// sendHeader connects and writes the request header, unless Call.Sent already did. For stopWatch, see
+// watchConn.
+func (f *Forwarder) sendHeader(ctx context.Context, r *http.Request, x *exchange) (conn upstream.Exchange, stopWatch func() bool, err error) {
+	conn, x.Sent = x.Sent, nil
+	if conn != nil {
+		return conn, x.watchConn(ctx, r, conn), nil
+	}
+	for staleConns := 0; ; {
+		conn, err = f.connect(ctx, x)
+		if err != nil {
+			return nil, nil, err
+		}
+		stopWatch = x.watchConn(ctx, r, conn)
+		sent, err := conn.Send(x.requestHeader(x.yieldHeaderFields))
+		if err == nil {
+			return conn, stopWatch, nil
+		}
+		stopWatch()
+		_ = conn.Close()
+		if cause := x.cancelCause(ctx); cause != nil {
+			return nil, nil, cause
+		}
+		if sent || staleConns == maxStaleConns {
+			return nil, nil, err
+		}
+		staleConns++ // the function had closed this idle connection, and perhaps others
+	}
+}
+
+// watchConn sets the response header deadline, and closes conn if ctx is canceled or the caller disconnects.
+// stopWatch ends the watch and reports whether conn is still open.
+func (x *exchange) watchConn(ctx context.Context, r *http.Request, conn upstream.Exchange) (stopWatch func() bool) {
+	if x.body == nil && x.watch.Start(r, conn) {
+		stopWatch = x.watch.Stop
+	} else {
+		stopWatch = context.AfterFunc(ctx, func() { _ = conn.Close() })
+	}
+	var deadline time.Time // with a streamed body, startHeaderTimer enforces the timeout
+	if x.body == nil {
+		deadline = x.Began.Add(x.HeaderTimeout)
+	}
+	_ = conn.AnswerUntil(x.Began, deadline) // the next write or read reports a closed connection
+	return stopWatch
+}
+
+// requestHeader returns the request as it is sent to the replica. fields is x.yieldHeaderFields, passed in so
+// that the method value can be allocated once and reused.
+func (x *exchange) requestHeader(fields func(yield func(name, value string))) upstream.Head {
+	return upstream.Head{
+		Method: x.inbound.Method, Target: requestTarget(x), Host: x.upstreamHost(), Fields: fields,
+		Length: x.contentLength(), Body: x.inlineBody, Trailer: x.trailer, Upgrade: upgradeProtocols(x.inbound),
+	}
+}
+
+// cancelCause returns why the exchange was canceled, or nil if it was not.
+func (x *exchange) cancelCause(ctx context.Context) error {
+	if x.watch.Gone() {
+		return context.Canceled // the context is about to report the same
+	}
+	return context.Cause(ctx)
+}
+
+// failureCause returns why an exchange failed: the cause of the cancellation, if any, rather than the
+// resulting connection error.
+func (x *exchange) failureCause(ctx context.Context, err error) error {
+	if cause := x.cancelCause(ctx); cause != nil {
+		return cause
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return errHeaderTimeout
+	}
+	return err
+}
+
+// startUpload sends the request body in the background, so that both sides can stream at once. The returned
+// function ends the upload and reports whether the whole body was sent.
+func (f *Forwarder) startUpload(r *http.Request, x *exchange, conn upstream.Exchange) (finish func() bool) {
+	complete := false // valid once body.done is closed
+	body := x.newBodyReader(r.Body)
+	go func() {
+		defer func() { _ = body.Close() }()
+		readErr, writeErr := conn.SendBody(body, x.contentLength())
+		if readErr != nil {
+			x.cancel(readErr)
+		}
+		complete = readErr == nil && writeErr == nil
+	}()
+	return func() bool {
+		select {
+		case <-body.done:
+		default: // the function responded early or disconnected
+			_ = conn.Close()
+			x.finishBody()
+			<-body.done
+		}
+		return complete
+	}
+}
+
+// requestTarget returns the target of the request line.
+func requestTarget(x *exchange) string {
+	if x.Query == "" && !x.Mark {
+		return x.Path
+	}
+	return x.Path + "?" + x.Query
+}
+
+// contentLength returns the body length to declare to the function.
+func (x *exchange) contentLength() int64 {
+	if len(x.trailer) > 0 {
+		return -1 // only a chunked body has trailers
+	}
+	return x.inbound.ContentLength
+}
+
+// yieldHeaderFields yields the header fields the function gets.
+func (x *exchange) yieldHeaderFields(yield func(name, value string)) {
+	x.request.Fields(yield)
+	if header.Listed(x.request.Header["Te"], "trailers") {
+		yield("Te", "trailers")
+	}
+}
+
+// declaredTrailers returns the trailers that the caller has declared and the function may receive. Their
+// values come with the end of the body.
+func (x *exchange) declaredTrailers() http.Header {
+	var kept http.Header
+	for name := range x.inbound.Trailer {
+		if x.request.ShouldForward(name) {
+			if kept == nil {
+				kept = http.Header{}
+			}
+			kept[name] = nil
+		}
+	}
+	return kept
+}

@@ -1,0 +1,112 @@
+package proxy_test
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// applySpec replaces the function's specification.
+func (p *testProxy) applySpec(spec *function.Specification) {
+	rec := proto.Clone(p.record).(*wire.FunctionRecord)
+	rec.Version.Seq++
+	p.set.Apply(rec, spec)
+}
+
+// postWithPauses sends a chunked body, pausing after each chunk. If pause is 0, it never ends the body.
+func (p *testProxy) postWithPauses(t *testing.T, chunks int, pause time.Duration) (status int, response string) {
+	t.Helper()
+	c, err := net.Dial("tcp", p.addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	fmt.Fprint(c, "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n")
+	for range chunks {
+		fmt.Fprint(c, "1\r\nx\r\n")
+		notify.Pause(t.Context(), pause)
+	}
+	if pause > 0 { // otherwise stall until the edge responds
+		fmt.Fprint(c, "0\r\n\r\n")
+	}
+	_ = c.SetReadDeadline(time.Now().Add(20 * time.Second))
+	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	body, _ := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(body)
+}
+
+// Some sources, such as a piped database dump, pause repeatedly.
+func TestCallerIdleTimeoutAppliesToUploadPauses(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
+	p.forwarder.CallerIdle = time.Second
+	if status, body := p.postWithPauses(t, 3, 700*time.Millisecond); status != 200 || body != "xxx" {
+		t.Errorf("pauses that are short enough: %d %s", status, body)
+	}
+	p.forwarder.CallerIdle = 100 * time.Millisecond
+	status, body := p.postWithPauses(t, 1, 0)
+	if status != 408 || !strings.Contains(body, "SlimFaas/CallerIdleTimeout") || !strings.Contains(body, "EDGE_CALLER_IDLE_TIMEOUT") {
+		t.Errorf("a pause that is too long: %d %s", status, body)
+	}
+	p.timeout = time.Second // the header timeout must not count the caller's pauses
+	for _, idle := range []time.Duration{5 * time.Second, function.Never} {
+		p.applySpec(&function.Specification{NumberParallelRequestPerPod: 10, CallerIdleTimeout: idle})
+		if status, body := p.postWithPauses(t, 1, 1500*time.Millisecond); status != 200 || body != "x" {
+			t.Errorf("a pause within the annotation's %v: %d %s", idle, status, body)
+		}
+	}
+}
+
+// An HTTP/2 caller that stops reading is disconnected, but one that only pauses briefly is not.
+func TestCallerIdleTimeoutAppliesToHTTP2Downloads(t *testing.T) {
+	t.Parallel()
+	const size = 16 << 20
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, _ *http.Request) {
+		for range size >> 20 {
+			_, _ = w.Write(make([]byte, 1<<20))
+		}
+	}))
+	p.forwarder.CallerIdle = 500 * time.Millisecond
+	var protocols http.Protocols
+	protocols.SetUnencryptedHTTP2(true)
+	transport := &http.Transport{Protocols: &protocols}
+	defer transport.CloseIdleConnections()
+	for _, c := range []struct {
+		pause        time.Duration
+		wantComplete bool
+	}{{200 * time.Millisecond, true}, {0, false}} {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, p.url+"/function/fib", http.NoBody)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp, err := transport.RoundTrip(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c.wantComplete {
+			notify.Pause(t.Context(), c.pause)
+		} else {
+			testkit.Eventually(t, 10*time.Second, "the stalled caller is disconnected", func() bool { return p.tracker.Open() == 0 })
+		}
+		n, err := io.Copy(io.Discard, resp.Body)
+		_ = resp.Body.Close()
+		if c.wantComplete != (n == size && err == nil) {
+			t.Errorf("%d bytes, %v; want all: %v", n, err, c.wantComplete)
+		}
+	}
+}

@@ -1,0 +1,103 @@
+package upstream
+
+import (
+	"fmt"
+	"net"
+	"syscall"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/serve"
+)
+
+// Watcher polls sockets in place of Go's netpoller. The event loop implements it. Any goroutine may call its
+// methods.
+type Watcher interface {
+	// Watch starts polling a socket.
+	Watch(fd int) error
+	// Unwatch stops polling a socket that stays open.
+	Unwatch(fd int)
+	// IsIdle reports whether a socket has neither unread data nor a pending EOF.
+	IsIdle(fd int) bool
+}
+
+// RawConn is a connection to a replica in the form of a file descriptor, polled by a Watcher.
+//
+// Idle RawConns and Conns share one pool and are converted on demand. With separate pools, a server that
+// handles one connection at a time would block on an idle connection of one form and never accept the other.
+type RawConn struct {
+	// FD is the non-blocking socket.
+	FD int
+
+	address string
+	watcher Watcher
+}
+
+// Close closes the socket.
+func (b *RawConn) Close() { _ = syscall.Close(b.FD) }
+
+// TakeRaw takes an idle connection to address and registers it with watcher. It returns nil if a new
+// connection would have to be dialed. Release the result with PutRaw, Resume or Close.
+func (p *Pool) TakeRaw(address string, reuse Connection, watcher Watcher, now time.Time) *RawConn {
+	for {
+		u, found, _ := p.takeIdle(address, reuse, watcher)
+		switch {
+		case !found:
+			return nil
+		case !p.isUsable(u, now):
+			u.close()
+			continue
+		case u.watcher == watcher:
+			return u.raw
+		case u.conn == nil:
+			u.watcher.Unwatch(u.raw.FD)
+		default:
+			fd, err := serve.Duplicate(u.conn.Conn.(syscall.Conn)) // the pool dials TCP
+			u.close()
+			if err != nil {
+				return nil
+			}
+			u.raw = &RawConn{FD: fd, address: address}
+		}
+		u.raw.watcher = watcher
+		if watcher.Watch(u.raw.FD) != nil {
+			u.raw.Close()
+			return nil
+		}
+		return u.raw
+	}
+}
+
+// PutRaw returns a connection to the pool after its response has been fully read.
+func (p *Pool) PutRaw(b *RawConn, now time.Time) {
+	p.putIdle(b.address, idleConn{raw: b, watcher: b.watcher, since: now})
+}
+
+// Resume converts a RawConn with a request in flight into an Exchange. unsent is the part of the request
+// still to be written, and received is the part of the response already read. The next step is ReadResponse,
+// which also reports any failure of Resume.
+func (p *Pool) Resume(b *RawConn, unsent, received []byte) Exchange {
+	c, err := p.toNetConn(b)
+	if err != nil {
+		return newConn(&net.TCPConn{}, p, b.address) // each read fails
+	}
+	c.prefetched = received
+	if len(unsent) > 0 {
+		_ = c.SetWriteDeadline(time.Now().Add(DialTimeout)) // fails on a closed connection, as the write does
+		if _, err := c.Write(unsent); err != nil || c.SetWriteDeadline(time.Time{}) != nil {
+			_ = c.Close()
+		}
+	}
+	return c
+}
+
+// toNetConn moves b to Go's netpoller. On failure the connection is closed.
+func (p *Pool) toNetConn(b *RawConn) (*Conn, error) {
+	b.watcher.Unwatch(b.FD)
+	raw, err := serve.Attach(b.FD)
+	if err != nil {
+		return nil, fmt.Errorf("taking over a connection to %s: %w", b.address, err)
+	}
+	c := newConn(raw, p, b.address)
+	c.reused = true
+	return c, nil
+}

@@ -1,0 +1,108 @@
+// Package upstream owns the connections to functions. Sync calls, async calls and events all reach a replica
+// through a Transport, and each request with its response is an Exchange. Pool is the Transport for replicas
+// that listen on a network address.
+//
+// Pool has its own HTTP/1.1 client, in which the goroutine that serves the caller also does the upstream I/O.
+// http.Transport needs two more goroutines and a dozen channel operations, which is half the cost of a
+// proxied call (ADR 18). Only gRPC, which needs HTTP/2, uses net/http.
+package upstream
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"syscall"
+	"time"
+)
+
+// Transport delivers requests to replicas. Implementations are safe for concurrent use.
+type Carrier /*→Transport*/ interface {
+	// Open starts an exchange with the replica at address. A *DialError means that the replica could not be
+	// reached and nothing was sent.
+	Open(ctx context.Context, address string, reuse Connection) (Exchange, error)
+	// RoundTripGRPC sends a request over HTTP/2 to the host in its URL. It reports dial failures as Open
+	// does.
+	GRPC /*→RoundTripGRPC*/ (request *http.Request) (*http.Response, error)
+}
+
+// ReusePolicy determines whether a request may use a pooled connection. Reuse is a risk, because a function
+// may close an idle connection while the next request is in transit.
+type Connection /*→ReusePolicy*/ int
+
+// Values of ReusePolicy.
+const (
+	// ReuseAny allows any connection. It is for requests that can be retried.
+	Any/*→ReuseAny*/ Connection = iota
+	// ReuseIfReliable is for requests that cannot be retried. It requires a new connection if the replica has
+	// recently closed a reused one during a request.
+	Sure /*→ReuseIfReliable*/
+	// ReuseNever requires a new connection.
+	ReuseNever
+)
+
+// ReusePolicyFor returns the policy for a request. Only idempotent methods may be retried (RFC 9110 §9.2.2),
+// and only without a body, which can be read just once.
+func ReusePolicyFor(method string, hasBody bool) Connection {
+	switch method {
+	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPut, http.MethodDelete:
+		if !hasBody {
+			return Any
+		}
+	}
+	return Sure
+}
+
+// ClosedBeforeResponse reports whether err means that the connection closed before the first byte of a
+// response.
+func ClosedBeforeResponse(x Exchange, err error) bool {
+	return x.Silent() && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
+}
+
+// Exchange carries one request to a replica and its response back. Call Send and ReadResponse, read the
+// response body, and finish with Done or Close. It is for use by one goroutine, except that SendBody may run
+// on a second one and Close may be called from any.
+type Exchange interface {
+	// Send writes the request header. sent is false if no byte was written, in which case a retry is safe.
+	Send(h Head) (sent bool, err error)
+	// SendBody writes the whole request body, and reports errors in reading it and in writing it separately.
+	SendBody(body io.Reader, length int64) (readErr, writeErr error)
+	// SetResponseDeadline sets the deadline after which reads fail with os.ErrDeadlineExceeded. now is the
+	// approximate current time. A zero deadline means none.
+	AnswerUntil /*→SetResponseDeadline*/ (now, deadline time.Time) error
+	// ReadResponse reads the response header, calling on1xx for each informational response before it. The
+	// body is streamed as it is read. Status 101 counts as final; see Detach.
+	Answer /*→ReadResponse*/ (on1xx func(*http.Response)) (*http.Response, error)
+	// NothingReceived reports whether no byte of a response has arrived.
+	Silent /*→NothingReceived*/ () bool
+	// Buffered returns the number of bytes received from the replica but not yet read.
+	Buffered() int
+	// Detach returns the underlying connection after a 101 response, and any bytes already received after its
+	// header.
+	Detach() (raw net.Conn, buffered []byte)
+	// Done ends the exchange after the response body has been fully read.
+	Done(resp *http.Response)
+	// Close aborts the exchange unless it is done.
+	Close() error
+}
+
+// RequestHeader describes the request line and header to send to a replica.
+type Head /*→RequestHeader*/ struct {
+	Method string
+	// Target is the path and query. It is sent verbatim, except that spaces and control characters are
+	// percent-encoded.
+	Target string
+	Host   string
+	// Fields, if not nil, yields the header fields other than Host, Upgrade and the body framing.
+	Fields func(yield func(name, value string))
+	// Length is the body's length in bytes, or -1 for a chunked body of unknown length.
+	Length int64
+	// Body, if not nil, is the whole body, which is written together with the header. Otherwise use SendBody.
+	Body []byte
+	// Trailer holds the trailers of a chunked body. Their names are declared in the header, and their values
+	// are read once the body has ended.
+	Trailer http.Header
+	// Upgrade is the value of the Upgrade field, or empty for none.
+	Upgrade string
+}

@@ -1,0 +1,64 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// StartHistory summarizes a function's starts. It is derived from the records, which all edges receive, so
+// every edge sees the same history whether or not it has callers.
+type StartHistory struct {
+	StartingSince                        time.Time // since when replicas are wanted but none is ready; otherwise zero
+	ReadySince                           time.Time // zero if no replica is ready
+	StartSeen                            bool      // if false, ReadySince is the first record's arrival
+	Usual/*→TypicalStart*/ time.Duration // moving average of start durations; 0 if none was seen
+	Crash                                string // status detail of a crashed replica that is not ready again
+
+	crashedReplica string // the replica that Crash describes
+	hasRecord      bool   // at least one record was applied
+	measurable     bool   // the current start was seen from its beginning, without a crash
+}
+
+// StartHistory returns the function's history up to its newest record.
+func (f *Function) Course /*→StartHistory*/ () StartHistory { return f.view.Load().history }
+
+func isReady(r *wire.Replica) bool { return r.GetState() == wire.ReplicaState_REPLICA_STATE_READY }
+
+func isStarting(r *wire.Replica) bool {
+	s := r.GetState()
+	return s == wire.ReplicaState_REPLICA_STATE_PENDING || s == wire.ReplicaState_REPLICA_STATE_STARTING
+}
+
+// withRecord returns the history updated with a new record.
+func (c StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) StartHistory {
+	next := StartHistory{Usual: c.Usual, hasRecord: true}
+	for _, r := range record.GetReplicas() {
+		switch {
+		case !isStarting(r):
+		case Crashes(r.GetDetail()):
+			next.crashedReplica, next.Crash = r.GetName(), r.GetDetail()
+		case r.GetName() == c.crashedReplica: // the record omits the crash while the replica restarts
+			next.crashedReplica, next.Crash = c.crashedReplica, c.Crash
+		}
+	}
+	switch {
+	case slices.ContainsFunc(record.GetReplicas(), isReady):
+		next.ReadySince, next.StartSeen = c.ReadySince, c.StartSeen
+		if c.ReadySince.IsZero() {
+			next.ReadySince, next.StartSeen = now, c.hasRecord
+		}
+		if took := now.Sub(c.StartingSince); c.measurable && c.Usual == 0 {
+			next.Usual = took
+		} else if c.measurable {
+			next.Usual = (2*c.Usual + took) / 3
+		}
+	case record.GetWanted() == 0:
+	case c.StartingSince.IsZero():
+		next.StartingSince, next.measurable = now, c.hasRecord && c.ReadySince.IsZero() && next.Crash == ""
+	default:
+		next.StartingSince, next.measurable = c.StartingSince, c.measurable && next.Crash == ""
+	}
+	return next
+}

@@ -1,0 +1,157 @@
+// Package counters counts completed calls and their durations by status class. Counting takes two atomic
+// additions, with no map lookup or allocation.
+package counters
+
+import (
+	"math/bits"
+	"net/http"
+	"sync/atomic"
+	"time"
+)
+
+// Class is a class of HTTP status codes.
+type Class uint8
+
+// The classes of HTTP, from 1xx to 5xx, and one for calls without a status.
+const (
+	// Aborted calls got no complete response: the caller left, or the function failed or timed out.
+	Aborted Class = iota
+	Informational
+	Successful
+	Redirected
+	ClientError
+	ServerError
+	numClasses
+)
+
+// String returns the class as SlimFaas for .NET labels it, such as "2xx".
+func (c Class) String() string {
+	return [numClasses]string{"aborted", "1xx", "2xx", "3xx", "4xx", "5xx"}[c]
+}
+
+// ClassOf returns the class of a status. An invalid status counts as Aborted.
+func ClassOf(status int) Class {
+	if status < http.StatusContinue || status > 599 {
+		return Aborted
+	}
+	return Class(status / 100) //nolint:gosec // 1 to 5
+}
+
+// NumBuckets is the number of duration buckets: up to 1, 2, 4 … 4,194,304 ms (70 minutes), and one for
+// longer calls.
+const NumBuckets = 24
+
+// BucketBound returns the upper bound in seconds of any bucket but the last.
+func BucketBound(bucket int) float64 { return float64(uint64(1)<<bucket) / 1000 }
+
+// Calls holds a duration histogram for each status class. The zero value is ready to use, and it is safe for
+// concurrent use.
+type Calls struct {
+	classes [numClasses]histogram
+}
+
+type histogram struct {
+	buckets [NumBuckets]atomic.Uint64
+	nanos   atomic.Uint64
+}
+
+// Count records a completed call.
+func (c *Calls) Count(class Class, took time.Duration) {
+	d := &c.classes[class]
+	nanos := uint64(max(took, 1)) //nolint:gosec // above 0
+	d.nanos.Add(nanos)
+	d.buckets[min(bits.Len64((nanos-1)/uint64(time.Millisecond)), NumBuckets-1)].Add(1)
+}
+
+// ClassStats is a snapshot of the calls in one status class.
+type ClassStats struct {
+	Class      Class
+	Count      uint64
+	Seconds    float64            // total duration
+	Cumulative [NumBuckets]uint64 // calls that took at most each bucket's bound; the last has all
+}
+
+// Stats returns a snapshot for every class, including those without calls.
+func (c *Calls) Figures /*→Stats*/ () (all [numClasses]ClassStats) {
+	for class := range all {
+		f, d := &all[class], &c.classes[class]
+		f.Class, f.Seconds = Class(class), time.Duration(d.nanos.Load()).Seconds() //nolint:gosec // fits for 292 years
+		for i := range d.buckets {
+			f.Count += d.buckets[i].Load()
+			f.Cumulative[i] = f.Count
+		}
+	}
+	return all
+}
+
+// Add adds the counts of other to f. It leaves f.Class unchanged.
+func (f *ClassStats) Add(other ClassStats) {
+	f.Count += other.Count
+	f.Seconds += other.Seconds
+	for i, n := range other.Cumulative {
+		f.Cumulative[i] += n
+	}
+}
+
+// Kind is the way in which a function was called.
+type Kind uint8
+
+const (
+	// Sync is a call whose caller waits for the response.
+	Sync Kind = iota
+	// Async is an attempt of an async call.
+	Async
+	// Event is the delivery of an event.
+	Event
+	numKinds
+)
+
+// String returns the kind's metric label.
+func (k Kind) String() string { return [numKinds]string{"sync", "async", "event"}[k] }
+
+// Function counts the calls of one function. Counters are allocated on first use, so a function that is never
+// called takes almost no memory. It is safe for concurrent use.
+type Function struct {
+	kinds [numKinds]atomic.Pointer[Calls]
+}
+
+// Count records a completed call.
+func (f *Function) Count(kind Kind, class Class, took time.Duration) {
+	loadOrCreate(&f.kinds[kind]).Count(class, took)
+}
+
+// ByKind yields the counters of each kind of call that has occurred.
+func (f *Function) Called /*→ByKind*/ (yield func(Kind, *Calls) bool) {
+	for kind := range numKinds {
+		if calls := f.kinds[kind].Load(); calls != nil && !yield(kind, calls) {
+			return
+		}
+	}
+}
+
+// Totals returns how many calls of all kinds have ended, and how many of those failed with a 5xx status or
+// were aborted.
+func (f *Function) Ended /*→Totals*/ () (all, failed uint64) {
+	for _, calls := range f.Called {
+		for class := range calls.classes {
+			var n uint64
+			for i := range calls.classes[class].buckets {
+				n += calls.classes[class].buckets[i].Load()
+			}
+			all += n
+			if Class(class) == ServerError || Class(class) == Aborted { //nolint:gosec // one of six
+				failed += n
+			}
+		}
+	}
+	return all, failed
+}
+
+// loadOrCreate returns the counters that ptr points to, allocating them on first use.
+func loadOrCreate(ptr *atomic.Pointer[Calls]) *Calls {
+	if calls := ptr.Load(); calls != nil {
+		return calls
+	}
+	ptr.CompareAndSwap(nil, new(Calls))
+	return ptr.Load()
+}

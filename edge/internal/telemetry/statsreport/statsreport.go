@@ -1,0 +1,78 @@
+// Package statsreport submits this edge's call counts to the statistics that the queue stores. It samples the
+// counters kept for the metrics, so it adds no cost per call.
+package statsreport
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/stats"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// sampleInterval is the finest resolution of the statistics.
+const sampleInterval = 10 * time.Second
+
+// Run samples the counters at the end of each interval and submits their increase, until ctx ends.
+func Run(ctx context.Context, functions *replica.Set, outbox *stats.Outbox) {
+	r := &sampler{functions: functions, add: outbox.Add, lastSample: time.Now()}
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	sending.Go(func() { outbox.Run(ctx, func(now time.Time, _ bool) { r.sampleAll(now) }) })
+	for notify.Pause(ctx, time.Until(time.Now().Truncate(sampleInterval).Add(sampleInterval))) {
+		r.sampleAll(time.Now())
+	}
+}
+
+// sampler turns the functions' cumulative counters into per-interval entries.
+type sampler struct {
+	functions *replica.Set
+	add       func(time.Time, *wire.StatsEntry)
+
+	mu         sync.Mutex // guards the fields below
+	lastSample time.Time
+	previous   map[*replica.Function]totals
+}
+
+type totals struct {
+	calls, errors uint64
+	seconds       float64
+}
+
+func (r *sampler) sampleAll(now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	middle := now.Add(-now.Sub(r.lastSample) / 2) // falls in the right interval despite small clock skew
+	current := make(map[*replica.Function]totals, len(r.previous))
+	for _, f := range r.functions.All() {
+		current[f] = r.submitDelta(f, middle)
+	}
+	for f := range r.previous {
+		if _, exists := current[f]; !exists {
+			r.submitDelta(f, middle) // the last calls of a removed function
+		}
+	}
+	r.lastSample, r.previous = now, current
+}
+
+// submitDelta adds an entry if the function was called since the last sample, and returns its current totals.
+func (r *sampler) submitDelta(f *replica.Function, at time.Time) (current totals) {
+	before := r.previous[f]
+	current.calls, current.errors = f.Calls.Ended()
+	if current.calls == before.calls {
+		return before
+	}
+	for _, calls := range f.Calls.Called {
+		for _, class := range calls.Figures() {
+			current.seconds += class.Seconds
+		}
+	}
+	r.add(at, &wire.StatsEntry{Function: f.Name(), What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{
+		Calls: uint32(current.calls - before.calls), Errors: uint32(current.errors - before.errors),
+		Seconds: float32(current.seconds - before.seconds),
+	}}})
+	return current
+}
