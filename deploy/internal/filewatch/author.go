@@ -8,102 +8,103 @@ import (
 )
 
 const (
-	// lookEvery is how often it is read how much the function has written.
-	lookEvery = 100 * time.Millisecond
-	// soon after a change was told, and the function was started again for it, the same change is that of the new
-	// start.
-	soon = 10 * time.Second
-	// sure is how many starts in a row must each have been followed by the same change.
-	sure = 2
+	// sampleInterval is how often the application's write counters are read.
+	sampleInterval = 100 * time.Millisecond
+	// restartWindow is the time after a reported change in which another change of the same file is suspected
+	// to come from the restart that the report caused.
+	restartWindow = 10 * time.Second
+	// restartsToLearn is how many consecutive restarts must change a file before it counts as written at
+	// startup.
+	restartsToLearn = 2
 	// writebackDelay exceeds the time for which the kernel leaves a written page dirty, which is 30 s by default.
 	writebackDelay = time.Minute
 )
 
-// evidence is what the system says about the writer of a file.
+// evidence is what the operating system reveals about the writer of a file.
 type evidence struct {
-	known bool // the system says anything at all
-	holds bool // a process of the function has the file open for writing
-	wrote bool // the function has written something in the moment before
+	known          bool // false if the system provides no evidence
+	openForWriting bool // a process of the application has the file open for writing
+	wrote          bool // the application wrote something just before the change
 }
 
-// author says who has changed a file: the function or a person.
-type author struct {
-	dir     string
-	system  witness
-	streaks map[string]int         // the files last reported, and how often in a row each was reported again soon
-	at      time.Time              // when they were reported
-	learned map[string]bool        // files that change with each start
-	ours    map[string]bool        // files whose last change was the function's
-	ends    map[string]fingerprint // of files that changed recently
+// classifier decides whether the application or the user changed a file.
+type classifier struct {
+	dir            string
+	monitor        writeMonitor
+	streaks        map[string]int         // for each file last reported, its consecutive repeats within restartWindow
+	reportedAt     time.Time              // when they were reported
+	writtenAtStart map[string]bool        // files that change at every start
+	writtenByApp   map[string]bool        // files whose last change came from the application
+	fingerprints   map[string]fingerprint // of files that changed recently
 }
 
-func newAuthor(o Options) *author {
-	return &author{
-		dir: o.Dir, system: newWitness(o),
-		learned: map[string]bool{}, ours: map[string]bool{}, ends: map[string]fingerprint{},
+func newClassifier(o Options) *classifier {
+	return &classifier{
+		dir: o.Dir, monitor: newWriteMonitor(o),
+		writtenAtStart: map[string]bool{}, writtenByApp: map[string]bool{}, fingerprints: map[string]fingerprint{},
 	}
 }
 
-// look reads how much the function has written until now, so that more of it can be seen later.
-func (a *author) look() { a.system.look(time.Now()) }
+// sampleWrites records the application's write counters, as a baseline for later changes.
+func (a *classifier) sampleWrites() { a.monitor.recordSample(time.Now()) }
 
-// tell remembers what the function is started again for.
-func (a *author) tell(names []string, now time.Time) {
+// recordReported notes the files whose change is about to restart the application.
+func (a *classifier) recordReported(names []string, now time.Time) {
 	streaks := make(map[string]int, len(names))
 	for _, name := range names {
 		streaks[name] = 0
-		if before, again := a.streaks[name]; again && now.Sub(a.at) < soon {
+		if before, again := a.streaks[name]; again && now.Sub(a.reportedAt) < restartWindow {
 			streaks[name] = before + 1
 		}
 	}
-	a.streaks, a.at = streaks, now
+	a.streaks, a.reportedAt = streaks, now
 }
 
-// remember takes the fingerprint of a data file if its last page may still be dirty.
-func (a *author) remember(name string, info fs.FileInfo) {
-	if !info.Mode().IsRegular() || time.Since(info.ModTime()) > writebackDelay || ofPeople.MatchString(info.Name()) {
+// rememberFingerprint takes the fingerprint of a data file if its last page may still be dirty.
+func (a *classifier) rememberFingerprint(name string, info fs.FileInfo) {
+	if !info.Mode().IsRegular() || time.Since(info.ModTime()) > writebackDelay || sourceFiles.MatchString(info.Name()) {
 		return
 	}
-	if len(a.ends) >= maxPaths {
-		clear(a.ends)
+	if len(a.fingerprints) >= maxPaths {
+		clear(a.fingerprints)
 	}
-	a.ends[name] = takeFingerprint(filepath.Join(a.dir, name), info.Size())
+	a.fingerprints[name] = takeFingerprint(filepath.Join(a.dir, name), info.Size())
 }
 
-// wrote says whether the function has written a file that has just changed.
-func (a *author) wrote(name string, now time.Time) bool {
-	if ofPrograms.MatchString(name) {
+// isAppWrite reports whether the application made the change that was just seen in a file.
+func (a *classifier) isAppWrite(name string, now time.Time) bool {
+	if generatedFiles.MatchString(name) {
 		return true
 	}
-	if a.streaks[name] >= sure && now.Sub(a.at) < soon && len(a.learned) < maxPaths {
-		a.learned[name] = true
+	if a.streaks[name] >= restartsToLearn && now.Sub(a.reportedAt) < restartWindow && len(a.writtenAtStart) < maxPaths {
+		a.writtenAtStart[name] = true
 	}
 	path := filepath.Join(a.dir, name)
 	info, err := os.Lstat(path)
 	if err != nil {
-		return a.ours[name] || own(filepath.Base(name), a.system.of(path, now, false), a.learned[name])
+		return a.writtenByApp[name] || attributeToApp(filepath.Base(name), a.monitor.evidenceFor(path, now, false), a.writtenAtStart[name])
 	}
-	inPlace := a.ours[name] || info.Mode().IsRegular() && a.ends[name].extendedTo(path, info.Size())
-	ours := own(filepath.Base(name), a.system.of(path, now, inPlace), a.learned[name])
+	inPlace := a.writtenByApp[name] || info.Mode().IsRegular() && a.fingerprints[name].extendedTo(path, info.Size())
+	byApp := attributeToApp(filepath.Base(name), a.monitor.evidenceFor(path, now, inPlace), a.writtenAtStart[name])
 	if info.Size() > 0 { // the writer of a file that was just truncated is not known yet
-		a.remember(name, info)
-		if len(a.ours) >= maxPaths {
-			clear(a.ours)
+		a.rememberFingerprint(name, info)
+		if len(a.writtenByApp) >= maxPaths {
+			clear(a.writtenByApp)
 		}
-		a.ours[name] = ours
+		a.writtenByApp[name] = byApp
 	}
-	return ours
+	return byApp
 }
 
-// own judges. learned says that the file has changed after each of several starts.
-func own(name string, e evidence, learned bool) bool {
+// attributeToApp reports whether the evidence points to the application as the writer of the named file.
+func attributeToApp(name string, e evidence, writtenAtStart bool) bool {
 	switch {
-	case e.holds:
+	case e.openForWriting:
 		return true
-	case ofPeople.MatchString(name):
-		return e.wrote && learned // a person may save a program while it writes something else
+	case sourceFiles.MatchString(name):
+		return e.wrote && writtenAtStart // the user may save a source file while the application writes another
 	case e.known:
 		return e.wrote
 	}
-	return learned
+	return writtenAtStart
 }

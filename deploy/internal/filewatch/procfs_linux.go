@@ -1,30 +1,32 @@
 package filewatch
 
 import (
-	"bytes"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/prometheus/procfs"
 )
 
 // maxProcesses limits the processes of one application that are inspected.
 const maxProcesses = 200
 
-// amount holds the write counters of /proc/PID/io.
-type amount struct {
-	calls uint64 // bytes passed to write, also for sockets and pipes
-	disks uint64 // bytes of page cache that went from clean to dirty
+// ioCounters holds the write counters of /proc/PID/io.
+type ioCounters struct {
+	written uint64 // bytes passed to write, also for sockets and pipes
+	dirtied uint64 // bytes of page cache that went from clean to dirty
 }
 
-// withChildren adds the processes that others have started: `npm start` writes nothing itself.
+// withChildren returns pids and their descendants, because a wrapper such as `npm start` writes nothing
+// itself. It parses /proc/PID/task/TID/children itself, because procfs does not expose that file.
 func withChildren(pids []int) []int {
 	all := slices.Clone(pids)
 	for i := 0; i < len(all) && len(all) < maxProcesses; i++ {
 		threads, _ := filepath.Glob(filepath.Join("/proc", strconv.Itoa(all[i]), "task", "*", "children"))
 		for _, thread := range threads {
-			children, _ := os.ReadFile(thread) // none: it has ended
+			children, _ := os.ReadFile(thread) // empty if the thread has exited
 			for _, word := range strings.Fields(string(children)) {
 				if pid, err := strconv.Atoi(word); err == nil && !slices.Contains(all, pid) {
 					all = append(all, pid)
@@ -35,38 +37,36 @@ func withChildren(pids []int) []int {
 	return all
 }
 
-// written is what each process has written until now.
-func written(pids []int) map[int]amount {
-	out := make(map[int]amount, len(pids))
+// readIOCounters returns the write counters of the processes that are still running, by pid.
+func readIOCounters(pids []int) map[int]ioCounters {
+	out := make(map[int]ioCounters, len(pids))
 	for _, pid := range pids {
-		content, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "io"))
-		if err == nil { // else it has ended
-			out[pid] = amount{calls: counter(content, "wchar: "), disks: counter(content, "\nwrite_bytes: ")}
+		proc, err := procfs.NewProc(pid)
+		if err != nil {
+			continue // the process has exited
+		}
+		if counters, err := proc.IO(); err == nil {
+			out[pid] = ioCounters{written: counters.WChar, dirtied: counters.WriteBytes}
 		}
 	}
 	return out
 }
 
-func counter(content []byte, name string) uint64 {
-	_, rest, _ := bytes.Cut(content, []byte(name))
-	number, _, _ := bytes.Cut(rest, []byte("\n"))
-	value, _ := strconv.ParseUint(string(number), 10, 64) // the kernel writes digits
-	return value
-}
-
-// openForWriting are the files that processes have open so.
-func openForWriting(pids []int) map[string]bool {
+// filesOpenForWriting returns the set of paths that the processes have open for writing. It reads
+// /proc/PID/fd itself: procfs does not expose the mode of the links, and reading fdinfo for every descriptor
+// instead would be too slow for a check that runs on each file event.
+func filesOpenForWriting(pids []int) map[string]bool {
 	out := map[string]bool{}
 	for _, pid := range pids {
 		process := filepath.Join("/proc", strconv.Itoa(pid))
-		files, _ := os.ReadDir(filepath.Join(process, "fd")) // none: it has ended
+		files, _ := os.ReadDir(filepath.Join(process, "fd")) // empty if the process has exited
 		for _, f := range files {
 			path, err := os.Readlink(filepath.Join(process, "fd", f.Name()))
 			if err != nil || !strings.HasPrefix(path, "/") || out[path] {
 				continue
 			}
 			if mode, err := os.Lstat(filepath.Join(process, "fd", f.Name())); err == nil && mode.Mode()&0o200 != 0 {
-				out[strings.TrimSuffix(path, " (deleted)")] = true // the link's own mode says how the file is open
+				out[strings.TrimSuffix(path, " (deleted)")] = true // the link's mode reflects the open mode
 			}
 		}
 	}

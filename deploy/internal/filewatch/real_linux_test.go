@@ -15,17 +15,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// real is an application that writes files of its own when it is called.
-type real struct {
-	needs   string // a line for the shell that fails where something is not installed
-	files   map[string]string
-	prepare string // a line for the shell, before anybody watches
-	command string // listens on $PORT
+// realApp is an application that writes files when it serves a request.
+type realApp struct {
+	precondition string // shell command that fails if a dependency is not installed
+	files        map[string]string
+	prepare      string // shell command that runs before watching starts
+	command      string // listens on $PORT
 }
 
-var reals = map[string]real{
+var realApps = map[string]realApp{
 	"Flask with SQLite": {
-		needs: "python3 -c 'import flask'",
+		precondition: "python3 -c 'import flask'",
 		files: map[string]string{"app.py": `import os, sqlite3
 from flask import Flask
 
@@ -48,7 +48,7 @@ app.run(port=int(os.environ["PORT"]))
 		command: "python3 app.py; :",
 	},
 	"node with uploads and a log": {
-		needs: "command -v node",
+		precondition: "command -v node",
 		files: map[string]string{"server.js": `const fs = require('node:fs')
 let calls = 0
 fs.mkdirSync('uploads', { recursive: true })
@@ -64,7 +64,7 @@ require('node:http').createServer((req, res) => {
 		command: "node server.js; :",
 	},
 	"node that logs all the time": {
-		needs: "command -v node",
+		precondition: "command -v node",
 		files: map[string]string{"rows.csv": "id\n", "server.js": `const fs = require('node:fs')
 const log = fs.openSync('server.log', 'a')
 setInterval(() => {
@@ -82,35 +82,35 @@ require('node:http').createServer((req, res) => {
 		command: "node server.js; :",
 	},
 	"Django that migrates when it starts": {
-		needs:   "python3 -c 'import django' && command -v django-admin",
-		prepare: "django-admin startproject mysite .",
-		command: "python3 manage.py migrate; python3 manage.py runserver --noreload $PORT",
+		precondition: "python3 -c 'import django' && command -v django-admin",
+		prepare:      "django-admin startproject mysite .",
+		command:      "python3 manage.py migrate; python3 manage.py runserver --noreload $PORT",
 	},
 }
 
-// TestRealApplications counts how often the watch is right: about what the application writes itself, and about what
-// a person saves, also just before, during and after a call.
+// TestRealApplications measures how often Watch ignores an application's own writes and reports the user's
+// saves, which happen close in time to requests.
 func TestRealApplications(t *testing.T) {
 	rounds := 3
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		rounds = 100
 	}
-	for name, app := range reals {
+	for name, app := range realApps {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if exec.CommandContext(t.Context(), "sh", "-c", app.needs).Run() != nil {
-				t.Skipf("`%s` fails here", app.needs)
+			if exec.CommandContext(t.Context(), "sh", "-c", app.precondition).Run() != nil {
+				t.Skipf("`%s` fails here", app.precondition)
 			}
 			var leader atomic.Int64
 			p := newProject(t, app.files)
-			p.shell(app.prepare)
+			p.runShell(app.prepare)
 			p.output = filepath.Join(t.TempDir(), "output")
 			out, err := os.Create(p.output)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer out.Close()
-			p.watch(func() []int { return []int{int(leader.Load())} }) // a shell, which starts the others
+			p.startWatch(func() []int { return []int{int(leader.Load())} }) // a shell, which starts the others
 			port := freePort(t)
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", app.command)
 			cmd.Dir, cmd.Env = p.dir, append(os.Environ(), "PORT="+port, "PYTHONDONTWRITEBYTECODE=")
@@ -130,50 +130,50 @@ func TestRealApplications(t *testing.T) {
 				}
 			}()
 			url := "http://127.0.0.1:" + port
-			testkit.Eventually(t, 6*patience, "the application answers", func() bool { return call(t, url) == nil })
-			calm, heard := 0, 0
-			wrong := p.calm() // its start counts as a call
-			if len(wrong) > 0 {
-				calm--
+			testkit.Eventually(t, 6*reportTimeout, "the application answers", func() bool { return httpGet(t, url) == nil })
+			ignored, detected := 0, 0
+			falseReports := p.drainReports() // its startup counts as one request
+			if len(falseReports) > 0 {
+				ignored--
 			}
 			for i := range rounds {
-				if err := call(t, url); err != nil {
+				if err := httpGet(t, url); err != nil {
 					t.Fatal(err)
 				}
-				if told := p.calm(); len(told) == 0 {
-					calm++
+				if reported := p.drainReports(); len(reported) == 0 {
+					ignored++
 				} else {
-					wrong = append(wrong, told...)
+					falseReports = append(falseReports, reported...)
 				}
 				name := []string{"views.py", "settings.json", "notes"}[i%3]
 				p.write(name, fmt.Sprint("version ", i))
-				if told := p.hear(); len(told) == 1 && told[0] == name {
-					heard++
+				if reported := p.waitForReports(); len(reported) == 1 && reported[0] == name {
+					detected++
 				}
 			}
 			t.Logf(
-				"right about %d of %d calls that write (wrong: %q), and about %d of %d files that a person saves",
-				calm, rounds, wrong, heard, rounds,
+				"ignored the writes of %d of %d requests (falsely reported: %q), and detected %d of %d saves by the user",
+				ignored, rounds, falseReports, detected, rounds,
 			)
-			if few := max(1, rounds/20); rounds-calm > few || rounds-heard > few {
-				t.Error("this is too often wrong")
+			if tolerance := max(1, rounds/20); rounds-ignored > tolerance || rounds-detected > tolerance {
+				t.Error("too many changes were misclassified")
 			}
 		})
 	}
 }
 
-func call(t *testing.T, url string) error {
+func httpGet(t *testing.T, url string) error {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
-	answer, err := http.DefaultClient.Do(r)
+	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	_, err = io.Copy(io.Discard, answer.Body)
+	defer resp.Body.Close()
+	_, err = io.Copy(io.Discard, resp.Body)
 	return err
 }
 

@@ -11,48 +11,48 @@ import (
 
 const (
 	ignoreFile = ".gitignore"
-	// maxIgnoreFile is more than people write into one.
-	maxIgnoreFile = 1 << 20
+	// maxIgnoreFileBytes is far above the size of any handwritten .gitignore.
+	maxIgnoreFileBytes = 1 << 20
 )
 
-// rules say what no person writes.
-type rules struct {
-	dir   string
-	above string // the path from the top of the repository to dir
-	git   *gitignore.Matcher
+// ignoreRules decide which files and directories are not watched.
+type ignoreRules struct {
+	dir        string
+	repoPrefix string // path of dir relative to the repository root
+	git        *gitignore.Matcher
 }
 
-// newRules reads those of the repository that dir lies in, down to dir.
-func newRules(dir string) *rules {
-	top := dir
+// newIgnoreRules loads the .gitignore files from the root of the enclosing repository down to dir.
+func newIgnoreRules(dir string) *ignoreRules {
+	root := dir
 	for at := dir; ; at = filepath.Dir(at) {
 		if _, err := os.Stat(filepath.Join(at, ".git")); err == nil {
-			top = at
+			root = at
 			break
 		}
 		if at == filepath.Dir(at) {
 			break
 		}
 	}
-	r := &rules{dir: dir, git: gitignore.New(top, gitignore.MaxIgnoreFileSize(maxIgnoreFile))}
-	r.above, _ = filepath.Rel(top, dir) // top is above dir
-	for at := range r.above {
-		if os.IsPathSeparator(r.above[at]) {
-			r.git.AddFromFile(filepath.Join(top, r.above[:at], ignoreFile), filepath.ToSlash(r.above[:at]))
+	r := &ignoreRules{dir: dir, git: gitignore.New(root, gitignore.MaxIgnoreFileSize(maxIgnoreFileBytes))}
+	r.repoPrefix, _ = filepath.Rel(root, dir) // cannot fail: root contains dir
+	for at := range r.repoPrefix {
+		if os.IsPathSeparator(r.repoPrefix[at]) {
+			r.git.AddFromFile(filepath.Join(root, r.repoPrefix[:at], ignoreFile), filepath.ToSlash(r.repoPrefix[:at]))
 		}
 	}
 	return r
 }
 
-// read adds the rules that a folder has of its own.
-func (r *rules) read(name string) {
-	if within := filepath.ToSlash(filepath.Join(r.above, name)); within != "." { // those on top are there
+// loadDir adds the .gitignore of a directory, named relative to r.dir.
+func (r *ignoreRules) loadDir(name string) {
+	if within := filepath.ToSlash(filepath.Join(r.repoPrefix, name)); within != "." { // the root's file is already loaded
 		r.git.AddFromFile(filepath.Join(r.dir, name, ignoreFile), within)
 	}
 }
 
-// libraries are folders that package managers and tools fill.
-var libraries = map[string]bool{
+// dependencyDirs are the names of directories that package managers and tools fill.
+var dependencyDirs = map[string]bool{
 	"node_modules":     true,
 	"bower_components": true,
 	"__pycache__":      true,
@@ -61,37 +61,37 @@ var libraries = map[string]bool{
 	"site-packages":    true,
 }
 
-// leaveOut says whether a file or a folder is none that people write.
-func (r *rules) leaveOut(name string, folder bool) bool {
+// isIgnored reports whether changes to a file or directory should be ignored.
+func (r *ignoreRules) isIgnored(name string, isDir bool) bool {
 	base := filepath.Base(name)
-	if folder {
-		if libraries[base] || strings.HasPrefix(base, ".") { // .git, .venv, .next, .idea, .slimfaas
+	if isDir {
+		if dependencyDirs[base] || strings.HasPrefix(base, ".") { // .git, .venv, .next, .idea, .slimfaas
 			return true
 		}
 		if _, err := os.Stat(filepath.Join(r.dir, name, "pyvenv.cfg")); err == nil {
 			return true
 		}
-	} else if ofEditors.MatchString(base) {
+	} else if editorTempFiles.MatchString(base) {
 		return true
 	} else if base == ".env" || strings.HasPrefix(base, ".env.") {
-		return false // usually in .gitignore, and yet written by people
+		return false // usually in .gitignore, but edited by the user
 	}
-	return r.git.MatchPath(filepath.ToSlash(filepath.Join(r.above, name)), folder)
+	return r.git.MatchPath(filepath.ToSlash(filepath.Join(r.repoPrefix, name)), isDir)
 }
 
-// ofEditors are files that editors and file managers make beside those that people write.
-var ofEditors = regexp.MustCompile(
+// editorTempFiles matches the temporary and backup files of editors and file managers.
+var editorTempFiles = regexp.MustCompile(
 	`^(?:\.#.*|#.*#|.*~|.*\.sw[a-z]|4913|.*___jb_(?:tmp|old)___|\.goutputstream-.*|\.DS_Store|Thumbs\.db|desktop\.ini|` +
 		`\.fuse_hidden.*|\.nfs.*|.*\.(?:tmp|temp|bak|orig|part|crdownload))$`,
 )
 
-// written by programs: what they say, keep and compile. No function reads such a file when it starts, but that of an
-// earlier run.
-var ofPrograms = regexp.MustCompile(`(?i)(?:\.log(?:[.-].*)?|-(?:journal|wal|shm)|` +
+// generatedFiles matches logs, databases and compiler output. Programs write these, so a change never calls
+// for a restart.
+var generatedFiles = regexp.MustCompile(`(?i)(?:\.log(?:[.-].*)?|-(?:journal|wal|shm)|` +
 	`\.(?:pid|sock|py[co]|class|o|db|db3|sqlite|sqlite3|s3db|rdb|aof|ldb|mdb))$`)
 
-// ofPeople are the sources of programs and pages. Functions hardly ever write one.
-var ofPeople = regexp.MustCompile(`(?i)(?:^(?:makefile|dockerfile|gemfile|procfile|rakefile|\.env.*)|` +
+// sourceFiles matches source code and templates, which applications rarely write.
+var sourceFiles = regexp.MustCompile(`(?i)(?:^(?:makefile|dockerfile|gemfile|procfile|rakefile|\.env.*)|` +
 	`\.(?:pyi?|[cm]?[jt]sx?|vue|svelte|astro|rb|erb|haml|slim|rake|ru|php|phtml|twig|go|rs|java|kts?|scala|clj|exs?|` +
 	`[hl]?eex|cs|fs|vb|cshtml|razor|html?|s?css|sass|less|styl|jinja2?|j2|ejs|hbs|pug|mustache|tmpl|gohtml|graphql|gql|` +
 	`proto|sh|lua|p[lm]|dart|swift|c|cc|cpp|h|hpp))$`)

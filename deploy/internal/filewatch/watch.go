@@ -1,4 +1,5 @@
-// Package filewatch tells when people change the files of a function. What the function writes itself does not count.
+// Package filewatch reports when the user edits the files of an application, so that it can be restarted. It
+// ignores the files that the application writes itself, which would otherwise cause a restart loop.
 package filewatch
 
 import (
@@ -15,48 +16,52 @@ import (
 )
 
 const (
-	// quiet is how long nothing may change before what changed is told: editors write a file in several steps.
-	quiet = 100 * time.Millisecond
-	// longest is how long changes are gathered when they do not end.
-	longest = 2 * time.Second
-	// maxFolders is how many folders are watched. A project without its libraries has fewer.
-	maxFolders = 20_000
-	// maxPaths is how many changed files are remembered at a time. More are told as one change.
+	// debounceDelay is how long files must stay unchanged before changes are reported. Editors write a file
+	// in several steps.
+	debounceDelay = 100 * time.Millisecond
+	// maxDebounceDelay is how long a continuous stream of changes can delay the report.
+	maxDebounceDelay = 2 * time.Second
+	// maxDirs limits the watched directories. A project without its dependencies has fewer.
+	maxDirs = 20_000
+	// maxPaths limits the changed files that are remembered at a time. Further ones are not listed in the
+	// report.
 	maxPaths = 10_000
 )
 
 // Options configure Watch.
 type Options struct {
-	// Dir is watched with everything below it, except what .gitignore names and the folders of libraries.
+	// Dir is watched recursively, except for what .gitignore excludes and for dependency directories.
 	Dir string
 	// Files are absolute paths that are watched in any case, also outside Dir. They need not exist yet.
 	Files []string
-	// Processes lists the application's processes now, at least those that started the others.
+	// Processes returns the pids of the application. Descendants of these may be omitted.
 	Processes func() []int
 	// Output lists the files to which their stdout and stderr are copied. It may be nil.
 	Output func() []string
 }
 
-// Watch reports changes until ctx ends, except those that the application has made itself. Changes that come together
-// are reported in one call, as sorted paths relative to o.Dir. No change is seen while changed runs.
-func Watch(ctx context.Context, o Options, changed func(paths []string)) error {
+// Watch calls onChange for file changes until ctx is done, except for those that the application made itself.
+// Changes that come together are reported in one call, as sorted paths relative to o.Dir. No events are
+// processed while onChange runs.
+func Watch(ctx context.Context, o Options, onChange func(paths []string)) error {
 	dir, err := filepath.EvalSymlinks(o.Dir)
 	if err != nil {
-		return fmt.Errorf("finding the folder to watch: %w", err)
+		return fmt.Errorf("resolving the directory to watch: %w", err)
 	}
-	if o.Dir, err = filepath.Abs(dir); err != nil {
-		return fmt.Errorf("finding the folder to watch: %w", err)
+	o.Dir, err = filepath.Abs(dir)
+	if err != nil {
+		return fmt.Errorf("resolving the directory to watch: %w", err)
 	}
-	files, err := fsnotify.NewWatcher()
+	notifier, err := fsnotify.NewWatcher()
 	if err != nil {
 		return fmt.Errorf("watching files: %w", err)
 	}
-	defer func() { _ = files.Close() }() // nothing is lost with it
-	w := &watcher{dir: o.Dir, extra: resolveLinks(o.Files), files: files, author: newAuthor(o), gathered: map[string]bool{}}
-	if err := w.anew(); err != nil {
+	defer func() { _ = notifier.Close() }()
+	w := &watcher{dir: o.Dir, extra: resolveLinks(o.Files), notifier: notifier, classifier: newClassifier(o), pending: map[string]bool{}}
+	if err := w.rebuildWatches(); err != nil {
 		return err
 	}
-	return w.run(ctx, changed)
+	return w.run(ctx, onChange)
 }
 
 // resolveLinks returns the paths under which changes of files are reported: each file itself, and its target if it is
@@ -74,65 +79,64 @@ func resolveLinks(files []string) map[string]bool {
 	return paths
 }
 
-// watcher is one Watch.
+// watcher holds the state of one call of Watch.
 type watcher struct {
-	dir      string
-	files    *fsnotify.Watcher
-	rules    *rules
-	author   *author
-	extra    map[string]bool // Options.Files
-	folders  map[string]bool // watched for all of their files, by path
-	gathered map[string]bool // what people have changed: whether the file was there before
-	since    time.Time       // of the first of them
-	latest   time.Time       // of the last of them
+	dir         string
+	notifier    *fsnotify.Watcher
+	rules       *ignoreRules
+	classifier  *classifier
+	extra       map[string]bool // Options.Files
+	dirs        map[string]bool // directories in which all files are watched
+	pending     map[string]bool // unreported changes; the value is whether the file existed before
+	firstChange time.Time       // time of the first pending change
+	lastChange  time.Time       // time of the last pending change
 }
 
-func (w *watcher) run(ctx context.Context, changed func([]string)) error {
-	tell, look := time.NewTimer(0), time.NewTicker(lookEvery)
-	<-tell.C
-	defer tell.Stop()
-	defer look.Stop()
+func (w *watcher) run(ctx context.Context, onChange func([]string)) error {
+	debounce, sampler := time.NewTimer(0), time.NewTicker(sampleInterval)
+	<-debounce.C
+	defer debounce.Stop()
+	defer sampler.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-look.C:
-			w.author.look()
-		case err, ok := <-w.files.Errors:
+		case <-sampler.C:
+			w.classifier.sampleWrites()
+		case err, ok := <-w.notifier.Errors:
 			if !ok {
-				return errors.New("watching files has ended")
+				return errors.New("file watcher closed unexpectedly")
 			}
 			if !errors.Is(err, fsnotify.ErrEventOverflow) {
 				return fmt.Errorf("watching files: %w", err)
 			}
-			if err := w.anew(); err != nil { // so much has changed that some of it was not told
+			if err := w.rebuildWatches(); err != nil { // events were lost in the overflow
 				return err
 			}
-			w.gather(w.dir, true)
-			tell.Reset(quiet)
-		case e, ok := <-w.files.Events:
+			w.addPending(w.dir, true)
+			debounce.Reset(debounceDelay)
+		case e, ok := <-w.notifier.Events:
 			if !ok {
-				return errors.New("watching files has ended")
+				return errors.New("file watcher closed unexpectedly")
 			}
-			if err := w.event(e); err != nil {
+			if err := w.handleEvent(e); err != nil {
 				return err
 			}
-			if len(w.gathered) > 0 {
-				tell.Reset(min(quiet-time.Since(w.latest), longest-time.Since(w.since)))
+			if len(w.pending) > 0 {
+				debounce.Reset(min(debounceDelay-time.Since(w.lastChange), maxDebounceDelay-time.Since(w.firstChange)))
 			}
-		case <-tell.C:
+		case <-debounce.C:
 			paths := w.takeChanged()
 			if len(paths) == 0 {
 				continue
 			}
-			w.author.tell(paths, time.Now())
-			changed(paths)
+			w.classifier.recordReported(paths, time.Now())
+			onChange(paths)
 		}
 	}
 }
 
-// event takes one of the system's events.
-func (w *watcher) event(e fsnotify.Event) error {
+func (w *watcher) handleEvent(e fsnotify.Event) error {
 	name, err := filepath.Rel(w.dir, e.Name)
 	if err != nil || e.Op == fsnotify.Chmod {
 		return nil
@@ -144,113 +148,114 @@ func (w *watcher) event(e fsnotify.Event) error {
 		return nil
 	}
 	if w.extra[e.Name] {
-		w.file(name, e.Has(fsnotify.Create))
+		w.handleFileChange(name, e.Has(fsnotify.Create))
 		return nil
 	}
-	if !w.folders[filepath.Dir(e.Name)] { // the folder is watched only for a file of Options.Files
+	if !w.dirs[filepath.Dir(e.Name)] { // the directory is watched only for an entry of Options.Files
 		return nil
 	}
-	if ofPrograms.MatchString(name) {
-		w.author.system.sawLog(e.Name)
+	if generatedFiles.MatchString(name) {
+		w.classifier.monitor.trackLog(e.Name)
 	}
 	info, err := os.Lstat(e.Name)
-	folder := err == nil && info.IsDir()
-	if w.rules.leaveOut(name, folder) {
+	isDir := err == nil && info.IsDir()
+	if w.rules.isIgnored(name, isDir) {
 		return nil
 	}
-	if folder {
+	if isDir {
 		if !e.Has(fsnotify.Create) {
 			return nil
 		}
-		return w.add(name, func(file string) { w.file(file, true) }) // files may have come before it was watched
+		return w.watchTree(name, func(file string) { w.handleFileChange(file, true) }) // created before the watch began
 	}
 	if filepath.Base(name) == ignoreFile {
-		if err := w.anew(); err != nil {
+		if err := w.rebuildWatches(); err != nil {
 			return err
 		}
 	}
-	w.file(name, e.Has(fsnotify.Create))
+	w.handleFileChange(name, e.Has(fsnotify.Create))
 	return nil
 }
 
-// file gathers the change of a file, unless the function has made it.
-func (w *watcher) file(name string, created bool) {
-	if w.author.wrote(name, time.Now()) {
-		delete(w.gathered, name) // an earlier write may have come before the function's processes were known
+// handleFileChange records the change of a file, unless the application made it.
+func (w *watcher) handleFileChange(name string, created bool) {
+	if w.classifier.isAppWrite(name, time.Now()) {
+		delete(w.pending, name) // an earlier write may have preceded the discovery of its process
 		return
 	}
-	w.gather(name, !created)
+	w.addPending(name, !created)
 }
 
-func (w *watcher) gather(name string, before bool) {
-	w.latest = time.Now()
-	if len(w.gathered) == 0 {
-		w.since = w.latest
+func (w *watcher) addPending(name string, existed bool) {
+	w.lastChange = time.Now()
+	if len(w.pending) == 0 {
+		w.firstChange = w.lastChange
 	}
-	if _, known := w.gathered[name]; !known && len(w.gathered) < maxPaths {
-		w.gathered[name] = before
+	if _, known := w.pending[name]; !known && len(w.pending) < maxPaths {
+		w.pending[name] = existed
 	}
 }
 
-// takeChanged returns the gathered files, sorted, and forgets them.
-// Files that came and went in the meantime were an editor's own.
+// takeChanged returns the pending files, sorted, and clears them. It omits files that were created and
+// deleted again, such as an editor's temporary files.
 func (w *watcher) takeChanged() []string {
 	var all []string
-	for name, before := range w.gathered {
-		if _, err := os.Lstat(filepath.Join(w.dir, name)); before || err == nil {
+	for name, existed := range w.pending {
+		if _, err := os.Lstat(filepath.Join(w.dir, name)); existed || err == nil {
 			all = append(all, name)
 		}
 	}
-	clear(w.gathered)
+	clear(w.pending)
 	slices.Sort(all)
 	return all
 }
 
-// anew reads all rules again, and watches what they leave.
-func (w *watcher) anew() error {
-	for _, path := range w.files.WatchList() {
-		_ = w.files.Remove(path) // it may have gone
+// rebuildWatches reloads the ignore rules and watches all directories that they do not exclude.
+func (w *watcher) rebuildWatches() error {
+	for _, path := range w.notifier.WatchList() {
+		_ = w.notifier.Remove(path) // it may have been deleted
 	}
-	w.rules, w.folders = newRules(w.dir), map[string]bool{}
+	w.rules, w.dirs = newIgnoreRules(w.dir), map[string]bool{}
 	for path := range w.extra {
-		_ = w.files.Add(filepath.Dir(path)) // it may have gone, or not be ours to read
+		_ = w.notifier.Add(filepath.Dir(path)) // it may be missing or unreadable
 	}
-	return w.add(".", nil)
+	return w.watchTree(".", nil)
 }
 
-// add watches a folder and all below. found is told the files that are there.
-func (w *watcher) add(name string, found func(file string)) error {
-	below := []string{name}
-	for len(below) > 0 { // the folders on top first
-		name, below = below[0], below[1:]
+// watchTree watches a directory and its subdirectories. If found is not nil, it is called for each existing
+// file.
+func (w *watcher) watchTree(name string, found func(file string)) error {
+	queue := []string{name}
+	for len(queue) > 0 { // breadth first
+		name, queue = queue[0], queue[1:]
 		path := filepath.Join(w.dir, name)
-		w.folders[path] = true
-		if len(w.folders) > maxFolders {
+		w.dirs[path] = true
+		if len(w.dirs) > maxDirs {
 			return fmt.Errorf(
-				"%s has more than %d folders: name those in %s that no person writes", w.dir, maxFolders, ignoreFile,
+				"%s has more than %d folders: name those in %s that no person writes", w.dir, maxDirs, ignoreFile,
 			)
 		}
-		if err := w.files.Add(path); errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EMFILE) {
+		if err := w.notifier.Add(path); errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EMFILE) {
 			return fmt.Errorf(
 				"this system lets nobody watch more files (%w): name folders in %s that no person writes", err,
 				ignoreFile,
 			)
 		} else if err != nil {
-			continue // it has gone, or is not ours to read
+			continue // it is missing or unreadable
 		}
-		w.rules.read(name)
-		entries, _ := os.ReadDir(path) // what was read until an error is there
+		w.rules.loadDir(name)
+		entries, _ := os.ReadDir(path) // a partial listing is still useful
 		for _, e := range entries {
 			inner := filepath.Join(name, e.Name())
 			switch {
-			case w.rules.leaveOut(inner, e.IsDir()):
+			case w.rules.isIgnored(inner, e.IsDir()):
 			case e.IsDir():
-				below = append(below, inner)
+				queue = append(queue, inner)
 			case found != nil:
 				found(inner)
 			default:
 				if info, err := e.Info(); err == nil {
-					w.author.remember(inner, info)
+					w.classifier.rememberFingerprint(inner, info)
 				}
 			}
 		}

@@ -11,14 +11,15 @@ import (
 )
 
 const (
-	// fresh is how long the list of open files serves for further changes.
-	fresh = 2 * time.Millisecond
-	// members is how long the list of processes serves for looks that no change has asked for.
-	members = time.Second
-	// late is how long before the change of a file a write may belong to it.
-	late = 20 * time.Millisecond
-	// maxLooks are remembered, because a busy machine tells of a change seconds later.
-	maxLooks = 50
+	// processListAgeOnChange is the maximum age of the list of processes and open files when a change is
+	// classified.
+	processListAgeOnChange = 2 * time.Millisecond
+	// processListAgeOnSample is the maximum age of that list for periodic samples.
+	processListAgeOnSample = time.Second
+	// writeLag is how long before a file's timestamp the write that changed it may have been counted.
+	writeLag = 20 * time.Millisecond
+	// maxSamples is how many samples are kept. A busy machine may deliver an event seconds after the change.
+	maxSamples = 50
 	// maxLogFiles limits the log files whose sizes are sampled.
 	maxLogFiles = 100
 	// outputDelay gives the supervisor time to copy printed lines from a pipe into its log.
@@ -27,34 +28,34 @@ const (
 	sampleAttempts = 4
 )
 
-// witness infers from /proc whether the application wrote a file.
+// writeMonitor infers from /proc whether the application wrote a file.
 //
 // Linux does not tell an unprivileged watcher which process changed a file. It does count, per process, the bytes
 // passed to write and the page-cache bytes dirtied. A change is attributed to the application if those counters grew
 // at that moment by more than its logging explains.
-type witness struct {
-	group  func() []int
-	output func() []string
+type writeMonitor struct {
+	processes func() []int
+	output    func() []string
 	// countsPages is true if the watched file system charges dirtied pages to the writing process.
 	countsPages bool
 
-	pids   []int
-	open   map[string]bool // files that the processes have open for writing
-	listed time.Time       // when pids and open were read
-	logs   map[string]bool // log files that have changed; an application may reopen its log for each line
-	looks  []sample        // the newest last
+	pids     []int
+	open     map[string]bool // files that the processes have open for writing
+	listedAt time.Time       // when pids and open were read
+	logs     map[string]bool // log files that have changed; an application may reopen its log for each line
+	samples  []sample        // the newest last
 }
 
 // sample holds the application's counters at one moment.
 type sample struct {
-	at     time.Time
-	of     map[int]amount
-	files  map[string]int64 // sizes of the files that it has open or logs to
-	output map[string]int64 // sizes of the files to which the supervisor copies its stdout and stderr
+	at       time.Time
+	counters map[int]ioCounters
+	files    map[string]int64 // sizes of the files that it has open or logs to
+	output   map[string]int64 // sizes of the files to which the supervisor copies its stdout and stderr
 }
 
-func newWitness(o Options) witness {
-	return witness{group: o.Processes, output: o.Output, countsPages: countsDirtiedPages(o.Dir), logs: map[string]bool{}}
+func newWriteMonitor(o Options) writeMonitor {
+	return writeMonitor{processes: o.Processes, output: o.Output, countsPages: countsDirtiedPages(o.Dir), logs: map[string]bool{}}
 }
 
 func countsDirtiedPages(dir string) bool {
@@ -66,50 +67,50 @@ func countsDirtiedPages(dir string) bool {
 	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, unix.OVERLAYFS_SUPER_MAGIC:
 		return true
 	}
-	return false // for example tmpfs, ZFS, and folders shared with a virtual machine
+	return false // for example tmpfs, ZFS, and directories shared with a virtual machine
 }
 
-// sawLog notes a log file, whose growth explains some of the application's writes from now on.
-func (w *witness) sawLog(path string) {
+// trackLog notes a log file, whose growth explains some of the application's writes from now on.
+func (w *writeMonitor) trackLog(path string) {
 	if len(w.logs) >= maxLogFiles {
 		clear(w.logs) // those still in use come back with their next line
 	}
 	w.logs[path] = true
 }
 
-// look records a sample.
-func (w *witness) look(now time.Time) {
-	w.list(now, members)
-	w.looks = append(w.looks[max(0, len(w.looks)-maxLooks):], w.settledSample(w.before(now), ""))
+// recordSample takes a sample and appends it to the history.
+func (w *writeMonitor) recordSample(now time.Time) {
+	w.refreshProcesses(now, processListAgeOnSample)
+	w.samples = append(w.samples[max(0, len(w.samples)-maxSamples):], w.settledSample(w.sampleBefore(now), ""))
 }
 
-// list reads the processes and their open files, unless that was done within maxAge.
-func (w *witness) list(now time.Time, maxAge time.Duration) {
-	if now.Sub(w.listed) <= maxAge {
+// refreshProcesses reads the processes and their open files, unless that was done within maxAge.
+func (w *writeMonitor) refreshProcesses(now time.Time, maxAge time.Duration) {
+	if now.Sub(w.listedAt) <= maxAge {
 		return
 	}
-	pids := slices.Clone(w.group())
-	if len(w.looks) > 0 { // a replica that is being stopped has left the group, and may still write
-		pids = slices.AppendSeq(pids, maps.Keys(w.looks[len(w.looks)-1].of))
+	pids := slices.Clone(w.processes())
+	if len(w.samples) > 0 { // a replica that is being stopped has left the group, and may still write
+		pids = slices.AppendSeq(pids, maps.Keys(w.samples[len(w.samples)-1].counters))
 	}
 	slices.Sort(pids)
 	w.pids = withChildren(slices.Compact(pids))
-	w.open, w.listed = openForWriting(w.pids), now
+	w.open, w.listedAt = filesOpenForWriting(w.pids), now
 }
 
-// sample reads the counters and the file sizes. It tries a few times for a moment at which nothing is written in
+// takeSample reads the counters and the file sizes. It tries a few times for a moment at which nothing is written in
 // between, so that the two agree.
-func (w *witness) sample() sample {
+func (w *writeMonitor) takeSample() sample {
 	files := slices.AppendSeq(slices.Collect(maps.Keys(w.open)), maps.Keys(w.logs))
-	s := sample{of: written(w.pids)}
+	s := sample{counters: readIOCounters(w.pids)}
 	for range sampleAttempts {
-		first := s.of
+		first := s.counters
 		s.files = fileSizes(files)
 		if w.output != nil {
 			s.output = fileSizes(w.output())
 		}
-		s.of = written(w.pids)
-		if maps.Equal(first, s.of) {
+		s.counters = readIOCounters(w.pids)
+		if maps.Equal(first, s.counters) {
 			break
 		}
 	}
@@ -119,14 +120,14 @@ func (w *witness) sample() sample {
 
 // settledSample is like sample, but waits briefly while output that was printed since before may still be on its way
 // through the supervisor's pipe.
-func (w *witness) settledSample(before sample, path string) sample {
-	s := w.sample()
+func (w *writeMonitor) settledSample(before sample, path string) sample {
+	s := w.takeSample()
 	for range sampleAttempts {
-		if a := between(before, s, path); a.printed == 0 || a.bytes <= a.printed {
+		if a := activityBetween(before, s, path); a.printed == 0 || a.bytes <= a.printed {
 			break
 		}
 		time.Sleep(outputDelay)
-		s = w.sample()
+		s = w.takeSample()
 	}
 	return s
 }
@@ -141,37 +142,38 @@ func fileSizes(paths []string) map[string]int64 {
 	return sizes
 }
 
-// of returns the evidence about the writer of a file that has just changed.
-// inPlace says that the change may have touched only pages that were dirty already, which nobody is charged for.
-func (w *witness) of(path string, now time.Time, inPlace bool) evidence {
-	w.list(now, fresh)
+// evidenceFor returns the evidence about the writer of a file that has just changed. inPlace means that the
+// change may have touched only pages that were already dirty, which the kernel charges to no process.
+func (w *writeMonitor) evidenceFor(path string, now time.Time, inPlace bool) evidence {
+	w.refreshProcesses(now, processListAgeOnChange)
 	if w.open[path] {
-		return evidence{known: true, holds: true}
+		return evidence{known: true, openForWriting: true}
 	}
 	var stat syscall.Stat_t
 	if syscall.Lstat(path, &stat) != nil { // deleting leaves no trace in the counters, so any activity counts
-		return evidence{known: true, wrote: between(w.before(now), w.sample(), path).active()}
+		return evidence{known: true, wrote: activityBetween(w.sampleBefore(now), w.takeSample(), path).isActive()}
 	}
 	if stat.Size == 0 && len(w.pids) > 0 {
-		// Opening a file empties it before /proc shows anything, and can take long. A person's write makes another event.
+		// Opening a file truncates it before /proc shows anything, and can take long. If the user is the
+		// writer, the write itself causes another event.
 		return evidence{known: true, wrote: true}
 	}
 	changed := time.Unix(stat.Ctim.Unix())
 	if modified := time.Unix(stat.Mtim.Unix()); modified.Before(changed) && changed.Sub(modified) < time.Second {
 		changed = modified // it was written under another name, and then renamed
 	}
-	before := w.before(changed)
-	a := between(before, w.settledSample(before, path), path)
+	before := w.sampleBefore(changed)
+	a := activityBetween(before, w.settledSample(before, path), path)
 	mustDirtyPages := w.countsPages && !inPlace
 	return evidence{known: true, wrote: a.exited || a.bytes > a.printed && (a.pages > 0 || !mustDirtyPages)}
 }
 
-// before returns the last sample that was certainly taken before a change.
-func (w *witness) before(changed time.Time) sample {
+// sampleBefore returns the last sample that was certainly taken before a change.
+func (w *writeMonitor) sampleBefore(changed time.Time) sample {
 	var before sample
-	for i, look := range w.looks {
-		if i == 0 || changed.Sub(look.at) >= late {
-			before = look
+	for i, s := range w.samples {
+		if i == 0 || changed.Sub(s.at) >= writeLag {
+			before = s
 		}
 	}
 	return before
@@ -185,20 +187,20 @@ type activity struct {
 	printed int64 // bytes of stdout and stderr, which are part of bytes
 }
 
-func (a activity) active() bool { return a.exited || a.bytes > 0 }
+func (a activity) isActive() bool { return a.exited || a.bytes > 0 }
 
-// between compares two samples, for the file at path. A process that only the second sample has wrote all of its
+// activityBetween compares two samples, for the file at path. A process that only the second sample has wrote all of its
 // bytes in between.
-func between(before, after sample, path string) activity {
+func activityBetween(before, after sample, path string) activity {
 	var a activity
-	for pid := range before.of {
-		if _, running := after.of[pid]; !running {
+	for pid := range before.counters {
+		if _, running := after.counters[pid]; !running {
 			a.exited = true
 		}
 	}
-	for pid, now := range after.of {
-		a.bytes += int64(now.calls - before.of[pid].calls)
-		a.pages += int64(now.disks - before.of[pid].disks)
+	for pid, now := range after.counters {
+		a.bytes += int64(now.written - before.counters[pid].written)
+		a.pages += int64(now.dirtied - before.counters[pid].dirtied)
 	}
 	page := int64(os.Getpagesize())
 	roundUp := func(size int64) int64 { return (size + page - 1) / page * page }

@@ -4,13 +4,14 @@ package filewatch
 
 import "time"
 
-// witness: this system does not say what a process writes. What is left is to see the same change after each start.
-type witness struct{}
+// writeMonitor provides no evidence on this system. The classifier can only learn which files change at every
+// start.
+type writeMonitor struct{}
 
-func newWitness(Options) witness { return witness{} }
+func newWriteMonitor(Options) writeMonitor { return writeMonitor{} }
 
-func (*witness) look(time.Time) {}
+func (*writeMonitor) recordSample(time.Time) {}
 
-func (*witness) sawLog(string) {}
+func (*writeMonitor) trackLog(string) {}
 
-func (*witness) of(string, time.Time, bool) evidence { return evidence{} }
+func (*writeMonitor) evidenceFor(string, time.Time, bool) evidence { return evidence{} }

@@ -1,4 +1,4 @@
-// Package lookpath finds the program that a manifest names, and says what is not there.
+// Package lookpath finds the executable that a manifest's command names, and explains why if it cannot.
 package lookpath
 
 import (
@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// Program gives the path of the program that a command line names, in the working directory dir and with the environment env (lines
-// NAME=value). Its errors say what is missing: execve says ENOENT for half a dozen mistakes.
+// Program returns the path of the executable for argv, given the working directory dir and the environment
+// env (NAME=value). Its errors say what is missing, whereas execve returns ENOENT for many different causes.
 func Program(argv []string, dir string, env []string) (string, error) {
 	if len(argv) == 0 {
 		return "", errors.New("no command")
@@ -24,17 +24,17 @@ func Program(argv []string, dir string, env []string) (string, error) {
 		if !filepath.IsAbs(full) {
 			full = filepath.Join(dir, full)
 		}
-		return full, executable(full)
+		return full, checkExecutable(full)
 	}
-	for _, folder := range filepath.SplitList(variable(env, "PATH")) {
-		if !filepath.IsAbs(folder) {
+	for _, pathDir := range filepath.SplitList(lookupEnv(env, "PATH")) {
+		if !filepath.IsAbs(pathDir) {
 			continue
 		}
-		if full := filepath.Join(folder, program); executable(full) == nil {
+		if full := filepath.Join(pathDir, program); checkExecutable(full) == nil {
 			return full, nil
 		}
 	}
-	if own := self(); program == slimfaas && own != "" {
+	if own := findOwnExecutable(); program == slimfaas && own != "" {
 		return own, nil
 	}
 	return "", fmt.Errorf("%s is not in PATH", program)
@@ -43,13 +43,14 @@ func Program(argv []string, dir string, env []string) (string, error) {
 // slimfaas is the program that manifests name for `slimfaas files`.
 const slimfaas = "slimfaas"
 
-// self is the program slimfaas where it is in no folder of PATH: the one that runs now, or the one beside it.
-func self() string {
+// findOwnExecutable returns the slimfaas executable for when it is not in PATH: the one beside the running
+// program, or the running program itself. It returns "" if there is none.
+func findOwnExecutable() string {
 	own, err := os.Executable()
 	if err != nil {
 		return ""
 	}
-	if beside := filepath.Join(filepath.Dir(own), slimfaas); executable(beside) == nil {
+	if beside := filepath.Join(filepath.Dir(own), slimfaas); checkExecutable(beside) == nil {
 		return beside
 	}
 	if strings.HasPrefix(filepath.Base(own), slimfaas) { // slimfaas_linux_amd64
@@ -58,7 +59,7 @@ func self() string {
 	return ""
 }
 
-func executable(path string) error {
+func checkExecutable(path string) error {
 	info, err := os.Stat(path)
 	switch {
 	case err != nil:
@@ -69,8 +70,8 @@ func executable(path string) error {
 	return nil
 }
 
-// variable is the last value of a name in an environment.
-func variable(env []string, name string) string {
+// lookupEnv returns the last value of name in env.
+func lookupEnv(env []string, name string) string {
 	for i := len(env) - 1; i >= 0; i-- {
 		if value, ok := strings.CutPrefix(env[i], name+"="); ok {
 			return value

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestSlimfaasFindsItself: a manifest may name slimfaas where it is in no folder of PATH, as after the unpacking of an archive.
+// A manifest may run slimfaas even if it is not in PATH, for example right after unpacking a release archive.
 func TestSlimfaasFindsItself(t *testing.T) {
 	t.Parallel()
 	argv, dir := []string{"slimfaas", "files", "."}, t.TempDir()

@@ -1,5 +1,6 @@
-// Package statedir says where the stacks that `slimfaas up` starts keep their state: where the system wants the state of programs, and never in a
-// folder that somebody may commit, serve or copy into an image.
+// Package statedir locates the state of the stacks that `slimfaas up` starts. State lives in the system's
+// directory for application state, never in a project directory that might be committed, served or copied
+// into an image.
 package statedir
 
 import (
@@ -11,41 +12,42 @@ import (
 	"strings"
 )
 
-// Dir has a folder for each stack of the user.
-func Dir(environ []string) (string, error) {
+// Root returns the directory that holds one subdirectory for each of the user's stacks.
+func Root(environ []string) (string, error) {
 	variables := map[string]string{}
 	for _, line := range environ {
 		name, value, _ := strings.Cut(line, "=")
 		variables[name] = value
 	}
-	if dir := variables["XDG_STATE_HOME"]; filepath.IsAbs(dir) { // a relative one does not count, says its specification
-		return filepath.Join(dir, "slimfaas"), nil
+	if root := variables["XDG_STATE_HOME"]; filepath.IsAbs(root) { // the XDG specification ignores relative paths
+		return filepath.Join(root, "slimfaas"), nil
 	}
-	user := variables["HOME"]
-	if user == "" {
+	home := variables["HOME"]
+	if home == "" {
 		return "", errors.New("there is no place for the state: HOME is not set; set XDG_STATE_HOME to a folder")
 	}
 	if runtime.GOOS == "darwin" {
-		return filepath.Join(user, "Library", "Application Support", "slimfaas"), nil
+		return filepath.Join(home, "Library", "Application Support", "slimfaas"), nil
 	}
-	return filepath.Join(user, ".local", "state", "slimfaas"), nil
+	return filepath.Join(home, ".local", "state", "slimfaas"), nil
 }
 
-// Shared is the state directory of the stack that all folders share.
-func Shared(dir string) string { return filepath.Join(dir, "up") }
+// Shared returns the state directory of the stack that projects share by default.
+func Shared(root string) string { return filepath.Join(root, "up") }
 
-// Folder is the name by which a folder is remembered, whatever links lead to it.
-func Folder(path string) string {
+// Canonical returns path with symbolic links resolved, so that a project has one identity. On error it
+// returns path unchanged.
+func Canonical(path string) string {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		return real
 	}
 	return path
 }
 
-// Own is the state directory of a folder that has a stack of its own.
-func Own(dir, folder string) string {
-	folder = Folder(folder)
+// Dedicated returns the state directory of a project that runs its own stack.
+func Dedicated(root, projectDir string) string {
+	projectDir = Canonical(projectDir)
 	h := fnv.New32a()
-	_, _ = h.Write([]byte(folder)) // never fails
-	return filepath.Join(dir, fmt.Sprintf("%s-%08x", filepath.Base(folder), h.Sum32()))
+	_, _ = h.Write([]byte(projectDir)) // never fails
+	return filepath.Join(root, fmt.Sprintf("%s-%08x", filepath.Base(projectDir), h.Sum32()))
 }

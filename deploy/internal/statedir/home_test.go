@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestWhereTheStateIs(t *testing.T) {
+func TestRoot(t *testing.T) {
 	t.Parallel()
 	usual := "/home/ann/.local/state/slimfaas"
 	if runtime.GOOS == "darwin" {
@@ -22,20 +22,19 @@ func TestWhereTheStateIs(t *testing.T) {
 		{[]string{"HOME=/home/ann", "XDG_STATE_HOME=relative"}, usual},
 		{nil, ""},
 	} {
-		if got, err := Dir(c.environ); got != c.want || (err == nil) != (c.want != "") {
+		if got, err := Root(c.environ); got != c.want || (err == nil) != (c.want != "") {
 			t.Errorf("%v: %q, %v", c.environ, got, err)
 		}
 	}
 }
 
-// TestALinkLeadsToTheSameStack, and another folder of the same name does not.
-func TestALinkLeadsToTheSameStack(t *testing.T) {
+func TestDedicatedIsKeyedByResolvedPath(t *testing.T) {
 	t.Parallel()
-	folder, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
-	if err := os.Symlink(folder, link); err != nil {
+	dir, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
+	if err := os.Symlink(dir, link); err != nil {
 		t.Fatal(err)
 	}
-	if Own("/s", folder) != Own("/s", link) || Own("/s", "/a/x") == Own("/s", "/b/x") {
-		t.Errorf("%s %s", Own("/s", folder), Own("/s", link))
+	if Dedicated("/s", dir) != Dedicated("/s", link) || Dedicated("/s", "/a/x") == Dedicated("/s", "/b/x") {
+		t.Errorf("%s %s", Dedicated("/s", dir), Dedicated("/s", link))
 	}
 }

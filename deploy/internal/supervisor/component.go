@@ -37,28 +37,28 @@ func edgeName(i int) string   { return fmt.Sprintf("edge-%d", i) }
 func scalerName(i int) string { return fmt.Sprintf("scaler-%d", i) }
 
 // wants are all ports of a stack.
-func wants(c manifest.Cluster) []ports.Want {
-	var all []ports.Want
+func wants(c manifest.Cluster) []ports.Request {
+	var all []ports.Request
 	for i := range c.Nodes {
 		raft := 0
 		if c.RaftPortBase > 0 {
 			raft = c.RaftPortBase + i
 		}
-		all = append(all, ports.Want{Process: queueName(i), Use: "raft", Fixed: raft})
+		all = append(all, ports.Request{Process: queueName(i), Use: "raft", Fixed: raft})
 		for _, use := range []string{"api", "admin", "bus", "routes"} {
-			all = append(all, ports.Want{Process: queueName(i), Use: use})
+			all = append(all, ports.Request{Process: queueName(i), Use: use})
 		}
 	}
 	for i := range c.Edges {
-		all = append(all, ports.Want{Process: edgeName(i), Use: "public", Fixed: c.EntrypointPort + i})
+		all = append(all, ports.Request{Process: edgeName(i), Use: "public", Fixed: c.EntrypointPort + i})
 		all = append(all, pagePort(c, i))
 		for _, use := range []string{"websocket", "admin"} {
-			all = append(all, ports.Want{Process: edgeName(i), Use: use})
+			all = append(all, ports.Request{Process: edgeName(i), Use: use})
 		}
 	}
 	for i := range c.Scalers {
 		for _, use := range []string{"api", "admin"} {
-			all = append(all, ports.Want{Process: scalerName(i), Use: use})
+			all = append(all, ports.Request{Process: scalerName(i), Use: use})
 		}
 	}
 	return all
@@ -87,7 +87,7 @@ func findPrograms(bin string) (map[string]string, error) {
 // plan writes the environment of each component.
 type plan struct {
 	cluster  manifest.Cluster
-	book     ports.Book
+	book     ports.Assignments
 	state    state
 	programs map[string]string // the file of each program
 	caller   map[string]string // the environment bin/local was given
@@ -235,7 +235,7 @@ func (p plan) spec(name, program string, byDefault, certain map[string]string) p
 	}
 	absolute(env)
 	maps.Copy(env, certain)
-	return process.Spec{Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.state.dir, Env: lines(env), Tail: longestLine}
+	return process.Spec{Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.state.dir, Env: lines(env), TailBytes: longestLine}
 }
 
 func lines(env map[string]string) []string {

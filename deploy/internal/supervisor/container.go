@@ -12,8 +12,8 @@ const containerDrain = 2 * time.Second
 
 // containerPorts are those of the programs in the all-in-one container: what they have in a container of their own (docs/compose.md), and the
 // next ones where all would have the same.
-func containerPorts(public int) []ports.Want {
-	return []ports.Want{
+func containerPorts(public int) []ports.Request {
+	return []ports.Request{
 		{Process: edgeName(0), Use: "public", Fixed: public},
 		{Process: edgeName(0), Use: "internal", Fixed: 5001},
 		{Process: edgeName(0), Use: "websocket", Fixed: 5003},

@@ -213,12 +213,12 @@ func (r *run) add(parts manifest.Parts) (helpers []*keeper, err error) {
 	}
 	given := make([]int, len(parts.Processes))
 	for i, p := range parts.Processes {
-		if holder := ports.Holder(p.Port); p.Port > 0 && holder != "" {
-			return nil, &ports.Busy{Port: p.Port, For: "process " + p.Name, Holder: holder}
+		if holder := ports.DescribeListener(p.Port); p.Port > 0 && holder != "" {
+			return nil, &ports.BusyError{Port: p.Port, For: "process " + p.Name, Holder: holder}
 		}
 		given[i] = p.Port
 		if p.AutoPort {
-			if given[i], err = r.ranged.Take(); err != nil {
+			if given[i], err = r.ranged.Allocate(); err != nil {
 				return nil, fmt.Errorf("choosing a port for process %s: %w", p.Name, err)
 			}
 		}
@@ -279,7 +279,7 @@ func (r *run) remove(parts manifest.Parts, helpers []*keeper) {
 	})
 	endAll(helpers)
 	for _, k := range helpers {
-		r.ranged.Give(k.port)
+		r.ranged.Release(k.port)
 	}
 }
 

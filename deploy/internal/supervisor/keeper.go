@@ -103,9 +103,9 @@ func (k *keeper) once() (reason string, failed, stopped bool) {
 	select {
 	case <-p.Done():
 		if k.refused != nil && p.Failed() && p.ExitCode() < 128 {
-			k.refused(k.name, p.Ended(), printable.LastLine(string(p.Tail()), longestLine))
+			k.refused(k.name, p.ExitDescription(), printable.LastLine(string(p.Tail()), longestLine))
 		}
-		return p.Ended(), p.Failed(), false
+		return p.ExitDescription(), p.Failed(), false
 	case <-k.stop:
 	case <-k.restart:
 	}

@@ -15,10 +15,10 @@ import (
 const pageAbove = 10
 
 // pagePort is the port of an edge's internal listener, which has the live page.
-func pagePort(c manifest.Cluster, edge int) ports.Want {
-	want := ports.Want{Process: edgeName(edge), Use: "internal", Liked: c.EntrypointPort + pageAbove + edge}
+func pagePort(c manifest.Cluster, edge int) ports.Request {
+	want := ports.Request{Process: edgeName(edge), Use: "internal", Preferred: c.EntrypointPort + pageAbove + edge}
 	if c.PagePort > 0 {
-		want.Fixed, want.Liked = c.PagePort+edge, c.PagePort+edge
+		want.Fixed, want.Preferred = c.PagePort+edge, c.PagePort+edge
 	}
 	return want
 }
@@ -30,11 +30,11 @@ func (p plan) published(edge string) string {
 
 // tellOfPage says where the live page is, if that is not where people expect it.
 func (r *run) tellOfPage() {
-	liked, has := pagePort(r.plan.cluster, 0).Liked, r.plan.book[edgeName(0)]["internal"]
+	liked, has := pagePort(r.plan.cluster, 0).Preferred, r.plan.book[edgeName(0)]["internal"]
 	if liked == has {
 		return
 	}
-	holder := cmp.Or(ports.Holder(liked), "something else")
+	holder := cmp.Or(ports.DescribeListener(liked), "something else")
 	r.o.Log.Info("the live page has another port than usual", "port", has, "usual", liked, "taken_by", holder)
 	r.notes = append(r.notes, fmt.Sprintf("the live page has port %d, because %s has port %d", has, holder, liked))
 }
@@ -43,7 +43,7 @@ func (r *run) tellOfPage() {
 // them in bookmarks and scripts. Both ports are on 127.0.0.1 alone, so the same callers reach them.
 func (r *run) passFormer(ctx context.Context, work *sync.WaitGroup) {
 	for i := range r.plan.cluster.Edges {
-		port := r.plan.book[edgeName(i)][ports.Former("internal")]
+		port := r.plan.book[edgeName(i)][ports.LegacyUse("internal")]
 		if port == 0 {
 			continue
 		}

@@ -70,7 +70,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err := prepare(s, o); err != nil {
 		return err
 	}
-	block, err := ports.TakeBlock(s.dir)
+	block, err := ports.ReserveBlock(s.dir)
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	host, err := process.NewHost(process.Options{State: s.dir, PidDir: s.path("pids"), LogDir: s.path("logs"), Output: o.Output, Log: o.Log})
+	host, err := process.NewHost(process.Options{StateDir: s.dir, PidDir: s.path("pids"), LogDir: s.path("logs"), Output: o.Output, Log: o.Log})
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (r *run) serve(ctx context.Context, token string) error {
 
 // prepare makes the state directory ready for a start.
 func prepare(s state, o Options) error {
-	left, err := process.EndLeftovers(s.dir, s.path("pids"))
+	left, err := process.KillLeftovers(s.dir, s.path("pids"))
 	if len(left) > 0 {
 		o.Log.Warn("ended what an earlier run left", "processes", strings.Join(left, ", "))
 	}
@@ -162,9 +162,9 @@ func prepare(s state, o Options) error {
 }
 
 // chooseEntry chooses all ports. Where somebody has that of the entry, guests get the next one and a word about it.
-func chooseEntry(s state, o Options, block *ports.Block) (ports.Book, []string, error) {
+func chooseEntry(s state, o Options, block *ports.Block) (ports.Assignments, []string, error) {
 	c := &o.Manifest.Cluster
-	var first, busy *ports.Busy
+	var first, busy *ports.BusyError
 	for tried := 0; ; tried++ {
 		book, err := choosePorts(s, o.Manifest, block, o.DockerDir != "")
 		switch {
@@ -183,13 +183,13 @@ func chooseEntry(s state, o Options, block *ports.Block) (ports.Book, []string, 
 const mostEntries = 50
 
 // choosePorts keeps ours away from everything the manifest names.
-func choosePorts(s state, m *manifest.Manifest, block *ports.Block, inContainer bool) (ports.Book, error) {
+func choosePorts(s state, m *manifest.Manifest, block *ports.Block, inContainer bool) (ports.Assignments, error) {
 	foreign := map[int]bool{}
 	for _, p := range m.Processes {
 		foreign[p.Port] = true
 		if p.Port > 0 {
-			if holder := ports.Holder(p.Port); holder != "" {
-				return nil, &ports.Busy{Port: p.Port, For: "process " + p.Name, Holder: holder}
+			if holder := ports.DescribeListener(p.Port); holder != "" {
+				return nil, &ports.BusyError{Port: p.Port, For: "process " + p.Name, Holder: holder}
 			}
 		}
 	}
@@ -231,7 +231,7 @@ type run struct {
 	ending bool
 }
 
-func newRun(o Options, s state, book ports.Book, host *process.Host, programs map[string]string) *run {
+func newRun(o Options, s state, book ports.Assignments, host *process.Host, programs map[string]string) *run {
 	m := o.Manifest
 	caller := map[string]string{}
 	for _, line := range o.Environ {
@@ -353,7 +353,7 @@ func (r *run) startAll() error {
 		port := p.Port
 		if p.AutoPort {
 			var err error
-			if port, err = r.ranged.Take(); err != nil {
+			if port, err = r.ranged.Allocate(); err != nil {
 				return fmt.Errorf("choosing a port for process %s: %w", p.Name, err)
 			}
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // targets writes where the programs show their metrics, into a file of the format that Prometheus watches (file_sd_configs).
-func (s state) targets(book ports.Book) error {
+func (s state) targets(book ports.Assignments) error {
 	type target struct {
 		Targets []string          `json:"targets"`
 		Labels  map[string]string `json:"labels"`

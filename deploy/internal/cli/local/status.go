@@ -31,7 +31,7 @@ type Stack struct {
 // Running finds the local stacks that run as this user for dir, or a folder around it: those that keep their state there, as `make run` and
 // manifests have it, and that of `slimfaas up`. Without any it finds the stack that all folders share.
 func Running(ctx context.Context, dir string, environ []string) (all []Stack) {
-	users, err := statedir.Dir(environ)
+	users, err := statedir.Root(environ)
 	if err != nil {
 		users = os.DevNull // nothing of `slimfaas up` runs without such a folder
 	}
@@ -47,7 +47,7 @@ func Running(ctx context.Context, dir string, environ []string) (all []Stack) {
 	}
 	for {
 		sockets, _ := filepath.Glob(filepath.Join(dir, ".slimfaas", "*", wire.LocalSocket)) // the pattern is right
-		running(append(sockets, filepath.Join(statedir.Own(users, dir), wire.LocalSocket))...)
+		running(append(sockets, filepath.Join(statedir.Dedicated(users, dir), wire.LocalSocket))...)
 		up := filepath.Dir(dir)
 		if len(all) > 0 {
 			return all

@@ -34,7 +34,7 @@ Other folders keep running. Pending async calls are kept for the next ` + "`slim
 			if err != nil {
 				return err
 			}
-			return down(c.Context(), sessions, statedir.Folder(folder), c.OutOrStdout())
+			return down(c.Context(), sessions, statedir.Canonical(folder), c.OutOrStdout())
 		},
 	}
 }

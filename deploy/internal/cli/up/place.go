@@ -21,13 +21,13 @@ type place struct {
 // place finds the stack of a folder. All folders share one, but for those whose manifest says something about the stack, and those that have the
 // data of one already.
 func (o *options) place(m *manifest.Manifest) (place, error) {
-	dir, err := statedir.Dir(o.environ)
+	dir, err := statedir.Root(o.environ)
 	if err != nil {
 		return place{}, err
 	}
 	stack := *m
 	stack.Functions, stack.Jobs, stack.Processes, stack.Warnings, stack.Broken = nil, nil, nil, nil, nil
-	p := place{state: statedir.Own(dir, m.Dir), stack: &stack}
+	p := place{state: statedir.Dedicated(dir, m.Dir), stack: &stack}
 	here := m.State.Directory
 	if !m.Says.State {
 		here = filepath.Join(m.Dir, ".slimfaas", "local") // where `make run` has it

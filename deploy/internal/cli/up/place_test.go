@@ -47,7 +47,7 @@ func TestWhichStackAFolderBelongsTo(t *testing.T) {
 		case "":
 			want = statedir.Shared("/state/slimfaas")
 		case "own":
-			want = statedir.Own("/state/slimfaas", folder)
+			want = statedir.Dedicated("/state/slimfaas", folder)
 		}
 		if p.state != want || p.stack.Cluster.Nodes != c.nodes || len(p.stack.Functions) > 0 || len(m.Functions) != 1 {
 			t.Errorf("%s: %s with %d nodes, want %s with %d", c.name, p.state, p.stack.Cluster.Nodes, want, c.nodes)

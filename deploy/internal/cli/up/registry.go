@@ -29,7 +29,7 @@ type sessionRecord struct {
 }
 
 func openRegistry(environ []string) (registry, error) {
-	dir, err := statedir.Dir(environ)
+	dir, err := statedir.Root(environ)
 	return registry(filepath.Join(dir, "sessions")), err
 }
 
@@ -40,7 +40,9 @@ func (r registry) path(pid int, ext string) string {
 }
 
 // logPath returns the file to which the detached sessions of a folder write.
-func (r registry) logPath(folder string) string { return statedir.Own(string(r), folder) + ".log" }
+func (r registry) logPath(folder string) string {
+	return statedir.Dedicated(string(r), folder) + ".log"
+}
 
 // isReady reports whether the session with this pid has printed its addresses.
 func (r registry) isReady(pid int) bool {

@@ -77,7 +77,7 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		return err
 	}
 	if o.detach {
-		return o.startDetached(c, args, sessions, statedir.Folder(a.manifest.Dir))
+		return o.startDetached(c, args, sessions, statedir.Canonical(a.manifest.Dir))
 	}
 	for _, p := range append(a.manifest.Warnings, a.manifest.Broken...) {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
@@ -87,10 +87,10 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		return err
 	}
 	s := &session{
-		app: a, place: p, folder: statedir.Folder(a.manifest.Dir), environ: o.environ, watch: o.watch, detached: o.background,
+		app: a, place: p, folder: statedir.Canonical(a.manifest.Dir), environ: o.environ, watch: o.watch, detached: o.background,
 		out: newPrinter(c.OutOrStdout()), ready: func() {},
 	}
-	record := sessionRecord{Folder: s.folder, WorkingDir: statedir.Folder(folder)}
+	record := sessionRecord{Folder: s.folder, WorkingDir: statedir.Canonical(folder)}
 	if o.background {
 		record.Log = sessions.logPath(s.folder)
 		s.out = newPrinter(&cappedLog{file: os.Stdout})

@@ -83,7 +83,7 @@ func (s *session) restartOnChange(ctx context.Context, dir string, targets []wat
 func (s *session) affectingChange(t watchTarget, dir string, paths []string) (path string, found bool) {
 	for _, path := range paths {
 		is := func(file string) bool {
-			return statedir.Folder(file) == statedir.Folder(filepath.Join(statedir.Folder(dir), path))
+			return statedir.Canonical(file) == statedir.Canonical(filepath.Join(statedir.Canonical(dir), path))
 		}
 		if t.envFile != "" && is(t.envFile) || !t.watchesItself && !slices.ContainsFunc(s.app.sources, is) {
 			return path, true

@@ -228,7 +228,7 @@ func (r *Runs) attempt(
 	})
 	process, err := r.o.Host.Start(process.Spec{
 		Name: begun.name, Argv: slices.Concat(j.Command, begun.what.Args), Dir: j.Dir,
-		Env: r.environment(j, begun), Tail: wire.LocalRunOutput, Owner: notice.Job(j.Name), Grace: cmp.Or(j.ShutdownTimeout, defaultGrace),
+		Env: r.environment(j, begun), TailBytes: wire.LocalRunOutput, Owner: notice.Job(j.Name), Grace: cmp.Or(j.ShutdownTimeout, defaultGrace),
 	})
 	if err != nil {
 		return 127, err.Error(), "", false
@@ -248,7 +248,7 @@ func (r *Runs) attempt(
 	if !process.Failed() {
 		return 0, "", output, stopped
 	}
-	return process.ExitCode(), process.Ended(), output, stopped
+	return process.ExitCode(), process.ExitDescription(), output, stopped
 }
 
 func (r *Runs) environment(j manifest.Job, begun *run) []string {

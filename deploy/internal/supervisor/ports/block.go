@@ -10,25 +10,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// blockSize is how many ports a stack has to itself: three queue nodes need twelve.
+// blockSize is the number of ports reserved for each stack. Three queue nodes need twelve.
 const blockSize = 100
 
-// Block is a piece of the range that one stack of this user has as long as it runs. Without it two stacks that start at once find
-// the same port free, and the one that is late to listen never runs.
+// Block is a range of ports reserved for one running stack of this user. Without it, two stacks that start at
+// the same time could pick the same free port, and the slower one would fail to listen.
 type Block struct {
-	first  int
-	lock   *os.File
-	chosen claims // liked ports lie outside the block, and may lie in that of another stack
+	first   int
+	lock    *os.File
+	claimed portLocks // locks single ports, since a preferred port may lie in another stack's block
 }
 
-// TakeBlock takes the block of a name, the state directory say, or the next one that no running stack has. Release it at the end;
-// the end of the process does, too.
-func TakeBlock(name string) (*Block, error) {
-	dir, err := locks()
+// ReserveBlock reserves the block that name hashes to, or the next one that no running stack holds. The name
+// is usually the state directory. The reservation lasts until Release is called or the process exits.
+func ReserveBlock(name string) (*Block, error) {
+	dir, err := lockDir()
 	if err != nil {
 		return nil, err
 	}
-	low, high := ours()
+	low, high := stackPortRange()
 	blocks := (high - low + 1) / blockSize
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(name)) // never fails
@@ -37,7 +37,7 @@ func TakeBlock(name string) (*Block, error) {
 		first := low + block*blockSize
 		lock, err := os.OpenFile(filepath.Join(dir, strconv.Itoa(first)), os.O_CREATE|os.O_RDWR, 0o600)
 		if err != nil {
-			return nil, fmt.Errorf("opening the lock of a block of ports: %w", err)
+			return nil, fmt.Errorf("opening the lock file of a port block: %w", err)
 		}
 		if unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
 			return &Block{first: first, lock: lock}, nil
@@ -47,21 +47,21 @@ func TakeBlock(name string) (*Block, error) {
 	return nil, fmt.Errorf("no block of ports is free: %d stacks run", blocks)
 }
 
-// locks is the directory by which the stacks of this user keep apart.
-func locks() (string, error) {
+// lockDir creates and returns the directory of the lock files through which this user's stacks coordinate.
+func lockDir() (string, error) {
 	dir := filepath.Join(os.TempDir(), "slimfaas-ports-"+strconv.Itoa(os.Getuid()))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", fmt.Errorf("making the directory that says which ports are taken: %w", err)
+		return "", fmt.Errorf("creating the port lock directory: %w", err)
 	}
-	return dir, ownDirectory(dir)
+	return dir, checkPrivateDir(dir)
 }
 
-// ownDirectory says why a directory in a place that all users share is not safe to make files in: somebody else made it, made a link of it, or
-// may write to it. Whoever can do that can hold every lock in it, or have our files made elsewhere.
-func ownDirectory(dir string) error {
+// checkPrivateDir returns an error if dir belongs to another user, is a symbolic link, or is writable by
+// others. Another user could then hold every lock in it, or redirect our files elsewhere.
+func checkPrivateDir(dir string) error {
 	var stat unix.Stat_t
 	if err := unix.Lstat(dir, &stat); err != nil {
-		return fmt.Errorf("looking at the directory that says which ports are taken: %w", err)
+		return fmt.Errorf("checking the port lock directory: %w", err)
 	}
 	if stat.Mode&unix.S_IFMT != unix.S_IFDIR || int(stat.Uid) != os.Getuid() || stat.Mode&0o022 != 0 {
 		return fmt.Errorf("%s says which ports are taken, so it has to be a directory of user %d to which nobody else can write; it is of user %d, "+
@@ -70,12 +70,12 @@ func ownDirectory(dir string) error {
 	return nil
 }
 
-func (b *Block) has(port int) bool { return port >= b.first && port < b.first+blockSize }
+func (b *Block) contains(port int) bool { return port >= b.first && port < b.first+blockSize }
 
-// Release lets another stack have the block.
+// Release makes the block and all claimed ports available to other stacks.
 func (b *Block) Release() error {
-	if b.chosen.locks != nil {
-		b.chosen.locks.Close()
+	if b.claimed.file != nil {
+		b.claimed.file.Close()
 	}
 	return b.lock.Close()
 }

@@ -2,14 +2,15 @@ package ports
 
 import "fmt"
 
-// Holder says who listens on a TCP port, as `name (pid n)`; empty when nobody visible does.
-func Holder(port int) string {
+// DescribeListener returns "name (pid n)" for the process that listens on a TCP port, or "" if none is
+// visible to this user.
+func DescribeListener(port int) string {
 	all, err := Listening()
 	if err != nil {
 		return ""
 	}
-	if at, ok := At(port, all); ok {
-		if pid, name := Owner(at); pid != 0 {
+	if socket, ok := BestOnPort(port, all); ok {
+		if pid, name := Owner(socket); pid != 0 {
 			return fmt.Sprintf("%s (pid %d)", name, pid)
 		}
 	}

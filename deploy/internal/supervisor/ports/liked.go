@@ -1,39 +1,43 @@
 package ports
 
-// mostAbove is how far above a liked port a free one is looked for.
-const mostAbove = 50
+// maxPreferredOffset is how far above a preferred port a free one is searched for.
+const maxPreferredOffset = 50
 
-// Former is the use under which a Book keeps the port that a use had before it liked another one.
-func Former(use string) string { return "former-" + use }
+// LegacyUse returns the key under which Assignments remember the port that a use had before it got a
+// preferred port.
+func LegacyUse(use string) string { return "former-" + use }
 
-// chooseLiked gives wants the port that they like, or the next free one. No want takes the port that another likes.
-func chooseLiked(wants []Want, book Book, usable func(int) bool, put func(Want, int)) {
-	for above := range mostAbove + 1 {
-		for _, w := range wants {
-			if w.Liked > 0 && book[w.Process][w.Use] == 0 && usable(w.Liked+above) {
-				put(w, w.Liked+above)
+// choosePreferred assigns each request its preferred port, or the next free one. All requests try the same
+// offset before any tries the next, so that none takes the preferred port of another.
+func choosePreferred(requests []Request, assigned Assignments, usable func(int) bool, assign func(Request, int)) {
+	for offset := range maxPreferredOffset + 1 {
+		for _, w := range requests {
+			if w.Preferred > 0 && assigned[w.Process][w.Use] == 0 && usable(w.Preferred+offset) {
+				assign(w, w.Preferred+offset)
 			}
 		}
 	}
 }
 
-// former is the port that a want had before it liked any. 0: it had none. A Book of that time lacks the use Former.
-func former(w Want, before Book) int {
-	if port, written := before[w.Process][Former(w.Use)]; written {
+// legacyPort returns the port that a request had before preferred ports were introduced, or 0. Assignments
+// from that time have no LegacyUse key.
+func legacyPort(w Request, previous Assignments) int {
+	if port, ok := previous[w.Process][LegacyUse(w.Use)]; ok {
 		return port
 	}
-	return before[w.Process][w.Use]
+	return previous[w.Process][w.Use]
 }
 
-// keepFormer writes the Former port of each want that has one of its choice: 0 where there is none.
-func keepFormer(wants []Want, book, before Book, usable func(int) bool, put func(Want, int)) {
-	for _, w := range wants {
-		if w.Liked > 0 && book[w.Process][w.Use] > 0 {
-			port := former(w, before)
+// keepLegacyPorts records the legacy port of each request that got a preferred port, or 0 if it has no usable
+// one.
+func keepLegacyPorts(requests []Request, assigned, previous Assignments, usable func(int) bool, assign func(Request, int)) {
+	for _, w := range requests {
+		if w.Preferred > 0 && assigned[w.Process][w.Use] > 0 {
+			port := legacyPort(w, previous)
 			if !usable(port) {
 				port = 0
 			}
-			put(Want{Process: w.Process, Use: Former(w.Use)}, port)
+			assign(Request{Process: w.Process, Use: LegacyUse(w.Use)}, port)
 		}
 	}
 }

@@ -6,26 +6,26 @@ import (
 	"testing"
 )
 
-// pages chooses the ports of two edges.
-func pages(t *testing.T, b *Block, path string, first, second int) Book {
+// chooseDashboardPorts assigns ports to two processes, "a" and "b", that prefer first and second.
+func chooseDashboardPorts(t *testing.T, b *Block, path string, first, second int) Assignments {
 	t.Helper()
-	wants := []Want{{Process: "a", Use: "page", Liked: first}, {Process: "b", Use: "page", Liked: second}}
-	book, err := b.Choose(path, wants, none)
+	requests := []Request{{Process: "a", Use: "page", Preferred: first}, {Process: "b", Use: "page", Preferred: second}}
+	assigned, err := b.Choose(path, requests, avoidNone)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return book
+	return assigned
 }
 
-func TestALikedPortOrTheNextFreeOne(t *testing.T) {
+func TestChooseUsesPreferredOrNextFreePort(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
-	block := take(t, path)
+	block := mustReserveBlock(t, path)
 	expect := func(when string, b *Block, path string, first, second int) {
 		t.Helper()
-		book := pages(t, b, path, 19631, 19632)
-		if book["a"]["page"] != first || book["b"]["page"] != second || book["a"][Former("page")] != 0 {
-			t.Errorf("%s: %v", when, book)
+		assigned := chooseDashboardPorts(t, b, path, 19631, 19632)
+		if assigned["a"]["page"] != first || assigned["b"]["page"] != second || assigned["a"][LegacyUse("page")] != 0 {
+			t.Errorf("%s: %v", when, assigned)
 		}
 	}
 	other, err := net.Listen("tcp", "127.0.0.1:19631")
@@ -35,19 +35,19 @@ func TestALikedPortOrTheNextFreeOne(t *testing.T) {
 	expect("while another program has the port", block, path, 19633, 19632)
 	other.Close()
 	expect("when the port is free again", block, path, 19631, 19632)
-	expect("beside a stack that does not listen yet", take(t, path+"2"), path+"2", 19635, 19634)
+	expect("beside a stack that does not listen yet", mustReserveBlock(t, path+"2"), path+"2", 19635, 19634)
 }
 
-func TestThePortOfAnEarlierReleaseIsKeptBesideTheLikedOne(t *testing.T) {
+func TestChooseKeepsLegacyPortBesidePreferred(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
-	block := take(t, path)
-	old := pages(t, block, path, 0, 0)
+	block := mustReserveBlock(t, path)
+	old := chooseDashboardPorts(t, block, path, 0, 0)
 	for range 2 {
-		book := pages(t, block, path, 19731, 65536) // the second has no port to move to
-		if a := book["a"]; a["page"] != 19731 || a[Former("page")] != old["a"]["page"] ||
-			book["b"]["page"] != old["b"]["page"] {
-			t.Errorf("%v became %v", old, book)
+		assigned := chooseDashboardPorts(t, block, path, 19731, 65536) // b prefers an invalid port, so it keeps its old one
+		if a := assigned["a"]; a["page"] != 19731 || a[LegacyUse("page")] != old["a"]["page"] ||
+			assigned["b"]["page"] != old["b"]["page"] {
+			t.Errorf("%v became %v", old, assigned)
 		}
 	}
 }

@@ -8,58 +8,61 @@ import (
 	"time"
 )
 
-// Socket is a TCP socket of this machine that listens.
+// Socket is a listening TCP socket on this machine.
 type Socket struct {
-	ID    uint64 // no other socket has it while this program runs
-	IP    netip.Addr
-	Port  int
-	Only6 bool // IP is that of all addresses, and those of IPv4 are none of them
-	UID   int  // of the user who made it
-	PID   int  // of a process that holds it, where the system tells that at once; 0: HeldBy finds out
+	ID       uint64 // unique while this program runs
+	IP       netip.Addr
+	Port     int
+	IPv6Only bool // IP is the IPv6 wildcard, and the socket does not accept IPv4
+	UID      int  // the user who created it
+	PID      int  // a process that holds it; 0 if the system does not report that (use HeldBy)
 }
 
-// recent is the last answer of Listening. One answer serves all who look at about the same time.
-var recent struct {
+// listeningCache holds the last result of Listening, so that concurrent pollers share one query.
+var listeningCache struct {
 	sync.Mutex
 	at  time.Time
 	all []Socket
 	err error
 }
 
-// Recently is Listening, or its last answer if that is younger than age. Do not change it.
-func Recently(age time.Duration) ([]Socket, error) {
-	recent.Lock()
-	defer recent.Unlock()
-	if recent.at.IsZero() || time.Since(recent.at) >= age {
-		recent.all, recent.err = Listening()
-		recent.at = time.Now()
+// ListeningCached is like Listening, but returns the previous result if it is younger than maxAge. The caller
+// must not modify the slice.
+func ListeningCached(maxAge time.Duration) ([]Socket, error) {
+	listeningCache.Lock()
+	defer listeningCache.Unlock()
+	if listeningCache.at.IsZero() || time.Since(listeningCache.at) >= maxAge {
+		listeningCache.all, listeningCache.err = Listening()
+		listeningCache.at = time.Now()
 	}
-	return recent.all, recent.err
+	return listeningCache.all, listeningCache.err
 }
 
-// Host is the address at which a program of this machine reaches the socket.
+// Host returns the address at which a local client can reach the socket.
 func (s Socket) Host() string {
 	switch ip := s.IP.Unmap(); {
 	case !ip.IsUnspecified():
 		return ip.String()
-	case ip.Is6() && s.Only6:
+	case ip.Is6() && s.IPv6Only:
 		return "::1"
 	}
 	return "127.0.0.1"
 }
 
-// Callable says whether edges call such an address: those of a link belong to the machine's network and to no replica.
-func (s Socket) Callable() bool { return !s.IP.IsLinkLocalUnicast() && !s.IP.IsMulticast() }
+// IsDialable reports whether an edge may connect to the socket's address. Link-local and multicast addresses
+// belong to the machine's network, not to a replica.
+func (s Socket) IsDialable() bool { return !s.IP.IsLinkLocalUnicast() && !s.IP.IsMulticast() }
 
-// Shares says whether connections to one of the two sockets may reach the other: some programs let others listen at their very address.
-func (s Socket) Shares(other Socket) bool {
+// SharesAddress reports whether two different sockets listen on the same address and port, as SO_REUSEPORT
+// allows. A connection may then reach either.
+func (s Socket) SharesAddress(other Socket) bool {
 	return s.Port == other.Port && s.ID != other.ID && s.IP == other.IP
 }
 
-// At picks the socket of a port at which it is called: at 127.0.0.1, else at ::1, else at another address.
-func At(port int, all []Socket) (Socket, bool) {
+// BestOnPort returns the socket to dial for a port. It prefers 127.0.0.1, then ::1, then any other address.
+func BestOnPort(port int, all []Socket) (Socket, bool) {
 	rank := func(s Socket) int { return slices.Index([]string{"::1", "127.0.0.1"}, s.Host()) }
-	all = slices.DeleteFunc(slices.Clone(all), func(s Socket) bool { return s.Port != port || !s.Callable() })
+	all = slices.DeleteFunc(slices.Clone(all), func(s Socket) bool { return s.Port != port || !s.IsDialable() })
 	if len(all) == 0 {
 		return Socket{}, false
 	}

@@ -12,24 +12,25 @@ import (
 	"strings"
 )
 
-// Listening lists the sockets that listen and that this user may see. Only lsof tells. Whoever reaps all children of this program may have its
-// exit status first, so its output alone counts.
+// Listening returns the listening sockets that this user can see, as reported by lsof. Only the output of
+// lsof is used, because process.Host may reap it before its exit status can be read here.
 func Listening() ([]Socket, error) {
 	out, err := exec.Command("lsof", "-nP", "-iTCP", "-sTCP:LISTEN", "-FpuLftdn").Output()
-	if err != nil && len(out) == 0 { // it fails where nothing listens, too
+	if err != nil && len(out) == 0 { // lsof also fails if nothing listens
 		if _, missing := exec.LookPath("lsof"); missing != nil {
-			return nil, fmt.Errorf("asking what listens: %w", missing)
+			return nil, fmt.Errorf("listing sockets: %w", missing)
 		}
 	}
-	return list(out), nil
+	return parseLsof(out), nil
 }
 
-// Open says whether a socket may listen that is reached at a port of 127.0.0.1. Nothing tells that sooner than Listening.
-func Open(int) bool { return true }
+// MayBeListening always returns true, because macOS has no check that is cheaper than Listening.
+func MayBeListening(int) bool { return true }
 
-// list reads the lines of lsof -F: each begins with the letter of a field, p a process and f a descriptor of it.
-func list(out []byte) (all []Socket) {
-	var now Socket
+// parseLsof parses the output of lsof -F. The first letter of each line names a field: 'p' starts a process,
+// and 'f' one of its file descriptors.
+func parseLsof(out []byte) (all []Socket) {
+	var current Socket
 	var device string
 	for line := range bytes.Lines(out) {
 		text := strings.TrimSpace(string(line))
@@ -39,17 +40,17 @@ func list(out []byte) (all []Socket) {
 		value := text[1:]
 		switch text[0] {
 		case 'p':
-			now = Socket{UID: os.Getuid()}
-			now.PID, _ = strconv.Atoi(value)
+			current = Socket{UID: os.Getuid()}
+			current.PID, _ = strconv.Atoi(value)
 		case 'u':
-			now.UID, _ = strconv.Atoi(value)
+			current.UID, _ = strconv.Atoi(value)
 		case 'f':
 			device = ""
-			now.Only6 = false
+			current.IPv6Only = false
 		case 't':
-			now.IP = netip.IPv4Unspecified()
+			current.IP = netip.IPv4Unspecified()
 			if value == "IPv6" {
-				now.IP = netip.IPv6Unspecified()
+				current.IP = netip.IPv6Unspecified()
 			}
 		case 'd': // the address of the socket in the kernel
 			device = value
@@ -58,7 +59,7 @@ func list(out []byte) (all []Socket) {
 			if at < 0 {
 				continue
 			}
-			one := now
+			one := current
 			one.Port, _ = strconv.Atoi(value[at+1:])
 			if ip, err := netip.ParseAddr(strings.Trim(value[:at], "[]")); err == nil {
 				one.IP = ip
@@ -72,9 +73,10 @@ func list(out []byte) (all []Socket) {
 	return all
 }
 
-// HeldBy picks those of some sockets that one of some processes has open. Sockets of build daemons are left out.
-func HeldBy(pids []int, of []Socket) (held []Socket) {
-	for _, s := range of {
+// HeldBy returns those of the sockets that any of the processes has open, except the sockets of build
+// daemons.
+func HeldBy(pids []int, sockets []Socket) (held []Socket) {
+	for _, s := range sockets {
 		if slices.Contains(pids, s.PID) && !slices.ContainsFunc(held, func(h Socket) bool { return h.ID == s.ID }) &&
 			!isBuildDaemon(commandLine(s.PID)) {
 			held = append(held, s)
@@ -83,20 +85,20 @@ func HeldBy(pids []int, of []Socket) (held []Socket) {
 	return held
 }
 
-// commandLine returns the arguments of a process, or nothing if it has ended.
+// commandLine returns the arguments of a process, or "" if it has exited.
 func commandLine(pid int) string {
 	out, _ := exec.Command("ps", "-ww", "-o", "command=", "-p", strconv.Itoa(pid)).Output() //nolint:errcheck // see Listening
 	return string(out)
 }
 
-// Owner is the pid and the name of a process that has a socket open.
-func Owner(of Socket) (pid int, name string) {
-	out, _ := exec.Command("ps", "-o", "comm=", "-p", strconv.Itoa(of.PID)).Output() //nolint:errcheck // the pid alone is of use too
-	return of.PID, strings.TrimSpace(string(out))
+// Owner returns the pid and name of a process that has the socket open.
+func Owner(sockets Socket) (pid int, name string) {
+	out, _ := exec.Command("ps", "-o", "comm=", "-p", strconv.Itoa(sockets.PID)).Output() //nolint:errcheck // the pid alone is of use too
+	return sockets.PID, strings.TrimSpace(string(out))
 }
 
-// Called says whether somebody is connected to a port of this machine.
-func Called(port int) bool {
+// HasConnections reports whether a local TCP port has an established connection.
+func HasConnections(port int) bool {
 	out, _ := exec.Command("lsof", "-nP", "-iTCP:"+strconv.Itoa(port), "-sTCP:ESTABLISHED", "-Fp").Output() //nolint:errcheck // it fails where nobody is
 	return len(out) > 0
 }

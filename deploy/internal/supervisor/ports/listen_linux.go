@@ -17,12 +17,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Listening lists the sockets that listen, in the order in which they were made. It takes a tenth of a millisecond where the kernel can be asked for
-// them (sock_diag). Its tables in /proc, which hold every connection too, are read where it cannot.
+// Listening returns the listening sockets in the order of their creation. It queries the kernel over netlink
+// (sock_diag), which takes about 0.1 ms. If that fails, it reads the tables in /proc, which are slower
+// because they also list every connection.
 func Listening() ([]Socket, error) {
-	all, err := ask()
+	all, err := listeningFromNetlink()
 	if err != nil {
-		if all, err = table(); err != nil {
+		all, err = listeningFromProc()
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -30,70 +32,73 @@ func Listening() ([]Socket, error) {
 	return all, nil
 }
 
-// Open says whether a socket may listen that is reached at a port of 127.0.0.1. It takes a tenth of the time that Listening takes.
-func Open(port int) bool {
+// MayBeListening reports whether a socket may be reachable at the port on 127.0.0.1. It returns true if the
+// kernel cannot tell. It is about ten times as fast as Listening.
+func MayBeListening(port int) bool {
 	request := make([]byte, diagOneSize)
 	request[0], request[1] = unix.AF_INET, unix.IPPROTO_TCP
 	binary.NativeEndian.PutUint32(request[4:], 1<<stateListen)
 	binary.BigEndian.PutUint16(request[8:], uint16(port))
 	copy(request[12:], []byte{127, 0, 0, 1})
-	binary.NativeEndian.PutUint64(request[diagOneSize-8:], ^uint64(0)) // whichever socket it is
+	binary.NativeEndian.PutUint64(request[diagOneSize-8:], ^uint64(0)) // INET_DIAG_NOCOOKIE: match any socket
 	found := false
-	err := kernel.ask(diagOne, 0, request, func([]byte) { found = true })
+	err := sockDiag.query(diagOne, 0, request, func([]byte) { found = true })
 	return found || err != nil && !errors.Is(err, unix.ENOENT)
 }
 
-// What the kernel is asked and answers, by linux/inet_diag.h: struct inet_diag_req_v2 for one socket, inet_diag_req for all, and inet_diag_msg. The
-// request for all is the older of two: one answer has the sockets of IPv4 and of IPv6, which takes half of the time.
+// Message types, sizes and offsets from linux/inet_diag.h. One socket is requested with struct
+// inet_diag_req_v2, all sockets with inet_diag_req, and the response is an inet_diag_msg. The older
+// inet_diag_req returns IPv4 and IPv6 sockets in one response, which halves the time.
 const (
-	diagOne      = unix.SOCK_DIAG_BY_FAMILY
-	diagOneSize  = 56
-	diagAll      = 18 // TCPDIAG_GETSOCK
-	diagAllSize  = 60
-	diagStates   = 52 // where a request for all names the states
-	diagAnswer   = 72
-	diagOnly6    = 11 // INET_DIAG_SKV6ONLY
-	stateListen  = 10
-	listenInText = "0A"
+	diagOne          = unix.SOCK_DIAG_BY_FAMILY
+	diagOneSize      = 56
+	diagAll          = 18 // TCPDIAG_GETSOCK
+	diagAllSize      = 60
+	diagStatesOffset = 52 // of idiag_states in inet_diag_req
+	diagResponseSize = 72
+	diagIPv6Only     = 11 // INET_DIAG_SKV6ONLY
+	stateListen      = 10 // TCP_LISTEN
+	stateEstablished = 1  // TCP_ESTABLISHED
 )
 
-func ask() (all []Socket, err error) {
+func listeningFromNetlink() (all []Socket, err error) {
 	request := make([]byte, diagAllSize)
 	request[0] = unix.AF_INET
-	binary.NativeEndian.PutUint32(request[diagStates:], 1<<stateListen)
-	err = kernel.ask(diagAll, unix.NLM_F_DUMP, request, func(answer []byte) { all = append(all, parseSocket(answer)) })
+	binary.NativeEndian.PutUint32(request[diagStatesOffset:], 1<<stateListen)
+	err = sockDiag.query(diagAll, unix.NLM_F_DUMP, request, func(msg []byte) { all = append(all, parseSocket(msg)) })
 	return all, err
 }
 
-// kernel answers questions about sockets, one at a time.
-var kernel diag
+// sockDiag is the connection that all queries share.
+var sockDiag diagConn
 
-type diag struct {
-	mu     sync.Mutex // guards what follows
-	fd     int        // 0: not open
-	number uint32     // of the last question
+// diagConn is a netlink connection for socket queries. It opens on first use and runs one query at a time.
+type diagConn struct {
+	mu     sync.Mutex // guards the fields below
+	fd     int        // 0 until opened
+	seq    uint32     // sequence number of the last request
 	buffer []byte
 }
 
-// ask puts a question and hands each part of the answer to take.
-func (d *diag) ask(kind uint16, flags uint16, question []byte, take func([]byte)) error {
+// query sends a request and calls handle for each message of the response.
+func (d *diagConn) query(msgType uint16, flags uint16, payload []byte, handle func([]byte)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.fd == 0 {
 		fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 		if err != nil {
-			return fmt.Errorf("asking the kernel for what listens: %w", err)
+			return fmt.Errorf("opening sock_diag socket: %w", err)
 		}
 		d.fd, d.buffer = fd, make([]byte, 32<<10)
 	}
-	d.number++
+	d.seq++
 	request := make([]byte, unix.SizeofNlMsghdr, unix.SizeofNlMsghdr+diagAllSize)
-	binary.NativeEndian.PutUint32(request, uint32(len(request)+len(question)))
-	binary.NativeEndian.PutUint16(request[4:], kind)
+	binary.NativeEndian.PutUint32(request, uint32(len(request)+len(payload)))
+	binary.NativeEndian.PutUint16(request[4:], msgType)
 	binary.NativeEndian.PutUint16(request[6:], unix.NLM_F_REQUEST|flags)
-	binary.NativeEndian.PutUint32(request[8:], d.number)
-	if err := unix.Sendto(d.fd, append(request, question...), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
-		return fmt.Errorf("asking the kernel for what listens: %w", err)
+	binary.NativeEndian.PutUint32(request[8:], d.seq)
+	if err := unix.Sendto(d.fd, append(request, payload...), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+		return fmt.Errorf("sending sock_diag request: %w", err)
 	}
 	for {
 		n, _, err := unix.Recvfrom(d.fd, d.buffer, 0)
@@ -101,21 +106,21 @@ func (d *diag) ask(kind uint16, flags uint16, question []byte, take func([]byte)
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("reading what listens: %w", err)
+			return fmt.Errorf("reading sock_diag response: %w", err)
 		}
 		messages, err := syscall.ParseNetlinkMessage(d.buffer[:n])
 		if err != nil {
-			return fmt.Errorf("reading what listens: %w", err)
+			return fmt.Errorf("parsing sock_diag response: %w", err)
 		}
 		for _, m := range messages {
 			switch {
-			case m.Header.Seq != d.number: // the rest of an answer that could not be read
+			case m.Header.Seq != d.seq: // left over from an earlier, failed query
 			case m.Header.Type == unix.NLMSG_DONE:
 				return nil
 			case m.Header.Type == unix.NLMSG_ERROR && len(m.Data) >= 4:
-				return fmt.Errorf("the kernel does not tell what listens: %w", syscall.Errno(-int32(binary.NativeEndian.Uint32(m.Data))))
-			case len(m.Data) >= diagAnswer:
-				take(m.Data)
+				return fmt.Errorf("sock_diag query failed: %w", syscall.Errno(-int32(binary.NativeEndian.Uint32(m.Data))))
+			case len(m.Data) >= diagResponseSize:
+				handle(m.Data)
 				if flags&unix.NLM_F_DUMP == 0 {
 					return nil
 				}
@@ -124,6 +129,7 @@ func (d *diag) ask(kind uint16, flags uint16, question []byte, take func([]byte)
 	}
 }
 
+// parseSocket decodes an inet_diag_msg and its attributes.
 func parseSocket(m []byte) Socket {
 	s := Socket{
 		Port: int(binary.BigEndian.Uint16(m[4:])), UID: int(binary.NativeEndian.Uint32(m[64:])), ID: uint64(binary.NativeEndian.Uint32(m[68:])),
@@ -133,21 +139,21 @@ func parseSocket(m []byte) Socket {
 		return s
 	}
 	s.IP = netip.AddrFrom16([16]byte(m[8:24]))
-	for rest := m[diagAnswer:]; len(rest) >= unix.SizeofRtAttr; {
+	for rest := m[diagResponseSize:]; len(rest) >= unix.SizeofRtAttr; {
 		size := int(binary.NativeEndian.Uint16(rest))
 		if size < unix.SizeofRtAttr || size > len(rest) {
 			break
 		}
-		if binary.NativeEndian.Uint16(rest[2:]) == diagOnly6 && size > unix.SizeofRtAttr {
-			s.Only6 = rest[unix.SizeofRtAttr] != 0
+		if binary.NativeEndian.Uint16(rest[2:]) == diagIPv6Only && size > unix.SizeofRtAttr {
+			s.IPv6Only = rest[unix.SizeofRtAttr] != 0
 		}
 		rest = rest[min(len(rest), (size+3)&^3):]
 	}
 	return s
 }
 
-// table reads the kernel's tables. They do not say which sockets leave IPv4 out.
-func table() (all []Socket, err error) {
+// listeningFromProc reads the kernel's tables. They do not say which sockets leave IPv4 out.
+func listeningFromProc() (all []Socket, err error) {
 	for _, file := range []string{"/proc/self/net/tcp", "/proc/self/net/tcp6"} {
 		content, readErr := os.ReadFile(file)
 		if readErr != nil {
@@ -186,13 +192,14 @@ func written(fields []string) (s Socket, ok bool) {
 	return s, ok && err == nil
 }
 
-// HeldBy picks those of some sockets that one of some processes has open. Sockets of build daemons are left out.
-func HeldBy(pids []int, of []Socket) (held []Socket) {
+// HeldBy returns those of the sockets that any of the processes has open, except the sockets of build
+// daemons.
+func HeldBy(pids []int, sockets []Socket) (held []Socket) {
 	for _, pid := range pids {
-		for _, id := range socketsOf(strconv.Itoa(pid)) {
-			i := slices.IndexFunc(of, func(s Socket) bool { return s.ID == id })
-			if i >= 0 && !slices.Contains(held, of[i]) && !isBuildDaemon(commandLine(pid)) {
-				held = append(held, of[i])
+		for _, id := range socketInodes(strconv.Itoa(pid)) {
+			i := slices.IndexFunc(sockets, func(s Socket) bool { return s.ID == id })
+			if i >= 0 && !slices.Contains(held, sockets[i]) && !isBuildDaemon(commandLine(pid)) {
+				held = append(held, sockets[i])
 			}
 		}
 	}
@@ -205,7 +212,7 @@ func commandLine(pid int) string {
 	return string(content)
 }
 
-func socketsOf(pid string) (ids []uint64) {
+func socketInodes(pid string) (ids []uint64) {
 	dir := filepath.Join("/proc", pid, "fd")
 	folder, err := os.Open(dir)
 	if err != nil {
@@ -228,13 +235,13 @@ func socketsOf(pid string) (ids []uint64) {
 }
 
 // Owner is the pid and the name of a process that has a socket open; 0: none that this user may see.
-func Owner(of Socket) (pid int, name string) {
+func Owner(socket Socket) (pid int, name string) {
 	folders, err := os.ReadDir("/proc")
 	if err != nil {
 		return 0, ""
 	}
 	for _, folder := range folders {
-		if pid, err := strconv.Atoi(folder.Name()); err == nil && slices.Contains(socketsOf(folder.Name()), of.ID) {
+		if pid, err := strconv.Atoi(folder.Name()); err == nil && slices.Contains(socketInodes(folder.Name()), socket.ID) {
 			comm, _ := os.ReadFile(filepath.Join("/proc", folder.Name(), "comm")) //nolint:errcheck // the pid alone is of use too
 			return pid, strings.TrimSpace(string(comm))
 		}
@@ -242,8 +249,8 @@ func Owner(of Socket) (pid int, name string) {
 	return 0, ""
 }
 
-// Called says whether somebody is connected to a port of this machine.
-func Called(port int) bool {
+// HasConnections says whether somebody is connected to a port of this machine.
+func HasConnections(port int) bool {
 	const established = "01"
 	end := fmt.Sprintf(":%04X", port)
 	for _, file := range []string{"/proc/self/net/tcp", "/proc/self/net/tcp6"} {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestWhatListensIsSeenWithItsAddress: at each of them the socket has to be called at the address that is told, for nobody else answers there.
-func TestWhatListensIsSeenWithItsAddress(t *testing.T) {
+// The reported host must be an address on which the socket really accepts connections.
+func TestListeningReportsDialableAddress(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ network, address, host string }{
 		{"tcp4", "127.0.0.1:0", "127.0.0.1"},
@@ -35,28 +35,30 @@ func TestWhatListensIsSeenWithItsAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		at, ok := At(port, all)
-		if !ok || at.Host() != c.host || at.UID != os.Getuid() {
-			t.Errorf("%s %s: found %v, %+v at %s", c.network, c.address, ok, at, at.Host())
+		socket, ok := BestOnPort(port, all)
+		if !ok || socket.Host() != c.host || socket.UID != os.Getuid() {
+			t.Errorf("%s %s: found %v, %+v at %s", c.network, c.address, ok, socket, socket.Host())
 		}
-		if Open(port) != (c.host == "127.0.0.1") {
-			t.Errorf("%s %s: open at 127.0.0.1: %v", c.network, c.address, Open(port))
+		if MayBeListening(port) != (c.host == "127.0.0.1") {
+			t.Errorf("%s %s: open at 127.0.0.1: %v", c.network, c.address, MayBeListening(port))
 		}
-		if mine := HeldBy([]int{os.Getpid()}, all); !slices.Contains(mine, at) {
+		if mine := HeldBy([]int{os.Getpid()}, all); !slices.Contains(mine, socket) {
 			t.Errorf("%s: not among those of this program: %+v", c.address, mine)
 		}
-		if pid, name := Owner(at); pid != os.Getpid() || name == "" {
-			t.Errorf("%s is said to be of %s (%d)", c.address, name, pid)
+		if pid, name := Owner(socket); pid != os.Getpid() || name == "" {
+			t.Errorf("%s: owner is %s (%d), want this process", c.address, name, pid)
 		}
-		if !slices.ContainsFunc(tables(t), func(s Socket) bool { return s.ID == at.ID && s.IP == at.IP && s.Port == port && s.UID == at.UID }) {
-			t.Errorf("%s: the tables in /proc do not have %+v", c.address, at)
+		if !slices.ContainsFunc(mustListFromProc(t), func(s Socket) bool {
+			return s.ID == socket.ID && s.IP == socket.IP && s.Port == port && s.UID == socket.UID
+		}) {
+			t.Errorf("%s: the tables in /proc do not have %+v", c.address, socket)
 		}
 	}
 }
 
-func tables(t *testing.T) []Socket {
+func mustListFromProc(t *testing.T) []Socket {
 	t.Helper()
-	all, err := table()
+	all, err := listeningFromProc()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,15 +67,15 @@ func tables(t *testing.T) []Socket {
 
 func BenchmarkOpen(b *testing.B) {
 	for b.Loop() {
-		Open(1)
+		MayBeListening(1)
 	}
 }
 
 func BenchmarkListening(b *testing.B) {
-	for name, look := range map[string]func() ([]Socket, error){"asked": ask, "tables": table} {
+	for name, list := range map[string]func() ([]Socket, error){"netlink": listeningFromNetlink, "tables": listeningFromProc} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
-				if _, err := look(); err != nil {
+				if _, err := list(); err != nil {
 					b.Fatal(err)
 				}
 			}

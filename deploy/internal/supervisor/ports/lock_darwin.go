@@ -2,5 +2,5 @@ package ports
 
 import "golang.org/x/sys/unix"
 
-// setLock locks for one program.
+// setLock is the fcntl command that locks a byte range. On macOS the lock belongs to the process.
 const setLock = unix.F_SETLK

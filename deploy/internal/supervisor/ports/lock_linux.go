@@ -2,5 +2,6 @@ package ports
 
 import "golang.org/x/sys/unix"
 
-// setLock locks for one open file, so that two ranges of one program keep apart, too.
+// setLock is the fcntl command that locks a byte range. The lock belongs to the open file, so two Ranges in
+// one process also exclude each other.
 const setLock = unix.F_OFD_SETLK

@@ -1,5 +1,7 @@
-// Package ports chooses the ports of the local stack. Some are fixed and must be free. The others are chosen free and stay the
-// same across restarts (ports.json). Functions get theirs from a range.
+// Package ports assigns TCP ports to a local stack, and finds out which sockets are listening.
+//
+// SlimFaas' own processes get their ports from a Block. A port is either fixed, and must then be free, or
+// chosen automatically and kept across restarts in ports.json. Functions get their ports from a Range.
 package ports
 
 import (
@@ -19,25 +21,26 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// Book is ports.json: process → what for → port.
-type Book map[string]map[string]int
+// Assignments maps a process name and a use, such as "edge-0" and "admin", to a port. It is the content of
+// ports.json.
+type Assignments map[string]map[string]int
 
-// Want is one port to be had.
-type Want struct {
-	Process string // edge-0
-	Use     string // admin
-	Fixed   int    // 0: any free one
-	Liked   int    // without Fixed: this one, or the next free one; 0: any
+// Request asks for one port.
+type Request struct {
+	Process   string // such as "edge-0"
+	Use       string // what the port is for, such as "admin"
+	Fixed     int    // the required port; 0 allows any free one
+	Preferred int    // if Fixed is 0, the port at which the search starts; 0 means no preference
 }
 
-// Busy is the error of a fixed port that somebody else listens on.
-type Busy struct {
+// BusyError reports that another process listens on a fixed port.
+type BusyError struct {
 	Port   int
 	For    string
-	Holder string // empty: not visible to this user
+	Holder string // the listening process; empty if it is not visible to this user
 }
 
-func (e *Busy) Error() string {
+func (e *BusyError) Error() string {
 	holder := e.Holder
 	if holder == "" {
 		holder = "a process of another user"
@@ -45,79 +48,82 @@ func (e *Busy) Error() string {
 	return fmt.Sprintf("port %d for %s is in use by %s", e.Port, e.For, holder)
 }
 
-// Choose gives every want a port: the fixed one, else one near the liked one, else the one of the last run when still
-// free and of the block, else a free one, of the block as long as that has any. avoid says what is not ours.
-// All busy fixed ports are reported at once.
-func (b *Block) Choose(path string, wants []Want, avoid func(port int) bool) (Book, error) {
-	before, err := read(path)
+// Choose assigns a port to each request and stores the result at path. In order of precedence, a request gets
+// its fixed port, a port near its preferred one, its previous port if that is free and in the block, or any
+// free port, starting with those of the block. Ports for which avoid returns true are not chosen. All busy
+// fixed ports are reported in one error.
+func (b *Block) Choose(path string, requests []Request, avoid func(port int) bool) (Assignments, error) {
+	previous, err := readAssignments(path)
 	if err != nil {
 		return nil, err
 	}
-	book, taken := Book{}, map[int]bool{}
-	put := func(w Want, port int) {
-		if book[w.Process] == nil {
-			book[w.Process] = map[string]int{}
+	assigned, taken := Assignments{}, map[int]bool{}
+	assign := func(w Request, port int) {
+		if assigned[w.Process] == nil {
+			assigned[w.Process] = map[string]int{}
 		}
-		book[w.Process][w.Use] = port
+		assigned[w.Process][w.Use] = port
 		taken[port] = true
 	}
 	var busy []error
-	for _, w := range wants {
+	for _, w := range requests {
 		if w.Fixed == 0 {
 			continue
 		}
-		if !free(w.Fixed) {
-			busy = append(busy, &Busy{Port: w.Fixed, For: w.Process + " (" + w.Use + ")", Holder: Holder(w.Fixed)})
+		if !isFree(w.Fixed) {
+			busy = append(busy, &BusyError{Port: w.Fixed, For: w.Process + " (" + w.Use + ")", Holder: DescribeListener(w.Fixed)})
 		}
-		put(w, w.Fixed)
+		assign(w, w.Fixed)
 	}
 	if len(busy) > 0 {
 		return nil, errors.Join(busy...)
 	}
-	if err := b.chosen.open(); err != nil {
+	if err := b.claimed.open(); err != nil {
 		return nil, err
 	}
 	for port := range taken {
-		b.chosen.lock(port, unix.F_WRLCK) // a fixed port is ours in any case
+		b.claimed.lock(port, unix.F_WRLCK) // a fixed port is used even if the lock fails
 	}
-	usable := func(port int) bool { return port > 0 && !taken[port] && !avoid(port) && b.chosen.claim(port) }
-	chooseLiked(wants, book, usable, put)
-	keepFormer(wants, book, before, usable, put)
-	var open []Want
-	for _, w := range wants {
-		if book[w.Process][w.Use] > 0 {
+	usable := func(port int) bool { return port > 0 && !taken[port] && !avoid(port) && b.claimed.claim(port) }
+	choosePreferred(requests, assigned, usable, assign)
+	keepLegacyPorts(requests, assigned, previous, usable, assign)
+	var unassigned []Request
+	for _, w := range requests {
+		if assigned[w.Process][w.Use] > 0 {
 			continue
 		}
-		if port := before[w.Process][w.Use]; b.has(port) && usable(port) {
-			put(w, port)
+		if port := previous[w.Process][w.Use]; b.contains(port) && usable(port) {
+			assign(w, port)
 		} else {
-			open = append(open, w)
+			unassigned = append(unassigned, w)
 		}
 	}
-	low, high := ours()
+	low, high := stackPortRange()
 	next := b.first
-	for _, w := range open {
+	for _, w := range unassigned {
 		tried := 0
 		for ; !usable(next) && tried <= high-low; tried++ {
-			next = after(next, low, high)
+			next = nextPort(next, low, high)
 		}
 		if tried > high-low {
 			return nil, fmt.Errorf("choosing a port for %s (%s): none is free between %d and %d", w.Process, w.Use, low, high)
 		}
-		put(w, next)
+		assign(w, next)
 	}
-	return book, write(path, book)
+	return assigned, writeAssignments(path, assigned)
 }
 
-func after(port, low, high int) int {
+// nextPort returns the port after port, wrapping around from high to low.
+func nextPort(port, low, high int) int {
 	if port >= high {
 		return low
 	}
 	return port + 1
 }
 
-// ours is the range just below the system's ports for outgoing connections, where any connection may take one between two runs.
-func ours() (low, high int) {
+// stackPortRange returns the ports from which blocks are taken. They lie just below the system's ephemeral
+// range, in which an outgoing connection could take a port between two runs.
+func stackPortRange() (low, high int) {
 	high = 32767
 	if content, err := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range"); err == nil {
 		if fields := strings.Fields(string(content)); len(fields) == 2 {
@@ -129,8 +135,8 @@ func ours() (low, high int) {
 	return max(10000, high-12000), high
 }
 
-// free says whether the port can be listened on, on loopback and on all addresses.
-func free(port int) bool {
+// isFree reports whether the port can be bound both on loopback and on all addresses.
+func isFree(port int) bool {
 	for _, ip := range []net.IP{nil, net.IPv4(127, 0, 0, 1)} {
 		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: ip, Port: port})
 		if err != nil {
@@ -141,34 +147,34 @@ func free(port int) bool {
 	return true
 }
 
-func read(path string) (Book, error) {
+func readAssignments(path string) (Assignments, error) {
 	content, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Book{}, nil
+		return Assignments{}, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reading the chosen ports: %w", err)
 	}
-	book := Book{}
-	if err := json.Unmarshal(content, &book); err != nil {
-		return Book{}, nil // half written or not ours: choose anew
+	assigned := Assignments{}
+	if err := json.Unmarshal(content, &assigned); err != nil {
+		return Assignments{}, nil // the file is corrupt, so choose new ports
 	}
-	return book, nil
+	return assigned, nil
 }
 
-func write(path string, book Book) error {
-	content, err := json.MarshalIndent(book, "", "  ")
+func writeAssignments(path string, assigned Assignments) error {
+	content, err := json.MarshalIndent(assigned, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encoding the chosen ports: %w", err)
 	}
 	if err := atomicfile.Write(path, append(content, '\n')); err != nil {
-		return fmt.Errorf("keeping the chosen ports: %w", err)
+		return fmt.Errorf("saving the chosen ports: %w", err)
 	}
 	return nil
 }
 
-// String lists the book in order, for messages.
-func (b Book) String() string {
+// String lists the assignments in sorted order, for messages.
+func (b Assignments) String() string {
 	var parts []string
 	for _, process := range slices.Sorted(maps.Keys(b)) {
 		for _, use := range slices.Sorted(maps.Keys(b[process])) {

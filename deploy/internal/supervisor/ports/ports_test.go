@@ -11,11 +11,11 @@ import (
 	"testing"
 )
 
-func none(int) bool { return false }
+func avoidNone(int) bool { return false }
 
-func take(t *testing.T, name string) *Block {
+func mustReserveBlock(t *testing.T, name string) *Block {
 	t.Helper()
-	block, err := TakeBlock(name)
+	block, err := ReserveBlock(name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,23 +23,23 @@ func take(t *testing.T, name string) *Block {
 	return block
 }
 
-func TestTwoStacksThatRunHaveNoPortInCommon(t *testing.T) {
+func TestRunningStacksGetDifferentBlocks(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
-	first, second := take(t, path), take(t, path)
+	first, second := mustReserveBlock(t, path), mustReserveBlock(t, path)
 	if first.first == second.first {
 		t.Errorf("both have the ports from %d", first.first)
 	}
 	if err := first.Release(); err != nil {
 		t.Fatal(err)
 	}
-	if again := take(t, path); again.has(second.first) {
+	if again := mustReserveBlock(t, path); again.contains(second.first) {
 		t.Error("a block was given that is still held")
 	}
 }
 
-// TestTheListOfTakenPortsIsOursAlone: everybody can make a file in the place that it lies in.
-func TestTheListOfTakenPortsIsOursAlone(t *testing.T) {
+// The lock directory lies in the temporary directory, where any user could have created it first.
+func TestReserveBlockRejectsUnsafeLockDir(t *testing.T) {
 	name := "slimfaas-ports-" + strconv.Itoa(os.Getuid())
 	for what, prepare := range map[string]func(dir string) error{
 		"a directory all can write to": func(dir string) error { return errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o777)) },
@@ -50,7 +50,7 @@ func TestTheListOfTakenPortsIsOursAlone(t *testing.T) {
 		if err := prepare(dir); err != nil {
 			t.Fatal(err)
 		}
-		block, err := TakeBlock("x")
+		block, err := ReserveBlock("x")
 		if err == nil {
 			_ = block.Release()
 			t.Errorf("%s was used", what)
@@ -62,16 +62,16 @@ func TestTheListOfTakenPortsIsOursAlone(t *testing.T) {
 	}
 }
 
-func TestPortsStayAcrossRestartsAndABusyOneIsChosenAnew(t *testing.T) {
+func TestChooseKeepsPortsAcrossRestartsUnlessBusy(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
-	wants := []Want{{Process: "queue-0", Use: "raft"}, {Process: "queue-0", Use: "api"}, {Process: "edge-0", Use: "admin"}}
-	block := take(t, path)
-	first, err := block.Choose(path, wants, none)
+	requests := []Request{{Process: "queue-0", Use: "raft"}, {Process: "queue-0", Use: "api"}, {Process: "edge-0", Use: "admin"}}
+	block := mustReserveBlock(t, path)
+	first, err := block.Choose(path, requests, avoidNone)
 	if err != nil {
 		t.Fatal(err)
 	}
-	second, err := block.Choose(path, wants, none)
+	second, err := block.Choose(path, requests, avoidNone)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +83,7 @@ func TestPortsStayAcrossRestartsAndABusyOneIsChosenAnew(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	third, err := block.Choose(path, wants, none)
+	third, err := block.Choose(path, requests, avoidNone)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func TestPortsStayAcrossRestartsAndABusyOneIsChosenAnew(t *testing.T) {
 	}
 }
 
-func TestABusyFixedPortNamesPortAndHolder(t *testing.T) {
+func TestBusyErrorNamesPortAndProcess(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -104,10 +104,10 @@ func TestABusyFixedPortNamesPortAndHolder(t *testing.T) {
 	defer l.Close()
 	port := l.Addr().(*net.TCPAddr).Port
 	path := filepath.Join(t.TempDir(), "ports.json")
-	_, err = take(t, path).Choose(path, []Want{{Process: "edge-0", Use: "public", Fixed: port}}, none)
-	var busy *Busy
+	_, err = mustReserveBlock(t, path).Choose(path, []Request{{Process: "edge-0", Use: "public", Fixed: port}}, avoidNone)
+	var busy *BusyError
 	if !errors.As(err, &busy) {
-		t.Fatalf("got %v, want a Busy", err)
+		t.Fatalf("got %v, want a BusyError", err)
 	}
 	for _, part := range []string{fmt.Sprint(port), "edge-0", fmt.Sprintf("pid %d", os.Getpid())} {
 		if !strings.Contains(err.Error(), part) {
@@ -116,32 +116,32 @@ func TestABusyFixedPortNamesPortAndHolder(t *testing.T) {
 	}
 }
 
-func TestChosenPortsAvoidTheFunctions(t *testing.T) {
+func TestChooseSkipsAvoidedPorts(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
-	block := take(t, path)
-	book, err := block.Choose(path, []Want{{Process: "a", Use: "x"}}, func(port int) bool { return port == block.first })
+	block := mustReserveBlock(t, path)
+	assigned, err := block.Choose(path, []Request{{Process: "a", Use: "x"}}, func(port int) bool { return port == block.first })
 	if err != nil {
 		t.Fatal(err)
 	}
-	if book["a"]["x"] == block.first {
+	if assigned["a"]["x"] == block.first {
 		t.Error("a port of the functions was chosen")
 	}
 }
 
-// TestTwoStacksGiveNoFunctionTheSamePort: also where both have the same few ports, and none of their functions listens yet.
-func TestTwoStacksGiveNoFunctionTheSamePort(t *testing.T) {
+// Nothing listens on the allocated ports, so only the file locks keep the two ranges apart.
+func TestOverlappingRangesNeverAllocateSamePort(t *testing.T) {
 	t.Parallel()
-	_, high := ours()
+	_, high := stackPortRange()
 	first, second := NewRange(high-19, high), NewRange(high-19, high)
 	seen := map[int]bool{}
 	for i := range 8 {
 		for _, r := range []*Range{first, second} {
-			port, err := r.Take()
+			port, err := r.Allocate()
 			if err != nil {
 				t.Skipf("the machine uses this range: %v", err)
 			}
-			defer r.Give(port)
+			defer r.Release(port)
 			if seen[port] {
 				t.Errorf("port %d is given to two functions, after %d", port, i)
 			}
@@ -150,55 +150,54 @@ func TestTwoStacksGiveNoFunctionTheSamePort(t *testing.T) {
 	}
 }
 
-// TestFunctionsAreNotGivenThePortsThatOthersWillWant: unless there are no others.
-func TestFunctionsAreNotGivenThePortsThatOthersWillWant(t *testing.T) {
+func TestRangeAllocatesPopularPortsLast(t *testing.T) {
 	t.Parallel()
 	r := NewRange(8079, 8081)
-	first, err := r.Take()
+	first, err := r.Allocate()
 	if err != nil {
 		t.Skipf("the machine uses this range: %v", err)
 	}
-	defer r.Give(first)
-	if first != 8079 && free(8079) {
+	defer r.Release(first)
+	if first != 8079 && isFree(8079) {
 		t.Errorf("the first port is %d", first)
 	}
-	if second, err := r.Take(); err == nil {
-		r.Give(second)
-	} else if free(8080) {
+	if second, err := r.Allocate(); err == nil {
+		r.Release(second)
+	} else if isFree(8080) {
 		t.Errorf("8080 is not given where nothing else is left: %v", err)
 	}
 }
 
-func TestARangeGoesRoundBeforeItRepeats(t *testing.T) {
+func TestRangeCyclesBeforeReusingPort(t *testing.T) {
 	t.Parallel()
-	low, _ := ours()
+	low, _ := stackPortRange()
 	r := NewRange(low, low+3)
 	seen := map[int]bool{}
 	for range 3 {
-		port, err := r.Take()
+		port, err := r.Allocate()
 		if err != nil {
 			t.Skipf("the machine uses this range: %v", err)
 		}
-		r.Give(port)
+		r.Release(port)
 		if seen[port] {
 			t.Errorf("port %d came back at once", port)
 		}
 		seen[port] = true
 	}
-	if len(r.out) > 0 {
-		t.Fatalf("ports that were given back are still out: %v", r.out)
+	if len(r.allocated) > 0 {
+		t.Fatalf("released ports are still allocated: %v", r.allocated)
 	}
 	for range 4 {
-		if _, err := r.Take(); err != nil {
+		if _, err := r.Allocate(); err != nil {
 			t.Skipf("the machine uses this range: %v", err)
 		}
 	}
-	if _, err := r.Take(); err == nil {
+	if _, err := r.Allocate(); err == nil {
 		t.Error("a fifth port of four was handed out")
 	}
 }
 
-func TestAProcessWithConnectionsIsCalled(t *testing.T) {
+func TestHasConnections(t *testing.T) {
 	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -206,15 +205,15 @@ func TestAProcessWithConnectionsIsCalled(t *testing.T) {
 	}
 	defer listener.Close()
 	port := listener.Addr().(*net.TCPAddr).Port
-	if Called(port) {
-		t.Error("called without a connection")
+	if HasConnections(port) {
+		t.Error("reported a connection before any was made")
 	}
 	caller, err := net.Dial("tcp", listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer caller.Close()
-	if !Called(port) {
+	if !HasConnections(port) {
 		t.Error("a connection is not seen")
 	}
 }

@@ -12,93 +12,97 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// popular are ports that applications take by themselves. A function that was given one of them would be in the way of the next that wants it.
-var popular = []int{3000, 3001, 4000, 4200, 5000, 5001, 5173, 5174, 5432, 5500, 5555, 5672, 8000, 8080, 8081, 8888, 9000}
+// popularPorts are default ports of common applications. They are allocated last, because a function that got
+// one would block an application that insists on it.
+var popularPorts = []int{3000, 3001, 4000, 4200, 5000, 5001, 5173, 5174, 5432, 5500, 5555, 5672, 8000, 8080, 8081, 8888, 9000}
 
-// Range hands out ports of functions. It goes round, so that a port comes back as late as possible: whoever still knows a
-// stopped replica's address should meet a refusal there and not another function. It begins anywhere, and no two stacks of one user hand out
-// the same port at one time: each locks the bytes of a file whose numbers are its ports.
+// Range allocates ports to functions. It starts at a random port and cycles through the range, so that a port
+// is reused as late as possible. A client with the address of a stopped replica then gets a refused
+// connection instead of another function. File locks keep two stacks of one user from allocating the same
+// port.
 type Range struct {
 	from, to int
 
-	mu   sync.Mutex // guards what follows
-	next int
-	out  map[int]bool
-	claims
+	mu        sync.Mutex // guards the fields below
+	next      int
+	allocated map[int]bool
+	portLocks
 }
 
-// claims are ports that no other stack of this user chooses, also while nobody listens on them.
-type claims struct {
-	locks *os.File // nil: not needed yet
+// portLocks reserves ports against the other stacks of this user, even while nothing listens on them. Port n
+// is reserved by locking byte n of a shared file.
+type portLocks struct {
+	file *os.File // nil until opened
 }
 
-// NewRange hands out from–to, both included.
+// NewRange returns a Range of the ports between from and to, inclusive.
 func NewRange(from, to int) *Range {
-	return &Range{from: from, to: to, next: from + rand.IntN(to-from+1), out: map[int]bool{}}
+	return &Range{from: from, to: to, next: from + rand.IntN(to-from+1), allocated: map[int]bool{}}
 }
 
-// Take returns a port that nobody listens on. Give it back with Give.
-func (r *Range) Take() (int, error) {
+// Allocate returns a port on which nothing listens. The caller must return it with Release.
+func (r *Range) Allocate() (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.open(); err != nil {
 		return 0, err
 	}
-	for _, last := range []bool{false, true} {
+	for _, allowPopular := range []bool{false, true} {
 		for range r.to - r.from + 1 {
 			port := r.next
-			r.next = after(r.next, r.from, r.to)
-			if !r.out[port] && (last || !slices.Contains(popular, port)) && r.claim(port) {
-				r.out[port] = true
+			r.next = nextPort(r.next, r.from, r.to)
+			if !r.allocated[port] && (allowPopular || !slices.Contains(popularPorts, port)) && r.claim(port) {
+				r.allocated[port] = true
 				return port, nil
 			}
 		}
 	}
-	return 0, fmt.Errorf("no port of processPorts %d–%d is free (%d are ours)", r.from, r.to, len(r.out))
+	return 0, fmt.Errorf("no port of processPorts %d–%d is free (%d are ours)", r.from, r.to, len(r.allocated))
 }
 
-func (c *claims) open() error {
-	if c.locks != nil {
+func (c *portLocks) open() error {
+	if c.file != nil {
 		return nil
 	}
-	dir, err := locks()
+	dir, err := lockDir()
 	if err != nil {
 		return err
 	}
-	if c.locks, err = os.OpenFile(filepath.Join(dir, "functions"), os.O_CREATE|os.O_RDWR, 0o600); err != nil {
-		return fmt.Errorf("opening the file that says which ports functions have: %w", err)
+	c.file, err = os.OpenFile(filepath.Join(dir, "functions"), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return fmt.Errorf("opening the port lock file: %w", err)
 	}
 	return nil
 }
 
-// lock takes or gives the lock of a port. False: another stack has it.
-func (c *claims) lock(port int, how int16) bool {
+// lock locks or unlocks a port, depending on lockType. It returns false if another stack holds the lock.
+func (c *portLocks) lock(port int, lockType int16) bool {
 	for {
-		err := unix.FcntlFlock(c.locks.Fd(), setLock, &unix.Flock_t{Type: how, Start: int64(port), Len: 1})
+		err := unix.FcntlFlock(c.file.Fd(), setLock, &unix.Flock_t{Type: lockType, Start: int64(port), Len: 1})
 		if !errors.Is(err, unix.EINTR) {
 			return err == nil
 		}
 	}
 }
 
-// claim takes a port. False: another stack has it, or somebody listens there.
-func (c *claims) claim(port int) bool {
+// claim reserves a port. It returns false if another stack has reserved it or something listens on it.
+func (c *portLocks) claim(port int) bool {
 	if !c.lock(port, unix.F_WRLCK) {
 		return false
 	}
-	if !free(port) {
+	if !isFree(port) {
 		c.lock(port, unix.F_UNLCK)
 		return false
 	}
 	return true
 }
 
-// Give returns a port.
-func (r *Range) Give(port int) {
+// Release returns an allocated port to the range.
+func (r *Range) Release(port int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.out[port] {
-		delete(r.out, port)
+	if r.allocated[port] {
+		delete(r.allocated, port)
 		r.lock(port, unix.F_UNLCK)
 	}
 }

@@ -1,6 +1,11 @@
-// Package process starts processes so that none outlives the supervisor. Each has its own group. Where the kernel can do that (Linux), each has a
-// parent-death signal, and orphans come to the supervisor (child subreaper). Pid files and a mark in the environment let the next start find
-// what a killed supervisor left.
+// Package process starts and stops child processes so that none of them outlives the supervisor.
+//
+// Each child runs in its own process group. On Linux it also gets a parent-death signal, and the supervisor
+// adopts orphaned descendants as a child subreaper.
+//
+// Each child carries a mark: environment variables that name the state directory and the child, and that its
+// descendants inherit. Marks and pid files let the next supervisor find the processes that a killed one left
+// behind.
 package process
 
 import (
@@ -24,54 +29,59 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// Variables every child carries. Their descendants inherit them: that is how a stray is recognised.
+// These environment variables form the mark of a child. Descendants inherit them, so they can be traced even
+// after they have lost their parent.
 const (
-	markState   = "SLIMFAAS_LOCAL_STATE"
-	markProcess = "SLIMFAAS_LOCAL_PROCESS"
+	envStateDir    = "SLIMFAAS_LOCAL_STATE"
+	envProcessMark = "SLIMFAAS_LOCAL_PROCESS"
 )
 
-// drainLog is how long the output of a dead process is still read, for descendants that hold the pipe.
-const drainLog = time.Second
+// outputDrainTimeout is how long the output of an exited process is still read. Its descendants may keep the
+// pipe open indefinitely.
+const outputDrainTimeout = time.Second
 
-// Options of a Host. All are required but Output.
+// Options configure a Host. All fields except Output are required.
 type Options struct {
-	State  string // the state directory, absolute: the mark of everything started here
-	PidDir string
-	LogDir string
-	Output io.Writer // gets every line that a process prints, with the name of the process, of several at a time; nil: each name has a log file in LogDir
+	StateDir string // absolute path; part of the mark of every child
+	PidDir   string
+	LogDir   string
+	// Output, if set, receives every line that a process prints, labeled with the process name. It must be
+	// safe for concurrent use. If it is nil, each process name gets a log file in LogDir.
+	Output io.Writer
 	Log    *slog.Logger
 }
 
-// Host starts and reaps the children of this program. There is one per program, and nothing else may start children
-// while it lives: it reaps them all.
+// Host starts and reaps the children of this program. It reaps every child, so a program may have only one
+// Host and must not start children in any other way while the Host is open.
 type Host struct {
 	opts       Options
-	null       *os.File
-	starts     chan startRequest // to the one thread that forks
-	sweeps     notify.Signal     // a process was released: look for strays
-	child      chan os.Signal
+	devNull    *os.File
+	starts     chan startRequest // served by forkLoop
+	sweeps     notify.Signal     // asks sweepLoop to run, after a process was released
+	sigchld    chan os.Signal
 	closing    chan struct{} // closed first by Close: ends all grace periods
 	quit       chan struct{} // closed last by Close: ends the workers
 	workers    sync.WaitGroup
 	perProcess sync.WaitGroup // goroutines that copy output and wait for shutdown
 
-	mu       sync.Mutex // guards what follows; held while forking and reaping
-	running  map[int]*Process
-	marks    map[string]bool // of the processes that run
-	started  int
-	logs     map[string]*logFile
-	warnings map[notice.Owner][]string // by owner, for NotifyChanged
-	closed   bool
+	mu         sync.Mutex // guards the fields below; held while forking and reaping
+	running    map[int]*Process
+	liveMarks  map[string]bool // marks of the processes that have not been released
+	startCount int
+	logs       map[string]*logFile
+	warnings   map[notice.Owner][]string // by owner, for NotifyChanged
+	closed     bool
 }
 
-// Spec says what to start. Without a Path, Argv[0] with a slash is relative to Dir, and without one it is looked up in Env's PATH.
+// Spec describes a process to start. If Path is empty, an Argv[0] that contains a slash is relative to Dir,
+// and any other is looked up in the PATH of Env.
 type Spec struct {
-	Name string // of the pid and log files
-	Path string // the program's file, absolute, where it has another name than Argv[0]
-	Argv []string
-	Dir  string
-	Env  []string
-	Tail int // how many of the last bytes that it prints are remembered
+	Name      string // base name of the pid and log files
+	Path      string // absolute path of the executable, if it differs from Argv[0]
+	Argv      []string
+	Dir       string
+	Env       []string
+	TailBytes int // how much of the latest output to keep in memory
 
 	// Owner names the function, process or job in notices. It is empty for SlimFaas' own programs.
 	Owner notice.Owner
@@ -88,18 +98,18 @@ type Process struct {
 	PID     int
 	Started time.Time
 
-	host   *Host
-	mark   string
-	ticks  uint64             // kernel start time
-	exited chan struct{}      // closed when the process itself has been reaped
-	status syscall.WaitStatus // valid once exited is closed
-	done   chan struct{}      // closed when its descendants have exited too
+	host       *Host
+	mark       string
+	startTicks uint64             // kernel start time
+	exited     chan struct{}      // closed when the process itself has been reaped
+	status     syscall.WaitStatus // valid once exited is closed
+	done       chan struct{}      // closed when its descendants have exited too
 
 	stop, kill notify.Signal // requests to shut down, with and without the grace period
-	killed     string        // describes a SIGKILL after the grace period; valid once done is closed
+	killReport string        // describes a SIGKILL after the grace period; valid once done is closed
 
-	printed chan struct{} // closed when all that it printed has been read
-	last    tail
+	outputDone chan struct{} // closed when all of its output has been read
+	tail       tailBuffer
 }
 
 type startRequest struct {
@@ -115,7 +125,7 @@ type startResult struct {
 	err     error
 }
 
-// NewHost makes this program the reaper of all its descendants. Close ends them.
+// NewHost returns a Host and makes this program the reaper of all its descendants. Close kills them.
 func NewHost(o Options) (*Host, error) {
 	if err := adoptOrphans(); err != nil {
 		return nil, err
@@ -125,20 +135,20 @@ func NewHost(o Options) (*Host, error) {
 		return nil, fmt.Errorf("opening the null device: %w", err)
 	}
 	h := &Host{
-		opts: o, null: null,
-		starts: make(chan startRequest), sweeps: notify.New(), child: make(chan os.Signal, 1),
+		opts: o, devNull: null,
+		starts: make(chan startRequest), sweeps: notify.New(), sigchld: make(chan os.Signal, 1),
 		closing: make(chan struct{}), quit: make(chan struct{}),
-		running: map[int]*Process{}, marks: map[string]bool{}, logs: map[string]*logFile{}, warnings: map[notice.Owner][]string{},
+		running: map[int]*Process{}, liveMarks: map[string]bool{}, logs: map[string]*logFile{}, warnings: map[notice.Owner][]string{},
 	}
-	signal.Notify(h.child, unix.SIGCHLD)
-	h.workers.Go(h.fork)
+	signal.Notify(h.sigchld, unix.SIGCHLD)
+	h.workers.Go(h.forkLoop)
 	h.workers.Go(h.reapLoop)
 	h.workers.Go(h.sweepLoop)
 	return h, nil
 }
 
-// State is the state directory that marks the processes.
-func (h *Host) State() string { return h.opts.State }
+// StateDir returns the state directory with which the processes are marked.
+func (h *Host) StateDir() string { return h.opts.StateDir }
 
 // Start runs a process. It returns once exec has succeeded or failed.
 func (h *Host) Start(spec Spec) (*Process, error) {
@@ -165,7 +175,7 @@ func (h *Host) Start(spec Spec) (*Process, error) {
 		closeStdin()
 		return nil, fmt.Errorf("starting %s: %w", spec.Name, err)
 	}
-	h.perProcess.Go(func() { h.keepOutput(p, read, spec.Tail) })
+	h.perProcess.Go(func() { h.captureOutput(p, read, spec.TailBytes) })
 	h.perProcess.Go(func() {
 		defer closeStdin()
 		p.supervise(spec)
@@ -177,7 +187,7 @@ func (h *Host) Start(spec Spec) (*Process, error) {
 // Each process gets its own pipe, because some runtimes make their stdin non-blocking.
 func (h *Host) openStdin(spec Spec) (stdin *os.File, release func(), err error) {
 	if !spec.OpenStdin {
-		return h.null, func() {}, nil
+		return h.devNull, func() {}, nil
 	}
 	read, write, err := os.Pipe()
 	if err != nil {
@@ -192,21 +202,21 @@ func (h *Host) openStdin(spec Spec) (stdin *os.File, release func(), err error) 
 // spawn marks the process in its environment and has the forking thread start it.
 func (h *Host) spawn(path string, spec Spec, stdin, output *os.File) (*Process, error) {
 	h.mu.Lock()
-	h.started++
-	mark := fmt.Sprintf("%s#%d", spec.Name, h.started)
+	h.startCount++
+	mark := fmt.Sprintf("%s#%d", spec.Name, h.startCount)
 	h.mu.Unlock()
 	env := make([]string, 0, len(spec.Env)+2)
 	for _, line := range spec.Env {
 		// The marks of a supervisor this one runs under would be found first.
-		if !strings.HasPrefix(line, markState+"=") && !strings.HasPrefix(line, markProcess+"=") {
+		if !strings.HasPrefix(line, envStateDir+"=") && !strings.HasPrefix(line, envProcessMark+"=") {
 			env = append(env, line)
 		}
 	}
-	env = append(env, markState+"="+h.opts.State, markProcess+"="+mark)
+	env = append(env, envStateDir+"="+h.opts.StateDir, envProcessMark+"="+mark)
 	out := make(chan startResult, 1)
 	request := startRequest{path: path, spec: spec, mark: mark, out: out, attr: &syscall.ProcAttr{
 		Dir: spec.Dir, Env: env, Files: []uintptr{stdin.Fd(), output.Fd(), output.Fd()},
-		Sys: ownGroup(),
+		Sys: sysProcAttr(),
 	}}
 	select {
 	case h.starts <- request:
@@ -217,12 +227,12 @@ func (h *Host) spawn(path string, spec Spec, stdin, output *os.File) (*Process, 
 	return result.process, result.err
 }
 
-// ErrClosed is the answer to Start when the host ends.
+// ErrClosed is returned by Start after Close has been called.
 var ErrClosed = errors.New("the supervisor is stopping")
 
-// fork starts processes on one OS thread for all its life: the parent-death signal is sent when the *thread* that
-// forked ends, not the program (golang/go#27505).
-func (h *Host) fork() {
+// forkLoop starts all processes from one OS thread that lives as long as the Host. Linux sends the
+// parent-death signal when the forking thread exits, not when the program does (golang/go#27505).
+func (h *Host) forkLoop() {
 	runtime.LockOSThread()
 	for {
 		select {
@@ -235,7 +245,8 @@ func (h *Host) fork() {
 	}
 }
 
-// forkOne holds the lock from fork to registration, so that the reaper cannot meet a child it does not know.
+// forkOne starts and registers one process. It holds h.mu throughout, so that the reaper never sees an
+// unregistered child.
 func (h *Host) forkOne(r startRequest) (*Process, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -248,33 +259,33 @@ func (h *Host) forkOne(r startRequest) (*Process, error) {
 	}
 	p := &Process{
 		Name: r.spec.Name, PID: pid, Started: time.Now(), host: h, mark: r.mark,
-		exited: make(chan struct{}), done: make(chan struct{}), printed: make(chan struct{}),
+		exited: make(chan struct{}), done: make(chan struct{}), outputDone: make(chan struct{}),
 		stop: notify.New(), kill: notify.New(),
 	}
-	if e, err := look(pid); err == nil {
-		p.ticks = e.start
+	if e, err := readProcess(pid); err == nil {
+		p.startTicks = e.start
 	}
 	h.running[pid] = p
-	h.marks[p.mark] = true
-	if err := writePid(h.opts.PidDir, p); err != nil {
-		h.opts.Log.Error("a pid file could not be written", "process", p.Name, "err", err)
+	h.liveMarks[p.mark] = true
+	if err := writePidFile(h.opts.PidDir, p); err != nil {
+		h.opts.Log.Error("writing pid file failed", "process", p.Name, "err", err)
 	}
 	return p, nil
 }
 
-// reapLoop collects every dead child, ours and the orphans that came to us.
+// reapLoop reaps exited children, including adopted orphans.
 func (h *Host) reapLoop() {
 	for {
 		select {
 		case <-h.quit:
 			return
-		case <-h.child:
+		case <-h.sigchld:
 			h.reap()
 		}
 	}
 }
 
-// reap takes all that is dead now. It says whether any child is left.
+// reap collects all children that have exited, and reports whether any child remains.
 func (h *Host) reap() bool {
 	for {
 		h.mu.Lock()
@@ -301,8 +312,8 @@ func (h *Host) reap() bool {
 // release forgets a process whose shutdown is complete.
 func (h *Host) release(p *Process) {
 	h.mu.Lock()
-	delete(h.marks, p.mark)
-	removePid(h.opts.PidDir, p)
+	delete(h.liveMarks, p.mark)
+	removePidFile(h.opts.PidDir, p)
 	h.mu.Unlock()
 	h.sweeps.Send()
 }
@@ -315,10 +326,10 @@ func (h *Host) sweepLoop() {
 		case <-h.quit:
 			return
 		case <-h.sweeps:
-			for _, pid := range strays(h.opts.State) {
-				mark := markOf(pid, markProcess)
+			for _, pid := range markedPIDs(h.opts.StateDir) {
+				mark := envValue(pid, envProcessMark)
 				h.mu.Lock()
-				if _, ours := h.running[pid]; !ours && !h.marks[mark] && mark != "" {
+				if _, ours := h.running[pid]; !ours && !h.liveMarks[mark] && mark != "" {
 					_ = syscall.Kill(pid, syscall.SIGKILL)
 				}
 				h.mu.Unlock()
@@ -327,7 +338,8 @@ func (h *Host) sweepLoop() {
 	}
 }
 
-// Close kills all that still runs, waits until nothing is left, and stops the host. It takes at most about 5 s.
+// Close kills all remaining processes, waits for them to exit, and stops the Host. It takes at most about 5
+// s.
 func (h *Host) Close() error {
 	h.mu.Lock()
 	h.closed = true
@@ -336,31 +348,33 @@ func (h *Host) Close() error {
 		_ = syscall.Kill(-pid, syscall.SIGKILL)
 	}
 	h.mu.Unlock()
-	err := endStrays(h.opts.State, func() bool { return h.reap() })
-	signal.Stop(h.child)
+	err := killMarked(h.opts.StateDir, func() bool { return h.reap() })
+	signal.Stop(h.sigchld)
 	close(h.quit)
 	h.workers.Wait()
 	h.perProcess.Wait()
-	h.null.Close()
+	h.devNull.Close()
 	return err
 }
 
 // Done is closed when the process and all of its descendants have exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Ticks is the kernel's start time of the process. It differs between two processes that had one pid.
-func (p *Process) Ticks() uint64 { return p.ticks }
+// StartTicks returns the start time that the kernel recorded for the process. It distinguishes processes that
+// had the same pid.
+func (p *Process) StartTicks() uint64 { return p.startTicks }
 
-// Tail waits until all that the process printed has been read, and returns the end of it (Spec.Tail).
+// Tail waits until all output has been read, and returns its last Spec.TailBytes bytes.
 func (p *Process) Tail() []byte {
-	<-p.printed
-	return p.last.now()
+	<-p.outputDone
+	return p.tail.snapshot()
 }
 
-// Printed is the end of what the process has printed so far (Spec.Tail).
-func (p *Process) Printed() []byte { return p.last.now() }
+// CurrentTail is like Tail, but returns the output so far without waiting.
+func (p *Process) CurrentTail() []byte { return p.tail.snapshot() }
 
-// ExitCode is the status of the process or, where a signal ended it, 128 and the signal's number. Only after Done.
+// ExitCode returns the exit status, or 128 plus the signal number if a signal killed the process. It is valid
+// only after Done is closed.
 func (p *Process) ExitCode() int {
 	if p.status.Signaled() {
 		return 128 + int(p.status.Signal())
@@ -368,11 +382,13 @@ func (p *Process) ExitCode() int {
 	return p.status.ExitStatus()
 }
 
-// Failed says whether the process ended otherwise than with status 0. Only after Done.
+// Failed reports whether the process was killed or exited with a non-zero status. It is valid only after Done
+// is closed.
 func (p *Process) Failed() bool { return !p.status.Exited() || p.status.ExitStatus() != 0 }
 
-// Ended says how the process ended. Only after Done.
-func (p *Process) Ended() string {
+// ExitDescription describes how the process ended, such as "exit status 1". It is valid only after Done is
+// closed.
+func (p *Process) ExitDescription() string {
 	switch {
 	case p.status.Exited():
 		return "exit status " + strconv.Itoa(p.status.ExitStatus())

@@ -13,14 +13,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// endWithin is how long killed processes may take to disappear.
-const endWithin = 5 * time.Second
+// killTimeout is how long to wait for processes to exit after SIGKILL.
+const killTimeout = 5 * time.Second
 
-// endStrays kills all that carries the mark until nothing is left. reap collects dead children and says whether some live.
-func endStrays(state string, reap func() bool) error {
-	deadline := time.Now().Add(endWithin)
+// killMarked kills the processes that are marked with the state directory until none is left. reap must
+// collect exited children and report whether any remain.
+func killMarked(state string, reap func() bool) error {
+	deadline := time.Now().Add(killTimeout)
 	for {
-		left := strays(state)
+		left := markedPIDs(state)
 		for _, pid := range left {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
@@ -28,19 +29,19 @@ func endStrays(state string, reap func() bool) error {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("ending what was started: processes %v are still there after %v", left, endWithin)
+			return fmt.Errorf("killing child processes: %v still running after %v", left, killTimeout)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
 }
 
-// EndLeftovers kills what an earlier supervisor of the same state directory left, by pid file (pid and start time, with the
-// process's group) and by mark, and empties the folder of pid files. It returns the names of the processes it found alive.
-// The caller holds the lock of the state directory.
-func EndLeftovers(state, pidDir string) ([]string, error) {
+// KillLeftovers kills the processes that an earlier supervisor of the same state directory left behind, and
+// returns their names. It finds them by their marks and by the pid files, which it removes. A pid file also
+// leads to the process's group. The caller must hold the lock of the state directory.
+func KillLeftovers(state, pidDir string) ([]string, error) {
 	entries, err := os.ReadDir(pidDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("reading the folder of pid files: %w", err)
+		return nil, fmt.Errorf("reading the pid directory: %w", err)
 	}
 	var found []string
 	for _, e := range entries {
@@ -49,7 +50,7 @@ func EndLeftovers(state, pidDir string) ([]string, error) {
 			continue
 		}
 		path := filepath.Join(pidDir, e.Name())
-		if pid, start, err := readPid(path); err == nil && alive(pid, start) {
+		if pid, start, err := readPidFile(path); err == nil && isAlive(pid, start) {
 			found = append(found, name)
 			_ = syscall.Kill(-pid, syscall.SIGKILL)
 			_ = syscall.Kill(pid, syscall.SIGKILL)
@@ -58,37 +59,37 @@ func EndLeftovers(state, pidDir string) ([]string, error) {
 			return found, fmt.Errorf("removing an old pid file: %w", err)
 		}
 	}
-	for _, pid := range strays(state) {
-		found = append(found, fmt.Sprintf("process %d of %s", pid, markOf(pid, markProcess)))
+	for _, pid := range markedPIDs(state) {
+		found = append(found, fmt.Sprintf("process %d of %s", pid, envValue(pid, envProcessMark)))
 	}
-	return found, endStrays(state, func() bool { return false })
+	return found, killMarked(state, func() bool { return false })
 }
 
-// A pid file holds the pid and the kernel's start time: together they name a process for as long as the machine is up.
-func writePid(dir string, p *Process) error {
+// writePidFile stores the pid and start time of p, which together identify it until the machine reboots.
+func writePidFile(dir string, p *Process) error {
 	path := filepath.Join(dir, p.Name+".pid")
-	if err := atomicfile.Write(path, fmt.Appendf(nil, "%d %d\n", p.PID, p.ticks)); err != nil {
-		return fmt.Errorf("keeping a pid: %w", err)
+	if err := atomicfile.Write(path, fmt.Appendf(nil, "%d %d\n", p.PID, p.startTicks)); err != nil {
+		return fmt.Errorf("writing pid file: %w", err)
 	}
 	return nil
 }
 
-func readPid(path string) (pid int, start uint64, err error) {
+func readPidFile(path string) (pid int, start uint64, err error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return 0, 0, err
 	}
 	_, err = fmt.Sscan(string(content), &pid, &start)
 	if err == nil && pid <= 1 {
-		err = fmt.Errorf("pid %d cannot be", pid)
+		err = fmt.Errorf("invalid pid %d", pid)
 	}
 	return pid, start, err
 }
 
-// removePid removes the file unless it belongs to a successor of the same name already.
-func removePid(dir string, p *Process) {
+// removePidFile removes the pid file of p, unless a newer process of the same name has overwritten it.
+func removePidFile(dir string, p *Process) {
 	path := filepath.Join(dir, p.Name+".pid")
-	if pid, start, err := readPid(path); err == nil && pid == p.PID && start == p.ticks {
+	if pid, start, err := readPidFile(path); err == nil && pid == p.PID && start == p.startTicks {
 		_ = os.Remove(path)
 	}
 }

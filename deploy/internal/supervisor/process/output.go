@@ -12,61 +12,63 @@ import (
 	"time"
 )
 
-// Logs rotate at this size, and this many are kept in all: name.log, name.log.1, name.log.2.
+// A log is rotated at maxLogBytes. maxLogFiles counts all its files: name.log, name.log.1 and name.log.2.
 const (
-	logBytes = 10 << 20
-	logFiles = 3
+	maxLogBytes = 10 << 20
+	maxLogFiles = 3
 )
 
-// keepOutput copies what a process prints into its log until the pipe ends, or a little after the process did.
-func (h *Host) keepOutput(p *Process, read *os.File, remember int) {
-	defer close(p.printed)
+// captureOutput copies the output of p to its log until the pipe is closed, or until shortly after p has
+// exited.
+func (h *Host) captureOutput(p *Process, read *os.File, tailBytes int) {
+	defer close(p.outputDone)
 	defer read.Close()
 	if h.opts.Output != nil {
-		h.passOn(p, read)
+		h.forwardOutput(p, read)
 		return
 	}
 	log := h.openLog(p.Name)
 	defer h.closeLog(log)
-	log.note("started, pid %d", p.PID)
-	p.last.keep(remember)
-	h.untilEnded(p, read, func() {
-		_, _ = io.Copy(io.MultiWriter(log, &p.last), read) // a full disk must not stop a process
+	log.writeNote("started, pid %d", p.PID)
+	p.tail.setLimit(tailBytes)
+	h.readUntilExit(p, read, func() {
+		_, _ = io.Copy(io.MultiWriter(log, &p.tail), read) // a full disk must not stop a process
 	})
 	<-p.done
-	if p.killed != "" {
-		log.note("%s", p.killed)
+	if p.killReport != "" {
+		log.writeNote("%s", p.killReport)
 	}
-	log.note("%s", p.Ended())
+	log.writeNote("%s", p.ExitDescription())
 }
 
-// untilEnded runs take, which reads a pipe to its end. A little after the process has ended, so has the pipe.
-func (h *Host) untilEnded(p *Process, read *os.File, take func()) {
+// readUntilExit calls consume, which must read from the pipe until it gets an error. Reads time out shortly
+// after p has exited.
+func (h *Host) readUntilExit(p *Process, read *os.File, consume func()) {
 	stop := make(chan struct{})
 	var watch sync.WaitGroup
 	watch.Go(func() {
 		select {
 		case <-p.done:
-			_ = read.SetReadDeadline(time.Now().Add(drainLog))
+			_ = read.SetReadDeadline(time.Now().Add(outputDrainTimeout))
 		case <-stop:
 		}
 	})
-	take()
+	consume()
 	close(stop)
 	watch.Wait()
 }
 
-// longestLine is how much of a line is kept together in Options.Output.
-const longestLine = 64 << 10
+// maxLineBytes is the length at which lines are split in Options.Output.
+const maxLineBytes = 64 << 10
 
-// passOn copies each line into Options.Output and says whose it is: {"process":"edge-0",… where the line is JSON, else edge-0: before it.
-func (h *Host) passOn(p *Process, read *os.File) {
-	h.untilEnded(p, read, func() {
-		lines := bufio.NewReaderSize(read, longestLine)
+// forwardOutput copies each line of output to Options.Output, labeled with the process name.
+func (h *Host) forwardOutput(p *Process, read *os.File) {
+	h.readUntilExit(p, read, func() {
+		lines := bufio.NewReaderSize(read, maxLineBytes)
 		for {
 			line, err := lines.ReadSlice('\n')
 			if len(line) > 0 {
-				_, _ = h.opts.Output.Write(named(p.Name, line)) // an output that nobody takes must not stop a process
+				_, _ = h.opts.Output.Write(labelLine(p.Name, line)) // a write error must not stop the process
 			}
 			if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
 				return
@@ -75,7 +77,9 @@ func (h *Host) passOn(p *Process, read *os.File) {
 	})
 }
 
-func named(process string, line []byte) []byte {
+// labelLine adds the process name to a line: as a "process" field if the line is a JSON object, otherwise as
+// a prefix.
+func labelLine(process string, line []byte) []byte {
 	line = bytes.TrimSuffix(line, []byte("\n"))
 	if rest, isJSON := bytes.CutPrefix(line, []byte(`{"`)); isJSON {
 		return fmt.Appendf(nil, "{%q:%q,\"%s\n", "process", process, rest)
@@ -83,39 +87,39 @@ func named(process string, line []byte) []byte {
 	return fmt.Appendf(nil, "%s: %s\n", process, line)
 }
 
-// tail keeps the last bytes that are written to it.
-type tail struct {
-	mu   sync.Mutex // guards what follows
-	most int
-	kept []byte
+// tailBuffer is an io.Writer that keeps only the last limit bytes.
+type tailBuffer struct {
+	mu    sync.Mutex // guards the fields below
+	limit int
+	buf   []byte
 }
 
-func (t *tail) keep(most int) {
+func (t *tailBuffer) setLimit(limit int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.most = most
+	t.limit = limit
 }
 
-func (t *tail) Write(b []byte) (int, error) {
+func (t *tailBuffer) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.kept = append(t.kept, b[max(0, len(b)-t.most):]...)
-	if over := len(t.kept) - t.most; over > 0 {
-		t.kept = t.kept[:copy(t.kept, t.kept[over:])]
+	t.buf = append(t.buf, b[max(0, len(b)-t.limit):]...)
+	if over := len(t.buf) - t.limit; over > 0 {
+		t.buf = t.buf[:copy(t.buf, t.buf[over:])]
 	}
 	return len(b), nil
 }
 
-func (t *tail) now() []byte {
+func (t *tailBuffer) snapshot() []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return bytes.Clone(t.kept)
+	return bytes.Clone(t.buf)
 }
 
 // logFile is the log of one name; successive processes of that name share it.
 type logFile struct {
-	path  string
-	users int // guarded by Host.mu
+	path string
+	refs int // guarded by Host.mu
 
 	mu   sync.Mutex
 	file *os.File
@@ -130,15 +134,15 @@ func (h *Host) openLog(name string) *logFile {
 		l = &logFile{path: filepath.Join(h.opts.LogDir, name+".log")}
 		h.logs[name] = l
 	}
-	l.users++
+	l.refs++
 	return l
 }
 
 func (h *Host) closeLog(l *logFile) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	l.users--
-	if l.users > 0 {
+	l.refs--
+	if l.refs > 0 {
 		return
 	}
 	for name, have := range h.logs {
@@ -154,30 +158,30 @@ func (h *Host) closeLog(l *logFile) {
 	}
 }
 
-// RemoveLog removes the log of a name whose processes have ended.
+// RemoveLog deletes the log files of a process name. No process of that name may be running.
 func (h *Host) RemoveLog(name string) {
 	path := filepath.Join(h.opts.LogDir, name+".log")
-	for _, file := range append([]string{path}, rotated(path)...) {
+	for _, file := range append([]string{path}, rotatedPaths(path)...) {
 		if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
-			h.opts.Log.Warn("a log could not be removed", "err", err)
+			h.opts.Log.Warn("removing log file failed", "err", err)
 		}
 	}
 }
 
-// rotated are the files that a log may have beside its own, the youngest first.
-func rotated(path string) []string {
-	files := make([]string, logFiles-1)
+// rotatedPaths returns the paths of a log's rotated files, newest first.
+func rotatedPaths(path string) []string {
+	files := make([]string, maxLogFiles-1)
 	for i := range files {
 		files[i] = fmt.Sprintf("%s.%d", path, i+1)
 	}
 	return files
 }
 
-// Write never fails: output that cannot be kept is dropped, the process goes on.
+// Write never fails. Output that cannot be stored is dropped, so that the process keeps running.
 func (l *logFile) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.file != nil && l.size+int64(len(b)) > logBytes {
+	if l.file != nil && l.size+int64(len(b)) > maxLogBytes {
 		l.rotate()
 	}
 	if l.file == nil {
@@ -190,7 +194,8 @@ func (l *logFile) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (l *logFile) note(format string, args ...any) {
+// writeNote adds a timestamped line from the supervisor to the log.
+func (l *logFile) writeNote(format string, args ...any) {
 	line := fmt.Sprintf("--- %s %s\n", time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), fmt.Sprintf(format, args...))
 	_, _ = l.Write([]byte(line))
 }
@@ -211,8 +216,8 @@ func (l *logFile) open() {
 func (l *logFile) rotate() {
 	l.file.Close()
 	l.file = nil
-	files := append([]string{l.path}, rotated(l.path)...)
+	files := append([]string{l.path}, rotatedPaths(l.path)...)
 	for i := len(files) - 1; i > 0; i-- {
-		_ = os.Rename(files[i-1], files[i]) // one that is not there yet is no error
+		_ = os.Rename(files[i-1], files[i]) // the file may not exist yet
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-var shared *Host // one per program: it reaps every child
+var testHost *Host // one per program: it reaps every child
 
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
 
@@ -25,105 +25,106 @@ func testMain(m *testing.M) int {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	shared, err = NewHost(Options{State: dir, PidDir: dir, LogDir: dir, Log: slog.New(slog.DiscardHandler)})
+	testHost, err = NewHost(Options{StateDir: dir, PidDir: dir, LogDir: dir, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		panic(err)
 	}
 	code := m.Run()
-	if err := shared.Close(); err != nil {
+	if err := testHost.Close(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	if _, err := shared.Start(Spec{Name: "late", Argv: []string{"true"}, Dir: dir, Env: os.Environ()}); err == nil {
-		fmt.Fprintln(os.Stderr, "a closed host still starts")
+	if _, err := testHost.Start(Spec{Name: "late", Argv: []string{"true"}, Dir: dir, Env: os.Environ()}); err == nil {
+		fmt.Fprintln(os.Stderr, "Start succeeded on a closed host")
 		return 1
 	}
 	return code
 }
 
-var runs atomic.Int64
+var nameCounter atomic.Int64
 
-// run a process under a name that no other has, not even that of the same test with -count: logs are appended to.
-func run(t *testing.T, name string, argv ...string) *Process {
+// startCommand starts a process under a unique name. Logs are appended to, so names must differ even with
+// -count.
+func startCommand(t *testing.T, name string, argv ...string) *Process {
 	t.Helper()
-	return start(t, Spec{Name: name, Argv: argv, Dir: shared.opts.State, Grace: time.Minute})
+	return startSpec(t, Spec{Name: name, Argv: argv, Dir: testHost.opts.StateDir, Grace: time.Minute})
 }
 
-func start(t *testing.T, spec Spec) *Process {
+func startSpec(t *testing.T, spec Spec) *Process {
 	t.Helper()
-	spec.Name = fmt.Sprintf("%s-%d", spec.Name, runs.Add(1))
+	spec.Name = fmt.Sprintf("%s-%d", spec.Name, nameCounter.Add(1))
 	spec.Owner, spec.Env = notice.Function(spec.Name), os.Environ()
-	p, err := shared.Start(spec)
+	p, err := testHost.Start(spec)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
-func await(t *testing.T, p *Process) {
+func waitForExit(t *testing.T, p *Process) {
 	t.Helper()
 	select {
 	case <-p.Done():
 	case <-time.After(10 * time.Second):
-		t.Fatalf("%s does not end", p.Name)
+		t.Fatalf("%s did not exit", p.Name)
 	}
 }
 
-func TestHowAProcessEndedIsTold(t *testing.T) {
+func TestExitDescription(t *testing.T) {
 	t.Parallel()
 	for script, want := range map[string]string{"exit 0": "exit status 0", "exit 3": "exit status 3", "kill -9 $$": "killed by signal: killed"} {
-		p := run(t, "ends-"+fmt.Sprint(len(script)), "sh", "-c", script)
-		await(t, p)
-		if p.Ended() != want || p.Failed() != (want != "exit status 0") {
-			t.Errorf("%s: %s, failed %v", script, p.Ended(), p.Failed())
+		p := startCommand(t, "ends-"+fmt.Sprint(len(script)), "sh", "-c", script)
+		waitForExit(t, p)
+		if p.ExitDescription() != want || p.Failed() != (want != "exit status 0") {
+			t.Errorf("%s: %s, failed %v", script, p.ExitDescription(), p.Failed())
 		}
 	}
 }
 
-func TestOneThatIgnoresTermIsKilledAfterItsGrace(t *testing.T) {
+func TestProcessIgnoringSIGTERMIsKilledAfterGracePeriod(t *testing.T) {
 	t.Parallel()
-	p := start(t, Spec{
+	p := startSpec(t, Spec{
 		Name: "ignores", Dir: t.TempDir(), Grace: 200 * time.Millisecond,
 		Argv: []string{"sh", "-c", "trap '' TERM; echo set; while true; do sleep 1; done"},
 	})
-	awaitLog(t, p.Name, "set")
+	waitForLog(t, p.Name, "set")
 	began := time.Now()
 	p.Stop(nil)
-	if took := time.Since(began); took < 200*time.Millisecond || took > 5*time.Second || p.Ended() != "killed by signal: killed" {
-		t.Errorf("%s after %v", p.Ended(), took)
+	if took := time.Since(began); took < 200*time.Millisecond || took > 5*time.Second || p.ExitDescription() != "killed by signal: killed" {
+		t.Errorf("%s after %v", p.ExitDescription(), took)
 	}
 }
 
-func TestAStoppedProcessEndsInOrder(t *testing.T) {
+func TestSuspendedProcessHandlesSIGTERM(t *testing.T) {
 	t.Parallel()
-	p := run(t, "paused", "sh", "-c", "trap 'exit 7' TERM; echo set; kill -STOP $$; while true; do sleep 0.01; done")
-	awaitLog(t, p.Name, "set")
+	p := startCommand(t, "paused", "sh", "-c", "trap 'exit 7' TERM; echo set; kill -STOP $$; while true; do sleep 0.01; done")
+	waitForLog(t, p.Name, "set")
 	p.Stop(nil)
-	if p.Ended() != "exit status 7" {
-		t.Errorf("%s", p.Ended())
+	if p.ExitDescription() != "exit status 7" {
+		t.Errorf("%s", p.ExitDescription())
 	}
 }
 
-func TestThePidFileNamesPidAndStartTime(t *testing.T) {
+func TestPidFileHoldsPidAndStartTime(t *testing.T) {
 	t.Parallel()
-	p := run(t, "named", "sleep", "1000")
-	path := filepath.Join(shared.opts.PidDir, p.Name+".pid")
-	pid, start, err := readPid(path)
-	if err != nil || pid != p.PID || start != p.Ticks() || start == 0 || !alive(pid, start) || alive(pid, start+1) {
+	p := startCommand(t, "named", "sleep", "1000")
+	path := filepath.Join(testHost.opts.PidDir, p.Name+".pid")
+	pid, start, err := readPidFile(path)
+	if err != nil || pid != p.PID || start != p.StartTicks() || start == 0 || !isAlive(pid, start) || isAlive(pid, start+1) {
 		t.Errorf("pid %d start %d, %v", pid, start, err)
 	}
 	p.Stop(nil)
 	if _, err := os.Stat(path); err == nil {
 		t.Error("the pid file outlives its process")
 	}
-	if alive(pid, start) {
-		t.Error("a dead process is called alive")
+	if isAlive(pid, start) {
+		t.Error("an exited process is reported as alive")
 	}
 }
 
-func TestMistakesInACommandAreSaid(t *testing.T) {
+func TestStartExplainsInvalidCommand(t *testing.T) {
 	t.Parallel()
-	dir := shared.opts.State
+	dir := testHost.opts.StateDir
 	plain := filepath.Join(dir, "plain")
 	if err := os.WriteFile(plain, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -139,7 +140,7 @@ func TestMistakesInACommandAreSaid(t *testing.T) {
 		{[]string{"./plain"}, dir, "plain cannot be executed"},
 		{[]string{"no-such-program"}, dir, "no-such-program is not in PATH"},
 	} {
-		_, err := shared.Start(Spec{Name: "mistake", Argv: c.argv, Dir: c.dir, Env: os.Environ()})
+		_, err := testHost.Start(Spec{Name: "mistake", Argv: c.argv, Dir: c.dir, Env: os.Environ()})
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v in %s: %v, want %s", c.argv, c.dir, err, c.want)
 		}
@@ -157,44 +158,44 @@ func TestLogsRotate(t *testing.T) {
 	}
 	for name, want := range map[string]bool{"": true, ".1": true, ".2": true, ".3": false} {
 		info, err := os.Stat(l.path + name)
-		if (err == nil) != want || err == nil && info.Size() > logBytes {
+		if (err == nil) != want || err == nil && info.Size() > maxLogBytes {
 			t.Errorf("x.log%s: %v", name, err)
 		}
 	}
 	l.file.Close()
 }
 
-func TestStatReadsAnyName(t *testing.T) {
+func TestReadProcessHandlesParenthesesInName(t *testing.T) {
 	t.Parallel()
 	program := filepath.Join(t.TempDir(), "a ) R 1 (b")
 	if err := os.Symlink("/bin/sleep", program); err != nil {
 		t.Fatal(err)
 	}
-	p := run(t, "odd", program, "1000")
-	s, err := look(p.PID)
+	p := startCommand(t, "odd", program, "1000")
+	s, err := readProcess(p.PID)
 	if err != nil || s.parent != os.Getpid() || s.group != p.PID {
 		t.Errorf("%+v, %v", s, err)
 	}
 	p.Stop(nil)
 }
 
-// TestTheFamilyOfAProcess: its children, one that has left the group, and one whose parent has ended.
-func TestTheFamilyOfAProcess(t *testing.T) {
+// The descendants are a plain child, one that has left the process group, and one whose parent has exited.
+func TestTreePIDsFindsAllDescendants(t *testing.T) {
 	t.Parallel()
-	p := run(t, "family", "sh", "-c", "sleep 1001 & setsid sleep 1002 & (setsid sleep 1003 &) ; echo set; wait")
-	awaitLog(t, p.Name, "set")
-	other := run(t, "stranger", "sleep", "1001")
+	p := startCommand(t, "family", "sh", "-c", "sleep 1001 & setsid sleep 1002 & (setsid sleep 1003 &) ; echo set; wait")
+	waitForLog(t, p.Name, "set")
+	other := startCommand(t, "unrelated", "sleep", "1001")
 	for _, thorough := range []bool{false, true} {
 		var found []string
-		testkit.Eventually(t, 10*time.Second, "three sleeps are in the family", func() bool {
+		testkit.Eventually(t, 10*time.Second, "the tree has three sleep processes", func() bool {
 			found = nil
-			for _, pid := range p.Family(thorough) {
+			for _, pid := range p.TreePIDs(thorough) {
 				line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 				if number, ok := strings.CutPrefix(string(line), "sleep\x00"); ok {
 					found = append(found, number[:4])
 				}
 				if pid == other.PID {
-					t.Error("another process is among them")
+					t.Error("the tree includes an unrelated process")
 				}
 			}
 			return len(found) >= 3
@@ -204,32 +205,27 @@ func TestTheFamilyOfAProcess(t *testing.T) {
 			t.Errorf("thorough %v: found sleeps %v", thorough, found)
 		}
 	}
-	if state, name := Started(other.PID); state != shared.opts.State || name != other.Name {
+	if state, name := Origin(other.PID); state != testHost.opts.StateDir || name != other.Name {
 		t.Errorf("started by %s as %s", state, name)
 	}
 }
 
-func awaitLog(t *testing.T, name, want string) {
+func waitForLog(t *testing.T, name, want string) {
 	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-		content, _ := os.ReadFile(filepath.Join(shared.opts.LogDir, name+".log"))
-		if strings.Contains(string(content), want) {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%q is not in the log of %s", want, name)
-		}
-	}
+	testkit.Eventually(t, 10*time.Second, fmt.Sprintf("the log of %s contains %q", name, want), func() bool {
+		content, _ := os.ReadFile(filepath.Join(testHost.opts.LogDir, name+".log"))
+		return strings.Contains(string(content), want)
+	})
 }
 
-func TestALineSaysWhoseItIs(t *testing.T) {
+func TestLabelLine(t *testing.T) {
 	for line, want := range map[string]string{
 		"{\"level\":\"INFO\"}\n": "{\"process\":\"edge-0\",\"level\":\"INFO\"}\n",
 		"panic: no\n":            "edge-0: panic: no\n",
 		"cut off":                "edge-0: cut off\n",
 		"{}\n":                   "edge-0: {}\n",
 	} {
-		if got := string(named("edge-0", []byte(line))); got != want {
+		if got := string(labelLine("edge-0", []byte(line))); got != want {
 			t.Errorf("%q became %q, not %q", line, got, want)
 		}
 	}

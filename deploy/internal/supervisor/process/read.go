@@ -12,15 +12,15 @@ import (
 	"time"
 )
 
-// lookAgain is how often a log is read on while somebody follows it.
-const lookAgain = 200 * time.Millisecond
+// followInterval is how often a followed log is checked for new output.
+const followInterval = 200 * time.Millisecond
 
-// ErrNoLog says that nothing under a name has printed anything here.
+// ErrNoLog is returned by CopyLog if no log file exists for the name.
 var ErrNoLog = errors.New("there is no log of it")
 
-// CopyLog copies the last lines of the log of a name to w. Where more says that something is still to come, it goes on with that, until more
-// says no or ctx ends. nil: it does not go on.
-func (h *Host) CopyLog(ctx context.Context, w io.Writer, name string, lines int, more func() bool) error {
+// CopyLog copies the last lines of the named log to w. If follow is not nil, it then keeps copying new output
+// until follow returns false or ctx is done.
+func (h *Host) CopyLog(ctx context.Context, w io.Writer, name string, lines int, follow func() bool) error {
 	path := filepath.Join(h.opts.LogDir, name+".log")
 	file, err := os.Open(path)
 	switch {
@@ -30,26 +30,26 @@ func (h *Host) CopyLog(ctx context.Context, w io.Writer, name string, lines int,
 		return fmt.Errorf("opening a log: %w", err)
 	}
 	defer func() { file.Close() }()
-	if err := seekLines(file, lines); err != nil {
+	if err := seekLastLines(file, lines); err != nil {
 		return fmt.Errorf("finding the last lines of a log: %w", err)
 	}
-	ticker := time.NewTicker(lookAgain)
+	ticker := time.NewTicker(followInterval)
 	defer ticker.Stop()
 	for {
-		goOn := more != nil && more() // asked before reading: what was printed until the end is in the file then
-		next, err := successor(file, path)
+		following := follow != nil && follow() // checked before reading, so that the final output is not missed
+		next, err := openIfRotated(file, path)
 		if err != nil {
 			return err
 		}
 		if _, err := io.Copy(w, file); err != nil {
 			return fmt.Errorf("sending a log: %w", err)
 		}
-		if next != nil { // it was rotated, so nothing is added to the old file any more
+		if next != nil { // the log was rotated, so the old file is complete
 			file.Close()
 			file = next
 			continue
 		}
-		if !goOn {
+		if !following {
 			return nil
 		}
 		select {
@@ -60,16 +60,16 @@ func (h *Host) CopyLog(ctx context.Context, w io.Writer, name string, lines int,
 	}
 }
 
-// successor is the file that has taken the place of file; nil: none has.
-func successor(file *os.File, path string) (*os.File, error) {
-	now, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) { // between two files, or the folder was emptied
+// openIfRotated opens path if it no longer refers to file. Otherwise it returns nil.
+func openIfRotated(file *os.File, path string) (*os.File, error) {
+	current, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) { // rotation is in progress, or the directory was emptied
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("looking at a log: %w", err)
+		return nil, fmt.Errorf("checking a log for rotation: %w", err)
 	}
-	if old, err := file.Stat(); err != nil || os.SameFile(old, now) {
+	if old, err := file.Stat(); err != nil || os.SameFile(old, current) {
 		return nil, err
 	}
 	next, err := os.Open(path)
@@ -79,14 +79,14 @@ func successor(file *os.File, path string) (*os.File, error) {
 	return next, err
 }
 
-// seekLines moves to where the last lines begin, but no further back than a mebibyte.
-func seekLines(file *os.File, lines int) error {
-	const most = 1 << 20
+// seekLastLines seeks to the start of the last lines of file, but at most 1 MiB back from its end.
+func seekLastLines(file *os.File, lines int) error {
+	const maxBytes = 1 << 20
 	end, err := file.Seek(0, io.SeekEnd)
 	if err != nil {
 		return err
 	}
-	from := max(0, end-most)
+	from := max(0, end-maxBytes)
 	tail := make([]byte, end-from)
 	if _, err := file.ReadAt(tail, from); err != nil && err != io.EOF {
 		return err

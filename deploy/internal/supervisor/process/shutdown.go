@@ -19,13 +19,13 @@ const (
 	maxPollInterval = 50 * time.Millisecond
 )
 
-// Stop sends SIGTERM and returns when the process and all of its descendants have exited. Those that are still
-// running after Spec.Grace, or when hurry is closed, get SIGKILL.
-func (p *Process) Stop(hurry <-chan struct{}) {
+// Stop sends SIGTERM and returns when the process and all of its descendants have exited. Those that are
+// still running after Spec.Grace, or when skipGrace is closed, get SIGKILL.
+func (p *Process) Stop(skipGrace <-chan struct{}) {
 	p.stop.Send()
 	select {
 	case <-p.done:
-	case <-hurry:
+	case <-skipGrace:
 		p.kill.Send()
 		<-p.done
 	}
@@ -40,12 +40,12 @@ func (p *Process) supervise(spec Spec) {
 	case <-p.stop:
 	case <-p.exited:
 	}
-	t := &tree{root: p, members: map[int]entry{p.PID: {pid: p.PID, start: p.ticks}}}
+	t := &tree{root: p, members: map[int]procInfo{p.PID: {pid: p.PID, start: p.startTicks}}}
 	if t.terminate(spec.Grace) {
-		p.killed = fmt.Sprintf("sent SIGKILL to %s, still running %v after SIGTERM", t, spec.Grace)
+		p.killReport = fmt.Sprintf("sent SIGKILL to %s, still running %v after SIGTERM", t, spec.Grace)
 		if spec.Owner != "" {
-			p.killed += "; to allow more time, set shutdown.timeoutSeconds in the manifest (`slimfaas init` writes one)"
-			p.host.Notify(spec.Owner, p.killed)
+			p.killReport += "; to allow more time, set shutdown.timeoutSeconds in the manifest (`slimfaas init` writes one)"
+			p.host.Notify(spec.Owner, p.killReport)
 		}
 	}
 	t.kill()
@@ -60,9 +60,9 @@ func (p *Process) supervise(spec Spec) {
 // tree tracks a process, its process group and its descendants during a shutdown.
 type tree struct {
 	root    *Process
-	members map[int]entry // alive at the last refresh, by pid
-	// groupGone is set once the process group is empty. From then on, an unrelated group may reuse its ID.
-	groupGone bool
+	members map[int]procInfo // alive at the last refresh, by pid
+	// groupEmpty is set once the process group is empty. From then on, an unrelated group may reuse its ID.
+	groupEmpty bool
 }
 
 // terminate sends SIGTERM and waits for the tree to exit. It reports whether the grace period ran out.
@@ -71,8 +71,8 @@ func (t *tree) terminate(grace time.Duration) (expired bool) {
 		return false
 	}
 	unsignaled := maps.Clone(t.members)
-	maps.DeleteFunc(unsignaled, func(_ int, e entry) bool { return t.inGroup(e) })
-	if !t.groupGone {
+	maps.DeleteFunc(unsignaled, func(_ int, e procInfo) bool { return t.inGroup(e) })
+	if !t.groupEmpty {
 		sendTerm(-t.root.PID)
 	}
 	deadline := time.NewTimer(grace)
@@ -99,7 +99,7 @@ func (t *tree) terminate(grace time.Duration) (expired bool) {
 
 // signalOrphans sends SIGTERM, once, to each process outside the group that has no parent left to stop it.
 // A parent that is still running stops its own children: PostgreSQL, for one, depends on doing that in order.
-func (t *tree) signalOrphans(unsignaled map[int]entry) {
+func (t *tree) signalOrphans(unsignaled map[int]procInfo) {
 	for pid, before := range unsignaled {
 		e, running := t.members[pid]
 		_, hasParent := t.members[e.parent]
@@ -118,9 +118,9 @@ func sendTerm(pid int) {
 
 // kill sends SIGKILL to what is left, and waits a bounded time for it to exit.
 func (t *tree) kill() {
-	deadline := time.Now().Add(endWithin)
-	for (len(t.members) > 0 || !t.groupGone) && time.Now().Before(deadline) {
-		if !t.groupGone {
+	deadline := time.Now().Add(killTimeout)
+	for (len(t.members) > 0 || !t.groupEmpty) && time.Now().Before(deadline) {
+		if !t.groupEmpty {
 			_ = syscall.Kill(-t.root.PID, syscall.SIGKILL)
 		}
 		for pid := range t.members {
@@ -135,21 +135,21 @@ func (t *tree) kill() {
 // Known members are remembered by pid and start time, because a process can leave the group, lose its parent and
 // overwrite the mark in its environment, as servers that set their process title do.
 func (t *tree) refresh() bool {
-	t.groupGone = t.groupGone || errors.Is(syscall.Kill(-t.root.PID, 0), syscall.ESRCH)
-	all := t.root.candidates()
+	t.groupEmpty = t.groupEmpty || errors.Is(syscall.Kill(-t.root.PID, 0), syscall.ESRCH)
+	all := t.root.listCandidates()
 	for pid := range t.members { // a process that is being reparented can be missing from the candidates
-		if e, err := look(pid); err == nil {
+		if e, err := readProcess(pid); err == nil {
 			all = append(all, e)
 		}
 	}
-	t.members = withDescendants(all, func(e entry) bool {
+	t.members = withDescendants(all, func(e procInfo) bool {
 		before, known := t.members[e.pid]
-		return known && before.start == e.start || t.inGroup(e) || t.root.marks(e.pid)
+		return known && before.start == e.start || t.inGroup(e) || t.root.hasMarked(e.pid)
 	})
-	return len(t.members) > 0 || !t.groupGone
+	return len(t.members) > 0 || !t.groupEmpty
 }
 
-func (t *tree) inGroup(e entry) bool { return !t.groupGone && e.group == t.root.PID }
+func (t *tree) inGroup(e procInfo) bool { return !t.groupEmpty && e.group == t.root.PID }
 
 // String lists the first few members, for example "node (pid 4711), sh (pid 4712)".
 func (t *tree) String() string {

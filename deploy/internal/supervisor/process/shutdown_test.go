@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 )
 
-// slowSaver needs a moment after SIGTERM to write the file "saved".
+// slowSaver is a script that takes 0.2 s after SIGTERM to write the file "saved".
 const slowSaver = `trap 'trap "" TERM; sleep 0.2; echo >saved; exit' TERM; echo set; while :; do sleep 0.05; done`
 
 func startScript(t *testing.T, script string, spec Spec) (p *Process, dir string) {
@@ -19,7 +19,7 @@ func startScript(t *testing.T, script string, spec Spec) (p *Process, dir string
 	if err := os.WriteFile(filepath.Join(spec.Dir, "app.sh"), []byte(slowSaver), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p = start(t, spec)
+	p = startSpec(t, spec)
 	t.Cleanup(func() { p.Stop(t.Context().Done()) })
 	return p, spec.Dir
 }
@@ -39,10 +39,10 @@ func TestEveryProcessGetsTheGracePeriod(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p, dir := startScript(t, script, Spec{Grace: time.Minute})
-			awaitLog(t, p.Name, "set")
+			waitForLog(t, p.Name, "set")
 			p.Stop(nil)
-			if _, err := os.Stat(filepath.Join(dir, "saved")); err != nil || p.killed != "" {
-				t.Errorf("the SIGTERM handler did not finish: %v %s", err, p.killed)
+			if _, err := os.Stat(filepath.Join(dir, "saved")); err != nil || p.killReport != "" {
+				t.Errorf("the SIGTERM handler did not finish: %v %s", err, p.killReport)
 			}
 		})
 	}
@@ -51,7 +51,7 @@ func TestEveryProcessGetsTheGracePeriod(t *testing.T) {
 func TestSurvivorsOfACrashStopGracefully(t *testing.T) {
 	t.Parallel()
 	p, dir := startScript(t, "sh app.sh >out & until grep -qs set out; do sleep 0.01; done; exit 3", Spec{Grace: time.Minute})
-	await(t, p)
+	waitForExit(t, p)
 	if _, err := os.Stat(filepath.Join(dir, "saved")); err != nil || p.ExitCode() != 3 {
 		t.Errorf("exit code %d; the SIGTERM handler's file: %v", p.ExitCode(), err)
 	}
@@ -63,7 +63,7 @@ func TestRunningParentStopsItsDetachedChildrenItself(t *testing.T) {
 		setsid sh -c 'trap "echo TERM >>got" TERM; trap "echo USR1 >>got; exit" USR1; echo set; while :; do sleep 0.02; done' &
 		child=$!; wait`
 	p, dir := startScript(t, parent, Spec{Grace: time.Minute})
-	awaitLog(t, p.Name, "set")
+	waitForLog(t, p.Name, "set")
 	p.Stop(nil)
 	if got, _ := os.ReadFile(filepath.Join(dir, "got")); string(got) != "USR1\n" {
 		t.Errorf("the child received %q, want only its parent's USR1", got)
@@ -74,42 +74,42 @@ func TestSIGKILLAfterTheGracePeriodIsReported(t *testing.T) {
 	t.Parallel()
 	const grace = 300 * time.Millisecond
 	p, _ := startScript(t, `sh -c "trap '' TERM; echo set; exec sleep 1000"; :`, Spec{Grace: grace})
-	awaitLog(t, p.Name, "set")
-	family := p.Family(true)
+	waitForLog(t, p.Name, "set")
+	family := p.TreePIDs(true)
 	began := time.Now()
 	p.Stop(nil)
 	if took := time.Since(began); took < grace {
 		t.Errorf("killed after %v, within the grace period of %v", took, grace)
 	}
 	for _, pid := range family {
-		if e, err := look(pid); err == nil && !e.dead {
+		if e, err := readProcess(pid); err == nil && !e.zombie {
 			t.Errorf("%s (pid %d) is still running", e.name, pid)
 		}
 	}
-	if !strings.Contains(p.killed, "300ms after SIGTERM") || !strings.Contains(p.killed, "shutdown.timeoutSeconds") {
-		t.Errorf("the report is %q", p.killed)
+	if !strings.Contains(p.killReport, "300ms after SIGTERM") || !strings.Contains(p.killReport, "shutdown.timeoutSeconds") {
+		t.Errorf("the report is %q", p.killReport)
 	}
-	awaitLog(t, notice.LogName, notice.Format(notice.Function(p.Name), p.killed))
-	awaitLog(t, p.Name, p.killed)
+	waitForLog(t, notice.LogName, notice.Format(notice.Function(p.Name), p.killReport))
+	waitForLog(t, p.Name, p.killReport)
 }
 
-func TestHurrySkipsTheGracePeriod(t *testing.T) {
+func TestStopCanSkipGracePeriod(t *testing.T) {
 	t.Parallel()
 	p, _ := startScript(t, `sh -c "trap '' TERM; echo set; exec sleep 1000"; :`, Spec{Grace: time.Hour})
-	awaitLog(t, p.Name, "set")
-	hurry := make(chan struct{})
-	close(hurry)
-	go p.Stop(hurry)
-	await(t, p)
+	waitForLog(t, p.Name, "set")
+	skipGrace := make(chan struct{})
+	close(skipGrace)
+	go p.Stop(skipGrace)
+	waitForExit(t, p)
 }
 
 func TestStdin(t *testing.T) {
 	t.Parallel()
 	for open, want := range map[bool]string{false: "exit status 0", true: "exit status 124"} {
 		p, _ := startScript(t, "timeout --foreground 1 cat", Spec{Grace: time.Minute, OpenStdin: open})
-		await(t, p)
-		if p.Ended() != want {
-			t.Errorf("OpenStdin %t: cat ended with %s, want %s", open, p.Ended(), want)
+		waitForExit(t, p)
+		if p.ExitDescription() != want {
+			t.Errorf("OpenStdin %t: cat ended with %s, want %s", open, p.ExitDescription(), want)
 		}
 	}
 }

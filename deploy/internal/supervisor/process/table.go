@@ -1,7 +1,6 @@
 package process
 
 import (
-	"bytes"
 	"maps"
 	"os"
 	"slices"
@@ -9,62 +8,64 @@ import (
 	"time"
 )
 
-// entry is a process of this machine, as the kernel lists it.
-type entry struct {
+// procInfo is an entry of the kernel's process table.
+type procInfo struct {
 	pid, parent, group int
 	name               string // of the executable, possibly truncated
-	start              uint64 // differs between two processes that had one pid
-	dead               bool   // ended, and nobody has asked how yet
+	start              uint64 // start time; distinguishes processes that had the same pid
+	zombie             bool   // exited, but not yet reaped
 
-	// On Linux: how long it has had a processor, and how long the children had one whose end it has waited for.
-	worked, inherited time.Duration
+	// The CPU time of the process, and that of the children it has reaped. Both are set only on Linux.
+	cpuTime, childCPUTime time.Duration
 }
 
-// alive: exists, has not ended, and is the one that started then.
-func alive(pid int, start uint64) bool {
-	e, err := look(pid)
-	return err == nil && e.start == start && !e.dead
+// isAlive reports whether the process with the given pid and start time is still running.
+func isAlive(pid int, start uint64) bool {
+	e, err := readProcess(pid)
+	return err == nil && e.start == start && !e.zombie
 }
 
-// markOf reads a variable from the environment that a process was started with.
-func markOf(pid int, name string) string {
-	for line := range bytes.SplitSeq(environment(pid), []byte{0}) {
-		if value, ok := bytes.CutPrefix(line, []byte(name+"=")); ok {
-			return string(value)
+// envValue returns a variable of the environment that a process was started with, or "" if it is not set.
+func envValue(pid int, name string) string {
+	for _, line := range readEnviron(pid) {
+		if value, ok := strings.CutPrefix(line, name+"="); ok {
+			return value
 		}
 	}
 	return ""
 }
 
-// strays lists all processes that carry the mark of a state directory, but not this program.
-func strays(state string) (found []int) {
-	for _, e := range list() {
-		if !e.dead && e.pid != os.Getpid() && markOf(e.pid, markState) == state {
+// markedPIDs returns the running processes that are marked with the state directory, except this one.
+func markedPIDs(state string) (found []int) {
+	for _, e := range listProcesses() {
+		if !e.zombie && e.pid != os.Getpid() && envValue(e.pid, envStateDir) == state {
 			found = append(found, e.pid)
 		}
 	}
 	return found
 }
 
-// Family lists the process and all that it has started, directly or not: by their parents, and where these have ended, by the mark in their
-// environment. thorough also looks for the mark in the descendants of others, such as a service of the system that starts processes when it is asked
-// to; for that it reads the environment of all processes.
-func (p *Process) Family(thorough bool) []int {
-	if !thorough {
-		if family, ok := p.descendants(); ok {
-			return family
+// TreePIDs returns the pids of p and all of its descendants. Descendants are found through their parents, and
+// orphans by their mark.
+//
+// If scanAll is set, it reads the environment of every process on the machine. That also finds marked
+// processes below an unrelated parent, such as a system service that started them on behalf of p.
+func (p *Process) TreePIDs(scanAll bool) []int {
+	if !scanAll {
+		if pids, ok := p.listDescendants(); ok {
+			return pids
 		}
 	}
-	family := withDescendants(list(), func(e entry) bool { return e.group == p.PID || p.marks(e.pid) })
-	family[p.PID] = entry{}
-	return slices.Sorted(maps.Keys(family))
+	pids := withDescendants(listProcesses(), func(e procInfo) bool { return e.group == p.PID || p.hasMarked(e.pid) })
+	pids[p.PID] = procInfo{}
+	return slices.Sorted(maps.Keys(pids))
 }
 
 // withDescendants returns, by pid, the live processes that match and their live descendants.
-func withDescendants(all []entry, match func(entry) bool) map[int]entry {
-	found := map[int]entry{}
+func withDescendants(all []procInfo, match func(procInfo) bool) map[int]procInfo {
+	found := map[int]procInfo{}
 	for _, e := range all {
-		if !e.dead && match(e) {
+		if !e.zombie && match(e) {
 			found[e.pid] = e
 		}
 	}
@@ -73,7 +74,7 @@ func withDescendants(all []entry, match func(entry) bool) map[int]entry {
 		for _, e := range all {
 			_, known := found[e.pid]
 			_, parentKnown := found[e.parent]
-			if !known && !e.dead && parentKnown {
+			if !known && !e.zombie && parentKnown {
 				found[e.pid], grown = e, true
 			}
 		}
@@ -81,14 +82,14 @@ func withDescendants(all []entry, match func(entry) bool) map[int]entry {
 	return found
 }
 
-// marks says whether a process has the mark of p.
-func (p *Process) marks(pid int) bool {
-	return markOf(pid, markProcess) == p.mark && markOf(pid, markState) == p.host.opts.State
+// hasMarked reports whether the process pid carries the mark of p.
+func (p *Process) hasMarked(pid int) bool {
+	return envValue(pid, envProcessMark) == p.mark && envValue(pid, envStateDir) == p.host.opts.StateDir
 }
 
-// Started says by the mark in its environment which supervisor has started a process, directly or not, and under which name: the state directory
-// and Spec.Name. Empty: none has.
-func Started(pid int) (state, name string) {
-	name, _, _ = strings.Cut(markOf(pid, markProcess), "#")
-	return markOf(pid, markState), name
+// Origin returns the state directory and the Spec.Name from the mark of a process. Both are empty if no
+// supervisor started the process or one of its ancestors.
+func Origin(pid int) (state, name string) {
+	name, _, _ = strings.Cut(envValue(pid, envProcessMark), "#")
+	return envValue(pid, envStateDir), name
 }

@@ -4,54 +4,56 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-// adoptOrphans: this kernel gives orphans to the first process. They are found by their mark.
+// adoptOrphans does nothing, because macOS reparents orphans to launchd. They are found by their mark
+// instead.
 func adoptOrphans() error { return nil }
 
-// ownGroup starts a process in a group of its own. This kernel has no parent-death signal: what a killed supervisor leaves runs on until the
-// next start.
-func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
+// sysProcAttr puts a child in its own process group. macOS has no parent-death signal, so the children of a
+// killed supervisor keep running until the next start.
+func sysProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// zombie is SZOMB of sys/proc.h.
-const zombie = 5
+// statusZombie is SZOMB of sys/proc.h.
+const statusZombie = 5
 
-func look(pid int) (entry, error) {
+func readProcess(pid int) (procInfo, error) {
 	k, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
 	if err != nil {
-		return entry{}, fmt.Errorf("looking at process %d: %w", pid, err)
+		return procInfo{}, fmt.Errorf("reading process %d: %w", pid, err)
 	}
-	return of(k), nil
+	return procInfoOf(k), nil
 }
 
-func of(k *unix.KinfoProc) entry {
+func procInfoOf(k *unix.KinfoProc) procInfo {
 	began := k.Proc.P_starttime
-	return entry{
+	return procInfo{
 		pid: int(k.Proc.P_pid), parent: int(k.Eproc.Ppid), group: int(k.Eproc.Pgid), name: unix.ByteSliceToString(k.Proc.P_comm[:]),
-		start: uint64(began.Sec)*1_000_000 + uint64(began.Usec), dead: k.Proc.P_stat == zombie,
+		start: uint64(began.Sec)*1_000_000 + uint64(began.Usec), zombie: k.Proc.P_stat == statusZombie,
 	}
 }
 
-func list() (all []entry) {
+func listProcesses() (all []procInfo) {
 	processes, err := unix.SysctlKinfoProcSlice("kern.proc.all")
 	if err != nil {
 		return nil
 	}
 	for i := range processes {
-		all = append(all, of(&processes[i]))
+		all = append(all, procInfoOf(&processes[i]))
 	}
 	return all
 }
 
-// environment is that with which a process was started. The kernel gives the number of arguments, the program's path, zero bytes, the arguments
-// and the environment, each with a zero byte behind it.
-func environment(pid int) []byte {
+// readEnviron returns the environment that a process was started with. The sysctl returns the argument count,
+// the executable's path, NUL padding, and then the NUL-terminated arguments and variables.
+func readEnviron(pid int) []string {
 	content, err := unix.SysctlRaw("kern.procargs2", pid)
 	if err != nil || len(content) < 4 {
-		return nil // gone, or not ours to see
+		return nil // the process has exited, or belongs to another user
 	}
 	arguments := binary.NativeEndian.Uint32(content)
 	_, rest, _ := bytes.Cut(content[4:], []byte{0})
@@ -59,11 +61,12 @@ func environment(pid int) []byte {
 	for range arguments {
 		_, rest, _ = bytes.Cut(rest, []byte{0})
 	}
-	return rest
+	return strings.Split(string(rest), "\x00")
 }
 
-// descendants: the list of all processes is one call here, and tells them.
-func (p *Process) descendants() ([]int, bool) { return nil, false }
+// listDescendants always returns false. On macOS one system call lists all processes, so the caller's
+// fallback is cheap.
+func (p *Process) listDescendants() ([]int, bool) { return nil, false }
 
-// candidates lists the processes that may belong to p. Orphans go to launchd, so that is all of them.
-func (p *Process) candidates() []entry { return list() }
+// listCandidates lists the processes that may belong to p. Orphans go to launchd, so that is all of them.
+func (p *Process) listCandidates() []procInfo { return listProcesses() }

@@ -1,20 +1,21 @@
 package process
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
-// adoptOrphans makes this program the parent of all its descendants that lose theirs.
+// adoptOrphans makes this program the new parent of any descendant whose parent exits.
 func adoptOrphans() error {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("becoming child subreaper: %w", err)
@@ -22,109 +23,128 @@ func adoptOrphans() error {
 	return nil
 }
 
-// ownGroup starts a process in a group of its own. It is killed when this program ends, however that ends.
-func ownGroup() *syscall.SysProcAttr {
+// sysProcAttr puts a child in its own process group, and has the kernel kill it when this program exits for
+// any reason.
+func sysProcAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: unix.SIGKILL}
 }
 
-// look reads /proc/<pid>/stat.
-func look(pid int) (entry, error) {
-	content, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "stat"))
+// procFS returns the proc file system, which is opened on first use.
+var procFS = sync.OnceValues(procfs.NewDefaultFS)
+
+// openProc returns the /proc entry of a process, or an error if the process does not exist.
+func openProc(pid int) (procfs.Proc, error) {
+	fs, err := procFS()
 	if err != nil {
-		return entry{}, err
+		return procfs.Proc{}, err
 	}
-	// The second field is the command in parentheses and may hold anything, also parentheses.
-	at := bytes.LastIndexByte(content, ')')
-	fields := strings.Fields(string(content[at+1:]))
-	if at < 0 || len(fields) < 20 {
-		return entry{}, fmt.Errorf("reading stat of process %d: unknown format", pid)
-	}
-	e := entry{pid: pid, name: string(content[bytes.IndexByte(content, '(')+1 : at])}
-	// A process whose main thread has exited is shown as a zombie while its other threads still run.
-	e.dead = fields[0] == "X" || fields[0] == "Z" && fields[17] == "1"
-	e.parent, _ = strconv.Atoi(fields[1])
-	e.group, _ = strconv.Atoi(fields[2])
-	e.worked, e.inherited = ticks(fields[11])+ticks(fields[12]), ticks(fields[13])+ticks(fields[14])
-	e.start, err = strconv.ParseUint(fields[19], 10, 64) // clock ticks since boot
-	return e, err
+	return fs.Proc(pid)
 }
 
-// ticks reads a time of /proc, which counts hundredths of a second however fast the kernel's own clock ticks.
-func ticks(field string) time.Duration {
-	n, _ := strconv.ParseInt(field, 10, 64)
-	return time.Duration(n) * 10 * time.Millisecond
+// readProcess returns the process table's entry for pid.
+func readProcess(pid int) (procInfo, error) {
+	proc, err := openProc(pid)
+	if err != nil {
+		return procInfo{}, err
+	}
+	return readStat(proc)
 }
 
-func list() (all []entry) {
-	folder, err := os.Open("/proc")
+// clockTick is the unit of the CPU times in /proc, whatever the kernel's own tick rate is.
+const clockTick = 10 * time.Millisecond
+
+func readStat(proc procfs.Proc) (procInfo, error) {
+	stat, err := proc.Stat()
+	if err != nil {
+		return procInfo{}, err
+	}
+	return procInfo{
+		pid: stat.PID, parent: stat.PPID, group: stat.PGRP, name: stat.Comm, start: stat.Starttime,
+		// A process whose main thread has exited is shown as a zombie while its other threads still run.
+		zombie:       stat.State == "X" || stat.State == "Z" && stat.NumThreads == 1,
+		cpuTime:      time.Duration(stat.UTime+stat.STime) * clockTick,
+		childCPUTime: time.Duration(stat.CUTime+stat.CSTime) * clockTick,
+	}, nil
+}
+
+// listProcesses returns all processes that are visible to this user.
+func listProcesses() (all []procInfo) {
+	fs, err := procFS()
 	if err != nil {
 		return nil
 	}
-	defer folder.Close()
-	names, _ := folder.Readdirnames(-1) //nolint:errcheck // what it has read is of use
-	for _, name := range names {
-		if pid, err := strconv.Atoi(name); err == nil {
-			if e, err := look(pid); err == nil {
-				all = append(all, e)
-			}
+	procs, err := fs.AllProcs()
+	if err != nil {
+		return nil
+	}
+	for _, proc := range procs {
+		if info, err := readStat(proc); err == nil {
+			all = append(all, info)
 		}
 	}
 	return all
 }
 
-// environment is that with which a process was started: lines that end with a zero byte.
-func environment(pid int) []byte {
-	content, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "environ"))
+// readEnviron returns the environment that a process was started with. It returns nil if the process has exited or
+// belongs to another user.
+func readEnviron(pid int) []string {
+	proc, err := openProc(pid)
 	if err != nil {
-		return nil // gone, or not ours to see
+		return nil
 	}
-	return content
+	env, err := proc.Environ()
+	if err != nil {
+		return nil
+	}
+	return env
 }
 
-// descendants are the process, its children and theirs, and so on. Orphans among them are children of this program, with the mark of the process.
-// False: this kernel does not list children.
-func (p *Process) descendants() (all []int, ok bool) {
+// listDescendants returns the pids of p and its descendants. Orphaned ones are children of this program that
+// carry the mark of p. It returns false if the kernel does not list children in /proc.
+func (p *Process) listDescendants() (all []int, ok bool) {
 	all = []int{p.PID}
-	own, ok := children(os.Getpid())
+	own, ok := listChildren(os.Getpid())
 	if !ok {
 		return nil, false
 	}
 	for _, pid := range own {
-		if pid != p.PID && p.marks(pid) {
+		if pid != p.PID && p.hasMarked(pid) {
 			all = append(all, pid)
 		}
 	}
 	for i := 0; i < len(all); i++ {
-		more, _ := children(all[i]) // one that has ended has none
+		more, _ := listChildren(all[i]) // empty if the process has exited
 		all = append(all, more...)
 	}
 	return all, true
 }
 
-// candidates lists the processes that may belong to p. That is cheaper than listing all processes: as the subreaper,
+// listCandidates lists the processes that may belong to p. That is cheaper than listing all processes: as the subreaper,
 // this program is an ancestor of each of them, and the other processes that it started can be skipped.
-func (p *Process) candidates() []entry {
-	pids, ok := children(os.Getpid())
+func (p *Process) listCandidates() []procInfo {
+	pids, ok := listChildren(os.Getpid())
 	if !ok {
-		return list()
+		return listProcesses()
 	}
 	p.host.mu.Lock()
 	pids = slices.DeleteFunc(pids, func(pid int) bool { return pid != p.PID && p.host.running[pid] != nil })
 	p.host.mu.Unlock()
-	var all []entry
+	var all []procInfo
 	for i := 0; i < len(pids); i++ {
-		e, err := look(pids[i])
+		e, err := readProcess(pids[i])
 		if err != nil {
 			continue // it has exited
 		}
 		all = append(all, e)
-		more, _ := children(e.pid)
+		more, _ := listChildren(e.pid)
 		pids = append(pids, more...)
 	}
 	return all
 }
 
-func children(pid int) (all []int, ok bool) {
+// listChildren returns the children of a process, or false if they are not available. It parses
+// /proc/PID/task/TID/children itself, because procfs does not expose that file.
+func listChildren(pid int) (all []int, ok bool) {
 	lists, err := filepath.Glob(filepath.Join("/proc", strconv.Itoa(pid), "task", "*", "children"))
 	if err != nil {
 		return nil, false
@@ -132,7 +152,7 @@ func children(pid int) (all []int, ok bool) {
 	for _, file := range lists {
 		content, err := os.ReadFile(file)
 		if err != nil {
-			continue // a thread that has ended
+			continue // the thread has exited
 		}
 		for _, word := range strings.Fields(string(content)) {
 			if child, err := strconv.Atoi(word); err == nil {

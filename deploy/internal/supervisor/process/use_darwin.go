@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// Uses knows nothing here: ps counts a shared page once for each process, and the better figure needs a C library.
-func Uses(int) (memory int64, processor time.Duration, err error) { return 0, 0, errors.ErrUnsupported }
+// Usage is not supported on macOS: ps counts a shared page once per process, and a better figure would need
+// cgo.
+func Usage(int) (memory int64, cpuTime time.Duration, err error) { return 0, 0, errors.ErrUnsupported }
 
-// Uses is as the function Uses.
-func (p *Process) Uses() (memory int64, processor time.Duration, err error) { return Uses(p.PID) }
+// Usage is not supported on macOS.
+func (p *Process) Usage() (memory int64, cpuTime time.Duration, err error) { return Usage(p.PID) }

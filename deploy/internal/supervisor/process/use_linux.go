@@ -9,34 +9,34 @@ import (
 	"time"
 )
 
-// Uses says how many bytes one process holds, and how long it has had a processor.
-func Uses(pid int) (memory int64, processor time.Duration, err error) {
-	e, err := look(pid)
+// Usage returns the memory in bytes and the CPU time of a single process.
+func Usage(pid int) (memory int64, cpuTime time.Duration, err error) {
+	e, err := readProcess(pid)
 	if err != nil {
 		return 0, 0, err
 	}
-	memory, err = share(pid)
-	return memory, e.worked, err
+	memory, err = readPSS(pid)
+	return memory, e.cpuTime, err
 }
 
-// Uses is as the function Uses, for the process and all that it has started. The time of those that have ended
-// counts, too.
-func (p *Process) Uses() (memory int64, processor time.Duration, err error) {
-	for _, pid := range p.Family(false) {
-		if e, err := look(pid); err == nil {
-			held, _ := share(pid) // one that has just ended holds nothing
-			memory, processor = memory+held, processor+e.worked+e.inherited
+// Usage returns the memory in bytes and the CPU time of p and its descendants. The CPU time includes
+// descendants that have exited.
+func (p *Process) Usage() (memory int64, cpuTime time.Duration, err error) {
+	for _, pid := range p.TreePIDs(false) {
+		if e, err := readProcess(pid); err == nil {
+			pss, _ := readPSS(pid) // zero if the process has just exited
+			memory, cpuTime = memory+pss, cpuTime+e.cpuTime+e.childCPUTime
 		}
 	}
-	if !alive(p.PID, p.ticks) {
+	if !isAlive(p.PID, p.startTicks) {
 		return 0, 0, fmt.Errorf("measuring %s: %w", p.Name, os.ErrProcessDone)
 	}
-	return memory, processor, nil
+	return memory, cpuTime, nil
 }
 
-// share is the proportional set size of a process: a page that n processes have counts 1/n for each. So the workers
-// that a server has forked do not count its memory again.
-func share(pid int) (int64, error) {
+// readPSS returns the proportional set size of a process in bytes. A page shared by n processes counts 1/n
+// for each, so the forked workers of a server do not count its memory again.
+func readPSS(pid int) (int64, error) {
 	content, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "smaps_rollup"))
 	if err != nil {
 		return 0, err

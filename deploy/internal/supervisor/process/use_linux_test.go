@@ -5,24 +5,25 @@ import (
 	"time"
 )
 
-func TestAFamilyCountsWithAllItsProcessesAndSharedPagesOnce(t *testing.T) {
+func TestUsageCoversDescendantsAndCountsSharedPagesOnce(t *testing.T) {
 	t.Parallel()
-	const held = 20_000_000
-	family := func(name, forks string) (int64, time.Duration) {
-		// The first shell holds nothing, as npm. The second holds the memory and forks, as gunicorn.
-		p := run(t, name, "sh", "-c", `(x=$(head -c 20000000 /dev/zero | tr '\0' x)
+	const allocated = 20_000_000
+	measure := func(name, forks string) (int64, time.Duration) {
+		// The outer shell allocates nothing, like npm. The inner one allocates the memory and forks, like
+		// gunicorn.
+		p := startCommand(t, name, "sh", "-c", `(x=$(head -c 20000000 /dev/zero | tr '\0' x)
 			for i in `+forks+`; do (sleep 600; true) & done; echo set; wait); true`)
 		defer p.Stop(nil)
-		awaitLog(t, p.Name, "set")
-		memory, processor, err := p.Uses()
+		waitForLog(t, p.Name, "set")
+		memory, cpuTime, err := p.Usage()
 		if err != nil {
 			t.Fatal(err)
 		}
-		return memory, processor
+		return memory, cpuTime
 	}
-	one, processor := family("one-fork", "1")
-	five, _ := family("five-forks", "1 2 3 4 5")
-	if one < held || five < held || five > one+held/2 || processor <= 0 {
-		t.Errorf("%d bytes are held: %d count with one fork, %d with five; they took %v", held, one, five, processor)
+	one, cpuTime := measure("one-fork", "1")
+	five, _ := measure("five-forks", "1 2 3 4 5")
+	if one < allocated || five < allocated || five > one+allocated/2 || cpuTime <= 0 {
+		t.Errorf("allocated %d bytes: measured %d with one fork and %d with five; CPU time %v", allocated, one, five, cpuTime)
 	}
 }

@@ -37,7 +37,7 @@ const mostClosed = 100
 // newEars begins before the process: what listens then is not its own.
 func newEars() (*ears, error) {
 	e := &ears{own: map[uint64]bool{}, others: map[uint64]*stranger{}}
-	all, err := ports.Recently(time.Millisecond)
+	all, err := ports.ListeningCached(time.Millisecond)
 	for _, s := range all {
 		e.others[s.ID] = &stranger{looks: looksAtStranger, thorough: true}
 	}
@@ -47,7 +47,7 @@ func newEars() (*ears, error) {
 // sockets are those of the process, and those of others. What was found less than age ago may be told again. With a port, new sockets are looked at
 // only if they are on that one. thorough also finds what a service of the system has started for the process, and takes some milliseconds.
 func (e *ears) sockets(age time.Duration, port int, thorough bool) (own, others []ports.Socket, err error) {
-	all, err := ports.Recently(age)
+	all, err := ports.ListeningCached(age)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -61,7 +61,7 @@ func (e *ears) sockets(age time.Duration, port int, thorough bool) (own, others 
 	if len(fresh) > 0 {
 		held := ports.HeldBy([]int{e.process.PID}, fresh)
 		if len(held) < len(fresh) { // most listen themselves
-			held = append(held, ports.HeldBy(e.process.Family(thorough), fresh)...)
+			held = append(held, ports.HeldBy(e.process.TreePIDs(thorough), fresh)...)
 		}
 		for _, s := range fresh {
 			if slices.Contains(held, s) {
@@ -100,7 +100,7 @@ func (e *ears) lent(port int, others []ports.Socket, now time.Time) (ports.Socke
 			continue
 		}
 		if pid, _ := ports.Owner(s); pid != 0 {
-			if _, name := process.Started(pid); name != "" {
+			if _, name := process.Origin(pid); name != "" {
 				other.since = time.Time{} // no need to find that out again
 				continue
 			}

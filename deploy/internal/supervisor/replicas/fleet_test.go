@@ -50,7 +50,7 @@ func testMain(m *testing.M) int {
 			panic(err)
 		}
 	}
-	host, err = process.NewHost(process.Options{State: folder, PidDir: filepath.Join(folder, "pids"), LogDir: filepath.Join(folder, "logs"), Log: slog.New(slog.DiscardHandler)})
+	host, err = process.NewHost(process.Options{StateDir: folder, PidDir: filepath.Join(folder, "pids"), LogDir: filepath.Join(folder, "logs"), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		panic(err)
 	}

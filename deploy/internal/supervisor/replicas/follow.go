@@ -145,7 +145,7 @@ func (l *follower) where(now time.Time) (host string, port int, err error) {
 		return l.host, l.port, nil
 	}
 	pause := l.h.listenPause(now)
-	if l.port == 0 && !l.h.late && now.Before(l.all) && !slices.ContainsFunc([]int{l.site.wanted(), l.site.before}, func(port int) bool { return port != 0 && ports.Open(port) }) {
+	if l.port == 0 && !l.h.late && now.Before(l.all) && !slices.ContainsFunc([]int{l.site.wanted(), l.site.before}, func(port int) bool { return port != 0 && ports.MayBeListening(port) }) {
 		return "", 0, errNowhere
 	}
 	l.all = now.Add(looksAtOne * pause)
@@ -181,7 +181,7 @@ func (l *follower) moves(to ports.Socket) (host string, port int, err error) {
 	if host == l.host && port == l.port {
 		return host, port, nil
 	}
-	if i := slices.IndexFunc(l.others, to.Shares); i >= 0 {
+	if i := slices.IndexFunc(l.others, to.SharesAddress); i >= 0 {
 		if t := l.f.owner(&l.w.f, l.others[i]); !t.same {
 			l.taken = t
 			return "", 0, errNowhere
@@ -257,7 +257,7 @@ func (l *follower) take(now time.Time, err error) (pause time.Duration, hopeless
 		l.complain(now, err)
 	}
 	if l.ended != nil && h.hopeless(now) {
-		if l.port == 0 || !ports.Called(l.port) {
+		if l.port == 0 || !ports.HasConnections(l.port) {
 			return 0, true
 		}
 		return h.conf.Period, false
@@ -345,7 +345,7 @@ func (l *follower) nowhere(now time.Time) string {
 			open = append(open, port)
 		}
 	}
-	t := l.f.inTheWay(&l.w.f, l.ears.process.Printed(), len(own) == 0)
+	t := l.f.inTheWay(&l.w.f, l.ears.process.CurrentTail(), len(own) == 0)
 	if t.same && strings.HasPrefix(t.by, l.r.name+" ") { // it has opened the port since its sockets were read
 		return l.found
 	}

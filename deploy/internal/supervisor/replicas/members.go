@@ -86,7 +86,7 @@ func (f *Fleet) busy(functions []*workload) bool {
 	}
 	f.mu.Unlock()
 	for _, port := range at {
-		if ports.Called(port) {
+		if ports.HasConnections(port) {
 			return true
 		}
 	}

@@ -81,7 +81,7 @@ func (l *follower) servesDirectly(port int) bool {
 	if cached {
 		return direct
 	}
-	all, err := ports.Recently(askEarly)
+	all, err := ports.ListeningCached(askEarly)
 	if err != nil {
 		return false
 	}

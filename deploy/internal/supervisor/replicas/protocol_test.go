@@ -154,11 +154,11 @@ func (b *bundle) awaitDetail(text string) {
 
 func reservePort(t *testing.T) int {
 	t.Helper()
-	port, err := spare.Take()
+	port, err := spare.Allocate()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { spare.Give(port) })
+	t.Cleanup(func() { spare.Release(port) })
 	return port
 }
 

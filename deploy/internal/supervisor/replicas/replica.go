@@ -95,11 +95,11 @@ func (f *Fleet) live(w *workload, r *replica) end {
 	if t := f.sibling(w); t.port != 0 {
 		return end{taken: t}
 	}
-	port, err := f.o.Ports.Take()
+	port, err := f.o.Ports.Allocate()
 	if err != nil {
 		return end{reason: err.Error()}
 	}
-	defer f.o.Ports.Give(port)
+	defer f.o.Ports.Release(port)
 	ears, err := newEars()
 	if err != nil {
 		f.o.Log.Warn("nobody can tell where a function listens, so it is called at the port in PORT", "fn", w.f.Name, "err", err)
@@ -136,7 +136,7 @@ func (f *Fleet) live(w *workload, r *replica) end {
 			return end{taken: t}
 		}
 	}
-	reason := p.Ended()
+	reason := p.ExitDescription()
 	if said := printable.ErrorLine(string(printed), longestReason); said != "" {
 		reason += fmt.Sprintf(" after %q", said)
 	}
@@ -250,7 +250,7 @@ func (f *Fleet) spec(fn manifest.Function, r *replica, port int) process.Spec {
 		map[string]string{"PORT": number, "SLIMFAAS_PORT": number, "SLIMFAAS_REPLICA_INDEX": strconv.Itoa(r.index), "SLIMFAAS_FUNCTION": fn.Name},
 	)
 	return process.Spec{
-		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, Tail: lastOutput,
+		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, TailBytes: lastOutput,
 		Owner: notice.Function(fn.Name), Grace: fn.Shutdown.Timeout, OpenStdin: true,
 	}
 }

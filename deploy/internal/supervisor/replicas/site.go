@@ -34,11 +34,11 @@ type choice struct {
 // the first that answers by HTTP counts, and the first that was opened where none does.
 func (s *site) find(now time.Time, own []ports.Socket) choice {
 	if s.said != 0 {
-		at, ok := ports.At(s.said, own)
+		at, ok := ports.BestOnPort(s.said, own)
 		return choice{at, ok}
 	}
 	for _, port := range []int{s.given, s.before} {
-		if at, ok := ports.At(port, own); ok {
+		if at, ok := ports.BestOnPort(port, own); ok {
 			return choice{at, true}
 		}
 	}
@@ -47,7 +47,7 @@ func (s *site) find(now time.Time, own []ports.Socket) choice {
 	}
 	var open []int
 	for _, socket := range own {
-		if socket.Callable() && !slices.Contains(open, socket.Port) {
+		if socket.IsDialable() && !slices.Contains(open, socket.Port) {
 			open = append(open, socket.Port)
 		}
 	}
@@ -61,7 +61,7 @@ func (s *site) find(now time.Time, own []ports.Socket) choice {
 	if gaveUp {
 		s.turn = 0
 	}
-	at, _ := ports.At(open[s.turn%len(open)], own)
+	at, _ := ports.BestOnPort(open[s.turn%len(open)], own)
 	return choice{at, gaveUp || s.health != 0 || s.mute}
 }
 

@@ -46,7 +46,7 @@ func (f *Fleet) awaitRequests(port int, limit time.Duration) {
 			return
 		case <-time.After(lookAgain):
 		}
-		if !ports.Called(port) {
+		if !ports.HasConnections(port) {
 			return
 		}
 	}

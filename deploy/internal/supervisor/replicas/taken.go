@@ -66,16 +66,16 @@ func (t taken) String() string {
 
 // inTheWay finds out whether somebody has the port that a process of a function wants, and who. quiet is as for wanted.
 func (f *Fleet) inTheWay(fn *manifest.Function, printed []byte, quiet bool) taken {
-	all, err := ports.Recently(0)
+	all, err := ports.ListeningCached(0)
 	if err != nil {
 		return taken{}
 	}
-	busy := func(port int) bool { _, ok := ports.At(port, all); return ok }
+	busy := func(port int) bool { _, ok := ports.BestOnPort(port, all); return ok }
 	port := wanted(string(printed), quiet, fn.Command, f.o.Habits.get(fn).Port, busy)
 	if port == 0 && inUse.Match(debugger.ReplaceAll(printed, nil)) {
 		port = f.elsewhere()
 	}
-	if at, ok := ports.At(port, all); ok {
+	if at, ok := ports.BestOnPort(port, all); ok {
 		return f.owner(fn, at)
 	}
 	return taken{}
@@ -106,14 +106,14 @@ func (f *Fleet) owner(fn *manifest.Function, at ports.Socket) taken {
 		return taken{port: at.Port, by: "a program of another user"}
 	}
 	t := taken{port: at.Port, by: fmt.Sprintf("%s (pid %d)", name, pid)}
-	state, process := process.Started(pid)
+	state, process := process.Origin(pid)
 	function, isFunction := strings.CutPrefix(process, "fn-")
 	if !isFunction {
 		return t
 	}
 	function = function[:max(0, strings.LastIndexByte(function, '-'))]
 	t.by = fmt.Sprintf("the function %s (pid %d)", function, pid)
-	if state != f.o.Host.State() {
+	if state != f.o.Host.StateDir() {
 		t.by = fmt.Sprintf("the function %s of the stack in %s (pid %d)", function, state, pid)
 	} else if function == fn.Name {
 		t.by, t.same = fmt.Sprintf("%s (pid %d)", process, pid), true
@@ -151,8 +151,8 @@ func (f *Fleet) yield(w *workload, r *replica, t taken) (stopped bool) {
 			return true
 		case <-ticker.C:
 		}
-		if all, err := ports.Recently(lookAtTaken / 2); err == nil {
-			if _, busy := ports.At(t.port, all); !busy {
+		if all, err := ports.ListeningCached(lookAtTaken / 2); err == nil {
+			if _, busy := ports.BestOnPort(t.port, all); !busy {
 				return false
 			}
 		}
@@ -168,8 +168,8 @@ func (f *Fleet) sibling(w *workload) taken {
 	if port == 0 {
 		return taken{}
 	}
-	if all, err := ports.Recently(0); err == nil {
-		if at, ok := ports.At(port, all); ok {
+	if all, err := ports.ListeningCached(0); err == nil {
+		if at, ok := ports.BestOnPort(port, all); ok {
 			if t := f.owner(&w.f, at); t.same {
 				return t
 			}

@@ -25,7 +25,7 @@ func (f *Fleet) Consumers(context.Context) []localapi.Consumer {
 	for name, w := range f.workloads {
 		for _, r := range w.replicas {
 			if r.process != nil && r.published.State == wire.LocalReady {
-				all = append(all, consumer(r.published.Instance, name, r.process.Uses))
+				all = append(all, consumer(r.published.Instance, name, r.process.Usage))
 			}
 		}
 	}
@@ -33,7 +33,7 @@ func (f *Fleet) Consumers(context.Context) []localapi.Consumer {
 }
 
 func program(pid int) localapi.Consumer {
-	return consumer(strconv.Itoa(pid), "", func() (int64, time.Duration, error) { return process.Uses(pid) })
+	return consumer(strconv.Itoa(pid), "", func() (int64, time.Duration, error) { return process.Usage(pid) })
 }
 
 func consumer(id, function string, uses func() (int64, time.Duration, error)) localapi.Consumer {
