@@ -333,7 +333,7 @@ func TestAfterKill9OfTheSupervisorTheNextStartFindsNothingAlive(t *testing.T) {
 	if left := s.marked(); len(left) > 0 {
 		t.Errorf("processes %v are left", left)
 	}
-	if !strings.Contains(s.output.String(), "ended what an earlier run left") {
+	if !strings.Contains(s.output.String(), "killed processes left by an earlier run") {
 		t.Errorf("the second start does not say so:\n%s", s.output)
 	}
 }

@@ -6,9 +6,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/prometheus/procfs"
 )
+
+// procFS returns the proc file system, which is opened on first use.
+var procFS = sync.OnceValues(procfs.NewDefaultFS)
 
 // maxProcesses limits the processes of one application that are inspected.
 const maxProcesses = 200
@@ -40,8 +44,12 @@ func withChildren(pids []int) []int {
 // readIOCounters returns the write counters of the processes that are still running, by pid.
 func readIOCounters(pids []int) map[int]ioCounters {
 	out := make(map[int]ioCounters, len(pids))
+	fs, err := procFS()
+	if err != nil {
+		return out
+	}
 	for _, pid := range pids {
-		proc, err := procfs.NewProc(pid)
+		proc, err := fs.Proc(pid)
 		if err != nil {
 			continue // the process has exited
 		}

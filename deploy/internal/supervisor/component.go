@@ -18,26 +18,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
-// What components may inherit besides their own prefix: nothing of the caller's shell but what a program needs to run.
-var inherited = []string{
+// inheritedEnvNames are the variables that a component inherits besides those with its own prefix. They are
+// only what any program needs to run.
+var inheritedEnvNames = []string{
 	"PATH", "HOME", "TMPDIR", "TZ", "LANG", "LOG_LEVEL", "LOG_FORMAT",
 	"GOMAXPROCS", "GOMEMLIMIT", "GOGC", "GODEBUG", "GOTRACEBACK", "GORACE", "GOCOVERDIR", "SSL_CERT_FILE", "SSL_CERT_DIR",
 }
 
-// Times between SIGTERM and SIGKILL. An edge lets running calls end; a queue node hands its leadership over.
+// Grace periods between SIGTERM and SIGKILL. An edge uses its time to finish running calls, and a queue node
+// to hand over leadership.
 const (
-	edgeGrace   = 10 * time.Second
-	scalerGrace = 5 * time.Second
-	queueGrace  = 10 * time.Second
-	helperGrace = 5 * time.Second
+	edgeGrace    = 10 * time.Second
+	scalerGrace  = 5 * time.Second
+	queueGrace   = 10 * time.Second
+	processGrace = 5 * time.Second
 )
 
 func queueName(i int) string  { return fmt.Sprintf("queue-%d", i) }
 func edgeName(i int) string   { return fmt.Sprintf("edge-%d", i) }
 func scalerName(i int) string { return fmt.Sprintf("scaler-%d", i) }
 
-// wants are all ports of a stack.
-func wants(c manifest.Cluster) []ports.Request {
+// portRequests returns a request for each port of a stack.
+func portRequests(c manifest.Cluster) []ports.Request {
 	var all []ports.Request
 	for i := range c.Nodes {
 		raft := 0
@@ -51,7 +53,7 @@ func wants(c manifest.Cluster) []ports.Request {
 	}
 	for i := range c.Edges {
 		all = append(all, ports.Request{Process: edgeName(i), Use: "public", Fixed: c.EntrypointPort + i})
-		all = append(all, pagePort(c, i))
+		all = append(all, dashboardPortRequest(c, i))
 		for _, use := range []string{"websocket", "admin"} {
 			all = append(all, ports.Request{Process: edgeName(i), Use: use})
 		}
@@ -64,52 +66,54 @@ func wants(c manifest.Cluster) []ports.Request {
 	return all
 }
 
-// findPrograms finds the file of each of our programs in a folder. Without a folder this program is all of them.
-func findPrograms(bin string) (map[string]string, error) {
+// findPrograms returns the executable of each component, found in binDir. If binDir is empty, the running
+// executable serves as all of them.
+func findPrograms(binDir string) (map[string]string, error) {
 	programs := map[string]string{}
 	self, err := os.Executable()
 	if err != nil {
-		return nil, fmt.Errorf("finding my own program: %w", err)
+		return nil, fmt.Errorf("finding own executable: %w", err)
 	}
 	for _, name := range []string{"queue", "scaler", "edge"} {
 		programs[name] = self
-		if bin == "" {
+		if binDir == "" {
 			continue
 		}
-		programs[name] = filepath.Join(bin, name)
+		programs[name] = filepath.Join(binDir, name)
 		if _, err := os.Stat(programs[name]); err != nil {
-			return nil, fmt.Errorf("finding the programs: %s is not beside bin/local in %s: run make build", name, bin)
+			return nil, fmt.Errorf("finding the programs: %s is not beside bin/local in %s: run make build", name, binDir)
 		}
 	}
 	return programs, nil
 }
 
-// plan writes the environment of each component.
-type plan struct {
+// launchPlan builds the process spec of each component, mainly its environment.
+type launchPlan struct {
 	cluster  manifest.Cluster
-	book     ports.Assignments
-	state    state
-	programs map[string]string // the file of each program
-	caller   map[string]string // the environment bin/local was given
+	ports    ports.Assignments
+	state    stateDir
+	programs map[string]string // executable by program name
+	environ  map[string]string // the supervisor's own environment
 
-	dockerDir string // as in Options
-	guests    bool   // as in Options: the stack belongs to `slimfaas up`
+	dockerDir      string // as in Options
+	acceptsClients bool   // as in Options
 }
 
-func (p plan) address(name, use string) string {
-	return net.JoinHostPort("127.0.0.1", strconv.Itoa(p.book[name][use]))
+func (p launchPlan) address(name, use string) string {
+	return net.JoinHostPort("127.0.0.1", strconv.Itoa(p.ports[name][use]))
 }
 
-// open is where a listener listens that others than our own programs may ask: on loopback on a laptop, everywhere in a container.
-func (p plan) open(name, use string) string {
+// externalAddress returns the address for a listener that programs outside the stack may use: loopback on a
+// developer's machine, and all addresses in a container.
+func (p launchPlan) externalAddress(name, use string) string {
 	if p.dockerDir != "" {
-		return ":" + strconv.Itoa(p.book[name][use])
+		return ":" + strconv.Itoa(p.ports[name][use])
 	}
 	return p.address(name, use)
 }
 
-// list joins an address of every queue node.
-func (p plan) list(scheme, use string) string {
+// queueAddresses returns the addresses of all queue nodes for one use, separated by commas.
+func (p launchPlan) queueAddresses(scheme, use string) string {
 	all := make([]string, p.cluster.Nodes)
 	for i := range all {
 		all[i] = scheme + p.address(queueName(i), use)
@@ -117,23 +121,24 @@ func (p plan) list(scheme, use string) string {
 	return strings.Join(all, ",")
 }
 
-// secrets is the folder a process is given: everybody's, or with TLS one of its own, for each has its own certificate.
-func (p plan) secrets(name string) string {
+// secretsDir returns the secrets directory of a component. All components share one, except with TLS, where
+// each has its own certificate.
+func (p launchPlan) secretsDir(name string) string {
 	if p.cluster.TLS {
 		return p.state.path(filepath.Join("secrets", name))
 	}
 	return p.state.path("secrets")
 }
 
-func (p plan) scheme(plain, secure string) string {
+func (p launchPlan) scheme(plain, secure string) string {
 	if p.cluster.TLS {
 		return secure
 	}
 	return plain
 }
 
-// certify makes the folders of secrets.
-func (p plan) certify() error {
+// issueCertificates creates a secrets directory with a certificate for each component.
+func (p launchPlan) issueCertificates() error {
 	for _, component := range []struct {
 		role string
 		n    int
@@ -148,77 +153,79 @@ func (p plan) certify() error {
 	return nil
 }
 
-func (p plan) members() string {
+func (p launchPlan) queueMembers() string {
 	all := make([]string, p.cluster.Nodes)
 	for i := range all {
-		b := p.book[queueName(i)]
+		b := p.ports[queueName(i)]
 		all[i] = fmt.Sprintf("%s=127.0.0.1:%d:%d:%d", queueName(i), b["raft"], b["api"], b["routes"])
 	}
 	return strings.Join(all, ",")
 }
 
-func (p plan) queue(i int) process.Spec {
+func (p launchPlan) queueSpec(i int) process.Spec {
 	name := queueName(i)
-	return p.spec(name, "queue", nil, map[string]string{
-		"QUEUE_NAME": name, "QUEUE_DATA_DIR": p.state.path(name), "QUEUE_MEMBERS": p.members(),
+	return p.componentSpec(name, "queue", nil, map[string]string{
+		"QUEUE_NAME": name, "QUEUE_DATA_DIR": p.state.path(name), "QUEUE_MEMBERS": p.queueMembers(),
 		"QUEUE_RAFT_ADDRESS": p.address(name, "raft"), "QUEUE_API_ADDRESS": p.address(name, "api"),
 		"QUEUE_BUS_ADDRESS": p.address(name, "bus"), "QUEUE_ROUTES_ADDRESS": p.address(name, "routes"),
-		"QUEUE_ADMIN_ADDRESS": p.open(name, "admin"), "QUEUE_SECRETS_DIR": p.secrets(name),
+		"QUEUE_ADMIN_ADDRESS": p.externalAddress(name, "admin"), "QUEUE_SECRETS_DIR": p.secretsDir(name),
 	})
 }
 
-// public is where an edge listens for callers: on loopback unless the caller says where else, for functions run as
-// the user, with the user's environment. The port is the manifest's.
-func (p plan) public(edge int) string {
+// publicAddress returns the address on which an edge accepts callers. It is on loopback unless
+// EDGE_PUBLIC_ADDRESS names another host, because functions run as the user and with the user's environment.
+// The port always comes from the manifest.
+func (p launchPlan) publicAddress(edge int) string {
 	host := "127.0.0.1"
-	if asked, _, err := net.SplitHostPort(p.caller["EDGE_PUBLIC_ADDRESS"]); err == nil {
-		host = asked
+	if configured, _, err := net.SplitHostPort(p.environ["EDGE_PUBLIC_ADDRESS"]); err == nil {
+		host = configured
 	}
-	return net.JoinHostPort(host, strconv.Itoa(p.book[edgeName(edge)]["public"]))
+	return net.JoinHostPort(host, strconv.Itoa(p.ports[edgeName(edge)]["public"]))
 }
 
-func (p plan) edge(i int) process.Spec {
+func (p launchPlan) edgeSpec(i int) process.Spec {
 	name := edgeName(i)
-	byDefault := map[string]string{
+	defaults := map[string]string{
 		"EDGE_INTERNAL_CIDRS": "127.0.0.0/8,::1/128", "EDGE_INTERNAL_ON_PUBLIC": "true", "EDGE_DRAIN": (edgeGrace - 2*time.Second).String(),
-		"EDGE_PUBLISHED_PORTS": p.published(name), "EDGE_WORKERS_ON_PUBLIC": "true",
+		"EDGE_PUBLISHED_PORTS": p.publishedPorts(name), "EDGE_WORKERS_ON_PUBLIC": "true",
 	}
 	if p.dockerDir != "" {
-		byDefault = map[string]string{"EDGE_DRAIN": containerDrain.String()}
+		defaults = map[string]string{"EDGE_DRAIN": containerDrain.String()}
 	}
-	byDefault["EDGE_PEER_ADDRESS"] = "none"
+	defaults["EDGE_PEER_ADDRESS"] = "none"
 	if p.cluster.Edges > 1 {
-		byDefault["EDGE_PEER_ADDRESS"] = "127.0.0.1:0" // other edges learn the port from the function table
+		defaults["EDGE_PEER_ADDRESS"] = "127.0.0.1:0" // other edges learn the port from the function table
 	}
-	certain := map[string]string{
-		"EDGE_NAME": name, "EDGE_PUBLIC_ADDRESS": p.public(i),
-		"EDGE_INTERNAL_ADDRESS": p.open(name, "internal"), "EDGE_ADMIN_ADDRESS": p.open(name, "admin"),
-		"EDGE_WEBSOCKET_ADDRESS": p.open(name, "websocket"),
-		"EDGE_QUEUE_API":         p.list(p.scheme("http://", "https://"), "api"), "EDGE_BUS_URLS": p.list(p.scheme("nats://", "tls://"), "bus"),
-		"EDGE_SECRETS_DIR": p.secrets(name),
+	overrides := map[string]string{
+		"EDGE_NAME": name, "EDGE_PUBLIC_ADDRESS": p.publicAddress(i),
+		"EDGE_INTERNAL_ADDRESS": p.externalAddress(name, "internal"), "EDGE_ADMIN_ADDRESS": p.externalAddress(name, "admin"),
+		"EDGE_WEBSOCKET_ADDRESS": p.externalAddress(name, "websocket"),
+		"EDGE_QUEUE_API":         p.queueAddresses(p.scheme("http://", "https://"), "api"), "EDGE_BUS_URLS": p.queueAddresses(p.scheme("nats://", "tls://"), "bus"),
+		"EDGE_SECRETS_DIR": p.secretsDir(name),
 	}
-	if p.guests { // not a default: the first folder must not be able to expose the functions of later ones
-		certain["EDGE_STRICT_ORIGINS"] = "true"
+	if p.acceptsClients { // an override: the first project must not expose the functions of later ones
+		overrides["EDGE_STRICT_ORIGINS"] = "true"
 	}
-	return p.spec(name, "edge", byDefault, certain)
+	return p.componentSpec(name, "edge", defaults, overrides)
 }
 
-func (p plan) scaler(i int) process.Spec {
+func (p launchPlan) scalerSpec(i int) process.Spec {
 	name := scalerName(i)
-	certain := map[string]string{"SCALER_ORCHESTRATOR": "process", "SCALER_PROCESS_SOCKET": localapi.SocketPath(p.state.dir)}
+	overrides := map[string]string{"SCALER_ORCHESTRATOR": "process", "SCALER_PROCESS_SOCKET": localapi.SocketPath(p.state.dir)}
 	if p.dockerDir != "" {
-		certain = map[string]string{"SCALER_ORCHESTRATOR": "docker", "SCALER_DOCKER_DIR": p.dockerDir}
+		overrides = map[string]string{"SCALER_ORCHESTRATOR": "docker", "SCALER_DOCKER_DIR": p.dockerDir}
 	}
-	maps.Copy(certain, map[string]string{
+	maps.Copy(overrides, map[string]string{
 		"SCALER_NAME": name, "SCALER_API_ADDRESS": p.address(name, "api"), "SCALER_API_ADVERTISE": p.address(name, "api"),
-		"SCALER_ADMIN_ADDRESS": p.open(name, "admin"), "SCALER_QUEUE_API": p.list(p.scheme("http://", "https://"), "api"),
-		"SCALER_BUS_URLS": p.list(p.scheme("nats://", "tls://"), "bus"), "SCALER_SECRETS_DIR": p.secrets(name),
+		"SCALER_ADMIN_ADDRESS": p.externalAddress(name, "admin"), "SCALER_QUEUE_API": p.queueAddresses(p.scheme("http://", "https://"), "api"),
+		"SCALER_BUS_URLS": p.queueAddresses(p.scheme("nats://", "tls://"), "bus"), "SCALER_SECRETS_DIR": p.secretsDir(name),
 	})
-	return p.spec(name, "scaler", nil, certain)
+	return p.componentSpec(name, "scaler", nil, overrides)
 }
 
-// spec puts the environment of a component together: ours by default, the caller's of the same prefix, ours for certain.
-func (p plan) spec(name, program string, byDefault, certain map[string]string) process.Spec {
+// componentSpec builds the spec of a component. In increasing precedence, its environment consists of
+// defaults, the inherited variables, and overrides.
+func (p launchPlan) componentSpec(name, program string, defaults, overrides map[string]string) process.Spec {
 	env := map[string]string{}
 	if p.dockerDir == "" {
 		env["LOG_FORMAT"] = "text"
@@ -226,19 +233,19 @@ func (p plan) spec(name, program string, byDefault, certain map[string]string) p
 	if p.cluster.LogLevel != "" {
 		env["LOG_LEVEL"] = p.cluster.LogLevel
 	}
-	maps.Copy(env, byDefault)
+	maps.Copy(env, defaults)
 	prefix := strings.ToUpper(program) + "_"
-	for k, v := range p.caller {
-		if p.dockerDir != "" || strings.HasPrefix(k, prefix) || strings.HasPrefix(k, "OTEL_") || slices.Contains(inherited, k) {
+	for k, v := range p.environ {
+		if p.dockerDir != "" || strings.HasPrefix(k, prefix) || strings.HasPrefix(k, "OTEL_") || slices.Contains(inheritedEnvNames, k) {
 			env[k] = v
 		}
 	}
-	absolute(env)
-	maps.Copy(env, certain)
-	return process.Spec{Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.state.dir, Env: lines(env), TailBytes: longestLine}
+	makeFileVarsAbsolute(env)
+	maps.Copy(env, overrides)
+	return process.Spec{Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.state.dir, Env: envList(env), TailBytes: maxErrorLineBytes}
 }
 
-func lines(env map[string]string) []string {
+func envList(env map[string]string) []string {
 	out := make([]string, 0, len(env))
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		out = append(out, name+"="+env[name])

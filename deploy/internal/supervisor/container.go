@@ -6,12 +6,13 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
-// containerDrain is how long calls under way, and then deliveries, may go on when the container is told to end, unless EDGE_DRAIN says
-// otherwise. The engine kills a container after ten seconds, and by then the scalers have to be gone and clones removed.
+// containerDrain is the default for EDGE_DRAIN in the all-in-one container. At shutdown the edge gives this
+// much time to running calls, and then again to deliveries. Docker kills a container after ten seconds, and
+// by then the scalers must have exited and the cloned containers must be removed.
 const containerDrain = 2 * time.Second
 
-// containerPorts are those of the programs in the all-in-one container: what they have in a container of their own (docs/compose.md), and the
-// next ones where all would have the same.
+// containerPorts returns the ports of the all-in-one container. Each program keeps the ports that it has in a
+// container of its own (docs/compose.md), except that the admin ports are consecutive.
 func containerPorts(public int) []ports.Request {
 	return []ports.Request{
 		{Process: edgeName(0), Use: "public", Fixed: public},
@@ -29,12 +30,12 @@ func containerPorts(public int) []ports.Request {
 }
 
 // edgeGrace is the time between SIGTERM and SIGKILL of an edge.
-func (p plan) edgeGrace() time.Duration {
+func (p launchPlan) edgeGrace() time.Duration {
 	if p.dockerDir == "" {
 		return edgeGrace
 	}
-	drain, err := time.ParseDuration(p.caller["EDGE_DRAIN"])
-	if err != nil { // not set, or the edge says what is wrong with it
+	drain, err := time.ParseDuration(p.environ["EDGE_DRAIN"])
+	if err != nil { // unset, or invalid and reported by the edge
 		drain = containerDrain
 	}
 	return 2*drain + time.Second

@@ -16,10 +16,10 @@ import (
 const wakeTimeout = 3 * time.Second
 
 // internalURL is the address of the first edge's internal listener, which serves the dashboard and the operator API.
-func (r *run) internalURL() string { return "http://" + r.plan.address(edgeName(0), "internal") }
+func (r *stack) internalURL() string { return "http://" + r.plan.address(edgeName(0), "internal") }
 
-// operator returns a client for the operator API, with the API key from environ if there is one.
-func (r *run) operator(environ []string) (*cli.Edge, error) {
+// operatorClient returns a client for the operator API, with the API key from environ if there is one.
+func (r *stack) operatorClient(environ []string) (*cli.Edge, error) {
 	_, key := cli.Variables(environ)
 	return cli.NewEdge(r.internalURL(), key, nil)
 }
@@ -31,28 +31,28 @@ func alwaysOn(functions []manifest.Function) []manifest.Function {
 
 // wakeDependents wakes those of the functions that have DependsOn. It goes through the edge, so that the scaler starts
 // their dependencies first, as at every later wake.
-func (r *run) wakeDependents(ctx context.Context, functions []manifest.Function, environ []string) {
+func (r *stack) wakeDependents(ctx context.Context, functions []manifest.Function, environ []string) {
 	for _, f := range functions {
 		if len(f.Spec.DependsOn) == 0 || f.DebugURL != "" {
 			continue
 		}
-		err := r.wake(ctx, f.Name, environ)
+		err := r.wakeViaEdge(ctx, f.Name, environ)
 		if err == nil || cli.IsPaused(err) || ctx.Err() != nil {
 			continue
 		}
 		// The scaler starts a function with ReplicasMin as soon as its dependencies are ready. Any other function
 		// starts with its first request.
-		r.o.Log.Warn("could not wake a function through the edge; starting only its dependencies", "fn", f.Name, "err", err)
+		r.opts.Log.Warn("could not wake a function through the edge; starting only its dependencies", "fn", f.Name, "err", err)
 		for _, name := range f.Spec.DependsOn {
-			if !r.plan.state.paused(name) {
+			if !r.plan.state.isPaused(name) {
 				_, _ = r.fleet.Wake(wire.LocalWake{Function: name}) // the scaler warns about unknown names
 			}
 		}
 	}
 }
 
-func (r *run) wake(ctx context.Context, name string, environ []string) error {
-	edge, err := r.operator(environ)
+func (r *stack) wakeViaEdge(ctx context.Context, name string, environ []string) error {
+	edge, err := r.operatorClient(environ)
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (r *run) wake(ctx context.Context, name string, environ []string) error {
 	defer cancel()
 	for {
 		err := edge.Ask(ctx, http.MethodPost, "/wake-function/"+name, nil, nil)
-		if err == nil || cli.IsPaused(err) || !notify.Pause(ctx, lookAgain) {
+		if err == nil || cli.IsPaused(err) || !notify.Pause(ctx, pollInterval) {
 			return err
 		}
 	}

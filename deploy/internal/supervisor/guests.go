@@ -18,207 +18,214 @@ import (
 )
 
 const (
-	// firstGuest is how long a stack waits for somebody to bring something.
-	firstGuest = 5 * time.Second
-	// hiddenWithin is how long edges may take to understand that a function has gone.
-	hiddenWithin = 2 * time.Second
-	// lookAgain is the pause between two looks at what somebody else does.
-	lookAgain = 25 * time.Millisecond
+	// firstClientTimeout is how long a stack waits for its first client before it stops.
+	firstClientTimeout = 5 * time.Second
+	// unpublishTimeout is how long to wait for the edges to drop a removed function.
+	unpublishTimeout = 2 * time.Second
+	// pollInterval is the pause between checks while waiting for another process or client.
+	pollInterval = 25 * time.Millisecond
 )
 
-// errNobody ends a stack that is there for its guests.
-var errNobody = errors.New("nobody is here any more")
+// errNoClients is the cause with which a stack stops when it has no clients left.
+var errNoClients = errors.New("no clients left")
 
-// guests are those who bring functions to a stack that runs. The stack lives as long as one of them is here.
-type guests struct {
-	end func(error) // of the stack
+// clientSet tracks the clients of a stack: the `slimfaas up` commands that have added a project to it. The
+// stack runs as long as it has a client.
+type clientSet struct {
+	stopStack func(error)
 
-	mu    sync.Mutex
-	names *register
-	here  int
-	over  bool            // the stack ends: nobody can join
-	held  map[owner]*stay // names that are in use
+	mu     sync.Mutex
+	names  *nameRegistry
+	count  int
+	closed bool                         // the stack is stopping, so no client can join
+	inUse  map[nameEntry]*clientSession // the session that uses each name
 }
 
-// stay is one guest.
-type stay struct {
-	names   []owner
+// clientSession holds the names that one client uses.
+type clientSession struct {
+	names   []nameEntry
 	leaving bool
 }
 
-func newGuests(s state, end func(error)) (*guests, error) {
-	names, err := readRegister(s.path("names.json"))
+func newClientSet(s stateDir, stopStack func(error)) (*clientSet, error) {
+	names, err := readNameRegistry(s.path("names.json"))
 	if err != nil {
 		return nil, err
 	}
-	return &guests{end: end, names: names, held: map[owner]*stay{}}, nil
+	return &clientSet{stopStack: stopStack, names: names, inUse: map[nameEntry]*clientSession{}}, nil
 }
 
-// wait ends the stack if nobody comes.
-func (g *guests) wait(ctx context.Context) {
-	notify.Pause(ctx, firstGuest)
+// stopIfUnused stops the stack if it has no client after firstClientTimeout.
+func (g *clientSet) stopIfUnused(ctx context.Context) {
+	notify.Pause(ctx, firstClientTimeout)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.here == 0 && !g.over {
-		g.over = true
-		g.end(errNobody)
+	if g.count == 0 && !g.closed {
+		g.closed = true
+		g.stopStack(errNoClients)
 	}
 }
 
-// enter counts a guest, unless the stack ends.
-func (g *guests) enter() bool {
+// admit counts a new client. It returns false if the stack is stopping.
+func (g *clientSet) admit() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.over {
-		g.here++
+	if !g.closed {
+		g.count++
 	}
-	return !g.over
+	return !g.closed
 }
 
-// leave is the end of a guest. The stack ends with the last one, and then takes away what is here in its own order: stays is false.
-func (g *guests) leave(s *stay) (stays bool) {
+// leave removes a client, and stops the stack if it was the last. It reports whether the stack keeps running.
+// If it does not, the stack's shutdown stops the client's processes in the proper order. s may be nil.
+func (g *clientSet) leave(s *clientSession) (stackContinues bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if s != nil {
 		s.leaving = true
 	}
-	g.here--
-	if g.here == 0 && !g.over {
-		g.over = true
-		g.end(errNobody)
+	g.count--
+	if g.count == 0 && !g.closed {
+		g.closed = true
+		g.stopStack(errNoClients)
 	}
-	return !g.over
+	return !g.closed
 }
 
-// free gives the names of a guest back, when nothing of that name runs any more.
-func (g *guests) free(s *stay) {
+// releaseNames frees the names of a session. Its processes must have exited.
+func (g *clientSet) releaseNames(s *clientSession) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, name := range s.names {
-		delete(g.held, name)
+		delete(g.inUse, name)
 	}
 }
 
-// take gives what somebody brings its names. It waits for one who leaves, and refuses what is here already.
-func (g *guests) take(ctx context.Context, folder string, parts *manifest.Parts) (*stay, map[string]map[string]string, error) {
+// acquireNames assigns stack-wide names to a project's functions, jobs and processes, and renames them in
+// parts. The returned map goes from kind and declared name to assigned name. It waits for names whose session
+// is leaving, and fails for names that are in use.
+func (g *clientSet) acquireNames(ctx context.Context, projectDir string, parts *manifest.Parts) (*clientSession, map[string]map[string]string, error) {
 	for {
-		s, names, err := g.try(folder, parts)
+		s, names, err := g.tryAcquireNames(projectDir, parts)
 		if s != nil || err != nil {
 			return s, names, err
 		}
-		if !notify.Pause(ctx, lookAgain) {
+		if !notify.Pause(ctx, pollInterval) {
 			return nil, nil, fmt.Errorf("waiting for what leaves: %w", ctx.Err())
 		}
 	}
 }
 
-func (g *guests) try(folder string, parts *manifest.Parts) (*stay, map[string]map[string]string, error) {
+// tryAcquireNames is one attempt of acquireNames. It returns a nil session and no error if it has to wait.
+func (g *clientSet) tryAcquireNames(projectDir string, parts *manifest.Parts) (*clientSession, map[string]map[string]string, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.names.tidy(func(o owner) bool { return g.held[o] != nil })
-	s, names := &stay{}, map[string]map[string]string{functionKind: {}, jobKind: {}, processKind: {}}
-	name := func(kind, as string) {
-		here := g.names.name(kind, folder, as)
-		names[kind][as] = here
-		s.names = append(s.names, owner{Kind: kind, Name: here, Folder: folder, As: as})
+	g.names.pruneMissingProjects(func(o nameEntry) bool { return g.inUse[o] != nil })
+	s, names := &clientSession{}, map[string]map[string]string{functionKind: {}, jobKind: {}, processKind: {}}
+	assign := func(kind, declared string) {
+		assigned := g.names.assign(kind, projectDir, declared)
+		names[kind][declared] = assigned
+		s.names = append(s.names, nameEntry{Kind: kind, Name: assigned, ProjectDir: projectDir, Declared: declared})
 	}
 	for i := range parts.Functions {
-		name(functionKind, parts.Functions[i].Name)
+		assign(functionKind, parts.Functions[i].Name)
 	}
 	for i := range parts.Jobs {
-		name(jobKind, parts.Jobs[i].Name)
+		assign(jobKind, parts.Jobs[i].Name)
 	}
 	for i := range parts.Processes {
-		name(processKind, parts.Processes[i].Name)
+		assign(processKind, parts.Processes[i].Name)
 	}
 	for _, o := range s.names {
-		if other := g.held[o]; other != nil && other.leaving {
+		if other := g.inUse[o]; other != nil && other.leaving {
 			return nil, nil, nil
 		} else if other != nil {
 			return nil, nil, fmt.Errorf("the %s %s of %s %w: stop it with `slimfaas down`, or choose another name with --name",
-				o.Kind, o.As, folder, localapi.ErrRuns)
+				o.Kind, o.Declared, projectDir, localapi.ErrRuns)
 		}
 	}
 	if err := g.names.write(); err != nil {
 		return nil, nil, err
 	}
 	for _, o := range s.names {
-		g.held[o] = s
+		g.inUse[o] = s
 	}
 	parts.Rename(names[functionKind], names[jobKind], names[processKind])
 	return s, names, nil
 }
 
 // Join implements localapi.Joins.
-func (r *run) Join(ctx context.Context, brought wire.LocalJoin, tell func(wire.LocalJoined)) error {
-	parts, err := manifest.ReadParts(brought.Parts, slices.Concat([]string{}, brought.Environ))
+func (r *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
+	parts, err := manifest.ReadParts(request.Parts, slices.Concat([]string{}, request.Environ))
 	if err != nil {
 		return fmt.Errorf("%w: %w", localapi.ErrInvalid, err)
 	}
-	if !r.guests.enter() {
+	if !r.clients.admit() {
 		return localapi.ErrStopping
 	}
 	obstacles := map[string]string{}
-	if brought.ExactNames {
-		obstacles = r.claimNames(ctx, brought, parts.Functions)
+	if request.ExactNames {
+		obstacles = r.claimNames(ctx, request, parts.Functions)
 	}
-	stay, names, err := r.guests.take(ctx, brought.Folder, &parts)
+	session, names, err := r.clients.acquireNames(ctx, request.Folder, &parts)
 	if err != nil {
-		r.guests.leave(nil)
+		r.clients.leave(nil)
 		return err
 	}
-	defer r.guests.free(stay)
-	r.o.Log.Info("somebody has joined", "folder", brought.Folder)
-	helpers, err := r.add(parts)
+	defer r.clients.releaseNames(session)
+	r.opts.Log.Info("client attached", "folder", request.Folder)
+	processes, err := r.addParts(parts)
 	if err == nil {
-		tell(wire.LocalJoined{
+		send(wire.LocalJoined{
 			Type: wire.LocalJoinedHere, Names: names[functionKind], Processes: names[processKind], Jobs: names[jobKind],
-			Renamed: r.guests.explainRenames(names[functionKind], obstacles),
+			Renamed: r.clients.explainRenames(names[functionKind], obstacles),
 			URL:     r.url, Dashboard: r.internalURL(), Notes: slices.Concat(r.notes, r.pauseNotes(parts.Functions)),
 		})
-		if r.known(ctx, parts.Functions) {
-			r.wakeDependents(ctx, parts.Functions, brought.Environ)
-			tell(wire.LocalJoined{Type: wire.LocalJoinedReady})
+		if r.waitUntilPublished(ctx, parts.Functions) {
+			r.wakeDependents(ctx, parts.Functions, request.Environ)
+			send(wire.LocalJoined{Type: wire.LocalJoinedReady})
 		}
 		select {
 		case <-ctx.Done():
-		case <-r.life.Done():
-			if err = context.Cause(r.life); errors.Is(err, context.Canceled) {
+		case <-r.lifetime.Done():
+			err = context.Cause(r.lifetime)
+			if errors.Is(err, context.Canceled) {
 				err = errors.New("somebody has told it to end")
 			}
 			err = fmt.Errorf("the stack ends: %w", err)
 		}
 	}
-	r.o.Log.Info("somebody leaves", "folder", brought.Folder)
-	if r.guests.leave(stay) && r.life.Err() == nil {
-		r.remove(parts, helpers)
+	r.opts.Log.Info("client detached", "folder", request.Folder)
+	if r.clients.leave(session) && r.lifetime.Err() == nil {
+		r.removeParts(parts, processes)
 	}
 	return err
 }
 
-// pauseNotes tells a guest which of its functions will not start.
-func (r *run) pauseNotes(functions []manifest.Function) (notes []string) {
+// pauseNotes returns a note for the client about each of its functions that is paused.
+func (r *stack) pauseNotes(functions []manifest.Function) (notes []string) {
 	for i := range functions {
-		if name := functions[i].Name; r.plan.state.paused(name) {
+		if name := functions[i].Name; r.plan.state.isPaused(name) {
 			notes = append(notes, name+" is paused, and does not start until you run `slimfaas resume "+name+"`")
 		}
 	}
 	return notes
 }
 
-// add takes in all parts or none.
-func (r *run) add(parts manifest.Parts) (helpers []*keeper, err error) {
+// addParts starts a project's functions, jobs and processes, either all of them or none.
+func (r *stack) addParts(parts manifest.Parts) (processes []*restarter, err error) {
 	for i, f := range parts.Functions {
 		parts.Functions[i] = f.WithHost()
 	}
-	given := make([]int, len(parts.Processes))
+	processPorts := make([]int, len(parts.Processes))
 	for i, p := range parts.Processes {
 		if holder := ports.DescribeListener(p.Port); p.Port > 0 && holder != "" {
 			return nil, &ports.BusyError{Port: p.Port, For: "process " + p.Name, Holder: holder}
 		}
-		given[i] = p.Port
+		processPorts[i] = p.Port
 		if p.AutoPort {
-			if given[i], err = r.ranged.Allocate(); err != nil {
+			processPorts[i], err = r.portRange.Allocate()
+			if err != nil {
 				return nil, fmt.Errorf("choosing a port for process %s: %w", p.Name, err)
 			}
 		}
@@ -226,33 +233,33 @@ func (r *run) add(parts manifest.Parts) (helpers []*keeper, err error) {
 	if err := r.fleet.Add(parts.Functions); err != nil {
 		return nil, err
 	}
-	for _, f := range parts.Functions { // who brings an application wants to see it run
-		if f.DebugURL == "" && len(f.Spec.DependsOn) == 0 && !r.plan.state.paused(f.Name) { // Join wakes the others
-			_, _ = r.fleet.Wake(wire.LocalWake{Function: f.Name}) // it is there, and has no other revision
+	for _, f := range parts.Functions { // start them now: the user wants to see the application run
+		if f.DebugURL == "" && len(f.Spec.DependsOn) == 0 && !r.plan.state.isPaused(f.Name) { // Join wakes the others
+			_, _ = r.fleet.Wake(wire.LocalWake{Function: f.Name}) // cannot fail: it was just added
 		}
 	}
-	if err := r.runs.Add(parts.Jobs); err != nil {
-		r.remove(manifest.Parts{Functions: parts.Functions}, nil)
+	if err := r.jobRunner.Add(parts.Jobs); err != nil {
+		r.removeParts(manifest.Parts{Functions: parts.Functions}, nil)
 		return nil, err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ending {
+	if r.stopping {
 		return nil, localapi.ErrStopping
 	}
 	for i, p := range parts.Processes {
-		k := r.startProcess(p, given[i])
+		k := r.startProcess(p, processPorts[i])
 		if p.AutoPort {
-			k.port = given[i]
+			k.port = processPorts[i]
 		}
-		helpers = append(helpers, k)
+		processes = append(processes, k)
 	}
-	r.helpers = append(r.helpers, helpers...)
-	return helpers, nil
+	r.processes = append(r.processes, processes...)
+	return processes, nil
 }
 
-// remove takes away what somebody has brought, in the order in which the whole stack ends.
-func (r *run) remove(parts manifest.Parts, helpers []*keeper) {
+// removeParts stops a project's functions, jobs and processes, in the same order as the stack's shutdown.
+func (r *stack) removeParts(parts manifest.Parts, processes []*restarter) {
 	var functions, jobs []string
 	for i := range parts.Functions {
 		functions = append(functions, parts.Functions[i].Name)
@@ -261,50 +268,52 @@ func (r *run) remove(parts manifest.Parts, helpers []*keeper) {
 		jobs = append(jobs, parts.Jobs[i].Name)
 	}
 	r.mu.Lock()
-	if r.ending { // whoever ends the stack ends them
-		helpers = nil
+	if r.stopping { // the stack's shutdown stops them
+		processes = nil
 	}
-	r.helpers = slices.DeleteFunc(r.helpers, func(k *keeper) bool { return slices.Contains(helpers, k) })
+	r.processes = slices.DeleteFunc(r.processes, func(k *restarter) bool { return slices.Contains(processes, k) })
 	r.mu.Unlock()
 	var work sync.WaitGroup
-	work.Go(func() { r.runs.Remove(jobs) })
+	work.Go(func() { r.jobRunner.Remove(jobs) })
 	r.fleet.Remove(functions, func() {
-		ctx, cancel := context.WithTimeout(r.life, hiddenWithin)
+		ctx, cancel := context.WithTimeout(r.lifetime, unpublishTimeout)
 		defer cancel()
 		public := slices.DeleteFunc(slices.Clone(parts.Functions), func(f manifest.Function) bool {
-			return f.Spec.DefaultVisibility == function.Private // nobody here can ask for these
+			return f.Spec.DefaultVisibility == function.Private // the edges do not list these to us
 		})
-		r.until(ctx, func(missing int) bool { return missing == len(public) }, public)
+		r.pollEdges(ctx, func(missing int) bool { return missing == len(public) }, public)
 		work.Wait() // `slimfaas up` exits when the functions are gone, so the jobs go first
 	})
-	endAll(helpers)
-	for _, k := range helpers {
-		r.ranged.Release(k.port)
+	shutdownAll(processes)
+	for _, k := range processes {
+		r.portRange.Release(k.port)
 	}
 }
 
-// known waits until the stack is ready and every edge knows the functions.
-func (r *run) known(ctx context.Context, functions []manifest.Function) bool {
+// waitUntilPublished waits until the stack is ready and every edge knows the functions, or until
+// publishTimeout has passed. It returns false if ctx is done, or if the stack stops before it is ready.
+func (r *stack) waitUntilPublished(ctx context.Context, functions []manifest.Function) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-r.life.Done():
+	case <-r.lifetime.Done():
 		return false
 	case <-r.ready:
 	}
-	limited, cancel := context.WithTimeout(ctx, notKnown)
+	limited, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
-	if !r.until(limited, func(missing int) bool { return missing == 0 }, functions) && ctx.Err() == nil {
-		r.o.Log.Warn("some functions that have joined are not known to the edge yet")
+	if !r.pollEdges(limited, func(missing int) bool { return missing == 0 }, functions) && ctx.Err() == nil {
+		r.opts.Log.Warn("some joined functions are not yet known to the edge")
 	}
 	return ctx.Err() == nil
 }
 
-// until waits for a number of functions that some edge does not know.
-func (r *run) until(ctx context.Context, enough func(missing int) bool, functions []manifest.Function) bool {
-	client := &http.Client{Timeout: readyLimit, Transport: &http.Transport{DisableKeepAlives: true}}
-	for !enough(len(r.unknown(ctx, client, functions))) {
-		if !notify.Pause(ctx, lookAgain) {
+// pollEdges polls until done accepts the number of functions that at least one edge does not know. It returns
+// false if ctx is done first.
+func (r *stack) pollEdges(ctx context.Context, done func(missing int) bool, functions []manifest.Function) bool {
+	client := &http.Client{Timeout: readyRequestTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	for !done(len(r.unpublishedFunctions(ctx, client, functions))) {
+		if !notify.Pause(ctx, pollInterval) {
 			return false
 		}
 	}

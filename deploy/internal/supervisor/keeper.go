@@ -12,63 +12,64 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A dead component is started again at once the first time and then after pauses that never reach a second. One
-// that lived for a while starts counting anew.
+// A process that exits is restarted after a delay that doubles from minRestartDelay to maxRestartDelay. The
+// delay is reset if the process ran for backoffResetAfter.
 const (
-	firstPause = 50 * time.Millisecond
-	maxPause   = 800 * time.Millisecond
-	calmAfter  = 10 * time.Second
-	// longestLine that a process has printed is told in full.
-	longestLine = 2_000
+	minRestartDelay   = 50 * time.Millisecond
+	maxRestartDelay   = 800 * time.Millisecond
+	backoffResetAfter = 10 * time.Second
+	// maxErrorLineBytes limits the last line of output that is quoted when a process fails.
+	maxErrorLineBytes = 2_000
 )
 
-// keeper keeps one process alive: a component of ours, or a process of the manifest.
-type keeper struct {
+// restarter keeps one process running: a SlimFaas component, or a process of the manifest.
+type restarter struct {
 	name    string
 	spec    func() process.Spec // called for each start
 	policy  manifest.Restart
 	restart notify.Signal // replaces the process now; ignored once the policy has let it end
 
-	host  *process.Host
-	tell  func(wire.LocalComponent)
-	hurry <-chan struct{}
-	log   *slog.Logger
+	host      *process.Host
+	publish   func(wire.LocalComponent)
+	skipGrace <-chan struct{}
+	log       *slog.Logger
 
-	// refused is told of each end by itself, and the last line that was printed; nil: nobody is.
-	refused func(process, ended, line string)
+	// onFailure is called when the process exits by itself with an error status, with its last line of
+	// output. It may be nil.
+	onFailure func(process, exit, lastLine string)
 
-	// exited is called when the process has exited by itself, with the number of exits in quick succession and
+	// onExit is called when the process has exited by itself, with the number of exits in quick succession and
 	// whether it will be started again. It may be nil.
-	exited func(reason string, count int, again bool)
+	onExit func(reason string, count int, again bool)
 
-	port int // of the range, to be given back; 0: none
+	port int // allocated from the port range, and released afterwards; 0 if none
 
-	stop chan struct{}  // closed by end
-	life sync.WaitGroup // of run
+	stop    chan struct{}  // closed by shutdown
+	running sync.WaitGroup // waits for run
 }
 
-// end stops the process for good and waits for it.
-func (k *keeper) end() {
+// shutdown stops the process permanently and waits for it.
+func (k *restarter) shutdown() {
 	close(k.stop)
-	k.life.Wait()
+	k.running.Wait()
 }
 
-func (k *keeper) run() {
-	pause, exits := firstPause, 0
+func (k *restarter) run() {
+	delay, exits := minRestartDelay, 0
 	for {
 		began := time.Now()
-		reason, failed, stopped := k.once()
-		if stopped || time.Since(began) > calmAfter {
-			pause, exits = firstPause, 0
+		reason, failed, stopped := k.runOnce()
+		if stopped || time.Since(began) > backoffResetAfter {
+			delay, exits = minRestartDelay, 0
 		}
 		if !stopped {
 			exits++
-			again := k.policy == manifest.RestartAlways || k.policy == manifest.RestartOnFailure && failed
-			k.log.Warn("a process has ended", "process", k.name, "reason", reason, "again", again)
-			if k.exited != nil {
-				k.exited(reason, exits, again)
+			willRestart := k.policy == manifest.RestartAlways || k.policy == manifest.RestartOnFailure && failed
+			k.log.Warn("process exited", "process", k.name, "reason", reason, "again", willRestart)
+			if k.onExit != nil {
+				k.onExit(reason, exits, willRestart)
 			}
-			if !again {
+			if !willRestart {
 				<-k.stop
 				return
 			}
@@ -76,9 +77,9 @@ func (k *keeper) run() {
 			case <-k.stop:
 			case <-k.restart:
 				exits = 0
-			case <-time.After(pause):
+			case <-time.After(delay):
 			}
-			pause = min(2*pause, maxPause)
+			delay = min(2*delay, maxRestartDelay)
 		}
 		select {
 		case <-k.stop:
@@ -88,8 +89,8 @@ func (k *keeper) run() {
 	}
 }
 
-// once runs the process until it exits, or until it is stopped by end or for a restart.
-func (k *keeper) once() (reason string, failed, stopped bool) {
+// runOnce runs the process until it exits, or until it is stopped by shutdown or for a restart.
+func (k *restarter) runOnce() (reason string, failed, stopped bool) {
 	select {
 	case <-k.restart: // this start serves a request that came during the last shutdown
 	default:
@@ -98,26 +99,26 @@ func (k *keeper) once() (reason string, failed, stopped bool) {
 	if err != nil {
 		return err.Error(), true, false
 	}
-	k.tell(wire.LocalComponent{Name: k.name, PID: p.PID, Alive: true})
-	defer k.tell(wire.LocalComponent{Name: k.name})
+	k.publish(wire.LocalComponent{Name: k.name, PID: p.PID, Alive: true})
+	defer k.publish(wire.LocalComponent{Name: k.name})
 	select {
 	case <-p.Done():
-		if k.refused != nil && p.Failed() && p.ExitCode() < 128 {
-			k.refused(k.name, p.ExitDescription(), printable.LastLine(string(p.Tail()), longestLine))
+		if k.onFailure != nil && p.Failed() && p.ExitCode() < 128 {
+			k.onFailure(k.name, p.ExitDescription(), printable.LastLine(string(p.Tail()), maxErrorLineBytes))
 		}
 		return p.ExitDescription(), p.Failed(), false
 	case <-k.stop:
 	case <-k.restart:
 	}
-	p.Stop(k.hurry)
+	p.Stop(k.skipGrace)
 	return "", false, true
 }
 
-// endAll stops several at the same time.
-func endAll(keepers []*keeper) {
+// shutdownAll shuts down the restarters concurrently.
+func shutdownAll(restarters []*restarter) {
 	var all sync.WaitGroup
-	for _, k := range keepers {
-		all.Go(k.end)
+	for _, k := range restarters {
+		all.Go(k.shutdown)
 	}
 	all.Wait()
 }

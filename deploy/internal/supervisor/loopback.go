@@ -16,71 +16,73 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// loopback passes connections to the IPv6 loopback address on to the first edge. Some clients, such as Node 18, take
-// localhost for that address alone. The edge sees the caller at 127.0.0.1, so the same rules hold for it.
-type loopback struct {
+// portForwarder forwards TCP connections from a loopback port to an edge. The edge sees the caller at
+// 127.0.0.1, so the same access rules apply.
+type portForwarder struct {
 	listener *net.TCPListener
-	edge     string
-	work     sync.WaitGroup
+	target   string
+	conns    sync.WaitGroup
 }
 
-// listenLoopback begins beside an edge that listens at an address of IPv4. Nil without an error: there is nothing to
-// do, because this machine has no IPv6, or the edge listens there itself.
-func listenLoopback(edge string) (*loopback, error) {
-	at, err := netip.ParseAddrPort(edge)
-	if err != nil || !at.Addr().IsLoopback() && !at.Addr().IsUnspecified() || !at.Addr().Is4() {
-		return nil, nil // an address without a host is every address
+// listenIPv6Loopback returns a forwarder from [::1] to an edge that listens on IPv4. Some clients, such as
+// Node 18, resolve localhost only to ::1. It returns nil and no error if none is needed, because the machine
+// has no IPv6 or the edge is not bound to a local IPv4 address.
+func listenIPv6Loopback(edge string) (*portForwarder, error) {
+	addr, err := netip.ParseAddrPort(edge)
+	if err != nil || !addr.Addr().IsLoopback() && !addr.Addr().IsUnspecified() || !addr.Addr().Is4() {
+		return nil, nil // an address without a host already includes ::1
 	}
-	l, err := net.ListenTCP("tcp6", &net.TCPAddr{IP: net.IPv6loopback, Port: int(at.Port())})
+	l, err := net.ListenTCP("tcp6", &net.TCPAddr{IP: net.IPv6loopback, Port: int(addr.Port())})
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return nil, fmt.Errorf("listening on port %d of ::1, too: another program has it, and clients that take "+
-			"localhost for ::1 reach that one: %w", at.Port(), err)
+			"localhost for ::1 reach that one: %w", addr.Port(), err)
 	case err != nil:
-		return nil, nil // without IPv6 nobody can call there
+		return nil, nil // this machine has no IPv6
 	}
-	return &loopback{listener: l, edge: net.JoinHostPort("127.0.0.1", strconv.Itoa(int(at.Port())))}, nil
+	return &portForwarder{listener: l, target: net.JoinHostPort("127.0.0.1", strconv.Itoa(int(addr.Port())))}, nil
 }
 
-// lingers is how long a caller may still send when the edge has ended the connection: an orderly end lets it read the
-// last answer.
-const lingers = 500 * time.Millisecond
+// lingerTimeout is how long a caller may keep sending after the edge has closed the connection. Closing at
+// once would reset the connection before the caller has read the last response.
+const lingerTimeout = 500 * time.Millisecond
 
-// run until ctx ends. Connections that are open then last as long as the edge keeps them.
-func (l *loopback) run(ctx context.Context, log *slog.Logger) {
-	defer l.work.Wait()
+// run accepts connections until ctx is done, and then waits for the edge to close the open ones.
+func (l *portForwarder) run(ctx context.Context, log *slog.Logger) {
+	defer l.conns.Wait()
 	defer context.AfterFunc(ctx, func() { _ = l.listener.Close() })()
 	for {
 		caller, err := l.listener.AcceptTCP()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // of one connection, or there are too many
-			log.Warn("a connection was not taken", "address", l.listener.Addr().String(), "err", err)
+		if err != nil { // one connection failed, or file descriptors ran out
+			log.Warn("accepting connection failed", "address", l.listener.Addr().String(), "err", err)
 			notify.Pause(ctx, 100*time.Millisecond)
 			continue
 		}
-		l.work.Go(func() { l.pass(ctx, caller) })
+		l.conns.Go(func() { l.forwardConn(ctx, caller) })
 	}
 }
 
-func (l *loopback) pass(ctx context.Context, caller *net.TCPConn) {
+func (l *portForwarder) forwardConn(ctx context.Context, caller *net.TCPConn) {
 	defer func() { _ = caller.Close() }()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", l.edge)
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", l.target)
 	if err != nil {
-		_ = caller.SetLinger(0) // the caller reads that the connection broke, and not an empty answer
+		_ = caller.SetLinger(0) // send a reset, which cannot be mistaken for an empty response
 		return
 	}
-	edge := conn.(*net.TCPConn) // what "tcp" gives
+	edge := conn.(*net.TCPConn)
 	defer func() { _ = edge.Close() }()
 	var sending sync.WaitGroup
 	defer sending.Wait()
 	sending.Go(func() { copyHalf(edge, caller) })
 	copyHalf(caller, edge)
-	_ = caller.SetReadDeadline(time.Now().Add(lingers))
+	_ = caller.SetReadDeadline(time.Now().Add(lingerTimeout))
 }
 
-// copyHalf copies until one side ends its half, and ends the other's.
+// copyHalf copies one direction of a connection, and then closes that direction. After an error it resets the
+// connection.
 func copyHalf(to, from *net.TCPConn) {
 	if _, err := io.Copy(to, from); err != nil {
 		_ = to.SetLinger(0)

@@ -12,14 +12,14 @@ import (
 	"testing"
 )
 
-func TestLocalhostLeadsToTheEdgeByIPv6Too(t *testing.T) {
+func TestIPv6LoopbackIsForwardedToEdge(t *testing.T) {
 	if l, err := net.Listen("tcp6", "[::1]:0"); err != nil {
 		t.Skip("this machine has no IPv6: ", err)
 	} else {
 		_ = l.Close()
 	}
 	edge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/refused" { // the answer comes before the body has been read, and the connection ends
+		if r.URL.Path == "/refused" { // respond and close without reading the body
 			w.Header().Set("Connection", "close")
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 			return
@@ -30,21 +30,21 @@ func TestLocalhostLeadsToTheEdgeByIPv6Too(t *testing.T) {
 	}))
 	defer edge.Close()
 	address := edge.Listener.Addr().String()
-	also, err := listenLoopback(address)
-	if err != nil || also == nil {
-		t.Fatal(also, err)
+	forwarder, err := listenIPv6Loopback(address)
+	if err != nil || forwarder == nil {
+		t.Fatal(forwarder, err)
 	}
-	if _, err := listenLoopback(address); err == nil || !strings.Contains(err.Error(), "another program") {
+	if _, err := listenIPv6Loopback(address); err == nil || !strings.Contains(err.Error(), "another program") {
 		t.Errorf("a port that is taken: %v", err)
 	}
-	for _, itself := range []string{":30021", "[::]:30021", "[::1]:30021", "192.0.2.1:30021"} {
-		if other, err := listenLoopback(itself); other != nil || err != nil {
-			t.Errorf("beside an edge on %s: %v, %v", itself, other, err)
+	for _, edgeAddress := range []string{":30021", "[::]:30021", "[::1]:30021", "192.0.2.1:30021"} {
+		if other, err := listenIPv6Loopback(edgeAddress); other != nil || err != nil {
+			t.Errorf("beside an edge on %s: %v, %v", edgeAddress, other, err)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { also.run(ctx, slog.New(slog.DiscardHandler)) })
+	running.Go(func() { forwarder.run(ctx, slog.New(slog.DiscardHandler)) })
 
 	_, port, _ := net.SplitHostPort(address)
 	client := &http.Client{Transport: &http.Transport{}}

@@ -11,38 +11,39 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// Kinds of what has a name here.
+// The kinds of things that have a name in a stack.
 const (
 	functionKind = "function"
 	jobKind      = "job"
 	processKind  = "process"
 )
 
-// longest names that each kind may have.
-var longest = map[string]int{functionKind: 63, jobKind: 30, processKind: 63}
+// maxNameLength is the length limit of a name, by kind.
+var maxNameLength = map[string]int{functionKind: 63, jobKind: 30, processKind: 63}
 
-// owner says whose a name is. Calls wait under names, so each folder keeps its own, whatever else runs meanwhile.
-type owner struct {
-	Kind   string `json:"kind"`
-	Name   string `json:"name"`   // as it is here
-	Folder string `json:"folder"` // where it comes from
-	As     string `json:"as"`     // as it is written there
+// nameEntry records which project owns a name. Async calls are stored under function names, so a project must
+// keep its names, whichever other projects run in between.
+type nameEntry struct {
+	Kind       string `json:"kind"`
+	Name       string `json:"name"` // the name in the stack
+	ProjectDir string `json:"folder"`
+	Declared   string `json:"as"` // the name in the project
 }
 
-// register remembers the owners of names in a file.
-type register struct {
-	path   string
-	owners []owner
+// nameRegistry stores the owners of names in a file.
+type nameRegistry struct {
+	path    string
+	entries []nameEntry
 }
 
-func readRegister(path string) (*register, error) {
-	r := &register{path: path}
+func readNameRegistry(path string) (*nameRegistry, error) {
+	r := &nameRegistry{path: path}
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(text, &r.owners)
+		err = json.Unmarshal(text, &r.entries)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reading which folder has which names: %w; remove %s if the names do not matter to you", err, path)
@@ -50,52 +51,55 @@ func readRegister(path string) (*register, error) {
 	return r, nil
 }
 
-// name is what something of a folder is called here: as it is written, or with a number where another folder was first.
-func (r *register) name(kind, folder, as string) string {
+// assign returns the stack-wide name for a name that a project declares, and records it. If another project
+// has the name, a number is appended.
+func (r *nameRegistry) assign(kind, projectDir, declared string) string {
 	taken := map[string]bool{}
-	for _, o := range r.owners {
+	for _, o := range r.entries {
 		switch {
 		case o.Kind != kind:
-		case o.Folder == folder && o.As == as:
+		case o.ProjectDir == projectDir && o.Declared == declared:
 			return o.Name
 		default:
 			taken[o.Name] = true
 		}
 	}
-	name := as
+	name := declared
 	for n := 2; taken[name]; n++ {
-		end := fmt.Sprintf("-%d", n)
-		name = strings.TrimRight(as[:min(len(as), longest[kind]-len(end))], "-") + end
+		suffix := fmt.Sprintf("-%d", n)
+		name = strings.TrimRight(declared[:min(len(declared), maxNameLength[kind]-len(suffix))], "-") + suffix
 	}
-	r.owners = append(r.owners, owner{Kind: kind, Name: name, Folder: folder, As: as})
+	r.entries = append(r.entries, nameEntry{Kind: kind, Name: name, ProjectDir: projectDir, Declared: declared})
 	return name
 }
 
-// tidy forgets the names of folders that are no longer there, unless held says that they are in use.
-func (r *register) tidy(held func(o owner) bool) {
-	var kept []owner
-	for _, o := range r.owners {
-		if _, err := os.Stat(o.Folder); !errors.Is(err, fs.ErrNotExist) || held(o) {
+// pruneMissingProjects removes the entries whose project directory no longer exists, unless they are in use.
+func (r *nameRegistry) pruneMissingProjects(inUse func(o nameEntry) bool) {
+	var kept []nameEntry
+	for _, o := range r.entries {
+		if _, err := os.Stat(o.ProjectDir); !errors.Is(err, fs.ErrNotExist) || inUse(o) {
 			kept = append(kept, o)
 		}
 	}
-	r.owners = kept
+	r.entries = kept
 }
 
-func (r *register) write() error {
-	text, err := json.MarshalIndent(r.owners, "", "  ")
+func (r *nameRegistry) write() error {
+	text, err := json.MarshalIndent(r.entries, "", "  ")
 	if err != nil {
-		return fmt.Errorf("encoding the names of folders: %w", err)
+		return fmt.Errorf("encoding the name registry: %w", err)
 	}
 	return atomicfile.Write(r.path, text)
 }
 
 // functionNamed matches the function that has this name in the stack.
-func functionNamed(name string) func(owner) bool {
-	return func(o owner) bool { return o.Kind == functionKind && o.Name == name }
+func functionNamed(name string) func(nameEntry) bool {
+	return func(o nameEntry) bool { return o.Kind == functionKind && o.Name == name }
 }
 
-// functionWrittenAs matches the function that has this name in its folder.
-func functionWrittenAs(folder, name string) func(owner) bool {
-	return func(o owner) bool { return o.Kind == functionKind && o.Folder == folder && o.As == name }
+// functionDeclaredAs matches the function that has this name in its project.
+func functionDeclaredAs(projectDir, name string) func(nameEntry) bool {
+	return func(o nameEntry) bool {
+		return o.Kind == functionKind && o.ProjectDir == projectDir && o.Declared == name
+	}
 }

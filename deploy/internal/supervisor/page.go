@@ -11,48 +11,50 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
-// pageAbove is how far the port of the live page is above that of the functions.
-const pageAbove = 10
+// dashboardPortOffset is the distance of the preferred dashboard port from the public port.
+const dashboardPortOffset = 10
 
-// pagePort is the port of an edge's internal listener, which has the live page.
-func pagePort(c manifest.Cluster, edge int) ports.Request {
-	want := ports.Request{Process: edgeName(edge), Use: "internal", Preferred: c.EntrypointPort + pageAbove + edge}
+// dashboardPortRequest returns the port request for an edge's internal listener, which serves the dashboard.
+func dashboardPortRequest(c manifest.Cluster, edge int) ports.Request {
+	request := ports.Request{Process: edgeName(edge), Use: "internal", Preferred: c.EntrypointPort + dashboardPortOffset + edge}
 	if c.PagePort > 0 {
-		want.Fixed, want.Preferred = c.PagePort+edge, c.PagePort+edge
+		request.Fixed, request.Preferred = c.PagePort+edge, c.PagePort+edge
 	}
-	return want
+	return request
 }
 
-// published tells an edge that people reach it at the very ports that it listens on.
-func (p plan) published(edge string) string {
-	return fmt.Sprintf("%[1]d:%[1]d,%[2]d:%[2]d", p.book[edge]["public"], p.book[edge]["internal"])
+// publishedPorts returns the value of EDGE_PUBLISHED_PORTS: users reach the edge on the same ports that it
+// listens on.
+func (p launchPlan) publishedPorts(edge string) string {
+	return fmt.Sprintf("%[1]d:%[1]d,%[2]d:%[2]d", p.ports[edge]["public"], p.ports[edge]["internal"])
 }
 
-// tellOfPage says where the live page is, if that is not where people expect it.
-func (r *run) tellOfPage() {
-	liked, has := pagePort(r.plan.cluster, 0).Preferred, r.plan.book[edgeName(0)]["internal"]
-	if liked == has {
+// noteDashboardPort logs the dashboard's port and adds a note for clients, if it is not the preferred port.
+func (r *stack) noteDashboardPort() {
+	preferred, actual := dashboardPortRequest(r.plan.cluster, 0).Preferred, r.plan.ports[edgeName(0)]["internal"]
+	if preferred == actual {
 		return
 	}
-	holder := cmp.Or(ports.DescribeListener(liked), "something else")
-	r.o.Log.Info("the live page has another port than usual", "port", has, "usual", liked, "taken_by", holder)
-	r.notes = append(r.notes, fmt.Sprintf("the live page has port %d, because %s has port %d", has, holder, liked))
+	holder := cmp.Or(ports.DescribeListener(preferred), "something else")
+	r.opts.Log.Info("dashboard is not on its usual port", "port", actual, "usual", preferred, "taken_by", holder)
+	r.notes = append(r.notes, fmt.Sprintf("the live page has port %d, because %s has port %d", actual, holder, preferred))
 }
 
-// passFormer keeps the ports open that internal listeners had under an earlier release, until ctx ends: people have
-// them in bookmarks and scripts. Both ports are on 127.0.0.1 alone, so the same callers reach them.
-func (r *run) passFormer(ctx context.Context, work *sync.WaitGroup) {
+// forwardLegacyPorts forwards the ports that the internal listeners had under an earlier release, until ctx
+// is done. Users have them in bookmarks and scripts. Old and new ports listen only on 127.0.0.1, so the same
+// callers can reach them.
+func (r *stack) forwardLegacyPorts(ctx context.Context, work *sync.WaitGroup) {
 	for i := range r.plan.cluster.Edges {
-		port := r.plan.book[edgeName(i)][ports.LegacyUse("internal")]
+		port := r.plan.ports[edgeName(i)][ports.LegacyUse("internal")]
 		if port == 0 {
 			continue
 		}
 		listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port})
 		if err != nil {
-			r.o.Log.Warn("the former port of the live page leads there no more", "err", err)
+			r.opts.Log.Warn("cannot forward the dashboard's legacy port", "err", err)
 			continue
 		}
-		former := &loopback{listener: listener, edge: r.plan.address(edgeName(i), "internal")}
-		work.Go(func() { former.run(ctx, r.o.Log) })
+		forwarder := &portForwarder{listener: listener, target: r.plan.address(edgeName(i), "internal")}
+		work.Go(func() { forwarder.run(ctx, r.opts.Log) })
 	}
 }

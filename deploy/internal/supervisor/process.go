@@ -19,9 +19,9 @@ const crashLoopExits = 3
 func processName(name string) string { return "process-" + name }
 
 // startProcess starts a long-running process of the manifest, and restarts it as its policy says.
-func (r *run) startProcess(m manifest.Process, port int) *keeper {
-	k := r.newKeeper(processName(m.Name), m.Restart, func() process.Spec { return r.processSpec(m, port) })
-	k.exited = func(reason string, count int, again bool) {
+func (r *stack) startProcess(m manifest.Process, port int) *restarter {
+	k := r.newRestarter(processName(m.Name), m.Restart, func() process.Spec { return r.processSpec(m, port) })
+	k.onExit = func(reason string, count int, again bool) {
 		switch owner := notice.Process(m.Name); {
 		case !again:
 			r.host.Notify(owner, fmt.Sprintf("exited (%s)", reason))
@@ -31,22 +31,22 @@ func (r *run) startProcess(m manifest.Process, port int) *keeper {
 			r.host.Notify(owner, fmt.Sprintf("keeps exiting (%s); it is restarted every second without further notice", reason))
 		}
 	}
-	k.life.Go(k.run)
+	k.running.Go(k.run)
 	return k
 }
 
 // processSpec describes the next start of a process. It reads the env file again.
-func (r *run) processSpec(m manifest.Process, port int) process.Spec {
+func (r *stack) processSpec(m manifest.Process, port int) process.Spec {
 	inherited := m.Inherits
 	if inherited == nil {
-		inherited = r.o.Environ
+		inherited = r.opts.Environ
 	}
 	env := manifest.NewVariables(inherited)
 	env["SLIMFAAS_URL"] = r.url
 	if port > 0 {
 		env["PORT"] = strconv.Itoa(port) // for ${PORT} in the env file
 	}
-	own, warnings := m.LoadEnvironment(lines(env))
+	own, warnings := m.LoadEnvironment(envList(env))
 	r.host.NotifyChanged(notice.Process(m.Name), warnings)
 	for name, value := range own {
 		if name != "PORT" || port == 0 {
@@ -58,22 +58,22 @@ func (r *run) processSpec(m manifest.Process, port int) process.Spec {
 		argv[i] = manifest.Expand(word, port, 0)
 	}
 	return process.Spec{
-		Name: processName(m.Name), Argv: argv, Dir: m.Dir, Env: lines(env),
-		Owner: notice.Process(m.Name), Grace: cmp.Or(m.ShutdownTimeout, helperGrace), OpenStdin: true,
+		Name: processName(m.Name), Argv: argv, Dir: m.Dir, Env: envList(env),
+		Owner: notice.Process(m.Name), Grace: cmp.Or(m.ShutdownTimeout, processGrace), OpenStdin: true,
 	}
 }
 
-// restart serves wire.LocalPathRestart.
-func (r *run) restart(request wire.LocalRestart) error {
+// handleRestart serves wire.LocalPathRestart.
+func (r *stack) handleRestart(request wire.LocalRestart) error {
 	if request.Process == "" {
 		return r.fleet.Restart(request.Function)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	i := slices.IndexFunc(r.helpers, func(k *keeper) bool { return k.name == processName(request.Process) })
+	i := slices.IndexFunc(r.processes, func(k *restarter) bool { return k.name == processName(request.Process) })
 	if i < 0 {
 		return fmt.Errorf("restarting process %q: %w", request.Process, localapi.ErrUnknown)
 	}
-	r.helpers[i].restart.Send()
+	r.processes[i].restart.Send()
 	return nil
 }

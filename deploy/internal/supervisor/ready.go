@@ -12,38 +12,38 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Paces of waiting for readiness. notKnown bounds how long a ready edge may not know a function of the manifest before we say
-// so and go on: the scaler may have a reason that is its own to tell.
+// publishTimeout is how long to wait for a ready edge to learn of a function before logging a warning and
+// continuing. The scaler may have rejected the function, and reports that itself.
 const (
-	askReady   = 50 * time.Millisecond
-	readyLimit = 2 * time.Second // of one question
-	sayWaiting = 10 * time.Second
-	notKnown   = 10 * time.Second
+	readyPollInterval   = 50 * time.Millisecond
+	readyRequestTimeout = 2 * time.Second
+	waitingLogInterval  = 10 * time.Second
+	publishTimeout      = 10 * time.Second
 )
 
-// awaitReady calls Ready once a call would succeed: every edge and queue node and one scaler are ready, and every edge knows
-// the public functions.
-func (r *run) awaitReady(ctx context.Context) {
+// awaitReady calls Options.Ready once a call would succeed: all edges and queue nodes and one scaler are
+// ready, and every edge knows the public functions.
+func (r *stack) awaitReady(ctx context.Context) {
 	began := time.Now()
-	said, allReady := began, time.Time{}
-	client := &http.Client{Timeout: readyLimit, Transport: &http.Transport{DisableKeepAlives: true}}
-	ticker := time.NewTicker(askReady)
+	loggedAt, allReady := began, time.Time{}
+	client := &http.Client{Timeout: readyRequestTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	ticker := time.NewTicker(readyPollInterval)
 	defer ticker.Stop()
 	for {
-		waiting := r.unready(ctx, client)
+		waiting := r.unreadyComponents(ctx, client)
 		if len(waiting) == 0 {
 			if allReady.IsZero() {
 				allReady = time.Now()
 			}
-			unknown := r.unknown(ctx, client, r.o.Manifest.Functions)
-			if len(unknown) == 0 || time.Since(allReady) > notKnown {
+			unknown := r.unpublishedFunctions(ctx, client, r.opts.Manifest.Functions)
+			if len(unknown) == 0 || time.Since(allReady) > publishTimeout {
 				if len(unknown) > 0 {
-					r.o.Log.Warn("ready, but some functions are not known to the edge yet", "fn", strings.Join(unknown, ", "))
+					r.opts.Log.Warn("ready, but some functions are not known to the edge yet", "fn", strings.Join(unknown, ", "))
 				}
-				r.refusals.ready()
+				r.startup.markReady()
 				if ctx.Err() == nil {
-					r.o.Log.Info("ready", "after", time.Since(began).Round(time.Millisecond))
-					r.o.Ready(r.url)
+					r.opts.Log.Info("ready", "after", time.Since(began).Round(time.Millisecond))
+					r.opts.Ready(r.url)
 					close(r.ready)
 				}
 				return
@@ -52,9 +52,9 @@ func (r *run) awaitReady(ctx context.Context) {
 		} else {
 			allReady = time.Time{}
 		}
-		if time.Since(said) > sayWaiting {
-			said = time.Now()
-			r.o.Log.Warn("still waiting", "for", strings.Join(waiting, ", "), "logs", r.plan.state.path("logs"))
+		if time.Since(loggedAt) > waitingLogInterval {
+			loggedAt = time.Now()
+			r.opts.Log.Warn("still waiting", "for", strings.Join(waiting, ", "), "logs", r.plan.state.path("logs"))
 		}
 		select {
 		case <-ctx.Done():
@@ -64,11 +64,11 @@ func (r *run) awaitReady(ctx context.Context) {
 	}
 }
 
-// unready lists the components that are not ready. Of the scalers one is enough.
-func (r *run) unready(ctx context.Context, client *http.Client) []string {
+// unreadyComponents returns the components that are not ready. One ready scaler is enough.
+func (r *stack) unreadyComponents(ctx context.Context, client *http.Client) []string {
 	var waiting []string
 	ready := func(name string) bool {
-		return answers(ctx, client, "http://"+r.plan.address(name, "admin")+"/ready", nil)
+		return getOK(ctx, client, "http://"+r.plan.address(name, "admin")+"/ready", nil)
 	}
 	for i := range r.plan.cluster.Nodes {
 		if !ready(queueName(i)) {
@@ -88,15 +88,16 @@ func (r *run) unready(ctx context.Context, client *http.Client) []string {
 	return append(waiting, "a scaler")
 }
 
-// unknown lists the functions some edge does not know. Private ones are not asked for: who is internal is the edge's to say. The
-// internal listener is asked, because the public one may speak TLS with a certificate that nobody here can verify.
-func (r *run) unknown(ctx context.Context, client *http.Client, functions []manifest.Function) []string {
-	edges := map[string]int{} // that know a function
+// unpublishedFunctions returns the functions that at least one edge does not know. Private functions are
+// skipped, because the edge may not treat the supervisor as an internal caller. It queries the internal
+// listener, because the public one may use a certificate that cannot be verified here.
+func (r *stack) unpublishedFunctions(ctx context.Context, client *http.Client, functions []manifest.Function) []string {
+	edges := map[string]int{} // the number of edges that know each function
 	for i := range r.plan.cluster.Edges {
 		var listed []struct {
 			Name string `json:"Name"`
 		}
-		answers(ctx, client, "http://"+r.plan.address(edgeName(i), "internal")+"/status-functions", &listed)
+		getOK(ctx, client, "http://"+r.plan.address(edgeName(i), "internal")+"/status-functions", &listed)
 		for _, f := range listed {
 			edges[f.Name]++
 		}
@@ -110,8 +111,9 @@ func (r *run) unknown(ctx context.Context, client *http.Client, functions []mani
 	return missing
 }
 
-// answers says whether the answer is 200, and reads its JSON into a value unless that is nil.
-func answers(ctx context.Context, client *http.Client, url string, into any) bool {
+// getOK reports whether a GET request succeeds with status 200. If into is not nil, it decodes the JSON body
+// into it.
+func getOK(ctx context.Context, client *http.Client, url string, into any) bool {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return false
@@ -124,6 +126,6 @@ func answers(ctx context.Context, client *http.Client, url string, into any) boo
 	if into != nil && res.StatusCode == http.StatusOK {
 		return json.NewDecoder(res.Body).Decode(into) == nil
 	}
-	_, _ = io.CopyN(io.Discard, res.Body, 4096) // the answer is its status
+	_, _ = io.CopyN(io.Discard, res.Body, 4096) // only the status matters
 	return res.StatusCode == http.StatusOK
 }

@@ -7,49 +7,49 @@ import (
 	"sync"
 )
 
-// refusals notice a start that cannot succeed: every process of one program has ended by itself, and again when it was
-// started anew, before the stack was ready. All of them have the same settings, so one of these is wrong. A single queue
-// node whose data is damaged keeps nobody from working.
-type refusals struct {
-	give func(error) // ends the stack with the reason
-	logs string
+// startupMonitor detects a start that cannot succeed: before the stack is ready, every process of one program
+// has failed twice. They all have the same settings, so a setting must be wrong. A single queue node with
+// damaged data does not abort the start.
+type startupMonitor struct {
+	abort  func(error) // stops the stack with the given cause
+	logDir string
 
 	mu      sync.Mutex
-	over    bool
-	waiting map[string]int // processes of a program that have not refused yet
-	ended   map[string]int // how often a process has ended
+	done    bool
+	healthy map[string]int // by program, the processes that have not failed twice
+	exits   map[string]int // by process
 }
 
-// newRefusals are of so many processes for each program.
-func newRefusals(processes map[string]int, logs string, give func(error)) *refusals {
-	return &refusals{give: give, logs: logs, waiting: processes, ended: map[string]int{}}
+// newStartupMonitor returns a monitor. processes holds the number of processes of each program.
+func newStartupMonitor(processes map[string]int, logDir string, abort func(error)) *startupMonitor {
+	return &startupMonitor{abort: abort, logDir: logDir, healthy: processes, exits: map[string]int{}}
 }
 
-// ready ends the watch: from now on what dies is started again, for ever.
-func (r *refusals) ready() {
+// markReady ends the monitoring. From now on, failed processes are restarted indefinitely.
+func (r *startupMonitor) markReady() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.over = true
+	r.done = true
 }
 
-// add is told that a process has ended by itself, and the last line that it printed.
-func (r *refusals) add(process, ended, line string) {
+// recordFailure notes that a process has failed. line is its last line of output.
+func (r *startupMonitor) recordFailure(process, exit, line string) {
 	program, _, _ := strings.Cut(process, "-")
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.ended[process]++
-	if r.over || r.ended[process] != 2 {
+	r.exits[process]++
+	if r.done || r.exits[process] != 2 {
 		return
 	}
-	r.waiting[program]--
-	if r.waiting[program] == 0 {
-		r.over = true
-		r.give(fmt.Errorf("starting %s: it ends again and again (%s): %s (logs: %s)", process, ended, reasonOf(line), r.logs))
+	r.healthy[program]--
+	if r.healthy[program] == 0 {
+		r.done = true
+		r.abort(fmt.Errorf("starting %s: it ends again and again (%s): %s (logs: %s)", process, exit, errorFromLogLine(line), r.logDir))
 	}
 }
 
-// reasonOf is the error in a line of a program's log, or the whole line.
-func reasonOf(line string) string {
+// errorFromLogLine returns the err attribute of a log line, or the whole line if it has none.
+func errorFromLogLine(line string) string {
 	_, quoted, found := strings.Cut(line, " err=")
 	if reason, err := strconv.Unquote(quoted); found && err == nil {
 		return reason

@@ -5,29 +5,29 @@ import (
 	"testing"
 )
 
-func TestAStartThatCannotSucceedEnds(t *testing.T) {
+func TestStartupAbortsWhenAllProcessesOfAProgramKeepFailing(t *testing.T) {
 	t.Parallel()
-	var given []string
-	r := newRefusals(map[string]int{"edge": 1, "queue": 3}, "/logs", func(err error) { given = append(given, err.Error()) })
+	var aborts []string
+	r := newStartupMonitor(map[string]int{"edge": 1, "queue": 3}, "/logs", func(err error) { aborts = append(aborts, err.Error()) })
 	for range 3 {
-		r.add("queue-0", "exit status 1", "damaged")
+		r.recordFailure("queue-0", "exit status 1", "damaged")
 	}
-	r.add("edge-0", "exit status 1", "EDGE_FRONT is wrong")
-	if len(given) != 0 {
-		t.Fatalf("one damaged node and one end of the edge: %q", given)
+	r.recordFailure("edge-0", "exit status 1", "EDGE_FRONT is wrong")
+	if len(aborts) != 0 {
+		t.Fatalf("aborted for one damaged node and one exit of the edge: %q", aborts)
 	}
-	r.add("edge-0", "exit status 1", "EDGE_FRONT is wrong")
-	r.add("edge-0", "exit status 1", "EDGE_FRONT is wrong")
-	if len(given) != 1 || !strings.Contains(given[0], "EDGE_FRONT is wrong") {
-		t.Errorf("the edge cannot start: %q", given)
+	r.recordFailure("edge-0", "exit status 1", "EDGE_FRONT is wrong")
+	r.recordFailure("edge-0", "exit status 1", "EDGE_FRONT is wrong")
+	if len(aborts) != 1 || !strings.Contains(aborts[0], "EDGE_FRONT is wrong") {
+		t.Errorf("the edge cannot start: %q", aborts)
 	}
 
-	given = nil
-	r = newRefusals(map[string]int{"edge": 1}, "/logs", func(err error) { given = append(given, err.Error()) })
-	r.ready()
-	r.add("edge-0", "exit status 1", "")
-	r.add("edge-0", "exit status 1", "")
-	if len(given) != 0 {
-		t.Errorf("what dies after the start ends the stack: %q", given)
+	aborts = nil
+	r = newStartupMonitor(map[string]int{"edge": 1}, "/logs", func(err error) { aborts = append(aborts, err.Error()) })
+	r.markReady()
+	r.recordFailure("edge-0", "exit status 1", "")
+	r.recordFailure("edge-0", "exit status 1", "")
+	if len(aborts) != 0 {
+		t.Errorf("a failure after startup aborted the stack: %q", aborts)
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"os/signal"
 )
 
-// UntilSignal is the life of a program in the foreground. The context ends at the first of these signals, and hurry is closed at the second,
-// when everything shall end at once. Call stop at the program's end.
-func UntilSignal(which ...os.Signal) (ctx context.Context, hurry <-chan struct{}, stop func()) {
+// NotifyShutdown returns a context that is canceled by the first of the signals, and a channel that is closed
+// by the second, for Options.SkipGrace. The caller must call stop before it exits.
+func NotifyShutdown(sigs ...os.Signal) (ctx context.Context, skipGrace <-chan struct{}, stop func()) {
 	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, which...)
+	signal.Notify(signals, sigs...)
 	ctx, cancel := context.WithCancel(context.Background())
 	second := make(chan struct{})
 	go func() { // lives as long as the program: main waits for Run, which waits for ctx

@@ -1,5 +1,11 @@
-// Package supervisor runs the whole local stack. It takes the state directory, ends what an earlier run left, starts every process,
-// and ends them again in order.
+// Package supervisor runs a local stack: the edge, queue and scaler processes (the components) and the user's
+// functions, jobs and processes, all on one machine.
+//
+// It locks the state directory, kills what an earlier run left behind, starts and restarts every process, and
+// stops them in order. It also serves the agent API through which the scalers start replicas and job runs.
+//
+// A stack either runs one manifest, or accepts clients. A client is a `slimfaas up` command that adds a
+// project directory to the stack for as long as it stays connected.
 package supervisor
 
 import (
@@ -29,57 +35,57 @@ import (
 // tlsVariable, true or false, overrides the manifest's cluster.tls.
 const tlsVariable = "SLIMFAAS_LOCAL_TLS"
 
-// Options of a run. Ready is called once a call would succeed; Hurry is closed when everything shall end at once.
+// Options configure Run.
 type Options struct {
 	Manifest  *manifest.Manifest
-	State     string // absolute
-	Bin       string // the folder of edge, queue and scaler; empty: this program is all of them, by the name that it is started with
+	StateDir  string // absolute path
+	BinDir    string // holds edge, queue and scaler; if empty, this executable acts as each of them
 	Environ   []string
-	NoRestart bool // the dead stay dead, functions too
-	Clean     bool // forget everything before starting
-	Hurry     <-chan struct{}
-	Ready     func(url string)
+	NoRestart bool             // do not restart any process that exits, including replicas
+	Clean     bool             // delete all state before starting
+	SkipGrace <-chan struct{}  // closing it kills all stopping processes at once
+	Ready     func(url string) // called once a call would succeed
 	Log       *slog.Logger
 
-	// Guests: others bring functions while the stack runs (wire.LocalPathJoin). It ends with the last of them, and takes the next free port
-	// for its entry where somebody has the manifest's.
-	Guests bool
+	// AcceptClients lets clients add projects while the stack runs (wire.LocalPathJoin). The stack then stops
+	// when its last client leaves, and uses the next free port if the manifest's entry port is taken.
+	AcceptClients bool
 
-	// DockerDir has the socket of scaler docker-driver. With it the stack is that of the all-in-one container: functions are containers,
-	// callers are other machines, ports are those that each program has in a container of its own, and Output gets what the programs print.
-	// Empty: a laptop.
+	// DockerDir is the directory with the socket of `scaler docker-driver`. Setting it selects the mode of
+	// the all-in-one container: functions are containers, callers are on other machines, the ports are fixed,
+	// and the components' output goes to Output.
 	DockerDir string
 	Output    io.Writer
 }
 
-// Run keeps the stack up until ctx ends, and returns when nothing of it is left.
+// Run runs the stack until ctx is done, and returns when all of its processes have exited.
 func Run(ctx context.Context, o Options) (err error) {
-	programs, err := findPrograms(o.Bin)
+	programs, err := findPrograms(o.BinDir)
 	if err != nil {
 		return err
 	}
-	patience := time.Duration(0)
-	if o.Guests { // the one before ends
-		patience = holdWithin
+	lockWait := time.Duration(0)
+	if o.AcceptClients { // the previous supervisor may still be shutting down
+		lockWait = lockTimeout
 	}
-	s, err := hold(ctx, o.State, patience)
+	s, err := lockStateDir(ctx, o.StateDir, lockWait)
 	if err != nil {
 		return err
 	}
 	defer s.release()
-	if err := prepare(s, o); err != nil {
+	if err := prepareStateDir(s, o); err != nil {
 		return err
 	}
 	block, err := ports.ReserveBlock(s.dir)
 	if err != nil {
 		return err
 	}
-	defer block.Release() //nolint:errcheck // of a lock that nothing was written to
-	book, notes, err := chooseEntry(s, o, block)
+	defer block.Release() //nolint:errcheck // the lock file holds no data
+	assigned, notes, err := choosePortsWithFallback(s, o, block)
 	if err != nil {
 		return err
 	}
-	if err := s.targets(book); err != nil {
+	if err := s.writePrometheusTargets(assigned); err != nil {
 		return err
 	}
 	token, err := secret.Read(s.path("secrets"), keys.Local)
@@ -90,13 +96,13 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	r := newRun(o, s, book, host, programs)
+	r := newStack(o, s, assigned, host, programs)
 	r.notes = notes
 	if o.DockerDir == "" {
-		r.tellOfPage()
+		r.noteDashboardPort()
 	}
 	if r.plan.cluster.TLS {
-		if err := r.plan.certify(); err != nil {
+		if err := r.plan.issueCertificates(); err != nil {
 			return errors.Join(err, host.Close())
 		}
 	}
@@ -106,23 +112,24 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	o.Log.Info("stopped")
 	if o.Manifest.State.Ephemeral && err == nil {
-		err = s.forget(false)
+		err = s.deleteData(false)
 	}
 	return err
 }
 
-// serve opens the API, and runs the stack until ctx ends.
-func (r *run) serve(ctx context.Context, token string) error {
+// serve opens the agent API, and runs the stack until ctx is done.
+func (r *stack) serve(ctx context.Context, token string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	r.life = ctx
+	r.lifetime = ctx
 	options := localapi.Options{
-		Backend: r.fleet, Runs: r.runs, Consumers: r.fleet.Consumers, Restart: r.restart,
-		Token: token, Name: r.o.Manifest.Name, URL: r.url, Log: r.o.Log,
+		Backend: r.fleet, Runs: r.jobRunner, Consumers: r.fleet.Consumers, Restart: r.handleRestart,
+		Token: token, Name: r.opts.Manifest.Name, URL: r.url, Log: r.opts.Log,
 	}
-	if r.o.Guests {
+	if r.opts.AcceptClients {
 		var err error
-		if r.guests, err = newGuests(r.plan.state, cancel); err != nil {
+		r.clients, err = newClientSet(r.plan.state, cancel)
+		if err != nil {
 			return err
 		}
 		options.Joins = r
@@ -132,46 +139,48 @@ func (r *run) serve(ctx context.Context, token string) error {
 		return err
 	}
 	server := localapi.New(options)
-	if err = r.run(ctx, cancel, func(ctx context.Context) error { return server.Run(ctx, listener) }); errors.Is(err, errNobody) {
+	err = r.run(ctx, cancel, func(ctx context.Context) error { return server.Run(ctx, listener) })
+	if errors.Is(err, errNoClients) {
 		return nil
 	}
 	return err
 }
 
-// prepare makes the state directory ready for a start.
-func prepare(s state, o Options) error {
-	left, err := process.KillLeftovers(s.dir, s.path("pids"))
-	if len(left) > 0 {
-		o.Log.Warn("ended what an earlier run left", "processes", strings.Join(left, ", "))
+// prepareStateDir makes the state directory ready for a start.
+func prepareStateDir(s stateDir, o Options) error {
+	leftovers, err := process.KillLeftovers(s.dir, s.path("pids"))
+	if len(leftovers) > 0 {
+		o.Log.Warn("killed processes left by an earlier run", "processes", strings.Join(leftovers, ", "))
 	}
 	if err != nil {
 		return err
 	}
 	if o.Clean || o.Manifest.State.Ephemeral {
-		if err := s.forget(o.Clean); err != nil {
+		if err := s.deleteData(o.Clean); err != nil {
 			return err
 		}
 	}
-	if err := s.matches(o.Manifest.Cluster.Nodes); err != nil {
+	if err := s.checkNodeCount(o.Manifest.Cluster.Nodes); err != nil {
 		return err
 	}
-	if err := s.folders(o.Manifest.Cluster.Nodes); err != nil {
+	if err := s.createDirs(o.Manifest.Cluster.Nodes); err != nil {
 		return err
 	}
 	return keys.Make(s.path("secrets"))
 }
 
-// chooseEntry chooses all ports. Where somebody has that of the entry, guests get the next one and a word about it.
-func chooseEntry(s state, o Options, block *ports.Block) (ports.Assignments, []string, error) {
+// choosePortsWithFallback assigns all ports. If the stack accepts clients and the entry port is taken, it
+// moves to the next one and returns a note about that.
+func choosePortsWithFallback(s stateDir, o Options, block *ports.Block) (ports.Assignments, []string, error) {
 	c := &o.Manifest.Cluster
 	var first, busy *ports.BusyError
 	for tried := 0; ; tried++ {
-		book, err := choosePorts(s, o.Manifest, block, o.DockerDir != "")
+		assigned, err := choosePorts(s, o.Manifest, block, o.DockerDir != "")
 		switch {
 		case err == nil && first != nil:
-			return book, []string{fmt.Sprintf("port %d is in use by %s, so this is port %d", first.Port, cmp.Or(first.Holder, "a process of another user"), c.EntrypointPort)}, nil
-		case !o.Guests || !errors.As(err, &busy) || busy.Port < c.EntrypointPort || busy.Port >= c.EntrypointPort+c.Edges || tried == mostEntries:
-			return book, nil, err
+			return assigned, []string{fmt.Sprintf("port %d is in use by %s, so this is port %d", first.Port, cmp.Or(first.Holder, "a process of another user"), c.EntrypointPort)}, nil
+		case !o.AcceptClients || !errors.As(err, &busy) || busy.Port < c.EntrypointPort || busy.Port >= c.EntrypointPort+c.Edges || tried == maxEntryPortRetries:
+			return assigned, nil, err
 		case first == nil:
 			first = busy
 		}
@@ -179,14 +188,14 @@ func chooseEntry(s state, o Options, block *ports.Block) (ports.Assignments, []s
 	}
 }
 
-// mostEntries is how many ports for the entry may be taken by others.
-const mostEntries = 50
+// maxEntryPortRetries limits how many busy entry ports are skipped.
+const maxEntryPortRetries = 50
 
-// choosePorts keeps ours away from everything the manifest names.
-func choosePorts(s state, m *manifest.Manifest, block *ports.Block, inContainer bool) (ports.Assignments, error) {
-	foreign := map[int]bool{}
+// choosePorts assigns the components' ports, avoiding every port that the manifest mentions.
+func choosePorts(s stateDir, m *manifest.Manifest, block *ports.Block, inContainer bool) (ports.Assignments, error) {
+	reserved := map[int]bool{}
 	for _, p := range m.Processes {
-		foreign[p.Port] = true
+		reserved[p.Port] = true
 		if p.Port > 0 {
 			if holder := ports.DescribeListener(p.Port); holder != "" {
 				return nil, &ports.BusyError{Port: p.Port, For: "process " + p.Name, Holder: holder}
@@ -194,59 +203,59 @@ func choosePorts(s state, m *manifest.Manifest, block *ports.Block, inContainer 
 		}
 	}
 	for _, f := range m.Functions {
-		foreign[f.Spec.Port] = true
+		reserved[f.Spec.Port] = true
 		if _, port, err := net.SplitHostPort(strings.TrimPrefix(f.DebugURL, "http://")); err == nil {
 			number, _ := strconv.Atoi(port) // checked by the manifest
-			foreign[number] = true
+			reserved[number] = true
 		}
 	}
-	all := wants(m.Cluster)
+	all := portRequests(m.Cluster)
 	if inContainer {
 		all = containerPorts(m.Cluster.EntrypointPort)
 	}
-	return block.Choose(s.path("ports.json"), all, func(port int) bool { return m.Ports.Contains(port) || foreign[port] })
+	return block.Choose(s.path("ports.json"), all, func(port int) bool { return m.Ports.Contains(port) || reserved[port] })
 }
 
-// run is one stack that runs.
-type run struct {
-	o       Options
-	url     string
-	plan    plan
-	host    *process.Host
-	fleet   *replicas.Fleet
-	runs    *jobs.Runs
-	ranged  *ports.Range
-	queues  []*keeper
-	edges   []*keeper
-	scalers []*keeper
-	helpers []*keeper
+// stack is the state of one call of Run.
+type stack struct {
+	opts      Options
+	url       string
+	plan      launchPlan
+	host      *process.Host
+	fleet     *replicas.Fleet
+	jobRunner *jobs.Runner
+	portRange *ports.Range
+	queues    []*restarter
+	edges     []*restarter
+	scalers   []*restarter
+	processes []*restarter
 
-	refusals *refusals
-	life     context.Context // of the stack
+	startup  *startupMonitor
+	lifetime context.Context // done when the stack begins to stop
 	ready    chan struct{}   // closed when a call would succeed
-	notes    []string        // what who joins wants to know
-	guests   *guests         // nil: nobody can join
+	notes    []string        // shown to each client that joins
+	clients  *clientSet      // nil unless Options.AcceptClients is set
 
-	mu     sync.Mutex // guards helpers while the stack runs, and what follows
-	ending bool
+	mu       sync.Mutex // guards processes while the stack runs, and stopping
+	stopping bool
 }
 
-func newRun(o Options, s state, book ports.Assignments, host *process.Host, programs map[string]string) *run {
+func newStack(o Options, s stateDir, assigned ports.Assignments, host *process.Host, programs map[string]string) *stack {
 	m := o.Manifest
-	caller := map[string]string{}
+	environ := map[string]string{}
 	for _, line := range o.Environ {
 		if name, value, ok := strings.Cut(line, "="); ok {
-			caller[name] = value
+			environ[name] = value
 		}
 	}
 	cluster := m.Cluster
-	if on, err := strconv.ParseBool(caller[tlsVariable]); err == nil {
+	if on, err := strconv.ParseBool(environ[tlsVariable]); err == nil {
 		cluster.TLS = on
 	}
-	r := &run{
-		o: o, host: host, url: entryURL(m.Cluster.EntrypointPort, caller[certificateVariable]),
-		plan:   plan{cluster: cluster, book: book, state: s, programs: programs, caller: caller, dockerDir: o.DockerDir, guests: o.Guests},
-		ranged: ports.NewRange(m.Ports.From, m.Ports.To), ready: make(chan struct{}),
+	r := &stack{
+		opts: o, host: host, url: entryURL(m.Cluster.EntrypointPort, environ[certificateVariable]),
+		plan:      launchPlan{cluster: cluster, ports: assigned, state: s, programs: programs, environ: environ, dockerDir: o.DockerDir, acceptsClients: o.AcceptClients},
+		portRange: ports.NewRange(m.Ports.From, m.Ports.To), ready: make(chan struct{}),
 	}
 	functions := m.Functions
 	if o.DockerDir == "" {
@@ -256,19 +265,20 @@ func newRun(o Options, s state, book ports.Assignments, host *process.Host, prog
 		}
 	}
 	r.fleet = replicas.New(replicas.Options{
-		Namespace: m.Name, Host: host, Ports: r.ranged, Environ: o.Environ, URL: r.url, NoRestart: o.NoRestart, Hurry: o.Hurry, Log: o.Log,
-		Habits: replicas.ReadHabits(s.path(habitsFile), o.Log), Paused: s.paused,
+		Namespace: m.Name, Host: host, Ports: r.portRange, Environ: o.Environ, URL: r.url, NoRestart: o.NoRestart, SkipGrace: o.SkipGrace, Log: o.Log,
+		Discovery: replicas.ReadDiscoveryCache(s.path(discoveryFile), o.Log), Paused: s.isPaused,
 	}, functions)
-	r.runs = jobs.New(jobs.Options{
-		Namespace: m.Name, Host: host, Ends: s.path("runs"), Environ: o.Environ, URL: r.url, Changes: o.Guests, Hurry: o.Hurry, Log: o.Log,
+	r.jobRunner = jobs.New(jobs.Options{
+		Namespace: m.Name, Host: host, ResultsDir: s.path("runs"), Environ: o.Environ, URL: r.url, DynamicJobs: o.AcceptClients, SkipGrace: o.SkipGrace, Log: o.Log,
 	}, m.Jobs)
 	return r
 }
 
-// run starts everything, waits for ctx, and ends everything: edges first, so that no call comes in any more; then those who
-// would scale; then the functions; the queue last, for edges and scalers close their sessions there.
-func (r *run) run(ctx context.Context, cancel context.CancelCauseFunc, serve func(context.Context) error) error {
-	// The API outlives what was asked: it ends after the scalers, which are its clients.
+// run starts all processes, waits for ctx, and stops them in order. The edges go first, so that no new call
+// arrives, then the scalers, then the functions. The queue goes last, because edges and scalers close their
+// sessions with it.
+func (r *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serve func(context.Context) error) error {
+	// The API outlives ctx, because the scalers use it until they have stopped.
 	serving, endServing := context.WithCancel(context.WithoutCancel(ctx))
 	defer endServing()
 	var work sync.WaitGroup
@@ -277,88 +287,89 @@ func (r *run) run(ctx context.Context, cancel context.CancelCauseFunc, serve fun
 			cancel(err)
 		}
 	})
-	if r.o.DockerDir == "" {
-		if also, err := listenLoopback(r.plan.public(0)); err != nil {
-			r.o.Log.Warn("localhost leads here by IPv4 only", "err", err)
-		} else if also != nil {
-			work.Go(func() { also.run(ctx, r.o.Log) })
+	if r.opts.DockerDir == "" {
+		if forwarder, err := listenIPv6Loopback(r.plan.publicAddress(0)); err != nil {
+			r.opts.Log.Warn("localhost reaches the edge only over IPv4", "err", err)
+		} else if forwarder != nil {
+			work.Go(func() { forwarder.run(ctx, r.opts.Log) })
 		}
-		r.passFormer(ctx, &work)
+		r.forwardLegacyPorts(ctx, &work)
 	}
 	c := r.plan.cluster
-	r.refusals = newRefusals(map[string]int{"queue": c.Nodes, "scaler": c.Scalers, "edge": c.Edges}, r.plan.state.path("logs"), cancel)
+	r.startup = newStartupMonitor(map[string]int{"queue": c.Nodes, "scaler": c.Scalers, "edge": c.Edges}, r.plan.state.path("logs"), cancel)
 	if err := r.startAll(); err != nil {
 		cancel(err)
 	}
 	work.Go(func() {
 		r.awaitReady(ctx)
-		r.wakeDependents(ctx, alwaysOn(r.o.Manifest.Functions), r.o.Environ)
+		r.wakeDependents(ctx, alwaysOn(r.opts.Manifest.Functions), r.opts.Environ)
 	})
-	if r.guests != nil {
-		work.Go(func() { r.guests.wait(ctx) })
+	if r.clients != nil {
+		work.Go(func() { r.clients.stopIfUnused(ctx) })
 	}
 	<-ctx.Done()
-	r.o.Log.Info("stopping")
-	endAll(r.edges)
-	endAll(r.scalers)
+	r.opts.Log.Info("stopping")
+	shutdownAll(r.edges)
+	shutdownAll(r.scalers)
 	endServing()
 	r.mu.Lock()
-	r.ending = true
+	r.stopping = true
 	r.mu.Unlock()
-	work.Go(func() { endAll(r.helpers) })
-	work.Go(r.runs.Stop)
+	work.Go(func() { shutdownAll(r.processes) })
+	work.Go(r.jobRunner.Stop)
 	r.fleet.Stop()
 	work.Wait()
-	endAll(r.queues)
+	shutdownAll(r.queues)
 	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
 		return cause
 	}
 	return nil
 }
 
-// begin starts one of SlimFaas' own programs and keeps it running.
-func (r *run) begin(spec process.Spec, grace time.Duration) *keeper {
+// startComponent starts a component and keeps it running.
+func (r *stack) startComponent(spec process.Spec, grace time.Duration) *restarter {
 	spec.Grace = grace
-	k := r.newKeeper(spec.Name, manifest.RestartAlways, func() process.Spec { return spec })
-	if r.o.DockerDir == "" {
-		k.refused = r.refusals.add
+	k := r.newRestarter(spec.Name, manifest.RestartAlways, func() process.Spec { return spec })
+	if r.opts.DockerDir == "" {
+		k.onFailure = r.startup.recordFailure
 	}
-	k.life.Go(k.run)
+	k.running.Go(k.run)
 	return k
 }
 
-func (r *run) newKeeper(name string, policy manifest.Restart, spec func() process.Spec) *keeper {
-	if r.o.NoRestart {
+func (r *stack) newRestarter(name string, policy manifest.Restart, spec func() process.Spec) *restarter {
+	if r.opts.NoRestart {
 		policy = manifest.RestartNever
 	}
-	return &keeper{
+	return &restarter{
 		name: name, spec: spec, policy: policy, restart: notify.New(),
-		host: r.host, tell: r.fleet.SetComponent, hurry: r.o.Hurry, log: r.o.Log, stop: make(chan struct{}),
+		host: r.host, publish: r.fleet.SetComponent, skipGrace: r.opts.SkipGrace, log: r.opts.Log, stop: make(chan struct{}),
 	}
 }
 
-func (r *run) startAll() error {
+func (r *stack) startAll() error {
 	c := r.plan.cluster
 	for i := range c.Nodes {
-		r.queues = append(r.queues, r.begin(r.plan.queue(i), queueGrace))
+		r.queues = append(r.queues, r.startComponent(r.plan.queueSpec(i), queueGrace))
 	}
 	for i := range c.Scalers {
-		r.scalers = append(r.scalers, r.begin(r.plan.scaler(i), scalerGrace))
+		r.scalers = append(r.scalers, r.startComponent(r.plan.scalerSpec(i), scalerGrace))
 	}
 	for i := range c.Edges {
-		r.edges = append(r.edges, r.begin(r.plan.edge(i), r.plan.edgeGrace()))
+		r.edges = append(r.edges, r.startComponent(r.plan.edgeSpec(i), r.plan.edgeGrace()))
 	}
 	r.fleet.Start()
-	for _, p := range r.o.Manifest.Processes {
+	for _, p := range r.opts.Manifest.Processes {
 		port := p.Port
 		if p.AutoPort {
 			var err error
-			if port, err = r.ranged.Allocate(); err != nil {
+			port, err = r.portRange.Allocate()
+			if err != nil {
 				return fmt.Errorf("choosing a port for process %s: %w", p.Name, err)
 			}
 		}
 		r.mu.Lock()
-		r.helpers = append(r.helpers, r.startProcess(p, port))
+		r.processes = append(r.processes, r.startProcess(p, port))
 		r.mu.Unlock()
 	}
 	return nil

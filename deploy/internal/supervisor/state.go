@@ -18,40 +18,40 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// habitsFile keeps what functions have shown of themselves.
-const habitsFile = "habits.json"
+// discoveryFile holds the replicas.DiscoveryCache.
+const discoveryFile = "habits.json"
 
-// state is the state directory, held by this program alone.
-type state struct {
+// stateDir is a state directory that this process has locked.
+type stateDir struct {
 	dir  string
 	lock *os.File
 }
 
-func (s state) path(parts ...string) string {
+func (s stateDir) path(parts ...string) string {
 	return filepath.Join(append([]string{s.dir}, parts...)...)
 }
 
-// paused reports whether an operator has paused a function, as the scalers last noted.
-func (s state) paused(function string) bool {
+// isPaused reports whether an operator has paused a function, as the scalers last noted.
+func (s stateDir) isPaused(function string) bool {
 	return slices.Contains(holds.ReadPaused(s.dir), function)
 }
 
-// holdWithin is how long the supervisor before may take to end.
-const holdWithin = 40 * time.Second
+// lockTimeout is how long to wait for the previous supervisor to exit.
+const lockTimeout = 40 * time.Second
 
-// hold makes the directory and takes its lock. A second supervisor is refused with the name of the first, if that one does not end within
-// patience.
-func hold(ctx context.Context, dir string, patience time.Duration) (state, error) {
-	s := state{dir: dir}
+// lockStateDir creates and locks a state directory. If another supervisor still holds the lock after the
+// timeout, the error identifies it.
+func lockStateDir(ctx context.Context, dir string, timeout time.Duration) (stateDir, error) {
+	s := stateDir{dir: dir}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return s, fmt.Errorf("making the state directory: %w", err)
+		return s, fmt.Errorf("creating the state directory: %w", err)
 	}
 	lock, err := os.OpenFile(s.path("local.lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return s, fmt.Errorf("opening the lock of the state directory: %w", err)
 	}
 	err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	for late := time.Now().Add(patience); errors.Is(err, unix.EWOULDBLOCK) && time.Now().Before(late) && notify.Pause(ctx, lookAgain); {
+	for deadline := time.Now().Add(timeout); errors.Is(err, unix.EWOULDBLOCK) && time.Now().Before(deadline) && notify.Pause(ctx, pollInterval); {
 		err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	}
 	if err != nil {
@@ -59,24 +59,24 @@ func hold(ctx context.Context, dir string, patience time.Duration) (state, error
 		if !errors.Is(err, unix.EWOULDBLOCK) {
 			return s, fmt.Errorf("locking the state directory %s: %w", dir, err)
 		}
-		holder, _ := io.ReadAll(io.LimitReader(lock, 200)) // who exactly is a courtesy
+		holder, _ := io.ReadAll(io.LimitReader(lock, 200)) // best effort
 		return s, fmt.Errorf("the state directory %s is held by another bin/local (%s)", dir, strings.TrimSpace(string(holder)))
 	}
 	if err := lock.Truncate(0); err == nil {
-		_, _ = fmt.Fprintf(lock, "pid %d since %s\n", os.Getpid(), time.Now().Format(time.RFC3339)) // a courtesy, too
+		_, _ = fmt.Fprintf(lock, "pid %d since %s\n", os.Getpid(), time.Now().Format(time.RFC3339)) // best effort
 	}
 	s.lock = lock
 	return s, nil
 }
 
-func (s state) release() { s.lock.Close() }
+func (s stateDir) release() { s.lock.Close() }
 
-// folders makes what the parts expect.
-func (s state) folders(nodes int) error {
+// createDirs creates the subdirectories that the stack needs, and a .gitignore that excludes everything.
+func (s stateDir) createDirs(nodes int) error {
 	ignore := s.path(".gitignore")
 	if _, err := os.Stat(ignore); errors.Is(err, fs.ErrNotExist) {
 		if err := os.WriteFile(ignore, []byte("# Data, logs and secrets of a local SlimFaas.\n*\n"), 0o600); err != nil {
-			return fmt.Errorf("keeping git away from the state: %w", err)
+			return fmt.Errorf("writing .gitignore in the state directory: %w", err)
 		}
 	}
 	names := []string{"pids", "logs", "runs", "secrets"}
@@ -85,21 +85,22 @@ func (s state) folders(nodes int) error {
 	}
 	for _, name := range names {
 		if err := os.MkdirAll(s.path(name), 0o700); err != nil {
-			return fmt.Errorf("making a folder of the state: %w", err)
+			return fmt.Errorf("creating a state subdirectory: %w", err)
 		}
 	}
 	return nil
 }
 
-// forget removes the queue's data, and how runs of jobs ended; all of it also removes logs, chosen ports and secrets.
-func (s state) forget(all bool) error {
+// deleteData removes the queue's data, the results of job runs and the list of paused functions. If all is
+// set, it also removes logs, port assignments, the discovery cache and secrets.
+func (s stateDir) deleteData(all bool) error {
 	names, err := filepath.Glob(s.path("queue-[0-9]*"))
 	if err != nil {
 		return fmt.Errorf("listing the queue's data: %w", err)
 	}
 	names = append(names, s.path("runs"), s.path(holds.PausedFile))
 	if all {
-		names = append(names, s.path("logs"), s.path("ports.json"), s.path(habitsFile), s.path("prometheus.json"), s.path("secrets"))
+		names = append(names, s.path("logs"), s.path("ports.json"), s.path(discoveryFile), s.path("prometheus.json"), s.path("secrets"))
 	}
 	for _, name := range names {
 		if err := os.RemoveAll(name); err != nil {
@@ -109,19 +110,19 @@ func (s state) forget(all bool) error {
 	return nil
 }
 
-// matches refuses to start another number of queue nodes on data that was written by a cluster of another size: its members
-// would not agree on who they are.
-func (s state) matches(nodes int) error {
+// checkNodeCount returns an error if the existing queue data was written by a cluster of another size. The
+// nodes would disagree on the membership.
+func (s stateDir) checkNodeCount(nodes int) error {
 	names, err := filepath.Glob(s.path("queue-[0-9]*", "*"))
 	if err != nil {
 		return fmt.Errorf("listing the queue's data: %w", err)
 	}
-	had := map[string]bool{}
+	nodeDirs := map[string]bool{}
 	for _, name := range names {
-		had[filepath.Dir(name)] = true
+		nodeDirs[filepath.Dir(name)] = true
 	}
-	if len(had) == 0 || len(had) == nodes {
+	if len(nodeDirs) == 0 || len(nodeDirs) == nodes {
 		return nil
 	}
-	return fmt.Errorf("%s holds the data of %d queue nodes, the manifest asks for %d: take --clean to begin anew, or another --state", s.dir, len(had), nodes)
+	return fmt.Errorf("%s holds the data of %d queue nodes, the manifest asks for %d: take --clean to begin anew, or another --state", s.dir, len(nodeDirs), nodes)
 }

@@ -8,26 +8,25 @@ import (
 	"time"
 )
 
-// TestTheStateIsNobodyElses: git leaves it out, and a second supervisor waits for the first one as long as it may.
-func TestTheStateIsNobodyElses(t *testing.T) {
+func TestStateDirIsLockedAndIgnoredByGit(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
-	first, err := hold(t.Context(), dir, 0)
+	first, err := lockStateDir(t.Context(), dir, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := first.folders(1); err != nil {
+	if err := first.createDirs(1); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(filepath.Join(dir, ".gitignore")); err != nil || !strings.HasSuffix(string(text), "\n*\n") {
 		t.Errorf(".gitignore has %q, %v", text, err)
 	}
-	if _, err := hold(t.Context(), dir, 0); err == nil || !strings.Contains(err.Error(), "is held by another") {
+	if _, err := lockStateDir(t.Context(), dir, 0); err == nil || !strings.Contains(err.Error(), "is held by another") {
 		t.Errorf("a second supervisor: %v", err)
 	}
 	held := make(chan error, 1)
 	go func() {
-		second, err := hold(t.Context(), dir, time.Minute)
+		second, err := lockStateDir(t.Context(), dir, time.Minute)
 		if err == nil {
 			second.release()
 		}

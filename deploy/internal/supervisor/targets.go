@@ -10,15 +10,15 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
-// targets writes where the programs show their metrics, into a file of the format that Prometheus watches (file_sd_configs).
-func (s state) targets(book ports.Assignments) error {
+// writePrometheusTargets writes the components' metrics addresses to a file for Prometheus' file_sd_configs.
+func (s stateDir) writePrometheusTargets(assigned ports.Assignments) error {
 	type target struct {
 		Targets []string          `json:"targets"`
 		Labels  map[string]string `json:"labels"`
 	}
 	var all []target
-	for _, process := range slices.Sorted(maps.Keys(book)) {
-		if port := book[process]["admin"]; port > 0 {
+	for _, process := range slices.Sorted(maps.Keys(assigned)) {
+		if port := assigned[process]["admin"]; port > 0 {
 			all = append(all, target{[]string{fmt.Sprintf("127.0.0.1:%d", port)}, map[string]string{"instance": process}})
 		}
 	}

@@ -88,13 +88,13 @@ func serve(environ []string, stderr io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("finding my own program: %w", err)
 	}
-	ctx, hurry, stop := supervisor.UntilSignal(syscall.SIGINT, syscall.SIGTERM)
+	ctx, hurry, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	err = supervisor.Run(ctx, supervisor.Options{
 		Manifest: &manifest.Manifest{
 			Name: "slimfaas", Cluster: manifest.Cluster{Nodes: 1, Edges: 1, Scalers: 1, EntrypointPort: port}, State: manifest.State{Directory: cfg.DataDir},
 		},
-		State: cfg.DataDir, Bin: filepath.Dir(program), Environ: environ, Hurry: hurry, Ready: func(string) {}, Log: log.With("process", "slimfaas"),
+		StateDir: cfg.DataDir, BinDir: filepath.Dir(program), Environ: environ, SkipGrace: hurry, Ready: func(string) {}, Log: log.With("process", "slimfaas"),
 		DockerDir: cfg.dockerDir(), Output: stderr,
 	})
 	if errors.Is(err, context.Canceled) {

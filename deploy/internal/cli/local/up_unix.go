@@ -34,13 +34,13 @@ func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
 	for _, p := range m.Broken {
 		log.Warn("something of a function or a job cannot be used; all others work", "where", p.String())
 	}
-	ctx, hurry, stop := supervisor.UntilSignal(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	ctx, hurry, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	// A terminal that goes away must not kill us in the middle of a line: SIGHUP follows. Notify and not Ignore, which
 	// children would inherit.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	return supervisor.Run(ctx, supervisor.Options{
-		Manifest: m, State: o.stateDir(m), Bin: bin, Environ: o.environ, NoRestart: o.noRestart, Clean: o.clean, Hurry: hurry,
+		Manifest: m, StateDir: o.stateDir(m), BinDir: bin, Environ: o.environ, NoRestart: o.noRestart, Clean: o.clean, SkipGrace: hurry,
 		Ready: func(url string) {
 			fmt.Fprintf(c.OutOrStdout(), "ready %s\nopen that address in a browser, and see the functions live; Ctrl-C ends all\n", url)
 		}, Log: log,

@@ -33,10 +33,10 @@ func NewSupervisor(environ []string) *cobra.Command {
 			if err := os.Chdir(args[0]); err != nil { // the folder where it was started may go
 				return fmt.Errorf("going to the state directory: %w", err)
 			}
-			ctx, hurry, stop := supervisor.UntilSignal(syscall.SIGINT, syscall.SIGTERM)
+			ctx, hurry, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			return supervisor.Run(ctx, supervisor.Options{
-				Manifest: &m, State: args[0], Environ: environ, Guests: true, Hurry: hurry, Ready: func(string) {},
+				Manifest: &m, StateDir: args[0], Environ: environ, AcceptClients: true, SkipGrace: hurry, Ready: func(string) {},
 				Log: slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil)),
 			})
 		},

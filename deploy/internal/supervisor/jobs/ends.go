@@ -6,42 +6,44 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The end of a run is in a file before anybody is told of it, and until the run is dropped. Without that, a run that ends while this program
-// does would begin again with the next one: the queue has not heard of its end.
+// The result of a run is written to a file before it is published, and kept until the run is dropped.
+// Otherwise a run that finishes while the supervisor is stopping would be repeated after the next start,
+// because the queue never received its result.
 
-// end tells how a run has ended. over: it has ended for good, and does not begin again after the next start.
-func (r *Runs) end(ended *run, over bool, alter func(*wire.LocalRun)) {
-	published := r.ledger.Run(ended.name)
-	alter(&published)
+// publishResult publishes the end of a run. If final is set, it first stores the result, so that the run is
+// not repeated after a restart.
+func (r *Runner) publishResult(rn *run, final bool, update func(*wire.LocalRun)) {
+	published := r.ledger.Run(rn.name)
+	update(&published)
 	published.EndedUnixMs = time.Now().UnixMilli()
-	if over {
-		if err := r.ends.Keep(published); err != nil {
-			r.o.Log.Warn("the end of a run could not be kept; it begins again if this program ends now",
+	if final {
+		if err := r.results.Keep(published); err != nil {
+			r.opts.Log.Warn("storing run result failed; the run is repeated if the supervisor stops now",
 				"run", published.Name, "err", err)
 		}
 	}
-	r.change(ended, func(now *wire.LocalRun) { *now = published })
+	r.updateRun(rn, func(now *wire.LocalRun) { *now = published })
 	r.mu.Lock()
-	forgotten := r.runs[published.Name] != ended
+	deleted := r.runs[published.Name] != rn
 	r.mu.Unlock()
-	if forgotten {
-		r.clean(published.Name)
+	if deleted {
+		r.removeRunFiles(published.Name)
 	}
 }
 
-// clean removes the files of a run that is forgotten.
-func (r *Runs) clean(name string) {
-	if err := r.ends.Forget(name); err != nil {
-		r.o.Log.Warn("the end of a run could not be forgotten", "run", name, "err", err)
+// removeRunFiles deletes the stored result and the log of a run.
+func (r *Runner) removeRunFiles(name string) {
+	if err := r.results.Forget(name); err != nil {
+		r.opts.Log.Warn("deleting run result failed", "run", name, "err", err)
 	}
-	r.o.Host.RemoveLog(name)
+	r.opts.Host.RemoveLog(name)
 }
 
-// recall adopts the ends that an earlier program has kept.
-func (r *Runs) recall() {
-	ends, err := r.ends.Read()
+// loadResults restores the finished runs that an earlier supervisor stored.
+func (r *Runner) loadResults() {
+	ends, err := r.results.Read()
 	if err != nil {
-		r.o.Log.Warn("the end of a run cannot be read; it begins again if the queue has not heard of it", "err", err)
+		r.opts.Log.Warn("reading run result failed; the run is repeated unless the queue has its result", "err", err)
 	}
 	for _, end := range ends {
 		r.runs[end.Name] = &run{name: end.Name, job: end.Job, stop: make(chan struct{})}

@@ -15,20 +15,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Scalers of other releases read these events. Other releases write and read the files of ends.
-func TestTheJSONOnTheSocketAndInFilesStays(t *testing.T) {
+// Scalers of other releases read these events, and other releases read and write the result files.
+func TestEventAndResultJSONIsStable(t *testing.T) {
 	t.Parallel()
-	ends := t.TempDir()
-	if err := os.CopyFS(ends, os.DirFS("testdata/ends")); err != nil {
+	resultsDir := t.TempDir()
+	if err := os.CopyFS(resultsDir, os.DirFS("testdata/ends")); err != nil {
 		t.Fatal(err)
 	}
-	o := Options{Namespace: "test", Host: host, Ends: ends, Environ: os.Environ(), Log: slog.New(slog.DiscardHandler)}
-	r := New(o, []manifest.Job{{Name: "script", Command: []string{"sh", "-c", "echo no; exit 3"}, Dir: folder}})
+	o := Options{Namespace: "test", Host: host, ResultsDir: resultsDir, Environ: os.Environ(), Log: slog.New(slog.DiscardHandler)}
+	r := New(o, []manifest.Job{{Name: "script", Command: []string{"sh", "-c", "echo no; exit 3"}, Dir: testDir}})
 	t.Cleanup(r.Stop)
 	watch := r.WatchRuns()
 	defer r.UnwatchRuns(watch)
 	all := bytes.NewBuffer(bytes.Join(watch.First, nil))
-	hear := func(events int) {
+	readEvents := func(events int) {
 		for range events {
 			all.Write(<-watch.Next)
 		}
@@ -37,8 +37,8 @@ func TestTheJSONOnTheSocketAndInFilesStays(t *testing.T) {
 	if _, err := r.StartRun(request); err != nil {
 		t.Fatal(err)
 	}
-	hear(3)
-	written, err := os.ReadFile(filepath.Join(ends, "pinned.json"))
+	readEvents(3)
+	written, err := os.ReadFile(filepath.Join(resultsDir, "pinned.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,6 +52,6 @@ func TestTheJSONOnTheSocketAndInFilesStays(t *testing.T) {
 	if err := r.Add([]manifest.Job{{Name: "other", Configuration: job.Configuration{Image: "image"}}}); err != nil {
 		t.Fatal(err)
 	}
-	hear(3)
+	readEvents(3)
 	testkit.Pinned(t, "socket.txt", regexp.MustCompile(`\d{13}`).ReplaceAllString(all.String(), "NOW"))
 }

@@ -11,90 +11,92 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Add takes in jobs while others run, all of them or none.
-func (r *Runs) Add(jobs []manifest.Job) error {
+// Add adds jobs, either all of them or none, and starts the runs that were waiting for them.
+func (r *Runner) Add(jobs []manifest.Job) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stopping {
 		return fmt.Errorf("adding jobs: %w", localapi.ErrStopping)
 	}
 	for _, j := range jobs {
-		if _, there := r.jobs[j.Name]; there {
+		if _, exists := r.jobs[j.Name]; exists {
 			return fmt.Errorf("adding %s: %w: there is one", j.Name, localapi.ErrConflict)
 		}
 	}
 	for _, j := range jobs {
 		r.jobs[j.Name] = j
-		r.ledger.PublishJob(r.describe(j))
+		r.ledger.PublishJob(r.describeJob(j))
 	}
-	for _, one := range r.runs {
-		if _, back := r.jobs[one.job]; back && one.away == jobAway {
-			r.begin(one, r.ledger.Run(one.name))
+	for _, rn := range r.runs {
+		if _, present := r.jobs[rn.job]; present && rn.presence == jobAbsent {
+			r.startOrWait(rn, r.ledger.Run(rn.name))
 		}
 	}
 	return nil
 }
 
-// describe returns a job in the form which scalers read.
-func (r *Runs) describe(j manifest.Job) wire.LocalJob {
+// describeJob returns a job in the form that scalers read.
+func (r *Runner) describeJob(j manifest.Job) wire.LocalJob {
 	configuration, err := json.Marshal(j.Configuration)
-	if err != nil { // plain strings and numbers: cannot be
-		r.o.Log.Error("a job's configuration cannot be encoded", "job", j.Name, "err", err)
+	if err != nil { // cannot happen: only strings and numbers
+		r.opts.Log.Error("encoding job configuration failed", "job", j.Name, "err", err)
 	}
-	return wire.LocalJob{Name: j.Name, Namespace: r.o.Namespace, Configuration: configuration, Problems: j.Problems}
+	return wire.LocalJob{Name: j.Name, Namespace: r.opts.Namespace, Configuration: configuration, Problems: j.Problems}
 }
 
-// away says whether the job of a run has gone.
-type away int
+// jobPresence tells whether the job of a run is still part of the stack.
+type jobPresence int
 
 const (
-	here    away = iota
-	leaving      // its process ends, because its job goes
-	jobAway      // nothing runs until the job is back
+	jobPresent jobPresence = iota
+	jobLeaving             // the job was removed, and the run's process is being stopped
+	jobAbsent              // the run waits until the job is added again
 )
 
-// Remove lets jobs go, and returns when nothing of them runs any more. A run that was under way begins again when its job is back.
-func (r *Runs) Remove(names []string) {
+// Remove removes jobs and returns when their processes have exited. An interrupted run starts over when its
+// job is added again.
+func (r *Runner) Remove(names []string) {
 	r.mu.Lock()
 	var ending []*run
 	for _, name := range names {
 		delete(r.jobs, name)
 		r.ledger.DeleteJob(name)
 	}
-	for _, one := range r.runs {
-		if slices.Contains(names, one.job) && !r.ledger.Run(one.name).Ended() && one.away == here {
-			one.away = leaving
-			ending = append(ending, one)
-			if !isClosed(one.stop) {
-				close(one.stop)
+	for _, rn := range r.runs {
+		if slices.Contains(names, rn.job) && !r.ledger.Run(rn.name).Ended() && rn.presence == jobPresent {
+			rn.presence = jobLeaving
+			ending = append(ending, rn)
+			if !isClosed(rn.stop) {
+				close(rn.stop)
 			}
 		}
 	}
 	r.mu.Unlock()
-	for _, one := range ending {
-		for r.isLeaving(one) {
-			time.Sleep(lookAgain) // at most for the grace that its process has
+	for _, rn := range ending {
+		for r.isLeaving(rn) {
+			time.Sleep(exitPollInterval) // bounded by the process's grace period
 		}
 	}
 }
 
-// lookAgain is the pause between two looks at whether a run has ended.
-const lookAgain = 20 * time.Millisecond
+// exitPollInterval is the pause between checks whether a run's process has exited.
+const exitPollInterval = 20 * time.Millisecond
 
-func (r *Runs) isLeaving(one *run) bool {
+func (r *Runner) isLeaving(rn *run) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return one.away == leaving && r.runs[one.name] == one && !r.ledger.Run(one.name).Ended()
+	return rn.presence == jobLeaving && r.runs[rn.name] == rn && !r.ledger.Run(rn.name).Ended()
 }
 
-// putBack lets a run wait for its job, if it was stopped because the job has gone.
-func (r *Runs) putBack(stopped *run) bool {
+// suspendIfJobRemoved returns a run to the pending state if it was stopped because its job was removed, and
+// reports whether it did.
+func (r *Runner) suspendIfJobRemoved(stopped *run) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if stopped.away != leaving || stopped.dropped || r.stopping {
+	if stopped.presence != jobLeaving || stopped.dropped || r.stopping {
 		return false
 	}
 	stopped.stop = make(chan struct{})
-	r.begin(stopped, r.ledger.Run(stopped.name))
+	r.startOrWait(stopped, r.ledger.Run(stopped.name))
 	return true
 }

@@ -10,21 +10,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// TestARunWaitsForItsJob that goes in the middle of the run, and begins again when the job is back.
-func TestARunWaitsForItsJob(t *testing.T) {
+func TestRunRestartsWhenItsJobIsAddedAgain(t *testing.T) {
 	t.Parallel()
-	r, await := start(t, "leaves", "trap 'exit 3' TERM; while :; do sleep 0.05; done", job.Request{})
-	await(wire.LocalRunRunning)
+	r, waitForState := startScriptRun(t, "leaves", "trap 'exit 3' TERM; while :; do sleep 0.05; done", job.Request{})
+	waitForState(wire.LocalRunRunning)
 	script := r.jobs["script"]
 	r.Remove([]string{"script"})
-	if run := await(wire.LocalRunPending); run.EndedUnixMs != 0 || run.Detail == "" {
+	if run := waitForState(wire.LocalRunPending); run.EndedUnixMs != 0 || run.Detail == "" {
 		t.Errorf("without its job the run is %+v", run)
 	}
 	script.Command = []string{"true"}
 	if err := r.Add([]manifest.Job{script}); err != nil {
 		t.Fatal(err)
 	}
-	if run := await(wire.LocalRunSucceeded); run.Attempts != 1 {
+	if run := waitForState(wire.LocalRunSucceeded); run.Attempts != 1 {
 		t.Errorf("the run has ended as %+v", run)
 	}
 	if err := r.Add([]manifest.Job{script}); err == nil {
@@ -32,28 +31,27 @@ func TestARunWaitsForItsJob(t *testing.T) {
 	}
 }
 
-// TestARunWithoutItsJobCanBeDropped: nothing runs that would have to end first.
-func TestARunWithoutItsJobCanBeDropped(t *testing.T) {
+func TestRunOfRemovedJobCanBeDropped(t *testing.T) {
 	t.Parallel()
-	r, await := start(t, "dropped-meanwhile", "sleep 60", job.Request{})
-	await(wire.LocalRunRunning)
+	r, waitForState := startScriptRun(t, "dropped-meanwhile", "sleep 60", job.Request{})
+	waitForState(wire.LocalRunRunning)
 	r.Remove([]string{"script"})
-	await(wire.LocalRunPending)
+	waitForState(wire.LocalRunPending)
 	if err := r.DropRun("dropped-meanwhile", 1<<40); err != nil {
 		t.Fatal(err)
 	}
-	await(wire.LocalEventRunDeleted)
+	waitForState(wire.LocalEventRunDeleted)
 }
 
-// TestARunIsAskedForBeforeItsJobIsBack, as by the queue after the end of the whole stack.
-func TestARunIsAskedForBeforeItsJobIsBack(t *testing.T) {
+// After a restart of the stack, the queue may request a run before its project has joined again.
+func TestRunRequestedBeforeItsJobIsAddedWaits(t *testing.T) {
 	t.Parallel()
-	r, await := start(t, "first", "true", job.Request{})
-	await(wire.LocalRunSucceeded)
+	r, waitForState := startScriptRun(t, "first", "true", job.Request{})
+	waitForState(wire.LocalRunSucceeded)
 	script := r.jobs["script"]
 	r.Remove([]string{"script"})
-	r.o.Changes = true
-	request := asked(t, script.Configuration, "early", job.Request{})
+	r.opts.DynamicJobs = true
+	request := newStartRequest(t, script.Configuration, "early", job.Request{})
 	if run, err := r.StartRun(request); err != nil || run.State != wire.LocalRunPending || run.Detail == "" {
 		t.Errorf("without its job: %+v, %v", run, err)
 	}
@@ -61,7 +59,7 @@ func TestARunIsAskedForBeforeItsJobIsBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, 20*time.Second, "the run has succeeded", func() bool {
-		run, err := r.StartRun(request) // finds it
+		run, err := r.StartRun(request) // returns the existing run
 		return err == nil && run.State == wire.LocalRunSucceeded
 	})
 }

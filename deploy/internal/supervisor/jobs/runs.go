@@ -1,5 +1,5 @@
-// Package jobs runs the jobs of a local stack: each run is a process that is started when it is asked for, tried again when it fails, and
-// remembered until it is dropped.
+// Package jobs runs the jobs of a local stack. A run is one execution of a job: a process that starts on
+// request and is retried if it fails. A finished run is remembered until the scaler drops it.
 package jobs
 
 import (
@@ -23,26 +23,26 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Options of Runs. All are required but Changes and Hurry.
+// Options configure a Runner. All fields except DynamicJobs and SkipGrace are required.
 type Options struct {
-	Namespace string
-	Host      *process.Host
-	Ends      string   // the folder of what is known of runs that have ended
-	Environ   []string // what runs inherit
-	URL       string   // of the entry, given to runs as SLIMFAAS_URL
-	Changes   bool     // jobs come and go: a run of one that is not here waits for it
-	Hurry     <-chan struct{}
-	Log       *slog.Logger
+	Namespace   string
+	Host        *process.Host
+	ResultsDir  string   // where the results of finished runs are stored
+	Environ     []string // the environment that runs inherit
+	URL         string   // the stack's public URL, passed to runs as SLIMFAAS_URL
+	DynamicJobs bool     // jobs may be added later, so a run of an unknown job waits instead of failing
+	SkipGrace   <-chan struct{}
+	Log         *slog.Logger
 }
 
-// Runs is all jobs of one stack and what runs of them. It implements localapi.Runs.
-type Runs struct {
-	o      Options
-	ledger *ledger.Runs // has the state of each run; written only under mu
-	ends   ledger.EndsFolder
-	work   sync.WaitGroup // a goroutine for each run
+// Runner holds the jobs of one stack and executes their runs. It implements localapi.Runs.
+type Runner struct {
+	opts    Options
+	ledger  *ledger.Runs // has the state of each run; written only under mu
+	results ledger.EndsFolder
+	work    sync.WaitGroup // a goroutine for each run
 
-	mu       sync.Mutex // guards what follows; never held while waiting
+	mu       sync.Mutex // guards the fields below; never held while waiting
 	jobs     map[string]manifest.Job
 	runs     map[string]*run
 	stopping bool
@@ -50,33 +50,33 @@ type Runs struct {
 
 // run is one run and its attempts.
 type run struct {
-	name  string
-	job   string
-	asked job.Run // as it was asked for
-	what  job.Run // complete, once it has begun
-	stop  chan struct{}
-	away  away // guarded by Runs.mu
-	// dropped: it is forgotten as soon as its process has ended. Guarded by Runs.mu.
+	name      string
+	job       string
+	requested job.Run
+	effective job.Run // requested plus the job's defaults; set when the run starts
+	stop      chan struct{}
+	presence  jobPresence // guarded by Runs.mu
+	// dropped means that the run is deleted as soon as its process has exited. It is guarded by Runner.mu.
 	dropped bool
 }
 
-// New knows the jobs of a manifest, with nothing running, and how the runs of an earlier program ended.
-func New(o Options, jobs []manifest.Job) *Runs {
-	r := &Runs{o: o, ends: ledger.EndsFolder(o.Ends), jobs: map[string]manifest.Job{}, runs: map[string]*run{}}
+// New returns a Runner for the jobs, with the stored results of earlier runs loaded.
+func New(o Options, jobs []manifest.Job) *Runner {
+	r := &Runner{opts: o, results: ledger.EndsFolder(o.ResultsDir), jobs: map[string]manifest.Job{}, runs: map[string]*run{}}
 	var published []wire.LocalJob
 	for _, j := range jobs {
 		r.jobs[j.Name] = j
-		published = append(published, r.describe(j))
+		published = append(published, r.describeJob(j))
 	}
 	r.ledger = ledger.NewRuns(o.Log, published...)
-	r.recall()
+	r.loadResults()
 	return r
 }
 
 // StartRun implements localapi.Runs.
-func (r *Runs) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
-	var what job.Run
-	if err := json.Unmarshal(request.Run, &what); err != nil {
+func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
+	var requested job.Run
+	if err := json.Unmarshal(request.Run, &requested); err != nil {
 		return wire.LocalRun{}, fmt.Errorf("starting %s: %w: %w", request.Name, localapi.ErrInvalid, err)
 	}
 	r.mu.Lock()
@@ -89,112 +89,112 @@ func (r *Runs) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	}
 	j, known := r.jobs[request.Job]
 	switch {
-	case !known && !r.o.Changes:
+	case !known && !r.opts.DynamicJobs:
 		return wire.LocalRun{}, fmt.Errorf("starting %s: job %q: %w", request.Name, request.Job, localapi.ErrUnknown)
 	case request.Name == "" || strings.Trim(request.Name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
 		return wire.LocalRun{}, fmt.Errorf("starting a run: %w: its name is %q", localapi.ErrInvalid, request.Name)
 	case r.runs[request.Name] != nil:
 		return r.ledger.Run(request.Name), nil
 	}
-	for _, variable := range j.Configuration.Fill(what).Environments {
+	for _, variable := range j.Configuration.Fill(requested).Environments {
 		if variable.SecretRef != nil || variable.ConfigMapRef != nil || variable.FieldRef != nil || variable.ResourceFieldRef != nil {
 			return wire.LocalRun{}, fmt.Errorf("starting %s: %w: the variable %s refers to an object of Kubernetes", request.Name, localapi.ErrInvalid, variable.Name)
 		}
 	}
-	begun := &run{name: request.Name, job: request.Job, asked: what, stop: make(chan struct{})}
-	r.runs[request.Name] = begun
-	r.begin(begun, wire.LocalRun{Name: request.Name, ID: request.ID, Job: request.Job})
+	rn := &run{name: request.Name, job: request.Job, requested: requested, stop: make(chan struct{})}
+	r.runs[request.Name] = rn
+	r.startOrWait(rn, wire.LocalRun{Name: request.Name, ID: request.ID, Job: request.Job})
 	return r.ledger.Run(request.Name), nil
 }
 
-// begin carries a run out, or lets the run wait for the job. The run is published as pending. The lock is held.
-func (r *Runs) begin(begun *run, state wire.LocalRun) {
-	j, known := r.jobs[begun.job]
-	begun.away, state.State, state.Detail = here, wire.LocalRunPending, ""
+// startOrWait publishes a run as pending, and starts it if its job is present. r.mu must be held.
+func (r *Runner) startOrWait(rn *run, state wire.LocalRun) {
+	j, known := r.jobs[rn.job]
+	rn.presence, state.State, state.Detail = jobPresent, wire.LocalRunPending, ""
 	if known {
-		begun.what = j.Configuration.Fill(begun.asked)
-		r.work.Go(func() { r.carryOut(j, begun) })
+		rn.effective = j.Configuration.Fill(rn.requested)
+		r.work.Go(func() { r.runWithRetries(j, rn) })
 	} else {
-		begun.away, state.Detail = jobAway, "its job is not here: it waits for `slimfaas up` in the folder of the job"
+		rn.presence, state.Detail = jobAbsent, "its job is not here: it waits for `slimfaas up` in the folder of the job"
 	}
 	r.ledger.Publish(state)
 }
 
 // DropRun implements localapi.Runs.
-func (r *Runs) DropRun(name string, epoch uint64) error {
-	forgotten, err := r.drop(name, epoch)
-	if forgotten {
-		r.clean(name)
+func (r *Runner) DropRun(name string, epoch uint64) error {
+	deleted, err := r.dropRun(name, epoch)
+	if deleted {
+		r.removeRunFiles(name)
 	}
 	return err
 }
 
-func (r *Runs) drop(name string, epoch uint64) (forgotten bool, err error) {
+func (r *Runner) dropRun(name string, epoch uint64) (deleted bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.ledger.AdmitDrop(name, epoch); err != nil {
 		return false, err
 	}
-	dropped := r.runs[name]
+	rn := r.runs[name]
 	switch {
-	case dropped == nil || dropped.dropped:
-	case r.ledger.Run(name).Ended() || dropped.away == jobAway:
-		r.forget(name)
+	case rn == nil || rn.dropped:
+	case r.ledger.Run(name).Ended() || rn.presence == jobAbsent:
+		r.deleteRun(name)
 		return true, nil
 	default:
-		dropped.dropped = true
-		if !isClosed(dropped.stop) {
-			close(dropped.stop)
+		rn.dropped = true
+		if !isClosed(rn.stop) {
+			close(rn.stop)
 		}
 	}
 	return false, nil
 }
 
-// carryOut starts the process of a run, and again after a failure as often as the run says. All attempts together have
-// the run's time.
-func (r *Runs) carryOut(j manifest.Job, begun *run) {
-	late := make(chan struct{})
-	if most := j.Configuration.Deadline(begun.what); most > 0 {
-		timer := time.AfterFunc(most, func() { close(late) })
+// runWithRetries executes a run, and retries it up to its BackoffLimit. The run's deadline covers all
+// attempts together.
+func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
+	expired := make(chan struct{})
+	if deadline := j.Configuration.Deadline(rn.effective); deadline > 0 {
+		timer := time.AfterFunc(deadline, func() { close(expired) })
 		defer timer.Stop()
 	}
 	for attempt := 1; ; attempt++ {
-		code, detail, output, stopped := r.attempt(j, begun, attempt, late)
-		tooLong := isClosed(late) && (stopped || code != 0)
-		over := tooLong && !isClosed(begun.stop) || !stopped && (code == 0 || attempt > begun.what.BackoffLimit)
-		if !over && isClosed(begun.stop) && r.putBack(begun) {
+		code, detail, output, stopped := r.runAttempt(j, rn, attempt, expired)
+		timedOut := isClosed(expired) && (stopped || code != 0)
+		final := timedOut && !isClosed(rn.stop) || !stopped && (code == 0 || attempt > rn.effective.BackoffLimit)
+		if !final && isClosed(rn.stop) && r.suspendIfJobRemoved(rn) {
 			return
 		}
-		if over || isClosed(begun.stop) {
-			r.finish(begun, over, tooLong, code, detail, output)
+		if final || isClosed(rn.stop) {
+			r.finishRun(rn, final, timedOut, code, detail, output)
 			return
 		}
 		wait := backoff.Pause(attempt)
-		r.change(begun, func(published *wire.LocalRun) {
+		r.updateRun(rn, func(published *wire.LocalRun) {
 			published.State, published.ExitCode, published.Detail = wire.LocalRunRetrying, code,
 				fmt.Sprintf("%s; attempt %d, again in %v", detail, attempt, wait)
 		})
 		timer := time.NewTimer(wait)
 		select {
 		case <-timer.C:
-		case <-begun.stop:
+		case <-rn.stop:
 			timer.Stop()
-		case <-late:
+		case <-expired:
 			timer.Stop()
-			r.finish(begun, true, true, code, detail, output)
+			r.finishRun(rn, true, true, code, detail, output)
 			return
 		}
 	}
 }
 
-// finish tells the end of a run by that of its last attempt.
-func (r *Runs) finish(begun *run, over, tooLong bool, code int, detail, output string) {
-	r.end(begun, over, func(published *wire.LocalRun) {
+// finishRun publishes the result of the last attempt as the result of the run.
+func (r *Runner) finishRun(rn *run, final, timedOut bool, code int, detail, output string) {
+	r.publishResult(rn, final, func(published *wire.LocalRun) {
 		published.State = wire.LocalRunSucceeded
-		if tooLong {
+		if timedOut {
 			detail = strings.TrimSuffix(job.PastDeadline+"; "+detail, "; ")
 		}
-		if code != 0 || tooLong {
+		if code != 0 || timedOut {
 			published.State = wire.LocalRunFailed
 		}
 		published.ExitCode, published.Detail, published.Output = code, detail, output
@@ -213,36 +213,37 @@ func isClosed(c <-chan struct{}) bool {
 // defaultGrace is the time between SIGTERM and SIGKILL for a job without shutdown.timeoutSeconds.
 const defaultGrace = 10 * time.Second
 
-// attempt runs one process to its end. stopped: it did not end by itself.
-func (r *Runs) attempt(
-	j manifest.Job, begun *run, attempt int, late <-chan struct{},
+// runAttempt runs one process until it exits. stopped reports that it was stopped rather than exiting by
+// itself.
+func (r *Runner) runAttempt(
+	j manifest.Job, rn *run, attempt int, expired <-chan struct{},
 ) (code int, detail, output string, stopped bool) {
-	if isClosed(begun.stop) {
+	if isClosed(rn.stop) {
 		return 128, "it was stopped before it began again", "", true
 	}
-	r.change(begun, func(published *wire.LocalRun) {
+	r.updateRun(rn, func(published *wire.LocalRun) {
 		published.State, published.Attempts, published.Detail = wire.LocalRunRunning, attempt, ""
 		if published.StartedUnixMs == 0 {
 			published.StartedUnixMs = time.Now().UnixMilli()
 		}
 	})
-	process, err := r.o.Host.Start(process.Spec{
-		Name: begun.name, Argv: slices.Concat(j.Command, begun.what.Args), Dir: j.Dir,
-		Env: r.environment(j, begun), TailBytes: wire.LocalRunOutput, Owner: notice.Job(j.Name), Grace: cmp.Or(j.ShutdownTimeout, defaultGrace),
+	process, err := r.opts.Host.Start(process.Spec{
+		Name: rn.name, Argv: slices.Concat(j.Command, rn.effective.Args), Dir: j.Dir,
+		Env: r.buildEnv(j, rn), TailBytes: wire.LocalRunOutput, Owner: notice.Job(j.Name), Grace: cmp.Or(j.ShutdownTimeout, defaultGrace),
 	})
 	if err != nil {
 		return 127, err.Error(), "", false
 	}
 	select {
 	case <-process.Done():
-	case <-begun.stop:
+	case <-rn.stop:
 		stopped = true
-	case <-late:
+	case <-expired:
 		stopped = true
 	}
 	stopped = stopped && !isClosed(process.Done())
 	if stopped {
-		process.Stop(r.o.Hurry)
+		process.Stop(r.opts.SkipGrace)
 	}
 	output = strings.ToValidUTF8(string(process.Tail()), "\uFFFD")
 	if !process.Failed() {
@@ -251,9 +252,9 @@ func (r *Runs) attempt(
 	return process.ExitCode(), process.ExitDescription(), output, stopped
 }
 
-func (r *Runs) environment(j manifest.Job, begun *run) []string {
-	all := map[string]string{"PYTHONUNBUFFERED": "1"} // as for functions: what a run prints is read while it runs
-	inherits := r.o.Environ
+func (r *Runner) buildEnv(j manifest.Job, rn *run) []string {
+	all := map[string]string{"PYTHONUNBUFFERED": "1"} // as for functions, so that the output can be followed
+	inherits := r.opts.Environ
 	if j.Inherits != nil {
 		inherits = j.Inherits
 	}
@@ -262,14 +263,14 @@ func (r *Runs) environment(j manifest.Job, begun *run) []string {
 			all[name] = value
 		}
 	}
-	all["SLIMFAAS_URL"] = r.o.URL
-	own, warnings := j.LoadEnvironment(slices.Concat(inherits, []string{"SLIMFAAS_URL=" + r.o.URL}))
-	r.o.Host.NotifyChanged(notice.Job(j.Name), warnings)
+	all["SLIMFAAS_URL"] = r.opts.URL
+	own, warnings := j.LoadEnvironment(slices.Concat(inherits, []string{"SLIMFAAS_URL=" + r.opts.URL}))
+	r.opts.Host.NotifyChanged(notice.Job(j.Name), warnings)
 	maps.Copy(all, own)
-	for _, variable := range begun.asked.Environments {
+	for _, variable := range rn.requested.Environments {
 		all[variable.Name] = variable.Value
 	}
-	all["SLIMFAAS_JOB_NAME"], all["SLIMFAAS_JOB_RUN_NAME"] = j.Name, begun.name
+	all["SLIMFAAS_JOB_NAME"], all["SLIMFAAS_JOB_RUN_NAME"] = j.Name, rn.name
 	lines := make([]string, 0, len(all))
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		lines = append(lines, name+"="+all[name])
@@ -277,31 +278,31 @@ func (r *Runs) environment(j manifest.Job, begun *run) []string {
 	return lines
 }
 
-// change alters what is told of a run, and tells it. A run that was dropped is forgotten at its end.
-func (r *Runs) change(changed *run, alter func(*wire.LocalRun)) {
+// updateRun changes and publishes the state of a run. A dropped run is deleted once it has ended.
+func (r *Runner) updateRun(rn *run, update func(*wire.LocalRun)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	state := r.ledger.Run(changed.name)
-	alter(&state)
+	state := r.ledger.Run(rn.name)
+	update(&state)
 	r.ledger.Publish(state)
-	if changed.dropped && state.Ended() {
-		r.forget(changed.name)
+	if rn.dropped && state.Ended() {
+		r.deleteRun(rn.name)
 	}
 }
 
-// forget deletes a run that has ended. The lock is held.
-func (r *Runs) forget(name string) {
+// deleteRun removes a run and publishes its deletion. r.mu must be held.
+func (r *Runner) deleteRun(name string) {
 	delete(r.runs, name)
 	r.ledger.Delete(name)
 }
 
-// Stop ends every run and waits until all have ended. Nothing starts any more.
-func (r *Runs) Stop() {
+// Stop stops all runs and waits for them. No run starts afterwards.
+func (r *Runner) Stop() {
 	r.mu.Lock()
 	r.stopping = true
-	for _, one := range r.runs {
-		if !isClosed(one.stop) {
-			close(one.stop)
+	for _, rn := range r.runs {
+		if !isClosed(rn.stop) {
+			close(rn.stop)
 		}
 	}
 	r.mu.Unlock()

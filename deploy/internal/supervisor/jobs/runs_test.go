@@ -20,24 +20,25 @@ import (
 
 // One host for all tests: it reaps every child of this program.
 var (
-	host   *process.Host
-	folder string
+	host    *process.Host
+	testDir string
 )
 
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
 
 func testMain(m *testing.M) int {
 	var err error
-	if folder, err = os.MkdirTemp("", "runs"); err != nil {
+	testDir, err = os.MkdirTemp("", "runs")
+	if err != nil {
 		panic(err)
 	}
-	defer os.RemoveAll(folder)
+	defer os.RemoveAll(testDir)
 	for _, name := range []string{"pids", "logs"} {
-		if err := os.Mkdir(filepath.Join(folder, name), 0o700); err != nil {
+		if err := os.Mkdir(filepath.Join(testDir, name), 0o700); err != nil {
 			panic(err)
 		}
 	}
-	host, err = process.NewHost(process.Options{StateDir: folder, PidDir: filepath.Join(folder, "pids"), LogDir: filepath.Join(folder, "logs"), Log: slog.New(slog.DiscardHandler)})
+	host, err = process.NewHost(process.Options{StateDir: testDir, PidDir: filepath.Join(testDir, "pids"), LogDir: filepath.Join(testDir, "logs"), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		panic(err)
 	}
@@ -45,23 +46,24 @@ func testMain(m *testing.M) int {
 	return m.Run()
 }
 
-// start runs a shell script as a job and returns the runs and a function that follows the run until a state.
-func start(t *testing.T, name, script string, request job.Request) (*Runs, func(state string) wire.LocalRun) {
+// startScriptRun starts a run of a shell script. The returned function waits until the run reaches a state,
+// or until an event of that type arrives.
+func startScriptRun(t *testing.T, name, script string, request job.Request) (*Runner, func(state string) wire.LocalRun) {
 	t.Helper()
 	configuration, faults := job.Configuration{Visibility: job.Public, Environments: []job.Variable{{Name: "COLOUR", Value: "red"}}}.Complete()
 	if len(faults) > 0 {
 		t.Fatal(faults)
 	}
 	r := New(Options{
-		Namespace: "test", Host: host, Ends: t.TempDir(), Environ: os.Environ(), URL: "http://127.0.0.1:1", Log: slog.New(slog.DiscardHandler),
+		Namespace: "test", Host: host, ResultsDir: t.TempDir(), Environ: os.Environ(), URL: "http://127.0.0.1:1", Log: slog.New(slog.DiscardHandler),
 	}, []manifest.Job{{
-		Name: "script", Command: []string{"sh", "-c", script, "sh"}, Dir: folder, Configuration: configuration,
+		Name: "script", Command: []string{"sh", "-c", script, "sh"}, Dir: testDir, Configuration: configuration,
 		Environment: map[string]string{"COLOUR": "red"},
 	}})
 	t.Cleanup(r.Stop)
 	watch := r.WatchRuns()
 	t.Cleanup(func() { r.UnwatchRuns(watch) })
-	if _, err := r.StartRun(asked(t, configuration, name, request)); err != nil {
+	if _, err := r.StartRun(newStartRequest(t, configuration, name, request)); err != nil {
 		t.Fatal(err)
 	}
 	return r, func(state string) wire.LocalRun {
@@ -90,7 +92,7 @@ func start(t *testing.T, name, script string, request job.Request) (*Runs, func(
 	}
 }
 
-func asked(t *testing.T, configuration job.Configuration, name string, request job.Request) wire.LocalRunStart {
+func newStartRequest(t *testing.T, configuration job.Configuration, name string, request job.Request) wire.LocalRunStart {
 	t.Helper()
 	what, err := configuration.Run(request, job.Internal)
 	if err != nil {
@@ -103,11 +105,11 @@ func asked(t *testing.T, configuration job.Configuration, name string, request j
 	return wire.LocalRunStart{Name: name, Job: "script", Epoch: 5, Run: text}
 }
 
-func TestARunEndsWithItsOutput(t *testing.T) {
+func TestFinishedRunKeepsOutputUntilDropped(t *testing.T) {
 	t.Parallel()
-	r, until := start(t, "ends", `echo "$COLOUR $SIZE $SLIMFAAS_JOB_NAME $SLIMFAAS_JOB_RUN_NAME $*"`,
+	r, waitForState := startScriptRun(t, "ends", `echo "$COLOUR $SIZE $SLIMFAAS_JOB_NAME $SLIMFAAS_JOB_RUN_NAME $*"`,
 		job.Request{Args: []string{"4 2", "x"}, Environments: []job.Variable{{Name: "SIZE", Value: "big"}}})
-	run := until(wire.LocalRunSucceeded)
+	run := waitForState(wire.LocalRunSucceeded)
 	if run.Output != "red big script ends 4 2 x\n" || run.Attempts != 1 || run.EndedUnixMs < run.StartedUnixMs || run.StartedUnixMs == 0 {
 		t.Errorf("%+v", run)
 	}
@@ -121,13 +123,13 @@ func TestARunEndsWithItsOutput(t *testing.T) {
 	if err := r.DropRun("ends", 5); err != nil {
 		t.Error(err)
 	}
-	until(wire.LocalEventRunDeleted)
+	waitForState(wire.LocalEventRunDeleted)
 	if err := r.Output(t.Context(), &log, "ends", 2, false); !errors.Is(err, localapi.ErrUnknown) {
-		t.Errorf("it is not forgotten: %v", err)
+		t.Errorf("the dropped run still has output: %v", err)
 	}
 }
 
-func TestPythonPrintsAtOnceUnlessItIsToldOtherwise(t *testing.T) {
+func TestPythonIsUnbufferedByDefault(t *testing.T) {
 	for _, c := range []struct {
 		shell   []string
 		written []job.Variable
@@ -137,28 +139,28 @@ func TestPythonPrintsAtOnceUnlessItIsToldOtherwise(t *testing.T) {
 		{[]string{"PYTHONUNBUFFERED="}, nil, "PYTHONUNBUFFERED="},
 		{nil, []job.Variable{{Name: "PYTHONUNBUFFERED", Value: "0"}}, "PYTHONUNBUFFERED=0"},
 	} {
-		r := New(Options{Host: host, Ends: t.TempDir(), Environ: c.shell}, nil)
-		got := r.environment(manifest.Job{}, &run{asked: job.Run{Environments: c.written}})
+		r := New(Options{Host: host, ResultsDir: t.TempDir(), Environ: c.shell}, nil)
+		got := r.buildEnv(manifest.Job{}, &run{requested: job.Run{Environments: c.written}})
 		if !slices.Contains(got, c.want) {
 			t.Errorf("shell %q, manifest %v: %q, want %s", c.shell, c.written, got, c.want)
 		}
 	}
 }
 
-func TestAFailedRunIsTriedAgainAsOftenAsItSays(t *testing.T) {
+func TestFailedRunIsRetriedUpToBackoffLimit(t *testing.T) {
 	t.Parallel()
 	once := 1
-	_, until := start(t, "fails", `echo no >&2; exit 7`, job.Request{BackoffLimit: &once})
-	if run := until(wire.LocalRunRetrying); run.Attempts != 1 || run.ExitCode != 7 || run.EndedUnixMs != 0 {
+	_, waitForState := startScriptRun(t, "fails", `echo no >&2; exit 7`, job.Request{BackoffLimit: &once})
+	if run := waitForState(wire.LocalRunRetrying); run.Attempts != 1 || run.ExitCode != 7 || run.EndedUnixMs != 0 {
 		t.Errorf("%+v", run)
 	}
-	if run := until(wire.LocalRunFailed); run.Attempts != 2 || run.ExitCode != 7 || run.Output != "no\n" || run.Detail != "exit status 7" {
+	if run := waitForState(wire.LocalRunFailed); run.Attempts != 2 || run.ExitCode != 7 || run.Output != "no\n" || run.Detail != "exit status 7" {
 		t.Errorf("%+v", run)
 	}
 }
 
-// All attempts together have the time, and what ignores the signal is killed.
-func TestARunHasItsTime(t *testing.T) {
+// The deadline covers all attempts together, and the run fails even if its process exits cleanly on SIGTERM.
+func TestRunFailsAfterItsDeadline(t *testing.T) {
 	t.Parallel()
 	second := 1
 	for name, script := range map[string]string{
@@ -168,32 +170,32 @@ func TestARunHasItsTime(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			often := job.MaxBackoffLimit
-			_, until := start(t, name, script, job.Request{ActiveDeadlineSeconds: &second, BackoffLimit: &often})
-			run := until(wire.LocalRunFailed)
+			maxRetries := job.MaxBackoffLimit
+			_, waitForState := startScriptRun(t, name, script, job.Request{ActiveDeadlineSeconds: &second, BackoffLimit: &maxRetries})
+			run := waitForState(wire.LocalRunFailed)
 			took := run.EndedUnixMs - run.StartedUnixMs
 			if !strings.HasPrefix(run.Detail, job.PastDeadline) || run.Output != "begun\n" || took < 900 || took > 9_000 {
 				t.Errorf("after %d ms it is %+v", took, run)
 			}
 		})
 	}
-	_, until := start(t, "in-time", `:`, job.Request{ActiveDeadlineSeconds: &second})
-	until(wire.LocalRunSucceeded)
+	_, waitForState := startScriptRun(t, "in-time", `:`, job.Request{ActiveDeadlineSeconds: &second})
+	waitForState(wire.LocalRunSucceeded)
 }
 
-func TestAskingAgainFindsTheSameRun(t *testing.T) {
+func TestStartRunIsIdempotent(t *testing.T) {
 	t.Parallel()
 	never := 0
-	r, until := start(t, "same", `exec sleep 600`, job.Request{BackoffLimit: &never})
-	until(wire.LocalRunRunning)
+	r, waitForState := startScriptRun(t, "same", `exec sleep 600`, job.Request{BackoffLimit: &never})
+	waitForState(wire.LocalRunRunning)
 	configuration := r.jobs["script"].Configuration
-	if again, err := r.StartRun(asked(t, configuration, "same", job.Request{})); err != nil || again.State != wire.LocalRunRunning || again.Attempts != 1 {
+	if again, err := r.StartRun(newStartRequest(t, configuration, "same", job.Request{})); err != nil || again.State != wire.LocalRunRunning || again.Attempts != 1 {
 		t.Errorf("%+v, %v", again, err)
 	}
 	if err := r.DropRun("same", 5); err != nil {
 		t.Error(err)
 	}
-	if run := until(wire.LocalEventRunDeleted); run.State != wire.LocalRunFailed || run.ExitCode != 128+15 {
+	if run := waitForState(wire.LocalEventRunDeleted); run.State != wire.LocalRunFailed || run.ExitCode != 128+15 {
 		t.Errorf("%+v", run)
 	}
 	if err := r.DropRun("same", 5); err != nil {
@@ -201,48 +203,49 @@ func TestAskingAgainFindsTheSameRun(t *testing.T) {
 	}
 }
 
-func TestWhatCannotRunIsSaid(t *testing.T) {
+func TestStartRunRejectsInvalidRequests(t *testing.T) {
 	t.Parallel()
-	r, until := start(t, "good", `:`, job.Request{})
-	until(wire.LocalRunSucceeded)
-	request := asked(t, r.jobs["script"].Configuration, "other", job.Request{})
-	for name, wrong := range map[string]func(*wire.LocalRunStart){
+	r, waitForState := startScriptRun(t, "good", `:`, job.Request{})
+	waitForState(wire.LocalRunSucceeded)
+	request := newStartRequest(t, r.jobs["script"].Configuration, "other", job.Request{})
+	for name, corrupt := range map[string]func(*wire.LocalRunStart){
 		"unknown job":       func(s *wire.LocalRunStart) { s.Job = "nobody" },
 		"name with a slash": func(s *wire.LocalRunStart) { s.Name = "../x" },
 		"epoch below":       func(s *wire.LocalRunStart) { s.Epoch = 4 },
 		"a Secret": func(s *wire.LocalRunStart) {
 			s.Run = []byte(`{"Environments":[{"Name":"A","SecretRef":{"Name":"s","Key":"k"}}]}`)
 		},
-		"a run that is no run": func(s *wire.LocalRunStart) { s.Run = []byte(`[]`) },
+		"malformed JSON": func(s *wire.LocalRunStart) { s.Run = []byte(`[]`) },
 	} {
 		s := request
-		wrong(&s)
+		corrupt(&s)
 		if _, err := r.StartRun(s); err == nil {
-			t.Errorf("%s was taken", name)
+			t.Errorf("%s was accepted", name)
 		}
 	}
 }
 
-// A run that has ended does not begin again with the next program, and one that was interrupted does.
-func TestEndsOutliveTheProgram(t *testing.T) {
+// After a restart, a finished run is remembered and an interrupted one is not, so only the latter is
+// repeated.
+func TestResultsSurviveRestart(t *testing.T) {
 	t.Parallel()
-	r, until := start(t, "over", `if [ "$1" = sleep ]; then exec sleep 600; fi; echo done; exit 3`, job.Request{BackoffLimit: new(int)})
-	until(wire.LocalRunFailed)
-	if _, err := r.StartRun(asked(t, r.jobs["script"].Configuration, "interrupted", job.Request{Args: []string{"sleep"}})); err != nil {
+	r, waitForState := startScriptRun(t, "over", `if [ "$1" = sleep ]; then exec sleep 600; fi; echo done; exit 3`, job.Request{BackoffLimit: new(int)})
+	waitForState(wire.LocalRunFailed)
+	if _, err := r.StartRun(newStartRequest(t, r.jobs["script"].Configuration, "interrupted", job.Request{Args: []string{"sleep"}})); err != nil {
 		t.Fatal(err)
 	}
 	r.Stop()
-	next := New(r.o, nil)
-	if over := next.ledger.Run("over"); len(next.runs) != 1 || next.runs["over"] == nil ||
-		over.State != wire.LocalRunFailed || over.ExitCode != 3 || over.Output != "done\n" {
-		t.Fatalf("known are %+v", next.runs)
+	next := New(r.opts, nil)
+	if finished := next.ledger.Run("over"); len(next.runs) != 1 || next.runs["over"] == nil ||
+		finished.State != wire.LocalRunFailed || finished.ExitCode != 3 || finished.Output != "done\n" {
+		t.Fatalf("restored runs: %+v", next.runs)
 	}
 	if err := next.DropRun("over", 6); err != nil {
 		t.Error(err)
 	}
-	left, err := filepath.Glob(filepath.Join(r.o.Ends, "*"))
-	logs, _ := filepath.Glob(filepath.Join(folder, "logs", "over.log*"))
-	if err != nil || len(left)+len(logs) > 0 || len(New(r.o, nil).runs) > 0 {
+	left, err := filepath.Glob(filepath.Join(r.opts.ResultsDir, "*"))
+	logs, _ := filepath.Glob(filepath.Join(testDir, "logs", "over.log*"))
+	if err != nil || len(left)+len(logs) > 0 || len(New(r.opts, nil).runs) > 0 {
 		t.Errorf("after it was dropped there are %v %v, %v", left, logs, err)
 	}
 }

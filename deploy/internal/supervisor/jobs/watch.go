@@ -11,23 +11,23 @@ import (
 )
 
 // WatchRuns implements localapi.Runs.
-func (r *Runs) WatchRuns() *localapi.Watcher { return r.ledger.Watch() }
+func (r *Runner) WatchRuns() *localapi.Watcher { return r.ledger.Watch() }
 
 // UnwatchRuns implements localapi.Runs.
-func (r *Runs) UnwatchRuns(w *localapi.Watcher) { r.ledger.Unwatch(w) }
+func (r *Runner) UnwatchRuns(w *localapi.Watcher) { r.ledger.Unwatch(w) }
 
-// Output implements localapi.Runs. A run's log is there until the run is dropped.
-func (r *Runs) Output(ctx context.Context, w io.Writer, name string, lines int, follow bool) error {
+// Output implements localapi.Runs. A run's log is kept until the run is dropped.
+func (r *Runner) Output(ctx context.Context, w io.Writer, name string, lines int, follow bool) error {
 	r.mu.Lock()
 	_, known := r.runs[name]
 	r.mu.Unlock()
-	var more func() bool
+	var keepFollowing func() bool
 	if follow {
-		more = func() bool { return !r.ended(name) }
+		keepFollowing = func() bool { return !r.hasEnded(name) }
 	}
 	err := process.ErrNoLog
 	if known {
-		err = r.o.Host.CopyLog(ctx, w, name, lines, more)
+		err = r.opts.Host.CopyLog(ctx, w, name, lines, keepFollowing)
 	}
 	if errors.Is(err, process.ErrNoLog) {
 		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknown)
@@ -35,7 +35,7 @@ func (r *Runs) Output(ctx context.Context, w io.Writer, name string, lines int, 
 	return err
 }
 
-func (r *Runs) ended(name string) bool {
+func (r *Runner) hasEnded(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.runs[name] == nil || r.ledger.Run(name).Ended()

@@ -13,9 +13,9 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
@@ -125,11 +125,10 @@ func nextPort(port, low, high int) int {
 // range, in which an outgoing connection could take a port between two runs.
 func stackPortRange() (low, high int) {
 	high = 32767
-	if content, err := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range"); err == nil {
-		if fields := strings.Fields(string(content)); len(fields) == 2 {
-			if first, err := strconv.Atoi(fields[0]); err == nil && first > 20000 {
-				high = first - 1
-			}
+	if proc, err := procfs.NewDefaultFS(); err == nil {
+		ephemeral, err := proc.SysctlInts("net.ipv4.ip_local_port_range")
+		if err == nil && len(ephemeral) == 2 && ephemeral[0] > 20000 {
+			high = ephemeral[0] - 1
 		}
 	}
 	return max(10000, high-12000), high

@@ -1,11 +1,8 @@
 package process
 
 import (
-	"bytes"
 	"fmt"
 	"os"
-	"path/filepath"
-	"strconv"
 	"time"
 )
 
@@ -37,14 +34,13 @@ func (p *Process) Usage() (memory int64, cpuTime time.Duration, err error) {
 // readPSS returns the proportional set size of a process in bytes. A page shared by n processes counts 1/n
 // for each, so the forked workers of a server do not count its memory again.
 func readPSS(pid int) (int64, error) {
-	content, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "smaps_rollup"))
+	proc, err := openProc(pid)
 	if err != nil {
 		return 0, err
 	}
-	_, rest, _ := bytes.Cut(content, []byte("\nPss:"))
-	var kibibytes int64
-	if _, err := fmt.Sscan(string(rest), &kibibytes); err != nil {
+	rollup, err := proc.ProcSMapsRollup()
+	if err != nil {
 		return 0, fmt.Errorf("reading the memory of process %d: %w", pid, err)
 	}
-	return kibibytes << 10, nil
+	return int64(rollup.Pss), nil
 }

@@ -9,75 +9,79 @@ import (
 	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 )
 
-// ears hear on what a process, and all that it has started, listens.
-type ears struct {
+// listenerTracker finds the listening sockets of a process and its descendants.
+type listenerTracker struct {
 	process *process.Process
-	own     map[uint64]bool      // sockets, by their id
-	others  map[uint64]*stranger // that are none of its own, as far as was found
+	own     map[uint64]bool           // by socket ID
+	foreign map[uint64]*foreignSocket // sockets not found in the process tree so far, by ID
 }
 
-// stranger is a socket that belongs to somebody else.
-type stranger struct {
-	since time.Time // zero: it listened before the process began
-	looks int       // how often its owner was looked for
+// foreignSocket is a listening socket outside the process tree.
+type foreignSocket struct {
+	since  time.Time // when it was first seen; zero if it cannot be a proxy for the process
+	checks int       // how often the process tree was searched for it
 
-	thorough bool // the last time
+	scannedAll bool // the last search covered all processes
 }
 
-// Strangers are looked at this often: a process may be forked while the others are listed. lentAfter is how long one of them has to listen before
-// it may stand for the process.
 const (
-	looksAtStranger = 3
-	lentAfter       = 250 * time.Millisecond
+	// maxOwnerChecks is how often the process tree is searched for a socket. One search can miss a process
+	// that is forked meanwhile.
+	maxOwnerChecks = 3
+	// proxySocketDelay is how long a foreign socket must listen before it is accepted as a proxy for the
+	// process.
+	proxySocketDelay = 250 * time.Millisecond
 )
 
-// mostClosed is how many sockets may be remembered that nobody listens on any more.
-const mostClosed = 100
+// maxClosedSockets is roughly how many closed sockets are remembered before they are pruned.
+const maxClosedSockets = 100
 
-// newEars begins before the process: what listens then is not its own.
-func newEars() (*ears, error) {
-	e := &ears{own: map[uint64]bool{}, others: map[uint64]*stranger{}}
+// newListenerTracker must be called before the process starts, so that it can rule out the sockets that
+// already listen. The tracker is usable even if it returns an error.
+func newListenerTracker() (*listenerTracker, error) {
+	e := &listenerTracker{own: map[uint64]bool{}, foreign: map[uint64]*foreignSocket{}}
 	all, err := ports.ListeningCached(time.Millisecond)
 	for _, s := range all {
-		e.others[s.ID] = &stranger{looks: looksAtStranger, thorough: true}
+		e.foreign[s.ID] = &foreignSocket{checks: maxOwnerChecks, scannedAll: true}
 	}
 	return e, err
 }
 
-// sockets are those of the process, and those of others. What was found less than age ago may be told again. With a port, new sockets are looked at
-// only if they are on that one. thorough also finds what a service of the system has started for the process, and takes some milliseconds.
-func (e *ears) sockets(age time.Duration, port int, thorough bool) (own, others []ports.Socket, err error) {
-	all, err := ports.ListeningCached(age)
+// scan returns the listening sockets of the process tree, and all others. The socket list may be up to maxAge
+// old. If port is not 0, only new sockets on that port are attributed. scanAll also finds processes that a
+// system service started on behalf of the tree, and takes a few milliseconds.
+func (e *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (own, others []ports.Socket, err error) {
+	all, err := ports.ListeningCached(maxAge)
 	if err != nil {
 		return nil, nil, err
 	}
-	var fresh []ports.Socket
+	var unchecked []ports.Socket
 	for _, s := range all {
-		other := e.others[s.ID]
-		if !e.own[s.ID] && (port == 0 || port == s.Port) && (other == nil || other.looks < looksAtStranger || thorough && !other.thorough) {
-			fresh = append(fresh, s)
+		other := e.foreign[s.ID]
+		if !e.own[s.ID] && (port == 0 || port == s.Port) && (other == nil || other.checks < maxOwnerChecks || scanAll && !other.scannedAll) {
+			unchecked = append(unchecked, s)
 		}
 	}
-	if len(fresh) > 0 {
-		held := ports.HeldBy([]int{e.process.PID}, fresh)
-		if len(held) < len(fresh) { // most listen themselves
-			held = append(held, ports.HeldBy(e.process.TreePIDs(thorough), fresh)...)
+	if len(unchecked) > 0 {
+		held := ports.HeldBy([]int{e.process.PID}, unchecked)
+		if len(held) < len(unchecked) { // usually the root process itself listens
+			held = append(held, ports.HeldBy(e.process.TreePIDs(scanAll), unchecked)...)
 		}
-		for _, s := range fresh {
+		for _, s := range unchecked {
 			if slices.Contains(held, s) {
 				e.own[s.ID] = true
-				delete(e.others, s.ID)
+				delete(e.foreign, s.ID)
 				continue
 			}
-			if e.others[s.ID] == nil {
-				e.others[s.ID] = &stranger{since: time.Now()}
+			if e.foreign[s.ID] == nil {
+				e.foreign[s.ID] = &foreignSocket{since: time.Now()}
 			}
-			e.others[s.ID].looks++
-			e.others[s.ID].thorough = thorough
+			e.foreign[s.ID].checks++
+			e.foreign[s.ID].scannedAll = scanAll
 		}
 	}
-	if len(e.others) > 2*len(all)+mostClosed {
-		maps.DeleteFunc(e.others, func(id uint64, _ *stranger) bool {
+	if len(e.foreign) > 2*len(all)+maxClosedSockets {
+		maps.DeleteFunc(e.foreign, func(id uint64, _ *foreignSocket) bool {
 			return !slices.ContainsFunc(all, func(s ports.Socket) bool { return s.ID == id })
 		})
 	}
@@ -91,17 +95,18 @@ func (e *ears) sockets(age time.Duration, port int, thorough bool) (own, others 
 	return own, others, nil
 }
 
-// lent finds a socket that stands for the process: it listens at a port that the process was given, since then, and nobody can tell that it belongs to
-// anything else. `docker run -p {port}:80` has the engine listen, and some programs let nobody see what they have open.
-func (e *ears) lent(port int, others []ports.Socket, now time.Time) (ports.Socket, bool) {
+// findProxySocket looks for a foreign socket that listens on behalf of the process. It must be on the port
+// assigned to the process, be younger than the process, and not belong to another supervised process. With
+// `docker run -p {port}:80` the engine listens, and some programs hide their open files.
+func (e *listenerTracker) findProxySocket(port int, others []ports.Socket, now time.Time) (ports.Socket, bool) {
 	for _, s := range others {
-		other := e.others[s.ID]
-		if s.Port != port || other == nil || other.since.IsZero() || now.Sub(other.since) < lentAfter {
+		other := e.foreign[s.ID]
+		if s.Port != port || other == nil || other.since.IsZero() || now.Sub(other.since) < proxySocketDelay {
 			continue
 		}
 		if pid, _ := ports.Owner(s); pid != 0 {
 			if _, name := process.Origin(pid); name != "" {
-				other.since = time.Time{} // no need to find that out again
+				other.since = time.Time{} // rule it out permanently
 				continue
 			}
 		}

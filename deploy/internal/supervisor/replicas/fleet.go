@@ -1,5 +1,9 @@
-// Package replicas runs the functions of a local stack. It starts as many replicas as wanted, checks their health, starts them
-// again after a crash, stops them, and tells whoever watches.
+// Package replicas runs the functions of a local stack as processes. It starts the wanted number of replicas,
+// discovers the port of each, checks its health, restarts it after a crash, and publishes its state to the
+// scalers.
+//
+// A workload is a function together with its replicas. A health check is "guessed" if the manifest specifies
+// none: /health is then tried, and an open port is enough if that path does not exist.
 package replicas
 
 import (
@@ -18,70 +22,72 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Options of a Fleet. All are required but Habits, Paused, NoRestart and Hurry.
+// Options configure a Fleet. All fields except Discovery, Paused, NoRestart and SkipGrace are required.
 type Options struct {
 	Namespace string
 	Host      *process.Host
 	Ports     *ports.Range
-	Environ   []string                   // what functions inherit
-	URL       string                     // of the entry, given to functions as SLIMFAAS_URL
-	Habits    *Habits                    // nil: they are forgotten at once
+	Environ   []string                   // the environment that functions inherit
+	URL       string                     // the stack's public URL, passed to functions as SLIMFAAS_URL
+	Discovery *DiscoveryCache            // nil disables caching
 	Paused    func(function string) bool // nil: no function is paused
-	NoRestart bool                       // a replica that died stays dead
-	Hurry     <-chan struct{}
+	NoRestart bool                       // do not restart a replica that exits
+	SkipGrace <-chan struct{}            // closing it kills all stopping replicas at once
 	Log       *slog.Logger
 }
 
-// Fleet is all functions of one stack. It implements localapi.Backend.
+// Fleet runs all functions of one stack. It implements localapi.Backend.
 type Fleet struct {
-	o        Options
+	opts     Options
 	ledger   *ledger.Functions
 	replicas sync.WaitGroup
 
-	mu        sync.Mutex // guards what follows; never held while waiting
+	mu        sync.Mutex // guards the fields below; never held while waiting
 	workloads map[string]*workload
 	order     []string
-	leaving   []*workload // removed, and not gone yet: only the status still tells of them
+	leaving   []*workload // removed but still running; listed only by Status
 	instances int
 	stopping  bool
 }
 
+// workload is a function and its replicas.
 type workload struct {
 	restarting bool // the last scale request was part of a restart
 
-	f        manifest.Function
-	wanted   int
-	revision uint64 // as last published; the status needs the revision after the ledger has forgotten the function
-	replicas map[int]*replica
-	shared   int  // a port that every replica wants, whatever it is given; 0: there is none
-	settled  bool // it was brought to what it has from its beginning
+	fn          manifest.Function
+	wanted      int
+	revision    uint64 // as last published; the status needs the revision after the ledger has forgotten the function
+	replicas    map[int]*replica
+	fixedPort   int  // the port that every replica binds regardless of PORT; 0 if none is known
+	initialized bool // startInitial has run
 	// replacing is set while all replicas are shutting down. No new one starts until they are gone, because it would
 	// read the files that they are still writing.
 	replacing bool
 	removed   bool // it is no longer published, although its processes may still run
 }
 
-// replica is one place of a workload: a process, its successors after crashes, and the waits between.
+// replica is one slot of a workload. It outlives the processes that fill it, one after another, after
+// crashes.
 type replica struct {
 	name  string
 	index int
-	stop  chan struct{} // closed once: told to stop
-	gone  chan struct{} // closed when its last process has exited
+	stop  chan struct{} // closed to request a stop
+	done  chan struct{} // closed when its last process has exited
 	// drain is how long open requests may take between stop and the shutdown. It is set before stop is closed.
 	drain time.Duration
 
 	// Guarded by Fleet.mu.
 	published wire.LocalReplica
 	process   *process.Process // the last one that was started
-	shown     bool             // a process was started or could not be: from then on watchers see it
+	visible   bool             // published to watchers; set once a start was attempted
 	stopping  bool
 
-	// logged is the last obstacle to its start that the log has. Only its own goroutine uses it.
-	logged string
+	// loggedProblem is the last startup problem that was logged. Only the replica's goroutine uses it.
+	loggedProblem string
 }
 
 func newReplica(name string, index int) *replica {
-	return &replica{name: name, index: index, stop: make(chan struct{}), gone: make(chan struct{})}
+	return &replica{name: name, index: index, stop: make(chan struct{}), done: make(chan struct{})}
 }
 
 // requestStop tells the replica to shut down. Fleet.mu is held.
@@ -90,19 +96,19 @@ func (r *replica) requestStop() {
 	close(r.stop)
 }
 
-// New makes the workloads, with nothing running.
+// New returns a Fleet for the functions. Nothing runs until Start is called.
 func New(o Options, functions []manifest.Function) *Fleet {
 	// Scalers end with this program, so no scaler remembers a revision of an earlier fleet.
-	f := &Fleet{o: o, ledger: ledger.NewFunctions(o.Log, 0), workloads: map[string]*workload{}}
+	f := &Fleet{opts: o, ledger: ledger.NewFunctions(o.Log, 0), workloads: map[string]*workload{}}
 	for _, fn := range functions {
-		f.know(fn)
+		f.register(fn)
 	}
 	return f
 }
 
-// know publishes a function of which nothing runs yet. The lock is held, or the fleet is not shared yet.
-func (f *Fleet) know(fn manifest.Function) *workload {
-	w := &workload{f: fn, replicas: map[int]*replica{}}
+// register adds and publishes a function without replicas. f.mu must be held, unless f is not shared yet.
+func (f *Fleet) register(fn manifest.Function) *workload {
+	w := &workload{fn: fn, replicas: map[int]*replica{}}
 	f.workloads[fn.Name] = w
 	at, _ := slices.BinarySearch(f.order, fn.Name)
 	f.order = slices.Insert(f.order, at, fn.Name)
@@ -110,7 +116,7 @@ func (f *Fleet) know(fn manifest.Function) *workload {
 	return w
 }
 
-// Start brings every function to its ReplicasMin, and begins to look after those that somebody else runs.
+// Start scales every function to its ReplicasMin, and begins to monitor those that run elsewhere (debugUrl).
 func (f *Fleet) Start() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -119,27 +125,27 @@ func (f *Fleet) Start() {
 	}
 }
 
-// startInitial brings a function to what it has from its beginning, once. The lock is held.
+// startInitial starts the initial replicas of a function, once. f.mu must be held.
 func (f *Fleet) startInitial(w *workload) {
-	if w.settled { // it came before Start
+	if w.initialized { // it was added before Start
 		return
 	}
-	w.settled = true
+	w.initialized = true
 	switch {
-	case w.f.DebugURL != "":
+	case w.fn.DebugURL != "":
 		w.wanted = 1
-		r := newReplica(w.f.Name+"-debug", 0)
+		r := newReplica(w.fn.Name+"-debug", 0)
 		w.replicas[0] = r
 		f.replicas.Go(func() { f.runDebug(w, r) })
 		f.publish(w)
-	case len(w.f.Spec.DependsOn) > 0: // the scaler starts it, once its dependencies are ready
-	case f.o.Paused != nil && f.o.Paused(w.f.Name): // the scaler starts it, once it is resumed
-	case w.f.Spec.ReplicasMin > 0:
-		f.setWanted(w, w.f.Spec.ReplicasMin, nil)
+	case len(w.fn.Spec.DependsOn) > 0: // the scaler starts it, once its dependencies are ready
+	case f.opts.Paused != nil && f.opts.Paused(w.fn.Name): // the scaler starts it, once it is resumed
+	case w.fn.Spec.ReplicasMin > 0:
+		f.setWanted(w, w.fn.Spec.ReplicasMin, nil)
 	}
 }
 
-// Scale sets the number of replicas under an epoch and a revision.
+// Scale sets the number of replicas, if the request's epoch and revision are current.
 func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -149,14 +155,15 @@ func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	}
 	change, err := f.ledger.AdmitScale(s)
 	if change {
-		f.o.Log.Info("a function is scaled", "fn", s.Function, "from", w.wanted, "to", s.Replicas, "epoch", s.Epoch)
+		f.opts.Log.Info("scaling function", "fn", s.Function, "from", w.wanted, "to", s.Replicas, "epoch", s.Epoch)
 		w.restarting = s.End
 		f.setWanted(w, s.Replicas, s.Victims)
 	}
 	return f.ledger.Scaled(s.Function), err
 }
 
-// Wake raises 0 to ReplicasAtStart, at least 1. A function that has replicas already is a success.
+// Wake scales a function from zero to ReplicasAtStart, or at least 1. It succeeds without a change if the
+// function already has replicas.
 func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -164,20 +171,21 @@ func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	if w != nil && f.stopping {
 		return f.ledger.Scaled(s.Function), fmt.Errorf("waking %s: %w", s.Function, localapi.ErrStopping)
 	}
-	sleeps, err := f.ledger.AdmitWake(s)
-	if sleeps {
-		n := max(1, w.f.Spec.ReplicasAtStart)
-		f.o.Log.Info("a function is woken", "fn", s.Function, "to", n)
+	asleep, err := f.ledger.AdmitWake(s)
+	if asleep {
+		n := max(1, w.fn.Spec.ReplicasAtStart)
+		f.opts.Log.Info("waking function", "fn", s.Function, "to", n)
 		f.setWanted(w, n, nil)
 	}
 	return f.ledger.Scaled(s.Function), err
 }
 
-// setWanted starts the lowest free indexes, or stops the victims first and then the highest. The lock is held.
+// setWanted scales a workload to n replicas. New ones take the lowest free indexes; chooseToStop picks those
+// to stop. f.mu must be held.
 func (f *Fleet) setWanted(w *workload, n int, victims []string) {
 	w.wanted = n
-	live := w.live()
-	for _, r := range choose(live, len(live)-n, victims) {
+	live := w.activeReplicas()
+	for _, r := range chooseToStop(live, len(live)-n, victims) {
 		r.requestStop()
 	}
 	w.replacing = w.replacing || n == 0
@@ -191,21 +199,21 @@ func (f *Fleet) startMissing(w *workload) {
 	if w.replacing || w.removed || f.stopping {
 		return
 	}
-	for index, live := 0, len(w.live()); live < w.wanted; index++ {
+	for index, live := 0, len(w.activeReplicas()); live < w.wanted; index++ {
 		if w.replicas[index] != nil {
 			continue // also one that is still stopping: its name is not free yet
 		}
-		r := newReplica(fmt.Sprintf("fn-%s-%d", w.f.Name, index), index)
+		r := newReplica(fmt.Sprintf("fn-%s-%d", w.fn.Name, index), index)
 		w.replicas[index] = r
 		live++
-		f.replicas.Go(func() { f.run(w, r) })
+		f.replicas.Go(func() { f.runReplica(w, r) })
 	}
 }
 
-// live are the replicas that were not told to stop, by index.
-func (w *workload) live() []*replica {
+// activeReplicas returns the replicas that were not asked to stop, by index.
+func (w *workload) activeReplicas() []*replica {
 	var live []*replica
-	for _, r := range w.sorted() {
+	for _, r := range w.sortedReplicas() {
 		if !r.stopping {
 			live = append(live, r)
 		}
@@ -213,12 +221,12 @@ func (w *workload) live() []*replica {
 	return live
 }
 
-func (w *workload) sorted() []*replica {
+func (w *workload) sortedReplicas() []*replica {
 	return slices.SortedFunc(maps.Values(w.replicas), func(a, b *replica) int { return a.index - b.index })
 }
 
-// choose picks n of live to stop: victims by name first, then from the highest index down.
-func choose(live []*replica, n int, victims []string) []*replica {
+// chooseToStop picks n of live to stop: victims by name first, then from the highest index down.
+func chooseToStop(live []*replica, n int, victims []string) []*replica {
 	var chosen []*replica
 	for _, name := range victims {
 		for _, r := range live {
@@ -235,65 +243,66 @@ func choose(live []*replica, n int, victims []string) []*replica {
 	return chosen[:max(0, min(n, len(chosen)))]
 }
 
-// change alters what is told of a replica and publishes its workload. A replica told to stop keeps that state.
-func (f *Fleet) change(w *workload, r *replica, alter func(*wire.LocalReplica)) {
+// updateReplica changes the published state of a replica and publishes its workload. A stopping replica stays
+// in the state LocalStopping.
+func (f *Fleet) updateReplica(w *workload, r *replica, update func(*wire.LocalReplica)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	alter(&r.published)
-	r.published.HealthPath = w.f.Health.Path
+	update(&r.published)
+	r.published.HealthPath = w.fn.Health.Path
 	if r.published.Health != nil {
 		r.published.HealthPath = r.published.Health.Path
 	}
-	r.shown = true
+	r.visible = true
 	if r.stopping {
 		r.published.State = wire.LocalStopping
 	}
 	f.publish(w)
 }
 
-// gone forgets a replica whose last process has ended.
-func (f *Fleet) gone(w *workload, r *replica) {
+// removeReplica removes a replica whose last process has exited, and starts a replacement if one is needed.
+func (f *Fleet) removeReplica(w *workload, r *replica) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(w.replicas, r.index)
-	close(r.gone)
+	close(r.done)
 	f.startMissing(w)
 	f.publish(w)
 }
 
-// instance is a new name for one start of one process.
-func (f *Fleet) instance(pid int) string {
+// newInstanceID returns a unique ID for one start of a process.
+func (f *Fleet) newInstanceID(pid int) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.instances++
 	return fmt.Sprintf("%d-%d", f.instances, pid)
 }
 
-// SetComponent tells watchers about one of our own processes.
+// SetComponent publishes the state of a supervised process that is not a replica.
 func (f *Fleet) SetComponent(p wire.LocalComponent) { f.ledger.PublishComponent(p) }
 
-// Status lists everything.
+// Status returns all components and workloads.
 func (f *Fleet) Status() ([]wire.LocalComponent, []wire.LocalWorkload) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	workloads := make([]wire.LocalWorkload, 0, len(f.order))
 	for _, name := range f.order {
-		workloads = append(workloads, f.workload(f.workloads[name]))
+		workloads = append(workloads, f.describeWorkload(f.workloads[name]))
 	}
 	for _, w := range f.leaving {
-		workloads = append(workloads, f.workload(w))
+		workloads = append(workloads, f.describeWorkload(w))
 	}
 	return f.ledger.Components(), workloads
 }
 
-func (f *Fleet) workload(w *workload) wire.LocalWorkload {
+func (f *Fleet) describeWorkload(w *workload) wire.LocalWorkload {
 	out := wire.LocalWorkload{
-		Name: w.f.Name, Namespace: f.o.Namespace, Annotations: w.f.Annotations,
-		Wanted: w.wanted, Revision: w.revision, Fixed: w.f.DebugURL != "", Replicas: []wire.LocalReplica{},
+		Name: w.fn.Name, Namespace: f.opts.Namespace, Annotations: w.fn.Annotations,
+		Wanted: w.wanted, Revision: w.revision, Fixed: w.fn.DebugURL != "", Replicas: []wire.LocalReplica{},
 		Restarting: w.restarting && w.wanted == 0,
 	}
-	for _, r := range w.sorted() {
-		if r.shown {
+	for _, r := range w.sortedReplicas() {
+		if r.visible {
 			out.Replicas = append(out.Replicas, r.published)
 		}
 	}

@@ -27,34 +27,34 @@ import (
 
 // One host for all tests: it reaps every child of this program.
 var (
-	host   *process.Host
-	folder string
-	demo   string // the demo function's program
-	spare  *ports.Range
+	host      *process.Host
+	testDir   string
+	demo      string // the demo function's program
+	testPorts *ports.Range
 )
 
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
 
 func testMain(m *testing.M) int {
 	var err error
-	if folder, err = os.MkdirTemp("", "fleet"); err != nil {
+	if testDir, err = os.MkdirTemp("", "fleet"); err != nil {
 		panic(err)
 	}
-	defer os.RemoveAll(folder)
-	demo = filepath.Join(folder, "demo-function")
+	defer os.RemoveAll(testDir)
+	demo = filepath.Join(testDir, "demo-function")
 	if out, err := exec.Command("go", "build", "-o", demo, "../../../local/demo-function").CombinedOutput(); err != nil {
 		panic(fmt.Sprintf("building the demo function: %v\n%s", err, out))
 	}
 	for _, name := range []string{"pids", "logs"} {
-		if err := os.Mkdir(filepath.Join(folder, name), 0o700); err != nil {
+		if err := os.Mkdir(filepath.Join(testDir, name), 0o700); err != nil {
 			panic(err)
 		}
 	}
-	host, err = process.NewHost(process.Options{StateDir: folder, PidDir: filepath.Join(folder, "pids"), LogDir: filepath.Join(folder, "logs"), Log: slog.New(slog.DiscardHandler)})
+	host, err = process.NewHost(process.Options{StateDir: testDir, PidDir: filepath.Join(testDir, "pids"), LogDir: filepath.Join(testDir, "logs"), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		panic(err)
 	}
-	spare = ports.NewRange(19000, 19399)
+	testPorts = ports.NewRange(19000, 19399)
 	code := m.Run()
 	if err := host.Close(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -63,8 +63,8 @@ func testMain(m *testing.M) int {
 	return code
 }
 
-// bundle is a fleet with one function and a watch on it.
-type bundle struct {
+// fleetFixture is a fleet with one function, and a watch that records the function's states.
+type fleetFixture struct {
 	t     *testing.T
 	fleet *Fleet
 	watch *localapi.Watcher
@@ -73,30 +73,30 @@ type bundle struct {
 	seen  []wire.LocalWorkload
 }
 
-// setup starts a fleet with one function of the demo program; alter may change it.
-func setup(t *testing.T, alter func(*manifest.Function, *Options)) *bundle {
+// newFixture starts a fleet with one function that runs the demo program. configure may be nil.
+func newFixture(t *testing.T, configure func(*manifest.Function, *Options)) *fleetFixture {
 	t.Helper()
 	f := manifest.Function{
-		Name: strings.ToLower(fmt.Sprintf("f%x", time.Now().UnixNano())), Command: []string{demo}, Dir: folder,
+		Name: strings.ToLower(fmt.Sprintf("f%x", time.Now().UnixNano())), Command: []string{demo}, Dir: testDir,
 		Health: function.Health{Path: "/health", Period: time.Second, Timeout: 2 * time.Second, StartupTimeout: time.Minute},
 		Spec:   function.Specification{ReplicasAtStart: 2, ProbeEarly: true},
 	}
 	f.Shutdown.Timeout = 5 * time.Second
-	o := Options{Namespace: "test", Host: host, Ports: spare, Environ: os.Environ(), URL: "http://127.0.0.1:1", Log: slog.New(slog.DiscardHandler)}
-	if alter != nil {
-		alter(&f, &o)
+	o := Options{Namespace: "test", Host: host, Ports: testPorts, Environ: os.Environ(), URL: "http://127.0.0.1:1", Log: slog.New(slog.DiscardHandler)}
+	if configure != nil {
+		configure(&f, &o)
 	}
-	b := &bundle{t: t, fleet: New(o, []manifest.Function{f}), name: f.Name}
+	b := &fleetFixture{t: t, fleet: New(o, []manifest.Function{f}), name: f.Name}
 	b.watch = b.fleet.Watch()
 	for _, line := range b.watch.First {
-		b.take(line)
+		b.applyEvent(line)
 	}
 	b.fleet.Start()
 	t.Cleanup(b.fleet.Stop)
 	return b
 }
 
-func (b *bundle) take(line []byte) {
+func (b *fleetFixture) applyEvent(line []byte) {
 	var e wire.LocalEvent
 	if err := json.Unmarshal(line, &e); err != nil {
 		b.t.Fatalf("event %q: %v", line, err)
@@ -107,8 +107,8 @@ func (b *bundle) take(line []byte) {
 	}
 }
 
-// await follows the watch until ok says so.
-func (b *bundle) await(what string, ok func(wire.LocalWorkload) bool) {
+// waitFor applies events until ok accepts the state.
+func (b *fleetFixture) waitFor(what string, ok func(wire.LocalWorkload) bool) {
 	b.t.Helper()
 	deadline := time.After(20 * time.Second)
 	for !ok(b.state) {
@@ -117,15 +117,15 @@ func (b *bundle) await(what string, ok func(wire.LocalWorkload) bool) {
 			if !open {
 				b.t.Fatalf("waiting for %s: the watch was cut", what)
 			}
-			b.take(line)
+			b.applyEvent(line)
 		case <-deadline:
 			b.t.Fatalf("waiting for %s: the state is %+v", what, b.state)
 		}
 	}
 }
 
-// names lists the replicas in a state.
-func names(w wire.LocalWorkload, state string) []string {
+// indexesInState returns the index of each replica that is in the given state.
+func indexesInState(w wire.LocalWorkload, state string) []string {
 	var out []string
 	for _, r := range w.Replicas {
 		if r.State == state {
@@ -135,13 +135,14 @@ func names(w wire.LocalWorkload, state string) []string {
 	return out
 }
 
-func ready(indexes ...string) func(wire.LocalWorkload) bool {
+// exactlyReady returns a condition that holds if the workload has just these replicas, and all are ready.
+func exactlyReady(indexes ...string) func(wire.LocalWorkload) bool {
 	return func(w wire.LocalWorkload) bool {
-		return slices.Equal(names(w, wire.LocalReady), indexes) && len(w.Replicas) == len(indexes)
+		return slices.Equal(indexesInState(w, wire.LocalReady), indexes) && len(w.Replicas) == len(indexes)
 	}
 }
 
-func (b *bundle) scale(n int, epoch uint64, victims ...string) {
+func (b *fleetFixture) scale(n int, epoch uint64, victims ...string) {
 	b.t.Helper()
 	_, workloads := b.fleet.Status()
 	scaled, err := b.fleet.Scale(wire.LocalScale{Function: b.name, Replicas: n, Epoch: epoch, IfRevision: workloads[0].Revision, Victims: victims})
@@ -150,41 +151,43 @@ func (b *bundle) scale(n int, epoch uint64, victims ...string) {
 	}
 }
 
-func TestScalingStopsVictimsThenTheHighestAndFillsTheLowestFreePlaces(t *testing.T) {
+func TestScaleStopsVictimsThenHighestAndReusesLowestIndex(t *testing.T) {
 	t.Parallel()
-	b := setup(t, nil)
+	b := newFixture(t, nil)
 	b.scale(3, 1)
-	b.await("three ready", ready("0", "1", "2"))
+	b.waitFor("three ready", exactlyReady("0", "1", "2"))
 	b.scale(2, 1, "fn-"+b.name+"-0")
-	b.await("the victim gone", ready("1", "2"))
+	b.waitFor("the victim gone", exactlyReady("1", "2"))
 	b.scale(3, 1)
-	b.await("the free place filled", ready("0", "1", "2"))
+	b.waitFor("the free index reused", exactlyReady("0", "1", "2"))
 	b.scale(1, 1)
-	b.await("the highest gone", ready("0"))
+	b.waitFor("the highest gone", exactlyReady("0"))
 	b.scale(0, 1)
-	b.await("all gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 && w.Wanted == 0 })
+	b.waitFor("all gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 && w.Wanted == 0 })
 }
 
 // A replica that started next to its stopping predecessor would read data that has not been saved yet.
 func TestWakeWaitsForTheStoppingReplica(t *testing.T) {
 	t.Parallel()
-	b := setup(t, nil)
+	b := newFixture(t, nil)
 	b.scale(1, 1)
-	b.await("ready", ready("0"))
-	// A request that runs holds the process for as long as it takes.
+	b.waitFor("ready", exactlyReady("0"))
+	// An open request keeps the stopping process alive.
 	res, err := testkit.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/slow?ms=1500&early=1", b.state.Replicas[0].Port))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
 	b.scale(0, 1)
-	b.await("stopping", func(w wire.LocalWorkload) bool { return w.Wanted == 0 && len(names(w, wire.LocalStopping)) == 1 })
+	b.waitFor("stopping", func(w wire.LocalWorkload) bool {
+		return w.Wanted == 0 && len(indexesInState(w, wire.LocalStopping)) == 1
+	})
 	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name}); err != nil {
 		t.Fatal(err)
 	}
-	b.await("the successors", ready("0", "1"))
+	b.waitFor("the successors", exactlyReady("0", "1"))
 	for _, w := range b.seen {
-		if len(names(w, wire.LocalStopping)) > 0 && len(w.Replicas) > 1 {
+		if len(indexesInState(w, wire.LocalStopping)) > 0 && len(w.Replicas) > 1 {
 			t.Fatalf("a replica started while its predecessor was stopping: %+v", w.Replicas)
 		}
 	}
@@ -193,19 +196,20 @@ func TestWakeWaitsForTheStoppingReplica(t *testing.T) {
 	}
 }
 
-func TestAWakeRaisesZeroOnly(t *testing.T) {
+func TestWakeScalesOnlyFromZero(t *testing.T) {
 	t.Parallel()
-	b := setup(t, nil)
+	b := newFixture(t, nil)
 	first, err := b.fleet.Wake(wire.LocalWake{Function: b.name, IfRevision: b.state.Revision})
 	if err != nil || first.Wanted != 2 {
 		t.Fatalf("waking: %+v, %v", first, err)
 	}
-	// Another that heard the same wake, with the revision it saw before: what it wants is so already.
+	// A second scaler handles the same wake with the old revision. The function is already awake, so it
+	// succeeds.
 	again, err := b.fleet.Wake(wire.LocalWake{Function: b.name, IfRevision: b.state.Revision})
 	if err != nil || again != first {
 		t.Errorf("waking again: %+v, %v; want %+v", again, err, first)
 	}
-	b.await("ready", ready("0", "1"))
+	b.waitFor("ready", exactlyReady("0", "1"))
 	b.scale(0, 1)
 	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name, IfRevision: first.Revision}); !errors.Is(err, localapi.ErrConflict) {
 		t.Errorf("waking under an old revision: %v, want a conflict", err)
@@ -215,9 +219,9 @@ func TestAWakeRaisesZeroOnly(t *testing.T) {
 	}
 }
 
-func TestAnOldEpochAndAnOldRevisionChangeNothing(t *testing.T) {
+func TestScaleRejectsStaleEpochAndRevision(t *testing.T) {
 	t.Parallel()
-	b := setup(t, nil)
+	b := newFixture(t, nil)
 	b.scale(1, 7)
 	_, workloads := b.fleet.Status()
 	now := workloads[0]
@@ -239,96 +243,96 @@ func TestAnOldEpochAndAnOldRevisionChangeNothing(t *testing.T) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)
 		}
 		if !errors.Is(c.want, localapi.ErrUnknown) && (scaled.Wanted != 1 || scaled.Revision != now.Revision) {
-			t.Errorf("%s: the state %+v is not told", c.name, scaled)
+			t.Errorf("%s: returned %+v, want the current state", c.name, scaled)
 		}
 	}
 }
 
-func TestNoAddressIsToldBeforeTheReplicaListens(t *testing.T) {
+func TestAddressIsNotPublishedBeforeReplicaListens(t *testing.T) {
 	t.Parallel()
-	b := setup(t, func(f *manifest.Function, _ *Options) {
+	b := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasAtStart = 1
 		f.Environment = map[string]string{"START_DELAY_MS": "300"}
 	})
 	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name}); err != nil {
 		t.Fatal(err)
 	}
-	b.await("ready", ready("0"))
+	b.waitFor("ready", exactlyReady("0"))
 	for _, state := range b.seen {
 		for _, r := range state.Replicas {
 			if r.State != wire.LocalStarting {
 				continue
 			}
 			if r.PID == 0 || r.Instance == "" || (r.Host == "") != (r.Port == 0) {
-				t.Errorf("a starting replica is told as %+v", r)
+				t.Errorf("a starting replica was published as %+v", r)
 			}
 		}
 	}
 	if first := b.seen[2].Replicas[0]; first.Port != 0 {
-		t.Errorf("the first word of a replica has an address already: %+v", first)
+		t.Errorf("the first event of a replica already has an address: %+v", first)
 	}
 	if r := b.state.Replicas[0]; r.Port == 0 || r.Host != "127.0.0.1" || r.Health == nil || r.Health.Path != "/health" || !r.WasReady {
 		t.Errorf("it is ready as %+v", r)
 	}
 }
 
-// TestEdgesAskWhereTheFirstAnswerIsNotGood: they ask more often than this program does.
-func TestEdgesAskWhereTheFirstAnswerIsNotGood(t *testing.T) {
+// Edges probe more often than the supervisor, so they get the address before the replica is ready.
+func TestAddressIsPublishedWhenFirstProbeFailsOrIsSlow(t *testing.T) {
 	t.Parallel()
-	for name, path := range map[string]string{"it is not well": "/status/503", "it takes its time": "/slow?ms=300"} {
-		b := setup(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin, f.Health.Path = 1, path })
-		b.await(name+": an address", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 1 && w.Replicas[0].Port != 0 })
+	for name, path := range map[string]string{"responds with 503": "/status/503", "responds slowly": "/slow?ms=300"} {
+		b := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin, f.Health.Path = 1, path })
+		b.waitFor(name+": an address", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 1 && w.Replicas[0].Port != 0 })
 		if r := b.state.Replicas[0]; r.State != wire.LocalStarting || r.Health == nil || r.Health.Path != path {
-			t.Errorf("%s: told as %+v", name, r)
+			t.Errorf("%s: published as %+v", name, r)
 		}
 	}
 }
 
-func TestACrashedReplicaComesBackAsAnotherInstance(t *testing.T) {
+func TestCrashedReplicaRestartsAsNewInstance(t *testing.T) {
 	t.Parallel()
-	b := setup(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin = 1 })
-	b.await("ready at its minimum", ready("0"))
+	b := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin = 1 })
+	b.waitFor("ready at its minimum", exactlyReady("0"))
 	before := b.state.Replicas[0]
 	if err := syscall.Kill(before.PID, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	b.await("back-off", func(w wire.LocalWorkload) bool { return len(names(w, wire.LocalBackoff)) == 1 })
+	b.waitFor("back-off", func(w wire.LocalWorkload) bool { return len(indexesInState(w, wire.LocalBackoff)) == 1 })
 	if r := b.state.Replicas[0]; r.Port != 0 || r.PID != 0 || !strings.Contains(r.Detail, "killed") || r.WasReady {
-		t.Errorf("a dead replica is told as %+v", r)
+		t.Errorf("a dead replica was published as %+v", r)
 	}
-	b.await("ready again", ready("0"))
+	b.waitFor("ready again", exactlyReady("0"))
 	if after := b.state.Replicas[0]; after.Instance == before.Instance || after.PID == before.PID {
 		t.Errorf("the successor %+v looks like %+v", after, before)
 	}
 }
 
-func TestWithoutRestartTheDeadStayDeadUntilScaled(t *testing.T) {
+func TestNoRestartLeavesCrashedReplicaDown(t *testing.T) {
 	t.Parallel()
-	b := setup(t, func(f *manifest.Function, o *Options) { f.Spec.ReplicasMin, o.NoRestart = 1, true })
-	b.await("ready", ready("0"))
+	b := newFixture(t, func(f *manifest.Function, o *Options) { f.Spec.ReplicasMin, o.NoRestart = 1, true })
+	b.waitFor("ready", exactlyReady("0"))
 	if err := syscall.Kill(b.state.Replicas[0].PID, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	b.await("dead", func(w wire.LocalWorkload) bool { return len(names(w, wire.LocalBackoff)) == 1 })
+	b.waitFor("dead", func(w wire.LocalWorkload) bool { return len(indexesInState(w, wire.LocalBackoff)) == 1 })
 	if detail := b.state.Replicas[0].Detail; !strings.Contains(detail, "--no-restart") {
 		t.Errorf("the reason is %q", detail)
 	}
 	b.scale(0, 1)
-	b.await("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
+	b.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
 }
 
-func TestTheLastLineOfAProgramIsItsReasonToEnd(t *testing.T) {
+func TestCrashDetailQuotesLastOutputLine(t *testing.T) {
 	t.Parallel()
-	b := setup(t, func(f *manifest.Function, _ *Options) {
+	b := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasMin, f.Command = 1, []string{"sh", "-c", "echo starting; echo no such book >&2; exit 3"}
 	})
-	b.await("a crash", func(w wire.LocalWorkload) bool { return len(names(w, wire.LocalBackoff)) == 1 })
+	b.waitFor("a crash", func(w wire.LocalWorkload) bool { return len(indexesInState(w, wire.LocalBackoff)) == 1 })
 	if detail := b.state.Replicas[0].Detail; !strings.HasPrefix(detail, `exit status 3 after "no such book"; crash `) {
 		t.Errorf("the reason is %q", detail)
 	}
 }
 
-func TestPythonPrintsAtOnceUnlessItIsToldOtherwise(t *testing.T) {
+func TestPythonIsUnbufferedByDefault(t *testing.T) {
 	for _, c := range []struct {
 		shell   []string
 		written map[string]string
@@ -338,16 +342,16 @@ func TestPythonPrintsAtOnceUnlessItIsToldOtherwise(t *testing.T) {
 		{[]string{"PYTHONUNBUFFERED="}, nil, "PYTHONUNBUFFERED="},
 		{[]string{"PYTHONUNBUFFERED=1"}, map[string]string{"PYTHONUNBUFFERED": "0"}, "PYTHONUNBUFFERED=0"},
 	} {
-		if got := environment(c.shell, c.written); !slices.Equal(got, []string{c.want}) {
+		if got := mergeEnv(c.shell, c.written); !slices.Equal(got, []string{c.want}) {
 			t.Errorf("shell %q, manifest %v: %q, want %s", c.shell, c.written, got, c.want)
 		}
 	}
 }
 
-func TestAProgramThatCannotStartIsToldAndTriedAgain(t *testing.T) {
+func TestStartFailureIsReportedAndRetried(t *testing.T) {
 	t.Parallel()
-	b := setup(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin, f.Command = 1, []string{"./nothing-here"} })
-	b.await("the second crash", func(w wire.LocalWorkload) bool {
+	b := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin, f.Command = 1, []string{"./nothing-here"} })
+	b.waitFor("the second crash", func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "crash 2")
 	})
 	if !strings.Contains(b.state.Replicas[0].Detail, "nothing-here is not there") {
@@ -357,10 +361,10 @@ func TestAProgramThatCannotStartIsToldAndTriedAgain(t *testing.T) {
 
 func TestAReplicaThatNeverGetsReadyIsReplaced(t *testing.T) {
 	t.Parallel()
-	b := setup(t, func(f *manifest.Function, _ *Options) {
+	b := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasMin, f.Command, f.Health.StartupTimeout = 1, []string{"sleep", "1000"}, 300*time.Millisecond
 	})
-	b.await("given up", func(w wire.LocalWorkload) bool {
+	b.waitFor("given up", func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "not ready for 300ms")
 	})
 	if detail := b.state.Replicas[0].Detail; !strings.Contains(detail, "start timed out") || !strings.Contains(detail, "startupTimeoutSeconds") {
@@ -373,25 +377,21 @@ func TestGrandchildrenDieWithTheirReplica(t *testing.T) {
 	mark := fmt.Sprint(time.Now().UnixNano())
 	// One in the replica's group and one that left it (setsid).
 	script := "sleep 7" + mark[8:] + " & setsid sleep 8" + mark[8:] + " & exec " + demo
-	b := setup(t, func(f *manifest.Function, _ *Options) {
+	b := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasMin, f.Command = 1, []string{"sh", "-c", script}
 	})
-	b.await("ready", ready("0"))
-	if n := running(mark[8:]); n != 2 {
+	b.waitFor("ready", exactlyReady("0"))
+	if n := countSleeps(mark[8:]); n != 2 {
 		t.Fatalf("%d grandchildren run, want 2", n)
 	}
 	b.scale(0, 1)
-	b.await("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
-	for deadline := time.Now().Add(5 * time.Second); running(mark[8:]) > 0; {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d grandchildren outlive their replica", running(mark[8:]))
-		}
-		time.Sleep(time.Millisecond)
-	}
+	b.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
+	testkit.Eventually(t, 5*time.Second, "the grandchildren have exited", func() bool { return countSleeps(mark[8:]) == 0 })
 }
 
-// running counts sleeps whose argument ends with mark. (No ps here: the host reaps every child.)
-func running(mark string) int {
+// countSleeps counts the sleep processes whose argument ends with mark. It cannot run ps, because the host
+// reaps every child.
+func countSleeps(mark string) int {
 	found := 0
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, path := range lines {
@@ -406,16 +406,16 @@ func running(mark string) int {
 
 func TestTheShutdownHookIsPostedBeforeTheSignal(t *testing.T) {
 	t.Parallel()
-	b := setup(t, func(f *manifest.Function, _ *Options) {
+	b := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasMin, f.Shutdown.Path = 1, "/shutdown"
 	})
-	b.await("ready", ready("0"))
+	b.waitFor("ready", exactlyReady("0"))
 	name := b.state.Replicas[0].Name
 	b.scale(0, 1)
-	b.await("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
+	b.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
 	var log []byte
 	testkit.Eventually(t, 10*time.Second, "its last line is copied into its log", func() (copied bool) {
-		log, _ = os.ReadFile(filepath.Join(folder, "logs", name+".log"))
+		log, _ = os.ReadFile(filepath.Join(testDir, "logs", name+".log"))
 		return strings.Contains(string(log), "told to end")
 	})
 	if hook := strings.Index(string(log), "asked by the shutdown hook"); hook < 0 || hook > strings.Index(string(log), "told to end") {
@@ -425,29 +425,29 @@ func TestTheShutdownHookIsPostedBeforeTheSignal(t *testing.T) {
 
 func TestADebugURLGivesOneReplicaThatIsNeverScaled(t *testing.T) {
 	t.Parallel()
-	b := setup(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin = 1 })
-	b.await("something to point at", ready("0"))
+	b := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin = 1 })
+	b.waitFor("something to point at", exactlyReady("0"))
 	url := fmt.Sprintf("http://127.0.0.1:%d", b.state.Replicas[0].Port)
-	d := setup(t, func(f *manifest.Function, _ *Options) { f.Name, f.DebugURL, f.Command = f.Name+"d", url, nil })
-	d.await("the virtual replica ready", func(w wire.LocalWorkload) bool {
+	d := newFixture(t, func(f *manifest.Function, _ *Options) { f.Name, f.DebugURL, f.Command = f.Name+"d", url, nil })
+	d.waitFor("the virtual replica ready", func(w wire.LocalWorkload) bool {
 		return w.Fixed && w.Wanted == 1 && len(w.Replicas) == 1 && w.Replicas[0].State == wire.LocalReady && w.Replicas[0].Name == d.name+"-debug"
 	})
 	if _, err := d.fleet.Scale(wire.LocalScale{Function: d.name, Replicas: 0, Epoch: 1, IfRevision: d.state.Revision}); !errors.Is(err, localapi.ErrInvalid) {
 		t.Errorf("scaling it: %v", err)
 	}
 	b.scale(0, 1)
-	d.await("its end seen", func(w wire.LocalWorkload) bool { return w.Replicas[0].State == wire.LocalNotReady })
+	d.waitFor("its end seen", func(w wire.LocalWorkload) bool { return w.Replicas[0].State == wire.LocalNotReady })
 }
 
-func TestRevisionsOnlyGrowAndAnUnchangedCountKeepsIts(t *testing.T) {
+func TestRevisionIsMonotonicAndUnchangedByNoOpScale(t *testing.T) {
 	t.Parallel()
-	b := setup(t, nil)
+	b := newFixture(t, nil)
 	b.scale(1, 1)
-	b.await("ready", ready("0"))
+	b.waitFor("ready", exactlyReady("0"))
 	before := b.state.Revision
 	b.scale(1, 1)
 	if _, workloads := b.fleet.Status(); workloads[0].Revision != before {
-		t.Errorf("asking for what is so already moved the revision from %d to %d", before, workloads[0].Revision)
+		t.Errorf("a no-op scale changed the revision from %d to %d", before, workloads[0].Revision)
 	}
 	last := uint64(0)
 	for _, w := range b.seen {
@@ -458,40 +458,40 @@ func TestRevisionsOnlyGrowAndAnUnchangedCountKeepsIts(t *testing.T) {
 	}
 }
 
-// TestOthersListenForAFunctionOnlyIfNobodyElseDoes: a container engine listens on the port that a function was given. What belongs to another function
-// is not called in its place.
-func TestOthersListenForAFunctionOnlyIfNobodyElseDoes(t *testing.T) {
+// A container engine may listen on a function's assigned port on its behalf. The socket of another function
+// must not be mistaken for such a proxy.
+func TestProxySocketIsAcceptedUnlessAnotherFunctionOwnsIt(t *testing.T) {
 	t.Parallel()
-	waiting := func() (*bundle, string) { // a function that does not listen, and the port that it was given
+	startNonListening := func() (*fleetFixture, string) { // also returns the assigned port
 		file := filepath.Join(t.TempDir(), "port")
-		b := setup(t, func(f *manifest.Function, _ *Options) {
+		b := newFixture(t, func(f *manifest.Function, _ *Options) {
 			f.Spec.ReplicasMin, f.Command = 1, []string{"sh", "-c", "echo $PORT >" + file + ".new; mv " + file + ".new " + file + "; exec sleep 1000"}
 			f.Health = function.Health{Period: 100 * time.Millisecond, Timeout: time.Second, StartupTimeout: time.Minute}
 		})
 		var port []byte
-		testkit.Eventually(t, 10*time.Second, "it begins", func() bool {
+		testkit.Eventually(t, 10*time.Second, "the process has started", func() bool {
 			port, _ = os.ReadFile(file)
 			return len(port) > 0
 		})
 		return b, strings.TrimSpace(string(port))
 	}
-	lent, port := waiting()
+	proxied, port := startNonListening()
 	engine, err := net.Listen("tcp", "127.0.0.1:"+port)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer engine.Close()
-	robbed, port := waiting()
-	thief := setup(t, func(f *manifest.Function, _ *Options) {
+	displaced, port := startNonListening()
+	squatter := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasMin, f.Command = 1, []string{"sh", "-c", "PORT=" + port + " exec " + demo}
 	})
-	thief.await("called where it listens", ready("0"))
-	if at := thief.state.Replicas[0]; fmt.Sprint(at.Port) != port || at.PortReason == "" {
+	squatter.waitFor("called where it listens", exactlyReady("0"))
+	if at := squatter.state.Replicas[0]; fmt.Sprint(at.Port) != port || at.PortReason == "" {
 		t.Errorf("it is called at %+v, and listens on %s", at, port)
 	}
-	lent.await("ready, for somebody listens for it", ready("0"))
-	robbed.await("the reason", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 1 && w.Replicas[0].Detail != "" })
-	if r := robbed.state.Replicas[0]; r.Port != 0 || r.State != wire.LocalStarting {
+	proxied.waitFor("ready through the proxy socket", exactlyReady("0"))
+	displaced.waitFor("the reason", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 1 && w.Replicas[0].Detail != "" })
+	if r := displaced.state.Replicas[0]; r.Port != 0 || r.State != wire.LocalStarting {
 		t.Errorf("another function is called in its place: %+v", r)
 	}
 }

@@ -16,328 +16,337 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-type followed int
+// monitorResult is the reason why monitor.run returned.
+type monitorResult int
 
 const (
-	followEnded    followed = iota // the process is gone
-	followStopped                  // told to stop
-	followHopeless                 // not ready for too long
-	followTaken                    // another program listens at its very address
+	processExited monitorResult = iota
+	stopRequested
+	readyTimedOut  // the process was not ready for too long
+	portConflicted // another program has the port that the process needs
 )
 
-// follower looks after one process of a replica, or after what somebody else runs for it: where it is called, and whether it is ready. Callers and
-// edges hear of no address before the process listens there.
-type follower struct {
-	f *Fleet
-	w *workload
-	r *replica
-	h *health
+// monitor tracks the address and the readiness of one process of a replica, or of the external process behind
+// a debugUrl. It never publishes an address before the process listens on it.
+type monitor struct {
+	fleet    *Fleet
+	workload *workload
+	replica  *replica
+	health   *healthState
 
-	host      string // where it is called
-	port      int    // 0: nowhere yet
-	reason    string // why there, for people
-	published bool   // edges know it
+	host       string // where it is called
+	port       int    // 0 until the process listens
+	portReason string // for the user: why the port differs from PORT
+	published  bool   // the current address has been published
 
-	// Of a process of ours; nil for what somebody else runs.
-	ears  *ears
-	site  site
-	ended <-chan struct{}
+	// These are set only for a process that the fleet started.
+	listeners *listenerTracker
+	selector  portSelector
+	exited    <-chan struct{}
 
-	begun     bool           // it was told that the process exists
-	all       time.Time      // when to look at all that it listens on, and not only for the port where it is expected
-	others    []ports.Socket // on which others listen
-	asked     ports.Socket   // by the question under way, to find out whether it is the right one; zero: that is known
-	taken     taken          // with followTaken
-	wants     taken          // what it wants, as far as it has said, while it goes on
-	looked    time.Time      // last look for what stands in the way, and what it found
-	found     string
-	complaint string // the last that was told
-	logged    bool   // one was
+	announced         bool           // the process was published, possibly without an address
+	nextFullScan      time.Time      // until then, only the expected ports are checked
+	foreign           []ports.Socket // sockets of other processes
+	candidate         ports.Socket   // being probed to see whether it is the right socket; zero if that is known
+	conflict          portConflict   // set when run returns portConflicted
+	suspectedConflict portConflict   // a conflict that the output of the running process points to
+	diagnosedAt       time.Time      // when diagnoseNoPort last computed diagnosis
+	diagnosis         string
+	lastProblem       string // the startup problem that was published last
+	problemLogged     bool
 
 	direct map[int]bool // cached results of servesDirectly
 }
 
-// quickStart is how long a process may take to listen before it is told that it exists. Most need no word of their own about that, and whoever waits
-// for them hears of their address the sooner.
-const quickStart = 50 * time.Millisecond
+// announceDelay is how long a process may take to listen before it is published without an address. Most
+// processes listen sooner, and skipping that extra event gets their address to waiting callers faster.
+const announceDelay = 50 * time.Millisecond
 
-// looksAtOne is how often only the port is looked at on which a process is expected, before everything is that it listens on.
-const looksAtOne = 5
+// pollsPerFullScan is how many polls check only the expected ports before one scans all sockets of the
+// process.
+const pollsPerFullScan = 5
 
-// errNowhere: the process listens nowhere where it could be called.
-var errNowhere = fmt.Errorf("it listens nowhere yet: %w", syscall.ECONNREFUSED)
+// errNotListening means that the process has no socket that could be dialed.
+var errNotListening = fmt.Errorf("it listens nowhere yet: %w", syscall.ECONNREFUSED)
 
-// run until something ends it.
-func (l *follower) run() followed {
-	ctx, cancel := context.WithCancel(context.Background()) // ends with this function, which waits for its question
-	var question sync.WaitGroup
-	defer question.Wait()
+// run monitors the process until it exits, is asked to stop, times out, or runs into a port conflict.
+func (m *monitor) run() monitorResult {
+	ctx, cancel := context.WithCancel(context.Background()) // run waits for its probe, so no parent is needed
+	var probes sync.WaitGroup
+	defer probes.Wait()
 	defer cancel()
-	answers := make(chan error, 1)
+	results := make(chan error, 1)
 	first := time.Duration(0)
 	switch {
-	case l.h.conf.None:
-		l.h.ready, l.h.was = true, true
-		l.tell(nil)
-	case l.h.late:
-		first = l.h.conf.Period
+	case m.health.conf.None:
+		m.health.ready, m.health.wasReady = true, true
+		m.publishReadiness(nil)
+	case m.health.periodicOnly:
+		first = m.health.conf.Period
 	}
 	timer := time.NewTimer(first)
 	defer timer.Stop()
-	asking := false
+	probing := false
 	var probedAt time.Time
 	var probedPort int
 	for {
 		var err error
 		select {
-		case <-l.r.stop:
-			return followStopped
-		case <-l.ended:
-			return followEnded
+		case <-m.replica.stop:
+			return stopRequested
+		case <-m.exited:
+			return processExited
 		case <-timer.C:
-			if asking {
-				l.address()
+			if probing {
+				m.publishAddress()
 				continue
 			}
 			var host string
 			var port int
 			now := time.Now()
-			host, port, err = l.where(now)
-			if port != 0 && l.h.guess {
-				err = l.h.protocols[port].cachedError(now)
+			host, port, err = m.locate(now)
+			if port != 0 && m.health.guessed {
+				err = m.health.protocols[port].cachedError(now)
 			}
-			if port != 0 && err == nil && !l.enough(now) && l.taken.port == 0 {
+			if port != 0 && err == nil && !m.readyWithoutProbe(now) && m.conflict.port == 0 {
 				probedAt, probedPort = now, port
-				ask := l.newProbe(now, host, port)
-				question.Go(func() {
-					ctx, cancel := context.WithTimeout(ctx, l.h.conf.Timeout)
+				runProbe := m.newProbe(now, host, port)
+				probes.Go(func() {
+					ctx, cancel := context.WithTimeout(ctx, m.health.conf.Timeout)
 					defer cancel()
-					answers <- ask(ctx)
+					results <- runProbe(ctx)
 				})
-				asking = true
-				timer.Reset(askEarly) // from then on edges ask, too
+				probing = true
+				timer.Reset(fastProbeInterval) // publish the address if the probe is slow, so that edges probe too
 				continue
 			}
-		case err = <-answers:
-			asking = false
-			l.recordProbe(probedAt, probedPort, err)
+		case err = <-results:
+			probing = false
+			m.recordProbe(probedAt, probedPort, err)
 		}
-		if l.taken.port != 0 {
-			return followTaken
+		if m.conflict.port != 0 {
+			return portConflicted
 		}
-		pause, hopeless := l.take(time.Now(), err)
-		if hopeless {
-			return followHopeless
+		pause, timedOut := m.handleResult(time.Now(), err)
+		if timedOut {
+			return readyTimedOut
 		}
 		timer.Reset(pause)
 	}
 }
 
-// enough says whether it is ready because it listens, so that it need not be asked.
-func (l *follower) enough(now time.Time) bool {
-	return l.h.conf.None || l.ears != nil && l.asked.Port == 0 && l.h.dueCheck(now).Path == "" && l.h.conf.Port == 0 && !l.needsHold()
+// readyWithoutProbe reports whether a listening socket is enough to consider the process ready.
+func (m *monitor) readyWithoutProbe(now time.Time) bool {
+	return m.health.conf.None || m.listeners != nil && m.candidate.Port == 0 && m.health.dueCheck(now).Path == "" && m.health.conf.Port == 0 && !m.needsHold()
 }
 
-// where looks where the process is called, and tells edges of it. The port is 0 where it listens nowhere.
-func (l *follower) where(now time.Time) (host string, port int, err error) {
-	l.asked = ports.Socket{}
-	if l.ears == nil {
-		return l.host, l.port, nil
+// locate returns the address to probe, and adopts it unless it is only a candidate. It returns
+// errNotListening if there is none.
+func (m *monitor) locate(now time.Time) (host string, port int, err error) {
+	m.candidate = ports.Socket{}
+	if m.listeners == nil {
+		return m.host, m.port, nil
 	}
-	pause := l.h.listenPause(now)
-	if l.port == 0 && !l.h.late && now.Before(l.all) && !slices.ContainsFunc([]int{l.site.wanted(), l.site.before}, func(port int) bool { return port != 0 && ports.MayBeListening(port) }) {
-		return "", 0, errNowhere
+	pause := m.health.listenPollInterval(now)
+	if m.port == 0 && !m.health.periodicOnly && now.Before(m.nextFullScan) && !slices.ContainsFunc([]int{m.selector.expectedPort(), m.selector.previous}, func(port int) bool { return port != 0 && ports.MayBeListening(port) }) {
+		return "", 0, errNotListening
 	}
-	l.all = now.Add(looksAtOne * pause)
+	m.nextFullScan = now.Add(pollsPerFullScan * pause)
 	expected := 0
-	if l.port != 0 { // it may still open the port that it was given
-		expected = l.site.wanted()
+	if m.port != 0 { // it may still open its assigned port
+		expected = m.selector.expectedPort()
 	}
-	own, others, err := l.ears.sockets(pause/2, expected, l.port == 0 && now.Sub(l.h.since) > quietFor)
-	if err != nil { // nobody can say, so whoever answers counts
-		own, others = []ports.Socket{{IP: loopback, Port: l.site.wanted()}}, nil
+	own, others, err := m.listeners.scan(pause/2, expected, m.port == 0 && now.Sub(m.health.since) > problemReportDelay)
+	if err != nil { // sockets cannot be listed, so assume the expected port
+		own, others = []ports.Socket{{IP: loopback, Port: m.selector.expectedPort()}}, nil
 	}
-	l.others = others
-	c := l.site.find(now, own)
-	if c.at.Port == 0 {
-		if at, ok := l.ears.lent(l.site.wanted(), others, now); ok {
-			c = choice{at, true}
+	m.foreign = others
+	c := m.selector.selectSocket(now, own)
+	if c.socket.Port == 0 {
+		if socket, ok := m.listeners.findProxySocket(m.selector.expectedPort(), others, now); ok {
+			c = portChoice{socket, true}
 		}
 	}
 	switch {
-	case c.at.Port == 0:
-		l.port = 0
-		return "", 0, errNowhere
-	case !c.sure:
-		l.asked = c.at
-		return c.at.Host(), c.at.Port, nil
+	case c.socket.Port == 0:
+		m.port = 0
+		return "", 0, errNotListening
+	case !c.certain:
+		m.candidate = c.socket
+		return c.socket.Host(), c.socket.Port, nil
 	}
-	return l.moves(c.at)
+	return m.switchTo(c.socket)
 }
 
-// moves makes a socket the one that is called.
-func (l *follower) moves(to ports.Socket) (host string, port int, err error) {
+// switchTo adopts a socket as the replica's address. It records a conflict instead if an unrelated process
+// listens on the same address.
+func (m *monitor) switchTo(to ports.Socket) (host string, port int, err error) {
 	host, port = to.Host(), to.Port
-	if host == l.host && port == l.port {
+	if host == m.host && port == m.port {
 		return host, port, nil
 	}
-	if i := slices.IndexFunc(l.others, to.SharesAddress); i >= 0 {
-		if t := l.f.owner(&l.w.f, l.others[i]); !t.same {
-			l.taken = t
-			return "", 0, errNowhere
+	if i := slices.IndexFunc(m.foreign, to.SharesAddress); i >= 0 {
+		if t := m.fleet.conflictWith(&m.workload.fn, m.foreign[i]); !t.sibling {
+			m.conflict = t
+			return "", 0, errNotListening
 		}
 	}
-	l.retractOtherProtocol()
-	l.host, l.port, l.reason, l.published = host, port, "", false
-	if l.ears != nil && l.site.said == 0 && port != l.site.given {
-		l.reason = fmt.Sprintf("it listens there, and not on %d, the port in PORT", l.site.given)
-		if port != l.site.before {
-			l.f.o.Log.Info("a function is called where it listens, which is not the port in PORT", "fn", l.w.f.Name, "port", port)
+	m.retractOtherProtocol()
+	m.host, m.port, m.portReason, m.published = host, port, "", false
+	if m.listeners != nil && m.selector.declared == 0 && port != m.selector.assigned {
+		m.portReason = fmt.Sprintf("it listens there, and not on %d, the port in PORT", m.selector.assigned)
+		if port != m.selector.previous {
+			m.fleet.opts.Log.Info("function ignores PORT; using the port it listens on", "fn", m.workload.fn.Name, "port", port)
 		}
-		l.site.before = port
+		m.selector.previous = port
 	}
 	return host, port, nil
 }
 
-// address tells edges where it is called, and what they may ask there, if they do not know.
-func (l *follower) address() {
-	if !l.published && l.port != 0 {
-		l.f.change(l.w, l.r, l.states)
+// publishAddress publishes the replica's address and health check, unless that has been done.
+func (m *monitor) publishAddress() {
+	if !m.published && m.port != 0 {
+		m.fleet.updateReplica(m.workload, m.replica, m.fillAddress)
 	}
 }
 
-// states where it is called.
-func (l *follower) states(published *wire.LocalReplica) {
-	l.published = true
-	published.Host, published.Port, published.PortReason, published.Health = l.host, l.port, l.reason, l.edgeProbe()
+// fillAddress copies the address and health check into the published state, and marks them as published.
+func (m *monitor) fillAddress(published *wire.LocalReplica) {
+	m.published = true
+	published.Host, published.Port, published.PortReason, published.Health = m.host, m.port, m.portReason, m.edgeProbe()
 }
 
-// take an answer, or that there is nobody to ask. It says when to look again, and whether that is no use.
-func (l *follower) take(now time.Time, err error) (pause time.Duration, hopeless bool) {
-	h := l.h
+// handleResult processes the result of a probe, or errNotListening. It returns the pause before the next
+// check, and whether the process has been unready for too long.
+func (m *monitor) handleResult(now time.Time, err error) (pause time.Duration, timedOut bool) {
+	h := m.health
 	if h.conf.None {
-		l.address()
-		if l.port == 0 {
-			return h.listenPause(now), false
+		m.publishAddress()
+		if m.port == 0 {
+			return h.listenPollInterval(now), false
 		}
 		return h.conf.Period, false
 	}
-	if at := l.asked; at.Port != 0 && !errors.Is(err, errNowhere) {
-		if !speaks(err) {
-			l.site.turn++
-			return askEarly, false
+	if socket := m.candidate; socket.Port != 0 && !errors.Is(err, errNotListening) {
+		if !isHTTPResponse(err) {
+			m.selector.candidateIndex++
+			return fastProbeInterval, false
 		}
-		l.asked = ports.Socket{}
-		if _, _, err := l.moves(at); err != nil {
-			return askEarly, false
+		m.candidate = ports.Socket{}
+		if _, _, err := m.switchTo(socket); err != nil {
+			return fastProbeInterval, false
 		}
 	}
-	if l.acceptOtherProtocol() {
+	if m.acceptOtherProtocol() {
 		err = nil
 	}
-	if !h.was && l.port == l.site.before && !speaks(err) { // what was right at the last start need not be so now
-		l.site.before = 0
+	if !h.wasReady && m.port == m.selector.previous && !isHTTPResponse(err) { // the port of the previous start may be wrong now
+		m.selector.previous = 0
 	}
-	absent := h.guess && h.opened.IsZero() && probe.Missing(err)
-	switch guessed := h.guess; {
-	case h.giveUp(now, err):
-		l.f.o.Log.Info("a function has no /health: from now on it is ready when its port is open", "fn", l.w.f.Name)
-		l.learn(noHealth)
+	pathMissing := h.guessed && h.firstRejection.IsZero() && probe.Missing(err)
+	switch guessed := h.guessed; {
+	case h.fallBackToTCP(now, err):
+		m.fleet.opts.Log.Info("function has no /health; it is ready when its port is open", "fn", m.workload.fn.Name)
+		m.rememberHealthPath(healthPathAbsent)
 		err = nil
-	case err == nil && guessed && !h.was:
-		l.learn(hasHealth)
+	case err == nil && guessed && !h.wasReady:
+		m.rememberHealthPath(healthPathPresent)
 	}
 	switch {
-	case h.answer(now, err):
-		l.tell(err)
-	case absent: // one who asks is enough, so edges do not
-		l.f.change(l.w, l.r, func(published *wire.LocalReplica) { l.states(published); published.Health = nil })
+	case h.recordResult(now, err):
+		m.publishReadiness(err)
+	case pathMissing: // one prober is enough, so withhold the check from edges
+		m.fleet.updateReplica(m.workload, m.replica, func(published *wire.LocalReplica) { m.fillAddress(published); published.Health = nil })
 	default:
-		l.address()
-		l.complain(now, err)
+		m.publishAddress()
+		m.reportStartProblem(now, err)
 	}
-	if l.ended != nil && h.hopeless(now) {
-		if l.port == 0 || !ports.HasConnections(l.port) {
+	if m.exited != nil && h.isTimedOut(now) {
+		if m.port == 0 || !ports.HasConnections(m.port) {
 			return 0, true
 		}
 		return h.conf.Period, false
 	}
-	if errors.Is(err, errNowhere) {
-		if !l.begun && now.Sub(h.since) > quickStart {
-			l.f.change(l.w, l.r, func(*wire.LocalReplica) { l.begun = true })
+	if errors.Is(err, errNotListening) {
+		if !m.announced && now.Sub(h.since) > announceDelay {
+			m.fleet.updateReplica(m.workload, m.replica, func(*wire.LocalReplica) { m.announced = true })
 		}
-		return h.listenPause(now), false
+		return h.listenPollInterval(now), false
 	}
-	return h.pause(now), false
+	return h.probeInterval(now), false
 }
 
-// speaks says whether an answer shows that its port is one for callers. A debugger answers a question for a path with 400, and databases nothing.
-func speaks(err error) bool {
+// isHTTPResponse reports whether a probe result shows a port that serves callers. A debugger's port responds
+// with 400, and a database does not speak HTTP.
+func isHTTPResponse(err error) bool {
 	var status *probe.StatusError
 	return err == nil || errors.As(err, &status) && status.Code != 400
 }
 
-// learn remembers for the next starts whether the function has a /health.
-func (l *follower) learn(health string) {
-	l.f.o.Habits.learn(&l.w.f, func(h *habit) { h.Health = health })
+// rememberHealthPath caches for later starts whether the function serves /health.
+func (m *monitor) rememberHealthPath(health string) {
+	m.fleet.opts.Discovery.update(&m.workload.fn, func(h *discovered) { h.Health = health })
 }
 
-// tell edges that it is ready, or why it is not any more.
-func (l *follower) tell(err error) {
-	l.f.change(l.w, l.r, func(published *wire.LocalReplica) {
-		if l.port != 0 {
-			l.states(published)
+// publishReadiness publishes that the replica is ready, or the error that made it unready.
+func (m *monitor) publishReadiness(err error) {
+	m.fleet.updateReplica(m.workload, m.replica, func(published *wire.LocalReplica) {
+		if m.port != 0 {
+			m.fillAddress(published)
 		}
-		published.WasReady = l.h.was
+		published.WasReady = m.health.wasReady
 		published.State, published.Detail = wire.LocalReady, ""
-		if !l.h.ready {
+		if !m.health.ready {
 			published.State, published.Detail = wire.LocalNotReady, err.Error()
 		}
 	})
-	if err == nil && l.ears != nil && l.site.said == 0 && l.port != 0 {
-		l.f.o.Habits.learn(&l.w.f, func(h *habit) {
-			h.Port = l.port
-			if l.port == l.site.given {
+	if err == nil && m.listeners != nil && m.selector.declared == 0 && m.port != 0 {
+		m.fleet.opts.Discovery.update(&m.workload.fn, func(h *discovered) {
+			h.Port = m.port
+			if m.port == m.selector.assigned {
 				h.Port = 0
 			}
 		})
 	}
 }
 
-// complain tells people what stands in the way of a start that takes long. The log has it once, and has nothing of a program that only takes its time.
-func (l *follower) complain(now time.Time, err error) {
-	text := l.h.complaint(now, err)
-	if errors.Is(err, errNowhere) && text != "" {
-		text = l.nowhere(now)
+// reportStartProblem publishes why a slow start is not finishing. It logs at most one problem per process,
+// and none for a process that just takes a few seconds to listen.
+func (m *monitor) reportStartProblem(now time.Time, err error) {
+	text := m.health.describeProblem(now, err)
+	if errors.Is(err, errNotListening) && text != "" {
+		text = m.diagnoseNoPort(now)
 	}
-	if g := l.h.protocols[l.port]; text == "" || g.suspect() && !g.notHTTP { // the guess is about to end
+	if g := m.health.protocols[m.port]; text == "" || g.isSuspect() && !g.notHTTP { // the protocol is about to be determined
 		return
 	}
-	if !l.logged && (text != noPort || now.Sub(l.h.since) > takesLong) {
-		l.logged, l.r.logged = true, text
-		l.f.o.Log.Warn("a function is not ready yet", "replica", l.r.name, "reason", text)
+	if !m.problemLogged && (text != problemNoPort || now.Sub(m.health.since) > slowStartAfter) {
+		m.problemLogged, m.replica.loggedProblem = true, text
+		m.fleet.opts.Log.Warn("function is not ready yet", "replica", m.replica.name, "reason", text)
 	}
-	if text != l.complaint {
-		l.complaint = text
-		l.f.change(l.w, l.r, func(published *wire.LocalReplica) { published.Detail = text })
+	if text != m.lastProblem {
+		m.lastProblem = text
+		m.fleet.updateReplica(m.workload, m.replica, func(published *wire.LocalReplica) { published.Detail = text })
 	}
 }
 
-// noPort is said of a process that has opened none. Many need seconds for that, and some never do: from takesLong on the log has it.
+// problemNoPort is the problem of a process that does not listen yet. Many need seconds for that, so it is
+// logged only after slowStartAfter.
 const (
-	noPort    = "it listens on no port yet"
-	takesLong = 10 * time.Second
+	problemNoPort  = "it listens on no port yet"
+	slowStartAfter = 10 * time.Second
 )
 
-// nowhere says why a process is not called yet, for people. It looks once a second.
-func (l *follower) nowhere(now time.Time) string {
-	if now.Sub(l.looked) < time.Second {
-		return l.found
+// diagnoseNoPort explains to the user why the process has no address yet. It recomputes the explanation at
+// most once a second.
+func (m *monitor) diagnoseNoPort(now time.Time) string {
+	if now.Sub(m.diagnosedAt) < time.Second {
+		return m.diagnosis
 	}
-	l.looked, l.found = now, noPort
-	own, _, err := l.ears.sockets(time.Second, 0, true)
+	m.diagnosedAt, m.diagnosis = now, problemNoPort
+	own, _, err := m.listeners.scan(time.Second, 0, true)
 	if err != nil {
-		return l.found
+		return m.diagnosis
 	}
 	var open []string
 	for _, s := range own {
@@ -345,19 +354,19 @@ func (l *follower) nowhere(now time.Time) string {
 			open = append(open, port)
 		}
 	}
-	t := l.f.inTheWay(&l.w.f, l.ears.process.CurrentTail(), len(own) == 0)
-	if t.same && strings.HasPrefix(t.by, l.r.name+" ") { // it has opened the port since its sockets were read
-		return l.found
+	t := m.fleet.detectConflict(&m.workload.fn, m.listeners.process.CurrentTail(), len(own) == 0)
+	if t.sibling && strings.HasPrefix(t.holder, m.replica.name+" ") { // it has opened the port since its sockets were read
+		return m.diagnosis
 	}
-	if l.wants.port != 0 && t.port == 0 && len(own) == 0 { // some wait for ever, as nodemon for a change of a file
-		l.taken = l.wants
+	if m.suspectedConflict.port != 0 && t.port == 0 && len(own) == 0 { // some never exit: nodemon waits for a file change
+		m.conflict = m.suspectedConflict
 	}
-	l.wants = t
+	m.suspectedConflict = t
 	if t.port != 0 {
-		l.found = t.String()
-	} else if l.site.said != 0 && len(open) > 0 {
-		l.found = fmt.Sprintf("it listens on %s, and not on %d, which %s names: write where it listens, or leave that out",
-			strings.Join(open, " and "), l.site.said, function.AnnotationPort)
+		m.diagnosis = t.String()
+	} else if m.selector.declared != 0 && len(open) > 0 {
+		m.diagnosis = fmt.Sprintf("it listens on %s, and not on %d, which %s names: write where it listens, or leave that out",
+			strings.Join(open, " and "), m.selector.declared, function.AnnotationPort)
 	}
-	return l.found
+	return m.diagnosis
 }

@@ -17,90 +17,91 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// Habits are what functions have shown of themselves, kept in a file so that the next start of the stack need not find out again. Nil: nothing is
-// remembered.
-type Habits struct {
+// DiscoveryCache remembers the port and the health check that were discovered for each function. It is stored
+// in a file, so that the next start of the stack can skip the discovery. A nil cache remembers nothing.
+type DiscoveryCache struct {
 	path string
 	log  *slog.Logger
 
-	mu sync.Mutex // guards what follows
-	of map[string]habit
+	mu      sync.Mutex // guards entries
+	entries map[string]discovered
 }
 
-// habit is what is known of one function.
-type habit struct {
-	Health string `json:"health,omitempty"` // whether it has a /health, where nobody says when it is ready; empty: nobody has asked yet
-	Port   int    `json:"port,omitempty"`   // where it listens whatever PORT says; 0: it listens there
+// discovered is the cache entry of one function.
+type discovered struct {
+	Health string `json:"health,omitempty"` // whether the guessed path /health exists; empty if unknown
+	Port   int    `json:"port,omitempty"`   // the port it listens on regardless of PORT; 0 if it uses PORT
 }
 
-// Values of habit.Health.
+// Values of discovered.Health.
 const (
-	hasHealth = "yes"
-	noHealth  = "no" // the path is missing, or the function does not speak HTTP/1
+	healthPathPresent = "yes"
+	healthPathAbsent  = "no" // the path is missing, or the function does not speak HTTP/1
 )
 
-// mostHabits bounds the file.
-const mostHabits = 1000
+// maxCacheEntries bounds the file.
+const maxCacheEntries = 1000
 
-// ReadHabits reads the file, which may be missing.
-func ReadHabits(path string, log *slog.Logger) *Habits {
-	h := &Habits{path: path, log: log, of: map[string]habit{}}
+// ReadDiscoveryCache loads the cache from path. If the file is missing or invalid, the cache starts empty.
+func ReadDiscoveryCache(path string, log *slog.Logger) *DiscoveryCache {
+	h := &DiscoveryCache{path: path, log: log, entries: map[string]discovered{}}
 	content, err := os.ReadFile(path)
 	if err == nil {
-		err = json.Unmarshal(content, &h.of)
+		err = json.Unmarshal(content, &h.entries)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("what functions have shown of themselves cannot be read, and is found out again", "err", err)
+		log.Warn("reading discovery cache failed; discovering again", "err", err)
 	}
-	if h.of == nil {
-		h.of = map[string]habit{}
+	if h.entries == nil {
+		h.entries = map[string]discovered{}
 	}
 	return h
 }
 
-// key tells a function from another one that had its name.
-func key(fn *manifest.Function) string {
+// cacheKey identifies a function by its name, directory and command, so that another function of the same
+// name gets its own entry.
+func cacheKey(fn *manifest.Function) string {
 	sum := sha256.Sum256([]byte(strings.Join(append([]string{fn.Name, fn.Dir}, fn.Command...), "\x00")))
 	return hex.EncodeToString(sum[:8])
 }
 
-func (h *Habits) get(fn *manifest.Function) habit {
+func (h *DiscoveryCache) get(fn *manifest.Function) discovered {
 	if h == nil {
-		return habit{}
+		return discovered{}
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.of[key(fn)]
+	return h.entries[cacheKey(fn)]
 }
 
-// learn changes what is known of a function, and writes the file if that is new.
-func (h *Habits) learn(fn *manifest.Function, change func(*habit)) {
+// update changes the entry of a function, and saves the file if the entry differs.
+func (h *DiscoveryCache) update(fn *manifest.Function, change func(*discovered)) {
 	if h == nil {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	before := h.of[key(fn)]
-	now := before
-	change(&now)
-	if now == before {
+	before := h.entries[cacheKey(fn)]
+	after := before
+	change(&after)
+	if after == before {
 		return
 	}
-	h.of[key(fn)] = now
-	for other := range maps.Keys(h.of) {
-		if len(h.of) > mostHabits && other != key(fn) {
-			delete(h.of, other)
+	h.entries[cacheKey(fn)] = after
+	for other := range maps.Keys(h.entries) {
+		if len(h.entries) > maxCacheEntries && other != cacheKey(fn) {
+			delete(h.entries, other)
 		}
 	}
 	if err := h.write(); err != nil {
-		h.log.Warn("what a function has shown of itself is known until the end of this run only", "fn", fn.Name, "err", err)
+		h.log.Warn("saving discovery cache failed", "fn", fn.Name, "err", err)
 	}
 }
 
-func (h *Habits) write() error {
-	content, err := json.MarshalIndent(h.of, "", "  ")
+func (h *DiscoveryCache) write() error {
+	content, err := json.MarshalIndent(h.entries, "", "  ")
 	if err != nil {
-		return fmt.Errorf("encoding it: %w", err)
+		return fmt.Errorf("encoding the discovery cache: %w", err)
 	}
 	return atomicfile.Write(h.path, append(content, '\n'))
 }

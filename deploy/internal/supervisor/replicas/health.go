@@ -13,28 +13,30 @@ import (
 	"github.com/slimfaas/slimfaas/shared/probe"
 )
 
-// Paces of the questions while the answer is awaited, and how many failures make a ready replica not ready: one slow
-// answer on a busy laptop is no outage. A refused connection is believed at once.
+// Probe intervals while a replica is not ready, and the number of consecutive failures that make a ready
+// replica unready. One slow response on a busy laptop is not an outage, but a refused connection counts at
+// once.
 const (
-	askEarly    = 25 * time.Millisecond
-	askStarting = 100 * time.Millisecond
-	earlyFor    = 2 * time.Second
-	askAgain    = 250 * time.Millisecond
-	failures    = 3
+	fastProbeInterval     = 25 * time.Millisecond
+	startupProbeInterval  = 100 * time.Millisecond
+	fastProbeWindow       = 2 * time.Second
+	recoveryProbeInterval = 250 * time.Millisecond
+	failureThreshold      = 3
 )
 
-// health follows the answers of one process. It has no clock: the time comes with each answer.
-type health struct {
-	conf   function.Health
-	guess  bool      // nobody wrote conf
-	known  bool      // guessed right at an earlier start
-	opened time.Time // first 404 for the path; zero: there was none
-	late   bool      // SlimFaas/ProbeEarly is false: one question each period from the start, as a kubelet does
-	since  time.Time // start, or when it ceased to be ready
-	ready  bool
-	was    bool // ready once
-	good   int  // answers in a row
-	failed int  // in a row
+// healthState derives the readiness of one process from its probe results. It has no clock; callers pass the
+// time.
+type healthState struct {
+	conf           function.Health
+	guessed        bool      // conf is a guess, because the manifest has no health check
+	confirmed      bool      // the guessed path worked at an earlier start
+	firstRejection time.Time // when the path was first rejected, as with a 404; zero if never
+	periodicOnly   bool      // SlimFaas/ProbeEarly is false: probe once per period from the start, like a kubelet
+	since          time.Time // when the process started or became unready
+	ready          bool
+	wasReady       bool // it has been ready at least once
+	successes      int  // consecutive
+	failures       int  // consecutive
 
 	// Used only while the path is guessed.
 	probedAt  time.Time             // start of the last HTTP probe
@@ -46,54 +48,55 @@ type health struct {
 const guessedPeriod = 30 * time.Second
 
 // dueCheck returns the check to run now. Between two requests for a guessed path, only the port is checked.
-func (h *health) dueCheck(now time.Time) function.Health {
-	if h.guess && h.ready && h.failed == 0 && now.Sub(h.probedAt) < guessedPeriod {
-		return openPort(h.conf)
+func (h *healthState) dueCheck(now time.Time) function.Health {
+	if h.guessed && h.ready && h.failures == 0 && now.Sub(h.probedAt) < guessedPeriod {
+		return tcpCheck(h.conf)
 	}
 	return h.conf
 }
 
-// answer takes one answer and says whether ready changed.
-func (h *health) answer(now time.Time, err error) (changed bool) {
+// recordResult records a probe result and reports whether readiness changed.
+func (h *healthState) recordResult(now time.Time, err error) (changed bool) {
 	if err == nil {
-		h.good, h.failed = h.good+1, 0
-		if h.ready || h.good < h.conf.SuccessThreshold {
+		h.successes, h.failures = h.successes+1, 0
+		if h.ready || h.successes < h.conf.SuccessThreshold {
 			return false
 		}
-		h.ready, h.was = true, true
+		h.ready, h.wasReady = true, true
 		return true
 	}
-	h.good = 0
-	h.failed++
-	if h.ready && (h.failed >= failures || errors.Is(err, syscall.ECONNREFUSED)) {
+	h.successes = 0
+	h.failures++
+	if h.ready && (h.failures >= failureThreshold || errors.Is(err, syscall.ECONNREFUSED)) {
 		h.ready, h.since = false, now
 		return true
 	}
 	return false
 }
 
-// pathless is how long /health may be 404, once there are answers, where an earlier start had it: routes may come late.
-const pathless = 2 * time.Second
+// missingPathTimeout is how long a path that worked at an earlier start may be rejected. Some servers listen
+// before their routes are registered.
+const missingPathTimeout = 2 * time.Second
 
-// giveUp says whether an open port is enough from now on: the path was only guessed, and is not there. Flask's first example has one page,
-// and that is not /health.
-func (h *health) giveUp(now time.Time, err error) bool {
-	if h.was || !h.guess || !unwelcome(err) {
+// fallBackToTCP switches to a TCP check if the guessed path does not exist, and reports whether it did. Many
+// applications, such as Flask's first example, have no /health.
+func (h *healthState) fallBackToTCP(now time.Time, err error) bool {
+	if h.wasReady || !h.guessed || !isPathRejected(err) {
 		return false
 	}
-	if h.opened.IsZero() {
-		h.opened = now
+	if h.firstRejection.IsZero() {
+		h.firstRejection = now
 	}
-	if h.known && now.Sub(h.opened) < pathless {
+	if h.confirmed && now.Sub(h.firstRejection) < missingPathTimeout {
 		return false
 	}
-	h.conf, h.guess = openPort(h.conf), false
+	h.conf, h.guessed = tcpCheck(h.conf), false
 	return true
 }
 
-// unwelcome says whether a server takes no such question: its path is missing, or is for others. One that has too much to do, or is not well, says so
-// with another status.
-func unwelcome(err error) bool {
+// isPathRejected reports whether a probe failed because the path is missing or forbidden. An overloaded or
+// unhealthy server responds with another status.
+func isPathRejected(err error) bool {
 	var status *probe.StatusError
 	if !errors.As(err, &status) {
 		return false
@@ -105,24 +108,27 @@ func unwelcome(err error) bool {
 	return status.Code/100 == 4
 }
 
-// openPort is a health that a TCP connect says, with the periods of another.
-func openPort(conf function.Health) function.Health {
+// tcpCheck returns a check with the timing of conf that only connects to the port.
+func tcpCheck(conf function.Health) function.Health {
 	conf.Path = ""
 	return conf
 }
 
-// hopeless: not ready for longer than a start may take; the process is replaced.
-func (h *health) hopeless(now time.Time) bool {
+// isTimedOut reports whether the process has been unready for longer than its startup timeout, and must be
+// replaced.
+func (h *healthState) isTimedOut(now time.Time) bool {
 	return !h.ready && now.Sub(h.since) > h.conf.StartupTimeout
 }
 
-// quietFor is how long a start is nobody's business: most functions answer by then.
-const quietFor = time.Second
+// problemReportDelay is how long a start may take before problems are reported. Most functions respond by
+// then.
+const problemReportDelay = time.Second
 
-// complaint is what stands in the way of a start that takes long, for people; empty: nothing is known, or it is early.
-func (h *health) complaint(now time.Time, err error) string {
+// describeProblem explains to the user why a slow start is not finishing. It returns "" if there is no error,
+// or if it is too early to report one.
+func (h *healthState) describeProblem(now time.Time, err error) string {
 	switch {
-	case err == nil || h.was || now.Sub(h.since) < quietFor:
+	case err == nil || h.wasReady || now.Sub(h.since) < problemReportDelay:
 		return ""
 	case probe.Missing(err):
 		return err.Error() + ": name a path that answers in health.path"
@@ -132,55 +138,55 @@ func (h *health) complaint(now time.Time, err error) string {
 	return err.Error()
 }
 
-// listenPause is until the next look at what the process listens on. It is a fiftieth of the time that the start has taken, so that the look costs
-// no start a noticeable part, and does not burden a long one.
-func (h *health) listenPause(now time.Time) time.Duration {
-	const least, most = time.Millisecond, 10 * time.Millisecond
-	if h.late {
+// listenPollInterval returns the pause before the process's sockets are checked again. It is at most a
+// fiftieth of the startup time so far, so that polling neither delays a fast start noticeably nor burdens a
+// slow one.
+func (h *healthState) listenPollInterval(now time.Time) time.Duration {
+	const minInterval, usualMax = time.Millisecond, 10 * time.Millisecond
+	if h.periodicOnly {
 		return h.conf.Period
 	}
 	age := now.Sub(h.since)
-	return max(least, min(age/50, max(most, age/1000)))
+	return max(minInterval, min(age/50, max(usualMax, age/1000)))
 }
 
-// pause until the next question.
-func (h *health) pause(now time.Time) time.Duration {
+// probeInterval returns the pause before the next probe.
+func (h *healthState) probeInterval(now time.Time) time.Duration {
 	switch {
-	case h.good > 0, h.late:
+	case h.successes > 0, h.periodicOnly:
 		return h.conf.Period
-	case h.was:
-		return min(h.conf.Period, askAgain)
-	case !h.opened.IsZero():
-		return probe.Again(now.Sub(h.opened), askEarly)
-	case now.Sub(h.since) < earlyFor:
-		return askEarly
+	case h.wasReady:
+		return min(h.conf.Period, recoveryProbeInterval)
+	case !h.firstRejection.IsZero():
+		return probe.Again(now.Sub(h.firstRejection), fastProbeInterval)
+	case now.Sub(h.since) < fastProbeWindow:
+		return fastProbeInterval
 	}
-	return askStarting
+	return startupProbeInterval
 }
 
-// asker puts the questions.
-var asker = probe.Asker{UserAgent: "slimfaas-local"}
+var prober = probe.Asker{UserAgent: "slimfaas-local"}
 
-// caller is the client for shutdown hooks: a connection each, no redirects, no proxy.
-var caller = &http.Client{
+// hookClient calls shutdown hooks. It uses no keep-alive, redirects or proxy.
+var hookClient = &http.Client{
 	Transport:     &http.Transport{DisableKeepAlives: true},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
-// post calls a hook; nil means 2xx or 3xx.
-func post(ctx context.Context, url string, timeout time.Duration) error {
+// postHook calls a shutdown hook. Any 2xx or 3xx status is a success.
+func postHook(ctx context.Context, url string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, nil)
 	if err != nil {
 		return fmt.Errorf("calling %s: %w", url, err)
 	}
-	res, err := caller.Do(req)
+	res, err := hookClient.Do(req)
 	if err != nil {
-		return err // says method and address already
+		return err // already includes the method and URL
 	}
 	defer res.Body.Close()
-	_, _ = io.CopyN(io.Discard, res.Body, 4096) // the answer is its status
+	_, _ = io.CopyN(io.Discard, res.Body, 4096) // only the status matters
 	if res.StatusCode < 200 || res.StatusCode > 399 {
 		return &probe.StatusError{Method: req.Method, Path: req.URL.Path, Code: res.StatusCode}
 	}

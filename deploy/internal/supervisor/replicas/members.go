@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	// drains is how long the calls of a function that is removed may take to end, as when the whole stack ends.
-	drains = 8 * time.Second
-	// lookAgain is the pause between two looks at what still calls it.
-	lookAgain = 25 * time.Millisecond
+	// removeDrainTimeout is how long the calls of a removed function may take to finish, the same as when the
+	// stack stops.
+	removeDrainTimeout = 8 * time.Second
+	// drainPollInterval is the pause between checks for open connections.
+	drainPollInterval = 25 * time.Millisecond
 )
 
-// Add takes in functions while others run, all of them or none.
+// Add adds functions to a running fleet, either all of them or none.
 func (f *Fleet) Add(functions []manifest.Function) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -30,62 +31,63 @@ func (f *Fleet) Add(functions []manifest.Function) error {
 		}
 	}
 	for _, fn := range functions {
-		f.startInitial(f.know(fn))
+		f.startInitial(f.register(fn))
 	}
 	return nil
 }
 
-// Remove lets functions go, and returns when nothing of them runs any more. Whoever routes calls is told first, and hidden waits until they
-// have understood. Then calls that run may end, and at last the processes are stopped.
-func (f *Fleet) Remove(names []string, hidden func()) {
-	var gone []*workload
+// Remove removes functions and returns when their processes have exited. It unpublishes them, calls
+// waitUnpublished to wait until the edges have noticed, lets running calls finish, and then stops the
+// processes.
+func (f *Fleet) Remove(names []string, waitUnpublished func()) {
+	var removed []*workload
 	f.mu.Lock()
 	for _, name := range names {
 		if w := f.workloads[name]; w != nil {
-			gone = append(gone, w)
-			f.forget(w)
+			removed = append(removed, w)
+			f.unpublish(w)
 		}
 	}
 	f.mu.Unlock()
-	hidden()
-	for late := time.Now().Add(drains); f.busy(gone) && time.Now().Before(late); {
+	waitUnpublished()
+	for deadline := time.Now().Add(removeDrainTimeout); f.hasConnections(removed) && time.Now().Before(deadline); {
 		select {
-		case <-f.o.Hurry:
-			late = time.Time{}
-		case <-time.After(lookAgain):
+		case <-f.opts.SkipGrace:
+			deadline = time.Time{}
+		case <-time.After(drainPollInterval):
 		}
 	}
-	f.stopInOrder(gone)
+	f.stopInOrder(removed)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.leaving = slices.DeleteFunc(f.leaving, func(w *workload) bool { return slices.Contains(gone, w) })
+	f.leaving = slices.DeleteFunc(f.leaving, func(w *workload) bool { return slices.Contains(removed, w) })
 }
 
-// forget a function: its name is free as soon as its processes have ended. The lock is held.
-func (f *Fleet) forget(w *workload) {
+// unpublish withdraws a function from the scalers. Its processes keep running. f.mu must be held.
+func (f *Fleet) unpublish(w *workload) {
 	w.removed = true
 	f.leaving = append(f.leaving, w)
-	delete(f.workloads, w.f.Name)
-	f.order = slices.DeleteFunc(f.order, func(name string) bool { return name == w.f.Name })
-	f.ledger.Delete(w.f.Name)
+	delete(f.workloads, w.fn.Name)
+	f.order = slices.DeleteFunc(f.order, func(name string) bool { return name == w.fn.Name })
+	f.ledger.Delete(w.fn.Name)
 }
 
-// busy says whether somebody is connected to a process of these functions.
-func (f *Fleet) busy(functions []*workload) bool {
-	var at []int
+// hasConnections reports whether any replica of the functions has an open connection.
+func (f *Fleet) hasConnections(functions []*workload) bool {
+	var replicaPorts []int
 	f.mu.Lock()
-	if f.stopping { // edges have waited already
+	if f.stopping { // the edges have already drained
 		functions = nil
 	}
 	for _, w := range functions {
-		for _, r := range w.live() {
-			if r.published.Port > 0 && r.published.PID > 0 { // what somebody else runs goes on
-				at = append(at, r.published.Port)
+		for _, r := range w.activeReplicas() {
+			if r.published.Port > 0 && r.published.PID > 0 { // a debugUrl's process is not stopped
+				replicaPorts = append(replicaPorts, r.published.Port)
 			}
 		}
 	}
 	f.mu.Unlock()
-	for _, port := range at {
+	for _, port := range replicaPorts {
 		if ports.HasConnections(port) {
 			return true
 		}

@@ -14,42 +14,41 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// TestAFunctionLeavesAndComesBack: its call ends first, its name is free again, and the others stay.
-func TestAFunctionLeavesAndComesBack(t *testing.T) {
+func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 	t.Parallel()
 	var other manifest.Function
-	b := setup(t, func(f *manifest.Function, _ *Options) { other = *f })
+	b := newFixture(t, func(f *manifest.Function, _ *Options) { other = *f })
 	other.Name += "-other"
 	if err := b.fleet.Add([]manifest.Function{other}); err != nil {
 		t.Fatal(err)
 	}
-	b.fleet.Start() // begins nothing anew
+	b.fleet.Start() // a second Start has no effect
 	if err := b.fleet.Add([]manifest.Function{other}); !errors.Is(err, localapi.ErrConflict) {
 		t.Errorf("added twice: %v", err)
 	}
 	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name}); err != nil {
 		t.Fatal(err)
 	}
-	b.await("ready", func(w wire.LocalWorkload) bool { return len(w.Replicas) > 0 && w.Replicas[0].State == wire.LocalReady })
+	b.waitFor("ready", func(w wire.LocalWorkload) bool { return len(w.Replicas) > 0 && w.Replicas[0].State == wire.LocalReady })
 	url := fmt.Sprintf("http://127.0.0.1:%d/slow?ms=1000", b.state.Replicas[0].Port)
-	answered, called := make(chan error, 1), make(chan struct{})
+	callDone, called := make(chan error, 1), make(chan struct{})
 	go func() {
 		close(called)
-		answer, err := http.Get(url)
+		resp, err := http.Get(url)
 		if err == nil {
-			_, err = io.Copy(io.Discard, answer.Body)
-			_ = answer.Body.Close()
+			_, err = io.Copy(io.Discard, resp.Body)
+			_ = resp.Body.Close()
 		}
-		answered <- err
+		callDone <- err
 	}()
 	<-called
 	b.fleet.Remove([]string{b.name}, func() {
-		testkit.Eventually(t, 10*time.Second, "the call has come", func() bool { return b.fleet.busy(b.fleet.leaving) })
+		testkit.Eventually(t, 10*time.Second, "the call has come", func() bool { return b.fleet.hasConnections(b.fleet.leaving) })
 		if _, workloads := b.fleet.Status(); len(workloads) != 2 {
 			t.Errorf("while a function leaves, the status has %d functions", len(workloads))
 		}
 	})
-	if err := <-answered; err != nil {
+	if err := <-callDone; err != nil {
 		t.Errorf("the call that ran: %v", err)
 	}
 	if _, workloads := b.fleet.Status(); len(workloads) != 1 || workloads[0].Name != other.Name {

@@ -48,7 +48,7 @@ func (g *protocolGuess) record(now time.Time, err error, direct bool) {
 		// Databases log each HTTP request as an error, so the pauses double.
 		elapsed := now.Sub(g.closedSince)
 		g.notHTTP = elapsed >= closeTolerance
-		g.retryAt = now.Add(min(max(elapsed, askEarly), closeTolerance-elapsed))
+		g.retryAt = now.Add(min(max(elapsed, fastProbeInterval), closeTolerance-elapsed))
 	default:
 		g.closedSince = time.Time{}
 	}
@@ -62,8 +62,8 @@ func (g protocolGuess) cachedError(now time.Time) error {
 	return nil
 }
 
-// suspect reports whether the port appears to speak another protocol.
-func (g protocolGuess) suspect() bool { return g.notHTTP || !g.closedSince.IsZero() }
+// isSuspect reports whether the port appears to speak another protocol.
+func (g protocolGuess) isSuspect() bool { return g.notHTTP || !g.closedSince.IsZero() }
 
 // forwarders are prefixes of the names of programs that listen on behalf of a container or another machine.
 // Rootless engines start them as descendants of the function's process.
@@ -73,31 +73,31 @@ var forwarders = []string{
 }
 
 // servesDirectly reports whether the function itself, and not a port forwarder, accepts connections on port.
-func (l *follower) servesDirectly(port int) bool {
-	if l.ears == nil {
+func (m *monitor) servesDirectly(port int) bool {
+	if m.listeners == nil {
 		return false
 	}
-	direct, cached := l.direct[port]
+	direct, cached := m.direct[port]
 	if cached {
 		return direct
 	}
-	all, err := ports.ListeningCached(askEarly)
+	all, err := ports.ListeningCached(fastProbeInterval)
 	if err != nil {
 		return false
 	}
-	i := slices.IndexFunc(all, func(s ports.Socket) bool { return s.Port == port && l.ears.own[s.ID] })
+	i := slices.IndexFunc(all, func(s ports.Socket) bool { return s.Port == port && m.listeners.own[s.ID] })
 	if i < 0 {
 		return false
 	}
-	direct = len(ports.HeldBy([]int{l.ears.process.PID}, all[i:i+1])) > 0 && !isForwarder(l.w.f.Command[0])
+	direct = len(ports.HeldBy([]int{m.listeners.process.PID}, all[i:i+1])) > 0 && !isForwarder(m.workload.fn.Command[0])
 	if !direct {
 		_, name := ports.Owner(all[i]) // takes milliseconds
 		direct = !isForwarder(name)
 	}
-	if l.direct == nil {
-		l.direct = map[int]bool{}
+	if m.direct == nil {
+		m.direct = map[int]bool{}
 	}
-	l.direct[port] = direct
+	m.direct[port] = direct
 	return direct
 }
 
@@ -108,74 +108,74 @@ func isForwarder(program string) bool {
 
 // needsHold reports whether the function's open port, which sufficed at an earlier start, is a port forwarder's
 // and therefore says nothing about the function yet.
-func (l *follower) needsHold() bool {
-	return l.w.f.Guessed && !l.h.guess && !l.h.was && l.ears != nil && l.port != 0 && !l.servesDirectly(l.port)
+func (m *monitor) needsHold() bool {
+	return m.workload.fn.Guessed && !m.health.guessed && !m.health.wasReady && m.listeners != nil && m.port != 0 && !m.servesDirectly(m.port)
 }
 
 // newProbe returns the probe that is due for an address. The probe may run in another goroutine.
-func (l *follower) newProbe(now time.Time, host string, port int) func(context.Context) error {
-	if l.needsHold() {
-		return func(ctx context.Context) error { return asker.Hold(ctx, host, port, holdTime) }
+func (m *monitor) newProbe(now time.Time, host string, port int) func(context.Context) error {
+	if m.needsHold() {
+		return func(ctx context.Context) error { return prober.Hold(ctx, host, port, holdTime) }
 	}
-	check := l.h.dueCheck(now)
-	return func(ctx context.Context) error { return asker.Ask(ctx, host, port, &check) }
+	check := m.health.dueCheck(now)
+	return func(ctx context.Context) error { return prober.Ask(ctx, host, port, &check) }
 }
 
 // recordProbe notes the result of a probe of the guessed path that began at the given time.
-func (l *follower) recordProbe(began time.Time, port int, err error) {
-	h := l.h
-	if !h.guess || h.dueCheck(began).Path == "" {
+func (m *monitor) recordProbe(began time.Time, port int, err error) {
+	h := m.health
+	if !h.guessed || h.dueCheck(began).Path == "" {
 		return
 	}
 	h.probedAt = began
-	if h.was {
+	if h.wasReady {
 		return
 	}
 	if h.protocols == nil {
 		h.protocols = map[int]protocolGuess{}
 	}
 	g := h.protocols[port]
-	suspect := g.suspect()
-	g.record(time.Now(), err, errors.Is(err, probe.ErrClosed) && l.servesDirectly(port))
+	suspect := g.isSuspect()
+	g.record(time.Now(), err, errors.Is(err, probe.ErrClosed) && m.servesDirectly(port))
 	h.protocols[port] = g
-	if g.suspect() != suspect {
-		l.published = false // edges do not probe a suspect port
+	if g.isSuspect() != suspect {
+		m.published = false // edges do not probe a suspect port
 	}
 }
 
 // acceptOtherProtocol makes an open port sufficient, now and at later starts, if the function's port has turned
 // out not to speak HTTP/1. It reports whether it did so.
-func (l *follower) acceptOtherProtocol() bool {
-	h := l.h
-	if !h.guess || h.was || !h.protocols[l.port].notHTTP {
+func (m *monitor) acceptOtherProtocol() bool {
+	h := m.health
+	if !h.guessed || h.wasReady || !h.protocols[m.port].notHTTP {
 		return false
 	}
-	if h.known && l.port != l.site.wanted() && l.port != l.f.o.Habits.get(&l.w.f).Port {
+	if h.confirmed && m.port != m.selector.expectedPort() && m.port != m.fleet.opts.Discovery.get(&m.workload.fn).Port {
 		return false // an HTTP server that opens another port first, such as a debugger's
 	}
-	l.f.o.Log.Info("function does not speak HTTP/1; it is ready when its port is open", "fn", l.w.f.Name, "port", l.port)
-	h.conf, h.guess = openPort(h.conf), false
-	l.site.mute = true
-	if l.port != l.site.wanted() {
-		l.site.before = l.port
+	m.fleet.opts.Log.Info("function does not speak HTTP/1; it is ready when its port is open", "fn", m.workload.fn.Name, "port", m.port)
+	h.conf, h.guessed = tcpCheck(h.conf), false
+	m.selector.noHTTPProbe = true
+	if m.port != m.selector.expectedPort() {
+		m.selector.previous = m.port
 	}
-	l.learn(noHealth)
+	m.rememberHealthPath(healthPathAbsent)
 	return true
 }
 
 // retractOtherProtocol is called before the function moves to another port. If the port that it leaves was
 // accepted without HTTP, that was a side port, and later starts wait for the real one.
-func (l *follower) retractOtherProtocol() {
-	if l.h.guess || !l.h.protocols[l.port].notHTTP {
+func (m *monitor) retractOtherProtocol() {
+	if m.health.guessed || !m.health.protocols[m.port].notHTTP {
 		return
 	}
-	l.f.o.Habits.learn(&l.w.f, func(h *habit) { *h = habit{Health: hasHealth} })
+	m.fleet.opts.Discovery.update(&m.workload.fn, func(h *discovered) { *h = discovered{Health: healthPathPresent} })
 }
 
 // edgeProbe returns the probe that edges may send to the replica, or nil if they must wait for our result.
-func (l *follower) edgeProbe() *function.Health {
-	h := l.h
-	if h.guess && !h.was && (!h.known || h.protocols[l.port].suspect()) || l.needsHold() {
+func (m *monitor) edgeProbe() *function.Health {
+	h := m.health
+	if h.guessed && !h.wasReady && (!h.confirmed || h.protocols[m.port].isSuspect()) || m.needsHold() {
 		return nil
 	}
 	conf := h.conf

@@ -55,13 +55,13 @@ func TestClosingServerGetsFewProbes(t *testing.T) {
 	var g protocolGuess
 	begin := time.Unix(0, 0)
 	now, probes := begin, 0
-	for ; !g.notHTTP; now = now.Add(askEarly) {
+	for ; !g.notHTTP; now = now.Add(fastProbeInterval) {
 		if g.cachedError(now) == nil {
 			probes++
 			g.record(now, probe.ErrClosed, true)
 		}
 	}
-	if took := now.Sub(begin); probes > 10 || took > closeTolerance+2*askEarly {
+	if took := now.Sub(begin); probes > 10 || took > closeTolerance+2*fastProbeInterval {
 		t.Errorf("%d probes in %v", probes, took)
 	}
 	if g.cachedError(now.Add(time.Hour)) == nil {
@@ -72,7 +72,7 @@ func TestClosingServerGetsFewProbes(t *testing.T) {
 func TestGuessedPathIsRequestedRarely(t *testing.T) {
 	t.Parallel()
 	begin := time.Unix(0, 0)
-	h := &health{conf: function.DefaultHealth(), guess: true, since: begin, probedAt: begin}
+	h := &healthState{conf: function.DefaultHealth(), guessed: true, since: begin, probedAt: begin}
 	expect := func(when string, after time.Duration, path string) {
 		t.Helper()
 		if got := h.dueCheck(begin.Add(after)).Path; got != path {
@@ -80,13 +80,13 @@ func TestGuessedPathIsRequestedRarely(t *testing.T) {
 		}
 	}
 	expect("starting", time.Second, "/health")
-	h.answer(begin, nil)
+	h.recordResult(begin, nil)
 	expect("ready", guessedPeriod-time.Second, "")
 	expect("ready for a period", guessedPeriod, "/health")
-	h.guess = false
+	h.guessed = false
 	expect("named path", time.Second, "/health")
-	h.guess = true
-	h.answer(begin, &probe.StatusError{Code: 503})
+	h.guessed = true
+	h.recordResult(begin, &probe.StatusError{Code: 503})
 	expect("after a failure", time.Second, "/health")
 }
 
@@ -111,16 +111,16 @@ for arg in sys.argv[2:]:
 `
 
 // startGuessed starts one replica of a command whose health check is guessed.
-func startGuessed(t *testing.T, command []string, alter func(*manifest.Function)) *bundle {
+func startGuessed(t *testing.T, command []string, configure func(*manifest.Function)) *fleetFixture {
 	t.Helper()
 	if _, err := exec.LookPath(command[0]); err != nil {
 		t.Skipf("this test needs %s: %v", command[0], err)
 	}
-	b := setup(t, func(f *manifest.Function, o *Options) {
+	b := newFixture(t, func(f *manifest.Function, o *Options) {
 		f.Command, f.Guessed = command, true
-		o.Habits = ReadHabits(filepath.Join(t.TempDir(), "habits.json"), o.Log)
-		if alter != nil {
-			alter(f)
+		o.Discovery = ReadDiscoveryCache(filepath.Join(t.TempDir(), "habits.json"), o.Log)
+		if configure != nil {
+			configure(f)
 		}
 	})
 	b.scale(1, 1)
@@ -128,37 +128,37 @@ func startGuessed(t *testing.T, command []string, alter func(*manifest.Function)
 }
 
 // startTestServer runs testServer and returns a function that counts its HTTP requests.
-func startTestServer(t *testing.T, alter func(*manifest.Function), listeners ...string) (*bundle, func() int) {
+func startTestServer(t *testing.T, configure func(*manifest.Function), listeners ...string) (*fleetFixture, func() int) {
 	t.Helper()
 	log := filepath.Join(t.TempDir(), "requests")
-	b := startGuessed(t, append([]string{"python3", "-c", testServer, log}, listeners...), alter)
+	b := startGuessed(t, append([]string{"python3", "-c", testServer, log}, listeners...), configure)
 	return b, func() int {
 		content, _ := os.ReadFile(log)
 		return bytes.Count(content, []byte("\n"))
 	}
 }
 
-func (b *bundle) sleepAndWake() {
+func (b *fleetFixture) sleepAndWake() {
 	b.t.Helper()
 	b.scale(0, 1)
-	b.await("asleep", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
+	b.waitFor("asleep", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
 	b.scale(1, 1)
 }
 
-func (b *bundle) awaitDetail(text string) {
+func (b *fleetFixture) awaitDetail(text string) {
 	b.t.Helper()
-	b.await(text, func(w wire.LocalWorkload) bool {
+	b.waitFor(text, func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, text)
 	})
 }
 
 func reservePort(t *testing.T) int {
 	t.Helper()
-	port, err := spare.Allocate()
+	port, err := testPorts.Allocate()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { spare.Release(port) })
+	t.Cleanup(func() { testPorts.Release(port) })
 	return port
 }
 
@@ -177,18 +177,18 @@ func TestOtherProtocolsBecomeReadyAndGetNoMoreHTTP(t *testing.T) {
 						f.Spec.Port = port
 					}
 				}, fmt.Sprintf("%d:%s", port, kind))
-				b.await("ready", ready("0"))
+				b.waitFor("ready", exactlyReady("0"))
 				testkit.Eventually(t, 10*time.Second, "a request is logged", func() bool { return requests() > 0 })
 				first := requests()
 				b.sleepAndWake()
-				b.await("ready again", ready("0"))
+				b.waitFor("ready again", exactlyReady("0"))
 				if first > maxRequests || requests() != first {
 					t.Errorf("%d requests at the first start, %d after the second", first, requests())
 				}
 				for _, state := range b.seen {
 					for _, r := range state.Replicas {
 						if r.Health != nil && r.Health.Path != "" {
-							t.Fatalf("edges are told to send HTTP: %+v", r)
+							t.Fatalf("edges were given an HTTP check: %+v", r)
 						}
 					}
 				}
@@ -201,7 +201,7 @@ func TestRedisBecomesReady(t *testing.T) {
 	t.Parallel()
 	port := reservePort(t)
 	b := startGuessed(t, []string{"redis-server", "--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--save", ""}, nil)
-	b.await("ready", ready("0"))
+	b.waitFor("ready", exactlyReady("0"))
 	if got := b.state.Replicas[0].Port; got != port {
 		t.Errorf("ready on port %d, want %d", got, port)
 	}
@@ -211,7 +211,7 @@ func TestHTTPPortIsPreferredToOtherProtocol(t *testing.T) {
 	t.Parallel()
 	other, web := reservePort(t), reservePort(t)
 	b, _ := startTestServer(t, nil, fmt.Sprintf("%d:greet", other), fmt.Sprintf("%d:http", web))
-	b.await("ready", ready("0"))
+	b.waitFor("ready", exactlyReady("0"))
 	if got := b.state.Replicas[0].Port; got != web {
 		t.Errorf("ready on port %d, want %d", got, web)
 	}
@@ -222,14 +222,14 @@ func TestSidePortIsNotRemembered(t *testing.T) {
 	t.Parallel()
 	side, gate := reservePort(t), filepath.Join(t.TempDir(), "gate")
 	b, _ := startTestServer(t, nil, fmt.Sprintf("%d:greet", side), "0:http:"+gate)
-	onMainPort := func(w wire.LocalWorkload) bool { return ready("0")(w) && w.Replicas[0].Port != side }
+	onMainPort := func(w wire.LocalWorkload) bool { return exactlyReady("0")(w) && w.Replicas[0].Port != side }
 	openMainPort := func() {
 		if err := os.WriteFile(gate, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		b.await("ready on the main port", onMainPort)
+		b.waitFor("ready on the main port", onMainPort)
 	}
-	b.await("ready", ready("0"))
+	b.waitFor("ready", exactlyReady("0"))
 	openMainPort()
 	if err := os.Remove(gate); err != nil {
 		t.Fatal(err)
@@ -258,10 +258,10 @@ func TestCatchAllHandlerIsProbedOnce(t *testing.T) {
 	b, requests := startTestServer(t, func(f *manifest.Function) {
 		f.Health.Period, f.Health.Timeout = time.Millisecond, time.Minute
 	}, "0:http")
-	b.await("ready", ready("0"))
+	b.waitFor("ready", exactlyReady("0"))
 	// The start of another function lasts for many periods of the first.
 	other, _ := startTestServer(t, nil, "0:close")
-	other.await("ready", ready("0"))
+	other.waitFor("ready", exactlyReady("0"))
 	if n := requests(); n != 1 {
 		t.Errorf("%d requests, want 1", n)
 	}
@@ -294,7 +294,7 @@ func TestForwarderIsNotReadyWhileItCloses(t *testing.T) {
 				_ = conn.Close()
 			}
 		}()
-		b.await("ready", ready("0"))
+		b.waitFor("ready", exactlyReady("0"))
 		if !greeted.Load() {
 			t.Errorf("ready within %v, before the application listened", closeFor)
 		}

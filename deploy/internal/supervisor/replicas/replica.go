@@ -23,40 +23,42 @@ import (
 
 var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
-// lastOutput is how many of the last bytes of a process are kept. The error line among them is part of the reason when the process ends by itself.
+// The last outputTailBytes of a process's output are kept. If it exits by itself, an error line from them, up
+// to maxReasonBytes long, becomes part of the reported reason.
 const (
-	lastOutput    = 16 << 10
-	longestReason = 300
+	outputTailBytes = 16 << 10
+	maxReasonBytes  = 300
 )
 
-// run is the life of one replica until it is told to stop: start, look after, wait, start again.
-func (f *Fleet) run(w *workload, r *replica) {
-	defer f.gone(w, r)
+// runReplica runs one process after another for a replica, with a backoff after each crash, until the replica
+// is asked to stop.
+func (f *Fleet) runReplica(w *workload, r *replica) {
+	defer f.removeReplica(w, r)
 	crashes := 0
 	for {
 		began := time.Now()
-		end := f.live(w, r)
-		if end.stopped {
+		outcome := f.runProcess(w, r)
+		if outcome.stopped {
 			return
 		}
-		if end.taken.port != 0 {
-			if f.yield(w, r, end.taken) {
+		if outcome.conflict.port != 0 {
+			if f.waitForPort(w, r, outcome.conflict) {
 				return
 			}
 			continue
 		}
 		var lived time.Duration // a process that was never ready has only waited for the startup timeout
-		if end.ready {
+		if outcome.wasReady {
 			lived = time.Since(began)
 		}
 		crashes = backoff.Crashes(crashes, lived)
 		wait := backoff.Pause(crashes)
-		detail := fmt.Sprintf("%s; crash %d, again in %v", end.reason, crashes, wait)
-		if f.o.NoRestart {
-			detail = end.reason + "; stays dead (--no-restart)"
+		detail := fmt.Sprintf("%s; crash %d, again in %v", outcome.reason, crashes, wait)
+		if f.opts.NoRestart {
+			detail = outcome.reason + "; stays dead (--no-restart)"
 		}
-		f.o.Log.Warn("a replica is down", "fn", w.f.Name, "replica", r.name, "reason", detail)
-		f.change(w, r, func(published *wire.LocalReplica) {
+		f.opts.Log.Warn("replica is down", "fn", w.fn.Name, "replica", r.name, "reason", detail)
+		f.updateReplica(w, r, func(published *wire.LocalReplica) {
 			*published = wire.LocalReplica{
 				Name:     r.name,
 				Instance: published.Instance,
@@ -65,7 +67,7 @@ func (f *Fleet) run(w *workload, r *replica) {
 			}
 		})
 		timer := time.NewTimer(wait)
-		if f.o.NoRestart {
+		if f.opts.NoRestart {
 			timer.Stop()
 		}
 		select {
@@ -77,70 +79,70 @@ func (f *Fleet) run(w *workload, r *replica) {
 	}
 }
 
-// end is how the life of a process ended.
-type end struct {
-	reason  string
-	ready   bool // it had been
-	stopped bool // it was told to
-	taken   taken
+// processOutcome describes how one process of a replica ended.
+type processOutcome struct {
+	reason   string
+	wasReady bool
+	stopped  bool // it was asked to stop
+	conflict portConflict
 }
 
-// live runs one process to its end.
-func (f *Fleet) live(w *workload, r *replica) end {
+// runProcess starts one process and monitors it until it has exited.
+func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	select {
 	case <-r.stop:
-		return end{stopped: true}
+		return processOutcome{stopped: true}
 	default:
 	}
-	if t := f.sibling(w); t.port != 0 {
-		return end{taken: t}
+	if t := f.siblingConflict(w); t.port != 0 {
+		return processOutcome{conflict: t}
 	}
-	port, err := f.o.Ports.Allocate()
+	port, err := f.opts.Ports.Allocate()
 	if err != nil {
-		return end{reason: err.Error()}
+		return processOutcome{reason: err.Error()}
 	}
-	defer f.o.Ports.Release(port)
-	ears, err := newEars()
+	defer f.opts.Ports.Release(port)
+	listeners, err := newListenerTracker()
 	if err != nil {
-		f.o.Log.Warn("nobody can tell where a function listens, so it is called at the port in PORT", "fn", w.f.Name, "err", err)
+		f.opts.Log.Warn("cannot list listening sockets; assuming the function uses PORT", "fn", w.fn.Name, "err", err)
 	}
-	p, err := f.o.Host.Start(f.spec(w.f, r, port))
+	p, err := f.opts.Host.Start(f.processSpec(w.fn, r, port))
 	if err != nil {
-		return end{reason: err.Error()}
+		return processOutcome{reason: err.Error()}
 	}
-	ears.process = p
-	instance := f.instance(p.PID)
-	f.started(r, p, wire.LocalReplica{Name: r.name, Instance: instance, PID: p.PID, State: wire.LocalStarting})
-	l := f.follower(w, r, p.Started)
-	l.ears, l.ended = ears, p.Done()
-	l.site = site{
-		given: port, said: w.f.Spec.Port, before: f.o.Habits.get(&w.f).Port, health: l.h.conf.Port, mute: l.h.conf.None || l.h.conf.Path == "" && !l.h.guess,
+	listeners.process = p
+	instance := f.newInstanceID(p.PID)
+	f.recordStart(r, p, wire.LocalReplica{Name: r.name, Instance: instance, PID: p.PID, State: wire.LocalStarting})
+	m := f.newMonitor(w, r, p.Started)
+	m.listeners, m.exited = listeners, p.Done()
+	m.selector = portSelector{
+		assigned: port, declared: w.fn.Spec.Port, previous: f.opts.Discovery.get(&w.fn).Port, healthPort: m.health.conf.Port, noHTTPProbe: m.health.conf.None || m.health.conf.Path == "" && !m.health.guessed,
 	}
-	switch l.run() {
-	case followStopped:
-		f.awaitRequests(l.port, r.drain)
-		f.end(w.f, r, p, l.url())
-		return end{ready: l.h.was, stopped: true}
-	case followHopeless:
-		p.Stop(f.o.Hurry)
-		reason := timeoutReason(l.h.conf.StartupTimeout, l.h.was, l.complaint)
-		return end{reason: reason, ready: l.h.was}
-	case followTaken:
-		p.Stop(f.o.Hurry)
-		return end{taken: l.taken}
+	switch m.run() {
+	case stopRequested:
+		f.awaitRequests(m.port, r.drain)
+		f.stopProcess(w.fn, r, p, m.baseURL())
+		return processOutcome{wasReady: m.health.wasReady, stopped: true}
+	case readyTimedOut:
+		p.Stop(f.opts.SkipGrace)
+		reason := timeoutReason(m.health.conf.StartupTimeout, m.health.wasReady, m.lastProblem)
+		return processOutcome{reason: reason, wasReady: m.health.wasReady}
+	case portConflicted:
+		p.Stop(f.opts.SkipGrace)
+		return processOutcome{conflict: m.conflict}
 	}
 	printed := p.Tail()
-	if p.Failed() || len(ears.own) == 0 {
-		if t := f.inTheWay(&w.f, printed, !p.Failed()); t.port != 0 {
-			f.shares(w, t)
-			return end{taken: t}
+	if p.Failed() || len(listeners.own) == 0 {
+		if t := f.detectConflict(&w.fn, printed, !p.Failed()); t.port != 0 {
+			f.rememberFixedPort(w, t)
+			return processOutcome{conflict: t}
 		}
 	}
 	reason := p.ExitDescription()
-	if said := printable.ErrorLine(string(printed), longestReason); said != "" {
-		reason += fmt.Sprintf(" after %q", said)
+	if errorLine := printable.ErrorLine(string(printed), maxReasonBytes); errorLine != "" {
+		reason += fmt.Sprintf(" after %q", errorLine)
 	}
-	return end{reason: reason, ready: l.h.was}
+	return processOutcome{reason: reason, wasReady: m.health.wasReady}
 }
 
 // timeoutReason explains why SlimFaas stopped a process that was not ready for too long.
@@ -155,102 +157,104 @@ func timeoutReason(timeout time.Duration, wasReady bool, lastFailure string) str
 	return reason + "; to allow more time, set health.startupTimeoutSeconds in the manifest"
 }
 
-// started states a process for whoever asks. Watchers hear of it with the next change.
-func (f *Fleet) started(r *replica, p *process.Process, published wire.LocalReplica) {
+// recordStart stores a newly started process in its replica. Watchers see it with the next published change.
+func (f *Fleet) recordStart(r *replica, p *process.Process, published wire.LocalReplica) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	r.published, r.process, r.shown = published, p, true
+	r.published, r.process, r.visible = published, p, true
 	if r.stopping {
 		r.published.State = wire.LocalStopping
 	}
 }
 
-// follower begins to look after a replica as its function is asked for its health now.
-func (f *Fleet) follower(w *workload, r *replica, since time.Time) *follower {
-	h := &health{conf: w.f.Health, guess: w.f.Guessed, late: !w.f.Spec.ProbeEarly, since: since}
-	if h.guess {
-		switch f.o.Habits.get(&w.f).Health {
-		case noHealth:
-			h.conf, h.guess = openPort(h.conf), false
-		case hasHealth:
-			h.known = true
+// newMonitor returns a monitor that uses the function's health check, refined by what earlier starts
+// discovered.
+func (f *Fleet) newMonitor(w *workload, r *replica, since time.Time) *monitor {
+	h := &healthState{conf: w.fn.Health, guessed: w.fn.Guessed, periodicOnly: !w.fn.Spec.ProbeEarly, since: since}
+	if h.guessed {
+		switch f.opts.Discovery.get(&w.fn).Health {
+		case healthPathAbsent:
+			h.conf, h.guessed = tcpCheck(h.conf), false
+		case healthPathPresent:
+			h.confirmed = true
 		}
 	}
-	return &follower{f: f, w: w, r: r, h: h}
+	return &monitor{fleet: f, workload: w, replica: r, health: h}
 }
 
-// url is where the process is called, or would be.
-func (l *follower) url() string {
-	if l.port == 0 {
-		return "http://" + net.JoinHostPort(loopback.String(), strconv.Itoa(l.site.wanted()))
+// baseURL returns the URL of the process, or of its expected port if it does not listen yet.
+func (m *monitor) baseURL() string {
+	if m.port == 0 {
+		return "http://" + net.JoinHostPort(loopback.String(), strconv.Itoa(m.selector.expectedPort()))
 	}
-	return "http://" + net.JoinHostPort(l.host, strconv.Itoa(l.port))
+	return "http://" + net.JoinHostPort(m.host, strconv.Itoa(m.port))
 }
 
-// end stops a process as its function asks: the hook, SIGTERM, SIGKILL.
-func (f *Fleet) end(fn manifest.Function, r *replica, p *process.Process, base string) {
+// stopProcess calls the function's shutdown hook, if it has one, and then stops the process.
+func (f *Fleet) stopProcess(fn manifest.Function, r *replica, p *process.Process, base string) {
 	if fn.Shutdown.Path != "" {
-		// Not below any caller's context: the replica ends for its own sake, bounded by the hook's time and Hurry.
+		// The hook has no caller whose context applies. Its timeout and SkipGrace bound it.
 		ctx, cancel := context.WithCancel(context.Background())
 		var hook sync.WaitGroup
-		asked := make(chan struct{})
+		hookDone := make(chan struct{})
 		hook.Go(func() {
-			defer close(asked)
-			if err := post(ctx, base+fn.Shutdown.Path, fn.Shutdown.Timeout); err != nil {
-				f.o.Log.Warn("the shutdown hook did not answer well", "replica", r.name, "err", err)
+			defer close(hookDone)
+			if err := postHook(ctx, base+fn.Shutdown.Path, fn.Shutdown.Timeout); err != nil {
+				f.opts.Log.Warn("shutdown hook failed", "replica", r.name, "err", err)
 			}
 		})
 		select {
-		case <-asked:
+		case <-hookDone:
 		case <-p.Done():
-		case <-f.o.Hurry:
+		case <-f.opts.SkipGrace:
 		}
 		cancel()
 		hook.Wait()
 	}
-	p.Stop(f.o.Hurry)
+	p.Stop(f.opts.SkipGrace)
 }
 
-// runDebug follows the one replica of a function that somebody else runs.
+// runDebug monitors the single replica of a function that runs elsewhere, at its debugUrl.
 func (f *Fleet) runDebug(w *workload, r *replica) {
-	defer f.gone(w, r)
-	u, err := url.Parse(w.f.DebugURL)
+	defer f.removeReplica(w, r)
+	u, err := url.Parse(w.fn.DebugURL)
 	if err != nil { // checked by the manifest
-		f.o.Log.Error("a debugUrl cannot be read", "fn", w.f.Name, "err", err)
+		f.opts.Log.Error("invalid debugUrl", "fn", w.fn.Name, "err", err)
 		return
 	}
 	port, _ := strconv.Atoi(u.Port()) // checked by the manifest
-	f.change(w, r, func(published *wire.LocalReplica) {
+	f.updateReplica(w, r, func(published *wire.LocalReplica) {
 		*published = wire.LocalReplica{
 			Name: r.name, Instance: "debug", Host: u.Hostname(), Port: port,
-			State: wire.LocalStarting, Health: &w.f.Health,
+			State: wire.LocalStarting, Health: &w.fn.Health,
 		}
 	})
-	l := f.follower(w, r, time.Now())
-	l.host, l.port = u.Hostname(), port
-	l.run()
+	m := f.newMonitor(w, r, time.Now())
+	m.host, m.port = u.Hostname(), port
+	m.run()
 }
 
-// spec is the process of a replica: templates filled in, environment put together.
-func (f *Fleet) spec(fn manifest.Function, r *replica, port int) process.Spec {
+// processSpec returns the spec for a replica's process, with placeholders expanded and the environment
+// merged.
+func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.Spec {
 	argv := make([]string, len(fn.Command))
 	for i, word := range fn.Command {
 		argv[i] = manifest.Expand(word, port, r.index)
 	}
 	number := strconv.Itoa(port)
-	inherits := f.o.Environ
+	inherits := f.opts.Environ
 	if fn.Inherits != nil {
 		inherits = fn.Inherits
 	}
-	own, warnings := fn.LoadEnvironment(slices.Concat(inherits, []string{"PORT=" + number, "SLIMFAAS_URL=" + f.o.URL}))
-	f.o.Host.NotifyChanged(notice.Function(fn.Name), warnings)
-	env := environment(inherits,
-		map[string]string{"ASPNETCORE_URLS": "http://" + net.JoinHostPort(loopback.String(), number), "SLIMFAAS_URL": f.o.URL},
+	own, warnings := fn.LoadEnvironment(slices.Concat(inherits, []string{"PORT=" + number, "SLIMFAAS_URL=" + f.opts.URL}))
+	f.opts.Host.NotifyChanged(notice.Function(fn.Name), warnings)
+	env := mergeEnv(inherits,
+		map[string]string{"ASPNETCORE_URLS": "http://" + net.JoinHostPort(loopback.String(), number), "SLIMFAAS_URL": f.opts.URL},
 		expandAll(own, port, r.index),
 		map[string]string{"PORT": number, "SLIMFAAS_PORT": number, "SLIMFAAS_REPLICA_INDEX": strconv.Itoa(r.index), "SLIMFAAS_FUNCTION": fn.Name},
 	)
 	return process.Spec{
-		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, TailBytes: lastOutput,
+		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, TailBytes: outputTailBytes,
 		Owner: notice.Function(fn.Name), Grace: fn.Shutdown.Timeout, OpenStdin: true,
 	}
 }
@@ -263,17 +267,17 @@ func expandAll(in map[string]string, port, replica int) map[string]string {
 	return out
 }
 
-// environment lays maps over an environment; each name is there once, for C libraries take the first they find. Without
-// a word of either about it, Python prints at once: else it keeps what a program has printed, and loses that when the
-// program is stopped.
-func environment(base []string, over ...map[string]string) []string {
+// mergeEnv applies overrides to an environment. Each name appears once, because C libraries use the first
+// occurrence. PYTHONUNBUFFERED defaults to 1, since Python would otherwise buffer its output and lose it when
+// it is stopped.
+func mergeEnv(base []string, overrides ...map[string]string) []string {
 	all := map[string]string{"PYTHONUNBUFFERED": "1"}
 	for _, line := range base {
 		if name, value, ok := strings.Cut(line, "="); ok {
 			all[name] = value
 		}
 	}
-	for _, m := range over {
+	for _, m := range overrides {
 		maps.Copy(all, m)
 	}
 	out := make([]string, 0, len(all))

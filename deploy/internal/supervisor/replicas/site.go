@@ -8,42 +8,44 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
-// site is where one process is called. It has no clock: the time comes with what the process listens on.
-type site struct {
-	given  int  // the port in PORT
-	said   int  // SlimFaas/Port; 0: nothing is said
-	before int  // where the function was called at its last start, by its own choice; 0: that is not known
-	health int  // another port that is asked for its health; 0: there is none
-	mute   bool // nobody asks by HTTP whether it is ready
+// portSelector decides which of a process's sockets receives calls. It has no clock; callers pass the time.
+type portSelector struct {
+	assigned    int  // the port in PORT
+	declared    int  // from the annotation SlimFaas/Port; 0 if not set
+	previous    int  // the port that the function chose itself at its last start; 0 if unknown
+	healthPort  int  // a separate port for health checks; 0 if none
+	noHTTPProbe bool // readiness is not checked over HTTP
 
-	since time.Time // of the last change of what it listens on
-	seen  []ports.Socket
-	turn  int // which of several ports is asked next
+	changedAt      time.Time // when seen last changed
+	seen           []ports.Socket
+	candidateIndex int // which of several ports to probe next
 }
 
-// settles is how long a process that listens elsewhere than on the port that it was given may go on opening ports, before one of them is asked.
-const settles = 100 * time.Millisecond
+// settleTime is how long the sockets of a process that ignores PORT must stay unchanged before one is probed.
+// It may still be opening others.
+const settleTime = 100 * time.Millisecond
 
-// choice is what a site has found. The zero choice is that the process is not called yet.
-type choice struct {
-	at   ports.Socket
-	sure bool // else an answer by HTTP has to say that it is the right one
+// portChoice is the result of selectSocket. The zero value means that there is no suitable socket yet.
+type portChoice struct {
+	socket  ports.Socket
+	certain bool // if false, an HTTP response must confirm the socket
 }
 
-// find chooses among the sockets of the process. What people say counts alone, then the port in PORT, then that of the last start. Of several others
-// the first that answers by HTTP counts, and the first that was opened where none does.
-func (s *site) find(now time.Time, own []ports.Socket) choice {
-	if s.said != 0 {
-		at, ok := ports.BestOnPort(s.said, own)
-		return choice{at, ok}
+// selectSocket chooses among the sockets of the process. If a port is declared, only that one qualifies.
+// Otherwise it prefers the port in PORT, and then the port of the last start. Among other ports the first
+// that responds to HTTP wins, or the oldest if none does.
+func (s *portSelector) selectSocket(now time.Time, own []ports.Socket) portChoice {
+	if s.declared != 0 {
+		at, ok := ports.BestOnPort(s.declared, own)
+		return portChoice{at, ok}
 	}
-	for _, port := range []int{s.given, s.before} {
+	for _, port := range []int{s.assigned, s.previous} {
 		if at, ok := ports.BestOnPort(port, own); ok {
-			return choice{at, true}
+			return portChoice{at, true}
 		}
 	}
 	if !slices.Equal(own, s.seen) {
-		s.seen, s.since, s.turn = own, now, 0
+		s.seen, s.changedAt, s.candidateIndex = own, now, 0
 	}
 	var open []int
 	for _, socket := range own {
@@ -52,18 +54,18 @@ func (s *site) find(now time.Time, own []ports.Socket) choice {
 		}
 	}
 	if len(open) > 1 {
-		open = slices.DeleteFunc(open, func(port int) bool { return port == s.health })
+		open = slices.DeleteFunc(open, func(port int) bool { return port == s.healthPort })
 	}
-	if len(open) == 0 || now.Sub(s.since) < settles {
-		return choice{}
+	if len(open) == 0 || now.Sub(s.changedAt) < settleTime {
+		return portChoice{}
 	}
-	gaveUp := now.Sub(s.since) > pathless
+	gaveUp := now.Sub(s.changedAt) > missingPathTimeout
 	if gaveUp {
-		s.turn = 0
+		s.candidateIndex = 0
 	}
-	at, _ := ports.BestOnPort(open[s.turn%len(open)], own)
-	return choice{at, gaveUp || s.health != 0 || s.mute}
+	at, _ := ports.BestOnPort(open[s.candidateIndex%len(open)], own)
+	return portChoice{at, gaveUp || s.healthPort != 0 || s.noHTTPProbe}
 }
 
-// wanted is the port at which the process is expected.
-func (s *site) wanted() int { return cmp.Or(s.said, s.given) }
+// expectedPort returns the port on which the process should listen.
+func (s *portSelector) expectedPort() int { return cmp.Or(s.declared, s.assigned) }

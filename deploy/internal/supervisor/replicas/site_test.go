@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
-func TestOfSeveralPortsTheRightOneIsCalled(t *testing.T) {
+func TestSelectSocket(t *testing.T) {
 	t.Parallel()
 	begin := time.Unix(0, 0)
 	sockets := func(all ...int) (own []ports.Socket) {
@@ -18,42 +18,42 @@ func TestOfSeveralPortsTheRightOneIsCalled(t *testing.T) {
 		return own
 	}
 	for _, c := range []struct {
-		name  string
-		site  site
-		own   []ports.Socket
-		after time.Duration // since it was seen first
-		port  int
-		sure  bool
+		name     string
+		selector portSelector
+		own      []ports.Socket
+		after    time.Duration // since the sockets were first seen
+		port     int
+		certain  bool
 	}{
-		{"it listens nowhere", site{given: 5010}, nil, time.Minute, 0, false},
-		{"where it was told to", site{given: 5010}, sockets(3000, 5010), 0, 5010, true},
-		{"somebody has said another", site{given: 5010, said: 3000}, sockets(5010, 3000), 0, 3000, true},
-		{"somebody has said one that is not there", site{given: 5010, said: 3000}, sockets(5010), time.Minute, 0, false},
-		{"elsewhere, as at the last start", site{given: 5010, before: 3000}, sockets(9229, 3000), 0, 3000, true},
-		{"elsewhere, and it may go on", site{given: 5010}, sockets(3000), settles / 2, 0, false},
-		{"elsewhere", site{given: 5010}, sockets(3000), settles, 3000, false},
-		{"elsewhere twice: the first is asked first", site{given: 5010}, sockets(3000, 3001), settles, 3000, false},
-		{"and then the second", site{given: 5010, turn: 1}, sockets(3000, 3001), settles, 3001, false},
-		{"none of them has answered", site{given: 5010, turn: 1}, sockets(3000, 3001), pathless + 1, 3000, true},
-		{"one is for its health", site{given: 5010, health: 3000}, sockets(3000, 3001), settles, 3001, true},
-		{"the only one is for its health, too", site{given: 5010, health: 3000}, sockets(3000), settles, 3000, true},
+		{"no sockets", portSelector{assigned: 5010}, nil, time.Minute, 0, false},
+		{"the assigned port", portSelector{assigned: 5010}, sockets(3000, 5010), 0, 5010, true},
+		{"the declared port wins", portSelector{assigned: 5010, declared: 3000}, sockets(5010, 3000), 0, 3000, true},
+		{"the declared port is not open", portSelector{assigned: 5010, declared: 3000}, sockets(5010), time.Minute, 0, false},
+		{"the port of the last start", portSelector{assigned: 5010, previous: 3000}, sockets(9229, 3000), 0, 3000, true},
+		{"another port, not settled yet", portSelector{assigned: 5010}, sockets(3000), settleTime / 2, 0, false},
+		{"another port, settled", portSelector{assigned: 5010}, sockets(3000), settleTime, 3000, false},
+		{"two other ports: the first is probed first", portSelector{assigned: 5010}, sockets(3000, 3001), settleTime, 3000, false},
+		{"and then the second", portSelector{assigned: 5010, candidateIndex: 1}, sockets(3000, 3001), settleTime, 3001, false},
+		{"neither port has responded", portSelector{assigned: 5010, candidateIndex: 1}, sockets(3000, 3001), missingPathTimeout + 1, 3000, true},
+		{"the health port is skipped", portSelector{assigned: 5010, healthPort: 3000}, sockets(3000, 3001), settleTime, 3001, true},
+		{"the health port is the only port", portSelector{assigned: 5010, healthPort: 3000}, sockets(3000), settleTime, 3000, true},
 	} {
-		turn := c.site.turn
-		c.site.find(begin, c.own)
-		c.site.turn = turn
-		if got := c.site.find(begin.Add(c.after), c.own); got.at.Port != c.port || got.sure != c.sure {
-			t.Errorf("%s: %+v, want port %d, sure %v", c.name, got, c.port, c.sure)
+		turn := c.selector.candidateIndex
+		c.selector.selectSocket(begin, c.own)
+		c.selector.candidateIndex = turn
+		if got := c.selector.selectSocket(begin.Add(c.after), c.own); got.socket.Port != c.port || got.certain != c.certain {
+			t.Errorf("%s: %+v, want port %d, sure %v", c.name, got, c.port, c.certain)
 		}
 	}
 }
 
-func TestThePortThatAProgramWantedIsFound(t *testing.T) {
+func TestContestedPort(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		program, printed string
 		command          []string
-		before, want     int
-		quiet            bool
+		previous, want   int
+		noFailure        bool
 	}{
 		{"node", `Error: listen EADDRINUSE: address already in use :::3000
     at Server.setupListenHandle [as _listen2] (node:net:1817:16)
@@ -72,7 +72,7 @@ func TestThePortThatAProgramWantedIsFound(t *testing.T) {
 		{"one that fails otherwise", "cannot open 3000 files\n", nil, 3000, 0, false},
 	} {
 		busy := func(port int) bool { return port == 3000 || port == 5000 || port == 8000 || port == 8080 }
-		if got := wanted("begins\n"+c.printed, c.quiet, c.command, c.before, busy); got != c.want {
+		if got := contestedPort("begins\n"+c.printed, c.noFailure, c.command, c.previous, busy); got != c.want {
 			t.Errorf("%s: %d, want %d", c.program, got, c.want)
 		}
 	}

@@ -25,10 +25,10 @@ func (f *Fleet) Restart(name string) error {
 		return fmt.Errorf("restarting %q: %w", name, localapi.ErrUnknown)
 	case f.stopping:
 		return fmt.Errorf("restarting %s: %w", name, localapi.ErrStopping)
-	case w.f.DebugURL != "":
+	case w.fn.DebugURL != "":
 		return fmt.Errorf("restarting %s: %w: it runs elsewhere (debugUrl)", name, localapi.ErrInvalid)
 	}
-	for _, r := range w.live() {
+	for _, r := range w.activeReplicas() {
 		r.drain = restartDrain
 		r.requestStop()
 	}
@@ -42,9 +42,9 @@ func (f *Fleet) Restart(name string) error {
 func (f *Fleet) awaitRequests(port int, limit time.Duration) {
 	for deadline := time.Now().Add(limit); port != 0 && time.Now().Before(deadline); {
 		select {
-		case <-f.o.Hurry:
+		case <-f.opts.SkipGrace:
 			return
-		case <-time.After(lookAgain):
+		case <-time.After(drainPollInterval):
 		}
 		if !ports.HasConnections(port) {
 			return
@@ -71,15 +71,15 @@ func (f *Fleet) stopInOrder(workloads []*workload) {
 		var stopping []*replica
 		f.mu.Lock()
 		for _, w := range next {
-			for _, r := range w.live() {
+			for _, r := range w.activeReplicas() {
 				r.requestStop()
 			}
-			stopping = append(stopping, w.sorted()...)
+			stopping = append(stopping, w.sortedReplicas()...)
 			f.publish(w)
 		}
 		f.mu.Unlock()
 		for _, r := range stopping {
-			<-r.gone
+			<-r.done
 		}
 	}
 }
@@ -89,12 +89,12 @@ func (f *Fleet) stopInOrder(workloads []*workload) {
 func splitByDependents(workloads []*workload) (unneeded, needed []*workload) {
 	dependencies := map[string]bool{}
 	for _, w := range workloads {
-		for _, name := range w.f.Spec.DependsOn {
+		for _, name := range w.fn.Spec.DependsOn {
 			dependencies[name] = true
 		}
 	}
 	for _, w := range workloads {
-		if dependencies[w.f.Name] {
+		if dependencies[w.fn.Name] {
 			needed = append(needed, w)
 		} else {
 			unneeded = append(unneeded, w)

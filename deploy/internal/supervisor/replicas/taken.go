@@ -13,35 +13,36 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// What programs print whose port somebody else has. Some say so. Others say that they listen, and do not: Express 5 ends like that.
+// These patterns match the output of a program whose port is taken. Some programs report the error. Others,
+// such as Express 5, claim to listen and then exit.
 var (
-	inUse    = regexp.MustCompile(`(?i)EADDRINUSE|address (is )?already in use|port\b.{0,40}\b(in use|taken|occupied)|connection in use`)
-	pretends = regexp.MustCompile(`(?i)\b(listening|running|started|serving|ready)\b`)
-	debugger = regexp.MustCompile(`(?im)^.*\b(inspector|debugger)\b.*$`) // whose port no caller needs
+	portInUsePattern       = regexp.MustCompile(`(?i)EADDRINUSE|address (is )?already in use|port\b.{0,40}\b(in use|taken|occupied)|connection in use`)
+	claimsListeningPattern = regexp.MustCompile(`(?i)\b(listening|running|started|serving|ready)\b`)
+	debuggerLinePattern    = regexp.MustCompile(`(?im)^.*\b(inspector|debugger)\b.*$`) // callers do not need a debugger's port
 )
 
-var numbers = regexp.MustCompile(`\b[1-9][0-9]{1,4}\b`)
+var portNumberPattern = regexp.MustCompile(`\b[1-9][0-9]{1,4}\b`)
 
-// wanted is the port that a program wanted in vain, by what it has printed; 0: there is no sign of one. Not all of them name the port. Then its
-// command may, or the port at which the function was called before. quiet: the program listened nowhere, and did not fail. busy says whether
-// somebody listens on a port.
-func wanted(printed string, quiet bool, command []string, before int, busy func(port int) bool) int {
-	printed = debugger.ReplaceAllString(printed, "")
-	at := inUse.FindStringIndex(printed)
-	if at == nil && quiet {
-		at = pretends.FindStringIndex(printed)
+// contestedPort infers from a program's output which port it failed to bind, or returns 0. If the output
+// names no port, it tries the command's arguments and then the port of the previous start. noFailure means
+// that the program neither listened nor reported a failure. busy reports whether something listens on a port.
+func contestedPort(output string, noFailure bool, command []string, previous int, busy func(port int) bool) int {
+	output = debuggerLinePattern.ReplaceAllString(output, "")
+	at := portInUsePattern.FindStringIndex(output)
+	if at == nil && noFailure {
+		at = claimsListeningPattern.FindStringIndex(output)
 	}
 	if at == nil {
 		return 0
 	}
-	line := printed[strings.LastIndexByte(printed[:at[0]], '\n')+1:]
-	said, rest, _ := strings.Cut(line, "\n")
-	texts := append([]string{said, rest}, command...)
-	if before != 0 {
-		texts = append(texts, strconv.Itoa(before))
+	line := output[strings.LastIndexByte(output[:at[0]], '\n')+1:]
+	matchLine, rest, _ := strings.Cut(line, "\n")
+	texts := append([]string{matchLine, rest}, command...)
+	if previous != 0 {
+		texts = append(texts, strconv.Itoa(previous))
 	}
 	for _, text := range texts {
-		for _, word := range numbers.FindAllString(text, -1) {
+		for _, word := range portNumberPattern.FindAllString(text, -1) {
 			if port, err := strconv.Atoi(word); err == nil && port < 1<<16 && busy(port) {
 				return port
 			}
@@ -50,39 +51,42 @@ func wanted(printed string, quiet bool, command []string, before int, busy func(
 	return 0
 }
 
-// taken is a port that a function wants and somebody else has. The zero taken is that there is none.
-type taken struct {
-	port int
-	by   string // for people
-	same bool   // another replica of the function has it
+// portConflict describes a port that a function needs and another process holds. The zero value means no
+// conflict.
+type portConflict struct {
+	port    int
+	holder  string // describes the holder to the user
+	sibling bool   // the holder is another replica of the same function
 }
 
-func (t taken) String() string {
-	if t.same {
-		return fmt.Sprintf("only one replica can run, for each of them wants port %d, which %s has: let the application listen on the port in PORT", t.port, t.by)
+func (conflict portConflict) String() string {
+	if conflict.sibling {
+		return fmt.Sprintf("only one replica can run, for each of them wants port %d, which %s has: let the application listen on the port in PORT", conflict.port, conflict.holder)
 	}
-	return fmt.Sprintf("port %d is taken by %s", t.port, t.by)
+	return fmt.Sprintf("port %d is taken by %s", conflict.port, conflict.holder)
 }
 
-// inTheWay finds out whether somebody has the port that a process of a function wants, and who. quiet is as for wanted.
-func (f *Fleet) inTheWay(fn *manifest.Function, printed []byte, quiet bool) taken {
+// detectConflict checks whether the output of a function's process points to a port that another process
+// holds. noFailure is as for contestedPort.
+func (f *Fleet) detectConflict(fn *manifest.Function, output []byte, noFailure bool) portConflict {
 	all, err := ports.ListeningCached(0)
 	if err != nil {
-		return taken{}
+		return portConflict{}
 	}
 	busy := func(port int) bool { _, ok := ports.BestOnPort(port, all); return ok }
-	port := wanted(string(printed), quiet, fn.Command, f.o.Habits.get(fn).Port, busy)
-	if port == 0 && inUse.Match(debugger.ReplaceAll(printed, nil)) {
-		port = f.elsewhere()
+	port := contestedPort(string(output), noFailure, fn.Command, f.opts.Discovery.get(fn).Port, busy)
+	if port == 0 && portInUsePattern.Match(debuggerLinePattern.ReplaceAll(output, nil)) {
+		port = f.onlySelfChosenPort()
 	}
 	if at, ok := ports.BestOnPort(port, all); ok {
-		return f.owner(fn, at)
+		return f.conflictWith(fn, at)
 	}
-	return taken{}
+	return portConflict{}
 }
 
-// elsewhere is the only port at which functions are called by their own choice; 0: there is none, or several.
-func (f *Fleet) elsewhere() (port int) {
+// onlySelfChosenPort returns the port that replicas listen on regardless of PORT, or 0 unless there is
+// exactly one such port.
+func (f *Fleet) onlySelfChosenPort() (port int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, w := range f.workloads {
@@ -99,42 +103,44 @@ func (f *Fleet) elsewhere() (port int) {
 	return port
 }
 
-// owner names who listens, as somebody who wants that port has to know.
-func (f *Fleet) owner(fn *manifest.Function, at ports.Socket) taken {
+// conflictWith returns the conflict between a function and the process that holds a socket.
+func (f *Fleet) conflictWith(fn *manifest.Function, at ports.Socket) portConflict {
 	pid, name := ports.Owner(at)
 	if pid == 0 {
-		return taken{port: at.Port, by: "a program of another user"}
+		return portConflict{port: at.Port, holder: "a program of another user"}
 	}
-	t := taken{port: at.Port, by: fmt.Sprintf("%s (pid %d)", name, pid)}
+	conflict := portConflict{port: at.Port, holder: fmt.Sprintf("%s (pid %d)", name, pid)}
 	state, process := process.Origin(pid)
 	function, isFunction := strings.CutPrefix(process, "fn-")
 	if !isFunction {
-		return t
+		return conflict
 	}
 	function = function[:max(0, strings.LastIndexByte(function, '-'))]
-	t.by = fmt.Sprintf("the function %s (pid %d)", function, pid)
-	if state != f.o.Host.StateDir() {
-		t.by = fmt.Sprintf("the function %s of the stack in %s (pid %d)", function, state, pid)
+	conflict.holder = fmt.Sprintf("the function %s (pid %d)", function, pid)
+	if state != f.opts.Host.StateDir() {
+		conflict.holder = fmt.Sprintf("the function %s of the stack in %s (pid %d)", function, state, pid)
 	} else if function == fn.Name {
-		t.by, t.same = fmt.Sprintf("%s (pid %d)", process, pid), true
+		conflict.holder, conflict.sibling = fmt.Sprintf("%s (pid %d)", process, pid), true
 	}
-	return t
+	return conflict
 }
 
-// A port that is taken is looked at this often. After patience the function is tried all the same: its words may have been misread.
+// A contested port is checked every conflictPollInterval. After conflictTimeout the function is started
+// anyway, in case its output was misread.
 const (
-	lookAtTaken = 100 * time.Millisecond
-	patience    = 5 * time.Minute
+	conflictPollInterval = 100 * time.Millisecond
+	conflictTimeout      = 5 * time.Minute
 )
 
-// yield waits until a port is free. It says whether the replica was told to stop meanwhile.
-func (f *Fleet) yield(w *workload, r *replica, t taken) (stopped bool) {
-	detail := t.String() + "; it starts when the port is free"
-	if r.logged != t.String() { // a process that was slow to end has had this said already
-		f.o.Log.Warn("a replica cannot run", "fn", w.f.Name, "replica", r.name, "reason", detail)
+// waitForPort waits until a contested port is free, and reports whether the replica was asked to stop
+// meanwhile.
+func (f *Fleet) waitForPort(w *workload, r *replica, conflict portConflict) (stopped bool) {
+	detail := conflict.String() + "; it starts when the port is free"
+	if r.loggedProblem != conflict.String() { // already logged if the process was slow to exit
+		f.opts.Log.Warn("replica cannot start", "fn", w.fn.Name, "replica", r.name, "reason", detail)
 	}
-	r.logged = ""
-	f.change(w, r, func(published *wire.LocalReplica) {
+	r.loggedProblem = ""
+	f.updateReplica(w, r, func(published *wire.LocalReplica) {
 		*published = wire.LocalReplica{
 			Name:     r.name,
 			Instance: published.Instance,
@@ -143,16 +149,16 @@ func (f *Fleet) yield(w *workload, r *replica, t taken) (stopped bool) {
 			Unplaced: true,
 		}
 	})
-	ticker := time.NewTicker(lookAtTaken)
+	ticker := time.NewTicker(conflictPollInterval)
 	defer ticker.Stop()
-	for began := time.Now(); time.Since(began) < patience; {
+	for began := time.Now(); time.Since(began) < conflictTimeout; {
 		select {
 		case <-r.stop:
 			return true
 		case <-ticker.C:
 		}
-		if all, err := ports.ListeningCached(lookAtTaken / 2); err == nil {
-			if _, busy := ports.BestOnPort(t.port, all); !busy {
+		if all, err := ports.ListeningCached(conflictPollInterval / 2); err == nil {
+			if _, busy := ports.BestOnPort(conflict.port, all); !busy {
 				return false
 			}
 		}
@@ -160,29 +166,30 @@ func (f *Fleet) yield(w *workload, r *replica, t taken) (stopped bool) {
 	return false
 }
 
-// sibling is the port that every replica of a function wants, while another one has it. Who knows that need not start one to see it fail.
-func (f *Fleet) sibling(w *workload) taken {
+// siblingConflict returns a conflict if all replicas of the function need the same port and one of them holds
+// it. That saves starting a process only to see it fail.
+func (f *Fleet) siblingConflict(w *workload) portConflict {
 	f.mu.Lock()
-	port := w.shared
+	port := w.fixedPort
 	f.mu.Unlock()
 	if port == 0 {
-		return taken{}
+		return portConflict{}
 	}
 	if all, err := ports.ListeningCached(0); err == nil {
 		if at, ok := ports.BestOnPort(port, all); ok {
-			if t := f.owner(&w.f, at); t.same {
-				return t
+			if conflict := f.conflictWith(&w.fn, at); conflict.sibling {
+				return conflict
 			}
 		}
 	}
-	return taken{}
+	return portConflict{}
 }
 
-// shares remembers for a function that its replicas want the same port.
-func (f *Fleet) shares(w *workload, t taken) {
-	if t.same {
+// rememberFixedPort notes that the replicas of a function all need the same port, if the conflict shows that.
+func (f *Fleet) rememberFixedPort(w *workload, conflict portConflict) {
+	if conflict.sibling {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		w.shared = t.port
+		w.fixedPort = conflict.port
 	}
 }

@@ -11,42 +11,43 @@ import (
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
-// Watch begins a watch. End it with Unwatch.
+// Watch subscribes to the fleet's events. The caller must call Unwatch.
 func (f *Fleet) Watch() *localapi.Watcher { return f.ledger.Watch() }
 
 // Unwatch ends a watch.
 func (f *Fleet) Unwatch(w *localapi.Watcher) { f.ledger.Unwatch(w) }
 
-// Revision is that of the last event.
+// Revision returns the revision of the last event.
 func (f *Fleet) Revision() uint64 { return f.ledger.Revision() }
 
 // publish writes the whole state of a workload into the ledger, unless the workload was removed. The lock is held.
 func (f *Fleet) publish(w *workload) {
 	if !w.removed {
-		f.ledger.Publish(f.workload(w))
-		w.revision = f.ledger.Scaled(w.f.Name).Revision
+		f.ledger.Publish(f.describeWorkload(w))
+		w.revision = f.ledger.Scaled(w.fn.Name).Revision
 	}
 }
 
-// Output copies what a replica has printed. All lives of one name have one log, so who follows it sees a function sleep and wake.
+// Output copies the log of a replica to w. All processes of one replica name share a log, so following it
+// continues across sleep and wake.
 func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error {
 	f.mu.Lock()
-	of := f.workloads[function]
+	found := f.workloads[function]
 	first := "fn-" + function + "-0"
-	if of != nil && replica == "" {
-		for _, r := range of.live() {
+	if found != nil && replica == "" {
+		for _, r := range found.activeReplicas() {
 			first = r.name
 		}
 		replica = first
 	}
 	f.mu.Unlock()
 	err := process.ErrNoLog
-	if of != nil && isReplica(replica, function) {
-		var more func() bool
+	if found != nil && isReplicaName(replica, function) {
+		var keepFollowing func() bool
 		if follow {
-			more = func() bool { return true }
+			keepFollowing = func() bool { return true }
 		}
-		err = f.o.Host.CopyLog(ctx, w, replica, lines, more)
+		err = f.opts.Host.CopyLog(ctx, w, replica, lines, keepFollowing)
 	}
 	if errors.Is(err, process.ErrNoLog) {
 		return fmt.Errorf("%w: %q has printed nothing", localapi.ErrUnknown, replica)
@@ -54,8 +55,9 @@ func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica strin
 	return err
 }
 
-// isReplica says whether a name can be that of a replica of a function: it becomes part of a path.
-func isReplica(name, function string) bool {
-	number, of := strings.CutPrefix(name, "fn-"+function+"-")
-	return of && number != "" && strings.Trim(number, "0123456789") == ""
+// isReplicaName reports whether name is a valid replica name of the function. The name becomes part of a file
+// path.
+func isReplicaName(name, function string) bool {
+	number, ok := strings.CutPrefix(name, "fn-"+function+"-")
+	return ok && number != "" && strings.Trim(number, "0123456789") == ""
 }

@@ -1,0 +1,114 @@
+package ports
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/prometheus/procfs"
+)
+
+// readTCPTables returns the IPv4 and IPv6 sockets from /proc/net, in any state. If one table cannot be read, as on a
+// machine without IPv6, it returns the other one together with the error.
+func readTCPTables() (all procfs.NetTCP, err error) {
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return nil, err
+	}
+	//nolint:staticcheck // deprecated in favor of netlink, which not every kernel offers
+	for _, read := range []func() (procfs.NetTCP, error){fs.NetTCP, fs.NetTCP6} {
+		table, readErr := read()
+		if readErr != nil {
+			err = readErr
+		}
+		all = append(all, table...)
+	}
+	return all, err
+}
+
+// listeningFromProc returns the listening sockets from /proc/net. These tables do not reveal Socket.IPv6Only.
+func listeningFromProc() (all []Socket, err error) {
+	table, err := readTCPTables()
+	for _, row := range table {
+		if ip, ok := netip.AddrFromSlice(row.LocalAddr); ok && row.St == stateListen {
+			all = append(all, Socket{ID: row.Inode, IP: ip, Port: int(row.LocalPort), UID: int(row.UID)})
+		}
+	}
+	if len(all) == 0 && err != nil {
+		return nil, fmt.Errorf("listing sockets: %w", err)
+	}
+	return all, nil
+}
+
+// HasConnections reports whether a local TCP port has an established connection.
+func HasConnections(port int) bool {
+	table, _ := readTCPTables() // a missing table has no connections
+	for _, row := range table {
+		if row.St == stateEstablished && int(row.LocalPort) == port {
+			return true
+		}
+	}
+	return false
+}
+
+// HeldBy returns those of the sockets that any of the processes has open, except the sockets of build daemons.
+func HeldBy(pids []int, sockets []Socket) (held []Socket) {
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return nil
+	}
+	for _, pid := range pids {
+		proc, err := fs.Proc(pid)
+		if err != nil {
+			continue // the process has exited
+		}
+		for _, inode := range socketInodes(proc) {
+			i := slices.IndexFunc(sockets, func(s Socket) bool { return s.ID == inode })
+			if i >= 0 && !slices.Contains(held, sockets[i]) && !isBuildDaemon(commandLine(proc)) {
+				held = append(held, sockets[i])
+			}
+		}
+	}
+	return held
+}
+
+// Owner returns the pid and name of a process that has the socket open. The pid is 0 if no such process is visible
+// to this user.
+func Owner(socket Socket) (pid int, name string) {
+	procs, err := procfs.AllProcs()
+	if err != nil {
+		return 0, ""
+	}
+	for _, proc := range procs {
+		if slices.Contains(socketInodes(proc), socket.ID) {
+			comm, _ := proc.Comm() // the pid is useful even without a name
+			return proc.PID, comm
+		}
+	}
+	return 0, ""
+}
+
+// commandLine returns the arguments of a process, or "" if it has exited.
+func commandLine(proc procfs.Proc) string {
+	args, _ := proc.CmdLine()
+	return strings.Join(args, " ")
+}
+
+// socketInodes returns the inodes of the sockets that a process has open. It returns nil if the process has exited
+// or belongs to another user.
+func socketInodes(proc procfs.Proc) (inodes []uint64) {
+	targets, err := proc.FileDescriptorTargets()
+	if err != nil {
+		return nil
+	}
+	for _, target := range targets {
+		if number, isSocket := strings.CutPrefix(target, "socket:["); isSocket {
+			if inode, err := strconv.ParseUint(strings.TrimSuffix(number, "]"), 10, 64); err == nil {
+				inodes = append(inodes, inode)
+			}
+		}
+	}
+	return inodes
+}
