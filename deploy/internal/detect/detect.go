@@ -1,4 +1,6 @@
-// Package detect finds out how the application in a folder starts, and writes that down as a local manifest.
+// Package detect determines how the application in a project directory is started, and generates a local
+// manifest for it. Each supported ecosystem has a detector, which inspects files such as package.json or
+// manage.py.
 package detect
 
 import (
@@ -8,46 +10,49 @@ import (
 	"strings"
 )
 
-// Application is what Look found.
+// Application is the result of Detect.
 type Application struct {
-	Manifest []byte  // the text of a slimfaas.local.yaml that runs it; its paths begin at the folder
-	Found    []Found // for people: one for each function
+	Manifest  []byte     // a slimfaas.local.yaml, with paths relative to the project
+	Functions []Function // a summary for the user
 }
 
-// Found says how a function starts: "my-app" by "npm start", because of "package.json".
-type Found struct{ Name, Command, Because string }
+// Function describes a detected function to the user. For example, Name is "my-app", Command is "npm start",
+// and Evidence is "package.json".
+type Function struct{ Name, Command, Evidence string }
 
-// way is how the part of an application starts that answers requests.
-type way struct {
-	command     []string // as in a manifest: {port} is the port
-	shell       string   // instead of command: a line for the shell
-	because     string
+// startCommand describes how to start the part of an application that serves requests.
+type startCommand struct {
+	argv        []string // may contain the placeholder {port}
+	shellLine   string   // a shell command, used instead of argv
+	evidence    string   // the files that led to this command, shown to the user
 	environment map[string]string
 	envFile     string
 }
 
-// plan is all that a folder runs.
-type plan struct {
-	web       *way
-	processes []line // run beside it
-	release   string // a line for the shell, which runs when somebody asks for it
-	envFile   string // of processes and release
+// appPlan is everything that a project runs.
+type appPlan struct {
+	web       *startCommand
+	processes []procfileEntry // run beside web
+	release   string          // a shell command that becomes a job
+	envFile   string          // for processes and release
 }
 
-// looks are the ways to find out how an application starts. The first one that finds something counts.
-var looks = []func(folder) (*way, error){
-	script, django, python, ruby, php, program, site,
+// detectors are tried in order, and the first one that finds a command wins. A detector returns nil and no
+// error if the project is not of its kind.
+var detectors = []func(project) (*startCommand, error){
+	detectNode, detectDjango, detectPython, detectRuby, detectPHP, detectGo, detectStaticSite,
 	detectHugo, detectCargo, detectMaven, detectGradle, detectDotnet, detectAssetScript,
 }
 
-// Look says how the application in dir starts. argv is what stood behind `--`; nil: look for it. environ has lines
-// NAME=value. The error names the ways there are.
-func Look(dir string, argv, environ []string) (Application, error) {
-	return LookAs("", dir, argv, environ)
+// Detect determines how the application in dir is started. If argv is not empty, it is the user's command and
+// replaces detection. environ holds NAME=value lines. If nothing is detected, the error tells the user what
+// to do.
+func Detect(dir string, argv, environ []string) (Application, error) {
+	return DetectNamed("", dir, argv, environ)
 }
 
-// LookAs is Look for an application whose name is given. With an empty name the folder says it.
-func LookAs(name, dir string, argv, environ []string) (Application, error) {
+// DetectNamed is like Detect, but gives the application a name. An empty name is derived from the project.
+func DetectNamed(name, dir string, argv, environ []string) (Application, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return Application{}, fmt.Errorf("finding the folder: %w", err)
@@ -57,31 +62,32 @@ func LookAs(name, dir string, argv, environ []string) (Application, error) {
 	} else if !info.IsDir() {
 		return Application{}, fmt.Errorf("%s is no folder", dir)
 	}
-	f := folder{dir: dir, environ: environ, called: name}
+	f := project{dir: dir, environ: environ, nameOverride: name}
 	if len(argv) > 0 {
-		return f.application(plan{web: given(f, argv)})
+		return f.generateManifest(appPlan{web: commandFromArgs(f, argv)})
 	}
-	p := f.procfile()
-	for _, look := range looks {
+	p := f.readProcfile()
+	for _, detector := range detectors {
 		if p.web != nil {
 			break
 		}
-		if p.web, err = look(f); err != nil {
+		p.web, err = detector(f)
+		if err != nil {
 			return Application{}, err
 		}
 	}
 	if p.web == nil {
 		return Application{}, f.notFoundError()
 	}
-	return f.application(p)
+	return f.generateManifest(p)
 }
 
-// given is the command line that a person gave. One word with blanks in it is a line for the shell, as in `up -- "npm
-// start"`.
-func given(f folder, argv []string) *way {
-	const because = "the command line"
-	if len(argv) == 1 && strings.ContainsAny(argv[0], " \t\n") && !f.has(argv[0]) {
-		return &way{shell: argv[0], because: because}
+// commandFromArgs returns the command that the user gave. A single argument that contains spaces is a shell
+// command, as in `up -- "npm start"`.
+func commandFromArgs(f project, argv []string) *startCommand {
+	const evidence = "the command line"
+	if len(argv) == 1 && strings.ContainsAny(argv[0], " \t\n") && !f.hasFile(argv[0]) {
+		return &startCommand{shellLine: argv[0], evidence: evidence}
 	}
-	return &way{command: argv, because: because}
+	return &startCommand{argv: argv, evidence: evidence}
 }

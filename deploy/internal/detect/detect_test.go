@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 )
 
-// files of a folder: a name that ends with a slash is a folder.
+// files maps paths in a project to their content. A path that ends with a slash is a directory.
 type files map[string]string
 
 func (all files) write(t testing.TB, dir string) {
@@ -34,8 +34,8 @@ func (all files) write(t testing.TB, dir string) {
 	}
 }
 
-// machine is an environment in which just these programs are installed.
-func machine(t testing.TB, programs ...string) []string {
+// environWith returns an environment whose PATH holds only these programs.
+func environWith(t testing.TB, programs ...string) []string {
 	t.Helper()
 	dir := t.TempDir()
 	for _, name := range programs {
@@ -44,8 +44,9 @@ func machine(t testing.TB, programs ...string) []string {
 	return []string{"PATH=" + dir}
 }
 
-// runs reads the manifest as the local stack does.
-func runs(t testing.TB, dir string, a Application) *manifest.Manifest {
+// mustReadManifest parses the generated manifest as the supervisor would, and fails the test if it is
+// invalid.
+func mustReadManifest(t testing.TB, dir string, a Application) *manifest.Manifest {
 	t.Helper()
 	file := filepath.Join(dir, "slimfaas.local.yaml")
 	if err := os.WriteFile(file, a.Manifest, 0o600); err != nil {
@@ -67,18 +68,18 @@ const (
 	venv         = ".venv/bin/python"
 )
 
-func TestEachApplicationStartsAsPeopleStartIt(t *testing.T) {
+func TestDetectFindsConventionalStartCommand(t *testing.T) {
 	t.Parallel()
 	everything := []string{
 		"npm", "pnpm", "yarn", "bun", "node", "python3", "python", "ruby", "bundle", "rackup", "php", "go", "flask",
 		"uvicorn",
 	}
 	for _, c := range []struct {
-		name    string
-		files   files
-		environ []string
-		command string // as people type it
-		because string
+		name     string
+		files    files
+		environ  []string
+		command  string // as shown to the user
+		evidence string
 	}{
 		{
 			"a Procfile", files{"Procfile": "web: gunicorn app:app\n", "app.py": flaskHello},
@@ -122,7 +123,7 @@ func TestEachApplicationStartsAsPeopleStartIt(t *testing.T) {
 			nil, "bun run start", "package.json",
 		},
 		{
-			"a package manager that is said",
+			"a declared package manager",
 			files{"package.json": `{"packageManager":"yarn@4.1.0","scripts":{"start":"x"}}`, "package-lock.json": ""},
 			nil, "yarn start", "package.json",
 		},
@@ -245,35 +246,35 @@ func TestEachApplicationStartsAsPeopleStartIt(t *testing.T) {
 			if c.environ == nil {
 				c.environ = everything
 			}
-			a, err := Look(dir, nil, machine(t, c.environ...))
+			a, err := Detect(dir, nil, environWith(t, c.environ...))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if len(a.Found) != 1 || a.Found[0].Command != c.command || a.Found[0].Because != c.because {
-				t.Errorf("found %+v, expected %s because of %s", a.Found, c.command, c.because)
+			if len(a.Functions) != 1 || a.Functions[0].Command != c.command || a.Functions[0].Evidence != c.evidence {
+				t.Errorf("found %+v, expected %s because of %s", a.Functions, c.command, c.evidence)
 			}
-			m := runs(t, dir, a)
+			m := mustReadManifest(t, dir, a)
 			f := m.Functions[0]
 			typed := strings.Join(f.Command, " ")
 			if f.Command[0] == "sh" {
 				typed = f.Command[2]
 			}
-			if strings.ReplaceAll(typed, "{port}", "$PORT") != c.command || f.Name != a.Found[0].Name {
-				t.Errorf("the manifest runs %s with %q, and people read %+v", f.Name, f.Command, a.Found[0])
+			if strings.ReplaceAll(typed, "{port}", "$PORT") != c.command || f.Name != a.Functions[0].Name {
+				t.Errorf("the manifest runs %s with %q, but the summary is %+v", f.Name, f.Command, a.Functions[0])
 			}
-			if f.Spec.TimeoutSecondBeforeSetReplicasMin != 60 || !f.Guessed || f.Dir != m.Dir {
+			if f.Spec.TimeoutSecondBeforeSetReplicasMin != 60 || !f.HealthGuessed || f.Dir != m.Dir {
 				t.Errorf("the function is %+v", f)
 			}
 		})
 	}
 }
 
-func TestWhatIsMissingIsSaid(t *testing.T) {
+func TestDetectExplainsWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	start := `{"scripts":{"start":"x"},"dependencies":{"x":"1"}}`
 	for name, c := range map[string]struct {
-		files files
-		says  string
+		files     files
+		wantError string
 	}{
 		"nothing":               {files{"README.md": "", "package.json": `{}`}, "slimfaas up -- npm start"},
 		"no modules":            {files{"package.json": start}, "type `npm install` first"},
@@ -296,17 +297,17 @@ func TestWhatIsMissingIsSaid(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		c.files.write(t, dir)
-		_, err := Look(dir, nil, machine(t, "npm", "pnpm"))
-		if err == nil || !strings.Contains(err.Error(), c.says) || strings.Contains(err.Error(), "\n") {
-			t.Errorf("%s: %v, expected %s", name, err, c.says)
+		_, err := Detect(dir, nil, environWith(t, "npm", "pnpm"))
+		if err == nil || !strings.Contains(err.Error(), c.wantError) || strings.Contains(err.Error(), "\n") {
+			t.Errorf("%s: %v, expected %s", name, err, c.wantError)
 		}
 	}
-	if _, err := Look(filepath.Join(t.TempDir(), "absent"), nil, nil); err == nil {
-		t.Error("a folder that is not there")
+	if _, err := Detect(filepath.Join(t.TempDir(), "absent"), nil, nil); err == nil {
+		t.Error("Detect accepted a missing directory")
 	}
 }
 
-func TestTheCommandLineCountsMost(t *testing.T) {
+func TestExplicitCommandOverridesDetection(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	files{"package.json": `{"name":"shop","scripts":{"start":"x"}}`}.write(t, dir)
@@ -324,34 +325,34 @@ func TestTheCommandLineCountsMost(t *testing.T) {
 		},
 		{[]string{"echo", "${HOME}", "it's"}, []string{"echo", "${HOME}", "it's"}, `echo '${HOME}' 'it'\''s'`},
 	} {
-		a, err := Look(dir, c.argv, nil)
+		a, err := Detect(dir, c.argv, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if f := runs(t, dir, a).Functions[0]; !slices.Equal(f.Command, c.command) || f.Name != "shop" {
+		if f := mustReadManifest(t, dir, a).Functions[0]; !slices.Equal(f.Command, c.command) || f.Name != "shop" {
 			t.Errorf("%q runs %q", c.argv, f.Command)
 		}
-		if want := (Found{"shop", c.shown, "the command line"}); a.Found[0] != want {
-			t.Errorf("%q is shown as %+v", c.argv, a.Found[0])
+		if want := (Function{"shop", c.shown, "the command line"}); a.Functions[0] != want {
+			t.Errorf("%q is shown as %+v", c.argv, a.Functions[0])
 		}
 	}
-	if _, err := Look(dir, []string{"a\x00b"}, nil); err == nil {
-		t.Error("a NUL byte in a command was taken")
+	if _, err := Detect(dir, []string{"a\x00b"}, nil); err == nil {
+		t.Error("a NUL byte in a command was accepted")
 	}
 }
 
-func TestAProcfileBringsItsHelpers(t *testing.T) {
+func TestProcfileEntriesBecomeProcessesAndJobs(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	files{
 		"Procfile": "# ours\nweb: node web.js\nWorker: node w.js ${port} {port}\nworker: x\nq: x\nrelease: ./migrate\n",
 		".env":     "SECRET=hunter2\n",
 	}.write(t, dir)
-	a, err := Look(dir, nil, nil)
+	a, err := Detect(dir, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := runs(t, dir, a)
+	m := mustReadManifest(t, dir, a)
 	var names []string
 	for _, p := range m.Processes {
 		names = append(names, p.Name)
@@ -367,20 +368,20 @@ func TestAProcfileBringsItsHelpers(t *testing.T) {
 		t.Errorf("jobs %+v", j)
 	}
 	if strings.Contains(string(a.Manifest), "hunter2") {
-		t.Error("the manifest, which people commit, has the secret of .env")
+		t.Error("the generated manifest contains a secret from .env")
 	}
 }
 
-// TestAShellGetsItsLineWhole: {port} is a word of manifests, and means nothing to a shell.
-func TestAShellGetsItsLineWhole(t *testing.T) {
+// In a shell command, {port} is ordinary text, and must not be expanded as a manifest placeholder.
+func TestPlaceholdersInShellCommandsStayLiteral(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	line := `port=a; set -- "b c" {port} ${port} $${port}; IFS=:; for x in "$@" {replica}; do printf '[%s]' "$x"; done`
-	a, err := Look(dir, []string{line}, nil)
+	a, err := Detect(dir, []string{line}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	command := runs(t, dir, a).Functions[0].Command
+	command := mustReadManifest(t, dir, a).Functions[0].Command
 	for i, word := range command {
 		command[i] = manifest.Expand(word, 5000, 7)
 	}
@@ -391,26 +392,26 @@ func TestAShellGetsItsLineWhole(t *testing.T) {
 	}
 }
 
-func TestNames(t *testing.T) {
+func TestApplicationNameIsDerivedFromProject(t *testing.T) {
 	t.Parallel()
-	for folder, want := range map[string]string{
+	for dirName, want := range map[string]string{
 		"My App": "my-app", "café_été": "cafe-ete", "ui": "ui-app", "日本": "my-app", "--x--": "x-app", "a.b": "a-b",
 		strings.Repeat("long-", 20): strings.Repeat("long-", 12) + "lon",
 	} {
-		dir := filepath.Join(t.TempDir(), folder)
+		dir := filepath.Join(t.TempDir(), dirName)
 		files{"index.html": ""}.write(t, dir)
-		a, err := Look(dir, nil, nil)
-		if err != nil || a.Found[0].Name != want {
-			t.Errorf("%q: %+v, %v, expected %s", folder, a.Found, err, want)
+		a, err := Detect(dir, nil, nil)
+		if err != nil || a.Functions[0].Name != want {
+			t.Errorf("%q: %+v, %v, expected %s", dirName, a.Functions, err, want)
 			continue
 		}
-		runs(t, dir, a)
+		mustReadManifest(t, dir, a)
 	}
-	for said, want := range map[string]string{`"@team/web"`: "web", `"shop"`: "shop", `7`: "folder", `""`: "folder"} {
+	for nameJSON, want := range map[string]string{`"@team/web"`: "web", `"shop"`: "shop", `7`: "folder", `""`: "folder"} {
 		dir := filepath.Join(t.TempDir(), "folder")
-		files{"index.html": "", "package.json": `{"name":` + said + `}`}.write(t, dir)
-		if a, err := Look(dir, nil, nil); err != nil || a.Found[0].Name != want {
-			t.Errorf("%s: %+v, %v, expected %s", said, a.Found, err, want)
+		files{"index.html": "", "package.json": `{"name":` + nameJSON + `}`}.write(t, dir)
+		if a, err := Detect(dir, nil, nil); err != nil || a.Functions[0].Name != want {
+			t.Errorf("%s: %+v, %v, expected %s", nameJSON, a.Functions, err, want)
 		}
 	}
 }

@@ -11,15 +11,15 @@ var (
 	dotnetExe = regexp.MustCompile(`(?i)<OutputType>\s*Exe\s*<`)
 )
 
-// detectDotnet starts the .NET project of the folder, or the only web project of a solution.
-func detectDotnet(f folder) (*way, error) {
+// detectDotnet starts the project's .NET project file, or the only web project of a solution.
+func detectDotnet(f project) (*startCommand, error) {
 	own := f.glob("*.[cfv][sb]proj")
-	projects := f.matching(own, dotnetWeb)
-	if len(projects) == 0 && len(own) == 1 && dotnetExe.MatchString(f.read(own[0])) {
-		return &way{command: []string{"dotnet", "run", "--project", own[0]}, because: own[0]}, nil
+	projects := f.filterByContent(own, dotnetWeb)
+	if len(projects) == 0 && len(own) == 1 && dotnetExe.MatchString(f.readFile(own[0])) {
+		return &startCommand{argv: []string{"dotnet", "run", "--project", own[0]}, evidence: own[0]}, nil
 	}
 	if len(projects) == 0 && len(f.glob("*.sln*")) > 0 {
-		projects = f.matching(slices.Concat(f.glob("*/*.[cfv][sb]proj"), f.glob("src/*/*.[cfv][sb]proj")), dotnetWeb)
+		projects = f.filterByContent(slices.Concat(f.glob("*/*.[cfv][sb]proj"), f.glob("src/*/*.[cfv][sb]proj")), dotnetWeb)
 	}
 	switch len(projects) {
 	case 0:
@@ -27,16 +27,16 @@ func detectDotnet(f folder) (*way, error) {
 	case 1:
 		// The launch profile still sets the Development environment. Its applicationUrl would override ASPNETCORE_URLS,
 		// but not --urls.
-		return &way{
-			command: []string{"dotnet", "run", "--project", projects[0], "--", "--urls", "http://127.0.0.1:{port}"},
-			because: projects[0] + ", ASP.NET Core",
+		return &startCommand{
+			argv:     []string{"dotnet", "run", "--project", projects[0], "--", "--urls", "http://127.0.0.1:{port}"},
+			evidence: projects[0] + ", ASP.NET Core",
 		}, nil
 	}
 	return nil, fmt.Errorf("there are several web projects (%s): choose one, as in `slimfaas up -- dotnet run --project %s`",
 		listSome(projects), projects[0])
 }
 
-// matching returns the files whose content matches a pattern.
-func (f folder) matching(files []string, pattern *regexp.Regexp) []string {
-	return slices.DeleteFunc(slices.Clone(files), func(name string) bool { return !pattern.MatchString(f.read(name)) })
+// filterByContent returns the files whose content matches a pattern.
+func (f project) filterByContent(files []string, pattern *regexp.Regexp) []string {
+	return slices.DeleteFunc(slices.Clone(files), func(name string) bool { return !pattern.MatchString(f.readFile(name)) })
 }

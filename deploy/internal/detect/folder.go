@@ -12,32 +12,32 @@ import (
 )
 
 const (
-	maxFile  = 1 << 20 // no file that says how an application starts is longer
-	maxNames = 1000    // files of one folder that are looked at
+	maxFileBytes  = 1 << 20 // how much of a file is read
+	maxDirEntries = 1000    // how many entries of a directory are considered
 )
 
-// folder is where the application lies, and the environment that it will run in.
-type folder struct {
-	dir     string
-	environ []string
-	called  string // the name that somebody gave its application
+// project is the directory of an application, and the environment that it will run in. The paths that its
+// methods take are relative to the directory.
+type project struct {
+	dir          string
+	environ      []string
+	nameOverride string // chosen by the user; may be empty
 }
 
-// has says whether there is a file of this name.
-func (f folder) has(name string) bool {
+func (f project) hasFile(name string) bool {
 	info, err := os.Stat(filepath.Join(f.dir, name))
 	return err == nil && info.Mode().IsRegular()
 }
 
-// hasFolder says whether there is a folder of this name.
-func (f folder) hasFolder(name string) bool {
+func (f project) hasDir(name string) bool {
 	info, err := os.Stat(filepath.Join(f.dir, name))
 	return err == nil && info.IsDir()
 }
 
-// read is the text of a file, as editors of all systems write it. It is empty when the file cannot be read.
-func (f folder) read(name string) string {
-	if !f.has(name) { // to open a pipe would wait for its writer
+// readFile returns the text of a file with its encoding and line endings normalized, or "" if it cannot be
+// read.
+func (f project) readFile(name string) string {
+	if !f.hasFile(name) { // opening a named pipe would block
 		return ""
 	}
 	file, err := os.Open(filepath.Join(f.dir, name))
@@ -45,36 +45,35 @@ func (f folder) read(name string) string {
 		return ""
 	}
 	defer file.Close()
-	content, err := io.ReadAll(io.LimitReader(file, maxFile))
+	content, err := io.ReadAll(io.LimitReader(file, maxFileBytes))
 	if err != nil {
 		return ""
 	}
 	return strings.ToValidUTF8(typed.File(string(content)), "\ufffd")
 }
 
-// files are the names of the files in a folder below, sorted, that end with ending.
-func (f folder) files(below, ending string) []string {
-	opened, err := os.Open(filepath.Join(f.dir, below))
+// listFiles returns the sorted names of the non-hidden files in dir that end with suffix.
+func (f project) listFiles(dir, suffix string) []string {
+	opened, err := os.Open(filepath.Join(f.dir, dir))
 	if err != nil {
 		return nil
 	}
 	defer opened.Close()
-	names, _ := opened.Readdirnames(maxNames) // what was read until an error is there
+	names, _ := opened.Readdirnames(maxDirEntries) // a partial listing is still useful
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return strings.HasPrefix(name, ".") || !strings.HasSuffix(name, ending) || !f.has(filepath.Join(below, name))
+		return strings.HasPrefix(name, ".") || !strings.HasSuffix(name, suffix) || !f.hasFile(filepath.Join(dir, name))
 	})
 	slices.Sort(names)
 	return names
 }
 
-// installed says whether a program is in PATH.
-func (f folder) installed(program string) bool {
+// isInstalled reports whether a program is in PATH.
+func (f project) isInstalled(program string) bool {
 	_, err := lookpath.Program([]string{program}, f.dir, f.environ)
 	return err == nil
 }
 
-// variable is a value of the environment.
-func (f folder) variable(name string) string {
+func (f project) getenv(name string) string {
 	for _, line := range slices.Backward(f.environ) {
 		if value, ok := strings.CutPrefix(line, name+"="); ok {
 			return value

@@ -12,22 +12,22 @@ var hugoBaseURL = regexp.MustCompile(`(?im)^\s*"?baseURL"?\s*[=:]`)
 const hugoServer = `hugo server --port $PORT --baseURL / --appendPort=false --liveReloadPort ${SLIMFAAS_URL##*:}`
 
 // detectHugo serves a Hugo site from its sources.
-func detectHugo(f folder) (*way, error) {
+func detectHugo(f project) (*startCommand, error) {
 	if config := f.hugoConfig(); config != "" {
-		return &way{shell: hugoServer, because: config + ", Hugo"}, nil
+		return &startCommand{shellLine: hugoServer, evidence: config + ", Hugo"}, nil
 	}
 	return nil, nil
 }
 
-// hugoConfig returns the configuration file of a Hugo site, or "" if the folder is none.
-func (f folder) hugoConfig() string {
+// hugoConfig returns the configuration file of a Hugo site, or "" if the project is not one.
+func (f project) hugoConfig() string {
 	for _, dir := range []string{"", "config/_default/"} {
 		for _, extension := range []string{"toml", "yaml", "yml", "json"} {
-			if name := dir + "hugo." + extension; f.has(name) {
+			if name := dir + "hugo." + extension; f.hasFile(name) {
 				return name
 			}
 			name := dir + "config." + extension // the older name, which many other programs use too
-			if f.has(name) && (f.hasFolder("archetypes") || f.hasFolder("content") && hugoBaseURL.MatchString(f.read(name))) {
+			if f.hasFile(name) && (f.hasDir("archetypes") || f.hasDir("content") && hugoBaseURL.MatchString(f.readFile(name))) {
 				return name
 			}
 		}
@@ -36,6 +36,6 @@ func (f folder) hugoConfig() string {
 }
 
 // isHugoPreview reports whether a page was written by `hugo server`. Its links point to that server's port.
-func (f folder) isHugoPreview(page string) bool {
-	return strings.Contains(f.read(page), "/livereload.js?") && f.hugoConfig() != ""
+func (f project) isHugoPreview(page string) bool {
+	return strings.Contains(f.readFile(page), "/livereload.js?") && f.hugoConfig() != ""
 }

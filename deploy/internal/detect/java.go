@@ -54,17 +54,17 @@ var (
 )
 
 // detectMaven starts the application of a Maven project with a single module.
-func detectMaven(f folder) (*way, error) {
-	pom := xmlComment.ReplaceAllString(f.read("pom.xml"), "")
+func detectMaven(f project) (*startCommand, error) {
+	pom := xmlComment.ReplaceAllString(f.readFile("pom.xml"), "")
 	if mavenParent.MatchString(pom) {
 		return nil, nil
 	}
 	for _, framework := range jvmFrameworks {
 		if framework.maven.MatchString(pom) {
-			return &way{
-				command:     slices.Concat(f.wrapperOr("mvnw", "mvn"), framework.mavenArgs),
+			return &startCommand{
+				argv:        slices.Concat(f.wrapperOr("mvnw", "mvn"), framework.mavenArgs),
 				environment: portEnvironment(framework.portVariable),
-				because:     "pom.xml, " + framework.name,
+				evidence:    "pom.xml, " + framework.name,
 			}, nil
 		}
 	}
@@ -72,15 +72,15 @@ func detectMaven(f folder) (*way, error) {
 }
 
 // detectGradle starts the application of a Gradle project, or of its only subproject that has one.
-func detectGradle(f folder) (*way, error) {
+func detectGradle(f project) (*startCommand, error) {
 	if w := f.gradleApplication("."); w != nil {
 		return w, nil
 	}
-	if !f.has("settings.gradle") && !f.has("settings.gradle.kts") {
+	if !f.hasFile("settings.gradle") && !f.hasFile("settings.gradle.kts") {
 		return nil, nil
 	}
-	var found []*way
-	for _, dir := range f.folders(".") {
+	var found []*startCommand
+	for _, dir := range f.listDirs(".") {
 		if w := f.gradleApplication(dir); w != nil {
 			found = append(found, w)
 		}
@@ -91,19 +91,19 @@ func detectGradle(f folder) (*way, error) {
 	return found[0], nil
 }
 
-func (f folder) gradleApplication(dir string) *way {
+func (f project) gradleApplication(dir string) *startCommand {
 	for _, name := range gradleFiles {
 		name = path.Join(dir, name)
-		script := gradleInactive.ReplaceAllString(f.read(name), "")
+		script := gradleInactive.ReplaceAllString(f.readFile(name), "")
 		for _, framework := range jvmFrameworks {
 			if !framework.gradle.MatchString(script) {
 				continue
 			}
 			// A shared daemon would run the application outside the function's processes, where it could not be stopped.
-			return &way{
-				command:     slices.Concat(f.wrapperOr("gradlew", "gradle"), []string{"--no-daemon"}, framework.gradleArgs),
+			return &startCommand{
+				argv:        slices.Concat(f.wrapperOr("gradlew", "gradle"), []string{"--no-daemon"}, framework.gradleArgs),
 				environment: portEnvironment(framework.portVariable),
-				because:     name + ", " + framework.name,
+				evidence:    name + ", " + framework.name,
 			}
 		}
 	}
@@ -111,7 +111,7 @@ func (f folder) gradleApplication(dir string) *way {
 }
 
 // wrapperOr returns the command for the project's wrapper script if it has one, and the installed tool otherwise.
-func (f folder) wrapperOr(wrapper, tool string) []string {
+func (f project) wrapperOr(wrapper, tool string) []string {
 	info, err := os.Stat(filepath.Join(f.dir, wrapper))
 	switch {
 	case err != nil || !info.Mode().IsRegular():

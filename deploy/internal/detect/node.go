@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// packageJSON is what we read of a package.json.
+// packageJSON holds the fields of a package.json that detection uses.
 type packageJSON struct {
 	Name            any            `json:"Name"`
 	Main            any            `json:"Main"`
@@ -22,67 +22,68 @@ type packageJSON struct {
 	DevDependencies map[string]any `json:"DevDependencies"`
 }
 
-// script starts what package.json says: its script `start` or `dev`, else its main file. A script that only builds
-// assets belongs to an application in another language, which the other detectors find.
-func script(f folder) (*way, error) { return f.nodeApplication(true) }
+// detectNode starts the `start` or `dev` script of package.json, or else its main file. It skips a script
+// that only builds assets, because that belongs to an application in another language, which another detector
+// finds.
+func detectNode(f project) (*startCommand, error) { return f.nodeApplication(true) }
 
 // detectAssetScript is the last resort: without any other application, a plugin of the asset tool may serve the site.
-func detectAssetScript(f folder) (*way, error) { return f.nodeApplication(false) }
+func detectAssetScript(f project) (*startCommand, error) { return f.nodeApplication(false) }
 
-func (f folder) nodeApplication(skipAssetScripts bool) (*way, error) {
+func (f project) nodeApplication(skipAssetScripts bool) (*startCommand, error) {
 	const name = "package.json"
-	text := f.read(name)
+	text := f.readFile(name)
 	if text == "" {
 		return nil, nil
 	}
 	var p packageJSON
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
-		return nil, fmt.Errorf("reading %s: %s%w", name, lineOf(err, text), err)
+		return nil, fmt.Errorf("reading %s: %s%w", name, jsonErrorLine(err, text), err)
 	}
 	usable := func(script string) bool {
-		return word(p.Scripts[script]) != "" && (!skipAssetScripts || !p.onlyBuildsAssets(script))
+		return asString(p.Scripts[script]) != "" && (!skipAssetScripts || !p.onlyBuildsAssets(script))
 	}
-	manager := f.manager(p)
-	w := &way{because: name}
+	manager := f.packageManager(p)
+	w := &startCommand{evidence: name}
 	switch {
 	case usable("start") && usable("dev") && f.startLacksBuild(p):
-		w.command, w.because = []string{manager, "run", "dev"}, name+", no production build"
+		w.argv, w.evidence = []string{manager, "run", "dev"}, name+", no production build"
 	case usable("start"):
-		w.command = map[string][]string{"bun": {"bun", "run", "start"}}[manager]
-		if w.command == nil {
-			w.command = []string{manager, "start"}
+		w.argv = map[string][]string{"bun": {"bun", "run", "start"}}[manager]
+		if w.argv == nil {
+			w.argv = []string{manager, "start"}
 		}
-	case f.has("artisan") || f.has("bin/rails") || f.has("manage.py"):
-		return nil, nil // `dev` makes the styles and scripts of another application
+	case f.hasFile("artisan") || f.hasFile("bin/rails") || f.hasFile("manage.py"):
+		return nil, nil // `dev` builds the assets of another application
 	case usable("dev"):
-		w.command = []string{manager, "run", "dev"}
-	case word(p.Scripts["start"])+word(p.Scripts["dev"]) != "":
+		w.argv = []string{manager, "run", "dev"}
+	case asString(p.Scripts["start"])+asString(p.Scripts["dev"]) != "":
 		return nil, nil // only assets
 	default:
 		file := f.mainFile(p)
 		if file == "" {
 			return nil, nil
 		}
-		w.command = []string{"node", file}
+		w.argv = []string{"node", file}
 	}
-	if len(p.Dependencies)+len(p.DevDependencies) > 0 && !f.modules() {
+	if len(p.Dependencies)+len(p.DevDependencies) > 0 && !f.hasNodeModules() {
 		return nil, errors.New(
 			"the libraries that package.json names are not installed: type `" + manager + " install` first",
 		)
 	}
 	if p.Dependencies["react-scripts"] != nil || p.DevDependencies["react-scripts"] != nil {
-		w.environment = map[string]string{"BROWSER": "none"} // it would open one each time it wakes
+		w.environment = map[string]string{"BROWSER": "none"} // or it would open a browser at every wake
 	}
 	return w, nil
 }
 
-// lineOf says where in a text of JSON an error is, if the error knows.
-func lineOf(err error, text string) string {
+// jsonErrorLine returns a prefix such as "line 3: " for a JSON error that has an offset, and "" otherwise.
+func jsonErrorLine(err error, text string) string {
 	at := int64(0)
-	if wrong := (*json.SyntaxError)(nil); errors.As(err, &wrong) {
-		at = wrong.Offset
-	} else if wrong := (*json.UnmarshalTypeError)(nil); errors.As(err, &wrong) {
-		at = wrong.Offset
+	if jsonErr := (*json.SyntaxError)(nil); errors.As(err, &jsonErr) {
+		at = jsonErr.Offset
+	} else if jsonErr := (*json.UnmarshalTypeError)(nil); errors.As(err, &jsonErr) {
+		at = jsonErr.Offset
 	}
 	if at <= 0 || at > int64(len(text)) {
 		return ""
@@ -90,23 +91,23 @@ func lineOf(err error, text string) string {
 	return fmt.Sprintf("line %d: ", 1+strings.Count(text[:at], "\n"))
 }
 
-// manager is the program that runs the scripts: the one that installed the libraries.
-func (f folder) manager(p packageJSON) string {
-	said, _, _ := strings.Cut(word(p.PackageManager), "@")
+// packageManager returns the program that runs the scripts: the one that installed the dependencies.
+func (f project) packageManager(p packageJSON) string {
+	declared, _, _ := strings.Cut(asString(p.PackageManager), "@")
 	for _, m := range []struct{ name, file string }{
 		{"pnpm", "pnpm-lock.yaml"}, {"yarn", "yarn.lock"}, {"bun", "bun.lock"}, {"bun", "bun.lockb"},
 	} {
-		if (said == m.name || said == "" && f.has(m.file)) && (f.installed(m.name) || !f.installed("npm")) {
+		if (declared == m.name || declared == "" && f.hasFile(m.file)) && (f.isInstalled(m.name) || !f.isInstalled("npm")) {
 			return m.name
 		}
 	}
 	return "npm"
 }
 
-// mainFile is what people start by hand when no script does.
-func (f folder) mainFile(p packageJSON) string {
-	for _, name := range []string{cmp.Or(word(p.Main), "index.js"), "server.js", "app.js", "index.js"} {
-		if filepath.IsLocal(name) && f.has(name) && !f.isBrowserScript(name) {
+// mainFile returns the file to run with node if there is no script, or "".
+func (f project) mainFile(p packageJSON) string {
+	for _, name := range []string{cmp.Or(asString(p.Main), "index.js"), "server.js", "app.js", "index.js"} {
+		if filepath.IsLocal(name) && f.hasFile(name) && !f.isBrowserScript(name) {
 			return filepath.ToSlash(filepath.Clean(name))
 		}
 	}
@@ -118,19 +119,20 @@ var (
 	serverCode = regexp.MustCompile(`\.listen\(|createServer\(|\bserve\(|["'](?:express|fastify|koa|(?:node:)?https?)["']`)
 )
 
-// isBrowserScript reports whether index.html loads the file. A server may share its name with a script that it serves
-// from another folder, so a file that looks like a server is none.
-func (f folder) isBrowserScript(name string) bool {
-	for _, tag := range scriptTag.FindAllStringSubmatch(f.read("index.html"), -1) {
+// isBrowserScript reports whether index.html loads the file. A server may have the same name as a script that
+// it serves from another directory, so a file that looks like a server does not count.
+func (f project) isBrowserScript(name string) bool {
+	for _, tag := range scriptTag.FindAllStringSubmatch(f.readFile("index.html"), -1) {
 		if path.Join("/", tag[1]) == path.Join("/", name) {
-			return !serverCode.MatchString(f.read(name))
+			return !serverCode.MatchString(f.readFile(name))
 		}
 	}
 	return false
 }
 
-// modules says whether Node would find libraries: here or in a folder above, where workspaces have them.
-func (f folder) modules() bool {
+// hasNodeModules reports whether Node would find installed dependencies, in the project or, as in workspaces,
+// in a parent directory.
+func (f project) hasNodeModules() bool {
 	for dir := f.dir; ; dir = filepath.Dir(dir) {
 		for _, name := range []string{"node_modules", ".pnp.cjs"} {
 			if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
@@ -143,8 +145,8 @@ func (f folder) modules() bool {
 	}
 }
 
-// word is v if it is a text.
-func word(v any) string {
+// asString returns v if it is a string, and "" otherwise.
+func asString(v any) string {
 	text, _ := v.(string)
 	return text
 }

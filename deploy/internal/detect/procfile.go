@@ -5,30 +5,30 @@ import (
 	"strings"
 )
 
-// line is one of a Procfile.
-type line struct{ name, command string }
+// procfileEntry is one "name: command" line of a Procfile.
+type procfileEntry struct{ name, command string }
 
 var procfileLine = regexp.MustCompile(`^([A-Za-z0-9_-]+):\s*(.+)$`)
 
-// procfile reads a Procfile as foreman and honcho do: other lines are passed over, and commands are lines for the
-// shell. `web` answers requests, `release` runs when somebody asks for it, and the others run beside them. A Procfile
-// without `web` leaves that to the other ways.
-func (f folder) procfile() (p plan) {
+// readProcfile reads a Procfile as foreman and honcho do: commands run in a shell, and other lines are
+// ignored. `web` becomes the function, `release` a job, and every other entry a process. Without a `web`
+// entry, the detectors choose the function's command.
+func (f project) readProcfile() (p appPlan) {
 	name := "Procfile"
-	if !f.has(name) {
+	if !f.hasFile(name) {
 		name = "Procfile.dev" // Rails' bin/dev runs it
 	}
 	p.envFile = ".env" // even if it is missing: it may be created while the application runs
-	for text := range strings.Lines(f.read(name)) {
+	for text := range strings.Lines(f.readFile(name)) {
 		m := procfileLine.FindStringSubmatch(strings.TrimSpace(text))
 		switch {
 		case m == nil:
 		case m[1] == "web":
-			p.web = &way{shell: f.activated(m[2]), because: name, envFile: p.envFile}
+			p.web = &startCommand{shellLine: f.withVirtualenv(m[2]), evidence: name, envFile: p.envFile}
 		case m[1] == "release":
-			p.release = f.activated(m[2])
+			p.release = f.withVirtualenv(m[2])
 		default:
-			p.processes = append(p.processes, line{m[1], f.activated(m[2])})
+			p.processes = append(p.processes, procfileEntry{m[1], f.withVirtualenv(m[2])})
 		}
 	}
 	return p

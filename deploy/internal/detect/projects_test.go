@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// scripts returns a folder with a package.json that has the given pairs of script name and command.
-func scripts(pairs ...string) files {
+// packageWithScripts returns a project whose package.json has the given pairs of script name and command.
+func packageWithScripts(pairs ...string) files {
 	all := map[string]string{}
 	for i := 0; i < len(pairs); i += 2 {
 		all[pairs[i]] = pairs[i+1]
@@ -38,13 +38,13 @@ func checkCommands(t *testing.T, environ []string, cases map[string]commandCase)
 	for name, c := range cases {
 		dir := t.TempDir()
 		c.files.write(t, dir)
-		a, err := Look(dir, nil, environ)
+		a, err := Detect(dir, nil, environ)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		runs(t, dir, a)
-		if got := a.Found[0].Command; got != c.want {
+		mustReadManifest(t, dir, a)
+		if got := a.Functions[0].Command; got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -54,14 +54,14 @@ func TestDevRunsWhenStartLacksItsBuild(t *testing.T) {
 	t.Parallel()
 	const dev, start = "npm run dev", "npm start"
 	next := func(start string, more ...string) files {
-		return scripts(append([]string{"dev", "next dev", "build", "next build", "start", start}, more...)...)
+		return packageWithScripts(append([]string{"dev", "next dev", "build", "next build", "start", start}, more...)...)
 	}
-	router := scripts("dev", "react-router dev", "build", "react-router build", "start", "react-router-serve ./build/server/index.js")
-	custom := scripts("dev", "cross-env NODE_ENV=development node server.js", "build", "react-router build", "start", "node server.js").
+	router := packageWithScripts("dev", "react-router dev", "build", "react-router build", "start", "react-router-serve ./build/server/index.js")
+	custom := packageWithScripts("dev", "cross-env NODE_ENV=development node server.js", "build", "react-router build", "start", "node server.js").
 		with("server.js", `const BUILD_PATH = "./build/server/index.js"`)
-	nuxt := scripts("dev", "nuxt dev", "build", "nuxt build", "start", "node .output/server/index.mjs")
-	preview := scripts("dev", "vite", "start", "vite preview")
-	checkCommands(t, machine(t, "npm"), map[string]commandCase{
+	nuxt := packageWithScripts("dev", "nuxt dev", "build", "nuxt build", "start", "node .output/server/index.mjs")
+	preview := packageWithScripts("dev", "vite", "start", "vite preview")
+	checkCommands(t, environWith(t, "npm"), map[string]commandCase{
 		"new Next.js":          {next("next start"), dev},
 		"after next dev":       {next("next start").with(".next/dev/trace", "", ".next/build-manifest.json", ""), dev},
 		"built Next.js":        {next("next start").with(".next/BUILD_ID", "x"), start},
@@ -71,7 +71,7 @@ func TestDevRunsWhenStartLacksItsBuild(t *testing.T) {
 		"start builds":         {next("next build && next start"), start},
 		"prestart builds":      {next("next start", "prestart", "npm run build"), start},
 		"start runs dev":       {next("next dev"), start},
-		"no dev script":        {scripts("start", "next start"), start},
+		"no dev script":        {packageWithScripts("start", "next start"), start},
 		"built in a subfolder": {next("next start web").with("web/.next/BUILD_ID", "x"), start},
 		"built in distDir":     {next("next start").with("next.config.ts", `{distDir: "out/x"}`, "out/x/BUILD_ID", "x"), start},
 		"computed distDir":     {next("next start").with("next.config.js", `{distDir: dir}`, ".prod/BUILD_ID", "x"), start},
@@ -84,16 +84,16 @@ func TestDevRunsWhenStartLacksItsBuild(t *testing.T) {
 		"built React Router":  {router.with("build/server/index.js", ""), start},
 		"custom server":       {custom, dev},
 		"built custom server": {custom.with("build/server/index.js", ""), start},
-		"Remix":               {scripts("dev", "remix vite:dev", "start", "remix-serve ./build/server/index.js"), dev},
-		"SolidStart":          {scripts("dev", "vinxi dev", "start", "vinxi start").with(".vinxi/x", ""), dev},
-		"built SolidStart":    {scripts("dev", "vinxi dev", "start", "vinxi start").with(".output/server/index.mjs", ""), start},
+		"Remix":               {packageWithScripts("dev", "remix vite:dev", "start", "remix-serve ./build/server/index.js"), dev},
+		"SolidStart":          {packageWithScripts("dev", "vinxi dev", "start", "vinxi start").with(".vinxi/x", ""), dev},
+		"built SolidStart":    {packageWithScripts("dev", "vinxi dev", "start", "vinxi start").with(".output/server/index.mjs", ""), start},
 		"Nuxt":                {nuxt, dev},
 		"built Nuxt":          {nuxt.with(".output/server/index.mjs", ""), start},
-		"SvelteKit":           {scripts("dev", "vite dev", "build", "vite build", "start", "node build"), dev},
+		"SvelteKit":           {packageWithScripts("dev", "vite dev", "build", "vite build", "start", "node build"), dev},
 		"Vite preview":        {preview, dev},
 		"Vite with outDir":    {preview.with("vite.config.js", "outDir: 'www'"), start},
-		"Express":             {scripts("dev", "nodemon", "start", "node server.js"), start},
-		"NestJS":              {scripts("dev", "nest start --watch", "build", "nest build", "start", "nest start"), start},
+		"Express":             {packageWithScripts("dev", "nodemon", "start", "node server.js"), start},
+		"NestJS":              {packageWithScripts("dev", "nest start --watch", "build", "nest build", "start", "nest start"), start},
 	})
 }
 
@@ -102,18 +102,18 @@ func TestAssetScriptsDoNotHideTheApplication(t *testing.T) {
 	const flask = "python3 -m flask --app app run --port $PORT"
 	page := files{"package.json": "{}", "index.html": `<script defer src="./app.js?v=2"></script>`, "app.js": "document.title = 'x'"}
 	jekyll := files{"_config.yml": "", "index.html": "---\n---\n"}
-	checkCommands(t, machine(t, "npm", "python3"), map[string]commandCase{
-		"Symfony with Encore": {scripts("dev", "encore dev").with("public/index.php", ""), "php -S 127.0.0.1:$PORT -t public"},
-		"Flask with Tailwind": {scripts("dev", "npx @tailwindcss/cli -i a.css -o b.css --watch").with("app.py", flaskHello), flask},
-		"assets in start":     {scripts("start", "sass --watch a:b").with("app.py", flaskHello), flask},
+	checkCommands(t, environWith(t, "npm", "python3"), map[string]commandCase{
+		"Symfony with Encore": {packageWithScripts("dev", "encore dev").with("public/index.php", ""), "php -S 127.0.0.1:$PORT -t public"},
+		"Flask with Tailwind": {packageWithScripts("dev", "npx @tailwindcss/cli -i a.css -o b.css --watch").with("app.py", flaskHello), flask},
+		"assets in start":     {packageWithScripts("start", "sass --watch a:b").with("app.py", flaskHello), flask},
 		"several tools": {
-			scripts("dev", "run-p watch:*", "watch:js", "esbuild a.js --watch", "watch:css", "postcss a.css -w").
+			packageWithScripts("dev", "run-p watch:*", "watch:js", "esbuild a.js --watch", "watch:css", "postcss a.css -w").
 				with("go.mod", "module x", "main.go", goMain), "go run .",
 		},
-		"page with Tailwind":    {scripts("dev", "tailwindcss --watch").with("index.html", ""), "slimfaas files ."},
-		"only an asset script":  {scripts("dev", "tailwindcss --watch").with("index.js", ""), "npm run dev"},
-		"esbuild serves":        {scripts("dev", "esbuild a.js --servedir=.").with("index.html", ""), "npm run dev"},
-		"assets and the server": {scripts("dev", "tailwindcss --watch & flask run").with("app.py", flaskHello), "npm run dev"},
+		"page with Tailwind":    {packageWithScripts("dev", "tailwindcss --watch").with("index.html", ""), "slimfaas files ."},
+		"only an asset script":  {packageWithScripts("dev", "tailwindcss --watch").with("index.js", ""), "npm run dev"},
+		"esbuild serves":        {packageWithScripts("dev", "esbuild a.js --servedir=.").with("index.html", ""), "npm run dev"},
+		"assets and the server": {packageWithScripts("dev", "tailwindcss --watch & flask run").with("app.py", flaskHello), "npm run dev"},
 		"Rollup with a server": {
 			files{
 				"package.json": `{"scripts":{"dev":"rollup -cw"},"devDependencies":{"rollup-plugin-serve":"1"}}`,
@@ -132,7 +132,7 @@ func TestPythonEnvironments(t *testing.T) {
 	t.Parallel()
 	const uvicorn = " -m uvicorn main:app --port $PORT"
 	app := files{"main.py": fastapiHello}
-	tools := machine(t, "python3", "uv", "poetry")[0]
+	tools := environWith(t, "python3", "uv", "poetry")[0]
 	checkCommands(t, []string{tools, "CONDA_PREFIX=/conda", "CONDA_DEFAULT_ENV=base"}, map[string]commandCase{
 		"venv over conda's base": {app.with(venv, ""), venv + uvicorn},
 		"uv":                     {app.with("uv.lock", ""), "uv run python" + uvicorn},
@@ -157,7 +157,7 @@ func TestCompiledProjectsAndHugo(t *testing.T) {
 	hugo := files{"hugo.toml": ""}
 	quarkus := " " + strings.Join(quarkusFlags, " ")
 	const urls = " -- --urls http://127.0.0.1:$PORT"
-	checkCommands(t, machine(t), map[string]commandCase{
+	checkCommands(t, environWith(t), map[string]commandCase{
 		"Cargo":              {cargo, "cargo run"},
 		"renamed binary":     {cargo.with("Cargo.toml", cargoShop+"[[bin]]\nrequired-features = [\"a\"]\nname = \"x\"\npath = \"src/main.rs\"\n"), "cargo run"},
 		"default-run":        {cargo.with("Cargo.toml", cargoShop+"default-run = \"shop\"\n", "src/bin/tool.rs", ""), "cargo run"},
@@ -205,11 +205,11 @@ func TestSpringBootGetsItsPortAndWrapper(t *testing.T) {
 	if err := os.Chmod(filepath.Join(dir, "mvnw"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a, err := Look(dir, nil, nil)
+	a, err := Detect(dir, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := runs(t, dir, a).Functions[0]
+	f := mustReadManifest(t, dir, a).Functions[0]
 	if f.Environment["SERVER_PORT"] != "{port}" || strings.Join(f.Command, " ") != "sh mvnw spring-boot:run" {
 		t.Errorf("%q with %q", f.Command, f.Environment)
 	}
@@ -233,7 +233,7 @@ func TestUndetectedProjectsGetAdvice(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		c.files.write(t, dir)
-		_, err := Look(dir, nil, machine(t, "npm"))
+		_, err := Detect(dir, nil, environWith(t, "npm"))
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want advice with %q", name, err, c.want)
 		}

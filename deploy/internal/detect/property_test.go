@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// pieces are what the files of random folders are made of: what Look looks for, and what breaks readers.
-var pieces = []string{
+// fragments make up the random files: text that the detectors look for, and text that tends to break parsers.
+var fragments = []string{
 	"web: ", "worker: ", "release: ", "a:b", "\n", "\r\n", " ", "\t", "{port}", "${port}", "${A}", "$${", "${",
 	"{replica}", "#", "'", `"`, "\\", "\x00", "\xff", "\xff\xfe", "\ufeff", "\u2028", "\u0085", "é", "日本",
 	"\x1b[0m", "\x7f", "- ", ": ", "!!binary ", "&a ", "*a", "|", ">", "~", "null", "true", "012", `{"name":"`,
@@ -29,9 +29,7 @@ var fileNames = []string{
 	"hugo.toml",
 }
 
-// TestNoFolderBreaksIt: whatever lies in a folder, Look answers or says what is wrong, and the local stack takes what
-// it answers.
-func TestNoFolderBreaksIt(t *testing.T) {
+func TestRandomProjectsYieldValidManifestOrError(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	if given, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
@@ -39,13 +37,13 @@ func TestNoFolderBreaksIt(t *testing.T) {
 	}
 	t.Logf("SEED=%d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
-	environ, answered := machine(t, "npm", "python3", "go"), 0
+	environ, detected := environWith(t, "npm", "python3", "go"), 0
 	for range 500 {
 		dir, content := t.TempDir(), files{}
 		for range 1 + r.IntN(3) {
 			var b strings.Builder
 			for range r.IntN(8) {
-				b.WriteString(pieces[r.IntN(len(pieces))])
+				b.WriteString(fragments[r.IntN(len(fragments))])
 			}
 			content[fileNames[r.IntN(len(fileNames))]] = b.String()
 		}
@@ -53,23 +51,23 @@ func TestNoFolderBreaksIt(t *testing.T) {
 		var argv []string
 		if r.IntN(4) == 0 {
 			for range 1 + r.IntN(3) {
-				argv = append(argv, pieces[r.IntN(len(pieces))]+pieces[r.IntN(len(pieces))])
+				argv = append(argv, fragments[r.IntN(len(fragments))]+fragments[r.IntN(len(fragments))])
 			}
 		}
-		a, err := Look(dir, argv, environ)
+		a, err := Detect(dir, argv, environ)
 		if err != nil {
 			continue
 		}
-		answered++
-		m := runs(t, dir, a)
-		if len(m.Functions) != 1 || len(a.Found) != 1 || len(m.Functions[0].Command) == 0 {
+		detected++
+		m := mustReadManifest(t, dir, a)
+		if len(m.Functions) != 1 || len(a.Functions) != 1 || len(m.Functions[0].Command) == 0 {
 			t.Fatalf("%q, %q: %+v", content, argv, a)
 		}
 		if len(argv) > 1 && !slices.Equal(m.Functions[0].Command, argv) {
 			t.Fatalf("%q runs %q", argv, m.Functions[0].Command)
 		}
 	}
-	if answered < 100 {
-		t.Errorf("only %d of the folders had an application", answered)
+	if detected < 100 {
+		t.Errorf("an application was detected in only %d projects", detected)
 	}
 }

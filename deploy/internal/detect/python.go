@@ -9,72 +9,74 @@ import (
 
 // hasActiveEnvironment reports whether the user has activated a Python environment. Conda activates base in every
 // shell by default, so base is not a choice.
-func (f folder) hasActiveEnvironment() bool {
-	return f.variable("VIRTUAL_ENV") != "" || f.variable("CONDA_PREFIX") != "" && f.variable("CONDA_DEFAULT_ENV") != "base"
+func (f project) hasActiveEnvironment() bool {
+	return f.getenv("VIRTUAL_ENV") != "" || f.getenv("CONDA_PREFIX") != "" && f.getenv("CONDA_DEFAULT_ENV") != "base"
 }
 
-// virtualenv is the folder's own virtual environment, unless one is active.
-func (f folder) virtualenv() string {
+// virtualenv returns the directory of the project's virtual environment. It returns "" if there is none, or
+// if the user has activated one.
+func (f project) virtualenv() string {
 	if f.hasActiveEnvironment() {
 		return ""
 	}
 	for _, dir := range []string{".venv", "venv"} {
-		if f.has(dir + "/bin/python") {
+		if f.hasFile(dir + "/bin/python") {
 			return dir
 		}
 	}
 	return ""
 }
 
-// activated is a line for the shell that has the programs of the folder's own virtual environment.
-func (f folder) activated(command string) string {
-	if env := f.virtualenv(); env != "" && f.has(env+"/bin/activate") {
+// withVirtualenv prefixes a shell command with the activation of the project's virtual environment, if it has
+// one.
+func (f project) withVirtualenv(command string) string {
+	if env := f.virtualenv(); env != "" && f.hasFile(env+"/bin/activate") {
 		return ". " + env + "/bin/activate; " + command
 	}
 	return command
 }
 
-// interpreter returns the command for the Python that has the application's libraries.
-func (f folder) interpreter() []string {
+// pythonCommand returns the command for the Python that has the application's libraries.
+func (f project) pythonCommand() []string {
 	if env := f.virtualenv(); env != "" {
 		return []string{env + "/bin/python"}
 	}
 	for _, tool := range []struct{ name, lockFile string }{{"uv", "uv.lock"}, {"poetry", "poetry.lock"}, {"pipenv", "Pipfile.lock"}} {
-		if f.has(tool.lockFile) && f.installed(tool.name) && !f.hasActiveEnvironment() {
+		if f.hasFile(tool.lockFile) && f.isInstalled(tool.name) && !f.hasActiveEnvironment() {
 			return []string{tool.name, "run", "python"}
 		}
 	}
-	if f.variable("VIRTUAL_ENV") == "" && f.installed("python3") || !f.installed("python") {
+	if f.getenv("VIRTUAL_ENV") == "" && f.isInstalled("python3") || !f.isInstalled("python") {
 		return []string{"python3"}
 	}
 	return []string{"python"}
 }
 
-// django starts Django's own server, without the second process that looks for changed files.
-func django(f folder) (*way, error) {
-	if !strings.Contains(f.read("manage.py"), "django") {
+// detectDjango starts Django's development server without its auto-reloader process.
+func detectDjango(f project) (*startCommand, error) {
+	if !strings.Contains(f.readFile("manage.py"), "django") {
 		return nil, nil
 	}
-	return &way{
-		command: append(f.interpreter(), "manage.py", "runserver", "--noreload", "{port}"),
-		because: "manage.py, Django",
+	return &startCommand{
+		argv:     append(f.pythonCommand(), "manage.py", "runserver", "--noreload", "{port}"),
+		evidence: "manage.py, Django",
 	}, nil
 }
 
 var (
-	imported = regexp.MustCompile(`(?m)^\s*(?:from|import)\s+([A-Za-z0-9_]+)`)
-	asgi     = regexp.MustCompile(`(?m)^([A-Za-z_]\w*)\s*(?::[^=\n]*)?=\s*(?:[\w.]+\.)?(?:FastAPI|Starlette|Quart)\(`)
-	flask    = regexp.MustCompile(
+	pythonImport = regexp.MustCompile(`(?m)^\s*(?:from|import)\s+([A-Za-z0-9_]+)`)
+	asgiApp      = regexp.MustCompile(`(?m)^([A-Za-z_]\w*)\s*(?::[^=\n]*)?=\s*(?:[\w.]+\.)?(?:FastAPI|Starlette|Quart)\(`)
+	flaskApp     = regexp.MustCompile(
 		`(?m)^(?:[A-Za-z_]\w*\s*(?::[^=\n]*)?=\s*(?:[\w.]+\.)?Flask\(|def (?:create_app|make_app)\()`,
 	)
-	byItself = regexp.MustCompile(`(?ms)^if __name__ ==.*\brun\(`)
+	mainRunsServer = regexp.MustCompile(`(?ms)^if __name__ ==.*\brun\(`)
 )
 
-// frameworks of Python, by the name of the module that an application imports. serves is how a file serves by itself
-// where its framework has no command that does.
-var frameworks = []struct {
+// pythonFrameworks lists the frameworks by the module that an application imports. For a framework without a
+// launcher command, serveCall is the text that shows that a file starts its own server.
+var pythonFrameworks = []struct {
 	module, name string
-	serves       string
+	serveCall    string
 }{
 	{"fastapi", "FastAPI", ""},
 	{"starlette", "Starlette", ""},
@@ -92,67 +94,68 @@ var frameworks = []struct {
 	{"http", "http.server", "serve_forever("},
 }
 
-// python starts an application of a framework. Its file has one of the usual names, or is the only one that has such
-// an application.
-func python(f folder) (*way, error) {
+// detectPython starts the application of a web framework. Its file must have a conventional name, or be the
+// only one that contains an application.
+func detectPython(f project) (*startCommand, error) {
 	usual := []string{"app.py", "main.py", "wsgi.py", "asgi.py", "server.py", "app/main.py", "app/__init__.py"}
 	for _, name := range usual {
-		if w := f.pythonFile(name); w != nil {
+		if w := f.commandForPythonFile(name); w != nil {
 			return w, nil
 		}
 	}
-	others := f.files(".", ".py")
-	for _, dir := range f.folders(".") {
+	others := f.listFiles(".", ".py")
+	for _, dir := range f.listDirs(".") {
 		others = append(others, dir+"/__init__.py")
 	}
-	var found *way
+	var found *startCommand
 	var names []string
 	for _, name := range others {
 		if slices.Contains(usual, name) {
 			continue
 		}
-		if w := f.pythonFile(name); w != nil {
+		if w := f.commandForPythonFile(name); w != nil {
 			found, names = w, append(names, name)
 		}
 	}
 	if len(names) > 1 {
 		return nil, fmt.Errorf("%s are web applications: say which one to start, as in `slimfaas up -- %s %s`",
-			strings.Join(names, " and "), strings.Join(f.interpreter(), " "), names[0])
+			strings.Join(names, " and "), strings.Join(f.pythonCommand(), " "), names[0])
 	}
 	return found, nil
 }
 
-// pythonFile starts the application in a file, if there is one, as the manual of its framework says.
-func (f folder) pythonFile(name string) *way {
-	text := f.read(name)
+// commandForPythonFile returns the command that the framework's manual recommends for the application in a
+// file, or nil if the file has none.
+func (f project) commandForPythonFile(name string) *startCommand {
+	text := f.readFile(name)
 	imports := map[string]bool{}
-	for _, m := range imported.FindAllStringSubmatch(text, -1) {
+	for _, m := range pythonImport.FindAllStringSubmatch(text, -1) {
 		imports[m[1]] = true
 	}
 	module := strings.ReplaceAll(strings.TrimSuffix(strings.TrimSuffix(name, ".py"), "/__init__"), "/", ".")
-	for _, framework := range frameworks {
+	for _, framework := range pythonFrameworks {
 		if !imports[framework.module] {
 			continue
 		}
-		var words []string
-		app := asgi.FindStringSubmatch(text)
+		var args []string
+		app := asgiApp.FindStringSubmatch(text)
 		switch {
-		case framework.serves != "" && strings.Contains(text, framework.serves),
-			framework.serves == "" && byItself.MatchString(text):
-			words = []string{name}
+		case framework.serveCall != "" && strings.Contains(text, framework.serveCall),
+			framework.serveCall == "" && mainRunsServer.MatchString(text):
+			args = []string{name}
 			if strings.Contains(name, "/") {
-				words = []string{"-m", module}
+				args = []string{"-m", module}
 			}
 		case app != nil:
-			words = []string{"-m", "uvicorn", module + ":" + app[1], "--port", "{port}"}
-		case framework.module == "flask" && flask.MatchString(text):
-			words = []string{"-m", "flask", "--app", module, "run", "--port", "{port}"}
+			args = []string{"-m", "uvicorn", module + ":" + app[1], "--port", "{port}"}
+		case framework.module == "flask" && flaskApp.MatchString(text):
+			args = []string{"-m", "flask", "--app", module, "run", "--port", "{port}"}
 		case framework.module == "streamlit":
-			words = []string{"-m", "streamlit", "run", name, "--server.headless", "true", "--server.port", "{port}"}
+			args = []string{"-m", "streamlit", "run", name, "--server.headless", "true", "--server.port", "{port}"}
 		default:
 			continue
 		}
-		return &way{command: append(f.interpreter(), words...), because: name + ", " + framework.name}
+		return &startCommand{argv: append(f.pythonCommand(), args...), evidence: name + ", " + framework.name}
 	}
 	return nil
 }

@@ -2,25 +2,26 @@ package detect
 
 import "regexp"
 
-var sinatra = regexp.MustCompile(`(?m)^\s*require\s*\(?\s*['"]sinatra['"]`)
+var sinatraRequire = regexp.MustCompile(`(?m)^\s*require\s*\(?\s*['"]sinatra['"]`)
 
-// ruby starts Rails, what config.ru says, or a file of Sinatra. All of them take their port from PORT, but rackup.
-func ruby(f folder) (*way, error) {
+// detectRuby starts a Rails, Rack or Sinatra application. Rails and Sinatra read PORT, while rackup needs a
+// flag.
+func detectRuby(f project) (*startCommand, error) {
 	bundled := func(command ...string) []string {
-		if f.has("Gemfile") && f.installed("bundle") {
+		if f.hasFile("Gemfile") && f.isInstalled("bundle") {
 			return append([]string{"bundle", "exec"}, command...)
 		}
 		return command
 	}
 	switch {
-	case f.has("bin/rails"):
-		return &way{command: []string{"bin/rails", "server"}, because: "bin/rails"}, nil
-	case f.has("config.ru"):
-		return &way{command: bundled("rackup", "--port", "{port}"), because: "config.ru"}, nil
+	case f.hasFile("bin/rails"):
+		return &startCommand{argv: []string{"bin/rails", "server"}, evidence: "bin/rails"}, nil
+	case f.hasFile("config.ru"):
+		return &startCommand{argv: bundled("rackup", "--port", "{port}"), evidence: "config.ru"}, nil
 	}
-	for _, name := range append([]string{"app.rb"}, f.files(".", ".rb")...) {
-		if sinatra.MatchString(f.read(name)) {
-			return &way{command: bundled("ruby", name), because: name + ", Sinatra"}, nil
+	for _, name := range append([]string{"app.rb"}, f.listFiles(".", ".rb")...) {
+		if sinatraRequire.MatchString(f.readFile(name)) {
+			return &startCommand{argv: bundled("ruby", name), evidence: name + ", Sinatra"}, nil
 		}
 	}
 	return nil, nil

@@ -21,17 +21,17 @@ var (
 
 // detectCargo runs the binary of a Cargo package or workspace. Rust has no convention for choosing the port, so the
 // supervisor detects the one that the program opens.
-func detectCargo(f folder) (*way, error) {
+func detectCargo(f project) (*startCommand, error) {
 	const name = "Cargo.toml"
-	manifest := tomlComment.ReplaceAllString(f.read(name), "")
+	manifest := tomlComment.ReplaceAllString(f.readFile(name), "")
 	binaries := f.cargoBinaries(".")
 	if len(binaries) == 1 || cargoHasDefault.MatchString(manifest) {
-		return &way{command: []string{"cargo", "run"}, because: name}, nil
+		return &startCommand{argv: []string{"cargo", "run"}, evidence: name}, nil
 	}
-	memberOf := map[string]string{} // binary to the folder of its workspace member
+	memberOf := map[string]string{} // the directory of each binary's workspace member
 	members := cargoMembers.FindStringSubmatch(manifest)
 	if len(binaries) == 0 && members != nil {
-		for _, pattern := range tomlString.FindAllStringSubmatch(members[1], maxNames) {
+		for _, pattern := range tomlString.FindAllStringSubmatch(members[1], maxDirEntries) {
 			for _, dir := range f.glob(pattern[1]) {
 				for _, binary := range f.cargoBinaries(dir) {
 					binaries, memberOf[binary] = append(binaries, binary), dir
@@ -51,12 +51,12 @@ func detectCargo(f folder) (*way, error) {
 	if dir := memberOf[binary]; dir != "" && cargoPackage.MatchString(manifest) { // Cargo would look in the root package only
 		command = append(command, "--manifest-path", path.Join(dir, name))
 	}
-	return &way{command: command, because: name}, nil
+	return &startCommand{argv: command, evidence: name}, nil
 }
 
 // chooseServer picks the only name, or the one that servers usually have.
-func chooseServer(names []string, folderName string) (string, bool) {
-	for _, usual := range []string{"server", "web", "api", folderName} {
+func chooseServer(names []string, projectName string) (string, bool) {
+	for _, usual := range []string{"server", "web", "api", projectName} {
 		if slices.Contains(names, usual) {
 			return usual, true
 		}
@@ -65,14 +65,14 @@ func chooseServer(names []string, folderName string) (string, bool) {
 }
 
 // cargoBinaries returns the names of the binary targets of the package in dir.
-func (f folder) cargoBinaries(dir string) []string {
-	manifest := tomlComment.ReplaceAllString(f.read(path.Join(dir, "Cargo.toml")), "")
+func (f project) cargoBinaries(dir string) []string {
+	manifest := tomlComment.ReplaceAllString(f.readFile(path.Join(dir, "Cargo.toml")), "")
 	pkg := cargoPackage.FindStringSubmatch(manifest)
 	if pkg == nil {
 		return nil
 	}
 	var names, declared []string
-	for _, table := range cargoBin.FindAllStringSubmatch(manifest, maxNames) {
+	for _, table := range cargoBin.FindAllStringSubmatch(manifest, maxDirEntries) {
 		if m := cargoBinName.FindStringSubmatch(table[1]); m != nil {
 			names = append(names, m[1])
 		}
@@ -81,16 +81,16 @@ func (f folder) cargoBinaries(dir string) []string {
 		}
 	}
 	discover := func(name, source string) {
-		if f.has(source) && !slices.Contains(declared, source) && !slices.Contains(names, name) {
+		if f.hasFile(source) && !slices.Contains(declared, source) && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}
 	discover(pkg[1], path.Join(dir, "src/main.rs"))
 	bin := path.Join(dir, "src/bin")
-	for _, file := range f.files(bin, ".rs") {
+	for _, file := range f.listFiles(bin, ".rs") {
 		discover(strings.TrimSuffix(file, ".rs"), path.Join(bin, file))
 	}
-	for _, sub := range f.folders(bin) {
+	for _, sub := range f.listDirs(bin) {
 		discover(sub, path.Join(bin, sub, "main.rs"))
 	}
 	return names

@@ -15,20 +15,20 @@ var (
 	assignment       = regexp.MustCompile(`^\w+=`)
 )
 
-// commands splits a script of package.json into its commands, without leading variables and launchers such as npx. A
+// scriptCommands splits a script of package.json into its commands, without leading variables and launchers such as npx. A
 // command that runs other scripts is replaced by theirs. This is no shell parser: callers must treat a command that they
 // do not recognize as one that may do anything.
-func (p packageJSON) commands(script string) []string {
+func (p packageJSON) scriptCommands(script string) []string {
 	return p.appendCommands(nil, script, map[string]bool{})
 }
 
 func (p packageJSON) appendCommands(commands []string, script string, seen map[string]bool) []string {
-	if seen[script] || word(p.Scripts[script]) == "" {
+	if seen[script] || asString(p.Scripts[script]) == "" {
 		return commands
 	}
 	seen[script] = true
 	commands = p.appendCommands(commands, "pre"+script, seen)
-	for _, command := range commandSeparator.Split(word(p.Scripts[script]), -1) {
+	for _, command := range commandSeparator.Split(asString(p.Scripts[script]), -1) {
 		words := strings.Fields(strings.NewReplacer(`"`, "", `'`, "").Replace(command))
 		for len(words) > 0 && (assignment.MatchString(words[0]) || slices.Contains([]string{"npx", "bunx", "cross-env", "env"}, words[0])) {
 			words = words[1:]
@@ -55,7 +55,7 @@ func (p packageJSON) calledScripts(words []string) (scripts []string) {
 		if len(words) > 2 && words[1] == "run" {
 			words = words[1:]
 		}
-		if len(words) == 2 && word(p.Scripts[words[1]]) != "" { // more words could select another package
+		if len(words) == 2 && asString(p.Scripts[words[1]]) != "" { // more words could select another package
 			return words[1:]
 		}
 	case "run-p", "run-s", "npm-run-all":
@@ -81,7 +81,7 @@ var (
 func (p packageJSON) onlyBuildsAssets(script string) bool {
 	dependencies := slices.Concat(slices.Collect(maps.Keys(p.Dependencies)), slices.Collect(maps.Keys(p.DevDependencies)))
 	hasServerPlugin := slices.ContainsFunc(dependencies, serverPlugin.MatchString)
-	commands := p.commands(script)
+	commands := p.scriptCommands(script)
 	for _, command := range commands {
 		plainBundler := bundler.MatchString(command) && !strings.Contains(command, "serve") && !hasServerPlugin
 		if !assetTool.MatchString(command) && !plainBundler {
@@ -114,8 +114,8 @@ var (
 
 // startLacksBuild reports whether the start script of a web framework serves a production build that does not exist.
 // In doubt it returns false.
-func (f folder) startLacksBuild(p packageJSON) bool {
-	for _, command := range p.commands("start") {
+func (f project) startLacksBuild(p packageJSON) bool {
+	for _, command := range p.scriptCommands("start") {
 		if f.lacksBuild(p, command) {
 			return true
 		}
@@ -126,9 +126,9 @@ func (f folder) startLacksBuild(p packageJSON) bool {
 	return false
 }
 
-func (f folder) lacksBuild(p packageJSON, command string) bool {
+func (f project) lacksBuild(p packageJSON, command string) bool {
 	if m := nextStart.FindStringSubmatch(command); m != nil {
-		return !slices.ContainsFunc(append(strings.Fields(m[1]), "."), f.hasNextBuild) // an argument may be the project's folder
+		return !slices.ContainsFunc(append(strings.Fields(m[1]), "."), f.hasNextBuild) // an argument may be the project's directory
 	}
 	if m := routerServe.FindStringSubmatch(command); m != nil {
 		return !f.exists(m[1])
@@ -138,29 +138,29 @@ func (f folder) lacksBuild(p packageJSON, command string) bool {
 			return !slices.ContainsFunc(server.builds, f.exists) && !f.movesBuild(command)
 		}
 	}
-	file, framework := nodeFile.FindStringSubmatch(command), frameworkBuild.FindStringSubmatch(word(p.Scripts["build"]))
+	file, framework := nodeFile.FindStringSubmatch(command), frameworkBuild.FindStringSubmatch(asString(p.Scripts["build"]))
 	if file == nil || framework == nil || path.IsAbs(file[1]) {
 		return false
 	}
 	if !f.exists(file[1]) && !f.exists(file[1]+".js") {
 		return true
 	}
-	source := f.read(file[1]) // a custom server, which loads the build
+	source := f.readFile(file[1]) // a custom server, which loads the build
 	switch framework[1] {
 	case "next":
-		return nextImport.MatchString(source) && strings.Contains(word(p.Scripts["start"]), "NODE_ENV=production") && !f.hasNextBuild(".")
+		return nextImport.MatchString(source) && strings.Contains(asString(p.Scripts["start"]), "NODE_ENV=production") && !f.hasNextBuild(".")
 	case "react-router", "remix":
 		return strings.Contains(source, "build/server/") && !f.exists("build/server")
 	}
 	return false
 }
 
-// movesBuild reports whether the command or a configuration file chooses another folder for the build.
-func (f folder) movesBuild(command string) bool {
+// movesBuild reports whether the command or a configuration file chooses another directory for the build.
+func (f project) movesBuild(command string) bool {
 	text := command
-	for _, name := range f.files(".", "") {
+	for _, name := range f.listFiles(".", "") {
 		if strings.Contains(name, ".config.") {
-			text += f.read(name)
+			text += f.readFile(name)
 		}
 	}
 	return strings.Contains(text, "outDir") || strings.Contains(text, "buildDir")
@@ -168,14 +168,14 @@ func (f folder) movesBuild(command string) bool {
 
 // hasNextBuild reports whether the Next.js project in dir has a production build. `next dev` creates .next as well, but
 // only `next build` writes BUILD_ID.
-func (f folder) hasNextBuild(dir string) bool {
-	if f.has(path.Join(dir, ".next/BUILD_ID")) {
+func (f project) hasNextBuild(dir string) bool {
+	if f.hasFile(path.Join(dir, ".next/BUILD_ID")) {
 		return true
 	}
 	for _, extension := range []string{"js", "mjs", "cjs", "ts", "mts"} {
-		m := nextDistDir.FindStringSubmatch(f.read(path.Join(dir, "next.config."+extension)))
+		m := nextDistDir.FindStringSubmatch(f.readFile(path.Join(dir, "next.config."+extension)))
 		if m != nil && m[1] != "" {
-			return f.has(path.Join(dir, m[1], "BUILD_ID"))
+			return f.hasFile(path.Join(dir, m[1], "BUILD_ID"))
 		}
 		if m != nil { // distDir is computed
 			return len(f.glob(path.Join(dir, "*/BUILD_ID")))+len(f.glob(path.Join(dir, "*/*/BUILD_ID"))) > 0
@@ -184,11 +184,11 @@ func (f folder) hasNextBuild(dir string) bool {
 	return false
 }
 
-// exists reports whether there is a file or folder of this name.
-func (f folder) exists(name string) bool { return f.has(name) || f.hasFolder(name) }
+// exists reports whether there is a file or directory of this name.
+func (f project) exists(name string) bool { return f.hasFile(name) || f.hasDir(name) }
 
 // glob returns the relative paths that match a pattern, sorted. An invalid pattern matches nothing.
-func (f folder) glob(pattern string) []string {
+func (f project) glob(pattern string) []string {
 	matches, _ := fs.Glob(os.DirFS(f.dir), path.Clean(pattern))
-	return matches[:min(len(matches), maxNames)]
+	return matches[:min(len(matches), maxDirEntries)]
 }

@@ -6,22 +6,23 @@ import (
 	"strings"
 )
 
-// site serves the files of the folder, or those that a generator has written into a usual folder.
-func site(f folder) (*way, error) {
+// detectStaticSite serves the project's files, or those in the usual output directory of a site generator.
+func detectStaticSite(f project) (*startCommand, error) {
 	dirs := []string{".", "public", "dist", "build", "_site", "out"}
 	if f.hasSiteTemplates() {
 		dirs = append([]string{"_site"}, dirs...)
 	}
 	for _, dir := range dirs {
-		if index := path.Join(dir, "index.html"); f.has(index) && !f.isHugoPreview(index) {
-			return &way{command: []string{"slimfaas", "files", dir}, because: index}, nil
+		if index := path.Join(dir, "index.html"); f.hasFile(index) && !f.isHugoPreview(index) {
+			return &startCommand{argv: []string{"slimfaas", "files", dir}, evidence: index}, nil
 		}
 	}
 	return nil, nil
 }
 
-// hasSiteTemplates reports whether the folder holds the sources of a Jekyll or Eleventy site, which is built into _site.
-func (f folder) hasSiteTemplates() bool {
+// hasSiteTemplates reports whether the project holds the sources of a Jekyll or Eleventy site, which is built
+// into _site.
+func (f project) hasSiteTemplates() bool {
 	configs := []string{"_config.yml", "_config.yaml", "_config.toml", ".eleventy.js", "eleventy.config.js", "eleventy.config.mjs"}
-	return slices.ContainsFunc(configs, f.has) || strings.HasPrefix(f.read("index.html"), "---\n")
+	return slices.ContainsFunc(configs, f.hasFile) || strings.HasPrefix(f.readFile("index.html"), "---\n")
 }

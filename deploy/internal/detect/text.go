@@ -17,42 +17,42 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// idle is how many seconds without a call send the application to sleep.
-const idle = "60"
+// idleSeconds is how long the application may be without calls before it sleeps.
+const idleSeconds = "60"
 
-// application writes a plan down.
-func (f folder) application(p plan) (Application, error) {
-	name := cmp.Or(f.called, f.name())
-	found := Found{Name: name, Command: p.web.shown(), Because: p.web.because}
-	functions, processes, jobs := mapping(), mapping(), mapping()
-	set(functions, name, p.web.node())
-	taken := names{}
+// generateManifest returns the Application for a plan.
+func (f project) generateManifest(p appPlan) (Application, error) {
+	name := cmp.Or(f.nameOverride, f.defaultName())
+	found := Function{Name: name, Command: p.web.displayCommand(), Evidence: p.web.evidence}
+	functions, processes, jobs := mappingNode(), mappingNode(), mappingNode()
+	setField(functions, name, p.web.functionNode())
+	taken := nameSet{}
 	for _, l := range p.processes {
-		node := mapping()
-		set(node, "command", list(shell(l.command)))
-		environment(node, nil, p.envFile)
-		set(node, "port", text("auto"))
-		set(processes, taken.free(long(label(l.name), "-process")), node)
+		node := mappingNode()
+		setField(node, "command", listNode(shellArgv(l.command)))
+		setEnvironment(node, nil, p.envFile)
+		setField(node, "port", stringNode("auto"))
+		setField(processes, taken.claimUnique(padShortName(toHostLabel(l.name), "-process")), node)
 	}
 	if p.release != "" {
-		node := mapping()
-		set(node, "command", list(shell(p.release)))
-		environment(node, nil, p.envFile)
-		set(node, "annotations", pairs(map[string]string{job.AnnotationJob: "true"}))
-		set(jobs, "release", node)
+		node := mappingNode()
+		setField(node, "command", listNode(shellArgv(p.release)))
+		setEnvironment(node, nil, p.envFile)
+		setField(node, "annotations", stringMapNode(map[string]string{job.AnnotationJob: "true"}))
+		setField(jobs, "release", node)
 	}
-	root := mapping()
+	root := mappingNode()
 	root.HeadComment = "How `slimfaas up` runs the application in this folder."
-	set(root, "name", text(name))
+	setField(root, "name", stringNode(name))
 	for _, part := range []struct {
 		name string
 		node *yaml.Node
 	}{{"functions", functions}, {"processes", processes}, {"jobs", jobs}} {
 		if len(part.node.Content) > 0 {
-			set(root, part.name, part.node)
+			setField(root, part.name, part.node)
 		}
 	}
-	if bad := unwritable(root); bad != "" {
+	if bad := findInvalidText(root); bad != "" {
 		return Application{}, fmt.Errorf(
 			"%q cannot be written into a manifest: it has letters that are not UTF-8, or a NUL byte", bad,
 		)
@@ -63,30 +63,30 @@ func (f folder) application(p plan) (Application, error) {
 	if err := errors.Join(encoder.Encode(root), encoder.Close()); err != nil {
 		return Application{}, fmt.Errorf("writing the manifest: %w", err)
 	}
-	return Application{Manifest: out.Bytes(), Found: []Found{found}}, nil
+	return Application{Manifest: out.Bytes(), Functions: []Function{found}}, nil
 }
 
-func (w *way) node() *yaml.Node {
-	node := mapping()
-	command := w.command
-	if w.shell != "" {
-		command = shell(w.shell)
+func (w *startCommand) functionNode() *yaml.Node {
+	node := mappingNode()
+	command := w.argv
+	if w.shellLine != "" {
+		command = shellArgv(w.shellLine)
 	}
-	set(node, "command", list(command))
-	environment(node, w.environment, w.envFile)
-	set(node, "annotations", pairs(map[string]string{
-		function.AnnotationFunction: "true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": idle,
+	setField(node, "command", listNode(command))
+	setEnvironment(node, w.environment, w.envFile)
+	setField(node, "annotations", stringMapNode(map[string]string{
+		function.AnnotationFunction: "true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": idleSeconds,
 	}))
 	return node
 }
 
-// shown is the command as a person would type it.
-func (w *way) shown() string {
-	if w.shell != "" {
-		return w.shell
+// displayCommand returns the command as the user would type it in a shell.
+func (w *startCommand) displayCommand() string {
+	if w.shellLine != "" {
+		return w.shellLine
 	}
-	words := make([]string, len(w.command))
-	for i, word := range w.command {
+	words := make([]string, len(w.argv))
+	for i, word := range w.argv {
 		words[i] = strings.ReplaceAll(word, "{port}", "$PORT")
 		if word == "" || strings.ContainsAny(word, " \t\n\"'`\\$&|;<>()*?#~!") {
 			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
@@ -95,15 +95,16 @@ func (w *way) shown() string {
 	return strings.Join(words, " ")
 }
 
-// template finds what stands for a number in the command of a manifest.
-var template = regexp.MustCompile(`\{(?:port|replica)\}`)
+// placeholderPattern matches the placeholders that a manifest expands in a command.
+var placeholderPattern = regexp.MustCompile(`\{(?:port|replica)\}`)
 
-// shell is the command that has a shell run a line. A line may mean something else by {port} than a manifest does, so
-// the shell gets it in two pieces and puts them together.
-func shell(line string) []string {
+// shellArgv returns the argv that runs line in a shell. If the line contains {port} or {replica}, the
+// manifest must not expand that. The line is then split inside each one, and the shell joins the pieces
+// again.
+func shellArgv(line string) []string {
 	var pieces []string
-	together, from := "", 0
-	for _, at := range template.FindAllStringIndex(line, -1) {
+	joined, from := "", 0
+	for _, at := range placeholderPattern.FindAllStringIndex(line, -1) {
 		pieces = append(pieces, line[from:at[0]+1])
 		from = at[0] + 1
 	}
@@ -112,54 +113,55 @@ func shell(line string) []string {
 	}
 	pieces = append(pieces, line[from:])
 	for i := range pieces {
-		together += fmt.Sprintf("${%d}", i+1)
+		joined += fmt.Sprintf("${%d}", i+1)
 	}
-	return append([]string{"sh", "-c", `eval "` + together + `"`, "sh"}, pieces...)
+	return append([]string{"sh", "-c", `eval "` + joined + `"`, "sh"}, pieces...)
 }
 
-func environment(node *yaml.Node, values map[string]string, file string) {
+func setEnvironment(node *yaml.Node, values map[string]string, file string) {
 	if len(values) > 0 {
-		set(node, "environment", pairs(values))
+		setField(node, "environment", stringMapNode(values))
 	}
 	if file != "" {
-		set(node, "environmentFile", text(file))
+		setField(node, "environmentFile", stringNode(file))
 	}
 }
 
-func mapping() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode} }
+func mappingNode() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode} }
 
-// text is a value that no reader takes for a variable: `${` is written `$${`.
-func text(value string) *yaml.Node {
+// stringNode returns a YAML string in which `${` is escaped as `$${`, so that it is not read as a variable.
+func stringNode(value string) *yaml.Node {
 	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: strings.ReplaceAll(value, "${", "$${")}
 }
 
-func set(node *yaml.Node, key string, value *yaml.Node) {
-	node.Content = append(node.Content, text(key), value)
+func setField(node *yaml.Node, key string, value *yaml.Node) {
+	node.Content = append(node.Content, stringNode(key), value)
 }
 
-func list(words []string) *yaml.Node {
+func listNode(words []string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
 	for _, word := range words {
-		n.Content = append(n.Content, text(word))
+		n.Content = append(n.Content, stringNode(word))
 	}
 	return n
 }
 
-func pairs(values map[string]string) *yaml.Node {
-	n := mapping()
+func stringMapNode(values map[string]string) *yaml.Node {
+	n := mappingNode()
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		set(n, name, text(values[name]))
+		setField(n, name, stringNode(values[name]))
 	}
 	return n
 }
 
-// unwritable finds a text that YAML would write as bytes.
-func unwritable(n *yaml.Node) string {
+// findInvalidText returns the first string in the tree that is not UTF-8 or contains a NUL byte, or "". YAML
+// would encode it as binary.
+func findInvalidText(n *yaml.Node) string {
 	if !utf8.ValidString(n.Value) || strings.ContainsRune(n.Value, 0) {
 		return n.Value
 	}
 	for _, inner := range n.Content {
-		if bad := unwritable(inner); bad != "" {
+		if bad := findInvalidText(inner); bad != "" {
 			return bad
 		}
 	}

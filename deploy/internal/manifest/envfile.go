@@ -18,22 +18,22 @@ const maxExpandedBytes = 128 << 10
 // and the variables already in v over both. shadowed lists the names for which v hides a different value. An error
 // names the line, never its content.
 func (v Variables) AddFiles(paths []string) (shadowed []string, err error) {
-	given := Variables{}
+	fromFiles := Variables{}
 	for _, path := range paths {
 		content, err := readBounded(path)
 		if err != nil {
 			return nil, fmt.Errorf("reading env file %s: %w", path, err)
 		}
-		values, invalid := parseEnvFile(content, v, given)
+		values, invalid := parseEnvFile(content, v, fromFiles)
 		if len(invalid) > 0 {
 			return nil, fmt.Errorf("reading env file %s: line %d %w", path, invalid[0].line, invalid[0].err)
 		}
-		maps.Copy(given, stripLiteralMarks(values))
+		maps.Copy(fromFiles, stripLiteralMarks(values))
 	}
-	for _, name := range slices.Sorted(maps.Keys(given)) {
-		if own, is := v[name]; !is {
-			v[name] = given[name]
-		} else if own != given[name] {
+	for _, name := range slices.Sorted(maps.Keys(fromFiles)) {
+		if current, exists := v[name]; !exists {
+			v[name] = fromFiles[name]
+		} else if current != fromFiles[name] {
 			shadowed = append(shadowed, name)
 		}
 	}
@@ -83,7 +83,7 @@ func (p *envParser) parseLine(text string) (rest string, err error) {
 	}
 	name, _, ok := strings.Cut(line, "=")
 	name = strings.TrimSpace(strings.TrimPrefix(name, "export "))
-	if !ok || !variableName(name) {
+	if !ok || !isVariableName(name) {
 		return nextLine, errors.New("is not NAME=value")
 	}
 	_, text, _ = strings.Cut(text, "=")
@@ -178,7 +178,7 @@ func (p *envParser) cutReference(text string) (value, rest string, ok bool) {
 		return "", "", false
 	}
 	end := strings.IndexAny(text, "}$") // stopping at $ keeps a value full of "${" linear
-	if end < 0 || text[end] != '}' || !variableName(text[:end]) {
+	if end < 0 || text[end] != '}' || !isVariableName(text[:end]) {
 		return "", "", false
 	}
 	for _, scope := range []Variables{p.overrides, p.values, p.defaults} {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func envFile(t *testing.T, content string) string {
+func writeEnvFile(t *testing.T, content string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), ".env")
 	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
@@ -42,24 +42,24 @@ func TestEnvFiles(t *testing.T) {
 		"A=1\nA=2":                               {"A": "2"},
 	} {
 		got := Variables{}
-		if _, err := got.AddFiles([]string{envFile(t, content)}); err != nil || !maps.Equal(got, want) {
+		if _, err := got.AddFiles([]string{writeEnvFile(t, content)}); err != nil || !maps.Equal(got, want) {
 			t.Errorf("%q is %q, %v, expected %q", content, got, err, want)
 		}
 	}
 	for content, line := range map[string]string{
 		"A=1\nhunter2": "line 2 is not", "A=\"x\ny\"\nhunter2 x=": "line 3 is not", "\n\nA=\"hunter2\n": "line 3 begins a value", "A='x' hunter2": "line 1 has more",
 	} {
-		_, err := Variables{}.AddFiles([]string{envFile(t, content)})
+		_, err := Variables{}.AddFiles([]string{writeEnvFile(t, content)})
 		if err == nil || !strings.Contains(err.Error(), line) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: %v, expected %q without the content", content, err, line)
 		}
 	}
 }
 
-func TestTheShellCountsMoreThanEnvFiles(t *testing.T) {
+func TestShellTakesPrecedenceOverEnvFiles(t *testing.T) {
 	t.Parallel()
 	vars := NewVariables([]string{"A=shell", "B=same"})
-	shadowed, err := vars.AddFiles([]string{envFile(t, "A=file\nB=same\nC=first\nD=1"), envFile(t, "C=second")})
+	shadowed, err := vars.AddFiles([]string{writeEnvFile(t, "A=file\nB=same\nC=first\nD=1"), writeEnvFile(t, "C=second")})
 	want := Variables{"A": "shell", "B": "same", "C": "second", "D": "1"}
 	if err != nil || !maps.Equal(vars, want) || !slices.Equal(shadowed, []string{"A"}) {
 		t.Errorf("got %q, shadowed %q, %v", vars, shadowed, err)
@@ -86,14 +86,15 @@ func FuzzEnvFile(f *testing.F) {
 	})
 }
 
-// TestEnvironmentFile: it counts more than the shell, and less than what the manifest says. Nobody is told what is in it.
-func TestEnvironmentFile(t *testing.T) {
+// An environmentFile overrides the shell, and `environment:` overrides the file. Warnings never quote its
+// content.
+func TestEnvironmentFilePrecedenceAndWarnings(t *testing.T) {
 	t.Parallel()
-	file := envFile(t, "A=file\nB=${B}\nhunter2\nC='3'\n")
-	manifest := strings.Replace(one, "    command:", "    environment: {A: own}\n    environmentFile: "+file+"\n    command:", 1) +
+	file := writeEnvFile(t, "A=file\nB=${B}\nhunter2\nC='3'\n")
+	manifest := strings.Replace(minimalManifest, "    command:", "    environment: {A: own}\n    environmentFile: "+file+"\n    command:", 1) +
 		"jobs: {clean: {command: [x], environmentFile: absent.env, annotations: {SlimFaas/Job: \"true\"}}}\n" +
 		"processes: {web: {command: [x], environmentFile: " + file + "}}\n"
-	m, err := read(t, nil, manifest)
+	m, err := readTexts(t, nil, manifest)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -94,22 +94,22 @@ func isStream(path string) bool {
 // readEnvironment reads `environment:` and `environmentFile:` of a function, job or process. It returns the values for
 // the fields Environment, EnvironmentFile and EnvironmentOverrides.
 func (r *reader) readEnvironment(m *Manifest, n *node, key string) (env map[string]string, file string, overrides map[string]string) {
-	overrides = r.pairs(n.get("environment"), key+".environment")
+	overrides = r.readStringMap(n.get("environment"), key+".environment")
 	for name := range overrides {
 		if name == "" || strings.ContainsAny(name, "=\x00") {
-			r.fail(n.get("environment").get(name), join(key+".environment", name), "cannot be the name of an environment variable")
+			r.addProblem(n.get("environment").get(name), joinKey(key+".environment", name), "cannot be the name of an environment variable")
 		}
 	}
 	fileNode := n.get("environmentFile")
 	if fileNode == nil {
 		return overrides, "", nil
 	}
-	file = r.dir(m, fileNode)
+	file = r.resolvePath(m, fileNode)
 	env, warnings := loadEnvFile(file, overrides, r.vars)
 	for _, w := range warnings {
 		if fileNode.secret {
-			w.File = fileNode.show()
-			w = r.at(fileNode, key+".environmentFile", w.String())
+			w.File = fileNode.displayValue()
+			w = r.problemAt(fileNode, key+".environmentFile", w.String())
 		}
 		if !slices.Contains(m.Warnings, w) { // several entries often share one file
 			m.Warnings = append(m.Warnings, w)

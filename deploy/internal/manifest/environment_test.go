@@ -122,7 +122,7 @@ func TestSingleQuotesProtectPlaceholders(t *testing.T) {
 
 func TestEnvFileExpansionIsBounded(t *testing.T) {
 	t.Parallel()
-	file := envFile(t, "A=0123456789\n"+strings.Repeat("A=${A}${A}\n", 100)+"LAST=1\n")
+	file := writeEnvFile(t, "A=0123456789\n"+strings.Repeat("A=${A}${A}\n", 100)+"LAST=1\n")
 	env, warnings := Function{EnvironmentFile: file}.LoadEnvironment(nil)
 	if len(env["A"]) > maxExpandedBytes || env["LAST"] != "1" || len(warnings) != maxEnvFileWarnings+1 {
 		t.Errorf("A has %d bytes, LAST is %q, warnings: %q", len(env["A"]), env["LAST"], warnings)
@@ -150,7 +150,7 @@ func TestEnvFileFromPipeIsReadOnce(t *testing.T) {
 func TestEnvFileFlagExpandsWithShellPrecedence(t *testing.T) {
 	t.Parallel()
 	vars := NewVariables([]string{"HOST=shell"})
-	_, err := vars.AddFiles([]string{envFile(t, "HOST=file\nDB=shop"), envFile(t, "URL=${HOST}/${DB}")})
+	_, err := vars.AddFiles([]string{writeEnvFile(t, "HOST=file\nDB=shop"), writeEnvFile(t, "URL=${HOST}/${DB}")})
 	if err != nil || vars["URL"] != "shell/shop" {
 		t.Errorf("got %q, %v", vars, err)
 	}

@@ -8,35 +8,36 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// health reads `health:`. Where there is none, the annotation says the same.
-func (r *reader) health(n *node, key string, annotated *function.Health) function.Health {
+// readHealth reads `health:`. If the key is absent, it returns the check from the annotation, or the default.
+func (r *reader) readHealth(n *node, key string, annotated *function.Health) function.Health {
 	if n == nil && annotated != nil {
 		return *annotated
 	}
 	if n != nil && annotated != nil {
-		r.fail(n, key, "is said by the annotation %s, too: keep one of the two", function.AnnotationHealth)
+		r.addProblem(n, key, "is said by the annotation %s, too: keep one of the two", function.AnnotationHealth)
 	}
-	members := map[string]any{}
+	fields := map[string]any{}
 	if n != nil {
 		for _, f := range n.fields {
-			members[f.key] = member(f.key, f.value)
+			fields[f.key] = jsonValue(f.key, f.value)
 		}
 	}
-	health, problems := function.ReadHealth(members)
+	health, problems := function.ReadHealth(fields)
 	for _, p := range problems {
 		name, _, _ := strings.Cut(p.Key, ".")
-		at := n.get(name)
+		valueNode := n.get(name)
 		found := strconv.Quote(p.Value)
-		if at != nil && at.kind == scalar {
-			found = at.show()
+		if valueNode != nil && valueNode.kind == scalar {
+			found = valueNode.displayValue()
 		}
-		r.fail(at, key+"."+p.Key, "must be %s, found %s", p.Want, found)
+		r.addProblem(valueNode, key+"."+p.Key, "must be %s, found %s", p.Want, found)
 	}
 	return health
 }
 
-// member gives a value the type that it would have in JSON: YAML writes 8080, "8080" and true alike.
-func member(name string, n *node) any {
+// jsonValue converts a field of `health:` to the type that it would have in the annotation's JSON. The parsed
+// tree holds every scalar as a string.
+func jsonValue(name string, n *node) any {
 	switch {
 	case n.kind == mapping:
 		texts := map[string]any{}

@@ -98,5 +98,5 @@ func (s *shape) hint(key string) string {
 	if _, ok := s.fields["annotations"]; ok && strings.HasPrefix(strings.ToLower(key), "slimfaas/") {
 		return " (move it under annotations)"
 	}
-	return nearest(key, s.names())
+	return suggestNearest(key, s.fieldNames())
 }

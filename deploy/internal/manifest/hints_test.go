@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestGuessedKeysGetAHint(t *testing.T) {
+func TestKeysFromOtherToolsGetAHint(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ section, key, want string }{
 		{"functions", "port", "$PORT"},

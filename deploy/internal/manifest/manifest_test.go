@@ -14,8 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// read writes the texts as files of one folder and reads them as one manifest.
-func read(t *testing.T, vars Variables, texts ...string) (*Manifest, error) {
+// readTexts writes each text to a file in one directory, and reads the files as one manifest.
+func readTexts(t *testing.T, vars Variables, texts ...string) (*Manifest, error) {
 	t.Helper()
 	dir := t.TempDir()
 	files := make([]string, len(texts))
@@ -28,16 +28,16 @@ func read(t *testing.T, vars Variables, texts ...string) (*Manifest, error) {
 	return Read(files, vars)
 }
 
-const one = `
+const minimalManifest = `
 functions:
   hello:
     command: [./run, --port, "{port}"]
     annotations: {SlimFaas/Function: "true"}
 `
 
-func TestDefaultsAreThoseOfTheContract(t *testing.T) {
+func TestDefaults(t *testing.T) {
 	t.Parallel()
-	m, err := read(t, nil, one)
+	m, err := readTexts(t, nil, minimalManifest)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestDefaultsAreThoseOfTheContract(t *testing.T) {
 	}
 }
 
-func TestHealthSaysWhenAFunctionIsReady(t *testing.T) {
+func TestReadHealthCheck(t *testing.T) {
 	t.Parallel()
 	for written, want := range map[string]function.Health{
 		"health: {path: /up, headers: {Accept: text/html, X-N: 3}, contains: 42}": {Path: "/up", Headers: map[string]string{"Accept": "text/html", "X-N": "3"}, Contains: "42"},
@@ -67,7 +67,7 @@ func TestHealthSaysWhenAFunctionIsReady(t *testing.T) {
 		"health: {port: 8081}":  {Path: "/health", Port: 8081},
 		"health: {tcp: \"81\"}": {Port: 81},
 	} {
-		m, err := read(t, nil, strings.Replace(one, "    command:", "    "+written+"\n    command:", 1))
+		m, err := readTexts(t, nil, strings.Replace(minimalManifest, "    command:", "    "+written+"\n    command:", 1))
 		if err != nil {
 			t.Errorf("%s: %v", written, err)
 			continue
@@ -97,7 +97,7 @@ functions:
 processes:
   web: {command: [w], port: auto}
 `
-	over := `
+	overlay := `
 NAME: over
 Cluster: {Nodes: 1}
 functions:
@@ -110,7 +110,7 @@ functions:
   never: null
 processes: null
 `
-	m, err := read(t, nil, base, over)
+	m, err := readTexts(t, nil, base, overlay)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,15 +123,15 @@ processes: null
 	}
 }
 
-func TestEveryMistakeIsNamedWithItsLine(t *testing.T) {
+func TestErrorsIncludeKeyAndLine(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, text, want string }{
-		{"unknown key", "clusters: {}\n" + one, "a.yaml:1: clusters: unknown key"},
+		{"unknown key", "clusters: {}\n" + minimalManifest, "a.yaml:1: clusters: unknown key"},
 		{"with a hint", "functions:\n  hello:\n    comand: [x]\n", "a.yaml:3: functions.hello.comand: unknown key; known here: annotations, command, debugUrl, environment, environmentFile, health, shutdown, workingDirectory (did you mean command?)"},
 		{"double key", "name: a\nname: b\n", "a.yaml:2: name: is here twice, first in line 1"},
 		{"double key in another case", "cluster:\n  nodes: 1\n  Nodes: 3\n", "a.yaml:3: cluster.nodes: is here twice"},
 		{"double annotation", "functions:\n  hello:\n    annotations:\n      a: x\n      a: y\n", "a.yaml:5: functions.hello.annotations.a: is here twice"},
-		{"second document", one + "---\nname: x\n", "a second document starts here"},
+		{"second document", minimalManifest + "---\nname: x\n", "a second document starts here"},
 		{"no YAML", "a: [", "is not YAML"},
 		{"Latin-1", "name: x\nprocesses:\n  caf\xe9: {}\n", "a.yaml:3: has letters that are not UTF-8"},
 		{"a tab", "cluster:\n\tnodes: 1\n", "a.yaml:2: is indented with a tab"},
@@ -145,7 +145,7 @@ func TestEveryMistakeIsNamedWithItsLine(t *testing.T) {
 		{"log level", "cluster: {nodeLogLevel: loud}\n", "nodeLogLevel: must be one of"},
 		{"mode", "state: {mode: maybe}\n", "state.mode: must be persistent or ephemeral"},
 		{"port", "cluster: {entrypointPort: 70000}\n", "entrypointPort: must be a whole number 1–65535"},
-		{"page at the entry", "cluster: {pagePort: 30021}\n", "the live page of edge-0 is already that of edge-0"},
+		{"dashboard on the entry port", "cluster: {pagePort: 30021}\n", "the live page of edge-0 is already that of edge-0"},
 		{"last edge above the ports", "cluster: {entrypointPort: 65535, edges: 2}\n", "port 65536 for edge-1 is above 65535"},
 		{"range", "processPorts: {from: 6000, to: 5000}\n", "from 6000 is above to 5000"},
 		{"entry in the range", "processPorts: {from: 30000, to: 30100}\n", "port 30021 for edge-0 lies in processPorts 30000–30100"},
@@ -170,28 +170,28 @@ func TestEveryMistakeIsNamedWithItsLine(t *testing.T) {
 		{"process policy", "processes: {web: {command: [x], restartPolicy: often}}\n", "restartPolicy: must be always, onFailure or never"},
 		{"variable", "name: ${NAME}\n", "a.yaml:1: name: ${NAME} is set neither in the environment nor in an env file"},
 	} {
-		_, err := read(t, nil, c.text)
-		var invalid Invalid
+		_, err := readTexts(t, nil, c.text)
+		var invalid InvalidError
 		if !errors.As(err, &invalid) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got\n%v\nwant %s", c.name, err, c.want)
 		}
 	}
 }
 
-func TestAnEmptyFileIsNamed(t *testing.T) {
+func TestEmptyFileCausesWarning(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"", "\n# functions:\n", "\ufeff"} {
-		m, err := read(t, nil, text)
+		m, err := readTexts(t, nil, text)
 		if err != nil || len(m.Warnings) != 1 || !strings.HasSuffix(m.Warnings[0].String(), "a.yaml: is empty") {
 			t.Errorf("%q: %+v, %v", text, m, err)
 		}
 	}
 }
 
-func TestAllMistakesAreToldAtOnce(t *testing.T) {
+func TestAllErrorsAreReportedAtOnce(t *testing.T) {
 	t.Parallel()
-	_, err := read(t, nil, "cluster: {nodes: 2}\nbogus: 1\nfunctions: {Bad: {}}\n", "other: 2\n")
-	var invalid Invalid
+	_, err := readTexts(t, nil, "cluster: {nodes: 2}\nbogus: 1\nfunctions: {Bad: {}}\n", "other: 2\n")
+	var invalid InvalidError
 	if !errors.As(err, &invalid) || len(invalid) < 5 {
 		t.Errorf("got %v", err)
 	}
@@ -207,7 +207,7 @@ func TestVariablesAreExpandedAndNeverShown(t *testing.T) {
 	if _, err := vars.AddFiles([]string{env}); err != nil {
 		t.Fatal(err)
 	}
-	m, err := read(t, vars, one+"    environment: {KEY: \"a-${SECRET}\", LITERAL: \"$${SECRET}\", QUERY: \"sum($x) ${not a variable}\", PATH2: \"${HOME}/bin\"}\ncluster: {entrypointPort: \"${PORT}\"}\n")
+	m, err := readTexts(t, vars, minimalManifest+"    environment: {KEY: \"a-${SECRET}\", LITERAL: \"$${SECRET}\", QUERY: \"sum($x) ${not a variable}\", PATH2: \"${HOME}/bin\"}\ncluster: {entrypointPort: \"${PORT}\"}\n")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,21 +221,21 @@ func TestVariablesAreExpandedAndNeverShown(t *testing.T) {
 	if m.Cluster.EntrypointPort != 31000 {
 		t.Errorf("a number from a variable became %d", m.Cluster.EntrypointPort)
 	}
-	_, err = read(t, vars, "name: \"${BAD} ${BAD}\"\ncluster: {nodes: \"${BAD}\", nodeLogLevel: \"${BAD}\"}\nstate: {mode: \"${BAD}\"}\n")
+	_, err = readTexts(t, vars, "name: \"${BAD} ${BAD}\"\ncluster: {nodes: \"${BAD}\", nodeLogLevel: \"${BAD}\"}\nstate: {mode: \"${BAD}\"}\n")
 	if err == nil || strings.Contains(err.Error(), "hunter") || !strings.Contains(err.Error(), "***") {
-		t.Errorf("the mistakes are told as %v", err)
+		t.Errorf("the error does not mask the variables: %v", err)
 	}
-	m, err = read(t, vars, one+"    annotations: null\n", "functions: {hello: {annotations: {SlimFaas/Function: \"true\", SlimFaas/ReplicasMin: \"${BAD}\"}}}")
+	m, err = readTexts(t, vars, minimalManifest+"    annotations: null\n", "functions: {hello: {annotations: {SlimFaas/Function: \"true\", SlimFaas/ReplicasMin: \"${BAD}\"}}}")
 	if err == nil {
 		t.Errorf("a double key passed: %+v", m)
 	}
-	m, err = read(t, vars, one, "functions: {hello: {annotations: {SlimFaas/ReplicasMin: \"${BAD}\"}}}")
+	m, err = readTexts(t, vars, minimalManifest, "functions: {hello: {annotations: {SlimFaas/ReplicasMin: \"${BAD}\"}}}")
 	if err != nil || len(m.Broken) != 1 || strings.Contains(m.Broken[0].String(), "hunter") {
-		t.Errorf("a broken annotation is told as %v, %v", m.Broken, err)
+		t.Errorf("an invalid annotation was reported as %v, %v", m.Broken, err)
 	}
 }
 
-func TestAnEnvFileSaysTheLineAndNotItsContent(t *testing.T) {
+func TestEnvFileErrorNamesLineButNotContent(t *testing.T) {
 	t.Parallel()
 	env := filepath.Join(t.TempDir(), ".env")
 	if err := os.WriteFile(env, []byte("A=1\nhunter2\n"), 0o600); err != nil {
@@ -246,13 +246,12 @@ func TestAnEnvFileSaysTheLineAndNotItsContent(t *testing.T) {
 	}
 }
 
-// A job that is wrong stops no function and no other job.
-func TestAWrongJobIsAProblemOfThatJobAlone(t *testing.T) {
+func TestInvalidJobAffectsOnlyThatJob(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		name, members string
-		runs          bool
-		want          string
+		name, fields string
+		usable       bool
+		want         string
 	}{
 		{"a-name-of-more-than-thirty-letters", "", false, "3 to 30 lowercase letters"},
 		{"Capital", "", false, "3 to 30 lowercase letters"},
@@ -265,17 +264,17 @@ func TestAWrongJobIsAProblemOfThatJobAlone(t *testing.T) {
 	} {
 		text := fmt.Sprintf("jobs:\n  good: {command: [x], annotations: {SlimFaas/Job: \"true\"}}\n"+
 			"  %s: {command: [x], annotations: {SlimFaas/Job: \"true\"}}\n", c.name)
-		m, err := read(t, nil, one, text, fmt.Sprintf("jobs: {%s: {%s}}\n", c.name, c.members))
+		m, err := readTexts(t, nil, minimalManifest, text, fmt.Sprintf("jobs: {%s: {%s}}\n", c.name, c.fields))
 		if err != nil || len(m.Functions) != 1 {
 			t.Errorf("%s: %v", c.name, err)
 			continue
 		}
 		if len(m.Broken) != 1 || !strings.Contains(m.Broken[0].String(), c.want) ||
 			!strings.Contains(m.Broken[0].Key, "jobs."+c.name) {
-			t.Errorf("%s: told as %v, want %q", c.name, m.Broken, c.want)
+			t.Errorf("%s: reported as %v, want %q", c.name, m.Broken, c.want)
 		}
 		at := slices.IndexFunc(m.Jobs, func(j Job) bool { return j.Name == c.name })
-		if (at >= 0) != c.runs || at >= 0 && (len(m.Jobs[at].Problems) != 1 ||
+		if (at >= 0) != c.usable || at >= 0 && (len(m.Jobs[at].Problems) != 1 ||
 			*m.Jobs[at].Configuration.BackoffLimit != 1) {
 			t.Errorf("%s: the jobs are %+v", c.name, m.Jobs)
 		}
@@ -285,9 +284,9 @@ func TestAWrongJobIsAProblemOfThatJobAlone(t *testing.T) {
 	}
 }
 
-func TestABrokenAnnotationIsNoMistakeOfTheManifest(t *testing.T) {
+func TestInvalidAnnotationDoesNotInvalidateManifest(t *testing.T) {
 	t.Parallel()
-	m, err := read(t, nil, one, `
+	m, err := readTexts(t, nil, minimalManifest, `
 functions:
   broken:
     command: [x]
@@ -309,9 +308,9 @@ functions:
 	}
 }
 
-func TestAliasesAreFollowedAndBombsEndEarly(t *testing.T) {
+func TestAliasesAreResolvedAndAliasBombsRejected(t *testing.T) {
 	t.Parallel()
-	m, err := read(t, nil, `
+	m, err := readTexts(t, nil, `
 functions:
   first: {command: &c [run], annotations: &a {SlimFaas/Function: "true"}}
   second: {command: *c, annotations: *a}
@@ -329,14 +328,14 @@ functions:
 		}
 		bomb += "  " + name + ": &" + name + " {environment: {" + strings.Repeat("q: *"+before+",", 60) + "}}\n"
 	}
-	if _, err := read(t, nil, bomb); err == nil {
+	if _, err := readTexts(t, nil, bomb); err == nil {
 		t.Error("a bomb passed")
 	}
 }
 
-func TestTheSchemaTakesKeysInAnyCase(t *testing.T) {
+func TestKeysAreCaseInsensitive(t *testing.T) {
 	t.Parallel()
-	m, err := read(t, nil, `
+	m, err := readTexts(t, nil, `
 SCHEMAVERSION: "1"
 Cluster: {NODES: 5, raftportbase: 3262, NodeHttpPortBase: 30022, nodeloglevel: information}
 PROCESSPORTS: {FROM: 5100, To: 5200}
@@ -357,7 +356,7 @@ Processes: {api: {Command: [x], Port: AUTO, RestartPolicy: OnFailure}}
 	}
 }
 
-func TestTemplates(t *testing.T) {
+func TestExpandPlaceholders(t *testing.T) {
 	t.Parallel()
 	if got := Expand("a-{port}-{replica}-{other}", 5000, 2); got != "a-5000-2-{other}" {
 		t.Errorf("got %s", got)
@@ -367,11 +366,11 @@ func TestTemplates(t *testing.T) {
 	}
 }
 
-func TestUpstreamsManifestsRunWithAThirdFileThatReplacesCommands(t *testing.T) {
+func TestDotNetDemoManifestsAreAccepted(t *testing.T) {
 	t.Parallel()
 	dir := os.Getenv("UPSTREAM_DEMO")
 	if dir == "" {
-		t.Skip("UPSTREAM_DEMO does not name the folder of upstream's manifests")
+		t.Skip("UPSTREAM_DEMO is not set to the demo directory of SlimFaas for .NET")
 	}
 	third := filepath.Join(t.TempDir(), "commands.yaml")
 	text := "functions:\n"
@@ -400,7 +399,7 @@ func TestUpstreamsManifestsRunWithAThirdFileThatReplacesCommands(t *testing.T) {
 }
 
 func FuzzRead(f *testing.F) {
-	f.Add(one)
+	f.Add(minimalManifest)
 	f.Add("cluster: {nodes: ${A}}\nfunctions: &a {x: *a}\n")
 	f.Add("processes: {a: {port: auto, command: [\"{port}\"]}}\njobs: null\n")
 	// Property: any text gives a manifest or problems, never a panic, and never an empty error.

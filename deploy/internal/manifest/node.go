@@ -13,33 +13,33 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// Bounds on what a file may hold: an alias bomb or a wrong file ends early.
+// These limits make reading fail early on an alias bomb or a file that is not a manifest.
 const (
 	maxFileBytes = 1 << 20
 	maxNodes     = 100_000
 	maxDepth     = 32
 )
 
-type kind int
+type nodeKind int
 
 const (
-	scalar kind = iota
+	scalar nodeKind = iota
 	null
 	list
 	mapping
 )
 
-func (k kind) String() string {
+func (k nodeKind) String() string {
 	return [...]string{"a single value", "nothing", "a list", "a mapping"}[k]
 }
 
-// node is one value of a manifest: YAML without its tags and aliases, with names of keys as the schema spells them.
+// node is one value of a manifest. YAML tags and aliases are resolved, and keys are spelled as in the schema.
 type node struct {
 	file   string
 	line   int
-	kind   kind
+	kind   nodeKind
 	text   string
-	secret bool // text came from a variable: never shown
+	secret bool // text came from a variable, and must never be shown
 	items  []*node
 	fields []field
 }
@@ -51,7 +51,7 @@ type field struct {
 	value *node
 }
 
-// get returns the value of a key, nil when absent.
+// get returns the value of a key, or nil if the key is absent or n is nil.
 func (n *node) get(key string) *node {
 	if n == nil {
 		return nil
@@ -64,8 +64,8 @@ func (n *node) get(key string) *node {
 	return nil
 }
 
-// show is the value for a message.
-func (n *node) show() string {
+// displayValue returns the value quoted for a message, or masked if it is secret.
+func (n *node) displayValue() string {
 	if n.secret {
 		return "*** (from a variable)"
 	}
@@ -82,12 +82,12 @@ type loader struct {
 	problems []Problem
 }
 
-func (l *loader) fail(line int, key, format string, args ...any) {
+func (l *loader) addProblem(line int, key, format string, args ...any) {
 	l.problems = append(l.problems, Problem{File: l.file, Line: line, Key: key, Text: fmt.Sprintf(format, args...)})
 }
 
-// load reads a file. The node is nil when the file is empty or cannot be read as YAML.
-func load(path string) (*node, []Problem) {
+// loadFile parses a file. The node is nil if the file is empty or is not valid YAML.
+func loadFile(path string) (*node, []Problem) {
 	content, err := readBounded(path)
 	if err != nil {
 		return nil, []Problem{{File: path, Text: fmt.Sprintf("cannot be read: %v", err)}}
@@ -95,36 +95,37 @@ func load(path string) (*node, []Problem) {
 	return parse(path, content)
 }
 
-// parse is load for a text that is there already. path is what its problems name.
+// parse parses the content of a file. path is used only in problems.
 func parse(path, content string) (*node, []Problem) {
 	l := &loader{file: path}
 	decoder := yaml.NewDecoder(strings.NewReader(content))
 	var document yaml.Node
 	if err := decoder.Decode(&document); err != nil {
 		if !errors.Is(err, io.EOF) {
-			l.notYAML(content, err)
+			l.addSyntaxError(content, err)
 		}
 		return nil, l.problems
 	}
 	var second yaml.Node
 	if err := decoder.Decode(&second); err == nil {
-		l.fail(second.Line, "", "a second document starts here: a manifest is one document; give several files with -f")
+		l.addProblem(second.Line, "", "a second document starts here: a manifest is one document; give several files with -f")
 	} else if !errors.Is(err, io.EOF) {
-		l.notYAML(content, err)
+		l.addSyntaxError(content, err)
 	}
 	if len(document.Content) == 0 {
 		return nil, l.problems
 	}
-	return l.node(document.Content[0], root, "", 0), l.problems
+	return l.convertNode(document.Content[0], root, "", 0), l.problems
 }
 
-// notYAML names the cause, where it is one that people do not see in what the parser says.
-func (l *loader) notYAML(content string, err error) {
+// addSyntaxError records a YAML error. It names causes that the parser's message hides, such as a tab or a
+// wrong encoding.
+func (l *loader) addSyntaxError(content string, err error) {
 	if line, why := typed.Unreadable(content); why != "" {
-		l.fail(line, "", "%s", why)
+		l.addProblem(line, "", "%s", why)
 		return
 	}
-	l.fail(0, "", "is not YAML: %v", err)
+	l.addProblem(0, "", "is not YAML: %v", err)
 }
 
 func readBounded(path string) (string, error) {
@@ -132,7 +133,7 @@ func readBounded(path string) (string, error) {
 	if err != nil {
 		var pathError *os.PathError
 		if errors.As(err, &pathError) {
-			return "", pathError.Err // the path is said by the problem already
+			return "", pathError.Err // the problem already names the path
 		}
 		return "", err
 	}
@@ -147,12 +148,12 @@ func readBounded(path string) (string, error) {
 	return string(content), nil
 }
 
-// node converts y, checks its kind and its keys against the shape. It returns nil where nothing can be made of it.
-func (l *loader) node(y *yaml.Node, s *shape, key string, depth int) *node {
+// convertNode converts y, and checks its kind and keys against the shape. It returns nil if y is unusable.
+func (l *loader) convertNode(y *yaml.Node, s *shape, key string, depth int) *node {
 	l.nodes++
 	if l.nodes > maxNodes || depth > maxDepth {
 		if l.nodes == maxNodes+1 || depth > maxDepth {
-			l.fail(y.Line, key, "too much: at most %d values, %d levels deep", maxNodes, maxDepth)
+			l.addProblem(y.Line, key, "too much: at most %d values, %d levels deep", maxNodes, maxDepth)
 		}
 		return nil
 	}
@@ -160,7 +161,7 @@ func (l *loader) node(y *yaml.Node, s *shape, key string, depth int) *node {
 		y = y.Alias
 		depth++
 		if depth > maxDepth {
-			l.fail(y.Line, key, "aliases go round in a circle")
+			l.addProblem(y.Line, key, "aliases go round in a circle")
 			return nil
 		}
 	}
@@ -170,70 +171,70 @@ func (l *loader) node(y *yaml.Node, s *shape, key string, depth int) *node {
 		n.kind = scalar
 		if y.Tag == "!!null" {
 			n.kind = null
-			return n // `null` removes, whatever stands there
+			return n // `null` is allowed for any key, and removes it
 		}
 	case yaml.SequenceNode:
 		n.kind = list
 	case yaml.MappingNode:
 		n.kind = mapping
 	default:
-		l.fail(y.Line, key, "cannot be understood")
+		l.addProblem(y.Line, key, "cannot be understood")
 		return nil
 	}
-	if n.kind != s.kind && !(s.orText && n.kind == scalar) {
-		l.fail(y.Line, key, "must be %v, found %v", s.kind, n.kind)
+	if n.kind != s.kind && !(s.allowScalar && n.kind == scalar) {
+		l.addProblem(y.Line, key, "must be %v, found %v", s.kind, n.kind)
 		return nil
 	}
 	switch n.kind {
 	case list:
 		for i, item := range y.Content {
-			if v := l.node(item, &shape{kind: scalar}, fmt.Sprintf("%s[%d]", key, i), depth+1); v != nil {
+			if v := l.convertNode(item, &shape{kind: scalar}, fmt.Sprintf("%s[%d]", key, i), depth+1); v != nil {
 				n.items = append(n.items, v)
 			}
 		}
 	case mapping:
-		l.mapping(n, y, s, key, depth)
+		l.convertMapping(n, y, s, key, depth)
 	}
 	return n
 }
 
-func (l *loader) mapping(n *node, y *yaml.Node, s *shape, key string, depth int) {
+func (l *loader) convertMapping(n *node, y *yaml.Node, s *shape, key string, depth int) {
 	seen := map[string]int{}
 	for i := 0; i+1 < len(y.Content); i += 2 {
-		written := y.Content[i]
-		name, inner := written.Value, s.each
+		keyNode := y.Content[i]
+		name, inner := keyNode.Value, s.each
 		if inner == nil {
 			var known bool
-			name, inner, known = s.field(written.Value)
+			name, inner, known = s.lookupField(keyNode.Value)
 			if !known {
-				l.fail(written.Line, join(key, written.Value), "unknown key; known here: %s%s", strings.Join(s.names(), ", "), s.hint(written.Value))
+				l.addProblem(keyNode.Line, joinKey(key, keyNode.Value), "unknown key; known here: %s%s", strings.Join(s.fieldNames(), ", "), s.hint(keyNode.Value))
 				continue
 			}
 		}
-		path := join(key, name)
-		if first, double := seen[name]; double {
-			l.fail(written.Line, path, "is here twice, first in line %d", first)
+		path := joinKey(key, name)
+		if first, duplicate := seen[name]; duplicate {
+			l.addProblem(keyNode.Line, path, "is here twice, first in line %d", first)
 			continue
 		}
-		seen[name] = written.Line
-		if v := l.node(y.Content[i+1], inner, path, depth+1); v != nil {
-			n.fields = append(n.fields, field{key: name, line: written.Line, value: v})
+		seen[name] = keyNode.Line
+		if v := l.convertNode(y.Content[i+1], inner, path, depth+1); v != nil {
+			n.fields = append(n.fields, field{key: name, line: keyNode.Line, value: v})
 		}
 	}
 }
 
-func join(key, name string) string {
+func joinKey(key, name string) string {
 	if key == "" {
 		return name
 	}
 	return key + "." + name
 }
 
-// nearest adds a hint when a known key is at most two letters away.
-func nearest(name string, known []string) string {
+// suggestNearest returns " (did you mean …?)" if a known key is within two edits of name, and "" otherwise.
+func suggestNearest(name string, known []string) string {
 	best, distance := "", 3
 	for _, k := range known {
-		if d := edits(strings.ToLower(name), strings.ToLower(k)); d < distance {
+		if d := editDistance(strings.ToLower(name), strings.ToLower(k)); d < distance {
 			best, distance = k, d
 		}
 	}
@@ -243,8 +244,8 @@ func nearest(name string, known []string) string {
 	return fmt.Sprintf(" (did you mean %s?)", best)
 }
 
-// edits is the Levenshtein distance.
-func edits(a, b string) int {
+// editDistance returns the Levenshtein distance of a and b.
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
@@ -264,22 +265,23 @@ func edits(a, b string) int {
 	return row[len(b)]
 }
 
-// merge lays over on top of base: mappings key by key, anything else replaced, `null` removed.
-func merge(base, over *node) *node {
+// merge applies overlay to base. Mappings are merged key by key, `null` removes a key, and any other value
+// replaces the old one.
+func merge(base, overlay *node) *node {
 	switch {
-	case over == nil:
+	case overlay == nil:
 		return base
-	case over.kind == null:
+	case overlay.kind == null:
 		return nil
-	case over.kind != mapping:
-		return over
+	case overlay.kind != mapping:
+		return overlay
 	}
-	out := &node{file: over.file, line: over.line, kind: mapping}
+	out := &node{file: overlay.file, line: overlay.line, kind: mapping}
 	if base != nil && base.kind == mapping {
 		out.file, out.line = base.file, base.line
 		out.fields = slices.Clone(base.fields)
 	}
-	for _, f := range over.fields {
+	for _, f := range overlay.fields {
 		at := slices.IndexFunc(out.fields, func(have field) bool { return have.key == f.key })
 		var under *node
 		if at >= 0 {

@@ -9,8 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// originAnnotations translates EDGE_CORS_ALLOW_ORIGIN and EDGE_OWN_HOSTS of a folder's environment
-// into annotations. Folders share one edge, so these settings have to travel with the functions.
+// originAnnotations translates EDGE_CORS_ALLOW_ORIGIN and EDGE_OWN_HOSTS of a project's environment into
+// annotations. Projects share one edge, so these settings have to be attached to the functions.
 func originAnnotations(environ []string) (map[string]string, error) {
 	annotations := map[string]string{}
 	for _, line := range environ {

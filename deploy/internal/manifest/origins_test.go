@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestFolderEnvironmentBecomesOriginAnnotations(t *testing.T) {
+func TestProjectEnvironmentBecomesOriginAnnotations(t *testing.T) {
 	t.Parallel()
 	parts := []byte(`{"Functions":[
 		{"Name":"plain","Command":["x"]},

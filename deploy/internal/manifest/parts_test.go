@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestPartsTravel as JSON to a supervisor of another release, which gives them other names.
-func TestPartsTravel(t *testing.T) {
+// The supervisor may be of another release, so unknown JSON fields must be ignored.
+func TestPartsSurviveJSONAndRename(t *testing.T) {
 	t.Parallel()
 	m, err := ReadText("/shop/m.yaml", []byte(`
 functions:
@@ -32,7 +32,7 @@ processes:
 	p.Rename(map[string]string{"store": "store-2"}, map[string]string{"clean": "clean-2"}, map[string]string{"side": "side-2"})
 	api, db, clean, side := p.Functions[0], p.Functions[1], p.Jobs[0], p.Processes[0]
 	if !slices.Equal(api.Command, []string{"sh", "-c", "npm start -- --port $PORT"}) || !slices.Equal(api.Spec.DependsOn, []string{"store-2", "other"}) ||
-		!slices.Equal(api.Inherits, []string{"A=1"}) || api.Dir != "/shop" {
+		!slices.Equal(api.InheritedEnv, []string{"A=1"}) || api.Dir != "/shop" {
 		t.Errorf("the function that needs another: %+v", api)
 	}
 	if db.Name != "store-2" || db.Health.Path != "/up" || db.Health.Timeout != m.Functions[1].Health.Timeout || db.Shutdown != m.Functions[1].Shutdown {
@@ -46,12 +46,11 @@ processes:
 		t.Errorf("the process: %+v", side)
 	}
 	if _, err := ReadParts([]byte(`{"Functions":[{"Name":"../x","Command":["x"]}]}`), nil); err == nil {
-		t.Error("a name that could be a path was taken")
+		t.Error("a name that could be a path was accepted")
 	}
 }
 
-// TestEveryFunctionHasAHostOfItsOwn beside those that it names itself.
-func TestEveryFunctionHasAHostOfItsOwn(t *testing.T) {
+func TestWithHostAddsLocalhostName(t *testing.T) {
 	t.Parallel()
 	m, err := ReadText("m.yaml", []byte(`
 functions:

@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// Defaults of the format; ours where the contract leaves us the choice.
+// Defaults and limits. They follow the manifest format of SlimFaas for .NET where it defines them.
 const (
 	defaultName       = "slimfaas-local"
 	defaultNodes      = 3
@@ -29,9 +29,9 @@ const (
 const FunctionNameRule = "1 to 63 lowercase letters, digits, hyphens and underscores, with no hyphen at the start or end"
 
 var (
-	stackName    = regexp.MustCompile(`^[A-Za-z0-9._-]{1,63}$`)
-	functionName = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
-	processName  = regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,62}$`)
+	stackNamePattern    = regexp.MustCompile(`^[A-Za-z0-9._-]{1,63}$`)
+	functionNamePattern = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
+	processNamePattern  = regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,62}$`)
 
 	// logLevels maps .NET's names to ours.
 	logLevels = map[string]string{
@@ -39,20 +39,21 @@ var (
 	}
 )
 
-// Read merges the files, expands variables and checks everything. The error is an Invalid with all that is wrong.
+// Read merges the files, expands variables and validates the result. If the manifest is invalid, the error is
+// an InvalidError.
 func Read(files []string, vars Variables) (*Manifest, error) {
 	if len(files) == 0 {
-		return nil, Invalid{{Text: "no file given"}}
+		return nil, InvalidError{{Text: "no file given"}}
 	}
-	return readEach(files, vars, load)
+	return readAndMerge(files, vars, loadFile)
 }
 
-// ReadText is Read for the text of a manifest that is in no file yet. file is where it would be.
+// ReadText is like Read for a manifest that is not in a file yet. file is the path that it would have.
 func ReadText(file string, text []byte, vars Variables) (*Manifest, error) {
-	return readEach([]string{file}, vars, func(string) (*node, []Problem) { return parse(file, string(text)) })
+	return readAndMerge([]string{file}, vars, func(string) (*node, []Problem) { return parse(file, string(text)) })
 }
 
-func readEach(files []string, vars Variables, load func(path string) (*node, []Problem)) (*Manifest, error) {
+func readAndMerge(files []string, vars Variables, load func(path string) (*node, []Problem)) (*Manifest, error) {
 	var tree *node
 	var problems, empty []Problem
 	for _, file := range files {
@@ -66,264 +67,267 @@ func readEach(files []string, vars Variables, load func(path string) (*node, []P
 		}
 		tree = merge(tree, n)
 	}
-	problems = append(problems, vars.expand(tree, "")...)
+	problems = append(problems, vars.expandTree(tree, "")...)
 	dir, err := filepath.Abs(filepath.Dir(files[0]))
 	if err != nil {
 		return nil, fmt.Errorf("finding the folder of %s: %w", files[0], err)
 	}
 	r := &reader{file: files[0], vars: vars, problems: problems}
-	m := r.manifest(tree, dir)
+	m := r.readManifest(tree, dir)
 	if len(r.problems) > 0 {
-		return nil, Invalid(r.problems)
+		return nil, InvalidError(r.problems)
 	}
 	m.Warnings = append(empty, m.Warnings...)
 	return m, nil
 }
 
-// reader turns a tree into a manifest and gathers what is wrong.
+// reader converts a node tree to a Manifest, and collects the problems.
 type reader struct {
-	file     string // for what belongs to no line
+	file     string // named in problems that have no line
 	vars     Variables
 	problems []Problem
 }
 
-func (r *reader) fail(n *node, key, format string, args ...any) {
-	r.problems = append(r.problems, r.at(n, key, fmt.Sprintf(format, args...)))
+func (r *reader) addProblem(n *node, key, format string, args ...any) {
+	r.problems = append(r.problems, r.problemAt(n, key, fmt.Sprintf(format, args...)))
 }
 
-func (r *reader) at(n *node, key, text string) Problem {
+func (r *reader) problemAt(n *node, key, text string) Problem {
 	if n == nil {
 		return Problem{File: r.file, Key: key, Text: text}
 	}
 	return Problem{File: n.file, Line: n.line, Key: key, Text: text}
 }
 
-func (r *reader) manifest(tree *node, dir string) *Manifest {
-	m := &Manifest{Dir: dir, Name: r.word(tree.get("name"), defaultName)}
+func (r *reader) readManifest(tree *node, dir string) *Manifest {
+	m := &Manifest{Dir: dir, Name: r.stringOr(tree.get("name"), defaultName)}
 	if v := tree.get("schemaVersion"); v != nil && v.text != "1" {
-		r.fail(v, "schemaVersion", "must be 1, found %s", v.show())
+		r.addProblem(v, "schemaVersion", "must be 1, found %s", v.displayValue())
 	}
-	if !stackName.MatchString(m.Name) {
-		r.fail(tree.get("name"), "name", "must have 1 to 63 letters, digits, dots, hyphens and underscores, found %s", tree.get("name").show())
+	if !stackNamePattern.MatchString(m.Name) {
+		r.addProblem(tree.get("name"), "name", "must have 1 to 63 letters, digits, dots, hyphens and underscores, found %s", tree.get("name").displayValue())
 	}
-	r.cluster(m, tree.get("cluster"))
+	r.readCluster(m, tree.get("cluster"))
 	ports := tree.get("processPorts")
-	m.Ports = Range{From: r.port(ports.get("from"), "processPorts.from", 5000), To: r.port(ports.get("to"), "processPorts.to", 5999)}
+	m.Ports = Range{From: r.readPort(ports.get("from"), "processPorts.from", 5000), To: r.readPort(ports.get("to"), "processPorts.to", 5999)}
 	if m.Ports.From > m.Ports.To {
-		r.fail(ports, "processPorts", "from %d is above to %d", m.Ports.From, m.Ports.To)
+		r.addProblem(ports, "processPorts", "from %d is above to %d", m.Ports.From, m.Ports.To)
 	}
-	r.state(m, tree.get("state"))
-	m.Says = Says{
-		Stack: tree.get("cluster") != nil || ports != nil || tree.get("state") != nil,
+	r.readState(m, tree.get("state"))
+	m.Says = Declared{
+		Any:   tree.get("cluster") != nil || ports != nil || tree.get("state") != nil,
 		Nodes: tree.get("cluster").get("nodes") != nil, State: tree.get("state").get("directory") != nil,
 	}
 	if functions := tree.get("functions"); functions != nil {
 		for _, f := range functions.fields {
-			r.function(m, f)
+			r.addFunction(m, f)
 		}
 	}
 	if jobs := tree.get("jobs"); jobs != nil {
 		for _, f := range jobs.fields {
-			r.job(m, f)
+			r.addJob(m, f)
 		}
 	}
 	if processes := tree.get("processes"); processes != nil {
 		for _, f := range processes.fields {
-			r.process(m, f)
+			r.addProcess(m, f)
 		}
 	}
-	r.overlaps(m, tree)
+	r.checkPorts(m, tree)
 	return m
 }
 
-func (r *reader) cluster(m *Manifest, n *node) {
+func (r *reader) readCluster(m *Manifest, n *node) {
 	c := &m.Cluster
-	c.Nodes = r.number(n.get("nodes"), "cluster.nodes", defaultNodes, 1, 5)
+	c.Nodes = r.readInt(n.get("nodes"), "cluster.nodes", defaultNodes, 1, 5)
 	switch c.Nodes {
 	case 2:
-		r.fail(n.get("nodes"), "cluster.nodes", "2 is refused: a majority of two is two, so the death of either stops the queue; take 1, 3 or 5")
+		r.addProblem(n.get("nodes"), "cluster.nodes", "2 is refused: a majority of two is two, so the death of either stops the queue; take 1, 3 or 5")
 	case 4:
-		r.fail(n.get("nodes"), "cluster.nodes", "4 is refused: it survives one death as three do, and costs more; take 1, 3 or 5")
+		r.addProblem(n.get("nodes"), "cluster.nodes", "4 is refused: it survives one death as three do, and costs more; take 1, 3 or 5")
 	}
-	c.Edges = r.number(n.get("edges"), "cluster.edges", 1, 1, maxEdges)
-	c.Scalers = r.number(n.get("scalers"), "cluster.scalers", 1, 1, maxScalers)
-	c.EntrypointPort = r.port(n.get("entrypointPort"), "cluster.entrypointPort", defaultEntrypoint)
+	c.Edges = r.readInt(n.get("edges"), "cluster.edges", 1, 1, maxEdges)
+	c.Scalers = r.readInt(n.get("scalers"), "cluster.scalers", 1, 1, maxScalers)
+	c.EntrypointPort = r.readPort(n.get("entrypointPort"), "cluster.entrypointPort", defaultEntrypoint)
 	if v := n.get("tls"); v != nil {
 		var err error
-		if c.TLS, err = strconv.ParseBool(strings.ToLower(v.text)); err != nil {
-			r.fail(v, "cluster.tls", "must be true or false, found %s", v.show())
+		c.TLS, err = strconv.ParseBool(strings.ToLower(v.text))
+		if err != nil {
+			r.addProblem(v, "cluster.tls", "must be true or false, found %s", v.displayValue())
 		}
 	}
 	if page := n.get("pagePort"); page != nil {
-		c.PagePort = r.port(page, "cluster.pagePort", 0)
+		c.DashboardPort = r.readPort(page, "cluster.pagePort", 0)
 	}
 	if base := n.get("raftPortBase"); base != nil {
-		c.RaftPortBase = r.port(base, "cluster.raftPortBase", 0)
+		c.RaftPortBase = r.readPort(base, "cluster.raftPortBase", 0)
 	}
 	if base := n.get("nodeHttpPortBase"); base != nil {
-		r.port(base, "cluster.nodeHttpPortBase", 0)
-		m.Warnings = append(m.Warnings, r.at(base, "cluster.nodeHttpPortBase", "is ignored: queue nodes have no HTTP face of their own here"))
+		r.readPort(base, "cluster.nodeHttpPortBase", 0)
+		m.Warnings = append(m.Warnings, r.problemAt(base, "cluster.nodeHttpPortBase", "is ignored: queue nodes have no HTTP face of their own here"))
 	}
 	if level := n.get("nodeLogLevel"); level != nil {
 		known := false
 		c.LogLevel, known = logLevels[strings.ToLower(level.text)]
 		if !known {
-			r.fail(level, "cluster.nodeLogLevel", "must be one of Trace, Debug, Information, Warning, Error, Critical, None, found %s", level.show())
+			r.addProblem(level, "cluster.nodeLogLevel", "must be one of Trace, Debug, Information, Warning, Error, Critical, None, found %s", level.displayValue())
 		}
 	}
 }
 
-func (r *reader) state(m *Manifest, n *node) {
+func (r *reader) readState(m *Manifest, n *node) {
 	switch mode := n.get("mode"); {
 	case mode == nil, strings.EqualFold(mode.text, "persistent"):
 	case strings.EqualFold(mode.text, "ephemeral"):
 		m.State.Ephemeral = true
 	default:
-		r.fail(mode, "state.mode", "must be persistent or ephemeral, found %s", mode.show())
+		r.addProblem(mode, "state.mode", "must be persistent or ephemeral, found %s", mode.displayValue())
 	}
-	dir := r.word(n.get("directory"), filepath.Join(".slimfaas", m.Name))
+	dir := r.stringOr(n.get("directory"), filepath.Join(".slimfaas", m.Name))
 	if !filepath.IsAbs(dir) {
 		dir = filepath.Join(m.Dir, dir)
 	}
 	m.State.Directory = filepath.Clean(dir)
 }
 
-func (r *reader) function(m *Manifest, f field) {
+func (r *reader) addFunction(m *Manifest, f field) {
 	key, n := "functions."+f.key, f.value
 	out := Function{Name: f.key}
-	if !functionName.MatchString(f.key) || !function.ValidName(f.key) {
-		r.fail(n, key, "a function's name must have %s", FunctionNameRule)
+	if !functionNamePattern.MatchString(f.key) || !function.ValidName(f.key) {
+		r.addProblem(n, key, "a function's name must have %s", FunctionNameRule)
 	}
-	out.Annotations = r.pairs(n.get("annotations"), key+".annotations")
+	out.Annotations = r.readStringMap(n.get("annotations"), key+".annotations")
 	if given := n.get("annotations").get(function.AnnotationFunction); given != nil && !function.IsFunction(out.Annotations) {
-		r.fail(given, key+".annotations.SlimFaas/Function", `must be "true", found %s`, given.show())
+		r.addProblem(given, key+".annotations.SlimFaas/Function", `must be "true", found %s`, given.displayValue())
 	} else if unclear := function.Unclear(out.Annotations); given == nil && unclear != "" {
-		r.fail(n, key+".annotations", "%s", unclear)
-	} else if given == nil { // what stands here is a function
+		r.addProblem(n, key+".annotations", "%s", unclear)
+	} else if given == nil { // the annotation is implied under `functions:`
 		out.Annotations[function.AnnotationFunction] = "true"
 	}
-	for _, text := range function.Warnings(f.key, withLocalHost(f.key, plain(n.get("annotations"), out.Annotations))) {
-		m.Warnings = append(m.Warnings, r.at(n.get("annotations"), key, text))
+	for _, text := range function.Warnings(f.key, withLocalHost(f.key, withoutSecrets(n.get("annotations"), out.Annotations))) {
+		m.Warnings = append(m.Warnings, r.problemAt(n.get("annotations"), key, text))
 	}
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
-	out.Dir = r.dir(m, n.get("workingDirectory"))
-	out.Command = r.command(n.get("command"), key+".command")
+	out.Dir = r.resolvePath(m, n.get("workingDirectory"))
+	out.Command = r.readCommand(n.get("command"), key+".command")
 	if debug := n.get("debugUrl"); debug != nil {
-		out.DebugURL, out.Command = r.debugURL(debug, key+".debugUrl"), nil
+		out.DebugURL, out.Command = r.readDebugURL(debug, key+".debugUrl"), nil
 	} else if len(out.Command) == 0 {
-		r.fail(n, key, "command is missing (or debugUrl, for a function that somebody else runs)")
+		r.addProblem(n, key, "command is missing (or debugUrl, for a function that somebody else runs)")
 	}
 	stop := n.get("shutdown")
-	out.Shutdown.Timeout = r.seconds(stop.get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 5)
+	out.Shutdown.Timeout = r.readDuration(stop.get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 5)
 	if stop != nil {
-		out.Shutdown.Path = r.path(stop.get("path"), key+".shutdown.path", "/shutdown")
+		out.Shutdown.Path = r.readURLPath(stop.get("path"), key+".shutdown.path", "/shutdown")
 	}
 	spec, problems := function.Parse(f.key, out.Annotations)
-	out.Spec, out.Health = spec, r.health(n.get("health"), key+".health", spec.Health)
-	out.Guessed = n.get("health") == nil && spec.Health == nil
+	out.Spec, out.Health = spec, r.readHealth(n.get("health"), key+".health", spec.Health)
+	out.HealthGuessed = n.get("health") == nil && spec.Health == nil
 	for _, p := range problems {
-		m.Broken = append(m.Broken, r.annotation(n, key, p))
+		m.Broken = append(m.Broken, r.annotationProblem(n, key, p))
 	}
 	m.Functions = append(m.Functions, out)
 }
 
-// plain are the annotations without those whose value came from a variable: nobody is told a secret.
-func plain(n *node, annotations map[string]string) map[string]string {
-	told := maps.Clone(annotations)
-	maps.DeleteFunc(told, func(name, _ string) bool { return n.get(name) != nil && n.get(name).secret })
-	return told
+// withoutSecrets returns the annotations except those whose value came from a variable, so that no warning
+// can reveal a secret.
+func withoutSecrets(n *node, annotations map[string]string) map[string]string {
+	public := maps.Clone(annotations)
+	maps.DeleteFunc(public, func(name, _ string) bool { return n.get(name) != nil && n.get(name).secret })
+	return public
 }
 
-// annotation places a problem of the annotation parser at its line, without the value when that came from a variable.
-func (r *reader) annotation(n *node, key string, p function.Problem) Problem {
-	name, _, _ := strings.Cut(p.Key, ".") // a member of a JSON annotation follows after a dot
+// annotationProblem locates a problem of the annotation parser at its line. It masks a value that came from a
+// variable.
+func (r *reader) annotationProblem(n *node, key string, p function.Problem) Problem {
+	name, _, _ := strings.Cut(p.Key, ".") // a field of a JSON annotation follows the dot
 	at := n.get("annotations").get(name)
 	if at == nil {
 		at = n
 	}
 	value := fmt.Sprintf("%q", p.Value)
 	if at.secret {
-		value = at.show()
+		value = at.displayValue()
 	}
-	return r.at(at, key+".annotations."+p.Key, fmt.Sprintf("%s is not what it must be: %s", value, p.Want))
+	return r.problemAt(at, key+".annotations."+p.Key, fmt.Sprintf("%s is not what it must be: %s", value, p.Want))
 }
 
-// job reads one job. Its mistakes are its own, and no mistakes of the manifest: a value that cannot be used has its
-// default, and a job that could not run is left out.
-func (r *reader) job(m *Manifest, f field) {
-	own := &reader{file: r.file, vars: r.vars}
-	out, runs := own.readJob(m, f)
-	for _, p := range own.problems {
-		if !runs {
+// addJob reads one job into m. Its errors do not invalidate the manifest: an invalid value is replaced by its
+// default, and a job that cannot run is left out.
+func (r *reader) addJob(m *Manifest, f field) {
+	jobReader := &reader{file: r.file, vars: r.vars}
+	out, usable := jobReader.readJob(m, f)
+	for _, p := range jobReader.problems {
+		if !usable {
 			p.Text += "; the job is left out"
 		}
 		out.Problems = append(out.Problems, p.Key+": "+p.Text)
 		m.Broken = append(m.Broken, p)
 	}
-	if runs {
+	if usable {
 		m.Jobs = append(m.Jobs, out)
 	}
 }
 
-func (r *reader) readJob(m *Manifest, f field) (out Job, runs bool) {
+func (r *reader) readJob(m *Manifest, f field) (out Job, usable bool) {
 	key, n := "jobs."+f.key, f.value
-	out = Job{Name: f.key, Dir: r.dir(m, n.get("workingDirectory"))}
+	out = Job{Name: f.key, Dir: r.resolvePath(m, n.get("workingDirectory"))}
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
 	if _, err := job.ParseName(f.key); err != nil || strings.ToLower(f.key) != f.key {
-		r.fail(n, key, "a job's name must have 3 to 30 lowercase letters, digits, hyphens and underscores")
+		r.addProblem(n, key, "a job's name must have 3 to 30 lowercase letters, digits, hyphens and underscores")
 	}
-	out.Command = r.command(n.get("command"), key+".command")
+	out.Command = r.readCommand(n.get("command"), key+".command")
 	if len(out.Command) == 0 {
-		r.fail(n, key, "command is missing")
-	} else if n.get("command").kind == scalar { // the shell gives it the arguments of a request
+		r.addProblem(n, key, "command is missing")
+	} else if n.get("command").kind == scalar { // let the shell append the arguments of a request
 		out.Command = []string{"sh", "-c", n.get("command").text + ` "$@"`, "sh"}
 	}
-	annotations := r.pairs(n.get("annotations"), key+".annotations")
+	annotations := r.readStringMap(n.get("annotations"), key+".annotations")
 	for _, text := range job.Warnings(annotations) {
-		m.Warnings = append(m.Warnings, r.at(n.get("annotations"), key, text))
+		m.Warnings = append(m.Warnings, r.problemAt(n.get("annotations"), key, text))
 	}
 	if given := n.get("annotations").get("SlimFaas/Job"); given != nil && !job.Annotated(annotations) {
-		r.fail(given, key+".annotations.SlimFaas/Job", `must be "true", found %s`, given.show())
-	} else if given == nil { // what stands here is a job
+		r.addProblem(given, key+".annotations.SlimFaas/Job", `must be "true", found %s`, given.displayValue())
+	} else if given == nil { // the annotation is implied under `jobs:`
 		annotations["SlimFaas/Job"] = "true"
 	}
 	if len(r.problems) > 0 {
 		return out, false
 	}
-	out.ShutdownTimeout = r.seconds(n.get("shutdown").get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 0)
-	ttl := r.wholeSeconds(n.get("ttlSecondsAfterFinished"), key+".ttlSecondsAfterFinished", 60, 0, job.MaxTTL)
-	backoff := r.number(n.get("backoffLimit"), key+".backoffLimit", 1, 0, job.MaxBackoffLimit)
+	out.ShutdownTimeout = r.readDuration(n.get("shutdown").get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 0)
+	ttl := r.readSeconds(n.get("ttlSecondsAfterFinished"), key+".ttlSecondsAfterFinished", 60, 0, job.MaxTTL)
+	backoff := r.readInt(n.get("backoffLimit"), key+".backoffLimit", 1, 0, job.MaxBackoffLimit)
 	base := job.Configuration{TtlSecondsAfterFinished: &ttl, BackoffLimit: &backoff}
 	for _, name := range slices.Sorted(maps.Keys(out.Environment)) {
 		base.Environments = append(base.Environments, job.Variable{Name: name, Value: out.Environment[name]})
 	}
 	if p := n.get("restartPolicy"); p != nil && !strings.EqualFold(p.text, "Never") {
-		r.fail(p, key+".restartPolicy", "must be Never, found %s", p.show())
+		r.addProblem(p, key+".restartPolicy", "must be Never, found %s", p.displayValue())
 	}
 	if res := n.get("resources"); res != nil {
-		m.Warnings = append(m.Warnings, r.at(res, key+".resources", "is ignored: a local process has no limits"))
+		m.Warnings = append(m.Warnings, r.problemAt(res, key+".resources", "is ignored: a local process has no limits"))
 	}
 	var faults []error
 	out.Configuration, faults = base.With(annotations)
 	for _, fault := range faults {
-		r.fail(n, key, "%s", fault.Error())
+		r.addProblem(n, key, "%s", fault.Error())
 	}
 	return out, true
 }
 
-func (r *reader) process(m *Manifest, f field) {
+func (r *reader) addProcess(m *Manifest, f field) {
 	key, n := "processes."+f.key, f.value
 	out := Process{Name: f.key, Restart: RestartAlways}
-	if !processName.MatchString(f.key) {
-		r.fail(n, key, "a process's name must have 1 to 63 lowercase letters, digits, dots, hyphens and underscores, and start with a letter or digit")
+	if !processNamePattern.MatchString(f.key) {
+		r.addProblem(n, key, "a process's name must have 1 to 63 lowercase letters, digits, dots, hyphens and underscores, and start with a letter or digit")
 	}
-	out.Command = r.command(n.get("command"), key+".command")
+	out.Command = r.readCommand(n.get("command"), key+".command")
 	if len(out.Command) == 0 {
-		r.fail(n, key, "command is missing")
+		r.addProblem(n, key, "command is missing")
 	}
-	out.Dir = r.dir(m, n.get("workingDirectory"))
+	out.Dir = r.resolvePath(m, n.get("workingDirectory"))
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
-	out.ShutdownTimeout = r.seconds(n.get("shutdown").get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 0)
+	out.ShutdownTimeout = r.readDuration(n.get("shutdown").get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 0)
 	switch port := n.get("port"); {
 	case port == nil, strings.EqualFold(port.text, "none"):
 	case strings.EqualFold(port.text, "auto"):
@@ -331,15 +335,15 @@ func (r *reader) process(m *Manifest, f field) {
 	default:
 		number, err := strconv.Atoi(port.text)
 		if err != nil || number < 1 || number > 65535 {
-			r.fail(port, key+".port", "must be none, auto or a port 1–65535, found %s", port.show())
+			r.addProblem(port, key+".port", "must be none, auto or a port 1–65535, found %s", port.displayValue())
 		}
 		out.Port = number
 	}
 	if p := n.get("restartPolicy"); p != nil {
-		known := []Restart{RestartAlways, RestartOnFailure, RestartNever}
-		at := slices.IndexFunc(known, func(k Restart) bool { return strings.EqualFold(string(k), p.text) })
+		known := []RestartPolicy{RestartAlways, RestartOnFailure, RestartNever}
+		at := slices.IndexFunc(known, func(k RestartPolicy) bool { return strings.EqualFold(string(k), p.text) })
 		if at < 0 {
-			r.fail(p, key+".restartPolicy", "must be always, onFailure or never, found %s", p.show())
+			r.addProblem(p, key+".restartPolicy", "must be always, onFailure or never, found %s", p.displayValue())
 		} else {
 			out.Restart = known[at]
 		}
@@ -349,9 +353,9 @@ func (r *reader) process(m *Manifest, f field) {
 		if out.EnvironmentFile != "" { // the file may be shared with a function that has a port
 			written = out.EnvironmentOverrides
 		}
-		for _, text := range append(slices.Clone(out.Command), values(written)...) {
+		for _, text := range append(slices.Clone(out.Command), mapValues(written)...) {
 			if strings.Contains(text, "{port}") {
-				r.fail(n, key, "{port} is used, but there is no port: say port: auto, or a number")
+				r.addProblem(n, key, "{port} is used, but there is no port: say port: auto, or a number")
 				break
 			}
 		}
@@ -359,19 +363,19 @@ func (r *reader) process(m *Manifest, f field) {
 	m.Processes = append(m.Processes, out)
 }
 
-// overlaps checks every fixed port against every other, and that the range is large enough.
-func (r *reader) overlaps(m *Manifest, tree *node) {
+// checkPorts checks that the fixed ports do not collide, and that processPorts is large enough.
+func (r *reader) checkPorts(m *Manifest, tree *node) {
 	taken := map[int]string{}
 	claim := func(n *node, key string, port int, holder string) {
 		switch {
 		case port == 0:
 			return
 		case port > 65535:
-			r.fail(n, key, "port %d for %s is above 65535", port, holder)
+			r.addProblem(n, key, "port %d for %s is above 65535", port, holder)
 		case taken[port] != "":
-			r.fail(n, key, "port %d for %s is already that of %s", port, holder, taken[port])
+			r.addProblem(n, key, "port %d for %s is already that of %s", port, holder, taken[port])
 		case m.Ports.Contains(port):
-			r.fail(n, key, "port %d for %s lies in processPorts %d–%d, which belong to the functions", port, holder, m.Ports.From, m.Ports.To)
+			r.addProblem(n, key, "port %d for %s lies in processPorts %d–%d, which belong to the functions", port, holder, m.Ports.From, m.Ports.To)
 		default:
 			taken[port] = holder
 		}
@@ -379,7 +383,7 @@ func (r *reader) overlaps(m *Manifest, tree *node) {
 	cluster := tree.get("cluster")
 	for i := range m.Cluster.Edges {
 		claim(cluster.get("entrypointPort"), "cluster.entrypointPort", m.Cluster.EntrypointPort+i, fmt.Sprintf("edge-%d", i))
-		if page := m.Cluster.PagePort; page > 0 {
+		if page := m.Cluster.DashboardPort; page > 0 {
 			claim(cluster.get("pagePort"), "cluster.pagePort", page+i, fmt.Sprintf("the live page of edge-%d", i))
 		}
 	}
@@ -405,61 +409,64 @@ func (r *reader) overlaps(m *Manifest, tree *node) {
 		if u, err := url.Parse(f.DebugURL); err == nil {
 			port, _ := strconv.Atoi(u.Port()) // checked when it was read
 			if port > 0 && taken[port] != "" {
-				r.fail(tree.get("functions").get(f.Name).get("debugUrl"), key, "port %d is already that of %s", port, taken[port])
+				r.addProblem(tree.get("functions").get(f.Name).get("debugUrl"), key, "port %d is already that of %s", port, taken[port])
 			}
 		}
 	}
 	if m.Ports.From <= m.Ports.To && needed > m.Ports.Len() {
-		r.fail(tree.get("processPorts"), "processPorts", "%d ports (%d–%d) are not enough: the functions at their largest and the processes need %d", m.Ports.Len(), m.Ports.From, m.Ports.To, needed)
+		r.addProblem(tree.get("processPorts"), "processPorts", "%d ports (%d–%d) are not enough: the functions at their largest and the processes need %d", m.Ports.Len(), m.Ports.From, m.Ports.To, needed)
 	}
 }
 
-func (r *reader) word(n *node, absent string) string {
+func (r *reader) stringOr(n *node, fallback string) string {
 	if n == nil {
-		return absent
+		return fallback
 	}
 	return n.text
 }
 
-func (r *reader) number(n *node, key string, absent, low, high int) int {
+func (r *reader) readInt(n *node, key string, fallback, low, high int) int {
 	if n == nil {
-		return absent
+		return fallback
 	}
 	v, err := strconv.Atoi(strings.TrimSpace(n.text))
 	if err != nil || v < low || v > high {
-		r.fail(n, key, "must be a whole number %d–%d, found %s", low, high, n.show())
-		return absent
+		r.addProblem(n, key, "must be a whole number %d–%d, found %s", low, high, n.displayValue())
+		return fallback
 	}
 	return v
 }
 
-func (r *reader) port(n *node, key string, absent int) int { return r.number(n, key, absent, 1, 65535) }
-
-func (r *reader) seconds(n *node, key string, absent int) time.Duration {
-	return time.Duration(r.wholeSeconds(n, key, absent, 1, maxSeconds)) * time.Second
+func (r *reader) readPort(n *node, key string, fallback int) int {
+	return r.readInt(n, key, fallback, 1, 65535)
 }
 
-func (r *reader) path(n *node, key, absent string) string {
+func (r *reader) readDuration(n *node, key string, fallback int) time.Duration {
+	return time.Duration(r.readSeconds(n, key, fallback, 1, maxSeconds)) * time.Second
+}
+
+func (r *reader) readURLPath(n *node, key, fallback string) string {
 	if n == nil {
-		return absent
+		return fallback
 	}
 	if u, err := url.Parse(n.text); !strings.HasPrefix(n.text, "/") || err != nil || u.Host != "" {
-		r.fail(n, key, "must be a path that starts with /, found %s", n.show())
+		r.addProblem(n, key, "must be a path that starts with /, found %s", n.displayValue())
 	}
 	return n.text
 }
 
-func (r *reader) debugURL(n *node, key string) string {
+func (r *reader) readDebugURL(n *node, key string) string {
 	u, err := url.Parse(n.text)
 	if err != nil || u.Scheme != "http" || u.Hostname() == "" || u.Port() == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
-		r.fail(n, key, "must be http://host:port and nothing behind it, found %s", n.show())
+		r.addProblem(n, key, "must be http://host:port and nothing behind it, found %s", n.displayValue())
 		return ""
 	}
 	return "http://" + u.Host
 }
 
-// command is the list of words; empty when there is none. One text is for a shell, which knows quotes, variables and pipes better than we do.
-func (r *reader) command(n *node, key string) []string {
+// readCommand returns the argv of a command, or nil if there is none. A single string is run by a shell,
+// which handles quotes, variables and pipes.
+func (r *reader) readCommand(n *node, key string) []string {
 	switch {
 	case n == nil:
 		return nil
@@ -471,7 +478,7 @@ func (r *reader) command(n *node, key string) []string {
 	out := make([]string, 0, len(n.items))
 	for i, item := range n.items {
 		if item.kind != scalar || i == 0 && item.text == "" {
-			r.fail(item, fmt.Sprintf("%s[%d]", key, i), "must be a word")
+			r.addProblem(item, fmt.Sprintf("%s[%d]", key, i), "must be a word")
 			continue
 		}
 		out = append(out, item.text)
@@ -479,29 +486,29 @@ func (r *reader) command(n *node, key string) []string {
 	return out
 }
 
-func (r *reader) pairs(n *node, key string) map[string]string {
+func (r *reader) readStringMap(n *node, key string) map[string]string {
 	out := map[string]string{}
 	if n == nil {
 		return out
 	}
 	for _, f := range n.fields {
 		if strings.ContainsRune(f.value.text, 0) {
-			r.fail(f.value, join(key, f.key), "contains a NUL byte")
+			r.addProblem(f.value, joinKey(key, f.key), "contains a NUL byte")
 		}
 		out[f.key] = f.value.text
 	}
 	return out
 }
 
-func (r *reader) dir(m *Manifest, n *node) string {
-	dir := r.word(n, ".")
+func (r *reader) resolvePath(m *Manifest, n *node) string {
+	dir := r.stringOr(n, ".")
 	if filepath.IsAbs(dir) {
 		return filepath.Clean(dir)
 	}
 	return filepath.Join(m.Dir, dir)
 }
 
-func values(m map[string]string) []string {
+func mapValues(m map[string]string) []string {
 	out := make([]string, 0, len(m))
 	for _, v := range m {
 		out = append(out, v)

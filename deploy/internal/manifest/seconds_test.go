@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestManifestTimesTakeUnits(t *testing.T) {
+func TestDurationsAcceptUnits(t *testing.T) {
 	t.Parallel()
 	m, err := ReadText("/shop/m.yaml", []byte(`
 functions:

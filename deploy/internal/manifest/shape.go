@@ -5,27 +5,27 @@ import (
 	"strings"
 )
 
-// shape says what may stand at a place of the manifest. A mapping either has fields (names of ours, matched without case)
-// or takes any key, each with the same inner shape.
+// shape is the schema of one value of the manifest. A mapping either has fixed fields, which are matched
+// case-insensitively, or accepts any key and requires every value to match each.
 type shape struct {
-	kind   kind
-	fields map[string]*shape
-	each   *shape
-	orText bool              // one text is right, too
-	hints  map[string]string // for unknown keys; see keyHints
+	kind        nodeKind
+	fields      map[string]*shape
+	each        *shape
+	allowScalar bool              // a single string is accepted in place of the list
+	hints       map[string]string // for unknown keys; see keyHints
 }
 
-// field finds a key of ours without regard to case.
-func (s *shape) field(written string) (string, *shape, bool) {
+// lookupField returns the canonical name and the shape of a field, ignoring case.
+func (s *shape) lookupField(key string) (string, *shape, bool) {
 	for name, inner := range s.fields {
-		if strings.EqualFold(name, written) {
+		if strings.EqualFold(name, key) {
 			return name, inner, true
 		}
 	}
 	return "", nil, false
 }
 
-func (s *shape) names() []string {
+func (s *shape) fieldNames() []string {
 	names := make([]string, 0, len(s.fields))
 	for name := range s.fields {
 		names = append(names, name)
@@ -34,6 +34,7 @@ func (s *shape) names() []string {
 	return names
 }
 
+// object returns the shape of a mapping with fixed fields, and each that of a mapping with arbitrary keys.
 func object(fields map[string]*shape) *shape { return &shape{kind: mapping, fields: fields} }
 func each(inner *shape) *shape               { return &shape{kind: mapping, each: inner} }
 
@@ -42,13 +43,15 @@ func (s *shape) withHints(hints map[string]string) *shape {
 	return s
 }
 
+// The shapes of a string, a list of strings, and a mapping of strings.
 var (
 	text  = &shape{kind: scalar}
-	texts = &shape{kind: list, orText: true}
+	texts = &shape{kind: list, allowScalar: true}
 	words = each(text)
 )
 
-// root is the whole manifest: upstream's keys, and our `edges`, `scalers` and `tls` in `cluster`.
+// root is the schema of the whole manifest: the keys of SlimFaas for .NET, and additions such as `edges`,
+// `scalers` and `tls` in `cluster`.
 var root = object(map[string]*shape{
 	"schemaVersion": text,
 	"name":          text,

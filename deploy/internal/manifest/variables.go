@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Variables are what ${NAME} may stand for.
+// Variables holds the values for ${NAME} references.
 type Variables map[string]string
 
-// NewVariables takes an environment of `NAME=value` lines.
+// NewVariables returns the variables of an environment of NAME=value lines.
 func NewVariables(environ []string) Variables {
 	v := Variables{}
 	for _, line := range environ {
@@ -19,7 +19,7 @@ func NewVariables(environ []string) Variables {
 	return v
 }
 
-func variableName(name string) bool {
+func isVariableName(name string) bool {
 	for i, c := range name {
 		letter := c == '_' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
 		if !letter && (i == 0 || c < '0' || c > '9') {
@@ -29,32 +29,33 @@ func variableName(name string) bool {
 	return name != ""
 }
 
-// expand replaces every ${NAME} in the tree; `$${` is a literal `${`. What was replaced is marked secret.
-func (v Variables) expand(n *node, key string) []Problem {
+// expandTree replaces every ${NAME} in the tree, and marks the affected nodes as secret. `$${` stands for a
+// literal `${`.
+func (v Variables) expandTree(n *node, key string) []Problem {
 	if n == nil {
 		return nil
 	}
 	var problems []Problem
 	switch n.kind {
 	case scalar:
-		text, used, missing := v.replace(n.text)
+		text, used, missing := v.expandString(n.text)
 		for _, name := range missing {
 			problems = append(problems, Problem{File: n.file, Line: n.line, Key: key, Text: fmt.Sprintf("${%s} is set neither in the environment nor in an env file", name)})
 		}
 		n.text, n.secret = text, used
 	case list:
 		for i, item := range n.items {
-			problems = append(problems, v.expand(item, fmt.Sprintf("%s[%d]", key, i))...)
+			problems = append(problems, v.expandTree(item, fmt.Sprintf("%s[%d]", key, i))...)
 		}
 	case mapping:
 		for _, f := range n.fields {
-			problems = append(problems, v.expand(f.value, join(key, f.key))...)
+			problems = append(problems, v.expandTree(f.value, joinKey(key, f.key))...)
 		}
 	}
 	return problems
 }
 
-func (v Variables) replace(text string) (out string, used bool, missing []string) {
+func (v Variables) expandString(text string) (out string, used bool, missing []string) {
 	var b strings.Builder
 	for {
 		at := strings.Index(text, "${")
@@ -69,8 +70,8 @@ func (v Variables) replace(text string) (out string, used bool, missing []string
 		}
 		b.WriteString(text[:at])
 		name, rest, closed := strings.Cut(text[at+2:], "}")
-		if !closed || !variableName(name) {
-			b.WriteString("${") // not a variable of ours: left as written
+		if !closed || !isVariableName(name) {
+			b.WriteString("${") // not a valid reference, so keep it
 			text = text[at+2:]
 			continue
 		}

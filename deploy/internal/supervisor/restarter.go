@@ -26,7 +26,7 @@ const (
 type restarter struct {
 	name    string
 	spec    func() process.Spec // called for each start
-	policy  manifest.Restart
+	policy  manifest.RestartPolicy
 	restart notify.Signal // replaces the process now; ignored once the policy has let it end
 
 	host      *process.Host

@@ -337,7 +337,7 @@ func (r *stack) startComponent(spec process.Spec, grace time.Duration) *restarte
 	return k
 }
 
-func (r *stack) newRestarter(name string, policy manifest.Restart, spec func() process.Spec) *restarter {
+func (r *stack) newRestarter(name string, policy manifest.RestartPolicy, spec func() process.Spec) *restarter {
 	if r.opts.NoRestart {
 		policy = manifest.RestartNever
 	}

@@ -150,7 +150,7 @@ func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 
 // wrong makes a Failure of what is wrong in a manifest: it ends the program as a wrong command line does, as upstream's `slimfaas local`.
 func wrong(err error) error {
-	var invalid manifest.Invalid
+	var invalid manifest.InvalidError
 	if errors.As(err, &invalid) {
 		return program.Misusef("%w", err)
 	}
@@ -181,7 +181,7 @@ func (o *options) validate(c *cobra.Command) error {
 		fmt.Fprintln(c.OutOrStdout(), "warning: "+text)
 	}
 	if len(m.Broken) > 0 {
-		return wrong(manifest.Invalid(m.Broken))
+		return wrong(manifest.InvalidError(m.Broken))
 	}
 	k := m.Cluster
 	fmt.Fprintf(c.OutOrStdout(), "ok: %s with %d functions, %d processes, %d jobs; %d queue nodes, %d edges, %d scalers; entry http://127.0.0.1:%d; state %s\n",

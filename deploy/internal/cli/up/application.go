@@ -49,7 +49,7 @@ func (a *application) totalGrace() (total time.Duration) {
 type found struct{ command, because string }
 
 func (o *options) application(folder string, args []string) (*application, error) {
-	if o.name != "" && !manifest.FunctionName(o.name) {
+	if o.name != "" && !manifest.IsValidFunctionName(o.name) {
 		return nil, program.Misusef("%q cannot be the name of a function: use %s", o.name, manifest.FunctionNameRule)
 	}
 	_, err := os.Stat(filepath.Join(folder, local.DefaultFile))

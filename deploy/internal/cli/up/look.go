@@ -12,7 +12,7 @@ import (
 
 // look says how the application in a folder starts. A program that is not there is told at once: no later start would find it.
 func look(name, folder string, argv, environ []string) (*application, error) {
-	detected, err := detect.LookAs(name, folder, argv, environ)
+	detected, err := detect.DetectNamed(name, folder, argv, environ)
 	if err != nil {
 		return nil, program.Misusef("%w", err)
 	}
@@ -26,8 +26,8 @@ func look(name, folder string, argv, environ []string) (*application, error) {
 		}
 	}
 	a := &application{manifest: m, text: detected.Manifest, found: map[string]found{}}
-	for _, f := range detected.Found {
-		a.found[f.Name] = found{f.Command, f.Because}
+	for _, f := range detected.Functions {
+		a.found[f.Name] = found{f.Command, f.Evidence}
 	}
 	return a, nil
 }

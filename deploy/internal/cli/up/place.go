@@ -38,7 +38,7 @@ func (o *options) place(m *manifest.Manifest) (place, error) {
 	switch {
 	case m.Says.State || isDir(here):
 		p.state = here
-	case !m.Says.Stack:
+	case !m.Says.Any:
 		p.state, p.shared = statedir.Shared(dir), true
 		stack.Name = "slimfaas"
 	}
