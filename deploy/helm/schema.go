@@ -1,9 +1,9 @@
-// Package helm has the schema of the chart's values, for who checks a file of values without Helm.
+// Package helm embeds the schema of the chart's values, so that a values file can be checked without Helm.
 package helm
 
 import _ "embed" // for the schema
 
-// Schema of the values, as JSON.
+// Schema is the JSON Schema of the chart's values.
 //
 //go:embed slimfaas/values.schema.json
 var Schema []byte

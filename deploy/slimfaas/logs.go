@@ -19,82 +19,83 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// logs lets the command that shows logs also show those of edge, queue and scaler. No edge can tell these: whoever runs the processes keeps
-// them, so each kind of installation has its own program for it.
-func (p *place) logs(c *cobra.Command) {
-	ask := c.RunE
+// extendLogsCommand makes the `logs` command also show logs that no edge can serve, such as those of edge,
+// queue and scaler. They are kept by whatever runs the processes, so it calls kubectl, tail or docker,
+// depending on the installation.
+func (p *edgeLocator) extendLogsCommand(c *cobra.Command) {
+	runViaEdge := c.RunE
 	c.Long = c.Short + ". The names edge, queue and scaler mean those programs of SlimFaas."
 	c.RunE = func(c *cobra.Command, args []string) error {
-		var refused error
-		if !parts.MatchString(args[0]) {
-			refused = ask(c, args)
-			if !cli.Elsewhere(refused) || len(args) > 1 {
-				return refused
+		var edgeErr error
+		if !componentName.MatchString(args[0]) {
+			edgeErr = runViaEdge(c, args)
+			if !cli.Elsewhere(edgeErr) || len(args) > 1 {
+				return edgeErr
 			}
 		}
 		follow, _ := c.Flags().GetBool("follow") // both are flags of this command
 		lines, _ := c.Flags().GetInt("tail")
-		commands, err := p.readers(c.Context(), args[0], lines, follow)
+		commands, err := p.logCommands(c.Context(), args[0], lines, follow)
 		if err != nil {
-			return cmp.Or(refused, err)
+			return cmp.Or(edgeErr, err)
 		}
 		var all errgroup.Group
 		if !follow {
 			all.SetLimit(1)
 		}
-		for _, words := range commands {
-			all.Go(func() error { return show(c.Context(), c.OutOrStdout(), c.ErrOrStderr(), words) })
+		for _, argv := range commands {
+			all.Go(func() error { return runLogCommand(c.Context(), c.OutOrStdout(), c.ErrOrStderr(), argv) })
 		}
 		return all.Wait()
 	}
 }
 
-func show(ctx context.Context, out, complaints io.Writer, words []string) error {
-	reader := exec.CommandContext(ctx, words[0], words[1:]...)
-	reader.Stdout, reader.Stderr = out, complaints
+func runLogCommand(ctx context.Context, out, stderr io.Writer, argv []string) error {
+	reader := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	reader.Stdout, reader.Stderr = out, stderr
 	if err := reader.Run(); err != nil && ctx.Err() == nil {
-		return fmt.Errorf("reading the log with %s: %w", words[0], err)
+		return fmt.Errorf("reading the log with %s: %w", argv[0], err)
 	}
 	return nil
 }
 
-// readers are the command lines that show the logs of name.
-func (p *place) readers(ctx context.Context, name string, lines int, follow bool) ([][]string, error) {
+// logCommands returns the command lines that print the logs of a function or component.
+func (p *edgeLocator) logCommands(ctx context.Context, name string, lines int, follow bool) ([][]string, error) {
 	count := strconv.Itoa(lines)
 	if p.namespace != "" {
-		what, err := p.workload(ctx, name)
-		words := append([]string{"kubectl", "logs", "--all-containers", "--prefix", "--tail", count}, what...)
+		selector, err := p.kubectlTarget(ctx, name)
+		argv := append([]string{"kubectl", "logs", "--all-containers", "--prefix", "--tail", count}, selector...)
 		if follow {
-			words = append(words, "--follow")
+			argv = append(argv, "--follow")
 		}
-		return [][]string{words}, err
+		return [][]string{argv}, err
 	}
-	if stacks := here(ctx, p.environ); len(stacks) > 0 {
+	if stacks := localStacks(ctx, p.environ); len(stacks) > 0 {
 		files, err := logFiles(filepath.Join(stacks[0].Dir, "logs"), name)
-		words := []string{"tail", "-n", count}
+		argv := []string{"tail", "-n", count}
 		if follow {
-			words = append(words, "-F")
+			argv = append(argv, "-F")
 		}
-		return [][]string{append(words, files...)}, err
+		return [][]string{append(argv, files...)}, err
 	}
 	containers, err := containersOf(ctx, name)
 	var all [][]string
 	for _, id := range containers {
-		words := []string{"docker", "logs", "--tail", count, id}
+		argv := []string{"docker", "logs", "--tail", count, id}
 		if follow {
-			words = append(words, "--follow")
+			argv = append(argv, "--follow")
 		}
-		all = append(all, words)
+		all = append(all, argv)
 	}
 	return all, err
 }
 
-// parts of SlimFaas, whose logs can be asked for beside those of functions. On a laptop each process has a number.
-var parts = regexp.MustCompile(`^(edge|queue|scaler)(-[0-9]+)?$`)
+// componentName matches the names of SlimFaas' own programs. In a local stack each process also has a number.
+var componentName = regexp.MustCompile(`^(edge|queue|scaler)(-[0-9]+)?$`)
 
-// workload is what kubectl calls a function, or a part of SlimFaas.
-func (p *place) workload(ctx context.Context, name string) ([]string, error) {
-	if component, _, _ := strings.Cut(name, "-"); parts.MatchString(name) {
+// kubectlTarget returns the kubectl arguments that select a function or a component.
+func (p *edgeLocator) kubectlTarget(ctx context.Context, name string) ([]string, error) {
+	if component, _, _ := strings.Cut(name, "-"); componentName.MatchString(name) {
 		return []string{"-n", p.namespace, "-l", "app.kubernetes.io/component=" + component}, nil
 	}
 	edge, err := p.connect(ctx)
@@ -108,8 +109,8 @@ func (p *place) workload(ctx context.Context, name string) ([]string, error) {
 	}
 	for _, f := range functions {
 		if f.Name == name {
-			short, namespace, elsewhere := strings.Cut(name, ".")
-			if !elsewhere {
+			short, namespace, qualified := strings.Cut(name, ".")
+			if !qualified {
 				namespace = p.namespace
 			}
 			return []string{"-n", namespace, strings.ToLower(f.PodType) + "/" + short}, nil
@@ -118,15 +119,16 @@ func (p *place) workload(ctx context.Context, name string) ([]string, error) {
 	return nil, edge.NoSuch(ctx, name)
 }
 
-// logFiles are the logs of a local stack: edge-0 and edge, fn-shop-0 and shop.
+// logFiles returns the log files of a local stack for a name. For example, "edge" finds edge-0.log, and
+// "shop" finds fn-shop-0.log.
 func logFiles(dir, name string) (files []string, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("listing the logs: %w", err)
 	}
-	its := regexp.MustCompile(`^(fn-|process-)?` + regexp.QuoteMeta(name) + `(-\d+)?\.log$`)
+	pattern := regexp.MustCompile(`^(fn-|process-)?` + regexp.QuoteMeta(name) + `(-\d+)?\.log$`)
 	for _, entry := range entries {
-		if its.MatchString(entry.Name()) {
+		if pattern.MatchString(entry.Name()) {
 			files = append(files, filepath.Join(dir, entry.Name()))
 		}
 	}
@@ -136,7 +138,8 @@ func logFiles(dir, name string) (files []string, err error) {
 	return files, nil
 }
 
-// containersOf finds the containers of a compose service, the clones of one, or the container with that name.
+// containersOf returns the IDs of a Compose service's containers and their clones, or of the container with
+// that name.
 func containersOf(ctx context.Context, name string) ([]string, error) {
 	var all []string
 	for _, filter := range []string{"label=com.docker.compose.service=" + name, "label=slimfaas.io/clone-of=" + name, "name=^/?" + regexp.QuoteMeta(name) + "$"} {

@@ -1,6 +1,8 @@
-// Command slimfaas is SlimFaas for people: it lists, wakes and calls functions, says why one sleeps, and sends dead letters again.
+// Command slimfaas is the command-line interface of SlimFaas. It runs applications locally, lists, wakes and
+// calls functions, explains their state, and redrives dead letters.
 //
-// It finds the local stack and the compose stack by itself, and one in Kubernetes through kubectl.
+// It finds a local stack or a Compose stack by itself, and reaches an installation in Kubernetes through
+// kubectl.
 package main
 
 import (
@@ -34,21 +36,21 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	t := program.Terminal{Environ: os.Environ(), In: os.Stdin, Out: os.Stdout, Err: os.Stderr}
-	status := cli.Main(ctx, root(t.Environ, usual), os.Args[1:], t)
+	status := cli.Main(ctx, newRootCommand(t.Environ, defaultPorts), os.Args[1:], t)
 	stop()
 	os.Exit(status)
 }
 
-// root is the whole command. ports are those on which a SlimFaas of this machine is looked for.
-func root(environ []string, ports []int) *cobra.Command {
-	p := &place{environ: environ, ports: ports}
+// newRootCommand returns the command tree. ports are the local ports on which to look for an edge.
+func newRootCommand(environ []string, ports []int) *cobra.Command {
+	p := &edgeLocator{environ: environ, ports: ports}
 	c := cli.New("slimfaas", "Ask and command SlimFaas", p.connect)
 	c.Long, c.Version = about, obs.Version
 	c.PersistentFlags().StringVarP(&p.namespace, "namespace", "n", "", "ask the SlimFaas in this namespace of Kubernetes")
-	c.AddCommand(p.open(), validate(environ), local.New(environ, local.ThisProgram), up.New(environ), up.NewDown(environ), up.NewInit(environ), up.NewSupervisor(environ))
-	c.AddCommand(words()...)
+	c.AddCommand(p.openCommand(), validateCommand(environ), local.New(environ, local.ThisProgram), up.New(environ), up.NewDown(environ), up.NewInit(environ), up.NewSupervisor(environ))
+	c.AddCommand(hiddenCommands()...)
 	if logs, _, err := c.Find([]string{"logs"}); err == nil {
-		p.logs(logs)
+		p.extendLogsCommand(logs)
 	}
 	c.AddCommand(files.New(environ))
 	return c

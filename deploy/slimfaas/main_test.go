@@ -17,164 +17,162 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// typed runs a command line as a person types it, on a machine whose usual port is that of address, or where nothing runs.
-func typed(t *testing.T, address net.Addr, args ...string) (status int, out, err string) {
+// runCLI runs a command line. If address is not nil, its port is one of the default ports.
+func runCLI(t *testing.T, address net.Addr, args ...string) (status int, out, err string) {
 	t.Helper()
 	var ports []int
 	if address != nil {
 		ports = []int{1, address.(*net.TCPAddr).Port}
 	}
 	var stdout, stderr bytes.Buffer
-	status = cli.Main(t.Context(), root(nil, ports), args, program.Terminal{In: strings.NewReader(""), Out: &stdout, Err: &stderr})
+	status = cli.Main(t.Context(), newRootCommand(nil, ports), args, program.Terminal{In: strings.NewReader(""), Out: &stdout, Err: &stderr})
 	return status, stdout.String(), stderr.String()
 }
 
-// TestEveryCommandOnAMachineWhereNothingRuns types each command with --help, alone, with a word that is wrong, and with what it needs.
-func TestEveryCommandOnAMachineWhereNothingRuns(t *testing.T) {
+// Each command runs with its required arguments, with --help, with an unknown flag, and without arguments.
+func TestEveryCommandWithoutRunningStack(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("PATH", "") // neither docker nor kubectl
-	const nothing = "no SlimFaas runs on this machine: start one with `slimfaas up`"
+	const notRunning = "no SlimFaas runs on this machine: start one with `slimfaas up`"
 	for _, c := range []struct {
-		args   string // what it needs
-		alone  string // what it says without that; empty: it needs nothing
-		says   string // with it, where nothing runs
-		status int
+		args               string // with its required arguments
+		wantErrWithoutArgs string // empty if it needs no arguments
+		wantErr            string
+		status             int
 	}{
-		{"ls", "", nothing, 1},
-		{"explain f", "name a function", nothing, 1},
-		{"wake f", "name a function", nothing, 1},
-		{"scale f 1", "name a function and a number of replicas", nothing, 1},
-		{"call f", "name a function", nothing, 1},
-		{"publish e", "name an event", nothing, 1},
-		{"calls", "", nothing, 1},
-		{"dead-letters list", "", nothing, 1},
-		{"dead-letters redrive f", "name the function", nothing, 1},
-		{"dead-letters purge f --all", "name the function", nothing, 1},
-		{"run j", "name a job", nothing, 1},
-		{"jobs", "", nothing, 1},
-		{"cluster", "", nothing, 1},
-		{"open", "", nothing, 1},
-		{"logs f", "name a function", nothing, 1},
+		{"ls", "", notRunning, 1},
+		{"explain f", "name a function", notRunning, 1},
+		{"wake f", "name a function", notRunning, 1},
+		{"scale f 1", "name a function and a number of replicas", notRunning, 1},
+		{"call f", "name a function", notRunning, 1},
+		{"publish e", "name an event", notRunning, 1},
+		{"calls", "", notRunning, 1},
+		{"dead-letters list", "", notRunning, 1},
+		{"dead-letters redrive f", "name the function", notRunning, 1},
+		{"dead-letters purge f --all", "name the function", notRunning, 1},
+		{"run j", "name a job", notRunning, 1},
+		{"jobs", "", notRunning, 1},
+		{"cluster", "", notRunning, 1},
+		{"open", "", notRunning, 1},
+		{"logs f", "name a function", notRunning, 1},
 		{"logs edge", "name a function", "no local stack runs in this folder, and Docker does not answer", 1},
 		{"local up", "", "slimfaas.local.yaml: cannot be read", 2},
 		{"local validate", "", "slimfaas.local.yaml: cannot be read", 2},
 		{"local status", "", "no local stack runs here; start one with `slimfaas up`", 1},
 		{"init", "", "says how a web application starts", 2},
-		{"sleep f", "name a function", nothing, 1},
-		{"stop f", "name a function", nothing, 1},
-		{"restart f", "name a function", nothing, 1},
-		{"status", "", nothing, 1},
-		{"top", "", nothing, 1},
+		{"sleep f", "name a function", notRunning, 1},
+		{"stop f", "name a function", notRunning, 1},
+		{"restart f", "name a function", notRunning, 1},
+		{"status", "", notRunning, 1},
+		{"top", "", notRunning, 1},
 		{"deploy", "", "`slimfaas up` runs the application", 1},
 		{"up", "", "says how a web application starts", 2},
 		{"-n team ls", "", "-n needs kubectl", 1},
 	} {
 		words := strings.Fields(c.args)
-		status, out, err := typed(t, nil, words...)
-		if status != c.status || out != "" || !strings.Contains(err, c.says) || strings.Count(err, "\n") != 1 {
+		status, out, err := runCLI(t, nil, words...)
+		if status != c.status || out != "" || !strings.Contains(err, c.wantErr) || strings.Count(err, "\n") != 1 {
 			t.Errorf("slimfaas %s: %d\n%s%s", c.args, status, out, err)
 		}
-		command, _, _ := root(nil, nil).Find(words)
+		command, _, _ := newRootCommand(nil, nil).Find(words)
 		name := strings.Fields(command.CommandPath())[1:]
-		if status, out, err := typed(t, nil, append(name, "--help")...); status != 0 || err != "" || !strings.Contains(out, "slimfaas "+strings.Join(name, " ")) {
+		if status, out, err := runCLI(t, nil, append(name, "--help")...); status != 0 || err != "" || !strings.Contains(out, "slimfaas "+strings.Join(name, " ")) {
 			t.Errorf("slimfaas %v --help: %d\n%s%s", name, status, out, err)
 		}
-		if status, out, err := typed(t, nil, append(name, "--wrong")...); status != program.ExitUsage || out != "" || strings.Count(err, "\n") != 1 {
+		if status, out, err := runCLI(t, nil, append(name, "--wrong")...); status != program.ExitUsage || out != "" || strings.Count(err, "\n") != 1 {
 			t.Errorf("slimfaas %v --wrong: %d\n%s%s", name, status, out, err)
 		}
-		if c.alone == "" {
+		if c.wantErrWithoutArgs == "" {
 			continue
 		}
-		if status, out, err := typed(t, nil, name...); status != program.ExitUsage || out != "" || !strings.Contains(err, c.alone) || strings.Count(err, "\n") != 1 {
+		if status, out, err := runCLI(t, nil, name...); status != program.ExitUsage || out != "" || !strings.Contains(err, c.wantErrWithoutArgs) || strings.Count(err, "\n") != 1 {
 			t.Errorf("slimfaas %v: %d\n%s%s", name, status, out, err)
 		}
 	}
-	for args, says := range map[string]string{
+	for args, wantErr := range map[string]string{
 		"lss": "did you mean ls", "dead-letter": "did you mean dead-letters", "dead-letters redrve": "did you mean redrive", "local stauts": "did you mean status",
 	} {
-		if status, out, err := typed(t, nil, strings.Fields(args)...); status != program.ExitUsage || out != "" || !strings.Contains(err, says) {
+		if status, out, err := runCLI(t, nil, strings.Fields(args)...); status != program.ExitUsage || out != "" || !strings.Contains(err, wantErr) {
 			t.Errorf("slimfaas %s: %d\n%s%s", args, status, out, err)
 		}
 	}
 }
 
-func TestVersionIsAWordAndAFlag(t *testing.T) {
+func TestVersionCommandMatchesFlag(t *testing.T) {
 	t.Parallel()
-	_, flag, _ := typed(t, nil, "--version")
-	if status, word, err := typed(t, nil, "version"); status != 0 || word == "" || word != flag {
-		t.Errorf("slimfaas version: %d %q %q, and --version says %q", status, word, err, flag)
+	_, flag, _ := runCLI(t, nil, "--version")
+	if status, subcommand, err := runCLI(t, nil, "version"); status != 0 || subcommand == "" || subcommand != flag {
+		t.Errorf("slimfaas version: %d %q %q, and --version says %q", status, subcommand, err, flag)
 	}
 }
 
-// TestEveryCommandExplainsItself: the help lists each with what it is for.
-func TestEveryCommandExplainsItself(t *testing.T) {
+func TestEveryCommandHasShortHelp(t *testing.T) {
 	t.Parallel()
-	var look func(c *cobra.Command)
-	look = func(c *cobra.Command) {
+	var check func(c *cobra.Command)
+	check = func(c *cobra.Command) {
 		if c.Short == "" {
 			t.Errorf("%s does not say what it is for", c.CommandPath())
 		}
 		for _, sub := range c.Commands() {
-			look(sub)
+			check(sub)
 		}
 	}
-	look(root(nil, nil))
+	check(newRootCommand(nil, nil))
 }
 
-// TestAnEdgeOnAUsualPortIsFound: what answers otherwise there is passed over.
-func TestAnEdgeOnAUsualPortIsFound(t *testing.T) {
+// A server on a default port that is not an edge must be skipped.
+func TestEdgeOnDefaultPortIsFound(t *testing.T) {
 	t.Chdir(t.TempDir())
 	edge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = w.Write([]byte(`{"Functions":[{"Name":"shop"}]}`))
 	}))
 	defer edge.Close()
-	if status, out, err := typed(t, edge.Listener.Addr(), "ls"); status != 0 || !strings.Contains(out, "shop") {
+	if status, out, err := runCLI(t, edge.Listener.Addr(), "ls"); status != 0 || !strings.Contains(out, "shop") {
 		t.Errorf("%d %s%s", status, out, err)
 	}
 	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>")) }))
 	defer other.Close()
-	if status, out, err := typed(t, other.Listener.Addr(), "ls"); status != 1 || !strings.Contains(err, "no SlimFaas runs") {
+	if status, out, err := runCLI(t, other.Listener.Addr(), "ls"); status != 1 || !strings.Contains(err, "no SlimFaas runs") {
 		t.Errorf("%d %s%s", status, out, err)
 	}
 }
 
-// TestATunnelOfKubectl: the edge is asked through it, and it is closed at the end.
-func TestATunnelOfKubectl(t *testing.T) {
+func TestNamespaceFlagUsesAndClosesPortForward(t *testing.T) {
 	edge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = w.Write([]byte(`{"Functions":[{"Name":"shop"}]}`))
 	}))
 	defer edge.Close()
 	dir := t.TempDir()
-	ended := filepath.Join(dir, "ended")
+	pidFile := filepath.Join(dir, "ended")
 	script := "#!/bin/sh\n[ \"$2\" = team ] || { echo trying >&2; echo 'no such service' >&2; exit 1; }\n" +
-		"echo $$ >" + ended + "\necho 'Forwarding from " + edge.Listener.Addr().String() + " -> 5001'\nexec sleep 60\n"
+		"echo $$ >" + pidFile + "\necho 'Forwarding from " + edge.Listener.Addr().String() + " -> 5001'\nexec sleep 60\n"
 	if err := os.WriteFile(filepath.Join(dir, "kubectl"), []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	if status, out, err := typed(t, nil, "ls", "-n", "team"); status != 0 || !strings.Contains(out, "shop") {
+	if status, out, err := runCLI(t, nil, "ls", "-n", "team"); status != 0 || !strings.Contains(out, "shop") {
 		t.Errorf("%d %s%s", status, out, err)
 	}
-	pid, err := os.ReadFile(ended)
+	pid, err := os.ReadFile(pidFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat("/proc/" + strings.TrimSpace(string(pid))); err == nil {
 		t.Error("the tunnel is still open")
 	}
-	if status, out, err := typed(t, nil, "ls", "-n", "other"); status != 1 || !strings.HasSuffix(err, ": no such service\n") {
+	if status, out, err := runCLI(t, nil, "ls", "-n", "other"); status != 1 || !strings.HasSuffix(err, ": no such service\n") {
 		t.Errorf("%d %s%s", status, out, err)
 	}
 }
 
-// TestTheLivePageOpens in the browser that xdg-open finds. Without one the address is printed all the same.
-func TestTheLivePageOpens(t *testing.T) {
+// The URL is printed whether or not xdg-open exists.
+func TestOpenLaunchesDashboard(t *testing.T) {
 	edge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"Functions":[]}`)) }))
 	defer edge.Close()
 	dir := t.TempDir()
 	t.Chdir(dir)
 	t.Setenv("PATH", dir)
-	if status, out, err := typed(t, edge.Listener.Addr(), "open"); status != 0 || out != edge.URL+"/\n" || err != "" {
+	if status, out, err := runCLI(t, edge.Listener.Addr(), "open"); status != 0 || out != edge.URL+"/\n" || err != "" {
 		t.Errorf("without a browser: %d %s%s", status, out, err)
 	}
 	opened := filepath.Join(dir, "opened")
@@ -183,18 +181,18 @@ func TestTheLivePageOpens(t *testing.T) {
 	}
 	for name, script := range map[string]string{
 		"xdg-open": "echo $1 >" + opened,
-		"kubectl":  "echo 'Forwarding from " + edge.Listener.Addr().String() + " -> 5001'", // and it ends
+		"kubectl":  "echo 'Forwarding from " + edge.Listener.Addr().String() + " -> 5001'", // and then exits
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, c := range []struct {
-		args   []string
-		status int
-		says   string
+		args    []string
+		status  int
+		wantErr string
 	}{{[]string{"open"}, 0, ""}, {[]string{"open", "-n", "team"}, 1, "until you press Ctrl-C.\nslimfaas open: kubectl has ended"}} {
-		if status, out, err := typed(t, edge.Listener.Addr(), c.args...); status != c.status || out != edge.URL+"/\n" || !strings.Contains(err, c.says) {
+		if status, out, err := runCLI(t, edge.Listener.Addr(), c.args...); status != c.status || out != edge.URL+"/\n" || !strings.Contains(err, c.wantErr) {
 			t.Errorf("%v: %d %s%s", c.args, status, out, err)
 		}
 		if address, err := os.ReadFile(opened); err != nil || string(address) != edge.URL+"/\n" {
@@ -203,7 +201,7 @@ func TestTheLivePageOpens(t *testing.T) {
 	}
 }
 
-func TestLogFilesOfOneNameOnly(t *testing.T) {
+func TestLogFilesMatchWholeName(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for _, name := range []string{"edge-0", "fn-shop-0", "fn-shop-1", "fn-shop-front-0", "process-web"} {

@@ -14,8 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// open shows the live page in the person's browser. The address is printed in any case: a browser may open on another screen, or not at all.
-func (p *place) open() *cobra.Command {
+// openCommand returns the command that opens the dashboard in a browser. It always prints the URL, because
+// the browser may open on another screen, or not at all.
+func (p *edgeLocator) openCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "open", Short: "Open the live page in your browser", GroupID: cli.System,
 		Args: cli.Words(0, 0, ""), ValidArgsFunction: cobra.NoFileCompletions,
@@ -28,9 +29,9 @@ func (p *place) open() *cobra.Command {
 			if _, err := edge.Functions(c.Context()); err != nil {
 				return err
 			}
-			address := livePage(c.Context(), edge.URL()+"/")
+			address := resolveDashboardURL(c.Context(), edge.URL()+"/")
 			fmt.Fprintln(c.OutOrStdout(), address)
-			browse(c.Context(), address)
+			openBrowser(c.Context(), address)
 			if p.namespace == "" {
 				return nil
 			}
@@ -38,7 +39,7 @@ func (p *place) open() *cobra.Command {
 			select {
 			case <-c.Context().Done():
 				return nil
-			case <-p.lost:
+			case <-p.tunnelClosed:
 				if c.Context().Err() != nil { // Ctrl-C ends kubectl, too
 					return nil
 				}
@@ -48,9 +49,10 @@ func (p *place) open() *cobra.Command {
 	}
 }
 
-// livePage is the address to keep: the port to which an edge leads a browser from address, or else address itself.
-func livePage(ctx context.Context, address string) string {
-	ctx, cancel := context.WithTimeout(ctx, portWithin)
+// resolveDashboardURL returns the URL to which the edge redirects a browser from address, or address itself
+// if there is no such redirect.
+func resolveDashboardURL(ctx context.Context, address string) string {
+	ctx, cancel := context.WithTimeout(ctx, portProbeTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
@@ -58,29 +60,30 @@ func livePage(ctx context.Context, address string) string {
 	}
 	request.Header.Set("Accept", "text/html")
 	request.Close = true
-	answer, err := http.DefaultTransport.RoundTrip(request)
+	resp, err := http.DefaultTransport.RoundTrip(request)
 	if err != nil {
 		return address
 	}
-	defer answer.Body.Close()
-	to, err := answer.Location()
+	defer resp.Body.Close()
+	to, err := resp.Location()
 	if err != nil || to.Scheme != "http" || to.Path != "/" || to.Hostname() != request.URL.Hostname() {
-		return address // a proxy in front may lead to its login
+		return address // a proxy may redirect to its login page
 	}
 	return (&url.URL{Scheme: to.Scheme, Host: to.Host, Path: to.Path}).String()
 }
 
-// browse opens an address in the browser, if there is one. A browser that begins with this outlives the command, and Ctrl-C does not reach it.
-func browse(ctx context.Context, address string) {
-	ways := [][]string{{"xdg-open"}, {"cmd.exe", "/c", "start"}} // the second is for Windows, and for Linux there
+// openBrowser opens a URL in the user's browser, if there is one. A browser that it starts outlives the
+// command, and Ctrl-C does not reach it.
+func openBrowser(ctx context.Context, address string) {
+	launchers := [][]string{{"xdg-open"}, {"cmd.exe", "/c", "start"}} // the second is for Windows and WSL
 	if runtime.GOOS == "darwin" {
-		ways = [][]string{{"open"}}
+		launchers = [][]string{{"open"}}
 	}
-	for _, way := range ways {
-		opener := exec.CommandContext(context.WithoutCancel(ctx), way[0], append(way[1:], address)...) //nolint:gosec // the address is that of an edge
-		opener.SysProcAttr = &ofItsOwn
+	for _, launcher := range launchers {
+		opener := exec.CommandContext(context.WithoutCancel(ctx), launcher[0], append(launcher[1:], address)...) //nolint:gosec // the address is that of an edge
+		opener.SysProcAttr = &detachedProcAttr
 		if opener.Start() == nil {
-			go func() { _ = opener.Wait() }() // the address was printed
+			go func() { _ = opener.Wait() }() // errors do not matter, since the URL was printed
 			return
 		}
 	}

@@ -11,12 +11,12 @@ import (
 	"github.com/spf13/cobra/doc"
 )
 
-// With the tag `pages` this is another program, if it is called so: it writes the manual pages and the completion of
-// the command into a folder. deploy/release puts them into archives and packages, and no program has the library that
-// makes them.
+// With the build tag `pages`, running this program under the name "pages" writes the manual pages and shell
+// completions to a directory. deploy/release puts them into archives and packages. The tag keeps the
+// generator library out of the released binaries.
 func init() {
 	programs["pages"] = func() {
-		if err := pages(os.Args[1]); err != nil {
+		if err := writeManAndCompletion(os.Args[1]); err != nil {
 			fmt.Fprintln(os.Stderr, "pages:", err)
 			os.Exit(1)
 		}
@@ -24,10 +24,10 @@ func init() {
 	}
 }
 
-func pages(dir string) error {
-	c := root(nil, usual)
+func writeManAndCompletion(dir string) error {
+	c := newRootCommand(nil, defaultPorts)
 	c.InitDefaultCompletionCmd()
-	c.DisableAutoGenTag = true // it has the day
+	c.DisableAutoGenTag = true // it contains the date
 	man, completion := filepath.Join(dir, "man"), filepath.Join(dir, "completion")
 	return errors.Join(
 		os.MkdirAll(man, 0o755), os.MkdirAll(completion, 0o755),

@@ -17,39 +17,42 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// usual ports on this machine: the one for operators and the one for callers, of containers and of the local stack.
-var usual = []int{30031, 30021}
+// defaultPorts are the internal and the public port of an edge on this machine, in containers or in a local
+// stack.
+var defaultPorts = []int{30031, 30021}
 
 const (
-	// portWithin is how long a usual port may take to answer, tunnelWithin how long kubectl may take to open a tunnel.
-	portWithin   = 2 * time.Second
-	tunnelWithin = 30 * time.Second
+	// portProbeTimeout limits a request to a default port, and tunnelTimeout the start of `kubectl
+	// port-forward`.
+	portProbeTimeout = 2 * time.Second
+	tunnelTimeout    = 30 * time.Second
 )
 
-// place is where the SlimFaas runs that a person means.
-type place struct {
+// edgeLocator finds the SlimFaas installation that the user means.
+type edgeLocator struct {
 	environ   []string
 	ports     []int
-	namespace string // of Kubernetes; empty: not there
+	namespace string // the Kubernetes namespace from -n, or empty
 
-	lost <-chan struct{} // closed when the tunnel into the namespace has ended
+	tunnelClosed <-chan struct{} // closed when the port-forward into the namespace ends
 }
 
-// connect finds an edge: in the namespace that was named, at SLIMFAAS_URL, of the local stack that runs here, or on a usual port.
-func (p *place) connect(ctx context.Context) (*cli.Edge, error) {
+// connect returns a client for an edge. In order, it uses the namespace, SLIMFAAS_URL, the local stack of the
+// working directory, and the default ports.
+func (p *edgeLocator) connect(ctx context.Context) (*cli.Edge, error) {
 	address, key := cli.Variables(p.environ)
 	if p.namespace != "" {
-		address, lost, end, err := tunnel(ctx, p.namespace)
+		address, closed, stop, err := openTunnel(ctx, p.namespace)
 		if err != nil {
 			return nil, err
 		}
-		p.lost = lost
-		return cli.NewEdge(address, key, end)
+		p.tunnelClosed = closed
+		return cli.NewEdge(address, key, stop)
 	}
 	if address != "" {
 		return cli.NewEdge(address, key, nil)
 	}
-	switch stacks := here(ctx, p.environ); {
+	switch stacks := localStacks(ctx, p.environ); {
 	case len(stacks) == 1:
 		return cli.NewEdge(stacks[0].Status.URL, key, nil)
 	case len(stacks) > 1:
@@ -64,7 +67,7 @@ func (p *place) connect(ctx context.Context) (*cli.Edge, error) {
 		if err != nil {
 			return nil, err
 		}
-		bounded, cancel := context.WithTimeout(ctx, portWithin)
+		bounded, cancel := context.WithTimeout(ctx, portProbeTimeout)
 		_, err = edge.Functions(bounded)
 		cancel()
 		if err == nil {
@@ -75,24 +78,25 @@ func (p *place) connect(ctx context.Context) (*cli.Edge, error) {
 	return nil, errors.New("no SlimFaas runs on this machine: start one with `slimfaas up`, or name a namespace of Kubernetes with -n")
 }
 
-// here lists the local stacks of the working directory.
-func here(ctx context.Context, environ []string) []local.Stack {
+// localStacks returns the running stacks for the working directory.
+func localStacks(ctx context.Context, environ []string) []local.Stack {
 	dir, err := os.Getwd()
 	if err != nil {
-		return nil // a folder that is gone has no stack
+		return nil // a deleted directory has no stack
 	}
 	return local.Running(ctx, dir, environ)
 }
 
-// forwarding is how kubectl says where a tunnel begins.
-var forwarding = regexp.MustCompile(`127\.0\.0\.1:\d+`)
+// forwardedAddress matches the local address in the output of `kubectl port-forward`.
+var forwardedAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 
-// tunnel opens a way to the edges' port for operators, as kubectl's user. end closes it, and lost is closed when it has ended.
-func tunnel(ctx context.Context, namespace string) (address string, lost <-chan struct{}, end func(), err error) {
+// openTunnel forwards a local port to the edges' internal port, with the user's kubectl credentials. stop
+// ends the tunnel, and closed is closed once it has ended for any reason.
+func openTunnel(ctx context.Context, namespace string) (address string, closed <-chan struct{}, stop func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	kubectl := exec.CommandContext(ctx, "kubectl", "-n", namespace, "port-forward", "--address", "127.0.0.1", "service/slimfaas-internal", ":5001")
-	var complaint bytes.Buffer
-	kubectl.Stderr = &complaint
+	var stderr bytes.Buffer
+	kubectl.Stderr = &stderr
 	out, err := kubectl.StdoutPipe()
 	if err == nil {
 		err = kubectl.Start()
@@ -101,29 +105,29 @@ func tunnel(ctx context.Context, namespace string) (address string, lost <-chan 
 		cancel()
 		return "", nil, nil, fmt.Errorf("-n needs kubectl: %w", err)
 	}
-	read := make(chan struct{})
-	end = func() {
+	drained := make(chan struct{})
+	stop = func() {
 		cancel()
-		<-read
+		<-drained
 		_ = kubectl.Wait() // it was killed
 	}
-	late := time.AfterFunc(tunnelWithin, cancel)
+	timeout := time.AfterFunc(tunnelTimeout, cancel)
 	lines := bufio.NewReader(out)
-	line, _ := lines.ReadString('\n') // of a kubectl that fails there is none
-	inTime := late.Stop()
+	line, _ := lines.ReadString('\n') // empty if kubectl fails
+	inTime := timeout.Stop()
 	go func() {
-		defer close(read)
-		_, _ = io.Copy(io.Discard, lines) // a line for each connection
+		defer close(drained)
+		_, _ = io.Copy(io.Discard, lines) // kubectl prints a line per connection
 	}()
-	address = forwarding.FindString(line)
+	address = forwardedAddress.FindString(line)
 	if address != "" && inTime {
-		return "http://" + address, read, end, nil
+		return "http://" + address, drained, stop, nil
 	}
-	end()
-	said := strings.Split(strings.TrimSpace(complaint.String()), "\n")
-	why := said[len(said)-1] // the lines before are its attempts
+	stop()
+	errorLines := strings.Split(strings.TrimSpace(stderr.String()), "\n")
+	why := errorLines[len(errorLines)-1] // earlier lines are about retries
 	if !inTime {
-		why = "kubectl opened no tunnel within " + tunnelWithin.String()
+		why = "kubectl opened no tunnel within " + tunnelTimeout.String()
 	}
 	return "", nil, nil, fmt.Errorf("no SlimFaas can be reached in the namespace %s (-n names that of SlimFaas itself): %s", namespace, why)
 }

@@ -8,5 +8,6 @@ import (
 	scaler "github.com/slimfaas/slimfaas/scaler/command"
 )
 
-// programs are those of a stack. The local stack starts this file under their names, so one file is a whole installation.
+// programs maps the name under which this executable is started to the program that it then runs. That makes
+// one file a complete installation.
 var programs = map[string]func(){"edge": edge.Main, "queue": queue.Main, "scaler": scaler.Main}

@@ -1,4 +1,4 @@
 package main
 
-// programs: there is no local stack on Windows, and the command asks those that run elsewhere.
+// programs is empty, because no local stack runs on Windows.
 var programs map[string]func()

@@ -4,5 +4,5 @@ package main
 
 import "syscall"
 
-// ofItsOwn is a session of its own for a program that outlives the command.
-var ofItsOwn = syscall.SysProcAttr{Setsid: true}
+// detachedProcAttr starts a program in its own session, so that it outlives the command.
+var detachedProcAttr = syscall.SysProcAttr{Setsid: true}

@@ -2,5 +2,5 @@ package main
 
 import "syscall"
 
-// ofItsOwn is a group of its own for a program that outlives the command.
-var ofItsOwn = syscall.SysProcAttr{CreationFlags: syscall.CREATE_NEW_PROCESS_GROUP}
+// detachedProcAttr starts a program in its own process group, so that it outlives the command.
+var detachedProcAttr = syscall.SysProcAttr{CreationFlags: syscall.CREATE_NEW_PROCESS_GROUP}

@@ -16,8 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// validate reads files before anything runs.
-func validate(environ []string) *cobra.Command {
+// validateCommand returns the command that checks files before they are deployed.
+func validateCommand(environ []string) *cobra.Command {
 	return &cobra.Command{
 		Use: "validate FILE…", Short: "Check the annotations in local manifests, compose files, Kubernetes objects and chart values",
 		Long: `Say what SlimFaas makes of files before anything runs: local manifests, compose files, objects of Kubernetes, and values of the Helm chart.
@@ -31,12 +31,12 @@ FILE - is the standard input. The command ends with 0 if everything can be used,
 				if err != nil {
 					return err
 				}
-				reports[i], broken = report, broken || report.Broken()
+				reports[i], broken = report, broken || report.HasErrors()
 			}
 			for i, report := range reports {
 				for _, other := range reports {
 					if other != report {
-						printFindings(c, files[i], report.SelectedBy(other))
+						printFindings(c, files[i], report.ServiceWarnings(other))
 					}
 				}
 			}
@@ -70,7 +70,7 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 		return nil, fmt.Errorf("reading %s: %w", file, err)
 	}
 	report, err := check.Read(content)
-	if errors.Is(err, check.ErrLocal) {
+	if errors.Is(err, check.ErrLocalManifest) {
 		local := local.New(environ, local.ThisProgram)
 		local.SetArgs([]string{"validate", "-f", file})
 		local.SetOut(c.OutOrStdout())
@@ -82,7 +82,7 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 		return nil, program.Misusef("%s: %w", file, err)
 	}
 	printFindings(c, file, report.Findings)
-	if !report.Broken() {
+	if !report.HasErrors() {
 		fmt.Fprintf(c.OutOrStdout(), "ok: %s, %s with %d functions and %d jobs\n", file, report.Kind, report.Functions, report.Jobs)
 	}
 	return report, nil

@@ -9,8 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 
-// words are commands that people know from other programs.
-func words() []*cobra.Command {
+// hiddenCommands returns commands that users try because other tools have them.
+func hiddenCommands() []*cobra.Command {
 	return []*cobra.Command{
 		{
 			Use: "version", Short: "Print the version", Hidden: true, Args: cobra.NoArgs,

@@ -16,7 +16,7 @@ import (
 const DefaultFile = local.DefaultFile
 
 // Programs selects where the edge, queue and scaler executables are found.
-type Programs = local.Programs
+type Programs = local.ProgramSource
 
 // Values of Programs.
 const (

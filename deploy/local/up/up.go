@@ -9,7 +9,7 @@ import (
 )
 
 // Supervise is the name of the hidden command that NewSupervisor returns.
-const Supervise = up.Supervise
+const Supervise = up.SuperviseCommand
 
 // New returns the command that runs the application in the working directory and scales it to zero when idle.
 func New(environ []string) *cobra.Command { return up.New(environ) }

@@ -17,8 +17,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// folder has a small site, with all that must not be served.
-func folder(t *testing.T) string {
+// writeTestSite creates a small site that includes hidden files, escaping links and a pipe, none of which may
+// be served.
+func writeTestSite(t *testing.T) string {
 	t.Helper()
 	top := t.TempDir()
 	dir := filepath.Join(top, "site")
@@ -50,11 +51,11 @@ func folder(t *testing.T) string {
 	return dir
 }
 
-func TestWhatIsServed(t *testing.T) {
+func TestHandlerServesOnlyVisibleFiles(t *testing.T) {
 	t.Parallel()
-	dir := folder(t)
+	dir := writeTestSite(t)
 	site := Handler(dir)
-	ask := func(method, path string) (int, string, string) {
+	request := func(method, path string) (int, string, string) {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequestWithContext(t.Context(), method, "http://site/", nil)
 		r.URL.Path = path
@@ -62,10 +63,10 @@ func TestWhatIsServed(t *testing.T) {
 		return w.Code, w.Header().Get("Content-Type"), w.Body.String()
 	}
 	for _, c := range []struct {
-		path   string
-		status int
-		kind   string
-		says   string
+		path        string
+		status      int
+		contentType string
+		wantBody    string
 	}{
 		{"/", 200, "text/html; charset=utf-8", "<h1>home"},
 		{"/home", 200, "text/html; charset=utf-8", "<h1>home"},
@@ -84,9 +85,9 @@ func TestWhatIsServed(t *testing.T) {
 		{"/absent", 404, "text/plain; charset=utf-8", ""},
 		{"/-absent", 404, "text/plain; charset=utf-8", ""},
 	} {
-		status, kind, body := ask(http.MethodGet, c.path)
-		if status != c.status || kind != c.kind || !strings.Contains(body, c.says) || strings.Contains(body, "secret") {
-			t.Errorf("%s: %d %s %q", c.path, status, kind, body)
+		status, contentType, body := request(http.MethodGet, c.path)
+		if status != c.status || contentType != c.contentType || !strings.Contains(body, c.wantBody) || strings.Contains(body, "secret") {
+			t.Errorf("%s: %d %s %q", c.path, status, contentType, body)
 		}
 	}
 	for _, path := range []string{
@@ -94,19 +95,19 @@ func TestWhatIsServed(t *testing.T) {
 		"/outAbsolute", "/outFolder/outside", "/outFolder/", "/env", "/git/config", "/../outside", "/loop", "/pipe",
 		"/docs/../../outside", "/a\x00b", `/..\outside`, "//etc/passwd",
 	} {
-		if status, _, body := ask(http.MethodGet, path); status != 404 || strings.Contains(body, "hunter2") {
+		if status, _, body := request(http.MethodGet, path); status != 404 || strings.Contains(body, "hunter2") {
 			t.Errorf("%q: %d %q", path, status, body)
 		}
 	}
-	if status, _, _ := ask(http.MethodPost, "/"); status != 405 {
+	if status, _, _ := request(http.MethodPost, "/"); status != 405 {
 		t.Errorf("a POST: %d", status)
 	}
 
-	// A site that is built anew, with a page for what is not there.
+	// Rebuild the site, now with a 404.html.
 	if err := os.Rename(dir, dir+"-old"); err != nil {
 		t.Fatal(err)
 	}
-	if status, _, _ := ask(http.MethodGet, "/"); status != 404 {
+	if status, _, _ := request(http.MethodGet, "/"); status != 404 {
 		t.Errorf("without the folder: %d", status)
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -115,46 +116,45 @@ func TestWhatIsServed(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "404.html"), []byte("nothing here"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	status, kind, body := ask(http.MethodGet, "/absent")
-	if status != 404 || body != "nothing here" || kind != "text/html; charset=utf-8" {
-		t.Errorf("with a page for it: %d %s %q", status, kind, body)
+	status, contentType, body := request(http.MethodGet, "/absent")
+	if status != 404 || body != "nothing here" || contentType != "text/html; charset=utf-8" {
+		t.Errorf("with a page for it: %d %s %q", status, contentType, body)
 	}
 }
 
-// TestTheCommand serves on a free port until it is told to end.
-func TestTheCommand(t *testing.T) {
+func TestCommandServesUntilCanceled(t *testing.T) {
 	t.Parallel()
 	read, write := io.Pipe()
 	root := cli.Group(&cobra.Command{Use: "slimfaas", SilenceErrors: true, SilenceUsage: true})
 	root.AddGroup(&cobra.Group{ID: cli.System})
 	root.AddCommand(New([]string{"PORT=0"}))
-	root.SetArgs([]string{"files", folder(t)})
+	root.SetArgs([]string{"files", writeTestSite(t)})
 	root.SetOut(write)
 	root.SetErr(new(bytes.Buffer))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	ended := make(chan error, 1)
-	go func() { ended <- root.ExecuteContext(ctx) }()
-	said := make([]byte, 200)
-	n, err := read.Read(said)
+	done := make(chan error, 1)
+	go func() { done <- root.ExecuteContext(ctx) }()
+	output := make([]byte, 200)
+	n, err := read.Read(output)
 	if err != nil {
 		t.Fatal(err)
 	}
-	address, _, _ := strings.Cut(string(said[:n]), " ")
-	answer, err := http.Get(address) //nolint:noctx // the server ends with the test
+	address, _, _ := strings.Cut(string(output[:n]), " ")
+	resp, err := http.Get(address) //nolint:noctx // the server ends with the test
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	if body, err := io.ReadAll(answer.Body); err != nil || string(body) != "<h1>home" {
+	defer resp.Body.Close()
+	if body, err := io.ReadAll(resp.Body); err != nil || string(body) != "<h1>home" {
 		t.Errorf("%s, %v", body, err)
 	}
 	stop()
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
 	root.SetArgs([]string{"files", "absent"})
 	if err := root.ExecuteContext(t.Context()); err == nil {
-		t.Error("a folder that is not there was served")
+		t.Error("a missing directory was served")
 	}
 }

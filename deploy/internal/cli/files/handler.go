@@ -14,8 +14,9 @@ import (
 	"strings"
 )
 
-// types are those that neither Go nor a small machine knows, and that nobody can guess from what is in the file.
-var types = map[string]string{
+// fallbackContentTypes covers extensions that neither Go nor a minimal system knows, and whose type cannot be
+// sniffed.
+var fallbackContentTypes = map[string]string{
 	".webmanifest": "application/manifest+json",
 	".map":         "application/json",
 	".md":          "text/markdown; charset=utf-8",
@@ -30,54 +31,56 @@ var types = map[string]string{
 }
 
 const (
-	// wellKnown is the one folder with a dot that is made to be served (RFC 8615).
+	// wellKnown is the only dot directory that is served (RFC 8615).
 	wellKnown = ".well-known"
-	// notFound is the page of a site for what is not there.
-	notFound = "404.html"
-	maxPage  = 1 << 20
+	// notFoundPage is the file that a site provides for 404 responses.
+	notFoundPage         = "404.html"
+	maxNotFoundPageBytes = 1 << 20
 )
 
-// Handler serves the files of a folder. The folder may be removed and made again meanwhile, as builds do.
-func Handler(folder string) http.Handler {
+// Handler serves the files in dir. The directory is opened for each request, so a build may delete and
+// recreate it.
+func Handler(dir string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
 			w.Header().Set("Allow", "GET, HEAD")
 			http.Error(w, "files can only be read", http.StatusMethodNotAllowed)
 			return
 		}
-		root, err := os.OpenRoot(folder)
+		root, err := os.OpenRoot(dir)
 		if err != nil {
 			http.Error(w, "the folder of this site is not there", http.StatusNotFound)
 			return
 		}
-		defer func() { _ = root.Close() }() // it was only read
-		site := site{folder: folder, root: root}
-		w.Header().Set("Cache-Control", "no-cache") // browsers ask whether a file has changed
+		defer func() { _ = root.Close() }()
+		fsys := siteFS{dir: dir, root: root}
+		w.Header().Set("Cache-Control", "no-cache") // make browsers revalidate
 		name := strings.TrimPrefix(path.Clean("/"+r.URL.Path), "/")
-		if _, err := fs.Stat(site, cmp.Or(name, ".")); errors.Is(err, fs.ErrNotExist) && site.missing(w) {
+		if _, err := fs.Stat(fsys, cmp.Or(name, ".")); errors.Is(err, fs.ErrNotExist) && fsys.serveNotFoundPage(w) {
 			return
 		}
-		if kind := types[strings.ToLower(path.Ext(name))]; kind != "" && mime.TypeByExtension(path.Ext(name)) == "" {
-			w.Header().Set("Content-Type", kind)
+		if contentType := fallbackContentTypes[strings.ToLower(path.Ext(name))]; contentType != "" && mime.TypeByExtension(path.Ext(name)) == "" {
+			w.Header().Set("Content-Type", contentType)
 		}
-		http.FileServerFS(site).ServeHTTP(w, r)
+		http.FileServerFS(fsys).ServeHTTP(w, r)
 	})
 }
 
-// site is what of a folder is served.
-type site struct {
-	folder string
-	root   *os.Root
+// siteFS is an fs.FS with only those files of a directory that may be served.
+type siteFS struct {
+	dir  string
+	root *os.Root
 }
 
-// Open gives a file or a folder that may be served. All others are not there.
-func (s site) Open(name string) (fs.File, error) {
+// Open opens a file or directory, and tries name.html for a name without an extension. Anything that must not
+// be served is reported as missing.
+func (s siteFS) Open(name string) (fs.File, error) {
 	file, err := s.open(name)
 	if errors.Is(err, fs.ErrNotExist) && path.Ext(name) == "" && name != "." {
 		file, err = s.open(name + ".html")
 	}
 	if err != nil && !errors.Is(err, fs.ErrPermission) {
-		err = fs.ErrNotExist // a link that leads out, for instance
+		err = fs.ErrNotExist // for example, a link that leads outside
 	}
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
@@ -85,15 +88,15 @@ func (s site) Open(name string) (fs.File, error) {
 	return file, nil
 }
 
-func (s site) open(name string) (fs.File, error) {
-	if !fs.ValidPath(name) || hidden(name) {
+func (s siteFS) open(name string) (fs.File, error) {
+	if !fs.ValidPath(name) || isHidden(name) {
 		return nil, fs.ErrNotExist
 	}
 	info, err := s.root.Stat(name)
 	if err != nil {
 		return nil, err
 	}
-	if !info.IsDir() && !info.Mode().IsRegular() { // to open a pipe would wait for its writer
+	if !info.IsDir() && !info.Mode().IsRegular() { // opening a named pipe would block
 		return nil, fs.ErrNotExist
 	}
 	if s.leadsToHidden(name) {
@@ -104,13 +107,13 @@ func (s site) open(name string) (fs.File, error) {
 		return nil, err
 	}
 	if info.IsDir() {
-		return listing{file}, nil
+		return filteredDir{file}, nil
 	}
 	return file, nil
 }
 
-// hidden says whether a name or a folder before it begins with a dot.
-func hidden(name string) bool {
+// isHidden reports whether any element of a path starts with a dot, except a leading .well-known.
+func isHidden(name string) bool {
 	if rest, ok := strings.CutPrefix(name, wellKnown); ok && (rest == "" || rest[0] == '/') {
 		name = strings.TrimPrefix(rest, "/")
 	}
@@ -118,9 +121,9 @@ func hidden(name string) bool {
 		slices.ContainsFunc(strings.Split(name, "/"), func(part string) bool { return strings.HasPrefix(part, ".") })
 }
 
-// leadsToHidden says whether links lead from a name to a hidden one.
-func (s site) leadsToHidden(name string) bool {
-	top, err := filepath.EvalSymlinks(s.folder)
+// leadsToHidden reports whether name resolves to a hidden path through symbolic links.
+func (s siteFS) leadsToHidden(name string) bool {
+	top, err := filepath.EvalSymlinks(s.dir)
 	if err != nil {
 		return true
 	}
@@ -128,38 +131,38 @@ func (s site) leadsToHidden(name string) bool {
 	if err != nil {
 		return true
 	}
-	below, err := filepath.Rel(top, real)
-	return err != nil || hidden(filepath.ToSlash(below))
+	relative, err := filepath.Rel(top, real)
+	return err != nil || isHidden(filepath.ToSlash(relative))
 }
 
-// missing answers with the site's own page for what is not there, if it has one.
-func (s site) missing(w http.ResponseWriter) bool {
-	file, err := s.open(notFound)
+// serveNotFoundPage responds with the site's 404 page, and reports whether it has one.
+func (s siteFS) serveNotFoundPage(w http.ResponseWriter) bool {
+	file, err := s.open(notFoundPage)
 	if err != nil {
 		return false
 	}
-	defer func() { _ = file.Close() }() // it was only read
-	page, err := io.ReadAll(io.LimitReader(file, maxPage))
+	defer func() { _ = file.Close() }()
+	page, err := io.ReadAll(io.LimitReader(file, maxNotFoundPageBytes))
 	if err != nil {
 		return false
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(http.StatusNotFound)
-	_, _ = w.Write(page) // the caller may have gone
+	_, _ = w.Write(page) // the client may have disconnected
 	return true
 }
 
-// listing is a folder whose hidden names are not told.
-type listing struct{ *os.File }
+// filteredDir is a directory whose listings omit hidden entries.
+type filteredDir struct{ *os.File }
 
 // ReadDir lists the names that are served.
-func (l listing) ReadDir(n int) ([]fs.DirEntry, error) {
+func (l filteredDir) ReadDir(n int) ([]fs.DirEntry, error) {
 	all, err := l.File.ReadDir(n)
 	return slices.DeleteFunc(all, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), ".") }), err
 }
 
-// Readdir is ReadDir for older callers, which would see all names.
-func (l listing) Readdir(n int) ([]fs.FileInfo, error) {
+// Readdir is like ReadDir. Without this override, the embedded method would list hidden entries.
+func (l filteredDir) Readdir(n int) ([]fs.FileInfo, error) {
 	all, err := l.File.Readdir(n)
 	return slices.DeleteFunc(all, func(e fs.FileInfo) bool { return strings.HasPrefix(e.Name(), ".") }), err
 }

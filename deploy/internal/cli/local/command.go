@@ -1,4 +1,5 @@
-// Package local is `slimfaas local`: it runs, checks and shows the local stack. bin/local is the same.
+// Package local implements `slimfaas local`, which runs a local stack in the foreground, validates its
+// manifest, and shows its status. bin/local is the same command as a separate program.
 package local
 
 import (
@@ -36,20 +37,20 @@ type options struct {
 	noRestart bool
 	clean     bool
 	environ   []string
-	programs  Programs
+	programs  ProgramSource
 }
 
-// Programs says where edge, queue and scaler are.
-type Programs int
+// ProgramSource selects where the edge, queue and scaler executables come from.
+type ProgramSource int
 
-// Values of Programs.
+// Values of ProgramSource.
 const (
-	Beside      Programs = iota // in the folder of this program
-	ThisProgram                 // this program is all of them, by the name that it is started with
+	Beside      ProgramSource = iota // the directory of this executable
+	ThisProgram                      // this executable, started under each of their names
 )
 
-// New makes the command. Without a sub-command it is up. environ has lines NAME=value.
-func New(environ []string, programs Programs) *cobra.Command {
+// New returns the `local` command, which runs `up` if no subcommand is given. environ holds NAME=value lines.
+func New(environ []string, programs ProgramSource) *cobra.Command {
 	o := &options{environ: environ, programs: programs}
 	c := &cobra.Command{Use: "local", Short: "Run SlimFaas on this machine, without containers", Long: about, GroupID: cli.System}
 	flags := c.PersistentFlags()
@@ -60,9 +61,9 @@ func New(environ []string, programs Programs) *cobra.Command {
 	for _, c := range []*cobra.Command{c, up} {
 		c.Flags().BoolVar(&o.noRestart, "no-restart", false, "what dies stays dead, functions too")
 		c.Flags().BoolVar(&o.clean, "clean", false, "forget data, logs, ports and secrets of the state directory first")
-		c.Args = noWord
+		c.Args = noArgs
 		c.RunE = func(c *cobra.Command, _ []string) error {
-			m, err := o.read()
+			m, err := o.readManifest()
 			if err != nil {
 				return err
 			}
@@ -70,30 +71,30 @@ func New(environ []string, programs Programs) *cobra.Command {
 		}
 	}
 	validate := &cobra.Command{
-		Use: "validate", Short: "Check a manifest: 0 fine, 2 with all that is wrong and where", Args: noWord,
+		Use: "validate", Short: "Check a manifest: 0 fine, 2 with all that is wrong and where", Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return o.validate(c) },
 	}
 	version := &cobra.Command{
-		Use: "version", Short: "Print the version", Args: noWord,
+		Use: "version", Short: "Print the version", Args: noArgs,
 		Run: func(c *cobra.Command, _ []string) { fmt.Fprintln(c.OutOrStdout(), obs.Describe("local")) },
 	}
 	help := &cobra.Command{
-		Use: "help", Short: "Show this help", Hidden: true, Args: noWord,
+		Use: "help", Short: "Show this help", Hidden: true, Args: noArgs,
 		RunE: func(*cobra.Command, []string) error { return c.Help() },
 	}
 	c.AddCommand(up, validate, o.statusCommand(), version, help)
 	return c
 }
 
-func noWord(c *cobra.Command, args []string) error {
+func noArgs(c *cobra.Command, args []string) error {
 	if len(args) > 0 && c.HasSubCommands() {
 		return cli.Unknown(c, args[0])
 	}
 	return cli.Words(0, 0, "")(c, args)
 }
 
-// separate splits comma lists, unless a file has that very name.
-func separate(files []string) []string {
+// splitFileList splits comma-separated entries, unless a file has exactly that name.
+func splitFileList(files []string) []string {
 	var out []string
 	for _, file := range files {
 		if _, err := os.Stat(file); err == nil || !strings.Contains(file, ",") {
@@ -110,27 +111,29 @@ func separate(files []string) []string {
 	return out
 }
 
-func (o *options) read() (*manifest.Manifest, error) { return Read(o.files, o.envFiles, o.environ) }
+func (o *options) readManifest() (*manifest.Manifest, error) {
+	return Read(o.files, o.envFiles, o.environ)
+}
 
-// DefaultFile is the manifest that is read where none is named.
+// DefaultFile is the manifest that is read if none is named.
 const DefaultFile = "slimfaas.local.yaml"
 
 // Files returns the manifests that the values of -f name, or DefaultFile if they name none.
 func Files(flags []string) []string {
-	if files := separate(flags); len(files) > 0 {
+	if files := splitFileList(flags); len(files) > 0 {
 		return files
 	}
 	return []string{DefaultFile}
 }
 
-// Read reads the manifest that a command line names, with the variables of its files.
+// Read reads the named manifests, with variables from environ and the env files.
 func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 	vars := manifest.NewVariables(environ)
 	shadowed, err := vars.AddFiles(envFiles)
 	if err != nil {
 		return nil, program.Misusef("%w", err)
 	}
-	files = separate(files)
+	files = splitFileList(files)
 	if len(files) == 0 {
 		files = []string{DefaultFile}
 		if _, err := os.Stat(DefaultFile); errors.Is(err, fs.ErrNotExist) {
@@ -140,7 +143,7 @@ func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 	}
 	m, err := manifest.Read(files, vars)
 	if err != nil {
-		return nil, wrong(err)
+		return nil, asUsageError(err)
 	}
 	for _, name := range shadowed {
 		m.Warnings = append(m.Warnings, manifest.Problem{Key: "--env-file", Text: name + " is set in the shell, too, and the shell's value counts"})
@@ -148,8 +151,9 @@ func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 	return m, nil
 }
 
-// wrong makes a Failure of what is wrong in a manifest: it ends the program as a wrong command line does, as upstream's `slimfaas local`.
-func wrong(err error) error {
+// asUsageError turns an invalid manifest into a usage error, so that the exit status matches that of SlimFaas
+// for .NET.
+func asUsageError(err error) error {
 	var invalid manifest.InvalidError
 	if errors.As(err, &invalid) {
 		return program.Misusef("%w", err)
@@ -157,31 +161,31 @@ func wrong(err error) error {
 	return err
 }
 
-// stateDir is --state, else what the manifest says; always absolute.
+// stateDir returns the absolute state directory: --state if it is set, and otherwise the manifest's.
 func (o *options) stateDir(m *manifest.Manifest) string {
 	if o.state == "" {
 		return m.State.Directory
 	}
 	dir, err := filepath.Abs(o.state)
 	if err != nil {
-		return o.state // only when the working directory is gone: the next step will say so
+		return o.state // the working directory is gone, which the next step reports
 	}
 	return dir
 }
 
 func (o *options) validate(c *cobra.Command) error {
-	m, err := o.read()
+	m, err := o.readManifest()
 	if err != nil {
 		return err
 	}
 	for _, p := range m.Warnings {
 		fmt.Fprintln(c.OutOrStdout(), "warning: "+p.String())
 	}
-	for _, text := range o.absent(m) {
+	for _, text := range o.missingPrograms(m) {
 		fmt.Fprintln(c.OutOrStdout(), "warning: "+text)
 	}
 	if len(m.Broken) > 0 {
-		return wrong(manifest.InvalidError(m.Broken))
+		return asUsageError(manifest.InvalidError(m.Broken))
 	}
 	k := m.Cluster
 	fmt.Fprintf(c.OutOrStdout(), "ok: %s with %d functions, %d processes, %d jobs; %d queue nodes, %d edges, %d scalers; entry http://127.0.0.1:%d; state %s\n",
@@ -189,10 +193,11 @@ func (o *options) validate(c *cobra.Command) error {
 	return nil
 }
 
-// absent names the programs and folders of a manifest that are not on this machine. A copied manifest still has the paths of the first one.
-func (o *options) absent(m *manifest.Manifest) (all []string) {
-	look := func(key string, command []string, dir string, environment map[string]string) {
-		if len(command) == 0 { // somebody else runs it
+// missingPrograms returns a warning for each program or working directory of the manifest that does not exist
+// here. A manifest that was copied from another machine often has such paths.
+func (o *options) missingPrograms(m *manifest.Manifest) (all []string) {
+	check := func(key string, command []string, dir string, environment map[string]string) {
+		if len(command) == 0 { // a function with a debugUrl
 			return
 		}
 		env := slices.Clone(o.environ)
@@ -205,15 +210,15 @@ func (o *options) absent(m *manifest.Manifest) (all []string) {
 	}
 	for i := range m.Functions {
 		f := &m.Functions[i]
-		look("functions."+f.Name, f.Command, f.Dir, f.Environment)
+		check("functions."+f.Name, f.Command, f.Dir, f.Environment)
 	}
 	for i := range m.Jobs {
 		j := &m.Jobs[i]
-		look("jobs."+j.Name, j.Command, j.Dir, j.Environment)
+		check("jobs."+j.Name, j.Command, j.Dir, j.Environment)
 	}
 	for i := range m.Processes {
 		p := &m.Processes[i]
-		look("processes."+p.Name, p.Command, p.Dir, p.Environment)
+		check("processes."+p.Name, p.Command, p.Dir, p.Environment)
 	}
 	return all
 }

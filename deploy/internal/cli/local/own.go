@@ -7,8 +7,9 @@ import (
 	"syscall"
 )
 
-// own says whether a file is this user's: in a folder such as /tmp somebody else could leave a stack that collects keys.
-func own(path string) bool {
+// ownedByCurrentUser reports whether this user owns a file. In a shared directory such as /tmp, another user
+// could plant a stack that collects API keys.
+func ownedByCurrentUser(path string) bool {
 	info, err := os.Stat(path)
 	if err != nil {
 		return false

@@ -1,4 +1,4 @@
 package local
 
-// own: on Windows nobody runs a local stack that could be asked.
-func own(string) bool { return false }
+// ownedByCurrentUser always returns false, because no local stack runs on Windows.
+func ownedByCurrentUser(string) bool { return false }

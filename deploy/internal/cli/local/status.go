@@ -22,46 +22,47 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Stack is a local stack that runs.
+// Stack is a running local stack.
 type Stack struct {
 	Dir    string // its state directory
 	Status wire.LocalStatus
 }
 
-// Running finds the local stacks that run as this user for dir, or a folder around it: those that keep their state there, as `make run` and
-// manifests have it, and that of `slimfaas up`. Without any it finds the stack that all folders share.
+// Running returns this user's running stacks for dir, or for its closest ancestor that has any. A stack
+// belongs to a directory if it keeps its state there, or is the dedicated stack that `slimfaas up` started
+// for it. If there is none, Running returns the shared stack, if that is running.
 func Running(ctx context.Context, dir string, environ []string) (all []Stack) {
-	users, err := statedir.Root(environ)
+	stateRoot, err := statedir.Root(environ)
 	if err != nil {
-		users = os.DevNull // nothing of `slimfaas up` runs without such a folder
+		stateRoot = os.DevNull // without a state root, `slimfaas up` cannot be running
 	}
-	running := func(sockets ...string) {
+	addRunning := func(sockets ...string) {
 		for _, socket := range sockets {
-			if !own(socket) {
+			if !ownedByCurrentUser(socket) {
 				continue
 			}
-			if status, err := ask(ctx, filepath.Dir(socket)); err == nil {
+			if status, err := fetchStatus(ctx, filepath.Dir(socket)); err == nil {
 				all = append(all, Stack{Dir: filepath.Dir(socket), Status: status})
 			}
 		}
 	}
 	for {
-		sockets, _ := filepath.Glob(filepath.Join(dir, ".slimfaas", "*", wire.LocalSocket)) // the pattern is right
-		running(append(sockets, filepath.Join(statedir.Dedicated(users, dir), wire.LocalSocket))...)
-		up := filepath.Dir(dir)
+		sockets, _ := filepath.Glob(filepath.Join(dir, ".slimfaas", "*", wire.LocalSocket)) // the pattern is valid
+		addRunning(append(sockets, filepath.Join(statedir.Dedicated(stateRoot, dir), wire.LocalSocket))...)
+		parent := filepath.Dir(dir)
 		if len(all) > 0 {
 			return all
 		}
-		if up == dir {
-			running(filepath.Join(statedir.Shared(users), wire.LocalSocket))
+		if parent == dir {
+			addRunning(filepath.Join(statedir.Shared(stateRoot), wire.LocalSocket))
 			return all
 		}
-		dir = up
+		dir = parent
 	}
 }
 
-// ask the supervisor that holds a state directory.
-func ask(ctx context.Context, dir string) (wire.LocalStatus, error) {
+// fetchStatus requests the status from the supervisor of a state directory.
+func fetchStatus(ctx context.Context, dir string) (wire.LocalStatus, error) {
 	token, err := secret.Read(filepath.Join(dir, "secrets"), keys.Local)
 	if err != nil {
 		return wire.LocalStatus{}, fmt.Errorf("nothing has run in %s: %w", dir, err)
@@ -75,26 +76,27 @@ func ask(ctx context.Context, dir string) (wire.LocalStatus, error) {
 	return status, nil
 }
 
-// find is the stack that the flags name, or else the one that runs here.
-func (o *options) find(ctx context.Context) (wire.LocalStatus, error) {
+// findStatus returns the status of the stack that the flags name, or else of the one for the working
+// directory.
+func (o *options) findStatus(ctx context.Context) (wire.LocalStatus, error) {
 	if o.state != "" {
-		return ask(ctx, o.stateDir(nil))
+		return fetchStatus(ctx, o.stateDir(nil))
 	}
 	if _, err := os.Stat(DefaultFile); len(o.files) == 0 && errors.Is(err, fs.ErrNotExist) {
-		here, err := os.Getwd()
+		workDir, err := os.Getwd()
 		if err != nil {
 			return wire.LocalStatus{}, fmt.Errorf("finding the working directory: %w", err)
 		}
-		if running := Running(ctx, here, o.environ); len(running) > 0 {
+		if running := Running(ctx, workDir, o.environ); len(running) > 0 {
 			return running[0].Status, nil
 		}
 		return wire.LocalStatus{}, errors.New("no local stack runs here; start one with `slimfaas up`, name its manifest with -f, or its state directory with --state")
 	}
-	m, err := o.read()
+	m, err := o.readManifest()
 	if err != nil {
 		return wire.LocalStatus{}, err
 	}
-	status, err := ask(ctx, m.State.Directory)
+	status, err := fetchStatus(ctx, m.State.Directory)
 	if err == nil || m.Says.State {
 		return status, err
 	}
@@ -114,10 +116,10 @@ func runsAny(status wire.LocalStatus, functions []manifest.Function) bool {
 }
 
 func (o *options) statusCommand() *cobra.Command {
-	c := &cobra.Command{Use: "status", Short: "List what runs, and where", Args: noWord}
+	c := &cobra.Command{Use: "status", Short: "List what runs, and where", Args: noArgs}
 	raw := cli.JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		status, err := o.find(c.Context())
+		status, err := o.findStatus(c.Context())
 		switch {
 		case err != nil:
 			return err
@@ -125,12 +127,12 @@ func (o *options) statusCommand() *cobra.Command {
 			return cli.PrintJSON(c.OutOrStdout(), status)
 		}
 		fmt.Fprintf(c.OutOrStdout(), "%s  %s\n\n", status.Name, status.URL)
-		return cli.Table(c.OutOrStdout(), rows(status))
+		return cli.Table(c.OutOrStdout(), statusRows(status))
 	}
 	return c
 }
 
-func rows(status wire.LocalStatus) [][]string {
+func statusRows(status wire.LocalStatus) [][]string {
 	all := [][]string{{"PROCESS", "PID", "STATE", "ADDRESS", "DETAIL"}}
 	for _, p := range status.Components {
 		state := "running"

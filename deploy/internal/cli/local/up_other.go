@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 )
 
-// up needs process groups and signals.
+// up always fails, because a local stack needs process groups and signals.
 func (o *options) up(*cobra.Command, *manifest.Manifest) error {
 	return errors.New("the local stack runs on Linux and macOS only; `make up` starts SlimFaas in containers here")
 }

@@ -17,42 +17,43 @@ import (
 	supervisor "github.com/slimfaas/slimfaas/deploy/internal/supervisor"
 )
 
-// up runs the stack in the foreground. The first SIGINT or SIGTERM ends it in order, the second at once.
+// up runs the stack in the foreground. The first SIGINT, SIGTERM or SIGHUP stops it gracefully, and the
+// second immediately.
 func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
 	bin := ""
 	if o.programs == Beside {
 		program, err := os.Executable()
 		if err != nil {
-			return fmt.Errorf("finding my own program: %w", err)
+			return fmt.Errorf("finding own executable: %w", err)
 		}
 		bin = filepath.Dir(program)
 	}
-	log := slog.New(slog.NewTextHandler(c.ErrOrStderr(), &slog.HandlerOptions{Level: level(o.environ)}))
+	log := slog.New(slog.NewTextHandler(c.ErrOrStderr(), &slog.HandlerOptions{Level: logLevel(o.environ)}))
 	for _, p := range m.Warnings {
-		log.Warn("a word on the manifest", "where", p.String())
+		log.Warn("manifest warning", "where", p.String())
 	}
 	for _, p := range m.Broken {
-		log.Warn("something of a function or a job cannot be used; all others work", "where", p.String())
+		log.Warn("invalid function or job setting; the others are unaffected", "where", p.String())
 	}
-	ctx, hurry, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	ctx, skipGrace, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	// A terminal that goes away must not kill us in the middle of a line: SIGHUP follows. Notify and not Ignore, which
-	// children would inherit.
+	// Writing to a closed terminal must not kill the supervisor; the SIGHUP that follows stops it cleanly.
+	// Use Notify, because children would inherit signal.Ignore.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	return supervisor.Run(ctx, supervisor.Options{
-		Manifest: m, StateDir: o.stateDir(m), BinDir: bin, Environ: o.environ, NoRestart: o.noRestart, Clean: o.clean, SkipGrace: hurry,
+		Manifest: m, StateDir: o.stateDir(m), BinDir: bin, Environ: o.environ, NoRestart: o.noRestart, Clean: o.clean, SkipGrace: skipGrace,
 		Ready: func(url string) {
 			fmt.Fprintf(c.OutOrStdout(), "ready %s\nopen that address in a browser, and see the functions live; Ctrl-C ends all\n", url)
 		}, Log: log,
 	})
 }
 
-// level of our own log lines.
-func level(environ []string) slog.Level {
+// logLevel returns the level that LOG_LEVEL sets for the supervisor's own log.
+func logLevel(environ []string) slog.Level {
 	var l slog.Level
 	for _, line := range environ {
 		if v, ok := strings.CutPrefix(line, "LOG_LEVEL="); ok {
-			_ = l.UnmarshalText([]byte(v)) // unknown: info
+			_ = l.UnmarshalText([]byte(v)) // an unknown level means info
 		}
 	}
 	return l

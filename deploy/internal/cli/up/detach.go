@@ -22,7 +22,7 @@ const (
 )
 
 // startDetached runs `up` again in the background, and shows its output until it has printed its addresses.
-func (o *options) startDetached(c *cobra.Command, command []string, sessions registry, folder string) error {
+func (o *options) startDetached(c *cobra.Command, command []string, sessions registry, projectDir string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("finding this program: %w", err)
@@ -30,14 +30,14 @@ func (o *options) startDetached(c *cobra.Command, command []string, sessions reg
 	if err := sessions.create(); err != nil {
 		return fmt.Errorf("creating the log's directory: %w; XDG_STATE_HOME can name another place", err)
 	}
-	log, err := os.OpenFile(sessions.logPath(folder), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	log, err := os.OpenFile(sessions.logPath(projectDir), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return fmt.Errorf("opening the log: %w", err)
 	}
 	defer log.Close()
 	stopShowing := showLog(c.Context(), log.Name(), c.OutOrStdout())
 	child := exec.CommandContext(context.WithoutCancel(c.Context()), self, o.backgroundArgs(command)...) //nolint:gosec // this program
-	child.Env, child.Stdout, child.Stderr, child.SysProcAttr = o.environ, log, log, detached()
+	child.Env, child.Stdout, child.Stderr, child.SysProcAttr = o.environ, log, log, detachedProcAttr()
 	err = startAndAwaitReady(c.Context(), child, sessions)
 	stopShowing()
 	if err != nil {
@@ -65,12 +65,12 @@ func startAndAwaitReady(ctx context.Context, child *exec.Cmd, sessions registry)
 		return fmt.Errorf("starting the background process: %w", err)
 	}
 	exited := make(chan struct{})
-	go func() { // lives no longer than this command
+	go func() { // ends with this command at the latest
 		defer close(exited)
-		_ = child.Wait() // its output says why
+		_ = child.Wait() // its output has the reason
 	}()
 	for !sessions.isReady(child.Process.Pid) {
-		if !notify.Pause(ctx, askAgain) {
+		if !notify.Pause(ctx, pollInterval) {
 			_ = child.Process.Signal(syscall.SIGTERM) // fails only if it has exited
 			<-exited
 		}
@@ -91,7 +91,7 @@ func showLog(ctx context.Context, path string, to io.Writer) (stop func()) {
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var copying sync.WaitGroup
-	copying.Go(func() { follow(ctx, path, offset, func(line string) { fmt.Fprintln(to, line) }) })
+	copying.Go(func() { followLog(ctx, path, offset, func(line string) { fmt.Fprintln(to, line) }) })
 	return func() {
 		cancel()
 		copying.Wait()

@@ -14,11 +14,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// detached gives a program a session of its own: no Ctrl-C and no closed terminal reaches it.
-func detached() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
+// detachedProcAttr starts a process in its own session, so that neither Ctrl-C nor closing the terminal
+// affects it.
+func detachedProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
-// lock takes the lock of a file, and waits for it.
-func lock(ctx context.Context, path string) (release func(), err error) {
+// lockFile takes an exclusive lock on a file, waiting until ctx is done.
+func lockFile(ctx context.Context, path string) (release func(), err error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("opening a lock: %w", err)
@@ -28,21 +29,22 @@ func lock(ctx context.Context, path string) (release func(), err error) {
 		if err == nil {
 			return func() { file.Close() }, nil
 		}
-		if !errors.Is(err, unix.EWOULDBLOCK) || !notify.Pause(ctx, askAgain) {
+		if !errors.Is(err, unix.EWOULDBLOCK) || !notify.Pause(ctx, pollInterval) {
 			file.Close()
 			return nil, fmt.Errorf("waiting for the lock %s: %w", path, errors.Join(ctx.Err(), err))
 		}
 	}
 }
 
-// holdFile takes a POSIX lock on the file. The lock lasts until the file is closed or this process exits.
-func holdFile(file *os.File) error {
+// setOwnerLock takes a POSIX lock on the file, whose holder other processes can look up. The lock lasts until
+// the file is closed or this process exits.
+func setOwnerLock(file *os.File) error {
 	return unix.FcntlFlock(file.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
 }
 
-// holderOf reports whether another process holds the lock of holdFile, and which. The pid is 0 if that process is in
-// another PID namespace.
-func holderOf(file *os.File) (pid int, held bool) {
+// lockOwner reports whether another process holds the lock of setOwnerLock, and which. The pid is 0 if that
+// process is in another PID namespace.
+func lockOwner(file *os.File) (pid int, held bool) {
 	lock := unix.Flock_t{Type: unix.F_RDLCK}
 	if err := unix.FcntlFlock(file.Fd(), unix.F_GETLK, &lock); err != nil || lock.Type == unix.F_UNLCK {
 		return 0, false

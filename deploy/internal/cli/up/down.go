@@ -26,7 +26,7 @@ Other folders keep running. Pending async calls are kept for the next ` + "`slim
 		Example: "  slimfaas up -d\n  slimfaas down",
 		Args:    cli.Words(0, 0, ""), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {
-			folder, err := os.Getwd()
+			projectDir, err := os.Getwd()
 			if err != nil {
 				return fmt.Errorf("finding this folder: %w", err)
 			}
@@ -34,13 +34,13 @@ Other folders keep running. Pending async calls are kept for the next ` + "`slim
 			if err != nil {
 				return err
 			}
-			return down(c.Context(), sessions, statedir.Canonical(folder), c.OutOrStdout())
+			return stopProjectSessions(c.Context(), sessions, statedir.Canonical(projectDir), c.OutOrStdout())
 		},
 	}
 }
 
-func down(ctx context.Context, sessions registry, folder string, out io.Writer) error {
-	all, err := sessions.running()
+func stopProjectSessions(ctx context.Context, sessions registry, projectDir string, out io.Writer) error {
+	all, err := sessions.listRunning()
 	if err != nil {
 		return err
 	}
@@ -48,8 +48,8 @@ func down(ctx context.Context, sessions registry, folder string, out io.Writer) 
 	stopped := false
 	for _, s := range all {
 		defer s.file.Close()
-		if s.Folder != folder && s.WorkingDir != folder {
-			others = append(others, s.Folder)
+		if s.ProjectDir != projectDir && s.WorkingDir != projectDir {
+			others = append(others, s.ProjectDir)
 			continue
 		}
 		if err := s.stop(ctx, out); err != nil {
@@ -82,7 +82,7 @@ func (s runningSession) stop(ctx context.Context, out io.Writer) error {
 		return fmt.Errorf("stopping `slimfaas up` (pid %d): %w", s.pid, err)
 	}
 	for !s.hasExited() {
-		if !notify.Pause(ctx, askAgain) {
+		if !notify.Pause(ctx, pollInterval) {
 			return fmt.Errorf("no longer waiting; the shutdown continues: %w", ctx.Err())
 		}
 	}

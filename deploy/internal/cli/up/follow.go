@@ -15,14 +15,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// readAgain is the pause between two looks at a log.
-const readAgain = 200 * time.Millisecond
+// logPollInterval is the pause between checks of a log for new output.
+const logPollInterval = 200 * time.Millisecond
 
-// note is a line that the supervisor writes into a log: when a process started and how it ended.
-var note = regexp.MustCompile(`^--- \d{4}-\d\d-\d\dT[\d:.]+Z `)
+// supervisorNote matches the lines that the supervisor adds to a log when a process starts or exits.
+var supervisorNote = regexp.MustCompile(`^--- \d{4}-\d\d-\d\dT[\d:.]+Z `)
 
-// sizes of the logs in a folder, by name: what is there already was printed before.
-func sizes(dir string) map[string]int64 {
+// logSizes returns the sizes of the logs in dir, by file name. Their current content is from earlier
+// sessions.
+func logSizes(dir string) map[string]int64 {
 	all := map[string]int64{}
 	entries, _ := os.ReadDir(dir) // a new stack has none
 	for _, entry := range entries {
@@ -33,78 +34,79 @@ func sizes(dir string) map[string]int64 {
 	return all
 }
 
-// follow gives each line that is written to a log behind from, until ctx ends and all is read. The log need not be there yet, and may be rotated.
-func follow(ctx context.Context, path string, from int64, line func(string)) {
+// followLog calls onLine for each line of a log after offset, except the supervisor's notes. Once ctx is
+// done, it reads to the end and returns. The log need not exist yet, and may be rotated.
+func followLog(ctx context.Context, path string, offset int64, onLine func(string)) {
 	var file *os.File
 	var lines *bufio.Reader
 	defer func() { file.Close() }()
-	part := ""
+	partial := ""
 	for {
-		last := ctx.Err() != nil // asked before reading
+		finalPass := ctx.Err() != nil // checked before reading, so that no output is missed
 		if file == nil {
 			if opened, err := os.Open(path); err == nil {
-				_, _ = opened.Seek(from, io.SeekStart) // a log can be read anywhere
-				file, lines, from = opened, bufio.NewReader(opened), 0
+				_, _ = opened.Seek(offset, io.SeekStart) // cannot fail for a regular file
+				file, lines, offset = opened, bufio.NewReader(opened), 0
 			}
 		}
 		replaced := file != nil && isReplaced(file, path)
 		for file != nil {
 			text, err := lines.ReadString('\n')
-			part += text
+			partial += text
 			if err != nil {
 				break
 			}
-			if !note.MatchString(part) {
-				line(strings.TrimRight(part, "\r\n"))
+			if !supervisorNote.MatchString(partial) {
+				onLine(strings.TrimRight(partial, "\r\n"))
 			}
-			part = ""
+			partial = ""
 		}
 		if replaced {
 			file.Close()
 			file = nil
 			continue
 		}
-		if last {
-			if part != "" && !note.MatchString(part) {
-				line(part)
+		if finalPass {
+			if partial != "" && !supervisorNote.MatchString(partial) {
+				onLine(partial)
 			}
 			return
 		}
-		notify.Pause(ctx, readAgain)
+		notify.Pause(ctx, logPollInterval)
 	}
 }
 
-// isReplaced says whether another file has the name now.
+// isReplaced reports whether path now refers to another file, as after a rotation.
 func isReplaced(file *os.File, path string) bool {
-	now, err := os.Stat(path)
+	current, err := os.Stat(path)
 	if err != nil {
 		return false
 	}
 	old, err := file.Stat()
-	return err == nil && !os.SameFile(old, now)
+	return err == nil && !os.SameFile(old, current)
 }
 
-// logOf is the log of a replica or of a helper.
-func logOf(state, name string) string { return filepath.Join(state, "logs", name+".log") }
+// logPath returns the log file of a replica or process.
+func logPath(stateDir, name string) string { return filepath.Join(stateDir, "logs", name+".log") }
 
 // logFollower follows logs of a stack from the moment it is created until it is closed.
 type logFollower struct {
-	state   string
-	offsets map[string]int64
-	stop    func()
-	start   func(path string, offset int64, line func(string))
-	work    sync.WaitGroup
+	stateDir string
+	offsets  map[string]int64
+	stop     func()
+	start    func(path string, offset int64, line func(string))
+	work     sync.WaitGroup
 
 	mu       sync.Mutex
 	followed []string // paths
 }
 
 // newLogFollower returns a follower that outlives ctx: applications still print while they shut down.
-func newLogFollower(ctx context.Context, state string) *logFollower {
+func newLogFollower(ctx context.Context, stateDir string) *logFollower {
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
-	f := &logFollower{state: state, offsets: sizes(filepath.Join(state, "logs")), stop: stop}
+	f := &logFollower{stateDir: stateDir, offsets: logSizes(filepath.Join(stateDir, "logs")), stop: stop}
 	f.start = func(path string, offset int64, line func(string)) {
-		f.work.Go(func() { follow(ctx, path, offset, line) })
+		f.work.Go(func() { followLog(ctx, path, offset, line) })
 	}
 	return f
 }
@@ -113,7 +115,7 @@ func newLogFollower(ctx context.Context, state string) *logFollower {
 func (f *logFollower) add(name string, line func(string)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if path := logOf(f.state, name); !slices.Contains(f.followed, path) {
+	if path := logPath(f.stateDir, name); !slices.Contains(f.followed, path) {
 		f.followed = append(f.followed, path)
 		f.start(path, f.offsets[filepath.Base(path)], line)
 	}

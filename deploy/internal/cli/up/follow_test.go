@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// TestALogIsReadOn from where it was, over its rotation and to its end. Notes of the supervisor are left out.
-func TestALogIsReadOn(t *testing.T) {
+func TestFollowLogResumesAtOffsetAndSurvivesRotation(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "fn-shop-0.log")
 	write := func(text string) {
@@ -24,14 +23,14 @@ func TestALogIsReadOn(t *testing.T) {
 		}
 	}
 	write("before\n")
-	from := sizes(filepath.Dir(path))[filepath.Base(path)]
+	from := logSizes(filepath.Dir(path))[filepath.Base(path)]
 	ctx, cancel := context.WithCancel(t.Context())
 	lines, done := make(chan string, 10), make(chan struct{})
 	go func() {
 		defer close(done)
-		follow(ctx, path, from, func(line string) { lines <- line })
+		followLog(ctx, path, from, func(line string) { lines <- line })
 	}()
-	next := func(want string) {
+	expectLine := func(want string) {
 		t.Helper()
 		select {
 		case line := <-lines:
@@ -43,25 +42,24 @@ func TestALogIsReadOn(t *testing.T) {
 		}
 	}
 	write("--- 2026-01-02T03:04:05.678Z started, pid 5\none\ntw")
-	next("one")
+	expectLine("one")
 	write("o\n")
-	next("two")
+	expectLine("two")
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
 	}
 	write("three\nfour")
-	next("three")
+	expectLine("three")
 	cancel()
 	<-done
-	next("four")
+	expectLine("four")
 }
 
-// TestTimesForPeople of the words about sleep.
-func TestTimesForPeople(t *testing.T) {
+func TestDescribeIdleTimeout(t *testing.T) {
 	t.Parallel()
 	var got []string
 	for _, seconds := range []int{0, 1, 10, 60, 300} {
-		got = append(got, quiet(seconds))
+		got = append(got, describeIdleTimeout(seconds))
 	}
 	if want := []string{"after each call", "after a quiet second", "after 10 quiet seconds", "after a quiet minute", "after 5 quiet minutes"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)

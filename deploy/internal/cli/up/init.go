@@ -10,20 +10,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// NewInit makes the command that writes the manifest of a folder, and runs nothing.
+// NewInit returns the command that writes a manifest for the working directory without running it.
 func NewInit(environ []string) *cobra.Command {
 	return &cobra.Command{
 		Use: "init [-- COMMAND…]", Aliases: []string{"new"}, Short: "Write a manifest for the web application in this folder",
 		Long: "Write " + local.DefaultFile + " for the web application in this folder. `slimfaas up` then runs what the file says.", GroupID: cli.System,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) error {
-			folder, err := os.Getwd()
+			dir, err := os.Getwd()
 			if err != nil {
 				return fmt.Errorf("finding this folder: %w", err)
 			}
-			a, err := look("", folder, args, environ)
+			a, err := detectApplication("", dir, args, environ)
 			if err == nil {
-				err = save(folder, a)
+				err = saveManifest(dir, a)
 			}
 			if err == nil {
 				fmt.Fprintf(c.OutOrStdout(), "wrote %s; `slimfaas up` runs what it says\n", local.DefaultFile)

@@ -7,60 +7,62 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// startsWithin is how long a start may take before people want to know what it waits for.
-const startsWithin = 5 * time.Second
+// slowStartAfter is how long a replica may have a startup problem before the user is told about it.
+const slowStartAfter = 5 * time.Second
 
-// life is what was told of a function.
-type life struct {
+// statusTracker turns the published states of one function into messages for the user, without repeating any.
+type statusTracker struct {
 	wanted   int
 	awake    bool
-	troubles map[string]trouble // of replicas
+	problems map[string]replicaProblem // by replica name
 }
 
-// trouble is why a replica does not answer.
-type trouble struct {
-	text  string
-	since time.Time
-	told  bool
+// replicaProblem is the reason why a replica is not ready.
+type replicaProblem struct {
+	text     string
+	since    time.Time
+	reported bool
 }
 
-// see says what is new about a function.
-func (l *life) see(now *wire.LocalWorkload, at time.Time) (all []string) {
-	awake := slices.ContainsFunc(now.Replicas, func(r wire.LocalReplica) bool { return r.State == wire.LocalReady })
-	troubles := map[string]trouble{}
-	for _, r := range now.Replicas {
-		before, had := l.troubles[r.Name]
+// update records a new state, and returns messages about what has changed. Each one continues a sentence that
+// starts with the function's name.
+func (tracker *statusTracker) update(workload *wire.LocalWorkload, now time.Time) (messages []string) {
+	awake := slices.ContainsFunc(workload.Replicas, func(r wire.LocalReplica) bool { return r.State == wire.LocalReady })
+	problems := map[string]replicaProblem{}
+	for _, r := range workload.Replicas {
+		before, had := tracker.problems[r.Name]
 		switch {
 		case r.State == wire.LocalBackoff:
 			if before.text != r.Detail {
-				all = append(all, "is down: "+r.Detail)
+				messages = append(messages, "is down: "+r.Detail)
 			}
-			troubles[r.Name] = trouble{text: r.Detail, told: true}
+			problems[r.Name] = replicaProblem{text: r.Detail, reported: true}
 		case (r.State == wire.LocalStarting || r.State == wire.LocalNotReady) && r.Detail != "":
 			if !had || before.text != r.Detail {
-				before = trouble{text: r.Detail, since: at}
+				before = replicaProblem{text: r.Detail, since: now}
 			}
-			troubles[r.Name] = before
+			problems[r.Name] = before
 		}
 	}
 	switch {
-	case awake && !l.awake:
-		all = append(all, "is awake")
-	case now.Wanted == 0 && l.wanted > 0 && !now.Restarting:
-		all = append(all, "sleeps, and wakes with its next call")
+	case awake && !tracker.awake:
+		messages = append(messages, "is awake")
+	case workload.Wanted == 0 && tracker.wanted > 0 && !workload.Restarting:
+		messages = append(messages, "sleeps, and wakes with its next call")
 	}
-	l.wanted, l.awake, l.troubles = now.Wanted, awake, troubles
-	return all
+	tracker.wanted, tracker.awake, tracker.problems = workload.Wanted, awake, problems
+	return messages
 }
 
-// late says what replicas have been waiting for too long.
-func (l *life) late(at time.Time) (all []string) {
-	for name, t := range l.troubles {
-		if !t.told && at.Sub(t.since) >= startsWithin {
-			t.told = true
-			l.troubles[name] = t
-			all = append(all, "is not ready yet: "+t.text)
+// overdueMessages returns a message for each problem that has lasted for slowStartAfter and has not been
+// reported yet.
+func (tracker *statusTracker) overdueMessages(now time.Time) (messages []string) {
+	for name, t := range tracker.problems {
+		if !t.reported && now.Sub(t.since) >= slowStartAfter {
+			t.reported = true
+			tracker.problems[name] = t
+			messages = append(messages, "is not ready yet: "+t.text)
 		}
 	}
-	return all
+	return messages
 }

@@ -8,10 +8,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// TestWhatIsToldOfAFunction: what it does, why it does not, and nothing twice.
-func TestWhatIsToldOfAFunction(t *testing.T) {
+func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
 	t.Parallel()
-	l := &life{}
+	tracker := &statusTracker{}
 	begin := time.Now()
 	replica := func(state, detail string) []wire.LocalReplica {
 		return []wire.LocalReplica{{Name: "fn-shop-0", State: state, Detail: detail}}
@@ -37,7 +36,7 @@ func TestWhatIsToldOfAFunction(t *testing.T) {
 		{15, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
 	} {
 		at := begin.Add(c.after * time.Second)
-		got := append(l.late(at), l.see(&wire.LocalWorkload{Name: "shop", Wanted: c.wanted, Replicas: c.replicas}, at)...)
+		got := append(tracker.overdueMessages(at), tracker.update(&wire.LocalWorkload{Name: "shop", Wanted: c.wanted, Replicas: c.replicas}, at)...)
 		if !slices.Equal(got, c.want) {
 			t.Errorf("after %d s: %q, want %q", c.after, got, c.want)
 		}
@@ -46,8 +45,8 @@ func TestWhatIsToldOfAFunction(t *testing.T) {
 
 func TestRestartIsNotReportedAsSleep(t *testing.T) {
 	t.Parallel()
-	l := &life{wanted: 1}
-	if got := l.see(&wire.LocalWorkload{Restarting: true}, time.Now()); len(got) > 0 {
+	tracker := &statusTracker{wanted: 1}
+	if got := tracker.update(&wire.LocalWorkload{Restarting: true}, time.Now()); len(got) > 0 {
 		t.Errorf("a restart is reported as %q", got)
 	}
 }

@@ -10,13 +10,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// look says how the application in a folder starts. A program that is not there is told at once: no later start would find it.
-func look(name, folder string, argv, environ []string) (*application, error) {
-	detected, err := detect.DetectNamed(name, folder, argv, environ)
+// detectApplication generates the manifest for the project in dir. It fails if a command's program is
+// missing, because every start would fail.
+func detectApplication(name, dir string, argv, environ []string) (*application, error) {
+	detected, err := detect.DetectNamed(name, dir, argv, environ)
 	if err != nil {
 		return nil, program.Misusef("%w", err)
 	}
-	m, err := manifest.ReadText(filepath.Join(folder, local.DefaultFile), detected.Manifest, manifest.NewVariables(environ))
+	m, err := manifest.ReadText(filepath.Join(dir, local.DefaultFile), detected.Manifest, manifest.NewVariables(environ))
 	if err != nil {
 		return nil, err
 	}
@@ -25,9 +26,9 @@ func look(name, folder string, argv, environ []string) (*application, error) {
 			return nil, err
 		}
 	}
-	a := &application{manifest: m, text: detected.Manifest, found: map[string]found{}}
+	a := &application{manifest: m, generated: detected.Manifest, origins: map[string]commandOrigin{}}
 	for _, f := range detected.Functions {
-		a.found[f.Name] = found{f.Command, f.Evidence}
+		a.origins[f.Name] = commandOrigin{f.Command, f.Evidence}
 	}
 	return a, nil
 }

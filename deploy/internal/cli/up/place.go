@@ -11,39 +11,39 @@ import (
 	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
 )
 
-// place is the stack that a folder belongs to.
-type place struct {
-	state  string             // its state directory
-	shared bool               // with other folders
-	stack  *manifest.Manifest // without anything that runs in it
+// stackLocation identifies the stack that a project runs in.
+type stackLocation struct {
+	stateDir string
+	shared   bool               // other projects use it too
+	settings *manifest.Manifest // without functions, jobs and processes
 }
 
-// place finds the stack of a folder. All folders share one, but for those whose manifest says something about the stack, and those that have the
-// data of one already.
-func (o *options) place(m *manifest.Manifest) (place, error) {
+// locateStack chooses the stack for a project. All projects share one, except those whose manifest configures
+// the stack, and those that already have state in their own directory.
+func (o *options) locateStack(m *manifest.Manifest) (stackLocation, error) {
 	dir, err := statedir.Root(o.environ)
 	if err != nil {
-		return place{}, err
+		return stackLocation{}, err
 	}
 	stack := *m
 	stack.Functions, stack.Jobs, stack.Processes, stack.Warnings, stack.Broken = nil, nil, nil, nil, nil
-	p := place{state: statedir.Dedicated(dir, m.Dir), stack: &stack}
-	here := m.State.Directory
+	p := stackLocation{stateDir: statedir.Dedicated(dir, m.Dir), settings: &stack}
+	projectState := m.State.Directory
 	if !m.Says.State {
-		here = filepath.Join(m.Dir, ".slimfaas", "local") // where `make run` has it
-		if !isDir(here) {
-			here = m.State.Directory // and `slimfaas local up`
+		projectState = filepath.Join(m.Dir, ".slimfaas", "local") // used by `make run`
+		if !isDir(projectState) {
+			projectState = m.State.Directory // used by `slimfaas local up`
 		}
 	}
 	switch {
-	case m.Says.State || isDir(here):
-		p.state = here
+	case m.Says.State || isDir(projectState):
+		p.stateDir = projectState
 	case !m.Says.Any:
-		p.state, p.shared = statedir.Shared(dir), true
+		p.stateDir, p.shared = statedir.Shared(dir), true
 		stack.Name = "slimfaas"
 	}
 	if !m.Says.Nodes {
-		stack.Cluster.Nodes, err = nodes(p.state)
+		stack.Cluster.Nodes, err = countQueueNodes(p.stateDir)
 	}
 	return p, err
 }
@@ -53,15 +53,15 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// nodes is how many queue nodes have written the data of a state directory; one where there is none.
-func nodes(state string) (int, error) {
-	written, err := filepath.Glob(filepath.Join(state, "queue-[0-9]*", "*"))
+// countQueueNodes returns how many queue nodes have data in a state directory, or 1 if none has.
+func countQueueNodes(stateDir string) (int, error) {
+	dataFiles, err := filepath.Glob(filepath.Join(stateDir, "queue-[0-9]*", "*"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return 0, fmt.Errorf("looking for data in %s: %w", state, err)
+		return 0, fmt.Errorf("looking for data in %s: %w", stateDir, err)
 	}
-	of := map[string]bool{}
-	for _, name := range written {
-		of[filepath.Dir(name)] = true
+	nodeDirs := map[string]bool{}
+	for _, name := range dataFiles {
+		nodeDirs[filepath.Dir(name)] = true
 	}
-	return max(1, len(of)), nil
+	return max(1, len(nodeDirs)), nil
 }

@@ -7,46 +7,47 @@ import (
 	"sync"
 )
 
-// printer writes whole lines from several at a time.
+// printer writes whole lines. It is safe for concurrent use.
 type printer struct {
-	mu    sync.Mutex
-	to    io.Writer
-	width int // of the names before what functions print; 0: there is one, which needs no name
+	mu          sync.Mutex
+	to          io.Writer
+	prefixWidth int // of the name before each output line; 0 means no prefix
 }
 
 func newPrinter(to io.Writer) *printer { return &printer{to: to} }
 
-// say is a line of ours.
-func (p *printer) say(format string, values ...any) {
+// printf prints a message of SlimFaas itself.
+func (p *printer) printf(format string, values ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	fmt.Fprintf(p.to, format+"\n", values...)
 }
 
-// printed is a line that a program has printed.
-func (p *printer) printed(name, line string) {
+// printOutput prints a line of output from the named function or process.
+func (p *printer) printOutput(name, line string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.width > 0 {
-		fmt.Fprintf(p.to, "%-*s | ", p.width, name)
+	if p.prefixWidth > 0 {
+		fmt.Fprintf(p.to, "%-*s | ", p.prefixWidth, name)
 	}
 	fmt.Fprintln(p.to, line)
 }
 
-// names sets what stands before lines.
-func (p *printer) names(all []string) {
+// setNames sets the names whose output will be printed. If there are several, each line is prefixed with its
+// name.
+func (p *printer) setNames(all []string) {
 	if len(all) < 2 {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, name := range all {
-		p.width = max(p.width, len(name))
+		p.prefixWidth = max(p.prefixWidth, len(name))
 	}
 }
 
-// quiet says how long a function has to be without a call before it sleeps.
-func quiet(seconds int) string {
+// describeIdleTimeout returns a phrase such as "after 5 quiet minutes" that completes "it sleeps".
+func describeIdleTimeout(seconds int) string {
 	switch {
 	case seconds == 0:
 		return "after each call"
@@ -60,19 +61,19 @@ func quiet(seconds int) string {
 	return fmt.Sprintf("after %d quiet seconds", seconds)
 }
 
-// written is a command as somebody has written it.
-func written(argv []string) string {
+// formatCommand returns a command as the user wrote it, without an added `sh -c`.
+func formatCommand(argv []string) string {
 	if len(argv) == 3 && argv[0] == "sh" && argv[1] == "-c" {
 		return argv[2]
 	}
 	return strings.Join(argv, " ")
 }
 
-// short is a command for people.
-func short(command string) string {
+// abbreviate shortens a command to one line of at most 80 characters.
+func abbreviate(command string) string {
 	command = strings.Join(strings.Fields(command), " ")
-	if letters := []rune(command); len(letters) > 80 {
-		return string(letters[:79]) + "…"
+	if runes := []rune(command); len(runes) > 80 {
+		return string(runes[:79]) + "…"
 	}
 	return command
 }

@@ -23,8 +23,8 @@ const (
 
 // sessionRecord is the content of a session's file.
 type sessionRecord struct {
-	Folder     string `json:"folder"`        // of the manifest or the application
-	WorkingDir string `json:"workingDir"`    // differs from Folder with -f
+	ProjectDir string `json:"folder"`        // of the manifest or the application
+	WorkingDir string `json:"workingDir"`    // differs from ProjectDir with -f
 	Log        string `json:"log,omitempty"` // where a detached session writes its output
 }
 
@@ -39,9 +39,9 @@ func (r registry) path(pid int, ext string) string {
 	return filepath.Join(string(r), strconv.Itoa(pid)+ext)
 }
 
-// logPath returns the file to which the detached sessions of a folder write.
-func (r registry) logPath(folder string) string {
-	return statedir.Dedicated(string(r), folder) + ".log"
+// logPath returns the file to which the detached sessions of a project write.
+func (r registry) logPath(projectDir string) string {
+	return statedir.Dedicated(string(r), projectDir) + ".log"
 }
 
 // isReady reports whether the session with this pid has printed its addresses.
@@ -51,7 +51,7 @@ func (r registry) isReady(pid int) bool {
 		return false
 	}
 	defer file.Close()
-	holder, _ := holderOf(file)
+	holder, _ := lockOwner(file)
 	return holder == pid
 }
 
@@ -70,7 +70,7 @@ func (r registry) register(record sessionRecord) (*registration, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = errors.Join(holdFile(file), json.NewEncoder(file).Encode(record))
+	err = errors.Join(setOwnerLock(file), json.NewEncoder(file).Encode(record))
 	if err == nil {
 		err = os.Rename(file.Name(), r.path(os.Getpid(), startingExt))
 	}
@@ -81,7 +81,8 @@ func (r registry) register(record sessionRecord) (*registration, error) {
 }
 
 func (e *registration) markReady() {
-	_ = os.Rename(e.registry.path(os.Getpid(), startingExt), e.registry.path(os.Getpid(), readyExt)) // fails only if the state was deleted
+	// The rename fails only if the state directory was deleted.
+	_ = os.Rename(e.registry.path(os.Getpid(), startingExt), e.registry.path(os.Getpid(), readyExt))
 }
 
 func (e *registration) remove() {
@@ -99,12 +100,12 @@ type runningSession struct {
 }
 
 func (s runningSession) hasExited() bool {
-	_, held := holderOf(s.file)
+	_, held := lockOwner(s.file)
 	return !held
 }
 
-// running lists the sessions that are running, and removes the files of those that were killed.
-func (r registry) running() ([]runningSession, error) {
+// listRunning lists the sessions that are running, and removes the files of those that were killed.
+func (r registry) listRunning() ([]runningSession, error) {
 	entries, err := os.ReadDir(string(r))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("listing the running folders: %w", err)
@@ -118,7 +119,7 @@ func (r registry) running() ([]runningSession, error) {
 		if err != nil {
 			continue // it has just exited
 		}
-		pid, held := holderOf(file)
+		pid, held := lockOwner(file)
 		s := runningSession{pid: pid, file: file}
 		if pid > 0 && json.NewDecoder(file).Decode(&s.sessionRecord) == nil {
 			sessions = append(sessions, s)

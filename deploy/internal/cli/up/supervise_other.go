@@ -11,20 +11,20 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var errSystem = errors.New("`slimfaas up` runs on Linux and macOS; `make up` starts SlimFaas in containers here")
+var errUnsupportedOS = errors.New("`slimfaas up` runs on Linux and macOS; `make up` starts SlimFaas in containers here")
 
-// NewSupervisor needs what the local stack needs.
+// NewSupervisor returns a command that always fails, because a local stack needs Linux or macOS.
 func NewSupervisor([]string) *cobra.Command {
 	return &cobra.Command{
-		Use: Supervise, Short: "Run SlimFaas for those who join it; `slimfaas up` starts this", Hidden: true,
-		RunE: func(*cobra.Command, []string) error { return errSystem },
+		Use: SuperviseCommand, Short: "Run SlimFaas for those who join it; `slimfaas up` starts this", Hidden: true,
+		RunE: func(*cobra.Command, []string) error { return errUnsupportedOS },
 	}
 }
 
-func detached() *syscall.SysProcAttr { return nil }
+func detachedProcAttr() *syscall.SysProcAttr { return nil }
 
-func lock(context.Context, string) (release func(), err error) { return nil, errSystem }
+func lockFile(context.Context, string) (release func(), err error) { return nil, errUnsupportedOS }
 
-func holdFile(*os.File) error { return errSystem }
+func setOwnerLock(*os.File) error { return errUnsupportedOS }
 
-func holderOf(*os.File) (pid int, held bool) { return 0, false }
+func lockOwner(*os.File) (pid int, held bool) { return 0, false }

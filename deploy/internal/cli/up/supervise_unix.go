@@ -18,33 +18,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// NewSupervisor makes the hidden command that runs a stack in the background for those who join it. Its words are the state directory and the
-// stack's settings.
+// NewSupervisor returns the hidden command that runs a stack in the background for `slimfaas up`. Its
+// arguments are the state directory and the stack's settings as JSON.
 func NewSupervisor(environ []string) *cobra.Command {
 	return &cobra.Command{
-		Use: Supervise + " STATE SETTINGS", Short: "Run SlimFaas for those who join it; `slimfaas up` starts this", Hidden: true,
+		Use: SuperviseCommand + " STATE SETTINGS", Short: "Run SlimFaas for those who join it; `slimfaas up` starts this", Hidden: true,
 		Args: cli.Words(2, 2, "`slimfaas up` starts this"),
 		RunE: func(c *cobra.Command, args []string) error {
 			var m manifest.Manifest
 			if err := json.Unmarshal([]byte(args[1]), &m); err != nil {
 				return fmt.Errorf("reading the settings: %w", err)
 			}
-			environ := fromHere(environ)
-			if err := os.Chdir(args[0]); err != nil { // the folder where it was started may go
+			environ := withAbsoluteFileVars(environ)
+			if err := os.Chdir(args[0]); err != nil { // the project's directory may be deleted
 				return fmt.Errorf("going to the state directory: %w", err)
 			}
-			ctx, hurry, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
+			ctx, skipGrace, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			return supervisor.Run(ctx, supervisor.Options{
-				Manifest: &m, StateDir: args[0], Environ: environ, AcceptClients: true, SkipGrace: hurry, Ready: func(string) {},
+				Manifest: &m, StateDir: args[0], Environ: environ, AcceptClients: true, SkipGrace: skipGrace, Ready: func(string) {},
 				Log: slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil)),
 			})
 		},
 	}
 }
 
-// fromHere makes the paths in the variables …_FILE of our programs absolute: the supervisor goes to another folder.
-func fromHere(environ []string) []string {
+// withAbsoluteFileVars returns environ with the paths in *_FILE variables made absolute, because the
+// supervisor changes its working directory.
+func withAbsoluteFileVars(environ []string) []string {
 	out := make([]string, len(environ))
 	for i, line := range environ {
 		name, value, _ := strings.Cut(line, "=")

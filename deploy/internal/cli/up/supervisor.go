@@ -20,113 +20,115 @@ import (
 )
 
 const (
-	// askAgain is the pause between two looks at a supervisor that begins or ends.
-	askAgain = 20 * time.Millisecond
-	// answersWithin is how long a supervisor may take to answer. One before it may take forty seconds to end.
-	answersWithin = time.Minute
-	// askWithin bounds one question.
-	askWithin = 5 * time.Second
+	// pollInterval is the pause between checks while waiting for another process to start or stop.
+	pollInterval = 20 * time.Millisecond
+	// supervisorStartTimeout is how long a new supervisor may take to respond. Its predecessor may need 40 s
+	// to stop.
+	supervisorStartTimeout = time.Minute
+	// statusTimeout limits one status request.
+	statusTimeout = 5 * time.Second
 
-	logFile = "supervisor.log"
+	supervisorLog = "supervisor.log"
 )
 
-// Supervise is the name of the hidden command that is a supervisor.
-const Supervise = "supervise"
+// SuperviseCommand is the name of the hidden command that runs a supervisor.
+const SuperviseCommand = "supervise"
 
-// supervisor finds the supervisor of a place, or starts one. Of several callers at a time one starts it.
-func (p place) supervisor(ctx context.Context, environ []string) (*localapi.Client, error) {
-	ctx, cancel := context.WithTimeout(ctx, answersWithin)
+// connectOrStart returns a client for the stack's supervisor, and starts the supervisor if necessary. A file
+// lock ensures that only one of several concurrent callers starts it.
+func (p stackLocation) connectOrStart(ctx context.Context, environ []string) (*localapi.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, supervisorStartTimeout)
 	defer cancel()
-	if err := os.MkdirAll(p.state, 0o700); err != nil {
+	if err := os.MkdirAll(p.stateDir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the state directory: %w; XDG_STATE_HOME can name another place", err)
 	}
-	release, err := lock(ctx, filepath.Join(p.state, "start.lock"))
+	release, err := lockFile(ctx, filepath.Join(p.stateDir, "start.lock"))
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	if client := p.answers(ctx); client != nil {
+	if client := p.tryConnect(ctx); client != nil {
 		return client, nil
 	}
-	ended, stop, err := p.start(ctx, environ)
+	exited, stop, err := p.startSupervisor(ctx, environ)
 	if err != nil {
 		return nil, err
 	}
 	for {
-		if client := p.answers(ctx); client != nil {
+		if client := p.tryConnect(ctx); client != nil {
 			return client, nil
 		}
 		select {
-		case <-ended:
-			return nil, fmt.Errorf("SlimFaas does not start: %s", p.lastWord())
+		case <-exited:
+			return nil, fmt.Errorf("SlimFaas does not start: %s", p.exitReason())
 		default:
 		}
-		if !notify.Pause(ctx, askAgain) {
+		if !notify.Pause(ctx, pollInterval) {
 			stop()
-			return nil, fmt.Errorf("waiting for SlimFaas to start: %w (its log: %s)", ctx.Err(), filepath.Join(p.state, logFile))
+			return nil, fmt.Errorf("waiting for SlimFaas to start: %w (its log: %s)", ctx.Err(), filepath.Join(p.stateDir, supervisorLog))
 		}
 	}
 }
 
-// answers is the supervisor that runs; nil: none does.
-func (p place) answers(ctx context.Context) *localapi.Client {
-	token, err := secret.Read(filepath.Join(p.state, "secrets"), keys.Local)
+// tryConnect returns a client for the running supervisor, or nil if none responds.
+func (p stackLocation) tryConnect(ctx context.Context) *localapi.Client {
+	token, err := secret.Read(filepath.Join(p.stateDir, "secrets"), keys.Local)
 	if err != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	client := localapi.NewClient(p.state, token)
+	client := localapi.NewClient(p.stateDir, token)
 	if _, err := client.Status(ctx); err != nil {
 		return nil
 	}
 	return client
 }
 
-// start begins a supervisor that belongs to no terminal. ended is closed when it has ended, and stop ends one that
-// nobody has joined.
-func (p place) start(ctx context.Context, environ []string) (ended <-chan struct{}, stop func(), err error) {
+// startSupervisor starts a supervisor that is detached from the terminal. exited is closed when it exits.
+// stop terminates it, and is meant for a supervisor that no client has joined.
+func (p stackLocation) startSupervisor(ctx context.Context, environ []string) (exited <-chan struct{}, stop func(), err error) {
 	program, err := os.Executable()
 	if err != nil {
-		return nil, nil, fmt.Errorf("finding my own program: %w", err)
+		return nil, nil, fmt.Errorf("finding own executable: %w", err)
 	}
-	settings, err := json.Marshal(p.stack)
+	settings, err := json.Marshal(p.settings)
 	if err != nil {
 		return nil, nil, fmt.Errorf("encoding the settings of the stack: %w", err)
 	}
-	log, err := os.OpenFile(filepath.Join(p.state, logFile), os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
+	log, err := os.OpenFile(filepath.Join(p.stateDir, supervisorLog), os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, nil, fmt.Errorf("opening the supervisor's log: %w", err)
 	}
 	defer log.Close()
-	c := exec.CommandContext(context.WithoutCancel(ctx), program, Supervise, p.state, string(settings)) //nolint:gosec // this program
-	c.Env, c.Stdout, c.Stderr, c.SysProcAttr = environ, log, log, detached()
+	c := exec.CommandContext(context.WithoutCancel(ctx), program, SuperviseCommand, p.stateDir, string(settings)) //nolint:gosec // this program
+	c.Env, c.Stdout, c.Stderr, c.SysProcAttr = environ, log, log, detachedProcAttr()
 	if err := c.Start(); err != nil {
 		return nil, nil, fmt.Errorf("starting SlimFaas: %w", err)
 	}
 	done := make(chan struct{})
-	go func() { // as long as this program at most
+	go func() { // ends with this program at the latest
 		defer close(done)
-		_ = c.Wait() // its log says why
+		_ = c.Wait() // its log has the reason
 	}()
 	return done, func() {
-		_ = c.Process.Signal(syscall.SIGTERM) // it has ended by itself otherwise
+		_ = c.Process.Signal(syscall.SIGTERM) // fails only if it has exited
 		<-done
 	}, nil
 }
 
-// lastWord of the supervisor's log: why it has ended.
-func (p place) lastWord() string {
-	text, err := os.ReadFile(filepath.Join(p.state, logFile))
+// exitReason returns why the supervisor exited, taken from the last line of its log.
+func (p stackLocation) exitReason() string {
+	text, err := os.ReadFile(filepath.Join(p.stateDir, supervisorLog))
 	if err != nil {
 		return err.Error()
 	}
-	_, reason, found := strings.Cut(printable.LastLine(string(text), 2000), "slimfaas "+Supervise+": ")
+	_, reason, found := strings.Cut(printable.LastLine(string(text), 2000), "slimfaas "+SuperviseCommand+": ")
 	if !found {
 		return "it was killed"
 	}
 	return reason
 }
 
-// errStale: the stack that has the state takes nothing in.
-var errStale = errors.New("a `make run` or `slimfaas local up` of this folder runs: end it with Ctrl-C in its terminal, and then type `slimfaas up` again")
+// errForegroundStack means that the state directory belongs to a stack that does not accept clients.
+var errForegroundStack = errors.New("a `make run` or `slimfaas local up` of this folder runs: end it with Ctrl-C in its terminal, and then type `slimfaas up` again")

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// processTable holds the latest state of this folder's functions and processes.
+// processTable holds the latest state of this project's functions and processes.
 type processTable struct {
 	mu        sync.Mutex
 	functions map[string]*wire.LocalWorkload
@@ -31,8 +31,8 @@ func (t *processTable) setProcess(c *wire.LocalComponent) {
 	t.processes[strings.TrimPrefix(c.Name, processPrefix)] = c.PID
 }
 
-// active reports whether a target is meant to be running. A function in crash back-off is.
-func (t *processTable) active(target wire.LocalRestart) bool {
+// shouldBeRunning reports whether a target is meant to be running. That includes a function in crash backoff.
+func (t *processTable) shouldBeRunning(target wire.LocalRestart) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	w := t.functions[target.Function]

@@ -1,6 +1,8 @@
-// Package up is `slimfaas up`: it runs the application of a folder, which sleeps when nobody calls it.
+// Package up implements `slimfaas up`, `down` and `init`. `up` runs the application in a project directory,
+// and scales it to zero when it is idle.
 //
-// Several folders share one stack. A supervisor in the background owns it, and each `up` is a client that brings its functions and takes them away.
+// Several projects share one stack, which a supervisor runs in the background. Each `up` command is a
+// session: a client of the supervisor that adds its project's functions, and removes them when it exits.
 package up
 
 import (
@@ -37,7 +39,7 @@ type options struct {
 	environ    []string
 }
 
-// New makes the command. environ has lines NAME=value.
+// New returns the `up` command. environ holds NAME=value lines.
 func New(environ []string) *cobra.Command {
 	o := &options{environ: environ}
 	c := &cobra.Command{
@@ -58,16 +60,16 @@ func New(environ []string) *cobra.Command {
 }
 
 func (o *options) run(c *cobra.Command, args []string) error {
-	folder, err := os.Getwd()
+	dir, err := os.Getwd()
 	if err != nil {
 		return fmt.Errorf("finding this folder: %w", err)
 	}
-	a, err := o.application(folder, args)
+	a, err := o.loadApplication(dir, args)
 	if err != nil {
 		return err
 	}
 	if o.save {
-		if err := save(folder, a); err != nil {
+		if err := saveManifest(dir, a); err != nil {
 			return err
 		}
 		fmt.Fprintln(c.OutOrStdout(), "wrote "+local.DefaultFile)
@@ -82,25 +84,25 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	for _, p := range append(a.manifest.Warnings, a.manifest.Broken...) {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
 	}
-	p, err := o.place(a.manifest)
+	p, err := o.locateStack(a.manifest)
 	if err != nil {
 		return err
 	}
 	s := &session{
-		app: a, place: p, folder: statedir.Canonical(a.manifest.Dir), environ: o.environ, watch: o.watch, detached: o.background,
-		out: newPrinter(c.OutOrStdout()), ready: func() {},
+		app: a, location: p, projectDir: statedir.Canonical(a.manifest.Dir), environ: o.environ, watch: o.watch, detached: o.background,
+		out: newPrinter(c.OutOrStdout()), onReady: func() {},
 	}
-	record := sessionRecord{Folder: s.folder, WorkingDir: statedir.Canonical(folder)}
+	record := sessionRecord{ProjectDir: s.projectDir, WorkingDir: statedir.Canonical(dir)}
 	if o.background {
-		record.Log = sessions.logPath(s.folder)
+		record.Log = sessions.logPath(s.projectDir)
 		s.out = newPrinter(&cappedLog{file: os.Stdout})
 	}
 	entry, err := sessions.register(record)
-	if err != nil { // a folder with its own state directory needs no writable home
+	if err != nil { // a project with its own state directory needs no writable home
 		fmt.Fprintf(c.ErrOrStderr(), "warning: `slimfaas down` will not find this folder: %v\n", err)
 		return s.run(c.Context())
 	}
 	defer entry.remove()
-	s.ready = entry.markReady
+	s.onReady = entry.markReady
 	return s.run(c.Context())
 }

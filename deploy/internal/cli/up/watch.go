@@ -39,16 +39,16 @@ var watchCommand = regexp.MustCompile(`(?:^|\s)(?:--watch(?:[=-]\S*)?|(?:\S+:)?w
 func (s *session) watchTargets() map[string][]watchTarget {
 	byDir := map[string][]watchTarget{}
 	for _, f := range s.app.manifest.Functions {
-		if name := s.called(f.Name); f.DebugURL == "" {
+		if name := s.stackName(f.Name); f.DebugURL == "" {
 			target := watchTarget{name: name, request: wire.LocalRestart{Function: name}, envFile: f.EnvironmentFile}
 			byDir[f.Dir] = append(byDir[f.Dir], target)
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
-		name := s.here.Processes[p.Name]
+		name := s.joined.Processes[p.Name]
 		byDir[p.Dir] = append(byDir[p.Dir], watchTarget{
 			name: name, request: wire.LocalRestart{Process: name}, envFile: p.EnvironmentFile,
-			watchesItself: watchCommand.MatchString(written(p.Command)),
+			watchesItself: watchCommand.MatchString(formatCommand(p.Command)),
 		})
 	}
 	return byDir
@@ -65,35 +65,35 @@ func (s *session) restartOnChange(ctx context.Context, dir string, targets []wat
 	err := filewatch.Watch(ctx, o, func(paths []string) {
 		for _, t := range targets {
 			path, affected := s.affectingChange(t, dir, paths)
-			if !affected || !state.active(t.request) {
+			if !affected || !state.shouldBeRunning(t.request) {
 				continue // a sleeping function wakes with the files as they are then
 			}
-			s.out.say("%s starts again: %s has changed", t.name, path)
-			if err := s.restart(ctx, t.request); err != nil && ctx.Err() == nil {
-				s.out.say("%s could not be restarted: %v", t.name, err)
+			s.out.printf("%s starts again: %s has changed", t.name, path)
+			if err := s.requestRestart(ctx, t.request); err != nil && ctx.Err() == nil {
+				s.out.printf("%s could not be restarted: %v", t.name, err)
 			}
 		}
 	})
 	if err != nil && ctx.Err() == nil {
-		s.out.say("--watch has stopped for %s: %v", dir, err)
+		s.out.printf("--watch has stopped for %s: %v", dir, err)
 	}
 }
 
 // affectingChange returns the first of the changed paths below dir that calls for a restart of t.
 func (s *session) affectingChange(t watchTarget, dir string, paths []string) (path string, found bool) {
 	for _, path := range paths {
-		is := func(file string) bool {
+		isSameFile := func(file string) bool {
 			return statedir.Canonical(file) == statedir.Canonical(filepath.Join(statedir.Canonical(dir), path))
 		}
-		if t.envFile != "" && is(t.envFile) || !t.watchesItself && !slices.ContainsFunc(s.app.sources, is) {
+		if t.envFile != "" && isSameFile(t.envFile) || !t.watchesItself && !slices.ContainsFunc(s.app.sources, isSameFile) {
 			return path, true
 		}
 	}
 	return "", false
 }
 
-// restart asks the supervisor to restart a function or a process.
-func (s *session) restart(ctx context.Context, request wire.LocalRestart) error {
+// requestRestart asks the supervisor to restart a function or a process.
+func (s *session) requestRestart(ctx context.Context, request wire.LocalRestart) error {
 	if s.supervisorIsOlder() {
 		return s.restartThroughEdge(ctx, request)
 	}
@@ -110,7 +110,7 @@ func (s *session) restartThroughEdge(ctx context.Context, request wire.LocalRest
 		return errors.New("the running stack is from an earlier release")
 	}
 	_, key := cli.Variables(s.environ)
-	edge, err := cli.NewEdge(s.here.URL, key, nil)
+	edge, err := cli.NewEdge(s.joined.URL, key, nil)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (s *session) reportManifestEdits(ctx context.Context) {
 				content, _ = os.ReadFile(path) // an unreadable file counts as a missing one
 			}
 			if !first && !bytes.Equal(content, contents[path]) {
-				s.out.say("%s has changed, and is read only at the start: to apply it, %s", filepath.Base(path), remedy)
+				s.out.printf("%s has changed, and is read only at the start: to apply it, %s", filepath.Base(path), remedy)
 			}
 			contents[path] = content
 		}

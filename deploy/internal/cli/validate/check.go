@@ -1,5 +1,5 @@
-// Package validate reads files that people write for others: objects of Kubernetes, compose files, values of the chart. It tells
-// of their SlimFaas annotations what `slimfaas explain` would tell once they run.
+// Package validate checks Kubernetes objects, Compose files and Helm values before they are deployed. It
+// reports the problems with their SlimFaas annotations that `slimfaas explain` would show at run time.
 package validate
 
 import (
@@ -18,57 +18,59 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// Finding is a word on one line of a file.
+// Finding is an error or warning about one line of a file.
 type Finding struct {
-	Line  int
-	Name  string // of the function, the job or the value
-	Wrong bool   // else it is a warning
-	Text  string
+	Line    int
+	Name    string // of the function, the job or the value
+	IsError bool   // false for a warning
+	Text    string
 }
 
 func (f Finding) String() string {
-	if f.Wrong {
+	if f.IsError {
 		return fmt.Sprintf("%d: %s: %s", f.Line, f.Name, f.Text)
 	}
 	return fmt.Sprintf("%d: %s: warning: %s", f.Line, f.Name, f.Text)
 }
 
-// Report is what a file has.
+// Report is the result of checking one file.
 type Report struct {
-	Kind      string // in words
+	Kind      string // the type of file, such as "a compose file"
 	Functions int
 	Jobs      int
 	Findings  []Finding
 
-	functions map[string]bool // names of those that say so
-	without   []Finding       // annotations that do not. Those of a Deployment may stand beside those of its pods
+	functions map[string]bool // names of the objects that are annotated as functions
+	// unmarked has a warning for each set of SlimFaas annotations that lacks SlimFaas/Function. It is dropped
+	// if the same object has that annotation elsewhere, such as on its pod template.
+	unmarked  []Finding
 	workloads []workload
 	services  []service
 }
 
-// Broken says whether something is wrong, and not only odd.
-func (r *Report) Broken() bool {
-	return slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Wrong })
+// HasErrors reports whether any finding is an error rather than a warning.
+func (r *Report) HasErrors() bool {
+	return slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.IsError })
 }
 
-// ErrLocal is the error of a local manifest, which package manifest reads.
-var ErrLocal = errors.New("a local manifest")
+// ErrLocalManifest is returned by Read for a local manifest, which package manifest checks instead.
+var ErrLocalManifest = errors.New("a local manifest")
 
-// Read looks at all documents of a file.
+// Read checks all YAML documents of a file.
 func Read(content []byte) (*Report, error) {
 	r := &Report{Kind: "objects of Kubernetes", functions: map[string]bool{}}
-	some := false
+	hasContent := false
 	for documents := yaml.NewDecoder(bytes.NewReader(content)); ; {
 		var document yaml.Node
 		switch err := documents.Decode(&document); {
 		case errors.Is(err, io.EOF):
-			for _, finding := range r.without {
+			for _, finding := range r.unmarked {
 				if !r.functions[finding.Name] {
 					r.Findings = append(r.Findings, finding)
 				}
 			}
-			r.Findings = append(r.Findings, r.SelectedBy(r)...)
-			if !some {
+			r.Findings = append(r.Findings, r.ServiceWarnings(r)...)
+			if !hasContent {
 				r.Findings = append(r.Findings, Finding{Line: 1, Name: "the file", Text: "it is empty"})
 			}
 			return r, nil
@@ -79,16 +81,16 @@ func Read(content []byte) (*Report, error) {
 			return nil, fmt.Errorf("reading the YAML: %w", err)
 		}
 		root := document.Content[0]
-		some = some || root.Tag != "!!null"
+		hasContent = hasContent || root.Tag != "!!null"
 		switch {
-		case member(root, "functions") != nil && member(root, "apiVersion") == nil:
-			return nil, ErrLocal
-		case isValues(root):
+		case mappingValue(root, "functions") != nil && mappingValue(root, "apiVersion") == nil:
+			return nil, ErrLocalManifest
+		case isHelmValues(root):
 			r.Kind = "values of the chart"
-			r.values(root)
+			r.checkValues(root)
 		default:
-			r.look(root, "")
-			if services := member(root, "services"); services != nil {
+			r.walk(root, "")
+			if services := mappingValue(root, "services"); services != nil {
 				r.Kind = "a compose file"
 				r.checkDependents(services)
 			} else {
@@ -98,8 +100,8 @@ func Read(content []byte) (*Report, error) {
 	}
 }
 
-// member of a mapping; nil: there is none.
-func member(n *yaml.Node, key string) *yaml.Node {
+// mappingValue returns the value of a key, or nil if n is not a mapping or lacks the key.
+func mappingValue(n *yaml.Node, key string) *yaml.Node {
 	if n == nil || n.Kind != yaml.MappingNode {
 		return nil
 	}
@@ -111,44 +113,45 @@ func member(n *yaml.Node, key string) *yaml.Node {
 	return nil
 }
 
-// look goes through a document. name is that of the object around n.
-func (r *Report) look(n *yaml.Node, name string) {
+// walk checks all annotations and labels below n. name is that of the enclosing object.
+func (r *Report) walk(n *yaml.Node, name string) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
-	if named := member(member(n, "metadata"), "name"); named != nil {
+	if named := mappingValue(mappingValue(n, "metadata"), "name"); named != nil {
 		name = named.Value
 	}
 	if n.Kind != yaml.MappingNode {
 		for _, child := range n.Content {
-			r.look(child, name)
+			r.walk(child, name)
 		}
 		return
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		switch key, value := n.Content[i].Value, n.Content[i+1]; {
 		case key == "annotations" || key == "labels":
-			r.annotations(value, cmp.Or(name, "function"))
+			r.checkAnnotations(value, cmp.Or(name, "function"))
 		case key == "services" && value.Kind == yaml.MappingNode: // of Compose
 			for i := 0; i+1 < len(value.Content); i += 2 {
-				r.look(value.Content[i+1], value.Content[i].Value)
+				r.walk(value.Content[i+1], value.Content[i].Value)
 			}
-		case !strings.HasPrefix(key, "x-"): // Compose's templates count where they are used
-			r.look(value, name)
+		case !strings.HasPrefix(key, "x-"): // Compose's templates are checked where they are used
+			r.walk(value, name)
 		}
 	}
 }
 
-// annotations of one object: a mapping, or a list of name=value as Compose has it.
-func (r *Report) annotations(n *yaml.Node, name string) {
+// checkAnnotations checks the annotations of one object, given as a mapping or, as in Compose, a list of
+// name=value.
+func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
-	all, ours := map[string]string{}, 0
+	all, slimfaasKeys := map[string]string{}, 0
 	add := func(key, value string) {
 		all[key] = value
 		if strings.HasPrefix(strings.ToLower(key), "slimfaas/") {
-			ours++
+			slimfaasKeys++
 		}
 	}
 	for i, child := range n.Content {
@@ -159,21 +162,21 @@ func (r *Report) annotations(n *yaml.Node, name string) {
 			add(n.Content[i-1].Value, child.Value)
 		}
 	}
-	if ours == 0 {
+	if slimfaasKeys == 0 {
 		return
 	}
-	say := func(wrong bool, texts ...string) {
+	addFindings := func(isError bool, texts ...string) {
 		for _, text := range texts {
-			r.Findings = append(r.Findings, Finding{Line: n.Line, Name: name, Wrong: wrong, Text: text})
+			r.Findings = append(r.Findings, Finding{Line: n.Line, Name: name, IsError: isError, Text: text})
 		}
 	}
 	if job.Annotated(all) {
 		r.Jobs++
 		_, faults := job.Configuration{}.With(all)
 		for _, fault := range faults {
-			say(true, fault.Error())
+			addFindings(true, fault.Error())
 		}
-		say(false, job.Warnings(all)...)
+		addFindings(false, job.Warnings(all)...)
 		return
 	}
 	if function.IsFunction(all) {
@@ -184,17 +187,17 @@ func (r *Report) annotations(n *yaml.Node, name string) {
 		if text, given := all[function.AnnotationFunction]; given && function.Unclear(all) == "" {
 			why = fmt.Sprintf("%s is %q", function.AnnotationFunction, text)
 		}
-		r.without = append(r.without, Finding{
+		r.unmarked = append(r.unmarked, Finding{
 			Line: n.Line, Name: name, Text: "it has SlimFaas annotations and is no function: " + why,
 		})
 	}
 	_, problems := function.Parse(strings.ToLower(name), all)
-	say(true, problems.Strings()...)
-	say(false, function.Warnings(strings.ToLower(name), all)...)
+	addFindings(true, problems.Strings()...)
+	addFindings(false, function.Warnings(strings.ToLower(name), all)...)
 }
 
-// nearly says which of the known names was probably meant.
-func nearly(name string, known []string) string {
+// didYouMean returns a suggestion of the closest known name, or "".
+func didYouMean(name string, known []string) string {
 	if near := typed.Nearest(name, known); near != "" {
 		return "; did you mean " + near + "?"
 	}

@@ -61,24 +61,24 @@ global: {x: 1}
 			t.Errorf("%s: %+v, %v", name, r, err)
 			continue
 		}
-		var told []string
+		var got []string
 		for _, finding := range r.Findings {
-			told = append(told, finding.String())
+			got = append(got, finding.String())
 		}
 		for _, want := range c.findings {
-			if !strings.Contains(strings.Join(told, "\n"), want) {
-				t.Errorf("%s: no word of %q in\n%s", name, want, strings.Join(told, "\n"))
+			if !strings.Contains(strings.Join(got, "\n"), want) {
+				t.Errorf("%s: no finding contains %q:\n%s", name, want, strings.Join(got, "\n"))
 			}
 		}
-		if len(told) != len(c.findings) {
-			t.Errorf("%s: %d findings, expected %d:\n%s", name, len(told), len(c.findings), strings.Join(told, "\n"))
+		if len(got) != len(c.findings) {
+			t.Errorf("%s: %d findings, expected %d:\n%s", name, len(got), len(c.findings), strings.Join(got, "\n"))
 		}
 	}
-	if _, err := Read([]byte("functions: {a: {command: [x]}}")); !errors.Is(err, ErrLocal) {
+	if _, err := Read([]byte("functions: {a: {command: [x]}}")); !errors.Is(err, ErrLocalManifest) {
 		t.Errorf("a local manifest: %v", err)
 	}
 	if _, err := Read([]byte("a: [")); err == nil {
-		t.Error("no YAML was taken")
+		t.Error("invalid YAML was accepted")
 	}
 	for text, want := range map[string]string{"a:\n\tb: 1\n": "line 2 is indented with a tab", "a: 1\nb: caf\xe9\n": "line 2 has letters that are not UTF-8"} {
 		if _, err := Read([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
@@ -90,11 +90,11 @@ global: {x: 1}
 			t.Errorf("%q: %+v, %v", text, r, err)
 		}
 	}
-	usual, err := os.ReadFile("../../../helm/slimfaas/values.yaml")
+	chartDefaults, err := os.ReadFile("../../../helm/slimfaas/values.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, err := Read(usual); err != nil || len(r.Findings) > 0 || r.Kind != "values of the chart" {
+	if r, err := Read(chartDefaults); err != nil || len(r.Findings) > 0 || r.Kind != "values of the chart" {
 		t.Errorf("the chart's own values: %+v, %v", r, err)
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// checkDependents warns about functions that can sleep while a Compose service that is no function depends on them.
+// checkDependents warns about functions that can sleep while a Compose service that is not a function depends
+// on them.
 func (r *Report) checkDependents(n *yaml.Node) {
 	var services map[string]struct {
 		Image     string
@@ -29,16 +30,17 @@ func (r *Report) checkDependents(n *yaml.Node) {
 		}
 		for _, needed := range slices.Sorted(maps.Keys(readListOrMapping(&dependent.DependsOn))) {
 			dependency := services[needed]
-			theirs := readListOrMapping(&dependency.Labels)
-			spec, _ := function.Parse(needed, theirs)
-			if function.IsFunction(theirs) && spec.ReplicasMin == 0 {
+			dependencyLabels := readListOrMapping(&dependency.Labels)
+			spec, _ := function.Parse(needed, dependencyLabels)
+			if function.IsFunction(dependencyLabels) && spec.ReplicasMin == 0 {
 				r.warn(dependent.DependsOn.Line, needed, function.DependentServiceWarning(name))
 			}
 		}
 	}
 }
 
-// readListOrMapping reads a mapping, or a list of name or name=value. A value that is no scalar reads as "".
+// readListOrMapping reads a mapping, or a list of name or name=value. A value that is not a scalar reads as
+// "".
 func readListOrMapping(n *yaml.Node) map[string]string {
 	all := map[string]string{}
 	var list []string

@@ -29,16 +29,16 @@ type service struct {
 	selector        map[string]string
 }
 
-// checkObject warns about what works against the scaling of a Kubernetes object, or of the items of a list.
-// An object that cannot be decoded is left to the API server to reject.
+// checkObject warns about settings that conflict with the scaling of a Kubernetes object, or of the items of
+// a list. An object that cannot be decoded is left to the API server to reject.
 func (r *Report) checkObject(n *yaml.Node) {
-	if items := member(n, "items"); items != nil {
+	if items := mappingValue(n, "items"); items != nil {
 		for _, item := range items.Content {
 			r.checkObject(item)
 		}
 		return
 	}
-	if kind := member(n, "kind"); kind != nil && kind.Value == "Service" {
+	if kind := mappingValue(n, "kind"); kind != nil && kind.Value == "Service" {
 		r.collectService(n)
 		return
 	}
@@ -97,8 +97,8 @@ func (r *Report) collectService(n *yaml.Node) {
 	}
 }
 
-// SelectedBy returns a warning for each function of r whose pods a Service of other selects.
-func (r *Report) SelectedBy(other *Report) (findings []Finding) {
+// ServiceWarnings returns a warning for each function of r whose pods a Service of other selects.
+func (r *Report) ServiceWarnings(other *Report) (findings []Finding) {
 	for _, w := range r.workloads {
 		for _, s := range other.services {
 			if s.selects(w) {

@@ -14,8 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/helm"
 )
 
-// schema of the chart's values, compiled once, and the names that it knows: those of the whole file under "".
-var schema, known = func() (*jsonschema.Schema, map[string][]string) {
+// schema is the compiled schema of the chart's values. knownKeys lists the keys of each top-level section,
+// and the top-level keys under "".
+var schema, knownKeys = func() (*jsonschema.Schema, map[string][]string) {
 	document, err := jsonschema.UnmarshalJSON(bytes.NewReader(helm.Schema))
 	if err != nil {
 		panic(err) // the schema is a part of this program
@@ -32,67 +33,68 @@ var schema, known = func() (*jsonschema.Schema, map[string][]string) {
 	return compiled, names
 }()
 
-// isValues says whether a document has values for the chart: half of its names or more are those of values, and nothing else is known of it.
-func isValues(n *yaml.Node) bool {
-	if n.Kind != yaml.MappingNode || member(n, "apiVersion") != nil || member(n, "services") != nil {
+// isHelmValues reports whether a document looks like values for the chart: it is neither a Kubernetes object
+// nor a Compose file, and at least half of its keys are known.
+func isHelmValues(n *yaml.Node) bool {
+	if n.Kind != yaml.MappingNode || mappingValue(n, "apiVersion") != nil || mappingValue(n, "services") != nil {
 		return false
 	}
-	is := 0
+	knownCount := 0
 	for i := 0; i < len(n.Content); i += 2 {
-		if slices.Contains(known[""], n.Content[i].Value) {
-			is++
+		if slices.Contains(knownKeys[""], n.Content[i].Value) {
+			knownCount++
 		}
 	}
-	return is > 0 && is*4 >= len(n.Content)
+	return knownCount > 0 && knownCount*4 >= len(n.Content)
 }
 
-func (r *Report) values(n *yaml.Node) {
+func (r *Report) checkValues(n *yaml.Node) {
 	var values any
 	if err := n.Decode(&values); err != nil {
-		r.Findings = append(r.Findings, Finding{Line: n.Line, Name: "values", Wrong: true, Text: err.Error()})
+		r.Findings = append(r.Findings, Finding{Line: n.Line, Name: "values", IsError: true, Text: err.Error()})
 		return
 	}
 	var invalid *jsonschema.ValidationError
 	if err := schema.Validate(values); errors.As(err, &invalid) {
-		for _, cause := range leaves(invalid) {
+		for _, cause := range leafErrors(invalid) {
 			at, line := n, n.Line
 			for _, key := range cause.InstanceLocation {
-				if next := member(at, key); next != nil {
+				if next := mappingValue(at, key); next != nil {
 					at, line = next, next.Line
 				}
 			}
 			r.Findings = append(r.Findings, Finding{
-				Line: line, Name: strings.Join(cause.InstanceLocation, "."), Wrong: true, Text: fmt.Sprintf("%q is no value for it: expected %s", at.Value, meaning(cause.InstanceLocation)),
+				Line: line, Name: strings.Join(cause.InstanceLocation, "."), IsError: true, Text: fmt.Sprintf("%q is no value for it: expected %s", at.Value, describeExpected(cause.InstanceLocation)),
 			})
 		}
 	}
-	r.unknown(n, "")
+	r.warnUnknownKeys(n, "")
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		if name := n.Content[i].Value; len(known[name]) > 0 {
-			r.unknown(n.Content[i+1], name)
+		if name := n.Content[i].Value; len(knownKeys[name]) > 0 {
+			r.warnUnknownKeys(n.Content[i+1], name)
 		}
 	}
 }
 
-// unknown names what the chart does not read.
-func (r *Report) unknown(n *yaml.Node, of string) {
+// warnUnknownKeys warns about the keys of a section that the chart does not read.
+func (r *Report) warnUnknownKeys(n *yaml.Node, section string) {
 	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
-		if name := n.Content[i].Value; !slices.Contains(known[of], name) {
+		if name := n.Content[i].Value; !slices.Contains(knownKeys[section], name) {
 			r.Findings = append(r.Findings, Finding{
-				Line: n.Content[i].Line, Name: strings.TrimPrefix(of+"."+name, "."), Text: "it is not known and is ignored" + nearly(name, known[of]),
+				Line: n.Content[i].Line, Name: strings.TrimPrefix(section+"."+name, "."), Text: "it is not known and is ignored" + didYouMean(name, knownKeys[section]),
 			})
 		}
 	}
 }
 
-// leaves are one error for each value that is wrong, however many forms it could have had.
-func leaves(err *jsonschema.ValidationError) []*jsonschema.ValidationError {
+// leafErrors returns one error per invalid value, even if the schema allows several forms of that value.
+func leafErrors(err *jsonschema.ValidationError) []*jsonschema.ValidationError {
 	var all []*jsonschema.ValidationError
 	for _, cause := range err.Causes {
 		if slices.Equal(cause.InstanceLocation, err.InstanceLocation) && len(err.InstanceLocation) > 0 {
 			return []*jsonschema.ValidationError{err}
 		}
-		all = append(all, leaves(cause)...)
+		all = append(all, leafErrors(cause)...)
 	}
 	if len(err.Causes) == 0 {
 		return []*jsonschema.ValidationError{err}
@@ -100,8 +102,9 @@ func leaves(err *jsonschema.ValidationError) []*jsonschema.ValidationError {
 	return all
 }
 
-// meaning is what the schema says of the values at a place, or of what is around them.
-func meaning(location []string) string {
+// describeExpected returns the schema's description of the value at a location, or of its closest ancestor
+// that has one.
+func describeExpected(location []string) string {
 	text, at := "another type", schema
 	for _, key := range location {
 		if next := at.Properties[key]; next != nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func manifest(apiVersion, kind, annotations, spec string) string {
+func workloadManifest(apiVersion, kind, annotations, spec string) string {
 	return fmt.Sprintf(`apiVersion: %s
 kind: %s
 metadata: {name: db, namespace: shop, annotations: {%s}}
@@ -22,22 +22,22 @@ func serviceManifest(namespace, selector, port string) string {
 		"spec: {selector: {%s}, ports: [{name: %s}]}}\n---\n", namespace, selector, port)
 }
 
-func TestWarningsDoNotBreakAFile(t *testing.T) {
+func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
 	t.Parallel()
 	const deletes = "persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}"
 	const redis = "x-fn: &fn {labels: [SlimFaas/Function=true]}\nservices:\n  redis: {<<: *fn}\n"
-	plain := manifest("apps/v1", "Deployment", "", "")
+	plain := workloadManifest("apps/v1", "Deployment", "", "")
 	for name, c := range map[string]struct{ text, want string }{
 		"plain":               {plain, ""},
-		"replicas":            {manifest("apps/v1", "Deployment", "", "replicas: 0"), "6: db: warning: its manifest sets spec.replicas"},
-		"null replicas":       {manifest("apps/v1", "Deployment", "", "replicas: null"), ""},
+		"replicas":            {workloadManifest("apps/v1", "Deployment", "", "replicas: 0"), "6: db: warning: its manifest sets spec.replicas"},
+		"null replicas":       {workloadManifest("apps/v1", "Deployment", "", "replicas: null"), ""},
 		"no function":         {"{kind: Deployment, metadata: {name: db}, spec: {replicas: 2}}", ""},
 		"list":                {`{kind: List, items: [{kind: Deployment, metadata: {name: db, annotations: {SlimFaas/Function: "true"}}, spec: {replicas: 2}}]}`, "spec.replicas"},
-		"volumes":             {manifest("apps/v1", "StatefulSet", "", deletes), "6: db: warning: SlimFaas never scales this StatefulSet down"},
-		"volumes allowed":     {manifest("apps/v1", "StatefulSet", `SlimFaas/AllowVolumeDeletion: "true"`, deletes), ""},
-		"whenDeleted":         {manifest("apps/v1", "StatefulSet", "", "persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}"), ""},
-		"rollout":             {manifest("argoproj.io/v1alpha1", "Rollout", "", "replicas: 2"), "Rollout db is annotated"},
-		"foreign StatefulSet": {manifest("apps.kruise.io/v1beta1", "StatefulSet", "", ""), "can scale only"},
+		"volumes":             {workloadManifest("apps/v1", "StatefulSet", "", deletes), "6: db: warning: SlimFaas never scales this StatefulSet down"},
+		"volumes allowed":     {workloadManifest("apps/v1", "StatefulSet", `SlimFaas/AllowVolumeDeletion: "true"`, deletes), ""},
+		"whenDeleted":         {workloadManifest("apps/v1", "StatefulSet", "", "persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}"), ""},
+		"rollout":             {workloadManifest("argoproj.io/v1alpha1", "Rollout", "", "replicas: 2"), "Rollout db is annotated"},
+		"foreign StatefulSet": {workloadManifest("apps.kruise.io/v1beta1", "StatefulSet", "", ""), "can scale only"},
 		"service":             {serviceManifest("", "app: db, tier: 1", "redis") + plain, "Service store selects its pods"},
 		"other pods":          {plain + serviceManifest("shop", "app: db, tier: 2", "redis"), ""},
 		"other namespace":     {plain + serviceManifest("blog", "app: db", "redis"), ""},
@@ -50,7 +50,7 @@ func TestWarningsDoNotBreakAFile(t *testing.T) {
 		"never sleeps":        {"services:\n  redis: {labels: {SlimFaas/Function: true, SlimFaas/ReplicasMin: 1}}\n  worker: {depends_on: [redis]}", ""},
 	} {
 		r, err := Read([]byte(c.text))
-		if err != nil || r.Broken() {
+		if err != nil || r.HasErrors() {
 			t.Fatalf("%s: %+v, %v", name, r, err)
 		}
 		if len(r.Findings) != min(len(c.want), 1) || !strings.Contains(fmt.Sprint(r.Findings), c.want) {
@@ -61,7 +61,7 @@ func TestWarningsDoNotBreakAFile(t *testing.T) {
 
 func TestServiceInAnotherFileIsFound(t *testing.T) {
 	t.Parallel()
-	workloads, err := Read([]byte(manifest("apps/v1", "Deployment", "", "")))
+	workloads, err := Read([]byte(workloadManifest("apps/v1", "Deployment", "", "")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestServiceInAnotherFileIsFound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if found := workloads.SelectedBy(services); len(found) != 1 {
+	if found := workloads.ServiceWarnings(services); len(found) != 1 {
 		t.Errorf("findings %v, want one", found)
 	}
 }
