@@ -17,8 +17,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// TestExamplesAreValid: the manifests of docs/examples can be read, and all annotations in them, in the compose files and in the Kubernetes
-// objects do what they say. `make apps` runs the manifests, `make e2e-kube` shows the objects to an API server.
+// The manifests in docs/examples must be readable, and the annotations in them, in the Compose files and in
+// the Kubernetes objects must be valid. `make apps` runs the manifests, and `make e2e-kube` submits the
+// objects to an API server.
 func TestExamplesAreValid(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("../../docs/examples/*/*.yaml")
@@ -27,13 +28,13 @@ func TestExamplesAreValid(t *testing.T) {
 	}
 	for _, file := range files {
 		functions := 0
-		for _, annotations := range annotated(t, file) {
+		for _, annotations := range functionAnnotations(t, file) {
 			functions++
 			if _, problems := function.Parse("example", annotations); len(problems) > 0 {
 				t.Errorf("%s: %v", file, problems.Strings())
 			}
-			if odd := function.Warnings("example", annotations); len(odd) > 0 {
-				t.Errorf("%s: %v", file, odd)
+			if warnings := function.Warnings("example", annotations); len(warnings) > 0 {
+				t.Errorf("%s: %v", file, warnings)
 			}
 		}
 		if functions == 0 {
@@ -54,8 +55,8 @@ func TestExamplesAreValid(t *testing.T) {
 	}
 }
 
-// TestAManifestIsTheSameHoweverItIsSaved: editors, shells and web pages change more of a file than its author sees.
-func TestAManifestIsTheSameHoweverItIsSaved(t *testing.T) {
+// Editors, shells and web pages change files in ways that their author cannot see.
+func TestManifestToleratesEncodingsAndLineEndings(t *testing.T) {
 	t.Parallel()
 	content, err := os.ReadFile("slimfaas.local.yaml")
 	if err != nil {
@@ -78,12 +79,12 @@ func TestAManifestIsTheSameHoweverItIsSaved(t *testing.T) {
 		utf16 += string([]byte{byte(r), byte(r >> 8)})
 	}
 	for name, saved := range map[string]string{
-		"by Notepad":            "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n"),
-		"by Windows PowerShell": utf16,
-		"with old line ends":    strings.ReplaceAll(text, "\n", "\r"),
-		"with blanks behind":    strings.ReplaceAll(text, "\n", "  \n"),
-		"as a document":         "---\n" + text + "...\n",
-		"without its last line": strings.TrimRight(text, "\n"),
+		"by Notepad":              "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n"),
+		"by Windows PowerShell":   utf16,
+		"with old line ends":      strings.ReplaceAll(text, "\n", "\r"),
+		"with trailing spaces":    strings.ReplaceAll(text, "\n", "  \n"),
+		"as a document":           "---\n" + text + "...\n",
+		"without a final newline": strings.TrimRight(text, "\n"),
 	} {
 		if got, err := read(saved); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, %v", name, got, err)
@@ -100,31 +101,31 @@ func TestAManifestIsTheSameHoweverItIsSaved(t *testing.T) {
 	}
 }
 
-// annotated lists the annotations or labels of every function in the documents of a file.
-func annotated(t *testing.T, file string) (all []map[string]string) {
+// functionAnnotations returns the annotations or labels of every function in a YAML file.
+func functionAnnotations(t *testing.T, file string) (all []map[string]string) {
 	t.Helper()
 	in, err := os.Open(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer in.Close()
-	var look func(any)
-	look = func(value any) {
+	var walk func(any)
+	walk = func(value any) {
 		switch value := value.(type) {
 		case map[string]any:
 			if value[function.AnnotationFunction] != nil {
-				one := map[string]string{}
+				annotations := map[string]string{}
 				for k, v := range value {
-					one[k] = fmt.Sprint(v)
+					annotations[k] = fmt.Sprint(v)
 				}
-				all = append(all, one)
+				all = append(all, annotations)
 			}
 			for _, v := range value {
-				look(v)
+				walk(v)
 			}
 		case []any:
 			for _, v := range value {
-				look(v)
+				walk(v)
 			}
 		}
 	}
@@ -136,6 +137,6 @@ func annotated(t *testing.T, file string) (all []map[string]string) {
 		case err != nil:
 			t.Fatalf("%s: %v", file, err)
 		}
-		look(document)
+		walk(document)
 	}
 }

@@ -1,4 +1,5 @@
-// Command local is the supervisor of the local stack (`make run`): it owns every process of it, functions included.
+// Command local runs a local stack in the foreground (`make run`). It supervises all of the stack's
+// processes, including the functions.
 package main
 
 import (

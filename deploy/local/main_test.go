@@ -20,6 +20,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/localapi"
@@ -30,57 +32,59 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// bin holds the programs: bin/local and the demo function as they are, and one stand-in as edge, queue and scaler.
-var bin string
+// binDir holds the real supervisor and demo function, and one stub that stands in for edge, queue and scaler.
+var binDir string
 
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
 
 func testMain(m *testing.M) int {
 	var err error
-	if bin, err = os.MkdirTemp("", "local"); err != nil {
+	binDir, err = os.MkdirTemp("", "local")
+	if err != nil {
 		panic(err)
 	}
-	defer os.RemoveAll(bin)
+	defer os.RemoveAll(binDir)
 	for program, source := range map[string]string{"local": ".", "demo-function": "./demo-function", "edge": "./testdata/component"} {
-		if err := testkit.Build(filepath.Join(bin, program), source); err != nil {
+		if err := testkit.Build(filepath.Join(binDir, program), source); err != nil {
 			panic(err)
 		}
 	}
 	for _, program := range []string{"queue", "scaler"} {
-		if err := os.Link(filepath.Join(bin, "edge"), filepath.Join(bin, program)); err != nil {
+		if err := os.Link(filepath.Join(binDir, "edge"), filepath.Join(binDir, program)); err != nil {
 			panic(err)
 		}
 	}
 	return m.Run()
 }
 
-// ports of the manifests: each stack has its own hundred.
+// Each test stack gets its own block of 100 ports, starting at nextPortBlock * 100.
 var (
-	hundredMu sync.Mutex
-	hundred   = 170
+	portBlockMu   sync.Mutex
+	nextPortBlock = 170
 )
 
-// stackUp is a supervisor that runs.
-type stackUp struct {
-	t        *testing.T
-	state    string
-	manifest string
-	entry    int
-	cmd      *exec.Cmd
-	ready    chan struct{}
-	ended    chan struct{}
-	output   *bytes.Buffer // stderr, readable once ended
+// testStack runs bin/local as a child process.
+type testStack struct {
+	t         *testing.T
+	stateDir  string
+	manifest  string
+	entryPort int
+	cmd       *exec.Cmd
+	ready     chan struct{}
+	exited    chan struct{}
+	output    *bytes.Buffer // stderr; read it only after exited is closed
 }
 
-// write makes a manifest of one function and one process, in a folder with a state directory.
-func write(t *testing.T, extra string) *stackUp {
+// newTestStack writes a manifest with one function and one process, followed by extra. It does not start the
+// stack.
+func newTestStack(t *testing.T, extra string) *testStack {
 	t.Helper()
-	hundredMu.Lock()
-	base := hundred * 100
-	hundred++
-	hundredMu.Unlock()
+	portBlockMu.Lock()
+	base := nextPortBlock * 100
+	nextPortBlock++
+	portBlockMu.Unlock()
 	dir := t.TempDir()
-	s := &stackUp{t: t, state: filepath.Join(dir, "state"), manifest: filepath.Join(dir, "m.yaml"), entry: base}
+	s := &testStack{t: t, stateDir: filepath.Join(dir, "state"), manifest: filepath.Join(dir, "m.yaml"), entryPort: base}
 	text := fmt.Sprintf(`
 cluster: {nodes: 3, edges: 2, entrypointPort: %d}
 processPorts: {from: %d, to: %d}
@@ -90,12 +94,12 @@ functions:
     annotations: {SlimFaas/Function: "true", SlimFaas/ReplicasMin: "1"}
 processes:
   web: {command: [%s/demo-function], port: auto}
-%s`, base, base+20, base+99, bin, bin, extra)
+%s`, base, base+20, base+99, binDir, binDir, extra)
 	if err := os.WriteFile(s.manifest, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		for _, pid := range s.marked() {
+		for _, pid := range s.markedPIDs() {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	})
@@ -103,11 +107,11 @@ processes:
 }
 
 // start runs bin/local in the foreground.
-func (s *stackUp) start(args ...string) {
+func (s *testStack) start(args ...string) {
 	s.t.Helper()
-	s.cmd = exec.Command(filepath.Join(bin, "local"), append([]string{"-f", s.manifest, "--state", s.state}, args...)...)
+	s.cmd = exec.Command(filepath.Join(binDir, "local"), append([]string{"-f", s.manifest, "--state", s.stateDir}, args...)...)
 	s.cmd.Env = append(os.Environ(), "EDGE_SOMETHING=passed", "QUEUE_SOMETHING=passed", "OTHER_SECRET=hidden")
-	s.output, s.ready, s.ended = &bytes.Buffer{}, make(chan struct{}), make(chan struct{})
+	s.output, s.ready, s.exited = &bytes.Buffer{}, make(chan struct{}), make(chan struct{})
 	s.cmd.Stderr = s.output
 	stdout, err := s.cmd.StdoutPipe()
 	if err != nil {
@@ -116,160 +120,160 @@ func (s *stackUp) start(args ...string) {
 	if err := s.cmd.Start(); err != nil {
 		s.t.Fatal(err)
 	}
-	cmd, ready, ended := s.cmd, s.ready, s.ended
+	cmd, ready, exited := s.cmd, s.ready, s.exited
 	go func() {
-		defer close(ended)
+		defer close(exited)
 		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			if lines.Text() == fmt.Sprintf("ready http://127.0.0.1:%d", s.entry) {
+			if lines.Text() == fmt.Sprintf("ready http://127.0.0.1:%d", s.entryPort) {
 				close(ready)
 			}
 		}
-		_ = cmd.Wait() // the tests look at the state
+		_ = cmd.Wait() // tests read cmd.ProcessState
 	}()
 	s.t.Cleanup(func() {
 		_ = cmd.Process.Kill()
-		<-ended
+		<-exited
 	})
 }
 
-func (s *stackUp) awaitReady() {
+func (s *testStack) awaitReady() {
 	s.t.Helper()
 	select {
 	case <-s.ready:
-	case <-s.ended:
+	case <-s.exited:
 		s.t.Fatalf("ended before it was ready:\n%s", s.output)
 	case <-time.After(30 * time.Second):
 		_ = s.cmd.Process.Kill()
-		<-s.ended
+		<-s.exited
 		s.t.Fatalf("not ready:\n%s", s.output)
 	}
 }
 
-// end sends a signal and waits for the exit code.
-func (s *stackUp) end(signal syscall.Signal) int {
+// stopWith sends a signal, waits for the supervisor to exit, and returns its exit code.
+func (s *testStack) stopWith(signal syscall.Signal) int {
 	s.t.Helper()
 	_ = s.cmd.Process.Signal(signal)
 	select {
-	case <-s.ended:
+	case <-s.exited:
 	case <-time.After(30 * time.Second):
-		s.t.Fatal("does not end")
+		s.t.Fatal("the supervisor did not exit")
 	}
 	return s.cmd.ProcessState.ExitCode()
 }
 
-// marked lists what carries the mark of the state directory in its environment.
-func (s *stackUp) marked() []int {
+// markedPIDs returns the running processes whose environment marks them as part of this stack.
+func (s *testStack) markedPIDs() []int {
 	var pids []int
 	files, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, file := range files {
 		content, _ := os.ReadFile(file)
 		pid, _ := strconv.Atoi(strings.Split(file, "/")[2])
-		if slices.Contains(strings.Split(string(content), "\x00"), "SLIMFAAS_LOCAL_STATE="+s.state) && !zombie(pid) {
+		if slices.Contains(strings.Split(string(content), "\x00"), "SLIMFAAS_LOCAL_STATE="+s.stateDir) && !hasExited(pid) {
 			pids = append(pids, pid)
 		}
 	}
 	return pids
 }
 
-func zombie(pid int) bool {
-	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	return err != nil || bytes.HasPrefix(content[bytes.LastIndexByte(content, ')')+1:], []byte(" Z"))
+func hasExited(pid int) bool {
+	proc, err := procfs.NewProc(pid)
+	if err != nil {
+		return true
+	}
+	stat, err := proc.Stat()
+	return err != nil || stat.State == "Z"
 }
 
-func (s *stackUp) pid(name string) int {
-	content, _ := os.ReadFile(filepath.Join(s.state, "pids", name+".pid"))
+func (s *testStack) pid(name string) int {
+	content, _ := os.ReadFile(filepath.Join(s.stateDir, "pids", name+".pid"))
 	var pid int
 	var start uint64
-	_, _ = fmt.Sscan(string(content), &pid, &start) // 0 while it is not there
+	_, _ = fmt.Sscan(string(content), &pid, &start) // 0 if the file does not exist
 	return pid
 }
 
-func (s *stackUp) client() *localapi.Client {
+func (s *testStack) client() *localapi.Client {
 	s.t.Helper()
-	token, err := secret.Read(filepath.Join(s.state, "secrets"), keys.Local)
+	token, err := secret.Read(filepath.Join(s.stateDir, "secrets"), keys.Local)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return localapi.NewClient(s.state, token)
+	return localapi.NewClient(s.stateDir, token)
 }
 
-func (s *stackUp) eventually(what string, ok func() bool) {
+func (s *testStack) eventually(what string, ok func() bool) {
 	s.t.Helper()
-	for deadline := time.Now().Add(15 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("never: %s", what)
-		}
-	}
+	testkit.Eventually(s.t, 15*time.Second, what, ok)
 }
 
-var everything = []string{"queue-0", "queue-1", "queue-2", "edge-0", "edge-1", "scaler-0", "fn-hello-0", "process-web"}
+var allProcesses = []string{"queue-0", "queue-1", "queue-2", "edge-0", "edge-1", "scaler-0", "fn-hello-0", "process-web"}
 
-func TestEverythingStartsAndNothingIsLeftAtTheEnd(t *testing.T) {
+func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 	t.Parallel()
-	s := write(t, "")
+	s := newTestStack(t, "")
 	s.start()
 	s.awaitReady()
-	for _, name := range everything {
+	for _, name := range allProcesses {
 		s.eventually(name+" runs", func() bool { return s.pid(name) > 0 })
 	}
-	content, err := os.ReadFile(filepath.Join(s.state, "ports.json"))
+	content, err := os.ReadFile(filepath.Join(s.stateDir, "ports.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var book map[string]map[string]int
-	if err := json.Unmarshal(content, &book); err != nil {
+	var assigned map[string]map[string]int
+	if err := json.Unmarshal(content, &assigned); err != nil {
 		t.Fatal(err)
 	}
-	if book["edge-1"]["public"] != s.entry+1 || book["queue-2"]["raft"] == 0 || book["scaler-0"]["api"] == 0 {
+	if assigned["edge-1"]["public"] != s.entryPort+1 || assigned["queue-2"]["raft"] == 0 || assigned["scaler-0"]["api"] == 0 {
 		t.Errorf("ports.json is %s", content)
 	}
-	targets, err := os.ReadFile(filepath.Join(s.state, "prometheus.json"))
-	want := fmt.Sprintf(`{"targets":["127.0.0.1:%d"],"labels":{"instance":"queue-2"}}`, book["queue-2"]["admin"])
+	targets, err := os.ReadFile(filepath.Join(s.stateDir, "prometheus.json"))
+	want := fmt.Sprintf(`{"targets":["127.0.0.1:%d"],"labels":{"instance":"queue-2"}}`, assigned["queue-2"]["admin"])
 	if err != nil || !strings.Contains(string(targets), want) {
 		t.Errorf("prometheus.json is %s (%v), without %s", targets, err, want)
 	}
-	log, err := os.ReadFile(filepath.Join(s.state, "logs", "edge-0.log"))
+	log, err := os.ReadFile(filepath.Join(s.stateDir, "logs", "edge-0.log"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"EDGE_SOMETHING=passed", "EDGE_INTERNAL_ON_PUBLIC=true", fmt.Sprintf("EDGE_PUBLIC_ADDRESS=127.0.0.1:%d", s.entry), "EDGE_SECRETS_DIR="} {
+	for _, want := range []string{"EDGE_SOMETHING=passed", "EDGE_INTERNAL_ON_PUBLIC=true", fmt.Sprintf("EDGE_PUBLIC_ADDRESS=127.0.0.1:%d", s.entryPort), "EDGE_SECRETS_DIR="} {
 		if !strings.Contains(string(log), want) {
 			t.Errorf("the environment of edge-0 lacks %s", want)
 		}
 	}
-	token, _ := secret.Read(filepath.Join(s.state, "secrets"), "token-edge")
-	for _, not := range []string{"QUEUE_SOMETHING", "OTHER_SECRET", token} {
-		if strings.Contains(string(log), not) {
-			t.Errorf("the environment of edge-0 has %s", not)
+	token, _ := secret.Read(filepath.Join(s.stateDir, "secrets"), "token-edge")
+	for _, forbidden := range []string{"QUEUE_SOMETHING", "OTHER_SECRET", token} {
+		if strings.Contains(string(log), forbidden) {
+			t.Errorf("the environment of edge-0 has %s", forbidden)
 		}
 	}
-	out, err := exec.Command(filepath.Join(bin, "local"), "status", "--state", s.state).CombinedOutput()
+	out, err := exec.Command(filepath.Join(binDir, "local"), "status", "--state", s.stateDir).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "fn-hello-0") || !strings.Contains(string(out), "edge-1") {
 		t.Errorf("status says %v:\n%s", err, out)
 	}
-	out, err = exec.Command(filepath.Join(bin, "local"), "status", "-state", s.state, "-json").CombinedOutput()
+	out, err = exec.Command(filepath.Join(binDir, "local"), "status", "-state", s.stateDir, "-json").CombinedOutput()
 	if err != nil || !strings.Contains(string(out), `"healthPath": "/health"`) ||
 		!strings.Contains(string(out), `"Path": "/health"`) {
 		t.Errorf("status --json says %v:\n%s", err, out)
 	}
-	if code := s.end(syscall.SIGTERM); code != 0 {
+	if code := s.stopWith(syscall.SIGTERM); code != 0 {
 		t.Errorf("exit code %d:\n%s", code, s.output)
 	}
-	if left := s.marked(); len(left) > 0 {
+	if left := s.markedPIDs(); len(left) > 0 {
 		t.Errorf("processes %v are left", left)
 	}
-	if pids, _ := filepath.Glob(filepath.Join(s.state, "pids", "*")); len(pids) > 0 {
+	if pids, _ := filepath.Glob(filepath.Join(s.stateDir, "pids", "*")); len(pids) > 0 {
 		t.Errorf("pid files are left: %v", pids)
 	}
-	order, _ := os.ReadFile(filepath.Join(s.state, "order"))
+	order, _ := os.ReadFile(filepath.Join(s.stateDir, "order"))
 	if got := strings.Fields(string(order)); !slices.Equal(got, []string{"EDGE", "EDGE", "SCALER", "QUEUE", "QUEUE", "QUEUE"}) {
 		t.Errorf("they ended in the order %v", got)
 	}
 }
 
-func TestADeadPartIsBackWithinASecond(t *testing.T) {
+func TestKilledComponentRestartsWithinASecond(t *testing.T) {
 	t.Parallel()
-	s := write(t, "")
+	s := newTestStack(t, "")
 	s.start()
 	s.awaitReady()
 	for _, name := range []string{"edge-0", "queue-1", "scaler-0"} {
@@ -283,15 +287,15 @@ func TestADeadPartIsBackWithinASecond(t *testing.T) {
 			t.Errorf("%s came back after %v", name, took)
 		}
 	}
-	s.end(syscall.SIGINT)
-	if left := s.marked(); len(left) > 0 {
+	s.stopWith(syscall.SIGINT)
+	if left := s.markedPIDs(); len(left) > 0 {
 		t.Errorf("processes %v are left", left)
 	}
 }
 
-func TestNoRestartLeavesTheDeadDead(t *testing.T) {
+func TestNoRestartLeavesKilledProcessesDown(t *testing.T) {
 	t.Parallel()
-	s := write(t, "")
+	s := newTestStack(t, "")
 	s.start("--no-restart")
 	s.awaitReady()
 	for _, name := range []string{"edge-0", "queue-1", "fn-hello-0"} {
@@ -299,7 +303,7 @@ func TestNoRestartLeavesTheDeadDead(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.eventually("these deaths, and no other, are told", func() bool {
+	s.eventually("exactly the killed processes are reported as down", func() bool {
 		status, err := s.client().Status(t.Context())
 		return err == nil && status.Workloads[0].Replicas[0].State == wire.LocalBackoff &&
 			!slices.ContainsFunc(status.Components, func(p wire.LocalComponent) bool {
@@ -309,76 +313,77 @@ func TestNoRestartLeavesTheDeadDead(t *testing.T) {
 	})
 }
 
-func TestAfterKill9OfTheSupervisorTheNextStartFindsNothingAlive(t *testing.T) {
+func TestNextStartKillsLeftoversOfKilledSupervisor(t *testing.T) {
 	t.Parallel()
-	s := write(t, "")
+	s := newTestStack(t, "")
 	s.start()
 	s.awaitReady()
-	s.eventually("grandchildren run", func() bool { return len(s.marked()) >= len(everything)+6 })
-	before := s.marked()
+	s.eventually("grandchildren run", func() bool { return len(s.markedPIDs()) >= len(allProcesses)+6 })
+	before := s.markedPIDs()
 	if err := s.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	<-s.ended
-	// The children die of their parent-death signal, at once; grandchildren that left their groups stay until the next start.
-	s.eventually("children are dead", func() bool { return len(s.marked()) <= 6 })
+	<-s.exited
+	// The parent-death signal kills the children at once. Grandchildren that left their groups survive until
+	// the next start.
+	s.eventually("children are dead", func() bool { return len(s.markedPIDs()) <= 6 })
 	s.start()
 	s.awaitReady()
 	for _, pid := range before {
-		if slices.Contains(s.marked(), pid) {
+		if slices.Contains(s.markedPIDs(), pid) {
 			t.Errorf("process %d of the killed run is still there", pid)
 		}
 	}
-	s.end(syscall.SIGTERM)
-	if left := s.marked(); len(left) > 0 {
+	s.stopWith(syscall.SIGTERM)
+	if left := s.markedPIDs(); len(left) > 0 {
 		t.Errorf("processes %v are left", left)
 	}
 	if !strings.Contains(s.output.String(), "killed processes left by an earlier run") {
-		t.Errorf("the second start does not say so:\n%s", s.output)
+		t.Errorf("the second start did not log the cleanup:\n%s", s.output)
 	}
 }
 
-func TestASecondSupervisorIsRefusedWithTheNameOfTheFirst(t *testing.T) {
+func TestSecondSupervisorIsRefusedWithPidOfFirst(t *testing.T) {
 	t.Parallel()
-	s := write(t, "")
+	s := newTestStack(t, "")
 	s.start()
 	s.awaitReady()
-	out, err := exec.Command(filepath.Join(bin, "local"), "-f", s.manifest, "--state", s.state).CombinedOutput()
+	out, err := exec.Command(filepath.Join(binDir, "local"), "-f", s.manifest, "--state", s.stateDir).CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(string(out), fmt.Sprintf("pid %d", s.cmd.Process.Pid)) {
 		t.Errorf("got %v:\n%s", err, out)
 	}
-	if s.pid("edge-0") == 0 {
+	if s.pid("the refused supervisor disturbed the running one") == 0 {
 		t.Error("the refused one harmed the first")
 	}
 }
 
-func TestABusyEntryPortIsNamedWithItsHolder(t *testing.T) {
+func TestBusyEntryPortErrorNamesItsListener(t *testing.T) {
 	t.Parallel()
-	s := write(t, "")
-	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", s.entry))
+	s := newTestStack(t, "")
+	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", s.entryPort))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
 	s.start()
-	<-s.ended
-	want := fmt.Sprintf("port %d for edge-0 (public) is in use by", s.entry)
+	<-s.exited
+	want := fmt.Sprintf("port %d for edge-0 (public) is in use by", s.entryPort)
 	if code := s.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(s.output.String(), want) || !strings.Contains(s.output.String(), fmt.Sprintf("pid %d", os.Getpid())) {
 		t.Errorf("exit code %d:\n%s", code, s.output)
 	}
 }
 
-func TestAWrongSettingEndsTheStart(t *testing.T) {
+func TestInvalidSettingAbortsStartup(t *testing.T) {
 	t.Setenv("EDGE_REFUSES", "reading EDGE_FRONT: expected true/false")
-	s := write(t, "")
+	s := newTestStack(t, "")
 	s.start()
 	select {
-	case <-s.ended:
+	case <-s.exited:
 	case <-s.ready:
 		t.Fatal("the stack is ready")
 	case <-time.After(time.Minute):
-		t.Fatal("the start goes on")
+		t.Fatal("startup was not aborted")
 	}
 	if status, text := s.cmd.ProcessState.ExitCode(), s.output.String(); status != 1 || !strings.Contains(text, ": it ends again and again (exit status 1): reading EDGE_FRONT: expected true/false") {
 		t.Errorf("status %d:\n%s", status, text)
@@ -387,51 +392,51 @@ func TestAWrongSettingEndsTheStart(t *testing.T) {
 
 func TestEphemeralStateIsEmptyAtTheEnd(t *testing.T) {
 	t.Parallel()
-	s := write(t, "state: {mode: ephemeral}\n")
+	s := newTestStack(t, "state: {mode: ephemeral}\n")
 	s.start()
 	s.awaitReady()
-	if _, err := os.Stat(filepath.Join(s.state, "queue-0", "data")); err != nil {
+	if _, err := os.Stat(filepath.Join(s.stateDir, "queue-0", "data")); err != nil {
 		t.Fatal(err)
 	}
-	s.end(syscall.SIGTERM)
-	if left, _ := filepath.Glob(filepath.Join(s.state, "queue-*")); len(left) > 0 {
+	s.stopWith(syscall.SIGTERM)
+	if left, _ := filepath.Glob(filepath.Join(s.stateDir, "queue-*")); len(left) > 0 {
 		t.Errorf("data is left: %v", left)
 	}
 }
 
-func TestAnotherNumberOfQueueNodesIsRefusedUnlessClean(t *testing.T) {
+func TestChangedNodeCountRequiresClean(t *testing.T) {
 	t.Parallel()
-	s := write(t, "")
+	s := newTestStack(t, "")
 	s.start()
 	s.awaitReady()
-	s.end(syscall.SIGTERM)
-	over := filepath.Join(filepath.Dir(s.manifest), "over.yaml")
-	if err := os.WriteFile(over, []byte("cluster: {nodes: 1}\n"), 0o600); err != nil {
+	s.stopWith(syscall.SIGTERM)
+	overlay := filepath.Join(filepath.Dir(s.manifest), "over.yaml")
+	if err := os.WriteFile(overlay, []byte("cluster: {nodes: 1}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s.start("-f", over)
-	<-s.ended
+	s.start("-f", overlay)
+	<-s.exited
 	if code := s.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(s.output.String(), "holds the data of 3 queue nodes, the manifest asks for 1") {
 		t.Errorf("exit code %d:\n%s", code, s.output)
 	}
-	s.start("-f", over, "--clean")
+	s.start("-f", overlay, "--clean")
 	s.awaitReady()
-	s.end(syscall.SIGTERM)
+	s.stopWith(syscall.SIGTERM)
 }
 
-func TestTheSocketWorksInADeepDirectoryAndAsksForTheToken(t *testing.T) {
+func TestAgentAPIWorksInDeepDirectoryAndRequiresToken(t *testing.T) {
 	t.Parallel()
-	s := write(t, "")
-	s.state = filepath.Join(s.state, strings.Repeat("deep/", 30))
-	s.state = filepath.Clean(s.state)
+	s := newTestStack(t, "")
+	s.stateDir = filepath.Join(s.stateDir, strings.Repeat("deep/", 30))
+	s.stateDir = filepath.Clean(s.stateDir)
 	s.start()
 	s.awaitReady()
-	if _, err := localapi.NewClient(s.state, "wrong").Status(t.Context()); err == nil || !strings.Contains(err.Error(), "401") {
+	if _, err := localapi.NewClient(s.stateDir, "wrong").Status(t.Context()); err == nil || !strings.Contains(err.Error(), "401") {
 		t.Errorf("a wrong token: %v", err)
 	}
-	log, err := os.ReadFile(filepath.Join(s.state, "logs", "scaler-0.log"))
+	log, err := os.ReadFile(filepath.Join(s.stateDir, "logs", "scaler-0.log"))
 	if err != nil || !strings.Contains(string(log), "SCALER_PROCESS_SOCKET=local.sock\n") {
-		t.Errorf("the scaler is not told a name it can dial: %v", err)
+		t.Errorf("the scaler did not get a socket path that is short enough to dial: %v", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
@@ -470,27 +475,27 @@ func TestTheSocketWorksInADeepDirectoryAndAsksForTheToken(t *testing.T) {
 	}
 }
 
-func TestASecondSignalEndsEverythingAtOnce(t *testing.T) {
+func TestSecondSignalSkipsGracePeriod(t *testing.T) {
 	t.Parallel()
-	s := write(t, `  stubborn: {command: [sh, -c, "trap '' TERM; while true; do sleep 1; done"]}`+"\n")
+	s := newTestStack(t, `  stubborn: {command: [sh, -c, "trap '' TERM; while true; do sleep 1; done"]}`+"\n")
 	s.start()
 	s.awaitReady()
 	s.eventually("the stubborn one runs", func() bool { return s.pid("process-stubborn") > 0 })
 	began := time.Now()
 	_ = s.cmd.Process.Signal(syscall.SIGINT)
 	s.eventually("the edges are gone", func() bool { return s.pid("edge-0") == 0 })
-	s.end(syscall.SIGINT)
+	s.stopWith(syscall.SIGINT)
 	if took := time.Since(began); took > 4*time.Second {
 		t.Errorf("took %v", took)
 	}
-	if left := s.marked(); len(left) > 0 {
+	if left := s.markedPIDs(); len(left) > 0 {
 		t.Errorf("processes %v are left", left)
 	}
 }
 
 func TestCommandLines(t *testing.T) {
 	t.Parallel()
-	s := write(t, "")
+	s := newTestStack(t, "")
 	broken := filepath.Join(filepath.Dir(s.manifest), "broken.yaml")
 	if err := os.WriteFile(broken, []byte("functions: {hello: {annotations: {SlimFaas/ReplicasMin: many}}}\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -512,10 +517,10 @@ func TestCommandLines(t *testing.T) {
 		{[]string{"validate", "--clean", "-f", s.manifest}, 2, "unknown flag: --clean"},
 		{[]string{"bogus"}, 2, `no command "bogus"`},
 		{[]string{"--bogus"}, 2, "bogus"},
-		{[]string{"up", "-f", broken, "--state", s.state}, 2, "command is missing"},
-		{[]string{"status", "--state", s.state}, 1, "nothing has run in"},
-		{[]string{"status", "-state", s.state}, 1, "nothing has run in " + s.state},
-		{[]string{"-state", s.state, "-file", broken}, 2, "command is missing"},
+		{[]string{"up", "-f", broken, "--state", s.stateDir}, 2, "command is missing"},
+		{[]string{"status", "--state", s.stateDir}, 1, "nothing has run in"},
+		{[]string{"status", "-state", s.stateDir}, 1, "nothing has run in " + s.stateDir},
+		{[]string{"-state", s.stateDir, "-file", broken}, 2, "command is missing"},
 		{[]string{"--help"}, 0, "--no-restart"},
 		{[]string{"help"}, 0, "--no-restart"},
 		{[]string{"version"}, 0, obs.Version},

@@ -17,78 +17,79 @@ import (
 	"time"
 )
 
-// beside is the folder of an archive that has all but the program: who unpacks one in a project of theirs loses no
-// LICENSE.
-const beside = "slimfaas-files/"
+// extrasDir is the directory of an archive that holds everything but the program, so that unpacking it in a
+// project does not overwrite the project's LICENSE.
+const extrasDir = "slimfaas-files/"
 
-// entry is a file of an archive.
-type entry struct {
-	name       string // in the archive; one that ends in a slash is a folder
-	from       string // on this machine; empty: content
+// archiveEntry is a file, directory or symbolic link in an archive.
+type archiveEntry struct {
+	name       string // path in the archive; a trailing slash marks a directory
+	sourcePath string // the file to copy; if empty, content is used
 	content    []byte
-	link       string // where a symbolic link leads
+	linkTarget string // set for a symbolic link
 	executable bool
 	owner      int
 }
 
-// archives has the program for each target.
-func (r *release) archives(context.Context) error {
+// writeArchives writes an archive of the slimfaas program for each target.
+func (r *release) writeArchives(context.Context) error {
 	for _, t := range targets {
-		program := entry{name: filepath.Base(r.program(t)), from: r.program(t), executable: true}
-		all := append([]entry{program}, r.legal(beside)...)
-		if t.system == "windows" {
-			name := filepath.Join(r.out, "slimfaas_"+t.String()+".zip")
-			if err := create(name, func(w io.Writer) error { return writeZip(w, all, r.when) }); err != nil {
+		program := archiveEntry{name: filepath.Base(r.cliPath(t)), sourcePath: r.cliPath(t), executable: true}
+		all := append([]archiveEntry{program}, r.licenceEntries(extrasDir)...)
+		if t.goos == "windows" {
+			name := filepath.Join(r.outDir, "slimfaas_"+t.String()+".zip")
+			if err := createFile(name, func(w io.Writer) error { return writeZip(w, all, r.timestamp) }); err != nil {
 				return err
 			}
 			continue
 		}
-		pages, err := under(r.work, "share", beside)
+		pages, err := listEntries(r.workDir, "share", extrasDir)
 		if err != nil {
 			return err
 		}
-		if err := r.compressed("slimfaas_"+t.String()+".tar.gz", append(all, pages...)); err != nil {
+		if err := r.writeTarGz("slimfaas_"+t.String()+".tar.gz", append(all, pages...)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// legal are our licence and those of the libraries, in a folder of an archive.
-func (r *release) legal(folder string) []entry {
-	return []entry{
-		{name: folder + "LICENSE", from: filepath.Join(r.root, "LICENSE")},
-		{name: folder + librariesFile, from: filepath.Join(r.work, librariesFile)},
+// licenceEntries returns the entries for SlimFaas' licence and those of its dependencies, placed in dir.
+func (r *release) licenceEntries(dir string) []archiveEntry {
+	return []archiveEntry{
+		{name: dir + "LICENSE", sourcePath: filepath.Join(r.root, "LICENSE")},
+		{name: dir + librariesFile, sourcePath: filepath.Join(r.workDir, librariesFile)},
 	}
 }
 
-// under lists the files of a folder, sorted, each below prefix.
-func under(root, folder, prefix string) (all []entry, err error) {
-	err = fs.WalkDir(os.DirFS(root), folder, func(name string, d fs.DirEntry, err error) error {
+// listEntries returns a sorted entry for each file below root/dir, named prefix plus its path relative to
+// dir.
+func listEntries(root, dir, prefix string) (all []archiveEntry, err error) {
+	err = fs.WalkDir(os.DirFS(root), dir, func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
-			all = append(all, entry{name: prefix + strings.TrimPrefix(name, folder+"/"), from: filepath.Join(root, name)})
+			all = append(all, archiveEntry{name: prefix + strings.TrimPrefix(name, dir+"/"), sourcePath: filepath.Join(root, name)})
 		}
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("listing %s: %w", folder, err)
+		return nil, fmt.Errorf("listing %s: %w", dir, err)
 	}
 	return all, nil
 }
 
-// compressed writes a .tar.gz of the release.
-func (r *release) compressed(name string, all []entry) error {
-	return create(filepath.Join(r.out, name), func(w io.Writer) error {
+// writeTarGz writes a .tar.gz file to the output directory.
+func (r *release) writeTarGz(name string, all []archiveEntry) error {
+	return createFile(filepath.Join(r.outDir, name), func(w io.Writer) error {
 		packed, err := gzip.NewWriterLevel(w, gzip.BestCompression)
 		if err != nil {
 			return fmt.Errorf("compressing: %w", err)
 		}
-		return errors.Join(writeTar(packed, all, r.when), packed.Close())
+		return errors.Join(writeTar(packed, all, r.timestamp), packed.Close())
 	})
 }
 
-// create a file with what write gives.
-func create(name string, write func(io.Writer) error) error {
+// createFile creates a file and calls write to fill it.
+func createFile(name string, write func(io.Writer) error) error {
 	file, err := os.Create(name)
 	if err != nil {
 		return fmt.Errorf("creating a file: %w", err)
@@ -99,28 +100,28 @@ func create(name string, write func(io.Writer) error) error {
 	return nil
 }
 
-// writeTar writes the entries as they stand. Rights come from what a file is, and not from the umask of whoever
-// cloned.
-func writeTar(w io.Writer, all []entry, when time.Time) error {
+// writeTar writes the entries in order. Modes depend only on the type of an entry, not on the umask of the
+// checkout.
+func writeTar(w io.Writer, all []archiveEntry, modTime time.Time) error {
 	out := tar.NewWriter(w)
 	for _, e := range all {
-		head := &tar.Header{
-			Name: e.name, Mode: 0o644, ModTime: when, Uid: e.owner, Gid: e.owner, Typeflag: tar.TypeReg, Linkname: e.link,
+		header := &tar.Header{
+			Name: e.name, Mode: 0o644, ModTime: modTime, Uid: e.owner, Gid: e.owner, Typeflag: tar.TypeReg, Linkname: e.linkTarget,
 		}
 		switch {
-		case e.link != "":
-			head.Typeflag, head.Mode = tar.TypeSymlink, 0o777
+		case e.linkTarget != "":
+			header.Typeflag, header.Mode = tar.TypeSymlink, 0o777
 		case strings.HasSuffix(e.name, "/"):
-			head.Typeflag, head.Mode = tar.TypeDir, 0o755
+			header.Typeflag, header.Mode = tar.TypeDir, 0o755
 		case e.executable:
-			head.Mode = 0o755
+			header.Mode = 0o755
 		}
 		content, size, err := e.open()
 		if err != nil {
 			return err
 		}
-		head.Size = size
-		err = out.WriteHeader(head)
+		header.Size = size
+		err = out.WriteHeader(header)
 		if err == nil {
 			_, err = io.Copy(out, content)
 		}
@@ -131,12 +132,12 @@ func writeTar(w io.Writer, all []entry, when time.Time) error {
 	return out.Close()
 }
 
-// open the content of an entry; of folders and links there is none.
-func (e entry) open() (io.ReadCloser, int64, error) {
-	if e.from == "" {
+// open returns the content of an entry and its size. Directories and links are empty.
+func (e archiveEntry) open() (io.ReadCloser, int64, error) {
+	if e.sourcePath == "" {
 		return io.NopCloser(strings.NewReader(string(e.content))), int64(len(e.content)), nil
 	}
-	file, err := os.Open(e.from)
+	file, err := os.Open(e.sourcePath)
 	if err != nil {
 		return nil, 0, fmt.Errorf("opening a file of the release: %w", err)
 	}
@@ -147,14 +148,14 @@ func (e entry) open() (io.ReadCloser, int64, error) {
 	return file, info.Size(), nil
 }
 
-func writeZip(w io.Writer, all []entry, when time.Time) error {
+func writeZip(w io.Writer, all []archiveEntry, modTime time.Time) error {
 	out := zip.NewWriter(w)
 	for _, e := range all {
 		content, _, err := e.open()
 		if err != nil {
 			return err
 		}
-		file, err := out.CreateHeader(&zip.FileHeader{Name: e.name, Method: zip.Deflate, Modified: when})
+		file, err := out.CreateHeader(&zip.FileHeader{Name: e.name, Method: zip.Deflate, Modified: modTime})
 		if err == nil {
 			_, err = io.Copy(file, content)
 		}
@@ -165,9 +166,9 @@ func writeZip(w io.Writer, all []entry, when time.Time) error {
 	return out.Close()
 }
 
-// checksums of all files that people download.
-func (r *release) checksums(context.Context) error {
-	all, err := under(filepath.Dir(r.out), filepath.Base(r.out), "")
+// writeChecksums writes the SHA-256 sums of all downloadable files.
+func (r *release) writeChecksums(context.Context) error {
+	all, err := listEntries(filepath.Dir(r.outDir), filepath.Base(r.outDir), "")
 	if err != nil {
 		return err
 	}
@@ -187,47 +188,48 @@ func (r *release) checksums(context.Context) error {
 		}
 		fmt.Fprintf(&lines, "%x  %s\n", sum.Sum(nil), path.Base(e.name))
 	}
-	return r.write("checksums.txt", lines.String())
+	return r.writeText("checksums.txt", lines.String())
 }
 
-// write a text of the release.
-func (r *release) write(name, text string) error {
-	return create(filepath.Join(r.out, name), func(w io.Writer) error {
+// writeText writes a text file to the output directory.
+func (r *release) writeText(name, text string) error {
+	return createFile(filepath.Join(r.outDir, name), func(w io.Writer) error {
 		_, err := io.WriteString(w, text)
 		return err
 	})
 }
 
-// unpack an archive of ours: files alone, none outside of the folder.
-func unpack(archive, folder string) error {
+// extractTar extracts an archive that this program wrote. It handles only regular files, and never writes
+// outside dir.
+func extractTar(archive, dir string) error {
 	file, err := os.Open(archive)
 	if err != nil {
 		return fmt.Errorf("opening an archive: %w", err)
 	}
 	defer file.Close()
-	root, err := os.OpenRoot(folder)
+	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return fmt.Errorf("opening a folder: %w", err)
+		return fmt.Errorf("opening the target directory: %w", err)
 	}
 	defer func() { _ = root.Close() }()
 	for in := tar.NewReader(file); ; {
-		head, err := in.Next()
+		header, err := in.Next()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err == nil {
-			err = root.MkdirAll(path.Dir(head.Name), 0o755)
+			err = root.MkdirAll(path.Dir(header.Name), 0o755)
 		}
 		if err != nil {
 			return fmt.Errorf("reading an archive: %w", err)
 		}
-		out, err := root.Create(head.Name)
+		out, err := root.Create(header.Name)
 		if err != nil {
-			return fmt.Errorf("unpacking %s: %w", head.Name, err)
+			return fmt.Errorf("unpacking %s: %w", header.Name, err)
 		}
-		_, err = io.CopyN(out, in, head.Size)
+		_, err = io.CopyN(out, in, header.Size)
 		if err := errors.Join(err, out.Close()); err != nil {
-			return fmt.Errorf("unpacking %s: %w", head.Name, err)
+			return fmt.Errorf("unpacking %s: %w", header.Name, err)
 		}
 	}
 }

@@ -10,41 +10,41 @@ import (
 	"strings"
 )
 
-// target is a kind of machine, with what people get for it.
+// target is a platform and the programs that are built for it.
 type target struct {
-	system, processor string
-	programs          []string // packages of the workspace
+	goos, goarch string
+	programs     []string // packages of the workspace
 }
 
-const people = "./deploy/slimfaas"
+const cliPackage = "./deploy/slimfaas"
 
-// inImages are the programs of deploy/Dockerfile.
-var inImages = []string{"./edge", "./queue", "./scaler", "./deploy/local/allinone", "./deploy/local/demo-function"}
+// imagePackages are the programs that deploy/Dockerfile copies into images.
+var imagePackages = []string{"./edge", "./queue", "./scaler", "./deploy/local/allinone", "./deploy/local/demo-function"}
 
 var targets = []target{
-	{"linux", "amd64", append([]string{people}, inImages...)},
-	{"linux", "arm64", append([]string{people}, inImages...)},
-	{"darwin", "amd64", []string{people}},
-	{"darwin", "arm64", []string{people}},
-	{"windows", "amd64", []string{people}},
+	{"linux", "amd64", append([]string{cliPackage}, imagePackages...)},
+	{"linux", "arm64", append([]string{cliPackage}, imagePackages...)},
+	{"darwin", "amd64", []string{cliPackage}},
+	{"darwin", "arm64", []string{cliPackage}},
+	{"windows", "amd64", []string{cliPackage}},
 }
 
-func (t target) String() string { return t.system + "_" + t.processor }
+func (t target) String() string { return t.goos + "_" + t.goarch }
 
-// bin is where the programs for a target are.
-func (r *release) bin(t target) string { return filepath.Join(r.work, t.String(), "bin") }
+// binDir returns the directory of a target's executables.
+func (r *release) binDir(t target) string { return filepath.Join(r.workDir, t.String(), "bin") }
 
-// program is the path of slimfaas for a target.
-func (r *release) program(t target) string {
-	if t.system == "windows" {
-		return filepath.Join(r.bin(t), "slimfaas.exe")
+// cliPath returns the path of a target's slimfaas executable.
+func (r *release) cliPath(t target) string {
+	if t.goos == "windows" {
+		return filepath.Join(r.binDir(t), "slimfaas.exe")
 	}
-	return filepath.Join(r.bin(t), "slimfaas")
+	return filepath.Join(r.binDir(t), "slimfaas")
 }
 
-// settings of the Go command, for a target or for this machine. They replace those of the user: a release is the same
-// whoever makes it.
-func settings(t *target) []string {
+// goEnv returns the environment of the go command for a target, or for this machine if t is nil. It overrides
+// the user's settings, so that the build is reproducible.
+func goEnv(t *target) []string {
 	all := []string{
 		"GOWORK=", "GOFLAGS=-trimpath", "GOEXPERIMENT=", "GOFIPS140=", "GODEBUG=",
 		"CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0",
@@ -52,32 +52,32 @@ func settings(t *target) []string {
 	if t == nil {
 		return append(all, "GOOS=", "GOARCH=")
 	}
-	return append(all, "GOOS="+t.system, "GOARCH="+t.processor)
+	return append(all, "GOOS="+t.goos, "GOARCH="+t.goarch)
 }
 
-// programs builds all of them, for every target.
-func (r *release) programs(ctx context.Context) error {
+// buildPrograms builds the programs of every target.
+func (r *release) buildPrograms(ctx context.Context) error {
 	for _, t := range targets {
-		if err := os.MkdirAll(r.bin(t), 0o755); err != nil {
-			return fmt.Errorf("making a folder for programs: %w", err)
+		if err := os.MkdirAll(r.binDir(t), 0o755); err != nil {
+			return fmt.Errorf("creating the bin directory: %w", err)
 		}
 		flags := "-s -w -X github.com/slimfaas/slimfaas/shared/obs.Version=" + r.version
-		args := []string{"build", "-buildvcs=false", "-ldflags", flags, "-o", r.bin(t) + "/"}
-		if _, err := r.run(ctx, settings(&t), "go", append(args, t.programs...)...); err != nil {
+		args := []string{"build", "-buildvcs=false", "-ldflags", flags, "-o", r.binDir(t) + "/"}
+		if _, err := r.runCommand(ctx, goEnv(&t), "go", append(args, t.programs...)...); err != nil {
 			return fmt.Errorf("for %s: %w", t, err)
 		}
 	}
 	return nil
 }
 
-// run a program in the clone, and return what it prints.
-func (r *release) run(ctx context.Context, environ []string, name string, args ...string) (string, error) {
+// runCommand runs a command in the repository root and returns its output.
+func (r *release) runCommand(ctx context.Context, environ []string, name string, args ...string) (string, error) {
 	c := exec.CommandContext(ctx, name, args...)
 	c.Dir, c.Env = r.root, append(os.Environ(), environ...)
-	var out, complaint bytes.Buffer
-	c.Stdout, c.Stderr = &out, &complaint
+	var out, stderr bytes.Buffer
+	c.Stdout, c.Stderr = &out, &stderr
 	if err := c.Run(); err != nil {
-		return "", fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, complaint.Bytes())
+		return "", fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, stderr.Bytes())
 	}
 	return out.String(), nil
 }

@@ -23,15 +23,16 @@ import (
 	"github.com/moby/buildkit/frontend/dockerfile/parser"
 )
 
-// builder makes images from stages of a Dockerfile that run nothing: FROM scratch, files and settings. So there is
-// one description of our images, and a release needs no Docker.
-type builder struct {
-	stages []instructions.Stage
-	when   time.Time
-	layers map[[sha256.Size]byte]v1.Layer // by what is in them: images share them
+// imageBuilder builds images from those stages of a Dockerfile that start from scratch and only copy files
+// and set configuration. The Dockerfile thus stays the only description of the images, and a release needs no
+// Docker.
+type imageBuilder struct {
+	stages  []instructions.Stage
+	created time.Time
+	layers  map[[sha256.Size]byte]v1.Layer // by content hash, so that images share layers
 }
 
-func newBuilder(dockerfile string, when time.Time) (*builder, error) {
+func newImageBuilder(dockerfile string, created time.Time) (*imageBuilder, error) {
 	text, err := os.ReadFile(dockerfile)
 	if err != nil {
 		return nil, fmt.Errorf("reading the Dockerfile: %w", err)
@@ -42,20 +43,20 @@ func newBuilder(dockerfile string, when time.Time) (*builder, error) {
 	}
 	stages, _, err := instructions.Parse(parsed.AST, nil)
 	if err != nil {
-		return nil, fmt.Errorf("understanding the Dockerfile: %w", err)
+		return nil, fmt.Errorf("parsing the Dockerfile's instructions: %w", err)
 	}
-	return &builder{stages: stages, when: when, layers: map[[sha256.Size]byte]v1.Layer{}}, nil
+	return &imageBuilder{stages: stages, created: created, layers: map[[sha256.Size]byte]v1.Layer{}}, nil
 }
 
-// image of a stage, with files of the folder that is the build context.
-func (b *builder) image(stage, folder, processor string) (v1.Image, error) {
+// buildStage builds the image of a stage, with files from contextDir.
+func (b *imageBuilder) buildStage(stage, contextDir, arch string) (v1.Image, error) {
 	if stage == "scratch" {
 		image := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
 		image, err := mutate.ConfigFile(image, &v1.ConfigFile{
-			OS: "linux", Architecture: processor, Created: v1.Time{Time: b.when}, RootFS: v1.RootFS{Type: "layers"},
+			OS: "linux", Architecture: arch, Created: v1.Time{Time: b.created}, RootFS: v1.RootFS{Type: "layers"},
 		})
 		if err != nil {
-			return nil, fmt.Errorf("beginning an image: %w", err)
+			return nil, fmt.Errorf("creating an empty image: %w", err)
 		}
 		return image, nil
 	}
@@ -63,7 +64,7 @@ func (b *builder) image(stage, folder, processor string) (v1.Image, error) {
 	if !found {
 		return nil, fmt.Errorf("the Dockerfile has no stage %s, and a release pulls no image", stage)
 	}
-	image, err := b.image(b.stages[i].BaseName, folder, processor)
+	image, err := b.buildStage(b.stages[i].BaseName, contextDir, arch)
 	if err != nil {
 		return nil, err
 	}
@@ -71,21 +72,22 @@ func (b *builder) image(stage, folder, processor string) (v1.Image, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the settings of an image: %w", err)
 	}
-	settings := file.Config.DeepCopy()
+	config := file.Config.DeepCopy()
 	var layers []mutate.Addendum
 	for _, c := range b.stages[i].Commands {
-		if from, ok := c.(*instructions.CopyCommand); ok {
-			more, err := b.copy(from, folder)
+		if copyCmd, ok := c.(*instructions.CopyCommand); ok {
+			more, err := b.copyLayers(copyCmd, contextDir)
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w", from, err)
+				return nil, fmt.Errorf("%s: %w", copyCmd, err)
 			}
 			layers = append(layers, more...)
-		} else if err := set(settings, c); err != nil {
+		} else if err := applyInstruction(config, c); err != nil {
 			return nil, err
 		}
 	}
-	if image, err = mutate.Append(image, layers...); err == nil {
-		image, err = mutate.Config(image, *settings)
+	image, err = mutate.Append(image, layers...)
+	if err == nil {
+		image, err = mutate.Config(image, *config)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("putting the image of %s together: %w", stage, err)
@@ -93,106 +95,109 @@ func (b *builder) image(stage, folder, processor string) (v1.Image, error) {
 	return image, nil
 }
 
-// set what a command says about how the image runs.
-func set(settings *v1.Config, c instructions.Command) error {
+// applyInstruction applies an instruction such as LABEL or ENTRYPOINT to the image configuration.
+func applyInstruction(config *v1.Config, c instructions.Command) error {
 	switch c := c.(type) {
 	case *instructions.LabelCommand:
-		if settings.Labels == nil {
-			settings.Labels = map[string]string{}
+		if config.Labels == nil {
+			config.Labels = map[string]string{}
 		}
 		for _, l := range c.Labels {
-			settings.Labels[l.Key] = strings.Trim(l.Value, `"`)
+			config.Labels[l.Key] = strings.Trim(l.Value, `"`)
 		}
 	case *instructions.UserCommand:
-		settings.User = c.User
+		config.User = c.User
 	case *instructions.EntrypointCommand:
-		settings.Entrypoint = c.CmdLine
+		config.Entrypoint = c.CmdLine
 	case *instructions.ExposeCommand:
-		if settings.ExposedPorts == nil {
-			settings.ExposedPorts = map[string]struct{}{}
+		if config.ExposedPorts == nil {
+			config.ExposedPorts = map[string]struct{}{}
 		}
 		for _, port := range c.Ports {
-			settings.ExposedPorts[port+"/tcp"] = struct{}{}
+			config.ExposedPorts[port+"/tcp"] = struct{}{}
 		}
 	case *instructions.VolumeCommand:
-		if settings.Volumes == nil {
-			settings.Volumes = map[string]struct{}{}
+		if config.Volumes == nil {
+			config.Volumes = map[string]struct{}{}
 		}
 		for _, v := range c.Volumes {
-			settings.Volumes[v] = struct{}{}
+			config.Volumes[v] = struct{}{}
 		}
 	case *instructions.HealthCheckCommand:
 		h := c.Health
-		settings.Healthcheck = &v1.HealthConfig{
+		config.Healthcheck = &v1.HealthConfig{
 			Test: h.Test, Interval: h.Interval, Timeout: h.Timeout, StartPeriod: h.StartPeriod, Retries: h.Retries,
 		}
 	default:
-		return fmt.Errorf("a release cannot do what the Dockerfile says: %s", c)
+		return fmt.Errorf("unsupported Dockerfile instruction: %s", c)
 	}
 	return nil
 }
 
-// copy makes a layer of each source.
-func (b *builder) copy(c *instructions.CopyCommand, folder string) (layers []mutate.Addendum, err error) {
+// copyLayers returns one layer for each source of a COPY instruction.
+func (b *imageBuilder) copyLayers(c *instructions.CopyCommand, contextDir string) (layers []mutate.Addendum, err error) {
 	if c.From != "" || c.Chmod != "" || len(c.SourceContents) > 0 {
-		return nil, errors.New("a release copies files of the build context alone, with the rights that they have")
+		return nil, errors.New("COPY with --from, --chmod or inline content is not supported")
 	}
 	owner := 0
 	if c.Chown != "" {
 		user, group, _ := strings.Cut(c.Chown, ":")
-		if owner, err = strconv.Atoi(user); err != nil || group != user {
+		owner, err = strconv.Atoi(user)
+		if err != nil || group != user {
 			return nil, errors.New("--chown takes a number for both user and group here")
 		}
 	}
 	for _, pattern := range c.SourcePaths {
-		sources, err := filepath.Glob(filepath.Join(folder, pattern))
+		sources, err := filepath.Glob(filepath.Join(contextDir, pattern))
 		if err != nil || len(sources) == 0 {
-			return nil, errors.Join(err, fmt.Errorf("nothing is called %s", pattern))
+			return nil, errors.Join(err, fmt.Errorf("no file matches %s", pattern))
 		}
 		for _, source := range sources {
-			entries, err := copied(source, strings.TrimPrefix(c.DestPath, "/"), owner)
+			entries, err := entriesForCopy(source, strings.TrimPrefix(c.DestPath, "/"), owner)
 			if err != nil {
 				return nil, err
 			}
-			layer, err := b.layer(entries)
+			layer, err := b.layerFor(entries)
 			if err != nil {
 				return nil, err
 			}
-			history := v1.History{CreatedBy: c.String(), Created: v1.Time{Time: b.when}}
+			history := v1.History{CreatedBy: c.String(), Created: v1.Time{Time: b.created}}
 			layers = append(layers, mutate.Addendum{Layer: layer, History: history})
 		}
 	}
 	return layers, nil
 }
 
-// copied are the entries that a source becomes: itself, or, of a folder, what is in it.
-func copied(source, to string, owner int) (all []entry, err error) {
+// entriesForCopy returns the entries that copying source creates: the file itself, or the contents of a
+// directory.
+func entriesForCopy(source, to string, owner int) (all []archiveEntry, err error) {
 	info, err := os.Stat(source)
 	if err != nil {
-		return nil, fmt.Errorf("looking at a file for an image: %w", err)
+		return nil, fmt.Errorf("reading a file for an image: %w", err)
 	}
 	if !info.IsDir() {
 		name := path.Join(to, filepath.Base(source))
-		return []entry{{name: name, from: source, executable: info.Mode()&0o100 != 0, owner: owner}}, nil
+		return []archiveEntry{{name: name, sourcePath: source, executable: info.Mode()&0o100 != 0, owner: owner}}, nil
 	}
 	to = strings.TrimSuffix(to, "/")
 	if to != "" {
-		all = append(all, entry{name: to + "/", owner: owner})
+		all = append(all, archiveEntry{name: to + "/", owner: owner})
 	}
 	err = fs.WalkDir(os.DirFS(source), ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || name == "." {
 			return err
 		}
-		e := entry{name: path.Join(to, name), from: filepath.Join(source, name), owner: owner}
+		e := archiveEntry{name: path.Join(to, name), sourcePath: filepath.Join(source, name), owner: owner}
 		info, err := d.Info()
 		switch {
 		case err != nil:
 			return err
 		case d.IsDir():
-			e.name, e.from = e.name+"/", ""
+			e.name, e.sourcePath = e.name+"/", ""
 		case info.Mode()&fs.ModeSymlink != 0:
-			e.from = ""
-			if e.link, err = os.Readlink(filepath.Join(source, name)); err != nil {
+			e.sourcePath = ""
+			e.linkTarget, err = os.Readlink(filepath.Join(source, name))
+			if err != nil {
 				return err
 			}
 		}
@@ -201,15 +206,15 @@ func copied(source, to string, owner int) (all []entry, err error) {
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("reading a folder for an image: %w", err)
+		return nil, fmt.Errorf("reading a directory for an image: %w", err)
 	}
 	return all, nil
 }
 
-// layer with these files; one with the same is there once.
-func (b *builder) layer(entries []entry) (v1.Layer, error) {
+// layerFor returns a layer with the entries, reusing an earlier layer with the same content.
+func (b *imageBuilder) layerFor(entries []archiveEntry) (v1.Layer, error) {
 	var content bytes.Buffer
-	if err := writeTar(&content, entries, b.when); err != nil {
+	if err := writeTar(&content, entries, b.created); err != nil {
 		return nil, err
 	}
 	sum := sha256.Sum256(content.Bytes())

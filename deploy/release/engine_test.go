@@ -17,7 +17,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/registry"
 )
 
-// TestTheComposeFileStarts on a real engine, with images that come from a registry, as for whoever downloads the two.
+// The released Compose file must start on a real Docker engine, with the released images pulled from a
+// registry.
 func TestTheComposeFileStarts(t *testing.T) {
 	out, compose := os.Getenv("SLIMFAAS_DIST"), strings.Fields(os.Getenv("COMPOSE"))
 	if out == "" || len(compose) == 0 {
@@ -26,8 +27,8 @@ func TestTheComposeFileStarts(t *testing.T) {
 	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
 	t.Cleanup(server.Close)
 	images := strings.TrimPrefix(server.URL, "http://") + "/slimfaas"
-	r := &release{out: out, version: os.Getenv("VERSION"), images: images}
-	if err := r.push(t.Context()); err != nil {
+	r := &release{outDir: out, version: os.Getenv("VERSION"), imageRepo: images}
+	if err := r.pushImages(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	socket := strings.TrimPrefix(os.Getenv("DOCKER_HOST"), "unix://")
@@ -36,8 +37,8 @@ func TestTheComposeFileStarts(t *testing.T) {
 		args = append([]string{"-p", "slimfaas-release", "-f", filepath.Join(out, "docker-compose.yaml")}, args...)
 		c := exec.CommandContext(context.WithoutCancel(t.Context()), compose[0], append(compose[1:], args...)...)
 		c.Env = append(os.Environ(), "SLIMFAAS_REGISTRY="+images, "DOCKER_SOCKET_PATH="+socket)
-		if said, err := c.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, said)
+		if output, err := c.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", args, err, output)
 		}
 	}
 	t.Cleanup(func() { run("down", "-v") })
@@ -46,7 +47,7 @@ func TestTheComposeFileStarts(t *testing.T) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		err := hello(t.Context(), "http://127.0.0.1:30021/function/fibonacci1/hello/world")
+		err := checkHello(t.Context(), "http://127.0.0.1:30021/function/fibonacci1/hello/world")
 		if err == nil {
 			t.Logf("figure from up to the first answer: %s", time.Since(began).Round(time.Millisecond))
 			return
@@ -58,19 +59,19 @@ func TestTheComposeFileStarts(t *testing.T) {
 	}
 }
 
-func hello(ctx context.Context, url string) error {
+func checkHello(ctx context.Context, url string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
-	answer, err := http.DefaultClient.Do(request)
+	resp, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(answer.Body)
-	if err == nil && (answer.StatusCode != http.StatusOK || !strings.HasPrefix(string(body), "Hello")) {
-		return fmt.Errorf("%s: %s", answer.Status, body)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err == nil && (resp.StatusCode != http.StatusOK || !strings.HasPrefix(string(body), "Hello")) {
+		return fmt.Errorf("%s: %s", resp.Status, body)
 	}
 	return err
 }

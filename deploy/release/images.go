@@ -18,17 +18,17 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// imageNames are those of the stages NAME-prebuilt in deploy/Dockerfile.
+// imageNames are the released images. Each is built from the stage NAME-prebuilt of deploy/Dockerfile.
 var imageNames = []string{"edge", "queue", "scaler", "slimfaas", "demo-function"}
 
-// digestsFile names the images by their digests, in the form of checksums.
+// digestsFile lists the digests of the images, in the format of sha256sum.
 const digestsFile = "images.txt"
 
-func archiveOf(image string) string { return "image-" + image + ".tar" }
+func imageArchiveName(image string) string { return "image-" + image + ".tar" }
 
-// ociArchives makes the images, each for every kind of Linux machine.
-func (r *release) ociArchives(context.Context) error {
-	b, err := newBuilder(filepath.Join(r.root, "deploy/Dockerfile"), r.when)
+// writeImages builds each image for all Linux targets, and writes it as an OCI archive.
+func (r *release) writeImages(context.Context) error {
+	b, err := newImageBuilder(filepath.Join(r.root, "deploy/Dockerfile"), r.timestamp)
 	if err != nil {
 		return err
 	}
@@ -37,43 +37,43 @@ func (r *release) ociArchives(context.Context) error {
 		indexes[image] = mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
 	}
 	for _, t := range targets {
-		if t.system != "linux" {
+		if t.goos != "linux" {
 			continue
 		}
-		folder := filepath.Join(r.work, t.String())
-		if err := r.buildContext(folder); err != nil {
+		dir := filepath.Join(r.workDir, t.String())
+		if err := r.prepareBuildContext(dir); err != nil {
 			return err
 		}
 		for _, image := range imageNames {
-			built, err := b.image(image+"-prebuilt", folder, t.processor)
+			built, err := b.buildStage(image+"-prebuilt", dir, t.goarch)
 			if err != nil {
 				return fmt.Errorf("%s for %s: %w", image, t, err)
 			}
-			of := v1.Descriptor{Platform: &v1.Platform{OS: t.system, Architecture: t.processor}}
-			indexes[image] = mutate.AppendManifests(indexes[image], mutate.IndexAddendum{Add: built, Descriptor: of})
+			descriptor := v1.Descriptor{Platform: &v1.Platform{OS: t.goos, Architecture: t.goarch}}
+			indexes[image] = mutate.AppendManifests(indexes[image], mutate.IndexAddendum{Add: built, Descriptor: descriptor})
 		}
 	}
 	var digests strings.Builder
 	for _, image := range imageNames {
-		digest, err := r.archive(image, indexes[image])
+		digest, err := r.writeImageArchive(image, indexes[image])
 		if err != nil {
 			return fmt.Errorf("%s: %w", image, err)
 		}
-		fmt.Fprintf(&digests, "%s  %s/%s\n", digest.Hex, r.images, image)
+		fmt.Fprintf(&digests, "%s  %s/%s\n", digest.Hex, r.imageRepo, image)
 	}
-	return r.write(digestsFile, digests.String())
+	return r.writeText(digestsFile, digests.String())
 }
 
-// buildContext completes a folder of programs to what deploy/Dockerfile copies from.
-func (r *release) buildContext(folder string) error {
-	links := filepath.Join(folder, "bin/links")
-	err := errors.Join(os.MkdirAll(links, 0o755), os.MkdirAll(filepath.Join(folder, "deploy/images/empty"), 0o755))
+// prepareBuildContext adds to a target's directory the other files that deploy/Dockerfile copies.
+func (r *release) prepareBuildContext(dir string) error {
+	links := filepath.Join(dir, "bin/links")
+	err := errors.Join(os.MkdirAll(links, 0o755), os.MkdirAll(filepath.Join(dir, "deploy/images/empty"), 0o755))
 	if err == nil {
 		err = os.Symlink("/allinone", filepath.Join(links, "wget"))
 	}
-	for _, file := range r.legal("") {
-		text, readErr := os.ReadFile(file.from)
-		err = errors.Join(err, readErr, os.WriteFile(filepath.Join(folder, file.name), text, 0o644))
+	for _, file := range r.licenceEntries("") {
+		text, readErr := os.ReadFile(file.sourcePath)
+		err = errors.Join(err, readErr, os.WriteFile(filepath.Join(dir, file.name), text, 0o644))
 	}
 	if err != nil {
 		return fmt.Errorf("preparing the files of images: %w", err)
@@ -81,42 +81,42 @@ func (r *release) buildContext(folder string) error {
 	return nil
 }
 
-// archive writes an image as an OCI archive, and returns the digest by which others name it.
-func (r *release) archive(image string, index v1.ImageIndex) (v1.Hash, error) {
+// writeImageArchive writes an image as an OCI archive, and returns its digest.
+func (r *release) writeImageArchive(image string, index v1.ImageIndex) (v1.Hash, error) {
 	digest, err := index.Digest()
 	if err != nil {
 		return digest, fmt.Errorf("computing the digest: %w", err)
 	}
-	folder := filepath.Join(r.work, "image-"+image)
-	at, err := layout.Write(folder, empty.Index)
+	dir := filepath.Join(r.workDir, "image-"+image)
+	imageLayout, err := layout.Write(dir, empty.Index)
 	if err == nil {
-		err = at.AppendIndex(index, layout.WithAnnotations(map[string]string{
+		err = imageLayout.AppendIndex(index, layout.WithAnnotations(map[string]string{
 			"org.opencontainers.image.ref.name": r.version,
-			"io.containerd.image.name":          r.images + "/" + image + ":" + r.version,
+			"io.containerd.image.name":          r.imageRepo + "/" + image + ":" + r.version,
 		}))
 	}
 	if err != nil {
 		return digest, fmt.Errorf("writing the image: %w", err)
 	}
-	all, err := under(r.work, "image-"+image, "")
+	all, err := listEntries(r.workDir, "image-"+image, "")
 	if err != nil {
 		return digest, err
 	}
-	out, err := os.Create(filepath.Join(r.out, archiveOf(image)))
+	out, err := os.Create(filepath.Join(r.outDir, imageArchiveName(image)))
 	if err != nil {
 		return digest, fmt.Errorf("creating the archive: %w", err)
 	}
-	return digest, errors.Join(writeTar(out, all, r.when), out.Close(), os.RemoveAll(folder))
+	return digest, errors.Join(writeTar(out, all, r.timestamp), out.Close(), os.RemoveAll(dir))
 }
 
-// push the images of the release into the registry, as whoever `docker login` knows.
-func (r *release) push(ctx context.Context) error {
+// pushImages pushes the images to the registry, with the credentials of `docker login`.
+func (r *release) pushImages(ctx context.Context) error {
 	for _, image := range imageNames {
-		folder, err := os.MkdirTemp("", "slimfaas-image-")
+		dir, err := os.MkdirTemp("", "slimfaas-image-")
 		if err != nil {
-			return fmt.Errorf("making a folder for an image: %w", err)
+			return fmt.Errorf("creating a directory for an image: %w", err)
 		}
-		err = errors.Join(r.pushOne(ctx, image, folder), os.RemoveAll(folder))
+		err = errors.Join(r.pushImage(ctx, image, dir), os.RemoveAll(dir))
 		if err != nil {
 			return fmt.Errorf("pushing %s: %w", image, err)
 		}
@@ -124,11 +124,11 @@ func (r *release) push(ctx context.Context) error {
 	return nil
 }
 
-func (r *release) pushOne(ctx context.Context, image, folder string) error {
-	if err := unpack(filepath.Join(r.out, archiveOf(image)), folder); err != nil {
+func (r *release) pushImage(ctx context.Context, image, dir string) error {
+	if err := extractTar(filepath.Join(r.outDir, imageArchiveName(image)), dir); err != nil {
 		return err
 	}
-	index, err := layout.ImageIndexFromPath(folder)
+	index, err := layout.ImageIndexFromPath(dir)
 	if err != nil {
 		return fmt.Errorf("reading the archive: %w", err)
 	}
@@ -136,15 +136,16 @@ func (r *release) pushOne(ctx context.Context, image, folder string) error {
 	if err != nil || len(outer.Manifests) != 1 {
 		return errors.Join(err, errors.New("the archive does not have one image"))
 	}
-	if index, err = index.ImageIndex(outer.Manifests[0].Digest); err != nil {
+	index, err = index.ImageIndex(outer.Manifests[0].Digest)
+	if err != nil {
 		return fmt.Errorf("reading the image: %w", err)
 	}
 	tags := []string{r.version}
-	if !strings.Contains(r.version, "-") { // what comes before a release is nobody's latest
+	if !strings.Contains(r.version, "-") { // a prerelease is not tagged latest
 		tags = append(tags, "latest")
 	}
 	for _, tag := range tags {
-		to, err := name.NewTag(r.images + "/" + image + ":" + tag)
+		to, err := name.NewTag(r.imageRepo + "/" + image + ":" + tag)
 		if err != nil {
 			return fmt.Errorf("naming the image: %w", err)
 		}

@@ -1,9 +1,9 @@
-// Command release fills dist/ with everything that a release consists of: archives, packages, images, and the files
-// that name them.
+// Command release writes all artifacts of a release to dist/: archives, packages, images, and the deployment
+// files that refer to them.
 //
-// `make release VERSION=v0.1.0` runs it. From one commit it makes the same bytes on every machine: nothing in dist/
-// comes from the clock, the host, the user or the order of a folder. It needs Go and git, and no network beyond that
-// for Go modules.
+// `make release VERSION=v0.1.0` runs it. The output is reproducible: nothing in dist/ depends on the clock,
+// the host, the user or the order of a directory. It needs Go and git, and uses the network only for Go
+// modules.
 package main
 
 import (
@@ -25,7 +25,7 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := command(ctx, os.Args[1:])
+	err := run(ctx, os.Args[1:])
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
@@ -33,88 +33,93 @@ func main() {
 	}
 }
 
-// command is `release make` or `release push`.
-func command(ctx context.Context, args []string) error {
+// run executes `release make` or `release push`.
+func run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("release", flag.ExitOnError)
 	version := flags.String("version", "", "the release, as in v0.1.0")
 	root := flags.String("root", "../..", "the clone")
 	out := flags.String("out", "dist", "the folder to fill, or to publish from; seen from the clone")
-	here := flags.Bool("here", false, "only the archives and packages for this kind of machine, to test them")
+	hostOnly := flags.Bool("here", false, "only the archives and packages for this kind of machine, to test them")
 	images := flags.String("images", "", "where the images are published, as in ghcr.io/slimfaas")
 	if len(args) == 0 {
 		return errors.New("say `release make` or `release push`")
 	}
-	_ = flags.Parse(args[1:]) // it exits by itself
-	r := &release{version: *version, images: *images}
+	_ = flags.Parse(args[1:]) // exits on error
+	r := &release{version: *version, imageRepo: *images}
 	var err error
-	if r.root, err = filepath.Abs(*root); err != nil {
+	r.root, err = filepath.Abs(*root)
+	if err != nil {
 		return fmt.Errorf("finding the clone: %w", err)
 	}
-	r.out = *out
-	if !filepath.IsAbs(r.out) {
-		r.out = filepath.Join(r.root, r.out)
+	r.outDir = *out
+	if !filepath.IsAbs(r.outDir) {
+		r.outDir = filepath.Join(r.root, r.outDir)
 	}
-	if !versions.MatchString(r.version) {
+	if !versionPattern.MatchString(r.version) {
 		return fmt.Errorf("VERSION=%s is no version of a release: write one such as v0.1.0", r.version)
 	}
-	if r.images == "" {
+	if r.imageRepo == "" {
 		return errors.New("-images is missing: where are they published?")
 	}
 	switch args[0] {
 	case "make":
-		if *here {
-			targets = slices.DeleteFunc(targets, func(t target) bool { return t.system != runtime.GOOS || t.processor != runtime.GOARCH })
+		if *hostOnly {
+			targets = slices.DeleteFunc(targets, func(t target) bool { return t.goos != runtime.GOOS || t.goarch != runtime.GOARCH })
 		}
-		return r.make(ctx, *here)
+		return r.build(ctx, *hostOnly)
 	case "push":
-		return r.push(ctx)
+		return r.pushImages(ctx)
 	}
 	return fmt.Errorf("release %s is unknown: there are make and push", args[0])
 }
 
-// versions of releases are semantic ones, which archives, packages, charts and Go modules all read in the same way.
-var versions = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z]+(\.[0-9A-Za-z]+)*)?$`)
+// versionPattern matches semantic versions that archives, packages, charts and Go modules all interpret in
+// the same way.
+var versionPattern = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z]+(\.[0-9A-Za-z]+)*)?$`)
 
-// release is one that is being made.
+// release holds the parameters of the release that is being built or pushed.
 type release struct {
-	version string    // v0.1.0
-	images  string    // ghcr.io/slimfaas
-	root    string    // the clone
-	out     string    // what is published
-	work    string    // what is not
-	when    time.Time // of its commit, and of every file in it
+	version   string    // such as v0.1.0
+	imageRepo string    // such as ghcr.io/slimfaas
+	root      string    // the repository's root directory
+	outDir    string    // the artifacts to publish
+	workDir   string    // intermediate files
+	timestamp time.Time // the modification time of every file; see sourceDate
 }
 
-// make fills the folder. What it needs from an earlier step lies in r.work.
-func (r *release) make(ctx context.Context, here bool) error {
+// build fills the output directory. Steps pass files to later ones through r.workDir. hostOnly stops after
+// the archives and packages.
+func (r *release) build(ctx context.Context, hostOnly bool) error {
 	var err error
-	if r.when, err = r.time(ctx); err != nil {
+	r.timestamp, err = r.sourceDate(ctx)
+	if err != nil {
 		return err
 	}
-	if r.work, err = os.MkdirTemp("", "slimfaas-release-"); err != nil {
-		return fmt.Errorf("making a folder to work in: %w", err)
+	r.workDir, err = os.MkdirTemp("", "slimfaas-release-")
+	if err != nil {
+		return fmt.Errorf("creating the work directory: %w", err)
 	}
-	defer func() { _ = os.RemoveAll(r.work) }()
-	if err := errors.Join(os.RemoveAll(r.out), os.MkdirAll(r.out, 0o755)); err != nil {
-		return fmt.Errorf("emptying the folder of the release: %w", err)
+	defer func() { _ = os.RemoveAll(r.workDir) }()
+	if err := errors.Join(os.RemoveAll(r.outDir), os.MkdirAll(r.outDir, 0o755)); err != nil {
+		return fmt.Errorf("emptying the output directory: %w", err)
 	}
 	type step struct {
 		name string
 		do   func(context.Context) error
 	}
 	steps := []step{
-		{"programs", r.programs},
-		{"licences and bill of materials", r.libraries},
-		{"manual pages and completion", r.pages},
-		{"archives", r.archives},
-		{"packages", r.packages},
+		{"programs", r.buildPrograms},
+		{"licences and bill of materials", r.writeLicencesAndSBOM},
+		{"manual pages and completion", r.generateManAndCompletion},
+		{"archives", r.writeArchives},
+		{"packages", r.writePackages},
 	}
-	if !here {
+	if !hostOnly {
 		steps = append(steps, []step{
-			{"images", r.ociArchives},
-			{"compose file, Kubernetes objects and chart", r.manifests},
-			{"notes", r.notes},
-			{"checksums", r.checksums},
+			{"images", r.writeImages},
+			{"compose file, Kubernetes objects and chart", r.writeDeploymentFiles},
+			{"notes", r.writeNotes},
+			{"checksums", r.writeChecksums},
 		}...)
 	}
 	for _, step := range steps {
@@ -127,15 +132,17 @@ func (r *release) make(ctx context.Context, here bool) error {
 	return nil
 }
 
-// time of everything in the release: SOURCE_DATE_EPOCH, or that of the commit.
-func (r *release) time(ctx context.Context) (time.Time, error) {
+// sourceDate returns the timestamp of the release: SOURCE_DATE_EPOCH if it is set, and otherwise the time of
+// the commit.
+func (r *release) sourceDate(ctx context.Context) (time.Time, error) {
 	text := os.Getenv("SOURCE_DATE_EPOCH")
 	if text == "" {
 		var err error
-		if text, err = r.run(ctx, nil, "git", "log", "-1", "--format=%ct"); err != nil {
+		text, err = r.runCommand(ctx, nil, "git", "log", "-1", "--format=%ct")
+		if err != nil {
 			return time.Time{}, err
 		}
-		if changed, err := r.run(ctx, nil, "git", "status", "--porcelain"); err != nil {
+		if changed, err := r.runCommand(ctx, nil, "git", "status", "--porcelain"); err != nil {
 			return time.Time{}, err
 		} else if changed != "" {
 			fmt.Fprintln(os.Stderr, "release: some changes belong to no commit, so nobody can make this release again")

@@ -14,10 +14,10 @@ import (
 	"sigs.k8s.io/kustomize/kyaml/filesys"
 )
 
-// manifests writes the files that name the images: the compose file and the Kubernetes objects by digest, the chart
-// by tag.
-func (r *release) manifests(context.Context) error {
-	text, err := os.ReadFile(filepath.Join(r.out, digestsFile))
+// writeDeploymentFiles writes the files that refer to the images: the Compose file and the Kubernetes objects
+// by digest, and the chart by tag.
+func (r *release) writeDeploymentFiles(context.Context) error {
+	text, err := os.ReadFile(filepath.Join(r.outDir, digestsFile))
 	if err != nil {
 		return fmt.Errorf("reading the digests: %w", err)
 	}
@@ -30,60 +30,60 @@ func (r *release) manifests(context.Context) error {
 	if err != nil {
 		return fmt.Errorf("reading the compose file: %w", err)
 	}
-	released, err := composeFile(string(compose), r.version, r.images, references)
+	released, err := releaseComposeFile(string(compose), r.version, r.imageRepo, references)
 	if err != nil {
 		return err
 	}
-	if err := r.write("docker-compose.yaml", released); err != nil {
+	if err := r.writeText("docker-compose.yaml", released); err != nil {
 		return err
 	}
-	objects, err := r.objects(references)
+	objects, err := r.renderKubernetes(references)
 	if err != nil {
 		return err
 	}
-	if err := r.write("slimfaas-kubernetes.yaml", objects); err != nil {
+	if err := r.writeText("slimfaas-kubernetes.yaml", objects); err != nil {
 		return err
 	}
-	return r.chart()
+	return r.writeChart()
 }
 
 var (
-	// ofTheClone are lines of docker-compose.yaml that need the clone: how images are built, and that they are asked of
-	// no registry.
-	ofTheClone = regexp.MustCompile(`(?m)^ *(build: .*|pull_policy: .*|# The images are built here .*)\n`)
-	imageName  = regexp.MustCompile(`\$\{SLIMFAAS_REGISTRY:-slimfaas\}/([\w-]+):\$\{SLIMFAAS_TAG:-dev\}`)
+	// localBuildLines matches the lines of docker-compose.yaml that only work in a checkout, because they
+	// build the images instead of pulling them.
+	localBuildLines = regexp.MustCompile(`(?m)^ *(build: .*|pull_policy: .*|# The images are built here .*)\n`)
+	imageRefPattern = regexp.MustCompile(`\$\{SLIMFAAS_REGISTRY:-slimfaas\}/([\w-]+):\$\{SLIMFAAS_TAG:-dev\}`)
 )
 
-// composeFile is that of the clone, with published images. SLIMFAAS_REGISTRY still names another registry that has
-// them.
-func composeFile(text, version, images string, references map[string]string) (string, error) {
-	_, text, _ = strings.Cut(text, "\n") // says `make up`
-	text = ofTheClone.ReplaceAllString(text, "")
+// releaseComposeFile rewrites the repository's Compose file to use the published images. SLIMFAAS_REGISTRY
+// can still select a mirror.
+func releaseComposeFile(text, version, images string, references map[string]string) (string, error) {
+	_, text, _ = strings.Cut(text, "\n") // drop the title, which mentions `make up`
+	text = localBuildLines.ReplaceAllString(text, "")
 	text = strings.ReplaceAll(text, "`make up EDGES=3` starts three, each on a port of its own; inside", "Inside")
 	var missing error
-	text = imageName.ReplaceAllStringFunc(text, func(found string) string {
-		image := imageName.FindStringSubmatch(found)[1]
+	text = imageRefPattern.ReplaceAllStringFunc(text, func(found string) string {
+		image := imageRefPattern.FindStringSubmatch(found)[1]
 		if references[image] == "" {
 			missing = errors.Join(missing, fmt.Errorf("docker-compose.yaml names %s, which is no image of the release", image))
 		}
 		return "${SLIMFAAS_REGISTRY:-" + images + "}/" + image + ":" + references[image]
 	})
 	if missing == nil && (strings.Contains(text, "make up") || strings.Contains(text, "SLIMFAAS_TAG")) {
-		missing = errors.New("docker-compose.yaml has lines for the clone that a release cannot change: see composeFile")
+		missing = errors.New("docker-compose.yaml has checkout-only lines that releaseComposeFile does not handle")
 	}
 	title := "# SlimFaas " + version + " with nothing but Docker: `docker compose up -d`, then http://localhost:30021"
 	return title + "\n" + text, missing
 }
 
-// objects are those of the overlay demo, with published images.
-func (r *release) objects(references map[string]string) (string, error) {
+// renderKubernetes renders the demo overlay with the published images.
+func (r *release) renderKubernetes(references map[string]string) (string, error) {
 	files := filesys.MakeFsInMemory()
-	sources, err := under(filepath.Join(r.root, "deploy"), "kubernetes", "")
+	sources, err := listEntries(filepath.Join(r.root, "deploy"), "kubernetes", "")
 	if err != nil {
 		return "", err
 	}
 	for _, s := range sources {
-		text, err := os.ReadFile(s.from)
+		text, err := os.ReadFile(s.sourcePath)
 		if err == nil {
 			err = files.WriteFile("/"+s.name, text)
 		}
@@ -91,7 +91,8 @@ func (r *release) objects(references map[string]string) (string, error) {
 			return "", fmt.Errorf("reading the Kubernetes objects: %w", err)
 		}
 	}
-	// Our layer above the overlay. A Job cannot be changed, so the one of the first run has the version in its name.
+	// Add a layer on top of the overlay. A Job is immutable, so the certificate Job gets the version in its
+	// name.
 	layer := `resources: [../overlays/demo]
 patches:
   - target: {kind: Job, name: slimfaas-certs-dev}
@@ -99,7 +100,7 @@ patches:
 images:
 `
 	for _, image := range []string{"edge", "queue", "scaler"} {
-		to := fmt.Sprintf("newName: %s/%s, newTag: %q", r.images, image, references[image])
+		to := fmt.Sprintf("newName: %s/%s, newTag: %q", r.imageRepo, image, references[image])
 		layer += "  - {name: slimfaas/" + image + ", " + to + "}\n"
 	}
 	if err := files.WriteFile("/release/kustomization.yaml", []byte(layer)); err != nil {
@@ -120,26 +121,27 @@ images:
 	return title + string(text), nil
 }
 
-// chart is deploy/helm/slimfaas with this version, as `helm package` packs it.
-func (r *release) chart() error {
+// writeChart packages deploy/helm/slimfaas with this version, as `helm package` would.
+func (r *release) writeChart() error {
 	number := strings.TrimPrefix(r.version, "v")
 	changes := map[string][][2]string{
 		"Chart.yaml": {
 			{"version: 0.1.0\n", "version: " + number + "\n"}, {"appVersion: dev\n", "appVersion: " + r.version + "\n"},
 		},
-		"values.yaml": {{"registry: slimfaas\n", "registry: " + r.images + "\n"}},
+		"values.yaml": {{"registry: slimfaas\n", "registry: " + r.imageRepo + "\n"}},
 	}
-	files, err := under(filepath.Join(r.root, "deploy/helm"), "slimfaas", "slimfaas/")
+	files, err := listEntries(filepath.Join(r.root, "deploy/helm"), "slimfaas", "slimfaas/")
 	if err != nil {
 		return err
 	}
 	for i, f := range files {
 		for _, change := range changes[strings.TrimPrefix(f.name, "slimfaas/")] {
 			if files[i].content == nil {
-				if files[i].content, err = os.ReadFile(f.from); err != nil {
+				files[i].content, err = os.ReadFile(f.sourcePath)
+				if err != nil {
 					return fmt.Errorf("reading the chart: %w", err)
 				}
-				files[i].from = ""
+				files[i].sourcePath = ""
 			}
 			text := string(files[i].content)
 			if strings.Count(text, change[0]) != 1 {
@@ -148,6 +150,6 @@ func (r *release) chart() error {
 			files[i].content = []byte(strings.Replace(text, change[0], change[1], 1))
 		}
 	}
-	files = append(files, entry{name: "slimfaas/LICENSE", from: filepath.Join(r.root, "LICENSE")})
-	return r.compressed("slimfaas-"+number+".tgz", files)
+	files = append(files, archiveEntry{name: "slimfaas/LICENSE", sourcePath: filepath.Join(r.root, "LICENSE")})
+	return r.writeTarGz("slimfaas-"+number+".tgz", files)
 }

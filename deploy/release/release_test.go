@@ -23,69 +23,69 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 )
 
-// small is a release whose programs are some bytes each.
-func small(t *testing.T) *release {
+// newStubRelease returns a release whose executables are stubs of a few bytes.
+func newStubRelease(t *testing.T) *release {
 	t.Helper()
 	r := &release{
-		version: "v1.2.3", images: "ghcr.io/slimfaas", when: time.Unix(1700000000, 0).UTC(),
-		root: "../..", out: t.TempDir(), work: t.TempDir(),
+		version: "v1.2.3", imageRepo: "ghcr.io/slimfaas", timestamp: time.Unix(1700000000, 0).UTC(),
+		root: "../..", outDir: t.TempDir(), workDir: t.TempDir(),
 	}
-	for _, machine := range targets {
-		for _, p := range machine.programs {
-			bin := r.bin(machine)
+	for _, platform := range targets {
+		for _, p := range platform.programs {
+			bin := r.binDir(platform)
 			err := os.MkdirAll(bin, 0o755)
-			err = errors.Join(err, os.WriteFile(filepath.Join(bin, filepath.Base(p)), []byte(machine.String()+p), 0o755))
+			err = errors.Join(err, os.WriteFile(filepath.Join(bin, filepath.Base(p)), []byte(platform.String()+p), 0o755))
 			if err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	if err := os.WriteFile(filepath.Join(r.work, librariesFile), []byte("MPL-2.0"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(r.workDir, librariesFile), []byte("MPL-2.0"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return r
 }
 
-// TestImagesAreThoseOfTheDockerfile, and a registry has them under the digests that the compose file and the
-// Kubernetes objects name.
-func TestImagesAreThoseOfTheDockerfile(t *testing.T) {
+// After a push, the registry must have the images under the digests that the Compose file and the Kubernetes
+// objects use.
+func TestImagesMatchDockerfileAndPublishedDigests(t *testing.T) {
 	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
 	t.Cleanup(server.Close)
-	r := small(t)
+	r := newStubRelease(t)
 	for _, step := range []func() error{
-		func() error { return r.ociArchives(t.Context()) },
-		func() error { return r.manifests(t.Context()) },
+		func() error { return r.writeImages(t.Context()) },
+		func() error { return r.writeDeploymentFiles(t.Context()) },
 		func() error {
-			r.images = strings.TrimPrefix(server.URL, "http://") + "/slimfaas"
-			return r.push(t.Context())
+			r.imageRepo = strings.TrimPrefix(server.URL, "http://") + "/slimfaas"
+			return r.pushImages(t.Context())
 		},
 	} {
 		if err := step(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	pull := func(reference, processor string) v1.Image {
+	pull := func(reference, arch string) v1.Image {
 		t.Helper()
-		at, err := name.ParseReference(reference)
+		ref, err := name.ParseReference(reference)
 		if err != nil {
 			t.Fatal(err)
 		}
-		image, err := remote.Image(at, remote.WithPlatform(v1.Platform{OS: "linux", Architecture: processor}))
+		image, err := remote.Image(ref, remote.WithPlatform(v1.Platform{OS: "linux", Architecture: arch}))
 		if err != nil {
-			t.Fatalf("%s for %s: %v", reference, processor, err)
+			t.Fatalf("%s for %s: %v", reference, arch, err)
 		}
 		return image
 	}
 	for _, file := range []string{"docker-compose.yaml", "slimfaas-kubernetes.yaml"} {
-		text, err := os.ReadFile(filepath.Join(r.out, file))
+		text, err := os.ReadFile(filepath.Join(r.outDir, file))
 		if err != nil {
 			t.Fatal(err)
 		}
 		named := 0
-		here := strings.ReplaceAll(string(text), "${SLIMFAAS_REGISTRY:-ghcr.io/slimfaas}", r.images)
-		for line := range strings.Lines(here) {
+		rewritten := strings.ReplaceAll(string(text), "${SLIMFAAS_REGISTRY:-ghcr.io/slimfaas}", r.imageRepo)
+		for line := range strings.Lines(rewritten) {
 			if _, image, found := strings.Cut(line, " image: "); found {
-				pull(strings.TrimSpace(strings.Replace(image, "ghcr.io/slimfaas", r.images, 1)), "arm64")
+				pull(strings.TrimSpace(strings.Replace(image, "ghcr.io/slimfaas", r.imageRepo, 1)), "arm64")
 				named++
 			}
 		}
@@ -94,8 +94,8 @@ func TestImagesAreThoseOfTheDockerfile(t *testing.T) {
 		}
 	}
 
-	image := pull(r.images+"/slimfaas:latest", "arm64")
-	settings, err := image.ConfigFile()
+	image := pull(r.imageRepo+"/slimfaas:latest", "arm64")
+	config, err := image.ConfigFile()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,22 +110,22 @@ func TestImagesAreThoseOfTheDockerfile(t *testing.T) {
 			StartPeriod: 30 * time.Second,
 		},
 	}
-	if !reflect.DeepEqual(settings.Config, want) {
-		t.Errorf("the settings are %+v, want %+v", settings.Config, want)
+	if !reflect.DeepEqual(config.Config, want) {
+		t.Errorf("the settings are %+v, want %+v", config.Config, want)
 	}
 	content := mutate.Extract(image)
 	defer content.Close()
 	var all []string
 	for in := tar.NewReader(content); ; {
-		head, err := in.Next()
+		header, err := in.Next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		all = append(all, strings.TrimSpace(head.FileInfo().Mode().String()+" "+head.Name+" "+head.Linkname))
-		if head.Name == "scaler" {
+		all = append(all, strings.TrimSpace(header.FileInfo().Mode().String()+" "+header.Name+" "+header.Linkname))
+		if header.Name == "scaler" {
 			if text, _ := io.ReadAll(in); !bytes.Equal(text, []byte("linux_arm64./scaler")) {
 				t.Errorf("the scaler for arm64 is %q", text)
 			}
@@ -141,9 +141,8 @@ func TestImagesAreThoseOfTheDockerfile(t *testing.T) {
 	}
 }
 
-// TestObjectsAreThoseOfKubectl, but for the names of the images: who changes from the overlay to a release changes
-// nothing else.
-func TestObjectsAreThoseOfKubectl(t *testing.T) {
+// Switching from the overlay to a release must change nothing but the image names.
+func TestKubernetesObjectsMatchKubectlKustomize(t *testing.T) {
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("needs a kubectl on PATH, of whatever package")
 	}
@@ -151,42 +150,42 @@ func TestObjectsAreThoseOfKubectl(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := small(t)
-	r.images, r.version = "slimfaas", "dev"
-	got, err := r.objects(map[string]string{"edge": "dev", "queue": "dev", "scaler": "dev"})
+	r := newStubRelease(t)
+	r.imageRepo, r.version = "slimfaas", "dev"
+	got, err := r.renderKubernetes(map[string]string{"edge": "dev", "queue": "dev", "scaler": "dev"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	is, ought := strings.Split(got, "\n")[1:], strings.Split(string(want), "\n")
-	for i := range min(len(is), len(ought)) {
-		if is[i] != ought[i] {
-			t.Fatalf("line %d is %q, want %q", i+1, is[i], ought[i])
+	gotLines, wantLines := strings.Split(got, "\n")[1:], strings.Split(string(want), "\n")
+	for i := range min(len(gotLines), len(wantLines)) {
+		if gotLines[i] != wantLines[i] {
+			t.Fatalf("line %d is %q, want %q", i+1, gotLines[i], wantLines[i])
 		}
 	}
-	if len(is) != len(ought) {
-		t.Errorf("there are %d lines, want %d", len(is), len(ought))
+	if len(gotLines) != len(wantLines) {
+		t.Errorf("there are %d lines, want %d", len(gotLines), len(wantLines))
 	}
 }
 
 func TestNotesHaveTheNewestChanges(t *testing.T) {
-	since, changes, err := newest("# Upgrade\n\n## Other\n\n### Since abc\n\n" +
+	since, changes, err := latestChanges("# Upgrade\n\n## Other\n\n### Since abc\n\n" +
 		"See [this](overview.svg), [that](#there) and [them](https://example.com/).\n\n### Since older\n\nOld.\n")
 	if err != nil || since != "abc" {
 		t.Errorf("since %q, %v", since, err)
 	}
 	want := "See [this](https://h/docs/overview.svg), [that](https://h/docs/upgrade.md#there) and [them](https://example.com/)."
-	if got := absolute(changes, "https://h/"); got != want {
+	if got := makeLinksAbsolute(changes, "https://h/"); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
 
-func TestNamesOfVersions(t *testing.T) {
-	for version, good := range map[string]bool{
+func TestVersionPattern(t *testing.T) {
+	for version, valid := range map[string]bool{
 		"v0.1.0": true, "v1.20.3-rc.1": true, "0.1.0": false, "v0.1": false, "e122d45": false, "v0.1.0-": false,
 		"v0.1.0\n": false,
 	} {
-		if versions.MatchString(version) != good {
-			t.Errorf("%q: good is %v", version, !good)
+		if versionPattern.MatchString(version) != valid {
+			t.Errorf("%q: accepted = %v", version, !valid)
 		}
 	}
 }

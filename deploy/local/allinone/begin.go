@@ -15,12 +15,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-// nobody is the user and the group of everything but docker-driver.
-const nobody = 65532
+// unprivilegedID is the user and group ID of every process except docker-driver.
+const unprivilegedID = 65532
 
-// begin prepares the data directory and becomes docker-driver. It returns only when it could not.
-func begin(environ []string, stderr io.Writer) error {
-	cfg, warnings, err := load(environ)
+// bootstrap prepares the data directory and replaces this process with docker-driver. It returns only on
+// failure.
+func bootstrap(environ []string, stderr io.Writer) error {
+	cfg, warnings, err := loadConfig(environ)
 	if err != nil {
 		return err
 	}
@@ -30,46 +31,48 @@ func begin(environ []string, stderr io.Writer) error {
 	}
 	log = log.With("process", "slimfaas")
 	for _, warning := range warnings {
-		log.Warn("about the settings", "warning", warning)
+		log.Warn("settings warning", "warning", warning)
 	}
-	engine, err := cfg.engine()
+	engine, err := cfg.resolveDockerHost()
 	if err != nil {
 		return err
 	}
-	port, err := cfg.port()
+	port, err := cfg.publicPort()
 	if err != nil {
 		return err
 	}
 	log.Info("slimfaas starts", "version", obs.Version, "port", port, "data", cfg.DataDir, "engine", engine)
-	if err := prepare(cfg); err != nil {
+	if err := prepareDataDir(cfg); err != nil {
 		return err
 	}
 	program, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("finding my own program: %w", err)
+		return fmt.Errorf("finding own executable: %w", err)
 	}
 	scaler := filepath.Join(filepath.Dir(program), "scaler")
-	err = syscall.Exec(scaler, []string{scaler, "docker-driver", "--", program, programs}, cfg.environment(environ, engine, port))
-	return fmt.Errorf("becoming docker-driver: %w", err)
+	err = syscall.Exec(scaler, []string{scaler, "docker-driver", "--", program, superviseCommand}, cfg.childEnviron(environ, engine, port))
+	return fmt.Errorf("executing docker-driver: %w", err)
 }
 
-// environment is what all programs get: what was written, with our own names for what this program has read.
-func (c *config) environment(environ []string, engine string, port int) []string {
-	read := []string{"SlimData__Directory", "SLIMDATA_DIRECTORY", "SlimFaas__Orchestrator", "SCALER_ORCHESTRATOR", "ASPNETCORE_URLS", "DOCKER_HOST", "DOCKER_SOCKET_PATH"}
+// childEnviron returns the environment for all programs. It is environ with the settings that this program
+// has resolved replaced by their canonical names and values.
+func (c *config) childEnviron(environ []string, engine string, port int) []string {
+	consumed := []string{"SlimData__Directory", "SLIMDATA_DIRECTORY", "SlimFaas__Orchestrator", "SCALER_ORCHESTRATOR", "ASPNETCORE_URLS", "DOCKER_HOST", "DOCKER_SOCKET_PATH"}
 	environ = slices.DeleteFunc(slices.Clone(environ), func(line string) bool {
 		name, _, _ := strings.Cut(line, "=")
-		return slices.ContainsFunc(read, func(other string) bool { return readsAs(name, other) })
+		return slices.ContainsFunc(consumed, func(other string) bool { return matchesSetting(name, other) })
 	})
 	address := c.Public
 	if address == "" {
 		address = fmt.Sprintf(":%d", port)
 	}
-	return append(environ, settings.Together+"=true", prefix+"DATA_DIR="+c.DataDir, "EDGE_PUBLIC_ADDRESS="+address,
+	return append(environ, settings.Together+"=true", envPrefix+"DATA_DIR="+c.DataDir, "EDGE_PUBLIC_ADDRESS="+address,
 		"DOCKER_HOST="+engine, "SCALER_DOCKER_DIR="+c.dockerDir(), "SCALER_SECRETS_DIR="+c.secretsDir())
 }
 
-// prepare makes the data directory and the secrets, and gives them to the user who works there. A new volume belongs to root.
-func prepare(cfg config) error {
+// prepareDataDir creates the data directory and the secrets, and hands them to the unprivileged user, because
+// a new volume belongs to root.
+func prepareDataDir(cfg config) error {
 	if err := os.MkdirAll(cfg.DataDir, 0o755); err != nil {
 		return fmt.Errorf("making the data directory: %w", err)
 	}
@@ -85,10 +88,10 @@ func prepare(cfg config) error {
 		paths = append(paths, filepath.Join(cfg.secretsDir(), file.Name()))
 	}
 	for _, path := range paths {
-		err = errors.Join(err, os.Lchown(path, nobody, nobody))
+		err = errors.Join(err, os.Lchown(path, unprivilegedID, unprivilegedID))
 	}
 	if err != nil {
-		return fmt.Errorf("giving %s to user %d, who works there: %w", cfg.DataDir, nobody, err)
+		return fmt.Errorf("changing the owner of %s to user %d: %w", cfg.DataDir, unprivilegedID, err)
 	}
 	return nil
 }

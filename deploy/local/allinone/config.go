@@ -13,9 +13,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-const prefix = "SLIMFAAS_"
+const envPrefix = "SLIMFAAS_"
 
-// config is what this program itself needs to know. Everything else of the environment is for edge, queue and scaler, which get all of it.
+// config holds the settings that this program itself needs. The whole environment is also passed on to edge,
+// queue and scaler.
 type config struct {
 	Log          settings.Log
 	DataDir      string `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory of everything that is kept: accepted calls, secrets, what users stopped. Mount a volume there."`
@@ -32,25 +33,25 @@ func (c *config) Validate() error {
 		return fmt.Errorf("the orchestrator is %q, and this image has docker only; for Kubernetes apply deploy/kubernetes (docs/kubernetes.md)", c.Orchestrator)
 	}
 	if !filepath.IsAbs(c.DataDir) {
-		return fmt.Errorf("%sDATA_DIR=%q is not absolute", prefix, c.DataDir)
+		return fmt.Errorf("%sDATA_DIR=%q is not absolute", envPrefix, c.DataDir)
 	}
-	_, err := c.port()
+	_, err := c.publicPort()
 	return err
 }
 
-// port is where callers are answered.
-func (c *config) port() (int, error) {
-	const usual = 5000
+// publicPort returns the port on which the edge accepts callers.
+func (c *config) publicPort() (int, error) {
+	const defaultPort = 5000
 	if c.Public != "" {
 		_, text, err := net.SplitHostPort(c.Public)
-		port, number := strconv.Atoi(text)
-		if err != nil || number != nil || port < 1 || port > 65535 {
+		port, portErr := strconv.Atoi(text)
+		if err != nil || portErr != nil || port < 1 || port > 65535 {
 			return 0, fmt.Errorf("EDGE_PUBLIC_ADDRESS=%q is no address with a port, such as :5000", c.Public)
 		}
 		return port, nil
 	}
 	for text := range strings.SplitSeq(c.URLs, ";") {
-		// http://+:5000 and http://*:5000 are every address there, and no URLs elsewhere.
+		// In ASP.NET, the hosts + and * mean all addresses, but they are not valid in a URL.
 		text = strings.NewReplacer("//+", "//0.0.0.0", "//*", "//0.0.0.0").Replace(strings.TrimSpace(text))
 		if u, err := url.Parse(text); err == nil && strings.EqualFold(u.Scheme, "http") {
 			if port, err := strconv.Atoi(u.Port()); err == nil && port > 0 && port < 1<<16 {
@@ -59,15 +60,15 @@ func (c *config) port() (int, error) {
 			return 80, nil
 		}
 	}
-	return usual, nil
+	return defaultPort, nil
 }
 
 func (c *config) secretsDir() string { return filepath.Join(c.DataDir, "secrets") }
 func (c *config) dockerDir() string  { return filepath.Join(c.DataDir, "docker-driver") }
 
-// engine is the DOCKER_HOST that docker-driver is given. People write that of the machine into the environment, where the socket has another
-// path than here.
-func (c *config) engine() (host string, err error) {
+// resolveDockerHost returns the DOCKER_HOST for docker-driver. Users often pass the host machine's value,
+// whose socket path does not exist in the container, so it falls back to the mounted socket.
+func (c *config) resolveDockerHost() (host string, err error) {
 	path, isSocket := strings.CutPrefix(c.DockerHost, "unix://")
 	if c.DockerHost != "" && !isSocket {
 		return c.DockerHost, nil
@@ -80,26 +81,29 @@ func (c *config) engine() (host string, err error) {
 	return "", fmt.Errorf("there is no Docker socket at %s; start the container with -v /var/run/docker.sock:/var/run/docker.sock", c.DockerSocket)
 }
 
-// others are settings of the original that edge and scaler read. docs/configuration.md lists them, and a test compares.
-var others = []string{
+// aliasesOfOtherPrograms are the settings of SlimFaas for .NET that the edge and the scaler read. A test
+// compares them with docs/configuration.md.
+var aliasesOfOtherPrograms = []string{
 	"SlimFaas__CorsAllowOrigin", "SlimFaas__EnableFront", "SlimFaas__JobsConfiguration", "SlimFaas__Namespace", "SlimFaas__RateLimiting",
 	"SlimFaas__TrustedProxies", "Kestrel__Limits__KeepAliveTimeout", "Kestrel__Limits__MaxRequestBodySize", "Kestrel__Limits__MaxRequestHeadersTotalSize",
 	"Kestrel__Limits__MaxRequestLineSize", "Data__DefaultVisibility", "SlimFaas__WebSocketPort",
 }
 
-// load reads the environment. The warnings are about settings of the original that no program here reads.
-func load(environ []string) (cfg config, warnings []string, err error) {
-	forUs := slices.DeleteFunc(slices.Clone(environ), func(line string) bool {
+// loadConfig reads the environment. The warnings name settings of SlimFaas for .NET that no program here
+// reads.
+func loadConfig(environ []string) (cfg config, warnings []string, err error) {
+	remaining := slices.DeleteFunc(slices.Clone(environ), func(line string) bool {
 		name, _, _ := strings.Cut(line, "=")
-		return slices.ContainsFunc(others, func(other string) bool { return readsAs(name, other) })
+		return slices.ContainsFunc(aliasesOfOtherPrograms, func(other string) bool { return matchesSetting(name, other) })
 	})
-	warnings, err = settings.Load(prefix, &cfg, forUs)
+	warnings, err = settings.Load(envPrefix, &cfg, remaining)
 	return cfg, warnings, err
 }
 
-// readsAs says whether a variable is a setting of the original, or one below it: A__B and A__B__0 and a:b:c are all of A__B.
-func readsAs(name, setting string) bool {
-	plain := func(s string) string { return strings.ToLower(strings.ReplaceAll(s, "__", ":")) }
-	rest, found := strings.CutPrefix(plain(name), plain(setting))
+// matchesSetting reports whether a variable is the given .NET setting or nested below it. For example, A__B,
+// A__B__0 and a:b:c all match A__B.
+func matchesSetting(name, setting string) bool {
+	normalize := func(s string) string { return strings.ToLower(strings.ReplaceAll(s, "__", ":")) }
+	rest, found := strings.CutPrefix(normalize(name), normalize(setting))
 	return found && (rest == "" || rest[0] == ':')
 }

@@ -10,25 +10,25 @@ import (
 	"testing"
 )
 
-// upstream is the environment of the service slimfaas in the compose file of the original.
-var upstream = []string{
+// dotnetEnviron is the environment of the slimfaas service in the Compose file of SlimFaas for .NET.
+var dotnetEnviron = []string{
 	"DOCKER_HOST=unix:///run/user/1000/docker.sock", "ASPNETCORE_URLS=http://0.0.0.0:30021", "HOSTNAME=slimfaas-1",
 	"SlimFaas__BaseSlimDataUrl=http://localhost:3262/", "SlimFaas__Orchestrator=Docker", "SlimData__Directory=/database",
 	"SlimFaas__RateLimiting__Enabled=true", "SlimFaas__RateLimiting__ExcludedPaths__0=/health", "PATH=/bin",
 }
 
-func TestTheEnvironmentOfTheOriginalIsUnderstood(t *testing.T) {
-	cfg, warnings, err := load(upstream)
+func TestDotNetEnvironmentIsAccepted(t *testing.T) {
+	cfg, warnings, err := loadConfig(dotnetEnviron)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if port, err := cfg.port(); port != 30021 || err != nil {
+	if port, err := cfg.publicPort(); port != 30021 || err != nil {
 		t.Errorf("port %d, %v", port, err)
 	}
 	if len(warnings) != 1 || !strings.Contains(warnings[0], "SlimFaas__BaseSlimDataUrl") {
-		t.Errorf("one setting has no meaning here, and these are warned about: %q", warnings)
+		t.Errorf("want one warning about the unused setting, got %q", warnings)
 	}
-	got := cfg.environment(upstream, "unix:///var/run/docker.sock", 30021)
+	got := cfg.childEnviron(dotnetEnviron, "unix:///var/run/docker.sock", 30021)
 	for _, line := range []string{
 		"SLIMFAAS_DATA_DIR=/database", "EDGE_PUBLIC_ADDRESS=:30021", "DOCKER_HOST=unix:///var/run/docker.sock", "SlimFaas__RateLimiting__Enabled=true",
 	} {
@@ -36,8 +36,8 @@ func TestTheEnvironmentOfTheOriginalIsUnderstood(t *testing.T) {
 			t.Errorf("%s is missing among %q", line, got)
 		}
 	}
-	again, _, err := load(got) // as the second process does
-	if port, _ := again.port(); err != nil || port != 30021 || again.DataDir != "/database" {
+	again, _, err := loadConfig(got) // as the second process does
+	if port, _ := again.publicPort(); err != nil || port != 30021 || again.DataDir != "/database" {
 		t.Errorf("read again: %+v, %v", again, err)
 	}
 }
@@ -55,7 +55,7 @@ func TestPort(t *testing.T) {
 		{"0.0.0.0:7000", "", 7000},
 		{"7000", "", 0},
 	} {
-		port, err := (&config{Public: test.public, URLs: test.urls}).port()
+		port, err := (&config{Public: test.public, URLs: test.urls}).publicPort()
 		if port != test.want || (err != nil) != (test.want == 0) {
 			t.Errorf("%q, %q: %d, %v; want %d", test.public, test.urls, port, err, test.want)
 		}
@@ -63,12 +63,12 @@ func TestPort(t *testing.T) {
 }
 
 func TestAnotherOrchestratorIsRefused(t *testing.T) {
-	if _, _, err := load([]string{"SlimFaas__Orchestrator=Kubernetes"}); err == nil || !strings.Contains(err.Error(), "docs/kubernetes.md") {
+	if _, _, err := loadConfig([]string{"SlimFaas__Orchestrator=Kubernetes"}); err == nil || !strings.Contains(err.Error(), "docs/kubernetes.md") {
 		t.Errorf("%v", err)
 	}
 }
 
-func TestTheSocketIsFoundWhereItIsMounted(t *testing.T) {
+func TestDockerHostUsesMountedSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "docker.sock")
 	listener, err := net.Listen("unix", path)
 	if err != nil {
@@ -82,13 +82,13 @@ func TestTheSocketIsFoundWhereItIsMounted(t *testing.T) {
 		"unix://" + path:             "unix://" + path,
 		"ssh://somebody@example.com": "ssh://somebody@example.com",
 	} {
-		if got, err := (&config{DockerHost: host, DockerSocket: path}).engine(); got != want || err != nil {
+		if got, err := (&config{DockerHost: host, DockerSocket: path}).resolveDockerHost(); got != want || err != nil {
 			t.Errorf("%q: %q, %v; want %q", host, got, err, want)
 		}
 	}
 }
 
-// What others read is written in docs/configuration.md, which is made from their settings.
+// docs/configuration.md is generated from the programs' settings, so it lists every alias that they read.
 func TestSettingsThatOtherProgramsReadAreNotWarnedAbout(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/configuration.md")
 	if err != nil {
@@ -96,10 +96,10 @@ func TestSettingsThatOtherProgramsReadAreNotWarnedAbout(t *testing.T) {
 	}
 	aliases := regexp.MustCompile("`([A-Z][A-Za-z]+__[A-Za-z_]+)`").FindAllStringSubmatch(string(text), -1)
 	if len(aliases) < 10 {
-		t.Fatalf("only %d names of the original are in docs/configuration.md", len(aliases))
+		t.Fatalf("docs/configuration.md has only %d .NET aliases", len(aliases))
 	}
 	for _, alias := range aliases {
-		if _, warnings, _ := load([]string{alias[1] + "=1"}); len(warnings) > 0 {
+		if _, warnings, _ := loadConfig([]string{alias[1] + "=1"}); len(warnings) > 0 {
 			t.Errorf("%s is read by some program, and yet: %s", alias[1], warnings)
 		}
 	}

@@ -1,9 +1,10 @@
-// Command allinone is the whole system in one container: the first process of the image slimfaas.
+// Command allinone is the entry point of the slimfaas image, which runs the whole system in one container.
 //
-// It runs one queue node, one edge, one scaler, and docker-driver, which has the Docker socket (ADR 36).
+// It runs one queue node, one edge, one scaler, and docker-driver, which holds the Docker socket (ADR 36).
 //
-// It begins as root, prepares the data directory, and becomes `scaler docker-driver`: that is the first process of the container and the only
-// one that stays root. docker-driver starts this program again as user 65532, and this second one runs everything else.
+// It starts as root, prepares the data directory, and replaces itself with `scaler docker-driver`. That
+// remains the container's first process, and the only one that runs as root. docker-driver then starts this
+// program again as user 65532, and this second instance supervises everything else.
 package main
 
 import (
@@ -50,11 +51,11 @@ func main() {
 func run(args, environ []string, stdout, stderr io.Writer) error {
 	switch command := append(args, "")[0]; command {
 	case "":
-		return begin(environ, stderr)
-	case programs:
-		return serve(environ, stderr)
+		return bootstrap(environ, stderr)
+	case superviseCommand:
+		return runSupervisor(environ, stderr)
 	case "config-doc":
-		fmt.Fprint(stdout, settings.Markdown(prefix, &config{}))
+		fmt.Fprint(stdout, settings.Markdown(envPrefix, &config{}))
 		return nil
 	case "version", "--version":
 		fmt.Fprintln(stdout, obs.Describe("slimfaas"))
@@ -67,34 +68,34 @@ func run(args, environ []string, stdout, stderr io.Writer) error {
 	}
 }
 
-// programs is the command of the second process, which runs as user 65532.
-const programs = "programs"
+// superviseCommand is the argument with which the second, unprivileged instance is started.
+const superviseCommand = "programs"
 
-// serve runs queue, edge and scaler until the first SIGTERM. The second ends them at once.
-func serve(environ []string, stderr io.Writer) error {
+// runSupervisor runs queue, edge and scaler until the first SIGTERM. A second one kills them at once.
+func runSupervisor(environ []string, stderr io.Writer) error {
 	var cfg config
-	if _, err := settings.Load(prefix, &cfg, environ); err != nil { // the warnings were said by begin
+	if _, err := settings.Load(envPrefix, &cfg, environ); err != nil { // bootstrap has logged the warnings
 		return err
 	}
 	log, err := obs.Logger(stderr, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
 		return err
 	}
-	port, err := cfg.port()
+	port, err := cfg.publicPort()
 	if err != nil {
 		return err
 	}
 	program, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("finding my own program: %w", err)
+		return fmt.Errorf("finding own executable: %w", err)
 	}
-	ctx, hurry, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
+	ctx, skipGrace, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	err = supervisor.Run(ctx, supervisor.Options{
 		Manifest: &manifest.Manifest{
 			Name: "slimfaas", Cluster: manifest.Cluster{Nodes: 1, Edges: 1, Scalers: 1, EntrypointPort: port}, State: manifest.State{Directory: cfg.DataDir},
 		},
-		StateDir: cfg.DataDir, BinDir: filepath.Dir(program), Environ: environ, SkipGrace: hurry, Ready: func(string) {}, Log: log.With("process", "slimfaas"),
+		StateDir: cfg.DataDir, BinDir: filepath.Dir(program), Environ: environ, SkipGrace: skipGrace, Ready: func(string) {}, Log: log.With("process", "slimfaas"),
 		DockerDir: cfg.dockerDir(), Output: stderr,
 	})
 	if errors.Is(err, context.Canceled) {

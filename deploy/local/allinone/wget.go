@@ -18,26 +18,27 @@ const (
 	wgetUsage    = 2
 	wgetFile     = 3
 	wgetNetwork  = 4
-	wgetResponse = 8 // an error that the server answered
+	wgetResponse = 8 // the server responded with an error
 )
 
-// wget does what health checks in people's compose files ask of it: `wget --spider -q URL`, and `wget -qO- URL` to read an answer.
+// wget implements the part of wget that health checks in Compose files use: `wget --spider -q URL`, and `wget
+// -qO- URL` to print the response. It returns the exit code.
 func wget(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	set := flag.NewFlagSet("wget", flag.ContinueOnError)
-	set.SetOutput(stderr)
-	spider := set.Bool("spider", false, "only ask whether the page is there")
-	output := set.String("O", "-", "write the page to this file; - is the standard output")
-	timeout := set.String("T", "30", "give up after so many seconds")
-	set.StringVar(timeout, "timeout", "30", "as -T")
-	set.StringVar(output, "output-document", "-", "as -O")
+	flags := flag.NewFlagSet("wget", flag.ContinueOnError)
+	flags.SetOutput(stderr)
+	spider := flags.Bool("spider", false, "only ask whether the page is there")
+	output := flags.String("O", "-", "write the page to this file; - is the standard output")
+	timeout := flags.String("T", "30", "give up after so many seconds")
+	flags.StringVar(timeout, "timeout", "30", "as -T")
+	flags.StringVar(output, "output-document", "-", "as -O")
 	quiet := false
 	for _, name := range []string{"q", "quiet", "nv", "no-verbose", "no-check-certificate"} {
-		set.BoolVar(&quiet, name, false, "accepted: nothing is said but errors")
+		flags.BoolVar(&quiet, name, false, "accepted: nothing is said but errors")
 	}
 	for _, name := range []string{"t", "tries"} {
-		set.String(name, "1", "accepted: there is one try")
+		flags.String(name, "1", "accepted: there is one try")
 	}
-	if err := set.Parse(split(args)); err != nil || set.NArg() != 1 {
+	if err := flags.Parse(splitCombinedFlags(args)); err != nil || flags.NArg() != 1 {
 		fmt.Fprintln(stderr, "wget: expected one URL, and options of a health check: --spider -q -O FILE -T SECONDS")
 		return wgetUsage
 	}
@@ -48,32 +49,32 @@ func wget(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(seconds*float64(time.Second)))
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, set.Arg(0), nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, flags.Arg(0), nil)
 	if err != nil {
 		fmt.Fprintln(stderr, "wget:", err)
 		return wgetUsage
 	}
-	answer, err := http.DefaultClient.Do(request)
+	resp, err := http.DefaultClient.Do(request)
 	if err != nil {
 		fmt.Fprintln(stderr, "wget:", err)
 		return wgetNetwork
 	}
-	defer answer.Body.Close()
-	if answer.StatusCode >= http.StatusBadRequest {
-		fmt.Fprintln(stderr, "wget: the server answered", answer.Status)
+	defer resp.Body.Close()
+	if resp.StatusCode >= http.StatusBadRequest {
+		fmt.Fprintln(stderr, "wget: the server answered", resp.Status)
 		return wgetResponse
 	}
 	if *spider {
 		return wgetOK
 	}
-	if err := save(answer.Body, *output, stdout); err != nil {
+	if err := saveBody(resp.Body, *output, stdout); err != nil {
 		fmt.Fprintln(stderr, "wget:", err)
 		return wgetFile
 	}
 	return wgetOK
 }
 
-func save(body io.Reader, path string, stdout io.Writer) error {
+func saveBody(body io.Reader, path string, stdout io.Writer) error {
 	if path == "-" {
 		_, err := io.Copy(stdout, body)
 		return err
@@ -86,8 +87,8 @@ func save(body io.Reader, path string, stdout io.Writer) error {
 	return errors.Join(err, file.Close())
 }
 
-// split makes -q -O- of -qO-, as people write it.
-func split(args []string) []string {
+// splitCombinedFlags expands common combinations such as -qO-, which package flag does not understand.
+func splitCombinedFlags(args []string) []string {
 	var all []string
 	for _, arg := range args {
 		switch arg {

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestWgetAsHealthChecksCallIt(t *testing.T) {
+func TestWgetSupportsHealthCheckUsage(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health" {
 			http.Error(w, "no", http.StatusServiceUnavailable)
@@ -34,10 +34,10 @@ func TestWgetAsHealthChecksCallIt(t *testing.T) {
 		"--mirror URL":                                      {wgetUsage, ""},
 		"-q":                                                {wgetUsage, ""},
 	} {
-		var out, errors bytes.Buffer
-		words := strings.Fields(strings.ReplaceAll(line, "URL", server.URL))
-		if code := wget(t.Context(), words, &out, &errors); code != want.code || out.String() != want.out {
-			t.Errorf("wget %s: code %d, %q; want %d, %q\n%s", line, code, out.String(), want.code, want.out, errors.String())
+		var out, stderr bytes.Buffer
+		args := strings.Fields(strings.ReplaceAll(line, "URL", server.URL))
+		if code := wget(t.Context(), args, &out, &stderr); code != want.code || out.String() != want.out {
+			t.Errorf("wget %s: code %d, %q; want %d, %q\n%s", line, code, out.String(), want.code, want.out, stderr.String())
 		}
 	}
 	if page, err := os.ReadFile(file); string(page) != "OK" {

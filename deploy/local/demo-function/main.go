@@ -1,5 +1,5 @@
-// Command demo-function is the HTTP server behind the demo manifest and the tests. It is small, starts quickly, and behaves
-// badly when asked.
+// Command demo-function is the HTTP server used by the demo manifest and the tests. It is small, starts
+// quickly, and misbehaves on request.
 package main
 
 import (
@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// drain is how long running requests may take to end after SIGTERM.
-const drain = 30 * time.Second
+// drainTimeout is how long running requests may take to finish after SIGTERM.
+const drainTimeout = 30 * time.Second
 
 func main() {
 	if err := run(); err != nil {
@@ -30,18 +30,18 @@ func main() {
 
 func run() error {
 	if len(os.Args) == 3 && os.Args[1] == "health" { // the image has no curl
-		return health(os.Args[2])
+		return checkHealth(os.Args[2])
 	}
-	if len(os.Args) == 3 && os.Args[1] == "sleep" { // as an init container that takes its time
+	if len(os.Args) == 3 && os.Args[1] == "sleep" { // simulates a slow init container
 		d, err := time.ParseDuration(os.Args[2])
 		time.Sleep(d)
 		return err
 	}
 	if len(os.Args) > 1 && os.Args[1] == "--ws-mode" {
-		return work(os.Args[2:])
+		return runWorker(os.Args[2:])
 	}
 	if len(os.Args) > 1 {
-		if is, err := job(os.Args[1], os.Args[2:]); is {
+		if isJob, err := runJob(os.Args[1], os.Args[2:]); isJob {
 			return err
 		}
 	}
@@ -51,56 +51,57 @@ func run() error {
 		port = "8080"
 	}
 	host := "" // a container listens on all interfaces
-	// Under bin/local nobody but this machine shall reach it past the edge. Beside a Service called slimfaas Kubernetes sets the same
-	// variable in every pod, to tcp://address:port.
+	// In a local stack, listen only on loopback, so that other machines cannot bypass the edge. Kubernetes
+	// also sets SLIMFAAS_PORT if a Service is named slimfaas, but to tcp://address:port.
 	if _, err := strconv.Atoi(os.Getenv("SLIMFAAS_PORT")); err == nil {
 		host = "127.0.0.1"
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	if err := wait(ctx, milliseconds(os.Getenv("START_DELAY_MS"))); err != nil {
-		return nil // told to end before it began
+	if err := sleep(ctx, parseMilliseconds(os.Getenv("START_DELAY_MS"))); err != nil {
+		return nil // stopped during the start delay
 	}
-	defer runtime.KeepAlive(hold(os.Getenv("HOLD_MB")))
+	defer runtime.KeepAlive(allocateMemory(os.Getenv("HOLD_MB")))
 	d := newDemo(ctx, os.Getenv("SLIMFAAS_URL"), os.Getenv("SLIMFAAS_FUNCTION"), os.Getenv("SLIMFAAS_REPLICA_INDEX"))
-	server := &http.Server{Handler: late(d.routes(), milliseconds(os.Getenv("ROUTES_DELAY_MS"))), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute}
+	server := &http.Server{Handler: delayRoutes(d.routes(), parseMilliseconds(os.Getenv("ROUTES_DELAY_MS"))), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute}
 	var config net.ListenConfig
 	listener, err := config.Listen(ctx, "tcp", net.JoinHostPort(host, port))
 	if err != nil {
 		return fmt.Errorf("listening: %w", err)
 	}
 	fmt.Printf("listening on %s, pid %d, %d ms after main began\n", listener.Addr(), os.Getpid(), time.Since(began).Milliseconds())
-	ended := make(chan error, 1)
-	go func() { ended <- server.Serve(listener) }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- server.Serve(listener) }()
 	select {
-	case err := <-ended:
+	case err := <-serveErr:
 		return fmt.Errorf("serving: %w", err)
 	case <-ctx.Done():
 	}
 	fmt.Println("told to end: finishing what runs")
-	stop() // a second signal ends at once
-	grace, cancel := context.WithTimeout(context.Background(), drain)
+	stop() // a second signal kills the process
+	grace, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	if err := server.Shutdown(grace); err != nil {
 		return fmt.Errorf("finishing requests: %w", err)
 	}
-	if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
+	if err := <-serveErr; !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serving: %w", err)
 	}
 	d.callbacks.Wait()
 	return nil
 }
 
-// hold takes some millions of bytes, as a real application does. It writes to them, or the system would not give them.
-func hold(megabytes string) []byte {
-	n, _ := strconv.ParseUint(megabytes, 10, 11) // no number: nothing; at most 2047
+// allocateMemory allocates the given number of megabytes, to resemble a real application. It writes to them,
+// because the system maps pages only on first use.
+func allocateMemory(megabytes string) []byte {
+	n, _ := strconv.ParseUint(megabytes, 10, 11) // 0 if invalid; at most 2047
 	return bytes.Repeat([]byte{1}, int(n)*1_000_000)
 }
 
-// job does one thing and ends: a number is upstream's fibonacci-batch, "echo" prints words, and "fail" prints them as an error. Otherwise
-// this is no job.
-func job(what string, words []string) (is bool, err error) {
-	n, err := strconv.Atoi(what)
+// runJob runs the program as a job. A number prints that Fibonacci number, "echo" prints its arguments, and
+// "fail" returns them as an error. For any other command, isJob is false.
+func runJob(command string, args []string) (isJob bool, err error) {
+	n, err := strconv.Atoi(command)
 	switch {
 	case err == nil:
 		a, b := 0, 1
@@ -108,24 +109,25 @@ func job(what string, words []string) (is bool, err error) {
 			a, b = b, a+b
 		}
 		fmt.Println("fibonacci", n, "is", a)
-	case what == "echo":
-		fmt.Println(strings.Join(words, " "))
-	case what == "fail":
-		return true, errors.New(strings.Join(words, " "))
+	case command == "echo":
+		fmt.Println(strings.Join(args, " "))
+	case command == "fail":
+		return true, errors.New(strings.Join(args, " "))
 	default:
 		return false, nil
 	}
 	return true, nil
 }
 
-// late puts up all routes but /health later, as many applications do.
-func late(routes http.Handler, after time.Duration) http.Handler {
+// delayRoutes responds with 404 to everything but /health for a while, like applications that register their
+// routes late.
+func delayRoutes(routes http.Handler, after time.Duration) http.Handler {
 	if after == 0 {
 		return routes
 	}
-	up := time.Now().Add(after)
+	availableAt := time.Now().Add(after)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/health" && time.Now().Before(up) {
+		if r.URL.Path != "/health" && time.Now().Before(availableAt) {
 			http.NotFound(w, r)
 			return
 		}
@@ -133,8 +135,8 @@ func late(routes http.Handler, after time.Duration) http.Handler {
 	})
 }
 
-// health asks a URL, for the health check of a container. Everything but 2xx is an error.
-func health(url string) error {
+// checkHealth requests a URL for a container's health check. Any status other than 2xx is an error.
+func checkHealth(url string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
@@ -152,8 +154,8 @@ func health(url string) error {
 	return nil
 }
 
-// milliseconds of a text; 0 when it is none.
-func milliseconds(text string) time.Duration {
+// parseMilliseconds parses a number of milliseconds. It returns 0 for invalid text.
+func parseMilliseconds(text string) time.Duration {
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 0 {
 		return 0
@@ -161,7 +163,7 @@ func milliseconds(text string) time.Duration {
 	return time.Duration(n) * time.Millisecond
 }
 
-func wait(ctx context.Context, d time.Duration) error {
+func sleep(ctx context.Context, d time.Duration) error {
 	if d == 0 {
 		return nil
 	}

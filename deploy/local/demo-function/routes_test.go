@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-func serve(t *testing.T, slimfaas string) (*httptest.Server, context.CancelFunc) {
+func startDemo(t *testing.T, slimfaas string) (*httptest.Server, context.CancelFunc) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	d := newDemo(ctx, slimfaas, "demo", "3")
@@ -36,9 +36,9 @@ func get(t *testing.T, url string) (int, string) {
 	return res.StatusCode, string(body)
 }
 
-func TestPlainRoutes(t *testing.T) {
+func TestSimpleRoutes(t *testing.T) {
 	t.Parallel()
-	s, _ := serve(t, "")
+	s, _ := startDemo(t, "")
 	for _, c := range []struct {
 		path string
 		code int
@@ -62,9 +62,9 @@ func TestPlainRoutes(t *testing.T) {
 	}
 }
 
-func TestEchoShowsTheRequestAsItCame(t *testing.T) {
+func TestEchoReturnsRequestUnchanged(t *testing.T) {
 	t.Parallel()
-	s, _ := serve(t, "")
+	s, _ := startDemo(t, "")
 	req, err := http.NewRequest(http.MethodPut, s.URL, strings.NewReader("the body"))
 	if err != nil {
 		t.Fatal(err)
@@ -91,7 +91,7 @@ func TestEchoShowsTheRequestAsItCame(t *testing.T) {
 
 func TestEventsAreCounted(t *testing.T) {
 	t.Parallel()
-	s, _ := serve(t, "")
+	s, _ := startDemo(t, "")
 	for _, path := range []string{"/events", "/events/deep/er"} {
 		res, err := testkit.Client.Post(s.URL+path, "text/plain", strings.NewReader("e"))
 		if err != nil || res.StatusCode != http.StatusNoContent {
@@ -109,9 +109,9 @@ func TestEventsAreCounted(t *testing.T) {
 	}
 }
 
-func TestAnEndlessStreamEndsWithTheProgram(t *testing.T) {
+func TestEndlessStreamEndsAtShutdown(t *testing.T) {
 	t.Parallel()
-	s, end := serve(t, "")
+	s, shutdown := startDemo(t, "")
 	res, err := testkit.Client.Get(s.URL + "/stream?ms=1")
 	if err != nil {
 		t.Fatal(err)
@@ -121,17 +121,17 @@ func TestAnEndlessStreamEndsWithTheProgram(t *testing.T) {
 	if !lines.Scan() || lines.Text() != "id: 1" {
 		t.Fatalf("the first line is %q", lines.Text())
 	}
-	end()
-	for lines.Scan() { // to the end, or the test hangs
+	shutdown()
+	for lines.Scan() { // the test hangs if the stream does not end
 	}
 }
 
-func TestTheCallbackNamesFunctionAndCall(t *testing.T) {
+func TestCallbackURLHasFunctionAndCallID(t *testing.T) {
 	t.Parallel()
 	called := make(chan string, 2)
 	slimfaas := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { called <- r.Method + " " + r.URL.Path }))
 	defer slimfaas.Close()
-	s, _ := serve(t, slimfaas.URL)
+	s, _ := startDemo(t, slimfaas.URL)
 	for query, want := range map[string]string{
 		"?ms=1":                         "POST /async-function-callback/demo/some-id/success",
 		"?result=error&function=other3": "POST /async-function-callback/other3/some-id/error",

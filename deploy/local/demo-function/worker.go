@@ -18,27 +18,28 @@ import (
 	"github.com/gorilla/websocket"
 )
 
-// The numbers of the protocol of workers.
+// Message types and frame types of the worker protocol.
 const (
 	typeRegister, typeRegistered, typeAsync, typeResult, typeEvent = 0, 1, 2, 3, 4
 
-	frameStart, frameChunk, frameEnd          = 0x10, 0x11, 0x12
-	answerStart, answerChunk, answerEnd, drop = 0x20, 0x21, 0x22, 0x30
-	frameHead                                 = 42
+	frameStart, frameChunk, frameEnd                       = 0x10, 0x11, 0x12
+	responseStart, responseChunk, responseEnd, frameCancel = 0x20, 0x21, 0x22, 0x30
+	frameHeaderBytes                                       = 42
 
-	reconnectAfter = 5 * time.Second
+	reconnectDelay = 5 * time.Second
 )
 
 var errRefused = errors.New("the registration was refused")
 
-// work is --ws-mode: the program dials in as a worker, with the variables and flags of upstream's fibonacci-batch.
-func work(args []string) error {
-	own := "ws://slimfaas:5003/ws"
+// runWorker implements --ws-mode: the program connects to SlimFaas as a worker. It accepts the same variables
+// and flags as the fibonacci-batch example of SlimFaas for .NET.
+func runWorker(args []string) error {
+	defaultURL := "ws://slimfaas:5003/ws"
 	if entry, ok := strings.CutPrefix(os.Getenv("SLIMFAAS_URL"), "http://127.0.0.1:"); ok {
-		own = "ws://127.0.0.1:" + entry + "/ws" // a run on a laptop
+		defaultURL = "ws://127.0.0.1:" + entry + "/ws" // a local stack
 	}
 	flags := flag.NewFlagSet("--ws-mode", flag.ContinueOnError)
-	url := flags.String("ws-url", cmp.Or(os.Getenv("SLIMFAAS_WS_URL"), own), "where to dial in")
+	url := flags.String("ws-url", cmp.Or(os.Getenv("SLIMFAAS_WS_URL"), defaultURL), "where to dial in")
 	name := flags.String("function-name", cmp.Or(os.Getenv("SLIMFAAS_FUNCTION_NAME"), "fibonacci-batch"), "its name")
 	events := strings.Split(os.Getenv("SLIMFAAS_SUBSCRIBE_EVENTS"), ",")
 	flags.Func("subscribe", "an event to hear", func(event string) error {
@@ -51,7 +52,7 @@ func work(args []string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	for {
-		err := connect(ctx, *url, registration(*name, events))
+		err := serveConnection(ctx, *url, registerMessage(*name, events))
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -59,19 +60,20 @@ func work(args []string) error {
 			return err
 		case !websocket.IsCloseError(errors.Unwrap(err), websocket.CloseNormalClosure, websocket.CloseGoingAway):
 			fmt.Println("not connected:", err)
-			_ = wait(ctx, reconnectAfter) // the next attempt notices the end
+			_ = sleep(ctx, reconnectDelay) // the next attempt notices a canceled ctx
 		}
 	}
 }
 
-// registration takes events as Public:name, Private:name or name.
-func registration(name string, events []string) map[string]any {
+// registerMessage returns the message that registers the worker. Each event is "Public:name", "Private:name"
+// or "name".
+func registerMessage(name string, events []string) map[string]any {
 	var subscribed []map[string]string
 	for _, event := range events {
-		word, rest, _ := strings.Cut(strings.TrimSpace(event), ":")
-		if strings.EqualFold(word, "Public") || strings.EqualFold(word, "Private") {
-			subscribed = append(subscribed, map[string]string{"name": rest, "visibility": word})
-		} else if word != "" {
+		visibility, rest, _ := strings.Cut(strings.TrimSpace(event), ":")
+		if strings.EqualFold(visibility, "Public") || strings.EqualFold(visibility, "Private") {
+			subscribed = append(subscribed, map[string]string{"name": rest, "visibility": visibility})
+		} else if visibility != "" {
 			subscribed = append(subscribed, map[string]string{"name": strings.TrimSpace(event)})
 		}
 	}
@@ -83,12 +85,12 @@ func registration(name string, events []string) map[string]any {
 	}}
 }
 
-// connect serves one connection until it ends.
-func connect(ctx context.Context, url string, register any) error {
+// serveConnection connects to SlimFaas and handles messages until the connection ends.
+func serveConnection(ctx context.Context, url string, register any) error {
 	//nolint:bodyclose // the WebSocket library closes the body
 	ws, _, err := websocket.DefaultDialer.DialContext(ctx, url, nil)
 	if err != nil {
-		return fmt.Errorf("dialling in: %w", err)
+		return fmt.Errorf("connecting: %w", err)
 	}
 	defer func() { _ = ws.Close() }()
 	defer context.AfterFunc(ctx, func() {
@@ -96,21 +98,22 @@ func connect(ctx context.Context, url string, register any) error {
 		_ = ws.WriteControl(websocket.CloseMessage, bye, time.Now().Add(time.Second))
 		_ = ws.Close()
 	})()
-	bodies := map[string][]byte{} // of sync calls under way
+	bodies := map[string][]byte{} // of sync calls in progress, by ID
 	for err = ws.WriteJSON(register); err == nil; {
 		var kind int
 		var message []byte
-		if kind, message, err = ws.ReadMessage(); err == nil && kind == websocket.TextMessage {
-			err = onText(ws, message)
-		} else if err == nil && len(message) >= frameHead {
-			err = onFrame(ws, message, bodies)
+		kind, message, err = ws.ReadMessage()
+		if err == nil && kind == websocket.TextMessage {
+			err = handleMessage(ws, message)
+		} else if err == nil && len(message) >= frameHeaderBytes {
+			err = handleFrame(ws, message, bodies)
 		}
 	}
 	return fmt.Errorf("serving the connection: %w", err)
 }
 
-//nolint:wrapcheck // connect names the step
-func onText(ws *websocket.Conn, text []byte) error {
+//nolint:wrapcheck // serveConnection wraps the error
+func handleMessage(ws *websocket.Conn, text []byte) error {
 	var m struct {
 		Type    int `json:"Type"`
 		Payload struct {
@@ -134,7 +137,7 @@ func onText(ws *websocket.Conn, text []byte) error {
 	case typeEvent:
 		fmt.Printf("event %s: %.200s\n", p.EventName, p.Body)
 	case typeAsync:
-		fmt.Printf("async call of /%s: %s\n", p.Path, compute(p.Body))
+		fmt.Printf("async call of /%s: %s\n", p.Path, fibonacciResponse(p.Body))
 		return ws.WriteJSON(map[string]any{
 			"type": typeResult, "correlationId": p.ElementID,
 			"payload": map[string]any{"elementId": p.ElementID, "statusCode": 200},
@@ -143,43 +146,44 @@ func onText(ws *websocket.Conn, text []byte) error {
 	return nil
 }
 
-func onFrame(ws *websocket.Conn, frame []byte, bodies map[string][]byte) error {
+func handleFrame(ws *websocket.Conn, frame []byte, bodies map[string][]byte) error {
 	const idEnd = 37
 	id := string(frame[1:idEnd])
 	send := func(kind, last byte, payload []byte) error {
-		head := append(append([]byte{kind}, id...), last)
-		head = binary.BigEndian.AppendUint32(head, uint32(len(payload))) //nolint:gosec // an answer has a few bytes
-		return ws.WriteMessage(websocket.BinaryMessage, append(head, payload...))
+		header := append(append([]byte{kind}, id...), last)
+		header = binary.BigEndian.AppendUint32(header, uint32(len(payload))) //nolint:gosec // responses are small
+		return ws.WriteMessage(websocket.BinaryMessage, append(header, payload...))
 	}
 	switch frame[0] {
 	case frameChunk:
 		if len(bodies[id]) < maxBody {
-			bodies[id] = append(bodies[id], frame[frameHead:]...)
+			bodies[id] = append(bodies[id], frame[frameHeaderBytes:]...)
 		}
 	case frameEnd:
-		answer := compute(bodies[id])
+		response := fibonacciResponse(bodies[id])
 		delete(bodies, id)
 		return errors.Join(
-			send(answerStart, 0, []byte(`{"statusCode":200,"headers":{"Content-Type":["application/json"]}}`)),
-			send(answerChunk, 0, answer), send(answerEnd, 1, nil))
-	case frameStart, drop:
+			send(responseStart, 0, []byte(`{"statusCode":200,"headers":{"Content-Type":["application/json"]}}`)),
+			send(responseChunk, 0, response), send(responseEnd, 1, nil))
+	case frameStart, frameCancel:
 		delete(bodies, id)
 	}
 	return nil
 }
 
-// compute answers a body that is a number, or JSON with a member n or input, with the Fibonacci number.
-func compute(body []byte) []byte {
-	var asked struct {
+// fibonacciResponse returns the response to a call. If the body is a number, or JSON with a field n or input,
+// the response includes that Fibonacci number.
+func fibonacciResponse(body []byte) []byte {
+	var request struct {
 		N     *int `json:"N"`
 		Input *int `json:"Input"`
 	}
 	if n, err := strconv.Atoi(strings.TrimSpace(string(body))); err == nil {
-		asked.N = &n
+		request.N = &n
 	} else {
-		_ = json.Unmarshal(body, &asked) // any other body is taken, too
+		_ = json.Unmarshal(body, &request) // any other body is accepted too
 	}
-	n := cmp.Or(asked.N, asked.Input)
+	n := cmp.Or(request.N, request.Input)
 	if n == nil || *n < 0 || *n > maxFibonacci {
 		return []byte(`{"status":"processed"}`)
 	}

@@ -1,5 +1,6 @@
-// Command component stands in for edge, queue and scaler in the supervisor's own tests: it listens where it is told, says it is
-// ready, and leaves a grandchild behind. The real programs run in the integration module.
+// Command component is a stub for edge, queue and scaler in the supervisor's tests. It listens on the
+// configured addresses, reports that it is ready, and leaves a grandchild behind. The real programs are
+// tested in the integration module.
 package main
 
 import (
@@ -19,8 +20,8 @@ import (
 )
 
 func main() {
-	ended := make(chan os.Signal, 1)
-	signal.Notify(ended, syscall.SIGTERM) // before it says that it is ready
+	sigterm := make(chan os.Signal, 1)
+	signal.Notify(sigterm, syscall.SIGTERM) // before it reports readiness
 	program := strings.ToUpper(filepath.Base(os.Args[0]))
 	if refuses := os.Getenv(program + "_REFUSES"); refuses != "" {
 		fmt.Printf("level=ERROR msg=%q err=%q\n", "stopped by an error", refuses)
@@ -39,26 +40,26 @@ func main() {
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "OK") })
-	mux.HandleFunc("/status-functions", functions)
+	mux.HandleFunc("/status-functions", listFunctions)
 	for _, use := range []string{"ADMIN", "PUBLIC", "INTERNAL"} {
 		if address := os.Getenv(program + "_" + use + "_ADDRESS"); address != "" {
 			go func() { panic(http.ListenAndServe(address, mux)) }()
 		}
 	}
-	<-ended
+	<-sigterm
 	if f, err := os.OpenFile("order", os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600); err == nil { // in the state directory
 		fmt.Fprintln(f, program)
 		f.Close()
 	}
 }
 
-// functions lists what the supervisor runs. The working directory is the state directory.
-func functions(w http.ResponseWriter, r *http.Request) {
+// listFunctions responds with the supervisor's workloads. The working directory is the state directory.
+func listFunctions(w http.ResponseWriter, r *http.Request) {
 	token, err := secret.Read("secrets", keys.Local)
 	if err != nil {
 		panic(err)
 	}
 	client := localapi.NewClient(".", token)
-	status, _ := client.Status(r.Context()) // without an answer the list is empty, and the supervisor asks again
+	status, _ := client.Status(r.Context()) // on error the list is empty, and the supervisor retries
 	_ = json.NewEncoder(w).Encode(status.Workloads)
 }
