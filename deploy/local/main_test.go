@@ -353,8 +353,8 @@ func TestSecondSupervisorIsRefusedWithPidOfFirst(t *testing.T) {
 	if !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(string(out), fmt.Sprintf("pid %d", s.cmd.Process.Pid)) {
 		t.Errorf("got %v:\n%s", err, out)
 	}
-	if s.pid("the refused supervisor disturbed the running one") == 0 {
-		t.Error("the refused one harmed the first")
+	if s.pid("edge-0") == 0 {
+		t.Error("the refused supervisor disturbed the running one")
 	}
 }
 

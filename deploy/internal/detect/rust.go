@@ -48,7 +48,8 @@ func detectCargo(f project) (*startCommand, error) {
 			name, listSome(binaries), binaries[0])
 	}
 	command := []string{"cargo", "run", "--bin", binary}
-	if dir := memberOf[binary]; dir != "" && cargoPackage.MatchString(manifest) { // Cargo would look in the root package only
+	// Without --manifest-path, Cargo would look only in the root package.
+	if dir := memberOf[binary]; dir != "" && cargoPackage.MatchString(manifest) {
 		command = append(command, "--manifest-path", path.Join(dir, name))
 	}
 	return &startCommand{argv: command, evidence: name}, nil

@@ -15,9 +15,9 @@ var (
 	assignment       = regexp.MustCompile(`^\w+=`)
 )
 
-// scriptCommands splits a script of package.json into its commands, without leading variables and launchers such as npx. A
-// command that runs other scripts is replaced by theirs. This is no shell parser: callers must treat a command that they
-// do not recognize as one that may do anything.
+// scriptCommands splits a script of package.json into its commands, without leading variables and launchers
+// such as npx. A command that runs other scripts is replaced by theirs. This is not a shell parser: callers
+// must assume that a command they do not recognize may do anything.
 func (p packageJSON) scriptCommands(script string) []string {
 	return p.appendCommands(nil, script, map[string]bool{})
 }
@@ -128,7 +128,8 @@ func (f project) startLacksBuild(p packageJSON) bool {
 
 func (f project) lacksBuild(p packageJSON, command string) bool {
 	if m := nextStart.FindStringSubmatch(command); m != nil {
-		return !slices.ContainsFunc(append(strings.Fields(m[1]), "."), f.hasNextBuild) // an argument may be the project's directory
+		// An argument may be the project's directory.
+		return !slices.ContainsFunc(append(strings.Fields(m[1]), "."), f.hasNextBuild)
 	}
 	if m := routerServe.FindStringSubmatch(command); m != nil {
 		return !f.exists(m[1])

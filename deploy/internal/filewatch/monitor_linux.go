@@ -90,7 +90,7 @@ func (w *writeMonitor) refreshProcesses(now time.Time, maxAge time.Duration) {
 		return
 	}
 	pids := slices.Clone(w.processes())
-	if len(w.samples) > 0 { // a replica that is being stopped has left the group, and may still write
+	if len(w.samples) > 0 { // a stopping replica is no longer listed, but may still write
 		pids = slices.AppendSeq(pids, maps.Keys(w.samples[len(w.samples)-1].counters))
 	}
 	slices.Sort(pids)
@@ -118,7 +118,7 @@ func (w *writeMonitor) takeSample() sample {
 	return s
 }
 
-// settledSample is like sample, but waits briefly while output that was printed since before may still be on its way
+// settledSample is like takeSample, but waits briefly if output printed since before may still be on its way
 // through the supervisor's pipe.
 func (w *writeMonitor) settledSample(before sample, path string) sample {
 	s := w.takeSample()
@@ -189,8 +189,8 @@ type activity struct {
 
 func (a activity) isActive() bool { return a.exited || a.bytes > 0 }
 
-// activityBetween compares two samples, for the file at path. A process that only the second sample has wrote all of its
-// bytes in between.
+// activityBetween compares two samples, to classify a change of the file at path. A process that appears only
+// in the second sample wrote all of its bytes in between.
 func activityBetween(before, after sample, path string) activity {
 	var a activity
 	for pid := range before.counters {

@@ -48,12 +48,13 @@ type invalidLine struct {
 
 // parseEnvFile parses lines of the form NAME=value, with an optional `export` prefix.
 //
-//   - A # starts a comment at the beginning of a line or after a space, so A=#alerts has a value and A= #alerts has none.
+//   - A # starts a comment at the beginning of a line or after a space, so A=#alerts has a value and A= #alerts
+//     has none.
 //   - A single-quoted value is literal. It is passed through markLiteral.
 //   - In double quotes, \n, \r, \t, \", \\ and \$ are escapes. Any other backslash is kept.
 //   - Quoted values may span lines.
-//   - Outside single quotes, ${NAME} is replaced if NAME is defined in overrides, on an earlier line, or in defaults, in
-//     that order of precedence. Any other $ is kept.
+//   - Outside single quotes, ${NAME} is replaced if NAME is defined in overrides, on an earlier line, or in defaults,
+//     in that order of precedence. Any other $ is kept.
 func parseEnvFile(content string, overrides, defaults Variables) (Variables, []invalidLine) {
 	p := envParser{values: Variables{}, overrides: overrides, defaults: defaults}
 	var invalid []invalidLine

@@ -1,6 +1,7 @@
-// Package notice defines the log in which a supervisor reports problems of the user's functions, processes and jobs,
-// such as a SIGKILL after the grace period. `slimfaas up` prints the lines that concern its folder. It reads them from
-// a file, because they must still arrive during a shutdown, when the supervisor's API is already closed.
+// Package notice defines the log in which a supervisor reports problems of the user's functions, processes
+// and jobs, such as a SIGKILL after the grace period. `slimfaas up` prints the lines that concern its
+// project. It reads them from a file, because they must still arrive during a shutdown, when the supervisor's
+// API is already closed.
 package notice
 
 import "strings"

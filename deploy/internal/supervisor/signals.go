@@ -13,7 +13,7 @@ func NotifyShutdown(sigs ...os.Signal) (ctx context.Context, skipGrace <-chan st
 	signal.Notify(signals, sigs...)
 	ctx, cancel := context.WithCancel(context.Background())
 	second := make(chan struct{})
-	go func() { // lives as long as the program: main waits for Run, which waits for ctx
+	go func() { // runs until the program exits
 		<-signals
 		cancel()
 		<-signals

@@ -55,7 +55,7 @@ type run struct {
 	requested job.Run
 	effective job.Run // requested plus the job's defaults; set when the run starts
 	stop      chan struct{}
-	presence  jobPresence // guarded by Runs.mu
+	presence  jobPresence // guarded by Runner.mu
 	// dropped means that the run is deleted as soon as its process has exited. It is guarded by Runner.mu.
 	dropped bool
 }

@@ -92,13 +92,13 @@ func commandLine(pid int) string {
 }
 
 // Owner returns the pid and name of a process that has the socket open.
-func Owner(sockets Socket) (pid int, name string) {
-	out, _ := exec.Command("ps", "-o", "comm=", "-p", strconv.Itoa(sockets.PID)).Output() //nolint:errcheck // the pid alone is of use too
-	return sockets.PID, strings.TrimSpace(string(out))
+func Owner(socket Socket) (pid int, name string) {
+	out, _ := exec.Command("ps", "-o", "comm=", "-p", strconv.Itoa(socket.PID)).Output() //nolint:errcheck // the name is optional
+	return socket.PID, strings.TrimSpace(string(out))
 }
 
 // HasConnections reports whether a local TCP port has an established connection.
 func HasConnections(port int) bool {
-	out, _ := exec.Command("lsof", "-nP", "-iTCP:"+strconv.Itoa(port), "-sTCP:ESTABLISHED", "-Fp").Output() //nolint:errcheck // it fails where nobody is
+	out, _ := exec.Command("lsof", "-nP", "-iTCP:"+strconv.Itoa(port), "-sTCP:ESTABLISHED", "-Fp").Output() //nolint:errcheck // fails if there is none
 	return len(out) > 0
 }

@@ -207,7 +207,7 @@ func (h *Host) spawn(path string, spec Spec, stdin, output *os.File) (*Process, 
 	h.mu.Unlock()
 	env := make([]string, 0, len(spec.Env)+2)
 	for _, line := range spec.Env {
-		// The marks of a supervisor this one runs under would be found first.
+		// Drop the marks inherited from an outer supervisor, which would hide the new ones.
 		if !strings.HasPrefix(line, envStateDir+"=") && !strings.HasPrefix(line, envProcessMark+"=") {
 			env = append(env, line)
 		}

@@ -119,8 +119,9 @@ func (p *Process) listDescendants() (all []int, ok bool) {
 	return all, true
 }
 
-// listCandidates lists the processes that may belong to p. That is cheaper than listing all processes: as the subreaper,
-// this program is an ancestor of each of them, and the other processes that it started can be skipped.
+// listCandidates lists the processes that may belong to p. That is cheaper than listing all processes: as the
+// subreaper, this program is an ancestor of each of them, and the other processes that it started can be
+// skipped.
 func (p *Process) listCandidates() []procInfo {
 	pids, ok := listChildren(os.Getpid())
 	if !ok {
@@ -154,8 +155,8 @@ func listChildren(pid int) (all []int, ok bool) {
 		if err != nil {
 			continue // the thread has exited
 		}
-		for _, word := range strings.Fields(string(content)) {
-			if child, err := strconv.Atoi(word); err == nil {
+		for _, field := range strings.Fields(string(content)) {
+			if child, err := strconv.Atoi(field); err == nil {
 				all = append(all, child)
 			}
 		}

@@ -37,7 +37,8 @@ func TestMain(m *testing.M) { os.Exit(testMain(m)) }
 
 func testMain(m *testing.M) int {
 	var err error
-	if testDir, err = os.MkdirTemp("", "fleet"); err != nil {
+	testDir, err = os.MkdirTemp("", "fleet")
+	if err != nil {
 		panic(err)
 	}
 	defer os.RemoveAll(testDir)

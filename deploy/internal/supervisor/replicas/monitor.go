@@ -34,7 +34,7 @@ type monitor struct {
 	replica  *replica
 	health   *healthState
 
-	host       string // where it is called
+	host       string // the address at which edges reach it
 	port       int    // 0 until the process listens
 	portReason string // for the user: why the port differs from PORT
 	published  bool   // the current address has been published
@@ -240,7 +240,8 @@ func (m *monitor) handleResult(now time.Time, err error) (pause time.Duration, t
 	if m.acceptOtherProtocol() {
 		err = nil
 	}
-	if !h.wasReady && m.port == m.selector.previous && !isHTTPResponse(err) { // the port of the previous start may be wrong now
+	// The port of the previous start may be wrong now.
+	if !h.wasReady && m.port == m.selector.previous && !isHTTPResponse(err) {
 		m.selector.previous = 0
 	}
 	pathMissing := h.guessed && h.firstRejection.IsZero() && probe.Missing(err)
@@ -317,7 +318,8 @@ func (m *monitor) reportStartProblem(now time.Time, err error) {
 	if errors.Is(err, errNotListening) && text != "" {
 		text = m.diagnoseNoPort(now)
 	}
-	if g := m.health.protocols[m.port]; text == "" || g.isSuspect() && !g.notHTTP { // the protocol is about to be determined
+	// Stay silent about a suspect port, whose protocol is about to be determined.
+	if g := m.health.protocols[m.port]; text == "" || g.isSuspect() && !g.notHTTP {
 		return
 	}
 	if !m.problemLogged && (text != problemNoPort || now.Sub(m.health.since) > slowStartAfter) {

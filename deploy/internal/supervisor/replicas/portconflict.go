@@ -18,7 +18,8 @@ import (
 var (
 	portInUsePattern       = regexp.MustCompile(`(?i)EADDRINUSE|address (is )?already in use|port\b.{0,40}\b(in use|taken|occupied)|connection in use`)
 	claimsListeningPattern = regexp.MustCompile(`(?i)\b(listening|running|started|serving|ready)\b`)
-	debuggerLinePattern    = regexp.MustCompile(`(?im)^.*\b(inspector|debugger)\b.*$`) // callers do not need a debugger's port
+	// Lines about a debugger are ignored, because callers do not need its port.
+	debuggerLinePattern = regexp.MustCompile(`(?im)^.*\b(inspector|debugger)\b.*$`)
 )
 
 var portNumberPattern = regexp.MustCompile(`\b[1-9][0-9]{1,4}\b`)
