@@ -1,0 +1,34 @@
+package up
+
+import (
+	"path/filepath"
+
+	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/deploy/internal/detect"
+	lookpath "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/program"
+)
+
+// detectApplication generates the manifest for the project in dir. It fails if a command's program is
+// missing, because every start would fail.
+func detectApplication(name, dir string, argv, environ []string) (*application, error) {
+	detected, err := detect.DetectNamed(name, dir, argv, environ)
+	if err != nil {
+		return nil, program.Misusef("%w", err)
+	}
+	m, err := manifest.ReadText(filepath.Join(dir, local.DefaultFile), detected.Manifest, manifest.NewVariables(environ))
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range m.Functions {
+		if _, err := lookpath.Program(f.Command, f.Dir, environ); err != nil && f.DebugURL == "" {
+			return nil, err
+		}
+	}
+	a := &application{manifest: m, generated: detected.Manifest, origins: map[string]commandOrigin{}}
+	for _, f := range detected.Functions {
+		a.origins[f.Name] = commandOrigin{f.Command, f.Evidence}
+	}
+	return a, nil
+}

@@ -1,0 +1,52 @@
+package up
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
+	t.Parallel()
+	tracker := &statusTracker{}
+	begin := time.Now()
+	replica := func(state, detail string) []wire.LocalReplica {
+		return []wire.LocalReplica{{Name: "fn-shop-0", State: state, Detail: detail}}
+	}
+	for _, c := range []struct {
+		after    time.Duration
+		wanted   int
+		replicas []wire.LocalReplica
+		want     []string
+	}{
+		{0, 1, replica(wire.LocalStarting, ""), nil},
+		{1, 1, replica(wire.LocalStarting, "no port"), nil},
+		{3, 1, replica(wire.LocalStarting, "no port"), nil},
+		{7, 1, replica(wire.LocalStarting, "no port"), []string{"is not ready yet: no port"}},
+		{8, 1, replica(wire.LocalStarting, "no port"), nil},
+		{9, 1, replica(wire.LocalBackoff, "exit status 1; crash 1"), []string{"is down: exit status 1; crash 1"}},
+		{9, 1, replica(wire.LocalBackoff, "exit status 1; crash 1"), nil},
+		{10, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
+		{11, 0, replica(wire.LocalStopping, ""), []string{"sleeps, and wakes with its next call"}},
+		{12, 0, nil, nil},
+		{13, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
+		{14, 1, replica(wire.LocalStopping, ""), nil}, // a restart
+		{15, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
+	} {
+		at := begin.Add(c.after * time.Second)
+		got := append(tracker.overdueMessages(at), tracker.update(&wire.LocalWorkload{Name: "shop", Wanted: c.wanted, Replicas: c.replicas}, at)...)
+		if !slices.Equal(got, c.want) {
+			t.Errorf("after %d s: %q, want %q", c.after, got, c.want)
+		}
+	}
+}
+
+func TestRestartIsNotReportedAsSleep(t *testing.T) {
+	t.Parallel()
+	tracker := &statusTracker{wanted: 1}
+	if got := tracker.update(&wire.LocalWorkload{Restarting: true}, time.Now()); len(got) > 0 {
+		t.Errorf("a restart is reported as %q", got)
+	}
+}

@@ -1,0 +1,169 @@
+package detect
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/job"
+)
+
+// idleSeconds is how long the application may be without calls before it sleeps.
+const idleSeconds = "60"
+
+// generateManifest returns the Application for a plan.
+func (f project) generateManifest(p appPlan) (Application, error) {
+	name := cmp.Or(f.nameOverride, f.defaultName())
+	found := Function{Name: name, Command: p.web.displayCommand(), Evidence: p.web.evidence}
+	functions, processes, jobs := mappingNode(), mappingNode(), mappingNode()
+	setField(functions, name, p.web.functionNode())
+	taken := nameSet{}
+	for _, l := range p.processes {
+		node := mappingNode()
+		setField(node, "command", listNode(shellArgv(l.command)))
+		setEnvironment(node, nil, p.envFile)
+		setField(node, "port", stringNode("auto"))
+		setField(processes, taken.claimUnique(padShortName(toHostLabel(l.name), "-process")), node)
+	}
+	if p.release != "" {
+		node := mappingNode()
+		setField(node, "command", listNode(shellArgv(p.release)))
+		setEnvironment(node, nil, p.envFile)
+		setField(node, "annotations", stringMapNode(map[string]string{job.AnnotationJob: "true"}))
+		setField(jobs, "release", node)
+	}
+	root := mappingNode()
+	root.HeadComment = "How `slimfaas up` runs the application in this folder."
+	setField(root, "name", stringNode(name))
+	for _, part := range []struct {
+		name string
+		node *yaml.Node
+	}{{"functions", functions}, {"processes", processes}, {"jobs", jobs}} {
+		if len(part.node.Content) > 0 {
+			setField(root, part.name, part.node)
+		}
+	}
+	if bad := findInvalidText(root); bad != "" {
+		return Application{}, fmt.Errorf(
+			"%q cannot be written into a manifest: it has letters that are not UTF-8, or a NUL byte", bad,
+		)
+	}
+	var out bytes.Buffer
+	encoder := yaml.NewEncoder(&out)
+	encoder.SetIndent(2)
+	if err := errors.Join(encoder.Encode(root), encoder.Close()); err != nil {
+		return Application{}, fmt.Errorf("writing the manifest: %w", err)
+	}
+	return Application{Manifest: out.Bytes(), Functions: []Function{found}}, nil
+}
+
+func (w *startCommand) functionNode() *yaml.Node {
+	node := mappingNode()
+	command := w.argv
+	if w.shellLine != "" {
+		command = shellArgv(w.shellLine)
+	}
+	setField(node, "command", listNode(command))
+	setEnvironment(node, w.environment, w.envFile)
+	setField(node, "annotations", stringMapNode(map[string]string{
+		function.AnnotationFunction: "true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": idleSeconds,
+	}))
+	return node
+}
+
+// displayCommand returns the command as the user would type it in a shell.
+func (w *startCommand) displayCommand() string {
+	if w.shellLine != "" {
+		return w.shellLine
+	}
+	words := make([]string, len(w.argv))
+	for i, word := range w.argv {
+		words[i] = strings.ReplaceAll(word, "{port}", "$PORT")
+		if word == "" || strings.ContainsAny(word, " \t\n\"'`\\$&|;<>()*?#~!") {
+			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// placeholderPattern matches the placeholders that a manifest expands in a command.
+var placeholderPattern = regexp.MustCompile(`\{(?:port|replica)\}`)
+
+// shellArgv returns the argv that runs line in a shell. If the line contains {port} or {replica}, the
+// manifest must not expand that. The line is then split inside each one, and the shell joins the pieces
+// again.
+func shellArgv(line string) []string {
+	var pieces []string
+	joined, from := "", 0
+	for _, at := range placeholderPattern.FindAllStringIndex(line, -1) {
+		pieces = append(pieces, line[from:at[0]+1])
+		from = at[0] + 1
+	}
+	if len(pieces) == 0 {
+		return []string{"sh", "-c", line}
+	}
+	pieces = append(pieces, line[from:])
+	for i := range pieces {
+		joined += fmt.Sprintf("${%d}", i+1)
+	}
+	return append([]string{"sh", "-c", `eval "` + joined + `"`, "sh"}, pieces...)
+}
+
+func setEnvironment(node *yaml.Node, values map[string]string, file string) {
+	if len(values) > 0 {
+		setField(node, "environment", stringMapNode(values))
+	}
+	if file != "" {
+		setField(node, "environmentFile", stringNode(file))
+	}
+}
+
+func mappingNode() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode} }
+
+// stringNode returns a YAML string in which `${` is escaped as `$${`, so that it is not read as a variable.
+func stringNode(value string) *yaml.Node {
+	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: strings.ReplaceAll(value, "${", "$${")}
+}
+
+func setField(node *yaml.Node, key string, value *yaml.Node) {
+	node.Content = append(node.Content, stringNode(key), value)
+}
+
+func listNode(words []string) *yaml.Node {
+	n := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
+	for _, word := range words {
+		n.Content = append(n.Content, stringNode(word))
+	}
+	return n
+}
+
+func stringMapNode(values map[string]string) *yaml.Node {
+	n := mappingNode()
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		setField(n, name, stringNode(values[name]))
+	}
+	return n
+}
+
+// findInvalidText returns the first string in the tree that is not UTF-8 or contains a NUL byte, or "". YAML
+// would encode it as binary.
+func findInvalidText(n *yaml.Node) string {
+	if !utf8.ValidString(n.Value) || strings.ContainsRune(n.Value, 0) {
+		return n.Value
+	}
+	for _, inner := range n.Content {
+		if bad := findInvalidText(inner); bad != "" {
+			return bad
+		}
+	}
+	return ""
+}

@@ -1,0 +1,110 @@
+package filewatch
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+)
+
+const (
+	// sampleInterval is how often the application's write counters are read.
+	sampleInterval = 100 * time.Millisecond
+	// restartWindow is the time after a reported change in which another change of the same file is suspected
+	// to come from the restart that the report caused.
+	restartWindow = 10 * time.Second
+	// restartsToLearn is how many consecutive restarts must change a file before it counts as written at
+	// startup.
+	restartsToLearn = 2
+	// writebackDelay exceeds the time for which the kernel leaves a written page dirty, which is 30 s by default.
+	writebackDelay = time.Minute
+)
+
+// evidence is what the operating system reveals about the writer of a file.
+type evidence struct {
+	known          bool // false if the system provides no evidence
+	openForWriting bool // a process of the application has the file open for writing
+	wrote          bool // the application wrote something just before the change
+}
+
+// classifier decides whether the application or the user changed a file.
+type classifier struct {
+	dir            string
+	monitor        writeMonitor
+	streaks        map[string]int         // for each file last reported, its consecutive repeats within restartWindow
+	reportedAt     time.Time              // when they were reported
+	writtenAtStart map[string]bool        // files that change at every start
+	writtenByApp   map[string]bool        // files whose last change came from the application
+	fingerprints   map[string]fingerprint // of files that changed recently
+}
+
+func newClassifier(o Options) *classifier {
+	return &classifier{
+		dir: o.Dir, monitor: newWriteMonitor(o),
+		writtenAtStart: map[string]bool{}, writtenByApp: map[string]bool{}, fingerprints: map[string]fingerprint{},
+	}
+}
+
+// sampleWrites records the application's write counters, as a baseline for later changes.
+func (a *classifier) sampleWrites() { a.monitor.recordSample(time.Now()) }
+
+// recordReported notes the files whose change is about to restart the application.
+func (a *classifier) recordReported(names []string, now time.Time) {
+	streaks := make(map[string]int, len(names))
+	for _, name := range names {
+		streaks[name] = 0
+		if before, again := a.streaks[name]; again && now.Sub(a.reportedAt) < restartWindow {
+			streaks[name] = before + 1
+		}
+	}
+	a.streaks, a.reportedAt = streaks, now
+}
+
+// rememberFingerprint takes the fingerprint of a data file if its last page may still be dirty.
+func (a *classifier) rememberFingerprint(name string, info fs.FileInfo) {
+	if !info.Mode().IsRegular() || time.Since(info.ModTime()) > writebackDelay || sourceFiles.MatchString(info.Name()) {
+		return
+	}
+	if len(a.fingerprints) >= maxPaths {
+		clear(a.fingerprints)
+	}
+	a.fingerprints[name] = takeFingerprint(filepath.Join(a.dir, name), info.Size())
+}
+
+// isAppWrite reports whether the application made the change that was just seen in a file.
+func (a *classifier) isAppWrite(name string, now time.Time) bool {
+	if generatedFiles.MatchString(name) {
+		return true
+	}
+	if a.streaks[name] >= restartsToLearn && now.Sub(a.reportedAt) < restartWindow && len(a.writtenAtStart) < maxPaths {
+		a.writtenAtStart[name] = true
+	}
+	path := filepath.Join(a.dir, name)
+	info, err := os.Lstat(path)
+	if err != nil {
+		return a.writtenByApp[name] || attributeToApp(filepath.Base(name), a.monitor.evidenceFor(path, now, false), a.writtenAtStart[name])
+	}
+	inPlace := a.writtenByApp[name] || info.Mode().IsRegular() && a.fingerprints[name].extendedTo(path, info.Size())
+	byApp := attributeToApp(filepath.Base(name), a.monitor.evidenceFor(path, now, inPlace), a.writtenAtStart[name])
+	if info.Size() > 0 { // the writer of a file that was just truncated is not known yet
+		a.rememberFingerprint(name, info)
+		if len(a.writtenByApp) >= maxPaths {
+			clear(a.writtenByApp)
+		}
+		a.writtenByApp[name] = byApp
+	}
+	return byApp
+}
+
+// attributeToApp reports whether the evidence points to the application as the writer of the named file.
+func attributeToApp(name string, e evidence, writtenAtStart bool) bool {
+	switch {
+	case e.openForWriting:
+		return true
+	case sourceFiles.MatchString(name):
+		return e.wrote && writtenAtStart // the user may save a source file while the application writes another
+	case e.known:
+		return e.wrote
+	}
+	return writtenAtStart
+}

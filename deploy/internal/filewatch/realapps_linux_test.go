@@ -1,0 +1,192 @@
+package filewatch
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+// realApp is an application that writes files when it serves a request.
+type realApp struct {
+	precondition string // shell command that fails if a dependency is not installed
+	files        map[string]string
+	prepare      string // shell command that runs before watching starts
+	command      string // listens on $PORT
+}
+
+var realApps = map[string]realApp{
+	"Flask with SQLite": {
+		precondition: "python3 -c 'import flask'",
+		files: map[string]string{"app.py": `import os, sqlite3
+from flask import Flask
+
+app = Flask(__name__)
+
+@app.route("/")
+def visit():
+    for name in ["visits.sqlite", "storage"]:
+        db = sqlite3.connect(name)
+        db.execute("create table if not exists visits (at text)")
+        db.execute("insert into visits values (datetime())")
+        db.commit()
+        db.close()
+    with open("visits.txt", "a") as file:
+        file.write("one more\n")
+    return "ok"
+
+app.run(port=int(os.environ["PORT"]))
+`},
+		command: "python3 app.py; :",
+	},
+	"node with uploads and a log": {
+		precondition: "command -v node",
+		files: map[string]string{"server.js": `const fs = require('node:fs')
+let calls = 0
+fs.mkdirSync('uploads', { recursive: true })
+require('node:http').createServer((req, res) => {
+  calls++
+  fs.appendFileSync('requests.txt', req.url + '\n')
+  fs.writeFile('data.json', JSON.stringify({ calls }), () => {
+    const upload = fs.createWriteStream('uploads/photo-' + calls % 7 + '.png')
+    upload.end(Buffer.alloc(100000, calls), () => res.end('ok'))
+  })
+}).listen(process.env.PORT, '127.0.0.1')
+`},
+		command: "node server.js; :",
+	},
+	"node that logs all the time": {
+		precondition: "command -v node",
+		files: map[string]string{"rows.csv": "id\n", "server.js": `const fs = require('node:fs')
+const log = fs.openSync('server.log', 'a')
+setInterval(() => {
+  console.log('polling '.repeat(10))
+  fs.writeSync(log, 'polling '.repeat(10))
+  fs.appendFileSync('reopened.log', 'polling '.repeat(10))
+}, 20)
+require('node:http').createServer((req, res) => {
+  fs.appendFileSync('rows.csv', Date.now() + '\n')
+  fs.writeFileSync('state.json.new', JSON.stringify({ at: Date.now() }))
+  fs.renameSync('state.json.new', 'state.json')
+  res.end('ok')
+}).listen(process.env.PORT, '127.0.0.1')
+`},
+		command: "node server.js; :",
+	},
+	"Django that migrates when it starts": {
+		precondition: "python3 -c 'import django' && command -v django-admin",
+		prepare:      "django-admin startproject mysite .",
+		command:      "python3 manage.py migrate; python3 manage.py runserver --noreload $PORT",
+	},
+}
+
+// TestRealApplications measures how often Watch ignores an application's own writes and reports the user's
+// saves, which happen close in time to requests.
+func TestRealApplications(t *testing.T) {
+	rounds := 3
+	if os.Getenv("SLIMFAAS_FULL") != "" {
+		rounds = 100
+	}
+	for name, app := range realApps {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if exec.CommandContext(t.Context(), "sh", "-c", app.precondition).Run() != nil {
+				t.Skipf("`%s` fails here", app.precondition)
+			}
+			var leader atomic.Int64
+			p := newProject(t, app.files)
+			p.runShell(app.prepare)
+			p.output = filepath.Join(t.TempDir(), "output")
+			out, err := os.Create(p.output)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer out.Close()
+			p.startWatch(func() []int { return []int{int(leader.Load())} }) // a shell, which starts the others
+			port := freePort(t)
+			cmd := exec.CommandContext(t.Context(), "sh", "-c", app.command)
+			cmd.Dir, cmd.Env = p.dir, append(os.Environ(), "PORT="+port, "PYTHONDONTWRITEBYTECODE=")
+			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+			pipe := struct{ io.Writer }{out} // hides the file, so that the output goes through a pipe as under a supervisor
+			cmd.Stdout, cmd.Stderr = pipe, pipe
+			if err := cmd.Start(); err != nil {
+				t.Fatal(err)
+			}
+			leader.Store(int64(cmd.Process.Pid))
+			defer func() {
+				_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+				_ = cmd.Wait() // it was killed
+				if t.Failed() {
+					printed, _ := os.ReadFile(p.output)
+					t.Logf("%s", printed[max(0, len(printed)-2000):])
+				}
+			}()
+			url := "http://127.0.0.1:" + port
+			testkit.Eventually(t, 6*reportTimeout, "the application answers", func() bool { return httpGet(t, url) == nil })
+			ignored, detected := 0, 0
+			falseReports := p.drainReports() // its startup counts as one request
+			if len(falseReports) > 0 {
+				ignored--
+			}
+			for i := range rounds {
+				if err := httpGet(t, url); err != nil {
+					t.Fatal(err)
+				}
+				if reported := p.drainReports(); len(reported) == 0 {
+					ignored++
+				} else {
+					falseReports = append(falseReports, reported...)
+				}
+				name := []string{"views.py", "settings.json", "notes"}[i%3]
+				p.write(name, fmt.Sprint("version ", i))
+				if reported := p.waitForReports(); len(reported) == 1 && reported[0] == name {
+					detected++
+				}
+			}
+			t.Logf(
+				"ignored the writes of %d of %d requests (falsely reported: %q), and detected %d of %d saves by the user",
+				ignored, rounds, falseReports, detected, rounds,
+			)
+			if tolerance := max(1, rounds/20); rounds-ignored > tolerance || rounds-detected > tolerance {
+				t.Error("too many changes were misclassified")
+			}
+		})
+	}
+}
+
+func httpGet(t *testing.T, url string) error {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	resp, err := http.DefaultClient.Do(r)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	_, err = io.Copy(io.Discard, resp.Body)
+	return err
+}
+
+func freePort(t *testing.T) string {
+	t.Helper()
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	_, port, err := net.SplitHostPort(listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return port
+}

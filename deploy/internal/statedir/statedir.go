@@ -1,0 +1,53 @@
+// Package statedir locates the state of the stacks that `slimfaas up` starts. State lives in the system's
+// directory for application state, never in a project directory that might be committed, served or copied
+// into an image.
+package statedir
+
+import (
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"path/filepath"
+	"runtime"
+	"strings"
+)
+
+// Root returns the directory that holds one subdirectory for each of the user's stacks.
+func Root(environ []string) (string, error) {
+	variables := map[string]string{}
+	for _, line := range environ {
+		name, value, _ := strings.Cut(line, "=")
+		variables[name] = value
+	}
+	if root := variables["XDG_STATE_HOME"]; filepath.IsAbs(root) { // the XDG specification ignores relative paths
+		return filepath.Join(root, "slimfaas"), nil
+	}
+	home := variables["HOME"]
+	if home == "" {
+		return "", errors.New("there is no place for the state: HOME is not set; set XDG_STATE_HOME to a folder")
+	}
+	if runtime.GOOS == "darwin" {
+		return filepath.Join(home, "Library", "Application Support", "slimfaas"), nil
+	}
+	return filepath.Join(home, ".local", "state", "slimfaas"), nil
+}
+
+// Shared returns the state directory of the stack that projects share by default.
+func Shared(root string) string { return filepath.Join(root, "up") }
+
+// Canonical returns path with symbolic links resolved, so that a project has one identity. On error it
+// returns path unchanged.
+func Canonical(path string) string {
+	if real, err := filepath.EvalSymlinks(path); err == nil {
+		return real
+	}
+	return path
+}
+
+// Dedicated returns the state directory of a project that runs its own stack.
+func Dedicated(root, projectDir string) string {
+	projectDir = Canonical(projectDir)
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(projectDir)) // never fails
+	return filepath.Join(root, fmt.Sprintf("%s-%08x", filepath.Base(projectDir), h.Sum32()))
+}

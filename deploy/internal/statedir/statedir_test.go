@@ -1,0 +1,40 @@
+package statedir
+
+import (
+	"os"
+	"path/filepath"
+	"runtime"
+	"testing"
+)
+
+func TestRoot(t *testing.T) {
+	t.Parallel()
+	usual := "/home/ann/.local/state/slimfaas"
+	if runtime.GOOS == "darwin" {
+		usual = "/home/ann/Library/Application Support/slimfaas"
+	}
+	for _, c := range []struct {
+		environ []string
+		want    string
+	}{
+		{[]string{"HOME=/home/ann"}, usual},
+		{[]string{"HOME=/home/ann", "XDG_STATE_HOME=/data"}, "/data/slimfaas"},
+		{[]string{"HOME=/home/ann", "XDG_STATE_HOME=relative"}, usual},
+		{nil, ""},
+	} {
+		if got, err := Root(c.environ); got != c.want || (err == nil) != (c.want != "") {
+			t.Errorf("%v: %q, %v", c.environ, got, err)
+		}
+	}
+}
+
+func TestDedicatedIsKeyedByResolvedPath(t *testing.T) {
+	t.Parallel()
+	dir, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
+	if err := os.Symlink(dir, link); err != nil {
+		t.Fatal(err)
+	}
+	if Dedicated("/s", dir) != Dedicated("/s", link) || Dedicated("/s", "/a/x") == Dedicated("/s", "/b/x") {
+		t.Errorf("%s %s", Dedicated("/s", dir), Dedicated("/s", link))
+	}
+}

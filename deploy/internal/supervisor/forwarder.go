@@ -1,0 +1,93 @@
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/netip"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+// portForwarder forwards TCP connections from a loopback port to an edge. The edge sees the caller at
+// 127.0.0.1, so the same access rules apply.
+type portForwarder struct {
+	listener *net.TCPListener
+	target   string
+	conns    sync.WaitGroup
+}
+
+// listenIPv6Loopback returns a forwarder from [::1] to an edge that listens on IPv4. Some clients, such as
+// Node 18, resolve localhost only to ::1. It returns nil and no error if none is needed, because the machine
+// has no IPv6 or the edge is not bound to a local IPv4 address.
+func listenIPv6Loopback(edge string) (*portForwarder, error) {
+	addr, err := netip.ParseAddrPort(edge)
+	if err != nil || !addr.Addr().IsLoopback() && !addr.Addr().IsUnspecified() || !addr.Addr().Is4() {
+		return nil, nil // an address without a host already includes ::1
+	}
+	l, err := net.ListenTCP("tcp6", &net.TCPAddr{IP: net.IPv6loopback, Port: int(addr.Port())})
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		return nil, fmt.Errorf("listening on port %d of ::1, too: another program has it, and clients that take "+
+			"localhost for ::1 reach that one: %w", addr.Port(), err)
+	case err != nil:
+		return nil, nil // this machine has no IPv6
+	}
+	return &portForwarder{listener: l, target: net.JoinHostPort("127.0.0.1", strconv.Itoa(int(addr.Port())))}, nil
+}
+
+// lingerTimeout is how long a caller may keep sending after the edge has closed the connection. Closing at
+// once would reset the connection before the caller has read the last response.
+const lingerTimeout = 500 * time.Millisecond
+
+// run accepts connections until ctx is done, and then waits for the edge to close the open ones.
+func (l *portForwarder) run(ctx context.Context, log *slog.Logger) {
+	defer l.conns.Wait()
+	defer context.AfterFunc(ctx, func() { _ = l.listener.Close() })()
+	for {
+		caller, err := l.listener.AcceptTCP()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil { // one connection failed, or file descriptors ran out
+			log.Warn("accepting connection failed", "address", l.listener.Addr().String(), "err", err)
+			notify.Pause(ctx, 100*time.Millisecond)
+			continue
+		}
+		l.conns.Go(func() { l.forwardConn(ctx, caller) })
+	}
+}
+
+func (l *portForwarder) forwardConn(ctx context.Context, caller *net.TCPConn) {
+	defer func() { _ = caller.Close() }()
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", l.target)
+	if err != nil {
+		_ = caller.SetLinger(0) // send a reset, which cannot be mistaken for an empty response
+		return
+	}
+	edge := conn.(*net.TCPConn)
+	defer func() { _ = edge.Close() }()
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	sending.Go(func() { copyHalf(edge, caller) })
+	copyHalf(caller, edge)
+	_ = caller.SetReadDeadline(time.Now().Add(lingerTimeout))
+}
+
+// copyHalf copies one direction of a connection, and then closes that direction. After an error it resets the
+// connection.
+func copyHalf(to, from *net.TCPConn) {
+	if _, err := io.Copy(to, from); err != nil {
+		_ = to.SetLinger(0)
+		_ = to.Close()
+		return
+	}
+	_ = to.CloseWrite()
+}

@@ -1,0 +1,102 @@
+package jobs
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Add adds jobs, either all of them or none, and starts the runs that were waiting for them.
+func (r *Runner) Add(jobs []manifest.Job) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.stopping {
+		return fmt.Errorf("adding jobs: %w", localapi.ErrStopping)
+	}
+	for _, j := range jobs {
+		if _, exists := r.jobs[j.Name]; exists {
+			return fmt.Errorf("adding %s: %w: there is one", j.Name, localapi.ErrConflict)
+		}
+	}
+	for _, j := range jobs {
+		r.jobs[j.Name] = j
+		r.ledger.PublishJob(r.describeJob(j))
+	}
+	for _, rn := range r.runs {
+		if _, present := r.jobs[rn.job]; present && rn.presence == jobAbsent {
+			r.startOrWait(rn, r.ledger.Run(rn.name))
+		}
+	}
+	return nil
+}
+
+// describeJob returns a job in the form that scalers read.
+func (r *Runner) describeJob(j manifest.Job) wire.LocalJob {
+	configuration, err := json.Marshal(j.Configuration)
+	if err != nil { // cannot happen: only strings and numbers
+		r.opts.Log.Error("encoding job configuration failed", "job", j.Name, "err", err)
+	}
+	return wire.LocalJob{Name: j.Name, Namespace: r.opts.Namespace, Configuration: configuration, Problems: j.Problems}
+}
+
+// jobPresence tells whether the job of a run is still part of the stack.
+type jobPresence int
+
+const (
+	jobPresent jobPresence = iota
+	jobLeaving             // the job was removed, and the run's process is being stopped
+	jobAbsent              // the run waits until the job is added again
+)
+
+// Remove removes jobs and returns when their processes have exited. An interrupted run starts over when its
+// job is added again.
+func (r *Runner) Remove(names []string) {
+	r.mu.Lock()
+	var ending []*run
+	for _, name := range names {
+		delete(r.jobs, name)
+		r.ledger.DeleteJob(name)
+	}
+	for _, rn := range r.runs {
+		if slices.Contains(names, rn.job) && !r.ledger.Run(rn.name).Ended() && rn.presence == jobPresent {
+			rn.presence = jobLeaving
+			ending = append(ending, rn)
+			if !isClosed(rn.stop) {
+				close(rn.stop)
+			}
+		}
+	}
+	r.mu.Unlock()
+	for _, rn := range ending {
+		for r.isLeaving(rn) {
+			time.Sleep(exitPollInterval) // bounded by the process's grace period
+		}
+	}
+}
+
+// exitPollInterval is the pause between checks whether a run's process has exited.
+const exitPollInterval = 20 * time.Millisecond
+
+func (r *Runner) isLeaving(rn *run) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return rn.presence == jobLeaving && r.runs[rn.name] == rn && !r.ledger.Run(rn.name).Ended()
+}
+
+// suspendIfJobRemoved returns a run to the pending state if it was stopped because its job was removed, and
+// reports whether it did.
+func (r *Runner) suspendIfJobRemoved(stopped *run) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if stopped.presence != jobLeaving || stopped.dropped || r.stopping {
+		return false
+	}
+	stopped.stop = make(chan struct{})
+	r.startOrWait(stopped, r.ledger.Run(stopped.name))
+	return true
+}

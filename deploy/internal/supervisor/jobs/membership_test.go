@@ -1,0 +1,65 @@
+package jobs
+
+import (
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func TestRunRestartsWhenItsJobIsAddedAgain(t *testing.T) {
+	t.Parallel()
+	r, waitForState := startScriptRun(t, "leaves", "trap 'exit 3' TERM; while :; do sleep 0.05; done", job.Request{})
+	waitForState(wire.LocalRunRunning)
+	script := r.jobs["script"]
+	r.Remove([]string{"script"})
+	if run := waitForState(wire.LocalRunPending); run.EndedUnixMs != 0 || run.Detail == "" {
+		t.Errorf("without its job the run is %+v", run)
+	}
+	script.Command = []string{"true"}
+	if err := r.Add([]manifest.Job{script}); err != nil {
+		t.Fatal(err)
+	}
+	if run := waitForState(wire.LocalRunSucceeded); run.Attempts != 1 {
+		t.Errorf("the run has ended as %+v", run)
+	}
+	if err := r.Add([]manifest.Job{script}); err == nil {
+		t.Error("a job was added twice")
+	}
+}
+
+func TestRunOfRemovedJobCanBeDropped(t *testing.T) {
+	t.Parallel()
+	r, waitForState := startScriptRun(t, "dropped-meanwhile", "sleep 60", job.Request{})
+	waitForState(wire.LocalRunRunning)
+	r.Remove([]string{"script"})
+	waitForState(wire.LocalRunPending)
+	if err := r.DropRun("dropped-meanwhile", 1<<40); err != nil {
+		t.Fatal(err)
+	}
+	waitForState(wire.LocalEventRunDeleted)
+}
+
+// After a restart of the stack, the queue may request a run before its project has joined again.
+func TestRunRequestedBeforeItsJobIsAddedWaits(t *testing.T) {
+	t.Parallel()
+	r, waitForState := startScriptRun(t, "first", "true", job.Request{})
+	waitForState(wire.LocalRunSucceeded)
+	script := r.jobs["script"]
+	r.Remove([]string{"script"})
+	r.opts.DynamicJobs = true
+	request := newStartRequest(t, script.Configuration, "early", job.Request{})
+	if run, err := r.StartRun(request); err != nil || run.State != wire.LocalRunPending || run.Detail == "" {
+		t.Errorf("without its job: %+v, %v", run, err)
+	}
+	if err := r.Add([]manifest.Job{script}); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, 20*time.Second, "the run has succeeded", func() bool {
+		run, err := r.StartRun(request) // returns the existing run
+		return err == nil && run.State == wire.LocalRunSucceeded
+	})
+}

@@ -1,0 +1,251 @@
+package jobs
+
+import (
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/localapi"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// One host for all tests: it reaps every child of this program.
+var (
+	host    *process.Host
+	testDir string
+)
+
+func TestMain(m *testing.M) { os.Exit(testMain(m)) }
+
+func testMain(m *testing.M) int {
+	var err error
+	testDir, err = os.MkdirTemp("", "runs")
+	if err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(testDir)
+	for _, name := range []string{"pids", "logs"} {
+		if err := os.Mkdir(filepath.Join(testDir, name), 0o700); err != nil {
+			panic(err)
+		}
+	}
+	host, err = process.NewHost(process.Options{StateDir: testDir, PidDir: filepath.Join(testDir, "pids"), LogDir: filepath.Join(testDir, "logs"), Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		panic(err)
+	}
+	defer host.Close()
+	return m.Run()
+}
+
+// startScriptRun starts a run of a shell script. The returned function waits until the run reaches a state,
+// or until an event of that type arrives.
+func startScriptRun(t *testing.T, name, script string, request job.Request) (*Runner, func(state string) wire.LocalRun) {
+	t.Helper()
+	configuration, faults := job.Configuration{Visibility: job.Public, Environments: []job.Variable{{Name: "COLOUR", Value: "red"}}}.Complete()
+	if len(faults) > 0 {
+		t.Fatal(faults)
+	}
+	r := New(Options{
+		Namespace: "test", Host: host, ResultsDir: t.TempDir(), Environ: os.Environ(), URL: "http://127.0.0.1:1", Log: slog.New(slog.DiscardHandler),
+	}, []manifest.Job{{
+		Name: "script", Command: []string{"sh", "-c", script, "sh"}, Dir: testDir, Configuration: configuration,
+		Environment: map[string]string{"COLOUR": "red"},
+	}})
+	t.Cleanup(r.Stop)
+	watch := r.WatchRuns()
+	t.Cleanup(func() { r.UnwatchRuns(watch) })
+	if _, err := r.StartRun(newStartRequest(t, configuration, name, request)); err != nil {
+		t.Fatal(err)
+	}
+	return r, func(state string) wire.LocalRun {
+		t.Helper()
+		var last wire.LocalRun
+		for deadline := time.After(20 * time.Second); ; {
+			select {
+			case line := <-watch.Next:
+				var e wire.LocalEvent
+				if err := json.Unmarshal(line, &e); err != nil {
+					t.Fatal(err)
+				}
+				if e.Type == state {
+					return last
+				}
+				if e.Run != nil && e.Run.Name == name {
+					last = *e.Run
+					if last.State == state {
+						return last
+					}
+				}
+			case <-deadline:
+				t.Fatalf("waiting for %s: the run is %+v", state, last)
+			}
+		}
+	}
+}
+
+func newStartRequest(t *testing.T, configuration job.Configuration, name string, request job.Request) wire.LocalRunStart {
+	t.Helper()
+	what, err := configuration.Run(request, job.Internal)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := json.Marshal(what)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return wire.LocalRunStart{Name: name, Job: "script", Epoch: 5, Run: text}
+}
+
+func TestFinishedRunKeepsOutputUntilDropped(t *testing.T) {
+	t.Parallel()
+	r, waitForState := startScriptRun(t, "ends", `echo "$COLOUR $SIZE $SLIMFAAS_JOB_NAME $SLIMFAAS_JOB_RUN_NAME $*"`,
+		job.Request{Args: []string{"4 2", "x"}, Environments: []job.Variable{{Name: "SIZE", Value: "big"}}})
+	run := waitForState(wire.LocalRunSucceeded)
+	if run.Output != "red big script ends 4 2 x\n" || run.Attempts != 1 || run.EndedUnixMs < run.StartedUnixMs || run.StartedUnixMs == 0 {
+		t.Errorf("%+v", run)
+	}
+	if err := r.DropRun("ends", 4); !errors.Is(err, localapi.ErrEpoch) {
+		t.Errorf("a deposed leader dropped it: %v", err)
+	}
+	var log strings.Builder
+	if err := r.Output(t.Context(), &log, "ends", 2, true); err != nil || !strings.HasPrefix(log.String(), "red big") {
+		t.Errorf("output %q, %v", log.String(), err)
+	}
+	if err := r.DropRun("ends", 5); err != nil {
+		t.Error(err)
+	}
+	waitForState(wire.LocalEventRunDeleted)
+	if err := r.Output(t.Context(), &log, "ends", 2, false); !errors.Is(err, localapi.ErrUnknown) {
+		t.Errorf("the dropped run still has output: %v", err)
+	}
+}
+
+func TestPythonIsUnbufferedByDefault(t *testing.T) {
+	for _, c := range []struct {
+		shell   []string
+		written []job.Variable
+		want    string
+	}{
+		{nil, nil, "PYTHONUNBUFFERED=1"},
+		{[]string{"PYTHONUNBUFFERED="}, nil, "PYTHONUNBUFFERED="},
+		{nil, []job.Variable{{Name: "PYTHONUNBUFFERED", Value: "0"}}, "PYTHONUNBUFFERED=0"},
+	} {
+		r := New(Options{Host: host, ResultsDir: t.TempDir(), Environ: c.shell}, nil)
+		got := r.buildEnv(manifest.Job{}, &run{requested: job.Run{Environments: c.written}})
+		if !slices.Contains(got, c.want) {
+			t.Errorf("shell %q, manifest %v: %q, want %s", c.shell, c.written, got, c.want)
+		}
+	}
+}
+
+func TestFailedRunIsRetriedUpToBackoffLimit(t *testing.T) {
+	t.Parallel()
+	once := 1
+	_, waitForState := startScriptRun(t, "fails", `echo no >&2; exit 7`, job.Request{BackoffLimit: &once})
+	if run := waitForState(wire.LocalRunRetrying); run.Attempts != 1 || run.ExitCode != 7 || run.EndedUnixMs != 0 {
+		t.Errorf("%+v", run)
+	}
+	if run := waitForState(wire.LocalRunFailed); run.Attempts != 2 || run.ExitCode != 7 || run.Output != "no\n" || run.Detail != "exit status 7" {
+		t.Errorf("%+v", run)
+	}
+}
+
+// The deadline covers all attempts together, and the run fails even if its process exits cleanly on SIGTERM.
+func TestRunFailsAfterItsDeadline(t *testing.T) {
+	t.Parallel()
+	second := 1
+	for name, script := range map[string]string{
+		"hangs":   `echo begun; exec sleep 600`,
+		"is-nice": `trap 'exit 0' TERM; echo begun; sleep 600 & wait`,
+		"retries": `echo begun; exit 3`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			maxRetries := job.MaxBackoffLimit
+			_, waitForState := startScriptRun(t, name, script, job.Request{ActiveDeadlineSeconds: &second, BackoffLimit: &maxRetries})
+			run := waitForState(wire.LocalRunFailed)
+			took := run.EndedUnixMs - run.StartedUnixMs
+			if !strings.HasPrefix(run.Detail, job.PastDeadline) || run.Output != "begun\n" || took < 900 || took > 9_000 {
+				t.Errorf("after %d ms it is %+v", took, run)
+			}
+		})
+	}
+	_, waitForState := startScriptRun(t, "in-time", `:`, job.Request{ActiveDeadlineSeconds: &second})
+	waitForState(wire.LocalRunSucceeded)
+}
+
+func TestStartRunIsIdempotent(t *testing.T) {
+	t.Parallel()
+	never := 0
+	r, waitForState := startScriptRun(t, "same", `exec sleep 600`, job.Request{BackoffLimit: &never})
+	waitForState(wire.LocalRunRunning)
+	configuration := r.jobs["script"].Configuration
+	if again, err := r.StartRun(newStartRequest(t, configuration, "same", job.Request{})); err != nil || again.State != wire.LocalRunRunning || again.Attempts != 1 {
+		t.Errorf("%+v, %v", again, err)
+	}
+	if err := r.DropRun("same", 5); err != nil {
+		t.Error(err)
+	}
+	if run := waitForState(wire.LocalEventRunDeleted); run.State != wire.LocalRunFailed || run.ExitCode != 128+15 {
+		t.Errorf("%+v", run)
+	}
+	if err := r.DropRun("same", 5); err != nil {
+		t.Errorf("dropping what is gone: %v", err)
+	}
+}
+
+func TestStartRunRejectsInvalidRequests(t *testing.T) {
+	t.Parallel()
+	r, waitForState := startScriptRun(t, "good", `:`, job.Request{})
+	waitForState(wire.LocalRunSucceeded)
+	request := newStartRequest(t, r.jobs["script"].Configuration, "other", job.Request{})
+	for name, corrupt := range map[string]func(*wire.LocalRunStart){
+		"unknown job":       func(s *wire.LocalRunStart) { s.Job = "nobody" },
+		"name with a slash": func(s *wire.LocalRunStart) { s.Name = "../x" },
+		"epoch below":       func(s *wire.LocalRunStart) { s.Epoch = 4 },
+		"a Secret": func(s *wire.LocalRunStart) {
+			s.Run = []byte(`{"Environments":[{"Name":"A","SecretRef":{"Name":"s","Key":"k"}}]}`)
+		},
+		"malformed JSON": func(s *wire.LocalRunStart) { s.Run = []byte(`[]`) },
+	} {
+		s := request
+		corrupt(&s)
+		if _, err := r.StartRun(s); err == nil {
+			t.Errorf("%s was accepted", name)
+		}
+	}
+}
+
+// After a restart, a finished run is remembered and an interrupted one is not, so only the latter is
+// repeated.
+func TestResultsSurviveRestart(t *testing.T) {
+	t.Parallel()
+	r, waitForState := startScriptRun(t, "over", `if [ "$1" = sleep ]; then exec sleep 600; fi; echo done; exit 3`, job.Request{BackoffLimit: new(int)})
+	waitForState(wire.LocalRunFailed)
+	if _, err := r.StartRun(newStartRequest(t, r.jobs["script"].Configuration, "interrupted", job.Request{Args: []string{"sleep"}})); err != nil {
+		t.Fatal(err)
+	}
+	r.Stop()
+	next := New(r.opts, nil)
+	if finished := next.ledger.Run("over"); len(next.runs) != 1 || next.runs["over"] == nil ||
+		finished.State != wire.LocalRunFailed || finished.ExitCode != 3 || finished.Output != "done\n" {
+		t.Fatalf("restored runs: %+v", next.runs)
+	}
+	if err := next.DropRun("over", 6); err != nil {
+		t.Error(err)
+	}
+	left, err := filepath.Glob(filepath.Join(r.opts.ResultsDir, "*"))
+	logs, _ := filepath.Glob(filepath.Join(testDir, "logs", "over.log*"))
+	if err != nil || len(left)+len(logs) > 0 || len(New(r.opts, nil).runs) > 0 {
+		t.Errorf("after it was dropped there are %v %v, %v", left, logs, err)
+	}
+}

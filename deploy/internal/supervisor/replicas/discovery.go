@@ -1,0 +1,107 @@
+package replicas
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"strings"
+	"sync"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/shared/atomicfile"
+)
+
+// DiscoveryCache remembers the port and the health check that were discovered for each function. It is stored
+// in a file, so that the next start of the stack can skip the discovery. A nil cache remembers nothing.
+type DiscoveryCache struct {
+	path string
+	log  *slog.Logger
+
+	mu      sync.Mutex // guards entries
+	entries map[string]discovered
+}
+
+// discovered is the cache entry of one function.
+type discovered struct {
+	Health string `json:"health,omitempty"` // whether the guessed path /health exists; empty if unknown
+	Port   int    `json:"port,omitempty"`   // the port it listens on regardless of PORT; 0 if it uses PORT
+}
+
+// Values of discovered.Health.
+const (
+	healthPathPresent = "yes"
+	healthPathAbsent  = "no" // the path is missing, or the function does not speak HTTP/1
+)
+
+// maxCacheEntries bounds the file.
+const maxCacheEntries = 1000
+
+// ReadDiscoveryCache loads the cache from path. If the file is missing or invalid, the cache starts empty.
+func ReadDiscoveryCache(path string, log *slog.Logger) *DiscoveryCache {
+	h := &DiscoveryCache{path: path, log: log, entries: map[string]discovered{}}
+	content, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(content, &h.entries)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		log.Warn("reading discovery cache failed; discovering again", "err", err)
+	}
+	if h.entries == nil {
+		h.entries = map[string]discovered{}
+	}
+	return h
+}
+
+// cacheKey identifies a function by its name, directory and command, so that another function of the same
+// name gets its own entry.
+func cacheKey(fn *manifest.Function) string {
+	sum := sha256.Sum256([]byte(strings.Join(append([]string{fn.Name, fn.Dir}, fn.Command...), "\x00")))
+	return hex.EncodeToString(sum[:8])
+}
+
+func (h *DiscoveryCache) get(fn *manifest.Function) discovered {
+	if h == nil {
+		return discovered{}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.entries[cacheKey(fn)]
+}
+
+// update changes the entry of a function, and saves the file if the entry differs.
+func (h *DiscoveryCache) update(fn *manifest.Function, change func(*discovered)) {
+	if h == nil {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	before := h.entries[cacheKey(fn)]
+	after := before
+	change(&after)
+	if after == before {
+		return
+	}
+	h.entries[cacheKey(fn)] = after
+	for other := range maps.Keys(h.entries) {
+		if len(h.entries) > maxCacheEntries && other != cacheKey(fn) {
+			delete(h.entries, other)
+		}
+	}
+	if err := h.write(); err != nil {
+		h.log.Warn("saving discovery cache failed", "fn", fn.Name, "err", err)
+	}
+}
+
+func (h *DiscoveryCache) write() error {
+	content, err := json.MarshalIndent(h.entries, "", "  ")
+	if err != nil {
+		return fmt.Errorf("encoding the discovery cache: %w", err)
+	}
+	return atomicfile.Write(h.path, append(content, '\n'))
+}

@@ -1,0 +1,96 @@
+package replicas
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
+	"github.com/slimfaas/slimfaas/shared/localapi"
+)
+
+const (
+	// removeDrainTimeout is how long the calls of a removed function may take to finish, the same as when the
+	// stack stops.
+	removeDrainTimeout = 8 * time.Second
+	// drainPollInterval is the pause between checks for open connections.
+	drainPollInterval = 25 * time.Millisecond
+)
+
+// Add adds functions to a running fleet, either all of them or none.
+func (f *Fleet) Add(functions []manifest.Function) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.stopping {
+		return fmt.Errorf("adding functions: %w", localapi.ErrStopping)
+	}
+	for _, fn := range functions {
+		if f.workloads[fn.Name] != nil {
+			return fmt.Errorf("adding %s: %w: there is one", fn.Name, localapi.ErrConflict)
+		}
+	}
+	for _, fn := range functions {
+		f.startInitial(f.register(fn))
+	}
+	return nil
+}
+
+// Remove removes functions and returns when their processes have exited. It unpublishes them, calls
+// waitUnpublished to wait until the edges have noticed, lets running calls finish, and then stops the
+// processes.
+func (f *Fleet) Remove(names []string, waitUnpublished func()) {
+	var removed []*workload
+	f.mu.Lock()
+	for _, name := range names {
+		if w := f.workloads[name]; w != nil {
+			removed = append(removed, w)
+			f.unpublish(w)
+		}
+	}
+	f.mu.Unlock()
+	waitUnpublished()
+	for deadline := time.Now().Add(removeDrainTimeout); f.hasConnections(removed) && time.Now().Before(deadline); {
+		select {
+		case <-f.opts.SkipGrace:
+			deadline = time.Time{}
+		case <-time.After(drainPollInterval):
+		}
+	}
+	f.stopInOrder(removed)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.leaving = slices.DeleteFunc(f.leaving, func(w *workload) bool { return slices.Contains(removed, w) })
+}
+
+// unpublish withdraws a function from the scalers. Its processes keep running. f.mu must be held.
+func (f *Fleet) unpublish(w *workload) {
+	w.removed = true
+	f.leaving = append(f.leaving, w)
+	delete(f.workloads, w.fn.Name)
+	f.order = slices.DeleteFunc(f.order, func(name string) bool { return name == w.fn.Name })
+	f.ledger.Delete(w.fn.Name)
+}
+
+// hasConnections reports whether any replica of the functions has an open connection.
+func (f *Fleet) hasConnections(functions []*workload) bool {
+	var replicaPorts []int
+	f.mu.Lock()
+	if f.stopping { // the edges have already drained
+		functions = nil
+	}
+	for _, w := range functions {
+		for _, r := range w.activeReplicas() {
+			if r.published.Port > 0 && r.published.PID > 0 { // a debugUrl's process is not stopped
+				replicaPorts = append(replicaPorts, r.published.Port)
+			}
+		}
+	}
+	f.mu.Unlock()
+	for _, port := range replicaPorts {
+		if ports.HasConnections(port) {
+			return true
+		}
+	}
+	return false
+}

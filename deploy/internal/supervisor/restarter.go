@@ -1,0 +1,124 @@
+package supervisor
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
+	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/printable"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// A process that exits is restarted after a delay that doubles from minRestartDelay to maxRestartDelay. The
+// delay is reset if the process ran for backoffResetAfter.
+const (
+	minRestartDelay   = 50 * time.Millisecond
+	maxRestartDelay   = 800 * time.Millisecond
+	backoffResetAfter = 10 * time.Second
+	// maxErrorLineBytes limits the last line of output that is quoted when a process fails.
+	maxErrorLineBytes = 2_000
+)
+
+// restarter keeps one process running: a SlimFaas component, or a process of the manifest.
+type restarter struct {
+	name    string
+	spec    func() process.Spec // called for each start
+	policy  manifest.RestartPolicy
+	restart notify.Signal // replaces the process now; ignored once the policy has let it end
+
+	host      *process.Host
+	publish   func(wire.LocalComponent)
+	skipGrace <-chan struct{}
+	log       *slog.Logger
+
+	// onFailure is called when the process exits by itself with an error status, with its last line of
+	// output. It may be nil.
+	onFailure func(process, exit, lastLine string)
+
+	// onExit is called when the process has exited by itself, with the number of exits in quick succession and
+	// whether it will be started again. It may be nil.
+	onExit func(reason string, count int, again bool)
+
+	port int // allocated from the port range, and released afterwards; 0 if none
+
+	stop    chan struct{}  // closed by shutdown
+	running sync.WaitGroup // waits for run
+}
+
+// shutdown stops the process permanently and waits for it.
+func (k *restarter) shutdown() {
+	close(k.stop)
+	k.running.Wait()
+}
+
+func (k *restarter) run() {
+	delay, exits := minRestartDelay, 0
+	for {
+		began := time.Now()
+		reason, failed, stopped := k.runOnce()
+		if stopped || time.Since(began) > backoffResetAfter {
+			delay, exits = minRestartDelay, 0
+		}
+		if !stopped {
+			exits++
+			willRestart := k.policy == manifest.RestartAlways || k.policy == manifest.RestartOnFailure && failed
+			k.log.Warn("process exited", "process", k.name, "reason", reason, "again", willRestart)
+			if k.onExit != nil {
+				k.onExit(reason, exits, willRestart)
+			}
+			if !willRestart {
+				<-k.stop
+				return
+			}
+			select {
+			case <-k.stop:
+			case <-k.restart:
+				exits = 0
+			case <-time.After(delay):
+			}
+			delay = min(2*delay, maxRestartDelay)
+		}
+		select {
+		case <-k.stop:
+			return
+		default:
+		}
+	}
+}
+
+// runOnce runs the process until it exits, or until it is stopped by shutdown or for a restart.
+func (k *restarter) runOnce() (reason string, failed, stopped bool) {
+	select {
+	case <-k.restart: // this start serves a request that came during the last shutdown
+	default:
+	}
+	p, err := k.host.Start(k.spec())
+	if err != nil {
+		return err.Error(), true, false
+	}
+	k.publish(wire.LocalComponent{Name: k.name, PID: p.PID, Alive: true})
+	defer k.publish(wire.LocalComponent{Name: k.name})
+	select {
+	case <-p.Done():
+		if k.onFailure != nil && p.Failed() && p.ExitCode() < 128 {
+			k.onFailure(k.name, p.ExitDescription(), printable.LastLine(string(p.Tail()), maxErrorLineBytes))
+		}
+		return p.ExitDescription(), p.Failed(), false
+	case <-k.stop:
+	case <-k.restart:
+	}
+	p.Stop(k.skipGrace)
+	return "", false, true
+}
+
+// shutdownAll shuts down the restarters concurrently.
+func shutdownAll(restarters []*restarter) {
+	var all sync.WaitGroup
+	for _, k := range restarters {
+		all.Go(k.shutdown)
+	}
+	all.Wait()
+}

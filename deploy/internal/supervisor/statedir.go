@@ -1,0 +1,128 @@
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	holds "github.com/slimfaas/slimfaas/shared/hold"
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+// discoveryFile holds the replicas.DiscoveryCache.
+const discoveryFile = "habits.json"
+
+// stateDir is a state directory that this process has locked.
+type stateDir struct {
+	dir  string
+	lock *os.File
+}
+
+func (s stateDir) path(parts ...string) string {
+	return filepath.Join(append([]string{s.dir}, parts...)...)
+}
+
+// isPaused reports whether an operator has paused a function, as the scalers last noted.
+func (s stateDir) isPaused(function string) bool {
+	return slices.Contains(holds.ReadPaused(s.dir), function)
+}
+
+// lockTimeout is how long to wait for the previous supervisor to exit.
+const lockTimeout = 40 * time.Second
+
+// lockStateDir creates and locks a state directory. If another supervisor still holds the lock after the
+// timeout, the error identifies it.
+func lockStateDir(ctx context.Context, dir string, timeout time.Duration) (stateDir, error) {
+	s := stateDir{dir: dir}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return s, fmt.Errorf("creating the state directory: %w", err)
+	}
+	lock, err := os.OpenFile(s.path("local.lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return s, fmt.Errorf("opening the lock of the state directory: %w", err)
+	}
+	err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+	for deadline := time.Now().Add(timeout); errors.Is(err, unix.EWOULDBLOCK) && time.Now().Before(deadline) && notify.Pause(ctx, pollInterval); {
+		err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+	}
+	if err != nil {
+		defer lock.Close()
+		if !errors.Is(err, unix.EWOULDBLOCK) {
+			return s, fmt.Errorf("locking the state directory %s: %w", dir, err)
+		}
+		holder, _ := io.ReadAll(io.LimitReader(lock, 200)) // best effort
+		return s, fmt.Errorf("the state directory %s is held by another bin/local (%s)", dir, strings.TrimSpace(string(holder)))
+	}
+	if err := lock.Truncate(0); err == nil {
+		_, _ = fmt.Fprintf(lock, "pid %d since %s\n", os.Getpid(), time.Now().Format(time.RFC3339)) // best effort
+	}
+	s.lock = lock
+	return s, nil
+}
+
+func (s stateDir) release() { s.lock.Close() }
+
+// createDirs creates the subdirectories that the stack needs, and a .gitignore that excludes everything.
+func (s stateDir) createDirs(nodes int) error {
+	ignore := s.path(".gitignore")
+	if _, err := os.Stat(ignore); errors.Is(err, fs.ErrNotExist) {
+		if err := os.WriteFile(ignore, []byte("# Data, logs and secrets of a local SlimFaas.\n*\n"), 0o600); err != nil {
+			return fmt.Errorf("writing .gitignore in the state directory: %w", err)
+		}
+	}
+	names := []string{"pids", "logs", "runs", "secrets"}
+	for i := range nodes {
+		names = append(names, fmt.Sprintf("queue-%d", i))
+	}
+	for _, name := range names {
+		if err := os.MkdirAll(s.path(name), 0o700); err != nil {
+			return fmt.Errorf("creating a state subdirectory: %w", err)
+		}
+	}
+	return nil
+}
+
+// deleteData removes the queue's data, the results of job runs and the list of paused functions. If all is
+// set, it also removes logs, port assignments, the discovery cache and secrets.
+func (s stateDir) deleteData(all bool) error {
+	names, err := filepath.Glob(s.path("queue-[0-9]*"))
+	if err != nil {
+		return fmt.Errorf("listing the queue's data: %w", err)
+	}
+	names = append(names, s.path("runs"), s.path(holds.PausedFile))
+	if all {
+		names = append(names, s.path("logs"), s.path("ports.json"), s.path(discoveryFile), s.path("prometheus.json"), s.path("secrets"))
+	}
+	for _, name := range names {
+		if err := os.RemoveAll(name); err != nil {
+			return fmt.Errorf("emptying the state: %w", err)
+		}
+	}
+	return nil
+}
+
+// checkNodeCount returns an error if the existing queue data was written by a cluster of another size. The
+// nodes would disagree on the membership.
+func (s stateDir) checkNodeCount(nodes int) error {
+	names, err := filepath.Glob(s.path("queue-[0-9]*", "*"))
+	if err != nil {
+		return fmt.Errorf("listing the queue's data: %w", err)
+	}
+	nodeDirs := map[string]bool{}
+	for _, name := range names {
+		nodeDirs[filepath.Dir(name)] = true
+	}
+	if len(nodeDirs) == 0 || len(nodeDirs) == nodes {
+		return nil
+	}
+	return fmt.Errorf("%s holds the data of %d queue nodes, the manifest asks for %d: take --clean to begin anew, or another --state", s.dir, len(nodeDirs), nodes)
+}

@@ -1,0 +1,97 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/obs"
+	"github.com/slimfaas/slimfaas/shared/settings"
+)
+
+// unprivilegedID is the user and group ID of every process except docker-driver.
+const unprivilegedID = 65532
+
+// bootstrap prepares the data directory and replaces this process with docker-driver. It returns only on
+// failure.
+func bootstrap(environ []string, stderr io.Writer) error {
+	cfg, warnings, err := loadConfig(environ)
+	if err != nil {
+		return err
+	}
+	log, err := obs.Logger(stderr, cfg.Log.Level.String(), cfg.Log.Format)
+	if err != nil {
+		return err
+	}
+	log = log.With("process", "slimfaas")
+	for _, warning := range warnings {
+		log.Warn("settings warning", "warning", warning)
+	}
+	engine, err := cfg.resolveDockerHost()
+	if err != nil {
+		return err
+	}
+	port, err := cfg.publicPort()
+	if err != nil {
+		return err
+	}
+	log.Info("slimfaas starts", "version", obs.Version, "port", port, "data", cfg.DataDir, "engine", engine)
+	if err := prepareDataDir(cfg); err != nil {
+		return err
+	}
+	program, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("finding own executable: %w", err)
+	}
+	scaler := filepath.Join(filepath.Dir(program), "scaler")
+	err = syscall.Exec(scaler, []string{scaler, "docker-driver", "--", program, superviseCommand}, cfg.childEnviron(environ, engine, port))
+	return fmt.Errorf("executing docker-driver: %w", err)
+}
+
+// childEnviron returns the environment for all programs. It is environ with the settings that this program
+// has resolved replaced by their canonical names and values.
+func (c *config) childEnviron(environ []string, engine string, port int) []string {
+	consumed := []string{"SlimData__Directory", "SLIMDATA_DIRECTORY", "SlimFaas__Orchestrator", "SCALER_ORCHESTRATOR", "ASPNETCORE_URLS", "DOCKER_HOST", "DOCKER_SOCKET_PATH"}
+	environ = slices.DeleteFunc(slices.Clone(environ), func(line string) bool {
+		name, _, _ := strings.Cut(line, "=")
+		return slices.ContainsFunc(consumed, func(other string) bool { return matchesSetting(name, other) })
+	})
+	address := c.Public
+	if address == "" {
+		address = fmt.Sprintf(":%d", port)
+	}
+	return append(environ, settings.Together+"=true", envPrefix+"DATA_DIR="+c.DataDir, "EDGE_PUBLIC_ADDRESS="+address,
+		"DOCKER_HOST="+engine, "SCALER_DOCKER_DIR="+c.dockerDir(), "SCALER_SECRETS_DIR="+c.secretsDir())
+}
+
+// prepareDataDir creates the data directory and the secrets, and hands them to the unprivileged user, because
+// a new volume belongs to root.
+func prepareDataDir(cfg config) error {
+	if err := os.MkdirAll(cfg.DataDir, 0o755); err != nil {
+		return fmt.Errorf("making the data directory: %w", err)
+	}
+	if err := keys.Make(cfg.secretsDir()); err != nil {
+		return err
+	}
+	if os.Getuid() != 0 {
+		return nil
+	}
+	secrets, err := os.ReadDir(cfg.secretsDir())
+	paths := []string{cfg.DataDir, cfg.secretsDir()}
+	for _, file := range secrets {
+		paths = append(paths, filepath.Join(cfg.secretsDir(), file.Name()))
+	}
+	for _, path := range paths {
+		err = errors.Join(err, os.Lchown(path, unprivilegedID, unprivilegedID))
+	}
+	if err != nil {
+		return fmt.Errorf("changing the owner of %s to user %d: %w", cfg.DataDir, unprivilegedID, err)
+	}
+	return nil
+}

@@ -1,0 +1,133 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"time"
+
+	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/shared/cli"
+)
+
+// defaultPorts are the internal and the public port of an edge on this machine, in containers or in a local
+// stack.
+var defaultPorts = []int{30031, 30021}
+
+const (
+	// portProbeTimeout limits a request to a default port, and tunnelTimeout the start of `kubectl
+	// port-forward`.
+	portProbeTimeout = 2 * time.Second
+	tunnelTimeout    = 30 * time.Second
+)
+
+// edgeLocator finds the SlimFaas installation that the user means.
+type edgeLocator struct {
+	environ   []string
+	ports     []int
+	namespace string // the Kubernetes namespace from -n, or empty
+
+	tunnelClosed <-chan struct{} // closed when the port-forward into the namespace ends
+}
+
+// connect returns a client for an edge. In order, it uses the namespace, SLIMFAAS_URL, the local stack of the
+// working directory, and the default ports.
+func (p *edgeLocator) connect(ctx context.Context) (*cli.Edge, error) {
+	address, key := cli.Variables(p.environ)
+	if p.namespace != "" {
+		address, closed, stop, err := openTunnel(ctx, p.namespace)
+		if err != nil {
+			return nil, err
+		}
+		p.tunnelClosed = closed
+		return cli.NewEdge(address, key, stop)
+	}
+	if address != "" {
+		return cli.NewEdge(address, key, nil)
+	}
+	switch stacks := localStacks(ctx, p.environ); {
+	case len(stacks) == 1:
+		return cli.NewEdge(stacks[0].Status.URL, key, nil)
+	case len(stacks) > 1:
+		var all []string
+		for _, s := range stacks {
+			all = append(all, fmt.Sprintf("SLIMFAAS_URL=%s (%s)", s.Status.URL, s.Status.Name))
+		}
+		return nil, fmt.Errorf("several local stacks run here: choose one by %s", strings.Join(all, " or "))
+	}
+	for _, port := range p.ports {
+		edge, err := cli.NewEdge(fmt.Sprintf("http://127.0.0.1:%d", port), key, nil)
+		if err != nil {
+			return nil, err
+		}
+		bounded, cancel := context.WithTimeout(ctx, portProbeTimeout)
+		_, err = edge.Functions(bounded)
+		cancel()
+		if err == nil {
+			return edge, nil
+		}
+		edge.Close()
+	}
+	return nil, errors.New("no SlimFaas runs on this machine: start one with `slimfaas up`, or name a namespace of Kubernetes with -n")
+}
+
+// localStacks returns the running stacks for the working directory.
+func localStacks(ctx context.Context, environ []string) []local.Stack {
+	dir, err := os.Getwd()
+	if err != nil {
+		return nil // a deleted directory has no stack
+	}
+	return local.Running(ctx, dir, environ)
+}
+
+// forwardedAddress matches the local address in the output of `kubectl port-forward`.
+var forwardedAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
+
+// openTunnel forwards a local port to the edges' internal port, with the user's kubectl credentials. stop
+// ends the tunnel, and closed is closed once it has ended for any reason.
+func openTunnel(ctx context.Context, namespace string) (address string, closed <-chan struct{}, stop func(), err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	kubectl := exec.CommandContext(ctx, "kubectl", "-n", namespace, "port-forward", "--address", "127.0.0.1", "service/slimfaas-internal", ":5001")
+	var stderr bytes.Buffer
+	kubectl.Stderr = &stderr
+	out, err := kubectl.StdoutPipe()
+	if err == nil {
+		err = kubectl.Start()
+	}
+	if err != nil {
+		cancel()
+		return "", nil, nil, fmt.Errorf("-n needs kubectl: %w", err)
+	}
+	drained := make(chan struct{})
+	stop = func() {
+		cancel()
+		<-drained
+		_ = kubectl.Wait() // it was killed
+	}
+	timeout := time.AfterFunc(tunnelTimeout, cancel)
+	lines := bufio.NewReader(out)
+	line, _ := lines.ReadString('\n') // empty if kubectl fails
+	inTime := timeout.Stop()
+	go func() {
+		defer close(drained)
+		_, _ = io.Copy(io.Discard, lines) // kubectl prints a line per connection
+	}()
+	address = forwardedAddress.FindString(line)
+	if address != "" && inTime {
+		return "http://" + address, drained, stop, nil
+	}
+	stop()
+	errorLines := strings.Split(strings.TrimSpace(stderr.String()), "\n")
+	why := errorLines[len(errorLines)-1] // earlier lines are about retries
+	if !inTime {
+		why = "kubectl opened no tunnel within " + tunnelTimeout.String()
+	}
+	return "", nil, nil, fmt.Errorf("no SlimFaas can be reached in the namespace %s (-n names that of SlimFaas itself): %s", namespace, why)
+}
