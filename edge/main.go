@@ -1,5 +1,6 @@
-// Edge is the HTTP face of SlimFaas: it calls functions, wakes them, takes and delivers async calls and events. It keeps
-// nothing on disk; every edge is like every other.
+// Edge is the HTTP proxy of SlimFaas. It forwards calls to functions, wakes functions that are scaled to
+// zero, and accepts and delivers async calls and events. It keeps nothing on disk, so all edges are
+// interchangeable.
 package main
 
 import "github.com/slimfaas/slimfaas/edge/command"

@@ -10,35 +10,36 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-// clientCommands ask an edge: this binary is what a person has inside a container.
+// clientCommands returns the subcommands that talk to a running edge. They are those of the slimfaas CLI,
+// which is not available inside an edge's container.
 func clientCommands() map[string]func(context.Context, []string, program.Terminal) error {
-	ask := func(ctx context.Context, args []string, t program.Terminal) error {
-		root := cli.New("edge", "", func(context.Context) (*cli.Edge, error) { return nearest(t.Environ) })
+	runClient := func(ctx context.Context, args []string, t program.Terminal) error {
+		root := cli.New("edge", "", func(context.Context) (*cli.Edge, error) { return defaultEdge(t.Environ) })
 		return cli.Run(ctx, root, args, t)
 	}
-	all := map[string]func(context.Context, []string, program.Terminal) error{
+	commands := map[string]func(context.Context, []string, program.Terminal) error{
 		"pre-uninstall": preUninstall,
 		"status": func(ctx context.Context, args []string, t program.Terminal) error {
-			return ask(ctx, append([]string{"ls", "--json"}, args...), t)
+			return runClient(ctx, append([]string{"ls", "--json"}, args...), t)
 		},
 	}
 	for _, command := range cli.New("edge", "", nil).Commands() {
-		all[command.Name()] = func(ctx context.Context, args []string, t program.Terminal) error {
-			return ask(ctx, append([]string{command.Name()}, args...), t)
+		commands[command.Name()] = func(ctx context.Context, args []string, t program.Terminal) error {
+			return runClient(ctx, append([]string{command.Name()}, args...), t)
 		}
 	}
-	return all
+	return commands
 }
 
-// nearest is the edge at SLIMFAAS_URL, else the one on this machine by its internal listener: whoever may run a program beside it is an
-// operator.
-func nearest(environ []string) (*cli.Edge, error) {
+// defaultEdge returns a client for the edge at SLIMFAAS_URL, or else for the internal listener of the edge on
+// this machine, where loopback callers are operators.
+func defaultEdge(environ []string) (*cli.Edge, error) {
 	address, key := cli.Variables(environ)
 	if address != "" {
 		return cli.NewEdge(address, key, nil)
 	}
 	var cfg config
-	_, _ = settings.Load(prefix, &cfg, environ) // the internal address is read whatever else is wrong
+	_, _ = settings.Load(envPrefix, &cfg, environ) // errors in other settings do not matter here
 	host, port, err := net.SplitHostPort(cfg.Listen.Internal)
 	if err != nil {
 		return nil, fmt.Errorf("reading EDGE_INTERNAL_ADDRESS=%q: %w", cfg.Listen.Internal, err)

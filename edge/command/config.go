@@ -10,14 +10,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-const prefix = "EDGE_"
+const envPrefix = "EDGE_"
 
-// config is everything the edge can be told. Package app declares what it uses.
+// config holds all settings of the edge. Package app declares most of them.
 type config struct {
 	Log      settings.Log
 	Identity identityConfig
 	Listen   app.Listen
-	Neighbor app.Neighbor
+	Neighbor app.Links
 	Access   app.Access
 	Traffic  app.Traffic
 	Sync     app.Sync
@@ -31,38 +31,39 @@ type identityConfig struct {
 	Name string `env:"NAME" doc:"Unique name of this edge, and of its session in the queue. Empty: the host name."`
 }
 
-// options turns the configuration into what app wants.
+// options converts the settings to app.Options, and adds what is read from the machine: its host name, its
+// default gateway and its Kubernetes namespace.
 func (c *config) options() (app.Options, error) {
 	o := app.Options{
-		Name: c.Identity.Name, Listen: c.Listen, Neighbor: c.Neighbor, Access: c.Access, Traffic: c.Traffic,
+		Name: c.Identity.Name, Listen: c.Listen, Links: c.Neighbor, Access: c.Access, Traffic: c.Traffic,
 		Sync: c.Sync, Async: c.Async, Data: c.Data, Workers: c.Workers, Drain: c.Drain,
 	}
 	if o.Name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return o, fmt.Errorf("reading the host name, for EDGE_NAME is empty: %w", err)
+			return o, fmt.Errorf("reading the host name as the default for EDGE_NAME: %w", err)
 		}
 		o.Name = host
 	}
-	operators, err := operatorNetworks(c.Access.OperatorCIDRs)
+	operators, err := parseOperatorNetworks(c.Access.OperatorCIDRs)
 	if err != nil {
 		return o, err
 	}
-	resolv, _ := os.ReadFile("/etc/resolv.conf") // without it there are no names to learn
-	own := serviceNames(string(resolv))
-	for _, written := range c.Access.OwnHosts {
-		host, ok := function.ParseOwnHost(written)
+	resolv, _ := os.ReadFile("/etc/resolv.conf") // optional: it only adds host names
+	ownHosts := serviceNames(string(resolv))
+	for _, value := range c.Access.OwnHosts {
+		host, ok := function.ParseOwnHost(value)
 		if !ok {
-			return o, fmt.Errorf("reading %sOWN_HOSTS: %q: expected the names of hosts, as in edge.example.com", prefix, written)
+			return o, fmt.Errorf("reading %sOWN_HOSTS: %q: expected the names of hosts, as in edge.example.com", envPrefix, value)
 		}
-		own = append(own, host)
+		ownHosts = append(ownHosts, host)
 	}
 	if c.Access.StrictOrigins {
-		own = nil // each function lists its own
+		ownHosts = nil // each function declares its own host names
 	}
 	o.Rules = access.Rules{
-		TrustedProxies: c.Access.TrustedProxies, Networks: c.Access.InternalCIDRs,
-		Operators: operators, OperatorsOnPublic: c.Listen.InternalOnPublic, OwnHosts: own,
+		TrustedProxies: c.Access.TrustedProxies, InternalNetworks: c.Access.InternalCIDRs,
+		OperatorNetworks: operators, OperatorsOnPublic: c.Listen.InternalOnPublic, OwnHosts: ownHosts,
 	}
 	return o, nil
 }

@@ -1,4 +1,5 @@
-// Package command is the command line of an edge: it reads the settings and runs one, or asks one that runs.
+// Package command implements the edge's command line. It runs an edge from its settings, or acts as a client
+// of a running one.
 package command
 
 import (
@@ -28,7 +29,7 @@ is taken from SLIMFAAS_API_KEY.
 `
 
 var edge = program.Program[config]{
-	Name: "edge", Usage: usage, Run: run, Commands: clientCommands(), Surface: surface,
+	Name: "edge", Usage: usage, Run: run, Commands: clientCommands(), Surface: listSurface,
 	Log:   func(c *config) *settings.Log { return &c.Log },
 	Admin: func(c *config) string { return c.Listen.Admin },
 }
@@ -42,7 +43,7 @@ func run(ctx context.Context, cfg *config, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	if warning := meansLess(cfg.Access); warning != "" {
+	if warning := internalCIDRsWarning(cfg.Access); warning != "" {
 		log.Warn("configuration", "warning", warning)
 	}
 	return app.Run(ctx, o, log)

@@ -16,8 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// command runs a command line of the edge.
-func command(args, environ []string, in io.Reader, out, err io.Writer) int {
+// runCommand runs the edge's command line and returns its exit code.
+func runCommand(args, environ []string, in io.Reader, out, err io.Writer) int {
 	return edge.Do(context.Background(), args, program.Terminal{Environ: environ, In: in, Out: out, Err: err})
 }
 
@@ -52,29 +52,29 @@ func TestCommands(t *testing.T) {
 		{"nonsense", 2, "", "unknown command"},
 	} {
 		var out, err bytes.Buffer
-		if code := command(strings.Fields(c.args), environ, strings.NewReader("from standard input"), &out, &err); code != c.code || !strings.Contains(out.String(), c.out) || !strings.Contains(err.String(), c.err) {
+		if code := runCommand(strings.Fields(c.args), environ, strings.NewReader("from standard input"), &out, &err); code != c.code || !strings.Contains(out.String(), c.out) || !strings.Contains(err.String(), c.err) {
 			t.Errorf("edge %s: %d %q %q", c.args, code, out.String(), err.String())
 		}
 	}
 }
 
-func TestTheClientAsksTheEdgeItIsTold(t *testing.T) {
+func TestClientUsesURLAndKeyFromEnvironment(t *testing.T) {
 	t.Parallel()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.URL.Path, " ", r.Header.Get("SlimFaas-Api-Key"))
 	}))
 	defer srv.Close()
 	var out, err bytes.Buffer
-	if code := command([]string{"call", "fib"}, []string{"SLIMFAAS_URL=" + srv.URL + "/", "SLIMFAAS_API_KEY=the-key"}, nil, &out, &err); code != 0 || out.String() != "/function/fib/ the-key" {
+	if code := runCommand([]string{"call", "fib"}, []string{"SLIMFAAS_URL=" + srv.URL + "/", "SLIMFAAS_API_KEY=the-key"}, nil, &out, &err); code != 0 || out.String() != "/function/fib/ the-key" {
 		t.Errorf("%d %q %q", code, out.String(), err.String())
 	}
-	if code := command([]string{"ls"}, []string{"SLIMFAAS_URL=ftp://localhost:5000"}, nil, &out, &err); code != 1 || !strings.Contains(err.String(), "SLIMFAAS_URL") {
+	if code := runCommand([]string{"ls"}, []string{"SLIMFAAS_URL=ftp://localhost:5000"}, nil, &out, &err); code != 1 || !strings.Contains(err.String(), "SLIMFAAS_URL") {
 		t.Errorf("%d %q", code, err.String())
 	}
 }
 
-// All that is wrong is said at once, and links to other machines need a word.
-func TestConfigurationThatCannotWork(t *testing.T) {
+// All errors are reported at once. Unencrypted links to other machines require EDGE_INSECURE.
+func TestInvalidConfigurationIsReported(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		environ []string
@@ -88,7 +88,7 @@ func TestConfigurationThatCannotWork(t *testing.T) {
 		"no such secrets":    {[]string{"EDGE_QUEUE_API=http://127.0.0.1:1", "EDGE_BUS_URLS=nats://127.0.0.1:1", "EDGE_SECRETS_DIR=/nowhere"}, []string{"token-edge"}},
 	} {
 		var out, err bytes.Buffer
-		if code := command(nil, append(c.environ, "LOG_FORMAT=json"), nil, &out, &err); code != 1 {
+		if code := runCommand(nil, append(c.environ, "LOG_FORMAT=json"), nil, &out, &err); code != 1 {
 			t.Errorf("%s: code %d", name, code)
 		}
 		for _, w := range c.want {
@@ -99,7 +99,7 @@ func TestConfigurationThatCannotWork(t *testing.T) {
 	}
 }
 
-func TestTheOwnHostIsReadFromItsAddress(t *testing.T) {
+func TestOwnHostsAcceptURLsAndPorts(t *testing.T) {
 	t.Parallel()
 	c := config{Access: app.Access{OwnHosts: []string{"https://Edge.example.com/", "faas.example.com:8443"}}}
 	o, err := c.options()
@@ -108,18 +108,18 @@ func TestTheOwnHostIsReadFromItsAddress(t *testing.T) {
 	}
 }
 
-// Whoever made machines operators by EDGE_INTERNAL_CIDRS, as an earlier release did, is told what does it now.
-func TestASettingThatMeansLessIsTold(t *testing.T) {
+// In earlier releases, EDGE_INTERNAL_CIDRS granted operator permissions. The warning names its replacement.
+func TestInternalCIDRsWithoutOperatorsLogsWarning(t *testing.T) {
 	t.Parallel()
 	for environ, warned := range map[string]bool{
 		"":                                false,
-		"EDGE_INTERNAL_CIDRS=127.0.0.0/8": false, // loopback has its rights without it
+		"EDGE_INTERNAL_CIDRS=127.0.0.0/8": false, // loopback does not depend on it
 		"EDGE_INTERNAL_CIDRS=127.0.0.0/8,10.1.0.0/16":                          true,
 		"EDGE_INTERNAL_CIDRS=10.1.0.0/16 EDGE_OPERATOR_CIDRS=10.1.2.3":         false,
 		"EDGE_INTERNAL_CIDRS=10.1.0.0/16 EDGE_OPERATOR_KEYS_FILE=/nowhere/key": false,
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
-		cancel() // it says it before it listens
+		cancel() // the warning is logged before the edge listens
 		var out, err bytes.Buffer
 		all := append(strings.Fields(environ), "EDGE_QUEUE_API=http://127.0.0.1:1", "EDGE_BUS_URLS=nats://127.0.0.1:1",
 			"EDGE_PUBLIC_ADDRESS=127.0.0.1:0", "EDGE_INTERNAL_ADDRESS=127.0.0.1:0", "EDGE_ADMIN_ADDRESS=127.0.0.1:0")

@@ -10,16 +10,17 @@ import (
 	"strings"
 )
 
-// gatewayWord stands for the default gateway among EDGE_OPERATOR_CIDRS. It is the address under which a container sees its host.
-const gatewayWord = "gateway"
+// gatewayKeyword stands for the default gateway in EDGE_OPERATOR_CIDRS. That is the address at which a
+// container sees its host.
+const gatewayKeyword = "gateway"
 
-// operatorNetworks reads EDGE_OPERATOR_CIDRS.
-func operatorNetworks(items []string) (all []netip.Prefix, err error) {
+// parseOperatorNetworks parses the items of EDGE_OPERATOR_CIDRS: addresses, CIDR prefixes, or gatewayKeyword.
+func parseOperatorNetworks(items []string) (all []netip.Prefix, err error) {
 	for _, item := range items {
-		if strings.EqualFold(item, gatewayWord) {
+		if strings.EqualFold(item, gatewayKeyword) {
 			routes, err := os.ReadFile("/proc/net/route")
 			if err != nil {
-				return nil, fmt.Errorf("reading the default gateway, for EDGE_OPERATOR_CIDRS names it: %w", err)
+				return nil, fmt.Errorf("reading the default gateway for EDGE_OPERATOR_CIDRS: %w", err)
 			}
 			gateway, err := defaultGateway(string(routes))
 			if err != nil {
@@ -29,18 +30,19 @@ func operatorNetworks(items []string) (all []netip.Prefix, err error) {
 			continue
 		}
 		network, err := netip.ParsePrefix(item)
-		if address, alone := netip.ParseAddr(item); alone == nil {
+		if address, addrErr := netip.ParseAddr(item); addrErr == nil {
 			network, err = netip.PrefixFrom(address, address.BitLen()), nil
 		}
 		if err != nil {
-			return nil, fmt.Errorf("EDGE_OPERATOR_CIDRS: %q: expected an address, a network such as 10.1.0.0/16, or the word %s", item, gatewayWord)
+			return nil, fmt.Errorf("EDGE_OPERATOR_CIDRS: %q: expected an address, a network such as 10.1.0.0/16, or the word %s", item, gatewayKeyword)
 		}
 		all = append(all, network)
 	}
 	return all, nil
 }
 
-// defaultGateway reads the kernel's table of IPv4 routes, whose addresses are hexadecimal in the machine's order of bytes.
+// defaultGateway extracts the default gateway from the content of /proc/net/route, whose addresses are
+// hexadecimal in host byte order.
 func defaultGateway(routes string) (netip.Addr, error) {
 	for line := range strings.Lines(routes) {
 		fields := strings.Fields(line) // Iface Destination Gateway Flags RefCnt Use Metric Mask …
@@ -49,22 +51,23 @@ func defaultGateway(routes string) (netip.Addr, error) {
 		}
 		raw, err := hex.DecodeString(fields[2])
 		if err != nil || len(raw) != 4 {
-			return netip.Addr{}, fmt.Errorf("the kernel's route %q cannot be read", line)
+			return netip.Addr{}, fmt.Errorf("invalid route %q", line)
 		}
 		slices.Reverse(raw) // all platforms that we build for are little endian
 		address, _ := netip.AddrFromSlice(raw)
 		return address, nil
 	}
-	return netip.Addr{}, errors.New("there is none")
+	return netip.Addr{}, errors.New("no default route")
 }
 
-// services are the names of Services that lead to an edge in our Kubernetes manifests.
-var services = []string{"slimfaas", "slimfaas-internal", "slimfaas-nodeport", "slimfaas-edge"}
+// edgeServices are the Services in our Kubernetes manifests that select edge pods.
+var edgeServices = []string{"slimfaas", "slimfaas-internal", "slimfaas-nodeport", "slimfaas-edge"}
 
-// serviceNames are the short names of these Services, service.namespace, where resolv.conf is that of a pod: its first search domain is
-// namespace.svc.cluster.local. Longer names of a cluster need no list.
-func serviceNames(resolv string) (names []string) {
-	for line := range strings.Lines(resolv) {
+// serviceNames returns the service.namespace names of edgeServices, or nil outside Kubernetes. It takes the
+// namespace from a pod's resolv.conf, whose first search domain is namespace.svc.cluster.local. Fully
+// qualified cluster names are recognized without this list.
+func serviceNames(resolvConf string) (names []string) {
+	for line := range strings.Lines(resolvConf) {
 		fields := strings.Fields(line)
 		if len(fields) < 2 || fields[0] != "search" {
 			continue
@@ -73,7 +76,7 @@ func serviceNames(resolv string) (names []string) {
 		if !strings.HasPrefix(rest, "svc.") {
 			continue
 		}
-		for _, service := range services {
+		for _, service := range edgeServices {
 			names = append(names, service+"."+namespace)
 		}
 	}

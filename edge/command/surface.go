@@ -10,8 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 
-// surface is what an edge offers beside its settings and commands.
-func surface() []string {
+// listSurface lists the edge's routes, JSON fields and metrics, for the compatibility check of package
+// surface.
+func listSurface() []string {
 	return slices.Concat(route.Surface(), httpapi.Surface(), dashboard.Surface(),
 		obs.Surface(obs.Registry("edge"), &metrics.Collector{}, metrics.NewWakes()))
 }

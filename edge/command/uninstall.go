@@ -74,13 +74,13 @@ func wakeAllThroughQueue(ctx context.Context, timeout time.Duration, t program.T
 // dialQueue returns a client with an edge's credentials.
 func dialQueue(t program.Terminal) (*queueclient.Client, error) {
 	var cfg config
-	_, _ = settings.Load(prefix, &cfg, t.Environ) // the settings that only a running edge needs may be missing
-	neighbor := cfg.Neighbor
-	if len(neighbor.QueueAPI) == 0 {
-		return nil, fmt.Errorf("%sQUEUE_API is empty: set it as for the edges", prefix)
+	_, _ = settings.Load(envPrefix, &cfg, t.Environ) // the settings that only a running edge needs may be missing
+	links := cfg.Neighbor
+	if len(links.QueueAPI) == 0 {
+		return nil, fmt.Errorf("%sQUEUE_API is empty: set it as for the edges", envPrefix)
 	}
 	log := slog.New(slog.NewTextHandler(t.Err, &slog.HandlerOptions{Level: slog.LevelError}))
-	files, err := tlsconf.Open(neighbor.SecretsDir, log, "edge")
+	files, err := tlsconf.Open(links.SecretsDir, log, "edge")
 	if err != nil {
 		return nil, err
 	}
@@ -88,18 +88,18 @@ func dialQueue(t program.Terminal) (*queueclient.Client, error) {
 	if files != nil {
 		tlsConfig = files.Client(tlsconf.Names("queue"))
 	}
-	_, err = app.CheckLinks(neighbor, files != nil)
+	_, err = app.CheckLinks(links, files != nil)
 	if err != nil {
 		return nil, err
 	}
 	var token string
-	if neighbor.SecretsDir != "" {
-		token, err = secret.Read(neighbor.SecretsDir, "token-edge")
+	if links.SecretsDir != "" {
+		token, err = secret.Read(links.SecretsDir, "token-edge")
 		if err != nil {
 			return nil, err
 		}
 	}
-	return queueclient.New(queueclient.Options{Endpoints: neighbor.QueueAPI, Token: token, Name: "pre-uninstall", TLS: tlsConfig, Log: log}), nil
+	return queueclient.New(queueclient.Options{Endpoints: links.QueueAPI, Token: token, Name: "pre-uninstall", TLS: tlsConfig, Log: log}), nil
 }
 
 // readProgress reads a queue node's copy of the function table.

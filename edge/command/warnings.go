@@ -7,11 +7,11 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/app"
 )
 
-// meansLess says what a setting does no longer do for those who have it from an earlier release. Empty: they lose
-// nothing.
-func meansLess(c app.Access) string {
-	others := slices.ContainsFunc(c.InternalCIDRs, func(n netip.Prefix) bool { return !n.Addr().IsLoopback() })
-	if !others || len(c.OperatorCIDRs) > 0 || c.OperatorKeysFile != "" {
+// internalCIDRsWarning returns a warning if the configuration seems to rely on EDGE_INTERNAL_CIDRS granting
+// operator permissions, as it did in earlier releases. Otherwise it returns "".
+func internalCIDRsWarning(c app.Access) string {
+	hasRemoteNetwork := slices.ContainsFunc(c.InternalCIDRs, func(n netip.Prefix) bool { return !n.Addr().IsLoopback() })
+	if !hasRemoteNetwork || len(c.OperatorCIDRs) > 0 || c.OperatorKeysFile != "" {
 		return ""
 	}
 	return "EDGE_INTERNAL_CIDRS lets callers call private functions, and does not make them operators any more: " +

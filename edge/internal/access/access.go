@@ -1,6 +1,8 @@
-// Package access says what a caller may do: one rule for every route. There are two rights. An internal caller may call what is
-// private, and an operator may see and change how things run. Both are judged by the caller's address. A browser lends its address
-// to every page that it shows, so a request that a page makes has neither right. Pure.
+// Package access determines a caller's permissions from its address, by the same rules for every route.
+//
+// There are two permissions. An internal caller may call private functions, and an operator may inspect and
+// control the installation. Any web page can make a browser send requests from the browser's address, so
+// requests from web pages get neither permission. The package does no I/O.
 package access
 
 import (
@@ -11,70 +13,76 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Rules are the addresses and names of configuration. By the zero Rules no proxy is trusted, and only the loopback of the internal
-// listener has a right.
+// Rules holds the configured networks and host names. With the zero value, no proxy is trusted, and only
+// loopback callers on the internal listener have permissions.
 type Rules struct {
-	// TrustedProxies may say for whom they speak in X-Forwarded-For.
+	// TrustedProxies are the proxies whose X-Forwarded-For header is trusted.
 	TrustedProxies []netip.Prefix
-	// Networks hold callers that are internal, whatever runs there.
-	Networks []netip.Prefix
-	// Operators hold callers that are operators on the internal listener.
-	Operators []netip.Prefix
-	// OperatorsOnPublic makes loopback an operator on the public listener, too, where Networks has it.
+	// InternalNetworks are the networks whose callers are internal.
+	InternalNetworks []netip.Prefix
+	// OperatorNetworks are the networks whose callers are operators on the internal listener.
+	OperatorNetworks []netip.Prefix
+	// OperatorsOnPublic makes loopback callers operators on the public listener too, if InternalNetworks
+	// includes loopback.
 	OperatorsOnPublic bool
-	// OwnHosts are names by which callers reach this edge, in lower case, beside those that need no setting: see Caller.
+	// OwnHosts are additional host names of this edge, in lower case. See Identify for the names that need no
+	// configuration.
 	OwnHosts []string
 }
 
-// Request is what the rules look at.
+// Request holds the parts of an HTTP request that the rules depend on.
 type Request struct {
 	// Peer is the address at the other end of the connection.
 	Peer netip.Addr
-	// Forwarded are the lines of X-Forwarded-For, in order.
-	Forwarded []string
+	// ForwardedFor holds the values of X-Forwarded-For, in order.
+	ForwardedFor []string
 	// Host is the Host header.
 	Host string
-	// Site and Origin are the headers Sec-Fetch-Site and Origin, by which browsers say on whose behalf they ask. Empty: the request
-	// does not have them.
-	Site, Origin string
-	// Agent is the header User-Agent.
-	Agent string
-	// Inside says that the request came to the internal listener.
-	Inside bool
+	// FetchSite and Origin are the Sec-Fetch-Site and Origin headers, with which browsers identify the page
+	// behind a request. They are empty if absent.
+	FetchSite, Origin string
+	// UserAgent is the User-Agent header.
+	UserAgent string
+	// OnInternalListener is true if the request arrived on the internal listener.
+	OnInternalListener bool
 }
 
-// Caller is who sent a request, and what its address allows it.
+// Caller describes the sender of a request and the permissions that its address grants.
 type Caller struct {
-	// Addr is the address after unwinding; the zero Addr when a trusted proxy named something that is no address.
+	// Addr is the client's address after trusted proxies have been resolved. It is the zero Addr if a trusted
+	// proxy reported an invalid address.
 	Addr netip.Addr
-	// ViaProxy says that the peer itself is a trusted proxy: what it says in X-Forwarded-* is kept.
+	// ViaProxy is true if the peer is a trusted proxy, whose X-Forwarded-* headers are passed on.
 	ViaProxy bool
-	// Page says that a page in a browser asks, or may ask. Its address allows it nothing, not even where it is that of a replica.
-	Page bool
-	// Internal says that the caller is internal to every function, by configuration or by the loopback of the internal listener.
-	// Replicas of functions are internal to their own namespace: that is judged where the function is known.
+	// FromWebPage is true if the request comes, or may come, from a web page. Its address then grants
+	// nothing, even if it is a replica's.
+	Page/*→FromWebPage*/ bool
+	// Internal is true if the caller is internal to every function, either by configuration or as a loopback
+	// caller on the internal listener. Replicas are internal only to their own namespace, which package
+	// httpapi checks once the function is known.
 	Internal bool
-	// Operator says that the caller is an operator by its address. Keys of operators are judged elsewhere.
+	// Operator is true if the caller's address makes it an operator. Package httpapi checks operator keys.
 	Operator bool
 }
 
-// Caller judges a request.
+// Identify returns the caller of a request and its permissions.
 //
-// Loopback and configured networks count only for a request that names this edge: by an address, by localhost or a name below it,
-// by a single label, by a name of the cluster, or by one of OwnHosts. A page can have a name of its own pointed to any address
-// (DNS rebinding), and its GET then carries nothing else that gives it away. On a laptop functions have the loopback address, too, so a
-// request from there under another name counts as a page's.
-func (r Rules) Caller(request Request) Caller {
-	c := r.unwind(request.Peer, request.Forwarded)
-	loopback, named := c.Addr.IsLoopback(), r.names(request.Host) && !r.imitatesClusterName(request, c.Addr)
-	operator := request.Inside && (loopback || contains(r.Operators, c.Addr))
-	c.Page = ofPage(request) || loopback && !named || Unmarked(request) && (!operator || disguised(request.Host))
-	if c.Page || !named || !c.Addr.IsValid() {
+// Loopback and the configured networks grant permissions only if the Host header names this edge: as an IP
+// address, localhost or a subdomain of it, a single label, a cluster name, or one of OwnHosts. This defends
+// against DNS rebinding, where a page points its own host name at the edge and nothing else in its GET
+// requests gives it away. On a laptop, replicas share the loopback address with the browser, so a loopback
+// request with any other host name is treated as coming from a web page.
+func (r Rules) Identify(request Request) Caller {
+	c := r.resolveForwardedFor(request.Peer, request.ForwardedFor)
+	loopback, namesEdge := c.Addr.IsLoopback(), r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, c.Addr)
+	operator := request.OnInternalListener && (loopback || anyPrefixContains(r.OperatorNetworks, c.Addr))
+	c.Page = isFromWebPage(request) || loopback && !namesEdge || IsUnattributedBrowser(request) && (!operator || isLoopbackAlias(request.Host))
+	if c.Page || !namesEdge || !c.Addr.IsValid() {
 		return c
 	}
-	configured := contains(r.Networks, c.Addr)
-	c.Internal = configured || request.Inside && loopback
-	if request.Inside {
+	configured := anyPrefixContains(r.InternalNetworks, c.Addr)
+	c.Internal = configured || request.OnInternalListener && loopback
+	if request.OnInternalListener {
 		c.Operator = operator
 	} else {
 		c.Operator = r.OperatorsOnPublic && loopback && configured
@@ -82,48 +90,54 @@ func (r Rules) Caller(request Request) Caller {
 	return c
 }
 
-// SpeaksForOthers says whether many callers may have an address: it is a trusted proxy's, or in a configured network.
-func (r Rules) SpeaksForOthers(addr netip.Addr) bool {
-	return contains(r.TrustedProxies, addr) || contains(r.Networks, addr)
+// IsSharedAddress reports whether many callers may share an address, because it is a trusted proxy or in an
+// internal network.
+func (r Rules) IsSharedAddress(addr netip.Addr) bool {
+	return anyPrefixContains(r.TrustedProxies, addr) || anyPrefixContains(r.InternalNetworks, addr)
 }
 
-// Unmarked says whether a browser asks without saying on whose behalf. Browsers send Sec-Fetch-Site by TLS and to localhost only (Fetch
-// Metadata, "set the Fetch metadata headers for a request"), and Origin with few requests, so a frame or an image of any page may be behind
-// it. Every browser calls itself Mozilla, and so does PowerShell, which shows no pages.
-func Unmarked(r Request) bool {
-	return r.Site == "" && r.Origin == "" && strings.HasPrefix(r.Agent, "Mozilla/") && !strings.Contains(r.Agent, "PowerShell/")
+// IsUnattributedBrowser reports whether a request comes from a browser that does not identify the page behind
+// it. Browsers send Sec-Fetch-Site only over TLS and to localhost (Fetch Metadata, "set the Fetch metadata
+// headers for a request"), and Origin only with some requests, so a frame or image of any page may have
+// caused it. The User-Agent of every browser starts with Mozilla. So does that of PowerShell, which is
+// excluded.
+func IsUnattributedBrowser(r Request) bool {
+	return r.FetchSite == "" && r.Origin == "" && strings.HasPrefix(r.UserAgent, "Mozilla/") && !strings.Contains(r.UserAgent, "PowerShell/")
 }
 
-// disguised says whether a Host header is an address that leads to the browser's own machine, though browsers do not
-// take it for loopback, such as 0.0.0.0. Any page can make unmarked requests there, and the port of the live page is
-// no secret.
-func disguised(host string) bool {
+// isLoopbackAlias reports whether a Host header is an address such as 0.0.0.0, which reaches the browser's
+// own machine although browsers do not treat it as loopback. Any page can send unattributed requests there,
+// and the dashboard's port is well known.
+func isLoopbackAlias(host string) bool {
 	a, err := netip.ParseAddr(strings.Trim(function.HostName(host), "[]"))
 	return err == nil && (a.IsUnspecified() || a.Is4In6())
 }
 
-// ofPage says whether a browser asks on behalf of a page. On the internal listener a page of that very listener is no stranger. On the
-// public one it is, for functions' pages live there. The address bar is "none", and programs say nothing.
-func ofPage(r Request) bool {
-	switch r.Site {
+// isFromWebPage reports whether the request's headers show that a web page sent it. Same-origin requests on
+// the internal listener are exempt, because they come from the dashboard. On the public listener they are
+// not, because it serves the functions' pages. The address bar sends Sec-Fetch-Site: none, and other programs
+// send neither header.
+func isFromWebPage(r Request) bool {
+	switch r.FetchSite {
 	case "cross-site", "same-site":
 		return true
 	case "same-origin":
-		if !r.Inside {
+		if !r.OnInternalListener {
 			return true
 		}
 	}
 	if r.Origin == "" {
 		return false
 	}
-	_, authority, _ := strings.Cut(r.Origin, "://") // "null" has none
-	return !r.Inside || !strings.EqualFold(authority, r.Host)
+	_, authority, _ := strings.Cut(r.Origin, "://") // empty for the origin "null"
+	return !r.OnInternalListener || !strings.EqualFold(authority, r.Host)
 }
 
-// names says whether a Host header names this edge. No Host at all is no browser's.
-func (r Rules) names(host string) bool {
+// isTrustedHost reports whether a Host header names this edge. An empty Host is trusted, because browsers
+// always send one.
+func (r Rules) isTrustedHost(host string) bool {
 	name := function.HostName(host)
-	return name == "" || strings.HasSuffix(name, ".localhost") || r.Own(host)
+	return name == "" || strings.HasSuffix(name, ".localhost") || r.IsEdgeHost(host)
 }
 
 // imitatesClusterName reports whether a request may come from a page whose host name only looks like a Service's.
@@ -137,23 +151,26 @@ func (r Rules) imitatesClusterName(request Request, caller netip.Addr) bool {
 	}
 	// Sidecar proxies connect from other loopback addresses, such as 127.0.0.6.
 	fromThisMachine := caller == netip.AddrFrom4([4]byte{127, 0, 0, 1}) || caller == netip.IPv6Loopback()
-	return fromThisMachine || strings.HasPrefix(request.Agent, "Mozilla/")
+	return fromThisMachine || strings.HasPrefix(request.UserAgent, "Mozilla/")
 }
 
-// Own says whether a Host header names the edge itself, so that no function can have the name (SlimFaas/Host).
-func (r Rules) Own(host string) bool {
+// IsEdgeHost reports whether a Host header names the edge itself, so that no function can claim it with
+// SlimFaas/Host.
+func (r Rules) IsEdgeHost(host string) bool {
 	name := function.HostName(host)
 	return function.ReservedHost(name) || slices.Contains(r.OwnHosts, name)
 }
 
-// TrustsProxy says whether the address is that of a proxy which may say for whom it speaks.
-func (r Rules) TrustsProxy(a netip.Addr) bool { return contains(r.TrustedProxies, plain(a)) }
+// TrustsProxy reports whether a is the address of a trusted proxy.
+func (r Rules) TrustsProxy(a netip.Addr) bool {
+	return anyPrefixContains(r.TrustedProxies, normalizeAddr(a))
+}
 
-// unwind X-Forwarded-For from the right: as long as the address at hand is a trusted proxy, the value to its left is whom it
-// speaks for. values are the header lines in order.
-func (r Rules) unwind(peer netip.Addr, values []string) Caller {
-	c := Caller{Addr: plain(peer)}
-	c.ViaProxy = contains(r.TrustedProxies, c.Addr)
+// resolveForwardedFor finds the client address by walking X-Forwarded-For from right to left, for as long as
+// the current address is a trusted proxy. values are the header's values, in order.
+func (r Rules) resolveForwardedFor(peer netip.Addr, values []string) Caller {
+	c := Caller{Addr: normalizeAddr(peer)}
+	c.ViaProxy = anyPrefixContains(r.TrustedProxies, c.Addr)
 	if !c.ViaProxy {
 		return c
 	}
@@ -170,8 +187,8 @@ func (r Rules) unwind(peer netip.Addr, values []string) Caller {
 			if token == "" {
 				continue
 			}
-			c.Addr = parse(token)
-			if !contains(r.TrustedProxies, c.Addr) {
+			c.Addr = parseForwardedAddr(token)
+			if !anyPrefixContains(r.TrustedProxies, c.Addr) {
 				return c
 			}
 		}
@@ -179,40 +196,40 @@ func (r Rules) unwind(peer netip.Addr, values []string) Caller {
 	return c
 }
 
-// Peer reads the address of `host:port`; the zero Addr when there is none.
-func Peer(remote string) netip.Addr {
+// ParsePeer returns the IP address of a host:port string, or the zero Addr if it has none.
+func ParsePeer(remote string) netip.Addr {
 	ap, err := netip.ParseAddrPort(remote)
 	if err != nil {
 		return netip.Addr{}
 	}
-	return plain(ap.Addr())
+	return normalizeAddr(ap.Addr())
 }
 
-// parse reads an address as proxies write it: bare, in brackets, with a port. Anything else ("unknown", "_hidden") is the zero
-// Addr, which is nobody.
-func parse(token string) netip.Addr {
+// parseForwardedAddr parses an address as proxies write it: bare, in brackets, or with a port. Anything else,
+// such as "unknown" or "_hidden", yields the zero Addr, which has no permissions.
+func parseForwardedAddr(token string) netip.Addr {
 	if a, err := netip.ParseAddr(token); err == nil {
-		return plain(a)
+		return normalizeAddr(a)
 	}
 	if ap, err := netip.ParseAddrPort(token); err == nil {
-		return plain(ap.Addr())
+		return normalizeAddr(ap.Addr())
 	}
 	if strings.HasPrefix(token, "[") && strings.HasSuffix(token, "]") {
 		if a, err := netip.ParseAddr(token[1 : len(token)-1]); err == nil {
-			return plain(a)
+			return normalizeAddr(a)
 		}
 	}
 	return netip.Addr{}
 }
 
-// plain takes ::ffff: and the zone away, so that one machine has one address.
-func plain(a netip.Addr) netip.Addr { return a.Unmap().WithZone("") }
+// normalizeAddr removes the IPv4-in-IPv6 prefix and the zone, so that each machine has one address.
+func normalizeAddr(a netip.Addr) netip.Addr { return a.Unmap().WithZone("") }
 
-func contains(all []netip.Prefix, a netip.Addr) bool {
+func anyPrefixContains(prefixes []netip.Prefix, a netip.Addr) bool {
 	if !a.IsValid() {
 		return false
 	}
-	for _, p := range all {
+	for _, p := range prefixes {
 		if p.Contains(a) {
 			return true
 		}

@@ -8,11 +8,11 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 )
 
-func TestWhoIsInternal(t *testing.T) {
+func TestInternalCallerByAddress(t *testing.T) {
 	t.Parallel()
 	rules := access.Rules{
-		TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/28"), netip.MustParsePrefix("2001:db8::1/128")},
-		Networks:       []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128"), netip.MustParsePrefix("10.0.0.1/32")},
+		TrustedProxies:   []netip.Prefix{netip.MustParsePrefix("192.0.2.0/28"), netip.MustParsePrefix("2001:db8::1/128")},
+		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128"), netip.MustParsePrefix("10.0.0.1/32")},
 	}
 	for _, c := range []struct {
 		name, peer string
@@ -27,9 +27,9 @@ func TestWhoIsInternal(t *testing.T) {
 		{"configured network", "127.0.0.9:1", nil, true, "127.0.0.9"},
 		{"IPv6 loopback", "[::1]:1", nil, true, "::1"},
 		{"outside", "203.0.113.5:1", nil, false, "203.0.113.5"},
-		{"forged by an outsider", "203.0.113.5:1", []string{"10.0.0.1"}, false, "203.0.113.5"},
-		{"a proxy speaks for a replica", "192.0.2.1:1", []string{"10.0.0.1"}, true, "10.0.0.1"},
-		{"a proxy speaks for an outsider who forged", "192.0.2.1:1", []string{"10.0.0.1, 203.0.113.5"}, false, "203.0.113.5"},
+		{"forged by an external caller", "203.0.113.5:1", []string{"10.0.0.1"}, false, "203.0.113.5"},
+		{"a proxy forwards for a replica", "192.0.2.1:1", []string{"10.0.0.1"}, true, "10.0.0.1"},
+		{"a proxy forwards a forged header", "192.0.2.1:1", []string{"10.0.0.1, 203.0.113.5"}, false, "203.0.113.5"},
 		{"forged in a line of its own", "192.0.2.1:1", []string{"10.0.0.1", "203.0.113.5"}, false, "203.0.113.5"},
 		{"two proxies", "192.0.2.1:1", []string{"203.0.113.5, 10.0.0.1, 192.0.2.2"}, true, "10.0.0.1"},
 		{"two proxies in two lines", "192.0.2.1:1", []string{"10.0.0.1", "192.0.2.2"}, true, "10.0.0.1"},
@@ -39,35 +39,36 @@ func TestWhoIsInternal(t *testing.T) {
 		{"with port", "192.0.2.1:1", []string{"10.0.0.1:8080"}, true, "10.0.0.1"},
 		{"bracketed", "[2001:db8::1]:1", []string{"[::1]"}, true, "::1"},
 		{"bracketed with port", "[2001:db8::1]:1", []string{"[::1]:99"}, true, "::1"},
-		{"no address stops there", "192.0.2.1:1", []string{"10.0.0.1, unknown"}, false, "invalid IP"},
+		{"an invalid address ends the chain", "192.0.2.1:1", []string{"10.0.0.1, unknown"}, false, "invalid IP"},
 		{"no peer", "@", nil, false, "invalid IP"},
 		{"zone", "[fe80::1%eth0]:1", nil, false, "fe80::1"},
 	} {
-		caller := rules.Caller(access.Request{Peer: access.Peer(c.peer), Forwarded: c.forwarded, Host: "e"})
+		caller := rules.Identify(access.Request{Peer: access.ParsePeer(c.peer), ForwardedFor: c.forwarded, Host: "e"})
 		if got := caller.Internal; got != c.internal || caller.Addr.String() != c.addr {
 			t.Errorf("%s: internal %v as %v, want %v as %s", c.name, got, caller.Addr, c.internal, c.addr)
 		}
 	}
-	if (access.Rules{}).Caller(access.Request{Peer: access.Peer("127.0.0.1:1"), Forwarded: []string{"10.0.0.1"}}).Internal {
+	if (access.Rules{}).Identify(access.Request{Peer: access.ParsePeer("127.0.0.1:1"), ForwardedFor: []string{"10.0.0.1"}}).Internal {
 		t.Error("loopback is internal without being configured")
 	}
 }
 
-// The address of a browser is lent to every page that it shows, and any name can be pointed to it. What browsers say of a request is in the
-// W3C's "Fetch Metadata Request Headers" and in the Fetch standard ("append a request Origin header").
-func TestAPageHasNoRights(t *testing.T) {
+// Any page can send requests from the browser's address, and any host name can be pointed at it. The headers
+// that browsers send are specified in the W3C's "Fetch Metadata Request Headers" and in the Fetch standard
+// ("append a request Origin header").
+func TestWebPagesGetNoPermissions(t *testing.T) {
 	t.Parallel()
 	loopback := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
-	local := access.Rules{Networks: loopback, OperatorsOnPublic: true, OwnHosts: []string{"faas.example.com"}}
-	office := access.Rules{Networks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, OwnHosts: []string{"faas.example.com"}}
+	local := access.Rules{InternalNetworks: loopback, OperatorsOnPublic: true, OwnHosts: []string{"faas.example.com"}}
+	office := access.Rules{InternalNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, OwnHosts: []string{"faas.example.com"}}
 	const browser = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/149.0.0.0 Safari/537.36"
-	cluster := access.Rules{Operators: []netip.Prefix{netip.MustParsePrefix("172.18.0.1/32")}}
+	cluster := access.Rules{OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("172.18.0.1/32")}}
 	const internal, operator, both, neither = "internal", "operator", "internal operator", ""
 	for _, c := range []struct {
 		name               string
 		rules              access.Rules
 		peer               string
-		inside             bool
+		onInternal         bool
 		host, site, origin string
 		want               string
 		agent              string
@@ -93,14 +94,14 @@ func TestAPageHasNoRights(t *testing.T) {
 		{"a pod beside it on the public listener", cluster, "127.0.0.1", false, "localhost:5000", "", "", neither, ""},
 		{"the host of a container", cluster, "172.18.0.1", true, "127.0.0.1:5001", "", "", operator, ""},
 		{"the host of a container on the public listener", cluster, "172.18.0.1", false, "127.0.0.1:5000", "", "", neither, ""},
-		{"a network on the public listener", access.Rules{Networks: loopback}, "127.0.0.1", false, "e", "", "", internal, ""},
-		{"a browser that says nothing", office, "10.0.0.7", false, "10.0.0.5:30021", "", "", neither, browser},
+		{"a network on the public listener", access.Rules{InternalNetworks: loopback}, "127.0.0.1", false, "e", "", "", internal, ""},
+		{"a browser without fetch metadata", office, "10.0.0.7", false, "10.0.0.5:30021", "", "", neither, browser},
 		{"PowerShell", office, "10.0.0.7", false, "10.0.0.5:30021", "", "", internal, "Mozilla/5.0 (Windows NT; Windows NT 10.0; en-US) WindowsPowerShell/5.1"},
 		{"the address bar, by TLS", office, "10.0.0.7", false, "faas.example.com", "none", "", internal, browser},
 		{"an operator's browser", cluster, "172.18.0.1", true, "172.18.0.2:5001", "", "", operator, browser},
 	} {
-		caller := c.rules.Caller(access.Request{
-			Peer: netip.MustParseAddr(c.peer), Host: c.host, Site: c.site, Origin: c.origin, Agent: c.agent, Inside: c.inside,
+		caller := c.rules.Identify(access.Request{
+			Peer: netip.MustParseAddr(c.peer), Host: c.host, FetchSite: c.site, Origin: c.origin, UserAgent: c.agent, OnInternalListener: c.onInternal,
 		})
 		got := strings.TrimSpace(map[bool]string{true: internal}[caller.Internal] + " " + map[bool]string{true: operator}[caller.Operator])
 		if got != c.want {
@@ -109,8 +110,9 @@ func TestAPageHasNoRights(t *testing.T) {
 	}
 }
 
-// A function on a laptop has the address of every browser there, so a rebound page must not get what the address of a replica opens.
-func TestLoopbackUnderAForeignNameIsAPage(t *testing.T) {
+// On a laptop, replicas share the browser's address, so a DNS rebinding attack must not gain a replica's
+// permissions.
+func TestLoopbackWithForeignHostCountsAsWebPage(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		peer, host string
@@ -119,16 +121,16 @@ func TestLoopbackUnderAForeignNameIsAPage(t *testing.T) {
 		{"127.0.0.1", "evil.example:30021", true},
 		{"::1", "evil.example", true},
 		{"127.0.0.1", "localhost:30021", false},
-		{"10.244.1.7", "faas.example.com", false}, // a replica that calls by the name of an ingress
+		{"10.244.1.7", "faas.example.com", false}, // a replica that calls through an ingress
 	} {
-		if got := (access.Rules{}).Caller(access.Request{Peer: netip.MustParseAddr(c.peer), Host: c.host}).Page; got != c.page {
+		if got := (access.Rules{}).Identify(access.Request{Peer: netip.MustParseAddr(c.peer), Host: c.host}).Page; got != c.page {
 			t.Errorf("%s as %s counts as a page: %v, want %v", c.peer, c.host, got, c.page)
 		}
 	}
 }
 
-// FuzzCaller: nobody becomes another by what he says himself. Behind trusted proxies the caller is whom the last of them names,
-// whatever stands to the left of it.
+// FuzzCaller checks that a caller cannot change its identity with X-Forwarded-For. Behind trusted proxies,
+// the caller is the address that they appended, whatever precedes it.
 func FuzzCaller(f *testing.F) {
 	for _, s := range [][2]string{
 		{"10.0.0.1", "203.0.113.5"}, {"unknown", "192.0.2.2,,"}, {"[::1]:99", "::ffff:10.0.0.1"}, {"fe80::1%a,b", "\"10.0.0.1\""}, {"", " "},
@@ -136,33 +138,33 @@ func FuzzCaller(f *testing.F) {
 		f.Add(s[0], s[1])
 	}
 	rules := access.Rules{
-		TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/28")},
-		Networks:       []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")},
+		TrustedProxies:   []netip.Prefix{netip.MustParsePrefix("192.0.2.0/28")},
+		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")},
 	}
-	f.Fuzz(func(t *testing.T, forged, said string) {
-		outsider := rules.Caller(access.Request{Peer: access.Peer("203.0.113.5:1"), Forwarded: []string{forged, said}})
-		if outsider.ViaProxy || outsider.Internal || outsider.Addr.String() != "203.0.113.5" {
-			t.Errorf("%q, %q: an outsider is %+v", forged, said, outsider)
+	f.Fuzz(func(t *testing.T, forged, claimed string) {
+		direct := rules.Identify(access.Request{Peer: access.ParsePeer("203.0.113.5:1"), ForwardedFor: []string{forged, claimed}})
+		if direct.ViaProxy || direct.Internal || direct.Addr.String() != "203.0.113.5" {
+			t.Errorf("%q, %q: direct caller: %+v", forged, claimed, direct)
 		}
-		// The proxy adds whom it heard from behind what it was told.
-		heard := rules.Caller(access.Request{Peer: access.Peer("192.0.2.1:1"), Forwarded: []string{forged, said + ", 203.0.113.6"}})
-		if !heard.ViaProxy || heard.Internal || heard.Addr.String() != "203.0.113.6" {
-			t.Errorf("%q, %q: whom the proxy heard from is %+v", forged, said, heard)
+		// The proxy appends its peer's address to the header that it received.
+		proxied := rules.Identify(access.Request{Peer: access.ParsePeer("192.0.2.1:1"), ForwardedFor: []string{forged, claimed + ", 203.0.113.6"}})
+		if !proxied.ViaProxy || proxied.Internal || proxied.Addr.String() != "203.0.113.6" {
+			t.Errorf("%q, %q: behind one proxy: %+v", forged, claimed, proxied)
 		}
-		// Two proxies: the second heard from the first, which heard from an outsider.
-		chain := rules.Caller(access.Request{Peer: access.Peer("192.0.2.1:1"), Forwarded: []string{forged, said + ",203.0.113.6,192.0.2.3"}})
+		// Two proxies: the external caller connects to the first, which connects to the second.
+		chain := rules.Identify(access.Request{Peer: access.ParsePeer("192.0.2.1:1"), ForwardedFor: []string{forged, claimed + ",203.0.113.6,192.0.2.3"}})
 		if chain.Internal || chain.Addr.String() != "203.0.113.6" {
-			t.Errorf("%q, %q: behind two proxies: %+v", forged, said, chain)
+			t.Errorf("%q, %q: behind two proxies: %+v", forged, claimed, chain)
 		}
 	})
 }
 
-func TestABrowserHasNoRightsAtOtherSpellingsOfLoopback(t *testing.T) {
+func TestBrowserGetsNoPermissionsAtLoopbackAliases(t *testing.T) {
 	t.Parallel()
 	for _, host := range []string{"0.0.0.0:30031", "[::]:30031", "[::ffff:7f00:1]:30031"} {
-		for agent, rights := range map[string]bool{"Mozilla/5.0": false, "curl/8": true} {
-			request := access.Request{Peer: access.Peer("127.0.0.1:1"), Host: host, Agent: agent, Inside: true}
-			if c := (access.Rules{}).Caller(request); c.Operator != rights || c.Internal != rights {
+		for agent, permitted := range map[string]bool{"Mozilla/5.0": false, "curl/8": true} {
+			request := access.Request{Peer: access.ParsePeer("127.0.0.1:1"), Host: host, UserAgent: agent, OnInternalListener: true}
+			if c := (access.Rules{}).Identify(request); c.Operator != permitted || c.Internal != permitted {
 				t.Errorf("%s at %s: %+v", agent, host, c)
 			}
 		}

@@ -1,10 +1,9 @@
-// Package apikey checks the keys that callers show. Keys stand in a file, one a line, and are read again when it changes:
+// Package apikey authenticates callers by API key. Keys are listed in a file, one per line, which is reloaded
+// when it changes. Each line has the name of the key's holder and then either the key or its SHA-256 hash:
+//   - ci 4f1c… (at least 16 characters, without spaces)
+//   - partner sha256:9b74c9897bac770ffc029102a200c5de…
 //
-//	# name     key, or the SHA-256 of it
-//	ci         4f1c…at least 16 characters, no blanks
-//	partner    sha256:9b74c9897bac770ffc029102a200c5de…
-//
-// Several lines may have one name, while a new key replaces an old one.
+// Lines that start with # are comments. A holder may have several keys, which allows key rotation.
 package apikey
 
 import (
@@ -25,26 +24,27 @@ import (
 )
 
 const (
-	// Header carries a key. It never reaches a function.
+	// Header is the request header for an API key. It is never forwarded to a function.
 	Header = "Slimfaas-Api-Key"
-	// shortest a key may be, in bytes: shorter ones are guessed.
-	shortest = 16
-	// longest is what a caller may show, in bytes; more is no key.
-	longest = 512
+	// minKeyLength is the minimum key length in bytes. Shorter keys could be guessed.
+	minKeyLength = 16
+	// maxKeyLength is the length in bytes above which a presented key is rejected without being hashed.
+	maxKeyLength = 512
 )
 
-// holders by the SHA-256 of their keys: looking one up takes a time that tells nothing of the keys.
-type holders map[[sha256.Size]byte]string
+// holdersByHash maps the SHA-256 hash of each key to its holder. Looking up hashes keeps the timing from
+// revealing anything about the keys.
+type holdersByHash map[[sha256.Size]byte]string
 
-// Keys of one file. Safe for concurrent use. The nil Keys know nobody.
+// Keys holds the keys of one file. It is safe for concurrent use. A nil *Keys accepts no key.
 type Keys struct {
 	file    string
 	log     *slog.Logger
-	current atomic.Pointer[holders]
-	content string // that was read last; of Run only
+	current atomic.Pointer[holdersByHash]
+	content string // the file as last loaded; used only by reload
 }
 
-// Open reads the file. Nil without an error: none is named, and keys are not asked for.
+// Open loads a key file. If file is empty, it returns nil and no error.
 func Open(file string, log *slog.Logger) (*Keys, error) {
 	if file == "" {
 		return nil, nil
@@ -53,24 +53,24 @@ func Open(file string, log *slog.Logger) (*Keys, error) {
 	if _, err := k.reload(); err != nil {
 		return nil, err
 	}
-	log.Info("callers need keys", "file", file, "keys", len(*k.current.Load()))
+	log.Info("API keys loaded", "file", file, "keys", len(*k.current.Load()))
 	return k, nil
 }
 
 func (k *Keys) reload() (changed bool, err error) {
 	raw, err := os.ReadFile(k.file)
 	if err != nil {
-		return false, fmt.Errorf("reading the keys of callers: %w", err)
+		return false, fmt.Errorf("reading API keys: %w", err)
 	}
 	if k.current.Load() != nil && string(raw) == k.content {
 		return false, nil
 	}
 	next, notes, err := parse(string(raw))
 	if err != nil {
-		return false, fmt.Errorf("reading the keys of callers: %s: %w", k.file, err)
+		return false, fmt.Errorf("reading API keys: %s: %w", k.file, err)
 	}
 	for _, text := range notes.warnings {
-		k.log.Warn("a line of the keys of callers is odd", "file", k.file, "text", text)
+		k.log.Warn("suspicious line in the API key file", "file", k.file, "text", text)
 	}
 	for _, text := range notes.skipped {
 		k.log.Error("invalid line in the API key file is skipped", "file", k.file, "text", text)
@@ -86,13 +86,14 @@ type lineNotes struct {
 	skipped  []string // the line is invalid, but earlier releases accepted it, so it must not prevent a start
 }
 
-// parse reads the lines. Messages name only the line number, because what was taken for a name may be a key.
-func parse(content string) (all holders, notes lineNotes, err error) {
-	all = holders{}
+// parse parses the content of a key file. Messages give only the line number, because what looks like a name
+// may be a key.
+func parse(content string) (all holdersByHash, notes lineNotes, err error) {
+	all = holdersByHash{}
 	lines := map[[sha256.Size]byte]int{}
 	var errs []error
 	n := 0
-	wrong := func(text string, args ...any) {
+	addError := func(text string, args ...any) {
 		errs = append(errs, fmt.Errorf("line %d: "+text, append([]any{n}, args...)...))
 	}
 	for line := range strings.Lines(typed.File(content)) {
@@ -102,23 +103,23 @@ func parse(content string) (all holders, notes lineNotes, err error) {
 			continue
 		}
 		if len(fields) != 2 {
-			wrong("expected a name and a key, with a blank between them")
+			addError("expected a name and a key, with a blank between them")
 			continue
 		}
 		name, key := typed.Text(strings.TrimSuffix(fields[0], ":")), typed.Text(fields[1])
 		sum := sha256.Sum256([]byte(key))
-		digits, hashed := hashOf(key)
+		digits, hashed := cutHashPrefix(key)
 		switch {
 		case isHash(name) || name == "":
-			wrong("expected the name of a holder first, and then a key or sha256: and its hash")
+			addError("expected the name of a holder first, and then a key or sha256: and its hash")
 			continue
 		case hashed && !isHash(digits):
-			wrong("expected 64 hexadecimal digits behind sha256:")
+			addError("expected 64 hexadecimal digits behind sha256:")
 			continue
 		case hashed:
 			_, _ = hex.Decode(sum[:], []byte(digits))
-		case len(key) < shortest:
-			wrong("the key has %d characters, expected at least %d, behind the name of its holder", len(key), shortest)
+		case len(key) < minKeyLength:
+			addError("the key has %d characters, expected at least %d, behind the name of its holder", len(key), minKeyLength)
 			continue
 		}
 		name = holderName(name)
@@ -130,8 +131,8 @@ func parse(content string) (all holders, notes lineNotes, err error) {
 			notes.warnings = append(notes.warnings,
 				fmt.Sprintf("line %d: 64 hexadecimal digits are taken for a key; if they are the SHA-256 of one, write sha256: before them", n))
 		}
-		if other, taken := all[sum]; taken && other != name {
-			wrong("the key is that of another holder in line %d, too", lines[sum])
+		if other, duplicate := all[sum]; duplicate && other != name {
+			addError("the key is that of another holder in line %d, too", lines[sum])
 			continue
 		}
 		all[sum], lines[sum] = name, n
@@ -142,8 +143,8 @@ func parse(content string) (all holders, notes lineNotes, err error) {
 	return all, notes, errors.Join(errs...)
 }
 
-// hashOf gives what stands behind sha256: in any of its spellings.
-func hashOf(key string) (digits string, ok bool) {
+// cutHashPrefix returns the text after a "sha256:" prefix, in any of its accepted spellings.
+func cutHashPrefix(key string) (digits string, ok bool) {
 	at := strings.IndexAny(key, ":=")
 	if at < 0 || typed.Word(key[:at], "sha256", "sha-256") < 0 {
 		return "", false
@@ -156,31 +157,32 @@ func isHash(text string) bool {
 	return err == nil && len(raw) == sha256.Size
 }
 
-// Run looks at the file every two seconds until ctx ends. A mistake in it is logged once, and the keys that were read before stay
-// in use.
+// Run polls the file every two seconds until ctx is done. If the file becomes invalid, it logs the error once
+// and keeps the previous keys.
 func (k *Keys) Run(ctx context.Context) error {
-	reload.Watch(ctx, k.look, func(err error) {
-		k.log.Error("the keys of callers have changed and cannot be used; those before stay in use", "err", err)
+	reload.Watch(ctx, k.reloadAndLog, func(err error) {
+		k.log.Error("API key file is invalid; keeping the previous keys", "err", err)
 	})
 	return nil
 }
 
-func (k *Keys) look() error {
+func (k *Keys) reloadAndLog() error {
 	changed, err := k.reload()
 	if changed {
-		k.log.Info("the keys of callers have changed", "keys", len(*k.current.Load()))
+		k.log.Info("API keys reloaded", "keys", len(*k.current.Load()))
 	}
 	return err
 }
 
-// Take gives the holder of the key that a request shows, in Header or as `Authorization: Bearer`, and takes every key out of the
-// request, whether or not one was asked for: no function sees the keys that open others.
-func (k *Keys) Take(h http.Header) (name string, ok bool) {
+// Extract returns the holder of the key in Header or in Authorization: Bearer. It also removes every known
+// key from Authorization, whether or not the route requires one, so that no function sees keys that grant
+// access to others.
+func (k *Keys) Extract(h http.Header) (name string, ok bool) {
 	if k == nil {
 		return "", false
 	}
-	if shown := h[Header]; len(shown) == 1 { // which never goes on to a function
-		name, ok = k.holder(shown[0])
+	if values := h[Header]; len(values) == 1 { // the proxy strips this header
+		name, ok = k.lookupHolder(values[0])
 	}
 	credentials := h["Authorization"]
 	for i := len(credentials) - 1; i >= 0; i-- {
@@ -188,8 +190,8 @@ func (k *Keys) Take(h http.Header) (name string, ok bool) {
 		if !strings.EqualFold(scheme, "Bearer") {
 			continue
 		}
-		holder, is := k.holder(strings.TrimSpace(token))
-		if !is {
+		holder, known := k.lookupHolder(strings.TrimSpace(token))
+		if !known {
 			continue
 		}
 		if !ok {
@@ -203,10 +205,10 @@ func (k *Keys) Take(h http.Header) (name string, ok bool) {
 	return name, ok
 }
 
-// Version tells the keys of one reading of the file from those of another. Versions are compared with ==.
-type Version struct{ of *holders }
+// Version identifies one load of the key file. Compare versions with ==.
+type Version struct{ holders *holdersByHash }
 
-// Version of the keys that Take uses now.
+// Version returns the version of the keys that are currently in use.
 func (k *Keys) Version() Version {
 	if k == nil {
 		return Version{}
@@ -214,21 +216,23 @@ func (k *Keys) Version() Version {
 	return Version{k.current.Load()}
 }
 
-// Holder names the holder of a key; empty: it is no key.
+// Holder returns the name of a key's holder, or "" if the key is unknown.
 func (k *Keys) Holder(key string) (name string) {
 	if k != nil && key != "" {
-		name, _ = k.holder(key)
+		name, _ = k.lookupHolder(key)
 	}
 	return name
 }
 
-func (k *Keys) holder(key string) (name string, ok bool) {
-	if len(key) > longest {
+func (k *Keys) lookupHolder(key string) (name string, ok bool) {
+	if len(key) > maxKeyLength {
 		return "", false
 	}
 	name, ok = (*k.current.Load())[sha256.Sum256([]byte(key))]
 	return name, ok
 }
 
-// Opens says whether the holder of a key may pass where one of these names is asked for; no names: any holder may.
-func Opens(name string, names []string) bool { return len(names) == 0 || slices.Contains(names, name) }
+// IsAllowed reports whether the named holder is in the allowed list. An empty list allows every holder.
+func IsAllowed(name string, allowed []string) bool {
+	return len(allowed) == 0 || slices.Contains(allowed, name)
+}

@@ -18,26 +18,26 @@ const ciKey = "0123456789abcdef"
 // ciHash is what sha256sum prints for ciKey.
 var ciHash = fmt.Sprintf("%x", sha256.Sum256([]byte(ciKey)))
 
-func write(t *testing.T, file, content string) {
+func writeFile(t *testing.T, file, content string) {
 	t.Helper()
 	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestHoldersShowTheirKeysInEitherHeader(t *testing.T) {
+func TestExtractReadsBothHeaders(t *testing.T) {
 	t.Parallel()
 	sum := sha256.Sum256([]byte("hashed-key-of-a-partner"))
 	file := filepath.Join(t.TempDir(), "keys")
-	write(t, file, "# who\nci "+ciKey+"\n\n partner\tsha256:"+hex.EncodeToString(sum[:])+"\n")
+	writeFile(t, file, "# who\nci "+ciKey+"\n\n partner\tsha256:"+hex.EncodeToString(sum[:])+"\n")
 	keys, err := Open(file, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, c := range map[string]struct {
-		header http.Header
-		want   string // empty: nobody
-		left   bool   // Authorization stays
+		header             http.Header
+		want               string // the holder, or empty
+		keepsAuthorization bool
 	}{
 		"header":           {http.Header{Header: {ciKey}}, "ci", false},
 		"hashed":           {http.Header{Header: {"hashed-key-of-a-partner"}}, "partner", false},
@@ -51,28 +51,28 @@ func TestHoldersShowTheirKeysInEitherHeader(t *testing.T) {
 		"two":              {http.Header{Header: {ciKey, ciKey}}, "", false},
 		"none":             {http.Header{}, "", false},
 		"empty":            {http.Header{Header: {""}}, "", false},
-		"larger than keys": {http.Header{Header: {strings.Repeat("a", longest+1)}}, "", false},
+		"larger than keys": {http.Header{Header: {strings.Repeat("a", maxKeyLength+1)}}, "", false},
 	} {
-		got, ok := keys.Take(c.header)
+		got, ok := keys.Extract(c.header)
 		if got != c.want || ok != (c.want != "") {
 			t.Errorf("%s: %q, %v", name, got, ok)
 		}
 		if strings.Contains(strings.Join(c.header["Authorization"], ","), "earer "+ciKey) {
 			t.Errorf("%s: a function would see the key: %q", name, c.header)
 		}
-		if left := c.header["Authorization"] != nil; left != c.left {
-			t.Errorf("%s: Authorization stays: %v", name, left)
+		if keepsAuthorization := c.header["Authorization"] != nil; keepsAuthorization != c.keepsAuthorization {
+			t.Errorf("%s: Authorization stays: %v", name, keepsAuthorization)
 		}
 	}
-	if _, ok := (*Keys)(nil).Take(http.Header{Header: {ciKey}}); ok {
+	if _, ok := (*Keys)(nil).Extract(http.Header{Header: {ciKey}}); ok {
 		t.Error("without a file there is a holder")
 	}
 }
 
-func TestAChangedFileIsTakenOverAndAMistakeIsNot(t *testing.T) {
+func TestReloadKeepsPreviousKeysOnError(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "keys")
-	write(t, file, "ci "+ciKey+"\n")
+	writeFile(t, file, "ci "+ciKey+"\n")
 	keys, err := Open(file, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -82,15 +82,15 @@ func TestAChangedFileIsTakenOverAndAMistakeIsNot(t *testing.T) {
 		{"ci short\n", "new-key-of-the-ci", "ci"},
 		{"ci new-key-of-the-ci\n", ciKey, ""},
 	} {
-		write(t, file, step.content)
-		_ = keys.look()
-		if got, _ := keys.Take(http.Header{Header: {step.key}}); got != step.want {
+		writeFile(t, file, step.content)
+		_ = keys.reloadAndLog()
+		if got, _ := keys.Extract(http.Header{Header: {step.key}}); got != step.want {
 			t.Errorf("with %q, %q is of %q", step.content, step.key, got)
 		}
 	}
 }
 
-func TestMistakesAreNamedByLineAndTellNoKey(t *testing.T) {
+func TestErrorsNameLineButNotKey(t *testing.T) {
 	t.Parallel()
 	for content, want := range map[string]string{
 		"":                                   "no key",
@@ -108,7 +108,7 @@ func TestMistakesAreNamedByLineAndTellNoKey(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", content, err, want)
 		} else if strings.Contains(err.Error(), ciKey) || strings.Contains(err.Error(), ciHash) || strings.Contains(err.Error(), "tooshort") {
-			t.Errorf("%q: the error tells a key: %v", content, err)
+			t.Errorf("%q: the error leaks a key: %v", content, err)
 		}
 	}
 	if keys, err := Open("", nil); keys != nil || err != nil {
@@ -119,26 +119,26 @@ func TestMistakesAreNamedByLineAndTellNoKey(t *testing.T) {
 	}
 }
 
-func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
+func TestParseAcceptsCommonEncodingsAndSpellings(t *testing.T) {
 	t.Parallel()
 	for _, content := range []string{
 		"# old\rci " + ciKey + "\r", "\xff\xfe" + strings.Join(strings.Split("ci "+ciKey+"\r\n", ""), "\x00") + "\x00",
 		"\ufeffci " + ciKey + "\r\n", "ci: " + ciKey, "ci \"" + ciKey + "\"", "\tci\t'" + ciKey + "'\n",
 		"ci SHA256:" + strings.ToUpper(ciHash), "ci sha256=" + ciHash, "ci sha-256:" + ciHash, "ci \"sha256:" + ciHash + "\"",
 	} {
-		all, odd, err := parse(content)
-		if err != nil || len(odd.warnings)+len(odd.skipped) > 0 || len(all) != 1 || all[sha256.Sum256([]byte(ciKey))] != "ci" {
-			t.Errorf("%q: %d keys, %q, %v", content, len(all), odd, err)
+		all, notes, err := parse(content)
+		if err != nil || len(notes.warnings)+len(notes.skipped) > 0 || len(all) != 1 || all[sha256.Sum256([]byte(ciKey))] != "ci" {
+			t.Errorf("%q: %d keys, %q, %v", content, len(all), notes, err)
 		}
 	}
-	all, odd, err := parse("ci " + ciHash)
-	if err != nil || len(odd.warnings) != 1 || strings.Contains(odd.warnings[0], ciHash) || all[sha256.Sum256([]byte(ciHash))] != "ci" {
-		t.Errorf("64 hexadecimal digits: %d keys, %q, %v", len(all), odd, err)
+	all, notes, err := parse("ci " + ciHash)
+	if err != nil || len(notes.warnings) != 1 || strings.Contains(notes.warnings[0], ciHash) || all[sha256.Sum256([]byte(ciHash))] != "ci" {
+		t.Errorf("64 hexadecimal digits: %d keys, %q, %v", len(all), notes, err)
 	}
 }
 
-// Nothing that stands in a key file is ever told, whatever is wrong with the file.
-func TestNoContentOfAKeyFileIsTold(t *testing.T) {
+// No error or warning may quote a secret from the file, however malformed the file is.
+func TestMessagesNeverLeakKeys(t *testing.T) {
 	t.Parallel()
 	parts := []string{"ci", "ci:", ciKey, ciHash, "sha256:" + ciHash, "sha256:" + ciHash[:40], "short-secret", "sha256$" + ciHash, ",", "-", "#", " ", "\t", "\r\n", "\n", "\ufeff", "\"", "=", ":"}
 	random := rand.New(rand.NewPCG(1, 2))
@@ -147,11 +147,11 @@ func TestNoContentOfAKeyFileIsTold(t *testing.T) {
 		for range random.IntN(12) {
 			content.WriteString(parts[random.IntN(len(parts))] + []string{"", " "}[random.IntN(2)])
 		}
-		_, odd, err := parse(content.String())
-		told := fmt.Sprint(odd, err)
+		_, notes, err := parse(content.String())
+		messages := fmt.Sprint(notes, err)
 		for _, secret := range []string{ciKey, ciHash[:40], "short-secret"} {
-			if strings.Contains(told, secret) {
-				t.Fatalf("%q: %s", content.String(), told)
+			if strings.Contains(messages, secret) {
+				t.Fatalf("%q: %s", content.String(), messages)
 			}
 		}
 	}

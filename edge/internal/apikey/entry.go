@@ -33,8 +33,8 @@ func holderName(field string) string {
 // checkEntry returns why a line must be skipped, or "" if it is valid. firstField is the name as written.
 // A hash must never work as a plain key, because whoever can read the file could then present it.
 func checkEntry(firstField, name, key string) string {
-	_, hashed := hashOf(key)
-	_, hashFirst := hashOf(firstField)
+	_, hashed := cutHashPrefix(key)
+	_, hashFirst := cutHashPrefix(firstField)
 	switch {
 	case name == "" || isHash(name) || hashFirst || strings.ContainsAny(name, "$:=({") && hashMarker.MatchString(name):
 		return "expected the name of a holder first, and then a key or sha256: and its hash"

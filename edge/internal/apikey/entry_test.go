@@ -27,7 +27,7 @@ func TestHashesAreNeverPlainKeys(t *testing.T) {
 	}
 	for _, line := range lines {
 		file := filepath.Join(t.TempDir(), "keys")
-		write(t, file, "ci "+ciKey+"\n"+line+"\n")
+		writeFile(t, file, "ci "+ciKey+"\n"+line+"\n")
 		var log bytes.Buffer
 		keys, err := Open(file, slog.New(slog.NewTextHandler(&log, nil)))
 		if err != nil {
@@ -45,7 +45,7 @@ func TestHashesAreNeverPlainKeys(t *testing.T) {
 func TestFileWithOnlySkippedLinesAdmitsNobody(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "keys")
-	write(t, file, "partner sha256$"+ciHash+"\n")
+	writeFile(t, file, "partner sha256$"+ciHash+"\n")
 	keys, err := Open(file, slog.New(slog.DiscardHandler))
 	if err != nil || keys == nil || keys.Holder("sha256$"+ciHash) != "" {
 		t.Errorf("keys %v, error %v", keys, err)

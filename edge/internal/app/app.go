@@ -1,4 +1,5 @@
-// Package app is the edge's wiring: what is made in which order, what runs, and in which order it stops.
+// Package app assembles an edge from its components, runs them, and shuts them down in order. It also
+// declares the edge's settings.
 package app
 
 import (
@@ -49,62 +50,62 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Options of an edge: its settings, and what the machine says beside them.
+// Options configures an edge. It holds the settings, and values derived from them and from the machine.
 type Options struct {
-	Name     string
-	Listen   Listen
-	Neighbor Neighbor
-	Access   Access
-	Traffic  Traffic
-	Sync     Sync
-	Async    Async
-	Data     Data
-	Workers  Workers
-	Drain    Drain
-	Rules    access.Rules // by which callers are told apart
+	Name    string
+	Listen  Listen
+	Links   Links
+	Access  Access
+	Traffic Traffic
+	Sync    Sync
+	Async   Async
+	Data    Data
+	Workers Workers
+	Drain   Drain
+	Rules   access.Rules // classifies callers as external, internal or operator
 }
 
-// App is one edge: New, Listen, Run, once each and in this order.
+// App is one edge. Call New, Listen, Run and Close once each, in this order.
 type App struct {
 	options Options
 	log     *slog.Logger
 
-	loads     *load.Tracker
-	functions *replica.Set
-	table     *table.Table
-	follower  *table.Follower
-	client    *queueclient.Client
-	bus       *nc.Bus
-	tls       *tlsconf.Files  // nil: links to the queue are not encrypted
-	site      *tlsconf.Site   // nil: the public listener is not
-	keys      *apikey.Keys    // nil: callers need none
-	operators *apikey.Keys    // nil: operators have none
-	tracer    *tracing.Tracer // nil: no spans are made
-	shed      *shed.Shedder   // nil: nothing is refused for want of processors
-	proxies   proxyCheck
-	wakes     *metrics.Wakes
-	waker     *wake.Waker
-	reporter  *load.Reporter
-	upstream  *upstream.Pool // of connections to functions
-	forwarder *proxy.Forwarder
-	deliverer *async.Deliverer
-	publisher *events.Publisher
-	roster    *events.Roster
-	recent    *recent.Log
-	waiting   call.WaitingPage
-	feed      *dashboard.Feed
-	checker   *dashboard.Checker
-	workers   *worker.Hub
-	toPeers   *upstream.Pool         // of connections to other edges
-	reachedAt atomic.Pointer[string] // by other edges; nil: not known yet
+	loads          *load.Tracker
+	functions      *replica.Set
+	table          *table.Table
+	follower       *table.Follower
+	client         *queueclient.Client
+	bus            *nc.Bus
+	tlsFiles       *tlsconf.Files  // nil if links to the queue are not encrypted
+	publicCert     *tlsconf.Site   // nil if the public listener has no TLS
+	keys           *apikey.Keys    // nil if callers' API keys are not configured
+	operatorKeys   *apikey.Keys    // nil if operators' API keys are not configured
+	tracer         *tracing.Tracer // nil if tracing is off
+	shed           *shed.Shedder   // nil if load shedding is off
+	proxyCheck     proxyCheck
+	wakes          *metrics.Wakes
+	waker          *wake.Waker
+	reporter       *load.Reporter
+	upstream       *upstream.Pool // connections to replicas
+	forwarder      *proxy.Forwarder
+	deliverer      *async.Deliverer
+	publisher      *events.Publisher
+	roster         *events.Roster
+	recentAttempts *recent.Log
+	waitingPage    call.WaitingPage
+	feed           *dashboard.Feed
+	checker        *dashboard.Checker
+	workers        *worker.Hub
+	peerPool       *upstream.Pool         // connections to other edges
+	advertisedAddr atomic.Pointer[string] // cached result of peerAddress
 
-	public, internal, admin *serve.Server
-	sockets, peers          *serve.Server // of workers, and of other edges that call these workers
-	stopping                atomic.Bool
-	ending                  chan struct{} // closed when no new requests are taken any more
+	public, internal, admin  *serve.Server
+	workerServer, peerServer *serve.Server // for workers, and for other edges that call them
+	stopping                 atomic.Bool
+	shutdown                 chan struct{} // closed when the edge stops accepting requests
 }
 
-// Run makes an edge, runs it until ctx ends and drains it.
+// Run creates an edge, runs it until ctx is done, and shuts it down gracefully.
 func Run(ctx context.Context, o Options, log *slog.Logger) error {
 	a, err := New(ctx, o, log)
 	if err != nil {
@@ -117,69 +118,75 @@ func Run(ctx context.Context, o Options, log *slog.Logger) error {
 	return a.Run(ctx)
 }
 
-// New makes an edge from what it can see: it connects to nobody yet but the bus, which it never waits for.
+// New creates an edge. It only starts connecting to the bus, and does not wait for that connection.
 func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 	o.Listen.MaxConnections = fitConnectionLimit(o.Listen.MaxConnections, openFileLimit(), log)
 	a := &App{
-		options: o, log: log.With("edge", o.Name), loads: load.NewTracker(), table: table.New(), recent: &recent.Log{Edge: o.Name},
-		ending: make(chan struct{}),
+		options: o, log: log.With("edge", o.Name), loads: load.NewTracker(), table: table.New(), recentAttempts: &recent.Log{Edge: o.Name},
+		shutdown: make(chan struct{}),
 	}
-	a.proxies = proxyCheck{rules: o.Rules, log: a.log}
+	a.proxyCheck = proxyCheck{rules: o.Rules, log: a.log}
 	var err error
-	if a.tls, err = tlsconf.Open(o.Neighbor.SecretsDir, a.log, "edge"); err != nil {
+	a.tlsFiles, err = tlsconf.Open(o.Links.SecretsDir, a.log, "edge")
+	if err != nil {
 		return nil, err
 	}
-	if a.site, err = tlsconf.OpenSite(o.Listen.TLSCertFile, o.Listen.TLSKeyFile, a.log); err != nil {
+	a.publicCert, err = tlsconf.OpenSite(o.Listen.TLSCertFile, o.Listen.TLSKeyFile, a.log)
+	if err != nil {
 		return nil, err
 	}
-	if a.keys, err = apikey.Open(o.Access.KeysFile, a.log); err != nil {
+	a.keys, err = apikey.Open(o.Access.KeysFile, a.log)
+	if err != nil {
 		return nil, err
 	}
-	if a.operators, err = apikey.Open(o.Access.OperatorKeysFile, a.log); err != nil {
+	a.operatorKeys, err = apikey.Open(o.Access.OperatorKeysFile, a.log)
+	if err != nil {
 		return nil, err
 	}
-	if a.waiting, err = call.ReadWaitingPage(o.Sync.WaitingPage); err != nil {
+	a.waitingPage, err = call.ReadWaitingPage(o.Sync.WaitingPage)
+	if err != nil {
 		return nil, err
 	}
 	if err := a.checkLinks(); err != nil {
 		return nil, err
 	}
 	a.tracer = tracing.New(ctx, o.Name, obs.Version, os.Getenv, a.log)
-	var queue *tls.Config
-	if a.tls != nil {
-		queue = a.tls.Client(tlsconf.Names("queue"))
+	var queueTLS *tls.Config
+	if a.tlsFiles != nil {
+		queueTLS = a.tlsFiles.Client(tlsconf.Names("queue"))
 	}
 	var token, seed string
-	if o.Neighbor.SecretsDir != "" {
-		if token, err = secret.Read(o.Neighbor.SecretsDir, "token-edge"); err != nil {
+	if o.Links.SecretsDir != "" {
+		token, err = secret.Read(o.Links.SecretsDir, "token-edge")
+		if err != nil {
 			return nil, err
 		}
-		seed = filepath.Join(o.Neighbor.SecretsDir, "bus-edge.seed")
+		seed = filepath.Join(o.Links.SecretsDir, "bus-edge.seed")
 	}
-	bus, err := nc.Connect(ctx, nc.Options{URLs: o.Neighbor.BusURLs, Name: o.Name, Role: "edge", SeedFile: seed, TLS: queue, Log: a.log})
+	bus, err := nc.Connect(ctx, nc.Options{URLs: o.Links.BusURLs, Name: o.Name, Role: "edge", SeedFile: seed, TLS: queueTLS, Log: a.log})
 	if err != nil {
 		return nil, err
 	}
 	a.bus = bus
-	a.client = queueclient.New(queueclient.Options{Endpoints: o.Neighbor.QueueAPI, Token: token, Name: o.Name, TLS: queue, Log: a.log})
+	a.client = queueclient.New(queueclient.Options{Endpoints: o.Links.QueueAPI, Token: token, Name: o.Name, TLS: queueTLS, Log: a.log})
 	a.functions = replica.NewSet(a.loads)
 	a.upstream = upstream.New()
-	carrier, err := a.makeWorkers(token)
+	transport, err := a.setUpWorkers(token)
 	if err != nil {
 		return nil, err
 	}
-	a.forwarder = proxy.New(carrier, a.log)
-	a.forwarder.CallerIdle = o.Sync.callerIdle()
+	a.forwarder = proxy.New(transport, a.log)
+	a.forwarder.CallerIdle = o.Sync.callerIdleTimeout()
 	a.wakes = metrics.NewWakes()
 	a.waker = wake.New(wake.Options{
-		Name: o.Name, Epoch: a.functions.Epoch, MaxPerFunction: o.Sync.ParkedPerFunction, MaxTotal: o.Sync.ParkedTotal, Rule: a.rule(),
+		Name: o.Name, Epoch: a.functions.Epoch, MaxPerFunction: o.Sync.MaxPendingPerFunction, MaxTotal: o.Sync.MaxPendingTotal, Rule: a.quotaRule(),
 		Publish: func(m *wire.Wake) error { return a.bus.Publish(wire.SubjectWake, m) }, Waited: a.wakes.Observe,
 	})
 	a.functions.Woken = a.waker.Look
 	a.deliverer = async.New(async.Options{
-		Name: o.Name, Address: o.Listen.Internal, MaxHeld: o.Async.held(), MaxBytes: o.Async.MaxHeldBytes, Drain: o.Drain.Limit,
-		Open: a.open, Do: a.do, ReadBody: a.readBody, Replicas: a.functions, By: carrier, Log: a.log,
-		Tracer: a.tracer, Recent: a.recent,
+		Name: o.Name, Address: o.Listen.Internal, MaxHeld: o.Async.deliveryLimit(), MaxBytes: o.Async.MaxDeliveryBytes, Drain: o.Drain.Timeout,
+		Open: a.openDeliveryStream, Do: a.submitOp, ReadBody: a.readBody, Replicas: a.functions, By: transport, Log: a.log,
+		Tracer: a.tracer, Recent: a.recentAttempts,
 	})
 	a.functions.SlotsChanged = a.deliverer.SlotsChanged
 	a.roster = &events.Roster{
@@ -187,8 +194,8 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 		Publish: func(m *wire.EdgeHello) error { return a.bus.Publish(wire.SubjectEdgeHello, m) },
 	}
 	a.publisher = events.NewPublisher(events.Options{
-		Functions: a.functions, By: carrier.ForEvents(), Awake: a.awake, Concurrency: o.Async.EventConcurrency,
-		Bus: a.bus, Roster: a.roster, Drain: o.Drain.Limit, Recent: a.recent, Log: a.log,
+		Functions: a.functions, By: transport.ForEvents(), Awake: a.wakeAndWait, Concurrency: o.Async.EventConcurrency,
+		Bus: a.bus, Roster: a.roster, Drain: o.Drain.Timeout, Recent: a.recentAttempts, Log: a.log,
 	})
 	a.reporter = &load.Reporter{
 		Tracker: a.loads, Edge: o.Name, Incarnation: a.deliverer.Incarnation(), Epoch: a.functions.Epoch,
@@ -236,32 +243,32 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 		},
 		Publish: func(m *wire.LoadReport) error { return a.bus.Publish(wire.SubjectLoad, m) },
 	}
-	a.table.Changed(a.changed)
+	a.table.Changed(a.applyRecord)
 	a.follower = &table.Follower{Table: a.table, Bus: a.bus, Name: o.Name, Pull: a.client.PullTable, Log: a.log}
-	collector := a.collector()
-	a.checker = dashboard.NewChecker(a.collector())
-	a.feed = dashboard.NewFeed(collector.Collect, collector.Ask)
-	a.listeners()
+	collector := a.newCollector()
+	a.checker = dashboard.NewChecker(a.newCollector())
+	a.feed = dashboard.NewFeed(collector.Collect, collector.Poll)
+	a.buildServers()
 	return a, nil
 }
 
-// collector puts together what this edge knows, for one reader.
-func (a *App) collector() *dashboard.Collector {
+// newCollector returns a dashboard collector. A collector is stateful, so each consumer needs its own.
+func (a *App) newCollector() *dashboard.Collector {
 	o := a.options
 	return &dashboard.Collector{
-		Edge: o.Name, Version: obs.Version, Functions: a.functions, Synced: a.table.Synced, Digest: a.digest,
-		Others: a.roster.Peers, Demand: a.client.Trouble, Cluster: a.client.Cluster, Typical: a.waker.Typical,
-		Began: time.Now(),
-		Hear: func(handle func(*wire.LoadReport)) (stop func()) {
-			return hear(a, wire.SubjectLoad, func(m *wire.LoadReport, _ string) { handle(m) })
+		Edge: o.Name, Version: obs.Version, Functions: a.functions, Synced: a.table.Synced, Digest: a.tableDigest,
+		OtherEdges: a.roster.Peers, Demand: a.client.Trouble, Cluster: a.client.Cluster, TypicalStart: a.waker.Typical,
+		StartedAt: time.Now(),
+		SubscribeLoads: func(handle func(*wire.LoadReport)) (stop func()) {
+			return subscribe(a, wire.SubjectLoad, func(m *wire.LoadReport, _ string) { handle(m) })
 		},
-		AskLoads: func() { _ = a.bus.Publish(wire.SubjectLoadAsk, &wire.LoadAsk{Edge: o.Name}) }, // it asks again until all have answered
+		RequestLoads: func() { _ = a.bus.Publish(wire.SubjectLoadAsk, &wire.LoadAsk{Edge: o.Name}) }, // the collector retries
 	}
 }
 
-// awake wakes a function and waits until a replica of it may be called.
-func (a *App) awake(ctx context.Context, f *replica.Function, patience time.Duration) error {
-	lease, _, err := a.waker.Acquire(ctx, f, quota.Caller{}, patience)
+// wakeAndWait wakes a function and waits until one of its replicas can be called.
+func (a *App) wakeAndWait(ctx context.Context, f *replica.Function, timeout time.Duration) error {
+	lease, _, err := a.waker.Acquire(ctx, f, quota.Caller{}, timeout)
 	if err != nil {
 		return err
 	}
@@ -269,100 +276,105 @@ func (a *App) awake(ctx context.Context, f *replica.Function, patience time.Dura
 	return nil
 }
 
-// changed takes over a record, in the order the table applied them.
-func (a *App) changed(e *table.Entry) {
+// applyRecord passes a changed function record to the edge's components. The table calls it in the order of
+// the changes.
+func (a *App) applyRecord(e *table.Entry) {
 	before := a.functions.Epoch()
 	a.functions.Apply(e.Record, e.Spec)
 	a.deliverer.Changed(e.Record.GetName())
 	a.workers.Changed(e.Record)
-	a.proxies.look(e.Record)
+	a.proxyCheck.checkRecord(e.Record)
 	if e.Err != nil {
-		a.log.Warn("a function's specification cannot be read; defaults are used", "fn", e.Record.GetName(), "err", e.Err)
+		a.log.Warn("invalid function specification; using defaults", "fn", e.Record.GetName(), "err", e.Err)
 	}
 	if a.functions.Epoch() != before {
-		a.loads.Now() // the new leader waits for every edge's word
+		a.loads.Now() // a new leading scaler waits for a report from every edge
 	}
 }
 
-// rule says how much of everything that is bounded one caller may have.
-func (a *App) rule() quota.Rule {
+// quotaRule returns the share of each limited resource that one caller may use.
+func (a *App) quotaRule() quota.Rule {
 	return quota.Rule{Percent: a.options.Listen.CallerPercent, Log: a.log}
 }
 
-// Run runs until ctx ends, or something that cannot be mended does, and drains. The order of the stop: readiness off, a wait
-// for balancers, no new connections, requests under way and workers, events, deliveries and with them the session (a
-// live session is what keeps scalers from shrinking under our calls), a last load report, then the plumbing, the
-// bus last.
+// Run serves until ctx is done or a component fails, and then shuts down in this order:
+//  1. Fail the readiness check, and wait for load balancers to notice.
+//  2. Stop accepting connections, and drain requests and workers.
+//  3. Finish delivering events.
+//  4. Finish async deliveries and end the queue session. The session must last until now, because it keeps scalers from stopping replicas that this edge is still calling.
+//  5. Send a final load report.
+//  6. Stop the background tasks. Close disconnects from the bus last.
 func (a *App) Run(ctx context.Context) error {
 	a.log.Info("edge running", "public", a.public.Addr().String(), "internal", a.internal.Addr().String(), "admin", a.admin.Addr().String())
-	// The parts outlive ctx, by the bounded steps below only.
-	life, end := context.WithCancel(context.WithoutCancel(ctx))
-	defer end()
-	serving, stopServing := context.WithCancel(life)
-	delivering, stopDelivering := context.WithCancel(life)
-	reporting, stopReporting := context.WithCancel(life)
+	// The components outlive ctx, but only for the duration of the shutdown steps below, which all have
+	// timeouts.
+	lifetime, stopAll := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopAll()
+	serving, stopServing := context.WithCancel(lifetime)
+	delivering, stopDelivering := context.WithCancel(lifetime)
+	reporting, stopReporting := context.WithCancel(lifetime)
 	defer stopServing()
 	defer stopDelivering()
 	defer stopReporting()
 
-	plumbing, broken := errgroup.WithContext(life)
+	background, backgroundCtx := errgroup.WithContext(lifetime)
 	var traffic, delivery, report errgroup.Group
-	watch := func(g *errgroup.Group, f func() error) {
+	supervise := func(g *errgroup.Group, f func() error) {
 		g.Go(func() error {
 			err := f()
 			if err != nil && !a.stopping.Load() {
-				plumbing.Go(func() error { return err }) // ends everything
+				background.Go(func() error { return err }) // triggers the shutdown
 			}
 			return err
 		})
 	}
-	defer a.onBus()()
-	plumbing.Go(func() error { return a.follower.Run(broken) })
-	plumbing.Go(func() error { a.waker.Run(broken); return nil })
-	plumbing.Go(func() error { a.checker.Run(broken); return nil })
-	if a.tls != nil {
-		plumbing.Go(func() error { return a.tls.Run(broken) })
+	defer a.subscribeAll()()
+	background.Go(func() error { return a.follower.Run(backgroundCtx) })
+	background.Go(func() error { a.waker.Run(backgroundCtx); return nil })
+	background.Go(func() error { a.checker.Run(backgroundCtx); return nil })
+	if a.tlsFiles != nil {
+		background.Go(func() error { return a.tlsFiles.Run(backgroundCtx) })
 	}
-	if a.site != nil {
-		plumbing.Go(func() error { return a.site.Run(broken) })
+	if a.publicCert != nil {
+		background.Go(func() error { return a.publicCert.Run(backgroundCtx) })
 	}
 	if a.shed != nil {
-		plumbing.Go(func() error { return a.shed.Run(broken) })
+		background.Go(func() error { return a.shed.Run(backgroundCtx) })
 	}
-	for _, keys := range []*apikey.Keys{a.keys, a.operators} {
+	for _, keys := range []*apikey.Keys{a.keys, a.operatorKeys} {
 		if keys != nil {
-			plumbing.Go(func() error { return keys.Run(broken) })
+			background.Go(func() error { return keys.Run(backgroundCtx) })
 		}
 	}
-	plumbing.Go(func() error { return a.admin.Run(broken, time.Second) })
-	if a.sockets.Addr() != nil {
-		watch(&traffic, func() error { return a.sockets.Run(serving, time.Second) })
+	background.Go(func() error { return a.admin.Run(backgroundCtx, time.Second) })
+	if a.workerServer.Addr() != nil {
+		supervise(&traffic, func() error { return a.workerServer.Run(serving, time.Second) })
 	}
-	if a.peers.Addr() != nil {
-		watch(&delivery, func() error { return a.peers.Run(delivering, a.options.Drain.Limit) })
+	if a.peerServer.Addr() != nil {
+		supervise(&delivery, func() error { return a.peerServer.Run(delivering, a.options.Drain.Timeout) })
 	}
-	watch(&traffic, func() error { a.workers.Run(serving); return nil })
+	supervise(&traffic, func() error { a.workers.Run(serving); return nil })
 	report.Go(func() error {
 		statsreport.Run(reporting, a.functions, stats.NewOutbox(a.client.HandIn, a.bus, a.log))
 		return nil
 	})
-	watch(&report, func() error { a.reporter.Run(reporting); return nil })
-	watch(&traffic, func() error { a.roster.Run(serving); return nil })
-	watch(&traffic, func() error { a.feed.Run(serving); return nil })
-	watch(&delivery, func() error { return a.deliverer.Run(delivering) })
-	watch(&traffic, func() error { return a.public.Run(serving, a.options.Drain.Limit) })
-	watch(&traffic, func() error { return a.internal.Run(serving, a.options.Drain.Limit) })
+	supervise(&report, func() error { a.reporter.Run(reporting); return nil })
+	supervise(&traffic, func() error { a.roster.Run(serving); return nil })
+	supervise(&traffic, func() error { a.feed.Run(serving); return nil })
+	supervise(&delivery, func() error { return a.deliverer.Run(delivering) })
+	supervise(&traffic, func() error { return a.public.Run(serving, a.options.Drain.Timeout) })
+	supervise(&traffic, func() error { return a.internal.Run(serving, a.options.Drain.Timeout) })
 
 	select {
 	case <-ctx.Done():
 		a.log.Info("stopping")
-	case <-broken.Done():
+	case <-backgroundCtx.Done():
 	}
 	a.stopping.Store(true)
 	if a.options.Drain.Delay > 0 {
-		notify.Pause(broken, a.options.Drain.Delay)
+		notify.Pause(backgroundCtx, a.options.Drain.Delay)
 	}
-	close(a.ending)
+	close(a.shutdown)
 	stopServing()
 	err := traffic.Wait()
 	a.publisher.Close()
@@ -370,34 +382,35 @@ func (a *App) Run(ctx context.Context) error {
 	err = errors.Join(err, delivery.Wait())
 	stopReporting()
 	_ = report.Wait()
-	end()
-	if failure := plumbing.Wait(); failure != nil {
+	stopAll()
+	if failure := background.Wait(); failure != nil {
 		return errors.Join(failure, err)
 	}
-	if err != nil { // the stop was asked for; what it cut is worth a line, not an exit code
-		a.log.Warn("the drain was not complete", "err", err)
+	if err != nil { // the shutdown was requested, so an incomplete drain is not a failure
+		a.log.Warn("drain incomplete", "err", err)
 	}
 	a.log.Info("stopped")
 	return nil
 }
 
-// onBus subscribes to what the table's follower does not, and returns how to end it.
-func (a *App) onBus() (stop func()) {
+// subscribeAll subscribes to the bus subjects that the edge needs, apart from those of the function table.
+// stop unsubscribes.
+func (a *App) subscribeAll() (stop func()) {
 	stops := []func(){
-		hear(a, wire.SubjectReplicaHint, func(m *wire.ReplicaHint, _ string) { a.functions.Hint(m) }),
-		hear(a, wire.SubjectEdgeHello, func(m *wire.EdgeHello, _ string) { a.roster.Heard(m) }),
-		hear(a, wire.SubjectLoadAsk, func(m *wire.LoadAsk, _ string) {
+		subscribe(a, wire.SubjectReplicaHint, func(m *wire.ReplicaHint, _ string) { a.functions.Hint(m) }),
+		subscribe(a, wire.SubjectEdgeHello, func(m *wire.EdgeHello, _ string) { a.roster.Heard(m) }),
+		subscribe(a, wire.SubjectLoadAsk, func(m *wire.LoadAsk, _ string) {
 			if m.GetEdge() != a.options.Name {
 				a.loads.Now()
 			}
 		}),
-		hear(a, wire.SubjectAttempts, func(m *wire.AttemptsAsk, reply string) {
+		subscribe(a, wire.SubjectAttempts, func(m *wire.AttemptsAsk, reply string) {
 			if m.GetEdge() != a.options.Name {
-				_ = a.bus.Respond(reply, a.recent.Find(m)) // who asks does without
+				_ = a.bus.Respond(reply, a.recentAttempts.Find(m)) // best effort
 			}
 		}),
-		hear(a, wire.SubjectEventShare+"."+a.roster.Incarnation, a.publisher.Help),
-		a.bus.OnReconnect(a.loads.Now), // what scalers missed
+		subscribe(a, wire.SubjectEventShare+"."+a.roster.Incarnation, a.publisher.Help),
+		a.bus.OnReconnect(a.loads.Now), // scalers may have missed reports
 	}
 	return func() {
 		for _, stop := range stops {
@@ -406,8 +419,8 @@ func (a *App) onBus() (stop func()) {
 	}
 }
 
-// hear hands the messages of a subject to handle, until stop.
-func hear[M any, P interface {
+// subscribe decodes each message on a bus subject and passes it to handle, until stop is called.
+func subscribe[M any, P interface {
 	*M
 	proto.Message
 }](a *App, subject string, handle func(m P, reply string),
@@ -415,25 +428,25 @@ func hear[M any, P interface {
 	stop, err := a.bus.Subscribe(subject, func(raw []byte, reply string) {
 		m := P(new(M))
 		if err := proto.Unmarshal(raw, m); err != nil {
-			a.log.Warn("a message of the bus cannot be read", "subject", subject, "err", err)
+			a.log.Warn("invalid bus message", "subject", subject, "err", err)
 			return
 		}
 		handle(m, reply)
 	})
-	if err != nil { // only a closed connection; the table's follower says so too
-		a.log.Error("nothing will be heard", "subject", subject, "err", err)
+	if err != nil { // happens only if the connection is closed, which the table's follower reports too
+		a.log.Error("bus subscription failed", "subject", subject, "err", err)
 		return func() {}
 	}
 	return stop
 }
 
-// Close ends what New made; after Run.
+// Close releases the resources that New and Listen acquired. Call it after Run has returned.
 func (a *App) Close() {
 	a.bus.Close()
 	a.client.Close()
 	a.upstream.Close()
-	a.toPeers.Close()
-	for _, s := range []*serve.Server{a.public, a.internal, a.sockets, a.peers, a.admin} {
+	a.peerPool.Close()
+	for _, s := range []*serve.Server{a.public, a.internal, a.workerServer, a.peerServer, a.admin} {
 		s.Close()
 	}
 	if err := a.tracer.Close(); err != nil {
@@ -441,11 +454,11 @@ func (a *App) Close() {
 	}
 }
 
-func (a *App) do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
+func (a *App) submitOp(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
 	return a.client.Do(ctx, op)
 }
 
-func (a *App) open(ctx context.Context) (async.Stream, string, error) {
+func (a *App) openDeliveryStream(ctx context.Context) (async.Stream, string, error) {
 	return a.client.Deliver(ctx)
 }
 
@@ -453,20 +466,21 @@ func (a *App) readBody(ctx context.Context, id []byte, fence, size uint64) async
 	return a.client.ReadBody(ctx, id, fence, size)
 }
 
-func (a *App) ask(ctx context.Context, subject string, m proto.Message) ([]byte, error) {
+func (a *App) busRequest(ctx context.Context, subject string, m proto.Message) ([]byte, error) {
 	return a.bus.Request(ctx, subject, m)
 }
 
-// askEdges gathers the answers of the other edges, if there are any.
-func (a *App) askEdges(ctx context.Context, subject string, m proto.Message, during time.Duration) ([][]byte, error) {
+// requestFromOtherEdges sends a request on the bus and collects the replies of the other edges, if there are
+// any.
+func (a *App) requestFromOtherEdges(ctx context.Context, subject string, m proto.Message, timeout time.Duration) ([][]byte, error) {
 	if len(a.roster.Peers()) == 0 {
 		return nil, nil
 	}
-	return a.bus.RequestMany(ctx, subject, m, during)
+	return a.bus.RequestMany(ctx, subject, m, timeout)
 }
 
-// digest is of the table this edge has, with the leader where one is heard.
-func (a *App) digest() *wire.TableDigest {
+// tableDigest returns the digest of this edge's function table, with the leading scaler if one is known.
+func (a *App) tableDigest() *wire.TableDigest {
 	d := a.table.Digest()
 	if leader := a.follower.Leader(); leader != nil {
 		d.Leader, d.LeaderApi = leader.GetLeader(), leader.GetLeaderApi()
@@ -474,19 +488,21 @@ func (a *App) digest() *wire.TableDigest {
 	return d
 }
 
-// checkLinks keeps the token and the bus off networks nobody has called trusted, unless the links are encrypted.
+// checkLinks refuses to send the token and bus traffic unencrypted to another machine, unless EDGE_INSECURE
+// is set.
 func (a *App) checkLinks() error {
-	open, err := CheckLinks(a.options.Neighbor, a.tls != nil)
-	if open && err == nil {
+	exposed, err := CheckLinks(a.options.Links, a.tlsFiles != nil)
+	if exposed && err == nil {
 		a.log.Warn("links to the queue are not encrypted, and leave this machine: EDGE_INSECURE allows it")
 	}
 	return err
 }
 
-// CheckLinks returns an error if a link to the queue is not allowed. open reports that an unencrypted link leaves this machine.
-func CheckLinks(neighbor Neighbor, encrypted bool) (open bool, err error) {
+// CheckLinks returns an error if a link to the queue is not allowed. exposed reports whether an unencrypted
+// link leaves this machine.
+func CheckLinks(links Links, encrypted bool) (exposed bool, err error) {
 	var errs []error
-	for _, raw := range slices.Concat(neighbor.QueueAPI, neighbor.BusURLs) {
+	for _, raw := range slices.Concat(links.QueueAPI, links.BusURLs) {
 		u, err := url.Parse(strings.TrimSpace(raw))
 		switch {
 		case err != nil || u.Host == "":
@@ -495,11 +511,11 @@ func CheckLinks(neighbor Neighbor, encrypted bool) (open bool, err error) {
 		case u.Scheme == "https" || u.Scheme == "tls":
 			errs = append(errs, fmt.Errorf("%s asks for TLS: put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR", raw))
 		case serve.Loopback(u.Host):
-		case neighbor.Insecure:
-			open = true
+		case links.Insecure:
+			exposed = true
 		default:
 			errs = append(errs, fmt.Errorf("refusing to send the edge's token unencrypted to %s on another machine: put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR, or allow it with EDGE_INSECURE=true where the network is trusted", u.Host))
 		}
 	}
-	return open, errors.Join(errs...)
+	return exposed, errors.Join(errs...)
 }

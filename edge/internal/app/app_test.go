@@ -22,24 +22,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-func options(t *testing.T) app.Options {
+func testOptions(t *testing.T) app.Options {
 	t.Helper()
-	nobody := refusing(t)
+	unreachable := unusedAddress(t)
 	return app.Options{
-		Name:     "edge-0",
-		Listen:   app.Listen{Public: "127.0.0.1:0", Internal: "127.0.0.1:0", Admin: "127.0.0.1:0", PublicMetrics: true},
-		Neighbor: app.Neighbor{QueueAPI: []string{"http://" + nobody}, BusURLs: []string{"nats://" + nobody}},
-		Access:   app.Access{CorsAllow: "*"},
-		Sync:     app.Sync{MaxBody: 1 << 20, ParkedPerFunction: 10, ParkedTotal: 10},
+		Name:   "edge-0",
+		Listen: app.Listen{Public: "127.0.0.1:0", Internal: "127.0.0.1:0", Admin: "127.0.0.1:0", PublicMetrics: true},
+		Links:  app.Links{QueueAPI: []string{"http://" + unreachable}, BusURLs: []string{"nats://" + unreachable}},
+		Access: app.Access{CorsAllow: "*"},
+		Sync:   app.Sync{MaxBody: 1 << 20, MaxPendingPerFunction: 10, MaxPendingTotal: 10},
 		Async: app.Async{
-			Deliver: true, MaxHeld: 10, MaxHeldBytes: 1 << 20, MaxBody: 1 << 20, Taking: 10, TakingBytes: 1 << 20, EventConcurrency: 10,
+			Deliver: true, MaxDeliveries: 10, MaxDeliveryBytes: 1 << 20, MaxBody: 1 << 20, MaxSubmissions: 10, MaxSubmissionBytes: 1 << 20, EventConcurrency: 10,
 		},
-		Drain: app.Drain{Limit: time.Second},
+		Drain: app.Drain{Timeout: time.Second},
 	}
 }
 
-// refusing is an address nobody listens on.
-func refusing(t *testing.T) string {
+// unusedAddress returns a loopback address on which nothing listens.
+func unusedAddress(t *testing.T) string {
 	t.Helper()
 	return testkit.FreeAddresses(t, 1)[0]
 }
@@ -55,12 +55,12 @@ func get(t *testing.T, url string) (int, string) {
 	return resp.StatusCode, string(body)
 }
 
-// An edge starts, answers truthfully and stops in time while there is no queue node and no bus.
-func TestAnEdgeAlone(t *testing.T) {
+// Without a queue node or a bus, an edge still starts, reports that it is not ready, and stops promptly.
+func TestEdgeRunsWithoutQueue(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	a, err := app.New(ctx, options(t), slog.New(slog.DiscardHandler))
+	a, err := app.New(ctx, testOptions(t), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func TestAnEdgeAlone(t *testing.T) {
 		}
 	}
 	if _, body := get(t, admin+"/metrics"); !strings.Contains(body, "slimfaas_edge_bus_connected 0") {
-		t.Error("the edge's own figures are missing")
+		t.Error("the edge's metrics are missing")
 	}
 	cancel()
 	select {
@@ -100,10 +100,11 @@ func TestAnEdgeAlone(t *testing.T) {
 	}
 }
 
-// Whoever sends up to twice the headers that an edge takes learns the limit and its setting, by HTTP/1 and by HTTP/2.
-func TestHeadersOverTheLimit(t *testing.T) {
+// A header of up to twice the limit gets an error that names the limit and its setting, over HTTP/1 and
+// HTTP/2.
+func TestOversizedHeaderGets431(t *testing.T) {
 	t.Parallel()
-	o := options(t)
+	o := testOptions(t)
 	o.Listen.MaxHeaderBytes, o.Listen.MaxURIBytes = 32<<10, 16<<10
 	a, err := app.New(t.Context(), o, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -124,14 +125,14 @@ func TestHeadersOverTheLimit(t *testing.T) {
 		for _, size := range []int{31 << 10, 33 << 10, 52 << 10, 64 << 10, 90 << 10} {
 			r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+a.PublicAddr().String()+"/health", nil)
 			r.Header.Set("Authorization", strings.Repeat("x", size))
-			answer, err := client.Do(r)
+			response, err := client.Do(r)
 			if err != nil {
 				t.Fatalf("%d bytes, HTTP/2 %t: %v", size, http2, err)
 			}
-			body, _ := io.ReadAll(answer.Body)
-			_ = answer.Body.Close()
-			if over := size > 32<<10; answer.ProtoMajor == 2 != http2 || over != (answer.StatusCode == 431) || over != strings.Contains(string(body), "32768 bytes together (EDGE_MAX_HEADER_BYTES)") {
-				t.Errorf("%d bytes, %s: %d %s", size, answer.Proto, answer.StatusCode, body)
+			body, _ := io.ReadAll(response.Body)
+			_ = response.Body.Close()
+			if tooLarge := size > 32<<10; response.ProtoMajor == 2 != http2 || tooLarge != (response.StatusCode == 431) || tooLarge != strings.Contains(string(body), "32768 bytes together (EDGE_MAX_HEADER_BYTES)") {
+				t.Errorf("%d bytes, %s: %d %s", size, response.Proto, response.StatusCode, body)
 			}
 		}
 		client.CloseIdleConnections()
@@ -142,7 +143,7 @@ func TestHeadersOverTheLimit(t *testing.T) {
 	}
 }
 
-func TestLimitsOfHeaders(t *testing.T) {
+func TestHeaderLimitSettings(t *testing.T) {
 	t.Parallel()
 	load := func(setting string) (app.Listen, []string, error) {
 		var l app.Listen
@@ -150,7 +151,7 @@ func TestLimitsOfHeaders(t *testing.T) {
 		return l, warnings, err
 	}
 	if l, warnings, err := load("Kestrel__Limits__MaxRequestHeadersTotalSize=131072"); err != nil || l.MaxHeaderBytes != 64<<10 || len(warnings) != 1 {
-		t.Errorf("a limit of the original over ours: %d, %q, %v", l.MaxHeaderBytes, warnings, err)
+		t.Errorf("an alias above the maximum: %d, %q, %v", l.MaxHeaderBytes, warnings, err)
 	}
 	if l, _, err := load("EDGE_MAX_HEADER_BYTES=64Ki"); err != nil || l.MaxHeaderBytes != 64<<10 {
 		t.Errorf("64 KiB: %d, %v", l.MaxHeaderBytes, err)
@@ -160,15 +161,16 @@ func TestLimitsOfHeaders(t *testing.T) {
 	}
 }
 
-// Another program has the address for WebSocket clients, such as a second edge on this machine: the edge works without.
-func TestATakenAddressForWebSocketClients(t *testing.T) {
+// Another process, such as a second edge on this machine, may hold the workers' address. The edge runs
+// without that listener.
+func TestEdgeStartsWhenWorkerAddressIsInUse(t *testing.T) {
 	t.Parallel()
 	other, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	o := options(t)
+	o := testOptions(t)
 	o.Listen.WebSocket = other.Addr().String()
 	ctx, cancel := context.WithCancel(t.Context())
 	var log strings.Builder
@@ -194,18 +196,19 @@ func TestATakenAddressForWebSocketClients(t *testing.T) {
 	}
 }
 
-// With a certificate the public listener speaks TLS and HTTP/2 and nothing else; the others are as ever.
-func TestThePublicListenerWithACertificate(t *testing.T) {
+// With a certificate, the public listener serves only TLS, with HTTP/1.1 or HTTP/2. The other listeners are
+// unaffected.
+func TestPublicListenerTLS(t *testing.T) {
 	t.Parallel()
-	authority, err := tlsconf.NewAuthority(time.Hour)
+	ca, err := tlsconf.NewAuthority(time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	certificate, key, err := authority.Issue(time.Now().Add(time.Hour), "edge.example")
+	certificate, key, err := ca.Issue(time.Now().Add(time.Hour), "edge.example")
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := options(t)
+	o := testOptions(t)
 	o.Listen.TLSCertFile, o.Listen.TLSKeyFile = filepath.Join(t.TempDir(), "crt"), filepath.Join(t.TempDir(), "key")
 	if err := errors.Join(os.WriteFile(o.Listen.TLSCertFile, certificate, 0o600), os.WriteFile(o.Listen.TLSKeyFile, key, 0o600)); err != nil {
 		t.Fatal(err)
@@ -223,7 +226,7 @@ func TestThePublicListenerWithACertificate(t *testing.T) {
 	go func() { ended <- a.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-ended })
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(authority.PEM())
+	roots.AppendCertsFromPEM(ca.PEM())
 	for _, h2 := range []bool{false, true} {
 		transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "edge.example", MinVersion: tls.VersionTLS12}, ForceAttemptHTTP2: h2}
 		resp, err := (&http.Client{Transport: transport}).Get("https://" + a.PublicAddr().String() + "/health")

@@ -6,10 +6,11 @@ import (
 	"syscall"
 )
 
-// reservedDescriptors is what an edge keeps for its listeners, its event loops, its links to the queue, and files.
+// reservedDescriptors is the number of file descriptors set aside for listeners, event loops, links to the
+// queue, and files.
 const reservedDescriptors = 64
 
-// openFileLimit returns RLIMIT_NOFILE, which Go has raised to the hard limit at the start.
+// openFileLimit returns RLIMIT_NOFILE, which the Go runtime raises to the hard limit at startup.
 func openFileLimit() int {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
@@ -18,9 +19,10 @@ func openFileLimit() int {
 	return int(min(limit.Cur, math.MaxInt32))
 }
 
-// fitConnectionLimit lowers EDGE_MAX_CONNECTIONS to what the limit of open files allows, and warns if it does. It leaves
-// a third of the descriptors for connections to functions: only a running call needs one, while idle callers and
-// those that wait for a cold start do not. 0, which is no limit, stays.
+// fitConnectionLimit lowers EDGE_MAX_CONNECTIONS to what the open file limit allows, and logs a warning if it
+// does. It leaves a third of the descriptors for connections to functions: only a running call needs one,
+// while idle callers and those that wait for a cold start do not. Zero, which means no limit, is returned
+// unchanged.
 func fitConnectionLimit(wanted, openFiles int, log *slog.Logger) int {
 	possible := max(1, (openFiles-min(reservedDescriptors, openFiles/2))/3*2)
 	if wanted <= possible {

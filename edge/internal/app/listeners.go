@@ -30,13 +30,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// listeners builds the surface.
-func (a *App) listeners() {
+// buildServers creates the HTTP API, registers its handlers and metrics, and creates the servers for the
+// listeners.
+func (a *App) buildServers() {
 	o := a.options
-	rule := a.rule()
+	rule := a.quotaRule()
 	uploads := message.NewBudget(o.Async.Uploads, 0, rule)
-	answered := &counters.Requests{}
-	var loops *eventloop.Loops // nil: there are none
+	requestCounts := &counters.Requests{}
+	var loops *eventloop.Loops // nil if the event loop is disabled or unsupported
 	registry := obs.Registry("edge")
 	registry.MustRegister(&metrics.Collector{
 		Functions: a.functions, BusConnected: a.bus.Connected, BusOverruns: a.bus.Overruns,
@@ -45,57 +46,57 @@ func (a *App) listeners() {
 		Conns:    func() (int, uint64) { return a.public.Conns() },
 		Looped:   func() uint64 { return loops.Made() },
 		Shed:     func() uint64 { return a.shed.Refused() },
-		Requests: answered,
+		Requests: requestCounts,
 		Events:   a.publisher.Published,
 		Shares:   a.publisher.Shares,
 	})
-	registry.MustRegister(a.wakes, metrics.Troubles(a.checker.Troubles), metrics.Workers(a.workers.Connected))
-	exposition := obs.Handler(registry, a.log)
+	registry.MustRegister(a.wakes, metrics.Troubles(a.checker.Issues), metrics.Workers(a.workers.Connected))
+	metricsHandler := obs.Handler(registry, a.log)
 
-	if o.Traffic.Limit {
-		a.shed = shed.New(o.Traffic.rule(), func(refusing bool, percent float64) {
-			a.log.Warn("load of the processors", "refusing", refusing, "percent", math.Round(percent))
+	if o.Traffic.ShedLoad {
+		a.shed = shed.New(o.Traffic.shedRule(), func(refusing bool, percent float64) {
+			a.log.Warn("CPU load shedding changed", "refusing", refusing, "percent", math.Round(percent))
 		})
 	}
-	var requests *accesslog.Log
-	if o.Traffic.Log {
-		requests = accesslog.New(a.log, o.Traffic.LogPerSecond)
+	var accessLog *accesslog.Log
+	if o.Traffic.AccessLog {
+		accessLog = accesslog.New(a.log, o.Traffic.AccessLogPerSecond)
 	}
 	api := httpapi.New(httpapi.Options{
-		Functions: a.functions, Access: o.Rules, Cors: validate.NewCors(o.Access.CorsAllow), Keys: a.keys, OperatorKeys: a.operators, Limits: o.Listen.limits(), MaxBody: o.Sync.MaxBody, InternalOnPublic: o.Listen.InternalOnPublic,
-		Synced: a.table.Synced, AwaitSynced: a.table.WaitSynced, Log: requests, Shed: a.shed, Tracer: a.tracer, Requests: answered, Notices: a.log,
-		Troubles:      a.checker.Troubles,
-		StrictOrigins: o.Access.StrictOrigins, CorsIsDefault: !o.Access.corsGiven, Programs: o.Access.Programs,
-		Published: published.Parse(o.Listen.Published), PublicPort: o.Listen.publicPort(), PublicTLS: a.site != nil,
+		Functions: a.functions, Access: o.Rules, Cors: validate.NewCors(o.Access.CorsAllow), Keys: a.keys, OperatorKeys: a.operatorKeys, Limits: o.Listen.requestLimits(), MaxBody: o.Sync.MaxBody, InternalOnPublic: o.Listen.InternalOnPublic,
+		Synced: a.table.Synced, AwaitSynced: a.table.WaitSynced, AccessLog: accessLog, Shed: a.shed, Tracer: a.tracer, Requests: requestCounts, Logger: a.log,
+		HealthIssues:  a.checker.Issues,
+		StrictOrigins: o.Access.StrictOrigins, CorsIsDefault: !o.Access.corsGiven, ProgramAgents: o.Access.ProgramAgents,
+		Published: published.Parse(o.Listen.Published), PublicPort: o.Listen.publicPort(), PublicTLS: a.publicCert != nil,
 	})
 	calls := &call.Handler{
 		Waker: a.waker, Forwarder: a.forwarder, Upgraded: quota.NewPool("upgraded connections", int64(o.Listen.MaxUpgraded), rule),
-		Enqueue: api.Handler(route.AsyncFunction), Page: a.waiting,
+		Enqueue: api.Handler(route.AsyncFunction), WaitingPage: a.waitingPage,
 	}
 	api.Handle(route.Function, calls.Serve)
 	api.HandleWake(a.waker.Wake, calls.Await)
 	api.HandleStatusStream(httpapi.StatusStream{
-		Lengths: dashboard.NewLengths(a.client.Demand).Read, Ending: a.ending,
+		Lengths: dashboard.NewLengths(a.client.Demand).Read, Shutdown: a.shutdown,
 		Viewers: quota.NewPool("status streams", int64(o.Listen.MaxPolls), rule),
 	})
 	api.HandleHome(obs.Describe("edge"))
-	if o.Listen.Front {
-		api.HandleFront(httpapi.Front{Follow: a.feed.Follow, Internal: func() net.Addr { return a.internal.Addr() }})
+	if o.Listen.Dashboard {
+		api.HandleDashboard(httpapi.Dashboard{Follow: a.feed.Follow, InternalAddr: func() net.Addr { return a.internal.Addr() }})
 	}
-	budget := message.NewBudget(o.Async.Taking, o.Async.TakingBytes, rule)
-	accepter := async.Accepter{Do: a.do, Runs: a.deliverer}
-	uploader := async.NewUploader(a.do, func(ctx context.Context) (uint64, error) { return a.deliverer.Session(ctx) })
+	budget := message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule)
+	accepter := async.Accepter{Do: a.submitOp, Runs: a.deliverer}
+	uploader := async.NewUploader(a.submitOp, func(ctx context.Context) (uint64, error) { return a.deliverer.Session(ctx) })
 	polls := quota.NewPool("requests that wait for calls", int64(o.Listen.MaxPolls), rule)
 	api.HandleAsync(httpapi.Async{
 		Accept: accepter.Accept,
 		AcceptLarge: func(ctx context.Context, function string, request *wire.StoredRequest, body *message.Rest, o message.CallOptions) (string, error) {
 			return uploader.Accept(ctx, function, request, body, o)
 		},
-		Do: a.do, GetCall: a.client.GetCall, GetResult: a.client.GetResult,
+		Do: a.submitOp, GetCall: a.client.GetCall, GetResult: a.client.GetResult,
 		Polls: polls, Budget: budget, Uploads: uploads, MaxBody: o.Async.MaxBody,
-		KeylessDelay: o.Access.KeylessDelay, Log: a.log,
+		MaxKeylessDelay: o.Access.MaxKeylessDelay, Log: a.log,
 	})
-	publicData := o.Data.public(a.log)
+	publicData := o.Data.isPublic(a.log)
 	if publicData {
 		a.log.Warn("data is public: every caller of the public listener may read and write /data, with a key if EDGE_API_KEYS_FILE is set; "+
 			"set EDGE_DATA_VISIBILITY=Private to restrict it to internal callers", "keys", a.keys != nil)
@@ -106,93 +107,95 @@ func (a *App) listeners() {
 		Download: func(ctx context.Context, file *wire.StoredFile) io.ReadCloser {
 			return async.Checked(a.client.ReadFile(ctx, file), file.GetSize(), file.GetSum())
 		},
-		Values:    message.NewBudget(o.Async.Taking, o.Async.TakingBytes, rule),
-		Files:     message.NewBudget(o.Async.Taking, o.Async.TakingBytes, rule),
+		Values:    message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule),
+		Files:     message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule),
 		Uploads:   quota.NewPool("files that go up", o.Data.Transfers, rule),
 		Downloads: quota.NewPool("files that go down", o.Data.Transfers, rule),
-		Polls:     polls, Ending: a.ending, Log: a.log,
+		Polls:     polls, Shutdown: a.shutdown, Log: a.log,
 	})
 	api.HandleJobs(httpapi.Jobs{
 		Change: a.client.ChangeJobs, GetRun: a.client.GetJobRun, ListRuns: a.client.ListJobRuns, List: a.client.ListJobs,
 		ListSchedules: a.client.ListJobSchedules, Polls: polls, Log: a.log,
 	})
-	api.HandleLogs(httpapi.Logs{Read: a.client.ReadLog, GetRun: a.client.GetJobRun, Polls: polls, Ending: a.ending, Log: a.log})
+	api.HandleLogs(httpapi.Logs{Read: a.client.ReadLog, GetRun: a.client.GetJobRun, Polls: polls, Shutdown: a.shutdown, Log: a.log})
 	api.HandleEvents(httpapi.Events{
 		Publish: a.publisher.Publish, MaxMessage: a.publisher.MaxMessage,
-		Budget: message.NewBudget(o.Async.Taking, o.Async.TakingBytes, rule), MaxBody: o.Async.EventMaxBody,
+		Budget: message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule), MaxBody: o.Async.EventMaxBody,
 	})
 	api.HandleOperator(httpapi.Operator{
-		Ask: a.ask, Do: a.do, Cluster: a.client.Cluster, Facts: a.client.Facts, Digest: a.digest,
+		BusRequest: a.busRequest, Do: a.submitOp, Cluster: a.client.Cluster, Facts: a.client.Facts, Digest: a.tableDigest,
 		MaxReplicas: o.Async.MaxReplicas, Log: a.log,
 		Calls: httpapi.Calls{Get: a.client.GetCall, Result: a.client.GetResult},
-		Recall: func(ctx context.Context, ask *wire.AttemptsAsk) ([]*wire.Attempt, error) {
-			return a.recent.Gather(ctx, ask, a.askEdges)
+		CollectAttempts: func(ctx context.Context, ask *wire.AttemptsAsk) ([]*wire.Attempt, error) {
+			return a.recentAttempts.Gather(ctx, ask, a.requestFromOtherEdges)
 		},
 	})
-	api.HandleQueue(httpapi.Queue{Ask: a.client.Ask, Log: a.log, Freshen: func(ctx context.Context) {
-		statsreport.Freshen(ctx, a.bus, len(a.roster.Peers())+2) // with this edge and the leading scaler
+	api.HandleQueue(httpapi.Queue{Ask: a.client.Ask, Log: a.log, FlushStats: func(ctx context.Context) {
+		statsreport.Freshen(ctx, a.bus, len(a.roster.Peers())+2) // plus this edge and the leading scaler
 	}})
 	if o.Listen.PublicMetrics {
-		api.HandleHealth(a.ready, exposition)
+		api.HandleHealth(a.checkReady, metricsHandler)
 	} else {
-		api.HandleHealth(a.ready, nil)
+		api.HandleHealth(a.checkReady, nil)
 	}
 	public := serve.Options{
-		Name: "public", Handler: working(api.Public()), Log: a.log, MaxConns: o.Listen.MaxConnections,
+		Name: "public", Handler: markActive(api.Public()), Log: a.log, MaxConns: o.Listen.MaxConnections,
 		IdleTimeout: o.Listen.IdleTimeout,
-		// The gate tells the two apart. It also answers who sends up to twice as much: net/http names no limit, and ends HTTP/2 connections.
+		// Package validate enforces the header and URI limits separately. The server allows twice their sum,
+		// so that callers get our error: that of net/http does not name the limit, and closes HTTP/2
+		// connections.
 		MaxHeaderBytes: 2 * (o.Listen.MaxHeaderBytes + o.Listen.MaxURIBytes),
-		PeerSilence:    o.Sync.callerIdle(),
+		PeerSilence:    o.Sync.callerIdleTimeout(),
 	}
 	if o.Listen.MaxConnections > 0 {
-		public.MaxPerAddress, public.Unlimited = int(rule.Part(int64(o.Listen.MaxConnections))), o.Rules.SpeaksForOthers
+		public.MaxPerAddress, public.Unlimited = int(rule.Part(int64(o.Listen.MaxConnections))), o.Rules.IsSharedAddress
 	}
 	internal := public
-	internal.Name, internal.Handler = "internal", working(api.Internal())
+	internal.Name, internal.Handler = "internal", markActive(api.Internal())
 	internal.MaxConns, internal.MaxPerAddress = 0, 0
-	public.Plain = o.Listen.FastLane
+	public.Plain = o.Listen.FastPath
 	if o.Listen.EventLoop {
 		loops = eventloop.New(eventloop.Options{API: api, Calls: calls, Pool: a.upstream, Log: a.log})
 	}
 	if loops != nil {
 		public.Parking = loops
 	}
-	if a.site != nil {
-		public.TLS = a.site.Config()
+	if a.publicCert != nil {
+		public.TLS = a.publicCert.Config()
 	}
 	a.public, a.internal = serve.New(public), serve.New(internal)
-	dialIn := httpapi.Workers{Accept: a.workers.Accept, Open: o.Workers.Open, OnPublic: o.Workers.OnPublic}
-	a.sockets = serve.New(serve.Options{
-		Name: "websocket", Handler: api.HandleWorkers(dialIn), Log: a.log, HTTP1Only: true, TLS: public.TLS,
+	workerOptions := httpapi.Workers{Accept: a.workers.Accept, Open: o.Workers.Open, OnPublic: o.Workers.OnPublic}
+	a.workerServer = serve.New(serve.Options{
+		Name: "websocket", Handler: api.HandleWorkers(workerOptions), Log: a.log, HTTP1Only: true, TLS: public.TLS,
 		MaxConns: public.MaxConns, MaxPerAddress: public.MaxPerAddress, Unlimited: public.Unlimited,
 	})
 	a.admin = serve.New(serve.Options{
-		Name: "admin", Handler: serve.Admin{Ready: a.ready, Metrics: exposition, Profile: o.Listen.Profile}.Handler(), Log: a.log, HTTP1Only: true,
+		Name: "admin", Handler: serve.Admin{Ready: a.checkReady, Metrics: metricsHandler, Profile: o.Listen.Profile}.Handler(), Log: a.log, HTTP1Only: true,
 	})
 }
 
-// working ends the program's rest with each request.
-func working(next http.Handler) http.Handler {
+// markActive tells package rest on each request that the process is busy, which ends its idle mode.
+func markActive(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rest.Work()
 		next.ServeHTTP(w, r)
 	})
 }
 
-// Listen opens the listeners. The address for workers may be taken: an earlier release had none, so two edges on one
-// machine can have the same.
+// Listen opens the listeners. It is not an error if the workers' address is in use: earlier releases had no
+// such listener, so two edges on one machine may have the same setting.
 func (a *App) Listen(ctx context.Context) error {
-	var sockets error
-	if address := a.options.webSocket(); address != "" {
-		sockets = a.sockets.Listen(ctx, address)
-		if errors.Is(sockets, syscall.EADDRINUSE) {
-			a.log.Warn("another program has the address for WebSocket clients, so this edge does not answer them; "+
-				"EDGE_WEBSOCKET_ADDRESS names another one, or none", "address", address)
-			sockets = nil
+	var workerErr error
+	if address := a.options.webSocketAddress(); address != "" {
+		workerErr = a.workerServer.Listen(ctx, address)
+		if errors.Is(workerErr, syscall.EADDRINUSE) {
+			a.log.Warn("the address for workers is in use, so this edge accepts no workers there; "+
+				"set EDGE_WEBSOCKET_ADDRESS to another address, or to none", "address", address)
+			workerErr = nil
 		}
 	}
 	return errors.Join(
-		sockets,
+		workerErr,
 		a.listenForPeers(ctx),
 		a.public.Listen(ctx, a.options.Listen.Public),
 		a.internal.Listen(ctx, a.options.Listen.Internal),
@@ -200,17 +203,17 @@ func (a *App) Listen(ctx context.Context) error {
 	)
 }
 
-// PublicAddr is where the public listener listens.
+// PublicAddr returns the address of the public listener.
 func (a *App) PublicAddr() net.Addr { return a.public.Addr() }
 
-// InternalAddr is where the internal listener listens.
+// InternalAddr returns the address of the internal listener.
 func (a *App) InternalAddr() net.Addr { return a.internal.Addr() }
 
-// AdminAddr is where the admin listener listens.
+// AdminAddr returns the address of the admin listener.
 func (a *App) AdminAddr() net.Addr { return a.admin.Addr() }
 
-// ready says why no requests should come here; nil when they should.
-func (a *App) ready() error {
+// checkReady returns nil if the edge is ready for requests, and the reason otherwise.
+func (a *App) checkReady() error {
 	switch {
 	case a.stopping.Load():
 		return errors.New("stopping")

@@ -9,18 +9,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// proxyCheck finds functions whose replicas have the address of a trusted proxy. Such a replica can say that it speaks for anybody, and so
-// call what is private anywhere. That happens where EDGE_TRUSTED_PROXIES holds a network of pods instead of the proxy's own address.
+// proxyCheck warns if a replica has the address of a trusted proxy. Such a replica can impersonate any caller
+// with X-Forwarded-For, and so call any private function. This happens when EDGE_TRUSTED_PROXIES lists the
+// pod network instead of the proxy's own address.
 type proxyCheck struct {
-	rules access.Rules
-	log   *slog.Logger
-	told  atomic.Bool // one line is enough: the setting changes with a restart
+	rules  access.Rules
+	log    *slog.Logger
+	warned atomic.Bool // one warning is enough, since the setting cannot change at run time
 }
 
-// look at the replicas of a record, and warn of the first that is a trusted proxy, too. Loopback is left out: there a proxy and the functions
-// of a laptop have the same address.
-func (c *proxyCheck) look(record *wire.FunctionRecord) {
-	if len(c.rules.TrustedProxies) == 0 || c.told.Load() {
+// checkRecord warns about the first replica in record that is also a trusted proxy. It ignores loopback,
+// which a proxy and the functions share on a laptop.
+func (c *proxyCheck) checkRecord(record *wire.FunctionRecord) {
+	if len(c.rules.TrustedProxies) == 0 || c.warned.Load() {
 		return
 	}
 	for _, replica := range record.GetReplicas() {
@@ -28,7 +29,7 @@ func (c *proxyCheck) look(record *wire.FunctionRecord) {
 		if err != nil || address.IsLoopback() || !c.rules.TrustsProxy(address) {
 			continue
 		}
-		if c.told.CompareAndSwap(false, true) {
+		if c.warned.CompareAndSwap(false, true) {
 			c.log.Warn("a function can pretend to be any caller, because its address is in EDGE_TRUSTED_PROXIES; name the addresses of proxies only",
 				"fn", record.GetName(), "replica", replica.GetName(), "address", address.String())
 		}

@@ -11,22 +11,23 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A network of pods in EDGE_TRUSTED_PROXIES makes every function able to speak for anybody: that is worth one line.
-func TestAFunctionThatIsATrustedProxyIsToldOnce(t *testing.T) {
+// A pod network in EDGE_TRUSTED_PROXIES lets every function impersonate any caller, which deserves one
+// warning.
+func TestReplicaInTrustedProxiesIsLoggedOnce(t *testing.T) {
 	t.Parallel()
-	at := func(name, host string) *wire.FunctionRecord {
+	newRecord := func(name, host string) *wire.FunctionRecord {
 		return &wire.FunctionRecord{Name: name, Replicas: []*wire.Replica{{Name: name + "-1", Host: host}}}
 	}
 	for _, c := range []struct {
 		name    string
 		proxies []string
 		records []*wire.FunctionRecord
-		want    string // of the function in the line; empty: there is none
+		want    string // expected in the log line; empty if nothing is logged
 	}{
-		{"every pod is trusted", []string{"10.0.0.0/8"}, []*wire.FunctionRecord{at("asleep", ""), at("shop", "10.244.1.7"), at("shop", "10.244.1.8")}, "fn=shop"},
-		{"the proxy alone is trusted", []string{"10.244.1.6/32"}, []*wire.FunctionRecord{at("shop", "10.244.1.7")}, ""},
-		{"a proxy of a laptop", []string{"127.0.0.1/32"}, []*wire.FunctionRecord{at("shop", "127.0.0.1")}, ""},
-		{"no proxy", nil, []*wire.FunctionRecord{at("shop", "10.244.1.7")}, ""},
+		{"every pod is trusted", []string{"10.0.0.0/8"}, []*wire.FunctionRecord{newRecord("asleep", ""), newRecord("shop", "10.244.1.7"), newRecord("shop", "10.244.1.8")}, "fn=shop"},
+		{"the proxy alone is trusted", []string{"10.244.1.6/32"}, []*wire.FunctionRecord{newRecord("shop", "10.244.1.7")}, ""},
+		{"a proxy of a laptop", []string{"127.0.0.1/32"}, []*wire.FunctionRecord{newRecord("shop", "127.0.0.1")}, ""},
+		{"no proxy", nil, []*wire.FunctionRecord{newRecord("shop", "10.244.1.7")}, ""},
 	} {
 		var out bytes.Buffer
 		var rules access.Rules
@@ -35,7 +36,7 @@ func TestAFunctionThatIsATrustedProxyIsToldOnce(t *testing.T) {
 		}
 		check := proxyCheck{rules: rules, log: slog.New(slog.NewTextHandler(&out, nil))}
 		for _, record := range c.records {
-			check.look(record)
+			check.checkRecord(record)
 		}
 		lines := strings.Count(out.String(), "\n")
 		if c.want == "" && lines != 0 || c.want != "" && (lines != 1 || !strings.Contains(out.String(), c.want)) {

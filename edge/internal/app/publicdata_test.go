@@ -16,7 +16,7 @@ import (
 func TestPublicDataIsLoggedAtStart(t *testing.T) {
 	t.Parallel()
 	for visibility, want := range map[string]bool{"Public": true, "Private": false} {
-		o := options(t)
+		o := testOptions(t)
 		o.Data.Visibility = visibility
 		var out bytes.Buffer
 		a, err := app.New(t.Context(), o, slog.New(slog.NewTextHandler(&out, nil)))
@@ -37,7 +37,7 @@ func TestExplicitWildcardOpensPublicDataToPages(t *testing.T) {
 	}
 	urls := map[string]string{} // all edges start first, so that their waits for a function table overlap
 	for variable := range allowed {
-		o := options(t)
+		o := testOptions(t)
 		o.Data.Visibility = "Public"
 		if _, err := settings.Load("EDGE_", &o.Access, []string{variable}); err != nil {
 			t.Fatal(err)

@@ -16,10 +16,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// settingsPrefix stands before the names of settings, here in what is said of them.
+// settingsPrefix is the prefix of the edge's environment variables, for use in error messages.
 const settingsPrefix = "EDGE_"
 
-// Listen says where an edge listens, and what its callers may hold.
+// Listen holds the settings of the listeners and their connection limits.
 type Listen struct {
 	Public           string        `env:"PUBLIC_ADDRESS" envDefault:":5000" doc:"Address of the public HTTP listener (HTTP/1.1, and HTTP/2 by prior knowledge)."`
 	Internal         string        `env:"INTERNAL_ADDRESS" envDefault:":5001" doc:"Address of the internal HTTP listener: the public routes, explain, scale, cluster, dead letters. Every caller is still checked."`
@@ -32,44 +32,44 @@ type Listen struct {
 	CallerPercent    int           `env:"CALLER_PERCENT" envDefault:"50" doc:"One external caller's share of connections, upgraded connections, waiting requests and bodies being read. A caller is a key's holder, else an address (IPv6: a /64) behind trusted proxies. 100: everything."`
 	MaxUpgraded      int           `env:"MAX_UPGRADED" envDefault:"5000" doc:"Upgraded connections (WebSocket and the like) that may be open; more is 503."`
 	MaxPolls         int           `env:"MAX_POLLS" envDefault:"2000" doc:"Requests that may wait (?wait=) for an async call or data; further requests are answered at once. As many callers may follow /status-functions-stream."`
-	FastLane         bool          `env:"FAST_LANE" envDefault:"true" doc:"Answer plain requests of the public listener without Go's HTTP server, unless the listener speaks TLS. Only the speed differs."`
+	FastPath         bool          `env:"FAST_LANE" envDefault:"true" doc:"Answer plain requests of the public listener without Go's HTTP server, unless the listener speaks TLS. Only the speed differs."`
 	EventLoop        bool          `env:"EVENT_LOOP" envDefault:"true" doc:"On Linux, make warm sync calls of the fast lane on an event loop, without a goroutine for each connection. Only the speed differs. Switch the loop off to rule out a fault there."`
 	IdleTimeout      time.Duration `env:"IDLE_TIMEOUT" envDefault:"300s" alias:"Kestrel__Limits__KeepAliveTimeout" doc:"How long a caller's idle connection stays open. A balancer in front must close earlier (AWS: 60s), or requests are lost."`
 	MaxHeaderBytes   int           `env:"MAX_HEADER_BYTES" envDefault:"32768" alias:"Kestrel__Limits__MaxRequestHeadersTotalSize" within:"1024,65536" doc:"Header names and values of one request, in bytes, at most 65536 (64 KiB, as Kerberos tokens may need); more is 431."`
 	MaxURIBytes      int           `env:"MAX_URI_BYTES" envDefault:"16384" alias:"Kestrel__Limits__MaxRequestLineSize" within:"1024,49152" doc:"Path and query of one request, in bytes, at most 49152; more is 414."`
 	InternalOnPublic bool          `env:"INTERNAL_ON_PUBLIC" envDefault:"false" doc:"Answer the operators' routes on the public listener, too, to operators on loopback (where EDGE_INTERNAL_CIDRS has it) and to holders of an operator's key."`
-	Front            bool          `env:"FRONT" envDefault:"true" alias:"SlimFaas__EnableFront" doc:"Show the live page (docs/dashboard.md) at / of the internal listener."`
+	Dashboard        bool          `env:"FRONT" envDefault:"true" alias:"SlimFaas__EnableFront" doc:"Show the live page (docs/dashboard.md) at / of the internal listener."`
 	Profile          bool          `env:"PROFILE" doc:"Serve /debug/pprof/ on the admin address."`
 	PublicMetrics    bool          `env:"PUBLIC_METRICS" envDefault:"true" doc:"Answer /metrics on the public listener too, as the original does."`
 }
 
-// Neighbor says how an edge reaches the queue.
-type Neighbor struct {
+// Links holds the settings for connecting to the queue nodes and the bus.
+type Links struct {
 	QueueAPI   []string `env:"QUEUE_API,required,notEmpty" doc:"APIs of the queue nodes, comma list of http://host:port; with certificates in the secrets directory they are reached by TLS, whatever the scheme."`
 	BusURLs    []string `env:"BUS_URLS,required,notEmpty" doc:"Buses of the queue nodes, comma list of nats://host:port; TLS as above."`
 	SecretsDir string   `env:"SECRETS_DIR" doc:"Directory with bus-edge.seed and token-edge; ca.crt, tls.crt and tls.key when internal links use TLS (docs/security.md). Empty: neither is presented (only for neighbours that ask for none)."`
 	Insecure   bool     `env:"INSECURE" envDefault:"false" doc:"Allow links without TLS to queue nodes on other machines."`
 }
 
-// Access says who callers are, and what they may do.
+// Access holds the settings for authenticating and authorizing callers.
 type Access struct {
 	TrustedProxies   []netip.Prefix `env:"TRUSTED_PROXIES" alias:"SlimFaas__TrustedProxies" doc:"Addresses and networks (CIDR) of proxies whose X-Forwarded-* headers are believed, comma list. Empty: nobody's."`
 	InternalCIDRs    []netip.Prefix `env:"INTERNAL_CIDRS" doc:"Addresses and networks (CIDR, comma list) whose callers are internal, like replicas of trusted functions. Operators need EDGE_OPERATOR_CIDRS."`
 	OperatorCIDRs    []string       `env:"OPERATOR_CIDRS" doc:"Addresses and networks (CIDR, comma list) whose callers are operators on the internal listener, beside its loopback. The word gateway stands for the default gateway, the address under which a container sees its host. Empty: none."`
 	OperatorKeysFile string         `env:"OPERATOR_KEYS_FILE" doc:"File with operators' keys, written like EDGE_API_KEYS_FILE. A key opens the operators' routes of the internal listener from anywhere."`
 	OwnHosts         []string       `env:"OWN_HOSTS" doc:"Host names of this edge (comma list) beside addresses, single labels, localhost and names in a cluster. Callers on loopback or in EDGE_INTERNAL_CIDRS have rights only under these names, which no function can take (SlimFaas/Host)."`
-	Programs         []string       `env:"PROGRAM_USER_AGENTS" doc:"Parts of the User-Agent (comma list, in any case) of internal programs whose User-Agent begins with Mozilla/. Without this they are taken for browsers, which are never internal."`
+	ProgramAgents    []string       `env:"PROGRAM_USER_AGENTS" doc:"Parts of the User-Agent (comma list, in any case) of internal programs whose User-Agent begins with Mozilla/. Without this they are taken for browsers, which are never internal."`
 	KeysFile         string         `env:"API_KEYS_FILE" doc:"File with callers' keys (docs/security.md), reread after a change. External callers then need a key to wake, publish, start jobs and use data. SlimFaas/RequireKey always demands a key."`
-	KeylessDelay     time.Duration  `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay of callers from outside without a key, where there are keys (EDGE_API_KEYS_FILE). 0: as long as anybody's (30 days)."`
+	MaxKeylessDelay  time.Duration  `env:"KEYLESS_MAX_DELAY" envDefault:"1h" doc:"Longest SlimFaas-Delay of callers from outside without a key, where there are keys (EDGE_API_KEYS_FILE). 0: as long as anybody's (30 days)."`
 	CorsAllow        string         `env:"CORS_ALLOW_ORIGIN" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins a browser may call from: * or a comma list. Public data is open to other origins only if this is set explicitly."`
 	StrictOrigins    bool           `env:"STRICT_ORIGINS" envDefault:"false" doc:"Refuse unknown host names, and add no CORS headers. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/security.md). Always on under slimfaas up."`
 
-	corsGiven bool // CorsAllow was set, if only to its default
+	corsGiven bool // CorsAllow was set explicitly, even if to its default
 }
 
 // Validate implements settings.Validator.
 func (c *Access) Validate() error {
-	for _, part := range c.Programs {
+	for _, part := range c.ProgramAgents {
 		if (access.Programs{part}).MatchesBrowser() {
 			return fmt.Errorf("EDGE_PROGRAM_USER_AGENTS: %q also matches browsers: expected a part that only your program sends, as in billing/", part)
 		}
@@ -84,19 +84,19 @@ func (c *Access) RecordGiven(name string) {
 	}
 }
 
-// Traffic says what is written of requests, and when they are refused for want of processors.
+// Traffic holds the settings of the access log and of CPU-based load shedding.
 type Traffic struct {
-	Log          bool     `env:"ACCESS_LOG" envDefault:"false" doc:"Log each request, except for health, readiness and metrics."`
-	LogPerSecond int      `env:"ACCESS_LOG_PER_SECOND" envDefault:"1000" doc:"Access log lines a second; further requests are only counted."`
-	Limit        bool     `env:"RATE_LIMIT" envDefault:"false" alias:"SlimFaas__RateLimiting__Enabled" doc:"Refuse requests of the public listener (429) while this edge uses too much of its processors."`
-	CPUHigh      float64  `env:"RATE_LIMIT_CPU_HIGH" envDefault:"80" alias:"SlimFaas__RateLimiting__CpuHighThreshold" doc:"Percentage of the processors from which on requests are refused."`
-	CPULow       float64  `env:"RATE_LIMIT_CPU_LOW" envDefault:"60" alias:"SlimFaas__RateLimiting__CpuLowThreshold" doc:"Percentage below which requests are taken again."`
-	IntervalMs   int64    `env:"RATE_LIMIT_INTERVAL_MS" envDefault:"1000" alias:"SlimFaas__RateLimiting__SampleIntervalMs" doc:"Interval that is measured, in milliseconds, at least 100."`
-	RetryAfter   int64    `env:"RATE_LIMIT_RETRY_AFTER" envDefault:"5" alias:"SlimFaas__RateLimiting__RetryAfterSeconds" doc:"Retry-After of the refused, in seconds. 0: none."`
-	Excluded     []string `env:"RATE_LIMIT_EXCLUDED_PATHS" envDefault:"/health,/metrics,/ready" alias:"SlimFaas__RateLimiting__ExcludedPaths" doc:"Paths that are never refused, comma list, exact, in any case."`
+	AccessLog          bool     `env:"ACCESS_LOG" envDefault:"false" doc:"Log each request, except for health, readiness and metrics."`
+	AccessLogPerSecond int      `env:"ACCESS_LOG_PER_SECOND" envDefault:"1000" doc:"Access log lines a second; further requests are only counted."`
+	ShedLoad           bool     `env:"RATE_LIMIT" envDefault:"false" alias:"SlimFaas__RateLimiting__Enabled" doc:"Refuse requests of the public listener (429) while this edge uses too much of its processors."`
+	CPUHigh            float64  `env:"RATE_LIMIT_CPU_HIGH" envDefault:"80" alias:"SlimFaas__RateLimiting__CpuHighThreshold" doc:"Percentage of the processors from which on requests are refused."`
+	CPULow             float64  `env:"RATE_LIMIT_CPU_LOW" envDefault:"60" alias:"SlimFaas__RateLimiting__CpuLowThreshold" doc:"Percentage below which requests are taken again."`
+	IntervalMs         int64    `env:"RATE_LIMIT_INTERVAL_MS" envDefault:"1000" alias:"SlimFaas__RateLimiting__SampleIntervalMs" doc:"Interval that is measured, in milliseconds, at least 100."`
+	RetryAfter         int64    `env:"RATE_LIMIT_RETRY_AFTER" envDefault:"5" alias:"SlimFaas__RateLimiting__RetryAfterSeconds" doc:"Retry-After of the refused, in seconds. 0: none."`
+	Excluded           []string `env:"RATE_LIMIT_EXCLUDED_PATHS" envDefault:"/health,/metrics,/ready" alias:"SlimFaas__RateLimiting__ExcludedPaths" doc:"Paths that are never refused, comma list, exact, in any case."`
 }
 
-func (c *Traffic) rule() shed.Rule {
+func (c *Traffic) shedRule() shed.Rule {
 	return shed.Rule{
 		High: c.CPUHigh, Low: c.CPULow, Every: time.Duration(c.IntervalMs) * time.Millisecond,
 		RetryAfter: time.Duration(c.RetryAfter) * time.Second, Excluded: c.Excluded,
@@ -106,64 +106,66 @@ func (c *Traffic) rule() shed.Rule {
 // Validate implements settings.Validator.
 func (c *Traffic) Validate() error {
 	var errs []error
-	if err := c.rule().Validate(); err != nil {
+	if err := c.shedRule().Validate(); err != nil {
 		errs = append(errs, fmt.Errorf("EDGE_RATE_LIMIT_…: %w", err))
 	}
-	return errors.Join(append(errs, positive(map[string]int64{"ACCESS_LOG_PER_SECOND": int64(c.LogPerSecond)}))...)
+	return errors.Join(append(errs, requirePositive(map[string]int64{"ACCESS_LOG_PER_SECOND": int64(c.AccessLogPerSecond)}))...)
 }
 
-// Sync bounds sync calls.
+// Sync holds the settings for sync calls.
 type Sync struct {
-	MaxBody           int64 `env:"MAX_BODY_BYTES" envDefault:"524288000" alias:"Kestrel__Limits__MaxRequestBodySize" doc:"Largest body of a sync call, and largest file, in bytes; more is 413. SlimFaas/MaxBodySize overrides the limit for calls."`
-	ParkedPerFunction int   `env:"PARKED_PER_FUNCTION" envDefault:"1000" doc:"Requests of one function that may wait for a replica; more is 503."`
-	ParkedTotal       int   `env:"PARKED_TOTAL" envDefault:"10000" doc:"Requests of all functions that may wait for a replica; more is 503."`
-	// CallerIdle bounds the pauses of callers.
+	MaxBody               int64 `env:"MAX_BODY_BYTES" envDefault:"524288000" alias:"Kestrel__Limits__MaxRequestBodySize" doc:"Largest body of a sync call, and largest file, in bytes; more is 413. SlimFaas/MaxBodySize overrides the limit for calls."`
+	MaxPendingPerFunction int   `env:"PARKED_PER_FUNCTION" envDefault:"1000" doc:"Requests of one function that may wait for a replica; more is 503."`
+	MaxPendingTotal       int   `env:"PARKED_TOTAL" envDefault:"10000" doc:"Requests of all functions that may wait for a replica; more is 503."`
+	// CallerIdle is how long a caller may stall while sending or reading a body.
 	CallerIdle  time.Duration `env:"CALLER_IDLE_TIMEOUT" envDefault:"60s" doc:"How long a caller may pause in a sync call's body or answer before being cut. SlimFaas/CallerIdleTimeout overrides the limit. 0: no limit."`
 	WaitingPage string        `env:"WAITING_PAGE_FILE" doc:"File with your own waiting page (SlimFaas/WaitingPage). Empty: our page."`
 }
 
-// Async bounds async calls and events.
+// Async holds the settings for async calls and events.
 type Async struct {
-	Deliver          bool   `env:"DELIVER" envDefault:"true" doc:"Deliver async calls. With false, this edge only accepts calls, and keeps its session."`
-	MaxHeld          uint32 `env:"DELIVERIES" envDefault:"512" doc:"Async tries under way at one time, all functions together."`
-	MaxHeldBytes     int64  `env:"DELIVERY_BYTES" envDefault:"134217728" doc:"About how much their payloads may take together, in bytes."`
-	MaxBody          int64  `env:"MAX_ASYNC_BODY" envDefault:"67108864" alias:"EDGE_ASYNC_MAX_BODY_BYTES" doc:"Largest body of an async call, in bytes; more is 413. Bodies over 1 MiB are streamed to the queue."`
-	Uploads          int64  `env:"ASYNC_UPLOADS" envDefault:"32" doc:"Bodies over 1 MiB being taken at one time, each with up to 2 MiB of memory; more is 503."`
-	EventMaxBody     int64  `env:"EVENT_MAX_BODY_BYTES" envDefault:"1048576" doc:"Largest body of an event, in bytes; more is 413."`
-	Taking           int64  `env:"ASYNC_TAKING" envDefault:"2048" doc:"Async calls and events being taken at one time; more is 503."`
-	TakingBytes      int64  `env:"ASYNC_TAKING_BYTES" envDefault:"134217728" doc:"How much their bodies may take together, in bytes; more is 503."`
-	EventConcurrency int    `env:"EVENT_CONCURRENCY" envDefault:"64" doc:"Calls of one event that are open at one time."`
-	MaxReplicas      int    `env:"SCALE_MAX" envDefault:"64" doc:"What PUT /scale may ask for where a function sets no ReplicaMax. 0: any number (Kubernetes)."`
+	Deliver            bool   `env:"DELIVER" envDefault:"true" doc:"Deliver async calls. With false, this edge only accepts calls, and keeps its session."`
+	MaxDeliveries      uint32 `env:"DELIVERIES" envDefault:"512" doc:"Async tries under way at one time, all functions together."`
+	MaxDeliveryBytes   int64  `env:"DELIVERY_BYTES" envDefault:"134217728" doc:"About how much their payloads may take together, in bytes."`
+	MaxBody            int64  `env:"MAX_ASYNC_BODY" envDefault:"67108864" alias:"EDGE_ASYNC_MAX_BODY_BYTES" doc:"Largest body of an async call, in bytes; more is 413. Bodies over 1 MiB are streamed to the queue."`
+	Uploads            int64  `env:"ASYNC_UPLOADS" envDefault:"32" doc:"Bodies over 1 MiB being taken at one time, each with up to 2 MiB of memory; more is 503."`
+	EventMaxBody       int64  `env:"EVENT_MAX_BODY_BYTES" envDefault:"1048576" doc:"Largest body of an event, in bytes; more is 413."`
+	MaxSubmissions     int64  `env:"ASYNC_TAKING" envDefault:"2048" doc:"Async calls and events being taken at one time; more is 503."`
+	MaxSubmissionBytes int64  `env:"ASYNC_TAKING_BYTES" envDefault:"134217728" doc:"How much their bodies may take together, in bytes; more is 503."`
+	EventConcurrency   int    `env:"EVENT_CONCURRENCY" envDefault:"64" doc:"Calls of one event that are open at one time."`
+	MaxReplicas        int    `env:"SCALE_MAX" envDefault:"64" doc:"What PUT /scale may ask for where a function sets no ReplicaMax. 0: any number (Kubernetes)."`
 }
 
-// Data says who may use values and files, and bounds the files on their way.
+// Data holds the settings for the /data routes.
 type Data struct {
 	Visibility string `env:"DATA_VISIBILITY" envDefault:"Private" alias:"Data__DefaultVisibility" doc:"Who may use /data. Private: internal callers. Public: everybody, with a key where there are keys."`
 	Transfers  int64  `env:"FILE_TRANSFERS" envDefault:"64" doc:"Files over 256 KiB that may go up at one time, and as many down; more is 429."`
 }
 
 // Validate implements settings.Validator.
-func (c *Data) Validate() error { return positive(map[string]int64{"FILE_TRANSFERS": c.Transfers}) }
-
-// public says whether everybody may use data. A word that cannot be read closes the data, as in annotations.
-func (c *Data) public(log *slog.Logger) bool {
-	word := typed.Word(c.Visibility, "Public", "0", "Private", "1") // the original takes the numbers, too
-	if word < 0 {
-		log.Warn("EDGE_DATA_VISIBILITY is neither Public nor Private, so data is private", "value", c.Visibility)
-	}
-	return word == 0 || word == 1
+func (c *Data) Validate() error {
+	return requirePositive(map[string]int64{"FILE_TRANSFERS": c.Transfers})
 }
 
-// Drain says how an edge stops.
+// isPublic reports whether external callers may use /data. An invalid value means private, as in annotations.
+func (c *Data) isPublic(log *slog.Logger) bool {
+	index := typed.Word(c.Visibility, "Public", "0", "Private", "1") // SlimFaas for .NET accepts the numbers too
+	if index < 0 {
+		log.Warn("EDGE_DATA_VISIBILITY is neither Public nor Private, so data is private", "value", c.Visibility)
+	}
+	return index == 0 || index == 1
+}
+
+// Drain holds the settings for graceful shutdown.
 type Drain struct {
-	Delay time.Duration `env:"DRAIN_DELAY" envDefault:"0s" doc:"At a stop, how long to go on taking requests after /ready turned red, so that balancers notice. Kubernetes: 5s."`
-	Limit time.Duration `env:"DRAIN" envDefault:"30s" doc:"At a stop, how long requests under way may go on; then, again, deliveries. What is left is cut."`
+	Delay   time.Duration `env:"DRAIN_DELAY" envDefault:"0s" doc:"At a stop, how long to go on taking requests after /ready turned red, so that balancers notice. Kubernetes: 5s."`
+	Timeout time.Duration `env:"DRAIN" envDefault:"30s" doc:"At a stop, how long requests under way may go on; then, again, deliveries. What is left is cut."`
 }
 
 // Validate implements settings.Validator.
 func (c *Sync) Validate() error {
-	err := positive(map[string]int64{
-		"MAX_BODY_BYTES": c.MaxBody, "PARKED_PER_FUNCTION": int64(c.ParkedPerFunction), "PARKED_TOTAL": int64(c.ParkedTotal),
+	err := requirePositive(map[string]int64{
+		"MAX_BODY_BYTES": c.MaxBody, "PARKED_PER_FUNCTION": int64(c.MaxPendingPerFunction), "PARKED_TOTAL": int64(c.MaxPendingTotal),
 	})
 	if c.CallerIdle != 0 && c.CallerIdle < time.Second {
 		err = errors.Join(err, fmt.Errorf("EDGE_CALLER_IDLE_TIMEOUT=%s: expected 0, or a second or more", c.CallerIdle))
@@ -171,8 +173,8 @@ func (c *Sync) Validate() error {
 	return err
 }
 
-// callerIdle is CallerIdle, or function.Never.
-func (c *Sync) callerIdle() time.Duration {
+// callerIdleTimeout returns CallerIdle, or function.Never if it is zero.
+func (c *Sync) callerIdleTimeout() time.Duration {
 	if c.CallerIdle == 0 {
 		return function.Never
 	}
@@ -181,10 +183,10 @@ func (c *Sync) callerIdle() time.Duration {
 
 // Validate implements settings.Validator.
 func (c *Async) Validate() error {
-	return positive(map[string]int64{
-		"DELIVERIES": int64(c.MaxHeld), "DELIVERY_BYTES": c.MaxHeldBytes, "MAX_ASYNC_BODY": c.MaxBody,
+	return requirePositive(map[string]int64{
+		"DELIVERIES": int64(c.MaxDeliveries), "DELIVERY_BYTES": c.MaxDeliveryBytes, "MAX_ASYNC_BODY": c.MaxBody,
 		"ASYNC_UPLOADS": c.Uploads, "EVENT_MAX_BODY_BYTES": c.EventMaxBody,
-		"ASYNC_TAKING": c.Taking, "ASYNC_TAKING_BYTES": c.TakingBytes, "EVENT_CONCURRENCY": int64(c.EventConcurrency),
+		"ASYNC_TAKING": c.MaxSubmissions, "ASYNC_TAKING_BYTES": c.MaxSubmissionBytes, "EVENT_CONCURRENCY": int64(c.EventConcurrency),
 	})
 }
 
@@ -197,7 +199,7 @@ func (c *Listen) Validate() error {
 	if c.CallerPercent < 1 || c.CallerPercent > 100 {
 		errs = append(errs, fmt.Errorf("EDGE_CALLER_PERCENT=%d: expected a percentage from 1 to 100", c.CallerPercent))
 	}
-	errs = append(errs, positive(map[string]int64{"MAX_UPGRADED": int64(c.MaxUpgraded), "MAX_POLLS": int64(c.MaxPolls)}))
+	errs = append(errs, requirePositive(map[string]int64{"MAX_UPGRADED": int64(c.MaxUpgraded), "MAX_POLLS": int64(c.MaxPolls)}))
 	if c.IdleTimeout <= 0 {
 		errs = append(errs, fmt.Errorf("EDGE_IDLE_TIMEOUT=%v: expected a time greater than 0", c.IdleTimeout))
 	}
@@ -206,13 +208,13 @@ func (c *Listen) Validate() error {
 
 // Validate implements settings.Validator.
 func (c *Drain) Validate() error {
-	if c.Delay < 0 || c.Limit < 0 {
+	if c.Delay < 0 || c.Timeout < 0 {
 		return errors.New("EDGE_DRAIN_DELAY and EDGE_DRAIN cannot be negative")
 	}
 	return nil
 }
 
-func positive(values map[string]int64) error {
+func requirePositive(values map[string]int64) error {
 	var errs []error
 	for name, v := range values {
 		if v <= 0 {
@@ -222,22 +224,22 @@ func positive(values map[string]int64) error {
 	return errors.Join(errs...)
 }
 
-// publicPort is the port that the public listener is to have; 0: any.
+// publicPort returns the configured port of the public listener, or 0 if any port will do.
 func (c *Listen) publicPort() int {
-	_, text, _ := net.SplitHostPort(c.Public) // the listener says what is wrong with its address
+	_, text, _ := net.SplitHostPort(c.Public) // Listen reports an invalid address
 	port, _ := strconv.Atoi(text)
 	return port
 }
 
-// limits of a request's head.
-func (c *Listen) limits() validate.Limits {
+func (c *Listen) requestLimits() validate.Limits {
 	return validate.Limits{Header: c.MaxHeaderBytes, URI: c.MaxURIBytes}
 }
 
-// held is how many attempts this edge has under way at most; 0: it delivers nothing.
-func (c *Async) held() uint32 {
+// deliveryLimit returns the maximum number of concurrent async deliveries, which is 0 if delivery is
+// disabled.
+func (c *Async) deliveryLimit() uint32 {
 	if !c.Deliver {
 		return 0
 	}
-	return c.MaxHeld
+	return c.MaxDeliveries
 }

@@ -12,10 +12,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// withWorkers runs an edge with these settings for workers, and with this EDGE_WEBSOCKET_ADDRESS.
-func withWorkers(t *testing.T, address string, environ ...string) {
+// startEdgeForWorkers runs an edge with address as EDGE_WEBSOCKET_ADDRESS, and the worker settings in
+// environ.
+func startEdgeForWorkers(t *testing.T, address string, environ ...string) {
 	t.Helper()
-	o := options(t)
+	o := testOptions(t)
 	o.Listen.WebSocket = address
 	environ = append(environ, "EDGE_WORKERS_OPEN=true", "EDGE_PEER_ADDRESS=none")
 	if _, err := settings.Load("EDGE_", &o.Workers, environ); err != nil {
@@ -39,8 +40,9 @@ func withWorkers(t *testing.T, address string, environ ...string) {
 	})
 }
 
-// dialIn opens a WebSocket, which stays open until the test ends. The status is 0 where nothing listens.
-func dialIn(t *testing.T, address string) (status int) {
+// dialWebSocket opens a WebSocket that stays open until the test ends. It returns the response status, or 0
+// if nothing is listening.
+func dialWebSocket(t *testing.T, address string) (status int) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address+"/ws", nil)
 	if err != nil {
@@ -50,33 +52,33 @@ func dialIn(t *testing.T, address string) (status int) {
 		"Connection": {"Upgrade"}, "Upgrade": {"websocket"},
 		"Sec-Websocket-Version": {"13"}, "Sec-Websocket-Key": {"AAAAAAAAAAAAAAAAAAAAAA=="},
 	}
-	answer, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(r)
+	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(r)
 	if err != nil {
 		return 0
 	}
-	t.Cleanup(func() { _ = answer.Body.Close() })
-	return answer.StatusCode
+	t.Cleanup(func() { _ = response.Body.Close() })
+	return response.StatusCode
 }
 
-func TestTheOriginalsSettingMovesOrClosesThePortForWorkers(t *testing.T) {
+func TestWebSocketPortAliasMovesOrDisablesListener(t *testing.T) {
 	t.Parallel()
 	free := testkit.FreeAddresses(t, 3)
 	_, port, _ := net.SplitHostPort(free[1])
-	withWorkers(t, free[0], "SlimFaas__WebSocketPort="+port)
-	withWorkers(t, free[2], "SlimFaas__WebSocketPort=0")
+	startEdgeForWorkers(t, free[0], "SlimFaas__WebSocketPort="+port)
+	startEdgeForWorkers(t, free[2], "SlimFaas__WebSocketPort=0")
 	for i, want := range []int{0, http.StatusSwitchingProtocols, 0} {
-		if got := dialIn(t, free[i]); got != want {
+		if got := dialWebSocket(t, free[i]); got != want {
 			t.Errorf("address %d answers %d, want %d", i, got, want)
 		}
 	}
 }
 
-func TestAWorkerBeyondTheLimitIsRefusedBeforeTheUpgrade(t *testing.T) {
+func TestWorkerOverLimitIsRefusedBeforeUpgrade(t *testing.T) {
 	t.Parallel()
 	address := testkit.FreeAddresses(t, 1)[0]
-	withWorkers(t, address, "EDGE_MAX_WORKERS=1")
+	startEdgeForWorkers(t, address, "EDGE_MAX_WORKERS=1")
 	for i, want := range []int{http.StatusSwitchingProtocols, http.StatusServiceUnavailable} {
-		if got := dialIn(t, address); got != want {
+		if got := dialWebSocket(t, address); got != want {
 			t.Errorf("worker %d gets %d, want %d", i, got, want)
 		}
 	}

@@ -18,126 +18,127 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// affinityCookie tells which replica a caller stays with (SlimFaas/SessionAffinity: cookie).
+// affinityCookie holds the token of the caller's replica (SlimFaas/SessionAffinity: cookie).
 const affinityCookie = "slimfaas-replica"
 
-// markLength is the length of a mark. markEnd separates the mark from the application's own value.
+// With header affinity, the edge prefixes the application's header value with a token and tokenSeparator.
 const (
-	markLength = 16
-	markEnd    = "~"
+	tokenLength    = 16
+	tokenSeparator = "~"
 )
 
-// mark identifies one life of a replica without revealing a name. Every edge computes the same
-// mark, so edges share and remember nothing.
-func mark(f *replica.Function, r *replica.Replica) string {
+// replicaToken identifies one incarnation of a replica without revealing its name. Every edge computes the
+// same token, so edges need no shared state.
+func replicaToken(f *replica.Function, r *replica.Replica) string {
 	sum := fnv.New64a()
 	_, _ = sum.Write([]byte(f.Name() + "\x00" + r.Life())) // a hash never fails
 	return hex.EncodeToString(sum.Sum(nil))
 }
 
-// affinity ties a call to a replica. A nil affinity ties nothing.
+// affinity implements SlimFaas/SessionAffinity for one call. A nil affinity means that any replica will do.
 type affinity struct {
-	kind, header string
-	mark         string // as sent by the caller; empty: none
+	kind, headerName string
+	token            string // as sent by the caller; may be empty
 }
 
-// affinityOf reads the caller's mark. A mark in front of a header value is removed, because the
-// mark is not meant for the application.
-func affinityOf(r *http.Request, spec *function.Specification) *affinity {
+// parseAffinity reads the caller's token, and returns nil if the function has no session affinity. It strips
+// a token from the header value, because the token is not meant for the application.
+func parseAffinity(r *http.Request, spec *function.Specification) *affinity {
 	if spec.SessionAffinity == "" {
 		return nil
 	}
 	kind, header, _ := strings.Cut(spec.SessionAffinity, ":")
-	a := &affinity{kind: kind, header: textproto.CanonicalMIMEHeaderKey(header)}
+	a := &affinity{kind: kind, headerName: textproto.CanonicalMIMEHeaderKey(header)}
 	switch kind {
 	case "cookie":
 		if cookie, err := r.Cookie(affinityCookie); err == nil {
-			a.mark = cookie.Value
+			a.token = cookie.Value
 		}
 	case "header":
-		shown, value, ok := strings.Cut(r.Header.Get(a.header), markEnd)
-		if ok && len(shown) == markLength {
-			a.mark = shown
-			r.Header[a.header] = []string{value}
+		token, value, ok := strings.Cut(r.Header.Get(a.headerName), tokenSeparator)
+		if ok && len(token) == tokenLength {
+			a.token = token
+			r.Header[a.headerName] = []string{value}
 		}
 	}
 	return a
 }
 
-// replica returns the caller's replica, or nil if the replica may not be called now.
-func (a *affinity) replica(in *httpapi.Request) *replica.Replica {
+// pickReplica returns the replica that the caller is bound to, or nil if that replica is not usable now.
+func (a *affinity) pickReplica(in *httpapi.Request) *replica.Replica {
 	var best *replica.Replica
-	var most string
+	var bestRank string
 	for _, r := range in.Function.Replicas() {
 		if !r.Usable() {
 			continue
 		}
-		own := mark(in.Function, r)
+		token := replicaToken(in.Function, r)
 		if a.kind != "client" {
-			if own == a.mark {
+			if token == a.token {
 				return r
 			}
 			continue
 		}
-		// The highest hash of caller and replica wins, so a new replica moves only the callers for
-		// whom it ranks highest. Addresses differ only in their last characters, so the hash must
+		// Rendezvous hashing: the highest hash of caller and replica wins, so a new replica moves only the
+		// callers for whom it ranks highest. Addresses differ only in their last characters, so the hash must
 		// mix well.
-		sum := sha256.Sum256([]byte(own + in.Caller.Addr.String()))
-		if rank := string(sum[:]); best == nil || rank > most {
-			best, most = r, rank
+		sum := sha256.Sum256([]byte(token + in.Caller.Addr.String()))
+		if rank := string(sum[:]); best == nil || rank > bestRank {
+			best, bestRank = r, rank
 		}
 	}
 	return best
 }
 
-// againstLimit is the time between tries to reserve a replica that is at its limit of calls.
-const againstLimit = 20 * time.Millisecond
+// reservePollInterval is the interval between attempts to reserve a replica that is at its concurrency limit.
+const reservePollInterval = 20 * time.Millisecond
 
-// stay leases the caller's replica. If the function limits concurrent calls, the call waits for
-// this replica. The result is false if there is no such replica or the replica went away.
-func (a *affinity) stay(ctx context.Context, in *httpapi.Request, patience time.Duration) (*replica.Lease, bool) {
+// leaseReplica leases the caller's replica, waiting up to timeout if it is at its concurrency limit. It
+// returns false if there is no such replica, it goes away, or the wait ends.
+func (a *affinity) leaseReplica(ctx context.Context, in *httpapi.Request, timeout time.Duration) (*replica.Lease, bool) {
 	if a == nil {
 		return nil, false
 	}
 	for began := time.Now(); ; {
-		own := a.replica(in)
-		if own == nil || len(in.Function.Awaited()) > 0 {
+		target := a.pickReplica(in)
+		if target == nil || len(in.Function.Awaited()) > 0 {
 			return nil, false // the call waits like any other
 		}
-		if lease, ok := in.Function.Reserve(own.Name, load.Sync); ok {
+		if lease, ok := in.Function.Reserve(target.Name, load.Sync); ok {
 			return lease, true
 		}
-		if time.Since(began) >= patience {
+		if time.Since(began) >= timeout {
 			return nil, false
 		}
-		if !notify.Pause(ctx, againstLimit) {
+		if !notify.Pause(ctx, reservePollInterval) {
 			return nil, false
 		}
 	}
 }
 
-// answered returns a function that adds the answering replica's mark to the answer.
-func (a *affinity) answered(r *http.Request, in *httpapi.Request) func(*replica.Replica, http.Header) {
+// responseHook returns a function that adds the token of the responding replica to the response header, or
+// nil if no token is needed.
+func (a *affinity) responseHook(r *http.Request, in *httpapi.Request) func(*replica.Replica, http.Header) {
 	if a == nil || a.kind == "client" {
 		return nil
 	}
 	// The cookie needs the function's path as the browser sees it, including any prefix added by a
 	// proxy.
-	before := (&header.Request{Header: r.Header, Proxied: in.Caller.ViaProxy}).PrefixBefore()
-	return func(by *replica.Replica, answer http.Header) {
-		own := mark(in.Function, by)
+	proxyPrefix := (&header.Request{Header: r.Header, Proxied: in.Caller.ViaProxy}).PrefixBefore()
+	return func(responder *replica.Replica, response http.Header) {
+		token := replicaToken(in.Function, responder)
 		if a.kind == "header" {
-			if value := answer.Get(a.header); value != "" {
-				answer[a.header] = []string{own + markEnd + value}
+			if value := response.Get(a.headerName); value != "" {
+				response[a.headerName] = []string{token + tokenSeparator + value}
 			}
 			return
 		}
-		if own == a.mark {
+		if token == a.token {
 			return
 		}
-		cookie := http.Cookie{ //nolint:gosec // Secure where the caller came by TLS: elsewhere browsers would not send it back
-			Name: affinityCookie, Value: own, Path: header.JoinPrefix(before, in.Prefix()), HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteLaxMode,
+		cookie := http.Cookie{ //nolint:gosec // a Secure cookie would not be sent back over plain HTTP
+			Name: affinityCookie, Value: token, Path: header.JoinPrefix(proxyPrefix, in.Prefix()), HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteLaxMode,
 		}
-		answer["Set-Cookie"] = append(answer["Set-Cookie"], cookie.String())
+		response["Set-Cookie"] = append(response["Set-Cookie"], cookie.String())
 	}
 }

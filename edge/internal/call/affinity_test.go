@@ -14,8 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Browsers send a cookie only below its path, and that is the path that they know.
-func TestTheCookieOfASessionHasThePathThatTheBrowserKnows(t *testing.T) {
+// Browsers send a cookie only for URLs below its path, so the path must be the one that the browser sees.
+func TestAffinityCookiePathIncludesProxyPrefix(t *testing.T) {
 	t.Parallel()
 	functions := replica.NewSet(load.NewTracker())
 	functions.Apply(&wire.FunctionRecord{
@@ -29,11 +29,11 @@ func TestTheCookieOfASessionHasThePathThatTheBrowserKnows(t *testing.T) {
 		r := httptest.NewRequest(http.MethodGet, "/function/web/x", nil)
 		r.Header.Set("X-Forwarded-Prefix", "/apps")
 		in := &httpapi.Request{Route: route.Parse(r.RequestURI), Function: f, Caller: access.Caller{ViaProxy: c.proxied}}
-		answer := http.Header{}
-		(&affinity{kind: "cookie"}).answered(r, in)(f.Replicas()[0], answer)
-		cookies := (&http.Response{Header: answer}).Cookies()
+		response := http.Header{}
+		(&affinity{kind: "cookie"}).responseHook(r, in)(f.Replicas()[0], response)
+		cookies := (&http.Response{Header: response}).Cookies()
 		if len(cookies) != 1 || cookies[0].Path != c.want {
-			t.Errorf("by a trusted proxy %v: %v, want the path %s", c.proxied, answer, c.want)
+			t.Errorf("by a trusted proxy %v: %v, want the path %s", c.proxied, response, c.want)
 		}
 	}
 }

@@ -1,5 +1,11 @@
-// Package call is the sync call: it finds a replica, at once or after a wake, and streams the request to it and the answer back.
-// If the wait gets too long, the caller gets a page, a place in the queue or the reason, as the request prefers.
+// Package call implements sync calls. It picks a replica, waking the function first if necessary, and streams
+// the request and the response through package proxy. If no replica becomes ready in time, the caller gets an
+// error, a waiting page (for browsers), or has the call enqueued (Prefer: respond-async).
+//
+// A non-waking request is one that matches SlimFaas/NoWakePaths or SlimFaas/NoWakeUserAgents. It neither
+// wakes the function nor keeps it awake.
+//
+// The route is registered by httpapi.API.HandleSync, and requests arrive here already authorized.
 package call
 
 import (
@@ -21,66 +27,67 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// defaultPatience holds where a specification has no DefaultSync.HttpTimeout.
-const defaultPatience = 120 * time.Second
+// defaultTimeout applies to functions that do not set DefaultSync.HttpTimeout.
+const defaultTimeout = 120 * time.Second
 
-// Handler answers sync calls.
+// Handler serves sync calls.
 type Handler struct {
 	Waker     *wake.Waker
 	Forwarder *proxy.Forwarder
 	// Upgraded limits the open upgraded connections (WebSocket and the like).
 	Upgraded *quota.Pool
-	// Enqueue answers a request as an async call.
+	// Enqueue submits the request as an async call.
 	Enqueue httpapi.Handler
-	// Page is what people see while a function starts.
-	Page WaitingPage
+	// WaitingPage is shown to browsers while a function starts.
+	WaitingPage WaitingPage
 }
 
-// Serve answers /function. It is an httpapi.Handler.
+// Serve makes a sync call. It is an httpapi.Handler.
 func (c *Handler) Serve(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
 	if r.Header["Upgrade"] != nil {
-		if !c.mayUpgrade(w, in) {
+		if !c.acquireUpgradeSlot(w, in) {
 			return
 		}
-		defer c.Upgraded.Give(in.Counted(), 1)
+		defer c.Upgraded.Give(in.QuotaKey(), 1)
 	}
-	patience := patienceOf(in.Function.Spec())
-	if !wakes(r, in) {
-		c.quietly(w, r, in, patience)
+	timeout := callTimeout(in.Function.Spec())
+	if !shouldWake(r, in) {
+		c.serveWithoutWake(w, r, in, timeout)
 		return
 	}
-	c.wakingly(w, r, in, termsOf(r, in, patience))
+	c.serveAndWake(w, r, in, waitPolicyFor(r, in, timeout))
 }
 
-// AtOnce begins the call that Serve would make, if that call needs no wait and the function's answer goes to the caller
-// as it is. The call has the lease of a replica. False: nothing was done, and the request is for Serve.
-func (c *Handler) AtOnce(r *http.Request, in *httpapi.Request) (proxy.Call, bool) {
-	t := termsOf(r, in, patienceOf(in.Function.Spec()))
-	if r.Header["Upgrade"] != nil || !wakes(r, in) || t.page {
+// TryBegin is the non-blocking counterpart of Serve for the event loop. If a replica is available now and the
+// response can be relayed unchanged, it returns a call that holds a lease on that replica. Otherwise it
+// returns false, and the request must go to Serve.
+func (c *Handler) AtOnce /*→TryBegin*/ (r *http.Request, in *httpapi.Request) (proxy.Call, bool) {
+	policy := waitPolicyFor(r, in, callTimeout(in.Function.Spec()))
+	if r.Header["Upgrade"] != nil || !shouldWake(r, in) || policy.showPage {
 		return proxy.Call{}, false
 	}
 	var lease *replica.Lease
 	var ok bool
-	stays := affinityOf(r, in.Function.Spec())
-	if stays == nil {
+	sticky := parseAffinity(r, in.Function.Spec())
+	if sticky == nil {
 		lease, ok = wake.AtOnce(in.Function)
 	} else {
-		in.Changed() // the mark may have been taken out
-		lease, ok = stays.stay(r.Context(), in, 0)
+		in.MarkModified() // the affinity token may have been removed from the header
+		lease, ok = sticky.leaseReplica(r.Context(), in, 0)
 	}
 	if !ok {
 		return proxy.Call{}, false
 	}
-	return callOf(r, in, in.Began, lease, t.patience, stays), true
+	return newProxyCall(r, in, in.Began, lease, policy.timeout, sticky), true
 }
 
-// Continue goes on with a call of AtOnce, and waits where that is needed.
+// Continue finishes a call that TryBegin started, on a goroutine that may block.
 func (c *Handler) Continue(w http.ResponseWriter, r *http.Request, in *httpapi.Request, call proxy.Call) {
-	c.persist(w, r, in, load.Sync, call)
+	c.forwardWithFailover(w, r, in, load.Sync, call)
 }
 
-// wakes says whether a request wakes its function, and keeps the function awake.
-func wakes(r *http.Request, in *httpapi.Request) bool {
+// shouldWake reports whether a request wakes its function and keeps it awake.
+func shouldWake(r *http.Request, in *httpapi.Request) bool {
 	kind := r.Method
 	if r.Header["Upgrade"] != nil {
 		kind = function.KindWebSocket
@@ -92,64 +99,63 @@ func wakes(r *http.Request, in *httpapi.Request) bool {
 	return in.Function.Spec().Wakes(kind, in.Rest, agent)
 }
 
-// patienceOf returns how long callers wait for a replica, and then again for the head of the
-// answer.
-func patienceOf(spec *function.Specification) time.Duration {
+// callTimeout returns the function's timeout. It applies to the wait for a replica, and then again to the
+// wait for the response header.
+func callTimeout(spec *function.Specification) time.Duration {
 	if seconds := spec.Configuration.DefaultSync.HttpTimeout; seconds > 0 {
 		return time.Duration(seconds) * time.Second
 	}
-	return defaultPatience
+	return defaultTimeout
 }
 
-// terms say how a call waits for a replica, and what its caller gets if none comes.
-type terms struct {
-	patience time.Duration // the function's timeout
-	wait     time.Duration // how long this caller waits
-	insists  bool          // the caller asked for this wait
-	async    bool          // the caller prefers enqueueing to waiting
-	page     bool          // the caller is a browser, and gets a page that reloads
+// waitPolicy describes how long a call waits for a replica, and what the caller gets if none becomes ready.
+type waitPolicy struct {
+	timeout      time.Duration // the function's timeout
+	maxWait      time.Duration // how long this call waits for a replica
+	explicitWait bool          // maxWait comes from Prefer: wait
+	respondAsync bool          // enqueue the call if the wait expires
+	showPage     bool          // show the waiting page if the wait expires
 }
 
-func termsOf(r *http.Request, in *httpapi.Request, patience time.Duration) terms {
-	prefer := httpapi.PreferencesOf(r.Header["Prefer"])
-	t := terms{patience: patience, wait: patience, async: prefer.Async, page: in.Function.Spec().WaitingPage && httpapi.WantsPage(r)}
+func waitPolicyFor(r *http.Request, in *httpapi.Request, timeout time.Duration) waitPolicy {
+	prefer := httpapi.ParsePreferences(r.Header["Prefer"])
+	policy := waitPolicy{timeout: timeout, maxWait: timeout, respondAsync: prefer.Async, showPage: in.Function.Spec().WaitingPage && httpapi.WantsPage(r)}
 	switch {
-	case prefer.Limited:
-		t.wait, t.insists = preferredWait(prefer, patience), true
+	case prefer.HasWait:
+		policy.maxWait, policy.explicitWait = preferredWait(prefer, timeout), true
 	case prefer.Async:
-		t.wait = 0
-	case t.page:
-		t.wait = min(patience, pageAfter)
+		policy.maxWait = 0
+	case policy.showPage:
+		policy.maxWait = min(timeout, waitingPageDelay)
 	}
-	return t
+	return policy
 }
 
-// longestWait is the longest wait for a replica that a caller may ask for, unless the function
-// allows more.
-const longestWait = time.Minute
+// maxPreferredWait caps Prefer: wait, unless the function's timeout is longer.
+const maxPreferredWait = time.Minute
 
 // preferredWait returns how long a caller who sent Prefer: wait waits for a replica.
-func preferredWait(prefer httpapi.Preferences, patience time.Duration) time.Duration {
-	return min(prefer.Wait, max(patience, longestWait))
+func preferredWait(prefer httpapi.Preferences, timeout time.Duration) time.Duration {
+	return min(prefer.Wait, max(timeout, maxPreferredWait))
 }
 
-// wakingly answers a request that wakes its function, and keeps it awake.
-func (c *Handler) wakingly(w http.ResponseWriter, r *http.Request, in *httpapi.Request, t terms) {
-	if t.page {
-		w = &beginning{ResponseWriter: w, function: in.Function, page: func(w http.ResponseWriter) { c.showPage(w, in) }}
+// serveAndWake serves a request that wakes its function and keeps it awake.
+func (c *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, in *httpapi.Request, policy waitPolicy) {
+	if policy.showPage {
+		w = &startupErrorWriter{ResponseWriter: w, function: in.Function, writePage: func(w http.ResponseWriter) { c.writeWaitingPage(w, in) }}
 	}
-	stays := affinityOf(r, in.Function.Spec())
-	if lease, ok := stays.stay(r.Context(), in, t.wait); ok {
-		c.forward(w, r, in, lease, load.Sync, t.patience, stays)
+	sticky := parseAffinity(r, in.Function.Spec())
+	if lease, ok := sticky.leaseReplica(r.Context(), in, policy.maxWait); ok {
+		c.forwardCall(w, r, in, lease, load.Sync, policy.timeout, sticky)
 		return
 	}
 	acquire := c.Waker.Acquire
-	if t.insists {
+	if policy.explicitWait {
 		acquire = c.Waker.Insist
 	}
-	lease, waited, err := acquire(r.Context(), in.Function, in.Counted(), t.wait)
+	lease, waited, err := acquire(r.Context(), in.Function, in.QuotaKey(), policy.maxWait)
 	if err != nil {
-		c.withoutReplica(w, r, in, t, err)
+		c.handleNoReplica(w, r, in, policy, err)
 		return
 	}
 	if waited != (replica.Waited{}) {
@@ -159,62 +165,62 @@ func (c *Handler) wakingly(w http.ResponseWriter, r *http.Request, in *httpapi.R
 			tracing.Phase{Name: "start", Took: waited.Start},
 			tracing.Phase{Name: "probe", Took: waited.Probe})
 	}
-	c.forward(w, r, in, lease, load.Sync, t.patience, stays)
+	c.forwardCall(w, r, in, lease, load.Sync, policy.timeout, sticky)
 }
 
-// withoutReplica answers a call that got no replica: with a place in the queue, the waiting page, or the reason.
-func (c *Handler) withoutReplica(w http.ResponseWriter, r *http.Request, in *httpapi.Request, t terms, err error) {
+// handleNoReplica responds to a call that could not acquire a replica: it enqueues the call, shows the
+// waiting page, or reports the error.
+func (c *Handler) handleNoReplica(w http.ResponseWriter, r *http.Request, in *httpapi.Request, policy waitPolicy, err error) {
 	crashes := errors.Is(err, replica.ErrCrashes)
-	late := crashes || errors.Is(err, replica.ErrNotInTime)
-	if t.async && (late || errors.Is(err, replica.ErrParkedFull) || errors.Is(err, replica.ErrPaused)) {
-		// The edge has honoured the preference. A function that saw the header would answer 202,
-		// which promises a callback here.
+	notReady := crashes || errors.Is(err, replica.ErrNotInTime)
+	if policy.respondAsync && (notReady || errors.Is(err, replica.ErrParkedFull) || errors.Is(err, replica.ErrPaused)) {
+		// The edge has applied the preference. A function that saw the header might respond with 202 too,
+		// which for an async call would mean that a callback follows.
 		r.Header.Del("Prefer")
 		w.Header().Set("Preference-Applied", "respond-async")
-		in.Excused = true
+		in.ExpectedUnavailable = true
 		c.Enqueue(w, r, in)
 		return
 	}
-	early := late && (crashes || t.wait < t.patience)
-	if early {
-		in.Excused = !crashes && len(in.Function.Ready()) == 0
-		c.Waker.Wake(in.Function) // the start goes on, because the caller will come again
+	returnsEarly := notReady && (crashes || policy.maxWait < policy.timeout)
+	if returnsEarly {
+		in.ExpectedUnavailable = !crashes && len(in.Function.Ready()) == 0
+		c.Waker.Wake(in.Function) // keep starting the function, because the caller will retry
 	}
-	if t.page && (early || errors.Is(err, replica.ErrBroken)) {
-		c.showPage(w, in)
+	if policy.showPage && (returnsEarly || errors.Is(err, replica.ErrBroken)) {
+		c.writeWaitingPage(w, in)
 		return
 	}
-	c.refuse(w, in, t.wait, err)
+	c.writeNoReplicaError(w, in, policy.maxWait, err)
 }
 
-func (c *Handler) showPage(w http.ResponseWriter, in *httpapi.Request) {
-	in.Excused = true
-	c.Page.write(w, in.Function, c.Waker.Typical(in.Function), in.Caller.Internal)
+func (c *Handler) writeWaitingPage(w http.ResponseWriter, in *httpapi.Request) {
+	in.ExpectedUnavailable = true
+	c.WaitingPage.write(w, in.Function, c.Waker.Typical(in.Function), in.Caller.Internal)
 }
 
-// Await answers 204 when a replica of the function is ready. If wait passes first, Await answers
-// with the reason.
+// Await responds with 204 once a replica of the function is ready, or with an error if wait expires first.
 func (c *Handler) Await(w http.ResponseWriter, r *http.Request, in *httpapi.Request, wait time.Duration) {
 	if len(in.Function.Ready()) == 0 {
-		lease, _, err := c.Waker.Insist(r.Context(), in.Function, in.Counted(), wait)
+		lease, _, err := c.Waker.Insist(r.Context(), in.Function, in.QuotaKey(), wait)
 		if err == nil {
 			lease.End()
 		} else if len(in.Function.Ready()) == 0 { // otherwise replicas are ready, but all busy
-			c.refuse(w, in, wait, err)
+			c.writeNoReplicaError(w, in, wait, err)
 			return
 		}
 	}
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// mayUpgrade takes a place among the upgraded connections, or answers why there is none. Their number is limited because they last as
-// long as their callers like.
-func (c *Handler) mayUpgrade(w http.ResponseWriter, in *httpapi.Request) bool {
-	switch err := c.Upgraded.Take(in.Counted(), 1); {
+// acquireUpgradeSlot takes a slot for an upgraded connection, or refuses the request and returns false. These
+// connections are limited because they last as long as their callers like.
+func (c *Handler) acquireUpgradeSlot(w http.ResponseWriter, in *httpapi.Request) bool {
+	switch err := c.Upgraded.Take(in.QuotaKey(), 1); {
 	case err == nil:
 		return true
 	case errors.Is(err, quota.ErrShare):
-		httpapi.TooMuch(w, "upgraded connections (WebSocket)")
+		httpapi.RefuseOverQuota(w, "upgraded connections (WebSocket)")
 	default:
 		problem.Write(w, problem.Problem{
 			Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "Too many upgraded connections",
@@ -225,77 +231,78 @@ func (c *Handler) mayUpgrade(w http.ResponseWriter, in *httpapi.Request) bool {
 	return false
 }
 
-// quietly answers a request that neither wakes the function nor keeps it awake.
-func (c *Handler) quietly(w http.ResponseWriter, r *http.Request, in *httpapi.Request, patience time.Duration) {
+// serveWithoutWake serves a non-waking request.
+func (c *Handler) serveWithoutWake(w http.ResponseWriter, r *http.Request, in *httpapi.Request, timeout time.Duration) {
 	lease, ok := in.Function.Choose(load.Quiet, nil)
 	if !ok && in.Function.PausedBy() != "" {
-		c.refuse(w, in, 0, replica.ErrPaused)
+		c.writeNoReplicaError(w, in, 0, replica.ErrPaused)
 		return
 	}
 	if !ok && in.Function.Full() {
-		if lease, ok = c.awaitPlace(r.Context(), in.Function); !ok {
+		if lease, ok = c.awaitFreeReplica(r.Context(), in.Function); !ok {
 			problem.Write(w, proxy.DialTimedOut(in.Function))
 			return
 		}
 	}
-	if !ok && atLimit(in.Function) {
-		problem.Write(w, limitReached(in.Function))
+	if !ok && hasConcurrencyLimit(in.Function) {
+		problem.Write(w, concurrencyLimitProblem(in.Function))
 		return
 	}
 	if !ok {
-		in.Excused = true
-		asleep(w, r, in.Function)
+		in.ExpectedUnavailable = true
+		writeAsleep(w, r, in.Function)
 		return
 	}
-	c.forward(w, r, in, lease, load.Quiet, patience, nil)
+	c.forwardCall(w, r, in, lease, load.Quiet, timeout, nil)
 }
 
-// forward sends the request to the first replica.
-func (c *Handler) forward(
+// forwardCall proxies the request, starting with the replica that is leased by first.
+func (c *Handler) forwardCall(
 	w http.ResponseWriter, r *http.Request, in *httpapi.Request,
-	first *replica.Lease, kind load.Kind, patience time.Duration, stays *affinity,
+	first *replica.Lease, kind load.Kind, timeout time.Duration, sticky *affinity,
 ) {
-	c.persist(w, r, in, kind, callOf(r, in, time.Now(), first, patience, stays))
+	c.forwardWithFailover(w, r, in, kind, newProxyCall(r, in, time.Now(), first, timeout, sticky))
 }
 
-// callOf describes the call of the first replica.
-func callOf(
-	r *http.Request, in *httpapi.Request, began time.Time, first *replica.Lease, patience time.Duration, stays *affinity,
+// newProxyCall builds the proxy's description of a call whose first replica is already leased.
+func newProxyCall(
+	r *http.Request, in *httpapi.Request, began time.Time, first *replica.Lease, timeout time.Duration, sticky *affinity,
 ) proxy.Call {
-	within := patience // bounds the wait for another replica, or for a retry
-	if prefer := httpapi.PreferencesOf(r.Header["Prefer"]); prefer.Limited {
-		within = preferredWait(prefer, patience)
+	retryTimeout := timeout // bounds the wait for another replica, or for a retry
+	if prefer := httpapi.ParsePreferences(r.Header["Prefer"]); prefer.HasWait {
+		retryTimeout = preferredWait(prefer, timeout)
 	}
 	return proxy.Call{
 		Path: in.Rest, Query: in.Query, Mark: in.Mark, Prefix: in.Prefix(),
 		Began: began, First: first,
-		Patience:      within,
-		HeaderTimeout: patience,
+		Patience:      retryTimeout,
+		HeaderTimeout: timeout,
 		KeepForwarded: in.Caller.ViaProxy,
 		StreamIdle:    in.Function.Spec().StreamIdleTimeout,
-		Answered:      stays.answered(r, in),
+		Answered:      sticky.responseHook(r, in),
 		Internal:      in.Caller.Internal,
-		BrokeOff:      &in.BrokeOff,
+		BrokeOff:      &in.ResponseAborted,
 	}
 }
 
-// persist makes a call. Other replicas are tried as long as no replica has received a byte.
-func (c *Handler) persist(
+// forwardWithFailover proxies a call. It fails over to other replicas as long as none has received any of the
+// request.
+func (c *Handler) forwardWithFailover(
 	w http.ResponseWriter, r *http.Request, in *httpapi.Request, kind load.Kind, call proxy.Call,
 ) {
-	began, within := call.Began, call.Patience
+	began, retryTimeout := call.Began, call.Patience
 	next := func(tried func(*replica.Replica) bool) (*replica.Lease, bool) { return in.Function.Choose(kind, tried) }
 	wait := func() (*replica.Lease, bool) {
 		if kind != load.Sync {
-			return c.awaitPlace(r.Context(), in.Function)
+			return c.awaitFreeReplica(r.Context(), in.Function)
 		}
 		usable := len(in.Function.Awaited()) == 0 && slices.ContainsFunc(in.Function.Replicas(), (*replica.Replica).Usable)
-		if usable && (time.Since(began) >= within || !in.Function.Full() && !c.comesBack(r.Context(), in)) {
+		if usable && (time.Since(began) >= retryTimeout || !in.Function.Full() && !c.waitForRestart(r.Context(), in)) {
 			return nil, false // all replicas were tried
 		}
-		// The replicas that refused the call are gone, or were never ready, or a replica is busy.
-		// So the call waits for a replica like a new call.
-		lease, _, err := c.Waker.Acquire(r.Context(), in.Function, in.Counted(), within-time.Since(began))
+		// The replicas that refused the connection are gone or were never ready, or a replica is busy. Wait
+		// for a replica as a new call would.
+		lease, _, err := c.Waker.Acquire(r.Context(), in.Function, in.QuotaKey(), retryTimeout-time.Since(began))
 		return lease, err == nil
 	}
 	call.Next, call.Wait = next, wait
@@ -303,15 +310,15 @@ func (c *Handler) persist(
 }
 
 const (
-	// quietlyWithin is how long a request that does not keep its function awake waits for a busy replica.
-	quietlyWithin = 3 * time.Second
-	quietlyEvery  = 20 * time.Millisecond
+	// nonWakingTimeout is how long a non-waking request waits for a busy replica.
+	nonWakingTimeout      = 3 * time.Second
+	nonWakingPollInterval = 20 * time.Millisecond
 )
 
-// awaitPlace waits for a busy replica. The request is not counted as waiting, because waiting
-// requests wake the function.
-func (c *Handler) awaitPlace(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
-	for began := time.Now(); f.Full() && time.Since(began) < quietlyWithin && notify.Pause(ctx, quietlyEvery); {
+// awaitFreeReplica polls for a replica on behalf of a non-waking request. The request is not counted as
+// pending, because pending requests wake the function.
+func (c *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
+	for began := time.Now(); f.Full() && time.Since(began) < nonWakingTimeout && notify.Pause(ctx, nonWakingPollInterval); {
 		if lease, ok := f.Choose(load.Quiet, nil); ok {
 			return lease, true
 		}
@@ -319,19 +326,20 @@ func (c *Handler) awaitPlace(ctx context.Context, f *replica.Function) (*replica
 	return nil, false
 }
 
-// againAfter is how long a replica that refuses connections is left alone.
-const againAfter = 100 * time.Millisecond
+// reconnectDelay is the delay before retrying replicas that refuse connections.
+const reconnectDelay = 100 * time.Millisecond
 
-// comesBack waits a moment for a function whose replicas all refuse connections, because they are being started again. Nothing was
-// sent yet, so the call may wait as if the function slept. False: the replicas do not come back, or too many calls wait already.
-func (c *Handler) comesBack(ctx context.Context, in *httpapi.Request) bool {
+// waitForRestart waits briefly for a function whose replicas all refuse connections because they are
+// restarting. Nothing has been sent yet, so the call may wait as if the function were asleep. It returns
+// false if no restart is expected or too many requests are already pending.
+func (c *Handler) waitForRestart(ctx context.Context, in *httpapi.Request) bool {
 	if !in.Function.ComesBack() {
 		return false
 	}
-	leave, err := c.Waker.Hold(in.Counted())
+	release, err := c.Waker.Hold(in.QuotaKey())
 	if err != nil {
 		return false
 	}
-	defer leave()
-	return notify.Pause(ctx, againAfter)
+	defer release()
+	return notify.Pause(ctx, reconnectDelay)
 }

@@ -20,91 +20,93 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// last is sent behind everything else: its answer says that all others have come.
-const last = "GET /health HTTP/1.1\r\nHost: e\r\nConnection: close\r\n\r\n"
+// finalRequest is sent after everything else. Its response shows that all earlier responses have arrived.
+const finalRequest = "GET /health HTTP/1.1\r\nHost: e\r\nConnection: close\r\n\r\n"
 
-// sent is what a caller sends, and how.
-type sent struct {
-	raw  []byte
-	cut  int  // the bytes from there on follow after the first answer, or after wait
-	end  bool // nothing follows raw, and the caller ends its side after the last answer; else it sends last
-	late bool // wait is long
-	warm bool // a call comes first, so the event loop has the connection; raw comes four times, and last by itself
+// sendPlan describes the bytes that a caller sends, and their timing.
+type sendPlan struct {
+	raw       []byte
+	splitAt   int  // the bytes from this offset are sent after the first response, or after pause
+	halfClose bool // close the write side after the last response, instead of sending finalRequest
+	longPause bool
+	warmUp    bool // first hand the connection to the event loop with a call, then send raw four times
 }
 
-// wait is how long the second part of a request takes: less than the lane waits for it, or more.
-func (s sent) wait() time.Duration {
-	if s.late {
+// pause returns the delay between two writes, which is either shorter or longer than the fast path waits for
+// the rest of a request.
+func (s sendPlan) pause() time.Duration {
+	if s.longPause {
 		return 70 * time.Millisecond
 	}
 	return 3 * time.Millisecond
 }
 
-// pieces are the writes of the caller.
-func (s sent) pieces() (all [][]byte) {
-	behind := []byte(last)
-	if s.end {
-		behind = nil
+// pieces returns the caller's writes.
+func (s sendPlan) pieces() (all [][]byte) {
+	trailing := []byte(finalRequest)
+	if s.halfClose {
+		trailing = nil
 	}
-	all = [][]byte{s.raw[:s.cut], slices.Concat(s.raw[s.cut:], behind)}
-	if s.warm {
-		all = [][]byte{[]byte(get("/first")), s.raw[:s.cut], s.raw[s.cut:], s.raw, s.raw, s.raw, behind}
+	all = [][]byte{s.raw[:s.splitAt], slices.Concat(s.raw[s.splitAt:], trailing)}
+	if s.warmUp {
+		all = [][]byte{[]byte(get("/first")), s.raw[:s.splitAt], s.raw[s.splitAt:], s.raw, s.raw, s.raw, trailing}
 	}
 	return slices.DeleteFunc(all, func(piece []byte) bool { return len(piece) == 0 })
 }
 
-// write all of it. Each piece follows when something of an answer has come, or after wait.
-func (s sent) write(c net.Conn, answered <-chan struct{}) {
+// write sends each piece once some response bytes have arrived, or after pause.
+func (s sendPlan) write(c net.Conn, responded <-chan struct{}) {
 	for i, piece := range s.pieces() {
 		if i > 0 {
 			select {
-			case <-answered:
-			case <-time.After(s.wait()):
+			case <-responded:
+			case <-time.After(s.pause()):
 			}
 		}
 		if _, err := c.Write(piece); err != nil {
-			return // the edge has ended the connection, which the caller reads
+			return // the edge closed the connection, which the reader will see
 		}
 	}
 }
 
-// say sends bytes to an edge and gives what its caller reads, until the end or a silence, without what differs each time.
-func (e *edge) say(t testing.TB, what sent, silence time.Duration) []string {
+// sendRaw executes a plan and returns the normalized responses. It reads until the connection is closed or
+// idle for idleTimeout.
+func (e *edge) sendRaw(t testing.TB, plan sendPlan, idleTimeout time.Duration) []string {
 	t.Helper()
 	c, err := net.Dial("tcp", e.address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	answered, written := notify.New(), make(chan struct{})
+	responded, written := notify.New(), make(chan struct{})
 	go func() {
 		defer close(written)
-		what.write(c, answered)
+		plan.write(c, responded)
 	}()
 	var all []byte
-	ends := what.end
+	mustHalfClose := plan.halfClose
 	for buffer := make([]byte, 16<<10); ; {
-		_ = c.SetReadDeadline(time.Now().Add(what.wait() + silence))
+		_ = c.SetReadDeadline(time.Now().Add(plan.pause() + idleTimeout))
 		n, err := c.Read(buffer)
 		all = append(all, buffer[:n]...)
 		if n > 0 {
-			answered.Send()
+			responded.Send()
 		}
-		if errors.Is(err, os.ErrDeadlineExceeded) && !closed(written) {
+		if errors.Is(err, os.ErrDeadlineExceeded) && !isClosed(written) {
 			continue
 		}
-		if ends && errors.Is(err, os.ErrDeadlineExceeded) {
-			ends = false
+		if mustHalfClose && errors.Is(err, os.ErrDeadlineExceeded) {
+			mustHalfClose = false
 			_ = c.(*net.TCPConn).CloseWrite()
 			continue
 		}
 		if err != nil {
-			return heard(all)
+			return normalizeResponses(all)
 		}
 	}
 }
 
-func closed(c <-chan struct{}) bool {
+func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return true
@@ -113,14 +115,16 @@ func closed(c <-chan struct{}) bool {
 	}
 }
 
-// dates all become the same one before answers are taken apart: behind the answer to a HEAD, heads count as a body.
+// dates matches the Date values to replace before parsing. Deleting the field is not enough, because after a
+// response to HEAD the following headers are parsed as a body.
 var dates = regexp.MustCompile(`\w{3}, \d\d \w{3} \d{4} [\d:]{8} GMT`)
 
-// heard takes answers apart: fields have no order, and chunks no lengths that mean anything.
-func heard(raw []byte) (all []string) {
+// normalizeResponses parses raw responses into strings that do not depend on the order of header fields or on
+// chunk sizes.
+func normalizeResponses(raw []byte) (all []string) {
 	raw = dates.ReplaceAll(raw, []byte("Thu, 01 Jan 1970 00:00:00 GMT"))
 	for in := bufio.NewReader(bytes.NewReader(raw)); ; {
-		answer, err := http.ReadResponse(in, nil)
+		response, err := http.ReadResponse(in, nil)
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return all
 		}
@@ -128,64 +132,67 @@ func heard(raw []byte) (all []string) {
 			rest, _ := io.ReadAll(in)
 			return append(all, fmt.Sprintf("%v %q", err, rest))
 		}
-		body, err := io.ReadAll(answer.Body)
-		answer.Header.Del("Date")
+		body, err := io.ReadAll(response.Body)
+		response.Header.Del("Date")
 		all = append(all, fmt.Sprintf("%s %v length %d %v close %v: %q %v %v",
-			answer.Status, answer.Header, answer.ContentLength, answer.TransferEncoding, answer.Close, body, answer.Trailer, err))
+			response.Status, response.Header, response.ContentLength, response.TransferEncoding, response.Close, body, response.Trailer, err))
 	}
 }
 
-// through gives what the caller reads and what the function sees. With a longer silence there is also time for what a busy machine has kept
-// back: a request that breaks off is answered before the function has seen it.
-func (e *edge) through(t testing.TB, function *recorder, what sent, silence time.Duration) (heard, saw []string) {
+// observe executes a plan, and returns the responses that the caller read and the requests that the replica
+// received. With a long idleTimeout it also waits for stragglers on a busy machine, because the edge responds
+// to an incomplete request before the replica has seen it.
+func (e *edge) observe(t testing.TB, function *recorder, plan sendPlan, idleTimeout time.Duration) (responses, backend []string) {
 	t.Helper()
-	settle := silence / 5
-	if silence < time.Second {
+	settle := idleTimeout / 5
+	if idleTimeout < time.Second {
 		settle = 0
 	}
 	<-time.After(settle)
-	function.taken()
-	heard = e.say(t, what, silence)
+	function.takeRequests()
+	responses = e.sendRaw(t, plan, idleTimeout)
 	<-time.After(settle)
-	return heard, function.taken()
+	return responses, function.takeRequests()
 }
 
-// rigs are pairs of edges with and without the fast lane, each pair in front of a recorder. Inputs mostly wait, so
-// several seeds run at once.
-type rigs chan rig
+// rigPool holds pairs of edges, one with and one without the fast path, each pair in front of a recorder.
+// Most of a test's time is spent waiting, so several seeds run in parallel.
+type rigPool chan rig
 
 type rig struct {
-	saw        *recorder
+	backend    *recorder
 	fast, slow *edge
 }
 
-func newRigs(f *testing.F, start func(fast bool, address string) *edge) rigs {
-	all := make(rigs, 6)
+func newRigs(f *testing.F, start func(fast bool, address string) *edge) rigPool {
+	all := make(rigPool, 6)
 	for range cap(all) {
-		saw := newRecorder(f)
-		all <- rig{saw, start(true, saw.address), start(false, saw.address)}
+		backend := newRecorder(f)
+		all <- rig{backend, start(true, backend.address), start(false, backend.address)}
 	}
 	return all
 }
 
-// take a rig until the test ends.
-func (all rigs) take(t *testing.T) (saw *recorder, fast, slow *edge) {
+// acquire marks the test as parallel, and reserves a rig until it ends.
+func (all rigPool) acquire(t *testing.T) (backend *recorder, fast, slow *edge) {
 	t.Parallel()
 	one := <-all
 	t.Cleanup(func() { all <- one })
-	return one.saw, one.fast, one.slow
+	return one.backend, one.fast, one.slow
 }
 
-// requests are those of the tables of integration/clients, of its smuggled requests and of package gate, a quoted one a line.
+// seedRequests has one quoted request per line, taken from the client and request smuggling tests of the
+// integration suite and from those of package validate.
 //
 //go:embed testdata/requests.txt
-var requests string
+var seedRequests string
 
-// FuzzTheFastLaneChangesNothing: whatever a caller sends, at once or in two parts, the function gets the same requests and the caller the
-// same answers, with the fast lane and its event loop, and with net/http alone.
+// FuzzTheFastLaneChangesNothing compares the fast path and its event loop with net/http alone. Whatever a
+// caller sends, at once or in two parts, the function must get the same requests and the caller the same
+// responses.
 func FuzzTheFastLaneChangesNothing(f *testing.F) {
 	first := get("/first")
-	for line := range strings.Lines(requests) {
+	for line := range strings.Lines(seedRequests) {
 		raw, err := strconv.Unquote(strings.TrimSpace(line))
 		if err != nil {
 			f.Fatalf("%s: %v", line, err)
@@ -194,12 +201,12 @@ func FuzzTheFastLaneChangesNothing(f *testing.F) {
 		f.Add([]byte(raw), 0, false, false, true)
 	}
 	const post = "POST /function/app/post HTTP/1.1\r\nHost: e\r\nContent-Length: 2\r\n\r\nhi"
-	for _, behind := range []string{"\r\n", "\r\n\r\n", "\n\r\n\r\n", "\r", "", "x", post, " ", "0\r\n\r\n"} {
-		f.Add([]byte(post+behind), 0, false, false, false)
-		f.Add([]byte(post+behind), len(post), false, false, false)
-		f.Add([]byte(post+behind), len(post), false, false, true)
-		f.Add([]byte(post+behind), len(post)+1, true, false, false)
-		f.Add([]byte("PUT"+strings.TrimPrefix(post, "POST")+behind), 0, false, false, false)
+	for _, trailing := range []string{"\r\n", "\r\n\r\n", "\n\r\n\r\n", "\r", "", "x", post, " ", "0\r\n\r\n"} {
+		f.Add([]byte(post+trailing), 0, false, false, false)
+		f.Add([]byte(post+trailing), len(post), false, false, false)
+		f.Add([]byte(post+trailing), len(post), false, false, true)
+		f.Add([]byte(post+trailing), len(post)+1, true, false, false)
+		f.Add([]byte("PUT"+strings.TrimPrefix(post, "POST")+trailing), 0, false, false, false)
 	}
 	for _, cut := range []int{1, 4, 30, strings.Index(post, "\r\n\r\n") + 3, len(post) - len("hi"), len(post) - 1} {
 		for _, late := range []bool{false, true} {
@@ -212,7 +219,7 @@ func FuzzTheFastLaneChangesNothing(f *testing.F) {
 	}
 	f.Add([]byte("HEAD"+strings.TrimPrefix(first, "GET")), 0, true, false, true)
 	f.Add([]byte("HEAD /nowhere HTTP/1.1\r\nHost: e\r\n\r\n"), 0, true, true, true)
-	for path := range answers {
+	for path := range cannedResponses {
 		f.Add([]byte(get(path)+get("/next")), 0, false, false, false)
 		f.Add([]byte(get(path)+get("/next")), len(get(path)), false, false, false)
 		f.Add([]byte(get(path)), 0, true, false, false)
@@ -220,28 +227,30 @@ func FuzzTheFastLaneChangesNothing(f *testing.F) {
 	}
 	rigs := newRigs(f, func(fast bool, address string) *edge { return newEdge(f, fast, address) })
 	f.Fuzz(func(t *testing.T, raw []byte, cut int, end, late, warm bool) {
-		saw, fast, slow := rigs.take(t)
-		what := sent{raw: raw, cut: min(max(cut, 0), len(raw)), end: end, late: late, warm: warm}
-		for _, silence := range []time.Duration{50 * time.Millisecond, time.Second, 5 * time.Second} {
-			heardFast, sawFast := fast.through(t, saw, what, silence)
-			heardSlow, sawSlow := slow.through(t, saw, what, silence)
+		backend, fast, slow := rigs.acquire(t)
+		plan := sendPlan{raw: raw, splitAt: min(max(cut, 0), len(raw)), halfClose: end, longPause: late, warmUp: warm}
+		for _, idleTimeout := range []time.Duration{50 * time.Millisecond, time.Second, 5 * time.Second} {
+			responsesFast, requestsFast := fast.observe(t, backend, plan, idleTimeout)
+			responsesSlow, requestsSlow := slow.observe(t, backend, plan, idleTimeout)
 			if bytes.HasPrefix(raw, []byte("PRI * HTTP/2.0\r\n\r\n")) {
-				heardFast, heardSlow = nil, nil // the frames of HTTP/2 come in any order, and from net/http in any case
-				// A stream that is wrong is ended at once, and its request may have gone on by then.
-				sawFast, sawSlow = slices.DeleteFunc(sawFast, brokenOff), slices.DeleteFunc(sawSlow, brokenOff)
+				responsesFast, responsesSlow = nil, nil // HTTP/2 frames have no fixed order, and always come from net/http
+				// An invalid stream is reset at once, but its request may already have been forwarded.
+				requestsFast, requestsSlow = slices.DeleteFunc(requestsFast, hasIncompleteBody), slices.DeleteFunc(requestsSlow, hasIncompleteBody)
 			}
-			if slices.Equal(heardFast, heardSlow) && slices.Equal(sawFast, sawSlow) {
+			if slices.Equal(responsesFast, responsesSlow) && slices.Equal(requestsFast, requestsSlow) {
 				return
 			}
-			if silence > time.Second { // else the machine may have been busy
+			if idleTimeout > time.Second { // else the machine may have been busy
 				t.Errorf("%q, cut at %d, end %v, late %v, warm %v\n"+
-					"the caller reads\n%s\nand without the lane\n%s\n"+
-					"the function sees\n%s\nand without the lane\n%s",
-					raw, what.cut, end, late, warm,
-					strings.Join(heardFast, "\n"), strings.Join(heardSlow, "\n"), strings.Join(sawFast, "\n"), strings.Join(sawSlow, "\n"))
+					"the caller reads\n%s\nand without the fast path\n%s\n"+
+					"the function sees\n%s\nand without the fast path\n%s",
+					raw, plan.splitAt, end, late, warm,
+					strings.Join(responsesFast, "\n"), strings.Join(responsesSlow, "\n"), strings.Join(requestsFast, "\n"), strings.Join(requestsSlow, "\n"))
 			}
 		}
 	})
 }
 
-func brokenOff(request string) bool { return strings.HasSuffix(request, "a body that breaks off") }
+func hasIncompleteBody(request string) bool {
+	return strings.HasSuffix(request, "a body that breaks off")
+}

@@ -67,7 +67,7 @@ func (w wiring) start(t testing.TB, replicas ...string) *edge {
 	rules := httpapi.Options{
 		Functions: e.set, Cors: validate.NewCors("*"), Limits: validate.Limits{Header: 32 << 10, URI: 16 << 10}, MaxBody: 1 << 20, Synced: func() bool { return true },
 		Access: access.Rules{
-			TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.3/32")}, Networks: []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32")},
+			TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.3/32")}, InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32")},
 		}, Requests: e.counted,
 	}
 	if w.api != nil {

@@ -28,10 +28,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-const okAnswer = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
-// scripted starts a function which answers /x at once, and gives the connection to script for any other path.
-func scripted(t *testing.T, script func(c net.Conn, r *http.Request)) string {
+// startScriptedReplica starts a replica that responds to /x immediately, and calls script for any other path.
+// It returns the replica's address.
+func startScriptedReplica(t *testing.T, script func(c net.Conn, r *http.Request)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -44,13 +45,13 @@ func scripted(t *testing.T, script func(c net.Conn, r *http.Request)) string {
 			if err != nil {
 				return
 			}
-			go follow(c, script)
+			go serveScript(c, script)
 		}
 	}()
 	return l.Addr().String()
 }
 
-func follow(c net.Conn, script func(c net.Conn, r *http.Request)) {
+func serveScript(c net.Conn, script func(c net.Conn, r *http.Request)) {
 	defer c.Close()
 	for in := bufio.NewReader(c); ; {
 		r, err := http.ReadRequest(in)
@@ -59,59 +60,60 @@ func follow(c net.Conn, script func(c net.Conn, r *http.Request)) {
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
 		if r.URL.Path == "/x" {
-			_, _ = io.WriteString(c, okAnswer)
+			_, _ = io.WriteString(c, okResponse)
 		} else {
 			script(c, r)
 		}
 	}
 }
 
-// inLoop returns an edge in front of a function, and a connection that the event loop has.
-func inLoop(t *testing.T, w wiring, address string) (*edge, *line) {
+// startInLoop starts an edge in front of the replica at address, and returns it with a connection that the
+// event loop owns.
+func startInLoop(t *testing.T, w wiring, address string) (*edge, *clientConn) {
 	t.Helper()
 	w.fast = true
 	e := w.start(t, address)
 	l := e.dial(t, 2)
-	e.warm(l, get("/x"))
+	e.warmUp(l, get("/x"))
 	return e, l
 }
 
-func (e *edge) awaitRest(t *testing.T) {
+func (e *edge) waitUntilIdle(t *testing.T) {
 	t.Helper()
 	testkit.Eventually(t, 20*time.Second, "no call is open", func() bool { return e.loads.Open() == 0 })
 }
 
-// lines is a log that a test reads while the edge writes.
-type lines struct {
+// syncBuffer is a buffer that a test can read while the edge writes to it.
+type syncBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *syncBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *lines) count(part string) int {
+func (l *syncBuffer) count(part string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Count(l.text.String(), part)
 }
 
-func TestCallsOfTheLoopAreCountedAndLogged(t *testing.T) {
+func TestCallsAreCountedAndLogged(t *testing.T) {
 	t.Parallel()
-	var log lines
-	e, l := inLoop(t, wiring{api: func(o *httpapi.Options) {
-		o.Log = accesslog.New(slog.New(slog.NewTextHandler(&log, nil)), 100_000)
-	}}, scripted(t, func(c net.Conn, _ *http.Request) {
+	var log syncBuffer
+	e, l := startInLoop(t, wiring{api: func(o *httpapi.Options) {
+		o.AccessLog = accesslog.New(slog.New(slog.NewTextHandler(&log, nil)), 100_000)
+	}}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		_, _ = io.WriteString(c, "HTTP/1.1 500 No\r\nContent-Length: 4\r\n\r\noops")
 	}))
 	f, _ := e.set.Get("app")
 	before, _ := f.Calls.Ended()
 	made := e.loops.Made()
 	for range 50 {
-		if got := l.ask(get("/fails?secret")); got.status != 500 || got.body != "oops" {
+		if got := l.roundTrip(get("/fails?secret")); got.status != 500 || got.body != "oops" {
 			t.Fatalf("%+v", got)
 		}
 	}
@@ -125,22 +127,22 @@ func TestCallsOfTheLoopAreCountedAndLogged(t *testing.T) {
 	}
 }
 
-func TestEachCallOfTheLoopHasItsOwnSpan(t *testing.T) { // not parallel: sets the environment
-	var exported lines
+func TestEachCallHasItsOwnSpan(t *testing.T) { // not parallel: sets the environment
+	var exported syncBuffer
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(&exported, r.Body)
 	}))
 	t.Cleanup(collector.Close)
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.URL)
 	tracer := tracing.New(t.Context(), "edge-0", "test", os.Getenv, slog.New(slog.DiscardHandler))
-	saw := newRecorder(t)
-	e, l := inLoop(t, wiring{api: func(o *httpapi.Options) { o.Tracer = tracer }}, saw.address)
-	saw.taken()
+	backend := newRecorder(t)
+	e, l := startInLoop(t, wiring{api: func(o *httpapi.Options) { o.Tracer = tracer }}, backend.address)
+	backend.takeRequests()
 	made := e.loops.Made()
 	for range 20 {
-		l.ask(get("/traced"))
+		l.roundTrip(get("/traced"))
 	}
-	seen := saw.taken()
+	seen := backend.takeRequests()
 	slices.Sort(seen)
 	seen = slices.Compact(seen)
 	if len(seen) != 20 || e.loops.Made() == made {
@@ -152,10 +154,10 @@ func TestEachCallOfTheLoopHasItsOwnSpan(t *testing.T) { // not parallel: sets th
 }
 
 func TestIdleConnectionsHaveNoGoroutines(t *testing.T) { // not parallel: counts the goroutines of the process
-	e, _ := inLoop(t, wiring{}, newRecorder(t).address)
+	e, _ := startInLoop(t, wiring{}, newRecorder(t).address)
 	before := runtime.NumGoroutine()
 	for range 200 {
-		e.dial(t, 2).ask(get("/x"))
+		e.dial(t, 2).roundTrip(get("/x"))
 	}
 	testkit.Eventually(t, 20*time.Second, "the goroutines end", func() bool {
 		return runtime.NumGoroutine() < before+20
@@ -165,22 +167,22 @@ func TestIdleConnectionsHaveNoGoroutines(t *testing.T) { // not parallel: counts
 	}
 }
 
-func TestAnAnswerThatStopsHalfWayGoesOn(t *testing.T) {
+func TestStalledResponseResumes(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("long ", proxy.StepsAnswer/4)
 	const ok, five = "HTTP/1.1 200 OK\r\n", "Content-Length: 5\r\n\r\n"
 	for name, c := range map[string]struct{ first, rest, body string }{
-		"in the head":    {ok + "Content-Le", "ngth: 5\r\n\r\nhello", "hello"},
-		"in the body":    {ok + five + "he", "llo", "hello"},
-		"between chunks": {ok + "Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n", "3\r\nllo\r\n0\r\n\r\n", "hello"},
-		"in a long body": {fmt.Sprintf(ok+"Content-Length: %d\r\n\r\n%s", len(long)+1, long), "!", long + "!"},
-		"before it all":  {"", ok + five + "hello", "hello"},
+		"in the header":     {ok + "Content-Le", "ngth: 5\r\n\r\nhello", "hello"},
+		"in the body":       {ok + five + "he", "llo", "hello"},
+		"between chunks":    {ok + "Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n", "3\r\nllo\r\n0\r\n\r\n", "hello"},
+		"in a long body":    {fmt.Sprintf(ok+"Content-Length: %d\r\n\r\n%s", len(long)+1, long), "!", long + "!"},
+		"before the header": {"", ok + five + "hello", "hello"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var calls atomic.Int32
 			pauses := make(chan time.Duration, 1)
-			e, l := inLoop(t, wiring{}, scripted(t, func(to net.Conn, _ *http.Request) {
+			e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(to net.Conn, _ *http.Request) {
 				calls.Add(1)
 				_, _ = io.WriteString(to, c.first)
 				<-time.After(<-pauses)
@@ -188,52 +190,52 @@ func TestAnAnswerThatStopsHalfWayGoesOn(t *testing.T) {
 			}))
 			for _, pause := range []time.Duration{time.Millisecond, proxy.StepsTime + 200*time.Millisecond} {
 				pauses <- pause
-				got := l.ask(get("/halts"))
+				got := l.roundTrip(get("/halts"))
 				if got.body != c.body || got.header.Get("Access-Control-Allow-Origin") != "*" || calls.Swap(0) != 1 {
 					t.Errorf("after %v: %d %v with %d bytes", pause, got.status, got.header, len(got.body))
 				}
-				e.warm(l, get("/x"))
+				e.warmUp(l, get("/x"))
 			}
-			e.awaitRest(t)
+			e.waitUntilIdle(t)
 		})
 	}
 }
 
-func TestTheCallerSeesTheBeginningOfASlowAnswer(t *testing.T) {
+func TestSlowResponseIsStreamed(t *testing.T) {
 	t.Parallel()
-	_, l := inLoop(t, wiring{}, scripted(t, func(c net.Conn, _ *http.Request) {
+	_, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhe")
 		_, _ = io.Copy(io.Discard, c)
 	}))
 	defer l.Close()
 	l.send(get("/slow"))
-	answer, err := http.ReadResponse(l.in, nil)
+	response, err := http.ReadResponse(l.in, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if begin, err := io.ReadAll(io.LimitReader(answer.Body, 2)); string(begin) != "he" {
+	if begin, err := io.ReadAll(io.LimitReader(response.Body, 2)); string(begin) != "he" {
 		t.Errorf("%q, %v", begin, err)
 	}
 }
 
-func TestACallOfTheLoopTimesOut(t *testing.T) {
+func TestCallTimesOut(t *testing.T) {
 	t.Parallel()
-	e, l := inLoop(t, wiring{}, scripted(t, func(c net.Conn, _ *http.Request) { _, _ = io.Copy(io.Discard, c) }))
+	e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) { _, _ = io.Copy(io.Discard, c) }))
 	var spec function.Specification
 	spec.Configuration.DefaultSync.HttpTimeout = 1
 	e.publish("app", spec)
 	began := time.Now()
-	got := l.ask(get("/silent"))
+	got := l.roundTrip(get("/silent"))
 	if got.status != http.StatusGatewayTimeout || time.Since(began) < 900*time.Millisecond {
 		t.Errorf("%+v after %v", got, time.Since(began))
 	}
-	e.awaitRest(t)
+	e.waitUntilIdle(t)
 }
 
-func TestACallerWhoLeavesTheLoopEndsTheCall(t *testing.T) {
+func TestCallerDisconnectCancelsCall(t *testing.T) {
 	t.Parallel()
 	began, ended := make(chan struct{}), make(chan struct{})
-	e, l := inLoop(t, wiring{}, scripted(t, func(c net.Conn, _ *http.Request) {
+	e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		close(began)
 		_, _ = io.Copy(io.Discard, c)
 		close(ended)
@@ -241,53 +243,53 @@ func TestACallerWhoLeavesTheLoopEndsTheCall(t *testing.T) {
 	l.send(get("/silent"))
 	<-began
 	_ = l.Close()
-	testkit.Eventually(t, 20*time.Second, "the function sees the end", func() bool { return closed(ended) })
-	e.awaitRest(t)
+	testkit.Eventually(t, 20*time.Second, "the function sees the end", func() bool { return isClosed(ended) })
+	e.waitUntilIdle(t)
 	testkit.Eventually(t, 20*time.Second, "no connection is counted", func() bool {
 		open, _ := e.server.Conns()
 		return open == 0
 	})
 }
 
-func TestACallThatWasSentIsNotJudgedAgain(t *testing.T) {
+func TestCallInFlightIsNotReauthorized(t *testing.T) {
 	t.Parallel()
 	began := make(chan struct{})
-	e, l := inLoop(t, wiring{}, scripted(t, func(c net.Conn, _ *http.Request) {
+	e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		close(began)
 		<-time.After(proxy.StepsTime + 200*time.Millisecond)
-		_, _ = io.WriteString(c, okAnswer)
+		_, _ = io.WriteString(c, okResponse)
 	}))
 	l.send(get("/slow"))
 	<-began
 	e.publish("app", function.Specification{DefaultVisibility: function.Private})
-	if running, next := l.read(), l.ask(get("/x")); running.body != "ok" || next.status != http.StatusNotFound {
+	if running, next := l.read(), l.roundTrip(get("/x")); running.body != "ok" || next.status != http.StatusNotFound {
 		t.Errorf("the call under way: %+v; the next call: %+v", running, next)
 	}
 }
 
-func TestOnlyWhatMayBeRepeatedIsSentAgainByTheLoop(t *testing.T) {
+func TestOnlyIdempotentRequestsAreRetried(t *testing.T) {
 	t.Parallel()
 	for method, want := range map[string]struct{ status, calls int32 }{"GET": {200, 2}, "POST": {502, 1}} {
 		var calls atomic.Int32
-		e, l := inLoop(t, wiring{}, scripted(t, func(c net.Conn, _ *http.Request) {
+		e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 			if calls.Add(1) == 1 {
 				_ = c.Close()
 			}
-			_, _ = io.WriteString(c, okAnswer)
+			_, _ = io.WriteString(c, okResponse)
 		}))
-		got := l.ask(method + strings.TrimPrefix(get("/ends"), "GET"))
+		got := l.roundTrip(method + strings.TrimPrefix(get("/ends"), "GET"))
 		if int32(got.status) != want.status || calls.Load() != want.calls {
 			t.Errorf("%s: %d after %d calls, want %+v", method, got.status, calls.Load(), want)
 		}
-		e.awaitRest(t)
+		e.waitUntilIdle(t)
 	}
 }
 
-func TestACallerWhoTakesAPartOfAnAnswerGetsTheRestLater(t *testing.T) {
+func TestPartialWriteToSlowCallerIsCompleted(t *testing.T) {
 	t.Parallel()
 	const size = 30_000
 	called := make(chan struct{}, 1000)
-	e, l := inLoop(t, wiring{}, scripted(t, func(c net.Conn, r *http.Request) {
+	e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, r *http.Request) {
 		_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%*s", size, size, r.URL.RawQuery)
 		called <- struct{}{}
 	}))
@@ -304,7 +306,7 @@ func TestACallerWhoTakesAPartOfAnAnswerGetsTheRestLater(t *testing.T) {
 	if other := e.dial(t, 2); sent == cap(called) {
 		t.Fatal("the caller's socket was never full")
 	} else {
-		e.warm(other, get("/x")) // the loop does not wait for the caller
+		e.warmUp(other, get("/x")) // the loop does not wait for the caller
 	}
 	for i := range sent {
 		if got := l.read(); len(got.body) != size || strings.TrimSpace(got.body) != strconv.Itoa(i) {
@@ -313,30 +315,30 @@ func TestACallerWhoTakesAPartOfAnAnswerGetsTheRestLater(t *testing.T) {
 	}
 }
 
-func TestLimitsHoldForConnectionsOfTheLoop(t *testing.T) {
+func TestConnectionLimitsApplyToDetachedConnections(t *testing.T) {
 	t.Parallel()
 	for name, limit := range map[string]func(*serve.Options){
 		"of the listener": func(o *serve.Options) { o.MaxConns = 2 },
 		"of an address":   func(o *serve.Options) { o.MaxPerAddress = 2 },
 	} {
-		e, first := inLoop(t, wiring{server: limit}, newRecorder(t).address)
+		e, first := startInLoop(t, wiring{server: limit}, newRecorder(t).address)
 		second := e.dial(t, 2)
-		e.warm(second, get("/x"))
-		first.ask(get("/x"))
-		first.ask(get("/x")) // by now the loop has noted that second is idle
-		e.warm(e.dial(t, 2), get("/x"))
-		if _, err := second.in.ReadByte(); err != io.EOF || first.ask(get("/x")).body != "ok" {
+		e.warmUp(second, get("/x"))
+		first.roundTrip(get("/x"))
+		first.roundTrip(get("/x")) // by now the loop has noted that second is idle
+		e.warmUp(e.dial(t, 2), get("/x"))
+		if _, err := second.in.ReadByte(); err != io.EOF || first.roundTrip(get("/x")).body != "ok" {
 			t.Errorf("%s: the connection that was idle for longest reads %v", name, err)
 		}
-		if open, away := e.server.Conns(); open != 2 || away != 1 {
-			t.Errorf("%s: %d open, %d turned away", name, open, away)
+		if open, evicted := e.server.Conns(); open != 2 || evicted != 1 {
+			t.Errorf("%s: %d open, %d evicted", name, open, evicted)
 		}
 	}
 }
 
-func TestAnIdleConnectionOfTheLoopIsClosed(t *testing.T) {
+func TestIdleDetachedConnectionIsClosed(t *testing.T) {
 	t.Parallel()
-	e, l := inLoop(t, wiring{server: func(o *serve.Options) { o.IdleTimeout = 2 * time.Second }}, newRecorder(t).address)
+	e, l := startInLoop(t, wiring{server: func(o *serve.Options) { o.IdleTimeout = 2 * time.Second }}, newRecorder(t).address)
 	if _, err := l.in.ReadByte(); err != io.EOF {
 		t.Errorf("an idle caller reads %v", err)
 	}
@@ -346,22 +348,23 @@ func TestAnIdleConnectionOfTheLoopIsClosed(t *testing.T) {
 	})
 }
 
-// busyCallers call until their connection ends. Each answer must be the caller's own.
-func (e *edge) busyCallers(t *testing.T, n int, answered *atomic.Int64) (wait func()) {
+// startCallers starts n callers that send requests until their connections close. Each checks that it gets
+// the responses to its own requests.
+func (e *edge) startCallers(t *testing.T, n int, responded *atomic.Int64) (wait func()) {
 	t.Helper()
 	var callers sync.WaitGroup
 	for caller := range n {
 		l := e.dial(t, 2)
 		callers.Go(func() {
 			for i := 0; ; i++ {
-				own := fmt.Sprint(caller, "-", i/3) // some requests repeat
-				got := l.ask(get("/echo?" + own))
+				query := fmt.Sprint(caller, "-", i/3) // some requests repeat
+				got := l.roundTrip(get("/echo?" + query))
 				if got.status == 0 {
 					return
 				}
-				answered.Add(1)
-				if got.body != own {
-					t.Errorf("%s got %+v", own, got)
+				responded.Add(1)
+				if got.body != query {
+					t.Errorf("%s got %+v", query, got)
 					return
 				}
 			}
@@ -370,8 +373,8 @@ func (e *edge) busyCallers(t *testing.T, n int, answered *atomic.Int64) (wait fu
 	return callers.Wait
 }
 
-// echoing starts a function that answers with the query.
-func echoing(t *testing.T, calls *atomic.Int64) string {
+// startEchoReplica starts a replica that responds with the request's query, and returns its address.
+func startEchoReplica(t *testing.T, calls *atomic.Int64) string {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/echo" {
@@ -383,32 +386,32 @@ func echoing(t *testing.T, calls *atomic.Int64) string {
 	return s.Listener.Addr().String()
 }
 
-func TestAnEdgeThatEndsAnswersEachCallThatTheLoopHasSent(t *testing.T) {
+func TestShutdownCompletesCallsInFlight(t *testing.T) {
 	t.Parallel()
 	for range 5 {
-		var calls, answered atomic.Int64
-		e, idle := inLoop(t, wiring{}, echoing(t, &calls))
-		wait := e.busyCallers(t, 8, &answered)
+		var calls, responded atomic.Int64
+		e, idle := startInLoop(t, wiring{}, startEchoReplica(t, &calls))
+		wait := e.startCallers(t, 8, &responded)
 		testkit.Eventually(t, 20*time.Second, "the loop makes calls", func() bool { return e.loops.Made() > 100 })
 		began := time.Now()
 		e.stop()
 		took := time.Since(began)
 		wait()
-		if _, err := idle.in.ReadByte(); err != io.EOF || calls.Load() != answered.Load() || took > 8*time.Second {
+		if _, err := idle.in.ReadByte(); err != io.EOF || calls.Load() != responded.Load() || took > 8*time.Second {
 			t.Errorf("%d calls, %d answers, a drain of %v; an idle caller reads %v",
-				calls.Load(), answered.Load(), took, err)
+				calls.Load(), responded.Load(), took, err)
 		}
 	}
 }
 
-func TestABusyLoopGetsHelp(t *testing.T) {
+func TestBusyLoopStartsAnotherLoop(t *testing.T) {
 	t.Parallel()
 	if runtime.GOMAXPROCS(0) < 2 {
-		t.Skip("one processor has one loop")
+		t.Skip("a second loop needs a second CPU")
 	}
-	var calls, answered atomic.Int64
-	e, _ := inLoop(t, wiring{busyAbove: 0.001}, echoing(t, &calls))
-	wait := e.busyCallers(t, 8, &answered)
+	var calls, responded atomic.Int64
+	e, _ := startInLoop(t, wiring{busyAbove: 0.001}, startEchoReplica(t, &calls))
+	wait := e.startCallers(t, 8, &responded)
 	testkit.Eventually(t, 30*time.Second, "another loop starts", func() bool { return e.loops.Started() > 1 })
 	made := e.loops.Made()
 	testkit.Eventually(t, 30*time.Second, "the loops make calls", func() bool { return e.loops.Made() > made+500 })
@@ -417,12 +420,12 @@ func TestABusyLoopGetsHelp(t *testing.T) {
 	}
 	e.stop()
 	wait()
-	if calls.Load() != answered.Load() {
-		t.Errorf("%d calls, %d answers", calls.Load(), answered.Load())
+	if calls.Load() != responded.Load() {
+		t.Errorf("%d calls, %d answers", calls.Load(), responded.Load())
 	}
 }
 
-func TestTheLoopAndGoroutinesShareTheOnlyConnectionOfAServer(t *testing.T) {
+func TestLoopAndGoroutinesShareUpstreamConnection(t *testing.T) {
 	t.Parallel()
 	var connections atomic.Int32
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -434,22 +437,22 @@ func TestTheLoopAndGoroutinesShareTheOnlyConnectionOfAServer(t *testing.T) {
 	s.Start()
 	t.Cleanup(s.Close)
 	began := time.Now()
-	e, l := inLoop(t, wiring{}, s.Listener.Addr().String())
+	e, l := startInLoop(t, wiring{}, s.Listener.Addr().String())
 	for range 20 {
-		if ordinary, looped := e.dial(t, 2).ask(get("/x")), l.ask(get("/x")); ordinary.status+looped.status != 400 {
+		if ordinary, looped := e.dial(t, 2).roundTrip(get("/x")), l.roundTrip(get("/x")); ordinary.status+looped.status != 400 {
 			t.Fatalf("%+v, %+v", ordinary, looped)
 		}
 	}
-	expired := int32(time.Since(began) / (1500 * time.Millisecond)) // the edge closes what is idle for so long
+	expired := int32(time.Since(began) / (1500 * time.Millisecond)) // the edge closes upstream connections that are idle this long
 	if n := connections.Load(); n > 1+expired {
 		t.Errorf("one call after the other took %d connections", n)
 	}
 }
 
-func TestAPanicInTheLoopCostsOneConnection(t *testing.T) {
+func TestPanicClosesOnlyOneConnection(t *testing.T) {
 	t.Parallel()
 	var fails atomic.Bool
-	e, l := inLoop(t, wiring{api: func(o *httpapi.Options) {
+	e, l := startInLoop(t, wiring{api: func(o *httpapi.Options) {
 		o.Synced = func() bool {
 			if fails.Swap(false) {
 				panic("a fault in a rule")
@@ -458,44 +461,44 @@ func TestAPanicInTheLoopCostsOneConnection(t *testing.T) {
 		}
 	}}, newRecorder(t).address)
 	other := e.dial(t, 2)
-	e.warm(other, get("/x"))
+	e.warmUp(other, get("/x"))
 	fails.Store(true)
-	if got := l.ask(get("/y")); got.status != 0 {
+	if got := l.roundTrip(get("/y")); got.status != 0 {
 		t.Errorf("%+v", got)
 	}
-	e.warm(other, get("/y"))
+	e.warmUp(other, get("/y"))
 }
 
-func TestBytesBehindAnAnswerReachNobodyThroughTheLoop(t *testing.T) {
+func TestExtraBytesAfterResponseAreDiscarded(t *testing.T) {
 	t.Parallel()
 	const smuggled = "HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\nsmuggled"
-	answered, written := make(chan struct{}), make(chan struct{})
-	var dirty sync.Map // connections of the function on which it has said too much
-	e, l := inLoop(t, wiring{}, scripted(t, func(c net.Conn, r *http.Request) {
+	responded, written := make(chan struct{}), make(chan struct{})
+	var dirty sync.Map // replica connections that have carried extra bytes
+	e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, r *http.Request) {
 		switch _, used := dirty.Load(c); {
 		case used:
-			t.Error("a connection is used again behind bytes that nobody asked for")
+			t.Error("a connection was reused after unsolicited bytes")
 		case r.URL.Path == "/at-once":
 			dirty.Store(c, true)
-			_, _ = io.WriteString(c, okAnswer+smuggled[:1])
+			_, _ = io.WriteString(c, okResponse+smuggled[:1])
 		case r.URL.Path == "/later":
 			dirty.Store(c, true)
-			_, _ = io.WriteString(c, okAnswer)
-			<-answered
+			_, _ = io.WriteString(c, okResponse)
+			<-responded
 			_, _ = io.WriteString(c, smuggled)
 			close(written)
 		default:
-			_, _ = io.WriteString(c, okAnswer)
+			_, _ = io.WriteString(c, okResponse)
 		}
 	}))
 	for _, path := range []string{"/at-once", "/later"} {
-		e.warm(l, get("/next"))
-		got := l.ask(get(path))
+		e.warmUp(l, get("/next"))
+		got := l.roundTrip(get(path))
 		if path == "/later" {
-			close(answered)
+			close(responded)
 			<-written
 		}
-		if next := l.ask(get("/next")); got.body != "ok" || next.body != "ok" {
+		if next := l.roundTrip(get("/next")); got.body != "ok" || next.body != "ok" {
 			t.Errorf("%s: %+v, and then %+v", path, got, next)
 		}
 	}

@@ -13,13 +13,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-func TestOnlyTheFunctionFailsACall(t *testing.T) {
+func TestCallerDisconnectIsNotAFailedCall(t *testing.T) {
 	t.Parallel()
 	const stream = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n"
 	const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n"
 	for name, c := range map[string]struct {
-		headers, answer string
-		fails           bool // and the function hangs up; else the caller does
+		headers, response string
+		fails             bool // the function disconnects; otherwise the caller does
 	}{
 		"the caller leaves a stream":    {"", stream, false},
 		"the caller closes a WebSocket": {upgrade, "HTTP/1.1 101 Switching Protocols\r\n" + upgrade + "\r\n", false},
@@ -27,12 +27,12 @@ func TestOnlyTheFunctionFailsACall(t *testing.T) {
 		"the function does not answer":  {"", "", true},
 	} {
 		for _, fast := range []bool{false, true} {
-			t.Run(fmt.Sprint(name, ", fast lane ", fast), func(t *testing.T) {
+			t.Run(fmt.Sprint(name, ", fast path ", fast), func(t *testing.T) {
 				t.Parallel()
 				function := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 					conn, _, _ := http.NewResponseController(w).Hijack()
 					defer conn.Close()
-					io.WriteString(conn, c.answer)
+					io.WriteString(conn, c.response)
 					if !c.fails {
 						io.Copy(io.Discard, conn)
 					}
@@ -50,11 +50,11 @@ func TestOnlyTheFunctionFailsACall(t *testing.T) {
 					caller.Close()
 				}
 				f, _ := e.set.Get("app")
-				testkit.Eventually(t, 10*time.Second, "the call is noted", func() bool {
+				testkit.Eventually(t, 10*time.Second, "the outcome is recorded", func() bool {
 					return len(f.Outcomes.Read(time.Now()).Last) > 0
 				})
 				if last := f.Outcomes.Read(time.Now()).Last; len(last) != 1 || last[0].Failed != c.fails {
-					t.Errorf("noted as %+v", last)
+					t.Errorf("recorded %+v", last)
 				}
 			})
 		}

@@ -14,64 +14,66 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
-// pageAfter is how long a browser waits before getting the waiting page. Most functions are awake
-// by then, so the page is not shown.
-const pageAfter = 700 * time.Millisecond
+// waitingPageDelay is how long a browser waits before it gets the waiting page. Most functions are awake by
+// then, so the page is not shown.
+const waitingPageDelay = 700 * time.Millisecond
 
-// WaitingPage makes the page that people see while a function starts. The zero WaitingPage makes
-// the built-in page.
-type WaitingPage struct{ own *template.Template }
+// WaitingPage renders the page that browsers get while a function starts. The zero value renders the built-in
+// page.
+type WaitingPage struct{ custom *template.Template }
 
-// Waiting is the data of a waiting page. A custom template can use these fields.
-type Waiting struct {
+// WaitingPageData is the data that is available to a custom waiting page template.
+type WaitingPageData struct {
 	Function string
-	Seconds  int    // typical start time; 0: unknown
+	Seconds  int    // typical start time, or 0 if unknown
 	Fails    bool   // the function fails to start
 	Reason   string // why the start fails; empty unless the caller is internal
 }
 
-// ReadWaitingPage reads a template of html/template. Without a file, the built-in page is used.
+// ReadWaitingPage parses an html/template file and executes it once with sample data. If file is empty, it
+// returns the built-in page.
 func ReadWaitingPage(file string) (p WaitingPage, err error) {
 	if file == "" {
 		return p, nil
 	}
-	if p.own, err = template.ParseFiles(file); err != nil {
+	p.custom, err = template.ParseFiles(file)
+	if err != nil {
 		return p, fmt.Errorf("reading EDGE_WAITING_PAGE_FILE: %w", err)
 	}
-	for _, w := range []Waiting{{Function: "f"}, {Function: "f", Seconds: 2}, {Function: "f", Fails: true, Reason: "why"}} {
-		if err := p.own.Execute(io.Discard, w); err != nil {
+	for _, w := range []WaitingPageData{{Function: "f"}, {Function: "f", Seconds: 2}, {Function: "f", Fails: true, Reason: "why"}} {
+		if err := p.custom.Execute(io.Discard, w); err != nil {
 			return p, fmt.Errorf("the template in EDGE_WAITING_PAGE_FILE asks for something that is not there: %w", err)
 		}
 	}
 	return p, nil
 }
 
-// write sends the page, which reloads every second until the function answers. The status keeps the
-// page out of caches and search engines. typical is the function's usual start time; 0: unknown.
-// Only the function's operators may read why a start fails.
-func (p WaitingPage) write(w http.ResponseWriter, f *replica.Function, typical time.Duration, reasons bool) {
-	httpapi.PageHeaders(w)
+// write sends the page, which reloads every second until the function responds. The 503 status keeps it out
+// of caches and search engines. typical is the function's usual start time, or 0 if unknown. showReason must
+// be true only for callers who may learn why a start fails.
+func (p WaitingPage) write(w http.ResponseWriter, f *replica.Function, typical time.Duration, showReason bool) {
+	httpapi.SetPageHeaders(w)
 	h := w.Header()
 	h.Set("Retry-After", "1")
 	h.Set("Refresh", "1")
-	data := Waiting{Function: f.Name(), Fails: f.Fails()}
+	data := WaitingPageData{Function: f.Name(), Fails: f.Fails()}
 	if seconds := math.Round(typical.Seconds()); seconds > 1 && !data.Fails {
 		data.Seconds = int(seconds)
 	}
-	if data.Fails && reasons {
+	if data.Fails && showReason {
 		data.Reason = strings.TrimSpace(f.Known())
 	}
-	if p.own != nil {
+	if p.custom != nil {
 		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:; frame-ancestors 'none'")
 		w.WriteHeader(http.StatusServiceUnavailable)
-		_ = p.own.Execute(w, data) // the template was tested at startup; an error can no longer be reported
+		_ = p.custom.Execute(w, data) // the template was tested at startup; an error can no longer be reported
 		return
 	}
 	w.WriteHeader(http.StatusServiceUnavailable)
-	_, _ = io.WriteString(w, ours(data))
+	_, _ = io.WriteString(w, renderBuiltinPage(data))
 }
 
-func ours(data Waiting) string {
+func renderBuiltinPage(data WaitingPageData) string {
 	title, text := data.Function+" is waking", " was asleep and is waking."
 	if data.Seconds > 0 {
 		text += fmt.Sprintf(" That takes about %d seconds.", data.Seconds)
@@ -87,42 +89,43 @@ func ours(data Waiting) string {
 		" This page loads again by itself.</p></body></html>\n"
 }
 
-// beginningFor is how long after a wake a function's errors count as part of the start. Many
-// applications register their routes some seconds after they report healthy.
-const beginningFor = 5 * time.Second
+// startupGracePeriod is how long after a wake a function's errors are attributed to its startup. Many
+// applications register their routes a few seconds after they report healthy.
+const startupGracePeriod = 5 * time.Second
 
-// beginning shows the waiting page instead of a 404 or 5xx of a function that has just been woken.
-type beginning struct {
+// startupErrorWriter replaces a 404 or 5xx response of a function that has just been woken with the waiting
+// page.
+type startupErrorWriter struct {
 	http.ResponseWriter
-	function *replica.Function
-	page     func(http.ResponseWriter)
-	began    bool // the answer has begun
-	replaced bool
+	function    *replica.Function
+	writePage   func(http.ResponseWriter)
+	wroteHeader bool
+	replaced    bool
 }
 
 // WriteHeader implements http.ResponseWriter.
-func (b *beginning) WriteHeader(status int) {
-	if status < http.StatusOK || b.began {
+func (b *startupErrorWriter) WriteHeader(status int) {
+	if status < http.StatusOK || b.wroteHeader {
 		b.ResponseWriter.WriteHeader(status)
 		return
 	}
-	b.began = true
-	b.replaced = (status == http.StatusNotFound || status >= http.StatusInternalServerError) && b.function.Woken(beginningFor)
+	b.wroteHeader = true
+	b.replaced = (status == http.StatusNotFound || status >= http.StatusInternalServerError) && b.function.Woken(startupGracePeriod)
 	if !b.replaced {
 		b.ResponseWriter.WriteHeader(status)
 		return
 	}
 	clear(b.Header())
-	b.page(b.ResponseWriter)
+	b.writePage(b.ResponseWriter)
 }
 
-func (b *beginning) Write(p []byte) (int, error) {
+func (b *startupErrorWriter) Write(p []byte) (int, error) {
 	if b.replaced {
-		return len(p), nil // the replaced answer is discarded
+		return len(p), nil // discard the replaced response's body
 	}
-	b.began = true
+	b.wroteHeader = true
 	return b.ResponseWriter.Write(p)
 }
 
 // Unwrap is for http.ResponseController.
-func (b *beginning) Unwrap() http.ResponseWriter { return b.ResponseWriter }
+func (b *startupErrorWriter) Unwrap() http.ResponseWriter { return b.ResponseWriter }

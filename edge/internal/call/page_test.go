@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestThePageNamesTheFunctionAndNobodyKeepsIt(t *testing.T) {
+func TestWaitingPage(t *testing.T) {
 	t.Parallel()
 	set := replica.NewSet(load.NewTracker())
 	set.Apply(&wire.FunctionRecord{Name: "<f>", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{})
@@ -22,10 +22,10 @@ func TestThePageNamesTheFunctionAndNobodyKeepsIt(t *testing.T) {
 		{Name: "bad-0", State: wire.ReplicaState_REPLICA_STATE_STARTING, Detail: "CrashLoopBackOff: no <key>"},
 	}}, &function.Specification{})
 	var page WaitingPage
-	show := func(name string, typical time.Duration, reasons bool) (*httptest.ResponseRecorder, string) {
+	show := func(name string, typical time.Duration, showReason bool) (*httptest.ResponseRecorder, string) {
 		f, _ := set.Get(name)
 		w := httptest.NewRecorder()
-		page.write(w, f, typical, reasons)
+		page.write(w, f, typical, showReason)
 		return w, w.Body.String()
 	}
 	w, body := show("<f>", 0, false)
@@ -39,32 +39,32 @@ func TestThePageNamesTheFunctionAndNobodyKeepsIt(t *testing.T) {
 		t.Errorf("how long it takes: %s", body)
 	}
 	if _, body := show("bad", time.Minute, false); !strings.Contains(body, "</strong> does not start.") || strings.Contains(body, "Crash") || strings.Contains(body, "takes") {
-		t.Errorf("a stranger reads: %s", body)
+		t.Errorf("page for an external caller: %s", body)
 	}
 	if _, body := show("bad", time.Minute, true); !strings.Contains(body, "CrashLoopBackOff: no &lt;key&gt;") {
-		t.Errorf("an operator reads: %s", body)
+		t.Errorf("page for an internal caller: %s", body)
 	}
 
 	file := filepath.Join(t.TempDir(), "waiting.html")
-	write := func(text string) (err error) {
+	loadTemplate := func(text string) (err error) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		page, err = ReadWaitingPage(file)
 		return err
 	}
-	if err := write("<h1>{{.Function}}</h1>{{if .Fails}}no: {{.Reason}}{{else}}in {{.Seconds}} s{{end}}"); err != nil {
+	if err := loadTemplate("<h1>{{.Function}}</h1>{{if .Fails}}no: {{.Reason}}{{else}}in {{.Seconds}} s{{end}}"); err != nil {
 		t.Fatal(err)
 	}
 	if w, body := show("<f>", 3*time.Second, false); body != "<h1>&lt;f&gt;</h1>in 3 s" || w.Code != 503 || w.Header().Get("Refresh") != "1" {
-		t.Errorf("the page of whoever runs this: %d %s", w.Code, body)
+		t.Errorf("custom page: %d %s", w.Code, body)
 	}
 	if _, body := show("bad", 0, true); body != "<h1>bad</h1>no: What is known: CrashLoopBackOff: no &lt;key&gt;." {
-		t.Errorf("and of a function that does not start: %s", body)
+		t.Errorf("custom page for a failing function: %s", body)
 	}
-	for _, mistake := range []string{"{{if}}", "{{.Pods}}"} {
-		if err := write(mistake); err == nil || !strings.Contains(err.Error(), "EDGE_WAITING_PAGE_FILE") {
-			t.Errorf("%s: %v", mistake, err)
+	for _, invalid := range []string{"{{if}}", "{{.Pods}}"} {
+		if err := loadTemplate(invalid); err == nil || !strings.Contains(err.Error(), "EDGE_WAITING_PAGE_FILE") {
+			t.Errorf("%s: %v", invalid, err)
 		}
 	}
 }

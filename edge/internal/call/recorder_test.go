@@ -2,6 +2,8 @@ package call_test
 
 import (
 	"bufio"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -11,15 +13,17 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// recorder is a function that notes what reaches it, and answers in all the ways that there are.
+// recorder is a fake replica that records the requests it receives, and replies with cannedResponses.
 type recorder struct {
 	address string
 
-	mu   sync.Mutex // guards all below
-	open int        // requests under way
-	saw  []string
+	mu       sync.Mutex // guards all below
+	open     int        // requests being read
+	requests []string
 }
 
 func newRecorder(t testing.TB) *recorder {
@@ -50,49 +54,51 @@ func (r *recorder) serve(c net.Conn) {
 		if _, err := in.Peek(1); err != nil {
 			return
 		}
-		r.note(1, "")
-		saw, answer := r.read(in)
-		r.note(-1, saw)
-		if answer == "" {
+		r.record(1, "")
+		request, response := r.readRequest(in)
+		r.record(-1, request)
+		if response == "" {
 			return
 		}
-		if _, err := io.WriteString(c, strings.TrimPrefix(answer, "close ")); err != nil || strings.HasPrefix(answer, "close ") {
+		if _, err := io.WriteString(c, strings.TrimPrefix(response, "close ")); err != nil || strings.HasPrefix(response, "close ") {
 			return
 		}
 	}
 }
 
-func (r *recorder) note(open int, saw string) {
+func (r *recorder) record(delta int, request string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.open += open
-	if saw != "" {
-		r.saw = append(r.saw, saw)
+	r.open += delta
+	if request != "" {
+		r.requests = append(r.requests, request)
 	}
 }
 
-// taken are the requests that have come since the last call, once all are over.
-func (r *recorder) taken() []string {
-	for {
+// takeRequests waits until no request is being read, and returns the requests that have arrived since the
+// last call.
+func (r *recorder) takeRequests() []string {
+	var requests []string
+	_ = testkit.Poll(context.Background(), time.Hour, time.Millisecond, func() error { // the test times out first
 		r.mu.Lock()
-		if r.open == 0 {
-			saw := r.saw
-			r.saw = nil
-			r.mu.Unlock()
-			return saw
+		defer r.mu.Unlock()
+		if r.open > 0 {
+			return errors.New("a request is being read")
 		}
-		r.mu.Unlock()
-		<-time.After(time.Millisecond)
-	}
+		requests, r.requests = r.requests, nil
+		return nil
+	})
+	return requests
 }
 
-// read a request: its first line, its fields in order, whatever their order was, and its body. No answer: it broke off.
-func (r *recorder) read(in *bufio.Reader) (saw, answer string) {
+// readRequest reads one request. It returns a summary with the request line, the sorted header fields and the
+// body, and the response to send. The response is empty if the request was incomplete.
+func (r *recorder) readRequest(in *bufio.Reader) (summary, response string) {
 	var raw []string
 	for len(raw) == 0 || raw[len(raw)-1] != "\r\n" {
 		line, err := in.ReadString('\n')
 		if err != nil {
-			return fmt.Sprintf("a head that breaks off: %q", raw), ""
+			return fmt.Sprintf("incomplete header: %q", raw), ""
 		}
 		raw = append(raw, line)
 	}
@@ -100,26 +106,28 @@ func (r *recorder) read(in *bufio.Reader) (saw, answer string) {
 	if err != nil {
 		return fmt.Sprintf("no request: %q", raw), ""
 	}
-	// The pool says this to a function that has ended a used connection, which depends on earlier inputs.
+	// The pool adds this field after a replica has closed a reused connection, which depends on earlier
+	// inputs.
 	raw = slices.DeleteFunc(raw, func(line string) bool { return line == "Connection: close\r\n" })
 	slices.Sort(raw[1:])
 	body, err := io.ReadAll(request.Body)
 	if err != nil {
 		return fmt.Sprintf("%q, and a body that breaks off", raw), ""
 	}
-	answer = answers[request.URL.Path]
-	if answer == "" {
-		answer = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok"
+	response = cannedResponses[request.URL.Path]
+	if response == "" {
+		response = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok"
 	}
-	return fmt.Sprintf("%q %q %v", raw, body, request.Trailer), answer
+	return fmt.Sprintf("%q %q %v", raw, body, request.Trailer), response
 }
 
-// answers by path; those that begin with close end the connection.
-var answers = map[string]string{}
+// cannedResponses maps a path to a raw response. The prefix "close " makes the recorder close the connection
+// afterwards.
+var cannedResponses = map[string]string{}
 
 func init() {
 	const ok = "HTTP/1.1 200 OK\r\n"
-	for path, answer := range map[string]string{
+	for path, response := range map[string]string{
 		"/chunks":      ok + "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n2\r\nbc\r\n0\r\n\r\n",
 		"/trailers":    ok + "Transfer-Encoding: chunked\r\nTrailer: X-Late\r\n\r\n1\r\na\r\n0\r\nX-Late: 1\r\n\r\n",
 		"/unannounced": ok + "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\nX-Late: 1\r\n\r\n",
@@ -146,6 +154,6 @@ func init() {
 		"/redirect":    "HTTP/1.1 302 Found\r\nLocation: /there\r\nContent-Length: 0\r\n\r\n",
 		"/ours":        ok + "SlimFaas-Element-Id: 1\r\nAlt-Svc: h3\r\nKeep-Alive: 1\r\nAccess-Control-Allow-Origin: x\r\nContent-Length: 0\r\n\r\n",
 	} {
-		answers[path] = answer
+		cannedResponses[path] = response
 	}
 }

@@ -20,58 +20,58 @@ import (
 // maxRetryAfter caps Retry-After, because an estimate from earlier starts is only a guess.
 const maxRetryAfter = time.Minute
 
-// crashRetry is when a caller may ask again for a function that crashes at every start: there are some 30 s between
-// the starts by then.
-const crashRetry = 30 * time.Second
+// crashRetryAfter is the Retry-After for a function in a crash loop, whose restarts are about 30 seconds
+// apart.
+const crashRetryAfter = 30 * time.Second
 
-// refuse answers a caller who got no replica. waited is how long the caller waited.
-func (c *Handler) refuse(w http.ResponseWriter, in *httpapi.Request, waited time.Duration, err error) {
+// writeNoReplicaError explains why a call got no replica. waited is how long the caller waited.
+func (c *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request, waited time.Duration, err error) {
 	f := in.Function
 	p := problem.Problem{Status: http.StatusServiceUnavailable, Type: problem.TypeNoReplica, Title: "No replica is ready"}
-	left, known := c.Waker.Estimate(f)
-	retry := func(otherwise time.Duration) time.Duration {
+	remaining, known := c.Waker.Estimate(f)
+	retryAfter := func(fallback time.Duration) time.Duration {
 		if known {
-			return min(max(left, time.Second), maxRetryAfter)
+			return min(max(remaining, time.Second), maxRetryAfter)
 		}
-		return otherwise
+		return fallback
 	}
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		panic(http.ErrAbortHandler) // the caller has gone, or this edge's drain is over
+		panic(http.ErrAbortHandler) // the caller disconnected, or the shutdown timed out
 	case errors.Is(err, replica.ErrGone):
 		httpapi.Refuse(w, validate.NotFound())
 		return
 	case errors.Is(err, quota.ErrShare):
-		httpapi.TooMuch(w, "requests that wait for a replica")
+		httpapi.RefuseOverQuota(w, "requests that wait for a replica")
 		return
 	case errors.Is(err, replica.ErrParkedFull):
-		p.Type, p.Title, p.RetryAfter = problem.TypeFull, "Too many requests wait for this function", retry(time.Second)
+		p.Type, p.Title, p.RetryAfter = problem.TypeFull, "Too many requests wait for this function", retryAfter(time.Second)
 		p.Detail = "As many requests as may wait for a replica of " + f.Name() + " do (EDGE_PARKED_PER_FUNCTION, EDGE_PARKED_TOTAL)."
 	case errors.Is(err, replica.ErrPaused):
-		in.Excused = true
+		in.ExpectedUnavailable = true
 		p = httpapi.PausedProblem(f, in)
 	case errors.Is(err, replica.ErrBroken):
 		p.Type, p.Title = "urn:slimfaas:broken-function", "The function is not started"
 		p.Detail = "The annotations of " + f.Name() + " are invalid, so it is not started. GET /explain/" + f.Name() + " names each key and what was expected."
 	case errors.Is(err, replica.ErrCrashes):
-		p.Title, p.RetryAfter = "The function does not start", crashRetry
+		p.Title, p.RetryAfter = "The function does not start", crashRetryAfter
 		p.Detail = f.Name() + " crashed or timed out at each of its last starts. SlimFaas keeps restarting it; " +
 			"send Prefer: wait=60 to wait for the next attempt. GET /explain/" + f.Name() + " shows the reason."
 		if in.Caller.Internal {
 			p.Detail += f.Known()
 		}
-	case atLimit(f):
-		p = limitReached(f)
+	case hasConcurrencyLimit(f):
+		p = concurrencyLimitProblem(f)
 	case f.Full():
 		p = proxy.DialTimedOut(f)
 	default:
-		p.RetryAfter = retry(5 * time.Second)
+		p.RetryAfter = retryAfter(5 * time.Second)
 		limit := "DefaultSync.HttpTimeout of SlimFaas/Configuration, or Prefer: wait"
 		if in.Family == route.WakeFunction {
 			limit = "?wait="
 		}
 		p.Detail = "No replica of " + f.Name() + " was ready within " + waited.String() + " (" + limit + "). GET /explain/" + f.Name() + " says what is awaited."
-		if in.Caller.Internal { // outside callers learn nothing of how the function runs
+		if in.Caller.Internal { // external callers get no details about the deployment
 			p.Detail += f.Known()
 			if awaited := f.Awaited(); len(awaited) > 0 {
 				p.Detail += " It depends on " + strings.Join(awaited, ", ") + ", not ready yet."
@@ -81,17 +81,17 @@ func (c *Handler) refuse(w http.ResponseWriter, in *httpapi.Request, waited time
 	problem.Write(w, p)
 }
 
-// headerAsleep says that the edge has answered for a function that sleeps.
+// headerAsleep marks a response that the edge sent on behalf of a sleeping function.
 const headerAsleep = "SlimFaas-Asleep"
 
-// asleep answers a request that does not wake the function. Configured monitors get a healthy
-// status if the function is well. All other callers get an error, because crawlers and caches must
-// keep only the function's own pages.
-func asleep(w http.ResponseWriter, r *http.Request, f *replica.Function) {
+// writeAsleep responds to a non-waking request for a function without a ready replica. Configured uptime
+// monitors get a success status if the function is healthy. All other callers get 503, so that crawlers and
+// caches store only the function's own pages.
+func writeAsleep(w http.ResponseWriter, r *http.Request, f *replica.Function) {
 	status := f.Spec().AsleepStatus(r.Method, r.UserAgent())
-	title, does := "The function sleeps", " sleeps, and starts when it is called.\n"
+	title, message := "The function sleeps", " sleeps, and starts when it is called.\n"
 	if f.Record().GetWanted() > 0 {
-		title, does = "The function is not ready yet", " is starting.\n"
+		title, message = "The function is not ready yet", " is starting.\n"
 	}
 	if status == 0 || !f.Well() {
 		problem.Write(w, problem.Problem{
@@ -106,14 +106,14 @@ func asleep(w http.ResponseWriter, r *http.Request, f *replica.Function) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
 	if status != http.StatusNoContent && status != http.StatusResetContent {
-		_, _ = io.WriteString(w, f.Name()+does) // the caller is gone when this fails
+		_, _ = io.WriteString(w, f.Name()+message) // fails only if the caller is gone
 	}
 }
 
-// atLimit reports whether the function has ready replicas and limits their concurrent calls.
-func atLimit(f *replica.Function) bool { return f.Limited() && len(f.Ready()) > 0 }
+// hasConcurrencyLimit reports whether the function has ready replicas and limits their concurrent calls.
+func hasConcurrencyLimit(f *replica.Function) bool { return f.Limited() && len(f.Ready()) > 0 }
 
-func limitReached(f *replica.Function) problem.Problem {
+func concurrencyLimitProblem(f *replica.Function) problem.Problem {
 	return problem.Problem{
 		Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "The function has as many calls as it takes",
 		Detail: "No run slot of " + f.Name() + " was free in time (SlimFaas/NumberParallelRequestSync, SlimFaas/NumberParallelRequestPerPodSync; " +

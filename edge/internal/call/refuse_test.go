@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestAMonitorIsToldThatASleepingFunctionIsWell(t *testing.T) {
+func TestMonitorGetsSuccessForHealthySleepingFunction(t *testing.T) {
 	t.Parallel()
 	set := replica.NewSet(load.NewTracker())
 	spec, problems := function.Parse("app", map[string]string{"SlimFaas/NoWakeUserAgents": "UptimeRobot=200,Pinger=204,Bot"})
@@ -26,13 +26,13 @@ func TestAMonitorIsToldThatASleepingFunctionIsWell(t *testing.T) {
 		f, _ := set.Get("app")
 		return f
 	}
-	ask := func(f *replica.Function, method, agent string, want int) {
+	check := func(f *replica.Function, method, agent string, want int) {
 		t.Helper()
 		r := httptest.NewRequest(method, "/", nil)
 		r.Header.Set("User-Agent", agent)
 		w := httptest.NewRecorder()
-		asleep(w, r, f)
-		if told := w.Header().Get("SlimFaas-Asleep") == "true"; w.Code != want || told != (want < 300) {
+		writeAsleep(w, r, f)
+		if markedAsleep := w.Header().Get("SlimFaas-Asleep") == "true"; w.Code != want || markedAsleep != (want < 300) {
 			t.Errorf("%s by %s: %d %v, want %d", method, agent, w.Code, w.Header(), want)
 		}
 		if has := w.Body.Len() > 0; has != (want != 204) {
@@ -41,22 +41,22 @@ func TestAMonitorIsToldThatASleepingFunctionIsWell(t *testing.T) {
 	}
 	const monitor = "Mozilla/5.0+(compatible; UptimeRobot/2.0)"
 	f := put(&wire.FunctionRecord{})
-	ask(f, "GET", monitor, 200)
-	ask(f, "HEAD", monitor, 200)
-	ask(f, "POST", monitor, 503)
-	ask(f, "GET", "pinger", 204)
-	ask(f, "GET", "Googlebot", 503)
+	check(f, "GET", monitor, 200)
+	check(f, "HEAD", monitor, 200)
+	check(f, "POST", monitor, 503)
+	check(f, "GET", "pinger", 204)
+	check(f, "GET", "Googlebot", 503)
 
-	one := func(state wire.ReplicaState, detail string) []*wire.Replica {
+	oneReplica := func(state wire.ReplicaState, detail string) []*wire.Replica {
 		return []*wire.Replica{{Name: "app-0", Instance: detail, State: state, Detail: detail}}
 	}
-	ask(put(&wire.FunctionRecord{Problems: []string{"SlimFaas/Port"}}), "GET", monitor, 503)
-	ask(put(&wire.FunctionRecord{Obstacles: []string{"no quota"}}), "GET", monitor, 503)
-	ask(put(&wire.FunctionRecord{Replicas: one(wire.ReplicaState_REPLICA_STATE_STARTING, "")}), "GET", monitor, 200)
-	ask(put(&wire.FunctionRecord{Replicas: one(wire.ReplicaState_REPLICA_STATE_PENDING, "exit 1; crash 3")}), "GET", monitor, 503)
-	ask(put(&wire.FunctionRecord{}), "GET", monitor, 503) // given up after a start that failed
-	put(&wire.FunctionRecord{Replicas: one(wire.ReplicaState_REPLICA_STATE_READY, "")})
-	ask(put(&wire.FunctionRecord{}), "GET", monitor, 200)
+	check(put(&wire.FunctionRecord{Problems: []string{"SlimFaas/Port"}}), "GET", monitor, 503)
+	check(put(&wire.FunctionRecord{Obstacles: []string{"no quota"}}), "GET", monitor, 503)
+	check(put(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_STARTING, "")}), "GET", monitor, 200)
+	check(put(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_PENDING, "exit 1; crash 3")}), "GET", monitor, 503)
+	check(put(&wire.FunctionRecord{}), "GET", monitor, 503) // scaled to zero after a failed start
+	put(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_READY, "")})
+	check(put(&wire.FunctionRecord{}), "GET", monitor, 200)
 	if w := function.Warnings("app", map[string]string{"SlimFaas/NoWakeUserAgents": "a=200"}); len(w) > 0 {
 		t.Error(strings.Join(w, "; "))
 	}

@@ -13,35 +13,35 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// TestBenchChangingTable: the warm calls of 32 callers while other functions change 100 times a second, and while none
-// does. Callers and function run in this process.
+// TestBenchChangingTable compares the throughput of 32 callers while other functions change 100 times a
+// second with the throughput while nothing changes. The callers and the function run in this process.
 func TestBenchChangingTable(t *testing.T) {
-	e := newEdge(t, true, scripted(t, nil))
-	var answered atomic.Int64
+	e := newEdge(t, true, startScriptedReplica(t, nil))
+	var responses atomic.Int64
 	var callers sync.WaitGroup
 	for range 32 {
-		l := e.dial(t, 2)
+		client := e.dial(t, 2)
 		callers.Go(func() {
-			for l.ask(get("/x")).status != 0 {
-				answered.Add(1)
+			for client.roundTrip(get("/x")).status != 0 {
+				responses.Add(1)
 			}
 		})
 	}
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	calls := func(changing bool) float64 {
-		before, began := answered.Load(), time.Now()
+	callRate := func(changing bool) float64 {
+		before, began := responses.Load(), time.Now()
 		for i := range 50 {
 			<-tick.C
 			if changing {
 				e.publish(fmt.Sprint("other-", i), function.Specification{})
 			}
 		}
-		return float64(answered.Load()-before) / time.Since(began).Seconds()
+		return float64(responses.Load()-before) / time.Since(began).Seconds()
 	}
 	var ratios []float64
 	for range 21 {
-		ratios = append(ratios, calls(true)/calls(false))
+		ratios = append(ratios, callRate(true)/callRate(false))
 	}
 	e.stop()
 	callers.Wait()

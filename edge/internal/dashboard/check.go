@@ -11,52 +11,54 @@ import (
 )
 
 const (
-	// A check answers all who ask within freshFor after it, so many questions make no more work than one.
-	freshFor = time.Second
-	// usableFor is how long a check stands in for a new one that takes too long.
-	usableFor = 5 * time.Minute
-	// The other edges are asked for their reports up to reportAsks times, and have reportWithin each time.
-	reportAsks   = 3
-	reportWithin = 200 * time.Millisecond
+	// checkCacheTTL is how long the result of a check is reused, so that many requests cost no more than one.
+	checkCacheTTL = time.Second
+	// maxStaleCheckAge is how long an old result may stand in for a check that takes too long.
+	maxStaleCheckAge = 5 * time.Minute
+	// The other edges are asked for their load reports up to maxReportRequests times, waiting reportTimeout
+	// each time.
+	maxReportRequests = 3
+	reportTimeout     = 200 * time.Millisecond
 )
 
-// Checker finds the troubles for those who ask once: a scrape, or `slimfaas ls`. It works only when somebody asks.
+// Checker finds health issues on demand, for one-off callers such as a metrics scrape or slimfaas ls.
 type Checker struct {
 	collector *Collector
-	wanted    notify.Signal
+	requested notify.Signal
 
-	mu    sync.Mutex // guards the fields below
-	found []health.Trouble
-	at    time.Time     // of the last check
-	done  chan struct{} // closed when the check under way ends; nil: none is under way
+	mu        sync.Mutex // guards the fields below
+	issues    []health.Trouble
+	checkedAt time.Time
+	done      chan struct{} // closed when the running check ends; nil if none is running
 }
 
-// NewChecker takes a collector that nobody else uses.
+// NewChecker returns a Checker. The collector must not be used by anything else.
 func NewChecker(collector *Collector) *Checker {
-	return &Checker{collector: collector, wanted: notify.New()}
+	return &Checker{collector: collector, requested: notify.New()}
 }
 
-// Run checks whenever somebody asks, until ctx ends.
+// Run performs the requested checks until ctx is done.
 func (c *Checker) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.wanted:
+		case <-c.requested:
 		}
-		c.collector.askOnce(ctx)
-		found := c.collector.Collect(time.Now()).found
+		c.collector.pollOnce(ctx)
+		issues := c.collector.Collect(time.Now()).allIssues
 		c.mu.Lock()
 		close(c.done)
-		c.found, c.at, c.done = found, time.Now(), nil
+		c.issues, c.checkedAt, c.done = issues, time.Now(), nil
 		c.mu.Unlock()
 	}
 }
 
-// Troubles are those of now, as trouble.Find gives them. If ctx ends before the queue answers, they are those of the
-// check before, and the check goes on for whoever asks next. known is false where there was no check of late.
-func (c *Checker) Troubles(ctx context.Context) (found []health.Trouble, known bool) {
-	if done := c.begin(); done != nil {
+// Issues returns the current health issues, in the order of health.Find. If ctx is done before the check
+// finishes, it returns the previous result, and the check continues for the next caller. known is false if
+// there is no recent result.
+func (c *Checker) Issues(ctx context.Context) (issues []health.Trouble, known bool) {
+	if done := c.startCheck(); done != nil {
 		select {
 		case <-done:
 		case <-ctx.Done():
@@ -64,44 +66,45 @@ func (c *Checker) Troubles(ctx context.Context) (found []health.Trouble, known b
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if time.Since(c.at) > usableFor {
+	if time.Since(c.checkedAt) > maxStaleCheckAge {
 		return nil, false
 	}
-	return c.found, true
+	return c.issues, true
 }
 
-// begin a check unless one is under way. Nil: the last check is fresh.
-func (c *Checker) begin() <-chan struct{} {
+// startCheck starts a check unless one is running, and returns a channel that is closed when it ends. It
+// returns nil if the last result is still fresh.
+func (c *Checker) startCheck() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.done == nil && time.Since(c.at) > freshFor {
+	if c.done == nil && time.Since(c.checkedAt) > checkCacheTTL {
 		c.done = make(chan struct{})
-		c.wanted.Send()
+		c.requested.Send()
 	}
 	return c.done
 }
 
-// askOnce asks the queue and the other edges, and waits for their answers.
-func (l *Collector) askOnce(ctx context.Context) {
+// pollOnce queries the queue and the other edges once, and waits for their responses.
+func (l *Collector) pollOnce(ctx context.Context) {
 	var queue sync.WaitGroup
-	queue.Go(func() { l.ask(ctx) })
+	queue.Go(func() { l.pollQueue(ctx) })
 	defer queue.Wait()
-	l.neighbors.forget()
-	others := l.Others()
+	l.peers.reset()
+	others := l.OtherEdges()
 	if len(others) == 0 {
 		return
 	}
-	incomplete, complete := context.WithCancel(ctx)
-	defer complete()
-	defer l.Hear(func(m *wire.LoadReport) {
-		l.neighbors.heard(time.Now(), m)
-		if !l.neighbors.missing(others) {
-			complete()
+	waitCtx, stopWaiting := context.WithCancel(ctx)
+	defer stopWaiting()
+	defer l.SubscribeLoads(func(m *wire.LoadReport) {
+		l.peers.applyReport(time.Now(), m)
+		if !l.peers.lacksFullReport(others) {
+			stopWaiting()
 		}
 	})()
-	for range reportAsks {
-		l.AskLoads()
-		if !notify.Pause(incomplete, reportWithin) {
+	for range maxReportRequests {
+		l.RequestLoads()
+		if !notify.Pause(waitCtx, reportTimeout) {
 			return
 		}
 	}

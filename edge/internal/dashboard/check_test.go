@@ -16,13 +16,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestAScrapeDoesNotWaitForAQueueThatHangs(t *testing.T) {
+func TestScrapeDoesNotWaitForHungQueue(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := collector()
-		var asked atomic.Int32
+		l := newCollector()
+		var requests atomic.Int32
 		l.Cluster = func(ctx context.Context) (*wire.ClusterResponse, error) {
-			asked.Add(1)
+			requests.Add(1)
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
@@ -30,7 +30,7 @@ func TestAScrapeDoesNotWaitForAQueueThatHangs(t *testing.T) {
 		go checker.Run(t.Context())
 		scrape := func() (series int) {
 			all, began := make(chan prometheus.Metric, 100), time.Now()
-			metrics.Troubles(checker.Troubles).Collect(all)
+			metrics.Troubles(checker.Issues).Collect(all)
 			if time.Since(began) > 250*time.Millisecond {
 				t.Errorf("a scrape took %s", time.Since(began))
 			}
@@ -39,12 +39,12 @@ func TestAScrapeDoesNotWaitForAQueueThatHangs(t *testing.T) {
 		if series := scrape() + scrape(); series != 0 {
 			t.Errorf("%d series before anything is known", series)
 		}
-		if found, _ := checker.Troubles(t.Context()); len(found) != 1 || found[0].Kind != health.NoLeader {
-			t.Errorf("who waits is told %+v", found)
+		if found, _ := checker.Issues(t.Context()); len(found) != 1 || found[0].Kind != health.NoLeader {
+			t.Errorf("a caller that waits got %+v", found)
 		}
 		time.Sleep(time.Minute)
-		if n := asked.Load(); n != 1 {
-			t.Errorf("the queue was asked %d times for three questions at once and an idle minute", n)
+		if n := requests.Load(); n != 1 {
+			t.Errorf("got %d queue requests for three concurrent checks and an idle minute, want 1", n)
 		}
 		if series := scrape(); series != len(health.Kinds)+1 {
 			t.Errorf("the next scrape has %d series", series)
@@ -52,19 +52,19 @@ func TestAScrapeDoesNotWaitForAQueueThatHangs(t *testing.T) {
 	})
 }
 
-func TestStartsAreJudgedByTheirRecords(t *testing.T) {
+func TestStartIssuesFollowFunctionRecords(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := collector(&wire.FunctionRecord{Name: "f"})
-		const coming = wire.ReplicaState_REPLICA_STATE_STARTING
-		starting, crashed, ready := replicas(coming), replicas(coming), replicas(wire.ReplicaState_REPLICA_STATE_READY)
+		l := newCollector(&wire.FunctionRecord{Name: "f"})
+		const startingState = wire.ReplicaState_REPLICA_STATE_STARTING
+		starting, crashed, ready := replicas(startingState), replicas(startingState), replicas(wire.ReplicaState_REPLICA_STATE_READY)
 		crashed[0].Detail = "crash 1"
 		for i, step := range []struct {
 			replicas []*wire.Replica
 			seconds  time.Duration
 			want     health.Kind
 		}{
-			{starting, 20, health.SlowStart}, {ready, 1, ""}, {nil, 1, ""}, // so 20 s are usual
+			{starting, 20, health.SlowStart}, {ready, 1, ""}, {nil, 1, ""}, // the usual start now takes 20 s
 			{crashed, 1, health.Crashing}, {starting, 600, health.Crashing}, {ready, 1, ""}, {nil, 1, ""},
 			{starting, 39, ""}, {starting, 2, health.SlowStart}, {nil, 0, ""},
 		} {
@@ -73,7 +73,7 @@ func TestStartsAreJudgedByTheirRecords(t *testing.T) {
 				Wanted: int32(len(step.replicas)), Replicas: step.replicas,
 			}, &function.Specification{})
 			time.Sleep(step.seconds * time.Second)
-			if got := l.Collect(time.Now()).Functions[0].Trouble; got != step.want {
+			if got := l.Collect(time.Now()).Functions[0].Issue; got != step.want {
 				t.Errorf("step %d: %q, want %q", i, got, step.want)
 			}
 		}

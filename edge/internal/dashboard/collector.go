@@ -15,113 +15,117 @@ import (
 )
 
 const (
-	// askEvery is the time between two questions to the queue, and askWithin is how long it may take to answer.
-	askEvery  = 500 * time.Millisecond
-	askWithin = 2 * time.Second
-	// recentFor is how long an answer of the queue counts.
-	recentFor = askEvery + 2*askWithin
+	// queuePollInterval is the interval between requests to the queue, and queueTimeout is their timeout.
+	queuePollInterval = 500 * time.Millisecond
+	queueTimeout      = 2 * time.Second
+	// maxQueueDataAge is how long a response of the queue is considered current.
+	maxQueueDataAge = queuePollInterval + 2*queueTimeout
 )
 
-// Collector puts together what this edge knows. Fill the fields, then give Collect to a Feed.
+// Collector builds snapshots from the state of this edge, the other edges and the queue. Set the exported
+// fields, then pass Collect and Poll to NewFeed.
 type Collector struct {
 	Edge, Version string
-	Began         time.Time // when this edge did
+	StartedAt     time.Time // when this edge started
 	Functions     *replica.Set
 	Synced        func() bool
-	// Digest names the leading scaler.
+	// Digest returns the function table's digest, which names the leading scaler.
 	Digest func() *wire.TableDigest
-	// Others are the incarnations of the other edges.
-	Others func() []string
-	// Hear hands the reports of edges to handle until stop, and AskLoads asks the other edges for full ones.
-	Hear     func(handle func(*wire.LoadReport)) (stop func())
-	AskLoads func()
-	// Typical is what starts of a function take; 0: nobody knows.
-	Typical func(*replica.Function) time.Duration
-	// Demand and Cluster ask the queue. The demand is to have the dead calls, and how long others have waited.
+	// OtherEdges returns the incarnation IDs of the other edges.
+	OtherEdges func() []string
+	// SubscribeLoads passes the edges' load reports to handle until stop is called. RequestLoads asks the
+	// other edges to send a full report.
+	SubscribeLoads func(handle func(*wire.LoadReport)) (stop func())
+	RequestLoads   func()
+	// TypicalStart returns a function's usual cold start time, or 0 if unknown.
+	TypicalStart func(*replica.Function) time.Duration
+	// Demand and Cluster query the queue. The demand report must include dead letters and the age of waiting
+	// calls.
 	Demand  func(context.Context) (*wire.DemandReport, error)
 	Cluster func(context.Context) (*wire.ClusterResponse, error)
 
-	counted time.Time // when calls that have ended were last counted here
-	ended   map[string]*course
+	sampledAt  time.Time // when callCounts was last updated
+	callCounts map[string]*counterHistory
 
-	neighbors neighbors
+	peers peerLoads
 
-	mu      sync.Mutex // guards the fields below, which Ask writes
-	askedAt time.Time  // when the last request to the queue ended
-	async   map[string]waiting
-	queue   string
-	nodes   int
-	// answer is the last one of the queue's leader, and answered is its time.
-	answer   *wire.DemandReport
-	answered time.Time
+	mu          sync.Mutex // guards the fields below, which Poll writes
+	polledAt    time.Time  // when the last request to the queue ended
+	backlogs    map[string]backlog
+	queueLeader string
+	queueNodes  int
+	// demand is the latest report from the queue's leader, received at demandAt.
+	demand   *wire.DemandReport
+	demandAt time.Time
 }
 
-// waiting are the async calls of a function.
-type waiting struct {
+// backlog counts the async calls of one function by state.
+type backlog struct {
 	queued, dead      uint64
 	running, awaiting uint64
-	since             time.Time // when the oldest that is due began to wait; zero: none is
+	oldestDue         time.Time // when the oldest deliverable call began to wait; zero if there is none
 }
 
-// Collect takes a snapshot of everything. Only one goroutine may call Collect.
+// Collect takes a snapshot. It must be called from only one goroutine.
 func (l *Collector) Collect(now time.Time) Snapshot {
 	l.mu.Lock()
-	async, system := l.async, System{Queue: l.queue, Nodes: l.nodes, Asked: now.Sub(l.askedAt) < recentFor}
-	answer := l.answer
-	if system.Queue == "" || now.Sub(l.answered) > recentFor {
-		answer = nil
+	backlogs, system := l.backlogs, System{QueueLeader: l.queueLeader, QueueNodes: l.queueNodes, QueuePolled: now.Sub(l.polledAt) < maxQueueDataAge}
+	demand := l.demand
+	if system.QueueLeader == "" || now.Sub(l.demandAt) > maxQueueDataAge {
+		demand = nil
 	}
 	l.mu.Unlock()
-	if !system.Asked { // what earlier viewers were told is old
-		async = nil
+	if !system.QueuePolled { // the data is left over from earlier viewers
+		backlogs = nil
 	}
-	others := l.Others()
+	others := l.OtherEdges()
 	system.Edge, system.Version, system.Edges = l.Edge, l.Version, len(others)+1
-	system.Scaler, system.Synced = l.Digest().GetLeader(), l.Synced()
+	system.ScalerLeader, system.Synced = l.Digest().GetLeader(), l.Synced()
 	all := l.Functions.All()
-	l.count(all, now)
-	p := Snapshot{Now: now.UnixMilli(), System: system, Functions: make([]Function, 0, len(all))}
-	facts := l.facts(system, answer, now)
-	facts.Functions = make([]health.Function, 0, len(all))
+	l.sampleCallCounts(all, now)
+	snapshot := Snapshot{Now: now.UnixMilli(), System: system, Functions: make([]Function, 0, len(all))}
+	input := l.systemHealthInput(system, demand, now)
+	input.Functions = make([]health.Function, 0, len(all))
 	for _, f := range all {
 		row := Describe(f)
-		work := l.work(f, now)
-		l.neighbors.add(&work, now, others, row.Name)
-		row.InFlight, row.Parked = work.inFlight, work.parked
-		row.Calls, row.Errors = tenths(work.calls), tenths(work.errors)
-		w := async[row.Name]
-		row.Queued, row.Dead, row.WaitsSince = w.queued, w.dead, milliseconds(w.since)
+		total := l.localLoad(f, now)
+		l.peers.addTo(&total, now, others, row.Name)
+		row.InFlight, row.Pending = total.inFlight, total.pending
+		row.Calls, row.Errors = roundToTenths(total.calls), roundToTenths(total.errors)
+		w := backlogs[row.Name]
+		row.Queued, row.DeadLetters, row.OldestDueAt = w.queued, w.dead, unixMilliOrZero(w.oldestDue)
 		switch {
 		case row.State == Starting:
-			row.Takes = l.Typical(f).Round(100 * time.Millisecond).Milliseconds()
-		case row.State == Ready && row.Idle && !work.partly &&
-			work.inFlight+work.parked == 0 && row.Calls == 0 && row.Queued == 0:
-			row.SleepsAt = milliseconds(sleeps(f, work.last, now))
+			row.TypicalStartMs = l.TypicalStart(f).Round(100 * time.Millisecond).Milliseconds()
+		case row.State == Ready && row.Idle && !total.incomplete &&
+			total.inFlight+total.pending == 0 && row.Calls == 0 && row.Queued == 0:
+			row.SleepsAt = unixMilliOrZero(predictSleep(f, total.lastActive, now))
 		}
-		p.Functions = append(p.Functions, row)
-		facts.Functions = append(facts.Functions, factsOf(f, &work, w, answer != nil))
+		snapshot.Functions = append(snapshot.Functions, row)
+		input.Functions = append(input.Functions, functionHealthInput(f, &total, w, demand != nil))
 	}
-	p.judge(facts, now)
-	return p
+	snapshot.addIssues(input, now)
+	return snapshot
 }
 
-// Ask the queue and the other edges again and again, until ctx ends. Call it while somebody looks.
-func (l *Collector) Ask(ctx context.Context) {
-	l.neighbors.forget()
-	defer l.Hear(func(m *wire.LoadReport) { l.neighbors.heard(time.Now(), m) })()
+// Poll keeps the data from the queue and the other edges up to date until ctx is done. Run it while there are
+// viewers.
+func (l *Collector) Poll(ctx context.Context) {
+	l.peers.reset()
+	defer l.SubscribeLoads(func(m *wire.LoadReport) { l.peers.applyReport(time.Now(), m) })()
 	for {
-		if l.neighbors.missing(l.Others()) {
-			l.AskLoads()
+		if l.peers.lacksFullReport(l.OtherEdges()) {
+			l.RequestLoads()
 		}
-		l.ask(ctx)
-		if !notify.Pause(ctx, askEvery) {
+		l.pollQueue(ctx)
+		if !notify.Pause(ctx, queuePollInterval) {
 			return
 		}
 	}
 }
 
-func (l *Collector) ask(looking context.Context) {
-	ctx, cancel := context.WithTimeout(looking, askWithin)
+func (l *Collector) pollQueue(parent context.Context) {
+	ctx, cancel := context.WithTimeout(parent, queueTimeout)
 	defer cancel()
 	cluster, err := l.Cluster(ctx)
 	if err != nil {
@@ -131,32 +135,33 @@ func (l *Collector) ask(looking context.Context) {
 	if cluster.GetLeader() != "" {
 		demand, err = l.Demand(ctx)
 	}
-	if looking.Err() != nil { // the last viewer has left, which says nothing of the queue
+	if parent.Err() != nil { // the last viewer has left, which says nothing about the queue
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.askedAt, l.queue = time.Now(), cluster.GetLeader()
+	l.polledAt, l.queueLeader = time.Now(), cluster.GetLeader()
 	if n := len(cluster.GetMembers()); n > 0 {
-		l.nodes = n
+		l.queueNodes = n
 	}
-	if err == nil && demand != nil { // calls stay where they are while nobody can be asked
-		l.async = tell(demand, l.async, l.askedAt)
-		l.answer, l.answered = demand, l.askedAt
+	if err == nil && demand != nil { // keep the previous counts while the queue is unreachable
+		l.backlogs = toBacklogs(demand, l.backlogs, l.polledAt)
+		l.demand, l.demandAt = demand, l.polledAt
 	}
 }
 
-// tell what an answer of the queue says, after the one before.
-func tell(demand *wire.DemandReport, before map[string]waiting, now time.Time) map[string]waiting {
-	const same = 2 * time.Second // two answers about one call differ by their time on the way
-	all := make(map[string]waiting, len(demand.GetFunctions()))
+// toBacklogs converts a demand report to backlogs by function. It keeps the previous oldestDue if the new one
+// is nearly the same, so that the value does not jitter.
+func toBacklogs(demand *wire.DemandReport, previous map[string]backlog, now time.Time) map[string]backlog {
+	const tolerance = 2 * time.Second // allows for varying network latency
+	all := make(map[string]backlog, len(demand.GetFunctions()))
 	for _, d := range demand.GetFunctions() {
-		w := waiting{queued: d.GetQueued() + d.GetWaiting(), dead: d.GetDead()}
+		w := backlog{queued: d.GetQueued() + d.GetWaiting(), dead: d.GetDead()}
 		w.running, w.awaiting = d.GetRunning(), d.GetAwaiting()
 		if ms := d.GetOldestMs(); ms > 0 {
-			w.since = now.Add(-time.Duration(ms) * time.Millisecond)
-			if old := before[d.GetFunction()].since; w.since.Sub(old).Abs() < same {
-				w.since = old
+			w.oldestDue = now.Add(-time.Duration(ms) * time.Millisecond)
+			if old := previous[d.GetFunction()].oldestDue; w.oldestDue.Sub(old).Abs() < tolerance {
+				w.oldestDue = old
 			}
 		}
 		all[d.GetFunction()] = w
@@ -164,11 +169,12 @@ func tell(demand *wire.DemandReport, before map[string]waiting, now time.Time) m
 	return all
 }
 
-// Describe a function by its record: its state, why, and its replicas.
+// Describe returns the parts of a function's row that follow from its record: its state, the reason, and its
+// replica counts.
 func Describe(f *replica.Function) Function {
 	record := f.Record()
-	row := Function{Name: f.Name(), Wanted: record.GetWanted(), Why: record.GetReason(), Paused: f.Paused()}
-	var coming, draining int
+	row := Function{Name: f.Name(), Wanted: record.GetWanted(), Reason: record.GetReason(), Paused: f.Paused()}
+	var starting, draining int
 	crashes := slices.ContainsFunc(record.GetObstacles(), replica.Crashes)
 	for _, r := range record.GetReplicas() {
 		switch r.GetState() {
@@ -177,18 +183,18 @@ func Describe(f *replica.Function) Function {
 		case wire.ReplicaState_REPLICA_STATE_DRAINING:
 			draining++
 		case wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING:
-			coming++
+			starting++
 			crashes = crashes || replica.Crashes(r.GetDetail())
 		}
 	}
 	switch {
 	case len(record.GetProblems()) > 0:
-		row.State, row.Why = Broken, strings.Join(record.GetProblems(), "; ")
+		row.State, row.Reason = Broken, strings.Join(record.GetProblems(), "; ")
 	case row.Running > 0:
 		row.State = Ready
 	case crashes:
 		row.State = Crashing
-	case row.Wanted > 0 || coming > 0:
+	case row.Wanted > 0 || starting > 0:
 		row.State = Starting
 	case draining > 0:
 		row.State = Draining
@@ -196,65 +202,66 @@ func Describe(f *replica.Function) Function {
 		row.State = Asleep
 	}
 	if row.State == Crashing || row.State == Starting {
-		if details := obstacles(record); len(details) > 0 {
-			row.Why = details[0]
+		if details := startObstacles(record); len(details) > 0 {
+			row.Reason = details[0]
 		}
 	}
-	row.Idle = isIdle(record) && row.Why == record.GetReason()
+	row.Idle = isIdle(record) && row.Reason == record.GetReason()
 	return row
 }
 
-// isIdle reports whether only the idle time keeps a function awake. Scalers of release 175a176 send no field for
-// this fact, but always the sentence below. Newer scalers may reword the sentence.
+// isIdle reports whether only the idle timeout keeps a function awake. Scalers of release 175a176 do not set
+// the Idle field, but always send the reason below. Newer scalers may reword it.
 func isIdle(record *wire.FunctionRecord) bool {
 	return record.GetIdle() || record.GetReason() == "it was active within its idle time"
 }
 
-// sleeps is when the function is without replicas if nobody calls it; the zero time: nobody knows.
-func sleeps(f *replica.Function, last, now time.Time) time.Time {
-	if last.IsZero() || f.Spec().ReplicasMin > 0 {
+// predictSleep returns when the function will scale to zero if it gets no more calls, or the zero time if
+// that is unknown.
+func predictSleep(f *replica.Function, lastActive, now time.Time) time.Time {
+	if lastActive.IsZero() || f.Spec().ReplicasMin > 0 {
 		return time.Time{}
 	}
-	at := last.Add(f.Spec().IdleTimeout(now)).Round(time.Second)
+	at := lastActive.Add(f.Spec().IdleTimeout(now)).Round(time.Second)
 	if at.Before(now) {
 		return time.Time{}
 	}
 	return at
 }
 
-// work of a function on this edge.
-func (l *Collector) work(f *replica.Function, now time.Time) (s sum) {
+// localLoad returns the load of a function on this edge.
+func (l *Collector) localLoad(f *replica.Function, now time.Time) (s loadTotal) {
 	figures := f.Load().Figures()
-	s.inFlight, s.parked = figures.InFlight+figures.Deliveries, figures.Parked
-	s.outcomes, s.parkedSince = f.Outcomes.Read(now), f.Load().ParkedSince()
-	if c := l.ended[f.Name()]; c != nil {
+	s.inFlight, s.pending = figures.InFlight+figures.Deliveries, figures.Parked
+	s.outcomes, s.pendingSince = f.Outcomes.Read(now), f.Load().ParkedSince()
+	if c := l.callCounts[f.Name()]; c != nil {
 		s.calls, s.errors = c.rate()
 	}
 	if since, ok := f.Load().Resting(); ok {
-		s.last = now.Add(-since)
+		s.lastActive = now.Add(-since)
 	}
 	return s
 }
 
-// count the calls that have ended, if it is time to do so again.
-func (l *Collector) count(all []*replica.Function, now time.Time) {
-	switch age := now.Sub(l.counted); {
-	case age < countEvery:
+// sampleCallCounts records each function's call counters, at most once per sampleInterval.
+func (l *Collector) sampleCallCounts(all []*replica.Function, now time.Time) {
+	switch age := now.Sub(l.sampledAt); {
+	case age < sampleInterval:
 		return
-	case age > counts*countEvery: // nobody has looked for a while
-		l.ended = make(map[string]*course, len(all))
+	case age > rateWindowSamples*sampleInterval: // the samples are stale
+		l.callCounts = make(map[string]*counterHistory, len(all))
 	}
-	l.counted = now
+	l.sampledAt = now
 	for _, f := range all {
 		n, failed := f.Calls.Ended()
-		c := l.ended[f.Name()]
+		c := l.callCounts[f.Name()]
 		if c == nil {
-			c = &course{}
-			l.ended[f.Name()] = c
+			c = &counterHistory{}
+			l.callCounts[f.Name()] = c
 		}
-		c.add(reading{at: time.Duration(now.UnixNano()), ended: n, failed: failed})
+		c.add(counterSample{at: time.Duration(now.UnixNano()), ended: n, failed: failed})
 	}
 }
 
-// tenths rounds to one decimal.
-func tenths(n float64) float64 { return math.Round(n*10) / 10 }
+// roundToTenths rounds to one decimal.
+func roundToTenths(n float64) float64 { return math.Round(n*10) / 10 }

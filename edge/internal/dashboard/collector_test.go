@@ -23,10 +23,10 @@ func replicas(states ...wire.ReplicaState) (all []*wire.Replica) {
 	return all
 }
 
-func collector(records ...*wire.FunctionRecord) *dashboard.Collector {
+func newCollector(records ...*wire.FunctionRecord) *dashboard.Collector {
 	l := &dashboard.Collector{
-		Edge: "edge-0", Functions: replica.NewSet(load.NewTracker()), Synced: func() bool { return true }, Others: func() []string { return nil },
-		Hear: func(func(*wire.LoadReport)) func() { return func() {} }, AskLoads: func() {}, Typical: func(*replica.Function) time.Duration { return 0 },
+		Edge: "edge-0", Functions: replica.NewSet(load.NewTracker()), Synced: func() bool { return true }, OtherEdges: func() []string { return nil },
+		SubscribeLoads: func(func(*wire.LoadReport)) func() { return func() {} }, RequestLoads: func() {}, TypicalStart: func(*replica.Function) time.Duration { return 0 },
 		Digest:  func() *wire.TableDigest { return &wire.TableDigest{Leader: "scaler-0"} },
 		Demand:  func(context.Context) (*wire.DemandReport, error) { return nil, errors.New("nobody leads") },
 		Cluster: func(context.Context) (*wire.ClusterResponse, error) { return nil, errors.New("away") },
@@ -63,14 +63,14 @@ func TestStatesOfFunctions(t *testing.T) {
 		"one of 10": {&wire.FunctionRecord{Wanted: 10, Replicas: append(replicas(ready), crashing...)}, dashboard.Ready, ""},
 	} {
 		c.record.Name = name
-		got := collector(c.record).Collect(time.Now()).Functions[0]
-		if got.State != c.state || got.Why != c.why {
-			t.Errorf("%s: %s because %q, want %s because %q", name, got.State, got.Why, c.state, c.why)
+		got := newCollector(c.record).Collect(time.Now()).Functions[0]
+		if got.State != c.state || got.Reason != c.why {
+			t.Errorf("%s: %s because %q, want %s because %q", name, got.State, got.Reason, c.state, c.why)
 		}
 	}
 }
 
-func TestScalersOfBothReleasesSayThatAFunctionIsIdle(t *testing.T) {
+func TestIdleIsDetectedWithOldAndNewScalers(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		record *wire.FunctionRecord
@@ -81,16 +81,16 @@ func TestScalersOfBothReleasesSayThatAFunctionIsIdle(t *testing.T) {
 		"another reason": {&wire.FunctionRecord{Reason: "called"}, false},
 	} {
 		c.record.Name, c.record.Wanted, c.record.Replicas = name, 1, replicas(wire.ReplicaState_REPLICA_STATE_READY)
-		if got := collector(c.record).Collect(time.Now()).Functions[0]; got.Idle != c.idle {
+		if got := newCollector(c.record).Collect(time.Now()).Functions[0]; got.Idle != c.idle {
 			t.Errorf("%s: idle is %v, want %v", name, got.Idle, c.idle)
 		}
 	}
 }
 
-func TestCallsASecondAndTheSleepToCome(t *testing.T) {
+func TestCallRatesAndPredictedSleep(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := collector(&wire.FunctionRecord{
+		l := newCollector(&wire.FunctionRecord{
 			Name: "f", Wanted: 1, Idle: true, Replicas: replicas(wire.ReplicaState_REPLICA_STATE_READY),
 		})
 		f, _ := l.Functions.Get("f")
@@ -121,10 +121,10 @@ func TestCallsASecondAndTheSleepToCome(t *testing.T) {
 	})
 }
 
-func TestWhatTheQueueTells(t *testing.T) {
+func TestSnapshotIncludesQueueState(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := collector(&wire.FunctionRecord{Name: "f"})
+		l := newCollector(&wire.FunctionRecord{Name: "f"})
 		var leader atomic.Value
 		leader.Store("")
 		began := time.Now()
@@ -134,39 +134,39 @@ func TestWhatTheQueueTells(t *testing.T) {
 		l.Demand = func(context.Context) (*wire.DemandReport, error) {
 			return &wire.DemandReport{Functions: []*wire.FunctionDemand{{Function: "f", Queued: 2, Waiting: 3, Dead: 7, OldestMs: uint64(time.Since(began).Milliseconds())}}}, nil
 		}
-		look := func() dashboard.Snapshot {
+		nextSnapshot := func() dashboard.Snapshot {
 			time.Sleep(600 * time.Millisecond)
 			synctest.Wait()
 			return l.Collect(time.Now())
 		}
-		if s := l.Collect(time.Now()).System; s.Asked {
+		if s := l.Collect(time.Now()).System; s.QueuePolled {
 			t.Errorf("before the first answer: %+v", s)
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		go l.Ask(ctx)
-		if s := look().System; !s.Asked || s.Queue != "" || s.Nodes != 3 || s.Scaler != "scaler-0" || s.Edges != 1 {
+		go l.Poll(ctx)
+		if s := nextSnapshot().System; !s.QueuePolled || s.QueueLeader != "" || s.QueueNodes != 3 || s.ScalerLeader != "scaler-0" || s.Edges != 1 {
 			t.Errorf("without a leader: %+v", s)
 		}
 		leader.Store("queue-1")
 		for range 3 {
-			if p := look(); p.System.Queue != "queue-1" || p.Functions[0].Queued != 5 || p.Functions[0].Dead != 7 || p.Functions[0].WaitsSince != began.UnixMilli() {
+			if p := nextSnapshot(); p.System.QueueLeader != "queue-1" || p.Functions[0].Queued != 5 || p.Functions[0].DeadLetters != 7 || p.Functions[0].OldestDueAt != began.UnixMilli() {
 				t.Errorf("with a leader: %+v", p)
 			}
 		}
 	})
 }
 
-// reporting is an edge that tells of its work each second, as package load does.
-type reporting struct {
+// fakePeer is another edge that publishes load reports, as package load does.
+type fakePeer struct {
 	name     string
 	sequence uint64
 	ended    uint64
 	began    time.Time
-	tell     func(*wire.LoadReport)
+	publish  func(*wire.LoadReport)
 }
 
-func (r *reporting) report(full bool, open uint32, ended uint64) {
+func (r *fakePeer) report(full bool, open uint32, ended uint64) {
 	r.sequence++
 	r.ended += ended
 	m := &wire.LoadReport{Edge: r.name, Incarnation: r.name, Sequence: r.sequence, Full: full, Functions: []*wire.FunctionLoad{{
@@ -175,33 +175,33 @@ func (r *reporting) report(full bool, open uint32, ended uint64) {
 	if full {
 		m.Parts = 1
 	}
-	r.tell(m)
+	r.publish(m)
 }
 
-func TestFiguresOfAllEdges(t *testing.T) {
+func TestLoadIsSummedAcrossEdges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := collector(&wire.FunctionRecord{
+		l := newCollector(&wire.FunctionRecord{
 			Name: "f", Wanted: 1, Idle: true, Replicas: replicas(wire.ReplicaState_REPLICA_STATE_READY),
 		})
-		one, two := &reporting{name: "one", began: time.Now(), ended: 1000}, &reporting{name: "two", began: time.Now(), ended: 70}
-		heard, asked := 0, 0
-		l.Others = func() []string { return []string{"one", "two"} }
-		l.Hear = func(handle func(*wire.LoadReport)) func() {
-			heard++
-			one.tell, two.tell = handle, handle
-			return func() { heard-- }
+		one, two := &fakePeer{name: "one", began: time.Now(), ended: 1000}, &fakePeer{name: "two", began: time.Now(), ended: 70}
+		subscriptions, loadRequests := 0, 0
+		l.OtherEdges = func() []string { return []string{"one", "two"} }
+		l.SubscribeLoads = func(handle func(*wire.LoadReport)) func() {
+			subscriptions++
+			one.publish, two.publish = handle, handle
+			return func() { subscriptions-- }
 		}
-		l.AskLoads = func() { asked++ }
+		l.RequestLoads = func() { loadRequests++ }
 		ctx, stop := context.WithCancel(t.Context())
-		go l.Ask(ctx)
+		go l.Poll(ctx)
 		synctest.Wait()
-		if heard != 1 || asked != 1 {
-			t.Fatalf("%d listen, %d asked for reports", heard, asked)
+		if subscriptions != 1 || loadRequests != 1 {
+			t.Fatalf("%d subscriptions and %d load requests, want 1 of each", subscriptions, loadRequests)
 		}
 		one.report(true, 1, 0)
 		if f := l.Collect(time.Now()).Functions[0]; f.InFlight != 1 || f.SleepsAt != 0 || f.Calls != 0 {
-			t.Errorf("with the word of one of two edges: %+v", f)
+			t.Errorf("with a report from one of two edges: %+v", f)
 		}
 		for range 5 {
 			two.report(two.sequence == 0, 2, 10)
@@ -215,23 +215,23 @@ func TestFiguresOfAllEdges(t *testing.T) {
 		one.report(false, 0, 0)
 		time.Sleep(time.Second)
 		two.report(false, 0, 0)
-		rested := time.Now()
+		idleSince := time.Now()
 		time.Sleep(5 * time.Second)
 		if f := l.Collect(time.Now()).Functions[0]; f.InFlight != 0 || f.Calls != 0 ||
-			f.SleepsAt != rested.Add(30*time.Second).Round(time.Second).UnixMilli() {
-			t.Errorf("when nothing has been called for 5 s: %+v, it rests since %v", f, rested)
+			f.SleepsAt != idleSince.Add(30*time.Second).Round(time.Second).UnixMilli() {
+			t.Errorf("after 5 s without calls: %+v, idle since %v", f, idleSince)
 		}
-		// A full report without the function says that it has no work there.
+		// A function that is absent from a full report has no load on that edge.
 		two.report(false, 5, 0)
 		two.sequence++
-		two.tell(&wire.LoadReport{Edge: "two", Incarnation: "two", Sequence: two.sequence, Full: true, Parts: 1})
+		two.publish(&wire.LoadReport{Edge: "two", Incarnation: "two", Sequence: two.sequence, Full: true, Parts: 1})
 		if f := l.Collect(time.Now()).Functions[0]; f.InFlight != 0 {
 			t.Errorf("after a full report: %+v", f)
 		}
 		stop()
 		synctest.Wait()
-		if heard != 0 {
-			t.Error("it still listens although nobody looks")
+		if subscriptions != 0 {
+			t.Error("still subscribed after Poll has returned")
 		}
 	})
 }

@@ -9,59 +9,62 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// heardWithin is how long an edge that has just begun may take to hear the leading scaler.
-const heardWithin = 3 * wire.DigestEvery
+// scalerDiscoveryTimeout is how long a newly started edge may take to receive a digest from the leading
+// scaler.
+const scalerDiscoveryTimeout = 3 * wire.DigestEvery
 
-// facts of the system for the rule of troubles. answer is the queue's recent answer, or nil.
-func (l *Collector) facts(system System, answer *wire.DemandReport, now time.Time) health.Facts {
-	facts := health.Facts{
-		NoTable: !system.Synced, NoLeader: system.Asked && system.Queue == "",
-		NoScaler: system.Scaler == "" && now.Sub(l.Began) > heardWithin, Unwatched: answer.GetUnwatched(),
+// systemHealthInput returns the system-wide input for health.Find. demand is the queue's current report, or
+// nil.
+func (l *Collector) systemHealthInput(system System, demand *wire.DemandReport, now time.Time) health.Input {
+	input := health.Input{
+		NoTable: !system.Synced, NoLeader: system.QueuePolled && system.QueueLeader == "",
+		NoScaler: system.ScalerLeader == "" && now.Sub(l.StartedAt) > scalerDiscoveryTimeout, Unwatched: demand.GetUnwatched(),
 	}
-	for _, m := range answer.GetMembers() {
-		facts.Nodes = append(facts.Nodes, health.Node{
-			Name: m.GetName(), Voter: m.GetVoter(), Silent: time.Duration(m.GetSilentMs()) * time.Millisecond,
+	for _, m := range demand.GetMembers() {
+		input.Nodes = append(input.Nodes, health.Node{
+			Name: m.GetName(), Voter: m.GetVoter(), SinceContact: time.Duration(m.GetSilentMs()) * time.Millisecond,
 			ClockSkew: time.Duration(m.GetClockSkewMs()) * time.Millisecond,
 		})
 	}
-	if store := answer.GetFullDataStore(); store != nil {
-		facts.FullStore = &health.FullStore{
+	if store := demand.GetFullDataStore(); store != nil {
+		input.FullStore = &health.FullStore{
 			CapacityBytes: store.GetCapacityBytes(), LimitedByDisk: store.GetLimitedByDisk(), Refusing: store.GetRefusing(),
 		}
 	}
-	for _, s := range answer.GetLateSchedules() {
-		facts.Schedules = append(facts.Schedules, health.LateSchedule{
+	for _, s := range demand.GetLateSchedules() {
+		input.Schedules = append(input.Schedules, health.LateSchedule{
 			Job: s.GetJob(), Schedule: s.GetSchedule(), Running: s.GetRunning(), Failure: s.GetFailure(),
 			Overdue: time.Duration(s.GetOverdueMs()) * time.Millisecond,
 		})
 	}
-	return facts
+	return input
 }
 
-// factsOf a function for the rule of troubles. recent says whether the async calls are still as the queue has told.
-func factsOf(f *replica.Function, work *sum, async waiting, recent bool) health.Function {
-	record, course := f.Record(), f.Course()
-	facts := health.Function{
-		Name: f.Name(), Problems: strings.Join(record.GetProblems(), "; "), Crash: course.Crash,
-		StartingSince: course.StartingSince, UsualStart: course.Usual, ReadySince: course.ReadySince,
-		StartSeen: course.StartSeen, Calls: work.outcomes, ParkedSince: work.parkedSince,
-		Running: async.running, Awaiting: async.awaiting, Dead: async.dead,
+// functionHealthInput returns one function's input for health.Find.
+func functionHealthInput(f *replica.Function, total *loadTotal, async backlog, backlogIsCurrent bool) health.Function {
+	record, history := f.Record(), f.Course()
+	input := health.Function{
+		Name: f.Name(), Problems: strings.Join(record.GetProblems(), "; "), Crash: history.Crash,
+		StartingSince: history.StartingSince, UsualStart: history.Usual, ReadySince: history.ReadySince,
+		StartSeen: history.StartSeen, Calls: total.outcomes, PendingSince: total.pendingSince,
+		Running: async.running, AwaitingCallback: async.awaiting, DeadLetters: async.dead,
 	}
-	if all := obstacles(record); len(all) > 0 {
-		facts.Obstacle = all[0]
+	if all := startObstacles(record); len(all) > 0 {
+		input.Obstacle = all[0]
 	}
 	switch {
-	case !course.StartingSince.IsZero() && len(f.Ready()) > 0:
-		facts.StartingSince = time.Time{} // a replica takes sync calls before its orchestrator calls it ready
+	case !history.StartingSince.IsZero() && len(f.Ready()) > 0:
+		input.StartingSince = time.Time{} // a replica may serve sync calls before the orchestrator reports it ready
 	case f.PausedBy() != "": // async calls are meant to wait
-	case recent && !work.partly: // else the calls may move, and this edge has not heard of it
-		facts.DueSince = async.since
+	case backlogIsCurrent && !total.incomplete: // otherwise this edge may have missed that calls are being delivered
+		input.DueSince = async.oldestDue
 	}
-	return facts
+	return input
 }
 
-// obstacles are what keeps the replicas of a function from taking calls, in the words of those who know.
-func obstacles(record *wire.FunctionRecord) (all []string) {
+// startObstacles returns the reasons why a function's replicas are not ready, as reported by the orchestrator
+// and the scaler.
+func startObstacles(record *wire.FunctionRecord) (all []string) {
 	for _, r := range record.GetReplicas() {
 		switch r.GetState() {
 		case wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING:
@@ -77,15 +80,15 @@ func obstacles(record *wire.FunctionRecord) (all []string) {
 	return all
 }
 
-// judge gives a snapshot its troubles.
-func (p *Snapshot) judge(facts health.Facts, now time.Time) {
-	p.found = health.Find(facts, now)
-	p.Troubles = health.Short(p.found)
-	worst := health.Worst(p.found)
-	for i := range p.Functions {
-		row := &p.Functions[i]
-		if t, has := worst[row.Name]; has {
-			row.Trouble, row.TroubleText = t.Kind, t.Text
+// addIssues runs the health checks and adds their results to the snapshot.
+func (s *Snapshot) addIssues(input health.Input, now time.Time) {
+	s.allIssues = health.Find(input, now)
+	s.Issues = health.Summarize(s.allIssues)
+	worst := health.WorstByFunction(s.allIssues)
+	for i := range s.Functions {
+		row := &s.Functions[i]
+		if issue, has := worst[row.Name]; has {
+			row.Issue, row.IssueText = issue.Kind, issue.Text
 		}
 	}
 }

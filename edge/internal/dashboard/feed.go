@@ -1,5 +1,7 @@
-// Package dashboard tells people who look at an edge's page what its functions do: first everything, then what changed. It works only while
-// somebody looks.
+// Package dashboard produces the data for the edge's dashboard. A Collector builds snapshots of all
+// functions, and a Feed streams them to viewers as server-sent events: first a full snapshot, then deltas. A
+// Checker uses the same data to report health issues to one-off callers. Nothing is collected while nobody is
+// watching.
 package dashboard
 
 import (
@@ -15,21 +17,21 @@ import (
 )
 
 const (
-	// lookEvery is the time between two looks, so there are at most four messages a second.
-	lookEvery = 250 * time.Millisecond
-	// pingEvery is the longest time between two messages. A viewer who hears nothing for longer knows that the stream is dead.
-	pingEvery = time.Second
+	// snapshotInterval limits the feed to four messages a second.
+	snapshotInterval = 250 * time.Millisecond
+	// pingInterval is the maximum time between two messages, so that viewers can detect a dead stream.
+	pingInterval = time.Second
 )
 
-// ErrEnded says that the edge stops, so that viewers go to another one.
-var ErrEnded = errors.New("the edge stops")
+// ErrShutdown is returned by Follow when the edge shuts down. Viewers should reconnect to another edge.
+var ErrShutdown = errors.New("the edge is shutting down")
 
-// Feed sends one stream of server-sent events to all viewers. Make it with NewFeed.
+// Feed broadcasts one stream of server-sent events to all viewers. Create it with NewFeed.
 type Feed struct {
-	collect func(now time.Time) Snapshot
-	ask     func(context.Context) // fetches what collect needs; runs while there are viewers
-	came    notify.Signal         // somebody looks, and nobody did before
-	ended   chan struct{}         // closed when Run ends
+	collect     func(now time.Time) Snapshot
+	poll        func(context.Context) // fetches what collect needs; runs while there are viewers
+	firstViewer notify.Signal         // signaled when the number of viewers rises from zero
+	done        chan struct{}         // closed when Run ends
 
 	mu      sync.Mutex // guards the fields below
 	viewers int
@@ -39,62 +41,62 @@ type Feed struct {
 // frame is one message, encoded once for all viewers.
 type frame struct {
 	number uint64
-	change []byte        // what a viewer needs who has the frame before
-	whole  func() []byte // what all others need; nil: nobody has looked yet
+	delta  []byte        // for viewers that have the previous frame
+	full   func() []byte // for all other viewers; nil until there is a snapshot
 	next   chan struct{} // closed when there is a newer frame
 }
 
-// NewFeed returns a feed of the snapshots from collect. The feed calls collect from one goroutine. While there are
-// viewers, ask runs concurrently.
-func NewFeed(collect func(now time.Time) Snapshot, ask func(context.Context)) *Feed {
+// NewFeed returns a feed of the snapshots from collect, which it calls from one goroutine. While there are
+// viewers, poll runs concurrently.
+func NewFeed(collect func(now time.Time) Snapshot, poll func(context.Context)) *Feed {
 	return &Feed{
-		collect: collect,
-		ask:     ask,
-		came:    notify.New(),
-		ended:   make(chan struct{}),
-		newest:  &frame{next: make(chan struct{})},
+		collect:     collect,
+		poll:        poll,
+		firstViewer: notify.New(),
+		done:        make(chan struct{}),
+		newest:      &frame{next: make(chan struct{})},
 	}
 }
 
-// Run looks while there are viewers, until ctx ends. Call it once.
+// Run publishes snapshots whenever there are viewers, until ctx is done. Call it once.
 func (f *Feed) Run(ctx context.Context) {
-	defer close(f.ended)
+	defer close(f.done)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-f.came:
-			f.show(ctx)
+		case <-f.firstViewer:
+			f.publishWhileWatched(ctx)
 		}
 	}
 }
 
-// show publishes frames until nobody looks any more.
-func (f *Feed) show(ctx context.Context) {
-	asking, end := context.WithCancel(ctx)
-	var asks sync.WaitGroup
-	asks.Go(func() { f.ask(asking) })
-	defer asks.Wait()
-	defer end()
-	tick := time.NewTicker(lookEvery)
+// publishWhileWatched publishes frames until the last viewer has left.
+func (f *Feed) publishWhileWatched(ctx context.Context) {
+	pollCtx, stopPolling := context.WithCancel(ctx)
+	var poller sync.WaitGroup
+	poller.Go(func() { f.poll(pollCtx) })
+	defer poller.Wait()
+	defer stopPolling()
+	tick := time.NewTicker(snapshotInterval)
 	defer tick.Stop()
 	var last Snapshot
 	var sentAt time.Time
-	for f.watched() {
+	for f.hasViewers() {
 		now := time.Now()
 		snapshot := f.collect(now)
-		change, changed := snapshot.since(last)
-		if changed || now.Sub(sentAt) >= pingEvery {
+		change, changed := snapshot.diff(last)
+		if changed || now.Sub(sentAt) >= pingInterval {
 			name := "change"
 			if !changed {
 				name = "ping"
 			}
-			f.publish(event(name, change), func() []byte { return event("whole", snapshot) })
+			f.publishFrame(encodeEvent(name, change), func() []byte { return encodeEvent("whole", snapshot) })
 			last, sentAt = snapshot, now
 		}
 		select {
 		case <-tick.C:
-		case <-f.came: // all had left meanwhile, and who comes now has nothing to see yet
+		case <-f.firstViewer: // all viewers left and a new one arrived, who needs a frame now
 			sentAt = time.Time{}
 		case <-ctx.Done():
 			return
@@ -102,34 +104,34 @@ func (f *Feed) show(ctx context.Context) {
 	}
 }
 
-func (f *Feed) watched() bool {
+func (f *Feed) hasViewers() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.viewers > 0
 }
 
-func (f *Feed) publish(change []byte, whole func() []byte) {
+func (f *Feed) publishFrame(change []byte, full func() []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	old := f.newest
-	f.newest = &frame{number: old.number + 1, change: change, whole: sync.OnceValue(whole), next: make(chan struct{})}
+	f.newest = &frame{number: old.number + 1, delta: change, full: sync.OnceValue(full), next: make(chan struct{})}
 	close(old.next)
 }
 
-// Follow calls write with one message after another until ctx ends, write fails or the edge stops. A viewer who was too slow for a frame
-// gets the newest state as a whole, so nothing piles up for anybody.
+// Follow calls write with each message until ctx is done, write fails or the edge shuts down. A viewer that
+// misses a frame gets the latest full snapshot instead, so messages never queue up.
 func (f *Feed) Follow(ctx context.Context, write func([]byte) error) error {
-	f.join()
-	defer f.leave()
+	f.addViewer()
+	defer f.removeViewer()
 	var seen uint64
 	for {
 		f.mu.Lock()
 		newest := f.newest
 		f.mu.Unlock()
-		if newest.whole != nil && newest.number != seen {
-			message := newest.change
+		if newest.full != nil && newest.number != seen {
+			message := newest.delta
 			if seen == 0 || newest.number != seen+1 {
-				message = newest.whole()
+				message = newest.full()
 			}
 			if err := write(message); err != nil {
 				return fmt.Errorf("writing to a viewer: %w", err)
@@ -139,35 +141,35 @@ func (f *Feed) Follow(ctx context.Context, write func([]byte) error) error {
 		select {
 		case <-newest.next:
 		case <-ctx.Done():
-			return ctx.Err() //nolint:wrapcheck // whose end it is
-		case <-f.ended:
-			return ErrEnded
+			return ctx.Err() //nolint:wrapcheck // the caller's own context
+		case <-f.done:
+			return ErrShutdown
 		}
 	}
 }
 
-func (f *Feed) join() {
+func (f *Feed) addViewer() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.viewers == 0 { // what was seen for the viewers before is old
+	if f.viewers == 0 { // the last frame is stale
 		f.newest = &frame{number: f.newest.number + 1, next: make(chan struct{})}
-		f.came.Send()
+		f.firstViewer.Send()
 	}
 	f.viewers++
 }
 
-func (f *Feed) leave() {
+func (f *Feed) removeViewer() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.viewers--
 }
 
-// event is a server-sent event. JSON has no line breaks of its own.
-func event(name string, data any) []byte {
+// encodeEvent encodes a server-sent event. Compact JSON has no line breaks, so it fits in one data line.
+func encodeEvent(name string, data any) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "event: %s\ndata: ", name)
 	body, err := json.Marshal(data)
-	if err != nil { // a value of ours that cannot be encoded is a bug, and the page says that the stream is broken
+	if err != nil { // a bug; the dashboard will report a broken stream
 		return []byte(": " + err.Error() + "\n\n")
 	}
 	b.Write(body)

@@ -14,27 +14,27 @@ import (
 	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
 )
 
-// stage is a feed whose functions the test changes.
-type stage struct {
-	feed  *dashboard.Feed
-	names atomic.Pointer[[]dashboard.Function]
-	looks atomic.Int64
-	asks  atomic.Int64 // that go on
+// feedFixture is a feed whose functions the test controls.
+type feedFixture struct {
+	feed      *dashboard.Feed
+	functions atomic.Pointer[[]dashboard.Function]
+	snapshots atomic.Int64
+	pollers   atomic.Int64 // currently running
 }
 
-// begin runs f in a bubble with a feed that runs.
-func begin(t *testing.T, f func(t *testing.T, s *stage)) {
+// runWithFeed runs f in a synctest bubble with a running feed.
+func runWithFeed(t *testing.T, f func(t *testing.T, s *feedFixture)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := &stage{}
-		s.put(dashboard.Function{Name: "a"}, dashboard.Function{Name: "b"})
+		s := &feedFixture{}
+		s.setFunctions(dashboard.Function{Name: "a"}, dashboard.Function{Name: "b"})
 		s.feed = dashboard.NewFeed(func(now time.Time) dashboard.Snapshot {
-			s.looks.Add(1)
-			return dashboard.Snapshot{Now: now.UnixMilli(), Functions: *s.names.Load()}
+			s.snapshots.Add(1)
+			return dashboard.Snapshot{Now: now.UnixMilli(), Functions: *s.functions.Load()}
 		}, func(ctx context.Context) {
-			s.asks.Add(1)
-			defer s.asks.Add(-1)
+			s.pollers.Add(1)
+			defer s.pollers.Add(-1)
 			<-ctx.Done()
 		})
 		ctx, stop := context.WithCancel(t.Context())
@@ -44,36 +44,36 @@ func begin(t *testing.T, f func(t *testing.T, s *stage)) {
 	})
 }
 
-func (s *stage) put(all ...dashboard.Function) { s.names.Store(&all) }
+func (s *feedFixture) setFunctions(all ...dashboard.Function) { s.functions.Store(&all) }
 
-// viewer collects what it is told. It takes nothing while hold is not nil.
+// viewer collects the messages of a feed. It blocks after the first one until unblock is closed.
 type viewer struct {
-	got  chan []byte
-	hold chan struct{}
-	end  context.CancelFunc
-	why  chan error
+	got     chan []byte
+	unblock chan struct{}
+	cancel  context.CancelFunc
+	result  chan error
 }
 
-func (s *stage) watch(t *testing.T) *viewer {
+func (s *feedFixture) addViewer(t *testing.T) *viewer {
 	ctx, cancel := context.WithCancel(t.Context())
-	v := &viewer{got: make(chan []byte, 1000), hold: make(chan struct{}), end: cancel, why: make(chan error, 1)}
-	close(v.hold)
-	s.join(ctx, v)
+	v := &viewer{got: make(chan []byte, 1000), unblock: make(chan struct{}), cancel: cancel, result: make(chan error, 1)}
+	close(v.unblock)
+	s.follow(ctx, v)
 	return v
 }
 
-func (s *stage) join(ctx context.Context, v *viewer) {
+func (s *feedFixture) follow(ctx context.Context, v *viewer) {
 	go func() {
-		v.why <- s.feed.Follow(ctx, func(message []byte) error {
+		v.result <- s.feed.Follow(ctx, func(message []byte) error {
 			v.got <- message
-			<-v.hold
+			<-v.unblock
 			return nil
 		})
 	}()
 }
 
-// heard are the events since the last call.
-func (v *viewer) heard() (all []string) {
+// takeEvents returns the events that have arrived since the last call.
+func (v *viewer) takeEvents() (all []string) {
 	synctest.Wait()
 	for {
 		select {
@@ -85,7 +85,7 @@ func (v *viewer) heard() (all []string) {
 	}
 }
 
-func kinds(messages []string) string {
+func eventNames(messages []string) string {
 	var all []string
 	for _, m := range messages {
 		name, _, _ := strings.Cut(strings.TrimPrefix(m, "event: "), "\n")
@@ -94,23 +94,23 @@ func kinds(messages []string) string {
 	return strings.Join(all, " ")
 }
 
-func TestAViewerGetsEverythingAndThenWhatChanges(t *testing.T) {
-	begin(t, func(t *testing.T, s *stage) {
-		time.Sleep(time.Minute) // of the bubble
-		if s.looks.Load() != 0 || s.asks.Load() != 0 {
-			t.Fatalf("%d looks and %d ask although nobody looks", s.looks.Load(), s.asks.Load())
+func TestViewerGetsSnapshotThenDeltas(t *testing.T) {
+	runWithFeed(t, func(t *testing.T, s *feedFixture) {
+		time.Sleep(time.Minute) // fake time
+		if s.snapshots.Load() != 0 || s.pollers.Load() != 0 {
+			t.Fatalf("%d snapshots and %d pollers without a viewer", s.snapshots.Load(), s.pollers.Load())
 		}
-		v := s.watch(t)
-		first := v.heard()
-		if s.asks.Load() != 1 {
-			t.Errorf("%d ask while somebody looks", s.asks.Load())
+		v := s.addViewer(t)
+		first := v.takeEvents()
+		if s.pollers.Load() != 1 {
+			t.Errorf("%d pollers with one viewer, want 1", s.pollers.Load())
 		}
 		if len(first) != 1 || !strings.HasPrefix(first[0], "event: whole\n") || !strings.Contains(first[0], `"Name":"b"`) {
 			t.Fatalf("first came %q", first)
 		}
-		s.put(dashboard.Function{Name: "a"}, dashboard.Function{Name: "c", State: dashboard.Ready})
+		s.setFunctions(dashboard.Function{Name: "a"}, dashboard.Function{Name: "c", State: dashboard.Ready})
 		time.Sleep(300 * time.Millisecond)
-		changes := v.heard()
+		changes := v.takeEvents()
 		if len(changes) != 1 {
 			t.Fatalf("a change made %q", changes)
 		}
@@ -123,37 +123,37 @@ func TestAViewerGetsEverythingAndThenWhatChanges(t *testing.T) {
 			t.Errorf("the change is %s (%v)", data, err)
 		}
 		time.Sleep(3 * time.Second)
-		if got := kinds(v.heard()); got != "ping ping ping" {
+		if got := eventNames(v.takeEvents()); got != "ping ping ping" {
 			t.Errorf("in three quiet seconds came %q", got)
 		}
-		before := len(v.heard())
+		before := len(v.takeEvents())
 		for i := range 2000 {
-			s.put(dashboard.Function{Name: "a", Running: int32(i)}) //nolint:gosec // small
+			s.setFunctions(dashboard.Function{Name: "a", Running: int32(i)}) //nolint:gosec // small
 			time.Sleep(time.Millisecond)
 		}
-		if n := len(v.heard()) - before; n < 7 || n > 9 {
+		if n := len(v.takeEvents()) - before; n < 7 || n > 9 {
 			t.Errorf("%d messages in 2 s of changes", n)
 		}
-		v.end()
-		if err := <-v.why; !errors.Is(err, context.Canceled) {
+		v.cancel()
+		if err := <-v.result; !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
 		time.Sleep(time.Second)
-		looks := s.looks.Load()
+		snapshots := s.snapshots.Load()
 		time.Sleep(time.Minute)
-		if s.looks.Load() != looks || s.asks.Load() != 0 {
-			t.Error("it still looks although nobody does")
+		if s.snapshots.Load() != snapshots || s.pollers.Load() != 0 {
+			t.Error("the feed is still collecting without a viewer")
 		}
 	})
 }
 
 func TestAllViewersGetTheSameBytes(t *testing.T) {
-	begin(t, func(t *testing.T, s *stage) {
-		one, two := s.watch(t), s.watch(t)
+	runWithFeed(t, func(t *testing.T, s *feedFixture) {
+		one, two := s.addViewer(t), s.addViewer(t)
 		synctest.Wait()
 		<-one.got
 		<-two.got
-		s.put(dashboard.Function{Name: "a", Running: 1})
+		s.setFunctions(dashboard.Function{Name: "a", Running: 1})
 		time.Sleep(300 * time.Millisecond)
 		synctest.Wait()
 		a, b := <-one.got, <-two.got
@@ -164,43 +164,43 @@ func TestAllViewersGetTheSameBytes(t *testing.T) {
 }
 
 func TestASlowViewerGetsTheNewestState(t *testing.T) {
-	begin(t, func(t *testing.T, s *stage) {
-		slow := &viewer{got: make(chan []byte, 1000), hold: make(chan struct{}), why: make(chan error, 1)}
-		s.join(t.Context(), slow)
+	runWithFeed(t, func(t *testing.T, s *feedFixture) {
+		slow := &viewer{got: make(chan []byte, 1000), unblock: make(chan struct{}), result: make(chan error, 1)}
+		s.follow(t.Context(), slow)
 		synctest.Wait()
 		for i := range 100 {
-			s.put(dashboard.Function{Name: "a", Running: int32(i)}) //nolint:gosec // small
+			s.setFunctions(dashboard.Function{Name: "a", Running: int32(i)}) //nolint:gosec // small
 			time.Sleep(250 * time.Millisecond)
 		}
-		if got := kinds(slow.heard()); got != "whole" {
-			t.Fatalf("while it takes nothing it got %q", got)
+		if got := eventNames(slow.takeEvents()); got != "whole" {
+			t.Fatalf("a blocked viewer got %q", got)
 		}
-		close(slow.hold)
-		if got := slow.heard(); len(got) != 1 || !strings.HasPrefix(got[0], "event: whole") || !strings.Contains(got[0], `"Running":99`) {
+		close(slow.unblock)
+		if got := slow.takeEvents(); len(got) != 1 || !strings.HasPrefix(got[0], "event: whole") || !strings.Contains(got[0], `"Running":99`) {
 			t.Errorf("then came %q", got)
 		}
-		s.put(dashboard.Function{Name: "a"})
+		s.setFunctions(dashboard.Function{Name: "a"})
 		time.Sleep(300 * time.Millisecond)
-		if got := kinds(slow.heard()); got != "change" {
+		if got := eventNames(slow.takeEvents()); got != "change" {
 			t.Errorf("and then %q", got)
 		}
 	})
 }
 
-func TestWhoComesLaterSeesNothingOld(t *testing.T) {
-	begin(t, func(t *testing.T, s *stage) {
-		first := s.watch(t)
+func TestNewViewerGetsNoStaleSnapshot(t *testing.T) {
+	runWithFeed(t, func(t *testing.T, s *feedFixture) {
+		first := s.addViewer(t)
 		synctest.Wait()
-		first.end()
-		<-first.why
-		s.put(dashboard.Function{Name: "new"})
-		if got := s.watch(t).heard(); len(got) != 1 || !strings.Contains(got[0], `"new"`) || strings.Contains(got[0], `"Name":"a"`) {
+		first.cancel()
+		<-first.result
+		s.setFunctions(dashboard.Function{Name: "new"})
+		if got := s.addViewer(t).takeEvents(); len(got) != 1 || !strings.Contains(got[0], `"new"`) || strings.Contains(got[0], `"Name":"a"`) {
 			t.Errorf("got %q", got)
 		}
 	})
 }
 
-func TestAnEdgeThatStopsEndsItsStreams(t *testing.T) {
+func TestShutdownEndsStreams(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		feed := dashboard.NewFeed(func(time.Time) dashboard.Snapshot { return dashboard.Snapshot{} }, func(context.Context) {})
@@ -210,7 +210,7 @@ func TestAnEdgeThatStopsEndsItsStreams(t *testing.T) {
 		go func() { ended <- feed.Follow(t.Context(), func([]byte) error { return nil }) }()
 		synctest.Wait()
 		stop()
-		if err := <-ended; !errors.Is(err, dashboard.ErrEnded) {
+		if err := <-ended; !errors.Is(err, dashboard.ErrShutdown) {
 			t.Error(err)
 		}
 	})

@@ -9,40 +9,41 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// lengthsApart is the least time between two questions about the lengths, however many callers ask.
-const lengthsApart = 100 * time.Millisecond
+// minLengthsInterval is the minimum interval between requests to the queue, however many callers there are.
+const minLengthsInterval = 100 * time.Millisecond
 
-// Lengths tells how many async calls of each function have not ended. Callers share their questions to the queue.
+// Lengths reports the number of unfinished async calls of each function. Concurrent callers share requests to
+// the queue.
 type Lengths struct {
 	demand func(context.Context) (*wire.DemandReport, error)
-	turn   chan struct{} // has an element while somebody uses the fields below
+	lock   chan struct{} // a cancellable mutex for the fields below
 
-	asked time.Time         // when the last question began
-	last  map[string]uint64 // its answer; nil: there was none
+	requestedAt time.Time         // when the last request started
+	last        map[string]uint64 // its result, or nil if it failed
 }
 
-// NewLengths returns Lengths which asks the queue with demand.
+// NewLengths returns a Lengths that queries the queue with demand.
 func NewLengths(demand func(context.Context) (*wire.DemandReport, error)) *Lengths {
-	return &Lengths{demand: demand, turn: make(chan struct{}, 1)}
+	return &Lengths{demand: demand, lock: make(chan struct{}, 1)}
 }
 
-// Read returns the lengths by function, from a question that began after Read did. A function without calls is left
-// out. Do not change the result.
+// Read returns the queue lengths by function, from a request that started after Read was called. Functions
+// without calls are omitted. The caller must not modify the result.
 func (l *Lengths) Read(ctx context.Context) (map[string]uint64, error) {
 	began := time.Now()
 	select {
-	case l.turn <- struct{}{}:
-		defer func() { <-l.turn }()
+	case l.lock <- struct{}{}:
+		defer func() { <-l.lock }()
 	case <-ctx.Done():
 		return nil, fmt.Errorf("waiting for the lengths of queues: %w", ctx.Err())
 	}
-	if l.last != nil && l.asked.After(began) {
+	if l.last != nil && l.requestedAt.After(began) {
 		return l.last, nil
 	}
-	if !notify.Pause(ctx, lengthsApart-time.Since(l.asked)) {
+	if !notify.Pause(ctx, minLengthsInterval-time.Since(l.requestedAt)) {
 		return nil, fmt.Errorf("waiting for the lengths of queues: %w", ctx.Err())
 	}
-	l.asked, l.last = time.Now(), nil
+	l.requestedAt, l.last = time.Now(), nil
 	report, err := l.demand(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("asking for the lengths of queues: %w", err)

@@ -12,12 +12,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestLengthsAreSharedAndNeverOlderThanTheirReader(t *testing.T) {
+func TestLengthsAreSharedAndNeverStale(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var accepted, questions atomic.Uint64
+		var accepted, requests atomic.Uint64
 		lengths := dashboard.NewLengths(func(context.Context) (*wire.DemandReport, error) {
-			questions.Add(1)
+			requests.Add(1)
 			demand := &wire.FunctionDemand{
 				Function: "f", Queued: accepted.Load(), Running: 1, Awaiting: 2, Waiting: 4, Dead: 8,
 			}
@@ -35,8 +35,8 @@ func TestLengthsAreSharedAndNeverOlderThanTheirReader(t *testing.T) {
 			})
 		}
 		readers.Wait()
-		if questions.Load() > 12 {
-			t.Errorf("%d questions in a second", questions.Load())
+		if requests.Load() > 12 {
+			t.Errorf("%d requests in one second", requests.Load())
 		}
 	})
 }

@@ -10,51 +10,54 @@ import (
 )
 
 const (
-	// Calls are counted each countEvery, and their number a second is the mean of the last `counts` periods.
-	countEvery = time.Second
-	counts     = 3
+	// Call counters are sampled every sampleInterval, and rates are averaged over rateWindowSamples
+	// intervals.
+	sampleInterval    = time.Second
+	rateWindowSamples = 3
 )
 
-// neighbors are the other edges, by what they report to the scalers. Safe for concurrent use.
-type neighbors struct {
+// peerLoads tracks the load of the other edges, from the reports that they publish for the scalers. A full
+// report covers all functions and may have several parts. Other reports cover only what has changed.
+// peerLoads is safe for concurrent use.
+type peerLoads struct {
 	mu    sync.Mutex
-	edges map[string]*neighbor // by incarnation
+	edges map[string]*peerEdge // by incarnation
 }
 
-// neighbor is one other edge.
-type neighbor struct {
+// peerEdge is the known load of one other edge.
+type peerEdge struct {
 	sequence uint64 // of its last report
-	parts    uint32 // that have come of the full report that comes now
-	complete bool   // a full report has come, so what it does not speak of is zero
-	loads    map[string]*work
+	parts    uint32 // parts received of the current full report
+	complete bool   // a full report has arrived, so absent functions have no load
+	loads    map[string]*reportedLoad
 }
 
-// work of one function on one edge.
-type work struct {
-	sequence uint64 // of the report that said so
-	at       time.Time
-	load     *wire.FunctionLoad
-	ended    course
+// reportedLoad is the load of one function on one other edge.
+type reportedLoad struct {
+	sequence   uint64 // of the report that it came from
+	receivedAt time.Time
+	load       *wire.FunctionLoad
+	callCounts counterHistory
 }
 
-// forget everything: what was heard for earlier viewers is old.
-func (n *neighbors) forget() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.edges = map[string]*neighbor{}
+// reset discards all reports, which are stale after a period without viewers.
+func (p *peerLoads) reset() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.edges = map[string]*peerEdge{}
 }
 
-// heard takes a report from the bus.
-func (n *neighbors) heard(now time.Time, m *wire.LoadReport) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	edge := n.edges[m.GetIncarnation()]
+// applyReport records a load report from the bus.
+func (p *peerLoads) applyReport(now time.Time, m *wire.LoadReport) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	edge := p.edges[m.GetIncarnation()]
 	if edge == nil {
-		if n.edges == nil || len(n.edges) >= maxNeighbors {
+		if p.edges == nil || len(p.edges) >= maxPeers {
 			return
 		}
-		edge = &neighbor{loads: map[string]*work{}}
-		n.edges[m.GetIncarnation()] = edge
+		edge = &peerEdge{loads: map[string]*reportedLoad{}}
+		p.edges[m.GetIncarnation()] = edge
 	}
 	if m.GetSequence() <= edge.sequence {
 		return
@@ -62,24 +65,25 @@ func (n *neighbors) heard(now time.Time, m *wire.LoadReport) {
 	edge.sequence = m.GetSequence()
 	for _, load := range m.GetFunctions() {
 		w := edge.loads[load.GetFunction()]
-		read := time.Duration(load.GetReadAtUs()) * time.Microsecond //nolint:gosec // a nonsense figure makes a nonsense rate
+		sampledAt := time.Duration(load.GetReadAtUs()) * time.Microsecond //nolint:gosec // an overflow only distorts the displayed rate
 		if w == nil {
-			w = &work{}
-			if edge.complete { // it was not called before
-				w.ended.add(reading{at: read - countEvery})
+			w = &reportedLoad{}
+			if edge.complete { // the function had no calls before
+				w.callCounts.add(counterSample{at: sampledAt - sampleInterval})
 			}
 			edge.loads[load.GetFunction()] = w
 		}
-		w.sequence, w.at, w.load = m.GetSequence(), now, load
-		w.ended.add(reading{at: read, ended: load.GetEnded(), failed: load.GetFailed()})
+		w.sequence, w.receivedAt, w.load = m.GetSequence(), now, load
+		w.callCounts.add(counterSample{at: sampledAt, ended: load.GetEnded(), failed: load.GetFailed()})
 	}
 	if m.GetFull() {
-		edge.full(m)
+		edge.trackFullReport(m)
 	}
 }
 
-// full takes note of a part of a full report. With the last one, functions are forgotten that none of them has.
-func (e *neighbor) full(m *wire.LoadReport) {
+// trackFullReport counts the parts of a full report. After the last part, it removes the functions that no
+// part mentioned.
+func (e *peerEdge) trackFullReport(m *wire.LoadReport) {
 	if m.GetPart() == 0 {
 		e.parts = 0
 	}
@@ -96,24 +100,24 @@ func (e *neighbor) full(m *wire.LoadReport) {
 	}
 }
 
-// sum of the work of one function on several edges.
-type sum struct {
-	inFlight, parked int64
-	calls, errors    float64   // a second
-	last             time.Time // when the last work ended; zero: there was none
-	partly           bool      // an edge has not told everything yet
-	outcomes         health.Calls
-	parkedSince      time.Time // on the edge where requests have stood still longest; zero: none waits
+// loadTotal is the load of one function, summed over several edges.
+type loadTotal struct {
+	inFlight, pending int64
+	calls, errors     float64   // per second
+	lastActive        time.Time // when the last call ended; zero if there was none
+	incomplete        bool      // some edge has not sent a full report yet
+	outcomes          health.Calls
+	pendingSince      time.Time // the earliest time since which pending requests have made no progress, or zero
 }
 
-// add the work of other edges to a sum.
-func (n *neighbors) add(s *sum, now time.Time, incarnations []string, function string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+// addTo adds a function's load on the given edges to s.
+func (p *peerLoads) addTo(s *loadTotal, now time.Time, incarnations []string, function string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for _, incarnation := range incarnations {
-		edge := n.edges[incarnation]
+		edge := p.edges[incarnation]
 		if edge == nil || !edge.complete {
-			s.partly = true
+			s.incomplete = true
 			continue
 		}
 		w := edge.loads[function]
@@ -121,67 +125,67 @@ func (n *neighbors) add(s *sum, now time.Time, incarnations []string, function s
 			continue
 		}
 		s.inFlight += int64(w.load.GetInFlight()) + int64(w.load.GetDeliveries())
-		s.parked += int64(w.load.GetParked())
-		s.outcomes.Add(load.Calls(w.load, w.at, now))
-		if at := load.ParkedSince(w.load, w.at); !at.IsZero() && (s.parkedSince.IsZero() || at.Before(s.parkedSince)) {
-			s.parkedSince = at
+		s.pending += int64(w.load.GetParked())
+		s.outcomes.Add(load.Calls(w.load, w.receivedAt, now))
+		if at := load.ParkedSince(w.load, w.receivedAt); !at.IsZero() && (s.pendingSince.IsZero() || at.Before(s.pendingSince)) {
+			s.pendingSince = at
 		}
-		if now.Sub(w.at) < counts*countEvery { // an edge speaks no more of what rests
-			calls, errors := w.ended.rate()
+		if now.Sub(w.receivedAt) < rateWindowSamples*sampleInterval { // edges stop reporting idle functions
+			calls, errors := w.callCounts.rate()
 			s.calls, s.errors = s.calls+calls, s.errors+errors
 		}
-		if age := w.load.GetAgeMs(); w.load.GetActiveBefore() && age < uint64(longAgo/time.Millisecond) {
-			if end := w.at.Add(-time.Duration(age) * time.Millisecond); end.After(s.last) { //nolint:gosec // below longAgo
-				s.last = end
+		if age := w.load.GetAgeMs(); w.load.GetActiveBefore() && age < uint64(maxActivityAge/time.Millisecond) {
+			if end := w.receivedAt.Add(-time.Duration(age) * time.Millisecond); end.After(s.lastActive) { //nolint:gosec // checked above
+				s.lastActive = end
 			}
 		}
 	}
 }
 
-// missing says whether one of these edges has not told everything yet.
-func (n *neighbors) missing(incarnations []string) bool {
-	var s sum
-	n.add(&s, time.Time{}, incarnations, "")
-	return s.partly
+// lacksFullReport reports whether any of the given edges has not sent a full report yet.
+func (p *peerLoads) lacksFullReport(incarnations []string) bool {
+	var s loadTotal
+	p.addTo(&s, time.Time{}, incarnations, "")
+	return s.incomplete
 }
 
 const (
-	// maxNeighbors bounds what is remembered of other edges, and longAgo is an age that is as good as none.
-	maxNeighbors = 1024
-	longAgo      = 365 * 24 * time.Hour
+	// maxPeers limits the number of tracked edges. Activity older than maxActivityAge is ignored.
+	maxPeers       = 1024
+	maxActivityAge = 365 * 24 * time.Hour
 )
 
-// reading of the counters of calls that have ended.
-type reading struct {
-	at            time.Duration // since some beginning
+// counterSample is a sample of a function's counters of finished and failed calls.
+type counterSample struct {
+	at            time.Duration // since an arbitrary origin
 	ended, failed uint64
 }
 
-// course is the last readings of a counter, the newest last.
-type course []reading
+// counterHistory holds the most recent samples, oldest first.
+type counterHistory []counterSample
 
-func (c *course) add(r reading) {
+func (c *counterHistory) add(r counterSample) {
 	all := *c
 	n := len(all)
 	switch {
-	case n == 0 || r.ended < all[n-1].ended || r.at < all[n-1].at: // or the counter has begun anew
-		all = course{r}
-	case r.at-all[n-1].at > counts*countEvery: // nothing was told meanwhile, so nothing had ended until a short time ago
-		all = course{{at: r.at - countEvery, ended: all[n-1].ended, failed: all[n-1].failed}, r}
-	case n > 1 && r.at-all[n-2].at < countEvery:
+	case n == 0 || r.ended < all[n-1].ended || r.at < all[n-1].at: // the first sample, or the counter was reset
+		all = counterHistory{r}
+	case r.at-all[n-1].at > rateWindowSamples*sampleInterval: // a gap in the reports means that no calls ended until recently
+		all = counterHistory{{at: r.at - sampleInterval, ended: all[n-1].ended, failed: all[n-1].failed}, r}
+	case n > 1 && r.at-all[n-2].at < sampleInterval:
 		all[n-1] = r
 	default:
 		all = append(all, r)
 	}
-	*c = all[max(0, len(all)-counts-1):]
+	*c = all[max(0, len(all)-rateWindowSamples-1):]
 }
 
-// rate is how many calls a second have ended of late, and how many of them failed.
-func (c course) rate() (calls, errors float64) {
+// rate returns the recent rates per second of finished and failed calls.
+func (c counterHistory) rate() (calls, errors float64) {
 	if len(c) < 2 {
 		return 0, 0
 	}
 	first, last := c[0], c[len(c)-1]
-	seconds := max(last.at-first.at, countEvery).Seconds()
+	seconds := max(last.at-first.at, sampleInterval).Seconds()
 	return float64(last.ended-first.ended) / seconds, float64(max(last.failed, first.failed)-first.failed) / seconds
 }

@@ -7,115 +7,118 @@ import (
 	health "github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
-// State of a function, in a word.
+// State summarizes the state of a function.
 type State string
 
-// The states, beginning with those that need a person.
+// The states, starting with those that need attention.
 const (
-	Broken   State = "Broken"   // its annotations have problems
-	Crashing State = "Crashing" // its replicas end again and again
+	Broken   State = "Broken"   // its annotations are invalid
+	Crashing State = "Crashing" // its replicas keep exiting
 	Starting State = "Starting"
 	Draining State = "Draining"
 	Ready    State = "Ready"
 	Asleep   State = "Asleep"
 )
 
-// Function is a line of the page.
+// Function is one row of the dashboard's table.
 type Function struct {
-	Name  string `json:"Name"`
-	State State  `json:"State"`
-	Why   string `json:"Why"`
+	Name   string `json:"Name"`
+	State  State  `json:"State"`
+	Reason string `json:"Why"`
 	// Paused is true while an operator holds the function at zero replicas. State is then Asleep or Draining.
 	Paused bool `json:"Paused,omitempty"`
-	// Idle says that Why is only this: the function was active within its idle time.
+	// Idle is true if the function is awake only because its idle timeout has not expired.
 	Idle bool `json:"Idle,omitempty"`
-	// Trouble is the kind of the function's worst trouble, and TroubleText is its sentence. Empty: all is well.
-	Trouble     health.Kind `json:"Trouble,omitempty"`
-	TroubleText string      `json:"TroubleText,omitempty"`
-	// SleepsAt is when the function goes to sleep if nobody calls it, in Unix milliseconds. 0: it does not, or this edge cannot know.
+	// Issue and IssueText describe the function's most severe health issue. They are empty if it is healthy.
+	Issue     health.Kind `json:"Trouble,omitempty"`
+	IssueText string      `json:"TroubleText,omitempty"`
+	// SleepsAt is when the function will scale to zero if it gets no more calls, in Unix milliseconds. It is
+	// 0 if that will not happen or is unknown.
 	SleepsAt int64 `json:"SleepsAt,omitempty"`
-	// Takes is how long starts of the function take, in milliseconds, while it starts. 0: this edge has seen none.
-	Takes int64 `json:"Takes,omitempty"`
-	// Running replicas are ready, Wanted ones are asked for.
+	// TypicalStartMs is the usual cold start time. It is set only while the function starts, and only if this
+	// edge has seen a start before.
+	TypicalStartMs int64 `json:"Takes,omitempty"`
+	// Running is the number of ready replicas, and Wanted the desired number.
 	Running int32 `json:"Running"`
 	Wanted  int32 `json:"Wanted"`
-	// InFlight are calls under way, and Parked are requests that wait for a replica, on all edges.
+	// InFlight counts the calls in progress, and Pending the requests that wait for a replica, across all
+	// edges.
 	InFlight int64 `json:"InFlight,omitempty"`
-	Parked   int64 `json:"Parked,omitempty"`
-	// Calls and Errors are those a second that have ended, on all edges.
+	Pending  int64 `json:"Parked,omitempty"`
+	// Calls and Errors are the rates per second of finished and failed calls, across all edges.
 	Calls  float64 `json:"Calls,omitempty"`
 	Errors float64 `json:"Errors,omitempty"`
-	// Queued are async calls that have not begun, or wait for another attempt.
+	// Queued counts the async calls that wait for their first attempt or for a retry.
 	Queued uint64 `json:"Queued,omitempty"`
-	// WaitsSince is when the oldest of them that is due began to wait, in Unix milliseconds. 0: none is due.
-	WaitsSince int64 `json:"WaitsSince,omitempty"`
-	// Dead calls failed for good, and are kept for an operator.
-	Dead uint64 `json:"Dead,omitempty"`
+	// OldestDueAt is when the oldest deliverable async call began to wait, in Unix milliseconds, or 0 if
+	// there is none.
+	OldestDueAt int64 `json:"WaitsSince,omitempty"`
+	// DeadLetters counts the async calls that failed permanently.
+	DeadLetters uint64 `json:"Dead,omitempty"`
 }
 
-// System is what holds for all functions.
+// System describes the installation as a whole.
 type System struct {
-	Edge    string `json:"Edge"`
-	Version string `json:"Version"`
-	Edges   int    `json:"Edges"`  // that share the work
-	Scaler  string `json:"Scaler"` // that leads; empty: none is heard
-	Queue   string `json:"Queue"`  // the node that leads; empty: none is known
-	Asked   bool   `json:"Asked"`  // of late the queue was asked who leads
-	Nodes   int    `json:"Nodes"`  // of the queue
-	Synced  bool   `json:"Synced"` // the table has been read, so no function is missing
+	Edge         string `json:"Edge"`
+	Version      string `json:"Version"`
+	Edges        int    `json:"Edges"`  // the number of edges, including this one
+	ScalerLeader string `json:"Scaler"` // empty if unknown
+	QueueLeader  string `json:"Queue"`  // empty if unknown
+	QueuePolled  bool   `json:"Asked"`  // QueueLeader is current
+	QueueNodes   int    `json:"Nodes"`
+	Synced       bool   `json:"Synced"` // the edge has the complete function table
 }
 
-// Snapshot is the state of one moment. Functions are in the order of their names.
+// Snapshot is the state of the installation at one moment. Functions is sorted by name.
 type Snapshot struct {
-	Now       int64            `json:"Now"` // Unix milliseconds, for those whose clock differs
+	Now       int64            `json:"Now"` // Unix milliseconds, to correct the viewer's clock
 	System    System           `json:"System"`
-	Troubles  []health.Trouble `json:"Troubles"` // one of each kind, the worst first
+	Issues    []health.Trouble `json:"Troubles"` // one per kind, most severe first
 	Functions []Function       `json:"Functions"`
 
-	found []health.Trouble // one for each function
+	allIssues []health.Trouble // before they are merged by kind
 }
 
-// change is the difference between two snapshots.
-type change struct {
+// delta is the difference between two snapshots.
+type delta struct {
 	Now       int64      `json:"Now"`
 	System    *System    `json:"System,omitempty"`
-	Functions []Function `json:"Functions,omitempty"` // new ones, and those that differ
-	Gone      []string   `json:"Gone,omitempty"`
-	// Troubles are the whole list, which may be empty, where the list differs.
-	Troubles []health.Trouble `json:"Troubles,omitzero"`
+	Functions []Function `json:"Functions,omitempty"` // added or changed
+	Removed   []string   `json:"Gone,omitempty"`
+	// Issues is the complete, possibly empty list if it has changed, and nil otherwise.
+	Issues []health.Trouble `json:"Troubles,omitzero"`
 }
 
-// since is what changed since an earlier snapshot. changed is false where only time has passed.
-func (p Snapshot) since(last Snapshot) (c change, changed bool) {
-	c.Now = p.Now
-	if p.System != last.System {
-		c.System = &p.System
+// diff returns the changes since an earlier snapshot. changed is false if only the time differs.
+func (s Snapshot) diff(last Snapshot) (c delta, changed bool) {
+	c.Now = s.Now
+	if s.System != last.System {
+		c.System = &s.System
 	}
-	if !slices.Equal(p.Troubles, last.Troubles) {
-		c.Troubles = append([]health.Trouble{}, p.Troubles...)
+	if !slices.Equal(s.Issues, last.Issues) {
+		c.Issues = append([]health.Trouble{}, s.Issues...)
 	}
 	old := last.Functions
-	for _, f := range p.Functions {
+	for _, f := range s.Functions {
 		for len(old) > 0 && old[0].Name < f.Name {
-			c.Gone, old = append(c.Gone, old[0].Name), old[1:]
+			c.Removed, old = append(c.Removed, old[0].Name), old[1:]
 		}
 		if len(old) > 0 && old[0].Name == f.Name {
-			was := old[0]
+			previous := old[0]
 			old = old[1:]
-			if was == f {
+			if previous == f {
 				continue
 			}
 		}
 		c.Functions = append(c.Functions, f)
 	}
 	for _, f := range old {
-		c.Gone = append(c.Gone, f.Name)
+		c.Removed = append(c.Removed, f.Name)
 	}
-	return c, c.System != nil || c.Troubles != nil || len(c.Functions) > 0 || len(c.Gone) > 0
+	return c, c.System != nil || c.Issues != nil || len(c.Functions) > 0 || len(c.Removed) > 0
 }
 
-// milliseconds of a time; 0 for the zero time.
-func milliseconds(t time.Time) int64 {
+func unixMilliOrZero(t time.Time) int64 {
 	if t.IsZero() {
 		return 0
 	}

@@ -7,36 +7,36 @@ import (
 )
 
 const (
-	// LastCalls is how many calls of a function are judged.
-	LastCalls = 20
-	// Lately is the time of which all calls are judged, where they are more than busy. The last 20 calls of a busy
-	// function are those of an instant on one edge, and the trouble would come and go by chance.
-	Lately = 4 * time.Second
-	busy   = 2 * LastCalls
-	// The trouble ends forgottenAfter the last failure. It ends mendedAfter that failure if the function was started
-	// anew since, or mendedBy calls have succeeded.
-	forgottenAfter = time.Minute
-	mendedAfter    = 5 * time.Second
-	mendedBy       = 5
+	// RecentCallCount is the number of most recent calls from which the failure rate is computed.
+	LastCalls = /*→RecentCallCount*/ 20
+	// RateWindow replaces RecentCallCount for a function that finishes more than busyThreshold calls in this
+	// time. The last 20 calls of a busy function cover only an instant on one edge, so the issue would flap.
+	Lately        = /*→RateWindow*/ 4 * time.Second
+	busyThreshold = 2 * LastCalls
+	// The issue clears failureExpiry after the last failure. It clears after only recoveryDelay if the
+	// function has been restarted since, or recoverySuccesses calls have succeeded.
+	failureExpiry     = time.Minute
+	recoveryDelay     = 5 * time.Second
+	recoverySuccesses = 5
 )
 
-// Call is a call that has ended.
+// Call is the outcome of a finished call.
 type Call struct {
 	At     time.Time
 	Failed bool
-	Status int // of a call that failed; 0: there was no whole answer
+	Status int // set if Failed; 0 means that there was no complete response
 }
 
-// Calls says how the calls of a function have ended, on one edge or on several.
+// Calls summarizes the recent calls of a function, on one edge or several.
 type Calls struct {
-	Last          []Call // at most LastCalls of each edge, the oldest of an edge first
-	Ended, Failed uint64 // Lately
+	Last          []Call // up to RecentCallCount per edge, each edge's oldest first
+	Ended, Failed uint64 // within RateWindow
 
-	Attempted    time.Time     // when the last attempt of an async call ended
-	AttemptTakes time.Duration // what the longer attempts take that succeed
+	Attempted/*→LastAttemptAt*/ time.Time          // when the last attempt of an async call ended
+	AttemptTakes/*→AttemptDuration*/ time.Duration // how long the slower successful attempts take
 }
 
-// Add the calls of another edge.
+// Add merges the calls of another edge into c.
 func (c *Calls) Add(other Calls) {
 	c.Last = append(c.Last, other.Last...)
 	c.Ended, c.Failed = c.Ended+other.Ended, c.Failed+other.Failed
@@ -45,7 +45,8 @@ func (c *Calls) Add(other Calls) {
 
 func hasFailed(c Call) bool { return c.Failed }
 
-func failing(f *Function, now time.Time) (Trouble, bool) {
+// checkFailingCalls detects a function that fails more than a fifth of its calls.
+func checkFailingCalls(f *Function, now time.Time) (Trouble, bool) {
 	c := f.Calls
 	if c.Failed == 0 && !slices.ContainsFunc(c.Last, hasFailed) {
 		return Trouble{}, false
@@ -53,33 +54,33 @@ func failing(f *Function, now time.Time) (Trouble, bool) {
 	last := slices.SortedStableFunc(slices.Values(c.Last), func(a, b Call) int { return a.At.Compare(b.At) })
 	slices.Reverse(last)
 	newest := slices.IndexFunc(last, hasFailed)
-	t := Trouble{Kind: Failing, Tone: Bad, Why: "The calls got a status from 500 on, or no answer.", Do: f.readLogs()}
+	issue := Trouble{Kind: Failing, Severity: Critical, Reason: "The calls got a status from 500 on, or no answer.", Remedy: f.logsHint()}
 	if newest >= 0 {
-		t.Why = last[newest].why() + quoting(" What is known: ", f.Obstacle)
+		issue.Reason = last[newest].describeFailure() + quoteDetail(" What is known: ", f.Obstacle)
 	}
-	if c.Ended > busy {
+	if c.Ended > busyThreshold {
 		share := (c.Failed*LastCalls + c.Ended - 1) / c.Ended // rounded up
-		t.Text = fmt.Sprintf("%s fails %d of every %d calls.", f.Name, share, LastCalls)
-		return t, 5*c.Failed > c.Ended
+		issue.Text = fmt.Sprintf("%s fails %d of every %d calls.", f.Name, share, LastCalls)
+		return issue, 5*c.Failed > c.Ended
 	}
-	judged, failed := min(len(last), LastCalls), 0
-	for _, call := range last[:judged] {
+	considered, failed := min(len(last), LastCalls), 0
+	for _, call := range last[:considered] {
 		if call.Failed {
 			failed++
 		}
 	}
-	if failed < 2 || 5*failed <= judged { // one failure is chance, however few the calls are
+	if failed < 2 || 5*failed <= considered { // a single failure is never an issue
 		return Trouble{}, false
 	}
-	lasts := forgottenAfter
-	if newest >= mendedBy || f.StartSeen && f.ReadySince.After(last[newest].At) {
-		lasts = mendedAfter
+	expiry := failureExpiry
+	if newest >= recoverySuccesses || f.StartSeen && f.ReadySince.After(last[newest].At) {
+		expiry = recoveryDelay
 	}
-	t.Text = fmt.Sprintf("%s fails %d of its last %d calls.", f.Name, failed, judged)
-	return t, !over(last[newest].At, lasts, now)
+	issue.Text = fmt.Sprintf("%s fails %d of its last %d calls.", f.Name, failed, considered)
+	return issue, !isOlderThan(last[newest].At, expiry, now)
 }
 
-func (c Call) why() string {
+func (c Call) describeFailure() string {
 	if c.Status == 0 {
 		return "The last call that failed got no whole answer."
 	}

@@ -23,11 +23,11 @@ func findClockSkew(nodes []Node) []Trouble {
 	}
 	text := fmt.Sprintf("The clock of the queue node %s is %s.", names[0], direction)
 	if len(names) > 1 {
-		text = fmt.Sprintf("The clocks of the queue nodes %s differ from the others.", listed(names))
+		text = fmt.Sprintf("The clocks of the queue nodes %s differ from the others.", joinNames(names))
 	}
 	return []Trouble{{
-		Kind: ClockSkew, Tone: Warn, Text: text,
-		Why: "Delays and TTLs follow the leader's clock, so a node with a different time does not lead.",
-		Do:  "Synchronize the clocks of the queue's machines, for example with NTP. `queue status` shows the difference.",
+		Kind: ClockSkew, Severity: Warning, Text: text,
+		Reason: "Delays and TTLs follow the leader's clock, so a node with a different time does not lead.",
+		Remedy: "Synchronize the clocks of the queue's machines, for example with NTP. `queue status` shows the difference.",
 	}}
 }

@@ -15,7 +15,7 @@ func TestClockSkewNamesTheNodes(t *testing.T) {
 	} {
 		nodes := []Node{{Name: "a"}, {Name: "b", ClockSkew: skews[0]}, {Name: "c", ClockSkew: skews[1]}}
 		got := ""
-		for _, found := range Find(Facts{Nodes: nodes}, time.Time{}) {
+		for _, found := range Find(Input{Nodes: nodes}, time.Time{}) {
 			got += found.Text
 		}
 		if got != want {

@@ -5,25 +5,25 @@ import (
 	"fmt"
 )
 
-// Short is what Find has found, as people read it: the troubles of one kind are one entry. The list is never nil.
-func Short(found []Trouble) []Trouble {
-	short, same := []Trouble{}, map[Kind][]Trouble{}
-	for _, t := range found {
-		if same[t.Kind] == nil {
-			short = append(short, t)
+// Summarize merges the issues from Find into one entry per kind, for display. The result is never nil.
+func Summarize(found []Trouble) []Trouble {
+	summary, byKind := []Trouble{}, map[Kind][]Trouble{}
+	for _, issue := range found {
+		if byKind[issue.Kind] == nil {
+			summary = append(summary, issue)
 		}
-		same[t.Kind] = append(same[t.Kind], t)
+		byKind[issue.Kind] = append(byKind[issue.Kind], issue)
 	}
-	for i, t := range short {
-		if all := same[t.Kind]; len(all) > 1 {
-			short[i] = together(all)
+	for i, issue := range summary {
+		if all := byKind[issue.Kind]; len(all) > 1 {
+			summary[i] = mergeIssues(all)
 		}
 	}
-	return short
+	return summary
 }
 
-// ofMany is the text of several troubles of one kind, with their number.
-var ofMany = map[Kind]string{
+// pluralTexts holds the format of Text for merged issues. The argument is their number.
+var pluralTexts = map[Kind]string{
 	Crashing:  "%d functions crash.",
 	Broken:    "%d functions have mistakes in their annotations.",
 	Failing:   "%d functions fail more than a fifth of their calls.",
@@ -32,22 +32,23 @@ var ofMany = map[Kind]string{
 	Schedule:  "Schedules of %d jobs do not succeed.",
 }
 
-// together is one entry for several troubles of a kind. The worst of them gives the reason and the advice.
-func together(all []Trouble) Trouble {
+// mergeIssues merges several issues of one kind. The first, which is the most severe, provides the reason and
+// the remedy.
+func mergeIssues(all []Trouble) Trouble {
 	var names []string
 	var calls uint64
-	for _, t := range all {
-		names, calls = append(names, cmp.Or(t.Function, t.Job)), calls+t.calls
+	for _, issue := range all {
+		names, calls = append(names, cmp.Or(issue.Function, issue.Job)), calls+issue.deadLetters
 	}
 	first := all[0]
-	t := Trouble{Kind: first.Kind, Tone: first.Tone, Do: first.Do}
-	t.Why = fmt.Sprintf("They are %s. %s %s", listed(names), first.Text, first.Why)
-	if t.Kind == DeadLetters {
-		t.Text = fmt.Sprintf("%d calls of %d functions failed for good.", calls, len(all))
-		t.Why = fmt.Sprintf("The queue keeps these calls of %s.", listed(names))
-		t.Do = "`slimfaas dead-letters list` says why. `slimfaas dead-letters redrive NAME` sends them again."
+	issue := Trouble{Kind: first.Kind, Severity: first.Severity, Remedy: first.Remedy}
+	issue.Reason = fmt.Sprintf("They are %s. %s %s", joinNames(names), first.Text, first.Reason)
+	if issue.Kind == DeadLetters {
+		issue.Text = fmt.Sprintf("%d calls of %d functions failed for good.", calls, len(all))
+		issue.Reason = fmt.Sprintf("The queue keeps these calls of %s.", joinNames(names))
+		issue.Remedy = "`slimfaas dead-letters list` says why. `slimfaas dead-letters redrive NAME` sends them again."
 	} else {
-		t.Text = fmt.Sprintf(ofMany[t.Kind], len(all))
+		issue.Text = fmt.Sprintf(pluralTexts[issue.Kind], len(all))
 	}
-	return t
+	return issue
 }

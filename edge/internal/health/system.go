@@ -6,17 +6,18 @@ import (
 )
 
 const (
-	// awayAfter is how long a queue node may be silent. The nodes hear one another at least every 2 s.
-	awayAfter = 3 * time.Second
-	// lateAfter is how long the run of a schedule may wait for its start.
-	lateAfter = 5 * time.Minute
+	// nodeDownThreshold is how long a queue node may be out of contact. Nodes contact each other at least
+	// every 2 seconds.
+	nodeDownThreshold = 3 * time.Second
+	// scheduleLateThreshold is how long a scheduled run may be overdue.
+	scheduleLateThreshold = 5 * time.Minute
 )
 
 // Node is a member of the queue, as the leader sees it.
 type Node struct {
-	Name   string
-	Voter  bool
-	Silent time.Duration
+	Name         string
+	Voter        bool
+	SinceContact time.Duration
 	// ClockSkew is how far the node's clock is ahead of the one that the queue trusts. It is 0 for a trusted clock.
 	ClockSkew time.Duration
 }
@@ -26,75 +27,75 @@ type LateSchedule struct {
 	Job, Schedule string
 	Overdue       time.Duration
 	Running       bool
-	Failure       string // how the last run has ended since then; empty: no such run is known
+	Failure       string // why the last run failed; empty if no failed run is known
 }
 
-func ofPrograms(facts Facts) (found []Trouble) {
-	if facts.NoTable {
+func findMissingComponents(input Input) (found []Trouble) {
+	if input.NoTable {
 		found = append(found, Trouble{
-			Kind: NoTable, Tone: Warn, Text: "The edge does not know its functions yet.",
-			Why: "No queue node has told the edge.", Do: "`slimfaas logs edge` says whom the edge cannot reach.",
+			Kind: NoTable, Severity: Warning, Text: "The edge does not know its functions yet.",
+			Reason: "No queue node has told the edge.", Remedy: "`slimfaas logs edge` says whom the edge cannot reach.",
 		})
 	}
-	if facts.NoLeader {
+	if input.NoLeader {
 		found = append(found, Trouble{
-			Kind: NoLeader, Tone: Bad, Text: "The queue has no leader.",
-			Why: "Async calls are refused until most queue nodes are back. Functions that are awake can be called.",
-			Do:  "Start the queue nodes that are down. `slimfaas logs queue` says why they ended.",
+			Kind: NoLeader, Severity: Critical, Text: "The queue has no leader.",
+			Reason: "Async calls are refused until most queue nodes are back. Functions that are awake can be called.",
+			Remedy: "Start the queue nodes that are down. `slimfaas logs queue` says why they ended.",
 		})
 	}
-	if facts.NoScaler {
+	if input.NoScaler {
 		found = append(found, Trouble{
-			Kind: NoScaler, Tone: Bad, Text: "No scaler leads.",
-			Why: "Functions that are awake can be called. None goes to sleep, and none wakes unless a scaler runs.",
-			Do:  "Start a scaler if none runs. `slimfaas logs scaler` says what a scaler waits for.",
+			Kind: NoScaler, Severity: Critical, Text: "No scaler leads.",
+			Reason: "Functions that are awake can be called. None goes to sleep, and none wakes unless a scaler runs.",
+			Remedy: "Start a scaler if none runs. `slimfaas logs scaler` says what a scaler waits for.",
 		})
 	}
 	return found
 }
 
-func ofNodes(nodes []Node) []Trouble {
-	var away []string
-	voters, there := 0, 0
+func findDownNodes(nodes []Node) []Trouble {
+	var down []string
+	voters, reachable := 0, 0
 	for _, n := range nodes {
 		if n.Voter {
 			voters++
 		}
-		if n.Silent > awayAfter {
-			away = append(away, n.Name)
+		if n.SinceContact > nodeDownThreshold {
+			down = append(down, n.Name)
 		} else if n.Voter {
-			there++
+			reachable++
 		}
 	}
-	if len(away) == 0 {
+	if len(down) == 0 {
 		return nil
 	}
-	t := Trouble{
-		Kind: NodeAway, Tone: Warn, Text: fmt.Sprintf("The queue node %s is away.", away[0]),
-		Why: fmt.Sprintf("%d of %d nodes answer, and the queue needs %d.", there, voters, voters/2+1),
-		Do:  fmt.Sprintf("Start %s again, or mend the network. `slimfaas logs queue` says more.", listed(away)),
+	issue := Trouble{
+		Kind: NodeDown, Severity: Warning, Text: fmt.Sprintf("The queue node %s is away.", down[0]),
+		Reason: fmt.Sprintf("%d of %d nodes answer, and the queue needs %d.", reachable, voters, voters/2+1),
+		Remedy: fmt.Sprintf("Start %s again, or mend the network. `slimfaas logs queue` says more.", joinNames(down)),
 	}
-	if len(away) > 1 {
-		t.Text = fmt.Sprintf("The queue nodes %s are away.", listed(away))
+	if len(down) > 1 {
+		issue.Text = fmt.Sprintf("The queue nodes %s are away.", joinNames(down))
 	}
-	return []Trouble{t}
+	return []Trouble{issue}
 }
 
-func ofSchedules(schedules []LateSchedule) (found []Trouble) {
-	told := map[string]bool{}
+func findFailingSchedules(schedules []LateSchedule) (found []Trouble) {
+	reported := map[string]bool{}
 	for _, s := range schedules {
-		why := quoting(fmt.Sprintf("The last run of %q did not succeed: ", s.Schedule), s.Failure)
-		if why == "" && !s.Running && s.Overdue > lateAfter {
-			why = fmt.Sprintf("%q was due more than %s ago, and no run goes on.", s.Schedule, lasting(lateAfter))
+		why := quoteDetail(fmt.Sprintf("The last run of %q did not succeed: ", s.Schedule), s.Failure)
+		if why == "" && !s.Running && s.Overdue > scheduleLateThreshold {
+			why = fmt.Sprintf("%q was due more than %s ago, and no run goes on.", s.Schedule, formatDuration(scheduleLateThreshold))
 		}
-		if why == "" || told[s.Job] {
+		if why == "" || reported[s.Job] {
 			continue
 		}
-		told[s.Job] = true
+		reported[s.Job] = true
 		found = append(found, Trouble{
-			Kind: Schedule, Tone: Warn, Job: s.Job, Why: why,
-			Text: fmt.Sprintf("A schedule of the job %s does not succeed.", s.Job),
-			Do:   fmt.Sprintf("`slimfaas jobs %[1]s` lists the runs, and `slimfaas logs %[1]s` shows the last.", s.Job),
+			Kind: Schedule, Severity: Warning, Job: s.Job, Reason: why,
+			Text:   fmt.Sprintf("A schedule of the job %s does not succeed.", s.Job),
+			Remedy: fmt.Sprintf("`slimfaas jobs %[1]s` lists the runs, and `slimfaas logs %[1]s` shows the last.", s.Job),
 		})
 	}
 	return found

@@ -1,5 +1,6 @@
-// Package health is the one rule that says what is not well: facts and the time go in, and sentences come out. The
-// live page, the command and the metrics all show what this rule finds.
+// Package health detects health issues, such as a crashing function or a queue without a leader. Find is a
+// pure function from the observed state and the time to a list of issues, each with a description and a
+// remedy. The dashboard, the CLI and the metrics all show its results.
 package health
 
 import (
@@ -8,10 +9,10 @@ import (
 	"time"
 )
 
-// Kind of a trouble. The words are values of a metric's label, so they stay.
+// Kind identifies a type of issue. The values appear as metric labels, so they must not change.
 type Kind string
 
-// The kinds; docs/observability.md says when each begins and ends.
+// The kinds of issue. docs/observability.md describes when each is raised and cleared.
 const (
 	NoTable     Kind = "no-table"
 	NoLeader    Kind = "no-leader"
@@ -21,7 +22,7 @@ const (
 	Failing     Kind = "failing"
 	SlowStart   Kind = "slow-start"
 	Stuck       Kind = "stuck"
-	NodeAway    Kind = "node-away"
+	NodeDown    Kind = "node-away"
 	ClockSkew   Kind = "clock-skew"
 	Schedule    Kind = "schedule"
 	DeadLetters Kind = "dead-letters"
@@ -29,77 +30,82 @@ const (
 	Unwatched   Kind = "unwatched"
 )
 
-// Kinds are all kinds, the worst first. A cause stands before what follows from it.
+// Kinds lists all kinds, most severe first. A cause comes before its consequences.
 var Kinds = []Kind{
-	NoTable, NoLeader, NoScaler, Crashing, Broken, Failing, SlowStart, Stuck, NodeAway, ClockSkew, Schedule, DeadLetters,
+	NoTable, NoLeader, NoScaler, Crashing, Broken, Failing, SlowStart, Stuck, NodeDown, ClockSkew, Schedule, DeadLetters,
 	StoreFull, Unwatched,
 }
 
-// Tone says how bad a trouble is.
-type Tone string
+// Severity is how serious an issue is.
+type Severity string
 
-// The tones.
+// The severities.
 const (
-	Bad  Tone = "bad" // callers notice the trouble
-	Warn Tone = "warn"
+	Critical Severity = "bad" // callers are affected
+	Warning  Severity = "warn"
 )
 
-// Trouble is one thing that is not well. No sentence counts seconds, or a screen reader would read it again and again.
-type Trouble struct {
-	Kind     Kind   `json:"Kind"`
-	Tone     Tone   `json:"Tone"`
-	Function string `json:"Function,omitempty"`
-	Job      string `json:"Job,omitempty"`
-	// Text says what is wrong, Why gives the reason, and Do says what a person can do. All are whole sentences.
-	Text string `json:"Text"`
-	Why  string `json:"Why"`
-	Do   string `json:"Do"`
+// Issue is one health problem. Its texts contain no running timers, because a screen reader would announce
+// every change.
+type Trouble /*→Issue*/ struct {
+	Kind     Kind     `json:"Kind"`
+	Severity Severity `json:"Tone"`
+	Function string   `json:"Function,omitempty"`
+	Job      string   `json:"Job,omitempty"`
+	// Text describes the problem, Reason its cause, and Remedy what an operator can do. All are complete
+	// sentences.
+	Text   string `json:"Text"`
+	Reason string `json:"Why"`
+	Remedy string `json:"Do"`
 
-	calls uint64 // that failed for good
+	deadLetters uint64 // the count, for the kind DeadLetters
 }
 
-// Facts are what the rule judges. What nobody knows is left out: the zero Facts are well.
-type Facts struct {
+// Input is the observed state that Find examines. Unknown values are left zero, and the zero Input is
+// healthy.
+type Input struct {
+	// The edge has no function table, the queue has no leader, or no scaler is leading.
 	NoTable, NoLeader, NoScaler bool
 
 	Nodes     []Node
 	Schedules []LateSchedule
 	Functions []Function
-	FullStore *FullStore // nil: the data store has capacity
+	FullStore *FullStore // nil if the data store has capacity
 	Unwatched []string   // functions whose calls wait for a namespace that is not watched
 }
 
-// Find all troubles, the worst first. A function or a job has at most one trouble of each kind.
-func Find(facts Facts, now time.Time) []Trouble {
-	found := slices.Concat(ofPrograms(facts), ofNodes(facts.Nodes), findClockSkew(facts.Nodes), ofSchedules(facts.Schedules))
-	for i := range facts.Functions {
-		f := &facts.Functions[i]
-		for _, judge := range ofFunction {
-			if t, is := judge(f, now); is {
-				t.Function = f.Name
-				found = append(found, t)
+// Find returns all issues, most severe first. A function or job has at most one issue of each kind.
+func Find(input Input, now time.Time) []Trouble {
+	found := slices.Concat(findMissingComponents(input), findDownNodes(input.Nodes), findClockSkew(input.Nodes), findFailingSchedules(input.Schedules))
+	for i := range input.Functions {
+		f := &input.Functions[i]
+		for _, check := range functionChecks {
+			if issue, ok := check(f, now); ok {
+				issue.Function = f.Name
+				found = append(found, issue)
 			}
 		}
 	}
-	found = append(found, findFullStore(facts.FullStore)...)
-	found = append(found, findUnwatched(facts.Unwatched)...)
+	found = append(found, findFullStore(input.FullStore)...)
+	found = append(found, findUnwatched(input.Unwatched)...)
 	slices.SortStableFunc(found, func(a, b Trouble) int { return cmp.Compare(a.rank(), b.rank()) })
 	return found
 }
 
-func (t Trouble) rank() int {
-	if t.Tone == Bad {
-		return slices.Index(Kinds, t.Kind)
+func (issue Trouble) rank() int {
+	if issue.Severity == Critical {
+		return slices.Index(Kinds, issue.Kind)
 	}
-	return len(Kinds) + slices.Index(Kinds, t.Kind)
+	return len(Kinds) + slices.Index(Kinds, issue.Kind)
 }
 
-// Worst is the worst trouble of each function that has one, of those that Find has found.
-func Worst(found []Trouble) map[string]Trouble {
+// WorstByFunction returns the most severe issue of each function that has any. found must be in the order of
+// Find.
+func WorstByFunction(found []Trouble) map[string]Trouble {
 	worst := map[string]Trouble{}
-	for _, t := range slices.Backward(found) {
-		if t.Function != "" {
-			worst[t.Function] = t
+	for _, issue := range slices.Backward(found) {
+		if issue.Function != "" {
+			worst[issue.Function] = issue
 		}
 	}
 	return worst

@@ -8,10 +8,10 @@ func findUnwatched(functions []string) []Trouble {
 		return nil
 	}
 	return []Trouble{{
-		Kind: Unwatched, Tone: Warn,
-		Text: fmt.Sprintf("Async calls of %s wait for a namespace that is not watched.", listed(functions)),
-		Why:  "The calls were accepted before the watched namespaces changed, and no other workload may get them.",
-		Do: fmt.Sprintf("Add the namespace to SCALER_NAMESPACES again, or cancel the calls. `slimfaas calls %s` lists them.",
+		Kind: Unwatched, Severity: Warning,
+		Text:   fmt.Sprintf("Async calls of %s wait for a namespace that is not watched.", joinNames(functions)),
+		Reason: "The calls were accepted before the watched namespaces changed, and no other workload may get them.",
+		Remedy: fmt.Sprintf("Add the namespace to SCALER_NAMESPACES again, or cancel the calls. `slimfaas calls %s` lists them.",
 			functions[0]),
 	}}
 }

@@ -8,9 +8,9 @@ import (
 
 func TestUnwatchedCallsAreOneProblem(t *testing.T) {
 	t.Parallel()
-	found := Short(Find(Facts{Unwatched: []string{"api.x", "db.x"}}, time.Now()))
+	found := Summarize(Find(Input{Unwatched: []string{"api.x", "db.x"}}, time.Now()))
 	if len(found) != 1 || found[0].Kind != Unwatched || !strings.Contains(found[0].Text, "api.x and db.x") ||
-		!strings.Contains(found[0].Do, "slimfaas calls api.x") {
+		!strings.Contains(found[0].Remedy, "slimfaas calls api.x") {
 		t.Errorf("got %+v", found)
 	}
 }

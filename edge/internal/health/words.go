@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-// listed names the first few of at least one name.
-func listed(names []string) string {
-	const most = 3
+// joinNames formats a non-empty list as "a, b and c", and abbreviates long lists.
+func joinNames(names []string) string {
+	const maxNames = 3
 	last := len(names) - 1
 	switch {
 	case last == 0:
 		return names[0]
-	case last > most:
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	case last > maxNames:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
 	}
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-// lasting is a duration as people say it.
-func lasting(d time.Duration) string {
+// formatDuration formats a duration in whole minutes or seconds.
+func formatDuration(d time.Duration) string {
 	switch {
 	case d >= 90*time.Second:
 		return fmt.Sprintf("%.0f min", d.Minutes())
@@ -30,14 +30,15 @@ func lasting(d time.Duration) string {
 	return "less than a second"
 }
 
-// quoting ends a sentence with the words of another program, which may be many. Empty: there are no such words.
-func quoting(beginning, words string) string {
-	const most = 400 // bytes
+// quoteDetail returns a sentence made of prefix and a message from another program, which it truncates if
+// necessary. It returns "" if detail is empty.
+func quoteDetail(prefix, detail string) string {
+	const maxBytes = 400
 	switch {
-	case words == "":
+	case detail == "":
 		return ""
-	case len(words) > most:
-		return beginning + strings.ToValidUTF8(words[:most], "") + " …"
+	case len(detail) > maxBytes:
+		return prefix + strings.ToValidUTF8(detail[:maxBytes], "") + " …"
 	}
-	return beginning + strings.TrimRight(words, ". \n") + "."
+	return prefix + strings.TrimRight(detail, ". \n") + "."
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 )
 
-func TestWhoIsLedToThePageOfAContainer(t *testing.T) {
+func TestRedirectToDashboardUsesPublishedPort(t *testing.T) {
 	t.Parallel()
 	const gateway = "172.18.0.1:4000"
-	b := setupFront(t)
-	b.api.Access = access.Rules{Operators: []netip.Prefix{netip.MustParsePrefix("172.18.0.1/32")}}
+	b := setupDashboard(t)
+	b.api.Access = access.Rules{OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("172.18.0.1/32")}}
 	for _, c := range []struct {
-		page                      int
-		peer, host, forwarded, to string
+		dashboardPort                   int
+		peer, host, forwarded, location string
 	}{
 		{30031, gateway, "localhost:30021", "", "http://localhost:30031/"},
 		{30031, gateway, "[::1]:30021", "", "http://127.0.0.1:30031/"},
@@ -25,9 +25,9 @@ func TestWhoIsLedToThePageOfAContainer(t *testing.T) {
 		{30031, gateway, "nas:30021", "", ""},
 		{30031, gateway, "localhost.example.com:30021", "", ""},
 		{30031, gateway, "127.0.0.1:30021", "203.0.113.5", ""},
-		{30031, outsider, "localhost:30021", "", ""},
+		{30031, externalPeer, "localhost:30021", "", ""},
 	} {
-		b.api.Published = published.Ports{5001: c.page}
+		b.api.Published = published.Ports{5001: c.dashboardPort}
 		get := func(path string) *httptest.ResponseRecorder {
 			r, w := httptest.NewRequest("GET", path, nil), httptest.NewRecorder()
 			r.RemoteAddr, r.Host = c.peer, c.host
@@ -36,11 +36,11 @@ func TestWhoIsLedToThePageOfAContainer(t *testing.T) {
 			b.api.Public().ServeHTTP(w, r)
 			return w
 		}
-		if w := get("/"); w.Header().Get("Location") != c.to || (w.Code == 200) != (c.to == "") {
+		if w := get("/"); w.Header().Get("Location") != c.location || (w.Code == 200) != (c.location == "") {
 			t.Errorf("%+v: %d %v", c, w.Code, w.Header())
 		}
 		if w := get("/live"); w.Code != 404 {
-			t.Errorf("%+v is an operator on the port of the functions: %d", c, w.Code)
+			t.Errorf("%+v: /live on the public listener: got %d, want 404", c, w.Code)
 		}
 	}
 }

@@ -8,51 +8,55 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 )
 
-// Admit applies the rules of the public listener to a request for the event loop, and writes the result to in. The
-// context of r must have ended, so that no rule waits.
+// Admit runs the checks of the public listener on behalf of the event loop, and fills in the Request. The
+// context of r must already be cancelled, so that no check blocks.
 //
-// The result is the admitted sync call, and End or Continue has to follow. Nil: the request is something else. Nothing
-// was counted then: drop what was written to w, and give the request's bytes to Public.
+// If r is an authorized sync call, Admit returns the request to forward, and the caller must then call End or
+// Continue. Otherwise it returns nil and has counted nothing: the caller discards what was written to w, and
+// passes the raw request to the Public handler.
 func (a *API) Admit(w http.ResponseWriter, r *http.Request, in *Request) *http.Request {
 	if !a.Synced() || a.Shed.Refusing() {
 		return nil
 	}
-	r = a.begin(w, r, in, false)
-	if a.read(&in.noted, r, in) != &in.noted {
+	r = a.beginRequest(w, r, in, false)
+	if a.resolveRequest(&in.writer, r, in) != &in.writer {
 		return nil
 	}
-	in.again = a.Tracer == nil && len(w.Header()) == 0
+	in.reusable = a.Tracer == nil && len(w.Header()) == 0
 	if a.StrictOrigins && (in.exception.host != "" || r.Header["Origin"] != nil) {
-		in.again = false // the result depends on annotations, which may change
+		in.reusable = false // the result depends on annotations, which may change
 	}
-	if !a.permit(&in.noted, r, in) || in.Family != route.Function {
+	if !a.authorize(&in.writer, r, in) || in.Family != route.Function {
 		return nil
 	}
 	return r
 }
 
-// AdmitAgain is Admit for a request that has the same head, on the same connection, as the admitted request r.
-// AdmitAgain skips API.read and calls API.permit. False: parse the request anew, and ask Admit with a new writer.
+// AdmitAgain is a faster Admit for a request whose header is identical to that of r, the previous admitted
+// request on the same connection. It reuses the result of resolveRequest and only repeats authorize. If it
+// returns false, the caller must parse the request again and call Admit with a new writer.
 func (a *API) AdmitAgain(w http.ResponseWriter, r *http.Request, in *Request) bool {
-	if !in.again || a.Shed.Refusing() || in.basis != a.basis(r, in.basis.judged, false) {
+	if !in.reusable || a.Shed.Refusing() || in.inputs != a.currentInputs(r, in.inputs.identity, false) {
 		return false
 	}
-	in.Began, in.noted.ResponseWriter, in.noted.Status, in.noted.Bytes = time.Now(), w, 0, 0
-	return a.permit(&in.noted, r, in) && in.Family == route.Function
+	in.Began, in.writer.ResponseWriter, in.writer.Status, in.writer.Bytes = time.Now(), w, 0, 0
+	return a.authorize(&in.writer, r, in) && in.Family == route.Function
 }
 
-// Changed says that a handler has changed the request, so that AdmitAgain must not use the request.
-func (in *Request) Changed() { in.again = false }
+// MarkModified records that a handler has modified the http.Request, so that AdmitAgain does not reuse it.
+func (in *Request) MarkModified() { in.reusable = false }
 
-// End counts and logs a request of Admit that got an answer with so many bytes of body.
+// End counts and logs an admitted request whose response the event loop has sent. bytes is the size of the
+// response body.
 func (a *API) End(r *http.Request, in *Request, status, bytes int) {
-	in.noted.Status, in.noted.Bytes = status, int64(bytes)
-	a.end(r, in, true)
+	in.writer.Status, in.writer.Bytes = status, int64(bytes)
+	a.endRequest(r, in, true)
 }
 
-// Continue lets a handler answer a request of Admit to another writer, and ends the request.
+// Continue runs h for an admitted request that the event loop has handed back to a goroutine, and then counts
+// and logs the request. w replaces the writer that was given to Admit.
 func (a *API) Continue(w http.ResponseWriter, r *http.Request, in *Request, h Handler) {
-	maps.Copy(w.Header(), in.noted.Header())
-	in.noted.ResponseWriter = w
-	a.finish(r, in, h)
+	maps.Copy(w.Header(), in.writer.Header())
+	in.writer.ResponseWriter = w
+	a.runHandler(r, in, h)
 }

@@ -1,6 +1,29 @@
-// Package httpapi is the HTTP surface: it lets a request through the gate, finds its function, checks access, and hands it
-// to the handler of its route family. One file per family; what a handler does beyond decoding and encoding is a use case
-// that app hands in.
+// Package httpapi implements the edge's HTTP API.
+//
+// # The path of a request
+//
+// Every request, on the public or the internal listener, passes through these steps:
+//  1. serve.go starts the request and runs the other steps (dispatch).
+//  2. resolve.go handles CORS and load shedding, validates the request, and resolves its route (resolveRequest).
+//  3. identify.go, as part of step 2, determines who the caller is (identifyCaller).
+//  4. authorize.go looks up the function, and checks visibility, API keys and the body limit (authorize).
+//  5. The handler of the route's family writes the response.
+//  6. record.go counts and logs the request, and ends its span (endRequest).
+//
+// The event loop runs the same checks through admit.go.
+//
+// # Where to find a handler
+//
+// A route family is a group of paths that share a handler (see package route). Each kind of route has a file
+// named after it, with the Handle method that registers its handlers: sync.go (HandleSync), async.go
+// (HandleAsync), events.go, jobs.go, data.go, operator.go and so on. The mechanism behind the routes has a
+// package of its own, which package app passes to the Handle method: call for sync calls, async for async
+// calls, events for events, and queueclient for jobs and data.
+//
+// # Callers
+//
+// An internal caller may call private functions. An operator may also inspect and control the installation.
+// All other callers are external. Package access has the rules.
 package httpapi
 
 import (
@@ -36,117 +59,123 @@ type Options struct {
 	Functions *replica.Set
 	Access    access.Rules
 	Cors      validate.Cors
-	// Programs are judged by their address even if their User-Agent looks like a browser's.
-	Programs access.Programs
-	// CorsIsDefault says that the operator has not set Cors, which then does not apply to public data.
+	// ProgramAgents identifies clients that are authorized by their address even though their User-Agent
+	// looks like a browser's.
+	ProgramAgents access.Programs
+	// CorsIsDefault is true if the operator has not configured Cors. The default does not apply to public
+	// data.
 	CorsIsDefault bool
 	// StrictOrigins refuses unknown host names, and replaces Cors with each function's own
 	// SlimFaas/CorsAllowOrigin. See strict.go.
 	StrictOrigins bool
-	// Limits of a request's head.
+	// Limits bounds the size of a request's header and URI.
 	Limits validate.Limits
-	// MaxBody is the largest request body in bytes, unless the function has a limit of its own; more is 413.
+	// MaxBody is the maximum request body size in bytes, unless the function sets its own. Larger bodies get
+	// 413.
 	MaxBody int64
 	// Keys are the callers' API keys. If nil, no key is required, except by functions that demand a
 	// key themselves: these functions then cannot be called from outside.
 	Keys *apikey.Keys
-	// OperatorKeys are the operators' API keys; nil: there are none.
+	// OperatorKeys are the operators' API keys. It may be nil.
 	OperatorKeys *apikey.Keys
-	// Log writes a line per request. Shed refuses requests to the public listener under overload.
-	// Each may be nil.
-	Log  *accesslog.Log
-	Shed *shed.Shedder
-	// Notices logs messages for the operator of this edge; nil: none are logged.
-	Notices *slog.Logger
-	// Tracer makes a span of every request; nil: none.
+	// AccessLog logs each request. Shed refuses requests to the public listener during CPU overload. Either
+	// may be nil.
+	AccessLog *accesslog.Log
+	Shed      *shed.Shedder
+	// Logger receives warnings about the edge's configuration. It may be nil.
+	Logger *slog.Logger
+	// Tracer creates a span for each request. It may be nil.
 	Tracer *tracing.Tracer
-	// Requests counts requests; nil: they are not counted.
+	// Requests counts requests for the metrics. It may be nil.
 	Requests *counters.Requests
-	// Troubles looks for current problems until ctx ends; nil: none are reported.
-	Troubles func(ctx context.Context) (found []health.Trouble, known bool)
-	// InternalOnPublic answers operators' routes on the public listener, too.
+	// HealthIssues returns the current health issues, waiting at most until ctx is done. If it is nil, none
+	// are reported.
+	HealthIssues func(ctx context.Context) (found []health.Trouble, known bool)
+	// InternalOnPublic serves the operator routes on the public listener too.
 	InternalOnPublic bool
-	// Synced reports whether a whole function table has been read. Until then, an unknown function
-	// gets 503, not 404.
+	// Synced reports whether the edge has received a complete function table. Until then, an unknown function
+	// gets 503 instead of 404.
 	Synced func() bool
-	// AwaitSynced waits until Synced is true or ctx ends; nil: requests do not wait.
+	// AwaitSynced blocks until Synced is true or ctx is done. If it is nil, requests do not wait.
 	AwaitSynced func(ctx context.Context) error
 
-	// Published says at which ports people reach the listeners. The public listener listens on
-	// PublicPort.
+	// Published maps the listeners' ports to the ports that users connect to. PublicPort is the port of the
+	// public listener, and PublicTLS is true if that listener serves HTTPS.
 	Published  published.Ports
 	PublicPort int
 	PublicTLS  bool
 }
 
-// Request is what passed the gate.
+// Request holds what the API has determined about an HTTP request: its route, its caller and its function.
 type Request struct {
 	route.Route
 	// Function is set for route families that call a function. The caller is allowed to see the
 	// function.
 	Function *replica.Function
-	// Inside says that the request came to the internal listener.
-	Inside bool
-	// Caller is who asks, behind trusted proxies.
+	// OnInternalListener is true if the request arrived on the internal listener.
+	OnInternalListener bool
+	// Caller is the original client, after trusted proxies have been resolved.
 	Caller access.Caller
-	// Holder names the holder of the API key that the caller sent; empty: none.
-	Holder string
-	// Preflight says that a browser asks the function what pages of other origins may do.
+	// KeyHolder is the name under which the caller's API key is listed, or empty if no valid key was sent.
+	KeyHolder string
+	// Preflight is true for a CORS preflight request that is forwarded to the function.
 	Preflight bool
-	// Accepted is the status of the answer when an async call is taken. 0: http.StatusAccepted.
-	Accepted int
-	// Excused says that the edge has answered for a function that sleeps or starts, as the caller or the function
-	// wished. BrokeOff says that the function has not finished its answer. Neither shows in the status.
-	Excused, BrokeOff bool
-	// Began is when the request was read.
-	Began time.Time
+	// AcceptedStatus is the response status for an accepted async call. Zero means 202.
+	AcceptedStatus int
+	// ExpectedUnavailable is true if the edge responded in place of a sleeping or starting function, as the
+	// caller or the function's configuration requested. Such a call does not count as a failure.
+	// ResponseAborted is true if the function did not finish its response. Neither can be told from the
+	// status.
+	ExpectedUnavailable, ResponseAborted bool
+	// Start is the time at which the request was read.
+	Began/*→Start*/ time.Time
 
-	basis basis
-	again bool // AdmitAgain may use the result of read
-	span  tracing.Request
-	limit message.Limit  // limits the body
-	noted responseWriter // wraps the ResponseWriter; is a field to save an allocation
-	shed  bool           // the request was refused because of CPU overload
+	inputs    resolveInputs
+	reusable  bool // AdmitAgain may reuse the result of resolveRequest
+	span      tracing.Request
+	bodyLimit message.Limit
+	writer    responseWriter // wraps the ResponseWriter; is a field to save an allocation
+	wasShed   bool           // the request was refused because of CPU overload
 
-	exception exception // with StrictOrigins only
+	exception exception // set only with StrictOrigins
 
-	namespace string // of the data that the caller may use; empty: that of SlimFaas
+	dataNamespace string // the namespace of /data requests; empty means SlimFaas's own
 }
 
-// Counted returns the identity under which the caller's use of this edge is counted. Internal
-// callers have no limit of their own.
-func (in *Request) Counted() quota.Caller {
+// QuotaKey returns the identity to which per-caller limits apply. Internal callers get the zero value, which
+// has no per-caller limit.
+func (in *Request) QuotaKey() quota.Caller {
 	if in.Caller.Internal {
 		return quota.Caller{}
 	}
-	return quota.CallerOf(in.Holder, in.Caller.Addr)
+	return quota.CallerOf(in.KeyHolder, in.Caller.Addr)
 }
 
-// Handler answers one route family.
+// A Handler responds to the authorized requests of one route family.
 type Handler func(w http.ResponseWriter, r *http.Request, in *Request)
 
 // API dispatches requests. Set all handlers before the first request.
 type API struct {
 	Options
-	handlers [route.Home + 1]Handler
-	bodies   map[route.Family]message.Limit // for families with their own body limit
-	began    time.Time
-	awaiting atomic.Int64 // requests that wait for the table
-	runs     atomic.Int64 // requests of callers that may be runs of jobs, see awaitRun
-	front    *Front       // nil: there is no live page
-	public   bool         // data is public
+	handlers      [route.Home + 1]Handler
+	bodyLimits    map[route.Family]message.Limit // for families with their own body limit
+	startedAt     time.Time
+	tableWaiters  atomic.Int64 // requests blocked in awaitTable
+	jobRunWaiters atomic.Int64 // requests blocked in awaitJobRunAddress
+	dashboard     *Dashboard   // nil if the dashboard is disabled
+	dataIsPublic  bool
 
-	unbelieved unbelieved
+	proxyWarner untrustedProxyWarner
 }
 
 // New returns an API with handlers for the families that need only the function table. Handle adds
 // the others.
 func New(o Options) *API {
-	a := &API{Options: o, bodies: map[route.Family]message.Limit{}, began: time.Now()}
-	a.unbelieved.log = o.Notices
-	a.Handle(route.StatusFunction, a.statusFunction)
-	a.Handle(route.StatusFunctions, a.statusFunctions)
-	a.Handle(route.NotBuilt, sayNotBuilt)
+	a := &API{Options: o, bodyLimits: map[route.Family]message.Limit{}, startedAt: time.Now()}
+	a.proxyWarner.log = o.Logger
+	a.Handle(route.StatusFunction, a.serveFunctionStatus)
+	a.Handle(route.StatusFunctions, a.serveFunctionList)
+	a.Handle(route.NotBuilt, serveNotBuilt)
 	return a
 }
 
@@ -164,82 +193,85 @@ func (a *API) Public() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { a.serve(w, r, false) })
 }
 
-// Internal is the handler of the internal listener: the same routes and the operators' routes.
+// Internal is the handler of the internal listener, which serves the public routes and the operator routes.
 func (a *API) Internal() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { a.serve(w, r, true) })
 }
 
-func (a *API) serve(w http.ResponseWriter, r *http.Request, inside bool) {
+func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener bool) {
 	in := &Request{}
-	r = a.begin(w, r, in, inside)
-	a.finish(r, in, a.answer)
+	r = a.beginRequest(w, r, in, onInternalListener)
+	a.runHandler(r, in, a.dispatch)
 }
 
-// begin prepares the Request for r, which has just been read. The result is r within its span.
-func (a *API) begin(w http.ResponseWriter, r *http.Request, in *Request, inside bool) *http.Request {
-	*in = Request{Inside: inside, Began: time.Now(), noted: responseWriter{Writer: accesslog.Writer{ResponseWriter: w}, requestHeader: r.Header}}
-	if a.Tracer != nil && !quiet(route.Parse(r.RequestURI).Family) {
+// beginRequest initializes in for r, which has just been read. It returns r with its tracing span attached.
+func (a *API) beginRequest(w http.ResponseWriter, r *http.Request, in *Request, onInternalListener bool) *http.Request {
+	*in = Request{OnInternalListener: onInternalListener, Began: time.Now(), writer: responseWriter{Writer: accesslog.Writer{ResponseWriter: w}, requestHeader: r.Header}}
+	if a.Tracer != nil && !isMonitoringRoute(route.Parse(r.RequestURI).Family) {
 		r, in.span = a.Tracer.Request(r)
 	}
 	return r
 }
 
-// finish lets a handler answer, and ends the request.
-func (a *API) finish(r *http.Request, in *Request, h Handler) {
-	whole := false
-	defer func() { a.end(r, in, whole) }() // also when the answer breaks off, which is a panic
-	h(&in.noted, r, in)
-	whole = true
+// runHandler calls h and then records the request, even if h panics.
+func (a *API) runHandler(r *http.Request, in *Request, h Handler) {
+	completed := false
+	defer func() { a.endRequest(r, in, completed) }() // an aborted response is a panic
+	h(&in.writer, r, in)
+	completed = true
 }
 
-// end counts and logs a request, and ends its span. whole is false where the connection was cut.
-func (a *API) end(r *http.Request, in *Request, whole bool) {
-	a.count(r, in, time.Since(in.Began), whole)
-	if a.Log == nil && a.Tracer == nil {
+// endRequest counts and logs a request, and ends its span. completed is false if the response was aborted.
+func (a *API) endRequest(r *http.Request, in *Request, completed bool) {
+	a.countRequest(r, in, time.Since(in.Began), completed)
+	if a.AccessLog == nil && a.Tracer == nil {
 		return
 	}
-	a.note(r, in, !whole)
+	a.logRequest(r, in, !completed)
 	name := ""
 	if in.Function != nil {
 		name = in.Function.Name()
 	}
 	path, _, _ := strings.Cut(r.RequestURI, "?")
-	in.span.End(path, name, in.noted.Status, !whole)
+	in.span.End(path, name, in.writer.Status, !completed)
 }
 
-// count counts a request. Like the original, it skips monitors' requests and requests refused
-// because of CPU overload.
-func (a *API) count(r *http.Request, in *Request, took time.Duration, whole bool) {
-	if a.Requests == nil || in.shed || quiet(in.Family) {
+// countRequest updates the request metrics. Like SlimFaas for .NET, it skips monitoring requests and requests
+// that were shed.
+func (a *API) countRequest(r *http.Request, in *Request, duration time.Duration, completed bool) {
+	if a.Requests == nil || in.wasShed || isMonitoringRoute(in.Family) {
 		return
 	}
-	class := counters.ClassOf(in.noted.Status)
+	class := counters.ClassOf(in.writer.Status)
 	switch {
-	case !whole:
+	case !completed:
 		class = counters.Aborted
-	case in.noted.Status != 0:
+	case in.writer.Status != 0:
 	case r.Header["Upgrade"] != nil:
-		class = counters.Informational // the connection was taken over
+		class = counters.Informational // the connection was hijacked
 	default:
 		class = counters.Successful // net/http answers 200 if a handler writes nothing
 	}
-	a.Requests.Count(in.Family, r.Method, class, took)
+	a.Requests.Count(in.Family, r.Method, class, duration)
 	if in.Function != nil && in.Family == route.Function {
-		in.Function.Calls.Count(counters.Sync, class, took)
-		in.noteOutcome(took, whole)
+		in.Function.Calls.Count(counters.Sync, class, duration)
+		in.recordOutcome(duration, completed)
 	}
 }
 
-// quiet reports whether only monitors use the family. Their requests are not logged or counted.
-func quiet(f route.Family) bool { return f == route.Health || f == route.Ready || f == route.Metrics }
+// isMonitoringRoute reports whether f is /health, /ready or /metrics. Such requests are not logged or
+// counted.
+func isMonitoringRoute(f route.Family) bool {
+	return f == route.Health || f == route.Ready || f == route.Metrics
+}
 
-// note writes a request to the access log.
-func (a *API) note(r *http.Request, in *Request, aborted bool) {
-	if a.Log == nil || quiet(in.Family) {
+// logRequest writes a request to the access log.
+func (a *API) logRequest(r *http.Request, in *Request, aborted bool) {
+	if a.AccessLog == nil || isMonitoringRoute(in.Family) {
 		return
 	}
 	e := accesslog.Entry{
-		Began: in.Began, Method: r.Method, Agent: r.UserAgent(), Status: in.noted.Status, Bytes: in.noted.Bytes,
+		Began: in.Began, Method: r.Method, Agent: r.UserAgent(), Status: in.writer.Status, Bytes: in.writer.Bytes,
 		Aborted: aborted, Trace: accesslog.TraceID(r.Header.Get("Traceparent")),
 	}
 	e.Path, _, _ = strings.Cut(r.RequestURI, "?")
@@ -249,11 +281,12 @@ func (a *API) note(r *http.Request, in *Request, aborted bool) {
 	if in.Function != nil {
 		e.Function = in.Function.Name()
 	}
-	a.Log.Write(e)
+	a.AccessLog.Write(e)
 }
 
-// overloaded refuses the request, in the original's words, while this edge is overloaded.
-func (a *API) overloaded(w http.ResponseWriter, r *http.Request) bool {
+// refuseIfOverloaded responds with 429 while the edge is shedding load, and reports whether it did. The title
+// matches that of SlimFaas for .NET.
+func (a *API) refuseIfOverloaded(w http.ResponseWriter, r *http.Request) bool {
 	path, _, _ := strings.Cut(r.RequestURI, "?")
 	after, refuses := a.Shed.Refuses(path)
 	if refuses {
@@ -265,33 +298,37 @@ func (a *API) overloaded(w http.ResponseWriter, r *http.Request) bool {
 	return refuses
 }
 
-// sandbox is the policy for what functions answer on the internal listener: a page runs, in an origin of its own.
-const sandbox = "sandbox allow-scripts allow-forms"
+// sandboxPolicy is the Content-Security-Policy for function responses on the internal listener. It lets a
+// page run scripts, but in an opaque origin.
+const sandboxPolicy = "sandbox allow-scripts allow-forms"
 
-// answer applies the rules to a request, and hands the request to the handler of its family. The event loop applies the
-// same rules: see Admit. So a rule belongs in permit, and waits only until the request's context ends.
-func (a *API) answer(w http.ResponseWriter, r *http.Request, in *Request) {
-	w = a.read(w, r, in)
-	if w != nil && a.permit(w, r, in) {
+// dispatch resolves and authorizes a request, and passes it to the handler of its route family. The event
+// loop runs the same checks through Admit. A new check therefore belongs in authorize, and must stop blocking
+// when the request's context is done.
+func (a *API) dispatch(w http.ResponseWriter, r *http.Request, in *Request) {
+	w = a.resolveRequest(w, r, in)
+	if w != nil && a.authorize(w, r, in) {
 		a.handlers[in.Family](w, r, in)
 	}
 }
 
-// basis is all that the result of read depends on, beside the request and its connection.
-type basis struct {
-	judged          *judgment
-	owner           string
-	keys, operators apikey.Version
+// resolveInputs is everything that the result of resolveRequest depends on, apart from the request and its
+// connection. A cached result is valid as long as these inputs compare equal.
+type resolveInputs struct {
+	identity           *callerIdentity
+	hostOwner          string
+	keys, operatorKeys apikey.Version
 }
 
-func (a *API) basis(r *http.Request, judged *judgment, inside bool) basis {
-	return basis{judged, a.owner(r, judged, inside), a.Keys.Version(), a.OperatorKeys.Version()}
+func (a *API) currentInputs(r *http.Request, identity *callerIdentity, onInternalListener bool) resolveInputs {
+	return resolveInputs{identity, a.hostOwner(r, identity, onInternalListener), a.Keys.Version(), a.OperatorKeys.Version()}
 }
 
-// read finds out who asks for which route, and returns the writer for the answer. Nil: read has answered the request.
-// The event loop keeps the result for equal requests, as long as the basis stays and the edge sheds no load.
-func (a *API) read(w http.ResponseWriter, r *http.Request, in *Request) http.ResponseWriter {
-	inside := in.Inside
+// resolveRequest determines the caller and the route, and returns the writer to use for the response. It
+// returns nil if it has already responded. The event loop reuses the result for identical requests, as long
+// as the resolveInputs are unchanged and the edge is not shedding load.
+func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, in *Request) http.ResponseWriter {
+	onInternalListener := in.OnInternalListener
 	if offered := r.Header["Upgrade"]; offered != nil {
 		r.Header["Upgrade"] = header.Upgrades(offered)
 		if len(r.Header["Upgrade"]) == 0 {
@@ -307,19 +344,19 @@ func (a *API) read(w http.ResponseWriter, r *http.Request, in *Request) http.Res
 	if a.StrictOrigins && !a.checkHost(w, r, in) {
 		return nil
 	}
-	w, done := a.cors(w, r, in)
+	w, done := a.handleCORS(w, r, in)
 	if done {
 		return nil
 	}
-	if !inside && a.overloaded(w, r) {
-		in.shed = true
+	if !onInternalListener && a.refuseIfOverloaded(w, r) {
+		in.wasShed = true
 		return nil
 	}
 	a.awaitTable(r)
-	judged := a.judge(r, in)
-	in.basis = a.basis(r, judged, inside)
-	asked := validate.Head{Method: r.Method, Target: r.RequestURI, Header: r.Header, Function: in.basis.owner}
-	rt, refused := validate.Check(asked, a.Limits)
+	identity := a.identifyCaller(r, in)
+	in.inputs = a.currentInputs(r, identity, onInternalListener)
+	head := validate.Request{Method: r.Method, Target: r.RequestURI, Header: r.Header, HostOwner: in.inputs.hostOwner}
+	rt, refused := validate.Check(head, a.Limits)
 	if a.StrictOrigins && a.refuseUnknownApplication(w, r, in, rt) {
 		return nil
 	}
@@ -328,29 +365,30 @@ func (a *API) read(w http.ResponseWriter, r *http.Request, in *Request) http.Res
 		return nil
 	}
 	in.Route = rt
-	in.Caller = judged.caller
-	in.Holder, _ = a.Keys.Take(r.Header)
-	if _, operator := a.OperatorKeys.Take(r.Header); operator {
+	in.Caller = identity.caller
+	in.KeyHolder, _ = a.Keys.Extract(r.Header)
+	if _, operator := a.OperatorKeys.Extract(r.Header); operator {
 		in.Caller.Operator, in.Caller.Internal = true, true
 	}
 	return w
 }
 
-// permit decides on a request that was read. False: permit has refused the request.
-func (a *API) permit(w http.ResponseWriter, r *http.Request, in *Request) bool {
-	rt, inside := &in.Route, in.Inside
-	if rt.Family.Operators() && (!in.Caller.Operator || !inside && !a.InternalOnPublic) {
+// authorize reports whether a resolved request may proceed to its handler. If not, it has written the
+// refusal.
+func (a *API) authorize(w http.ResponseWriter, r *http.Request, in *Request) bool {
+	rt, onInternalListener := &in.Route, in.OnInternalListener
+	if rt.Family.IsOperatorOnly() && (!in.Caller.Operator || !onInternalListener && !a.InternalOnPublic) {
 		Refuse(w, validate.NotFound())
 		return false
 	}
-	if rt.Family.OfFunction() {
+	if rt.Family.CallsFunction() {
 		f, ok := a.Find(rt.Name)
-		if (!ok || !in.MayCall(f, rt.Rest)) && a.awaitRun(r, in) {
+		if (!ok || !in.MayCall(f, rt.Rest)) && a.awaitJobRunAddress(r, in) {
 			f, ok = a.Find(rt.Name)
 		}
 		switch {
 		case !ok && !a.Synced():
-			noTable(w)
+			refuseNotSynced(w)
 			return false
 		case !ok || !in.MayCall(f, rt.Rest):
 			Refuse(w, validate.NotFound())
@@ -358,21 +396,21 @@ func (a *API) permit(w http.ResponseWriter, r *http.Request, in *Request) bool {
 		}
 		in.Function = f
 		if r.Header["Origin"] == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
-			a.corsOf(f).Unasked(w.Header())
+			a.corsOf(f).AddCacheHeaders(w.Header())
 		}
-		if inside {
-			// A function's page must not share this listener's origin: pages of this origin may do
-			// everything.
-			w.Header().Set("Content-Security-Policy", sandbox)
+		if onInternalListener {
+			// A function's page must not share this listener's origin, because pages of this origin have
+			// operator permissions.
+			w.Header().Set("Content-Security-Policy", sandboxPolicy)
 		}
-		if rt.Host {
-			in.Accepted = f.Spec().AsyncStatus(r.Method, rt.Rest, rt.Query, r.Header)
-			if in.Accepted != 0 {
+		if rt.ByHostName {
+			in.AcceptedStatus = f.Spec().AsyncStatus(r.Method, rt.Rest, rt.Query, r.Header)
+			if in.AcceptedStatus != 0 {
 				in.Family = route.AsyncFunction
 			}
 		}
 	}
-	if !a.opens(w, in, in.Function) || dataTables[rt.Family] != 0 && !a.mayUseData(w, r, in) {
+	if !a.checkAPIKey(w, in, in.Function) || dataTables[rt.Family] != 0 && !a.authorizeData(w, r, in) {
 		return false
 	}
 	if !a.limitBody(w, r, in) {
@@ -382,116 +420,116 @@ func (a *API) permit(w http.ResponseWriter, r *http.Request, in *Request) bool {
 		Refuse(w, validate.NotFound())
 		return false
 	}
-	warnOfKey(w, r, in)
+	warnIfIdempotencyKeyIgnored(w, r, in)
 	return true
 }
 
-// judgment is what the rules of access say of a request's caller and host name.
-type judgment struct {
-	host   string
-	own    bool // the host name is the edge's own
-	caller access.Caller
+// callerIdentity is the result of applying the access rules to a request's caller and host name.
+type callerIdentity struct {
+	host       string
+	isEdgeHost bool // host names the edge itself, so no function can own it
+	caller     access.Caller
 }
 
-// judge determines who the caller is and which host name the caller used. For most requests both
+// identifyCaller determines who the caller is and which host name the caller used. For most requests both
 // depend only on the connection and Host, so the result is cached for the connection's next
 // request.
-func (a *API) judge(r *http.Request, in *Request) *judgment {
+func (a *API) identifyCaller(r *http.Request, in *Request) *callerIdentity {
 	forwarded, site, origin := r.Header["X-Forwarded-For"], r.Header["Sec-Fetch-Site"], r.Header["Origin"]
-	asked := access.Request{
-		Forwarded: forwarded, Host: r.Host, Site: firstOf(site), Origin: firstOf(origin),
-		Agent: firstOf(r.Header["User-Agent"]), Inside: in.Inside,
+	request := access.Request{
+		ForwardedFor: forwarded, Host: r.Host, FetchSite: firstValue(site), Origin: firstValue(origin),
+		UserAgent: firstValue(r.Header["User-Agent"]), OnInternalListener: in.OnInternalListener,
 	}
-	if a.Programs.Match(asked.Agent) {
-		asked.Agent = ""
+	if a.ProgramAgents.Match(request.UserAgent) {
+		request.UserAgent = ""
 	}
-	silent := len(forwarded)+len(site)+len(origin) == 0 && !access.Unmarked(asked)
+	cacheable := len(forwarded)+len(site)+len(origin) == 0 && !access.IsUnattributedBrowser(request)
 	rules := a.Access
 	if in.exception.host != "" { // valid for this request's route only, so it must not be cached
-		rules.OwnHosts, silent = []string{in.exception.host}, false
+		rules.OwnHosts, cacheable = []string{in.exception.host}, false
 	}
 	memo := serve.Memo(r)
-	if silent && memo != nil {
-		if last, ok := memo.Load().(*judgment); ok && last.host == r.Host {
+	if cacheable && memo != nil {
+		if last, ok := memo.Load().(*callerIdentity); ok && last.host == r.Host {
 			return last
 		}
 	}
-	asked.Peer = access.Peer(r.RemoteAddr)
-	found := &judgment{host: r.Host, own: rules.Own(r.Host), caller: rules.Caller(asked)}
-	a.unbelieved.look(r, &found.caller)
-	if silent && memo != nil {
-		memo.Store(found)
+	request.Peer = access.ParsePeer(r.RemoteAddr)
+	identity := &callerIdentity{host: r.Host, isEdgeHost: rules.IsEdgeHost(r.Host), caller: rules.Identify(request)}
+	a.proxyWarner.checkRequest(r, &identity.caller)
+	if cacheable && memo != nil {
+		memo.Store(identity)
 	}
-	return found
+	return identity
 }
 
-func firstOf(values []string) string {
+func firstValue(values []string) string {
 	if len(values) == 0 {
 		return ""
 	}
 	return values[0]
 }
 
-// owner returns the function that owns the request's host name, or "". No function owns a name on
-// the internal listener.
-func (a *API) owner(r *http.Request, by *judgment, inside bool) string {
-	if inside || by.own {
+// hostOwner returns the name of the function that owns the request's host name (SlimFaas/Host), or "". Host
+// names do not route to functions on the internal listener.
+func (a *API) hostOwner(r *http.Request, identity *callerIdentity, onInternalListener bool) string {
+	if onInternalListener || identity.isEdgeHost {
 		return ""
 	}
 	name, _ := a.Functions.ByHost(r.Host)
-	if name != "" && a.StrictOrigins && a.reservesHost(name, r.Host) {
+	if name != "" && a.StrictOrigins && a.isReservedForEdge(name, r.Host) {
 		return ""
 	}
 	return name
 }
 
-// limitBody bounds what may be read of the body. If the body is known to be too large, limitBody
+// limitBody limits how much of the request body can be read. If Content-Length already exceeds the limit, it
 // refuses the request and returns false.
 func (a *API) limitBody(w http.ResponseWriter, r *http.Request, in *Request) bool {
-	own := int64(0)
+	functionLimit := int64(0)
 	if in.Function != nil {
-		own = in.Function.Spec().MaxBodySize
+		functionLimit = in.Function.Spec().MaxBodySize
 	}
-	in.limit = message.OfSync(own, a.MaxBody)
-	if l, ok := a.bodies[in.Family]; ok && l.Bytes < in.limit.Bytes {
-		in.limit = l
+	in.bodyLimit = message.OfSync(functionLimit, a.MaxBody)
+	if l, ok := a.bodyLimits[in.Family]; ok && l.Bytes < in.bodyLimit.Bytes {
+		in.bodyLimit = l
 	}
-	most := in.limit.Bytes
-	if r.ContentLength > most {
+	maxBytes := in.bodyLimit.Bytes
+	if r.ContentLength > maxBytes {
 		if r.ProtoMajor == 1 {
-			w.Header().Set("Connection", "close") // or the body would be read
+			w.Header().Set("Connection", "close") // otherwise net/http would drain the body
 		}
-		problem.Write(w, in.limit.TooLarge())
+		problem.Write(w, in.bodyLimit.TooLarge())
 		return false
 	}
 	if r.Body != http.NoBody && http1.BodyOf(r) == nil {
-		// Only the server's own writer closes the connection of a caller who sends more.
-		r.Body = http.MaxBytesReader(in.noted.ResponseWriter, r.Body, most)
+		// MaxBytesReader needs the server's own writer to close the connection when the limit is exceeded.
+		r.Body = http.MaxBytesReader(in.writer.ResponseWriter, r.Body, maxBytes)
 	}
 	return true
 }
 
-// An edge has the table within milliseconds of starting, but a load balancer without health checks
-// sends requests earlier.
+// An edge receives the function table within milliseconds of starting, but a load balancer without health
+// checks may send requests even earlier.
 const (
-	tablePatience = 5 * time.Second // from the start
-	mostAwaiting  = 1000
+	tableWaitTimeout = 5 * time.Second // measured from the start of the edge
+	maxTableWaiters  = 1000
 )
 
-// awaitTable holds a request that needs the function table while the edge starts.
+// awaitTable blocks until a starting edge has the function table. Monitoring requests do not wait.
 func (a *API) awaitTable(r *http.Request) {
 	if a.Synced() || a.AwaitSynced == nil {
 		return
 	}
-	left := tablePatience - time.Since(a.began)
+	left := tableWaitTimeout - time.Since(a.startedAt)
 	if left <= 0 {
 		return
 	}
-	if quiet(route.Parse(r.RequestURI).Family) {
+	if isMonitoringRoute(route.Parse(r.RequestURI).Family) {
 		return
 	}
-	defer a.awaiting.Add(-1)
-	if a.awaiting.Add(1) > mostAwaiting {
+	defer a.tableWaiters.Add(-1)
+	if a.tableWaiters.Add(1) > maxTableWaiters {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), left)
@@ -499,49 +537,51 @@ func (a *API) awaitTable(r *http.Request) {
 	_ = a.AwaitSynced(ctx) // Synced reports the outcome
 }
 
-// The address of a run of a job may be known a second after its program has begun, and some seconds on a busy node of Kubernetes.
+// A job run's address may reach the function table a second after its process has started, or several seconds
+// on a busy Kubernetes node.
 const (
-	runPatience = 5 * time.Second
-	mostRuns    = 100
+	jobRunWaitTimeout = 5 * time.Second
+	maxJobRunWaiters  = 100
 )
 
-// awaitRun delays a refusal while the caller may be a job run that has just begun, and reports
-// whether there was a wait. The wait does not depend on whether the function exists, so an
-// anonymous caller learns nothing.
-func (a *API) awaitRun(r *http.Request, in *Request) bool {
+// awaitJobRunAddress delays a refusal while the caller might be a job run whose address is not in the
+// function table yet, and reports whether it waited. The wait does not depend on whether the function exists,
+// so its duration reveals nothing to an external caller.
+func (a *API) awaitJobRunAddress(r *http.Request, in *Request) bool {
 	if in.Caller.Internal || in.Caller.Page || in.Caller.ViaProxy || !a.Functions.Arriving(in.Caller.Addr) {
 		return false
 	}
-	defer a.runs.Add(-1)
-	if a.runs.Add(1) > mostRuns {
+	defer a.jobRunWaiters.Add(-1)
+	if a.jobRunWaiters.Add(1) > maxJobRunWaiters {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), runPatience)
+	ctx, cancel := context.WithTimeout(r.Context(), jobRunWaitTimeout)
 	defer cancel()
 	a.Functions.AwaitArrival(ctx, in.Caller.Addr)
 	return true
 }
 
-// opens reports whether the caller has the required API key, and refuses the request if not. f is
-// the function that the request is about, or nil.
-func (a *API) opens(w http.ResponseWriter, in *Request, f *replica.Function) bool {
+// checkAPIKey reports whether the caller has the required API key, and refuses the request if not. f is the
+// function that the request concerns, or nil.
+func (a *API) checkAPIKey(w http.ResponseWriter, in *Request, f *replica.Function) bool {
 	var holders []string
-	needed := in.Family.Keyed() && a.Keys != nil
+	needed := in.Family.RequiresKey() && a.Keys != nil
 	if f != nil && f.Spec().RequireKey {
 		needed, holders = true, f.Spec().KeyHolders
 	}
-	if !needed || in.Preflight || a.insider(in, f) { // browsers send no key with a preflight
+	if !needed || in.Preflight || a.isInternal(in, f) { // browsers send no key with a preflight
 		return true
 	}
-	known := in.Holder != ""
-	if known && apikey.Opens(in.Holder, holders) {
+	known := in.KeyHolder != ""
+	if known && apikey.IsAllowed(in.KeyHolder, holders) {
 		return true
 	}
 	refuseKey(w, known)
 	return false
 }
 
-// refuseKey refuses a caller who has no key, or a known key that does not open what is asked for.
+// refuseKey responds with 401 to a caller without a valid key, or with 403 if the key is known but does not
+// grant access to the function.
 func refuseKey(w http.ResponseWriter, known bool) {
 	p := problem.Problem{
 		Status: http.StatusUnauthorized, Type: "urn:slimfaas:key-required", Title: "A key is required",
@@ -557,20 +597,20 @@ func refuseKey(w http.ResponseWriter, known bool) {
 	problem.Write(w, p)
 }
 
-// insider reports whether the caller is internal to f and so needs no key. If the request is about
+// isInternal reports whether the caller is internal to f and so needs no key. If the request is about
 // no function, being internal to any function is enough.
-func (a *API) insider(in *Request, f *replica.Function) bool {
+func (a *API) isInternal(in *Request, f *replica.Function) bool {
 	if f == nil && in.Family == route.WakeFunction {
 		f, _ = a.Find(in.Name)
 	}
 	if f != nil {
-		return in.internalTo(f)
+		return in.isInternalTo(f)
 	}
 	return in.Caller.Internal || !in.Caller.Page && a.Functions.Trusts(in.Caller.Addr)
 }
 
-// Find looks a function up by exact name and, if there is no match, as name.namespace or as a short name in the
-// namespace of SlimFaas. The name of a function of workers is found in any case.
+// Find looks up a function by its exact name, then as name.namespace, and then as a short name in SlimFaas's
+// own namespace. Functions that are served by workers are matched case-insensitively.
 func (a *API) Find(name string) (*replica.Function, bool) {
 	if f, ok := a.Functions.Get(name); ok {
 		return f, true
@@ -587,17 +627,18 @@ func (a *API) Find(name string) (*replica.Function, bool) {
 	return a.Functions.GetInOwnNamespace(name)
 }
 
-// MayCall says whether the caller may call the path (raw, as sent) of the function.
+// MayCall reports whether the caller may call the given path of the function. The path is not decoded.
 func (in *Request) MayCall(f *replica.Function, path string) bool {
-	return f.Spec().PathVisibility(path) == function.Public || in.internalTo(f)
+	return f.Spec().PathVisibility(path) == function.Public || in.isInternalTo(f)
 }
 
-// internalTo says whether the caller is internal to the function: by configuration, or as a replica that the function trusts.
-func (in *Request) internalTo(f *replica.Function) bool {
+// isInternalTo reports whether the caller is internal to the function, either by configuration or because it
+// is a replica that the function trusts.
+func (in *Request) isInternalTo(f *replica.Function) bool {
 	return in.Caller.Internal || !in.Caller.Page && f.Trusts(in.Caller.Addr)
 }
 
-// Refuse writes a refusal of the gate as problem+json.
+// Refuse writes a validate.Refusal as an application/problem+json response.
 func Refuse(w http.ResponseWriter, refused validate.Refusal) {
 	if len(refused.Allow) > 0 {
 		w.Header().Set("Allow", strings.Join(refused.Allow, ", "))
@@ -607,7 +648,7 @@ func Refuse(w http.ResponseWriter, refused validate.Refusal) {
 	})
 }
 
-// NotImplemented answers a route that exists and is not built yet.
+// NotImplemented responds with 501 to a route that is recognized but not implemented.
 func NotImplemented(w http.ResponseWriter, detail string) {
 	problem.Write(w, problem.Problem{
 		Type: "urn:slimfaas:not-yet", Title: "Not built yet", Status: http.StatusNotImplemented, Detail: detail,

@@ -29,25 +29,26 @@ import (
 )
 
 const (
-	outsider  = "203.0.113.5:4000"
-	insider   = "10.0.0.1:4000" // the address of a replica
-	proxy     = "192.0.2.1:4000"
-	loopback  = "127.0.0.1:4000"
-	untrusted = "10.0.0.9:4000" // the address of an untrusted function's replica
+	externalPeer  = "203.0.113.5:4000"
+	internalPeer  = "10.0.0.1:4000" // the address of a replica
+	proxyPeer     = "192.0.2.1:4000"
+	loopbackPeer  = "127.0.0.1:4000"
+	untrustedPeer = "10.0.0.9:4000" // the address of an untrusted function's replica
 )
 
-type bundle struct {
-	api    *httpapi.API
-	set    *replica.Set
-	synced bool
-	woken  []string
-	called []string // rest of the paths that reached the sync handler
+// fixture is an API with a few functions and stub handlers that record their calls.
+type fixture struct {
+	api       *httpapi.API
+	functions *replica.Set
+	synced    bool
+	woken     []string
+	called    []string // function and path of each sync call
 }
 
-func setup(t testing.TB) *bundle {
+func setup(t testing.TB) *fixture {
 	t.Helper()
-	b := &bundle{set: replica.NewSet(load.NewTracker()), synced: true}
-	put := b.put
+	b := &fixture{functions: replica.NewSet(load.NewTracker()), synced: true}
+	put := b.addFunction
 	ready := &wire.Replica{Name: "r", Host: "10.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY}
 	put("fibonacci", function.Specification{PathsStartWithVisibility: []function.PathRule{
 		{Path: "/compute", Visibility: function.Public}, {Path: "/private", Visibility: function.Private},
@@ -61,7 +62,7 @@ func setup(t testing.TB) *bundle {
 	}})
 	put("my.dotted", function.Specification{}, &wire.FunctionRecord{})
 	b.api = httpapi.New(httpapi.Options{
-		Functions: b.set, Limits: validate.Limits{Header: 16 << 10, URI: 12 << 10}, MaxBody: 100, Cors: validate.NewCors("*"),
+		Functions: b.functions, Limits: validate.Limits{Header: 16 << 10, URI: 12 << 10}, MaxBody: 100, Cors: validate.NewCors("*"),
 		Access: access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
 		Synced: func() bool { return b.synced },
 	})
@@ -83,15 +84,15 @@ func setup(t testing.TB) *bundle {
 	return b
 }
 
-// put a function into the table.
-func (b *bundle) put(name string, spec function.Specification, rec *wire.FunctionRecord) {
+// addFunction adds a function to the function table.
+func (b *fixture) addFunction(name string, spec function.Specification, rec *wire.FunctionRecord) {
 	rec.Name, rec.Version = name, &wire.Version{Epoch: 1, Seq: 1}
-	b.set.Apply(rec, &spec)
+	b.functions.Apply(rec, &spec)
 }
 
-// hooks is a function with a name and limits of its own.
-func (b *bundle) hooks() {
-	b.put("hooks", function.Specification{
+// addHooksFunction adds a function with its own host name, async paths and body limit.
+func (b *fixture) addHooksFunction() {
+	b.addFunction("hooks", function.Specification{
 		Hosts: []string{"hooks.example"}, AsyncPaths: []string{"hook", "keel"}, AsyncStatuses: map[string]int{"keel": 200}, MaxBodySize: 200,
 		AsyncExcept: []function.RequestFilter{
 			{Path: "hook/check"}, {Query: "validationToken"}, {Header: "Aeg-Event-Type", Value: "SubscriptionValidation"},
@@ -99,8 +100,8 @@ func (b *bundle) hooks() {
 	}, &wire.FunctionRecord{})
 }
 
-// do sends a request as a peer; headers are "Name: value".
-func do(h http.Handler, peer, method, target string, headers ...string) *httptest.ResponseRecorder {
+// doRequest serves a request from the address peer. Each header has the form "Name: value".
+func doRequest(h http.Handler, peer, method, target string, headers ...string) *httptest.ResponseRecorder {
 	raw := fmt.Sprintf("%s %s HTTP/1.1\r\nHost: e\r\n%s\r\n", method, target, strings.Join(append(headers, ""), "\r\n"))
 	r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(raw)))
 	if err != nil {
@@ -112,104 +113,105 @@ func do(h http.Handler, peer, method, target string, headers ...string) *httptes
 	return w
 }
 
-// What an outsider may not reach is not reached by any spelling of its path.
-func TestWhoReachesWhat(t *testing.T) {
+// No spelling of a private path makes it reachable for an external caller.
+func TestAccessByCallerAndPath(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
-	b.put("remote", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{Namespace: "elsewhere"})
-	b.put("open", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{Namespace: "elsewhere", TrustsOtherNamespaces: true})
+	b.addFunction("remote", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{Namespace: "elsewhere"})
+	b.addFunction("open", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{Namespace: "elsewhere", TrustsOtherNamespaces: true})
 	public, internal := b.api.Public(), b.api.Internal()
 	for _, c := range []struct {
 		peer, method, target string
 		headers              []string
 		status               int
 	}{
-		{outsider, "GET", "/function/fibonacci/compute", nil, 200},
-		{outsider, "GET", "/function/fibonacci/noprefix", nil, 200},
-		{outsider, "GET", "/function/fibonacci/download", nil, 200},
-		{outsider, "GET", "/function/wrong/download", nil, 404},
-		{outsider, "TRACE", "/function/fibonacci/x", nil, 405},
-		{outsider, "GET", "/function/fibonacci.default/download", nil, 200},
-		{outsider, "GET", "/function/fibonacci.default/private", nil, 404},
-		{outsider, "GET", "/function/fibonacci.other/download", nil, 404},
-		{outsider, "GET", "/function/my.dotted/x", nil, 200},
-		{outsider, "GET", "/function/fibonacci/private", nil, 404},
-		{outsider, "GET", "/function/fibonacci/private/deep", nil, 404},
-		{outsider, "GET", "/FUNCTION/fibonacci/PRIVATE", nil, 404},
-		{outsider, "GET", "/function/fibonacci//private", nil, 404},
-		{outsider, "GET", "/function/fibonacci/%2Fprivate", nil, 404},
-		{outsider, "GET", "/function/fibonacci/%70rivate", nil, 404},
-		{outsider, "GET", "/function/fibonacci/x/../private", nil, 404},
-		{outsider, "GET", "/function/fibonacci/x/%2e%2e/private", nil, 404},
-		{outsider, "GET", "/function/fibonacci/./private", nil, 404},
-		{outsider, "GET", "/function/fibonacci/x%2f..%2fprivate", nil, 404},
-		{outsider, "GET", "/function/fibonacci/x\\..\\private", nil, 404},
-		{outsider, "GET", "/function/fibonacci/admin", nil, 404},
-		{outsider, "GET", "/function/secret", nil, 404},
-		{outsider, "GET", "http://other/function/secret/x", nil, 404},
-		{outsider, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1"}, 404},
-		{outsider, "GET", "/function/secret", []string{"X-Forwarded-For: 127.0.0.1", "Forwarded: for=10.0.0.1", "X-Real-IP: 10.0.0.1"}, 404},
-		{insider, "GET", "/function/secret", nil, 200},
-		{insider, "GET", "/function/remote", nil, 404}, // of another namespace
-		{insider, "GET", "/function/open", nil, 200},
-		{insider, "GET", "/function/secret", []string{"Sec-Fetch-Site: cross-site"}, 404},                                       // a browser in a replica
-		{insider, "GET", "/function/secret", []string{"User-Agent: Mozilla/5.0 (X11; Linux x86_64) HeadlessChrome/149.0"}, 404}, // by plain HTTP it says nothing more
+		{externalPeer, "GET", "/function/fibonacci/compute", nil, 200},
+		{externalPeer, "GET", "/function/fibonacci/noprefix", nil, 200},
+		{externalPeer, "GET", "/function/fibonacci/download", nil, 200},
+		{externalPeer, "GET", "/function/wrong/download", nil, 404},
+		{externalPeer, "TRACE", "/function/fibonacci/x", nil, 405},
+		{externalPeer, "GET", "/function/fibonacci.default/download", nil, 200},
+		{externalPeer, "GET", "/function/fibonacci.default/private", nil, 404},
+		{externalPeer, "GET", "/function/fibonacci.other/download", nil, 404},
+		{externalPeer, "GET", "/function/my.dotted/x", nil, 200},
+		{externalPeer, "GET", "/function/fibonacci/private", nil, 404},
+		{externalPeer, "GET", "/function/fibonacci/private/deep", nil, 404},
+		{externalPeer, "GET", "/FUNCTION/fibonacci/PRIVATE", nil, 404},
+		{externalPeer, "GET", "/function/fibonacci//private", nil, 404},
+		{externalPeer, "GET", "/function/fibonacci/%2Fprivate", nil, 404},
+		{externalPeer, "GET", "/function/fibonacci/%70rivate", nil, 404},
+		{externalPeer, "GET", "/function/fibonacci/x/../private", nil, 404},
+		{externalPeer, "GET", "/function/fibonacci/x/%2e%2e/private", nil, 404},
+		{externalPeer, "GET", "/function/fibonacci/./private", nil, 404},
+		{externalPeer, "GET", "/function/fibonacci/x%2f..%2fprivate", nil, 404},
+		{externalPeer, "GET", "/function/fibonacci/x\\..\\private", nil, 404},
+		{externalPeer, "GET", "/function/fibonacci/admin", nil, 404},
+		{externalPeer, "GET", "/function/secret", nil, 404},
+		{externalPeer, "GET", "http://other/function/secret/x", nil, 404},
+		{externalPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1"}, 404},
+		{externalPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 127.0.0.1", "Forwarded: for=10.0.0.1", "X-Real-IP: 10.0.0.1"}, 404},
+		{internalPeer, "GET", "/function/secret", nil, 200},
+		{internalPeer, "GET", "/function/remote", nil, 404}, // of another namespace
+		{internalPeer, "GET", "/function/open", nil, 200},
+		{internalPeer, "GET", "/function/secret", []string{"Sec-Fetch-Site: cross-site"}, 404},                                       // a browser in a replica
+		{internalPeer, "GET", "/function/secret", []string{"User-Agent: Mozilla/5.0 (X11; Linux x86_64) HeadlessChrome/149.0"}, 404}, // no Sec-Fetch-Site over HTTP
 		{"[::ffff:10.0.0.1]:1", "GET", "/function/secret", nil, 200},
 		{"10.0.0.12:1", "GET", "/function/secret", nil, 404},
 		{"110.0.0.1:1", "GET", "/function/secret", nil, 404},
-		{untrusted, "GET", "/function/secret", nil, 404},
-		{loopback, "GET", "/function/secret", nil, 404}, // not internal unless configured
-		{proxy, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1"}, 200},
-		{proxy, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1, 203.0.113.5"}, 404},
-		{proxy, "GET", "/function/secret", nil, 404},
-		{outsider, "GET", "/cluster", nil, 404},
-		{insider, "GET", "/cluster", nil, 404}, // not on the public listener
+		{untrustedPeer, "GET", "/function/secret", nil, 404},
+		{loopbackPeer, "GET", "/function/secret", nil, 404}, // not internal unless configured
+		{proxyPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1"}, 200},
+		{proxyPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1, 203.0.113.5"}, 404},
+		{proxyPeer, "GET", "/function/secret", nil, 404},
+		{externalPeer, "GET", "/cluster", nil, 404},
+		{internalPeer, "GET", "/cluster", nil, 404}, // not on the public listener
 	} {
-		if w := do(public, c.peer, c.method, c.target, c.headers...); w.Code != c.status {
+		if w := doRequest(public, c.peer, c.method, c.target, c.headers...); w.Code != c.status {
 			t.Errorf("%s %s %s %v: %d, want %d", c.peer, c.method, c.target, c.headers, w.Code, c.status)
 		} else if c.status >= 400 && !strings.HasPrefix(w.Header().Get("Content-Type"), "application/problem+json") {
 			t.Errorf("%s: %s", c.target, w.Header().Get("Content-Type"))
 		}
 	}
-	unknown, private := do(public, outsider, "GET", "/function/wrong"), do(public, outsider, "GET", "/function/secret")
+	unknown, private := doRequest(public, externalPeer, "GET", "/function/wrong"), doRequest(public, externalPeer, "GET", "/function/secret")
 	if unknown.Body.String() != private.Body.String() {
-		t.Error("a private function is told from an unknown one")
+		t.Error("a private function is distinguishable from an unknown one")
 	}
-	for peer, status := range map[string]int{outsider: 404, insider: 404, loopback: 200, untrusted: 404} {
-		if w := do(internal, peer, "GET", "/cluster"); w.Code != status {
+	for peer, status := range map[string]int{externalPeer: 404, internalPeer: 404, loopbackPeer: 200, untrustedPeer: 404} {
+		if w := doRequest(internal, peer, "GET", "/cluster"); w.Code != status {
 			t.Errorf("/cluster on the internal listener for %s: %d, want %d", peer, w.Code, status)
 		}
 	}
-	for peer, status := range map[string]int{outsider: 404, insider: 200, loopback: 200, untrusted: 404} {
-		if w := do(internal, peer, "GET", "/function/secret"); w.Code != status {
+	for peer, status := range map[string]int{externalPeer: 404, internalPeer: 200, loopbackPeer: 200, untrustedPeer: 404} {
+		if w := doRequest(internal, peer, "GET", "/function/secret"); w.Code != status {
 			t.Errorf("/function/secret on the internal listener for %s: %d, want %d", peer, w.Code, status)
 		}
 	}
 	b.api.InternalOnPublic, b.api.Access.OperatorsOnPublic = true, true
-	b.api.Access.Networks = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
-	for peer, status := range map[string]int{outsider: 404, insider: 404, loopback: 200} {
-		if w := do(public, peer, "GET", "/cluster"); w.Code != status {
+	b.api.Access.InternalNetworks = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+	for peer, status := range map[string]int{externalPeer: 404, internalPeer: 404, loopbackPeer: 200} {
+		if w := doRequest(public, peer, "GET", "/cluster"); w.Code != status {
 			t.Errorf("/cluster on the public listener for %s: %d, want %d", peer, w.Code, status)
 		}
 	}
 	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-origin", "Origin: https://a"} {
 		for _, target := range []string{"/cluster", "/function/secret"} {
-			if w := do(public, loopback, "GET", target, header); w.Code != 404 {
+			if w := doRequest(public, loopbackPeer, "GET", target, header); w.Code != 404 {
 				t.Errorf("%s for a page (%s): %d", target, header, w.Code)
 			}
 		}
 	}
 }
 
-// A page of a function would otherwise have the origin of the internal listener, whose own pages may do everything there.
-func TestAPageOfAFunctionIsInASandboxWhereOperatorsAre(t *testing.T) {
+// Without the sandbox, a function's page would share the internal listener's origin, which has operator
+// permissions.
+func TestFunctionResponsesAreSandboxedOnInternalListener(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
 	for name, c := range map[string]struct {
 		listener http.Handler
 		sandbox  bool
 	}{"internal": {b.api.Internal(), true}, "public": {b.api.Public(), false}} {
-		w := do(c.listener, loopback, "GET", "/function/fibonacci/compute")
+		w := doRequest(c.listener, loopbackPeer, "GET", "/function/fibonacci/compute")
 		policy := w.Header().Get("Content-Security-Policy")
 		if w.Code != 200 || strings.HasPrefix(policy, "sandbox") != c.sandbox || strings.Contains(policy, "allow-same-origin") {
 			t.Errorf("%s listener: %d, policy %q", name, w.Code, policy)
@@ -217,63 +219,63 @@ func TestAPageOfAFunctionIsInASandboxWhereOperatorsAre(t *testing.T) {
 	}
 }
 
-func TestThePathReachesTheFunctionAsSent(t *testing.T) {
+func TestPathIsForwardedUnchanged(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
-	do(b.api.Public(), outsider, "GET", "/function/fibonacci/a//b/../c%2Fd/?x")
+	doRequest(b.api.Public(), externalPeer, "GET", "/function/fibonacci/a//b/../c%2Fd/?x")
 	if len(b.called) != 1 || b.called[0] != "fibonacci /a//b/../c%2Fd/" {
 		t.Errorf("%q", b.called)
 	}
 }
 
-// Status and wake, which a GET does too, as with the original.
+// As in SlimFaas for .NET, GET wakes a function too.
 func TestStatusAndWake(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
 	public := b.api.Public()
-	w := do(public, outsider, "GET", "/status-function/fibonacci")
+	w := doRequest(public, externalPeer, "GET", "/status-function/fibonacci")
 	if want := `{"NumberReady":1,"NumberRequested":2,"PodType":"Deployment","Visibility":"Public","Name":"fibonacci"}`; w.Body.String() != want ||
 		w.Header().Get("Content-Type") != "application/json; charset=utf-8" {
 		t.Errorf("%s %s", w.Header().Get("Content-Type"), w.Body)
 	}
-	if w := do(public, outsider, "GET", "/status-function/wrong"); w.Code != 404 {
+	if w := doRequest(public, externalPeer, "GET", "/status-function/wrong"); w.Code != 404 {
 		t.Errorf("unknown: %d", w.Code)
 	}
 	var all []map[string]any
-	w = do(public, outsider, "GET", "/status-functions?level=detailed")
+	w = doRequest(public, externalPeer, "GET", "/status-functions?level=detailed")
 	if err := json.Unmarshal(w.Body.Bytes(), &all); err != nil || len(all) != 4 || all[2]["Name"] != "secret" || all[2]["Visibility"] != "Private" || all[2]["PodType"] != "StatefulSet" {
 		t.Errorf("%v %s", err, w.Body)
 	}
 	for _, method := range []string{"GET", "POST"} {
-		if w := do(public, outsider, method, "/wake-function/fibonacci"); w.Code != 204 || w.Body.Len() != 0 {
+		if w := doRequest(public, externalPeer, method, "/wake-function/fibonacci"); w.Code != 204 || w.Body.Len() != 0 {
 			t.Errorf("wake by %s: %d %s", method, w.Code, w.Body)
 		}
 	}
-	if w := do(public, outsider, "POST", "/wake-function/fibonacci?wait=30s"); w.Body.String() != "fibonacci 30s" {
+	if w := doRequest(public, externalPeer, "POST", "/wake-function/fibonacci?wait=30s"); w.Body.String() != "fibonacci 30s" {
 		t.Errorf("wake, and wait: %d %s", w.Code, w.Body)
 	}
-	if w := do(public, outsider, "POST", "/wake-function/fibonacci?wait=long"); w.Code != 400 {
-		t.Errorf("a wait that is no time: %d", w.Code)
+	if w := doRequest(public, externalPeer, "POST", "/wake-function/fibonacci?wait=long"); w.Code != 400 {
+		t.Errorf("invalid wait: %d", w.Code)
 	}
-	if w := do(public, outsider, "POST", "/wake-function/wrong"); w.Code != 404 {
+	if w := doRequest(public, externalPeer, "POST", "/wake-function/wrong"); w.Code != 404 {
 		t.Errorf("waking the unknown: %d", w.Code)
 	}
-	if w := do(public, outsider, "PUT", "/wake-function/fibonacci"); w.Code != 405 || w.Header().Get("Allow") != "GET, POST" {
+	if w := doRequest(public, externalPeer, "PUT", "/wake-function/fibonacci"); w.Code != 405 || w.Header().Get("Allow") != "GET, POST" {
 		t.Errorf("wake by PUT: %d, Allow %q", w.Code, w.Header().Get("Allow"))
 	}
-	if w := do(public, outsider, "POST", "/wake-functions"); w.Code != 204 {
+	if w := doRequest(public, externalPeer, "POST", "/wake-functions"); w.Code != 204 {
 		t.Errorf("waking all: %d", w.Code)
 	}
 	if len(b.woken) != 7 {
 		t.Errorf("woken %q", b.woken)
 	}
 	empty := httpapi.New(httpapi.Options{Functions: replica.NewSet(load.NewTracker()), MaxBody: 1, Synced: func() bool { return true }})
-	if w := do(empty.Public(), outsider, "GET", "/status-functions"); w.Body.String() != "[]" {
+	if w := doRequest(empty.Public(), externalPeer, "GET", "/status-functions"); w.Body.String() != "[]" {
 		t.Errorf("no functions: %s", w.Body)
 	}
 }
 
-func TestARequestThatComesBeforeTheTableWaitsForIt(t *testing.T) {
+func TestRequestWaitsForFunctionTableAtStartup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var read atomic.Bool
@@ -295,16 +297,16 @@ func TestARequestThatComesBeforeTheTableWaitsForIt(t *testing.T) {
 		api.Handle(route.Function, func(_ http.ResponseWriter, _ *http.Request, in *httpapi.Request) { called = append(called, in.Rest) })
 		api.HandleHealth(func() error { return io.EOF }, http.NotFoundHandler())
 		began := time.Now()
-		if w := do(api.Public(), outsider, "GET", "/ready"); w.Code != 503 || time.Since(began) != 0 {
+		if w := doRequest(api.Public(), externalPeer, "GET", "/ready"); w.Code != 503 || time.Since(began) != 0 {
 			t.Errorf("/ready: %d after %v", w.Code, time.Since(began))
 		}
-		if w := do(api.Public(), outsider, "GET", "/function/f/x"); w.Code != 200 || time.Since(began) != after {
+		if w := doRequest(api.Public(), externalPeer, "GET", "/function/f/x"); w.Code != 200 || time.Since(began) != after {
 			t.Errorf("in time: %d after %v", w.Code, time.Since(began))
 		}
 		read.Store(false)
 		after, began = time.Minute, time.Now()
-		for _, patience := range []time.Duration{time.Second, 0} { // five since the start
-			if w := do(api.Public(), outsider, "GET", "/function/g/x"); w.Code != 503 || time.Since(began) != patience {
+		for _, wantWait := range []time.Duration{time.Second, 0} { // the wait ends 5 s after startup
+			if w := doRequest(api.Public(), externalPeer, "GET", "/function/g/x"); w.Code != 503 || time.Since(began) != wantWait {
 				t.Errorf("too late: %d after %v", w.Code, time.Since(began))
 			}
 			began = time.Now()
@@ -315,7 +317,7 @@ func TestARequestThatComesBeforeTheTableWaitsForIt(t *testing.T) {
 	})
 }
 
-func TestAConnectionThatCarriedChunksIsClosed(t *testing.T) {
+func TestChunkedRequestClosesConnection(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
 	const chunked = "Transfer-Encoding: chunked"
@@ -326,40 +328,41 @@ func TestAConnectionThatCarriedChunksIsClosed(t *testing.T) {
 		{nil, false}, {[]string{"Content-Length: 0"}, false}, {[]string{chunked}, true}, {[]string{"Content-Length: 4", chunked}, true},
 	} {
 		for _, target := range []string{"/function/fibonacci/x", "/nowhere", "/ready"} {
-			if w := do(b.api.Public(), outsider, "POST", target, c.headers...); (w.Header().Get("Connection") == "close") != c.closes {
+			if w := doRequest(b.api.Public(), externalPeer, "POST", target, c.headers...); (w.Header().Get("Connection") == "close") != c.closes {
 				t.Errorf("%s with %q: Connection: %q", target, c.headers, w.Header().Get("Connection"))
 			}
 		}
 	}
 }
 
-func TestBeforeTheTableIsRead(t *testing.T) {
+func TestResponsesBeforeFunctionTableIsSynced(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
 	b.synced = false
 	public := b.api.Public()
 	for _, target := range []string{"/function/wrong/x", "/wake-function/wrong", "/status-function/wrong"} {
-		if w := do(public, outsider, "GET", target); w.Code != 503 || w.Header().Get("Retry-After") == "" {
-			t.Errorf("%s: %d, nobody knows yet whether it exists", target, w.Code)
+		if w := doRequest(public, externalPeer, "GET", target); w.Code != 503 || w.Header().Get("Retry-After") == "" {
+			t.Errorf("%s: got %d, want 503 with Retry-After", target, w.Code)
 		}
 	}
-	if w := do(public, outsider, "GET", "/ready"); w.Code != 503 || w.Body.String() != "NOT_READY" {
+	if w := doRequest(public, externalPeer, "GET", "/ready"); w.Code != 503 || w.Body.String() != "NOT_READY" {
 		t.Errorf("ready: %d %s", w.Code, w.Body)
 	}
-	if w := do(public, outsider, "GET", "/health"); w.Code != 200 || w.Body.String() != "OK" {
+	if w := doRequest(public, externalPeer, "GET", "/health"); w.Code != 200 || w.Body.String() != "OK" {
 		t.Errorf("health: %d %s", w.Code, w.Body)
 	}
 	b.synced = true
-	if w := do(public, outsider, "POST", "/READY"); w.Code != 200 || w.Body.String() != "READY" {
+	if w := doRequest(public, externalPeer, "POST", "/READY"); w.Code != 200 || w.Body.String() != "READY" {
 		t.Errorf("ready: %d %s", w.Code, w.Body)
 	}
 }
 
-// A function that answers a preflight itself is left to it; for one that does not, and for the edge's own refusals, the edge answers.
+// A function that handles CORS responds to preflight requests itself. The edge responds for other functions,
+// and in place of its own errors.
 func TestPreflights(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
-	b.put("keyed", function.Specification{RequireKey: true}, &wire.FunctionRecord{Namespace: "default"})
+	b.addFunction("keyed", function.Specification{RequireKey: true}, &wire.FunctionRecord{Namespace: "default"})
 	b.api.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
 		b.called = append(b.called, r.Method+" "+in.Rest)
 		if in.Rest == "/speaks" {
@@ -381,7 +384,7 @@ func TestPreflights(t *testing.T) {
 		{"/cluster", "204", "", "", ""},
 	} {
 		b.called = nil
-		w := do(b.api.Public(), outsider, "OPTIONS", c.target, "Origin: https://a", "Access-Control-Request-Method: PUT")
+		w := doRequest(b.api.Public(), externalPeer, "OPTIONS", c.target, "Origin: https://a", "Access-Control-Request-Method: PUT")
 		h := w.Header()
 		if fmt.Sprint(w.Code) != c.status || h.Get("Access-Control-Allow-Origin") != c.origin || h.Get("Access-Control-Allow-Credentials") != c.credentials ||
 			strings.Join(b.called, ",") != c.called {
@@ -391,81 +394,82 @@ func TestPreflights(t *testing.T) {
 			t.Errorf("%s: %v %q", c.target, h, w.Body)
 		}
 	}
-	if w := do(b.api.Public(), outsider, "OPTIONS", "/function/keyed/x", "Origin: https://a", "Access-Control-Request-Method: PUT", "Content-Length: 1"); w.Header().Get("Access-Control-Allow-Methods") == "" || len(b.called) > 0 {
-		t.Errorf("what has a body is no preflight, and needs the key: %d, called %q", w.Code, b.called)
+	if w := doRequest(b.api.Public(), externalPeer, "OPTIONS", "/function/keyed/x", "Origin: https://a", "Access-Control-Request-Method: PUT", "Content-Length: 1"); w.Header().Get("Access-Control-Allow-Methods") == "" || len(b.called) > 0 {
+		t.Errorf("a preflight with a body must not reach the function: %d, called %q", w.Code, b.called)
 	}
 }
 
-func TestPreflightsAndLimitsCostNothing(t *testing.T) {
+func TestRefusedPreflightsAndOversizedBodiesDoNotReachFunction(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
-	b.hooks()
+	b.addHooksFunction()
 	public := b.api.Public()
-	w := do(public, outsider, "OPTIONS", "/function/secret/x", "Origin: https://a", "Access-Control-Request-Method: PUT")
+	w := doRequest(public, externalPeer, "OPTIONS", "/function/secret/x", "Origin: https://a", "Access-Control-Request-Method: PUT")
 	if w.Code != 204 || w.Header().Get("Access-Control-Allow-Origin") != "*" || w.Header().Get("Access-Control-Allow-Methods") != "PUT" {
 		t.Errorf("preflight: %d %v", w.Code, w.Header())
 	}
-	if w := do(public, outsider, "GET", "/function/secret/x", "Origin: https://a"); w.Header().Get("Access-Control-Allow-Origin") != "*" {
+	if w := doRequest(public, externalPeer, "GET", "/function/secret/x", "Origin: https://a"); w.Header().Get("Access-Control-Allow-Origin") != "*" {
 		t.Error("a browser cannot read our refusals")
 	}
-	if w := do(public, outsider, "POST", "/function/fibonacci/x", "Content-Length: 101"); w.Code != 413 ||
+	if w := doRequest(public, externalPeer, "POST", "/function/fibonacci/x", "Content-Length: 101"); w.Code != 413 ||
 		!strings.Contains(w.Body.String(), "100 bytes here (EDGE_MAX_BODY_BYTES, or SlimFaas/MaxBodySize") {
 		t.Errorf("declared length over the limit: %d %s", w.Code, w.Body)
 	}
-	if w := do(public, outsider, "POST", "/function/hooks/x", "Content-Length: 201"); w.Code != 413 ||
+	if w := doRequest(public, externalPeer, "POST", "/function/hooks/x", "Content-Length: 201"); w.Code != 413 ||
 		!strings.Contains(w.Body.String(), "200 bytes here (SlimFaas/MaxBodySize") {
 		t.Errorf("declared length over the function's limit: %d %s", w.Code, w.Body)
 	}
 	if len(b.called) != 0 {
 		t.Errorf("a function was called: %q", b.called)
 	}
-	if w := do(public, outsider, "POST", "/function/hooks/x", "Content-Length: 200"); w.Code != 200 {
-		t.Errorf("the function's own limit is not the edge's: %d", w.Code)
+	if w := doRequest(public, externalPeer, "POST", "/function/hooks/x", "Content-Length: 200"); w.Code != 200 {
+		t.Errorf("the function's body limit does not override the edge's: %d", w.Code)
 	}
-	if w := do(public, outsider, "OPTIONS", "/function/fibonacci/x", "Origin: https://a"); w.Code != 200 {
-		t.Errorf("a plain OPTIONS is the function's: %d", w.Code)
+	if w := doRequest(public, externalPeer, "OPTIONS", "/function/fibonacci/x", "Origin: https://a"); w.Code != 200 {
+		t.Errorf("an OPTIONS request that is not a preflight must be forwarded: %d", w.Code)
 	}
 }
 
-// SlimFaas/AsyncPaths: by the function's own host name, and by no other way, a path can be taken as an async call.
-func TestPathsThatAreTakenAsAsyncCalls(t *testing.T) {
+// SlimFaas/AsyncPaths turns a request into an async call, but only if it uses the function's own host name.
+func TestAsyncPathsAreEnqueued(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
-	b.hooks()
+	b.addHooksFunction()
 	b.api.HandleAsync(httpapi.Async{
 		Accept: func(context.Context, string, *wire.StoredRequest, message.CallOptions) (string, error) {
 			return "id", nil
 		},
 		Budget: message.NewBudget(10, 1<<20, quota.Rule{Percent: 100}), MaxBody: 1 << 20,
 	})
-	const called, taken = "called", ""
+	const called, enqueued = "called", ""
 	for _, c := range []struct {
 		method, target, header string
 		status                 int
 		body                   string
 	}{
-		{"POST", "http://hooks.example/hook/github?x=1", "", 202, taken}, {"PUT", "http://hooks.example//Hook", "", 202, taken},
-		{"POST", "http://hooks.example/keel", "", 200, taken},
+		{"POST", "http://hooks.example/hook/github?x=1", "", 202, enqueued}, {"PUT", "http://hooks.example//Hook", "", 202, enqueued},
+		{"POST", "http://hooks.example/keel", "", 200, enqueued},
 		{"GET", "http://hooks.example/hook/github", "", 200, called}, {"HEAD", "http://hooks.example/hook", "", 200, called},
 		{"OPTIONS", "http://hooks.example/hook", "", 200, called},
 		{"POST", "http://hooks.example/other", "", 200, called}, {"POST", "/function/hooks/hook/github", "", 200, called},
-		{"POST", "/async-function/hooks/keel", "", 202, taken},
+		{"POST", "/async-function/hooks/keel", "", 202, enqueued},
 		{"POST", "http://hooks.example/hook/check", "", 200, called},
 		{"POST", "http://hooks.example/hook/graph?validationToken=a%20b", "", 200, called},
 		{"POST", "http://hooks.example/hook/grid", "aeg-event-type: SubscriptionValidation", 200, called},
-		{"POST", "http://hooks.example/hook/grid", "aeg-event-type: Notification", 202, taken},
+		{"POST", "http://hooks.example/hook/grid", "aeg-event-type: Notification", 202, enqueued},
 	} {
 		headers := []string{"Content-Length: 0"}
 		if c.header != "" {
 			headers = append(headers, c.header)
 		}
-		if w := do(b.api.Public(), outsider, c.method, c.target, headers...); w.Code != c.status || w.Body.String() != c.body {
+		if w := doRequest(b.api.Public(), externalPeer, c.method, c.target, headers...); w.Code != c.status || w.Body.String() != c.body {
 			t.Errorf("%s %s: %d %s, want %d %s", c.method, c.target, w.Code, w.Body, c.status, c.body)
 		}
 	}
 }
 
-// Through a real listener: what net/http itself does with odd requests is part of the surface.
+// This test uses a real listener, because the way net/http handles unusual requests is part of the API's
+// behavior.
 func TestRawRequests(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
@@ -504,20 +508,21 @@ func TestRawRequests(t *testing.T) {
 	}
 }
 
-// A browser shows a script the answer that it has kept for an image, and an image sends no Origin.
-func TestACallWithoutAnOriginSaysWhoMayReadIt(t *testing.T) {
+// A browser may give a script the response that it cached for an image, and image requests have no Origin
+// header.
+func TestResponseWithoutOriginHasCORSHeader(t *testing.T) {
 	t.Parallel()
-	w := do(setup(t).api.Public(), outsider, "GET", "/function/fibonacci/x")
+	w := doRequest(setup(t).api.Public(), externalPeer, "GET", "/function/fibonacci/x")
 	if w.Header().Get("Access-Control-Allow-Origin") != "*" {
 		t.Errorf("%d %v", w.Code, w.Header())
 	}
 }
 
-func TestMonitorsMayAskByHead(t *testing.T) {
+func TestStatusRoutesSupportHEAD(t *testing.T) {
 	t.Parallel()
 	public := setup(t).api.Public()
 	for _, path := range []string{"/status-functions", "/status-function/fibonacci"} {
-		if w := do(public, outsider, "HEAD", path); w.Code != http.StatusOK {
+		if w := doRequest(public, externalPeer, "HEAD", path); w.Code != http.StatusOK {
 			t.Errorf("HEAD %s: %d", path, w.Code)
 		}
 	}

@@ -15,76 +15,78 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Queue is what the edge needs for the routes that the queue answers.
+// Queue holds the dependencies of the operator routes that the edge forwards to the queue.
 type Queue struct {
+	// Ask sends a request to the queue's leader.
 	Ask func(context.Context, *wire.AskRequest) (*wire.AskResponse, error)
-	// Freshen returns when edges and scalers have handed in their newest statistics.
-	Freshen func(context.Context)
-	Log     *slog.Logger
+	// FlushStats returns once the edges and scalers have submitted their latest statistics.
+	FlushStats func(context.Context)
+	Log        *slog.Logger
 }
 
-// HandleQueue passes on the routes that the leader of the queue answers.
+// HandleQueue registers the routes that the queue's leader serves, such as /dead-letters and /history.
 func (a *API) HandleQueue(q Queue) {
-	for family := range route.OfQueue {
+	for family := range route.QueueFamilies {
 		a.Handle(family, func(w http.ResponseWriter, r *http.Request, in *Request) {
 			if family == route.History || family == route.Savings {
-				q.Freshen(r.Context())
+				q.FlushStats(r.Context())
 			}
-			a.askQueue(q, w, r, in)
+			a.forwardToQueue(q, w, r, in)
 		})
 	}
 }
 
-// changeWithin bounds a request that changes something, such as all dead calls of a function.
-const changeWithin = 60 * time.Second
+// queueChangeTimeout is the timeout for a mutating request, which may affect all dead letters of a function.
+const queueChangeTimeout = 60 * time.Second
 
-func (a *API) askQueue(q Queue, w http.ResponseWriter, r *http.Request, in *Request) {
+func (a *API) forwardToQueue(q Queue, w http.ResponseWriter, r *http.Request, in *Request) {
 	path, function := "/"+in.Family.Literal(), in.Name
 	if function != "" {
 		path += "/{}" + strings.TrimSuffix(in.Rest, "/")
 	} else {
-		query, _ := url.ParseQuery(in.Query) // the queue says what is wrong
+		query, _ := url.ParseQuery(in.Query) // the queue reports an invalid query
 		function = query.Get("function")
 	}
-	changes, within := r.Method != http.MethodGet, queueWithin
-	if changes {
-		within = changeWithin
+	mutates, timeout := r.Method != http.MethodGet, queueTimeout
+	if mutates {
+		timeout = queueChangeTimeout
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), within)
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
-	answer, err := q.Ask(ctx, &wire.AskRequest{
+	response, err := q.Ask(ctx, &wire.AskRequest{
 		Method: r.Method, Route: []byte(path), Function: []byte(a.fullName(function)), Query: []byte(in.Query),
 		Operator: in.Caller.Operator,
 	})
 	log := q.Log.With("route", r.Method+" "+path, "fn", function)
 	if err != nil {
-		if changes || r.Context().Err() == nil {
-			log.Warn("the queue did not answer an operator", "err", err)
+		if mutates || r.Context().Err() == nil {
+			log.Warn("operator request to the queue failed", "err", err)
 		}
-		problem.Write(w, unanswered(err, changes))
+		problem.Write(w, queueErrorProblem(err, mutates))
 		return
 	}
-	if changes && answer.GetStatus() == http.StatusOK {
-		log.Info("an operator dealt with calls", "did", string(answer.GetBody()))
+	if mutates && response.GetStatus() == http.StatusOK {
+		log.Info("operator modified stored calls", "did", string(response.GetBody()))
 	}
-	passOn(w, answer)
+	relayResponse(w, response)
 }
 
-// passOn writes what the queue's leader has answered.
-func passOn(w http.ResponseWriter, answer *wire.AskResponse) {
-	for name, value := range answer.GetHeader() {
+// relayResponse writes a response of the queue's leader to the caller.
+func relayResponse(w http.ResponseWriter, response *wire.AskResponse) {
+	for name, value := range response.GetHeader() {
 		w.Header().Set(name, value)
 	}
-	writeEncoded(w, int(answer.GetStatus()), answer.GetBody())
+	writeEncoded(w, int(response.GetStatus()), response.GetBody())
 }
 
-// unanswered tells what is known of a request that the queue has not answered.
-func unanswered(err error, changes bool) problem.Problem {
+// queueErrorProblem describes a request to the queue that failed with err. For a mutating request, it tells
+// the caller whether the change may have been applied.
+func queueErrorProblem(err error, mutates bool) problem.Problem {
 	code, detail := wire.Code_CODE_UNAVAILABLE, "The queue did not answer. Ask again."
 	switch {
 	case errors.Is(err, queueclient.ErrOlder):
 		detail = "Nothing was done: the leader of the queue runs an older release. Upgrade the queue nodes, and ask again."
-	case !changes:
+	case !mutates:
 	case errors.Is(err, queueclient.ErrNotHandedOver):
 		detail = "Nothing was done: the queue has no majority or cannot be reached. Ask again."
 	default:

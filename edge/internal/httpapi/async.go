@@ -24,60 +24,60 @@ import (
 )
 
 const (
-	// maxWait bounds ?wait= of /async-calls.
+	// maxWait caps the ?wait= parameter of long-polling requests.
 	maxWait = 60 * time.Second
-	// queueWithin bounds what the queue is asked besides accepting: callbacks, reads.
-	queueWithin = 5 * time.Second
-	// headerOutcome repeats the `outcome` member of a refused accept, for callers that see no body (HEAD).
+	// queueTimeout is the timeout for requests to the queue, such as callbacks and reads. It does not apply
+	// to submitting a call.
+	queueTimeout = 5 * time.Second
+	// headerOutcome repeats the "outcome" field of a failed submission, for callers that get no body (HEAD).
 	headerOutcome = "Outcome"
 )
 
-// Async is what the routes of async calls need.
+// Async holds the dependencies of the routes for async calls.
 type Async struct {
-	// Accept enqueues a call and returns the id once the call is durable. The error may be a
-	// Refusal.
+	// Accept enqueues a call and returns its ID once the call is durable. The error may be an AcceptError.
 	Accept func(ctx context.Context, function string, request *wire.StoredRequest, o message.CallOptions) (id string, err error)
 	// AcceptLarge is like Accept, but reads the request's body from body. It may also return the
 	// errors of message.Body.
 	AcceptLarge func(ctx context.Context, function string, request *wire.StoredRequest, body *message.Rest, o message.CallOptions) (id string, err error)
-	// Do hands an operation to the queue leader.
+	// Do submits an operation to the queue's leader.
 	Do func(context.Context, *wire.Op) (*wire.OpResult, error)
-	// GetCall and GetResult read a call, and what its function answered.
+	// GetCall reads the state of a call, and GetResult reads the function's stored response.
 	GetCall   func(context.Context, *wire.GetCallRequest) (*wire.GetCallResponse, error)
 	GetResult func(context.Context, *wire.GetResultRequest) (*wire.GetResultResponse, error)
-	// Polls bounds requests that wait for the end of a call.
+	// Polls limits the number of requests that wait for a call to finish.
 	Polls *quota.Pool
-	// Budget bounds the calls being accepted at a time. Uploads bounds how many of these calls
-	// exceed inlineBody. MaxBody bounds each body, in bytes.
+	// Budget limits the calls that are being submitted at one time. Uploads limits how many of them may have
+	// a streamed body. MaxBody is the maximum body size in bytes.
 	Budget, Uploads *message.Budget
 	MaxBody         int64
-	// KeylessDelay is the longest delay for an outside caller without a key, if keys are
-	// configured. 0: the same limit as for other callers.
-	KeylessDelay time.Duration
-	Log          *slog.Logger
-	seldom       *seldom
-	api          *API
-	inline       int64 // in bytes; larger bodies are streamed to the queue
+	// MaxKeylessDelay is the maximum SlimFaas-Delay for an external caller without an API key, if keys are
+	// configured. Zero means the same limit as for other callers.
+	MaxKeylessDelay time.Duration
+	Log             *slog.Logger
+	warnings        *throttledLog
+	api             *API
+	maxInlineBody   int64 // in bytes; larger bodies are streamed to the queue
 }
 
-// seldom logs at most once a second, with a count. It is for events that may occur thousands of
-// times a second.
-type seldom struct {
-	last   atomic.Int64 // unix nanoseconds
-	missed atomic.Int64
+// throttledLog logs at most one warning a second, with the number of suppressed ones. It is for errors that
+// may occur thousands of times a second.
+type throttledLog struct {
+	last       atomic.Int64 // unix nanoseconds
+	suppressed atomic.Int64
 }
 
-func (s *seldom) warn(log *slog.Logger, text string, err error) {
+func (s *throttledLog) warn(log *slog.Logger, text string, err error) {
 	now, last := time.Now().UnixNano(), s.last.Load()
 	if now-last < int64(time.Second) || !s.last.CompareAndSwap(last, now) {
-		s.missed.Add(1)
+		s.suppressed.Add(1)
 		return
 	}
-	log.Warn(text, "err", err, "more", s.missed.Swap(0)) //nolint:sloglint // the callers' texts are constants
+	log.Warn(text, "err", err, "more", s.suppressed.Swap(0)) //nolint:sloglint // the callers' texts are constants
 }
 
-// Refusal is the error for a call whose acceptance was not confirmed.
-type Refusal interface {
+// AcceptError is the error for a call whose acceptance the queue did not confirm.
+type AcceptError interface {
 	error
 	ID() string
 	Code() wire.Code
@@ -85,77 +85,78 @@ type Refusal interface {
 	Unknown() bool
 }
 
-// HandleAsync answers /async-function, its callback and /async-calls.
+// HandleAsync registers /async-function, /async-function-callback and /async-calls/{id}.
 func (a *API) HandleAsync(o Async) {
-	o.seldom, o.api, o.inline = &seldom{}, a, inlineBody(a.Limits)
-	a.bodies[route.AsyncFunction] = message.Limit{Bytes: o.MaxBody, Setting: "EDGE_MAX_ASYNC_BODY"}
-	a.Handle(route.AsyncFunction, o.accept)
-	a.Handle(route.AsyncCallback, o.callback)
+	o.warnings, o.api, o.maxInlineBody = &throttledLog{}, a, inlineBodyLimit(a.Limits)
+	a.bodyLimits[route.AsyncFunction] = message.Limit{Bytes: o.MaxBody, Setting: "EDGE_MAX_ASYNC_BODY"}
+	a.Handle(route.AsyncFunction, o.serveSubmit)
+	a.Handle(route.AsyncCallback, o.serveCallback)
 	a.Handle(route.AsyncCall, func(w http.ResponseWriter, r *http.Request, in *Request) {
 		if r.Method == http.MethodDelete {
-			a.cancel(o, w, r, in)
+			a.serveCancelCall(o, w, r, in)
 			return
 		}
-		a.call(o, w, r, in)
+		a.serveCallStatus(o, w, r, in)
 	})
-	a.Handle(route.AsyncResult, func(w http.ResponseWriter, r *http.Request, in *Request) { a.result(o, w, r, in) })
+	a.Handle(route.AsyncResult, func(w http.ResponseWriter, r *http.Request, in *Request) { a.serveCallResult(o, w, r, in) })
 }
 
-// inlineBody returns the size in bytes of the largest body that fits into a single queue command,
-// together with the largest allowed headers and URI.
-func inlineBody(limits validate.Limits) int64 {
-	const others = 8 << 10 // what the edge adds, and what the encoding takes
-	return min(wire.MaxInlineBody, wire.MaxPayload-int64(limits.Header+limits.URI)-others)
+// inlineBodyLimit returns the size in bytes of the largest body that fits into a single queue command,
+// together with the largest allowed header and URI.
+func inlineBodyLimit(limits validate.Limits) int64 {
+	const overhead = 8 << 10 // header fields added by the edge, and the encoding
+	return min(wire.MaxInlineBody, wire.MaxPayload-int64(limits.Header+limits.URI)-overhead)
 }
 
-func (o Async) accept(w http.ResponseWriter, r *http.Request, in *Request) {
+// serveSubmit enqueues the request as an async call.
+func (o Async) serveSubmit(w http.ResponseWriter, r *http.Request, in *Request) {
 	options, err := message.OptionsFrom(r.Header)
 	if err != nil {
 		badRequest(w, err.Error())
 		return
 	}
-	options.From, options.Caller = o.api.sender(r, in)
+	options.From, options.Caller = o.api.classifyCaller(r, in)
 	options.Workload = in.Function.Record().GetWorkload()
-	if !o.mayDelay(w, options) || !fitsWorkers(w, r, in) {
+	if !o.checkDelay(w, options) || !checkCallFitsWorkers(w, r, in) {
 		return
 	}
-	share, err := o.Budget.Begin(in.Counted())
+	share, err := o.Budget.Begin(in.QuotaKey())
 	if err != nil {
-		refuseBody(w, r, err, in.limit)
+		refuseBody(w, r, err, in.bodyLimit)
 		return
 	}
 	defer share.Release()
-	serve.Forgo(r) // a call handed to the queue is accepted even if the caller leaves
-	body, rest, err := message.BodyOrRest(w, r, o.inline, in.limit.Bytes, share)
+	serve.Forgo(r) // a call sent to the queue is accepted even if the caller disconnects
+	body, rest, err := message.BodyOrRest(w, r, o.maxInlineBody, in.bodyLimit.Bytes, share)
 	switch {
 	case err != nil:
-		refuseBody(w, r, err, in.limit)
+		refuseBody(w, r, err, in.bodyLimit)
 		return
 	case rest != nil:
-		o.acceptLarge(w, r, in, rest, options)
+		o.submitLargeBody(w, r, in, rest, options)
 		return
 	}
 	id, err := o.Accept(r.Context(), in.Function.Name(), message.From(r, in.Rest, in.Query, body, in.Prefix(), in.Caller.ViaProxy), options)
 	if err != nil {
-		o.refuse(w, err, options.Key != "")
+		o.writeAcceptError(w, err, options.Key != "")
 		return
 	}
-	taken(w, in, id)
+	writeAccepted(w, in, id)
 }
 
-// taken answers for a call that is durable.
-func taken(w http.ResponseWriter, in *Request, id string) {
+// writeAccepted responds to a call that the queue has stored durably.
+func writeAccepted(w http.ResponseWriter, in *Request, id string) {
 	w.Header()[message.HeaderElementID] = []string{id}
-	w.WriteHeader(cmp.Or(in.Accepted, http.StatusAccepted))
+	w.WriteHeader(cmp.Or(in.AcceptedStatus, http.StatusAccepted))
 }
 
-// acceptLarge accepts a call whose body is streamed to the queue.
-func (o Async) acceptLarge(w http.ResponseWriter, r *http.Request, in *Request, body *message.Rest, options message.CallOptions) {
+// submitLargeBody enqueues a call whose body is streamed to the queue.
+func (o Async) submitLargeBody(w http.ResponseWriter, r *http.Request, in *Request, body *message.Rest, options message.CallOptions) {
 	defer body.Close()
-	place, err := o.Uploads.Begin(in.Counted())
+	uploadSlot, err := o.Uploads.Begin(in.QuotaKey())
 	if errors.Is(err, message.ErrShare) {
 		body.Abandon()
-		TooMuch(w, "bodies over 1 MiB being taken")
+		RefuseOverQuota(w, "bodies over 1 MiB being taken")
 		return
 	}
 	if err != nil {
@@ -166,25 +167,25 @@ func (o Async) acceptLarge(w http.ResponseWriter, r *http.Request, in *Request, 
 		problem.Write(w, p)
 		return
 	}
-	defer place.Release()
+	defer uploadSlot.Release()
 	id, err := o.AcceptLarge(r.Context(), in.Function.Name(), message.From(r, in.Rest, in.Query, nil, in.Prefix(), in.Caller.ViaProxy), body, options)
-	var refusal Refusal
+	var refusal AcceptError
 	switch {
 	case err == nil:
-		taken(w, in, id)
+		writeAccepted(w, in, id)
 	case errors.As(err, &refusal):
 		body.Abandon()
-		o.refuse(w, err, options.Key != "")
+		o.writeAcceptError(w, err, options.Key != "")
 	default:
 		body.Abandon()
-		refuseBody(w, r, err, in.limit)
+		refuseBody(w, r, err, in.bodyLimit)
 	}
 }
 
-// refuse says what became of a call that was not accepted, and what the caller can do. keyed is
-// true if the call had an idempotency key.
-func (o Async) refuse(w http.ResponseWriter, err error, keyed bool) {
-	var refusal Refusal
+// writeAcceptError tells the caller whether a call that failed with err was enqueued, and how to retry. keyed
+// is true if the call had an idempotency key.
+func (o Async) writeAcceptError(w http.ResponseWriter, err error, keyed bool) {
+	var refusal AcceptError
 	if !errors.As(err, &refusal) {
 		o.Log.Error("accepting a call", "err", err)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_INTERNAL, "The call was not enqueued; the reason is in the log of this edge."))
@@ -201,7 +202,7 @@ func (o Async) refuse(w http.ResponseWriter, err error, keyed bool) {
 		}
 		w.Header()[message.HeaderElementID] = []string{refusal.ID()}
 	case code == wire.Code_CODE_FULL:
-		detail = fullBecause(refusal, keyed)
+		detail = queueFullDetail(refusal, keyed)
 	case code == wire.Code_CODE_TOO_LARGE:
 		detail = "Nothing was enqueued: the request with its headers is larger than a queued call may be (64 KiB beside a body of up to 1 MiB, 256 KiB beside a larger one)."
 	case code == wire.Code_CODE_CONFLICT:
@@ -213,11 +214,11 @@ func (o Async) refuse(w http.ResponseWriter, err error, keyed bool) {
 		})
 		return
 	case code != wire.Code_CODE_UNAVAILABLE:
-		o.seldom.warn(o.Log, "the queue did not understand a call", err)
+		o.warnings.warn(o.Log, "queue rejected an async call as invalid", err)
 		code, detail = wire.Code_CODE_INTERNAL, "Nothing was enqueued: the queue did not understand this edge. Are both of the same release?"
 	}
 	if code == wire.Code_CODE_UNKNOWN || code == wire.Code_CODE_UNAVAILABLE {
-		o.seldom.warn(o.Log, "calls are not accepted", err)
+		o.warnings.warn(o.Log, "async calls are not being accepted", err)
 	}
 	w.Header().Set(headerOutcome, outcome)
 	p := problem.FromCode(code, detail)
@@ -225,7 +226,8 @@ func (o Async) refuse(w http.ResponseWriter, err error, keyed bool) {
 	problem.Write(w, p)
 }
 
-// readBody reads a body within limit and share, or answers why not.
+// readBody reads the request body, subject to limit and to the caller's share of the memory budget. On
+// failure it writes the error response and returns false.
 func readBody(w http.ResponseWriter, r *http.Request, limit message.Limit, share *message.Share) ([]byte, bool) {
 	body, err := message.Body(w, r, limit.Bytes, share)
 	if err != nil {
@@ -235,15 +237,15 @@ func readBody(w http.ResponseWriter, r *http.Request, limit message.Limit, share
 	return body, true
 }
 
-// refuseBody answers why a body was not taken.
+// refuseBody writes the response for an error from reading or budgeting a request body.
 func refuseBody(w http.ResponseWriter, r *http.Request, err error, limit message.Limit) {
 	switch {
 	case errors.Is(err, message.ErrTooLarge):
 		problem.Write(w, limit.TooLarge())
 	case errors.Is(err, message.ErrFull):
-		full(w)
+		refuseOverBudget(w)
 	case errors.Is(err, message.ErrShare):
-		TooMuch(w, "requests being taken")
+		RefuseOverQuota(w, "requests being taken")
 	case r.Context().Err() != nil:
 		panic(http.ErrAbortHandler) // the caller has gone
 	default:
@@ -254,22 +256,23 @@ func refuseBody(w http.ResponseWriter, r *http.Request, err error, limit message
 	}
 }
 
-// full refuses a request because this edge has reached its limit of bodies in memory.
-func full(w http.ResponseWriter) {
+// refuseOverBudget refuses a request because the edge's memory budget for request bodies is exhausted.
+func refuseOverBudget(w http.ResponseWriter) {
 	p := problem.FromCode(wire.Code_CODE_FULL, "This edge is taking as many requests as it may hold in memory. Nothing was done with this one; send it again.")
 	w.Header().Set(headerOutcome, "none")
 	p.Extra = map[string]any{"outcome": "none"}
 	problem.Write(w, p)
 }
 
-// callback ends a call whose function answered 202. As the original, it answers 200 whether or not the call is known.
-func (o Async) callback(w http.ResponseWriter, r *http.Request, in *Request) {
+// serveCallback completes a call whose function responded with 202. Like SlimFaas for .NET, it responds with
+// 200 whether or not the call exists.
+func (o Async) serveCallback(w http.ResponseWriter, r *http.Request, in *Request) {
 	id, err := callid.Parse(in.Params[0])
 	if err != nil {
-		badID(w)
+		refuseInvalidCallID(w)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
 	result, err := o.Do(ctx, &wire.Op{Op: &wire.Op_Callback{Callback: &wire.Callback{
 		Id: id[:], Function: in.Function.Name(), Success: strings.EqualFold(in.Params[1], "success"),
@@ -283,27 +286,27 @@ func (o Async) callback(w http.ResponseWriter, r *http.Request, in *Request) {
 	case wire.Code_CODE_UNAVAILABLE, wire.Code_CODE_UNKNOWN, wire.Code_CODE_FULL, wire.Code_CODE_INTERNAL, wire.Code_CODE_INVALID:
 		o.Log.Warn("callback refused", "call", id.String(), "fn", in.Function.Name(), "code", code.String(), "detail", result.GetDetail())
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not record the callback. Send it again; a second one changes nothing."))
-	default: // recorded, or there is nothing to record: unknown, ended, another function's
+	default: // recorded, or the call is unknown, finished or another function's
 		w.WriteHeader(http.StatusOK)
 	}
 }
 
-// call answers /async-calls/{id}. Access follows the rules for calling the function with an empty
-// path.
-func (a *API) call(o Async, w http.ResponseWriter, r *http.Request, in *Request) {
+// serveCallStatus serves GET /async-calls/{id}. The caller needs permission to call the function with an
+// empty path.
+func (a *API) serveCallStatus(o Async, w http.ResponseWriter, r *http.Request, in *Request) {
 	id, err := callid.Parse(in.Name)
 	if err != nil {
 		Refuse(w, validate.NotFound()) // no call has such an id
 		return
 	}
-	wait, give, ok := poll(w, in, o.Polls, "calls")
+	wait, release, ok := beginLongPoll(w, in, o.Polls, "calls")
 	if !ok {
 		return
 	}
-	defer give()
-	ctx, cancel := context.WithTimeout(r.Context(), wait+queueWithin)
+	defer release()
+	ctx, cancel := context.WithTimeout(r.Context(), wait+queueTimeout)
 	defer cancel()
-	answer, err := o.GetCall(ctx, &wire.GetCallRequest{Id: id[:], WaitMs: uint64(wait.Milliseconds())})
+	response, err := o.GetCall(ctx, &wire.GetCallRequest{Id: id[:], WaitMs: uint64(wait.Milliseconds())})
 	if err != nil {
 		if r.Context().Err() != nil {
 			panic(http.ErrAbortHandler) // the caller has gone
@@ -312,19 +315,19 @@ func (a *API) call(o Async, w http.ResponseWriter, r *http.Request, in *Request)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not answer. Ask again."))
 		return
 	}
-	c := answer.GetCall()
+	c := response.GetCall()
 	if c == nil {
 		Refuse(w, validate.NotFound())
 		return
 	}
-	if a.maySee(w, in, c.GetFunction()) {
+	if a.checkCallAccess(w, in, c.GetFunction()) {
 		WriteJSON(w, callview.StatusOf(id, c))
 	}
 }
 
-// maySee reports whether the caller may know of a function's calls. If not, maySee answers as if
-// there were no such call.
-func (a *API) maySee(w http.ResponseWriter, in *Request, function string) bool {
+// checkCallAccess reports whether the caller may access the async calls of a function. If not, it responds as
+// if the call did not exist.
+func (a *API) checkCallAccess(w http.ResponseWriter, in *Request, function string) bool {
 	if !a.allowsCallOf(function, in) {
 		dropCORS(w.Header())
 		Refuse(w, validate.NotFound())
@@ -333,21 +336,22 @@ func (a *API) maySee(w http.ResponseWriter, in *Request, function string) bool {
 	f, known := a.Find(function)
 	switch {
 	case known && in.MayCall(f, ""):
-		return a.opens(w, in, f) // reading a call needs the same key as making the call
+		return a.checkAPIKey(w, in, f) // reading a call needs the same key as making the call
 	case in.Caller.Internal:
 		return true
 	case !known && !a.Synced():
-		noTable(w)
+		refuseNotSynced(w)
 	default:
 		Refuse(w, validate.NotFound())
 	}
 	return false
 }
 
-// poll returns how long a request may wait for the end of a call or a run, as its ?wait= asks. A request that waits takes a place in polls, and
-// give returns that place. ok is false when poll has refused the request.
-func poll(w http.ResponseWriter, in *Request, polls *quota.Pool, what string) (wait time.Duration, give func(), ok bool) {
-	wait, ok = waitOf(in.Query)
+// beginLongPoll parses ?wait= and returns how long the request may wait. A waiting request takes a slot in
+// polls, which release returns. what names the awaited things for the error response. ok is false if the
+// request has been refused.
+func beginLongPoll(w http.ResponseWriter, in *Request, polls *quota.Pool, what string) (wait time.Duration, release func(), ok bool) {
+	wait, ok = parseWait(in.Query)
 	if !ok {
 		badRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")
 		return 0, nil, false
@@ -355,18 +359,19 @@ func poll(w http.ResponseWriter, in *Request, polls *quota.Pool, what string) (w
 	if wait == 0 {
 		return 0, func() {}, true
 	}
-	switch err := polls.Take(in.Counted(), 1); {
+	switch err := polls.Take(in.QuotaKey(), 1); {
 	case errors.Is(err, quota.ErrShare):
-		TooMuch(w, "requests that wait for "+what)
+		RefuseOverQuota(w, "requests that wait for "+what)
 		return 0, nil, false
 	case err != nil:
-		return 0, func() {}, true // the caller gets the current state and asks again
+		return 0, func() {}, true // no free slot: respond at once, and the caller polls again
 	}
-	return wait, func() { polls.Give(in.Counted(), 1) }, true
+	return wait, func() { polls.Give(in.QuotaKey(), 1) }, true
 }
 
-// waitOf reads ?wait=: a duration, or whole seconds. Absent is 0; more than maxWait is maxWait.
-func waitOf(query string) (time.Duration, bool) {
+// parseWait parses ?wait=, which is a duration or a number of seconds. It returns zero if the parameter is
+// absent, and at most maxWait.
+func parseWait(query string) (time.Duration, bool) {
 	values, err := url.ParseQuery(query)
 	if err != nil {
 		return 0, false
@@ -382,7 +387,7 @@ func waitOf(query string) (time.Duration, bool) {
 	return min(wait, maxWait), err == nil && wait >= 0
 }
 
-func badID(w http.ResponseWriter) { badRequest(w, callid.ErrInvalid.Error()+".") }
+func refuseInvalidCallID(w http.ResponseWriter) { badRequest(w, callid.ErrInvalid.Error()+".") }
 
 func badRequest(w http.ResponseWriter, detail string) {
 	Refuse(w, validate.Refusal{Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: detail})

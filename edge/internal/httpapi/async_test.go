@@ -24,69 +24,69 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// largest body that these tests' edge takes, in bytes.
-const largest = 3 << 20
+// maxAsyncBody is the body limit of these tests, in bytes.
+const maxAsyncBody = 3 << 20
 
 const callID = "01990000-0000-7000-8000-00000000abcd"
 
-// refusal is an accept that has no yes to give.
-type refusal struct {
+// fakeAcceptError implements httpapi.AcceptError.
+type fakeAcceptError struct {
 	code    wire.Code
 	unknown bool
 }
 
-func (r refusal) Error() string   { return "made up" }
-func (r refusal) ID() string      { return callID }
-func (r refusal) Code() wire.Code { return r.code }
-func (r refusal) Unknown() bool   { return r.unknown }
+func (r fakeAcceptError) Error() string   { return "made up" }
+func (r fakeAcceptError) ID() string      { return callID }
+func (r fakeAcceptError) Code() wire.Code { return r.code }
+func (r fakeAcceptError) Unknown() bool   { return r.unknown }
 
-// asyncBundle is the surface with a queue the test plays.
-type asyncBundle struct {
-	*bundle
-	accepted []*wire.StoredRequest
-	options  message.CallOptions // of the last accept
-	names    []string
-	refuse   error
-	hold     func() // called under an accept
-	ops      []*wire.Op
-	result   *wire.OpResult
-	doErr    error
-	asked    *wire.GetCallRequest
-	call     *wire.Call
-	callErr  error
-	answer   *wire.StoredAnswer
-	streamed int64 // bytes of the last large body
+// asyncFixture is an API with a fake queue.
+type asyncFixture struct {
+	*fixture
+	accepted       []*wire.StoredRequest
+	options        message.CallOptions // of the last accept
+	names          []string
+	acceptErr      error
+	onAccept       func() // if set, runs inside Accept and AcceptLarge
+	ops            []*wire.Op
+	result         *wire.OpResult
+	doErr          error
+	lastGetCall    *wire.GetCallRequest
+	call           *wire.Call
+	callErr        error
+	storedResponse *wire.StoredAnswer
+	streamed       int64 // bytes of the last large body
 }
 
-func setupAsync(t *testing.T) *asyncBundle {
+func setupAsync(t *testing.T) *asyncFixture {
 	t.Helper()
-	b := &asyncBundle{bundle: setup(t), result: &wire.OpResult{Code: wire.Code_CODE_OK}}
+	b := &asyncFixture{fixture: setup(t), result: &wire.OpResult{Code: wire.Code_CODE_OK}}
 	b.api.MaxBody = 10 << 20
 	b.api.HandleAsync(httpapi.Async{
-		KeylessDelay: time.Hour,
+		MaxKeylessDelay: time.Hour,
 		Accept: func(_ context.Context, function string, request *wire.StoredRequest, o message.CallOptions) (string, error) {
 			b.options = o
-			if b.hold != nil {
-				b.hold()
+			if b.onAccept != nil {
+				b.onAccept()
 				return callID, nil
 			}
-			if b.refuse != nil {
-				return "", b.refuse
+			if b.acceptErr != nil {
+				return "", b.acceptErr
 			}
 			b.names, b.accepted = append(b.names, function), append(b.accepted, request)
 			return callID, nil
 		},
 		AcceptLarge: func(_ context.Context, _ string, request *wire.StoredRequest, body *message.Rest, _ message.CallOptions) (string, error) {
-			if b.hold != nil {
-				b.hold()
+			if b.onAccept != nil {
+				b.onAccept()
 				return callID, nil
 			}
 			n, err := io.Copy(io.Discard, body)
 			if err != nil {
 				return "", fmt.Errorf("reading it: %w", err)
 			}
-			if b.refuse != nil {
-				return "", b.refuse
+			if b.acceptErr != nil {
+				return "", b.acceptErr
 			}
 			b.accepted, b.streamed = append(b.accepted, request), n
 			return callID, nil
@@ -96,27 +96,27 @@ func setupAsync(t *testing.T) *asyncBundle {
 			return b.result, b.doErr
 		},
 		GetCall: func(_ context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
-			b.asked = r
+			b.lastGetCall = r
 			return &wire.GetCallResponse{Call: b.call}, b.callErr
 		},
 		GetResult: func(context.Context, *wire.GetResultRequest) (*wire.GetResultResponse, error) {
 			r := &wire.GetResultResponse{Call: b.call}
-			if b.answer != nil {
-				r.Answer, _ = proto.Marshal(b.answer)
+			if b.storedResponse != nil {
+				r.Answer, _ = proto.Marshal(b.storedResponse)
 			}
 			return r, b.callErr
 		},
-		Budget: message.NewBudget(4, 8<<20, quota.Rule{Percent: 100}), Polls: quota.NewPool("polls", 100, quota.Rule{Percent: 100}), Uploads: message.NewBudget(2, 0, quota.Rule{Percent: 100}), MaxBody: largest, Log: slog.New(slog.DiscardHandler),
+		Budget: message.NewBudget(4, 8<<20, quota.Rule{Percent: 100}), Polls: quota.NewPool("polls", 100, quota.Rule{Percent: 100}), Uploads: message.NewBudget(2, 0, quota.Rule{Percent: 100}), MaxBody: maxAsyncBody, Log: slog.New(slog.DiscardHandler),
 	})
 	return b
 }
 
-// elementID reads the header in the case it is sent in, which old clients compare.
+// elementID reads the call ID header with its exact capitalization, which older clients rely on.
 func elementID(w *httptest.ResponseRecorder) string {
 	return strings.Join(map[string][]string(w.Header())[message.HeaderElementID], ",")
 }
 
-// wantProblem checks an error answer of ours.
+// wantProblem checks that w is a SlimFaas problem response with the given status, and returns its fields.
 func wantProblem(t *testing.T, what string, w *httptest.ResponseRecorder, status int) map[string]any {
 	t.Helper()
 	var p map[string]any
@@ -127,12 +127,12 @@ func wantProblem(t *testing.T, what string, w *httptest.ResponseRecorder, status
 	return p
 }
 
-func TestAsyncCallIsTakenWhole(t *testing.T) {
+func TestAsyncCallIsStoredUnchanged(t *testing.T) {
 	t.Parallel()
 	b := setupAsync(t)
 	for _, method := range []string{"GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"} {
 		r := httptest.NewRequest(method, "/ASYNC-function/fibonacci/a%2Fb/?x=%20", strings.NewReader("the body"))
-		r.RemoteAddr = outsider
+		r.RemoteAddr = externalPeer
 		r.Header.Set("Accept", "text/x")
 		r.Header.Set("Slimfaas-Element-Id", "forged")
 		w := httptest.NewRecorder()
@@ -154,23 +154,23 @@ func TestAsyncCallIsTakenWhole(t *testing.T) {
 	}
 }
 
-func TestAsyncFollowsTheRulesOfSync(t *testing.T) {
+func TestAsyncCallsUseSyncAccessRules(t *testing.T) {
 	t.Parallel()
 	b := setupAsync(t)
 	for target, want := range map[string]int{
 		"/async-function/fibonacci/x": 202, "/async-function/fibonacci": 202, "/async-function/fibonacci/private": 404, "/async-function/fibonacci//PRIVATE/x": 404,
 		"/async-function/fibonacci/%61dmin": 404, "/async-function/secret/x": 404, "/async-function/wrong": 404,
 	} {
-		if got := do(b.api.Public(), outsider, "POST", target); got.Code != want {
+		if got := doRequest(b.api.Public(), externalPeer, "POST", target); got.Code != want {
 			t.Errorf("%s from outside: %d, want %d", target, got.Code, want)
 		}
 	}
-	if got := do(b.api.Public(), insider, "POST", "/async-function/secret/x"); got.Code != 202 {
+	if got := doRequest(b.api.Public(), internalPeer, "POST", "/async-function/secret/x"); got.Code != 202 {
 		t.Errorf("from inside: %d", got.Code)
 	}
 }
 
-func TestOutcomesAreTold(t *testing.T) {
+func TestAcceptErrorsReportOutcome(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		err     error
@@ -178,16 +178,16 @@ func TestOutcomesAreTold(t *testing.T) {
 		outcome string
 		retry   bool
 	}{
-		"none":         {refusal{wire.Code_CODE_UNAVAILABLE, false}, 503, "none", true},
-		"unknown":      {refusal{wire.Code_CODE_UNKNOWN, true}, 503, "unknown", true},
-		"a bug there":  {refusal{wire.Code_CODE_INTERNAL, true}, 503, "unknown", true},
-		"full":         {refusal{wire.Code_CODE_FULL, false}, 429, "none", true},
-		"too large":    {refusal{wire.Code_CODE_TOO_LARGE, false}, 413, "none", false},
-		"not accepted": {refusal{wire.Code_CODE_INVALID, false}, 500, "none", false},
+		"none":         {fakeAcceptError{wire.Code_CODE_UNAVAILABLE, false}, 503, "none", true},
+		"unknown":      {fakeAcceptError{wire.Code_CODE_UNKNOWN, true}, 503, "unknown", true},
+		"a bug there":  {fakeAcceptError{wire.Code_CODE_INTERNAL, true}, 503, "unknown", true},
+		"full":         {fakeAcceptError{wire.Code_CODE_FULL, false}, 429, "none", true},
+		"too large":    {fakeAcceptError{wire.Code_CODE_TOO_LARGE, false}, 413, "none", false},
+		"not accepted": {fakeAcceptError{wire.Code_CODE_INVALID, false}, 500, "none", false},
 	} {
 		b := setupAsync(t)
-		b.refuse = c.err
-		w := do(b.api.Public(), outsider, "POST", "/async-function/fibonacci")
+		b.acceptErr = c.err
+		w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
 		p := wantProblem(t, name, w, c.status)
 		if p["outcome"] != c.outcome || w.Header().Get("Outcome") != c.outcome || (w.Header().Get("Retry-After") != "") != c.retry {
 			t.Errorf("%s: outcome %v, headers %v", name, p["outcome"], w.Header())
@@ -197,51 +197,51 @@ func TestOutcomesAreTold(t *testing.T) {
 		}
 	}
 	b := setupAsync(t)
-	b.refuse = io.ErrUnexpectedEOF
-	wantProblem(t, "no id was minted", do(b.api.Public(), outsider, "POST", "/async-function/fibonacci"), 500)
+	b.acceptErr = io.ErrUnexpectedEOF
+	wantProblem(t, "no id was minted", doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci"), 500)
 }
 
-func TestAsyncOptionsAreHeard(t *testing.T) {
+func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 	t.Parallel()
 	b := setupAsync(t)
-	w := do(b.api.Public(), outsider, "POST", "/async-function/fibonacci",
+	w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci",
 		"Idempotency-Key: order 17", "SlimFaas-Delay: 90s", "slimfaas-max-age: 3600", "SlimFaas-Keep-Result: 1h30m")
 	want := message.CallOptions{Delay: 90 * time.Second, MaxAge: time.Hour, KeepResult: 90 * time.Minute, Key: "order 17"}
-	b.options.From, b.options.Caller = 0, message.Caller{} // who asks is told in TestTheQueueIsToldWhoACallIsFrom
+	b.options.From, b.options.Caller = 0, message.Caller{} // see TestCallerKindAndIDAreSentToQueue
 	if w.Code != 202 || b.options != want {
 		t.Errorf("%d, options %+v", w.Code, b.options)
 	}
-	for _, h := range b.accepted[0].GetHeaders() { // the key is the function's to see, the rest is ours
+	for _, h := range b.accepted[0].GetHeaders() { // only Idempotency-Key is forwarded to the function
 		if strings.HasPrefix(strings.ToLower(h.GetName()), "slimfaas-") {
 			t.Errorf("the function would get %s", h.GetName())
 		}
 	}
-	do(b.api.Public(), outsider, "POST", "/async-function/fibonacci")
+	doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
 	b.options.From, b.options.Caller = 0, message.Caller{}
 	if b.options != (message.CallOptions{}) {
 		t.Errorf("nothing asked for: %+v", b.options)
 	}
-	taken := len(b.accepted)
+	acceptedBefore := len(b.accepted)
 	for _, bad := range []string{
 		"Idempotency-Key: ", "Idempotency-Key: " + strings.Repeat("k", 201), "Idempotency-Key: a\r\nIdempotency-Key: b",
 		"SlimFaas-Delay: soon", "SlimFaas-Delay: -1s", "SlimFaas-Delay: 721h", "SlimFaas-Max-Age: 0", "SlimFaas-Max-Age: 8761h",
 		"SlimFaas-Keep-Result: 0s", "SlimFaas-Keep-Result: 169h", "SlimFaas-Delay: 1s\r\nSlimFaas-Delay: 2s",
 	} {
 		name, _, _ := strings.Cut(bad, ":")
-		p := wantProblem(t, bad, do(b.api.Public(), outsider, "POST", "/async-function/fibonacci", bad), 400)
+		p := wantProblem(t, bad, doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci", bad), 400)
 		if detail, _ := p["detail"].(string); !strings.Contains(detail, name) {
 			t.Errorf("%s is not named: %v", name, p["detail"])
 		}
 	}
-	if len(b.accepted) != taken {
+	if len(b.accepted) != acceptedBefore {
 		t.Error("something was enqueued")
 	}
-	b.refuse = refusal{code: wire.Code_CODE_CONFLICT}
-	if p := wantProblem(t, "key reused", do(b.api.Public(), outsider, "POST", "/async-function/fibonacci", "Idempotency-Key: k"), 422); p["outcome"] != "none" {
+	b.acceptErr = fakeAcceptError{code: wire.Code_CODE_CONFLICT}
+	if p := wantProblem(t, "key reused", doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci", "Idempotency-Key: k"), 422); p["outcome"] != "none" {
 		t.Errorf("%v", p)
 	}
-	b.refuse = refusal{code: wire.Code_CODE_FULL}
-	w = do(b.api.Public(), outsider, "POST", "/async-function/fibonacci", "Idempotency-Key: k")
+	b.acceptErr = fakeAcceptError{code: wire.Code_CODE_FULL}
+	w = doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci", "Idempotency-Key: k")
 	if p := wantProblem(t, "full of keys", w, 429); !strings.Contains(p["detail"].(string), "Idempotency-Key") || w.Header().Get("Retry-After") == "" {
 		t.Errorf("%v %v", p, w.Header())
 	}
@@ -251,62 +251,62 @@ func TestCancel(t *testing.T) {
 	t.Parallel()
 	b := setupAsync(t)
 	cancel := func(peer string) *httptest.ResponseRecorder {
-		return do(b.api.Public(), peer, "DELETE", "/async-calls/"+callID)
+		return doRequest(b.api.Public(), peer, "DELETE", "/async-calls/"+callID)
 	}
-	wantProblem(t, "unknown", cancel(outsider), 404)
-	wantProblem(t, "no id", do(b.api.Public(), outsider, "DELETE", "/async-calls/17"), 404)
+	wantProblem(t, "unknown", cancel(externalPeer), 404)
+	wantProblem(t, "no id", doRequest(b.api.Public(), externalPeer, "DELETE", "/async-calls/17"), 404)
 	b.call = &wire.Call{Function: "secret"}
-	wantProblem(t, "of a private function, from outside", cancel(outsider), 404)
+	wantProblem(t, "of a private function, from outside", cancel(externalPeer), 404)
 	if len(b.ops) != 0 {
 		t.Fatal("the queue was asked to cancel what the caller may not see")
 	}
 	b.call.Function = "fibonacci"
-	if w := cancel(outsider); w.Code != 204 || len(b.ops) != 1 || b.ops[0].GetCancel() == nil {
+	if w := cancel(externalPeer); w.Code != 204 || len(b.ops) != 1 || b.ops[0].GetCancel() == nil {
 		t.Errorf("%d, %v", w.Code, b.ops)
 	}
 	for code, status := range map[wire.Code]int{wire.Code_CODE_CONFLICT: 409, wire.Code_CODE_NOT_FOUND: 404, wire.Code_CODE_INVALID: 500} {
 		b.result = &wire.OpResult{Code: code}
-		wantProblem(t, code.String(), cancel(outsider), status)
+		wantProblem(t, code.String(), cancel(externalPeer), status)
 	}
 	b.doErr = errors.New("gone")
-	wantProblem(t, "not confirmed", cancel(outsider), 503)
+	wantProblem(t, "not confirmed", cancel(externalPeer), 503)
 	b.callErr = errors.New("gone")
-	wantProblem(t, "queue away", cancel(outsider), 503)
+	wantProblem(t, "queue unavailable", cancel(externalPeer), 503)
 }
 
 func TestResult(t *testing.T) {
 	t.Parallel()
 	b := setupAsync(t)
 	result := func(peer string) *httptest.ResponseRecorder {
-		return do(b.api.Public(), peer, "GET", "/async-calls/"+callID+"/result")
+		return doRequest(b.api.Public(), peer, "GET", "/async-calls/"+callID+"/result")
 	}
-	wantProblem(t, "unknown", result(outsider), 404)
+	wantProblem(t, "unknown", result(externalPeer), 404)
 	b.call = &wire.Call{Function: "fibonacci", State: wire.CallState_CALL_STATE_RUNNING}
-	wantProblem(t, "while it runs", result(outsider), 409)
+	wantProblem(t, "while it runs", result(externalPeer), 409)
 	b.call.State, b.call.FinishedUnixMs = wire.CallState_CALL_STATE_SUCCEEDED, 1
-	wantProblem(t, "not kept", result(outsider), 404)
-	b.answer = &wire.StoredAnswer{Status: 203, Headers: []*wire.Header{{Name: "X-A", Values: []string{"1", "2"}}}, Body: []byte("hello")}
-	w := result(outsider)
+	wantProblem(t, "not kept", result(externalPeer), 404)
+	b.storedResponse = &wire.StoredAnswer{Status: 203, Headers: []*wire.Header{{Name: "X-A", Values: []string{"1", "2"}}}, Body: []byte("hello")}
+	w := result(externalPeer)
 	if w.Code != 203 || w.Body.String() != "hello" || strings.Join(w.Header()["X-A"], ",") != "1,2" || len(w.Header()["Content-Type"]) != 0 {
 		t.Errorf("%d %v %q", w.Code, w.Header(), w.Body)
 	}
-	b.answer.Headers = []*wire.Header{{Name: "Content-Security-Policy", Values: []string{"script-src *"}}}
-	w = do(b.api.Internal(), loopback, "GET", "/async-calls/"+callID+"/result")
+	b.storedResponse.Headers = []*wire.Header{{Name: "Content-Security-Policy", Values: []string{"script-src *"}}}
+	w = doRequest(b.api.Internal(), loopbackPeer, "GET", "/async-calls/"+callID+"/result")
 	if policies := w.Header()["Content-Security-Policy"]; len(policies) != 2 || !strings.HasPrefix(policies[1], "sandbox") || strings.Contains(policies[1], "same-origin") {
 		t.Errorf("a page in a result runs in the origin of the internal listener: %q", policies)
 	}
-	b.answer.Status = 204
-	if w := result(outsider); w.Code != 204 || w.Body.Len() != 0 {
+	b.storedResponse.Status = 204
+	if w := result(externalPeer); w.Code != 204 || w.Body.Len() != 0 {
 		t.Errorf("%d %q", w.Code, w.Body)
 	}
-	b.answer = &wire.StoredAnswer{Status: 200, Omitted: "it was larger"}
-	if p := wantProblem(t, "omitted", result(outsider), 404); !strings.Contains(p["detail"].(string), "it was larger") {
+	b.storedResponse = &wire.StoredAnswer{Status: 200, Omitted: "it was larger"}
+	if p := wantProblem(t, "omitted", result(externalPeer), 404); !strings.Contains(p["detail"].(string), "it was larger") {
 		t.Errorf("%v", p)
 	}
 	b.call.Function = "secret"
-	wantProblem(t, "of a private function, from outside", result(outsider), 404)
+	wantProblem(t, "of a private function, from outside", result(externalPeer), 404)
 	b.callErr = errors.New("gone")
-	wantProblem(t, "queue away", result(outsider), 503)
+	wantProblem(t, "queue unavailable", result(externalPeer), 503)
 }
 
 func TestAsyncBodiesAreBounded(t *testing.T) {
@@ -314,7 +314,7 @@ func TestAsyncBodiesAreBounded(t *testing.T) {
 	b := setupAsync(t)
 	send := func(size int, chunked bool) *httptest.ResponseRecorder {
 		r := httptest.NewRequest("POST", "/async-function/fibonacci", io.LimitReader(zeros{}, int64(size)))
-		r.RemoteAddr = outsider
+		r.RemoteAddr = externalPeer
 		r.ContentLength = int64(size)
 		if chunked {
 			r.ContentLength = -1
@@ -327,13 +327,13 @@ func TestAsyncBodiesAreBounded(t *testing.T) {
 		if w := send(1<<20, chunked); w.Code != 202 || b.streamed != 0 || len(b.accepted[len(b.accepted)-1].GetBody()) != 1<<20 {
 			t.Errorf("1 MiB, chunked %v: %d %s, %d streamed", chunked, w.Code, w.Body, b.streamed)
 		}
-		for _, size := range []int{1<<20 + 1, largest} {
+		for _, size := range []int{1<<20 + 1, maxAsyncBody} {
 			if w := send(size, chunked); w.Code != 202 || elementID(w) != callID || b.streamed != int64(size) || len(b.accepted[len(b.accepted)-1].GetBody()) != 0 {
 				t.Errorf("%d bytes, chunked %v: %d %s, %d streamed", size, chunked, w.Code, w.Body, b.streamed)
 			}
 			b.streamed = 0
 		}
-		w := send(largest+1, chunked)
+		w := send(maxAsyncBody+1, chunked)
 		if p := wantProblem(t, "one byte more", w, 413); !strings.Contains(fmt.Sprint(p["detail"]), "(EDGE_MAX_ASYNC_BODY)") {
 			t.Errorf("the setting is not named: %v", p)
 		}
@@ -343,47 +343,47 @@ func TestAsyncBodiesAreBounded(t *testing.T) {
 	}
 }
 
-// What a large body comes to is said as for a small one, and its rest is not read.
-func TestALargeBodyIsRefusedInWords(t *testing.T) {
+// Errors for a streamed body are reported like those for a small one, and the rest of the body is not read.
+func TestLargeBodyErrorsAreReported(t *testing.T) {
 	t.Parallel()
 	b := setupAsync(t)
 	send := func(from io.Reader) *httptest.ResponseRecorder {
 		r := httptest.NewRequest("POST", "/async-function/fibonacci", from)
-		r.RemoteAddr, r.ContentLength = outsider, 2<<20
+		r.RemoteAddr, r.ContentLength = externalPeer, 2<<20
 		w := httptest.NewRecorder()
 		b.api.Public().ServeHTTP(w, r)
 		return w
 	}
-	two := func() io.Reader { return io.LimitReader(zeros{}, 2<<20) }
+	twoMiB := func() io.Reader { return io.LimitReader(zeros{}, 2<<20) }
 	for _, c := range []struct {
-		refusal
+		fakeAcceptError
 		status  int
 		outcome string
 	}{
-		{refusal{wire.Code_CODE_FULL, false}, 429, "none"}, {refusal{wire.Code_CODE_UNAVAILABLE, false}, 503, "none"}, {refusal{wire.Code_CODE_UNKNOWN, true}, 503, "unknown"},
+		{fakeAcceptError{wire.Code_CODE_FULL, false}, 429, "none"}, {fakeAcceptError{wire.Code_CODE_UNAVAILABLE, false}, 503, "none"}, {fakeAcceptError{wire.Code_CODE_UNKNOWN, true}, 503, "unknown"},
 	} {
-		b.refuse = c.refusal
-		w := send(two())
+		b.acceptErr = c.fakeAcceptError
+		w := send(twoMiB())
 		if p := wantProblem(t, "refused", w, c.status); p["outcome"] != c.outcome || w.Header().Get("Retry-After") == "" || w.Header().Get("Connection") != "close" {
-			t.Errorf("%v: %v %v", c.refusal, p, w.Header())
+			t.Errorf("%v: %v %v", c.fakeAcceptError, p, w.Header())
 		}
 	}
-	b.refuse = nil
+	b.acceptErr = nil
 	wantProblem(t, "broken off", send(io.MultiReader(strings.NewReader("begin"), iotest.ErrReader(io.ErrUnexpectedEOF))), 400)
 
-	release, under := make(chan struct{}), make(chan struct{}, 2)
-	b.hold = func() {
-		under <- struct{}{}
+	release, entered := make(chan struct{}), make(chan struct{}, 2)
+	b.onAccept = func() {
+		entered <- struct{}{}
 		<-release
 	}
 	var uploads sync.WaitGroup
 	for range 2 {
 		uploads.Go(func() {
-			if w := send(two()); w.Code != 202 {
+			if w := send(twoMiB()); w.Code != 202 {
 				t.Errorf("%d %s", w.Code, w.Body)
 			}
 		})
-		<-under
+		<-entered
 	}
 	w := send(iotest.ErrReader(errors.New("nobody is to read this")))
 	if p := wantProblem(t, "a third upload of two", w, 503); p["outcome"] != "none" || w.Header().Get("Retry-After") == "" || w.Header().Get("Connection") != "close" {
@@ -397,31 +397,31 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-func TestAFullEdgeTakesNoMore(t *testing.T) {
+func TestAsyncBudgetLimitsConcurrentSubmissions(t *testing.T) {
 	t.Parallel()
 	b := setupAsync(t)
-	release, under := make(chan struct{}), make(chan struct{}, 4)
-	b.hold = func() {
-		under <- struct{}{}
+	release, entered := make(chan struct{}), make(chan struct{}, 4)
+	b.onAccept = func() {
+		entered <- struct{}{}
 		<-release
 	}
 	var calls sync.WaitGroup
 	for range 4 {
 		calls.Go(func() {
-			if w := do(b.api.Public(), outsider, "POST", "/async-function/fibonacci"); w.Code != 202 {
+			if w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci"); w.Code != 202 {
 				t.Errorf("%d %s", w.Code, w.Body)
 			}
 		})
-		<-under
+		<-entered
 	}
-	w := do(b.api.Public(), outsider, "POST", "/async-function/fibonacci")
+	w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
 	if p := wantProblem(t, "a fifth of four", w, 429); p["outcome"] != "none" || w.Header().Get("Retry-After") == "" {
 		t.Errorf("%v %v", p, w.Header())
 	}
 	close(release)
 	calls.Wait()
-	b.hold = nil
-	if w := do(b.api.Public(), outsider, "POST", "/async-function/fibonacci"); w.Code != 202 {
+	b.onAccept = nil
+	if w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci"); w.Code != 202 {
 		t.Errorf("afterwards: %d", w.Code)
 	}
 }
@@ -431,7 +431,7 @@ func TestCallback(t *testing.T) {
 	const path = "/async-function-callback/fibonacci/" + callID
 	b := setupAsync(t)
 	for status, want := range map[string]bool{"success": true, "Success": true, "SUCCESS": true, "error": false, "anything": false} {
-		w := do(b.api.Public(), outsider, "POST", path+"/"+status)
+		w := doRequest(b.api.Public(), externalPeer, "POST", path+"/"+status)
 		c := b.ops[len(b.ops)-1].GetCallback()
 		if w.Code != 200 || w.Body.Len() != 0 || c.GetSuccess() != want || c.GetFunction() != "fibonacci" || callid.ID(c.GetId()).String() != callID {
 			t.Errorf("%s: %d %s, %v", status, w.Code, w.Body, c)
@@ -439,21 +439,21 @@ func TestCallback(t *testing.T) {
 	}
 	for _, code := range []wire.Code{wire.Code_CODE_NOT_FOUND, wire.Code_CODE_STALE, wire.Code_CODE_CONFLICT} {
 		b.result = &wire.OpResult{Code: code}
-		if w := do(b.api.Public(), outsider, "POST", path+"/success"); w.Code != 200 {
+		if w := doRequest(b.api.Public(), externalPeer, "POST", path+"/success"); w.Code != 200 {
 			t.Errorf("%v: %d", code, w.Code)
 		}
 	}
 	b.result = &wire.OpResult{Code: wire.Code_CODE_UNAVAILABLE}
-	wantProblem(t, "queue refuses", do(b.api.Public(), outsider, "POST", path+"/success"), 503)
+	wantProblem(t, "queue refuses", doRequest(b.api.Public(), externalPeer, "POST", path+"/success"), 503)
 	b.doErr = errors.New("gone")
-	wantProblem(t, "queue away", do(b.api.Public(), outsider, "POST", path+"/success"), 503)
-	asked := len(b.ops)
-	wantProblem(t, "no id", do(b.api.Public(), outsider, "POST", "/async-function-callback/fibonacci/1/success"), 400)
-	wantProblem(t, "wrong method", do(b.api.Public(), outsider, "GET", path+"/success"), 405)
-	wantProblem(t, "private", do(b.api.Public(), outsider, "POST", "/async-function-callback/secret/"+callID+"/success"), 404)
-	wantProblem(t, "unknown function", do(b.api.Public(), outsider, "POST", "/async-function-callback/wrong/"+callID+"/success"), 404)
-	if len(b.ops) != asked {
-		t.Error("the queue was asked for what is refused here")
+	wantProblem(t, "queue unavailable", doRequest(b.api.Public(), externalPeer, "POST", path+"/success"), 503)
+	opsBefore := len(b.ops)
+	wantProblem(t, "no id", doRequest(b.api.Public(), externalPeer, "POST", "/async-function-callback/fibonacci/1/success"), 400)
+	wantProblem(t, "wrong method", doRequest(b.api.Public(), externalPeer, "GET", path+"/success"), 405)
+	wantProblem(t, "private", doRequest(b.api.Public(), externalPeer, "POST", "/async-function-callback/secret/"+callID+"/success"), 404)
+	wantProblem(t, "unknown function", doRequest(b.api.Public(), externalPeer, "POST", "/async-function-callback/wrong/"+callID+"/success"), 404)
+	if len(b.ops) != opsBefore {
+		t.Error("a refused callback was sent to the queue")
 	}
 }
 
@@ -461,14 +461,14 @@ func TestAsyncCallStatus(t *testing.T) {
 	t.Parallel()
 	b := setupAsync(t)
 	get := func(peer, query string) *httptest.ResponseRecorder {
-		return do(b.api.Public(), peer, "GET", "/async-calls/"+callID+query)
+		return doRequest(b.api.Public(), peer, "GET", "/async-calls/"+callID+query)
 	}
-	wantProblem(t, "unknown", get(outsider, ""), 404)
-	wantProblem(t, "no id", do(b.api.Public(), outsider, "GET", "/async-calls/17"), 404)
+	wantProblem(t, "unknown", get(externalPeer, ""), 404)
+	wantProblem(t, "no id", doRequest(b.api.Public(), externalPeer, "GET", "/async-calls/17"), 404)
 
 	at := time.Date(2026, 2, 3, 4, 5, 6, 7_000_000, time.UTC).UnixMilli()
 	b.call = &wire.Call{Function: "fibonacci", State: wire.CallState_CALL_STATE_AWAITING, Tries: 1, MaxTries: 4, EnqueuedUnixMs: at, StartedUnixMs: at + 1000}
-	w := get(outsider, "")
+	w := get(externalPeer, "")
 	want := `{"Id":"` + callID + `","Function":"fibonacci","State":"Running","Tries":1,"MaxTries":4,"EnqueuedAt":"2026-02-03T04:05:06.007Z","StartedAt":"2026-02-03T04:05:07.007Z","NextTryAt":null,"FinishedAt":null,"LastStatus":null,"LastError":null}`
 	if w.Code != 200 || w.Body.String() != want {
 		t.Errorf("%d\n%s\nwant\n%s", w.Code, w.Body, want)
@@ -479,26 +479,26 @@ func TestAsyncCallStatus(t *testing.T) {
 	} {
 		b.call.State, b.call.LastStatus, b.call.LastError, b.call.NextTryUnixMs, b.call.FinishedUnixMs = state, 503, "status 503", at, at
 		var got map[string]any
-		if err := json.Unmarshal(get(outsider, "").Body.Bytes(), &got); err != nil || got["State"] != name || got["LastStatus"] != 503.0 ||
+		if err := json.Unmarshal(get(externalPeer, "").Body.Bytes(), &got); err != nil || got["State"] != name || got["LastStatus"] != 503.0 ||
 			got["LastError"] != "status 503" || got["NextTryAt"] == nil || got["FinishedAt"] == nil {
 			t.Errorf("%v: %v", state, got)
 		}
 	}
 	for query, want := range map[string]uint64{"": 0, "?wait=30s": 30_000, "?wait=500ms": 500, "?wait=7": 7000, "?wait=5m": 60_000, "?wait=0": 0} {
-		if got := get(outsider, query); got.Code != 200 || b.asked.GetWaitMs() != want {
-			t.Errorf("%q: %d, waits %d ms, want %d", query, got.Code, b.asked.GetWaitMs(), want)
+		if got := get(externalPeer, query); got.Code != 200 || b.lastGetCall.GetWaitMs() != want {
+			t.Errorf("%q: %d, waits %d ms, want %d", query, got.Code, b.lastGetCall.GetWaitMs(), want)
 		}
 	}
 	for _, query := range []string{"?wait=soon", "?wait=-1s", "?wait=%zz"} {
-		wantProblem(t, query, get(outsider, query), 400)
+		wantProblem(t, query, get(externalPeer, query), 400)
 	}
 	b.call.Function = "secret"
-	wantProblem(t, "of a private function, from outside", get(outsider, ""), 404)
-	if got := get(insider, ""); got.Code != 200 {
+	wantProblem(t, "of a private function, from outside", get(externalPeer, ""), 404)
+	if got := get(internalPeer, ""); got.Code != 200 {
 		t.Errorf("of a private function, from inside: %d", got.Code)
 	}
 	b.call.Function = "forgotten"
-	wantProblem(t, "of a function that is gone, from outside", get(outsider, ""), 404)
+	wantProblem(t, "of a function that is gone, from outside", get(externalPeer, ""), 404)
 	b.callErr = errors.New("gone")
-	wantProblem(t, "queue away", get(outsider, ""), 503)
+	wantProblem(t, "queue unavailable", get(externalPeer, ""), 503)
 }

@@ -9,30 +9,30 @@ import (
 	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
-// cors adds the headers by which a browser lets pages of other origins read the answer. A preflight
-// for a function goes to the function like any call: then in.Preflight is set, and the answer must
-// be written to out. cors answers all other preflights itself and sets done.
-func (a *API) cors(w http.ResponseWriter, r *http.Request, in *Request) (out http.ResponseWriter, done bool) {
+// handleCORS adds the CORS response headers. A preflight request for a function is forwarded like any call:
+// in.Preflight is then set, and the response must be written to out. handleCORS responds to all other
+// preflight requests itself and returns done.
+func (a *API) handleCORS(w http.ResponseWriter, r *http.Request, in *Request) (out http.ResponseWriter, done bool) {
 	if r.Header["Origin"] == nil {
 		return w, false
 	}
 	a.awaitTable(r) // the table has the functions' host names
-	rt, policy := a.routeOf(r, in), a.Cors
+	rt, policy := a.peekRoute(r, in), a.Cors
 	switch {
-	case a.public && dataTables[rt.Family] != 0:
+	case a.dataIsPublic && dataTables[rt.Family] != 0:
 		policy = a.publicDataCors()
 	case a.StrictOrigins:
 		policy = a.strictCors(r, in, rt)
 	}
-	headers, preflight := policy.Answer(r.Method, r.Header)
-	if rt.Family.NoPages() {
+	headers, preflight := policy.ResponseHeaders(r.Method, r.Header)
+	if rt.Family.ForbidsCrossOrigin() {
 		headers = nil // pages of other origins may not use these routes
 	}
 	if preflight && rt.Family == route.Function && r.ContentLength == 0 {
 		in.Preflight = true
-		return &preflightWriter{ResponseWriter: w, ours: headers}, false
+		return &preflightWriter{ResponseWriter: w, edgeHeaders: headers}, false
 	}
-	if preflight && a.StrictOrigins && len(headers) == 0 && !rt.Family.NoPages() {
+	if preflight && a.StrictOrigins && len(headers) == 0 && !rt.Family.ForbidsCrossOrigin() {
 		Refuse(w, validate.OriginNotAllowed())
 		return w, true
 	}
@@ -45,10 +45,10 @@ func (a *API) cors(w http.ResponseWriter, r *http.Request, in *Request) (out htt
 	return w, preflight
 }
 
-// routeOf returns the route of a request that has not passed the gate yet.
-func (a *API) routeOf(r *http.Request, in *Request) route.Route {
-	if owner := a.owner(r, a.judge(r, in), in.Inside); owner != "" {
-		return route.Own(owner, r.RequestURI)
+// peekRoute returns the route of a request that has not been validated yet.
+func (a *API) peekRoute(r *http.Request, in *Request) route.Route {
+	if owner := a.hostOwner(r, a.identifyCaller(r, in), in.OnInternalListener); owner != "" {
+		return route.ParseForHost(owner, r.RequestURI)
 	}
 	return route.Parse(r.RequestURI)
 }
@@ -64,20 +64,19 @@ func dropCORS(header http.Header) {
 	maps.DeleteFunc(header, func(name string, _ []string) bool { return strings.HasPrefix(name, "Access-Control-") })
 }
 
-// preflightWriter passes on a function's answer to a preflight if the answer has
-// Access-Control-Allow-Origin: such a function handles CORS itself. Otherwise the edge's own answer
-// is sent, for two reasons. Many functions know nothing of preflights and answer 404 or 405. And
-// the edge's refusals (asleep, no key) belong to the request after the preflight, whose answer
-// scripts can read.
+// preflightWriter passes a function's preflight response through if it has Access-Control-Allow-Origin, which
+// shows that the function handles CORS itself. Otherwise it sends the edge's own preflight response, for two
+// reasons. Many functions do not support preflight requests and respond with 404 or 405. And the edge's
+// errors (function asleep, key missing) should go to the actual request, whose response scripts can read.
 type preflightWriter struct {
 	http.ResponseWriter
-	ours     []validate.Header // empty: the origin is allowed nothing, and the answer is unchanged
-	replaced bool
+	edgeHeaders []validate.Header // empty if the origin is not allowed; nothing is replaced then
+	replaced    bool
 }
 
 func (p *preflightWriter) WriteHeader(status int) {
 	header := p.Header()
-	if _, its := header["Access-Control-Allow-Origin"]; status < 200 || its || len(p.ours) == 0 {
+	if _, handlesCORS := header["Access-Control-Allow-Origin"]; status < 200 || handlesCORS || len(p.edgeHeaders) == 0 {
 		p.ResponseWriter.WriteHeader(status)
 		return
 	}
@@ -87,7 +86,7 @@ func (p *preflightWriter) WriteHeader(status int) {
 			delete(header, name)
 		}
 	}
-	for _, h := range p.ours {
+	for _, h := range p.edgeHeaders {
 		header.Add(h.Name, h.Value)
 	}
 	p.ResponseWriter.WriteHeader(http.StatusNoContent)

@@ -11,11 +11,11 @@ import (
 	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
-// counted is what the edge has counted: of a function, and of all requests.
-func counted(t *testing.T, b *bundle, requests *counters.Requests) (function, all map[string]uint64) {
+// readCounts returns the request counts of the function fibonacci, and those of all routes.
+func readCounts(t *testing.T, b *fixture, requests *counters.Requests) (function, all map[string]uint64) {
 	t.Helper()
 	function, all = map[string]uint64{}, map[string]uint64{}
-	f, _ := b.set.Get("fibonacci")
+	f, _ := b.functions.Get("fibonacci")
 	for kind, calls := range f.Calls.Called {
 		for _, figures := range calls.Figures() {
 			if figures.Count > 0 {
@@ -33,7 +33,7 @@ func counted(t *testing.T, b *bundle, requests *counters.Requests) (function, al
 	return function, all
 }
 
-func TestRequestsAreCountedAsTheirCallersSawThem(t *testing.T) {
+func TestRequestsAreCountedByResponseClass(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
 	requests := &counters.Requests{}
@@ -51,25 +51,25 @@ func TestRequestsAreCountedAsTheirCallersSawThem(t *testing.T) {
 			w.WriteHeader(http.StatusBadGateway)
 		}
 	})
-	ask := func(method, target string, header http.Header) {
-		defer func() { _ = recover() }() // net/http's part
+	send := func(method, target string, header http.Header) {
+		defer func() { _ = recover() }() // as net/http does
 		r := httptest.NewRequest(method, target, nil)
-		r.RemoteAddr = outsider
+		r.RemoteAddr = externalPeer
 		for name, values := range header {
 			r.Header[name] = values
 		}
 		b.api.Public().ServeHTTP(httptest.NewRecorder(), r)
 	}
-	ask("GET", "/function/fibonacci/compute/silent", nil)
-	ask("GET", "/function/fibonacci/compute/early", nil)
-	ask("GET", "/function/fibonacci/compute/broken", nil)
-	ask("POST", "/function/fibonacci/compute/bad", nil)
-	ask("GET", "/function/fibonacci/compute/upgraded", http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}})
-	ask("GET", "/function/secret/", nil)  // private: as unknown
-	ask("GET", "/function/nobody/", nil)  // unknown
-	ask("GET", "/health", nil)            // of monitors
-	ask("GET", "/nowhere/to/be/sen", nil) // no route
-	function, all := counted(t, b, requests)
+	send("GET", "/function/fibonacci/compute/silent", nil)
+	send("GET", "/function/fibonacci/compute/early", nil)
+	send("GET", "/function/fibonacci/compute/broken", nil)
+	send("POST", "/function/fibonacci/compute/bad", nil)
+	send("GET", "/function/fibonacci/compute/upgraded", http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}})
+	send("GET", "/function/secret/", nil)  // private, so treated as unknown
+	send("GET", "/function/nobody/", nil)  // unknown
+	send("GET", "/health", nil)            // not counted
+	send("GET", "/nowhere/to/be/sen", nil) // no route
+	function, all := readCounts(t, b, requests)
 	const endpoint = " /function/{functionName}/{**functionPath} "
 	for name, c := range map[string]struct{ got, want map[string]uint64 }{
 		"of the function": {function, map[string]uint64{"sync 1xx": 1, "sync 2xx": 1, "sync 4xx": 1, "sync 5xx": 1, "sync aborted": 1}},
@@ -86,7 +86,7 @@ func TestRequestsAreCountedAsTheirCallersSawThem(t *testing.T) {
 	}
 }
 
-// BenchmarkRequest is what the surface adds to a call of a function, without a connection and without the function.
+// BenchmarkRequest measures the API's overhead for a sync call, without a connection or a function.
 func BenchmarkRequest(b *testing.B) {
 	bundle := setup(b)
 	bundle.api.Requests = &counters.Requests{}
@@ -94,15 +94,15 @@ func BenchmarkRequest(b *testing.B) {
 	api := bundle.api.Public()
 	b.ReportAllocs()
 	r := httptest.NewRequest("GET", "/function/fibonacci/compute/x", nil)
-	w := silent{}
+	w := discardWriter{}
 	for b.Loop() {
 		api.ServeHTTP(w, r)
 	}
 }
 
-// silent is a writer that keeps nothing.
-type silent http.Header
+// discardWriter is an http.ResponseWriter that discards the response.
+type discardWriter http.Header
 
-func (s silent) Header() http.Header         { return http.Header(s) }
-func (s silent) Write(p []byte) (int, error) { return len(p), nil }
-func (s silent) WriteHeader(int)             {}
+func (s discardWriter) Header() http.Header         { return http.Header(s) }
+func (s discardWriter) Write(p []byte) (int, error) { return len(p), nil }
+func (s discardWriter) WriteHeader(int)             {}

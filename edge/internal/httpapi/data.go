@@ -26,34 +26,37 @@ import (
 )
 
 const (
-	// dataWithin bounds a request to the queue: the wait for a leader, and the leader's own limit for a write.
-	dataWithin = 8 * time.Second
-	// smallAnswer is the size in bytes up to which an answer fits into the buffers of its connection.
-	smallAnswer = 16 << 10
-	// callerTakes is how long a caller may take for a value, or for one piece of a file.
-	callerTakes = time.Minute
+	// dataTimeout is the timeout for a request to the queue. It covers the wait for a leader and the leader's
+	// own write timeout.
+	dataTimeout = 8 * time.Second
+	// maxUnbudgetedResponse is the size in bytes up to which a response fits into the socket buffers, and so
+	// is not charged to the memory budget.
+	maxUnbudgetedResponse = 16 << 10
+	// dataWriteTimeout is how long a caller may take to read a value, or one chunk of a file.
+	dataWriteTimeout = time.Minute
 )
 
-// Data is what the routes of values and files need.
+// Data holds the dependencies of the /data routes.
 type Data struct {
-	Public bool // everybody may use data
+	Public bool // external callers may use /data
 	Ask    func(context.Context, *wire.DataRequest) (*wire.DataResponse, error)
-	// Upload is async.Uploader.File.
+	// Upload streams a file to the queue and calls finish once all parts are stored. See async.Uploader.File.
 	Upload   func(ctx context.Context, body async.Body, hashed bool, finish func(*wire.DataUpload)) (uint64, error)
 	Download func(context.Context, *wire.StoredFile) io.ReadCloser
 	// DownloadRange reads a part of a file.
 	DownloadRange func(ctx context.Context, file *wire.StoredFile, offset, length uint64) io.ReadCloser
-	// Values and Files bound the requests, and the bodies in memory. Uploads and Downloads bound the larger files.
+	// Values and Files limit the concurrent requests and the memory for their bodies. Uploads and Downloads
+	// limit the concurrent transfers of streamed files, and Polls the requests that wait for a change.
 	Values, Files             *message.Budget
 	Uploads, Downloads, Polls *quota.Pool
-	Ending                    <-chan struct{} // is closed when the edge stops
+	Shutdown                  <-chan struct{} // closed when the edge shuts down
 	Log                       *slog.Logger
-	seldom                    *seldom
-	watches                   *watches
-	sending                   *sync.Map // the large answers that are being sent
+	warnings                  *throttledLog
+	watches                   *watchSet
+	largeResponses            *sync.Map // the set of large responses that are being sent
 }
 
-// dataTables has the table of each family of data, and zero for other families.
+// dataTables maps each /data route family to its table in the queue. It is zero for other families.
 var dataTables = [route.Home + 1]wire.DataTable{
 	route.Sets: wire.DataTable_DATA_TABLE_SETS, route.Set: wire.DataTable_DATA_TABLE_SETS,
 	route.Counter:  wire.DataTable_DATA_TABLE_SETS,
@@ -61,10 +64,10 @@ var dataTables = [route.Home + 1]wire.DataTable{
 	route.Files: wire.DataTable_DATA_TABLE_FILES, route.File: wire.DataTable_DATA_TABLE_FILES,
 }
 
-// HandleData answers /data/sets, /data/hashsets and /data/files.
+// HandleData registers /data/sets, /data/hashsets and /data/files.
 func (a *API) HandleData(o Data) {
-	o.seldom, o.watches, o.sending = &seldom{}, &watches{by: map[version]*watch{}}, &sync.Map{}
-	a.public = o.Public
+	o.warnings, o.watches, o.largeResponses = &throttledLog{}, &watchSet{byVersion: map[valueVersion]*watch{}}, &sync.Map{}
+	a.dataIsPublic = o.Public
 	for family, table := range dataTables {
 		if table != 0 {
 			a.Handle(route.Family(family), o.serve)
@@ -72,39 +75,40 @@ func (a *API) HandleData(o Data) {
 	}
 }
 
-// mayUseData finds the namespace whose data the caller uses. False: mayUseData has refused the request.
-func (a *API) mayUseData(w http.ResponseWriter, r *http.Request, in *Request) bool {
-	if !a.public && !a.Synced() { // the table tells which caller is a function, and of which namespace
-		noTable(w)
+// authorizeData reports whether the caller may use /data, and sets in.dataNamespace. If not, it has written
+// the refusal.
+func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, in *Request) bool {
+	if !a.dataIsPublic && !a.Synced() { // the function table maps callers to namespaces
+		refuseNotSynced(w)
 		return false
 	}
-	if a.public && !a.checkDataOrigin(w, r, in) {
+	if a.dataIsPublic && !a.checkDataOrigin(w, r, in) {
 		return false
 	}
-	insider := a.insider(in, nil) || !a.public && a.awaitRun(r, in) && a.insider(in, nil)
+	internal := a.isInternal(in, nil) || !a.dataIsPublic && a.awaitJobRunAddress(r, in) && a.isInternal(in, nil)
 	switch {
-	case !a.public && !insider:
+	case !a.dataIsPublic && !internal:
 		problem.Write(w, data.NotFound())
 		return false
-	case !insider && a.Keys != nil && in.Holder == "":
+	case !internal && a.Keys != nil && in.KeyHolder == "":
 		refuseKey(w, false)
 		return false
 	}
 	known := true
-	if !a.public && !in.Caller.Page {
-		in.namespace, known = a.Functions.DataOf(in.Caller.Addr)
+	if !a.dataIsPublic && !in.Caller.Page {
+		in.dataNamespace, known = a.Functions.DataOf(in.Caller.Addr)
 	}
-	switch named := data.ParseQuery(in.Query)["namespace"]; {
-	case named == "":
-	case !in.Caller.Internal && (!insider || !slices.Contains(a.Functions.TrustedIn(in.Caller.Addr), named)):
+	switch requested := data.ParseQuery(in.Query)["namespace"]; {
+	case requested == "":
+	case !in.Caller.Internal && (!internal || !slices.Contains(a.Functions.TrustedIn(in.Caller.Addr), requested)):
 		problem.Write(w, data.NotFound())
 		return false
-	case !in.Caller.Internal: // a function has named its own namespace
-	case !function.ValidName(named):
+	case !in.Caller.Internal: // a replica requested its own namespace
+	case !function.ValidName(requested):
 		badRequest(w, "namespace is the name of a namespace, such as team-a.")
 		return false
 	default:
-		in.namespace, known = a.Functions.DataNamed(named)
+		in.dataNamespace, known = a.Functions.DataNamed(requested)
 	}
 	if !known {
 		data.WriteProblem(w, data.Unavailable("the function table does not tell the namespace of this request yet. "+
@@ -113,35 +117,36 @@ func (a *API) mayUseData(w http.ResponseWriter, r *http.Request, in *Request) bo
 	return known
 }
 
-// dataRequest reads the head of a request. nil: dataRequest has refused the request.
-func dataRequest(w http.ResponseWriter, r *http.Request, in *Request) *wire.DataRequest {
-	ask := &wire.DataRequest{
-		Method: r.Method, Table: dataTables[in.Family], Namespace: in.namespace, Id: []byte(in.Name),
-		Query: []byte(in.Query), IfMatch: lines(r.Header["If-Match"]), IfNoneMatch: lines(r.Header["If-None-Match"]),
+// parseDataRequest builds the request for the queue, without a body. It returns nil after refusing an invalid
+// request.
+func parseDataRequest(w http.ResponseWriter, r *http.Request, in *Request) *wire.DataRequest {
+	request := &wire.DataRequest{
+		Method: r.Method, Table: dataTables[in.Family], Namespace: in.dataNamespace, Id: []byte(in.Name),
+		Query: []byte(in.Query), IfMatch: toByteSlices(r.Header["If-Match"]), IfNoneMatch: toByteSlices(r.Header["If-None-Match"]),
 	}
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
-		ask.Method = http.MethodGet // the queue knows only GET, POST and DELETE
-		return ask
+		request.Method = http.MethodGet // the queue knows only GET, POST and DELETE
+		return request
 	}
 	switch {
 	case r.Method == http.MethodPut:
 		if !data.ValidID(in.Name) {
-			refuseID(w)
+			refuseInvalidDataID(w)
 			return nil
 		}
-		ask.Method = http.MethodPost
+		request.Method = http.MethodPost
 	case in.Family == route.Counter:
-		ask.Count = strings.ToLower(strings.ToValidUTF8(in.Params[0], "?"))
+		request.Count = strings.ToLower(strings.ToValidUTF8(in.Params[0], "?"))
 	case r.Method == http.MethodPost:
 		id := in.Name
 		if strings.TrimSpace(id) == "" {
 			id = data.ParseQuery(in.Query)["id"]
 		}
 		if id != "" && !data.ValidID(id) {
-			refuseID(w)
+			refuseInvalidDataID(w)
 			return nil
 		}
-		ask.Id = []byte(id)
+		request.Id = []byte(id)
 	}
 	if keys := r.Header[message.HeaderIdempotencyKey]; keys != nil {
 		options, err := message.OptionsFrom(http.Header{message.HeaderIdempotencyKey: keys})
@@ -149,18 +154,18 @@ func dataRequest(w http.ResponseWriter, r *http.Request, in *Request) *wire.Data
 			badRequest(w, err.Error()+".")
 			return nil
 		}
-		ask.IdempotencyKey = options.Key
+		request.IdempotencyKey = options.Key
 	}
-	return ask
+	return request
 }
 
-// refuseID refuses a write to an invalid id before its body is read.
-func refuseID(w http.ResponseWriter) {
-	w.Header().Set("Connection", "close") // or the body would be read
+// refuseInvalidDataID refuses a write to an invalid ID before its body is read.
+func refuseInvalidDataID(w http.ResponseWriter) {
+	w.Header().Set("Connection", "close") // otherwise net/http would drain the body
 	data.WriteInvalidID(w)
 }
 
-func lines(values []string) (all [][]byte) {
+func toByteSlices(values []string) (all [][]byte) {
 	for _, value := range values {
 		all = append(all, []byte(value))
 	}
@@ -168,18 +173,18 @@ func lines(values []string) (all [][]byte) {
 }
 
 func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
-	ask := dataRequest(w, r, in)
-	if ask == nil {
+	request := parseDataRequest(w, r, in)
+	if request == nil {
 		return
 	}
 	if w.Header()["Access-Control-Allow-Origin"] != nil {
 		w.Header().Set("Access-Control-Expose-Headers",
 			"ETag, Link, Retry-After, Outcome, Content-Disposition, Content-Range, Accept-Ranges, "+data.HeaderDetail)
 	}
-	var waited *wire.DataResponse
-	if ask.GetMethod() == http.MethodGet && in.Name != "" {
+	var changed *wire.DataResponse
+	if request.GetMethod() == http.MethodGet && in.Name != "" {
 		var ok bool
-		if waited, ok = o.wait(w, r, in, ask); !ok {
+		if changed, ok = o.waitForChange(w, r, in, request); !ok {
 			return
 		}
 	}
@@ -187,61 +192,61 @@ func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 	if in.Family == route.Files || r.Method == http.MethodPut {
 		budget = o.Files
 	}
-	share, err := budget.Begin(in.Counted())
+	share, err := budget.Begin(in.QuotaKey())
 	if err != nil {
 		refuseData(w, r, in, err)
 		return
 	}
 	defer share.Release()
 	switch {
-	case waited != nil:
-		o.answer(w, r, in, waited, share)
+	case changed != nil:
+		o.writeResponse(w, r, in, changed, share)
 		return
 	case r.Method == http.MethodPost && in.Family == route.Files, r.Method == http.MethodPut:
-		o.putFile(w, r, in, ask, share)
+		o.putFile(w, r, in, request, share)
 		return
 	case r.Method == http.MethodPost && in.Family != route.Counter:
-		serve.Forgo(r) // a write that the queue has is done even if the caller leaves
-		if ask.Body, err = message.Body(w, r, min(data.MaxValue, in.limit.Bytes), share); err != nil {
+		serve.Forgo(r) // a write sent to the queue is applied even if the caller disconnects
+		if request.Body, err = message.Body(w, r, min(data.MaxValue, in.bodyLimit.Bytes), share); err != nil {
 			refuseData(w, r, in, err)
 			return
 		}
 	}
-	if answer := o.ask(w, r, ask); answer != nil {
-		o.answer(w, r, in, answer, share)
+	if response := o.queryLeader(w, r, request); response != nil {
+		o.writeResponse(w, r, in, response, share)
 	}
 }
 
-// ask asks the leader of the queue. nil: ask has told the caller why there is no answer.
-func (o Data) ask(w http.ResponseWriter, r *http.Request, ask *wire.DataRequest) *wire.DataResponse {
-	ctx, cancel := context.WithTimeout(r.Context(), dataWithin)
+// queryLeader sends a request to the queue's leader. On failure it writes the error response and returns nil.
+func (o Data) queryLeader(w http.ResponseWriter, r *http.Request, request *wire.DataRequest) *wire.DataResponse {
+	ctx, cancel := context.WithTimeout(r.Context(), dataTimeout)
 	defer cancel()
-	answer, err := o.Ask(ctx, ask)
+	response, err := o.Ask(ctx, request)
 	if err != nil {
-		o.unanswered(w, r, ask, err)
+		o.writeQueueError(w, r, request, err)
 		return nil
 	}
-	return answer
+	return response
 }
 
-func (o Data) unanswered(w http.ResponseWriter, r *http.Request, ask *wire.DataRequest, err error) {
+func (o Data) writeQueueError(w http.ResponseWriter, r *http.Request, request *wire.DataRequest, err error) {
 	p := data.Unavailable("the queue has no majority or cannot be reached. Ask again.")
 	switch {
 	case errors.Is(err, queueclient.ErrUnknown):
-		p = data.Unknown(ask.GetIdempotencyKey() != "")
+		p = data.Unknown(request.GetIdempotencyKey() != "")
 	case errors.Is(err, queueclient.ErrFull):
 		p = data.Busy("too many writes wait for the queue. Send the write again.", time.Second)
 	case errors.Is(err, queueclient.ErrOlder):
 		p = data.Unavailable(data.Older)
 	}
 	if r.Context().Err() == nil {
-		o.seldom.warn(o.Log, "the queue did not answer about data", err)
+		o.warnings.warn(o.Log, "data request to the queue failed", err)
 	}
 	data.WriteProblem(w, p)
 }
 
-// answer passes on the leader's answer. share counts a large body while the caller takes the body.
-func (o Data) answer(
+// writeResponse relays the leader's response. A large body is charged to share while the caller reads it.
+func (o Data) writeResponse(
 	w http.ResponseWriter, r *http.Request, in *Request, response *wire.DataResponse, share *message.Share,
 ) {
 	if response.GetFile() != nil {
@@ -249,40 +254,40 @@ func (o Data) answer(
 		o.sendFile(w, r, in, response)
 		return
 	}
-	answer := response.GetAnswer()
-	size := len(answer.GetBody())
-	if size > smallAnswer {
-		if _, counted := o.sending.LoadOrStore(answer, nil); !counted { // waiters share one answer
-			defer o.sending.Delete(answer)
+	reply := response.GetAnswer()
+	size := len(reply.GetBody())
+	if size > maxUnbudgetedResponse {
+		if _, counted := o.largeResponses.LoadOrStore(reply, nil); !counted { // long polls share one response
+			defer o.largeResponses.Delete(reply)
 			if err := share.Take(int64(size)); err != nil {
 				refuseData(w, r, in, err)
 				return
 			}
 		}
 		control := http.NewResponseController(w)
-		_ = control.SetWriteDeadline(time.Now().Add(callerTakes)) // writers of tests have none
+		_ = control.SetWriteDeadline(time.Now().Add(dataWriteTimeout)) // test writers do not support deadlines
 		defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
 	}
-	if answer.GetStatus() == http.StatusOK {
+	if reply.GetStatus() == http.StatusOK {
 		if in.Family == route.File {
-			sendSmallFile(w, r, answer)
+			sendSmallFile(w, r, reply)
 			return
 		}
 		w.Header().Set("Content-Length", strconv.Itoa(size))
 	}
-	passOn(w, answer)
+	relayResponse(w, reply)
 }
 
-// refuseData answers why the edge has not taken a request or its body.
+// refuseData writes the response for an error from reading or budgeting the body of a /data request.
 func refuseData(w http.ResponseWriter, r *http.Request, in *Request, err error) {
 	switch {
 	case errors.Is(err, message.ErrTooLarge) && dataTables[in.Family] != wire.DataTable_DATA_TABLE_FILES:
 		problem.Write(w, data.TooLarge(fmt.Sprintf(
 			"A value may have %d bytes, and no setting raises this limit. POST /data/files takes up to EDGE_MAX_BODY_BYTES.",
-			min(data.MaxValue, in.limit.Bytes))))
+			min(data.MaxValue, in.bodyLimit.Bytes))))
 	case errors.Is(err, message.ErrFull):
 		data.WriteProblem(w, data.Busy("this edge holds as many requests about data as it may. Ask again.", time.Second))
 	default:
-		refuseBody(w, r, err, in.limit)
+		refuseBody(w, r, err, in.bodyLimit)
 	}
 }

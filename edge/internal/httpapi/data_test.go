@@ -16,8 +16,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// dataOf lets the routes of data ask a queue that names the namespace of each request, or fails.
-func (b *bundle) dataOf(public bool, failure error) {
+// handleData registers the /data routes with a fake queue that echoes the namespace of each request, or
+// returns failure.
+func (b *fixture) handleData(public bool, failure error) {
 	rule := quota.Rule{Percent: 100}
 	b.api.HandleData(httpapi.Data{
 		Public: public, Log: slog.New(slog.DiscardHandler),
@@ -28,68 +29,68 @@ func (b *bundle) dataOf(public bool, failure error) {
 	})
 }
 
-func TestWhoUsesWhoseData(t *testing.T) {
+func TestDataNamespaceByCaller(t *testing.T) {
 	t.Parallel()
 	const (
-		ofA, atHome, ofTrusting, ofOlder, ofTwo = "10.1.0.1", "10.1.0.2", "10.1.0.3", "10.1.0.4", "10.1.0.5"
-		key                                     = "SlimFaas-Api-Key: 0123456789abcdef0123"
-		page                                    = "Sec-Fetch-Site: cross-site"
+		peerInA, peerInHome, peerTrustingAll, peerOfOlderScaler, peerInTwoNamespaces = "10.1.0.1", "10.1.0.2", "10.1.0.3", "10.1.0.4", "10.1.0.5"
+		key                                                                          = "SlimFaas-Api-Key: 0123456789abcdef0123"
+		page                                                                         = "Sec-Fetch-Site: cross-site"
 	)
 	for _, c := range []struct {
 		public, keys        bool
 		peer, query, header string
 		want                string
 	}{
-		{peer: outsider, want: "404"},
-		{peer: outsider, keys: true, header: key, want: "404"},
-		{peer: outsider, query: "namespace=a", want: "404"},
-		{peer: untrusted, want: "404"},
-		{peer: ofA, want: "of:a"},
-		{peer: ofA, keys: true, want: "of:a"},
-		{peer: ofA, header: page, want: "404"},
-		{peer: ofA, query: "namespace=a", want: "of:a"},
-		{peer: ofA, query: "namespace=b", want: "404"},
-		{peer: ofA, query: "NameSpace=home", want: "404"},
-		{peer: atHome, want: "of:"},
-		{peer: atHome, query: "namespace=a", want: "404"},
-		{peer: ofTrusting, want: "of:"},
-		{peer: ofOlder, want: "503"},
-		{peer: ofTwo, want: "503"},
-		{peer: loopback, want: "of:"},
-		{peer: loopback, header: page, want: "404"},
-		{peer: loopback, query: "namespace=a", want: "of:a"},
-		{peer: loopback, query: "namespace=home", want: "of:"},
-		{peer: loopback, query: "namespace=a%00b", want: "400"},
-		{public: true, peer: outsider, want: "of:"},
-		{public: true, peer: outsider, header: page, want: "of:"},
-		{public: true, peer: outsider, query: "namespace=a", want: "404"},
-		{public: true, peer: outsider, keys: true, want: "401"},
-		{public: true, peer: outsider, keys: true, header: key, want: "of:"},
-		{public: true, peer: outsider, keys: true, header: key, query: "namespace=a", want: "404"},
-		{public: true, peer: ofA, keys: true, want: "of:"},
-		{public: true, peer: loopback, query: "namespace=a", want: "of:a"},
+		{peer: externalPeer, want: "404"},
+		{peer: externalPeer, keys: true, header: key, want: "404"},
+		{peer: externalPeer, query: "namespace=a", want: "404"},
+		{peer: untrustedPeer, want: "404"},
+		{peer: peerInA, want: "of:a"},
+		{peer: peerInA, keys: true, want: "of:a"},
+		{peer: peerInA, header: page, want: "404"},
+		{peer: peerInA, query: "namespace=a", want: "of:a"},
+		{peer: peerInA, query: "namespace=b", want: "404"},
+		{peer: peerInA, query: "NameSpace=home", want: "404"},
+		{peer: peerInHome, want: "of:"},
+		{peer: peerInHome, query: "namespace=a", want: "404"},
+		{peer: peerTrustingAll, want: "of:"},
+		{peer: peerOfOlderScaler, want: "503"},
+		{peer: peerInTwoNamespaces, want: "503"},
+		{peer: loopbackPeer, want: "of:"},
+		{peer: loopbackPeer, header: page, want: "404"},
+		{peer: loopbackPeer, query: "namespace=a", want: "of:a"},
+		{peer: loopbackPeer, query: "namespace=home", want: "of:"},
+		{peer: loopbackPeer, query: "namespace=a%00b", want: "400"},
+		{public: true, peer: externalPeer, want: "of:"},
+		{public: true, peer: externalPeer, header: page, want: "of:"},
+		{public: true, peer: externalPeer, query: "namespace=a", want: "404"},
+		{public: true, peer: externalPeer, keys: true, want: "401"},
+		{public: true, peer: externalPeer, keys: true, header: key, want: "of:"},
+		{public: true, peer: externalPeer, keys: true, header: key, query: "namespace=a", want: "404"},
+		{public: true, peer: peerInA, keys: true, want: "of:"},
+		{public: true, peer: loopbackPeer, query: "namespace=a", want: "of:a"},
 	} {
 		b := setup(t)
 		for i, f := range []struct {
 			host   string
 			record *wire.FunctionRecord
 		}{
-			{ofA, &wire.FunctionRecord{Namespace: "a", OwnNamespace: "home"}},
-			{atHome, &wire.FunctionRecord{Namespace: "home", OwnNamespace: "home"}},
-			{ofTrusting, &wire.FunctionRecord{Namespace: "b", OwnNamespace: "home", TrustsOtherNamespaces: true}},
-			{ofOlder, &wire.FunctionRecord{Namespace: "home"}},
-			{ofTwo, &wire.FunctionRecord{Namespace: "a", OwnNamespace: "home"}},
-			{ofTwo, &wire.FunctionRecord{Namespace: "b", OwnNamespace: "home"}},
+			{peerInA, &wire.FunctionRecord{Namespace: "a", OwnNamespace: "home"}},
+			{peerInHome, &wire.FunctionRecord{Namespace: "home", OwnNamespace: "home"}},
+			{peerTrustingAll, &wire.FunctionRecord{Namespace: "b", OwnNamespace: "home", TrustsOtherNamespaces: true}},
+			{peerOfOlderScaler, &wire.FunctionRecord{Namespace: "home"}},
+			{peerInTwoNamespaces, &wire.FunctionRecord{Namespace: "a", OwnNamespace: "home"}},
+			{peerInTwoNamespaces, &wire.FunctionRecord{Namespace: "b", OwnNamespace: "home"}},
 		} {
 			f.record.Replicas = []*wire.Replica{{Name: "r", Host: f.host, State: wire.ReplicaState_REPLICA_STATE_READY}}
-			b.put(fmt.Sprint("f", i), function.Specification{}, f.record)
+			b.addFunction(fmt.Sprint("f", i), function.Specification{}, f.record)
 		}
 		if c.keys {
-			b.api.Keys = keysOf(t, "ci 0123456789abcdef0123\n")
+			b.api.Keys = loadKeys(t, "ci 0123456789abcdef0123\n")
 		}
-		b.dataOf(c.public, nil)
+		b.handleData(c.public, nil)
 		listener, peer := b.api.Public(), strings.TrimSuffix(c.peer, ":4000")+":4000"
-		if c.peer == loopback {
+		if c.peer == loopbackPeer {
 			listener = b.api.Internal()
 		}
 		for _, request := range []string{
@@ -98,7 +99,7 @@ func TestWhoUsesWhoseData(t *testing.T) {
 			"DELETE /data/hashsets/a", "GET /data/files", "POST /data/files", "GET /data/files/a", "DELETE /data/files/a",
 		} {
 			method, path, _ := strings.Cut(request, " ")
-			w := do(listener, peer, method, path+"?"+c.query, strings.FieldsFunc(c.header, func(rune) bool { return false })...)
+			w := doRequest(listener, peer, method, path+"?"+c.query, strings.FieldsFunc(c.header, func(rune) bool { return false })...)
 			got := fmt.Sprint(w.Code)
 			if w.Code == http.StatusOK {
 				got = w.Body.String()
@@ -110,11 +111,11 @@ func TestWhoUsesWhoseData(t *testing.T) {
 	}
 }
 
-func TestAWriteWithoutAnAnswerSaysWhatIsKnown(t *testing.T) {
+func TestFailedDataWriteReportsOutcome(t *testing.T) {
 	t.Parallel()
 	for failure, want := range map[error]struct {
-		status        int
-		outcome, says string
+		status          int
+		outcome, detail string
 	}{
 		queueclient.ErrUnknown:  {503, "unknown", "Idempotency-Key"},
 		queueclient.ErrNoLeader: {503, "none", "SlimData is unavailable"},
@@ -122,10 +123,10 @@ func TestAWriteWithoutAnAnswerSaysWhatIsKnown(t *testing.T) {
 		queueclient.ErrFull:     {429, "none", "SlimData is busy"},
 	} {
 		b := setup(t)
-		b.dataOf(true, failure)
-		w := do(b.api.Public(), outsider, "POST", "/data/sets/a/incr")
+		b.handleData(true, failure)
+		w := doRequest(b.api.Public(), externalPeer, "POST", "/data/sets/a/incr")
 		if body := w.Body.String(); w.Code != want.status || w.Header().Get("Outcome") != want.outcome ||
-			!strings.Contains(body, `"outcome":"`+want.outcome) || !strings.Contains(body, want.says) {
+			!strings.Contains(body, `"outcome":"`+want.outcome) || !strings.Contains(body, want.detail) {
 			t.Errorf("%v: %d %s", failure, w.Code, body)
 		}
 	}

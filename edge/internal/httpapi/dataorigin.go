@@ -7,9 +7,9 @@ import (
 	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
-// publicDataCors returns the origins whose pages may use public data. The default of
-// EDGE_CORS_ALLOW_ORIGIN does not count: any site could then use a visitor's browser to read and
-// change the data of an edge on the visitor's machine or network.
+// publicDataCors returns the CORS policy for public data. The default of EDGE_CORS_ALLOW_ORIGIN does not
+// apply, because any site could then use a visitor's browser to read and change the data of an edge on the
+// visitor's machine or network.
 func (a *API) publicDataCors() validate.Cors {
 	switch {
 	case a.StrictOrigins:

@@ -21,14 +21,14 @@ func TestPagesNeedConfiguredOriginForPublicData(t *testing.T) {
 			b := setup(t)
 			switch {
 			case strict:
-				b = setupStrict(t).bundle
+				b = setupStrict(t).fixture
 				b.declare(t, "shop", function.AnnotationCorsAllowOrigin, c.setting)
 			case c.setting == "":
 				b.api.CorsIsDefault = true
 			default:
 				b.api.Cors = validate.NewCors(c.setting)
 			}
-			b.dataOf(true, nil)
+			b.handleData(true, nil)
 			h := b.api.Public()
 			check := func(allowed bool, peer, method string, headers ...string) {
 				t.Helper()
@@ -40,17 +40,17 @@ func TestPagesNeedConfiguredOriginForPublicData(t *testing.T) {
 					t.Errorf("%q, strict %v: %s %q: got %d %v, want allowed = %v", c.setting, strict, method, headers, w.Code, w.Header(), allowed)
 				}
 			}
-			check(c.scripts, outsider, "GET", "Origin: "+foreignOrigin)
-			check(c.scripts, outsider, "POST", "Origin: "+foreignOrigin, "X-Forwarded-Host: page.example")
-			check(c.scripts, outsider, "POST", "Origin: "+foreignOrigin, navigate)
-			check(c.setting == "*", outsider, "POST", "Origin: null")
-			check(c.loads, outsider, "GET", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Mode: no-cors")
-			check(true, outsider, "POST")
-			check(true, outsider, "GET", "Sec-Fetch-Site: cross-site", navigate)
-			check(true, outsider, "POST", "Origin: http://localhost")
-			check(true, outsider, "POST", "Origin: https://proxied.example", "Sec-Fetch-Site: same-origin")
+			check(c.scripts, externalPeer, "GET", "Origin: "+foreignOrigin)
+			check(c.scripts, externalPeer, "POST", "Origin: "+foreignOrigin, "X-Forwarded-Host: page.example")
+			check(c.scripts, externalPeer, "POST", "Origin: "+foreignOrigin, navigate)
+			check(c.setting == "*", externalPeer, "POST", "Origin: null")
+			check(c.loads, externalPeer, "GET", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Mode: no-cors")
+			check(true, externalPeer, "POST")
+			check(true, externalPeer, "GET", "Sec-Fetch-Site: cross-site", navigate)
+			check(true, externalPeer, "POST", "Origin: http://localhost")
+			check(true, externalPeer, "POST", "Origin: https://proxied.example", "Sec-Fetch-Site: same-origin")
 			if !strict {
-				check(true, proxy, "POST", "Origin: http://proxied.example", "X-Forwarded-Host: proxied.example")
+				check(true, proxyPeer, "POST", "Origin: http://proxied.example", "X-Forwarded-Host: proxied.example")
 			}
 			if w := preflight(h, "localhost", "DELETE /data/sets/a"); hasCORS(w) != c.scripts {
 				t.Errorf("%q, strict %v: preflight: got %v", c.setting, strict, w.Header())

@@ -11,121 +11,125 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// wait waits for a change, if the request has ?wait=. Without an answer, the caller is to get what is there now. False:
-// wait has answered.
-func (o Data) wait(
-	w http.ResponseWriter, r *http.Request, in *Request, ask *wire.DataRequest,
-) (answer *wire.DataResponse, ok bool) {
-	wait, give, ok := poll(w, in, o.Polls, "data")
+// waitForChange blocks until the value changes, if the request has ?wait=. A nil response means that the
+// current value should be read. ok is false if an error response has been written.
+func (o Data) waitForChange(
+	w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest,
+) (response *wire.DataResponse, ok bool) {
+	wait, release, ok := beginLongPoll(w, in, o.Polls, "data")
 	if !ok {
 		return nil, false
 	}
-	defer give()
+	defer release()
 	if wait == 0 {
 		return nil, true
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), wait+dataWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), wait+dataTimeout)
 	defer cancel()
 	go func() {
 		select {
-		case <-o.Ending: // nobody who waits holds up the stop
+		case <-o.Shutdown: // long polls must not delay the shutdown
 			cancel()
 		case <-ctx.Done():
 		}
 	}()
 	var err error
-	if in.Family != route.File && waitsForOneVersion(ask) {
-		answer, err = o.waitTogether(ctx, ask, wait)
+	if in.Family != route.File && waitsForOneVersion(request) {
+		response, err = o.waitOnSharedWatch(ctx, request, wait)
 	} else {
-		ask.WaitMs = uint64(wait.Milliseconds())
-		answer, err = o.Ask(ctx, ask)
-		ask.WaitMs = 0
+		request.WaitMs = uint64(wait.Milliseconds())
+		response, err = o.Ask(ctx, request)
+		request.WaitMs = 0
 	}
 	if err != nil && (r.Context().Err() != nil || ctx.Err() == nil) {
-		o.unanswered(w, r, ask, err)
+		o.writeQueueError(w, r, request, err)
 		return nil, false
 	}
-	return answer, true
+	return response, true
 }
 
-func waitsForOneVersion(ask *wire.DataRequest) bool {
-	tags := ask.GetIfNoneMatch()
-	return len(tags) == 1 && !bytes.ContainsAny(tags[0], "*,") && ask.GetIfMatch() == nil
+// waitsForOneVersion reports whether the request's only precondition is If-None-Match with a single ETag.
+func waitsForOneVersion(request *wire.DataRequest) bool {
+	tags := request.GetIfNoneMatch()
+	return len(tags) == 1 && !bytes.ContainsAny(tags[0], "*,") && request.GetIfMatch() == nil
 }
 
-// waitTogether shares one request to the queue among all who wait for the end of one version. Each of them first reads
-// that the version is still there. So the shared answer is newer than each request, because no version comes back.
-// Without an answer, the time is up.
-func (o Data) waitTogether(ctx context.Context, ask *wire.DataRequest, wait time.Duration) (*wire.DataResponse, error) {
+// waitOnSharedWatch shares one long poll to the queue among all requests that wait for the same version to be
+// replaced. Each request first confirms that this version is still current. Versions are never reused, so the
+// shared response is then newer than the request. A nil response means that the wait timed out.
+func (o Data) waitOnSharedWatch(ctx context.Context, request *wire.DataRequest, wait time.Duration) (*wire.DataResponse, error) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
-	if answer, err := o.Ask(ctx, ask); err != nil || !unchanged(answer) {
-		return answer, err
+	if response, err := o.Ask(ctx, request); err != nil || !isNotModified(response) {
+		return response, err
 	}
-	shared, leave := o.watches.join(ctx, o, ask)
+	shared, leave := o.watches.join(ctx, o, request)
 	defer leave()
 	select {
 	case <-shared.done:
-		return shared.answer, shared.err
+		return shared.response, shared.err
 	case <-timer.C:
 	case <-ctx.Done():
 	}
 	return nil, ctx.Err()
 }
 
-func unchanged(r *wire.DataResponse) bool { return r.GetAnswer().GetStatus() == http.StatusNotModified }
+func isNotModified(r *wire.DataResponse) bool {
+	return r.GetAnswer().GetStatus() == http.StatusNotModified
+}
 
-// version names one version of a value.
-type version struct {
+// valueVersion identifies one version of a stored value.
+type valueVersion struct {
 	table               wire.DataTable
 	namespace, id, etag string
 }
 
-// watches are the shared requests to the queue.
-type watches struct {
-	mu sync.Mutex // guards by and watch.waiting
-	by map[version]*watch
+// watchSet holds the long polls to the queue that are in progress, one for each version.
+type watchSet struct {
+	mu        sync.Mutex // guards byVersion and watch.waiters
+	byVersion map[valueVersion]*watch
 }
 
-// watch is one request, which lasts until the version has ended or the last waiter has left.
+// watch is one shared long poll. It runs until the version is replaced or the last waiter has left.
 type watch struct {
-	waiting int
-	cancel  context.CancelFunc
-	done    chan struct{} // is closed when answer and err are set
-	answer  *wire.DataResponse
-	err     error
+	waiters  int
+	cancel   context.CancelFunc
+	done     chan struct{} // closed once response and err are set
+	response *wire.DataResponse
+	err      error
 }
 
-func (all *watches) join(ctx context.Context, o Data, ask *wire.DataRequest) (one *watch, leave func()) {
-	key := version{ask.GetTable(), ask.GetNamespace(), string(ask.GetId()), string(ask.GetIfNoneMatch()[0])}
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	one = all.by[key]
-	if one == nil {
+// join adds a waiter to the watch for the request's version, and starts the watch if there is none.
+func (s *watchSet) join(ctx context.Context, o Data, request *wire.DataRequest) (entry *watch, leave func()) {
+	key := valueVersion{request.GetTable(), request.GetNamespace(), string(request.GetId()), string(request.GetIfNoneMatch()[0])}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	entry = s.byVersion[key]
+	if entry == nil {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-		one = &watch{cancel: cancel, done: make(chan struct{})}
-		all.by[key] = one
-		go one.run(ctx, o, &wire.DataRequest{
-			Method: http.MethodGet, Table: key.table, Namespace: key.namespace, Id: ask.GetId(),
-			IfNoneMatch: ask.GetIfNoneMatch(),
+		entry = &watch{cancel: cancel, done: make(chan struct{})}
+		s.byVersion[key] = entry
+		go entry.run(ctx, o, &wire.DataRequest{
+			Method: http.MethodGet, Table: key.table, Namespace: key.namespace, Id: request.GetId(),
+			IfNoneMatch: request.GetIfNoneMatch(),
 		})
 	}
-	one.waiting++
-	return one, func() {
-		all.mu.Lock()
-		defer all.mu.Unlock()
-		one.waiting--
-		if one.waiting == 0 {
-			one.cancel()
-			delete(all.by, key)
+	entry.waiters++
+	return entry, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		entry.waiters--
+		if entry.waiters == 0 {
+			entry.cancel()
+			delete(s.byVersion, key)
 		}
 	}
 }
 
-func (w *watch) run(ctx context.Context, o Data, ask *wire.DataRequest) {
+func (w *watch) run(ctx context.Context, o Data, request *wire.DataRequest) {
 	defer close(w.done)
-	for again := true; again; again = w.err == nil && unchanged(w.answer) {
-		ask.WaitMs = uint64(maxWait.Milliseconds())
-		w.answer, w.err = o.Ask(ctx, ask)
+	for again := true; again; again = w.err == nil && isNotModified(w.response) {
+		request.WaitMs = uint64(maxWait.Milliseconds())
+		w.response, w.err = o.Ask(ctx, request)
 	}
 }

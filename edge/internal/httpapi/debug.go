@@ -10,53 +10,53 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// debug answers upstream's questions about the metrics that triggers read. The leading scaler has
-// these metrics.
-func (a *API) debug(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
+// serveDebug serves /debug/store and /debug/promql/eval, which inspect the metrics that scaling triggers
+// read, as in SlimFaas for .NET. The leading scaler holds these metrics.
+func (a *API) serveDebug(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
 	request := &wire.ExplainRequest{}
 	switch what := strings.Trim(strings.ToLower(in.Rest), "/"); {
 	case what == "store" && r.Method == http.MethodGet:
 		request.Metrics = true
 	case what == "promql/eval" && r.Method == http.MethodPost:
-		var asked struct {
+		var body struct {
 			Query          string `json:"Query"`
 			Deployment     string `json:"Deployment"`
 			Source         string `json:"Source"`
 			NowUnixSeconds *int64 `json:"NowUnixSeconds"`
 		}
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<16)).Decode(&asked); err != nil {
-			noValue(w, "the body is no JSON such as {\"query\":\"sum(foo)\",\"deployment\":\"shop\"}")
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<16)).Decode(&body); err != nil {
+			writeDebugError(w, "the body is no JSON such as {\"query\":\"sum(foo)\",\"deployment\":\"shop\"}")
 			return
 		}
-		if strings.TrimSpace(asked.Query) == "" {
-			noValue(w, "query is required")
+		if strings.TrimSpace(body.Query) == "" {
+			writeDebugError(w, "query is required")
 			return
 		}
-		if asked.Deployment != "" {
-			request.Function = a.fullName(asked.Deployment)
+		if body.Deployment != "" {
+			request.Function = a.fullName(body.Deployment)
 		}
-		request.Query = &wire.MetricsQuery{Query: asked.Query, Source: asked.Source, AtUnixSeconds: asked.NowUnixSeconds}
+		request.Query = &wire.MetricsQuery{Query: body.Query, Source: body.Source, AtUnixSeconds: body.NowUnixSeconds}
 	default:
 		Refuse(w, validate.NotFound())
 		return
 	}
-	answer, err := o.askScaler(r.Context(), request)
+	response, err := o.askScaler(r.Context(), request)
 	switch {
-	case err != nil || !answer.GetFound():
-		o.Log.Warn("no answer about metrics from a scaler", "err", err)
-		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No scaler that leads answered within "+explainWithin.String()+". It has the metrics, so ask again when one leads.")
+	case err != nil || !response.GetFound():
+		o.Log.Warn("metrics request to the scaler failed", "err", err)
+		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No scaler that leads answered within "+scalerTimeout.String()+". It has the metrics, so ask again when one leads.")
 		p.Title = "No scaler leads"
 		problem.Write(w, p)
-	case answer.GetProblem() != "":
-		noValue(w, answer.GetProblem())
+	case response.GetProblem() != "":
+		writeDebugError(w, response.GetProblem())
 	default:
-		rawJSON(w, answer.GetJson())
+		writeRawJSON(w, response.GetJson())
 	}
 }
 
-// noValue writes an error in upstream's format.
-func noValue(w http.ResponseWriter, reason string) {
+// writeDebugError responds with 400 in the error format of SlimFaas for .NET.
+func writeDebugError(w http.ResponseWriter, reason string) {
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	w.WriteHeader(http.StatusBadRequest)
-	_ = json.NewEncoder(w).Encode(map[string]string{"error": reason}) // the caller is gone when this fails
+	_ = json.NewEncoder(w).Encode(map[string]string{"error": reason}) // fails only if the caller is gone
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// shownBody is how much of a body an operator sees, in bytes.
-const shownBody = 64 << 10
+// maxDisplayedBody is how many bytes of a body are shown to an operator.
+const maxDisplayedBody = 64 << 10
 
 // Calls is the part of the queue's client that reads one call.
 type Calls struct {
@@ -25,24 +25,24 @@ type Calls struct {
 	Result func(context.Context, *wire.GetResultRequest) (*wire.GetResultResponse, error)
 }
 
-// callDetails is the object of /async-calls/{id}/details: all that is known of one call.
+// callDetails is the response of /async-calls/{id}/details.
 type callDetails struct {
 	callview.Line
-	Request  *shownMessage `json:"Request"`  // null: no longer kept
-	Answer   *shownMessage `json:"Answer"`   // null: none is kept
-	Attempts []attemptLine `json:"Attempts"` // as far as edges remember, newest first
+	Request  *messageView  `json:"Request"`  // null if no longer stored
+	Response *messageView  `json:"Answer"`   // null if not stored
+	Attempts []attemptView `json:"Attempts"` // those that the edges remember, newest first
 }
 
-// shownMessage is a request or an answer as text.
-type shownMessage struct {
+// messageView is a stored HTTP request or response, rendered as text.
+type messageView struct {
 	Line    string   `json:"Line"`    // the start line, without the HTTP version
 	Headers []string `json:"Headers"` // "name: value"
 	Body    string   `json:"Body"`
 	Omitted string   `json:"Omitted,omitempty"` // why the body is missing or truncated
 }
 
-// attemptLine is one delivery of a call or an event.
-type attemptLine struct {
+// attemptView describes one delivery attempt of an async call or an event.
+type attemptView struct {
 	Event      string  `json:"Event,omitempty"`
 	Call       string  `json:"Call,omitempty"` // the call's id
 	Edge       string  `json:"Edge"`
@@ -50,72 +50,71 @@ type attemptLine struct {
 	Number     uint32  `json:"Number"` // for a call, the attempt's number; for an event, the count of attempts
 	At         *string `json:"At"`
 	DurationMs uint64  `json:"DurationMs"`
-	Status     uint32  `json:"Status"` // 0: there was no answer
+	Status     uint32  `json:"Status"` // 0 if there was no response
 	Error      string  `json:"Error,omitempty"`
 }
 
-func (o Operator) attempts(ctx context.Context, ask *wire.AttemptsAsk) []attemptLine {
-	all, err := o.Recall(ctx, ask)
+func (o Operator) listAttempts(ctx context.Context, query *wire.AttemptsAsk) []attemptView {
+	all, err := o.CollectAttempts(ctx, query)
 	if err != nil {
-		o.Log.Warn("attempts of other edges are missing", "err", err)
+		o.Log.Warn("attempts of some edges could not be collected", "err", err)
 	}
-	lines := []attemptLine{}
+	views := []attemptView{}
 	for _, a := range all {
-		line := attemptLine{
+		line := attemptView{
 			Event: a.GetEvent(), Edge: a.GetEdge(), Replica: a.GetReplica(), Number: a.GetNumber(), At: callview.Instant(a.GetBeganUnixMs()),
 			DurationMs: a.GetTookMs(), Status: a.GetStatus(), Error: a.GetError(),
 		}
 		if id := a.GetCall(); len(id) == len(callid.ID{}) {
 			line.Call = callid.ID(id).String()
 		}
-		lines = append(lines, line)
+		views = append(views, line)
 	}
-	return lines
+	return views
 }
 
-// details answers /async-calls/{id}/details.
-func (o Operator) details(w http.ResponseWriter, r *http.Request, in *Request) {
+// serveCallDetails serves /async-calls/{id}/details.
+func (o Operator) serveCallDetails(w http.ResponseWriter, r *http.Request, in *Request) {
 	id, err := callid.Parse(in.Name)
 	if err != nil {
 		Refuse(w, validate.NotFound())
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	answer, err := o.Calls.Get(ctx, &wire.GetCallRequest{Id: id[:], WithRequest: true})
+	response, err := o.Calls.Get(ctx, &wire.GetCallRequest{Id: id[:], WithRequest: true})
 	if err != nil {
 		o.Log.Warn("reading a call", "call", id.String(), "err", err)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not answer. Ask again."))
 		return
 	}
-	call := answer.GetCall()
+	call := response.GetCall()
 	if call == nil {
 		Refuse(w, validate.NotFound())
 		return
 	}
-	d := callDetails{Line: callview.LineOf(id, call), Attempts: o.attempts(ctx, &wire.AttemptsAsk{Call: id[:]})}
+	d := callDetails{Line: callview.LineOf(id, call), Attempts: o.listAttempts(ctx, &wire.AttemptsAsk{Call: id[:]})}
 	var request wire.StoredRequest
-	if raw := answer.GetRequest(); len(raw) > 0 && proto.Unmarshal(raw, &request) == nil {
-		d.Request = shown(request.GetMethod()+" "+target(request.GetPath(), request.GetQuery()), request.GetHeaders(), request.GetBody(), "")
+	if raw := response.GetRequest(); len(raw) > 0 && proto.Unmarshal(raw, &request) == nil {
+		d.Request = newMessageView(request.GetMethod()+" "+joinPathAndQuery(request.GetPath(), request.GetQuery()), request.GetHeaders(), request.GetBody(), "")
 		if call.GetSize() > uint64(len(raw)) {
 			d.Request.Omitted = "the body came in parts, and is not shown"
 		}
-		d.Method, d.Path = request.GetMethod(), target(request.GetPath(), request.GetQuery())
+		d.Method, d.Path = request.GetMethod(), joinPathAndQuery(request.GetPath(), request.GetQuery())
 	}
 	if result, err := o.Calls.Result(ctx, &wire.GetResultRequest{Id: id[:]}); err == nil && len(result.GetAnswer()) > 0 {
-		var kept wire.StoredAnswer
-		if proto.Unmarshal(result.GetAnswer(), &kept) == nil {
-			line := strings.TrimSpace(fmt.Sprint(kept.GetStatus(), " ", http.StatusText(int(kept.GetStatus()))))
-			d.Answer = shown(line, kept.GetHeaders(), kept.GetBody(), kept.GetOmitted())
+		var stored wire.StoredAnswer
+		if proto.Unmarshal(result.GetAnswer(), &stored) == nil {
+			line := strings.TrimSpace(fmt.Sprint(stored.GetStatus(), " ", http.StatusText(int(stored.GetStatus()))))
+			d.Response = newMessageView(line, stored.GetHeaders(), stored.GetBody(), stored.GetOmitted())
 		}
 	}
 	WriteJSON(w, d)
 }
 
-// shown renders a message as text. Credentials are hidden: they are not needed to understand what
-// happened.
-func shown(line string, headers []*wire.Header, body []byte, omitted string) *shownMessage {
-	m := &shownMessage{Line: line, Headers: []string{}, Omitted: omitted}
+// newMessageView renders a message as text. It redacts credentials, which are not needed to diagnose a call.
+func newMessageView(line string, headers []*wire.Header, body []byte, omitted string) *messageView {
+	m := &messageView{Line: line, Headers: []string{}, Omitted: omitted}
 	for _, h := range headers {
 		for _, value := range h.GetValues() {
 			switch http.CanonicalHeaderKey(h.GetName()) {
@@ -126,9 +125,9 @@ func shown(line string, headers []*wire.Header, body []byte, omitted string) *sh
 		}
 	}
 	size := len(body)
-	if size > shownBody {
-		body = body[:shownBody]
-		if last, n := utf8.DecodeLastRune(body); last == utf8.RuneError && n == 1 { // the last character is cut
+	if size > maxDisplayedBody {
+		body = body[:maxDisplayedBody]
+		if last, n := utf8.DecodeLastRune(body); last == utf8.RuneError && n == 1 { // truncated in mid-character
 			for len(body) > 1 && !utf8.RuneStart(body[len(body)-1]) {
 				body = body[:len(body)-1]
 			}
@@ -144,38 +143,38 @@ func shown(line string, headers []*wire.Header, body []byte, omitted string) *sh
 	return m
 }
 
-func target(path, query string) string {
+func joinPathAndQuery(path, query string) string {
 	if query == "" {
 		return path
 	}
 	return path + "?" + query
 }
 
-// activity is the object of /activity/{function}: what edges know of a function.
+// activity is the response of /activity/{function}.
 type activity struct {
-	Replicas []knownReplica `json:"Replicas"`
-	Hears    []string       `json:"Hears"`  // names of events
-	Events   []attemptLine  `json:"Events"` // the latest deliveries, newest first; likewise Calls
-	Calls    []attemptLine  `json:"Calls"`
-	Public   publicAddress  `json:"Public"`
+	Replicas      []replicaView `json:"Replicas"`
+	Subscriptions []string      `json:"Hears"`  // event names
+	Events        []attemptView `json:"Events"` // recent deliveries, newest first, as in Calls
+	Calls         []attemptView `json:"Calls"`
+	Public        publicAddress `json:"Public"`
 }
 
-func (a *API) activity(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
-	f, ok := a.find(w, in)
+func (a *API) serveActivity(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
+	f, ok := a.findOrRefuse(w, in)
 	if !ok {
 		return
 	}
-	known := activity{Replicas: knownOf(f).Replicas, Hears: []string{}, Events: []attemptLine{}, Calls: []attemptLine{}}
-	known.Public = a.publicAddress(f)
+	result := activity{Replicas: localViewOf(f).Replicas, Subscriptions: []string{}, Events: []attemptView{}, Calls: []attemptView{}}
+	result.Public = a.publicAddress(f)
 	for _, s := range f.Spec().SubscribeEvents {
-		known.Hears = append(known.Hears, s.Name)
+		result.Subscriptions = append(result.Subscriptions, s.Name)
 	}
-	for _, line := range o.attempts(r.Context(), &wire.AttemptsAsk{Function: f.Name()}) {
+	for _, line := range o.listAttempts(r.Context(), &wire.AttemptsAsk{Function: f.Name()}) {
 		if line.Event != "" {
-			known.Events = append(known.Events, line)
+			result.Events = append(result.Events, line)
 		} else {
-			known.Calls = append(known.Calls, line)
+			result.Calls = append(result.Calls, line)
 		}
 	}
-	WriteJSON(w, known)
+	WriteJSON(w, result)
 }

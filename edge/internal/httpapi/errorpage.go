@@ -57,8 +57,8 @@ func errorPage(p problem.Problem) []byte {
 	return []byte(b.String())
 }
 
-// writeEncoded sends a response of SlimFaas whose body is already encoded. If it is an error, that is
-// a problem or a JSON string such as "Invalid id.", a navigation gets the error page instead.
+// writeEncoded sends a response from SlimFaas whose body is already encoded. If it is an error, either a
+// problem or a JSON string such as "Invalid id.", a browser navigation gets the HTML error page instead.
 func writeEncoded(w http.ResponseWriter, status int, body []byte) {
 	if p, ok := decodeError(status, body); ok {
 		if page, rendered := problem.Render(w, p); rendered {

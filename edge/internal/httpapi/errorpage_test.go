@@ -34,7 +34,7 @@ func TestOnlyNavigationsGetErrorPages(t *testing.T) {
 		"curl":                       {"GET", []string{"Accept: */*"}, false},
 		"HttpURLConnection":          {"GET", []string{"Accept: text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2"}, false},
 	} {
-		w := do(b.api.Public(), outsider, c.method, "/function/nothing/", c.headers...)
+		w := doRequest(b.api.Public(), externalPeer, c.method, "/function/nothing/", c.headers...)
 		want := problem.ContentType
 		if c.page {
 			want = "text/html; charset=utf-8"
@@ -55,7 +55,7 @@ func TestErrorPageEscapesTextAndKeepsHeaders(t *testing.T) {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		problem.Write(w, problem.Problem{Status: 503, Type: "<x>type", Title: "<x>title", Detail: "<x>detail", RetryAfter: 3 * time.Second})
 	})
-	w := do(b.api.Public(), outsider, "GET", "/function/fibonacci/", navigate)
+	w := doRequest(b.api.Public(), externalPeer, "GET", "/function/fibonacci/", navigate)
 	if w.Code != 503 || w.Header().Get("Retry-After") != "3" || w.Header().Get("WWW-Authenticate") != "Bearer" ||
 		w.Header().Get("Cache-Control") != "no-store" || w.Header().Get("Refresh") != "" {
 		t.Errorf("got %d %v", w.Code, w.Header())
@@ -84,17 +84,17 @@ func TestErrorPagesReplaceErrorsOfQueueButNotOfFunctions(t *testing.T) {
 		},
 	})
 	h := b.api.Internal()
-	if w := do(h, loopback, "GET", "/dead-letters", navigate); w.Code != 400 || !strings.Contains(w.Body.String(), ">limit is a number</p>") {
+	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters", navigate); w.Code != 400 || !strings.Contains(w.Body.String(), ">limit is a number</p>") {
 		t.Errorf("an error of the queue for a browser: got %d %s", w.Code, w.Body)
 	}
-	if w := do(h, loopback, "GET", "/dead-letters"); w.Body.String() != encoded {
+	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters"); w.Body.String() != encoded {
 		t.Errorf("an error of the queue for a program: got %s", w.Body)
 	}
 	relayed = `"Invalid id."`
-	if w := do(h, loopback, "GET", "/dead-letters", navigate); w.Code != 400 || !strings.Contains(w.Body.String(), ">Invalid id.</p>") {
+	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters", navigate); w.Code != 400 || !strings.Contains(w.Body.String(), ">Invalid id.</p>") {
 		t.Errorf("a JSON string of the queue for a browser: got %d %s", w.Code, w.Body)
 	}
-	if w := do(h, loopback, "GET", "/function/fibonacci/", navigate); w.Body.String() != encoded || w.Header()["Vary"] != nil {
+	if w := doRequest(h, loopbackPeer, "GET", "/function/fibonacci/", navigate); w.Body.String() != encoded || w.Header()["Vary"] != nil {
 		t.Errorf("an error of a function: got %v %s", w.Header(), w.Body)
 	}
 }

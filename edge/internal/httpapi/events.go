@@ -13,51 +13,54 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// headerForwardCredentials lets a publisher hand its Authorization and Cookie on to subscribers of every namespace.
+// headerForwardCredentials lets a publisher forward its Authorization and Cookie fields to subscribers in all
+// namespaces.
 const headerForwardCredentials = "Slimfaas-Forward-Credentials"
 
-// Events is what /publish-event needs.
+// Events holds the dependencies of /publish-event.
 type Events struct {
-	// Publish starts the delivery of an event. permitted is false when no subscriber may be reached by this caller. ended is
-	// called once, when the request is not needed any more.
-	Publish func(ctx context.Context, event string, from access.Caller, credentials bool, request *wire.StoredRequest, ended func()) (report <-chan []*wire.EventResult, permitted bool, err error)
-	// MaxMessage is the largest message that the subscribed workers take, in bytes; 0: there are no such workers.
+	// Publish starts delivering an event, and sends the results on report. permitted is false if the caller
+	// may not reach any subscriber. release is called once, when the request is no longer needed.
+	Publish func(ctx context.Context, event string, from access.Caller, credentials bool, request *wire.StoredRequest, release func()) (report <-chan []*wire.EventResult, permitted bool, err error)
+	// MaxMessage returns the size in bytes of the largest message that the subscribed workers accept, or 0 if
+	// no worker subscribes.
 	MaxMessage func(event string, from access.Caller) int64
-	// Budget bounds the events under way at a time. MaxBody bounds each body, in bytes.
+	// Budget limits the events that are being delivered at one time. MaxBody is the maximum body size in
+	// bytes.
 	Budget  *message.Budget
 	MaxBody int64
 }
 
-// HandleEvents answers /publish-event.
+// HandleEvents registers /publish-event.
 func (a *API) HandleEvents(o Events) {
-	a.bodies[route.PublishEvent] = message.Limit{Bytes: o.MaxBody, Setting: "EDGE_EVENT_MAX_BODY_BYTES"}
+	a.bodyLimits[route.PublishEvent] = message.Limit{Bytes: o.MaxBody, Setting: "EDGE_EVENT_MAX_BODY_BYTES"}
 	a.Handle(route.PublishEvent, func(w http.ResponseWriter, r *http.Request, in *Request) {
 		if !a.Synced() {
-			noTable(w)
+			refuseNotSynced(w)
 			return
 		}
-		o.publish(w, r, in)
+		o.servePublish(w, r, in)
 	})
 }
 
-// eventResult is a line of the report.
+// eventResult is the outcome of delivering an event to one replica.
 type eventResult struct {
 	Function   string `json:"Function"`
 	Replica    string `json:"Replica"`
-	Status     uint32 `json:"Status"` // 0: no answer
+	Status     uint32 `json:"Status"` // 0 if there was no response
 	Tries      uint32 `json:"Tries"`
-	Error      string `json:"Error"` // empty: delivered
+	Error      string `json:"Error"` // empty if delivered
 	DurationMs uint64 `json:"DurationMs"`
 }
 
-func (o Events) publish(w http.ResponseWriter, r *http.Request, in *Request) {
-	share, err := o.Budget.Begin(in.Counted())
+func (o Events) servePublish(w http.ResponseWriter, r *http.Request, in *Request) {
+	share, err := o.Budget.Begin(in.QuotaKey())
 	if err != nil {
-		refuseBody(w, r, err, in.limit)
+		refuseBody(w, r, err, in.bodyLimit)
 		return
 	}
-	body, ok := readBody(w, r, in.limit, share)
-	if !ok || !o.reachesWorkers(w, r, in, int64(len(body))) {
+	body, ok := readBody(w, r, in.bodyLimit, share)
+	if !ok || !o.checkEventFitsWorkers(w, r, in, int64(len(body))) {
 		share.Release()
 		return
 	}
@@ -75,20 +78,20 @@ func (o Events) publish(w http.ResponseWriter, r *http.Request, in *Request) {
 	var results []*wire.EventResult
 	select {
 	case results = <-report:
-	case <-r.Context().Done(): // the caller has gone; deliveries go on
+	case <-r.Context().Done(): // the caller disconnected; delivery continues
 		panic(http.ErrAbortHandler)
 	}
-	if !PreferencesOf(r.Header["Prefer"]).Representation {
+	if !ParsePreferences(r.Header["Prefer"]).Representation {
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	lines := make([]eventResult, len(results))
+	entries := make([]eventResult, len(results))
 	for i, x := range results {
-		lines[i] = eventResult{
+		entries[i] = eventResult{
 			Function: x.GetFunction(), Replica: x.GetReplica(), Status: x.GetStatus(), Tries: x.GetTries(),
 			Error: x.GetError(), DurationMs: x.GetDurationMs(),
 		}
 	}
 	w.Header().Set("Preference-Applied", "return=representation")
-	WriteJSON(w, lines)
+	WriteJSON(w, entries)
 }

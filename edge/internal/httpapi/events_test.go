@@ -15,23 +15,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// eventsBundle is the surface with a publisher the test plays: "inside" has a private subscription.
-type eventsBundle struct {
-	*bundle
-	published []*wire.StoredRequest
-	ended     int
-	err       error
+// eventsFixture is an API with a fake publisher. The event "reload" has a public subscription, and "inside" a
+// private one.
+type eventsFixture struct {
+	*fixture
+	published    []*wire.StoredRequest
+	publishCalls int
+	err          error
 }
 
-func setupEvents(t *testing.T) *eventsBundle {
+func setupEvents(t *testing.T) *eventsFixture {
 	t.Helper()
-	b := &eventsBundle{bundle: setup(t)}
+	b := &eventsFixture{fixture: setup(t)}
 	b.api.MaxBody = 1 << 20
 	b.api.HandleEvents(httpapi.Events{
-		Publish: func(_ context.Context, event string, from access.Caller, _ bool, request *wire.StoredRequest, ended func()) (<-chan []*wire.EventResult, bool, error) {
-			defer ended()
-			b.ended++
-			if event != "reload" && (event != "inside" || !from.Internal && !b.set.Trusts(from.Addr)) {
+		Publish: func(_ context.Context, event string, from access.Caller, _ bool, request *wire.StoredRequest, release func()) (<-chan []*wire.EventResult, bool, error) {
+			defer release()
+			b.publishCalls++
+			if event != "reload" && (event != "inside" || !from.Internal && !b.functions.Trusts(from.Addr)) {
 				return nil, false, nil
 			}
 			b.published = append(b.published, request)
@@ -44,12 +45,12 @@ func setupEvents(t *testing.T) *eventsBundle {
 	return b
 }
 
-func TestPublishAnswers(t *testing.T) {
+func TestPublishResponses(t *testing.T) {
 	t.Parallel()
 	b := setupEvents(t)
 	for _, method := range []string{"GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"} {
 		for _, target := range []string{"/publish-event/reload", "/publish-event/reload/a%2Fb/?x=1"} {
-			if w := do(b.api.Public(), outsider, method, target); w.Code != 204 || w.Body.Len() != 0 {
+			if w := doRequest(b.api.Public(), externalPeer, method, target); w.Code != 204 || w.Body.Len() != 0 {
 				t.Errorf("%s %s: %d %s", method, target, w.Code, w.Body)
 			}
 		}
@@ -57,16 +58,16 @@ func TestPublishAnswers(t *testing.T) {
 	if got := b.published[1]; got.GetMethod() != "GET" || got.GetPath() != "/a%2Fb/" || got.GetQuery() != "x=1" {
 		t.Errorf("published %v", got)
 	}
-	wantProblem(t, "unknown", do(b.api.Public(), outsider, "POST", "/publish-event/toto"), 404)
-	wantProblem(t, "another case", do(b.api.Public(), outsider, "POST", "/publish-event/Reload"), 404)
-	wantProblem(t, "private, from outside", do(b.api.Public(), outsider, "POST", "/publish-event/inside", "X-Forwarded-For: 10.0.0.1"), 404)
-	if w := do(b.api.Public(), insider, "POST", "/publish-event/inside"); w.Code != 204 {
+	wantProblem(t, "unknown", doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/toto"), 404)
+	wantProblem(t, "another case", doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/Reload"), 404)
+	wantProblem(t, "private, from outside", doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/inside", "X-Forwarded-For: 10.0.0.1"), 404)
+	if w := doRequest(b.api.Public(), internalPeer, "POST", "/publish-event/inside"); w.Code != 204 {
 		t.Errorf("private, from inside: %d", w.Code)
 	}
 	for preference, want := range map[string]int{
 		"return=representation": 200, `RETURN="representation"; x=1`: 200, "respond-async, return=representation": 200, "return=minimal": 204, "representation": 204,
 	} {
-		w := do(b.api.Public(), outsider, "POST", "/publish-event/reload", "Prefer: "+preference)
+		w := doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/reload", "Prefer: "+preference)
 		if w.Code != want {
 			t.Errorf("Prefer: %s: %d, want %d", preference, w.Code, want)
 		}
@@ -75,18 +76,18 @@ func TestPublishAnswers(t *testing.T) {
 		}
 	}
 	r := httptest.NewRequest("POST", "/publish-event/reload", strings.NewReader(strings.Repeat("x", 1001)))
-	r.RemoteAddr = outsider
+	r.RemoteAddr = externalPeer
 	w := httptest.NewRecorder()
-	before := b.ended
+	before := b.publishCalls
 	b.api.Public().ServeHTTP(w, r)
 	if p := wantProblem(t, "a large body", w, 413); !strings.Contains(fmt.Sprint(p["detail"]), "(EDGE_EVENT_MAX_BODY_BYTES)") {
 		t.Errorf("the setting is not named: %v", p)
 	}
-	if b.ended != before {
+	if b.publishCalls != before {
 		t.Error("a body over the limit was published")
 	}
 	b.err = errors.New("stopping")
-	wantProblem(t, "stopping", do(b.api.Public(), outsider, "POST", "/publish-event/reload"), 503)
+	wantProblem(t, "stopping", doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/reload"), 503)
 	b.synced = false
-	wantProblem(t, "no table yet", do(b.api.Public(), outsider, "POST", "/publish-event/reload"), 503)
+	wantProblem(t, "no table yet", doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/reload"), 503)
 }

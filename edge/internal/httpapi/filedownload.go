@@ -15,14 +15,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// selectFileRange applies the request's Range to the leader's 200 for a file of this size. It returns the response to
-// pass on, and which bytes of the file follow. With false, it has refused the range.
+// selectFileRange applies the request's Range header to full, the leader's 200 response for a file of the
+// given size. It returns the status and header to send, and the byte range of the body. If the range is not
+// satisfiable, it responds with 416 and returns false.
 func selectFileRange(
-	w http.ResponseWriter, r *http.Request, whole *wire.AskResponse, size uint64,
+	w http.ResponseWriter, r *http.Request, full *wire.AskResponse, size uint64,
 ) (*wire.AskResponse, data.Range, bool) {
 	part, status := data.Range{Length: size}, http.StatusOK
 	if r.Method == http.MethodGet {
-		part, status = data.SelectRange(r.Header, whole.GetHeader()["Etag"], size)
+		part, status = data.SelectRange(r.Header, full.GetHeader()["Etag"], size)
 	}
 	if status == http.StatusRequestedRangeNotSatisfiable {
 		w.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", size))
@@ -33,7 +34,7 @@ func selectFileRange(
 		return nil, part, false
 	}
 	header := map[string]string{"Accept-Ranges": "bytes", "Content-Length": strconv.FormatUint(part.Length, 10)}
-	maps.Copy(header, whole.GetHeader())
+	maps.Copy(header, full.GetHeader())
 	if status == http.StatusPartialContent {
 		header["Content-Range"] = fmt.Sprintf("bytes %d-%d/%d", part.Offset, part.Offset+part.Length-1, size)
 	}
@@ -41,32 +42,33 @@ func selectFileRange(
 }
 
 // sendSmallFile responds with a file that came inside the leader's response.
-func sendSmallFile(w http.ResponseWriter, r *http.Request, whole *wire.AskResponse) {
-	head, part, ok := selectFileRange(w, r, whole, uint64(len(whole.GetBody())))
+func sendSmallFile(w http.ResponseWriter, r *http.Request, full *wire.AskResponse) {
+	reply, part, ok := selectFileRange(w, r, full, uint64(len(full.GetBody())))
 	if !ok {
 		return
 	}
 	if r.Method != http.MethodHead {
-		head.Body = whole.GetBody()[part.Offset:][:part.Length]
+		reply.Body = full.GetBody()[part.Offset:][:part.Length]
 	}
-	passOn(w, head)
+	relayResponse(w, reply)
 }
 
-// sendFile responds with the parts of a file. If a part cannot be had, the connection breaks where the caller sees it.
+// sendFile streams a file from the queue. If a part cannot be read, it aborts the response so that the caller
+// notices.
 func (o Data) sendFile(w http.ResponseWriter, r *http.Request, in *Request, response *wire.DataResponse) {
 	stored := response.GetFile()
-	head, part, ok := selectFileRange(w, r, response.GetAnswer(), stored.GetSize())
+	reply, part, ok := selectFileRange(w, r, response.GetAnswer(), stored.GetSize())
 	if !ok || r.Method == http.MethodHead {
 		o.releaseFile(r.Context(), stored)
 		if ok {
-			passOn(w, head)
+			relayResponse(w, reply)
 		}
 		return
 	}
-	if !transfer(w, in, o.Downloads) {
+	if !acquireTransferSlot(w, in, o.Downloads) {
 		return
 	}
-	defer o.Downloads.Give(in.Counted(), 1)
+	defer o.Downloads.Give(in.QuotaKey(), 1)
 	var file io.ReadCloser
 	if part.Length == stored.GetSize() {
 		file = o.Download(r.Context(), stored)
@@ -76,21 +78,21 @@ func (o Data) sendFile(w http.ResponseWriter, r *http.Request, in *Request, resp
 	defer file.Close()
 	control := http.NewResponseController(w)
 	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
-	passOn(w, head)
-	piece := make([]byte, wire.PartSize/4)
+	relayResponse(w, reply)
+	chunk := make([]byte, wire.PartSize/4)
 	for {
-		n, err := file.Read(piece)
+		n, err := file.Read(chunk)
 		if errors.Is(err, io.EOF) {
 			return
 		}
 		if err != nil {
 			if r.Context().Err() == nil {
-				o.seldom.warn(o.Log, "a file could not be read to its end", err)
+				o.warnings.warn(o.Log, "file download from the queue failed", err)
 			}
 			panic(http.ErrAbortHandler)
 		}
-		_ = control.SetWriteDeadline(time.Now().Add(callerTakes)) // writers of tests have none
-		if _, err := w.Write(piece[:n]); err != nil {
+		_ = control.SetWriteDeadline(time.Now().Add(dataWriteTimeout)) // test writers do not support deadlines
+		if _, err := w.Write(chunk[:n]); err != nil {
 			panic(http.ErrAbortHandler) // the caller has gone
 		}
 	}

@@ -13,84 +13,87 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// transfer takes a place for a file in pool. False: transfer has refused the request.
-func transfer(w http.ResponseWriter, in *Request, pool *quota.Pool) bool {
-	if pool.Take(in.Counted(), 1) == nil {
+// acquireTransferSlot takes a slot in pool for a file transfer. If none is free, it refuses the request and
+// returns false.
+func acquireTransferSlot(w http.ResponseWriter, in *Request, pool *quota.Pool) bool {
+	if pool.Take(in.QuotaKey(), 1) == nil {
 		return true
 	}
-	why := "this edge moves as many files as it may, in all or for this caller (EDGE_FILE_TRANSFERS). Ask again."
-	data.WriteProblem(w, data.Busy(why, time.Second))
+	detail := "this edge moves as many files as it may, in all or for this caller (EDGE_FILE_TRANSFERS). Ask again."
+	data.WriteProblem(w, data.Busy(detail, time.Second))
 	return false
 }
 
-// putFile stores a file. A file that fits into one part travels as a value does.
-func (o Data) putFile(w http.ResponseWriter, r *http.Request, in *Request, ask *wire.DataRequest, share *message.Share) {
-	ask.ContentType = []byte(r.Header.Get("Content-Type"))
-	ask.ContentDisposition = []byte(r.Header.Get("Content-Disposition"))
-	ask.ContentEncoding = []byte(strings.Join(r.Header.Values("Content-Encoding"), ", "))
-	body, rest, err := message.BodyOrRest(w, r, wire.PartSize, in.limit.Bytes, share)
+// putFile stores a file. A file that fits into one part is sent inline, like a value.
+func (o Data) putFile(w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest, share *message.Share) {
+	request.ContentType = []byte(r.Header.Get("Content-Type"))
+	request.ContentDisposition = []byte(r.Header.Get("Content-Disposition"))
+	request.ContentEncoding = []byte(strings.Join(r.Header.Values("Content-Encoding"), ", "))
+	body, rest, err := message.BodyOrRest(w, r, wire.PartSize, in.bodyLimit.Bytes, share)
 	switch {
 	case err != nil:
 		refuseData(w, r, in, err)
 	case rest != nil:
 		defer rest.Close()
-		// Until the last byte has come, an answer has to close the connection.
-		closes := w.Header().Get("Connection") != ""
+		// Any response that is sent before the whole body has been read must close the connection.
+		closeConn := w.Header().Get("Connection") != ""
 		rest.Abandon()
-		if transfer(w, in, o.Uploads) {
-			defer o.Uploads.Give(in.Counted(), 1)
-			o.upload(w, r, in, ask, rest, closes)
+		if acquireTransferSlot(w, in, o.Uploads) {
+			defer o.Uploads.Give(in.QuotaKey(), 1)
+			o.streamUpload(w, r, in, request, rest, closeConn)
 		}
 	default:
-		ask.Body = body
-		if answer := o.ask(w, r, ask); answer != nil {
-			passOn(w, answer.GetAnswer())
+		request.Body = body
+		if response := o.queryLeader(w, r, request); response != nil {
+			relayResponse(w, response.GetAnswer())
 		}
 	}
 }
 
-// upload sends a file to the queue while the file comes. closes says that the connection ends in any case.
-func (o Data) upload(
-	w http.ResponseWriter, r *http.Request, in *Request, ask *wire.DataRequest, body *message.Rest, closes bool,
+// streamUpload forwards a file to the queue while it is being received. closeConn is true if the connection
+// is to be closed even after a complete upload.
+func (o Data) streamUpload(
+	w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest, body *message.Rest, closeConn bool,
 ) {
-	if !o.wouldTake(w, r, ask, uint64(max(r.ContentLength, wire.PartSize))) {
+	if !o.checkUpload(w, r, request, uint64(max(r.ContentLength, wire.PartSize))) {
 		return
 	}
-	size, err := o.Upload(r.Context(), body, ask.GetIdempotencyKey() != "", func(whole *wire.DataUpload) {
+	size, err := o.Upload(r.Context(), body, request.GetIdempotencyKey() != "", func(upload *wire.DataUpload) {
 		body.Close()
-		if !closes {
+		if !closeConn {
 			w.Header().Del("Connection")
 		}
-		ask.Upload = whole
-		if answer := o.ask(w, r, ask); answer != nil {
-			passOn(w, answer.GetAnswer())
+		request.Upload = upload
+		if response := o.queryLeader(w, r, request); response != nil {
+			relayResponse(w, response.GetAnswer())
 		}
 	})
-	_, refused := errors.AsType[Refusal](err)
+	_, refused := errors.AsType[AcceptError](err)
 	switch {
 	case err == nil:
 	case errors.Is(err, async.ErrNoRoom):
-		if o.wouldTake(w, r, ask, max(size, uint64(max(r.ContentLength, 0)))) { // others have taken the room meanwhile
+		if o.checkUpload(w, r, request, max(size, uint64(max(r.ContentLength, 0)))) { // other uploads used up the space
 			data.WriteProblem(w, data.Busy("other files took the room (QUEUE_STORE_BYTES). Send the file again.", time.Second))
 		}
 	case refused:
-		o.seldom.warn(o.Log, "the queue did not take a part of a file", err)
+		o.warnings.warn(o.Log, "queue rejected a part of a file", err)
 		data.WriteProblem(w, data.Unavailable("the queue did not take all parts of the file. Send the file again."))
 	default:
 		refuseData(w, r, in, err)
 	}
 }
 
-// wouldTake asks whether the queue would take a file of this size. False: wouldTake has passed on the refusal.
-func (o Data) wouldTake(w http.ResponseWriter, r *http.Request, ask *wire.DataRequest, size uint64) bool {
-	ask.Trial, ask.Upload = true, &wire.DataUpload{Size: size}
-	response := o.ask(w, r, ask)
-	ask.Trial = false
+// checkUpload asks the queue, in a dry run, whether it would accept a file of this size. If not, it relays
+// the refusal and returns false.
+func (o Data) checkUpload(w http.ResponseWriter, r *http.Request, request *wire.DataRequest, size uint64) bool {
+	request.Trial, request.Upload = true, &wire.DataUpload{Size: size}
+	response := o.queryLeader(w, r, request)
+	request.Trial = false
 	if response == nil {
 		return false
 	}
 	if response.GetAnswer().GetStatus() != http.StatusNoContent {
-		passOn(w, response.GetAnswer())
+		relayResponse(w, response.GetAnswer())
 		return false
 	}
 	return true

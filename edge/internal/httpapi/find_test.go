@@ -19,7 +19,7 @@ func TestShortNameMeansOwnNamespace(t *testing.T) {
 		"worker.own": {Kind: wire.KindWorker, Namespace: "own"},
 	} {
 		record.OwnNamespace = "own"
-		b.put(name, function.Specification{}, record)
+		b.addFunction(name, function.Specification{}, record)
 	}
 	for name, want := range map[string]string{
 		"api": "api.own", "api.own": "api.own", "api.shop": "api.shop", "v1.api": "v1.api.own",

@@ -9,23 +9,23 @@ import (
 	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 )
 
-// unbelieved warns the operator the first time a header is hidden from functions because the sender
-// is not a trusted proxy. Behind an unlisted proxy, applications take every caller for the proxy,
-// and only this warning says why. A proxy sends such headers in every request, so checking the
-// requests whose caller must be judged is enough. Warm calls cost nothing extra.
-type unbelieved struct {
+// untrustedProxyWarner logs one warning the first time that a forwarding header is stripped because its
+// sender is not a trusted proxy. Behind an unlisted proxy, applications see the proxy's address for every
+// caller, and only this warning explains why. A proxy sends such headers with every request, so it is enough
+// to check the requests whose caller identity is not cached. Warm calls cost nothing extra.
+type untrustedProxyWarner struct {
 	log    *slog.Logger
 	warned atomic.Bool
 }
 
-func (u *unbelieved) look(r *http.Request, caller *access.Caller) {
+func (u *untrustedProxyWarner) checkRequest(r *http.Request, caller *access.Caller) {
 	if u.warned.Load() || caller.ViaProxy || u.log == nil {
 		return
 	}
 	for name := range r.Header {
 		if header.OfProxies(name) && u.warned.CompareAndSwap(false, true) {
-			u.log.Warn("functions do not see what this caller says in the name of a proxy; if it is a proxy of yours, "+
-				"name its address in EDGE_TRUSTED_PROXIES; this is said once", "header", name, "caller", caller.Addr.String())
+			u.log.Warn("ignoring forwarding headers from an untrusted caller; if it is your proxy, "+
+				"add its address to EDGE_TRUSTED_PROXIES (logged once)", "header", name, "caller", caller.Addr.String())
 		}
 	}
 }

@@ -13,36 +13,36 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
-// Behind a proxy that nobody has named, one line says which setting is missing. Who has no proxy reads nothing.
-func TestTheFirstUnbelievedHeaderIsTold(t *testing.T) {
+// Behind an unlisted proxy, one log line names the missing setting. Without a proxy, nothing is logged.
+func TestUntrustedProxyHeaderIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		peer, header string
-		told         bool
+		logged       bool
 	}{
-		{outsider, "X-Forwarded-For: 198.51.100.1", true},
-		{outsider, "X-Forwarded-Port: 443", true},
-		{outsider, "X-Real-IP: 198.51.100.1", true},
-		{outsider, "Forwarded: for=198.51.100.1", true},
-		{outsider, "X-Mine: 1", false},
-		{proxy, "X-Forwarded-For: 198.51.100.1", false},
+		{externalPeer, "X-Forwarded-For: 198.51.100.1", true},
+		{externalPeer, "X-Forwarded-Port: 443", true},
+		{externalPeer, "X-Real-IP: 198.51.100.1", true},
+		{externalPeer, "Forwarded: for=198.51.100.1", true},
+		{externalPeer, "X-Mine: 1", false},
+		{proxyPeer, "X-Forwarded-For: 198.51.100.1", false},
 	} {
 		var log bytes.Buffer
 		api := httpapi.New(httpapi.Options{
 			Functions: replica.NewSet(load.NewTracker()), MaxBody: 1, Synced: func() bool { return true },
-			Notices: slog.New(slog.NewTextHandler(&log, nil)),
-			Access:  access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
+			Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			Access: access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
 		})
 		for range 3 {
-			do(api.Public(), c.peer, "GET", "/function/f/", c.header, "X-Forwarded: no", "Accept: */*")
+			doRequest(api.Public(), c.peer, "GET", "/function/f/", c.header, "X-Forwarded: no", "Accept: */*")
 		}
 		want := 0
-		if c.told {
+		if c.logged {
 			want = 1
 		}
 		if got := strings.Count(log.String(), "EDGE_TRUSTED_PROXIES"); got != want ||
-			c.told && !strings.Contains(log.String(), "caller=203.0.113.5") {
-			t.Errorf("%s from %s is told %d times, want %d: %s", c.header, c.peer, got, want, &log)
+			c.logged && !strings.Contains(log.String(), "caller=203.0.113.5") {
+			t.Errorf("%s from %s: logged %d times, want %d: %s", c.header, c.peer, got, want, &log)
 		}
 	}
 }

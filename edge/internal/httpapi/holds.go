@@ -42,7 +42,7 @@ func PausedProblem(f *replica.Function, in *Request) problem.Problem {
 	return p
 }
 
-// refusePaused answers an operator's request that would change the replicas of a paused function.
+// refusePaused refuses an operator request that would change the replicas of a paused function.
 func refusePaused(w http.ResponseWriter, f *replica.Function) {
 	problem.Write(w, problem.Problem{
 		Status: http.StatusConflict, Type: problem.TypePaused, Title: "The function is paused",
@@ -50,9 +50,9 @@ func refusePaused(w http.ResponseWriter, f *replica.Function) {
 	})
 }
 
-// servePause answers PUT and DELETE /pause/{function}. Both are idempotent.
+// servePause serves PUT and DELETE /pause/{function}. Both are idempotent.
 func (a *API) servePause(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
-	f, ok := a.find(w, in)
+	f, ok := a.findOrRefuse(w, in)
 	if !ok {
 		return
 	}
@@ -60,15 +60,15 @@ func (a *API) servePause(o Operator, w http.ResponseWriter, r *http.Request, in 
 	if pause && !o.checkPausable(w, r, f) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	facts, err := o.Facts(ctx)
+	state, err := o.Facts(ctx)
 	if err != nil {
 		o.refuseUnconfirmed(w, err)
 		return
 	}
 	subject := cmp.Or(f.Record().GetPauseSubject(), f.Name())
-	current, paused := hold.ActivePauses(facts.GetOverrides())[subject]
+	current, paused := hold.ActivePauses(state.GetOverrides())[subject]
 	var ops []*wire.Op
 	switch {
 	case pause && !paused:
@@ -76,36 +76,37 @@ func (a *API) servePause(o Operator, w http.ResponseWriter, r *http.Request, in 
 	case !pause && paused:
 		ops = hold.ResumeOps(current)
 	}
-	if !o.store(ctx, w, ops...) {
+	if !o.applyOverrides(ctx, w, ops...) {
 		return
 	}
-	o.Log.Info("an operator paused or resumed a function", "fn", f.Name(), "paused", pause)
+	o.Log.Info("operator paused or resumed a function", "fn", f.Name(), "paused", pause)
 	ctx, cancel = context.WithTimeout(r.Context(), recordTimeout)
 	defer cancel()
 	for f.Paused() != pause {
 		if !notify.Pause(ctx, recordPollInterval) {
-			w.WriteHeader(http.StatusAccepted) // stored, for the next leading scaler
+			w.WriteHeader(http.StatusAccepted) // stored; the next leading scaler will apply it
 			return
 		}
 	}
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// checkPausable asks the leading scaler whether a pause would hold. If not, it writes the response.
+// checkPausable asks the leading scaler whether it would honor a pause. If not, it writes the error response
+// and returns false.
 func (o Operator) checkPausable(w http.ResponseWriter, r *http.Request, f *replica.Function) bool {
-	answer, err := o.askScaler(r.Context(), &wire.ExplainRequest{Function: f.Name(), CheckPause: true})
-	refusal := answer.GetProblem()
+	response, err := o.askScaler(r.Context(), &wire.ExplainRequest{Function: f.Name(), CheckPause: true})
+	refusal := response.GetProblem()
 	switch {
 	case err != nil:
-		o.Log.Warn("no answer about a pause from a scaler", "fn", f.Name(), "err", err)
-		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No leading scaler answered within "+explainWithin.String()+", so nothing was changed. Try again.")
+		o.Log.Warn("pause check by the scaler failed", "fn", f.Name(), "err", err)
+		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No leading scaler answered within "+scalerTimeout.String()+", so nothing was changed. Try again.")
 		p.Title = "No scaler leads"
 		problem.Write(w, p)
 		return false
-	case !answer.GetFound():
+	case !response.GetFound():
 		Refuse(w, validate.NotFound())
 		return false
-	case answer.GetScaler() == "":
+	case response.GetScaler() == "":
 		refusal = "the leading scaler is of an earlier release and would wake it; finish the upgrade first"
 	case refusal == "":
 		return true
@@ -122,7 +123,8 @@ type keepAwakeRequest struct {
 	TimeoutSeconds int64 `json:"TimeoutSeconds"`
 }
 
-// serveKeepAwake answers /keep-awake: PUT wakes every function for good, GET reports the progress, and DELETE undoes it.
+// serveKeepAwake serves /keep-awake. PUT wakes every function and keeps it awake, GET reports the progress,
+// and DELETE lets functions sleep again.
 func (a *API) serveKeepAwake(o Operator, w http.ResponseWriter, r *http.Request) {
 	op := hold.AllowSleepOp()
 	switch r.Method {
@@ -140,17 +142,17 @@ func (a *API) serveKeepAwake(o Operator, w http.ResponseWriter, r *http.Request)
 		}
 		op = hold.KeepAwakeOp(time.Duration(request.TimeoutSeconds) * time.Second)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	if o.store(ctx, w, op) {
-		o.Log.Info("an operator changed whether all functions stay awake", "awake", r.Method == http.MethodPut)
+	if o.applyOverrides(ctx, w, op) {
+		o.Log.Info("operator changed the keep-awake override", "awake", r.Method == http.MethodPut)
 		w.WriteHeader(http.StatusNoContent)
 	}
 }
 
 func (a *API) writeKeepAwakeProgress(w http.ResponseWriter) {
 	if !a.Synced() {
-		noTable(w)
+		refuseNotSynced(w)
 		return
 	}
 	var records []*wire.FunctionRecord
@@ -160,8 +162,9 @@ func (a *API) writeKeepAwakeProgress(w http.ResponseWriter) {
 	WriteJSON(w, hold.ProgressOf(records))
 }
 
-// store runs operations on overrides in order. If one fails, it writes the response and returns false.
-func (o Operator) store(ctx context.Context, w http.ResponseWriter, ops ...*wire.Op) bool {
+// applyOverrides submits operations on scaling overrides (pause, keep-awake) to the queue, in order. If one
+// fails, it writes the error response and returns false.
+func (o Operator) applyOverrides(ctx context.Context, w http.ResponseWriter, ops ...*wire.Op) bool {
 	for _, op := range ops {
 		result, err := o.Do(ctx, op)
 		// CODE_NOT_FOUND means that the override to remove is already gone.
@@ -177,6 +180,6 @@ func (o Operator) store(ctx context.Context, w http.ResponseWriter, ops ...*wire
 }
 
 func (o Operator) refuseUnconfirmed(w http.ResponseWriter, err error) {
-	o.Log.Warn("an operator's request was not stored", "err", err)
+	o.Log.Warn("operator request not stored", "err", err)
 	problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not confirm the change. It is safe to repeat the request."))
 }

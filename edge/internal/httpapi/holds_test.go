@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-func TestHoldsAreForOperatorsOnly(t *testing.T) {
+func TestPauseAndKeepAwakeAreForOperatorsOnly(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
 	for _, path := range []string{"/pause/fibonacci", "/keep-awake"} {
 		for _, method := range []string{"PUT", "DELETE"} {
-			public, internal := do(b.api.Public(), outsider, method, path), do(b.api.Internal(), outsider, method, path)
+			public, internal := doRequest(b.api.Public(), externalPeer, method, path), doRequest(b.api.Internal(), externalPeer, method, path)
 			if public.Code != 404 || internal.Code < 400 || len(b.scaled) > 0 {
 				t.Errorf("%s %s: %d and %d, stored %v", method, path, public.Code, internal.Code, b.scaled)
 			}
@@ -21,8 +21,8 @@ func TestHoldsAreForOperatorsOnly(t *testing.T) {
 
 func TestPauseIsRefusedUnderAnOlderScaler(t *testing.T) {
 	t.Parallel()
-	b := setupOperator(t) // its scaler only explains, as those of earlier releases do
-	w := do(b.api.Internal(), loopback, "PUT", "/pause/fibonacci")
+	b := setupOperator(t) // like older releases, the fake scaler ignores CheckPause
+	w := doRequest(b.api.Internal(), loopbackPeer, "PUT", "/pause/fibonacci")
 	if w.Code != 409 || !strings.Contains(w.Body.String(), "earlier release") || len(b.scaled) > 0 {
 		t.Errorf("%d %s, stored %v", w.Code, w.Body, b.scaled)
 	}
@@ -32,7 +32,7 @@ func TestClusterNamesTheScalerWithoutALockInTheQueue(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
 	b.factsErr = errors.New("no leader")
-	if w := do(b.api.Internal(), loopback, "GET", "/cluster"); !strings.Contains(w.Body.String(), `"Leader":"scaler-with-lease"`) {
+	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/cluster"); !strings.Contains(w.Body.String(), `"Leader":"scaler-with-lease"`) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }

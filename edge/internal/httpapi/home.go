@@ -14,22 +14,22 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// home is the object of `GET /`.
-type home struct {
+// homeResponse is the response of GET /.
+type homeResponse struct {
 	Version   string           `json:"Version,omitempty"`
 	Functions []homeFunction   `json:"Functions"`
 	Links     []homeLink       `json:"Links"`
-	Troubles  []health.Trouble `json:"Troubles,omitzero"` // absent: not asked for, or the caller may not know
+	Issues    []health.Trouble `json:"Troubles,omitzero"` // only for operators who pass ?troubles
 }
 
 type homeFunction struct {
 	functionStatus
-	State  string `json:"State"`            // Ready, Starting or Asleep; a live.State if the caller may know Reason
-	Reason string `json:"Reason"`           // explains the wanted replica count; empty: the caller may not know
-	Paused bool   `json:"Paused,omitempty"` // absent if the caller may not know Reason
+	State  string `json:"State"`            // Ready, Starting or Asleep; any dashboard.State if Reason is set
+	Reason string `json:"Reason"`           // explains the desired replica count; empty if hidden from the caller
+	Paused bool   `json:"Paused,omitempty"` // hidden together with Reason
 
-	Trouble     health.Kind `json:"Trouble,omitempty"` // the function's worst trouble
-	TroubleText string      `json:"TroubleText,omitempty"`
+	Issue     health.Kind `json:"Trouble,omitempty"` // the most severe health issue
+	IssueText string      `json:"TroubleText,omitempty"`
 }
 
 type homeLink struct {
@@ -44,33 +44,35 @@ var homeLinks = []homeLink{
 	{"/ready", "whether it should be sent requests"},
 }
 
-func stateOf(f *replica.Function, s functionStatus) string {
+func coarseState(f *replica.Function, s functionStatus) string {
 	switch {
 	case s.NumberReady > 0:
 		return "Ready"
-	case s.NumberRequested > 0 || len(living(f)) > 0:
+	case s.NumberRequested > 0 || len(startingReplicas(f)) > 0:
 		return "Starting"
 	}
 	return "Asleep"
 }
 
-// knowsReasons says whether the caller may see why functions are as they are, and which version
-// this is. Anonymous callers see at `/` only what /status-functions shows.
-func (in *Request) knowsReasons() bool { return in.Inside || in.Caller.Internal || in.Caller.Operator }
-
-// homeFor is the line of a function as the caller may see it.
-func (in *Request) homeFor(f *replica.Function) homeFunction {
-	s := in.statusFor(f)
-	line := homeFunction{functionStatus: s, State: stateOf(f, s)}
-	if in.knowsReasons() && in.knowsLoad(f) || in.internalTo(f) {
-		is := dashboard.Describe(f)
-		line.State, line.Reason, line.Paused = string(is.State), is.Why, is.Paused
-	}
-	return line
+// maySeeDetails reports whether the caller may see the version and the reasons for scaling decisions.
+// External callers see at / only what /status-functions shows.
+func (in *Request) maySeeDetails() bool {
+	return in.OnInternalListener || in.Caller.Internal || in.Caller.Operator
 }
 
-// living returns the names of the replicas that are pending or starting.
-func living(f *replica.Function) (names []string) {
+// homeEntry returns the entry for f, with only the details that the caller may see.
+func (in *Request) homeEntry(f *replica.Function) homeFunction {
+	s := in.statusFor(f)
+	entry := homeFunction{functionStatus: s, State: coarseState(f, s)}
+	if in.maySeeDetails() && in.maySeeReplicaCount(f) || in.isInternalTo(f) {
+		row := dashboard.Describe(f)
+		entry.State, entry.Reason, entry.Paused = string(row.State), row.Reason, row.Paused
+	}
+	return entry
+}
+
+// startingReplicas returns the names of the replicas that are pending or starting.
+func startingReplicas(f *replica.Function) (names []string) {
 	for _, r := range f.Record().GetReplicas() {
 		if s := r.GetState(); s == wire.ReplicaState_REPLICA_STATE_PENDING || s == wire.ReplicaState_REPLICA_STATE_STARTING {
 			names = append(names, r.GetName())
@@ -79,39 +81,39 @@ func living(f *replica.Function) (names []string) {
 	return names
 }
 
-// HandleHome answers `GET /` with an overview of the installation, as a page or as JSON. The
-// internal listener has the live page there.
+// HandleHome registers GET /, an overview of the installation as HTML or JSON. On the internal listener,
+// browsers get the dashboard instead.
 func (a *API) HandleHome(version string) {
 	a.Handle(route.Home, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		page := WantsPage(r)
-		if page && a.front != nil {
-			if in.Inside && assets.Serve(w, r, "index.html") || !in.Inside && a.lead(w, r, in) {
+		wantsPage := WantsPage(r)
+		if wantsPage && a.dashboard != nil {
+			if in.OnInternalListener && assets.Serve(w, r, "index.html") || !in.OnInternalListener && a.redirectToDashboard(w, r, in) {
 				return
 			}
 		}
-		h := home{Functions: []homeFunction{}, Links: []homeLink{}}
-		if in.knowsReasons() {
+		h := homeResponse{Functions: []homeFunction{}, Links: []homeLink{}}
+		if in.maySeeDetails() {
 			h.Version = version
 		}
 		for _, f := range a.Functions.All() {
-			h.Functions = append(h.Functions, in.homeFor(f))
+			h.Functions = append(h.Functions, in.homeEntry(f))
 		}
 		for _, link := range homeLinks {
 			if a.handlers[route.Parse(link.Path).Family] != nil { // metrics can be turned off
 				h.Links = append(h.Links, link)
 			}
 		}
-		if !page {
-			a.addTroubles(&h, r, in)
+		if !wantsPage {
+			a.addHealthIssues(&h, r, in)
 			WriteJSON(w, h)
 			return
 		}
-		PageHeaders(w)
-		_, _ = w.Write([]byte(h.page())) // the caller is gone when this fails
+		SetPageHeaders(w)
+		_, _ = w.Write([]byte(h.renderHTML())) // fails only if the caller is gone
 	})
 }
 
-func (h home) page() string {
+func (h homeResponse) renderHTML() string {
 	var b strings.Builder
 	b.WriteString(PageHead("SlimFaas", ""))
 	b.WriteString("<h1>SlimFaas</h1>\n")

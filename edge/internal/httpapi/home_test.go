@@ -9,11 +9,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestTheRootSaysWhatThereIs(t *testing.T) {
+func TestHomeListsFunctionsAndLinks(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
 	b.api.HandleHome("edge <1>")
-	b.set.Apply(&wire.FunctionRecord{
+	b.functions.Apply(&wire.FunctionRecord{
 		Name: "mistaken", Version: &wire.Version{Epoch: 1, Seq: 1}, Problems: []string{"its <annotations>"},
 	}, &function.Specification{})
 	var home struct {
@@ -24,7 +24,7 @@ func TestTheRootSaysWhatThereIs(t *testing.T) {
 		}
 		Links []struct{ Path string }
 	}
-	w := do(b.api.Internal(), loopback, "GET", "/", "Accept: */*")
+	w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/", "Accept: */*")
 	if err := json.Unmarshal(w.Body.Bytes(), &home); err != nil || w.Code != 200 {
 		t.Fatal(w.Code, err)
 	}
@@ -35,28 +35,28 @@ func TestTheRootSaysWhatThereIs(t *testing.T) {
 	if home.Version != "edge <1>" || len(home.Links) == 0 || states["fibonacci"] != "Ready" || states["secret"] != "Asleep" || states["mistaken"] != "Broken" {
 		t.Errorf("%s", w.Body)
 	}
-	w = do(b.api.Internal(), loopback, "GET", "/", "Accept: text/html")
+	w = doRequest(b.api.Internal(), loopbackPeer, "GET", "/", "Accept: text/html")
 	page := w.Body.String()
 	if !strings.HasPrefix(w.Header().Get("Content-Type"), "text/html") || !strings.Contains(page, "<td>fibonacci<td>Ready<td>1 of 2") ||
 		!strings.Contains(page, "its &lt;annotations&gt;") || strings.Contains(page, "<annotations>") {
 		t.Errorf("%v %s", w.Header(), page)
 	}
 	for _, accept := range []string{"*/*", "text/html"} {
-		w := do(b.api.Public(), outsider, "GET", "/", "Accept: "+accept)
+		w := doRequest(b.api.Public(), externalPeer, "GET", "/", "Accept: "+accept)
 		if text := w.Body.String(); w.Code != 200 || !strings.Contains(text, "fibonacci") || strings.Contains(text, "annotations&gt;") || strings.Contains(text, "Broken") || strings.Contains(text, "edge &lt;") || strings.Contains(text, "Version") {
-			t.Errorf("a stranger reads why functions are as they are, or the version: %s", text)
+			t.Errorf("an external caller sees scaling reasons or the version: %s", text)
 		}
 	}
 	for _, l := range home.Links {
-		if w := do(b.api.Public(), outsider, "GET", l.Path); l.Path != "/metrics" && w.Code != 200 {
+		if w := doRequest(b.api.Public(), externalPeer, "GET", l.Path); l.Path != "/metrics" && w.Code != 200 {
 			t.Errorf("the link %s leads to %d", l.Path, w.Code)
 		}
 	}
 }
 
-// TestStrangersSeeNoLoadOfWhatIsPrivate: of a private function a stranger sees the name and whether it is awake. The function's
-// neighbours and operators see all of it.
-func TestStrangersSeeNoLoadOfWhatIsPrivate(t *testing.T) {
+// An external caller sees only a private function's name and whether it is awake. Internal callers and
+// operators see everything.
+func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
 	b.api.HandleHome("edge")
@@ -70,26 +70,26 @@ func TestStrangersSeeNoLoadOfWhatIsPrivate(t *testing.T) {
 	for _, name := range []string{"v1", "v2", "v3"} {
 		record.Replicas = append(record.Replicas, &wire.Replica{Name: name, Host: "10.0.3.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY})
 	}
-	b.set.Apply(record, &private)
-	for who, want := range map[string]struct {
+	b.functions.Apply(record, &private)
+	for peer, want := range map[string]struct {
 		status, home string
 	}{
-		outsider: {
+		externalPeer: {
 			`{"NumberReady":1,"NumberRequested":1,"PodType":"Deployment","Visibility":"Private","Name":"vault"}`,
 			`"Name":"vault","State":"Ready","Reason":""}`,
 		},
-		insider: {
+		internalPeer: {
 			`{"NumberReady":3,"NumberRequested":7,"PodType":"Deployment","Visibility":"Private","Name":"vault"}`,
 			`"Name":"vault","State":"Broken","Reason":"x: not a number"}`,
 		},
 	} {
 		for path, part := range map[string]string{"/status-function/vault": want.status, "/status-functions": want.status, "/": want.home} {
-			if w := do(b.api.Public(), who, "GET", path); !strings.Contains(w.Body.String(), part) {
-				t.Errorf("%s reads at %s: %s\nwant in it: %s", who, path, w.Body, part)
+			if w := doRequest(b.api.Public(), peer, "GET", path); !strings.Contains(w.Body.String(), part) {
+				t.Errorf("%s reads at %s: %s\nwant in it: %s", peer, path, w.Body, part)
 			}
 		}
-		if w := do(b.api.Public(), who, "GET", "/", "Accept: text/html"); strings.Contains(w.Body.String(), "x: not a number") != (who == insider) {
-			t.Errorf("%s reads on the page: %s", who, w.Body)
+		if w := doRequest(b.api.Public(), peer, "GET", "/", "Accept: text/html"); strings.Contains(w.Body.String(), "x: not a number") != (peer == internalPeer) {
+			t.Errorf("%s reads on the page: %s", peer, w.Body)
 		}
 	}
 }

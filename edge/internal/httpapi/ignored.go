@@ -11,8 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// warn adds a Warning to the answer: the request is carried out, but a part is ignored.
-func warn(w http.ResponseWriter, format string, args ...any) {
+// addWarning adds a Warning header to the response, to say that a part of the request was ignored.
+func addWarning(w http.ResponseWriter, format string, args ...any) {
 	text := strings.Map(func(r rune) rune {
 		if r < ' ' || r > '~' || r == '"' || r == '\\' {
 			return '?' // part of the text comes from the caller
@@ -22,9 +22,9 @@ func warn(w http.ResponseWriter, format string, args ...any) {
 	w.Header().Add("Warning", `299 - "`+text+`"`)
 }
 
-// warnOfKey warns that the route ignores idempotency keys, where a caller might rely on the key.
-// The key of a call is the function's concern.
-func warnOfKey(w http.ResponseWriter, r *http.Request, in *Request) {
+// warnIfIdempotencyKeyIgnored adds a warning if the request has an Idempotency-Key that the route ignores,
+// and the caller might rely on it. The key of a sync call is left to the function.
+func warnIfIdempotencyKeyIgnored(w http.ResponseWriter, r *http.Request, in *Request) {
 	if r.Header[message.HeaderIdempotencyKey] == nil {
 		return
 	}
@@ -36,26 +36,28 @@ func warnOfKey(w http.ResponseWriter, r *http.Request, in *Request) {
 			return
 		}
 	case route.PublishEvent: // any method publishes
-		warn(w, "Idempotency-Key is ignored here: each request publishes the event once more")
+		addWarning(w, "Idempotency-Key is ignored here: each request publishes the event once more")
 		return
 	}
 	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
-		warn(w, "Idempotency-Key is ignored here: each request is carried out")
+		addWarning(w, "Idempotency-Key is ignored here: each request is carried out")
 	}
 }
 
-// warnOfMember warns of an unknown JSON member in a request for runs. into has the known members.
-func warnOfMember(w http.ResponseWriter, body []byte, into any) {
+// warnOfUnknownField adds a warning if a JSON body has a field that schema lacks. schema is a pointer to
+// decode into.
+func warnOfUnknownField(w http.ResponseWriter, body []byte, schema any) {
 	decoder := json.NewDecoder(strings.NewReader(string(body)))
 	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(into); err != nil {
-		if _, member, unknown := strings.Cut(err.Error(), "unknown field "); unknown {
-			warn(w, "the member %s is not known and was ignored", strings.Trim(member, `"`))
+	if err := decoder.Decode(schema); err != nil {
+		if _, field, unknown := strings.Cut(err.Error(), "unknown field "); unknown {
+			addWarning(w, "the member %s is not known and was ignored", strings.Trim(field, `"`))
 		}
 	}
 }
 
-// postedSchedule is what a request for a schedule may have: what GET lists can be posted back.
+// postedSchedule has the fields that are accepted when a schedule is created. It includes the read-only ones,
+// so that the output of GET can be posted back.
 type postedSchedule struct {
 	job.Schedule
 	ID      string `json:"Id"`

@@ -12,26 +12,26 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A key that counts, or that is the function's, is no reason to warn; where it is ignored, the answer says so.
-func TestWhoIgnoresAKeySaysSo(t *testing.T) {
+// There is no warning if the route honors the key, or forwards it to the function.
+func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
-	keeps := true // the queue keeps keys of schedules
+	queueStoresKeys := true
 	var put *wire.JobPut
 	b.api.HandleJobs(httpapi.Jobs{
 		Log: slog.New(slog.DiscardHandler),
 		Change: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
 			result := &wire.OpResult{Code: wire.Code_CODE_OK, Id: make([]byte, 16)}
 			put = changes[0].GetPut()
-			if put != nil && keeps {
+			if put != nil && queueStoresKeys {
 				result.Id = put.GetSchedules()[0].GetId()
 			}
 			return []*wire.OpResult{result}, nil
 		},
 	})
-	ask := func(method, path, body string, keys ...string) *httptest.ResponseRecorder {
+	send := func(method, path, body string, keys ...string) *httptest.ResponseRecorder {
 		r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
-		r.Host, r.RemoteAddr, r.Header = "e", loopback, http.Header{"Content-Type": {"application/json"}}
+		r.Host, r.RemoteAddr, r.Header = "e", loopbackPeer, http.Header{"Content-Type": {"application/json"}}
 		if len(keys) > 0 {
 			r.Header["Idempotency-Key"] = keys
 		}
@@ -40,7 +40,7 @@ func TestWhoIgnoresAKeySaysSo(t *testing.T) {
 		return w
 	}
 	const schedule, id = `{"Schedule":"0 0 * * *"}`, "01890000-0000-7000-8000-000000000000"
-	for _, c := range []struct{ method, path, body, says string }{
+	for _, c := range []struct{ method, path, body, warning string }{
 		{"POST", "/function/fibonacci/compute", "", ""},
 		{"POST", "/job/report", `{}`, ""},
 		{"POST", "/job/report", `{"Arguments":["--dry-run"]}`, "Arguments"},
@@ -52,17 +52,17 @@ func TestWhoIgnoresAKeySaysSo(t *testing.T) {
 		{"POST", "/wake-function/fibonacci", "", "ignored"},
 		{"GET", "/status-functions", "", ""},
 	} {
-		w := ask(c.method, c.path, c.body, "k")
+		w := send(c.method, c.path, c.body, "k")
 		got := w.Header().Get("Warning")
-		if w.Code >= 300 || (got == "") != (c.says == "") || !strings.Contains(got, c.says) {
-			t.Errorf("%s %s %s: %d with the warning %q, want %q", c.method, c.path, c.body, w.Code, got, c.says)
+		if w.Code >= 300 || (got == "") != (c.warning == "") || !strings.Contains(got, c.warning) {
+			t.Errorf("%s %s %s: %d with the warning %q, want %q", c.method, c.path, c.body, w.Code, got, c.warning)
 		}
 	}
-	if w := ask("POST", "/wake-function/fibonacci", ""); w.Header().Get("Warning") != "" {
+	if w := send("POST", "/wake-function/fibonacci", ""); w.Header().Get("Warning") != "" {
 		t.Errorf("without a key there is the warning %s", w.Header().Get("Warning"))
 	}
 
-	first := ask("POST", "/job-schedules/report", schedule, "k").Body.String()
+	first := send("POST", "/job-schedules/report", schedule, "k").Body.String()
 	for _, c := range []struct {
 		path, body string
 		keys       []string
@@ -74,18 +74,18 @@ func TestWhoIgnoresAKeySaysSo(t *testing.T) {
 		{"/job-schedules/report", `{"Schedule":"0 0 * * *","Args":["1"]}`, []string{"k"}, false},
 		{"/job-schedules/report", schedule, nil, false},
 	} {
-		w := ask("POST", c.path, c.body, c.keys...)
+		w := send("POST", c.path, c.body, c.keys...)
 		keyed := len(put.GetKey()) == 16
 		if w.Code != http.StatusCreated || (w.Body.String() == first) != c.same || (len(c.keys) > 0) != keyed {
 			t.Errorf("%s %s under %q: %d %s, and the first was %s", c.path, c.body, c.keys, w.Code, w.Body, first)
 		}
 	}
-	w := ask("POST", "/job-schedules/report", schedule, "a", "b")
+	w := send("POST", "/job-schedules/report", schedule, "a", "b")
 	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "Idempotency-Key is one value") {
 		t.Errorf("two keys: %d %s", w.Code, w.Body)
 	}
-	keeps = false
-	w = ask("POST", "/job-schedules/report", schedule, "k")
+	queueStoresKeys = false
+	w = send("POST", "/job-schedules/report", schedule, "k")
 	if w.Code != http.StatusCreated || !strings.Contains(w.Header().Get("Warning"), "older release") {
 		t.Errorf("the queue is older: %d with the warning %q", w.Code, w.Header().Get("Warning"))
 	}

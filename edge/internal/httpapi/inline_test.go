@@ -7,13 +7,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A body that is one command of the queue fits into it together with the largest headers and URI.
-func TestTheBodyOfOneCommand(t *testing.T) {
+// An inline body must fit into one queue command together with the largest allowed header and URI.
+func TestInlineBodyLimit(t *testing.T) {
 	t.Parallel()
-	if got := inlineBody(validate.Limits{Header: 32 << 10, URI: 16 << 10}); got != wire.MaxInlineBody {
+	if got := inlineBodyLimit(validate.Limits{Header: 32 << 10, URI: 16 << 10}); got != wire.MaxInlineBody {
 		t.Errorf("with the usual limits %d bytes", got)
 	}
-	if got := inlineBody(validate.Limits{Header: 64 << 10, URI: 48 << 10}); got+(112<<10) >= wire.MaxPayload || got < wire.MaxInlineBody/2 {
+	if got := inlineBodyLimit(validate.Limits{Header: 64 << 10, URI: 48 << 10}); got+(112<<10) >= wire.MaxPayload || got < wire.MaxInlineBody/2 {
 		t.Errorf("with the highest limits %d bytes", got)
 	}
 }

@@ -22,7 +22,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Jobs is the part of the queue's client for jobs, and what the routes need besides.
+// Jobs holds the dependencies of the routes for jobs and schedules. The functions are those of the queue
+// client.
 type Jobs struct {
 	Change   func(context.Context, []*wire.JobChange) ([]*wire.OpResult, error)
 	GetRun   func(context.Context, *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error)
@@ -30,12 +31,12 @@ type Jobs struct {
 	List     func(context.Context, *wire.ListJobsRequest) (*wire.ListJobsResponse, error)
 	// ListSchedules lists the schedules of a job.
 	ListSchedules func(context.Context, *wire.ListJobSchedulesRequest) (*wire.ListJobSchedulesResponse, error)
-	Polls         *quota.Pool // bounds requests that wait for the end of a run
+	Polls         *quota.Pool // limits the requests that wait for a run to finish
 	Log           *slog.Logger
 	api           *API
 }
 
-// HandleJobs answers /job/{name}, /job/{name}/{id}, /jobs/status, /job-schedules/{name} and /job-schedules/{name}/{id}.
+// HandleJobs registers /job, /jobs/status and /job-schedules.
 func (a *API) HandleJobs(o Jobs) {
 	o.api = a
 	a.Handle(route.Job, func(w http.ResponseWriter, r *http.Request, in *Request) {
@@ -44,7 +45,7 @@ func (a *API) HandleJobs(o Jobs) {
 		case err != nil:
 			badRequest(w, "The "+err.Error()+".")
 		case r.Method == http.MethodPost:
-			o.submit(w, r, in, name)
+			o.submitRun(w, r, in, name)
 		default:
 			o.listRuns(w, r, in, name)
 		}
@@ -60,19 +61,20 @@ func (a *API) HandleJobs(o Jobs) {
 		case err != nil:
 			Refuse(w, validate.NotFound()) // no run has such an id
 		case r.Method == http.MethodDelete:
-			o.cancel(w, r, in, name, id)
+			o.cancelRun(w, r, in, name, id)
 		default:
-			o.run(w, r, in, name, id)
+			o.serveRunStatus(w, r, in, name, id)
 		}
 	})
-	a.Handle(route.JobsStatus, o.status)
+	a.Handle(route.JobsStatus, o.serveJobsStatus)
 	o.handleSchedules()
 }
 
-// jsonBody reads a JSON body, or refuses the request with the reason.
-func jsonBody(w http.ResponseWriter, r *http.Request, example string) (body []byte, ok bool) {
-	// A web page can send other types without a preflight, and no page may start a job on a
-	// visitor's laptop.
+// readJSONBody reads a JSON request body. On failure it writes the error response, which may quote example,
+// and returns false.
+func readJSONBody(w http.ResponseWriter, r *http.Request, example string) (body []byte, ok bool) {
+	// A web page can send other content types without a CORS preflight, and must not be able to start a job
+	// on a visitor's laptop.
 	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
 		Refuse(w, validate.Refusal{
 			Status: http.StatusUnsupportedMediaType, Type: "not-json", Title: "The body has to be JSON",
@@ -93,9 +95,9 @@ func jsonBody(w http.ResponseWriter, r *http.Request, example string) (body []by
 	return body, true
 }
 
-// submit puts a run into the queue. The queue checks what is asked for against the job's configuration.
-func (o Jobs) submit(w http.ResponseWriter, r *http.Request, in *Request, name string) {
-	body, ok := jsonBody(w, r, `{"Args":["42"]} or {}`)
+// submitRun enqueues a run. The queue validates the request against the job's configuration.
+func (o Jobs) submitRun(w http.ResponseWriter, r *http.Request, in *Request, name string) {
+	body, ok := readJSONBody(w, r, `{"Args":["42"]} or {}`)
 	if !ok {
 		return
 	}
@@ -106,20 +108,20 @@ func (o Jobs) submit(w http.ResponseWriter, r *http.Request, in *Request, name s
 	}
 	id, err := callid.New()
 	if err != nil {
-		o.refuse(w, "", err)
+		o.writeQueueError(w, "", err)
 		return
 	}
 	submit := &wire.JobSubmit{Id: id[:], Job: name, Request: body}
-	kind, who := o.api.sender(r, in)
-	submit.CallerKind, submit.Neighbor = kind, o.api.neighbor(in, kind)
+	kind, callerID := o.api.classifyCaller(r, in)
+	submit.CallerKind, submit.Neighbor = kind, o.api.namespaceTrust(in, kind)
 	if options.Key != "" {
 		hash := sha256.Sum256(body)
-		submit.IdempotencyKey, submit.RequestHash, submit.Caller = options.Key, hash[:wire.RequestHashSize], who[:]
+		submit.IdempotencyKey, submit.RequestHash, submit.Caller = options.Key, hash[:wire.RequestHashSize], callerID[:]
 	}
-	result, err := o.change(r, &wire.JobChange{Change: &wire.JobChange_Submit{Submit: submit}})
+	result, err := o.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Submit{Submit: submit}})
 	switch {
 	case err != nil:
-		o.refuse(w, id.String(), err)
+		o.writeQueueError(w, id.String(), err)
 	case result.GetCode() == wire.Code_CODE_CONFLICT:
 		problem.Write(w, problem.Problem{
 			Type: "urn:slimfaas:idempotency-key-reused", Title: "The idempotency key was used for another request", Status: http.StatusUnprocessableEntity,
@@ -128,7 +130,7 @@ func (o Jobs) submit(w http.ResponseWriter, r *http.Request, in *Request, name s
 	case result.GetCode() != wire.Code_CODE_OK:
 		problem.Write(w, problem.FromCode(result.GetCode(), "No run was started: "+result.GetDetail()+"."))
 	default:
-		warnOfMember(w, body, &job.Request{})
+		warnOfUnknownField(w, body, &job.Request{})
 		if len(result.GetId()) == len(id) {
 			id = callid.ID(result.GetId()) // the id of the first run with this idempotency key
 		}
@@ -136,28 +138,28 @@ func (o Jobs) submit(w http.ResponseWriter, r *http.Request, in *Request, name s
 		w.Header().Set("Content-Type", "application/json; charset=utf-8")
 		w.Header().Set("Location", "/job/"+name+"/"+id.String())
 		w.WriteHeader(http.StatusAccepted)
-		_, _ = io.WriteString(w, `{"Id":"`+id.String()+`"}`) // the caller has gone when this fails
+		_, _ = io.WriteString(w, `{"Id":"`+id.String()+`"}`) // fails only if the caller is gone
 	}
 }
 
-// change carries out one change in the queue.
-func (o Jobs) change(r *http.Request, change *wire.JobChange) (*wire.OpResult, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
+// applyChange submits one change to the queue and returns its result.
+func (o Jobs) applyChange(r *http.Request, change *wire.JobChange) (*wire.OpResult, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
 	results, err := o.Change(ctx, []*wire.JobChange{change})
 	if err != nil {
 		return nil, err
 	}
 	if len(results) != 1 {
-		return nil, errors.New("the queue gave no answer to the change")
+		return nil, errors.New("the queue returned no result for the change")
 	}
 	return results[0], nil
 }
 
-// refuse says that the queue did not answer. id identifies a run that may have been accepted all
-// the same.
-func (o Jobs) refuse(w http.ResponseWriter, id string, err error) {
-	o.Log.Warn("the queue did not answer about a job", "err", err)
+// writeQueueError responds to a request to the queue that failed with err. id is the ID of a run that may
+// have been accepted nevertheless, or empty.
+func (o Jobs) writeQueueError(w http.ResponseWriter, id string, err error) {
+	o.Log.Warn("job request to the queue failed", "err", err)
 	if errors.Is(err, queueclient.ErrOlder) {
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "Nothing was done: a queue node runs an older release, which knows no jobs. They work when all queue nodes are upgraded."))
 		return
@@ -172,9 +174,9 @@ func (o Jobs) refuse(w http.ResponseWriter, id string, err error) {
 	problem.Write(w, p)
 }
 
-func (o Jobs) cancel(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
-	kind, _ := o.api.sender(r, in)
-	result, err := o.change(r, &wire.JobChange{Change: &wire.JobChange_Cancel{Cancel: &wire.JobCancel{Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.neighbor(in, kind)}}})
+func (o Jobs) cancelRun(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
+	kind, _ := o.api.classifyCaller(r, in)
+	result, err := o.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Cancel{Cancel: &wire.JobCancel{Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)}}})
 	switch {
 	case err != nil:
 		o.refuseDeletion(w, err)
@@ -187,26 +189,26 @@ func (o Jobs) cancel(w http.ResponseWriter, r *http.Request, in *Request, name s
 	}
 }
 
-func (o Jobs) run(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
-	wait, give, ok := poll(w, in, o.Polls, "runs")
+func (o Jobs) serveRunStatus(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
+	wait, release, ok := beginLongPoll(w, in, o.Polls, "runs")
 	if !ok {
 		return
 	}
-	defer give()
-	ctx, cancel := context.WithTimeout(r.Context(), wait+queueWithin)
+	defer release()
+	ctx, cancel := context.WithTimeout(r.Context(), wait+queueTimeout)
 	defer cancel()
-	kind, _ := o.api.sender(r, in)
-	answer, err := o.GetRun(ctx, &wire.GetJobRunRequest{
-		Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.neighbor(in, kind), WaitMs: uint64(wait.Milliseconds()),
+	kind, _ := o.api.classifyCaller(r, in)
+	response, err := o.GetRun(ctx, &wire.GetJobRunRequest{
+		Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind), WaitMs: uint64(wait.Milliseconds()),
 	})
 	if err != nil {
 		if r.Context().Err() != nil {
 			panic(http.ErrAbortHandler) // the caller has gone
 		}
-		o.refuse(w, "", err)
+		o.writeQueueError(w, "", err)
 		return
 	}
-	run := answer.GetRun()
+	run := response.GetRun()
 	if run == nil {
 		Refuse(w, validate.NotFound())
 		return
@@ -218,7 +220,7 @@ func (o Jobs) run(w http.ResponseWriter, r *http.Request, in *Request, name stri
 	WriteJSON(w, status)
 }
 
-// listedRun is one item of GET /job/{name}, as the original has it.
+// listedRun is one item of GET /job/{name}, in the format of SlimFaas for .NET.
 type listedRun struct {
 	Name             string `json:"Name"`
 	Status           string `json:"Status"`
@@ -228,8 +230,9 @@ type listedRun struct {
 	StartTimestamp   int64  `json:"StartTimestamp"`
 }
 
-// ticks is a time as .NET counts it: 100 ns since the year 1. 0 stays 0.
-func ticks(unixMs int64) int64 {
+// dotNetTicks converts Unix milliseconds to .NET ticks, which are 100 ns intervals since the year 1. Zero
+// stays zero.
+func dotNetTicks(unixMs int64) int64 {
 	const atUnixEpoch = 621_355_968_000_000_000
 	if unixMs == 0 {
 		return 0
@@ -238,50 +241,50 @@ func ticks(unixMs int64) int64 {
 }
 
 func (o Jobs) listRuns(w http.ResponseWriter, r *http.Request, in *Request, name string) {
-	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, _ := o.api.sender(r, in)
-	answer, err := o.ListRuns(ctx, &wire.ListJobRunsRequest{Job: name, CallerKind: kind, Neighbor: o.api.neighbor(in, kind)})
+	kind, _ := o.api.classifyCaller(r, in)
+	response, err := o.ListRuns(ctx, &wire.ListJobRunsRequest{Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)})
 	switch {
 	case err != nil:
-		o.refuse(w, "", err)
+		o.writeQueueError(w, "", err)
 		return
-	case !answer.GetFound():
+	case !response.GetFound():
 		Refuse(w, validate.NotFound())
 		return
 	}
-	list := make([]listedRun, 0, len(answer.GetRuns()))
-	begun, queued := 0, 0
-	for _, run := range answer.GetRuns() {
+	list := make([]listedRun, 0, len(response.GetRuns()))
+	started, queued := 0, 0
+	for _, run := range response.GetRuns() {
 		item := listedRun{
 			Name: job.RunName(run.GetJob(), callid.ID(run.GetId())), Status: job.StateOf(run), ID: callid.ID(run.GetId()).String(),
-			InQueueTimestamp: ticks(run.GetQueuedUnixMs()), StartTimestamp: ticks(run.GetBegunUnixMs()),
+			InQueueTimestamp: dotNetTicks(run.GetQueuedUnixMs()), StartTimestamp: dotNetTicks(run.GetBegunUnixMs()),
 		}
 		if run.GetState() == wire.JobRunState_JOB_RUN_STATE_QUEUED {
 			item.PositionInQueue, item.StartTimestamp = queued, -1
 			queued++
 		} else {
-			begun++
-			item.PositionInQueue = -begun
+			started++
+			item.PositionInQueue = -started
 		}
 		list = append(list, item)
 	}
 	WriteJSON(w, list)
 }
 
-// jobStatus is one item of /jobs/status, as the original has it.
+// jobStatus is one item of /jobs/status, in the format of SlimFaas for .NET.
 type jobStatus struct {
-	Name              string         `json:"Name"`
-	Visibility        job.Visibility `json:"Visibility"`
-	Image             string         `json:"Image"`
-	ImagesWhitelist   []string       `json:"ImagesWhitelist"`
-	NumberParallelJob int            `json:"NumberParallelJob"`
-	Resources         *job.Resources `json:"Resources"`
-	DependsOn         []string       `json:"DependsOn"`
-	Schedules         []nextRun      `json:"Schedules"`
-	RunningJobs       []runningJob   `json:"RunningJobs"`
-	QueueLength       uint64         `json:"QueueLength"`
-	Problems          []string       `json:"Problems,omitempty"` // not in the original
+	Name              string           `json:"Name"`
+	Visibility        job.Visibility   `json:"Visibility"`
+	Image             string           `json:"Image"`
+	ImagesWhitelist   []string         `json:"ImagesWhitelist"`
+	NumberParallelJob int              `json:"NumberParallelJob"`
+	Resources         *job.Resources   `json:"Resources"`
+	DependsOn         []string         `json:"DependsOn"`
+	Schedules         []scheduleStatus `json:"Schedules"`
+	RunningJobs       []runningJob     `json:"RunningJobs"`
+	QueueLength       uint64           `json:"QueueLength"`
+	Problems          []string         `json:"Problems,omitempty"` // not in SlimFaas for .NET
 }
 
 type runningJob struct {
@@ -292,37 +295,37 @@ type runningJob struct {
 	StartTimestamp   int64  `json:"StartTimestamp"`
 }
 
-func (o Jobs) status(w http.ResponseWriter, r *http.Request, in *Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
+func (o Jobs) serveJobsStatus(w http.ResponseWriter, r *http.Request, in *Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, _ := o.api.sender(r, in)
-	answer, err := o.List(ctx, &wire.ListJobsRequest{CallerKind: kind, Neighbor: o.api.neighbor(in, kind)})
+	kind, _ := o.api.classifyCaller(r, in)
+	response, err := o.List(ctx, &wire.ListJobsRequest{CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)})
 	switch {
 	case err != nil:
-		o.refuse(w, "", err)
+		o.writeQueueError(w, "", err)
 		return
-	case answer.GetUnavailable() != "":
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "There are no jobs: "+answer.GetUnavailable()+"."))
+	case response.GetUnavailable() != "":
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "There are no jobs: "+response.GetUnavailable()+"."))
 		return
 	}
-	list := make([]jobStatus, 0, len(answer.GetJobs()))
-	for _, one := range answer.GetJobs() {
+	list := make([]jobStatus, 0, len(response.GetJobs()))
+	for _, entry := range response.GetJobs() {
 		var configuration job.Configuration
-		if err := json.Unmarshal(one.GetJob().GetConfiguration(), &configuration); err != nil {
-			o.Log.Error("the configuration of a job cannot be read", "job", one.GetJob().GetName(), "err", err)
+		if err := json.Unmarshal(entry.GetJob().GetConfiguration(), &configuration); err != nil {
+			o.Log.Error("invalid job configuration", "job", entry.GetJob().GetName(), "err", err)
 			continue
 		}
 		item := jobStatus{
-			Name: one.GetJob().GetName(), Visibility: configuration.Visibility, Image: configuration.Image, ImagesWhitelist: append([]string{}, configuration.ImagesWhitelist...),
+			Name: entry.GetJob().GetName(), Visibility: configuration.Visibility, Image: configuration.Image, ImagesWhitelist: append([]string{}, configuration.ImagesWhitelist...),
 			NumberParallelJob: configuration.NumberParallelJob, Resources: configuration.Resources,
 			DependsOn: append([]string{}, configuration.DependsOn...),
-			Schedules: nextRuns(configuration, one.GetSchedules()), RunningJobs: []runningJob{}, QueueLength: one.GetQueued(), Problems: one.GetJob().GetProblems(),
+			Schedules: scheduleStatuses(configuration, entry.GetSchedules()), RunningJobs: []runningJob{}, QueueLength: entry.GetQueued(), Problems: entry.GetJob().GetProblems(),
 		}
-		for _, run := range one.GetBegun() {
+		for _, run := range entry.GetBegun() {
 			id := callid.ID(run.GetId())
 			item.RunningJobs = append(item.RunningJobs, runningJob{
 				Name: job.RunName(run.GetJob(), id), Status: job.StateOf(run), ElementID: id.String(),
-				InQueueTimestamp: ticks(run.GetQueuedUnixMs()), StartTimestamp: ticks(run.GetBegunUnixMs()),
+				InQueueTimestamp: dotNetTicks(run.GetQueuedUnixMs()), StartTimestamp: dotNetTicks(run.GetBegunUnixMs()),
 			})
 		}
 		list = append(list, item)
@@ -330,13 +333,13 @@ func (o Jobs) status(w http.ResponseWriter, r *http.Request, in *Request) {
 	WriteJSON(w, list)
 }
 
-// refuseDeletion answers a DELETE that the queue did not confirm.
+// refuseDeletion responds to a DELETE that the queue did not confirm.
 func (o Jobs) refuseDeletion(w http.ResponseWriter, err error) {
 	if errors.Is(err, queueclient.ErrNotHandedOver) {
-		o.refuse(w, "", err)
+		o.writeQueueError(w, "", err)
 		return
 	}
-	o.Log.Warn("the queue did not answer about a job", "err", err)
+	o.Log.Warn("job request to the queue failed", "err", err)
 	p := problem.FromCode(wire.Code_CODE_UNKNOWN, "The queue may have carried out the request. Asking again does no harm.")
 	p.Extra = map[string]any{"outcome": "unknown"}
 	problem.Write(w, p)

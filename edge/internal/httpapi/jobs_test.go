@@ -18,18 +18,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The queue knows the namespaces of jobs. So every route tells it in which ones a caller is internal that is so by its address.
-func TestTheQueueIsToldWhoseJobsACallerMayHave(t *testing.T) {
+// Only the queue knows the namespace of a job, so every job route must send it the namespaces in which the
+// caller is internal.
+func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 	t.Parallel()
-	keys := keysOf(t, "ci the-key-of-the-ci\n")
-	type asker interface {
+	keys := loadKeys(t, "ci the-key-of-the-ci\n")
+	type jobRequest interface {
 		GetCallerKind() wire.CallerKind
 		GetNeighbor() *wire.JobNeighbor
 	}
-	var told asker
-	tell := func(who asker) error { told = who; return errors.New("enough") }
+	var received jobRequest
+	record := func(request jobRequest) error { received = request; return errors.New("enough") }
 	b := setup(t)
-	ask := func(h http.Handler, peer, method, path, body, header string) *httptest.ResponseRecorder {
+	send := func(h http.Handler, peer, method, path, body, header string) *httptest.ResponseRecorder {
 		r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
 		name, value, _ := strings.Cut(header, ": ")
 		r.Host, r.RemoteAddr, r.Header = "e", peer, http.Header{"Content-Type": {"application/json"}, name: {value}}
@@ -42,30 +43,32 @@ func TestTheQueueIsToldWhoseJobsACallerMayHave(t *testing.T) {
 		Change: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
 			switch change := changes[0].GetChange().(type) {
 			case *wire.JobChange_Submit:
-				return nil, tell(change.Submit)
+				return nil, record(change.Submit)
 			case *wire.JobChange_Cancel:
-				return nil, tell(change.Cancel)
+				return nil, record(change.Cancel)
 			case *wire.JobChange_Drop:
-				return nil, tell(change.Drop)
+				return nil, record(change.Drop)
 			case *wire.JobChange_Put:
-				return nil, tell(&wire.JobSubmit{CallerKind: change.Put.GetSchedules()[0].GetCallerKind(), Neighbor: change.Put.GetNeighbor()})
+				return nil, record(&wire.JobSubmit{CallerKind: change.Put.GetSchedules()[0].GetCallerKind(), Neighbor: change.Put.GetNeighbor()})
 			}
 			return nil, errors.ErrUnsupported
 		},
 		GetRun: func(_ context.Context, r *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error) {
-			return nil, tell(r)
+			return nil, record(r)
 		},
 		ListRuns: func(_ context.Context, r *wire.ListJobRunsRequest) (*wire.ListJobRunsResponse, error) {
-			return nil, tell(r)
+			return nil, record(r)
 		},
-		List: func(_ context.Context, r *wire.ListJobsRequest) (*wire.ListJobsResponse, error) { return nil, tell(r) },
+		List: func(_ context.Context, r *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
+			return nil, record(r)
+		},
 		ListSchedules: func(_ context.Context, r *wire.ListJobSchedulesRequest) (*wire.ListJobSchedulesResponse, error) {
-			return nil, tell(r)
+			return nil, record(r)
 		},
 	})
 	const (
 		inside, outside, key = wire.CallerKind_CALLER_KIND_INTERNAL, wire.CallerKind_CALLER_KIND_OUTSIDE, wire.CallerKind_CALLER_KIND_KEY
-		id, shown, page      = "01890000-0000-7000-8000-000000000000", "Slimfaas-Api-Key: the-key-of-the-ci", "Sec-Fetch-Site: cross-site"
+		id, keyHeader, page  = "01890000-0000-7000-8000-000000000000", "Slimfaas-Api-Key: the-key-of-the-ci", "Sec-Fetch-Site: cross-site"
 	)
 	for _, route := range []struct {
 		method, path, body string
@@ -81,92 +84,94 @@ func TestTheQueueIsToldWhoseJobsACallerMayHave(t *testing.T) {
 			kind         wire.CallerKind
 			neighbor     *wire.JobNeighbor
 		}{
-			{outsider, "X: y", nil, outside, nil}, {outsider, shown, keys, key, nil}, {insider, page, nil, outside, nil},
-			{insider, "X: y", nil, inside, &wire.JobNeighbor{Namespaces: []string{"default"}, Elsewhere: outside}},
-			{insider, "X: y", keys, inside, &wire.JobNeighbor{Namespaces: []string{"default"}, Elsewhere: outside, LockedOut: route.keyed}},
-			{insider, shown, keys, inside, &wire.JobNeighbor{Namespaces: []string{"default"}, Elsewhere: key}},
+			{externalPeer, "X: y", nil, outside, nil}, {externalPeer, keyHeader, keys, key, nil}, {internalPeer, page, nil, outside, nil},
+			{internalPeer, "X: y", nil, inside, &wire.JobNeighbor{Namespaces: []string{"default"}, Elsewhere: outside}},
+			{internalPeer, "X: y", keys, inside, &wire.JobNeighbor{Namespaces: []string{"default"}, Elsewhere: outside, LockedOut: route.keyed}},
+			{internalPeer, keyHeader, keys, inside, &wire.JobNeighbor{Namespaces: []string{"default"}, Elsewhere: key}},
 		} {
-			told, b.api.Keys = nil, c.keys
-			w := ask(b.api.Public(), c.peer, route.method, route.path, route.body, c.header)
-			if told == nil {
+			received, b.api.Keys = nil, c.keys
+			w := send(b.api.Public(), c.peer, route.method, route.path, route.body, c.header)
+			if received == nil {
 				t.Errorf("%s %s from %s with %q: the queue was not asked: %d %s", route.method, route.path, c.peer, c.header, w.Code, w.Body)
 				continue
 			}
 			if route.method != "GET" && !strings.Contains(w.Body.String(), "outcome-unknown") {
-				t.Errorf("%s %s broke off in the queue, and is answered %s", route.method, route.path, w.Body)
+				t.Errorf("%s %s failed in the queue: got %s, want outcome-unknown", route.method, route.path, w.Body)
 			}
-			got := told.GetNeighbor()
-			if told.GetCallerKind() != c.kind || (got == nil) != (c.neighbor == nil) || !slices.Equal(got.GetNamespaces(), c.neighbor.GetNamespaces()) ||
+			got := received.GetNeighbor()
+			if received.GetCallerKind() != c.kind || (got == nil) != (c.neighbor == nil) || !slices.Equal(got.GetNamespaces(), c.neighbor.GetNamespaces()) ||
 				got.GetElsewhere() != c.neighbor.GetElsewhere() || got.GetLockedOut() != c.neighbor.GetLockedOut() {
-				t.Errorf("%s %s from %s with %q: the queue was told %v, want %v %v", route.method, route.path, c.peer, c.header, told, c.kind, c.neighbor)
+				t.Errorf("%s %s from %s with %q: the queue was told %v, want %v %v", route.method, route.path, c.peer, c.header, received, c.kind, c.neighbor)
 			}
 		}
 	}
-	ask(b.api.Internal(), loopback, "GET", "/jobs/status", "", "X: y")
-	if told.GetCallerKind() != inside || told.GetNeighbor() != nil {
-		t.Errorf("an operator: the queue was told %v", told)
+	send(b.api.Internal(), loopbackPeer, "GET", "/jobs/status", "", "X: y")
+	if received.GetCallerKind() != inside || received.GetNeighbor() != nil {
+		t.Errorf("an operator: the queue was told %v", received)
 	}
 }
 
-// The program of a run begins before its address is known. Its first call is answered all the same, and a stranger learns nothing from how
-// long an answer takes.
-func TestTheFirstCallOfARunWaitsForItsAddress(t *testing.T) {
+// A job run's process starts before its address is in the function table. Its first call must still succeed,
+// and the response time must reveal nothing to an external caller.
+func TestFirstCallOfJobRunWaitsForItsAddress(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := setup(t)
 		seq := uint64(0)
-		runAt := func(name, address string, state wire.ReplicaState) {
+		setRun := func(name, address string, state wire.ReplicaState) {
 			seq++
-			b.set.Apply(&wire.FunctionRecord{
+			b.functions.Apply(&wire.FunctionRecord{
 				Name: "job/report", Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: seq}, Replicas: []*wire.Replica{{Name: name, Host: address, State: state}},
 			}, &function.Specification{})
 		}
-		type answer struct {
+		type result struct {
 			status int
 			after  time.Duration
 		}
-		ask := func(peer, path string, headers ...string) <-chan answer {
-			answers, began := make(chan answer, 1), time.Now()
-			go func() { answers <- answer{do(b.api.Public(), peer, "GET", path, headers...).Code, time.Since(began)} }()
-			return answers
+		send := func(peer, path string, headers ...string) <-chan result {
+			results, began := make(chan result, 1), time.Now()
+			go func() {
+				results <- result{doRequest(b.api.Public(), peer, "GET", path, headers...).Code, time.Since(began)}
+			}()
+			return results
 		}
 		const run = "10.0.0.77:1"
-		if got := <-ask(outsider, "/function/secret"); got != (answer{404, 0}) {
-			t.Errorf("without runs a stranger waits: %v", got)
+		if got := <-send(externalPeer, "/function/secret"); got != (result{404, 0}) {
+			t.Errorf("an external caller waits although no run is starting: %v", got)
 		}
-		runAt("one", "", wire.ReplicaState_REPLICA_STATE_STARTING)
-		first, unknown, stranger := ask(run, "/function/secret"), ask(run, "/function/wrong"), ask(outsider, "/function/secret")
+		setRun("one", "", wire.ReplicaState_REPLICA_STATE_STARTING)
+		first, unknown, external := send(run, "/function/secret"), send(run, "/function/wrong"), send(externalPeer, "/function/secret")
 		time.Sleep(time.Second)
-		runAt("one", "10.0.0.77", wire.ReplicaState_REPLICA_STATE_READY)
+		setRun("one", "10.0.0.77", wire.ReplicaState_REPLICA_STATE_READY)
 		for what, c := range map[string]struct {
-			got  <-chan answer
-			want answer
-		}{"the run": {first, answer{200, time.Second}}, "its other call": {unknown, answer{404, time.Second}}, "a stranger": {stranger, answer{404, time.Second}}} {
+			got  <-chan result
+			want result
+		}{"the run": {first, result{200, time.Second}}, "its other call": {unknown, result{404, time.Second}}, "an external caller": {external, result{404, time.Second}}} {
 			if got := <-c.got; got != c.want {
 				t.Errorf("%s: %v, want %v", what, got, c.want)
 			}
 		}
-		runAt("another", "", wire.ReplicaState_REPLICA_STATE_STARTING) // its address never comes
-		asked := map[string]<-chan answer{}
+		setRun("another", "", wire.ReplicaState_REPLICA_STATE_STARTING) // its address never comes
+		pending := map[string]<-chan result{}
 		for _, path := range []string{"/function/secret", "/function/wrong", "/function/fibonacci/private"} {
-			asked[path] = ask(outsider, path)
+			pending[path] = send(externalPeer, path)
 		}
-		for path, answers := range asked {
-			if got := <-answers; got != (answer{404, 5 * time.Second}) {
-				t.Errorf("a stranger at %s: %v", path, got)
+		for path, results := range pending {
+			if got := <-results; got != (result{404, 5 * time.Second}) {
+				t.Errorf("an external caller at %s: %v", path, got)
 			}
 		}
-		for peer, header := range map[string]string{untrusted: "X: y", proxy: "X-Forwarded-For: 203.0.113.5", run: "Sec-Fetch-Site: cross-site"} {
-			if got := <-ask(peer, "/function/secret", header); got != (answer{404, 0}) {
-				t.Errorf("%s, which cannot be a run that begins: %v", peer, got)
+		for peer, header := range map[string]string{untrustedPeer: "X: y", proxyPeer: "X-Forwarded-For: 203.0.113.5", run: "Sec-Fetch-Site: cross-site"} {
+			if got := <-send(peer, "/function/secret", header); got != (result{404, 0}) {
+				t.Errorf("%s, which cannot be a starting run: %v", peer, got)
 			}
 		}
-		if got := <-ask(outsider, "/function/fibonacci/compute"); got != (answer{200, 0}) {
+		if got := <-send(externalPeer, "/function/fibonacci/compute"); got != (result{200, 0}) {
 			t.Errorf("what is public: %v", got)
 		}
 		time.Sleep(10 * time.Second)
-		if got := <-ask(outsider, "/function/secret"); got != (answer{404, 0}) {
-			t.Errorf("the address of a run is expected for ever: %v", got)
+		if got := <-send(externalPeer, "/function/secret"); got != (result{404, 0}) {
+			t.Errorf("requests still wait for an address that never arrived: %v", got)
 		}
 	})
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// keysOf are the callers' keys of a file with these lines.
-func keysOf(t *testing.T, lines string) *apikey.Keys {
+// loadKeys loads API keys from a temporary file with the given content.
+func loadKeys(t *testing.T, lines string) *apikey.Keys {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "keys")
 	if err := os.WriteFile(file, []byte(lines), 0o600); err != nil {
@@ -31,9 +31,9 @@ func keysOf(t *testing.T, lines string) *apikey.Keys {
 	return keys
 }
 
-func TestKeysOpenWhatAsksForThem(t *testing.T) {
+func TestAPIKeyRequirements(t *testing.T) {
 	t.Parallel()
-	keys := keysOf(t, "ci the-key-of-the-ci\npartner the-key-of-a-partner\n")
+	keys := loadKeys(t, "ci the-key-of-the-ci\npartner the-key-of-a-partner\n")
 	const ci, partner, bearer, unknown = "SlimFaas-Api-Key: the-key-of-the-ci", "SlimFaas-Api-Key: the-key-of-a-partner",
 		"Authorization: Bearer the-key-of-the-ci", "SlimFaas-Api-Key: the-key-of-nobody"
 	for _, c := range []struct {
@@ -41,24 +41,24 @@ func TestKeysOpenWhatAsksForThem(t *testing.T) {
 		peer, target, header string
 		status               int
 	}{
-		{nil, outsider, "/wake-function/fibonacci", "", 204},
-		{nil, outsider, "/function/keyed/x", "", 401},
-		{nil, outsider, "/function/keyed/x", ci, 401},
-		{nil, insider, "/function/keyed/x", "", 200},
-		{keys, outsider, "/wake-function/fibonacci", "", 401},
-		{keys, outsider, "/wake-functions", unknown, 401},
-		{keys, outsider, "/wake-functions", ci, 204},
-		{keys, outsider, "/wake-function/fibonacci", bearer, 204},
-		{keys, insider, "/wake-function/fibonacci", "", 204},
-		{keys, outsider, "/publish-event/e", "", 401},
-		{keys, outsider, "/publish-event/e", partner, 200},
-		{keys, outsider, "/function/fibonacci/x", "", 200},
-		{keys, outsider, "/function/keyed/x", "", 401},
-		{keys, outsider, "/function/keyed/x", bearer, 200},
-		{keys, outsider, "/function/partners/x", ci, 403},
-		{keys, outsider, "/function/partners/x", partner, 200},
-		{keys, outsider, "/function/nothing/x", "", 404},
-		{keys, outsider, "/status-functions", "", 200},
+		{nil, externalPeer, "/wake-function/fibonacci", "", 204},
+		{nil, externalPeer, "/function/keyed/x", "", 401},
+		{nil, externalPeer, "/function/keyed/x", ci, 401},
+		{nil, internalPeer, "/function/keyed/x", "", 200},
+		{keys, externalPeer, "/wake-function/fibonacci", "", 401},
+		{keys, externalPeer, "/wake-functions", unknown, 401},
+		{keys, externalPeer, "/wake-functions", ci, 204},
+		{keys, externalPeer, "/wake-function/fibonacci", bearer, 204},
+		{keys, internalPeer, "/wake-function/fibonacci", "", 204},
+		{keys, externalPeer, "/publish-event/e", "", 401},
+		{keys, externalPeer, "/publish-event/e", partner, 200},
+		{keys, externalPeer, "/function/fibonacci/x", "", 200},
+		{keys, externalPeer, "/function/keyed/x", "", 401},
+		{keys, externalPeer, "/function/keyed/x", bearer, 200},
+		{keys, externalPeer, "/function/partners/x", ci, 403},
+		{keys, externalPeer, "/function/partners/x", partner, 200},
+		{keys, externalPeer, "/function/nothing/x", "", 404},
+		{keys, externalPeer, "/status-functions", "", 200},
 	} {
 		b := setup(t)
 		b.api.Keys = c.keys
@@ -66,50 +66,50 @@ func TestKeysOpenWhatAsksForThem(t *testing.T) {
 			_, _ = io.WriteString(w, "published")
 		})
 		for name, holders := range map[string][]string{"keyed": nil, "partners": {"partner"}} {
-			b.set.Apply(&wire.FunctionRecord{Name: name, Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{RequireKey: true, KeyHolders: holders})
+			b.functions.Apply(&wire.FunctionRecord{Name: name, Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{RequireKey: true, KeyHolders: holders})
 		}
 		var headers []string
 		if c.header != "" {
 			headers = append(headers, c.header)
 		}
-		w := do(b.api.Public(), c.peer, "GET", c.target, headers...)
+		w := doRequest(b.api.Public(), c.peer, "GET", c.target, headers...)
 		if w.Code != c.status {
 			t.Errorf("%s from %s with %q and keys %v: %d, want %d", c.target, c.peer, c.header, c.keys != nil, w.Code, c.status)
 		}
-		if asks := w.Header().Get("WWW-Authenticate") != ""; asks != (w.Code == 401) {
-			t.Errorf("%s: %d with WWW-Authenticate: %v", c.target, w.Code, asks)
+		if challenged := w.Header().Get("WWW-Authenticate") != ""; challenged != (w.Code == 401) {
+			t.Errorf("%s: %d with WWW-Authenticate: %v", c.target, w.Code, challenged)
 		}
 	}
 }
 
-// A function that asks for no key could otherwise collect the keys that open others.
-func TestNoFunctionSeesAKey(t *testing.T) {
+// Otherwise a public function could collect the keys that grant access to other functions.
+func TestAPIKeysAreNotForwardedToFunctions(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
-	b.api.Keys, b.api.OperatorKeys = keysOf(t, "ci the-key-of-the-ci\n"), keysOf(t, "root the-key-of-an-operator\n")
+	b.api.Keys, b.api.OperatorKeys = loadKeys(t, "ci the-key-of-the-ci\n"), loadKeys(t, "root the-key-of-an-operator\n")
 	var seen []string
 	b.api.Handle(route.Function, func(_ http.ResponseWriter, r *http.Request, _ *httpapi.Request) { seen = r.Header["Authorization"] })
-	for _, peer := range []string{outsider, insider} {
+	for _, peer := range []string{externalPeer, internalPeer} {
 		for header, want := range map[string][]string{
 			"Authorization: Bearer the-key-of-the-ci":      nil,
 			"Authorization: Bearer the-key-of-an-operator": nil,
 			"Authorization: Bearer its-own-token":          {"Bearer its-own-token"},
 		} {
-			if w := do(b.api.Public(), peer, "GET", "/function/fibonacci/compute", header); w.Code != 200 || !slices.Equal(seen, want) {
+			if w := doRequest(b.api.Public(), peer, "GET", "/function/fibonacci/compute", header); w.Code != 200 || !slices.Equal(seen, want) {
 				t.Errorf("from %s with %q: %d, and the function sees %q, want %q", peer, header, w.Code, seen, want)
 			}
 		}
 	}
 }
 
-func TestTheQueueIsToldWhoACallIsFrom(t *testing.T) {
+func TestCallerKindAndIDAreSentToQueue(t *testing.T) {
 	t.Parallel()
-	keys := keysOf(t, "ci the-key-of-the-ci\npartner the-key-of-a-partner\n")
+	keys := loadKeys(t, "ci the-key-of-the-ci\npartner the-key-of-a-partner\n")
 	b := setupAsync(t)
 	b.api.Keys = keys
 	send := func(peer string, headers ...string) message.CallOptions {
 		t.Helper()
-		if w := do(b.api.Public(), peer, "POST", "/async-function/fibonacci/x", headers...); w.Code != 202 {
+		if w := doRequest(b.api.Public(), peer, "POST", "/async-function/fibonacci/x", headers...); w.Code != 202 {
 			t.Fatalf("from %s with %q: %d %s", peer, headers, w.Code, w.Body)
 		}
 		return b.options
@@ -119,34 +119,34 @@ func TestTheQueueIsToldWhoACallIsFrom(t *testing.T) {
 		peer, header string
 		want         wire.CallerKind
 	}{
-		{outsider, "X: y", wire.CallerKind_CALLER_KIND_OUTSIDE}, {outsider, alice, wire.CallerKind_CALLER_KIND_OUTSIDE},
-		{outsider, ci, wire.CallerKind_CALLER_KIND_KEY}, {insider, "X: y", wire.CallerKind_CALLER_KIND_INTERNAL},
-		{insider, "Origin: https://elsewhere.example", wire.CallerKind_CALLER_KIND_OUTSIDE},
+		{externalPeer, "X: y", wire.CallerKind_CALLER_KIND_OUTSIDE}, {externalPeer, alice, wire.CallerKind_CALLER_KIND_OUTSIDE},
+		{externalPeer, ci, wire.CallerKind_CALLER_KIND_KEY}, {internalPeer, "X: y", wire.CallerKind_CALLER_KIND_INTERNAL},
+		{internalPeer, "Origin: https://elsewhere.example", wire.CallerKind_CALLER_KIND_OUTSIDE},
 	} {
 		if got := send(c.peer, c.header).From; got != c.want {
 			t.Errorf("from %s with %q: %v, want %v", c.peer, c.header, got, c.want)
 		}
 	}
-	one := func(what string, same bool, first, second message.CallOptions) {
+	checkSameCaller := func(what string, same bool, first, second message.CallOptions) {
 		t.Helper()
 		if (first.Caller == second.Caller) != same {
 			t.Errorf("%s: one caller is %v, want %v", what, !same, same)
 		}
 	}
 	const elsewhere = "192.0.2.77:5"
-	one("one address", true, send(outsider), send(outsider))
-	one("two addresses", false, send(outsider), send(elsewhere))
-	one("one network of IPv6", true, send("[2001:db8::1]:5"), send("[2001:db8::2]:5"))
-	one("two networks of IPv6", false, send("[2001:db8::1]:5"), send("[2001:db8:0:1::1]:5"))
-	one("one key from two addresses", true, send(outsider, ci), send(elsewhere, ci))
-	one("two keys", false, send(outsider, ci), send(outsider, "Authorization: Bearer the-key-of-a-partner"))
-	one("one name from two addresses", true, send(outsider, alice), send(elsewhere, alice))
-	one("two names from one address", false, send(outsider, alice), send(outsider, bob))
+	checkSameCaller("one address", true, send(externalPeer), send(externalPeer))
+	checkSameCaller("two addresses", false, send(externalPeer), send(elsewhere))
+	checkSameCaller("one network of IPv6", true, send("[2001:db8::1]:5"), send("[2001:db8::2]:5"))
+	checkSameCaller("two networks of IPv6", false, send("[2001:db8::1]:5"), send("[2001:db8:0:1::1]:5"))
+	checkSameCaller("one key from two addresses", true, send(externalPeer, ci), send(elsewhere, ci))
+	checkSameCaller("two keys", false, send(externalPeer, ci), send(externalPeer, "Authorization: Bearer the-key-of-a-partner"))
+	checkSameCaller("one name from two addresses", true, send(externalPeer, alice), send(elsewhere, alice))
+	checkSameCaller("two names from one address", false, send(externalPeer, alice), send(externalPeer, bob))
 }
 
-func TestWithoutAKeyACallIsDelayedByAnHourAtMost(t *testing.T) {
+func TestDelayIsLimitedWithoutAPIKey(t *testing.T) {
 	t.Parallel()
-	keys := keysOf(t, "ci the-key-of-the-ci\n")
+	keys := loadKeys(t, "ci the-key-of-the-ci\n")
 	const hour, month, ci = "SlimFaas-Delay: 1h", "SlimFaas-Delay: 720h", "SlimFaas-Api-Key: the-key-of-the-ci"
 	for _, c := range []struct {
 		keys    *apikey.Keys
@@ -154,12 +154,12 @@ func TestWithoutAKeyACallIsDelayedByAnHourAtMost(t *testing.T) {
 		headers []string
 		status  int
 	}{
-		{nil, outsider, []string{month}, 202}, {keys, outsider, []string{hour}, 202}, {keys, outsider, []string{month}, 403},
-		{keys, outsider, []string{month, ci}, 202}, {keys, insider, []string{month}, 202},
+		{nil, externalPeer, []string{month}, 202}, {keys, externalPeer, []string{hour}, 202}, {keys, externalPeer, []string{month}, 403},
+		{keys, externalPeer, []string{month, ci}, 202}, {keys, internalPeer, []string{month}, 202},
 	} {
 		b := setupAsync(t)
 		b.api.Keys = c.keys
-		if w := do(b.api.Public(), c.peer, "POST", "/async-function/fibonacci/x", c.headers...); w.Code != c.status {
+		if w := doRequest(b.api.Public(), c.peer, "POST", "/async-function/fibonacci/x", c.headers...); w.Code != c.status {
 			t.Errorf("%q from %s, keys %v: %d, want %d", c.headers, c.peer, c.keys != nil, w.Code, c.status)
 		}
 	}

@@ -13,51 +13,51 @@ import (
 	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
-// viewerPatience is how long a write may stall before the viewer, such as a sleeping laptop, is
-// dropped.
-const viewerPatience = 20 * time.Second
+// streamWriteTimeout is how long a write to a streaming response may block before the client, such as a
+// sleeping laptop, is dropped.
+const streamWriteTimeout = 20 * time.Second
 
-// errOnce ends a stream of which only the first message was asked for.
-var errOnce = errors.New("one message was asked for")
+// errFirstMessageSent ends the stream for a request with ?once.
+var errFirstMessageSent = errors.New("only one message was requested")
 
-// Front is the live page of the edge.
-type Front struct {
+// Dashboard holds the dependencies of the dashboard's routes.
+type Dashboard struct {
 	// Follow calls write with each message, until ctx ends or write fails.
 	Follow func(ctx context.Context, write func([]byte) error) error
-	// Internal is the address of the internal listener, where the page is.
-	Internal func() net.Addr
+	// InternalAddr returns the address of the internal listener, which serves the dashboard.
+	InternalAddr func() net.Addr
 }
 
-// HandleFront answers `GET /live`, and the files of the live page. `GET /` shows the page on the
-// internal listener.
-func (a *API) HandleFront(f Front) {
-	a.front = &f
-	a.Handle(route.Live, f.live)
-	a.Handle(route.Front, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		if !in.Inside || !assets.Serve(w, r, strings.TrimPrefix(in.Rest, "/")) {
+// HandleDashboard registers the event stream at /live and the static files at /front. The dashboard itself is
+// then served at / on the internal listener.
+func (a *API) HandleDashboard(f Dashboard) {
+	a.dashboard = &f
+	a.Handle(route.Live, f.serveStream)
+	a.Handle(route.DashboardFile, func(w http.ResponseWriter, r *http.Request, in *Request) {
+		if !in.OnInternalListener || !assets.Serve(w, r, strings.TrimPrefix(in.Rest, "/")) {
 			Refuse(w, validate.NotFound())
 		}
 	})
 }
 
-func (f *Front) live(w http.ResponseWriter, r *http.Request, _ *Request) {
+func (f *Dashboard) serveStream(w http.ResponseWriter, r *http.Request, _ *Request) {
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
-	h.Set("X-Accel-Buffering", "no") // nginx would wait for more
+	h.Set("X-Accel-Buffering", "no") // disable buffering in nginx
 	once := r.URL.Query().Has("once")
 	control := http.NewResponseController(w)
-	_ = f.Follow(r.Context(), func(message []byte) error { // ends when the viewer or the edge leaves
-		if err := control.SetWriteDeadline(time.Now().Add(viewerPatience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+	_ = f.Follow(r.Context(), func(message []byte) error { // returns on disconnect or shutdown
+		if err := control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return err
 		}
 		if _, err := w.Write(message); err != nil {
 			return err
 		}
 		if once {
-			return errOnce
+			return errFirstMessageSent
 		}
 		return control.Flush()
 	})
-	_ = control.SetWriteDeadline(time.Time{}) // the connection may have another request
+	_ = control.SetWriteDeadline(time.Time{}) // the connection may be reused
 }

@@ -30,118 +30,119 @@ import (
 const (
 	// defaultTail is how many of the last lines are shown by default. maxTail is the maximum.
 	defaultTail, maxTail = 100, 10_000
-	// maxTogether is how many replicas are read in one answer.
-	maxTogether = 32
-	// longestLine is how much of a line is kept together where several replicas print into one answer, in bytes.
-	longestLine = 16 << 10
-	// beginWithin is when the head is sent if a followed log stays silent. The head tells the
-	// reader that following has begun.
-	beginWithin = time.Second
-	// runPause is the time between polls of a run that has printed nothing yet.
-	runPause = 250 * time.Millisecond
+	// maxMergedReplicas is the maximum number of replicas whose logs are merged into one response.
+	maxMergedReplicas = 32
+	// maxBufferedLine is how many bytes of an unterminated line are buffered when logs are merged. Longer
+	// lines are split.
+	maxBufferedLine = 16 << 10
+	// logHeaderDelay is how long a followed log may be silent before the response header is sent anyway, to
+	// tell the client that streaming has started.
+	logHeaderDelay = time.Second
+	// runPollInterval is the interval for polling a job run that has no output yet.
+	runPollInterval = 250 * time.Millisecond
 )
 
-// Logs is what the routes for the output of functions and jobs need.
+// Logs holds the dependencies of the routes that stream the output of functions and job runs.
 type Logs struct {
-	Read   func(ctx context.Context, what *wire.ReadLogRequest, w io.Writer) error
-	GetRun func(context.Context, *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error)
-	Polls  *quota.Pool   // bounds concurrent readers
-	Ending chan struct{} // closed when the edge stops, which ends all following
-	Log    *slog.Logger
+	Read     func(ctx context.Context, what *wire.ReadLogRequest, w io.Writer) error
+	GetRun   func(context.Context, *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error)
+	Polls    *quota.Pool   // limits concurrent readers
+	Shutdown chan struct{} // closed when the edge shuts down, which ends all streams
+	Log      *slog.Logger
 }
 
-// HandleLogs answers `GET /logs/{function}` and `GET /job/{name}/{id}/logs`, for operators only.
+// HandleLogs registers the operator routes GET /logs/{function} and GET /job/{name}/{id}/logs.
 func (a *API) HandleLogs(o Logs) {
 	a.Handle(route.Logs, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		o.serve(w, r, in, func(ctx context.Context, ask reading, out *logAnswer) error {
-			return a.functionLogs(ctx, o, in.Name, ask, out)
+		o.serve(w, r, in, func(ctx context.Context, opts logQuery, out *logStream) error {
+			return a.streamFunctionLogs(ctx, o, in.Name, opts, out)
 		})
 	})
 	a.Handle(route.JobLogs, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		o.serve(w, r, in, func(ctx context.Context, ask reading, out *logAnswer) error {
-			return o.runLogs(ctx, in.Name, in.Params[0], ask, out)
+		o.serve(w, r, in, func(ctx context.Context, opts logQuery, out *logStream) error {
+			return o.streamRunLogs(ctx, in.Name, in.Params[0], opts, out)
 		})
 	})
 }
 
-// reading is what a reader asks for.
-type reading struct {
+// logQuery holds the query parameters of a log request.
+type logQuery struct {
 	replica string
 	lines   uint32
 	follow  bool
 }
 
-func readingOf(query string) (ask reading, err error) {
+func parseLogQuery(query string) (opts logQuery, err error) {
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return ask, errors.New("the query cannot be read")
+		return opts, errors.New("the query cannot be read")
 	}
-	ask.replica, ask.lines = values.Get("replica"), defaultTail
+	opts.replica, opts.lines = values.Get("replica"), defaultTail
 	if text := values.Get("tail"); text != "" {
 		lines, err := strconv.ParseUint(text, 10, 32)
 		if err != nil || lines > maxTail {
-			return ask, fmt.Errorf("tail is a number of lines, from 0 to %d", maxTail)
+			return opts, fmt.Errorf("tail is a number of lines, from 0 to %d", maxTail)
 		}
-		ask.lines = uint32(lines)
+		opts.lines = uint32(lines)
 	}
-	if text, asked := values["follow"]; asked && text[0] != "" { // `?follow` and `?follow=` mean true, too
-		if ask.follow, err = strconv.ParseBool(text[0]); err != nil {
-			return ask, errors.New("follow is true or false")
+	if text, present := values["follow"]; present && text[0] != "" { // `?follow` and `?follow=` mean true, too
+		if opts.follow, err = strconv.ParseBool(text[0]); err != nil {
+			return opts, errors.New("follow is true or false")
 		}
 	} else {
-		ask.follow = asked
+		opts.follow = present
 	}
-	return ask, nil
+	return opts, nil
 }
 
-// errNothing says that there is nothing of this name to read.
-var errNothing = errors.New("not found")
+// errLogSourceNotFound means that the function or job run does not exist.
+var errLogSourceNotFound = errors.New("not found")
 
-// serve answers with what read writes.
-func (o Logs) serve(w http.ResponseWriter, r *http.Request, in *Request, read func(context.Context, reading, *logAnswer) error) {
-	ask, err := readingOf(in.Query)
+// serve parses the query and streams the output of read to the caller.
+func (o Logs) serve(w http.ResponseWriter, r *http.Request, in *Request, read func(context.Context, logQuery, *logStream) error) {
+	opts, err := parseLogQuery(in.Query)
 	if err != nil {
 		badRequest(w, err.Error()+".")
 		return
 	}
-	if err := o.Polls.Take(in.Counted(), 1); err != nil {
-		TooMuch(w, "requests that wait for something")
+	if err := o.Polls.Take(in.QuotaKey(), 1); err != nil {
+		RefuseOverQuota(w, "requests that wait for something")
 		return
 	}
-	defer o.Polls.Give(in.Counted(), 1)
+	defer o.Polls.Give(in.QuotaKey(), 1)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	out := &logAnswer{w: w, control: http.NewResponseController(w)}
-	if ask.follow {
-		early := time.AfterFunc(beginWithin, out.begin)
-		defer early.Stop()
+	out := &logStream{w: w, control: http.NewResponseController(w)}
+	if opts.follow {
+		headerTimer := time.AfterFunc(logHeaderDelay, out.flushHeader)
+		defer headerTimer.Stop()
 		ended := make(chan struct{})
 		defer close(ended)
 		go func() {
 			select {
-			case <-o.Ending:
+			case <-o.Shutdown:
 				cancel()
 			case <-ended:
 			}
 		}()
 	}
-	err = read(ctx, ask, out)
-	if !out.end() { // nothing was answered yet
-		o.refuse(w, err)
+	err = read(ctx, opts, out)
+	if !out.close() { // nothing has been sent yet
+		o.writeResultWithoutOutput(w, err)
 		return
 	}
 	if err != nil && ctx.Err() == nil {
-		o.Log.Warn("a log broke off", "path", r.URL.Path, "err", err)
+		o.Log.Warn("log stream interrupted", "path", r.URL.Path, "err", err)
 		panic(http.ErrAbortHandler) // shows the reader that the log is incomplete
 	}
 }
 
-func (o Logs) refuse(w http.ResponseWriter, err error) {
+func (o Logs) writeResultWithoutOutput(w http.ResponseWriter, err error) {
 	switch {
 	case err == nil:
-		logHead(w)
+		setLogHeaders(w)
 		w.WriteHeader(http.StatusOK) // the log is empty
-	case errors.Is(err, errNothing):
+	case errors.Is(err, errLogSourceNotFound):
 		Refuse(w, validate.NotFound())
 	case errors.Is(err, queueclient.ErrNoLog):
 		problem.Write(w, problem.Problem{Status: http.StatusNotFound, Type: "urn:slimfaas:no-output", Title: "Nothing is left of its output", Detail: err.Error() + "."})
@@ -152,7 +153,7 @@ func (o Logs) refuse(w http.ResponseWriter, err error) {
 	case errors.Is(err, queueclient.ErrLogBusy):
 		problem.Write(w, problem.FromCode(wire.Code_CODE_FULL, err.Error()+"."))
 	default:
-		o.Log.Warn("a log cannot be read", "err", err)
+		o.Log.Warn("reading a log failed", "err", err)
 		problem.Write(w, problem.Problem{
 			Status: http.StatusServiceUnavailable, Type: problem.TypeUnavailable, Title: "Nobody can read the output now", RetryAfter: time.Second,
 			Detail: "The way to it leads through a queue node and the leading scaler, and one of them did not answer. Ask again.",
@@ -160,41 +161,41 @@ func (o Logs) refuse(w http.ResponseWriter, err error) {
 	}
 }
 
-func logHead(w http.ResponseWriter) {
+func setLogHeaders(w http.ResponseWriter) {
 	h := w.Header()
 	h.Set("Content-Type", "text/plain; charset=utf-8")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-store")
-	h.Set("X-Accel-Buffering", "no") // nginx would wait for more
+	h.Set("X-Accel-Buffering", "no") // disable buffering in nginx
 }
 
-// functionLogs shows the output of a single replica or of all replicas.
-func (a *API) functionLogs(ctx context.Context, o Logs, name string, ask reading, out *logAnswer) error {
+// streamFunctionLogs writes the output of one replica, or of all replicas, to out.
+func (a *API) streamFunctionLogs(ctx context.Context, o Logs, name string, opts logQuery, out *logStream) error {
 	f, ok := a.Find(name)
 	if !ok {
-		return errNothing
+		return errLogSourceNotFound
 	}
-	if ask.replica == everyReplica {
-		if ask.follow {
-			return a.followEvery(ctx, o, f.Name(), ask.lines, out)
+	if opts.replica == everyReplica {
+		if opts.follow {
+			return a.followAllReplicas(ctx, o, f.Name(), opts.lines, out)
 		}
-		ask.replica = ""
+		opts.replica = ""
 	}
-	names := []string{ask.replica}
-	if all := f.Record().GetReplicas(); ask.replica == "" && len(all) > 0 {
+	names := []string{opts.replica}
+	if all := f.Record().GetReplicas(); opts.replica == "" && len(all) > 0 {
 		names = names[:0]
-		for _, r := range all[max(0, len(all)-maxTogether):] {
+		for _, r := range all[max(0, len(all)-maxMergedReplicas):] {
 			names = append(names, r.GetName())
 		}
 	}
 	var readers errgroup.Group
 	for _, replica := range names {
-		what := &wire.ReadLogRequest{Function: f.Name(), Replica: replica, Lines: ask.lines, Follow: ask.follow}
+		what := &wire.ReadLogRequest{Function: f.Name(), Replica: replica, Lines: opts.lines, Follow: opts.follow}
 		if len(names) == 1 {
 			return o.Read(ctx, what, &printable.Writer{W: out})
 		}
 		readers.Go(func() error {
-			lines := &namedLines{to: out, name: replica}
+			lines := &linePrefixer{dst: out, name: replica}
 			err := o.Read(ctx, what, &printable.Writer{W: lines})
 			if errors.Is(err, queueclient.ErrNoLog) {
 				err = nil // the replica has gone meanwhile
@@ -205,74 +206,74 @@ func (a *API) functionLogs(ctx context.Context, o Logs, name string, ask reading
 	return readers.Wait()
 }
 
-// namedLines writes whole lines, each prefixed with the replica's name.
-type namedLines struct {
-	to   io.Writer
+// linePrefixer is a writer that emits complete lines, each prefixed with a replica's name.
+type linePrefixer struct {
+	dst  io.Writer
 	name string
-	rest []byte
+	buf  []byte
 }
 
-func (n *namedLines) Write(text []byte) (int, error) {
-	n.rest = append(n.rest, text...)
-	end := bytes.LastIndexByte(n.rest, '\n') + 1
-	if len(n.rest)-end > longestLine {
-		end = len(n.rest)
+func (n *linePrefixer) Write(text []byte) (int, error) {
+	n.buf = append(n.buf, text...)
+	end := bytes.LastIndexByte(n.buf, '\n') + 1
+	if len(n.buf)-end > maxBufferedLine {
+		end = len(n.buf)
 	}
-	if err := n.send(end); err != nil {
+	if err := n.writeLines(end); err != nil {
 		return 0, err
 	}
 	return len(text), nil
 }
 
 // flush writes a last, unterminated line.
-func (n *namedLines) flush() error { return n.send(len(n.rest)) }
+func (n *linePrefixer) flush() error { return n.writeLines(len(n.buf)) }
 
-// send writes the first end bytes of the buffer.
-func (n *namedLines) send(end int) error {
+// writeLines writes the first end bytes of the buffer.
+func (n *linePrefixer) writeLines(end int) error {
 	if end == 0 {
 		return nil
 	}
 	var lines bytes.Buffer
-	for line := range bytes.Lines(n.rest[:end]) {
+	for line := range bytes.Lines(n.buf[:end]) {
 		fmt.Fprintf(&lines, "%s | %s\n", n.name, bytes.TrimSuffix(line, []byte("\n")))
 	}
-	n.rest = append(n.rest[:0], n.rest[end:]...)
-	_, err := n.to.Write(lines.Bytes())
+	n.buf = append(n.buf[:0], n.buf[end:]...)
+	_, err := n.dst.Write(lines.Bytes())
 	return err
 }
 
-// runLogs shows what a run of a job prints. A reader who follows a queued run gets the output once
-// the run begins.
-func (o Logs) runLogs(ctx context.Context, name, element string, ask reading, out *logAnswer) error {
-	id, err := callid.Parse(element)
+// streamRunLogs writes the output of a job run to out. When following a queued run, it waits for the run to
+// start.
+func (o Logs) streamRunLogs(ctx context.Context, name, runID string, opts logQuery, out *logStream) error {
+	id, err := callid.Parse(runID)
 	if err != nil {
-		return errNothing // no run has such an id
+		return errLogSourceNotFound // no run has such an id
 	}
-	for wait := time.Duration(0); ; wait = runPause {
-		answer, err := o.GetRun(ctx, &wire.GetJobRunRequest{Id: id[:], Job: name, WaitMs: uint64(wait.Milliseconds())})
-		run := answer.GetRun()
+	for wait := time.Duration(0); ; wait = runPollInterval {
+		response, err := o.GetRun(ctx, &wire.GetJobRunRequest{Id: id[:], Job: name, WaitMs: uint64(wait.Milliseconds())})
+		run := response.GetRun()
 		switch {
 		case err != nil:
 			return err
 		case run == nil:
-			return errNothing
+			return errLogSourceNotFound
 		}
 		ended := run.GetEndedUnixMs() > 0
 		if run.GetState() != wire.JobRunState_JOB_RUN_STATE_QUEUED {
-			what := &wire.ReadLogRequest{Run: job.RunName(run.GetJob(), id), Lines: ask.lines, Follow: ask.follow && !ended}
+			what := &wire.ReadLogRequest{Run: job.RunName(run.GetJob(), id), Lines: opts.lines, Follow: opts.follow && !ended}
 			err = o.Read(ctx, what, &printable.Writer{W: out})
 		}
 		switch {
-		case out.printed():
+		case out.hasOutput():
 			return err
-		case ended && len(run.GetOutput()) > 0: // the output's tail outlives the process, container or pod
-			_, err := io.WriteString(out, printable.String(string(lastLines(run.GetOutput(), ask.lines))))
+		case ended && len(run.GetOutput()) > 0: // the queue keeps the tail of a finished run's output
+			_, err := io.WriteString(out, printable.String(string(lastLines(run.GetOutput(), opts.lines))))
 			return err
-		case errors.Is(err, queueclient.ErrNoLog): // the run has not begun, or has printed nothing and is gone
+		case errors.Is(err, queueclient.ErrNoLog): // the run has not started, or ended without output
 		case err != nil:
 			return err
 		}
-		if ended || !ask.follow {
+		if ended || !opts.follow {
 			return nil
 		}
 	}
@@ -286,63 +287,64 @@ func lastLines(text []byte, lines uint32) []byte {
 	return text[at:]
 }
 
-// logAnswer is the body of an answer that goes on for as long as something is printed. Its methods may be called from several goroutines.
-type logAnswer struct {
+// logStream is the body of a streaming log response. It sends the response header on the first write, and is
+// safe for concurrent use.
+type logStream struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
 
-	mu    sync.Mutex // guards all below, and w until end
-	begun bool
-	ended bool
-	bytes int
+	mu         sync.Mutex // guards the fields below, and w until close
+	headerSent bool
+	closed     bool
+	written    int
 }
 
-// begin sends the head, so that the reader knows that there will be more.
-func (l *logAnswer) begin() {
+// flushHeader sends the response header, unless it has been sent or the stream is closed.
+func (l *logStream) flushHeader() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.begun && !l.ended {
-		l.head()
-		_ = l.control.Flush() // the next write detects a reader who has gone
+	if !l.headerSent && !l.closed {
+		l.writeHeaderLocked()
+		_ = l.control.Flush() // the next write detects a disconnected client
 	}
 }
 
-func (l *logAnswer) head() {
-	l.begun = true
-	logHead(l.w)
+func (l *logStream) writeHeaderLocked() {
+	l.headerSent = true
+	setLogHeaders(l.w)
 	l.w.WriteHeader(http.StatusOK)
 }
 
-// Write sends text at once, and gives up on a stalled reader.
-func (l *logAnswer) Write(text []byte) (int, error) {
+// Write sends and flushes text. It fails if the client stalls for streamWriteTimeout.
+func (l *logStream) Write(text []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.begun {
-		l.head()
+	if !l.headerSent {
+		l.writeHeaderLocked()
 	}
-	l.bytes += len(text)
-	if err := l.control.SetWriteDeadline(time.Now().Add(viewerPatience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+	l.written += len(text)
+	if err := l.control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return 0, err
 	}
 	n, err := l.w.Write(text)
 	if err == nil {
 		err = l.control.Flush()
 	}
-	_ = l.control.SetWriteDeadline(time.Time{}) // over HTTP/2 the deadline would end a log that is only quiet
+	_ = l.control.SetWriteDeadline(time.Time{}) // over HTTP/2, the deadline would end an idle stream
 	return n, err
 }
 
-func (l *logAnswer) printed() bool {
+func (l *logStream) hasOutput() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.bytes > 0
+	return l.written > 0
 }
 
-// end reports whether the answer has begun. Nothing is sent afterwards.
-func (l *logAnswer) end() bool {
+// close reports whether the response header has been sent, and keeps flushHeader from sending it later.
+func (l *logStream) close() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.ended = true
-	_ = l.control.SetWriteDeadline(time.Time{}) // the connection may have another request
-	return l.begun
+	l.closed = true
+	_ = l.control.SetWriteDeadline(time.Time{}) // the connection may be reused
+	return l.headerSent
 }

@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// deadlined remembers its last write deadline.
-type deadlined struct {
+// deadlineRecorder remembers its last write deadline.
+type deadlineRecorder struct {
 	*httptest.ResponseRecorder
 	deadline time.Time
 }
 
-func (d *deadlined) SetWriteDeadline(at time.Time) error {
+func (d *deadlineRecorder) SetWriteDeadline(at time.Time) error {
 	d.deadline = at
 	return nil
 }
 
-func TestAQuietLogHasNoDeadline(t *testing.T) {
+func TestIdleLogStreamHasNoWriteDeadline(t *testing.T) {
 	t.Parallel()
-	w := &deadlined{ResponseRecorder: httptest.NewRecorder()}
-	log := &logAnswer{w: w, control: http.NewResponseController(w), begun: true}
+	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
+	log := &logStream{w: w, control: http.NewResponseController(w), headerSent: true}
 	if _, err := log.Write([]byte("a line\n")); err != nil || !w.deadline.IsZero() {
 		t.Errorf("after a line the deadline is %v (%v)", w.deadline, err)
 	}

@@ -16,28 +16,28 @@ import (
 )
 
 const (
-	// everyReplica in place of a replica's name asks for replicas that start later, too.
+	// everyReplica, as the replica parameter, selects all replicas, including those that start later.
 	everyReplica = "*"
-	// replicasPause is the time between two checks for new replicas.
-	replicasPause = 500 * time.Millisecond
+	// replicaPollInterval is the interval for checking the function table for new replicas.
+	replicaPollInterval = 500 * time.Millisecond
 )
 
-// followed is the reading of one replica's output.
-type followed struct {
-	seen *wire.Replica // the table's entry at the last check
-	stop context.CancelFunc
-	done chan struct{}
-	// printed may be read when done is closed.
-	printed bool
-	out     io.Writer
+// replicaTail follows the output of one replica.
+type replicaTail struct {
+	lastSeen *wire.Replica // the table's entry at the last check
+	stop     context.CancelFunc
+	done     chan struct{}
+	// hasOutput may be read only after done is closed.
+	hasOutput bool
+	out       io.Writer
 }
 
-func (f *followed) Write(text []byte) (int, error) {
-	f.printed = true
+func (f *replicaTail) Write(text []byte) (int, error) {
+	f.hasOutput = true
 	return f.out.Write(text)
 }
 
-func (f *followed) ended() bool {
+func (f *replicaTail) isDone() bool {
 	select {
 	case <-f.done:
 		return true
@@ -46,65 +46,65 @@ func (f *followed) ended() bool {
 	}
 }
 
-// again says whether the replica has to be read anew. On a laptop and with Docker a reading lasts
-// through all lives of a name. In Kubernetes a reading ends with the container, and there is
+// needsRestart reports whether the tail has ended and must be started again. With the local supervisor and
+// Docker, a tail survives restarts of the replica. On Kubernetes it ends with the container, and there is
 // nothing to read before the container runs.
-func (f *followed) again(now *wire.Replica) bool {
-	if !f.ended() {
+func (f *replicaTail) needsRestart(current *wire.Replica) bool {
+	if !f.isDone() {
 		return false
 	}
-	recovered := isReady(now) && !isReady(f.seen)
-	return !f.printed || recovered || now.GetInstance() != f.seen.GetInstance()
+	recovered := isReady(current) && !isReady(f.lastSeen)
+	return !f.hasOutput || recovered || current.GetInstance() != f.lastSeen.GetInstance()
 }
 
 func isReady(r *wire.Replica) bool { return r.GetState() == wire.ReplicaState_REPLICA_STATE_READY }
 
-// followEvery shows what the replicas of a function print while they come and go. It ends with ctx, with the function,
-// or when a reading breaks off.
-func (a *API) followEvery(ctx context.Context, o Logs, name string, lines uint32, out io.Writer) error {
+// followAllReplicas streams the output of a function's replicas as they start and stop. It returns when ctx
+// is done, the function is deleted, or a tail fails.
+func (a *API) followAllReplicas(ctx context.Context, o Logs, name string, lines uint32, out io.Writer) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	begin := func(r *wire.Replica) *followed {
+	startTail := func(r *wire.Replica) *replicaTail {
 		ctx, stop := context.WithCancel(ctx)
-		f := &followed{stop: stop, done: make(chan struct{}), out: out}
+		f := &replicaTail{stop: stop, done: make(chan struct{}), out: out}
 		readers.Go(func() {
 			defer close(f.done)
 			defer stop()
-			named := &namedLines{to: f, name: r.GetName()}
+			named := &linePrefixer{dst: f, name: r.GetName()}
 			what := &wire.ReadLogRequest{Function: name, Replica: r.GetName(), Lines: lines, Follow: true}
 			err := o.Read(ctx, what, &printable.Writer{W: named})
 			err = cmp.Or(named.flush(), err)
-			early := !f.printed && !isReady(r) && !errors.Is(err, queueclient.ErrLogRefused)
-			if err != nil && ctx.Err() == nil && !early && !errors.Is(err, queueclient.ErrNoLog) {
+			notStartedYet := !f.hasOutput && !isReady(r) && !errors.Is(err, queueclient.ErrLogRefused)
+			if err != nil && ctx.Err() == nil && !notStartedYet && !errors.Is(err, queueclient.ErrNoLog) {
 				fail(err)
 			}
 		})
 		return f
 	}
-	all := map[string]*followed{}
+	tails := map[string]*replicaTail{}
 	for {
 		function, ok := a.Find(name)
 		if !ok {
 			return nil
 		}
 		replicas := function.Record().GetReplicas()
-		replicas = replicas[max(0, len(replicas)-maxTogether):]
+		replicas = replicas[max(0, len(replicas)-maxMergedReplicas):]
 		for _, r := range replicas {
-			if f := all[r.GetName()]; f == nil || f.again(r) {
-				all[r.GetName()] = begin(r)
+			if f := tails[r.GetName()]; f == nil || f.needsRestart(r) {
+				tails[r.GetName()] = startTail(r)
 			}
-			all[r.GetName()].seen = r
+			tails[r.GetName()].lastSeen = r
 		}
-		for replica, f := range all { // A vanished replica may come back, so its reading stays while there is room.
-			gone := !slices.Contains(replicas, f.seen)
-			if gone && (f.ended() || len(all) > maxTogether) {
+		for replica, f := range tails { // a removed replica may return, so keep its tail if possible
+			removed := !slices.Contains(replicas, f.lastSeen)
+			if removed && (f.isDone() || len(tails) > maxMergedReplicas) {
 				f.stop()
-				delete(all, replica)
+				delete(tails, replica)
 			}
 		}
-		if !notify.Pause(ctx, replicasPause) {
+		if !notify.Pause(ctx, replicaPollInterval) {
 			if err := context.Cause(ctx); !errors.Is(err, context.Canceled) {
 				return err
 			}

@@ -2,9 +2,9 @@ package httpapi
 
 import "net/http"
 
-// notBuilt maps a route's first segment to a text about an upstream feature that is not built yet.
-// The text says what to use meanwhile.
-var notBuilt = map[string]string{
+// notBuiltDetails maps the first path segment of each unimplemented route of SlimFaas for .NET to a message
+// that names an alternative.
+var notBuiltDetails = map[string]string{
 	"data": "Dead letters are at /dead-letters/{function} of the internal port. Durable streams of events are not built yet.",
 	"publish-stream": "Durable streams of events are not built yet. POST /publish-event/{event} reaches every replica that is ready, " +
 		"and POST /async-function/{function} is kept until it is done.",
@@ -14,6 +14,6 @@ var notBuilt = map[string]string{
 	"status-logs-stream":    "The stream of all logs is not built yet. GET /logs/{function}?follow=true of the internal port shows what one function prints.",
 }
 
-func sayNotBuilt(w http.ResponseWriter, _ *http.Request, in *Request) {
-	NotImplemented(w, notBuilt[in.Name])
+func serveNotBuilt(w http.ResponseWriter, _ *http.Request, in *Request) {
+	NotImplemented(w, notBuiltDetails[in.Name])
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 )
 
-// TestWhatIsNotBuiltSaysSo asks for each route of upstream's that waits to be built, on the public port and on that of WebSocket
-// clients. Each answer names something that does the work meanwhile.
-func TestWhatIsNotBuiltSaysSo(t *testing.T) {
+// Each unimplemented route of SlimFaas for .NET must name an alternative, on the public listener and on the
+// workers' listener.
+func TestUnimplementedRoutesReturn501(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
-	b.hooks()
-	sockets := b.api.HandleWorkers(httpapi.Workers{})
+	b.addHooksFunction()
+	workerListener := b.api.HandleWorkers(httpapi.Workers{})
 	for request, want := range map[string]string{
 		"GET /data/streams/orders":          "not built yet",
 		"GET /Data/dead-letters/fibonacci":  "/dead-letters/{function}",
@@ -25,25 +25,25 @@ func TestWhatIsNotBuiltSaysSo(t *testing.T) {
 		"GET /status-logs-stream?source=a":  "/logs/{function}",
 	} {
 		method, target, _ := strings.Cut(request, " ")
-		for port, handler := range map[string]http.Handler{"public": b.api.Public(), "WebSocket": sockets} {
-			w := do(handler, outsider, method, target)
+		for port, handler := range map[string]http.Handler{"public": b.api.Public(), "WebSocket": workerListener} {
+			w := doRequest(handler, externalPeer, method, target)
 			if w.Code != http.StatusNotImplemented || w.Header().Get("Content-Type") != "application/problem+json" || !strings.Contains(w.Body.String(), want) {
 				t.Errorf("%s on the %s port: %d %s %s, want 501 that names %q", request, port, w.Code, w.Header().Get("Content-Type"), w.Body, want)
 			}
 		}
 	}
-	if w := do(sockets, outsider, "GET", "/function/fibonacci/"); w.Code != http.StatusNotFound {
+	if w := doRequest(workerListener, externalPeer, "GET", "/function/fibonacci/"); w.Code != http.StatusNotFound {
 		t.Errorf("a call on the port of WebSocket clients: %d %s", w.Code, w.Body)
 	}
 	if len(b.called) > 0 {
 		t.Errorf("functions were called: %q", b.called)
 	}
 
-	// Under a host name of a function's own all paths are the function's.
-	if w := do(b.api.Public(), outsider, "GET", "http://hooks.example/data/sets"); w.Code != http.StatusOK || len(b.called) != 1 || b.called[0] != "hooks /data/sets" {
+	// Under a function's own host name, all paths go to the function.
+	if w := doRequest(b.api.Public(), externalPeer, "GET", "http://hooks.example/data/sets"); w.Code != http.StatusOK || len(b.called) != 1 || b.called[0] != "hooks /data/sets" {
 		t.Errorf("the function's own /data: %d %s, called %q", w.Code, w.Body, b.called)
 	}
-	if w := do(b.api.Public(), outsider, "GET", "/database"); w.Code != http.StatusNotFound {
-		t.Errorf("a path that nobody knows: %d", w.Code)
+	if w := doRequest(b.api.Public(), externalPeer, "GET", "/database"); w.Code != http.StatusNotFound {
+		t.Errorf("unknown path: %d", w.Code)
 	}
 }

@@ -19,50 +19,50 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// operatorBundle is the surface with a scaler and a queue the test plays.
-type operatorBundle struct {
-	*bundle
-	explains   func(name string) (*wire.ExplainResponse, error)
-	restarts   func(*wire.ExplainResponse) // changes the answer to a restart
-	metrics    *wire.ExplainRequest        // the last question about metrics
-	kept       *wire.ExplainResponse
-	scaled     []*wire.SetScale
-	doErr      error
-	clusterErr error
-	factsErr   error
-	asked      *wire.AskRequest // the last request that went to the queue
-	askErr     error
-	request    *wire.StoredRequest // of a call that is asked for in detail
+// operatorFixture is an API with a fake scaler and a fake queue.
+type operatorFixture struct {
+	*fixture
+	explain         func(name string) (*wire.ExplainResponse, error)
+	onRestart       func(*wire.ExplainResponse) // modifies the response to a restart
+	metricsRequest  *wire.ExplainRequest        // the last one received
+	metricsResponse *wire.ExplainResponse
+	scaled          []*wire.SetScale
+	doErr           error
+	clusterErr      error
+	factsErr        error
+	queueRequest    *wire.AskRequest // the last one received
+	askErr          error
+	request         *wire.StoredRequest // returned for /details
 }
 
-func setupOperator(t *testing.T) *operatorBundle {
+func setupOperator(t *testing.T) *operatorFixture {
 	t.Helper()
-	b := &operatorBundle{bundle: setup(t)}
+	b := &operatorFixture{fixture: setup(t)}
 	b.api.InternalOnPublic = true
 	b.api.MaxBody = 1 << 20
-	b.explains = func(name string) (*wire.ExplainResponse, error) {
+	b.explain = func(name string) (*wire.ExplainResponse, error) {
 		return &wire.ExplainResponse{Found: name == "fibonacci", Json: []byte(`{"Function":"` + name + `"}`)}, nil
 	}
-	most := 5
-	b.set.Apply(&wire.FunctionRecord{Name: "limited", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{ReplicasMin: 2, Scale: &function.Scale{ReplicaMax: &most}})
+	maxReplicas := 5
+	b.functions.Apply(&wire.FunctionRecord{Name: "limited", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{ReplicasMin: 2, Scale: &function.Scale{ReplicaMax: &maxReplicas}})
 	b.api.HandleOperator(httpapi.Operator{
-		Ask: func(_ context.Context, subject string, m proto.Message) ([]byte, error) {
+		BusRequest: func(_ context.Context, subject string, m proto.Message) ([]byte, error) {
 			if subject != wire.SubjectExplain {
 				t.Errorf("asked on %s", subject)
 			}
-			asked := m.(*wire.ExplainRequest)
-			if asked.GetQuery() != nil || asked.GetMetrics() {
-				b.metrics = asked
-				return proto.Marshal(b.kept)
+			request := m.(*wire.ExplainRequest)
+			if request.GetQuery() != nil || request.GetMetrics() {
+				b.metricsRequest = request
+				return proto.Marshal(b.metricsResponse)
 			}
-			answer, err := b.explains(asked.GetFunction())
+			response, err := b.explain(request.GetFunction())
 			if err != nil {
 				return nil, err
 			}
-			if asked.GetRestart() {
-				b.restarts(answer)
+			if request.GetRestart() {
+				b.onRestart(response)
 			}
-			return proto.Marshal(answer)
+			return proto.Marshal(response)
 		},
 		Do: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 			b.scaled = append(b.scaled, op.GetSetScale())
@@ -84,7 +84,7 @@ func setupOperator(t *testing.T) *operatorBundle {
 			return &wire.TableDigest{Version: &wire.Version{Epoch: 6}, Leader: "scaler-with-lease"}
 		},
 		MaxReplicas: 64, Log: slog.New(slog.DiscardHandler),
-		Recall: func(_ context.Context, ask *wire.AttemptsAsk) ([]*wire.Attempt, error) {
+		CollectAttempts: func(_ context.Context, ask *wire.AttemptsAsk) ([]*wire.Attempt, error) {
 			return []*wire.Attempt{{Call: ask.GetCall(), Edge: "edge-1", Replica: "f-0", Number: 1, BeganUnixMs: 1, TookMs: 5, Status: 500}}, b.factsErr
 		},
 		Calls: httpapi.Calls{
@@ -95,22 +95,22 @@ func setupOperator(t *testing.T) *operatorBundle {
 				}}, err
 			},
 			Result: func(context.Context, *wire.GetResultRequest) (*wire.GetResultResponse, error) {
-				answer, err := proto.Marshal(&wire.StoredAnswer{Status: 500, Body: []byte{0xff}})
-				return &wire.GetResultResponse{Answer: answer}, err
+				response, err := proto.Marshal(&wire.StoredAnswer{Status: 500, Body: []byte{0xff}})
+				return &wire.GetResultResponse{Answer: response}, err
 			},
 		},
 	})
 	b.api.HandleQueue(httpapi.Queue{
-		Freshen: func(context.Context) {}, Log: slog.New(slog.DiscardHandler),
+		FlushStats: func(context.Context) {}, Log: slog.New(slog.DiscardHandler),
 		Ask: func(_ context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
-			b.asked = r
+			b.queueRequest = r
 			return &wire.AskResponse{Status: 200}, b.askErr
 		},
 	})
 	return b
 }
 
-func (b *operatorBundle) scale(peer, name, body string) *httptest.ResponseRecorder {
+func (b *operatorFixture) scale(peer, name, body string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest("PUT", "/scale/"+name, strings.NewReader(body))
 	r.RemoteAddr, r.Host = peer, "e"
 	w := httptest.NewRecorder()
@@ -127,36 +127,36 @@ func TestOperatorRoutesAreForInternalCallers(t *testing.T) {
 		{"GET", "/activity/fibonacci"}, {"GET", "/history"}, {"GET", "/savings/fibonacci"},
 		{"GET", "/workers"}, {"DELETE", "/workers/reports-*"},
 	} {
-		wantProblem(t, c.target+" from outside", do(b.api.Public(), outsider, c.method, c.target), 404)
-		if got := do(b.api.Internal(), loopback, c.method, c.target); got.Code != 200 {
+		wantProblem(t, c.target+" from outside", doRequest(b.api.Public(), externalPeer, c.method, c.target), 404)
+		if got := doRequest(b.api.Internal(), loopbackPeer, c.method, c.target); got.Code != 200 {
 			t.Errorf("%s %s from inside: %d", c.method, c.target, got.Code)
 		}
 	}
-	wantProblem(t, "scale from outside", b.scale(outsider, "fibonacci", `{"Replicas":1}`), 404)
+	wantProblem(t, "scale from outside", b.scale(externalPeer, "fibonacci", `{"Replicas":1}`), 404)
 	if len(b.scaled) != 0 {
-		t.Error("an outsider scaled")
+		t.Error("an external caller scaled a function")
 	}
 }
 
-// TestDebug has upstream's cases K19 and K20.
+// TestDebug checks that the /debug routes behave as in SlimFaas for .NET.
 func TestDebug(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
-	b.kept = &wire.ExplainResponse{Found: true, Json: []byte(`{"value":4}`)}
+	b.metricsResponse = &wire.ExplainResponse{Found: true, Json: []byte(`{"value":4}`)}
 	eval := func(body string) *httptest.ResponseRecorder {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/debug/promql/eval", strings.NewReader(body))
-		r.RemoteAddr, r.Host = loopback, "e"
+		r.RemoteAddr, r.Host = loopbackPeer, "e"
 		b.api.Internal().ServeHTTP(w, r)
 		return w
 	}
 	if w := eval(`{"query":"sum(foo)","nowUnixSeconds":160,"deployment":"fibonacci"}`); w.Code != 200 || w.Body.String() != `{"value":4}` {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	if q := b.metrics.GetQuery(); b.metrics.GetFunction() != "fibonacci" || q.GetQuery() != "sum(foo)" || q.GetAtUnixSeconds() != 160 {
-		t.Errorf("the scaler was asked %v", b.metrics)
+	if q := b.metricsRequest.GetQuery(); b.metricsRequest.GetFunction() != "fibonacci" || q.GetQuery() != "sum(foo)" || q.GetAtUnixSeconds() != 160 {
+		t.Errorf("the scaler was asked %v", b.metricsRequest)
 	}
-	b.kept = &wire.ExplainResponse{Found: true, Problem: "parse error"}
+	b.metricsResponse = &wire.ExplainResponse{Found: true, Problem: "parse error"}
 	for body, want := range map[string]string{
 		`{"query":""}`: "query is required", `{}`: "query is required", `{`: "the body is no JSON", `{"query":"sum("}`: "parse error",
 	} {
@@ -164,18 +164,18 @@ func TestDebug(t *testing.T) {
 			t.Errorf("%s: %d %s, want %s", body, w.Code, w.Body, want)
 		}
 	}
-	b.kept = &wire.ExplainResponse{Found: true, Json: []byte(`{"seriesCount":0}`)}
-	if w := do(b.api.Internal(), loopback, "GET", "/debug/store"); w.Code != 200 || w.Body.String() != `{"seriesCount":0}` {
+	b.metricsResponse = &wire.ExplainResponse{Found: true, Json: []byte(`{"seriesCount":0}`)}
+	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/debug/store"); w.Code != 200 || w.Body.String() != `{"seriesCount":0}` {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	wantProblem(t, "no such question", do(b.api.Internal(), loopback, "GET", "/debug/other"), 404)
-	wantProblem(t, "a stranger", do(b.api.Public(), outsider, "GET", "/debug/store"), 404)
-	b.kept = &wire.ExplainResponse{}
-	wantProblem(t, "no scaler that knows the question", do(b.api.Internal(), loopback, "GET", "/debug/store"), 503)
+	wantProblem(t, "unknown path", doRequest(b.api.Internal(), loopbackPeer, "GET", "/debug/other"), 404)
+	wantProblem(t, "an external caller", doRequest(b.api.Public(), externalPeer, "GET", "/debug/store"), 404)
+	b.metricsResponse = &wire.ExplainResponse{}
+	wantProblem(t, "the scaler does not support the request", doRequest(b.api.Internal(), loopbackPeer, "GET", "/debug/store"), 503)
 }
 
-// What the queue answers is in TestWhoGetsWhichAnswerAboutStoredCalls, with a real queue.
-func TestRequestsThatTheQueueAnswers(t *testing.T) {
+// This test checks only the forwarding. The responses are tested with a real queue in the integration suite.
+func TestRoutesForwardedToQueue(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
 	for target, want := range map[string]string{
@@ -183,14 +183,14 @@ func TestRequestsThatTheQueueAnswers(t *testing.T) {
 		"/dead-letters/long-gone/redrive":          "/dead-letters/{}/redrive long-gone ",
 		"/async-calls?function=fibonacci.default":  "/async-calls fibonacci function=fibonacci.default",
 	} {
-		do(b.api.Internal(), loopback, "GET", target)
-		if got := fmt.Sprintf("%s %s %s", b.asked.GetRoute(), b.asked.GetFunction(), b.asked.GetQuery()); got != want {
+		doRequest(b.api.Internal(), loopbackPeer, "GET", target)
+		if got := fmt.Sprintf("%s %s %s", b.queueRequest.GetRoute(), b.queueRequest.GetFunction(), b.queueRequest.GetQuery()); got != want {
 			t.Errorf("%s: %q, want %q", target, got, want)
 		}
 	}
 	for _, c := range []struct {
-		err                error
-		method, kind, says string
+		err                  error
+		method, kind, detail string
 	}{
 		{queueclient.ErrNoLeader, "GET", "unavailable", "Ask again"},
 		{queueclient.ErrNoLeader, "DELETE", "unavailable", "Nothing was done"},
@@ -198,8 +198,8 @@ func TestRequestsThatTheQueueAnswers(t *testing.T) {
 		{queueclient.ErrUnknown, "DELETE", "outcome-unknown", "perhaps all"},
 	} {
 		b.askErr = c.err
-		p := wantProblem(t, c.method, do(b.api.Internal(), loopback, c.method, "/dead-letters/fibonacci"), 503)
-		if p["type"] != "urn:slimfaas:"+c.kind || !strings.Contains(fmt.Sprint(p["detail"]), c.says) {
+		p := wantProblem(t, c.method, doRequest(b.api.Internal(), loopbackPeer, c.method, "/dead-letters/fibonacci"), 503)
+		if p["type"] != "urn:slimfaas:"+c.kind || !strings.Contains(fmt.Sprint(p["detail"]), c.detail) {
 			t.Errorf("%+v: %v", c, p)
 		}
 	}
@@ -208,40 +208,40 @@ func TestRequestsThatTheQueueAnswers(t *testing.T) {
 func TestExplain(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
-	w := do(b.api.Internal(), loopback, "GET", "/explain/fibonacci.default")
+	w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/fibonacci.default")
 	if w.Code != 200 || w.Body.String() != `{"Function":"fibonacci"}` || !strings.HasPrefix(w.Header().Get("Content-Type"), "application/json") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	wantProblem(t, "unknown to the scaler", do(b.api.Internal(), loopback, "GET", "/explain/wrong"), 404)
+	wantProblem(t, "unknown to the scaler", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/wrong"), 404)
 
-	b.explains = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody answered") }
-	b.set.Apply(&wire.FunctionRecord{Name: "broken", Version: &wire.Version{Epoch: 1, Seq: 2}, Problems: []string{"ReplicasMin: a number"}, Reason: "why"}, &function.Specification{})
-	p := wantProblem(t, "no scaler", do(b.api.Internal(), loopback, "GET", "/explain/broken"), 503)
+	b.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody answered") }
+	b.functions.Apply(&wire.FunctionRecord{Name: "broken", Version: &wire.Version{Epoch: 1, Seq: 2}, Problems: []string{"ReplicasMin: a number"}, Reason: "why"}, &function.Specification{})
+	p := wantProblem(t, "no scaler", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/broken"), 503)
 	known, _ := p["Known"].(map[string]any)
 	if known["Reason"] != "why" || known["Problems"].([]any)[0] != "ReplicasMin: a number" || len(known["Replicas"].([]any)) != 0 {
 		t.Errorf("known %v", known)
 	}
-	p = wantProblem(t, "no scaler", do(b.api.Internal(), loopback, "GET", "/explain/fibonacci"), 503)
+	p = wantProblem(t, "no scaler", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/fibonacci"), 503)
 	replicas := p["Known"].(map[string]any)["Replicas"].([]any)
 	if first := replicas[0].(map[string]any); first["State"] != "Ready" || first["Usable"] != true || replicas[1].(map[string]any)["State"] != "Starting" {
 		t.Errorf("replicas %v", replicas)
 	}
-	wantProblem(t, "no scaler and unknown here", do(b.api.Internal(), loopback, "GET", "/explain/wrong"), 404)
+	wantProblem(t, "no scaler and unknown here", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/wrong"), 404)
 	b.synced = false
-	wantProblem(t, "no scaler and no table", do(b.api.Internal(), loopback, "GET", "/explain/wrong"), 503)
+	wantProblem(t, "no scaler and no table", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/wrong"), 503)
 }
 
 func TestScale(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
-	w := b.scale(loopback, "fibonacci", `{"Replicas":3,"ForSeconds":120}`)
+	w := b.scale(loopbackPeer, "fibonacci", `{"Replicas":3,"ForSeconds":120}`)
 	if w.Code != 200 || w.Body.String() != `{"Function":"fibonacci"}` {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 	if got := b.scaled[0]; got.GetFunction() != "fibonacci" || got.GetReplicas() != 3 || got.GetForMs() != 120_000 {
 		t.Errorf("scaled %v", got)
 	}
-	b.scale(loopback, "fibonacci", `{"Replicas":0}`)
+	b.scale(loopbackPeer, "fibonacci", `{"Replicas":0}`)
 	if b.scaled[1].GetForMs() != 60_000 {
 		t.Errorf("without ForSeconds: %v", b.scaled[1])
 	}
@@ -250,26 +250,26 @@ func TestScale(t *testing.T) {
 		`{"Replicas":1,"ForSeconds":0}`, `{"Replicas":1,"ForSeconds":-5}`, `{"Replicas":1,"ForSeconds":9999999999}`, `{"Replcas":1}`, `{"Replicas":1,"Extra":1}`, `{"Replicas":1} {}`, `{"Replicas":1}x`,
 		`{"Replicas":1,` + strings.Repeat(" ", 5000) + `"ForSeconds":1}`,
 	} {
-		wantProblem(t, body[:min(len(body), 60)], b.scale(loopback, "fibonacci", body), 400)
+		wantProblem(t, body[:min(len(body), 60)], b.scale(loopbackPeer, "fibonacci", body), 400)
 	}
-	wantProblem(t, "below ReplicasMin", b.scale(loopback, "limited", `{"Replicas":1}`), 400)
-	wantProblem(t, "above ReplicaMax", b.scale(loopback, "limited", `{"Replicas":6}`), 400)
-	wantProblem(t, "unknown", b.scale(loopback, "wrong", `{"Replicas":1}`), 404)
+	wantProblem(t, "below ReplicasMin", b.scale(loopbackPeer, "limited", `{"Replicas":1}`), 400)
+	wantProblem(t, "above ReplicaMax", b.scale(loopbackPeer, "limited", `{"Replicas":6}`), 400)
+	wantProblem(t, "unknown", b.scale(loopbackPeer, "wrong", `{"Replicas":1}`), 404)
 	if len(b.scaled) != 2 {
-		t.Errorf("%d commands, of which two were right", len(b.scaled))
+		t.Errorf("got %d scale commands, want 2", len(b.scaled))
 	}
-	b.explains = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody answered") }
-	if w := b.scale(loopback, "limited", `{"Replicas":5}`); w.Code != 200 || !strings.Contains(w.Body.String(), `"Function":"limited"`) {
+	b.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody answered") }
+	if w := b.scale(loopbackPeer, "limited", `{"Replicas":5}`); w.Code != 200 || !strings.Contains(w.Body.String(), `"Function":"limited"`) {
 		t.Errorf("recorded, but no scaler leads: %d %s", w.Code, w.Body)
 	}
 	b.doErr = errors.New("gone")
-	wantProblem(t, "queue away", b.scale(loopback, "fibonacci", `{"Replicas":1}`), 503)
+	wantProblem(t, "queue unavailable", b.scale(loopbackPeer, "fibonacci", `{"Replicas":1}`), 503)
 }
 
 func TestCluster(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
-	type answer struct {
+	type response struct {
 		Queue struct {
 			Leader       string
 			AppliedIndex uint64
@@ -284,8 +284,8 @@ func TestCluster(t *testing.T) {
 			Session uint64
 		}
 	}
-	read := func() (a answer) {
-		w := do(b.api.Internal(), loopback, "GET", "/cluster")
+	read := func() (a response) {
+		w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/cluster")
 		if err := json.Unmarshal(w.Body.Bytes(), &a); err != nil || w.Code != 200 {
 			t.Fatalf("%d %s: %v", w.Code, w.Body, err)
 		}
@@ -302,78 +302,78 @@ func TestCluster(t *testing.T) {
 		t.Errorf("without facts: %+v", a)
 	}
 	b.clusterErr = errors.New("nobody")
-	wantProblem(t, "no node", do(b.api.Internal(), loopback, "GET", "/cluster"), 503)
+	wantProblem(t, "no node", doRequest(b.api.Internal(), loopbackPeer, "GET", "/cluster"), 503)
 }
 
-func TestDetailsOfACall(t *testing.T) {
+func TestCallDetails(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
 	b.request = &wire.StoredRequest{
 		Method: "POST", Path: "/<b>", Query: "x=1", Body: []byte("<script>" + strings.Repeat("é", 40<<10)),
 		Headers: []*wire.Header{{Name: "Accept", Values: []string{"a", "b"}}, {Name: "Cookie", Values: []string{"secret"}}},
 	}
-	got := do(b.api.Internal(), loopback, "GET", "/async-calls/"+callID+"/details")
-	type shown struct {
+	got := doRequest(b.api.Internal(), loopbackPeer, "GET", "/async-calls/"+callID+"/details")
+	type messageView struct {
 		Line, Body, Omitted string
 		Headers             []string
 	}
-	var said struct {
+	var details struct {
 		State, Method, Path string
-		Request, Answer     shown
+		Request, Answer     messageView
 		Attempts            []struct {
 			Edge, Replica string
 			Status        int
 		}
 	}
-	if err := json.Unmarshal(got.Body.Bytes(), &said); err != nil {
+	if err := json.Unmarshal(got.Body.Bytes(), &details); err != nil {
 		t.Fatalf("%v: %s", err, got.Body)
 	}
-	if said.State != "Dead" || said.Method != "POST" || said.Path != "/<b>?x=1" || said.Request.Line != "POST /<b>?x=1" ||
-		strings.Join(said.Request.Headers, "|") != "Accept: a|Accept: b|Cookie: (hidden)" ||
-		!strings.HasPrefix(said.Request.Body, "<script>é") || !strings.HasSuffix(said.Request.Body, "é") || said.Request.Omitted != "this is the beginning of 81928 bytes" {
-		t.Errorf("the request: %.500s … %s", got.Body, said.Request.Omitted)
+	if details.State != "Dead" || details.Method != "POST" || details.Path != "/<b>?x=1" || details.Request.Line != "POST /<b>?x=1" ||
+		strings.Join(details.Request.Headers, "|") != "Accept: a|Accept: b|Cookie: (hidden)" ||
+		!strings.HasPrefix(details.Request.Body, "<script>é") || !strings.HasSuffix(details.Request.Body, "é") || details.Request.Omitted != "this is the beginning of 81928 bytes" {
+		t.Errorf("the request: %.500s … %s", got.Body, details.Request.Omitted)
 	}
-	if said.Answer.Line != "500 Internal Server Error" || said.Answer.Body != "" || said.Answer.Omitted != "the body has 1 bytes that are no text" {
-		t.Errorf("the answer: %+v", said.Answer)
+	if details.Answer.Line != "500 Internal Server Error" || details.Answer.Body != "" || details.Answer.Omitted != "the body has 1 bytes that are no text" {
+		t.Errorf("the answer: %+v", details.Answer)
 	}
-	if len(said.Attempts) != 1 || said.Attempts[0].Edge != "edge-1" || said.Attempts[0].Status != 500 {
-		t.Errorf("the attempts: %+v", said.Attempts)
+	if len(details.Attempts) != 1 || details.Attempts[0].Edge != "edge-1" || details.Attempts[0].Status != 500 {
+		t.Errorf("the attempts: %+v", details.Attempts)
 	}
 	if strings.Contains(got.Body.String(), "secret") {
 		t.Error("a credential is shown")
 	}
 	b.request = nil
-	if got := do(b.api.Internal(), loopback, "GET", "/async-calls/"+callID+"/details").Body.String(); !strings.Contains(got, `"Request":null`) {
+	if got := doRequest(b.api.Internal(), loopbackPeer, "GET", "/async-calls/"+callID+"/details").Body.String(); !strings.Contains(got, `"Request":null`) {
 		t.Errorf("without a request: %s", got)
 	}
 
 }
 
-func TestARestartIsTheScalersToBegin(t *testing.T) {
+func TestRestartIsDelegatedToScaler(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
 	for name, c := range map[string]struct {
 		function string
 		scaler   func(*wire.ExplainResponse)
 		status   int
-		says     string
+		detail   string
 	}{
 		"begun":          {"fibonacci", func(r *wire.ExplainResponse) { r.Restarted = true }, 200, `{"Function":"fibonacci"}`},
 		"refused":        {"fibonacci", func(r *wire.ExplainResponse) { r.Problem = "it belongs to someone else" }, 409, "belongs to someone else"},
 		"an old scaler":  {"fibonacci", func(*wire.ExplainResponse) {}, 501, "older release"},
 		"not a function": {"nope", nil, 404, "not-found"},
 	} {
-		b.restarts = c.scaler
-		w := do(b.api.Internal(), loopback, "POST", "/restart/"+c.function)
-		if w.Code != c.status || !strings.Contains(w.Body.String(), c.says) {
+		b.onRestart = c.scaler
+		w := doRequest(b.api.Internal(), loopbackPeer, "POST", "/restart/"+c.function)
+		if w.Code != c.status || !strings.Contains(w.Body.String(), c.detail) {
 			t.Errorf("%s: %d %s", name, w.Code, w.Body)
 		}
 	}
-	if w := do(b.api.Public(), outsider, "POST", "/restart/fibonacci"); w.Code != 404 {
-		t.Errorf("a stranger: %d %s", w.Code, w.Body)
+	if w := doRequest(b.api.Public(), externalPeer, "POST", "/restart/fibonacci"); w.Code != 404 {
+		t.Errorf("an external caller: %d %s", w.Code, w.Body)
 	}
-	b.explains = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody leads") }
-	if w := do(b.api.Internal(), loopback, "POST", "/restart/fibonacci"); w.Code != 503 {
+	b.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody leads") }
+	if w := doRequest(b.api.Internal(), loopbackPeer, "POST", "/restart/fibonacci"); w.Code != 503 {
 		t.Errorf("without a leader: %d %s", w.Code, w.Body)
 	}
 }

@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-// givenUpAfter separates two kinds of callers who leave: before this time they changed their mind,
-// and after this time they gave up waiting.
-const givenUpAfter = 4 * time.Second
+// abandonedCallThreshold is how long a caller must have waited for its disconnect to count as a failed call.
+// A caller that disconnects earlier is assumed to have lost interest.
+const abandonedCallThreshold = 4 * time.Second
 
-// noteOutcome records how a sync call ended, for the detection of troubles. whole is false where
-// the connection was cut.
-func (in *Request) noteOutcome(took time.Duration, whole bool) {
+// recordOutcome records the result of a sync call for the detection of health issues. completed is false if
+// the response was aborted. Status 0 stands for a missing or incomplete response.
+func (in *Request) recordOutcome(duration time.Duration, completed bool) {
 	outcomes := &in.Function.Outcomes
 	switch {
-	case in.Excused:
-	case in.BrokeOff:
+	case in.ExpectedUnavailable:
+	case in.ResponseAborted:
 		outcomes.Note(0)
-	case whole || in.noted.Status != 0: // a caller who leaves a stream or a WebSocket has had an answer
-		outcomes.Note(cmp.Or(in.noted.Status, http.StatusOK))
-	case took > givenUpAfter:
+	case completed || in.writer.Status != 0: // a caller that leaves a stream or WebSocket did get a response
+		outcomes.Note(cmp.Or(in.writer.Status, http.StatusOK))
+	case duration > abandonedCallThreshold:
 		outcomes.Note(0)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// WantsPage reports whether the answer will be shown in a browser window.
+// WantsPage reports whether the response will be shown in a browser window.
 func WantsPage(r *http.Request) bool {
 	if r.Method != http.MethodGet || r.Header.Get("Upgrade") != "" {
 		return false
@@ -30,8 +30,9 @@ func acceptsHTML(header http.Header) bool {
 	return false
 }
 
-// PageHeaders sets the headers of the edge's own pages: nothing is cached, loaded or run.
-func PageHeaders(w http.ResponseWriter) {
+// SetPageHeaders sets the response headers for the edge's own HTML pages, which must not be cached, load
+// resources or run scripts.
+func SetPageHeaders(w http.ResponseWriter) {
 	h := w.Header()
 	h.Set("Content-Type", "text/html; charset=utf-8")
 	h.Set("Cache-Control", "no-store")
@@ -39,10 +40,11 @@ func PageHeaders(w http.ResponseWriter) {
 	h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'")
 }
 
-// PageHead begins a page. more is inserted unescaped into the head element.
-func PageHead(title, more string) string {
+// PageHead returns the start of an HTML page, up to the body tag. extraHead is inserted unescaped into the
+// head element.
+func PageHead(title, extraHead string) string {
 	return `<!doctype html>
-<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width">` + more + `
+<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width">` + extraHead + `
 <title>` + html.EscapeString(title) + `</title>
 <style>body{font:1.1rem/1.5 system-ui,sans-serif;margin:10vh auto 0;max-width:60rem;padding:0 1rem;color:#333}
 table{border-collapse:collapse}td,th{padding:.2rem .8rem .2rem 0;text-align:left;vertical-align:top}

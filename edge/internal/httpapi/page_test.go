@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 )
 
-func TestOnlySomebodyWhoLooksGetsThePage(t *testing.T) {
+func TestWantsPage(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		method string

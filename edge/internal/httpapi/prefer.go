@@ -6,26 +6,26 @@ import (
 	"time"
 )
 
-// maxPreferredWait is the longest wait a caller may name; nothing here waits longer anyway.
+// maxPreferredWait caps Prefer: wait. No request waits longer than this anyway.
 const maxPreferredWait = 24 * time.Hour
 
 // Preferences are the parts of a Prefer header (RFC 7240) that an edge honours. Unknown preferences
 // are ignored, as the RFC asks.
 type Preferences struct {
-	// Representation: return=representation.
+	// Representation is true for return=representation.
 	Representation bool
-	// Async: respond-async.
+	// Async is true for respond-async.
 	Async bool
-	// Wait is the value of wait=N. Limited says whether wait was given.
+	// Wait is the value of wait=N, and HasWait is true if it was given.
 	Wait    time.Duration
-	Limited bool
+	HasWait bool
 }
 
-// PreferencesOf reads the lines of a Prefer header. If a preference is given twice, the first
-// counts.
-func PreferencesOf(lines []string) Preferences {
+// ParsePreferences parses the values of a Prefer header. If a preference appears twice, the first takes
+// precedence.
+func ParsePreferences(lines []string) Preferences {
 	var p Preferences
-	returned := false
+	sawReturn := false
 	for _, line := range lines {
 		for preference := range strings.SplitSeq(line, ",") {
 			preference, _, _ = strings.Cut(preference, ";") // parameters
@@ -33,13 +33,13 @@ func PreferencesOf(lines []string) Preferences {
 			value = strings.Trim(strings.TrimSpace(value), `"`)
 			switch strings.ToLower(strings.TrimSpace(name)) {
 			case "return":
-				p.Representation = p.Representation || !returned && strings.EqualFold(value, "representation")
-				returned = true
+				p.Representation = p.Representation || !sawReturn && strings.EqualFold(value, "representation")
+				sawReturn = true
 			case "respond-async":
 				p.Async = true
 			case "wait":
-				if seconds, err := strconv.ParseUint(value, 10, 31); err == nil && !p.Limited {
-					p.Wait, p.Limited = min(time.Duration(seconds)*time.Second, maxPreferredWait), true
+				if seconds, err := strconv.ParseUint(value, 10, 31); err == nil && !p.HasWait {
+					p.Wait, p.HasWait = min(time.Duration(seconds)*time.Second, maxPreferredWait), true
 				}
 			}
 		}

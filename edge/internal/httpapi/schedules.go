@@ -43,7 +43,7 @@ func (o Jobs) handleSchedules() {
 			Refuse(w, validate.NotFound()) // no schedule has such an id
 			return
 		}
-		o.dropSchedule(w, r, in, name, id)
+		o.deleteSchedule(w, r, in, name, id)
 	})
 }
 
@@ -51,14 +51,14 @@ type scheduleID struct {
 	ID string `json:"Id"`
 }
 
-// putSchedules adds a schedule or a list of schedules, all or none. With an idempotency key, these
-// are the only schedules under the key, however often they are put.
+// putSchedules atomically adds a schedule or a list of schedules. With an idempotency key, they replace any
+// schedules that were stored under the same key.
 func (o Jobs) putSchedules(w http.ResponseWriter, r *http.Request, in *Request, name string) {
-	body, ok := jsonBody(w, r, `{"Schedule":"0 8 * * 1-5","Args":["42"]}`)
+	body, ok := readJSONBody(w, r, `{"Schedule":"0 8 * * 1-5","Args":["42"]}`)
 	if !ok {
 		return
 	}
-	schedules, listed, err := job.ParseSchedules(body)
+	schedules, isList, err := job.ParseSchedules(body)
 	if err != nil {
 		refuseSchedule(w, err)
 		return
@@ -68,47 +68,47 @@ func (o Jobs) putSchedules(w http.ResponseWriter, r *http.Request, in *Request, 
 		badRequest(w, "Nothing was scheduled: "+err.Error()+".")
 		return
 	}
-	kind, _ := o.api.sender(r, in)
-	put, err := putOf(name, options.Key, schedules)
+	kind, _ := o.api.classifyCaller(r, in)
+	put, err := newJobPut(name, options.Key, schedules)
 	if err != nil {
-		o.refuse(w, "", err)
+		o.writeQueueError(w, "", err)
 		return
 	}
-	put.Neighbor = o.api.neighbor(in, kind)
+	put.Neighbor = o.api.namespaceTrust(in, kind)
 	ids := make([]scheduleID, 0, len(schedules))
-	for _, one := range put.GetSchedules() {
-		one.CallerKind = kind
-		ids = append(ids, scheduleID{callid.ID(one.GetId()).String()})
+	for _, entry := range put.GetSchedules() {
+		entry.CallerKind = kind
+		ids = append(ids, scheduleID{callid.ID(entry.GetId()).String()})
 	}
-	result, err := o.change(r, &wire.JobChange{Change: &wire.JobChange_Put{Put: put}})
+	result, err := o.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Put{Put: put}})
 	switch {
 	case err != nil && !errors.Is(err, queueclient.ErrNotHandedOver):
-		o.Log.Warn("the queue did not answer about a schedule", "err", err)
+		o.Log.Warn("schedule request to the queue failed", "err", err)
 		p := problem.FromCode(wire.Code_CODE_UNKNOWN, "This was handed to the queue, and whether it is there is not known. GET /job-schedules/"+name+" tells.")
 		p.Extra = map[string]any{"outcome": "unknown", "ids": ids}
 		problem.Write(w, p)
 	case err != nil:
-		o.refuse(w, "", err)
+		o.writeQueueError(w, "", err)
 	case result.GetCode() != wire.Code_CODE_OK:
 		problem.Write(w, problem.FromCode(result.GetCode(), "Nothing was scheduled: "+result.GetDetail()+"."))
 	default:
 		if first := put.GetSchedules()[0].GetId(); options.Key != "" && !bytes.Equal(result.GetId(), first) {
-			warn(w, "a queue node runs an older release, which does not keep the Idempotency-Key: "+
+			addWarning(w, "a queue node runs an older release, which does not keep the Idempotency-Key: "+
 				"with another body it makes one more schedule")
 		}
-		if listed {
-			warnOfMember(w, body, &[]postedSchedule{})
+		if isList {
+			warnOfUnknownField(w, body, &[]postedSchedule{})
 			writeCreated(w, ids)
 			return
 		}
-		warnOfMember(w, body, &postedSchedule{})
+		warnOfUnknownField(w, body, &postedSchedule{})
 		writeCreated(w, ids[0])
 	}
 }
 
-// putOf builds the change that puts a job's schedules. Without an idempotency key the ids are new.
+// newJobPut builds the change that puts a job's schedules. Without an idempotency key the ids are new.
 // With a key, the same schedules always get the same ids.
-func putOf(name, idempotencyKey string, schedules []job.Schedule) (*wire.JobPut, error) {
+func newJobPut(name, idempotencyKey string, schedules []job.Schedule) (*wire.JobPut, error) {
 	put := &wire.JobPut{}
 	key := job.KeyOf(name, idempotencyKey)
 	if idempotencyKey != "" {
@@ -132,16 +132,16 @@ func putOf(name, idempotencyKey string, schedules []job.Schedule) (*wire.JobPut,
 
 func writeCreated(w http.ResponseWriter, what any) {
 	text, err := json.Marshal(what)
-	if err != nil { // ids are text
+	if err != nil { // IDs are plain strings
 		panic(err)
 	}
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	w.WriteHeader(http.StatusCreated)
-	_, _ = w.Write(text) // the caller has gone when this fails
+	_, _ = w.Write(text) // fails only if the caller is gone
 }
 
-// refuseSchedule says what is wrong. For an unknown time zone, the answer also has the members that
-// the original's clients read.
+// refuseSchedule responds with 400 to an invalid schedule. For an unknown time zone, it adds the fields that
+// clients of SlimFaas for .NET read.
 func refuseSchedule(w http.ResponseWriter, err error) {
 	p := problem.FromCode(wire.Code_CODE_INVALID, "Nothing was scheduled: "+err.Error()+".")
 	if zone := (*cron.ZoneError)(nil); errors.As(err, &zone) {
@@ -150,8 +150,8 @@ func refuseSchedule(w http.ResponseWriter, err error) {
 	problem.Write(w, p)
 }
 
-// listedSchedule is one item of GET /job-schedules/{name}: the original's members, then ours. An
-// item can be posted back.
+// listedSchedule is one item of GET /job-schedules/{name}. It extends the format of SlimFaas for .NET, and
+// can be posted back unchanged.
 type listedSchedule struct {
 	ID                      string                `json:"Id"`
 	Schedule                string                `json:"Schedule"`
@@ -172,39 +172,39 @@ type listedSchedule struct {
 }
 
 func (o Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request, name string) {
-	ctx, cancel := context.WithTimeout(r.Context(), queueWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, _ := o.api.sender(r, in)
-	answer, err := o.ListSchedules(ctx, &wire.ListJobSchedulesRequest{Job: name, CallerKind: kind, Neighbor: o.api.neighbor(in, kind)})
+	kind, _ := o.api.classifyCaller(r, in)
+	response, err := o.ListSchedules(ctx, &wire.ListJobSchedulesRequest{Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)})
 	switch {
 	case err != nil:
-		o.refuse(w, "", err)
+		o.writeQueueError(w, "", err)
 		return
-	case !answer.GetFound():
+	case !response.GetFound():
 		Refuse(w, validate.NotFound())
 		return
 	}
-	list := make([]listedSchedule, 0, len(answer.GetSchedules()))
-	for _, one := range answer.GetSchedules() {
-		s, err := job.ParseSchedule(one.GetSchedule())
+	list := make([]listedSchedule, 0, len(response.GetSchedules()))
+	for _, entry := range response.GetSchedules() {
+		s, err := job.ParseSchedule(entry.GetSchedule())
 		if err != nil {
-			o.Log.Error("a schedule cannot be read", "job", one.GetJob(), "err", err)
+			o.Log.Error("invalid stored schedule", "job", entry.GetJob(), "err", err)
 			continue
 		}
 		list = append(list, listedSchedule{
-			ID: callid.ID(one.GetId()).String(), Schedule: s.Schedule, Args: append([]string{}, s.Args...), Image: s.Image,
+			ID: callid.ID(entry.GetId()).String(), Schedule: s.Schedule, Args: append([]string{}, s.Args...), Image: s.Image,
 			BackoffLimit: s.BackoffLimit, TtlSecondsAfterFinished: s.TtlSecondsAfterFinished, RestartPolicy: s.RestartPolicy, Resources: s.Resources,
 			ActiveDeadlineSeconds: s.ActiveDeadlineSeconds,
 			Environments:          s.Environments, DependsOn: append([]string{}, s.DependsOn...), TimeZone: s.TimeZone,
-			ConcurrencyPolicy: s.ConcurrencyPolicy, StartingDeadlineSeconds: s.StartingDeadlineSeconds, Since: s.Since, Problem: one.GetProblem(),
+			ConcurrencyPolicy: s.ConcurrencyPolicy, StartingDeadlineSeconds: s.StartingDeadlineSeconds, Since: s.Since, Problem: entry.GetProblem(),
 		})
 	}
 	WriteJSON(w, list)
 }
 
-func (o Jobs) dropSchedule(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
-	kind, _ := o.api.sender(r, in)
-	result, err := o.change(r, &wire.JobChange{Change: &wire.JobChange_Drop{Drop: &wire.JobDrop{Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.neighbor(in, kind)}}})
+func (o Jobs) deleteSchedule(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
+	kind, _ := o.api.classifyCaller(r, in)
+	result, err := o.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Drop{Drop: &wire.JobDrop{Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)}}})
 	switch {
 	case err != nil:
 		o.refuseDeletion(w, err)
@@ -217,8 +217,8 @@ func (o Jobs) dropSchedule(w http.ResponseWriter, r *http.Request, in *Request, 
 	}
 }
 
-// nextRun is one item of the Schedules in /jobs/status, as the original has it.
-type nextRun struct {
+// scheduleStatus is one item of Schedules in /jobs/status, in the format of SlimFaas for .NET.
+type scheduleStatus struct {
 	ID                     string         `json:"Id"`
 	Schedule               string         `json:"Schedule"`
 	Image                  string         `json:"Image"`
@@ -226,17 +226,17 @@ type nextRun struct {
 	Resources              *job.Resources `json:"Resources"`
 	DependsOn              []string       `json:"DependsOn"`
 	TimeZone               *string        `json:"TimeZone"`
-	Problem                string         `json:"Problem,omitempty"` // not in the original
+	Problem                string         `json:"Problem,omitempty"` // not in SlimFaas for .NET
 }
 
-func nextRuns(configuration job.Configuration, schedules []*wire.JobSchedule) []nextRun {
-	list := make([]nextRun, 0, len(schedules))
-	for _, one := range schedules {
-		item := nextRun{ID: callid.ID(one.GetId()).String(), DependsOn: []string{}, Problem: one.GetProblem()}
-		if one.GetConfigured() {
+func scheduleStatuses(configuration job.Configuration, schedules []*wire.JobSchedule) []scheduleStatus {
+	list := make([]scheduleStatus, 0, len(schedules))
+	for _, entry := range schedules {
+		item := scheduleStatus{ID: callid.ID(entry.GetId()).String(), DependsOn: []string{}, Problem: entry.GetProblem()}
+		if entry.GetConfigured() {
 			item.ID = item.ID[:8]
 		}
-		s, err := job.ParseSchedule(one.GetSchedule())
+		s, err := job.ParseSchedule(entry.GetSchedule())
 		if err == nil {
 			item.Schedule, item.Image, item.Resources, item.DependsOn = s.Schedule, s.Image, s.Resources,
 				append(item.DependsOn, s.DependsOn...)
@@ -247,12 +247,12 @@ func nextRuns(configuration job.Configuration, schedules []*wire.JobSchedule) []
 		if s.TimeZone != "" {
 			item.TimeZone = &s.TimeZone
 		}
-		if due, err := s.Check(); err == nil {
+		if cronSchedule, err := s.Check(); err == nil {
 			after := time.Now()
-			if last := time.UnixMilli(one.GetLastUnixMs()); last.After(after) {
+			if last := time.UnixMilli(entry.GetLastUnixMs()); last.After(after) {
 				after = last
 			}
-			if next := due.Next(after); !next.IsZero() {
+			if next := cronSchedule.Next(after); !next.IsZero() {
 				item.NextExecutionTimestamp = new(next.Unix())
 			}
 		}

@@ -12,61 +12,61 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// sender returns the kind of caller whose share of the queue the call counts against, and the
-// identity that scopes idempotency keys. The identity is the holder of the API key, else the
-// Authorization header, else the address.
-func (a *API) sender(r *http.Request, in *Request) (kind wire.CallerKind, who message.Caller) {
-	identity := []string{"caller", quota.CallerOf(in.Holder, in.Caller.Addr).Name()}
-	if shown := r.Header["Authorization"]; in.Holder == "" && len(shown) > 0 {
-		identity = append([]string{"authorization"}, shown...)
+// classifyCaller returns the kind of caller, which selects the queue quota that a call counts against, and
+// the ID that scopes its idempotency keys. The ID is a hash of the API key's holder, or else of the
+// Authorization header, or else of the address.
+func (a *API) classifyCaller(r *http.Request, in *Request) (kind wire.CallerKind, id message.Caller) {
+	identity := []string{"caller", quota.CallerOf(in.KeyHolder, in.Caller.Addr).Name()}
+	if credentials := r.Header["Authorization"]; in.KeyHolder == "" && len(credentials) > 0 {
+		identity = append([]string{"authorization"}, credentials...)
 	}
 	switch {
-	case a.insider(in, nil):
+	case a.isInternal(in, nil):
 		kind = wire.CallerKind_CALLER_KIND_INTERNAL
-	case in.Holder != "":
+	case in.KeyHolder != "":
 		kind = wire.CallerKind_CALLER_KIND_KEY
 	default:
 		kind = wire.CallerKind_CALLER_KIND_OUTSIDE
 	}
 	sum := sha256.Sum256([]byte(strings.Join(identity, "\x00")))
-	copy(who[:], sum[:])
-	return kind, who
+	copy(id[:], sum[:])
+	return kind, id
 }
 
-// neighbor lists the namespaces in which the caller is internal by address. The queue needs the
-// list because the queue knows the namespaces of jobs. kind comes from sender. A nil result means
-// kind holds in every namespace.
-func (a *API) neighbor(in *Request, kind wire.CallerKind) *wire.JobNeighbor {
+// namespaceTrust lists the namespaces in which the caller is internal because of its address, and its kind in
+// all others. The queue makes the final decision, because only it knows the namespace of each job. kind comes
+// from classifyCaller. A nil result means that kind applies in every namespace.
+func (a *API) namespaceTrust(in *Request, kind wire.CallerKind) *wire.JobNeighbor {
 	if kind != wire.CallerKind_CALLER_KIND_INTERNAL || in.Caller.Internal {
 		return nil
 	}
 	neighbor := &wire.JobNeighbor{Namespaces: a.Functions.TrustedIn(in.Caller.Addr), Elsewhere: wire.CallerKind_CALLER_KIND_OUTSIDE}
-	if in.Holder != "" {
+	if in.KeyHolder != "" {
 		neighbor.Elsewhere = wire.CallerKind_CALLER_KIND_KEY
 	} else {
-		neighbor.LockedOut = a.Keys != nil && in.Family.Keyed()
+		neighbor.LockedOut = a.Keys != nil && in.Family.RequiresKey()
 	}
 	return neighbor
 }
 
-// mayDelay reports whether the caller may delay a call for so long, and refuses the request if not.
-// If keys are configured, callers without a key may not fill the queue for a month.
-func (o Async) mayDelay(w http.ResponseWriter, options message.CallOptions) bool {
-	if o.api.Keys == nil || o.KeylessDelay <= 0 || options.From != wire.CallerKind_CALLER_KIND_OUTSIDE || options.Delay <= o.KeylessDelay {
+// checkDelay reports whether the caller may delay a call for so long, and refuses the request if not. If API
+// keys are configured, callers without one must not be able to occupy the queue for a month.
+func (o Async) checkDelay(w http.ResponseWriter, options message.CallOptions) bool {
+	if o.api.Keys == nil || o.MaxKeylessDelay <= 0 || options.From != wire.CallerKind_CALLER_KIND_OUTSIDE || options.Delay <= o.MaxKeylessDelay {
 		return true
 	}
 	Refuse(w, validate.Refusal{
 		Status: http.StatusForbidden, Type: "key-required", Title: "A key is required for such a delay",
-		Detail: "Without a key SlimFaas-Delay is at most " + o.KeylessDelay.Round(time.Second).String() + " (EDGE_KEYLESS_MAX_DELAY). Show a key in the header SlimFaas-Api-Key, or as Authorization: Bearer.",
+		Detail: "Without a key SlimFaas-Delay is at most " + o.MaxKeylessDelay.Round(time.Second).String() + " (EDGE_KEYLESS_MAX_DELAY). Show a key in the header SlimFaas-Api-Key, or as Authorization: Bearer.",
 	})
 	return false
 }
 
-// fullBecause returns the text for a caller who finds the queue full. The reason comes from the
-// queue.
-func fullBecause(err error, keyed bool) string {
+// queueFullDetail returns the problem detail for a call that the queue rejected as full. keyed is true if the
+// call had an idempotency key.
+func queueFullDetail(err error, keyed bool) string {
 	reason := wire.Reason_REASON_UNSPECIFIED
-	if r, ok := err.(interface{ Reason() wire.Reason }); ok { //nolint:errorlint // refuse has unwrapped it
+	if r, ok := err.(interface{ Reason() wire.Reason }); ok { //nolint:errorlint // already unwrapped
 		reason = r.Reason()
 	}
 	text := "the queue is full"

@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// functionStatus is the object of /status-function; the order of its properties is part of the contract.
+// functionStatus is the response of /status-function. Clients rely on the order of its fields.
 type functionStatus struct {
 	NumberReady     int    `json:"NumberReady"`
 	NumberRequested int    `json:"NumberRequested"`
@@ -37,37 +37,38 @@ func statusOf(f *replica.Function) functionStatus {
 	return s
 }
 
-// knowsLoad says whether the caller may see how many replicas a function has, and why.
-func (in *Request) knowsLoad(f *replica.Function) bool {
-	return f.Spec().DefaultVisibility == function.Public || in.Caller.Operator || in.internalTo(f)
+// maySeeReplicaCount reports whether the caller may see how many replicas a function has, and why.
+func (in *Request) maySeeReplicaCount(f *replica.Function) bool {
+	return f.Spec().DefaultVisibility == function.Public || in.Caller.Operator || in.isInternalTo(f)
 }
 
-// statusFor returns the status of a function as shown to the caller. For a private function, an
-// anonymous caller sees 1 replica (awake) or 0, not the real count. This much must be shown: pages
-// with upstream's planet-saver library wake every listed function and wait until each has a
+// statusFor returns the status of a function as the caller may see it. For a private function, an external
+// caller sees 1 replica (awake) or 0 instead of the real count. That much must be shown, because pages that
+// use the planet-saver library of SlimFaas for .NET wake every listed function and wait until each has a
 // replica.
 func (in *Request) statusFor(f *replica.Function) functionStatus {
 	s := statusOf(f)
-	if !in.knowsLoad(f) {
+	if !in.maySeeReplicaCount(f) {
 		s.NumberReady, s.NumberRequested = min(s.NumberReady, 1), min(s.NumberRequested, 1)
 	}
 	return s
 }
 
-func (a *API) statusFunction(w http.ResponseWriter, _ *http.Request, in *Request) {
+func (a *API) serveFunctionStatus(w http.ResponseWriter, _ *http.Request, in *Request) {
 	f, ok := a.Find(in.Name)
 	switch {
 	case ok:
 		WriteJSON(w, in.statusFor(f))
 	case !a.Synced():
-		noTable(w)
+		refuseNotSynced(w)
 	default:
 		Refuse(w, validate.NotFound())
 	}
 }
 
-func (a *API) statusFunctions(w http.ResponseWriter, _ *http.Request, in *Request) {
-	// Nobody can wake a function whose workers have all left, and pages wait until every listed function is ready.
+func (a *API) serveFunctionList(w http.ResponseWriter, _ *http.Request, in *Request) {
+	// Omit functions whose workers have all disconnected: they cannot be woken, and pages wait until every
+	// listed function is ready.
 	all := slices.DeleteFunc(a.Functions.All(), func(f *replica.Function) bool {
 		return f.OfWorkers() && len(f.Replicas()) == 0
 	})
@@ -78,7 +79,7 @@ func (a *API) statusFunctions(w http.ResponseWriter, _ *http.Request, in *Reques
 	WriteJSON(w, list)
 }
 
-// WriteJSON answers 200 with v, in the casing of its Go names, as the original does.
+// WriteJSON responds with 200 and v encoded as JSON. Field names are in PascalCase, as in SlimFaas for .NET.
 func WriteJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	body, err := json.Marshal(v)
@@ -86,5 +87,5 @@ func WriteJSON(w http.ResponseWriter, v any) {
 		http.Error(w, "encoding the answer: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
-	_, _ = w.Write(body) // the caller is gone when this fails
+	_, _ = w.Write(body) // fails only if the caller is gone
 }

@@ -17,30 +17,30 @@ import (
 )
 
 const (
-	// stateEvery is the time between two events of the status stream.
-	stateEvery = time.Second
-	// lengthsWithin is how long an event waits for the queue.
-	lengthsWithin = 900 * time.Millisecond
+	// stateInterval is the interval between events of the status stream.
+	stateInterval = time.Second
+	// queueLengthTimeout is how long an event waits for the queue lengths.
+	queueLengthTimeout = 900 * time.Millisecond
 )
 
-// StatusStream is what GET /status-functions-stream needs.
+// StatusStream holds the dependencies of GET /status-functions-stream.
 type StatusStream struct {
-	// Lengths returns how many async calls of each function have not ended.
+	// Lengths returns the number of unfinished async calls of each function. Viewers limits the open streams.
 	Lengths func(context.Context) (map[string]uint64, error)
 	Viewers *quota.Pool
-	// Ending is closed when the edge stops, which ends all streams.
-	Ending <-chan struct{}
+	// Shutdown is closed when the edge shuts down, which ends all streams.
+	Shutdown <-chan struct{}
 }
 
-// state is the data of an event, with the members of the original.
-type state struct {
+// stateEvent is the data of one server-sent event, in the format of SlimFaas for .NET.
+type stateEvent struct {
 	Functions []functionState `json:"Functions"`
 	Queues    []queueState    `json:"Queues"`
 }
 
 type functionState struct {
 	functionStatus
-	*functionDetails // nil for strangers
+	*functionDetails // nil for external callers
 }
 
 type functionDetails struct {
@@ -65,14 +65,14 @@ type queueState struct {
 	Length uint64 `json:"Length"`
 }
 
-// HandleStatusStream answers GET /status-functions-stream.
+// HandleStatusStream registers GET /status-functions-stream.
 func (a *API) HandleStatusStream(s StatusStream) {
 	a.Handle(route.StatusStream, func(w http.ResponseWriter, r *http.Request, in *Request) {
 		if !a.Synced() {
-			noTable(w)
+			refuseNotSynced(w)
 			return
 		}
-		if err := s.Viewers.Take(in.Counted(), 1); err != nil {
+		if err := s.Viewers.Take(in.QuotaKey(), 1); err != nil {
 			problem.Write(w, problem.Problem{
 				Status: http.StatusTooManyRequests, Type: problem.TypeFull, Title: "Too many status stream clients.",
 				Detail:     "As many streams are open as EDGE_MAX_POLLS allows, for this caller or for all. Close one.",
@@ -80,24 +80,25 @@ func (a *API) HandleStatusStream(s StatusStream) {
 			})
 			return
 		}
-		defer s.Viewers.Give(in.Counted(), 1)
+		defer s.Viewers.Give(in.QuotaKey(), 1)
 		a.streamStates(r.Context(), w, in, s)
 	})
 }
 
-// streamStates writes an event at once and then each second, until the caller or the edge leaves.
+// streamStates writes an event immediately and then every second, until the caller disconnects or the edge
+// shuts down.
 func (a *API) streamStates(ctx context.Context, w http.ResponseWriter, in *Request, s StatusStream) {
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-cache")
-	h.Set("X-Accel-Buffering", "no") // nginx would wait for more
+	h.Set("X-Accel-Buffering", "no") // disable buffering in nginx
 	control := http.NewResponseController(w)
-	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // the connection may have another request
-	tick := time.NewTicker(stateEvery)
+	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // the connection may be reused
+	tick := time.NewTicker(stateInterval)
 	defer tick.Stop()
 	for {
-		data, _ := json.Marshal(a.stateFor(ctx, in, s)) // of numbers and strings: cannot fail
-		if err := control.SetWriteDeadline(time.Now().Add(viewerPatience)); err != nil &&
+		data, _ := json.Marshal(a.stateFor(ctx, in, s)) // numbers and strings always encode
+		if err := control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil &&
 			!errors.Is(err, http.ErrNotSupported) {
 			return
 		}
@@ -108,38 +109,39 @@ func (a *API) streamStates(ctx context.Context, w http.ResponseWriter, in *Reque
 		case <-tick.C:
 		case <-ctx.Done():
 			return
-		case <-s.Ending:
+		case <-s.Shutdown:
 			return
 		}
 	}
 }
 
-// stateFor returns what the caller may see now. A stranger sees what /status-functions shows. While the queue does not
-// answer, Queues is empty: an old length, or 0, would tell a caller that work is done.
-func (a *API) stateFor(ctx context.Context, in *Request, s StatusStream) state {
+// stateFor returns the current state as the caller may see it. An external caller sees only what
+// /status-functions shows. If the queue does not respond, Queues is empty, because a stale or zero length
+// would suggest that the work is done.
+func (a *API) stateFor(ctx context.Context, in *Request, s StatusStream) stateEvent {
 	all := a.Functions.All()
-	inside := func(f *replica.Function) bool { return in.Caller.Operator || in.internalTo(f) }
+	maySeeDetails := func(f *replica.Function) bool { return in.Caller.Operator || in.isInternalTo(f) }
 	var lengths map[string]uint64
 	known := false
-	if slices.ContainsFunc(all, inside) {
-		ctx, cancel := context.WithTimeout(ctx, lengthsWithin)
+	if slices.ContainsFunc(all, maySeeDetails) {
+		ctx, cancel := context.WithTimeout(ctx, queueLengthTimeout)
 		defer cancel()
 		var err error
 		lengths, err = s.Lengths(ctx)
 		known = err == nil
 	}
-	now := state{Functions: make([]functionState, len(all)), Queues: []queueState{}}
+	event := stateEvent{Functions: make([]functionState, len(all)), Queues: []queueState{}}
 	for i, f := range all {
-		now.Functions[i].functionStatus = in.statusFor(f)
-		if !inside(f) {
+		event.Functions[i].functionStatus = in.statusFor(f)
+		if !maySeeDetails(f) {
 			continue
 		}
-		now.Functions[i].functionDetails = detailsOf(f)
+		event.Functions[i].functionDetails = detailsOf(f)
 		if known {
-			now.Queues = append(now.Queues, queueState{Name: f.Name(), Length: lengths[f.Name()]})
+			event.Queues = append(event.Queues, queueState{Name: f.Name(), Length: lengths[f.Name()]})
 		}
 	}
-	return now
+	return event
 }
 
 func detailsOf(f *replica.Function) *functionDetails {

@@ -15,24 +15,25 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
-// states returns the data of the events that a caller gets in two and a half seconds, until the edge stops.
-func states(
+// readStateEvents opens the status stream, shuts the edge down after 2.5 seconds, and returns the data of the
+// events received. It also checks that a second stream exceeds the limit.
+func readStateEvents(
 	t *testing.T, peer string, lengths func(context.Context) (map[string]uint64, error),
-) (b *bundle, all []string) {
+) (b *fixture, all []string) {
 	t.Helper()
 	b = setup(t)
-	ending := make(chan struct{})
+	shutdown := make(chan struct{})
 	viewers := quota.NewPool("streams", 1, quota.Rule{Percent: 100, Log: slog.New(slog.DiscardHandler)})
-	b.api.HandleStatusStream(httpapi.StatusStream{Lengths: lengths, Viewers: viewers, Ending: ending})
+	b.api.HandleStatusStream(httpapi.StatusStream{Lengths: lengths, Viewers: viewers, Shutdown: shutdown})
 	var other sync.WaitGroup
 	other.Go(func() {
-		defer close(ending)
+		defer close(shutdown)
 		<-time.After(2500 * time.Millisecond)
-		if w := do(b.api.Public(), peer, "GET", "/status-functions-stream"); w.Code != http.StatusTooManyRequests {
+		if w := doRequest(b.api.Public(), peer, "GET", "/status-functions-stream"); w.Code != http.StatusTooManyRequests {
 			t.Errorf("one stream too many: %d", w.Code)
 		}
 	})
-	w := do(b.api.Public(), peer, "GET", "/status-functions-stream?activity=false")
+	w := doRequest(b.api.Public(), peer, "GET", "/status-functions-stream?activity=false")
 	other.Wait()
 	for event := range strings.SplitSeq(strings.TrimSuffix(w.Body.String(), "\n\n"), "\n\n") {
 		data, ok := strings.CutPrefix(event, "event: state\ndata: ")
@@ -47,18 +48,18 @@ func states(
 	return b, all
 }
 
-func TestTheStatusStreamTellsInsidersOfQueuesAndPods(t *testing.T) {
+func TestStatusStreamShowsQueuesAndPodsToInternalCallers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		asked := uint64(0)
-		_, all := states(t, insider, func(context.Context) (map[string]uint64, error) {
-			asked++
-			if asked == 3 {
+		requests := uint64(0)
+		_, all := readStateEvents(t, internalPeer, func(context.Context) (map[string]uint64, error) {
+			requests++
+			if requests == 3 {
 				return nil, io.EOF
 			}
-			return map[string]uint64{"fibonacci": asked, "shady": 7}, nil
+			return map[string]uint64{"fibonacci": requests, "shady": 7}, nil
 		})
-		for i, want := range []string{ // shady is of another namespace
+		for i, want := range []string{ // shady is in another namespace
 			`"Queues":[{"Name":"fibonacci","Length":1},{"Name":"secret","Length":0}]}`,
 			`"Queues":[{"Name":"fibonacci","Length":2},{"Name":"secret","Length":0}]}`,
 			`"Queues":[]}`,
@@ -73,14 +74,14 @@ func TestTheStatusStreamTellsInsidersOfQueuesAndPods(t *testing.T) {
 	})
 }
 
-func TestTheStatusStreamTellsStrangersWhatTheListDoes(t *testing.T) {
+func TestStatusStreamShowsOnlyStatusListToExternalCallers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b, all := states(t, outsider, func(context.Context) (map[string]uint64, error) {
-			t.Error("a stranger makes the edge ask the queue")
+		b, all := readStateEvents(t, externalPeer, func(context.Context) (map[string]uint64, error) {
+			t.Error("an external caller caused a request to the queue")
 			return nil, io.EOF
 		})
-		list := do(b.api.Public(), outsider, "GET", "/status-functions").Body.String()
+		list := doRequest(b.api.Public(), externalPeer, "GET", "/status-functions").Body.String()
 		if want := `{"Functions":` + list + `,"Queues":[]}`; all[0] != want {
 			t.Errorf("%s, want %s", all[0], want)
 		}

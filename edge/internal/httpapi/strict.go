@@ -11,9 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// This file implements Options.StrictOrigins. A host name or an origin is allowed for a request
-// only if every function that the request can affect allows it. The functions of one folder
-// therefore cannot open those of another.
+// This file implements Options.StrictOrigins, which slimfaas up enables. Several project directories may
+// share one edge there. A host name or an origin is allowed for a request only if every function that the
+// request can affect allows it, so one project cannot expose the functions of another.
 
 // exception holds the host name and the foreign origin for which annotations admitted a request.
 // A field is empty if no exception was made.
@@ -47,24 +47,24 @@ func (a *API) checkHost(w http.ResponseWriter, r *http.Request, in *Request) boo
 		return true
 	}
 	a.awaitTable(r)
-	rt := a.routeOf(r, in)
+	rt := a.peekRoute(r, in)
 	switch {
-	case rt.Host:
+	case rt.ByHostName:
 		return true
 	case a.allowsHost(rt, name):
 		in.exception.host = name
 		return true
 	case !a.Synced():
-		noTable(w)
+		refuseNotSynced(w)
 	default:
 		Refuse(w, validate.HostNotAllowed(name))
 	}
 	return false
 }
 
-// reservesHost reports whether the named function leaves a host name to the edge (SlimFaas/OwnHosts),
+// isReservedForEdge reports whether the named function leaves a host name to the edge (SlimFaas/OwnHosts),
 // although its SlimFaas/Host covers the name.
-func (a *API) reservesHost(name, host string) bool {
+func (a *API) isReservedForEdge(name, host string) bool {
 	f, ok := a.Functions.Get(name)
 	return ok && slices.Contains(f.Spec().OwnHosts, function.HostName(host))
 }
@@ -72,7 +72,7 @@ func (a *API) reservesHost(name, host string) bool {
 // strictCors returns the CORS policy for a request with an Origin header.
 func (a *API) strictCors(r *http.Request, in *Request, rt route.Route) validate.Cors {
 	origin := r.Header.Get("Origin")
-	policy := commonCors(a.scope(rt, exception{origin: origin}))
+	policy := commonCors(a.functionsInScope(rt, exception{origin: origin}))
 	if policy.Allows(origin) && !isSameOrigin(r) {
 		in.exception.origin = origin
 	}
@@ -84,7 +84,7 @@ func (a *API) corsOf(f *replica.Function) validate.Cors {
 	if !a.StrictOrigins {
 		return a.Cors
 	}
-	return commonCors(a.deciders(f))
+	return commonCors(a.governingFunctions(f))
 }
 
 // commonCors returns the policy that allows the origins which all the functions allow.
@@ -102,23 +102,23 @@ func commonCors(functions []*replica.Function) validate.Cors {
 // allowsHost reports whether a route may be used under a host name that is not known otherwise.
 func (a *API) allowsHost(rt route.Route, name string) bool {
 	e := exception{host: name}
-	return e.allowedByAll(a.scope(rt, e))
+	return e.allowedByAll(a.functionsInScope(rt, e))
 }
 
-// scope returns the functions that all have to allow an exception on a route.
-func (a *API) scope(rt route.Route, e exception) []*replica.Function {
+// functionsInScope returns the functions that all have to allow an exception on a route.
+func (a *API) functionsInScope(rt route.Route, e exception) []*replica.Function {
 	switch rt.Family {
 	case route.Unknown, route.Health, route.Ready, route.AsyncCall, route.AsyncResult:
-		// Any one function is enough, because these routes reveal nothing. The function of an async
-		// call is known only after the queue has responded, so maySee checks again.
+		// Any one function is enough, because these routes reveal nothing. The function of an async call is
+		// known only after the queue has responded, so checkCallAccess checks again.
 		return slices.DeleteFunc(a.declaredFunctions(), func(f *replica.Function) bool { return !e.allowedBy(f) })
 	case route.PublishEvent:
-		if subscribers := a.subscribers(rt.Name); len(subscribers) > 0 {
-			return a.deciders(subscribers...)
+		if subscribers := a.subscribersOf(rt.Name); len(subscribers) > 0 {
+			return a.governingFunctions(subscribers...)
 		}
 	}
 	if f, ok := a.Find(rt.Name); ok && rt.Family.NamesFunction() {
-		return a.deciders(f)
+		return a.governingFunctions(f)
 	}
 	return a.declaredFunctions()
 }
@@ -129,12 +129,12 @@ func (a *API) allowsCallOf(name string, in *Request) bool {
 		return true
 	}
 	f, ok := a.Find(name)
-	return ok && in.exception.allowedByAll(a.deciders(f))
+	return ok && in.exception.allowedByAll(a.governingFunctions(f))
 }
 
-// deciders returns the functions whose annotations decide about access to the given ones. Workers
-// belong to no folder, so they count as a part of the whole stack.
-func (a *API) deciders(functions ...*replica.Function) []*replica.Function {
+// governingFunctions returns the functions whose annotations control access to the given ones. Workers have
+// no annotations and belong to no project, so all declared functions govern them.
+func (a *API) governingFunctions(functions ...*replica.Function) []*replica.Function {
 	if slices.ContainsFunc(functions, (*replica.Function).OfWorkers) {
 		return a.declaredFunctions()
 	}
@@ -146,7 +146,7 @@ func (a *API) declaredFunctions() []*replica.Function {
 	return slices.DeleteFunc(a.Functions.All(), (*replica.Function).OfWorkers)
 }
 
-func (a *API) subscribers(event string) []*replica.Function {
+func (a *API) subscribersOf(event string) []*replica.Function {
 	return slices.DeleteFunc(a.Functions.All(), func(f *replica.Function) bool {
 		_, subscribed := f.Spec().Subscription(event)
 		return !subscribed
@@ -157,7 +157,7 @@ func (a *API) subscribers(event string) []*replica.Function {
 // under a NAME.localhost that no function has. It reports whether it has responded. The edge's
 // routes other than / keep working under such a name.
 func (a *API) refuseUnknownApplication(w http.ResponseWriter, r *http.Request, in *Request, rt route.Route) bool {
-	if in.Inside || rt.Family != route.Home && rt.Family != route.Unknown {
+	if in.OnInternalListener || rt.Family != route.Home && rt.Family != route.Unknown {
 		return false
 	}
 	name := function.HostName(r.Host)
@@ -165,7 +165,7 @@ func (a *API) refuseUnknownApplication(w http.ResponseWriter, r *http.Request, i
 		return false
 	}
 	if !a.Synced() {
-		noTable(w)
+		refuseNotSynced(w)
 		return true
 	}
 	refused := validate.NotFound()

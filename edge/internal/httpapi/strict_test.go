@@ -26,12 +26,12 @@ const (
 
 // setupStrict returns an API that is configured as under `slimfaas up`, without functions. Routes
 // whose handlers need more than a function table respond with 200.
-func setupStrict(t *testing.T) *asyncBundle {
+func setupStrict(t *testing.T) *asyncFixture {
 	t.Helper()
 	b := setupAsync(t)
-	b.set = replica.NewSet(load.NewTracker())
-	b.api.Functions, b.api.StrictOrigins, b.api.InternalOnPublic = b.set, true, true
-	b.api.Access = access.Rules{Networks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true}
+	b.functions = replica.NewSet(load.NewTracker())
+	b.api.Functions, b.api.StrictOrigins, b.api.InternalOnPublic = b.functions, true, true
+	b.api.Access = access.Rules{InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true}
 	b.api.HandleHome("test")
 	b.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, in *httpapi.Request) {
 		b.called = append(b.called, in.Function.Name()+" "+in.Rest)
@@ -45,7 +45,7 @@ func setupStrict(t *testing.T) *asyncBundle {
 
 // declare adds a function that has the host name NAME.localhost and subscribes to the events NAME
 // and "all". annotations alternate between keys and values.
-func (b *bundle) declare(t *testing.T, name string, annotations ...string) {
+func (b *fixture) declare(t *testing.T, name string, annotations ...string) {
 	t.Helper()
 	all := map[string]string{function.AnnotationHost: name + ".localhost", function.AnnotationSubscribeEvents: name + ",all"}
 	for i := 0; i < len(annotations); i += 2 {
@@ -55,14 +55,14 @@ func (b *bundle) declare(t *testing.T, name string, annotations ...string) {
 	if len(problems) > 0 {
 		t.Fatal(problems)
 	}
-	b.put(name, spec, &wire.FunctionRecord{})
+	b.addFunction(name, spec, &wire.FunctionRecord{})
 }
 
 // localRequest makes a request from loopback. line is a method and a target, and headers are "Name: value".
 func localRequest(host, line string, headers ...string) *http.Request {
 	method, target, _ := strings.Cut(line, " ")
 	r := httptest.NewRequest(method, target, nil)
-	r.Host, r.RemoteAddr = host, loopback
+	r.Host, r.RemoteAddr = host, loopbackPeer
 	for _, header := range headers {
 		name, value, _ := strings.Cut(header, ": ")
 		r.Header.Add(name, value)
@@ -158,7 +158,7 @@ func TestAllowedOriginAppliesToItsFunctionOnly(t *testing.T) {
 			}
 		}
 		b.declare(t, "open", function.AnnotationCorsAllowOrigin, allowed)
-		b.put("worker", function.Specification{}, &wire.FunctionRecord{Kind: wire.KindWorker})
+		b.addFunction("worker", function.Specification{}, &wire.FunctionRecord{Kind: wire.KindWorker})
 		check(append(sharedRoutes, "GET /function/worker/"), allowed)
 
 		b.declare(t, "closed")
@@ -183,7 +183,8 @@ func TestOwnHostAppliesToItsFunctionOnly(t *testing.T) {
 		}
 	}
 	public, internal := b.api.Public(), b.api.Internal()
-	// The function is private, and its wildcard covers the name: the name is the edge's all the same.
+	// The function is private, and its wildcard covers the name. SlimFaas/OwnHosts still reserves the name
+	// for the edge.
 	b.declare(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationHost, "*.example",
 		function.AnnotationDefaultVisibility, "Private")
 	check(public, true, "GET /status-functions", "GET /cluster", "POST /job/j", "GET /data/sets")

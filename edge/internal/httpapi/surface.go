@@ -10,11 +10,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/surface"
 )
 
-// answers are values of the types that routes answer as JSON. The scaler and the queue list their own.
-var answers = map[string]any{
-	"GET /":                          home{},
+// responseTypes maps each route to a value of its JSON response type. The scaler and the queue list their
+// own.
+var responseTypes = map[string]any{
+	"GET /":                          homeResponse{},
 	"GET /status-functions":          []functionStatus{},
-	"GET /status-functions-stream":   state{},
+	"GET /status-functions-stream":   stateEvent{},
 	"GET /status-function/{}":        functionStatus{},
 	"GET /async-calls/{}":            callview.Status{},
 	"GET /async-calls/{}/details":    callDetails{},
@@ -29,24 +30,24 @@ var answers = map[string]any{
 	"POST /job/{}":                   scheduleID{},
 	"GET /job-schedules/{}":          []listedSchedule{},
 	"POST /job-schedules/{}":         scheduleID{},
-	"PUT /scale/{} without a scaler": known{},
+	"PUT /scale/{} without a scaler": localView{},
 }
 
-// asked are values of the types that routes read as request bodies.
-var asked = map[string]any{
+// requestTypes maps each route to a value of its JSON request type.
+var requestTypes = map[string]any{
 	"PUT /scale/{}":          scaleRequest{},
 	"PUT /keep-awake":        keepAwakeRequest{},
 	"POST /job/{}":           job.Request{},
 	"POST /job-schedules/{}": job.Schedule{},
 }
 
-// Surface lists the members of answers and of bodies for package surface.
-func Surface() (facts []string) {
-	for _, route := range slices.Sorted(maps.Keys(answers)) {
-		facts = append(facts, surface.JSON("json "+route, answers[route])...)
+// Surface lists the JSON fields of requests and responses, for the compatibility check of package surface.
+func Surface() (lines []string) {
+	for _, route := range slices.Sorted(maps.Keys(responseTypes)) {
+		lines = append(lines, surface.JSON("json "+route, responseTypes[route])...)
 	}
-	for _, route := range slices.Sorted(maps.Keys(asked)) {
-		facts = append(facts, surface.JSON("body "+route, asked[route])...)
+	for _, route := range slices.Sorted(maps.Keys(requestTypes)) {
+		lines = append(lines, surface.JSON("body "+route, requestTypes[route])...)
 	}
-	return facts
+	return lines
 }

@@ -8,25 +8,25 @@ import (
 	health "github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
-// troublesWithin is long enough to find out that the queue does not answer.
-const troublesWithin = 3 * time.Second
+// healthCheckTimeout is long enough to detect that the queue is not responding.
+const healthCheckTimeout = 3 * time.Second
 
-// addTroubles answers `GET /?troubles` for callers who may read /live. All others get the list
-// without troubles.
-func (a *API) addTroubles(h *home, r *http.Request, in *Request) {
-	if a.Troubles == nil || !in.Caller.Operator || !in.Inside && !a.InternalOnPublic || !r.URL.Query().Has("troubles") {
+// addHealthIssues adds the health issues to the response of GET /?troubles, if the caller may use the
+// operator routes.
+func (a *API) addHealthIssues(h *homeResponse, r *http.Request, in *Request) {
+	if a.HealthIssues == nil || !in.Caller.Operator || !in.OnInternalListener && !a.InternalOnPublic || !r.URL.Query().Has("troubles") {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), troublesWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), healthCheckTimeout)
 	defer cancel()
-	found, known := a.Troubles(ctx)
+	issues, known := a.HealthIssues(ctx)
 	if !known {
 		return
 	}
-	h.Troubles = health.Short(found)
-	worst := health.Worst(found)
+	h.Issues = health.Summarize(issues)
+	worst := health.WorstByFunction(issues)
 	for i := range h.Functions {
-		line := &h.Functions[i]
-		line.Trouble, line.TroubleText = worst[line.Name].Kind, worst[line.Name].Text
+		entry := &h.Functions[i]
+		entry.Issue, entry.IssueText = worst[entry.Name].Kind, worst[entry.Name].Text
 	}
 }

@@ -10,14 +10,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// HandleWake answers /wake-function and /wake-functions; wake returns at once and coalesces. await answers with ?wait=, when a replica of
-// in.Function is ready or the time is up.
+// HandleWake registers /wake-function and /wake-functions. wake must not block, and coalesces repeated calls.
+// For a request with ?wait=, await writes the response once a replica of in.Function is ready or the wait has
+// expired.
 func (a *API) HandleWake(wake func(*replica.Function), await func(w http.ResponseWriter, r *http.Request, in *Request, wait time.Duration)) {
 	a.Handle(route.WakeFunction, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		wait, readable := waitOf(in.Query)
+		wait, validWait := parseWait(in.Query)
 		f, ok := a.Find(in.Name)
 		switch {
-		case ok && !readable:
+		case ok && !validWait:
 			badRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")
 		case ok && f.PausedBy() != "":
 			problem.Write(w, PausedProblem(f, in))
@@ -30,7 +31,7 @@ func (a *API) HandleWake(wake func(*replica.Function), await func(w http.Respons
 			}
 			w.WriteHeader(http.StatusNoContent)
 		case !a.Synced():
-			noTable(w)
+			refuseNotSynced(w)
 		default:
 			Refuse(w, validate.NotFound())
 		}

@@ -13,32 +13,32 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// Workers is what /ws needs.
+// Workers holds the dependencies of /ws, where workers connect.
 type Workers struct {
-	// Accept takes the connection of a caller that may register.
+	// Accept takes over the connection of an authorized worker.
 	Accept func(http.ResponseWriter, *http.Request, worker.Applicant)
-	// Open lets everybody register any name. A worker that needs this setting is external.
+	// Open lets anyone register any name. A worker that is admitted only by this setting counts as external.
 	Open bool
-	// OnPublic answers /ws on the public and the internal listener, too.
+	// OnPublic serves /ws on the public and internal listeners too.
 	OnPublic bool
 }
 
-// HandleWorkers answers /ws, and returns the handler of the listener for workers.
+// HandleWorkers registers /ws, and returns the handler for the workers' own listener.
 func (a *API) HandleWorkers(o Workers) http.Handler {
-	dialIn := func(w http.ResponseWriter, r *http.Request, in *Request) { a.dialIn(o, w, r, in) }
+	connect := func(w http.ResponseWriter, r *http.Request, in *Request) { a.serveWorkerConnect(o, w, r, in) }
 	if o.OnPublic {
-		a.Handle(route.Worker, dialIn)
+		a.Handle(route.Worker, connect)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		in := &Request{}
-		a.finish(a.begin(w, r, in, false), in, func(w http.ResponseWriter, r *http.Request, in *Request) {
-			w = a.read(w, r, in)
+		a.runHandler(a.beginRequest(w, r, in, false), in, func(w http.ResponseWriter, r *http.Request, in *Request) {
+			w = a.resolveRequest(w, r, in)
 			switch {
 			case w == nil:
 			case in.Family == route.Worker:
-				dialIn(w, r, in)
+				connect(w, r, in)
 			case in.Family == route.NotBuilt:
-				sayNotBuilt(w, r, in)
+				serveNotBuilt(w, r, in)
 			default:
 				Refuse(w, validate.NotFound())
 			}
@@ -46,37 +46,38 @@ func (a *API) HandleWorkers(o Workers) http.Handler {
 	})
 }
 
-// dialIn decides who may register. Whoever registers a name gets its calls, with the callers' credentials.
-func (a *API) dialIn(o Workers, w http.ResponseWriter, r *http.Request, in *Request) {
+// serveWorkerConnect authenticates a worker and passes its connection to o.Accept. The check matters because
+// a worker receives the calls of the name that it registers, including the callers' credentials.
+func (a *API) serveWorkerConnect(o Workers, w http.ResponseWriter, r *http.Request, in *Request) {
 	if !worker.Asked(r) {
 		badRequest(w, "Expected a WebSocket request.")
 		return
 	}
-	// Clients cannot set headers, so the key may be in the URL.
+	// WebSocket clients often cannot set headers, so the key may be in the URL.
 	_, password, _ := r.BasicAuth()
-	in.Holder = cmp.Or(in.Holder, a.Keys.Holder(password), a.Keys.Holder(r.URL.Query().Get("key")))
-	if in.Holder == "" {
-		a.awaitRun(r, in)
+	in.KeyHolder = cmp.Or(in.KeyHolder, a.Keys.Holder(password), a.Keys.Holder(r.URL.Query().Get("key")))
+	if in.KeyHolder == "" {
+		a.awaitJobRunAddress(r, in)
 	}
 	caller := in.Caller
 	var namespaces []string
 	if !caller.Page {
 		namespaces = a.Functions.TrustedIn(caller.Addr)
 	}
-	who, keys := worker.Applicant{Counted: in.Counted()}, in.basis.keys
+	applicant, keysVersion := worker.Applicant{Counted: in.QuotaKey()}, in.inputs.keys
 	switch {
 	case len(namespaces) > 0:
-		who = worker.Applicant{Namespace: namespaces[0]}
+		applicant = worker.Applicant{Namespace: namespaces[0]}
 	case caller.Internal:
-	case in.Holder != "":
-		who.Holder, who.Open = in.Holder, o.Open
-		who.Outdated = func() bool { return a.Keys.Version() != keys }
+	case in.KeyHolder != "":
+		applicant.Holder, applicant.Open = in.KeyHolder, o.Open
+		applicant.Outdated = func() bool { return a.Keys.Version() != keysVersion }
 	case o.Open:
-		who.Open = true
+		applicant.Open = true
 		// A trusted replica can connect before the table has its address. It must not stay external.
-		who.Outdated = func() bool { return !caller.Page && a.Functions.Trusts(caller.Addr) }
+		applicant.Outdated = func() bool { return !caller.Page && a.Functions.Trusts(caller.Addr) }
 	case !a.Synced():
-		noTable(w)
+		refuseNotSynced(w)
 		return
 	default:
 		w.Header().Set("WWW-Authenticate", `Bearer realm="slimfaas"`)
@@ -87,41 +88,44 @@ func (a *API) dialIn(o Workers, w http.ResponseWriter, r *http.Request, in *Requ
 		})
 		return
 	}
-	o.Accept(w, r, who)
+	o.Accept(w, r, applicant)
 }
 
-// workersLimit is the limit for a body that goes to workers in one message of at most so many bytes.
-func workersLimit(most int64, r *http.Request) message.Limit {
+// workerBodyLimit returns the body limit for r, given that the whole request must fit into a message of
+// maxMessage bytes.
+func workerBodyLimit(maxMessage int64, r *http.Request) message.Limit {
 	return message.Limit{
-		Bytes: protocol.Room(most, r.Host, r.RequestURI, r.Header),
+		Bytes: protocol.Room(maxMessage, r.Host, r.RequestURI, r.Header),
 		Setting: fmt.Sprintf("a worker takes messages of %d bytes; "+
-			"if its client takes more, say so with ?maxMessage=BYTES in the worker's URL", most),
+			"if its client takes more, say so with ?maxMessage=BYTES in the worker's URL", maxMessage),
 	}
 }
 
-// fitsWorkers lowers the limit of an async call to what the function's workers take. False: the call was refused.
-func fitsWorkers(w http.ResponseWriter, r *http.Request, in *Request) bool {
-	most := in.Function.Spec().MaxMessage
-	if most == 0 {
+// checkCallFitsWorkers lowers the body limit of an async call to what the function's workers accept. If
+// Content-Length exceeds it, it refuses the request and returns false.
+func checkCallFitsWorkers(w http.ResponseWriter, r *http.Request, in *Request) bool {
+	maxMessage := in.Function.Spec().MaxMessage
+	if maxMessage == 0 {
 		return true
 	}
-	if limit := workersLimit(most, r); limit.Bytes < in.limit.Bytes {
-		in.limit = limit
+	if limit := workerBodyLimit(maxMessage, r); limit.Bytes < in.bodyLimit.Bytes {
+		in.bodyLimit = limit
 	}
-	if r.ContentLength > in.limit.Bytes {
-		problem.Write(w, in.limit.TooLarge())
+	if r.ContentLength > in.bodyLimit.Bytes {
+		problem.Write(w, in.bodyLimit.TooLarge())
 		return false
 	}
 	return true
 }
 
-// reachesWorkers refuses an event that is too large for a subscribed worker, and says false then.
-func (o Events) reachesWorkers(w http.ResponseWriter, r *http.Request, in *Request, size int64) bool {
+// checkEventFitsWorkers refuses an event that is too large for a subscribed worker, and returns false in that
+// case.
+func (o Events) checkEventFitsWorkers(w http.ResponseWriter, r *http.Request, in *Request, size int64) bool {
 	if size < protocol.LeastMessage/4 || o.MaxMessage == nil {
 		return true
 	}
-	most := o.MaxMessage(in.Name, in.Caller)
-	if limit := workersLimit(most, r); most > 0 && size > limit.Bytes {
+	maxMessage := o.MaxMessage(in.Name, in.Caller)
+	if limit := workerBodyLimit(maxMessage, r); maxMessage > 0 && size > limit.Bytes {
 		problem.Write(w, limit.TooLarge())
 		return false
 	}

@@ -1,6 +1,8 @@
-// Package route reads the request target: which family of routes it is for, and the names in it. Pure. It works on the
-// target as the caller sent it, so what follows a function's name reaches the function byte for byte; net/http's mux would
-// redirect `//` and dot segments.
+// Package route parses a request target into a route family and its parameters. A family is a group of paths
+// that share a handler and access rules.
+//
+// The package works on the raw target, so that the path after a function's name reaches the function byte for
+// byte. The mux of net/http would redirect double slashes and dot segments. The package does no I/O.
 package route
 
 import (
@@ -9,10 +11,10 @@ import (
 	"strings"
 )
 
-// Family is one route of the HTTP surface.
+// Family identifies a group of routes that share a handler.
 type Family uint8
 
-// The families. Unknown answers 404.
+// The route families. See patterns for their paths. Unknown gets 404.
 const (
 	Unknown Family = iota
 	Function
@@ -44,84 +46,86 @@ const (
 	Health
 	Ready
 	Metrics
-	Job          // the runs of a job, and new ones
-	JobRun       // one of them
-	JobSchedules // the schedules of a job, and new ones
-	JobSchedule  // one of them
-	JobsStatus   // all jobs
-	JobLogs      // what one run prints
-	Logs         // what a function prints
-	ExplainJob   // why the runs of a job wait; Name is `job`, and the only parameter its name
-	Live         // what functions do, as a stream
-	Debug        // what triggers read; Rest is what is asked
-	Front        // the files of the live page; Rest is the file
-	Worker       // where workers dial in
-	Data         // how much data there is
-	Sets         // the list of values, and new ones
-	Set          // one value
-	Counter      // a value that counts; the only parameter says how
+	Job           // list or submit the runs of a job
+	JobRun        // read or cancel one run
+	JobSchedules  // list or add the schedules of a job
+	JobSchedule   // delete one schedule
+	JobsStatus    // list all jobs
+	JobLogs       // the output of one run
+	Logs          // the output of a function
+	ExplainJob    // why a job's runs are waiting; Name is "job", and Params[0] the job's name
+	Live          // the dashboard's event stream
+	Debug         // the metrics that scaling triggers read; Rest selects the operation
+	DashboardFile // the dashboard's static files; Rest is the file name
+	Worker        // the WebSocket endpoint for workers
+	Data          // usage of the data store
+	Sets          // list or create values
+	Set           // one value
+	Counter       // increment or decrement a value; Params[0] is the operation
 	Hashsets
 	Hashset
 	Files
 	File
-	NotBuilt // a route of upstream's that waits to be built; Name is its first segment
+	NotBuilt // an unimplemented route of SlimFaas for .NET; Name is its first segment
 	Home
 )
 
-// Route is a target understood.
+// Route is a parsed request target.
 type Route struct {
 	Family Family
-	// Name is the function, the event or the id, decoded; empty where the family has none.
+	// Name is the decoded first parameter: a function, an event or an ID. It is empty if the family has none.
 	Name string
-	// Params are further segments, decoded: of a callback the id and the status.
+	// Params are the remaining decoded parameters, such as the ID and status of a callback.
 	Params []string
-	// Rest is the raw path behind the name, always with a leading slash: what the function sees.
+	// Rest is the raw path after the name, with a leading slash. It is the path that the function receives.
 	Rest string
-	// Query is the raw query without the question mark; Mark says that there was one, also an empty one.
+	// Query is the raw query without the question mark. HasQuery is true if the target had one, even with an
+	// empty query.
 	Query string
-	Mark  bool
-	// Host says that the request came by a host name of the function's own.
-	Host bool
+	Mark/*→HasQuery*/ bool
+	// ByHostName is true if the request was routed by a function's own host name (SlimFaas/Host).
+	ByHostName bool
 
 	path string // as sent
 }
 
-// pattern describes a family: a literal, then params named segments, then, with tail, anything.
+// pattern describes the paths and access rules of a family. A path consists of literal, second, params
+// parameter segments and suffix, in this order. If tail is set, anything may follow.
 type pattern struct {
-	family   Family
-	endpoint string // as metrics call it; the original's own words where it has the route
-	literal  string
-	second   string // a second literal; empty: none
-	params   int
-	suffix   string // literal behind the params
-	tail     bool
-	exact    bool // no trailing slash tolerated
-	methods  []string
-	any      bool // other methods, too, but for CONNECT and TRACE
-	operator bool // operators only
-	queue    bool // the leader of the queue answers
-	function bool // the name is a function's; access follows its path rules
-	private  bool // no page of another origin may read the answer, or ask whether it may
-	keyed    bool // callers that are not internal need a key, where keys are asked for
-	data     bool // the visibility of data decides who may
+	family         Family
+	endpoint       string // the label in metrics; as in SlimFaas for .NET where that has the route
+	literal        string
+	second         string // an optional second literal segment
+	params         int
+	suffix         string // an optional literal segment after the parameters
+	tail           bool
+	exact          bool // no trailing slash tolerated
+	methods        []string
+	anyOtherMethod bool // also allow unlisted methods, except CONNECT and TRACE
+	operator       bool // operators only
+	queue          bool // forwarded to the queue's leader
+	function       bool // Name is a function, whose path visibility controls access
+	private        bool // never send CORS headers
+	keyed          bool // external callers need an API key, if keys are configured
+	data           bool // EDGE_DATA_VISIBILITY controls access
 }
 
 var (
 	anyMethod = []string{"GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"}
 	get       = []string{"GET"}
-	look      = []string{"GET", "HEAD"} // monitors ask by HEAD; a stream or a log has no head that says anything
+	getOrHead = []string{"GET", "HEAD"} // monitors use HEAD; it is pointless for streams and logs
 )
 
-// patterns are tried in order; the first that fits decides.
+// patterns are tried in order, and the first match wins.
 var patterns = []pattern{
-	{family: Function, endpoint: "/function/{functionName}/{**functionPath}", literal: "function", params: 1, tail: true, methods: anyMethod, any: true, function: true},
-	{family: AsyncFunction, endpoint: "/async-function/{functionName}/{**functionPath}", literal: "async-function", params: 1, tail: true, methods: anyMethod, any: true, function: true},
+	{family: Function, endpoint: "/function/{functionName}/{**functionPath}", literal: "function", params: 1, tail: true, methods: anyMethod, anyOtherMethod: true, function: true},
+	{family: AsyncFunction, endpoint: "/async-function/{functionName}/{**functionPath}", literal: "async-function", params: 1, tail: true, methods: anyMethod, anyOtherMethod: true, function: true},
 	{family: AsyncCallback, endpoint: "/async-function-callback/{functionName}/{elementId}/{status}", literal: "async-function-callback", params: 3, methods: []string{"POST"}, function: true},
-	{family: PublishEvent, endpoint: "/publish-event/{eventName}/{**functionPath}", literal: "publish-event", params: 1, tail: true, methods: anyMethod, any: true, keyed: true},
+	{family: PublishEvent, endpoint: "/publish-event/{eventName}/{**functionPath}", literal: "publish-event", params: 1, tail: true, methods: anyMethod, anyOtherMethod: true, keyed: true},
 	{family: WakeFunction, endpoint: "/wake-function/{functionName}", literal: "wake-function", params: 1, methods: []string{"GET", "POST"}, keyed: true},
 	{family: WakeFunctions, endpoint: "/wake-functions", literal: "wake-functions", methods: []string{"GET", "POST"}, keyed: true},
-	{family: StatusFunction, endpoint: "/status-function/{functionName}", literal: "status-function", params: 1, methods: look},
-	{family: StatusFunctions, endpoint: "/status-functions", literal: "status-functions", methods: look},
+	{family: StatusFunction, endpoint: "/status-function/{functionName}", literal: "status-function", params: 1, methods: getOrHead},
+	{family: StatusFunctions, endpoint: "/status-functions", literal: "status-functions", methods: getOrHead},
 	{family: StatusStream, endpoint: "/status-functions-stream", literal: "status-functions-stream", methods: get},
 	{family: AsyncResult, endpoint: "/async-calls/{elementId}/result", literal: "async-calls", params: 1, suffix: "result", methods: get},
 	{family: AsyncDetails, endpoint: "/async-calls/{elementId}/details", literal: "async-calls", params: 1, suffix: "details", methods: get, operator: true},
@@ -129,13 +133,13 @@ var patterns = []pattern{
 	{family: AsyncCalls, endpoint: "/async-calls", literal: "async-calls", methods: []string{"GET", "DELETE"},
 		operator: true, queue: true},
 	{family: ExplainJob, endpoint: "/explain/job/{functionName}", literal: "explain", params: 2, methods: get, operator: true},
-	{family: Explain, endpoint: "/explain/{functionName}", literal: "explain", params: 1, methods: look, operator: true},
+	{family: Explain, endpoint: "/explain/{functionName}", literal: "explain", params: 1, methods: getOrHead, operator: true},
 	{family: Logs, endpoint: "/logs/{functionName}", literal: "logs", params: 1, methods: get, operator: true},
 	{family: Scale, endpoint: "/scale/{functionName}", literal: "scale", params: 1, methods: []string{"PUT"}, operator: true},
 	{family: Restart, endpoint: "/restart/{functionName}", literal: "restart", params: 1, methods: []string{"POST"}, operator: true},
 	{family: Pause, endpoint: "/pause/{functionName}", literal: "pause", params: 1, methods: []string{"PUT", "DELETE"}, operator: true},
 	{family: KeepAwake, endpoint: "/keep-awake", literal: "keep-awake", methods: []string{"GET", "PUT", "DELETE"}, operator: true},
-	{family: Cluster, endpoint: "/cluster", literal: "cluster", methods: look, operator: true},
+	{family: Cluster, endpoint: "/cluster", literal: "cluster", methods: getOrHead, operator: true},
 	{family: DeadLetters, endpoint: "/dead-letters/{functionName}/{**path}", literal: "dead-letters", params: 1, tail: true,
 		methods: []string{"GET", "POST", "DELETE"}, operator: true, queue: true},
 	{family: Activity, endpoint: "/activity/{functionName}", literal: "activity", params: 1, methods: get, operator: true},
@@ -147,11 +151,11 @@ var patterns = []pattern{
 	ofQueue(Savings, "savings", 0), ofQueue(Savings, "savings", 1),
 	{family: Debug, endpoint: "/debug/{**path}", literal: "debug", tail: true, methods: []string{"GET", "POST"}, operator: true},
 	{family: Live, endpoint: "/live", literal: "live", methods: get, operator: true},
-	{family: Front, endpoint: "/front/{**path}", literal: "front", tail: true, methods: look, private: true},
+	{family: DashboardFile, endpoint: "/front/{**path}", literal: "front", tail: true, methods: getOrHead, private: true},
 	{family: Worker, endpoint: "/ws", literal: "ws", methods: get, private: true},
 	{family: Health, literal: "health", exact: true, methods: anyMethod},
 	{family: Ready, literal: "ready", exact: true, methods: anyMethod},
-	{family: Metrics, literal: "metrics", methods: look},
+	{family: Metrics, literal: "metrics", methods: getOrHead},
 	{family: JobLogs, endpoint: "/job/{functionName}/{elementId}/logs", literal: "job", params: 2, suffix: "logs", methods: get, operator: true},
 	{family: JobRun, endpoint: "/job/{functionName}/{elementId}", literal: "job", params: 2, methods: []string{"GET", "DELETE"}, keyed: true, private: true},
 	{family: Job, endpoint: "/job/{functionName}", literal: "job", params: 1, methods: []string{"GET", "POST"}, keyed: true, private: true},
@@ -164,24 +168,26 @@ var patterns = []pattern{
 	ofData(Counter, "sets", 2, "POST"),
 	ofData(Hashsets, "hashsets", 0, "GET", "POST"), ofData(Hashset, "hashsets", 1, "GET", "DELETE"),
 	ofData(Files, "files", 0, "GET", "POST"), ofData(File, "files", 1, "GET", "HEAD", "PUT", "DELETE"),
-	{family: NotBuilt, literal: "data", second: "dead-letters", methods: anyMethod, any: true, tail: true},
-	{family: NotBuilt, literal: "data", second: "streams", methods: anyMethod, any: true, tail: true},
-	{family: NotBuilt, literal: "publish-stream", methods: anyMethod, any: true, tail: true},
-	{family: NotBuilt, literal: "status-data-stream", methods: anyMethod, any: true, tail: true},
-	{family: NotBuilt, literal: "status-scaling-stream", methods: anyMethod, any: true, tail: true},
-	{family: NotBuilt, literal: "status-log-sources", methods: anyMethod, any: true, tail: true},
-	{family: NotBuilt, literal: "status-logs-stream", methods: anyMethod, any: true, tail: true},
-	{family: Home, endpoint: "/", literal: "", exact: true, methods: look},
+	{family: NotBuilt, literal: "data", second: "dead-letters", methods: anyMethod, anyOtherMethod: true, tail: true},
+	{family: NotBuilt, literal: "data", second: "streams", methods: anyMethod, anyOtherMethod: true, tail: true},
+	{family: NotBuilt, literal: "publish-stream", methods: anyMethod, anyOtherMethod: true, tail: true},
+	{family: NotBuilt, literal: "status-data-stream", methods: anyMethod, anyOtherMethod: true, tail: true},
+	{family: NotBuilt, literal: "status-scaling-stream", methods: anyMethod, anyOtherMethod: true, tail: true},
+	{family: NotBuilt, literal: "status-log-sources", methods: anyMethod, anyOtherMethod: true, tail: true},
+	{family: NotBuilt, literal: "status-logs-stream", methods: anyMethod, anyOtherMethod: true, tail: true},
+	{family: Home, endpoint: "/", literal: "", exact: true, methods: getOrHead},
 }
 
-// ofQueue is a route on which operators read what the queue keeps: of all functions, or with a parameter of one.
+// ofQueue returns the pattern of a read-only operator route that the queue serves. It covers all functions if
+// params is 0, and one function if params is 1.
 func ofQueue(family Family, literal string, params int) pattern {
 	return pattern{
 		family: family, endpoint: "/" + literal, literal: literal, params: params, methods: get, operator: true, queue: true,
 	}
 }
 
-// ofData is a route of values or files: of the table, of one id, or of what is done to a counter.
+// ofData returns the pattern of a /data route. It addresses the whole table if params is 0, one item if 1,
+// and a counter operation if 2.
 func ofData(family Family, table string, params int, methods ...string) pattern {
 	return pattern{
 		family: family, endpoint: "/data/" + table + [...]string{"", "/{id}", "/{id}/{operation}"}[params],
@@ -189,7 +195,7 @@ func ofData(family Family, table string, params int, methods ...string) pattern 
 	}
 }
 
-// byFamily has each family's pattern; that of Unknown answers nothing.
+// byFamily maps each family to its pattern. The pattern of Unknown allows no method.
 var byFamily = func() (all [Home + 1]pattern) {
 	for _, p := range patterns {
 		all[p.family] = p
@@ -197,8 +203,8 @@ var byFamily = func() (all [Home + 1]pattern) {
 	return all
 }()
 
-// OfQueue gives the families that the leader of the queue answers.
-func OfQueue(yield func(Family) bool) {
+// QueueFamilies iterates over the families that the queue's leader serves.
+func QueueFamilies(yield func(Family) bool) {
 	for _, p := range byFamily {
 		if p.queue && !yield(p.family) {
 			return
@@ -209,30 +215,34 @@ func OfQueue(yield func(Family) bool) {
 // Literal is the first segment of the family's paths.
 func (f Family) Literal() string { return byFamily[f].literal }
 
-// Takes says whether the family answers a method. Functions get every method that HTTP knows or will know (WebDAV, PURGE, QUERY …),
-// but CONNECT, which is for proxies, and TRACE, which would show a page its own cookies.
-func (f Family) Takes(method string) bool {
+// AllowsMethod reports whether the family accepts a method. Functions accept every method, including WebDAV,
+// PURGE and QUERY. The exceptions are CONNECT, which is for proxies, and TRACE, which would reveal cookies to
+// scripts.
+func (f Family) AllowsMethod(method string) bool {
 	p := &byFamily[f]
-	return slices.Contains(p.methods, method) || p.any && method != "CONNECT" && method != "TRACE"
+	return slices.Contains(p.methods, method) || p.anyOtherMethod && method != "CONNECT" && method != "TRACE"
 }
 
-// Methods lists what the family answers, without rarer methods of functions; nil for Unknown.
+// Methods returns the methods for an Allow header, which omit the uncommon ones that functions accept. It
+// returns nil for Unknown.
 func (f Family) Methods() []string { return byFamily[f].methods }
 
-// Operators says that only operators are answered.
-func (f Family) Operators() bool { return byFamily[f].operator }
+// IsOperatorOnly reports whether only operators may use the family.
+func (f Family) IsOperatorOnly() bool { return byFamily[f].operator }
 
-// NoPages says that pages of other origins have no business here: their browsers get no leave to read the answer.
-func (f Family) NoPages() bool { return byFamily[f].operator || byFamily[f].private }
+// ForbidsCrossOrigin reports whether the family's responses must never have CORS headers.
+func (f Family) ForbidsCrossOrigin() bool { return byFamily[f].operator || byFamily[f].private }
 
-// Keyed says that callers who are not internal need a key, where the edge has keys.
-func (f Family) Keyed() bool { return byFamily[f].keyed }
+// RequiresKey reports whether external callers need an API key, if the edge has keys.
+func (f Family) RequiresKey() bool { return byFamily[f].keyed }
 
-// Endpoint is the family's route as a template, such as `/function/{functionName}/{**functionPath}`; empty: it has no name of its own.
+// Endpoint returns the family's path template for metrics, such as /function/{functionName}/{**functionPath}.
+// It is empty for monitoring and unimplemented routes.
 func (f Family) Endpoint() string { return byFamily[f].endpoint }
 
-// OfFunction says that Name is a function to call, so its path rules decide who may.
-func (f Family) OfFunction() bool { return byFamily[f].function }
+// CallsFunction reports whether Route.Name is a function to call, so that its path visibility controls
+// access.
+func (f Family) CallsFunction() bool { return byFamily[f].function }
 
 // NamesFunction reports whether the family's routes concern only the function in Route.Name, where
 // they have a name.
@@ -241,13 +251,13 @@ func (f Family) NamesFunction() bool {
 	case WakeFunction, StatusFunction, Explain, Logs, Scale, Restart, Pause, DeadLetters, Activity, History, Savings:
 		return true
 	}
-	return f.OfFunction()
+	return f.CallsFunction()
 }
 
-// Parse reads a request target: origin form or absolute form, as it stood in the request line. A target that fits nothing
-// gives Unknown.
+// Parse parses a request target in origin form or absolute form, exactly as it appeared in the request line.
+// If no route matches, the family is Unknown.
 func Parse(target string) Route {
-	path, query, mark := strings.Cut(origin(target), "?")
+	path, query, hasQuery := strings.Cut(toOriginForm(target), "?")
 	if !strings.HasPrefix(path, "/") {
 		return Route{}
 	}
@@ -261,7 +271,7 @@ func Parse(target string) Route {
 		if !ok {
 			continue
 		}
-		r.Family, r.Query, r.Mark, r.path = p.family, query, mark, path
+		r.Family, r.Query, r.Mark, r.path = p.family, query, hasQuery, path
 		if p.family == NotBuilt {
 			r.Name = p.literal
 		}
@@ -270,28 +280,30 @@ func Parse(target string) Route {
 	return Route{}
 }
 
-// Own reads a request target of a host name that is a function's own: all of the path is the function's. Unknown as in Parse.
-func Own(function, target string) Route {
-	path, query, mark := strings.Cut(origin(target), "?")
+// ParseForHost parses the target of a request to a function's own host name, where the whole path belongs to
+// the function. If the target is not a path, the family is Unknown.
+func ParseForHost(function, target string) Route {
+	path, query, hasQuery := strings.Cut(toOriginForm(target), "?")
 	if !strings.HasPrefix(path, "/") {
 		return Route{}
 	}
-	return Route{Family: Function, Name: function, Rest: path, Query: query, Mark: mark, Host: true}
+	return Route{Family: Function, Name: function, Rest: path, Query: query, Mark: hasQuery, ByHostName: true}
 }
 
-// Prefix is what stands before Rest on the way the caller came: X-Forwarded-Prefix.
+// Prefix returns the part of the caller's path that precedes Rest, for X-Forwarded-Prefix.
 func (r Route) Prefix() string {
-	if r.Host {
+	if r.ByHostName {
 		return "/"
 	}
 	const start = "/function/"
 	if end := len(start) + len(r.Name); len(r.path) >= end && r.path[:len(start)] == start && r.path[len(start):end] == r.Name {
-		return r.path[:end] // which takes no memory
+		return r.path[:end] // avoids an allocation
 	}
 	return start + r.Name
 }
 
-// match reads what is behind the literal: rest is without the separating slash.
+// match matches a path whose first segment equals p.literal. rest is the path after that segment and its
+// slash.
 func (p *pattern) match(path, rest string) (Route, bool) {
 	if p.exact {
 		return Route{}, len(path) == len(p.literal)+1
@@ -305,7 +317,7 @@ func (p *pattern) match(path, rest string) (Route, bool) {
 	}
 	var names [3]string
 	for i := range p.params {
-		segment, behind, more := cutSegment(rest)
+		segment, after, more := cutSegment(rest)
 		name, err := segment, error(nil)
 		if strings.IndexByte(segment, '%') >= 0 {
 			name, err = url.PathUnescape(segment)
@@ -314,9 +326,9 @@ func (p *pattern) match(path, rest string) (Route, bool) {
 			return Route{}, false
 		}
 		names[i] = name
-		rest = behind
+		rest = after
 		if more {
-			rest = "/" + behind
+			rest = "/" + after
 		}
 		if i+1 < p.params || p.suffix != "" {
 			rest = strings.TrimPrefix(rest, "/")
@@ -344,24 +356,24 @@ func (p *pattern) match(path, rest string) (Route, bool) {
 	return r, rest == "" || rest == "/"
 }
 
-// cutSegment splits at the first slash; more says that there was one.
-func cutSegment(s string) (segment, behind string, more bool) { return strings.Cut(s, "/") }
+// cutSegment splits s at the first slash. more reports whether there was one.
+func cutSegment(s string) (segment, after string, more bool) { return strings.Cut(s, "/") }
 
-// origin turns `http://host/path` into `/path`.
-func origin(target string) string {
+// toOriginForm turns `http://host/path` into `/path`.
+func toOriginForm(target string) string {
 	if strings.HasPrefix(target, "/") {
 		return target
 	}
-	_, behind, ok := strings.Cut(target, "://")
+	_, after, ok := strings.Cut(target, "://")
 	if !ok {
 		return target
 	}
-	i := strings.IndexAny(behind, "/?")
+	i := strings.IndexAny(after, "/?")
 	switch {
 	case i < 0:
 		return "/"
-	case behind[i] == '?':
-		return "/" + behind[i:]
+	case after[i] == '?':
+		return "/" + after[i:]
 	}
-	return behind[i:]
+	return after[i:]
 }

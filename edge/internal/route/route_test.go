@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 )
 
-func TestTargets(t *testing.T) {
+func TestParse(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		target string
@@ -27,7 +27,7 @@ func TestTargets(t *testing.T) {
 		{"/function/fib/../other", route.Function, "fib", "/../other", ""},
 		{"/function/%66ib/x", route.Function, "fib", "/x", ""},
 		{"/function/Fib/x", route.Function, "Fib", "/x", ""},
-		{"/function/fib%2Fadmin", route.Function, "fib/admin", "/", ""}, // no such function: the gate refuses
+		{"/function/fib%2Fadmin", route.Function, "fib/admin", "/", ""}, // package validate rejects this name
 		{"/function/fib%00/x", route.Unknown, "", "", ""},
 		{"/function/", route.Unknown, "", "", ""},
 		{"/function", route.Unknown, "", "", ""},
@@ -94,11 +94,11 @@ func TestTargets(t *testing.T) {
 		t.Errorf("callback parameters %v", cb.Params)
 	}
 	if !route.Parse("/function/fib?").Mark || route.Parse("/function/fib").Mark {
-		t.Error("the question mark is not told")
+		t.Error("HasQuery does not reflect the question mark")
 	}
 }
 
-// Whatever the target: no panic, and what follows the name is a suffix of the path as sent.
+// FuzzParse checks that Parse never panics, and that Rest is a suffix of the original path.
 func FuzzParse(f *testing.F) {
 	for _, s := range []string{"/function/fib/a?b", "http://x/function/f", "/async-calls/x/result", "//", "/function/%"} {
 		f.Add(s)
@@ -115,20 +115,20 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-func TestAHostNameOfAFunctionsOwnIsItsRoot(t *testing.T) {
+func TestParseForHost(t *testing.T) {
 	t.Parallel()
 	for target, want := range map[string]route.Route{
-		"/":                         {Family: route.Function, Name: "f", Rest: "/", Host: true},
-		"/metrics?a=%2F":            {Family: route.Function, Name: "f", Rest: "/metrics", Query: "a=%2F", Mark: true, Host: true},
-		"//function/other/x?":       {Family: route.Function, Name: "f", Rest: "//function/other/x", Mark: true, Host: true},
-		"http://app.example.com/a/": {Family: route.Function, Name: "f", Rest: "/a/", Host: true},
+		"/":                         {Family: route.Function, Name: "f", Rest: "/", ByHostName: true},
+		"/metrics?a=%2F":            {Family: route.Function, Name: "f", Rest: "/metrics", Query: "a=%2F", Mark: true, ByHostName: true},
+		"//function/other/x?":       {Family: route.Function, Name: "f", Rest: "//function/other/x", Mark: true, ByHostName: true},
+		"http://app.example.com/a/": {Family: route.Function, Name: "f", Rest: "/a/", ByHostName: true},
 		"x":                         {},
 	} {
-		if got := route.Own("f", target); !reflect.DeepEqual(got, want) {
+		if got := route.ParseForHost("f", target); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, want %+v", target, got, want)
 		}
 	}
-	if a, b := route.Own("f", "/").Prefix(), route.Parse("/function/f/x").Prefix(); a != "/" || b != "/function/f" {
+	if a, b := route.ParseForHost("f", "/").Prefix(), route.Parse("/function/f/x").Prefix(); a != "/" || b != "/function/f" {
 		t.Errorf("prefixes %s, %s", a, b)
 	}
 

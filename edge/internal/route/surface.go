@@ -2,29 +2,29 @@ package route
 
 import "strings"
 
-// Surface lists the routes for package surface, with who may call them. Routes that are not built are left out.
-func Surface() (facts []string) {
+// Surface lists the implemented routes and who may call them, for the compatibility check of package surface.
+func Surface() (lines []string) {
 	for i := range patterns {
 		p := &patterns[i]
 		if p.family == NotBuilt || p.family == StatusStream {
 			continue
 		}
 		methods := p.methods
-		if p.any {
+		if p.anyOtherMethod {
 			methods = append([]string{"*"}, methods...)
 		}
 		for _, method := range methods {
-			facts = append(facts, "route "+method+" "+p.path()+" | "+p.who())
+			lines = append(lines, "route "+method+" "+p.pathTemplate()+" | "+p.audience())
 		}
 		if p.endpoint != "" {
-			facts = append(facts, "endpoint "+p.endpoint)
+			lines = append(lines, "endpoint "+p.endpoint)
 		}
 	}
-	return facts
+	return lines
 }
 
-// path has {} for a name, and … for whatever may follow.
-func (p *pattern) path() string {
+// pathTemplate returns the pattern's path, with {} for each parameter and … for a tail.
+func (p *pattern) pathTemplate() string {
 	path := "/" + p.literal
 	if p.second != "" {
 		path += "/" + p.second
@@ -39,7 +39,7 @@ func (p *pattern) path() string {
 	return path
 }
 
-func (p *pattern) who() string {
+func (p *pattern) audience() string {
 	switch {
 	case p.operator:
 		return "operators"

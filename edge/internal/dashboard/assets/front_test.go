@@ -13,8 +13,8 @@ import (
 	assets "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
 )
 
-// TestThePageIsSmall: all its files have 60 KB at most when they are compressed.
-func TestThePageIsSmall(t *testing.T) {
+// The dashboard's files may total at most 60 KB when compressed.
+func TestCompressedSizeLimit(t *testing.T) {
 	t.Parallel()
 	entries, err := os.ReadDir("page")
 	if err != nil {
@@ -35,8 +35,8 @@ func TestThePageIsSmall(t *testing.T) {
 	}
 }
 
-// TestTheFirstRowsNeedFewFiles: a browser asks at once for all modules that the first rows need, and for no others.
-func TestTheFirstRowsNeedFewFiles(t *testing.T) {
+// index.html must preload all modules that the first render needs, and no others.
+func TestIndexPreloadsExactlyStaticImports(t *testing.T) {
 	t.Parallel()
 	imports := regexp.MustCompile(`(?m)^import .* from "\./(.+)";$`)
 	want := []string{"app.js"}
@@ -47,14 +47,14 @@ func TestTheFirstRowsNeedFewFiles(t *testing.T) {
 			}
 		}
 	}
-	var asked []string
+	var preloaded []string
 	for _, found := range regexp.MustCompile(`"front/(.+\.js)"`).FindAllSubmatch(get(t, "index.html"), -1) {
-		asked = append(asked, string(found[1]))
+		preloaded = append(preloaded, string(found[1]))
 	}
 	slices.Sort(want)
-	slices.Sort(asked)
-	if len(want) < 2 || !slices.Equal(asked, want) {
-		t.Errorf("index.html asks for %v, and the first rows need %v", asked, want)
+	slices.Sort(preloaded)
+	if len(want) < 2 || !slices.Equal(preloaded, want) {
+		t.Errorf("index.html preloads %v, want %v", preloaded, want)
 	}
 }
 

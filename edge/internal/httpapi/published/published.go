@@ -1,5 +1,5 @@
-// Package published knows at which ports of their machine people reach the listeners of an edge. In a container those
-// are not the ports that the edge listens on. Pure.
+// Package published maps the ports that an edge listens on to the host ports that users connect to. The two
+// differ when the edge runs in a container. The package does no I/O.
 package published
 
 import (
@@ -7,12 +7,13 @@ import (
 	"strings"
 )
 
-// Ports has the port that people use, by the port that the edge listens on.
+// Ports maps a listening port to its published host port.
 type Ports map[int]int
 
-// Parse reads entries as `docker run -p` takes them: 30021:5000, or 127.0.0.1:30031-30033:5001. Of a range the first
-// port counts, because all edges answer alike. An entry that names no port of the machine is left out, and is no
-// mistake: a compose file passes on whatever its user has written, also where the engine is to choose.
+// Parse parses port mappings in the syntax of docker run -p, such as 30021:5000 or
+// 127.0.0.1:30031-30033:5001. For a range it uses the first port, because all edges are equivalent. Entries
+// without a fixed host port are skipped rather than rejected, because a compose file passes on whatever its
+// user wrote, including mappings that let Docker choose the port.
 func Parse(entries []string) Ports {
 	ports := Ports{}
 	for _, entry := range entries {
@@ -20,16 +21,16 @@ func Parse(entries []string) Ports {
 		if len(parts) < 2 {
 			continue
 		}
-		outside, inside := first(parts[len(parts)-2]), first(parts[len(parts)-1])
-		if outside > 0 && inside > 0 && ports[inside] == 0 {
-			ports[inside] = outside
+		hostPort, containerPort := parseFirstPort(parts[len(parts)-2]), parseFirstPort(parts[len(parts)-1])
+		if hostPort > 0 && containerPort > 0 && ports[containerPort] == 0 {
+			ports[containerPort] = hostPort
 		}
 	}
 	return ports
 }
 
-// first reads a port, or the beginning of a range. 0: the text is neither.
-func first(text string) int {
+// parseFirstPort parses a port, or the first port of a range. It returns 0 for anything else.
+func parseFirstPort(text string) int {
 	text, _, _ = strings.Cut(text, "-")
 	port, err := strconv.ParseUint(text, 10, 16)
 	if err != nil {

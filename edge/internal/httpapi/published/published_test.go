@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestPortsAreReadAsDockerTakesThem(t *testing.T) {
+func TestParseDockerPortSyntax(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]Ports{
 		"30021:5000,127.0.0.1:30031-30033:5001":                         {5000: 30021, 5001: 30031},

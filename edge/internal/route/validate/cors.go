@@ -5,16 +5,17 @@ import (
 	"strings"
 )
 
-// Cors is who may read answers from a browser. The zero Cors allows nobody.
+// Cors is a CORS policy: the origins whose pages may read responses. The zero value allows none.
 type Cors struct {
-	any     bool
-	origins []string
+	allowAll bool
+	origins  []string
 }
 
-// NewCors reads `*` or a comma list of origins. The original did not trim the items; a blank helps nobody, so we do.
+// NewCors parses "*" or a comma-separated list of origins. Unlike SlimFaas for .NET, it trims spaces around
+// the items.
 func NewCors(allow string) Cors {
 	if strings.TrimSpace(allow) == "*" {
-		return Cors{any: true}
+		return Cors{allowAll: true}
 	}
 	var c Cors
 	for o := range strings.SplitSeq(allow, ",") {
@@ -27,51 +28,53 @@ func NewCors(allow string) Cors {
 }
 
 // Allows reports whether pages of the origin may read responses.
-func (c Cors) Allows(origin string) bool { return c.any || slices.Contains(c.origins, origin) }
+func (c Cors) Allows(origin string) bool { return c.allowAll || slices.Contains(c.origins, origin) }
 
 // AllowsSome reports whether the policy allows at least one origin.
-func (c Cors) AllowsSome() bool { return c.any || len(c.origins) > 0 }
+func (c Cors) AllowsSome() bool { return c.allowAll || len(c.origins) > 0 }
 
 // Intersect returns the policy that allows the origins which both c and other allow.
 func (c Cors) Intersect(other Cors) Cors {
-	if c.any {
+	if c.allowAll {
 		return other
 	}
 	denied := func(origin string) bool { return !other.Allows(origin) }
 	return Cors{origins: slices.DeleteFunc(slices.Clone(c.origins), denied)}
 }
 
-// exposed are the fields of our own answers that scripts of other origins may read, beside those that browsers always show them.
-const exposed = "SlimFaas-Element-Id, Retry-After, Preference-Applied, Server-Timing"
+// exposedHeaders lists the edge's own response headers that cross-origin scripts may read, in addition to the
+// CORS-safelisted ones.
+const exposedHeaders = "SlimFaas-Element-Id, Retry-After, Preference-Applied, Server-Timing"
 
-// Unasked adds to an answer that no page has asked for what a page needs that reads it later: browsers and proxies keep answers, and show the
-// one that an image got to a script, too (Fetch, "CORS protocol and HTTP caches").
-func (c Cors) Unasked(answer map[string][]string) {
+// AddCacheHeaders adds CORS headers to the response to a request without an Origin. Browsers and proxies may
+// cache the response to an image request and later give it to a script (Fetch, "CORS protocol and HTTP
+// caches").
+func (c Cors) AddCacheHeaders(header map[string][]string) {
 	switch {
-	case c.any:
-		answer["Access-Control-Allow-Origin"] = everybody
+	case c.allowAll:
+		header["Access-Control-Allow-Origin"] = anyOrigin
 	case len(c.origins) > 0:
-		answer["Vary"] = append(answer["Vary"], "Origin")
+		header["Vary"] = append(header["Vary"], "Origin")
 	}
 }
 
-// everybody is a value that many answers share; nobody changes it in place.
-var everybody = []string{"*"}
+// anyOrigin is shared by many responses, and must not be modified.
+var anyOrigin = []string{"*"}
 
 // Header is one response header.
 type Header struct{ Name, Value string }
 
-// Answer gives the headers with which the edge answers a request of another origin, and says whether the request is a preflight. No
-// headers: the origin is allowed nothing, or the request names none.
-func (c Cors) Answer(method string, header map[string][]string) (headers []Header, preflight bool) {
-	origin := first(header, "Origin")
+// ResponseHeaders returns the CORS response headers for a request, and reports whether the request is a
+// preflight. It returns no Access-Control headers if the request has no Origin or the origin is not allowed.
+func (c Cors) ResponseHeaders(method string, header map[string][]string) (headers []Header, preflight bool) {
+	origin := firstValue(header, "Origin")
 	if origin == "" {
 		return nil, false
 	}
-	asked := first(header, "Access-Control-Request-Method")
-	preflight = method == "OPTIONS" && asked != ""
+	requestedMethod := firstValue(header, "Access-Control-Request-Method")
+	preflight = method == "OPTIONS" && requestedMethod != ""
 	switch {
-	case c.any:
+	case c.allowAll:
 		headers = append(headers, Header{"Access-Control-Allow-Origin", "*"})
 	case slices.Contains(c.origins, origin):
 		headers = append(headers, Header{"Access-Control-Allow-Origin", origin}, Header{"Vary", "Origin"})
@@ -81,17 +84,17 @@ func (c Cors) Answer(method string, header map[string][]string) (headers []Heade
 		return nil, preflight
 	}
 	if preflight {
-		headers = append(headers, Header{"Access-Control-Allow-Methods", asked})
+		headers = append(headers, Header{"Access-Control-Allow-Methods", requestedMethod})
 		if names := strings.Join(header["Access-Control-Request-Headers"], ", "); names != "" {
 			headers = append(headers, Header{"Access-Control-Allow-Headers", names})
 		}
 		return headers, true
 	}
-	headers = append(headers, Header{"Access-Control-Expose-Headers", exposed})
+	headers = append(headers, Header{"Access-Control-Expose-Headers", exposedHeaders})
 	return headers, false
 }
 
-func first(header map[string][]string, name string) string {
+func firstValue(header map[string][]string, name string) string {
 	if v := header[name]; len(v) > 0 {
 		return v[0]
 	}

@@ -1,6 +1,6 @@
-// Package validate decides whether a request is acceptable at all: method, target, headers, protocol. It answers with the route
-// it is for or with a refusal. Pure; everything net/http lets through that we do not want is stopped here, before a function
-// or the queue hears of it.
+// Package validate checks the method, target and header of a request, and returns either its route or a
+// refusal. It rejects what net/http accepts but SlimFaas does not, before a function or the queue sees it.
+// The package also has the CORS and host name policies. It does no I/O.
 package validate
 
 import (
@@ -11,65 +11,69 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// MaxHeaders is how many header lines a request may have, as upstream's server allows.
+// MaxHeaders is the maximum number of header fields in a request, as in SlimFaas for .NET.
 const MaxHeaders = 100
 
-// Limits of one request, in bytes. 0: any size.
+// Limits holds the size limits of a request, in bytes. Zero means no limit.
 type Limits struct {
 	Header int // names and values together
 	URI    int // path and query, as sent
 }
 
-// Head is what the gate looks at.
-type Head struct {
+// Request holds the parts of an HTTP request that Check inspects.
+type Request struct {
 	Method string
 	Target string              // the request target as sent
 	Header map[string][]string // canonical names
-	// Function whose own the request's host name is; empty: the target says what it is for.
-	Function string
+	// HostOwner is the function that owns the request's host name. If it is empty, the target selects the
+	// route.
+	HostOwner string
 }
 
-// Refusal says why a request is not taken, ready for problem+json. Status 0 is no refusal.
+// Refusal describes why a request is rejected, in the terms of a problem+json response. The zero value means
+// that the request is accepted.
 type Refusal struct {
 	Status int
-	Type   string // behind urn:slimfaas:
+	Type   string // without the prefix urn:slimfaas:
 	Title  string
 	Detail string
-	Allow  []string // with 405
+	Allow  []string // the allowed methods, for status 405
 }
 
-// Check decides. With a zero Refusal the route is one the edge answers, by a method it takes there.
-func Check(h Head, limits Limits) (route.Route, Refusal) {
-	if refused := size(h, limits); refused.Status != 0 {
+// Check validates a request and returns its route. If the Refusal is zero, the route exists and allows the
+// method.
+func Check(h Request, limits Limits) (route.Route, Refusal) {
+	if refused := checkSize(h, limits); refused.Status != 0 {
 		return route.Route{}, refused
 	}
 	if strings.ContainsRune(h.Target, 0) {
-		return route.Route{}, bad("the request target contains a NUL")
+		return route.Route{}, badRequest("the request target contains a NUL")
 	}
 	r := route.Parse(h.Target)
-	if h.Function != "" {
-		r = route.Own(h.Function, h.Target)
+	if h.HostOwner != "" {
+		r = route.ParseForHost(h.HostOwner, h.Target)
 	}
 	if h.Method == "CONNECT" || h.Target == "*" {
-		return r, method(h.Method, route.Function.Methods())
+		return r, methodNotAllowed(h.Method, route.Function.Methods())
 	}
 	if r.Family == route.Unknown {
 		return r, NotFound()
 	}
-	if r.Family.OfFunction() && !function.ValidName(strings.ToLower(r.Name)) { // workers are found in any case
+	if r.Family.CallsFunction() && !function.ValidName(strings.ToLower(r.Name)) { // worker names are case-insensitive
 		return r, NotFound()
 	}
-	if r.Family.Takes(h.Method) {
+	if r.Family.AllowsMethod(h.Method) {
 		return r, Refusal{}
 	}
-	refused := method(h.Method, r.Family.Methods())
-	if r.Family == route.Counter { // the rule repeats data.IDRule, which a pure package cannot import
+	refused := methodNotAllowed(h.Method, r.Family.Methods())
+	if r.Family == route.Counter { // repeats data.IDRule, which a package without I/O must not import
 		refused.Detail += " An id cannot contain a slash. An id has 1 to 200 letters, digits, dots, underscores and hyphens."
 	}
 	return r, refused
 }
 
-// NotFound is the one answer for what does not exist and for what the caller may not see.
+// NotFound returns the refusal for anything that does not exist or that the caller may not see. The two cases
+// must be indistinguishable.
 func NotFound() Refusal {
 	return Refusal{
 		Status: 404, Type: "not-found", Title: "Not found",
@@ -77,18 +81,18 @@ func NotFound() Refusal {
 	}
 }
 
-func bad(detail string) Refusal {
+func badRequest(detail string) Refusal {
 	return Refusal{Status: 400, Type: "bad-request", Title: "Bad request", Detail: detail}
 }
 
-func method(m string, allow []string) Refusal {
+func methodNotAllowed(m string, allow []string) Refusal {
 	return Refusal{
 		Status: 405, Type: "method-not-allowed", Title: "Method not allowed", Allow: allow,
 		Detail: m + " is not answered here; " + strings.Join(allow, ", ") + " is.",
 	}
 }
 
-func size(h Head, limits Limits) Refusal {
+func checkSize(h Request, limits Limits) Refusal {
 	if limits.URI > 0 && len(h.Target) > limits.URI {
 		return Refusal{
 			Status: 414, Type: "uri-too-long", Title: "URI too long",

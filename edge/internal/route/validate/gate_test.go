@@ -13,7 +13,7 @@ import (
 
 var limits = validate.Limits{Header: 16 << 10, URI: 12 << 10}
 
-func TestWhatIsRefused(t *testing.T) {
+func TestCheck(t *testing.T) {
 	t.Parallel()
 	many := map[string][]string{"X": slices.Repeat([]string{"v"}, 101)}
 	big := map[string][]string{"X": {strings.Repeat("v", 16<<10)}}
@@ -27,7 +27,7 @@ func TestWhatIsRefused(t *testing.T) {
 		{"HEAD", "/function/fib", nil, 0},
 		{"OPTIONS", "/function/fib", nil, 0},
 		{"TRACE", "/function/fib/x", nil, 405},
-		{"get", "/function/fib/x", nil, 0}, // names of methods have a case, and this one is the function's to know
+		{"get", "/function/fib/x", nil, 0}, // methods are case-sensitive; this is an extension method
 		{"PROPFIND", "/function/fib/x", nil, 0},
 		{"QUERY", "/async-function/fib/x", nil, 0},
 		{"PURGE", "/publish-event/e", nil, 0},
@@ -50,7 +50,7 @@ func TestWhatIsRefused(t *testing.T) {
 		{"GET", "/function//fib", nil, 404},
 		{"GET", "//function/fib", nil, 404},
 		{"GET", "/function/" + strings.Repeat("a", 254), nil, 404},
-		{"GET", "/function/fib/../other", nil, 0}, // the rest is the function's business
+		{"GET", "/function/fib/../other", nil, 0}, // the rest of the path is passed to the function
 		{"GET", "/function/fib/" + strings.Repeat("a", 8000), nil, 0},
 		{"GET", "/function/fib/" + strings.Repeat("a", limits.URI), nil, 414},
 		{"GET", "/function/fib?" + strings.Repeat("a", limits.URI), nil, 414},
@@ -64,7 +64,7 @@ func TestWhatIsRefused(t *testing.T) {
 		{"POST", "/", nil, 405},
 		{"GET", "/index.html", nil, 404},
 	} {
-		r, refused := validate.Check(validate.Head{Method: c.method, Target: c.target, Header: c.header}, limits)
+		r, refused := validate.Check(validate.Request{Method: c.method, Target: c.target, Header: c.header}, limits)
 		if refused.Status != c.status {
 			t.Errorf("%s %.60q: %d %s, want %d", c.method, c.target, refused.Status, refused.Detail, c.status)
 		}
@@ -79,30 +79,30 @@ func TestWhatIsRefused(t *testing.T) {
 
 func TestCrossOrigin(t *testing.T) {
 	t.Parallel()
-	ask := map[string][]string{
+	preflightHeader := map[string][]string{
 		"Origin": {"https://a.example"}, "Access-Control-Request-Method": {"PUT"}, "Access-Control-Request-Headers": {"x-one, x-two"},
 	}
 	const exposed = " Access-Control-Expose-Headers=SlimFaas-Element-Id, Retry-After, Preference-Applied, Server-Timing"
-	plain := map[string][]string{"Origin": {"https://a.example"}}
+	simpleHeader := map[string][]string{"Origin": {"https://a.example"}}
 	for _, c := range []struct {
 		name, allow, method string
 		header              map[string][]string
 		want                string
 		preflight           bool
 	}{
-		{"any origin", "*", "GET", plain, "Access-Control-Allow-Origin=*" + exposed, false},
+		{"any origin", "*", "GET", simpleHeader, "Access-Control-Allow-Origin=*" + exposed, false},
 		{
-			"any preflight", "*", "OPTIONS", ask,
+			"any preflight", "*", "OPTIONS", preflightHeader,
 			"Access-Control-Allow-Origin=* Access-Control-Allow-Methods=PUT Access-Control-Allow-Headers=x-one, x-two", true,
 		},
-		{"plain OPTIONS is forwarded", "*", "OPTIONS", plain, "Access-Control-Allow-Origin=*" + exposed, false},
-		{"listed", "https://b.example, https://a.example/", "GET", plain, "Access-Control-Allow-Origin=https://a.example Vary=Origin" + exposed, false},
-		{"not listed, but a kept answer depends on that", "https://b.example", "GET", plain, "Vary=Origin", false},
-		{"not listed preflight is still ours", "https://b.example", "OPTIONS", ask, "", true},
+		{"plain OPTIONS is forwarded", "*", "OPTIONS", simpleHeader, "Access-Control-Allow-Origin=*" + exposed, false},
+		{"listed", "https://b.example, https://a.example/", "GET", simpleHeader, "Access-Control-Allow-Origin=https://a.example Vary=Origin" + exposed, false},
+		{"not listed, but caches must vary by origin", "https://b.example", "GET", simpleHeader, "Vary=Origin", false},
+		{"an unlisted preflight is still a preflight", "https://b.example", "OPTIONS", preflightHeader, "", true},
 		{"no origin", "*", "GET", nil, "", false},
-		{"nobody", "", "OPTIONS", ask, "", true},
+		{"nobody", "", "OPTIONS", preflightHeader, "", true},
 	} {
-		headers, preflight := validate.NewCors(c.allow).Answer(c.method, c.header)
+		headers, preflight := validate.NewCors(c.allow).ResponseHeaders(c.method, c.header)
 		var got []string
 		for _, h := range headers {
 			got = append(got, h.Name+"="+h.Value)
@@ -113,26 +113,27 @@ func TestCrossOrigin(t *testing.T) {
 	}
 }
 
-// An answer that an image got is shown to a script later, from the browser's cache.
-func TestAnAnswerThatNoPageAskedForCanBeReadLater(t *testing.T) {
+// A browser may later give a script the response that it cached for an image.
+func TestAddCacheHeaders(t *testing.T) {
 	t.Parallel()
 	for allow, want := range map[string]string{
 		"*":                 "map[Access-Control-Allow-Origin:[*]]",
 		"https://a.example": "map[Vary:[Accept Origin]]",
 		"":                  "map[]",
 	} {
-		answer := map[string][]string{}
+		header := map[string][]string{}
 		if strings.HasPrefix(allow, "https") {
-			answer["Vary"] = []string{"Accept"}
+			header["Vary"] = []string{"Accept"}
 		}
-		validate.NewCors(allow).Unasked(answer)
-		if got := fmt.Sprint(answer); got != want {
+		validate.NewCors(allow).AddCacheHeaders(header)
+		if got := fmt.Sprint(header); got != want {
 			t.Errorf("%q: %s, want %s", allow, got, want)
 		}
 	}
 }
 
-// FuzzCheck: whatever is let through is one the edge answers, by a method it takes there, for a name that can be a function's.
+// FuzzCheck checks that every accepted request has a known route, an allowed method and a valid function
+// name.
 func FuzzCheck(f *testing.F) {
 	for _, s := range [][4]string{
 		{"GET", "/function/fib/a?b", "Upgrade", "websocket"}, {"POST", "http://user@h/async-function/f", "Host", "x"},
@@ -141,27 +142,27 @@ func FuzzCheck(f *testing.F) {
 		f.Add(s[0], s[1], s[2], s[3], "")
 	}
 	f.Add("GET", "/a//../b", "X", "y", "own")
-	f.Fuzz(func(t *testing.T, verb, target, name, value, own string) {
-		if own != "" && !function.ValidName(own) { // the table has no such
+	f.Fuzz(func(t *testing.T, verb, target, name, value, hostOwner string) {
+		if hostOwner != "" && !function.ValidName(hostOwner) { // the function table has only valid names
 			t.Skip()
 		}
 		header := map[string][]string{name: {value}}
-		r, refused := validate.Check(validate.Head{Method: verb, Target: target, Header: header, Function: own}, limits)
+		r, refused := validate.Check(validate.Request{Method: verb, Target: target, Header: header, HostOwner: hostOwner}, limits)
 		if refused.Status != 0 {
 			if refused.Status < 400 || refused.Status > 499 || refused.Type == "" || refused.Detail == "" || (refused.Status == 405) != (refused.Allow != nil) {
-				t.Errorf("%q %q: a refusal nobody can act on: %+v", verb, target, refused)
+				t.Errorf("%q %q: incomplete refusal: %+v", verb, target, refused)
 			}
 			return
 		}
 		_, query, _ := strings.Cut(target, "?")
 		switch {
-		case !r.Family.Takes(verb) || verb == "TRACE" || verb == "CONNECT":
-			t.Errorf("%q %q: %v does not take it", verb, target, r.Family)
+		case !r.Family.AllowsMethod(verb) || verb == "TRACE" || verb == "CONNECT":
+			t.Errorf("%q %q: %v does not allow the method", verb, target, r.Family)
 		case len(target) > limits.URI || len(name)+len(value) > limits.Header:
 			t.Errorf("%q %.80q: over the limits", verb, target)
 		case strings.ContainsRune(target, 0):
 			t.Errorf("%q %q: a NUL", verb, target)
-		case r.Family.OfFunction() && (r.Name == "" || strings.Trim(r.Name, "abcdefghijklmnopqrstuvwxyz0123456789-._") != ""):
+		case r.Family.CallsFunction() && (r.Name == "" || strings.Trim(r.Name, "abcdefghijklmnopqrstuvwxyz0123456789-._") != ""):
 			t.Errorf("%q %q: a function named %q", verb, target, r.Name)
 		case r.Query != query:
 			t.Errorf("%q %q: query %q", verb, target, r.Query)
