@@ -1,9 +1,11 @@
 // Package apikey authenticates callers by API key. Keys are listed in a file, one per line, which is reloaded
 // when it changes. Each line has the name of the key's holder and then either the key or its SHA-256 hash:
-//   - ci 4f1c… (at least 16 characters, without spaces)
-//   - partner sha256:9b74c9897bac770ffc029102a200c5de…
 //
-// Lines that start with # are comments. A holder may have several keys, which allows key rotation.
+//	# holder   key
+//	ci         4f1c…
+//	partner    sha256:9b74c9897bac770ffc029102a200c5de…
+//
+// A key has at least 16 characters and no spaces. A holder may have several keys, which allows key rotation.
 package apikey
 
 import (

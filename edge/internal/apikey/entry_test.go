@@ -42,7 +42,7 @@ func TestHashesAreNeverPlainKeys(t *testing.T) {
 	}
 }
 
-func TestFileWithOnlySkippedLinesAdmitsNobody(t *testing.T) {
+func TestFileWithOnlySkippedLinesAcceptsNoKey(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "keys")
 	writeFile(t, file, "partner sha256$"+ciHash+"\n")

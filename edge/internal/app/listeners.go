@@ -73,7 +73,7 @@ func (a *App) buildServers() {
 		Waker: a.waker, Forwarder: a.forwarder, Upgraded: quota.NewPool("upgraded connections", int64(o.Listen.MaxUpgraded), rule),
 		Enqueue: api.Handler(route.AsyncFunction), WaitingPage: a.waitingPage,
 	}
-	api.Handle(route.Function, calls.Serve)
+	api.HandleSync(calls.Serve)
 	api.HandleWake(a.waker.Wake, calls.Await)
 	api.HandleStatusStream(httpapi.StatusStream{
 		Lengths: dashboard.NewLengths(a.client.Demand).Read, Shutdown: a.shutdown,
@@ -123,7 +123,7 @@ func (a *App) buildServers() {
 		Budget: message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule), MaxBody: o.Async.EventMaxBody,
 	})
 	api.HandleOperator(httpapi.Operator{
-		BusRequest: a.busRequest, Do: a.submitOp, Cluster: a.client.Cluster, Facts: a.client.Facts, Digest: a.tableDigest,
+		BusRequest: a.busRequest, Do: a.submitOp, Cluster: a.client.Cluster, ReadState: a.client.Facts, Digest: a.tableDigest,
 		MaxReplicas: o.Async.MaxReplicas, Log: a.log,
 		Calls: httpapi.Calls{Get: a.client.GetCall, Result: a.client.GetResult},
 		CollectAttempts: func(ctx context.Context, ask *wire.AttemptsAsk) ([]*wire.Attempt, error) {

@@ -100,7 +100,8 @@ func (a *App) listenForPeers(ctx context.Context) error {
 	if a.tlsFiles == nil && !a.options.Links.Insecure && !serve.Loopback(address) {
 		host = "127.0.0.1" // the queue is on this machine, so all edges are
 	}
-	if err = a.peerServer.Listen(ctx, net.JoinHostPort(host, port)); errors.Is(err, syscall.EADDRINUSE) {
+	err = a.peerServer.Listen(ctx, net.JoinHostPort(host, port))
+	if errors.Is(err, syscall.EADDRINUSE) {
 		a.log.Warn("the port of EDGE_PEER_ADDRESS is in use; listening on a free port instead", "address", address)
 		return a.peerServer.Listen(ctx, net.JoinHostPort(host, "0"))
 	}

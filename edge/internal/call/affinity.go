@@ -37,8 +37,9 @@ func replicaToken(f *replica.Function, r *replica.Replica) string {
 
 // affinity implements SlimFaas/SessionAffinity for one call. A nil affinity means that any replica will do.
 type affinity struct {
-	kind, headerName string
-	token            string // as sent by the caller; may be empty
+	kind       string // "cookie", "header" or "client"
+	headerName string
+	token      string // as sent by the caller; may be empty
 }
 
 // parseAffinity reads the caller's token, and returns nil if the function has no session affinity. It strips

@@ -239,7 +239,8 @@ func (c *Handler) serveWithoutWake(w http.ResponseWriter, r *http.Request, in *h
 		return
 	}
 	if !ok && in.Function.Full() {
-		if lease, ok = c.awaitFreeReplica(r.Context(), in.Function); !ok {
+		lease, ok = c.awaitFreeReplica(r.Context(), in.Function)
+		if !ok {
 			problem.Write(w, proxy.DialTimedOut(in.Function))
 			return
 		}

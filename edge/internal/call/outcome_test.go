@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -38,8 +39,8 @@ func TestCallerDisconnectIsNotAFailedCall(t *testing.T) {
 					}
 				}))
 				t.Cleanup(function.Close)
-				e := newEdge(t, fast, function.Listener.Addr().String())
-				caller, err := net.Dial("tcp", e.address)
+				e := edgetest.Start(t, edgetest.Config{FastPath: fast}, function.Listener.Addr().String())
+				caller, err := net.Dial("tcp", e.Addr)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -49,7 +50,7 @@ func TestCallerDisconnectIsNotAFailedCall(t *testing.T) {
 					bufio.NewReader(caller).ReadString('\n')
 					caller.Close()
 				}
-				f, _ := e.set.Get("app")
+				f, _ := e.Functions.Get("app")
 				testkit.Eventually(t, 10*time.Second, "the outcome is recorded", func() bool {
 					return len(f.Outcomes.Read(time.Now()).Last) > 0
 				})

@@ -62,7 +62,7 @@ type Collector struct {
 // backlog counts the async calls of one function by state.
 type backlog struct {
 	queued, dead      uint64
-	running, awaiting uint64
+	running, awaiting uint64    // awaiting calls wait for their callback
 	oldestDue         time.Time // when the oldest deliverable call began to wait; zero if there is none
 }
 

@@ -25,9 +25,9 @@ func callsAgo(seconds time.Duration, calls string, others ...Calls) (c Calls) {
 
 // wantIssue checks that there is exactly one issue, whose severity, text and reason contain want. If want is
 // empty, there must be none.
-func wantIssue(t *testing.T, name string, facts Input, want string) {
+func wantIssue(t *testing.T, name string, input Input, want string) {
 	t.Helper()
-	found := Summarize(Find(facts, now))
+	found := Summarize(Find(input, now))
 	if len(found) != min(len(want), 1) {
 		t.Errorf("%s: %+v, want %q", name, found, want)
 	}
@@ -110,11 +110,11 @@ func TestSystemIssues(t *testing.T) {
 
 func TestSummarizeMergesIssuesMostSevereFirst(t *testing.T) {
 	t.Parallel()
-	facts := Input{NoLeader: true}
+	input := Input{NoLeader: true}
 	for i := range 2000 {
-		facts.Functions = append(facts.Functions, Function{Name: fmt.Sprint("f", i), DeadLetters: 2, Crash: "status 1"})
+		input.Functions = append(input.Functions, Function{Name: fmt.Sprint("f", i), DeadLetters: 2, Crash: "status 1"})
 	}
-	found, texts := Find(facts, now), ""
+	found, texts := Find(input, now), ""
 	for _, issue := range Summarize(found) {
 		texts += issue.Text + " "
 		if len(issue.Reason) > 200 {

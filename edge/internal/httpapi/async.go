@@ -6,8 +6,6 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"net/url"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -226,44 +224,6 @@ func (o Async) writeAcceptError(w http.ResponseWriter, err error, keyed bool) {
 	problem.Write(w, p)
 }
 
-// readBody reads the request body, subject to limit and to the caller's share of the memory budget. On
-// failure it writes the error response and returns false.
-func readBody(w http.ResponseWriter, r *http.Request, limit message.Limit, share *message.Share) ([]byte, bool) {
-	body, err := message.Body(w, r, limit.Bytes, share)
-	if err != nil {
-		refuseBody(w, r, err, limit)
-		return nil, false
-	}
-	return body, true
-}
-
-// refuseBody writes the response for an error from reading or budgeting a request body.
-func refuseBody(w http.ResponseWriter, r *http.Request, err error, limit message.Limit) {
-	switch {
-	case errors.Is(err, message.ErrTooLarge):
-		problem.Write(w, limit.TooLarge())
-	case errors.Is(err, message.ErrFull):
-		refuseOverBudget(w)
-	case errors.Is(err, message.ErrShare):
-		RefuseOverQuota(w, "requests being taken")
-	case r.Context().Err() != nil:
-		panic(http.ErrAbortHandler) // the caller has gone
-	default:
-		Refuse(w, validate.Refusal{
-			Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request",
-			Detail: "The body broke off or came too slowly; nothing was done with it.",
-		})
-	}
-}
-
-// refuseOverBudget refuses a request because the edge's memory budget for request bodies is exhausted.
-func refuseOverBudget(w http.ResponseWriter) {
-	p := problem.FromCode(wire.Code_CODE_FULL, "This edge is taking as many requests as it may hold in memory. Nothing was done with this one; send it again.")
-	w.Header().Set(headerOutcome, "none")
-	p.Extra = map[string]any{"outcome": "none"}
-	problem.Write(w, p)
-}
-
 // serveCallback completes a call whose function responded with 202. Like SlimFaas for .NET, it responds with
 // 200 whether or not the call exists.
 func (o Async) serveCallback(w http.ResponseWriter, r *http.Request, in *Request) {
@@ -347,48 +307,4 @@ func (a *API) checkCallAccess(w http.ResponseWriter, in *Request, function strin
 	return false
 }
 
-// beginLongPoll parses ?wait= and returns how long the request may wait. A waiting request takes a slot in
-// polls, which release returns. what names the awaited things for the error response. ok is false if the
-// request has been refused.
-func beginLongPoll(w http.ResponseWriter, in *Request, polls *quota.Pool, what string) (wait time.Duration, release func(), ok bool) {
-	wait, ok = parseWait(in.Query)
-	if !ok {
-		badRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")
-		return 0, nil, false
-	}
-	if wait == 0 {
-		return 0, func() {}, true
-	}
-	switch err := polls.Take(in.QuotaKey(), 1); {
-	case errors.Is(err, quota.ErrShare):
-		RefuseOverQuota(w, "requests that wait for "+what)
-		return 0, nil, false
-	case err != nil:
-		return 0, func() {}, true // no free slot: respond at once, and the caller polls again
-	}
-	return wait, func() { polls.Give(in.QuotaKey(), 1) }, true
-}
-
-// parseWait parses ?wait=, which is a duration or a number of seconds. It returns zero if the parameter is
-// absent, and at most maxWait.
-func parseWait(query string) (time.Duration, bool) {
-	values, err := url.ParseQuery(query)
-	if err != nil {
-		return 0, false
-	}
-	text := values.Get("wait")
-	if text == "" {
-		return 0, true
-	}
-	if seconds, err := strconv.ParseUint(text, 10, 16); err == nil {
-		return min(time.Duration(seconds)*time.Second, maxWait), true
-	}
-	wait, err := time.ParseDuration(text)
-	return min(wait, maxWait), err == nil && wait >= 0
-}
-
 func refuseInvalidCallID(w http.ResponseWriter) { badRequest(w, callid.ErrInvalid.Error()+".") }
-
-func badRequest(w http.ResponseWriter, detail string) {
-	Refuse(w, validate.Refusal{Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: detail})
-}

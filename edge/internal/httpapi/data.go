@@ -184,7 +184,8 @@ func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 	var changed *wire.DataResponse
 	if request.GetMethod() == http.MethodGet && in.Name != "" {
 		var ok bool
-		if changed, ok = o.waitForChange(w, r, in, request); !ok {
+		changed, ok = o.waitForChange(w, r, in, request)
+		if !ok {
 			return
 		}
 	}
@@ -207,7 +208,8 @@ func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 		return
 	case r.Method == http.MethodPost && in.Family != route.Counter:
 		serve.Forgo(r) // a write sent to the queue is applied even if the caller disconnects
-		if request.Body, err = message.Body(w, r, min(data.MaxValue, in.bodyLimit.Bytes), share); err != nil {
+		request.Body, err = message.Body(w, r, min(data.MaxValue, in.bodyLimit.Bytes), share)
+		if err != nil {
 			refuseData(w, r, in, err)
 			return
 		}

@@ -86,7 +86,8 @@ func parseLogQuery(query string) (opts logQuery, err error) {
 		opts.lines = uint32(lines)
 	}
 	if text, present := values["follow"]; present && text[0] != "" { // `?follow` and `?follow=` mean true, too
-		if opts.follow, err = strconv.ParseBool(text[0]); err != nil {
+		opts.follow, err = strconv.ParseBool(text[0])
+		if err != nil {
 			return opts, errors.New("follow is true or false")
 		}
 	} else {

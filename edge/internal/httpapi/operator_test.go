@@ -29,7 +29,7 @@ type operatorFixture struct {
 	scaled          []*wire.SetScale
 	doErr           error
 	clusterErr      error
-	factsErr        error
+	stateErr        error
 	queueRequest    *wire.AskRequest // the last one received
 	askErr          error
 	request         *wire.StoredRequest // returned for /details
@@ -71,21 +71,21 @@ func setupOperator(t *testing.T) *operatorFixture {
 		Cluster: func(context.Context) (*wire.ClusterResponse, error) {
 			return &wire.ClusterResponse{Node: "queue-1", Leader: "queue-0", AppliedIndex: 9, Members: []*wire.Member{{Name: "queue-0", Voter: true}}}, b.clusterErr
 		},
-		Facts: func(context.Context) (*wire.FactsResponse, error) {
+		ReadState: func(context.Context) (*wire.FactsResponse, error) {
 			return &wire.FactsResponse{
 				Sessions: []*wire.Session{
 					{Id: 3, Name: "edge-0", Kind: wire.SessionKind_SESSION_KIND_EDGE}, {Id: 4, Name: "scaler-0", Kind: wire.SessionKind_SESSION_KIND_SCALER},
 					{Id: 5, Name: "edge-1", Kind: wire.SessionKind_SESSION_KIND_EDGE, Vanished: true, EndedUnixMs: 1},
 				},
 				Locks: []*wire.Lock{{Name: wire.ScalerLock, Holder: "scaler-0"}},
-			}, b.factsErr
+			}, b.stateErr
 		},
 		Digest: func() *wire.TableDigest {
 			return &wire.TableDigest{Version: &wire.Version{Epoch: 6}, Leader: "scaler-with-lease"}
 		},
 		MaxReplicas: 64, Log: slog.New(slog.DiscardHandler),
 		CollectAttempts: func(_ context.Context, ask *wire.AttemptsAsk) ([]*wire.Attempt, error) {
-			return []*wire.Attempt{{Call: ask.GetCall(), Edge: "edge-1", Replica: "f-0", Number: 1, BeganUnixMs: 1, TookMs: 5, Status: 500}}, b.factsErr
+			return []*wire.Attempt{{Call: ask.GetCall(), Edge: "edge-1", Replica: "f-0", Number: 1, BeganUnixMs: 1, TookMs: 5, Status: 500}}, b.stateErr
 		},
 		Calls: httpapi.Calls{
 			Get: func(_ context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
@@ -296,7 +296,7 @@ func TestCluster(t *testing.T) {
 		len(a.Edges) != 1 || a.Edges[0].Name != "edge-0" || a.Edges[0].Session != 3 {
 		t.Errorf("cluster %+v", a)
 	}
-	b.factsErr = errors.New("no leader")
+	b.stateErr = errors.New("no leader")
 	a = read()
 	if a.Edges != nil || a.Queue.Leader != "queue-0" {
 		t.Errorf("without facts: %+v", a)

@@ -62,7 +62,7 @@ func (a *API) servePause(o Operator, w http.ResponseWriter, r *http.Request, in 
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	state, err := o.Facts(ctx)
+	state, err := o.ReadState(ctx)
 	if err != nil {
 		o.refuseUnconfirmed(w, err)
 		return

@@ -31,7 +31,7 @@ func TestPauseIsRefusedUnderAnOlderScaler(t *testing.T) {
 func TestClusterNamesTheScalerWithoutALockInTheQueue(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
-	b.factsErr = errors.New("no leader")
+	b.stateErr = errors.New("no leader")
 	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/cluster"); !strings.Contains(w.Body.String(), `"Leader":"scaler-with-lease"`) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}

@@ -121,7 +121,8 @@ func newJobPut(name, idempotencyKey string, schedules []job.Schedule) (*wire.Job
 		}
 		id := callid.ID(job.KeyedID(key, i, text))
 		if idempotencyKey == "" {
-			if id, err = callid.New(); err != nil {
+			id, err = callid.New()
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -1,4 +1,4 @@
-package call_test
+package eventloop_test
 
 import (
 	"bufio"
@@ -73,7 +73,7 @@ func (s sendPlan) write(c net.Conn, responded <-chan struct{}) {
 // idle for idleTimeout.
 func (e *edge) sendRaw(t testing.TB, plan sendPlan, idleTimeout time.Duration) []string {
 	t.Helper()
-	c, err := net.Dial("tcp", e.address)
+	c, err := net.Dial("tcp", e.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,10 +187,10 @@ func (all rigPool) acquire(t *testing.T) (backend *recorder, fast, slow *edge) {
 //go:embed testdata/requests.txt
 var seedRequests string
 
-// FuzzTheFastLaneChangesNothing compares the fast path and its event loop with net/http alone. Whatever a
+// FuzzFastPathMatchesNetHTTP compares the fast path and its event loop with net/http alone. Whatever a
 // caller sends, at once or in two parts, the function must get the same requests and the caller the same
 // responses.
-func FuzzTheFastLaneChangesNothing(f *testing.F) {
+func FuzzFastPathMatchesNetHTTP(f *testing.F) {
 	first := get("/first")
 	for line := range strings.Lines(seedRequests) {
 		raw, err := strconv.Unquote(strings.TrimSpace(line))

@@ -1,4 +1,4 @@
-package call_test
+package eventloop_test
 
 import (
 	"bufio"

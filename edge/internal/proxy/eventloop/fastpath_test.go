@@ -1,4 +1,4 @@
-package call_test
+package eventloop_test
 
 import (
 	"bufio"
@@ -31,7 +31,7 @@ func (e *edge) sendAll(t *testing.T, requests ...string) (all []string) {
 func (e *edge) sendAllFrom(t *testing.T, n byte, requests ...string) (all []string) {
 	t.Helper()
 	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, n)}}
-	c, err := from.DialContext(t.Context(), "tcp", e.address)
+	c, err := from.DialContext(t.Context(), "tcp", e.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,11 +122,11 @@ func TestFastPathDoesNotCallDrainedReplica(t *testing.T) {
 	testkit.Eventually(t, 20*time.Second, "the replica gets calls", func() bool {
 		return len(draining.takeRequests()) > 0
 	})
-	f, _ := e.set.Get("app")
-	record := proto.Clone(e.record).(*wire.FunctionRecord)
+	f, _ := e.Functions.Get("app")
+	record := proto.Clone(e.Record).(*wire.FunctionRecord)
 	record.Version.Seq++
 	record.Replicas[0].State = wire.ReplicaState_REPLICA_STATE_DRAINING
-	e.set.Apply(record, f.Spec())
+	e.Functions.Apply(record, f.Spec())
 	testkit.Eventually(t, 20*time.Second, "the replica is drained", func() bool {
 		return f.Draining()[0].GetOpen() == 0
 	})

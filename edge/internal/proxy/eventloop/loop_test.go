@@ -1,4 +1,4 @@
-package call_test
+package eventloop_test
 
 import (
 	"bufio"
@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
@@ -69,10 +70,10 @@ func serveScript(c net.Conn, script func(c net.Conn, r *http.Request)) {
 
 // startInLoop starts an edge in front of the replica at address, and returns it with a connection that the
 // event loop owns.
-func startInLoop(t *testing.T, w wiring, address string) (*edge, *clientConn) {
+func startInLoop(t *testing.T, config edgetest.Config, address string) (*edge, *clientConn) {
 	t.Helper()
-	w.fast = true
-	e := w.start(t, address)
+	config.FastPath = true
+	e := startEdge(t, config, address)
 	l := e.dial(t, 2)
 	e.warmUp(l, get("/x"))
 	return e, l
@@ -80,7 +81,7 @@ func startInLoop(t *testing.T, w wiring, address string) (*edge, *clientConn) {
 
 func (e *edge) waitUntilIdle(t *testing.T) {
 	t.Helper()
-	testkit.Eventually(t, 20*time.Second, "no call is open", func() bool { return e.loads.Open() == 0 })
+	testkit.Eventually(t, 20*time.Second, "no call is open", func() bool { return e.Loads.Open() == 0 })
 }
 
 // syncBuffer is a buffer that a test can read while the edge writes to it.
@@ -104,22 +105,22 @@ func (l *syncBuffer) count(part string) int {
 func TestCallsAreCountedAndLogged(t *testing.T) {
 	t.Parallel()
 	var log syncBuffer
-	e, l := startInLoop(t, wiring{api: func(o *httpapi.Options) {
+	e, l := startInLoop(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
 		o.AccessLog = accesslog.New(slog.New(slog.NewTextHandler(&log, nil)), 100_000)
 	}}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		_, _ = io.WriteString(c, "HTTP/1.1 500 No\r\nContent-Length: 4\r\n\r\noops")
 	}))
-	f, _ := e.set.Get("app")
+	f, _ := e.Functions.Get("app")
 	before, _ := f.Calls.Ended()
-	made := e.loops.Made()
+	made := e.Loops.Made()
 	for range 50 {
 		if got := l.roundTrip(get("/fails?secret")); got.status != 500 || got.body != "oops" {
 			t.Fatalf("%+v", got)
 		}
 	}
 	all, failed := f.Calls.Ended()
-	if all-before != 50 || failed != 50 || e.loops.Made() == made || e.loads.Open() != 0 {
-		t.Errorf("%d calls, %d failed, %d in the loop, %d open", all-before, failed, e.loops.Made()-made, e.loads.Open())
+	if all-before != 50 || failed != 50 || e.Loops.Made() == made || e.Loads.Open() != 0 {
+		t.Errorf("%d calls, %d failed, %d in the loop, %d open", all-before, failed, e.Loops.Made()-made, e.Loads.Open())
 	}
 	n := log.count("path=/function/app/fails status=500 bytes=4 ")
 	if n != 50 || log.count("caller=127.0.0.2 fn=app") < 50 {
@@ -136,17 +137,17 @@ func TestEachCallHasItsOwnSpan(t *testing.T) { // not parallel: sets the environ
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.URL)
 	tracer := tracing.New(t.Context(), "edge-0", "test", os.Getenv, slog.New(slog.DiscardHandler))
 	backend := newRecorder(t)
-	e, l := startInLoop(t, wiring{api: func(o *httpapi.Options) { o.Tracer = tracer }}, backend.address)
+	e, l := startInLoop(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) { o.Tracer = tracer }}, backend.address)
 	backend.takeRequests()
-	made := e.loops.Made()
+	made := e.Loops.Made()
 	for range 20 {
 		l.roundTrip(get("/traced"))
 	}
 	seen := backend.takeRequests()
 	slices.Sort(seen)
 	seen = slices.Compact(seen)
-	if len(seen) != 20 || e.loops.Made() == made {
-		t.Errorf("%d calls in the loop, and the function saw these trace contexts: %q", e.loops.Made()-made, seen)
+	if len(seen) != 20 || e.Loops.Made() == made {
+		t.Errorf("%d calls in the loop, and the function saw these trace contexts: %q", e.Loops.Made()-made, seen)
 	}
 	if err := tracer.Close(); err != nil || exported.count("/function/app/traced") != 20 {
 		t.Errorf("%d spans of 20, %v", exported.count("/function/app/traced"), err)
@@ -154,7 +155,7 @@ func TestEachCallHasItsOwnSpan(t *testing.T) { // not parallel: sets the environ
 }
 
 func TestIdleConnectionsHaveNoGoroutines(t *testing.T) { // not parallel: counts the goroutines of the process
-	e, _ := startInLoop(t, wiring{}, newRecorder(t).address)
+	e, _ := startInLoop(t, edgetest.Config{}, newRecorder(t).address)
 	before := runtime.NumGoroutine()
 	for range 200 {
 		e.dial(t, 2).roundTrip(get("/x"))
@@ -162,7 +163,7 @@ func TestIdleConnectionsHaveNoGoroutines(t *testing.T) { // not parallel: counts
 	testkit.Eventually(t, 20*time.Second, "the goroutines end", func() bool {
 		return runtime.NumGoroutine() < before+20
 	})
-	if open, _ := e.server.Conns(); open != 201 {
+	if open, _ := e.Server.Conns(); open != 201 {
 		t.Errorf("the server counts %d connections, want 201", open)
 	}
 }
@@ -182,7 +183,7 @@ func TestStalledResponseResumes(t *testing.T) {
 			t.Parallel()
 			var calls atomic.Int32
 			pauses := make(chan time.Duration, 1)
-			e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(to net.Conn, _ *http.Request) {
+			e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(to net.Conn, _ *http.Request) {
 				calls.Add(1)
 				_, _ = io.WriteString(to, c.first)
 				<-time.After(<-pauses)
@@ -203,7 +204,7 @@ func TestStalledResponseResumes(t *testing.T) {
 
 func TestSlowResponseIsStreamed(t *testing.T) {
 	t.Parallel()
-	_, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+	_, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhe")
 		_, _ = io.Copy(io.Discard, c)
 	}))
@@ -220,10 +221,10 @@ func TestSlowResponseIsStreamed(t *testing.T) {
 
 func TestCallTimesOut(t *testing.T) {
 	t.Parallel()
-	e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) { _, _ = io.Copy(io.Discard, c) }))
+	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) { _, _ = io.Copy(io.Discard, c) }))
 	var spec function.Specification
 	spec.Configuration.DefaultSync.HttpTimeout = 1
-	e.publish("app", spec)
+	e.setFunction("app", spec)
 	began := time.Now()
 	got := l.roundTrip(get("/silent"))
 	if got.status != http.StatusGatewayTimeout || time.Since(began) < 900*time.Millisecond {
@@ -235,7 +236,7 @@ func TestCallTimesOut(t *testing.T) {
 func TestCallerDisconnectCancelsCall(t *testing.T) {
 	t.Parallel()
 	began, ended := make(chan struct{}), make(chan struct{})
-	e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		close(began)
 		_, _ = io.Copy(io.Discard, c)
 		close(ended)
@@ -246,7 +247,7 @@ func TestCallerDisconnectCancelsCall(t *testing.T) {
 	testkit.Eventually(t, 20*time.Second, "the function sees the end", func() bool { return isClosed(ended) })
 	e.waitUntilIdle(t)
 	testkit.Eventually(t, 20*time.Second, "no connection is counted", func() bool {
-		open, _ := e.server.Conns()
+		open, _ := e.Server.Conns()
 		return open == 0
 	})
 }
@@ -254,14 +255,14 @@ func TestCallerDisconnectCancelsCall(t *testing.T) {
 func TestCallInFlightIsNotReauthorized(t *testing.T) {
 	t.Parallel()
 	began := make(chan struct{})
-	e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		close(began)
 		<-time.After(proxy.StepsTime + 200*time.Millisecond)
 		_, _ = io.WriteString(c, okResponse)
 	}))
 	l.send(get("/slow"))
 	<-began
-	e.publish("app", function.Specification{DefaultVisibility: function.Private})
+	e.setFunction("app", function.Specification{DefaultVisibility: function.Private})
 	if running, next := l.read(), l.roundTrip(get("/x")); running.body != "ok" || next.status != http.StatusNotFound {
 		t.Errorf("the call under way: %+v; the next call: %+v", running, next)
 	}
@@ -271,7 +272,7 @@ func TestOnlyIdempotentRequestsAreRetried(t *testing.T) {
 	t.Parallel()
 	for method, want := range map[string]struct{ status, calls int32 }{"GET": {200, 2}, "POST": {502, 1}} {
 		var calls atomic.Int32
-		e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+		e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 			if calls.Add(1) == 1 {
 				_ = c.Close()
 			}
@@ -289,7 +290,7 @@ func TestPartialWriteToSlowCallerIsCompleted(t *testing.T) {
 	t.Parallel()
 	const size = 30_000
 	called := make(chan struct{}, 1000)
-	e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, r *http.Request) {
+	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, r *http.Request) {
 		_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%*s", size, size, r.URL.RawQuery)
 		called <- struct{}{}
 	}))
@@ -321,7 +322,7 @@ func TestConnectionLimitsApplyToDetachedConnections(t *testing.T) {
 		"of the listener": func(o *serve.Options) { o.MaxConns = 2 },
 		"of an address":   func(o *serve.Options) { o.MaxPerAddress = 2 },
 	} {
-		e, first := startInLoop(t, wiring{server: limit}, newRecorder(t).address)
+		e, first := startInLoop(t, edgetest.Config{ConfigureServer: limit}, newRecorder(t).address)
 		second := e.dial(t, 2)
 		e.warmUp(second, get("/x"))
 		first.roundTrip(get("/x"))
@@ -330,7 +331,7 @@ func TestConnectionLimitsApplyToDetachedConnections(t *testing.T) {
 		if _, err := second.in.ReadByte(); err != io.EOF || first.roundTrip(get("/x")).body != "ok" {
 			t.Errorf("%s: the connection that was idle for longest reads %v", name, err)
 		}
-		if open, evicted := e.server.Conns(); open != 2 || evicted != 1 {
+		if open, evicted := e.Server.Conns(); open != 2 || evicted != 1 {
 			t.Errorf("%s: %d open, %d evicted", name, open, evicted)
 		}
 	}
@@ -338,12 +339,12 @@ func TestConnectionLimitsApplyToDetachedConnections(t *testing.T) {
 
 func TestIdleDetachedConnectionIsClosed(t *testing.T) {
 	t.Parallel()
-	e, l := startInLoop(t, wiring{server: func(o *serve.Options) { o.IdleTimeout = 2 * time.Second }}, newRecorder(t).address)
+	e, l := startInLoop(t, edgetest.Config{ConfigureServer: func(o *serve.Options) { o.IdleTimeout = 2 * time.Second }}, newRecorder(t).address)
 	if _, err := l.in.ReadByte(); err != io.EOF {
 		t.Errorf("an idle caller reads %v", err)
 	}
 	testkit.Eventually(t, 20*time.Second, "no connection is counted", func() bool {
-		open, _ := e.server.Conns()
+		open, _ := e.Server.Conns()
 		return open == 0
 	})
 }
@@ -390,11 +391,11 @@ func TestShutdownCompletesCallsInFlight(t *testing.T) {
 	t.Parallel()
 	for range 5 {
 		var calls, responded atomic.Int64
-		e, idle := startInLoop(t, wiring{}, startEchoReplica(t, &calls))
+		e, idle := startInLoop(t, edgetest.Config{}, startEchoReplica(t, &calls))
 		wait := e.startCallers(t, 8, &responded)
-		testkit.Eventually(t, 20*time.Second, "the loop makes calls", func() bool { return e.loops.Made() > 100 })
+		testkit.Eventually(t, 20*time.Second, "the loop makes calls", func() bool { return e.Loops.Made() > 100 })
 		began := time.Now()
-		e.stop()
+		e.Stop()
 		took := time.Since(began)
 		wait()
 		if _, err := idle.in.ReadByte(); err != io.EOF || calls.Load() != responded.Load() || took > 8*time.Second {
@@ -410,15 +411,15 @@ func TestBusyLoopStartsAnotherLoop(t *testing.T) {
 		t.Skip("a second loop needs a second CPU")
 	}
 	var calls, responded atomic.Int64
-	e, _ := startInLoop(t, wiring{busyAbove: 0.001}, startEchoReplica(t, &calls))
+	e, _ := startInLoop(t, edgetest.Config{BusyAbove: 0.001}, startEchoReplica(t, &calls))
 	wait := e.startCallers(t, 8, &responded)
-	testkit.Eventually(t, 30*time.Second, "another loop starts", func() bool { return e.loops.Started() > 1 })
-	made := e.loops.Made()
-	testkit.Eventually(t, 30*time.Second, "the loops make calls", func() bool { return e.loops.Made() > made+500 })
-	if open, _ := e.server.Conns(); open != 9 {
+	testkit.Eventually(t, 30*time.Second, "another loop starts", func() bool { return e.Loops.Started() > 1 })
+	made := e.Loops.Made()
+	testkit.Eventually(t, 30*time.Second, "the loops make calls", func() bool { return e.Loops.Made() > made+500 })
+	if open, _ := e.Server.Conns(); open != 9 {
 		t.Errorf("%d connections are open, want 9", open)
 	}
-	e.stop()
+	e.Stop()
 	wait()
 	if calls.Load() != responded.Load() {
 		t.Errorf("%d calls, %d answers", calls.Load(), responded.Load())
@@ -437,7 +438,7 @@ func TestLoopAndGoroutinesShareUpstreamConnection(t *testing.T) {
 	s.Start()
 	t.Cleanup(s.Close)
 	began := time.Now()
-	e, l := startInLoop(t, wiring{}, s.Listener.Addr().String())
+	e, l := startInLoop(t, edgetest.Config{}, s.Listener.Addr().String())
 	for range 20 {
 		if ordinary, looped := e.dial(t, 2).roundTrip(get("/x")), l.roundTrip(get("/x")); ordinary.status+looped.status != 400 {
 			t.Fatalf("%+v, %+v", ordinary, looped)
@@ -452,7 +453,7 @@ func TestLoopAndGoroutinesShareUpstreamConnection(t *testing.T) {
 func TestPanicClosesOnlyOneConnection(t *testing.T) {
 	t.Parallel()
 	var fails atomic.Bool
-	e, l := startInLoop(t, wiring{api: func(o *httpapi.Options) {
+	e, l := startInLoop(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
 		o.Synced = func() bool {
 			if fails.Swap(false) {
 				panic("a fault in a rule")
@@ -474,7 +475,7 @@ func TestExtraBytesAfterResponseAreDiscarded(t *testing.T) {
 	const smuggled = "HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\nsmuggled"
 	responded, written := make(chan struct{}), make(chan struct{})
 	var dirty sync.Map // replica connections that have carried extra bytes
-	e, l := startInLoop(t, wiring{}, startScriptedReplica(t, func(c net.Conn, r *http.Request) {
+	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, r *http.Request) {
 		switch _, used := dirty.Load(c); {
 		case used:
 			t.Error("a connection was reused after unsolicited bytes")

@@ -1,6 +1,6 @@
 //go:build bench
 
-package call_test
+package eventloop_test
 
 import (
 	"fmt"
@@ -34,7 +34,7 @@ func TestBenchChangingTable(t *testing.T) {
 		for i := range 50 {
 			<-tick.C
 			if changing {
-				e.publish(fmt.Sprint("other-", i), function.Specification{})
+				e.setFunction(fmt.Sprint("other-", i), function.Specification{})
 			}
 		}
 		return float64(responses.Load()-before) / time.Since(began).Seconds()
@@ -43,7 +43,7 @@ func TestBenchChangingTable(t *testing.T) {
 	for range 21 {
 		ratios = append(ratios, callRate(true)/callRate(false))
 	}
-	e.stop()
+	e.Stop()
 	callers.Wait()
 	slices.Sort(ratios)
 	ratio := ratios[len(ratios)/2]

@@ -1,4 +1,4 @@
-package call_test
+package eventloop_test
 
 import (
 	"bufio"
@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
@@ -39,7 +40,7 @@ type clientConn struct {
 func (e *edge) dial(t testing.TB, n byte) *clientConn {
 	t.Helper()
 	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, n)}}
-	c, err := from.DialContext(t.Context(), "tcp", e.address)
+	c, err := from.DialContext(t.Context(), "tcp", e.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,25 +81,25 @@ func (client *clientConn) roundTrip(request string) reply {
 // connection and has cached the parsed request.
 func (e *edge) warmUp(client *clientConn, request string) {
 	client.t.Helper()
-	if e.loops == nil {
+	if e.Loops == nil {
 		client.t.Skip("only Linux has the event loop")
 	}
 	for attempts, consecutive := 0, 0; consecutive < 3; attempts++ {
-		before := e.loops.Made()
+		before := e.Loops.Made()
 		if got := client.roundTrip(request); got.status != http.StatusOK || attempts > 10_000 {
 			client.t.Fatalf("call %d before the event loop has the connection: %+v", attempts, got)
 		}
 		consecutive++
-		if e.loops.Made() == before {
+		if e.Loops.Made() == before {
 			consecutive = 0
 		}
 	}
 }
 
-func (e *edge) publish(name string, spec function.Specification) {
-	record := proto.CloneOf(e.record)
+func (e *edge) setFunction(name string, spec function.Specification) {
+	record := proto.CloneOf(e.Record)
 	record.Name = name
-	e.set.Apply(record, &spec)
+	e.Functions.Apply(record, &spec)
 }
 
 const (
@@ -185,13 +186,13 @@ func FuzzOneValueChanges(f *testing.F) {
 	}
 	keys, _ := loadKeys(f)
 	rigs := newRigs(f, func(fast bool, address string) *edge {
-		e := wiring{fast: fast, api: func(o *httpapi.Options) {
+		e := startEdge(f, edgetest.Config{FastPath: fast, ConfigureAPI: func(o *httpapi.Options) {
 			o.Keys, o.Cors = keys, validate.NewCors("https://shop.example")
-		}}.start(f, address)
-		e.publish("locked", function.Specification{RequireKey: true, KeyHolders: []string{"partner"}, MaxBodySize: 100})
-		e.publish("sticky", function.Specification{SessionAffinity: "header:X-Session"})
-		e.publish("whole", function.Specification{KeepPrefix: true, PreserveHost: true, SessionAffinity: "cookie"})
-		e.publish("fixed", function.Specification{
+		}}, address)
+		e.setFunction("locked", function.Specification{RequireKey: true, KeyHolders: []string{"partner"}, MaxBodySize: 100})
+		e.setFunction("sticky", function.Specification{SessionAffinity: "header:X-Session"})
+		e.setFunction("whole", function.Specification{KeepPrefix: true, PreserveHost: true, SessionAffinity: "cookie"})
+		e.setFunction("fixed", function.Specification{
 			FixPaths: true, WaitingPage: true, Hosts: []string{"fixed.example.com"},
 			AsyncPaths: []string{"hooks"}, AsyncExcept: []function.RequestFilter{{Header: "X-Verify"}},
 			NoWakePaths: []string{"quiet"}, NoWakeUserAgents: []string{"uptime"},
@@ -200,7 +201,7 @@ func FuzzOneValueChanges(f *testing.F) {
 	})
 	f.Fuzz(func(t *testing.T, from byte, choice []byte, part byte, value string) {
 		if len(value) > 1000 || strings.ContainsAny(value, "\r\n") {
-			return // FuzzTheFastLaneChangesNothing covers the framing
+			return // FuzzFastPathMatchesNetHTTP covers the framing
 		}
 		values := make([]string, len(requestParts))
 		for i, field := range requestParts {
@@ -240,7 +241,7 @@ func TestRepeatedRequestSeesFunctionTableChanges(t *testing.T) {
 	backend := newRecorder(t)
 	private := function.Specification{DefaultVisibility: function.Private}
 	setCallerReplica := func(e *edge, state wire.ReplicaState) {
-		e.set.Apply(&wire.FunctionRecord{Name: "neighbor", Replicas: []*wire.Replica{
+		e.Functions.Apply(&wire.FunctionRecord{Name: "neighbor", Replicas: []*wire.Replica{
 			{Name: "neighbor-0", Host: "127.0.0.2", Ports: []uint32{1}, State: state},
 		}}, &function.Specification{DefaultTrust: function.Trusted})
 	}
@@ -249,23 +250,26 @@ func TestRepeatedRequestSeesFunctionTableChanges(t *testing.T) {
 		status         int
 		wantForwarded  string
 	}{
-		"the function becomes private": {change: func(e *edge) { e.publish("app", private) }, status: 404},
+		"the function becomes private": {change: func(e *edge) { e.setFunction("app", private) }, status: 404},
 		"the function is deleted": {status: 404, change: func(e *edge) {
-			e.set.Apply(&wire.FunctionRecord{Name: "app", Deleted: true}, nil)
+			e.Functions.Apply(&wire.FunctionRecord{Name: "app", Deleted: true}, nil)
 		}},
 		"the function wants a key": {status: 401, change: func(e *edge) {
-			e.publish("app", function.Specification{RequireKey: true})
+			e.setFunction("app", function.Specification{RequireKey: true})
 		}},
 		"the function wants whole paths": {status: 200, wantForwarded: "GET /function/app/x ", change: func(e *edge) {
-			e.publish("app", function.Specification{KeepPrefix: true})
+			e.setFunction("app", function.Specification{KeepPrefix: true})
 		}},
 		"a private function takes the host name": {status: 404, change: func(e *edge) {
 			other := private
 			other.Hosts = []string{"e.example.com"}
-			e.publish("other", other)
+			e.setFunction("other", other)
 		}},
 		"the caller is no longer a replica": {
-			before: func(e *edge) { e.publish("app", private); setCallerReplica(e, wire.ReplicaState_REPLICA_STATE_READY) },
+			before: func(e *edge) {
+				e.setFunction("app", private)
+				setCallerReplica(e, wire.ReplicaState_REPLICA_STATE_READY)
+			},
 			change: func(e *edge) { setCallerReplica(e, wire.ReplicaState_REPLICA_STATE_GONE) }, status: 404,
 		},
 	} {
@@ -291,8 +295,8 @@ func TestRepeatedRequestSeesRevokedKey(t *testing.T) {
 	t.Parallel()
 	keys, file := loadKeys(t)
 	runInBackground(t, keys.Run)
-	e := wiring{fast: true, api: func(o *httpapi.Options) { o.Keys = keys }}.start(t, newRecorder(t).address)
-	e.publish("app", function.Specification{RequireKey: true})
+	e := startEdge(t, edgetest.Config{FastPath: true, ConfigureAPI: func(o *httpapi.Options) { o.Keys = keys }}, newRecorder(t).address)
+	e.setFunction("app", function.Specification{RequireKey: true})
 	request := strings.Replace(get("/x"), "\r\n\r\n", "\r\nAuthorization: Bearer "+partnerKey+"\r\n\r\n", 1)
 	client := e.dial(t, 2)
 	e.warmUp(client, request)
@@ -312,7 +316,7 @@ func TestRepeatedRequestSeesRevokedKey(t *testing.T) {
 func TestRepeatedRequestIsShedAndCountedOnce(t *testing.T) {
 	t.Parallel()
 	shedder := shed.New(shed.Rule{High: 0, Low: -1, Every: 100 * time.Millisecond}, func(bool, float64) {})
-	e := wiring{fast: true, api: func(o *httpapi.Options) { o.Shed = shedder }}.start(t, newRecorder(t).address)
+	e := startEdge(t, edgetest.Config{FastPath: true, ConfigureAPI: func(o *httpapi.Options) { o.Shed = shedder }}, newRecorder(t).address)
 	client := e.dial(t, 2)
 	e.warmUp(client, get("/x"))
 	runInBackground(t, shedder.Run)
@@ -327,15 +331,15 @@ func TestChangesOfOtherFunctionsKeepCallsInTheLoop(t *testing.T) {
 	e := newEdge(t, true, newRecorder(t).address)
 	client := e.dial(t, 2)
 	e.warmUp(client, get("/x"))
-	before := e.loops.Made()
+	before := e.Loops.Made()
 	const calls = 200
 	for i := range calls {
-		e.publish(fmt.Sprint("other-", i%10), function.Specification{Hosts: []string{fmt.Sprint(i, ".example.com")}})
+		e.setFunction(fmt.Sprint("other-", i%10), function.Specification{Hosts: []string{fmt.Sprint(i, ".example.com")}})
 		if got := client.roundTrip(get("/x")); got.body != "ok" {
 			t.Fatalf("call %d: %+v", i, got)
 		}
 	}
-	if made := e.loops.Made() - before; made < calls*9/10 { // slow responses leave the loop on a busy machine
+	if made := e.Loops.Made() - before; made < calls*9/10 { // slow responses leave the loop on a busy machine
 		t.Errorf("the loop has made %d of %d calls", made, calls)
 	}
 }
@@ -360,7 +364,7 @@ func TestCachedHeadersMatchReplicaFunctionAndDate(t *testing.T) {
 	}
 
 	e = newEdge(t, true, startHostChecker())
-	e.publish("fixed", function.Specification{FixPaths: true})
+	e.setFunction("fixed", function.Specification{FixPaths: true})
 	client = e.dial(t, 2)
 	for range 10 {
 		e.warmUp(client, get("/host"))
@@ -392,19 +396,19 @@ func TestAffinityTokenIsStrippedFromEachRequest(t *testing.T) {
 		})
 	}
 	e := newEdge(t, true, startSessionEcho(), startSessionEcho())
-	e.publish("app", function.Specification{SessionAffinity: "header:X-Session"})
+	e.setFunction("app", function.Specification{SessionAffinity: "header:X-Session"})
 	client := e.dial(t, 2)
 	first := client.roundTrip(get("/session"))
 	withToken := first.header.Get("X-Session")
 	request := strings.Replace(get("/session"), "\r\n\r\n", "\r\nX-Session: "+withToken+"\r\n\r\n", 1)
 	e.warmUp(client, request)
-	made := e.loops.Made()
+	made := e.Loops.Made()
 	for range 20 {
 		if got := client.roundTrip(request); got.body != first.body+"abc" || got.header.Get("X-Session") != withToken {
 			t.Fatalf("%+v, after %+v", got, first)
 		}
 	}
-	made = e.loops.Made() - made
+	made = e.Loops.Made() - made
 	if made < 10 { // slow responses leave the loop on a busy machine
 		t.Errorf("the loop has made %d of 20 calls", made)
 	}

@@ -1,0 +1,121 @@
+// Package edgetest starts a partial edge for tests. It serves sync calls on a loopback listener, and needs neither a
+// queue nor a scaler.
+package edgetest
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/access"
+	"github.com/slimfaas/slimfaas/edge/internal/call"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+	"github.com/slimfaas/slimfaas/edge/internal/load"
+	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	eventloop "github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/edge/internal/wake"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Edge is a running test edge.
+type Edge struct {
+	Addr      string // host:port of the public listener
+	Functions *replica.Set
+	Record    *wire.FunctionRecord // of the function "app"
+	Loads     *load.Tracker
+	Requests  *counters.Requests
+	Server    *serve.Server
+	Loops     *eventloop.Loops // nil without the fast path, and on systems other than Linux
+	Stop      func()           // shuts the edge down gracefully, and waits for it
+}
+
+// Config holds the options of a test edge. The zero value serves all requests with net/http.
+type Config struct {
+	// FastPath enables the fast path (EDGE_FAST_LANE) and its event loop.
+	FastPath bool
+	// ConfigureAPI and ConfigureServer, if not nil, modify the default options.
+	ConfigureAPI    func(*httpapi.Options)
+	ConfigureServer func(*serve.Options)
+	// BusyAbove is the utilization above which another event loop starts. Zero means the default.
+	BusyAbove float64
+}
+
+// Start starts an edge that runs until the test ends. It has one function, "app", with a ready replica at each of
+// the given addresses. The function also has the host name app.example.com, and its path /private is private.
+// The edge treats 127.0.0.3 as a trusted proxy, and 127.0.0.4 as an internal caller.
+func Start(t testing.TB, config Config, replicas ...string) *Edge {
+	t.Helper()
+	log := slog.New(slog.DiscardHandler)
+	e := &Edge{Loads: load.NewTracker(), Requests: &counters.Requests{}}
+	e.Functions = replica.NewSet(e.Loads)
+	rule := quota.Rule{Percent: 100, Log: log}
+	waker := wake.New(wake.Options{
+		Name: "edge-0", Epoch: e.Functions.Epoch, MaxPerFunction: 10, MaxTotal: 10, Rule: rule, Publish: func(*wire.Wake) error { return nil },
+	})
+	e.Functions.Woken = waker.Look
+	pool := upstream.New()
+	apiOptions := httpapi.Options{
+		Functions: e.Functions, Cors: validate.NewCors("*"), Limits: validate.Limits{Header: 32 << 10, URI: 16 << 10}, MaxBody: 1 << 20, Synced: func() bool { return true },
+		Access: access.Rules{
+			TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.3/32")}, InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32")},
+		}, Requests: e.Requests,
+	}
+	if config.ConfigureAPI != nil {
+		config.ConfigureAPI(&apiOptions)
+	}
+	api := httpapi.New(apiOptions)
+	calls := &call.Handler{Waker: waker, Forwarder: proxy.New(pool, log), Upgraded: quota.NewPool("upgraded connections", 10, rule)}
+	api.HandleSync(calls.Serve)
+	api.HandleHealth(func() error { return nil }, nil)
+	options := serve.Options{Name: "public", Handler: api.Public(), Log: log, Plain: config.FastPath, MaxHeaderBytes: 48 << 10}
+	if config.FastPath {
+		e.Loops = eventloop.New(eventloop.Options{API: api, Calls: calls, Pool: pool, Log: log, BusyAbove: config.BusyAbove})
+	}
+	if e.Loops != nil {
+		options.Parking = e.Loops
+	}
+	if config.ConfigureServer != nil {
+		config.ConfigureServer(&options)
+	}
+	server := serve.New(options)
+	if err := server.Listen(t.Context(), "127.0.0.1:0"); err != nil {
+		t.Fatal(err)
+	}
+	e.Server, e.Addr = server, server.Addr().String()
+
+	e.Record = &wire.FunctionRecord{Name: "app", Version: &wire.Version{Epoch: 1, Seq: 1}}
+	for i, address := range replicas {
+		addrPort := netip.MustParseAddrPort(address)
+		e.Record.Replicas = append(e.Record.Replicas, &wire.Replica{
+			Name: fmt.Sprint("app-", i), Host: addrPort.Addr().String(), Ports: []uint32{uint32(addrPort.Port())}, State: wire.ReplicaState_REPLICA_STATE_READY,
+		})
+	}
+	e.Functions.Apply(e.Record, &function.Specification{Hosts: []string{"app.example.com"}, NumberParallelRequestPerPod: 10, PathsStartWithVisibility: []function.PathRule{
+		{Path: "/private", Visibility: function.Private},
+	}})
+
+	ctx, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { waker.Run(ctx) })
+	running.Go(func() { _ = server.Run(ctx, 10*time.Second) })
+	e.Stop = func() {
+		stop()
+		running.Wait()
+	}
+	t.Cleanup(func() {
+		e.Stop()
+		pool.Close()
+	})
+	return e
+}

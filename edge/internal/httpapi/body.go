@@ -1,0 +1,76 @@
+package httpapi
+
+import (
+	"errors"
+	"net/http"
+
+	"github.com/slimfaas/slimfaas/edge/internal/message"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/serve/http1"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// limitBody limits how much of the request body can be read. If Content-Length already exceeds the limit, it
+// refuses the request and returns false.
+func (a *API) limitBody(w http.ResponseWriter, r *http.Request, in *Request) bool {
+	functionLimit := int64(0)
+	if in.Function != nil {
+		functionLimit = in.Function.Spec().MaxBodySize
+	}
+	in.bodyLimit = message.OfSync(functionLimit, a.MaxBody)
+	if l, ok := a.bodyLimits[in.Family]; ok && l.Bytes < in.bodyLimit.Bytes {
+		in.bodyLimit = l
+	}
+	maxBytes := in.bodyLimit.Bytes
+	if r.ContentLength > maxBytes {
+		if r.ProtoMajor == 1 {
+			w.Header().Set("Connection", "close") // otherwise net/http would drain the body
+		}
+		problem.Write(w, in.bodyLimit.TooLarge())
+		return false
+	}
+	if r.Body != http.NoBody && http1.BodyOf(r) == nil {
+		// MaxBytesReader needs the server's own writer to close the connection when the limit is exceeded.
+		r.Body = http.MaxBytesReader(in.writer.ResponseWriter, r.Body, maxBytes)
+	}
+	return true
+}
+
+// readBody reads the request body, subject to limit and to the caller's share of the memory budget. On
+// failure it writes the error response and returns false.
+func readBody(w http.ResponseWriter, r *http.Request, limit message.Limit, share *message.Share) ([]byte, bool) {
+	body, err := message.Body(w, r, limit.Bytes, share)
+	if err != nil {
+		refuseBody(w, r, err, limit)
+		return nil, false
+	}
+	return body, true
+}
+
+// refuseBody writes the response for an error from reading or budgeting a request body.
+func refuseBody(w http.ResponseWriter, r *http.Request, err error, limit message.Limit) {
+	switch {
+	case errors.Is(err, message.ErrTooLarge):
+		problem.Write(w, limit.TooLarge())
+	case errors.Is(err, message.ErrFull):
+		refuseOverBudget(w)
+	case errors.Is(err, message.ErrShare):
+		RefuseOverQuota(w, "requests being taken")
+	case r.Context().Err() != nil:
+		panic(http.ErrAbortHandler) // the caller has gone
+	default:
+		Refuse(w, validate.Refusal{
+			Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request",
+			Detail: "The body broke off or came too slowly; nothing was done with it.",
+		})
+	}
+}
+
+// refuseOverBudget refuses a request because the edge's memory budget for request bodies is exhausted.
+func refuseOverBudget(w http.ResponseWriter) {
+	p := problem.FromCode(wire.Code_CODE_FULL, "This edge is taking as many requests as it may hold in memory. Nothing was done with this one; send it again.")
+	w.Header().Set(headerOutcome, "none")
+	p.Extra = map[string]any{"outcome": "none"}
+	problem.Write(w, p)
+}

@@ -1,0 +1,51 @@
+package httpapi
+
+import (
+	"errors"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
+)
+
+// beginLongPoll parses ?wait= and returns how long the request may wait. A waiting request takes a slot in
+// polls, which release returns. what names the awaited things for the error response. ok is false if the
+// request has been refused.
+func beginLongPoll(w http.ResponseWriter, in *Request, polls *quota.Pool, what string) (wait time.Duration, release func(), ok bool) {
+	wait, ok = parseWait(in.Query)
+	if !ok {
+		badRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")
+		return 0, nil, false
+	}
+	if wait == 0 {
+		return 0, func() {}, true
+	}
+	switch err := polls.Take(in.QuotaKey(), 1); {
+	case errors.Is(err, quota.ErrShare):
+		RefuseOverQuota(w, "requests that wait for "+what)
+		return 0, nil, false
+	case err != nil:
+		return 0, func() {}, true // no free slot: respond at once, and the caller polls again
+	}
+	return wait, func() { polls.Give(in.QuotaKey(), 1) }, true
+}
+
+// parseWait parses ?wait=, which is a duration or a number of seconds. It returns zero if the parameter is
+// absent, and at most maxWait.
+func parseWait(query string) (time.Duration, bool) {
+	values, err := url.ParseQuery(query)
+	if err != nil {
+		return 0, false
+	}
+	text := values.Get("wait")
+	if text == "" {
+		return 0, true
+	}
+	if seconds, err := strconv.ParseUint(text, 10, 16); err == nil {
+		return min(time.Duration(seconds)*time.Second, maxWait), true
+	}
+	wait, err := time.ParseDuration(text)
+	return min(wait, maxWait), err == nil && wait >= 0
+}

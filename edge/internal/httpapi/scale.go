@@ -1,0 +1,109 @@
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// scaleRequest is the body of PUT /scale.
+type scaleRequest struct {
+	Replicas   *int32 `json:"Replicas"`
+	ForSeconds *int64 `json:"ForSeconds"`
+}
+
+func (a *API) serveScale(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
+	f, ok := a.findOrRefuse(w, in)
+	if !ok {
+		return
+	}
+	if f.Paused() {
+		refusePaused(w, f)
+		return
+	}
+	replicas, duration, err := parseScaleRequest(r, f, o.MaxReplicas)
+	if err != nil {
+		Refuse(w, validate.Refusal{Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: err.Error()})
+		return
+	}
+	if record := f.Record(); record.GetNoScaleDown() != "" && replicas < record.GetWanted() {
+		problem.Write(w, problem.Problem{
+			Status: http.StatusConflict, Type: "urn:slimfaas:not-scaled-down", Title: "The function cannot be scaled down",
+			Detail: f.Name() + " keeps its replicas: " + record.GetNoScaleDown() + ".",
+		})
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
+	defer cancel()
+	result, err := o.Do(ctx, &wire.Op{Op: &wire.Op_SetScale{SetScale: &wire.SetScale{
+		Function: f.Name(), Replicas: replicas, ForMs: uint64(duration.Milliseconds()),
+	}}})
+	if err != nil || result.GetCode() != wire.Code_CODE_OK {
+		o.Log.Warn("scale not recorded", "fn", f.Name(), "replicas", replicas, "code", result.GetCode().String(), "err", err)
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not confirm. Ask again; asking twice is asking once."))
+		return
+	}
+	o.Log.Info("operator scaled a function", "fn", f.Name(), "replicas", replicas, "for", duration)
+	response, err := o.requestExplanation(r.Context(), f.Name())
+	if err != nil || !response.GetFound() { // the request is stored anyway, for the next leading scaler
+		o.Log.Warn("explain request to the scaler failed", "fn", f.Name(), "err", err)
+		WriteJSON(w, localViewOf(f))
+		return
+	}
+	writeRawJSON(w, response.GetJson())
+}
+
+// parseScaleRequest reads and validates the body of PUT /scale. maxReplicas applies if the function sets no
+// ReplicaMax.
+func parseScaleRequest(r *http.Request, f *replica.Function, maxReplicas int) (replicas int32, duration time.Duration, err error) {
+	data, err := io.ReadAll(io.LimitReader(r.Body, maxScaleBody+1))
+	if err != nil || len(data) > maxScaleBody {
+		return 0, 0, fmt.Errorf("the body is a JSON object of at most %d bytes", maxScaleBody)
+	}
+	var request scaleRequest
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&request); err != nil {
+		return 0, 0, fmt.Errorf(`the body is {"Replicas":n,"ForSeconds":60}: %w`, err)
+	}
+	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
+		return 0, 0, errors.New("there is something behind the JSON object")
+	}
+	if request.Replicas == nil {
+		return 0, 0, errors.New("Replicas is missing") //nolint:staticcheck // starts with a JSON field name
+	}
+	duration = defaultScaleDuration
+	if request.ForSeconds != nil {
+		if *request.ForSeconds < 1 || *request.ForSeconds > int64(maxScaleDuration/time.Second) {
+			return 0, 0, fmt.Errorf("ForSeconds is %d, from 1 to %d is possible", *request.ForSeconds, int64(maxScaleDuration/time.Second))
+		}
+		duration = time.Duration(*request.ForSeconds) * time.Second
+	}
+	spec := f.Spec()
+	minReplicas, limit := spec.ReplicasMin, "any number"
+	if spec.Scale != nil && spec.Scale.ReplicaMax != nil {
+		maxReplicas = *spec.Scale.ReplicaMax
+	}
+	if maxReplicas > 0 {
+		limit = strconv.Itoa(maxReplicas)
+	}
+	if *request.Replicas == 0 && minReplicas > 0 {
+		return 0, 0, fmt.Errorf("%s has at least %d replicas (SlimFaas/ReplicasMin); "+
+			"POST /restart/%[1]s replaces them by new ones", f.Name(), minReplicas)
+	}
+	if n := int(*request.Replicas); n < max(minReplicas, 0) || maxReplicas > 0 && n > maxReplicas {
+		return 0, 0, fmt.Errorf("Replicas is %d, from %d (ReplicasMin) to %s is possible for %s", n, minReplicas, limit, f.Name()) //nolint:staticcheck // as above
+	}
+	return *request.Replicas, duration, nil
+}
