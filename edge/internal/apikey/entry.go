@@ -15,12 +15,13 @@ const (
 
 // hashMarker matches text that begins or ends with the marker of a hash scheme.
 var hashMarker = regexp.MustCompile(`(?i)^["'<(\[]?(` + strings.Join([]string{
-	`\$[a-z0-9,=_-]{1,32}\$`,                             // crypt(3) and PHC: $2b$, $argon2id$
-	`\{[a-z][a-z0-9._-]{1,31}\}`,                         // LDAP, Dovecot and Spring: {SHA}, {bcrypt}
-	`(\w+[_-])*` + schemeNames + `([_/-]\w+)*[$:=({#|;]`, // Django, Werkzeug and PostgreSQL: pbkdf2_sha256$, SCRAM-SHA-256$
-	digestNames + `[^a-z0-9].{22}`,                       // Subresource Integrity: sha256-
-	`(md5|sha1|sha256|sha512)[0-9a-f]{32,}$`,             // PostgreSQL
-	`\*[0-9a-f]{40}$`,                                    // MySQL
+	`\$[a-z0-9,=_-]{1,32}\$`,     // crypt(3) and PHC: $2b$, $argon2id$
+	`\{[a-z][a-z0-9._-]{1,31}\}`, // LDAP, Dovecot and Spring: {SHA}, {bcrypt}
+	// Django, Werkzeug and PostgreSQL: pbkdf2_sha256$, SCRAM-SHA-256$
+	`(\w+[_-])*` + schemeNames + `([_/-]\w+)*[$:=({#|;]`,
+	digestNames + `[^a-z0-9].{22}`,           // Subresource Integrity: sha256-
+	`(md5|sha1|sha256|sha512)[0-9a-f]{32,}$`, // PostgreSQL
+	`\*[0-9a-f]{40}$`,                        // MySQL
 	`.{22,}[$:.=]` + digestNames + `$`,
 }, "|") + `)`)
 

@@ -262,7 +262,8 @@ func (a *App) newCollector() *dashboard.Collector {
 		SubscribeLoads: func(handle func(*wire.LoadReport)) (stop func()) {
 			return subscribe(a, wire.SubjectLoad, func(m *wire.LoadReport, _ string) { handle(m) })
 		},
-		RequestLoads: func() { _ = a.bus.Publish(wire.SubjectLoadAsk, &wire.LoadAsk{Edge: o.Name}) }, // the collector retries
+		// the collector retries
+		RequestLoads: func() { _ = a.bus.Publish(wire.SubjectLoadAsk, &wire.LoadAsk{Edge: o.Name}) },
 	}
 }
 

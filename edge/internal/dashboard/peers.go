@@ -170,7 +170,8 @@ func (c *counterHistory) add(r counterSample) {
 	switch {
 	case n == 0 || r.ended < all[n-1].ended || r.at < all[n-1].at: // the first sample, or the counter was reset
 		all = counterHistory{r}
-	case r.at-all[n-1].at > rateWindowSamples*sampleInterval: // a gap in the reports means that no calls ended until recently
+	case r.at-all[n-1].at > rateWindowSamples*sampleInterval:
+		// a gap in the reports means that no calls ended until recently
 		all = counterHistory{{at: r.at - sampleInterval, ended: all[n-1].ended, failed: all[n-1].failed}, r}
 	case n > 1 && r.at-all[n-2].at < sampleInterval:
 		all[n-1] = r

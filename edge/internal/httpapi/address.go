@@ -30,7 +30,8 @@ func (a *API) redirectToDashboard(w http.ResponseWriter, r *http.Request, in *Re
 		return false
 	}
 	host := function.HostName(r.Host)
-	if host == "[::1]" && (a.Published[internalAddr.Port] > 0 || internalAddr.IP.To4() != nil) { // the dashboard is IPv4-only
+	if host == "[::1]" && (a.Published[internalAddr.Port] > 0 || internalAddr.IP.To4() != nil) {
+		// the dashboard is IPv4-only
 		host = "127.0.0.1"
 	}
 	w.Header().Set("Cache-Control", "no-store")

@@ -153,8 +153,10 @@ func TestAccessByCallerAndPath(t *testing.T) {
 		{internalPeer, "GET", "/function/secret", nil, 200},
 		{internalPeer, "GET", "/function/remote", nil, 404}, // of another namespace
 		{internalPeer, "GET", "/function/open", nil, 200},
-		{internalPeer, "GET", "/function/secret", []string{"Sec-Fetch-Site: cross-site"}, 404},                                       // a browser in a replica
-		{internalPeer, "GET", "/function/secret", []string{"User-Agent: Mozilla/5.0 (X11; Linux x86_64) HeadlessChrome/149.0"}, 404}, // no Sec-Fetch-Site over HTTP
+		// a browser in a replica
+		{internalPeer, "GET", "/function/secret", []string{"Sec-Fetch-Site: cross-site"}, 404},
+		// no Sec-Fetch-Site over HTTP
+		{internalPeer, "GET", "/function/secret", []string{"User-Agent: Mozilla/5.0 (X11; Linux x86_64) HeadlessChrome/149.0"}, 404},
 		{"[::ffff:10.0.0.1]:1", "GET", "/function/secret", nil, 200},
 		{"10.0.0.12:1", "GET", "/function/secret", nil, 404},
 		{"110.0.0.1:1", "GET", "/function/secret", nil, 404},

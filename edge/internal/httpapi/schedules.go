@@ -169,7 +169,8 @@ type listedSchedule struct {
 	ConcurrencyPolicy       job.ConcurrencyPolicy `json:"ConcurrencyPolicy,omitempty"`
 	StartingDeadlineSeconds *int                  `json:"StartingDeadlineSeconds,omitempty"`
 	Since                   string                `json:"Since,omitempty"`
-	Problem                 string                `json:"Problem,omitempty"` // why the schedule could not start a run now
+	// why the schedule could not start a run now
+	Problem string `json:"Problem,omitempty"`
 }
 
 func (o Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request, name string) {

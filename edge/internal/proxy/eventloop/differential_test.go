@@ -233,7 +233,8 @@ func FuzzFastPathMatchesNetHTTP(f *testing.F) {
 			responsesFast, requestsFast := fast.observe(t, backend, plan, idleTimeout)
 			responsesSlow, requestsSlow := slow.observe(t, backend, plan, idleTimeout)
 			if bytes.HasPrefix(raw, []byte("PRI * HTTP/2.0\r\n\r\n")) {
-				responsesFast, responsesSlow = nil, nil // HTTP/2 frames have no fixed order, and always come from net/http
+				// HTTP/2 frames have no fixed order, and always come from net/http
+				responsesFast, responsesSlow = nil, nil
 				// An invalid stream is reset at once, but its request may already have been forwarded.
 				requestsFast, requestsSlow = slices.DeleteFunc(requestsFast, hasIncompleteBody), slices.DeleteFunc(requestsSlow, hasIncompleteBody)
 			}

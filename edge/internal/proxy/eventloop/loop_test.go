@@ -444,7 +444,8 @@ func TestLoopAndGoroutinesShareUpstreamConnection(t *testing.T) {
 			t.Fatalf("%+v, %+v", ordinary, looped)
 		}
 	}
-	expired := int32(time.Since(began) / (1500 * time.Millisecond)) // the edge closes upstream connections that are idle this long
+	// the edge closes upstream connections that are idle this long
+	expired := int32(time.Since(began) / (1500 * time.Millisecond))
 	if n := connections.Load(); n > 1+expired {
 		t.Errorf("one call after the other took %d connections", n)
 	}

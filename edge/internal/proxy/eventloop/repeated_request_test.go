@@ -57,7 +57,8 @@ type reply struct {
 	closes bool
 }
 
-func (client *clientConn) send(request string) { _, _ = io.WriteString(client, request) } // the next read reports any error
+// the next read reports any error
+func (client *clientConn) send(request string) { _, _ = io.WriteString(client, request) }
 
 func (client *clientConn) read() reply {
 	response, err := http.ReadResponse(client.in, nil)

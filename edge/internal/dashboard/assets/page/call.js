@@ -1,16 +1,16 @@
 import { Component, html } from "./preact-htm.js";
-import { ask, calmly } from "./paged.js";
-import { bytes, clock, milliseconds } from "./words.js";
+import { request, throttle } from "./paged.js";
+import { bytes, formatTime, milliseconds } from "./words.js";
 
-// message is a request or an answer as text.
-const message = (m) => [m.Line, ...m.Headers, "", m.Body, m.Omitted && `(${m.Omitted})`].filter((line) => line !== undefined).join("\n").trim();
+// formatMessage renders a stored request or response as text.
+const formatMessage = (m) => [m.Line, ...m.Headers, "", m.Body, m.Omitted && `(${m.Omitted})`].filter((line) => line !== undefined).join("\n").trim();
 
-// steps of a call from its accept to its end: time, what happened, and whether that was bad.
-function steps(call) {
+// timeline returns the events in a call's history, each as [time, description, failed].
+function timeline(call) {
   const all = [[call.EnqueuedAt, html`It was accepted${call.Method && html`: <code>${call.Method} ${call.Path}</code>`}, ${bytes(call.Size)}.`]];
   for (const a of [...call.Attempts].reverse()) {
-    const ended = a.Status ? `status ${a.Status}` : a.Error || "no answer";
-    all.push([a.At, `Try ${a.Number} at ${a.Replica}: ${ended} after ${milliseconds(a.DurationMs)}, by ${a.Edge}.`, a.Error || !a.Status || a.Status >= 400]);
+    const outcome = a.Status ? `status ${a.Status}` : a.Error || "no answer";
+    all.push([a.At, `Try ${a.Number} at ${a.Replica}: ${outcome} after ${milliseconds(a.DurationMs)}, by ${a.Edge}.`, a.Error || !a.Status || a.Status >= 400]);
   }
   if (call.Tries > call.Attempts.length) all.push(["", `The edges remember ${call.Attempts.length} of ${call.Tries} tries.`]);
   const last = call.LastError || (call.LastStatus && `status ${call.LastStatus}`);
@@ -21,10 +21,10 @@ function steps(call) {
   return all;
 }
 
-// Call is one async call, from its accept to its end.
+// Call is the detail view of one async call.
 export class Call extends Component {
   state = { call: null, note: "" };
-  look = calmly(() => this.load());
+  refresh = throttle(() => this.load());
 
   componentDidMount() {
     this.load();
@@ -32,23 +32,23 @@ export class Call extends Component {
   }
 
   componentDidUpdate({ id, stamp }) {
-    if (id !== this.props.id || stamp !== this.props.stamp) this.look();
+    if (id !== this.props.id || stamp !== this.props.stamp) this.refresh();
   }
 
   async load() {
     const { id } = this.props;
     try {
-      const call = await ask("GET", `async-calls/${id}/details`);
+      const call = await request("GET", `async-calls/${id}/details`);
       if (id === this.props.id) this.setState({ call, note: "" });
     } catch (error) {
       this.setState({ call: null, note: error.message });
     }
   }
 
-  async act(method, path, words) {
+  async act(method, path, notice) {
     try {
-      await ask(method, path);
-      this.setState({ note: words });
+      await request(method, path);
+      this.setState({ note: notice });
       this.load();
     } catch (error) {
       this.setState({ note: error.message });
@@ -56,19 +56,19 @@ export class Call extends Component {
   }
 
   render({ id, close }, { call, note }) {
-    const letter = call && `dead-letters/${call.Function}`;
+    const deadLettersPath = call && `dead-letters/${call.Function}`;
     return html`
       <article class="call" aria-label="One call">
         <p class="actions"><strong>Call ${id}</strong><a class="button" href=${close}>Close</a><output role="status">${note}</output></p>
         ${call && html`
-          <ol class="steps">${steps(call).map(([at, text, bad]) => html`<li class=${bad ? "bad" : ""}><time>${at && clock(at)}</time><span>${text}</span></li>`)}</ol>
+          <ol class="steps">${timeline(call).map(([at, text, bad]) => html`<li class=${bad ? "bad" : ""}><time>${at && formatTime(at)}</time><span>${text}</span></li>`)}</ol>
           <p class="actions">
             ${["Queued", "Waiting"].includes(call.State) && html`<button onClick=${() => this.act("DELETE", `async-calls/${id}`, "It is cancelled.")}>Cancel this call</button>`}
-            ${call.State === "Dead" && html`<button onClick=${() => this.act("POST", `${letter}/redrive?id=${id}`, "It is queued again.")}>Send again</button>`}
+            ${call.State === "Dead" && html`<button onClick=${() => this.act("POST", `${deadLettersPath}/redrive?id=${id}`, "It is queued again.")}>Send again</button>`}
           </p>
           <div class="parts">
-            <div><h3>Request</h3>${call.Request ? html`<pre tabindex="0">${message(call.Request)}</pre>` : html`<p class="quiet">It is kept until the call has succeeded.</p>`}</div>
-            <div><h3>Answer</h3>${call.Answer ? html`<pre tabindex="0">${message(call.Answer)}</pre>` : html`<p class="quiet">None is kept. A caller asks for it with the header SlimFaas-Keep-Result.</p>`}</div>
+            <div><h3>Request</h3>${call.Request ? html`<pre tabindex="0">${formatMessage(call.Request)}</pre>` : html`<p class="quiet">It is kept until the call has succeeded.</p>`}</div>
+            <div><h3>Answer</h3>${call.Answer ? html`<pre tabindex="0">${formatMessage(call.Answer)}</pre>` : html`<p class="quiet">None is kept. A caller asks for it with the header SlimFaas-Keep-Result.</p>`}</div>
           </div>`}
       </article>
     `;

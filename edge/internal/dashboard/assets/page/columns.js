@@ -1,16 +1,17 @@
-// The steps of GET /history, put together into as many columns as an eye can tell apart.
+// Aggregates the time steps of GET /history into a readable number of columns.
 
-const fewest = 18; // steps that a plot shows, however young the history is
-const most = 60; // columns
-const widths = [1, 2, 3, 6, 12, 18]; // steps of a column: each is a round time in both ranges
+const minSteps = 18; // a plot shows this many steps even if the history is shorter
+const maxColumns = 60;
+const widths = [1, 2, 3, 6, 12, 18]; // steps per column; each gives a round duration in both ranges
 
-// columns begin where something is known, at round times, so that a column keeps its figures while time passes.
+// columns starts at the first step with data. Columns are aligned to round times, so that their values stay stable
+// as time passes.
 export function columns(past) {
   const { From, Step, Since, Now } = past;
   const steps = past.Calls.length;
   const known = Math.min(steps - 1, Math.max(0, Math.floor((Since - From) / Step)));
-  const first = Math.min(known, steps - fewest);
-  const width = Step * (widths.find((n) => (steps - first) / n <= most) ?? widths.at(-1));
+  const first = Math.min(known, steps - minSteps);
+  const width = Step * (widths.find((n) => (steps - first) / n <= maxColumns) ?? widths.at(-1));
   const all = [];
   for (let i = first; i < steps; i++) {
     const from = From + i * Step;

@@ -1,19 +1,19 @@
 import { Component, html } from "./preact-htm.js";
-import { Sure, ask } from "./paged.js";
+import { ConfirmDialog, request } from "./paged.js";
 import { calls } from "./words.js";
 
-// Failed deals with the failed calls of all functions that match the filter, not only of those that are shown.
+// Failed offers bulk actions on the dead letters of all functions that match the filter, rendered or not.
 export class Failed extends Component {
-  state = { sure: null, note: "" };
+  state = { confirmation: null, note: "" };
 
-  async each(functions, method, path, count, done) {
-    this.setState({ sure: null });
+  async applyToEach(functions, method, path, count, done) {
+    this.setState({ confirmation: null });
     let n = 0;
     const refused = [];
     for (const [i, { Name }] of functions.entries()) {
       this.setState({ note: `${i + 1} of ${functions.length} functions …` });
       try {
-        n += (await ask(method, `dead-letters/${Name}${path}`))[count];
+        n += (await request(method, `dead-letters/${Name}${path}`))[count];
       } catch (error) {
         refused.push(`${Name}: ${error.message}`);
       }
@@ -21,11 +21,11 @@ export class Failed extends Component {
     this.setState({ note: [`${calls(n)} ${done}.`, ...refused].join(" ") });
   }
 
-  render({ functions }, { sure, note }) {
+  render({ functions }, { confirmation, note }) {
     const failed = functions.filter((f) => f.Dead > 0);
     if (failed.length < 2 && !note) return null;
     const what = `${calls(failed.reduce((n, f) => n + f.Dead, 0))} of ${failed.length} functions`;
-    const act = (text, yes, ...how) => this.setState({ sure: { text, yes, do: () => this.each(failed, ...how) } });
+    const act = (text, yes, ...how) => this.setState({ confirmation: { text, yes, do: () => this.applyToEach(failed, ...how) } });
     return html`
       <p class="actions">
         ${failed.length > 1 && html`
@@ -34,7 +34,7 @@ export class Failed extends Component {
           <button onClick=${() => act(`Delete ${what} for good?`, "Delete", "DELETE", "", "Purged", "deleted")}>Delete these …</button>`}
         <output role="status">${note}</output>
       </p>
-      ${sure && html`<${Sure} ...${sure} no=${() => this.setState({ sure: null })} />`}
+      ${confirmation && html`<${ConfirmDialog} ...${confirmation} no=${() => this.setState({ confirmation: null })} />`}
     `;
   }
 }

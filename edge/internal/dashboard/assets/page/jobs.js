@@ -1,23 +1,23 @@
 import { Component, html } from "./preact-htm.js";
-import { Output, ask } from "./paged.js";
-import { clock, lasts } from "./words.js";
+import { Output, request } from "./paged.js";
+import { formatTime, formatDuration } from "./words.js";
 
-const every = 2000; // ms between two looks, while the list is open
-const listed = 20; // runs at first, and as many more with each press
+const pollIntervalMs = 2000; // while the list is open
+const pageSize = 20; // runs shown at first, and added by each click on "more"
 
-const moment = (ticks) => (ticks - 621355968e9) / 1e4; // from 100 ns since the year 1 to ms since 1970
+const ticksToUnixMs = (ticks) => (ticks - 621355968e9) / 1e4; // .NET ticks are 100 ns since the year 1
 
-// Jobs lists the jobs, their runs and their schedules. The edge is asked only while the list is open.
+// Jobs lists the jobs, their runs and their schedules. It polls the edge only while it is open.
 export class Jobs extends Component {
-  state = { jobs: null, runs: null, shown: listed, note: "", done: "" };
+  state = { jobs: null, runs: null, shown: pageSize, note: "", done: "" };
 
   componentDidMount() {
-    this.timer = setInterval(() => this.props.open && !document.hidden && this.load(), every);
+    this.timer = setInterval(() => this.props.open && !document.hidden && this.load(), pollIntervalMs);
     if (this.props.open) this.load();
   }
 
   componentDidUpdate({ open, job }) {
-    if (job !== this.props.job) this.setState({ runs: null, shown: listed, done: "" });
+    if (job !== this.props.job) this.setState({ runs: null, shown: pageSize, done: "" });
     if (this.props.open && (!open || job !== this.props.job)) this.load();
   }
 
@@ -28,7 +28,7 @@ export class Jobs extends Component {
   async load() {
     const { job } = this.props;
     try {
-      const [jobs, runs] = await Promise.all([ask("GET", "jobs/status"), job ? ask("GET", `job/${job}`) : null]);
+      const [jobs, runs] = await Promise.all([request("GET", "jobs/status"), job ? request("GET", `job/${job}`) : null]);
       if (job === this.props.job) this.setState({ jobs, runs, note: jobs.length ? "" : "There is no job." });
     } catch (error) {
       this.setState({ note: error.message });
@@ -37,7 +37,7 @@ export class Jobs extends Component {
 
   async act(method, path, body, done) {
     try {
-      await ask(method, path, body);
+      await request(method, path, body);
       this.setState({ done });
     } catch (error) {
       this.setState({ done: error.message });
@@ -46,17 +46,17 @@ export class Jobs extends Component {
   }
 
   async output(id) {
-    const run = await ask("GET", `job/${this.props.job}/${id}`);
+    const run = await request("GET", `job/${this.props.job}/${id}`);
     return [run.Reason, run.Output].filter(Boolean).join("\n");
   }
 
-  // start a run with the arguments of the field.
+  // start submits a run with the arguments from the input field.
   start() {
     const args = this.base.querySelector("[name=arguments]").value.split(/\s+/).filter(Boolean);
     this.act("POST", `job/${this.props.job}`, args.length ? { Args: args } : {}, "It is queued.");
   }
 
-  // job that is chosen, with its schedules and runs.
+  // job renders the selected job, with its schedules and runs.
   job(job, { runs, shown, done }) {
     const now = Date.now();
     return html`
@@ -76,7 +76,7 @@ export class Jobs extends Component {
             ${job.Schedules.map((s) => html`
               <li key=${s.Id} class=${s.Problem ? "bad" : ""}>
                 <code>${s.Schedule}</code>
-                <span>${s.TimeZone ?? ""} ${s.Problem || (s.NextExecutionTimestamp ? `next at ${clock(s.NextExecutionTimestamp * 1000)}` : "never due")}</span>
+                <span>${s.TimeZone ?? ""} ${s.Problem || (s.NextExecutionTimestamp ? `next at ${formatTime(s.NextExecutionTimestamp * 1000)}` : "never due")}</span>
               </li>`)}
           </ul>
         </div>
@@ -86,13 +86,13 @@ export class Jobs extends Component {
           <ul class="lines">
             ${runs?.slice(0, shown).map((r) => html`
               <li key=${r.Id} class=${r.Status === "Failed" ? "bad" : ""}>
-                <time>${clock(moment(r.StartTimestamp || r.InQueueTimestamp))}</time>
-                <span>${r.Status}${r.Status === "Queued" ? `, for ${lasts(moment(r.InQueueTimestamp), now)}` : ""}</span>
+                <time>${formatTime(ticksToUnixMs(r.StartTimestamp || r.InQueueTimestamp))}</time>
+                <span>${r.Status}${r.Status === "Queued" ? `, for ${formatDuration(ticksToUnixMs(r.InQueueTimestamp), now)}` : ""}</span>
                 ${["Queued", "Running", "Starting"].includes(r.Status) && html`<button onClick=${() => this.act("DELETE", `job/${job.Name}/${r.Id}`, null, "It is ended.")}>End</button>`}
                 <${Output} stamp=${r.Status} read=${() => this.output(r.Id)} />
               </li>`)}
           </ul>
-          ${runs?.length > shown && html`<p><button onClick=${() => this.setState({ shown: shown + listed })}>${runs.length - shown} more</button></p>`}
+          ${runs?.length > shown && html`<p><button onClick=${() => this.setState({ shown: shown + pageSize })}>${runs.length - shown} more</button></p>`}
         </div>
       </div>
     `;

@@ -1,47 +1,47 @@
 import { Component, html } from "./preact-htm.js";
 import { edge } from "./paged.js";
 
-const tail = 50; // lines of each replica from before
-const kept = 300; // lines on the page
-const longest = 2000; // characters of a line
-const calm = 200; // ms in which new lines are gathered
-const pause = 2000; // ms before the next try
-const tabs = 3; // that may follow at one time: each takes one of the six connections that a browser has to an edge
+const tail = 50; // earlier lines to show for each replica
+const maxLines = 300;
+const maxLineLength = 2000;
+const renderDelayMs = 200; // new lines are batched for this long
+const retryDelayMs = 2000;
+const maxTabs = 3; // each tab that follows logs uses one of the browser's six connections to the edge
 const colours = 4; // for the names of replicas
 
-// Stream shows what all replicas of a function print, over one connection.
+// Stream shows the output of all replicas of a function, over one connection.
 class Stream extends Component {
   state = { note: "" };
   lines = [];
   count = 0;
-  ending = new AbortController();
-  others = new BroadcastChannel("slimfaas-logs");
+  aborter = new AbortController();
+  tabChannel = new BroadcastChannel("slimfaas-logs");
   id = Math.random();
 
-  // The tab that has followed for longest gives way.
+  // If too many tabs follow logs, the one that started first stops.
   componentDidMount() {
     const later = new Set();
-    this.others.onmessage = ({ data: { id, follows } }) => {
+    this.tabChannel.onmessage = ({ data: { id, follows } }) => {
       if (follows) later.add(id);
       else later.delete(id);
-      if (later.size >= tabs) this.props.stop(`Stopped, because ${tabs} other tabs follow logs.`);
+      if (later.size >= maxTabs) this.props.stop(`Stopped, because ${maxTabs} other tabs follow logs.`);
     };
-    this.others.postMessage({ id: this.id, follows: true });
-    addEventListener("pagehide", () => this.props.stop(""), { signal: this.ending.signal });
+    this.tabChannel.postMessage({ id: this.id, follows: true });
+    addEventListener("pagehide", () => this.props.stop(""), { signal: this.aborter.signal });
     this.follow();
   }
 
   componentWillUnmount() {
-    this.ending.abort();
-    this.others.postMessage({ id: this.id, follows: false });
-    this.others.close();
+    this.aborter.abort();
+    this.tabChannel.postMessage({ id: this.id, follows: false });
+    this.tabChannel.close();
   }
 
   shouldComponentUpdate({ asleep }, state) {
     return asleep !== this.props.asleep || state !== this.state;
   }
 
-  // The last line stays in view, unless somebody has scrolled away from it.
+  // Keep the last line in view, unless the user has scrolled up.
   getSnapshotBeforeUpdate() {
     const { scrollHeight, scrollTop, clientHeight } = this.base.firstChild;
     return scrollHeight - scrollTop - clientHeight < 8;
@@ -52,39 +52,39 @@ class Stream extends Component {
   }
 
   async follow() {
-    while (!this.ending.signal.aborted) {
+    while (!this.aborter.signal.aborted) {
       const why = await this.read().catch(() => "The log broke off.");
       this.setState({ note: `${why} The page tries again.` });
-      await new Promise((done) => setTimeout(done, pause));
+      await new Promise((done) => setTimeout(done, retryDelayMs));
     }
   }
 
-  // read until the answer ends, and say why it has.
+  // read reads the log until the response ends, and returns the reason to show.
   async read() {
     const address = new URL(`logs/${this.props.name}?replica=*&follow=true&tail=${tail}`, edge);
-    const answer = await fetch(address, { signal: this.ending.signal, cache: "no-store" });
-    if (!answer.ok) return (await answer.json()).detail ?? `The edge answers ${answer.status}.`;
-    this.lines = []; // the last ones come again
+    const response = await fetch(address, { signal: this.aborter.signal, cache: "no-store" });
+    if (!response.ok) return (await response.json()).detail ?? `The edge answers ${response.status}.`;
+    this.lines = []; // the tail is sent again
     this.setState({ note: "" });
-    const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
     for (let rest = ""; ; ) {
       const { value, done } = await reader.read();
       if (done) return "The log has ended.";
       const lines = (rest + value).split("\n");
       rest = lines.pop();
-      this.lines = [...this.lines, ...lines.slice(-kept).map((text) => this.line(text))].slice(-kept);
+      this.lines = [...this.lines, ...lines.slice(-maxLines).map((text) => this.line(text))].slice(-maxLines);
       this.timer ??= setTimeout(() => {
         this.timer = null;
         this.forceUpdate();
-      }, calm);
+      }, renderDelayMs);
     }
   }
 
   line(text) {
     const replica = text.slice(0, text.indexOf(" | "));
     const colour = [...replica].reduce((n, c) => n + c.codePointAt(0), 0) % colours;
-    const said = text.slice(replica.length, longest) + (text.length > longest ? " …" : "");
-    return html`<span key=${this.count++}><b class=${`replica-${colour}`}>${replica}</b>${said}</span>`;
+    const content = text.slice(replica.length, maxLineLength) + (text.length > maxLineLength ? " …" : "");
+    return html`<span key=${this.count++}><b class=${`replica-${colour}`}>${replica}</b>${content}</span>`;
   }
 
   render({ name, asleep }, { note }) {
@@ -100,7 +100,7 @@ class Stream extends Component {
   }
 }
 
-// Logs are followed from the press of a button on.
+// Logs is the button that starts and stops following the logs.
 export class Logs extends Component {
   state = { on: false, note: "" };
 

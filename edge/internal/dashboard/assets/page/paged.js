@@ -1,44 +1,44 @@
 import { Component, html } from "./preact-htm.js";
-import { plainly } from "./words.js";
+import { escapeBidi } from "./words.js";
 
 export const edge = new URL("..", import.meta.url);
-const listed = 20; // lines of a page
+const pageSize = 20;
 
-// ask the edge, and throw what it says against it. The answer is an object where it is JSON, and text where it is not.
-export async function ask(method, path, body) {
+// request calls the edge's API, and returns the body as parsed JSON or as text. It throws on an error status.
+export async function request(method, path, body) {
   const headers = body ? { "Content-Type": "application/json" } : {};
-  const answer = await fetch(new URL(path, edge), { method, headers, body: body && JSON.stringify(body) });
-  const json = answer.headers.get("Content-Type")?.includes("json");
-  const said = json ? await answer.json() : await answer.text();
-  if (!answer.ok) throw new Error(said.detail ?? said.title ?? `The edge answers ${answer.status}.`);
-  return said;
+  const response = await fetch(new URL(path, edge), { method, headers, body: body && JSON.stringify(body) });
+  const json = response.headers.get("Content-Type")?.includes("json");
+  const result = json ? await response.json() : await response.text();
+  if (!response.ok) throw new Error(result.detail ?? result.title ?? `The edge answers ${response.status}.`);
+  return result;
 }
 
-const pause = 1000; // ms between two answers to calmly
+const throttleMs = 1000;
 
-// calmly makes a function that calls load at once, and each second at most, however often it is asked.
-export function calmly(load) {
+// throttle returns a function that calls load immediately, but at most once a second.
+export function throttle(load) {
   let busy = false;
-  let again = false;
-  const look = async () => {
+  let pending = false;
+  const refresh = async () => {
     if (busy) {
-      again = true;
+      pending = true;
       return;
     }
     busy = true;
-    again = false;
+    pending = false;
     await load();
-    await new Promise((done) => setTimeout(done, pause));
+    await new Promise((done) => setTimeout(done, throttleMs));
     busy = false;
-    if (again) look();
+    if (pending) refresh();
   };
-  return look;
+  return refresh;
 }
 
-// Paged is a list of the edge's, a page at a time. It is read again when stamp changes.
+// Paged shows a list from the edge, one page at a time. It reloads when the stamp prop changes.
 export class Paged extends Component {
   state = { rows: null, after: "", note: "" };
-  look = calmly(() => this.load(this.state.after));
+  refresh = throttle(() => this.load(this.state.after));
 
   componentDidMount() {
     this.load("");
@@ -46,18 +46,18 @@ export class Paged extends Component {
 
   componentDidUpdate({ path, stamp }) {
     if (path !== this.props.path) this.load("");
-    else if (stamp !== this.props.stamp) this.look();
+    else if (stamp !== this.props.stamp) this.refresh();
   }
 
   async load(after) {
     const { path } = this.props;
     try {
-      const rows = await ask("GET", `${path}limit=${listed}${after && `&after=${after}`}`);
+      const rows = await request("GET", `${path}limit=${pageSize}${after && `&after=${after}`}`);
       if (path !== this.props.path) return;
       if (after && rows.length === 0) return this.load("");
       this.setState({ rows, after, note: "" });
     } catch (error) {
-      if (after) return this.load(""); // the call behind which the page begins may be gone
+      if (after) return this.load(""); // the call that the cursor names may be gone
       this.setState({ rows: [], note: error.message });
     }
   }
@@ -66,24 +66,24 @@ export class Paged extends Component {
     if (!rows?.length) return html`<p class="quiet">${rows ? note || none : "…"}</p>`;
     return html`
       <ul class="lines">${rows.map((row) => html`<li key=${row.Id}>${line(row)}</li>`)}</ul>
-      ${(after || rows.length === listed) && html`
+      ${(after || rows.length === pageSize) && html`
         <p class="actions">
           ${after && html`<button onClick=${() => this.load("")}>First page</button>`}
-          ${rows.length === listed && html`<button onClick=${() => this.load(rows.at(-1).Id)}>Next page</button>`}
+          ${rows.length === pageSize && html`<button onClick=${() => this.load(rows.at(-1).Id)}>Next page</button>`}
         </p>`}
     `;
   }
 }
 
-// Sure asks before something is done to many. The focus is on Cancel.
-export class Sure extends Component {
+// ConfirmDialog asks for confirmation of a bulk action. Cancel has the initial focus.
+export class ConfirmDialog extends Component {
   componentDidMount() {
     this.base.showModal();
     this.base.querySelector("button").focus();
   }
 
   componentWillUnmount() {
-    this.base.close(); // gives the focus back
+    this.base.close(); // restores the focus
   }
 
   render({ text, yes, no, do: act }) {
@@ -96,7 +96,8 @@ export class Sure extends Component {
   }
 }
 
-// Output is what a replica or a run has printed. It is read when the button is pressed, or at once with open, and again when stamp changes.
+// Output shows the output of a replica or run. It loads on a click, or immediately if open is set, and reloads when
+// the stamp prop changes.
 export class Output extends Component {
   state = { text: null };
 
@@ -106,7 +107,7 @@ export class Output extends Component {
 
   componentDidUpdate({ stamp }, { text }) {
     if (stamp !== this.props.stamp && this.state.text !== null) this.read();
-    if (text !== this.state.text && this.pre) this.pre.scrollTop = this.pre.scrollHeight; // the last lines
+    if (text !== this.state.text && this.pre) this.pre.scrollTop = this.pre.scrollHeight; // scroll to the end
   }
 
   async read() {
@@ -120,7 +121,7 @@ export class Output extends Component {
   render({ title = "Output" }, { text }) {
     return html`
       <button aria-expanded=${String(text !== null)} onClick=${() => (text === null ? this.read() : this.setState({ text: null }))}>${title}</button>
-      ${text !== null && html`<pre tabindex="0" ref=${(pre) => { this.pre = pre; }}>${plainly(text)}</pre>`}
+      ${text !== null && html`<pre tabindex="0" ref=${(pre) => { this.pre = pre; }}>${escapeBidi(text)}</pre>`}
     `;
   }
 }

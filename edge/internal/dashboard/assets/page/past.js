@@ -1,35 +1,35 @@
 import { Component, html } from "./preact-htm.js";
-import { ask } from "./paged.js";
+import { request } from "./paged.js";
 import { Plots } from "./plots.js";
 
-const every = 10000; // ms between two looks: a step of the hour
+const pollIntervalMs = 10000; // one step of the hourly history
 
-// Past is what sleeping has saved and what has happened: of the function with this name, or of all.
-export class Past extends Component {
+// UsageHistory shows the plots and the savings from scaling to zero, for the named function or for all.
+export class UsageHistory extends Component {
   state = { past: null, saved: null, note: "" };
-  asked = 0;
+  latestRequest = 0;
 
-  // look now, and again and again while somebody can see the page.
-  look = async () => {
+  // refresh loads the data, and repeats while the page is visible.
+  refresh = async () => {
     clearTimeout(this.timer);
     if (document.hidden) return;
-    const turn = ++this.asked;
+    const requestNumber = ++this.latestRequest;
     const { name, range } = this.props;
     const what = `${name ? `/${name}` : ""}?range=${range}`;
-    const [past, saved] = await Promise.allSettled([ask("GET", `history${what}`), ask("GET", `savings${what}&total`)]);
-    if (turn !== this.asked) return;
+    const [past, saved] = await Promise.allSettled([request("GET", `history${what}`), request("GET", `savings${what}&total`)]);
+    if (requestNumber !== this.latestRequest) return;
     const failed = past.reason ?? saved.reason;
     this.setState({
       past: past.value ?? this.state.past,
       saved: saved.value ?? this.state.saved,
       note: failed ? `${this.state.past ? "These figures are old." : "The past is not known."} ${failed.message}` : "",
     });
-    this.timer = setTimeout(this.look, every);
+    this.timer = setTimeout(this.refresh, pollIntervalMs);
   };
 
   componentDidMount() {
-    addEventListener("visibilitychange", this.look);
-    this.look();
+    addEventListener("visibilitychange", this.refresh);
+    this.refresh();
   }
 
   shouldComponentUpdate({ range }, state) {
@@ -37,18 +37,18 @@ export class Past extends Component {
   }
 
   componentDidUpdate({ range }) {
-    if (range !== this.props.range) this.look();
+    if (range !== this.props.range) this.refresh();
   }
 
   componentWillUnmount() {
-    removeEventListener("visibilitychange", this.look);
+    removeEventListener("visibilitychange", this.refresh);
     clearTimeout(this.timer);
-    this.asked++;
+    this.latestRequest++;
   }
 
   render({ name, range, go }, { past, saved, note }) {
     const whose = name ?? "all functions";
-    // The figures stand out: they are the odd parts.
+    // Split out the numbers to emphasize them. They are at the odd indexes.
     const parts = saved?.Text.split(/(\d[\d.,]*\s(?:%|[kKMGT]i?B|cores?))/);
     return html`
       <div role="group" aria-label=${`The past of ${whose}`}>

@@ -1,35 +1,35 @@
 import { Component, html } from "./preact-htm.js";
 import { columns } from "./columns.js";
-import { lasts, some } from "./words.js";
+import { formatDuration, pluralize } from "./words.js";
 
-// Numbers and times are written without Intl, whose first use is a long task by itself.
+// Numbers and times are formatted without Intl, whose first use blocks the main thread for a long time.
 const count = (n) => String(Math.round(n)).replace(/\B(?=(\d{3})+$)/g, ",");
 const short = (n) => (n >= 100 ? count(n) : String(Number(n.toPrecision(2))));
 const time = (ms) => (ms < 1000 ? `${short(ms)} ms` : `${short(ms / 1000)} s`);
 
-// when a column was.
-function when({ from, to }, width) {
-  const clock = (at) => new Date(at).toTimeString().slice(0, width < 60000 ? 8 : 5);
-  return `${width > 60000 ? new Date(from).toDateString().slice(0, 4) : ""}${clock(from)} to ${clock(to)}`;
+// formatTimeRange formats the period that a column covers.
+function formatTimeRange({ from, to }, width) {
+  const formatTime = (at) => new Date(at).toTimeString().slice(0, width < 60000 ? 8 : 5);
+  return `${width > 60000 ? new Date(from).toDateString().slice(0, 4) : ""}${formatTime(from)} to ${formatTime(to)}`;
 }
 
-// kinds of plots, by the name of their figure. A mean says nothing where there is none of what it is the mean of.
+// The plots, by field name. For a mean, "of" names the count, and the mean is hidden if that count is zero.
 const kinds = {
-  Calls: { title: "Calls", write: count, sum: true, note: () => "" },
+  Calls: { title: "Calls", format: count, sum: true, note: () => "" },
   Errors: {
-    title: "Errors", write: count, sum: true,
+    title: "Errors", format: count, sum: true,
     note: (c) => (c.Errors && c.Calls ? `${short((100 * c.Errors) / c.Calls)} %` : ""),
   },
-  CallMs: { title: "A call took", write: time, of: "Calls", note: (c) => (c.Calls ? "on average" : "no call") },
-  Replicas: { title: "Replicas", write: short, joined: true, note: () => "on average" },
+  CallMs: { title: "A call took", format: time, of: "Calls", note: (c) => (c.Calls ? "on average" : "no call") },
+  Replicas: { title: "Replicas", format: short, joined: true, note: () => "on average" },
   WakeMs: {
-    title: "Waking took", write: time, of: "Wakes", note: (c) => (c.Wakes ? some(c.Wakes, "wake", "wakes") : "no wake"),
+    title: "Waking took", format: time, of: "Wakes", note: (c) => (c.Wakes ? pluralize(c.Wakes, "wake", "wakes") : "no wake"),
   },
 };
 
-// Plots shows an answer of GET /history. A pointer or the arrow keys choose one moment in all plots.
+// Plots renders a response of GET /history. The pointer or the arrow keys select one time in all plots.
 export class Plots extends Component {
-  state = { at: null }; // the chosen moment
+  state = { at: null }; // the selected time
 
   point(event, all) {
     const { left, width } = event.currentTarget.getBoundingClientRect();
@@ -53,8 +53,8 @@ export class Plots extends Component {
 
   plot(name, { all, width }, chosen) {
     const { past, whose } = this.props;
-    const { title, write, note, of, sum, joined } = kinds[name];
-    const value = (c) => (of && !c[of] ? "" : write(c[name]));
+    const { title, format, note, of, sum, joined } = kinds[name];
+    const value = (c) => (of && !c[of] ? "" : format(c[name]));
     const top = Math.max(...all.map((c) => c[name]));
     const gap = joined ? 0 : 0.125;
     const bar = (c, i) =>
@@ -68,7 +68,7 @@ export class Plots extends Component {
         <p>${title}<br /><strong>${value(shown) || "–"}</strong> <small>${note(shown)}</small></p>
         <div role="slider" tabindex="0" aria-label=${`${title}, ${whose}, over time`}
           aria-valuemin=${all.findIndex((c) => c.steps)} aria-valuemax=${all.length - 1} aria-valuenow=${i}
-          aria-valuetext=${[value(all[i]), note(all[i]), when(all[i], width)].filter(Boolean).join(", ")}
+          aria-valuetext=${[value(all[i]), note(all[i]), formatTimeRange(all[i], width)].filter(Boolean).join(", ")}
           onPointerMove=${point} onPointerDown=${point} onPointerLeave=${leave} onBlur=${leave}
           onKeyDown=${(event) => this.key(event, all, i)}>
           <svg viewBox=${`0 0 ${all.length} 100`} preserveAspectRatio="none" aria-hidden="true">
@@ -78,23 +78,23 @@ export class Plots extends Component {
           </svg>
         </div>
         <p class="scale">
-          ${chosen >= 0 ? when(shown, width) : top > 0 && `up to ${write(top)}${sum ? ` in ${lasts(0, width)}` : ""}`}
+          ${chosen >= 0 ? formatTimeRange(shown, width) : top > 0 && `up to ${format(top)}${sum ? ` in ${formatDuration(0, width)}` : ""}`}
         </p>
       </div>
     `;
   }
 
   render({ past, children }, { at }) {
-    const made = columns(past);
-    const chosen = at === null ? -1 : made.all.findLastIndex((c) => c.from <= at);
-    const young = past.Since > past.From + past.Step;
-    const span = `The last ${young ? lasts(past.Since, past.Now) : past.Range}`;
+    const layout = columns(past);
+    const chosen = at === null ? -1 : layout.all.findLastIndex((c) => c.from <= at);
+    const isPartial = past.Since > past.From + past.Step;
+    const span = `The last ${isPartial ? formatDuration(past.Since, past.Now) : past.Range}`;
     return html`
       <div class="range">
         ${children}
         <span>${span}</span>
       </div>
-      <div class="plots">${Object.keys(kinds).map((name) => this.plot(name, made, chosen))}</div>
+      <div class="plots">${Object.keys(kinds).map((name) => this.plot(name, layout, chosen))}</div>
     `;
   }
 }

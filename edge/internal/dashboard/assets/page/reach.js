@@ -1,11 +1,11 @@
-// How people reach a function: its address, and commands to copy.
+// A function's public URL, and commands to copy.
 
 import { Component, html } from "./preact-htm.js";
 
-const said = 2000; // ms for which a button says that it has copied
+const copiedNoticeMs = 2000; // how long a button shows "Copied"
 
-// addressOf a function, from what the edge knows of the port of the functions; empty: it knows too little. The port of
-// this page will not do: there the scripts of a function's pages would have an operator's rights.
+// addressOf returns a function's URL on the public listener, or "" if the edge does not know it. The dashboard's
+// own port must not be used, because a function's scripts would have operator permissions there.
 export function addressOf(name, { Port, Host, TLS } = {}) {
   const scheme = TLS ? "https" : "http";
   const here = /^(127\.0\.0\.1|\[::1\]|localhost)$/.test(location.hostname);
@@ -22,12 +22,12 @@ export class Copy extends Component {
     let note = "Copied";
     try {
       await navigator.clipboard.writeText(this.props.text);
-    } catch { // only pages of localhost and of HTTPS have that clipboard
+    } catch { // navigator.clipboard requires HTTPS or localhost
       getSelection().selectAllChildren(this.base.firstChild);
       if (!document.execCommand("copy")) note = "Press Ctrl-C";
     }
     this.setState({ note });
-    setTimeout(() => this.setState({ note: "" }), said);
+    setTimeout(() => this.setState({ note: "" }), copiedNoticeMs);
   }
 
   render({ text, link }, { note }) {

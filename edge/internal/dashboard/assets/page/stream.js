@@ -1,61 +1,62 @@
-// The stream of an edge: it comes back by itself, and says when it is gone.
+// The client for an edge's event stream. It reconnects automatically, and reports when the stream is down.
 
-export const silence = 2200; // ms without a message after which the stream is dead; the edge says something each second
-const patience = 5000; // ms for a connection to come about
-const pause = 700; // ms before the next try
+export const streamTimeoutMs = 2200; // the edge sends a message every second
+const connectTimeoutMs = 5000;
+const reconnectDelayMs = 700;
 
-// State is what the page shows. It is put together from messages, in the stream and in each tab.
-export function fresh() {
-  return { live: false, system: null, functions: new Map(), troubles: [], ahead: 0 };
+// emptyState returns the state that the page renders. The shared worker and each tab build it from messages. ahead
+// is how far the edge's clock is ahead of the browser's, in milliseconds.
+export function emptyState() {
+  return { live: false, system: null, functions: new Map(), issues: [], ahead: 0 };
 }
 
-// merge a message into a state.
+// merge applies a message to a state.
 export function merge(state, message) {
   if (message.live !== undefined) state.live = message.live;
   if (message.whole) state.functions = new Map();
-  if (message.whole || message.Troubles) state.troubles = message.Troubles ?? [];
+  if (message.whole || message.Troubles) state.issues = message.Troubles ?? [];
   if (message.System) state.system = message.System;
   if (message.Now) state.ahead = message.Now - Date.now();
   for (const f of message.Functions ?? []) state.functions.set(f.Name, f);
   for (const name of message.Gone ?? []) state.functions.delete(name);
 }
 
-// whole is the message that makes any state equal to this one.
-export function whole(state) {
+// fullSnapshot returns the message that makes any state equal to this one.
+export function fullSnapshot(state) {
   return {
     whole: true, live: state.live, System: state.system, Functions: [...state.functions.values()],
-    Troubles: state.troubles, Now: state.system && Date.now() + state.ahead,
+    Troubles: state.issues, Now: state.system && Date.now() + state.ahead,
   };
 }
 
-// follow an address, and tell every message.
-export function follow(address, tell) {
-  let source, heard, opened, again;
+// follow connects to address and calls onMessage with each message.
+export function follow(address, onMessage) {
+  let source, lastMessageAt, openedAt, reconnectTimer;
   const open = () => {
-    clearTimeout(again);
+    clearTimeout(reconnectTimer);
     source?.close();
-    heard = 0;
-    opened = Date.now();
+    lastMessageAt = 0;
+    openedAt = Date.now();
     source = new EventSource(address);
     for (const name of ["whole", "change", "ping"]) {
       source.addEventListener(name, (event) => {
-        heard = Date.now();
-        tell({ ...JSON.parse(event.data), whole: name === "whole", live: true });
+        lastMessageAt = Date.now();
+        onMessage({ ...JSON.parse(event.data), whole: name === "whole", live: true });
       });
     }
-    source.onerror = lost; // a browser gives up for good after a 502
+    source.onerror = lost; // EventSource does not reconnect after a 502
   };
   const lost = () => {
     source.close();
-    heard = 0;
-    opened = Date.now();
-    tell({ live: false });
-    clearTimeout(again);
-    again = setTimeout(open, pause);
+    lastMessageAt = 0;
+    openedAt = Date.now();
+    onMessage({ live: false });
+    clearTimeout(reconnectTimer);
+    reconnectTimer = setTimeout(open, reconnectDelayMs);
   };
   open();
   setInterval(() => {
     const now = Date.now();
-    if (heard ? now - heard > silence : now - opened > patience) lost();
+    if (lastMessageAt ? now - lastMessageAt > streamTimeoutMs : now - openedAt > connectTimeoutMs) lost();
   }, 200);
 }

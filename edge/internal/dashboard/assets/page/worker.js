@@ -1,9 +1,10 @@
-// One stream for all tabs of a browser: over HTTP/1.1 a browser has six connections to an edge.
+// This shared worker serves all tabs from one stream, because a browser opens at most six HTTP/1.1 connections to
+// an edge.
 
-import { follow, fresh, merge, whole } from "./stream.js";
+import { follow, emptyState, merge, fullSnapshot } from "./stream.js";
 
 const tabs = new Set();
-const state = fresh();
+const state = emptyState();
 
 self.onconnect = ({ ports: [tab] }) => {
   tab.onmessage = ({ data }) => {
@@ -12,7 +13,7 @@ self.onconnect = ({ ports: [tab] }) => {
       return;
     }
     tabs.add(tab);
-    if (state.live) tab.postMessage(whole(state)); // if not, the next try to connect says so
+    if (state.live) tab.postMessage(fullSnapshot(state)); // otherwise the next connection attempt reports the state
   };
 };
 
