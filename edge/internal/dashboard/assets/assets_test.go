@@ -1,0 +1,68 @@
+package assets_test
+
+import (
+	"bytes"
+	"compress/gzip"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	assets "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
+)
+
+// The dashboard's files may total at most 60 KB when compressed.
+func TestCompressedSizeLimit(t *testing.T) {
+	t.Parallel()
+	entries, err := os.ReadDir("page")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var compressed bytes.Buffer
+	for _, entry := range entries {
+		if strings.HasPrefix(entry.Name(), "LICENSE") {
+			continue
+		}
+		zip := gzip.NewWriter(&compressed)
+		if _, err := zip.Write(get(t, entry.Name())); err != nil || zip.Close() != nil {
+			t.Fatal(err)
+		}
+	}
+	if n := compressed.Len(); n > 60_000 {
+		t.Errorf("the page has %d bytes", n)
+	}
+}
+
+// index.html must preload all modules that the first render needs, and no others.
+func TestIndexPreloadsExactlyStaticImports(t *testing.T) {
+	t.Parallel()
+	imports := regexp.MustCompile(`(?m)^import .* from "\./(.+)";$`)
+	want := []string{"app.js"}
+	for i := 0; i < len(want); i++ {
+		for _, found := range imports.FindAllSubmatch(get(t, want[i]), -1) {
+			if name := string(found[1]); !slices.Contains(want, name) {
+				want = append(want, name)
+			}
+		}
+	}
+	var preloaded []string
+	for _, found := range regexp.MustCompile(`"front/(.+\.js)"`).FindAllSubmatch(get(t, "index.html"), -1) {
+		preloaded = append(preloaded, string(found[1]))
+	}
+	slices.Sort(want)
+	slices.Sort(preloaded)
+	if len(want) < 2 || !slices.Equal(preloaded, want) {
+		t.Errorf("index.html preloads %v, want %v", preloaded, want)
+	}
+}
+
+func get(t *testing.T, name string) []byte {
+	t.Helper()
+	w := httptest.NewRecorder()
+	if !assets.Serve(w, httptest.NewRequest("GET", "/", nil), name) || w.Code != 200 {
+		t.Fatalf("%s is not served: %d", name, w.Code)
+	}
+	return w.Body.Bytes()
+}

@@ -1,0 +1,65 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/edge/internal/message"
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/shared/job"
+)
+
+// addWarning adds a Warning header to the response, to say that a part of the request was ignored.
+func addWarning(w http.ResponseWriter, format string, args ...any) {
+	text := strings.Map(func(r rune) rune {
+		if r < ' ' || r > '~' || r == '"' || r == '\\' {
+			return '?' // part of the text comes from the caller
+		}
+		return r
+	}, fmt.Sprintf(format, args...))
+	w.Header().Add("Warning", `299 - "`+text+`"`)
+}
+
+// warnIfIdempotencyKeyIgnored adds a warning if the request has an Idempotency-Key that the route ignores,
+// and the caller might rely on it. The key of a sync call is left to the function.
+func warnIfIdempotencyKeyIgnored(w http.ResponseWriter, r *http.Request, in *Request) {
+	if r.Header[message.HeaderIdempotencyKey] == nil {
+		return
+	}
+	switch in.Family { // all other families ignore the key
+	case route.Function, route.AsyncFunction, route.NotBuilt, route.Health, route.Ready:
+		return
+	case route.Job, route.JobSchedules:
+		if r.Method == http.MethodPost {
+			return
+		}
+	case route.PublishEvent: // any method publishes
+		addWarning(w, "Idempotency-Key is ignored here: each request publishes the event once more")
+		return
+	}
+	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions {
+		addWarning(w, "Idempotency-Key is ignored here: each request is carried out")
+	}
+}
+
+// warnOfUnknownField adds a warning if a JSON body has a field that schema lacks. schema is a pointer to
+// decode into.
+func warnOfUnknownField(w http.ResponseWriter, body []byte, schema any) {
+	decoder := json.NewDecoder(strings.NewReader(string(body)))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(schema); err != nil {
+		if _, field, unknown := strings.Cut(err.Error(), "unknown field "); unknown {
+			addWarning(w, "the member %s is not known and was ignored", strings.Trim(field, `"`))
+		}
+	}
+}
+
+// postedSchedule has the fields that are accepted when a schedule is created. It includes the read-only ones,
+// so that the output of GET can be posted back.
+type postedSchedule struct {
+	job.Schedule
+	ID      string `json:"Id"`
+	Problem string `json:"Problem"`
+}

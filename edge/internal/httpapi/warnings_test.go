@@ -1,0 +1,92 @@
+package httpapi_test
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// There is no warning if the route honors the key, or forwards it to the function.
+func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
+	t.Parallel()
+	b := setup(t)
+	queueStoresKeys := true
+	var put *wire.JobPut
+	b.api.HandleJobs(httpapi.Jobs{
+		Log: slog.New(slog.DiscardHandler),
+		Change: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
+			result := &wire.OpResult{Code: wire.Code_CODE_OK, Id: make([]byte, 16)}
+			put = changes[0].GetPut()
+			if put != nil && queueStoresKeys {
+				result.Id = put.GetSchedules()[0].GetId()
+			}
+			return []*wire.OpResult{result}, nil
+		},
+	})
+	send := func(method, path, body string, keys ...string) *httptest.ResponseRecorder {
+		r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
+		r.Host, r.RemoteAddr, r.Header = "e", loopbackPeer, http.Header{"Content-Type": {"application/json"}}
+		if len(keys) > 0 {
+			r.Header["Idempotency-Key"] = keys
+		}
+		w := httptest.NewRecorder()
+		b.api.Internal().ServeHTTP(w, r)
+		return w
+	}
+	const schedule, id = `{"Schedule":"0 0 * * *"}`, "01890000-0000-7000-8000-000000000000"
+	for _, c := range []struct{ method, path, body, warning string }{
+		{"POST", "/function/fibonacci/compute", "", ""},
+		{"POST", "/job/report", `{}`, ""},
+		{"POST", "/job/report", `{"Arguments":["--dry-run"]}`, "Arguments"},
+		{"POST", "/job-schedules/report", schedule, ""},
+		{"POST", "/job-schedules/report", `{"Schedule":"0 0 * * *","Id":"1","Problem":"x"}`, ""},
+		{"POST", "/job-schedules/report", `[` + schedule + `,{"Schedule":"0 0 * * *","\"\r\n":1}]`, "the member ???r?n is"},
+		{"DELETE", "/job/report/" + id, "", "ignored"},
+		{"DELETE", "/job-schedules/report/" + id, "", "ignored"},
+		{"POST", "/wake-function/fibonacci", "", "ignored"},
+		{"GET", "/status-functions", "", ""},
+	} {
+		w := send(c.method, c.path, c.body, "k")
+		got := w.Header().Get("Warning")
+		if w.Code >= 300 || (got == "") != (c.warning == "") || !strings.Contains(got, c.warning) {
+			t.Errorf("%s %s %s: %d with the warning %q, want %q", c.method, c.path, c.body, w.Code, got, c.warning)
+		}
+	}
+	if w := send("POST", "/wake-function/fibonacci", ""); w.Header().Get("Warning") != "" {
+		t.Errorf("without a key there is the warning %s", w.Header().Get("Warning"))
+	}
+
+	first := send("POST", "/job-schedules/report", schedule, "k").Body.String()
+	for _, c := range []struct {
+		path, body string
+		keys       []string
+		same       bool
+	}{
+		{"/job-schedules/report", ` {"Schedule" : "0 0 * * *"}`, []string{"k"}, true},
+		{"/job-schedules/report", schedule, []string{"other"}, false},
+		{"/job-schedules/another", schedule, []string{"k"}, false},
+		{"/job-schedules/report", `{"Schedule":"0 0 * * *","Args":["1"]}`, []string{"k"}, false},
+		{"/job-schedules/report", schedule, nil, false},
+	} {
+		w := send("POST", c.path, c.body, c.keys...)
+		keyed := len(put.GetKey()) == 16
+		if w.Code != http.StatusCreated || (w.Body.String() == first) != c.same || (len(c.keys) > 0) != keyed {
+			t.Errorf("%s %s under %q: %d %s, and the first was %s", c.path, c.body, c.keys, w.Code, w.Body, first)
+		}
+	}
+	w := send("POST", "/job-schedules/report", schedule, "a", "b")
+	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "Idempotency-Key is one value") {
+		t.Errorf("two keys: %d %s", w.Code, w.Body)
+	}
+	queueStoresKeys = false
+	w = send("POST", "/job-schedules/report", schedule, "k")
+	if w.Code != http.StatusCreated || !strings.Contains(w.Header().Get("Warning"), "older release") {
+		t.Errorf("the queue is older: %d with the warning %q", w.Code, w.Header().Get("Warning"))
+	}
+}

@@ -1,0 +1,507 @@
+package eventloop_test
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
+	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
+	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+
+// startScriptedReplica starts a replica that responds to /x immediately, and calls script for any other path.
+// It returns the replica's address.
+func startScriptedReplica(t *testing.T, script func(c net.Conn, r *http.Request)) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	go func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go serveScript(c, script)
+		}
+	}()
+	return l.Addr().String()
+}
+
+func serveScript(c net.Conn, script func(c net.Conn, r *http.Request)) {
+	defer c.Close()
+	for in := bufio.NewReader(c); ; {
+		r, err := http.ReadRequest(in)
+		if err != nil {
+			return
+		}
+		_, _ = io.Copy(io.Discard, r.Body)
+		if r.URL.Path == "/x" {
+			_, _ = io.WriteString(c, okResponse)
+		} else {
+			script(c, r)
+		}
+	}
+}
+
+// startInLoop starts an edge in front of the replica at address, and returns it with a connection that the
+// event loop owns.
+func startInLoop(t *testing.T, config edgetest.Config, address string) (*edge, *clientConn) {
+	t.Helper()
+	config.FastPath = true
+	e := startEdge(t, config, address)
+	l := e.dial(t, 2)
+	e.warmUp(l, get("/x"))
+	return e, l
+}
+
+func (e *edge) waitUntilIdle(t *testing.T) {
+	t.Helper()
+	testkit.Eventually(t, 20*time.Second, "no call is open", func() bool { return e.Loads.Open() == 0 })
+}
+
+// syncBuffer is a buffer that a test can read while the edge writes to it.
+type syncBuffer struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (l *syncBuffer) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *syncBuffer) count(part string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.text.String(), part)
+}
+
+func TestCallsAreCountedAndLogged(t *testing.T) {
+	t.Parallel()
+	var log syncBuffer
+	e, l := startInLoop(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
+		o.AccessLog = accesslog.New(slog.New(slog.NewTextHandler(&log, nil)), 100_000)
+	}}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+		_, _ = io.WriteString(c, "HTTP/1.1 500 No\r\nContent-Length: 4\r\n\r\noops")
+	}))
+	f, _ := e.Functions.Get("app")
+	before, _ := f.Calls.Ended()
+	made := e.Loops.Made()
+	for range 50 {
+		if got := l.roundTrip(get("/fails?secret")); got.status != 500 || got.body != "oops" {
+			t.Fatalf("%+v", got)
+		}
+	}
+	all, failed := f.Calls.Ended()
+	if all-before != 50 || failed != 50 || e.Loops.Made() == made || e.Loads.Open() != 0 {
+		t.Errorf("%d calls, %d failed, %d in the loop, %d open", all-before, failed, e.Loops.Made()-made, e.Loads.Open())
+	}
+	n := log.count("path=/function/app/fails status=500 bytes=4 ")
+	if n != 50 || log.count("caller=127.0.0.2 fn=app") < 50 {
+		t.Errorf("%d lines of 50 in %s", n, &log.text)
+	}
+}
+
+func TestEachCallHasItsOwnSpan(t *testing.T) { // not parallel: sets the environment
+	var exported syncBuffer
+	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(&exported, r.Body)
+	}))
+	t.Cleanup(collector.Close)
+	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.URL)
+	tracer := tracing.New(t.Context(), "edge-0", "test", os.Getenv, slog.New(slog.DiscardHandler))
+	backend := newRecorder(t)
+	e, l := startInLoop(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) { o.Tracer = tracer }}, backend.address)
+	backend.takeRequests()
+	made := e.Loops.Made()
+	for range 20 {
+		l.roundTrip(get("/traced"))
+	}
+	seen := backend.takeRequests()
+	slices.Sort(seen)
+	seen = slices.Compact(seen)
+	if len(seen) != 20 || e.Loops.Made() == made {
+		t.Errorf("%d calls in the loop, and the function saw these trace contexts: %q", e.Loops.Made()-made, seen)
+	}
+	if err := tracer.Close(); err != nil || exported.count("/function/app/traced") != 20 {
+		t.Errorf("%d spans of 20, %v", exported.count("/function/app/traced"), err)
+	}
+}
+
+func TestIdleConnectionsHaveNoGoroutines(t *testing.T) { // not parallel: counts the goroutines of the process
+	e, _ := startInLoop(t, edgetest.Config{}, newRecorder(t).address)
+	before := runtime.NumGoroutine()
+	for range 200 {
+		e.dial(t, 2).roundTrip(get("/x"))
+	}
+	testkit.Eventually(t, 20*time.Second, "the goroutines end", func() bool {
+		return runtime.NumGoroutine() < before+20
+	})
+	if open, _ := e.Server.Conns(); open != 201 {
+		t.Errorf("the server counts %d connections, want 201", open)
+	}
+}
+
+func TestStalledResponseResumes(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("long ", proxy.StepsAnswer/4)
+	const ok, five = "HTTP/1.1 200 OK\r\n", "Content-Length: 5\r\n\r\n"
+	for name, c := range map[string]struct{ first, rest, body string }{
+		"in the header":     {ok + "Content-Le", "ngth: 5\r\n\r\nhello", "hello"},
+		"in the body":       {ok + five + "he", "llo", "hello"},
+		"between chunks":    {ok + "Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n", "3\r\nllo\r\n0\r\n\r\n", "hello"},
+		"in a long body":    {fmt.Sprintf(ok+"Content-Length: %d\r\n\r\n%s", len(long)+1, long), "!", long + "!"},
+		"before the header": {"", ok + five + "hello", "hello"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var calls atomic.Int32
+			pauses := make(chan time.Duration, 1)
+			e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(to net.Conn, _ *http.Request) {
+				calls.Add(1)
+				_, _ = io.WriteString(to, c.first)
+				<-time.After(<-pauses)
+				_, _ = io.WriteString(to, c.rest)
+			}))
+			for _, pause := range []time.Duration{time.Millisecond, proxy.StepsTime + 200*time.Millisecond} {
+				pauses <- pause
+				got := l.roundTrip(get("/halts"))
+				if got.body != c.body || got.header.Get("Access-Control-Allow-Origin") != "*" || calls.Swap(0) != 1 {
+					t.Errorf("after %v: %d %v with %d bytes", pause, got.status, got.header, len(got.body))
+				}
+				e.warmUp(l, get("/x"))
+			}
+			e.waitUntilIdle(t)
+		})
+	}
+}
+
+func TestSlowResponseIsStreamed(t *testing.T) {
+	t.Parallel()
+	_, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+		_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhe")
+		_, _ = io.Copy(io.Discard, c)
+	}))
+	defer l.Close()
+	l.send(get("/slow"))
+	response, err := http.ReadResponse(l.in, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if begin, err := io.ReadAll(io.LimitReader(response.Body, 2)); string(begin) != "he" {
+		t.Errorf("%q, %v", begin, err)
+	}
+}
+
+func TestCallTimesOut(t *testing.T) {
+	t.Parallel()
+	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) { _, _ = io.Copy(io.Discard, c) }))
+	var spec function.Specification
+	spec.Configuration.DefaultSync.HttpTimeout = 1
+	e.setFunction("app", spec)
+	began := time.Now()
+	got := l.roundTrip(get("/silent"))
+	if got.status != http.StatusGatewayTimeout || time.Since(began) < 900*time.Millisecond {
+		t.Errorf("%+v after %v", got, time.Since(began))
+	}
+	e.waitUntilIdle(t)
+}
+
+func TestCallerDisconnectCancelsCall(t *testing.T) {
+	t.Parallel()
+	began, ended := make(chan struct{}), make(chan struct{})
+	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+		close(began)
+		_, _ = io.Copy(io.Discard, c)
+		close(ended)
+	}))
+	l.send(get("/silent"))
+	<-began
+	_ = l.Close()
+	testkit.Eventually(t, 20*time.Second, "the function sees the end", func() bool { return isClosed(ended) })
+	e.waitUntilIdle(t)
+	testkit.Eventually(t, 20*time.Second, "no connection is counted", func() bool {
+		open, _ := e.Server.Conns()
+		return open == 0
+	})
+}
+
+func TestCallInFlightIsNotReauthorized(t *testing.T) {
+	t.Parallel()
+	began := make(chan struct{})
+	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+		close(began)
+		<-time.After(proxy.StepsTime + 200*time.Millisecond)
+		_, _ = io.WriteString(c, okResponse)
+	}))
+	l.send(get("/slow"))
+	<-began
+	e.setFunction("app", function.Specification{DefaultVisibility: function.Private})
+	if running, next := l.read(), l.roundTrip(get("/x")); running.body != "ok" || next.status != http.StatusNotFound {
+		t.Errorf("the call under way: %+v; the next call: %+v", running, next)
+	}
+}
+
+func TestOnlyIdempotentRequestsAreRetried(t *testing.T) {
+	t.Parallel()
+	for method, want := range map[string]struct{ status, calls int32 }{"GET": {200, 2}, "POST": {502, 1}} {
+		var calls atomic.Int32
+		e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+			if calls.Add(1) == 1 {
+				_ = c.Close()
+			}
+			_, _ = io.WriteString(c, okResponse)
+		}))
+		got := l.roundTrip(method + strings.TrimPrefix(get("/ends"), "GET"))
+		if int32(got.status) != want.status || calls.Load() != want.calls {
+			t.Errorf("%s: %d after %d calls, want %+v", method, got.status, calls.Load(), want)
+		}
+		e.waitUntilIdle(t)
+	}
+}
+
+func TestPartialWriteToSlowCallerIsCompleted(t *testing.T) {
+	t.Parallel()
+	const size = 30_000
+	called := make(chan struct{}, 1000)
+	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, r *http.Request) {
+		_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%*s", size, size, r.URL.RawQuery)
+		called <- struct{}{}
+	}))
+	_ = l.Conn.(*net.TCPConn).SetReadBuffer(size)
+	sent := 0
+	for full := false; !full && sent < cap(called); sent++ { // the sockets hold some megabytes
+		l.send(get("/large?" + strconv.Itoa(sent)))
+		select {
+		case <-called:
+		case <-time.After(time.Second):
+			full = true
+		}
+	}
+	if other := e.dial(t, 2); sent == cap(called) {
+		t.Fatal("the caller's socket was never full")
+	} else {
+		e.warmUp(other, get("/x")) // the loop does not wait for the caller
+	}
+	for i := range sent {
+		if got := l.read(); len(got.body) != size || strings.TrimSpace(got.body) != strconv.Itoa(i) {
+			t.Fatalf("answer %d of %d: status %d with %d bytes", i, sent, got.status, len(got.body))
+		}
+	}
+}
+
+func TestConnectionLimitsApplyToDetachedConnections(t *testing.T) {
+	t.Parallel()
+	for name, limit := range map[string]func(*serve.Options){
+		"of the listener": func(o *serve.Options) { o.MaxConns = 2 },
+		"of an address":   func(o *serve.Options) { o.MaxPerAddress = 2 },
+	} {
+		e, first := startInLoop(t, edgetest.Config{ConfigureServer: limit}, newRecorder(t).address)
+		second := e.dial(t, 2)
+		e.warmUp(second, get("/x"))
+		first.roundTrip(get("/x"))
+		first.roundTrip(get("/x")) // by now the loop has noted that second is idle
+		e.warmUp(e.dial(t, 2), get("/x"))
+		if _, err := second.in.ReadByte(); err != io.EOF || first.roundTrip(get("/x")).body != "ok" {
+			t.Errorf("%s: the connection that was idle for longest reads %v", name, err)
+		}
+		if open, evicted := e.Server.Conns(); open != 2 || evicted != 1 {
+			t.Errorf("%s: %d open, %d evicted", name, open, evicted)
+		}
+	}
+}
+
+func TestIdleDetachedConnectionIsClosed(t *testing.T) {
+	t.Parallel()
+	e, l := startInLoop(t, edgetest.Config{ConfigureServer: func(o *serve.Options) { o.IdleTimeout = 2 * time.Second }}, newRecorder(t).address)
+	if _, err := l.in.ReadByte(); err != io.EOF {
+		t.Errorf("an idle caller reads %v", err)
+	}
+	testkit.Eventually(t, 20*time.Second, "no connection is counted", func() bool {
+		open, _ := e.Server.Conns()
+		return open == 0
+	})
+}
+
+// startCallers starts n callers that send requests until their connections close. Each checks that it gets
+// the responses to its own requests.
+func (e *edge) startCallers(t *testing.T, n int, responded *atomic.Int64) (wait func()) {
+	t.Helper()
+	var callers sync.WaitGroup
+	for caller := range n {
+		l := e.dial(t, 2)
+		callers.Go(func() {
+			for i := 0; ; i++ {
+				query := fmt.Sprint(caller, "-", i/3) // some requests repeat
+				got := l.roundTrip(get("/echo?" + query))
+				if got.status == 0 {
+					return
+				}
+				responded.Add(1)
+				if got.body != query {
+					t.Errorf("%s got %+v", query, got)
+					return
+				}
+			}
+		})
+	}
+	return callers.Wait
+}
+
+// startEchoReplica starts a replica that responds with the request's query, and returns its address.
+func startEchoReplica(t *testing.T, calls *atomic.Int64) string {
+	t.Helper()
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/echo" {
+			calls.Add(1)
+		}
+		_, _ = io.WriteString(w, r.URL.RawQuery)
+	}))
+	t.Cleanup(s.Close)
+	return s.Listener.Addr().String()
+}
+
+func TestShutdownCompletesCallsInFlight(t *testing.T) {
+	t.Parallel()
+	for range 5 {
+		var calls, responded atomic.Int64
+		e, idle := startInLoop(t, edgetest.Config{}, startEchoReplica(t, &calls))
+		wait := e.startCallers(t, 8, &responded)
+		testkit.Eventually(t, 20*time.Second, "the loop makes calls", func() bool { return e.Loops.Made() > 100 })
+		began := time.Now()
+		e.Stop()
+		took := time.Since(began)
+		wait()
+		if _, err := idle.in.ReadByte(); err != io.EOF || calls.Load() != responded.Load() || took > 8*time.Second {
+			t.Errorf("%d calls, %d answers, a drain of %v; an idle caller reads %v",
+				calls.Load(), responded.Load(), took, err)
+		}
+	}
+}
+
+func TestBusyLoopStartsAnotherLoop(t *testing.T) {
+	t.Parallel()
+	if runtime.GOMAXPROCS(0) < 2 {
+		t.Skip("a second loop needs a second CPU")
+	}
+	var calls, responded atomic.Int64
+	e, _ := startInLoop(t, edgetest.Config{BusyAbove: 0.001}, startEchoReplica(t, &calls))
+	wait := e.startCallers(t, 8, &responded)
+	testkit.Eventually(t, 30*time.Second, "another loop starts", func() bool { return e.Loops.Started() > 1 })
+	made := e.Loops.Made()
+	testkit.Eventually(t, 30*time.Second, "the loops make calls", func() bool { return e.Loops.Made() > made+500 })
+	if open, _ := e.Server.Conns(); open != 9 {
+		t.Errorf("%d connections are open, want 9", open)
+	}
+	e.Stop()
+	wait()
+	if calls.Load() != responded.Load() {
+		t.Errorf("%d calls, %d answers", calls.Load(), responded.Load())
+	}
+}
+
+func TestLoopAndGoroutinesShareUpstreamConnection(t *testing.T) {
+	t.Parallel()
+	var connections atomic.Int32
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	s.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+		if state == http.StateNew {
+			connections.Add(1)
+		}
+	}
+	s.Start()
+	t.Cleanup(s.Close)
+	began := time.Now()
+	e, l := startInLoop(t, edgetest.Config{}, s.Listener.Addr().String())
+	for range 20 {
+		if ordinary, looped := e.dial(t, 2).roundTrip(get("/x")), l.roundTrip(get("/x")); ordinary.status+looped.status != 400 {
+			t.Fatalf("%+v, %+v", ordinary, looped)
+		}
+	}
+	// the edge closes upstream connections that are idle this long
+	expired := int32(time.Since(began) / (1500 * time.Millisecond))
+	if n := connections.Load(); n > 1+expired {
+		t.Errorf("one call after the other took %d connections", n)
+	}
+}
+
+func TestPanicClosesOnlyOneConnection(t *testing.T) {
+	t.Parallel()
+	var fails atomic.Bool
+	e, l := startInLoop(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
+		o.Synced = func() bool {
+			if fails.Swap(false) {
+				panic("a fault in a rule")
+			}
+			return true
+		}
+	}}, newRecorder(t).address)
+	other := e.dial(t, 2)
+	e.warmUp(other, get("/x"))
+	fails.Store(true)
+	if got := l.roundTrip(get("/y")); got.status != 0 {
+		t.Errorf("%+v", got)
+	}
+	e.warmUp(other, get("/y"))
+}
+
+func TestExtraBytesAfterResponseAreDiscarded(t *testing.T) {
+	t.Parallel()
+	const smuggled = "HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\nsmuggled"
+	responded, written := make(chan struct{}), make(chan struct{})
+	var dirty sync.Map // replica connections that have carried extra bytes
+	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, r *http.Request) {
+		switch _, used := dirty.Load(c); {
+		case used:
+			t.Error("a connection was reused after unsolicited bytes")
+		case r.URL.Path == "/at-once":
+			dirty.Store(c, true)
+			_, _ = io.WriteString(c, okResponse+smuggled[:1])
+		case r.URL.Path == "/later":
+			dirty.Store(c, true)
+			_, _ = io.WriteString(c, okResponse)
+			<-responded
+			_, _ = io.WriteString(c, smuggled)
+			close(written)
+		default:
+			_, _ = io.WriteString(c, okResponse)
+		}
+	}))
+	for _, path := range []string{"/at-once", "/later"} {
+		e.warmUp(l, get("/next"))
+		got := l.roundTrip(get(path))
+		if path == "/later" {
+			close(responded)
+			<-written
+		}
+		if next := l.roundTrip(get("/next")); got.body != "ok" || next.body != "ok" {
+			t.Errorf("%s: %+v, and then %+v", path, got, next)
+		}
+	}
+}

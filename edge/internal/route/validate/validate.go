@@ -1,0 +1,116 @@
+// Package validate checks the method, target and header of a request, and returns either its route or a
+// refusal. It rejects what net/http accepts but SlimFaas does not, before a function or the queue sees it.
+// The package also has the CORS and host name policies. It does no I/O.
+package validate
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// MaxHeaders is the maximum number of header fields in a request, as in SlimFaas for .NET.
+const MaxHeaders = 100
+
+// Limits holds the size limits of a request, in bytes. Zero means no limit.
+type Limits struct {
+	Header int // names and values together
+	URI    int // path and query, as sent
+}
+
+// Request holds the parts of an HTTP request that Check inspects.
+type Request struct {
+	Method string
+	Target string              // the request target as sent
+	Header map[string][]string // canonical names
+	// HostOwner is the function that owns the request's host name. If it is empty, the target selects the
+	// route.
+	HostOwner string
+}
+
+// Refusal describes why a request is rejected, in the terms of a problem+json response. The zero value means
+// that the request is accepted.
+type Refusal struct {
+	Status int
+	Type   string // without the prefix urn:slimfaas:
+	Title  string
+	Detail string
+	Allow  []string // the allowed methods, for status 405
+}
+
+// Check validates a request and returns its route. If the Refusal is zero, the route exists and allows the
+// method.
+func Check(h Request, limits Limits) (route.Route, Refusal) {
+	if refused := checkSize(h, limits); refused.Status != 0 {
+		return route.Route{}, refused
+	}
+	if strings.ContainsRune(h.Target, 0) {
+		return route.Route{}, badRequest("the request target contains a NUL")
+	}
+	r := route.Parse(h.Target)
+	if h.HostOwner != "" {
+		r = route.ParseForHost(h.HostOwner, h.Target)
+	}
+	if h.Method == "CONNECT" || h.Target == "*" {
+		return r, methodNotAllowed(h.Method, route.Function.Methods())
+	}
+	if r.Family == route.Unknown {
+		return r, NotFound()
+	}
+	if r.Family.CallsFunction() && !function.ValidName(strings.ToLower(r.Name)) { // worker names are case-insensitive
+		return r, NotFound()
+	}
+	if r.Family.AllowsMethod(h.Method) {
+		return r, Refusal{}
+	}
+	refused := methodNotAllowed(h.Method, r.Family.Methods())
+	if r.Family == route.Counter { // repeats data.IDRule, which a package without I/O must not import
+		refused.Detail += " An id cannot contain a slash. An id has 1 to 200 letters, digits, dots, underscores and hyphens."
+	}
+	return r, refused
+}
+
+// NotFound returns the refusal for anything that does not exist or that the caller may not see. The two cases
+// must be indistinguishable.
+func NotFound() Refusal {
+	return Refusal{
+		Status: 404, Type: "not-found", Title: "Not found",
+		Detail: "There is nothing at this path, or it is not for this caller. GET /status-functions lists the functions.",
+	}
+}
+
+func badRequest(detail string) Refusal {
+	return Refusal{Status: 400, Type: "bad-request", Title: "Bad request", Detail: detail}
+}
+
+func methodNotAllowed(m string, allow []string) Refusal {
+	return Refusal{
+		Status: 405, Type: "method-not-allowed", Title: "Method not allowed", Allow: allow,
+		Detail: m + " is not answered here; " + strings.Join(allow, ", ") + " is.",
+	}
+}
+
+func checkSize(h Request, limits Limits) Refusal {
+	if limits.URI > 0 && len(h.Target) > limits.URI {
+		return Refusal{
+			Status: 414, Type: "uri-too-long", Title: "URI too long",
+			Detail: fmt.Sprintf("Path and query may have %d bytes together (EDGE_MAX_URI_BYTES).", limits.URI),
+		}
+	}
+	count, bytes := 0, 0
+	for name, values := range h.Header {
+		for _, v := range values {
+			count++
+			bytes += len(name) + len(v)
+		}
+	}
+	if count > MaxHeaders || limits.Header > 0 && bytes > limits.Header {
+		return Refusal{
+			Status: 431, Type: "headers-too-large", Title: "Request header fields too large",
+			Detail: fmt.Sprintf("A request may have %d header lines of %d bytes together (EDGE_MAX_HEADER_BYTES).", MaxHeaders, limits.Header),
+		}
+	}
+	return Refusal{}
+}
