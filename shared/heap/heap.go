@@ -1,4 +1,5 @@
-// Package heap sets how much a program allocates before the garbage collector runs.
+// Package heap tunes the garbage collector to run less often in programs with a small heap. Headroom is how
+// much a program may allocate between two collections.
 package heap
 
 import (
@@ -10,72 +11,77 @@ import (
 )
 
 const (
-	// floor is what may be allocated between two collections at least, in bytes.
-	floor = 32 << 20
-	// roomy is up to where twice as much may be allocated as is alive: 10,000 functions are 26 MiB at an edge, and a call some 5 KiB.
-	roomy = 2 * floor
+	// minHeadroom is the minimum headroom, in bytes.
+	minHeadroom = 32 << 20
+	// maxDoubledHeadroom caps the range in which the headroom is twice the live heap. For scale, an edge
+	// needs 26 MiB for 10,000 functions, and about 5 KiB per call.
+	maxDoubledHeadroom = 2 * minHeadroom
 
-	// usual is Go's own percentage: as much may be allocated between two collections as is alive.
-	usual = 100
-	// most: Go collects nothing below 4 MiB at its usual percentage, and below as many times more at a higher one.
-	most = usual * floor / (4 << 20)
+	// defaultPercent is Go's default GOGC, at which the headroom equals the live heap.
+	defaultPercent = 100
+	// maxPercent is the GOGC at which Go's minimum heap size, which is 4 MiB by default and scales with GOGC,
+	// reaches minHeadroom.
+	maxPercent = defaultPercent * minHeadroom / (4 << 20)
 )
 
-// HoldFloor lets the program allocate 32 MiB before each collection where it lives on less, which is a few megabytes: a fifth of the
-// processor time of a busy queue node went into collecting. Where it lives on more than 16 MiB it may allocate twice that, up to 64 MiB.
-// Larger heaps are collected as Go does, and so is what GOMEMLIMIT demands.
-// Where GOGC is set it alone counts. The floor is kept until release is called.
+// HoldFloor keeps the headroom at 32 MiB or more until release is called. Without it, a busy queue node with
+// a live heap of a few megabytes spends a fifth of its CPU time collecting garbage.
+//
+// With a live heap above 16 MiB, the headroom is twice the live heap, up to 64 MiB. Larger heaps get Go's
+// default. GOMEMLIMIT still applies, and HoldFloor does nothing if GOGC is set.
 func HoldFloor() (release func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
 	}
-	f := &follower{percent: usual}
-	f.follow()
+	f := &gcTuner{percent: defaultPercent}
+	f.adjust()
 	return f.release
 }
 
-// A follower sets the percentage again after each collection, by what that left alive.
-type follower struct {
+// A gcTuner adjusts the GC percentage to the live heap after each collection.
+type gcTuner struct {
 	mu       sync.Mutex
 	percent  int
 	released bool
 }
 
-func (f *follower) follow() {
+func (f *gcTuner) adjust() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.released {
 		return
 	}
-	f.set(percentFor(alive()))
-	// The runtime tells nobody of a collection, but it cleans up after what one has collected.
-	runtime.AddCleanup(new([16]byte), (*follower).follow, f)
+	f.setPercent(percentFor(liveBytes()))
+	// The runtime has no hook for the end of a collection, but it runs the cleanup of a collected object.
+	runtime.AddCleanup(new([16]byte), (*gcTuner).adjust, f)
 }
 
-func (f *follower) release() {
+func (f *gcTuner) release() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.released = true
-	f.set(usual)
+	f.setPercent(defaultPercent)
 }
 
-// set changes the percentage, which stops the program for some microseconds, so not for a difference of less than a tenth.
-func (f *follower) set(percent int) {
-	if difference := percent - f.percent; percent == usual && difference != 0 || difference > f.percent/10 || -difference > f.percent/10 {
+// setPercent changes the GC percentage. That stops the world for some microseconds, so it skips changes of
+// less than a tenth, except a return to the default.
+func (f *gcTuner) setPercent(percent int) {
+	if difference := percent - f.percent; percent == defaultPercent && difference != 0 || difference > f.percent/10 || -difference > f.percent/10 {
 		debug.SetGCPercent(percent)
 		f.percent = percent
 	}
 }
 
-// percentFor a program with so many bytes alive, which is zero before its first collection.
+// percentFor returns the GC percentage for a live heap of the given size, which is zero before the first
+// collection.
 func percentFor(live uint64) int {
 	live = max(live, 1)
-	allowed := max(live, floor, min(2*live, roomy))
-	return int(min(allowed*usual/live, most))
+	headroom := max(live, minHeadroom, min(2*live, maxDoubledHeadroom))
+	return int(min(headroom*defaultPercent/live, maxPercent))
 }
 
-// alive is what the last collection left, in bytes.
-func alive() uint64 {
+// liveBytes returns the size of the live heap after the last collection.
+func liveBytes() uint64 {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
 	return live[0].Value.Uint64()

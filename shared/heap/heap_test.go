@@ -5,53 +5,50 @@ import (
 	"runtime/metrics"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// goal is the size at which the next collection begins, in bytes.
-func goal() uint64 {
+// heapGoal returns the heap size at which the next collection starts, in bytes.
+func heapGoal() uint64 {
 	sample := []metrics.Sample{{Name: "/gc/heap/goal:bytes"}}
 	metrics.Read(sample)
 	return sample[0].Value.Uint64()
 }
 
-// eventually fails the test where the goal is not as wanted within ten seconds: cleanups run some time after a collection.
-func eventually(t *testing.T, want string, ok func(goal, live uint64) bool) {
+// waitForGoal waits until ok accepts the heap goal. The tuner runs in a cleanup, some time after a
+// collection.
+func waitForGoal(t *testing.T, want string, ok func(goal, live uint64) bool) {
 	t.Helper()
-	deadline := time.Now().Add(10 * time.Second)
-	for !ok(goal(), alive()) {
-		if time.Now().After(deadline) {
-			t.Fatalf("the next collection is at %d bytes with %d alive, want %s", goal(), alive(), want)
-		}
-		runtime.Gosched()
-	}
+	testkit.Eventually(t, 10*time.Second, "the heap goal is "+want, func() bool { return ok(heapGoal(), liveBytes()) })
 }
 
-func TestASmallHeapGrowsByTheFloorALargeOneByItself(t *testing.T) {
+func TestHeadroomFollowsLiveHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
 	release := HoldFloor()
-	about := func(goal, live uint64) bool { return goal-live >= floor*9/10 && goal-live <= floor*11/10 }
+	hasMinHeadroom := func(goal, live uint64) bool { return goal-live >= minHeadroom*9/10 && goal-live <= minHeadroom*11/10 }
 	runtime.GC()
-	eventually(t, "about the floor more", about)
+	waitForGoal(t, "the live heap plus minHeadroom", hasMinHeadroom)
 
-	large := make([]byte, 4*floor)
+	large := make([]byte, 4*minHeadroom)
 	runtime.GC()
-	eventually(t, "about twice as much", func(goal, live uint64) bool { return live > 4*floor && goal < live*9/4 })
+	waitForGoal(t, "about twice the live heap", func(goal, live uint64) bool { return live > 4*minHeadroom && goal < live*9/4 })
 	runtime.KeepAlive(large)
 
 	runtime.GC()
-	eventually(t, "the floor again", func(goal, live uint64) bool { return live < floor && about(goal, live) })
+	waitForGoal(t, "the live heap plus minHeadroom again", func(goal, live uint64) bool { return live < minHeadroom && hasMinHeadroom(goal, live) })
 
 	release()
 	runtime.GC()
-	eventually(t, "what Go does", func(goal, _ uint64) bool { return goal < floor })
+	waitForGoal(t, "Go's default", func(goal, _ uint64) bool { return goal < minHeadroom })
 }
 
-func TestAPercentageOfSomebodysOwnIsLeftAlone(t *testing.T) {
+func TestGOGCDisablesTuning(t *testing.T) {
 	t.Setenv("GOGC", "50")
-	before := goal()
+	before := heapGoal()
 	HoldFloor()()
-	if goal() != before {
-		t.Errorf("the next collection is at %d bytes, was at %d", goal(), before)
+	if heapGoal() != before {
+		t.Errorf("the next collection is at %d bytes, was at %d", heapGoal(), before)
 	}
 }
 

@@ -10,67 +10,69 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// talks are the conversations of a connection. They share one subscription: the server bounds how many a client has, and a large event is one
-// conversation for each edge that helps.
-type talks struct {
-	mu    sync.Mutex // guards what follows
-	inbox string     // empty: nobody has conversed yet
-	last  uint64
-	open  map[string]func(answer []byte, err error) // by the last part of the inbox
+// replyStreams routes the replies to the RequestStream calls of one connection. They share one subscription,
+// because the server limits subscriptions per client, and a large event needs one stream for each helping
+// edge.
+type replyStreams struct {
+	mu       sync.Mutex // guards the fields below
+	inbox    string     // subject prefix of all replies; empty until the first stream
+	lastID   uint64
+	handlers map[string]func(reply []byte, err error) // keyed by the last token of the reply subject
 }
 
-// Converse sends m to whoever listens and hands each answer to handle, one at a time and in order, in a goroutine of the library that all
-// conversations share, until stop. When no one listens, handle is called once, with ErrNobody. An answer on the way at that moment may come
-// after stop.
-func (b *Bus) Converse(subject string, m proto.Message, handle func(answer []byte, err error)) (stop func(), err error) {
+// RequestStream publishes m as a request, and passes each reply to handle until stop is called. Replies are
+// handled one at a time and in order, on a goroutine that all streams share. If the subject has no
+// subscriber, handle is called once with ErrNoResponders. A reply that is being delivered may still reach
+// handle after stop.
+func (b *Bus) Converse /*→RequestStream*/ (subject string, m proto.Message, handle func(reply []byte, err error)) (stop func(), err error) {
 	data, err := encode(m)
 	if err != nil {
-		return nil, fmt.Errorf("conversing on %s: %w", subject, err)
+		return nil, fmt.Errorf("requesting on %s: %w", subject, err)
 	}
 	if !b.Connected() {
-		return nil, fmt.Errorf("conversing on %s: %w", subject, ErrAway)
+		return nil, fmt.Errorf("requesting on %s: %w", subject, ErrAway)
 	}
-	inbox, stop, err := b.listen(handle)
+	inbox, stop, err := b.openReplyStream(handle)
 	if err != nil {
 		return nil, err
 	}
 	if err := b.conn.PublishRequest(subject, inbox, data); err != nil {
 		stop()
-		return nil, fmt.Errorf("conversing on %s: %w", subject, translate(err))
+		return nil, fmt.Errorf("requesting on %s: %w", subject, translateError(err))
 	}
 	return stop, nil
 }
 
-// listen begins a conversation, whose answers go to inbox.
-func (b *Bus) listen(handle func(answer []byte, err error)) (inbox string, stop func(), err error) {
-	t := &b.talks
+// openReplyStream registers handle, and returns the subject to which its replies must be sent.
+func (b *Bus) openReplyStream(handle func(reply []byte, err error)) (inbox string, stop func(), err error) {
+	t := &b.streams
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.inbox == "" {
-		common := b.conn.NewInbox()
-		if _, err := b.subscribe(common+".*", "", b.heard); err != nil {
+		prefix := b.conn.NewInbox()
+		if _, err := b.subscribe(prefix+".*", "", b.dispatchReply); err != nil {
 			return "", nil, err
 		}
-		t.inbox, t.open = common, map[string]func([]byte, error){}
+		t.inbox, t.handlers = prefix, map[string]func([]byte, error){}
 	}
-	t.last++
-	name := strconv.FormatUint(t.last, 36)
-	t.open[name] = handle
+	t.lastID++
+	name := strconv.FormatUint(t.lastID, 36)
+	t.handlers[name] = handle
 	return t.inbox + "." + name, func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		delete(t.open, name)
+		delete(t.handlers, name)
 	}, nil
 }
 
-// heard hands an answer to its conversation.
-func (b *Bus) heard(m *nats.Msg) {
-	b.talks.mu.Lock()
-	handle := b.talks.open[m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]]
-	b.talks.mu.Unlock()
+// dispatchReply passes a reply to the handler of its stream.
+func (b *Bus) dispatchReply(m *nats.Msg) {
+	b.streams.mu.Lock()
+	handle := b.streams.handlers[m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]]
+	b.streams.mu.Unlock()
 	switch {
-	case handle == nil: // it is over
-	case len(m.Data) == 0 && m.Header.Get("Status") == "503": // the server's word (nats.go: noResponders)
+	case handle == nil: // the stream was stopped
+	case len(m.Data) == 0 && m.Header.Get("Status") == "503": // the server's "no responders" status
 		handle(nil, ErrNobody)
 	default:
 		handle(m.Data, nil)

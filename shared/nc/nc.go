@@ -1,6 +1,8 @@
-// Package nc connects the programs to the bus. The bus carries hints: a message may be lost, late, doubled or reordered,
-// publishing never waits, and nothing is kept back for later while the bus is away. No other package imports NATS, except the
-// embedded server.
+// Package nc is the client of the bus, the NATS server that is embedded in the queue nodes.
+//
+// Delivery is best effort: a message may be lost, late, duplicated or reordered. Publishing never blocks, and
+// nothing is buffered while the client is disconnected. Apart from the embedded server, no other package
+// imports NATS.
 package nc
 
 import (
@@ -24,66 +26,69 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// House values. The defaults of the library would notice a silent cut after minutes and give up after 60 attempts.
+// Connection settings. With its defaults, the NATS library would take minutes to notice a dead connection,
+// and would stop reconnecting after 60 attempts.
 const (
-	reconnectWait   = 250 * time.Millisecond
-	reconnectJitter = 100 * time.Millisecond
-	pingEvery       = 5 * time.Second
-	pingsOut        = 2
-	dialTimeout     = time.Second
-	// pendingMessages and pendingBytes of one subscription: over it new messages are dropped and counted.
+	reconnectWait       = 250 * time.Millisecond
+	reconnectJitter     = 100 * time.Millisecond
+	pingInterval        = 5 * time.Second
+	maxPingsOutstanding = 2
+	dialTimeout         = time.Second
+	// pendingMessages and pendingBytes limit the backlog of one subscription. Further messages are dropped
+	// and counted.
 	pendingMessages = 10_000
 	pendingBytes    = 64 << 20
-	// flushTimeout bounds a Flush whose context has no nearer end.
+	// flushTimeout bounds a Flush whose context has no earlier deadline.
 	flushTimeout = 2 * time.Second
 	drainTimeout = 5 * time.Second
-	// maxAnswers of one RequestMany.
-	maxAnswers = 1024
+	// maxReplies limits the replies that one RequestMany collects.
+	maxReplies = 1024
 )
 
-// Errors a caller may branch on.
+// Errors that callers may test for.
 var (
-	// ErrTooLarge: the message is over wire.MaxBusMessage and was not published.
+	// ErrTooLarge means that the message exceeds wire.MaxBusMessage and was not published.
 	ErrTooLarge = errors.New("message larger than the bus carries")
-	// ErrNobody: no one listens on the subject of a request.
-	ErrNobody = errors.New("nobody listens on the subject")
-	// ErrAway: there is no connection to the bus at this moment; nothing was published.
-	ErrAway = errors.New("no connection to the bus")
+	// ErrNoResponders means that the subject of a request has no subscriber.
+	ErrNobody = /*→ErrNoResponders*/ errors.New("nobody listens on the subject")
+	// ErrDisconnected means that there is currently no connection to the bus, and nothing was published.
+	ErrAway = /*→ErrDisconnected*/ errors.New("no connection to the bus")
 )
 
-// Options of Connect.
+// Options configures Connect.
 type Options struct {
-	URLs []string // nats://host:port, any of them will do
-	Name string   // of this process, shown in the server's logs
-	// Role is edge, queue or scaler: the inbox of a role is _INBOX.<role>, and no other may read it.
+	URLs []string // nats://host:port; the client connects to any one of them
+	Name string   // identifies this process in the server's logs
+	// Role is edge, queue or scaler. Replies go to _INBOX.<role>, which other roles may not read.
 	Role string
 	// SeedFile holds the role's nkey seed; empty: no authentication (tests).
 	SeedFile string
 	Log      *slog.Logger
-	// TLS, when set, is used whatever the scheme of the URLs says, before the server says a word; nil: unencrypted.
+	// TLS, if set, is used regardless of the URL scheme, with the handshake before the server's greeting.
 	TLS *tls.Config
-	// InProcess, when set, connects without a socket to the server of the same process (a queue node's own), instead of URLs.
+	// InProcess, if set, replaces URLs with an in-memory connection to a queue node's own embedded server.
 	InProcess interface{ InProcessConn() (net.Conn, error) }
 }
 
-// Bus is a connection to the bus that heals itself. Safe for concurrent use.
+// Bus is a connection to the bus that reconnects automatically. It is safe for concurrent use.
 type Bus struct {
-	conn    *nats.Conn
-	log     *slog.Logger
-	dropped atomic.Uint64
-	up      atomic.Bool   // the library has told of a connection, and not of its end
-	closed  chan struct{} // closed when the library has given the connection up; only Close brings that about
+	conn      *nats.Conn
+	log       *slog.Logger
+	dropped   atomic.Uint64
+	connected atomic.Bool   // maintained by the library's connect and disconnect callbacks
+	closed    chan struct{} // closed when the library closes the connection permanently
 
-	mu        sync.Mutex // guards hooks, callbacks and ending
+	mu        sync.Mutex // guards hooks, callbacks and closing
 	hooks     []*func()
-	callbacks sync.WaitGroup // running handlers; none is added once ending is set
-	ending    bool
+	callbacks sync.WaitGroup // running handlers; none is added once closing is set
+	closing   bool
 
-	talks talks
+	streams replyStreams
 }
 
-// Connect returns a connection that works or, while no server answers, one that goes on trying for ever. Its errors are
-// mistakes that trying again does not mend: no address, an unreadable seed.
+// Connect connects to the bus. If no server is reachable, it returns a Bus that keeps retrying in the
+// background. It fails only for errors that a retry cannot fix, such as a missing address or an unreadable
+// seed file.
 func Connect(ctx context.Context, o Options) (*Bus, error) {
 	if len(o.URLs) == 0 && o.InProcess == nil {
 		return nil, errors.New("connecting to the bus: no address is given (…_BUS_URLS)")
@@ -92,7 +97,7 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		return nil, fmt.Errorf("connecting to the bus: %w", err)
 	}
 	b := &Bus{log: o.Log.With("part", "bus"), closed: make(chan struct{})}
-	first := make(chan struct{}) // closed when the library tells of the first connection, in a goroutine of its own
+	firstConnect := make(chan struct{}) // closed by the connect callback, which runs on the library's goroutine
 	options := []nats.Option{
 		nats.Name(o.Name),
 		nats.Timeout(dialTimeout),
@@ -100,16 +105,16 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		nats.MaxReconnects(-1),
 		nats.ReconnectWait(reconnectWait),
 		nats.ReconnectJitter(reconnectJitter, reconnectJitter),
-		nats.ReconnectBufSize(-1), // a late hint is worse than none
-		nats.PingInterval(pingEvery),
-		nats.MaxPingsOutstanding(pingsOut),
+		nats.ReconnectBufSize(-1), // a late message is worse than a lost one
+		nats.PingInterval(pingInterval),
+		nats.MaxPingsOutstanding(maxPingsOutstanding),
 		nats.DrainTimeout(drainTimeout),
 		nats.IgnoreAuthErrorAbort(), // keys are renewed while programs run
 		nats.ErrorHandler(b.onError),
-		nats.ConnectHandler(func(*nats.Conn) { b.onConnect(false); close(first) }),
+		nats.ConnectHandler(func(*nats.Conn) { b.onConnect(false); close(firstConnect) }),
 		nats.ReconnectHandler(func(*nats.Conn) { b.onConnect(true) }),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
-			b.up.Store(false)
+			b.connected.Store(false)
 			if err != nil {
 				b.log.Warn("lost the bus", "err", err)
 			}
@@ -120,7 +125,7 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		options = append(options, nats.CustomInboxPrefix("_INBOX."+o.Role))
 	}
 	if o.SeedFile != "" {
-		public, sign, err := identity(o.SeedFile)
+		public, sign, err := loadNKey(o.SeedFile)
 		if err != nil {
 			return nil, fmt.Errorf("reading the bus key: %w", err)
 		}
@@ -137,9 +142,9 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		return nil, fmt.Errorf("connecting to the bus: %w", err)
 	}
 	b.conn = conn
-	if conn.IsConnected() { // a hook set from now on is not told of a connection that was made before
+	if conn.IsConnected() { // wait for the callback, so that later OnReconnect hooks do not see this connection
 		select {
-		case <-first:
+		case <-firstConnect:
 		case <-ctx.Done():
 			conn.Close()
 			return nil, fmt.Errorf("connecting to the bus: %w", ctx.Err())
@@ -148,8 +153,8 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 	return b, nil
 }
 
-// identity reads the seed once and signs with it as often as the library reconnects.
-func identity(file string) (public string, sign nats.SignatureHandler, err error) {
+// loadNKey reads the seed file once, and returns the public key and a signing function for every reconnect.
+func loadNKey(file string) (public string, sign nats.SignatureHandler, err error) {
 	raw, err := os.ReadFile(file)
 	if err != nil {
 		return "", nil, err
@@ -165,9 +170,9 @@ func identity(file string) (public string, sign nats.SignatureHandler, err error
 	return public, key.Sign, nil
 }
 
-func (b *Bus) onConnect(again bool) {
-	b.up.Store(true)
-	b.log.Info("connected to the bus", "again", again)
+func (b *Bus) onConnect(reconnected bool) {
+	b.connected.Store(true)
+	b.log.Info("connected to the bus", "again", reconnected)
 	b.mu.Lock()
 	hooks := slices.Clone(b.hooks)
 	b.mu.Unlock()
@@ -183,23 +188,24 @@ func (b *Bus) onError(_ *nats.Conn, s *nats.Subscription, err error) {
 	}
 	if errors.Is(err, nats.ErrSlowConsumer) {
 		b.dropped.Add(1)
-		b.log.Warn("too slow for the bus: messages are being dropped", "subject", subject)
+		b.log.Warn("slow bus consumer: dropping messages", "subject", subject)
 		return
 	}
 	b.log.Warn("the bus reports an error", "subject", subject, "err", err)
 }
 
-// Connected says whether there is a connection at this moment.
-func (b *Bus) Connected() bool { return b.up.Load() }
+// Connected reports whether the client is currently connected.
+func (b *Bus) Connected() bool { return b.connected.Load() }
 
 // Overruns counts how often a subscription began to drop messages because its handler was too slow.
 func (b *Bus) Overruns() uint64 { return b.dropped.Load() }
 
-// Closed ends when the connection is gone for good, which only Close brings about; a program that sees it otherwise should exit.
+// Closed returns a channel that is closed when the connection is closed permanently. Only Close should cause
+// that; a program that observes it otherwise should exit.
 func (b *Bus) Closed() <-chan struct{} { return b.closed }
 
-// OnReconnect calls f after every connection that is made from now on, in a goroutine of the library: f must not block. stop
-// takes it back.
+// OnReconnect calls f after every future connect, until stop is called. f runs on the library's goroutine and
+// must not block.
 func (b *Bus) OnReconnect(f func()) (stop func()) {
 	hook := &f
 	b.mu.Lock()
@@ -212,22 +218,22 @@ func (b *Bus) OnReconnect(f func()) (stop func()) {
 	}
 }
 
-// Publish sends m to whoever listens now, without waiting.
+// Publish sends m to the subject's current subscribers without blocking.
 func (b *Bus) Publish(subject string, m proto.Message) error {
 	data, err := encode(m)
 	if err != nil {
 		return fmt.Errorf("publishing on %s: %w", subject, err)
 	}
-	if !b.Connected() { // the library would hold the caller up while it dials
+	if !b.Connected() { // the library would block while it dials
 		return fmt.Errorf("publishing on %s: %w", subject, ErrAway)
 	}
 	if err := b.conn.Publish(subject, data); err != nil {
-		return fmt.Errorf("publishing on %s: %w", subject, translate(err))
+		return fmt.Errorf("publishing on %s: %w", subject, translateError(err))
 	}
 	return nil
 }
 
-// Respond answers a request; reply is what the handler was given. Without one it does nothing.
+// Respond publishes m to the reply subject that a handler was given. It does nothing if reply is empty.
 func (b *Bus) Respond(reply string, m proto.Message) error {
 	if reply == "" {
 		return nil
@@ -235,15 +241,17 @@ func (b *Bus) Respond(reply string, m proto.Message) error {
 	return b.Publish(reply, m)
 }
 
-// Subscribe calls handle for each message, one at a time and in the order of one publisher, in a goroutine of the library. The
-// message is the handler's to keep. reply is empty unless the sender waits for an answer. Interest elsewhere is certain only after a Flush.
-// stop ends it; a handler that runs at that moment ends in its own time.
+// Subscribe calls handle for each message, one at a time and in each publisher's order, on a goroutine of the
+// library. The handler may keep msg. reply is empty unless the sender expects a response.
+//
+// The subscription is certain to be active only after a Flush. stop unsubscribes without waiting for a
+// running handler.
 func (b *Bus) Subscribe(subject string, handle func(msg []byte, reply string)) (stop func(), err error) {
 	return b.subscribe(subject, "", func(m *nats.Msg) { handle(m.Data, m.Reply) })
 }
 
-// SubscribeShared is Subscribe where each message goes to one connected member of the group only, whichever the server picks. A
-// member that died is out of it as soon as its connection is; one that hangs goes on being picked.
+// SubscribeShared is like Subscribe, but the server delivers each message to only one member of the queue
+// group. A member leaves the group when its connection closes, so one that hangs keeps receiving its share.
 func (b *Bus) SubscribeShared(subject, group string, handle func(msg []byte, reply string)) (stop func(), err error) {
 	return b.subscribe(subject, group, func(m *nats.Msg) { handle(m.Data, m.Reply) })
 }
@@ -251,7 +259,7 @@ func (b *Bus) SubscribeShared(subject, group string, handle func(msg []byte, rep
 func (b *Bus) subscribe(subject, group string, handle nats.MsgHandler) (stop func(), err error) {
 	s, err := b.conn.QueueSubscribe(subject, group, func(m *nats.Msg) {
 		b.mu.Lock()
-		if b.ending {
+		if b.closing {
 			b.mu.Unlock()
 			return
 		}
@@ -266,20 +274,20 @@ func (b *Bus) subscribe(subject, group string, handle nats.MsgHandler) (stop fun
 	if err := s.SetPendingLimits(pendingMessages, pendingBytes); err != nil {
 		return nil, fmt.Errorf("bounding the subscription to %s: %w", subject, err)
 	}
-	return func() { b.whenFree(func() { _ = s.Unsubscribe() }) }, nil // fails only when the connection is closed
+	return func() { b.callWithoutBlocking(func() { _ = s.Unsubscribe() }) }, nil // fails only when the connection is closed
 }
 
-// whenFree calls into the library. While the library tries to reach a server it holds its lock, for seconds where names or addresses lead
-// nowhere. Nobody waits for that: the call is made in a goroutine of its own then.
-func (b *Bus) whenFree(call func()) {
-	if b.up.Load() {
+// callWithoutBlocking runs call, in a new goroutine if the client is disconnected. The library holds its lock
+// while it dials, which can take seconds if a server is unreachable.
+func (b *Bus) callWithoutBlocking(call func()) {
+	if b.connected.Load() {
 		call()
 	} else {
 		go call()
 	}
 }
 
-// Flush waits until the server has what was sent so far: subscriptions, mostly. At most 2 s.
+// Flush waits up to 2 s until the server has processed everything sent so far, including subscriptions.
 func (b *Bus) Flush(ctx context.Context) error {
 	if !b.Connected() {
 		return fmt.Errorf("flushing: %w", ErrAway)
@@ -287,12 +295,13 @@ func (b *Bus) Flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	if err := b.conn.FlushWithContext(ctx); err != nil {
-		return fmt.Errorf("flushing: %w", translate(err))
+		return fmt.Errorf("flushing: %w", translateError(err))
 	}
 	return nil
 }
 
-// Request sends m and waits for the first answer, until ctx ends. ErrNobody when no one listens.
+// Request publishes m and waits for the first reply, or until ctx is done. It returns ErrNoResponders if the
+// subject has no subscriber.
 func (b *Bus) Request(ctx context.Context, subject string, m proto.Message) ([]byte, error) {
 	data, err := encode(m)
 	if err != nil {
@@ -301,16 +310,16 @@ func (b *Bus) Request(ctx context.Context, subject string, m proto.Message) ([]b
 	if !b.Connected() {
 		return nil, fmt.Errorf("asking on %s: %w", subject, ErrAway)
 	}
-	answer, err := b.conn.RequestWithContext(ctx, subject, data)
+	reply, err := b.conn.RequestWithContext(ctx, subject, data)
 	if err != nil {
-		return nil, fmt.Errorf("asking on %s: %w", subject, translate(err))
+		return nil, fmt.Errorf("asking on %s: %w", subject, translateError(err))
 	}
-	return answer.Data, nil
+	return reply.Data, nil
 }
 
-// RequestMany sends m and gathers the answers of the time during, or until ctx ends. No answer is no error; at most 1,024 are
-// taken.
-func (b *Bus) RequestMany(ctx context.Context, subject string, m proto.Message, during time.Duration) ([][]byte, error) {
+// RequestMany publishes m and collects up to 1,024 replies, until window has passed or ctx is done. Receiving
+// no reply is not an error.
+func (b *Bus) RequestMany(ctx context.Context, subject string, m proto.Message, window time.Duration) ([][]byte, error) {
 	data, err := encode(m)
 	if err != nil {
 		return nil, fmt.Errorf("asking everybody on %s: %w", subject, err)
@@ -321,42 +330,42 @@ func (b *Bus) RequestMany(ctx context.Context, subject string, m proto.Message, 
 	inbox := b.conn.NewInbox()
 	s, err := b.conn.SubscribeSync(inbox)
 	if err != nil {
-		return nil, fmt.Errorf("asking everybody on %s: %w", subject, translate(err))
+		return nil, fmt.Errorf("asking everybody on %s: %w", subject, translateError(err))
 	}
 	defer func() { _ = s.Unsubscribe() }()
 	if err := b.conn.PublishRequest(subject, inbox, data); err != nil {
-		return nil, fmt.Errorf("asking everybody on %s: %w", subject, translate(err))
+		return nil, fmt.Errorf("asking everybody on %s: %w", subject, translateError(err))
 	}
-	ctx, cancel := context.WithTimeout(ctx, during)
+	ctx, cancel := context.WithTimeout(ctx, window)
 	defer cancel()
-	var answers [][]byte
-	for len(answers) < maxAnswers {
-		answer, err := s.NextMsgWithContext(ctx)
-		if err != nil { // the time is up, nobody listens, or the bus went away: what has come is the answer
+	var replies [][]byte
+	for len(replies) < maxReplies {
+		reply, err := s.NextMsgWithContext(ctx)
+		if err != nil { // timeout, no responders or disconnect: return what has arrived
 			break
 		}
-		answers = append(answers, answer.Data)
+		replies = append(replies, reply.Data)
 	}
-	return answers, nil
+	return replies, nil
 }
 
-// Close lets running handlers end, sends what is buffered, and closes the connection; at most 5 s. Without a connection it waits for the
-// handlers only.
+// Close flushes buffered messages, closes the connection and waits for running handlers, for up to 5 s. If
+// the client is disconnected, it waits only for the handlers.
 func (b *Bus) Close() {
 	b.mu.Lock()
-	b.ending = true
+	b.closing = true
 	b.mu.Unlock()
-	up := b.up.Load()
-	b.whenFree(func() {
-		if up {
-			_ = b.conn.FlushTimeout(flushTimeout) // a hint that does not make it is a hint lost
+	connected := b.connected.Load()
+	b.callWithoutBlocking(func() {
+		if connected {
+			_ = b.conn.FlushTimeout(flushTimeout) // delivery is best effort
 		}
 		b.conn.Close()
 	})
 	done := make(chan struct{})
 	go func() {
 		b.callbacks.Wait()
-		if up {
+		if connected {
 			<-b.closed
 		}
 		close(done)
@@ -364,7 +373,7 @@ func (b *Bus) Close() {
 	select {
 	case <-done:
 	case <-time.After(drainTimeout):
-		b.log.Warn("handlers of the bus still run after the time to end them")
+		b.log.Warn("bus handlers still running after the close timeout")
 	}
 }
 
@@ -379,8 +388,8 @@ func encode(m proto.Message) ([]byte, error) {
 	return data, nil
 }
 
-// translate names what callers branch on.
-func translate(err error) error {
+// translateError maps the library's errors to those of this package.
+func translateError(err error) error {
 	switch {
 	case errors.Is(err, nats.ErrNoResponders):
 		return ErrNobody

@@ -14,10 +14,11 @@ import (
 	"github.com/nats-io/nkeys"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func connect(t *testing.T, s *server) *Bus {
+func connect(t *testing.T, s *fakeServer) *Bus {
 	t.Helper()
 	b, err := Connect(t.Context(), Options{URLs: []string{"nats://" + s.addr}, Name: t.Name(), Role: "edge", Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -27,9 +28,9 @@ func connect(t *testing.T, s *server) *Bus {
 	return b
 }
 
-func wake(name string) *wire.Wake { return &wire.Wake{Functions: []string{name}} }
+func wakeMessage(name string) *wire.Wake { return &wire.Wake{Functions: []string{name}} }
 
-func read(t *testing.T, msg []byte) string {
+func decodeWake(t *testing.T, msg []byte) string {
 	t.Helper()
 	var w wire.Wake
 	if err := proto.Unmarshal(msg, &w); err != nil || len(w.Functions) != 1 {
@@ -43,7 +44,7 @@ func TestMessagesArriveInOrder(t *testing.T) {
 	s := startServer(t)
 	from, to := connect(t, s), connect(t, s)
 	got := make(chan string, 100)
-	stop, err := to.Subscribe(wire.SubjectWake, func(msg []byte, _ string) { got <- read(t, msg) })
+	stop, err := to.Subscribe(wire.SubjectWake, func(msg []byte, _ string) { got <- decodeWake(t, msg) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +52,7 @@ func TestMessagesArriveInOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 100 {
-		if err := from.Publish(wire.SubjectWake, wake(strings.Repeat("f", i+1))); err != nil {
+		if err := from.Publish(wire.SubjectWake, wakeMessage(strings.Repeat("f", i+1))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -63,23 +64,23 @@ func TestMessagesArriveInOrder(t *testing.T) {
 	stop()
 }
 
-func TestWhatIsTooLargeIsRefused(t *testing.T) {
+func TestPublishRejectsOversizedMessage(t *testing.T) {
 	t.Parallel()
 	b := connect(t, startServer(t))
-	if err := b.Publish(wire.SubjectWake, wake(strings.Repeat("f", wire.MaxBusMessage))); !errors.Is(err, ErrTooLarge) {
+	if err := b.Publish(wire.SubjectWake, wakeMessage(strings.Repeat("f", wire.MaxBusMessage))); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestRequestsAndTheirInbox(t *testing.T) {
+func TestRepliesUseRoleInbox(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
-	asker := connect(t, s)
-	if _, err := asker.Request(t.Context(), wire.SubjectExplain, wake("f")); !errors.Is(err, ErrNobody) {
+	requester := connect(t, s)
+	if _, err := requester.Request(t.Context(), wire.SubjectExplain, wakeMessage("f")); !errors.Is(err, ErrNobody) {
 		t.Errorf("nobody listens: %v", err)
 	}
-	if many, err := asker.RequestMany(t.Context(), wire.SubjectTableAsk, wake("f"), time.Minute); len(many) != 0 || err != nil {
-		t.Errorf("nobody listens: %v, %v", many, err)
+	if replies, err := requester.RequestMany(t.Context(), wire.SubjectTableAsk, wakeMessage("f"), time.Minute); len(replies) != 0 || err != nil {
+		t.Errorf("nobody listens: %v, %v", replies, err)
 	}
 	for range 3 {
 		b := connect(t, s)
@@ -88,7 +89,7 @@ func TestRequestsAndTheirInbox(t *testing.T) {
 				if !strings.HasPrefix(reply, "_INBOX.edge.") {
 					t.Errorf("reply subject %q", reply)
 				}
-				_ = b.Respond(reply, wake(read(t, msg)+"!"))
+				_ = b.Respond(reply, wakeMessage(decodeWake(t, msg)+"!"))
 			}); err != nil {
 				t.Fatal(err)
 			}
@@ -97,77 +98,72 @@ func TestRequestsAndTheirInbox(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if answer, err := asker.Request(t.Context(), wire.SubjectExplain, wake("f")); err != nil || read(t, answer) != "f!" {
-		t.Errorf("%x, %v", answer, err)
+	if reply, err := requester.Request(t.Context(), wire.SubjectExplain, wakeMessage("f")); err != nil || decodeWake(t, reply) != "f!" {
+		t.Errorf("%x, %v", reply, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	for {
-		many, err := asker.RequestMany(ctx, wire.SubjectTableAsk, wake("f"), 100*time.Millisecond)
+		replies, err := requester.RequestMany(ctx, wire.SubjectTableAsk, wakeMessage("f"), 100*time.Millisecond)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(many) == 3 {
+		if len(replies) == 3 {
 			break
 		}
 	}
 }
 
-func TestABusThatIsAwayCostsNothingAndComesBack(t *testing.T) {
+func TestDisconnectedBusFailsFastAndReconnects(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	b := connect(t, s)
 	got := make(chan string, 10)
-	if _, err := b.Subscribe(wire.SubjectWake, func(msg []byte, _ string) { got <- read(t, msg) }); err != nil {
+	if _, err := b.Subscribe(wire.SubjectWake, func(msg []byte, _ string) { got <- decodeWake(t, msg) }); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	back := make(chan struct{}, 10)
-	b.OnReconnect(func() { back <- struct{}{} })
-	taken := make(chan struct{}, 10)
-	b.OnReconnect(func() { taken <- struct{}{} })() // and taken back
+	reconnected := make(chan struct{}, 10)
+	b.OnReconnect(func() { reconnected <- struct{}{} })
+	removedHook := make(chan struct{}, 10)
+	b.OnReconnect(func() { removedHook <- struct{}{} })() // registered and removed at once
 	s.stop()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	for b.Connected() {
-		if ctx.Err() != nil {
-			t.Fatal("the cut is not noticed")
-		}
-		time.Sleep(time.Millisecond) // polls a black box
-	}
-	if err := b.Publish(wire.SubjectWake, wake("late")); !errors.Is(err, ErrAway) {
-		t.Errorf("publishing into the void: %v", err)
+	testkit.Eventually(t, 20*time.Second, "the disconnect is noticed", func() bool { return !b.Connected() })
+	if err := b.Publish(wire.SubjectWake, wakeMessage("late")); !errors.Is(err, ErrAway) {
+		t.Errorf("Publish while disconnected: %v", err)
 	}
 	if err := b.Flush(ctx); !errors.Is(err, ErrAway) {
-		t.Errorf("flushing into the void: %v", err)
+		t.Errorf("Flush while disconnected: %v", err)
 	}
-	if _, err := b.Request(ctx, wire.SubjectExplain, wake("f")); !errors.Is(err, ErrAway) {
-		t.Errorf("asking the void: %v", err)
+	if _, err := b.Request(ctx, wire.SubjectExplain, wakeMessage("f")); !errors.Is(err, ErrAway) {
+		t.Errorf("Request while disconnected: %v", err)
 	}
 	s.start(t)
 	select {
-	case <-back:
+	case <-reconnected:
 	case <-ctx.Done():
-		t.Fatal("does not come back")
+		t.Fatal("did not reconnect")
 	}
-	if len(taken) != 0 {
-		t.Error("a hook that was taken back is called")
+	if len(removedHook) != 0 {
+		t.Error("a removed hook was called")
 	}
 	if err := b.Flush(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Publish(wire.SubjectWake, wake("now")); err != nil {
+	if err := b.Publish(wire.SubjectWake, wakeMessage("now")); err != nil {
 		t.Fatal(err)
 	}
 	if f := <-got; f != "now" {
-		t.Errorf("got %q: what was published while the bus was away must be lost", f)
+		t.Errorf("got %q: a message published while disconnected must be dropped", f)
 	}
 }
 
-// TestServersThatDoNotAnswerHoldNobodyUp: the library holds its lock while it dials and shakes hands.
-func TestServersThatDoNotAnswerHoldNobodyUp(t *testing.T) {
+// The NATS library holds its lock while it dials and performs the handshake.
+func TestUnresponsiveServerDoesNotBlockCallers(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	b := connect(t, s)
@@ -180,44 +176,44 @@ func TestServersThatDoNotAnswerHoldNobodyUp(t *testing.T) {
 		stops = append(stops, stop)
 	}
 	s.stop()
-	silent, err := net.Listen("tcp", s.addr) // accepts and never says a word, as an address where nobody is any more
+	silent, err := net.Listen("tcp", s.addr) // accepts connections but never responds
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	if _, err := silent.Accept(); err != nil { // from now on the library waits for a word, with its lock
+	if _, err := silent.Accept(); err != nil { // the library now holds its lock, waiting for the greeting
 		t.Fatal(err)
 	}
 	began := time.Now()
-	if err := b.Publish(wire.SubjectWake, wake("f")); !errors.Is(err, ErrAway) {
-		t.Errorf("publishing into the void: %v", err)
+	if err := b.Publish(wire.SubjectWake, wakeMessage("f")); !errors.Is(err, ErrAway) {
+		t.Errorf("Publish while disconnected: %v", err)
 	}
 	for _, stop := range stops {
 		stop()
 	}
 	b.Close()
 	if took := time.Since(began); took > dialTimeout/2 {
-		t.Errorf("a program that ends waits %v for a bus that is away", took)
+		t.Errorf("unsubscribing and closing took %v while disconnected", took)
 	}
 }
 
-func TestAProgramStartsBeforeTheBus(t *testing.T) {
+func TestConnectBeforeServerStarts(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	s.stop()
 	b := connect(t, s)
-	back := make(chan struct{}, 10)
-	b.OnReconnect(func() { back <- struct{}{} })
+	reconnected := make(chan struct{}, 10)
+	b.OnReconnect(func() { reconnected <- struct{}{} })
 	got := make(chan string, 1)
-	if _, err := b.Subscribe(wire.SubjectWake, func(msg []byte, _ string) { got <- read(t, msg) }); err != nil {
+	if _, err := b.Subscribe(wire.SubjectWake, func(msg []byte, _ string) { got <- decodeWake(t, msg) }); err != nil {
 		t.Fatal(err)
 	}
 	s.start(t)
-	<-back
+	<-reconnected
 	if err := b.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Publish(wire.SubjectWake, wake("f")); err != nil {
+	if err := b.Publish(wire.SubjectWake, wakeMessage("f")); err != nil {
 		t.Fatal(err)
 	}
 	if f := <-got; f != "f" {
@@ -244,6 +240,6 @@ func TestSeedsAreReadOnceAndTrimmed(t *testing.T) {
 		}
 	}
 	if _, err := Connect(t.Context(), Options{Log: slog.New(slog.DiscardHandler)}); err == nil {
-		t.Error("no address is no error")
+		t.Error("Connect without an address succeeded")
 	}
 }

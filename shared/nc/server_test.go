@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-// server speaks as much of the NATS protocol as this package uses. The embedded server of the queue, whose module this one cannot
-// import, is tested against this package there.
-type server struct {
+// fakeServer implements the part of the NATS protocol that this package uses. The real embedded server is in
+// the queue module, which this module cannot import, and is tested with this package there.
+type fakeServer struct {
 	addr string
 
 	mu       sync.Mutex // guards the fields below
@@ -28,15 +28,15 @@ type serverClient struct {
 	subs map[string]string
 }
 
-func startServer(t *testing.T) *server {
+func startServer(t *testing.T) *fakeServer {
 	t.Helper()
-	s := &server{addr: "127.0.0.1:0", clients: map[*serverClient]bool{}}
+	s := &fakeServer{addr: "127.0.0.1:0", clients: map[*serverClient]bool{}}
 	s.start(t)
 	t.Cleanup(s.stop)
 	return s
 }
 
-func (s *server) start(t *testing.T) {
+func (s *fakeServer) start(t *testing.T) {
 	t.Helper()
 	l, err := net.Listen("tcp", s.addr)
 	if err != nil {
@@ -60,8 +60,8 @@ func (s *server) start(t *testing.T) {
 	})
 }
 
-// stop cuts everybody and closes the port.
-func (s *server) stop() {
+// stop closes the listener and all client connections.
+func (s *fakeServer) stop() {
 	s.mu.Lock()
 	s.listener.Close()
 	for c := range s.clients {
@@ -77,7 +77,7 @@ func (c *serverClient) write(format string, a ...any) {
 	fmt.Fprintf(c.conn, format, a...)
 }
 
-func (c *serverClient) matching(subject string) (sids []string) {
+func (c *serverClient) matchingSubscriptions(subject string) (sids []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for sid, want := range c.subs {
@@ -89,7 +89,7 @@ func (c *serverClient) matching(subject string) (sids []string) {
 	return sids
 }
 
-func (s *server) serve(c *serverClient) {
+func (s *fakeServer) serve(c *serverClient) {
 	defer func() {
 		c.conn.Close()
 		s.mu.Lock()
@@ -103,48 +103,48 @@ func (s *server) serve(c *serverClient) {
 		if err != nil {
 			return
 		}
-		words := strings.Fields(line)
-		if len(words) == 0 {
+		args := strings.Fields(line)
+		if len(args) == 0 {
 			continue
 		}
-		switch strings.ToUpper(words[0]) {
+		switch strings.ToUpper(args[0]) {
 		case "PING":
 			c.write("PONG\r\n")
 		case "SUB":
 			c.mu.Lock()
-			c.subs[words[len(words)-1]] = words[1]
+			c.subs[args[len(args)-1]] = args[1]
 			c.mu.Unlock()
 		case "UNSUB":
 			c.mu.Lock()
-			delete(c.subs, words[1])
+			delete(c.subs, args[1])
 			c.mu.Unlock()
 		case "PUB":
-			size, _ := strconv.Atoi(words[len(words)-1])
+			size, _ := strconv.Atoi(args[len(args)-1])
 			body := make([]byte, size+2)
 			if _, err := io.ReadFull(in, body); err != nil {
 				return
 			}
 			reply := ""
-			if len(words) == 4 {
-				reply = words[2]
+			if len(args) == 4 {
+				reply = args[2]
 			}
-			s.route(c, words[1], reply, body[:size])
+			s.route(c, args[1], reply, body[:size])
 		}
 	}
 }
 
-func (s *server) route(from *serverClient, subject, reply string, body []byte) {
+func (s *fakeServer) route(from *serverClient, subject, reply string, body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	heard := false
+	delivered := false
 	for c := range s.clients {
-		for _, sid := range c.matching(subject) {
-			heard = true
+		for _, sid := range c.matchingSubscriptions(subject) {
+			delivered = true
 			c.write("MSG %s %s %s %d\r\n%s\r\n", subject, sid, reply, len(body), body)
 		}
 	}
-	if !heard && reply != "" {
-		for _, sid := range from.matching(reply) {
+	if !delivered && reply != "" {
+		for _, sid := range from.matchingSubscriptions(reply) {
 			from.write("HMSG %s %s 16 16\r\nNATS/1.0 503\r\n\r\n\r\n", reply, sid)
 		}
 	}

@@ -1,7 +1,10 @@
-// Package rest lets a program without work run on one processor, and gives busy event loops a processor more.
+// Package rest lowers GOMAXPROCS to 1 while a program is idle, and raises it for busy event loops.
 //
-// With several processors, Go's runtime wakes a second thread whenever a goroutine becomes ready. For a heartbeat,
-// that wake costs more than the heartbeat does.
+// With GOMAXPROCS above 1, the Go runtime wakes a second thread whenever a goroutine becomes runnable. For
+// the heartbeats of an idle program, that wakeup costs more than the work itself.
+//
+// Setting GOMAXPROCS in the environment turns this package off. RUNTIME_TUNING=false turns off both this
+// package and package socket (see settings.Runtime).
 package rest
 
 import (
@@ -16,125 +19,127 @@ import (
 )
 
 const (
-	// lookEvery is how often the program's processor time is read.
-	lookEvery = time.Second
-	// calmLooks is how many looks in a row must find no work before the program rests.
-	calmLooks = 5
-	// mostUsed is the processor time between two looks above which the program has work, also without a call of Work.
-	mostUsed = lookEvery / 20
+	// checkInterval is how often the program's CPU time is read.
+	checkInterval = time.Second
+	// idleChecks is how many consecutive checks must find no activity before GOMAXPROCS is lowered.
+	idleChecks = 5
+	// busyCPUTime is the CPU time per check above which the program counts as active, even without a call to
+	// MarkActive.
+	busyCPUTime = checkInterval / 20
 )
 
-// process is the state of this process, because GOMAXPROCS belongs to the process.
-var process = state{narrow: func() { runtime.GOMAXPROCS(1) }, widen: widen}
+// process is the only governor outside tests, because GOMAXPROCS is process-wide.
+var process = governor{reduceProcs: func() { runtime.GOMAXPROCS(1) }, restoreProcs: restoreProcs}
 
-// widen takes the processors which Go finds, and no fewer than least.
-func widen(least int) {
+// restoreProcs resets GOMAXPROCS to the runtime's default, or to minProcs if that is higher.
+func restoreProcs(minProcs int) {
 	runtime.SetDefaultGOMAXPROCS()
-	if runtime.GOMAXPROCS(0) < least {
-		runtime.GOMAXPROCS(least)
+	if runtime.GOMAXPROCS(0) < minProcs {
+		runtime.GOMAXPROCS(minProcs)
 	}
 }
 
-// Work says that a piece of work begins. A program that rests has all its processors back when Work returns. In a busy
-// program, Work only reads a flag. Safe for concurrent use.
-func Work() { process.work() }
+// MarkActive records that work is starting. If GOMAXPROCS was lowered, it is restored before MarkActive
+// returns. In a busy program, MarkActive only reads a flag. It is safe for concurrent use.
+func Work /*→MarkActive*/ () { process.markActive() }
 
-// Need says that the program needs so many of Go's processors for its work, also on a machine with fewer. Need does
-// nothing without Allow. Safe for concurrent use.
-func Need(processors int) { process.need(processors) }
+// EnsureProcs keeps GOMAXPROCS at procs or more while the program is active, even on a machine with fewer
+// CPUs. It has no effect unless Start was called. It is safe for concurrent use.
+func Need /*→EnsureProcs*/ (procs int) { process.ensureProcs(procs) }
 
-// Allow lets the program rest until end is called. Where GOMAXPROCS is set, that value alone counts.
-func Allow() (end func()) {
+// Start manages GOMAXPROCS until stop is called. It does nothing if GOMAXPROCS is set in the environment.
+func Allow /*→Start*/ () (stop func()) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	process.allow(true)
-	var watching sync.WaitGroup
-	watching.Go(func() { process.watch(ctx, processorTime) })
+	process.setEnabled(true)
+	var monitoring sync.WaitGroup
+	monitoring.Go(func() { process.monitor(ctx, processCPUTime) })
 	return func() {
 		cancel()
-		watching.Wait()
-		process.allow(false)
+		monitoring.Wait()
+		process.setEnabled(false)
 	}
 }
 
-// state says whether a program rests.
-type state struct {
-	narrow func()          // takes all processors but one
-	widen  func(least int) // gives the processors back
-	calm   atomic.Bool     // no work has begun since the last look
+// A governor tracks whether the program is idle, and changes GOMAXPROCS accordingly.
+type governor struct {
+	reduceProcs  func()             // sets GOMAXPROCS to 1
+	restoreProcs func(minProcs int) // undoes reduceProcs
+	idle         atomic.Bool        // no activity since the last check
 
-	mu      sync.Mutex // guards the fields below, and orders the calls of narrow and widen
-	looks   int        // in a row that found no work; calmLooks: the program rests
-	least   int        // processors at work
-	allowed bool       // the number of processors may change
+	mu         sync.Mutex // guards the fields below, and serializes reduceProcs and restoreProcs
+	idleStreak int        // consecutive checks without activity; at idleChecks, GOMAXPROCS is 1
+	minProcs   int        // minimum GOMAXPROCS while active
+	enabled    bool       // GOMAXPROCS may be changed
 }
 
-func (s *state) allow(changes bool) {
+func (s *governor) setEnabled(enabled bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.allowed, s.least = changes, 0
+	s.enabled, s.minProcs = enabled, 0
 }
 
-func (s *state) need(processors int) {
+func (s *governor) ensureProcs(procs int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.allowed || processors <= s.least {
+	if !s.enabled || procs <= s.minProcs {
 		return
 	}
-	s.least = processors
-	if s.looks < calmLooks {
-		s.widen(s.least)
+	s.minProcs = procs
+	if s.idleStreak < idleChecks {
+		s.restoreProcs(s.minProcs)
 	}
 }
 
-func (s *state) work() {
-	if s.calm.Load() {
-		s.stir()
+func (s *governor) markActive() {
+	if s.idle.Load() {
+		s.leaveIdle()
 	}
 }
 
-// stir ends the rest, or the wait for the rest.
-func (s *state) stir() {
+// leaveIdle resets the idle streak, and restores GOMAXPROCS if it was lowered.
+func (s *governor) leaveIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.looks == calmLooks {
-		s.widen(s.least)
+	if s.idleStreak == idleChecks {
+		s.restoreProcs(s.minProcs)
 	}
-	s.looks = 0
-	s.calm.Store(false)
+	s.idleStreak = 0
+	s.idle.Store(false)
 }
 
-// watch looks for work until ctx ends. used returns the processor time that the program has used so far.
-func (s *state) watch(ctx context.Context, used func() time.Duration) {
-	defer s.stir()
-	tick := notify.NewTicker(lookEvery)
+// monitor checks for activity until ctx is done. cpuTime returns the program's total CPU time so far.
+func (s *governor) monitor(ctx context.Context, cpuTime func() time.Duration) {
+	defer s.leaveIdle()
+	tick := notify.NewTicker(checkInterval)
 	defer tick.Stop()
-	for before := used(); ; {
+	for before := cpuTime(); ; {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		now := used()
-		if now-before > mostUsed {
-			s.stir()
+		now := cpuTime()
+		if now-before > busyCPUTime {
+			s.leaveIdle()
 		}
 		before = now
-		s.look()
+		s.checkIdle()
 	}
 }
 
-// look counts a look without work, and begins the rest after enough of them.
-func (s *state) look() {
+// checkIdle extends the idle streak if there was no activity, and lowers GOMAXPROCS when it reaches
+// idleChecks.
+func (s *governor) checkIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.calm.Swap(true) || s.looks == calmLooks {
+	if !s.idle.Swap(true) || s.idleStreak == idleChecks {
 		return
 	}
-	s.looks++
-	if s.looks == calmLooks {
-		s.narrow()
+	s.idleStreak++
+	if s.idleStreak == idleChecks {
+		s.reduceProcs()
 	}
 }

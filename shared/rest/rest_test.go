@@ -9,84 +9,84 @@ import (
 	"time"
 )
 
-// watched is a program whose processor time the test sets.
-type watched struct {
-	state
+// fakeProgram is a governor whose CPU time the test controls, and which only records changes of GOMAXPROCS.
+type fakeProgram struct {
+	governor
 	t       *testing.T
-	used    atomic.Int64
-	resting atomic.Bool
-	end     context.CancelFunc
+	cpuTime atomic.Int64
+	reduced atomic.Bool
+	stop    context.CancelFunc
 }
 
-func newWatched(t *testing.T) *watched {
-	w := &watched{t: t}
-	turn := func(to bool) func() {
+func startFakeProgram(t *testing.T) *fakeProgram {
+	w := &fakeProgram{t: t}
+	setReduced := func(to bool) func() {
 		return func() {
-			if w.resting.Swap(to) == to {
-				t.Errorf("the program was stopped for nothing: resting was %v already", to)
+			if w.reduced.Swap(to) == to {
+				t.Errorf("redundant change of GOMAXPROCS: reduced was already %v", to)
 			}
 		}
 	}
-	w.narrow, w.widen = turn(true), func(int) { turn(false)() }
+	w.reduceProcs, w.restoreProcs = setReduced(true), func(int) { setReduced(false)() }
 	ctx, end := context.WithCancel(t.Context())
-	w.end = end
-	go w.watch(ctx, func() time.Duration { return time.Duration(w.used.Load()) })
+	w.stop = end
+	go w.monitor(ctx, func() time.Duration { return time.Duration(w.cpuTime.Load()) })
 	synctest.Wait()
 	return w
 }
 
-// after lets some looks pass, and checks whether the program rests then.
-func (w *watched) after(looks time.Duration, what string, resting bool) {
+// expectAfter waits for the given number of checks, and then verifies whether GOMAXPROCS is reduced.
+func (w *fakeProgram) expectAfter(checks time.Duration, what string, reduced bool) {
 	w.t.Helper()
-	<-time.After(looks * lookEvery)
+	<-time.After(checks * checkInterval)
 	synctest.Wait()
-	if got := w.resting.Load(); got != resting {
-		w.t.Errorf("%s: resting %v, want %v", what, got, resting)
+	if got := w.reduced.Load(); got != reduced {
+		w.t.Errorf("%s: reduced %v, want %v", what, got, reduced)
 	}
 }
 
-func TestWorkEndsTheRestAtOnce(t *testing.T) {
+func TestMarkActiveRestoresProcsImmediately(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWatched(t)
-		w.after(calmLooks, "the start was work", false)
-		w.after(1, "no work", true)
-		w.after(100, "still no work", true)
+		w := startFakeProgram(t)
+		w.expectAfter(idleChecks, "startup counts as activity", false)
+		w.expectAfter(1, "no work", true)
+		w.expectAfter(100, "still no work", true)
 		for range 3 {
-			w.work()
-			w.after(0, "work has begun", false)
-			w.after(calmLooks, "work comes now and then", false)
+			w.markActive()
+			w.expectAfter(0, "work has begun", false)
+			w.expectAfter(idleChecks, "work comes now and then", false)
 		}
-		w.after(1, "the work is over", true)
-		w.end()
-		w.after(0, "the program ends", false)
+		w.expectAfter(1, "the work is over", true)
+		w.stop()
+		w.expectAfter(0, "the program ends", false)
 	})
 }
 
-func TestProcessorTimeEndsTheRestAtTheNextLook(t *testing.T) {
+func TestCPUUseRestoresProcsAtNextCheck(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWatched(t)
-		w.after(calmLooks+1, "no work", true)
-		w.used.Add(int64(mostUsed))
-		w.after(1, "little time was used", true)
-		for range 2 * calmLooks {
-			w.used.Add(int64(mostUsed + 1))
-			w.after(1, "much time was used", false)
+		w := startFakeProgram(t)
+		w.expectAfter(idleChecks+1, "no work", true)
+		w.cpuTime.Add(int64(busyCPUTime))
+		w.expectAfter(1, "little time was used", true)
+		for range 2 * idleChecks {
+			w.cpuTime.Add(int64(busyCPUTime + 1))
+			w.expectAfter(1, "much time was used", false)
 		}
-		w.after(calmLooks, "the work is over", true)
+		w.expectAfter(idleChecks, "the work is over", true)
 	})
 }
 
-func TestOnlyAProgramWithoutGOMAXPROCSGivesUpProcessors(t *testing.T) {
+func TestIdleProgramLowersProcsUnlessGOMAXPROCSIsSet(t *testing.T) {
 	runtime.SetDefaultGOMAXPROCS()
 	all := runtime.GOMAXPROCS(0)
 	for setting, idle := range map[string]int{"": 1, "7": all} {
 		t.Setenv("GOMAXPROCS", setting)
 		synctest.Test(t, func(t *testing.T) {
 			defer Allow()()
-			for range 100 { // the processor time is real, so one look may find too much
-				<-time.After(lookEvery)
+			for range 100 { // the CPU time is real, so some checks may find the process busy
+				<-time.After(checkInterval)
 				synctest.Wait()
 				if runtime.GOMAXPROCS(0) == 1 {
 					break
@@ -103,7 +103,7 @@ func TestOnlyAProgramWithoutGOMAXPROCSGivesUpProcessors(t *testing.T) {
 	}
 }
 
-func TestOnlyAProgramWithoutGOMAXPROCSGetsTheProcessorsItNeeds(t *testing.T) {
+func TestEnsureProcsAppliesUnlessGOMAXPROCSIsSet(t *testing.T) {
 	runtime.SetDefaultGOMAXPROCS()
 	defer runtime.SetDefaultGOMAXPROCS()
 	all := runtime.GOMAXPROCS(0)
@@ -115,14 +115,14 @@ func TestOnlyAProgramWithoutGOMAXPROCSGetsTheProcessorsItNeeds(t *testing.T) {
 		end := Allow()
 		Need(c.need)
 		first := runtime.GOMAXPROCS(0)
-		for range calmLooks + 1 {
+		for range idleChecks + 1 {
 			if c.setting == "" {
-				process.look()
+				process.checkIdle()
 			}
 		}
 		Work()
 		if again := runtime.GOMAXPROCS(0); first != c.want || again != c.want {
-			t.Errorf("%+v: %d processors, and %d after a rest", c, first, again)
+			t.Errorf("%+v: GOMAXPROCS is %d, and %d after an idle period", c, first, again)
 		}
 		end()
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// processorTime is what this process has used so far.
-func processorTime() time.Duration {
+// processCPUTime returns the user and system CPU time that this process has used so far.
+func processCPUTime() time.Duration {
 	var usage syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // fails only with wrong arguments
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())

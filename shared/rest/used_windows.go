@@ -2,5 +2,6 @@ package rest
 
 import "time"
 
-// processorTime counts all time as used, so nothing rests. On Windows there is only the command for people.
-func processorTime() time.Duration { return time.Duration(time.Now().UnixNano()) }
+// processCPUTime returns the wall clock, so that the program never counts as idle. Only the CLI is built for
+// Windows.
+func processCPUTime() time.Duration { return time.Duration(time.Now().UnixNano()) }

@@ -11,19 +11,19 @@ import (
 	"time"
 )
 
-// Admin is what the admin listener of every program answers. Nil functions are always well.
+// Admin describes the endpoints of a program's admin listener. A nil check always succeeds.
 type Admin struct {
-	Health  func() error // nil error: the process does its work; else it wants a restart
-	Ready   func() error // nil error: send work here
+	Health  func() error // liveness; an error asks for a restart
+	Ready   func() error // readiness; an error asks not to be sent work
 	Metrics http.Handler // nil: 404
 	Profile bool         // serve /debug/pprof/
 }
 
-// Handler serves /health, /ready, /metrics and, when asked for, /debug/pprof/.
+// Handler serves /health, /ready, /metrics and, if Profile is set, /debug/pprof/.
 func (a Admin) Handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /health", state(a.Health, "OK", "NOT_OK"))
-	mux.HandleFunc("GET /ready", state(a.Ready, "READY", "NOT_READY"))
+	mux.HandleFunc("GET /health", probeHandler(a.Health, "OK", "NOT_OK"))
+	mux.HandleFunc("GET /ready", probeHandler(a.Ready, "READY", "NOT_READY"))
 	if a.Metrics != nil {
 		mux.Handle("GET /metrics", a.Metrics)
 	}
@@ -37,27 +37,29 @@ func (a Admin) Handler() http.Handler {
 	return mux
 }
 
-// state answers the word of the state, and on a second line why it is not well.
-func state(check func() error, well, unwell string) http.HandlerFunc {
+// probeHandler responds with okText if check succeeds, and otherwise with 503, failText and the error on a
+// second line.
+func probeHandler(check func() error, okText, failText string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("Cache-Control", "no-store")
 		if check != nil {
 			if err := check(); err != nil {
 				w.WriteHeader(http.StatusServiceUnavailable)
-				fmt.Fprintf(w, "%s\n%v\n", unwell, err)
+				fmt.Fprintf(w, "%s\n%v\n", failText, err)
 				return
 			}
 		}
-		fmt.Fprint(w, well)
+		fmt.Fprint(w, okText)
 	}
 }
 
-// healthTimeout of CheckReady: less than the second that orchestrators give a probe by default.
+// healthTimeout bounds CheckReady. It is below the one second that orchestrators give a probe by default.
 const healthTimeout = 900 * time.Millisecond
 
-// CheckReady asks the /ready of a program on this machine, whose admin listener is at addr (as configured: an empty or
-// unspecified host means loopback). It is the `health` sub-command of every program. The error carries the program's reason.
+// CheckReady requests /ready from the program on this machine whose admin listener is configured as addr. An
+// empty or unspecified host means loopback. The error includes the reason that the program gave. CheckReady
+// implements the `health` subcommand of every program.
 func CheckReady(ctx context.Context, addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -73,13 +75,13 @@ func CheckReady(ctx context.Context, addr string) error {
 		return fmt.Errorf("asking %s: %w", addr, err)
 	}
 	transport := &http.Transport{DisableKeepAlives: true} // no proxy from the environment
-	answer, err := (&http.Client{Transport: transport}).Do(request)
+	resp, err := (&http.Client{Transport: transport}).Do(request)
 	if err != nil {
 		return fmt.Errorf("asking %s: %w", addr, err)
 	}
-	defer answer.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(answer.Body, 4<<10))
-	if answer.StatusCode != http.StatusOK {
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10))
+	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("asking %s: %s", addr, strings.ReplaceAll(strings.TrimSpace(string(body)), "\n", ": "))
 	}
 	return nil

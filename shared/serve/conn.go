@@ -14,86 +14,90 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// conn is a connection that knows whether a request has come on it. The standard library takes one for idle until it has read and
-// parsed the next request, and a server that shuts down closes those: a request that came a moment earlier would be lost, or begun
-// and never answered, and its caller, who cannot know which, may not send it again.
+// conn is a server connection that knows whether a request has started to arrive.
+//
+// net/http considers a connection idle until it has parsed the next request, and closes idle connections on
+// shutdown. A request that arrived a moment earlier would then be either lost or started without a response.
+// The caller cannot tell which, so it could not safely retry.
 type conn struct {
 	*net.TCPConn
-	remote net.Addr // a socket that was parked and has been reset does not know its peer any more
+	remote net.Addr // saved because a detached socket that was reset no longer knows its peer
 
-	taken   atomic.Int64 // bytes read
-	resting atomic.Int64 // what was taken when it became idle; under zero: it is not idle
-	http2   atomic.Bool
-	closed  atomic.Bool
-	failed  atomic.Bool // reading ended
-	forgone atomic.Bool // by the request under way: see Forgo
-	watch   atomic.Pointer[Watch]
-	guard   notify.Signal // of conns; set before the first request
-	// sending: the request that was answered last has a body, of which more may still be coming.
-	sending   atomic.Bool
-	lingering *lingering // of its listener
-	// owed: the rest of a body is still to come, and a failed read ends the connection; ended: one has. See LeaveRest.
-	owed, ended atomic.Bool
-	stopped     atomic.Bool // a read under way is to return without an error: see StopReading
+	bytesRead        atomic.Int64 // total since this conn was created
+	bytesReadAtIdle  atomic.Int64 // bytesRead when the connection became idle; negative while it is not idle
+	http2            atomic.Bool
+	closed           atomic.Bool
+	readFailed       atomic.Bool // a read failed for a reason other than a deadline
+	ignoreDisconnect atomic.Bool // for the current request; see IgnoreDisconnect
+	watch            atomic.Pointer[Watch]
+	wakeMonitor      notify.Signal // the connTracker's signal; set before the first request
+	// mayStillSend is set if the last request had a body, more of which may still be arriving.
+	mayStillSend atomic.Bool
+	lingerer     *lingerer // shared by all connections of the listener
+	// discardingBody is set while the server discards the rest of a request body. discardFailed is set if a
+	// read failed meanwhile; all later reads then return EOF. See DiscardBody.
+	discardingBody, discardFailed atomic.Bool
+	readInterrupted               atomic.Bool // makes a blocked read return without an error; see StopReading
 
-	plain   atomic.Bool                        // it is served ahead of net/http
-	spoken  bool                               // it has had a request there
-	early   []byte                             // was read there, and is still to be read by net/http
-	unread  atomic.Bool                        // net/http has not begun with it yet
-	left    atomic.Pointer[context.CancelFunc] // to be called when the caller has gone; see visit
-	memo    atomic.Value                       // see Memo
-	between between                            // the last plain request and the next
+	onFastPath       atomic.Bool                        // served by fastPath, not by net/http
+	servedOnFastPath bool                               // at least one request was served by fastPath
+	readAhead        []byte                             // read by fastPath, and still to be read by net/http
+	handoverPending  atomic.Bool                        // handed over to net/http, which has not started reading
+	cancelRequest    atomic.Pointer[context.CancelFunc] // called when the caller disconnects; see requestContext
+	cache            atomic.Value                       // see ConnCache
+	crlf             crlfSkipper                        // skips line ends between two fast path requests
 
-	parked   atomic.Pointer[Parked] // set: the socket is there, and another conn will take the socket back
-	parkable bool                   // see MayPark
-	habit    habit
+	detached   atomic.Pointer[Parked] // if set, the event loop has the socket, and a new conn will take it back
+	detachable bool                   // see MarkDetachable
+	backoff    detachBackoff
 
-	// Of conns, and guarded by its mutex:
+	// The remaining fields belong to connTracker and are guarded by its mutex.
 	state      http.ConnState
-	came       time.Time
-	since      time.Time    // when it became idle
-	network    netip.Prefix // as whose it is counted; the zero Prefix: as nobody's
-	prev, next *conn        // in the ring of the idle or of the active; nil: it is in none
-	parting    bool         // it is being closed to make room
+	acceptedAt time.Time
+	idleSince  time.Time
+	network    netip.Prefix // the key for the per-address limit; zero if the limit does not apply
+	prev, next *conn        // links in the idle or the active list; nil if in neither
+	evicted    bool         // being closed to stay within a connection limit
 }
 
-// http2Begins is what net/http looks for first, with a read of this length.
-const http2Begins = "PRI * HTTP/2.0"
+// http2PrefaceStart is what net/http peeks for on a new connection, with a read of exactly this length.
+const http2PrefaceStart = "PRI * HTTP/2.0"
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
-	if len(p) == 1 && !c.serverReads() {
+	if len(p) == 1 && !c.allowBackgroundRead() {
 		return 0, nil
 	}
-	if c.ended.Load() {
+	if c.discardFailed.Load() {
 		return 0, io.EOF
 	}
-	if c.spoken && !c.plain.Load() {
-		// net/http looks for the first bytes of HTTP/2 on every connection that is new to it. This one speaks HTTP/1.1.
-		if len(p) == len(http2Begins) {
+	if c.servedOnFastPath && !c.onFastPath.Load() {
+		// net/http peeks for the HTTP/2 preface on every connection that is new to it. This connection is
+		// known to speak HTTP/1.1, so skip that read.
+		if len(p) == len(http2PrefaceStart) {
 			return 0, nil
 		}
-		c.spoken = false
+		c.servedOnFastPath = false
 	}
-	if len(c.early) > 0 {
-		n := copy(p, c.early)
-		c.early = c.early[n:]
-		if len(c.early) == 0 {
-			c.early = nil // lets the buffer go
-			c.unread.Store(false)
+	if len(c.readAhead) > 0 {
+		n := copy(p, c.readAhead)
+		c.readAhead = c.readAhead[n:]
+		if len(c.readAhead) == 0 {
+			c.readAhead = nil // release the buffer
+			c.handoverPending.Store(false)
 		}
 		return n, nil
 	}
 	n, err := c.TCPConn.Read(p)
-	c.taken.Add(int64(n))
+	c.bytesRead.Add(int64(n))
 	if err != nil {
-		if c.stopped.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
+		if c.readInterrupted.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, nil
 		}
-		if len(p) > 1 { // a read of one byte is net/http's way of waiting, and it breaks that off itself
-			c.ended.Store(c.owed.Load())
+		if len(p) > 1 { // one-byte reads are net/http's background reads, which it aborts itself
+			c.discardFailed.Store(c.discardingBody.Load())
 		}
-		c.noticed(err)
+		c.onReadError(err)
 	}
 	return n, err //nolint:wrapcheck // it is the connection
 }
@@ -101,101 +105,105 @@ func (c *conn) Read(p []byte) (int, error) {
 // RemoteAddr implements net.Conn.
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
-// Close implements net.Conn. A connection on which its caller may still be sending lingers for a moment; a second Close ends that.
+// Close implements net.Conn. If the caller may still be sending, the connection lingers in the background
+// (see lingerer). A second Close ends the lingering.
 func (c *conn) Close() error {
 	c.closed.Store(true)
-	if p := c.parked.Load(); p != nil {
-		p.shut()
+	if p := c.detached.Load(); p != nil {
+		p.shutdown()
 		return nil
 	}
-	defer c.tell()
-	if c.sending.Swap(false) && !c.failed.Load() && c.lingering.close(c) {
+	defer c.notifyDisconnect()
+	if c.mayStillSend.Swap(false) && !c.readFailed.Load() && c.lingerer.closeInBackground(c) {
 		return nil
 	}
 	return c.TCPConn.Close() //nolint:wrapcheck // it is the connection
 }
 
-// note what the server says of it.
-func (c *conn) note(state http.ConnState) {
-	if c.forgone.Load() {
-		c.forgone.Store(false)
+// setState updates the per-request flags after a change of the connection's state.
+func (c *conn) setState(state http.ConnState) {
+	if c.ignoreDisconnect.Load() {
+		c.ignoreDisconnect.Store(false)
 	}
-	if c.sending.Load() {
-		c.sending.Store(false)
-		c.owed.Store(false)
+	if c.mayStillSend.Load() {
+		c.mayStillSend.Store(false)
+		c.discardingBody.Store(false)
 	}
-	if state != http.StateNew && c.unread.Load() {
-		c.unread.Store(false)
+	if state != http.StateNew && c.handoverPending.Load() {
+		c.handoverPending.Store(false)
 	}
 	if state == http.StateIdle {
-		c.resting.Store(c.taken.Load())
+		c.bytesReadAtIdle.Store(c.bytesRead.Load())
 	} else {
-		c.resting.Store(-1)
+		c.bytesReadAtIdle.Store(-1)
 	}
 }
 
-// untouched: it is idle, and nothing has come since.
-func (c *conn) untouched() bool { return c.resting.Load() == c.taken.Load() && !c.waiting() }
+// isIdleWithoutInput reports whether the connection is idle and has received nothing since it became idle.
+func (c *conn) isIdleWithoutInput() bool {
+	return c.bytesReadAtIdle.Load() == c.bytesRead.Load() && !c.hasUnreadInput()
+}
 
-// waiting: bytes have come that nobody has read yet.
-func (c *conn) waiting() (yes bool) {
-	if c.unread.Load() {
+// hasUnreadInput reports whether bytes have arrived that have not been read yet.
+func (c *conn) hasUnreadInput() (found bool) {
+	if c.handoverPending.Load() {
 		return true
 	}
 	if raw, err := c.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // fails on a closed one, on which nothing waits
-			n, err := peek(fd)
-			yes = err == nil && n > 0
+		_ = raw.Control(func(fd uintptr) { // fails only if closed, and then there is no input
+			n, err := peekByte(fd)
+			found = err == nil && n > 0
 		})
 	}
-	p := c.parked.Load() // read last: the connection may have been parked just now
-	return yes || p != nil && p.waiting()
+	p := c.detached.Load() // loaded last, because the connection may just have been detached
+	return found || p != nil && p.hasUnreadInput()
 }
 
-// Gone says whether the other end of a connection refuses what is sent to it. A connection of another kind is never gone.
-func Gone(c net.Conn) (yes bool) {
-	ours := under(c)
-	if ours == nil {
+// IsBroken reports whether the connection is closed or its socket has a pending error, such as a reset by the
+// peer. It returns false for a connection that was not accepted by a Server.
+func Gone /*→IsBroken*/ (c net.Conn) (broken bool) {
+	tracked := unwrapConn(c)
+	if tracked == nil {
 		return false
 	}
-	raw, err := ours.SyscallConn()
+	raw, err := tracked.SyscallConn()
 	if err != nil {
 		return true
 	}
 	err = raw.Control(func(fd uintptr) {
-		kept, err := fault(fd)
-		yes = err != nil || kept != 0
+		errno, err := socketError(fd)
+		broken = err != nil || errno != 0
 	})
-	return yes || err != nil
+	return broken || err != nil
 }
 
-// under finds it below TLS; nil: it is another kind of connection.
-func under(c net.Conn) *conn {
+// unwrapConn returns the conn behind c, looking through TLS. It returns nil for any other type of connection.
+func unwrapConn(c net.Conn) *conn {
 	if secure, ok := c.(interface{ NetConn() net.Conn }); ok {
 		c = secure.NetConn()
 	}
-	ours, _ := c.(*conn)
-	return ours
+	tracked, _ := c.(*conn)
+	return tracked
 }
 
-// Memo has a place on the connection of a request for what a handler has found out and will need again with the next request. All values
-// there are of one type. Nil: the request came to no Server of this package.
-func Memo(r *http.Request) *atomic.Value {
-	if c := of(r); c != nil {
-		return &c.memo
+// ConnCache returns a per-connection value in which a handler can cache data for later requests on the same
+// connection. All stored values must have the same type. It returns nil if r was not received by a Server.
+func Memo /*→ConnCache*/ (r *http.Request) *atomic.Value {
+	if c := requestConn(r); c != nil {
+		return &c.cache
 	}
 	return nil
 }
 
 type connKey struct{}
 
-// known puts the connection into the context of its requests.
-func known(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, under(c))
+// withConn stores the connection in the context that its requests derive from.
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, unwrapConn(c))
 }
 
-// of a request; nil: none of ours.
-func of(r *http.Request) *conn {
+// requestConn returns the connection of r, or nil if r was not received by a Server.
+func requestConn(r *http.Request) *conn {
 	c, _ := r.Context().Value(connKey{}).(*conn)
 	return c
 }

@@ -10,91 +10,93 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// firstRequest is how soon a connection brings its first request, if it was opened for one.
-const firstRequest = 500 * time.Millisecond
+// firstRequestGrace is how long a new connection is expected to take to send its first request.
+const firstRequestGrace = 500 * time.Millisecond
 
-// conns are a server's connections as http.Server tells of them. An upgraded connection is its handler's, and not among them.
-type conns struct {
-	limit int                   // 0: any number
-	part  int                   // of them that one address may have; 0: all
-	free  func(netip.Addr) bool // addresses that may have all; nil: none
-	guard notify.Signal         // a watch has begun: see standGuard
+// connTracker tracks the open connections of a server by state, and enforces the connection limits. A
+// hijacked connection belongs to its handler and is no longer tracked.
+type connTracker struct {
+	limit           int                   // maximum number of open connections; 0 means no limit
+	perAddressLimit int                   // maximum per client address; 0 means no limit
+	isExempt        func(netip.Addr) bool // exempts addresses from perAddressLimit; may be nil
+	wakeMonitor     notify.Signal         // sent when a Watch starts; see monitor
 
-	mu   sync.Mutex // guards all below, and what says so in conn
-	open map[*conn]struct{}
-	busy int
-	away uint64
-	// idle is the ring of the idle connections: next is the one that has been idle for longest.
+	mu          sync.Mutex // guards the fields below, and the fields of conn that say so
+	open        map[*conn]struct{}
+	activeCount int
+	evictions   uint64
+	// idle is the sentinel of a circular list of idle connections. idle.next has been idle for longest.
 	idle conn
-	// from counts the open connections of each address that may have a part only.
-	from map[netip.Prefix]int
-	// active is the ring of those with a request.
+	// openByNetwork counts the open connections of each address to which perAddressLimit applies.
+	openByNetwork map[netip.Prefix]int
+	// active is the sentinel of a circular list of connections with a request in progress.
 	active conn
 }
 
-func newConns(limit, part int, free func(netip.Addr) bool) *conns {
-	s := &conns{
-		limit: limit, part: part, free: free, guard: notify.New(),
-		open: map[*conn]struct{}{}, from: map[netip.Prefix]int{},
+func newConnTracker(limit, perAddressLimit int, isExempt func(netip.Addr) bool) *connTracker {
+	s := &connTracker{
+		limit: limit, perAddressLimit: perAddressLimit, isExempt: isExempt, wakeMonitor: notify.New(),
+		open: map[*conn]struct{}{}, openByNetwork: map[netip.Prefix]int{},
 	}
 	s.idle.prev, s.idle.next = &s.idle, &s.idle
 	s.active.prev, s.active.next = &s.active, &s.active
 	return s
 }
 
-// note is http.Server's ConnState. A connection is busy while it has a request under way, its headers included; an HTTP/2
-// connection is idle while it has no stream.
-func (s *conns) note(c net.Conn, state http.ConnState) {
-	ours := under(c)
-	if ours == nil {
-		return // none that lastCall accepted: there is no such
+// setState is the http.Server.ConnState hook. A connection is active while a request is in progress,
+// including the reading of its header. An HTTP/2 connection is idle while it has no stream.
+func (s *connTracker) setState(c net.Conn, state http.ConnState) {
+	tracked := unwrapConn(c)
+	if tracked == nil {
+		return // cannot happen: drainingListener accepts every connection
 	}
-	ours.note(state)
-	if victim := s.change(ours, state); victim != nil {
-		_ = victim.Close() // the server, which reads from it, tells of the end
+	tracked.setState(state)
+	if victim := s.applyState(tracked, state); victim != nil {
+		_ = victim.Close() // its reader will report StateClosed
 	}
 }
 
-// change takes the state over, and returns the connection that must go where there is one more than may be, of all or of one address: the
-// one of them that has been idle for longest, or, where all are in use, the new one.
-func (s *conns) change(c *conn, state http.ConnState) (victim *conn) {
+// applyState records the new state. If a new connection exceeds the total or the per-address limit,
+// applyState returns the connection to close: the longest idle one that counts towards that limit, or the new
+// one if none is idle.
+func (s *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c.state == http.StateActive {
-		s.busy--
+		s.activeCount--
 	}
-	c.leave()
+	c.unlink()
 	c.state = state
 	switch state {
 	case http.StateNew:
-		c.came = time.Now()
-		if _, known := s.open[c]; known || c.parting {
-			return nil // it went over to net/http
+		c.acceptedAt = time.Now()
+		if _, known := s.open[c]; known || c.evicted {
+			return nil // already tracked: the fast path has handed it over to net/http
 		}
-		s.open[c], c.guard = struct{}{}, s.guard
-		crowded := s.crowds(c)
-		if !crowded && (s.limit == 0 || len(s.open) <= s.limit) {
+		s.open[c], c.wakeMonitor = struct{}{}, s.wakeMonitor
+		overAddressLimit := s.countByAddress(c)
+		if !overAddressLimit && (s.limit == 0 || len(s.open) <= s.limit) {
 			return nil
 		}
 		victim = c
 		for oldest := s.idle.next; oldest != &s.idle; oldest = oldest.next {
-			if !crowded || oldest.network == c.network {
+			if !overAddressLimit || oldest.network == c.network {
 				victim = oldest
-				victim.leave()
+				victim.unlink()
 				break
 			}
 		}
-		victim.parting = true
+		victim.evicted = true
 		s.remove(victim)
-		s.away++
+		s.evictions++
 		return victim
 	case http.StateActive:
-		s.busy++
-		c.join(&s.active)
+		s.activeCount++
+		c.linkBefore(&s.active)
 	case http.StateIdle:
-		c.since = time.Now()
-		if !c.parting {
-			c.join(&s.idle)
+		c.idleSince = time.Now()
+		if !c.evicted {
+			c.linkBefore(&s.idle)
 		}
 	case http.StateClosed, http.StateHijacked:
 		s.remove(c)
@@ -102,27 +104,29 @@ func (s *conns) change(c *conn, state http.ConnState) (victim *conn) {
 	return nil
 }
 
-// replace lets a connection that was parked go on as next. kept is false if the server has ended the connection.
-func (s *conns) replace(parked, next *conn) (kept bool) {
+// replace tracks next in place of old, a connection that was detached. It returns false if the server has
+// closed the connection in the meantime.
+func (s *connTracker) replace(old, next *conn) (kept bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next.state, next.came, next.since = parked.state, parked.came, parked.since
-	next.network, next.parting, next.guard = parked.network, parked.parting, parked.guard
-	next.note(next.state)
-	if _, open := s.open[parked]; open {
-		delete(s.open, parked)
+	next.state, next.acceptedAt, next.idleSince = old.state, old.acceptedAt, old.idleSince
+	next.network, next.evicted, next.wakeMonitor = old.network, old.evicted, old.wakeMonitor
+	next.setState(next.state)
+	if _, open := s.open[old]; open {
+		delete(s.open, old)
 		s.open[next] = struct{}{}
 	}
-	if parked.next != nil {
-		next.join(parked.next)
-		parked.leave()
+	if old.next != nil {
+		next.linkBefore(old.next)
+		old.unlink()
 	}
-	return !parked.parting && !parked.closed.Load()
+	return !old.evicted && !old.closed.Load()
 }
 
-// crowds counts a new connection as one of its address. It says whether the address now has more connections than its part. Holds mu.
-func (s *conns) crowds(c *conn) (crowded bool) {
-	if s.part == 0 {
+// countByAddress counts a new connection towards its client address, and reports whether that address now
+// exceeds its limit. s.mu must be held.
+func (s *connTracker) countByAddress(c *conn) (overLimit bool) {
+	if s.perAddressLimit == 0 {
 		return false
 	}
 	peer, ok := c.RemoteAddr().(*net.TCPAddr)
@@ -130,20 +134,20 @@ func (s *conns) crowds(c *conn) (crowded bool) {
 		return false
 	}
 	address := peer.AddrPort().Addr().Unmap().WithZone("")
-	if s.free != nil && s.free(address) {
+	if s.isExempt != nil && s.isExempt(address) {
 		return false
 	}
 	bits := address.BitLen()
 	if address.Is6() {
-		bits = 64 // who has one address mostly has all of these
+		bits = 64 // one IPv6 client usually controls a whole /64
 	}
-	c.network, _ = address.Prefix(bits) // of a peer: cannot fail
-	s.from[c.network]++
-	return s.from[c.network] > s.part
+	c.network, _ = address.Prefix(bits) // cannot fail for a valid address
+	s.openByNetwork[c.network]++
+	return s.openByNetwork[c.network] > s.perAddressLimit
 }
 
-// remove a connection that is not open any more, or will not be in a moment. Holds mu.
-func (s *conns) remove(c *conn) {
+// remove stops tracking a connection that is closed or about to be. s.mu must be held.
+func (s *connTracker) remove(c *conn) {
 	if _, open := s.open[c]; !open {
 		return
 	}
@@ -151,76 +155,77 @@ func (s *conns) remove(c *conn) {
 	if !c.network.IsValid() {
 		return
 	}
-	s.from[c.network]--
-	if s.from[c.network] == 0 {
-		delete(s.from, c.network)
+	s.openByNetwork[c.network]--
+	if s.openByNetwork[c.network] == 0 {
+		delete(s.openByNetwork, c.network)
 	}
 }
 
-// join a ring, as its last.
-func (c *conn) join(ring *conn) {
-	c.prev, c.next = ring.prev, ring
+// linkBefore inserts c before next. If next is a list's sentinel, c becomes the last element.
+func (c *conn) linkBefore(next *conn) {
+	c.prev, c.next = next.prev, next
 	c.prev.next, c.next.prev = c, c
 }
 
-// leave the ring it is in, if it is in one.
-func (c *conn) leave() {
+// unlink removes c from the list it is in, if any.
+func (c *conn) unlink() {
 	if c.next != nil {
 		c.prev.next, c.next.prev = c.next, c.prev
 		c.prev, c.next = nil, nil
 	}
 }
 
-func (s *conns) quiet() bool {
+func (s *connTracker) hasNoRequests() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.busy == 0
+	return s.activeCount == 0
 }
 
-// closeUnused closes the connections that have no request under way, nor something that waits to be read, and says how many have the
-// latter: a request, or no more than an acknowledgement.
-func (s *conns) closeUnused() (left int) {
-	for _, c := range s.those(func(c *conn) bool { return c.state != http.StateActive }) {
-		if c.waiting() {
-			left++
+// closeUnused closes the connections that have neither a request in progress nor unread input. It returns how
+// many it left open because of unread input, which may be a request or merely an HTTP/2 acknowledgement.
+func (s *connTracker) closeUnused() (withInput int) {
+	for _, c := range s.filter(func(c *conn) bool { return c.state != http.StateActive }) {
+		if c.hasUnreadInput() {
+			withInput++
 			continue
 		}
-		_ = c.Close() // the server, which reads from it, tells of the end
+		_ = c.Close() // its reader will report StateClosed
 	}
-	return left
+	return withInput
 }
 
-// closeUntouched closes the HTTP/1 connections that are idle and on which nothing has come, and says how many idle ones it found.
-func (s *conns) closeUntouched() (found int) {
-	idle := s.those(func(c *conn) bool { return c.state == http.StateIdle && !c.http2.Load() })
+// closeIdleHTTP1 closes the idle HTTP/1 connections that have received nothing since they became idle. It
+// returns the number of idle HTTP/1 connections that it found, closed or not.
+func (s *connTracker) closeIdleHTTP1() (found int) {
+	idle := s.filter(func(c *conn) bool { return c.state == http.StateIdle && !c.http2.Load() })
 	for _, c := range idle {
-		if c.untouched() {
-			_ = c.Close() // the server, which reads from it, tells of the end
+		if c.isIdleWithoutInput() {
+			_ = c.Close() // its reader will report StateClosed
 		}
 	}
 	return len(idle)
 }
 
-// expecting: a connection has just come whose first request is still on its way.
-func (s *conns) expecting() bool {
-	return len(s.those(func(c *conn) bool { return c.state == http.StateNew && time.Since(c.came) < firstRequest })) > 0
+// expectsFirstRequest reports whether a recently accepted connection has yet to send its first request.
+func (s *connTracker) expectsFirstRequest() bool {
+	return len(s.filter(func(c *conn) bool { return c.state == http.StateNew && time.Since(c.acceptedAt) < firstRequestGrace })) > 0
 }
 
-// those open connections of which is says so, at this moment.
-func (s *conns) those(is func(*conn) bool) (all []*conn) {
+// filter returns a snapshot of the open connections that match.
+func (s *connTracker) filter(match func(*conn) bool) (all []*conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.open {
-		if is(c) {
+		if match(c) {
 			all = append(all, c)
 		}
 	}
 	return all
 }
 
-// count of open connections, and of those that were closed to keep the limit.
-func (s *conns) count() (open int, turnedAway uint64) {
+// stats returns the number of open connections, and the number closed so far to stay within a limit.
+func (s *connTracker) stats() (open int, evicted uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.open), s.away
+	return len(s.open), s.evictions
 }

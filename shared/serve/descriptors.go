@@ -12,7 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// File descriptors belong to the process, so when they run out, the idle connections of all its servers give way.
+// File descriptors belong to the process, so when they run out, idle connections of all its servers are
+// closed.
 const (
 	// reclaimBatch is how many connections of each server are closed at a time.
 	reclaimBatch = 16
@@ -20,13 +21,14 @@ const (
 	reclaimPause = 10 * time.Millisecond
 	// minIdleToReclaim protects connections that are in steady use, whose next request could cross the close.
 	minIdleToReclaim = time.Second
-	// exhaustionLogInterval is the least time between two warnings.
+	// exhaustionLogInterval is the minimum time between two warnings.
 	exhaustionLogInterval = time.Minute
 )
 
 var (
 	runningServers sync.Map // the set of *Server
-	// descriptorWaiters counts the requests under way that wait for a descriptor. They go before new connections.
+	// descriptorWaiters counts the requests in progress that wait for a descriptor. They take precedence over
+	// new connections.
 	descriptorWaiters atomic.Int64
 	lastExhaustionLog atomic.Int64 // Unix nanoseconds
 )
@@ -54,7 +56,7 @@ func RetryWithFreeDescriptor(ctx context.Context, timeout time.Duration, open fu
 	return err
 }
 
-// reclaimDescriptors closes some idle connections of every server, and logs the cause now and then.
+// reclaimDescriptors closes some idle connections of every server, and logs a rate-limited warning.
 func reclaimDescriptors(cause error) {
 	now := time.Now()
 	for key := range runningServers.Range {
@@ -65,8 +67,8 @@ func reclaimDescriptors(cause error) {
 				"raise the limit of open files (ulimit -n)", "err", cause)
 		}
 		for _, c := range s.conns.reclaimable(now) {
-			if c.untouched() || (c.http2.Load() && c.resting.Load() >= 0 || c.taken.Load() == 0) && !c.waiting() {
-				_ = c.Close() // the server, which reads from it, tells of the end
+			if c.isIdleWithoutInput() || (c.http2.Load() && c.bytesReadAtIdle.Load() >= 0 || c.bytesRead.Load() == 0) && !c.hasUnreadInput() {
+				_ = c.Close() // its reader will report StateClosed
 			}
 		}
 	}
@@ -74,19 +76,19 @@ func reclaimDescriptors(cause error) {
 
 // reclaimable returns up to reclaimBatch connections without a request: those that have never sent a byte, or else
 // those that have been idle for longest.
-func (s *conns) reclaimable(now time.Time) (found []*conn) {
+func (s *connTracker) reclaimable(now time.Time) (found []*conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.open {
-		unused := c.state == http.StateNew && c.since.IsZero() && c.taken.Load() == 0
-		if unused && now.Sub(c.came) >= firstRequest && !c.closed.Load() && len(found) < reclaimBatch {
+		unused := c.state == http.StateNew && c.idleSince.IsZero() && c.bytesRead.Load() == 0
+		if unused && now.Sub(c.acceptedAt) >= firstRequestGrace && !c.closed.Load() && len(found) < reclaimBatch {
 			found = append(found, c)
 		}
 	}
 	if len(found) > 0 {
 		return found
 	}
-	for c := s.idle.next; c != &s.idle && now.Sub(c.since) >= minIdleToReclaim && len(found) < reclaimBatch; c = c.next {
+	for c := s.idle.next; c != &s.idle && now.Sub(c.idleSince) >= minIdleToReclaim && len(found) < reclaimBatch; c = c.next {
 		if !c.closed.Load() {
 			found = append(found, c)
 		}

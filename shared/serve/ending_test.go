@@ -13,23 +13,23 @@ import (
 	"time"
 )
 
-// TestEveryRequestThatIsBegunIsAnswered: a server ends while requests come on connections that it takes for idle. What it hands to
-// its handler is answered; what it does not, its caller may safely send again.
-func TestEveryRequestThatIsBegunIsAnswered(t *testing.T) {
+// The server shuts down while requests arrive on connections that it considers idle. Every request that
+// reaches the handler must get a response, so that a caller without one can safely retry.
+func TestShutdownRespondsToEveryStartedRequest(t *testing.T) {
 	t.Parallel()
-	const ends, callers = 40, 16
+	const shutdowns, callers = 40, 16
 	lost := int64(0)
-	for range ends {
-		var begun, answered, asked atomic.Int64
-		s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { begun.Add(1) })})
+	for range shutdowns {
+		var started, answered, sent atomic.Int64
+		s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { started.Add(1) })})
 		if err := s.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 			t.Fatal(err)
 		}
-		ctx, end := context.WithCancel(t.Context())
+		ctx, shutdown := context.WithCancel(t.Context())
 		ran := make(chan error, 1)
 		go func() { ran <- s.Run(ctx, 5*time.Second) }()
 		var conns [callers]net.Conn
-		for i := range conns { // all, before the first may end the server
+		for i := range conns { // dial all before any caller can trigger the shutdown
 			var err error
 			if conns[i], err = net.Dial("tcp", s.Addr().String()); err != nil {
 				t.Fatal(err)
@@ -40,19 +40,19 @@ func TestEveryRequestThatIsBegunIsAnswered(t *testing.T) {
 			work.Go(func() {
 				defer conn.Close()
 				for r := bufio.NewReader(conn); ; {
-					asked.Add(1)
+					sent.Add(1)
 					if _, err := fmt.Fprint(conn, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n"); err != nil {
 						return
 					}
-					answer, err := http.ReadResponse(r, nil)
+					resp, err := http.ReadResponse(r, nil)
 					if err != nil {
 						return
 					}
-					_ = answer.Body.Close()
+					_ = resp.Body.Close()
 					if answered.Add(1) == 20*callers {
-						end()
+						shutdown()
 					}
-					if answer.Close {
+					if resp.Close {
 						return
 					}
 				}
@@ -62,14 +62,15 @@ func TestEveryRequestThatIsBegunIsAnswered(t *testing.T) {
 			t.Error(err)
 		}
 		work.Wait()
-		end()
-		if begun.Load() != answered.Load() {
-			t.Errorf("%d requests were handed to the handler, and %d answered", begun.Load(), answered.Load())
+		shutdown()
+		if started.Load() != answered.Load() {
+			t.Errorf("%d requests were handed to the handler, and %d answered", started.Load(), answered.Load())
 		}
-		lost += asked.Load() - answered.Load()
+		lost += sent.Load() - answered.Load()
 	}
-	// Between the last look at a connection and its closing there is nothing but a moment. With one look at states it was ten an end.
-	if lost > ends/4 {
-		t.Errorf("%d requests in %d ends came on a connection that was being closed", lost, ends)
+	// A request can still arrive in the instant between the check for input and the close. Checking only
+	// connection states, as net/http does, loses about ten requests per shutdown.
+	if lost > shutdowns/4 {
+		t.Errorf("%d requests in %d shutdowns arrived on a connection that was being closed", lost, shutdowns)
 	}
 }

@@ -7,32 +7,33 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// lookEvery is the pause between two looks of a server's guard, while the guard has something to look at.
-const lookEvery = 50 * time.Millisecond
+// monitorInterval is the minimum time between two scans of a server's connections.
+const monitorInterval = 50 * time.Millisecond
 
-// standGuard lets the watches of requests that last stand, and closes stale connections, until ctx ends.
-func (s *conns) standGuard(ctx context.Context, idle time.Duration) {
-	keepLooking(ctx, s.guard, func(now time.Time) time.Time {
-		lasting, young := s.lasting()
-		for _, w := range lasting {
-			go w.stand() // Stop waits for it
+// monitor runs until ctx is done. It starts disconnect polling for long-running requests (see Watch), and
+// closes fast path connections that have been idle for idleTimeout.
+func (s *connTracker) monitor(ctx context.Context, idleTimeout time.Duration) {
+	scanRepeatedly(ctx, s.wakeMonitor, func(now time.Time) time.Time {
+		toStart, hasWaiting := s.scanWatches()
+		for _, w := range toStart {
+			go w.pollForDisconnect() // Stop waits for it
 		}
-		stale, next := s.stale(now, idle)
-		for _, c := range stale {
-			if c.untouched() {
-				_ = c.Close() // who reads from it tells of the end
+		expired, next := s.findIdleExpired(now, idleTimeout)
+		for _, c := range expired {
+			if c.isIdleWithoutInput() {
+				_ = c.Close() // its reader will report StateClosed
 			}
 		}
-		if young {
+		if hasWaiting {
 			return now
 		}
 		return next
 	})
 }
 
-// keepLooking calls look until ctx ends. The next look follows at the time that look has returned, or after a
-// signal. Two looks are at least lookEvery apart.
-func keepLooking(ctx context.Context, signal notify.Signal, look func(now time.Time) (next time.Time)) {
+// scanRepeatedly calls scan until ctx is done. It calls scan again at the time that scan returned, or earlier
+// after a signal, but never sooner than monitorInterval after the previous call.
+func scanRepeatedly(ctx context.Context, signal notify.Signal, scan func(now time.Time) (next time.Time)) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -42,48 +43,49 @@ func keepLooking(ctx context.Context, signal notify.Signal, look func(now time.T
 		case <-ctx.Done():
 			return
 		}
-		next := look(time.Now())
-		// Signals wake nobody during this pause, so a busy server pays for one signal in many requests.
-		if !notify.Pause(ctx, lookEvery) {
+		next := scan(time.Now())
+		// Signals are coalesced during this pause, so a busy server pays for one wakeup per many requests.
+		if !notify.Pause(ctx, monitorInterval) {
 			return
 		}
 		timer.Reset(time.Until(next))
 	}
 }
 
-// lasting are the watches that have to stand from now on. young: another watch may have to stand later.
-func (s *conns) lasting() (all []*Watch, young bool) {
+// scanWatches returns the watches that must start polling their connection now. hasWaiting reports whether
+// another watch may have to start at a later scan.
+func (s *connTracker) scanWatches() (toStart []*Watch, hasWaiting bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := s.active.next; c != &s.active; c = c.next {
 		switch w := c.watch.Load(); {
 		case w == nil:
-		case w.look():
-			all = append(all, w)
-		case w.state.Load() < standing:
-			young = true
+		case w.advance():
+			toStart = append(toStart, w)
+		case w.state.Load() < watchPolling:
+			hasWaiting = true
 		}
 	}
-	return all, young
+	return toStart, hasWaiting
 }
 
-// stale are the connections that have been idle for so long, and are served ahead of net/http, which has deadlines
-// of its own. No connection has to be closed before next.
-func (s *conns) stale(now time.Time, idle time.Duration) (all []*conn, next time.Time) {
+// findIdleExpired returns the fast path connections that have been idle for idleTimeout, and the earliest
+// time at which another scan is needed. net/http enforces the timeout on its own connections.
+func (s *connTracker) findIdleExpired(now time.Time, idleTimeout time.Duration) (expired []*conn, next time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.idle.next
-	for ; c != &s.idle && now.Sub(c.since) >= idle; c = c.next {
-		if c.plain.Load() {
-			all = append(all, c)
+	for ; c != &s.idle && now.Sub(c.idleSince) >= idleTimeout; c = c.next {
+		if c.onFastPath.Load() {
+			expired = append(expired, c)
 		}
 	}
 	switch {
-	case len(all) > 0:
-		return all, now // a connection stays open if something has just come
+	case len(expired) > 0:
+		return expired, now // scan again, because a connection that has just received input stays open
 	case c != &s.idle:
-		return nil, c.since.Add(idle)
+		return nil, c.idleSince.Add(idleTimeout)
 	default:
-		return nil, now.Add(idle)
+		return nil, now.Add(idleTimeout)
 	}
 }

@@ -8,68 +8,69 @@ import (
 )
 
 const (
-	// silence: when no connection has come for this long, none waits in the backlog.
-	silence = 2 * time.Millisecond
-	// lastCallFor bounds how long an ending listener goes on where connections never stop coming.
-	lastCallFor = 100 * time.Millisecond
+	// backlogEmptyAfter is how long Accept must block before the backlog is considered empty.
+	backlogEmptyAfter = 2 * time.Millisecond
+	// backlogDrainTimeout bounds the draining of the backlog if new connections keep arriving.
+	backlogDrainTimeout = 100 * time.Millisecond
 )
 
-// errEnded is Accept's answer after the last call.
-var errEnded = errors.New("the listener has ended")
+// errListenerClosed is returned by Accept after the backlog has been drained.
+var errListenerClosed = errors.New("listener closed after draining its backlog")
 
-// lastCall is a listener that ends politely: closing one resets every connection that the kernel has completed and nobody has
-// accepted yet, of which a caller behind a balancer learns as an answer that never came.
-type lastCall struct {
+// drainingListener accepts the connections in its backlog before it closes. Closing a listener resets every
+// connection that the kernel has established but the program has not accepted, which a caller behind a load
+// balancer sees as a request without a response.
+type drainingListener struct {
 	*net.TCPListener
-	ending atomic.Bool
-	until  time.Time // set before ending
+	draining      atomic.Bool
+	drainDeadline time.Time // written before draining is set
 
-	lingering lingering
+	lingerer lingerer
 }
 
-// end lets Accept hand out what waits, and then close.
-func (l *lastCall) end() {
-	l.until = time.Now().Add(lastCallFor)
-	l.ending.Store(true)
-	_ = l.SetDeadline(time.Now()) // an Accept under way looks again; where it fails Accept does, too
+// startDrain makes Accept return the connections in the backlog, and then close the listener.
+func (l *drainingListener) startDrain() {
+	l.drainDeadline = time.Now().Add(backlogDrainTimeout)
+	l.draining.Store(true)
+	_ = l.SetDeadline(time.Now()) // interrupts a blocked Accept; if this fails, so does Accept
 }
 
 // Accept implements net.Listener.
-func (l *lastCall) Accept() (net.Conn, error) {
-	c, err := l.accept()
+func (l *drainingListener) Accept() (net.Conn, error) {
+	c, err := l.acceptOrDrain()
 	if err != nil {
 		return nil, err
 	}
-	return &conn{TCPConn: c, remote: c.RemoteAddr(), lingering: &l.lingering}, nil
+	return &conn{TCPConn: c, remote: c.RemoteAddr(), lingerer: &l.lingerer}, nil
 }
 
-// acceptWithFreeDescriptor accepts a connection. While there is no descriptor for one, it closes idle connections, and
-// lets requests under way have the descriptors first.
-func (l *lastCall) acceptWithFreeDescriptor() (*net.TCPConn, error) {
+// acceptWithFreeDescriptor accepts a connection. While the process is out of file descriptors, it closes idle
+// connections, and lets requests in progress have the freed descriptors first.
+func (l *drainingListener) acceptWithFreeDescriptor() (*net.TCPConn, error) {
 	for {
 		c, err := l.AcceptTCP()
-		if !isOutOfDescriptors(err) || l.ending.Load() {
+		if !isOutOfDescriptors(err) || l.draining.Load() {
 			return c, err //nolint:wrapcheck // it is the listener
 		}
 		reclaimDescriptors(err)
 		time.Sleep(reclaimPause)
-		for descriptorWaiters.Load() > 0 && !l.ending.Load() {
+		for descriptorWaiters.Load() > 0 && !l.draining.Load() {
 			time.Sleep(reclaimPause)
 		}
 	}
 }
 
-func (l *lastCall) accept() (*net.TCPConn, error) {
+func (l *drainingListener) acceptOrDrain() (*net.TCPConn, error) {
 	c, err := l.acceptWithFreeDescriptor()
-	if err == nil || !l.ending.Load() {
+	if err == nil || !l.draining.Load() {
 		return c, err //nolint:wrapcheck // it is the listener
 	}
-	if now := time.Now(); now.Before(l.until) && l.SetDeadline(now.Add(silence)) == nil {
+	if now := time.Now(); now.Before(l.drainDeadline) && l.SetDeadline(now.Add(backlogEmptyAfter)) == nil {
 		if c, err = l.AcceptTCP(); err == nil {
-			_ = l.SetDeadline(now) // the next one looks again
+			_ = l.SetDeadline(now) // makes the next Accept take this path too
 			return c, nil
 		}
 	}
 	_ = l.Close()
-	return nil, errEnded
+	return nil, errListenerClosed
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// TestWhatWaitsInTheBacklogIsServed: connections that were made before the end, and not accepted before it, get their answers.
-func TestWhatWaitsInTheBacklogIsServed(t *testing.T) {
+// Connections that were established but not yet accepted when the shutdown began must get a response.
+func TestShutdownServesBacklog(t *testing.T) {
 	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "served") })})
 	if err := s.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
@@ -35,11 +35,11 @@ func TestWhatWaitsInTheBacklogIsServed(t *testing.T) {
 		if err != nil {
 			t.Fatalf("connection %d: %v", i, err)
 		}
-		answer, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil {
 			t.Fatalf("connection %d: %v", i, err)
 		}
-		_ = answer.Body.Close()
+		_ = resp.Body.Close()
 	}
 	if err := <-ran; err != nil {
 		t.Error(err)

@@ -8,43 +8,44 @@ import (
 	"time"
 )
 
-// Limits of connections that linger.
+// Limits on lingering connections.
 const (
-	// lingerSilence is how long a caller may send nothing before its lingering connection is closed.
-	lingerSilence = 2 * time.Second
-	// lingerFor bounds the whole time, as nginx' lingering_time does.
-	lingerFor = 30 * time.Second
-	// mostLingering is how many connections of a listener may linger; further ones are closed at once.
-	mostLingering = 1000
+	// lingerReadTimeout is how long a caller may send nothing before its lingering connection is closed.
+	lingerReadTimeout = 2 * time.Second
+	// lingerTimeout bounds the total time, like nginx's lingering_time.
+	lingerTimeout = 30 * time.Second
+	// maxLingering is how many connections of a listener may linger; further ones are closed at once.
+	maxLingering = 1000
 )
 
-// lingering are the connections of a listener that were closed while their callers may still have been sending.
+// lingerer performs a lingering close of connections whose callers may still be sending.
 //
-// Many clients send a whole request before they read the answer. Closing a connection on which bytes are still coming makes the
-// kernel reset it, and a reset also discards the answer that has not been read yet: the client sees a broken connection
-// instead of "413 Body too large". So the sending half is closed, what still comes is read and dropped, and then the rest is
-// closed (RFC 9112 §9.6).
-type lingering struct {
-	mu   sync.Mutex // guards all below
-	open int
-	none chan struct{} // closed when none is open any more; set once the server ends, and no further one lingers then
+// Many clients send the whole request before they read the response. Closing a connection on which bytes are
+// still arriving makes the kernel reset it, and the reset discards the unread response: the client sees a
+// broken connection instead of "413 Body too large". So lingerer closes the sending half, discards what still
+// arrives, and only then closes the connection (RFC 9112 §9.6).
+type lingerer struct {
+	mu        sync.Mutex // guards the fields below
+	open      int
+	allClosed chan struct{} // made at shutdown, which refuses further connections; closed when open is 0
 }
 
-// close a connection in that way, in the background. False: nothing was done, for too many linger already or the server ends.
-func (l *lingering) close(c *conn) bool {
-	if l == nil || !l.begin() {
+// closeInBackground starts a lingering close of c. It returns false and leaves c open if too many connections
+// are lingering or the server is shutting down.
+func (l *lingerer) closeInBackground(c *conn) bool {
+	if l == nil || !l.acquire() {
 		return false
 	}
 	go func() {
-		defer l.end()
+		defer l.release()
 		defer func() { _ = c.TCPConn.Close() }()
 		if c.CloseWrite() != nil {
 			return
 		}
 		dropped := make([]byte, 16<<10)
-		for end := time.Now().Add(lingerFor); ; {
+		for end := time.Now().Add(lingerTimeout); ; {
 			now := time.Now()
-			if !now.Before(end) || c.SetReadDeadline(now.Add(lingerSilence)) != nil {
+			if !now.Before(end) || c.SetReadDeadline(now.Add(lingerReadTimeout)) != nil {
 				return
 			}
 			if _, err := io.ReadAtLeast(c.TCPConn, dropped, 1); err != nil {
@@ -55,63 +56,66 @@ func (l *lingering) close(c *conn) bool {
 	return true
 }
 
-func (l *lingering) begin() bool {
+func (l *lingerer) acquire() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.none != nil || l.open == mostLingering {
+	if l.allClosed != nil || l.open == maxLingering {
 		return false
 	}
 	l.open++
 	return true
 }
 
-func (l *lingering) end() {
+func (l *lingerer) release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.open--
-	if l.open == 0 && l.none != nil {
-		close(l.none)
+	if l.open == 0 && l.allClosed != nil {
+		close(l.allClosed)
 	}
 }
 
-// wait until none lingers any more, or ctx ends. It is called once.
-func (l *lingering) wait(ctx context.Context) {
+// wait blocks until no connection is lingering or ctx is done. It must be called only once.
+func (l *lingerer) wait(ctx context.Context) {
 	l.mu.Lock()
-	l.none = make(chan struct{})
+	l.allClosed = make(chan struct{})
 	if l.open == 0 {
-		close(l.none)
+		close(l.allClosed)
 	}
 	l.mu.Unlock()
 	select {
-	case <-l.none:
+	case <-l.allClosed:
 	case <-ctx.Done():
 	}
 }
 
-// StopReading ends a read of a request's body that only its caller could finish: the read gives no bytes and no error. net/http would
-// take an error for the caller's leaving, and every later request of the connection would begin cancelled. LeaveRest has to follow.
+// StopReading interrupts a read of the request body that is blocked on the caller. The read returns no bytes
+// and no error, because net/http would treat an error as a disconnect and cancel every later request on the
+// connection. DiscardBody must be called afterwards.
 func StopReading(r *http.Request) {
-	if c := of(r); c != nil {
-		c.stopped.Store(true)
-		_ = c.SetReadDeadline(time.Unix(1, 0)) // fails on a closed one, on which no read waits
+	if c := requestConn(r); c != nil {
+		c.readInterrupted.Store(true)
+		_ = c.SetReadDeadline(time.Unix(1, 0)) // fails only if closed, and then no read is blocked
 	}
 }
 
-// LeaveRest leaves the rest of a request's body to the server: once the answer is out, the server reads and drops the rest, up to 256 KiB
-// of it, and then takes the next request of the connection. The rest has to come within the time given. If it does not, the connection
-// ends, for what comes later must not be read as a request. Call it last, when nobody reads the body any more.
-func LeaveRest(r *http.Request, within time.Duration) {
-	c := of(r)
+// DiscardBody makes the server read and discard the rest of the request body, up to 256 KiB, after it has
+// sent the response. If the rest does not arrive within timeout, the connection is closed, so that late body
+// bytes are never parsed as a request. Call it last, when nothing reads the body any more.
+func LeaveRest /*→DiscardBody*/ (r *http.Request, timeout time.Duration) {
+	c := requestConn(r)
 	if c == nil {
 		return
 	}
-	c.owed.Store(true)
-	c.stopped.Store(false)
-	if c.SetReadDeadline(time.Now().Add(within)) != nil {
-		c.ended.Store(true)
+	c.discardingBody.Store(true)
+	c.readInterrupted.Store(false)
+	if c.SetReadDeadline(time.Now().Add(timeout)) != nil {
+		c.discardFailed.Store(true)
 	}
 }
 
-// CanLeaveRest says whether StopReading and LeaveRest do what they say for a request: it came to a Server of this package by HTTP/1, without
-// TLS, whose reads cannot be stopped so.
-func CanLeaveRest(r *http.Request) bool { return r.ProtoMajor == 1 && r.TLS == nil && of(r) != nil }
+// CanDiscardBody reports whether StopReading and DiscardBody work for r. They require a request that a Server
+// received over HTTP/1 without TLS, because a TLS read cannot be interrupted in this way.
+func CanLeaveRest /*→CanDiscardBody*/ (r *http.Request) bool {
+	return r.ProtoMajor == 1 && r.TLS == nil && requestConn(r) != nil
+}

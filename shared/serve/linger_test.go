@@ -13,8 +13,9 @@ import (
 	"time"
 )
 
-// A client that sends its whole request before it reads gets the answer, though the server has not read the request to its end.
-func TestAnAnswerReachesACallerThatIsStillSending(t *testing.T) {
+// A client that sends its whole request before reading gets the response, although the server did not read
+// the body.
+func TestResponseReachesCallerThatIsStillSending(t *testing.T) {
 	t.Parallel()
 	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Connection", "close")
@@ -23,7 +24,7 @@ func TestAnAnswerReachesACallerThatIsStillSending(t *testing.T) {
 	if err := s.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
 	}
-	ctx, end := context.WithCancel(t.Context())
+	ctx, shutdown := context.WithCancel(t.Context())
 	ran := make(chan error, 1)
 	go func() { ran <- s.Run(ctx, 10*time.Second) }()
 	conn, err := net.Dial("tcp", s.Addr().String())
@@ -38,13 +39,13 @@ func TestAnAnswerReachesACallerThatIsStillSending(t *testing.T) {
 	if _, err := request.WriteTo(conn); err != nil {
 		t.Fatalf("the connection broke while the body was sent: %v", err)
 	}
-	end() // also while the server ends
-	answer, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	shutdown() // lingering must also work during shutdown
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if answer.StatusCode != http.StatusRequestEntityTooLarge || !answer.Close {
-		t.Errorf("%s, closed: %v", answer.Status, answer.Close)
+	if resp.StatusCode != http.StatusRequestEntityTooLarge || !resp.Close {
+		t.Errorf("%s, closed: %v", resp.Status, resp.Close)
 	}
 	_ = conn.Close()
 	if err := <-ran; err != nil {
@@ -52,26 +53,27 @@ func TestAnAnswerReachesACallerThatIsStillSending(t *testing.T) {
 	}
 }
 
-// What is left of a body is dropped before the next request is read, or, where it does not come in time, no next request is read.
-func TestTheRestOfABodyIsNoRequest(t *testing.T) {
+// The rest of a body is discarded before the next request is read. If it arrives too late, the connection is
+// closed.
+func TestUnreadBodyIsNeverParsedAsRequest(t *testing.T) {
 	t.Parallel()
-	asked := make(chan string, 10)
+	paths := make(chan string, 10)
 	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked <- r.URL.Path
+		paths <- r.URL.Path
 		if r.ContentLength > 0 {
-			r.Body = http.NoBody // as one who has wrapped it: net/http cannot tell how much of it was read
+			r.Body = http.NoBody // like a handler that wraps the body: net/http cannot tell how much was read
 			_ = http.NewResponseController(w).EnableFullDuplex()
-			within := 20 * time.Second
+			timeout := 20 * time.Second
 			if r.URL.Path == "/late" {
-				within = 50 * time.Millisecond
+				timeout = 50 * time.Millisecond
 			}
-			LeaveRest(r, within)
+			LeaveRest(r, timeout)
 		}
 	})})
 	if err := s.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
 	}
-	ctx, end := context.WithCancel(t.Context())
+	ctx, shutdown := context.WithCancel(t.Context())
 	ran := make(chan error, 1)
 	go func() { ran <- s.Run(ctx, 10*time.Second) }()
 	const smuggled = "GET /smuggled HTTP/1.1\r\nHost: x\r\n\r\n     "
@@ -87,8 +89,8 @@ func TestTheRestOfABodyIsNoRequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		if late {
-			if _, err := in.ReadByte(); err == nil { // the end of the connection, which comes when the time is up
-				t.Error("the connection says something")
+			if _, err := in.ReadByte(); err == nil { // expect EOF once the timeout passes
+				t.Error("read data, want EOF")
 			}
 		}
 		_, _ = conn.Write([]byte(smuggled + "GET /next HTTP/1.1\r\nHost: x\r\n\r\n"))
@@ -97,13 +99,13 @@ func TestTheRestOfABodyIsNoRequest(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
-	end()
+	shutdown()
 	if err := <-ran; err != nil {
 		t.Error(err)
 	}
-	close(asked)
+	close(paths)
 	var all []string
-	for path := range asked {
+	for path := range paths {
 		all = append(all, path)
 	}
 	slices.Sort(all)

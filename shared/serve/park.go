@@ -8,136 +8,144 @@ import (
 	"time"
 )
 
-// Parking serves plain connections without a goroutine for each: see Options.Parking.
-type Parking interface {
-	// Park takes an idle connection.
+// An EventLoop serves fast path connections without a goroutine for each. See Options.Parking.
+type Parking /*→EventLoop*/ interface {
+	// Park takes ownership of an idle connection.
 	Park(*Parked)
-	// Recall gives all connections back, and waits until that is done. Later connections go back at once.
+	// Recall gives all connections back to the server, and waits until that is done. Connections passed to
+	// Park afterwards are given back immediately.
 	Recall()
 }
 
-// MayPark says that the server's Parking could have answered this request. The connection may then go there.
-func MayPark(r *http.Request) {
-	if c := of(r); c != nil && c.plain.Load() {
-		c.parkable = true
+// MarkDetachable records that the server's EventLoop could have served r. The connection may then be moved to
+// the event loop after the response.
+func MayPark /*→MarkDetachable*/ (r *http.Request) {
+	if c := requestConn(r); c != nil && c.onFastPath.Load() {
+		c.detachable = true
 	}
 }
 
-// habit decides from a connection's earlier stays when to park the connection again. Parking a connection and taking
-// it back costs more than a few requests gain.
-type habit struct {
-	fruitless int // stays in a row that were too short
-	parkable  int // requests in a row since the last stay
+// detachBackoff decides when to move a connection to the event loop again. A stay is one period that the
+// connection spends in the loop. Moving there and back costs more than a few requests save, so short stays
+// delay the next one exponentially.
+type detachBackoff struct {
+	shortStays       int // consecutive stays with fewer than minRequestsPerStay requests
+	detachableStreak int // consecutive detachable requests since the last stay
 }
 
 const (
-	// fruitful is how many requests make a stay worth its cost.
-	fruitful = 8
-	// mostFruitless bounds the wait for the next stay: 4 to this power, in requests.
-	mostFruitless = 6
+	// minRequestsPerStay is how many requests make a stay worth its cost.
+	minRequestsPerStay = 8
+	// maxShortStays caps the backoff at 4^maxShortStays requests.
+	maxShortStays = 6
 )
 
-// parks counts an answered request, and says whether the connection is to be parked now.
-func (h *habit) parks(parkable bool) bool {
-	if !parkable {
-		h.parkable = 0
+// shouldDetach counts a served request, and reports whether the connection should move to the event loop now.
+func (h *detachBackoff) shouldDetach(detachable bool) bool {
+	if !detachable {
+		h.detachableStreak = 0
 		return false
 	}
-	h.parkable++
-	return h.fruitless < 2 || h.parkable >= 1<<(2*h.fruitless)
+	h.detachableStreak++
+	return h.shortStays < 2 || h.detachableStreak >= 1<<(2*h.shortStays)
 }
 
-// after a stay in which so many requests were answered.
-func (h *habit) after(answered int) habit {
-	if answered >= fruitful {
-		return habit{}
+// afterStay returns the backoff that applies after a stay in which served requests were served.
+func (h *detachBackoff) afterStay(served int) detachBackoff {
+	if served >= minRequestsPerStay {
+		return detachBackoff{}
 	}
-	return habit{fruitless: min(h.fruitless+1, mostFruitless)}
+	return detachBackoff{shortStays: min(h.shortStays+1, maxShortStays)}
 }
 
-// Parked is a connection that Go's poller does not know. The connection still counts for the server's limits. The
-// server ends an idle connection by shutting the socket down, so the holder reads the end.
+// A DetachedConn is a connection that was removed from Go's network poller and given to an EventLoop. It
+// still counts towards the server's limits. The server closes an idle one by shutting the socket down, so
+// that the event loop reads EOF.
 //
-// One goroutine at a time uses a Parked, and ends with exactly one of Close, Return, Continue and Finish.
-type Parked struct {
-	// FD is the socket, which does not block.
+// Only one goroutine at a time may use a DetachedConn. Its last call must be exactly one of Close, Return,
+// Continue and Finish.
+type Parked /*→DetachedConn*/ struct {
+	// FD is the non-blocking socket.
 	FD int
 	// Context and RemoteAddr are for the connection's requests.
 	Context    context.Context
 	RemoteAddr string
 
 	conn     *conn
-	plain    *plain
-	answered int
+	fastPath *fastPath
+	served   int
 
-	mu   sync.Mutex // guards gone, so that no other goroutine uses the number FD after its end
-	gone bool
+	mu       sync.Mutex // guards released, so that FD is not used after it was closed and possibly reused
+	released bool
 }
 
-// park gives an idle connection to the server's Parking. False: the connection stays with its goroutine.
-func (p *plain) park(ctx context.Context, c *conn, remote string) bool {
+// detach gives an idle connection to the server's EventLoop. If it returns false, the connection stays with
+// its goroutine.
+func (p *fastPath) detach(ctx context.Context, c *conn, remote string) bool {
 	fd, err := Duplicate(c.TCPConn)
 	if err != nil {
 		return false
 	}
-	parked := &Parked{FD: fd, Context: ctx, RemoteAddr: remote, conn: c, plain: p}
-	c.parked.Store(parked)
+	detached := &Parked{FD: fd, Context: ctx, RemoteAddr: remote, conn: c, fastPath: p}
+	c.detached.Store(detached)
 	_ = c.TCPConn.Close()
-	if c.closed.Load() { // a moment before the connection was parked
-		parked.shut()
+	if c.closed.Load() { // closed just before it was detached
+		detached.shutdown()
 	}
 	p.conns.Add(1)
-	p.server.options.Parking.Park(parked)
+	p.server.options.Parking.Park(detached)
 	return true
 }
 
-// Begin says that bytes of a request were read. False: the server has ended the connection.
+// Begin records that a request has started to arrive. It returns false if the server has closed the
+// connection.
 func (p *Parked) Begin() bool {
-	p.plain.server.conns.note(p.conn, http.StateActive)
+	p.fastPath.server.conns.setState(p.conn, http.StateActive)
 	return !p.conn.closed.Load()
 }
 
-// End says that a request with this method is answered.
+// End records that the response to a request with the given method is complete.
 func (p *Parked) End(method string) {
-	p.answered++
-	p.conn.between = behind(method)
-	p.plain.server.conns.note(p.conn, http.StateIdle)
+	p.served++
+	p.conn.crlf = crlfSkipperAfter(method)
+	p.fastPath.server.conns.setState(p.conn, http.StateIdle)
 }
 
-// Close ends the connection.
+// Close closes the connection.
 func (p *Parked) Close() {
 	p.mu.Lock()
-	p.gone = true
+	p.released = true
 	closeSocket(p.FD)
 	p.mu.Unlock()
-	p.plain.server.conns.note(p.conn, http.StateClosed)
-	p.plain.conns.Done()
+	p.fastPath.server.conns.setState(p.conn, http.StateClosed)
+	p.fastPath.conns.Done()
 }
 
-// Return gives the connection back to a goroutine. early is what was read of the next request.
-func (p *Parked) Return(early []byte) {
-	if len(early) > 0 {
-		p.plain.server.conns.note(p.conn, http.StateNew) // a server that ends waits until such a connection is routed
+// Return gives the connection back to a goroutine of the server. readAhead is what has already been read of
+// the next request.
+func (p *Parked) Return(readAhead []byte) {
+	if len(readAhead) > 0 {
+		p.fastPath.server.conns.setState(p.conn, http.StateNew) // makes a shutdown wait for this request
 	}
-	go p.unpark(early, nil)
+	go p.reattach(readAhead, nil)
 }
 
-// Continue gives the connection back in the middle of a request. handler answers the request in place of the server's
-// handler, and runs in any case. Nothing of the answer may have been written.
+// Continue gives the connection back in the middle of a request. handler serves r in place of the server's
+// handler, and is always called. No part of the response may have been written.
 func (p *Parked) Continue(r *http.Request, handler http.HandlerFunc) {
-	p.conn.between = behind(r.Method)
-	go p.unpark(nil, func(ctx context.Context, c *conn) bool {
-		x := &visit{Context: ctx, conn: c}
-		return p.plain.answer(c, r.WithContext(x), x, handler)
+	p.conn.crlf = crlfSkipperAfter(r.Method)
+	go p.reattach(nil, func(ctx context.Context, c *conn) bool {
+		reqCtx := &requestContext{Context: ctx, conn: c}
+		return p.fastPath.serveRequest(c, r.WithContext(reqCtx), reqCtx, handler)
 	})
 }
 
-// Finish gives the connection back with the rest of an answer. The caller has so long to take the rest; 0 or less:
-// for ever.
-func (p *Parked) Finish(method string, rest []byte, within time.Duration) {
-	p.conn.between = behind(method)
-	go p.unpark(nil, func(_ context.Context, c *conn) bool {
-		if within > 0 && c.SetWriteDeadline(time.Now().Add(within)) != nil {
+// Finish gives the connection back together with the unwritten rest of a response. The caller must read the
+// rest within timeout; zero or less means no limit.
+func (p *Parked) Finish(method string, rest []byte, timeout time.Duration) {
+	p.conn.crlf = crlfSkipperAfter(method)
+	go p.reattach(nil, func(_ context.Context, c *conn) bool {
+		if timeout > 0 && c.SetWriteDeadline(time.Now().Add(timeout)) != nil {
 			return false
 		}
 		_, err := c.Write(rest)
@@ -145,44 +153,45 @@ func (p *Parked) Finish(method string, rest []byte, within time.Duration) {
 	})
 }
 
-// unpark serves the connection on this goroutine.
-func (p *Parked) unpark(early []byte, unfinished func(context.Context, *conn) (reusable bool)) {
-	defer p.plain.conns.Done()
+// reattach returns the socket to Go's poller and serves the connection on the calling goroutine.
+func (p *Parked) reattach(readAhead []byte, finishRequest func(context.Context, *conn) (reusable bool)) {
+	defer p.fastPath.conns.Done()
 	p.mu.Lock()
-	p.gone = true
+	p.released = true
 	p.mu.Unlock()
 	socket, err := Attach(p.FD)
 	if err != nil {
-		socket = &net.TCPConn{} // all of its methods fail, so the request under way ends as if the caller had left
+		socket = &net.TCPConn{} // all its methods fail, so the current request ends as if the caller had disconnected
 	}
 	old := p.conn
 	c := &conn{
-		TCPConn: socket, remote: old.remote, lingering: old.lingering,
-		spoken: true, between: old.between, early: early, habit: old.habit.after(p.answered),
+		TCPConn: socket, remote: old.remote, lingerer: old.lingerer,
+		servedOnFastPath: true, crlf: old.crlf, readAhead: readAhead, backoff: old.backoff.afterStay(p.served),
 	}
-	c.plain.Store(true)
-	if kept := p.plain.server.conns.replace(old, c); !kept || err != nil {
+	c.onFastPath.Store(true)
+	if kept := p.fastPath.server.conns.replace(old, c); !kept || err != nil {
 		_ = c.Close()
 	}
-	p.plain.serve(c, unfinished)
+	p.fastPath.serve(c, finishRequest)
 }
 
-// shut lets the holder read the end of the connection.
-func (p *Parked) shut() {
+// shutdown shuts the socket down, so that the event loop reads EOF.
+func (p *Parked) shutdown() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.gone {
-		shutSocket(p.FD)
+	if !p.released {
+		shutdownSocket(p.FD)
 	}
 }
 
-// waiting says whether bytes have come that nobody has read yet, or the connection is on its way to a goroutine.
-func (p *Parked) waiting() bool {
+// hasUnreadInput reports whether unread bytes have arrived, or the connection is being given back to a
+// goroutine.
+func (p *Parked) hasUnreadInput() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.gone {
+	if p.released {
 		return true
 	}
-	n, err := peek(uintptr(p.FD))
+	n, err := peekByte(uintptr(p.FD))
 	return err == nil && n > 0
 }

@@ -5,26 +5,26 @@ import (
 	"testing"
 )
 
-func TestAConnectionThatComesBackInVainIsParkedEverMoreRarely(t *testing.T) {
+func TestDetachBacksOffAfterShortStays(t *testing.T) {
 	t.Parallel()
-	var h habit
-	untilParked := func() (requests int) {
-		for requests = 1; !h.parks(true); requests++ {
+	var backoff detachBackoff
+	requestsUntilDetach := func() (requests int) {
+		for requests = 1; !backoff.shouldDetach(true); requests++ {
 		}
 		return requests
 	}
 	var got []int
-	for _, answered := range []int{0, 1, 7, 0, 0, 0, 0, 0, fruitful} {
-		got, h = append(got, untilParked()), h.after(answered)
+	for _, served := range []int{0, 1, 7, 0, 0, 0, 0, 0, minRequestsPerStay} {
+		got, backoff = append(got, requestsUntilDetach()), backoff.afterStay(served)
 	}
-	got = append(got, untilParked())
+	got = append(got, requestsUntilDetach())
 	if !slices.Equal(got, []int{1, 1, 16, 64, 256, 1024, 4096, 4096, 4096, 1}) {
-		t.Errorf("parked after %v requests", got)
+		t.Errorf("detached after %v requests", got)
 	}
-	h = habit{fruitless: 2}
+	backoff = detachBackoff{shortStays: 2}
 	for i := range 100 {
-		if h.parks(i%10 != 0) {
-			t.Fatal("parked, though each tenth request would come back")
+		if backoff.shouldDetach(i%10 != 0) {
+			t.Fatal("detached, although every tenth request is not detachable")
 		}
 	}
 }

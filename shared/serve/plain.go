@@ -14,113 +14,116 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-// PlainBuffer is what a connection reads its requests into, in bytes. A request of which not all has come at once, or
-// that is larger, is not plain.
-const PlainBuffer = 4 << 10
+// FastPathBufferSize is the size of a fast path connection's read buffer, in bytes. A request that is larger,
+// or whose header does not arrive in one read, is served by net/http.
+const PlainBuffer = /*→FastPathBufferSize*/ 4 << 10
 
-// plain serves connections ahead of net/http as long as their requests are plain (see http1.ReadRequest), by the same handler. At its first
-// other request a connection goes to net/http for the rest of its life, with the bytes that were read. It is the listener that net/http
-// accepts these connections from.
-type plain struct {
-	*lastCall
-	server  *Server
-	root    context.Context // of all requests
-	over    chan accepted   // to net/http
-	ended   chan struct{}   // nothing goes to net/http any more
-	end     func()
-	accepts sync.WaitGroup
-	conns   sync.WaitGroup
+// fastPath serves simple requests (see http1.ReadRequest) with the server's handler, bypassing net/http's
+// server. At its first other request, a connection is handed over to net/http for the rest of its lifetime,
+// together with the bytes already read. fastPath is also the net.Listener from which net/http accepts those
+// connections.
+type fastPath struct {
+	*drainingListener
+	server           *Server
+	root             context.Context   // parent of all request contexts
+	handovers        chan acceptResult // what Accept returns to net/http
+	handoversStopped chan struct{}     // closed by stopHandovers
+	stopHandovers    func()
+	accepts          sync.WaitGroup
+	conns            sync.WaitGroup
 }
 
-// plainBuffers are those that no connection reads into now.
-var plainBuffers = sync.Pool{New: func() any { b := make([]byte, PlainBuffer); return &b }}
+// readBuffers pools the read buffers of fast path connections.
+var readBuffers = sync.Pool{New: func() any { b := make([]byte, PlainBuffer); return &b }}
 
-type accepted struct {
+type acceptResult struct {
 	conn net.Conn
 	err  error
 }
 
-func newPlain(s *Server) *plain {
-	p := &plain{lastCall: s.listener, server: s, root: s.root, over: make(chan accepted), ended: make(chan struct{})}
-	p.end = sync.OnceFunc(func() { close(p.ended) })
-	p.accepts.Go(p.accept)
+func newFastPath(s *Server) *fastPath {
+	p := &fastPath{drainingListener: s.listener, server: s, root: s.root, handovers: make(chan acceptResult), handoversStopped: make(chan struct{})}
+	p.stopHandovers = sync.OnceFunc(func() { close(p.handoversStopped) })
+	p.accepts.Go(p.acceptLoop)
 	return p
 }
 
-// Accept implements net.Listener: it gives what is net/http's to serve.
-func (p *plain) Accept() (net.Conn, error) {
+// Accept implements net.Listener. It returns the connections that are handed over to net/http.
+func (p *fastPath) Accept() (net.Conn, error) {
 	select {
-	case a := <-p.over:
+	case a := <-p.handovers:
 		return a.conn, a.err
-	case <-p.ended:
-		return nil, errEnded
+	case <-p.handoversStopped:
+		return nil, errListenerClosed
 	}
 }
 
-// accept connections until the listener ends. What else goes wrong is net/http's to judge.
-func (p *plain) accept() {
+// acceptLoop accepts connections until the listener is closed. It passes errors on to net/http, which decides
+// whether to retry.
+func (p *fastPath) acceptLoop() {
 	for {
-		c, err := p.lastCall.Accept()
+		c, err := p.drainingListener.Accept()
 		switch {
-		case errors.Is(err, errEnded):
+		case errors.Is(err, errListenerClosed):
 			return
 		case err != nil:
-			if !p.hand(nil, err) || errors.Is(err, net.ErrClosed) {
+			if !p.sendToNetHTTP(nil, err) || errors.Is(err, net.ErrClosed) {
 				return
 			}
 		default:
-			ours := c.(*conn) //nolint:forcetypeassert // what lastCall gives
-			p.server.conns.note(ours, http.StateNew)
-			p.conns.Go(func() { p.serve(ours, nil) })
+			tracked := c.(*conn) //nolint:forcetypeassert // what drainingListener gives
+			p.server.conns.setState(tracked, http.StateNew)
+			p.conns.Go(func() { p.serve(tracked, nil) })
 		}
 	}
 }
 
-// hand something to net/http. False: it takes nothing any more.
-func (p *plain) hand(c net.Conn, err error) bool {
+// sendToNetHTTP makes Accept return c and err. It returns false if handovers have stopped.
+func (p *fastPath) sendToNetHTTP(c net.Conn, err error) bool {
 	select {
-	case p.over <- accepted{c, err}:
+	case p.handovers <- acceptResult{c, err}:
 		return true
-	case <-p.ended:
+	case <-p.handoversStopped:
 		return false
 	}
 }
 
-// serve a connection up to its first request that is not plain, until it is parked, or to its end. unfinished, if set,
-// ends the request with which the connection came back from being parked.
-func (p *plain) serve(c *conn, unfinished func(context.Context, *conn) (reusable bool)) {
-	handed := false
+// serve serves c until it is handed over to net/http, detached or closed. finishRequest, if not nil,
+// completes the request that was in progress when the event loop gave the connection back.
+func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (reusable bool)) {
+	handedOver := false
 	defer func() {
 		if failure := recover(); failure != nil && failure != http.ErrAbortHandler { //nolint:errorlint // it is the value itself, as in net/http
 			p.server.http.ErrorLog.Printf("http: panic serving %v: %v\n%s", c.RemoteAddr(), failure, debug.Stack())
 		}
-		if !handed {
+		if !handedOver {
 			_ = c.Close()
-			p.server.conns.note(c, http.StateClosed)
+			p.server.conns.setState(c, http.StateClosed)
 		}
 	}()
-	c.plain.Store(true)
-	if !c.spoken {
-		_ = c.SetReadDeadline(time.Now().Add(HeaderTimeout)) // fails on a closed one, as the read does
+	c.onFastPath.Store(true)
+	if !c.servedOnFastPath {
+		_ = c.SetReadDeadline(time.Now().Add(HeaderTimeout)) // fails only if closed, and then so does the read
 	}
 	ctx := p.server.http.ConnContext(p.root, c)
-	if unfinished != nil {
-		if !unfinished(ctx, c) {
+	if finishRequest != nil {
+		if !finishRequest(ctx, c) {
 			return
 		}
-		p.server.conns.note(c, http.StateIdle)
+		p.server.conns.setState(c, http.StateIdle)
 	}
-	handed = p.requests(ctx, c)
+	handedOver = p.serveRequests(ctx, c)
 }
 
-// requests answers the plain requests of a connection. handed: net/http or the Parking has the connection now.
-func (p *plain) requests(ctx context.Context, c *conn) (handed bool) {
+// serveRequests serves the simple requests of a connection. It reports whether net/http or the event loop now
+// owns the connection.
+func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool) {
 	remote := c.RemoteAddr().String()
-	answered := false                      // a request of this connection
-	pooled := plainBuffers.Get().(*[]byte) //nolint:forcetypeassert // what the pool has
+	served := false                       // whether a handler has seen the buffer
+	pooled := readBuffers.Get().(*[]byte) //nolint:forcetypeassert // what the pool has
 	defer func() {
-		if !answered { // nobody may still have the body of a request from it
-			plainBuffers.Put(pooled)
+		if !served { // otherwise a handler may still hold a request body that points into it
+			readBuffers.Put(pooled)
 		}
 	}()
 	for buffer := *pooled; ; {
@@ -128,226 +131,232 @@ func (p *plain) requests(ctx context.Context, c *conn) (handed bool) {
 		if err != nil {
 			return false
 		}
-		came := c.between.skip(buffer[:n])
-		if len(came) == 0 {
-			p.server.conns.note(c, http.StateIdle) // it still is
+		input := c.crlf.skip(buffer[:n])
+		if len(input) == 0 {
+			p.server.conns.setState(c, http.StateIdle) // only line ends arrived
 			continue
 		}
-		x := &visit{Context: ctx, conn: c}
-		r, size := http1.ReadRequest(x, came)
-		if r == nil && size > len(came) && size <= cap(came) {
-			came = c.more(came, size, restWithin)
-			r, size = http1.ReadRequest(x, came)
+		reqCtx := &requestContext{Context: ctx, conn: c}
+		r, size := http1.ReadRequest(reqCtx, input)
+		if r == nil && size > len(input) && size <= cap(input) {
+			input = c.readMore(input, size, bodyWaitTimeout)
+			r, size = http1.ReadRequest(reqCtx, input)
 		}
 		if r == nil {
-			return p.begun(c, &came) && p.handOver(c, came)
+			return p.awaitRequestStart(c, &input) && p.handOver(c, input)
 		}
-		p.server.conns.note(c, http.StateActive)
-		if !c.spoken {
-			c.spoken = true
-			_ = c.SetReadDeadline(time.Time{}) // as above; who is idle for too long is closed by conns
+		p.server.conns.setState(c, http.StateActive)
+		if !c.servedOnFastPath {
+			c.servedOnFastPath = true
+			_ = c.SetReadDeadline(time.Time{}) // from now on connTracker enforces the idle timeout
 		}
 		r.RemoteAddr = remote
-		answered, c.parkable = true, false
-		c.between = behind(r.Method)
-		if !p.answer(c, r, x, p.server.handle) {
+		served, c.detachable = true, false
+		c.crlf = crlfSkipperAfter(r.Method)
+		if !p.serveRequest(c, r, reqCtx, p.server.handle) {
 			return false
 		}
-		came = c.between.skip(came[size:])
-		if len(came) > 0 {
-			return p.begun(c, &came) && p.handOver(c, came)
+		input = c.crlf.skip(input[size:])
+		if len(input) > 0 {
+			return p.awaitRequestStart(c, &input) && p.handOver(c, input)
 		}
-		p.server.conns.note(c, http.StateIdle)
-		if p.server.options.Parking != nil && c.habit.parks(c.parkable) && !p.ending.Load() && p.park(ctx, c, remote) {
+		p.server.conns.setState(c, http.StateIdle)
+		if p.server.options.Parking != nil && c.backoff.shouldDetach(c.detachable) && !p.draining.Load() && p.detach(ctx, c, remote) {
 			return true
 		}
 	}
 }
 
-// between counts the line ends that old clients send behind the body of a POST (RFC 9112 §2.2). net/http leaves out up
-// to four of these bytes, in however many pieces they come.
-type between struct{ allowed, skipped int }
+// crlfSkipper skips the line ends that old clients send after the body of a POST (RFC 9112 §2.2). Like
+// net/http, it skips up to four such bytes, however they are split across reads.
+type crlfSkipper struct{ allowed, skipped int }
 
-// behind a request with this method.
-func behind(method string) between {
+// crlfSkipperAfter returns the skipper for the input that follows a request with the given method.
+func crlfSkipperAfter(method string) crlfSkipper {
 	if method == http.MethodPost {
-		return between{allowed: 4}
+		return crlfSkipper{allowed: 4}
 	}
-	return between{}
+	return crlfSkipper{}
 }
 
-// skip returns the bytes that have just come, without such line ends.
-func (w *between) skip(b []byte) []byte {
+// skip returns b without the leading line ends that may still be skipped.
+func (w *crlfSkipper) skip(b []byte) []byte {
 	for ; w.skipped < w.allowed && len(b) > 0 && (b[0] == '\r' || b[0] == '\n'); b = b[1:] {
 		w.skipped++
 	}
 	return b
 }
 
-// restWithin is how long the rest of a small body may take that did not come together with its request.
-const restWithin = 50 * time.Millisecond
+// bodyWaitTimeout is how long the fast path waits for a small body that did not arrive together with its
+// header.
+const bodyWaitTimeout = 50 * time.Millisecond
 
-// more reads until there are size bytes, for so long at most. Many clients send a body right behind the rest of its request.
-func (c *conn) more(came []byte, size int, within time.Duration) []byte {
-	if c.SetReadDeadline(time.Now().Add(within)) != nil {
-		return came
+// readMore extends input until it has size bytes or timeout passes. Many clients send the body in a separate
+// write right after the header.
+func (c *conn) readMore(input []byte, size int, timeout time.Duration) []byte {
+	if c.SetReadDeadline(time.Now().Add(timeout)) != nil {
+		return input
 	}
-	n, _ := io.ReadAtLeast(c, came[len(came):cap(came)], size-len(came)) // an error comes again with the next read
-	_ = c.SetReadDeadline(time.Time{})                                   // as above
-	return came[:len(came)+n]
+	n, _ := io.ReadAtLeast(c, input[len(input):cap(input)], size-len(input)) // the next read repeats any error
+	_ = c.SetReadDeadline(time.Time{})
+	return input[:len(input)+n]
 }
 
-// begun says whether another request has begun on a connection. A caller who leaves after fewer than four bytes of it gets no answer from
-// net/http, which would give one if the connection came to it with these bytes.
-// Line ends behind a POST count, too.
-func (p *plain) begun(c *conn, came *[]byte) bool {
-	const begins = 4
-	missing := begins - c.between.skipped - len(*came)
-	if !c.spoken || missing <= 0 {
+// awaitRequestStart waits until four bytes of the next request have arrived, counting skipped line ends, and
+// reports whether they did. net/http sends no response to a caller that disconnects earlier on a reused
+// connection, but it would send one if those bytes were handed over as a new connection.
+func (p *fastPath) awaitRequestStart(c *conn, input *[]byte) bool {
+	const minRequestBytes = 4
+	missing := minRequestBytes - c.crlf.skipped - len(*input)
+	if !c.servedOnFastPath || missing <= 0 {
 		return true
 	}
-	size := len(*came) + missing
-	if c.resting.Load() < 0 {
-		p.server.conns.note(c, http.StateIdle) // so it is closed where room is needed, as net/http's are
+	size := len(*input) + missing
+	if c.bytesReadAtIdle.Load() < 0 {
+		p.server.conns.setState(c, http.StateIdle) // makes it evictable, as it would be in net/http
 	}
-	*came = c.more(append(make([]byte, 0, size), *came...), size, p.server.http.IdleTimeout)
-	return len(*came) == size
+	*input = c.readMore(append(make([]byte, 0, size), *input...), size, p.server.http.IdleTimeout)
+	return len(*input) == size
 }
 
-// answer a request. False: the connection ends behind the answer.
-func (p *plain) answer(c *conn, r *http.Request, x *visit, handle http.HandlerFunc) (reusable bool) {
-	defer x.end()
-	a := http1.NewAnswer(c, &p.ending)
-	whole := false
+// serveRequest calls handle for one request, and reports whether the connection can be reused.
+func (p *fastPath) serveRequest(c *conn, r *http.Request, reqCtx *requestContext, handle http.HandlerFunc) (reusable bool) {
+	defer reqCtx.finish()
+	w := http1.NewAnswer(c, &p.draining)
+	completed := false
 	defer func() {
-		if !whole {
-			a.Drop()
+		if !completed {
+			w.Drop()
 		}
 	}()
-	handle(a, r)
-	whole = true
-	return a.End()
+	handle(w, r)
+	completed = true
+	return w.End()
 }
 
-// handOver gives a connection to net/http, which reads the early bytes first. False: it is too late for that, for the server ends.
-func (p *plain) handOver(c *conn, early []byte) bool {
-	c.plain.Store(false)
-	c.early = bytes.Clone(early) // others read into that buffer from now on
-	c.unread.Store(true)
-	p.server.conns.note(c, http.StateNew)
-	return p.hand(c, nil)
+// handOver gives a connection to net/http, which reads readAhead first. It returns false if the server is
+// shutting down and handovers have stopped.
+func (p *fastPath) handOver(c *conn, readAhead []byte) bool {
+	c.onFastPath.Store(false)
+	c.readAhead = bytes.Clone(readAhead) // the buffer may be reused
+	c.handoverPending.Store(true)
+	p.server.conns.setState(c, http.StateNew)
+	return p.sendToNetHTTP(c, nil)
 }
 
-// recall the connections that are parked.
-func (p *plain) recall() {
-	if parking := p.server.options.Parking; parking != nil {
-		parking.Recall()
+// recallDetached takes all connections back from the event loop.
+func (p *fastPath) recallDetached() {
+	if loop := p.server.options.Parking; loop != nil {
+		loop.Recall()
 	}
 }
 
-// awaitRouting lets the connections decide which way they go while the server ends: net/http takes none later.
-func (p *plain) awaitRouting(ctx context.Context) {
-	p.recall()
+// finishHandovers runs at shutdown. It gives new connections time to be served or handed over, and then stops
+// handovers, because net/http accepts no connections once its own shutdown has begun.
+func (p *fastPath) finishHandovers(ctx context.Context) {
+	p.recallDetached()
 	p.accepts.Wait()
 	p.server.awaitFirstRequests(ctx)
 	p.server.closeIdle(ctx)
-	p.server.awaitFirstRequests(ctx) // of those that have just gone over
-	p.end()
+	p.server.awaitFirstRequests(ctx) // for the connections that were just handed over
+	p.stopHandovers()
 }
 
-// wait until no connection is served any more, or ctx ends, which cuts them.
-func (p *plain) wait(ctx context.Context) error {
-	none := make(chan struct{})
+// wait blocks until all fast path connections have finished. If ctx is done first, it closes them and returns
+// the context's error.
+func (p *fastPath) wait(ctx context.Context) error {
+	done := make(chan struct{})
 	go func() {
 		p.conns.Wait()
-		close(none)
+		close(done)
 	}()
 	select {
-	case <-none:
+	case <-done:
 		return nil
 	case <-ctx.Done():
 	}
-	for _, c := range p.server.conns.those(func(c *conn) bool { return c.plain.Load() }) {
+	for _, c := range p.server.conns.filter(func(c *conn) bool { return c.onFastPath.Load() }) {
 		_ = c.Close()
 	}
 	return ctx.Err() //nolint:wrapcheck // the caller knows what it means
 }
 
-// visit is the context of a plain request: it ends when the caller leaves, or the answer is out. Most requests are over before anybody
-// asks for that, so the caller is watched from then on only.
-type visit struct {
-	context.Context // of the connection
+// requestContext is the context of a fast path request. It is canceled when the caller disconnects or the
+// response is complete. Most requests finish without a call to Done, so the cancelable context and the
+// disconnect watch are created lazily.
+type requestContext struct {
+	context.Context // the connection's context
 	conn            *conn
 
-	mu      sync.Mutex      // guards all below
-	asked   context.Context // nil: nobody has asked
-	cancel  context.CancelFunc
-	watch   Watch
-	watched bool
-	over    bool
+	mu        sync.Mutex      // guards the fields below
+	cancelCtx context.Context // nil until needed
+	cancel    context.CancelFunc
+	watch     Watch
+	watched   bool
+	done      bool
 }
 
 // Value implements context.Context.
-func (x *visit) Value(key any) any {
+func (x *requestContext) Value(key any) any {
 	if key == (connKey{}) {
 		return x.conn
 	}
-	return x.known().Value(key)
+	return x.current().Value(key)
 }
 
 // Err implements context.Context.
-func (x *visit) Err() error { return x.known().Err() } //nolint:wrapcheck // it is a context
+func (x *requestContext) Err() error { return x.current().Err() } //nolint:wrapcheck // it is a context
 
 // Done implements context.Context.
-func (x *visit) Done() <-chan struct{} {
+func (x *requestContext) Done() <-chan struct{} {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.ask()
-	if !x.over && !x.watched && !x.conn.forgone.Load() { // false where a handler's own watch is there, which tells us, too
-		x.watched = x.watch.stay(x.conn)
+	x.initCancelCtx()
+	if !x.done && !x.watched && !x.conn.ignoreDisconnect.Load() { // startPolling fails if the handler has its own Watch, which cancels this context too
+		x.watched = x.watch.startPolling(x.conn)
 	}
-	return x.asked.Done()
+	return x.cancelCtx.Done()
 }
 
-// known is the context that knows whether the request is over.
-func (x *visit) known() context.Context {
+// current returns the context that Err and Value delegate to.
+func (x *requestContext) current() context.Context {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.over {
-		x.ask()
+	if x.done {
+		x.initCancelCtx()
 	}
-	if x.asked == nil {
+	if x.cancelCtx == nil {
 		return x.Context
 	}
-	return x.asked
+	return x.cancelCtx
 }
 
-// ask for the end from now on. Holds mu.
-func (x *visit) ask() {
-	if x.asked != nil {
+// initCancelCtx creates cancelCtx if it does not exist yet. x.mu must be held.
+func (x *requestContext) initCancelCtx() {
+	if x.cancelCtx != nil {
 		return
 	}
-	x.asked, x.cancel = context.WithCancel(x.Context)
-	if x.over {
+	x.cancelCtx, x.cancel = context.WithCancel(x.Context)
+	if x.done {
 		x.cancel()
 		return
 	}
-	x.conn.left.Store(&x.cancel)
-	if x.conn.failed.Load() || x.conn.closed.Load() { // before that
+	x.conn.cancelRequest.Store(&x.cancel)
+	if x.conn.readFailed.Load() || x.conn.closed.Load() { // the caller has already disconnected
 		x.cancel()
 	}
 }
 
-// end the visit.
-func (x *visit) end() {
+// finish cancels the context after the response, and stops watching the connection.
+func (x *requestContext) finish() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.over = true
-	if x.asked == nil {
+	x.done = true
+	if x.cancelCtx == nil {
 		return
 	}
 	x.cancel()
-	x.conn.left.Store(nil)
+	x.conn.cancelRequest.Store(nil)
 	if x.watched {
 		x.watch.Stop()
 	}

@@ -16,49 +16,50 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// aheadToo is set where the tests of this package run a second time.
-const aheadToo = "SLIMFAAS_TEST_PLAIN"
+// fastPathEnv is the environment variable that is set when this package's tests run a second time, with the
+// fast path.
+const fastPathEnv = "SLIMFAAS_TEST_PLAIN"
 
-// newServer is New. In the second run the server answers plain requests ahead of net/http.
+// newServer calls New, with the fast path enabled in the second run of the tests.
 func newServer(o Options) *Server {
-	o.Plain = os.Getenv(aheadToo) != ""
+	o.Plain = os.Getenv(fastPathEnv) != ""
 	return New(o)
 }
 
-// Callers cannot tell who answers them: all that this package promises holds for both.
-func TestEverythingHoldsAheadOfNetHTTPToo(t *testing.T) {
+// The fast path must be invisible to callers, so every test must also pass with it.
+func TestAllAgainWithFastPath(t *testing.T) {
 	t.Parallel()
-	testkit.Again(t, aheadToo, "NetHTTPReads")
+	testkit.Again(t, fastPathEnv, "NetHTTPReads")
 }
 
-// who answers a request: us, or net/http.
-var who = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+// reportServingPath responds with "us" on the fast path, and with "net/http" otherwise.
+var reportServingPath = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
-	answers := "net/http"
-	if strings.Contains(string(debug.Stack()), "(*plain).serve") {
-		answers = "us"
+	servedBy := "net/http"
+	if strings.Contains(string(debug.Stack()), "(*fastPath).serve") {
+		servedBy = "us"
 	}
-	_, _ = io.WriteString(w, answers)
+	_, _ = io.WriteString(w, servedBy)
 })
 
-func TestPlainRequestsAreAnsweredAheadOfNetHTTPAndAllBehindAnotherOneByIt(t *testing.T) {
+func TestFastPathHandsOverAtFirstNonSimpleRequest(t *testing.T) {
 	t.Parallel()
-	s := New(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: who, Plain: true})
-	run(t, s, time.Second)
+	s := New(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: reportServingPath, Plain: true})
+	runServer(t, s, time.Second)
 	const get, host = "GET / HTTP/1.1\r\n", "Host: x\r\n"
 	for name, c := range map[string]struct {
-		sent []string // one piece after the answer to the one before
+		sent []string // each is sent after the response to the previous one
 		want string
 	}{
-		"one after the other":         {[]string{get + host + "\r\n", get + host + "\r\n"}, "us us"},
-		"with a body":                 {[]string{"POST / HTTP/1.1\r\n" + host + "Content-Length: 2\r\n\r\nhi", get + host + "\r\n"}, "us us"},
-		"another request in between":  {[]string{get + host + "\r\n", "HEAD" + get[3:] + host + "\r\n", get + host + "\r\n"}, "us net/http"},
-		"chunks":                      {[]string{"POST / HTTP/1.1\r\n" + host + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n", get + host + "\r\n"}, "net/http net/http"},
-		"a large body":                {[]string{"POST / HTTP/1.1\r\n" + host + "Content-Length: 9000\r\n\r\n" + strings.Repeat("x", 9000)}, "net/http"},
-		"an upgrade":                  {[]string{get + host + "Connection: Upgrade\r\nUpgrade: x\r\n\r\n"}, "net/http"},
-		"two at once":                 {[]string{get + host + "\r\n" + get + host + "\r\n", ""}, "us net/http"},
-		"a line end behind a POST":    {[]string{"POST / HTTP/1.1\r\n" + host + "Content-Length: 2\r\n\r\nhi\r\n", get + host + "\r\n"}, "us us"},
-		"the connection ends with it": {[]string{get + host + "Connection: close\r\n\r\n"}, "net/http"},
+		"one after the other":        {[]string{get + host + "\r\n", get + host + "\r\n"}, "us us"},
+		"with a body":                {[]string{"POST / HTTP/1.1\r\n" + host + "Content-Length: 2\r\n\r\nhi", get + host + "\r\n"}, "us us"},
+		"non-simple request between": {[]string{get + host + "\r\n", "HEAD" + get[3:] + host + "\r\n", get + host + "\r\n"}, "us net/http"},
+		"chunks":                     {[]string{"POST / HTTP/1.1\r\n" + host + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n", get + host + "\r\n"}, "net/http net/http"},
+		"a large body":               {[]string{"POST / HTTP/1.1\r\n" + host + "Content-Length: 9000\r\n\r\n" + strings.Repeat("x", 9000)}, "net/http"},
+		"an upgrade":                 {[]string{get + host + "Connection: Upgrade\r\nUpgrade: x\r\n\r\n"}, "net/http"},
+		"two at once":                {[]string{get + host + "\r\n" + get + host + "\r\n", ""}, "us net/http"},
+		"CRLF after a POST":          {[]string{"POST / HTTP/1.1\r\n" + host + "Content-Length: 2\r\n\r\nhi\r\n", get + host + "\r\n"}, "us us"},
+		"Connection: close":          {[]string{get + host + "Connection: close\r\n\r\n"}, "net/http"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -76,11 +77,11 @@ func TestPlainRequestsAreAnsweredAheadOfNetHTTPAndAllBehindAnotherOneByIt(t *tes
 				if strings.HasPrefix(c.sent[i], http.MethodHead) {
 					method = http.MethodHead
 				}
-				answer, err := http.ReadResponse(r, &http.Request{Method: method})
+				resp, err := http.ReadResponse(r, &http.Request{Method: method})
 				if err != nil {
-					t.Fatalf("behind %q: %v", got, err)
+					t.Fatalf("after %q: %v", got, err)
 				}
-				body, _ := io.ReadAll(answer.Body)
+				body, _ := io.ReadAll(resp.Body)
 				if method == http.MethodHead {
 					continue
 				}
@@ -93,33 +94,33 @@ func TestPlainRequestsAreAnsweredAheadOfNetHTTPAndAllBehindAnotherOneByIt(t *tes
 	}
 }
 
-// A connection that is idle ahead of net/http ends when its time is over, and one that has brought nothing before that.
-func TestIdleConnectionsAheadOfNetHTTPEnd(t *testing.T) {
+// A fast path connection is closed after the idle timeout.
+func TestFastPathClosesIdleConnections(t *testing.T) {
 	t.Parallel()
-	s := New(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: who, Plain: true, IdleTimeout: 300 * time.Millisecond})
-	run(t, s, time.Second)
+	s := New(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: reportServingPath, Plain: true, IdleTimeout: 300 * time.Millisecond})
+	runServer(t, s, time.Second)
 	conn, err := net.Dial("tcp", s.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := io.WriteString(conn, plainGet); err != nil {
+	if _, err := io.WriteString(conn, simpleGet); err != nil {
 		t.Fatal(err)
 	}
 	r := bufio.NewReader(conn)
-	answer, err := http.ReadResponse(r, nil)
+	resp, err := http.ReadResponse(r, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _ = io.Copy(io.Discard, answer.Body)
+	_, _ = io.Copy(io.Discard, resp.Body)
 	_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
 	if _, err := r.ReadByte(); err != io.EOF { //nolint:errorlint // a Reader gives EOF itself
 		t.Errorf("the connection has not ended: %v", err)
 	}
 }
 
-// ways of answering, by path.
-var ways = map[string]http.HandlerFunc{
+// handlersByPath has one handler for each way of writing a response.
+var handlersByPath = map[string]http.HandlerFunc{
 	"/nothing": func(http.ResponseWriter, *http.Request) {},
 	"/guessed": func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "<html>") },
 	"/untyped": func(w http.ResponseWriter, _ *http.Request) {
@@ -153,7 +154,7 @@ var ways = map[string]http.HandlerFunc{
 		w.Header().Set("Content-Length", "1")
 		w.WriteHeader(http.StatusNoContent)
 		if _, err := io.WriteString(w, "a"); err == nil {
-			panic("an answer without a body has taken one")
+			panic("wrote a body in a 204 response")
 		}
 	},
 	"/304": func(w http.ResponseWriter, _ *http.Request) {
@@ -198,28 +199,29 @@ var ways = map[string]http.HandlerFunc{
 	},
 }
 
-func TestAnswersAreWhatTheyAreFromNetHTTP(t *testing.T) {
+func TestFastPathResponsesMatchNetHTTP(t *testing.T) {
 	t.Parallel()
-	var heard [2]map[string]string
-	for i, plain := range []bool{true, false} {
-		s := New(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Plain: plain, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			ways[r.URL.Path](w, r)
+	var responses [2]map[string]string
+	for i, fast := range []bool{true, false} {
+		s := New(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Plain: fast, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			handlersByPath[r.URL.Path](w, r)
 		})})
-		run(t, s, time.Second)
-		heard[i] = map[string]string{}
-		for path := range ways {
-			heard[i][path] = hear(t, s.Addr().String(), path)
+		runServer(t, s, time.Second)
+		responses[i] = map[string]string{}
+		for path := range handlersByPath {
+			responses[i][path] = recordResponses(t, s.Addr().String(), path)
 		}
 	}
-	for path := range ways {
-		if heard[0][path] != heard[1][path] {
-			t.Errorf("%s gives\n%.600s\nand from net/http\n%.600s", path, heard[0][path], heard[1][path])
+	for path := range handlersByPath {
+		if responses[0][path] != responses[1][path] {
+			t.Errorf("%s gives\n%.600s\nand from net/http\n%.600s", path, responses[0][path], responses[1][path])
 		}
 	}
 }
 
-// hear what is answered to two requests on a connection, in a form that does not differ from time to time.
-func hear(t *testing.T, address, path string) string {
+// recordResponses requests path twice on one connection, and returns a deterministic description of the
+// responses.
+func recordResponses(t *testing.T, address, path string) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
@@ -233,14 +235,14 @@ func hear(t *testing.T, address, path string) string {
 			return text.String() + "the end"
 		}
 		for status := 0; status < 200; {
-			answer, err := http.ReadResponse(r, nil)
+			resp, err := http.ReadResponse(r, nil)
 			if err != nil {
 				return text.String() + "the end"
 			}
-			status = answer.StatusCode
-			body, err := io.ReadAll(answer.Body)
-			answer.Header.Del("Date")
-			fmt.Fprintf(&text, "%s %v %d %v %v %v %v %q\n", answer.Status, answer.Header, answer.ContentLength, answer.TransferEncoding, answer.Close, answer.Trailer, err, body)
+			status = resp.StatusCode
+			body, err := io.ReadAll(resp.Body)
+			resp.Header.Del("Date")
+			fmt.Fprintf(&text, "%s %v %d %v %v %v %v %q\n", resp.Status, resp.Header, resp.ContentLength, resp.TransferEncoding, resp.Close, resp.Trailer, err, body)
 		}
 		if strings.Count(text.String(), "\n") >= 2 {
 			return text.String()

@@ -12,33 +12,33 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// An HTTP/2 client that keeps its connection does not hold up a server that shuts down, and one with a request under way does,
-// also under TLS, where the connection has another type.
-func TestIdleHTTP2ConnectionsDoNotHoldUpTheEnd(t *testing.T) {
+// An idle HTTP/2 connection must not delay the shutdown, whereas one with a request in progress counts as
+// active. This also holds with TLS, which wraps the connection in another type.
+func TestIdleHTTP2ConnectionsDoNotDelayShutdown(t *testing.T) {
 	t.Parallel()
 	certificates := httptest.NewTLSServer(http.NotFoundHandler())
 	defer certificates.Close()
 	for _, secure := range []bool{false, true} {
 		took := time.Hour
-		for try := 0; try < 5 && took > 900*time.Millisecond; try++ { // a busy machine can take that long, too, but not each time
-			took = endWithAnIdleConnection(t, certificates, secure)
+		for attempt := 0; attempt < 5 && took > 900*time.Millisecond; attempt++ { // retried for busy machines
+			took = timeShutdownWithIdleConn(t, certificates, secure)
 		}
-		if took > 900*time.Millisecond { // the library's second is not waited for
-			t.Errorf("TLS %v: the end took %v with an idle connection", secure, took)
+		if took > 900*time.Millisecond { // net/http alone would wait one second after GOAWAY
+			t.Errorf("TLS %v: shutdown took %v with an idle connection", secure, took)
 		}
 	}
 }
 
-// endWithAnIdleConnection is how long a server takes to end while a client keeps an HTTP/2 connection.
-func endWithAnIdleConnection(t *testing.T, certificates *httptest.Server, secure bool) (took time.Duration) {
+// timeShutdownWithIdleConn measures how long a shutdown takes while a client keeps an HTTP/2 connection open.
+func timeShutdownWithIdleConn(t *testing.T, certificates *httptest.Server, secure bool) (took time.Duration) {
 	t.Helper()
-	held := newGate()
+	held := newBlockingHandler()
 	options := Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/held" {
 			held.ServeHTTP(w, r)
 		}
 	})}
-	scheme, c := "http://", client(t, true)
+	scheme, c := "http://", newClient(t, true)
 	if secure {
 		options.TLS, scheme = certificates.TLS, "https://"
 		c.Transport.(*http.Transport).TLSClientConfig = certificates.Client().Transport.(*http.Transport).TLSClientConfig
@@ -49,8 +49,8 @@ func endWithAnIdleConnection(t *testing.T, certificates *httptest.Server, secure
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- s.Run(ctx, 30*time.Second) }()
+	runErr := make(chan error, 1)
+	go func() { runErr <- s.Run(ctx, 30*time.Second) }()
 
 	get := func(ctx context.Context, path string) error {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+s.Addr().String()+path, nil)
@@ -67,27 +67,27 @@ func endWithAnIdleConnection(t *testing.T, certificates *httptest.Server, secure
 	if err := get(t.Context(), "/"); err != nil {
 		t.Fatalf("TLS %v: %v", secure, err)
 	}
-	given := make(chan error, 1)
-	given2, giveUp := context.WithCancel(t.Context())
-	go func() { given <- get(given2, "/held") }()
-	<-held.in
-	if s.conns.quiet() {
-		t.Errorf("TLS %v: a request is open and the server thinks itself quiet", secure)
+	heldErr := make(chan error, 1)
+	heldCtx, cancelHeld := context.WithCancel(t.Context())
+	go func() { heldErr <- get(heldCtx, "/held") }()
+	<-held.entered
+	if s.conns.hasNoRequests() {
+		t.Errorf("TLS %v: the request in progress is not counted", secure)
 	}
-	giveUp()
-	<-given
-	testkit.Eventually(t, 5*time.Second, "the server is quiet again", s.conns.quiet)
+	cancelHeld()
+	<-heldErr
+	testkit.Eventually(t, 5*time.Second, "no request is in progress", s.conns.hasNoRequests)
 
 	began := time.Now()
 	stop()
-	if err := <-ended; err != nil {
+	if err := <-runErr; err != nil {
 		t.Errorf("TLS %v: %v", secure, err)
 	}
 	took = time.Since(began)
 	c.CloseIdleConnections()
 	testkit.Eventually(t, 5*time.Second, "no connection is remembered", func() bool {
 		open, _ := s.Conns()
-		return open == 0 && s.conns.quiet()
+		return open == 0 && s.conns.hasNoRequests()
 	})
 	return took
 }

@@ -1,7 +1,12 @@
-// Package serve runs an http.Server with our limits, and stops it without losing a request. Headers must come within 5 s and
-// have at most 16 KiB, and idle connections live for 60 s; a listener may choose both sizes. It speaks HTTP/1.1 and HTTP/2,
-// without TLS by prior knowledge, and can answer plain requests without net/http's server (Options.Plain). Stopping ends within
-// a time that the program chooses. There is no write timeout, because answers may stream for hours.
+// Package serve runs an http.Server with SlimFaas's limits, and shuts it down without losing a request.
+//
+// A request header must arrive within 5 s. By default it may have 16 KiB, and idle connections stay open for
+// 60 s. There is no write timeout, because responses may stream for hours. The server speaks HTTP/1.1 and
+// HTTP/2, the latter also without TLS (by prior knowledge).
+//
+// With Options.Plain, the server has a fast path that serves simple HTTP/1.1 requests (see package http1)
+// without net/http's server. A fast path connection can also be detached: removed from Go's network poller
+// and served by an EventLoop.
 package serve
 
 import (
@@ -19,71 +24,75 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-// House values.
+// Default limits and timeouts.
 const (
 	// HeaderTimeout is how long a client may take to send its headers.
 	HeaderTimeout = 5 * time.Second
 	// IdleTimeout is how long a connection without a request stays open, unless Options say otherwise.
 	IdleTimeout = 60 * time.Second
-	// MaxHeaderBytes of a request, unless Options say otherwise.
+	// MaxHeaderBytes is the default size limit of a request header.
 	MaxHeaderBytes = 16 << 10
 	// maxStreams is how many requests an HTTP/2 client may have open on one connection, unless Options say otherwise.
 	maxStreams = 250
-	// An HTTP/2 peer that is silent for pingAfter is asked whether it lives, and cut when it does not say so in pingTimeout
-	// or takes no byte for writeTimeout, unless Options say otherwise.
+	// By default, an HTTP/2 peer that is silent for pingAfter is pinged. Its connection is closed if it does
+	// not respond within pingTimeout, or accepts no data for writeTimeout.
 	pingAfter    = 15 * time.Second
 	pingTimeout  = 5 * time.Second
 	writeTimeout = 10 * time.Second
-	// quietBeforeClose is how long no request may have been open before a server that shuts down closes its connections.
-	quietBeforeClose = 100 * time.Millisecond
+	// idleBeforeClose is how long a server that is shutting down must have had no request in progress before
+	// it closes its connections.
+	idleBeforeClose = 100 * time.Millisecond
 )
 
-// Options of a Server.
+// Options configures a Server.
 type Options struct {
-	Name    string // of the listener, for logs and errors: public, admin, …
+	Name    string // names the listener in logs and errors, such as "public" or "admin"
 	Handler http.Handler
 	Log     *slog.Logger
-	// MaxHeaderBytes of a request; 0: 16 KiB. HTTP/1 lets 4 KiB more pass, HTTP/2 counts 32 bytes more per header.
+	// MaxHeaderBytes limits the size of a request header; 0 means 16 KiB. HTTP/1 allows 4 KiB more, and
+	// HTTP/2 counts 32 extra bytes per field.
 	MaxHeaderBytes int
 	// IdleTimeout is how long a connection without a request stays open; 0: 60 s.
 	IdleTimeout time.Duration
 	// MaxStreams is how many requests one HTTP/2 connection may have open; 0: 250.
 	MaxStreams int
-	// PeerSilence is how long the peer of an HTTP/2 connection may take no byte, and how long it may leave the question unanswered whether
-	// it lives: a caller that pauses does neither. 0: 10 s and 5 s; negative: for ever.
+	// PeerSilence is how long an HTTP/2 peer may accept no data, and how long it may leave a ping
+	// unacknowledged. A paused caller does both. Zero means 10 s and 5 s respectively; a negative value means
+	// no limit.
 	PeerSilence time.Duration
-	// HTTP1Only leaves HTTP/2 out.
+	// HTTP1Only disables HTTP/2.
 	HTTP1Only bool
-	// MaxConns is how many connections may be open; 0: any number. One more closes the one that has been idle for longest, or, where
-	// all have a request under way, is closed itself. Upgraded connections do not count.
+	// MaxConns limits the number of open connections; 0 means no limit. A connection over the limit evicts
+	// the longest idle one, or is closed itself if none is idle. Upgraded connections do not count.
 	MaxConns int
-	// MaxPerAddress is how many of them one address (IPv6: a /64) may have; 0: all. One more closes one of that address in the same way.
-	// Addresses for which Unlimited says so (nil: none) may have all.
+	// MaxPerAddress limits the open connections of one client address (for IPv6, one /64) in the same way; 0
+	// means no limit. Unlimited, if set, reports whether an address is exempt.
 	MaxPerAddress int
 	Unlimited     func(netip.Addr) bool
-	// Plain serves plain requests, which nearly all are, without net/http's server, at less than half of its cost. A connection goes over to
-	// net/http at its first other request. It does nothing where there is TLS.
+	// Plain enables the fast path, which serves simple requests (nearly all) at less than half the cost of
+	// net/http's server. A connection is handed over to net/http at its first other request. Plain is ignored
+	// if TLS is set.
 	Plain bool
-	// Parking, when set, gets the plain connections whose handler has called MayPark. The server recalls the connections
-	// when it ends.
+	// Parking, if set, is the event loop that takes over fast path connections whose handler has called
+	// MarkDetachable. The server takes them back when it shuts down.
 	Parking Parking
-	// TLS, when set, is the only way in: nothing unencrypted is answered.
+	// TLS, if set, makes the server accept only TLS connections.
 	TLS *tls.Config
 	// ConnContext, when set, derives the context of each connection, as in http.Server.
 	ConnContext func(ctx context.Context, c net.Conn) context.Context
 }
 
-// Server is one listener and its http.Server: New, Listen, Run, once each and in this order.
+// Server is one listener and its http.Server. Call New, Listen and Run once each, in that order.
 type Server struct {
 	options  Options
 	http     *http.Server
-	listener *lastCall
-	root     context.Context // of all requests
+	listener *drainingListener
+	root     context.Context // parent of all request contexts
 	abort    context.CancelFunc
-	conns    *conns
+	conns    *connTracker
 }
 
-// New makes a server that does not listen yet.
+// New returns a server that is not listening yet.
 func New(o Options) *Server {
 	if o.MaxHeaderBytes == 0 {
 		o.MaxHeaderBytes = MaxHeaderBytes
@@ -98,22 +107,22 @@ func New(o Options) *Server {
 	protocols.SetHTTP1(true)
 	protocols.SetHTTP2(o.TLS != nil && !o.HTTP1Only)
 	protocols.SetUnencryptedHTTP2(o.TLS == nil && !o.HTTP1Only)
-	// The root of all requests: it ends when the drain's time is up, so that no handler outlives Run by much.
+	// Request contexts are canceled when the drain times out, so that no handler outlives Run by much.
 	root, abort := context.WithCancel(context.Background())
-	s := &Server{options: o, root: root, abort: abort, conns: newConns(o.MaxConns, o.MaxPerAddress, o.Unlimited)}
+	s := &Server{options: o, root: root, abort: abort, conns: newConnTracker(o.MaxConns, o.MaxPerAddress, o.Unlimited)}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.handle),
-		ConnState:         s.conns.note,
+		ConnState:         s.conns.setState,
 		ReadHeaderTimeout: HeaderTimeout,
 		IdleTimeout:       o.IdleTimeout,
 		MaxHeaderBytes:    o.MaxHeaderBytes,
 		Protocols:         &protocols,
-		TLSConfig:         o.TLS.Clone(), // the server adds what HTTP/2 needs to its own
-		HTTP2:             o.http2(),
+		TLSConfig:         o.TLS.Clone(), // cloned because net/http modifies it for HTTP/2
+		HTTP2:             o.http2Config(),
 		ErrorLog:          slog.NewLogLogger(o.Log.With("listener", o.Name).Handler(), slog.LevelDebug),
 		BaseContext:       func(net.Listener) context.Context { return root },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			ctx = known(ctx, c)
+			ctx = withConn(ctx, c)
 			if o.ConnContext != nil {
 				ctx = o.ConnContext(ctx, c)
 			}
@@ -123,34 +132,35 @@ func New(o Options) *Server {
 	return s
 }
 
-func (o *Options) http2() *http.HTTP2Config {
+func (o *Options) http2Config() *http.HTTP2Config {
 	c := &http.HTTP2Config{
 		MaxConcurrentStreams: o.MaxStreams, SendPingTimeout: pingAfter, PingTimeout: pingTimeout, WriteByteTimeout: writeTimeout,
 	}
 	switch {
 	case o.PeerSilence < 0:
-		c.SendPingTimeout, c.PingTimeout, c.WriteByteTimeout = 0, 0, 0 // the system finds out about machines that are gone
+		c.SendPingTimeout, c.PingTimeout, c.WriteByteTimeout = 0, 0, 0 // TCP keep-alive still detects dead hosts
 	case o.PeerSilence > 0:
 		c.PingTimeout, c.WriteByteTimeout = o.PeerSilence, o.PeerSilence
 	}
 	return c
 }
 
-// Conns is how many connections are open, and how many have been closed to keep MaxConns.
-func (s *Server) Conns() (open int, turnedAway uint64) { return s.conns.count() }
+// Conns returns the number of open connections, and the number closed so far to stay within a connection
+// limit.
+func (s *Server) Conns() (open int, evicted uint64) { return s.conns.stats() }
 
-// Listen opens the listener, so that a port that is taken is an error of the start and not of a goroutine. Connections wait in
-// the backlog until Run.
+// Listen opens the listener. It is separate from Run so that a port in use fails the program's startup.
+// Connections wait in the backlog until Run is called.
 func (s *Server) Listen(ctx context.Context, addr string) error {
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
 	if err != nil {
 		return fmt.Errorf("listening for %s on %s: %w", s.options.Name, addr, err)
 	}
-	s.listener = &lastCall{TCPListener: l.(*net.TCPListener)} //nolint:forcetypeassert // what "tcp" gives
+	s.listener = &drainingListener{TCPListener: l.(*net.TCPListener)} //nolint:forcetypeassert // what "tcp" gives
 	return nil
 }
 
-// Addr is where the server listens (host:port with the real port), nil before Listen.
+// Addr returns the listener's address with the actual port, or nil before Listen.
 func (s *Server) Addr() net.Addr {
 	if s.listener == nil {
 		return nil
@@ -158,9 +168,12 @@ func (s *Server) Addr() net.Addr {
 	return s.listener.Addr()
 }
 
-// Run serves until ctx ends, then takes what waits in the backlog and closes the listener, lets open requests go on for at most drain, and cuts what is left. It
-// returns nil after a drain in time, an error that says so after a cut, and at once when serving fails. What comes before
-// closing the listener (readiness off, a wait for balancers) and hijacked connections are the program's to end.
+// Run serves until ctx is done. It then accepts the connections in the backlog, closes the listener, and
+// gives requests in progress up to drain to finish before it aborts them. It returns an error if it had to
+// abort requests, and returns immediately if serving fails.
+//
+// The caller is responsible for what precedes the shutdown (failing readiness, waiting for load balancers),
+// and for closing hijacked connections.
 func (s *Server) Run(ctx context.Context, drain time.Duration) error {
 	defer s.abort()
 	if s.listener == nil {
@@ -168,21 +181,21 @@ func (s *Server) Run(ctx context.Context, drain time.Duration) error {
 	}
 	runningServers.Store(s, nil)
 	defer runningServers.Delete(s)
-	guarded, relieve := context.WithCancel(context.WithoutCancel(ctx))
-	var guard sync.WaitGroup
-	guard.Go(func() { s.conns.standGuard(guarded, s.options.IdleTimeout) })
-	defer guard.Wait()
-	defer relieve()
+	monitorCtx, stopMonitor := context.WithCancel(context.WithoutCancel(ctx))
+	var monitor sync.WaitGroup
+	monitor.Go(func() { s.conns.monitor(monitorCtx, s.options.IdleTimeout) })
+	defer monitor.Wait()
+	defer stopMonitor()
 	served := make(chan error, 1)
-	var ahead *plain
+	var fast *fastPath
 	switch {
 	case s.options.TLS != nil:
 		go func() { served <- s.http.ServeTLS(s.listener, "", "") }()
 	case s.options.Plain:
-		ahead = newPlain(s)
-		defer ahead.end()
-		defer ahead.recall()
-		go func() { served <- s.http.Serve(ahead) }()
+		fast = newFastPath(s)
+		defer fast.stopHandovers()
+		defer fast.recallDetached()
+		go func() { served <- s.http.Serve(fast) }()
 	default:
 		go func() { served <- s.http.Serve(s.listener) }()
 	}
@@ -191,47 +204,47 @@ func (s *Server) Run(ctx context.Context, drain time.Duration) error {
 		return fmt.Errorf("serving %s: %w", s.options.Name, err)
 	case <-ctx.Done():
 	}
-	s.listener.end()
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), drain)
+	s.listener.startDrain()
+	drainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drain)
 	defer cancel()
-	if ahead != nil {
-		ahead.awaitRouting(bounded)
+	if fast != nil {
+		fast.finishHandovers(drainCtx)
 	}
-	failed := <-served
-	s.awaitFirstRequests(bounded)
-	s.closeIdle(bounded)
+	serveErr := <-served
+	s.awaitFirstRequests(drainCtx)
+	s.closeIdle(drainCtx)
 	var closing sync.WaitGroup
-	closing.Go(func() { s.closeQuiet(bounded) })
-	err := s.http.Shutdown(bounded)
-	if ahead != nil {
-		if late := ahead.wait(bounded); err == nil {
-			err = late
+	closing.Go(func() { s.closeOnceIdle(drainCtx) })
+	err := s.http.Shutdown(drainCtx)
+	if fast != nil {
+		if waitErr := fast.wait(drainCtx); err == nil {
+			err = waitErr
 		}
 	}
-	s.listener.lingering.wait(bounded)
+	s.listener.lingerer.wait(drainCtx)
 	cancel()
 	closing.Wait()
 	if errors.Is(err, context.DeadlineExceeded) {
 		s.abort()
 		_ = s.http.Close()
-		err = fmt.Errorf("draining %s: requests were still open after %v and have been cut", s.options.Name, drain)
+		err = fmt.Errorf("draining %s: aborted requests still in progress after %v", s.options.Name, drain)
 	}
-	if err == nil && !errors.Is(failed, errEnded) {
-		err = fmt.Errorf("serving %s: %w", s.options.Name, failed)
+	if err == nil && !errors.Is(serveErr, errListenerClosed) {
+		err = fmt.Errorf("serving %s: %w", s.options.Name, serveErr)
 	}
 	return err
 }
 
-// handle a request. While the server ends, its connection is closed behind the answer; one that was closed as the request came gets
-// none, and what nobody can be told of is not begun.
+// handle wraps the configured handler. During shutdown it adds "Connection: close", and skips a request whose
+// connection was closed as it arrived, because the caller could never learn its outcome.
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 2 {
-		if c := of(r); c != nil && !c.http2.Load() {
+		if c := requestConn(r); c != nil && !c.http2.Load() {
 			c.http2.Store(true)
 		}
 	}
-	if s.listener.ending.Load() {
-		if c := of(r); c != nil && c.closed.Load() {
+	if s.listener.draining.Load() {
+		if c := requestConn(r); c != nil && c.closed.Load() {
 			panic(http.ErrAbortHandler)
 		}
 		if r.Header["Upgrade"] == nil {
@@ -240,19 +253,20 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	}
 	s.options.Handler.ServeHTTP(w, r)
 	if r.ContentLength != 0 && r.ProtoMajor == 1 && http1.BodyOf(r) == nil {
-		if c := of(r); c != nil {
-			c.sending.Store(true) // until the next request begins
+		if c := requestConn(r); c != nil {
+			c.mayStillSend.Store(true) // until the next request begins
 		}
 	}
 }
 
-// closeIdle closes the idle connections on which no request has come. Shutdown, which follows, looks at states only.
+// closeIdle closes the idle connections that have no unread input. It must run before http.Server.Shutdown,
+// which closes idle connections without checking for input.
 func (s *Server) closeIdle(ctx context.Context) {
-	const looks = 50
+	const checks = 50
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for range looks {
-		if s.conns.closeUntouched() == 0 {
+	for range checks {
+		if s.conns.closeIdleHTTP1() == 0 {
 			return
 		}
 		select {
@@ -263,44 +277,45 @@ func (s *Server) closeIdle(ctx context.Context) {
 	}
 }
 
-// awaitFirstRequests waits until the requests of connections that have just come are being served: after Shutdown the standard library
-// reads a request and closes the connection without a word.
+// awaitFirstRequests waits until the first requests of newly accepted connections are being served. After
+// Shutdown, net/http would read such a request and close the connection without a response.
 func (s *Server) awaitFirstRequests(ctx context.Context) {
-	const looks = 4 // a request is noted as read a moment before it is safe
+	const checks = 4 // a connection becomes active slightly before its request is safe from Shutdown
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for seen := 0; seen < looks; seen++ {
+	for passed := 0; passed < checks; passed++ {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		if s.conns.expecting() {
-			seen = -1
+		if s.conns.expectsFirstRequest() {
+			passed = -1
 		}
 	}
 }
 
-// closeQuiet closes the unused connections of a server that is shutting down once none has had a request for a while. One that gets
-// a request at that moment is served. The standard library leaves an idle HTTP/2 connection open for a second after its GOAWAY, for requests that crossed it on the way.
-func (s *Server) closeQuiet(ctx context.Context) {
-	const looks = 5
-	tick := time.NewTicker(quietBeforeClose / looks)
+// closeOnceIdle runs during shutdown. It closes the unused connections once no request has been in progress
+// for idleBeforeClose; a request that arrives at that moment is still served. Without it, net/http would keep
+// each idle HTTP/2 connection open for a second after its GOAWAY.
+func (s *Server) closeOnceIdle(ctx context.Context) {
+	const checks = 5
+	tick := time.NewTicker(idleBeforeClose / checks)
 	defer tick.Stop()
-	for seen := 0; seen < looks; {
+	for passed := 0; passed < checks; {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		seen++
-		if !s.conns.quiet() || seen == looks && s.conns.closeUnused() > 0 {
-			seen = 0
+		passed++
+		if !s.conns.hasNoRequests() || passed == checks && s.conns.closeUnused() > 0 {
+			passed = 0
 		}
 	}
 }
 
-// Close ends a server that will not be Run.
+// Close releases a server on which Run will not be called.
 func (s *Server) Close() {
 	s.abort()
 	if s.listener != nil {

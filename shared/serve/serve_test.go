@@ -13,29 +13,29 @@ import (
 	"time"
 )
 
-func start(t *testing.T, o Options, drain time.Duration) (url string, stop context.CancelFunc, ended chan error) {
+func startServer(t *testing.T, o Options, drain time.Duration) (url string, stop context.CancelFunc, runErr chan error) {
 	t.Helper()
 	o.Name, o.Log = "test", slog.New(slog.DiscardHandler)
 	s := newServer(o)
-	stop, ended = run(t, s, drain)
-	return "http://" + s.Addr().String(), stop, ended
+	stop, runErr = runServer(t, s, drain)
+	return "http://" + s.Addr().String(), stop, runErr
 }
 
-// run a server until it is stopped, or the test ends; ended is told how.
-func run(t *testing.T, s *Server, drain time.Duration) (stop context.CancelFunc, ended chan error) {
+// runServer runs s until stop is called or the test ends. runErr receives the result of Run.
+func runServer(t *testing.T, s *Server, drain time.Duration) (stop context.CancelFunc, runErr chan error) {
 	t.Helper()
 	if err := s.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
-	ended = make(chan error, 1)
+	runErr = make(chan error, 1)
 	var running sync.WaitGroup
-	running.Go(func() { ended <- s.Run(ctx, drain) })
+	running.Go(func() { runErr <- s.Run(ctx, drain) })
 	t.Cleanup(func() { stop(); running.Wait() })
-	return stop, ended
+	return stop, runErr
 }
 
-func client(t *testing.T, h2 bool) *http.Client {
+func newClient(t *testing.T, h2 bool) *http.Client {
 	var p http.Protocols
 	p.SetHTTP1(!h2)
 	p.SetUnencryptedHTTP2(h2)
@@ -44,40 +44,43 @@ func client(t *testing.T, h2 bool) *http.Client {
 	return &http.Client{Transport: transport}
 }
 
-// gate is a handler that says when a request is in it and holds it until told.
-type gate struct{ in, out chan struct{} }
+// blockingHandler signals entered for each request, and blocks it until release is closed or the request is
+// canceled.
+type blockingHandler struct{ entered, release chan struct{} }
 
-func newGate() gate { return gate{in: make(chan struct{}), out: make(chan struct{})} }
+func newBlockingHandler() blockingHandler {
+	return blockingHandler{entered: make(chan struct{}), release: make(chan struct{})}
+}
 
-func (g gate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	g.in <- struct{}{}
+func (g blockingHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	g.entered <- struct{}{}
 	select {
-	case <-g.out:
+	case <-g.release:
 		_, _ = io.WriteString(w, r.Proto)
 	case <-r.Context().Done():
 	}
 }
 
-func TestDrainLetsOpenRequestsEnd(t *testing.T) {
+func TestDrainLetsRequestsFinish(t *testing.T) {
 	t.Parallel()
 	for _, h2 := range []bool{false, true} {
-		g := newGate()
-		url, stop, ended := start(t, Options{Handler: g}, 30*time.Second)
-		c := client(t, h2)
+		g := newBlockingHandler()
+		url, stop, runErr := startServer(t, Options{Handler: g}, 30*time.Second)
+		c := newClient(t, h2)
 		got := make(chan string, 1)
 		go func() {
-			answer, err := c.Get(url)
+			resp, err := c.Get(url)
 			if err != nil {
 				got <- err.Error()
 				return
 			}
-			body, _ := io.ReadAll(answer.Body)
-			answer.Body.Close()
+			body, _ := io.ReadAll(resp.Body)
+			resp.Body.Close()
 			got <- string(body)
 		}()
-		<-g.in
+		<-g.entered
 		stop()
-		for { // the listener is closed while the request goes on
+		for { // the listener must close while the request is still in progress
 			conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 			if err != nil {
 				break
@@ -85,47 +88,47 @@ func TestDrainLetsOpenRequestsEnd(t *testing.T) {
 			conn.Close()
 		}
 		select {
-		case err := <-ended:
+		case err := <-runErr:
 			t.Fatalf("h2 %v: ended with a request open: %v", h2, err)
 		default:
 		}
-		close(g.out)
-		if answer := <-got; !strings.HasPrefix(answer, "HTTP/") {
-			t.Errorf("h2 %v: the open request got %q", h2, answer)
+		close(g.release)
+		if resp := <-got; !strings.HasPrefix(resp, "HTTP/") {
+			t.Errorf("h2 %v: the open request got %q", h2, resp)
 		}
-		if err := <-ended; err != nil {
+		if err := <-runErr; err != nil {
 			t.Errorf("h2 %v: %v", h2, err)
 		}
 	}
 }
 
-func TestDrainCutsAfterItsTimeAndEndsTheHandlers(t *testing.T) {
+func TestDrainTimeoutAbortsHandlers(t *testing.T) {
 	t.Parallel()
 	for _, h2 := range []bool{false, true} {
-		g := newGate()
-		left := make(chan struct{})
-		url, stop, ended := start(t, Options{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		g := newBlockingHandler()
+		handlerDone := make(chan struct{})
+		url, stop, runErr := startServer(t, Options{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			g.ServeHTTP(w, r)
-			close(left)
+			close(handlerDone)
 		})}, 10*time.Millisecond)
-		c := client(t, h2)
+		c := newClient(t, h2)
 		go func() {
-			if answer, err := c.Get(url); err == nil {
-				answer.Body.Close()
+			if resp, err := c.Get(url); err == nil {
+				resp.Body.Close()
 			}
 		}()
-		<-g.in
+		<-g.entered
 		stop()
-		if err := <-ended; err == nil || !strings.Contains(err.Error(), "draining test") {
+		if err := <-runErr; err == nil || !strings.Contains(err.Error(), "draining test") {
 			t.Errorf("h2 %v: %v", h2, err)
 		}
-		<-left
+		<-handlerDone
 	}
 }
 
-func TestAPortThatIsTakenIsAnErrorOfListen(t *testing.T) {
+func TestListenFailsIfPortIsInUse(t *testing.T) {
 	t.Parallel()
-	url, _, _ := start(t, Options{Handler: http.NotFoundHandler()}, 0)
+	url, _, _ := startServer(t, Options{Handler: http.NotFoundHandler()}, 0)
 	s := newServer(Options{Name: "second", Log: slog.New(slog.DiscardHandler)})
 	if err := s.Listen(t.Context(), strings.TrimPrefix(url, "http://")); err == nil || !strings.Contains(err.Error(), "second") {
 		t.Errorf("got %v", err)
@@ -135,26 +138,26 @@ func TestAPortThatIsTakenIsAnErrorOfListen(t *testing.T) {
 
 func TestHeadersOverTheLimitGet431(t *testing.T) {
 	t.Parallel()
-	url, _, _ := start(t, Options{Handler: http.NotFoundHandler()}, 0)
+	url, _, _ := startServer(t, Options{Handler: http.NotFoundHandler()}, 0)
 	request, _ := http.NewRequest("GET", url, nil)
 	request.Header.Set("X-Big", strings.Repeat("x", 24<<10))
-	answer, err := client(t, false).Do(request)
+	resp, err := newClient(t, false).Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer.Body.Close()
-	if answer.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
-		t.Errorf("status %d", answer.StatusCode)
+	resp.Body.Close()
+	if resp.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
+		t.Errorf("status %d", resp.StatusCode)
 	}
 }
 
-func TestTokensTellRolesApart(t *testing.T) {
+func TestRequireTokenIdentifiesRole(t *testing.T) {
 	t.Parallel()
 	h := RequireToken(map[string]string{"edge": "e-token", "scaler": "s-token", "nobody": ""}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, Role(r.Context()))
 	}))
-	url, _, _ := start(t, Options{Handler: h}, 0)
-	c := client(t, true)
+	url, _, _ := startServer(t, Options{Handler: h}, 0)
+	c := newClient(t, true)
 	for _, x := range []struct {
 		header, role string
 		status       int
@@ -168,22 +171,22 @@ func TestTokensTellRolesApart(t *testing.T) {
 	} {
 		request, _ := http.NewRequest("GET", url, nil)
 		request.Header.Set("Authorization", x.header)
-		answer, err := c.Do(request)
+		resp, err := c.Do(request)
 		if err != nil {
 			t.Fatal(err)
 		}
-		body, _ := io.ReadAll(answer.Body)
-		answer.Body.Close()
-		if answer.StatusCode != x.status || (x.role != "" && string(body) != x.role) {
-			t.Errorf("%q: status %d, body %q", x.header, answer.StatusCode, body)
+		body, _ := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if resp.StatusCode != x.status || (x.role != "" && string(body) != x.role) {
+			t.Errorf("%q: status %d, body %q", x.header, resp.StatusCode, body)
 		}
 	}
 }
 
-func TestAdminAnswersAndCheckReadyReadsIt(t *testing.T) {
+func TestAdminEndpointsAndCheckReady(t *testing.T) {
 	t.Parallel()
 	var ready error
-	url, _, _ := start(t, Options{Handler: Admin{Ready: func() error { return ready }}.Handler()}, 0)
+	url, _, _ := startServer(t, Options{Handler: Admin{Ready: func() error { return ready }}.Handler()}, 0)
 	addr := strings.TrimPrefix(url, "http://")
 	_, port, _ := net.SplitHostPort(addr)
 	for _, a := range []string{addr, ":" + port, "0.0.0.0:" + port} {
@@ -196,18 +199,18 @@ func TestAdminAnswersAndCheckReadyReadsIt(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	for path, status := range map[string]int{"/health": 200, "/metrics": 404, "/debug/pprof/": 404} {
-		answer, err := client(t, false).Get(url + path)
+		resp, err := newClient(t, false).Get(url + path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer.Body.Close()
-		if answer.StatusCode != status {
-			t.Errorf("%s: %d", path, answer.StatusCode)
+		resp.Body.Close()
+		if resp.StatusCode != status {
+			t.Errorf("%s: %d", path, resp.StatusCode)
 		}
 	}
 }
 
-func TestUnencryptedLinksStayOnThisMachine(t *testing.T) {
+func TestUnencryptedLinksRequireLoopback(t *testing.T) {
 	t.Parallel()
 	for addr, loopback := range map[string]bool{
 		"127.0.0.1:3263": true, "127.8.0.1:1": true, "[::1]:3263": true, "localhost:3263": true,

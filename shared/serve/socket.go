@@ -17,27 +17,27 @@ import (
 // attachTimeout is how long Attach waits for a free descriptor.
 const attachTimeout = time.Minute
 
-// peek at the next byte on a socket, and leave it there. It does not wait.
-func peek(fd uintptr) (int, error) {
+// peekByte checks for a byte on the socket without consuming it and without blocking.
+func peekByte(fd uintptr) (int, error) {
 	var one [1]byte
 	n, _, err := syscall.Recvfrom(int(fd), one[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
 	return n, err
 }
 
-// fault of a socket that nobody has heard of yet; zero: there is none.
-func fault(fd uintptr) (int, error) {
+// socketError returns the socket's pending error number, or zero if there is none.
+func socketError(fd uintptr) (int, error) {
 	return syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_ERROR)
 }
 
-// Duplicate returns another descriptor of a connection's socket. Go's poller does not know this descriptor, and knows
-// the socket no more once the connection is closed.
+// Duplicate returns a new descriptor for the socket of c. The descriptor is not registered with Go's network
+// poller, so closing c afterwards removes the socket from the poller.
 func Duplicate(c syscall.Conn) (fd int, err error) {
-	spares.refill() // for the way back
+	spares.refill() // Attach will need them
 	raw, err := c.SyscallConn()
 	if err == nil {
-		var failed error
-		err = raw.Control(func(of uintptr) { fd, failed = unix.FcntlInt(of, unix.F_DUPFD_CLOEXEC, 0) })
-		err = errors.Join(err, failed)
+		var dupErr error
+		err = raw.Control(func(original uintptr) { fd, dupErr = unix.FcntlInt(original, unix.F_DUPFD_CLOEXEC, 0) })
+		err = errors.Join(err, dupErr)
 	}
 	if err != nil {
 		return -1, fmt.Errorf("duplicating a socket: %w", err)
@@ -45,8 +45,8 @@ func Duplicate(c syscall.Conn) (fd int, err error) {
 	return fd, nil
 }
 
-// Attach makes a connection of a descriptor from Duplicate. The descriptor is closed in any case. If the process
-// has no free descriptor, Attach uses a spare one or waits, because a request may be under way on the connection.
+// Attach turns a descriptor from Duplicate back into a connection. It always closes fd. If the process has no
+// free descriptor, Attach uses a spare one or waits, because a request may be in progress on the connection.
 func Attach(fd int) (*net.TCPConn, error) {
 	defer spares.refill()
 	file := os.NewFile(uintptr(fd), "socket")
@@ -59,17 +59,18 @@ func Attach(fd int) (*net.TCPConn, error) {
 	err := RetryWithFreeDescriptor(context.Background(), attachTimeout, func() error {
 		err := attach()
 		if isOutOfDescriptors(err) {
-			return spares.lend(err, attach)
+			return spares.retryWithSpares(err, attach)
 		}
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("giving a socket to Go's poller: %w", err)
 	}
-	return c.(*net.TCPConn), nil // only sockets of TCP are duplicated
+	return c.(*net.TCPConn), nil // only TCP sockets are duplicated
 }
 
 func closeSocket(fd int) { _ = syscall.Close(fd) }
 
-// shutSocket fails on a connection that has ended already.
-func shutSocket(fd int) { _ = syscall.Shutdown(fd, syscall.SHUT_RDWR) }
+// shutdownSocket shuts down both directions. It ignores the error, which means that the connection has
+// already ended.
+func shutdownSocket(fd int) { _ = syscall.Shutdown(fd, syscall.SHUT_RDWR) }

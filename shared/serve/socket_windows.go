@@ -6,19 +6,19 @@ import (
 	"syscall"
 )
 
-// On Windows there is only the command for people, which serves nobody.
-var errNotHere = errors.New("nothing is served on Windows")
+// Only the CLI is built for Windows, and it runs no server.
+var errUnsupported = errors.New("serving is not supported on Windows")
 
-func peek(uintptr) (int, error) { return 0, errNotHere }
+func peekByte(uintptr) (int, error) { return 0, errUnsupported }
 
-func fault(uintptr) (int, error) { return 0, errNotHere }
+func socketError(uintptr) (int, error) { return 0, errUnsupported }
 
 // Duplicate fails on Windows.
-func Duplicate(syscall.Conn) (int, error) { return -1, errNotHere }
+func Duplicate(syscall.Conn) (int, error) { return -1, errUnsupported }
 
 // Attach fails on Windows.
-func Attach(int) (*net.TCPConn, error) { return nil, errNotHere }
+func Attach(int) (*net.TCPConn, error) { return nil, errUnsupported }
 
 func closeSocket(int) {}
 
-func shutSocket(int) {}
+func shutdownSocket(int) {}

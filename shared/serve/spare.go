@@ -17,7 +17,7 @@ const spareDescriptors = 4
 var spares sparePool
 
 type sparePool struct {
-	full atomic.Bool // spares the common case the lock
+	full atomic.Bool // avoids the lock in the common case
 	mu   sync.Mutex
 	fds  []int
 }
@@ -39,9 +39,9 @@ func (p *sparePool) refill() {
 	p.full.Store(true)
 }
 
-// lend closes spares one by one, and calls open after each, until open does not lack a descriptor. It returns the last
-// error, which is cause if there was no spare.
-func (p *sparePool) lend(cause error, open func() error) error {
+// retryWithSpares closes one spare at a time and calls open, until open no longer fails for lack of
+// descriptors. It returns the last error, which is cause if there was no spare.
+func (p *sparePool) retryWithSpares(cause error, open func() error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for isOutOfDescriptors(cause) && len(p.fds) > 0 {

@@ -15,27 +15,28 @@ import (
 
 type roleKey struct{}
 
-// Role of the caller, as RequireToken found it; empty outside of it.
+// Role returns the caller's role as authenticated by RequireToken, or "" if the request did not pass through
+// it.
 func Role(ctx context.Context) string {
 	role, _ := ctx.Value(roleKey{}).(string)
 	return role
 }
 
-// RequireToken lets through requests with `Authorization: Bearer <token>` of one of the roles (role → token) and tells the
-// handler which role it is (Role). Others get 401. A role with an empty token is never let in. Over mutual TLS the caller's
-// certificate must carry the name of the role too, so that a token alone is worth nothing. Which role may do what is the handler's
-// to say.
+// RequireToken authenticates requests by `Authorization: Bearer <token>`, and responds with 401 to all
+// others. tokens maps each role to its token; a role with an empty token is never accepted. Over mutual TLS,
+// the caller's certificate must also name the role, so that a stolen token is not enough. Authorization is
+// left to next, which can call Role.
 func RequireToken(tokens map[string]string, next http.Handler) http.Handler {
-	known := make(map[string][sha256.Size]byte, len(tokens))
+	hashes := make(map[string][sha256.Size]byte, len(tokens))
 	for role, token := range tokens {
 		if token != "" {
-			known[role] = sha256.Sum256([]byte(token))
+			hashes[role] = sha256.Sum256([]byte(token))
 		}
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 		given, found := sha256.Sum256([]byte(token)), ""
-		for role, want := range known { // all of them, hashed: the time says nothing about a token
+		for role, want := range hashes { // compare all hashes, so that timing reveals nothing about a token
 			if subtle.ConstantTimeCompare(given[:], want[:]) == 1 {
 				found = role
 			}
@@ -52,8 +53,8 @@ func RequireToken(tokens map[string]string, next http.Handler) http.Handler {
 	})
 }
 
-// Loopback says whether the listen address addr (host:port) can only be reached from this machine. A name other than
-// localhost may mean anything and is not loopback.
+// Loopback reports whether the listen address addr (host:port) is reachable only from this machine. Host
+// names other than localhost are not resolved, and do not count as loopback.
 func Loopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -63,8 +64,8 @@ func Loopback(addr string) bool {
 	return strings.EqualFold(host, "localhost") || (ip != nil && ip.IsLoopback())
 }
 
-// RefuseInsecure is an error when an internal link would be served unencrypted on an address that other machines reach,
-// and nobody has allowed it (insecure, the …_INSECURE setting).
+// RefuseInsecure returns an error if addr is reachable from other machines, unless insecure (the …_INSECURE
+// setting) allows that. Call it before serving an internal link without TLS.
 func RefuseInsecure(addr string, insecure bool) error {
 	if insecure || Loopback(addr) {
 		return nil

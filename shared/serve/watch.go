@@ -12,148 +12,154 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-// Watch closes something when the caller of a request goes away, as context.AfterFunc on the request's context would, at a tenth of
-// the cost. The zero Watch is ready, for one request.
+// A Watch closes an io.Closer when the caller of a request disconnects. It is like context.AfterFunc on the
+// request's context, at a tenth of the cost. The zero value is ready for use.
 //
-// net/http hears of a caller's leaving from a read on a goroutine of its own, which it begins and breaks off with each request: a twelfth
-// of what a proxied call costs. Where a watch has begun before that read, the read is not made. Two looks of the server later, if the
-// request is still under way, the watch waits on the connection itself. So a caller who leaves within the first moments is heard of when
-// they are over, and any other at once.
+// net/http detects a disconnect with a background read, which it starts and aborts for every request at a
+// twelfth of the cost of a proxied call. A Watch that starts before that read suppresses it. If the request
+// is still in progress two monitor scans later, the Watch polls the connection itself. An early disconnect is
+// therefore noticed after up to two scans, and a later one immediately.
 type Watch struct {
-	at     *conn
-	closer io.Closer
-	gone   atomic.Bool
-	alone  atomic.Bool // net/http does not read, and will not during this request
-	state  atomic.Int32
-	stood  chan struct{} // closed when standing is over; set before state says that it is
+	conn         *conn
+	closer       io.Closer
+	disconnected atomic.Bool
+	readSkipped  atomic.Bool // net/http makes no background read during this request
+	state        atomic.Int32
+	pollDone     chan struct{} // closed when polling ends; set before state becomes watchPolling
 }
 
-// States of a watch, in this order.
+// The states of a Watch, in the order in which they occur.
 const (
-	fresh int32 = iota
-	seen        // by one look
-	standing
-	stopped
+	watchStarted int32 = iota
+	watchScanned       // seen by one monitor scan
+	watchPolling
+	watchStopped
 )
 
-// Start watching. false: it cannot be told of this caller (HTTP/2, TLS, another server, an upgrade, or a body that is still to be
-// read), and nothing is watched. It may be started again once it was stopped.
+// Start watches the caller of r. It returns false and watches nothing if the request cannot be watched: it
+// uses HTTP/2 or TLS, is an upgrade, has a body that is still to be read, or was not received by a Server. A
+// stopped Watch may be started again.
 func (w *Watch) Start(r *http.Request, closer io.Closer) bool {
 	if r.ProtoMajor != 1 || r.TLS != nil || r.ContentLength != 0 && http1.BodyOf(r) == nil || r.Header["Upgrade"] != nil {
 		return false
 	}
-	c := of(r)
+	c := requestConn(r)
 	if c == nil {
 		return false
 	}
-	w.at, w.closer = c, closer
-	w.state.Store(fresh)
-	w.alone.Store(c.plain.Load())
+	w.conn, w.closer = c, closer
+	w.state.Store(watchStarted)
+	w.readSkipped.Store(c.onFastPath.Load())
 	if !c.watch.CompareAndSwap(nil, w) {
-		return false // the request's context is watched for already: see visit
+		return false // the request's context is already watching; see requestContext
 	}
-	c.guard.Send()
-	if c.failed.Load() || c.closed.Load() { // before it was watched
-		c.tell()
+	c.wakeMonitor.Send()
+	if c.readFailed.Load() || c.closed.Load() { // the caller has already disconnected
+		c.notifyDisconnect()
 	}
 	return true
 }
 
-// stay at a connection, from now on. false: somebody else watches it.
-func (w *Watch) stay(c *conn) bool {
-	w.at, w.stood = c, make(chan struct{})
-	w.state.Store(standing)
+// startPolling polls c immediately, without waiting for the monitor. It returns false if c already has a
+// Watch.
+func (w *Watch) startPolling(c *conn) bool {
+	w.conn, w.pollDone = c, make(chan struct{})
+	w.state.Store(watchPolling)
 	if !c.watch.CompareAndSwap(nil, w) {
 		return false
 	}
-	go w.stand()
+	go w.pollForDisconnect()
 	return true
 }
 
-// Stop watching. false: the caller has gone, and the close has been, or is being, called.
+// Stop ends the watch. It returns false if the caller has disconnected, in which case the closer has been or
+// is being called.
 func (w *Watch) Stop() bool {
-	c := w.at
-	mine := c.watch.CompareAndSwap(w, nil)
-	if w.state.Swap(stopped) == standing {
-		_ = c.SetReadDeadline(time.Unix(1, 0)) // fails on a closed one, at which nobody stands any more
-		<-w.stood
+	c := w.conn
+	stillWatching := c.watch.CompareAndSwap(w, nil)
+	if w.state.Swap(watchStopped) == watchPolling {
+		_ = c.SetReadDeadline(time.Unix(1, 0)) // interrupts the poll; fails only if closed, which also ends it
+		<-w.pollDone
 		_ = c.SetReadDeadline(time.Time{})
 	}
-	return mine
+	return stillWatching
 }
 
-// Gone says that the caller has.
-func (w *Watch) Gone() bool { return w.gone.Load() }
+// Gone reports whether the caller has disconnected.
+func (w *Watch) Gone() bool { return w.disconnected.Load() }
 
-// tell who watches that nothing more comes.
-func (c *conn) tell() {
-	if left := c.left.Load(); left != nil {
-		(*left)()
+// notifyDisconnect cancels the current request's context and triggers its Watch, if there are any.
+func (c *conn) notifyDisconnect() {
+	if cancel := c.cancelRequest.Load(); cancel != nil {
+		(*cancel)()
 	}
 	w := c.watch.Load()
 	if w == nil {
 		return
 	}
-	w.gone.Store(true) // before Stop can say false
+	w.disconnected.Store(true) // must be set before Stop can return false
 	if c.watch.CompareAndSwap(w, nil) && w.closer != nil {
 		_ = w.closer.Close()
 	}
 }
 
-// noticed an error of reading. A deadline is the server's own way of ending a read.
-func (c *conn) noticed(err error) {
+// onReadError treats a failed read as a disconnect, except for a deadline, which is how the server interrupts
+// reads.
+func (c *conn) onReadError(err error) {
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		c.failed.Store(true)
-		c.tell()
+		c.readFailed.Store(true)
+		c.notifyDisconnect()
 	}
 }
 
-// Forgo says that the handler of this request waits for nothing that its caller's leaving should end, but for some seconds at most: the
-// request's context does not tell of it then.
-func Forgo(r *http.Request) {
-	if c := of(r); c != nil && r.ProtoMajor == 1 && r.TLS == nil {
-		c.forgone.Store(true)
+// IgnoreDisconnect saves the cost of watching the connection during r. The request's context is then not
+// canceled if the caller disconnects. Use it only in handlers that block for a few seconds at most.
+func Forgo /*→IgnoreDisconnect*/ (r *http.Request) {
+	if c := requestConn(r); c != nil && r.ProtoMajor == 1 && r.TLS == nil {
+		c.ignoreDisconnect.Store(true)
 	}
 }
 
-// serverReads says whether net/http's own reading during a request, which is of one byte, is to be made.
-func (c *conn) serverReads() bool {
+// allowBackgroundRead reports whether net/http's one-byte background read should reach the socket.
+func (c *conn) allowBackgroundRead() bool {
 	if w := c.watch.Load(); w != nil {
-		w.alone.Store(true)
+		w.readSkipped.Store(true)
 		return false
 	}
-	return !c.forgone.Load()
+	return !c.ignoreDisconnect.Load()
 }
 
-// look at a watch: one that was there before, and has nobody else to read for it, is to stand from now on.
-func (w *Watch) look() (stand bool) {
-	if !w.alone.Load() || w.state.CompareAndSwap(fresh, seen) || w.state.Load() != seen {
+// advance is called on each monitor scan, and reports whether the watch must start polling now. That is the
+// case on its second scan, provided that net/http makes no background read.
+func (w *Watch) advance() (startPolling bool) {
+	if !w.readSkipped.Load() || w.state.CompareAndSwap(watchStarted, watchScanned) || w.state.Load() != watchScanned {
 		return false
 	}
-	w.stood = make(chan struct{})
-	if !w.state.CompareAndSwap(seen, standing) {
-		return false // it was stopped just now
+	w.pollDone = make(chan struct{})
+	if !w.state.CompareAndSwap(watchScanned, watchPolling) {
+		return false // stopped concurrently
 	}
 	return true
 }
 
-// stand at the connection until something comes, which is left there, or it ends. Stop ends it.
-func (w *Watch) stand() {
-	defer close(w.stood)
-	raw, err := w.at.SyscallConn()
+// pollForDisconnect blocks until the connection has input (which it leaves unread), the caller disconnects,
+// or Stop is called.
+func (w *Watch) pollForDisconnect() {
+	defer close(w.pollDone)
+	raw, err := w.conn.SyscallConn()
 	if err != nil {
-		return // of TCP: there is one
+		return // cannot happen for a TCP connection
 	}
-	ended := false
+	disconnected := false
 	err = raw.Read(func(fd uintptr) bool {
-		n, err := peek(fd)
-		ended = err == nil && n == 0 || err != nil && err != syscall.EAGAIN && err != syscall.EINTR //nolint:errorlint // it is the errno itself
-		return ended || err == nil
+		n, err := peekByte(fd)
+		disconnected = err == nil && n == 0 || err != nil && err != syscall.EAGAIN && err != syscall.EINTR //nolint:errorlint // it is the errno itself
+		return disconnected || err == nil
 	})
-	if ended {
+	if disconnected {
 		err = io.EOF
 	}
 	if err != nil {
-		w.at.noticed(err)
+		w.conn.onReadError(err)
 	}
 }

@@ -2,6 +2,7 @@ package serve
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -10,47 +11,49 @@ import (
 	"net/http/httptest"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-type closing chan struct{}
+type chanCloser chan struct{}
 
-func (c closing) Close() error { close(c); return nil }
+func (c chanCloser) Close() error { close(c); return nil }
 
-// watching is a server that holds each request until its watch says that the caller has gone, or until it is let go.
-type watching struct {
-	addr    string
-	began   chan bool // whether it is watched
-	letGo   chan struct{}
-	stopped chan bool // what Stop said
-	gone    chan struct{}
+// watchServer is a server that blocks each request until its Watch fires or the test sends on release.
+type watchServer struct {
+	addr         string
+	started      chan bool // the result of Watch.Start
+	release      chan struct{}
+	stopped      chan bool // the result of Watch.Stop
+	disconnected chan struct{}
 }
 
-func newWatching(t *testing.T) (*watching, context.CancelFunc) {
+func startWatchServer(t *testing.T) (*watchServer, context.CancelFunc) {
 	t.Helper()
-	w := &watching{began: make(chan bool, 1), letGo: make(chan struct{}), stopped: make(chan bool, 1), gone: make(chan struct{}, 1)}
+	w := &watchServer{started: make(chan bool, 1), release: make(chan struct{}), stopped: make(chan bool, 1), disconnected: make(chan struct{}, 1)}
 	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var watch Watch
-		closed := make(closing)
+		closed := make(chanCloser)
 		ok := watch.Start(r, closed)
-		w.began <- ok
+		w.started <- ok
 		select {
 		case <-closed:
 			if !watch.Gone() {
-				t.Error("closed, and not gone")
+				t.Error("the closer was called, but Gone is false")
 			}
-			w.gone <- struct{}{}
-		case <-w.letGo:
+			w.disconnected <- struct{}{}
+		case <-w.release:
 		}
 		if ok {
 			w.stopped <- watch.Stop()
 		}
 	})})
-	stop, _ := run(t, s, 50*time.Millisecond)
+	stop, _ := runServer(t, s, 50*time.Millisecond)
 	w.addr = s.Addr().String()
 	return w, stop
 }
 
-func (w *watching) dial(t *testing.T, request string) net.Conn {
+func (w *watchServer) dial(t *testing.T, request string) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", w.addr)
 	if err != nil {
@@ -63,9 +66,9 @@ func (w *watching) dial(t *testing.T, request string) net.Conn {
 	return c
 }
 
-const plainGet = "GET / HTTP/1.1\r\nHost: x\r\n\r\n"
+const simpleGet = "GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 
-func soon[T any](t *testing.T, what string, from <-chan T) (v T) {
+func receive[T any](t *testing.T, what string, from <-chan T) (v T) {
 	t.Helper()
 	select {
 	case v = <-from:
@@ -75,128 +78,128 @@ func soon[T any](t *testing.T, what string, from <-chan T) (v T) {
 	return v
 }
 
-func TestACallerWhoGoesIsToldOf(t *testing.T) {
+func TestWatchDetectsDisconnect(t *testing.T) {
 	t.Parallel()
-	for name, leave := range map[string]func(net.Conn){
+	for name, disconnect := range map[string]func(net.Conn){
 		"closed": func(c net.Conn) { _ = c.Close() },
-		"half":   func(c net.Conn) { _ = c.(*net.TCPConn).CloseWrite() }, // as net/http takes it
+		"half":   func(c net.Conn) { _ = c.(*net.TCPConn).CloseWrite() }, // net/http treats this as a disconnect too
 		"reset":  func(c net.Conn) { _ = c.(*net.TCPConn).SetLinger(0); _ = c.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w, _ := newWatching(t)
-			c := w.dial(t, plainGet)
-			if !soon(t, "watched", w.began) {
+			w, _ := startWatchServer(t)
+			c := w.dial(t, simpleGet)
+			if !receive(t, "watched", w.started) {
 				t.Fatal("not watched")
 			}
-			leave(c)
-			soon(t, "gone", w.gone)
-			if soon(t, "stopped", w.stopped) {
-				t.Error("stopping says that nothing was closed")
+			disconnect(c)
+			receive(t, "gone", w.disconnected)
+			if receive(t, "stopped", w.stopped) {
+				t.Error("Stop returned true after a disconnect")
 			}
 		})
 	}
 }
 
-func TestAServerThatIsOverTellsToo(t *testing.T) {
+func TestWatchFiresWhenShutdownAbortsRequest(t *testing.T) {
 	t.Parallel()
-	w, stop := newWatching(t)
-	w.dial(t, plainGet)
-	soon(t, "watched", w.began)
+	w, stop := startWatchServer(t)
+	w.dial(t, simpleGet)
+	receive(t, "watched", w.started)
 	stop()
-	soon(t, "gone", w.gone)
+	receive(t, "gone", w.disconnected)
 }
 
-func TestAnAnsweredRequestIsNotWatchedAnyMore(t *testing.T) {
+func TestStoppedWatchDoesNotAffectNextRequest(t *testing.T) {
 	t.Parallel()
-	w, _ := newWatching(t)
-	c := w.dial(t, plainGet)
+	w, _ := startWatchServer(t)
+	c := w.dial(t, simpleGet)
 	for range 3 {
-		if !soon(t, "watched", w.began) {
+		if !receive(t, "watched", w.started) {
 			t.Fatal("not watched")
 		}
-		w.letGo <- struct{}{}
-		if !soon(t, "stopped", w.stopped) {
+		w.release <- struct{}{}
+		if !receive(t, "stopped", w.stopped) {
 			t.Error("something was closed")
 		}
-		if _, err := io.WriteString(c, plainGet); err != nil { // the next one, on the same connection
+		if _, err := io.WriteString(c, simpleGet); err != nil { // the next one, on the same connection
 			t.Fatal(err)
 		}
 	}
-	soon(t, "watched", w.began)
+	receive(t, "watched", w.started)
 	_ = c.Close()
-	soon(t, "gone", w.gone)
+	receive(t, "gone", w.disconnected)
 }
 
-func TestWhatCannotBeWatchedIsSaidToBe(t *testing.T) {
+func TestWatchStartRejectsUnsupportedRequests(t *testing.T) {
 	t.Parallel()
-	for _, head := range []string{"Content-Length: 5", "Transfer-Encoding: chunked", "Connection: Upgrade\r\nUpgrade: x"} {
-		w, _ := newWatching(t)
-		w.dial(t, fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\n%s\r\n\r\n", head))
-		if soon(t, head, w.began) {
-			t.Errorf("%s: watched", head)
+	for _, header := range []string{"Content-Length: 5", "Transfer-Encoding: chunked", "Connection: Upgrade\r\nUpgrade: x"} {
+		w, _ := startWatchServer(t)
+		w.dial(t, fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\n%s\r\n\r\n", header))
+		if receive(t, header, w.started) {
+			t.Errorf("%s: watched", header)
 			<-w.stopped
 		}
-		w.letGo <- struct{}{}
+		w.release <- struct{}{}
 	}
-	elsewhere := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if new(Watch).Start(r, make(closing)) {
+	otherServer := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if new(Watch).Start(r, make(chanCloser)) {
 			t.Error("another server's request is watched")
 		}
 	}))
-	t.Cleanup(elsewhere.Close)
-	resp, err := http.Get(elsewhere.URL)
+	t.Cleanup(otherServer.Close)
+	resp, err := http.Get(otherServer.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = resp.Body.Close()
 }
 
-func TestARequestBehindOneThatLastsIsNotLost(t *testing.T) {
+func TestWatchPreservesPipelinedRequest(t *testing.T) {
 	t.Parallel()
-	w, _ := newWatching(t)
-	c := w.dial(t, plainGet+plainGet)
-	soon(t, "watched", w.began)
-	<-time.After(5 * lookEvery) // it stands, and has seen the second
-	w.letGo <- struct{}{}
-	if !soon(t, "stopped", w.stopped) {
+	w, _ := startWatchServer(t)
+	c := w.dial(t, simpleGet+simpleGet)
+	receive(t, "watched", w.started)
+	<-time.After(5 * monitorInterval) // by now the watch has polled and seen the second request
+	w.release <- struct{}{}
+	if !receive(t, "stopped", w.stopped) {
 		t.Error("something was closed")
 	}
-	soon(t, "the second is watched", w.began)
+	receive(t, "the second is watched", w.started)
 	_ = c.Close()
-	soon(t, "gone", w.gone)
+	receive(t, "gone", w.disconnected)
 }
 
-func TestACallerWhoGoesWhileNetHTTPReadsIsToldOf(t *testing.T) {
+func TestWatchDetectsDisconnectWhileNetHTTPReads(t *testing.T) {
 	t.Parallel()
 	began, gone := make(chan struct{}), make(chan struct{})
 	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		<-time.After(5 * lookEvery) // and so net/http reads
+		<-time.After(5 * monitorInterval) // lets net/http start its background read
 		var watch Watch
-		closed := make(closing)
+		closed := make(chanCloser)
 		if !watch.Start(r, closed) {
 			t.Error("not watched")
 		}
 		close(began)
 		<-closed
 		<-r.Context().Done() // net/http knows, too
-		if watch.alone.Load() || watch.Stop() {
+		if watch.readSkipped.Load() || watch.Stop() {
 			t.Error("net/http does not read")
 		}
 		close(gone)
 	})})
-	run(t, s, 0)
-	c := (&watching{addr: s.Addr().String()}).dial(t, plainGet)
-	soon(t, "begun", began)
+	runServer(t, s, 0)
+	c := (&watchServer{addr: s.Addr().String()}).dial(t, simpleGet)
+	receive(t, "begun", began)
 	_ = c.Close()
-	soon(t, "gone", gone)
+	receive(t, "gone", gone)
 }
 
-func TestARequestThatForgoesIsNotCancelledAndTheNextOneIs(t *testing.T) {
+func TestIgnoreDisconnectAppliesToOneRequest(t *testing.T) {
 	t.Parallel()
-	began, letGo, cancelled := make(chan struct{}), make(chan struct{}), make(chan bool)
+	began, release, cancelled := make(chan struct{}), make(chan struct{}), make(chan bool)
 	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/forgoes" {
+		if r.URL.Path == "/ignore" {
 			Forgo(r)
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -204,60 +207,62 @@ func TestARequestThatForgoesIsNotCancelledAndTheNextOneIs(t *testing.T) {
 		select {
 		case <-r.Context().Done():
 			cancelled <- true
-		case <-letGo:
+		case <-release:
 			cancelled <- false
 		}
 	})})
-	run(t, s, 0)
-	const forgoing = "POST /forgoes HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx"
-	at := &watching{addr: s.Addr().String()}
-	c := at.dial(t, forgoing)
-	soon(t, "begun", began)
+	runServer(t, s, 0)
+	const ignoringPost = "POST /ignore HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx"
+	server := &watchServer{addr: s.Addr().String()}
+	c := server.dial(t, ignoringPost)
+	receive(t, "begun", began)
 	_ = c.Close()
 	select {
 	case <-cancelled:
 		t.Error("cancelled")
-	case <-time.After(3 * lookEvery):
-		letGo <- struct{}{}
+	case <-time.After(3 * monitorInterval):
+		release <- struct{}{}
 		<-cancelled
 	}
-	c = at.dial(t, forgoing+plainGet)
-	soon(t, "begun", began)
-	letGo <- struct{}{}
+	c = server.dial(t, ignoringPost+simpleGet)
+	receive(t, "begun", began)
+	release <- struct{}{}
 	<-cancelled
-	soon(t, "the next one", began)
+	receive(t, "the next one", began)
 	_ = c.Close()
-	if !soon(t, "its caller gone", cancelled) {
+	if !receive(t, "its caller gone", cancelled) {
 		t.Error("not cancelled")
 	}
 }
 
-// Watch, Forgo and LeaveRest know net/http's reading during a request by its length of one byte. A release of Go that reads otherwise
-// would do it beside the watch: nothing breaks, and every call costs more, or a byte of the next request is lost.
+// Watch, IgnoreDisconnect and DiscardBody recognize net/http's background read by its length of one byte. If
+// a Go release changed that length, the read would run alongside the Watch: every call would cost more, or a
+// byte of the next request would be lost, without any other test failing.
 func TestNetHTTPReadsOneByteDuringARequest(t *testing.T) {
 	t.Parallel()
-	known := make(chan bool, 1)
+	skipped := make(chan bool, 1)
 	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var watch Watch
-		if !watch.Start(r, make(closing)) {
+		if !watch.Start(r, make(chanCloser)) {
 			t.Error("not watched")
 		}
-		for range 50 {
-			if watch.alone.Load() {
-				break
+		// The error is ignored because the caller retries with a new request.
+		_ = testkit.Poll(t.Context(), 250*time.Millisecond, 5*time.Millisecond, func() error {
+			if !watch.readSkipped.Load() {
+				return errors.New("no background read yet")
 			}
-			<-time.After(5 * time.Millisecond)
-		}
-		known <- watch.alone.Load()
+			return nil
+		})
+		skipped <- watch.readSkipped.Load()
 		watch.Stop()
 	})})
-	run(t, s, 0)
-	for range 20 { // net/http's read may begin before the handler does, and then meets no watch
-		(&watching{addr: s.Addr().String()}).dial(t, plainGet)
-		if soon(t, "looked", known) {
+	runServer(t, s, 0)
+	for range 20 { // net/http may start its read before the handler starts the Watch
+		(&watchServer{addr: s.Addr().String()}).dial(t, simpleGet)
+		if receive(t, "the background read was checked", skipped) {
 			return
 		}
 	}
-	t.Error("this release of Go reads otherwise during a request: " +
+	t.Error("this Go release has a different background read: " +
 		"see conn.Read, and net/http's connReader.backgroundRead")
 }

@@ -4,7 +4,8 @@ package socket
 
 import "syscall"
 
-// The race detector learns only from ordinary calls which bytes are touched, and that a read follows a write.
+// Race builds use ordinary system calls, because only those tell the race detector which bytes are accessed
+// and that a read happens after a write.
 
 func read(fd uintptr, p []byte) (int, error) {
 	n, err := syscall.Read(int(fd), p)

@@ -9,44 +9,46 @@ import (
 	"syscall"
 )
 
-// longest is the most bytes that one hidden write sends. The kernel works on longer messages for so long that the
-// runtime should know.
-const longest = 4 << 10
+// maxRawWrite is the size of the largest raw write, in bytes. Larger writes keep the kernel busy for long
+// enough that the scheduler should know about them.
+const maxRawWrite = 4 << 10
 
-// Quiet returns a connection that behaves as c does, and hides its reads and short writes from Go's runtime. A
-// connection that is not of TCP stays as it is.
-func Quiet(c net.Conn) net.Conn {
+// WithRawSyscalls returns a connection that behaves like c, but uses raw system calls for reads and short
+// writes. It returns c itself if c is not a TCP connection, or if raw system calls are turned off (see
+// SetEnabled).
+func Quiet /*→WithRawSyscalls*/ (c net.Conn) net.Conn {
 	tcp, ok := c.(*net.TCPConn)
-	if !ok {
+	if !ok || !Enabled() {
 		return c
 	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {
 		return c
 	}
-	q := &quiet{TCPConn: tcp, raw: raw}
+	q := &rawConn{TCPConn: tcp, raw: raw}
 	q.in.step, q.out.step = q.in.receive, q.out.send
 	return q
 }
 
-type quiet struct {
+type rawConn struct {
 	*net.TCPConn
 	raw     syscall.RawConn
 	in, out transfer
 }
 
-// transfer is the read or the write that is under way. The connection keeps these values, so no call allocates.
+// transfer is the state of the read or write in progress. It is part of the connection so that no call
+// allocates.
 type transfer struct {
-	step func(fd uintptr) (over bool) // false: Go's poller waits for the socket, and calls step again
+	step func(fd uintptr) (finished bool) // if it returns false, the poller waits for the socket and calls it again
 
-	mu     sync.Mutex // is held during a call, and guards the fields below
-	bytes  []byte
-	done   int
-	failed error
+	mu   sync.Mutex // held during a Read or Write; guards the fields below
+	buf  []byte
+	done int
+	err  error
 }
 
 // Read implements net.Conn.
-func (q *quiet) Read(p []byte) (int, error) {
+func (q *rawConn) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return q.TCPConn.Read(p)
 	}
@@ -54,26 +56,26 @@ func (q *quiet) Read(p []byte) (int, error) {
 	if err == nil && n == 0 {
 		return 0, io.EOF
 	}
-	return n, q.named("read", err)
+	return n, q.wrapError("read", err)
 }
 
 // Write implements net.Conn.
-func (q *quiet) Write(p []byte) (int, error) {
-	if len(p) == 0 || len(p) > longest {
+func (q *rawConn) Write(p []byte) (int, error) {
+	if len(p) == 0 || len(p) > maxRawWrite {
 		return q.TCPConn.Write(p)
 	}
 	n, err := q.out.run(p, q.raw.Write)
-	return n, q.named("write", err)
+	return n, q.wrapError("write", err)
 }
 
-// named makes the error that package net would return.
-func (q *quiet) named(op string, err error) error {
+// wrapError converts err to the error that package net would return.
+func (q *rawConn) wrapError(op string, err error) error {
 	if err == nil {
 		return nil
 	}
-	var ofPoller *net.OpError
-	if errors.As(err, &ofPoller) {
-		err = ofPoller.Err
+	var pollErr *net.OpError
+	if errors.As(err, &pollErr) {
+		err = pollErr.Err
 	} else {
 		err = os.NewSyscallError(op, err)
 	}
@@ -83,31 +85,31 @@ func (q *quiet) named(op string, err error) error {
 func (t *transfer) run(p []byte, poll func(step func(fd uintptr) bool) error) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.bytes, t.done, t.failed = p, 0, nil
+	t.buf, t.done, t.err = p, 0, nil
 	err := poll(t.step)
-	t.bytes = nil
+	t.buf = nil
 	if err == nil {
-		err = t.failed
+		err = t.err
 	}
 	return t.done, err
 }
 
-func (t *transfer) receive(fd uintptr) (over bool) {
+func (t *transfer) receive(fd uintptr) (finished bool) {
 	for {
-		t.done, t.failed = read(fd, t.bytes)
-		if !errors.Is(t.failed, syscall.EINTR) {
-			return !errors.Is(t.failed, syscall.EAGAIN)
+		t.done, t.err = read(fd, t.buf)
+		if !errors.Is(t.err, syscall.EINTR) {
+			return !errors.Is(t.err, syscall.EAGAIN)
 		}
 	}
 }
 
-func (t *transfer) send(fd uintptr) (over bool) {
-	for t.done < len(t.bytes) {
+func (t *transfer) send(fd uintptr) (finished bool) {
+	for t.done < len(t.buf) {
 		var n int
-		n, t.failed = write(fd, t.bytes[t.done:])
+		n, t.err = write(fd, t.buf[t.done:])
 		t.done += n
-		if t.failed != nil && !errors.Is(t.failed, syscall.EINTR) {
-			return !errors.Is(t.failed, syscall.EAGAIN)
+		if t.err != nil && !errors.Is(t.err, syscall.EINTR) {
+			return !errors.Is(t.err, syscall.EAGAIN)
 		}
 	}
 	return true

@@ -4,5 +4,5 @@ package socket
 
 import "net"
 
-// Quiet returns c. Only Linux lets a program make system calls by itself.
+// WithRawSyscalls returns c, because raw system calls are used only on Linux.
 func Quiet(c net.Conn) net.Conn { return c }

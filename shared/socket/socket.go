@@ -1,16 +1,30 @@
-// Package socket reads and writes TCP connections without waking a second thread.
+// Package socket reads and writes TCP connections with raw system calls, which saves CPU time in idle
+// programs.
 //
-// Go's runtime has a thread that looks for system calls which block. In a program that waits, each ordinary system
-// call wakes that thread, which then looks every 20 µs until the program waits again. A call on a socket never blocks,
-// so the runtime need not know of the call.
+// The Go runtime has a monitor thread (sysmon) that looks for blocked system calls. In an idle program, every
+// ordinary system call wakes that thread, which then runs every 20 µs until the program is idle again. A
+// call on a non-blocking socket never blocks, so the runtime does not need to know about it.
+//
+// RUNTIME_TUNING=false turns off both this package and package rest (see settings.Runtime).
 package socket
 
 import (
 	"context"
 	"net"
+	"sync/atomic"
 )
 
-// Dialer is a net.Dialer whose connections are Quiet.
+// disabled is inverted so that the zero value uses raw system calls.
+var disabled atomic.Bool
+
+// SetEnabled turns raw system calls on or off for the whole process. They are on by default. Connections that already
+// exist are not affected.
+func SetEnabled(enabled bool) { disabled.Store(!enabled) }
+
+// Enabled reports whether raw system calls are turned on.
+func Enabled() bool { return !disabled.Load() }
+
+// Dialer is a net.Dialer that wraps its connections with WithRawSyscalls.
 type Dialer struct{ net.Dialer }
 
 // Dial is DialContext without a context.

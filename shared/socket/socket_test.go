@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// pair returns the two ends of a connection. The first end is from dial.
-func pair(t *testing.T, dial func(network, address string) (net.Conn, error)) (near net.Conn, far *net.TCPConn) {
+// connPair returns both ends of a loopback connection. near is the one returned by dial.
+func connPair(t *testing.T, dial func(network, address string) (net.Conn, error)) (near net.Conn, far *net.TCPConn) {
 	t.Helper()
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -33,10 +33,10 @@ func pair(t *testing.T, dial func(network, address string) (net.Conn, error)) (n
 	return near, far
 }
 
-// The buffers fill up, so writes wait, and some are taken only in part.
+// The socket buffers fill up, so some writes block and some are partial.
 func TestAllBytesArriveInOrder(t *testing.T) {
 	t.Parallel()
-	near, far := pair(t, new(Dialer).Dial)
+	near, far := connPair(t, new(Dialer).Dial)
 	sent := make([]byte, 16<<20)
 	rand.NewChaCha8([32]byte{}).Read(sent)
 	go func() {
@@ -61,11 +61,11 @@ func TestAllBytesArriveInOrder(t *testing.T) {
 		}
 	}
 	if !bytes.Equal(got, sent) {
-		t.Errorf("%d bytes have come, and differ from the %d that were sent", len(got), len(sent))
+		t.Errorf("received %d bytes that differ from the %d sent", len(got), len(sent))
 	}
 }
 
-func TestErrorsAreThoseOfAnOrdinaryConnection(t *testing.T) {
+func TestErrorsMatchOrdinaryConnection(t *testing.T) {
 	t.Parallel()
 	read := func(c net.Conn) error { _, err := c.Read(make([]byte, 1)); return err }
 	flood := func(c net.Conn) (err error) {
@@ -74,7 +74,7 @@ func TestErrorsAreThoseOfAnOrdinaryConnection(t *testing.T) {
 		}
 		return err
 	}
-	late := func(near net.Conn, _ *net.TCPConn) { near.SetDeadline(time.Now().Add(50 * time.Millisecond)) }
+	timeout := func(near net.Conn, _ *net.TCPConn) { near.SetDeadline(time.Now().Add(50 * time.Millisecond)) }
 	closed := func(near net.Conn, _ *net.TCPConn) { go near.Close() }
 	reset := func(_ net.Conn, far *net.TCPConn) { far.SetLinger(0); far.Close() }
 	for what, x := range map[string]struct {
@@ -82,8 +82,8 @@ func TestErrorsAreThoseOfAnOrdinaryConnection(t *testing.T) {
 		call  func(net.Conn) error
 		want  error
 	}{
-		"late read":    {late, read, os.ErrDeadlineExceeded},
-		"late write":   {late, flood, os.ErrDeadlineExceeded},
+		"late read":    {timeout, read, os.ErrDeadlineExceeded},
+		"late write":   {timeout, flood, os.ErrDeadlineExceeded},
 		"closed read":  {closed, read, net.ErrClosed},
 		"closed write": {closed, flood, net.ErrClosed},
 		"reset read":   {reset, read, syscall.ECONNRESET},
@@ -92,7 +92,7 @@ func TestErrorsAreThoseOfAnOrdinaryConnection(t *testing.T) {
 	} {
 		var texts []string
 		for _, dial := range []func(network, address string) (net.Conn, error){net.Dial, new(Dialer).Dial} {
-			near, far := pair(t, dial)
+			near, far := connPair(t, dial)
 			x.cause(near, far)
 			err := x.call(near)
 			if !errors.Is(err, x.want) {
@@ -107,8 +107,8 @@ func TestErrorsAreThoseOfAnOrdinaryConnection(t *testing.T) {
 	}
 }
 
-func TestAMessageAllocatesNothing(t *testing.T) {
-	near, far := pair(t, new(Dialer).Dial)
+func TestReadAndWriteDoNotAllocate(t *testing.T) {
+	near, far := connPair(t, new(Dialer).Dial)
 	reader, message := Quiet(far), make([]byte, 1)
 	if allocations := testing.AllocsPerRun(100, func() {
 		near.Write(message)

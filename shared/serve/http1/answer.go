@@ -13,53 +13,55 @@ import (
 )
 
 const (
-	// undecided is how much of a body of unknown length is kept, in bytes, until its end or more of it comes: as net/http does.
-	undecided = 2 << 10
-	// room is what an answer is put together in before it is written, in bytes.
-	room = 4 << 10
+	// maxHeldBody is how many bytes of a body of unknown length are held back, as in net/http. A body that
+	// ends within them is sent with a Content-Length instead of chunked.
+	maxHeldBody = 2 << 10
+	// writeBufferSize is the size of the buffer in which a response is assembled, in bytes.
+	writeBufferSize = 4 << 10
 )
 
-var rooms = sync.Pool{New: func() any { b := make([]byte, 0, room); return &b }}
+var writeBuffers = sync.Pool{New: func() any { b := make([]byte, 0, writeBufferSize); return &b }}
 
-// Answer writes the answer to a plain request, as net/http's server would. It is an http.ResponseWriter that can flush and has deadlines
-// (http.ResponseController). Small answers are one write. End it, or Drop it.
-type Answer struct {
-	conn   net.Conn
-	ending *atomic.Bool // see NewAnswer
-	header http.Header
+// ResponseWriter writes the response to a simple request exactly as net/http's server would. It implements
+// http.ResponseWriter, and supports flushing and deadlines through http.ResponseController. A small response
+// is sent in one write. Every response must be finished with End or Drop.
+type Answer /*→ResponseWriter*/ struct {
+	conn         net.Conn
+	shuttingDown *atomic.Bool // see NewResponseWriter
+	header       http.Header
 
-	status   int   // 0: not said yet
-	length   int64 // of the body; -1: unknown
-	written  int64 // of the body
-	open     bool  // the head has no end yet, because the framing of the body is not decided
-	typed    bool  // nothing is to be said of the content's type
-	dated    bool
-	chunked  bool
-	closes   bool     // the connection ends behind the answer
-	trailing bool     // fields follow the body
-	trailers []string // which were announced by their names
+	status       int   // 0 until WriteHeader is called
+	length       int64 // body length in bytes; -1 if unknown
+	written      int64 // body bytes so far
+	headerOpen   bool  // the header is unfinished because the body's framing is undecided
+	skipSniffing bool  // do not add a detected Content-Type
+	hasDate      bool
+	chunked      bool
+	closeAfter   bool // close the connection after the response
+	hasTrailers  bool
+	trailers     []string // names declared in the Trailer field
 
-	early  []byte  // the beginning of a body of unknown length
-	pooled *[]byte // what out is of; nil before the first use
-	out    []byte  // what has not been written yet
-	err    error   // of writing
-	timed  bool    // somebody has set a deadline
+	heldBody    []byte  // the start of a body of unknown length; see maxHeldBody
+	pooled      *[]byte // the pooled buffer behind out; nil before first use
+	out         []byte  // output not yet written to conn
+	err         error   // the first write error
+	hasDeadline bool    // the handler has set a deadline, which End must clear
 }
 
-// NewAnswer begins an answer on a connection. Where ending is set by the time of its head, the connection ends behind it whatever the handler
-// says.
-func NewAnswer(conn net.Conn, ending *atomic.Bool) *Answer {
-	return &Answer{conn: conn, ending: ending, header: make(http.Header, 8), length: -1}
+// NewResponseWriter returns a writer for one response on conn. If shuttingDown is set when the header is
+// finished, the response has "Connection: close" regardless of the handler.
+func NewAnswer /*→NewResponseWriter*/ (conn net.Conn, shuttingDown *atomic.Bool) *Answer {
+	return &Answer{conn: conn, shuttingDown: shuttingDown, header: make(http.Header, 8), length: -1}
 }
 
-// Reset begins another answer in the memory of an answer that was ended or dropped.
+// Reset prepares the writer for another response after End or Drop, reusing its memory.
 func (a *Answer) Reset() {
 	header := a.header
-	if len(header) > mostKept {
+	if len(header) > maxReusedFields {
 		header = make(http.Header, 8)
 	}
 	clear(header)
-	*a = Answer{conn: a.conn, ending: a.ending, header: header, length: -1}
+	*a = Answer{conn: a.conn, shuttingDown: a.shuttingDown, header: header, length: -1}
 }
 
 // Header implements http.ResponseWriter.
@@ -71,58 +73,58 @@ func (a *Answer) WriteHeader(status int) {
 		return
 	}
 	if a.pooled == nil {
-		a.pooled = rooms.Get().(*[]byte)
+		a.pooled = writeBuffers.Get().(*[]byte)
 		a.out = (*a.pooled)[:0]
 	}
 	a.out = appendStatus(a.out, status)
-	if status < http.StatusOK { // there will be another
+	if status < http.StatusOK { // informational: the final status follows
 		for name, values := range a.header {
 			if name != "Content-Length" && name != "Transfer-Encoding" {
-				a.fields(name, values)
+				a.appendFields(name, values)
 			}
 		}
 		a.out = append(a.out, "\r\n"...)
 		a.flush()
 		return
 	}
-	a.status, a.open = status, true
-	a.typed = !a.bodied()
+	a.status, a.headerOpen = status, true
+	a.skipSniffing = !a.allowsBody()
 	for name, values := range a.header {
 		switch name {
 		case "Content-Length":
-			a.length = lengthOf(values)
-			if a.length < 0 || !a.bodied() {
+			a.length = declaredLength(values)
+			if a.length < 0 || !a.allowsBody() {
 				continue
 			}
 		case "Transfer-Encoding":
 			continue
 		case "Connection":
 			if len(values) > 0 && values[0] == "close" {
-				a.closes = true
+				a.closeAfter = true
 				continue
 			}
 		case "Date":
-			a.dated = len(values) > 0
+			a.hasDate = len(values) > 0
 		case "Content-Type":
-			a.typed = true
+			a.skipSniffing = true
 			if status == http.StatusNotModified {
 				continue
 			}
 		case "Content-Encoding":
-			a.typed = a.typed || len(values) > 0 && values[0] != ""
+			a.skipSniffing = a.skipSniffing || len(values) > 0 && values[0] != ""
 		case "Trailer":
-			a.announce(values)
+			a.declareTrailers(values)
 		}
 		if strings.HasPrefix(name, http.TrailerPrefix) {
-			a.trailing = true
+			a.hasTrailers = true
 			continue
 		}
-		a.fields(name, values)
+		a.appendFields(name, values)
 	}
 }
 
-// lengthOf a body as a handler said it; -1: it did not, or nothing that is a length.
-func lengthOf(values []string) int64 {
+// declaredLength parses the Content-Length that the handler set. It returns -1 if that is missing or invalid.
+func declaredLength(values []string) int64 {
 	if len(values) == 0 {
 		return -1
 	}
@@ -136,24 +138,25 @@ func lengthOf(values []string) int64 {
 	return n
 }
 
-func (a *Answer) announce(lists []string) {
+func (a *Answer) declareTrailers(lists []string) {
 	for _, list := range lists {
 		for name := range strings.SplitSeq(list, ",") {
 			name = strings.TrimSpace(name)
 			if name != "" {
-				a.trailing, a.trailers = true, append(a.trailers, http.CanonicalHeaderKey(name))
+				a.hasTrailers, a.trailers = true, append(a.trailers, http.CanonicalHeaderKey(name))
 			}
 		}
 	}
 }
 
-// bodied says whether an answer of this status has a body.
-func (a *Answer) bodied() bool {
+// allowsBody reports whether the response's status permits a body.
+func (a *Answer) allowsBody() bool {
 	return a.status != http.StatusNoContent && a.status != http.StatusNotModified
 }
 
-// fields writes the lines of a field, unless its name is none: net/http takes answers with a blank in a name.
-func (a *Answer) fields(name string, values []string) {
+// appendFields appends one line per value. It drops a field with an invalid name, which can reach it because
+// net/http's client accepts responses with a space in a field name.
+func (a *Answer) appendFields(name string, values []string) {
 	for _, c := range []byte(name) {
 		if c == ' ' || c == '\t' || c == '\r' || c == '\n' || c == ':' {
 			return
@@ -182,46 +185,48 @@ func appendStatus(b []byte, status int) []byte {
 	return append(b, "\r\n"...)
 }
 
-// frame ends the head. The body begins with p, and whole says that this is all of it.
-func (a *Answer) frame(p []byte, whole bool) {
-	a.open = false
-	if !a.typed && len(p) > 0 {
+// finishHeader chooses the body's framing and ends the header. p is the start of the body, or all of it if
+// complete is set.
+func (a *Answer) finishHeader(p []byte, complete bool) {
+	a.headerOpen = false
+	if !a.skipSniffing && len(p) > 0 {
 		a.out = AppendField(a.out, "Content-Type", http.DetectContentType(p))
 	}
-	if !a.dated {
+	if !a.hasDate {
 		a.out = append(a.out, dateLine()...)
 	}
 	switch {
-	case !a.bodied() || a.length >= 0:
-	case whole && !a.trailing:
+	case !a.allowsBody() || a.length >= 0:
+	case complete && !a.hasTrailers:
 		a.length = int64(len(p))
 		a.out = append(strconv.AppendInt(append(a.out, "Content-Length: "...), a.length, 10), "\r\n"...)
 	default:
 		a.chunked = true
 		a.out = append(a.out, "Transfer-Encoding: chunked\r\n"...)
 	}
-	a.closes = a.closes || a.ending.Load()
-	if a.closes {
+	a.closeAfter = a.closeAfter || a.shuttingDown.Load()
+	if a.closeAfter {
 		a.out = append(a.out, "Connection: close\r\n"...)
 	}
 	a.out = append(a.out, "\r\n"...)
 }
 
-// dated is the field Date of one second.
-type dated struct {
-	second int64 // unix
+// cachedDate is the formatted Date header line for one second.
+type cachedDate struct {
+	second int64 // Unix time
 	line   string
 }
 
-var lastDated atomic.Pointer[dated]
+var lastDate atomic.Pointer[cachedDate]
 
-// dateLine is the field Date of now. All answers of a second share one, because writing the time costs more than the rest of a head.
+// dateLine returns the Date header line for the current time. It is cached per second, because formatting the
+// time costs more than the rest of the header.
 func dateLine() string {
 	now := time.Now()
-	last := lastDated.Load()
+	last := lastDate.Load()
 	if last == nil || last.second != now.Unix() {
-		last = &dated{now.Unix(), "Date: " + now.UTC().Format(http.TimeFormat) + "\r\n"}
-		lastDated.Store(last)
+		last = &cachedDate{now.Unix(), "Date: " + now.UTC().Format(http.TimeFormat) + "\r\n"}
+		lastDate.Store(last)
 	}
 	return last.line
 }
@@ -234,45 +239,46 @@ func (a *Answer) Write(p []byte) (int, error) {
 	switch {
 	case len(p) == 0:
 		return 0, nil
-	case !a.bodied():
+	case !a.allowsBody():
 		return 0, http.ErrBodyNotAllowed
 	}
 	a.written += int64(len(p))
 	if a.length >= 0 && a.written > a.length {
 		return 0, http.ErrContentLength
 	}
-	if a.open && a.length < 0 && a.written <= undecided {
-		a.early = append(a.early, p...)
+	if a.headerOpen && a.length < 0 && a.written <= maxHeldBody {
+		a.heldBody = append(a.heldBody, p...)
 		return len(p), nil
 	}
-	a.begin(p, false)
-	a.body(p)
+	a.startBody(p, false)
+	a.writeBody(p)
 	return len(p), a.err
 }
 
-// begin the body, if it has not begun. What was kept of it goes out; next comes behind that.
-func (a *Answer) begin(next []byte, whole bool) {
-	if !a.open {
+// startBody finishes the header if it is still open, and writes the held part of the body. next is the data
+// that will follow, and is used only to detect the content type.
+func (a *Answer) startBody(next []byte, complete bool) {
+	if !a.headerOpen {
 		return
 	}
-	early := a.early
-	a.early = nil
-	if len(early) > 0 {
-		next = early
+	held := a.heldBody
+	a.heldBody = nil
+	if len(held) > 0 {
+		next = held
 	}
-	a.frame(next, whole)
-	a.body(early)
+	a.finishHeader(next, complete)
+	a.writeBody(held)
 }
 
-// body puts a piece of the body out.
-func (a *Answer) body(p []byte) {
+// writeBody buffers or sends p, as a chunk if the response is chunked.
+func (a *Answer) writeBody(p []byte) {
 	if len(p) == 0 {
 		return
 	}
 	if a.chunked {
 		a.out = append(strconv.AppendInt(a.out, int64(len(p)), 16), "\r\n"...)
 	}
-	if len(a.out)+len(p) <= room {
+	if len(a.out)+len(p) <= writeBufferSize {
 		a.out = append(a.out, p...)
 	} else if a.err == nil {
 		pieces := net.Buffers{a.out, p}
@@ -284,7 +290,7 @@ func (a *Answer) body(p []byte) {
 	}
 }
 
-// flush writes what there is.
+// flush sends the buffered output.
 func (a *Answer) flush() {
 	if len(a.out) > 0 && a.err == nil {
 		_, a.err = a.conn.Write(a.out)
@@ -292,59 +298,60 @@ func (a *Answer) flush() {
 	a.out = a.out[:0]
 }
 
-// FlushError implements what http.ResponseController asks for.
+// FlushError sends the header and all buffered data. It is called by http.ResponseController.
 func (a *Answer) FlushError() error {
 	if a.status == 0 {
 		a.WriteHeader(http.StatusOK)
 	}
-	a.begin(nil, false)
+	a.startBody(nil, false)
 	a.flush()
 	return a.err
 }
 
-// SetReadDeadline implements what http.ResponseController asks for.
+// SetReadDeadline sets the connection's read deadline. It is called by http.ResponseController.
 func (a *Answer) SetReadDeadline(t time.Time) error {
-	a.timed = true
+	a.hasDeadline = true
 	return a.conn.SetReadDeadline(t) //nolint:wrapcheck // it is the connection's
 }
 
-// SetWriteDeadline implements what http.ResponseController asks for.
+// SetWriteDeadline sets the connection's write deadline. It is called by http.ResponseController.
 func (a *Answer) SetWriteDeadline(t time.Time) error {
-	a.timed = true
+	a.hasDeadline = true
 	return a.conn.SetWriteDeadline(t) //nolint:wrapcheck // it is the connection's
 }
 
-// End the answer, which nobody may use from now on. reusable: the connection can carry another request.
+// End completes the response, and reports whether the connection can carry another request. The writer must
+// not be used afterwards.
 func (a *Answer) End() (reusable bool) {
 	if a.status == 0 {
 		a.WriteHeader(http.StatusOK)
 	}
-	a.begin(nil, true)
+	a.startBody(nil, true)
 	if a.chunked {
 		a.out = append(a.out, "0\r\n"...)
 		for name, values := range a.header {
 			if rest, ok := strings.CutPrefix(name, http.TrailerPrefix); ok || slices.Contains(a.trailers, name) {
-				a.fields(rest, values)
+				a.appendFields(rest, values)
 			}
 		}
 		a.out = append(a.out, "\r\n"...)
 	}
 	a.flush()
 	defer a.Drop()
-	if a.timed && a.conn.SetDeadline(time.Time{}) != nil {
+	if a.hasDeadline && a.conn.SetDeadline(time.Time{}) != nil {
 		return false
 	}
-	return a.err == nil && !a.closes && (!a.bodied() || a.length < 0 || a.length == a.written)
+	return a.err == nil && !a.closeAfter && (!a.allowsBody() || a.length < 0 || a.length == a.written)
 }
 
-// errOver is what writing to an answer gives that has ended.
-var errOver = errors.New("the answer has ended")
+// errResponseEnded is returned by writes after End or Drop.
+var errResponseEnded = errors.New("response has already ended")
 
-// Drop an answer that broke off. What somebody still writes to it goes nowhere.
+// Drop abandons the response and releases its buffer. Later writes are discarded.
 func (a *Answer) Drop() {
-	if a.pooled != nil && cap(a.out) <= 4*room {
+	if a.pooled != nil && cap(a.out) <= 4*writeBufferSize {
 		*a.pooled = a.out[:0]
-		rooms.Put(a.pooled)
+		writeBuffers.Put(a.pooled)
 	}
-	a.pooled, a.out, a.err = nil, nil, errOver
+	a.pooled, a.out, a.err = nil, nil, errResponseEnded
 }

@@ -1,5 +1,6 @@
-// Package http1 reads and writes messages in the plain part of HTTP/1.1: the forms that nearly all messages have, and that
-// no two readers can take for two things. Whatever is otherwise is left to net/http.
+// Package http1 parses and writes simple HTTP/1.1 messages faster than net/http. A simple message uses only
+// the forms that nearly all messages use and that no two parsers can interpret differently. Any other message
+// is left to net/http.
 package http1
 
 import (
@@ -9,31 +10,32 @@ import (
 	"strings"
 )
 
-// fields is the memory of a header. The next message is read into the same memory.
-type fields struct {
+// headerParser parses header fields, reusing its memory from one message to the next.
+type headerParser struct {
 	header http.Header
 	values []string
 }
 
-// mostKept is up to how many fields a header's memory is used again. A map stays as large as it once was.
-const mostKept = 32
+// maxReusedFields is the size of the largest header whose memory is reused. A map never shrinks.
+const maxReusedFields = 32
 
-// read n lines of fields, each with its line end. Nil: a line is no Field, or taken says no to one.
-func (f *fields) read(lines string, n int, taken func(name, value string) bool) http.Header {
-	if f.header == nil || n > len(f.values) || len(f.values) > mostKept {
+// parse parses n header lines, each ending in CRLF. It returns nil if Field rejects a line or accept rejects
+// a field.
+func (f *headerParser) parse(lines string, n int, accept func(name, value string) bool) http.Header {
+	if f.header == nil || n > len(f.values) || len(f.values) > maxReusedFields {
 		f.header, f.values = make(http.Header, n), make([]string, n)
 	}
 	header, values := f.header, f.values
 	clear(header)
 	for i := 0; lines != ""; i++ {
 		var line string
-		line, lines = firstLine(lines)
+		line, lines = cutLine(lines)
 		name, value, ok := Field(line)
-		if !ok || !taken(name, value) {
+		if !ok || !accept(name, value) {
 			return nil
 		}
-		if before := header[name]; before != nil {
-			header[name] = append(before, value)
+		if existing := header[name]; existing != nil {
+			header[name] = append(existing, value)
 			continue
 		}
 		values[i] = value
@@ -42,8 +44,9 @@ func (f *fields) read(lines string, n int, taken func(name, value string) bool) 
 	return header
 }
 
-// headEnd is where the first empty line of b begins, and how many lines are before it; -1: there is none.
-func headEnd(b []byte) (at, lines int) {
+// findHeaderEnd returns the offset of the first empty line in b, and the number of lines before it. The
+// offset is -1 if there is no empty line.
+func findHeaderEnd(b []byte) (at, lines int) {
 	for ; ; lines++ {
 		n := bytes.IndexByte(b[at:], '\n')
 		if n < 0 {
@@ -56,9 +59,9 @@ func headEnd(b []byte) (at, lines int) {
 	}
 }
 
-// firstLine of several, without its line end, and the rest. A line that ends otherwise than it should is given with the line feed, which
-// is in no plain line.
-func firstLine(lines string) (line, rest string) {
+// cutLine returns the first line without its CRLF, and the rest. If that line does not end in CRLF, it
+// returns all the input as the line, so that the caller rejects it because of the bare line feed.
+func cutLine(lines string) (line, rest string) {
 	n := strings.IndexByte(lines, '\n')
 	if n < 1 || lines[n-1] != '\r' {
 		return lines, ""
@@ -66,8 +69,8 @@ func firstLine(lines string) (line, rest string) {
 	return lines[:n-1], lines[n+1:]
 }
 
-// trimmed is without spaces and tabs around it.
-func trimmed(s string) string {
+// trimBlanks removes leading and trailing spaces and tabs.
+func trimBlanks(s string) string {
 	for s != "" && (s[0] == ' ' || s[0] == '\t') {
 		s = s[1:]
 	}
@@ -77,14 +80,14 @@ func trimmed(s string) string {
 	return s
 }
 
-// Field reads a line like `Name: value`: a name of letters, digits and hyphens, and a value of visible characters, spaces and tabs. The
-// name is given in its canonical form.
+// Field parses a line of the form `Name: value`, and returns the name in canonical form. The name may contain
+// only letters, digits and hyphens, and the value must be Printable.
 func Field(line string) (name, value string, ok bool) {
 	colon := strings.IndexByte(line, ':')
 	if colon <= 0 {
 		return "", "", false
 	}
-	name, value = line[:colon], trimmed(line[colon+1:])
+	name, value = line[:colon], trimBlanks(line[colon+1:])
 	canonical, upper := true, true
 	for _, c := range []byte(name) {
 		switch {
@@ -104,7 +107,7 @@ func Field(line string) (name, value string, ok bool) {
 	return name, value, Printable(value)
 }
 
-// Printable says whether a text has visible characters, spaces and tabs only.
+// Printable reports whether s contains only visible ASCII characters, spaces and tabs.
 func Printable(s string) bool {
 	for _, c := range []byte(s) {
 		if c < ' ' && c != '\t' || c > '~' {
@@ -114,10 +117,11 @@ func Printable(s string) bool {
 	return true
 }
 
-// Length reads a Content-Length of decimal digits alone; -1: it is none, or none that is sure to be read alike by everybody.
+// Length parses a Content-Length. It returns -1 unless digits is 1 to 15 decimal digits, a form that all
+// parsers agree on.
 func Length(digits string) (length int64) {
-	const most = 15
-	if digits == "" || len(digits) > most {
+	const maxDigits = 15
+	if digits == "" || len(digits) > maxDigits {
 		return -1
 	}
 	for _, c := range []byte(digits) {
@@ -129,7 +133,7 @@ func Length(digits string) (length int64) {
 	return length
 }
 
-// AppendField writes one field. A value's line ends become spaces.
+// AppendField appends one header line to b. It replaces CR and LF in the value with spaces.
 func AppendField(b []byte, name, value string) []byte {
 	b = append(b, name...)
 	b = append(b, ": "...)

@@ -9,65 +9,70 @@ import (
 	"strings"
 )
 
-// Body is the body of a plain message: it has come with the message, all of it.
+// Body is the body of a simple message. It is entirely in memory.
 type Body struct {
 	bytes.Reader
-	Bytes []byte // all of it, whatever was read
+	Bytes []byte // the entire body, regardless of how much has been read
 }
 
-// of makes b the body with these bytes.
-func (b *Body) of(whole []byte) *Body {
-	b.Bytes = whole
-	b.Reset(whole)
+// resetTo makes b read from data, and returns b.
+func (b *Body) resetTo(data []byte) *Body {
+	b.Bytes = data
+	b.Reset(data)
 	return b
 }
 
 // Close implements io.Closer.
 func (b *Body) Close() error { return nil }
 
-// BodyOf a request, where it has come whole; nil: it has none, or one that is still to be read from the connection.
+// BodyOf is shorthand for BufferedBody(r.Body).
 func BodyOf(r *http.Request) []byte { return Whole(r.Body) }
 
-// Whole gives all of a message's body, where it has come whole; nil: there is none, or one that is still to be read from the connection.
-func Whole(body io.ReadCloser) []byte {
+// BufferedBody returns the content of body if it is a *Body. It returns nil if there is no body, or if the
+// body must still be read from the connection.
+func Whole /*→BufferedBody*/ (body io.ReadCloser) []byte {
 	if body, ok := body.(*Body); ok {
 		return body.Bytes
 	}
 	return nil
 }
 
-// ReadRequest reads the request that b begins with, and says how many bytes it has. Nil: the request is not there whole, or it is not
-// plain, and http.ReadRequest has to say what it is. It is plain so far if size is not 0, which is how long it will be. What is read here
-// net/http's server would read alike. A plain request keeps its connection, and has an ordinary method, one Host, no body or one with a
-// length, and no field by which the two ends agree on anything about the connection. Its body is part of b.
+// ReadRequest parses the simple request at the start of b, exactly as net/http's server would, and returns it
+// with its size in bytes. The request's body points into b.
+//
+// If r is nil and size is not zero, the request is simple but only part of its size bytes is in b. If both
+// are zero, the header is incomplete or the request is not simple, and http.ReadRequest must parse it.
+//
+// A simple request keeps its connection open, has a common method and one Host, has either no body or a
+// Content-Length, and has no field that negotiates anything about the connection.
 func ReadRequest(ctx context.Context, b []byte) (r *http.Request, size int) {
 	return new(Requests).Read(ctx, b)
 }
 
-// Requests reads one request after the other into the same memory. The zero Requests is ready.
+// Requests parses successive requests, reusing its memory. The zero value is ready for use.
 type Requests struct {
 	request http.Request
-	place   url.URL
+	url     url.URL
 	body    Body
-	fields  fields
+	parser  headerParser
 }
 
-// Read is ReadRequest. The request is valid until the next Read, and its strings are valid for ever.
+// Read is like ReadRequest, but the request is valid only until the next Read. Its strings stay valid.
 func (q *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size int) {
-	end, lines := headEnd(b)
+	end, lines := findHeaderEnd(b)
 	if end < 0 {
 		return nil, 0
 	}
-	line, fields := firstLine(string(b[:end])) // a copy: handlers may keep what is in it
-	method, target, ok := requestLine(line)
+	line, fields := cutLine(string(b[:end])) // copied, because handlers may keep the strings
+	method, target, ok := parseRequestLine(line)
 	if !ok {
 		return nil, 0
 	}
-	place := q.parsed(target)
-	if place == nil {
+	targetURL := q.parseTarget(target)
+	if targetURL == nil {
 		return nil, 0
 	}
-	header := q.fields.read(fields, lines-1, plainField)
+	header := q.parser.parse(fields, lines-1, isSimpleRequestField)
 	host, lengths := header["Host"], header["Content-Length"]
 	if len(host) != 1 || len(lengths) > 1 {
 		return nil, 0
@@ -75,7 +80,7 @@ func (q *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size in
 	delete(header, "Host")
 	r = &q.request
 	*r = *(&http.Request{
-		Method: method, URL: place, RequestURI: target, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
+		Method: method, URL: targetURL, RequestURI: target, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		Host: host[0], Header: header, Body: http.NoBody,
 	}).WithContext(ctx)
 	size = end + len("\r\n")
@@ -89,13 +94,13 @@ func (q *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size in
 		if size > len(b) {
 			return nil, size
 		}
-		r.Body = q.body.of(b[from:size:size])
+		r.Body = q.body.resetTo(b[from:size:size])
 	}
 	return r, size
 }
 
-// requestLine like `GET /path HTTP/1.1`.
-func requestLine(line string) (method, target string, ok bool) {
+// parseRequestLine parses a line such as `GET /path HTTP/1.1`.
+func parseRequestLine(line string) (method, target string, ok bool) {
 	line, ok = strings.CutSuffix(line, " HTTP/1.1")
 	if !ok {
 		return "", "", false
@@ -104,7 +109,7 @@ func requestLine(line string) (method, target string, ok bool) {
 	switch method {
 	case http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions:
 	default:
-		return "", "", false // HEAD among them, whose answers are framed in a way of their own
+		return "", "", false // includes HEAD, whose responses are framed differently
 	}
 	for _, c := range []byte(target) {
 		if c <= ' ' || c > '~' {
@@ -114,38 +119,40 @@ func requestLine(line string) (method, target string, ok bool) {
 	return method, target, strings.HasPrefix(target, "/")
 }
 
-// parsed is url.ParseRequestURI for the target of a plain request; nil: it is none. Most targets have nothing to be decoded.
-func (q *Requests) parsed(target string) *url.URL {
-	path, query, mark := strings.Cut(target, "?")
+// parseTarget is url.ParseRequestURI with a shortcut for the common paths that need no decoding. It returns
+// nil if the target is invalid.
+func (q *Requests) parseTarget(target string) *url.URL {
+	path, query, hasQuery := strings.Cut(target, "?")
 	for _, c := range []byte(path) {
 		switch {
 		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '/', c == '-', c == '.', c == '_':
 		default:
-			place, _ := url.ParseRequestURI(target) // nil with an error
-			return place
+			targetURL, _ := url.ParseRequestURI(target) // nil with an error
+			return targetURL
 		}
 	}
-	q.place = url.URL{Path: path, RawQuery: query, ForceQuery: mark && query == ""}
-	return &q.place
+	q.url = url.URL{Path: path, RawQuery: query, ForceQuery: hasQuery && query == ""}
+	return &q.url
 }
 
-// plainField says whether a request with this field is plain.
-func plainField(name, value string) bool {
+// isSimpleRequestField reports whether a simple request may have this header field.
+func isSimpleRequestField(name, value string) bool {
 	switch name {
 	case "Connection":
 		return strings.EqualFold(value, "keep-alive")
 	case "Content-Length":
 		return Length(value) >= 0
 	case "Host":
-		return plainHost(value)
-	case "Transfer-Encoding", "Trailer", "Te", "Expect", "Upgrade", "Http2-Settings", "Pragma": // the last is rewritten by net/http
+		return isSimpleHost(value)
+	case "Transfer-Encoding", "Trailer", "Te", "Expect", "Upgrade", "Http2-Settings", "Pragma": // net/http rewrites Pragma
 		return false
 	}
 	return true
 }
 
-// plainHost says whether a Host is a name or an address, with or without a port.
-func plainHost(host string) bool {
+// isSimpleHost reports whether host has only the characters of a host name or IP address with an optional
+// port.
+func isSimpleHost(host string) bool {
 	for _, c := range []byte(host) {
 		switch {
 		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '.', c == '-', c == ':', c == '[', c == ']':

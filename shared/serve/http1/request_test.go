@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// requests and whether they are plain.
+// requests maps raw requests to whether they are simple.
 var requests = map[string]bool{
 	"GET / HTTP/1.1\r\nHost: x\r\n\r\n":                                                     true,
 	"GET /a/../b%2F?q=%zz&&=# HTTP/1.1\r\nhost: x:80\r\n\r\n":                               true,
@@ -49,32 +49,34 @@ var requests = map[string]bool{
 	"GET / HTTP/1.1\r\nHost: x\r\nContent-Length : 1\r\nContent-Length: 0\r\n\r\nGET / HTT": false,
 }
 
-func TestWhichRequestsArePlain(t *testing.T) {
+func TestSimpleRequestClassification(t *testing.T) {
 	t.Parallel()
-	for wire, plain := range requests {
-		if taken := asTheLibrary(t, []byte(wire)); taken != plain {
-			t.Errorf("%q: plain %v, want %v", wire, taken, plain)
+	for wire, simple := range requests {
+		if got := compareRequestWithNetHTTP(t, []byte(wire)); got != simple {
+			t.Errorf("%q: plain %v, want %v", wire, got, simple)
 		}
 	}
 }
 
-// FuzzReadRequest: whatever comes, it is not plain, or what http.ReadRequest takes it for.
+// FuzzReadRequest checks that ReadRequest either declines its input or parses it exactly as http.ReadRequest
+// does.
 func FuzzReadRequest(f *testing.F) {
 	for wire := range requests {
 		f.Add([]byte(wire))
 	}
-	f.Fuzz(func(t *testing.T, wire []byte) { asTheLibrary(t, wire) })
+	f.Fuzz(func(t *testing.T, wire []byte) { compareRequestWithNetHTTP(t, wire) })
 }
 
-// asTheLibrary reads a request in both ways, and says whether it is plain.
-func asTheLibrary(t *testing.T, wire []byte) (plain bool) {
+// compareRequestWithNetHTTP reports whether ReadRequest accepts wire, and fails the test if net/http parses
+// it differently.
+func compareRequestWithNetHTTP(t *testing.T, wire []byte) (simple bool) {
 	t.Helper()
 	ours, size := ReadRequest(t.Context(), bytes.Clone(wire))
 	if ours == nil {
 		return false
 	}
-	whole := bytes.NewReader(wire)
-	r := bufio.NewReader(whole)
+	source := bytes.NewReader(wire)
+	r := bufio.NewReader(source)
 	theirs, err := http.ReadRequest(r)
 	if err != nil {
 		t.Fatalf("%q is plain, and the library says %v", wire, err)
@@ -83,12 +85,12 @@ func asTheLibrary(t *testing.T, wire []byte) (plain bool) {
 	if err != nil {
 		t.Fatalf("the body of %q is there, and the library says %v", wire, err)
 	}
-	if read := len(wire) - whole.Len() - r.Buffered(); read != size {
+	if read := len(wire) - source.Len() - r.Buffered(); read != size {
 		t.Fatalf("%q ends at %d, and for the library at %d", wire, size, read)
 	}
-	mine, _ := io.ReadAll(ours.Body)
-	if !bytes.Equal(mine, body) || !bytes.Equal(BodyOf(ours), body) {
-		t.Fatalf("the body of %q is %q, and for the library %q", wire, mine, body)
+	ourBody, _ := io.ReadAll(ours.Body)
+	if !bytes.Equal(ourBody, body) || !bytes.Equal(BodyOf(ours), body) {
+		t.Fatalf("the body of %q is %q, and for the library %q", wire, ourBody, body)
 	}
 	ours.Body, theirs.Body = nil, nil
 	theirs = theirs.WithContext(t.Context())

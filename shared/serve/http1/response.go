@@ -6,38 +6,42 @@ import (
 	"strings"
 )
 
-// ReadResponse reads an answer that r has in its buffer, all of it. Nil: the answer is not there whole, or it is not plain; then nothing was
-// taken from r, and http.ReadResponse has to say what it is. What is read here http.ReadResponse would read alike. A plain answer is final,
-// may have a body, is framed by one length and keeps its connection. Its body is part of r's buffer, and so is gone with the next read.
+// ReadResponse parses a simple response that is entirely in r's buffer, exactly as http.ReadResponse would.
+// If the response is incomplete or not simple, it consumes nothing and returns nil, and http.ReadResponse
+// must parse it.
+//
+// A simple response has a final status that allows a body, has one Content-Length, and keeps its connection
+// open. Its body points into r's buffer, and is valid only until the next read from r.
 func ReadResponse(r *bufio.Reader) *http.Response {
-	there, _ := r.Peek(r.Buffered()) // of what is there: cannot fail
-	answer, size := new(Responses).Read(there)
-	if answer != nil {
-		_, _ = r.Discard(size) // as above
+	buffered, _ := r.Peek(r.Buffered()) // cannot fail for buffered bytes
+	resp, size := new(Responses).Read(buffered)
+	if resp != nil {
+		_, _ = r.Discard(size) // cannot fail either
 	}
-	return answer
+	return resp
 }
 
-// Responses reads one answer after the other into the same memory. The zero Responses is ready.
+// Responses parses successive responses, reusing its memory. The zero value is ready for use.
 type Responses struct {
 	response http.Response
 	body     Body
-	fields   fields
+	parser   headerParser
 }
 
-// Read is ReadResponse for the answer that b begins with, and says how many bytes the answer has. Nil with a size above
-// 0: the answer is plain, and not there whole. The answer is valid until the next Read, and its body is part of b.
-func (s *Responses) Read(b []byte) (answer *http.Response, size int) {
-	end, lines := headEnd(b)
+// Read is like ReadResponse for the response at the start of b, and also returns its size in bytes. A nil
+// response with a positive size is simple but incomplete. The response is valid until the next Read, and its
+// body points into b.
+func (s *Responses) Read(b []byte) (resp *http.Response, size int) {
+	end, lines := findHeaderEnd(b)
 	if end < 0 {
 		return nil, 0
 	}
-	line, fields := firstLine(string(b[:end])) // a copy: the fields outlive the buffer
-	status := statusOf(line)
+	line, fields := cutLine(string(b[:end])) // a copy: the fields outlive the buffer
+	status := parseStatusLine(line)
 	if status == 0 {
 		return nil, 0
 	}
-	header := s.fields.read(fields, lines-1, plainAnswerField)
+	header := s.parser.parse(fields, lines-1, isSimpleResponseField)
 	lengths := header["Content-Length"]
 	if len(lengths) != 1 {
 		return nil, 0
@@ -48,20 +52,21 @@ func (s *Responses) Read(b []byte) (answer *http.Response, size int) {
 		return nil, size
 	}
 	s.response = http.Response{
-		Status: line[len(version):], StatusCode: status, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
+		Status: line[len(statusLinePrefix):], StatusCode: status, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		Header: header, ContentLength: length, Body: http.NoBody,
 	}
 	if length > 0 {
-		s.response.Body = s.body.of(b[from:size:size])
+		s.response.Body = s.body.resetTo(b[from:size:size])
 	}
 	return &s.response, size
 }
 
-const version = "HTTP/1.1 "
+const statusLinePrefix = "HTTP/1.1 "
 
-// statusOf a line like `HTTP/1.1 200 OK`; 0: it is another line, or one of an answer that is not final or never has a body.
-func statusOf(line string) (status int) {
-	digits, ok := strings.CutPrefix(line, version)
+// parseStatusLine returns the status of a line such as `HTTP/1.1 200 OK`. It returns 0 if the line is
+// malformed, or the status is informational or never has a body.
+func parseStatusLine(line string) (status int) {
+	digits, ok := strings.CutPrefix(line, statusLinePrefix)
 	if !ok || len(digits) < 4 || digits[3] != ' ' || !Printable(line) {
 		return 0
 	}
@@ -72,13 +77,13 @@ func statusOf(line string) (status int) {
 	return status
 }
 
-// plainAnswerField says whether an answer with this field is plain.
-func plainAnswerField(name, value string) bool {
+// isSimpleResponseField reports whether a simple response may have this header field.
+func isSimpleResponseField(name, value string) bool {
 	switch name {
 	case "Content-Length":
 		return Length(value) >= 0
 	case "Connection":
-		return strings.EqualFold(value, "keep-alive") // nginx and Node say so with every answer
+		return strings.EqualFold(value, "keep-alive") // nginx and Node send this in every response
 	case "Transfer-Encoding", "Trailer", "Upgrade", "Pragma": // the last is rewritten by http.ReadResponse
 		return false
 	}

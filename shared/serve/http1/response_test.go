@@ -10,13 +10,13 @@ import (
 	"testing"
 )
 
-// responses and whether they are plain.
+// responses maps raw responses to whether they are simple.
 var responses = map[string]bool{
 	"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\nhelloHTTP/1.1":                    true,
 	"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n":                                                      true,
 	"HTTP/1.1 201 \r\nX-A:\r\nContent-Length: 1\r\n\r\nx":                                                      true,
 	"HTTP/1.1 200 OK\r\ncontent-LENGTH: 1\r\nx-a: 1\r\nX-A: 2\r\nSet-Cookie: a\r\nset-cookie:\t b \t\r\n\r\nx": true,
-	"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhel":                                                          false, // it has not come whole
+	"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhel":                                                          false, // incomplete
 	"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n":                                                                 false,
 	"HTTP/1.1 599\r\nContent-Length: 1\r\n\r\nx":                                                               false,
 	"HTTP/1.1 200 OK\r\nContent-Length: 5\r\ncontent-length: 5\r\n\r\nhello":                                   false,
@@ -44,17 +44,17 @@ var responses = map[string]bool{
 	"\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nx":                                                    false,
 }
 
-func TestWhichResponsesArePlain(t *testing.T) {
+func TestSimpleResponseClassification(t *testing.T) {
 	t.Parallel()
-	for wire, plain := range responses {
-		if taken := responseAsTheLibrary(t, []byte(wire)); taken != plain {
-			t.Errorf("%q: plain %v, want %v", wire, taken, plain)
+	for wire, simple := range responses {
+		if got := compareResponseWithNetHTTP(t, []byte(wire)); got != simple {
+			t.Errorf("%q: plain %v, want %v", wire, got, simple)
 		}
 	}
 }
 
-// connections are values of the field Connection, and whether an answer with such a value is plain.
-var connections = map[string]bool{
+// connectionValues maps values of the Connection field to whether a response with that value is simple.
+var connectionValues = map[string]bool{
 	"keep-alive":                           true,
 	"Keep-Alive\r\nKeep-Alive: timeout=5":  true,
 	"\tKEEP-ALIVE ":                        true,
@@ -73,28 +73,30 @@ func withConnection(value string) []byte {
 	return []byte("HTTP/1.1 200 OK\r\nConnection: " + value + "\r\nContent-Length: 1\r\n\r\nx")
 }
 
-func TestAnAnswerThatOnlyKeepsItsConnectionIsPlain(t *testing.T) {
+func TestOnlyConnectionKeepAliveIsSimple(t *testing.T) {
 	t.Parallel()
-	for value, plain := range connections {
-		if taken := responseAsTheLibrary(t, withConnection(value)); taken != plain {
-			t.Errorf("Connection: %q: plain %v, want %v", value, taken, plain)
+	for value, simple := range connectionValues {
+		if got := compareResponseWithNetHTTP(t, withConnection(value)); got != simple {
+			t.Errorf("Connection: %q: plain %v, want %v", value, got, simple)
 		}
 	}
 }
 
-// FuzzReadResponse: whatever comes, it is not plain, and then nothing is taken, or it is what http.ReadResponse takes it for.
+// FuzzReadResponse checks that ReadResponse either declines its input without consuming it, or parses it
+// exactly as http.ReadResponse does.
 func FuzzReadResponse(f *testing.F) {
 	for wire := range responses {
 		f.Add([]byte(wire))
 	}
-	for value := range connections {
+	for value := range connectionValues {
 		f.Add(withConnection(value))
 	}
-	f.Fuzz(func(t *testing.T, wire []byte) { responseAsTheLibrary(t, wire) })
+	f.Fuzz(func(t *testing.T, wire []byte) { compareResponseWithNetHTTP(t, wire) })
 }
 
-// responseAsTheLibrary reads an answer in both ways, and says whether it is plain.
-func responseAsTheLibrary(t *testing.T, wire []byte) (plain bool) {
+// compareResponseWithNetHTTP reports whether ReadResponse accepts wire, and fails the test if net/http parses
+// it differently.
+func compareResponseWithNetHTTP(t *testing.T, wire []byte) (simple bool) {
 	t.Helper()
 	r := bufio.NewReaderSize(bytes.NewReader(wire), 8<<10)
 	_, _ = r.Peek(1)
@@ -114,16 +116,16 @@ func responseAsTheLibrary(t *testing.T, wire []byte) (plain bool) {
 	if (ours.Body == http.NoBody) != (theirs.Body == http.NoBody) {
 		t.Fatalf("%q: a body %v, and for the library %v", wire, ours.Body, theirs.Body)
 	}
-	whole := Whole(ours.Body)
-	mine, _ := io.ReadAll(ours.Body)
+	buffered := Whole(ours.Body)
+	ourBody, _ := io.ReadAll(ours.Body)
 	body, err := io.ReadAll(theirs.Body)
-	if err != nil || !bytes.Equal(mine, body) || !bytes.Equal(whole, body) {
-		t.Fatalf("the body of %q is %q, and for the library %q (%v)", wire, mine, body, err)
+	if err != nil || !bytes.Equal(ourBody, body) || !bytes.Equal(buffered, body) {
+		t.Fatalf("the body of %q is %q, and for the library %q (%v)", wire, ourBody, body, err)
 	}
-	behind, _ := io.ReadAll(r)
-	theirsBehind, _ := io.ReadAll(library)
-	if !bytes.Equal(behind, theirsBehind) {
-		t.Fatalf("%q: behind it is %q, and for the library %q", wire, behind, theirsBehind)
+	ourRest, _ := io.ReadAll(r)
+	theirRest, _ := io.ReadAll(library)
+	if !bytes.Equal(ourRest, theirRest) {
+		t.Fatalf("%q: behind it is %q, and for the library %q", wire, ourRest, theirRest)
 	}
 	ours.Body, theirs.Body = nil, nil
 	ours.Status = strings.TrimLeft(ours.Status, " ")
