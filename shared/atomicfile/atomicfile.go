@@ -1,4 +1,5 @@
-// Package atomicfile writes a file so that a reader finds the old content or the new content, and never a part.
+// Package atomicfile replaces files atomically, so that a reader sees either the old or the new content in
+// full.
 package atomicfile
 
 import (
@@ -8,8 +9,8 @@ import (
 	"path/filepath"
 )
 
-// Write replaces a file by a file that only the owner can read. The content goes to path.new first, so only one
-// goroutine may write a path at a time. Write does not wait for the disk: a loss of power may lose the content.
+// Write replaces the file at path with one that only the owner can read. It writes path.new first, so only
+// one goroutine may write a given path at a time. Write does not sync, so a power loss may lose the content.
 func Write(path string, content []byte) error {
 	if err := os.WriteFile(path+".new", content, 0o600); err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)
@@ -20,7 +21,7 @@ func Write(path string, content []byte) error {
 	return nil
 }
 
-// WriteSync is like Write, but the file also has its old or its new content after a loss of power.
+// WriteSync is like Write, but the file has either its old or its new content even after a power loss.
 func WriteSync(path string, content []byte) error { return WriteSyncWith(path, content, nil) }
 
 // WriteSyncWith is like WriteSync, and calls prepare with the temporary file's path before the file is synced and

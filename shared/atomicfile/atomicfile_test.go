@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-func TestAReaderKeepsTheOldFileAndOnlyTheOwnerReadsTheNewFile(t *testing.T) {
+func TestWriteReplacesAtomicallyWithPrivateFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "file")
@@ -34,7 +34,7 @@ func TestAReaderKeepsTheOldFileAndOnlyTheOwnerReadsTheNewFile(t *testing.T) {
 		t.Errorf("the file is %v, %v", info, err)
 	}
 	if files, err := os.ReadDir(dir); len(files) != 1 {
-		t.Errorf("the folder has %v, %v", files, err)
+		t.Errorf("the directory has %v, %v", files, err)
 	}
 }
 
@@ -48,7 +48,7 @@ func TestAFailedWriteLeavesTheOldContent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := atomicfile.Write(path, []byte("new")); err == nil {
-		t.Error("a folder is in the way, and Write succeeds")
+		t.Error("Write succeeded although its temporary path is a directory")
 	}
 	if now, err := os.ReadFile(path); string(now) != "old" {
 		t.Errorf("the file has %q, %v", now, err)

@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-func TestSecretsAreMadeOnceAndClosedToOthers(t *testing.T) {
+func TestMakeCreatesPrivateSecretsOnce(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "secrets")
 	if err := Make(dir); err != nil {
@@ -36,7 +36,7 @@ func TestSecretsAreMadeOnceAndClosedToOthers(t *testing.T) {
 		}
 	}
 	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
-		t.Errorf("folder: %v, %v", info.Mode(), err)
+		t.Errorf("directory: %v, %v", info.Mode(), err)
 	}
 	if !nkeys.IsValidPublicUserKey(first["bus-edge.pub"]) {
 		t.Errorf("bus-edge.pub is no user key: %s", first["bus-edge.pub"])
@@ -58,28 +58,28 @@ func TestSecretsAreMadeOnceAndClosedToOthers(t *testing.T) {
 	}
 }
 
-func TestEachProcessIsGivenWhatItsRoleNeedsAndACertificate(t *testing.T) {
+func TestCertifyWritesRoleSecretsAndCertificate(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "secrets")
 	if err := Make(dir); err != nil {
 		t.Fatal(err)
 	}
 	var first []byte
-	for range 2 { // a second start: the same authority, new certificates
+	for range 2 { // a restart must keep the CA
 		for role, name := range map[string]string{"edge": "edge-0", "queue": "queue-1", "scaler": "scaler-0"} {
 			if err := Certify(dir, role, name); err != nil {
 				t.Fatal(err)
 			}
-			own := filepath.Join(dir, name)
-			if f, err := tlsconf.Open(own, slog.New(slog.DiscardHandler), role, name); f == nil || err != nil {
+			processDir := filepath.Join(dir, name)
+			if f, err := tlsconf.Open(processDir, slog.New(slog.DiscardHandler), role, name); f == nil || err != nil {
 				t.Fatal(f, err)
 			}
 			var got []string
-			entries, _ := os.ReadDir(own)
+			entries, _ := os.ReadDir(processDir)
 			for _, e := range entries {
 				got = append(got, e.Name())
 			}
-			want := append([]string{"ca.crt", "tls.crt", "tls.key"}, needs[role]...)
+			want := append([]string{"ca.crt", "tls.crt", "tls.key"}, secretsByRole[role]...)
 			slices.Sort(want)
 			if !slices.Equal(got, want) {
 				t.Errorf("%s has %q, needs %q", name, got, want)
@@ -87,11 +87,11 @@ func TestEachProcessIsGivenWhatItsRoleNeedsAndACertificate(t *testing.T) {
 		}
 		ca, err := os.ReadFile(filepath.Join(dir, "authority", "ca.crt"))
 		if err != nil || first != nil && !bytes.Equal(ca, first) {
-			t.Errorf("another authority, %v", err)
+			t.Errorf("the CA changed or is unreadable: %v", err)
 		}
 		first = ca
 	}
 	if f, err := tlsconf.Open(dir, slog.New(slog.DiscardHandler)); f != nil || err != nil {
-		t.Errorf("everybody's folder turns TLS on: %v, %v", f, err)
+		t.Errorf("the shared directory turns TLS on: %v, %v", f, err)
 	}
 }

@@ -1,5 +1,5 @@
-// Package notify has what every loop needs that waits for something to do: a signal that something is new, and a pause that ends with
-// the context.
+// Package notify has helpers for background loops: a coalescing wakeup signal, a cancelable sleep, and a
+// ticker that is aligned to the wall clock.
 package notify
 
 import (
@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// Signal tells the goroutine that receives from it that something is new. Signals that are sent before it looks are one: whoever hears it
-// looks at everything.
+// A Signal wakes the goroutine that receives from it. Signals sent before it receives are coalesced into one,
+// so the receiver must check all of its state after each wakeup.
 type Signal chan struct{}
 
-// New returns a Signal that is silent.
+// New returns a Signal with no pending wakeup.
 func New() Signal { return make(Signal, 1) }
 
-// Send never blocks. Safe for concurrent use.
+// Send wakes the receiver without blocking. It is safe for concurrent use.
 func (s Signal) Send() {
 	select {
 	case s <- struct{}{}:
@@ -22,7 +22,7 @@ func (s Signal) Send() {
 	}
 }
 
-// Pause waits for d, or until ctx ends: then it says false.
+// Pause sleeps for d. It returns false if ctx is done first.
 func Pause(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

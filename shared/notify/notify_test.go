@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-func TestSignalsBeforeALookAreOne(t *testing.T) {
+func TestSignalsAreCoalesced(t *testing.T) {
 	t.Parallel()
 	s := notify.New()
 	for range 3 {
@@ -18,7 +18,7 @@ func TestSignalsBeforeALookAreOne(t *testing.T) {
 	<-s
 	select {
 	case <-s:
-		t.Error("one signal is heard twice")
+		t.Error("received a second wakeup")
 	default:
 	}
 	s.Send()
@@ -35,7 +35,7 @@ func TestAPauseEndsWithItsContext(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if notify.Pause(ctx, time.Minute) || time.Since(began) != time.Minute+time.Second {
-			t.Errorf("it went on for %v", time.Since(began)-time.Minute)
+			t.Errorf("the canceled pause took %v", time.Since(began)-time.Minute)
 		}
 	})
 }

@@ -5,34 +5,34 @@ import (
 	"time"
 )
 
-// Next returns the first moment after t at which the wall clock shows a multiple of every. A change of the wall clock
-// does not move that moment.
+// Next returns the first time after t at which the wall clock is a multiple of interval. The result keeps t's
+// monotonic reading, so a later change of the wall clock does not move it.
 //
-// Waking a process costs far more than most periodic work. Loops that wait for such moments share one wake-up, and
-// their messages find the other programs awake.
-func Next(t time.Time, every time.Duration) time.Time {
-	return t.Add(every - t.Sub(t.Truncate(every)))
+// Waking a process costs far more than most periodic work. Loops that wait for such aligned times share one
+// wakeup, and their messages reach the other programs while those are awake.
+func Next(t time.Time, interval time.Duration) time.Time {
+	return t.Add(interval - t.Sub(t.Truncate(interval)))
 }
 
-// Due returns the last whole second that is at most d away, for the reason given at Next. Below a second, Due returns
-// the next multiple of d.
-func Due(d time.Duration) time.Time {
+// AlignedDeadline returns the last whole second that is at most d from now. If d is less than a second, it
+// returns the next multiple of d. See Next for why alignment helps.
+func Due /*→AlignedDeadline*/ (d time.Duration) time.Time {
 	step := min(d, time.Second)
 	return Next(time.Now().Add(d-step), step)
 }
 
-// Ticker is a time.Ticker whose first tick comes at Due, so up to a second early.
+// Ticker is like time.Ticker, but its first tick comes at AlignedDeadline, which is up to a second early.
 type Ticker struct {
 	C <-chan time.Time
 
 	mu    sync.Mutex  // guards timer
-	timer *time.Timer // nil: stopped
+	timer *time.Timer // nil after Stop
 }
 
 // NewTicker starts a Ticker, which runs until Stop.
-func NewTicker(every time.Duration) *Ticker {
+func NewTicker(interval time.Duration) *Ticker {
 	ticks := make(chan time.Time, 1)
-	t, first := &Ticker{C: ticks}, Due(every)
+	t, first := &Ticker{C: ticks}, Due(interval)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.timer = time.AfterFunc(time.Until(first), func() {
@@ -41,7 +41,7 @@ func NewTicker(every time.Duration) *Ticker {
 		if t.timer == nil {
 			return
 		}
-		t.timer.Reset(every - time.Since(first)%every)
+		t.timer.Reset(interval - time.Since(first)%interval)
 		select {
 		case ticks <- time.Now():
 		default:
@@ -50,7 +50,7 @@ func NewTicker(every time.Duration) *Ticker {
 	return t
 }
 
-// Stop ends the ticks.
+// Stop turns the ticker off.
 func (t *Ticker) Stop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

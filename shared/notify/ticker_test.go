@@ -10,7 +10,7 @@ import (
 
 const ms = time.Millisecond
 
-func TestDueIsACommonMomentAndNeverLate(t *testing.T) {
+func TestAlignedDeadlineIsAlignedAndNeverLate(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct{ now, d, want time.Duration }{
 		{0, time.Second, time.Second},
@@ -20,31 +20,31 @@ func TestDueIsACommonMomentAndNeverLate(t *testing.T) {
 		{330 * ms, 100 * ms, 400 * ms},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			zero := time.Now()
+			start := time.Now()
 			<-time.After(x.now)
-			if got := notify.Due(x.d).Sub(zero); got != x.want {
-				t.Errorf("at %v, Due(%v) is %v, want %v", x.now, x.d, got, x.want)
+			if got := notify.Due(x.d).Sub(start); got != x.want {
+				t.Errorf("at %v, AlignedDeadline(%v) is %v, want %v", x.now, x.d, got, x.want)
 			}
 		})
 	}
 }
 
-func TestATickerKeepsItsMomentsForASlowReader(t *testing.T) {
+func TestTickerStaysAlignedWithSlowReader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		zero := time.Now()
+		start := time.Now()
 		<-time.After(300 * ms)
 		ticker := notify.NewTicker(2 * time.Second)
-		tick := func(want time.Duration) {
+		expectTick := func(want time.Duration) {
 			t.Helper()
-			if got := (<-ticker.C).Sub(zero); got != want {
+			if got := (<-ticker.C).Sub(start); got != want {
 				t.Errorf("a tick at %v, want %v", got, want)
 			}
 		}
-		tick(2 * time.Second)
+		expectTick(2 * time.Second)
 		<-time.After(6500 * ms)
-		tick(4 * time.Second)
-		tick(10 * time.Second)
+		expectTick(4 * time.Second)
+		expectTick(10 * time.Second)
 		ticker.Stop()
 		select {
 		case <-ticker.C:

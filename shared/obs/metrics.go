@@ -8,10 +8,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// maxScrapes at one time; more answer 503, so that scrapers cannot pile up on a slow program.
+// maxScrapes limits concurrent scrapes. Further ones get 503, so that they cannot pile up on a slow program.
 const maxScrapes = 4
 
-// Handler serves /metrics of r. What cannot be gathered is logged and left out; the rest is served.
+// Handler serves the metrics of r. Metrics that cannot be gathered are logged and omitted.
 func Handler(r *prometheus.Registry, log *slog.Logger) http.Handler {
 	return promhttp.HandlerFor(r, promhttp.HandlerOpts{
 		ErrorHandling:       promhttp.ContinueOnError,

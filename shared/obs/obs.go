@@ -1,4 +1,5 @@
-// Package obs makes the logger and the metrics registry every program uses, and knows which build this is.
+// Package obs provides what every program needs for observability: its logger, its metrics registry and its
+// build version.
 package obs
 
 import (
@@ -14,19 +15,20 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 )
 
-const unknown = "dev"
+const devVersion = "dev"
 
-// Version of the build, set with -ldflags "-X github.com/slimfaas/slimfaas/shared/obs.Version=…". `go install` sets no flags, but writes the
-// version of the module into the program.
-var Version = unknown
+// Version is the build's version, set with -ldflags "-X github.com/slimfaas/slimfaas/shared/obs.Version=…".
+// Without that flag, as with `go install`, it is the module version from the build information.
+var Version = devVersion
 
-func init() { // a variable that -ldflags sets must begin as a constant
-	if info, ok := debug.ReadBuildInfo(); ok && Version == unknown && info.Main.Version != "" && info.Main.Version != "(devel)" {
+func init() { // -X works only on a variable with a constant initializer
+	if info, ok := debug.ReadBuildInfo(); ok && Version == devVersion && info.Main.Version != "" && info.Main.Version != "(devel)" {
 		Version = info.Main.Version
 	}
 }
 
-// Describe is what `<program> version` prints: program, version, revision where known, Go version, platform.
+// Describe returns the output of `<program> version`: the program, version, revision if known, Go version and
+// platform.
 func Describe(program string) string {
 	revision := ""
 	if info, ok := debug.ReadBuildInfo(); ok {
@@ -39,8 +41,8 @@ func Describe(program string) string {
 	return fmt.Sprintf("%s %s%s %s %s/%s", program, Version, revision, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 }
 
-// Logger writes to w. level is debug, info, warn or error (empty: info); format is json or text (empty: text when w is a
-// terminal, else json).
+// Logger returns a logger that writes to w. level is debug, info (the default), warn or error. format is json
+// or text; the default is text if w is a terminal, and json otherwise.
 func Logger(w io.Writer, level, format string) (*slog.Logger, error) {
 	var l slog.Level
 	if level != "" {
@@ -55,7 +57,7 @@ func Logger(w io.Writer, level, format string) (*slog.Logger, error) {
 	case "text":
 		return slog.New(slog.NewTextHandler(w, options)), nil
 	case "":
-		if terminal(w) {
+		if isTerminal(w) {
 			return slog.New(slog.NewTextHandler(w, options)), nil
 		}
 		return slog.New(slog.NewJSONHandler(w, options)), nil
@@ -63,7 +65,7 @@ func Logger(w io.Writer, level, format string) (*slog.Logger, error) {
 	return nil, fmt.Errorf("reading the log format %q (LOG_FORMAT): want json or text", format)
 }
 
-func terminal(w io.Writer) bool {
+func isTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {
 		return false
@@ -72,7 +74,8 @@ func terminal(w io.Writer) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// Registry has the collectors of the runtime, of the process, and slimfaas_build_info of this program.
+// Registry returns a registry with the Go runtime and process collectors, and the program's
+// slimfaas_build_info.
 func Registry(program string) *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	build := prometheus.NewGauge(prometheus.GaugeOpts{

@@ -37,7 +37,7 @@ func TestLoggerFormatsAndLevels(t *testing.T) {
 	}
 }
 
-func TestMetricsTellTheBuild(t *testing.T) {
+func TestMetricsIncludeBuildInfo(t *testing.T) {
 	t.Parallel()
 	w := httptest.NewRecorder()
 	Handler(Registry("edge"), slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))

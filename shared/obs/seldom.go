@@ -6,60 +6,64 @@ import (
 )
 
 const (
-	// seldomEvery is how often a line of one kind is written at most.
-	seldomEvery = time.Second
-	// seldomKinds are told apart at one time; all others are one kind together, so that a flood of ever new ones is bounded, too.
-	seldomKinds = 64
+	// logLimitInterval is the minimum time between two lines of one kind.
+	logLimitInterval = time.Second
+	// maxLogKinds is how many kinds are tracked at once. Further kinds share one limit, so that a flood of
+	// distinct kinds is bounded too.
+	maxLogKinds = 64
 )
 
-// Seldom keeps a flood of lines of one kind from filling a log: the first is written at once, then one a second, which says how many
-// there were. So none goes unmentioned. The zero value is ready. Safe for any goroutine.
-type Seldom struct {
-	mu    sync.Mutex // guards kinds, and what is in them
-	kinds map[string]*seldomKind
+// LogLimiter rate-limits log lines by kind. It writes the first line of a kind immediately, and then at most
+// one per second, with a count of the lines that were suppressed. The zero value is ready for use, and it is
+// safe for concurrent use.
+type Seldom /*→LogLimiter*/ struct {
+	mu    sync.Mutex // guards kinds and its values
+	kinds map[string]*logWindow
 }
 
-type seldomKind struct {
-	missed int                // since the last line
-	write  func(repeated int) // the newest that was missed; nil: none was
+// logWindow is the state of one kind during the current logLimitInterval.
+type logWindow struct {
+	suppressed int                // lines since the last one written
+	write      func(repeated int) // writes the newest suppressed line; nil if there is none
 }
 
-// Write a line of a kind, now or within a second; write gets how many lines of the kind this one stands for beside itself. It may be
-// called on another goroutine.
+// Write calls write now, or within a second on another goroutine, unless a newer line of the same kind
+// replaces it. repeated is the number of other lines that the written one stands for.
 func (s *Seldom) Write(kind string, write func(repeated int)) {
 	s.mu.Lock()
 	k := s.kinds[kind]
-	if k == nil && len(s.kinds) >= seldomKinds {
+	if k == nil && len(s.kinds) >= maxLogKinds {
 		kind = ""
 		k = s.kinds[kind]
 	}
 	if k != nil {
-		k.missed++
+		k.suppressed++
 		k.write = write
 		s.mu.Unlock()
 		return
 	}
 	if s.kinds == nil {
-		s.kinds = map[string]*seldomKind{}
+		s.kinds = map[string]*logWindow{}
 	}
-	s.kinds[kind] = &seldomKind{}
+	s.kinds[kind] = &logWindow{}
 	s.mu.Unlock()
-	time.AfterFunc(seldomEvery, func() { s.end(kind) })
+	time.AfterFunc(logLimitInterval, func() { s.endWindow(kind) })
 	write(0)
 }
 
-// end the second of a kind: what was missed in it is written, and another second begins; else the kind is forgotten.
-func (s *Seldom) end(kind string) {
+// endWindow writes the newest suppressed line of a kind and starts a new window. If there is none, it forgets
+// the kind.
+func (s *Seldom) endWindow(kind string) {
 	s.mu.Lock()
 	k := s.kinds[kind]
-	write, missed := k.write, k.missed
+	write, suppressed := k.write, k.suppressed
 	if write == nil {
 		delete(s.kinds, kind)
 		s.mu.Unlock()
 		return
 	}
-	k.write, k.missed = nil, 0
+	k.write, k.suppressed = nil, 0
 	s.mu.Unlock()
-	time.AfterFunc(seldomEvery, func() { s.end(kind) })
-	write(missed - 1)
+	time.AfterFunc(logLimitInterval, func() { s.endWindow(kind) })
+	write(suppressed - 1)
 }

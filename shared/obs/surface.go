@@ -8,11 +8,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// described is how the library prints a metric: its name, and the labels that each series has beside constant ones.
-var described = regexp.MustCompile(`^Desc\{fqName: "([^"]*)",.* constLabels: \{(.*)\}, variableLabels: \{([^}]*)\}\}$`)
+// descPattern extracts the name, constant labels and variable labels from the output of
+// prometheus.Desc.String.
+var descPattern = regexp.MustCompile(`^Desc\{fqName: "([^"]*)",.* constLabels: \{(.*)\}, variableLabels: \{([^}]*)\}\}$`)
 
-// Surface lists the metrics of collectors for package surface, with their labels.
-func Surface(collectors ...prometheus.Collector) (facts []string) {
+// Surface returns one line per metric of the collectors, with its label names, for the inventory of public
+// interfaces that package surface maintains.
+func Surface(collectors ...prometheus.Collector) (lines []string) {
 	for _, c := range collectors {
 		all := make(chan *prometheus.Desc)
 		go func() {
@@ -20,9 +22,9 @@ func Surface(collectors ...prometheus.Collector) (facts []string) {
 			c.Describe(all)
 		}()
 		for desc := range all {
-			parts := described.FindStringSubmatch(desc.String())
-			if parts == nil { // the library prints it in another way: the list says so
-				facts = append(facts, "metric "+desc.String())
+			parts := descPattern.FindStringSubmatch(desc.String())
+			if parts == nil { // the library's format has changed: make that visible in the inventory
+				lines = append(lines, "metric "+desc.String())
 				continue
 			}
 			var labels []string
@@ -37,8 +39,8 @@ func Surface(collectors ...prometheus.Collector) (facts []string) {
 				}
 			}
 			slices.Sort(labels)
-			facts = append(facts, "metric "+parts[1]+" | "+strings.Join(labels, ","))
+			lines = append(lines, "metric "+parts[1]+" | "+strings.Join(labels, ","))
 		}
 	}
-	return facts
+	return lines
 }

@@ -1,5 +1,5 @@
-// Package problem writes our own error answers as application/problem+json (RFC 9457), so that a reader knows what to do next.
-// It also maps the result codes of the wire to HTTP statuses, in one place.
+// Package problem writes SlimFaas's own error responses as application/problem+json (RFC 9457). It also maps
+// the queue's result codes to HTTP statuses.
 package problem
 
 import (
@@ -13,10 +13,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ContentType of every answer written here.
+// ContentType is the media type of a problem in JSON.
 const ContentType = "application/problem+json"
 
-// Types used by more than one program. A type is part of the interface: it is never reworded.
+// Problem types that more than one program uses. Clients rely on them, so they never change.
 const (
 	TypeInvalid     = "urn:slimfaas:invalid"
 	TypeNotFound    = "urn:slimfaas:not-found"
@@ -32,19 +32,20 @@ const (
 	TypeForbidden   = "urn:slimfaas:unauthorized"
 )
 
-// Problem is one error answer.
+// Problem is one error response.
 type Problem struct {
-	Type   string `json:"Type"`   // urn:slimfaas:…; empty: about:blank
-	Title  string `json:"Title"`  // the same for every problem of a type; empty: the status text
-	Status int    `json:"Status"` // 0: 500
+	Type   string `json:"Type"`   // urn:slimfaas:…; defaults to about:blank
+	Title  string `json:"Title"`  // the same for every problem of a type; defaults to the status text
+	Status int    `json:"Status"` // defaults to 500
 	Detail string `json:"Detail"` // what happened this time and what to do about it
-	// RetryAfter becomes the Retry-After header in whole seconds, rounded up. 0: no header.
+	// RetryAfter, if positive, is sent as the Retry-After header, rounded up to whole seconds.
 	RetryAfter time.Duration `json:"RetryAfter"`
-	// Extra members of the JSON object, beside those above, which it cannot replace.
+	// Extra holds additional fields of the JSON object. They cannot replace the fields above.
 	Extra map[string]any `json:"Extra"`
 }
 
-// Write sends p, as JSON unless w has a Renderer. Headers that belong to the answer may be set on w before; a Content-Length set before is dropped.
+// Write sends p as the response, in JSON unless w has a Renderer. It keeps other headers already set on w,
+// except Content-Length.
 func Write(w http.ResponseWriter, p Problem) {
 	if p.Status == 0 {
 		p.Status = http.StatusInternalServerError
@@ -55,14 +56,14 @@ func Write(w http.ResponseWriter, p Problem) {
 	if p.Title == "" {
 		p.Title = http.StatusText(p.Status)
 	}
-	members := make(map[string]any, len(p.Extra)+4)
-	maps.Copy(members, p.Extra)
-	members["type"], members["title"], members["status"] = p.Type, p.Title, p.Status
+	fields := make(map[string]any, len(p.Extra)+4)
+	maps.Copy(fields, p.Extra)
+	fields["type"], fields["title"], fields["status"] = p.Type, p.Title, p.Status
 	if p.Detail != "" {
-		members["detail"] = p.Detail
+		fields["detail"] = p.Detail
 	}
-	body, err := json.Marshal(members)
-	if err != nil { // an Extra that is no JSON: a bug of ours that must not hide the problem itself
+	body, err := json.Marshal(fields)
+	if err != nil { // an unencodable Extra is a bug, but must not hide the problem itself
 		body, _ = json.Marshal(map[string]any{"type": p.Type, "title": p.Title, "status": p.Status, "detail": p.Detail})
 	}
 	h := w.Header()
@@ -81,8 +82,8 @@ func Write(w http.ResponseWriter, p Problem) {
 	_, _ = w.Write(body)
 }
 
-// codes is the one table from the wire to HTTP.
-var codes = map[wire.Code]Problem{
+// problemsByCode maps the queue's result codes to HTTP problems.
+var problemsByCode = map[wire.Code]Problem{
 	wire.Code_CODE_INVALID:     {Type: TypeInvalid, Title: "The request is malformed", Status: http.StatusBadRequest},
 	wire.Code_CODE_NOT_FOUND:   {Type: TypeNotFound, Title: "Not found", Status: http.StatusNotFound},
 	wire.Code_CODE_CONFLICT:    {Type: TypeConflict, Title: "The current state forbids it", Status: http.StatusConflict},
@@ -94,18 +95,18 @@ var codes = map[wire.Code]Problem{
 	wire.Code_CODE_INTERNAL:    {Type: TypeInternal, Title: "Internal error", Status: http.StatusInternalServerError},
 }
 
-// FromCode is the problem of a result code, with the words of this case. A code without a meaning here (also CODE_OK) is
+// FromCode returns the problem for a result code, with the given detail. An unknown code, or CODE_OK, gives
 // an internal error.
 func FromCode(code wire.Code, detail string) Problem {
-	p, ok := codes[code]
+	p, ok := problemsByCode[code]
 	if !ok {
-		p = codes[wire.Code_CODE_INTERNAL]
+		p = problemsByCode[wire.Code_CODE_INTERNAL]
 	}
 	p.Detail = detail
 	return p
 }
 
-// Status is the HTTP status of a result code; CODE_OK is 200.
+// Status returns the HTTP status for a result code, which is 200 for CODE_OK.
 func Status(code wire.Code) int {
 	if code == wire.Code_CODE_OK {
 		return http.StatusOK

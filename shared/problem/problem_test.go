@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestWriteKeepsItsMembersAndRoundsRetryAfterUp(t *testing.T) {
+func TestWriteKeepsStandardFieldsAndRoundsRetryAfterUp(t *testing.T) {
 	t.Parallel()
 	w := httptest.NewRecorder()
 	w.Header().Set("Content-Length", "3")
@@ -32,7 +32,7 @@ func TestWriteKeepsItsMembersAndRoundsRetryAfterUp(t *testing.T) {
 	}
 }
 
-func TestExtraThatIsNoJSONDoesNotHideTheProblem(t *testing.T) {
+func TestUnencodableExtraDoesNotHideProblem(t *testing.T) {
 	t.Parallel()
 	w := httptest.NewRecorder()
 	Write(w, Problem{Detail: "still here", Extra: map[string]any{"f": func() {}}})
@@ -49,7 +49,7 @@ func TestEveryCodeHasAStatus(t *testing.T) {
 		if code == wire.Code_CODE_UNSPECIFIED || code == wire.Code_CODE_OK {
 			continue
 		}
-		if _, ok := codes[code]; !ok {
+		if _, ok := problemsByCode[code]; !ok {
 			t.Errorf("%v has no status of its own", code)
 		}
 	}

@@ -1,4 +1,5 @@
-// Package program is how each program of SlimFaas starts: its commands, settings, logger and signals, and with what status it ends.
+// Package program is the common main function of the SlimFaas programs. It dispatches subcommands, loads the
+// settings, creates the logger, handles signals and chooses the exit status.
 package program
 
 import (
@@ -16,53 +17,56 @@ import (
 	"github.com/slimfaas/slimfaas/shared/rest"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/settings"
+	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
-// What a program ends with.
+// Exit statuses.
 const (
 	ExitOK    = 0
 	ExitError = 1
 	ExitUsage = 2 // the command line is wrong
 )
 
-// Program is a program whose settings are a C. The commands health, version, config-doc and help are here; all others are its own.
+// Program describes a program whose configuration is the struct type C. The subcommands run, health, version,
+// config-doc and help are built in.
 type Program[C any] struct {
-	// Name of the program, in lower case. Its settings begin with it, in upper case.
+	// Name is the program's name in lower case. In upper case, it is the prefix of the program's settings.
 	Name string
 	// Usage is what help prints.
 	Usage string
-	// Log and Admin find the settings that every program has: of the logger, and the address of /ready.
+	// Log and Admin return the logger's settings and the admin listener's address from the configuration.
 	Log   func(*C) *settings.Log
 	Admin func(*C) string
-	// Run is the program itself, until ctx ends.
+	// Run runs the program until ctx is done.
 	Run func(ctx context.Context, cfg *C, log *slog.Logger) error
-	// Commands are the further ones, by name. args stand behind the name.
+	// Commands holds additional subcommands by name. args are the arguments after the name.
 	Commands map[string]func(ctx context.Context, args []string, t Terminal) error
-	// Surface lists what the program offers, as package surface puts it. The hidden command `surface` prints it. Nil: nothing to tell.
+	// Surface, if set, lists the program's public interfaces in the format of package surface. The hidden
+	// subcommand `surface` prints them.
 	Surface func() []string
 }
 
-// Terminal is what a command has of the world.
+// Terminal is the environment and the standard streams of a command.
 type Terminal struct {
-	Environ  []string // lines NAME=value
+	Environ  []string // NAME=value entries, as from os.Environ
 	In       io.Reader
 	Out, Err io.Writer
 }
 
-// Failure is an error that says what the program ends with.
+// Failure is an error that chooses the program's exit status.
 type Failure interface {
 	error
 	ExitStatus() int
 }
 
-type misuse struct{ error }
+type usageError struct{ error }
 
-func (misuse) ExitStatus() int { return ExitUsage }
+func (usageError) ExitStatus() int { return ExitUsage }
 
-// Misusef is the Failure of a command line that is wrong.
-func Misusef(format string, values ...any) error { return misuse{fmt.Errorf(format, values...)} }
+// Misusef returns a Failure with the status ExitUsage, for an invalid command line.
+func Misusef(format string, values ...any) error { return usageError{fmt.Errorf(format, values...)} }
 
-// Main runs the command line of this process until it is done, or SIGINT or SIGTERM ends it. It does not return.
+// Main runs the process's command line and exits. SIGINT and SIGTERM cancel the command's context.
 func (p *Program[C]) Main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	status := p.Do(ctx, os.Args[1:], Terminal{Environ: os.Environ(), In: os.Stdin, Out: os.Stdout, Err: os.Stderr})
@@ -70,26 +74,26 @@ func (p *Program[C]) Main() {
 	os.Exit(status)
 }
 
-// Do runs one command line and returns what the program ends with.
+// Do runs one command line and returns the exit status.
 func (p *Program[C]) Do(ctx context.Context, args []string, t Terminal) (status int) {
 	name := ""
 	if len(args) > 0 {
 		name, args = args[0], args[1:]
 	}
 	if command, ok := p.Commands[name]; ok {
-		return p.status(command(ctx, args, t), t)
+		return p.reportError(command(ctx, args, t), t)
 	}
 	switch name {
 	case "", "run":
 		return p.run(ctx, t)
 	case "health":
 		var cfg C
-		_, _ = settings.Load(p.Prefix(), &cfg, t.Environ) // the address is read whatever else is wrong
-		return p.status(serve.CheckReady(ctx, p.Admin(&cfg)), t)
+		_, _ = settings.Load(p.Prefix(), &cfg, t.Environ) // only the admin address is needed, so other errors do not matter
+		return p.reportError(serve.CheckReady(ctx, p.Admin(&cfg)), t)
 	case "version", "--version", "-version":
 		fmt.Fprintln(t.Out, obs.Describe(p.Name))
 	case "config-doc":
-		fmt.Fprint(t.Out, settings.Markdown(p.Prefix(), new(C)))
+		fmt.Fprint(t.Out, settings.Markdown(p.Prefix(), new(allSettings[C])))
 	case "help", "--help", "-help", "-h":
 		fmt.Fprint(t.Out, p.Usage)
 	case "surface":
@@ -103,11 +107,11 @@ func (p *Program[C]) Do(ctx context.Context, args []string, t Terminal) (status 
 	return ExitOK
 }
 
-// Prefix of the program's settings.
+// Prefix returns the prefix of the program's environment variables, such as "EDGE_".
 func (p *Program[C]) Prefix() string { return strings.ToUpper(p.Name) + "_" }
 
-// status of a command, whose error is told.
-func (p *Program[C]) status(err error, t Terminal) int {
+// reportError prints err, if it is not nil, and returns the corresponding exit status.
+func (p *Program[C]) reportError(err error, t Terminal) int {
 	if err == nil {
 		return ExitOK
 	}
@@ -119,13 +123,20 @@ func (p *Program[C]) status(err error, t Terminal) int {
 	return ExitError
 }
 
-// run the program itself. What is wrong is told by the logger, as everything from then on.
+// allSettings is a program's own configuration together with the settings that this package applies.
+type allSettings[C any] struct {
+	Program C
+	Runtime settings.Runtime
+}
+
+// run loads the settings and calls p.Run. Once the logger exists, errors are logged instead of printed.
 func (p *Program[C]) run(ctx context.Context, t Terminal) int {
-	var cfg C
-	warnings, err := settings.Load(p.Prefix(), &cfg, t.Environ)
-	log, logErr := obs.Logger(t.Err, p.Log(&cfg).Level.String(), p.Log(&cfg).Format)
+	var all allSettings[C]
+	warnings, err := settings.Load(p.Prefix(), &all, t.Environ)
+	cfg := &all.Program
+	log, logErr := obs.Logger(t.Err, p.Log(cfg).Level.String(), p.Log(cfg).Format)
 	if logErr != nil {
-		return p.status(logErr, t)
+		return p.reportError(logErr, t)
 	}
 	for _, warning := range warnings {
 		log.Warn("configuration", "warning", warning)
@@ -133,9 +144,12 @@ func (p *Program[C]) run(ctx context.Context, t Terminal) int {
 	if err != nil {
 		err = fmt.Errorf("reading the configuration: %w", err)
 	} else {
-		log.Info("starting", append([]any{"version", obs.Version}, settings.Effective(&cfg)...)...)
-		defer rest.Allow()()
-		err = p.Run(ctx, &cfg, log)
+		log.Info("starting", append([]any{"version", obs.Version}, settings.Effective(&all)...)...)
+		socket.SetEnabled(all.Runtime.Tuning)
+		if all.Runtime.Tuning {
+			defer rest.Allow()()
+		}
+		err = p.Run(ctx, cfg, log)
 	}
 	if err != nil && (ctx.Err() == nil || !errors.Is(err, context.Canceled)) {
 		log.Error("stopped by an error", "err", err)

@@ -18,11 +18,11 @@ type config struct {
 	Needs string `env:"NEEDS,required,notEmpty" doc:"Something."`
 }
 
-type full struct{ error }
+type exitStatus7Error struct{ error }
 
-func (full) ExitStatus() int { return 7 }
+func (exitStatus7Error) ExitStatus() int { return 7 }
 
-func TestHowAProgramEnds(t *testing.T) {
+func TestExitStatusAndOutputOfCommands(t *testing.T) {
 	t.Parallel()
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -42,7 +42,7 @@ func TestHowAProgramEnds(t *testing.T) {
 				if len(args) == 0 {
 					return program.Misusef("mill grind: expected what")
 				}
-				return full{errors.New("no room")}
+				return exitStatus7Error{errors.New("no room")}
 			},
 		},
 	}

@@ -10,22 +10,23 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Ask carries a person's request to the leader. Only a GET is repeated once it was handed over; others end with ErrUnknown.
+// Ask forwards an operator's HTTP request to the leader. Only a GET is retried after it may have reached a
+// leader. Other methods return ErrUnknown in that case.
 func (c *Client) Ask(ctx context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.AskResponse], error) {
 		return n.asks.Ask(ctx, connect.NewRequest(r))
 	}
 	if r.GetMethod() == http.MethodGet {
-		return ask(ctx, c, "asking the queue", 0, call)
+		return callLeader(ctx, c, "asking the queue", 0, call)
 	}
-	return askOnce(ctx, c, "asking the queue", manyCallsWithin, call)
+	return callLeaderOnce(ctx, c, "asking the queue", bulkOperationTimeout, call)
 }
 
-// HandIn gives the leader a report of statistics, whose times count from zero.
-func (c *Client) HandIn(ctx context.Context, r *wire.StatsReport, zero time.Time) (*wire.StatsReceipt, error) {
+// SubmitStats sends a statistics report to the leader. The times in the report are relative to origin.
+func (c *Client) HandIn /*→SubmitStats*/ (ctx context.Context, r *wire.StatsReport, origin time.Time) (*wire.StatsReceipt, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.StatsReceipt], error) {
-		r.NowMs = time.Since(zero).Milliseconds()
+		r.NowMs = time.Since(origin).Milliseconds()
 		return n.stats.HandIn(ctx, connect.NewRequest(r))
 	}
-	return ask(ctx, c, "handing in statistics", 0, call)
+	return callLeader(ctx, c, "submitting statistics", 0, call)
 }

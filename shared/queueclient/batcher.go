@@ -19,69 +19,69 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// item is one operation and its caller. An accept with its frames is one item.
-type item struct {
-	ops   []*wire.Op
-	alone [1]*wire.Op // where ops mostly points
-	bytes int
-	since time.Time // when the caller came
-	once  bool      // the operation must not be repeated once it may have reached a leader
+// pendingOp is one operation whose caller is waiting for the result. A large Accept and its frames are one
+// pendingOp.
+type pendingOp struct {
+	ops        []*wire.Op
+	singleOp   [1]*wire.Op // backs ops in the common case, to save an allocation
+	bytes      int
+	enqueuedAt time.Time
+	noRetry    bool // must not be retried once it may have reached a leader
 
-	// guarded by batcher.mu
-	sent    bool // in a batch that is under way
-	unknown bool // an attempt ended, and nobody knows what became of it
-	over    bool // the caller has its answer, or has gone
+	// The next three fields are guarded by batcher.mu.
+	inFlight       bool // part of a batch that is being sent
+	outcomeUnknown bool // an earlier attempt may or may not have been applied
+	finished       bool // the caller has its result, or has stopped waiting
 
 	done   chan struct{} // closed when result and err are set
 	result *wire.OpResult
 	err    error
 }
 
-// batcher gathers items and sends them in order. At most wire.MaxBatchesInFlight batches are under way, and everything
-// that comes meanwhile makes up the next one. There is no timer.
+// batcher groups operations into batches and sends them in order. At most wire.MaxBatchesInFlight batches are
+// in flight, and operations that arrive meanwhile form the next one. No timer is involved.
 type batcher struct {
 	client *Client
 
-	mu          sync.Mutex // guards the fields below and the items; never held while sending
-	queue       []*item    // waiting items, the oldest first; those whose callers have gone are skipped
-	ops, bytes  int        // waiting, without the items whose callers have gone
-	flying      int        // operations of the batches that are under way
-	senders     int
-	lastContact time.Time // when a node last seemed to lead; the wait for a leader begins then
+	mu                     sync.Mutex   // guards the fields below and the pendingOps; never held while sending
+	queue                  []*pendingOp // oldest first; abandoned entries are skipped
+	queuedOps, queuedBytes int          // totals of queue, without abandoned entries
+	inFlightOps            int          // operations in the batches being sent
+	senders                int
+	lastContact            time.Time // when a node last appeared to be leader; LeaderWait counts from then
 }
 
-// Do carries out one operation through the leader, and returns the queue's result. CODE_UNAVAILABLE and CODE_UNKNOWN
-// become errors. An Accept whose payload is over wire.MaxFrame is cut into frames that travel together. The message
-// belongs to the client from now on, even after Do has returned.
+// Do applies one operation through the leader, and returns the queue's result. CODE_UNAVAILABLE and
+// CODE_UNKNOWN become errors. An Accept whose payload exceeds wire.MaxFrame is split into frames that are
+// sent in one batch. The client keeps op, so the caller must not modify it, even after Do has returned.
 //
-// Every operation may be repeated without harm, because it has an id or states the same again. So Do tries one leader
-// after the other until ctx ends. If an attempt ended and nobody knows what became of it, only a later CODE_OK settles
-// that; any other end is ErrUnknown. While no node knows a leader, Do waits LeaderWait at most. Without a deadline on
-// ctx, an operation with an unknown outcome is repeated for ever.
+// Operations are idempotent, so Do retries with each new leader until ctx is done. After an attempt with an
+// unknown outcome, Do returns either a later CODE_OK or ErrUnknown; without a deadline on ctx, it retries
+// such an operation indefinitely. Otherwise Do waits at most LeaderWait while no node knows a leader.
 func (c *Client) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
-	return c.batcher.do(ctx, newItem(op))
+	return c.batcher.submit(ctx, newPendingOp(op))
 }
 
-func (b *batcher) do(ctx context.Context, it *item) (*wire.OpResult, error) {
+func (b *batcher) submit(ctx context.Context, it *pendingOp) (*wire.OpResult, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotHandedOver, err)
 	}
-	if err := b.add(it); err != nil {
+	if err := b.enqueue(it); err != nil {
 		return nil, err
 	}
 	select {
 	case <-it.done:
 		return it.result, it.err
 	case <-ctx.Done():
-		return b.giveUp(it, ctx.Err())
+		return b.abandon(it, ctx.Err())
 	}
 }
 
-func newItem(op *wire.Op) *item {
-	it := &item{alone: [1]*wire.Op{op}, since: time.Now(), done: make(chan struct{})}
-	it.ops = it.alone[:]
+func newPendingOp(op *wire.Op) *pendingOp {
+	it := &pendingOp{singleOp: [1]*wire.Op{op}, enqueuedAt: time.Now(), done: make(chan struct{})}
+	it.ops = it.singleOp[:]
 	if accept := op.GetAccept(); accept != nil && len(accept.Payload) > wire.MaxFrame {
-		it.ops = split(accept)
+		it.ops = splitAccept(accept)
 	}
 	for _, o := range it.ops {
 		it.bytes += wire.OpSize(o)
@@ -89,251 +89,253 @@ func newItem(op *wire.Op) *item {
 	return it
 }
 
-// split cuts a payload into an accept with the first frame, and the frames that follow. The bytes are shared, not
-// copied.
-func split(whole *wire.Accept) []*wire.Op {
+// splitAccept splits a large Accept into an Accept with the first frame of the payload, followed by
+// AcceptFrames. The frames share the payload's memory.
+func splitAccept(accept *wire.Accept) []*wire.Op {
 	first := &wire.Accept{}
-	whole.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
-		first.ProtoReflect().Set(field, value) // every field, also those that will be added one day
+	accept.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+		first.ProtoReflect().Set(field, value) // by reflection, so that future fields are copied too
 		return true
 	})
-	first.Payload, first.Size = whole.Payload[:wire.MaxFrame], uint64(len(whole.Payload))
+	first.Payload, first.Size = accept.Payload[:wire.MaxFrame], uint64(len(accept.Payload))
 	ops := []*wire.Op{{Op: &wire.Op_Accept{Accept: first}}}
 	offset := wire.MaxFrame
-	for data := range slices.Chunk(whole.Payload[wire.MaxFrame:], wire.MaxFrame) {
-		ops = append(ops, &wire.Op{Op: &wire.Op_AcceptFrame{AcceptFrame: &wire.AcceptFrame{Id: whole.Id, Offset: uint64(offset), Data: data}}})
+	for data := range slices.Chunk(accept.Payload[wire.MaxFrame:], wire.MaxFrame) {
+		ops = append(ops, &wire.Op{Op: &wire.Op_AcceptFrame{AcceptFrame: &wire.AcceptFrame{Id: accept.Id, Offset: uint64(offset), Data: data}}})
 		offset += len(data)
 	}
 	return ops
 }
 
-func (b *batcher) add(it *item) error {
+func (b *batcher) enqueue(it *pendingOp) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.ops+len(it.ops) > MaxWaitingOps || b.bytes+it.bytes > MaxWaitingBytes {
+	if b.queuedOps+len(it.ops) > MaxWaitingOps || b.queuedBytes+it.bytes > MaxWaitingBytes {
 		return ErrFull
 	}
 	if b.senders < wire.MaxBatchesInFlight {
-		if !b.client.run(b.send) {
+		if !b.client.spawn(b.sendLoop) {
 			return ErrClosed
 		}
 		b.senders++
 	}
 	b.queue = append(b.queue, it)
-	b.count(it, 1)
+	b.adjustQueued(it, 1)
 	return nil
 }
 
-// count adds (1) or removes (-1) an item from what waits. The caller holds mu.
-func (b *batcher) count(it *item, sign int) {
-	b.ops += sign * len(it.ops)
-	b.bytes += sign * it.bytes
+// adjustQueued adds it to the queued totals if sign is 1, and subtracts it if sign is -1. b.mu must be held.
+func (b *batcher) adjustQueued(it *pendingOp, sign int) {
+	b.queuedOps += sign * len(it.ops)
+	b.queuedBytes += sign * it.bytes
 }
 
-// giveUp handles a caller who does not wait any longer. A waiting item is taken back. An item that is under way goes
-// on, and nobody listens.
-func (b *batcher) giveUp(it *item, cause error) (*wire.OpResult, error) {
+// abandon is called when the caller stops waiting. A queued operation is withdrawn. One that is in flight
+// continues, and its result is dropped.
+func (b *batcher) abandon(it *pendingOp, cause error) (*wire.OpResult, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if it.over {
+	if it.finished {
 		return it.result, it.err
 	}
-	it.over = true
-	if !it.sent {
-		b.count(it, -1) // a sender takes it out of the queue later
+	it.finished = true
+	if !it.inFlight {
+		b.adjustQueued(it, -1) // a sender removes it from the queue later
 	}
-	if it.sent || it.unknown {
+	if it.inFlight || it.outcomeUnknown {
 		return nil, fmt.Errorf("%w: %w", ErrUnknown, cause)
 	}
 	return nil, fmt.Errorf("%w: %w", ErrNotHandedOver, cause)
 }
 
-// send sends batches until nothing waits.
-func (b *batcher) send() {
-	fruitless := 0
-	for b.waiting() {
-		url, err := b.client.leader.find(b.client.life)
+// sendLoop sends batches until the queue is empty.
+func (b *batcher) sendLoop() {
+	failures := 0
+	for b.keepSending() {
+		url, err := b.client.leader.find(b.client.lifetime)
 		if err != nil {
-			b.noLeader()
-			notify.Pause(b.client.life, pause(fruitless))
-			fruitless++
+			b.failOverdue()
+			notify.Pause(b.client.lifetime, backoff(failures))
+			failures++
 			continue
 		}
-		b.gather()
-		batch := b.take()
-		if len(batch) == 0 { // the other sender had it, or the callers have gone
+		b.yieldToCallers()
+		batch := b.takeBatch()
+		if len(batch) == 0 { // the other sender took the operations, or they were abandoned
 			continue
 		}
-		if b.finishOrRequeue(batch, b.client.attempt(url, batch)) {
-			fruitless = 0
+		if b.finishOrRequeue(batch, b.client.sendBatch(url, batch)) {
+			failures = 0
 			continue
 		}
-		// A NotLeader with a hint is followed at once. A second one in a row means that the cluster is changing its
-		// leader.
-		if fruitless > 0 {
-			notify.Pause(b.client.life, pause(fruitless-1))
+		// Follow the first NotLeader hint immediately. A second failure in a row means that an election is in
+		// progress.
+		if failures > 0 {
+			notify.Pause(b.client.lifetime, backoff(failures-1))
 		}
-		fruitless++
+		failures++
 	}
 }
 
-// waiting says whether to go on. If it says no, the sender has left in the same step, so no item is overlooked.
-func (b *batcher) waiting() bool {
+// keepSending reports whether the sender should continue. If not, it deregisters the sender under the same
+// lock, so that enqueue starts a new one for the next operation.
+func (b *batcher) keepSending() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.queue) == 0 || b.client.life.Err() != nil {
+	if len(b.queue) == 0 || b.client.lifetime.Err() != nil {
 		b.senders--
 		return false
 	}
 	return true
 }
 
-// gather waits for callers who are about to come. Those that were just answered come again within microseconds, and a
-// batch that left before them would have one operation. gather yields the processor as long as somebody comes, and does
-// not sleep.
-func (b *batcher) gather() {
-	const looks = 4
-	for came := 0; came < looks; came++ {
-		before := b.length()
+// yieldToCallers lets the batch fill up by yielding the CPU for as long as the queue grows. Callers that have
+// just received a result often submit again within microseconds, and a batch sent before them would be nearly
+// empty.
+func (b *batcher) yieldToCallers() {
+	const maxYields = 4
+	for yields := 0; yields < maxYields; yields++ {
+		before := b.queuedOpCount()
 		runtime.Gosched()
-		if now := b.length(); now <= before || now >= wire.MaxBatchOps {
+		if now := b.queuedOpCount(); now <= before || now >= wire.MaxBatchOps {
 			return
 		}
 	}
 }
 
-func (b *batcher) length() int {
+func (b *batcher) queuedOpCount() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.ops
+	return b.queuedOps
 }
 
-// take removes the next batch from the queue. It takes at most this sender's share of everything that waits or is under
-// way. An item over the limit travels alone.
-func (b *batcher) take() []*item {
+// takeBatch removes the next batch from the queue, limited by wire.BatchShare and wire.MaxBatchBytes. A
+// pendingOp that exceeds a limit by itself is sent alone.
+func (b *batcher) takeBatch() []*pendingOp {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var batch []*item
-	ops, bytes, passed := 0, 0, 0
-	most := wire.BatchShare(b.ops, b.flying)
+	var batch []*pendingOp
+	ops, bytes, consumed := 0, 0, 0
+	maxOps := wire.BatchShare(b.queuedOps, b.inFlightOps)
 	for _, it := range b.queue {
-		if !it.over {
-			if len(batch) > 0 && (ops+len(it.ops) > most || bytes+it.bytes > wire.MaxBatchBytes) {
+		if !it.finished {
+			if len(batch) > 0 && (ops+len(it.ops) > maxOps || bytes+it.bytes > wire.MaxBatchBytes) {
 				break
 			}
 			ops, bytes = ops+len(it.ops), bytes+it.bytes
-			it.sent = true
-			b.count(it, -1)
+			it.inFlight = true
+			b.adjustQueued(it, -1)
 			batch = append(batch, it)
 		}
-		passed++
+		consumed++
 	}
-	b.queue = slices.Delete(b.queue, 0, passed)
-	b.flying += ops
+	b.queue = slices.Delete(b.queue, 0, consumed)
+	b.inFlightOps += ops
 	return batch
 }
 
-// outcome is the result of one attempt.
-type outcome struct {
-	results []*wire.OpResult // one for each operation; nil: the call failed
-	trouble bool             // some operation was not carried out, or nobody knows: the node is losing the leadership
-	handed  bool             // the batch may have reached a leader
-	final   bool             // another attempt would end in the same way
-	err     error
+// batchOutcome is the result of one attempt to send a batch.
+type batchOutcome struct {
+	results        []*wire.OpResult // one per operation; nil if the RPC failed
+	leadershipLost bool             // some result is CODE_UNAVAILABLE or CODE_UNKNOWN
+	maybeDelivered bool             // the batch may have reached a leader
+	permanent      bool             // a retry would fail in the same way
+	err            error
 }
 
-// attempt sends one batch to one node.
-func (c *Client) attempt(url string, batch []*item) outcome {
+// sendBatch makes one attempt to send a batch to the node at url.
+func (c *Client) sendBatch(url string, batch []*pendingOp) batchOutcome {
 	request := &wire.SubmitRequest{Ops: make([]*wire.Op, 0, len(batch))}
 	for _, it := range batch {
 		request.Ops = append(request.Ops, it.ops...)
 	}
-	ctx, cancel := context.WithTimeout(c.life, c.options.RPCTimeout)
+	ctx, cancel := context.WithTimeout(c.lifetime, c.options.RPCTimeout)
 	defer cancel()
 	var connected atomic.Bool // without a connection nothing can have been sent
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
-	answer, err := c.node(url).queue.Submit(ctx, connect.NewRequest(request))
-	if err == nil && len(answer.Msg.GetResults()) != len(request.Ops) {
-		err = fmt.Errorf("%d results for %d operations", len(answer.Msg.GetResults()), len(request.Ops))
+	resp, err := c.node(url).queue.Submit(ctx, connect.NewRequest(request))
+	if err == nil && len(resp.Msg.GetResults()) != len(request.Ops) {
+		err = fmt.Errorf("%d results for %d operations", len(resp.Msg.GetResults()), len(request.Ops))
 	}
 	if err == nil {
-		o := outcome{results: answer.Msg.GetResults(), handed: true}
-		o.trouble = slices.ContainsFunc(o.results, func(r *wire.OpResult) bool {
+		o := batchOutcome{results: resp.Msg.GetResults(), maybeDelivered: true}
+		o.leadershipLost = slices.ContainsFunc(o.results, func(r *wire.OpResult) bool {
 			return r.GetCode() == wire.Code_CODE_UNAVAILABLE || r.GetCode() == wire.Code_CODE_UNKNOWN
 		})
-		if o.trouble {
-			c.leader.failed(url)
+		if o.leadershipLost {
+			c.leader.markFailed(url)
 		} else {
-			c.leader.answered(url)
+			c.leader.markLeader(url)
 		}
 		return o
 	}
-	if n, ok := notLeader(err); ok {
-		c.leader.learn(url, n.GetLeaderApi())
-		return outcome{err: err}
+	if n, ok := asNotLeader(err); ok {
+		c.leader.followHint(url, n.GetLeaderApi())
+		return batchOutcome{err: err}
 	}
-	if final(err) {
-		return outcome{err: fmt.Errorf("%w: %s: %w", ErrNotHandedOver, url, err), final: true}
+	if isPermanentRejection(err) {
+		return batchOutcome{err: fmt.Errorf("%w: %s: %w", ErrNotHandedOver, url, err), permanent: true}
 	}
-	c.leader.failed(url)
-	c.options.Log.Debug("a batch got no answer", "node", url, "ops", len(request.Ops), "sent", connected.Load(), "err", err)
-	return outcome{handed: connected.Load(), err: err}
+	c.leader.markFailed(url)
+	c.options.Log.Debug("batch submission failed", "node", url, "ops", len(request.Ops), "sent", connected.Load(), "err", err)
+	return batchOutcome{maybeDelivered: connected.Load(), err: err}
 }
 
-// finishOrRequeue ends the items that have an answer, and puts the others back to the front in their order.
-// It says whether the leader answered.
-func (b *batcher) finishOrRequeue(batch []*item, o outcome) bool {
+// finishOrRequeue completes the operations whose outcome is decided, and puts the others back at the front of
+// the queue in order. It reports whether a leader responded.
+func (b *batcher) finishOrRequeue(batch []*pendingOp, o batchOutcome) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	led := o.results != nil && !o.trouble
-	if o.handed && !o.trouble { // even if no answer came, those who waited behind this batch have not waited for a leader
+	leaderResponded := o.results != nil && !o.leadershipLost
+	if o.maybeDelivered && !o.leadershipLost { // even without a response, time spent behind this batch does not count as waiting for a leader
 		b.lastContact = time.Now()
 	}
-	var again []*item
+	var retry []*pendingOp
 	next := 0
 	for _, it := range batch {
-		it.sent = false
-		b.flying -= len(it.ops)
+		it.inFlight = false
+		b.inFlightOps -= len(it.ops)
 		var result *wire.OpResult
 		if o.results != nil {
-			result = worst(o.results[next : next+len(it.ops)])
+			result = firstFailure(o.results[next : next+len(it.ops)])
 			next += len(it.ops)
 		}
 		switch code := result.GetCode(); {
-		case it.over: // nobody listens
+		case it.finished: // abandoned
 		case result != nil && code == wire.Code_CODE_OK:
 			b.finish(it, result, nil)
-		case o.final && !it.unknown:
+		case o.permanent && !it.outcomeUnknown:
 			b.finish(it, nil, o.err)
-		case result == nil && !o.handed || code == wire.Code_CODE_UNAVAILABLE: // nothing happened in this attempt
-			if o.final {
+		case result == nil && !o.maybeDelivered || code == wire.Code_CODE_UNAVAILABLE: // nothing happened in this attempt
+			if o.permanent {
 				b.finish(it, nil, fmt.Errorf("%w: %w", ErrUnknown, o.err))
 			} else {
-				again = append(again, it)
+				retry = append(retry, it)
 			}
-		case it.once && (result == nil || code == wire.Code_CODE_UNKNOWN):
+		case it.noRetry && (result == nil || code == wire.Code_CODE_UNKNOWN):
 			b.finish(it, nil, errors.Join(ErrUnknown, o.err))
 		case result == nil || code == wire.Code_CODE_UNKNOWN:
-			it.unknown = true
-			again = append(again, it)
-		case it.unknown: // it was refused now, but the first attempt may have been carried out
-			b.finish(it, nil, fmt.Errorf("%w: a repetition answered %v: %s", ErrUnknown, code, result.GetDetail()))
+			it.outcomeUnknown = true
+			retry = append(retry, it)
+		case it.outcomeUnknown: // rejected now, but an earlier attempt may have been applied
+			b.finish(it, nil, fmt.Errorf("%w: a retry returned %v: %s", ErrUnknown, code, result.GetDetail()))
 		default:
 			b.finish(it, result, nil)
 		}
 	}
-	for _, it := range again {
-		b.count(it, 1)
+	for _, it := range retry {
+		b.adjustQueued(it, 1)
 	}
-	b.queue = slices.Insert(b.queue, 0, again...)
-	if !led {
-		b.expire(cmp.Or(o.err, ErrNoLeader))
+	b.queue = slices.Insert(b.queue, 0, retry...)
+	if !leaderResponded {
+		b.failOverdueLocked(cmp.Or(o.err, ErrNoLeader))
 	}
-	return led
+	return leaderResponded
 }
 
-// worst returns the worst result of one item, because an accept is as good as its frames.
-func worst(results []*wire.OpResult) *wire.OpResult {
+// firstFailure returns the first result that is not OK, or else the first result. An Accept succeeds only if
+// all its frames do.
+func firstFailure(results []*wire.OpResult) *wire.OpResult {
 	for _, r := range results {
 		if r.GetCode() != wire.Code_CODE_OK {
 			return r
@@ -342,55 +344,55 @@ func worst(results []*wire.OpResult) *wire.OpResult {
 	return results[0]
 }
 
-// noLeader ends the items that have waited long enough for a leader.
-func (b *batcher) noLeader() {
+// failOverdue fails the operations that have waited LeaderWait for a leader.
+func (b *batcher) failOverdue() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.expire(ErrNoLeader)
+	b.failOverdueLocked(ErrNoLeader)
 }
 
-// expire ends waiting items. Items of unknown outcome wait on: a leader that comes back settles them, and their
-// callers' contexts limit the wait. The caller holds mu.
-func (b *batcher) expire(cause error) {
+// failOverdueLocked is failOverdue with a cause, for callers that hold b.mu. Operations with an unknown
+// outcome stay queued, because the next leader can resolve them. Their callers' contexts limit that wait.
+func (b *batcher) failOverdueLocked(cause error) {
 	if !errors.Is(cause, ErrNoLeader) {
 		cause = fmt.Errorf("%w: %w", ErrNoLeader, cause)
 	}
 	now := time.Now()
-	b.queue = slices.DeleteFunc(b.queue, func(it *item) bool {
-		if it.over {
+	b.queue = slices.DeleteFunc(b.queue, func(it *pendingOp) bool {
+		if it.finished {
 			return true
 		}
-		since := it.since
+		since := it.enqueuedAt
 		if b.lastContact.After(since) {
 			since = b.lastContact
 		}
-		if it.unknown || now.Sub(since) < b.client.options.LeaderWait {
+		if it.outcomeUnknown || now.Sub(since) < b.client.options.LeaderWait {
 			return false
 		}
-		b.count(it, -1)
+		b.adjustQueued(it, -1)
 		b.finish(it, nil, cause)
 		return true
 	})
 }
 
-// finish ends one item. The caller holds mu.
-func (b *batcher) finish(it *item, result *wire.OpResult, err error) {
-	it.over, it.result, it.err = true, result, err
+// finish delivers the result to the caller. b.mu must be held.
+func (b *batcher) finish(it *pendingOp, result *wire.OpResult, err error) {
+	it.finished, it.result, it.err = true, result, err
 	close(it.done)
 }
 
-// failAll ends everything that waits, when no sender runs any more.
+// failAll fails all queued operations. No sender may be running.
 func (b *batcher) failAll(cause error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, it := range b.queue {
 		switch {
-		case it.over:
-		case it.unknown:
+		case it.finished:
+		case it.outcomeUnknown:
 			b.finish(it, nil, fmt.Errorf("%w: the client was closed", ErrUnknown))
 		default:
 			b.finish(it, nil, cause)
 		}
 	}
-	b.queue, b.ops, b.bytes = nil, 0, 0
+	b.queue, b.queuedOps, b.queuedBytes = nil, 0, 0
 }

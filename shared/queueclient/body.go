@@ -16,90 +16,93 @@ import (
 )
 
 const (
-	// bodyWindow is how much of one body may be on its way to a reader that does not read, in bytes; net/http's 4 MiB would be
-	// gigabytes with a few hundred slow functions.
+	// bodyWindow is the HTTP/2 flow control window of one body, in bytes. With net/http's default of 4 MiB, a
+	// few hundred slow functions would tie up gigabytes.
 	bodyWindow = 2 * wire.MaxFrame
-	// bodyWait is how long a body may stand still because no node leads; longer, and its reader is told.
-	bodyWait = 5 * time.Second
+	// bodyStallTimeout is how long Next keeps retrying without receiving data.
+	bodyStallTimeout = 5 * time.Second
 )
 
-// bodyClient reads bodies on a connection of its own: their windows are smaller, and no heartbeat waits behind them.
-func bodyClient(secure *tls.Config) *http.Client {
-	c := houseClient(secure)
+// newBodyHTTPClient returns the HTTP client for bodies. They get their own connection, so that their windows
+// can be smaller and no heartbeat waits behind them.
+func newBodyHTTPClient(tlsConfig *tls.Config) *http.Client {
+	c := newHTTPClient(tlsConfig)
 	if t, ok := c.Transport.(*http.Transport); ok {
 		t.HTTP2.MaxReceiveBufferPerStream = bodyWindow
 	}
 	return c
 }
 
-// pieces is the stream of a body from one node.
-type pieces = connect.ServerStreamForClient[wire.ReadPayloadResponse]
+// chunkStream is the stream of a body from one node.
+type chunkStream = connect.ServerStreamForClient[wire.ReadPayloadResponse]
 
-// opener asks a node for the pieces from an offset on.
-type opener func(ctx context.Context, n *node, offset uint64) (*pieces, error)
+// An openFunc requests a body from a node, starting at offset.
+type openFunc func(ctx context.Context, n *node, offset uint64) (*chunkStream, error)
 
-// Body is a file, or the stored body of a call while its attempt runs, from the leader. Only Close may be called from
-// another goroutine.
+// Body reads a stored file, or the stored body of a call during an attempt, from the leader. Only Close may
+// be called concurrently with other methods.
 type Body struct {
-	client *Client
-	ctx    context.Context //nolint:containedctx // the reader's whole life, which ends with Close
-	cancel context.CancelFunc
-	unhook func() bool
-	from   opener
-	size   uint64
+	client        *Client
+	ctx           context.Context //nolint:containedctx // canceled by Close
+	cancel        context.CancelFunc
+	stopAfterFunc func() bool
+	openAt        openFunc
+	size          uint64
 
-	offset uint64
-	url    string
-	stream *pieces // nil: none is open
-	hangUp context.CancelFunc
+	offset       uint64
+	url          string
+	stream       *chunkStream // nil if no stream is open
+	cancelStream context.CancelFunc
 }
 
-// ReadBody reads the body of size bytes of the call that this fence was granted for. Nothing is asked before the first Next. End it
-// with Close.
+// ReadBody returns a reader for the size bytes of a call's body. fence is the fencing token of the current
+// attempt. No request is made before the first Next. The caller must close the Body.
 func (c *Client) ReadBody(ctx context.Context, id []byte, fence, size uint64) *Body {
-	return c.body(ctx, size, func(ctx context.Context, n *node, offset uint64) (*pieces, error) {
+	return c.newBody(ctx, size, func(ctx context.Context, n *node, offset uint64) (*chunkStream, error) {
 		return n.bodies.ReadPayload(ctx, connect.NewRequest(&wire.ReadPayloadRequest{Id: id, Fence: fence, Offset: offset}))
 	})
 }
 
-func (c *Client) body(ctx context.Context, size uint64, from opener) *Body {
+func (c *Client) newBody(ctx context.Context, size uint64, openAt openFunc) *Body {
 	ctx, cancel := context.WithCancel(ctx)
-	return &Body{client: c, ctx: ctx, cancel: cancel, unhook: context.AfterFunc(c.life, cancel), from: from, size: size}
+	return &Body{client: c, ctx: ctx, cancel: cancel, stopAfterFunc: context.AfterFunc(c.lifetime, cancel), openAt: openAt, size: size}
 }
 
-// Next gives the next piece, io.EOF behind the last. Where the stream broke or the leader changed it goes on at the leader of
-// then, for at most 5 s without a piece. Any other error is for good; nobody but the caller has the bytes so far.
+// Next returns the next chunk, or io.EOF after the last one. If the stream breaks or the leader changes, Next
+// resumes at the current leader, retrying for up to 5 s. Any error that it returns is permanent. Body does
+// not keep chunks that it has returned.
 func (b *Body) Next() ([]byte, error) {
 	if b.offset == b.size {
 		return nil, io.EOF
 	}
-	var broke time.Time // a node that hangs is noticed late, and the wait for the next leader begins only then
-	for fruitless := 0; ; fruitless++ {
-		data, err := b.piece()
+	var firstFailure time.Time // the timeout starts here, because a hung node is noticed late
+	for failures := 0; ; failures++ {
+		data, err := b.receiveChunk()
 		if err == nil {
 			b.offset += uint64(len(data))
 			return data, nil
 		}
-		if fruitless == 0 {
-			broke = time.Now()
+		if failures == 0 {
+			firstFailure = time.Now()
 		}
 		switch {
-		case b.client.life.Err() != nil:
+		case b.client.lifetime.Err() != nil:
 			return nil, fmt.Errorf("reading a stored body: %w", ErrClosed)
 		case b.ctx.Err() != nil:
 			return nil, fmt.Errorf("reading a stored body: %w", b.ctx.Err())
-		case over(err) || time.Since(broke) > bodyWait:
-			return nil, fmt.Errorf("reading a stored body, %d of %d bytes came: %w", b.offset, b.size, err)
-		case fruitless > 0 || errors.Is(err, ErrNoLeader):
-			notify.Pause(b.ctx, pause(fruitless))
+		case isPermanentReadError(err) || time.Since(firstFailure) > bodyStallTimeout:
+			return nil, fmt.Errorf("reading a stored body, after %d of %d bytes: %w", b.offset, b.size, err)
+		case failures > 0 || errors.Is(err, ErrNoLeader):
+			notify.Pause(b.ctx, backoff(failures))
 		}
 	}
 }
 
-// piece of the stream, which is opened where none is. After an error there is none.
-func (b *Body) piece() ([]byte, error) {
+// receiveChunk returns the next chunk, and first opens a stream if there is none. After an error, no stream
+// is open.
+func (b *Body) receiveChunk() ([]byte, error) {
 	if b.stream == nil {
-		if err := b.open(); err != nil {
+		if err := b.openStream(); err != nil {
 			return nil, err
 		}
 	}
@@ -108,59 +111,60 @@ func (b *Body) piece() ([]byte, error) {
 		if len(data) > 0 && uint64(len(data)) <= b.size-b.offset {
 			return data, nil
 		}
-		b.end()
+		b.closeStream()
 		return nil, connect.NewError(connect.CodeDataLoss, fmt.Errorf("%s sent %d bytes where at most %d are left", b.url, len(data), b.size-b.offset))
 	}
 	err := b.stream.Err()
 	if err == nil {
 		err = fmt.Errorf("%s ended the stream early", b.url)
 	}
-	b.end()
-	if n, ok := notLeader(err); ok {
-		b.client.leader.learn(b.url, n.GetLeaderApi())
-	} else if !over(err) && b.ctx.Err() == nil {
-		b.client.leader.failed(b.url)
+	b.closeStream()
+	if n, ok := asNotLeader(err); ok {
+		b.client.leader.followHint(b.url, n.GetLeaderApi())
+	} else if !isPermanentReadError(err) && b.ctx.Err() == nil {
+		b.client.leader.markFailed(b.url)
 	}
 	return nil, err
 }
 
-func (b *Body) open() error {
+func (b *Body) openStream() error {
 	url, err := b.client.leader.find(b.ctx)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(b.ctx)
-	stream, err := b.from(ctx, b.client.node(url), b.offset)
+	stream, err := b.openAt(ctx, b.client.node(url), b.offset)
 	if err != nil {
 		cancel()
-		if !over(err) && b.ctx.Err() == nil {
-			b.client.leader.failed(url)
+		if !isPermanentReadError(err) && b.ctx.Err() == nil {
+			b.client.leader.markFailed(url)
 		}
 		return err
 	}
-	b.url, b.stream, b.hangUp = url, stream, cancel
+	b.url, b.stream, b.cancelStream = url, stream, cancel
 	return nil
 }
 
-func (b *Body) end() {
-	b.hangUp()
-	_ = b.stream.Close() // of a stream that is over
+func (b *Body) closeStream() {
+	b.cancelStream()
+	_ = b.stream.Close() // the stream has already ended
 	b.stream = nil
 }
 
-// Close ends the reading, from any goroutine; a Next under way returns.
+// Close stops the reading, and interrupts a blocked Next. It may be called from any goroutine.
 func (b *Body) Close() {
-	b.unhook()
+	b.stopAfterFunc()
 	b.cancel()
 }
 
-// over says that no other node, and no later time, brings the rest of the body.
-func over(err error) bool {
+// isPermanentReadError reports whether neither another node nor a later retry can deliver the rest of the
+// body.
+func isPermanentReadError(err error) bool {
 	switch connect.CodeOf(err) {
 	case connect.CodeDataLoss:
 		return true
 	case connect.CodeNotFound, connect.CodeInternal:
 		return connect.IsWireError(err)
 	}
-	return final(err) || invalid(err)
+	return isPermanentRejection(err) || isInvalidRequest(err)
 }

@@ -1,6 +1,8 @@
-// Package queueclient is how edges and scalers talk to the queue. It finds the leader and groups operations into few calls. An
-// operation ends in one of three ways: with a result, not handed over (nothing happened), or unknown whether it was carried
-// out.
+// Package queueclient is the client that edges and scalers use to talk to the queue. It finds the Raft
+// leader, follows leader changes, and groups operations into batches.
+//
+// An operation ends in one of three ways: with a result, with ErrNotHandedOver (it was not applied and never
+// will be), or with ErrUnknown (it may have been applied).
 package queueclient
 
 import (
@@ -21,86 +23,86 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// Errors of Do and of the readers. Others (a wrong token, say) wrap ErrNotHandedOver too.
+// Errors returned by the Client. Other definite failures, such as a wrong token, also wrap ErrNotHandedOver.
 var (
-	// ErrNotHandedOver: nothing happened, and nothing will.
+	// ErrNotHandedOver means that the operation was not applied and never will be.
 	ErrNotHandedOver = errors.New("not handed over to the queue")
-	// ErrOlder: the leader runs a release that does not know what was asked for.
-	ErrOlder = fmt.Errorf("the leader of the queue runs an older release: %w", ErrNotHandedOver)
-	// ErrUnknown: the queue may have carried it out, now or in a moment.
+	// ErrLeaderTooOld means that the leader runs an older release that does not support the operation.
+	ErrOlder = /*→ErrLeaderTooOld*/ fmt.Errorf("the leader of the queue runs an older release: %w", ErrNotHandedOver)
+	// ErrUnknown means that the operation may have been applied, or may still be.
 	ErrUnknown = errors.New("handed over to the queue, outcome unknown")
-	// ErrNoLeader: no node knows a leader, for as long as a caller waits for one.
+	// ErrNoLeader means that no leader was found within LeaderWait.
 	ErrNoLeader = fmt.Errorf("the queue has no leader: %w", ErrNotHandedOver)
-	// ErrFull: too much waits to be sent already.
+	// ErrFull means that MaxWaitingOps or MaxWaitingBytes would be exceeded.
 	ErrFull = fmt.Errorf("too many operations wait for the queue: %w", ErrNotHandedOver)
-	// ErrClosed: Close was called.
+	// ErrClosed means that Close was called.
 	ErrClosed = fmt.Errorf("the queue client is closed: %w", ErrNotHandedOver)
 )
 
-// House values.
+// Timeouts and limits.
 const (
-	// LeaderWait is how long a caller waits while no node knows a leader, unless Options say otherwise: an election and a half.
+	// LeaderWait is the default of Options.LeaderWait. It is about one and a half elections.
 	LeaderWait = 2 * time.Second
-	// RPCTimeout of one attempt, after which the next node is asked.
+	// RPCTimeout is the default of Options.RPCTimeout.
 	RPCTimeout = 2 * time.Second
-	// MaxWaitingOps and MaxWaitingBytes bound what waits to be sent.
+	// MaxWaitingOps and MaxWaitingBytes limit the operations that are queued for sending.
 	MaxWaitingOps   = 1 << 16
 	MaxWaitingBytes = 64 << 20
 
 	dialTimeout      = time.Second
 	handshakeTimeout = 2 * time.Second
-	// A connection on which nothing comes for pingAfter is asked, and cut without an answer in pingTimeout: a paused node breaks
-	// streams within 2.5 s.
+	// A connection that is silent for pingAfter is pinged, and closed if there is no response within
+	// pingTimeout. Streams to a paused node therefore fail within 2.5 s.
 	pingAfter   = time.Second
 	pingTimeout = 1500 * time.Millisecond
 	// idleTimeout closes a connection without requests. Until then, each ping wakes both programs.
 	idleTimeout = 10 * time.Second
-	// maxMessage is the largest answer read, in bytes.
+	// maxMessage is the maximum size of a response, in bytes.
 	maxMessage = 32 << 20
-	// While there is no leader it is looked for after backoffFirst, doubling to backoffLast.
-	backoffFirst = 50 * time.Millisecond
-	backoffLast  = 250 * time.Millisecond
-	// maxNodes bounds the addresses that are kept, configured and learned.
+	// While there is no leader, the delay between searches doubles from minBackoff to maxBackoff.
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = 250 * time.Millisecond
+	// maxNodes limits how many node addresses are remembered, whether configured or learned.
 	maxNodes = 32
 )
 
-// Options of New.
+// Options configures a Client.
 type Options struct {
-	Endpoints []string // http://host:port or https://host:port of queue nodes; one that answers is enough
+	Endpoints []string // http://host:port or https://host:port of queue nodes; one reachable node is enough
 	Token     string   // the role's bearer token
-	Name      string   // of this process, for logs
+	Name      string   // identifies this process in logs
 	Log       *slog.Logger
-	// TLS, when set, is used for every node whatever the scheme of its endpoint says; nil: unencrypted.
+	// TLS, if set, is used for every node regardless of its endpoint's scheme.
 	TLS *tls.Config
-	// LeaderWait bounds the wait for a leader; 0: 2 s.
+	// LeaderWait is how long a caller waits while no node knows a leader; 0 means 2 s.
 	LeaderWait time.Duration
-	// RPCTimeout bounds one attempt; 0: 2 s.
+	// RPCTimeout bounds one attempt at one node; 0 means 2 s.
 	RPCTimeout time.Duration
 }
 
-// Client is safe for concurrent use. It has no goroutine of its own while nothing is under way. Make it with New, end it with
-// Close.
+// Client is a client of the queue cluster. It is safe for concurrent use, and runs no goroutine while it is
+// idle. Create it with New, and release it with Close.
 type Client struct {
-	options Options
-	calls   *http.Client // short calls
-	streams *http.Client // deliveries and pulls, on connections of their own
-	bodies  *http.Client // stored bodies, likewise
-	values  *http.Client // reads of data, likewise
-	life    context.Context
-	end     context.CancelFunc
-	work    sync.WaitGroup
-	leader  finder
-	batcher batcher
-	writes  batcher // of data, so that no call waits behind a value
+	options        Options
+	calls          *http.Client // short RPCs; each of the four clients has its own connections
+	streams        *http.Client // delivery streams and table pulls
+	bodies         *http.Client // stored bodies, files and logs
+	values         *http.Client // reads of the data API
+	lifetime       context.Context
+	cancelLifetime context.CancelFunc
+	goroutines     sync.WaitGroup
+	leader         leaderFinder
+	batcher        batcher
+	writes         batcher // data API writes, kept apart so that they never delay async calls
 
 	mu            sync.Mutex // guards the fields below
 	nodes         map[string]*node
-	ended         bool // no goroutine is added to work any more
-	pulls         int  // counts pulls, so that each begins with another node
-	failedStreams int  // delivery streams in a row that did not come to their Welcome
+	closed        bool // spawn starts no more goroutines
+	pulls         int  // rotates the node at which PullTable starts
+	failedStreams int  // consecutive delivery streams that ended before their Welcome
 }
 
-// node is one queue node's API.
+// node holds the RPC clients for one queue node.
 type node struct {
 	url     string
 	queue   wireconnect.QueueServiceClient
@@ -116,7 +118,7 @@ type node struct {
 	files   wireconnect.DataServiceClient
 }
 
-// New makes a client; it connects when it is used.
+// New returns a Client. It connects on first use.
 func New(o Options) *Client {
 	if o.LeaderWait == 0 {
 		o.LeaderWait = LeaderWait
@@ -128,30 +130,30 @@ func New(o Options) *Client {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	c := &Client{
-		options: o, calls: houseClient(o.TLS), streams: houseClient(o.TLS), bodies: bodyClient(o.TLS),
-		values: houseClient(o.TLS), nodes: map[string]*node{},
+		options: o, calls: newHTTPClient(o.TLS), streams: newHTTPClient(o.TLS), bodies: newBodyHTTPClient(o.TLS),
+		values: newHTTPClient(o.TLS), nodes: map[string]*node{},
 	}
 	c.options.Endpoints = make([]string, len(o.Endpoints))
 	for i, endpoint := range o.Endpoints {
-		c.options.Endpoints[i] = address(endpoint, o.TLS)
+		c.options.Endpoints[i] = nodeURL(endpoint, o.TLS)
 	}
-	// Batches outlive the callers in them, who may give up; Close ends what is left.
-	c.life, c.end = context.WithCancel(context.Background())
+	// A batch must outlive callers that stop waiting, so it runs under the client's own context.
+	c.lifetime, c.cancelLifetime = context.WithCancel(context.Background())
 	c.leader.client, c.batcher.client, c.writes.client = c, c, c
-	c.leader.suspects = map[string]time.Time{}
+	c.leader.suspectUntil = map[string]time.Time{}
 	c.batcher.lastContact, c.writes.lastContact = time.Now(), time.Now()
 	return c
 }
 
-func houseClient(secure *tls.Config) *http.Client {
+func newHTTPClient(tlsConfig *tls.Config) *http.Client {
 	var protocols http.Protocols
-	protocols.SetHTTP2(secure != nil)
-	protocols.SetUnencryptedHTTP2(secure == nil)
+	protocols.SetHTTP2(tlsConfig != nil)
+	protocols.SetUnencryptedHTTP2(tlsConfig == nil)
 	return &http.Client{Transport: &http.Transport{
 		Protocols:   &protocols,
 		DialContext: (&socket.Dialer{Dialer: net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}}).DialContext,
-		// Cloned: the transport adds what HTTP/2 needs to its own.
-		TLSClientConfig:     secure.Clone(),
+		// Cloned because the transport modifies it for HTTP/2.
+		TLSClientConfig:     tlsConfig.Clone(),
 		TLSHandshakeTimeout: handshakeTimeout,
 		DisableCompression:  true,
 		IdleConnTimeout:     idleTimeout,
@@ -163,14 +165,14 @@ func houseClient(secure *tls.Config) *http.Client {
 	}}
 }
 
-// Close cuts what is under way, waits for it, and closes the connections. Operations that were not sent end with ErrClosed,
-// those that were with ErrUnknown.
+// Close aborts the RPCs in flight, waits for them, and closes the connections. Operations that were not sent
+// fail with ErrClosed, and those that were sent fail with ErrUnknown.
 func (c *Client) Close() {
 	c.mu.Lock()
-	c.ended = true
+	c.closed = true
 	c.mu.Unlock()
-	c.end()
-	c.work.Wait()
+	c.cancelLifetime()
+	c.goroutines.Wait()
 	c.batcher.failAll(ErrClosed)
 	c.writes.failAll(ErrClosed)
 	c.calls.CloseIdleConnections()
@@ -179,25 +181,25 @@ func (c *Client) Close() {
 	c.values.CloseIdleConnections()
 }
 
-// run starts f in a goroutine that Close waits for; false after Close.
-func (c *Client) run(f func()) bool {
+// spawn runs f in a goroutine that Close waits for. After Close, it returns false and does not run f.
+func (c *Client) spawn(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ended {
+	if c.closed {
 		return false
 	}
-	c.work.Go(f)
+	c.goroutines.Go(f)
 	return true
 }
 
-// node returns the stubs of an address.
+// node returns the RPC clients for url, creating them if needed.
 func (c *Client) node(url string) *node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if n := c.nodes[url]; n != nil {
 		return n
 	}
-	if len(c.nodes) >= maxNodes { // addresses come and go; the few that are needed come back
+	if len(c.nodes) >= maxNodes { // drops obsolete addresses; the current ones are recreated on demand
 		clear(c.nodes)
 	}
 	n := newNode(url, c.options.Token, c.calls, c.streams, c.bodies, c.values)
@@ -208,9 +210,9 @@ func (c *Client) node(url string) *node {
 func newNode(url, token string, calls, streams, bodies, values *http.Client) *node {
 	options := []connect.ClientOption{
 		connect.WithCodec(wire.Codec{}),
-		connect.WithInterceptors(bearer(token)),
+		connect.WithInterceptors(bearerAuth(token)),
 		connect.WithReadMaxBytes(maxMessage),
-		connect.WithAcceptCompression("gzip", nil, nil), // a millisecond saved on the wire is not worth two of CPU
+		connect.WithAcceptCompression("gzip", nil, nil), // compression costs more CPU time than it saves in transfer
 	}
 	return &node{
 		url:     url,
@@ -228,17 +230,17 @@ func newNode(url, token string, calls, streams, bodies, values *http.Client) *no
 	}
 }
 
-// bearer puts the role's token on every call.
-type bearer string
+// bearerAuth is a Connect interceptor that adds the role's token to every RPC.
+type bearerAuth string
 
-func (b bearer) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
+func (b bearerAuth) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
 		r.Header().Set("Authorization", "Bearer "+string(b))
 		return next(ctx, r)
 	}
 }
 
-func (b bearer) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
+func (b bearerAuth) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
 	return func(ctx context.Context, s connect.Spec) connect.StreamingClientConn {
 		conn := next(ctx, s)
 		conn.RequestHeader().Set("Authorization", "Bearer "+string(b))
@@ -246,17 +248,17 @@ func (b bearer) WrapStreamingClient(next connect.StreamingClientFunc) connect.St
 	}
 }
 
-func (b bearer) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+func (b bearerAuth) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return next
 }
 
-// notLeader finds the detail of a node that does not lead.
-func notLeader(err error) (*wire.NotLeader, bool) {
-	var broken *connect.Error
-	if !errors.As(err, &broken) {
+// asNotLeader returns the NotLeader detail of err, if it has one.
+func asNotLeader(err error) (*wire.NotLeader, bool) {
+	var connectErr *connect.Error
+	if !errors.As(err, &connectErr) {
 		return nil, false
 	}
-	for _, detail := range broken.Details() {
+	for _, detail := range connectErr.Details() {
 		if value, err := detail.Value(); err == nil {
 			if n, ok := value.(*wire.NotLeader); ok {
 				return n, true
@@ -266,14 +268,15 @@ func notLeader(err error) (*wire.NotLeader, bool) {
 	return nil, false
 }
 
-// invalid says that a node has refused the request itself. The RPC library gives the same code, or "internal", to an
-// answer that was cut off, and such an answer is worth another question.
-func invalid(err error) bool {
+// isInvalidRequest reports whether a node rejected the request as invalid. Connect uses the same code, or
+// "internal", for a truncated response, which is worth retrying.
+func isInvalidRequest(err error) bool {
 	return connect.CodeOf(err) == connect.CodeInvalidArgument && connect.IsWireError(err)
 }
 
-// final says whether asking again, here or elsewhere, would end the same: the call was refused before anything was done.
-func final(err error) bool {
+// isPermanentRejection reports whether the RPC was rejected before it had any effect, for a reason that no
+// retry at any node can change.
+func isPermanentRejection(err error) bool {
 	switch connect.CodeOf(err) {
 	case connect.CodeUnauthenticated, connect.CodePermissionDenied, connect.CodeUnimplemented:
 		return true

@@ -11,8 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// AskData carries a request of /data to the leader. A write that may have been carried out ends with ErrUnknown. After
-// any other error, nothing was done. A write belongs to the client from now on.
+// AskData forwards a request of the /data API to the leader. A write that may have been applied fails with
+// ErrUnknown; after any other error, nothing was changed. The client keeps r if it is a write, so the caller
+// must not modify it.
 func (c *Client) AskData(ctx context.Context, r *wire.DataRequest) (*wire.DataResponse, error) {
 	if r.GetMethod() != http.MethodGet && !r.GetTrial() {
 		return c.writeData(ctx, r)
@@ -20,17 +21,17 @@ func (c *Client) AskData(ctx context.Context, r *wire.DataRequest) (*wire.DataRe
 	wait := time.Duration(r.GetWaitMs()) * time.Millisecond
 	deadline := time.Now().Add(wait)
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.DataResponse], error) {
-		r.WaitMs = uint64(max(time.Until(deadline), 0).Milliseconds()) // a new leader waits for the rest of the time
+		r.WaitMs = uint64(max(time.Until(deadline), 0).Milliseconds()) // a retry waits only for the remaining time
 		return n.data.ReadData(ctx, connect.NewRequest(r))
 	}
-	return ask(ctx, c, "reading data", wait, call)
+	return callLeader(ctx, c, "reading data", wait, call)
 }
 
-// writeData sends a write in a batch: with a request of its own, a write took twice the processor time.
+// writeData sends a write as part of a batch, which takes half the CPU time of a separate RPC.
 func (c *Client) writeData(ctx context.Context, r *wire.DataRequest) (*wire.DataResponse, error) {
-	it := newItem(&wire.Op{Op: &wire.Op_WriteData{WriteData: r}})
-	it.once = r.GetIdempotencyKey() == ""
-	result, err := c.writes.do(ctx, it)
+	it := newPendingOp(&wire.Op{Op: &wire.Op_WriteData{WriteData: r}})
+	it.noRetry = r.GetIdempotencyKey() == ""
+	result, err := c.writes.submit(ctx, it)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("writing data: %w", err)
@@ -40,9 +41,9 @@ func (c *Client) writeData(ctx context.Context, r *wire.DataRequest) (*wire.Data
 	return result.GetData(), nil
 }
 
-// ReadFile reads the parts of a file that AskData has named. End the reading with Close.
+// ReadFile returns a reader for a file that AskData has returned. The caller must close the Body.
 func (c *Client) ReadFile(ctx context.Context, file *wire.StoredFile) *Body {
-	return c.body(ctx, file.GetSize(), func(ctx context.Context, n *node, offset uint64) (*pieces, error) {
+	return c.newBody(ctx, file.GetSize(), func(ctx context.Context, n *node, offset uint64) (*chunkStream, error) {
 		r := &wire.ReadFileRequest{Seq: file.GetSeq(), Size: file.GetSize(), Offset: offset}
 		return n.files.ReadFile(ctx, connect.NewRequest(r))
 	})

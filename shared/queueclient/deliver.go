@@ -14,49 +14,50 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// deliverLast is the longest pause between two attempts to open the stream.
-const deliverLast = time.Second
+// maxDeliverBackoff is the longest delay between two attempts to open the stream.
+const maxDeliverBackoff = time.Second
 
-// Stream is an open Deliver stream. Send and Receive may run at the same time, each from one goroutine at a time.
+// Stream is an open Deliver stream, on which an edge receives attempts and reports their results. One
+// goroutine may call Send while another calls Receive.
 type Stream struct {
-	client *Client
-	url    string
-	conn   *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
-	cancel context.CancelFunc
-	unhook func() bool
-	once   sync.Once
+	client        *Client
+	url           string
+	conn          *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
+	cancel        context.CancelFunc
+	stopAfterFunc func() bool
+	once          sync.Once
 }
 
-// Deliver opens the stream to the leader, the last known first, and returns it with the node's address. While there is no leader, or
-// streams keep ending before their Welcome, it waits 50 ms doubling to 1 s, until ctx ends. ctx bounds the life of the stream
-// too. Whether the node still leads shows in the first Receive.
+// Deliver opens a delivery stream to the leader, and returns it with the node's URL. Only the first Receive
+// shows whether that node is still the leader. While there is no leader, or streams keep ending before their
+// Welcome, Deliver backs off from 50 ms to 1 s, until ctx is done. ctx also bounds the stream's lifetime.
 func (c *Client) Deliver(ctx context.Context) (*Stream, string, error) {
 	for {
 		c.mu.Lock()
 		failed := c.failedStreams
-		c.failedStreams++ // a Welcome makes it 0
+		c.failedStreams++ // reset by a Welcome
 		c.mu.Unlock()
 		if failed > 1 { // the first NotLeader is followed at once
-			notify.Pause(ctx, min(backoffFirst<<min(failed-2, 10), deliverLast))
+			notify.Pause(ctx, min(minBackoff<<min(failed-2, 10), maxDeliverBackoff))
 		}
 		url, err := c.leader.find(ctx)
 		switch {
-		case c.life.Err() != nil:
+		case c.lifetime.Err() != nil:
 			return nil, "", fmt.Errorf("opening the delivery stream: %w", ErrClosed)
 		case ctx.Err() != nil:
 			return nil, "", fmt.Errorf("opening the delivery stream: %w", ctx.Err())
 		case err != nil:
 			continue
 		}
-		life, cancel := context.WithCancel(ctx)
-		conn := c.node(url).streams.Deliver(life)
-		// HTTP/2 looks at the context of a request only when it is not reading the request's body: end that as well.
-		context.AfterFunc(life, func() { _ = conn.CloseRequest() })
-		return &Stream{client: c, url: url, conn: conn, cancel: cancel, unhook: context.AfterFunc(c.life, cancel)}, url, nil
+		streamCtx, cancel := context.WithCancel(ctx)
+		conn := c.node(url).streams.Deliver(streamCtx)
+		// HTTP/2 does not notice a canceled context while it is reading the request body, so close that too.
+		context.AfterFunc(streamCtx, func() { _ = conn.CloseRequest() })
+		return &Stream{client: c, url: url, conn: conn, cancel: cancel, stopAfterFunc: context.AfterFunc(c.lifetime, cancel)}, url, nil
 	}
 }
 
-// Send sends one message up. After an error the stream is over; Receive says why.
+// Send sends one message to the leader. After an error the stream is unusable, and Receive returns the cause.
 func (s *Stream) Send(m *wire.DeliverUp) error {
 	if err := s.conn.Send(m); err != nil {
 		return fmt.Errorf("sending to %s: %w", s.url, err)
@@ -64,41 +65,41 @@ func (s *Stream) Send(m *wire.DeliverUp) error {
 	return nil
 }
 
-// Receive returns the next message. What it learns about the leader, the next Deliver knows.
+// Receive returns the next message. It records leader changes for the next call to Deliver.
 func (s *Stream) Receive() (*wire.DeliverDown, error) {
 	m, err := s.conn.Receive()
 	if err != nil {
-		n, refused := notLeader(err)
+		n, refused := asNotLeader(err)
 		switch {
 		case refused:
-			s.client.leader.learn(s.url, n.GetLeaderApi())
-		case errors.Is(err, io.EOF): // it ends its leadership, or itself, in order
-			s.client.leader.learn(s.url, "")
-		case connect.CodeOf(err) != connect.CodeCanceled: // which is ours
-			s.client.leader.failed(s.url)
+			s.client.leader.followHint(s.url, n.GetLeaderApi())
+		case errors.Is(err, io.EOF): // the node is stepping down or shutting down gracefully
+			s.client.leader.followHint(s.url, "")
+		case connect.CodeOf(err) != connect.CodeCanceled: // a cancellation comes from this side
+			s.client.leader.markFailed(s.url)
 		}
 		return nil, fmt.Errorf("receiving from %s: %w", s.url, err)
 	}
 	switch {
 	case m.GetWelcome() != nil:
-		s.client.leader.answered(s.url)
+		s.client.leader.markLeader(s.url)
 		s.client.mu.Lock()
 		s.client.failedStreams = 0
 		s.client.mu.Unlock()
 	case m.GetNotLeader() != nil:
-		s.client.leader.learn(s.url, m.GetNotLeader().GetLeaderApi())
+		s.client.leader.followHint(s.url, m.GetNotLeader().GetLeaderApi())
 	}
 	return m, nil
 }
 
-// CloseRequest says that nothing more is sent; what comes down can still be received.
+// CloseRequest closes the sending side. Receive can still be called.
 func (s *Stream) CloseRequest() error { return s.conn.CloseRequest() }
 
 // CloseResponse ends the stream at once. It may be called more than once.
 func (s *Stream) CloseResponse() error {
 	var err error
 	s.once.Do(func() {
-		s.unhook()
+		s.stopAfterFunc()
 		s.cancel()
 		err = s.conn.CloseResponse()
 	})

@@ -27,47 +27,48 @@ import (
 
 const token = "the-token"
 
-// cluster is a fake queue: nodes with one log between them, of which at most one leads.
+// cluster is a fake queue cluster. Its nodes share one log, and at most one of them is the leader.
 type cluster struct {
 	nodes []*fakeNode
 	tls   *tls.Config // nil: unencrypted
 
-	mu     sync.Mutex // guards the fields below
-	leader *fakeNode  // nil: none
-	log    map[string]int
-	raft   uint64
+	mu        sync.Mutex // guards the fields below
+	leader    *fakeNode  // nil if there is no leader
+	log       map[string]int
+	raftIndex uint64
 }
 
-// fakeNode is one node behind a proxy, served over h2c as the real one.
+// fakeNode is one node behind a fault-injecting proxy. Like a real node, it serves HTTP/2.
 type fakeNode struct {
 	wireconnect.UnimplementedQueueServiceHandler
 	wireconnect.UnimplementedTableServiceHandler
 	name    string
 	cluster *cluster
 	proxy   *testkit.Proxy
-	// submit, when set, comes before the ordinary answer of the leader; done: its answer is the answer.
-	submit func(ctx context.Context, r *wire.SubmitRequest) (answer *wire.SubmitResponse, err error, done bool)
-	// deliver, when set, is the Deliver stream.
-	deliver func(ctx context.Context, s *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error
-	// redrive, when set, is what the leader answers.
-	redrive func() (*wire.AskResponse, error)
-	// read is what the leader answers to ReadPayload.
-	read func(ctx context.Context, r *wire.ReadPayloadRequest, send func([]byte) error) error
-	// pages of Pull; nil: not synced.
+	// onSubmit, if set, intercepts Submit on the leader. If done is false, the batch is then committed as
+	// usual.
+	onSubmit func(ctx context.Context, r *wire.SubmitRequest) (resp *wire.SubmitResponse, err error, done bool)
+	// onDeliver, if set, replaces the Deliver handler.
+	onDeliver func(ctx context.Context, s *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error
+	// onAsk handles Ask on the leader.
+	onAsk func() (*wire.AskResponse, error)
+	// onReadPayload handles ReadPayload on the leader.
+	onReadPayload func(ctx context.Context, r *wire.ReadPayloadRequest, send func([]byte) error) error
+	// pages is the response to Pull; nil means that the node is not synced.
 	pages []*wire.PullResponse
 
-	mu        sync.Mutex // guards the fields below
-	says      string     // leader_api it names when it does not lead, instead of the true one
-	lies      bool       // use says
-	batches   [][]*wire.Op
-	forget    bool // do not keep batches
-	busy, top int  // submits under way, and the most there were
-	asked     int  // submits that found no leader here
+	mu                    sync.Mutex // guards the fields below
+	fakeHint              string     // the leader address that it reports as a follower, if useFakeHint is set
+	useFakeHint           bool
+	batches               [][]*wire.Op
+	discardBatches        bool
+	inFlight, maxInFlight int // concurrent Submit calls, now and at the peak
+	rejections            int // NotLeader errors returned
 }
 
-func newCluster(t testing.TB, size int, change ...func(*cluster)) *cluster {
+func newCluster(t testing.TB, size int, configure ...func(*cluster)) *cluster {
 	c := &cluster{log: map[string]int{}}
-	for _, f := range change {
+	for _, f := range configure {
 		f(c)
 	}
 	for i := range size {
@@ -113,22 +114,22 @@ func (n *fakeNode) serve(t testing.TB) {
 	})
 }
 
-func (c *cluster) lead(n *fakeNode) {
+func (c *cluster) setLeader(n *fakeNode) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leader = n
 }
 
-// hasty is for tests that wait in vain for a leader; all others have patience with a busy machine.
-func hasty(o *Options) { o.LeaderWait = 300 * time.Millisecond }
+// shortLeaderWait is for tests in which no leader appears. The others wait long enough for a busy machine.
+func shortLeaderWait(o *Options) { o.LeaderWait = 300 * time.Millisecond }
 
-// client of the whole cluster, with times that suit a test.
-func (c *cluster) client(t testing.TB, change ...func(*Options)) *Client {
+// newClient returns a client of all nodes, with timeouts that suit tests.
+func (c *cluster) newClient(t testing.TB, configure ...func(*Options)) *Client {
 	o := Options{Token: token, LeaderWait: 10 * time.Second, RPCTimeout: 2 * time.Second}
 	for _, n := range c.nodes {
 		o.Endpoints = append(o.Endpoints, "http://"+n.proxy.Addr())
 	}
-	for _, f := range change {
+	for _, f := range configure {
 		f(&o)
 	}
 	client := New(o)
@@ -136,23 +137,23 @@ func (c *cluster) client(t testing.TB, change ...func(*Options)) *Client {
 	return client
 }
 
-func (c *cluster) committed(id string) bool {
+func (c *cluster) isCommitted(id string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.log[id] > 0
 }
 
-func (n *fakeNode) refuse() error {
+func (n *fakeNode) notLeaderError() error {
 	n.cluster.mu.Lock()
 	leader := n.cluster.leader
 	n.cluster.mu.Unlock()
 	detail := &wire.NotLeader{}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.asked++
+	n.rejections++
 	switch {
-	case n.lies:
-		detail.LeaderApi = n.says
+	case n.useFakeHint:
+		detail.LeaderApi = n.fakeHint
 	case leader != nil:
 		detail.LeaderName, detail.LeaderApi = leader.name, leader.proxy.Addr()
 	}
@@ -163,13 +164,13 @@ func (n *fakeNode) refuse() error {
 	return err
 }
 
-func (n *fakeNode) leads() bool {
+func (n *fakeNode) isLeader() bool {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
 	return n.cluster.leader == n
 }
 
-// name of an operation in the log.
+// opID returns the key of an operation in the fake log.
 func opID(op *wire.Op) string {
 	switch {
 	case op.GetAccept() != nil:
@@ -180,50 +181,50 @@ func opID(op *wire.Op) string {
 	return ""
 }
 
-// commit is what the state machine does with a batch.
+// commit applies a batch as the state machine would.
 func (n *fakeNode) commit(r *wire.SubmitRequest) *wire.SubmitResponse {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
-	n.cluster.raft++
-	answer := &wire.SubmitResponse{}
+	n.cluster.raftIndex++
+	resp := &wire.SubmitResponse{}
 	for _, op := range r.Ops {
-		result := &wire.OpResult{Code: wire.Code_CODE_OK, Index: n.cluster.raft}
+		result := &wire.OpResult{Code: wire.Code_CODE_OK, Index: n.cluster.raftIndex}
 		if id := opID(op); id != "" {
 			result.Repeated = n.cluster.log[id] > 0
 			n.cluster.log[id]++
 		}
-		answer.Results = append(answer.Results, result)
+		resp.Results = append(resp.Results, result)
 	}
-	return answer
+	return resp
 }
 
-func all(r *wire.SubmitRequest, code wire.Code) *wire.SubmitResponse {
-	answer := &wire.SubmitResponse{}
+func respondWithCode(r *wire.SubmitRequest, code wire.Code) *wire.SubmitResponse {
+	resp := &wire.SubmitResponse{}
 	for range r.Ops {
-		answer.Results = append(answer.Results, &wire.OpResult{Code: code, Detail: "as told"})
+		resp.Results = append(resp.Results, &wire.OpResult{Code: code, Detail: "as told"})
 	}
-	return answer
+	return resp
 }
 
 func (n *fakeNode) Submit(ctx context.Context, r *connect.Request[wire.SubmitRequest]) (*connect.Response[wire.SubmitResponse], error) {
 	n.mu.Lock()
-	if !n.forget {
+	if !n.discardBatches {
 		n.batches = append(n.batches, r.Msg.Ops)
 	}
-	n.busy++
-	n.top = max(n.top, n.busy)
+	n.inFlight++
+	n.maxInFlight = max(n.maxInFlight, n.inFlight)
 	n.mu.Unlock()
 	defer func() {
 		n.mu.Lock()
-		n.busy--
+		n.inFlight--
 		n.mu.Unlock()
 	}()
-	if !n.leads() {
-		return nil, n.refuse()
+	if !n.isLeader() {
+		return nil, n.notLeaderError()
 	}
-	if n.submit != nil {
-		if answer, err, done := n.submit(ctx, r.Msg); done {
-			return connect.NewResponse(answer), err
+	if n.onSubmit != nil {
+		if resp, err, done := n.onSubmit(ctx, r.Msg); done {
+			return connect.NewResponse(resp), err
 		}
 	}
 	return connect.NewResponse(n.commit(r.Msg)), nil
@@ -233,51 +234,51 @@ func (n *fakeNode) Cluster(context.Context, *connect.Request[wire.ClusterRequest
 	n.cluster.mu.Lock()
 	leader := n.cluster.leader
 	n.cluster.mu.Unlock()
-	answer := &wire.ClusterResponse{Node: n.name}
+	resp := &wire.ClusterResponse{Node: n.name}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
 	case leader == n:
-		answer.Leader, answer.LeaderApi = n.name, n.proxy.Addr()
-	case n.lies && n.says != "":
-		answer.Leader, answer.LeaderApi = "somebody", n.says
-	case !n.lies && leader != nil:
-		answer.Leader, answer.LeaderApi = leader.name, leader.proxy.Addr()
+		resp.Leader, resp.LeaderApi = n.name, n.proxy.Addr()
+	case n.useFakeHint && n.fakeHint != "":
+		resp.Leader, resp.LeaderApi = "somebody", n.fakeHint
+	case !n.useFakeHint && leader != nil:
+		resp.Leader, resp.LeaderApi = leader.name, leader.proxy.Addr()
 	}
-	return connect.NewResponse(answer), nil
+	return connect.NewResponse(resp), nil
 }
 
 func (n *fakeNode) GetCall(_ context.Context, r *connect.Request[wire.GetCallRequest]) (*connect.Response[wire.GetCallResponse], error) {
-	if !n.leads() {
-		return nil, n.refuse()
+	if !n.isLeader() {
+		return nil, n.notLeaderError()
 	}
-	if !n.cluster.committed(string(r.Msg.Id)) {
+	if !n.cluster.isCommitted(string(r.Msg.Id)) {
 		return connect.NewResponse(&wire.GetCallResponse{}), nil
 	}
 	return connect.NewResponse(&wire.GetCallResponse{Call: &wire.Call{Id: r.Msg.Id}}), nil
 }
 
 func (n *fakeNode) Ask(context.Context, *connect.Request[wire.AskRequest]) (*connect.Response[wire.AskResponse], error) {
-	if !n.leads() {
-		return nil, n.refuse()
+	if !n.isLeader() {
+		return nil, n.notLeaderError()
 	}
-	answer, err := n.redrive()
+	resp, err := n.onAsk()
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(answer), nil
+	return connect.NewResponse(resp), nil
 }
 
 func (n *fakeNode) Deliver(ctx context.Context, s *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error {
-	if n.deliver != nil {
-		return n.deliver(ctx, s)
+	if n.onDeliver != nil {
+		return n.onDeliver(ctx, s)
 	}
 	up, err := s.Receive()
 	if err != nil || up.GetHello() == nil {
 		return connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("no hello: %w", err))
 	}
-	if !n.leads() {
-		return n.refuse()
+	if !n.isLeader() {
+		return n.notLeaderError()
 	}
 	if err := s.Send(&wire.DeliverDown{Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{Session: 7, Node: n.name}}}); err != nil {
 		return err
@@ -298,25 +299,25 @@ func (n *fakeNode) Pull(_ context.Context, _ *connect.Request[wire.PullRequest],
 	return nil
 }
 
-func accept(id string) *wire.Op {
+func acceptOp(id string) *wire.Op {
 	return &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: []byte(id), Function: "f", Payload: []byte("x"), Size: 1}}}
 }
 
-func cancel(id string) *wire.Op {
+func cancelOp(id string) *wire.Op {
 	return &wire.Op{Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: []byte(id)}}}
 }
 
-// within bounds a caller's patience.
-func within(t *testing.T, d time.Duration) context.Context {
+// timeoutCtx returns a context that expires after d.
+func timeoutCtx(t *testing.T, d time.Duration) context.Context {
 	ctx, stop := context.WithTimeout(t.Context(), d)
 	t.Cleanup(stop)
 	return ctx
 }
 
-// TestMain looks for goroutines of this package that nobody has ended.
+// TestMain fails the run if goroutines of this package have leaked.
 func TestMain(m *testing.M) {
 	code := m.Run()
-	left := func() []string {
+	leaked := func() []string {
 		stacks := make([]byte, 4<<20)
 		found := map[string]int{}
 		for g := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
@@ -326,18 +327,24 @@ func TestMain(m *testing.M) {
 		}
 		return slices.Sorted(maps.Keys(found))
 	}
-	for deadline := time.Now().Add(5 * time.Second); code == 0 && len(left()) > 0; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			fmt.Printf("goroutines are left:\n%s\n", strings.Join(left(), "\n\n"))
+	if code == 0 {
+		err := testkit.Poll(context.Background(), 5*time.Second, 10*time.Millisecond, func() error {
+			if stacks := leaked(); len(stacks) > 0 {
+				return fmt.Errorf("leaked goroutines:\n%s", strings.Join(stacks, "\n\n"))
+			}
+			return nil
+		})
+		if err != nil {
+			fmt.Println(err)
 			code = 1
 		}
 	}
 	os.Exit(code)
 }
 
-// holdBatches until release is closed; they are carried out then.
+// holdBatches blocks every Submit until release is closed, and then commits it.
 func (n *fakeNode) holdBatches(release <-chan struct{}) {
-	n.submit = func(context.Context, *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
+	n.onSubmit = func(context.Context, *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
 		<-release
 		return nil, nil, false
 	}

@@ -14,29 +14,29 @@ func (c *Client) ReadFileRange(ctx context.Context, file *wire.StoredFile, offse
 	end := min(file.GetSize(), (offset+length+wire.PartSize-1)/wire.PartSize*wire.PartSize)
 	body := c.ReadFile(ctx, &wire.StoredFile{Seq: file.GetSeq(), Size: end})
 	body.offset = offset
-	return &rangeReader{body: body, left: length}
+	return &rangeReader{body: body, remaining: length}
 }
 
 type rangeReader struct {
-	body  *Body
-	piece []byte
-	left  uint64 // bytes that body still has to bring
+	body      *Body
+	chunk     []byte
+	remaining uint64 // bytes still to be read from body
 }
 
 func (r *rangeReader) Read(p []byte) (int, error) {
-	if len(r.piece) == 0 {
-		if r.left == 0 {
+	if len(r.chunk) == 0 {
+		if r.remaining == 0 {
 			return 0, io.EOF
 		}
-		piece, err := r.body.Next()
+		chunk, err := r.body.Next()
 		if err != nil {
 			return 0, err
 		}
-		r.piece = piece[:min(uint64(len(piece)), r.left)]
-		r.left -= uint64(len(r.piece))
+		r.chunk = chunk[:min(uint64(len(chunk)), r.remaining)]
+		r.remaining -= uint64(len(r.chunk))
 	}
-	n := copy(p, r.piece)
-	r.piece = r.piece[n:]
+	n := copy(p, r.chunk)
+	r.chunk = r.chunk[n:]
 	return n, nil
 }
 

@@ -13,30 +13,32 @@ import (
 )
 
 const (
-	// probeTimeout of one question who leads.
+	// probeTimeout bounds one round of asking the nodes for their leader.
 	probeTimeout = 500 * time.Millisecond
-	// suspectFor is how long the word of others is not enough to believe that a node leads which has just failed.
-	suspectFor = time.Second
+	// suspectPeriod is how long after a node's failure other nodes are not trusted when they name it as
+	// leader.
+	suspectPeriod = time.Second
 )
 
-// finder knows where the leader is, or finds out by asking all nodes at once: a dead or paused node costs nobody time.
-type finder struct {
+// leaderFinder caches the leader's URL. When that is unknown, it asks all nodes concurrently, so that a dead
+// or paused node causes no delay.
+type leaderFinder struct {
 	client *Client
 
-	mu       sync.Mutex // guards the fields below; never held while asking
-	hint     string     // url of the leader as last heard; empty: unknown
-	suspects map[string]time.Time
-	search   *search // under way
+	mu           sync.Mutex // guards the fields below; never held during an RPC
+	hint         string     // URL of the last known leader; empty if unknown
+	suspectUntil map[string]time.Time
+	search       *leaderSearch // nil unless a search is in progress
 }
 
-// search is one round of questions that everybody who needs the leader waits for together.
-type search struct {
+// A leaderSearch is one round of asking all nodes. Concurrent callers of find share it.
+type leaderSearch struct {
 	done chan struct{}
-	url  string // valid once done; empty: no node names a leader
+	url  string // valid once done is closed; empty if no node named a leader
 }
 
-// find returns the leader's url, at once when it is known; ErrNoLeader when a round of questions brought none.
-func (f *finder) find(ctx context.Context) (string, error) {
+// find returns the cached leader URL, or searches for it. It returns ErrNoLeader if the search finds none.
+func (f *leaderFinder) find(ctx context.Context) (string, error) {
 	f.mu.Lock()
 	if f.hint != "" {
 		defer f.mu.Unlock()
@@ -44,8 +46,8 @@ func (f *finder) find(ctx context.Context) (string, error) {
 	}
 	s := f.search
 	if s == nil {
-		s = &search{done: make(chan struct{})}
-		if !f.client.run(func() { f.ask(s) }) {
+		s = &leaderSearch{done: make(chan struct{})}
+		if !f.client.spawn(func() { f.runSearch(s) }) {
 			f.mu.Unlock()
 			return "", ErrClosed
 		}
@@ -63,33 +65,34 @@ func (f *finder) find(ctx context.Context) (string, error) {
 	return s.url, nil
 }
 
-// ask is one search: the first answer that names a leader we may believe wins, the other questions are called off.
-func (f *finder) ask(s *search) {
-	ctx, cancel := context.WithTimeout(f.client.life, probeTimeout)
-	var asked sync.WaitGroup
-	names := make(chan string)
+// runSearch asks all nodes for their leader. The first credible response wins, and the other requests are
+// canceled.
+func (f *leaderFinder) runSearch(s *leaderSearch) {
+	ctx, cancel := context.WithTimeout(f.client.lifetime, probeTimeout)
+	var probes sync.WaitGroup
+	leaders := make(chan string)
 	for _, url := range f.client.options.Endpoints {
-		asked.Go(func() {
-			answer, err := f.client.node(url).queue.Cluster(ctx, connect.NewRequest(&wire.ClusterRequest{}))
-			if err != nil || answer.Msg.GetLeaderApi() == "" {
+		probes.Go(func() {
+			resp, err := f.client.node(url).queue.Cluster(ctx, connect.NewRequest(&wire.ClusterRequest{}))
+			if err != nil || resp.Msg.GetLeaderApi() == "" {
 				return
 			}
-			leader := address(answer.Msg.GetLeaderApi(), f.client.options.TLS)
-			if f.believes(leader, answer.Msg.GetLeader() == answer.Msg.GetNode()) {
+			leader := nodeURL(resp.Msg.GetLeaderApi(), f.client.options.TLS)
+			if f.isCredible(leader, resp.Msg.GetLeader() == resp.Msg.GetNode()) {
 				select {
-				case names <- leader:
+				case leaders <- leader:
 				case <-ctx.Done():
 				}
 			}
 		})
 	}
-	go func() { // ends with the questions, which end with ctx; ask waits for them below
-		asked.Wait()
-		close(names)
+	go func() { // ends when all probes have, which the loop below waits for
+		probes.Wait()
+		close(leaders)
 	}()
-	found := <-names
+	found := <-leaders
 	cancel()
-	for range names { // until all questions have ended
+	for range leaders { // wait for the remaining probes
 	}
 	f.mu.Lock()
 	f.search = nil
@@ -101,58 +104,61 @@ func (f *finder) ask(s *search) {
 	close(s.done)
 }
 
-// believes: a node that failed a moment ago leads only if it says so itself.
-func (f *finder) believes(url string, itself bool) bool {
+// isCredible reports whether to accept url as the leader. A node that failed recently is accepted only on its
+// own report.
+func (f *leaderFinder) isCredible(url string, selfReported bool) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return itself || time.Now().After(f.suspects[url])
+	return selfReported || time.Now().After(f.suspectUntil[url])
 }
 
-// learn takes the word of a node that does not lead: to ask leaderAPI, or nobody.
-func (f *finder) learn(from, leaderAPI string) {
+// followHint handles a NotLeader response from the node at from. leaderAPI is the leader that it named, if
+// any.
+func (f *leaderFinder) followHint(from, leaderAPI string) {
 	url := ""
 	if leaderAPI != "" {
-		url = address(leaderAPI, f.client.options.TLS)
+		url = nodeURL(leaderAPI, f.client.options.TLS)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.hint != from && f.hint != "" {
-		return // somebody has learned better meanwhile
+		return // another caller has already found a different leader
 	}
-	if url == from || time.Now().Before(f.suspects[url]) {
+	if url == from || time.Now().Before(f.suspectUntil[url]) {
 		url = ""
 	}
 	f.hint = url
 }
 
-// failed: the node did not answer as a leader does.
-func (f *finder) failed(url string) {
+// markFailed forgets url as the leader, and makes it a suspect for suspectPeriod.
+func (f *leaderFinder) markFailed(url string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.hint == url {
 		f.hint = ""
 	}
-	if len(f.suspects) >= maxNodes {
-		clear(f.suspects)
+	if len(f.suspectUntil) >= maxNodes {
+		clear(f.suspectUntil)
 	}
-	f.suspects[url] = time.Now().Add(suspectFor)
+	f.suspectUntil[url] = time.Now().Add(suspectPeriod)
 }
 
-// answered: the node answered as the leader does.
-func (f *finder) answered(url string) {
+// markLeader records that the node at url has responded as leader.
+func (f *leaderFinder) markLeader(url string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.hint = url
-	delete(f.suspects, url)
+	delete(f.suspectUntil, url)
 }
 
-// address makes a url of an endpoint, or of what nodes call one another. With TLS the scheme that is given does not matter.
-func address(api string, secure *tls.Config) string {
+// nodeURL converts a configured endpoint or a node's host:port to a URL. With TLS, the scheme is always
+// https.
+func nodeURL(api string, tlsConfig *tls.Config) string {
 	_, host, ok := strings.Cut(api, "://")
 	switch {
-	case secure == nil && ok:
+	case tlsConfig == nil && ok:
 		return strings.TrimRight(api, "/")
-	case secure == nil:
+	case tlsConfig == nil:
 		return "http://" + api
 	case ok:
 		api = strings.TrimRight(host, "/")
@@ -160,5 +166,5 @@ func address(api string, secure *tls.Config) string {
 	return "https://" + api
 }
 
-// pause before the next search after n fruitless ones.
-func pause(n int) time.Duration { return min(backoffFirst<<min(n, 10), backoffLast) }
+// backoff returns the delay before the next attempt after n failed ones.
+func backoff(n int) time.Duration { return min(minBackoff<<min(n, 10), maxBackoff) }

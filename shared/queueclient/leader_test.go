@@ -17,81 +17,81 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestAFollowerNamesTheLeader(t *testing.T) {
+func TestClientFollowsLeaderHint(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	client := c.client(t)
-	for i, n := range []*fakeNode{c.nodes[0], c.nodes[2], c.nodes[1]} { // the leadership moves; the old leader says where
-		c.lead(n)
+	client := c.newClient(t)
+	for i, n := range []*fakeNode{c.nodes[0], c.nodes[2], c.nodes[1]} { // each old leader names the new one
+		c.setLeader(n)
 		id := fmt.Sprint("id", i)
-		if r, err := client.Do(within(t, 5*time.Second), accept(id)); err != nil || r.GetRepeated() || !c.committed(id) {
+		if r, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp(id)); err != nil || r.GetRepeated() || !c.isCommitted(id) {
 			t.Fatalf("%s: %v, %v", id, r, err)
 		}
 	}
 }
 
-func TestALeaderThatLosesItsOfficeCostsNothing(t *testing.T) {
+func TestOperationSucceedsWhenLeaderStepsDown(t *testing.T) {
 	t.Parallel()
 	for _, code := range []wire.Code{wire.Code_CODE_UNAVAILABLE, wire.Code_CODE_UNKNOWN} {
 		c := newCluster(t, 3)
-		c.nodes[0].submit = func(_ context.Context, r *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
-			answer := all(r, code)
-			if code == wire.Code_CODE_UNKNOWN { // and it was
+		c.nodes[0].onSubmit = func(_ context.Context, r *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
+			resp := respondWithCode(r, code)
+			if code == wire.Code_CODE_UNKNOWN { // the batch was in fact committed
 				c.nodes[0].commit(r)
 			}
-			c.lead(c.nodes[1])
-			return answer, nil, true
+			c.setLeader(c.nodes[1])
+			return resp, nil, true
 		}
-		r, err := c.client(t).Do(within(t, 5*time.Second), accept("id"))
-		if err != nil || r.GetRepeated() != (code == wire.Code_CODE_UNKNOWN) || !c.committed("id") {
+		r, err := c.newClient(t).Do(timeoutCtx(t, 5*time.Second), acceptOp("id"))
+		if err != nil || r.GetRepeated() != (code == wire.Code_CODE_UNKNOWN) || !c.isCommitted("id") {
 			t.Errorf("%v: %v, %v", code, r, err)
 		}
 	}
 }
 
-func TestAHintToADeadAddressIsNotTheEnd(t *testing.T) {
+func TestClientRecoversFromHintToDeadNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	client := c.client(t, func(o *Options) { o.LeaderWait = 5 * time.Second })
+	client := c.newClient(t, func(o *Options) { o.LeaderWait = 5 * time.Second })
 	dead := c.nodes[0]
 	dead.proxy.Refuse()
 	dead.proxy.Cut()
-	for _, n := range c.nodes[1:] { // both still believe in the dead one
+	for _, n := range c.nodes[1:] { // both followers still name the dead node as leader
 		n.mu.Lock()
-		n.lies, n.says = true, dead.proxy.Addr()
+		n.useFakeHint, n.fakeHint = true, dead.proxy.Addr()
 		n.mu.Unlock()
 	}
 	done := make(chan error, 1)
 	go func() {
-		_, err := client.Do(within(t, 10*time.Second), accept("id"))
+		_, err := client.Do(timeoutCtx(t, 10*time.Second), acceptOp("id"))
 		done <- err
 	}()
 	testkit.Eventually(t, 20*time.Second, "the dead one has been tried", func() bool {
 		client.leader.mu.Lock()
 		defer client.leader.mu.Unlock()
-		return len(client.leader.suspects) > 0
+		return len(client.leader.suspectUntil) > 0
 	})
-	c.lead(c.nodes[2]) // elected; node 1 has not heard of it
+	c.setLeader(c.nodes[2]) // node 1 does not know of this election
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
 }
 
-func TestAPausedLeaderIsLeftAndItsOperationsRepeated(t *testing.T) {
+func TestOperationsAreRetriedAfterLeaderPauses(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	const attempt = time.Second
-	client := c.client(t, func(o *Options) { o.RPCTimeout = attempt })
-	if _, err := client.Do(within(t, 5*time.Second), accept("before")); err != nil {
+	client := c.newClient(t, func(o *Options) { o.RPCTimeout = attempt })
+	if _, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp("before")); err != nil {
 		t.Fatal(err)
 	}
 	c.nodes[0].proxy.Pause()
-	c.lead(c.nodes[1])
+	c.setLeader(c.nodes[1])
 	began := time.Now()
 	var callers sync.WaitGroup
 	for i := range 20 { // most wait behind the two batches that are stuck, longer than LeaderWait
 		callers.Go(func() {
-			if r, err := client.Do(within(t, 5*time.Second), accept(fmt.Sprint("id", i))); err != nil || r.GetRepeated() {
+			if r, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp(fmt.Sprint("id", i))); err != nil || r.GetRepeated() {
 				t.Errorf("%v, %v", r, err)
 			}
 		})
@@ -100,20 +100,20 @@ func TestAPausedLeaderIsLeftAndItsOperationsRepeated(t *testing.T) {
 	if took := time.Since(began); took > 4*attempt {
 		t.Errorf("took %v with attempts of %v", took, attempt)
 	}
-	c.nodes[0].proxy.Resume() // what was held back arrives late, at a node that leads no more
-	if r, err := client.Do(within(t, 5*time.Second), accept("after")); err != nil {
+	c.nodes[0].proxy.Resume() // the delayed batches reach a node that is no longer the leader
+	if r, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp("after")); err != nil {
 		t.Errorf("%v, %v", r, err)
 	}
 }
 
-func TestAPausedFollowerCostsNobodyTime(t *testing.T) {
+func TestPausedFollowerCausesNoDelay(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.lead(c.nodes[2])
+	c.setLeader(c.nodes[2])
 	c.nodes[0].proxy.Pause()
-	client := c.client(t, func(o *Options) { o.RPCTimeout = 30 * time.Second })
+	client := c.newClient(t, func(o *Options) { o.RPCTimeout = 30 * time.Second })
 	began := time.Now()
-	if _, err := client.Do(within(t, 20*time.Second), accept("id")); err != nil {
+	if _, err := client.Do(timeoutCtx(t, 20*time.Second), acceptOp("id")); err != nil {
 		t.Fatal(err)
 	}
 	if took := time.Since(began); took > 2*time.Second {
@@ -121,13 +121,13 @@ func TestAPausedFollowerCostsNobodyTime(t *testing.T) {
 	}
 }
 
-// cut breaks the connection before or after the batch is committed, once.
-func cut(n *fakeNode, after bool) {
+// breakConnectionOnce makes the next Submit break its connection, before or after the batch is committed.
+func breakConnectionOnce(n *fakeNode, afterCommit bool) {
 	var once sync.Once
-	n.submit = func(ctx context.Context, r *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
+	n.onSubmit = func(ctx context.Context, r *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
 		broken := false
 		once.Do(func() {
-			if after {
+			if afterCommit {
 				n.commit(r)
 			}
 			n.proxy.Cut()
@@ -140,56 +140,56 @@ func cut(n *fakeNode, after bool) {
 	}
 }
 
-func TestABrokenConnectionIsRepeatedById(t *testing.T) {
+func TestRetryAfterBrokenConnectionIsDeduplicated(t *testing.T) {
 	t.Parallel()
 	for _, after := range []bool{false, true} {
 		c := newCluster(t, 1)
-		cut(c.nodes[0], after)
-		r, err := c.client(t).Do(within(t, 5*time.Second), accept("id"))
+		breakConnectionOnce(c.nodes[0], after)
+		r, err := c.newClient(t).Do(timeoutCtx(t, 5*time.Second), acceptOp("id"))
 		if err != nil || r.GetRepeated() != after {
 			t.Errorf("cut after the commit: %v; got %v, %v", after, r, err)
 		}
 	}
 }
 
-func TestARefusalAfterAnUnknownAttemptIsUnknown(t *testing.T) {
+func TestRejectionAfterUnknownAttemptIsUnknown(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	n := c.nodes[0]
-	cut(n, true)
-	first := n.submit
-	n.submit = func(ctx context.Context, r *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
+	breakConnectionOnce(n, true)
+	first := n.onSubmit
+	n.onSubmit = func(ctx context.Context, r *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
 		first(ctx, r)
-		return all(r, wire.Code_CODE_CONFLICT), nil, true
+		return respondWithCode(r, wire.Code_CODE_CONFLICT), nil, true
 	}
-	client := c.client(t)
-	if _, err := client.Do(within(t, 5*time.Second), cancel("id")); !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNotHandedOver) {
+	client := c.newClient(t)
+	if _, err := client.Do(timeoutCtx(t, 5*time.Second), cancelOp("id")); !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNotHandedOver) {
 		t.Errorf("got %v", err)
 	}
-	if r, err := client.Do(within(t, 5*time.Second), cancel("id")); err != nil || r.GetCode() != wire.Code_CODE_CONFLICT || r.GetDetail() != "as told" {
+	if r, err := client.Do(timeoutCtx(t, 5*time.Second), cancelOp("id")); err != nil || r.GetCode() != wire.Code_CODE_CONFLICT || r.GetDetail() != "as told" {
 		t.Errorf("a refusal at the first attempt: %v, %v", r, err)
 	}
 }
 
-func TestUnknownStaysUnknownUntilTheCallerGoes(t *testing.T) {
+func TestUnknownOutcomeIsRetriedUntilDeadline(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	n := c.nodes[0]
-	n.submit = func(context.Context, *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
-		c.lead(nil)
+	n.onSubmit = func(context.Context, *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
+		c.setLeader(nil)
 		n.proxy.Cut()
 		panic(http.ErrAbortHandler)
 	}
-	client := c.client(t, func(o *Options) { o.LeaderWait = 2 * time.Second }) // the leader is there at first, and a busy machine may be late to say so
-	_, err := client.Do(within(t, 4*time.Second), accept("id"))
+	client := c.newClient(t, func(o *Options) { o.LeaderWait = 2 * time.Second }) // allows for a slow first search on a busy machine
+	_, err := client.Do(timeoutCtx(t, 4*time.Second), acceptOp("id"))
 	if !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNotHandedOver) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestNoLeaderAnywhereIsSaidInTime(t *testing.T) {
+func TestErrNoLeaderIsReturnedAfterLeaderWait(t *testing.T) {
 	t.Parallel()
-	harm := map[string]func(*cluster){
+	faults := map[string]func(*cluster){
 		"none is elected": func(*cluster) {},
 		"all are dead": func(c *cluster) {
 			for _, n := range c.nodes {
@@ -206,48 +206,48 @@ func TestNoLeaderAnywhereIsSaidInTime(t *testing.T) {
 			c.nodes[0].proxy.Refuse()
 			for _, n := range c.nodes {
 				n.mu.Lock()
-				n.lies, n.says = true, c.nodes[0].proxy.Addr()
+				n.useFakeHint, n.fakeHint = true, c.nodes[0].proxy.Addr()
 				n.mu.Unlock()
 			}
 		},
-		"all send elsewhere": func(c *cluster) {
+		"hints form a cycle": func(c *cluster) {
 			for i, n := range c.nodes {
 				n.mu.Lock()
-				n.lies, n.says = true, c.nodes[(i+1)%3].proxy.Addr()
+				n.useFakeHint, n.fakeHint = true, c.nodes[(i+1)%3].proxy.Addr()
 				n.mu.Unlock()
 			}
 		},
 	}
-	for name, do := range harm {
+	for name, inject := range faults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, 3)
-			c.lead(nil)
-			do(c)
-			client := c.client(t, hasty)
+			c.setLeader(nil)
+			inject(c)
+			client := c.newClient(t, shortLeaderWait)
 			began := time.Now()
 			var callers sync.WaitGroup
 			for i := range 50 {
 				callers.Go(func() {
-					if _, err := client.Do(within(t, 10*time.Second), accept(fmt.Sprint(i))); !errors.Is(err, ErrNoLeader) || !errors.Is(err, ErrNotHandedOver) || errors.Is(err, ErrUnknown) {
+					if _, err := client.Do(timeoutCtx(t, 10*time.Second), acceptOp(fmt.Sprint(i))); !errors.Is(err, ErrNoLeader) || !errors.Is(err, ErrNotHandedOver) || errors.Is(err, ErrUnknown) {
 						t.Errorf("got %v", err)
 					}
 				})
 			}
-			if _, err := client.GetCall(within(t, 10*time.Second), &wire.GetCallRequest{Id: []byte("x")}); !errors.Is(err, ErrNotHandedOver) {
+			if _, err := client.GetCall(timeoutCtx(t, 10*time.Second), &wire.GetCallRequest{Id: []byte("x")}); !errors.Is(err, ErrNotHandedOver) {
 				t.Errorf("reading: %v", err)
 			}
 			callers.Wait()
 			if took := time.Since(began); took < 300*time.Millisecond || took > 3*time.Second {
 				t.Errorf("took %v with a wait of 300 ms", took)
 			}
-			if client.batcher.ops != 0 || client.batcher.bytes != 0 {
-				t.Errorf("%d operations of %d bytes are counted still", client.batcher.ops, client.batcher.bytes)
+			if client.batcher.queuedOps != 0 || client.batcher.queuedBytes != 0 {
+				t.Errorf("%d operations of %d bytes are counted still", client.batcher.queuedOps, client.batcher.queuedBytes)
 			}
-			for _, n := range c.nodes { // looking for a leader is no storm
+			for _, n := range c.nodes { // the search must back off
 				n.mu.Lock()
-				if n.asked > 60 {
-					t.Errorf("%s was asked %d times", n.name, n.asked)
+				if n.rejections > 60 {
+					t.Errorf("%s was asked %d times", n.name, n.rejections)
 				}
 				n.mu.Unlock()
 			}
@@ -255,21 +255,22 @@ func TestNoLeaderAnywhereIsSaidInTime(t *testing.T) {
 	}
 }
 
-func TestAWrongTokenIsSaidAtOnce(t *testing.T) {
+func TestWrongTokenFailsImmediately(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	client := c.client(t, func(o *Options) { o.Token = "wrong"; o.LeaderWait = 20 * time.Second })
-	client.leader.answered("http://" + c.nodes[0].proxy.Addr())
-	if _, err := client.Do(within(t, 5*time.Second), accept("id")); !errors.Is(err, ErrNotHandedOver) || connect.CodeOf(err) != connect.CodeUnauthenticated {
+	client := c.newClient(t, func(o *Options) { o.Token = "wrong"; o.LeaderWait = 20 * time.Second })
+	client.leader.markLeader("http://" + c.nodes[0].proxy.Addr())
+	if _, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp("id")); !errors.Is(err, ErrNotHandedOver) || connect.CodeOf(err) != connect.CodeUnauthenticated {
 		t.Errorf("got %v", err)
 	}
-	if _, err := client.Facts(within(t, 5*time.Second)); !errors.Is(err, ErrNotHandedOver) || !strings.Contains(err.Error(), "reading the facts") {
+	if _, err := client.Facts(timeoutCtx(t, 5*time.Second)); !errors.Is(err, ErrNotHandedOver) || !strings.Contains(err.Error(), "reading the facts") {
 		t.Errorf("got %v", err)
 	}
 }
 
-// TestOutcomesAreTrue lets a cluster misbehave at random: an OK is in the log, and what was not handed over never gets there.
-func TestOutcomesAreTrue(t *testing.T) {
+// Under random faults, an operation reported as OK must be in the log, and one reported as not handed over
+// must never be.
+func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -279,16 +280,16 @@ func TestOutcomesAreTrue(t *testing.T) {
 	c := newCluster(t, 3)
 	var late sync.WaitGroup
 	for _, n := range c.nodes {
-		n.submit = func(ctx context.Context, r *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
+		n.onSubmit = func(ctx context.Context, r *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
 			switch roll(12) {
-			case 0: // cut before
+			case 0: // disconnect before the commit
 				n.proxy.Cut()
 				panic(http.ErrAbortHandler)
-			case 1: // cut after
+			case 1: // disconnect after the commit
 				n.commit(r)
 				n.proxy.Cut()
 				panic(http.ErrAbortHandler)
-			case 2: // too slow for the client, and committed long after it has turned away
+			case 2: // commit after the client has timed out
 				late.Go(func() {
 					<-ctx.Done()
 					n.commit(r)
@@ -296,25 +297,25 @@ func TestOutcomesAreTrue(t *testing.T) {
 				<-ctx.Done()
 				return nil, ctx.Err(), true
 			case 3:
-				return all(r, wire.Code_CODE_UNAVAILABLE), nil, true
+				return respondWithCode(r, wire.Code_CODE_UNAVAILABLE), nil, true
 			case 4:
 				if roll(2) == 0 {
 					n.commit(r)
 				}
-				return all(r, wire.Code_CODE_UNKNOWN), nil, true
+				return respondWithCode(r, wire.Code_CODE_UNKNOWN), nil, true
 			case 5:
-				c.lead(c.nodes[roll(3)])
-				return nil, n.refuse(), true
+				c.setLeader(c.nodes[roll(3)])
+				return nil, n.notLeaderError(), true
 			case 6:
-				c.lead(nil)
-				return nil, n.refuse(), true
+				c.setLeader(nil)
+				return nil, n.notLeaderError(), true
 			case 7:
-				return all(r, wire.Code_CODE_FULL), nil, true
+				return respondWithCode(r, wire.Code_CODE_FULL), nil, true
 			}
 			return nil, nil, false
 		}
 	}
-	client := c.client(t, func(o *Options) { o.LeaderWait = 50 * time.Millisecond; o.RPCTimeout = 50 * time.Millisecond })
+	client := c.newClient(t, func(o *Options) { o.LeaderWait = 50 * time.Millisecond; o.RPCTimeout = 50 * time.Millisecond })
 	ended := make(chan struct{})
 	var nemesis sync.WaitGroup
 	nemesis.Go(func() {
@@ -323,26 +324,26 @@ func TestOutcomesAreTrue(t *testing.T) {
 			case <-ended:
 				return
 			case <-time.After(20 * time.Millisecond):
-				c.lead(c.nodes[roll(3)])
+				c.setLeader(c.nodes[roll(3)])
 			}
 		}
 	})
 	var callers sync.WaitGroup
-	var sum sync.Map
+	var outcomes sync.Map
 	for i := range 16 {
 		callers.Go(func() {
 			for k := range 40 {
 				id := fmt.Sprintf("%d-%d", i, k)
 				ctx, stop := context.WithTimeout(t.Context(), time.Duration(20+roll(400))*time.Millisecond)
-				r, err := client.Do(ctx, accept(id))
+				r, err := client.Do(ctx, acceptOp(id))
 				stop()
 				switch {
 				case err == nil && r.GetCode() == wire.Code_CODE_OK:
-					sum.Store(id, "ok")
+					outcomes.Store(id, "ok")
 				case err == nil && r.GetCode() == wire.Code_CODE_FULL, errors.Is(err, ErrNotHandedOver) && !errors.Is(err, ErrUnknown):
-					sum.Store(id, "none")
+					outcomes.Store(id, "none")
 				case errors.Is(err, ErrUnknown) && !errors.Is(err, ErrNotHandedOver):
-					sum.Store(id, "unknown")
+					outcomes.Store(id, "unknown")
 				default:
 					t.Errorf("%s: %v, %v", id, r, err)
 				}
@@ -354,14 +355,14 @@ func TestOutcomesAreTrue(t *testing.T) {
 	nemesis.Wait()
 	client.Close()
 	for _, n := range c.nodes {
-		testkit.Eventually(t, 20*time.Second, "nothing is under way", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.busy == 0 })
+		testkit.Eventually(t, 20*time.Second, "nothing is under way", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.inFlight == 0 })
 	}
 	late.Wait()
 	count := map[string]int{}
-	sum.Range(func(id, outcome any) bool {
+	outcomes.Range(func(id, outcome any) bool {
 		count[outcome.(string)]++
-		if c.committed(id.(string)) != (outcome == "ok") && outcome != "unknown" {
-			t.Errorf("%v ended as %v, committed: %v", id, outcome, c.committed(id.(string)))
+		if c.isCommitted(id.(string)) != (outcome == "ok") && outcome != "unknown" {
+			t.Errorf("%v ended as %v, committed: %v", id, outcome, c.isCommitted(id.(string)))
 		}
 		return true
 	})

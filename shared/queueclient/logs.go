@@ -11,56 +11,58 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Why a log cannot be read. The text of an error that wraps one of them says more.
+// Errors returned by ReadLog, wrapped with the details.
 var (
-	// ErrNoLog: nothing is left of what was asked for, or it has never been.
+	// ErrNoLog means that the requested output never existed or is no longer kept.
 	ErrNoLog = errors.New("there is no such output")
-	// ErrLogRefused: the scaler may not read it. The text names what to add.
+	// ErrLogRefused means that the scaler lacks permission to read the output. The details name the missing
+	// permission.
 	ErrLogRefused = errors.New("the scaler may not read this output")
-	// ErrLogBusy: too many logs are being read.
+	// ErrLogBusy means that too many logs are being read at once.
 	ErrLogBusy = errors.New("too many logs are being read")
 )
 
-// ReadLog copies a log to w, from the first queue node that reaches the leading scaler. It goes on until the log ends or ctx does.
-func (c *Client) ReadLog(ctx context.Context, what *wire.ReadLogRequest, w io.Writer) error {
+// ReadLog copies a log to w, through the first queue node that can reach the leading scaler. It returns when
+// the log ends or ctx is done.
+func (c *Client) ReadLog(ctx context.Context, req *wire.ReadLogRequest, w io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.life, cancel)()
+	defer context.AfterFunc(c.lifetime, cancel)()
 	err := fmt.Errorf("no queue node is configured: %w", ErrNotHandedOver)
 	for _, url := range c.options.Endpoints {
-		var begun bool
-		begun, err = c.node(url).readLog(ctx, what, w)
-		var because error
+		var started bool
+		started, err = c.node(url).readLog(ctx, req, w)
+		var sentinel error
 		switch connect.CodeOf(err) {
 		case connect.CodeNotFound:
-			because = ErrNoLog
+			sentinel = ErrNoLog
 		case connect.CodeFailedPrecondition:
-			because = ErrLogRefused
+			sentinel = ErrLogRefused
 		case connect.CodeResourceExhausted:
-			because = ErrLogBusy
+			sentinel = ErrLogBusy
 		}
-		var said *connect.Error
-		if because != nil && errors.As(err, &said) {
-			return fmt.Errorf("%w: %s", because, said.Message())
+		var connectErr *connect.Error
+		if sentinel != nil && errors.As(err, &connectErr) {
+			return fmt.Errorf("%w: %s", sentinel, connectErr.Message())
 		}
-		if err == nil || begun || ctx.Err() != nil { // another node would begin anew
+		if err == nil || started || ctx.Err() != nil { // another node would repeat the output already written
 			break
 		}
 	}
 	return err
 }
 
-func (n *node) readLog(ctx context.Context, what *wire.ReadLogRequest, w io.Writer) (begun bool, err error) {
-	stream, err := n.logs.Read(ctx, connect.NewRequest(what))
+func (n *node) readLog(ctx context.Context, req *wire.ReadLogRequest, w io.Writer) (started bool, err error) {
+	stream, err := n.logs.Read(ctx, connect.NewRequest(req))
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = stream.Close() }() // read to its end, or given up
+	defer func() { _ = stream.Close() }()
 	for stream.Receive() {
-		begun = true
+		started = true
 		if _, err := w.Write(stream.Msg().GetText()); err != nil {
-			return true, fmt.Errorf("passing a log on: %w", err)
+			return true, fmt.Errorf("writing log output: %w", err)
 		}
 	}
-	return begun, stream.Err()
+	return started, stream.Err()
 }

@@ -11,13 +11,13 @@ import (
 
 // Overrides reads the operators' overrides from the leader.
 func (c *Client) Overrides(ctx context.Context) (*wire.FactsResponse, error) {
-	return ask(ctx, c, "reading the overrides", 0, func(ctx context.Context, n *node) (*connect.Response[wire.FactsResponse], error) {
+	return callLeader(ctx, c, "reading the overrides", 0, func(ctx context.Context, n *node) (*connect.Response[wire.FactsResponse], error) {
 		return n.queue.Facts(ctx, connect.NewRequest(&wire.FactsRequest{OverridesOnly: true}))
 	})
 }
 
-// StaleOverrides reads the overrides from every node that answers, and returns the most recent answer. It works
-// without a leader, but may miss the latest changes.
+// StaleOverrides reads the overrides from every reachable node, and returns the most recent response. It
+// works without a leader, but may miss the latest changes.
 func (c *Client) StaleOverrides(ctx context.Context) (*wire.FactsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout)
 	defer cancel()

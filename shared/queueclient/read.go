@@ -18,160 +18,164 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// GetCall reads one call; with wait_ms it answers when the call ends or that time is up.
+// GetCall reads one call. If wait_ms is set, it waits up to that long for the call to finish.
 func (c *Client) GetCall(ctx context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
-	return ask(ctx, c, "reading a call", time.Duration(r.GetWaitMs())*time.Millisecond, func(ctx context.Context, n *node) (*connect.Response[wire.GetCallResponse], error) {
+	return callLeader(ctx, c, "reading a call", time.Duration(r.GetWaitMs())*time.Millisecond, func(ctx context.Context, n *node) (*connect.Response[wire.GetCallResponse], error) {
 		return n.queue.GetCall(ctx, connect.NewRequest(r))
 	})
 }
 
-// GetResult reads what the function answered to a call.
+// GetResult reads the stored response of the function to a call.
 func (c *Client) GetResult(ctx context.Context, r *wire.GetResultRequest) (*wire.GetResultResponse, error) {
-	return ask(ctx, c, "reading a result", 0, func(ctx context.Context, n *node) (*connect.Response[wire.GetResultResponse], error) {
+	return callLeader(ctx, c, "reading a result", 0, func(ctx context.Context, n *node) (*connect.Response[wire.GetResultResponse], error) {
 		return n.queue.GetResult(ctx, connect.NewRequest(r))
 	})
 }
 
-// Facts reads sessions, locks, history and overrides.
+// Facts reads the sessions, locks, activity history and overrides.
 func (c *Client) Facts(ctx context.Context) (*wire.FactsResponse, error) {
-	return ask(ctx, c, "reading the facts", 0, func(ctx context.Context, n *node) (*connect.Response[wire.FactsResponse], error) {
+	return callLeader(ctx, c, "reading the facts", 0, func(ctx context.Context, n *node) (*connect.Response[wire.FactsResponse], error) {
 		return n.queue.Facts(ctx, connect.NewRequest(&wire.FactsRequest{}))
 	})
 }
 
 // Demand reads the demand of every function.
 func (c *Client) Demand(ctx context.Context) (*wire.DemandReport, error) {
-	return ask(ctx, c, "reading the demand", 0, func(ctx context.Context, n *node) (*connect.Response[wire.DemandReport], error) {
+	return callLeader(ctx, c, "reading the demand", 0, func(ctx context.Context, n *node) (*connect.Response[wire.DemandReport], error) {
 		return n.queue.Demand(ctx, connect.NewRequest(&wire.DemandRequest{}))
 	})
 }
 
-// Trouble reads the demand of every function, and with it how long calls have waited and how many are dead.
-func (c *Client) Trouble(ctx context.Context) (*wire.DemandReport, error) {
-	return ask(ctx, c, "reading the demand", 0, func(ctx context.Context, n *node) (*connect.Response[wire.DemandReport], error) {
+// DemandWithHealth is like Demand, and adds the data for health checks, such as the age of waiting calls and
+// the number of dead letters.
+func (c *Client) Trouble /*→DemandWithHealth*/ (ctx context.Context) (*wire.DemandReport, error) {
+	return callLeader(ctx, c, "reading the demand", 0, func(ctx context.Context, n *node) (*connect.Response[wire.DemandReport], error) {
 		return n.queue.Demand(ctx, connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
 	})
 }
 
-// Heartbeat keeps the session of a scaler.
+// Heartbeat keeps a scaler's session alive.
 func (c *Client) Heartbeat(ctx context.Context, r *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
-	return ask(ctx, c, "keeping the session", 0, func(ctx context.Context, n *node) (*connect.Response[wire.HeartbeatResponse], error) {
+	return callLeader(ctx, c, "keeping the session", 0, func(ctx context.Context, n *node) (*connect.Response[wire.HeartbeatResponse], error) {
 		return n.queue.Heartbeat(ctx, connect.NewRequest(r))
 	})
 }
 
-// manyCallsWithin bounds what is done to every dead or waiting call of a function.
-const manyCallsWithin = 60 * time.Second
+// bulkOperationTimeout bounds an operation on all dead letters or waiting calls of a function.
+const bulkOperationTimeout = 60 * time.Second
 
-// askOnce is ask for what must not be repeated: an attempt that may have been carried out is the last.
-func askOnce[T any](ctx context.Context, c *Client, what string, patience time.Duration, call func(context.Context, *node) (*connect.Response[T], error)) (*T, error) {
+// callLeaderOnce is like callLeader for an RPC that is not idempotent. It returns ErrUnknown instead of
+// retrying an attempt that may have been applied.
+func callLeaderOnce[T any](ctx context.Context, c *Client, what string, extraTime time.Duration, call func(context.Context, *node) (*connect.Response[T], error)) (*T, error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	var broken error
-	answer, err := ask(ctx, c, what, patience, func(ctx context.Context, n *node) (*connect.Response[T], error) {
-		answer, err := call(ctx, n)
-		if err == nil || final(err) || invalid(err) {
-			return answer, err
+	var unknownErr error
+	resp, err := callLeader(ctx, c, what, extraTime, func(ctx context.Context, n *node) (*connect.Response[T], error) {
+		resp, err := call(ctx, n)
+		if err == nil || isPermanentRejection(err) || isInvalidRequest(err) {
+			return resp, err
 		}
-		if _, elsewhere := notLeader(err); !elsewhere && !unsent(err) {
-			broken = err
+		if _, redirected := asNotLeader(err); !redirected && !isDialError(err) {
+			unknownErr = err
 			stop()
 		}
 		return nil, err
 	})
-	if broken != nil {
-		return nil, fmt.Errorf("%s: %w: %w", what, ErrUnknown, broken)
+	if unknownErr != nil {
+		return nil, fmt.Errorf("%s: %w: %w", what, ErrUnknown, unknownErr)
 	}
-	return answer, err
+	return resp, err
 }
 
-// unsent says that no connection came about.
-func unsent(err error) bool {
+// isDialError reports whether no connection was established, in which case nothing was sent.
+func isDialError(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
-// ask carries out something that may be repeated without harm through the leader, going on from one to the next until
-// ctx ends, or until there has been none for LeaderWait. patience is added to the time of one attempt.
-func ask[T any](ctx context.Context, c *Client, what string, patience time.Duration, call func(context.Context, *node) (*connect.Response[T], error)) (*T, error) {
-	lost := time.Now() // since when there has been no leader
-	fruitless := 0
+// callLeader makes an idempotent RPC to the leader. It retries across leader changes until ctx is done, or
+// there has been no leader for LeaderWait. extraTime is added to each attempt's timeout. what prefixes
+// errors.
+func callLeader[T any](ctx context.Context, c *Client, what string, extraTime time.Duration, call func(context.Context, *node) (*connect.Response[T], error)) (*T, error) {
+	leaderlessSince := time.Now()
+	failures := 0
 	var last error
 	for {
 		url, err := c.leader.find(ctx)
 		if err == nil {
-			var answer *T
+			var resp *T
 			began := time.Now()
-			if answer, err = attempt(ctx, c, url, patience, call); err == nil {
-				return answer, nil
+			if resp, err = callNode(ctx, c, url, extraTime, call); err == nil {
+				return resp, nil
 			}
-			if time.Since(began) > c.options.RPCTimeout/2 { // it was there, or seemed to be: the wait for one begins afresh
-				lost = time.Now()
+			if time.Since(began) > c.options.RPCTimeout/2 { // time spent on an apparent leader does not count towards LeaderWait
+				leaderlessSince = time.Now()
 			}
 			if connect.CodeOf(err) == connect.CodeUnimplemented {
 				return nil, fmt.Errorf("%s: %w: %w", what, ErrOlder, err)
 			}
-			if final(err) || invalid(err) {
+			if isPermanentRejection(err) || isInvalidRequest(err) {
 				return nil, fmt.Errorf("%s: %w: %w", what, ErrNotHandedOver, err)
 			}
 		}
-		if ctx.Err() == nil || last == nil { // the end of ctx is not the reason
+		if ctx.Err() == nil || last == nil { // keep the error that preceded the cancellation
 			last = err
 		}
 		switch {
 		case ctx.Err() != nil:
 			return nil, fmt.Errorf("%s: %w (%w)", what, ctx.Err(), last)
-		case c.life.Err() != nil:
+		case c.lifetime.Err() != nil:
 			return nil, fmt.Errorf("%s: %w", what, ErrClosed)
-		case time.Since(lost) > c.options.LeaderWait:
+		case time.Since(leaderlessSince) > c.options.LeaderWait:
 			return nil, fmt.Errorf("%s: %w (%w)", what, ErrNoLeader, last)
-		case fruitless > 0 || errors.Is(err, ErrNoLeader):
-			notify.Pause(ctx, pause(fruitless))
+		case failures > 0 || errors.Is(err, ErrNoLeader):
+			notify.Pause(ctx, backoff(failures))
 		}
-		fruitless++
+		failures++
 	}
 }
 
-// attempt asks one node once.
-func attempt[T any](ctx context.Context, c *Client, url string, patience time.Duration, call func(context.Context, *node) (*connect.Response[T], error)) (*T, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout+patience)
+// callNode makes one attempt at the node at url, and updates what is known about the leader.
+func callNode[T any](ctx context.Context, c *Client, url string, extraTime time.Duration, call func(context.Context, *node) (*connect.Response[T], error)) (*T, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout+extraTime)
 	defer cancel()
-	defer context.AfterFunc(c.life, cancel)()
-	answer, err := call(ctx, c.node(url))
+	defer context.AfterFunc(c.lifetime, cancel)()
+	resp, err := call(ctx, c.node(url))
 	if err == nil {
-		c.leader.answered(url)
-		return answer.Msg, nil
+		c.leader.markLeader(url)
+		return resp.Msg, nil
 	}
-	if n, ok := notLeader(err); ok {
-		c.leader.learn(url, n.GetLeaderApi())
-	} else if !final(err) && connect.CodeOf(err) != connect.CodeCanceled {
-		c.leader.failed(url)
+	if n, ok := asNotLeader(err); ok {
+		c.leader.followHint(url, n.GetLeaderApi())
+	} else if !isPermanentRejection(err) && connect.CodeOf(err) != connect.CodeCanceled {
+		c.leader.markFailed(url)
 	}
 	return nil, err
 }
 
-// Cluster describes the members, in the words of the first node that answers; one that knows a leader is preferred.
+// Cluster describes the cluster's members. It returns the first response that names a leader, or else the
+// first response.
 func (c *Client) Cluster(ctx context.Context) (*wire.ClusterResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout)
 	defer cancel()
-	defer context.AfterFunc(c.life, cancel)()
-	type said struct {
-		answer *wire.ClusterResponse
-		err    error
+	defer context.AfterFunc(c.lifetime, cancel)()
+	type nodeResult struct {
+		resp *wire.ClusterResponse
+		err  error
 	}
-	all := make(chan said, len(c.options.Endpoints))
-	var asked sync.WaitGroup
+	all := make(chan nodeResult, len(c.options.Endpoints))
+	var requests sync.WaitGroup
 	for _, url := range c.options.Endpoints {
-		asked.Go(func() {
+		requests.Go(func() {
 			r, err := c.node(url).queue.Cluster(ctx, connect.NewRequest(&wire.ClusterRequest{}))
 			if err != nil {
-				all <- said{err: err}
+				all <- nodeResult{err: err}
 				return
 			}
-			all <- said{answer: r.Msg}
+			all <- nodeResult{resp: r.Msg}
 		})
 	}
-	defer asked.Wait()
+	defer requests.Wait()
 	defer cancel()
 	var best *wire.ClusterResponse
 	last := fmt.Errorf("no queue node is configured: %w", ErrNotHandedOver)
@@ -180,10 +184,10 @@ func (c *Client) Cluster(ctx context.Context) (*wire.ClusterResponse, error) {
 		switch {
 		case s.err != nil:
 			last = s.err
-		case s.answer.GetLeader() != "":
-			return s.answer, nil
+		case s.resp.GetLeader() != "":
+			return s.resp, nil
 		case best == nil:
-			best = s.answer
+			best = s.resp
 		}
 	}
 	if best == nil {
@@ -192,8 +196,9 @@ func (c *Client) Cluster(ctx context.Context) (*wire.ClusterResponse, error) {
 	return best, nil
 }
 
-// PullTable asks a queue node for its copy of the function table, what is newer than since or (nil) all of it; each call begins with
-// another node and goes on to the next while none has answered. It has the shape table.Follower wants.
+// PullTable reads a queue node's copy of the function table: the records newer than since, or all of them if
+// since is nil. Each call starts at a different node, and tries the others until one sends a page. Its
+// signature fits table.Follower.Pull.
 func (c *Client) PullTable(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
 		c.mu.Lock()
@@ -203,11 +208,11 @@ func (c *Client) PullTable(ctx context.Context, since *wire.Version) iter.Seq2[*
 		var err error
 		for i := range c.options.Endpoints {
 			n := c.node(c.options.Endpoints[(first+i)%len(c.options.Endpoints)])
-			var answered, goOn bool
-			if answered, goOn, err = n.pull(ctx, since, c.options.RPCTimeout, yield); err == nil || !goOn {
+			var gotPage, wantsMore bool
+			if gotPage, wantsMore, err = n.pullPages(ctx, since, c.options.RPCTimeout, yield); err == nil || !wantsMore {
 				return
 			}
-			if answered || ctx.Err() != nil { // half a table must not be taken for the beginning of another node's
+			if gotPage || ctx.Err() != nil { // pages from different nodes must not be mixed
 				break
 			}
 		}
@@ -218,48 +223,50 @@ func (c *Client) PullTable(ctx context.Context, since *wire.Version) iter.Seq2[*
 	}
 }
 
-// pull yields the pages of one node. answered: a page came; goOn is false when the receiver has had enough.
-func (n *node) pull(ctx context.Context, since *wire.Version, patience time.Duration, yield func(*wire.PullResponse, error) bool) (answered, goOn bool, err error) {
+// pullPages yields the pages that the node sends, the first of which must arrive within startTimeout. gotPage
+// reports whether any page arrived, and wantsMore is false if yield returned false.
+func (n *node) pullPages(ctx context.Context, since *wire.Version, startTimeout time.Duration, yield func(*wire.PullResponse, error) bool) (gotPage, wantsMore bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	// A node that does not begin is left; one that has begun is watched by its connection.
-	slow := time.AfterFunc(patience, func() { cancel(fmt.Errorf("%s has not begun in %v", n.url, patience)) })
-	defer slow.Stop()
+	// After the first page, the connection's pings detect a dead node.
+	startTimer := time.AfterFunc(startTimeout, func() { cancel(fmt.Errorf("%s has not begun in %v", n.url, startTimeout)) })
+	defer startTimer.Stop()
 	stream, err := n.table.Pull(ctx, connect.NewRequest(&wire.PullRequest{Since: since}))
 	if err != nil {
 		return false, true, cmp.Or(context.Cause(ctx), err)
 	}
 	defer func() { _ = stream.Close() }()
 	for stream.Receive() {
-		slow.Stop()
-		answered = true
+		startTimer.Stop()
+		gotPage = true
 		if !yield(stream.Msg(), nil) {
 			return true, false, nil
 		}
 	}
 	if err := stream.Err(); err != nil {
-		return answered, true, cmp.Or(context.Cause(ctx), err)
+		return gotPage, true, cmp.Or(context.Cause(ctx), err)
 	}
-	return answered, true, nil
+	return gotPage, true, nil
 }
 
-// Puller pulls tables from addresses that are not known beforehand: a queue node from the leading scaler. End it with Close.
+// A Puller reads the function table from addresses that are not known in advance. Queue nodes use it to pull
+// from the leading scaler. Release it with Close.
 type Puller struct {
 	token string
 	tls   *tls.Config
 	http  *http.Client
 }
 
-// NewPuller makes a Puller that shows token. A nil configuration pulls unencrypted.
-func NewPuller(token string, secure *tls.Config) *Puller {
-	return &Puller{token: token, tls: secure, http: houseClient(secure)}
+// NewPuller returns a Puller that authenticates with token. If tlsConfig is nil, it does not use TLS.
+func NewPuller(token string, tlsConfig *tls.Config) *Puller {
+	return &Puller{token: token, tls: tlsConfig, http: newHTTPClient(tlsConfig)}
 }
 
-// Pull asks the TableService at api (host:port) as PullTable asks queue nodes.
+// Pull is like Client.PullTable for the TableService at api (host:port).
 func (p *Puller) Pull(ctx context.Context, api string, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
-		n := newNode(address(api, p.tls), p.token, p.http, p.http, p.http, p.http)
-		if _, goOn, err := n.pull(ctx, since, RPCTimeout, yield); err != nil && goOn {
+		n := newNode(nodeURL(api, p.tls), p.token, p.http, p.http, p.http, p.http)
+		if _, wantsMore, err := n.pullPages(ctx, since, RPCTimeout, yield); err != nil && wantsMore {
 			yield(nil, fmt.Errorf("pulling the function table from %s: %w", api, err))
 		}
 	}

@@ -16,40 +16,40 @@ import (
 func TestReadsFollowTheLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	client := c.client(t)
-	if _, err := client.Do(within(t, 5*time.Second), accept("id")); err != nil {
+	client := c.newClient(t)
+	if _, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp("id")); err != nil {
 		t.Fatal(err)
 	}
 	get := func() (*wire.GetCallResponse, error) {
-		return client.GetCall(within(t, 5*time.Second), &wire.GetCallRequest{Id: []byte("id")})
+		return client.GetCall(timeoutCtx(t, 5*time.Second), &wire.GetCallRequest{Id: []byte("id")})
 	}
 	if r, err := get(); err != nil || r.GetCall() == nil {
 		t.Fatalf("%v, %v", r, err)
 	}
-	c.lead(c.nodes[2])
+	c.setLeader(c.nodes[2])
 	if r, err := get(); err != nil || r.GetCall() == nil {
 		t.Errorf("after the leadership moved: %v, %v", r, err)
 	}
 	c.nodes[2].proxy.Pause()
-	c.lead(c.nodes[1])
+	c.setLeader(c.nodes[1])
 	if r, err := get(); err != nil || r.GetCall() == nil {
 		t.Errorf("with the old leader paused: %v, %v", r, err)
 	}
-	if r, err := client.Cluster(within(t, 5*time.Second)); err != nil || r.GetLeader() != "queue-1" {
+	if r, err := client.Cluster(timeoutCtx(t, 5*time.Second)); err != nil || r.GetLeader() != "queue-1" {
 		t.Errorf("%v, %v", r, err)
 	}
 }
 
-// A count is worth something only when what was counted was done once.
-func TestRedriveIsNotRepeatedOnceItWasHandedOver(t *testing.T) {
+// The count that a redrive returns is only correct if the redrive ran once.
+func TestNonIdempotentAskIsNotRetried(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	client := c.client(t)
-	var times atomic.Int64
+	client := c.newClient(t)
+	var executions atomic.Int64
 	var fails atomic.Bool
 	for _, n := range c.nodes {
-		n.redrive = func() (*wire.AskResponse, error) {
-			times.Add(1)
+		n.onAsk = func() (*wire.AskResponse, error) {
+			executions.Add(1)
 			if fails.Load() {
 				return nil, connect.NewError(connect.CodeAborted, errors.New("some of them"))
 			}
@@ -57,29 +57,29 @@ func TestRedriveIsNotRepeatedOnceItWasHandedOver(t *testing.T) {
 		}
 	}
 	redrive := func() (*wire.AskResponse, error) {
-		return client.Ask(within(t, 20*time.Second), &wire.AskRequest{Method: "POST"})
+		return client.Ask(timeoutCtx(t, 20*time.Second), &wire.AskRequest{Method: "POST"})
 	}
-	c.lead(c.nodes[2])
-	if r, err := redrive(); err != nil || r.GetStatus() != 200 || times.Load() != 1 {
-		t.Fatalf("the leader is not the first that is asked: %v, %v, %d times", r, err, times.Load())
+	c.setLeader(c.nodes[2])
+	if r, err := redrive(); err != nil || r.GetStatus() != 200 || executions.Load() != 1 {
+		t.Fatalf("with a follower as first endpoint: %v, %v, %d executions", r, err, executions.Load())
 	}
 	fails.Store(true)
-	if _, err := redrive(); !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNotHandedOver) || times.Load() != 2 {
-		t.Errorf("broken off: %v, %d times", err, times.Load())
+	if _, err := redrive(); !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNotHandedOver) || executions.Load() != 2 {
+		t.Errorf("after an aborted attempt: %v, %d executions", err, executions.Load())
 	}
-	c.lead(nil)
-	client = c.client(t, hasty)
-	if _, err := redrive(); !errors.Is(err, ErrNotHandedOver) || errors.Is(err, ErrUnknown) || times.Load() != 2 {
-		t.Errorf("without a leader: %v, %d times", err, times.Load())
+	c.setLeader(nil)
+	client = c.newClient(t, shortLeaderWait)
+	if _, err := redrive(); !errors.Is(err, ErrNotHandedOver) || errors.Is(err, ErrUnknown) || executions.Load() != 2 {
+		t.Errorf("without a leader: %v, %d times", err, executions.Load())
 	}
 }
 
 func TestDeliverFindsTheLeaderAgain(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	client := c.client(t)
+	client := c.newClient(t)
 	open := func() (*Stream, string) {
-		ctx := within(t, 10*time.Second)
+		ctx := timeoutCtx(t, 10*time.Second)
 		for {
 			s, _, err := client.Deliver(ctx)
 			if err != nil {
@@ -97,12 +97,12 @@ func TestDeliverFindsTheLeaderAgain(t *testing.T) {
 	if _, node := open(); node != "queue-0" {
 		t.Errorf("welcomed by %s", node)
 	}
-	c.lead(c.nodes[1]) // the hint is old: queue-0 refuses and names queue-1
+	c.setLeader(c.nodes[1]) // the cached leader is stale: queue-0 rejects the stream and names queue-1
 	s, node := open()
 	if node != "queue-1" {
 		t.Errorf("welcomed by %s", node)
 	}
-	c.lead(c.nodes[2])
+	c.setLeader(c.nodes[2])
 	began := time.Now()
 	c.nodes[1].proxy.Pause() // the stream must break by itself
 	if m, err := s.Receive(); err == nil {
@@ -141,11 +141,11 @@ func TestDeliverFindsTheLeaderAgain(t *testing.T) {
 func TestDeliverWaitsForALeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.lead(nil)
-	client := c.client(t)
+	c.setLeader(nil)
+	client := c.newClient(t)
 	opened := make(chan error, 1)
 	go func() {
-		s, _, err := client.Deliver(within(t, 10*time.Second))
+		s, _, err := client.Deliver(timeoutCtx(t, 10*time.Second))
 		if err == nil {
 			_ = s.CloseResponse()
 		}
@@ -156,26 +156,26 @@ func TestDeliverWaitsForALeader(t *testing.T) {
 		defer client.mu.Unlock()
 		return client.failedStreams > 3
 	})
-	c.lead(c.nodes[1])
+	c.setLeader(c.nodes[1])
 	if err := <-opened; err != nil {
 		t.Error(err)
 	}
-	ctx, leave := context.WithCancel(t.Context())
-	leave()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
 	if _, _, err := client.Deliver(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestPullTableTakesTheFirstNodeThatHasIt(t *testing.T) {
+func TestPullTableUsesFirstSyncedNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	want := []*wire.PullResponse{{Digest: &wire.TableDigest{Count: 2}, Full: true}, {Records: []*wire.FunctionRecord{{Name: "f"}}}}
 	c.nodes[0].proxy.Pause()
 	c.nodes[2].pages = want // node 1 is not synced
-	client := c.client(t)
+	client := c.newClient(t)
 	pull := func() (n int, last error) {
-		for _, err := range client.PullTable(within(t, 10*time.Second), nil) {
+		for _, err := range client.PullTable(timeoutCtx(t, 10*time.Second), nil) {
 			if err != nil {
 				return n, err
 			}
@@ -183,7 +183,7 @@ func TestPullTableTakesTheFirstNodeThatHasIt(t *testing.T) {
 		}
 		return n, nil
 	}
-	for range 3 { // whichever comes first
+	for range 3 { // start once at each node
 		if n, err := pull(); n != 2 || err != nil {
 			t.Errorf("%d pages, %v", n, err)
 		}
@@ -193,7 +193,7 @@ func TestPullTableTakesTheFirstNodeThatHasIt(t *testing.T) {
 		t.Errorf("%d pages, %v", n, err)
 	}
 	for range client.PullTable(t.Context(), nil) {
-		break // the receiver may have had enough
+		break // stopping early must be safe
 	}
 	p := NewPuller(token, nil)
 	defer p.Close()

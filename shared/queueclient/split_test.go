@@ -10,11 +10,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A large request says all that a small one says, also in fields that do not exist yet.
-func TestASplitRequestKeepsEveryField(t *testing.T) {
+// The test sets the fields by reflection, so that it also covers fields that are added later.
+func TestSplitAcceptKeepsEveryField(t *testing.T) {
 	t.Parallel()
-	whole := &wire.Accept{}
-	fields := whole.ProtoReflect().Descriptor().Fields()
+	original := &wire.Accept{}
+	fields := original.ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
 		field, value := fields.Get(i), protoreflect.Value{}
 		switch field.Kind() {
@@ -31,16 +31,16 @@ func TestASplitRequestKeepsEveryField(t *testing.T) {
 		default:
 			t.Fatalf("the field %s has a kind that this test does not know", field.Name())
 		}
-		whole.ProtoReflect().Set(field, value)
+		original.ProtoReflect().Set(field, value)
 	}
-	whole.Payload = bytes.Repeat([]byte("p"), 2*wire.MaxFrame+1)
-	ops := split(whole)
+	original.Payload = bytes.Repeat([]byte("p"), 2*wire.MaxFrame+1)
+	ops := splitAccept(original)
 	first := proto.CloneOf(ops[0].GetAccept())
-	if len(ops) != 3 || len(first.GetPayload()) != wire.MaxFrame || first.GetSize() != uint64(len(whole.GetPayload())) {
+	if len(ops) != 3 || len(first.GetPayload()) != wire.MaxFrame || first.GetSize() != uint64(len(original.GetPayload())) {
 		t.Fatalf("%d operations, the first has %d of %d bytes", len(ops), len(first.GetPayload()), first.GetSize())
 	}
-	first.Payload, first.Size = whole.GetPayload(), whole.GetSize()
-	if !proto.Equal(first, whole) {
+	first.Payload, first.Size = original.GetPayload(), original.GetSize()
+	if !proto.Equal(first, original) {
 		t.Errorf("of %v\nthere is %v", fields, first.ProtoReflect().Descriptor())
 	}
 }

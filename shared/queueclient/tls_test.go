@@ -9,10 +9,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-func certified(t *testing.T, a *tlsconf.Authority, names ...string) *tlsconf.Files {
+func newCertFiles(t *testing.T, ca *tlsconf.Authority, names ...string) *tlsconf.Files {
 	t.Helper()
 	dir := t.TempDir()
-	if err := a.Write(dir, nil, time.Now().Add(time.Hour), names...); err != nil {
+	if err := ca.Write(dir, nil, time.Now().Add(time.Hour), names...); err != nil {
 		t.Fatal(err)
 	}
 	f, err := tlsconf.Open(dir, slog.New(slog.DiscardHandler), names...)
@@ -22,35 +22,35 @@ func certified(t *testing.T, a *tlsconf.Authority, names ...string) *tlsconf.Fil
 	return f
 }
 
-func TestWithTLSTheLeaderIsFollowedAndAnImpostorIsHandedNothing(t *testing.T) {
+func TestTLSFollowsLeaderAndRejectsWrongCertificates(t *testing.T) {
 	t.Parallel()
-	a, err := tlsconf.NewAuthority(time.Hour)
+	ca, err := tlsconf.NewAuthority(time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	secure := func(c *cluster) { c.tls = certified(t, a, "queue").Server(tlsconf.Names("edge")) }
+	secure := func(c *cluster) { c.tls = newCertFiles(t, ca, "queue").Server(tlsconf.Names("edge")) }
 	c := newCluster(t, 3, secure)
-	client := c.client(t, func(o *Options) { o.TLS = certified(t, a, "edge").Client(tlsconf.Names("queue")) })
-	for i, n := range c.nodes { // the hints name addresses, the endpoints say http
-		c.lead(n)
+	client := c.newClient(t, func(o *Options) { o.TLS = newCertFiles(t, ca, "edge").Client(tlsconf.Names("queue")) })
+	for i, n := range c.nodes { // TLS must be used although hints have no scheme and the endpoints say http
+		c.setLeader(n)
 		id := fmt.Sprint("id", i)
-		if _, err := client.Do(within(t, 20*time.Second), accept(id)); err != nil || !c.committed(id) {
+		if _, err := client.Do(timeoutCtx(t, 20*time.Second), acceptOp(id)); err != nil || !c.isCommitted(id) {
 			t.Fatalf("%s: %v", id, err)
 		}
 	}
 	for what, change := range map[string]func(*Options){
-		"a queue that is none":  func(o *Options) { o.TLS = certified(t, a, "edge").Client(tlsconf.Names("vault")) },
-		"an edge that is none":  func(o *Options) { o.TLS = certified(t, a, "visitor").Client(tlsconf.Names("queue")) },
+		"wrong server name":     func(o *Options) { o.TLS = newCertFiles(t, ca, "edge").Client(tlsconf.Names("vault")) },
+		"wrong client name":     func(o *Options) { o.TLS = newCertFiles(t, ca, "visitor").Client(tlsconf.Names("queue")) },
 		"an edge without TLS":   func(*Options) {},
-		"a foreign certificate": func(o *Options) { o.TLS = certified(t, foreign(t), "edge").Client(tlsconf.Names("queue")) },
+		"a foreign certificate": func(o *Options) { o.TLS = newCertFiles(t, newOtherCA(t), "edge").Client(tlsconf.Names("queue")) },
 	} {
-		if _, err := c.client(t, change, hasty).Do(within(t, 5*time.Second), accept(what)); err == nil || c.committed(what) {
+		if _, err := c.newClient(t, change, shortLeaderWait).Do(timeoutCtx(t, 5*time.Second), acceptOp(what)); err == nil || c.isCommitted(what) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 }
 
-func foreign(t *testing.T) *tlsconf.Authority {
+func newOtherCA(t *testing.T) *tlsconf.Authority {
 	t.Helper()
 	a, err := tlsconf.NewAuthority(time.Hour)
 	if err != nil {

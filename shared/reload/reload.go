@@ -1,4 +1,4 @@
-// Package reload looks again and again at files that may change while a program runs.
+// Package reload polls files that may change while a program runs.
 package reload
 
 import (
@@ -8,27 +8,27 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// Every is how often they are looked at.
-const Every = 2 * time.Second
+// Interval is how often Watch polls.
+const Every = /*→Interval*/ 2 * time.Second
 
-// Watch looks every 2 s until ctx ends. failed is told an error of look when it is not the one before: a mistake in a file is worth
-// one line, not one every two seconds.
-func Watch(ctx context.Context, look func() error, failed func(error)) {
+// Watch calls load every Interval until ctx is done. It passes an error to onError only if it differs from
+// the previous call's, so that a broken file is logged once.
+func Watch(ctx context.Context, load func() error, onError func(error)) {
 	tick := notify.NewTicker(Every)
 	defer tick.Stop()
-	told := ""
+	lastErr := ""
 	for {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		switch err := look(); {
+		switch err := load(); {
 		case err == nil:
-			told = ""
-		case err.Error() != told:
-			told = err.Error()
-			failed(err)
+			lastErr = ""
+		case err.Error() != lastErr:
+			lastErr = err.Error()
+			onError(err)
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package secret reads the keys and tokens of a program, one file for each value in one directory. So nothing secret is ever
-// in arguments or in the environment.
+// Package secret reads a program's keys and tokens from a directory with one file per value, so that no
+// secret appears in arguments or in the environment.
 package secret
 
 import (
@@ -11,10 +11,11 @@ import (
 	"strings"
 )
 
-// maxSize of a secret file, in bytes: a larger one is a mistake.
+// maxSize is the maximum size of a secret file, in bytes. A larger file is assumed to be the wrong one.
 const maxSize = 64 << 10
 
-// Read returns the trimmed content of the file name in dir. Its errors say which file is missing and how it is made.
+// Read returns the content of the file name in dir, without surrounding white space. If the file is missing
+// or empty, the error explains how to create it.
 func Read(dir, name string) (string, error) {
 	if dir == "" {
 		return "", fmt.Errorf("reading the secret %s: no secrets directory is set (…_SECRETS_DIR)", name)
@@ -38,7 +39,7 @@ func Read(dir, name string) (string, error) {
 		return "", fmt.Errorf("reading the secret %s in %s: %w", name, dir, err)
 	}
 	value := strings.TrimSpace(string(raw))
-	if strings.Trim(value, "\x00") == "" { // some file systems leave zeros after a loss of power
+	if strings.Trim(value, "\x00") == "" { // some file systems leave zeros after a power loss
 		return "", fmt.Errorf("reading the secret %s in %s: the file is empty; restore it from a backup, or delete %s and have a new one made: "+
 			"the local stack and the single container do that at their start, `scaler certs init` elsewhere", name, dir, path)
 	}

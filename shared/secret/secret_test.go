@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestReadTrimsAndNamesWhatIsWrong(t *testing.T) {
+func TestReadTrimsValueAndExplainsErrors(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for name, content := range map[string]string{"token-edge": " abc\n", "empty": "\n", "huge": strings.Repeat("x", maxSize+1)} {

@@ -11,11 +11,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// alias finds the value of an original name, and the spelling it was given under, with its value in our notation: lists of
-// the original are A__0, A__1, …; durations are numbers whose unit is in the name, or hh:mm:ss.
-func (e environment) alias(alias string, t reflect.Type) (value, name string) {
-	key := canonical(alias)
-	if names := e.canonical[key]; len(names) > 0 {
+// lookupAlias returns the value of a SlimFaas for .NET setting in this package's notation, and the spelling
+// under which it was set. In .NET, lists are written as A__0, A__1 and so on, and durations as hh:mm:ss or as
+// a number whose unit is in the name.
+func (e environment) lookupAlias(alias string, t reflect.Type) (value, name string) {
+	key := canonicalName(alias)
+	if names := e.byCanonical[key]; len(names) > 0 {
 		name = names[0]
 		if slices.Contains(names, alias) {
 			name = alias
@@ -25,7 +26,7 @@ func (e environment) alias(alias string, t reflect.Type) (value, name string) {
 	if t.Kind() == reflect.Slice {
 		var items []string
 		for i := 0; ; i++ {
-			names := e.canonical[key+":"+strconv.Itoa(i)]
+			names := e.byCanonical[key+":"+strconv.Itoa(i)]
 			if len(names) == 0 {
 				break
 			}
@@ -35,16 +36,17 @@ func (e environment) alias(alias string, t reflect.Type) (value, name string) {
 		if len(items) > 0 {
 			value = strings.Join(items, ",")
 		}
-		value = tidy(t, value)
+		value = normalizeValue(t, value)
 	}
 	if t == reflect.TypeFor[time.Duration]() {
-		value = duration(alias, value)
+		value = convertDuration(alias, value)
 	}
 	return value, name
 }
 
-// duration rewrites a number with its unit in the name, and hh:mm:ss, as Go writes durations; all else stays as it is.
-func duration(name, value string) string {
+// convertDuration converts hh:mm:ss, or a number whose unit is the suffix of name, to Go's duration syntax.
+// It only trims other values.
+func convertDuration(name, value string) string {
 	value = strings.TrimSpace(value)
 	if _, err := strconv.ParseInt(value, 10, 64); err == nil {
 		for suffix, unit := range map[string]string{"milliseconds": "ms", "seconds": "s", "minutes": "m"} {
@@ -60,13 +62,14 @@ func duration(name, value string) string {
 	return value
 }
 
-// Together is a variable that, set to anything, says that several programs of ours share one environment. None of them then warns about settings of the original:
-// another one may read them, and whoever set this says what nobody reads.
-const Together = "SLIMFAAS_TOGETHER"
+// SharedEnvironment is the name of a variable that, if not empty, declares that several SlimFaas programs
+// share one environment. They then do not warn about unused SlimFaas for .NET settings, because another
+// program may read them. The launcher that sets the variable warns about those that no program reads.
+const Together = /*→SharedEnvironment*/ "SLIMFAAS_TOGETHER"
 
-// unused warns about variables that look as if they were meant for this program and are not read: names under its prefix
-// that it does not have, and settings of the original without a meaning here.
-func (e environment) unused(prefix string, groups []group, used map[string]bool) []string {
+// unusedWarnings returns a warning for each variable that seems meant for this program but is not read:
+// unknown names with its prefix, and SlimFaas for .NET settings that have no effect here.
+func (e environment) unusedWarnings(prefix string, groups []group, used map[string]bool) []string {
 	var own []string
 	for _, g := range groups {
 		for _, f := range g.fields {
@@ -75,17 +78,17 @@ func (e environment) unused(prefix string, groups []group, used map[string]bool)
 	}
 	var warnings []string
 	for name := range e.exact {
-		key := canonical(name)
+		key := canonicalName(name)
 		switch {
 		case slices.Contains(own, name) || used[key] || used[withoutIndex(key)]:
-		case prefix != "" && strings.HasPrefix(name, prefix) && !serviceLink(name):
+		case prefix != "" && strings.HasPrefix(name, prefix) && !isServiceLink(name):
 			warning := fmt.Sprintf("%s is not a setting of this program", name)
-			if near := typed.Nearest(name, own); near != "" {
-				warning += fmt.Sprintf("; did you mean %s?", near)
+			if nearest := typed.Nearest(name, own); nearest != "" {
+				warning += fmt.Sprintf("; did you mean %s?", nearest)
 			}
 			warnings = append(warnings, warning)
 		case e.exact[Together] == "":
-			if note, ok := upstreamNote(key, name); ok {
+			if note, ok := dotnetNote(key, name); ok {
 				warnings = append(warnings, fmt.Sprintf("%s is set and has no meaning for this program: %s", name, note))
 			}
 		}
@@ -93,6 +96,7 @@ func (e environment) unused(prefix string, groups []group, used map[string]bool)
 	return warnings
 }
 
+// withoutIndex removes a trailing list index, such as ":0", from a canonical name.
 func withoutIndex(key string) string {
 	i := strings.LastIndexByte(key, ':')
 	if i < 0 {
@@ -104,8 +108,9 @@ func withoutIndex(key string) string {
 	return key[:i]
 }
 
-// serviceLink recognises what Kubernetes puts into the environment for a Service that happens to be called like a program.
-func serviceLink(name string) bool {
+// isServiceLink reports whether name looks like a variable that Kubernetes sets for a Service named like the
+// program.
+func isServiceLink(name string) bool {
 	return strings.Contains(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||
 		strings.HasSuffix(name, "_PORT") || strings.Contains(name, "_TCP") || strings.Contains(name, "_UDP")
 }

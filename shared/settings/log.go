@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Log is the concern every program has: embed it as a field of the program's configuration.
+// Log holds the logging settings. Every program has it as a field of its configuration.
 type Log struct {
 	Level  Level  `env:"LOG_LEVEL" shared:"true" envDefault:"info" alias:"Logging__LogLevel__SlimFaas,Logging__LogLevel__Default" doc:"Lowest level that is logged: debug, info, warn or error."`
 	Format string `env:"LOG_FORMAT" shared:"true" doc:"json or text. Empty: text on a terminal, else json."`
@@ -21,7 +21,7 @@ func (l *Log) Validate() error {
 	return fmt.Errorf("reading LOG_FORMAT=%q: expected json or text", l.Format)
 }
 
-// Level is a slog level that also knows the words of the original. It is a slog.Leveler.
+// Level is a slog.Leveler that also parses the level names of .NET, such as "Information".
 type Level slog.Level
 
 var _ slog.Leveler = Level(0)
@@ -29,7 +29,7 @@ var _ slog.Leveler = Level(0)
 // Level implements slog.Leveler.
 func (l Level) Level() slog.Level { return slog.Level(l) }
 
-// String is the word slog has for it.
+// String returns slog's name for the level, in lower case.
 func (l Level) String() string { return strings.ToLower(slog.Level(l).String()) }
 
 // UnmarshalText implements encoding.TextUnmarshaler.

@@ -1,16 +1,17 @@
-// Package settings reads a program's configuration from environment variables into one struct per concern. It knows the
-// names that deployments of the original SlimFaas set, explains the result once for the log, and renders the documentation.
+// Package settings loads a program's configuration from environment variables into a struct. It also accepts
+// the variable names of SlimFaas for .NET, formats the effective configuration for the log, and renders the
+// reference documentation.
 //
-// A leaf field carries `env:"NAME"` and these tags, all optional but doc:
+// Each setting is a field with an `env:"NAME"` tag and the following tags, of which only doc is required:
 //
-//	envDefault:"30s"     value when the variable is missing or empty
-//	doc:"…"              meaning, with its unit and what zero means
-//	alias:"A__B,C:D"     names of the original; matched without case, `__` and `:` alike. The own name wins
-//	within:"1,100"       least and most of a number. One of the original's names is cut to it, with a warning
-//	shared:"true"        the name stands without the program's prefix (LOG_LEVEL)
+//	envDefault:"30s"     the value if the variable is missing or empty
+//	doc:"…"              the meaning, including the unit and what zero means
+//	alias:"A__B,C:D"     .NET names; case is ignored, `__` equals `:`, and NAME takes precedence
+//	within:"1,100"       minimum and maximum; a value given by an alias is clamped, with a warning
+//	shared:"true"        the name has no program prefix, like LOG_LEVEL
 //	secret:"true"        the value is never shown
 //
-// Fields without an env tag are nested structs, one per concern, with an optional envPrefix.
+// A field without an env tag is a nested struct of related settings, with an optional envPrefix tag.
 package settings
 
 import (
@@ -24,8 +25,8 @@ import (
 	"github.com/caarlos0/env/v11"
 )
 
-// Validator is implemented by a configuration struct whose fields depend on one another. It is asked only when all of the
-// struct's own fields could be read.
+// Validator is implemented by a configuration struct whose fields depend on one another. Validate is called
+// only if all of the struct's own fields were parsed successfully.
 type Validator interface {
 	Validate() error
 }
@@ -38,32 +39,32 @@ type Recorder interface {
 	RecordGiven(name string)
 }
 
-// Load fills cfg, a pointer to a struct, from environ (lines NAME=value, as os.Environ gives them). prefix, such as "EDGE_",
-// stands before every name that is not shared. All errors are joined; warnings are for the caller to log, one line each, and
-// are complete whether or not there is an error.
+// Load fills cfg, a pointer to a struct, from environ, which has the format of os.Environ. prefix, such as
+// "EDGE_", is prepended to every name that is not shared. Load returns all errors joined. The caller should
+// log each warning; the warnings are complete even if there is an error.
 func Load(prefix string, cfg any, environ []string) (warnings []string, err error) {
 	root := reflect.ValueOf(cfg)
 	if root.Kind() != reflect.Pointer || root.IsNil() || root.Elem().Kind() != reflect.Struct {
 		return nil, fmt.Errorf("loading settings: %T is not a pointer to a struct", cfg)
 	}
-	groups, err := walk(prefix, root.Elem())
+	groups, err := collectGroups(prefix, root.Elem())
 	if err != nil {
 		return nil, fmt.Errorf("loading settings: %w", err)
 	}
-	known := newEnvironment(environ)
+	vars := newEnvironment(environ)
 
 	var errs []error
 	used := map[string]bool{}
 	for _, g := range groups {
 		complete := true
 		for _, f := range g.fields {
-			values, from, notes := known.lookup(f)
+			values, from, notes := vars.lookup(f)
 			warnings = append(warnings, notes...)
 			for _, name := range f.aliases {
-				used[canonical(name)] = true
+				used[canonicalName(name)] = true
 			}
 			if recorder, ok := g.value.Addr().Interface().(Recorder); ok && len(values) > 0 {
-				recorder.RecordGiven(f.own)
+				recorder.RecordGiven(f.tagName)
 			}
 			if err := f.parse(values, from); err != nil {
 				complete = false
@@ -74,7 +75,7 @@ func Load(prefix string, cfg any, environ []string) (warnings []string, err erro
 			errs = append(errs, validate(g.value))
 		}
 	}
-	warnings = append(warnings, known.unused(prefix, groups, used)...)
+	warnings = append(warnings, vars.unusedWarnings(prefix, groups, used)...)
 	slices.Sort(warnings)
 	return slices.Compact(warnings), errors.Join(errs...)
 }
@@ -86,31 +87,32 @@ func validate(v reflect.Value) error {
 	if !v.CanInterface() {
 		return nil
 	}
-	if checked, ok := v.Interface().(Validator); ok {
-		return checked.Validate()
+	if validator, ok := v.Interface().(Validator); ok {
+		return validator.Validate()
 	}
 	return nil
 }
 
-// field is one leaf of a configuration struct.
+// field is one setting in a configuration struct.
 type field struct {
-	value   reflect.Value
-	tags    reflect.StructField
-	name    string // of the environment variable, prefix included
-	own     string // the same as the env tag says it
-	aliases []string
-	secret  bool
-	order   int // of declaration, over all structs
+	value       reflect.Value
+	structField reflect.StructField
+	name        string // the environment variable, including the prefix
+	tagName     string // the name in the env tag, without the prefix
+	aliases     []string
+	secret      bool
+	order       int // position in declaration order, across all structs
 }
 
-// group is one struct and the leaves directly in it.
+// group is one struct and the settings directly in it.
 type group struct {
 	value  reflect.Value
 	fields []field
 }
 
-// walk lists structs, inner ones before the one that holds them, so that an outer Validate sees validated parts.
-func walk(prefix string, v reflect.Value) ([]group, error) {
+// collectGroups returns v and its nested structs, inner ones first, so that an outer Validate sees validated
+// parts.
+func collectGroups(prefix string, v reflect.Value) ([]group, error) {
 	seen := map[string]string{}
 	var count int
 	groups, err := walkStruct(prefix, prefix, v, &count)
@@ -119,18 +121,18 @@ func walk(prefix string, v reflect.Value) ([]group, error) {
 	}
 	for _, g := range groups {
 		for _, f := range g.fields {
-			if other, twice := seen[f.name]; twice {
-				return nil, fmt.Errorf("%s is read by two fields, %s and %s", f.name, other, f.tags.Name)
+			if other, duplicate := seen[f.name]; duplicate {
+				return nil, fmt.Errorf("%s is read by two fields, %s and %s", f.name, other, f.structField.Name)
 			}
-			seen[f.name] = f.tags.Name
+			seen[f.name] = f.structField.Name
 		}
 	}
 	return groups, nil
 }
 
-func walkStruct(program, prefix string, v reflect.Value, count *int) ([]group, error) {
+func walkStruct(programPrefix, prefix string, v reflect.Value, count *int) ([]group, error) {
 	var groups []group
-	own := group{value: v}
+	current := group{value: v}
 	for i := range v.NumField() {
 		sf := v.Type().Field(i)
 		if !sf.IsExported() {
@@ -140,10 +142,10 @@ func walkStruct(program, prefix string, v reflect.Value, count *int) ([]group, e
 		switch {
 		case name == "-":
 		case name != "":
-			f := field{value: v.Field(i), tags: sf, own: name, name: prefix + name, secret: sf.Tag.Get("secret") == "true", order: *count}
+			f := field{value: v.Field(i), structField: sf, tagName: name, name: prefix + name, secret: sf.Tag.Get("secret") == "true", order: *count}
 			*count++
 			if sf.Tag.Get("shared") == "true" {
-				f.name = strings.TrimPrefix(prefix, program) + name
+				f.name = strings.TrimPrefix(prefix, programPrefix) + name
 			}
 			for alias := range strings.SplitSeq(sf.Tag.Get("alias"), ",") {
 				alias = strings.TrimSpace(alias)
@@ -151,9 +153,9 @@ func walkStruct(program, prefix string, v reflect.Value, count *int) ([]group, e
 					f.aliases = append(f.aliases, alias)
 				}
 			}
-			own.fields = append(own.fields, f)
+			current.fields = append(current.fields, f)
 		case sf.Type.Kind() == reflect.Struct:
-			inner, err := walkStruct(program, prefix+sf.Tag.Get("envPrefix"), v.Field(i), count)
+			inner, err := walkStruct(programPrefix, prefix+sf.Tag.Get("envPrefix"), v.Field(i), count)
 			if err != nil {
 				return nil, err
 			}
@@ -162,11 +164,11 @@ func walkStruct(program, prefix string, v reflect.Value, count *int) ([]group, e
 			return nil, fmt.Errorf("field %s of %s has no env tag (env:\"-\" leaves it out)", sf.Name, v.Type())
 		}
 	}
-	return append(groups, own), nil
+	return append(groups, current), nil
 }
 
-// declared lists the leaves in the order in which the structs declare them.
-func declared(groups []group) []field {
+// fieldsInOrder returns all settings in declaration order.
+func fieldsInOrder(groups []group) []field {
 	var fields []field
 	for _, g := range groups {
 		fields = append(fields, g.fields...)
@@ -175,74 +177,75 @@ func declared(groups []group) []field {
 	return fields
 }
 
-// parse gives the one field to caarlos0/env in a struct of its own: only so does an error name the variable that is wrong.
+// parse sets the field from values. from is the variable to name in errors. The field is passed to
+// caarlos0/env in a struct of its own, so that an error can be attributed to its variable.
 func (f field) parse(values map[string]string, from string) error {
-	holder := reflect.New(reflect.StructOf([]reflect.StructField{{Name: f.tags.Name, Type: f.tags.Type, Tag: f.tags.Tag}}))
+	holder := reflect.New(reflect.StructOf([]reflect.StructField{{Name: f.structField.Name, Type: f.structField.Type, Tag: f.structField.Tag}}))
 	holder.Elem().Field(0).Set(f.value)
 	err := env.ParseWithOptions(holder.Interface(), env.Options{
 		Environment: values,
-		Prefix:      strings.TrimSuffix(f.name, f.own),
+		Prefix:      strings.TrimSuffix(f.name, f.tagName),
 		FuncMap:     f.parsers(),
 	})
 	value, given := values[f.name]
-	if least, most, bounded := f.within(); err == nil && bounded {
-		if n := holder.Elem().Field(0).Int(); n < least || n > most {
-			return fmt.Errorf("reading %s=%q: expected a number from %d to %d", from, value, least, most)
+	if minValue, maxValue, bounded := f.bounds(); err == nil && bounded {
+		if n := holder.Elem().Field(0).Int(); n < minValue || n > maxValue {
+			return fmt.Errorf("reading %s=%q: expected a number from %d to %d", from, value, minValue, maxValue)
 		}
 	}
 	if err == nil {
 		f.value.Set(holder.Elem().Field(0))
 		return nil
 	}
-	var parsing env.ParseError
+	var parseErr env.ParseError
 	switch {
-	case !errors.As(err, &parsing):
+	case !errors.As(err, &parseErr):
 		return fmt.Errorf("reading %s: %w", f.name, err)
 	case f.secret:
-		return fmt.Errorf("reading %s: expected %s (the value is secret)", from, typeName(f.tags.Type))
+		return fmt.Errorf("reading %s: expected %s (the value is secret)", from, typeName(f.structField.Type))
 	case !given || value == "":
-		return fmt.Errorf("reading %s: its default %q is no %s: %w", f.name, f.tags.Tag.Get("envDefault"), typeName(f.tags.Type), parsing.Err)
+		return fmt.Errorf("reading %s: its default %q is no %s: %w", f.name, f.structField.Tag.Get("envDefault"), typeName(f.structField.Type), parseErr.Err)
 	default:
-		return fmt.Errorf("reading %s=%q: expected %s: %w", from, value, typeName(f.tags.Type), parsing.Err)
+		return fmt.Errorf("reading %s=%q: expected %s: %w", from, value, typeName(f.structField.Type), parseErr.Err)
 	}
 }
 
-// environment is what a program was started with, also by canonical name.
+// environment holds a program's environment variables, indexed by exact and by canonical name.
 type environment struct {
-	exact     map[string]string
-	canonical map[string][]string // canonical name → names as given, sorted
+	exact       map[string]string
+	byCanonical map[string][]string // canonical name → names as given, sorted
 }
 
 func newEnvironment(environ []string) environment {
-	e := environment{exact: map[string]string{}, canonical: map[string][]string{}}
+	e := environment{exact: map[string]string{}, byCanonical: map[string][]string{}}
 	for _, line := range environ {
 		if name, value, ok := strings.Cut(line, "="); ok && name != "" {
 			e.exact[name] = value
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.exact)) {
-		e.canonical[canonical(name)] = append(e.canonical[canonical(name)], name)
+		e.byCanonical[canonicalName(name)] = append(e.byCanonical[canonicalName(name)], name)
 	}
 	return e
 }
 
-// canonical makes the spellings of a .NET configuration key equal: A__B, a__b and A:B are one.
-func canonical(name string) string {
+// canonicalName normalizes a .NET configuration key, so that A__B, a__b and A:B are equal.
+func canonicalName(name string) string {
 	return strings.ToLower(strings.ReplaceAll(name, "__", ":"))
 }
 
-// lookup returns the environment as this one field sees it: its own name only, with the value of the own name or else of the
-// first alias that is set, and from which name that value is.
+// lookup returns an environment that has only the field's variable, and the name that the value came from.
+// The field's own name takes precedence, followed by its aliases in order.
 func (e environment) lookup(f field) (values map[string]string, from string, warnings []string) {
-	value := tidy(f.tags.Type, e.exact[f.name])
+	value := normalizeValue(f.structField.Type, e.exact[f.name])
 	from = f.name
 	for _, alias := range f.aliases {
-		given, name := e.alias(alias, f.tags.Type)
-		if cut := f.cut(given); cut != given {
+		given, name := e.lookupAlias(alias, f.structField.Type)
+		if clamped := f.clamp(given); clamped != given {
 			if value == "" {
-				warnings = append(warnings, fmt.Sprintf("%s=%s is out of the range of %s; %s is used", name, given, f.name, cut))
+				warnings = append(warnings, fmt.Sprintf("%s=%s is out of the range of %s; %s is used", name, given, f.name, clamped))
 			}
-			given = cut
+			given = clamped
 		}
 		switch {
 		case given == "":

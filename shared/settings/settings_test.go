@@ -64,7 +64,7 @@ func TestDefaultsApplyAndEmptyCountsAsMissing(t *testing.T) {
 	}
 }
 
-func TestSharedNamesHaveNoPrefixAndListsAreTidied(t *testing.T) {
+func TestSharedNamesHaveNoPrefixAndListsAreNormalized(t *testing.T) {
 	t.Parallel()
 	cfg, warnings := load(t, "LOG_LEVEL=debug", "EDGE_TRUSTED_PROXIES= 10.0.0.0/8 , ::1,", "EDGE_HTTP_IDLE=90s")
 	if cfg.Log.Level.Level() != slog.LevelDebug || cfg.HTTP.Idle != 90*time.Second {
@@ -76,7 +76,7 @@ func TestSharedNamesHaveNoPrefixAndListsAreTidied(t *testing.T) {
 	}
 }
 
-func TestValuesAsPeopleTypeThem(t *testing.T) {
+func TestLenientValueSyntax(t *testing.T) {
 	t.Parallel()
 	cfg, _ := load(t, `EDGE_HTTP_PUBLIC_ADDRESS=":8080"`, "EDGE_HTTP_IDLE=300", "EDGE_BUS=\ufeffa; b\r\nc", "EDGE_TRUSTED_PROXIES=10.0.0.1;10.1.0.0/16", "EDGE_WAIT=10 min")
 	if cfg.HTTP.Public != ":8080" || cfg.HTTP.Idle != 5*time.Minute || cfg.Trust.Wait != 10*time.Minute {
@@ -87,11 +87,11 @@ func TestValuesAsPeopleTypeThem(t *testing.T) {
 	}
 	var wrong config
 	if _, err := settings.Load("EDGE_", &wrong, []string{"EDGE_NAME=e", "EDGE_WAIT=500"}); err == nil || !strings.Contains(err.Error(), "with its unit") {
-		t.Errorf("a time without a unit, and no default to know it by: %v", err)
+		t.Errorf("a duration with neither a unit nor a default: %v", err)
 	}
 }
 
-func TestAliasesOfTheOriginal(t *testing.T) {
+func TestDotnetAliases(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name    string
@@ -119,12 +119,12 @@ func TestAliasesOfTheOriginal(t *testing.T) {
 	}
 }
 
-func TestANumberOutOfItsRange(t *testing.T) {
+func TestOutOfRangeNumberIsClampedOnlyForAlias(t *testing.T) {
 	t.Parallel()
 	for value, want := range map[string]int{"131072": 64, "1": 10, "1Mi": 64, "50": 50} {
 		cfg, warnings := load(t, "Kestrel__Limits__MaxRequestHeadersTotalSize="+value)
 		if cfg.HTTP.Header != want || (len(warnings) == 0) != (value == "50") {
-			t.Errorf("the original's %s is %d, warnings %q", value, cfg.HTTP.Header, warnings)
+			t.Errorf("alias value %s gives %d, warnings %q", value, cfg.HTTP.Header, warnings)
 		}
 	}
 	for name, value := range map[string]string{"EDGE_HTTP_HEADER_BYTES": "65", "Kestrel__Limits__MaxRequestHeadersTotalSize": "many"} {
@@ -141,14 +141,14 @@ func TestWarnings(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		environ []string
-		want    string // part of the one warning; empty: none
+		want    string // substring of the only warning; empty means no warning
 	}{
 		{"both names, different", []string{"EDGE_ORIGINS=a", "SlimFaas__CorsAllowOrigin=b"}, `EDGE_ORIGINS="a" and SlimFaas__CorsAllowOrigin="b" are both set and differ; EDGE_ORIGINS is used`},
 		{"no meaning here", []string{"SlimData__WarmupRounds=3"}, "SlimData__WarmupRounds is set and has no meaning for this program"},
-		{"a watch of our own", []string{"SlimFaas__KubernetesWatch__DebounceMilliseconds=300"}, "has no meaning for this program: the cluster is always watched"},
+		{"Kubernetes watch setting", []string{"SlimFaas__KubernetesWatch__DebounceMilliseconds=300"}, "has no meaning for this program: the cluster is always watched"},
 		{"new in 0.88", []string{"SlimFaas__AsyncBodyOffloadThresholdBytes=1"}, "has no meaning for this program: the queue stores"},
-		{"the same thing in another way", []string{"OpenTelemetry__ExcludedUrls__0=/health"}, "OTEL_EXPORTER_OTLP_ENDPOINT"},
-		{"unknown to the original too", []string{"SlimFaas:Ports=3"}, "the original does not know it either"},
+		{"setting with a replacement", []string{"OpenTelemetry__ExcludedUrls__0=/health"}, "OTEL_EXPORTER_OTLP_ENDPOINT"},
+		{"unknown to .NET too", []string{"SlimFaas:Ports=3"}, "the original does not know it either"},
 		{"renamed long ago", []string{"SLIMDATA_DIRECTORY=/x"}, "replaced by SlimData__Directory"},
 		{"typo under our prefix", []string{"EDGE_ORIGIN=3"}, "did you mean EDGE_ORIGINS?"},
 		{"kubernetes service link", []string{"EDGE_SERVICE_HOST=1", "EDGE_PORT_80_TCP=2"}, ""},
@@ -181,7 +181,7 @@ func TestAllErrorsAreJoinedAndNameTheirVariable(t *testing.T) {
 	}
 }
 
-func TestValidateOfAPartIsAskedOnlyWhenThePartCouldBeRead(t *testing.T) {
+func TestValidateRunsOnlyIfItsFieldsParse(t *testing.T) {
 	t.Parallel()
 	var cfg config
 	_, err := settings.Load("EDGE_", &cfg, []string{"EDGE_NAME=x", "EDGE_HTTP_LIMIT=0"})
@@ -228,7 +228,7 @@ func TestMarkdownHasOneRowPerVariableInOrder(t *testing.T) {
 	}
 }
 
-func TestTwoFieldsOfOneNameAreRefused(t *testing.T) {
+func TestDuplicateVariableNameIsRejected(t *testing.T) {
 	t.Parallel()
 	var cfg struct {
 		A string `env:"X"`

@@ -10,22 +10,22 @@ import (
 	"time"
 )
 
-// Effective returns the configuration as attributes for one log line: names without the program's prefix, secrets as
-// "(set)", passwords in URLs hidden. cfg is the struct or a pointer to it.
+// Effective returns the configuration as slog attributes. Names have no program prefix, secrets appear as
+// "(set)", and passwords in URLs are redacted. cfg is a struct or a pointer to one.
 func Effective(cfg any) []any {
-	groups, err := walk("", structOf(cfg))
+	groups, err := collectGroups("", addressableStruct(cfg))
 	if err != nil {
 		return []any{slog.String("settings", err.Error())}
 	}
 	var attrs []any
-	for _, f := range declared(groups) {
-		attrs = append(attrs, slog.String(f.name, f.shown()))
+	for _, f := range fieldsInOrder(groups) {
+		attrs = append(attrs, slog.String(f.name, f.displayValue()))
 	}
 	return attrs
 }
 
-// structOf makes an addressable copy, so that the struct itself and a pointer to it are treated alike.
-func structOf(cfg any) reflect.Value {
+// addressableStruct returns an addressable copy of cfg, which is a struct or a pointer to one.
+func addressableStruct(cfg any) reflect.Value {
 	v := reflect.Indirect(reflect.ValueOf(cfg))
 	if v.Kind() != reflect.Struct {
 		return reflect.ValueOf(struct{}{})
@@ -35,21 +35,21 @@ func structOf(cfg any) reflect.Value {
 	return addressable
 }
 
-func (f field) shown() string {
+func (f field) displayValue() string {
 	if f.secret {
 		if f.value.IsZero() {
 			return ""
 		}
 		return "(set)"
 	}
-	return text(f.value)
+	return formatValue(f.value)
 }
 
-func text(v reflect.Value) string {
+func formatValue(v reflect.Value) string {
 	if v.Kind() == reflect.Slice {
 		items := make([]string, v.Len())
 		for i := range items {
-			items[i] = text(v.Index(i))
+			items[i] = formatValue(v.Index(i))
 		}
 		return strings.Join(items, ",")
 	}
@@ -73,35 +73,35 @@ func text(v reflect.Value) string {
 
 // Markdown renders the configuration as a table, one row per variable, for docs/configuration.md.
 func Markdown(prefix string, cfg any) string {
-	groups, err := walk(prefix, structOf(cfg))
+	groups, err := collectGroups(prefix, addressableStruct(cfg))
 	if err != nil {
 		return err.Error() + "\n"
 	}
 	var b strings.Builder
 	b.WriteString("| name | type | default | meaning | also read |\n|---|---|---|---|---|\n")
-	for _, f := range declared(groups) {
+	for _, f := range fieldsInOrder(groups) {
 		def := "–"
-		if value, ok := f.tags.Tag.Lookup("envDefault"); ok && value != "" {
-			def = "`" + cell(value) + "`"
+		if value, ok := f.structField.Tag.Lookup("envDefault"); ok && value != "" {
+			def = "`" + escapeCell(value) + "`"
 		}
 		aliases := make([]string, len(f.aliases))
 		for i, alias := range f.aliases {
-			aliases[i] = "`" + cell(alias) + "`"
+			aliases[i] = "`" + escapeCell(alias) + "`"
 		}
-		doc := f.tags.Tag.Get("doc")
+		doc := f.structField.Tag.Get("doc")
 		if f.secret {
 			doc += " Never shown."
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", f.name, typeName(f.tags.Type), def, cell(doc), strings.Join(aliases, ", "))
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", f.name, typeName(f.structField.Type), def, escapeCell(doc), strings.Join(aliases, ", "))
 	}
 	return b.String()
 }
 
-func cell(s string) string {
+func escapeCell(s string) string {
 	return strings.ReplaceAll(strings.ReplaceAll(s, "|", `\|`), "\n", " ")
 }
 
-// typeName is what a person calls the type.
+// typeName returns the name of a type as shown to users.
 func typeName(t reflect.Type) string {
 	switch {
 	case t == reflect.TypeFor[time.Duration]():

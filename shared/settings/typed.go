@@ -13,10 +13,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// tidy takes off what was only typed around a value, and gives a list its commas. In a list of networks a plain address
-// stands for itself: 10.0.0.5 becomes 10.0.0.5/32.
-func tidy(t reflect.Type, value string) string {
-	if !listed(t) {
+// normalizeValue removes quotes and white space around a value, and makes a list comma-separated. In a list
+// of networks, it converts a single address such as 10.0.0.5 to 10.0.0.5/32.
+func normalizeValue(t reflect.Type, value string) string {
+	if !isList(t) {
 		return typed.Text(value)
 	}
 	items := typed.List(value, nil)
@@ -31,68 +31,70 @@ func tidy(t reflect.Type, value string) string {
 	return strings.Join(items, ",")
 }
 
-// listed says whether a setting is a comma list.
-func listed(t reflect.Type) bool { return t.Kind() == reflect.Slice }
+// isList reports whether a setting of type t is a comma-separated list.
+func isList(t reflect.Type) bool { return t.Kind() == reflect.Slice }
 
-// bytes are words in the names of settings that count bytes.
-var bytes = []string{"BYTES", "BODY"}
+// byteSizeWords are the words in a setting's name that mark it as a size in bytes.
+var byteSizeWords = []string{"BYTES", "BODY"}
 
-// parsers are how env reads the kinds of values that people write in several ways.
+// parsers returns lenient parsers for the types that people write in several ways: booleans, durations and
+// sizes.
 func (f field) parsers() map[reflect.Type]env.ParserFunc {
 	parsers := map[reflect.Type]env.ParserFunc{
 		reflect.TypeFor[bool](): func(text string) (any, error) {
 			value, ok := typed.Truth(text)
-			return value, unless(ok, "yes, no, on and off are taken, too")
+			return value, errorUnless(ok, "yes, no, on and off are taken, too")
 		},
 		reflect.TypeFor[time.Duration](): func(text string) (any, error) {
-			value, ok := typed.Duration(text, f.unit())
-			return value, unless(ok, "a number with its unit, as in 500ms, 30s or 1h30m")
+			value, ok := typed.Duration(text, f.implicitUnit())
+			return value, errorUnless(ok, "a number with its unit, as in 500ms, 30s or 1h30m")
 		},
 	}
-	counts := slices.ContainsFunc(strings.Split(f.own, "_"), func(word string) bool { return slices.Contains(bytes, word) })
-	for _, whole := range []reflect.Type{reflect.TypeFor[int](), reflect.TypeFor[int64](), reflect.TypeFor[uint64]()} {
-		if counts {
-			parsers[whole] = func(text string) (any, error) {
+	isByteSize := slices.ContainsFunc(strings.Split(f.tagName, "_"), func(word string) bool { return slices.Contains(byteSizeWords, word) })
+	for _, intType := range []reflect.Type{reflect.TypeFor[int](), reflect.TypeFor[int64](), reflect.TypeFor[uint64]()} {
+		if isByteSize {
+			parsers[intType] = func(text string) (any, error) {
 				size, ok := typed.Size(text)
-				return reflect.ValueOf(size).Convert(whole).Interface(), unless(ok, "a number of bytes, as in 1048576 or 1Mi")
+				return reflect.ValueOf(size).Convert(intType).Interface(), errorUnless(ok, "a number of bytes, as in 1048576 or 1Mi")
 			}
 		}
 	}
 	return parsers
 }
 
-// unit is what a time without one counts: seconds, where the default has some. Where it is shorter, 500 could be either.
-func (f field) unit() time.Duration {
-	if usual, err := time.ParseDuration(f.tags.Tag.Get("envDefault")); err == nil && usual >= time.Second {
+// implicitUnit returns the unit of a duration given as a bare number: seconds if the default is at least a
+// second. Otherwise it returns 0 to require a unit, because 500 could mean seconds or milliseconds.
+func (f field) implicitUnit() time.Duration {
+	if defaultValue, err := time.ParseDuration(f.structField.Tag.Get("envDefault")); err == nil && defaultValue >= time.Second {
 		return time.Second
 	}
 	return 0
 }
 
-func unless(ok bool, want string) error {
+func errorUnless(ok bool, want string) error {
 	if ok {
 		return nil
 	}
 	return errors.New(want)
 }
 
-// within is what a number may be. false: anything.
-func (f field) within() (least, most int64, bounded bool) {
-	from, to, bounded := strings.Cut(f.tags.Tag.Get("within"), ",")
+// bounds returns the range from the field's within tag. bounded is false if there is no such tag.
+func (f field) bounds() (minValue, maxValue int64, bounded bool) {
+	from, to, bounded := strings.Cut(f.structField.Tag.Get("within"), ",")
 	if !bounded {
 		return 0, 0, false
 	}
-	least, _ = strconv.ParseInt(from, 10, 64)
-	most, _ = strconv.ParseInt(to, 10, 64)
-	return least, most, true
+	minValue, _ = strconv.ParseInt(from, 10, 64)
+	maxValue, _ = strconv.ParseInt(to, 10, 64)
+	return minValue, maxValue, true
 }
 
-// cut is a number of the original's within what is possible here; any other text stays as it is.
-func (f field) cut(value string) string {
-	least, most, bounded := f.within()
+// clamp limits a number to the field's bounds. It returns any other text unchanged.
+func (f field) clamp(value string) string {
+	minValue, maxValue, bounded := f.bounds()
 	n, ok := typed.Size(value)
-	if !bounded || !ok || n >= least && n <= most {
+	if !bounded || !ok || n >= minValue && n <= maxValue {
 		return value
 	}
-	return strconv.FormatInt(min(max(n, least), most), 10)
+	return strconv.FormatInt(min(max(n, minValue), maxValue), 10)
 }

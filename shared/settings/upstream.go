@@ -2,9 +2,10 @@ package settings
 
 import "strings"
 
-// upstreamNotes says, for each setting of the original by canonical name or name prefix (ending in ':'),
-// why a program that does not read it does not. A setting that some program reads as an alias is named with that program.
-var upstreamNotes = []struct{ key, note string }{
+// dotnetNotes holds the explanations shown when a SlimFaas for .NET setting is set but this program does not
+// read it. A key is a canonical name, or a prefix if it ends in ':'. The first match wins, so specific keys
+// come first.
+var dotnetNotes = []struct{ key, note string }{
 	{"slimfaas:allowunsecuressl", "certificates are verified always"},
 	{"slimfaas:enablefront", "there is no switch; activity is always tracked"},
 	{"slimfaas:jobsconfiguration", "the scaler reads it; with Docker, docker-driver does"},
@@ -44,8 +45,9 @@ var upstreamNotes = []struct{ key, note string }{
 	{"aspnetcore_environment", "there are no profiles"},
 }
 
-// oldNames were replaced in the original itself, which reads them no more. NAMESPACE is left out: too many set it for themselves.
-var oldNames = map[string]string{
+// obsoleteDotnetNames maps names that SlimFaas for .NET itself no longer reads to their replacements, or to
+// "" if they were removed. NAMESPACE is omitted because many deployments set it for other purposes.
+var obsoleteDotnetNames = map[string]string{
 	"SLIMFAAS_ALLOW_UNSECURE_SSL":                                   "SlimFaas__AllowUnsecureSsl",
 	"SLIMFAAS_JOBS_CONFIGURATION":                                   "SlimFaas__JobsConfiguration",
 	"SLIMFAAS_CORS_ALLOW_ORIGIN":                                    "SlimFaas__CorsAllowOrigin",
@@ -69,15 +71,16 @@ var oldNames = map[string]string{
 	"MOCK_KUBERNETES_FUNCTIONS":                                     "",
 }
 
-// upstreamNote says why a variable of the original is not read; false for a variable that is not the original's.
-func upstreamNote(key, name string) (string, bool) {
-	if replaced, ok := oldNames[name]; ok {
-		if replaced == "" {
+// dotnetNote explains why a SlimFaas for .NET variable is not read. key is the canonical form of name. It
+// returns false for any other variable.
+func dotnetNote(key, name string) (string, bool) {
+	if replacement, ok := obsoleteDotnetNames[name]; ok {
+		if replacement == "" {
 			return "the original removed it", true
 		}
-		return "an old name the original reads no more; it was replaced by " + replaced, true
+		return "an old name the original reads no more; it was replaced by " + replacement, true
 	}
-	for _, n := range upstreamNotes {
+	for _, n := range dotnetNotes {
 		if key == n.key || withoutIndex(key) == n.key || strings.HasSuffix(n.key, ":") && strings.HasPrefix(key, n.key) {
 			return n.note, true
 		}

@@ -16,74 +16,79 @@ import (
 )
 
 const (
-	// grace between a digest that differs and the pull: the records it speaks of may be in another subscription's queue.
-	grace = 50 * time.Millisecond
-	// leaderSilent is how long a digest says what the table should be; after it nobody leads, or the bus is away.
-	leaderSilent = 3 * wire.DigestEvery
-	// pollEvery is the safety net: the comparison with the last digest.
-	pollEvery = 2 * time.Second
-	// silentEvery paces small pulls while nobody sends digests. A record takes two of them to an edge, by way of a queue node, and
-	// asynchronous work may be late by 2 s altogether (TestChaosB1BusGone).
-	silentEvery = 400 * time.Millisecond
-	// pullTimeout of one pull, all pages.
+	// pullDelay is the delay between a mismatching digest and the pull. The missing records may still be
+	// queued in another subscription.
+	pullDelay = 50 * time.Millisecond
+	// digestTTL is how long the leader's last digest is trusted. After that, there is no leader or the bus is
+	// down.
+	digestTTL = 3 * wire.DigestEvery
+	// pollInterval is how often the table is compared with the last digest, as a safety net.
+	pollInterval = 2 * time.Second
+	// leaderlessPollInterval is the interval of incremental pulls while no digests arrive. A record needs two
+	// pulls to reach an edge through a queue node, and async work may be at most 2 s late in total.
+	leaderlessPollInterval = 400 * time.Millisecond
+	// pullTimeout bounds one pull, including all its pages.
 	pullTimeout = 15 * time.Second
-	// A pull that failed or did not suffice is repeated after backoffFirst, doubling to backoffLast. While there is no table yet, and
-	// so nothing can be served, it doubles to backoffEmpty only, for emptyPulls.
-	backoffFirst = 50 * time.Millisecond
-	backoffEmpty = 200 * time.Millisecond
-	emptyPulls   = 50
-	backoffLast  = time.Second
+	// After a pull that failed or left a mismatch, the delay doubles from minBackoff to maxBackoff. Nothing
+	// can be served before the first sync, so until then the first fastUnsyncedPulls delays are capped at
+	// maxUnsyncedBackoff.
+	minBackoff         = 50 * time.Millisecond
+	maxUnsyncedBackoff = 200 * time.Millisecond
+	fastUnsyncedPulls  = 50
+	maxBackoff         = time.Second
 )
 
-// Bus is what a Follower needs of the bus; *nc.Bus is one.
+// Bus is the part of *nc.Bus that a Follower uses.
 type Bus interface {
-	// Subscribe calls handle for each message in order; the message is handle's to keep.
+	// Subscribe calls handle for each message, in order. handle may keep msg.
 	Subscribe(subject string, handle func(msg []byte, reply string)) (stop func(), err error)
-	// Respond answers a request.
+	// Respond replies to a request.
 	Respond(reply string, m proto.Message) error
-	// Flush returns when the bus knows the subscriptions.
+	// Flush waits until the subscriptions are active.
 	Flush(ctx context.Context) error
-	// OnReconnect calls f after each new connection; f does not block.
+	// OnReconnect calls f after each new connection. f does not block.
 	OnReconnect(f func()) (stop func())
 }
 
-// Follower keeps a table equal to the leading scaler's: records from the bus, and a pull whenever a digest shows a difference.
-// Fill the fields, call Run once.
+// A Follower keeps a Table equal to the leading scaler's. It applies the records published on the bus, and
+// pulls from a source whenever a digest shows a difference. Set the exported fields, and then call Run once.
 type Follower struct {
 	Table *Table
 	Bus   Bus
-	Name  string // of this process, in its answers to wire.TableAsk
-	// Pull asks a source for what is newer than since (nil: everything) and yields its pages; an error ends them. It is called
-	// by one goroutine, again and again, and should ask another source after a failure. A source that is not synced is a failure.
+	Name  string // identifies this process in replies to wire.TableAsk
+	// Pull yields the pages of records newer than since, or of all records if since is nil. An error ends the
+	// sequence, and a source that is not synced must yield one. Pull is called repeatedly from one goroutine,
+	// and should use another source after a failure.
 	Pull func(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error]
 	Log  *slog.Logger
 
-	leader atomic.Pointer[heard]
-	must   atomic.Bool   // pull without comparing: new connection, record too large for the bus
-	kick   notify.Signal // one slot: something happened
-	base   *wire.Version // up to here nothing is missing; used by Run's goroutine only
-	errors int           // pulls that failed or did not suffice in a row
+	lastDigest atomic.Pointer[receivedDigest]
+	forcePull  atomic.Bool   // pull even if the digest matches: after a reconnect, or for an oversized record
+	wakeup     notify.Signal // wakes Run
+	confirmed  *wire.Version // no record up to this version is missing; used only by Run
+	failures   int           // consecutive pulls that failed or left a mismatch
 }
 
-// heard is the last digest of the leader and when it came.
-type heard struct {
+// receivedDigest is a digest from the leader and its time of arrival.
+type receivedDigest struct {
 	digest *wire.TableDigest
 	at     time.Time
 }
 
-// Leader returns the last digest a leader published under the table's epoch or a higher one; nil when none came in the last 3 s.
+// Leader returns the last digest that a leader published under the table's epoch or a higher one. It returns
+// nil if none arrived in the last 3 s.
 func (f *Follower) Leader() *wire.TableDigest {
-	h := f.leader.Load()
-	if h == nil || time.Since(h.at) > leaderSilent {
+	h := f.lastDigest.Load()
+	if h == nil || time.Since(h.at) > digestTTL {
 		return nil
 	}
 	return h.digest
 }
 
-// Run follows until ctx ends. It subscribes first and pulls then, so that nothing falls between. It returns an error only when it
-// could not subscribe.
+// Run keeps the table up to date until ctx is done. It subscribes before its first pull, so that it misses no
+// record. It returns an error only if it cannot subscribe.
 func (f *Follower) Run(ctx context.Context) error {
-	f.kick = notify.New()
+	f.wakeup = notify.New()
 	for subject, handle := range map[string]func([]byte, string){
 		wire.SubjectRecord:   f.onRecord,
 		wire.SubjectDigest:   f.onDigest,
@@ -95,107 +100,109 @@ func (f *Follower) Run(ctx context.Context) error {
 		}
 		defer stop()
 	}
-	defer f.Bus.OnReconnect(func() { f.now() })()
+	defer f.Bus.OnReconnect(func() { f.requestPull() })()
 	if err := f.Bus.Flush(ctx); err != nil {
-		f.Log.Debug("the bus does not confirm the subscriptions yet", "err", err) // it will connect, and then we pull again
+		f.Log.Debug("bus subscriptions not confirmed yet", "err", err) // the reconnect triggers another pull
 	}
-	f.must.Store(true)
+	f.forcePull.Store(true)
 	wait := time.NewTimer(0)
 	defer wait.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-f.kick:
-			if !f.must.Load() { // a digest differs: let the records arrive
-				wait.Reset(grace)
+		case <-f.wakeup:
+			if !f.forcePull.Load() { // a digest differs: give the records time to arrive
+				wait.Reset(pullDelay)
 				continue
 			}
 		case <-wait.C:
 		}
-		wait.Reset(f.step(ctx))
+		wait.Reset(f.syncOnce(ctx))
 	}
 }
 
-// now makes Run pull at once.
-func (f *Follower) now() {
-	f.must.Store(true)
-	f.kick.Send()
+// requestPull makes Run pull immediately.
+func (f *Follower) requestPull() {
+	f.forcePull.Store(true)
+	f.wakeup.Send()
 }
 
-// step brings the table up to date where needed and says when to look again.
-func (f *Follower) step(ctx context.Context) time.Duration {
-	leader, must := f.Leader(), f.must.Swap(false)
-	if leader != nil && f.confirm(leader) && (!must || !f.Table.Synced()) {
-		f.synced(leader) // at a start of everything the records come by the bus before any source can be asked
-		f.errors = 0
-		return pollEvery
+// syncOnce pulls if necessary, and returns the delay until it should run again.
+func (f *Follower) syncOnce(ctx context.Context) time.Duration {
+	leader, forced := f.Leader(), f.forcePull.Swap(false)
+	if leader != nil && f.confirmDigest(leader) && (!forced || !f.Table.Synced()) {
+		f.markSynced(leader) // when the whole system starts, records arrive on the bus before any source is ready
+		f.failures = 0
+		return pollInterval
 	}
-	since := f.base
-	if f.errors > 0 || !f.Table.Synced() { // what a small pull brings did not suffice
+	since := f.confirmed
+	if f.failures > 0 || !f.Table.Synced() { // an incremental pull is not enough
 		since = nil
 	}
-	digest, err := f.pull(ctx, since, leader)
+	digest, err := f.pullAndApply(ctx, since, leader)
 	switch {
 	case ctx.Err() != nil:
 		return 0
 	case err != nil:
-		f.must.Store(true)
-		return f.backoff("pulling the function table", "err", err)
+		f.forcePull.Store(true)
+		return f.recordFailure("pulling the function table", "err", err)
 	}
-	f.synced(digest)
+	f.markSynced(digest)
 	if newer := f.Leader(); newer != nil {
 		leader = newer
 	}
 	switch {
-	case leader != nil && !f.confirm(leader):
-		return f.backoff("the function table still differs from the leader's", "count", leader.GetCount(), "epoch", leader.GetVersion().GetEpoch())
-	case leader == nil && !f.confirm(digest) && compare(digest.GetVersion(), f.Table.Digest().GetVersion()) >= 0:
-		return f.backoff("the function table still differs from its source", "count", digest.GetCount(), "epoch", digest.GetVersion().GetEpoch())
+	case leader != nil && !f.confirmDigest(leader):
+		return f.recordFailure("the function table still differs from the leader's", "count", leader.GetCount(), "epoch", leader.GetVersion().GetEpoch())
+	case leader == nil && !f.confirmDigest(digest) && compareVersions(digest.GetVersion(), f.Table.Digest().GetVersion()) >= 0:
+		return f.recordFailure("the function table still differs from its source", "count", digest.GetCount(), "epoch", digest.GetVersion().GetEpoch())
 	}
-	f.errors = 0
+	f.failures = 0
 	if leader == nil {
-		return silentEvery
+		return leaderlessPollInterval
 	}
-	return pollEvery
+	return pollInterval
 }
 
-// synced marks the table complete, once.
-func (f *Follower) synced(digest *wire.TableDigest) {
+// markSynced marks the table as synced, and logs that the first time.
+func (f *Follower) markSynced(digest *wire.TableDigest) {
 	if !f.Table.Synced() {
 		f.Log.Info("the function table has been read", "functions", digest.GetCount(), "epoch", digest.GetVersion().GetEpoch())
 		f.Table.MarkSynced()
 	}
 }
 
-// confirm says whether the table has everything d describes, and remembers it as the point from which small pulls start.
-func (f *Follower) confirm(d *wire.TableDigest) bool {
+// confirmDigest reports whether the table matches d. If so, later incremental pulls start from d's version.
+func (f *Follower) confirmDigest(d *wire.TableDigest) bool {
 	if !f.Table.Matches(d) {
 		return false
 	}
-	if f.base == nil || compare(d.GetVersion(), f.base) > 0 {
-		f.base = d.GetVersion()
+	if f.confirmed == nil || compareVersions(d.GetVersion(), f.confirmed) > 0 {
+		f.confirmed = d.GetVersion()
 	}
 	return true
 }
 
-// backoff logs when failures do not end, once in a row, and says how long to wait after this one.
-func (f *Follower) backoff(message string, attributes ...any) time.Duration {
-	if f.errors == 3 { // the first few happen at every start, and when a digest overtakes its record
-		f.Log.Warn(message, attributes...) //nolint:sloglint // the message is one of three constants of step
+// recordFailure counts a failure and returns the delay before the next pull. It logs once per series of
+// failures.
+func (f *Follower) recordFailure(message string, attributes ...any) time.Duration {
+	if f.failures == 3 { // a few failures are normal at startup, and when a digest overtakes its record
+		f.Log.Warn(message, attributes...) //nolint:sloglint // the message is one of three constants in syncOnce
 	}
-	last := backoffLast
-	if !f.Table.Synced() && f.errors < emptyPulls {
-		last = backoffEmpty
+	limit := maxBackoff
+	if !f.Table.Synced() && f.failures < fastUnsyncedPulls {
+		limit = maxUnsyncedBackoff
 	}
-	pause := min(backoffFirst<<min(f.errors, 10), last)
-	f.errors++
+	pause := min(minBackoff<<min(f.failures, 10), limit)
+	f.failures++
 	return pause
 }
 
-// pull applies the pages as they come. Functions the source does not list are removed only when the source is known to be complete:
-// a queue node may have missed a record that this table has.
-func (f *Follower) pull(ctx context.Context, since *wire.Version, leader *wire.TableDigest) (*wire.TableDigest, error) {
+// pullAndApply pulls and applies each page as it arrives. It removes functions that the source does not list
+// only if the source is known to be complete, because a queue node may have missed a record that this table
+// has.
+func (f *Follower) pullAndApply(ctx context.Context, since *wire.Version, leader *wire.TableDigest) (*wire.TableDigest, error) {
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
 	var digest *wire.TableDigest
@@ -220,14 +227,15 @@ func (f *Follower) pull(ctx context.Context, since *wire.Version, leader *wire.T
 	}
 	if full {
 		complete := digest.GetLeader() != "" || leader == nil ||
-			digest.GetVersion().GetEpoch() == leader.GetVersion().GetEpoch() && digest.GetCount() == leader.GetCount() && compare(digest.GetVersion(), leader.GetVersion()) >= 0
+			digest.GetVersion().GetEpoch() == leader.GetVersion().GetEpoch() && digest.GetCount() == leader.GetCount() && compareVersions(digest.GetVersion(), leader.GetVersion()) >= 0
 		f.Table.dropUnlisted(listed, digest.GetVersion(), complete)
 	}
 	return digest, nil
 }
 
-// onRecord takes records of the table's epoch or a higher one: one of an older epoch comes from a leader that was replaced, and
-// whatever is right in it comes again from the new one.
+// onRecord applies a published record, or requests a pull if only its version was announced. It ignores
+// records of an older epoch: they come from a replaced leader, and the new leader republishes whatever is
+// still valid.
 func (f *Follower) onRecord(msg []byte, _ string) {
 	var a wire.RecordAnnouncement
 	if err := proto.Unmarshal(msg, &a); err != nil {
@@ -240,8 +248,8 @@ func (f *Follower) onRecord(msg []byte, _ string) {
 		}
 		return
 	}
-	if e := f.Table.lookup(a.GetName()); e == nil || compare(a.GetVersion(), e.Record.GetVersion()) > 0 {
-		f.now()
+	if e := f.Table.lookup(a.GetName()); e == nil || compareVersions(a.GetVersion(), e.Record.GetVersion()) > 0 {
+		f.requestPull()
 	}
 }
 
@@ -254,12 +262,12 @@ func (f *Follower) onDigest(msg []byte, _ string) {
 	if d.GetVersion().GetEpoch() < f.Table.Digest().GetVersion().GetEpoch() {
 		return
 	}
-	if last := f.leader.Load(); last != nil && compare(d.GetVersion(), last.digest.GetVersion()) < 0 {
-		return // late, or of a leader that was replaced
+	if last := f.lastDigest.Load(); last != nil && compareVersions(d.GetVersion(), last.digest.GetVersion()) < 0 {
+		return // reordered, or from a replaced leader
 	}
-	f.leader.Store(&heard{digest: &d, at: time.Now()})
+	f.lastDigest.Store(&receivedDigest{digest: &d, at: time.Now()})
 	if !f.Table.Synced() || !f.Table.Matches(&d) {
-		f.kick.Send()
+		f.wakeup.Send()
 	}
 }
 
@@ -267,6 +275,6 @@ func (f *Follower) onAsk(_ []byte, reply string) {
 	d := f.Table.Digest()
 	d.Sender, d.SupportsPause = f.Name, true
 	if err := f.Bus.Respond(reply, d); err != nil {
-		f.Log.Debug("answering the table digest", "err", err) // the asker goes on without
+		f.Log.Debug("table digest reply not sent", "err", err) // the requester continues without it
 	}
 }

@@ -15,13 +15,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// fakeBus delivers at once, in the caller's goroutine, unless it is away.
+// fakeBus delivers messages synchronously, and drops them while it is disconnected.
 type fakeBus struct {
-	mu       sync.Mutex
-	away     bool
-	handlers map[string]func([]byte, string)
-	hooks    map[int]func()
-	answers  []proto.Message
+	mu           sync.Mutex
+	disconnected bool
+	handlers     map[string]func([]byte, string)
+	hooks        map[int]func()
+	replies      []proto.Message
 }
 
 func newFakeBus() *fakeBus {
@@ -40,12 +40,12 @@ func (b *fakeBus) Subscribe(subject string, handle func([]byte, string)) (func()
 }
 
 func (b *fakeBus) Respond(_ string, m proto.Message) error {
-	b.answers = append(b.answers, m)
+	b.replies = append(b.replies, m)
 	return nil
 }
 
 func (b *fakeBus) Flush(context.Context) error {
-	if b.away {
+	if b.disconnected {
 		return errors.New("away")
 	}
 	return nil
@@ -67,13 +67,13 @@ func (b *fakeBus) send(subject string, m proto.Message) {
 	b.mu.Lock()
 	handle := b.handlers[subject]
 	b.mu.Unlock()
-	if data, err := proto.Marshal(m); err == nil && handle != nil && !b.away {
+	if data, err := proto.Marshal(m); err == nil && handle != nil && !b.disconnected {
 		handle(data, "reply")
 	}
 }
 
 func (b *fakeBus) reconnect() {
-	b.away = false
+	b.disconnected = false
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, f := range b.hooks {
@@ -81,43 +81,43 @@ func (b *fakeBus) reconnect() {
 	}
 }
 
-// bench is a follower, its bus, and the leader's table behind a source that may be something else.
-type bench struct {
+// fixture is a Follower with a fake bus, the leader's table, and a replaceable source for pulls.
+type fixture struct {
 	*testing.T
 	bus      *fakeBus
-	leader   *Table // what the leader has
-	ours     *Table
+	leader   *Table // the leading scaler's table
+	local    *Table
 	follower *Follower
 	epoch    uint64
 	seq      uint64
 
 	mu     sync.Mutex      // guards the fields below
-	source *Table          // what is pulled; nil: fails
-	pulls  []*wire.Version // since, of each pull
+	source *Table          // the table that pulls read; nil makes them fail
+	pulls  []*wire.Version // the since argument of each pull
 }
 
-func (b *bench) from(source *Table) {
+func (b *fixture) setSource(source *Table) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.source = source
 }
 
-// taken returns the pulls since it was last called.
-func (b *bench) taken() []*wire.Version {
+// takePulls returns and clears the recorded pulls.
+func (b *fixture) takePulls() []*wire.Version {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	defer func() { b.pulls = nil }()
 	return b.pulls
 }
 
-// follow runs f in a bubble with a follower that has read its table.
-func follow(t *testing.T, f func(b *bench)) {
+// withFollower runs f in a synctest bubble, with a follower that has finished its first pull.
+func withFollower(t *testing.T, f func(b *fixture)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &bench{T: t, bus: newFakeBus(), leader: New(), ours: New(), epoch: 1}
+		b := &fixture{T: t, bus: newFakeBus(), leader: New(), local: New(), epoch: 1}
 		b.leader.MarkSynced()
 		b.source = b.leader
-		b.follower = &Follower{Table: b.ours, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler)}
+		b.follower = &Follower{Table: b.local, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler)}
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- b.follower.Run(ctx) }()
@@ -133,7 +133,7 @@ func follow(t *testing.T, f func(b *bench)) {
 	})
 }
 
-func (b *bench) pull(_ context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
+func (b *fixture) pull(_ context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
 		b.mu.Lock()
 		b.pulls = append(b.pulls, since)
@@ -156,8 +156,8 @@ func (b *bench) pull(_ context.Context, since *wire.Version) iter.Seq2[*wire.Pul
 	}
 }
 
-// change the leader's table; lost: the bus does not carry it.
-func (b *bench) change(name string, deleted, lost bool) {
+// changeRecord changes the leader's table, and publishes the record unless lost is set.
+func (b *fixture) changeRecord(name string, deleted, lost bool) {
 	b.seq++
 	r := record(name, b.epoch, b.seq)
 	r.Deleted = deleted
@@ -167,140 +167,140 @@ func (b *bench) change(name string, deleted, lost bool) {
 	}
 }
 
-// tick lets seconds pass, each with a digest.
-func (b *bench) tick(seconds int) {
+// runWithDigests advances the clock by the given number of seconds, and publishes a digest in each.
+func (b *fixture) runWithDigests(seconds int) {
 	for range seconds {
 		d := b.leader.Digest()
 		d.Leader = "scaler-0"
 		b.bus.send(wire.SubjectDigest, d)
-		time.Sleep(wire.DigestEvery) // of the bubble
+		time.Sleep(wire.DigestEvery) // fake time
 		synctest.Wait()
 	}
 }
 
-func (b *bench) equal(what string) {
+func (b *fixture) expectInSync(what string) {
 	b.Helper()
-	if !proto.Equal(b.leader.Digest(), b.ours.Digest()) {
-		b.Errorf("%s: %v, the leader has %v", what, b.ours.Digest(), b.leader.Digest())
+	if !proto.Equal(b.leader.Digest(), b.local.Digest()) {
+		b.Errorf("%s: %v, the leader has %v", what, b.local.Digest(), b.leader.Digest())
 	}
 }
 
-func (b *bench) pulled(n int, what string) {
+func (b *fixture) expectPulls(n int, what string) {
 	b.Helper()
-	if pulls := b.taken(); len(pulls) != n {
+	if pulls := b.takePulls(); len(pulls) != n {
 		b.Errorf("%s: %d pulls (%v), want %d", what, len(pulls), pulls, n)
 	}
 }
 
-func TestRecordsNeedNoPull(t *testing.T) {
-	follow(t, func(b *bench) {
-		b.pulled(1, "at the start")
-		if !b.ours.Synced() {
+func TestPublishedRecordsNeedNoPull(t *testing.T) {
+	withFollower(t, func(b *fixture) {
+		b.expectPulls(1, "at the start")
+		if !b.local.Synced() {
 			t.Error("not synced after the first pull")
 		}
 		for range 30 {
 			for _, name := range []string{"a", "b", "c"} {
-				b.change(name, false, false)
+				b.changeRecord(name, false, false)
 			}
-			b.tick(1)
+			b.runWithDigests(1)
 		}
-		b.equal("after 30 s")
-		b.pulled(0, "while nothing is lost")
+		b.expectInSync("after 30 s")
+		b.expectPulls(0, "while nothing is lost")
 	})
 }
 
 func TestALostRecordIsPulledAfterTheNextDigest(t *testing.T) {
-	follow(t, func(b *bench) {
-		b.change("a", false, false)
-		b.tick(3)
-		b.taken()
-		b.change("b", false, true)
-		b.change("c", false, false) // its higher version must not hide that b is missing
-		b.tick(1)
-		b.equal("one digest later")
-		if pulls := b.taken(); len(pulls) != 1 || pulls[0].GetSeq() != 1 {
+	withFollower(t, func(b *fixture) {
+		b.changeRecord("a", false, false)
+		b.runWithDigests(3)
+		b.takePulls()
+		b.changeRecord("b", false, true)
+		b.changeRecord("c", false, false) // its higher version must not hide that b is missing
+		b.runWithDigests(1)
+		b.expectInSync("one digest later")
+		if pulls := b.takePulls(); len(pulls) != 1 || pulls[0].GetSeq() != 1 {
 			t.Errorf("pulls since %v, want one since what was confirmed last", pulls)
 		}
-		b.change("a", true, true)
-		b.tick(1)
-		b.equal("after a lost deletion")
-		b.pulled(1, "a lost deletion")
+		b.changeRecord("a", true, true)
+		b.runWithDigests(1)
+		b.expectInSync("after a lost deletion")
+		b.expectPulls(1, "a lost deletion")
 	})
 }
 
 func TestARecordThatIsOvertakenByTheDigestNeedsNoPull(t *testing.T) {
-	follow(t, func(b *bench) {
-		b.tick(1)
-		b.taken()
-		b.change("a", false, true)
+	withFollower(t, func(b *fixture) {
+		b.runWithDigests(1)
+		b.takePulls()
+		b.changeRecord("a", false, true)
 		d := b.leader.Digest()
 		d.Leader = "scaler-0"
 		b.bus.send(wire.SubjectDigest, d)
-		time.Sleep(grace / 2)
+		time.Sleep(pullDelay / 2)
 		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: record("a", 1, 1)})
-		b.tick(1)
-		b.equal("after both")
-		b.pulled(0, "in the wrong order")
+		b.runWithDigests(1)
+		b.expectInSync("after both")
+		b.expectPulls(0, "in the wrong order")
 	})
 }
 
 func TestALargeRecordIsPulledAtOnce(t *testing.T) {
-	follow(t, func(b *bench) {
-		b.change("a", false, true)
+	withFollower(t, func(b *fixture) {
+		b.changeRecord("a", false, true)
 		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Name: "a", Version: &wire.Version{Epoch: 1, Seq: 1}})
 		synctest.Wait()
-		b.equal("at once")
-		b.taken()
+		b.expectInSync("at once")
+		b.takePulls()
 		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Name: "a", Version: &wire.Version{Epoch: 1, Seq: 1}})
 		synctest.Wait()
-		b.pulled(0, "announced again")
+		b.expectPulls(0, "announced again")
 	})
 }
 
-func TestANewConnectionIsAPull(t *testing.T) {
-	follow(t, func(b *bench) {
-		b.change("a", false, true)
+func TestReconnectTriggersPull(t *testing.T) {
+	withFollower(t, func(b *fixture) {
+		b.changeRecord("a", false, true)
 		b.bus.reconnect()
 		synctest.Wait()
-		b.equal("at once")
+		b.expectInSync("at once")
 	})
 }
 
 func TestWithoutTheBusTheTableIsPolled(t *testing.T) {
-	follow(t, func(b *bench) {
-		b.tick(1)
-		b.bus.away = true
+	withFollower(t, func(b *fixture) {
+		b.runWithDigests(1)
+		b.bus.disconnected = true
 		for range 10 {
-			b.change("a", false, false)
-			b.change("b", b.seq%3 == 0, false)
-			b.tick(7)
-			b.equal("some seconds later")
+			b.changeRecord("a", false, false)
+			b.changeRecord("b", b.seq%3 == 0, false)
+			b.runWithDigests(7)
+			b.expectInSync("some seconds later")
 		}
-		if n := len(b.taken()); n > 200 {
+		if n := len(b.takePulls()); n > 200 {
 			t.Errorf("%d pulls in 70 s", n)
 		}
-		b.change("a", false, false)
-		b.tick(1)
-		b.equal("a second later, the bus being away for long")
+		b.changeRecord("a", false, false)
+		b.runWithDigests(1)
+		b.expectInSync("one second later, after a long bus outage")
 	})
 }
 
 func TestANewLeadersTableReplacesTheOld(t *testing.T) {
-	follow(t, func(b *bench) {
+	withFollower(t, func(b *fixture) {
 		for _, name := range []string{"a", "b", "vanished"} {
-			b.change(name, false, false)
+			b.changeRecord(name, false, false)
 		}
-		b.tick(2)
-		b.leader = New() // it has never heard of one of them
+		b.runWithDigests(2)
+		b.leader = New() // the new leader does not know "vanished"
 		b.leader.MarkSynced()
-		b.from(b.leader)
+		b.setSource(b.leader)
 		b.epoch, b.seq = 2, 0
-		b.change("a", false, false)
-		b.change("b", false, true)
-		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: record("vanished", 1, 99)}) // the old one has not noticed
+		b.changeRecord("a", false, false)
+		b.changeRecord("b", false, true)
+		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: record("vanished", 1, 99)}) // from the old leader
 		b.bus.send(wire.SubjectDigest, &wire.TableDigest{Version: &wire.Version{Epoch: 1, Seq: 99}, Count: 3})
-		b.tick(2)
-		b.equal("under the new leader")
+		b.runWithDigests(2)
+		b.expectInSync("under the new leader")
 		if d := b.follower.Leader(); d.GetVersion().GetEpoch() != 2 {
 			t.Errorf("the leader's digest is %v", d)
 		}
@@ -308,121 +308,121 @@ func TestANewLeadersTableReplacesTheOld(t *testing.T) {
 }
 
 func TestASourceThatMissesARecordDoesNotRemoveIt(t *testing.T) {
-	follow(t, func(b *bench) {
-		b.change("a", false, false)
-		b.change("b", false, false)
-		b.tick(2)
-		hole := New() // a queue node that has missed b
-		hole.MarkSynced()
-		hole.Apply(record("a", 1, 1))
-		hole.Apply(record("d", 1, 4))
-		b.from(hole)
+	withFollower(t, func(b *fixture) {
+		b.changeRecord("a", false, false)
+		b.changeRecord("b", false, false)
+		b.runWithDigests(2)
+		incomplete := New() // a queue node that has missed b
+		incomplete.MarkSynced()
+		incomplete.Apply(record("a", 1, 1))
+		incomplete.Apply(record("d", 1, 4))
+		b.setSource(incomplete)
 		b.seq = 2
-		b.change("c", false, true)
-		b.change("d", false, false)
-		b.tick(3)
-		if _, ok := b.ours.Get("b"); !ok {
+		b.changeRecord("c", false, true)
+		b.changeRecord("d", false, false)
+		b.runWithDigests(3)
+		if _, ok := b.local.Get("b"); !ok {
 			t.Error("b is gone because a source has missed it")
 		}
-		b.from(b.leader)
-		b.tick(3)
-		b.equal("with a better source")
+		b.setSource(b.leader)
+		b.runWithDigests(3)
+		b.expectInSync("with a better source")
 	})
 }
 
-func TestForgottenDeletionsGo(t *testing.T) {
-	follow(t, func(b *bench) {
-		b.change("a", false, false)
-		b.change("b", false, false)
-		b.change("b", true, false)
-		b.tick(2)
+func TestFollowerDropsDeletionsThatSourceForgot(t *testing.T) {
+	withFollower(t, func(b *fixture) {
+		b.changeRecord("a", false, false)
+		b.changeRecord("b", false, false)
+		b.changeRecord("b", true, false)
+		b.runWithDigests(2)
 		b.leader.Forget(0)
-		b.tick(3)
-		b.equal("after the source forgot")
+		b.runWithDigests(3)
+		b.expectInSync("after the source forgot")
 	})
 }
 
-// At a start of everything nobody can be asked for the table yet, but the leader states it on the bus.
-func TestATableTheBusHasCompletedNeedsNoSource(t *testing.T) {
+// When the whole system starts, no source can be pulled yet, but the leader publishes its records on the bus.
+func TestTableSyncsFromBusAlone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &bench{T: t, bus: newFakeBus(), leader: New(), ours: New(), epoch: 1}
+		b := &fixture{T: t, bus: newFakeBus(), leader: New(), local: New(), epoch: 1}
 		b.leader.MarkSynced()
-		b.follower = &Follower{Table: b.ours, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler)}
+		b.follower = &Follower{Table: b.local, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler)}
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- b.follower.Run(ctx) }()
 		synctest.Wait()
-		b.change("a", false, false)
-		b.change("b", false, true)
-		b.tick(1)
-		if b.ours.Synced() {
-			t.Error("a table without a record that the digest counts is taken for complete")
+		b.changeRecord("a", false, false)
+		b.changeRecord("b", false, true)
+		b.runWithDigests(1)
+		if b.local.Synced() {
+			t.Error("synced although a record that the digest counts is missing")
 		}
 		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: record("b", 1, 2)})
 		d := b.leader.Digest()
 		d.Leader = "scaler-0"
 		b.bus.send(wire.SubjectDigest, d)
 		synctest.Wait()
-		if !b.ours.Synced() {
-			time.Sleep(grace)
+		if !b.local.Synced() {
+			time.Sleep(pullDelay)
 			synctest.Wait()
 		}
-		if !b.ours.Synced() {
-			t.Error("not complete although it is what the digest says")
+		if !b.local.Synced() {
+			t.Error("not synced although the table matches the digest")
 		}
-		b.equal("by the bus alone")
-		b.taken()
-		b.from(b.leader)
-		b.tick(10)
-		b.pulled(0, "later, when a source could be asked")
+		b.expectInSync("by the bus alone")
+		b.takePulls()
+		b.setSource(b.leader)
+		b.runWithDigests(10)
+		b.expectPulls(0, "later, when a source could be asked")
 		stop()
 		<-ended
 	})
 }
 
-func TestAFailingSourceIsAskedAgainButNotHammered(t *testing.T) {
+func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &bench{T: t, bus: newFakeBus(), leader: New(), ours: New(), epoch: 1}
+		b := &fixture{T: t, bus: newFakeBus(), leader: New(), local: New(), epoch: 1}
 		b.leader.MarkSynced()
-		b.bus.away = true
-		b.follower = &Follower{Table: b.ours, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler)}
+		b.bus.disconnected = true
+		b.follower = &Follower{Table: b.local, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler)}
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- b.follower.Run(ctx) }()
 		for _, span := range []struct {
-			length      time.Duration
-			least, most int
-		}{{10 * time.Second, emptyPulls - 2, emptyPulls + 2}, {20 * time.Second, 18, 22}} {
+			length             time.Duration
+			minPulls, maxPulls int
+		}{{10 * time.Second, fastUnsyncedPulls - 2, fastUnsyncedPulls + 2}, {20 * time.Second, 18, 22}} {
 			time.Sleep(span.length)
 			synctest.Wait()
-			if n := len(b.taken()); n < span.least || n > span.most || b.ours.Synced() {
-				t.Errorf("%d pulls in %v, synced %v", n, span.length, b.ours.Synced())
+			if n := len(b.takePulls()); n < span.minPulls || n > span.maxPulls || b.local.Synced() {
+				t.Errorf("%d pulls in %v, synced %v", n, span.length, b.local.Synced())
 			}
 		}
-		b.from(b.leader)
-		if err := b.ours.WaitSynced(t.Context()); err != nil {
+		b.setSource(b.leader)
+		if err := b.local.WaitSynced(t.Context()); err != nil {
 			t.Error(err)
 		}
-		b.change("a", false, true)
+		b.changeRecord("a", false, true)
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
-		b.equal("without any digest")
+		b.expectInSync("without any digest")
 		stop()
 		<-ended
 	})
 }
 
-func TestTheDigestIsAnsweredWhenAsked(t *testing.T) {
-	follow(t, func(b *bench) {
-		b.change("a", false, false)
+func TestFollowerRepliesToTableAskWithDigest(t *testing.T) {
+	withFollower(t, func(b *fixture) {
+		b.changeRecord("a", false, false)
 		b.bus.send(wire.SubjectTableAsk, &wire.TableAsk{Scaler: "scaler-1"})
-		if len(b.bus.answers) != 1 {
-			t.Fatalf("%d answers", len(b.bus.answers))
+		if len(b.bus.replies) != 1 {
+			t.Fatalf("%d answers", len(b.bus.replies))
 		}
-		if d, ok := b.bus.answers[0].(*wire.TableDigest); !ok || d.Sender != "edge-0" || d.Count != 1 || d.Leader != "" {
-			t.Errorf("answered %v", b.bus.answers[0])
+		if d, ok := b.bus.replies[0].(*wire.TableDigest); !ok || d.Sender != "edge-0" || d.Count != 1 || d.Leader != "" {
+			t.Errorf("answered %v", b.bus.replies[0])
 		}
 	})
 }

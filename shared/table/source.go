@@ -10,35 +10,37 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ErrNotSynced says that the table has not been read from its source yet, so nobody may copy it.
+// ErrNotSynced means that the table has not been read from its source yet, and so cannot serve as a source
+// itself.
 var ErrNotSynced = errors.New("the function table has not been read yet")
 
-// A page closes at pageBytes; a single record may be larger.
+// pageBytes is the size limit of a page. A page with a single record may exceed it.
 const pageBytes = 256 << 10
 
-// Digest describes the table as it is now. The sender fields are the caller's to fill.
+// Digest returns the table's current digest. The caller fills in the fields that identify the sender.
 func (t *Table) Digest() *wire.TableDigest {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.state.digest()
 }
 
-// Matches says whether the table is, or was a moment ago, exactly what d describes.
+// Matches reports whether d describes the table's current state or a recent one.
 func (t *Table) Matches(d *wire.TableDigest) bool {
 	want := stateOf(d)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return want == t.state || t.past.has(want)
+	return want == t.state || t.recentStates.contains(want)
 }
 
-// Since returns the records newer than version (nil: all), deletions too, the oldest first.
+// Since returns the records newer than version, or all if version is nil, oldest first. It includes
+// deletions.
 func (t *Table) Since(version *wire.Version) []*wire.FunctionRecord {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.since(version)
+	return t.sinceLocked(version)
 }
 
-func (t *Table) since(version *wire.Version) []*wire.FunctionRecord {
+func (t *Table) sinceLocked(version *wire.Version) []*wire.FunctionRecord {
 	var records []*wire.FunctionRecord
 	for i := range t.shards {
 		m := t.shards[i].Load()
@@ -46,18 +48,18 @@ func (t *Table) since(version *wire.Version) []*wire.FunctionRecord {
 			continue
 		}
 		for _, e := range *m {
-			if version == nil || compare(e.Record.Version, version) > 0 {
+			if version == nil || compareVersions(e.Record.Version, version) > 0 {
 				records = append(records, e.Record)
 			}
 		}
 	}
-	slices.SortFunc(records, func(a, b *wire.FunctionRecord) int { return compare(a.Version, b.Version) })
+	slices.SortFunc(records, func(a, b *wire.FunctionRecord) int { return compareVersions(a.Version, b.Version) })
 	return records
 }
 
-// Pages answers a pull of what is newer than since: one consistent state, cut into pages of about 256 KiB. A receiver without a
-// version, or with one of another epoch, gets everything (full). It is ErrNotSynced before the table is. The caller puts leader
-// and sender into the digest of the first page.
+// Pages serves a pull: it returns a consistent snapshot of the records newer than since, in pages of about
+// 256 KiB. If since is nil or of another epoch, it returns all records and sets Full. It returns ErrNotSynced
+// if the table is not synced. The caller fills in the leader and sender of the first page's digest.
 func (t *Table) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error) {
 	if !t.Synced() {
 		return nil, ErrNotSynced
@@ -67,7 +69,7 @@ func (t *Table) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error)
 	if full {
 		since = nil
 	}
-	digest, records := t.state.digest(), t.since(since)
+	digest, records := t.state.digest(), t.sinceLocked(since)
 	t.mu.Unlock()
 	return func(yield func(*wire.PullResponse) bool) {
 		page, size := &wire.PullResponse{Digest: digest, Full: full}, 0

@@ -1,6 +1,9 @@
-// Package table is the function table as every program holds it: whole records, each with a version, of which the higher one
-// wins. Reading costs an atomic load and a map lookup, and no reader ever waits for a writer. See
-// ADR 4.
+// Package table holds a program's copy of the function table (ADR 4).
+//
+// The table has one record per function. Records are replaced whole, and the higher version wins. A version
+// is the leading scaler's epoch and a sequence number. A deletion is a record marked as deleted, and a digest
+// is a checksum of the whole table. A read costs an atomic load and a map lookup, and never waits for a
+// writer.
 package table
 
 import (
@@ -17,34 +20,37 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// shards: a change copies one of them, so 10,000 functions cost 40 pointers a change and nothing a read.
-const shards = 256
+// numShards is the number of copy-on-write maps. A change copies one, which is about 40 entries for 10,000
+// functions.
+const numShards = 256
 
-// Entry is one function, decoded once. It never changes: a new version is a new Entry.
+// Entry is one function's record with its decoded specification. It is immutable: a new version gets a new
+// Entry.
 type Entry struct {
 	Record *wire.FunctionRecord
-	// Spec is nil only in a table from NewOpaque; it is the default one where the record has none or one that cannot be read (Err).
+	// Spec is the default specification if the record has none or it cannot be decoded. It is nil only in a
+	// table from NewOpaque.
 	Spec *function.Specification
-	// Err says why the specification could not be read; the function is then broken, and the others are not.
+	// Err is the error from decoding the specification. It affects only this function.
 	Err error
 }
 
-// Table is safe for concurrent use. Make it with New.
+// Table is the function table. It is safe for concurrent use. Create it with New.
 type Table struct {
 	seed   maphash.Seed
 	opaque bool // specifications are not decoded
-	shards [shards]atomic.Pointer[map[string]*Entry]
+	shards [numShards]atomic.Pointer[map[string]*Entry]
 
 	synced     chan struct{} // closed by MarkSynced
 	syncedOnce sync.Once
 
-	mu        sync.Mutex // guards everything below, and every write to shards; never held while a subscriber runs
-	state     state
-	past      history
-	deletedAt map[string]time.Time // of the records that are deletions; monotonic
-	subs      []*func(*Entry)
-	pending   []*Entry // changes not yet told to subscribers
-	telling   bool     // somebody is telling them
+	mu           sync.Mutex // guards the fields below and writes to shards; never held while a subscriber runs
+	state        state
+	recentStates stateHistory
+	deletedAt    map[string]time.Time // when each deletion was applied, on the monotonic clock
+	subs         []*func(*Entry)
+	pending      []*Entry // changes not yet passed to subscribers
+	notifying    bool     // a goroutine is calling the subscribers
 }
 
 // state identifies the content of the whole table.
@@ -67,20 +73,20 @@ func NewOpaque() *Table {
 	return t
 }
 
-func (t *Table) shard(name string) *atomic.Pointer[map[string]*Entry] {
-	return &t.shards[maphash.String(t.seed, name)%shards]
+func (t *Table) shardFor(name string) *atomic.Pointer[map[string]*Entry] {
+	return &t.shards[maphash.String(t.seed, name)%numShards]
 }
 
-// lookup finds deletions too.
+// lookup returns the entry for name, even if it is a deletion, or nil.
 func (t *Table) lookup(name string) *Entry {
-	m := t.shard(name).Load()
+	m := t.shardFor(name).Load()
 	if m == nil {
 		return nil
 	}
 	return (*m)[name]
 }
 
-// Get returns the live function of that name.
+// Get returns the function with the given name, unless it is unknown or deleted.
 func (t *Table) Get(name string) (*Entry, bool) {
 	e := t.lookup(name)
 	if e == nil || e.Record.Deleted {
@@ -89,7 +95,7 @@ func (t *Table) Get(name string) (*Entry, bool) {
 	return e, true
 }
 
-// All returns the live functions by name.
+// All returns the functions that are not deleted, sorted by name.
 func (t *Table) All() []*Entry {
 	var all []*Entry
 	for i := range t.shards {
@@ -105,12 +111,13 @@ func (t *Table) All() []*Entry {
 	return all
 }
 
-// Apply takes r over, which must not change any more, and says whether it was newer than what was there. A record without a name
-// or version is ignored. Subscribers are told before Apply returns, unless another goroutine is telling them already.
+// Apply stores r if it is newer than the current record, and reports whether it was. It ignores a record
+// without a name or version. r must not be modified afterwards. Subscribers are called before Apply returns,
+// unless another goroutine is already calling them.
 func (t *Table) Apply(r *wire.FunctionRecord) (changed bool) {
 	t.mu.Lock()
-	changed = t.apply(r)
-	t.tell()
+	changed = t.applyLocked(r)
+	t.notifyAndUnlock()
 	return changed
 }
 
@@ -121,17 +128,18 @@ func (t *Table) ReplaceAll(records []*wire.FunctionRecord, upTo *wire.Version) {
 	t.mu.Lock()
 	for _, r := range records {
 		listed[r.GetName()] = struct{}{}
-		t.apply(r)
+		t.applyLocked(r)
 	}
-	t.drop(listed, upTo, true)
-	t.tell()
+	t.dropUnlistedLocked(listed, upTo, true)
+	t.notifyAndUnlock()
 }
 
-// dropUnlisted is the second half of ReplaceAll, for records that were applied as they came. Without live, only deletions go.
-func (t *Table) dropUnlisted(listed map[string]struct{}, upTo *wire.Version, live bool) {
+// dropUnlisted is the removal step of ReplaceAll, for records that were already applied. Unless includeLive
+// is set, it removes only deletions.
+func (t *Table) dropUnlisted(listed map[string]struct{}, upTo *wire.Version, includeLive bool) {
 	t.mu.Lock()
-	t.drop(listed, upTo, live)
-	t.tell()
+	t.dropUnlistedLocked(listed, upTo, includeLive)
+	t.notifyAndUnlock()
 }
 
 // Forget removes deletions that are older than age and returns how many. Only the source of the table forgets; the others drop
@@ -142,32 +150,32 @@ func (t *Table) Forget(age time.Duration) int {
 	forgotten := 0
 	for name, at := range t.deletedAt {
 		if time.Since(at) >= age {
-			t.remove(t.lookup(name))
+			t.removeLocked(t.lookup(name))
 			forgotten++
 		}
 	}
 	if forgotten > 0 {
-		t.past.add(t.state)
+		t.recentStates.add(t.state)
 	}
 	return forgotten
 }
 
-// apply runs under mu.
-func (t *Table) apply(r *wire.FunctionRecord) bool {
+// applyLocked implements Apply. t.mu must be held.
+func (t *Table) applyLocked(r *wire.FunctionRecord) bool {
 	if r.GetName() == "" || r.GetVersion() == nil {
 		return false
 	}
 	old := t.lookup(r.Name)
-	if old != nil && compare(r.Version, old.Record.Version) <= 0 {
+	if old != nil && compareVersions(r.Version, old.Record.Version) <= 0 {
 		return false
 	}
 	if old != nil {
-		t.state.hash -= hash(old.Record)
+		t.state.hash -= recordHash(old.Record)
 	} else {
 		t.state.count++
 	}
-	t.state.hash += hash(r)
-	if compare(r.Version, t.state.version()) > 0 {
+	t.state.hash += recordHash(r)
+	if compareVersions(r.Version, t.state.version()) > 0 {
 		t.state.epoch, t.state.seq = r.Version.Epoch, r.Version.Seq
 	}
 	if r.Deleted {
@@ -179,16 +187,17 @@ func (t *Table) apply(r *wire.FunctionRecord) bool {
 	if !t.opaque {
 		e = newEntry(r)
 	}
-	t.write(r.Name, e)
-	t.past.add(t.state)
+	t.setEntryLocked(r.Name, e)
+	t.recentStates.add(t.state)
 	t.pending = append(t.pending, e)
 	return true
 }
 
-// drop runs under mu. The source's version counts as seen: its newest record may be a deletion that it has forgotten.
-func (t *Table) drop(listed map[string]struct{}, upTo *wire.Version, live bool) {
+// dropUnlistedLocked implements dropUnlisted. It raises the table's version to upTo, because the source's
+// newest record may be a deletion that it has since forgotten. t.mu must be held.
+func (t *Table) dropUnlistedLocked(listed map[string]struct{}, upTo *wire.Version, includeLive bool) {
 	changed := false
-	if compare(upTo, t.state.version()) > 0 {
+	if compareVersions(upTo, t.state.version()) > 0 {
 		t.state.epoch, t.state.seq = upTo.GetEpoch(), upTo.GetSeq()
 		changed = true
 	}
@@ -198,33 +207,34 @@ func (t *Table) drop(listed map[string]struct{}, upTo *wire.Version, live bool) 
 			continue
 		}
 		for name, e := range *m {
-			if _, ok := listed[name]; ok || compare(e.Record.Version, upTo) > 0 || (!live && !e.Record.Deleted) {
+			if _, ok := listed[name]; ok || compareVersions(e.Record.Version, upTo) > 0 || (!includeLive && !e.Record.Deleted) {
 				continue
 			}
-			t.remove(e)
+			t.removeLocked(e)
 			changed = true
-			if !e.Record.Deleted { // told as what it amounts to
-				gone := &wire.FunctionRecord{Name: name, Version: e.Record.Version, Deleted: true}
-				t.pending = append(t.pending, newEntry(gone))
+			if !e.Record.Deleted { // subscribers see the removal as a deletion
+				deletion := &wire.FunctionRecord{Name: name, Version: e.Record.Version, Deleted: true}
+				t.pending = append(t.pending, newEntry(deletion))
 			}
 		}
 	}
 	if changed {
-		t.past.add(t.state)
+		t.recentStates.add(t.state)
 	}
 }
 
-// remove runs under mu. The highest version stays: it has been seen.
-func (t *Table) remove(e *Entry) {
-	t.state.hash -= hash(e.Record)
+// removeLocked removes e without lowering the table's version. t.mu must be held.
+func (t *Table) removeLocked(e *Entry) {
+	t.state.hash -= recordHash(e.Record)
 	t.state.count--
 	delete(t.deletedAt, e.Record.Name)
-	t.write(e.Record.Name, nil)
+	t.setEntryLocked(e.Record.Name, nil)
 }
 
-// write replaces one entry (nil removes) in a copy of its shard. Runs under mu.
-func (t *Table) write(name string, e *Entry) {
-	p := t.shard(name)
+// setEntryLocked replaces the entry for name in a copy of its shard, or removes it if e is nil. t.mu must be
+// held.
+func (t *Table) setEntryLocked(name string, e *Entry) {
+	p := t.shardFor(name)
 	next := map[string]*Entry{}
 	if m := p.Load(); m != nil {
 		next = maps.Clone(*m)
@@ -245,9 +255,10 @@ func newEntry(r *wire.FunctionRecord) *Entry {
 	return &Entry{Record: r, Spec: &spec, Err: err}
 }
 
-// Changed calls f after each change with the new entry; a function that went has Record.Deleted. Calls come one at a time and in the
-// order of the changes, outside all locks: f may use the table, and must be quick. stop ends it, but for a call under way.
-func (t *Table) Changed(f func(*Entry)) (stop func()) {
+// OnChange calls f with the new entry after each change. For a removed function, Record.Deleted is set. Calls
+// are made one at a time, in order, and without holding a lock, so f may use the table, but it must return
+// quickly. stop unsubscribes without waiting for a call in progress.
+func (t *Table) Changed /*→OnChange*/ (f func(*Entry)) (stop func()) {
 	sub := &f
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -259,14 +270,15 @@ func (t *Table) Changed(f func(*Entry)) (stop func()) {
 	}
 }
 
-// tell is called with mu held and gives it back. One goroutine tells at a time, also what others add meanwhile: that keeps the
-// order without a lock around subscribers, who may apply changes themselves.
-func (t *Table) tell() {
-	if t.telling {
+// notifyAndUnlock passes the pending changes to the subscribers. It must be called with t.mu held, and
+// releases it. Only one goroutine notifies at a time, and it also delivers changes that others add meanwhile.
+// This keeps the order without holding a lock around subscribers, which may change the table themselves.
+func (t *Table) notifyAndUnlock() {
+	if t.notifying {
 		t.mu.Unlock()
 		return
 	}
-	t.telling = true
+	t.notifying = true
 	for len(t.pending) > 0 {
 		changes, subs := t.pending, t.subs
 		t.pending = nil
@@ -278,15 +290,16 @@ func (t *Table) tell() {
 		}
 		t.mu.Lock()
 	}
-	t.telling = false
+	t.notifying = false
 	t.mu.Unlock()
 }
 
-// MarkSynced states that the table is as complete as its source: a Follower says so after its first pull, the source itself
-// when it has built the table. It cannot be taken back.
+// MarkSynced permanently marks the table as complete. A Follower calls it after its first pull, and the
+// source after it has built the table.
 func (t *Table) MarkSynced() { t.syncedOnce.Do(func() { close(t.synced) }) }
 
-// Synced says whether MarkSynced was called. Before it, a function that is not here may well exist.
+// Synced reports whether MarkSynced was called. Until then, a function that is missing from the table may
+// still exist.
 func (t *Table) Synced() bool {
 	select {
 	case <-t.synced:
@@ -296,7 +309,7 @@ func (t *Table) Synced() bool {
 	}
 }
 
-// WaitSynced blocks until Synced or until ctx ends, whose error it returns.
+// WaitSynced blocks until the table is synced, or returns the error of ctx.
 func (t *Table) WaitSynced(ctx context.Context) error {
 	select {
 	case <-t.synced:

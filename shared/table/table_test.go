@@ -25,7 +25,7 @@ func deletion(name string, epoch, seq uint64) *wire.FunctionRecord {
 	return r
 }
 
-func names(entries []*Entry) (all []string) {
+func namesWithVersions(entries []*Entry) (all []string) {
 	for _, e := range entries {
 		all = append(all, fmt.Sprintf("%s@%d.%d", e.Record.Name, e.Record.Version.Epoch, e.Record.Version.Seq))
 	}
@@ -55,7 +55,7 @@ func TestTheHigherVersionWins(t *testing.T) {
 			t.Errorf("%v: changed is not %v", step.r, step.changed)
 		}
 	}
-	if got := names(table.All()); !slices.Equal(got, []string{"a@2.1"}) {
+	if got := namesWithVersions(table.All()); !slices.Equal(got, []string{"a@2.1"}) {
 		t.Errorf("live: %v", got)
 	}
 	if _, ok := table.Get("b"); ok {
@@ -70,7 +70,7 @@ func TestTheHigherVersionWins(t *testing.T) {
 	}
 }
 
-func TestTheHashIsTheOneOfTheWire(t *testing.T) {
+func TestHashMatchesWireDefinition(t *testing.T) {
 	t.Parallel()
 	table := New()
 	table.Apply(record("a", 1, 2))
@@ -86,7 +86,7 @@ func TestTheHashIsTheOneOfTheWire(t *testing.T) {
 	}
 }
 
-func TestABadSpecificationHurtsOnlyItsFunction(t *testing.T) {
+func TestInvalidSpecificationAffectsOnlyItsFunction(t *testing.T) {
 	t.Parallel()
 	table := New()
 	spec := function.Default()
@@ -106,19 +106,19 @@ func TestABadSpecificationHurtsOnlyItsFunction(t *testing.T) {
 func TestReplaceAllRemovesWhatIsNotListedUnlessNewer(t *testing.T) {
 	t.Parallel()
 	table := New()
-	var told []string
-	table.Changed(func(e *Entry) { told = append(told, fmt.Sprint(e.Record.Name, " ", e.Record.Deleted)) })
+	var notified []string
+	table.Changed(func(e *Entry) { notified = append(notified, fmt.Sprint(e.Record.Name, " ", e.Record.Deleted)) })
 	table.Apply(record("old", 1, 1))
 	table.Apply(record("kept", 1, 2))
 	table.Apply(record("newer", 1, 9))
 	table.Apply(deletion("gone", 1, 3))
-	told = nil
+	notified = nil
 	table.ReplaceAll([]*wire.FunctionRecord{record("kept", 1, 2), record("new", 1, 5)}, &wire.Version{Epoch: 1, Seq: 6})
-	if got := names(table.All()); !slices.Equal(got, []string{"kept@1.2", "new@1.5", "newer@1.9"}) {
+	if got := namesWithVersions(table.All()); !slices.Equal(got, []string{"kept@1.2", "new@1.5", "newer@1.9"}) {
 		t.Errorf("live: %v", got)
 	}
-	if want := []string{"new false", "old true"}; !slices.Equal(told, append(want, "gone true")) && !slices.Equal(told, want) {
-		t.Errorf("told: %v", told)
+	if want := []string{"new false", "old true"}; !slices.Equal(notified, append(want, "gone true")) && !slices.Equal(notified, want) {
+		t.Errorf("notifications: %v", notified)
 	}
 	other := New()
 	for _, r := range table.Since(nil) {
@@ -146,12 +146,12 @@ func TestOnlyOldDeletionsAreForgotten(t *testing.T) {
 	}
 }
 
-func TestSubscribersHearEveryChangeInOrderAndMayChangeTheTable(t *testing.T) {
+func TestSubscribersGetChangesInOrderAndMayWrite(t *testing.T) {
 	t.Parallel()
 	table := New()
 	seen := map[string]uint64{}
 	echoed := 0
-	table.Changed(func(e *Entry) { // never two at a time: no lock
+	table.Changed(func(e *Entry) { // calls never overlap, so no lock is needed
 		if e.Record.Version.Seq <= seen[e.Record.Name] {
 			t.Errorf("%s: %d after %d", e.Record.Name, e.Record.Version.Seq, seen[e.Record.Name])
 		}
@@ -175,7 +175,7 @@ func TestSubscribersHearEveryChangeInOrderAndMayChangeTheTable(t *testing.T) {
 	stop()
 	for _, e := range table.All() {
 		if e.Record.Name != "echo" && seen[e.Record.Name] != e.Record.Version.Seq {
-			t.Errorf("%s is at %d, the last change told was %d", e.Record.Name, e.Record.Version.Seq, seen[e.Record.Name])
+			t.Errorf("%s is at %d, but the last notification was for %d", e.Record.Name, e.Record.Version.Seq, seen[e.Record.Name])
 		}
 	}
 	before := echoed
@@ -185,7 +185,7 @@ func TestSubscribersHearEveryChangeInOrderAndMayChangeTheTable(t *testing.T) {
 	}
 }
 
-func TestPagesAreOneStateInBoundedPieces(t *testing.T) {
+func TestPagesSplitSnapshotIntoBoundedPages(t *testing.T) {
 	t.Parallel()
 	table := New()
 	if _, err := table.Pages(nil); err != ErrNotSynced { //nolint:errorlint // returned bare
@@ -223,7 +223,7 @@ func TestPagesAreOneStateInBoundedPieces(t *testing.T) {
 	}
 }
 
-// TestTablesConverge: whatever is lost, doubled or reordered, a pull makes two tables equal, and equal digests mean equal tables.
+// Whichever records are lost, duplicated or reordered, a pull makes both the tables and their digests equal.
 func TestTablesConverge(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(200) {
@@ -233,7 +233,7 @@ func TestTablesConverge(t *testing.T) {
 		var sent []*wire.FunctionRecord
 		seq, epoch := uint64(0), uint64(1)
 		for range random.IntN(60) + 1 {
-			if random.IntN(15) == 0 { // a new leader states what it knows afresh, in its own counting
+			if random.IntN(15) == 0 { // a new leader republishes all records in its own epoch
 				epoch++
 				seq = 0
 				for _, e := range source.All() {
@@ -271,7 +271,7 @@ func TestTablesConverge(t *testing.T) {
 			records = append(records, p.Records...)
 		}
 		receiver.ReplaceAll(records, source.Digest().Version)
-		want, got := names(source.All()), names(receiver.All())
+		want, got := namesWithVersions(source.All()), namesWithVersions(receiver.All())
 		if !slices.Equal(want, got) || !proto.Equal(source.Digest(), receiver.Digest()) {
 			t.Fatalf("seed %d: %v and %v, digests %v and %v", seed, want, got, source.Digest(), receiver.Digest())
 		}
@@ -282,7 +282,7 @@ func TestReadersNeedNoLock(t *testing.T) {
 	t.Parallel()
 	table := New()
 	table.Apply(record("a", 1, 1))
-	table.mu.Lock() // a writer that never ends
+	table.mu.Lock() // simulates a stuck writer
 	defer table.mu.Unlock()
 	if _, ok := table.Get("a"); !ok || len(table.All()) != 1 {
 		t.Error("a is not found")

@@ -9,13 +9,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// compare orders versions: epoch, then seq. nil is the lowest.
-func compare(a, b *wire.Version) int {
+// compareVersions orders versions by epoch, and then by sequence number. nil is the lowest.
+func compareVersions(a, b *wire.Version) int {
 	return cmp.Or(cmp.Compare(a.GetEpoch(), b.GetEpoch()), cmp.Compare(a.GetSeq(), b.GetSeq()))
 }
 
-// hash of one record's identity, as wire.TableDigest defines it.
-func hash(r *wire.FunctionRecord) uint64 {
+// recordHash hashes a record's name and version, as defined by wire.TableDigest.
+func recordHash(r *wire.FunctionRecord) uint64 {
 	h := fnv.New64a()
 	_, _ = io.WriteString(h, r.GetName())
 	var tail [17]byte // the zero byte ends the name
@@ -35,19 +35,19 @@ func stateOf(d *wire.TableDigest) state {
 	return state{epoch: d.GetVersion().GetEpoch(), seq: d.GetVersion().GetSeq(), count: d.GetCount(), hash: d.GetHash()}
 }
 
-// history remembers the latest states of a table. A digest describes its sender a moment ago, and records that came since must
-// not look like a difference.
-type history struct {
+// stateHistory is a ring of a table's most recent states. A digest describes its sender's table a moment ago,
+// and records that have arrived since must not look like a mismatch.
+type stateHistory struct {
 	states [512]state
 	next   int
 }
 
-func (h *history) add(s state) {
+func (h *stateHistory) add(s state) {
 	h.states[h.next%len(h.states)] = s
 	h.next++
 }
 
-func (h *history) has(s state) bool {
+func (h *stateHistory) contains(s state) bool {
 	for i := range min(h.next, len(h.states)) {
 		if h.states[i] == s {
 			return true

@@ -18,63 +18,64 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// backdate is how far a certificate's life begins in the past: clocks differ.
+// backdate is how far in the past a certificate's validity starts, to allow for clock skew.
 const backdate = time.Hour
 
-// Authority issues certificates for a laptop and for tests; elsewhere an operator's own does (cert-manager, a company's CA).
+// Authority is a CA that issues certificates for local development and tests. Elsewhere, operators use their
+// own CA, such as cert-manager.
 type Authority struct {
 	certificate *x509.Certificate
 	key         *ecdsa.PrivateKey
 	pem         []byte
 }
 
-// NewAuthority makes one that lives for the given time.
-func NewAuthority(life time.Duration) (*Authority, error) {
+// NewAuthority creates a self-signed CA that is valid for the given duration.
+func NewAuthority(validity time.Duration) (*Authority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("making an authority's key: %w", err)
+		return nil, fmt.Errorf("generating the CA key: %w", err)
 	}
 	now := time.Now()
 	template := &x509.Certificate{
-		SerialNumber: serial(), Subject: pkix.Name{CommonName: "SlimFaas internal links"},
-		NotBefore: now.Add(-backdate), NotAfter: now.Add(life),
+		SerialNumber: randomSerial(), Subject: pkix.Name{CommonName: "SlimFaas internal links"},
+		NotBefore: now.Add(-backdate), NotAfter: now.Add(validity),
 		KeyUsage: x509.KeyUsageCertSign, BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
 	}
 	raw, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("making an authority: %w", err)
+		return nil, fmt.Errorf("creating the CA certificate: %w", err)
 	}
-	return authority(raw, key)
+	return parseAuthority(raw, key)
 }
 
-// LoadAuthority reads one that Save has written.
+// LoadAuthority reads a CA that Save has written.
 func LoadAuthority(certFile, keyFile string) (*Authority, error) {
 	pair, err := tls.LoadX509KeyPair(certFile, keyFile)
 	if err != nil {
-		return nil, fmt.Errorf("reading the authority: %w", err)
+		return nil, fmt.Errorf("reading the CA: %w", err)
 	}
 	key, ok := pair.PrivateKey.(*ecdsa.PrivateKey)
 	if !ok {
-		return nil, errors.New("reading the authority: its key is none of ours")
+		return nil, errors.New("reading the CA: its key is not an ECDSA key")
 	}
-	return authority(pair.Certificate[0], key)
+	return parseAuthority(pair.Certificate[0], key)
 }
 
-func authority(raw []byte, key *ecdsa.PrivateKey) (*Authority, error) {
+func parseAuthority(raw []byte, key *ecdsa.PrivateKey) (*Authority, error) {
 	certificate, err := x509.ParseCertificate(raw)
 	if err != nil {
-		return nil, fmt.Errorf("reading the authority: %w", err)
+		return nil, fmt.Errorf("reading the CA: %w", err)
 	}
-	return &Authority{certificate: certificate, key: key, pem: block("CERTIFICATE", raw)}, nil
+	return &Authority{certificate: certificate, key: key, pem: encodePEM("CERTIFICATE", raw)}, nil
 }
 
-// PEM of the authority's certificate; several, one after the other, are a ca.crt that trusts each.
+// PEM returns the CA's certificate. To trust several CAs, concatenate their certificates in ca.crt.
 func (a *Authority) PEM() []byte { return a.pem }
 
-// NotAfter is when it ends, and everything it has issued with it.
+// NotAfter returns when the CA expires, and with it every certificate that it has issued.
 func (a *Authority) NotAfter() time.Time { return a.certificate.NotAfter }
 
-// Save writes certificate and key.
+// Save writes the CA's certificate and key in PEM format.
 func (a *Authority) Save(certFile, keyFile string) error {
 	key, err := keyPEM(a.key)
 	if err != nil {
@@ -83,9 +84,10 @@ func (a *Authority) Save(certFile, keyFile string) error {
 	return errors.Join(atomicfile.WriteSync(keyFile, key), atomicfile.WriteSync(certFile, a.pem))
 }
 
-// Issue makes a certificate, and its key, that carries the names and serves both sides of a connection until notAfter.
+// Issue returns a PEM certificate and key for the DNS names, valid until notAfter for both servers and
+// clients.
 func (a *Authority) Issue(notAfter time.Time, names ...string) (certificate, key []byte, err error) {
-	own, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	leafKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, fmt.Errorf("making the key of %q: %w", names, err)
 	}
@@ -94,23 +96,24 @@ func (a *Authority) Issue(notAfter time.Time, names ...string) (certificate, key
 		begin = notAfter
 	}
 	template := &x509.Certificate{
-		SerialNumber: serial(), Subject: pkix.Name{CommonName: names[0]}, DNSNames: names,
+		SerialNumber: randomSerial(), Subject: pkix.Name{CommonName: names[0]}, DNSNames: names,
 		NotBefore: begin.Add(-backdate), NotAfter: notAfter,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		BasicConstraintsValid: true,
 	}
-	raw, err := x509.CreateCertificate(rand.Reader, template, a.certificate, own.Public(), a.key)
+	raw, err := x509.CreateCertificate(rand.Reader, template, a.certificate, leafKey.Public(), a.key)
 	if err != nil {
 		return nil, nil, fmt.Errorf("issuing the certificate of %q: %w", names, err)
 	}
-	if key, err = keyPEM(own); err != nil {
+	if key, err = keyPEM(leafKey); err != nil {
 		return nil, nil, err
 	}
-	return block("CERTIFICATE", raw), key, nil
+	return encodePEM("CERTIFICATE", raw), key, nil
 }
 
-// Write issues a certificate into dir, in the files Open reads. bundle is the ca.crt; nil: this authority alone.
+// Write issues a certificate and writes the files that Open reads to dir. bundle is the content of ca.crt; if
+// it is nil, only this CA is trusted.
 func (a *Authority) Write(dir string, bundle []byte, notAfter time.Time, names ...string) error {
 	certificate, key, err := a.Issue(notAfter, names...)
 	if err != nil {
@@ -135,16 +138,16 @@ func keyPEM(key *ecdsa.PrivateKey) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encoding a key: %w", err)
 	}
-	return block("PRIVATE KEY", raw), nil
+	return encodePEM("PRIVATE KEY", raw), nil
 }
 
-func block(kind string, raw []byte) []byte {
+func encodePEM(kind string, raw []byte) []byte {
 	var b bytes.Buffer
-	_ = pem.Encode(&b, &pem.Block{Type: kind, Bytes: raw}) // a buffer takes everything
+	_ = pem.Encode(&b, &pem.Block{Type: kind, Bytes: raw}) // writing to a buffer cannot fail
 	return b.Bytes()
 }
 
-func serial() *big.Int {
+func randomSerial() *big.Int {
 	var raw [16]byte
 	_, _ = rand.Read(raw[:]) // never fails
 	raw[0] &= 0x7f           // positive

@@ -1,8 +1,10 @@
-// Package tlsconf is mutual TLS between the programs. One certificate, its key and the trusted authorities are read from the
-// secrets directory, and read again when the files change. Both sides of every connection show a certificate. The DNS names in
-// it say who may speak (a role such as `edge`, or a queue node's own name), never the address: pods and loopback have none
-// worth trusting. TLS 1.3 only, no session tickets: a connection lives long, and each new one is checked against what the
-// files say at that moment.
+// Package tlsconf provides mutual TLS between the programs, and the certificate of the public listener.
+//
+// A program's certificate, key and trusted CAs are read from its secrets directory, and reloaded when the
+// files change. Both sides of every internal connection present a certificate. Its DNS names identify the
+// peer by role (such as `edge`) or by queue node name. They never name the address, which proves nothing for
+// pods or loopback. Internal links use TLS 1.3 only, without session tickets: connections are long-lived, and
+// each new one is verified against the current files.
 package tlsconf
 
 import (
@@ -25,47 +27,48 @@ import (
 	"github.com/slimfaas/slimfaas/shared/secret"
 )
 
-// Names of the files in the secrets directory. All three, or none: their presence is what turns TLS on.
+// Names of the files in the secrets directory. TLS is on if all three exist, and off if none does.
 const (
-	CAFile   = "ca.crt"  // the authorities that are trusted, PEM, several while one replaces the other
-	CertFile = "tls.crt" // this program's certificate, PEM, with what lies between it and an authority
-	KeyFile  = "tls.key" // its key, PEM
+	CAFile   = "ca.crt"  // the trusted CAs in PEM format; several during a CA rotation
+	CertFile = "tls.crt" // this program's certificate and any intermediates, in PEM format
+	KeyFile  = "tls.key" // its key, in PEM format
 )
 
 const (
-	// checkEvery is how often the files are looked at: new connections use new files that much later.
-	checkEvery = 2 * time.Second
-	// warnShare of a certificate's life: less than that left is worth a warning.
-	warnShare = 10
-	// refusalsEvery bounds how often refused peers are logged.
-	refusalsEvery = time.Second
+	// reloadInterval is how often the files are checked for changes.
+	reloadInterval = 2 * time.Second
+	// A warning is logged when less than 1/expiryWarningDivisor of a certificate's validity period remains.
+	expiryWarningDivisor = 10
+	// rejectionLogInterval is the minimum time between two log lines about rejected peers.
+	rejectionLogInterval = time.Second
 )
 
-// Files are the certificate, key and authorities of a program. Safe for concurrent use; the configurations it gives always
-// use what was read last.
+// Files holds a program's certificate, key and trusted CAs. The TLS configurations that it returns always use
+// the most recently loaded files. It is safe for concurrent use.
 type Files struct {
-	dir     string
-	own     []string
-	log     *slog.Logger
-	current atomic.Pointer[material]
+	dir           string
+	requiredNames []string
+	log           *slog.Logger
+	current       atomic.Pointer[credentials]
 
-	mu       sync.Mutex // guards the fields below
-	failure  string     // the last one that was logged; empty: the files are what is used
-	warned   *material  // whose end has been announced
-	refusal  time.Time  // of the last one that was logged
-	refusals int        // not logged since then
+	mu                 sync.Mutex   // guards the fields below
+	lastReloadError    string       // the last error logged; empty after a successful reload
+	expiryWarnedFor    *credentials // the credentials whose expiry was already logged
+	lastRejectionLog   time.Time
+	unloggedRejections int // since lastRejectionLog
 }
 
-// material is one reading of the three files, whole or not at all.
-type material struct {
+// credentials is a validated snapshot of the three files.
+type credentials struct {
 	content     [3]string
 	certificate tls.Certificate // with its Leaf
 	roots       *x509.CertPool
 }
 
-// Open reads the files in dir. Nil without an error: none of them is there (or dir is empty), and TLS is off. own are DNS
-// names the certificate must carry, for a program without them is refused by everybody, and is better told at its start.
-func Open(dir string, log *slog.Logger, own ...string) (*Files, error) {
+// Open loads the files in dir. It returns nil and no error if dir is "" or has none of the files, which means
+// that TLS is off. The certificate must have all of requiredNames: every peer would reject it otherwise, so
+// it is better to fail at startup.
+func Open(dir string, log *slog.Logger, requiredNames ...string) (*Files, error) {
 	if dir == "" {
 		return nil, nil
 	}
@@ -82,7 +85,7 @@ func Open(dir string, log *slog.Logger, own ...string) (*Files, error) {
 		return nil, fmt.Errorf("reading the certificates in %s: %s is missing: all of %s, %s and %s turn TLS on, none of them leaves it off",
 			dir, strings.Join(missing, " and "), CAFile, CertFile, KeyFile)
 	}
-	f := &Files{dir: dir, own: own, log: log}
+	f := &Files{dir: dir, requiredNames: requiredNames, log: log}
 	if _, err := f.Reload(); err != nil {
 		return nil, err
 	}
@@ -91,8 +94,8 @@ func Open(dir string, log *slog.Logger, own ...string) (*Files, error) {
 	return f, nil
 }
 
-// Reload takes over the files if they have changed. After an error what was read before stays in use: files are replaced one
-// by one, and a certificate without its key, or that its own authorities do not vouch for, would cut this program off.
+// Reload loads the files if they have changed. After an error, the previous ones stay in use: files are
+// replaced one at a time, and a certificate that does not match its key or its CAs would cut the program off.
 func (f *Files) Reload() (changed bool, err error) {
 	var content [3]string
 	for i, name := range []string{CAFile, CertFile, KeyFile} {
@@ -104,7 +107,7 @@ func (f *Files) Reload() (changed bool, err error) {
 	if before != nil && before.content == content {
 		return false, nil
 	}
-	m, err := parse(content, f.own)
+	m, err := parseCredentials(content, f.requiredNames)
 	if err != nil {
 		return false, fmt.Errorf("reading the certificates in %s: %w", f.dir, err)
 	}
@@ -112,8 +115,8 @@ func (f *Files) Reload() (changed bool, err error) {
 	return before != nil, nil
 }
 
-func parse(content [3]string, own []string) (*material, error) {
-	m := &material{content: content, roots: x509.NewCertPool()}
+func parseCredentials(content [3]string, requiredNames []string) (*credentials, error) {
+	m := &credentials{content: content, roots: x509.NewCertPool()}
 	if !m.roots.AppendCertsFromPEM([]byte(content[0])) {
 		return nil, fmt.Errorf("%s holds no certificate in PEM", CAFile)
 	}
@@ -128,31 +131,31 @@ func parse(content [3]string, own []string) (*material, error) {
 	}
 	chain := []*x509.Certificate{m.certificate.Leaf}
 	for _, raw := range m.certificate.Certificate[1:] {
-		between, err := x509.ParseCertificate(raw)
+		intermediate, err := x509.ParseCertificate(raw)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", CertFile, err)
 		}
-		chain = append(chain, between)
+		chain = append(chain, intermediate)
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if err := vouched(chain, m.roots, usage); err != nil {
+		if err := verifyChain(chain, m.roots, usage); err != nil {
 			return nil, fmt.Errorf("%s against %s: %w", CertFile, CAFile, err)
 		}
 	}
-	for _, name := range own {
-		if !carries(m.certificate.Leaf, []string{name}) {
+	for _, name := range requiredNames {
+		if !hasAnyName(m.certificate.Leaf, []string{name}) {
 			return nil, fmt.Errorf("%s carries the DNS names %q, and needs %q for this program", CertFile, m.certificate.Leaf.DNSNames, name)
 		}
 	}
 	return m, nil
 }
 
-// Run looks at the files until ctx ends. It logs what it takes over and what it cannot.
+// Run reloads the files periodically until ctx is done, and logs changes, errors and an approaching expiry.
 func (f *Files) Run(ctx context.Context) error {
-	tick := notify.NewTicker(checkEvery)
+	tick := notify.NewTicker(reloadInterval)
 	defer tick.Stop()
 	for {
-		f.look()
+		f.reloadAndLog()
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -161,115 +164,119 @@ func (f *Files) Run(ctx context.Context) error {
 	}
 }
 
-func (f *Files) look() {
+func (f *Files) reloadAndLog() {
 	changed, err := f.Reload()
 	m := f.current.Load()
 	leaf := m.certificate.Leaf
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case err != nil && err.Error() != f.failure:
-		f.failure = err.Error()
-		f.log.Warn("the certificates have changed and cannot be used; the ones before stay in use", "err", err)
+	case err != nil && err.Error() != f.lastReloadError:
+		f.lastReloadError = err.Error()
+		f.log.Warn("changed certificates cannot be used; keeping the previous ones", "err", err)
 	case err == nil:
-		f.failure = ""
+		f.lastReloadError = ""
 	}
 	if changed {
 		f.log.Info("new certificates are in use", "names", leaf.DNSNames, "until", leaf.NotAfter)
 	}
-	if left := time.Until(leaf.NotAfter); left < leaf.NotAfter.Sub(leaf.NotBefore)/warnShare && f.warned != m {
-		f.warned = m
-		f.log.Warn("the certificate ends soon: replace tls.crt and tls.key, nothing needs a restart", "until", leaf.NotAfter)
+	if left := time.Until(leaf.NotAfter); left < leaf.NotAfter.Sub(leaf.NotBefore)/expiryWarningDivisor && f.expiryWarnedFor != m {
+		f.expiryWarnedFor = m
+		f.log.Warn("the certificate expires soon: replace tls.crt and tls.key; no restart is needed", "until", leaf.NotAfter)
 	}
 }
 
-// NotAfter is when the certificate in use ends.
+// NotAfter returns when the current certificate expires.
 func (f *Files) NotAfter() time.Time { return f.current.Load().certificate.Leaf.NotAfter }
 
-// Server is for listeners: callers need a certificate that carries one of names, asked for at each connection.
+// Server returns a configuration for listeners. A client's certificate must have one of the names, which are
+// fetched for each connection.
 func (f *Files) Server(names func() []string) *tls.Config {
-	return f.config(names, x509.ExtKeyUsageClientAuth)
+	return f.newConfig(names, x509.ExtKeyUsageClientAuth)
 }
 
-// Client is for dialling: who answers needs a certificate that carries one of names. The address dialled does not matter.
+// Client returns a configuration for dialing. The server's certificate must have one of the names, regardless
+// of the address dialed.
 func (f *Files) Client(names func() []string) *tls.Config {
-	return f.config(names, x509.ExtKeyUsageServerAuth)
+	return f.newConfig(names, x509.ExtKeyUsageServerAuth)
 }
 
-// Mesh is for peers that dial one another with one configuration for both directions.
+// Mesh returns one configuration for both directions, for peers that dial one another.
 func (f *Files) Mesh(names func() []string) *tls.Config {
-	return f.config(names, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
+	return f.newConfig(names, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
 }
 
-// Names is a fixed list for Server, Client and Mesh.
+// Names adapts a fixed list of names for Server, Client and Mesh.
 func Names(names ...string) func() []string { return func() []string { return names } }
 
-func (f *Files) config(names func() []string, usages ...x509.ExtKeyUsage) *tls.Config {
+func (f *Files) newConfig(names func() []string, usages ...x509.ExtKeyUsage) *tls.Config {
 	return &tls.Config{
 		MinVersion:     tls.VersionTLS13,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &f.current.Load().certificate, nil },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return &f.current.Load().certificate, nil
 		},
-		// The library's own check is bound to a fixed pool and to the name that was dialled. VerifyConnection takes its place on
-		// both sides, with the pool of this moment and our names; it runs on every connection.
+		// The standard verification uses a fixed CA pool and the dialed host name. VerifyConnection replaces
+		// it on both sides and for every connection, with the current pool and the expected names.
 		InsecureSkipVerify:     true,
 		ClientAuth:             tls.RequireAnyClientCert,
-		VerifyConnection:       func(s tls.ConnectionState) error { return f.check(s, names(), usages) },
+		VerifyConnection:       func(s tls.ConnectionState) error { return f.verifyPeer(s, names(), usages) },
 		SessionTicketsDisabled: true,
-		// Small first records are for browsers that wait for a first byte; each would be a write of its own.
+		// Small initial records help browsers get a first byte sooner. Here they would only add writes.
 		DynamicRecordSizingDisabled: true,
 	}
 }
 
-// check refuses a peer that our authorities do not vouch for now, or that is not one of names.
-func (f *Files) check(s tls.ConnectionState, names []string, usages []x509.ExtKeyUsage) error {
+// verifyPeer returns an error unless the peer's certificate chains to a currently trusted CA and has one of
+// names.
+func (f *Files) verifyPeer(s tls.ConnectionState, names []string, usages []x509.ExtKeyUsage) error {
 	if len(s.PeerCertificates) == 0 {
 		return errors.New("the peer shows no certificate")
 	}
 	leaf := s.PeerCertificates[0]
-	err := vouched(s.PeerCertificates, f.current.Load().roots, usages...)
-	if err == nil && !carries(leaf, names) {
+	err := verifyChain(s.PeerCertificates, f.current.Load().roots, usages...)
+	if err == nil && !hasAnyName(leaf, names) {
 		err = fmt.Errorf("its certificate carries the DNS names %q, expected one of %q", leaf.DNSNames, names)
 	}
 	if err != nil {
 		err = fmt.Errorf("refusing a peer: %w", err)
-		f.refused(leaf, err)
+		f.logRejection(leaf, err)
 	}
 	return err
 }
 
-// refused logs in moderation: a peer that dials again and again must not fill a disk.
-func (f *Files) refused(leaf *x509.Certificate, err error) {
+// logRejection logs a rejected peer. It is rate-limited, so that a peer that keeps dialing cannot fill the
+// disk.
+func (f *Files) logRejection(leaf *x509.Certificate, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now()
-	if now.Sub(f.refusal) < refusalsEvery {
-		f.refusals++
+	if now.Sub(f.lastRejectionLog) < rejectionLogInterval {
+		f.unloggedRejections++
 		return
 	}
-	f.log.Warn("a peer's certificate is refused", "names", leaf.DNSNames, "until", leaf.NotAfter, "err", err, "unlogged", f.refusals)
-	f.refusal, f.refusals = now, 0
+	f.log.Warn("a peer's certificate is refused", "names", leaf.DNSNames, "until", leaf.NotAfter, "err", err, "unlogged", f.unloggedRejections)
+	f.lastRejectionLog, f.unloggedRejections = now, 0
 }
 
-// vouched checks the chain, leaf first, for any of the usages.
-func vouched(chain []*x509.Certificate, roots *x509.CertPool, usages ...x509.ExtKeyUsage) error {
-	between := x509.NewCertPool()
+// verifyChain verifies chain, which starts with the leaf, for any of the usages.
+func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, usages ...x509.ExtKeyUsage) error {
+	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
-	_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, KeyUsages: usages})
+	_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, KeyUsages: usages})
 	return err
 }
 
-// carries compares whole names: a wildcard is no name of ours.
-func carries(leaf *x509.Certificate, names []string) bool {
+// hasAnyName reports whether leaf has one of the DNS names. Wildcards do not match.
+func hasAnyName(leaf *x509.Certificate, names []string) bool {
 	return slices.ContainsFunc(leaf.DNSNames, func(have string) bool {
 		return slices.ContainsFunc(names, func(want string) bool { return strings.EqualFold(have, want) })
 	})
 }
 
-// Carries says whether the peer of this connection showed a certificate with the name.
-func Carries(s *tls.ConnectionState, name string) bool {
-	return s != nil && len(s.PeerCertificates) > 0 && carries(s.PeerCertificates[0], []string{name})
+// PeerHasName reports whether the peer of a connection presented a certificate with the DNS name.
+func Carries /*→PeerHasName*/ (s *tls.ConnectionState, name string) bool {
+	return s != nil && len(s.PeerCertificates) > 0 && hasAnyName(s.PeerCertificates[0], []string{name})
 }

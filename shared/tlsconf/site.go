@@ -14,21 +14,22 @@ import (
 	"github.com/slimfaas/slimfaas/shared/reload"
 )
 
-// Site is the certificate a listener shows to clients of the internet, of whom none is asked. Its files are read again when they
-// change. Safe for concurrent use.
+// Site is the server certificate of a public listener, which does not ask clients for certificates. Its files
+// are reloaded when they change. It is safe for concurrent use.
 type Site struct {
 	certFile, keyFile string
 	log               *slog.Logger
-	current           atomic.Pointer[shown]
+	current           atomic.Pointer[siteCertificate]
 }
 
-type shown struct {
+// siteCertificate is a parsed certificate, with the file contents that it was parsed from.
+type siteCertificate struct {
 	cert, key   string
 	certificate tls.Certificate
 }
 
-// OpenSite reads a certificate with what lies between it and its authority, and its key, both PEM. Nil without an error: neither
-// file is named, and TLS is off.
+// OpenSite loads a PEM certificate chain and its key. It returns nil and no error if both file names are
+// empty, which means that TLS is off.
 func OpenSite(certFile, keyFile string, log *slog.Logger) (*Site, error) {
 	if certFile == "" && keyFile == "" {
 		return nil, nil
@@ -42,11 +43,11 @@ func OpenSite(certFile, keyFile string, log *slog.Logger) (*Site, error) {
 	}
 	leaf := s.current.Load().certificate.Leaf
 	log.Info("the public listener uses TLS", "names", leaf.DNSNames, "until", leaf.NotAfter)
-	s.warn()
+	s.warnIfExpiring()
 	return s, nil
 }
 
-// Reload takes over the files if they have changed. After an error what was read before stays in use.
+// Reload loads the files if they have changed. After an error, the previous certificate stays in use.
 func (s *Site) Reload() (changed bool, err error) {
 	cert, err := os.ReadFile(s.certFile)
 	if err != nil {
@@ -60,7 +61,7 @@ func (s *Site) Reload() (changed bool, err error) {
 	if before != nil && before.cert == string(cert) && before.key == string(key) {
 		return false, nil
 	}
-	next := &shown{cert: string(cert), key: string(key)}
+	next := &siteCertificate{cert: string(cert), key: string(key)}
 	if next.certificate, err = tls.X509KeyPair(cert, key); err != nil {
 		return false, fmt.Errorf("reading the public certificate: %s and %s: %w", s.certFile, s.keyFile, err)
 	}
@@ -73,31 +74,33 @@ func (s *Site) Reload() (changed bool, err error) {
 	return before != nil, nil
 }
 
-// Run looks at the files every two seconds until ctx ends. A mistake in them is logged once, and what was read before stays in use.
+// Run reloads the files every two seconds until ctx is done. It logs an error once, and keeps the previous
+// certificate.
 func (s *Site) Run(ctx context.Context) error {
 	reload.Watch(ctx, func() error {
 		changed, err := s.Reload()
 		if changed {
 			leaf := s.current.Load().certificate.Leaf
 			s.log.Info("the public certificate has changed", "names", leaf.DNSNames, "until", leaf.NotAfter)
-			s.warn()
+			s.warnIfExpiring()
 		}
 		return err
 	}, func(err error) {
-		s.log.Error("the public certificate has changed and cannot be used; the one before is shown on", "err", err)
+		s.log.Error("changed public certificate cannot be used; keeping the previous one", "err", err)
 	})
 	return nil
 }
 
-// warn where little is left of the certificate's life.
-func (s *Site) warn() {
+// warnIfExpiring logs a warning if the certificate is about to expire.
+func (s *Site) warnIfExpiring() {
 	leaf := s.current.Load().certificate.Leaf
-	if left := time.Until(leaf.NotAfter); left < leaf.NotAfter.Sub(leaf.NotBefore)/warnShare {
-		s.log.Warn("the public certificate ends soon", "until", leaf.NotAfter)
+	if left := time.Until(leaf.NotAfter); left < leaf.NotAfter.Sub(leaf.NotBefore)/expiryWarningDivisor {
+		s.log.Warn("the public certificate expires soon", "until", leaf.NotAfter)
 	}
 }
 
-// Config shows whatever was read last. TLS 1.2 and 1.3.
+// Config returns a configuration for TLS 1.2 and 1.3 that always presents the most recently loaded
+// certificate.
 func (s *Site) Config() *tls.Config {
 	return &tls.Config{
 		MinVersion:     tls.VersionTLS12,

@@ -28,7 +28,7 @@ func writeSite(t *testing.T, a *Authority, dir string, names ...string) (certFil
 	return certFile, keyFile
 }
 
-func (s *Site) names(t *testing.T) string {
+func (s *Site) servedNames(t *testing.T) string {
 	t.Helper()
 	c, err := s.Config().GetCertificate(&tls.ClientHelloInfo{})
 	if err != nil {
@@ -37,7 +37,7 @@ func (s *Site) names(t *testing.T) string {
 	return strings.Join(c.Leaf.DNSNames, ",")
 }
 
-func TestASitesNewFilesAreShownAndBrokenOnesAreNot(t *testing.T) {
+func TestSiteReloadsValidFilesOnly(t *testing.T) {
 	t.Parallel()
 	a, err := NewAuthority(time.Hour)
 	if err != nil {
@@ -47,7 +47,7 @@ func TestASitesNewFilesAreShownAndBrokenOnesAreNot(t *testing.T) {
 	certFile, keyFile := writeSite(t, a, dir, "one.example")
 	synctest.Test(t, func(t *testing.T) {
 		s, err := OpenSite(certFile, keyFile, slog.New(slog.DiscardHandler))
-		if err != nil || s.names(t) != "one.example" {
+		if err != nil || s.servedNames(t) != "one.example" {
 			t.Fatalf("%v", err)
 		}
 		done := make(chan error, 1)
@@ -58,18 +58,18 @@ func TestASitesNewFilesAreShownAndBrokenOnesAreNot(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * reload.Every)
-		if got := s.names(t); got != "one.example" {
+		if got := s.servedNames(t); got != "one.example" {
 			t.Errorf("with a broken key: %s", got)
 		}
 		writeSite(t, a, dir, "two.example")
 		time.Sleep(2 * reload.Every)
-		if got := s.names(t); got != "two.example" {
+		if got := s.servedNames(t); got != "two.example" {
 			t.Errorf("after a change: %s", got)
 		}
 	})
 }
 
-func TestASiteIsBothFilesOrNeither(t *testing.T) {
+func TestOpenSiteRequiresBothFilesOrNeither(t *testing.T) {
 	t.Parallel()
 	log := slog.New(slog.DiscardHandler)
 	if s, err := OpenSite("", "", log); s != nil || err != nil {

@@ -8,19 +8,19 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Codec is Connect's for protobuf, under its name and with its bytes, with a way of its own for what a batch is nearly always made
-// of: accepts, and what became of them. A batch costs a few pieces of memory instead of six an operation, and no reflection.
-// Whatever else there is goes the library's way, and so does every batch this does not take for plain at the first look:
-// FuzzCodec compares both (ADR 29).
+// Codec replaces Connect's protobuf codec, with the same name and encoding. It has a hand-written fast path
+// for what nearly all batches consist of: Accept operations and their results. That path uses no reflection,
+// and makes a few allocations per batch instead of six per operation. Everything else falls back to the
+// protobuf library. FuzzCodec checks that both agree (ADR 29).
 type Codec struct{}
 
-// Name of the encoding in the content type.
+// Name returns the name of the encoding in the content type.
 func (Codec) Name() string { return "proto" }
 
 // Marshal encodes a message.
 func (c Codec) Marshal(message any) ([]byte, error) { return c.MarshalAppend(nil, message) }
 
-// MarshalAppend encodes a message behind what is there. Connect looks for it.
+// MarshalAppend appends the encoding of message to b. Connect uses this method if a codec has it.
 func (Codec) MarshalAppend(b []byte, message any) ([]byte, error) {
 	m, ok := message.(proto.Message)
 	if !ok {
@@ -39,17 +39,17 @@ func (Codec) MarshalAppend(b []byte, message any) ([]byte, error) {
 	return proto.MarshalOptions{}.MarshalAppend(b, m) //nolint:wrapcheck // Connect says what was encoded
 }
 
-// Unmarshal decodes a message. The data is the caller's again.
+// Unmarshal decodes data into message. It keeps no reference to data.
 func (Codec) Unmarshal(data []byte, message any) error {
 	switch m := message.(type) {
 	case *SubmitRequest:
-		if ops, plain := decodeOps(data); plain {
+		if ops, simple := decodeOps(data); simple {
 			m.Reset()
 			m.Ops = ops
 			return nil
 		}
 	case *SubmitResponse:
-		if results, plain := decodeResults(data); plain {
+		if results, simple := decodeResults(data); simple {
 			m.Reset()
 			m.Results = results
 			return nil
@@ -62,14 +62,14 @@ func (Codec) Unmarshal(data []byte, message any) error {
 	return proto.Unmarshal(data, m) //nolint:wrapcheck // Connect says what was decoded
 }
 
-// OpSize is what an operation takes in a batch, in bytes.
+// OpSize returns the encoded size of op within a batch, in bytes.
 func OpSize(op *Op) int {
 	size := opSize(op)
 	return 1 + protowire.SizeBytes(size)
 }
 
-// plainAccept is the accept that an operation is, if it is one that is encoded here.
-func plainAccept(op *Op) *Accept {
+// simpleAccept returns the Accept in op if the fast path can encode it, and nil otherwise.
+func simpleAccept(op *Op) *Accept {
 	if a, ok := op.GetOp().(*Op_Accept); ok && a.Accept != nil && len(op.unknownFields) == 0 && len(a.Accept.unknownFields) == 0 &&
 		a.Accept.GetCallerKind() >= 0 && utf8.ValidString(a.Accept.GetFunction()) && utf8.ValidString(a.Accept.GetIdempotencyKey()) &&
 		utf8.ValidString(a.Accept.GetWorkload()) {
@@ -79,7 +79,7 @@ func plainAccept(op *Op) *Accept {
 }
 
 func opSize(op *Op) int {
-	if a := plainAccept(op); a != nil {
+	if a := simpleAccept(op); a != nil {
 		return 1 + protowire.SizeBytes(acceptSize(a))
 	}
 	return proto.Size(op)
@@ -99,7 +99,7 @@ func acceptSize(a *Accept) int {
 	return size
 }
 
-// sizeBytes of a field of a number below 16; 0: it is left out.
+// sizeBytes returns the encoded size of an n-byte field whose number is below 16. An empty field is omitted.
 func sizeBytes(n int) int {
 	if n == 0 {
 		return 0
@@ -107,7 +107,7 @@ func sizeBytes(n int) int {
 	return 1 + protowire.SizeBytes(n)
 }
 
-// sizeVarint of a field of a number below 16; 0: it is left out.
+// sizeVarint returns the encoded size of a varint field whose number is below 16. A zero field is omitted.
 func sizeVarint(v uint64) int {
 	if v == 0 {
 		return 0
@@ -118,7 +118,7 @@ func sizeVarint(v uint64) int {
 func appendOps(b []byte, ops []*Op) ([]byte, error) {
 	for _, op := range ops {
 		b = protowire.AppendTag(b, 1, protowire.BytesType)
-		a := plainAccept(op)
+		a := simpleAccept(op)
 		if a == nil {
 			var err error
 			if b, err = appendMessage(b, op); err != nil {
@@ -135,7 +135,7 @@ func appendOps(b []byte, ops []*Op) ([]byte, error) {
 	return b, nil
 }
 
-// appendMessage behind its size.
+// appendMessage appends m with its length prefix, using the protobuf library.
 func appendMessage(b []byte, m proto.Message) ([]byte, error) {
 	b = protowire.AppendVarint(b, uint64(proto.Size(m)))
 	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m) //nolint:wrapcheck // Connect says what was encoded
@@ -184,7 +184,8 @@ func appendVarint(b []byte, number protowire.Number, v uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, number, protowire.VarintType), v)
 }
 
-// appendResults of a batch. A first try with an accept goes the library's way: it has a message of its own.
+// appendResults appends the results of a batch. Results with a nested message or unusual values use the
+// protobuf library.
 func appendResults(b []byte, results []*OpResult) ([]byte, error) {
 	for _, r := range results {
 		b = protowire.AppendTag(b, 1, protowire.BytesType)
@@ -209,10 +210,10 @@ func appendResults(b []byte, results []*OpResult) ([]byte, error) {
 	return b, nil
 }
 
-// messages counts those of a batch; plain is false where there is anything else.
-func messages(data []byte) (n int, plain bool) {
+// countMessages counts the elements of repeated field 1 in data. simple is false if data has anything else.
+func countMessages(data []byte) (n int, simple bool) {
 	for len(data) > 0 {
-		_, rest, ok := message(data)
+		_, rest, ok := cutMessage(data)
 		if !ok {
 			return 0, false
 		}
@@ -221,8 +222,9 @@ func messages(data []byte) (n int, plain bool) {
 	return n, true
 }
 
-// message takes the first off, whose number is 1, without its tag and size.
-func message(data []byte) (m, rest []byte, ok bool) {
+// cutMessage returns the content of the field 1 at the start of data, without its tag and length, and the
+// rest of data.
+func cutMessage(data []byte) (m, rest []byte, ok bool) {
 	const tag = 1<<3 | byte(protowire.BytesType)
 	if len(data) == 0 || data[0] != tag {
 		return nil, nil, false
@@ -234,12 +236,12 @@ func message(data []byte) (m, rest []byte, ok bool) {
 	return m, data[1+n:], true
 }
 
-// decodeOps of a batch of nothing but accepts, each field of which comes at most once and in order. All byte slices are of one
-// piece of memory.
-func decodeOps(data []byte) (ops []*Op, plain bool) {
-	n, plain := messages(data)
-	if !plain || n == 0 {
-		return nil, plain
+// decodeOps decodes a batch that has only Accepts, each with its fields in order and at most once. Otherwise
+// simple is false. All decoded byte slices share one copy of data.
+func decodeOps(data []byte) (ops []*Op, simple bool) {
+	n, simple := countMessages(data)
+	if !simple || n == 0 {
+		return nil, simple
 	}
 	data = append([]byte(nil), data...)
 	type slab struct {
@@ -249,11 +251,11 @@ func decodeOps(data []byte) (ops []*Op, plain bool) {
 	}
 	slabs := make([]slab, n)
 	ops = make([]*Op, n)
-	function := "" // of the accept before: mostly the same
+	function := "" // of the previous Accept; usually the same, which saves an allocation
 	for i := range ops {
 		var op []byte
-		op, data, _ = message(data)
-		raw, rest, ok := message(op)
+		op, data, _ = cutMessage(data)
+		raw, rest, ok := cutMessage(op)
 		s := &slabs[i]
 		if !ok || len(rest) > 0 || !s.accept.decode(raw, function) {
 			return nil, false
@@ -266,18 +268,19 @@ func decodeOps(data []byte) (ops []*Op, plain bool) {
 	return ops, true
 }
 
-// decode what appendAccept writes. False: it is something else.
-func (a *Accept) decode(b []byte, likely string) bool {
-	f := fields{b: b}
+// decode is the inverse of appendAccept, and returns false for any other encoding. It reuses prevFunction if
+// the function name is equal.
+func (a *Accept) decode(b []byte, prevFunction string) bool {
+	f := fieldReader{b: b}
 	for f.next() {
 		switch f.number {
 		case 1:
 			a.Id = f.bytes()
 		case 2:
-			if v := f.bytes(); string(v) == likely {
-				a.Function = likely
+			if v := f.bytes(); string(v) == prevFunction {
+				a.Function = prevFunction
 			} else {
-				a.Function = f.text(v)
+				a.Function = f.validString(v)
 			}
 		case 3:
 			a.Payload = f.bytes()
@@ -290,11 +293,11 @@ func (a *Accept) decode(b []byte, likely string) bool {
 		case 7:
 			a.KeepResultMs = f.varint()
 		case 8:
-			a.IdempotencyKey = f.text(f.bytes())
+			a.IdempotencyKey = f.validString(f.bytes())
 		case 9:
 			a.RequestHash = f.bytes()
 		case 10:
-			a.Parts = uint32(f.varint()) //nolint:gosec // as the library cuts it
+			a.Parts = uint32(f.varint()) //nolint:gosec // the library truncates too
 		case 11:
 			a.BodySize = f.varint()
 		case 12:
@@ -302,29 +305,29 @@ func (a *Accept) decode(b []byte, likely string) bool {
 		case 13:
 			a.RunSession = f.varint()
 		case 14:
-			a.CallerKind = CallerKind(f.varint()) //nolint:gosec // as the library cuts it
+			a.CallerKind = CallerKind(f.varint()) //nolint:gosec // the library truncates too
 		case 15:
 			a.Caller = f.bytes()
 		case 16:
-			a.Workload = f.text(f.bytes())
+			a.Workload = f.validString(f.bytes())
 		default:
 			return false
 		}
 	}
-	return !f.odd
+	return !f.unsupported
 }
 
-// decodeResults of a batch in which no try is given.
-func decodeResults(data []byte) (results []*OpResult, plain bool) {
-	n, plain := messages(data)
-	if !plain || n == 0 {
-		return nil, plain
+// decodeResults decodes a batch of results that have no nested messages. Otherwise simple is false.
+func decodeResults(data []byte) (results []*OpResult, simple bool) {
+	n, simple := countMessages(data)
+	if !simple || n == 0 {
+		return nil, simple
 	}
 	slab := make([]OpResult, n)
 	results = make([]*OpResult, n)
 	for i := range results {
 		var raw []byte
-		raw, data, _ = message(data)
+		raw, data, _ = cutMessage(data)
 		if !slab[i].decode(raw) {
 			return nil, false
 		}
@@ -334,13 +337,13 @@ func decodeResults(data []byte) (results []*OpResult, plain bool) {
 }
 
 func (r *OpResult) decode(b []byte) bool {
-	f := fields{b: b}
+	f := fieldReader{b: b}
 	for f.next() {
 		switch f.number {
 		case 1:
-			r.Code = Code(f.varint()) //nolint:gosec // as the library cuts it
+			r.Code = Code(f.varint()) //nolint:gosec // the library truncates too
 		case 2:
-			r.Detail = f.text(f.bytes())
+			r.Detail = f.validString(f.bytes())
 		case 3:
 			r.Index = f.varint()
 		case 4:
@@ -353,66 +356,66 @@ func (r *OpResult) decode(b []byte) bool {
 			return false
 		}
 	}
-	return !f.odd
+	return !f.unsupported
 }
 
-// fields of one message, which must come in order, each at most once.
-type fields struct {
-	b      []byte
-	number protowire.Number
-	kind   protowire.Type
-	odd    bool // it is not as this encoder writes it, or broken: the library may say
+// fieldReader reads the fields of one message, which must be in ascending order and not repeat.
+type fieldReader struct {
+	b           []byte
+	number      protowire.Number
+	wireType    protowire.Type
+	unsupported bool // the input is malformed or unusual, and is left to the protobuf library
 }
 
-func (f *fields) next() bool {
-	if f.odd || len(f.b) == 0 {
+func (f *fieldReader) next() bool {
+	if f.unsupported || len(f.b) == 0 {
 		return false
 	}
 	number, kind, n := protowire.ConsumeTag(f.b)
 	if n < 0 || number <= f.number {
-		f.odd = true
+		f.unsupported = true
 		return false
 	}
-	f.number, f.kind, f.b = number, kind, f.b[n:]
+	f.number, f.wireType, f.b = number, kind, f.b[n:]
 	return true
 }
 
-func (f *fields) take(kind protowire.Type, n int) bool {
-	if f.odd || f.kind != kind || n < 0 {
-		f.odd = true
+func (f *fieldReader) consume(kind protowire.Type, n int) bool {
+	if f.unsupported || f.wireType != kind || n < 0 {
+		f.unsupported = true
 		return false
 	}
 	f.b = f.b[n:]
 	return true
 }
 
-func (f *fields) varint() uint64 {
+func (f *fieldReader) varint() uint64 {
 	v, n := protowire.ConsumeVarint(f.b)
-	if !f.take(protowire.VarintType, n) {
+	if !f.consume(protowire.VarintType, n) {
 		return 0
 	}
 	return v
 }
 
-func (f *fields) fixed32() uint32 {
+func (f *fieldReader) fixed32() uint32 {
 	v, n := protowire.ConsumeFixed32(f.b)
-	if !f.take(protowire.Fixed32Type, n) {
+	if !f.consume(protowire.Fixed32Type, n) {
 		return 0
 	}
 	return v
 }
 
-func (f *fields) bytes() []byte {
+func (f *fieldReader) bytes() []byte {
 	v, n := protowire.ConsumeBytes(f.b)
-	if !f.take(protowire.BytesType, n) {
+	if !f.consume(protowire.BytesType, n) {
 		return nil
 	}
 	return v[:len(v):len(v)]
 }
 
-func (f *fields) text(v []byte) string {
+func (f *fieldReader) validString(v []byte) string {
 	if !utf8.Valid(v) {
-		f.odd = true
+		f.unsupported = true
 		return ""
 	}
 	return string(v)

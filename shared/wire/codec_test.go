@@ -12,8 +12,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// both encodes a batch with the codec and the library, and wants the same message of either by both.
-func both(t *testing.T, m, into1, into2 proto.Message) {
+// compareWithLibrary checks that Codec and the protobuf library encode m identically, and that both decode it
+// back to m.
+func compareWithLibrary(t *testing.T, m, into1, into2 proto.Message) {
 	t.Helper()
 	ours, oursErr := Codec{}.Marshal(m)
 	theirs, theirsErr := proto.MarshalOptions{Deterministic: true}.Marshal(m)
@@ -37,7 +38,7 @@ func both(t *testing.T, m, into1, into2 proto.Message) {
 	}
 }
 
-func anyNumber(r *rand.Rand) uint64 {
+func randomNumber(r *rand.Rand) uint64 {
 	switch r.IntN(4) {
 	case 0:
 		return r.Uint64()
@@ -48,11 +49,11 @@ func anyNumber(r *rand.Rand) uint64 {
 	}
 }
 
-func anyText(r *rand.Rand) string {
+func randomText(r *rand.Rand) string {
 	return []string{"", "f", "fibonacci1", "größer", string(bytes.Repeat([]byte("x"), 130)), "\xff no text"}[min(r.IntN(60)/10+r.IntN(2), 5)]
 }
 
-func anyBytes(r *rand.Rand) []byte {
+func randomBytes(r *rand.Rand) []byte {
 	b := make([]byte, []int{0, 1, 16, 127, 128, 1100, 40000}[r.IntN(7)])
 	for i := range b {
 		b[i] = byte(r.Uint32())
@@ -60,37 +61,37 @@ func anyBytes(r *rand.Rand) []byte {
 	return b
 }
 
-func anyAccept(r *rand.Rand) *Accept {
+func randomAccept(r *rand.Rand) *Accept {
 	return &Accept{
-		Id: anyBytes(r), Function: anyText(r), Payload: anyBytes(r), Size: anyNumber(r), DelayMs: anyNumber(r), MaxAgeMs: anyNumber(r),
-		KeepResultMs: anyNumber(r), IdempotencyKey: anyText(r), RequestHash: anyBytes(r), Parts: uint32(anyNumber(r)), BodySize: anyNumber(r),
-		BodySum: uint32(anyNumber(r)), RunSession: anyNumber(r), CallerKind: CallerKind(r.IntN(5) - 1), Caller: anyBytes(r),
+		Id: randomBytes(r), Function: randomText(r), Payload: randomBytes(r), Size: randomNumber(r), DelayMs: randomNumber(r), MaxAgeMs: randomNumber(r),
+		KeepResultMs: randomNumber(r), IdempotencyKey: randomText(r), RequestHash: randomBytes(r), Parts: uint32(randomNumber(r)), BodySize: randomNumber(r),
+		BodySum: uint32(randomNumber(r)), RunSession: randomNumber(r), CallerKind: CallerKind(r.IntN(5) - 1), Caller: randomBytes(r),
 	}
 }
 
-func TestABatchIsEncodedAsTheLibraryDoes(t *testing.T) {
+func TestCodecMatchesLibraryOnRandomBatches(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
 		request, response := &SubmitRequest{}, &SubmitResponse{}
 		for range r.IntN(5) {
-			op := &Op{Op: &Op_Accept{Accept: anyAccept(r)}}
+			op := &Op{Op: &Op_Accept{Accept: randomAccept(r)}}
 			switch r.IntN(12) {
 			case 0:
-				op.Op = &Op_Cancel{Cancel: &Cancel{Id: anyBytes(r)}}
+				op.Op = &Op_Cancel{Cancel: &Cancel{Id: randomBytes(r)}}
 			case 1:
 				op.Op = nil
 			case 2:
-				op.Op = &Op_AcceptFrame{AcceptFrame: &AcceptFrame{Id: anyBytes(r), Offset: anyNumber(r), Data: anyBytes(r)}}
+				op.Op = &Op_AcceptFrame{AcceptFrame: &AcceptFrame{Id: randomBytes(r), Offset: randomNumber(r), Data: randomBytes(r)}}
 			}
 			request.Ops = append(request.Ops, op)
 			result := &OpResult{
-				Code: Code(r.IntN(9)), Detail: anyText(r), Index: anyNumber(r), Repeated: r.IntN(2) == 0, Id: anyBytes(r), Reason: Reason(r.IntN(3)),
+				Code: Code(r.IntN(9)), Detail: randomText(r), Index: randomNumber(r), Repeated: r.IntN(2) == 0, Id: randomBytes(r), Reason: Reason(r.IntN(3)),
 			}
 			switch r.IntN(12) {
 			case 0:
-				result.Run = &Grant{Id: anyBytes(r)}
+				result.Run = &Grant{Id: randomBytes(r)}
 			case 1:
 				result.Code = -1
 			case 2:
@@ -98,8 +99,8 @@ func TestABatchIsEncodedAsTheLibraryDoes(t *testing.T) {
 			}
 			response.Results = append(response.Results, result)
 		}
-		both(t, request, &SubmitRequest{}, &SubmitRequest{})
-		both(t, response, &SubmitResponse{}, &SubmitResponse{})
+		compareWithLibrary(t, request, &SubmitRequest{}, &SubmitRequest{})
+		compareWithLibrary(t, response, &SubmitResponse{}, &SubmitResponse{})
 		for _, op := range request.GetOps() {
 			if got, want := OpSize(op), proto.Size(&SubmitRequest{Ops: []*Op{op}}); got != want {
 				t.Fatalf("size %d, want %d of %v", got, want, op)
@@ -108,22 +109,22 @@ func TestABatchIsEncodedAsTheLibraryDoes(t *testing.T) {
 	}
 }
 
-// A field that is added to a message and not to the codec would be left out, and nobody told.
-func TestTheCodecKnowsEveryField(t *testing.T) {
+// A field added to a message but not to the codec would be dropped silently.
+func TestCodecCoversEveryField(t *testing.T) {
 	t.Parallel()
-	some := map[protoreflect.Kind]protoreflect.Value{
+	sampleValues := map[protoreflect.Kind]protoreflect.Value{
 		protoreflect.BytesKind: protoreflect.ValueOfBytes([]byte("b")), protoreflect.StringKind: protoreflect.ValueOfString("s"),
 		protoreflect.Uint64Kind: protoreflect.ValueOfUint64(300), protoreflect.Uint32Kind: protoreflect.ValueOfUint32(300),
 		protoreflect.Fixed32Kind: protoreflect.ValueOfUint32(300), protoreflect.BoolKind: protoreflect.ValueOfBool(true),
 		protoreflect.EnumKind: protoreflect.ValueOfEnum(1),
 	}
-	each := func(of proto.Message, check func(m proto.Message)) {
-		fields := of.ProtoReflect().Descriptor().Fields()
+	forEachField := func(prototype proto.Message, check func(m proto.Message)) {
+		fields := prototype.ProtoReflect().Descriptor().Fields()
 		for i := range fields.Len() {
-			m := of.ProtoReflect().New()
-			value, ok := some[fields.Get(i).Kind()]
+			m := prototype.ProtoReflect().New()
+			value, ok := sampleValues[fields.Get(i).Kind()]
 			if fields.Get(i).Kind() == protoreflect.MessageKind {
-				value, ok = m.NewField(fields.Get(i)), true // an empty message is there, too
+				value, ok = m.NewField(fields.Get(i)), true // an empty message is still encoded
 			}
 			if !ok {
 				t.Fatalf("%s: this test has no value of its kind", fields.Get(i).FullName())
@@ -132,15 +133,15 @@ func TestTheCodecKnowsEveryField(t *testing.T) {
 			check(m.Interface())
 		}
 	}
-	each(&Accept{}, func(m proto.Message) {
-		both(t, &SubmitRequest{Ops: []*Op{{Op: &Op_Accept{Accept: m.(*Accept)}}}}, &SubmitRequest{}, &SubmitRequest{})
+	forEachField(&Accept{}, func(m proto.Message) {
+		compareWithLibrary(t, &SubmitRequest{Ops: []*Op{{Op: &Op_Accept{Accept: m.(*Accept)}}}}, &SubmitRequest{}, &SubmitRequest{})
 	})
-	each(&OpResult{}, func(m proto.Message) {
-		both(t, &SubmitResponse{Results: []*OpResult{m.(*OpResult)}}, &SubmitResponse{}, &SubmitResponse{})
+	forEachField(&OpResult{}, func(m proto.Message) {
+		compareWithLibrary(t, &SubmitResponse{Results: []*OpResult{m.(*OpResult)}}, &SubmitResponse{}, &SubmitResponse{})
 	})
 }
 
-func TestWhatIsDecodedIsNotTheCallersMemory(t *testing.T) {
+func TestUnmarshalDoesNotAliasInput(t *testing.T) {
 	t.Parallel()
 	data, err := Codec{}.Marshal(&SubmitRequest{Ops: []*Op{{Op: &Op_Accept{Accept: &Accept{Id: []byte("id"), Function: "f", Payload: []byte("payload")}}}}})
 	if err != nil {
@@ -153,11 +154,11 @@ func TestWhatIsDecodedIsNotTheCallersMemory(t *testing.T) {
 	clear(data)
 	a := m.GetOps()[0].GetAccept()
 	if string(a.GetPayload()) != "payload" || string(a.GetId()) != "id" || cap(a.GetPayload()) != len(a.GetPayload()) {
-		t.Errorf("%v, with room for %d", a, cap(a.GetPayload()))
+		t.Errorf("%v, with payload capacity %d", a, cap(a.GetPayload()))
 	}
 }
 
-// FuzzCodec: whatever comes, the codec takes it as the library does.
+// FuzzCodec checks that Codec decodes any input as the protobuf library does.
 func FuzzCodec(f *testing.F) {
 	for _, m := range []proto.Message{
 		&SubmitRequest{Ops: []*Op{{Op: &Op_Accept{Accept: &Accept{Id: []byte("0123456789abcdef"), Function: "f", Payload: []byte("p"), BodySum: 7}}}}},
@@ -192,7 +193,7 @@ func FuzzCodec(f *testing.F) {
 	})
 }
 
-// BenchmarkCodec: a batch of 200 accepts of a kilobyte, there and back.
+// BenchmarkCodec encodes and decodes a batch of 200 Accepts of about a kilobyte each.
 func BenchmarkCodec(b *testing.B) {
 	request := &SubmitRequest{}
 	for range 200 {

@@ -2,48 +2,50 @@ package wire
 
 import "encoding/json"
 
-// LocalPathJoin brings functions, processes and jobs to a stack that runs: POST LocalJoin → newline-delimited LocalJoined. They stay as long as
-// the caller keeps the connection open, and are taken away in order when it ends, however it ends. Neither end minds members that it does not
-// know, so a program of one release can join a stack of another.
+// LocalPathJoin adds functions, processes and jobs to a running stack: POST LocalJoin → newline-delimited
+// LocalJoined. They stay while the client keeps the connection open, and are shut down gracefully when it
+// closes for any reason. Both sides ignore unknown JSON fields, so they may be of different releases.
 const LocalPathJoin = "/v1/join"
 
-// LocalJoin is what somebody brings.
+// LocalJoin describes what a client adds to the stack.
 type LocalJoin struct {
-	// Folder is where it comes from, absolute. What comes from there again has the same names again, and finds the calls that wait for it.
+	// Folder is the absolute path of the project directory. A later join from the same directory gets the
+	// same names, and so receives the calls queued for them.
 	Folder  string          `json:"folder"`
-	Environ []string        `json:"environ"` // lines NAME=value that its programs inherit
-	Parts   json.RawMessage `json:"parts"`   // of type manifest.Parts of deploy/local
-	// ExactNames is set if the user chose the functions' names. They then take over a name that another folder
-	// used earlier, unless that folder is running or calls are stored under the name.
+	Environ []string        `json:"environ"` // NAME=value entries that its processes inherit
+	Parts   json.RawMessage `json:"parts"`   // a manifest.Parts, as defined in the deploy module
+	// ExactNames is set if the user chose the functions' names. They then take over a name that another
+	// directory used earlier, unless that directory is running or calls are stored under the name.
 	ExactNames bool `json:"exactNames,omitempty"`
 }
 
 // Types of LocalJoined.
 const (
-	LocalJoinedHere  = "joined" // the names are given, and the programs can start
-	LocalJoinedReady = "ready"  // a call of each function would succeed
-	LocalJoinedError = "error"  // it ends, and Error says why
+	LocalJoinedHere  = "joined" // the names are assigned, and the processes can start
+	LocalJoinedReady = "ready"  // every function can be called
+	LocalJoinedError = "error"  // the join has failed; Error has the reason
 )
 
-// LocalJoined is one line of the answer.
+// LocalJoined is one line of the response to a join.
 type LocalJoined struct {
 	Type  string            `json:"type"`
-	Names map[string]string `json:"names,omitempty"` // of functions: as they were written → as they are here
-	// Processes are the names of helpers in the same way.
+	Names map[string]string `json:"names,omitempty"` // maps requested function names to assigned ones
+	// Processes and Jobs map the names of helper processes and jobs in the same way.
 	Processes map[string]string `json:"processes,omitempty"`
-	Jobs      map[string]string `json:"jobs,omitempty"` // likewise
+	Jobs      map[string]string `json:"jobs,omitempty"`
 	// Renamed explains, by the name as written, why a function did not get that name and how to free it.
 	Renamed map[string]string `json:"renamed,omitempty"`
 	// Dashboard is the dashboard's URL. Supervisors of earlier releases do not send it.
 	Dashboard string `json:"dashboard,omitempty"`
 
-	URL   string   `json:"url,omitempty"`   // of the stack's entry
-	Notes []string `json:"notes,omitempty"` // what people want to know of it
+	URL   string   `json:"url,omitempty"`   // the stack's entry point
+	Notes []string `json:"notes,omitempty"` // messages to show to the user
 	Error string   `json:"error,omitempty"`
 }
 
-// LocalPathRestart restarts a function or a process at once, also during its crash back-off: POST LocalRestart →
-// LocalScaled with nothing but Error. The response does not wait for the restart. A sleeping function stays asleep.
+// LocalPathRestart restarts a function or a process immediately, even during its crash backoff: POST
+// LocalRestart → LocalScaled with only Error set. The response does not wait for the restart. A sleeping
+// function stays asleep.
 const LocalPathRestart = "/v1/restart"
 
 // LocalRestart names either a function or a process, as it is called in the stack.

@@ -2,64 +2,65 @@ package wire
 
 import "encoding/json"
 
-// Jobs in the API of whoever owns the functions of one machine. A job's configuration comes from the manifest or from labels; a scaler asks
-// for runs of it by name and is told how they end.
+// The job routes of the agent API. A job's configuration comes from the manifest or from container labels.
+// The scaler starts runs by job name, and watches for their results.
 const (
-	LocalPathRuns      = "/v1/runs"               // GET → newline-delimited LocalEvent, as LocalPathWatch; POST LocalRunStart → LocalRun
-	LocalPathRun       = "/v1/runs/{name}"        // DELETE ?epoch=n: ends the run where it runs, and forgets it
-	LocalPathRunOutput = "/v1/runs/{name}/output" // GET ?tail=n&follow=true → the last n lines as text, and then what comes
+	LocalPathRuns      = "/v1/runs"               // GET → newline-delimited LocalEvent; POST LocalRunStart → LocalRun
+	LocalPathRun       = "/v1/runs/{name}"        // DELETE ?epoch=n stops the run if necessary, and forgets it
+	LocalPathRunOutput = "/v1/runs/{name}/output" // GET ?tail=n&follow=true → the last n lines, then new output
 )
 
-// Types of LocalEvent in the watch of runs, beside synced and ping.
+// Types of LocalEvent in a watch of runs, in addition to LocalEventSynced and LocalEventPing.
 const (
-	LocalEventJob        = "job" // Job is set: its whole new configuration
+	LocalEventJob        = "job" // Job holds the complete new configuration
 	LocalEventJobDeleted = "jobDeleted"
-	LocalEventRun        = "run" // Run is set: its whole new state
+	LocalEventRun        = "run" // Run holds the complete new state
 	LocalEventRunDeleted = "runDeleted"
 )
 
-// LocalJob is one job that can be run here.
+// LocalJob is a job that the agent can run.
 type LocalJob struct {
 	Name          string          `json:"name"`
 	Namespace     string          `json:"namespace"`
-	Configuration json.RawMessage `json:"configuration"`      // of type job.Configuration, complete
-	Problems      []string        `json:"problems,omitempty"` // of the configuration; they cost it some settings at most
+	Configuration json.RawMessage `json:"configuration"`      // a complete job.Configuration
+	Problems      []string        `json:"problems,omitempty"` // invalid settings; the job can still run
 }
 
 // States of a LocalRun.
 const (
-	LocalRunPending   = "pending"  // is about to start
-	LocalRunRunning   = "running"  // a process or container of it lives
-	LocalRunRetrying  = "retrying" // failed, and waits to be tried again
+	LocalRunPending   = "pending"  // about to start
+	LocalRunRunning   = "running"  // its process or container is running
+	LocalRunRetrying  = "retrying" // failed and waiting for a retry
 	LocalRunSucceeded = "succeeded"
 	LocalRunFailed    = "failed"
 )
 
-// LocalRunStart asks for a run. One that there is already, under the same name, is left as it is and answered. An epoch lower than one
-// seen answers 412.
+// LocalRunStart requests a run. If a run with that name exists, it is returned unchanged. The response is 412
+// if Epoch is lower than one that the agent has seen.
 type LocalRunStart struct {
-	Name  string          `json:"name"` // of the run
+	Name  string          `json:"name"` // the run's name
 	Job   string          `json:"job"`
-	ID    string          `json:"id,omitempty"` // of the run in the queue, for labels
+	ID    string          `json:"id,omitempty"` // the run's ID in the queue, used for labels
 	Epoch uint64          `json:"epoch"`
-	Run   json.RawMessage `json:"run"` // of type job.Run
+	Run   json.RawMessage `json:"run"` // a job.Run
 }
 
-// LocalRun is one run as it is now.
+// LocalRun is the current state of one run.
 type LocalRun struct {
 	Name     string `json:"name"`
 	ID       string `json:"id,omitempty"` // as in its LocalRunStart
 	Job      string `json:"job"`
 	State    string `json:"state"`
-	Attempts int    `json:"attempts"`         // begun so far
-	Detail   string `json:"detail,omitempty"` // why it failed or what it waits for, for people
-	ExitCode int    `json:"exitCode"`         // of the last attempt that ended; 128 and the signal's number where one ended it
-	// NoImage: its image cannot be had at the moment. Detail says why.
+	Attempts int    `json:"attempts"`         // attempts started so far
+	Detail   string `json:"detail,omitempty"` // tells users why it failed or what it is waiting for
+	ExitCode int    `json:"exitCode"`         // of the last finished attempt; 128+n if killed by signal n
+	// NoImage is set if the run's image is currently unavailable. Detail has the reason.
 	NoImage bool   `json:"noImage,omitempty"`
-	Host    string `json:"host,omitempty"` // its address while it runs; empty: it has none of its own
-	// Arriving: it is about to have an address, and may use it before anybody knows it.
+	Host    string `json:"host,omitempty"` // its address while it runs; empty if it has none of its own
+	// Arriving is set while the run is getting an address, which it may use before Host reports it.
 	Arriving bool `json:"arriving,omitempty"`
-	// StartedUnixMs is when the first attempt began, EndedUnixMs when the last ended. 0: not yet.
+	// StartedUnixMs is when the first attempt started, and EndedUnixMs is when the last one ended. Each is 0
+	// until then.
 	StartedUnixMs int64 `json:"startedUnixMs,omitempty"`
 	EndedUnixMs   int64 `json:"endedUnixMs,omitempty"`
 	// Output is the end of what the run printed, at most LocalRunOutput bytes, once it has ended.

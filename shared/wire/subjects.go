@@ -1,106 +1,128 @@
-// Package wire has what the programs say to one another: messages, bus subjects, and the API of bin/local. It is data only.
+// Package wire defines what the programs send to one another: protobuf messages, bus subjects, shared limits,
+// and the types of the agent API (the names that start with Local).
 package wire
 
 import "time"
 
-// Subjects of the bus. Fixed: none contains a user's string, names travel in the payload. Each line says who publishes,
-// who listens, and what happens when a message is lost, doubled, late or reordered.
+// Subjects of the bus. No subject contains user input; names are in the payload. Each comment says who
+// publishes, who subscribes, and how a lost message is recovered.
 const (
-	// SubjectWake: edge → every scaler, one of WakeGroup raises at once. Lost: the edge repeats. Doubled or late: raising 0 → n is
-	// idempotent.
+	// SubjectWake carries wakes from an edge to all scalers. The scaler that WakeGroup selects acts
+	// immediately. The edge repeats a lost wake, and a duplicate or late one is harmless because scaling up
+	// from zero is idempotent.
 	SubjectWake = "slimfaas.wake"
-	// WakeGroup is the group in which the bus picks the scaler that acts on a wake first.
+	// WakeGroup is the queue group in which the bus selects the scaler that acts on a wake first.
 	WakeGroup = "slimfaas.wake.first"
-	// SubjectReplicaHint: the scaler that raised a function → edges. Lost: the table record brings the replica.
-	SubjectReplicaHint = "slimfaas.sighting" // its name on the bus is from before
-	// SubjectRecord: leading scaler → edges, queue nodes (RecordAnnouncement). Lost: the digest shows it within a second.
+	// SubjectReplicaHint carries a new replica from the scaler that woke the function to the edges. If it is
+	// lost, they learn of the replica from the function table.
+	SubjectReplicaHint = "slimfaas.sighting" // the old name is kept for compatibility
+	// SubjectRecord carries RecordAnnouncements from the leading scaler to edges and queue nodes. The next
+	// digest reveals a loss within a second.
 	SubjectRecord = "slimfaas.table.record"
-	// SubjectDigest: leading scaler → edges, queue nodes, each second. Lost: the next one.
+	// SubjectDigest carries the table digest from the leading scaler to edges and queue nodes, every second.
+	// The next one replaces a lost one.
 	SubjectDigest = "slimfaas.table.digest"
-	// SubjectTableAsk: a new scaler leader asks, edges and queue nodes answer their digest on the reply subject.
-	// The leader also asks before a pause, to find programs of earlier releases; scalers answer for that purpose.
+	// SubjectTableAsk carries a new leading scaler's request for the digests of edges and queue nodes. The
+	// leader also sends it before a pause, to detect programs of earlier releases; scalers reply for that
+	// purpose.
 	SubjectTableAsk = "slimfaas.table.ask"
-	// SubjectLoad: edge → every scaler, and edges whose live page somebody looks at; it also names replicas that refuse connections. Lost:
-	// the next second's, and everything every 5 s.
+	// SubjectLoad carries an edge's load, and the replicas that refuse connections, to all scalers and to
+	// edges whose dashboard is open. Changes are sent every second, and a full report every 5 s repairs
+	// losses.
 	SubjectLoad = "slimfaas.load"
-	// SubjectLoadAsk: edge → edges, when somebody begins to look at its live page, or asks for its troubles.
-	// Lost: it asks again, and everything comes every 5 s.
+	// SubjectLoadAsk carries an edge's request for full load reports from the other edges, when its dashboard
+	// is opened or its health issues are requested. If it is lost, the edge asks again or waits for the next
+	// full report.
 	SubjectLoadAsk = "slimfaas.load.ask"
-	// SubjectAttempts: edge asks, the other edges answer with what they remember. Lost: an operator sees less of what happened.
+	// SubjectAttempts carries an edge's request for the recent attempts of the other edges. After a loss, an
+	// operator sees an incomplete history.
 	SubjectAttempts = "slimfaas.attempts"
-	// SubjectDemand: queue leader → every scaler. Lost: the next second's, and everything every 5 s.
+	// SubjectDemand carries demand from the queue's leader to all scalers. Changes are sent every second, and
+	// a full report every 5 s repairs losses.
 	SubjectDemand = "slimfaas.demand"
-	// SubjectFacts: queue leader → every scaler, when an override changes or a lock becomes free. Lost: the scaler's
-	// polls find the override in 5 s, and the lock in 1 s.
+	// SubjectFacts carries a notice from the queue's leader to all scalers when an override changes or a lock
+	// is released. After a loss, polling finds the override within 5 s and the lock within 1 s.
 	SubjectFacts = "slimfaas.facts"
-	// SubjectJobs: queue leader → every scaler, when runs of jobs have changed. Lost: the leading scaler looks each second.
+	// SubjectJobs carries a notice from the queue's leader to all scalers when job runs change. The leading
+	// scaler also polls every second.
 	SubjectJobs = "slimfaas.jobs"
-	// SubjectExplain: edge asks, only the leading scaler answers. Lost: the edge answers 503 after its timeout.
+	// SubjectExplain carries an edge's request to the leading scaler. After a loss, the edge times out and
+	// responds with 503.
 	SubjectExplain = "slimfaas.explain"
-	// SubjectStatsAsk: edge asks, edges and the leading scaler hand in their statistics and answer. Lost: the reader
-	// lacks up to a minute.
+	// SubjectStatsAsk carries an edge's request that the edges and the leading scaler submit their statistics
+	// and then reply. After a loss, up to a minute of statistics is missing from the result.
 	SubjectStatsAsk = "slimfaas.stats.ask"
-	// SubjectEdgeHello: edge → edges, each second. Lost: the next one; three lost, and events are not shared with it.
+	// SubjectEdgeHello carries each edge's announcement to the other edges, every second. After three losses
+	// in a row, they stop sharing events with that edge.
 	SubjectEdgeHello = "slimfaas.edge.hello"
-	// SubjectEventShare and a dot and the incarnation of the edge that shall help: edge → that edge. Lost: the taker calls the
-	// share itself after EventAckWithin, or what is left of it after EventSilence.
+	// SubjectEventShare, followed by a dot and the helper's incarnation, carries a share of an event's calls
+	// from the publishing edge to a helping edge. After a loss, the publishing edge makes the calls itself:
+	// all of them after EventAckWithin, or the remaining ones after EventHelperTimeout.
 	SubjectEventShare = "slimfaas.event.share"
 )
 
-// Limits and periods that both ends must agree on.
+// Limits and intervals that both sides must agree on.
 const (
 	// MaxBusMessage is the largest message on the bus, in bytes.
 	MaxBusMessage = 64 << 10
 	// MaxInlineRecord is the largest record published whole, in bytes; a larger one is announced and pulled.
 	MaxInlineRecord = 48 << 10
-	// MaxPayload is the largest StoredRequest of an async call that is one command, in bytes. A body over MaxInlineBody is put
-	// before it, in parts (ADR 16).
+	// MaxPayload is the largest StoredRequest of an async call in one Raft command, in bytes. A body larger
+	// than MaxInlineBody is uploaded beforehand, in parts (ADR 16).
 	MaxPayload = 1<<20 + 64<<10
 	// MaxInlineBody is the largest body within a StoredRequest, in bytes.
 	MaxInlineBody = 1 << 20
-	// MaxFrame is the largest piece of a payload in one message, in bytes; more travels as frames.
+	// MaxFrame is the most payload bytes in one message. A larger payload is split into frames.
 	MaxFrame = 256 << 10
-	// PartSize is how much of a large body is one command, in bytes: half an entry, so that others' commands share it.
+	// PartSize is the size of one part of a large body, in bytes. It is half a log entry, which leaves
+	// capacity for other commands.
 	PartSize = MaxFrame
-	// MaxBatchBytes and MaxBatchOps close a batch, in the edge and in the leader; one larger operation may travel alone.
+	// MaxBatchBytes and MaxBatchOps limit a batch, in both the edge and the leader. A larger operation is
+	// sent alone.
 	MaxBatchBytes = 512 << 10
 	MaxBatchOps   = 1024
-	// MaxBatchesInFlight is how many batches one sender has under way: the next gathers meanwhile, without a timer.
+	// MaxBatchesInFlight is how many batches one sender may have in flight. The next batch accumulates
+	// meanwhile.
 	MaxBatchesInFlight = 2
 
-	// MaxAnswerBody is the largest body of a function's answer that is kept for the caller, in bytes.
+	// MaxAnswerBody is the largest response body of a function that is stored for the caller, in bytes.
 	MaxAnswerBody = 1 << 20
 	// MaxDelay, MaxAge and MaxKeepResult bound what a caller of an async call may ask for.
 	MaxDelay      = 30 * 24 * time.Hour
 	MaxAge        = 365 * 24 * time.Hour
 	MaxKeepResult = 7 * 24 * time.Hour
-	// MaxIdempotencyKey in bytes; a key is remembered for IdempotencyWindow, with a hash of RequestHashSize bytes.
+	// MaxIdempotencyKey is the maximum length of an idempotency key, in bytes. A key is remembered for
+	// IdempotencyWindow, together with a request hash of RequestHashSize bytes.
 	MaxIdempotencyKey = 200
 	IdempotencyWindow = 24 * time.Hour
 	RequestHashSize   = 16
 
-	// HeartbeatEvery is the period of session heartbeats.
+	// HeartbeatEvery is the interval of session heartbeats.
 	HeartbeatEvery = time.Second
-	// EdgeSessionTTL and ScalerSessionTTL: a session without a heartbeat for this long is expired by the queue leader.
+	// EdgeSessionTTL and ScalerSessionTTL are how long the queue's leader keeps a session without a
+	// heartbeat.
 	EdgeSessionTTL   = 4 * time.Second
 	ScalerSessionTTL = 8 * time.Second
-	// ReportEvery and FullReportEvery pace load and demand reports.
+	// ReportEvery and FullReportEvery are the intervals of incremental and full load and demand reports.
 	ReportEvery     = time.Second
 	FullReportEvery = 5 * time.Second
-	// HelloEvery paces an edge's hello; one not heard for EdgeForgotten is asked for no help.
+	// HelloEvery is the interval of EdgeHello messages. An edge that sent none for EdgeHelloTTL gets no share
+	// of events.
 	HelloEvery    = time.Second
-	EdgeForgotten = 3500 * time.Millisecond
-	// EventAckWithin bounds the wait for a helper's word before it has begun, EventSilence that after. A helper waits for its
-	// begin half of EventSilence at most, so it never starts what its taker has given up.
+	EdgeForgotten = /*→EdgeHelloTTL*/ 3500 * time.Millisecond
+	// EventAckWithin is how long the publishing edge waits for a helper to acknowledge its share, and
+	// EventHelperTimeout is how long the helper may be silent afterwards. A helper waits at most half of
+	// EventHelperTimeout for the signal to begin, so it never starts calls that the publishing edge has taken
+	// back.
 	EventAckWithin = 200 * time.Millisecond
-	EventSilence   = 2 * time.Second
-	// DigestEvery paces the table digest.
+	EventSilence   = /*→EventHelperTimeout*/ 2 * time.Second
+	// DigestEvery is the interval of table digests.
 	DigestEvery = time.Second
 	// DeletionKept is how long a deleted function's record stays in the table.
 	DeletionKept = 10 * time.Minute
-	// ReplicaHintKept is how long an edge uses a replica that it knows from a hint without a record that confirms it.
+	// ReplicaHintKept is how long an edge uses a replica from a ReplicaHint that no record has confirmed.
 	ReplicaHintKept = 30 * time.Second
 
-	// ScalerLock is the lock in the queue whose holder leads the scalers.
+	// ScalerLock names the lock in the queue that the leading scaler holds.
 	ScalerLock = "scaler"
 )

@@ -1,14 +1,15 @@
 package wire
 
 const (
-	// KindWorker is FunctionRecord.Kind of a function that workers serve. The word is the original's.
+	// KindWorker is the FunctionRecord.Kind of a function that workers serve. The value comes from SlimFaas
+	// for .NET.
 	KindWorker = "WebSocket"
-	// KnowsWorkers ends the incarnation of an edge that can call workers. The queue stores incarnations, so each
-	// leader knows whether an older edge runs.
-	KnowsWorkers = "-w"
+	// WorkerSupportSuffix ends the incarnation of an edge that can call workers. The queue stores
+	// incarnations, so every leader can tell whether an older edge is running.
+	KnowsWorkers = /*→WorkerSupportSuffix*/ "-w"
 	// MaxWorkerChanges is how many workers may join in one request, and how many may leave.
 	MaxWorkerChanges = 512
 )
 
-// WorkerName is the name of the replica that a worker is.
+// WorkerName returns the replica name of the worker with the given ID.
 func WorkerName(id string) string { return "ws-" + id[:min(len(id), 12)] }
