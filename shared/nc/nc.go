@@ -274,7 +274,8 @@ func (b *Bus) subscribe(subject, group string, handle nats.MsgHandler) (stop fun
 	if err := s.SetPendingLimits(pendingMessages, pendingBytes); err != nil {
 		return nil, fmt.Errorf("bounding the subscription to %s: %w", subject, err)
 	}
-	return func() { b.callWithoutBlocking(func() { _ = s.Unsubscribe() }) }, nil // fails only when the connection is closed
+	// Fails only when the connection is closed.
+	return func() { b.callWithoutBlocking(func() { _ = s.Unsubscribe() }) }, nil
 }
 
 // callWithoutBlocking runs call, in a new goroutine if the client is disconnected. The library holds its lock
@@ -305,14 +306,14 @@ func (b *Bus) Flush(ctx context.Context) error {
 func (b *Bus) Request(ctx context.Context, subject string, m proto.Message) ([]byte, error) {
 	data, err := encode(m)
 	if err != nil {
-		return nil, fmt.Errorf("asking on %s: %w", subject, err)
+		return nil, fmt.Errorf("requesting on %s: %w", subject, err)
 	}
 	if !b.Connected() {
-		return nil, fmt.Errorf("asking on %s: %w", subject, ErrAway)
+		return nil, fmt.Errorf("requesting on %s: %w", subject, ErrAway)
 	}
 	reply, err := b.conn.RequestWithContext(ctx, subject, data)
 	if err != nil {
-		return nil, fmt.Errorf("asking on %s: %w", subject, translateError(err))
+		return nil, fmt.Errorf("requesting on %s: %w", subject, translateError(err))
 	}
 	return reply.Data, nil
 }
@@ -322,19 +323,19 @@ func (b *Bus) Request(ctx context.Context, subject string, m proto.Message) ([]b
 func (b *Bus) RequestMany(ctx context.Context, subject string, m proto.Message, window time.Duration) ([][]byte, error) {
 	data, err := encode(m)
 	if err != nil {
-		return nil, fmt.Errorf("asking everybody on %s: %w", subject, err)
+		return nil, fmt.Errorf("requesting from all on %s: %w", subject, err)
 	}
 	if !b.Connected() {
-		return nil, fmt.Errorf("asking everybody on %s: %w", subject, ErrAway)
+		return nil, fmt.Errorf("requesting from all on %s: %w", subject, ErrAway)
 	}
 	inbox := b.conn.NewInbox()
 	s, err := b.conn.SubscribeSync(inbox)
 	if err != nil {
-		return nil, fmt.Errorf("asking everybody on %s: %w", subject, translateError(err))
+		return nil, fmt.Errorf("requesting from all on %s: %w", subject, translateError(err))
 	}
 	defer func() { _ = s.Unsubscribe() }()
 	if err := b.conn.PublishRequest(subject, inbox, data); err != nil {
-		return nil, fmt.Errorf("asking everybody on %s: %w", subject, translateError(err))
+		return nil, fmt.Errorf("requesting from all on %s: %w", subject, translateError(err))
 	}
 	ctx, cancel := context.WithTimeout(ctx, window)
 	defer cancel()

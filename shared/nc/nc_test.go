@@ -77,10 +77,10 @@ func TestRepliesUseRoleInbox(t *testing.T) {
 	s := startServer(t)
 	requester := connect(t, s)
 	if _, err := requester.Request(t.Context(), wire.SubjectExplain, wakeMessage("f")); !errors.Is(err, ErrNobody) {
-		t.Errorf("nobody listens: %v", err)
+		t.Errorf("without a subscriber: %v", err)
 	}
 	if replies, err := requester.RequestMany(t.Context(), wire.SubjectTableAsk, wakeMessage("f"), time.Minute); len(replies) != 0 || err != nil {
-		t.Errorf("nobody listens: %v, %v", replies, err)
+		t.Errorf("without a subscriber: %v, %v", replies, err)
 	}
 	for range 3 {
 		b := connect(t, s)

@@ -88,7 +88,8 @@ func (p *Program[C]) Do(ctx context.Context, args []string, t Terminal) (status 
 		return p.run(ctx, t)
 	case "health":
 		var cfg C
-		_, _ = settings.Load(p.Prefix(), &cfg, t.Environ) // only the admin address is needed, so other errors do not matter
+		// Only the admin address is needed, so other errors do not matter.
+		_, _ = settings.Load(p.Prefix(), &cfg, t.Environ)
 		return p.reportError(serve.CheckReady(ctx, p.Admin(&cfg)), t)
 	case "version", "--version", "-version":
 		fmt.Fprintln(t.Out, obs.Describe(p.Name))

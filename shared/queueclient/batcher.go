@@ -287,7 +287,8 @@ func (b *batcher) finishOrRequeue(batch []*pendingOp, o batchOutcome) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	leaderResponded := o.results != nil && !o.leadershipLost
-	if o.maybeDelivered && !o.leadershipLost { // even without a response, time spent behind this batch does not count as waiting for a leader
+	// Even without a response, time spent behind this batch does not count as waiting for a leader.
+	if o.maybeDelivered && !o.leadershipLost {
 		b.lastContact = time.Now()
 	}
 	var retry []*pendingOp
@@ -306,7 +307,8 @@ func (b *batcher) finishOrRequeue(batch []*pendingOp, o batchOutcome) bool {
 			b.finish(it, result, nil)
 		case o.permanent && !it.outcomeUnknown:
 			b.finish(it, nil, o.err)
-		case result == nil && !o.maybeDelivered || code == wire.Code_CODE_UNAVAILABLE: // nothing happened in this attempt
+		case result == nil && !o.maybeDelivered || code == wire.Code_CODE_UNAVAILABLE:
+			// Nothing happened in this attempt.
 			if o.permanent {
 				b.finish(it, nil, fmt.Errorf("%w: %w", ErrUnknown, o.err))
 			} else {

@@ -46,7 +46,7 @@ func TestOperationsAccumulateWhileTwoBatchesAreInFlight(t *testing.T) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.maxInFlight != wire.MaxBatchesInFlight {
-		t.Errorf("%d batches were under way at once", n.maxInFlight)
+		t.Errorf("%d batches were in flight at once", n.maxInFlight)
 	}
 	if len(n.batches) > 7 {
 		t.Errorf("3000 operations took %d batches", len(n.batches))
@@ -92,7 +92,7 @@ func TestRepeatingCallersAreSplitEvenlyBetweenBatches(t *testing.T) {
 		}
 	}
 	if client.batcher.inFlightOps != 0 {
-		t.Errorf("%d operations under way after all have ended", client.batcher.inFlightOps)
+		t.Errorf("%d operations in flight after all have ended", client.batcher.inFlightOps)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestBatchesAreBoundedInBytesAndFramesStayTogether(t *testing.T) {
 				t.Errorf("%s: %v", id, err)
 			}
 		})
-		testkit.Eventually(t, 20*time.Second, "two are under way, the others wait in order", func() bool {
+		testkit.Eventually(t, 20*time.Second, "two are in flight, the others wait in order", func() bool {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			return n.inFlight == min(i+1, 2) && client.queueLen() == max(i-1, 0)
@@ -182,9 +182,9 @@ func TestCanceledCallerDoesNotAffectOthers(t *testing.T) {
 		}()
 	}
 	do(sent, "sent")
-	testkit.Eventually(t, 20*time.Second, "one batch is under way", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.inFlight == 1 })
+	testkit.Eventually(t, 20*time.Second, "one batch is in flight", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.inFlight == 1 })
 	do(t.Context(), "stays")
-	testkit.Eventually(t, 20*time.Second, "two batches are under way", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.inFlight == 2 })
+	testkit.Eventually(t, 20*time.Second, "two batches are in flight", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.inFlight == 2 })
 	do(waits, "waits")
 	do(t.Context(), "waits too")
 	testkit.Eventually(t, 20*time.Second, "two wait", func() bool { return client.queueLen() == 2 })
@@ -225,7 +225,7 @@ func TestCloseFailsAllOperations(t *testing.T) {
 			_, err := client.Do(t.Context(), acceptOp(fmt.Sprint(i)))
 			done <- err
 		}()
-		testkit.Eventually(t, 20*time.Second, "it is under way, or waits", func() bool {
+		testkit.Eventually(t, 20*time.Second, "it is in flight, or waits", func() bool {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			return n.inFlight == min(i+1, 2) && client.queueLen() == max(i-1, 0)
@@ -241,7 +241,7 @@ func TestCloseFailsAllOperations(t *testing.T) {
 		}
 	}
 	if unknown != 2 {
-		t.Errorf("%d are unknown, two were under way", unknown)
+		t.Errorf("%d are unknown, two were in flight", unknown)
 	}
 	if _, err := client.Do(t.Context(), acceptOp("late")); !errors.Is(err, ErrClosed) {
 		t.Errorf("after Close: %v", err)
@@ -270,6 +270,6 @@ func TestQueueSizeIsBounded(t *testing.T) {
 	cancel()
 	callers.Wait()
 	if client.batcher.queuedOps != 0 || client.batcher.queuedBytes != 0 {
-		t.Errorf("%d operations of %d bytes are counted still", client.batcher.queuedOps, client.batcher.queuedBytes)
+		t.Errorf("%d operations of %d bytes are still counted", client.batcher.queuedOps, client.batcher.queuedBytes)
 	}
 }

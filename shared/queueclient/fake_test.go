@@ -201,7 +201,7 @@ func (n *fakeNode) commit(r *wire.SubmitRequest) *wire.SubmitResponse {
 func respondWithCode(r *wire.SubmitRequest, code wire.Code) *wire.SubmitResponse {
 	resp := &wire.SubmitResponse{}
 	for range r.Ops {
-		resp.Results = append(resp.Results, &wire.OpResult{Code: code, Detail: "as told"})
+		resp.Results = append(resp.Results, &wire.OpResult{Code: code, Detail: "injected by the test"})
 	}
 	return resp
 }

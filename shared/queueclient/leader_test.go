@@ -166,7 +166,7 @@ func TestRejectionAfterUnknownAttemptIsUnknown(t *testing.T) {
 	if _, err := client.Do(timeoutCtx(t, 5*time.Second), cancelOp("id")); !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNotHandedOver) {
 		t.Errorf("got %v", err)
 	}
-	if r, err := client.Do(timeoutCtx(t, 5*time.Second), cancelOp("id")); err != nil || r.GetCode() != wire.Code_CODE_CONFLICT || r.GetDetail() != "as told" {
+	if r, err := client.Do(timeoutCtx(t, 5*time.Second), cancelOp("id")); err != nil || r.GetCode() != wire.Code_CODE_CONFLICT || r.GetDetail() != "injected by the test" {
 		t.Errorf("a refusal at the first attempt: %v, %v", r, err)
 	}
 }
@@ -180,7 +180,8 @@ func TestUnknownOutcomeIsRetriedUntilDeadline(t *testing.T) {
 		n.proxy.Cut()
 		panic(http.ErrAbortHandler)
 	}
-	client := c.newClient(t, func(o *Options) { o.LeaderWait = 2 * time.Second }) // allows for a slow first search on a busy machine
+	// Allows for a slow first search on a busy machine.
+	client := c.newClient(t, func(o *Options) { o.LeaderWait = 2 * time.Second })
 	_, err := client.Do(timeoutCtx(t, 4*time.Second), acceptOp("id"))
 	if !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNotHandedOver) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
@@ -242,7 +243,7 @@ func TestErrNoLeaderIsReturnedAfterLeaderWait(t *testing.T) {
 				t.Errorf("took %v with a wait of 300 ms", took)
 			}
 			if client.batcher.queuedOps != 0 || client.batcher.queuedBytes != 0 {
-				t.Errorf("%d operations of %d bytes are counted still", client.batcher.queuedOps, client.batcher.queuedBytes)
+				t.Errorf("%d operations of %d bytes are still counted", client.batcher.queuedOps, client.batcher.queuedBytes)
 			}
 			for _, n := range c.nodes { // the search must back off
 				n.mu.Lock()
@@ -355,7 +356,7 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 	nemesis.Wait()
 	client.Close()
 	for _, n := range c.nodes {
-		testkit.Eventually(t, 20*time.Second, "nothing is under way", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.inFlight == 0 })
+		testkit.Eventually(t, 20*time.Second, "nothing is in flight", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.inFlight == 0 })
 	}
 	late.Wait()
 	count := map[string]int{}

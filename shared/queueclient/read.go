@@ -105,10 +105,12 @@ func callLeader[T any](ctx context.Context, c *Client, what string, extraTime ti
 		if err == nil {
 			var resp *T
 			began := time.Now()
-			if resp, err = callNode(ctx, c, url, extraTime, call); err == nil {
+			resp, err = callNode(ctx, c, url, extraTime, call)
+			if err == nil {
 				return resp, nil
 			}
-			if time.Since(began) > c.options.RPCTimeout/2 { // time spent on an apparent leader does not count towards LeaderWait
+			// Time spent on an apparent leader does not count towards LeaderWait.
+			if time.Since(began) > c.options.RPCTimeout/2 {
 				leaderlessSince = time.Now()
 			}
 			if connect.CodeOf(err) == connect.CodeUnimplemented {
@@ -209,7 +211,8 @@ func (c *Client) PullTable(ctx context.Context, since *wire.Version) iter.Seq2[*
 		for i := range c.options.Endpoints {
 			n := c.node(c.options.Endpoints[(first+i)%len(c.options.Endpoints)])
 			var gotPage, wantsMore bool
-			if gotPage, wantsMore, err = n.pullPages(ctx, since, c.options.RPCTimeout, yield); err == nil || !wantsMore {
+			gotPage, wantsMore, err = n.pullPages(ctx, since, c.options.RPCTimeout, yield)
+			if err == nil || !wantsMore {
 				return
 			}
 			if gotPage || ctx.Err() != nil { // pages from different nodes must not be mixed

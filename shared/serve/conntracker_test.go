@@ -67,7 +67,7 @@ func TestMaxConnsEvictsLongestIdleOrRejectsNewConnection(t *testing.T) {
 	for i, d := range []rawClient{first, second} {
 		d.sendGet("/")
 		if !d.readResponse() {
-			t.Fatalf("connection %d is not answered", i)
+			t.Fatalf("connection %d got no response", i)
 		}
 		waitForIdle(i + 1)
 	}
@@ -114,7 +114,7 @@ func TestConnectionWithPartialRequestIsEvictable(t *testing.T) {
 		d := rawClient{t, c, bufio.NewReader(c)}
 		d.sendGet("/")
 		if !d.readResponse() {
-			t.Fatal("a new connection is not answered")
+			t.Fatal("a new connection got no response")
 		}
 		testkit.Eventually(t, 20*time.Second, "it is idle", func() bool {
 			return len(s.conns.filter(func(c *conn) bool { return c.state == http.StateIdle })) == 1

@@ -93,7 +93,8 @@ func (p *fastPath) sendToNetHTTP(c net.Conn, err error) bool {
 func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (reusable bool)) {
 	handedOver := false
 	defer func() {
-		if failure := recover(); failure != nil && failure != http.ErrAbortHandler { //nolint:errorlint // it is the value itself, as in net/http
+		// It is the value itself, as in net/http.
+		if failure := recover(); failure != nil && failure != http.ErrAbortHandler { //nolint:errorlint
 			p.server.http.ErrorLog.Printf("http: panic serving %v: %v\n%s", c.RemoteAddr(), failure, debug.Stack())
 		}
 		if !handedOver {
@@ -120,7 +121,7 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool) {
 	remote := c.RemoteAddr().String()
 	served := false                       // whether a handler has seen the buffer
-	pooled := readBuffers.Get().(*[]byte) //nolint:forcetypeassert // what the pool has
+	pooled := readBuffers.Get().(*[]byte) //nolint:forcetypeassert // the pool holds only this type
 	defer func() {
 		if !served { // otherwise a handler may still hold a request body that points into it
 			readBuffers.Put(pooled)
@@ -278,7 +279,7 @@ func (p *fastPath) wait(ctx context.Context) error {
 	for _, c := range p.server.conns.filter(func(c *conn) bool { return c.onFastPath.Load() }) {
 		_ = c.Close()
 	}
-	return ctx.Err() //nolint:wrapcheck // the caller knows what it means
+	return ctx.Err() //nolint:wrapcheck // callers need the error unwrapped
 }
 
 // requestContext is the context of a fast path request. It is canceled when the caller disconnects or the
@@ -305,14 +306,15 @@ func (x *requestContext) Value(key any) any {
 }
 
 // Err implements context.Context.
-func (x *requestContext) Err() error { return x.current().Err() } //nolint:wrapcheck // it is a context
+func (x *requestContext) Err() error { return x.current().Err() } //nolint:wrapcheck // callers need the error unwrapped
 
 // Done implements context.Context.
 func (x *requestContext) Done() <-chan struct{} {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.initCancelCtx()
-	if !x.done && !x.watched && !x.conn.ignoreDisconnect.Load() { // startPolling fails if the handler has its own Watch, which cancels this context too
+	// startPolling fails if the handler has its own Watch, which cancels this context too.
+	if !x.done && !x.watched && !x.conn.ignoreDisconnect.Load() {
 		x.watched = x.watch.startPolling(x.conn)
 	}
 	return x.cancelCtx.Done()

@@ -88,7 +88,7 @@ func TestFastPathHandsOverAtFirstNonSimpleRequest(t *testing.T) {
 				got = append(got, string(body))
 			}
 			if strings.Join(got, " ") != c.want {
-				t.Errorf("answered by %q, want %s", got, c.want)
+				t.Errorf("served by %q, want %s", got, c.want)
 			}
 		})
 	}

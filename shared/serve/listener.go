@@ -50,7 +50,7 @@ func (l *drainingListener) acceptWithFreeDescriptor() (*net.TCPConn, error) {
 	for {
 		c, err := l.AcceptTCP()
 		if !isOutOfDescriptors(err) || l.draining.Load() {
-			return c, err //nolint:wrapcheck // it is the listener
+			return c, err //nolint:wrapcheck // callers need the error unwrapped
 		}
 		reclaimDescriptors(err)
 		time.Sleep(reclaimPause)
@@ -63,10 +63,11 @@ func (l *drainingListener) acceptWithFreeDescriptor() (*net.TCPConn, error) {
 func (l *drainingListener) acceptOrDrain() (*net.TCPConn, error) {
 	c, err := l.acceptWithFreeDescriptor()
 	if err == nil || !l.draining.Load() {
-		return c, err //nolint:wrapcheck // it is the listener
+		return c, err //nolint:wrapcheck // callers need the error unwrapped
 	}
 	if now := time.Now(); now.Before(l.drainDeadline) && l.SetDeadline(now.Add(backlogEmptyAfter)) == nil {
-		if c, err = l.AcceptTCP(); err == nil {
+		c, err = l.AcceptTCP()
+		if err == nil {
 			_ = l.SetDeadline(now) // makes the next Accept take this path too
 			return c, nil
 		}

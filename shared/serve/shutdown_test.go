@@ -20,7 +20,7 @@ func TestShutdownRespondsToEveryStartedRequest(t *testing.T) {
 	const shutdowns, callers = 40, 16
 	lost := int64(0)
 	for range shutdowns {
-		var started, answered, sent atomic.Int64
+		var started, responded, sent atomic.Int64
 		s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { started.Add(1) })})
 		if err := s.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 			t.Fatal(err)
@@ -31,7 +31,8 @@ func TestShutdownRespondsToEveryStartedRequest(t *testing.T) {
 		var conns [callers]net.Conn
 		for i := range conns { // dial all before any caller can trigger the shutdown
 			var err error
-			if conns[i], err = net.Dial("tcp", s.Addr().String()); err != nil {
+			conns[i], err = net.Dial("tcp", s.Addr().String())
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -49,7 +50,7 @@ func TestShutdownRespondsToEveryStartedRequest(t *testing.T) {
 						return
 					}
 					_ = resp.Body.Close()
-					if answered.Add(1) == 20*callers {
+					if responded.Add(1) == 20*callers {
 						shutdown()
 					}
 					if resp.Close {
@@ -63,10 +64,10 @@ func TestShutdownRespondsToEveryStartedRequest(t *testing.T) {
 		}
 		work.Wait()
 		shutdown()
-		if started.Load() != answered.Load() {
-			t.Errorf("%d requests were handed to the handler, and %d answered", started.Load(), answered.Load())
+		if started.Load() != responded.Load() {
+			t.Errorf("%d requests reached the handler, and %d got a response", started.Load(), responded.Load())
 		}
-		lost += sent.Load() - answered.Load()
+		lost += sent.Load() - responded.Load()
 	}
 	// A request can still arrive in the instant between the check for input and the close. Checking only
 	// connection states, as net/http does, loses about ten requests per shutdown.

@@ -153,7 +153,8 @@ func (w *Watch) pollForDisconnect() {
 	disconnected := false
 	err = raw.Read(func(fd uintptr) bool {
 		n, err := peekByte(fd)
-		disconnected = err == nil && n == 0 || err != nil && err != syscall.EAGAIN && err != syscall.EINTR //nolint:errorlint // it is the errno itself
+		// It is the errno itself.
+		disconnected = err == nil && n == 0 || err != nil && err != syscall.EAGAIN && err != syscall.EINTR //nolint:errorlint
 		return disconnected || err == nil
 	})
 	if disconnected {

@@ -22,11 +22,13 @@ func connPair(t *testing.T, dial func(network, address string) (net.Conn, error)
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	if near, err = dial("tcp", listener.Addr().String()); err != nil {
+	near, err = dial("tcp", listener.Addr().String())
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { near.Close() })
-	if far, err = listener.AcceptTCP(); err != nil {
+	far, err = listener.AcceptTCP()
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { far.Close() })

@@ -297,7 +297,8 @@ func TestANewLeadersTableReplacesTheOld(t *testing.T) {
 		b.epoch, b.seq = 2, 0
 		b.changeRecord("a", false, false)
 		b.changeRecord("b", false, true)
-		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: record("vanished", 1, 99)}) // from the old leader
+		// From the old leader.
+		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: record("vanished", 1, 99)})
 		b.bus.send(wire.SubjectDigest, &wire.TableDigest{Version: &wire.Version{Epoch: 1, Seq: 99}, Count: 3})
 		b.runWithDigests(2)
 		b.expectInSync("under the new leader")
@@ -422,7 +423,7 @@ func TestFollowerRepliesToTableAskWithDigest(t *testing.T) {
 			t.Fatalf("%d answers", len(b.bus.replies))
 		}
 		if d, ok := b.bus.replies[0].(*wire.TableDigest); !ok || d.Sender != "edge-0" || d.Count != 1 || d.Leader != "" {
-			t.Errorf("answered %v", b.bus.replies[0])
+			t.Errorf("replied %v", b.bus.replies[0])
 		}
 	})
 }

@@ -142,8 +142,8 @@ func (t *Table) dropUnlisted(listed map[string]struct{}, upTo *wire.Version, inc
 	t.notifyAndUnlock()
 }
 
-// Forget removes deletions that are older than age and returns how many. Only the source of the table forgets; the others drop
-// a deletion when a pull no longer lists it.
+// Forget removes the deletions that are older than age, and returns how many. Only the source of the table calls it;
+// followers drop a deletion when a pull no longer lists it.
 func (t *Table) Forget(age time.Duration) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()

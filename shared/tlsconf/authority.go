@@ -106,7 +106,8 @@ func (a *Authority) Issue(notAfter time.Time, names ...string) (certificate, key
 	if err != nil {
 		return nil, nil, fmt.Errorf("issuing the certificate of %q: %w", names, err)
 	}
-	if key, err = keyPEM(leafKey); err != nil {
+	key, err = keyPEM(leafKey)
+	if err != nil {
 		return nil, nil, err
 	}
 	return encodePEM("CERTIFICATE", raw), key, nil

@@ -99,7 +99,8 @@ func Open(dir string, log *slog.Logger, requiredNames ...string) (*Files, error)
 func (f *Files) Reload() (changed bool, err error) {
 	var content [3]string
 	for i, name := range []string{CAFile, CertFile, KeyFile} {
-		if content[i], err = secret.Read(f.dir, name); err != nil {
+		content[i], err = secret.Read(f.dir, name)
+		if err != nil {
 			return false, err
 		}
 	}
@@ -121,11 +122,13 @@ func parseCredentials(content [3]string, requiredNames []string) (*credentials, 
 		return nil, fmt.Errorf("%s holds no certificate in PEM", CAFile)
 	}
 	var err error
-	if m.certificate, err = tls.X509KeyPair([]byte(content[1]), []byte(content[2])); err != nil {
+	m.certificate, err = tls.X509KeyPair([]byte(content[1]), []byte(content[2]))
+	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", CertFile, KeyFile, err)
 	}
 	if m.certificate.Leaf == nil { // only with GODEBUG=x509keypairleaf=0
-		if m.certificate.Leaf, err = x509.ParseCertificate(m.certificate.Certificate[0]); err != nil {
+		m.certificate.Leaf, err = x509.ParseCertificate(m.certificate.Certificate[0])
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", CertFile, err)
 		}
 	}

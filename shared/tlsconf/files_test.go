@@ -167,7 +167,8 @@ func TestCARotationAppliesToNewConnections(t *testing.T) {
 		}
 	}
 	reloadAndConnect("before")
-	for _, dir := range []string{queueDir, edgeDir} { // rotation: trust both CAs, replace the certificates, then drop the old CA
+	// Rotation: trust both CAs, replace the certificates, then drop the old CA.
+	for _, dir := range []string{queueDir, edgeDir} {
 		if err := atomicfile.Write(filepath.Join(dir, CAFile), both); err != nil {
 			t.Fatal(err)
 		}

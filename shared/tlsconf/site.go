@@ -62,11 +62,13 @@ func (s *Site) Reload() (changed bool, err error) {
 		return false, nil
 	}
 	next := &siteCertificate{cert: string(cert), key: string(key)}
-	if next.certificate, err = tls.X509KeyPair(cert, key); err != nil {
+	next.certificate, err = tls.X509KeyPair(cert, key)
+	if err != nil {
 		return false, fmt.Errorf("reading the public certificate: %s and %s: %w", s.certFile, s.keyFile, err)
 	}
 	if next.certificate.Leaf == nil { // only with GODEBUG=x509keypairleaf=0
-		if next.certificate.Leaf, err = x509.ParseCertificate(next.certificate.Certificate[0]); err != nil {
+		next.certificate.Leaf, err = x509.ParseCertificate(next.certificate.Certificate[0])
+		if err != nil {
 			return false, fmt.Errorf("reading the public certificate: %s: %w", s.certFile, err)
 		}
 	}

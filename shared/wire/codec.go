@@ -36,7 +36,7 @@ func (Codec) MarshalAppend(b []byte, message any) ([]byte, error) {
 			return appendResults(b, m.GetResults())
 		}
 	}
-	return proto.MarshalOptions{}.MarshalAppend(b, m) //nolint:wrapcheck // Connect says what was encoded
+	return proto.MarshalOptions{}.MarshalAppend(b, m) //nolint:wrapcheck // Connect adds context
 }
 
 // Unmarshal decodes data into message. It keeps no reference to data.
@@ -59,7 +59,7 @@ func (Codec) Unmarshal(data []byte, message any) error {
 	if !ok {
 		return fmt.Errorf("decoding: %T is no protobuf message", message)
 	}
-	return proto.Unmarshal(data, m) //nolint:wrapcheck // Connect says what was decoded
+	return proto.Unmarshal(data, m) //nolint:wrapcheck // Connect adds context
 }
 
 // OpSize returns the encoded size of op within a batch, in bytes.
@@ -121,7 +121,8 @@ func appendOps(b []byte, ops []*Op) ([]byte, error) {
 		a := simpleAccept(op)
 		if a == nil {
 			var err error
-			if b, err = appendMessage(b, op); err != nil {
+			b, err = appendMessage(b, op)
+			if err != nil {
 				return nil, err
 			}
 			continue
@@ -138,7 +139,8 @@ func appendOps(b []byte, ops []*Op) ([]byte, error) {
 // appendMessage appends m with its length prefix, using the protobuf library.
 func appendMessage(b []byte, m proto.Message) ([]byte, error) {
 	b = protowire.AppendVarint(b, uint64(proto.Size(m)))
-	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m) //nolint:wrapcheck // Connect says what was encoded
+	// Connect adds context.
+	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m) //nolint:wrapcheck
 }
 
 func appendAccept(b []byte, a *Accept) []byte {
@@ -192,7 +194,8 @@ func appendResults(b []byte, results []*OpResult) ([]byte, error) {
 		if r == nil || r.GetRun() != nil || r.GetData() != nil || r.GetCode() < 0 || r.GetReason() < 0 ||
 			len(r.unknownFields) > 0 || !utf8.ValidString(r.GetDetail()) {
 			var err error
-			if b, err = appendMessage(b, r); err != nil {
+			b, err = appendMessage(b, r)
+			if err != nil {
 				return nil, err
 			}
 			continue

@@ -216,7 +216,8 @@ func BenchmarkCodec(b *testing.B) {
 			var buffer []byte
 			for b.Loop() {
 				var err error
-				if buffer, err = f.marshal(buffer[:0], request); err != nil {
+				buffer, err = f.marshal(buffer[:0], request)
+				if err != nil {
 					b.Fatal(err)
 				}
 				if err := f.unmarshal(buffer, &SubmitRequest{}); err != nil {

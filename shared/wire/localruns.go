@@ -5,7 +5,7 @@ import "encoding/json"
 // The job routes of the agent API. A job's configuration comes from the manifest or from container labels.
 // The scaler starts runs by job name, and watches for their results.
 const (
-	LocalPathRuns      = "/v1/runs"               // GET → newline-delimited LocalEvent; POST LocalRunStart → LocalRun
+	LocalPathRuns      = "/v1/runs"               // GET → stream of LocalEvent; POST LocalRunStart → LocalRun
 	LocalPathRun       = "/v1/runs/{name}"        // DELETE ?epoch=n stops the run if necessary, and forgets it
 	LocalPathRunOutput = "/v1/runs/{name}/output" // GET ?tail=n&follow=true → the last n lines, then new output
 )

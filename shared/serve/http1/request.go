@@ -144,7 +144,8 @@ func isSimpleRequestField(name, value string) bool {
 		return Length(value) >= 0
 	case "Host":
 		return isSimpleHost(value)
-	case "Transfer-Encoding", "Trailer", "Te", "Expect", "Upgrade", "Http2-Settings", "Pragma": // net/http rewrites Pragma
+	case "Transfer-Encoding", "Trailer", "Te", "Expect", "Upgrade", "Http2-Settings", "Pragma":
+		// net/http rewrites Pragma.
 		return false
 	}
 	return true

@@ -53,7 +53,7 @@ func TestSimpleRequestClassification(t *testing.T) {
 	t.Parallel()
 	for wire, simple := range requests {
 		if got := compareRequestWithNetHTTP(t, []byte(wire)); got != simple {
-			t.Errorf("%q: plain %v, want %v", wire, got, simple)
+			t.Errorf("%q: simple %v, want %v", wire, got, simple)
 		}
 	}
 }
@@ -79,23 +79,23 @@ func compareRequestWithNetHTTP(t *testing.T, wire []byte) (simple bool) {
 	r := bufio.NewReader(source)
 	theirs, err := http.ReadRequest(r)
 	if err != nil {
-		t.Fatalf("%q is plain, and the library says %v", wire, err)
+		t.Fatalf("%q is simple, and net/http returns %v", wire, err)
 	}
 	body, err := io.ReadAll(theirs.Body)
 	if err != nil {
-		t.Fatalf("the body of %q is there, and the library says %v", wire, err)
+		t.Fatalf("the body of %q is there, and net/http returns %v", wire, err)
 	}
 	if read := len(wire) - source.Len() - r.Buffered(); read != size {
-		t.Fatalf("%q ends at %d, and for the library at %d", wire, size, read)
+		t.Fatalf("%q ends at %d, and for net/http at %d", wire, size, read)
 	}
 	ourBody, _ := io.ReadAll(ours.Body)
 	if !bytes.Equal(ourBody, body) || !bytes.Equal(BodyOf(ours), body) {
-		t.Fatalf("the body of %q is %q, and for the library %q", wire, ourBody, body)
+		t.Fatalf("the body of %q is %q, and for net/http %q", wire, ourBody, body)
 	}
 	ours.Body, theirs.Body = nil, nil
 	theirs = theirs.WithContext(t.Context())
 	if !reflect.DeepEqual(ours, theirs) {
-		t.Fatalf("%q is\n%+v\nand for the library\n%+v", wire, ours, theirs)
+		t.Fatalf("%q is\n%+v\nand for net/http\n%+v", wire, ours, theirs)
 	}
 	if strings.ContainsAny(ours.Host, " /\\@,") {
 		t.Fatalf("the host %q", ours.Host)

@@ -48,7 +48,7 @@ func TestSimpleResponseClassification(t *testing.T) {
 	t.Parallel()
 	for wire, simple := range responses {
 		if got := compareResponseWithNetHTTP(t, []byte(wire)); got != simple {
-			t.Errorf("%q: plain %v, want %v", wire, got, simple)
+			t.Errorf("%q: simple %v, want %v", wire, got, simple)
 		}
 	}
 }
@@ -77,7 +77,7 @@ func TestOnlyConnectionKeepAliveIsSimple(t *testing.T) {
 	t.Parallel()
 	for value, simple := range connectionValues {
 		if got := compareResponseWithNetHTTP(t, withConnection(value)); got != simple {
-			t.Errorf("Connection: %q: plain %v, want %v", value, got, simple)
+			t.Errorf("Connection: %q: simple %v, want %v", value, got, simple)
 		}
 	}
 }
@@ -104,33 +104,33 @@ func compareResponseWithNetHTTP(t *testing.T, wire []byte) (simple bool) {
 	ours := ReadResponse(r)
 	if ours == nil {
 		if r.Buffered() != before {
-			t.Fatalf("%q is not plain, and %d bytes are gone", wire, before-r.Buffered())
+			t.Fatalf("%q is not simple, and %d bytes are gone", wire, before-r.Buffered())
 		}
 		return false
 	}
 	library := bufio.NewReader(bytes.NewReader(wire))
 	theirs, err := http.ReadResponse(library, nil)
 	if err != nil {
-		t.Fatalf("%q is plain, and the library says %v", wire, err)
+		t.Fatalf("%q is simple, and net/http returns %v", wire, err)
 	}
 	if (ours.Body == http.NoBody) != (theirs.Body == http.NoBody) {
-		t.Fatalf("%q: a body %v, and for the library %v", wire, ours.Body, theirs.Body)
+		t.Fatalf("%q: a body %v, and for net/http %v", wire, ours.Body, theirs.Body)
 	}
 	buffered := Whole(ours.Body)
 	ourBody, _ := io.ReadAll(ours.Body)
 	body, err := io.ReadAll(theirs.Body)
 	if err != nil || !bytes.Equal(ourBody, body) || !bytes.Equal(buffered, body) {
-		t.Fatalf("the body of %q is %q, and for the library %q (%v)", wire, ourBody, body, err)
+		t.Fatalf("the body of %q is %q, and for net/http %q (%v)", wire, ourBody, body, err)
 	}
 	ourRest, _ := io.ReadAll(r)
 	theirRest, _ := io.ReadAll(library)
 	if !bytes.Equal(ourRest, theirRest) {
-		t.Fatalf("%q: behind it is %q, and for the library %q", wire, ourRest, theirRest)
+		t.Fatalf("%q: it is followed by %q, and for net/http %q", wire, ourRest, theirRest)
 	}
 	ours.Body, theirs.Body = nil, nil
 	ours.Status = strings.TrimLeft(ours.Status, " ")
 	if !reflect.DeepEqual(ours, theirs) {
-		t.Fatalf("%q is\n%+v\nand for the library\n%+v", wire, ours, theirs)
+		t.Fatalf("%q is\n%+v\nand for net/http\n%+v", wire, ours, theirs)
 	}
 	return true
 }

@@ -311,13 +311,13 @@ func (a *Answer) FlushError() error {
 // SetReadDeadline sets the connection's read deadline. It is called by http.ResponseController.
 func (a *Answer) SetReadDeadline(t time.Time) error {
 	a.hasDeadline = true
-	return a.conn.SetReadDeadline(t) //nolint:wrapcheck // it is the connection's
+	return a.conn.SetReadDeadline(t) //nolint:wrapcheck // callers need the error unwrapped
 }
 
 // SetWriteDeadline sets the connection's write deadline. It is called by http.ResponseController.
 func (a *Answer) SetWriteDeadline(t time.Time) error {
 	a.hasDeadline = true
-	return a.conn.SetWriteDeadline(t) //nolint:wrapcheck // it is the connection's
+	return a.conn.SetWriteDeadline(t) //nolint:wrapcheck // callers need the error unwrapped
 }
 
 // End completes the response, and reports whether the connection can carry another request. The writer must
