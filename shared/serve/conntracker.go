@@ -1,0 +1,231 @@
+package serve
+
+import (
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+// firstRequestGrace is how long a new connection is expected to take to send its first request.
+const firstRequestGrace = 500 * time.Millisecond
+
+// connTracker tracks the open connections of a server by state, and enforces the connection limits. A
+// hijacked connection belongs to its handler and is no longer tracked.
+type connTracker struct {
+	limit           int                   // maximum number of open connections; 0 means no limit
+	perAddressLimit int                   // maximum per client address; 0 means no limit
+	isExempt        func(netip.Addr) bool // exempts addresses from perAddressLimit; may be nil
+	wakeMonitor     notify.Signal         // sent when a Watch starts; see monitor
+
+	mu          sync.Mutex // guards the fields below, and the fields of conn that say so
+	open        map[*conn]struct{}
+	activeCount int
+	evictions   uint64
+	// idle is the sentinel of a circular list of idle connections. idle.next has been idle for longest.
+	idle conn
+	// openByNetwork counts the open connections of each address to which perAddressLimit applies.
+	openByNetwork map[netip.Prefix]int
+	// active is the sentinel of a circular list of connections with a request in progress.
+	active conn
+}
+
+func newConnTracker(limit, perAddressLimit int, isExempt func(netip.Addr) bool) *connTracker {
+	s := &connTracker{
+		limit: limit, perAddressLimit: perAddressLimit, isExempt: isExempt, wakeMonitor: notify.New(),
+		open: map[*conn]struct{}{}, openByNetwork: map[netip.Prefix]int{},
+	}
+	s.idle.prev, s.idle.next = &s.idle, &s.idle
+	s.active.prev, s.active.next = &s.active, &s.active
+	return s
+}
+
+// setState is the http.Server.ConnState hook. A connection is active while a request is in progress,
+// including the reading of its header. An HTTP/2 connection is idle while it has no stream.
+func (s *connTracker) setState(c net.Conn, state http.ConnState) {
+	tracked := unwrapConn(c)
+	if tracked == nil {
+		return // cannot happen: drainingListener accepts every connection
+	}
+	tracked.setState(state)
+	if victim := s.applyState(tracked, state); victim != nil {
+		_ = victim.Close() // its reader will report StateClosed
+	}
+}
+
+// applyState records the new state. If a new connection exceeds the total or the per-address limit,
+// applyState returns the connection to close: the longest idle one that counts towards that limit, or the new
+// one if none is idle.
+func (s *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c.state == http.StateActive {
+		s.activeCount--
+	}
+	c.unlink()
+	c.state = state
+	switch state {
+	case http.StateNew:
+		c.acceptedAt = time.Now()
+		if _, known := s.open[c]; known || c.evicted {
+			return nil // already tracked: the fast path has handed it over to net/http
+		}
+		s.open[c], c.wakeMonitor = struct{}{}, s.wakeMonitor
+		overAddressLimit := s.countByAddress(c)
+		if !overAddressLimit && (s.limit == 0 || len(s.open) <= s.limit) {
+			return nil
+		}
+		victim = c
+		for oldest := s.idle.next; oldest != &s.idle; oldest = oldest.next {
+			if !overAddressLimit || oldest.network == c.network {
+				victim = oldest
+				victim.unlink()
+				break
+			}
+		}
+		victim.evicted = true
+		s.remove(victim)
+		s.evictions++
+		return victim
+	case http.StateActive:
+		s.activeCount++
+		c.linkBefore(&s.active)
+	case http.StateIdle:
+		c.idleSince = time.Now()
+		if !c.evicted {
+			c.linkBefore(&s.idle)
+		}
+	case http.StateClosed, http.StateHijacked:
+		s.remove(c)
+	}
+	return nil
+}
+
+// replace tracks next in place of old, a connection that was detached. It returns false if the server has
+// closed the connection in the meantime.
+func (s *connTracker) replace(old, next *conn) (kept bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next.state, next.acceptedAt, next.idleSince = old.state, old.acceptedAt, old.idleSince
+	next.network, next.evicted, next.wakeMonitor = old.network, old.evicted, old.wakeMonitor
+	next.setState(next.state)
+	if _, open := s.open[old]; open {
+		delete(s.open, old)
+		s.open[next] = struct{}{}
+	}
+	if old.next != nil {
+		next.linkBefore(old.next)
+		old.unlink()
+	}
+	return !old.evicted && !old.closed.Load()
+}
+
+// countByAddress counts a new connection towards its client address, and reports whether that address now
+// exceeds its limit. s.mu must be held.
+func (s *connTracker) countByAddress(c *conn) (overLimit bool) {
+	if s.perAddressLimit == 0 {
+		return false
+	}
+	peer, ok := c.RemoteAddr().(*net.TCPAddr)
+	if !ok {
+		return false
+	}
+	address := peer.AddrPort().Addr().Unmap().WithZone("")
+	if s.isExempt != nil && s.isExempt(address) {
+		return false
+	}
+	bits := address.BitLen()
+	if address.Is6() {
+		bits = 64 // one IPv6 client usually controls a whole /64
+	}
+	c.network, _ = address.Prefix(bits) // cannot fail for a valid address
+	s.openByNetwork[c.network]++
+	return s.openByNetwork[c.network] > s.perAddressLimit
+}
+
+// remove stops tracking a connection that is closed or about to be. s.mu must be held.
+func (s *connTracker) remove(c *conn) {
+	if _, open := s.open[c]; !open {
+		return
+	}
+	delete(s.open, c)
+	if !c.network.IsValid() {
+		return
+	}
+	s.openByNetwork[c.network]--
+	if s.openByNetwork[c.network] == 0 {
+		delete(s.openByNetwork, c.network)
+	}
+}
+
+// linkBefore inserts c before next. If next is a list's sentinel, c becomes the last element.
+func (c *conn) linkBefore(next *conn) {
+	c.prev, c.next = next.prev, next
+	c.prev.next, c.next.prev = c, c
+}
+
+// unlink removes c from the list it is in, if any.
+func (c *conn) unlink() {
+	if c.next != nil {
+		c.prev.next, c.next.prev = c.next, c.prev
+		c.prev, c.next = nil, nil
+	}
+}
+
+func (s *connTracker) hasNoRequests() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.activeCount == 0
+}
+
+// closeUnused closes the connections that have neither a request in progress nor unread input. It returns how
+// many it left open because of unread input, which may be a request or merely an HTTP/2 acknowledgement.
+func (s *connTracker) closeUnused() (withInput int) {
+	for _, c := range s.filter(func(c *conn) bool { return c.state != http.StateActive }) {
+		if c.hasUnreadInput() {
+			withInput++
+			continue
+		}
+		_ = c.Close() // its reader will report StateClosed
+	}
+	return withInput
+}
+
+// closeIdleHTTP1 closes the idle HTTP/1 connections that have received nothing since they became idle. It
+// returns the number of idle HTTP/1 connections that it found, closed or not.
+func (s *connTracker) closeIdleHTTP1() (found int) {
+	idle := s.filter(func(c *conn) bool { return c.state == http.StateIdle && !c.http2.Load() })
+	for _, c := range idle {
+		if c.isIdleWithoutInput() {
+			_ = c.Close() // its reader will report StateClosed
+		}
+	}
+	return len(idle)
+}
+
+// expectsFirstRequest reports whether a recently accepted connection has yet to send its first request.
+func (s *connTracker) expectsFirstRequest() bool {
+	return len(s.filter(func(c *conn) bool { return c.state == http.StateNew && time.Since(c.acceptedAt) < firstRequestGrace })) > 0
+}
+
+// filter returns a snapshot of the open connections that match.
+func (s *connTracker) filter(match func(*conn) bool) (all []*conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.open {
+		if match(c) {
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+// stats returns the number of open connections, and the number closed so far to stay within a limit.
+func (s *connTracker) stats() (open int, evicted uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.open), s.evictions
+}

@@ -1,0 +1,30 @@
+package serve
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestDetachBacksOffAfterShortStays(t *testing.T) {
+	t.Parallel()
+	var backoff detachBackoff
+	requestsUntilDetach := func() (requests int) {
+		for requests = 1; !backoff.shouldDetach(true); requests++ {
+		}
+		return requests
+	}
+	var got []int
+	for _, served := range []int{0, 1, 7, 0, 0, 0, 0, 0, minRequestsPerStay} {
+		got, backoff = append(got, requestsUntilDetach()), backoff.afterStay(served)
+	}
+	got = append(got, requestsUntilDetach())
+	if !slices.Equal(got, []int{1, 1, 16, 64, 256, 1024, 4096, 4096, 4096, 1}) {
+		t.Errorf("detached after %v requests", got)
+	}
+	backoff = detachBackoff{shortStays: 2}
+	for i := range 100 {
+		if backoff.shouldDetach(i%10 != 0) {
+			t.Fatal("detached, although every tenth request is not detachable")
+		}
+	}
+}

@@ -1,0 +1,365 @@
+package serve
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/serve/http1"
+)
+
+// FastPathBufferSize is the size of a fast path connection's read buffer, in bytes. A request that is larger,
+// or whose header does not arrive in one read, is served by net/http.
+const PlainBuffer = /*→FastPathBufferSize*/ 4 << 10
+
+// fastPath serves simple requests (see http1.ReadRequest) with the server's handler, bypassing net/http's
+// server. At its first other request, a connection is handed over to net/http for the rest of its lifetime,
+// together with the bytes already read. fastPath is also the net.Listener from which net/http accepts those
+// connections.
+type fastPath struct {
+	*drainingListener
+	server           *Server
+	root             context.Context   // parent of all request contexts
+	handovers        chan acceptResult // what Accept returns to net/http
+	handoversStopped chan struct{}     // closed by stopHandovers
+	stopHandovers    func()
+	accepts          sync.WaitGroup
+	conns            sync.WaitGroup
+}
+
+// readBuffers pools the read buffers of fast path connections.
+var readBuffers = sync.Pool{New: func() any { b := make([]byte, PlainBuffer); return &b }}
+
+type acceptResult struct {
+	conn net.Conn
+	err  error
+}
+
+func newFastPath(s *Server) *fastPath {
+	p := &fastPath{drainingListener: s.listener, server: s, root: s.root, handovers: make(chan acceptResult), handoversStopped: make(chan struct{})}
+	p.stopHandovers = sync.OnceFunc(func() { close(p.handoversStopped) })
+	p.accepts.Go(p.acceptLoop)
+	return p
+}
+
+// Accept implements net.Listener. It returns the connections that are handed over to net/http.
+func (p *fastPath) Accept() (net.Conn, error) {
+	select {
+	case a := <-p.handovers:
+		return a.conn, a.err
+	case <-p.handoversStopped:
+		return nil, errListenerClosed
+	}
+}
+
+// acceptLoop accepts connections until the listener is closed. It passes errors on to net/http, which decides
+// whether to retry.
+func (p *fastPath) acceptLoop() {
+	for {
+		c, err := p.drainingListener.Accept()
+		switch {
+		case errors.Is(err, errListenerClosed):
+			return
+		case err != nil:
+			if !p.sendToNetHTTP(nil, err) || errors.Is(err, net.ErrClosed) {
+				return
+			}
+		default:
+			tracked := c.(*conn) //nolint:forcetypeassert // what drainingListener gives
+			p.server.conns.setState(tracked, http.StateNew)
+			p.conns.Go(func() { p.serve(tracked, nil) })
+		}
+	}
+}
+
+// sendToNetHTTP makes Accept return c and err. It returns false if handovers have stopped.
+func (p *fastPath) sendToNetHTTP(c net.Conn, err error) bool {
+	select {
+	case p.handovers <- acceptResult{c, err}:
+		return true
+	case <-p.handoversStopped:
+		return false
+	}
+}
+
+// serve serves c until it is handed over to net/http, detached or closed. finishRequest, if not nil,
+// completes the request that was in progress when the event loop gave the connection back.
+func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (reusable bool)) {
+	handedOver := false
+	defer func() {
+		// It is the value itself, as in net/http.
+		if failure := recover(); failure != nil && failure != http.ErrAbortHandler { //nolint:errorlint
+			p.server.http.ErrorLog.Printf("http: panic serving %v: %v\n%s", c.RemoteAddr(), failure, debug.Stack())
+		}
+		if !handedOver {
+			_ = c.Close()
+			p.server.conns.setState(c, http.StateClosed)
+		}
+	}()
+	c.onFastPath.Store(true)
+	if !c.servedOnFastPath {
+		_ = c.SetReadDeadline(time.Now().Add(HeaderTimeout)) // fails only if closed, and then so does the read
+	}
+	ctx := p.server.http.ConnContext(p.root, c)
+	if finishRequest != nil {
+		if !finishRequest(ctx, c) {
+			return
+		}
+		p.server.conns.setState(c, http.StateIdle)
+	}
+	handedOver = p.serveRequests(ctx, c)
+}
+
+// serveRequests serves the simple requests of a connection. It reports whether net/http or the event loop now
+// owns the connection.
+func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool) {
+	remote := c.RemoteAddr().String()
+	served := false                       // whether a handler has seen the buffer
+	pooled := readBuffers.Get().(*[]byte) //nolint:forcetypeassert // the pool holds only this type
+	defer func() {
+		if !served { // otherwise a handler may still hold a request body that points into it
+			readBuffers.Put(pooled)
+		}
+	}()
+	for buffer := *pooled; ; {
+		n, err := c.Read(buffer)
+		if err != nil {
+			return false
+		}
+		input := c.crlf.skip(buffer[:n])
+		if len(input) == 0 {
+			p.server.conns.setState(c, http.StateIdle) // only line ends arrived
+			continue
+		}
+		reqCtx := &requestContext{Context: ctx, conn: c}
+		r, size := http1.ReadRequest(reqCtx, input)
+		if r == nil && size > len(input) && size <= cap(input) {
+			input = c.readMore(input, size, bodyWaitTimeout)
+			r, size = http1.ReadRequest(reqCtx, input)
+		}
+		if r == nil {
+			return p.awaitRequestStart(c, &input) && p.handOver(c, input)
+		}
+		p.server.conns.setState(c, http.StateActive)
+		if !c.servedOnFastPath {
+			c.servedOnFastPath = true
+			_ = c.SetReadDeadline(time.Time{}) // from now on connTracker enforces the idle timeout
+		}
+		r.RemoteAddr = remote
+		served, c.detachable = true, false
+		c.crlf = crlfSkipperAfter(r.Method)
+		if !p.serveRequest(c, r, reqCtx, p.server.handle) {
+			return false
+		}
+		input = c.crlf.skip(input[size:])
+		if len(input) > 0 {
+			return p.awaitRequestStart(c, &input) && p.handOver(c, input)
+		}
+		p.server.conns.setState(c, http.StateIdle)
+		if p.server.options.Parking != nil && c.backoff.shouldDetach(c.detachable) && !p.draining.Load() && p.detach(ctx, c, remote) {
+			return true
+		}
+	}
+}
+
+// crlfSkipper skips the line ends that old clients send after the body of a POST (RFC 9112 §2.2). Like
+// net/http, it skips up to four such bytes, however they are split across reads.
+type crlfSkipper struct{ allowed, skipped int }
+
+// crlfSkipperAfter returns the skipper for the input that follows a request with the given method.
+func crlfSkipperAfter(method string) crlfSkipper {
+	if method == http.MethodPost {
+		return crlfSkipper{allowed: 4}
+	}
+	return crlfSkipper{}
+}
+
+// skip returns b without the leading line ends that may still be skipped.
+func (w *crlfSkipper) skip(b []byte) []byte {
+	for ; w.skipped < w.allowed && len(b) > 0 && (b[0] == '\r' || b[0] == '\n'); b = b[1:] {
+		w.skipped++
+	}
+	return b
+}
+
+// bodyWaitTimeout is how long the fast path waits for a small body that did not arrive together with its
+// header.
+const bodyWaitTimeout = 50 * time.Millisecond
+
+// readMore extends input until it has size bytes or timeout passes. Many clients send the body in a separate
+// write right after the header.
+func (c *conn) readMore(input []byte, size int, timeout time.Duration) []byte {
+	if c.SetReadDeadline(time.Now().Add(timeout)) != nil {
+		return input
+	}
+	n, _ := io.ReadAtLeast(c, input[len(input):cap(input)], size-len(input)) // the next read repeats any error
+	_ = c.SetReadDeadline(time.Time{})
+	return input[:len(input)+n]
+}
+
+// awaitRequestStart waits until four bytes of the next request have arrived, counting skipped line ends, and
+// reports whether they did. net/http sends no response to a caller that disconnects earlier on a reused
+// connection, but it would send one if those bytes were handed over as a new connection.
+func (p *fastPath) awaitRequestStart(c *conn, input *[]byte) bool {
+	const minRequestBytes = 4
+	missing := minRequestBytes - c.crlf.skipped - len(*input)
+	if !c.servedOnFastPath || missing <= 0 {
+		return true
+	}
+	size := len(*input) + missing
+	if c.bytesReadAtIdle.Load() < 0 {
+		p.server.conns.setState(c, http.StateIdle) // makes it evictable, as it would be in net/http
+	}
+	*input = c.readMore(append(make([]byte, 0, size), *input...), size, p.server.http.IdleTimeout)
+	return len(*input) == size
+}
+
+// serveRequest calls handle for one request, and reports whether the connection can be reused.
+func (p *fastPath) serveRequest(c *conn, r *http.Request, reqCtx *requestContext, handle http.HandlerFunc) (reusable bool) {
+	defer reqCtx.finish()
+	w := http1.NewAnswer(c, &p.draining)
+	completed := false
+	defer func() {
+		if !completed {
+			w.Drop()
+		}
+	}()
+	handle(w, r)
+	completed = true
+	return w.End()
+}
+
+// handOver gives a connection to net/http, which reads readAhead first. It returns false if the server is
+// shutting down and handovers have stopped.
+func (p *fastPath) handOver(c *conn, readAhead []byte) bool {
+	c.onFastPath.Store(false)
+	c.readAhead = bytes.Clone(readAhead) // the buffer may be reused
+	c.handoverPending.Store(true)
+	p.server.conns.setState(c, http.StateNew)
+	return p.sendToNetHTTP(c, nil)
+}
+
+// recallDetached takes all connections back from the event loop.
+func (p *fastPath) recallDetached() {
+	if loop := p.server.options.Parking; loop != nil {
+		loop.Recall()
+	}
+}
+
+// finishHandovers runs at shutdown. It gives new connections time to be served or handed over, and then stops
+// handovers, because net/http accepts no connections once its own shutdown has begun.
+func (p *fastPath) finishHandovers(ctx context.Context) {
+	p.recallDetached()
+	p.accepts.Wait()
+	p.server.awaitFirstRequests(ctx)
+	p.server.closeIdle(ctx)
+	p.server.awaitFirstRequests(ctx) // for the connections that were just handed over
+	p.stopHandovers()
+}
+
+// wait blocks until all fast path connections have finished. If ctx is done first, it closes them and returns
+// the context's error.
+func (p *fastPath) wait(ctx context.Context) error {
+	done := make(chan struct{})
+	go func() {
+		p.conns.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+	}
+	for _, c := range p.server.conns.filter(func(c *conn) bool { return c.onFastPath.Load() }) {
+		_ = c.Close()
+	}
+	return ctx.Err() //nolint:wrapcheck // callers need the error unwrapped
+}
+
+// requestContext is the context of a fast path request. It is canceled when the caller disconnects or the
+// response is complete. Most requests finish without a call to Done, so the cancelable context and the
+// disconnect watch are created lazily.
+type requestContext struct {
+	context.Context // the connection's context
+	conn            *conn
+
+	mu        sync.Mutex      // guards the fields below
+	cancelCtx context.Context // nil until needed
+	cancel    context.CancelFunc
+	watch     Watch
+	watched   bool
+	done      bool
+}
+
+// Value implements context.Context.
+func (x *requestContext) Value(key any) any {
+	if key == (connKey{}) {
+		return x.conn
+	}
+	return x.current().Value(key)
+}
+
+// Err implements context.Context.
+func (x *requestContext) Err() error { return x.current().Err() } //nolint:wrapcheck // callers need the error unwrapped
+
+// Done implements context.Context.
+func (x *requestContext) Done() <-chan struct{} {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.initCancelCtx()
+	// startPolling fails if the handler has its own Watch, which cancels this context too.
+	if !x.done && !x.watched && !x.conn.ignoreDisconnect.Load() {
+		x.watched = x.watch.startPolling(x.conn)
+	}
+	return x.cancelCtx.Done()
+}
+
+// current returns the context that Err and Value delegate to.
+func (x *requestContext) current() context.Context {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.done {
+		x.initCancelCtx()
+	}
+	if x.cancelCtx == nil {
+		return x.Context
+	}
+	return x.cancelCtx
+}
+
+// initCancelCtx creates cancelCtx if it does not exist yet. x.mu must be held.
+func (x *requestContext) initCancelCtx() {
+	if x.cancelCtx != nil {
+		return
+	}
+	x.cancelCtx, x.cancel = context.WithCancel(x.Context)
+	if x.done {
+		x.cancel()
+		return
+	}
+	x.conn.cancelRequest.Store(&x.cancel)
+	if x.conn.readFailed.Load() || x.conn.closed.Load() { // the caller has already disconnected
+		x.cancel()
+	}
+}
+
+// finish cancels the context after the response, and stops watching the connection.
+func (x *requestContext) finish() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.done = true
+	if x.cancelCtx == nil {
+		return
+	}
+	x.cancel()
+	x.conn.cancelRequest.Store(nil)
+	if x.watched {
+		x.watch.Stop()
+	}
+}

@@ -1,0 +1,77 @@
+package serve
+
+import (
+	"errors"
+	"net"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// backlogEmptyAfter is how long Accept must block before the backlog is considered empty.
+	backlogEmptyAfter = 2 * time.Millisecond
+	// backlogDrainTimeout bounds the draining of the backlog if new connections keep arriving.
+	backlogDrainTimeout = 100 * time.Millisecond
+)
+
+// errListenerClosed is returned by Accept after the backlog has been drained.
+var errListenerClosed = errors.New("listener closed after draining its backlog")
+
+// drainingListener accepts the connections in its backlog before it closes. Closing a listener resets every
+// connection that the kernel has established but the program has not accepted, which a caller behind a load
+// balancer sees as a request without a response.
+type drainingListener struct {
+	*net.TCPListener
+	draining      atomic.Bool
+	drainDeadline time.Time // written before draining is set
+
+	lingerer lingerer
+}
+
+// startDrain makes Accept return the connections in the backlog, and then close the listener.
+func (l *drainingListener) startDrain() {
+	l.drainDeadline = time.Now().Add(backlogDrainTimeout)
+	l.draining.Store(true)
+	_ = l.SetDeadline(time.Now()) // interrupts a blocked Accept; if this fails, so does Accept
+}
+
+// Accept implements net.Listener.
+func (l *drainingListener) Accept() (net.Conn, error) {
+	c, err := l.acceptOrDrain()
+	if err != nil {
+		return nil, err
+	}
+	return &conn{TCPConn: c, remote: c.RemoteAddr(), lingerer: &l.lingerer}, nil
+}
+
+// acceptWithFreeDescriptor accepts a connection. While the process is out of file descriptors, it closes idle
+// connections, and lets requests in progress have the freed descriptors first.
+func (l *drainingListener) acceptWithFreeDescriptor() (*net.TCPConn, error) {
+	for {
+		c, err := l.AcceptTCP()
+		if !isOutOfDescriptors(err) || l.draining.Load() {
+			return c, err //nolint:wrapcheck // callers need the error unwrapped
+		}
+		reclaimDescriptors(err)
+		time.Sleep(reclaimPause)
+		for descriptorWaiters.Load() > 0 && !l.draining.Load() {
+			time.Sleep(reclaimPause)
+		}
+	}
+}
+
+func (l *drainingListener) acceptOrDrain() (*net.TCPConn, error) {
+	c, err := l.acceptWithFreeDescriptor()
+	if err == nil || !l.draining.Load() {
+		return c, err //nolint:wrapcheck // callers need the error unwrapped
+	}
+	if now := time.Now(); now.Before(l.drainDeadline) && l.SetDeadline(now.Add(backlogEmptyAfter)) == nil {
+		c, err = l.AcceptTCP()
+		if err == nil {
+			_ = l.SetDeadline(now) // makes the next Accept take this path too
+			return c, nil
+		}
+	}
+	_ = l.Close()
+	return nil, errListenerClosed
+}

@@ -1,0 +1,77 @@
+package serve
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// The server shuts down while requests arrive on connections that it considers idle. Every request that
+// reaches the handler must get a response, so that a caller without one can safely retry.
+func TestShutdownRespondsToEveryStartedRequest(t *testing.T) {
+	t.Parallel()
+	const shutdowns, callers = 40, 16
+	lost := int64(0)
+	for range shutdowns {
+		var started, responded, sent atomic.Int64
+		s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { started.Add(1) })})
+		if err := s.Listen(t.Context(), "127.0.0.1:0"); err != nil {
+			t.Fatal(err)
+		}
+		ctx, shutdown := context.WithCancel(t.Context())
+		ran := make(chan error, 1)
+		go func() { ran <- s.Run(ctx, 5*time.Second) }()
+		var conns [callers]net.Conn
+		for i := range conns { // dial all before any caller can trigger the shutdown
+			var err error
+			conns[i], err = net.Dial("tcp", s.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		var work sync.WaitGroup
+		for _, conn := range conns {
+			work.Go(func() {
+				defer conn.Close()
+				for r := bufio.NewReader(conn); ; {
+					sent.Add(1)
+					if _, err := fmt.Fprint(conn, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n"); err != nil {
+						return
+					}
+					resp, err := http.ReadResponse(r, nil)
+					if err != nil {
+						return
+					}
+					_ = resp.Body.Close()
+					if responded.Add(1) == 20*callers {
+						shutdown()
+					}
+					if resp.Close {
+						return
+					}
+				}
+			})
+		}
+		if err := <-ran; err != nil {
+			t.Error(err)
+		}
+		work.Wait()
+		shutdown()
+		if started.Load() != responded.Load() {
+			t.Errorf("%d requests reached the handler, and %d got a response", started.Load(), responded.Load())
+		}
+		lost += sent.Load() - responded.Load()
+	}
+	// A request can still arrive in the instant between the check for input and the close. Checking only
+	// connection states, as net/http does, loses about ten requests per shutdown.
+	if lost > shutdowns/4 {
+		t.Errorf("%d requests in %d shutdowns arrived on a connection that was being closed", lost, shutdowns)
+	}
+}

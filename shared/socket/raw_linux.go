@@ -1,0 +1,116 @@
+package socket
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"syscall"
+)
+
+// maxRawWrite is the size of the largest raw write, in bytes. Larger writes keep the kernel busy for long
+// enough that the scheduler should know about them.
+const maxRawWrite = 4 << 10
+
+// WithRawSyscalls returns a connection that behaves like c, but uses raw system calls for reads and short
+// writes. It returns c itself if c is not a TCP connection, or if raw system calls are turned off (see
+// SetEnabled).
+func Quiet /*→WithRawSyscalls*/ (c net.Conn) net.Conn {
+	tcp, ok := c.(*net.TCPConn)
+	if !ok || !Enabled() {
+		return c
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return c
+	}
+	q := &rawConn{TCPConn: tcp, raw: raw}
+	q.in.step, q.out.step = q.in.receive, q.out.send
+	return q
+}
+
+type rawConn struct {
+	*net.TCPConn
+	raw     syscall.RawConn
+	in, out transfer
+}
+
+// transfer is the state of the read or write in progress. It is part of the connection so that no call
+// allocates.
+type transfer struct {
+	step func(fd uintptr) (finished bool) // if it returns false, the poller waits for the socket and calls it again
+
+	mu   sync.Mutex // held during a Read or Write; guards the fields below
+	buf  []byte
+	done int
+	err  error
+}
+
+// Read implements net.Conn.
+func (q *rawConn) Read(p []byte) (int, error) {
+	if len(p) == 0 {
+		return q.TCPConn.Read(p)
+	}
+	n, err := q.in.run(p, q.raw.Read)
+	if err == nil && n == 0 {
+		return 0, io.EOF
+	}
+	return n, q.wrapError("read", err)
+}
+
+// Write implements net.Conn.
+func (q *rawConn) Write(p []byte) (int, error) {
+	if len(p) == 0 || len(p) > maxRawWrite {
+		return q.TCPConn.Write(p)
+	}
+	n, err := q.out.run(p, q.raw.Write)
+	return n, q.wrapError("write", err)
+}
+
+// wrapError converts err to the error that package net would return.
+func (q *rawConn) wrapError(op string, err error) error {
+	if err == nil {
+		return nil
+	}
+	var pollErr *net.OpError
+	if errors.As(err, &pollErr) {
+		err = pollErr.Err
+	} else {
+		err = os.NewSyscallError(op, err)
+	}
+	return &net.OpError{Op: op, Net: "tcp", Source: q.LocalAddr(), Addr: q.RemoteAddr(), Err: err}
+}
+
+func (t *transfer) run(p []byte, poll func(step func(fd uintptr) bool) error) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.buf, t.done, t.err = p, 0, nil
+	err := poll(t.step)
+	t.buf = nil
+	if err == nil {
+		err = t.err
+	}
+	return t.done, err
+}
+
+func (t *transfer) receive(fd uintptr) (finished bool) {
+	for {
+		t.done, t.err = read(fd, t.buf)
+		if !errors.Is(t.err, syscall.EINTR) {
+			return !errors.Is(t.err, syscall.EAGAIN)
+		}
+	}
+}
+
+func (t *transfer) send(fd uintptr) (finished bool) {
+	for t.done < len(t.buf) {
+		var n int
+		n, t.err = write(fd, t.buf[t.done:])
+		t.done += n
+		if t.err != nil && !errors.Is(t.err, syscall.EINTR) {
+			return !errors.Is(t.err, syscall.EAGAIN)
+		}
+	}
+	return true
+}
