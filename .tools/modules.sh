@@ -48,7 +48,7 @@ pin() {
 }
 
 # tag_modules commits the pins for a release on top of the release's tag, and tags that commit once per module: Go
-# finds the module in deploy/ by the tag deploy/VERSION. The commit is on no branch. It reuses the release commit's
+# finds a module in a directory by the tag DIRECTORY/VERSION. The commit is on no branch. It reuses the release commit's
 # author and date, so that a repeated release job makes the same commit.
 tag_modules() {
   local version=$1 release tree commit

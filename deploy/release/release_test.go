@@ -104,6 +104,7 @@ func TestImagesMatchDockerfileAndPublishedDigests(t *testing.T) {
 		ExposedPorts: map[string]struct{}{"5000/tcp": {}, "5001/tcp": {}, "9090/tcp": {}, "9091/tcp": {}, "9092/tcp": {}},
 		Labels: map[string]string{
 			"org.opencontainers.image.title": "SlimFaas", "org.opencontainers.image.licenses": "Apache-2.0",
+			"org.opencontainers.image.source": "https://github.com/slimfaas/slimfaas",
 		},
 		Healthcheck: &v1.HealthConfig{
 			Test: []string{"CMD", "/edge", "health"}, Interval: 30 * time.Second, Timeout: 5 * time.Second,

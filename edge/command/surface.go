@@ -3,7 +3,7 @@ package command
 import (
 	"slices"
 
-	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
@@ -14,5 +14,6 @@ import (
 // surface.
 func listSurface() []string {
 	return slices.Concat(route.Surface(), httpapi.Surface(), dashboard.Surface(),
-		obs.Surface(obs.Registry("edge"), &metrics.Collector{}, metrics.NewWakes()))
+		obs.Surface(obs.Registry("edge"), &metrics.Collector{}, metrics.NewWakes(),
+			metrics.Troubles(nil), metrics.Workers(nil)))
 }

@@ -15,7 +15,8 @@ bench-backlog: build $(BASE_BIN) ## waiting calls, and fairness in a flood; BASE
 bench-edge: build $(BASE_BIN) ## the edge against its peers, or BASE=REF: LENGTH=3s, ROUNDS=5, RUN=regexp
 	@$(bench_test) -timeout 60m -run '$(or $(RUN),^TestBenchEdge)' \
 	  -args -rounds $(ROUNDS) -length $(LENGTH) $(AGAINST) | $(figures)
-	@$(if $(BASE),,go test -tags bench -count=1 -run '$(or $(RUN),^TestBench)' -v ./edge/internal/call | $(figures))
+	@$(if $(BASE),,go test -tags bench -count=1 -run '$(or $(RUN),^TestBench)' -v \
+	  ./edge/internal/proxy/eventloop | $(figures))
 bench-scale: build ## autoscaling against Knative's rule, in a flash crowd, and its cost (docs/scaling.md)
 	@go test -tags bench -count=1 -p 1 -timeout 20m -run '^Test(Bench|RandomHistories)' -v \
 	  ./scaler/internal/decide/scale ./scaler/internal/controller | $(figures)

@@ -262,7 +262,7 @@ func TestDetectFindsConventionalStartCommand(t *testing.T) {
 			if strings.ReplaceAll(typed, "{port}", "$PORT") != c.command || f.Name != a.Functions[0].Name {
 				t.Errorf("the manifest runs %s with %q, but the summary is %+v", f.Name, f.Command, a.Functions[0])
 			}
-			if f.Spec.TimeoutSecondBeforeSetReplicasMin != 60 || !f.HealthGuessed || f.Dir != m.Dir {
+			if f.Spec.TimeoutSecondBeforeSetReplicasMin != 60 || !f.Guessed || f.Dir != m.Dir {
 				t.Errorf("the function is %+v", f)
 			}
 		})

@@ -33,7 +33,7 @@ type Manifest struct {
 
 // Declared records which settings of the stack itself the files set explicitly.
 type Declared struct {
-	Any   bool `json:"Stack"` // anything under cluster, processPorts or state
+	Stack bool `json:"Stack"` // anything under cluster, processPorts or state
 	Nodes bool `json:"Nodes"` // cluster.nodes
 	State bool `json:"State"` // state.directory
 }
@@ -44,9 +44,9 @@ type Cluster struct {
 	Edges          int `json:"Edges"`
 	Scalers        int `json:"Scalers"`
 	EntrypointPort int `json:"EntrypointPort"` // edge n listens on EntrypointPort + n
-	// DashboardPort + n is the dashboard port of edge n. If it is 0, the first free port from ten above the
+	// PagePort + n is the dashboard port of edge n. If it is 0, the first free port from ten above the
 	// entrypoint is used.
-	DashboardPort int `json:"PagePort"`
+	PagePort int `json:"PagePort"`
 	// RaftPortBase + n is the Raft port of queue node n. If it is 0, free ports are chosen.
 	RaftPortBase int    `json:"RaftPortBase"`
 	TLS          bool   `json:"TLS"`      // between the components; off by default, since they use loopback
@@ -74,15 +74,15 @@ type State struct {
 // Function is a function of the manifest. Its command, environment and working directory may contain the
 // placeholders {port} and {replica}.
 type Function struct {
-	Name          string            `json:"Name"`
-	Command       []string          `json:"Command"`
-	Dir           string            `json:"Dir"`      // absolute
-	DebugURL      string            `json:"DebugURL"` // http://host:port of an external process; replaces Command
-	Annotations   map[string]string `json:"Annotations"`
-	Environment   map[string]string `json:"Environment"`
-	Health        function.Health   `json:"Health"`
-	HealthGuessed bool              `json:"Guessed"` // no health check is set, so Health is the default
-	Shutdown      Shutdown          `json:"Shutdown"`
+	Name        string            `json:"Name"`
+	Command     []string          `json:"Command"`
+	Dir         string            `json:"Dir"`      // absolute
+	DebugURL    string            `json:"DebugURL"` // http://host:port of an external process; replaces Command
+	Annotations map[string]string `json:"Annotations"`
+	Environment map[string]string `json:"Environment"`
+	Health      function.Health   `json:"Health"`
+	Guessed     bool              `json:"Guessed"` // no health check is set, so Health is the default
+	Shutdown    Shutdown          `json:"Shutdown"`
 	// EnvironmentFile is the absolute path of the env file, or empty. Environment holds that file's variables as they
 	// were when the manifest was read, with EnvironmentOverrides on top. LoadEnvironment returns the current ones.
 	EnvironmentFile string `json:"EnvironmentFile,omitempty"`
@@ -90,9 +90,9 @@ type Function struct {
 	EnvironmentOverrides map[string]string `json:"EnvironmentOverrides,omitempty"`
 	// Spec is parsed from the annotations, with defaults for invalid ones.
 	Spec function.Specification `json:"-"`
-	// InheritedEnv holds the NAME=value lines that its processes inherit. If it is nil, they inherit the
+	// Inherits holds the NAME=value lines that its processes inherit. If it is nil, they inherit the
 	// supervisor's environment.
-	InheritedEnv []string `json:"-"`
+	Inherits []string `json:"-"`
 }
 
 // MaxReplicas returns the largest number of replicas that the annotations allow: Scale.ReplicaMax if it is
@@ -119,7 +119,7 @@ type Job struct {
 	Environment   map[string]string `json:"Environment"`
 	Configuration job.Configuration `json:"Configuration"` // with defaults filled in
 	Problems      []string          `json:"Problems"`      // invalid settings, replaced by defaults
-	InheritedEnv  []string          `json:"-"`             // see Function
+	Inherits      []string          `json:"-"`             // see Function
 
 	EnvironmentFile      string            `json:"EnvironmentFile,omitempty"`      // see Function
 	EnvironmentOverrides map[string]string `json:"EnvironmentOverrides,omitempty"` // see Function
@@ -128,14 +128,14 @@ type Job struct {
 
 // Process is a long-running helper that runs beside the functions and never sleeps.
 type Process struct {
-	Name         string            `json:"Name"`
-	Command      []string          `json:"Command"`
-	Dir          string            `json:"Dir"`
-	Environment  map[string]string `json:"Environment"`
-	Port         int               `json:"Port"`     // 0 if it has none, or if AutoPort is set
-	AutoPort     bool              `json:"AutoPort"` // allocate a port from processPorts
-	Restart      RestartPolicy     `json:"Restart"`
-	InheritedEnv []string          `json:"-"` // see Function
+	Name        string            `json:"Name"`
+	Command     []string          `json:"Command"`
+	Dir         string            `json:"Dir"`
+	Environment map[string]string `json:"Environment"`
+	Port        int               `json:"Port"`     // 0 if it has none, or if AutoPort is set
+	AutoPort    bool              `json:"AutoPort"` // allocate a port from processPorts
+	Restart     RestartPolicy     `json:"Restart"`
+	Inherits    []string          `json:"-"` // see Function
 
 	EnvironmentFile      string            `json:"EnvironmentFile,omitempty"`      // see Function
 	EnvironmentOverrides map[string]string `json:"EnvironmentOverrides,omitempty"` // see Function

@@ -41,19 +41,19 @@ func ReadParts(text []byte, inheritedEnv []string) (Parts, error) {
 		}
 		f.Annotations = withDefaults(f.Annotations, originDefaults)
 		f.Spec, _ = function.Parse(f.Name, f.Annotations) // the client has already reported the problems
-		f.InheritedEnv = inheritedEnv
+		f.Inherits = inheritedEnv
 	}
 	for i := range p.Jobs {
 		if len(p.Jobs[i].Command) == 0 {
 			return p, fmt.Errorf("reading functions, jobs and processes: %q cannot be a job", p.Jobs[i].Name)
 		}
-		p.Jobs[i].InheritedEnv = inheritedEnv
+		p.Jobs[i].Inherits = inheritedEnv
 	}
 	for i := range p.Processes {
 		if !processNamePattern.MatchString(p.Processes[i].Name) || len(p.Processes[i].Command) == 0 {
 			return p, fmt.Errorf("reading functions, jobs and processes: %q cannot be a process", p.Processes[i].Name)
 		}
-		p.Processes[i].InheritedEnv = inheritedEnv
+		p.Processes[i].Inherits = inheritedEnv
 	}
 	return p, nil
 }

@@ -115,7 +115,7 @@ func (r *reader) readManifest(tree *node, dir string) *Manifest {
 	}
 	r.readState(m, tree.get("state"))
 	m.Says = Declared{
-		Any:   tree.get("cluster") != nil || ports != nil || tree.get("state") != nil,
+		Stack: tree.get("cluster") != nil || ports != nil || tree.get("state") != nil,
 		Nodes: tree.get("cluster").get("nodes") != nil, State: tree.get("state").get("directory") != nil,
 	}
 	if functions := tree.get("functions"); functions != nil {
@@ -157,7 +157,7 @@ func (r *reader) readCluster(m *Manifest, n *node) {
 		}
 	}
 	if page := n.get("pagePort"); page != nil {
-		c.DashboardPort = r.readPort(page, "cluster.pagePort", 0)
+		c.PagePort = r.readPort(page, "cluster.pagePort", 0)
 	}
 	if base := n.get("raftPortBase"); base != nil {
 		c.RaftPortBase = r.readPort(base, "cluster.raftPortBase", 0)
@@ -222,7 +222,7 @@ func (r *reader) addFunction(m *Manifest, f field) {
 	}
 	spec, problems := function.Parse(f.key, out.Annotations)
 	out.Spec, out.Health = spec, r.readHealth(n.get("health"), key+".health", spec.Health)
-	out.HealthGuessed = n.get("health") == nil && spec.Health == nil
+	out.Guessed = n.get("health") == nil && spec.Health == nil
 	for _, p := range problems {
 		m.Broken = append(m.Broken, r.annotationProblem(n, key, p))
 	}
@@ -383,7 +383,7 @@ func (r *reader) checkPorts(m *Manifest, tree *node) {
 	cluster := tree.get("cluster")
 	for i := range m.Cluster.Edges {
 		claim(cluster.get("entrypointPort"), "cluster.entrypointPort", m.Cluster.EntrypointPort+i, fmt.Sprintf("edge-%d", i))
-		if page := m.Cluster.DashboardPort; page > 0 {
+		if page := m.Cluster.PagePort; page > 0 {
 			claim(cluster.get("pagePort"), "cluster.pagePort", page+i, fmt.Sprintf("the live page of edge-%d", i))
 		}
 	}

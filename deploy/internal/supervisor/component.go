@@ -21,7 +21,7 @@ import (
 // inheritedEnvNames are the variables that a component inherits besides those with its own prefix. They are
 // only what any program needs to run.
 var inheritedEnvNames = []string{
-	"PATH", "HOME", "TMPDIR", "TZ", "LANG", "LOG_LEVEL", "LOG_FORMAT",
+	"PATH", "HOME", "TMPDIR", "TZ", "LANG", "LOG_LEVEL", "LOG_FORMAT", "RUNTIME_TUNING",
 	"GOMAXPROCS", "GOMEMLIMIT", "GOGC", "GODEBUG", "GOTRACEBACK", "GORACE", "GOCOVERDIR", "SSL_CERT_FILE", "SSL_CERT_DIR",
 }
 

@@ -17,8 +17,8 @@ const dashboardPortOffset = 10
 // dashboardPortRequest returns the port request for an edge's internal listener, which serves the dashboard.
 func dashboardPortRequest(c manifest.Cluster, edge int) ports.Request {
 	request := ports.Request{Process: edgeName(edge), Use: "internal", Preferred: c.EntrypointPort + dashboardPortOffset + edge}
-	if c.DashboardPort > 0 {
-		request.Fixed, request.Preferred = c.DashboardPort+edge, c.DashboardPort+edge
+	if c.PagePort > 0 {
+		request.Fixed, request.Preferred = c.PagePort+edge, c.PagePort+edge
 	}
 	return request
 }

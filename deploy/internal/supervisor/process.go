@@ -37,7 +37,7 @@ func (r *stack) startProcess(m manifest.Process, port int) *restarter {
 
 // processSpec describes the next start of a process. It reads the env file again.
 func (r *stack) processSpec(m manifest.Process, port int) process.Spec {
-	inherited := m.InheritedEnv
+	inherited := m.Inherits
 	if inherited == nil {
 		inherited = r.opts.Environ
 	}

@@ -38,7 +38,7 @@ func (o *options) locateStack(m *manifest.Manifest) (stackLocation, error) {
 	switch {
 	case m.Says.State || isDir(projectState):
 		p.stateDir = projectState
-	case !m.Says.Any:
+	case !m.Says.Stack:
 		p.stateDir, p.shared = statedir.Shared(dir), true
 		stack.Name = "slimfaas"
 	}

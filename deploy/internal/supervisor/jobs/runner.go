@@ -255,8 +255,8 @@ func (r *Runner) runAttempt(
 func (r *Runner) buildEnv(j manifest.Job, rn *run) []string {
 	all := map[string]string{"PYTHONUNBUFFERED": "1"} // as for functions, so that the output can be followed
 	inherits := r.opts.Environ
-	if j.InheritedEnv != nil {
-		inherits = j.InheritedEnv
+	if j.Inherits != nil {
+		inherits = j.Inherits
 	}
 	for _, line := range inherits {
 		if name, value, ok := strings.Cut(line, "="); ok {

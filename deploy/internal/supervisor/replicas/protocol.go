@@ -109,7 +109,7 @@ func isForwarder(program string) bool {
 // needsHold reports whether the function's open port, which sufficed at an earlier start, is a port forwarder's
 // and therefore says nothing about the function yet.
 func (m *monitor) needsHold() bool {
-	return m.workload.fn.HealthGuessed && !m.health.guessed && !m.health.wasReady && m.listeners != nil && m.port != 0 && !m.servesDirectly(m.port)
+	return m.workload.fn.Guessed && !m.health.guessed && !m.health.wasReady && m.listeners != nil && m.port != 0 && !m.servesDirectly(m.port)
 }
 
 // newProbe returns the probe that is due for an address. The probe may run in another goroutine.

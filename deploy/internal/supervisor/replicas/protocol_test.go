@@ -117,7 +117,7 @@ func startGuessed(t *testing.T, command []string, configure func(*manifest.Funct
 		t.Skipf("this test needs %s: %v", command[0], err)
 	}
 	b := newFixture(t, func(f *manifest.Function, o *Options) {
-		f.Command, f.HealthGuessed = command, true
+		f.Command, f.Guessed = command, true
 		o.Discovery = ReadDiscoveryCache(filepath.Join(t.TempDir(), "habits.json"), o.Log)
 		if configure != nil {
 			configure(f)
@@ -244,7 +244,7 @@ func TestUnreadyServerGetsTCPHint(t *testing.T) {
 	for kind, guessed := range map[string]bool{"greet": false, "close": false, "silent": true} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			b, _ := startTestServer(t, func(f *manifest.Function) { f.HealthGuessed = guessed }, "0:"+kind)
+			b, _ := startTestServer(t, func(f *manifest.Function) { f.Guessed = guessed }, "0:"+kind)
 			b.awaitDetail("health: {tcp: true}")
 			if state := b.state.Replicas[0].State; state != wire.LocalStarting {
 				t.Errorf("state is %s", state)

@@ -170,7 +170,7 @@ func (f *Fleet) recordStart(r *replica, p *process.Process, published wire.Local
 // newMonitor returns a monitor that uses the function's health check, refined by what earlier starts
 // discovered.
 func (f *Fleet) newMonitor(w *workload, r *replica, since time.Time) *monitor {
-	h := &healthState{conf: w.fn.Health, guessed: w.fn.HealthGuessed, periodicOnly: !w.fn.Spec.ProbeEarly, since: since}
+	h := &healthState{conf: w.fn.Health, guessed: w.fn.Guessed, periodicOnly: !w.fn.Spec.ProbeEarly, since: since}
 	if h.guessed {
 		switch f.opts.Discovery.get(&w.fn).Health {
 		case healthPathAbsent:
@@ -243,8 +243,8 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.
 	}
 	number := strconv.Itoa(port)
 	inherits := f.opts.Environ
-	if fn.InheritedEnv != nil {
-		inherits = fn.InheritedEnv
+	if fn.Inherits != nil {
+		inherits = fn.Inherits
 	}
 	own, warnings := fn.LoadEnvironment(slices.Concat(inherits, []string{"PORT=" + number, "SLIMFAAS_URL=" + f.opts.URL}))
 	f.opts.Host.NotifyChanged(notice.Function(fn.Name), warnings)

@@ -3,20 +3,39 @@ package upstream
 import (
 	"context"
 	"errors"
+	"net"
 	"testing"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-func TestDialRejectsForbiddenAddresses(t *testing.T) {
+func TestCheckDialAddress(t *testing.T) {
 	t.Parallel()
-	for _, address := range []string{"169.254.169.254:80", "[fe80::1]:80", "224.0.0.1:80", "0.0.0.0:80", "[::]:80", "[::ffff:169.254.169.254]:80"} {
-		conn, err := dial(t.Context(), "tcp", address)
-		var dialErr *DialError
-		if !errors.As(err, &dialErr) {
-			t.Errorf("%s: %v, %v", address, conn, err)
+	for address, allowed := range map[string]bool{
+		"169.254.169.254:80": false, "[::ffff:169.254.169.254]:80": false, "[fe80::1]:80": false,
+		"224.0.0.1:80": false, "0.0.0.0:80": false, "[::]:80": false,
+		"127.0.0.1:80": true, "10.0.0.1:80": true,
+	} {
+		if err := checkDialAddress("tcp", address, nil); (err == nil) != allowed {
+			t.Errorf("%s: error %v, want allowed = %v", address, err, allowed)
 		}
+	}
+}
+
+// Without the check, a dial to the unspecified address would reach the test's own listener.
+func TestDialRejectsForbiddenAddress(t *testing.T) {
+	t.Parallel()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	_, port, _ := net.SplitHostPort(listener.Addr().String())
+	conn, err := dial(t.Context(), "tcp", "0.0.0.0:"+port)
+	var dialErr *DialError
+	if !errors.As(err, &dialErr) {
+		t.Errorf("dial = %v, %v; want a DialError", conn, err)
 	}
 }
 

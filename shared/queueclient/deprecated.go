@@ -1,0 +1,59 @@
+package queueclient
+
+import (
+	"context"
+
+	"connectrpc.com/connect"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// ListDead returns a page of dead letters.
+//
+// Deprecated: Use [Client.Ask].
+func (c *Client) ListDead(ctx context.Context, r *wire.ListDeadRequest) (*wire.ListDeadResponse, error) {
+	call := func(ctx context.Context, n *node) (*connect.Response[wire.ListDeadResponse], error) {
+		return n.queue.ListDead(ctx, connect.NewRequest(r))
+	}
+	return callLeader(ctx, c, "listing dead letters", 0, call)
+}
+
+// ListCalls returns a page of unfinished calls.
+//
+// Deprecated: Use [Client.Ask].
+func (c *Client) ListCalls(ctx context.Context, r *wire.ListCallsRequest) (*wire.ListCallsResponse, error) {
+	call := func(ctx context.Context, n *node) (*connect.Response[wire.ListCallsResponse], error) {
+		return n.queue.ListCalls(ctx, connect.NewRequest(r))
+	}
+	return callLeader(ctx, c, "listing calls", 0, call)
+}
+
+// Redrive queues dead letters again. It returns ErrUnknown if the request may or may not have been applied.
+//
+// Deprecated: Use [Client.Ask].
+func (c *Client) Redrive(ctx context.Context, r *wire.RedriveRequest) (*wire.RedriveResponse, error) {
+	call := func(ctx context.Context, n *node) (*connect.Response[wire.RedriveResponse], error) {
+		return n.queue.Redrive(ctx, connect.NewRequest(r))
+	}
+	return callLeaderOnce(ctx, c, "redriving dead letters", bulkOperationTimeout, call)
+}
+
+// Purge deletes dead letters. It returns ErrUnknown if the request may or may not have been applied.
+//
+// Deprecated: Use [Client.Ask].
+func (c *Client) Purge(ctx context.Context, r *wire.PurgeRequest) (*wire.PurgeResponse, error) {
+	call := func(ctx context.Context, n *node) (*connect.Response[wire.PurgeResponse], error) {
+		return n.queue.Purge(ctx, connect.NewRequest(r))
+	}
+	return callLeaderOnce(ctx, c, "purging dead letters", bulkOperationTimeout, call)
+}
+
+// CancelCalls cancels waiting calls. It returns ErrUnknown if the request may or may not have been applied.
+//
+// Deprecated: Use [Client.Ask].
+func (c *Client) CancelCalls(ctx context.Context, r *wire.CancelCallsRequest) (*wire.CancelCallsResponse, error) {
+	call := func(ctx context.Context, n *node) (*connect.Response[wire.CancelCallsResponse], error) {
+		return n.queue.CancelCalls(ctx, connect.NewRequest(r))
+	}
+	return callLeaderOnce(ctx, c, "cancelling calls", bulkOperationTimeout, call)
+}
