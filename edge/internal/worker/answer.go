@@ -13,28 +13,30 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 )
 
-// begin takes the head of the answer to a sync call. A second head is ignored.
-func (x *call) begin(payload []byte) {
-	response, err := responseOf(payload) //nolint:bodyclose // the end of the call frees the body
+// startResponse settles a sync call with the status and header in payload. A second ResponseStart frame is
+// ignored.
+func (x *call) startResponse(payload []byte) {
+	response, err := parseResponseHeader(payload) //nolint:bodyclose // the end of the call frees the body
 	if err != nil {
-		x.decide(nil, fmt.Errorf("%w: %w", upstream.ErrHeader, err))
+		x.settle(nil, fmt.Errorf("%w: %w", upstream.ErrHeader, err))
 		return
 	}
 	if status := response.StatusCode; x.method != http.MethodHead &&
 		status != http.StatusNoContent && status != http.StatusNotModified {
-		response.Body = &answerBody{call: x, left: response.ContentLength}
+		response.Body = &responseBody{call: x, remaining: response.ContentLength}
 	}
-	x.decide(response, nil)
+	x.settle(response, nil)
 }
 
-// responseOf makes an answer without a body, whose head is valid HTTP.
-func responseOf(payload []byte) (*http.Response, error) {
-	given, err := protocol.ReadAnswer(payload)
+// parseResponseHeader converts the payload of a ResponseStart frame to a response without a body, and checks
+// that its header is valid HTTP.
+func parseResponseHeader(payload []byte) (*http.Response, error) {
+	start, err := protocol.ParseResponseHeader(payload)
 	if err != nil {
 		return nil, err //nolint:wrapcheck // the error names the step
 	}
-	r := &http.Response{StatusCode: given.StatusCode, Header: http.Header{}, Body: http.NoBody, ContentLength: -1}
-	for name, values := range given.Headers {
+	r := &http.Response{StatusCode: start.StatusCode, Header: http.Header{}, Body: http.NoBody, ContentLength: -1}
+	for name, values := range start.Headers {
 		for _, value := range values {
 			if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
 				return nil, fmt.Errorf("the header field %.100q has characters that HTTP does not allow", name)
@@ -55,22 +57,22 @@ func responseOf(payload []byte) (*http.Response, error) {
 	return r, nil
 }
 
-// answerBody is the body of an answer, as the worker sends it.
-type answerBody struct {
-	call *call
-	left int64 // bytes that the worker has announced, and that were not read yet; negative: not known
+// responseBody reads the body of a worker's response from the call's spool.
+type responseBody struct {
+	call      *call
+	remaining int64 // unread bytes of the announced Content-Length; negative if unknown
 }
 
-func (b *answerBody) Read(p []byte) (int, error) {
-	if b.left == 0 {
+func (b *responseBody) Read(p []byte) (int, error) {
+	if b.remaining == 0 {
 		return 0, io.EOF
 	}
-	if b.left > 0 {
-		p = p[:min(int64(len(p)), b.left)]
+	if b.remaining > 0 {
+		p = p[:min(int64(len(p)), b.remaining)]
 	}
-	n, err := b.call.body.read(p, b.call.conn.syncTimeout)
-	if b.left > 0 {
-		b.left -= int64(n)
+	n, err := b.call.responseSpool.read(p, b.call.conn.syncTimeout)
+	if b.remaining > 0 {
+		b.remaining -= int64(n)
 		if err == io.EOF { //nolint:errorlint // the spool does not wrap EOF
 			err = io.ErrUnexpectedEOF
 		}
@@ -78,5 +80,5 @@ func (b *answerBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close implements io.Closer. The end of the exchange frees what the body holds.
-func (*answerBody) Close() error { return nil }
+// Close implements io.Closer. It does nothing, because ending the exchange frees the spool.
+func (*responseBody) Close() error { return nil }

@@ -10,13 +10,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Events that a worker does not read at the moment wait in the queue of its writer, so a blocked worker gets them late
-// and in order, and their publishers need not wait.
+// Events that a worker is not reading wait in its writer's queue, the backlog. A blocked worker thus receives
+// them late but in order, and their publishers need not wait.
 const (
-	// maxBacklog bounds the events that wait for one worker, and maxTotalBacklog those of all workers, in bytes.
+	// maxBacklog limits the queued events of one worker, and maxTotalBacklog those of all workers, in bytes.
 	maxBacklog      = 8 << 20
 	maxTotalBacklog = 64 << 20
-	// eventOverhead is what an event counts beyond its own size, in bytes.
+	// eventOverhead is added to the size of each queued event, in bytes.
 	eventOverhead = 1 << 10
 	// eventWriteWait is how long a publisher waits for the write before it is told that the event is queued.
 	eventWriteWait = time.Second
@@ -24,11 +24,11 @@ const (
 
 // reserveBacklog counts an event of this size against both limits. It reports whether the event fits.
 func (c *conn) reserveBacklog(size int64) bool {
-	if !addUpTo(&c.backlog, size, maxBacklog) {
+	if !addUpTo(&c.backlogBytes, size, maxBacklog) {
 		return false
 	}
-	if !addUpTo(&c.hub.backlog, size, maxTotalBacklog) {
-		c.backlog.Add(-size)
+	if !addUpTo(&c.hub.backlogBytes, size, maxTotalBacklog) {
+		c.backlogBytes.Add(-size)
 		return false
 	}
 	return true
@@ -36,11 +36,11 @@ func (c *conn) reserveBacklog(size int64) bool {
 
 // releaseBacklog undoes reserveBacklog.
 func (c *conn) releaseBacklog(size int64) {
-	c.hub.backlog.Add(-size)
-	c.backlog.Add(-size)
+	c.hub.backlogBytes.Add(-size)
+	c.backlogBytes.Add(-size)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.move() // other events wait for the space, and a worker that leaves waits for its last event
+	c.dispatchLocked() // other events may be waiting for space, or a draining connection for its last event
 }
 
 // addUpTo adds n to a counter unless that would exceed the limit, and reports whether it did.
@@ -56,34 +56,35 @@ func addUpTo(counter *atomic.Int64, n, limit int64) bool {
 	}
 }
 
-// nextMove returns a channel that is closed when the worker's backlog, phase or silence may have changed.
-func (c *conn) nextMove() <-chan struct{} {
+// nextStateChange returns a channel that is closed when the worker's backlog, phase or responsiveness may
+// have changed.
+func (c *conn) nextStateChange() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.moved == nil {
-		c.moved = make(chan struct{})
+	if c.stateChanged == nil {
+		c.stateChanged = make(chan struct{})
 	}
-	return c.moved
+	return c.stateChanged
 }
 
-// offerToBacklog queues an event, or refuses it if the backlog is full and the worker is silent. While a worker that
-// answers pings has a full backlog, the publisher waits. handled is false if the event does not even fit into an empty
-// backlog: it then has to be written while its publisher waits.
+// offerToBacklog queues an event. If the backlog is full, it rejects the event for an unresponsive worker and
+// waits for space otherwise. It returns false if the event does not fit even though the backlog is empty; the
+// event must then be written while its publisher waits.
 func (x *call) offerToBacklog(body []byte) (handled bool) {
 	c := x.conn
-	size := int64(len(x.opening)+len(body)) + eventOverhead
+	size := int64(len(x.prefix)+len(body)) + eventOverhead
 	for !c.reserveBacklog(size) {
-		moved := c.nextMove()
+		changed := c.nextStateChange()
 		switch {
-		case c.silent.Load():
-			x.answer(message.StatusEventBacklogFull)
+		case c.unresponsive.Load():
+			x.respondWithStatus(message.StatusEventBacklogFull)
 			return true
-		case c.backlog.Load() == 0:
+		case c.backlogBytes.Load() == 0:
 			return false
 		}
 		select {
-		case <-moved:
-		case <-x.life.Done():
+		case <-changed:
+		case <-x.ctx.Done():
 			return true
 		}
 	}
@@ -91,25 +92,26 @@ func (x *call) offerToBacklog(body []byte) (handled bool) {
 	return true
 }
 
-// queueEvent hands an event with its reserved size to the writer. The event outlives the exchange.
+// queueEvent passes an event, for which size bytes are reserved, to the writer. The event outlives the
+// exchange.
 func (x *call) queueEvent(body []byte, size int64) {
 	c := x.conn
-	if c.silent.Load() {
-		x.answer(message.StatusEventQueued)
+	if c.unresponsive.Load() {
+		x.respondWithStatus(message.StatusEventQueued)
 	}
-	slow := time.AfterFunc(eventWriteWait, func() { x.answer(message.StatusEventQueued) })
-	c.out.send(outgoing{
-		kind: websocket.TextMessage, head: x.opening, body: body, encoded: true,
-		written: func(err error) {
+	slow := time.AfterFunc(eventWriteWait, func() { x.respondWithStatus(message.StatusEventQueued) })
+	c.out.send(outgoingMessage{
+		messageType: websocket.TextMessage, prefix: x.prefix, body: body, base64Body: true,
+		onWritten: func(err error) {
 			slow.Stop()
 			c.releaseBacklog(size)
 			if err == nil {
-				x.answer(message.StatusEventSent)
+				x.respondWithStatus(message.StatusEventSent)
 				return
 			}
-			x.fail(errGone)
-			c.warnOfLostEvents.Do(func() {
-				c.hub.Log.Warn("a worker's connection ended before it got its queued events",
+			x.fail(errDisconnected)
+			c.warnLostEvents.Do(func() {
+				c.hub.Log.Warn("worker disconnected before receiving its queued events",
 					"fn", c.function.GetName(), "replica", wire.WorkerName(c.id))
 			})
 		},

@@ -24,117 +24,120 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 )
 
-// Why a call gets no answer, or no whole one.
+// Errors for a call that gets no response, or an incomplete one.
+// Their text can reach users as the error of an attempt.
 var (
-	errNotTaken   = errors.New("the worker takes no calls")
-	errGone       = fmt.Errorf("the worker's connection has ended: %w", io.ErrUnexpectedEOF)
-	errGaveUp     = errors.New("the worker has given the call up")
-	errNoAnswer   = errors.New("the worker has ended the call without a status")
-	errSuperseded = errors.New("the worker got a later attempt of the call")
-	errClosed     = errors.New("the call was broken off")
+	errNotAccepted    = errors.New("the worker takes no calls")
+	errDisconnected   = fmt.Errorf("the worker's connection has ended: %w", io.ErrUnexpectedEOF)
+	errWorkerCanceled = errors.New("the worker has given the call up")
+	errNoResponse     = errors.New("the worker has ended the call without a status")
+	errSuperseded     = errors.New("the worker got a later attempt of the call")
+	errAborted        = errors.New("the call was broken off")
 )
 
-// abandonedFor is how long a call keeps its place after its caller has gone. The handler may still run, and not every
-// client says when such a handler ends.
-const abandonedFor = 5 * time.Second
+// abandonedCallGrace is how long a call keeps its slot after its caller has gone away. The handler may still
+// be running, and not every worker client reports when such a handler returns.
+const abandonedCallGrace = 5 * time.Second
 
-// kind says in which form a worker gets a call.
-type kind int
+// callKind distinguishes the three forms in which a worker receives a request.
+type callKind int
 
 const (
-	synchronous kind = iota
-	async
-	event
+	kindSync callKind = iota
+	kindAsync
+	kindEvent
 )
 
-// call is the upstream.Exchange with a worker of this edge. Send waits for a place at the worker.
+// call is one request to a worker that is connected to this edge. It implements upstream.Exchange.
 type call struct {
-	conn   *conn
-	life   context.Context // ends with Done or Close
-	end    context.CancelFunc
-	placed chan bool // gets one value: whether the call may go to the worker
+	conn     *conn
+	ctx      context.Context // canceled by Done or Close
+	cancel   context.CancelFunc
+	admitted chan bool // receives one value: whether the call may be sent to the worker
 
-	// Send sets these fields before the connection knows the call.
-	kind    kind
-	id      string
-	method  string
-	opening protocol.Opening
+	// Send sets these fields before it enqueues the call.
+	kind   callKind
+	id     string
+	method string
+	prefix protocol.MessagePrefix
 	// withheld is set for a private event to an external worker.
 	withheld bool
 
-	deadline time.Time
-	sending  sync.Mutex  // held by Send, which Close interrupts
-	sent     atomic.Bool // the worker has been sent the call, or its beginning
-	whole    atomic.Bool // and the end of the request
-	body     *spool      // of the answer
+	deadline      time.Time
+	sending       sync.Mutex  // held by Send, which Close interrupts
+	sent          atomic.Bool // at least the start of the request was handed to the writer
+	fullySent     atomic.Bool // the end of the request was handed to the writer too
+	responseSpool *spool      // buffers the response body
 
 	mu       sync.Mutex
-	decided  chan struct{} // closed when response or failure is set
+	settled  chan struct{} // closed when response or failure is set
 	response *http.Response
 	failure  error
 }
 
 func (c *conn) newCall() *call {
 	x := &call{
-		conn: c, placed: make(chan bool, 1), decided: make(chan struct{}),
-		body: c.hub.spools.newSpool(),
+		conn: c, admitted: make(chan bool, 1), settled: make(chan struct{}),
+		responseSpool: c.hub.spools.newSpool(),
 	}
-	x.life, x.end = context.WithCancel(context.Background())
+	x.ctx, x.cancel = context.WithCancel(context.Background())
 	return x
 }
 
-// describe reads the head. Only an edge can set the fields that mark async calls and events.
-func (x *call) describe(h *upstream.Head) protocol.Request {
-	r, marks := protocol.RequestOf(h.Method, h.Target), http.Header{}
+// buildRequest converts h to the worker protocol, and sets the call's kind, ID and message prefix. The kind
+// follows from internal header fields, which only an edge can set.
+func (x *call) buildRequest(h *upstream.Head) protocol.Request {
+	r, internalHeader := protocol.NewRequest(h.Method, h.Target), http.Header{}
 	if h.Fields != nil {
 		h.Fields(func(name, value string) {
 			if header.Ours(name) {
-				marks.Set(name, value)
+				internalHeader.Set(name, value)
 			} else if name != "Expect" && !header.Hop(name) {
 				r.Headers[name] = append(r.Headers[name], value)
 			}
 		})
 	}
-	if h.Host != "" && !strings.Contains(h.Host, "@") { // without the caller's host, h has the worker's address
+	if h.Host != "" && !strings.Contains(h.Host, "@") { // if the caller's host is not preserved, Host is the worker's address
 		r.Headers["Host"] = []string{h.Host}
 	}
-	if h.Length > 0 { // a handler can tell by the length whether a body is whole
+	if h.Length > 0 { // lets a handler detect a truncated body
 		r.Headers["Content-Length"] = []string{strconv.FormatInt(h.Length, 10)}
 	}
 	x.method = h.Method
-	x.id = marks.Get(message.HeaderElementID)
+	x.id = internalHeader.Get(message.HeaderElementID)
 	if x.id != "" {
-		try, _ := strconv.Atoi(marks.Get(message.HeaderTryNumber))
-		x.kind, x.opening = async, r.Async(x.id, try, marks.Get(message.HeaderLastTry) == "true")
-	} else if name, _ := url.QueryUnescape(marks.Get(message.HeaderEvent)); name != "" {
+		attempt, _ := strconv.Atoi(internalHeader.Get(message.HeaderTryNumber))
+		x.kind, x.prefix = kindAsync, r.AsyncPrefix(x.id, attempt, internalHeader.Get(message.HeaderLastTry) == "true")
+	} else if name, _ := url.QueryUnescape(internalHeader.Get(message.HeaderEvent)); name != "" {
 		if x.conn.isExternal() {
-			x.withheld = marks.Get(message.HeaderEventPublic) != "true"
+			x.withheld = internalHeader.Get(message.HeaderEventPublic) != "true"
 			removeCredentials(r)
 		}
-		x.kind, x.opening = event, r.Event(newID(), name)
+		x.kind, x.prefix = kindEvent, r.EventPrefix(newID(), name)
 	} else {
 		x.id = uuid.NewString()
 	}
 	return r
 }
 
-// Send implements upstream.Exchange. If the worker leaves while the call waits for a place, nothing was sent.
+// Send implements upstream.Exchange. It waits for a concurrency slot. If the worker disconnects or drains in
+// the meantime, Send reports that nothing was sent, so the call can go to another replica.
 func (x *call) Send(h upstream.Head) (sent bool, err error) {
 	x.sending.Lock()
 	defer x.sending.Unlock()
-	if x.life.Err() != nil {
-		return false, errClosed
+	if x.ctx.Err() != nil {
+		return false, errAborted
 	}
-	request := x.describe(&h)
+	request := x.buildRequest(&h)
 	if x.withheld {
-		x.answer(message.StatusEventWithheld)
+		x.respondWithStatus(message.StatusEventWithheld)
 		return true, nil
 	}
-	if x.kind != synchronous && (h.Length < 0 || x.opening.Size(h.Length) > x.conn.maxMessage) {
-		x.answer(http.StatusRequestEntityTooLarge) // the client would close the connection
+	if x.kind != kindSync && (h.Length < 0 || x.prefix.MessageSize(h.Length) > x.conn.maxMessage) {
+		x.respondWithStatus(http.StatusRequestEntityTooLarge) // the worker's client would close the connection
 		return true, nil
 	}
-	if err := x.place(); errors.Is(err, os.ErrDeadlineExceeded) {
+	if err := x.acquireSlot(); errors.Is(err, os.ErrDeadlineExceeded) {
 		x.fail(err)
 		return true, nil
 	} else if err != nil {
@@ -142,78 +145,80 @@ func (x *call) Send(h upstream.Head) (sent bool, err error) {
 	}
 	inline := h.Length == 0 || h.Body != nil
 	switch {
-	case x.kind == synchronous:
-		x.start(request, h.Body, inline)
+	case x.kind == kindSync:
+		x.startSyncCall(request, h.Body, inline)
 	case inline:
-		x.deliver(h.Body, 0)
+		x.sendMessage(h.Body, 0)
 	}
 	return true, nil
 }
 
-// place waits until the call may go to the worker.
-func (x *call) place() (err error) {
-	if !x.conn.enter(x) {
-		return errNotTaken
+// acquireSlot waits until the call may be sent to the worker.
+func (x *call) acquireSlot() (err error) {
+	if !x.conn.enqueueCall(x) {
+		return errNotAccepted
 	}
 	select {
-	case ok := <-x.placed:
+	case ok := <-x.admitted:
 		if ok {
 			return nil
 		}
-		return errNotTaken
-	case <-x.life.Done():
-		err = errClosed
-	case <-x.late():
+		return errNotAccepted
+	case <-x.ctx.Done():
+		err = errAborted
+	case <-x.deadlineChan():
 		err = os.ErrDeadlineExceeded
 	}
-	x.conn.free(x)
+	x.conn.releaseCall(x)
 	return err
 }
 
-// late tells when the deadline has passed.
-func (x *call) late() <-chan time.Time {
+// deadlineChan returns a channel that receives at the call's deadline, or nil if there is no deadline.
+func (x *call) deadlineChan() <-chan time.Time {
 	if x.deadline.IsZero() {
 		return nil
 	}
 	return time.After(time.Until(x.deadline))
 }
 
-func (x *call) frame(t protocol.FrameType, payload []byte) outgoing {
+func (x *call) newFrame(t protocol.FrameType, payload []byte) outgoingMessage {
 	f := protocol.Frame{Type: t, ID: x.id, Length: int64(len(payload))}
-	return outgoing{kind: websocket.BinaryMessage, head: f.Append(make([]byte, 0, protocol.FrameHead)), body: payload}
+	return outgoingMessage{messageType: websocket.BinaryMessage, prefix: f.Append(make([]byte, 0, protocol.FrameHeaderSize)), body: payload}
 }
 
-// start sends the beginning of a sync call, and all of the call if the body is there.
-func (x *call) start(request protocol.Request, body []byte, inline bool) {
-	frames := append(make([]outgoing, 0, 3), outgoing{kind: websocket.BinaryMessage, head: request.Start(x.id)})
-	body = append([]byte(nil), body...) // the caller's memory is used again when the call ends
-	for ; len(body) > 0; body = body[min(len(body), piece):] {
-		frames = append(frames, x.frame(protocol.RequestChunk, body[:min(len(body), piece)]))
+// startSyncCall sends the first frames of a sync call. If inline is set, body is complete and the request is
+// ended too.
+func (x *call) startSyncCall(request protocol.Request, body []byte, inline bool) {
+	frames := append(make([]outgoingMessage, 0, 3), outgoingMessage{messageType: websocket.BinaryMessage, prefix: request.StartFrame(x.id)})
+	body = append([]byte(nil), body...) // the caller reuses its buffer when the call ends
+	for ; len(body) > 0; body = body[min(len(body), chunkSize):] {
+		frames = append(frames, x.newFrame(protocol.RequestChunk, body[:min(len(body), chunkSize)]))
 	}
 	if inline {
-		frames = append(frames, x.frame(protocol.RequestEnd, nil))
+		frames = append(frames, x.newFrame(protocol.RequestEnd, nil))
 	}
 	x.sent.Store(true)
-	x.whole.Store(inline)
+	x.fullySent.Store(inline)
 	x.conn.out.send(frames...)
 }
 
-// deliver sends an async call or an event. reserved is the body's part of Hub.bodies.
-func (x *call) deliver(body []byte, reserved int64) {
+// sendMessage sends an async call or an event as one text message. reserved is the number of bytes that body
+// holds in Hub.largeBodies; they are released when the message has been written or added to the backlog.
+func (x *call) sendMessage(body []byte, reserved int64) {
 	x.sent.Store(true)
-	x.whole.Store(true)
-	if x.kind == event && x.offerToBacklog(body) {
-		x.conn.hub.bodies.Release(reserved)
+	x.fullySent.Store(true)
+	if x.kind == kindEvent && x.offerToBacklog(body) {
+		x.conn.hub.largeBodies.Release(reserved)
 		return
 	}
-	x.conn.out.send(outgoing{
-		kind: websocket.TextMessage, head: x.opening, body: body, encoded: true, wanted: x.life,
-		written: func(err error) {
-			x.conn.hub.bodies.Release(reserved)
+	x.conn.out.send(outgoingMessage{
+		messageType: websocket.TextMessage, prefix: x.prefix, body: body, base64Body: true, ctx: x.ctx,
+		onWritten: func(err error) {
+			x.conn.hub.largeBodies.Release(reserved)
 			if err != nil {
-				x.fail(errGone)
-			} else if x.kind == event {
-				x.answer(message.StatusEventSent)
+				x.fail(errDisconnected)
+			} else if x.kind == kindEvent {
+				x.respondWithStatus(message.StatusEventSent)
 			}
 		},
 	})
@@ -221,96 +226,100 @@ func (x *call) deliver(body []byte, reserved int64) {
 
 // SendBody implements upstream.Exchange.
 func (x *call) SendBody(body io.Reader, length int64) (readErr, writeErr error) {
-	if x.isDecided() && !x.sent.Load() {
-		return nil, errClosed
+	if x.isSettled() && !x.sent.Load() {
+		return nil, errAborted
 	}
-	if x.kind == synchronous {
-		return x.stream(body, length)
+	if x.kind == kindSync {
+		return x.streamBody(body, length)
 	}
-	// The body is read first, because a message that breaks off would end the connection.
+	// Read the whole body first: a message that is cut short would break the connection.
 	reserved := length
 	if length <= protocol.LeastMessage {
-		reserved = 0 // the limits of deliveries and events bound such bodies
-	} else if err := x.conn.hub.bodies.Acquire(x.life, reserved); err != nil {
-		return nil, errClosed
+		reserved = 0 // small bodies are bounded by the limits on concurrent attempts and events
+	} else if err := x.conn.hub.largeBodies.Acquire(x.ctx, reserved); err != nil {
+		return nil, errAborted
 	}
-	whole := make([]byte, length)
-	if _, err := io.ReadFull(body, whole); err != nil {
-		x.conn.hub.bodies.Release(reserved)
+	buffered := make([]byte, length)
+	if _, err := io.ReadFull(body, buffered); err != nil {
+		x.conn.hub.largeBodies.Release(reserved)
 		return fmt.Errorf("reading the body: %w", err), nil
 	}
-	x.deliver(whole, reserved)
+	x.sendMessage(buffered, reserved)
 	return nil, nil
 }
 
-// stream sends the body of a sync call. One piece is under way at a time, so other calls get their turns.
-func (x *call) stream(body io.Reader, length int64) (readErr, writeErr error) {
-	buffer, written := pieces.Get().(*[piece]byte), make(chan error, 1)
+// streamBody sends the body of a sync call. Only one chunk is queued at a time, so other calls are not
+// starved.
+func (x *call) streamBody(body io.Reader, length int64) (readErr, writeErr error) {
+	buffer, written := chunkPool.Get().(*[chunkSize]byte), make(chan error, 1)
 	for sent := int64(0); ; {
 		n, err := body.Read(buffer[:])
 		sent += int64(n)
 		if n > 0 {
-			chunk := x.frame(protocol.RequestChunk, buffer[:n])
-			chunk.wanted, chunk.written = x.life, func(err error) { written <- err }
+			chunk := x.newFrame(protocol.RequestChunk, buffer[:n])
+			chunk.ctx, chunk.onWritten = x.ctx, func(err error) { written <- err }
 			x.conn.out.send(chunk)
 			select {
 			case writeErr = <-written:
-			case <-x.life.Done():
-				writeErr = errClosed
+			case <-x.ctx.Done():
+				writeErr = errAborted
 			}
 			if writeErr != nil {
-				return nil, writeErr // the writer may still have the buffer
+				return nil, writeErr // do not recycle the buffer: the writer may still use it
 			}
 		}
 		if err == nil {
 			continue
 		}
-		pieces.Put(buffer)
+		chunkPool.Put(buffer)
 		if err != io.EOF { //nolint:errorlint // readers do not wrap EOF
 			return err, nil
 		}
 		if sent < length {
 			return io.ErrUnexpectedEOF, nil
 		}
-		x.whole.Store(true)
-		x.conn.out.send(x.frame(protocol.RequestEnd, nil))
+		x.fullySent.Store(true)
+		x.conn.out.send(x.newFrame(protocol.RequestEnd, nil))
 		return nil, nil
 	}
 }
 
-// decide sets what Answer returns. False: that was decided before.
-func (x *call) decide(response *http.Response, failure error) bool {
+// settle sets the outcome of the call, a response or a failure. Only the first outcome counts, and settle
+// reports whether this was the first.
+func (x *call) settle(response *http.Response, failure error) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.isDecided() {
+	if x.isSettled() {
 		return false
 	}
 	x.response, x.failure = response, failure
-	close(x.decided)
+	close(x.settled)
 	return true
 }
 
-func (x *call) isDecided() bool {
+func (x *call) isSettled() bool {
 	select {
-	case <-x.decided:
+	case <-x.settled:
 		return true
 	default:
 		return false
 	}
 }
 
-// answer answers with a status alone. False: nobody waits for an answer.
-func (x *call) answer(status int) bool {
-	return x.decide(&http.Response{StatusCode: status, Header: http.Header{}, Body: http.NoBody}, nil)
+// respondWithStatus settles the call with a response that has no body. It returns false if the call was
+// already settled.
+func (x *call) respondWithStatus(status int) bool {
+	return x.settle(&http.Response{StatusCode: status, Header: http.Header{}, Body: http.NoBody}, nil)
 }
 
-// fail ends the call without an answer, or breaks its answer off.
+// fail settles the call with err, or truncates its response body with err if the response has begun.
 func (x *call) fail(err error) {
-	x.decide(nil, err)
-	x.body.end(err)
+	x.settle(nil, err)
+	x.responseSpool.closeWithError(err)
 }
 
-// AnswerUntil implements upstream.Exchange. After the head, the function's timeout bounds each pause.
+// AnswerUntil implements upstream.Exchange. The deadline applies to the response header. After that, the
+// function's timeout limits each pause in the body.
 func (x *call) AnswerUntil(_, deadline time.Time) error {
 	x.deadline = deadline
 	return nil
@@ -319,16 +328,16 @@ func (x *call) AnswerUntil(_, deadline time.Time) error {
 // Answer implements upstream.Exchange.
 func (x *call) Answer(func(*http.Response)) (*http.Response, error) {
 	select {
-	case <-x.decided:
-	case <-x.late():
+	case <-x.settled:
+	case <-x.deadlineChan():
 		x.fail(os.ErrDeadlineExceeded)
 	}
 	if x.failure != nil {
 		return nil, x.failure
 	}
-	if body, ok := x.response.Body.(*answerBody); ok && body.left < 0 {
-		if n, ended := x.body.unread(); ended == io.EOF { //nolint:errorlint // the spool does not wrap EOF
-			body.left, x.response.ContentLength = n, n
+	if body, ok := x.response.Body.(*responseBody); ok && body.remaining < 0 {
+		if n, endErr := x.responseSpool.unread(); endErr == io.EOF { //nolint:errorlint // the spool does not wrap EOF
+			body.remaining, x.response.ContentLength = n, n
 			x.response.Header.Set("Content-Length", strconv.FormatInt(n, 10))
 		}
 	}
@@ -336,53 +345,55 @@ func (x *call) Answer(func(*http.Response)) (*http.Response, error) {
 }
 
 // Silent implements upstream.Exchange.
-func (x *call) Silent() bool { return !x.isDecided() || x.response == nil }
+func (x *call) Silent() bool { return !x.isSettled() || x.response == nil }
 
 // Buffered implements upstream.Exchange.
 func (x *call) Buffered() int {
-	n, _ := x.body.unread()
-	return int(min(n, inMemory))
+	n, _ := x.responseSpool.unread()
+	return int(min(n, spoolMemoryBytes))
 }
 
 // Detach implements upstream.Exchange. A worker never switches protocols.
 func (*call) Detach() (net.Conn, []byte) { return nil, nil }
 
 // Done implements upstream.Exchange.
-func (x *call) Done(*http.Response) { x.finish(!x.whole.Load()) }
+func (x *call) Done(*http.Response) { x.endExchange(!x.fullySent.Load()) }
 
 // Close implements upstream.Exchange.
 func (x *call) Close() error {
-	x.finish(true)
+	x.endExchange(true)
 	return nil
 }
 
-// finish ends the exchange. A call that the worker has not ended keeps its place for a while.
-func (x *call) finish(cancel bool) {
+// endExchange ends the call on the edge's side. It is idempotent. If sendCancel is set, a worker that is
+// still handling a sync call is told to cancel it.
+func (x *call) endExchange(sendCancel bool) {
 	x.mu.Lock()
-	again := x.life.Err() != nil
-	x.end()
+	alreadyEnded := x.ctx.Err() != nil
+	x.cancel()
 	x.mu.Unlock()
-	if again {
+	if alreadyEnded {
 		return
 	}
-	x.fail(errClosed)
-	x.body.drop(errClosed)
+	x.fail(errAborted)
+	x.responseSpool.discard(errAborted)
 	x.sending.Lock()
 	defer x.sending.Unlock()
-	x.conn.abandon(x, cancel)
+	x.conn.abandonCall(x, sendCancel)
 }
 
-// abandon frees the place of a call whose exchange has ended, at once if the worker has seen nothing of the call.
-func (c *conn) abandon(x *call, cancel bool) {
-	if c.find(x.id, x.kind) != x {
+// abandonCall frees the slot of a call that the edge has ended but the worker has not: immediately if nothing
+// was sent to the worker, and otherwise after abandonedCallGrace.
+func (c *conn) abandonCall(x *call, sendCancel bool) {
+	if c.findCall(x.id, x.kind) != x {
 		return
 	}
 	if !x.sent.Load() {
-		c.free(x)
+		c.releaseCall(x)
 		return
 	}
-	if cancel && x.kind == synchronous {
-		c.out.send(x.frame(protocol.Cancel, nil))
+	if sendCancel && x.kind == kindSync {
+		c.out.send(x.newFrame(protocol.Cancel, nil))
 	}
-	time.AfterFunc(abandonedFor, func() { c.free(x) })
+	time.AfterFunc(abandonedCallGrace, func() { c.releaseCall(x) })
 }

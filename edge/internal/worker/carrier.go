@@ -14,29 +14,30 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
-// refusedFor is how long a worker at another edge is not asked again after it took no call.
-const refusedFor = 100 * time.Millisecond
+// rejectionBackoff is how long a worker at another edge is skipped after it has rejected a call.
+const rejectionBackoff = 100 * time.Millisecond
 
-// Carrier reaches every replica. It implements upstream.Carrier, and is safe for concurrent use.
-type Carrier struct {
+// Transport routes each call to the right kind of replica: a worker at this edge, a worker at another edge,
+// or an ordinary replica. It implements upstream.Transport and is safe for concurrent use.
+type Carrier /*→Transport*/ struct {
 	Hub *Hub
-	// Listening reaches the replicas that are no workers, and Peers reaches other edges.
-	Listening, Peers upstream.Carrier
-	// Token is what edges show each other.
+	// Direct reaches the replicas that listen on a port, and Peers reaches other edges.
+	Listening /*→Direct*/, Peers upstream.Carrier
+	// Token is the shared secret with which edges authenticate to each other.
 	Token string
 
-	kind kind // event if the carrier is for events only
+	kind callKind // kindEvent if the transport is only for events
 
-	mu      sync.Mutex
-	refused map[string]time.Time // by the id of a worker: until when
+	mu           sync.Mutex
+	backoffUntil map[string]time.Time // by worker ID; see rejectionBackoff
 }
 
-// ForEvents returns a carrier for events, which also reaches workers that answer no ping.
+// ForEvents returns a transport for events. Unlike c, it also reaches unresponsive workers.
 func (c *Carrier) ForEvents() *Carrier {
-	return &Carrier{Hub: c.Hub, Listening: c.Listening, Peers: c.Peers, Token: c.Token, kind: event}
+	return &Carrier{Hub: c.Hub, Listening: c.Listening, Peers: c.Peers, Token: c.Token, kind: kindEvent}
 }
 
-// Open implements upstream.Carrier.
+// Open implements upstream.Transport.
 //
 //nolint:wrapcheck // a carrier's error is that of the call
 func (c *Carrier) Open(ctx context.Context, address string, want upstream.Connection) (upstream.Exchange, error) {
@@ -44,76 +45,76 @@ func (c *Carrier) Open(ctx context.Context, address string, want upstream.Connec
 	if !isWorker {
 		return c.Listening.Open(ctx, address, want)
 	}
-	if local := c.Hub.find(id); local != nil {
-		return local.open(c.kind)
+	if local := c.Hub.connByID(id); local != nil {
+		return local.openCall(c.kind)
 	}
-	if edge == "" || c.refuses(id) {
-		return nil, upstream.NotConnected(errNotTaken)
+	if edge == "" || c.isBackingOff(id) {
+		return nil, upstream.NotConnected(errNotAccepted)
 	}
 	if want == upstream.Sure {
-		want = upstream.Any // an edge closes no used connection at will
+		want = upstream.Any // an edge does not close idle connections unexpectedly
 	}
 	x, err := c.Peers.Open(ctx, edge, want)
 	if err != nil {
 		return nil, err
 	}
-	return &relayed{Exchange: x, carrier: c, id: id, answered: make(chan struct{})}, nil
+	return &relayedCall{Exchange: x, transport: c, workerID: id, responded: make(chan struct{})}, nil
 }
 
-// GRPC implements upstream.Carrier.
+// GRPC implements upstream.Transport. Workers do not support gRPC.
 func (c *Carrier) GRPC(request *http.Request) (*http.Response, error) {
 	if _, _, isWorker := replica.WorkerAt(request.URL.Host); isWorker {
 		return nil, errors.New("a worker takes no gRPC")
 	}
-	return c.Listening.GRPC(request) //nolint:wrapcheck // a carrier's error is that of the call
+	return c.Listening.GRPC(request) //nolint:wrapcheck // the transport's error is the call's error
 }
 
-func (c *conn) open(k kind) (upstream.Exchange, error) {
+func (c *conn) openCall(k callKind) (upstream.Exchange, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.takes(k) {
-		return nil, upstream.NotConnected(errNotTaken)
+	if !c.acceptsLocked(k) {
+		return nil, upstream.NotConnected(errNotAccepted)
 	}
 	return c.newCall(), nil
 }
 
-func (c *Carrier) refuses(id string) bool {
+func (c *Carrier) isBackingOff(id string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	until, ok := c.refused[id]
+	until, ok := c.backoffUntil[id]
 	return ok && time.Now().Before(until)
 }
 
-func (c *Carrier) refuse(id string) {
+func (c *Carrier) startBackoff(id string) {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.refused == nil {
-		c.refused = map[string]time.Time{}
+	if c.backoffUntil == nil {
+		c.backoffUntil = map[string]time.Time{}
 	}
-	maps.DeleteFunc(c.refused, func(_ string, until time.Time) bool { return now.After(until) })
-	c.refused[id] = now.Add(refusedFor)
+	maps.DeleteFunc(c.backoffUntil, func(_ string, until time.Time) bool { return now.After(until) })
+	c.backoffUntil[id] = now.Add(rejectionBackoff)
 }
 
-// relayed is the exchange with a worker at another edge.
-type relayed struct {
+// relayedCall is the upstream.Exchange with a worker that is connected to another edge.
+type relayedCall struct {
 	upstream.Exchange
-	carrier *Carrier
-	id      string
+	transport *Carrier
+	workerID  string
 
-	answered chan struct{} // closed when response or failure is set
-	response *http.Response
-	failure  error
+	responded chan struct{} // closed when response or failure is set
+	response  *http.Response
+	failure   error
 }
 
-// Send implements upstream.Exchange. It returns when the other edge has said whether the worker takes the call, so a
-// call that is not taken can go to another worker with its whole body.
-func (x *relayed) Send(h upstream.Head) (sent bool, err error) {
-	streams, fields, asked := h.Length != 0 && h.Body == nil, h.Fields, h.Host+" "+h.Target
-	h.Target, h.Host, h.Upgrade, h.Trailer = "/"+x.id, "edge", "", nil
+// Send implements upstream.Exchange. It returns only once the other edge has reported whether the worker
+// accepts the call, so that a rejected call can go to another worker with its body unread.
+func (x *relayedCall) Send(h upstream.Head) (sent bool, err error) {
+	streams, fields, target := h.Length != 0 && h.Body == nil, h.Fields, h.Host+" "+h.Target
+	h.Target, h.Host, h.Upgrade, h.Trailer = "/"+x.workerID, "edge", "", nil
 	h.Fields = func(yield func(name, value string)) {
-		yield(headerToken, x.carrier.Token)
-		yield(headerAsked, url.QueryEscape(asked))
+		yield(headerToken, x.transport.Token)
+		yield(headerTarget, url.QueryEscape(target))
 		if streams {
 			yield(headerStreams, "true")
 		}
@@ -126,52 +127,54 @@ func (x *relayed) Send(h upstream.Head) (sent bool, err error) {
 			}
 		})
 	}
-	if sent, err = x.Exchange.Send(h); err != nil {
-		return sent, err //nolint:wrapcheck // a carrier's error is that of the call
+	sent, err = x.Exchange.Send(h)
+	if err != nil {
+		return sent, err //nolint:wrapcheck // the transport's error is the call's error
 	}
 	if streams {
-		taken := make(chan struct{})
-		go x.await(sync.OnceFunc(func() { close(taken) }))
+		accepted := make(chan struct{})
+		go x.awaitResponse(sync.OnceFunc(func() { close(accepted) }))
 		select {
-		case <-taken:
+		case <-accepted:
 			return true, nil
-		case <-x.answered:
+		case <-x.responded:
 		}
 	} else {
-		x.await(func() {})
+		x.awaitResponse(func() {})
 	}
-	if errors.Is(x.failure, errNotTaken) {
-		x.carrier.refuse(x.id)
+	if errors.Is(x.failure, errNotAccepted) {
+		x.transport.startBackoff(x.workerID)
 		return false, x.failure
 	}
 	return true, nil
 }
 
-// await reads the head of the other edge's answer.
-func (x *relayed) await(taken func()) {
-	defer close(x.answered)
+// awaitResponse reads the response header from the other edge. It calls onAccepted for each informational
+// response.
+func (x *relayedCall) awaitResponse(onAccepted func()) {
+	defer close(x.responded)
 	//nolint:bodyclose // the caller of Answer gets the body
-	x.response, x.failure = x.Exchange.Answer(func(*http.Response) { taken() })
+	x.response, x.failure = x.Exchange.Answer(func(*http.Response) { onAccepted() })
 	if x.failure != nil {
 		return
 	}
 	switch outcome := x.response.Header.Get(headerOutcome); outcome {
-	case outcomeAnswered:
+	case outcomeResponded:
 		delete(x.response.Header, headerOutcome)
-	case outcomeGone:
-		x.failure = errGone
+	case outcomeDisconnected:
+		x.failure = errDisconnected
 	case outcomeInvalid:
 		x.failure = fmt.Errorf("the worker's edge has read the answer: %w", upstream.ErrHeader)
 	case outcomeFailed:
-		x.failure = errGaveUp
-	default: // the answer is the other edge's own
-		x.failure = errNotTaken
+		x.failure = errWorkerCanceled
+	default: // the response comes from the other edge itself, not from the worker
+		x.failure = errNotAccepted
 	}
 }
 
 // Answer implements upstream.Exchange.
-func (x *relayed) Answer(func(*http.Response)) (*http.Response, error) {
-	<-x.answered
+func (x *relayedCall) Answer(func(*http.Response)) (*http.Response, error) {
+	<-x.responded
 	if x.failure != nil {
 		return nil, x.failure
 	}
@@ -179,4 +182,6 @@ func (x *relayed) Answer(func(*http.Response)) (*http.Response, error) {
 }
 
 // Silent implements upstream.Exchange.
-func (x *relayed) Silent() bool { return errors.Is(x.failure, errGone) || x.Exchange.Silent() }
+func (x *relayedCall) Silent() bool {
+	return errors.Is(x.failure, errDisconnected) || x.Exchange.Silent()
+}

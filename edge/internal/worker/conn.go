@@ -17,139 +17,145 @@ import (
 )
 
 const (
-	// linger is how long a connection stays after its close frame, so that the worker can read the frame.
-	linger = time.Second
-	// maxResults is how many results of one worker may be on their way to the queue.
-	maxResults = 32
+	// closeLinger is how long a connection stays open after its close frame, so that the worker can read the
+	// frame.
+	closeLinger = time.Second
+	// maxPendingResults limits the async results of one worker that are in flight to the queue.
+	maxPendingResults = 32
 )
 
-// phase is how far a connection has come. It only grows.
+// phase is the lifecycle state of a connection. It only moves forward.
 type phase int
 
 const (
-	arriving phase = iota // the worker has no answer to its registration, and must be sent nothing else
-	working
-	leaving // open calls go on, and there are no new ones
-	closed
+	phaseRegistering phase = iota // nothing may be sent before the response to the registration
+	phaseActive
+	phaseDraining // open calls continue, new ones are rejected
+	phaseClosed
 )
 
-// conn is the connection of one worker. One goroutine reads it, in serve.
+// conn is the connection of one worker. It is read only by the goroutine that runs serve.
 type conn struct {
 	hub        *Hub
 	id         string
-	who        Applicant
+	identity   Applicant
 	maxMessage int64
 	ws         *websocket.Conn
 	out        writer
-	life       context.Context // ends with the phase closed
-	end        context.CancelFunc
+	ctx        context.Context // canceled on entering phaseClosed
+	cancel     context.CancelFunc
 
-	verdicts chan verdict  // of the first registration
-	listed   notify.Signal // this edge's table has the worker
-	results  chan struct{} // an element for each result on its way to the queue
-	handing  sync.WaitGroup
-	heard    atomic.Bool // something has come since the last look
-	silent   atomic.Bool // changes under mu
-	pulse    pulse       // belongs to Hub.watch
+	verdicts      chan verdict  // the queue's verdict on the initial registration
+	listedInTable notify.Signal // signaled when this edge's function table lists the worker
+	resultSlots   chan struct{} // semaphore for results in flight to the queue
+	resultSenders sync.WaitGroup
+	sawActivity   atomic.Bool // something was received since the last checkHealth
+	unresponsive  atomic.Bool // pings are unanswered; written with mu held
+	pings         pingTracker // used only by Hub.monitorConns
 
-	backlog          atomic.Int64 // bytes of the events that wait to be written
-	warnOfLostEvents sync.Once
+	backlogBytes   atomic.Int64 // size of the events that wait to be written
+	warnLostEvents sync.Once
 
-	mu sync.Mutex // guards the fields below; those of the registration do not change from the phase working on
+	mu sync.Mutex // mu guards the fields below. The first group is set during registration and is constant from phaseActive on.
 
 	function                  *wire.WorkerFunction
 	external                  bool // admitted only by EDGE_WORKERS_OPEN
-	limit                     int
+	maxCalls                  int  // number of concurrency slots
 	syncTimeout, asyncTimeout time.Duration
 
-	phase   phase
-	session uint64           // under which the queue has the worker; 0: none yet
-	calls   map[string]*call // those with a place, by the id that the worker knows
-	waiting []*call          // for a place, in order
-	moved   chan struct{}    // closed by the next move; nil: nobody waits for it
-	cut     *time.Timer      // ends the phase leaving
+	phase        phase
+	session      uint64           // session under which the queue registered the worker; 0 if none yet
+	calls        map[string]*call // calls that hold a slot, by the ID that the worker sees
+	waiting      []*call          // calls that wait for a slot, oldest first
+	stateChanged chan struct{}    // closed by the next dispatchLocked; nil if there is no waiter
+	drainTimer   *time.Timer      // runs forceDrain after Options.DrainTimeout
 }
 
-func newConn(h *Hub, ws *websocket.Conn, s *socket, who Applicant, most int64) *conn {
+func newConn(h *Hub, ws *websocket.Conn, s *bufferedSocket, identity Applicant, maxMessage int64) *conn {
 	c := &conn{
-		hub: h, id: newID(), who: who, maxMessage: most, ws: ws, out: writer{ws: ws, socket: s},
-		verdicts: make(chan verdict, 1), listed: notify.New(), results: make(chan struct{}, maxResults),
-		calls: map[string]*call{}, external: who.Open,
+		hub: h, id: newID(), identity: identity, maxMessage: maxMessage, ws: ws, out: writer{ws: ws, socket: s},
+		verdicts: make(chan verdict, 1), listedInTable: notify.New(), resultSlots: make(chan struct{}, maxPendingResults),
+		calls: map[string]*call{}, external: identity.Open,
 	}
-	c.life, c.end = context.WithCancel(h.life)
+	c.ctx, c.cancel = context.WithCancel(h.ctx)
 	return c
 }
 
-// serve reads the connection to its end.
+// serve reads the connection until it ends, and then releases its resources.
 func (c *conn) serve() {
-	err := c.read()
-	if f, ok := errors.AsType[fault](err); ok {
+	err := c.readLoop()
+	if f, ok := errors.AsType[closeError](err); ok {
 		c.close(f.code, f.reason)
 		_ = c.out.socket.SetReadDeadline(time.Time{})
-		_, _ = io.Copy(io.Discard, c.out.socket) // unread bytes would reset the connection, and destroy the close frame
+		_, _ = io.Copy(io.Discard, c.out.socket) // closing with unread data resets TCP and loses the close frame
 	}
 	c.close(0, "")
 	_ = c.out.socket.Close()
 	if c.function != nil {
-		c.hub.Log.Debug("a worker has gone", "fn", c.function.GetName(), "replica", wire.WorkerName(c.id), "err", err)
+		c.hub.Log.Debug("worker disconnected", "fn", c.function.GetName(), "replica", wire.WorkerName(c.id), "err", err)
 	}
 	c.hub.mu.Lock()
 	delete(c.hub.conns, c.id)
 	c.hub.mu.Unlock()
-	c.handing.Wait()
-	c.hub.Places.Give(c.who.Counted, 1)
+	c.resultSenders.Wait()
+	c.hub.Places.Give(c.identity.Counted, 1)
 }
 
-// takes reports whether the worker takes new calls of this kind, now or after its registration. A silent worker still
-// takes events, because no other worker can take them in its place. The caller holds mu.
-func (c *conn) takes(k kind) bool { return c.phase < leaving && (k == event || !c.silent.Load()) }
+// acceptsLocked reports whether the worker accepts new calls of kind k, now or once it is registered. An
+// unresponsive worker still accepts events, because no other worker can receive them on its behalf. c.mu must
+// be held.
+func (c *conn) acceptsLocked(k callKind) bool {
+	return c.phase < phaseDraining && (k == kindEvent || !c.unresponsive.Load())
+}
 
-// enter queues a call for a place. False: the worker takes no calls.
-func (c *conn) enter(x *call) bool {
+// enqueueCall queues x for a concurrency slot; the decision arrives on x.admitted. It returns false if the
+// worker accepts no calls of that kind.
+func (c *conn) enqueueCall(x *call) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.takes(x.kind) {
+	if !c.acceptsLocked(x.kind) {
 		return false
 	}
-	if x.kind == event && c.phase == working {
-		x.placed <- true
+	if x.kind == kindEvent && c.phase == phaseActive {
+		x.admitted <- true
 		return true
 	}
 	c.waiting = append(c.waiting, x)
-	c.move()
+	c.dispatchLocked()
 	return true
 }
 
-// move gives free places to the calls that wait, and sends these calls away if the worker takes none. A worker that
-// leaves is closed after its last call and event. The caller holds mu.
-func (c *conn) move() {
-	if c.moved != nil {
-		close(c.moved)
-		c.moved = nil
+// dispatchLocked must be called after each change of state. It gives free slots to waiting calls, or rejects
+// them if the worker no longer accepts calls. It closes a draining connection after its last call and event.
+// c.mu must be held.
+func (c *conn) dispatchLocked() {
+	if c.stateChanged != nil {
+		close(c.stateChanged)
+		c.stateChanged = nil
 	}
 	for len(c.waiting) > 0 {
 		x := c.waiting[0]
-		takes := c.takes(x.kind)
-		if takes && (c.phase == arriving || x.kind != event && len(c.calls) >= c.limit) {
+		accepted := c.acceptsLocked(x.kind)
+		if accepted && (c.phase == phaseRegistering || x.kind != kindEvent && len(c.calls) >= c.maxCalls) {
 			return
 		}
 		c.waiting[0], c.waiting = nil, c.waiting[1:]
-		if takes && x.kind != event {
-			if before := c.calls[x.id]; before != nil {
-				before.fail(errSuperseded) // an earlier attempt of the same async call
+		if accepted && x.kind != kindEvent {
+			if previous := c.calls[x.id]; previous != nil {
+				previous.fail(errSuperseded) // an earlier attempt of the same async call
 			}
 			c.calls[x.id] = x
-			x.body.function = c.function.GetName()
+			x.responseSpool.function = c.function.GetName()
 		}
-		x.placed <- takes
+		x.admitted <- accepted
 	}
-	if c.phase == leaving && len(c.calls) == 0 && c.backlog.Load() == 0 {
+	if c.phase == phaseDraining && len(c.calls) == 0 && c.backlogBytes.Load() == 0 {
 		c.closeLocked(websocket.CloseGoingAway, "connect again")
 	}
 }
 
-// free takes a call out, whether it waits or has a place.
-func (c *conn) free(x *call) {
+// releaseCall frees the slot of x, or removes x from the waiting calls. It is idempotent.
+func (c *conn) releaseCall(x *call) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.calls[x.id] == x {
@@ -157,10 +163,10 @@ func (c *conn) free(x *call) {
 	} else if i := slices.Index(c.waiting, x); i >= 0 {
 		c.waiting = slices.Delete(c.waiting, i, i+1)
 	}
-	c.move()
+	c.dispatchLocked()
 }
 
-// hasOtherCalls reports whether more than one call is open or waits for a place.
+// hasOtherCalls reports whether more than one call is open or waiting for a slot.
 func (c *conn) hasOtherCalls() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -174,8 +180,8 @@ func (c *conn) isExternal() bool {
 	return c.external
 }
 
-// find returns the call with a place under this id, or nil.
-func (c *conn) find(id string, k kind) *call {
+// findCall returns the call of kind k that holds a slot under id, or nil.
+func (c *conn) findCall(id string, k callKind) *call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if x := c.calls[id]; x != nil && x.kind == k {
@@ -184,35 +190,37 @@ func (c *conn) find(id string, k kind) *call {
 	return nil
 }
 
-// leave sends the worker to another edge, once its open calls have ended or Options.Drain has passed.
-func (c *conn) leave() {
+// startDrain stops new calls, and asks the worker to reconnect once its open calls have finished or
+// Options.DrainTimeout has passed.
+func (c *conn) startDrain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch c.phase {
-	case arriving:
+	case phaseRegistering:
 		c.closeLocked(websocket.CloseTryAgainLater, "this edge stops")
-	case working:
-		c.phase, c.cut = leaving, time.AfterFunc(c.hub.Drain, c.putOff)
-		c.hub.remove(c.id)
-		c.move()
-	case leaving, closed:
+	case phaseActive:
+		c.phase, c.drainTimer = phaseDraining, time.AfterFunc(c.hub.Drain, c.forceDrain)
+		c.hub.scheduleLeave(c.id)
+		c.dispatchLocked()
+	case phaseDraining, phaseClosed:
 	}
 }
 
-// putOff closes a connection with open calls. The worker may have answered 202 to an async call, which nobody can
-// see. So such a call counts as one that waits for its callback, which may come over the next connection.
-func (c *conn) putOff() {
+// forceDrain closes a draining connection that still has open calls. The protocol does not show whether a
+// handler has returned 202 for an async call, so each open async call is reported as accepted. The queue then
+// waits for its result, which may arrive over the worker's next connection.
+func (c *conn) forceDrain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, x := range c.calls {
-		if x.kind == async && x.sent.Load() {
-			x.answer(http.StatusAccepted)
+		if x.kind == kindAsync && x.sent.Load() {
+			x.respondWithStatus(http.StatusAccepted)
 		}
 	}
 	c.closeLocked(websocket.CloseGoingAway, "connect again")
 }
 
-// close ends all calls, and sends a close frame unless code is 0.
+// close fails all open calls and closes the connection. It sends a close frame unless code is 0.
 func (c *conn) close(code int, reason string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -220,21 +228,21 @@ func (c *conn) close(code int, reason string) {
 }
 
 func (c *conn) closeLocked(code int, reason string) {
-	if c.phase == closed {
+	if c.phase == phaseClosed {
 		return
 	}
-	if c.session != 0 && c.phase != leaving {
-		c.hub.remove(c.id)
+	if c.session != 0 && c.phase != phaseDraining {
+		c.hub.scheduleLeave(c.id)
 	}
-	c.phase = closed
-	if c.cut != nil {
-		c.cut.Stop()
+	c.phase = phaseClosed
+	if c.drainTimer != nil {
+		c.drainTimer.Stop()
 	}
-	c.end()
+	c.cancel()
 	for _, x := range c.calls {
-		x.fail(errGone)
+		x.fail(errDisconnected)
 	}
 	clear(c.calls)
-	c.move()
+	c.dispatchLocked()
 	c.out.close(code, reason)
 }

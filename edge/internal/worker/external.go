@@ -6,24 +6,25 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// A worker that was admitted only by EDGE_WORKERS_OPEN is external. Only the edge that holds its connection knows that,
-// so this edge enforces the rules, whichever edge took the event: an external worker gets only events that the
-// publishing edge has marked as public, and gets them without credentials.
+// A worker that was admitted only by EDGE_WORKERS_OPEN is external. Only the edge that holds its connection
+// knows that, so that edge enforces the rules, whichever edge received the event: an external worker gets
+// only events that the publishing edge has marked as public, and gets them without credentials.
 
-// authorize decides whether the applicant may register a name, and whether its worker is then external. A refusal that
-// is not empty says why it may not.
+// authorize decides whether the caller may register name, and whether it is then an external worker. If it
+// may not, refusal gives the reason.
 func (a Applicant) authorize(names Names, name string) (external bool, refusal string) {
 	if a.Holder == "" {
 		return a.Open, ""
 	}
-	refusal = names.refusal(a.Holder, name)
+	refusal = names.checkAllowed(a.Holder, name)
 	if refusal != "" && a.Open {
 		return true, ""
 	}
 	return false, refusal
 }
 
-// quotaHolder returns wire.WorkerFunction.Holder for the applicant's names.
+// quotaHolder returns the value of wire.WorkerFunction.Holder, the party whose quota the registered name
+// counts against.
 func (a Applicant) quotaHolder() string {
 	switch {
 	case a.Holder != "":
@@ -43,8 +44,8 @@ func removeCredentials(r protocol.Request) {
 	}
 }
 
-// warnOfPrivateSubscriptions logs the subscriptions of an external worker that have no effect.
-func (c *conn) warnOfPrivateSubscriptions(r *protocol.Registration) {
+// warnPrivateSubscriptions logs the subscriptions of an external worker that have no effect.
+func (c *conn) warnPrivateSubscriptions(r *protocol.Registration) {
 	var events []string
 	for _, subscription := range r.Spec.SubscribeEvents {
 		if subscription.Visibility != function.Public {

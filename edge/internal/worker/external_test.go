@@ -7,7 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 )
 
-// Edges of the previous release do not say whether an event is public.
+// Edges of the previous release do not mark events as public, so an unmarked event must be treated as
+// private.
 func TestUnmarkedEventIsWithheldFromExternalWorker(t *testing.T) {
 	x := newConn(NewHub(Options{}), nil, nil, Applicant{Open: true}, 1<<20).newCall()
 	defer x.Close()

@@ -1,8 +1,13 @@
-// Package worker holds the connections of workers: processes that dial in by WebSocket, and are replicas of a function.
+// Package worker manages the connections of workers. A worker is a process that connects to an edge by
+// WebSocket and serves as a replica of a function, instead of listening on a port.
 //
-// The Hub registers a worker with the queue, and the leading scaler writes the worker into the function table. To the
-// rest of an edge a worker is a replica, which the Carrier reaches: directly at the edge that has the connection, and
-// from other edges through that edge's listener for peers (ADR 48).
+// The Hub registers each worker with the queue, and the leading scaler then lists it in the function table.
+// The rest of the edge treats a worker like any other replica and reaches it through the Transport: directly
+// if this edge holds the connection, and otherwise through the peer listener of the edge that does (ADR 48).
+//
+// A worker has a fixed number of concurrency slots. Each sync or async call occupies one; events need none. A
+// worker is unresponsive while it leaves pings unanswered, typically because a handler blocks its process. It
+// then gets no new calls, and its events wait in a backlog.
 package worker
 
 import (
@@ -33,99 +38,106 @@ import (
 )
 
 const (
-	// mostMessage is the highest ?maxMessage= that counts. It also bounds the large bodies of async calls that are in
-	// memory at one time, in bytes.
-	mostMessage = 96 << 20
-	// spoolBytes bounds the files of answers that callers have not taken yet, all together.
-	spoolBytes = 1 << 30
+	// maxMessageCeiling is the largest effective value of the maxMessage query parameter, in bytes. It also
+	// limits the total size of the large async call and event bodies that are in memory at one time.
+	maxMessageCeiling = 96 << 20
+	// maxSpoolBytes limits the total size of the temporary files that buffer unread responses.
+	maxSpoolBytes = 1 << 30
 )
 
-// Queue is what the Hub needs of the queue's leader.
+// Queue is the part of the queue client that the Hub uses.
 type Queue interface {
 	ChangeWorkers(context.Context, *wire.ChangeWorkersRequest) (*wire.ChangeWorkersResponse, error)
 	EndWorkerCall(context.Context, *wire.EndWorkerCallRequest) error
 }
 
-// Options of a Hub. All are required.
+// Options configures a Hub. All fields are required.
 type Options struct {
 	Queue Queue
-	// Session returns the edge's last session with the queue, and whether the edge is connected to the leader.
+	// Session returns the ID of the edge's latest session with the queue, and whether the edge is connected
+	// to the leader.
 	Session func() (id uint64, connected bool)
-	// Address returns the host:port at which other edges reach this edge's PeerHandler; empty: they cannot.
+	// Address returns the host:port at which other edges reach this edge's PeerHandler, or "" if they cannot.
 	Address func(context.Context) (string, error)
-	Names   Names
-	// Places bounds the connections of workers.
-	Places *quota.Pool
-	// Drain is how long the open calls of a worker may go on when the worker has to leave.
-	Drain time.Duration
-	Log   *slog.Logger
+	// Names lists the function names that the holder of each API key may register.
+	Names Names
+	// ConnLimit limits the number of worker connections, in total and per caller.
+	Places/*→ConnLimit*/ *quota.Pool
+	// DrainTimeout is how long a worker's open calls may continue once the worker has to disconnect.
+	Drain/*→DrainTimeout*/ time.Duration
+	Log *slog.Logger
 }
 
-// Applicant is a caller that may register.
-type Applicant struct {
-	// Namespace is that of the function or job with the caller's address; empty: that of SlimFaas.
+// Identity describes the authenticated caller that opens a worker connection, and what it may register.
+type Applicant /*→Identity*/ struct {
+	// Namespace is the namespace of the function or job that has the caller's address. Empty means the
+	// namespace of SlimFaas itself.
 	Namespace string
-	// Holder restricts the caller to the names of this key's holder; empty: any name will do.
+	// Holder is the name of the API key's holder, and restricts the caller to that holder's entries in
+	// Options.Names. If it is empty, the caller may register any name.
 	Holder string
-	// Open admits the caller as an external worker for names that it could not register otherwise.
-	Open bool
-	// Outdated reports whether the caller's rights may have changed, so that it has to connect again; nil: never.
+	// AllowExternal admits the caller as an external worker for names that it could not register otherwise.
+	Open/*→AllowExternal*/ bool
+	// Outdated reports whether the caller's permissions may have changed, so that it must reconnect. It may
+	// be nil.
 	Outdated func() bool
-	Counted  quota.Caller
+	// QuotaCaller identifies the caller in Options.ConnLimit.
+	Counted/*→QuotaCaller*/ quota.Caller
 }
 
-// Hub has the workers of one edge. Make it with NewHub, and call Run once. Safe for concurrent use.
+// Hub holds the worker connections of one edge. Create it with NewHub and call Run once. It is safe for
+// concurrent use.
 type Hub struct {
 	Options
-	upgrader websocket.Upgrader
-	bodies   *semaphore.Weighted // bytes of large async calls
-	spools   spoolSpace
-	backlog  atomic.Int64    // bytes of the events that wait for all workers
-	life     context.Context // ends when Run does
-	end      context.CancelFunc
-	serving  sync.WaitGroup // connections, and their results on the way to the queue
-	changed  notify.Signal  // the queue is to be told something
-	came     notify.Signal  // there is a new connection
+	upgrader       websocket.Upgrader
+	largeBodies    *semaphore.Weighted // bytes of large async call and event bodies in memory
+	spools         spoolSpace
+	backlogBytes   atomic.Int64    // size of the event backlogs of all workers
+	ctx            context.Context // canceled when Run has finished draining
+	cancel         context.CancelFunc
+	serving        sync.WaitGroup // connections, and their results in flight to the queue
+	changesPending notify.Signal  // wakes syncRegistrations
+	connAdded      notify.Signal  // wakes monitorConns
 
-	mu       sync.Mutex // guards the fields below; taken after a connection's lock, never before
-	conns    map[string]*conn
-	joins    map[*conn]struct{}
-	leaves   map[string]struct{}
-	listed   map[string][]*conn // the workers of this edge that the function table has, by function
-	standby  map[*conn]struct{} // workers that have lost their name to a workload
-	draining bool
+	mu            sync.Mutex // guards the fields below; lock order: conn.mu, then Hub.mu
+	conns         map[string]*conn
+	pendingJoins  map[*conn]struct{}  // workers to register or update in the next request
+	pendingLeaves map[string]struct{} // IDs of workers to unregister in the next request
+	listed        map[string][]*conn  // this edge's workers in the function table, by function name
+	standby       map[*conn]struct{}  // workers whose function name a workload has taken
+	draining      bool
 }
 
 // NewHub returns a Hub without workers.
 func NewHub(o Options) *Hub {
 	h := &Hub{
-		Options: o, spools: spoolSpace{log: o.Log}, bodies: semaphore.NewWeighted(mostMessage),
-		changed: notify.New(), came: notify.New(),
-		conns: map[string]*conn{}, joins: map[*conn]struct{}{}, leaves: map[string]struct{}{},
+		Options: o, spools: spoolSpace{log: o.Log}, largeBodies: semaphore.NewWeighted(maxMessageCeiling),
+		changesPending: notify.New(), connAdded: notify.New(),
+		conns: map[string]*conn{}, pendingJoins: map[*conn]struct{}{}, pendingLeaves: map[string]struct{}{},
 		listed: map[string][]*conn{}, standby: map[*conn]struct{}{},
 		upgrader: websocket.Upgrader{
-			ReadBufferSize: 4 << 10, WriteBufferSize: piece, WriteBufferPool: &sync.Pool{}, HandshakeTimeout: linger,
-			CheckOrigin: func(*http.Request) bool { return true }, // the rules of access have judged pages
+			ReadBufferSize: 4 << 10, WriteBufferSize: chunkSize, WriteBufferPool: &sync.Pool{}, HandshakeTimeout: closeLinger,
+			CheckOrigin: func(*http.Request) bool { return true }, // the access rules have already checked the origin
 			Error: func(w http.ResponseWriter, _ *http.Request, status int, reason error) {
 				problem.Write(w, problem.Problem{Type: problem.TypeInvalid, Status: status, Detail: reason.Error()})
 			},
 		},
 	}
-	h.life, h.end = context.WithCancel(context.Background())
+	h.ctx, h.cancel = context.WithCancel(context.Background())
 	return h
 }
 
-// Asked says whether a request asks for a WebSocket.
-func Asked(r *http.Request) bool { return websocket.IsWebSocketUpgrade(r) }
+// IsUpgradeRequest reports whether r asks for an upgrade to WebSocket.
+func Asked /*→IsUpgradeRequest*/ (r *http.Request) bool { return websocket.IsWebSocketUpgrade(r) }
 
 // Accept upgrades the request, and serves the connection in the background.
-func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, who Applicant) {
-	most, err := maxMessage(r.URL.Query().Get("maxMessage"))
+func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, identity Applicant) {
+	maxMessage, err := parseMaxMessage(r.URL.Query().Get("maxMessage"))
 	if err != nil {
 		problem.Write(w, problem.Problem{Type: problem.TypeInvalid, Status: http.StatusBadRequest, Detail: err.Error()})
 		return
 	}
-	if err := h.Places.Take(who.Counted, 1); err != nil {
+	if err := h.Places.Take(identity.Counted, 1); err != nil {
 		p := problem.Problem{
 			Type: problem.TypeFull, Title: "Too many workers", Status: http.StatusServiceUnavailable,
 			Detail: "This edge has as many workers as EDGE_MAX_WORKERS allows.", RetryAfter: 5 * time.Second,
@@ -136,13 +148,13 @@ func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, who Applicant) {
 		problem.Write(w, p)
 		return
 	}
-	taken := &hijacker{ResponseWriter: w}
-	ws, err := h.upgrader.Upgrade(taken, r, nil)
-	if err != nil { // the caller has its answer
-		h.Places.Give(who.Counted, 1)
+	hijack := &hijacker{ResponseWriter: w}
+	ws, err := h.upgrader.Upgrade(hijack, r, nil)
+	if err != nil { // Upgrade has written the error response
+		h.Places.Give(identity.Counted, 1)
 		return
 	}
-	c := newConn(h, ws, taken.socket, who, most)
+	c := newConn(h, ws, hijack.socket, identity, maxMessage)
 	h.mu.Lock()
 	draining := h.draining
 	if !draining {
@@ -150,38 +162,39 @@ func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, who Applicant) {
 		h.serving.Go(c.serve)
 	}
 	h.mu.Unlock()
-	h.came.Send()
+	h.connAdded.Send()
 	if draining {
 		c.close(websocket.CloseTryAgainLater, "this edge stops")
 		c.serve()
 	}
 }
 
-// maxMessage reads ?maxMessage=.
-func maxMessage(text string) (int64, error) {
+// parseMaxMessage parses the maxMessage query parameter, with which a worker states the largest message it
+// accepts.
+func parseMaxMessage(text string) (int64, error) {
 	if text == "" {
 		return protocol.LeastMessage, nil
 	}
-	most, err := strconv.ParseInt(text, 10, 64)
-	if err != nil || most < protocol.LeastMessage {
+	size, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || size < protocol.LeastMessage {
 		return 0, fmt.Errorf("maxMessage is a number of bytes, at least %d", protocol.LeastMessage)
 	}
-	return min(most, mostMessage), nil
+	return min(size, maxMessageCeiling), nil
 }
 
-// hijacker gives the WebSocket library a socket in place of the bare connection.
+// hijacker wraps the hijacked connection in a bufferedSocket before the WebSocket library gets it.
 type hijacker struct {
 	http.ResponseWriter
-	socket *socket
+	socket *bufferedSocket
 }
 
 func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	raw, buffers, err := http.NewResponseController(h.ResponseWriter).Hijack()
 	if err != nil {
-		return nil, nil, fmt.Errorf("taking over the connection: %w", err)
+		return nil, nil, fmt.Errorf("hijacking the connection: %w", err)
 	}
 	limitUnsent(raw)
-	h.socket = &socket{Conn: raw}
+	h.socket = &bufferedSocket{Conn: raw}
 	return h.socket, buffers, nil
 }
 
@@ -192,41 +205,42 @@ func newID() string {
 	return hex.EncodeToString(id[:])
 }
 
-func (h *Hub) find(id string) *conn {
+func (h *Hub) connByID(id string) *conn {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.conns[id]
 }
 
-func (h *Hub) all() []*conn {
+func (h *Hub) allConns() []*conn {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.AppendSeq(make([]*conn, 0, len(h.conns)), maps.Values(h.conns))
 }
 
-// Connected counts the connections of workers.
-func (h *Hub) Connected() int {
+// ConnCount returns the number of worker connections.
+func (h *Hub) Connected /*→ConnCount*/ () int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.conns)
 }
 
-// Run keeps the registrations and watches the connections, until ctx ends. Then every worker gets no new calls, and is
-// sent to another edge when its open calls have ended. Run returns when all connections are closed.
+// Run maintains the registrations and monitors the connections until ctx is canceled. It then drains every
+// worker: the worker gets no new calls, and is asked to reconnect to another edge once its open calls have
+// finished. Run returns when all connections are closed.
 func (h *Hub) Run(ctx context.Context) {
-	var parts sync.WaitGroup
-	parts.Go(func() { h.tellQueue(h.life) })
-	parts.Go(func() { h.watch(h.life) })
+	var loops sync.WaitGroup
+	loops.Go(func() { h.syncRegistrations(h.ctx) })
+	loops.Go(func() { h.monitorConns(h.ctx) })
 	<-ctx.Done()
 	h.mu.Lock()
 	h.draining = true
 	h.mu.Unlock()
-	for _, c := range h.all() {
-		c.leave()
+	for _, c := range h.allConns() {
+		c.startDrain()
 	}
-	defer time.AfterFunc(h.Drain+linger, h.end).Stop()
+	defer time.AfterFunc(h.Drain+closeLinger, h.cancel).Stop()
 	h.serving.Wait()
-	h.end()
-	parts.Wait()
-	h.tellLast(context.WithoutCancel(ctx))
+	h.cancel()
+	loops.Wait()
+	h.flushLeaves(context.WithoutCancel(ctx))
 }

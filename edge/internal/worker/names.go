@@ -7,19 +7,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Names has, by the holder of a key, the names that the holder's workers may register. A star at the end of a name
-// stands for any text.
+// Names maps the holder of an API key to the function names that its workers may register. A trailing *
+// matches any suffix.
 type Names map[string][]string
 
-// ParseNames reads items such as partner=billing and partner=reports-*.
+// ParseNames parses items such as partner=billing and partner=reports-*.
 func ParseNames(items []string) (Names, error) {
 	names := Names{}
 	for _, item := range items {
 		holder, name, _ := strings.Cut(item, "=")
 		holder, name = strings.TrimSpace(holder), strings.ToLower(strings.TrimSpace(name))
 		example := name
-		if start, star := strings.CutSuffix(name, "*"); star {
-			example = start + "a"
+		if prefix, wildcard := strings.CutSuffix(name, "*"); wildcard {
+			example = prefix + "a"
 		}
 		if holder == "" || !function.ValidName(example) {
 			return nil, fmt.Errorf("%q: expected holder=function, as in partner=billing or partner=reports-*", item)
@@ -29,17 +29,17 @@ func ParseNames(items []string) (Names, error) {
 	return names, nil
 }
 
-// refusal says why the holder's workers may not register a name; empty: they may.
-func (n Names) refusal(holder, name string) string {
-	for _, given := range n[holder] {
-		if start, star := strings.CutSuffix(given, "*"); given == name || star && strings.HasPrefix(name, start) {
+// checkAllowed returns "" if the holder's workers may register name, and otherwise the refusal to send them.
+func (n Names) checkAllowed(holder, name string) string {
+	for _, pattern := range n[holder] {
+		if prefix, wildcard := strings.CutSuffix(pattern, "*"); pattern == name || wildcard && strings.HasPrefix(name, prefix) {
 			return ""
 		}
 	}
-	has := "no name"
+	allowed := "no name"
 	if len(n[holder]) > 0 {
-		has = "only " + strings.Join(n[holder], ", ")
+		allowed = "only " + strings.Join(n[holder], ", ")
 	}
 	return fmt.Sprintf("The key of %s may register %s. To allow '%s', add %s=%s to EDGE_WORKERS.",
-		holder, has, name, holder, name)
+		holder, allowed, name, holder, name)
 }

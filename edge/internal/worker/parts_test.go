@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-func TestNames(t *testing.T) {
+func TestNamesRestrictEachKeyHolder(t *testing.T) {
 	names, err := ParseNames([]string{"partner=Billing", " partner = reports-* ", "all=*"})
 	if err != nil {
 		t.Fatal(err)
@@ -21,34 +21,34 @@ func TestNames(t *testing.T) {
 		{"partner", "billing"}: true, {"partner", "billing2"}: false, {"partner", "reports-a"}: true,
 		{"partner", "reports"}: false, {"all", "a"}: true, {"other", "billing"}: false,
 	} {
-		if refusal := names.refusal(c[0], c[1]); (refusal == "") != want {
+		if refusal := names.checkAllowed(c[0], c[1]); (refusal == "") != want {
 			t.Errorf("%q: %q", c, refusal)
 		}
 	}
-	for _, wrong := range []string{"billing", "=billing", "partner=", "partner=*-reports", "partner=a b"} {
-		if _, err := ParseNames([]string{wrong}); err == nil {
-			t.Errorf("%q is taken", wrong)
+	for _, invalid := range []string{"billing", "=billing", "partner=", "partner=*-reports", "partner=a b"} {
+		if _, err := ParseNames([]string{invalid}); err == nil {
+			t.Errorf("ParseNames accepted %q", invalid)
 		}
 	}
 }
 
-func TestWhenAWorkerIsPinged(t *testing.T) {
+func TestPingSchedule(t *testing.T) {
 	for busy, want := range map[bool][]int{false: {15, 18}, true: {1, 4, 7, 10, 13, 16, 19}} {
-		var p pulse
+		var p pingTracker
 		var pinged []int
 		var unanswered time.Duration
 		at := func(second int) time.Time { return time.Unix(int64(1000+second), 0) }
 		for second := range 21 {
 			var ping bool
-			ping, unanswered = p.look(at(second), false, busy)
+			ping, unanswered = p.tick(at(second), false, busy)
 			if ping {
 				pinged = append(pinged, second)
 			}
 		}
 		if !slices.Equal(pinged, want) || unanswered != at(20).Sub(at(want[0])) {
-			t.Errorf("busy %t: pinged at %v, and %v without an answer", busy, pinged, unanswered)
+			t.Errorf("busy %t: pinged at %v, unanswered for %v", busy, pinged, unanswered)
 		}
-		if ping, unanswered := p.look(at(21), true, busy); ping || unanswered != 0 {
+		if ping, unanswered := p.tick(at(21), true, busy); ping || unanswered != 0 {
 			t.Errorf("after a pong: ping %t, %v", ping, unanswered)
 		}
 	}
@@ -58,28 +58,29 @@ type spoolReader struct{ *spool }
 
 func (s spoolReader) Read(p []byte) (int, error) { return s.read(p, time.Minute) }
 
-// An answer arrives whole and in order, whether it waits in a file, or its writer has to wait for the reader.
-func TestSpool(t *testing.T) {
+// A response arrives complete and in order, whether it is buffered in a file or the writer has to wait for
+// the reader.
+func TestSpoolPreservesBodyAndFreesDiskSpace(t *testing.T) {
 	body := make([]byte, 3<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
 	for _, c := range []struct {
-		name, folder string
-		used         int64
-	}{{"a file", "", 0}, {"no folder", "missing", 0}, {"little room", "", spoolBytes - 100_000}} {
+		name, dir string
+		used      int64
+	}{{"temp file", "", 0}, {"no temp dir", "missing", 0}, {"nearly full", "", maxSpoolBytes - 100_000}} {
 		t.Run(c.name, func(t *testing.T) {
-			t.Setenv("TMPDIR", filepath.Join(t.TempDir(), c.folder))
+			t.Setenv("TMPDIR", filepath.Join(t.TempDir(), c.dir))
 			space := &spoolSpace{}
 			disk := &space.used
 			disk.Store(c.used)
 			s, written := space.newSpool(), make(chan struct{})
 			go func() {
 				defer close(written)
-				for p := range slices.Chunk(body, piece-1) {
-					s.write(t.Context(), p, alone)
+				for p := range slices.Chunk(body, chunkSize-1) {
+					s.write(t.Context(), p, noOtherCalls)
 				}
-				s.end(io.EOF)
+				s.closeWithError(io.EOF)
 			}()
-			if c.name == "a file" {
+			if c.name == "temp file" {
 				<-written // no reader is needed
 			}
 			if got, err := io.ReadAll(spoolReader{s}); err != nil || !bytes.Equal(got, body) || disk.Load() != c.used {
@@ -90,11 +91,11 @@ func TestSpool(t *testing.T) {
 	space := &spoolSpace{}
 	s, disk := space.newSpool(), &space.used
 	if _, err := s.read(make([]byte, 1), time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("a silent worker: %v", err)
+		t.Errorf("read from an empty spool: got %v, want a timeout", err)
 	}
-	s.write(t.Context(), body, alone)
-	s.drop(errClosed)
+	s.write(t.Context(), body, noOtherCalls)
+	s.discard(errAborted)
 	if disk.Load() != 0 {
-		t.Errorf("%d bytes stay on disk after the caller has gone", disk.Load())
+		t.Errorf("%d bytes remain on disk after discard", disk.Load())
 	}
 }

@@ -16,60 +16,62 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// An edge asks another edge for /ID of a worker, with the method, header fields and body of the call. Callers and
-// workers cannot set the fields below, because their names are reserved.
+// An edge relays a call to another edge as a request for /{worker ID}, with the method, header and body of
+// the call. Callers and workers cannot set the header fields below, because their names are reserved.
 const (
 	headerToken   = "Slimfaas-Edge-Token"
-	headerAsked   = "Slimfaas-Asked"   // the call's host and target, escaped, because any bytes may be in a target
-	headerStreams = "Slimfaas-Streams" // the body follows an informational answer, which says that the call is taken
-	headerOutcome = "Slimfaas-Outcome" // absent: the worker has seen nothing of the call
+	headerTarget  = "Slimfaas-Asked"   // the call's host and target; escaped, as a target may hold any bytes
+	headerStreams = "Slimfaas-Streams" // the body is sent only after a 102 response has accepted the call
+	headerOutcome = "Slimfaas-Outcome" // absent if the call never reached the worker
 
-	outcomeAnswered = "answered"
-	outcomeGone     = "gone"
-	outcomeInvalid  = "invalid"
-	outcomeFailed   = "failed"
+	outcomeResponded    = "answered"
+	outcomeDisconnected = "gone"
+	outcomeInvalid      = "invalid"
+	outcomeFailed       = "failed"
 )
 
-// PeerHandler takes the calls of other edges to the workers of this edge. Those edges have judged the callers.
+// PeerHandler returns the handler for calls that other edges relay to this edge's workers. Those edges have
+// already authorized the callers, and authenticate themselves with token.
 func (h *Hub) PeerHandler(token string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
 		_ = control.EnableFullDuplex() // fails only for a wrapped writer
 		if subtle.ConstantTimeCompare([]byte(r.Header.Get(headerToken)), []byte(token)) != 1 {
-			refusePeer(w, http.StatusUnauthorized, "This port is for edges. Call functions at the public port.")
+			rejectPeerRequest(w, http.StatusUnauthorized, "This port is for edges. Call functions at the public port.")
 			return
 		}
-		call, err := headOf(r)
-		c := h.find(strings.TrimPrefix(r.URL.Path, "/"))
+		call, err := parsePeerRequest(r)
+		c := h.connByID(strings.TrimPrefix(r.URL.Path, "/"))
 		if err != nil || c == nil {
-			refusePeer(w, http.StatusMisdirectedRequest, "The worker is not at this edge.")
+			rejectPeerRequest(w, http.StatusMisdirectedRequest, "The worker is not at this edge.")
 			return
 		}
 		x := c.newCall()
-		defer x.finish(true)
+		defer x.endExchange(true)
 		defer context.AfterFunc(r.Context(), func() { _ = x.Close() })()
 		if _, err := x.Send(call); err != nil {
-			refusePeer(w, http.StatusMisdirectedRequest, "The worker takes no calls.")
+			rejectPeerRequest(w, http.StatusMisdirectedRequest, "The worker takes no calls.")
 			return
 		}
 		if call.Body == nil && call.Length != 0 {
 			w.WriteHeader(http.StatusProcessing)
-			defer upload(x, r, control)()
+			defer startUpload(x, r, control)()
 		}
-		relay(w, control, x)
+		relayResponse(w, control, x)
 	})
 }
 
-func refusePeer(w http.ResponseWriter, status int, detail string) {
+func rejectPeerRequest(w http.ResponseWriter, status int, detail string) {
 	w.Header().Set("Connection", "close")
 	problem.Write(w, problem.Problem{Status: status, Detail: detail})
 }
 
-// headOf reads the call of another edge, with a body that has come together with the head.
+// parsePeerRequest extracts the relayed call from r. It also reads the body, unless the other edge streams
+// it.
 //
 //nolint:wrapcheck // nobody reads the error: the other edge has gone, or is none
-func headOf(r *http.Request) (h upstream.Head, err error) {
-	asked, err := url.QueryUnescape(r.Header.Get(headerAsked))
+func parsePeerRequest(r *http.Request) (h upstream.Head, err error) {
+	target, err := url.QueryUnescape(r.Header.Get(headerTarget))
 	h = upstream.Head{Method: r.Method, Length: r.ContentLength, Fields: func(yield func(name, value string)) {
 		for name, values := range r.Header {
 			for _, value := range values {
@@ -79,7 +81,7 @@ func headOf(r *http.Request) (h upstream.Head, err error) {
 			}
 		}
 	}}
-	h.Host, h.Target, _ = strings.Cut(asked, " ")
+	h.Host, h.Target, _ = strings.Cut(target, " ")
 	if err == nil && h.Length > 0 && r.Header.Get(headerStreams) == "" {
 		h.Body = make([]byte, min(h.Length, protocol.LeastMessage))
 		_, err = io.ReadFull(r.Body, h.Body)
@@ -87,8 +89,9 @@ func headOf(r *http.Request) (h upstream.Head, err error) {
 	return h, err
 }
 
-// upload passes the body on. The returned function ends that, because a handler must not leave a reader behind.
-func upload(x *call, r *http.Request, control *http.ResponseController) (end func()) {
+// startUpload copies the request body to the worker in the background. The handler must call stop before it
+// returns, because net/http forbids reading the body after that.
+func startUpload(x *call, r *http.Request, control *http.ResponseController) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -97,51 +100,52 @@ func upload(x *call, r *http.Request, control *http.ResponseController) (end fun
 		}
 	}()
 	return func() {
-		if x.whole.Load() {
+		if x.fullySent.Load() {
 			<-done
 			return
 		}
-		// The answer has come before the whole body. The other edge closes the connection when it has the answer.
+		// The response came before the end of the request body. The other edge closes the connection once it
+		// has the response.
 		_ = x.Close()
 		_ = control.Flush()
-		_ = control.SetReadDeadline(time.Now().Add(linger))
+		_ = control.SetReadDeadline(time.Now().Add(closeLinger))
 		<-done
 	}
 }
 
-// relay passes the worker's answer on, as its bytes come.
-func relay(w http.ResponseWriter, control *http.ResponseController, x *call) {
-	answer, err := x.Answer(nil) //nolint:bodyclose // the end of the call frees the body
+// relayResponse streams the worker's response to the other edge.
+func relayResponse(w http.ResponseWriter, control *http.ResponseController, x *call) {
+	resp, err := x.Answer(nil) //nolint:bodyclose // the end of the call frees the body
 	if err != nil {
 		outcome := outcomeFailed
-		if errors.Is(err, errGone) {
-			outcome = outcomeGone
+		if errors.Is(err, errDisconnected) {
+			outcome = outcomeDisconnected
 		} else if errors.Is(err, upstream.ErrHeader) {
 			outcome = outcomeInvalid
 		}
 		w.Header().Set(headerOutcome, outcome)
-		refusePeer(w, http.StatusBadGateway, err.Error())
+		rejectPeerRequest(w, http.StatusBadGateway, err.Error())
 		return
 	}
 	w.Header()["Content-Type"], w.Header()["Date"] = nil, nil // or net/http adds them
-	maps.Copy(w.Header(), answer.Header)
-	w.Header().Set(headerOutcome, outcomeAnswered)
-	w.WriteHeader(answer.StatusCode)
-	buffer := pieces.Get().(*[piece]byte)
-	defer pieces.Put(buffer)
-	for left := answer.ContentLength; left != 0 && answer.Body != http.NoBody; {
-		if waiting, ended := x.body.unread(); waiting == 0 && ended == nil {
-			_ = control.Flush() // the next write fails, too
+	maps.Copy(w.Header(), resp.Header)
+	w.Header().Set(headerOutcome, outcomeResponded)
+	w.WriteHeader(resp.StatusCode)
+	buffer := chunkPool.Get().(*[chunkSize]byte)
+	defer chunkPool.Put(buffer)
+	for remaining := resp.ContentLength; remaining != 0 && resp.Body != http.NoBody; {
+		if unread, endErr := x.responseSpool.unread(); unread == 0 && endErr == nil {
+			_ = control.Flush() // on failure, the next write fails too
 		}
-		n, err := answer.Body.Read(buffer[:])
+		n, err := resp.Body.Read(buffer[:])
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if _, failed := w.Write(buffer[:n]); err != nil || failed != nil {
+		if _, writeErr := w.Write(buffer[:n]); err != nil || writeErr != nil {
 			_ = control.Flush()
-			panic(http.ErrAbortHandler) // the other edge has to see that the answer broke off
+			panic(http.ErrAbortHandler) // the other edge must see that the response was truncated
 		}
-		left -= int64(n)
+		remaining -= int64(n)
 	}
-	x.Done(answer)
+	x.Done(resp)
 }

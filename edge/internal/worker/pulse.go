@@ -10,101 +10,108 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A worker that answers no ping may be cut off, or its handler may block the whole process. In both cases the worker
-// gets no new calls, and its events are queued. Only TCP tells the cases apart: the machine of a blocked worker still
-// acknowledges the pings.
+// A worker that does not answer pings is either unreachable, or blocked by a handler that stalls its whole
+// process. In both cases it gets no new calls, and its events are queued. Only TCP tells the two apart: the
+// host of a blocked worker still acknowledges the pings.
 const (
-	pingBusy    = time.Second      // after this quiet time, a worker with calls is pinged
-	pingIdle    = 15 * time.Second // and any other worker
-	silentAfter = 3 * time.Second  // without a pong, the worker gets no new calls
-	lostAfter   = 10 * time.Second // without a pong, the connection is closed if TCP gets no answer either
-	// leastPatience is how long any silent worker keeps its connection. A longer timeout of its calls counts instead.
-	leastPatience = 2 * time.Minute
+	busyPingInterval  = time.Second      // inactivity after which a worker with calls is pinged
+	idlePingInterval  = 15 * time.Second // inactivity after which any other worker is pinged
+	unresponsiveAfter = 3 * time.Second  // time without a pong until the worker gets no new calls
+	unreachableAfter  = 10 * time.Second // time without a pong until a TCP-unreachable worker is closed
+	// minPongTimeout is how long an unresponsive but reachable worker keeps its connection. If the function's
+	// sync or async timeout is longer, that applies instead.
+	minPongTimeout = 2 * time.Minute
 )
 
-// pulse decides about pings. It gets the time as a value.
-type pulse struct {
-	heard  time.Time
-	asked  time.Time // of the first ping without an answer; zero: there is none
-	pinged time.Time // of the last ping
+// pingTracker decides when a worker is pinged. It does not read the clock.
+type pingTracker struct {
+	lastActivity    time.Time
+	firstUnanswered time.Time // when the oldest unanswered ping was sent; zero if there is none
+	lastPing        time.Time
 }
 
-// look is called about once a second. unanswered is how long the worker has owed a pong.
-func (p *pulse) look(now time.Time, heard, busy bool) (ping bool, unanswered time.Duration) {
-	if heard || p.heard.IsZero() {
-		*p = pulse{heard: now}
+// tick is called about once a second. It reports whether to send a ping now, and how long a ping has been
+// unanswered. busy means that the worker has open calls or queued events.
+func (p *pingTracker) tick(now time.Time, sawActivity, busy bool) (ping bool, unanswered time.Duration) {
+	if sawActivity || p.lastActivity.IsZero() {
+		*p = pingTracker{lastActivity: now}
 	}
-	switch quiet := now.Sub(p.heard); {
-	case !p.asked.IsZero():
-		ping, unanswered = now.Sub(p.pinged) >= silentAfter, now.Sub(p.asked)
-	case quiet >= pingIdle || busy && quiet >= pingBusy:
-		ping, p.asked = true, now
+	switch idle := now.Sub(p.lastActivity); {
+	case !p.firstUnanswered.IsZero():
+		ping, unanswered = now.Sub(p.lastPing) >= unresponsiveAfter, now.Sub(p.firstUnanswered)
+	case idle >= idlePingInterval || busy && idle >= busyPingInterval:
+		ping, p.firstUnanswered = true, now
 	}
 	if ping {
-		p.pinged = now
+		p.lastPing = now
 	}
 	return ping, unanswered
 }
 
-// watch looks at every connection each second, until ctx ends. Without connections it rests.
-func (h *Hub) watch(ctx context.Context) {
+// monitorConns checks every connection once a second until ctx is canceled. It sleeps while there are no
+// connections.
+func (h *Hub) monitorConns(ctx context.Context) {
 	for notify.Pause(ctx, time.Until(notify.Due(time.Second))) {
-		all := h.all()
+		conns := h.allConns()
 		session, _ := h.Session()
 		now := time.Now()
-		for _, c := range all {
-			c.look(now, session)
+		for _, c := range conns {
+			c.checkHealth(now, session)
 		}
-		if len(all) == 0 {
+		if len(conns) == 0 {
 			select {
-			case <-h.came:
+			case <-h.connAdded:
 			case <-ctx.Done():
 			}
 		}
 	}
 }
 
-func (c *conn) look(now time.Time, session uint64) {
+// checkHealth renews the registration after a change of session, drains the worker if its permissions may
+// have changed, and pings it. Depending on how long pings go unanswered, it marks the worker unresponsive or
+// closes it.
+func (c *conn) checkHealth(now time.Time, session uint64) {
 	c.mu.Lock()
-	phase, busy, registered := c.phase, len(c.calls) > 0 || c.backlog.Load() > 0, c.session
+	phase, busy, registeredSession := c.phase, len(c.calls) > 0 || c.backlogBytes.Load() > 0, c.session
 	c.mu.Unlock()
-	if phase == arriving || phase == closed {
+	if phase == phaseRegistering || phase == phaseClosed {
 		return
 	}
-	if registered != session {
-		c.hub.join(c) // the registration has ended with the old session
+	if registeredSession != session {
+		c.hub.scheduleJoin(c) // the registration expired with the old session
 	}
-	if c.who.Outdated != nil && c.who.Outdated() {
-		c.leave()
+	if c.identity.Outdated != nil && c.identity.Outdated() {
+		c.startDrain()
 	}
-	heard, drained := c.heard.Swap(false), c.out.socket.drained.Swap(false)
-	ping, unanswered := c.pulse.look(now, heard || drained, busy)
+	received, progressed := c.sawActivity.Swap(false), c.out.socket.peerMadeProgress.Swap(false)
+	ping, unanswered := c.pings.tick(now, received || progressed, busy)
 	if ping {
-		c.out.control(websocket.PingMessage, "")
+		c.out.sendControl(websocket.PingMessage, "")
 	}
-	patience := max(leastPatience, c.syncTimeout, c.asyncTimeout)
-	if unanswered >= patience || unanswered >= lostAfter && unacknowledged(c.out.socket.Conn) {
-		c.hub.Log.Warn("a worker does not answer, and its connection is closed",
+	pongTimeout := max(minPongTimeout, c.syncTimeout, c.asyncTimeout)
+	if unanswered >= pongTimeout || unanswered >= unreachableAfter && isPeerUnreachable(c.out.socket.Conn) {
+		c.hub.Log.Warn("closing the connection of an unresponsive worker",
 			"fn", c.function.GetName(), "replica", wire.WorkerName(c.id), "after", unanswered.Round(time.Second))
 		c.close(websocket.CloseGoingAway, "no pong came")
 		return
 	}
-	c.setSilent(unanswered >= silentAfter)
+	c.setUnresponsive(unanswered >= unresponsiveAfter)
 }
 
-// hear notes that something has come from the worker.
-func (c *conn) hear() {
-	c.heard.Store(true)
-	c.setSilent(false)
+// recordActivity notes that something was received from the worker.
+func (c *conn) recordActivity() {
+	c.sawActivity.Store(true)
+	c.setUnresponsive(false)
 }
 
-func (c *conn) setSilent(silent bool) {
-	if c.silent.Load() == silent {
+// setUnresponsive updates the worker's state and, if it changed, reports it to the queue.
+func (c *conn) setUnresponsive(unresponsive bool) {
+	if c.unresponsive.Load() == unresponsive {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.silent.Store(silent)
-	c.hub.join(c)
-	c.move()
+	c.unresponsive.Store(unresponsive)
+	c.hub.scheduleJoin(c)
+	c.dispatchLocked()
 }

@@ -15,180 +15,181 @@ import (
 )
 
 const (
-	// registerWithin is how long a new connection may take to send its registration.
-	registerWithin = 10 * time.Second
-	// maxBinary is the largest binary message of a worker, in bytes. Such a message is never in memory as a whole.
-	maxBinary = 512 << 20
-	// piece is how much of a body is read or written at a time, in bytes.
-	piece = 32 << 10
+	// registrationTimeout is how long a new connection may take to send its registration.
+	registrationTimeout = 10 * time.Second
+	// maxBinaryMessage is the size limit of a worker's binary messages, in bytes. They are streamed, never
+	// buffered whole.
+	maxBinaryMessage = 512 << 20
+	// chunkSize is how many bytes of a body are read or written at a time.
+	chunkSize = 32 << 10
 )
 
-var pieces = sync.Pool{New: func() any { return new([piece]byte) }}
+var chunkPool = sync.Pool{New: func() any { return new([chunkSize]byte) }}
 
-// fault is why this edge closes a connection.
-type fault struct {
+// closeError makes this edge close the connection with the given WebSocket close code and reason.
+type closeError struct {
 	code   int
 	reason string
 }
 
-func (f fault) Error() string { return fmt.Sprintf("closed with %d: %s", f.code, f.reason) }
+func (f closeError) Error() string { return fmt.Sprintf("closed with %d: %s", f.code, f.reason) }
 
-// read handles messages until the connection ends, or must be closed.
-func (c *conn) read() error {
-	c.ws.SetReadLimit(protocol.MaxText)
-	c.ws.SetPongHandler(func(string) error { c.hear(); return nil })
+// readLoop handles messages until the connection fails or must be closed.
+func (c *conn) readLoop() error {
+	c.ws.SetReadLimit(protocol.MaxTextSize)
+	c.ws.SetPongHandler(func(string) error { c.recordActivity(); return nil })
 	c.ws.SetPingHandler(func(data string) error {
-		c.hear()
-		c.out.control(websocket.PongMessage, data)
+		c.recordActivity()
+		c.out.sendControl(websocket.PongMessage, data)
 		return nil
 	})
-	_ = c.ws.SetReadDeadline(time.Now().Add(registerWithin)) // fails on a closed connection, as the read does
+	_ = c.ws.SetReadDeadline(time.Now().Add(registrationTimeout)) // fails on a closed connection, as the read does
 	for {
-		kind, r, err := c.ws.NextReader()
+		messageType, r, err := c.ws.NextReader()
 		if err == nil {
-			c.hear()
-			if kind == websocket.TextMessage {
-				err = c.text(r)
+			c.recordActivity()
+			if messageType == websocket.TextMessage {
+				err = c.handleText(r)
 			} else {
-				err = c.binary(r)
+				err = c.handleBinary(r)
 			}
 		}
-		switch late, _ := errors.AsType[net.Error](err); {
+		switch netErr, _ := errors.AsType[net.Error](err); {
 		case err == nil:
 		case errors.Is(err, websocket.ErrReadLimit):
-			return fault{websocket.CloseMessageTooBig, "a message is too large"}
-		case late != nil && late.Timeout() && c.function == nil:
-			return fault{websocket.ClosePolicyViolation, "no registration came within 10 s"}
+			return closeError{websocket.CloseMessageTooBig, "a message is too large"}
+		case netErr != nil && netErr.Timeout() && c.function == nil:
+			return closeError{websocket.ClosePolicyViolation, "no registration came within 10 s"}
 		default:
 			return err
 		}
 	}
 }
 
-func (c *conn) text(r io.Reader) error {
-	text, err := io.ReadAll(io.LimitReader(r, protocol.MaxText+1))
+func (c *conn) handleText(r io.Reader) error {
+	text, err := io.ReadAll(io.LimitReader(r, protocol.MaxTextSize+1))
 	if err != nil {
 		return fmt.Errorf("reading a message: %w", err)
 	}
-	if len(text) > protocol.MaxText {
-		return fault{websocket.CloseMessageTooBig, "a text message has at most 64 KiB"}
+	if len(text) > protocol.MaxTextSize {
+		return closeError{websocket.CloseMessageTooBig, "a text message has at most 64 KiB"}
 	}
-	m, err := protocol.ReadMessage(text)
+	m, err := protocol.ParseMessage(text)
 	switch {
 	case err != nil:
-		return fault{websocket.CloseInvalidFramePayloadData, err.Error()}
+		return closeError{websocket.CloseInvalidFramePayloadData, err.Error()}
 	case m.Type == protocol.Register && c.function == nil:
-		return c.register(m)
-	case c.function == nil: // nothing may be sent before the answer to the registration
+		return c.handleRegister(m)
+	case c.function == nil: // ignored: nothing may be sent before the response to the registration
 	case m.Type == protocol.Register:
-		c.out.reply(m.Refuse(protocol.Twice))
+		c.out.sendReply(m.Refuse(protocol.RefusalAlreadyRegistered))
 	case m.Type == protocol.Ping:
-		c.out.reply(m.Pong())
+		c.out.sendReply(m.Pong())
 	case m.Type == protocol.AsyncResult:
-		c.result(m)
+		c.handleResult(m)
 	}
 	return nil
 }
 
-// register answers the first registration, when the queue has decided.
-func (c *conn) register(m protocol.Message) error {
-	var refusal, notNow string
-	r, err := protocol.ReadRegistration(m.Payload)
+// handleRegister processes the connection's first registration, and responds once the queue has decided.
+func (c *conn) handleRegister(m protocol.Message) error {
+	var refusal, retryReason string
+	r, err := protocol.ParseRegistration(m.Payload)
 	if err != nil {
 		refusal = err.Error()
 	} else {
-		refusal, notNow = c.admit(r)
+		refusal, retryReason = c.admit(r)
 	}
 	switch {
 	case refusal != "":
-		c.hub.Log.Info("a worker was refused", "reason", refusal)
-		c.out.reply(m.Refuse(refusal))
-		return fault{websocket.ClosePolicyViolation, "the registration was refused"}
-	case notNow != "":
-		c.hub.Log.Info("a worker was told to try again", "fn", r.Name, "reason", notNow)
-		return fault{websocket.CloseTryAgainLater, notNow}
+		c.hub.Log.Info("worker registration refused", "reason", refusal)
+		c.out.sendReply(m.Refuse(refusal))
+		return closeError{websocket.ClosePolicyViolation, "the registration was refused"}
+	case retryReason != "":
+		c.hub.Log.Info("worker registration deferred; the worker must retry", "fn", r.Name, "reason", retryReason)
+		return closeError{websocket.CloseTryAgainLater, retryReason}
 	}
 	for _, warning := range r.Warnings {
-		c.hub.Log.Warn("a part of a worker's configuration is not used", "fn", r.Name, "warning", warning)
+		c.hub.Log.Warn("part of the worker configuration is ignored", "fn", r.Name, "warning", warning)
 	}
-	c.hub.Log.Info("a worker has registered", "fn", r.Name, "replica", wire.WorkerName(c.id),
-		"holder", c.who.Holder, "external", c.isExternal())
-	c.ws.SetReadLimit(maxBinary)
+	c.hub.Log.Info("worker registered", "fn", r.Name, "replica", wire.WorkerName(c.id),
+		"holder", c.identity.Holder, "external", c.isExternal())
+	c.ws.SetReadLimit(maxBinaryMessage)
 	_ = c.ws.SetReadDeadline(time.Time{}) // fails on a closed connection, as the next read does
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.phase == arriving {
-		c.out.reply(m.Accept(c.id))
-		c.phase = working
-		c.move()
+	if c.phase == phaseRegistering {
+		c.out.sendReply(m.Accept(c.id))
+		c.phase = phaseActive
+		c.dispatchLocked()
 	}
 	return nil
 }
 
-// result gives the result of an async call to the attempt that waits for it, or else to the queue.
-func (c *conn) result(m protocol.Message) {
-	id, status, ok := m.Result()
+// handleResult passes the result of an async call to the waiting attempt, or to the queue if there is none.
+func (c *conn) handleResult(m protocol.Message) {
+	id, status, ok := m.ParseResult()
 	if !ok {
 		return
 	}
-	x := c.find(id, async)
-	if x == nil || !x.answer(status) {
-		c.handIn(id, status)
+	x := c.findCall(id, kindAsync)
+	if x == nil || !x.respondWithStatus(status) {
+		c.submitResult(id, status)
 	}
 	if x != nil {
-		c.free(x)
+		c.releaseCall(x)
 	}
 }
 
-// binary handles one frame of a sync call. The payload goes on as it comes.
-func (c *conn) binary(r io.Reader) error {
-	var head [protocol.FrameHead]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
+// handleBinary handles one frame of a sync call's response. Body bytes are passed on as they arrive.
+func (c *conn) handleBinary(r io.Reader) error {
+	var header [protocol.FrameHeaderSize]byte
+	if _, err := io.ReadFull(r, header[:]); err != nil {
 		return nil //nolint:nilerr // the frame is too short; the next read reports a broken connection
 	}
-	f := protocol.ReadFrame(&head)
-	if f.Length > maxBinary || f.Type == protocol.AnswerStart && f.Length > protocol.MaxText {
-		return fault{websocket.CloseMessageTooBig, "a frame is too large"}
+	f := protocol.ParseFrame(&header)
+	if f.Length > maxBinaryMessage || f.Type == protocol.ResponseStart && f.Length > protocol.MaxTextSize {
+		return closeError{websocket.CloseMessageTooBig, "a frame is too large"}
 	}
-	x := c.find(f.ID, synchronous)
+	x := c.findCall(f.ID, kindSync)
 	var start []byte
-	err := c.payload(r, f.Length, func(p []byte) {
+	err := c.readPayload(r, f.Length, func(p []byte) {
 		switch {
 		case x == nil:
-		case f.Type == protocol.AnswerStart:
+		case f.Type == protocol.ResponseStart:
 			start = append(start, p...)
-		case f.Type == protocol.AnswerChunk:
-			x.body.write(c.life, p, c.hasOtherCalls)
+		case f.Type == protocol.ResponseChunk:
+			x.responseSpool.write(c.ctx, p, c.hasOtherCalls)
 		}
 	})
 	switch {
 	case err != nil || x == nil:
-	case f.Type == protocol.AnswerStart:
-		x.begin(start)
-	case f.Type == protocol.AnswerEnd:
-		x.body.end(io.EOF)
-		x.fail(errNoAnswer)
-		c.free(x)
+	case f.Type == protocol.ResponseStart:
+		x.startResponse(start)
+	case f.Type == protocol.ResponseEnd:
+		x.responseSpool.closeWithError(io.EOF)
+		x.fail(errNoResponse)
+		c.releaseCall(x)
 	case f.Type == protocol.Cancel:
-		x.fail(errGaveUp)
-		c.free(x)
+		x.fail(errWorkerCanceled)
+		c.releaseCall(x)
 	}
 	return err
 }
 
-// payload hands so many bytes of a message to take, piece by piece.
-func (c *conn) payload(r io.Reader, length int64, take func([]byte)) error {
-	buffer := pieces.Get().(*[piece]byte)
-	defer pieces.Put(buffer)
+// readPayload reads length bytes from r and passes them to consume in chunks.
+func (c *conn) readPayload(r io.Reader, length int64, consume func([]byte)) error {
+	buffer := chunkPool.Get().(*[chunkSize]byte)
+	defer chunkPool.Put(buffer)
 	for length > 0 {
-		n, err := r.Read(buffer[:min(length, piece)])
+		n, err := r.Read(buffer[:min(length, chunkSize)])
 		length -= int64(n)
 		if n > 0 {
-			c.hear()
-			take(buffer[:n])
+			c.recordActivity()
+			consume(buffer[:n])
 		}
 		if errors.Is(err, io.EOF) && length > 0 {
-			return fault{websocket.CloseInvalidFramePayloadData, "a frame is shorter than its length says"}
+			return closeError{websocket.CloseInvalidFramePayloadData, "a frame is shorter than its length says"}
 		}
 		if err != nil && length > 0 {
 			return fmt.Errorf("reading a frame: %w", err)

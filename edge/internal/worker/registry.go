@@ -17,102 +17,106 @@ import (
 )
 
 const (
-	// queueWithin bounds one request to the queue, with the wait for a leader.
-	queueWithin = 5 * time.Second
-	// listedWithin is how long a registered worker may be missing from this edge's table.
-	listedWithin = 5 * time.Second
-	// againAfter is the pause before the queue is asked again.
-	againAfter = 250 * time.Millisecond
-	// resultWithin is how long a result is offered to a queue that does not answer.
-	resultWithin = time.Minute
+	// queueTimeout limits one request to the queue, including the wait for a leader.
+	queueTimeout = 5 * time.Second
+	// listingTimeout is how long a newly registered worker may take to appear in this edge's function table.
+	listingTimeout = 5 * time.Second
+	// retryInterval is the pause before a request to the queue is retried.
+	retryInterval = 250 * time.Millisecond
+	// resultTimeout is how long the submission of a result is retried while the queue is unavailable.
+	resultTimeout = time.Minute
 )
 
-// verdict is what the queue says of a worker. With WORKER_VERDICT_UNSPECIFIED, notNow says why.
+// verdict is the queue's decision on a registration. If code is WORKER_VERDICT_UNSPECIFIED, there is no
+// decision yet and retryReason says why.
 type verdict struct {
-	is     wire.WorkerVerdict
-	notNow string
+	code        wire.WorkerVerdict
+	retryReason string
 }
 
-// admit registers the worker. Either refusal says why that is never possible, or notNow says why it is not possible at
-// the moment, or both are empty: then this edge's table has the worker.
-func (c *conn) admit(r *protocol.Registration) (refusal, notNow string) {
-	external, refusal := c.who.authorize(c.hub.Names, r.Name)
+// admit authorizes the worker, registers it with the queue, and waits until this edge's function table lists
+// it. On success both results are empty. Otherwise refusal explains a permanent failure, or retryReason a
+// temporary one.
+func (c *conn) admit(r *protocol.Registration) (refusal, retryReason string) {
+	external, refusal := c.identity.authorize(c.hub.Names, r.Name)
 	if refusal != "" {
 		return refusal, ""
 	}
 	if external {
-		c.warnOfPrivateSubscriptions(r)
+		c.warnPrivateSubscriptions(r)
 	}
 	c.mu.Lock()
 	c.external = external
 	c.function = &wire.WorkerFunction{
-		Name: r.Name, Namespace: c.who.Namespace, Specification: function.Encode(r.Spec), Fingerprint: r.Fingerprint,
-		Holder: c.who.quotaHolder(),
+		Name: r.Name, Namespace: c.identity.Namespace, Specification: function.Encode(r.Spec), Fingerprint: r.Fingerprint,
+		Holder: c.identity.quotaHolder(),
 	}
-	c.limit = r.Spec.NumberParallelRequestPerPod
+	c.maxCalls = r.Spec.NumberParallelRequestPerPod
 	c.syncTimeout = time.Duration(max(1, r.Spec.Configuration.DefaultSync.HttpTimeout)) * time.Second
 	c.asyncTimeout = time.Duration(r.Spec.Configuration.DefaultAsync.HttpTimeout) * time.Second
 	c.mu.Unlock()
-	v := c.ask()
-	if v.is == wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION && notify.Pause(c.life, 2*againAfter) {
-		v = c.ask() // the last of the other workers may have just left another edge
+	v := c.requestVerdict()
+	if v.code == wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION && notify.Pause(c.ctx, 2*retryInterval) {
+		v = c.requestVerdict() // the last worker with the old configuration may have just left another edge
 	}
-	switch v.is {
+	switch v.code {
 	case wire.WorkerVerdict_WORKER_VERDICT_REGISTERED:
 	case wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD:
-		return fmt.Sprintf(protocol.Workload, r.Written), ""
+		return fmt.Sprintf(protocol.RefusalWorkloadExists, r.OriginalName), ""
 	case wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS:
-		return fmt.Sprintf(protocol.Workload, r.Written) + " It is absent, but its async calls or dead letters are still " +
+		return fmt.Sprintf(protocol.RefusalWorkloadExists, r.OriginalName) + " It is absent, but its async calls or dead letters are still " +
 			"stored. Choose another name, or have an operator cancel the calls and purge the dead letters.", ""
 	case wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION:
-		return fmt.Sprintf(protocol.Different, r.Written), ""
+		return fmt.Sprintf(protocol.RefusalConfigMismatch, r.OriginalName), ""
 	case wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE:
 		return fmt.Sprintf("Function '%s' belongs to another namespace: its workers are connected, "+
-			"or its calls still wait. Choose another name.", r.Written), ""
+			"or its calls still wait. Choose another name.", r.OriginalName), ""
 	default:
-		return "", v.notNow + "; try again"
+		return "", v.retryReason + "; try again"
 	}
-	late := time.NewTimer(listedWithin)
-	defer late.Stop()
+	timeout := time.NewTimer(listingTimeout)
+	defer timeout.Stop()
 	select {
-	case <-c.listed:
+	case <-c.listedInTable:
 		return "", ""
-	case <-late.C:
-	case <-c.life.Done():
+	case <-timeout.C:
+	case <-c.ctx.Done():
 	}
 	return "", "no scaler has written the worker into the function table; try again"
 }
 
-// ask waits for the queue's verdict on a new worker.
-func (c *conn) ask() verdict {
-	c.hub.join(c)
+// requestVerdict submits the registration of a new worker and waits for the queue's verdict.
+func (c *conn) requestVerdict() verdict {
+	c.hub.scheduleJoin(c)
 	select {
 	case v := <-c.verdicts:
 		return v
-	case <-c.life.Done():
-		return verdict{notNow: "this edge stops"}
+	case <-c.ctx.Done():
+		return verdict{retryReason: "this edge stops"}
 	}
 }
 
-// join has the worker stated to the queue, as it will be then.
-func (h *Hub) join(c *conn) {
+// scheduleJoin adds c to the next request to the queue. The request carries the state that c has when it is
+// sent.
+func (h *Hub) scheduleJoin(c *conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.joins[c] = struct{}{}
-	h.changed.Send()
+	h.pendingJoins[c] = struct{}{}
+	h.changesPending.Send()
 }
 
-// remove has the worker taken out of the queue.
-func (h *Hub) remove(id string) {
+// scheduleLeave adds the removal of a worker to the next request to the queue.
+func (h *Hub) scheduleLeave(id string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.leaves[id] = struct{}{}
-	h.changed.Send()
+	h.pendingLeaves[id] = struct{}{}
+	h.changesPending.Send()
 }
 
-// Changed follows the function table, and never blocks. A worker that the table has at this edge, and that is not
-// here, is removed: the queue may have taken a registration without this edge hearing of it.
-func (h *Hub) Changed(record *wire.FunctionRecord) {
+// OnRecordChanged must be called for each change to the function table. It never blocks. If the record lists
+// a worker at this edge that is not connected, the worker is unregistered: the queue may have committed a
+// registration whose response was lost.
+func (h *Hub) Changed /*→OnRecordChanged*/ (record *wire.FunctionRecord) {
 	if record.GetKind() != wire.KindWorker {
 		h.updateStandby(record, nil)
 		return
@@ -123,113 +127,114 @@ func (h *Hub) Changed(record *wire.FunctionRecord) {
 		if r.GetWorker().GetSession() != session {
 			continue
 		}
-		if c := h.find(r.GetInstance()); c != nil {
-			c.listed.Send()
+		if c := h.connByID(r.GetInstance()); c != nil {
+			c.listedInTable.Send()
 			listed = append(listed, c)
 		} else {
-			h.remove(r.GetInstance())
+			h.scheduleLeave(r.GetInstance())
 		}
 	}
 	h.updateStandby(record, listed)
 }
 
-// tellQueue hands joins and leaves to the queue until ctx ends. One request is under way at a time, so their order
-// holds, and the next request gathers meanwhile.
-func (h *Hub) tellQueue(ctx context.Context) {
+// syncRegistrations sends pending joins and leaves to the queue until ctx is canceled. Only one request is in
+// flight at a time, which preserves their order; the next batch accumulates meanwhile.
+func (h *Hub) syncRegistrations(ctx context.Context) {
 	var retry <-chan time.Time
 	for ctx.Err() == nil {
 		if retry == nil && h.hasStandby() {
 			retry = time.After(standbyInterval)
 		}
 		select {
-		case <-h.changed:
+		case <-h.changesPending:
 		case <-retry:
 			retry = nil
 			h.retryStandby()
 		case <-ctx.Done():
 			return
 		}
-		change, joining := h.gather()
+		change, joining := h.takeBatch()
 		if len(joining)+len(change.GetLeaves()) == 0 {
 			continue
 		}
-		answer, err := h.change(ctx, change)
+		resp, err := h.sendBatch(ctx, change)
 		switch {
 		case errors.Is(err, queueclient.ErrOlder):
-			answer = &wire.ChangeWorkersResponse{NotNow: "a queue node runs an older release"}
+			resp = &wire.ChangeWorkersResponse{NotNow: "a queue node runs an older release"}
 		case err != nil:
 			if ctx.Err() == nil {
-				h.Log.Warn("the queue was not told of workers", "err", err)
+				h.Log.Warn("worker registrations not sent to the queue", "err", err)
 			}
-			answer = &wire.ChangeWorkersResponse{NotNow: "the queue does not answer"}
+			resp = &wire.ChangeWorkersResponse{NotNow: "the queue does not answer"}
 			for _, id := range change.GetLeaves() {
-				h.remove(id)
+				h.scheduleLeave(id)
 			}
 		}
-		again := err != nil
+		backOff := err != nil
 		for i, c := range joining {
-			v := verdict{notNow: answer.GetNotNow()}
-			if i < len(answer.GetVerdicts()) {
-				v.is = answer.GetVerdicts()[i]
+			v := verdict{retryReason: resp.GetNotNow()}
+			if i < len(resp.GetVerdicts()) {
+				v.code = resp.GetVerdicts()[i]
 			}
-			again = c.judged(v, change.GetSession()) || again
+			backOff = c.applyVerdict(v, change.GetSession()) || backOff
 		}
-		if again {
-			notify.Pause(ctx, againAfter)
+		if backOff {
+			notify.Pause(ctx, retryInterval)
 		}
-		h.changed.Send() // more may wait than fits into a request
+		h.changesPending.Send() // more may be pending than fit into one request
 	}
 }
 
-// tellLast hands in the leaves that are left at the stop. The end of the session removes these workers, too, but the
-// session lasts until all other requests of the edge have ended.
-func (h *Hub) tellLast(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, linger)
+// flushLeaves sends the leaves that are still pending at shutdown. The end of the session would also
+// unregister these workers, but the session lasts until all other requests of the edge have finished.
+func (h *Hub) flushLeaves(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, closeLinger)
 	defer cancel()
-	for change, _ := h.gather(); len(change.GetLeaves()) > 0; change, _ = h.gather() {
-		if _, err := h.change(ctx, change); err != nil {
+	for change, _ := h.takeBatch(); len(change.GetLeaves()) > 0; change, _ = h.takeBatch() {
+		if _, err := h.sendBatch(ctx, change); err != nil {
 			return
 		}
 	}
 }
 
-// gather takes what fits into one request.
-func (h *Hub) gather() (change *wire.ChangeWorkersRequest, joining []*conn) {
+// takeBatch removes as many pending changes as fit into one request. joining holds the connection of each
+// join in change, in the same order.
+func (h *Hub) takeBatch() (change *wire.ChangeWorkersRequest, joining []*conn) {
 	change = &wire.ChangeWorkersRequest{}
-	var taken []*conn
+	var batch []*conn
 	h.mu.Lock()
-	for id := range h.leaves {
+	for id := range h.pendingLeaves {
 		if len(change.Leaves) < wire.MaxWorkerChanges {
 			change.Leaves = append(change.Leaves, id)
-			delete(h.leaves, id)
+			delete(h.pendingLeaves, id)
 		}
 	}
-	for c := range h.joins {
-		if len(taken) < wire.MaxWorkerChanges {
-			taken = append(taken, c)
-			delete(h.joins, c)
+	for c := range h.pendingJoins {
+		if len(batch) < wire.MaxWorkerChanges {
+			batch = append(batch, c)
+			delete(h.pendingJoins, c)
 		}
 	}
 	h.mu.Unlock()
 	size := 0
-	for _, c := range taken {
+	for _, c := range batch {
 		if size > wire.MaxBatchBytes {
-			h.join(c)
-		} else if j := c.stated(); j != nil {
+			h.scheduleJoin(c)
+		} else if j := c.joinRequest(); j != nil {
 			change.Joins, joining, size = append(change.Joins, j), append(joining, c), size+proto.Size(j)
 		}
 	}
 	return change, joining
 }
 
-// change sends one request, once the edge has a session.
-func (h *Hub) change(ctx context.Context, change *wire.ChangeWorkersRequest) (*wire.ChangeWorkersResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, queueWithin)
+// sendBatch waits until the edge has a session with the queue, and then sends change.
+func (h *Hub) sendBatch(ctx context.Context, change *wire.ChangeWorkersRequest) (*wire.ChangeWorkersResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, queueTimeout)
 	defer cancel()
 	session, connected := h.Session()
 	for ; !connected; session, connected = h.Session() {
-		if !notify.Pause(ctx, againAfter/10) {
-			return nil, errors.New("waiting for a session with the queue: the time is up")
+		if !notify.Pause(ctx, retryInterval/10) {
+			return nil, errors.New("timed out waiting for a session with the queue")
 		}
 	}
 	address, err := h.Address(ctx)
@@ -243,22 +248,22 @@ func (h *Hub) change(ctx context.Context, change *wire.ChangeWorkersRequest) (*w
 	return h.Queue.ChangeWorkers(ctx, change) //nolint:wrapcheck // the client names the step
 }
 
-// stated is the worker as the queue is to have it; nil: the worker is on its way out.
-func (c *conn) stated() *wire.WorkerJoin {
+// joinRequest returns the worker's current registration, or nil if the connection is draining or closed.
+func (c *conn) joinRequest() *wire.WorkerJoin {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.phase >= leaving {
+	if c.phase >= phaseDraining {
 		return nil
 	}
 	return &wire.WorkerJoin{Function: c.function, Worker: &wire.Worker{
-		Id: c.id, Function: c.function.GetName(), Silent: c.silent.Load(),
+		Id: c.id, Function: c.function.GetName(), Silent: c.unresponsive.Load(),
 		MaxMessage: uint64(c.maxMessage), //nolint:gosec // the value is not negative
 	}}
 }
 
-// judged takes the queue's verdict. again says that the worker is stated once more.
-func (c *conn) judged(v verdict, session uint64) (again bool) {
-	registered := v.is == wire.WorkerVerdict_WORKER_VERDICT_REGISTERED
+// applyVerdict acts on the queue's verdict. It reports whether the registration was scheduled for a retry.
+func (c *conn) applyVerdict(v verdict, session uint64) (retry bool) {
+	registered := v.code == wire.WorkerVerdict_WORKER_VERDICT_REGISTERED
 	c.mu.Lock()
 	first, phase := c.session == 0, c.phase
 	if registered {
@@ -266,46 +271,46 @@ func (c *conn) judged(v verdict, session uint64) (again bool) {
 	}
 	c.mu.Unlock()
 	switch {
-	case phase >= leaving:
+	case phase >= phaseDraining:
 		if registered {
-			c.hub.remove(c.id)
+			c.hub.scheduleLeave(c.id)
 		}
 	case first:
-		c.verdicts <- v // ask waits for it, and there is room for one
-	case v.is == wire.WorkerVerdict_WORKER_VERDICT_UNSPECIFIED:
-		c.hub.join(c)
+		c.verdicts <- v // buffered, and requestVerdict is waiting
+	case v.code == wire.WorkerVerdict_WORKER_VERDICT_UNSPECIFIED:
+		c.hub.scheduleJoin(c)
 		return true
-	case v.is == wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD, v.is == wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS:
+	case v.code == wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD, v.code == wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS:
 		c.hub.putOnStandby(c)
 	case !registered:
-		c.leave() // others took the name while this edge had no session; the worker is told when it comes back
+		c.startDrain() // other workers took the name while this edge had no session; a reconnect gets the refusal
 	}
 	return false
 }
 
-// handIn gives the queue a result for which no attempt waits on this connection. It blocks while too many results of
-// the worker are on their way.
-func (c *conn) handIn(call string, status int) {
+// submitResult sends the queue the result of an async call for which no attempt is waiting on this
+// connection. It blocks while maxPendingResults results of the worker are in flight.
+func (c *conn) submitResult(call string, status int) {
 	id, err := callid.Parse(call)
 	if err != nil {
 		return
 	}
 	h := c.hub
 	select {
-	case c.results <- struct{}{}:
-	case <-h.life.Done():
+	case c.resultSlots <- struct{}{}:
+	case <-h.ctx.Done():
 		return
 	}
 	result := &wire.EndWorkerCallRequest{
 		Id: id[:], Function: c.function.GetName(), Status: uint32(status), //nolint:gosec // a status is 200 to 999
 	}
-	c.handing.Go(func() {
-		defer func() { <-c.results }()
-		ctx, cancel := context.WithTimeout(h.life, resultWithin)
+	c.resultSenders.Go(func() {
+		defer func() { <-c.resultSlots }()
+		ctx, cancel := context.WithTimeout(h.ctx, resultTimeout)
 		defer cancel()
 		for err := h.Queue.EndWorkerCall(ctx, result); err != nil; err = h.Queue.EndWorkerCall(ctx, result) {
-			if !notify.Pause(ctx, againAfter) {
-				h.Log.Warn("a worker's result did not reach the queue, so the call is tried again",
+			if !notify.Pause(ctx, retryInterval) {
+				h.Log.Warn("worker result not delivered to the queue; the call will be retried",
 					"fn", result.GetFunction(), "call", call, "err", err)
 				return
 			}

@@ -13,167 +13,171 @@ import (
 )
 
 const (
-	// inMemory is how much of an answer waits in memory, in bytes.
-	inMemory = 128 << 10
-	// maxStall is how long a full spool may stop the reading of a worker's connection: at a time, and in total while
-	// the worker has other calls.
+	// spoolMemoryBytes is how much of a response is buffered in memory.
+	spoolMemoryBytes = 128 << 10
+	// maxStall limits how long a full spool may block the reading of a worker's connection. The limit applies
+	// to each write, and also to the sum of all waits during which the worker has other calls.
 	maxStall = time.Second
 )
 
-// spool holds the part of an answer that the caller has not taken yet. The protocol cannot slow a single call down, so
-// a slow caller would hold up all calls of the worker. What does not fit into memory goes to a temporary file. When
-// there is no space for that either, the writer waits for maxStall, and then evicts the largest backlog.
+// spool buffers the part of a response that the caller has not read yet. The protocol has no per-call flow
+// control, so without a buffer one slow caller would hold up all calls of the worker. What does not fit into
+// memory goes to a temporary file. If there is no space for that either, the writer waits up to maxStall and
+// then evicts the spool with the most unread bytes.
 type spool struct {
-	space      *spoolSpace
-	function   string // for the log
-	more, room notify.Signal
-	stalled    time.Duration // how long the writer has kept other calls waiting; belongs to the writer
+	space              *spoolSpace
+	function           string // for the log
+	readable, writable notify.Signal
+	stalled            time.Duration // how long the writer has kept other calls waiting; used only by the writer
 
-	mu            sync.Mutex
-	memory        bytes.Buffer // comes before what is in the file
-	file          *os.File
-	taken, filled int64 // offsets in the file
-	ended         error // what follows the last byte; nil: more bytes may
-	dropped       error // what the reader gets in place of any bytes; nil: the spool is in use
+	mu                      sync.Mutex
+	memory                  bytes.Buffer // precedes the bytes in file
+	file                    *os.File
+	readOffset, writeOffset int64 // offsets in the file
+	endErr                  error // returned after the last byte; nil while more bytes may come
+	dropErr                 error // returned instead of any bytes; nil unless discarded
 }
 
-// write adds bytes, unless ctx ends first. shared reports whether other calls depend on the writer.
-func (s *spool) write(ctx context.Context, p []byte, shared func() bool) {
+// write appends p, waiting for space if necessary, unless ctx is canceled first. hasOtherCalls reports
+// whether that wait holds up other calls.
+func (s *spool) write(ctx context.Context, p []byte, hasOtherCalls func() bool) {
 	var waited time.Duration
-	for full := s.add(p); full != nil; full = s.add(p) {
-		left := maxStall - waited
-		if shared() {
-			left = min(left, maxStall-s.stalled)
+	for noSpace := s.tryWrite(p); noSpace != nil; noSpace = s.tryWrite(p) {
+		remaining := maxStall - waited
+		if hasOtherCalls() {
+			remaining = min(remaining, maxStall-s.stalled)
 		}
-		if left <= 0 {
-			s.space.evictLargest(s, full)
+		if remaining <= 0 {
+			s.space.evictLargest(s, noSpace)
 			continue
 		}
 		began := time.Now()
 		select {
-		case <-s.room:
-		case <-time.After(left):
+		case <-s.writable:
+		case <-time.After(remaining):
 		case <-ctx.Done():
-			s.end(errGone)
+			s.closeWithError(errDisconnected)
 			return
 		}
 		elapsed := time.Since(began)
 		waited += elapsed
-		if shared() {
+		if hasOtherCalls() {
 			s.stalled += elapsed
 		}
 	}
-	s.more.Send()
+	s.readable.Send()
 }
 
-// add stores bytes, or returns why there is no space for them.
-func (s *spool) add(p []byte) error {
+// tryWrite appends p without blocking, or returns why there is no space for it.
+func (s *spool) tryWrite(p []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.dropped != nil || s.ended != nil:
+	case s.dropErr != nil || s.endErr != nil:
 		return nil
-	case s.filled == 0 && s.memory.Len()+len(p) <= inMemory:
+	case s.writeOffset == 0 && s.memory.Len()+len(p) <= spoolMemoryBytes:
 		s.memory.Write(p)
 		return nil
 	}
 	size := int64(len(p))
-	if !addUpTo(&s.space.used, size, spoolBytes) {
-		return errors.New("the temporary files of this edge have reached their limit of 1 GiB")
+	if !addUpTo(&s.space.used, size, maxSpoolBytes) {
+		return errors.New("temporary files have reached this edge's limit of 1 GiB")
 	}
-	if err := s.store(p); err != nil {
+	if err := s.writeToFile(p); err != nil {
 		s.space.used.Add(-size)
 		return err
 	}
-	s.filled += size
+	s.writeOffset += size
 	return nil
 }
 
 //nolint:wrapcheck // the errors name the step and the file
-func (s *spool) store(p []byte) (err error) {
+func (s *spool) writeToFile(p []byte) (err error) {
 	if s.file == nil {
 		if s.file, err = os.CreateTemp("", "slimfaas-answer-"); err != nil {
 			return err
 		}
-		_ = os.Remove(s.file.Name()) // the file lives on while it is open
+		_ = os.Remove(s.file.Name()) // the file remains usable while it is open
 		s.space.files.Store(s, nil)
 	}
-	_, err = s.file.WriteAt(p, s.filled)
+	_, err = s.file.WriteAt(p, s.writeOffset)
 	return err
 }
 
-// end says what the reader gets after the last byte. The first end counts.
-func (s *spool) end(err error) {
+// closeWithError sets the error that the reader gets after the last byte. Only the first call has an effect.
+func (s *spool) closeWithError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended == nil {
-		s.ended = err
+	if s.endErr == nil {
+		s.endErr = err
 	}
-	s.more.Send()
+	s.readable.Send()
 }
 
-// drop frees what the spool holds, and takes no more. The reader gets reason, even if the answer had ended.
-func (s *spool) drop(reason error) {
+// discard frees the buffered bytes and ignores later writes. The reader gets reason, even if the response was
+// complete.
+func (s *spool) discard(reason error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.dropped, s.ended, s.memory = reason, reason, bytes.Buffer{}
+	s.dropErr, s.endErr, s.memory = reason, reason, bytes.Buffer{}
 	s.closeFile()
-	s.room.Send()
-	s.more.Send()
+	s.writable.Send()
+	s.readable.Send()
 }
 
 func (s *spool) closeFile() {
 	if s.file != nil {
-		_ = s.file.Close() // nothing in it is needed
-		s.space.used.Add(-s.filled)
+		_ = s.file.Close() // its content is no longer needed
+		s.space.used.Add(-s.writeOffset)
 		s.space.files.Delete(s)
-		s.file, s.taken, s.filled = nil, 0, 0
+		s.file, s.readOffset, s.writeOffset = nil, 0, 0
 	}
 }
 
-// unread counts the bytes that wait. ended is what follows them; nil: more bytes may.
-func (s *spool) unread() (n int64, ended error) {
+// unread returns the number of buffered bytes, and the error that follows them, which is nil while more may
+// come.
+func (s *spool) unread() (n int64, endErr error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return int64(s.memory.Len()) + s.filled - s.taken, s.ended
+	return int64(s.memory.Len()) + s.writeOffset - s.readOffset, s.endErr
 }
 
-// read takes the next bytes, and waits for them at most for patience.
-func (s *spool) read(p []byte, patience time.Duration) (int, error) {
-	var late <-chan time.Time
+// read reads the next bytes, waiting at most timeout for them.
+func (s *spool) read(p []byte, timeout time.Duration) (int, error) {
+	var expired <-chan time.Time
 	for {
-		if n, err := s.take(p); n > 0 || err != nil || len(p) == 0 {
+		if n, err := s.tryRead(p); n > 0 || err != nil || len(p) == 0 {
 			return n, err
 		}
-		if late == nil {
-			late = time.After(patience)
+		if expired == nil {
+			expired = time.After(timeout)
 		}
 		select {
-		case <-s.more:
-		case <-late:
-			return 0, fmt.Errorf("the worker has sent nothing for %s: %w", patience, os.ErrDeadlineExceeded)
+		case <-s.readable:
+		case <-expired:
+			return 0, fmt.Errorf("worker sent nothing for %s: %w", timeout, os.ErrDeadlineExceeded)
 		}
 	}
 }
 
-func (s *spool) take(p []byte) (n int, err error) {
+func (s *spool) tryRead(p []byte) (n int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	defer s.room.Send()
+	defer s.writable.Send()
 	switch {
-	case s.dropped != nil:
-		return 0, s.dropped
+	case s.dropErr != nil:
+		return 0, s.dropErr
 	case s.memory.Len() > 0:
-		n, _ = s.memory.Read(p) // there are bytes
+		n, _ = s.memory.Read(p) // cannot fail on a non-empty buffer
 		return n, nil
-	case s.taken == s.filled:
-		return 0, s.ended
+	case s.readOffset == s.writeOffset:
+		return 0, s.endErr
 	}
-	if n, err = s.file.ReadAt(p[:min(int64(len(p)), s.filled-s.taken)], s.taken); err != nil {
-		return 0, fmt.Errorf("reading an answer from its temporary file: %w", err)
+	if n, err = s.file.ReadAt(p[:min(int64(len(p)), s.writeOffset-s.readOffset)], s.readOffset); err != nil {
+		return 0, fmt.Errorf("reading a response from its temporary file: %w", err)
 	}
-	s.taken += int64(n)
-	if s.taken == s.filled {
+	s.readOffset += int64(n)
+	if s.readOffset == s.writeOffset {
 		s.closeFile()
 	}
 	return n, nil

@@ -13,36 +13,36 @@ import (
 	"time"
 )
 
-func alone() bool  { return false }
-func shared() bool { return true }
+func noOtherCalls() bool   { return false }
+func withOtherCalls() bool { return true }
 
-// fill writes a whole response of this size.
-func fill(t *testing.T, s *spool, size int, others func() bool) {
+// writeResponse writes a complete response of size bytes to s.
+func writeResponse(t *testing.T, s *spool, size int, hasOtherCalls func() bool) {
 	t.Helper()
-	for p := range slices.Chunk(make([]byte, size), piece) {
-		s.write(t.Context(), p, others)
+	for p := range slices.Chunk(make([]byte, size), chunkSize) {
+		s.write(t.Context(), p, hasOtherCalls)
 	}
-	s.end(io.EOF)
+	s.closeWithError(io.EOF)
 }
 
-func TestFullSpoolEvictsTheLargestBacklog(t *testing.T) {
+func TestFullSpoolEvictsLargestResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		space := &spoolSpace{log: slog.New(slog.NewTextHandler(&log, nil))}
-		const elsewhere = spoolBytes - 3<<20
-		space.used.Store(elsewhere)
+		const usedByOthers = maxSpoolBytes - 3<<20
+		space.used.Store(usedByOthers)
 		small, large, late := space.newSpool(), space.newSpool(), space.newSpool()
 		large.function = "reports"
-		fill(t, small, 1<<20, shared)
-		fill(t, large, 2<<20, shared)
+		writeResponse(t, small, 1<<20, withOtherCalls)
+		writeResponse(t, large, 2<<20, withOtherCalls)
 		began := time.Now()
-		fill(t, late, 1<<20, shared)
+		writeResponse(t, late, 1<<20, withOtherCalls)
 		if took := time.Since(began); took > maxStall {
 			t.Errorf("the worker's connection was not read for %v", took)
 		}
 		// The evicted response was complete, and must not look like an empty one.
-		if _, ended := large.unread(); !errors.Is(ended, errSlowCaller) {
-			t.Errorf("the largest response ends with %v", ended)
+		if _, endErr := large.unread(); !errors.Is(endErr, errSlowCaller) {
+			t.Errorf("the largest response ends with %v", endErr)
 		}
 		if _, err := io.ReadAll(spoolReader{large}); !errors.Is(err, errSlowCaller) {
 			t.Errorf("its caller reads %v", err)
@@ -52,8 +52,8 @@ func TestFullSpoolEvictsTheLargestBacklog(t *testing.T) {
 				t.Errorf("another caller reads %d bytes, %v", len(got), err)
 			}
 		}
-		if space.used.Load() != elsewhere || !strings.Contains(log.String(), "fn=reports") {
-			t.Errorf("%d bytes stay on disk, and the log has %q", space.used.Load()-elsewhere, log.String())
+		if space.used.Load() != usedByOthers || !strings.Contains(log.String(), "fn=reports") {
+			t.Errorf("%d bytes stay on disk, and the log has %q", space.used.Load()-usedByOthers, log.String())
 		}
 	})
 }
@@ -61,7 +61,7 @@ func TestFullSpoolEvictsTheLargestBacklog(t *testing.T) {
 // Without temporary files, a caller that reads steadily may slow down its own call, but not other calls.
 func TestSteadySlowCallerIsEvictedOnlyForOtherCalls(t *testing.T) {
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
-	for _, others := range []func() bool{alone, shared} {
+	for _, hasOtherCalls := range []func() bool{noOtherCalls, withOtherCalls} {
 		synctest.Test(t, func(t *testing.T) {
 			s := (&spoolSpace{log: slog.New(slog.DiscardHandler)}).newSpool()
 			result := make(chan error)
@@ -69,15 +69,15 @@ func TestSteadySlowCallerIsEvictedOnlyForOtherCalls(t *testing.T) {
 				var err error
 				for err == nil {
 					time.Sleep(100 * time.Millisecond)
-					_, err = s.read(make([]byte, piece), time.Minute)
+					_, err = s.read(make([]byte, chunkSize), time.Minute)
 				}
 				result <- err
 			}()
 			began := time.Now()
-			fill(t, s, 4<<20, others)
+			writeResponse(t, s, 4<<20, hasOtherCalls)
 			took, err := time.Since(began), <-result
-			if others() && (took > maxStall || !errors.Is(err, errSlowCaller)) || !others() && !errors.Is(err, io.EOF) {
-				t.Errorf("with other calls: %t; writing took %v, and the caller got %v", others(), took, err)
+			if hasOtherCalls() && (took > maxStall || !errors.Is(err, errSlowCaller)) || !hasOtherCalls() && !errors.Is(err, io.EOF) {
+				t.Errorf("with other calls: %t; writing took %v, and the caller got %v", hasOtherCalls(), took, err)
 			}
 		})
 	}

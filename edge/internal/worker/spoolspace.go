@@ -20,11 +20,11 @@ type spoolSpace struct {
 }
 
 func (d *spoolSpace) newSpool() *spool {
-	return &spool{space: d, more: notify.New(), room: notify.New()}
+	return &spool{space: d, readable: notify.New(), writable: notify.New()}
 }
 
-// evictLargest breaks off the response with the most unread bytes, so that the spool full can go on. That may be the
-// response in full itself. cause is why there is no space.
+// evictLargest discards the spool with the most unread bytes to make space for the spool full, which may
+// itself be the victim. cause is the error that the write to full returned.
 func (d *spoolSpace) evictLargest(full *spool, cause error) {
 	victim := full
 	largest, _ := full.unread()
@@ -34,7 +34,7 @@ func (d *spoolSpace) evictLargest(full *spool, cause error) {
 			victim, largest = s, n
 		}
 	}
-	victim.drop(errSlowCaller)
+	victim.discard(errSlowCaller)
 	d.log.Warn("no space to buffer a worker's response, so the slowest caller is disconnected; TMPDIR may be too small",
 		"fn", victim.function, "unread_bytes", largest, "err", cause)
 }

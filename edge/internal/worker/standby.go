@@ -12,17 +12,17 @@ import (
 // standbyInterval is how often the edge tries to register the workers on standby.
 const standbyInterval = 2 * time.Second
 
-// updateStandby puts workers on standby if a record has replaced their function, and ends the standby of listed, the
-// workers of this edge that the record lists.
+// updateStandby puts workers on standby if record belongs to a workload that has replaced their function. It
+// ends the standby of listed, which are this edge's workers that appear in record.
 func (h *Hub) updateStandby(record *wire.FunctionRecord, listed []*conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	name := record.GetName()
 	for _, c := range h.listed[name] {
 		if record.GetKind() != wire.KindWorker && h.conns[c.id] == c {
-			h.Log.Warn("a connected worker gets no calls while a workload or its stored calls have the name", "fn", name)
+			h.Log.Warn("worker on standby: a workload or its stored calls have taken the function name", "fn", name)
 			h.standby[c] = struct{}{}
-			h.changed.Send()
+			h.changesPending.Send()
 		}
 	}
 	for _, c := range listed {
@@ -55,7 +55,7 @@ func (h *Hub) retryStandby() {
 	defer h.mu.Unlock()
 	for c := range h.standby {
 		if h.conns[c.id] == c {
-			h.joins[c] = struct{}{}
+			h.pendingJoins[c] = struct{}{}
 		} else {
 			delete(h.standby, c)
 		}

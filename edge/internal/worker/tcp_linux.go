@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxUnsent bounds the bytes that wait in the kernel without having been sent. A ping or pong waits behind them, and
-// without a bound they grow to several MiB. Bytes in flight do not count, so fast links stay fast.
+// maxUnsent limits the unsent bytes in the kernel's socket buffer. Without a limit they grow to several MiB,
+// and delay any ping or pong behind them. Bytes in flight do not count, so fast links stay fast.
 const maxUnsent = 64 << 10
 
 // limitUnsent applies maxUnsent to a connection, where the kernel supports that.
@@ -17,17 +17,18 @@ func limitUnsent(c net.Conn) {
 	withSocket(c, func(fd int) { _ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent) })
 }
 
-// unacknowledged says whether the other machine has answered none of several segments in a row.
-func unacknowledged(c net.Conn) (lost bool) {
-	const several = 3
+// isPeerUnreachable reports whether the remote host has failed to acknowledge several TCP retransmissions or
+// probes in a row.
+func isPeerUnreachable(c net.Conn) (lost bool) {
+	const maxUnacked = 3
 	withSocket(c, func(fd int) {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-		lost = err == nil && max(info.Retransmits, info.Probes) >= several
+		lost = err == nil && max(info.Retransmits, info.Probes) >= maxUnacked
 	})
 	return lost
 }
 
-// withSocket calls f with the socket of a connection, unless it has none or is closed.
+// withSocket calls f with the file descriptor of c, unless c has none or is closed.
 func withSocket(c net.Conn, f func(fd int)) {
 	if secure, ok := c.(*tls.Conn); ok {
 		c = secure.NetConn()

@@ -4,8 +4,9 @@ package worker
 
 import "net"
 
-// unacknowledged cannot tell on this system, so a worker that is cut off counts as one that is blocked.
-func unacknowledged(net.Conn) bool { return false }
+// isPeerUnreachable always returns false on this system, so an unreachable worker is treated like a blocked
+// one.
+func isPeerUnreachable(net.Conn) bool { return false }
 
 // limitUnsent does nothing on this system.
 func limitUnsent(net.Conn) {}

@@ -15,93 +15,98 @@ import (
 )
 
 const (
-	// maxReplies is how many messages may wait before replies are dropped: the worker asks, and does not read.
-	maxReplies = 1024
-	// maxReason is the longest reason of a close frame, in bytes.
-	maxReason = 123
-	// blockedWrite is from which duration a large write counts as having waited for the worker.
-	blockedWrite = 50 * time.Millisecond
+	// maxQueuedForReply is the queue length from which replies are dropped. It protects against a worker that
+	// keeps sending requests without reading.
+	maxQueuedForReply = 1024
+	// maxCloseReason is the maximum length of the reason in a close frame, in bytes.
+	maxCloseReason = 123
+	// blockedWriteThreshold is the duration from which a large write is assumed to have waited for the worker
+	// to read.
+	blockedWriteThreshold = 50 * time.Millisecond
 )
 
-// outgoing is one message for the worker.
-type outgoing struct {
-	kind int // of package websocket
-	head []byte
-	body []byte
-	// encoded says that head is a protocol.Opening, so the body is written in base64.
-	encoded bool
-	// wanted ends when the message need not be written any more; nil: it must be.
-	wanted context.Context
-	// written is called once, when the body is not needed any more. It may be nil.
-	written func(error)
+// outgoingMessage is one WebSocket message for the worker: prefix, followed by body.
+type outgoingMessage struct {
+	messageType int // a message type of package websocket
+	prefix      []byte
+	body        []byte
+	// base64Body means that prefix is a protocol.MessagePrefix: body is written in base64, followed by
+	// protocol.MessageSuffix.
+	base64Body bool
+	// ctx, if not nil, lets the writer skip the message once it is canceled.
+	ctx context.Context
+	// onWritten, if not nil, is called exactly once, when the writer no longer needs body.
+	onWritten func(error)
 }
 
-// writer writes the messages of one connection in order. Nobody who hands in a message waits for the network. A
-// goroutine runs only while there is something to write, and messages that wait together leave in one system call.
+// writer writes the messages of one connection in order, without making senders wait for the network. Its
+// goroutine runs only while there is something to write, and messages that are queued together share one
+// system call.
 type writer struct {
 	ws     *websocket.Conn
-	socket *socket
+	socket *bufferedSocket
 
 	mu         sync.Mutex
-	queue      []outgoing
-	ping, pong *string // control frames that pass the queue; nil: none is due
+	queue      []outgoingMessage
+	ping, pong *string // payloads of pending control frames, which bypass the queue; nil if none
 	running    bool
 	closed     bool
 }
 
-// send queues messages, which stay together.
-func (w *writer) send(all ...outgoing) {
+// send queues messages so that no other message comes between them.
+func (w *writer) send(messages ...outgoingMessage) {
 	w.mu.Lock()
 	closed := w.closed
 	if !closed {
-		w.queue = append(w.queue, all...)
-		w.start()
+		w.queue = append(w.queue, messages...)
+		w.startLocked()
 	}
 	w.mu.Unlock()
-	for _, m := range all {
-		if closed && m.written != nil {
-			m.written(errGone)
+	for _, m := range messages {
+		if closed && m.onWritten != nil {
+			m.onWritten(errDisconnected)
 		}
 	}
 }
 
-// reply queues the answer to a text message.
-func (w *writer) reply(text []byte) {
+// sendReply queues the reply to a text message, or drops it if the queue is too long.
+func (w *writer) sendReply(text []byte) {
 	w.mu.Lock()
-	full := len(w.queue) >= maxReplies
+	full := len(w.queue) >= maxQueuedForReply
 	w.mu.Unlock()
 	if !full {
-		w.send(outgoing{kind: websocket.TextMessage, head: text})
+		w.send(outgoingMessage{messageType: websocket.TextMessage, prefix: text})
 	}
 }
 
-// control has a ping or a pong written before the next piece of any message.
-func (w *writer) control(kind int, data string) {
+// sendControl schedules a ping or a pong, which is written before the next chunk of any message.
+func (w *writer) sendControl(messageType int, data string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if kind == websocket.PingMessage {
+	if messageType == websocket.PingMessage {
 		w.ping = &data
 	} else {
 		w.pong = &data
 	}
-	w.start()
+	w.startLocked()
 }
 
-// close takes no more messages, writes a close frame behind the others unless code is 0, and closes the socket soon.
+// close makes the writer reject further messages. It queues a close frame unless code is 0, and closes the
+// socket after closeLinger.
 func (w *writer) close(code int, reason string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.closed = true
 	if code != 0 {
-		frame := websocket.FormatCloseMessage(code, reason[:min(len(reason), maxReason)])
-		w.queue = append(w.queue, outgoing{kind: websocket.CloseMessage, head: frame})
-		w.start()
+		frame := websocket.FormatCloseMessage(code, reason[:min(len(reason), maxCloseReason)])
+		w.queue = append(w.queue, outgoingMessage{messageType: websocket.CloseMessage, prefix: frame})
+		w.startLocked()
 	}
-	time.AfterFunc(linger, func() { _ = w.socket.Close() })
+	time.AfterFunc(closeLinger, func() { _ = w.socket.Close() })
 }
 
-// start makes sure that the goroutine runs. The caller holds mu.
-func (w *writer) start() {
+// startLocked starts the writing goroutine unless it is running. w.mu must be held.
+func (w *writer) startLocked() {
 	if !w.running {
 		w.running = true
 		go w.run()
@@ -119,32 +124,32 @@ func (w *writer) run() {
 			return
 		}
 		w.mu.Unlock()
-		w.socket.hold()
-		w.controls()
+		w.socket.startBuffering()
+		w.writeControlFrames()
 		failures := make([]error, len(batch))
 		for i := range batch {
-			failures[i] = w.write(&batch[i])
+			failures[i] = w.writeMessage(&batch[i])
 		}
-		flushed := w.socket.flush()
-		if flushed != nil {
-			_ = w.socket.Close() // the reader ends the connection
+		flushErr := w.socket.flush()
+		if flushErr != nil {
+			_ = w.socket.Close() // makes the reader fail, which cleans up the connection
 		}
 		for i, m := range batch {
 			if failures[i] == nil {
-				failures[i] = flushed
+				failures[i] = flushErr
 			}
-			if m.written != nil {
-				m.written(failures[i])
+			if m.onWritten != nil {
+				m.onWritten(failures[i])
 			}
-			if m.kind == websocket.CloseMessage {
+			if m.messageType == websocket.CloseMessage {
 				w.socket.closeWrite()
 			}
 		}
 	}
 }
 
-// controls writes the control frames that are due. The next write reports their failure.
-func (w *writer) controls() {
+// writeControlFrames writes the pending ping and pong. If that fails, the next write reports the error.
+func (w *writer) writeControlFrames() {
 	w.mu.Lock()
 	ping, pong := w.ping, w.pong
 	w.ping, w.pong = nil, nil
@@ -157,105 +162,105 @@ func (w *writer) controls() {
 	}
 }
 
-// write writes one message. A large message goes in fragments, and control frames pass between these.
+// writeMessage writes one message. A large message is fragmented, with control frames between the fragments.
 //
 //nolint:wrapcheck // the call names the step
-func (w *writer) write(m *outgoing) error {
-	if m.wanted != nil && m.wanted.Err() != nil {
-		return m.wanted.Err()
+func (w *writer) writeMessage(m *outgoingMessage) error {
+	if m.ctx != nil && m.ctx.Err() != nil {
+		return m.ctx.Err()
 	}
-	if m.kind == websocket.CloseMessage {
-		return w.ws.WriteControl(m.kind, m.head, time.Time{})
+	if m.messageType == websocket.CloseMessage {
+		return w.ws.WriteControl(m.messageType, m.prefix, time.Time{})
 	}
-	message, err := w.ws.NextWriter(m.kind)
+	message, err := w.ws.NextWriter(m.messageType)
 	if err != nil {
 		return err
 	}
-	_, _ = message.Write(m.head) // the library keeps the first error for Close
+	_, _ = message.Write(m.prefix) // the library keeps the first error for Close
 	body := message
-	if m.encoded {
+	if m.base64Body {
 		body = base64.NewEncoder(base64.StdEncoding, message)
 	}
-	for rest := m.body; len(rest) > 0 && err == nil; rest = rest[min(len(rest), piece):] {
-		_, err = body.Write(rest[:min(len(rest), piece)])
-		w.controls()
+	for rest := m.body; len(rest) > 0 && err == nil; rest = rest[min(len(rest), chunkSize):] {
+		_, err = body.Write(rest[:min(len(rest), chunkSize)])
+		w.writeControlFrames()
 	}
-	if m.encoded {
+	if m.base64Body {
 		_ = body.Close()
-		_, _ = io.WriteString(message, protocol.Closing)
+		_, _ = io.WriteString(message, protocol.MessageSuffix)
 	}
 	return message.Close()
 }
 
-// socket is a connection that can gather what is written.
-type socket struct {
+// bufferedSocket is a connection that coalesces the writes between startBuffering and flush.
+type bufferedSocket struct {
 	net.Conn
-	// drained is set when a write had to wait for the worker, and the worker has read. On a slow link that shows that
-	// the worker lives, while a ping is still on its way.
-	drained atomic.Bool
+	// peerMadeProgress is set when a write blocked and then completed, so the worker must have read. On a
+	// slow link this shows that the worker is alive while a ping is still in transit.
+	peerMadeProgress atomic.Bool
 
-	mu     sync.Mutex // held while the connection is written
-	held   *[piece]byte
-	filled int
-	failed error
+	mu       sync.Mutex       // held during writes to Conn
+	buf      *[chunkSize]byte // nil unless buffering
+	buffered int              // bytes used in buf
+	err      error            // first write error
 }
 
-// hold gathers what is written, until flush.
-func (s *socket) hold() {
+// startBuffering buffers the following writes until flush.
+func (s *bufferedSocket) startBuffering() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.held = pieces.Get().(*[piece]byte)
+	s.buf = chunkPool.Get().(*[chunkSize]byte)
 }
 
-func (s *socket) Write(p []byte) (int, error) {
+func (s *bufferedSocket) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.filled+len(p) > piece {
-		s.empty()
+	if s.buffered+len(p) > chunkSize {
+		s.flushLocked()
 	}
 	switch {
-	case s.failed != nil:
-	case s.held != nil && len(p) <= piece:
-		s.filled += copy(s.held[s.filled:], p)
+	case s.err != nil:
+	case s.buf != nil && len(p) <= chunkSize:
+		s.buffered += copy(s.buf[s.buffered:], p)
 	default:
 		s.writeThrough(p)
 	}
-	if s.failed != nil {
-		return 0, s.failed
+	if s.err != nil {
+		return 0, s.err
 	}
 	return len(p), nil
 }
 
-// writeThrough writes to the connection. The caller holds mu.
-func (s *socket) writeThrough(p []byte) {
+// writeThrough writes p directly to the connection. s.mu must be held.
+func (s *bufferedSocket) writeThrough(p []byte) {
 	began := time.Now()
-	_, s.failed = s.Conn.Write(p)
-	if s.failed == nil && len(p) >= piece/2 && time.Since(began) >= blockedWrite {
-		s.drained.Store(true)
+	_, s.err = s.Conn.Write(p)
+	if s.err == nil && len(p) >= chunkSize/2 && time.Since(began) >= blockedWriteThreshold {
+		s.peerMadeProgress.Store(true)
 	}
 }
 
-// empty writes what has gathered. The caller holds mu.
-func (s *socket) empty() {
-	if s.filled > 0 && s.failed == nil {
-		s.writeThrough(s.held[:s.filled])
+// flushLocked writes the buffered bytes. s.mu must be held.
+func (s *bufferedSocket) flushLocked() {
+	if s.buffered > 0 && s.err == nil {
+		s.writeThrough(s.buf[:s.buffered])
 	}
-	s.filled = 0
+	s.buffered = 0
 }
 
-// flush ends hold.
-func (s *socket) flush() error {
+// flush writes the buffered bytes and stops buffering.
+func (s *bufferedSocket) flush() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.empty()
-	pieces.Put(s.held)
-	s.held = nil
-	return s.failed
+	s.flushLocked()
+	chunkPool.Put(s.buf)
+	s.buf = nil
+	return s.err
 }
 
-// closeWrite tells the worker that nothing more comes. Python's client waits for that before it connects again.
-func (s *socket) closeWrite() {
+// closeWrite half-closes the connection. The Python client waits for that before it reconnects.
+func (s *bufferedSocket) closeWrite() {
 	if half, ok := s.Conn.(interface{ CloseWrite() error }); ok {
-		_ = half.CloseWrite() // the socket is closed after linger in any case
+		_ = half.CloseWrite() // the socket is closed after closeLinger in any case
 	}
 }

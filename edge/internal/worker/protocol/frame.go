@@ -1,5 +1,7 @@
-// Package protocol reads and writes the messages of the original's WebSocket clients. Text messages are JSON, and
-// binary messages are frames of sync calls. Pure.
+// Package protocol encodes and decodes the WebSocket messages of workers. The protocol is that of the client
+// libraries of SlimFaas for .NET. Text messages are JSON, and carry registrations, async calls, their results
+// and events. Binary messages are frames, which carry the requests and responses of sync calls. The package
+// does no I/O.
 package protocol
 
 import (
@@ -9,80 +11,80 @@ import (
 	"fmt"
 )
 
-// FrameType says which part of a sync call a frame is.
+// FrameType identifies the part of a sync call that a frame carries.
 type FrameType byte
 
 // The types of frames.
 const (
-	RequestStart FrameType = 0x10
-	RequestChunk FrameType = 0x11
-	RequestEnd   FrameType = 0x12
-	AnswerStart  FrameType = 0x20
-	AnswerChunk  FrameType = 0x21
-	AnswerEnd    FrameType = 0x22
-	Cancel       FrameType = 0x30
+	RequestStart  FrameType = 0x10
+	RequestChunk  FrameType = 0x11
+	RequestEnd    FrameType = 0x12
+	ResponseStart FrameType = 0x20
+	ResponseChunk FrameType = 0x21
+	ResponseEnd   FrameType = 0x22
+	Cancel        FrameType = 0x30
 )
 
 const (
-	// FrameHead is the size of what precedes a frame's payload, in bytes.
-	FrameHead = 42
-	idSize    = 36
-	flagLast  = 1
+	// FrameHeaderSize is the number of bytes that precede a frame's payload.
+	FrameHeaderSize = 42
+	idSize          = 36
+	flagLast        = 1
 )
 
-// Frame is the head of a binary message.
+// Frame is the header of a binary message.
 type Frame struct {
 	Type   FrameType
 	ID     string
-	Length int64 // of the payload, as the sender announces it
+	Length int64 // payload length, as announced by the sender
 }
 
-// ReadFrame reads the head of a binary message.
-func ReadFrame(b *[FrameHead]byte) Frame {
+// ParseFrame decodes the header of a binary message.
+func ParseFrame(b *[FrameHeaderSize]byte) Frame {
 	return Frame{
 		Type: FrameType(b[0]), ID: string(bytes.TrimRight(b[1:1+idSize], " ")),
 		Length: int64(binary.BigEndian.Uint32(b[2+idSize:])),
 	}
 }
 
-// Append adds the head of the frame to b. The id has at most 36 bytes.
+// Append appends the encoded header to b. f.ID must not exceed 36 bytes.
 func (f Frame) Append(b []byte) []byte {
 	b = append(append(b, byte(f.Type)), f.ID...)
 	for range idSize - len(f.ID) {
 		b = append(b, ' ')
 	}
 	flags := byte(0)
-	if f.Type == RequestEnd || f.Type == AnswerEnd {
+	if f.Type == RequestEnd || f.Type == ResponseEnd {
 		flags = flagLast
 	}
 	return binary.BigEndian.AppendUint32(append(b, flags), uint32(f.Length)) //nolint:gosec // frames are small
 }
 
-// Answer is the payload of AnswerStart.
-type Answer struct {
-	StatusCode int              `json:"StatusCode"`
-	Headers    map[string]lines `json:"Headers"`
+// ResponseHeader is the payload of a ResponseStart frame.
+type ResponseHeader struct {
+	StatusCode int                     `json:"StatusCode"`
+	Headers    map[string]headerValues `json:"Headers"`
 }
 
-// lines are the values of a header field. People also write a single value without a list.
-type lines []string
+// headerValues holds the values of a header field. In JSON it is an array of strings or a single string.
+type headerValues []string
 
-func (l *lines) UnmarshalJSON(b []byte) error {
+func (l *headerValues) UnmarshalJSON(b []byte) error {
 	if b[0] == '"' {
-		*l = lines{""}
-		return json.Unmarshal(b, &(*l)[0]) //nolint:wrapcheck // ReadAnswer names the step
+		*l = headerValues{""}
+		return json.Unmarshal(b, &(*l)[0]) //nolint:wrapcheck // ParseResponseHeader names the step
 	}
-	return json.Unmarshal(b, (*[]string)(l)) //nolint:wrapcheck // ReadAnswer names the step
+	return json.Unmarshal(b, (*[]string)(l)) //nolint:wrapcheck // ParseResponseHeader names the step
 }
 
-// ReadAnswer reads the payload of AnswerStart.
-func ReadAnswer(payload []byte) (Answer, error) {
-	a := Answer{StatusCode: 200}
+// ParseResponseHeader decodes the payload of a ResponseStart frame. The status defaults to 200.
+func ParseResponseHeader(payload []byte) (ResponseHeader, error) {
+	a := ResponseHeader{StatusCode: 200}
 	if err := json.Unmarshal(payload, &a); err != nil {
 		return a, fmt.Errorf("reading status and headers: %w", err)
 	}
 	if a.StatusCode < 200 || a.StatusCode > 999 {
-		return a, fmt.Errorf("status %d is no final status", a.StatusCode)
+		return a, fmt.Errorf("status %d is not a final status", a.StatusCode)
 	}
 	return a, nil
 }

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// Type says what a text message is.
+// Type is the type of a text message.
 type Type int
 
 // The types of text messages.
@@ -25,40 +25,41 @@ const (
 )
 
 const (
-	// MaxText is the largest text message that a worker may send, and the largest head of an answer, in bytes.
-	MaxText = 64 << 10
-	// LeastMessage is the size of a message that every client takes, in bytes.
-	LeastMessage = 1 << 20
-	// maxDepth is how deep the JSON of a worker may be nested.
+	// MaxTextSize is the size limit, in bytes, of a worker's text messages and of its response headers.
+	MaxTextSize = 64 << 10
+	// MinMessageLimit is the message size that every client accepts, in bytes.
+	LeastMessage = /*→MinMessageLimit*/ 1 << 20
+	// maxDepth limits the nesting of a worker's JSON.
 	maxDepth = 32
-	// maxCorrelation is the longest correlationId, in bytes. Answers repeat the id.
-	maxCorrelation = 256
+	// maxCorrelationIDLength limits the correlationId, in bytes, because replies echo it.
+	maxCorrelationIDLength = 256
 )
 
-// Message is a text message of a worker.
+// Message is a text message from a worker.
 type Message struct {
 	Type          Type            `json:"Type"`
 	CorrelationID string          `json:"CorrelationID"`
 	Payload       json.RawMessage `json:"Payload"`
 }
 
-// ReadMessage reads a text message. The error is short enough for a close frame.
-func ReadMessage(text []byte) (Message, error) {
+// ParseMessage decodes a text message. Valid JSON of another shape yields the type Unknown. The text of an
+// error is short enough for a close frame.
+func ParseMessage(text []byte) (Message, error) {
 	m := Message{Type: Unknown}
 	if !utf8.Valid(text) || !json.Valid(text) {
 		return m, errors.New("a text message is no JSON")
 	}
-	if depth(text) > maxDepth {
+	if nestingDepth(text) > maxDepth {
 		return m, errors.New("a text message is nested more than 32 levels deep")
 	}
-	if err := json.Unmarshal(text, &m); err != nil || len(m.CorrelationID) > maxCorrelation {
-		return Message{Type: Unknown}, nil //nolint:nilerr // JSON that is no message of ours is ignored
+	if err := json.Unmarshal(text, &m); err != nil || len(m.CorrelationID) > maxCorrelationIDLength {
+		return Message{Type: Unknown}, nil //nolint:nilerr // JSON of another shape is ignored
 	}
 	return m, nil
 }
 
-// depth says how deep valid JSON is nested.
-func depth(text []byte) (deepest int) {
+// nestingDepth returns the maximum nesting depth of text, which must be valid JSON.
+func nestingDepth(text []byte) (deepest int) {
 	level, quoted := 0, false
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
@@ -77,8 +78,9 @@ func depth(text []byte) (deepest int) {
 	return deepest
 }
 
-// Result reads the payload of AsyncResult. False: the message names no call, or no final status.
-func (m Message) Result() (call string, status int, ok bool) {
+// ParseResult decodes the payload of an AsyncResult message into the call's ID and status. ok is false if the
+// payload is malformed or the status is not a final one.
+func (m Message) ParseResult() (call string, status int, ok bool) {
 	r := struct {
 		ElementID  string `json:"ElementID"`
 		StatusCode int    `json:"StatusCode"`
@@ -87,8 +89,8 @@ func (m Message) Result() (call string, status int, ok bool) {
 	return strings.ToLower(r.ElementID), r.StatusCode, err == nil && r.StatusCode >= 200 && r.StatusCode <= 999
 }
 
-func encode(t Type, correlation string, payload any) []byte {
-	text, _ := json.Marshal(struct { //nolint:errchkjson // texts and numbers cannot fail
+func encodeMessage(t Type, correlation string, payload any) []byte {
+	text, _ := json.Marshal(struct { //nolint:errchkjson // strings and numbers cannot fail
 		Type          Type   `json:"type"`
 		CorrelationID string `json:"correlationId"`
 		Payload       any    `json:"payload"`
@@ -96,26 +98,26 @@ func encode(t Type, correlation string, payload any) []byte {
 	return text
 }
 
-// Pong answers a Ping.
-func (m Message) Pong() []byte { return encode(Pong, m.CorrelationID, nil) }
+// Pong returns the reply to a Ping message.
+func (m Message) Pong() []byte { return encodeMessage(Pong, m.CorrelationID, nil) }
 
-type verdict struct {
+type registerResponse struct {
 	Success      bool    `json:"success"`
 	Error        *string `json:"error"`
 	ConnectionID string  `json:"connectionId"`
 }
 
-// Accept answers a Register with the id of the connection.
+// Accept returns the successful reply to a Register message. id is the connection's ID.
 func (m Message) Accept(id string) []byte {
-	return encode(Registered, m.CorrelationID, verdict{Success: true, ConnectionID: id})
+	return encodeMessage(Registered, m.CorrelationID, registerResponse{Success: true, ConnectionID: id})
 }
 
-// Refuse answers a Register. Clients take a refusal for good.
-func (m Message) Refuse(why string) []byte {
-	return encode(Registered, m.CorrelationID, verdict{Error: &why})
+// Refuse returns the negative reply to a Register message. Clients treat it as permanent and do not retry.
+func (m Message) Refuse(reason string) []byte {
+	return encodeMessage(Registered, m.CorrelationID, registerResponse{Error: &reason})
 }
 
-// Request is what all kinds of calls tell a worker.
+// Request holds the request fields that sync calls, async calls and events have in common.
 type Request struct {
 	Method  string              `json:"method"`
 	Path    string              `json:"path"`
@@ -123,9 +125,9 @@ type Request struct {
 	Headers map[string][]string `json:"headers"`
 }
 
-// RequestOf splits a target as clients expect it: the path is decoded and has no leading slash, and the query is raw
-// and has its question mark.
-func RequestOf(method, target string) Request {
+// NewRequest returns a Request with target split as clients expect: the path is decoded and has no leading
+// slash, and the query is raw and keeps its question mark.
+func NewRequest(method, target string) Request {
 	r := Request{Method: method, Path: strings.TrimPrefix(target, "/"), Headers: map[string][]string{}}
 	if mark := strings.IndexByte(r.Path, '?'); mark >= 0 {
 		r.Path, r.Query = r.Path[:mark], r.Path[mark:]
@@ -134,54 +136,56 @@ func RequestOf(method, target string) Request {
 	return r
 }
 
-// Start is the first frame of a sync call.
-func (r Request) Start(id string) []byte {
-	payload, _ := json.Marshal(r) //nolint:errchkjson // texts cannot fail
+// StartFrame returns the first frame of a sync call.
+func (r Request) StartFrame(id string) []byte {
+	payload, _ := json.Marshal(r) //nolint:errchkjson // strings cannot fail
 	start := Frame{Type: RequestStart, ID: id, Length: int64(len(payload))}
-	return append(start.Append(make([]byte, 0, FrameHead+len(payload))), payload...)
+	return append(start.Append(make([]byte, 0, FrameHeaderSize+len(payload))), payload...)
 }
 
-// An Opening is a text message up to its body. The body follows in base64, and then Closing.
-type Opening []byte
+// A MessagePrefix is the part of a text message that precedes the body. The body follows in base64, and then
+// MessageSuffix. This lets a large body be encoded while it is written.
+type MessagePrefix []byte
 
-// Closing ends the message of an Opening.
-const Closing = `"}}`
+// MessageSuffix ends a message that starts with a MessagePrefix.
+const MessageSuffix = `"}}`
 
-// Size is that of the whole message with a body of so many bytes.
-func (o Opening) Size(body int64) int64 {
-	return int64(len(o) + base64.StdEncoding.EncodedLen(int(body)) + len(Closing))
+// MessageSize returns the size of the complete message for a body of the given length.
+func (o MessagePrefix) MessageSize(body int64) int64 {
+	return int64(len(o) + base64.StdEncoding.EncodedLen(int(body)) + len(MessageSuffix))
 }
 
-// Async opens the message of an async call. Tries count from 0.
-func (r Request) Async(call string, try int, last bool) Opening {
-	return opening(AsyncCall, call, struct {
+// AsyncPrefix returns the message prefix for an async call. Attempts are numbered from 0.
+func (r Request) AsyncPrefix(call string, attempt int, last bool) MessagePrefix {
+	return encodePrefix(AsyncCall, call, struct {
 		ElementID string `json:"elementId"`
 		Request
 		IsLastTry bool   `json:"isLastTry"`
 		TryNumber int    `json:"tryNumber"`
 		Body      string `json:"body"`
-	}{ElementID: call, Request: r, IsLastTry: last, TryNumber: try})
+	}{ElementID: call, Request: r, IsLastTry: last, TryNumber: attempt})
 }
 
-// Event opens the message of an event.
-func (r Request) Event(id, name string) Opening {
-	return opening(Event, id, struct {
+// EventPrefix returns the message prefix for an event.
+func (r Request) EventPrefix(id, name string) MessagePrefix {
+	return encodePrefix(Event, id, struct {
 		EventName string `json:"eventName"`
 		Request
 		Body string `json:"body"`
 	}{EventName: name, Request: r})
 }
 
-func opening(t Type, correlation string, payload any) Opening {
-	text := encode(t, correlation, payload)
-	return text[:len(text)-len(Closing)]
+func encodePrefix(t Type, correlation string, payload any) MessagePrefix {
+	text := encodeMessage(t, correlation, payload)
+	return text[:len(text)-len(MessageSuffix)]
 }
 
-// Room is the size of a body that surely fits into a message of most bytes, beside a caller's request.
-func Room(most int64, host, target string, headers map[string][]string) int64 {
-	const added = 2 << 10 // the members of the message, and the header fields that an edge adds
-	request := RequestOf("", target)
+// MaxBodySize returns a body size that is certain to fit into a message of maxMessage bytes, together with
+// the given host, target and headers.
+func Room /*→MaxBodySize*/ (maxMessage int64, host, target string, headers map[string][]string) int64 {
+	const overhead = 2 << 10 // the message's JSON fields, and the header fields that an edge adds
+	request := NewRequest("", target)
 	request.Headers["Host"] = []string{host, host}
-	own, _ := json.Marshal(headers) //nolint:errchkjson // texts cannot fail
-	return max(0, most-added-int64(len(request.Start(""))+len(own))) / 4 * 3
+	encodedHeaders, _ := json.Marshal(headers) //nolint:errchkjson // strings cannot fail
+	return max(0, maxMessage-overhead-int64(len(request.StartFrame(""))+len(encodedHeaders))) / 4 * 3
 }

@@ -26,7 +26,8 @@ func decodePath(path string) string {
 	return decoded.String()
 }
 
-// decodeEscapedRune returns the rune whose escaped bytes begin s, and their length in s. The length is 0 if there is none.
+// decodeEscapedRune decodes the percent-encoded rune at the start of s, and returns it with its length in s.
+// The length is 0 if s does not start with one.
 func decodeEscapedRune(s string) (r rune, size int) {
 	const escape = len("%00")
 	var raw [utf8.UTFMax]byte

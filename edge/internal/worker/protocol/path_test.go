@@ -18,18 +18,18 @@ func TestPathIsDecodedOnceExceptSlashes(t *testing.T) {
 		"/%F0%9F%98%80%EF%BF%BD":         {"😀\uFFFD", ""},
 		"/100%/%zz/%4":                   {"100%/%zz/%4", ""},
 	} {
-		if r := RequestOf("GET", target); r.Path != want[0] || r.Query != want[1] {
+		if r := NewRequest("GET", target); r.Path != want[0] || r.Query != want[1] {
 			t.Errorf("%s: path %q and query %q, want %q", target, r.Path, r.Query, want)
 		}
 	}
 }
 
 // A decoded character can take more bytes in JSON than its escape.
-func TestRoomAllowsForTheDecodedPath(t *testing.T) {
+func TestMaxBodySizeAccountsForDecodedPath(t *testing.T) {
 	target := "/" + strings.Repeat("%3C", 2000)
-	room := Room(LeastMessage, "", target, nil)
-	if size := RequestOf("POST", target).Event("id", "name").Size(room); size > LeastMessage {
-		t.Errorf("a body of %d bytes makes a message of %d", room, size)
+	maxBody := Room(LeastMessage, "", target, nil)
+	if size := NewRequest("POST", target).EventPrefix("id", "name").MessageSize(maxBody); size > LeastMessage {
+		t.Errorf("a body of %d bytes makes a message of %d", maxBody, size)
 	}
 }
 

@@ -13,97 +13,101 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Registration is what a worker asks for.
+// Registration is a worker's validated request to serve a function.
 type Registration struct {
-	// Name is the function's name in the table, in lower case. Written is the name as the worker wrote it.
-	Name, Written string
-	Spec          function.Specification
+	// Name is the function's name in lower case, as in the function table. OriginalName is the worker's own
+	// spelling.
+	Name, OriginalName string
+	Spec               function.Specification
 	// Fingerprint is equal for equal configurations, whatever the order of their lists.
 	Fingerprint []byte
-	// Warnings say which parts of the configuration are not used as they were written.
+	// Warnings describe the parts of the configuration that are ignored or adjusted.
 	Warnings []string
 }
 
-// Refusals in the original's words. Those with %s take the name as the worker wrote it.
+// Refusal messages, worded exactly as in SlimFaas for .NET. A %s stands for Registration.OriginalName.
 const (
-	NoName   = "Invalid register payload: functionName is required."
-	Twice    = "This connection is already registered."
-	Workload = "Function '%s' is already declared as a Kubernetes deployment. " +
+	RefusalNoName            = "Invalid register payload: functionName is required."
+	RefusalAlreadyRegistered = "This connection is already registered."
+	RefusalWorkloadExists    = "Function '%s' is already declared as a Kubernetes deployment. " +
 		"WebSocket clients cannot use the same name as an existing Kubernetes function."
-	Different = "Function '%s' already has registered clients with a different configuration. " +
+	RefusalConfigMismatch = "Function '%s' already has registered clients with a different configuration. " +
 		"All WebSocket clients with the same function name must share the same configuration."
 )
 
-// maxItems is how long a list of a configuration may be.
-const maxItems = 256
+// maxListLength limits the length of each list in a configuration.
+const maxListLength = 256
 
 type configuration struct {
-	DependsOn                                        []string `json:"DependsOn"`
-	SubscribeEvents                                  []item   `json:"SubscribeEvents"`
-	PathsStartWithVisibility                         items    `json:"PathsStartWithVisibility"`
-	DefaultVisibility                                word     `json:"DefaultVisibility"`
-	DefaultTrust                                     word     `json:"DefaultTrust"`
-	Configuration                                    string   `json:"Configuration"`
-	ReplicasStartAsSoonAsOneFunctionRetrieveARequest bool     `json:"ReplicasStartAsSoonAsOneFunctionRetrieveARequest"`
-	NumberParallelRequest                            int32    `json:"NumberParallelRequest"`
-	NumberParallelRequestPerPod                      int32    `json:"NumberParallelRequestPerPod"`
+	DependsOn                                        []string         `json:"DependsOn"`
+	SubscribeEvents                                  []visibilityRule `json:"SubscribeEvents"`
+	PathsStartWithVisibility                         pathRules        `json:"PathsStartWithVisibility"`
+	DefaultVisibility                                enumValue        `json:"DefaultVisibility"`
+	DefaultTrust                                     enumValue        `json:"DefaultTrust"`
+	Configuration                                    string           `json:"Configuration"`
+	ReplicasStartAsSoonAsOneFunctionRetrieveARequest bool             `json:"ReplicasStartAsSoonAsOneFunctionRetrieveARequest"`
+	NumberParallelRequest                            int32            `json:"NumberParallelRequest"`
+	NumberParallelRequestPerPod                      int32            `json:"NumberParallelRequestPerPod"`
 }
 
-// word is a value of an enumeration, by name or by number. Empty: it was not given.
-type word string
+// enumValue is the value of a .NET enum, given by name or by number. It is empty if the field was not set.
+type enumValue string
 
-func (w *word) UnmarshalJSON(b []byte) error {
+func (w *enumValue) UnmarshalJSON(b []byte) error {
 	if json.Unmarshal(b, (*string)(w)) != nil {
-		*w = word(b)
+		*w = enumValue(b)
 	}
 	return nil
 }
 
-// closes says whether the word is another one than open. So a word that cannot be read closes.
-func (w word) closes(open string, absent bool) bool {
+// isRestrictive reports whether w is anything other than the permissive value, which has the given name or
+// the number 0. An unrecognized value thus fails closed. If w is empty, the result is ifUnset.
+func (w enumValue) isRestrictive(permissive string, ifUnset bool) bool {
 	text := strings.TrimSpace(string(w))
 	if text == "" {
-		return absent
+		return ifUnset
 	}
-	return text != "0" && !strings.EqualFold(text, open)
+	return text != "0" && !strings.EqualFold(text, permissive)
 }
 
-func (w word) visibility(absent function.Visibility) function.Visibility {
-	if w.closes("Public", absent != function.Public) {
+func (w enumValue) toVisibility(ifUnset function.Visibility) function.Visibility {
+	if w.isRestrictive("Public", ifUnset != function.Public) {
 		return function.Private
 	}
 	return function.Public
 }
 
-// item is an event or a path with its visibility. Early clients send an event as a plain name.
-type item struct {
-	Name       string `json:"Name"`
-	Path       string `json:"Path"`
-	Visibility word   `json:"Visibility"`
+// visibilityRule is an event name or a path with its visibility. Older clients send an event as a bare
+// string.
+type visibilityRule struct {
+	Name       string    `json:"Name"`
+	Path       string    `json:"Path"`
+	Visibility enumValue `json:"Visibility"`
 }
 
-func (i *item) UnmarshalJSON(b []byte) error {
+func (i *visibilityRule) UnmarshalJSON(b []byte) error {
 	if b[0] == '"' {
-		return json.Unmarshal(b, &i.Name) //nolint:wrapcheck // ReadRegistration names the step
+		return json.Unmarshal(b, &i.Name) //nolint:wrapcheck // ParseRegistration names the step
 	}
-	type plain item
-	return json.Unmarshal(b, (*plain)(i)) //nolint:wrapcheck // ReadRegistration names the step
+	type plain visibilityRule
+	return json.Unmarshal(b, (*plain)(i)) //nolint:wrapcheck // ParseRegistration names the step
 }
 
-// items are the rules for paths. Early clients send an object, and the order of its members counts.
-type items []item
+// pathRules is an ordered list of rules for paths. Older clients send a JSON object, whose field order is
+// significant.
+type pathRules []visibilityRule
 
-//nolint:wrapcheck // ReadRegistration names the step
-func (l *items) UnmarshalJSON(b []byte) error {
+//nolint:wrapcheck // ParseRegistration names the step
+func (l *pathRules) UnmarshalJSON(b []byte) error {
 	if b[0] != '{' {
-		return json.Unmarshal(b, (*[]item)(l))
+		return json.Unmarshal(b, (*[]visibilityRule)(l))
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	_, err := d.Token()
 	for err == nil && d.More() {
 		var path json.Token
 		if path, err = d.Token(); err == nil {
-			rule := item{Path: fmt.Sprint(path)}
+			rule := visibilityRule{Path: fmt.Sprint(path)}
 			err = d.Decode(&rule.Visibility)
 			*l = append(*l, rule)
 		}
@@ -111,10 +115,11 @@ func (l *items) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// ReadRegistration reads the payload of Register. The error's text is the refusal.
+// ParseRegistration decodes and validates the payload of a Register message. The text of an error is sent to
+// the worker as the refusal.
 //
 //nolint:staticcheck,revive // refusals are sentences
-func ReadRegistration(payload []byte) (*Registration, error) {
+func ParseRegistration(payload []byte) (*Registration, error) {
 	var p struct {
 		FunctionName  string        `json:"FunctionName"`
 		Configuration configuration `json:"Configuration"`
@@ -123,13 +128,13 @@ func ReadRegistration(payload []byte) (*Registration, error) {
 	c.NumberParallelRequest = int32(defaults.NumberParallelRequest)             //nolint:gosec // the default is 10
 	c.NumberParallelRequestPerPod = int32(defaults.NumberParallelRequestPerPod) //nolint:gosec // the default is 10
 	err := json.Unmarshal(payload, &p)
-	r := &Registration{Written: strings.TrimSpace(p.FunctionName)}
-	r.Name = strings.ToLower(r.Written)
-	switch wrong, _ := errors.AsType[*json.UnmarshalTypeError](err); {
+	r := &Registration{OriginalName: strings.TrimSpace(p.FunctionName)}
+	r.Name = strings.ToLower(r.OriginalName)
+	switch typeErr, _ := errors.AsType[*json.UnmarshalTypeError](err); {
 	case r.Name == "":
-		return nil, errors.New(NoName)
-	case wrong != nil:
-		return nil, fmt.Errorf("Invalid register payload: %s cannot be a JSON %s.", wrong.Field, wrong.Value)
+		return nil, errors.New(RefusalNoName)
+	case typeErr != nil:
+		return nil, fmt.Errorf("Invalid register payload: %s cannot be a JSON %s.", typeErr.Field, typeErr.Value)
 	case err != nil:
 		return nil, fmt.Errorf("Invalid register payload: %w.", err)
 	case !function.ValidName(r.Name):
@@ -138,23 +143,23 @@ func ReadRegistration(payload []byte) (*Registration, error) {
 	case min(c.NumberParallelRequest, c.NumberParallelRequestPerPod) < 1:
 		return nil, errors.New(
 			"Invalid register payload: numberParallelRequest and numberParallelRequestPerPod are at least 1.")
-	case max(len(c.DependsOn), len(c.SubscribeEvents), len(c.PathsStartWithVisibility)) > maxItems:
-		return nil, fmt.Errorf("Invalid register payload: a list has at most %d items.", maxItems)
+	case max(len(c.DependsOn), len(c.SubscribeEvents), len(c.PathsStartWithVisibility)) > maxListLength:
+		return nil, fmt.Errorf("Invalid register payload: a list has at most %d items.", maxListLength)
 	}
-	r.specify(c)
-	r.Fingerprint = fingerprint(r.Spec, c.Configuration)
+	r.buildSpec(c)
+	r.Fingerprint = computeFingerprint(r.Spec, c.Configuration)
 	return r, nil
 }
 
-// specify sets Spec and Warnings.
-func (r *Registration) specify(c *configuration) {
+// buildSpec sets r.Spec and r.Warnings from c.
+func (r *Registration) buildSpec(c *configuration) {
 	annotations := map[string]string{}
-	if strings.HasPrefix(strings.TrimSpace(c.Configuration), "{") { // early clients send any text here
+	if strings.HasPrefix(strings.TrimSpace(c.Configuration), "{") { // older clients send free text here
 		annotations[function.AnnotationConfiguration] = c.Configuration
 	}
 	spec, problems := function.Parse(r.Name, annotations)
 	r.Warnings = append(problems.Strings(), function.Warnings(r.Name, annotations)...)
-	// A worker's 202 always promises a result, and nobody starts a worker.
+	// A 202 from a worker always means that the result follows later, and SlimFaas never starts a worker.
 	async := &spec.Configuration.DefaultAsync
 	async.NoCallback = false
 	async.HttpStatusSuccess = slices.DeleteFunc(async.HttpStatusSuccess, func(status int) bool { return status == 202 })
@@ -164,22 +169,22 @@ func (r *Registration) specify(c *configuration) {
 	spec.NumberParallelRequestPerPod = int(c.NumberParallelRequestPerPod)
 	spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = c.ReplicasStartAsSoonAsOneFunctionRetrieveARequest
 	spec.DependsOn = slices.Compact(slices.Sorted(slices.Values(c.DependsOn)))
-	spec.DefaultVisibility = c.DefaultVisibility.visibility(function.Public)
-	if c.DefaultTrust.closes("Trusted", false) {
+	spec.DefaultVisibility = c.DefaultVisibility.toVisibility(function.Public)
+	if c.DefaultTrust.isRestrictive("Trusted", false) {
 		spec.DefaultTrust = function.Untrusted
 	}
 	for _, event := range c.SubscribeEvents {
 		if name := strings.TrimSpace(event.Name); name != "" {
 			spec.SubscribeEvents = append(spec.SubscribeEvents,
-				function.Subscription{Name: name, Visibility: event.Visibility.visibility(spec.DefaultVisibility)})
+				function.Subscription{Name: name, Visibility: event.Visibility.toVisibility(spec.DefaultVisibility)})
 		}
 	}
-	for _, given := range c.PathsStartWithVisibility {
+	for _, entry := range c.PathsStartWithVisibility {
 		rule := function.PathRule{
-			Path: strings.TrimSpace(given.Path), Visibility: given.Visibility.visibility(function.Public),
+			Path: strings.TrimSpace(entry.Path), Visibility: entry.Visibility.toVisibility(function.Public),
 		}
 		if rule.Visibility == function.Private {
-			rule.Path, _, _ = strings.Cut(rule.Path, "*") // no path has a star, so the rule would close nothing
+			rule.Path, _, _ = strings.Cut(rule.Path, "*") // rules are prefixes, so a literal * would protect nothing
 		} else if rule.Path == "" {
 			continue
 		}
@@ -188,8 +193,9 @@ func (r *Registration) specify(c *configuration) {
 	r.Spec = spec
 }
 
-// fingerprint hashes only what the worker has said. Edges of different releases then agree, whatever their defaults.
-func fingerprint(s function.Specification, inner string) []byte {
+// computeFingerprint hashes only the settings that the worker sent, so that edges of different releases agree
+// even if their defaults differ.
+func computeFingerprint(s function.Specification, rawConfiguration string) []byte {
 	events := slices.SortedFunc(slices.Values(s.SubscribeEvents), func(a, b function.Subscription) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Visibility, b.Visibility))
 	})
@@ -197,7 +203,7 @@ func fingerprint(s function.Specification, inner string) []byte {
 		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Visibility, b.Visibility))
 	})
 	h := sha256.New()
-	_, _ = fmt.Fprintf(h, "%q %q %d %d %d %d %t", s.DependsOn, inner, s.DefaultVisibility, s.DefaultTrust,
+	_, _ = fmt.Fprintf(h, "%q %q %d %d %d %d %t", s.DependsOn, rawConfiguration, s.DefaultVisibility, s.DefaultTrust,
 		s.NumberParallelRequest, s.NumberParallelRequestPerPod, s.ReplicasStartAsSoonAsOneFunctionRetrieveARequest)
 	for _, e := range events {
 		_, _ = fmt.Fprintf(h, " event %q %d", e.Name, e.Visibility)
