@@ -1,6 +1,12 @@
-// Package async is the edge's part of async calls: it hands new calls to the queue, and delivers those that the queue's leader
-// assigns to this edge. A call counts as taken when the queue says that it is durable. Deliveries and their results travel
-// over one stream to the leader.
+// Package async implements the edge's part of async calls. The Accepter and the Uploader store new calls in
+// the queue; a call is accepted once the queue reports it durable. The Deliverer sends calls to replicas when
+// the queue's leader assigns them to this edge.
+//
+// The Deliverer keeps one bidirectional stream to the leader. It opens the stream with a hello, and the
+// leader responds with a welcome that names the edge's session. The leader then sends grants. A grant assigns
+// one attempt of a call to this edge, and carries a fence (a fencing token) with which the queue rejects
+// stale results. The edge holds an attempt from its grant until the leader acknowledges its result, and its
+// heartbeats summarize the attempts that it holds.
 package async
 
 import (
@@ -17,62 +23,63 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// AcceptWithin is how long the queue may take to accept a call. After that the caller gets an answer anyway.
-const AcceptWithin = 5 * time.Second
+// AcceptTimeout is how long the queue may take to accept a call. After that, the caller gets an error.
+const AcceptTimeout = 5 * time.Second
 
-// Do hands one operation to the leader of the queue. queueclient.Client implements it.
-type Do func(context.Context, *wire.Op) (*wire.OpResult, error)
+// SubmitFunc submits one operation to the queue's leader. queueclient.Client.Do is an implementation.
+type SubmitFunc func(context.Context, *wire.Op) (*wire.OpResult, error)
 
-// RefusedError means that the queue has not said yes to a call.
+// RefusedError reports that the queue did not confirm a call.
 type RefusedError struct {
-	id      callid.ID
-	code    wire.Code
-	reason  wire.Reason
-	unknown bool
-	err     error
+	id             callid.ID
+	code           wire.Code
+	reason         wire.Reason
+	outcomeUnknown bool
+	err            error
 }
 
 func (e *RefusedError) Error() string {
 	outcome := "nothing was handed over"
-	if e.unknown {
+	if e.outcomeUnknown {
 		outcome = "handed over, outcome unknown"
 	}
 	return fmt.Sprintf("accepting call %s (%s): %v", e.id, outcome, e.err)
 }
 
-// Unwrap gives the reason.
+// Unwrap returns the underlying error.
 func (e *RefusedError) Unwrap() error { return e.err }
 
-// ID is the id of the call, even if the call does not exist.
+// ID returns the ID that was assigned to the call, even if the call was not stored.
 func (e *RefusedError) ID() string { return e.id.String() }
 
-// Code says why.
+// Code returns the class of the failure.
 func (e *RefusedError) Code() wire.Code { return e.code }
 
-// Reason says more if the queue is full.
+// Reason identifies the limit that was reached if the queue is full.
 func (e *RefusedError) Reason() wire.Reason { return e.reason }
 
-// Unknown says that the call was handed over, and may have been committed. Otherwise the call does not exist.
-func (e *RefusedError) Unknown() bool { return e.unknown }
+// OutcomeUnknown reports whether the call was submitted and may have been committed. If not, it does not
+// exist.
+func (e *RefusedError) Unknown /*→OutcomeUnknown*/ () bool { return e.outcomeUnknown }
 
-// Accepter hands calls to the queue.
+// Accepter stores async calls whose body fits into a single operation.
 type Accepter struct {
-	Do Do
-	// Runs delivers calls. If a call need not wait, its first attempt comes with the answer to the accept. nil: it never
-	// does.
-	Runs *Deliverer
+	Do/*→Submit*/ SubmitFunc
+	// Deliverer, if not nil, lets the queue return a call's first attempt in its response when the call need
+	// not wait. This edge then makes the attempt at once (ADR 17).
+	Runs/*→Deliverer*/ *Deliverer
 }
 
-// Accept stores a call in the queue, and returns its id when the call is durable, after AcceptWithin at the latest. The
-// error is a *RefusedError if the call got as far as an id. If the idempotency key was used for the same request
-// before, the id is that of the first call, and nothing is stored.
+// Accept stores a call in the queue and returns its ID once the call is durable. It waits at most
+// AcceptTimeout. Any error after the ID was generated is a *RefusedError. If the idempotency key was already
+// used for the same request, Accept stores nothing and returns the ID of the first call.
 func (a Accepter) Accept(ctx context.Context, function string, request *wire.StoredRequest, o message.CallOptions) (string, error) {
 	id, err := callid.New()
 	if err != nil {
 		return "", err
 	}
 	refuse := func(code wire.Code, unknown bool, err error) (string, error) {
-		return "", &RefusedError{id: id, code: code, unknown: unknown, err: err}
+		return "", &RefusedError{id: id, code: code, outcomeUnknown: unknown, err: err}
 	}
 	payload, err := proto.Marshal(request)
 	if err != nil {
@@ -81,36 +88,36 @@ func (a Accepter) Accept(ctx context.Context, function string, request *wire.Sto
 	if len(payload) > wire.MaxPayload {
 		return refuse(wire.Code_CODE_TOO_LARGE, false, fmt.Errorf("the request with its headers takes %d bytes of at most %d", len(payload), wire.MaxPayload))
 	}
-	accept := acceptOf(id, function, payload, o)
+	accept := newAccept(id, function, payload, o)
 	if o.Key != "" {
 		hash := message.Fingerprint(request)
 		accept.IdempotencyKey, accept.RequestHash, accept.Caller = o.Key, hash[:], o.Caller[:]
 	}
-	return a.handOver(ctx, id, accept)
+	return a.submitAccept(ctx, id, accept)
 }
 
-func acceptOf(id callid.ID, function string, payload []byte, o message.CallOptions) *wire.Accept {
+func newAccept(id callid.ID, function string, payload []byte, o message.CallOptions) *wire.Accept {
 	return &wire.Accept{
 		Id: id[:], Function: function, Payload: payload, Size: uint64(len(payload)),
-		DelayMs: milliseconds(o.Delay), MaxAgeMs: milliseconds(o.MaxAge), KeepResultMs: milliseconds(o.KeepResult),
+		DelayMs: ceilMilliseconds(o.Delay), MaxAgeMs: ceilMilliseconds(o.MaxAge), KeepResultMs: ceilMilliseconds(o.KeepResult),
 		CallerKind: o.From, Workload: o.Workload,
 	}
 }
 
-// handOver gives the accept to the queue, and says what became of it.
-func (a Accepter) handOver(ctx context.Context, id callid.ID, accept *wire.Accept) (string, error) {
+// submitAccept submits accept to the queue, and converts the outcome to a call ID or a *RefusedError.
+func (a Accepter) submitAccept(ctx context.Context, id callid.ID, accept *wire.Accept) (string, error) {
 	refuse := func(code wire.Code, unknown bool, err error) (string, error) {
-		return "", &RefusedError{id: id, code: code, unknown: unknown, err: err}
+		return "", &RefusedError{id: id, code: code, outcomeUnknown: unknown, err: err}
 	}
 	if a.Runs != nil && accept.GetParts() == 0 && accept.GetDelayMs() == 0 {
-		accept.RunSession = a.Runs.Expect(id)
+		accept.RunSession = a.Runs.ExpectFirstAttempt(id)
 	}
 	if accept.GetRunSession() != 0 {
-		// This goes on when the caller leaves. If nobody waited for the answer, an attempt in it would be late by two
-		// heartbeats.
-		ctx = a.Runs.accepts.within(AcceptWithin)
+		// Keep waiting even if the caller disconnects. The response may carry an attempt, and the queue would
+		// need two heartbeats to notice that it was lost.
+		ctx = a.Runs.acceptTimeouts.contextFor(AcceptTimeout)
 	} else {
-		bounded, cancel := context.WithTimeout(ctx, AcceptWithin)
+		bounded, cancel := context.WithTimeout(ctx, AcceptTimeout)
 		defer cancel()
 		ctx = bounded
 	}
@@ -120,7 +127,7 @@ func (a Accepter) handOver(ctx context.Context, id callid.ID, accept *wire.Accep
 		if attempt != nil {
 			attempt.Payload, attempt.Size = accept.GetPayload(), uint64(len(accept.GetPayload()))
 		}
-		a.Runs.Expected(id, session, attempt)
+		a.Runs.ResolveFirstAttempt(id, session, attempt)
 	}
 	switch {
 	case errors.Is(err, queueclient.ErrFull):
@@ -128,7 +135,7 @@ func (a Accepter) handOver(ctx context.Context, id callid.ID, accept *wire.Accep
 	case errors.Is(err, queueclient.ErrNotHandedOver):
 		return refuse(wire.Code_CODE_UNAVAILABLE, false, err)
 	case err != nil:
-		// If nobody knows whether the call was committed, it must not be called a failure.
+		// The call may have been committed, so it must not be reported as failed.
 		return refuse(wire.Code_CODE_UNKNOWN, true, err)
 	}
 	switch code := result.GetCode(); code {
@@ -144,7 +151,7 @@ func (a Accepter) handOver(ctx context.Context, id callid.ID, accept *wire.Accep
 	}
 }
 
-// milliseconds rounds up, so that a short time does not become 0.
-func milliseconds(d time.Duration) uint64 {
+// ceilMilliseconds converts d to milliseconds. It rounds up, so that a short duration does not become 0.
+func ceilMilliseconds(d time.Duration) uint64 {
 	return uint64((d + time.Millisecond - 1) / time.Millisecond)
 }

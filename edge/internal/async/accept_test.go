@@ -16,9 +16,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestAnAcceptedCallIsWholeInTheQueue(t *testing.T) {
+func TestAcceptStoresCompleteRequest(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
+	q := newFakeQueue(t)
 	var got *wire.Accept
 	var frames int
 	q.submit = func(op *wire.Op) (*wire.OpResult, error) {
@@ -33,7 +33,7 @@ func TestAnAcceptedCallIsWholeInTheQueue(t *testing.T) {
 	for _, size := range []int{0, 10, wire.MaxFrame, 1 << 20} {
 		frames = 0
 		request := &wire.StoredRequest{Method: "POST", Path: "/a%20b", Query: "x", Body: make([]byte, size), Headers: []*wire.Header{{Name: "A", Values: []string{"b"}}}}
-		text, err := Accepter{Do: q.client().Do}.Accept(t.Context(), "f", request, message.CallOptions{})
+		text, err := Accepter{Do: q.newClient().Do}.Accept(t.Context(), "f", request, message.CallOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,7 +51,7 @@ func TestAnAcceptedCallIsWholeInTheQueue(t *testing.T) {
 	}
 }
 
-func TestWhatACallerAsksForReachesTheQueue(t *testing.T) {
+func TestAcceptForwardsCallOptions(t *testing.T) {
 	t.Parallel()
 	var got *wire.Accept
 	first, _ := callid.New()
@@ -59,7 +59,7 @@ func TestWhatACallerAsksForReachesTheQueue(t *testing.T) {
 		got = op.GetAccept()
 		return &wire.OpResult{Code: wire.Code_CODE_OK, Repeated: true, Id: first[:]}, nil
 	}}
-	id, err := a.Accept(t.Context(), "f", post("/"), message.CallOptions{
+	id, err := a.Accept(t.Context(), "f", postRequest("/"), message.CallOptions{
 		Delay: time.Nanosecond, MaxAge: time.Hour, KeepResult: 90 * time.Second, Key: "k",
 	})
 	if err != nil || id != first.String() {
@@ -68,40 +68,40 @@ func TestWhatACallerAsksForReachesTheQueue(t *testing.T) {
 	if got.GetDelayMs() != 1 || got.GetMaxAgeMs() != 3_600_000 || got.GetKeepResultMs() != 90_000 || got.GetIdempotencyKey() != "k" {
 		t.Errorf("accept %v", got)
 	}
-	hash := message.Fingerprint(post("/"))
+	hash := message.Fingerprint(postRequest("/"))
 	if !bytes.Equal(got.GetRequestHash(), hash[:]) {
 		t.Errorf("hash %x, want %x", got.GetRequestHash(), hash)
 	}
 }
 
-func TestOutcomesOfAnAccept(t *testing.T) {
+func TestAcceptMapsFailuresToRefusedError(t *testing.T) {
 	t.Parallel()
-	answer := func(code wire.Code) Do {
+	respondWith := func(code wire.Code) SubmitFunc {
 		return func(context.Context, *wire.Op) (*wire.OpResult, error) { return &wire.OpResult{Code: code}, nil }
 	}
-	fail := func(err error) Do {
+	fail := func(err error) SubmitFunc {
 		return func(context.Context, *wire.Op) (*wire.OpResult, error) { return nil, err }
 	}
 	for name, c := range map[string]struct {
-		do      Do
+		do      SubmitFunc
 		code    wire.Code
 		unknown bool
 	}{
-		"full":                {answer(wire.Code_CODE_FULL), wire.Code_CODE_FULL, false},
-		"too large":           {answer(wire.Code_CODE_TOO_LARGE), wire.Code_CODE_TOO_LARGE, false},
-		"not handed over":     {answer(wire.Code_CODE_UNAVAILABLE), wire.Code_CODE_UNAVAILABLE, false},
-		"a key reused":        {answer(wire.Code_CODE_CONFLICT), wire.Code_CODE_CONFLICT, false},
-		"invalid":             {answer(wire.Code_CODE_INVALID), wire.Code_CODE_INVALID, false},
-		"unknown":             {answer(wire.Code_CODE_UNKNOWN), wire.Code_CODE_UNKNOWN, true},
-		"a bug":               {answer(wire.Code_CODE_INTERNAL), wire.Code_CODE_INTERNAL, true},
-		"a code of later":     {answer(wire.Code(99)), wire.Code(99), true},
-		"client: none":        {fail(fmt.Errorf("x: %w", queueclient.ErrNotHandedOver)), wire.Code_CODE_UNAVAILABLE, false},
+		"full":                {respondWith(wire.Code_CODE_FULL), wire.Code_CODE_FULL, false},
+		"too large":           {respondWith(wire.Code_CODE_TOO_LARGE), wire.Code_CODE_TOO_LARGE, false},
+		"unavailable":         {respondWith(wire.Code_CODE_UNAVAILABLE), wire.Code_CODE_UNAVAILABLE, false},
+		"a key reused":        {respondWith(wire.Code_CODE_CONFLICT), wire.Code_CODE_CONFLICT, false},
+		"invalid":             {respondWith(wire.Code_CODE_INVALID), wire.Code_CODE_INVALID, false},
+		"unknown":             {respondWith(wire.Code_CODE_UNKNOWN), wire.Code_CODE_UNKNOWN, true},
+		"internal error":      {respondWith(wire.Code_CODE_INTERNAL), wire.Code_CODE_INTERNAL, true},
+		"future code":         {respondWith(wire.Code(99)), wire.Code(99), true},
+		"client: not sent":    {fail(fmt.Errorf("x: %w", queueclient.ErrNotHandedOver)), wire.Code_CODE_UNAVAILABLE, false},
 		"client: no leader":   {fail(queueclient.ErrNoLeader), wire.Code_CODE_UNAVAILABLE, false},
 		"client: full":        {fail(queueclient.ErrFull), wire.Code_CODE_FULL, false},
 		"client: unknown":     {fail(fmt.Errorf("x: %w", queueclient.ErrUnknown)), wire.Code_CODE_UNKNOWN, true},
-		"client: what is it?": {fail(errFake), wire.Code_CODE_UNKNOWN, true},
+		"client: other error": {fail(errFake), wire.Code_CODE_UNKNOWN, true},
 	} {
-		_, err := Accepter{Do: c.do}.Accept(t.Context(), "f", post("/"), message.CallOptions{})
+		_, err := Accepter{Do: c.do}.Accept(t.Context(), "f", postRequest("/"), message.CallOptions{})
 		var refused *RefusedError
 		if !errors.As(err, &refused) {
 			t.Errorf("%s: %v", name, err)
@@ -111,7 +111,7 @@ func TestOutcomesOfAnAccept(t *testing.T) {
 			t.Errorf("%s: code %v, unknown %v, id %q", name, refused.Code(), refused.Unknown(), refused.ID())
 		}
 	}
-	_, err := Accepter{Do: answer(wire.Code_CODE_OK)}.Accept(t.Context(), "f", &wire.StoredRequest{Body: make([]byte, wire.MaxPayload+1)}, message.CallOptions{})
+	_, err := Accepter{Do: respondWith(wire.Code_CODE_OK)}.Accept(t.Context(), "f", &wire.StoredRequest{Body: make([]byte, wire.MaxPayload+1)}, message.CallOptions{})
 	var refused *RefusedError
 	if !errors.As(err, &refused) || refused.Code() != wire.Code_CODE_TOO_LARGE || refused.Unknown() {
 		t.Errorf("over the limit: %v", err)

@@ -11,61 +11,63 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// key names one attempt. A call may be held twice for a moment, when its old attempt is withdrawn late and its new one is
-// granted.
-type key struct {
+// attemptKey identifies one attempt. Two attempts of a call can be held briefly, if the new one is granted
+// before the old one is withdrawn.
+type attemptKey struct {
 	id    callid.ID
 	fence uint64
 }
 
-func keyOf(id []byte, fence uint64) (key, bool) {
+func newAttemptKey(id []byte, fence uint64) (attemptKey, bool) {
 	if len(id) != len(callid.ID{}) {
-		return key{}, false
+		return attemptKey{}, false
 	}
-	return key{id: callid.ID(id), fence: fence}, true
+	return attemptKey{id: callid.ID(id), fence: fence}, true
 }
 
-// attempt is one attempt from its grant to the acknowledgement of its result.
+// attempt is the state of one attempt, from its grant to the acknowledgement of its result.
 type attempt struct {
-	key
-	grant  *wire.Grant // its payload is dropped when the attempt begins
-	size   int64       // of the payload; counts against the limit until the attempt ends
-	buffer []byte      // the payload so far, while frames arrive
-	// until is when the attempt ends, counted from the arrival of the grant. cancel is nil until the attempt begins.
-	until  time.Time
-	cancel context.CancelFunc
-	result *wire.TryResult // set once, and sent on every connection until it is acknowledged
-	answer *message.Share  // memory for the answer in result; nil: none
+	attemptKey
+	grant  *wire.Grant // its payload is cleared when the attempt starts
+	size   int64       // payload size, counted in Deliverer.heldBytes until there is a result
+	buffer []byte      // the partial payload, while frames arrive
+	// deadline is counted from the arrival of the grant. cancel is nil until the attempt starts.
+	deadline       time.Time
+	cancel         context.CancelFunc
+	result         *wire.TryResult // set once, and sent on every connection until it is acknowledged
+	responseMemory *message.Share  // accounts for the response in result; nil if none is kept
 }
 
-// assembling says that parts of the payload are missing.
-func (a *attempt) assembling() bool { return a.result == nil && a.buffer != nil }
+// isAssembling reports whether frames of the payload are still missing.
+func (a *attempt) isAssembling() bool { return a.result == nil && a.buffer != nil }
 
-// heartbeat describes what is held, as HeldHeartbeat defines it.
-func heartbeat(all map[key]*attempt, expected map[callid.ID]struct{}, listed bool) *wire.HeldHeartbeat {
-	beat := &wire.HeldHeartbeat{Count: uint32(len(all)), Listed: listed}
-	for k := range all {
+// newHeartbeat summarizes the held attempts by count and hash, as wire.HeldHeartbeat defines. With withList,
+// it also lists them.
+func newHeartbeat(held map[attemptKey]*attempt, expected map[callid.ID]struct{}, withList bool) *wire.HeldHeartbeat {
+	beat := &wire.HeldHeartbeat{Count: uint32(len(held)), Listed: withList}
+	for k := range held {
 		beat.Hash += k.hash()
 	}
-	if listed {
-		beat.Held = list(all, expected)
+	if withList {
+		beat.Held = listHeld(held, expected)
 	}
 	return beat
 }
 
-// list returns what is held. It also has, with fence 0, calls whose first attempt may arrive at any moment.
-func list(all map[key]*attempt, expected map[callid.ID]struct{}) []*wire.Held {
-	out := make([]*wire.Held, 0, len(all)+len(expected))
+// listHeld lists the held attempts. Calls whose first attempt may arrive at any moment are included with
+// fence 0.
+func listHeld(held map[attemptKey]*attempt, expected map[callid.ID]struct{}) []*wire.Held {
+	out := make([]*wire.Held, 0, len(held)+len(expected))
 	for id := range expected {
 		out = append(out, &wire.Held{Id: id[:]})
 	}
-	for k := range all {
+	for k := range held {
 		out = append(out, &wire.Held{Id: k.id[:], Fence: k.fence})
 	}
 	return out
 }
 
-func (k key) hash() uint64 {
+func (k attemptKey) hash() uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write(k.id[:]) // a hash never fails
 	var fence [8]byte

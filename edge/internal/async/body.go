@@ -12,64 +12,67 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// bodyBytes is about how much memory a body takes on its way through this edge: what the queue has sent and the
-// function has not taken yet, and the piece between.
-const bodyBytes = 1 << 20
+// streamedBodyMemory estimates the memory, in bytes, that a body needs while it is streamed from the queue to
+// a function.
+const streamedBodyMemory = 1 << 20
 
 var errChecksum = errors.New("the stored body does not match its checksum")
 
-// Pieces are the pieces of a stored body. queueclient.Body implements it.
-type Pieces interface {
-	// Next returns the next piece, and io.EOF after the last.
+// ChunkReader reads a stored body in chunks. queueclient.Body implements it.
+type Pieces /*→ChunkReader*/ interface {
+	// Next returns the next chunk, or io.EOF after the last.
 	Next() ([]byte, error)
-	// Close ends the reading. Any goroutine may call it.
+	// Close stops the reading. It may be called from any goroutine.
 	Close()
 }
 
-// storedBody is the body of an attempt, in the form that its request needs. failure says why a request broke.
+// storedBody is a request body that is streamed from the queue. It records the read error, if any, so that a
+// failed attempt can be attributed to it.
 type storedBody struct {
 	upstream.Body
 	mu  sync.Mutex // guards err
 	err error
 }
 
-// body returns the body of a grant that has one beside its payload, or nil.
-func (d *Deliverer) body(g *wire.Grant) *storedBody {
+// newStoredBody returns the body of a call that was uploaded in parts, or nil if the body is in the grant's
+// payload.
+func (d *Deliverer) newStoredBody(g *wire.Grant) *storedBody {
 	if g.GetBodySize() == 0 {
 		return nil
 	}
 	s := &storedBody{}
 	s.Body = upstream.Body{Size: int64(g.GetBodySize()), Open: func(ctx context.Context) io.ReadCloser {
-		return &bodyReader{of: s, pieces: d.opts.ReadBody(ctx, g.GetId(), g.GetFence(), g.GetBodySize()), left: g.GetBodySize(), want: g.GetBodySum()}
+		return &checksumReader{body: s, chunks: d.opts.ReadBody(ctx, g.GetId(), g.GetFence(), g.GetBodySize()), remaining: g.GetBodySize(), wantSum: g.GetBodySum()}
 	}}
 	return s
 }
 
-// stored returns nil if there is no body.
-func (s *storedBody) stored() *upstream.Body {
+// upstreamBody returns the body to send, or nil if s is nil.
+func (s *storedBody) upstreamBody() *upstream.Body {
 	if s == nil {
 		return nil
 	}
 	return &s.Body
 }
 
-// bodyFailed says whether an attempt broke because its body could not be read, and why, in words.
-func (d *Deliverer) bodyFailed(ctx context.Context, a *attempt, body *storedBody) (reason string, ok bool) {
-	err := body.failure()
+// explainBodyFailure reports whether an attempt failed because its body could not be read. If so, it logs the
+// failure and returns the reason to store with the attempt.
+func (d *Deliverer) explainBodyFailure(ctx context.Context, a *attempt, body *storedBody) (reason string, ok bool) {
+	err := body.readErr()
 	switch {
-	case err == nil, ctx.Err() != nil: // which ends the reading, too
+	case err == nil, ctx.Err() != nil: // cancellation also fails the read
 		return "", false
 	case errors.Is(err, errChecksum):
-		d.opts.Log.Error("a stored body does not match its checksum; its request was broken off", "call", a.id.String(), "fn", a.grant.GetFunction(), "bytes", a.grant.GetBodySize())
+		d.opts.Log.Error("request aborted: stored body does not match its checksum", "call", a.id.String(), "fn", a.grant.GetFunction(), "bytes", a.grant.GetBodySize())
 		return errChecksum.Error(), true
 	default:
-		d.opts.Log.Warn("a stored body could not be read to its end; its request was broken off", "call", a.id.String(), "fn", a.grant.GetFunction(), "err", err)
+		d.opts.Log.Warn("request aborted: reading the stored body failed", "call", a.id.String(), "fn", a.grant.GetFunction(), "err", err)
 		return "the stored body could not be read to its end", true
 	}
 }
 
-// fail notes why the reading ended. Its own end by Close is no reason.
-func (s *storedBody) fail(err error) {
+// setErr records a read error. It ignores the cancellation that Close causes.
+func (s *storedBody) setErr(err error) {
 	if errors.Is(err, context.Canceled) {
 		return
 	}
@@ -78,7 +81,7 @@ func (s *storedBody) fail(err error) {
 	s.err = err
 }
 
-func (s *storedBody) failure() error {
+func (s *storedBody) readErr() error {
 	if s == nil {
 		return nil
 	}
@@ -87,56 +90,57 @@ func (s *storedBody) failure() error {
 	return s.err
 }
 
-// Checked reads size bytes of pieces. If their CRC-32C is not sum, the reading fails before the last piece.
-func Checked(pieces Pieces, size uint64, sum uint32) io.ReadCloser {
-	return &bodyReader{of: &storedBody{}, pieces: pieces, left: size, want: sum}
+// NewChecksumReader returns a reader for size bytes from chunks. If their CRC-32C is not sum, it returns an
+// error instead of the last chunk.
+func Checked /*→NewChecksumReader*/ (chunks Pieces, size uint64, sum uint32) io.ReadCloser {
+	return &checksumReader{body: &storedBody{}, chunks: chunks, remaining: size, wantSum: sum}
 }
 
-// bodyReader holds each piece back until it may be sent. The last piece ends the request, so the checksum of the whole
-// body is compared first. If it is wrong, the request breaks where the function can see it.
-type bodyReader struct {
-	of     *storedBody
-	pieces Pieces
-	piece  []byte
-	left   uint64 // bytes that pieces will still bring
-	sum    uint32
-	want   uint32
+// checksumReader verifies the checksum of a body before it returns the last chunk. A corrupt body thus
+// reaches the function as a truncated request, never as a complete one.
+type checksumReader struct {
+	body      *storedBody
+	chunks    Pieces
+	chunk     []byte
+	remaining uint64 // bytes not yet received from chunks
+	sum       uint32
+	wantSum   uint32
 }
 
 // Read implements io.Reader.
-func (r *bodyReader) Read(p []byte) (int, error) {
-	for len(r.piece) == 0 {
-		if r.left == 0 {
+func (r *checksumReader) Read(p []byte) (int, error) {
+	for len(r.chunk) == 0 {
+		if r.remaining == 0 {
 			return 0, io.EOF
 		}
-		piece, err := r.pieces.Next()
-		if err == nil && uint64(len(piece)) > r.left {
-			err = fmt.Errorf("%d bytes came where %d were left", len(piece), r.left)
+		chunk, err := r.chunks.Next()
+		if err == nil && uint64(len(chunk)) > r.remaining {
+			err = fmt.Errorf("received %d bytes, but only %d remain", len(chunk), r.remaining)
 		}
 		if errors.Is(err, io.EOF) {
-			err = fmt.Errorf("the stored body ended %d bytes early: %w", r.left, io.ErrUnexpectedEOF)
+			err = fmt.Errorf("the stored body ended %d bytes early: %w", r.remaining, io.ErrUnexpectedEOF)
 		}
 		if err != nil {
-			r.of.fail(err)
+			r.body.setErr(err)
 			return 0, err
 		}
-		r.piece = piece
-		r.left -= uint64(len(piece))
-		r.sum = crc32.Update(r.sum, castagnoli, piece)
-		if r.left == 0 && r.sum != r.want {
-			r.of.fail(errChecksum)
-			r.piece = nil
-			r.left = 1 // so that this is never the end
+		r.chunk = chunk
+		r.remaining -= uint64(len(chunk))
+		r.sum = crc32.Update(r.sum, castagnoli, chunk)
+		if r.remaining == 0 && r.sum != r.wantSum {
+			r.body.setErr(errChecksum)
+			r.chunk = nil
+			r.remaining = 1 // a later Read must not report io.EOF
 			return 0, errChecksum
 		}
 	}
-	n := copy(p, r.piece)
-	r.piece = r.piece[n:]
+	n := copy(p, r.chunk)
+	r.chunk = r.chunk[n:]
 	return n, nil
 }
 
 // Close implements io.Closer.
-func (r *bodyReader) Close() error {
-	r.pieces.Close()
+func (r *checksumReader) Close() error {
+	r.chunks.Close()
 	return nil
 }

@@ -24,19 +24,21 @@ import (
 )
 
 const (
-	// welcomeWithin is how long a leader may take to open the session. After that the edge asks another node.
-	welcomeWithin = 3 * time.Second
-	// pause is the time between two connections, unless another node is known to lead. Options.Open waits longer when
-	// attempts fail again and again.
-	pause = 50 * time.Millisecond
-	// settleWithin limits two waits at the stop: for acknowledgements, and then for the end of the session.
-	settleWithin = 2 * time.Second
-	// maxLoose is how many refusals of attempts that were never held may wait to be sent. The heartbeat makes up for the
-	// others.
-	maxLoose = 1024
+	// handshakeTimeout is how long the leader may take to send its welcome. After that, the edge tries
+	// another node.
+	handshakeTimeout = 3 * time.Second
+	// reconnectDelay is the pause between two connections, unless another node is known to be the leader.
+	// Options.Open adds its own backoff after repeated failures.
+	reconnectDelay = 50 * time.Millisecond
+	// shutdownStepTimeout limits each of two waits at shutdown: for acknowledgements, and for the session to
+	// close.
+	shutdownStepTimeout = 2 * time.Second
+	// maxPendingRejections limits the rejected grants that wait to be reported. Further ones are dropped; the
+	// leader learns from the heartbeat that they are not held.
+	maxPendingRejections = 1024
 )
 
-// Stream is the open Deliver stream. connect's bidirectional stream implements it.
+// Stream is an open Deliver stream. The bidirectional stream of package connect implements it.
 type Stream interface {
 	Send(*wire.DeliverUp) error
 	Receive() (*wire.DeliverDown, error)
@@ -44,190 +46,194 @@ type Stream interface {
 	CloseResponse() error
 }
 
-// Options of a Deliverer. All are required, unless the meaning of zero is given.
+// Options configures a Deliverer. A field is required unless its comment explains the zero value.
 type Options struct {
 	Name    string
-	Address string // where this edge answers, for people; may be empty
-	// MaxHeld is how many attempts may be held at once. 0: the edge keeps its session and delivers nothing.
+	Address string // this edge's address, for display only; may be empty
+	// MaxHeld is how many attempts may be held at once. With 0, the edge keeps its session but delivers
+	// nothing.
 	MaxHeld uint32
-	// MaxBytes is about how much memory their payloads may take together. From three quarters on, the edge asks for no
-	// more. Answers that callers want to keep may take as much again.
+	// MaxBytes is the approximate memory limit for the payloads of held attempts. Above three quarters of it,
+	// the edge asks for no more attempts. Responses that are kept for callers may use the same amount again.
 	MaxBytes int64
-	// Drain is how long the stop waits for attempts under way.
-	Drain time.Duration
-	// Open connects to the leader of the queue. It waits longer when streams that it opened never got a welcome.
+	// DrainTimeout is how long shutdown waits for running attempts.
+	Drain/*→DrainTimeout*/ time.Duration
+	// Open opens a stream to the queue's leader and returns it with the node's name. It backs off when
+	// earlier streams ended without a welcome.
 	Open func(context.Context) (Stream, string, error)
-	// Do hands an operation to the queue leader.
-	Do Do
-	// ReadBody reads the body of a call that was accepted in parts, from the leader of the queue, until ctx ends.
-	ReadBody func(ctx context.Context, id []byte, fence, size uint64) Pieces
-	Replicas *replica.Set
-	By       upstream.Carrier // to the replicas
-	Log      *slog.Logger
-	Tracer   *tracing.Tracer // nil: no spans
-	Recent   *recent.Log     // remembers attempts
+	// Submit submits an operation to the queue's leader.
+	Do/*→Submit*/ SubmitFunc
+	// ReadBody streams the body of a call that was uploaded in parts from the queue's leader, until ctx is
+	// canceled.
+	ReadBody                          func(ctx context.Context, id []byte, fence, size uint64) Pieces
+	Replicas                          *replica.Set
+	By/*→Transport*/ upstream.Carrier // reaches the replicas
+	Log                               *slog.Logger
+	Tracer                            *tracing.Tracer // nil disables tracing
+	Recent                            *recent.Log     // records recent attempts
 }
 
-// Deliverer keeps this edge's session, and makes the attempts that the queue grants to it. Create it with New, and call
-// Run once.
+// Deliverer maintains this edge's session with the queue, and makes the attempts that the queue grants to it.
+// Create it with New and call Run once.
 type Deliverer struct {
-	opts        Options
-	incarnation string
-	transport   message.Transport
-	answers     *message.Budget // memory for answers that callers want, until the queue has them
-	attempts    sync.WaitGroup
+	opts           Options
+	incarnation    string
+	transport      message.Transport
+	responseBudget *message.Budget // memory for kept responses, until the queue has stored them
+	attempts       sync.WaitGroup
 
-	accepts   term            // of accepts whose first attempt comes with the answer
-	mu        sync.Mutex      // guards the fields below; never held across I/O
-	root      context.Context // of every attempt; set by Run
-	held      map[key]*attempt
-	expected  map[callid.ID]struct{} // accepts under way that may bring their first attempt
-	bytes     int64                  // of payloads held
-	unsent    []*attempt             // with a result that is to be sent on this connection
-	again     []*attempt             // with a result that the leader could not record; sent with the next heartbeat
-	loose     []*wire.TryResult      // refusals of attempts that are not held
-	session   uint64                 // 0: none yet
-	opened    chan struct{}          // closed by the first welcome
-	conn      *connection            // nil while there is none
-	draining  bool
-	emptied   chan struct{}                         // closed when nothing is held, while the edge stops
-	listeners map[string]map[notify.Signal]struct{} // attempts that wait until a function's record changes
+	acceptTimeouts sharedTimeout   // for accepts whose response may carry the first attempt
+	mu             sync.Mutex      // guards the fields below; never held across I/O
+	attemptCtx     context.Context // parent of every attempt's context; set by Run
+	held           map[attemptKey]*attempt
+	expected       map[callid.ID]struct{} // accepts in flight whose response may carry the first attempt
+	heldBytes      int64                  // payload size of the held attempts
+	unsent         []*attempt             // attempts whose result is still to be sent on this connection
+	toResend       []*attempt             // results that the leader could not record; resent with the next heartbeat
+	rejections     []*wire.TryResult      // unsent results for grants that were rejected, and so never held
+	session        uint64                 // 0 until the first welcome
+	sessionOpened  chan struct{}          // closed by the first welcome
+	conn           *connection            // nil while disconnected
+	draining       bool
+	allReleased    chan struct{}                         // during a drain, closed once no attempt is held
+	recordWatchers map[string]map[notify.Signal]struct{} // attempts that wait for a function's record to change
 }
 
-// connection is the stream from one welcome to its end.
+// connection is the state of one stream to the leader.
 type connection struct {
-	node     string
-	stream   Stream
-	wake     notify.Signal // capacity 1
-	ordered  atomic.Uint64 // version of the last order about run slots that was taken
-	list     bool          // guarded by Deliverer.mu: send a heartbeat with the list now
-	capacity uint32        // guarded by Deliverer.mu: what the leader was told last
+	node          string
+	stream        Stream
+	wake          notify.Signal // wakes writeLoop
+	slotsVersion  atomic.Uint64 // version of the last applied assignment of concurrency slots
+	listRequested bool          // guarded by Deliverer.mu; the leader wants the list of held attempts
+	sentCapacity  uint32        // guarded by Deliverer.mu; the capacity last sent to the leader
 }
 
 // New returns a Deliverer with a new incarnation.
 func New(opts Options) *Deliverer {
 	return &Deliverer{
-		opts: opts, incarnation: uuid.NewString() + wire.KnowsWorkers, transport: message.Transport{By: opts.By},
-		answers: message.NewBudget(math.MaxInt64, opts.MaxBytes, quota.Rule{Percent: 100}),
-		opened:  make(chan struct{}), held: map[key]*attempt{}, expected: map[callid.ID]struct{}{}, listeners: map[string]map[notify.Signal]struct{}{},
+		opts: opts, incarnation: uuid.NewString() + wire.KnowsWorkers, transport: message.Transport{Upstream: opts.By},
+		responseBudget: message.NewBudget(math.MaxInt64, opts.MaxBytes, quota.Rule{Percent: 100}),
+		sessionOpened:  make(chan struct{}), held: map[attemptKey]*attempt{}, expected: map[callid.ID]struct{}{}, recordWatchers: map[string]map[notify.Signal]struct{}{},
 	}
 }
 
-// Incarnation differs between two lives of one edge.
+// Incarnation returns an ID that changes with each restart of the edge.
 func (d *Deliverer) Incarnation() string { return d.incarnation }
 
-// Session returns the id of this edge's session in the queue. It waits for one until ctx ends, because an edge that has
-// just started gets its session a moment after its first call may come. The error is that of ctx.
+// Session returns the ID of this edge's session with the queue. It waits for the first session, because a
+// newly started edge may get calls slightly before it has one. If ctx is canceled first, it returns
+// ctx.Err().
 func (d *Deliverer) Session(ctx context.Context) (uint64, error) {
 	select {
-	case <-d.opened:
+	case <-d.sessionOpened:
 		return d.State().Session, nil
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
 }
 
-// State says what a Deliverer is doing, for status pages and metrics.
+// State is a snapshot of a Deliverer, for status pages and metrics.
 type State struct {
-	Session uint64 // 0: none yet
-	Node    string // queue node it is connected to; empty: none
-	Held    int
-	Bytes   int64
+	Session uint64 // 0 if there is none yet
+	Node    string // the connected queue node; empty while disconnected
+	Held    int    // number of held attempts
+	Bytes   int64  // size of their payloads
 }
 
-// State reads the state of this moment.
+// State returns the current state.
 func (d *Deliverer) State() State {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s := State{Session: d.session, Held: len(d.held), Bytes: d.bytes}
+	s := State{Session: d.session, Held: len(d.held), Bytes: d.heldBytes}
 	if d.conn != nil {
 		s.Node = d.conn.node
 	}
 	return s
 }
 
-// Run keeps the session until ctx ends, and then drains. It asks for no more attempts, lets those under way end within
-// Options.Drain, hands in the results, and closes the session. While the queue is away, attempts continue. Run returns
-// when everything that it started has ended.
+// Run maintains the session until ctx is canceled, and then drains: it asks for no more attempts, gives
+// running ones Options.DrainTimeout to finish, submits their results, and closes the session. Attempts
+// continue while the queue is unreachable. Run returns when all its goroutines have finished.
 func (d *Deliverer) Run(ctx context.Context) error {
-	// Attempts and the stream outlive ctx, but only for the limited time of the drain.
-	life, endLife := context.WithCancel(context.WithoutCancel(ctx))
-	defer endLife()
-	root, endAttempts := context.WithCancelCause(life)
-	defer endAttempts(nil)
+	// Attempts and the stream outlive ctx until the drain is over.
+	streamCtx, cancelStream := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelStream()
+	attemptCtx, cancelAttempts := context.WithCancelCause(streamCtx)
+	defer cancelAttempts(nil)
 	d.mu.Lock()
-	d.root = root
+	d.attemptCtx = attemptCtx
 	d.mu.Unlock()
 
 	var stopper sync.WaitGroup
 	stopper.Go(func() {
 		<-ctx.Done()
-		d.drain(func() { endAttempts(errStopped) })
-		endLife()
+		d.drain(func() { cancelAttempts(errStopped) })
+		cancelStream()
 	})
-	for life.Err() == nil {
-		err := d.connect(life)
-		if life.Err() != nil {
+	for streamCtx.Err() == nil {
+		err := d.runConnection(streamCtx)
+		if streamCtx.Err() != nil {
 			break
 		}
 		d.opts.Log.Info("stream to the queue ended", "err", err)
-		if !errors.Is(err, errMoved) {
-			done(life.Done(), pause)
+		if !errors.Is(err, errNotLeader) {
+			waitForClose(streamCtx.Done(), reconnectDelay)
 		}
 	}
 	stopper.Wait()
 	d.closeSession(context.WithoutCancel(ctx))
-	endAttempts(errStopped)
+	cancelAttempts(errStopped)
 	d.attempts.Wait()
 	return nil
 }
 
 var (
-	errMoved   = errors.New("another node leads")
-	errStopped = errors.New("the edge was stopped")
+	errNotLeader = errors.New("node is not the leader")
+	errStopped   = errors.New("the edge was stopped")
 )
 
-// connect serves one connection until it ends.
-func (d *Deliverer) connect(life context.Context) error {
-	ctx, cancel := context.WithCancel(life)
+// runConnection opens a stream to the leader and serves it until it fails.
+func (d *Deliverer) runConnection(streamCtx context.Context) error {
+	ctx, cancel := context.WithCancel(streamCtx)
 	defer cancel()
 	stream, node, err := d.opts.Open(ctx)
 	if err != nil {
 		return fmt.Errorf("connecting to the queue leader: %w", err)
 	}
-	c, hello := d.begin(stream, node)
-	// Both ends are closed by hand. While net/http waits for more of a request's body, it does not notice that the
-	// context has ended, and a Receive under way would go on waiting.
-	hangUp := func() {
+	c, hello := d.newConnection(stream, node)
+	// Close both directions explicitly. While net/http waits for more of a request body, it does not notice
+	// that the context was canceled, and a pending Receive would block forever.
+	closeStream := func() {
 		_ = stream.CloseRequest()
 		_ = stream.CloseResponse()
 	}
-	defer hangUp()
-	defer context.AfterFunc(ctx, hangUp)()
-	// If a node accepts the connection and says nothing, the edge leaves it.
-	slow := time.AfterFunc(welcomeWithin, cancel)
-	defer slow.Stop()
+	defer closeStream()
+	defer context.AfterFunc(ctx, closeStream)()
+	// Give up on a node that accepts the connection but never responds.
+	handshakeTimer := time.AfterFunc(handshakeTimeout, cancel)
+	defer handshakeTimer.Stop()
 	if err := stream.Send(hello); err != nil {
-		return fmt.Errorf("saying hello to %s: %w", node, err)
+		return fmt.Errorf("sending hello to %s: %w", node, err)
 	}
 	first, err := stream.Receive()
 	if err != nil {
 		return fmt.Errorf("waiting for the welcome of %s: %w", node, err)
 	}
-	slow.Stop()
+	handshakeTimer.Stop()
 	if first.GetNotLeader() != nil {
-		return errMoved
+		return errNotLeader
 	}
 	if first.GetWelcome() == nil {
 		return fmt.Errorf("node %s began with %T instead of a welcome", node, first.GetDown())
 	}
-	d.welcome(c, first.GetWelcome())
-	defer d.leave()
+	d.handleWelcome(c, first.GetWelcome())
+	defer d.clearConnection()
 
 	var writer sync.WaitGroup
 	writer.Go(func() {
-		defer cancel() // a stream that accepts nothing more is over for the reader, too
-		d.write(ctx, c)
+		defer cancel() // a failed write ends the read loop too
+		d.writeLoop(ctx, c)
 	})
 	defer writer.Wait()
 	defer cancel()
@@ -237,169 +243,172 @@ func (d *Deliverer) connect(life context.Context) error {
 			return fmt.Errorf("reading from %s: %w", node, err)
 		}
 		if down.GetNotLeader() != nil {
-			return errMoved
+			return errNotLeader
 		}
-		d.take(c, down)
+		d.handleMessage(c, down)
 	}
 }
 
-// begin makes the next connection and its hello. Payloads that were still arriving were lost with the last one.
-func (d *Deliverer) begin(stream Stream, node string) (*connection, *wire.DeliverUp) {
+// newConnection returns the state and the hello for a new stream. It releases the attempts whose payload was
+// still arriving on the previous stream.
+func (d *Deliverer) newConnection(stream Stream, node string) (*connection, *wire.DeliverUp) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, a := range d.held {
-		if a.assembling() {
-			d.setResult(a, released(a, "the stream broke while the request came"))
+		if a.isAssembling() {
+			d.setResultLocked(a, releasedResult(a, "the stream broke while the request came"))
 		}
 	}
-	d.unsent, d.again = nil, nil // all results are sent anew
+	d.unsent, d.toResend = nil, nil // all results are sent again
 	for _, a := range d.held {
 		if a.result != nil {
 			d.unsent = append(d.unsent, a)
 		}
 	}
-	c := &connection{node: node, stream: stream, wake: notify.New(), capacity: d.capacity()}
+	c := &connection{node: node, stream: stream, wake: notify.New(), sentCapacity: d.capacityLocked()}
 	return c, &wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{
 		Name: d.opts.Name, Incarnation: d.incarnation, Address: d.opts.Address,
-		Capacity: &wire.Capacity{MaxHeld: c.capacity}, Held: list(d.held, d.expected),
+		Capacity: &wire.Capacity{MaxHeld: c.sentCapacity}, Held: listHeld(d.held, d.expected),
 		Slots: &wire.SlotReport{Functions: d.opts.Replicas.SlotReport(true)},
 	}}}
 }
 
-// welcome takes the session's number. If it is another one than before, the queue has given up the attempts of the old
-// session.
-func (d *Deliverer) welcome(c *connection, w *wire.Welcome) {
+// handleWelcome records the session ID. A changed ID means that the queue has expired the old session and
+// reassigned its attempts, so they are dropped here.
+func (d *Deliverer) handleWelcome(c *connection, w *wire.Welcome) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.session != 0 && d.session != w.GetSession() {
-		d.opts.Log.Warn("session was lost, dropping what was held", "session", d.session, "held", len(d.held))
+		d.opts.Log.Warn("queue session lost; dropping held attempts", "session", d.session, "held", len(d.held))
 		for _, a := range d.held {
-			d.drop(a)
+			d.dropLocked(a)
 		}
-		d.loose, d.unsent, d.again = nil, nil, nil
+		d.rejections, d.unsent, d.toResend = nil, nil, nil
 	}
 	if d.session == 0 {
-		close(d.opened)
+		close(d.sessionOpened)
 	}
 	d.session, d.conn = w.GetSession(), c
-	d.opts.Log.Info("session with the queue", "session", d.session, "node", c.node)
+	d.opts.Log.Info("queue session established", "session", d.session, "node", c.node)
 }
 
-func (d *Deliverer) leave() {
+func (d *Deliverer) clearConnection() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.conn = nil
 }
 
-// write sends heartbeats, results and capacity until ctx ends or the stream breaks. The first heartbeat lists what the
-// edge holds.
-func (d *Deliverer) write(ctx context.Context, c *connection) {
+// writeLoop sends heartbeats, results and capacity changes until ctx is canceled or the stream fails. The
+// first heartbeat lists the held attempts.
+func (d *Deliverer) writeLoop(ctx context.Context, c *connection) {
 	tick := notify.NewTicker(wire.HeartbeatEvery)
 	defer tick.Stop()
-	beat, listed := true, true
+	heartbeatDue, withList := true, true
 	for {
-		ups := d.due(c, beat, listed)
-		if report := d.slots(c, beat); report != nil {
-			ups = append(ups, report)
+		messages := d.takePendingMessages(c, heartbeatDue, withList)
+		if report := d.slotReport(c, heartbeatDue); report != nil {
+			messages = append(messages, report)
 		}
-		for _, up := range ups {
+		for _, up := range messages {
 			if c.stream.Send(up) != nil {
-				return // the reader knows the reason
+				return // the read loop reports the error
 			}
 		}
-		beat, listed = false, false
+		heartbeatDue, withList = false, false
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			beat = true
+			heartbeatDue = true
 		case <-c.wake:
 		}
 	}
 }
 
-// due collects what must be sent on c now.
-func (d *Deliverer) due(c *connection, beat, listed bool) []*wire.DeliverUp {
+// takePendingMessages returns the messages that must be sent on c now, and marks them as sent.
+func (d *Deliverer) takePendingMessages(c *connection, heartbeatDue, withList bool) []*wire.DeliverUp {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	var ups []*wire.DeliverUp
-	if want := d.capacity(); want != c.capacity {
-		c.capacity = want
-		ups = append(ups, &wire.DeliverUp{Up: &wire.DeliverUp_Capacity{Capacity: &wire.Capacity{MaxHeld: want}}})
+	var messages []*wire.DeliverUp
+	if want := d.capacityLocked(); want != c.sentCapacity {
+		c.sentCapacity = want
+		messages = append(messages, &wire.DeliverUp{Up: &wire.DeliverUp_Capacity{Capacity: &wire.Capacity{MaxHeld: want}}})
 	}
-	if beat {
-		d.unsent, d.again = append(d.unsent, d.again...), nil
+	if heartbeatDue {
+		d.unsent, d.toResend = append(d.unsent, d.toResend...), nil
 	}
 	for _, a := range d.unsent {
-		if d.held[a.key] == a {
-			ups = append(ups, &wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: a.result}})
+		if d.held[a.attemptKey] == a {
+			messages = append(messages, &wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: a.result}})
 		}
 	}
 	d.unsent = nil
-	for _, r := range d.loose {
-		ups = append(ups, &wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: r}})
+	for _, r := range d.rejections {
+		messages = append(messages, &wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: r}})
 	}
-	d.loose = nil
-	listed = listed || c.list
-	if beat || listed {
-		c.list = false
-		ups = append(ups, &wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: heartbeat(d.held, d.expected, listed)}})
+	d.rejections = nil
+	withList = withList || c.listRequested
+	if heartbeatDue || withList {
+		c.listRequested = false
+		messages = append(messages, &wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: newHeartbeat(d.held, d.expected, withList)}})
 	}
-	return ups
+	return messages
 }
 
-// slots returns the report of run slots that is due, or nil.
-func (d *Deliverer) slots(c *connection, whole bool) *wire.DeliverUp {
-	applied := c.ordered.Load() // read first, so that the report is at least as new
-	functions := d.opts.Replicas.SlotReport(whole)
+// slotReport returns the report on this edge's concurrency slots for sync calls (ADR 19), or nil if there is
+// nothing to report. Unless full is set, it covers only changes.
+func (d *Deliverer) slotReport(c *connection, full bool) *wire.DeliverUp {
+	applied := c.slotsVersion.Load() // read first, so that the report is at least as new
+	functions := d.opts.Replicas.SlotReport(full)
 	if len(functions) == 0 {
 		return nil
 	}
 	return &wire.DeliverUp{Up: &wire.DeliverUp_Slots{Slots: &wire.SlotReport{Applied: applied, Functions: functions}}}
 }
 
-// SlotsChanged makes the edge report its run slots soon.
-func (d *Deliverer) SlotsChanged() {
+// NotifySlotsChanged schedules a report of the edge's concurrency slots.
+func (d *Deliverer) SlotsChanged /*→NotifySlotsChanged*/ () {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.nudge()
+	d.wakeWriterLocked()
 }
 
-// capacity is how many attempts to ask for. The caller holds mu.
-func (d *Deliverer) capacity() uint32 {
+// capacityLocked returns how many attempts the edge is willing to hold. d.mu must be held.
+func (d *Deliverer) capacityLocked() uint32 {
 	switch {
 	case d.draining:
 		return 0
-	case d.bytes > d.opts.MaxBytes/4*3:
+	case d.heldBytes > d.opts.MaxBytes/4*3:
 		return min(d.opts.MaxHeld, uint32(len(d.held)))
 	}
 	return d.opts.MaxHeld
 }
 
-// nudge makes the writer look for what is due. The caller holds mu.
-func (d *Deliverer) nudge() {
+// wakeWriterLocked makes writeLoop check for pending messages. d.mu must be held.
+func (d *Deliverer) wakeWriterLocked() {
 	if d.conn == nil {
 		return
 	}
-	d.conn.wake.Send() // if the signal is set already, the writer will look
+	d.conn.wake.Send()
 }
 
-// drain ends everything that is held, as far as the time allows. cut ends the attempts that take too long.
-func (d *Deliverer) drain(cut func()) {
+// drain waits until all held attempts have finished and been acknowledged, within the timeouts. It calls
+// cancelAttempts to abort those that take too long.
+func (d *Deliverer) drain(cancelAttempts func()) {
 	d.mu.Lock()
 	d.draining = true
-	d.emptied = make(chan struct{})
-	emptied := d.emptied
+	d.allReleased = make(chan struct{})
+	allReleased := d.allReleased
 	for _, a := range d.held {
-		if a.assembling() {
-			d.setResult(a, released(a, "the edge takes no more calls"))
+		if a.isAssembling() {
+			d.setResultLocked(a, releasedResult(a, "the edge takes no more calls"))
 		}
 	}
 	if len(d.held) == 0 {
-		close(d.emptied)
-		d.emptied = nil
+		close(d.allReleased)
+		d.allReleased = nil
 	}
-	d.nudge()
+	d.wakeWriterLocked()
 	d.mu.Unlock()
 
 	idle := make(chan struct{})
@@ -408,24 +417,25 @@ func (d *Deliverer) drain(cut func()) {
 		d.attempts.Wait()
 		close(idle)
 	})
-	if !done(idle, d.opts.Drain) {
-		d.opts.Log.Warn("tries did not end in time, cutting them", "after", d.opts.Drain)
+	if !waitForClose(idle, d.opts.Drain) {
+		d.opts.Log.Warn("drain timed out; canceling running attempts", "after", d.opts.Drain)
 	}
-	cut()
+	cancelAttempts()
 	waiter.Wait()
-	if !done(emptied, settleWithin) {
-		d.opts.Log.Warn("results were not acknowledged before the stop", "held", d.State().Held)
+	if !waitForClose(allReleased, shutdownStepTimeout) {
+		d.opts.Log.Warn("results not acknowledged before shutdown", "held", d.State().Held)
 	}
 }
 
-// closeSession tells the queue that this edge ends in order, because an edge that only vanishes keeps functions from
-// shrinking. No stream may be open or opened any more: its hello would open the session again.
+// closeSession tells the queue that this edge has shut down cleanly, because an edge that merely disappears
+// delays the scale-down of functions. No stream may be open or be opened afterwards: its hello would reopen
+// the session.
 func (d *Deliverer) closeSession(ctx context.Context) {
 	session := d.State().Session
 	if session == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, settleWithin)
+	ctx, cancel := context.WithTimeout(ctx, shutdownStepTimeout)
 	defer cancel()
 	_, err := d.opts.Do(ctx, &wire.Op{Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: d.incarnation}}})
 	if err != nil {
@@ -433,9 +443,9 @@ func (d *Deliverer) closeSession(ctx context.Context) {
 	}
 }
 
-// done waits until a channel closes, but not longer than within.
-func done(c <-chan struct{}, within time.Duration) bool {
-	timer := time.NewTimer(within)
+// waitForClose waits at most timeout for c to be closed, and reports whether it was.
+func waitForClose(c <-chan struct{}, timeout time.Duration) bool {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case <-c:

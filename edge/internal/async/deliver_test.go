@@ -20,34 +20,34 @@ import (
 
 func TestHelloHeartbeatAndCapacity(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
-	s := q.next()
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
+	s := q.nextStream()
 	first := make(chan uint64, 1)
-	go func() { // a wait for the session ends with the first
+	go func() { // Session blocks until the first welcome
 		session, _ := e.Session(t.Context())
 		first <- session
 	}()
 	if h := s.hello; h.GetName() != "edge-0" || h.GetIncarnation() != e.Incarnation() || h.GetCapacity().GetMaxHeld() != 8 || len(h.GetHeld()) != 0 {
 		t.Errorf("hello %v", h)
 	}
-	s.welcome(41)
-	s.beat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() && h.GetCount() == 0 })
+	s.sendWelcome(41)
+	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() && h.GetCount() == 0 })
 	if session := <-first; session != 41 {
-		t.Errorf("the session waited for is %d", session)
+		t.Errorf("Session() = %d, want 41", session)
 	}
 	block := make(chan struct{})
 	defer close(block)
-	e.serve(func(http.ResponseWriter, *http.Request) { <-block })
-	g := grantOf(t, 9, post("/"))
-	s.grant(g)
+	e.startReplica(func(http.ResponseWriter, *http.Request) { <-block })
+	g := newGrant(t, 9, postRequest("/"))
+	s.sendGrant(g)
 	hash := fnv.New64a()
 	_, _ = hash.Write(binary.BigEndian.AppendUint64(bytes.Clone(g.GetId()), 9))
-	s.beat(func(h *wire.HeldHeartbeat) bool {
+	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool {
 		return h.GetCount() == 1 && h.GetHash() == hash.Sum64() && !h.GetListed()
 	})
-	s.down(&wire.DeliverDown{Down: &wire.DeliverDown_ListHeld{ListHeld: &wire.ListHeld{}}})
-	h := s.beat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
+	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_ListHeld{ListHeld: &wire.ListHeld{}}})
+	h := s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
 	if len(h.GetHeld()) != 1 || h.GetHeld()[0].GetFence() != 9 || !bytes.Equal(h.GetHeld()[0].GetId(), g.GetId()) {
 		t.Errorf("list %v", h)
 	}
@@ -56,67 +56,67 @@ func TestHelloHeartbeatAndCapacity(t *testing.T) {
 	}
 }
 
-func TestAnAttemptCarriesTheCallAndItsNumber(t *testing.T) {
+func TestAttemptCarriesRequestAndAttemptHeaders(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
 	type seen struct {
 		method, uri, body, host string
 		header                  http.Header
 	}
 	calls := make(chan seen, 1)
-	e.serve(func(w http.ResponseWriter, r *http.Request) {
+	e.startReplica(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		calls <- seen{r.Method, r.RequestURI, string(body), r.Host, r.Header}
 		w.Header().Set("Retry-After", "3")
 		w.WriteHeader(http.StatusServiceUnavailable)
 	})
-	s := q.next().welcome(1)
+	s := q.nextStream().sendWelcome(1)
 	for _, method := range []string{"PUT", "GET", "HEAD", "DELETE"} {
 		for attempt := uint32(1); attempt <= 3; attempt++ {
 			request := &wire.StoredRequest{Method: method, Path: "/a%2Fb/", Query: "q=%20", Headers: []*wire.Header{{Name: "Accept", Values: []string{"text/x"}}, {Name: "Slimfaas-Last-Try", Values: []string{"forged"}}}}
 			if method == "PUT" {
 				request.Body = []byte("body")
 			}
-			g := grantOf(t, uint64(attempt), request)
+			g := newGrant(t, uint64(attempt), request)
 			g.TryNumber = attempt
 			copy(g.GetId(), []byte{0x01, 0x7f, 0x22, 0xe2, 0x79, 0xb0}) // the time of RFC 9562's example
-			s.grant(g)
-			got := receive(t, "the call", calls)
+			s.sendGrant(g)
+			got := mustReceive(t, "the call", calls)
 			if got.method != method || got.uri != "/a%2Fb/?q=%20" || got.body != string(request.GetBody()) || got.header.Get("Accept") != "text/x" {
 				t.Errorf("the function got %+v", got)
 			}
-			if h := got.header; h.Get("SlimFaas-Element-Id") != idOf(g) || h.Get("SlimFaas-Try-Number") != strconv.Itoa(int(attempt-1)) ||
+			if h := got.header; h.Get("SlimFaas-Element-Id") != grantCallID(g) || h.Get("SlimFaas-Try-Number") != strconv.Itoa(int(attempt-1)) ||
 				h.Get("Slimfaas-Last-Try") != strconv.FormatBool(attempt == 3) || len(h["Slimfaas-Last-Try"]) != 1 {
-				t.Errorf("try %d of 3 carried %v", attempt, h)
+				t.Errorf("attempt %d of 3 carried %v", attempt, h)
 			}
 			if at := got.header.Get("SlimFaas-Accepted-At"); at != "1645557742000" {
-				t.Errorf("try %d was accepted at %q", attempt, at)
+				t.Errorf("attempt %d was accepted at %q", attempt, at)
 			}
-			r := s.result()
+			r := s.awaitResult()
 			if r.GetRetryAfterMs() != 3000 {
 				t.Errorf("Retry-After of 3 s became %d ms", r.GetRetryAfterMs())
 			}
 			r.RetryAfterMs = 0
-			wantResult(t, r, g, answered, 503, "")
-			s.ack(r, wire.Code_CODE_OK)
+			checkResult(t, r, g, outcomeResponded, 503, "")
+			s.sendAck(r, wire.Code_CODE_OK)
 		}
 	}
-	s.beat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 })
+	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 })
 }
 
-func TestAnswersAsTheyAre(t *testing.T) {
+func TestResultReportsResponseStatusOrFailure(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
-	e.serve(func(w http.ResponseWriter, r *http.Request) {
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
+	e.startReplica(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		switch r.URL.Path {
 		case "/cut":
 			panic(http.ErrAbortHandler)
 		case "/hang":
 			<-r.Context().Done()
-		case "/broken-body": // the headers decide
+		case "/broken-body": // the status counts even if the body is truncated
 			w.Header().Set("Content-Length", "100")
 			w.WriteHeader(http.StatusOK)
 			_ = http.NewResponseController(w).Flush()
@@ -127,178 +127,178 @@ func TestAnswersAsTheyAre(t *testing.T) {
 			w.WriteHeader(status)
 		}
 	})
-	s := q.next().welcome(1)
+	s := q.nextStream().sendWelcome(1)
 	for i, c := range []struct {
 		path    string
 		outcome wire.TryOutcome
 		status  uint32
 		reason  string
 	}{
-		{"/200", answered, 200, ""}, {"/202", answered, 202, ""}, {"/302", answered, 302, function.Undone("DefaultAsync", 302, "/elsewhere")}, {"/404", answered, 404, ""}, {"/500", answered, 500, ""},
-		{"/broken-body", answered, 200, ""},
-		{"/cut", silent, 0, "the function closed the connection without an answer"},
-		{"/hang", silent, 0, "no answer within 300ms (DefaultAsync.HttpTimeout of SlimFaas/Configuration)"},
+		{"/200", outcomeResponded, 200, ""}, {"/202", outcomeResponded, 202, ""}, {"/302", outcomeResponded, 302, function.Undone("DefaultAsync", 302, "/elsewhere")}, {"/404", outcomeResponded, 404, ""}, {"/500", outcomeResponded, 500, ""},
+		{"/broken-body", outcomeResponded, 200, ""},
+		{"/cut", outcomeNoResponse, 0, "the function closed the connection without an answer"},
+		{"/hang", outcomeNoResponse, 0, "no answer within 300ms (DefaultAsync.HttpTimeout of SlimFaas/Configuration)"},
 	} {
-		g := grantOf(t, uint64(i+1), post(c.path))
+		g := newGrant(t, uint64(i+1), postRequest(c.path))
 		if c.path == "/hang" {
 			g.DeadlineMs = 300
 		}
-		s.grant(g)
-		r := s.result()
-		wantResult(t, r, g, c.outcome, c.status, c.reason)
-		s.ack(r, wire.Code_CODE_OK)
+		s.sendGrant(g)
+		r := s.awaitResult()
+		checkResult(t, r, g, c.outcome, c.status, c.reason)
+		s.sendAck(r, wire.Code_CODE_OK)
 	}
 }
 
-func TestARefusedConnectionBurnsAnAttempt(t *testing.T) {
+func TestRefusedConnectionCountsAsAttempt(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
-	e.apply(testkit.FreeAddresses(t, 1)[0], wire.ReplicaState_REPLICA_STATE_READY)
-	s := q.next().welcome(1)
-	g := grantOf(t, 1, post("/"))
-	s.grant(g)
-	wantResult(t, s.result(), g, silent, 0, "connection refused")
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
+	e.setReplica(testkit.FreeAddresses(t, 1)[0], wire.ReplicaState_REPLICA_STATE_READY)
+	s := q.nextStream().sendWelcome(1)
+	g := newGrant(t, 1, postRequest("/"))
+	s.sendGrant(g)
+	checkResult(t, s.awaitResult(), g, outcomeNoResponse, 0, "connection refused")
 }
 
-func TestABusyReplicaThatCeasesToBeReadyBurnsNoAttempt(t *testing.T) {
+func TestAttemptIsReleasedWhenBusyReplicaBecomesUnready(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
 	full, _ := testkit.FullListener(t)
-	e.apply(full.Addr().String(), wire.ReplicaState_REPLICA_STATE_READY)
-	s := q.next().welcome(1)
-	g := grantOf(t, 1, post("/"))
-	s.grant(g)
+	e.setReplica(full.Addr().String(), wire.ReplicaState_REPLICA_STATE_READY)
+	s := q.nextStream().sendWelcome(1)
+	g := newGrant(t, 1, postRequest("/"))
+	s.sendGrant(g)
 	testkit.Eventually(t, 10*time.Second, "the attempt has its replica", func() bool {
 		return e.set.All()[0].Load().Figures().Deliveries == 1
 	})
-	e.apply(full.Addr().String(), wire.ReplicaState_REPLICA_STATE_STARTING)
-	wantResult(t, s.result(), g, given, 0, "the replica was busy, and ceased to be ready before it took the connection")
+	e.setReplica(full.Addr().String(), wire.ReplicaState_REPLICA_STATE_STARTING)
+	checkResult(t, s.awaitResult(), g, outcomeReleased, 0, "the replica was busy, and ceased to be ready before it took the connection")
 }
 
-func TestAnAttemptThatCannotBeSentIsGivenBack(t *testing.T) {
+func TestUndeliverableGrantsAreRejected(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
-	e.apply("127.0.0.1:9", wire.ReplicaState_REPLICA_STATE_DRAINING)
-	s := q.next().welcome(1)
-	const unseen = "the replica takes no calls as this edge sees it"
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
+	e.setReplica("127.0.0.1:9", wire.ReplicaState_REPLICA_STATE_DRAINING)
+	s := q.nextStream().sendWelcome(1)
+	const unavailable = "the replica takes no calls as this edge sees it"
 
-	draining := grantOf(t, 1, post("/"))
-	s.grant(draining)
-	wantResult(t, s.result(), draining, given, 0, unseen)
+	draining := newGrant(t, 1, postRequest("/"))
+	s.sendGrant(draining)
+	checkResult(t, s.awaitResult(), draining, outcomeReleased, 0, unavailable)
 
-	stranger := grantOf(t, 2, post("/"))
-	stranger.Replica = "nobody"
-	s.grant(stranger)
-	wantResult(t, s.result(), stranger, given, 0, unseen)
+	unknownReplica := newGrant(t, 2, postRequest("/"))
+	unknownReplica.Replica = "nobody"
+	s.sendGrant(unknownReplica)
+	checkResult(t, s.awaitResult(), unknownReplica, outcomeReleased, 0, unavailable)
 
-	gone := grantOf(t, 3, post("/"))
-	gone.Function = "nothing"
-	s.grant(gone)
-	wantResult(t, s.result(), gone, given, 0, unseen)
+	unknownFunction := newGrant(t, 3, postRequest("/"))
+	unknownFunction.Function = "nothing"
+	s.sendGrant(unknownFunction)
+	checkResult(t, s.awaitResult(), unknownFunction, outcomeReleased, 0, unavailable)
 
-	large := grantOf(t, 4, post("/"))
+	large := newGrant(t, 4, postRequest("/"))
 	large.Size = wire.MaxPayload + 1
-	s.grant(large)
-	wantResult(t, s.result(), large, silent, 0, "the stored request is larger than an edge takes")
+	s.sendGrant(large)
+	checkResult(t, s.awaitResult(), large, outcomeNoResponse, 0, "the stored request is larger than an edge takes")
 
-	garbage := grantOf(t, 5, post("/"))
+	garbage := newGrant(t, 5, postRequest("/"))
 	garbage.Payload, garbage.Size = []byte{0xff}, 1
-	e.apply("127.0.0.1:9", wire.ReplicaState_REPLICA_STATE_READY)
-	s.grant(garbage)
-	wantResult(t, s.result(), garbage, silent, 0, "the stored request cannot be read")
+	e.setReplica("127.0.0.1:9", wire.ReplicaState_REPLICA_STATE_READY)
+	s.sendGrant(garbage)
+	checkResult(t, s.awaitResult(), garbage, outcomeNoResponse, 0, "the stored request cannot be read")
 }
 
-func TestAGrantAheadOfTheTableWaitsForIt(t *testing.T) {
+func TestGrantWaitsForFunctionRecord(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
-	s := q.next().welcome(1)
-	g := grantOf(t, 1, post("/"))
-	s.grant(g)
-	testkit.Eventually(t, patience, "the try waits for its function", func() bool { return e.waits("f") })
-	e.serve(func(http.ResponseWriter, *http.Request) {})
-	wantResult(t, s.result(), g, answered, 200, "")
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
+	s := q.nextStream().sendWelcome(1)
+	g := newGrant(t, 1, postRequest("/"))
+	s.sendGrant(g)
+	testkit.Eventually(t, testTimeout, "the attempt waits for its function's record", func() bool { return e.hasRecordWatcher("f") })
+	e.startReplica(func(http.ResponseWriter, *http.Request) {})
+	checkResult(t, s.awaitResult(), g, outcomeResponded, 200, "")
 }
 
-func (e *edge) waits(function string) bool {
+func (e *testEdge) hasRecordWatcher(function string) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return len(e.listeners[function]) > 0
+	return len(e.recordWatchers[function]) > 0
 }
 
-func TestAResultIsSentUntilItIsAcknowledged(t *testing.T) {
+func TestResultIsResentUntilAcknowledged(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
 	var calls atomic.Int32
 	block := make(chan struct{})
-	e.serve(func(_ http.ResponseWriter, r *http.Request) {
+	e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 		calls.Add(1)
 		if r.URL.Path == "/slow" {
 			<-block
 		}
 	})
-	first := q.next().welcome(1)
-	done, slow := grantOf(t, 1, post("/")), grantOf(t, 2, post("/slow"))
-	first.grant(slow)
-	first.grant(done)
-	wantResult(t, first.result(), done, answered, 200, "")
-	first.end() // before its ack
+	first := q.nextStream().sendWelcome(1)
+	done, slow := newGrant(t, 1, postRequest("/")), newGrant(t, 2, postRequest("/slow"))
+	first.sendGrant(slow)
+	first.sendGrant(done)
+	checkResult(t, first.awaitResult(), done, outcomeResponded, 200, "")
+	first.closeStream() // before the result is acknowledged
 
-	second := q.next()
+	second := q.nextStream()
 	if len(second.hello.GetHeld()) != 2 || second.hello.GetIncarnation() != first.hello.GetIncarnation() {
 		t.Errorf("second hello %v", second.hello)
 	}
-	second.welcome(1)
-	wantResult(t, second.result(), done, answered, 200, "")
-	second.grant(done) // told twice: the result comes again, the function is not called again
-	wantResult(t, second.result(), done, answered, 200, "")
-	second.ack(&wire.TryResult{Id: done.GetId(), Fence: 1}, wire.Code_CODE_UNKNOWN) // not recorded: once more
-	wantResult(t, second.result(), done, answered, 200, "")
-	second.ack(&wire.TryResult{Id: done.GetId(), Fence: 1}, wire.Code_CODE_OK)
-	second.beat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 1 })
-	close(block) // the attempt that ran through it all
-	r := second.result()
-	wantResult(t, r, slow, answered, 200, "")
-	second.ack(r, wire.Code_CODE_STALE) // or no longer wanted
-	second.beat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 })
+	second.sendWelcome(1)
+	checkResult(t, second.awaitResult(), done, outcomeResponded, 200, "")
+	second.sendGrant(done) // duplicate grant: the result is resent, the function is not called again
+	checkResult(t, second.awaitResult(), done, outcomeResponded, 200, "")
+	second.sendAck(&wire.TryResult{Id: done.GetId(), Fence: 1}, wire.Code_CODE_UNKNOWN) // not recorded, so it is resent
+	checkResult(t, second.awaitResult(), done, outcomeResponded, 200, "")
+	second.sendAck(&wire.TryResult{Id: done.GetId(), Fence: 1}, wire.Code_CODE_OK)
+	second.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 1 })
+	close(block) // this attempt has been running across the reconnect
+	r := second.awaitResult()
+	checkResult(t, r, slow, outcomeResponded, 200, "")
+	second.sendAck(r, wire.Code_CODE_STALE) // a stale result is dropped too
+	second.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 })
 	if calls.Load() != 2 {
 		t.Errorf("%d calls", calls.Load())
 	}
 }
 
-func TestALostSessionDropsWhatIsHeld(t *testing.T) {
+func TestLostSessionCancelsHeldAttempts(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
 	running, cancelled := make(chan struct{}, 1), make(chan struct{}, 1)
-	e.serve(func(_ http.ResponseWriter, r *http.Request) {
+	e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		running <- struct{}{}
 		<-r.Context().Done()
 		cancelled <- struct{}{}
 	})
-	s := q.next().welcome(1)
-	s.grant(grantOf(t, 1, post("/")))
-	receive(t, "the call", running)
-	s.end()
-	s = q.next().welcome(2)
-	receive(t, "the end of the call", cancelled)
-	s.beat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 && h.GetListed() })
+	s := q.nextStream().sendWelcome(1)
+	s.sendGrant(newGrant(t, 1, postRequest("/")))
+	mustReceive(t, "the call", running)
+	s.closeStream()
+	s = q.nextStream().sendWelcome(2)
+	mustReceive(t, "the end of the call", cancelled)
+	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 && h.GetListed() })
 	if got := e.State(); got.Session != 2 || got.Bytes != 0 {
 		t.Errorf("state %+v", got)
 	}
 }
 
-func TestWithdrawCancelsWithoutAResult(t *testing.T) {
+func TestWithdrawCancelsAttemptWithoutResult(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
 	running, cancelled := make(chan struct{}, 1), make(chan struct{}, 1)
-	e.serve(func(_ http.ResponseWriter, r *http.Request) {
+	e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		if r.URL.Path == "/next" {
 			return
@@ -307,66 +307,66 @@ func TestWithdrawCancelsWithoutAResult(t *testing.T) {
 		<-r.Context().Done()
 		cancelled <- struct{}{}
 	})
-	s := q.next().welcome(1)
-	g := grantOf(t, 1, post("/"))
-	s.grant(g)
-	receive(t, "the call", running)
+	s := q.nextStream().sendWelcome(1)
+	g := newGrant(t, 1, postRequest("/"))
+	s.sendGrant(g)
+	mustReceive(t, "the call", running)
 	withdraw := func(fence uint64) {
-		s.down(&wire.DeliverDown{Down: &wire.DeliverDown_Withdraw{Withdraw: &wire.Withdraw{Id: g.GetId(), Fence: fence, Reason: "callback came"}}})
+		s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_Withdraw{Withdraw: &wire.Withdraw{Id: g.GetId(), Fence: fence, Reason: "callback came"}}})
 	}
-	withdraw(99) // another attempt's
+	withdraw(99) // wrong fence, so it is ignored
 	withdraw(1)
-	receive(t, "the end of the call", cancelled)
-	next := grantOf(t, 2, post("/next"))
-	s.grant(next)
-	wantResult(t, s.result(), next, answered, 200, "") // and nothing of the first
+	mustReceive(t, "the end of the call", cancelled)
+	next := newGrant(t, 2, postRequest("/next"))
+	s.sendGrant(next)
+	checkResult(t, s.awaitResult(), next, outcomeResponded, 200, "") // the withdrawn attempt sent no result
 }
 
-func TestLargePayloadsComeInFrames(t *testing.T) {
+func TestLargePayloadIsAssembledFromFrames(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
 	bodies := make(chan []byte, 1)
-	e.serve(func(_ http.ResponseWriter, r *http.Request) {
+	e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		bodies <- body
 	})
-	s := q.next().welcome(1)
-	request := post("/")
+	s := q.nextStream().sendWelcome(1)
+	request := postRequest("/")
 	request.Body = bytes.Repeat([]byte("0123456789"), 100<<10)
-	whole := grantOf(t, 1, request)
-	payload := whole.GetPayload()
+	template := newGrant(t, 1, request)
+	payload := template.GetPayload()
 	begin := func(fence uint64) *wire.Grant {
-		g := proto.CloneOf(whole)
+		g := proto.CloneOf(template)
 		g.Fence, g.Payload = fence, payload[:wire.MaxFrame]
-		s.grant(g)
+		s.sendGrant(g)
 		return g
 	}
 	frame := func(fence uint64, from, to int) {
-		s.down(&wire.DeliverDown{Down: &wire.DeliverDown_GrantFrame{GrantFrame: &wire.GrantFrame{Id: whole.GetId(), Fence: fence, Offset: uint64(from), Data: payload[from:to]}}})
+		s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_GrantFrame{GrantFrame: &wire.GrantFrame{Id: template.GetId(), Fence: fence, Offset: uint64(from), Data: payload[from:to]}}})
 	}
 	g := begin(1)
 	for from := wire.MaxFrame; from < len(payload); from += wire.MaxFrame {
 		frame(1, from, min(from+wire.MaxFrame, len(payload)))
 	}
-	if got := receive(t, "the call", bodies); !bytes.Equal(got, request.GetBody()) {
+	if got := mustReceive(t, "the call", bodies); !bytes.Equal(got, request.GetBody()) {
 		t.Errorf("%d bytes arrived of %d", len(got), len(request.GetBody()))
 	}
-	r := s.result()
-	wantResult(t, r, g, answered, 200, "")
-	s.ack(r, wire.Code_CODE_OK)
+	r := s.awaitResult()
+	checkResult(t, r, g, outcomeResponded, 200, "")
+	s.sendAck(r, wire.Code_CODE_OK)
 
 	g = begin(2)
 	frame(2, wire.MaxFrame+1, wire.MaxFrame+10)
-	wantResult(t, s.result(), g, given, 0, "the pieces of the request do not fit together")
+	checkResult(t, s.awaitResult(), g, outcomeReleased, 0, "the pieces of the request do not fit together")
 
 	g = begin(3)
-	s.beat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 3-1 }) // what is being assembled is held
-	s.end()
-	s = q.next().welcome(1)
+	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 3-1 }) // an attempt is held while it is assembled
+	s.closeStream()
+	s = q.nextStream().sendWelcome(1)
 	for {
-		if r := s.result(); r.GetFence() == 3 {
-			wantResult(t, r, g, given, 0, "the stream broke while the request came")
+		if r := s.awaitResult(); r.GetFence() == 3 {
+			checkResult(t, r, g, outcomeReleased, 0, "the stream broke while the request came")
 			break
 		}
 	}
@@ -375,58 +375,58 @@ func TestLargePayloadsComeInFrames(t *testing.T) {
 	}
 }
 
-func TestFullOfBytesAsksForNoMore(t *testing.T) {
+func TestCapacityDropsWhenPayloadMemoryIsLow(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q, func(o *Options) { o.MaxBytes = 1000 })
+	q := newFakeQueue(t)
+	e := startEdge(t, q, func(o *Options) { o.MaxBytes = 1000 })
 	block := make(chan struct{})
-	e.serve(func(_ http.ResponseWriter, r *http.Request) {
+	e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		<-block
 	})
-	s := q.next().welcome(1)
-	request := post("/")
+	s := q.nextStream().sendWelcome(1)
+	request := postRequest("/")
 	request.Body = make([]byte, 800)
-	s.grant(grantOf(t, 1, request))
-	if got := s.capacity(); got != 1 {
-		t.Errorf("capacity %d, want the one that is held", got)
+	s.sendGrant(newGrant(t, 1, request))
+	if got := s.awaitCapacity(); got != 1 {
+		t.Errorf("capacity = %d, want 1 (the attempt already held)", got)
 	}
 	close(block)
-	if got := s.capacity(); got != 8 {
+	if got := s.awaitCapacity(); got != 8 {
 		t.Errorf("capacity %d afterwards", got)
 	}
 }
 
-func TestAnEdgeThatDeliversNothingHasItsSession(t *testing.T) {
+func TestEdgeWithZeroCapacityKeepsSession(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	run(t, q, func(o *Options) { o.MaxHeld = 0 })
-	s := q.next()
+	q := newFakeQueue(t)
+	startEdge(t, q, func(o *Options) { o.MaxHeld = 0 })
+	s := q.nextStream()
 	if s.hello.GetCapacity().GetMaxHeld() != 0 {
 		t.Errorf("hello %v", s.hello)
 	}
-	s.welcome(1)
-	g := grantOf(t, 1, post("/"))
-	s.grant(g)
-	wantResult(t, s.result(), g, given, 0, "the edge takes no more calls")
-	s.beat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 && !h.GetListed() })
+	s.sendWelcome(1)
+	g := newGrant(t, 1, postRequest("/"))
+	s.sendGrant(g)
+	checkResult(t, s.awaitResult(), g, outcomeReleased, 0, "the edge takes no more calls")
+	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 && !h.GetListed() })
 }
 
-func TestNotLeaderIsLeftAtOnce(t *testing.T) {
+func TestEdgeReconnectsAfterNotLeader(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	run(t, q)
-	s := q.next()
-	s.down(&wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: &wire.NotLeader{LeaderName: "queue-0", LeaderApi: q.server.Listener.Addr().String()}}})
-	s = q.next().welcome(1)
-	s.down(&wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: &wire.NotLeader{}}})
-	s = q.next().welcome(1)
-	s.beat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
+	q := newFakeQueue(t)
+	startEdge(t, q)
+	s := q.nextStream()
+	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: &wire.NotLeader{LeaderName: "queue-0", LeaderApi: q.server.Listener.Addr().String()}}})
+	s = q.nextStream().sendWelcome(1)
+	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: &wire.NotLeader{}}})
+	s = q.nextStream().sendWelcome(1)
+	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
 }
 
-func TestTheDrainFinishesWhatRunsAndClosesTheSession(t *testing.T) {
+func TestDrainFinishesAttemptsThenClosesSession(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
+	q := newFakeQueue(t)
 	closed := make(chan uint64, 1)
 	q.submit = func(op *wire.Op) (*wire.OpResult, error) {
 		if c := op.GetCloseSession(); c != nil {
@@ -434,26 +434,26 @@ func TestTheDrainFinishesWhatRunsAndClosesTheSession(t *testing.T) {
 		}
 		return &wire.OpResult{Code: wire.Code_CODE_OK}, nil
 	}
-	e := run(t, q)
+	e := startEdge(t, q)
 	running, block := make(chan struct{}, 1), make(chan struct{})
-	e.serve(func(http.ResponseWriter, *http.Request) {
+	e.startReplica(func(http.ResponseWriter, *http.Request) {
 		running <- struct{}{}
 		<-block
 	})
-	s := q.next().welcome(77)
-	g := grantOf(t, 1, post("/"))
-	s.grant(g)
-	receive(t, "the call", running)
+	s := q.nextStream().sendWelcome(77)
+	g := newGrant(t, 1, postRequest("/"))
+	s.sendGrant(g)
+	mustReceive(t, "the call", running)
 	e.stop()
-	if got := s.capacity(); got != 0 {
+	if got := s.awaitCapacity(); got != 0 {
 		t.Errorf("capacity %d while draining", got)
 	}
-	late := grantOf(t, 2, post("/"))
-	s.grant(late)
-	wantResult(t, s.result(), late, given, 0, "the edge takes no more calls")
+	late := newGrant(t, 2, postRequest("/"))
+	s.sendGrant(late)
+	checkResult(t, s.awaitResult(), late, outcomeReleased, 0, "the edge takes no more calls")
 	close(block)
-	r := s.result()
-	wantResult(t, r, g, answered, 200, "")
+	r := s.awaitResult()
+	checkResult(t, r, g, outcomeResponded, 200, "")
 	select {
 	case <-closed:
 		t.Error("the session was closed before the result was acknowledged")
@@ -461,46 +461,46 @@ func TestTheDrainFinishesWhatRunsAndClosesTheSession(t *testing.T) {
 		t.Error("the edge stopped before the result was acknowledged")
 	default:
 	}
-	s.ack(r, wire.Code_CODE_OK)
-	if got := receive(t, "the end of the session", closed); got != 77 {
+	s.sendAck(r, wire.Code_CODE_OK)
+	if got := mustReceive(t, "the end of the session", closed); got != 77 {
 		t.Errorf("session %d was closed", got)
 	}
-	receive(t, "the end of the stream", s.gone)
-	receive(t, "the end", e.done)
+	mustReceive(t, "the end of the stream", s.edgeClosed)
+	mustReceive(t, "the end", e.done)
 	if len(q.streams) != 0 {
-		t.Error("another stream was opened, and with it the session")
+		t.Error("another stream was opened, which reopens the session")
 	}
 }
 
-func TestTheDrainCutsWhatDoesNotEnd(t *testing.T) {
+func TestDrainCancelsAttemptsAfterTimeout(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q, func(o *Options) { o.Drain = 50 * time.Millisecond })
+	q := newFakeQueue(t)
+	e := startEdge(t, q, func(o *Options) { o.Drain = 50 * time.Millisecond })
 	running := make(chan struct{}, 1)
-	e.serve(func(_ http.ResponseWriter, r *http.Request) {
+	e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		running <- struct{}{}
 		<-r.Context().Done()
 	})
-	s := q.next().welcome(1)
-	g := grantOf(t, 1, post("/"))
-	s.grant(g)
-	receive(t, "the call", running)
+	s := q.nextStream().sendWelcome(1)
+	g := newGrant(t, 1, postRequest("/"))
+	s.sendGrant(g)
+	mustReceive(t, "the call", running)
 	e.stop()
-	r := s.result()
-	wantResult(t, r, g, silent, 0, "the edge was stopped")
-	s.ack(r, wire.Code_CODE_OK)
-	receive(t, "the end", e.done)
+	r := s.awaitResult()
+	checkResult(t, r, g, outcomeNoResponse, 0, "the edge was stopped")
+	s.sendAck(r, wire.Code_CODE_OK)
+	mustReceive(t, "the end", e.done)
 }
 
-func TestRetryAfter(t *testing.T) {
+func TestParseRetryAfter(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for value, want := range map[string]time.Duration{
 		"": 0, "0": 0, "7": 7 * time.Second, " 7 ": 7 * time.Second, "-1": 0, "soon": 0, "1.5": 0, "99999999999": 0, "86400": time.Hour,
 		now.Add(90 * time.Second).Format(http.TimeFormat): 90 * time.Second, now.Add(-time.Hour).Format(http.TimeFormat): 0,
 	} {
-		if got := retryAfter(value, now); got != want {
+		if got := parseRetryAfter(value, now); got != want {
 			t.Errorf("%q: %v, want %v", value, got, want)
 		}
 	}
@@ -508,22 +508,22 @@ func TestRetryAfter(t *testing.T) {
 
 func TestGrantForAnotherWorkloadIsReleased(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
-	e.serve(func(http.ResponseWriter, *http.Request) {})
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
+	e.startReplica(func(http.ResponseWriter, *http.Request) {})
 	f, _ := e.set.Get("f")
 	e.set.Apply(&wire.FunctionRecord{
 		Name: "f", Workload: "f.y", Version: &wire.Version{Epoch: 2}, Wanted: 1, Replicas: f.Record().GetReplicas(),
 	}, f.Spec())
-	s := q.next().welcome(1)
+	s := q.nextStream().sendWelcome(1)
 
-	other := grantOf(t, 1, post("/"))
+	other := newGrant(t, 1, postRequest("/"))
 	other.Workload = "f.x"
-	s.grant(other)
-	wantResult(t, s.result(), other, given, 0, "the function is another workload as this edge sees it")
+	s.sendGrant(other)
+	checkResult(t, s.awaitResult(), other, outcomeReleased, 0, "the function is another workload as this edge sees it")
 
-	same := grantOf(t, 2, post("/"))
+	same := newGrant(t, 2, postRequest("/"))
 	same.Workload = "f.y"
-	s.grant(same)
-	wantResult(t, s.result(), same, answered, 200, "")
+	s.sendGrant(same)
+	checkResult(t, s.awaitResult(), same, outcomeResponded, 200, "")
 }

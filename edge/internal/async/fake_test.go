@@ -26,34 +26,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// patience is how long a test waits for what should come at once.
-const patience = 10 * time.Second
+// testTimeout limits the wait for something that should happen immediately.
+const testTimeout = 10 * time.Second
 
-// fakeQueue is a queue leader whose part the test plays.
+// fakeQueue is a queue leader that the test controls.
 type fakeQueue struct {
 	wireconnect.UnimplementedQueueServiceHandler
 	t       *testing.T
 	url     string
 	server  *httptest.Server
 	streams chan *fakeStream
-	submit  func(*wire.Op) (*wire.OpResult, error) // an error answers the whole call
+	submit  func(*wire.Op) (*wire.OpResult, error) // an error fails the whole RPC
 	read    func(*wire.ReadPayloadRequest, func([]byte) error) error
 }
 
-// fakeStream is one Deliver stream, seen from the leader.
+// fakeStream is the leader's end of one Deliver stream.
 type fakeStream struct {
-	t     *testing.T
-	hello *wire.Hello
-	up    chan *wire.DeliverUp
-	mu    sync.Mutex // one Send at a time, none after the handler's end
-	over  bool
-	conn  *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]
-	cut   chan struct{}
-	once  sync.Once
-	gone  chan struct{}
+	t          *testing.T
+	hello      *wire.Hello
+	up         chan *wire.DeliverUp
+	mu         sync.Mutex // serializes Send, and prevents it after the handler has returned
+	finished   bool
+	conn       *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]
+	disconnect chan struct{}
+	once       sync.Once
+	edgeClosed chan struct{}
 }
 
-func newQueue(t *testing.T) *fakeQueue {
+func newFakeQueue(t *testing.T) *fakeQueue {
 	q := &fakeQueue{t: t, streams: make(chan *fakeStream, 8)}
 	q.submit = func(*wire.Op) (*wire.OpResult, error) { return &wire.OpResult{Code: wire.Code_CODE_OK, Index: 1}, nil }
 	mux := http.NewServeMux()
@@ -70,8 +70,8 @@ func newQueue(t *testing.T) *fakeQueue {
 	return q
 }
 
-func (q *fakeQueue) client() *queueclient.Client {
-	c := queueclient.New(queueclient.Options{Endpoints: []string{q.url}, Token: "t", Name: "edge-0", Log: quiet()})
+func (q *fakeQueue) newClient() *queueclient.Client {
+	c := queueclient.New(queueclient.Options{Endpoints: []string{q.url}, Token: "t", Name: "edge-0", Log: discardLogger()})
 	q.t.Cleanup(c.Close)
 	return c
 }
@@ -81,15 +81,15 @@ func (q *fakeQueue) Cluster(context.Context, *connect.Request[wire.ClusterReques
 }
 
 func (q *fakeQueue) Submit(_ context.Context, r *connect.Request[wire.SubmitRequest]) (*connect.Response[wire.SubmitResponse], error) {
-	answer := &wire.SubmitResponse{}
+	resp := &wire.SubmitResponse{}
 	for _, op := range r.Msg.GetOps() {
 		result, err := q.submit(op)
 		if err != nil {
 			return nil, err
 		}
-		answer.Results = append(answer.Results, result)
+		resp.Results = append(resp.Results, result)
 	}
-	return connect.NewResponse(answer), nil
+	return connect.NewResponse(resp), nil
 }
 
 func (q *fakeQueue) ReadPayload(_ context.Context, r *connect.Request[wire.ReadPayloadRequest], s *connect.ServerStream[wire.ReadPayloadResponse]) error {
@@ -101,11 +101,11 @@ func (q *fakeQueue) Deliver(ctx context.Context, conn *connect.BidiStream[wire.D
 	if err != nil {
 		return err
 	}
-	s := &fakeStream{t: q.t, hello: first.GetHello(), up: make(chan *wire.DeliverUp, 64), conn: conn, cut: make(chan struct{}), gone: make(chan struct{})}
+	s := &fakeStream{t: q.t, hello: first.GetHello(), up: make(chan *wire.DeliverUp, 64), conn: conn, disconnect: make(chan struct{}), edgeClosed: make(chan struct{})}
 	q.streams <- s
 	var reader sync.WaitGroup
 	reader.Go(func() {
-		defer close(s.gone)
+		defer close(s.edgeClosed)
 		for {
 			up, err := conn.Receive()
 			if err != nil {
@@ -119,92 +119,93 @@ func (q *fakeQueue) Deliver(ctx context.Context, conn *connect.BidiStream[wire.D
 		}
 	})
 	select {
-	case <-s.cut:
+	case <-s.disconnect:
 	case <-ctx.Done():
-	case <-s.gone:
+	case <-s.edgeClosed:
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.over = true
+	s.finished = true
 	return connect.NewError(connect.CodeUnavailable, errors.New("cut by the test"))
 }
 
-// next is the next stream an edge opens.
-func (q *fakeQueue) next() *fakeStream {
+// nextStream waits for the edge to open a stream.
+func (q *fakeQueue) nextStream() *fakeStream {
 	q.t.Helper()
 	select {
 	case s := <-q.streams:
-		q.t.Cleanup(s.end)
+		q.t.Cleanup(s.closeStream)
 		return s
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		q.t.Fatal("the edge opened no stream")
 		return nil
 	}
 }
 
-// welcome answers the hello.
-func (s *fakeStream) welcome(session uint64) *fakeStream {
-	s.down(&wire.DeliverDown{Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{Session: session, TtlMs: 4000, Node: "queue-0"}}})
+// sendWelcome responds to the edge's hello.
+func (s *fakeStream) sendWelcome(session uint64) *fakeStream {
+	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{Session: session, TtlMs: 4000, Node: "queue-0"}}})
 	return s
 }
 
-func (s *fakeStream) down(m *wire.DeliverDown) {
+func (s *fakeStream) sendMessage(m *wire.DeliverDown) {
 	s.t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.over {
-		return // the edge has hung up
+	if s.finished {
+		return // the stream is closed
 	}
 	if err := s.conn.Send(m); err != nil {
 		s.t.Errorf("sending down: %v", err)
 	}
 }
 
-func (s *fakeStream) end() { s.once.Do(func() { close(s.cut) }) }
+func (s *fakeStream) closeStream() { s.once.Do(func() { close(s.disconnect) }) }
 
-func (s *fakeStream) ack(r *wire.TryResult, code wire.Code) {
-	s.down(&wire.DeliverDown{Down: &wire.DeliverDown_ResultAck{ResultAck: &wire.ResultAck{Id: r.GetId(), Fence: r.GetFence(), Code: code}}})
+func (s *fakeStream) sendAck(r *wire.TryResult, code wire.Code) {
+	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_ResultAck{ResultAck: &wire.ResultAck{Id: r.GetId(), Fence: r.GetFence(), Code: code}}})
 }
 
-func (s *fakeStream) grant(g *wire.Grant) {
-	s.down(&wire.DeliverDown{Down: &wire.DeliverDown_Grant{Grant: g}})
+func (s *fakeStream) sendGrant(g *wire.Grant) {
+	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_Grant{Grant: g}})
 }
 
-// until reads what the edge says until pick takes one; everything else is dropped.
-func until[T any](s *fakeStream, what string, pick func(*wire.DeliverUp) (T, bool)) T {
+// awaitMessage discards messages from the edge until pick accepts one, and returns the value that pick
+// extracted.
+func awaitMessage[T any](s *fakeStream, what string, pick func(*wire.DeliverUp) (T, bool)) T {
 	s.t.Helper()
-	limit := time.After(patience)
+	timeout := time.After(testTimeout)
 	for {
 		select {
 		case up := <-s.up:
 			if got, ok := pick(up); ok {
 				return got
 			}
-		case <-limit:
+		case <-timeout:
 			s.t.Fatalf("the edge sent no %s", what)
 		}
 	}
 }
 
-func (s *fakeStream) result() *wire.TryResult {
+func (s *fakeStream) awaitResult() *wire.TryResult {
 	s.t.Helper()
-	return until(s, "result", func(up *wire.DeliverUp) (*wire.TryResult, bool) { return up.GetResult(), up.GetResult() != nil })
+	return awaitMessage(s, "result", func(up *wire.DeliverUp) (*wire.TryResult, bool) { return up.GetResult(), up.GetResult() != nil })
 }
 
-func (s *fakeStream) beat(ok func(*wire.HeldHeartbeat) bool) *wire.HeldHeartbeat {
+func (s *fakeStream) awaitHeartbeat(ok func(*wire.HeldHeartbeat) bool) *wire.HeldHeartbeat {
 	s.t.Helper()
-	return until(s, "heartbeat as expected", func(up *wire.DeliverUp) (*wire.HeldHeartbeat, bool) {
+	return awaitMessage(s, "heartbeat as expected", func(up *wire.DeliverUp) (*wire.HeldHeartbeat, bool) {
 		return up.GetHeartbeat(), up.GetHeartbeat() != nil && ok(up.GetHeartbeat())
 	})
 }
 
-func (s *fakeStream) capacity() uint32 {
+func (s *fakeStream) awaitCapacity() uint32 {
 	s.t.Helper()
-	return until(s, "capacity", func(up *wire.DeliverUp) (uint32, bool) { return up.GetCapacity().GetMaxHeld(), up.GetCapacity() != nil })
+	return awaitMessage(s, "capacity", func(up *wire.DeliverUp) (uint32, bool) { return up.GetCapacity().GetMaxHeld(), up.GetCapacity() != nil })
 }
 
-// edge is a Deliverer that runs against a fakeQueue.
-type edge struct {
+// testEdge is a Deliverer that runs against a fakeQueue.
+type testEdge struct {
 	*Deliverer
 	q    *fakeQueue
 	set  *replica.Set
@@ -213,23 +214,23 @@ type edge struct {
 	seq  uint64
 }
 
-func run(t *testing.T, q *fakeQueue, change ...func(*Options)) *edge {
-	client := q.client()
+func startEdge(t *testing.T, q *fakeQueue, overrides ...func(*Options)) *testEdge {
+	client := q.newClient()
 	set := replica.NewSet(load.NewTracker())
 	pool := upstream.New()
 	t.Cleanup(pool.Close)
 	o := Options{
-		Name: "edge-0", Address: "127.0.0.1:1", MaxHeld: 8, MaxBytes: 64 << 20, Drain: patience, Replicas: set, By: pool, Log: quiet(),
+		Name: "edge-0", Address: "127.0.0.1:1", MaxHeld: 8, MaxBytes: 64 << 20, Drain: testTimeout, Replicas: set, By: pool, Log: discardLogger(),
 		Open: func(ctx context.Context) (Stream, string, error) { return client.Deliver(ctx) },
 		Do:   func(ctx context.Context, op *wire.Op) (*wire.OpResult, error) { return client.Do(ctx, op) },
 		ReadBody: func(ctx context.Context, id []byte, fence, size uint64) Pieces {
 			return client.ReadBody(ctx, id, fence, size)
 		},
 	}
-	for _, f := range change {
+	for _, f := range overrides {
 		f(&o)
 	}
-	e := &edge{Deliverer: New(o), q: q, set: set, done: make(chan struct{})}
+	e := &testEdge{Deliverer: New(o), q: q, set: set, done: make(chan struct{})}
 	ctx, stop := context.WithCancel(t.Context())
 	e.stop = stop
 	go func() {
@@ -242,21 +243,21 @@ func run(t *testing.T, q *fakeQueue, change ...func(*Options)) *edge {
 		stop()
 		select {
 		case <-e.done:
-		case <-time.After(3 * patience):
+		case <-time.After(3 * testTimeout):
 			t.Error("the deliverer did not stop")
 		}
 	})
 	return e
 }
 
-// serve makes handler the only replica, "r", of function "f".
-func (e *edge) serve(handler http.HandlerFunc) {
+// startReplica serves handler as "r", the only replica of function "f".
+func (e *testEdge) startReplica(handler http.HandlerFunc) {
 	server := httptest.NewServer(handler)
 	e.q.t.Cleanup(server.Close)
-	e.apply(server.Listener.Addr().String(), wire.ReplicaState_REPLICA_STATE_READY)
+	e.setReplica(server.Listener.Addr().String(), wire.ReplicaState_REPLICA_STATE_READY)
 }
 
-func (e *edge) apply(address string, state wire.ReplicaState) {
+func (e *testEdge) setReplica(address string, state wire.ReplicaState) {
 	e.seq++
 	host, port, _ := net.SplitHostPort(address)
 	number, _ := strconv.Atoi(port)
@@ -267,10 +268,10 @@ func (e *edge) apply(address string, state wire.ReplicaState) {
 	e.Changed("f")
 }
 
-func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
+func discardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-// grantOf is a first of three attempts of a call, with what its function shall get.
-func grantOf(t *testing.T, fence uint64, request *wire.StoredRequest) *wire.Grant {
+// newGrant returns a grant for the first of three attempts of a new call to function "f".
+func newGrant(t *testing.T, fence uint64, request *wire.StoredRequest) *wire.Grant {
 	t.Helper()
 	id, err := callid.New()
 	if err != nil {
@@ -286,13 +287,13 @@ func grantOf(t *testing.T, fence uint64, request *wire.StoredRequest) *wire.Gran
 	}
 }
 
-func post(path string) *wire.StoredRequest {
+func postRequest(path string) *wire.StoredRequest {
 	return &wire.StoredRequest{Method: "POST", Path: path, Body: []byte("body")}
 }
 
-func idOf(g *wire.Grant) string { return callid.ID(g.GetId()).String() }
+func grantCallID(g *wire.Grant) string { return callid.ID(g.GetId()).String() }
 
-func wantResult(t *testing.T, got *wire.TryResult, g *wire.Grant, outcome wire.TryOutcome, status uint32, reason string) {
+func checkResult(t *testing.T, got *wire.TryResult, g *wire.Grant, outcome wire.TryOutcome, status uint32, reason string) {
 	t.Helper()
 	want := &wire.TryResult{Id: g.GetId(), Fence: g.GetFence(), Outcome: outcome, Status: status, Error: reason}
 	if !proto.Equal(got, want) {
@@ -301,20 +302,20 @@ func wantResult(t *testing.T, got *wire.TryResult, g *wire.Grant, outcome wire.T
 }
 
 const (
-	answered = wire.TryOutcome_TRY_OUTCOME_ANSWERED
-	silent   = wire.TryOutcome_TRY_OUTCOME_NO_ANSWER
-	given    = wire.TryOutcome_TRY_OUTCOME_RELEASED
+	outcomeResponded  = wire.TryOutcome_TRY_OUTCOME_ANSWERED
+	outcomeNoResponse = wire.TryOutcome_TRY_OUTCOME_NO_ANSWER
+	outcomeReleased   = wire.TryOutcome_TRY_OUTCOME_RELEASED
 )
 
-func receive[T any](t *testing.T, what string, c <-chan T) T {
+func mustReceive[T any](t *testing.T, what string, c <-chan T) T {
 	t.Helper()
 	select {
 	case v := <-c:
 		return v
-	case <-time.After(patience):
-		t.Fatalf("%s did not come", what)
+	case <-time.After(testTimeout):
+		t.Fatalf("timed out waiting for %s", what)
 		panic("unreachable")
 	}
 }
 
-var errFake = fmt.Errorf("made up")
+var errFake = fmt.Errorf("injected failure")

@@ -13,11 +13,11 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
-func TestAnAnswerIsHandedInWhereItIsWanted(t *testing.T) {
+func TestResultIncludesResponseWhenRequested(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	e := run(t, q)
-	e.serve(func(w http.ResponseWriter, r *http.Request) {
+	q := newFakeQueue(t)
+	e := startEdge(t, q)
+	e.startReplica(func(w http.ResponseWriter, r *http.Request) {
 		size, _ := strconv.Atoi(r.URL.Path[1:])
 		w.Header().Set("X-Function", "f")
 		w.Header().Set("SlimFaas-Forged", "x")
@@ -33,11 +33,11 @@ func TestAnAnswerIsHandedInWhereItIsWanted(t *testing.T) {
 		}
 		_, _ = w.Write(bytes.Repeat([]byte("x"), size))
 	})
-	s := q.next().welcome(1)
+	s := q.nextStream().sendWelcome(1)
 	for i, c := range []struct {
-		path, query string
-		keep, whole bool
-		size        int
+		path, query    string
+		keep, complete bool
+		size           int
 	}{
 		{"/5", "", false, false, 0},
 		{"/5", "", true, true, 5},
@@ -49,36 +49,36 @@ func TestAnAnswerIsHandedInWhereItIsWanted(t *testing.T) {
 		{"/1048577", "streamed", true, false, 0},
 		{"/5", "broken", true, false, 0},
 	} {
-		request := post(c.path)
+		request := postRequest(c.path)
 		request.Query = c.query
-		g := grantOf(t, uint64(i+1), request)
+		g := newGrant(t, uint64(i+1), request)
 		g.KeepResult = c.keep
-		s.grant(g)
-		r := s.result()
+		s.sendGrant(g)
+		r := s.awaitResult()
 		if r.GetStatus() != 200 || (len(r.GetAnswer()) > 0) != c.keep {
-			t.Fatalf("%s %s: status %d, an answer of %d bytes", c.path, c.query, r.GetStatus(), len(r.GetAnswer()))
+			t.Fatalf("%s %s: status %d, stored response of %d bytes", c.path, c.query, r.GetStatus(), len(r.GetAnswer()))
 		}
 		if c.keep {
 			var a wire.StoredAnswer
 			if err := proto.Unmarshal(r.GetAnswer(), &a); err != nil {
 				t.Fatal(err)
 			}
-			if a.GetStatus() != 200 || len(a.GetBody()) != c.size || (a.GetOmitted() == "") != c.whole {
+			if a.GetStatus() != 200 || len(a.GetBody()) != c.size || (a.GetOmitted() == "") != c.complete {
 				t.Errorf("%s %s: status %d, %d bytes, omitted %q", c.path, c.query, a.GetStatus(), len(a.GetBody()), a.GetOmitted())
 			}
-			forged, ours := false, false
+			forged, original := false, false
 			for _, h := range a.GetHeaders() {
-				forged, ours = forged || h.GetName() == "Slimfaas-Forged", ours || h.GetName() == "X-Function"
+				forged, original = forged || h.GetName() == "Slimfaas-Forged", original || h.GetName() == "X-Function"
 			}
-			if forged || !ours {
+			if forged || !original {
 				t.Errorf("headers %v", a.GetHeaders())
 			}
 		}
-		s.ack(r, wire.Code_CODE_OK)
+		s.sendAck(r, wire.Code_CODE_OK)
 	}
-	s.beat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 })
-	share, err := e.answers.Begin(quota.Caller{})
-	if err != nil || share.Take(e.opts.MaxBytes) != nil {
-		t.Error("memory of answers was not given back")
+	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 })
+	memory, err := e.responseBudget.Begin(quota.Caller{})
+	if err != nil || memory.Take(e.opts.MaxBytes) != nil {
+		t.Error("the memory of kept responses was not released")
 	}
 }

@@ -24,39 +24,41 @@ import (
 )
 
 const (
-	// tableLag is how long an attempt waits for a record that the leader may have seen before this edge.
-	tableLag = 250 * time.Millisecond
-	// fallbackTimeout limits an attempt whose grant names no deadline.
+	// maxTableLag is how long an attempt waits for a function record that the leader may have seen before
+	// this edge.
+	maxTableLag = 250 * time.Millisecond
+	// fallbackTimeout limits an attempt whose grant has no deadline.
 	fallbackTimeout = 120 * time.Second
-	// maxRetryAfter is the longest pause that a function may ask for with Retry-After.
+	// maxRetryAfter is the longest delay that a function may request with Retry-After.
 	maxRetryAfter = time.Hour
 )
 
-func limit(g *wire.Grant) time.Duration {
+func attemptTimeout(g *wire.Grant) time.Duration {
 	if g.GetDeadlineMs() == 0 {
 		return fallbackTimeout
 	}
 	return time.Duration(min(g.GetDeadlineMs(), uint64(24*time.Hour/time.Millisecond))) * time.Millisecond
 }
 
-// attempt sends the call to its replica, and returns what happened. With a share, the result includes the function's
-// answer.
-func (d *Deliverer) attempt(ctx context.Context, a *attempt, payload []byte, share *message.Share) *wire.TryResult {
+// runAttempt sends the call to its replica and returns the result. If memory is not nil, the result includes
+// the function's response, which is charged to memory.
+func (d *Deliverer) runAttempt(ctx context.Context, a *attempt, payload []byte, memory *message.Share) *wire.TryResult {
 	g := a.grant
-	lease, ok := d.reserve(ctx, g.GetFunction(), g.GetReplica())
+	lease, ok := d.reserveReplica(ctx, g.GetFunction(), g.GetReplica())
 	if !ok {
-		return released(a, "the replica takes no calls as this edge sees it")
+		return releasedResult(a, "the replica takes no calls as this edge sees it")
 	}
 	defer lease.End()
-	// Just after the watched namespaces have changed, the name may mean another workload here than in the queue.
+	// Just after the watched namespaces have changed, the name may refer to a different workload here than in
+	// the queue.
 	wanted, known := g.GetWorkload(), lease.Function.Record().GetWorkload()
 	if wanted != "" && known != "" && wanted != known {
-		return released(a, "the function is another workload as this edge sees it")
+		return releasedResult(a, "the function is another workload as this edge sees it")
 	}
 	var request wire.StoredRequest
 	if err := proto.Unmarshal(payload, &request); err != nil {
 		d.opts.Log.Error("stored request cannot be read", "call", a.id.String(), "fn", g.GetFunction(), "err", err)
-		return noAnswer(a, "the stored request cannot be read")
+		return noResponseResult(a, "the stored request cannot be read")
 	}
 	number := max(g.GetTryNumber(), 1) - 1 // functions count from 0, the queue from 1
 	extra := http.Header{
@@ -68,10 +70,10 @@ func (d *Deliverer) attempt(ctx context.Context, a *attempt, payload []byte, sha
 	traced, span := d.opts.Tracer.Attempt(ctx, &request, g.GetFunction(), g.GetReplica(), a.id.String(), number)
 	maps.Copy(extra, traced)
 	began := time.Now()
-	result := d.send(ctx, a, lease, &request, extra, share)
+	result := d.sendRequest(ctx, a, lease, &request, extra, memory)
 	took := time.Since(began)
 	lease.Function.Calls.Count(counters.Async, counters.ClassOf(int(result.GetStatus())), took)
-	if !errors.Is(ctx.Err(), context.Canceled) { // else the call was withdrawn, or this edge stops
+	if !errors.Is(ctx.Err(), context.Canceled) { // canceled means withdrawn or shutting down
 		lease.Function.Outcomes.NoteAttempt(int(result.GetStatus()), took)
 	}
 	d.opts.Recent.Add(&wire.Attempt{
@@ -82,58 +84,59 @@ func (d *Deliverer) attempt(ctx context.Context, a *attempt, payload []byte, sha
 	return result
 }
 
-// send sends the request to the replica that is reserved for it.
-func (d *Deliverer) send(ctx context.Context, a *attempt, lease *replica.Lease, request *wire.StoredRequest, extra http.Header, share *message.Share) *wire.TryResult {
+// sendRequest sends the request to the leased replica and converts the outcome to a result.
+func (d *Deliverer) sendRequest(ctx context.Context, a *attempt, lease *replica.Lease, request *wire.StoredRequest, extra http.Header, memory *message.Share) *wire.TryResult {
 	g := a.grant
-	body := d.body(g)
-	answer, err := d.transport.SendKeeping(ctx, message.To(lease), request, body.stored(), extra, share)
+	body := d.newStoredBody(g)
+	resp, err := d.transport.SendCall(ctx, message.TargetOf(lease), request, body.upstreamBody(), extra, memory)
 	if err != nil {
-		if reason, ok := d.bodyFailed(ctx, a, body); ok {
-			return noAnswer(a, reason)
+		if reason, ok := d.explainBodyFailure(ctx, a, body); ok {
+			return noResponseResult(a, reason)
 		}
-		if message.Unreachable(err) {
+		if message.IsDialError(err) {
 			lease.Unreachable(errors.Is(err, syscall.ECONNREFUSED))
 		}
-		if message.Unreachable(err) && lease.Function.OfWorkers() {
-			return released(a, "the worker has left its edge, or cannot be reached")
+		if message.IsDialError(err) && lease.Function.OfWorkers() {
+			return releasedResult(a, "the worker has left its edge, or cannot be reached")
 		}
-		if dialing, ok := errors.AsType[*upstream.DialError](err); ok && dialing.Timeout() && !lease.Usable() {
-			// A server that does one thing at a time may be too busy for its health checks, too.
-			return released(a, "the replica was busy, and ceased to be ready before it took the connection")
+		if dialErr, ok := errors.AsType[*upstream.DialError](err); ok && dialErr.Timeout() && !lease.Usable() {
+			// A single-threaded server may be too busy to answer its health checks as well.
+			return releasedResult(a, "the replica was busy, and ceased to be ready before it took the connection")
 		}
 		if errors.Is(context.Cause(ctx), errStopped) {
-			return noAnswer(a, errStopped.Error())
+			return noResponseResult(a, errStopped.Error())
 		}
-		return noAnswer(a, message.Explain(err, limit(g), "DefaultAsync"))
+		return noResponseResult(a, message.DescribeError(err, attemptTimeout(g), "DefaultAsync"))
 	}
 	lease.Answered()
-	result := resultOf(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED, "")
-	result.Status = uint32(answer.Status)
-	if answer.Status < 400 && !lease.Function.Spec().Configuration.DefaultAsync.Done(answer.Status) {
-		result.Error = function.Undone("DefaultAsync", answer.Status, answer.Redirect)
+	result := newResult(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED, "")
+	result.Status = uint32(resp.Status)
+	if resp.Status < 400 && !lease.Function.Spec().Configuration.DefaultAsync.Done(resp.Status) {
+		result.Error = function.Undone("DefaultAsync", resp.Status, resp.Redirect)
 	}
-	result.RetryAfterMs = uint64(retryAfter(answer.RetryAfter, time.Now()) / time.Millisecond)
-	if answer.Stored != nil {
-		if result.Answer, err = proto.Marshal(answer.Stored); err != nil { // a header is not UTF-8: the answer is kept without headers
+	result.RetryAfterMs = uint64(parseRetryAfter(resp.RetryAfter, time.Now()) / time.Millisecond)
+	if resp.Stored != nil {
+		result.Answer, err = proto.Marshal(resp.Stored)
+		if err != nil { // a header is not valid UTF-8, so keep only the status
 			result.Answer, _ = proto.Marshal(&wire.StoredAnswer{Status: result.GetStatus(), Omitted: "its headers are no text"})
 		}
 	}
 	return result
 }
 
-// reserve counts the attempt on its replica. If this edge does not know the replica as ready yet, it waits for a moment. It
-// does not wait for a replica that is going.
-func (d *Deliverer) reserve(ctx context.Context, function, name string) (*replica.Lease, bool) {
-	changed, stop := d.listen(function)
+// reserveReplica leases the named replica for an attempt. If this edge does not see the replica as ready yet,
+// it waits up to maxTableLag, unless the replica is draining or gone.
+func (d *Deliverer) reserveReplica(ctx context.Context, function, name string) (*replica.Lease, bool) {
+	changed, stop := d.watchFunction(function)
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, tableLag)
+	ctx, cancel := context.WithTimeout(ctx, maxTableLag)
 	defer cancel()
 	for {
 		if f, ok := d.opts.Replicas.Get(function); ok {
 			if lease, ok := f.Reserve(name, load.Delivery); ok {
 				return lease, true
 			}
-			if leaving(f, name) {
+			if isDrainingOrGone(f, name) {
 				return nil, false
 			}
 		}
@@ -145,7 +148,7 @@ func (d *Deliverer) reserve(ctx context.Context, function, name string) (*replic
 	}
 }
 
-func leaving(f *replica.Function, name string) bool {
+func isDrainingOrGone(f *replica.Function, name string) bool {
 	for _, r := range f.Replicas() {
 		if r.Name == name {
 			return r.State == wire.ReplicaState_REPLICA_STATE_DRAINING || r.State == wire.ReplicaState_REPLICA_STATE_GONE
@@ -154,49 +157,50 @@ func leaving(f *replica.Function, name string) bool {
 	return false
 }
 
-// Changed says that a function's record was applied, so that attempts that wait for it look again. It never blocks.
-func (d *Deliverer) Changed(function string) {
+// OnFunctionChanged wakes the attempts that wait for a new record of the function. It never blocks.
+func (d *Deliverer) Changed /*→OnFunctionChanged*/ (function string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for c := range d.listeners[function] {
+	for c := range d.recordWatchers[function] {
 		c.Send()
 	}
 }
 
-func (d *Deliverer) listen(function string) (changed <-chan struct{}, stop func()) {
+func (d *Deliverer) watchFunction(function string) (changed <-chan struct{}, stop func()) {
 	c := notify.New()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.listeners[function] == nil {
-		d.listeners[function] = map[notify.Signal]struct{}{}
+	if d.recordWatchers[function] == nil {
+		d.recordWatchers[function] = map[notify.Signal]struct{}{}
 	}
-	d.listeners[function][c] = struct{}{}
+	d.recordWatchers[function][c] = struct{}{}
 	return c, func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		delete(d.listeners[function], c)
-		if len(d.listeners[function]) == 0 {
-			delete(d.listeners, function)
+		delete(d.recordWatchers[function], c)
+		if len(d.recordWatchers[function]) == 0 {
+			delete(d.recordWatchers, function)
 		}
 	}
 }
 
-func resultOf(a *attempt, outcome wire.TryOutcome, reason string) *wire.TryResult {
+func newResult(a *attempt, outcome wire.TryOutcome, reason string) *wire.TryResult {
 	return &wire.TryResult{Id: a.id[:], Fence: a.fence, Outcome: outcome, Error: reason}
 }
 
-// released is the result of an attempt of which nothing was sent. The attempt does not count.
-func released(a *attempt, reason string) *wire.TryResult {
-	return resultOf(a, wire.TryOutcome_TRY_OUTCOME_RELEASED, reason)
+// releasedResult returns the result of an attempt for which nothing was sent. It does not count against the
+// call's maximum number of attempts.
+func releasedResult(a *attempt, reason string) *wire.TryResult {
+	return newResult(a, wire.TryOutcome_TRY_OUTCOME_RELEASED, reason)
 }
 
-// noAnswer is the result of an attempt that ended without an answer. The attempt counts.
-func noAnswer(a *attempt, reason string) *wire.TryResult {
-	return resultOf(a, wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, reason)
+// noResponseResult returns the result of an attempt that got no response. It counts as a failed attempt.
+func noResponseResult(a *attempt, reason string) *wire.TryResult {
+	return newResult(a, wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, reason)
 }
 
-// retryAfter reads the header, which has seconds or a date. Anything else counts as 0.
-func retryAfter(value string, now time.Time) time.Duration {
+// parseRetryAfter parses a Retry-After header, which holds seconds or a date. It returns 0 for anything else.
+func parseRetryAfter(value string, now time.Time) time.Duration {
 	value = strings.TrimSpace(value)
 	if value == "" {
 		return 0

@@ -7,25 +7,25 @@ import (
 	"time"
 )
 
-func TestATermIsSharedForATwentiethOfIt(t *testing.T) {
+func TestTimeoutContextIsSharedForFivePercent(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const d = 20 * time.Second
-		var shared term
+		var shared sharedTimeout
 		began := time.Now()
-		first := shared.within(d)
+		first := shared.contextFor(d)
 		time.Sleep(d / 20)
-		if shared.within(d) != first {
-			t.Error("not shared")
+		if shared.contextFor(d) != first {
+			t.Error("context not shared within a twentieth of the timeout")
 		}
 		time.Sleep(time.Nanosecond)
-		second := shared.within(d)
+		second := shared.contextFor(d)
 		if second == first {
-			t.Error("shared for longer")
+			t.Error("context still shared after a twentieth of the timeout")
 		}
 		<-first.Done()
-		if ended := time.Since(began); ended != d || context.Cause(first) != context.DeadlineExceeded { //nolint:errorlint // it is the cause itself
-			t.Errorf("the first ends after %v: %v", ended, context.Cause(first))
+		if elapsed := time.Since(began); elapsed != d || context.Cause(first) != context.DeadlineExceeded { //nolint:errorlint // the cause is not wrapped
+			t.Errorf("first context expired after %v: %v", elapsed, context.Cause(first))
 		}
 		<-second.Done()
 	})

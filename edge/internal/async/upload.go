@@ -20,155 +20,160 @@ import (
 )
 
 const (
-	// partsPerUpload is how many parts of one upload are under way: while one is written to disks, the next one
-	// travels.
+	// partsPerUpload is how many parts of one upload are in flight: while one is written to disk, the next is
+	// sent.
 	partsPerUpload = 2
-	// partsPerEdge is the same for all uploads of this edge together. Everything else that the edge hands to the queue
-	// waits behind at most that many parts.
+	// partsPerEdge is the same limit for all uploads of this edge together. Any other operation that the edge
+	// submits thus waits behind at most this many parts.
 	partsPerEdge = 2
-	// partWithin limits the sending of one part, changes of the leader included.
-	partWithin = 20 * time.Second
-	// partFromCaller is how long a caller may take for one part. The queue drops an upload that stands still for longer
-	// (60 s).
-	partFromCaller = 45 * time.Second
-	// dropWithin limits telling the queue that an upload is not wanted. If that fails, the queue finds out by itself.
-	dropWithin = 2 * time.Second
+	// partSubmitTimeout limits the submission of one part, including leader changes.
+	partSubmitTimeout = 20 * time.Second
+	// partReadTimeout is how long a caller may take to send one part. It must stay below the 60 s after which
+	// the queue drops an idle upload.
+	partReadTimeout = 45 * time.Second
+	// abortTimeout limits the request that aborts an upload. If it fails, the queue expires the upload by
+	// itself.
+	abortTimeout = 2 * time.Second
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Uploader accepts calls whose bodies are too large for one command. The parts go to the queue while the caller sends
-// them, and the accept at the end refers to them. Parts alone are never a call.
+// Uploader stores files, and calls whose body is too large for one operation. It submits the body in parts
+// while the caller is still sending, and then an accept that refers to the parts. Without that accept, no
+// call exists.
 type Uploader struct {
-	// Do hands an operation to the leader of the queue.
-	Do Do
-	// Session returns this edge's session in the queue, which owns its uploads. It waits for one until ctx ends.
-	Session func(ctx context.Context) (uint64, error)
-	parts   chan struct{} // one place for each part under way
+	// Submit submits an operation to the queue's leader.
+	Submit SubmitFunc
+	// Session returns this edge's session with the queue, which owns its uploads. It waits for one until ctx
+	// is canceled.
+	Session   func(ctx context.Context) (uint64, error)
+	partSlots chan struct{} // semaphore for the parts in flight
 }
 
 // NewUploader returns an Uploader.
-func NewUploader(do Do, session func(context.Context) (uint64, error)) *Uploader {
-	return &Uploader{Do: do, Session: session, parts: make(chan struct{}, partsPerEdge)}
+func NewUploader(submit SubmitFunc, session func(context.Context) (uint64, error)) *Uploader {
+	return &Uploader{Submit: submit, Session: session, partSlots: make(chan struct{}, partsPerEdge)}
 }
 
-// Body is the body of a call, read as it comes. Within limits the reads that follow.
+// Body is a request body that is read as it arrives. SetReadTimeout limits the total time of the reads that
+// follow.
 type Body interface {
 	io.Reader
-	Within(t time.Duration)
+	SetReadTimeout(t time.Duration)
 }
 
-// Accept does the same as Accepter.Accept, for a request whose body is read from body. If reading fails, that error is
-// returned, and nothing was stored.
+// Accept is like Accepter.Accept, but reads the request body from body. If reading fails, it returns that
+// error and no call is stored.
 func (u *Uploader) Accept(ctx context.Context, function string, request *wire.StoredRequest, body Body, o message.CallOptions) (string, error) {
 	id, err := callid.New()
 	if err != nil {
 		return "", err
 	}
-	head, err := proto.Marshal(request)
+	payload, err := proto.Marshal(request)
 	switch {
 	case err != nil:
 		return "", &RefusedError{id: id, code: wire.Code_CODE_INVALID, err: fmt.Errorf("encoding the request: %w", err)}
-	case len(head) > wire.MaxFrame:
-		return "", &RefusedError{id: id, code: wire.Code_CODE_TOO_LARGE, err: fmt.Errorf("the request without its body takes %d bytes of at most %d", len(head), wire.MaxFrame)}
+	case len(payload) > wire.MaxFrame:
+		return "", &RefusedError{id: id, code: wire.Code_CODE_TOO_LARGE, err: fmt.Errorf("the request without its body takes %d bytes of at most %d", len(payload), wire.MaxFrame)}
 	}
-	session, err := u.session(ctx)
+	session, err := u.awaitSession(ctx)
 	if err != nil {
 		return "", &RefusedError{id: id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("this edge has no session with the queue yet: %w", err)}
 	}
-	x := &upload{Uploader: u, id: id, session: session, from: o.From, sum: crc32.New(castagnoli)}
+	x := &upload{Uploader: u, id: id, session: session, callerKind: o.From, sum: crc32.New(castagnoli)}
 	if o.Key != "" {
 		x.hash = sha256.New()
 	}
-	if err := x.send(ctx, body); err != nil {
-		x.drop(ctx)
+	if err := x.sendParts(ctx, body); err != nil {
+		x.abortUpload(ctx)
 		return "", err
 	}
-	accept := acceptOf(id, function, head, o)
-	accept.Parts, accept.BodySize, accept.BodySum = x.number, x.size, x.sum.Sum32()
+	accept := newAccept(id, function, payload, o)
+	accept.Parts, accept.BodySize, accept.BodySum = x.partCount, x.size, x.sum.Sum32()
 	if o.Key != "" {
-		hash := message.FingerprintOf(request, x.size, [sha256.Size]byte(x.hash.Sum(nil)))
+		hash := message.FingerprintStreamed(request, x.size, [sha256.Size]byte(x.hash.Sum(nil)))
 		accept.IdempotencyKey, accept.RequestHash, accept.Caller = o.Key, hash[:], o.Caller[:]
 	}
-	text, err := Accepter{Do: u.Do}.handOver(ctx, id, accept)
+	callID, err := Accepter{Do: u.Submit}.submitAccept(ctx, id, accept)
 	var refused *RefusedError
-	if errors.As(err, &refused) && !refused.unknown {
-		x.drop(ctx)
+	if errors.As(err, &refused) && !refused.outcomeUnknown {
+		x.abortUpload(ctx)
 	}
-	return text, err
+	return callID, err
 }
 
-// ErrNoRoom says that the queue has no room for the next part of a file.
-var ErrNoRoom = errors.New("the queue has no room for the file")
+// ErrQueueFull means that the queue has no space for the next part of a file.
+var ErrNoRoom = /*→ErrQueueFull*/ errors.New("the queue has no room for the file")
 
-// File sends the parts of a file, and then lets finish make the file. Parts that finish has not used are dropped.
-// With hashed, the upload has the hash that an idempotency key needs. An error is ErrNoRoom with the size so far, a
-// *RefusedError, or that of reading.
-func (u *Uploader) File(
+// UploadFile uploads body in parts and then calls finish, which must create the file from them. Parts that
+// finish has not used are dropped. If hashed is set, the upload includes the hash that an idempotency key
+// needs. The error is ErrQueueFull (with the size so far), a *RefusedError, or a read error.
+func (u *Uploader) File /*→UploadFile*/ (
 	ctx context.Context, body Body, hashed bool, finish func(*wire.DataUpload),
 ) (size uint64, err error) {
 	id, err := callid.New()
 	if err != nil {
 		return 0, err
 	}
-	x := &upload{Uploader: u, id: id, file: true, sum: crc32.New(castagnoli)}
+	x := &upload{Uploader: u, id: id, isFile: true, sum: crc32.New(castagnoli)}
 	if hashed {
 		x.hash = sha256.New()
 	}
-	defer x.drop(ctx)
-	err = x.send(ctx, body)
+	defer x.abortUpload(ctx)
+	err = x.sendParts(ctx, body)
 	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.code == wire.Code_CODE_FULL {
 		return x.size, ErrNoRoom
 	} else if err != nil {
 		return x.size, err
 	}
-	whole := &wire.DataUpload{Id: id[:], Size: x.size, Sum: x.sum.Sum32()}
+	uploaded := &wire.DataUpload{Id: id[:], Size: x.size, Sum: x.sum.Sum32()}
 	if hashed {
-		whole.Hash = x.hash.Sum(nil)
+		uploaded.Hash = x.hash.Sum(nil)
 	}
-	finish(whole)
+	finish(uploaded)
 	return x.size, nil
 }
 
-func (u *Uploader) session(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, queueclient.LeaderWait) // as long as a small call waits for a leader
+func (u *Uploader) awaitSession(ctx context.Context) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, queueclient.LeaderWait) // the same wait as for a small call
 	defer cancel()
 	return u.Session(ctx)
 }
 
-// upload is the upload of one body.
+// upload is the state of one body's upload.
 type upload struct {
 	*Uploader
-	id      callid.ID
-	file    bool // the body is that of a file, and needs no session
-	session uint64
-	from    wire.CallerKind // whose share it counts to
-	number  uint32          // of parts
-	size    uint64
-	sum     hash.Hash32
-	hash    hash.Hash // nil: nobody needs it
+	id         callid.ID
+	isFile     bool // file uploads need no session
+	session    uint64
+	callerKind wire.CallerKind // selects the quota that the upload counts against
+	partCount  uint32          // parts read so far
+	size       uint64
+	sum        hash.Hash32
+	hash       hash.Hash // SHA-256 of the body; nil if not needed
 }
 
-// send reads the body to its end. It returns when the queue has all parts, or when no part is under way any more.
-func (x *upload) send(ctx context.Context, body Body) error {
+// sendParts reads body to its end and submits it in parts. It returns once the queue has stored all parts or,
+// after a failure, once no part is in flight.
+func (x *upload) sendParts(ctx context.Context, body Body) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var sending sync.WaitGroup
 	defer sending.Wait()
 	defer cancel(nil)
-	places := make(chan struct{}, partsPerUpload)
-	before := make(chan struct{}) // closed when the previous part is in the queue
-	close(before)
+	slots := make(chan struct{}, partsPerUpload)
+	previousStored := make(chan struct{}) // closed when the queue has stored the previous part
+	close(previousStored)
 	for {
 		select {
-		case places <- struct{}{}:
+		case slots <- struct{}{}:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		data := make([]byte, wire.PartSize) // new memory each time, because the client keeps what it was given
-		body.Within(partFromCaller)
-		n, err := fill(data, body)
+		data := make([]byte, wire.PartSize) // not reused, because the client retains it
+		body.SetReadTimeout(partReadTimeout)
+		n, err := readPart(data, body)
 		if cause := context.Cause(ctx); cause != nil {
-			return cause // the first reason: a part was refused in the meantime
+			return cause // a part was refused during the read; that error came first
 		}
 		last := errors.Is(err, io.EOF)
 		if err != nil && !last {
@@ -176,17 +181,17 @@ func (x *upload) send(ctx context.Context, body Body) error {
 		}
 		data = data[:n]
 		if n > 0 {
-			number, previous, done := x.number, before, make(chan struct{})
-			x.number++
+			number, previous, done := x.partCount, previousStored, make(chan struct{})
+			x.partCount++
 			x.size += uint64(n)
 			_, _ = x.sum.Write(data) // a hash never fails
 			if x.hash != nil {
 				_, _ = x.hash.Write(data)
 			}
-			before = done
+			previousStored = done
 			sending.Go(func() {
-				defer func() { <-places }()
-				if err := x.put(ctx, number, data, previous); err != nil {
+				defer func() { <-slots }()
+				if err := x.putPart(ctx, number, data, previous); err != nil {
 					cancel(err)
 					return
 				}
@@ -195,7 +200,7 @@ func (x *upload) send(ctx context.Context, body Body) error {
 		}
 		if last {
 			select {
-			case <-before:
+			case <-previousStored:
 				return nil
 			case <-ctx.Done():
 				return context.Cause(ctx)
@@ -204,8 +209,9 @@ func (x *upload) send(ctx context.Context, body Body) error {
 	}
 }
 
-// fill reads until data is full. Unlike io.ReadFull, fill keeps the end of a body apart from a body that breaks off.
-func fill(data []byte, body io.Reader) (n int, err error) {
+// readPart reads until data is full. Unlike io.ReadFull, it distinguishes the end of a body (io.EOF) from a
+// truncated body (io.ErrUnexpectedEOF).
+func readPart(data []byte, body io.Reader) (n int, err error) {
 	for n < len(data) && err == nil {
 		var more int
 		more, err = body.Read(data[n:])
@@ -214,28 +220,28 @@ func fill(data []byte, body io.Reader) (n int, err error) {
 	return n, err
 }
 
-// put hands one part to the queue. If the part overtakes the previous one on the way, it is sent again behind it. The
-// error is a *RefusedError, or the end of ctx.
-func (x *upload) put(ctx context.Context, number uint32, data []byte, before <-chan struct{}) error {
-	ctx, stop := context.WithTimeout(ctx, partWithin)
+// putPart submits one part. If the queue rejects it because it overtook the previous part, putPart waits for
+// previousStored and submits it again. The error is a *RefusedError.
+func (x *upload) putPart(ctx context.Context, number uint32, data []byte, previousStored <-chan struct{}) error {
+	ctx, stop := context.WithTimeout(ctx, partSubmitTimeout)
 	defer stop()
-	for follows := number == 0; ; {
-		result, err := x.do(ctx, &wire.Op{Op: &wire.Op_PutPart{PutPart: &wire.PutPart{
-			Id: x.id[:], Number: number, Data: data, Session: x.session, CallerKind: x.from, File: x.file,
+	for inOrder := number == 0; ; {
+		result, err := x.submitPart(ctx, &wire.Op{Op: &wire.Op_PutPart{PutPart: &wire.PutPart{
+			Id: x.id[:], Number: number, Data: data, Session: x.session, CallerKind: x.callerKind, File: x.isFile,
 		}}})
 		code := result.GetCode()
 		switch {
 		case err == nil && code == wire.Code_CODE_OK:
 			return nil
-		case !follows && (code == wire.Code_CODE_CONFLICT || errors.Is(err, queueclient.ErrUnknown)) && ctx.Err() == nil:
+		case !inOrder && (code == wire.Code_CODE_CONFLICT || errors.Is(err, queueclient.ErrUnknown)) && ctx.Err() == nil:
 			select {
-			case <-before:
-				follows = true
+			case <-previousStored:
+				inOrder = true
 				continue
 			case <-ctx.Done():
 			}
 		case errors.Is(err, queueclient.ErrNoLeader) && ctx.Err() == nil:
-			continue // the previous part took its time; go on until this part's time is up
+			continue // keep waiting for a leader until partSubmitTimeout
 		}
 		refusal := &RefusedError{id: x.id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("part %d of the body: %w", number, err)}
 		switch {
@@ -251,22 +257,22 @@ func (x *upload) put(ctx context.Context, number uint32, data []byte, before <-c
 	}
 }
 
-func (x *upload) do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
+func (x *upload) submitPart(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
 	select {
-	case x.parts <- struct{}{}:
-		defer func() { <-x.parts }()
-		return x.Do(ctx, op)
+	case x.partSlots <- struct{}{}:
+		defer func() { <-x.partSlots }()
+		return x.Submit(ctx, op)
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: %w", queueclient.ErrNotHandedOver, ctx.Err())
 	}
 }
 
-// drop tells the queue that no accept will come, even if the caller has gone.
-func (x *upload) drop(ctx context.Context) {
-	if x.number == 0 {
+// abortUpload tells the queue to drop the parts. It runs even if ctx is canceled.
+func (x *upload) abortUpload(ctx context.Context) {
+	if x.partCount == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dropWithin)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	_, _ = x.Do(ctx, &wire.Op{Op: &wire.Op_DropUpload{DropUpload: &wire.DropUpload{Id: x.id[:], File: x.file}}})
+	_, _ = x.Submit(ctx, &wire.Op{Op: &wire.Op_DropUpload{DropUpload: &wire.DropUpload{Id: x.id[:], File: x.isFile}}})
 }

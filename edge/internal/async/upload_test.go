@@ -22,21 +22,22 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// parts is a queue that knows of one upload, as the state machine does.
-type parts struct {
-	mu      sync.Mutex
-	put     []byte
-	number  uint32
-	refused int // parts that came too early
-	accept  *wire.Accept
-	dropped int
-	// answer, when set, comes first; nil goes on to the ordinary one.
-	answer func(*wire.Op) (*wire.OpResult, error)
+// fakeUploadQueue stores the parts of one upload, by the same rules as the queue's state machine.
+type fakeUploadQueue struct {
+	mu         sync.Mutex
+	stored     []byte
+	nextPart   uint32
+	outOfOrder int // parts rejected because their predecessor was missing
+	accept     *wire.Accept
+	dropped    int
+	// intercept, if set, sees each operation first. If it returns nil, nil, the operation is handled
+	// normally.
+	intercept func(*wire.Op) (*wire.OpResult, error)
 }
 
-func (p *parts) do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
-	if p.answer != nil {
-		if r, err := p.answer(op); r != nil || err != nil {
+func (p *fakeUploadQueue) submit(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
+	if p.intercept != nil {
+		if r, err := p.intercept(op); r != nil || err != nil {
 			return r, err
 		}
 	}
@@ -45,13 +46,13 @@ func (p *parts) do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 	switch {
 	case op.GetPutPart() != nil:
 		part := op.GetPutPart()
-		if part.GetNumber() > p.number {
-			p.refused++
+		if part.GetNumber() > p.nextPart {
+			p.outOfOrder++
 			return &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil
 		}
-		if part.GetNumber() == p.number {
-			p.put = append(p.put, part.GetData()...)
-			p.number++
+		if part.GetNumber() == p.nextPart {
+			p.stored = append(p.stored, part.GetData()...)
+			p.nextPart++
 		}
 	case op.GetAccept() != nil:
 		p.accept = op.GetAccept()
@@ -61,20 +62,20 @@ func (p *parts) do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 	return &wire.OpResult{Code: wire.Code_CODE_OK}, nil
 }
 
-// arriving is a caller's body.
-type arriving struct{ io.Reader }
+// testBody is a Body without timeouts.
+type testBody struct{ io.Reader }
 
-func (arriving) Within(time.Duration) {}
+func (testBody) SetReadTimeout(time.Duration) {}
 
-func session1(context.Context) (uint64, error) { return 1, nil }
+func fixedSession(context.Context) (uint64, error) { return 1, nil }
 
-// noSession is that of an edge that has none: the wait for it ends with ctx.
+// noSession blocks until ctx is canceled, like Session on an edge that has none.
 func noSession(ctx context.Context) (uint64, error) {
 	<-ctx.Done()
 	return 0, ctx.Err()
 }
 
-func pattern(n int) []byte {
+func patternBytes(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
 		b[i] = byte(i>>8 ^ i)
@@ -82,22 +83,22 @@ func pattern(n int) []byte {
 	return b
 }
 
-func TestABodyInPartsIsWholeInTheQueue(t *testing.T) {
+func TestUploadStoresCompleteBody(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, wire.PartSize, wire.PartSize + 1, 5 * wire.PartSize, 7*wire.PartSize - 1} {
-		p := &parts{}
-		sent := pattern(size)
+		p := &fakeUploadQueue{}
+		sent := patternBytes(size)
 		request := &wire.StoredRequest{Method: "POST", Path: "/x"}
-		text, err := NewUploader(p.do, session1).Accept(t.Context(), "f", request, arriving{iotest.HalfReader(bytes.NewReader(sent))}, message.CallOptions{Key: "k", KeepResult: time.Hour})
+		text, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", request, testBody{iotest.HalfReader(bytes.NewReader(sent))}, message.CallOptions{Key: "k", KeepResult: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
 		id, _ := callid.Parse(text)
-		want := message.FingerprintOf(request, uint64(size), sha256.Sum256(sent))
+		want := message.FingerprintStreamed(request, uint64(size), sha256.Sum256(sent))
 		a := p.accept
-		if !bytes.Equal(p.put, sent) || a.GetParts() != p.number || a.GetBodySize() != uint64(size) || a.GetBodySum() != crc32.Checksum(sent, castagnoli) ||
+		if !bytes.Equal(p.stored, sent) || a.GetParts() != p.nextPart || a.GetBodySize() != uint64(size) || a.GetBodySum() != crc32.Checksum(sent, castagnoli) ||
 			!bytes.Equal(a.GetId(), id[:]) || a.GetKeepResultMs() == 0 || a.GetIdempotencyKey() != "k" || !bytes.Equal(a.GetRequestHash(), want[:]) {
-			t.Errorf("%d bytes: %d in %d parts, accept %v", size, len(p.put), p.number, a)
+			t.Errorf("%d bytes: %d in %d parts, accept %v", size, len(p.stored), p.nextPart, a)
 		}
 		if p.dropped != 0 {
 			t.Error("an accepted upload was dropped")
@@ -105,14 +106,14 @@ func TestABodyInPartsIsWholeInTheQueue(t *testing.T) {
 	}
 }
 
-// Two parts are under way at one time, on connections that do not keep their order.
-func TestAPartThatOvertookTheOneBeforeIsSentAgain(t *testing.T) {
+// Two parts are in flight at once, on connections that do not preserve their order.
+func TestOutOfOrderPartIsResent(t *testing.T) {
 	t.Parallel()
-	for _, early := range []error{nil, queueclient.ErrUnknown} { // the repetition of an attempt that broke is refused in these words
-		p := &parts{}
+	for _, rejectErr := range []error{nil, queueclient.ErrUnknown} { // the client reports ErrUnknown if a retried part is rejected
+		p := &fakeUploadQueue{}
 		overtaken := make(chan struct{})
 		var once sync.Once
-		p.answer = func(op *wire.Op) (*wire.OpResult, error) {
+		p.intercept = func(op *wire.Op) (*wire.OpResult, error) {
 			switch part := op.GetPutPart(); {
 			case part == nil:
 			case part.GetNumber() == 0:
@@ -122,58 +123,58 @@ func TestAPartThatOvertookTheOneBeforeIsSentAgain(t *testing.T) {
 				once.Do(func() { first = true })
 				if first {
 					defer close(overtaken)
-					return &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, early
+					return &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, rejectErr
 				}
 			}
 			return nil, nil
 		}
-		sent := pattern(4 * wire.PartSize)
-		if _, err := NewUploader(p.do, session1).Accept(t.Context(), "f", post("/"), arriving{bytes.NewReader(sent)}, message.CallOptions{}); err != nil || !bytes.Equal(p.put, sent) {
-			t.Errorf("%d bytes of %d: %v", len(p.put), len(sent), err)
+		sent := patternBytes(4 * wire.PartSize)
+		if _, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"), testBody{bytes.NewReader(sent)}, message.CallOptions{}); err != nil || !bytes.Equal(p.stored, sent) {
+			t.Errorf("%d bytes of %d: %v", len(p.stored), len(sent), err)
 		}
 	}
 }
 
-func TestAnUploadIsBounded(t *testing.T) {
+func TestPartsInFlightAreLimitedPerEdge(t *testing.T) {
 	t.Parallel()
-	p := &parts{}
-	var under, most int
+	p := &fakeUploadQueue{}
+	var inFlight, peak int
 	var mu sync.Mutex
-	p.answer = func(op *wire.Op) (*wire.OpResult, error) {
+	p.intercept = func(op *wire.Op) (*wire.OpResult, error) {
 		if op.GetPutPart() == nil {
 			return nil, nil
 		}
 		mu.Lock()
-		under++
-		most = max(most, under)
+		inFlight++
+		peak = max(peak, inFlight)
 		mu.Unlock()
 		defer func() {
 			mu.Lock()
-			under--
+			inFlight--
 			mu.Unlock()
 		}()
 		return &wire.OpResult{Code: wire.Code_CODE_OK}, nil
 	}
-	u := NewUploader(p.do, session1)
+	u := NewUploader(p.submit, fixedSession)
 	var uploads sync.WaitGroup
 	for range 5 {
 		uploads.Go(func() {
-			if _, err := u.Accept(t.Context(), "f", post("/"), arriving{bytes.NewReader(pattern(6 * wire.PartSize))}, message.CallOptions{}); err != nil {
+			if _, err := u.Accept(t.Context(), "f", postRequest("/"), testBody{bytes.NewReader(patternBytes(6 * wire.PartSize))}, message.CallOptions{}); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 	uploads.Wait()
-	if most > partsPerEdge {
-		t.Errorf("%d parts were under way, at most %d may be", most, partsPerEdge)
+	if peak > partsPerEdge {
+		t.Errorf("%d parts were in flight, want at most %d", peak, partsPerEdge)
 	}
 }
 
-// Parts alone are no call: whatever becomes of them, nothing was enqueued, and the queue is told that no accept will come.
-func TestAnUploadThatFailsIsDropped(t *testing.T) {
+// When a part fails, no call is created and the queue is told to drop the upload.
+func TestFailedUploadIsAborted(t *testing.T) {
 	t.Parallel()
-	broken := errors.New("broken off")
-	answer := func(number uint32, r *wire.OpResult, err error) func(*wire.Op) (*wire.OpResult, error) {
+	broken := errors.New("read failed")
+	failPart := func(number uint32, r *wire.OpResult, err error) func(*wire.Op) (*wire.OpResult, error) {
 		return func(op *wire.Op) (*wire.OpResult, error) {
 			if op.GetPutPart() != nil && op.GetPutPart().GetNumber() == number {
 				return r, err
@@ -181,28 +182,28 @@ func TestAnUploadThatFailsIsDropped(t *testing.T) {
 			return nil, nil
 		}
 	}
-	body := func() io.Reader { return bytes.NewReader(pattern(3 * wire.PartSize)) }
+	body := func() io.Reader { return bytes.NewReader(patternBytes(3 * wire.PartSize)) }
 	for name, c := range map[string]struct {
-		body    io.Reader
-		answer  func(*wire.Op) (*wire.OpResult, error)
-		session func(context.Context) (uint64, error)
-		code    wire.Code // 0: the error is the body's
-		drops   int
+		body      io.Reader
+		intercept func(*wire.Op) (*wire.OpResult, error)
+		session   func(context.Context) (uint64, error)
+		code      wire.Code // 0 means that the read error is expected
+		drops     int
 	}{
-		"the body breaks":      {io.MultiReader(bytes.NewReader(pattern(wire.PartSize+5)), iotest.ErrReader(broken)), nil, session1, 0, 1},
-		"it breaks at once":    {iotest.ErrReader(broken), nil, session1, 0, 0},
-		"no room":              {body(), answer(2, &wire.OpResult{Code: wire.Code_CODE_FULL}, nil), session1, wire.Code_CODE_FULL, 1},
-		"no room on this edge": {body(), answer(1, nil, queueclient.ErrFull), session1, wire.Code_CODE_FULL, 1},
-		"session over":         {body(), answer(0, &wire.OpResult{Code: wire.Code_CODE_STALE}, nil), session1, wire.Code_CODE_UNAVAILABLE, 1},
-		"dropped meanwhile":    {body(), answer(2, &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil), session1, wire.Code_CODE_UNAVAILABLE, 1},
-		"unknown":              {body(), answer(0, nil, queueclient.ErrUnknown), session1, wire.Code_CODE_UNAVAILABLE, 1},
-		"no session":           {body(), nil, noSession, wire.Code_CODE_UNAVAILABLE, 0},
+		"read fails midway":  {io.MultiReader(bytes.NewReader(patternBytes(wire.PartSize+5)), iotest.ErrReader(broken)), nil, fixedSession, 0, 1},
+		"first read fails":   {iotest.ErrReader(broken), nil, fixedSession, 0, 0},
+		"queue full":         {body(), failPart(2, &wire.OpResult{Code: wire.Code_CODE_FULL}, nil), fixedSession, wire.Code_CODE_FULL, 1},
+		"client buffer full": {body(), failPart(1, nil, queueclient.ErrFull), fixedSession, wire.Code_CODE_FULL, 1},
+		"session expired":    {body(), failPart(0, &wire.OpResult{Code: wire.Code_CODE_STALE}, nil), fixedSession, wire.Code_CODE_UNAVAILABLE, 1},
+		"dropped meanwhile":  {body(), failPart(2, &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil), fixedSession, wire.Code_CODE_UNAVAILABLE, 1},
+		"unknown":            {body(), failPart(0, nil, queueclient.ErrUnknown), fixedSession, wire.Code_CODE_UNAVAILABLE, 1},
+		"no session":         {body(), nil, noSession, wire.Code_CODE_UNAVAILABLE, 0},
 	} {
-		p := &parts{answer: c.answer}
-		_, err := NewUploader(p.do, c.session).Accept(t.Context(), "f", post("/"), arriving{c.body}, message.CallOptions{})
+		p := &fakeUploadQueue{intercept: c.intercept}
+		_, err := NewUploader(p.submit, c.session).Accept(t.Context(), "f", postRequest("/"), testBody{c.body}, message.CallOptions{})
 		var refused *RefusedError
-		switch is := errors.As(err, &refused); {
-		case c.code == 0 && (is || !errors.Is(err, broken)), c.code != 0 && (!is || refused.Code() != c.code || refused.Unknown()):
+		switch isRefused := errors.As(err, &refused); {
+		case c.code == 0 && (isRefused || !errors.Is(err, broken)), c.code != 0 && (!isRefused || refused.Code() != c.code || refused.Unknown()):
 			t.Errorf("%s: %v", name, err)
 		}
 		if p.dropped != c.drops || p.accept != nil {
@@ -211,24 +212,24 @@ func TestAnUploadThatFailsIsDropped(t *testing.T) {
 	}
 }
 
-// A caller that goes takes its upload along, although its context has ended.
-func TestACallerThatGoesTakesItsUploadAlong(t *testing.T) {
+// The upload is aborted even though the caller's context is already canceled.
+func TestUploadIsAbortedWhenCallerDisconnects(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
-	p := &parts{}
+	p := &fakeUploadQueue{}
 	from, to := io.Pipe()
-	go func() { // ends with the pipe
-		_, _ = to.Write(pattern(2 * wire.PartSize))
+	go func() {
+		_, _ = to.Write(patternBytes(2 * wire.PartSize))
 		cancel()
 		_ = to.CloseWithError(context.Canceled)
 	}()
-	if _, err := NewUploader(p.do, session1).Accept(ctx, "f", post("/"), arriving{from}, message.CallOptions{}); err == nil || p.dropped != 1 {
+	if _, err := NewUploader(p.submit, fixedSession).Accept(ctx, "f", postRequest("/"), testBody{from}, message.CallOptions{}); err == nil || p.dropped != 1 {
 		t.Errorf("%v, %d drops", err, p.dropped)
 	}
 }
 
-// Refused for certain, its parts are of no use; an accept of which nothing is known may yet be committed.
-func TestTheAcceptOfAnUpload(t *testing.T) {
+// An accept with an unknown outcome may still be committed, so its parts must stay.
+func TestUploadIsAbortedOnlyIfAcceptDefinitelyFailed(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		result  *wire.OpResult
@@ -238,13 +239,13 @@ func TestTheAcceptOfAnUpload(t *testing.T) {
 		{&wire.OpResult{Code: wire.Code_CODE_FULL}, nil, false}, {&wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil, false},
 		{nil, queueclient.ErrNoLeader, false}, {nil, queueclient.ErrUnknown, true},
 	} {
-		p := &parts{answer: func(op *wire.Op) (*wire.OpResult, error) {
+		p := &fakeUploadQueue{intercept: func(op *wire.Op) (*wire.OpResult, error) {
 			if op.GetAccept() != nil {
 				return c.result, c.err
 			}
 			return nil, nil
 		}}
-		_, err := NewUploader(p.do, session1).Accept(t.Context(), "f", post("/"), arriving{bytes.NewReader(pattern(10))}, message.CallOptions{})
+		_, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"), testBody{bytes.NewReader(patternBytes(10))}, message.CallOptions{})
 		var refused *RefusedError
 		if !errors.As(err, &refused) || refused.Unknown() != c.unknown || (p.dropped == 0) != c.unknown {
 			t.Errorf("%v %v: %v, %d drops", c.result, c.err, err, p.dropped)
@@ -252,18 +253,18 @@ func TestTheAcceptOfAnUpload(t *testing.T) {
 	}
 }
 
-// large is a grant whose body is to be read.
-func large(t *testing.T, fence uint64, body []byte) *wire.Grant {
-	g := grantOf(t, fence, &wire.StoredRequest{Method: "POST", Path: "/in"})
+// grantWithStoredBody returns a grant whose body must be streamed from the queue.
+func grantWithStoredBody(t *testing.T, fence uint64, body []byte) *wire.Grant {
+	g := newGrant(t, fence, &wire.StoredRequest{Method: "POST", Path: "/in"})
 	g.BodySize, g.BodySum = uint64(len(body)), crc32.Checksum(body, castagnoli)
 	g.Size += g.GetBodySize()
 	return g
 }
 
-func TestABodyIsReadWhileItIsSent(t *testing.T) {
+func TestStoredBodyIsStreamedAndResumed(t *testing.T) {
 	t.Parallel()
-	q := newQueue(t)
-	sent := pattern(3*wire.PartSize + 7)
+	q := newFakeQueue(t)
+	sent := patternBytes(3*wire.PartSize + 7)
 	broke := false
 	q.read = func(r *wire.ReadPayloadRequest, send func([]byte) error) error {
 		for piece := range slices.Chunk(sent[r.GetOffset():], wire.MaxFrame) {
@@ -272,35 +273,35 @@ func TestABodyIsReadWhileItIsSent(t *testing.T) {
 			}
 			if !broke {
 				broke = true
-				return errFake // a leader that dies; the next one goes on behind what came
+				return errFake // the leader fails; the next read resumes at the offset reached
 			}
 		}
 		return nil
 	}
-	e := run(t, q)
+	e := startEdge(t, q)
 	type seen struct {
 		length int64
 		body   []byte
 		err    error
 	}
 	got := make(chan seen, 1)
-	e.serve(func(_ http.ResponseWriter, r *http.Request) {
+	e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		got <- seen{r.ContentLength, body, err}
 	})
-	s := q.next().welcome(1)
-	g := large(t, 1, sent)
-	s.grant(g)
-	if x := receive(t, "the body", got); x.err != nil || x.length != int64(len(sent)) || !bytes.Equal(x.body, sent) {
+	s := q.nextStream().sendWelcome(1)
+	g := grantWithStoredBody(t, 1, sent)
+	s.sendGrant(g)
+	if x := mustReceive(t, "the body", got); x.err != nil || x.length != int64(len(sent)) || !bytes.Equal(x.body, sent) {
 		t.Errorf("%d bytes, length %d, %v", len(x.body), x.length, x.err)
 	}
-	wantResult(t, s.result(), g, answered, 200, "")
+	checkResult(t, s.awaitResult(), g, outcomeResponded, 200, "")
 }
 
-// A function must never take a body for whole that is not.
-func TestABodyThatIsNotWholeBreaksItsRequest(t *testing.T) {
+// A function must never mistake a corrupt or truncated body for a complete one.
+func TestCorruptOrTruncatedBodyAbortsRequest(t *testing.T) {
 	t.Parallel()
-	sent := pattern(2 * wire.PartSize)
+	sent := patternBytes(2 * wire.PartSize)
 	wrong := bytes.Clone(sent)
 	wrong[len(wrong)-1]++
 	for reason, read := range map[string]func(*wire.ReadPayloadRequest, func([]byte) error) error{
@@ -311,36 +312,36 @@ func TestABodyThatIsNotWholeBreaksItsRequest(t *testing.T) {
 			return errors.Join(send(sent[:wire.PartSize]), connect.NewError(connect.CodeNotFound, errFake))
 		},
 	} {
-		q := newQueue(t)
+		q := newFakeQueue(t)
 		q.read = read
-		e := run(t, q)
-		whole := make(chan error, 1)
-		e.serve(func(_ http.ResponseWriter, r *http.Request) {
+		e := startEdge(t, q)
+		readErrs := make(chan error, 1)
+		e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 			_, err := io.Copy(io.Discard, r.Body)
-			whole <- err
+			readErrs <- err
 		})
-		s := q.next().welcome(1)
-		g := large(t, 1, sent)
-		s.grant(g)
-		wantResult(t, s.result(), g, silent, 0, reason)
-		if err := receive(t, "the end of the request", whole); err == nil {
-			t.Errorf("%s: the function took it for whole", reason)
+		s := q.nextStream().sendWelcome(1)
+		g := grantWithStoredBody(t, 1, sent)
+		s.sendGrant(g)
+		checkResult(t, s.awaitResult(), g, outcomeNoResponse, 0, reason)
+		if err := mustReceive(t, "the end of the request", readErrs); err == nil {
+			t.Errorf("%s: the function read the body without an error", reason)
 		}
 	}
 }
 
-// net/http says io.ErrUnexpectedEOF of a body that breaks off.
-func TestABodyThatBreaksOffIsNeitherCallNorFile(t *testing.T) {
+// net/http reports a truncated body as io.ErrUnexpectedEOF.
+func TestTruncatedBodyCreatesNeitherCallNorFile(t *testing.T) {
 	t.Parallel()
 	broken := func() Body {
-		return arriving{io.MultiReader(bytes.NewReader(pattern(wire.PartSize+5)), iotest.ErrReader(io.ErrUnexpectedEOF))}
+		return testBody{io.MultiReader(bytes.NewReader(patternBytes(wire.PartSize+5)), iotest.ErrReader(io.ErrUnexpectedEOF))}
 	}
-	p := &parts{}
-	u := NewUploader(p.do, session1)
+	p := &fakeUploadQueue{}
+	u := NewUploader(p.submit, fixedSession)
 	if _, err := u.Accept(t.Context(), "f", &wire.StoredRequest{}, broken(), message.CallOptions{}); err == nil {
 		t.Errorf("the call was accepted: %v", p.accept)
 	}
-	_, err := u.File(t.Context(), broken(), false, func(whole *wire.DataUpload) { t.Errorf("a file is made: %v", whole) })
+	_, err := u.File(t.Context(), broken(), false, func(uploaded *wire.DataUpload) { t.Errorf("a file was created: %v", uploaded) })
 	if !errors.Is(err, io.ErrUnexpectedEOF) || p.dropped != 2 {
 		t.Errorf("%d uploads were dropped: %v", p.dropped, err)
 	}

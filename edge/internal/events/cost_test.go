@@ -12,12 +12,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// publishAmong returns a function that publishes an event with one subscriber, beside so many other functions. The
-// subscriber has no replica, so no time goes into calls.
+// publishAmong returns a function that publishes an event with one subscriber, in a table with the given
+// number of other functions. The subscriber has no replica, so no time is spent on calls.
 func publishAmong(tb testing.TB, others int) func() {
 	set := replica.NewSet(load.NewTracker())
 	for i := range others + 1 {
-		spec := subscribed(once, public(fmt.Sprint("event-", i)))
+		spec := subscriberSpec(noRetries, publicEvent(fmt.Sprint("event-", i)))
 		set.Apply(&wire.FunctionRecord{Name: fmt.Sprint("fn-", i), Version: &wire.Version{Epoch: 1, Seq: 1}}, &spec)
 	}
 	p := NewPublisher(Options{Functions: set, Log: slog.New(slog.DiscardHandler)})
@@ -44,7 +44,7 @@ func BenchmarkPublishAmongOtherFunctions(b *testing.B) {
 	}
 }
 
-// Listing all functions allocates, and allocations can be counted on a loaded machine.
+// Listing all functions would allocate. Unlike time, allocations can be measured reliably on a busy machine.
 func TestPublishDoesNotListOtherFunctions(t *testing.T) {
 	alone, crowded := testing.AllocsPerRun(200, publishAmong(t, 0)), testing.AllocsPerRun(200, publishAmong(t, 2000))
 	if crowded > alone+2 {

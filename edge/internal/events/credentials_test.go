@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A publisher's credentials are for subscribers of its own namespace, unless it says that they are for all.
+// Only subscribers in the publisher's namespace get its credentials, unless it asks to forward them to all.
 func TestCredentialsStayInTheNamespace(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -21,27 +21,27 @@ func TestCredentialsStayInTheNamespace(t *testing.T) {
 		{"as the publisher asks", true, false, map[string]bool{"near secret": true, "far secret": true}},
 		{"one team", false, true, map[string]bool{"near secret": true}},
 	} {
-		b := setup(t, 4)
+		b := newFixture(t, 4)
 		got := make(chan string, 2)
-		listener := func(name string) http.HandlerFunc {
+		newHandler := func(name string) http.HandlerFunc {
 			return func(_ http.ResponseWriter, r *http.Request) {
 				got <- name + r.Header.Get("Authorization") + r.Header.Get("Cookie")
 			}
 		}
-		b.function("near", subscribed(once, public("e")), listener("near "))
+		b.addFunction("near", subscriberSpec(noRetries, publicEvent("e")), newHandler("near "))
 		near, _ := b.set.Get("near")
 		record := near.Record()
 		record.Namespace, record.Version = "team-a", &wire.Version{Epoch: 2, Seq: 1}
 		spec := *near.Spec()
 		b.set.Apply(record, &spec)
 		if !c.onlyOneTeam {
-			b.function("far", subscribed(once, public("e")), listener("far "))
+			b.addFunction("far", subscriberSpec(noRetries, publicEvent("e")), newHandler("far "))
 			far, _ := b.set.Get("far")
 			record, spec := far.Record(), *far.Spec()
 			record.Namespace, record.Version = "team-b", &wire.Version{Epoch: 2, Seq: 2}
 			b.set.Apply(record, &spec)
 		}
-		// Somebody outside publishes: the event is for all, the credentials are for nobody in particular.
+		// The publisher is external, so it belongs to neither namespace.
 		request := &wire.StoredRequest{Method: "POST", Path: "/", Headers: []*wire.Header{{Name: "Authorization", Values: []string{"secret"}}}}
 		from := access.Caller{Addr: netip.MustParseAddr("203.0.113.9")}
 		report, permitted, err := b.publisher.Publish(t.Context(), "e", from, c.everywhere, request, func() {})
@@ -50,8 +50,8 @@ func TestCredentialsStayInTheNamespace(t *testing.T) {
 		}
 		<-report
 		for range c.want {
-			if heard := <-got; !c.want[heard] {
-				t.Errorf("%s: a subscriber got %q", c.name, heard)
+			if received := <-got; !c.want[received] {
+				t.Errorf("%s: a subscriber got %q", c.name, received)
 			}
 		}
 	}

@@ -15,37 +15,38 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// delivery is one event on its way to one replica.
+// delivery is the sending of one event to one replica, including retries.
 type delivery struct {
-	publisher *Publisher
-	f         *replica.Function // nil: this edge does not know it, and run is not called
-	function  string
-	replica   string
-	event     string
-	retry     retry
-	open      chan struct{} // one place per open call
-	request   *wire.StoredRequest
-	anonymous bool // the publisher's credentials are not for this function
-	public    bool // external workers may get the event
-	result    *wire.EventResult
+	publisher        *Publisher
+	fn               *replica.Function // nil if this edge does not know the function; run is then not called
+	function         string
+	replica          string
+	event            string
+	retry            retryPolicy
+	slots            chan struct{} // semaphore that limits the event's concurrent calls
+	request          *wire.StoredRequest
+	stripCredentials bool // do not forward the publisher's credentials
+	public           bool // external workers may get the event
+	result           *wire.EventResult
 }
 
-func newDelivery(p *Publisher, f *replica.Function, function, name string, retry retry, open chan struct{}, request *wire.StoredRequest) *delivery {
+func newDelivery(p *Publisher, f *replica.Function, function, name string, retry retryPolicy, slots chan struct{}, request *wire.StoredRequest) *delivery {
 	return &delivery{
-		publisher: p, f: f, function: function, replica: name, retry: retry, open: open, request: request,
+		publisher: p, fn: f, function: function, replica: name, retry: retry, slots: slots, request: request,
 		result: &wire.EventResult{Function: function, Replica: name},
 	}
 }
 
-// retry is how one replica is called: once and once more after each of delays, with timeout for each.
-type retry struct {
+// retryPolicy describes the attempts for one replica: a first one, and a retry after each of delays. timeout
+// applies to each attempt.
+type retryPolicy struct {
 	timeout  time.Duration
 	delays   []time.Duration
-	statuses []uint32 // answers that are worth another attempt; 504 stands for a timeout too
+	statuses []uint32 // statuses that cause a retry; 504 also covers timeouts
 }
 
-func retryFrom(c function.RetryConfiguration) retry {
-	r := retry{timeout: time.Duration(max(1, c.HttpTimeout)) * time.Second}
+func retryPolicyFromConfig(c function.RetryConfiguration) retryPolicy {
+	r := retryPolicy{timeout: time.Duration(max(1, c.HttpTimeout)) * time.Second}
 	for _, seconds := range c.TimeoutRetries {
 		r.delays = append(r.delays, time.Duration(seconds)*time.Second)
 	}
@@ -55,33 +56,34 @@ func retryFrom(c function.RetryConfiguration) retry {
 	return r
 }
 
-// retryOf reads what another edge says.
-func retryOf(t *wire.EventTarget) retry {
-	r := retry{timeout: max(time.Second, milliseconds(t.GetTimeoutMs())), statuses: t.GetRetryStatuses()}
+// retryPolicyFromTarget returns the policy that another edge sent with a share.
+func retryPolicyFromTarget(t *wire.EventTarget) retryPolicy {
+	r := retryPolicy{timeout: max(time.Second, durationFromMs(t.GetTimeoutMs())), statuses: t.GetRetryStatuses()}
 	for _, ms := range t.GetRetryDelaysMs() {
-		r.delays = append(r.delays, milliseconds(ms))
+		r.delays = append(r.delays, durationFromMs(ms))
 	}
 	return r
 }
 
-func milliseconds(ms uint64) time.Duration {
+func durationFromMs(ms uint64) time.Duration {
 	return time.Duration(min(ms, uint64((24*time.Hour).Milliseconds()))) * time.Millisecond //nolint:gosec // bounded
 }
 
-// run calls the replica, and again as retry says. Each attempt has the whole timeout; the original has one for all attempts together.
+// run calls the replica and retries according to the policy. Each attempt gets the full timeout, whereas
+// SlimFaas for .NET applies one timeout to all attempts together.
 func (d *delivery) run(ctx context.Context) {
 	began := time.Now()
 	defer func() { d.result.DurationMs = uint64(time.Since(began).Milliseconds()) }()
 	for i := 0; ; i++ {
 		select {
-		case d.open <- struct{}{}:
+		case d.slots <- struct{}{}:
 		case <-ctx.Done():
 			d.result.Error = errClosed.Error()
 			return
 		}
-		again := d.attempt(ctx)
-		<-d.open
-		if !again || i >= len(d.retry.delays) {
+		retryable := d.runAttempt(ctx)
+		<-d.slots
+		if !retryable || i >= len(d.retry.delays) {
 			return
 		}
 		if !notify.Pause(ctx, d.retry.delays[i]) {
@@ -90,18 +92,18 @@ func (d *delivery) run(ctx context.Context) {
 	}
 }
 
-// sent is the request as the replica gets it.
-func (d *delivery) sent() *wire.StoredRequest {
-	if !d.anonymous {
+// outgoingRequest returns the request to send to the replica.
+func (d *delivery) outgoingRequest() *wire.StoredRequest {
+	if !d.stripCredentials {
 		return d.request
 	}
 	return message.WithoutCredentials(d.request)
 }
 
-// attempt calls the replica once and says whether that may be repeated. As the original, a timeout counts as 504; a connection
-// that failed may always be repeated.
-func (d *delivery) attempt(ctx context.Context) (again bool) {
-	lease, ok := d.f.ReserveForEvent(d.replica)
+// runAttempt calls the replica once and reports whether the call may be retried. As in SlimFaas for .NET, a
+// timeout counts as status 504. A connection failure is always retryable.
+func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
+	lease, ok := d.fn.ReserveForEvent(d.replica)
 	if !ok {
 		d.result.Error = "the replica is not ready any more"
 		return false
@@ -111,30 +113,30 @@ func (d *delivery) attempt(ctx context.Context) (again bool) {
 	defer cancel()
 	d.result.Tries++
 	began := time.Now()
-	answer, err := d.publisher.transport.Send(ctx, message.To(lease), d.sent(), d.mark(lease.Replica))
-	if lease.IsWorker() && answer.Status == message.StatusEventWithheld {
+	resp, err := d.publisher.transport.SendEvent(ctx, message.TargetOf(lease), d.outgoingRequest(), d.workerHeaders(lease.Replica))
+	if lease.IsWorker() && resp.Status == message.StatusEventWithheld {
 		d.result.Status, d.result.Error = message.StatusEventWithheld, ""
 		return false
 	}
-	d.f.Calls.Count(counters.Event, counters.ClassOf(answer.Status), time.Since(began)) // without an answer there is no status
+	d.fn.Calls.Count(counters.Event, counters.ClassOf(resp.Status), time.Since(began)) // the status is 0 if there was no response
 	if !errors.Is(ctx.Err(), context.Canceled) {
-		d.f.Outcomes.Note(answer.Status)
+		d.fn.Outcomes.Note(resp.Status)
 	}
 	if err == nil {
 		lease.Answered()
-		d.answered(&answer)
-		if lease.IsWorker() && answer.Status == message.StatusEventBacklogFull {
+		d.recordResponse(&resp)
+		if lease.IsWorker() && resp.Status == message.StatusEventBacklogFull {
 			d.result.Error = "the worker answers no ping, and its backlog of events is full"
 		}
-		return slices.Contains(d.retry.statuses, uint32(answer.Status))
+		return slices.Contains(d.retry.statuses, uint32(resp.Status))
 	}
-	return d.failed(ctx, lease, err)
+	return d.recordFailure(ctx, lease, err)
 }
 
-// failed says in the result why there is no answer, and whether the call may be repeated.
-func (d *delivery) failed(ctx context.Context, lease *replica.Lease, err error) (again bool) {
-	d.result.Status, d.result.Error = 0, message.Explain(err, d.retry.timeout, "DefaultPublish")
-	if message.Unreachable(err) {
+// recordFailure records why there was no response, and reports whether the call may be retried.
+func (d *delivery) recordFailure(ctx context.Context, lease *replica.Lease, err error) (retryable bool) {
+	d.result.Status, d.result.Error = 0, message.DescribeError(err, d.retry.timeout, "DefaultPublish")
+	if message.IsDialError(err) {
 		lease.Unreachable(errors.Is(err, syscall.ECONNREFUSED))
 		return true
 	}
@@ -144,13 +146,13 @@ func (d *delivery) failed(ctx context.Context, lease *replica.Lease, err error) 
 	return ctx.Err() == nil
 }
 
-// answered says in the result what the function's answer means.
-func (d *delivery) answered(answer *message.Answer) {
-	d.result.Status, d.result.Error = uint32(answer.Status), ""
+// recordResponse records the status of the function's response, and an error unless it counts as success.
+func (d *delivery) recordResponse(resp *message.Response) {
+	d.result.Status, d.result.Error = uint32(resp.Status), ""
 	switch {
-	case d.f.Spec().Configuration.DefaultPublish.Done(answer.Status):
-	case answer.Status < 400:
-		d.result.Error = function.Undone("DefaultPublish", answer.Status, answer.Redirect)
+	case d.fn.Spec().Configuration.DefaultPublish.Done(resp.Status):
+	case resp.Status < 400:
+		d.result.Error = function.Undone("DefaultPublish", resp.Status, resp.Redirect)
 	default:
 		d.result.Error = "the function answered an error"
 	}

@@ -9,95 +9,101 @@ import (
 )
 
 const (
-	// mostOffers and mostHelped bound the shares of other edges that wait for their beginning, and that are being called.
-	mostOffers = 64
-	mostHelped = 64
-	// startWithin: a share whose begin comes later is not called, for its taker may have given it up.
-	startWithin = wire.EventSilence / 2
-	// sayEvery is the longest silence of a helper.
-	sayEvery = wire.EventSilence / 4
-	// resultsPerMessage bounds a reply below wire.MaxBusMessage: names are under 254 bytes, an error under 301.
+	// maxPendingOffers limits the shares of other edges that wait for their begin message, and
+	// maxRunningShares those that are being delivered.
+	maxPendingOffers = 64
+	maxRunningShares = 64
+	// offerTTL is how long an offer waits for its begin message. A later begin is ignored, because the origin
+	// may already have taken the share back.
+	offerTTL = wire.EventSilence / 2
+	// helperReportInterval is the longest time between two replies of a helper, which shows the origin that
+	// it is alive.
+	helperReportInterval = wire.EventSilence / 4
+	// resultsPerMessage keeps a reply below wire.MaxBusMessage, given names under 254 bytes and errors under
+	// 301.
 	resultsPerMessage = 64
 )
 
-// offer is a share that waits for its beginning.
+// offer is a share that this edge has acknowledged, and that waits for its begin message.
 type offer struct {
-	share *wire.EventShare
-	reply string
-	came  time.Time
+	share      *wire.EventShare
+	reply      string
+	receivedAt time.Time
 }
 
-// Help takes a message of another edge, which wants help with an event; reply is where it listens. It does not wait.
-func (p *Publisher) Help(m *wire.EventShare, reply string) {
+// HandleShare handles a bus message from an edge that wants help with an event: either the offer of a share,
+// or the message to begin it. reply is the subject on which that edge listens. HandleShare does not block.
+func (p *Publisher) Help /*→HandleShare*/ (m *wire.EventShare, reply string) {
 	if m.GetBegin() {
-		p.start(string(m.GetId()))
+		p.startShare(string(m.GetId()))
 		return
 	}
-	if !p.offered(m, reply) {
-		p.say(reply, &wire.EventShareReply{Edge: p.opts.Roster.Edge, Refused: true})
+	if !p.acceptOffer(m, reply) {
+		p.replyToOrigin(reply, &wire.EventShareReply{Edge: p.opts.Roster.Edge, Refused: true})
 		return
 	}
-	p.say(reply, &wire.EventShareReply{Edge: p.opts.Roster.Edge})
+	p.replyToOrigin(reply, &wire.EventShareReply{Edge: p.opts.Roster.Edge})
 }
 
-func (p *Publisher) offered(m *wire.EventShare, reply string) bool {
+// acceptOffer stores an offer and reports whether this edge has capacity for it.
+func (p *Publisher) acceptOffer(m *wire.EventShare, reply string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, o := range p.offers {
-		if time.Since(o.came) > startWithin {
+		if time.Since(o.receivedAt) > offerTTL {
 			delete(p.offers, id)
 		}
 	}
-	if p.closed || len(p.offers) >= mostOffers || p.helping >= mostHelped {
+	if p.closed || len(p.offers) >= maxPendingOffers || p.runningShares >= maxRunningShares {
 		return false
 	}
 	p.offers[string(m.GetId())] = offer{m, reply, time.Now()}
 	return true
 }
 
-// start calls the share of an offer, once.
-func (p *Publisher) start(id string) {
+// startShare starts the deliveries of the offer with the given ID, at most once.
+func (p *Publisher) startShare(id string) {
 	p.mu.Lock()
 	o, ok := p.offers[id]
 	delete(p.offers, id)
-	ok = ok && time.Since(o.came) <= startWithin
+	ok = ok && time.Since(o.receivedAt) <= offerTTL
 	if ok {
-		p.helping++
+		p.runningShares++
 	}
 	p.mu.Unlock()
 	if !ok {
 		return
 	}
-	ctx, done, ok := p.begin(context.Background())
-	ended := func() {
+	ctx, done, ok := p.trackEvent(context.Background())
+	release := func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.helping--
+		p.runningShares--
 	}
-	if !ok { // closed meanwhile: the taker hears nothing, and calls
-		ended()
+	if !ok { // closed meanwhile: the origin times out and makes the calls itself
+		release()
 		return
 	}
 	go func() {
 		defer done()
-		defer ended()
-		p.help(ctx, o)
+		defer release()
+		p.runShare(ctx, o)
 	}()
 }
 
-// help makes the calls of a share and tells of each.
-func (p *Publisher) help(ctx context.Context, o offer) {
-	open := make(chan struct{}, max(1, p.opts.Concurrency))
+// runShare makes the calls of a share and reports each result to the origin.
+func (p *Publisher) runShare(ctx context.Context, o offer) {
+	slots := make(chan struct{}, max(1, p.opts.Concurrency))
 	results := make(chan *wire.EventResult, resultsPerMessage)
 	var calls sync.WaitGroup
-	left := 0
+	remaining := 0
 	for _, t := range o.share.GetTargets() {
 		f, known := p.opts.Functions.Get(t.GetFunction())
 		for _, name := range t.GetReplicas() {
-			left++
-			d := newDelivery(p, f, t.GetFunction(), name, retryOf(t), open, o.share.GetRequest())
+			remaining++
+			d := newDelivery(p, f, t.GetFunction(), name, retryPolicyFromTarget(t), slots, o.share.GetRequest())
 			d.event = o.share.GetEvent()
-			d.anonymous = t.GetWithoutCredentials()
+			d.stripCredentials = t.GetWithoutCredentials()
 			calls.Go(func() {
 				if known {
 					d.run(ctx)
@@ -106,9 +112,9 @@ func (p *Publisher) help(ctx context.Context, o offer) {
 			})
 		}
 	}
-	tick := time.NewTicker(sayEvery)
+	tick := time.NewTicker(helperReportInterval)
 	defer tick.Stop()
-	for left > 0 {
+	for remaining > 0 {
 		reply := &wire.EventShareReply{Edge: p.opts.Roster.Edge}
 		select {
 		case r := <-results:
@@ -121,17 +127,17 @@ func (p *Publisher) help(ctx context.Context, o offer) {
 					more = false
 				}
 			}
-			left -= len(reply.Results)
+			remaining -= len(reply.Results)
 		case <-tick.C:
 		}
-		p.say(o.reply, reply)
+		p.replyToOrigin(o.reply, reply)
 	}
 	calls.Wait()
 }
 
-// say answers a taker. One that cannot be reached takes the silence for what it is.
-func (p *Publisher) say(reply string, m *wire.EventShareReply) {
+// replyToOrigin sends m to the edge that offered a share. If the reply is lost, that edge times out.
+func (p *Publisher) replyToOrigin(reply string, m *wire.EventShareReply) {
 	if err := p.opts.Bus.Respond(reply, m); err != nil {
-		p.opts.Log.Debug("telling an edge of its event", "err", err)
+		p.opts.Log.Debug("reply to a shared event not sent", "err", err)
 	}
 }

@@ -9,26 +9,27 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxPeers bounds what is remembered of other edges.
+// maxPeers limits the number of other edges in a Roster.
 const maxPeers = 1024
 
-// Roster is the other edges that may be asked for help with an event. Safe for concurrent use.
+// Roster tracks the other edges that can help with an event, by the hellos they publish on the bus. It is
+// safe for concurrent use.
 type Roster struct {
-	// Edge and Incarnation are this edge's own.
+	// Edge and Incarnation identify this edge.
 	Edge, Incarnation string
-	// Publish puts a hello on the bus.
+	// Publish publishes a hello on the bus.
 	Publish func(*wire.EdgeHello) error
 
 	mu    sync.Mutex
-	peers map[string]time.Time // by incarnation: when it was last heard
+	peers map[string]time.Time // time of the last hello, by incarnation
 }
 
-// Run says hello each second until ctx ends, and then once that this edge leaves.
+// Run publishes a hello every second until ctx is canceled, and then announces that this edge is leaving.
 func (r *Roster) Run(ctx context.Context) {
 	tick := notify.NewTicker(wire.HelloEvery)
 	defer tick.Stop()
 	for {
-		_ = r.Publish(&wire.EdgeHello{Edge: r.Edge, Incarnation: r.Incarnation}) // a lost one is repaired by the next
+		_ = r.Publish(&wire.EdgeHello{Edge: r.Edge, Incarnation: r.Incarnation}) // the next hello makes up for a lost one
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -38,8 +39,8 @@ func (r *Roster) Run(ctx context.Context) {
 	}
 }
 
-// Heard takes a hello from the bus, which may be this edge's own.
-func (r *Roster) Heard(m *wire.EdgeHello) {
+// HandleHello records a hello from the bus. It ignores this edge's own.
+func (r *Roster) Heard /*→HandleHello*/ (m *wire.EdgeHello) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if m.GetLeaving() {
@@ -49,7 +50,7 @@ func (r *Roster) Heard(m *wire.EdgeHello) {
 	if m.GetIncarnation() == "" || m.GetIncarnation() == r.Incarnation {
 		return
 	}
-	r.forget()
+	r.expirePeersLocked()
 	if r.peers == nil {
 		r.peers = map[string]time.Time{}
 	}
@@ -58,11 +59,11 @@ func (r *Roster) Heard(m *wire.EdgeHello) {
 	}
 }
 
-// Peers lists the incarnations of the edges heard of late, in no order.
+// Peers returns the incarnations of the edges that sent a hello recently, in no particular order.
 func (r *Roster) Peers() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.forget()
+	r.expirePeersLocked()
 	peers := make([]string, 0, len(r.peers))
 	for p := range r.peers {
 		peers = append(peers, p)
@@ -70,9 +71,9 @@ func (r *Roster) Peers() []string {
 	return peers
 }
 
-func (r *Roster) forget() {
-	for p, heard := range r.peers {
-		if time.Since(heard) > wire.EdgeForgotten {
+func (r *Roster) expirePeersLocked() {
+	for p, lastSeen := range r.peers {
+		if time.Since(lastSeen) > wire.EdgeForgotten {
 			delete(r.peers, p)
 		}
 	}

@@ -1,6 +1,11 @@
-// Package events delivers a published event: it calls every ready replica of every subscriber, tries again, and reports on
-// each. Edges share the calls of a large event (ADR 20). Events are not stored: a replica that is not
-// there now does not get it.
+// Package events delivers published events. It calls every ready replica of every subscriber, retries
+// failures, and reports the result for each replica. Events are not stored, so a replica that is not ready at
+// that moment misses them.
+//
+// Edges divide the calls of a large event among themselves (ADR 20). The edge that received the event is the
+// origin. It offers a share, which is a subset of the calls, to each of several other edges, the helpers. A
+// helper acknowledges the offer, waits for the origin's begin message, makes the calls, and reports their
+// results over the bus. The origin itself makes any call that no helper reports.
 package events
 
 import (
@@ -21,86 +26,90 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Options of a Publisher. All are required, except Bus.
+// Options configures a Publisher. All fields are required except Bus and Roster.
 type Options struct {
 	Functions *replica.Set
-	// By carries calls to replicas.
-	By upstream.Carrier
-	// Awake wakes a function. It returns when a replica may be called, or when the patience is over.
-	Awake func(ctx context.Context, f *replica.Function, patience time.Duration) error
-	// Concurrency is how many calls of one event, or of one share of it, this edge has open at once. A delivery that
-	// waits for its next attempt is not open.
+	// Transport reaches the replicas.
+	By/*→Transport*/ upstream.Carrier
+	// Wake wakes a function. It returns when a replica can be called, or with an error after timeout.
+	Awake/*→Wake*/ func(ctx context.Context, f *replica.Function, timeout time.Duration) error
+	// Concurrency limits the concurrent calls that this edge makes for one event or one share. A delivery
+	// that is waiting to retry does not count.
 	Concurrency int
-	// Bus and Roster are needed to share large events. Without a Bus this edge makes all calls.
+	// Bus and Roster are needed to share large events. Without a Bus, this edge makes all calls.
 	Bus    Bus
 	Roster *Roster
-	// Drain is how long the stop waits for deliveries under way.
-	Drain  time.Duration
-	Recent *recent.Log // remembers deliveries
+	// DrainTimeout is how long Close waits for running deliveries.
+	Drain/*→DrainTimeout*/ time.Duration
+	Recent *recent.Log // records recent deliveries
 	Log    *slog.Logger
 }
 
-// Publisher delivers events. It is safe for concurrent use. Close it at the end.
+// Publisher delivers events. It is safe for concurrent use, and must be closed.
 type Publisher struct {
 	opts      Options
 	transport message.Transport
 	running   sync.WaitGroup
-	shares    struct{ helped, notTaken, silent atomic.Uint64 }
-	published struct{ delivered, failed, unheard atomic.Uint64 }
+	shares    struct{ completed, declined, timedOut atomic.Uint64 }
+	published struct{ delivered, failed, noRecipients atomic.Uint64 }
 
-	mu      sync.Mutex // guards the fields below
-	cancels map[uint64]context.CancelFunc
-	next    uint64
-	closed  bool
-	offers  map[string]offer // by id
-	helping int              // how many shares of other edges are being called
+	mu              sync.Mutex // guards the fields below
+	cancels         map[uint64]context.CancelFunc
+	lastEventNumber uint64
+	closed          bool
+	offers          map[string]offer // by share ID
+	runningShares   int              // shares of other edges that this edge is delivering
 }
 
-// Shares counts the shares of events that other edges have called, did not take, or fell silent over.
-func (p *Publisher) Shares() (helped, notTaken, silent uint64) {
-	return p.shares.helped.Load(), p.shares.notTaken.Load(), p.shares.silent.Load()
+// ShareCounts returns how many of this edge's shares a helper has completed, declined, or stopped reporting
+// on.
+func (p *Publisher) Shares /*→ShareCounts*/ () (helped, declined, silent uint64) {
+	return p.shares.completed.Load(), p.shares.declined.Load(), p.shares.timedOut.Load()
 }
 
-// Published counts the events that came to their end: delivered to every replica, failed at one of them at least, or heard by none because
-// none was ready.
-func (p *Publisher) Published() (delivered, failed, unheard uint64) {
-	return p.published.delivered.Load(), p.published.failed.Load(), p.published.unheard.Load()
+// EventCounts returns how many events were delivered to every replica, failed for at least one, or found no
+// ready replica.
+func (p *Publisher) Published /*→EventCounts*/ () (delivered, failed, noRecipients uint64) {
+	return p.published.delivered.Load(), p.published.failed.Load(), p.published.noRecipients.Load()
 }
 
 // NewPublisher returns a Publisher.
 func NewPublisher(opts Options) *Publisher {
-	return &Publisher{opts: opts, transport: message.Transport{By: opts.By}, cancels: map[uint64]context.CancelFunc{}, offers: map[string]offer{}}
+	return &Publisher{opts: opts, transport: message.Transport{Upstream: opts.By}, cancels: map[uint64]context.CancelFunc{}, offers: map[string]offer{}}
 }
 
-// errClosed means that the edge stops and takes no events.
+// errClosed means that the edge is shutting down and accepts no more events.
 var errClosed = errors.New("the edge is stopping")
 
-// Publish starts the delivery of an event. permitted is false if nobody whom this caller may reach subscribes to it.
-// ended is called with the report when every delivery has ended, whether or not ctx has ended before: a caller that
-// leaves stops nothing. If nothing was started, ended is called at once. The report is in the order of function and
-// replica. With credentials, the publisher's Authorization and Cookie go to every subscriber: see mayHaveCredentials.
-func (p *Publisher) Publish(ctx context.Context, event string, from access.Caller, credentials bool, request *wire.StoredRequest, ended func()) (report <-chan []*wire.EventResult, permitted bool, err error) {
-	subscribers := p.subscribers(event, from)
+// Publish starts the delivery of an event. permitted is false if the event has no subscriber that the caller
+// may reach. The report arrives when all deliveries have finished, ordered by function and replica.
+//
+// Canceling ctx does not stop the deliveries. onDone is called exactly once: when they have finished, or
+// immediately if none was started. If forwardCredentials is set, every subscriber gets the publisher's
+// Authorization and Cookie headers; see credentialsFilter.
+func (p *Publisher) Publish(ctx context.Context, event string, from access.Caller, forwardCredentials bool, request *wire.StoredRequest, onDone func()) (report <-chan []*wire.EventResult, permitted bool, err error) {
+	subscribers := p.permittedSubscribers(event, from)
 	if len(subscribers) == 0 {
-		ended()
+		onDone()
 		return nil, false, nil
 	}
-	ctx, done, ok := p.begin(ctx)
+	ctx, done, ok := p.trackEvent(ctx)
 	if !ok {
-		ended()
+		onDone()
 		return nil, true, errClosed
 	}
 	results := make(chan []*wire.EventResult, 1)
 	go func() {
 		defer done()
-		defer ended()
-		results <- p.deliver(ctx, event, subscribers, request, p.mayHaveCredentials(from, credentials))
+		defer onDone()
+		results <- p.deliverEvent(ctx, event, subscribers, request, p.credentialsFilter(from, forwardCredentials))
 	}()
 	return results, true, nil
 }
 
-// begin registers an event that outlives its caller, but not the Publisher: Close waits for done.
-func (p *Publisher) begin(ctx context.Context) (context.Context, func(), bool) {
+// trackEvent registers a running event or share. The returned context outlives ctx but not the Publisher, and
+// Close waits until the returned function is called. The last result is false if the Publisher is closed.
+func (p *Publisher) trackEvent(ctx context.Context) (context.Context, func(), bool) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,8 +117,8 @@ func (p *Publisher) begin(ctx context.Context) (context.Context, func(), bool) {
 		cancel()
 		return nil, nil, false
 	}
-	p.next++
-	number := p.next
+	p.lastEventNumber++
+	number := p.lastEventNumber
 	p.cancels[number] = cancel
 	p.running.Add(1)
 	return ctx, func() {
@@ -121,25 +130,25 @@ func (p *Publisher) begin(ctx context.Context) (context.Context, func(), bool) {
 	}, true
 }
 
-// Close takes no more events. It waits for deliveries under way, for Options.Drain at most, and cuts the rest.
+// Close rejects new events and waits for running deliveries. After Options.DrainTimeout it cancels them.
 func (p *Publisher) Close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	cut := time.AfterFunc(p.opts.Drain, func() {
+	drainTimer := time.AfterFunc(p.opts.Drain, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.opts.Log.Warn("events did not end in time, cutting them", "after", p.opts.Drain, "events", len(p.cancels))
+		p.opts.Log.Warn("drain timed out; canceling running events", "after", p.opts.Drain, "events", len(p.cancels))
 		for _, cancel := range p.cancels {
 			cancel()
 		}
 	})
 	p.running.Wait()
-	cut.Stop()
+	drainTimer.Stop()
 }
 
-// subscribers returns the functions that subscribe to the event and that this caller may reach, by name.
-func (p *Publisher) subscribers(event string, from access.Caller) []*replica.Function {
+// permittedSubscribers returns the subscribers of the event that the caller may reach, sorted by name.
+func (p *Publisher) permittedSubscribers(event string, from access.Caller) []*replica.Function {
 	return slices.DeleteFunc(slices.Clone(p.opts.Functions.Subscribers(event)), func(f *replica.Function) bool {
 		subscription, ok := f.Spec().Subscription(event)
 		return !ok || !f.Hears(from.Addr) ||
@@ -147,27 +156,28 @@ func (p *Publisher) subscribers(event string, from access.Caller) []*replica.Fun
 	})
 }
 
-// mayHaveCredentials says which subscribers get the publisher's Authorization and Cookie. Those in its own namespace
-// do, because they check them. All do if there is only one namespace, or if the publisher asks for it.
-func (p *Publisher) mayHaveCredentials(from access.Caller, everywhere bool) func(*replica.Function) bool {
+// credentialsFilter returns a function that reports whether a subscriber gets the publisher's Authorization
+// and Cookie headers. Subscribers in the publisher's namespace do, because they need to check them. All
+// subscribers do if there is only one namespace, or if everywhere is set.
+func (p *Publisher) credentialsFilter(from access.Caller, everywhere bool) func(*replica.Function) bool {
 	if everywhere || !p.opts.Functions.HasMultipleNamespaces() {
 		return func(*replica.Function) bool { return true }
 	}
 	return func(f *replica.Function) bool { return f.Neighbor(from.Addr) }
 }
 
-// deliver calls every ready replica, and waits for all of them. A subscriber with SlimFaas/EventsWake is woken if none
-// is ready, and then the replicas that are ready are called.
-func (p *Publisher) deliver(ctx context.Context, event string, subscribers []*replica.Function, request *wire.StoredRequest, credentials func(*replica.Function) bool) []*wire.EventResult {
-	open := make(chan struct{}, max(1, p.opts.Concurrency))
-	lines := make([][]*wire.EventResult, len(subscribers)) // by subscriber; one goroutine writes each
+// deliverEvent calls every ready replica of the subscribers and waits for the results. A subscriber with
+// SlimFaas/EventsWake that has no ready replica is woken first.
+func (p *Publisher) deliverEvent(ctx context.Context, event string, subscribers []*replica.Function, request *wire.StoredRequest, getsCredentials func(*replica.Function) bool) []*wire.EventResult {
+	slots := make(chan struct{}, max(1, p.opts.Concurrency))
+	bySubscriber := make([][]*wire.EventResult, len(subscribers)) // each element is written by one goroutine
 	public := isPublic(event, subscribers)
 	deliveries := func(i int, f *replica.Function) (all []*delivery) {
-		retry := retryFrom(f.Spec().Configuration.DefaultPublish)
+		retry := retryPolicyFromConfig(f.Spec().Configuration.DefaultPublish)
 		for _, r := range f.EventTargets() {
-			d := newDelivery(p, f, f.Name(), r.Name, retry, open, request)
-			d.event, d.anonymous, d.public = event, !credentials(f), public
-			lines[i], all = append(lines[i], d.result), append(all, d)
+			d := newDelivery(p, f, f.Name(), r.Name, retry, slots, request)
+			d.event, d.stripCredentials, d.public = event, !getsCredentials(f), public
+			bySubscriber[i], all = append(bySubscriber[i], d.result), append(all, d)
 		}
 		return all
 	}
@@ -189,28 +199,29 @@ func (p *Publisher) deliver(ctx context.Context, event string, subscribers []*re
 		}
 		calls.Go(func() {
 			began := time.Now()
-			patience := time.Duration(max(1, f.Spec().Configuration.DefaultPublish.HttpTimeout)) * time.Second
-			if err := p.opts.Awake(ctx, f, patience); err != nil {
-				lines[i] = []*wire.EventResult{{Function: f.Name(), Error: err.Error(), DurationMs: uint64(time.Since(began).Milliseconds())}}
+			timeout := time.Duration(max(1, f.Spec().Configuration.DefaultPublish.HttpTimeout)) * time.Second
+			if err := p.opts.Awake(ctx, f, timeout); err != nil {
+				bySubscriber[i] = []*wire.EventResult{{Function: f.Name(), Error: err.Error(), DurationMs: uint64(time.Since(began).Milliseconds())}}
 				return
 			}
 			call(deliveries(i, f))
 		})
 	}
-	mine, shares := p.share(event, ready, request)
+	local, shares := p.splitDeliveries(event, ready, request)
 	for _, s := range shares {
-		calls.Go(func() { call(p.ask(ctx, s)) })
+		calls.Go(func() { call(p.delegateShare(ctx, s)) })
 	}
-	call(mine)
+	call(local)
 	calls.Wait()
-	results := slices.Concat([]*wire.EventResult{}, slices.Concat(lines...)) // so that the report is never null
+	results := slices.Concat([]*wire.EventResult{}, slices.Concat(bySubscriber...)) // so that the report is never null
 	results = slices.DeleteFunc(results, p.isWithheld)
-	p.tell(event, results)
+	p.recordOutcome(event, results)
 	return results
 }
 
-// tell counts the event, and logs its failures in one line, with the first of them in full.
-func (p *Publisher) tell(event string, results []*wire.EventResult) {
+// recordOutcome counts a finished event. If deliveries failed, it logs one line with the details of the
+// first.
+func (p *Publisher) recordOutcome(event string, results []*wire.EventResult) {
 	p.opts.Recent.Event(event, time.Now().UnixMilli(), results)
 	var failed []*wire.EventResult
 	for _, r := range results {
@@ -220,7 +231,7 @@ func (p *Publisher) tell(event string, results []*wire.EventResult) {
 	}
 	switch {
 	case len(results) == 0:
-		p.published.unheard.Add(1)
+		p.published.noRecipients.Add(1)
 	case len(failed) == 0:
 		p.published.delivered.Add(1)
 	default:

@@ -22,32 +22,33 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// bundle is a Publisher over functions served by this test.
-type bundle struct {
+// fixture is a Publisher whose subscribers are test servers.
+type fixture struct {
 	t         *testing.T
 	set       *replica.Set
 	publisher *Publisher
 	seq       uint64
-	ended     atomic.Int32
+	doneCalls atomic.Int32
 }
 
-func connections(t *testing.T) *upstream.Pool {
+func newPool(t *testing.T) *upstream.Pool {
 	pool := upstream.New()
 	t.Cleanup(pool.Close)
 	return pool
 }
 
-func setup(t *testing.T, concurrency int) *bundle {
+func newFixture(t *testing.T, concurrency int) *fixture {
 	set := replica.NewSet(load.NewTracker())
-	b := &bundle{t: t, set: set, publisher: NewPublisher(Options{
-		Functions: set, By: connections(t), Concurrency: concurrency, Drain: 5 * time.Second, Log: slog.New(slog.DiscardHandler),
+	b := &fixture{t: t, set: set, publisher: NewPublisher(Options{
+		Functions: set, By: newPool(t), Concurrency: concurrency, Drain: 5 * time.Second, Log: slog.New(slog.DiscardHandler),
 	})}
 	t.Cleanup(b.publisher.Close)
 	return b
 }
 
-// function adds a function with one replica per handler; nil is a replica that is starting.
-func (b *bundle) function(name string, spec function.Specification, replicas ...http.HandlerFunc) {
+// addFunction adds a function with one replica per handler. A nil handler stands for a replica that is still
+// starting.
+func (b *fixture) addFunction(name string, spec function.Specification, replicas ...http.HandlerFunc) {
 	b.seq++
 	record := &wire.FunctionRecord{Name: name, Version: &wire.Version{Epoch: 1, Seq: b.seq}, Wanted: int32(len(replicas))}
 	for i, handler := range replicas {
@@ -60,47 +61,47 @@ func (b *bundle) function(name string, spec function.Specification, replicas ...
 		}
 		server := httptest.NewServer(handler)
 		b.t.Cleanup(server.Close)
-		record.Replicas = append(record.Replicas, replicaOf(fmt.Sprintf("fn-%s-%d", name, i), server.Listener.Addr(), state))
+		record.Replicas = append(record.Replicas, newReplica(fmt.Sprintf("fn-%s-%d", name, i), server.Listener.Addr(), state))
 	}
 	b.set.Apply(record, &spec)
 }
 
-func replicaOf(name string, address net.Addr, state wire.ReplicaState) *wire.Replica {
+func newReplica(name string, address net.Addr, state wire.ReplicaState) *wire.Replica {
 	host, port, _ := net.SplitHostPort(address.String())
 	number, _ := strconv.Atoi(port)
 	return &wire.Replica{Name: name, Host: host, Ports: []uint32{uint32(number)}, State: state, Instance: "1"}
 }
 
-func (b *bundle) publish(event string, internal bool) (<-chan []*wire.EventResult, bool) {
+func (b *fixture) mustPublish(event string, internal bool) (<-chan []*wire.EventResult, bool) {
 	b.t.Helper()
 	report, permitted, err := b.publisher.Publish(b.t.Context(), event, access.Caller{Internal: internal}, false,
-		&wire.StoredRequest{Method: "POST", Path: "/hello", Query: "x=1", Body: []byte("body")}, func() { b.ended.Add(1) })
+		&wire.StoredRequest{Method: "POST", Path: "/hello", Query: "x=1", Body: []byte("body")}, func() { b.doneCalls.Add(1) })
 	if err != nil {
 		b.t.Fatal(err)
 	}
 	return report, permitted
 }
 
-func subscribed(retry function.RetryConfiguration, subscriptions ...function.Subscription) function.Specification {
+func subscriberSpec(retry function.RetryConfiguration, subscriptions ...function.Subscription) function.Specification {
 	var spec function.Specification
 	spec.SubscribeEvents = subscriptions
 	spec.Configuration.DefaultPublish = retry
 	return spec
 }
 
-var once = function.RetryConfiguration{HttpTimeout: 5}
+var noRetries = function.RetryConfiguration{HttpTimeout: 5}
 
-func public(name string) function.Subscription {
+func publicEvent(name string) function.Subscription {
 	return function.Subscription{Name: name, Visibility: function.Public}
 }
 
-func private(name string) function.Subscription {
+func privateEvent(name string) function.Subscription {
 	return function.Subscription{Name: name, Visibility: function.Private}
 }
 
 func TestEachReadyReplicaOfEachSubscriberIsCalledOnce(t *testing.T) {
 	t.Parallel()
-	b := setup(t, 64)
+	b := newFixture(t, 64)
 	var mu sync.Mutex
 	calls := map[string]int{}
 	count := func(name string) http.HandlerFunc {
@@ -111,11 +112,11 @@ func TestEachReadyReplicaOfEachSubscriberIsCalledOnce(t *testing.T) {
 			calls[name+" "+r.Method+" "+r.RequestURI+" "+string(body)]++
 		}
 	}
-	b.function("one", subscribed(once, public("reload")), count("one-0"), count("one-1"), nil)
-	b.function("two", subscribed(once, public("other"), public("reload")), count("two-0"))
-	b.function("deaf", subscribed(once, public("Reload")), count("deaf-0"))
-	b.function("asleep", subscribed(once, public("reload")))
-	report, permitted := b.publish("reload", false)
+	b.addFunction("one", subscriberSpec(noRetries, publicEvent("reload")), count("one-0"), count("one-1"), nil)
+	b.addFunction("two", subscriberSpec(noRetries, publicEvent("other"), publicEvent("reload")), count("two-0"))
+	b.addFunction("other-case", subscriberSpec(noRetries, publicEvent("Reload")), count("other-case-0"))
+	b.addFunction("asleep", subscriberSpec(noRetries, publicEvent("reload")))
+	report, permitted := b.mustPublish("reload", false)
 	if !permitted {
 		t.Fatal("no subscriber")
 	}
@@ -125,7 +126,7 @@ func TestEachReadyReplicaOfEachSubscriberIsCalledOnce(t *testing.T) {
 	}
 	for _, r := range results {
 		if r.Status != 200 || r.Tries != 1 || r.Error != "" {
-			t.Errorf("line %v", r)
+			t.Errorf("result %v", r)
 		}
 	}
 	for _, name := range []string{"one-0", "one-1", "two-0"} {
@@ -133,16 +134,16 @@ func TestEachReadyReplicaOfEachSubscriberIsCalledOnce(t *testing.T) {
 			t.Errorf("%s was not called once: %v", name, calls)
 		}
 	}
-	if len(calls) != 3 || b.ended.Load() != 1 {
-		t.Errorf("calls %v, ended %d", calls, b.ended.Load())
+	if len(calls) != 3 || b.doneCalls.Load() != 1 {
+		t.Errorf("calls %v, onDone called %d times", calls, b.doneCalls.Load())
 	}
 }
 
-func TestTheFirstSubscriptionOfANameDecides(t *testing.T) {
+func TestFirstSubscriptionDeterminesVisibility(t *testing.T) {
 	t.Parallel()
-	b := setup(t, 1)
-	b.function("private-first", subscribed(once, private("a"), public("a"), private("b")), func(http.ResponseWriter, *http.Request) {})
-	b.function("public-first", subscribed(once, public("c"), private("c")), func(http.ResponseWriter, *http.Request) {})
+	b := newFixture(t, 1)
+	b.addFunction("private-first", subscriberSpec(noRetries, privateEvent("a"), publicEvent("a"), privateEvent("b")), func(http.ResponseWriter, *http.Request) {})
+	b.addFunction("public-first", subscriberSpec(noRetries, publicEvent("c"), privateEvent("c")), func(http.ResponseWriter, *http.Request) {})
 	for _, c := range []struct {
 		event    string
 		internal bool
@@ -150,7 +151,7 @@ func TestTheFirstSubscriptionOfANameDecides(t *testing.T) {
 	}{
 		{"a", false, false}, {"a", true, true}, {"b", false, false}, {"b", true, true}, {"c", false, true}, {"c", true, true}, {"d", true, false},
 	} {
-		report, permitted := b.publish(c.event, c.internal)
+		report, permitted := b.mustPublish(c.event, c.internal)
 		if permitted != c.want {
 			t.Errorf("event %s, internal %v: permitted %v", c.event, c.internal, permitted)
 		}
@@ -160,29 +161,29 @@ func TestTheFirstSubscriptionOfANameDecides(t *testing.T) {
 			}
 		}
 	}
-	if b.ended.Load() != 7 {
-		t.Errorf("ended %d times", b.ended.Load())
+	if b.doneCalls.Load() != 7 {
+		t.Errorf("onDone called %d times", b.doneCalls.Load())
 	}
 }
 
 func TestRetriesFollowDefaultPublish(t *testing.T) {
 	t.Parallel()
-	b := setup(t, 64)
+	b := newFixture(t, 64)
 	retry := function.RetryConfiguration{HttpTimeout: 1, TimeoutRetries: []int{0, 0}, HttpStatusRetries: []int{503}, HttpStatusSuccess: []int{303, 409}}
-	answers := func(statuses ...int) http.HandlerFunc {
+	respondWith := func(statuses ...int) http.HandlerFunc {
 		var n atomic.Int32
 		return func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(statuses[min(int(n.Add(1)), len(statuses))-1])
 		}
 	}
-	cut := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+	abort := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 	hang := func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // only then does the server notice that the caller is gone
+		_, _ = io.Copy(io.Discard, r.Body) // the server notices a disconnect only after the body is read
 		<-r.Context().Done()
 	}
-	b.function("f", subscribed(retry, public("e")), answers(503, 200), answers(503), answers(404), cut, hang, answers(200),
-		answers(302), answers(303), answers(409))
-	report, _ := b.publish("e", false)
+	b.addFunction("f", subscriberSpec(retry, publicEvent("e")), respondWith(503, 200), respondWith(503), respondWith(404), abort, hang, respondWith(200),
+		respondWith(302), respondWith(303), respondWith(409))
+	report, _ := b.mustPublish("e", false)
 	got := <-report
 	for i, want := range []struct {
 		status, tries uint32
@@ -198,17 +199,17 @@ func TestRetriesFollowDefaultPublish(t *testing.T) {
 	}
 }
 
-func TestAHangingReplicaHoldsUpNobodyAndACallerThatGoesNothing(t *testing.T) {
+func TestHangingReplicaDoesNotDelayOtherReplicas(t *testing.T) {
 	t.Parallel()
-	b := setup(t, 2)
+	b := newFixture(t, 2)
 	release := make(chan struct{})
 	served := make(chan string, 8)
 	quick := func(name string) http.HandlerFunc {
 		return func(http.ResponseWriter, *http.Request) { served <- name }
 	}
-	b.function("f", subscribed(function.RetryConfiguration{HttpTimeout: 30}, public("e")),
+	b.addFunction("f", subscriberSpec(function.RetryConfiguration{HttpTimeout: 30}, publicEvent("e")),
 		func(http.ResponseWriter, *http.Request) { <-release }, quick("1"), quick("2"), quick("3"))
-	report, _ := b.publish("e", false)
+	report, _ := b.mustPublish("e", false)
 	for range 3 {
 		<-served // while the first still hangs
 	}
@@ -223,12 +224,12 @@ func TestAHangingReplicaHoldsUpNobodyAndACallerThatGoesNothing(t *testing.T) {
 	}
 }
 
-func TestAReplicaThatDrainsMeanwhileIsLeftAlone(t *testing.T) {
+func TestDrainingReplicaIsNotRetried(t *testing.T) {
 	t.Parallel()
-	b := setup(t, 1)
+	b := newFixture(t, 1)
 	var calls atomic.Int32
-	spec := subscribed(function.RetryConfiguration{HttpTimeout: 5, TimeoutRetries: []int{0, 0}, HttpStatusRetries: []int{503}}, public("e"))
-	b.function("f", spec, func(w http.ResponseWriter, _ *http.Request) {
+	spec := subscriberSpec(function.RetryConfiguration{HttpTimeout: 5, TimeoutRetries: []int{0, 0}, HttpStatusRetries: []int{503}}, publicEvent("e"))
+	b.addFunction("f", spec, func(w http.ResponseWriter, _ *http.Request) {
 		calls.Add(1)
 		f, _ := b.set.Get("f")
 		old := f.Record().GetReplicas()[0]
@@ -237,7 +238,7 @@ func TestAReplicaThatDrainsMeanwhileIsLeftAlone(t *testing.T) {
 		}}}, &spec)
 		w.WriteHeader(http.StatusServiceUnavailable)
 	})
-	report, _ := b.publish("e", false)
+	report, _ := b.mustPublish("e", false)
 	got := (<-report)[0]
 	if calls.Load() != 1 || got.Tries != 1 || got.Status != 503 || got.Error != "the replica is not ready any more" {
 		t.Errorf("%d calls, %v", calls.Load(), got)
@@ -248,30 +249,30 @@ func TestAReplicaThatDrainsMeanwhileIsLeftAlone(t *testing.T) {
 	}
 }
 
-func TestAClosedPublisherTakesNothing(t *testing.T) {
+func TestClosedPublisherRejectsEvents(t *testing.T) {
 	t.Parallel()
-	b := setup(t, 1)
-	b.function("f", subscribed(once, public("e")), func(http.ResponseWriter, *http.Request) {})
+	b := newFixture(t, 1)
+	b.addFunction("f", subscriberSpec(noRetries, publicEvent("e")), func(http.ResponseWriter, *http.Request) {})
 	b.publisher.Close()
-	_, permitted, err := b.publisher.Publish(t.Context(), "e", access.Caller{}, false, &wire.StoredRequest{Method: "GET"}, func() { b.ended.Add(1) })
-	if err == nil || !permitted || b.ended.Load() != 1 {
-		t.Errorf("err %v, permitted %v, ended %d", err, permitted, b.ended.Load())
+	_, permitted, err := b.publisher.Publish(t.Context(), "e", access.Caller{}, false, &wire.StoredRequest{Method: "GET"}, func() { b.doneCalls.Add(1) })
+	if err == nil || !permitted || b.doneCalls.Load() != 1 {
+		t.Errorf("err %v, permitted %v, onDone called %d times", err, permitted, b.doneCalls.Load())
 	}
 }
 
-func TestASleepingSubscriberIsWokenWhereItAsksForIt(t *testing.T) {
+func TestSleepingSubscriberIsWokenOnlyWithEventsWake(t *testing.T) {
 	t.Parallel()
-	b := setup(t, 64)
+	b := newFixture(t, 64)
 	var called atomic.Int32
-	spec := subscribed(once, public("e"))
+	spec := subscriberSpec(noRetries, publicEvent("e"))
 	wakes := spec
 	wakes.EventsWake = true
-	b.function("asleep", spec)
-	b.function("wakes", wakes)
-	b.function("broken", wakes)
-	b.publisher.opts.Awake = func(_ context.Context, f *replica.Function, patience time.Duration) error {
-		if patience != 5*time.Second {
-			t.Errorf("patience is %v", patience)
+	b.addFunction("asleep", spec)
+	b.addFunction("wakes", wakes)
+	b.addFunction("broken", wakes)
+	b.publisher.opts.Awake = func(_ context.Context, f *replica.Function, timeout time.Duration) error {
+		if timeout != 5*time.Second {
+			t.Errorf("wake timeout is %v", timeout)
 		}
 		if f.Name() == "broken" {
 			return replica.ErrBroken
@@ -280,11 +281,11 @@ func TestASleepingSubscriberIsWokenWhereItAsksForIt(t *testing.T) {
 		t.Cleanup(server.Close)
 		b.set.Apply(&wire.FunctionRecord{
 			Name: "wakes", Version: &wire.Version{Epoch: 1, Seq: 100}, Wanted: 1,
-			Replicas: []*wire.Replica{replicaOf("fn-wakes-0", server.Listener.Addr(), wire.ReplicaState_REPLICA_STATE_READY)},
+			Replicas: []*wire.Replica{newReplica("fn-wakes-0", server.Listener.Addr(), wire.ReplicaState_REPLICA_STATE_READY)},
 		}, &wakes)
 		return nil
 	}
-	report, permitted := b.publish("e", false)
+	report, permitted := b.mustPublish("e", false)
 	if !permitted {
 		t.Fatal("not permitted")
 	}

@@ -13,70 +13,71 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// These say when the calls of an event are shared with other edges, and in which parts.
+// Limits on sharing the calls of an event with other edges.
 const (
-	// sharedFrom: an event with fewer calls is delivered by the edge that took it.
-	sharedFrom = 32
-	// leastShare is the smallest number of calls that is worth a message.
-	leastShare = 16
-	// mostHelpers is how many other edges may help with one event.
-	mostHelpers = 15
+	// minCallsToShare is the number of calls below which the origin delivers an event alone.
+	minCallsToShare = 32
+	// minCallsPerShare is the smallest number of calls that justifies a bus message.
+	minCallsPerShare = 16
+	// maxHelpers limits the other edges that help with one event.
+	maxHelpers = 15
 	// maxSharedBody and maxSharedRequest limit what is sent over the bus, in bytes. A larger request is not shared.
 	maxSharedBody    = 32 << 10
 	maxSharedRequest = 40 << 10
-	// maxShare is the largest share in one message, in bytes. A larger one is cut in two.
-	maxShare = wire.MaxBusMessage - 1<<10
+	// maxShareBytes limits the message of one share. A larger share is split in two.
+	maxShareBytes = wire.MaxBusMessage - 1<<10
 )
 
-// Bus is what sharing needs from the bus.
+// Bus is the part of the bus client that sharing needs.
 type Bus interface {
-	// Converse sends m, and hands every answer to handle, one at a time and in order, until stop is called.
-	Converse(subject string, m proto.Message, handle func(answer []byte, err error)) (stop func(), err error)
+	// Converse sends m as a request and passes each reply to handle, one at a time and in order, until stop
+	// is called.
+	Converse(subject string, m proto.Message, handle func(reply []byte, err error)) (stop func(), err error)
 	Publish(subject string, m proto.Message) error
 	Respond(reply string, m proto.Message) error
 }
 
-// share is a part of the calls that another edge shall make, with the message that says so.
+// share is a subset of an event's calls that is offered to another edge, together with the offer message.
 type share struct {
-	helper  string // the incarnation of that edge
+	helper  string // incarnation of that edge
 	calls   []*delivery
 	message *wire.EventShare
 }
 
-// plan divides the calls of one event into equal parts, for this edge and its helpers. Calls that cannot go over the
-// bus stay here. It calls nobody.
-func plan(calls []*delivery, helpers []string, event, taker string, request *wire.StoredRequest) (mine []*delivery, shares []*share) {
-	helpers = helpers[:min(len(helpers), mostHelpers, len(calls)/leastShare)]
-	if len(calls) < sharedFrom || len(helpers) == 0 || len(request.GetBody()) > maxSharedBody || proto.Size(request) > maxSharedRequest {
+// planShares divides the calls of one event evenly between this edge and the helpers. Calls that do not fit
+// into a bus message stay local. It sends nothing.
+func planShares(calls []*delivery, helpers []string, event, origin string, request *wire.StoredRequest) (local []*delivery, shares []*share) {
+	helpers = helpers[:min(len(helpers), maxHelpers, len(calls)/minCallsPerShare)]
+	if len(calls) < minCallsToShare || len(helpers) == 0 || len(request.GetBody()) > maxSharedBody || proto.Size(request) > maxSharedRequest {
 		return calls, nil
 	}
 	parts := len(helpers) + 1
-	cut := func(i int) int { return i * len(calls) / parts }
-	mine = calls[:cut(1):cut(1)]
+	boundary := func(i int) int { return i * len(calls) / parts }
+	local = calls[:boundary(1):boundary(1)]
 	for i, helper := range helpers {
-		rest := [][]*delivery{calls[cut(i+1):cut(i+2)]}
-		for len(rest) > 0 {
-			part := rest[0]
-			rest = rest[1:]
-			m := &wire.EventShare{Taker: taker, Event: event, Request: request, Targets: targets(part)}
+		todo := [][]*delivery{calls[boundary(i+1):boundary(i+2)]}
+		for len(todo) > 0 {
+			part := todo[0]
+			todo = todo[1:]
+			m := &wire.EventShare{Taker: origin, Event: event, Request: request, Targets: groupByFunction(part)}
 			switch {
-			case proto.Size(m) <= maxShare:
+			case proto.Size(m) <= maxShareBytes:
 				shares = append(shares, &share{helper: helper, calls: part, message: m})
 			case len(part) == 1:
-				mine = append(mine, part[0])
+				local = append(local, part[0])
 			default:
-				rest = append(rest, part[:len(part)/2], part[len(part)/2:])
+				todo = append(todo, part[:len(part)/2], part[len(part)/2:])
 			}
 		}
 	}
-	return mine, shares
+	return local, shares
 }
 
-// targets groups calls by function.
-func targets(calls []*delivery) (all []*wire.EventTarget) {
+// groupByFunction converts calls, which are ordered by function, to one target per function.
+func groupByFunction(calls []*delivery) (all []*wire.EventTarget) {
 	for i, d := range calls {
 		if i == 0 || calls[i-1].function != d.function {
-			t := &wire.EventTarget{Function: d.function, TimeoutMs: uint64(d.retry.timeout.Milliseconds()), RetryStatuses: d.retry.statuses, WithoutCredentials: d.anonymous}
+			t := &wire.EventTarget{Function: d.function, TimeoutMs: uint64(d.retry.timeout.Milliseconds()), RetryStatuses: d.retry.statuses, WithoutCredentials: d.stripCredentials}
 			for _, delay := range d.retry.delays {
 				t.RetryDelaysMs = append(t.RetryDelaysMs, uint64(delay.Milliseconds()))
 			}
@@ -88,38 +89,40 @@ func targets(calls []*delivery) (all []*wire.EventTarget) {
 	return all
 }
 
-// share finds helpers, and divides the calls.
-func (p *Publisher) share(event string, calls []*delivery, request *wire.StoredRequest) ([]*delivery, []*share) {
-	if p.opts.Bus == nil || len(calls) < sharedFrom {
+// splitDeliveries picks helpers at random, and returns the calls that stay local and the shares for the
+// helpers.
+func (p *Publisher) splitDeliveries(event string, calls []*delivery, request *wire.StoredRequest) ([]*delivery, []*share) {
+	if p.opts.Bus == nil || len(calls) < minCallsToShare {
 		return calls, nil
 	}
 	helpers := p.opts.Roster.Peers()
 	mrand.Shuffle(len(helpers), func(i, j int) { helpers[i], helpers[j] = helpers[j], helpers[i] })
-	return plan(calls, helpers, event, p.opts.Roster.Edge, request)
+	return planShares(calls, helpers, event, p.opts.Roster.Edge, request)
 }
 
-// ask lets a helper make the calls of a share. It returns the calls that this edge must make after all. These are all
-// of them if the helper does not acknowledge in time: it has called nobody then, and will not. Otherwise they are those
-// that the helper did not make. If the helper falls silent, they are those that it has not reported, and some of these
-// may have been made.
-func (p *Publisher) ask(ctx context.Context, s *share) (left []*delivery) {
-	type answer struct {
+// delegateShare offers a share to its helper, waits for the results, and returns the calls that this edge
+// must still make itself:
+//   - If the helper declines or does not acknowledge in time, all calls. The helper has made none and never will.
+//   - If the helper stops reporting, the calls without a result. Some of these may have been made already.
+//   - Otherwise, the calls that the helper reported as not attempted.
+func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []*delivery) {
+	type busReply struct {
 		raw []byte
 		err error
 	}
-	answers, over := make(chan answer, 16), make(chan struct{})
-	defer close(over)
+	replies, done := make(chan busReply, 16), make(chan struct{})
+	defer close(done)
 	s.message.Id = make([]byte, 16)
 	_, _ = rand.Read(s.message.Id) // never fails (crypto/rand)
 	subject := wire.SubjectEventShare + "." + s.helper
 	stop, err := p.opts.Bus.Converse(subject, s.message, func(raw []byte, err error) {
 		select {
-		case answers <- answer{raw, err}:
-		case <-over:
+		case replies <- busReply{raw, err}:
+		case <-done:
 		}
 	})
 	if err != nil {
-		return p.notTaken(s, err)
+		return p.takeBackShare(s, err)
 	}
 	defer stop()
 
@@ -128,66 +131,68 @@ func (p *Publisher) ask(ctx context.Context, s *share) (left []*delivery) {
 		pending[[2]string{d.function, d.replica}] = d
 	}
 	begun := false
-	silence := time.NewTimer(wire.EventAckWithin)
-	defer silence.Stop()
+	timeout := time.NewTimer(wire.EventAckWithin)
+	defer timeout.Stop()
 	for len(pending) > 0 {
 		var reply wire.EventShareReply
 		select {
-		case a := <-answers:
+		case a := <-replies:
 			err := a.err
 			if err == nil {
 				err = proto.Unmarshal(a.raw, &reply)
 			}
 			if err == nil && !begun {
-				if err = errRefused; !reply.GetRefused() {
+				if reply.GetRefused() {
+					err = errRefused
+				} else {
 					err = p.opts.Bus.Publish(subject, &wire.EventShare{Id: s.message.GetId(), Begin: true})
 				}
 			}
 			if err != nil && !begun {
-				return p.notTaken(s, err)
+				return p.takeBackShare(s, err)
 			}
 			begun = true
-		case <-silence.C:
+		case <-timeout.C:
 			if !begun {
-				return p.notTaken(s, fmt.Errorf("no word within %v", wire.EventAckWithin))
+				return p.takeBackShare(s, fmt.Errorf("no acknowledgement within %v", wire.EventAckWithin))
 			}
-			p.shares.silent.Add(1)
-			p.opts.Log.Warn("an edge that helps with an event fell silent; its calls are repeated", "helper", s.helper, "calls", len(pending))
-			return rest(left, pending)
+			p.shares.timedOut.Add(1)
+			p.opts.Log.Warn("helper edge stopped reporting on a shared event; repeating its calls", "helper", s.helper, "calls", len(pending))
+			return appendPending(undelivered, pending)
 		case <-ctx.Done():
-			return rest(left, pending)
+			return appendPending(undelivered, pending)
 		}
-		silence.Reset(wire.EventSilence)
+		timeout.Reset(wire.EventSilence)
 		for _, r := range reply.GetResults() {
 			key := [2]string{r.GetFunction(), r.GetReplica()}
-			d, waited := pending[key]
-			if !waited {
+			d, isPending := pending[key]
+			if !isPending {
 				continue
 			}
 			delete(pending, key)
 			if r.GetTries() == 0 {
-				left = append(left, d)
+				undelivered = append(undelivered, d)
 				continue
 			}
 			d.result.Status, d.result.Tries, d.result.Error, d.result.DurationMs = r.GetStatus(), r.GetTries(), r.GetError(), r.GetDurationMs()
 		}
 	}
-	p.shares.helped.Add(1)
-	return left
+	p.shares.completed.Add(1)
+	return undelivered
 }
 
 var errRefused = errors.New("refused")
 
-// notTaken returns all calls of a share that its helper did not take.
-func (p *Publisher) notTaken(s *share, err error) []*delivery {
-	p.shares.notTaken.Add(1)
-	p.opts.Log.Debug("an edge did not take its share of an event", "helper", s.helper, "calls", len(s.calls), "err", err)
+// takeBackShare counts a share that its helper did not accept, and returns all its calls.
+func (p *Publisher) takeBackShare(s *share, err error) []*delivery {
+	p.shares.declined.Add(1)
+	p.opts.Log.Debug("helper edge did not accept its share of an event", "helper", s.helper, "calls", len(s.calls), "err", err)
 	return s.calls
 }
 
-func rest(left []*delivery, pending map[[2]string]*delivery) []*delivery {
+func appendPending(undelivered []*delivery, pending map[[2]string]*delivery) []*delivery {
 	for _, d := range pending {
-		left = append(left, d)
+		undelivered = append(undelivered, d)
 	}
-	return left
+	return undelivered
 }

@@ -19,22 +19,22 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// exchange is a bus between the edges of a test. lag, if set, holds a helper's answers up.
-type exchange struct {
-	mu    sync.Mutex
-	edges map[string]*Publisher // by incarnation
-	boxes map[string]chan []byte
-	lag   func(answer int) // called before the n-th answer of a conversation is handed over, from 0
-	next  int
-	sent  atomic.Int32 // messages of takers
+// fakeBus is an in-memory Bus between the edges of a test.
+type fakeBus struct {
+	mu          sync.Mutex
+	edges       map[string]*Publisher // by incarnation
+	inboxes     map[string]chan []byte
+	beforeReply func(n int) // if set, called before the nth reply to a request is delivered, from 0
+	next        int
+	sent        atomic.Int32 // messages sent by origins
 }
 
-func (x *exchange) Publish(subject string, m proto.Message) error {
-	x.tell(subject, m, "")
+func (x *fakeBus) Publish(subject string, m proto.Message) error {
+	x.routeToEdge(subject, m, "")
 	return nil
 }
 
-func (x *exchange) tell(subject string, m proto.Message, reply string) {
+func (x *fakeBus) routeToEdge(subject string, m proto.Message, reply string) {
 	x.sent.Add(1)
 	x.mu.Lock()
 	to := x.edges[strings.TrimPrefix(subject, wire.SubjectEventShare+".")]
@@ -44,52 +44,52 @@ func (x *exchange) tell(subject string, m proto.Message, reply string) {
 	}
 }
 
-func (x *exchange) Respond(reply string, m proto.Message) error {
+func (x *fakeBus) Respond(reply string, m proto.Message) error {
 	raw, err := proto.Marshal(m)
 	if err != nil {
 		return err
 	}
 	x.mu.Lock()
-	box := x.boxes[reply]
+	inbox := x.inboxes[reply]
 	x.mu.Unlock()
-	box <- raw
+	inbox <- raw
 	return nil
 }
 
-func (x *exchange) Converse(subject string, m proto.Message, handle func([]byte, error)) (func(), error) {
+func (x *fakeBus) Converse(subject string, m proto.Message, handle func([]byte, error)) (func(), error) {
 	x.mu.Lock()
 	x.next++
 	reply := fmt.Sprint(x.next)
-	box, over := make(chan []byte, 1000), make(chan struct{})
-	x.boxes[reply] = box
+	inbox, stopped := make(chan []byte, 1000), make(chan struct{})
+	x.inboxes[reply] = inbox
 	x.mu.Unlock()
 	go func() {
 		for n := 0; ; n++ {
 			select {
-			case raw := <-box:
-				if x.lag != nil {
-					x.lag(n)
+			case raw := <-inbox:
+				if x.beforeReply != nil {
+					x.beforeReply(n)
 				}
 				handle(raw, nil)
-			case <-over:
+			case <-stopped:
 				return
 			}
 		}
 	}()
-	x.tell(subject, m, reply)
-	return func() { close(over) }, nil
+	x.routeToEdge(subject, m, reply)
+	return func() { close(stopped) }, nil
 }
 
-// crowd is edges that know of one function with replicas which count their calls.
-type crowd struct {
-	*exchange
-	edges  []*bundle
+// testCluster is a set of edges that share one function, whose replicas count their calls.
+type testCluster struct {
+	*fakeBus
+	edges  []*fixture
 	counts []atomic.Int32
 }
 
-func setupCrowd(t *testing.T, edges, replicas int) *crowd {
-	x := &exchange{edges: map[string]*Publisher{}, boxes: map[string]chan []byte{}}
-	c := &crowd{exchange: x, counts: make([]atomic.Int32, replicas)}
+func newTestCluster(t *testing.T, edges, replicas int) *testCluster {
+	x := &fakeBus{edges: map[string]*Publisher{}, inboxes: map[string]chan []byte{}}
+	c := &testCluster{fakeBus: x, counts: make([]atomic.Int32, replicas)}
 	var records []*wire.Replica
 	for i := range replicas {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -98,9 +98,9 @@ func setupCrowd(t *testing.T, edges, replicas int) *crowd {
 			}
 		}))
 		t.Cleanup(server.Close)
-		records = append(records, replicaOf(fmt.Sprintf("fn-f-%d", i), server.Listener.Addr(), wire.ReplicaState_REPLICA_STATE_READY))
+		records = append(records, newReplica(fmt.Sprintf("fn-f-%d", i), server.Listener.Addr(), wire.ReplicaState_REPLICA_STATE_READY))
 	}
-	spec := subscribed(once, public("e"))
+	spec := subscriberSpec(noRetries, publicEvent("e"))
 	rosters := make([]*Roster, edges)
 	for i := range edges {
 		rosters[i] = &Roster{Edge: fmt.Sprintf("edge-%d", i), Incarnation: fmt.Sprintf("i%d", i)}
@@ -111,8 +111,8 @@ func setupCrowd(t *testing.T, edges, replicas int) *crowd {
 		}
 		set := replica.NewSet(load.NewTracker())
 		set.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 1}, Wanted: int32(replicas), Replicas: records}, &spec)
-		b := &bundle{t: t, set: set, publisher: NewPublisher(Options{
-			Functions: set, By: connections(t), Concurrency: 16, Drain: 5 * time.Second, Log: slog.New(slog.DiscardHandler), Bus: x, Roster: rosters[i],
+		b := &fixture{t: t, set: set, publisher: NewPublisher(Options{
+			Functions: set, By: newPool(t), Concurrency: 16, Drain: 5 * time.Second, Log: slog.New(slog.DiscardHandler), Bus: x, Roster: rosters[i],
 		})}
 		t.Cleanup(b.publisher.Close)
 		c.edges = append(c.edges, b)
@@ -121,8 +121,8 @@ func setupCrowd(t *testing.T, edges, replicas int) *crowd {
 	return c
 }
 
-// wantOnce: a report of every replica in order, and every one called once.
-func (c *crowd) wantOnce(t *testing.T, results []*wire.EventResult) {
+// checkDeliveredOnce checks that results has every replica in order, and that each was called once.
+func (c *testCluster) checkDeliveredOnce(t *testing.T, results []*wire.EventResult) {
 	t.Helper()
 	if len(results) != len(c.counts) {
 		t.Fatalf("%d results", len(results))
@@ -133,7 +133,7 @@ func (c *crowd) wantOnce(t *testing.T, results []*wire.EventResult) {
 			want = 503
 		}
 		if r.Replica != fmt.Sprintf("fn-f-%d", i) || r.Tries != 1 || r.Status != want || (want == 200) != (r.Error == "") {
-			t.Errorf("line %d: %v", i, r)
+			t.Errorf("result %d: %v", i, r)
 		}
 		if n := c.counts[i].Load(); n != 1 {
 			t.Errorf("replica %d was called %d times", i, n)
@@ -141,115 +141,117 @@ func (c *crowd) wantOnce(t *testing.T, results []*wire.EventResult) {
 	}
 }
 
-func TestALargeEventIsShared(t *testing.T) {
+func TestLargeEventIsShared(t *testing.T) {
 	t.Parallel()
-	c := setupCrowd(t, 3, 100)
-	report, _ := c.edges[0].publish("e", false)
-	c.wantOnce(t, <-report)
-	if helped, notTaken, silent := c.edges[0].publisher.Shares(); helped != 2 || notTaken != 0 || silent != 0 {
-		t.Errorf("helped %d, not taken %d, silent %d", helped, notTaken, silent)
+	c := newTestCluster(t, 3, 100)
+	report, _ := c.edges[0].mustPublish("e", false)
+	c.checkDeliveredOnce(t, <-report)
+	if completed, declined, timedOut := c.edges[0].publisher.Shares(); completed != 2 || declined != 0 || timedOut != 0 {
+		t.Errorf("shares: %d completed, %d declined, %d timed out", completed, declined, timedOut)
 	}
-	if n := c.sent.Load(); n != 4 { // two shares, two beginnings
+	if n := c.sent.Load(); n != 4 { // two offers and two begin messages
 		t.Errorf("%d messages", n)
 	}
 }
 
-func TestASmallEventIsNotShared(t *testing.T) {
+func TestSmallEventIsNotShared(t *testing.T) {
 	t.Parallel()
-	c := setupCrowd(t, 3, 31)
-	report, _ := c.edges[0].publish("e", false)
-	c.wantOnce(t, <-report)
+	c := newTestCluster(t, 3, 31)
+	report, _ := c.edges[0].mustPublish("e", false)
+	c.checkDeliveredOnce(t, <-report)
 	if n := c.sent.Load(); n != 0 {
 		t.Errorf("%d messages", n)
 	}
 }
 
-func TestAHelperThatIsOfNoUseCostsNothing(t *testing.T) {
+func TestOriginDeliversWhenHelperCannot(t *testing.T) {
 	t.Parallel()
-	for name, spoil := range map[string]func(c *crowd){
-		"stopping":               func(c *crowd) { c.edges[1].publisher.Close() },
-		"gone":                   func(c *crowd) { delete(c.exchange.edges, "i1") },
-		"acknowledges too late":  func(c *crowd) { c.lag = func(int) { time.Sleep(wire.EventAckWithin + 100*time.Millisecond) } },
-		"busy":                   func(c *crowd) { c.edges[1].publisher.helping = mostHelped },
-		"knows not the function": func(c *crowd) { *c.edges[1].set = *replica.NewSet(load.NewTracker()) },
-		"sees it asleep": func(c *crowd) {
-			spec := subscribed(once, public("e"))
+	for name, breakHelper := range map[string]func(c *testCluster){
+		"stopping": func(c *testCluster) { c.edges[1].publisher.Close() },
+		"gone":     func(c *testCluster) { delete(c.fakeBus.edges, "i1") },
+		"acknowledges too late": func(c *testCluster) {
+			c.beforeReply = func(int) { time.Sleep(wire.EventAckWithin + 100*time.Millisecond) }
+		},
+		"busy":             func(c *testCluster) { c.edges[1].publisher.runningShares = maxRunningShares },
+		"function unknown": func(c *testCluster) { *c.edges[1].set = *replica.NewSet(load.NewTracker()) },
+		"sees no replicas": func(c *testCluster) {
+			spec := subscriberSpec(noRetries, publicEvent("e"))
 			c.edges[1].set.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 2}}, &spec)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := setupCrowd(t, 2, 40)
-			spoil(c)
-			report, _ := c.edges[0].publish("e", false)
-			c.wantOnce(t, <-report)
+			c := newTestCluster(t, 2, 40)
+			breakHelper(c)
+			report, _ := c.edges[0].mustPublish("e", false)
+			c.checkDeliveredOnce(t, <-report)
 		})
 	}
 }
 
-// One that dies in the middle has called an unknown part of its share.
-func TestTheShareOfASilentHelperIsCalledAgainAndNoMore(t *testing.T) {
+// A helper that dies midway has made an unknown part of its calls, so those may be made twice.
+func TestOnlyUnreportedCallsOfFailedHelperAreRepeated(t *testing.T) {
 	t.Parallel()
-	c := setupCrowd(t, 2, 60)
+	c := newTestCluster(t, 2, 60)
 	dead := make(chan struct{})
 	t.Cleanup(func() { close(dead) })
-	c.lag = func(n int) {
-		if n == 2 { // the acknowledgement and some results have come
+	c.beforeReply = func(n int) {
+		if n == 2 { // after the acknowledgement and some results
 			<-dead
 		}
 	}
-	report, _ := c.edges[0].publish("e", false)
+	report, _ := c.edges[0].mustPublish("e", false)
 	for i, r := range <-report {
 		if r.GetTries() == 0 {
 			t.Errorf("replica %d was not called: %v", i, r)
 		}
 		n := c.counts[i].Load()
-		if n < 1 || n > 2 || n == 2 && i < 30 { // the first half is the taker's own
+		if n < 1 || n > 2 || n == 2 && i < 30 { // the origin delivers the first half itself
 			t.Errorf("replica %d was called %d times", i, n)
 		}
 	}
-	if _, _, silent := c.edges[0].publisher.Shares(); silent != 1 {
-		t.Errorf("silent %d", silent)
+	if _, _, timedOut := c.edges[0].publisher.Shares(); timedOut != 1 {
+		t.Errorf("%d shares timed out, want 1", timedOut)
 	}
 }
 
-func TestABeginningThatComesLateOrTwiceCallsNobody(t *testing.T) {
+func TestLateOrDuplicateBeginIsIgnored(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		set := replica.NewSet(load.NewTracker())
-		x := &exchange{edges: map[string]*Publisher{}, boxes: map[string]chan []byte{"box": make(chan []byte, 100)}}
+		x := &fakeBus{edges: map[string]*Publisher{}, inboxes: map[string]chan []byte{"box": make(chan []byte, 100)}}
 		p := NewPublisher(Options{Functions: set, Concurrency: 1, Drain: time.Second, Log: slog.New(slog.DiscardHandler), Bus: x, Roster: &Roster{}})
 		defer p.Close()
 		offer := &wire.EventShare{Id: []byte("1"), Targets: []*wire.EventTarget{{Function: "f", Replicas: []string{"a"}}}}
 		begin := &wire.EventShare{Id: []byte("1"), Begin: true}
-		answers := func(want int) {
+		checkReplies := func(want int) {
 			t.Helper()
 			synctest.Wait()
-			if got := len(x.boxes["box"]); got != want {
-				t.Errorf("%d answers, want %d", got, want)
+			if got := len(x.inboxes["box"]); got != want {
+				t.Errorf("%d replies, want %d", got, want)
 			}
 		}
 		p.Help(offer, "box")
-		time.Sleep(startWithin + time.Millisecond)
+		time.Sleep(offerTTL + time.Millisecond)
 		p.Help(begin, "")
-		answers(1)
+		checkReplies(1)
 		p.Help(offer, "box")
 		p.Help(begin, "")
-		answers(3) // and a result
+		checkReplies(3) // a second acknowledgement and a result
 		p.Help(begin, "")
-		answers(3)
-		for range mostOffers + 1 {
+		checkReplies(3)
+		for range maxPendingOffers + 1 {
 			offer.Id = append(offer.Id, 'x')
 			p.Help(proto.Clone(offer).(*wire.EventShare), "box")
 		}
-		answers(3 + mostOffers + 1)
-		if len(p.offers) != mostOffers {
+		checkReplies(3 + maxPendingOffers + 1)
+		if len(p.offers) != maxPendingOffers {
 			t.Errorf("%d offers are kept", len(p.offers))
 		}
 	})
 }
 
-func TestPlansCoverEveryCallOnceWithinTheMessage(t *testing.T) {
+func TestPlanSharesCoversEachCallOnceWithinSizeLimit(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ calls, helpers, body, header, wantShares int }{
 		{31, 9, 0, 0, 0}, {32, 0, 0, 0, 0}, {32, 9, 0, 0, 2}, {100, 2, 0, 0, 2}, {1000, 2, 1 << 10, 0, 2}, {1000, 40, 0, 0, 15},
@@ -265,13 +267,13 @@ func TestPlansCoverEveryCallOnceWithinTheMessage(t *testing.T) {
 			helpers[i] = fmt.Sprint(i)
 		}
 		request := &wire.StoredRequest{Body: make([]byte, c.body), Headers: []*wire.Header{{Name: "X", Values: []string{strings.Repeat("x", c.header)}}}}
-		mine, shares := plan(all, helpers, "e", "edge-0", request)
+		local, shares := planShares(all, helpers, "e", "edge-0", request)
 		seen := map[*delivery]int{}
-		for _, d := range mine {
+		for _, d := range local {
 			seen[d]++
 		}
 		for _, s := range shares {
-			if size := proto.Size(s.message); size > maxShare {
+			if size := proto.Size(s.message); size > maxShareBytes {
 				t.Errorf("%v: a message of %d bytes", c, size)
 			}
 			replicas := 0
@@ -296,7 +298,7 @@ func TestPlansCoverEveryCallOnceWithinTheMessage(t *testing.T) {
 	}
 }
 
-func TestTheRosterForgetsAndTakesLeave(t *testing.T) {
+func TestRosterDropsExpiredAndLeavingPeers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := &Roster{Edge: "edge-0", Incarnation: "a"}

@@ -12,26 +12,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// MaxMessage is the largest message that all workers take which would get this event, in bytes; 0: there are none.
-func (p *Publisher) MaxMessage(event string, from access.Caller) (most int64) {
-	for _, f := range p.subscribers(event, from) {
-		if own := f.Spec().MaxMessage; own > 0 && (most == 0 || own < most) && len(f.EventTargets()) > 0 {
-			most = own
+// MaxWorkerMessage returns the largest message size, in bytes, that all workers receiving this event accept.
+// It returns 0 if no worker receives it.
+func (p *Publisher) MaxMessage /*→MaxWorkerMessage*/ (event string, from access.Caller) (limit int64) {
+	for _, f := range p.permittedSubscribers(event, from) {
+		if workerLimit := f.Spec().MaxMessage; workerLimit > 0 && (limit == 0 || workerLimit < limit) && len(f.EventTargets()) > 0 {
+			limit = workerLimit
 		}
 	}
-	return most
+	return limit
 }
 
-// mark names the event for a worker, which gets events in a form of their own. Other replicas get no mark.
-func (d *delivery) mark(to *replica.Replica) http.Header {
+// workerHeaders returns the internal headers that mark a request to a worker as an event, because the worker
+// protocol has a separate message type for events. It returns nil for other replicas.
+func (d *delivery) workerHeaders(to *replica.Replica) http.Header {
 	if !to.IsWorker() {
 		return nil
 	}
-	marks := http.Header{message.HeaderEvent: {url.QueryEscape(d.event)}}
+	headers := http.Header{message.HeaderEvent: {url.QueryEscape(d.event)}}
 	if d.public {
-		marks.Set(message.HeaderEventPublic, "true")
+		headers.Set(message.HeaderEventPublic, "true")
 	}
-	return marks
+	return headers
 }
 
 // isPublic reports whether external workers may get an event that reaches these subscribers. A worker chooses the
@@ -43,8 +45,8 @@ func isPublic(event string, subscribers []*replica.Function) bool {
 	})
 }
 
-// isWithheld reports whether a result is that of a private event to an external worker. Such a worker is no
-// subscriber, so the report leaves it out.
+// isWithheld reports whether r is the result of a private event for an external worker. Such a worker does
+// not count as a subscriber, so the report omits it.
 func (p *Publisher) isWithheld(r *wire.EventResult) bool {
 	if r.GetStatus() != message.StatusEventWithheld {
 		return false

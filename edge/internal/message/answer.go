@@ -11,10 +11,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// stored reads an answer for its caller. What cannot be kept whole is kept without its body, and says why.
-func stored(resp *http.Response, share *Share) *wire.StoredAnswer {
-	s := &wire.StoredAnswer{Status: uint32(resp.StatusCode), Headers: answerHeaders(resp.Header)}
-	switch body, err := answerBody(resp, share); {
+// toStoredResponse reads resp so that the caller can fetch it later. If the body cannot be stored completely,
+// it is omitted and Omitted gives the reason.
+func toStoredResponse(resp *http.Response, memory *Share) *wire.StoredAnswer {
+	s := &wire.StoredAnswer{Status: uint32(resp.StatusCode), Headers: storableResponseHeaders(resp.Header)}
+	switch body, err := readResponseBody(resp, memory); {
 	case errors.Is(err, ErrTooLarge):
 		s.Omitted = "it was larger than is kept (1 MiB)"
 	case errors.Is(err, ErrFull):
@@ -30,7 +31,8 @@ func stored(resp *http.Response, share *Share) *wire.StoredAnswer {
 	return s
 }
 
-func answerBody(resp *http.Response, share *Share) ([]byte, error) {
+// readResponseBody reads at most wire.MaxAnswerBody bytes, and charges the buffer to memory as it grows.
+func readResponseBody(resp *http.Response, memory *Share) ([]byte, error) {
 	if resp.ContentLength > wire.MaxAnswerBody && resp.Body != http.NoBody {
 		return nil, ErrTooLarge
 	}
@@ -41,7 +43,7 @@ func answerBody(resp *http.Response, share *Share) ([]byte, error) {
 				return nil, ErrTooLarge
 			}
 			step := min(max(resp.ContentLength, readStep), wire.MaxAnswerBody-int64(len(body))) + 1
-			if err := share.Take(step); err != nil {
+			if err := memory.Take(step); err != nil {
 				return nil, err
 			}
 			body = append(make([]byte, 0, int64(len(body))+step), body...)
@@ -54,7 +56,7 @@ func answerBody(resp *http.Response, share *Share) ([]byte, error) {
 		case errors.Is(err, io.EOF):
 			return body, nil
 		case err != nil:
-			return nil, fmt.Errorf("reading the answer: %w", err)
+			return nil, fmt.Errorf("reading the response: %w", err)
 		}
 	}
 }

@@ -11,76 +11,81 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
-// Errors of Body.
+// Errors returned by ReadBody and by a Budget.
 var (
 	ErrTooLarge = errors.New("the request body is over the limit")
 	ErrFull     = errors.New("too many requests are being taken at this moment")
-	ErrShare    = errors.New("this caller has as many requests being taken as one may")
+	ErrShare    = /*→ErrCallerQuota*/ errors.New("this caller has as many requests being taken as one may")
 )
 
-// bodyIdle is how long a caller may send nothing of its body before the request is given up.
-const bodyIdle = time.Minute
+// bodyIdleTimeout is how long a caller may pause in the middle of its body before the request fails.
+const bodyIdleTimeout = time.Minute
 
-// readStep is how much of a body is made room for at first, in bytes: what a caller declares costs nothing before it comes.
+// readStep is the initial size of a body buffer, in bytes. Buffers grow as data arrives, so a large
+// Content-Length alone reserves no memory.
 const readStep = 64 << 10
 
-// Budget bounds what requests held in memory may take together, and what those of one caller may. The zero Budget admits nothing.
+// Budget limits the number of requests held in memory and the size of their bodies, in total and per caller.
+// Create it with NewBudget.
 type Budget struct {
 	calls, bytes *quota.Pool
 }
 
-// NewBudget returns a budget of so many requests and bytes of body at a time.
+// NewBudget returns a Budget for maxCalls concurrent requests with maxBytes of body in total. rule sets the
+// part that one caller may use.
 func NewBudget(maxCalls, maxBytes int64, rule quota.Rule) *Budget {
 	return &Budget{calls: quota.NewPool("requests being taken", maxCalls, rule), bytes: quota.NewPool("bytes being taken", maxBytes, rule)}
 }
 
-// Calls is how many requests have a place.
-func (b *Budget) Calls() int64 { return b.calls.Held() }
+// InFlight returns the number of requests that hold a Reservation.
+func (b *Budget) Calls /*→InFlight*/ () int64 { return b.calls.Held() }
 
-// Share is what one request has taken from a Budget. Give it back with Release. Not safe for concurrent use.
-type Share struct {
-	of     *Budget
+// Reservation is the part of a Budget that one request uses. It must be released, and is not safe for
+// concurrent use.
+type Share /*→Reservation*/ struct {
+	budget *Budget
 	caller quota.Caller
 	bytes  int64
 }
 
-// Begin takes the place of one request, or answers ErrFull, or ErrShare where it is the caller that holds too much.
-func (b *Budget) Begin(caller quota.Caller) (*Share, error) {
+// Reserve admits one request. It returns ErrFull if the budget is exhausted, or ErrCallerQuota if the
+// caller's part is.
+func (b *Budget) Begin /*→Reserve*/ (caller quota.Caller) (*Share, error) {
 	if err := b.calls.Take(caller, 1); err != nil {
-		return nil, refusal(err)
+		return nil, budgetError(err)
 	}
-	return &Share{of: b, caller: caller}, nil
+	return &Share{budget: b, caller: caller}, nil
 }
 
-// Take adds n bytes to the share, or answers as Begin does and adds nothing.
-func (s *Share) Take(n int64) error {
-	if err := s.of.bytes.Take(s.caller, n); err != nil {
-		return refusal(err)
+// Grow adds n bytes to the reservation. It fails with the same errors as Reserve, and then adds nothing.
+func (s *Share) Take /*→Grow*/ (n int64) error {
+	if err := s.budget.bytes.Take(s.caller, n); err != nil {
+		return budgetError(err)
 	}
 	s.bytes += n
 	return nil
 }
 
-func refusal(err error) error {
+func budgetError(err error) error {
 	if errors.Is(err, quota.ErrShare) {
 		return ErrShare
 	}
 	return ErrFull
 }
 
-// Release gives everything back. Only the first call does.
+// Release returns the reservation to its Budget. Further calls do nothing.
 func (s *Share) Release() {
-	if s.of == nil {
+	if s.budget == nil {
 		return
 	}
-	s.of.bytes.Give(s.caller, s.bytes)
-	s.of.calls.Give(s.caller, 1)
-	s.of = nil
+	s.budget.bytes.Give(s.caller, s.bytes)
+	s.budget.calls.Give(s.caller, 1)
+	s.budget = nil
 }
 
-// Body reads the whole body of a request, of any method, within limit and share. After ErrTooLarge or ErrFull the connection
-// is closed behind the answer, so that the rest of the body is never read.
-func Body(w http.ResponseWriter, r *http.Request, limit int64, share *Share) ([]byte, error) {
+// ReadBody reads the whole body of r, up to limit bytes, and charges it to memory. After an error, the
+// connection is closed once the response is sent, so that the rest of the body is never read.
+func Body /*→ReadBody*/ (w http.ResponseWriter, r *http.Request, limit int64, memory *Share) ([]byte, error) {
 	if r.Body == nil || r.Body == http.NoBody || r.ContentLength == 0 {
 		return nil, nil
 	}
@@ -88,135 +93,139 @@ func Body(w http.ResponseWriter, r *http.Request, limit int64, share *Share) ([]
 		w.Header().Set("Connection", "close")
 		return nil, ErrTooLarge
 	}
-	body, err := read(w, r, limit, share)
+	body, err := readAllWithinBudget(w, r, limit, memory)
 	if err != nil {
 		w.Header().Set("Connection", "close")
 	}
 	return body, err
 }
 
-// BodyOrRest reads the body of a request as Body does, if it has at most inline bytes. Of a larger one, up to limit, it gives what
-// is still to be read, with what was read already in front of it.
-func BodyOrRest(w http.ResponseWriter, r *http.Request, inline, limit int64, share *Share) ([]byte, *Rest, error) {
+// ReadOrStreamBody is like ReadBody for a body of at most inline bytes. For a larger one, up to limit, it
+// returns a BodyStream that yields the body from its first byte.
+func BodyOrRest /*→ReadOrStreamBody*/ (w http.ResponseWriter, r *http.Request, inline, limit int64, memory *Share) ([]byte, *Rest, error) {
 	if inline >= limit || r.Body == nil || r.ContentLength >= 0 && r.ContentLength <= inline {
-		body, err := Body(w, r, limit, share)
+		body, err := Body(w, r, limit, memory)
 		return body, nil, err
 	}
 	if r.ContentLength > limit {
 		w.Header().Set("Connection", "close")
 		return nil, nil, ErrTooLarge
 	}
-	rest := newRest(w, r, limit)
+	stream := newBodyStream(w, r, limit)
 	if r.ContentLength > inline {
-		return nil, rest, nil
+		return nil, stream, nil
 	}
 	var body []byte
 	for int64(len(body)) <= inline {
 		if len(body) == cap(body) {
-			if err := share.Take(readStep); err != nil {
-				rest.Close()
-				return nil, nil, rest.fail(err)
+			if err := memory.Take(readStep); err != nil {
+				stream.Close()
+				return nil, nil, stream.closeAfterResponse(err)
 			}
 			body = append(make([]byte, 0, cap(body)+readStep), body...)
 		}
-		n, err := rest.Read(body[len(body):cap(body)])
+		n, err := stream.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
 		switch {
 		case errors.Is(err, io.EOF):
-			rest.Close()
+			stream.Close()
 			return body, nil, nil
 		case err != nil:
-			rest.Close()
+			stream.Close()
 			return nil, nil, err
 		}
 	}
-	rest.begin = body
-	return nil, rest, nil
+	stream.buffered = body
+	return nil, stream, nil
 }
 
-// Rest is a body that is read while it comes: errors are ErrTooLarge, or that it broke off or came too slowly.
-type Rest struct {
-	w       http.ResponseWriter
-	control *http.ResponseController
-	from    io.Reader
-	begin   []byte    // read already
-	slow    time.Time // a Read that has not come to its end by then is too slow; zero: none
-	began   time.Time
-	read    int64 // bytes
+// BodyStream reads a request body as it arrives. Read fails with ErrTooLarge over the limit, and with another
+// error if the body is truncated or arrives too slowly.
+type Rest /*→BodyStream*/ struct {
+	w         http.ResponseWriter
+	control   *http.ResponseController
+	source    io.Reader
+	buffered  []byte    // read from source, but not yet returned
+	deadline  time.Time // set by SetReadTimeout; zero if there is none
+	began     time.Time
+	bytesRead int64
 }
 
-func newRest(w http.ResponseWriter, r *http.Request, limit int64) *Rest {
-	return &Rest{w: w, control: http.NewResponseController(w), from: http.MaxBytesReader(w, r.Body, limit), began: time.Now()}
+func newBodyStream(w http.ResponseWriter, r *http.Request, limit int64) *Rest {
+	return &Rest{w: w, control: http.NewResponseController(w), source: http.MaxBytesReader(w, r.Body, limit), began: time.Now()}
 }
 
-// Within gives the reads from now on so long together: a caller that sends a byte now and then holds nothing for ever.
-func (r *Rest) Within(t time.Duration) { r.slow = time.Now().Add(t) }
+// SetReadTimeout limits the total time of the following reads, so that a caller that trickles its body cannot
+// hold resources forever.
+func (r *Rest) SetReadTimeout(t time.Duration) { r.deadline = time.Now().Add(t) }
 
 // Read implements io.Reader.
 func (r *Rest) Read(p []byte) (int, error) {
-	if len(r.begin) > 0 {
-		n := copy(p, r.begin)
-		r.begin = r.begin[n:]
-		if len(r.begin) == 0 {
-			r.begin = nil // lets it go
+	if len(r.buffered) > 0 {
+		n := copy(p, r.buffered)
+		r.buffered = r.buffered[n:]
+		if len(r.buffered) == 0 {
+			r.buffered = nil // free the buffer
 		}
 		return n, nil
 	}
-	deadline := bodyrate.Due(r.began, time.Now(), r.read, bodyIdle)
-	if !r.slow.IsZero() && r.slow.Before(deadline) {
-		deadline = r.slow
+	deadline := bodyrate.Due(r.began, time.Now(), r.bytesRead, bodyIdleTimeout)
+	if !r.deadline.IsZero() && r.deadline.Before(deadline) {
+		deadline = r.deadline
 	}
 	_ = r.control.SetReadDeadline(deadline)
-	n, err := r.from.Read(p)
-	r.read += int64(n)
-	var large *http.MaxBytesError
+	n, err := r.source.Read(p)
+	r.bytesRead += int64(n)
+	var tooLarge *http.MaxBytesError
 	switch {
 	case err == nil, errors.Is(err, io.EOF):
 		return n, err
-	case errors.As(err, &large):
-		return n, r.fail(ErrTooLarge)
+	case errors.As(err, &tooLarge):
+		return n, r.closeAfterResponse(ErrTooLarge)
 	default:
-		return n, r.fail(fmt.Errorf("reading the request body: %w", err))
+		return n, r.closeAfterResponse(fmt.Errorf("reading the request body: %w", err))
 	}
 }
 
-// fail closes the connection behind the answer, so that the rest is never read.
-func (r *Rest) fail(err error) error {
+// closeAfterResponse makes the server close the connection after the response instead of reading the rest of
+// the body. It returns err.
+func (r *Rest) closeAfterResponse(err error) error {
 	r.w.Header().Set("Connection", "close")
 	return err
 }
 
-// Abandon says that the rest is not wanted: the connection is closed behind the answer.
-func (r *Rest) Abandon() { _ = r.fail(nil) }
+// Abandon gives up on the rest of the body. The connection is closed after the response.
+func (r *Rest) Abandon() { _ = r.closeAfterResponse(nil) }
 
-// Close takes the deadline back: without one left behind, net/http watches for the caller's going away again.
+// Close clears the read deadline, so that net/http can detect a disconnect of the caller again.
 func (r *Rest) Close() { _ = r.control.SetReadDeadline(time.Time{}) }
 
-func read(w http.ResponseWriter, r *http.Request, limit int64, share *Share) ([]byte, error) {
+func readAllWithinBudget(w http.ResponseWriter, r *http.Request, limit int64, memory *Share) ([]byte, error) {
 	control := http.NewResponseController(w)
-	// Without a deadline left behind, net/http watches for the caller's going away again. Writers that have none (tests) say so.
+	// Clear the deadline, so that net/http can detect a disconnect again. Test writers may not support
+	// deadlines.
 	defer func() { _ = control.SetReadDeadline(time.Time{}) }()
-	from := http.MaxBytesReader(w, r.Body, limit)
+	source := http.MaxBytesReader(w, r.Body, limit)
 	var body []byte
 	for began := time.Now(); ; {
 		if len(body) == cap(body) {
 			step := int64(readStep)
-			if r.ContentLength > 0 { // one spare byte: the read that finds the end needs room
+			if r.ContentLength > 0 { // one spare byte for the read that returns io.EOF
 				step = min(max(step, int64(cap(body))), r.ContentLength+1-int64(cap(body)))
 			}
-			if err := share.Take(step); err != nil {
+			if err := memory.Take(step); err != nil {
 				return nil, err
 			}
 			body = append(make([]byte, 0, int64(cap(body))+step), body...)
 		}
-		_ = control.SetReadDeadline(bodyrate.Due(began, time.Now(), int64(len(body)), bodyIdle))
-		n, err := from.Read(body[len(body):cap(body)])
+		_ = control.SetReadDeadline(bodyrate.Due(began, time.Now(), int64(len(body)), bodyIdleTimeout))
+		n, err := source.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
-		var large *http.MaxBytesError
+		var tooLarge *http.MaxBytesError
 		switch {
 		case errors.Is(err, io.EOF):
 			return body, nil
-		case errors.As(err, &large):
+		case errors.As(err, &tooLarge):
 			return nil, ErrTooLarge
 		case err != nil:
 			return nil, fmt.Errorf("reading the request body: %w", err)

@@ -16,16 +16,16 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
-// endless counts how much of it was read.
-type endless struct{ read atomic.Int64 }
+// infiniteReader never ends, and counts the bytes read from it.
+type infiniteReader struct{ read atomic.Int64 }
 
-func (e *endless) Read(p []byte) (int, error) {
+func (e *infiniteReader) Read(p []byte) (int, error) {
 	e.read.Add(int64(len(p)))
 	return len(p), nil
 }
 
-// all lets one caller hold everything.
-var all = quota.Rule{Percent: 100}
+// noCallerLimit lets one caller use the whole budget.
+var noCallerLimit = quota.Rule{Percent: 100}
 
 func TestBodyIsReadWithinItsLimit(t *testing.T) {
 	t.Parallel()
@@ -50,32 +50,33 @@ func TestBodyIsReadWithinItsLimit(t *testing.T) {
 			if c.chunked {
 				r.ContentLength = -1
 			}
-			budget := NewBudget(1, limit+2*readStep, all)
-			share, err := budget.Begin(quota.Caller{})
+			budget := NewBudget(1, limit+2*readStep, noCallerLimit)
+			memory, err := budget.Begin(quota.Caller{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			body, err := Body(httptest.NewRecorder(), r, limit, share)
+			body, err := Body(httptest.NewRecorder(), r, limit, memory)
 			if !errors.Is(err, c.want) || err == nil && !bytes.Equal(body, sent) {
 				t.Errorf("%s %s: %d bytes, %v; want %v", method, name, len(body), err, c.want)
 			}
-			share.Release()
+			memory.Release()
 			if budget.bytes.Held() != 0 || budget.calls.Held() != 0 {
-				t.Errorf("%s %s: the budget did not get everything back", method, name)
+				t.Errorf("%s %s: the reservation was not fully released", method, name)
 			}
 		}
 	}
 }
 
-// What fits is as Body reads it; of the rest nothing is read ahead but what it took to find out.
-func TestBodyOrRest(t *testing.T) {
+// A body up to the inline limit is returned whole. A larger one is streamed, and is read ahead only as far as
+// needed to find that out.
+func TestReadOrStreamBody(t *testing.T) {
 	t.Parallel()
 	const inline, limit = 100 << 10, 400 << 10
 	for name, c := range map[string]struct {
-		size    int64
-		chunked bool
-		rest    bool
-		err     error // of BodyOrRest, or of the rest
+		size     int64
+		chunked  bool
+		streamed bool
+		err      error // from ReadOrStreamBody, or from reading the stream
 	}{
 		"empty": {0, false, false, nil}, "empty, chunked": {0, true, false, nil},
 		"inline": {inline, false, false, nil}, "inline, chunked": {inline, true, false, nil},
@@ -87,7 +88,7 @@ func TestBodyOrRest(t *testing.T) {
 		for i := range sent {
 			sent[i] = byte(i >> 8)
 		}
-		source := bytes.NewReader(append(sent, make([]byte, limit)...)) // what should not be read is there
+		source := bytes.NewReader(append(sent, make([]byte, limit)...)) // extra bytes reveal reading past the limit
 		r := httptest.NewRequest("POST", "/", io.LimitReader(source, c.size))
 		if c.err != nil {
 			r = httptest.NewRequest("POST", "/", io.NopCloser(source))
@@ -96,21 +97,21 @@ func TestBodyOrRest(t *testing.T) {
 		if c.chunked {
 			r.ContentLength = -1
 		}
-		budget := NewBudget(1, inline+2*readStep, all)
-		share, _ := budget.Begin(quota.Caller{})
+		budget := NewBudget(1, inline+2*readStep, noCallerLimit)
+		memory, _ := budget.Begin(quota.Caller{})
 		w := httptest.NewRecorder()
-		body, rest, err := BodyOrRest(w, r, inline, limit, share)
-		if (rest != nil) != c.rest {
-			t.Errorf("%s: rest %v, %v", name, rest != nil, err)
+		body, stream, err := BodyOrRest(w, r, inline, limit, memory)
+		if (stream != nil) != c.streamed {
+			t.Errorf("%s: streamed %v, %v", name, stream != nil, err)
 			continue
 		}
-		if rest != nil {
+		if stream != nil {
 			if !c.chunked && source.Len() != int(c.size)+limit {
 				t.Errorf("%s: %d bytes were read although the length was known", name, int(c.size)+limit-source.Len())
 			}
-			rest.Within(time.Minute)
-			body, err = io.ReadAll(rest)
-			rest.Close()
+			stream.SetReadTimeout(time.Minute)
+			body, err = io.ReadAll(stream)
+			stream.Close()
 		}
 		if !errors.Is(err, c.err) || err == nil && !bytes.Equal(body, sent) {
 			t.Errorf("%s: %d bytes, %v; want %v", name, len(body), err, c.err)
@@ -124,19 +125,19 @@ func TestBodyOrRest(t *testing.T) {
 	}
 }
 
-func TestABodyElsewhereHasAFingerprintOfItsOwn(t *testing.T) {
+func TestStreamedBodyHasDistinctFingerprint(t *testing.T) {
 	t.Parallel()
 	r := &wire.StoredRequest{Method: "POST", Path: "/", Body: []byte("body")}
 	sum := sha256.Sum256([]byte("body"))
-	first := FingerprintOf(r, 4, sum)
-	if again := FingerprintOf(r, 4, sum); first != again {
-		t.Error("two of one request")
+	first := FingerprintStreamed(r, 4, sum)
+	if again := FingerprintStreamed(r, 4, sum); first != again {
+		t.Error("the same request has two fingerprints")
 	}
 	other := sum
 	other[0]++
 	for what, same := range map[string]bool{
-		"inline": first == Fingerprint(r), "another body": first == FingerprintOf(r, 4, other), "another length": first == FingerprintOf(r, 5, sum),
-		"another path": first == FingerprintOf(&wire.StoredRequest{Method: "POST", Path: "/x"}, 4, sum),
+		"inline": first == Fingerprint(r), "another body": first == FingerprintStreamed(r, 4, other), "another length": first == FingerprintStreamed(r, 5, sum),
+		"another path": first == FingerprintStreamed(&wire.StoredRequest{Method: "POST", Path: "/x"}, 4, sum),
 	} {
 		if same {
 			t.Error("one fingerprint for " + what)
@@ -147,11 +148,11 @@ func TestABodyElsewhereHasAFingerprintOfItsOwn(t *testing.T) {
 func TestBodyStopsReadingAtTheLimit(t *testing.T) {
 	t.Parallel()
 	const limit = 1 << 20
-	from := &endless{}
+	from := &infiniteReader{}
 	r := httptest.NewRequest("POST", "/", from)
 	r.ContentLength = -1
-	share, _ := NewBudget(1, 1<<30, all).Begin(quota.Caller{})
-	if _, err := Body(httptest.NewRecorder(), r, limit, share); !errors.Is(err, ErrTooLarge) {
+	memory, _ := NewBudget(1, 1<<30, noCallerLimit).Begin(quota.Caller{})
+	if _, err := Body(httptest.NewRecorder(), r, limit, memory); !errors.Is(err, ErrTooLarge) {
 		t.Fatal(err)
 	}
 	if n := from.read.Load(); n > limit+64<<10 {
@@ -161,7 +162,7 @@ func TestBodyStopsReadingAtTheLimit(t *testing.T) {
 
 func TestBudgetIsShared(t *testing.T) {
 	t.Parallel()
-	budget := NewBudget(2, 100, all)
+	budget := NewBudget(2, 100, noCallerLimit)
 	one, err := budget.Begin(quota.Caller{})
 	if err != nil {
 		t.Fatal(err)
@@ -171,7 +172,7 @@ func TestBudgetIsShared(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := budget.Begin(quota.Caller{}); !errors.Is(err, ErrFull) {
-		t.Errorf("a third of two: %v", err)
+		t.Errorf("third reservation with a limit of two: %v", err)
 	}
 	if err := one.Take(60); err != nil {
 		t.Error(err)
@@ -188,11 +189,11 @@ func TestBudgetIsShared(t *testing.T) {
 	}
 }
 
-func TestASlowWriterHasNoDeadlineAndThatIsFine(t *testing.T) {
+func TestReadBodyWorksWithoutDeadlineSupport(t *testing.T) {
 	t.Parallel()
 	w := httptest.NewRecorder() // has no SetReadDeadline
-	share, _ := NewBudget(1, 10, all).Begin(quota.Caller{})
-	body, err := Body(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader([]byte("x"))), 10, share)
+	memory, _ := NewBudget(1, 10, noCallerLimit).Begin(quota.Caller{})
+	body, err := Body(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader([]byte("x"))), 10, memory)
 	if err != nil || string(body) != "x" {
 		t.Errorf("%q %v", body, err)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Headers in which a caller of an async call says what it wants beyond it, in net/http's case.
+// Request headers with which a caller sets the options of an async call, in canonical form.
 const (
 	HeaderIdempotencyKey = "Idempotency-Key"
 	HeaderDelay          = "Slimfaas-Delay"
@@ -22,29 +22,30 @@ const (
 	HeaderKeepResult     = "Slimfaas-Keep-Result"
 )
 
-// CallOptions are what a caller wants of an async call. The zero value asks for nothing.
+// CallOptions are the options of an async call. The zero value selects the defaults.
 type CallOptions struct {
-	Delay      time.Duration // before the first attempt
-	MaxAge     time.Duration // no attempt begins later
-	KeepResult time.Duration // how long what the function answers is kept
-	Key        string        // idempotency key
-	// From says whose share of the queue the call counts to, and Caller who uses the Key.
+	Delay      time.Duration // delay before the first attempt
+	MaxAge     time.Duration // age of the call after which no attempt starts
+	KeepResult time.Duration // how long the function's response is stored
+	Key/*→IdempotencyKey*/ string
+	// From selects the queue quota that the call counts against. Caller scopes IdempotencyKey to one caller.
 	From   wire.CallerKind
 	Caller Caller
 	// Workload is the Kubernetes workload for which the call is accepted, as in wire.FunctionRecord.
 	Workload string
 }
 
-// Caller tells the callers of a function from one another: equal for all requests of one.
+// Caller is an opaque identifier that is the same for all requests of one caller.
 type Caller [8]byte
 
-// OptionsFrom reads the headers of a call. Its error is for the caller.
-func OptionsFrom(h http.Header) (o CallOptions, err error) {
+// ParseCallOptions reads the options from the headers of a call. The text of an error is meant for the
+// caller.
+func OptionsFrom /*→ParseCallOptions*/ (h http.Header) (o CallOptions, err error) {
 	var errs []error
 	for _, x := range []struct {
-		name, shown string
-		to          *time.Duration
-		least, most time.Duration
+		name, displayName string
+		to                *time.Duration
+		minimum, maximum  time.Duration
 	}{
 		{HeaderDelay, "SlimFaas-Delay", &o.Delay, 0, wire.MaxDelay},
 		{HeaderMaxAge, "SlimFaas-Max-Age", &o.MaxAge, time.Millisecond, wire.MaxAge},
@@ -54,9 +55,9 @@ func OptionsFrom(h http.Header) (o CallOptions, err error) {
 		if len(values) == 0 {
 			continue
 		}
-		d, ok := duration(values[0])
-		if len(values) > 1 || !ok || d < x.least || d > x.most {
-			errs = append(errs, fmt.Errorf("%s is one duration such as 90s or 1h30m, or whole seconds, from %s to %s", x.shown, x.least, x.most))
+		d, ok := parseDuration(values[0])
+		if len(values) > 1 || !ok || d < x.minimum || d > x.maximum {
+			errs = append(errs, fmt.Errorf("%s is one duration such as 90s or 1h30m, or whole seconds, from %s to %s", x.displayName, x.minimum, x.maximum))
 		}
 		*x.to = d
 	}
@@ -69,7 +70,7 @@ func OptionsFrom(h http.Header) (o CallOptions, err error) {
 	return o, errors.Join(errs...)
 }
 
-func duration(text string) (time.Duration, bool) {
+func parseDuration(text string) (time.Duration, bool) {
 	if seconds, err := strconv.ParseUint(text, 10, 32); err == nil {
 		return time.Duration(seconds) * time.Second, true
 	}
@@ -77,25 +78,26 @@ func duration(text string) (time.Duration, bool) {
 	return d, err == nil
 }
 
-// Fingerprint tells a repeat of a request from another one under the same idempotency key: method, path, query, what the body is
-// and the body. Headers that differ from one sending to the next (dates, traces, tokens) do not count.
+// Fingerprint returns a hash that tells a retry from a different request with the same idempotency key. It
+// covers the method, path, query, Content-Type, Content-Encoding and body. Other headers, such as dates,
+// traces and tokens, may change between retries and are ignored.
 func Fingerprint(r *wire.StoredRequest) [wire.RequestHashSize]byte {
-	h, write := fingerprint(r)
+	h, write := hashRequestHead(r)
 	write(r.GetBody())
 	return [wire.RequestHashSize]byte(h.Sum(nil))
 }
 
-// FingerprintOf is Fingerprint of a request whose body is not in it: only its length and SHA-256 are known. It is never that of a
-// request with its body.
-func FingerprintOf(r *wire.StoredRequest, size uint64, body [sha256.Size]byte) [wire.RequestHashSize]byte {
-	h, write := fingerprint(r)
+// FingerprintStreamed is like Fingerprint for a request whose body was streamed, so that only its size and
+// SHA-256 are known. The result never equals the Fingerprint of a request with an inline body.
+func FingerprintStreamed(r *wire.StoredRequest, size uint64, body [sha256.Size]byte) [wire.RequestHashSize]byte {
+	h, write := hashRequestHead(r)
 	write([]byte("body elsewhere"))
 	write(binary.BigEndian.AppendUint64(body[:], size))
 	return [wire.RequestHashSize]byte(h.Sum(nil))
 }
 
-// fingerprint of all but the body; write adds to it.
-func fingerprint(r *wire.StoredRequest) (h hash.Hash, write func([]byte)) {
+// hashRequestHead hashes the parts of r other than the body. write adds a length-prefixed value to h.
+func hashRequestHead(r *wire.StoredRequest) (h hash.Hash, write func([]byte)) {
 	h = sha256.New()
 	write = func(part []byte) {
 		_, _ = h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(part)))) // a hash never fails

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestAFingerprintTellsRequestsApart(t *testing.T) {
+func TestFingerprintDistinguishesRequests(t *testing.T) {
 	t.Parallel()
 	base := &wire.StoredRequest{Method: "POST", Path: "/a", Query: "b", Body: []byte("c"), Headers: []*wire.Header{{Name: "Content-Type", Values: []string{"d"}}}}
 	if Fingerprint(base) != Fingerprint(proto.CloneOf(base)) {
@@ -17,16 +17,16 @@ func TestAFingerprintTellsRequestsApart(t *testing.T) {
 	same := proto.CloneOf(base)
 	same.Headers = append(same.Headers, &wire.Header{Name: "Traceparent", Values: []string{"x"}})
 	if Fingerprint(base) != Fingerprint(same) {
-		t.Error("a header that changes with each sending makes another request")
+		t.Error("a trace header changed the fingerprint")
 	}
 	for what, change := range map[string]func(*wire.StoredRequest){
-		"method": func(r *wire.StoredRequest) { r.Method = "PUT" },
-		"path":   func(r *wire.StoredRequest) { r.Path = "/A" },
-		"query":  func(r *wire.StoredRequest) { r.Query = "" },
-		"body":   func(r *wire.StoredRequest) { r.Body = []byte("C") },
-		"type":   func(r *wire.StoredRequest) { r.Headers[0].Values[0] = "D" },
-		"name":   func(r *wire.StoredRequest) { r.Headers[0].Name = "Content-Encoding" },
-		"border": func(r *wire.StoredRequest) { r.Path, r.Query = "/ab", "" },
+		"method":              func(r *wire.StoredRequest) { r.Method = "PUT" },
+		"path":                func(r *wire.StoredRequest) { r.Path = "/A" },
+		"query":               func(r *wire.StoredRequest) { r.Query = "" },
+		"body":                func(r *wire.StoredRequest) { r.Body = []byte("C") },
+		"type":                func(r *wire.StoredRequest) { r.Headers[0].Values[0] = "D" },
+		"name":                func(r *wire.StoredRequest) { r.Headers[0].Name = "Content-Encoding" },
+		"path/query boundary": func(r *wire.StoredRequest) { r.Path, r.Query = "/ab", "" },
 	} {
 		other := proto.CloneOf(base)
 		change(other)

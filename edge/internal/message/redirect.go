@@ -9,56 +9,57 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxPlace is how much of the place that a redirect names is told, in bytes.
-const maxPlace = 100
+// maxRedirectDisplay limits the length of a redirect's location in reports, in bytes.
+const maxRedirectDisplay = 100
 
-// redirect is the place that an answer sends its caller to, as the function sees it.
+// redirect is the location of a 3xx response, resolved against the URL that the function saw.
 type redirect struct {
 	*url.URL
-	own bool // the place is the function itself
+	sameFunction bool // the location points to the function itself
 }
 
-// redirected reads the place from a 3xx answer. ok is false where there is none that can be read.
-func (s *sight) redirected(answer *http.Response) (to redirect, ok bool) {
-	place := answer.Header.Get("Location")
-	if place == "" {
+// parseRedirect returns the location of a 3xx response. ok is false if it is missing or invalid.
+func (s *requestView) parseRedirect(resp *http.Response) (to redirect, ok bool) {
+	location := resp.Header.Get("Location")
+	if location == "" {
 		return to, false
 	}
 	path, _, _ := strings.Cut(s.path, "?")
-	asked, err := url.ParseRequestURI(path)
+	requestURL, err := url.ParseRequestURI(path)
 	if err != nil {
-		asked = &url.URL{Path: "/"}
+		requestURL = &url.URL{Path: "/"}
 	}
-	asked.Scheme, asked.Host = "http", s.host
-	if to.URL, err = asked.Parse(place); err != nil {
+	requestURL.Scheme, requestURL.Host = "http", s.host
+	to.URL, err = requestURL.Parse(location)
+	if err != nil {
 		return to, false
 	}
-	for _, host := range []string{s.host, s.place.Replica, s.place.Host, s.toldHost} {
-		to.own = to.own || host != "" && strings.EqualFold(withoutPort(to.Host), withoutPort(host))
+	for _, host := range []string{s.host, s.rewriter.Replica, s.rewriter.Host, s.forwardedHost} {
+		to.sameFunction = to.sameFunction || host != "" && strings.EqualFold(trimDefaultPort(to.Host), trimDefaultPort(host))
 	}
-	to.own = to.own && (to.Scheme == "http" || to.Scheme == "https")
+	to.sameFunction = to.sameFunction && (to.Scheme == "http" || to.Scheme == "https")
 	return to, true
 }
 
-// withoutPort leaves out a port that nobody needs to name.
-func withoutPort(host string) string {
+// trimDefaultPort removes the port 80 or 443 from host.
+func trimDefaultPort(host string) string {
 	return strings.TrimSuffix(strings.TrimSuffix(host, ":80"), ":443")
 }
 
-// String is the place for people. The query may hold secrets, so it is left out.
+// String returns the location for display. It omits the query, which may contain secrets.
 func (r redirect) String() string {
-	place := r.EscapedPath()
-	if !r.own {
-		place = r.Scheme + "://" + r.Host + place
+	location := r.EscapedPath()
+	if !r.sameFunction {
+		location = r.Scheme + "://" + r.Host + location
 	}
-	if len(place) > maxPlace {
-		place = place[:maxPlace] + "…"
+	if len(location) > maxRedirectDisplay {
+		location = location[:maxRedirectDisplay] + "…"
 	}
-	return strings.ToValidUTF8(place, "?")
+	return strings.ToValidUTF8(location, "?")
 }
 
-// mayRepeat reports whether a redirect asks for the same request at another place. 303, and in practice 302 after
-// a POST, mean that the work is done and point to its result (RFC 9110, 15.4).
+// mayRepeat reports whether a redirect asks for the same request at another location. 303, and in practice
+// 302 after a POST, mean that the work is done and point to its result (RFC 9110, 15.4).
 func mayRepeat(status int, method string) bool {
 	switch status {
 	case http.StatusMovedPermanently, http.StatusTemporaryRedirect, http.StatusPermanentRedirect:
@@ -69,42 +70,42 @@ func mayRepeat(status int, method string) bool {
 	return false
 }
 
-// slashed returns the sight of the same request with a slash more or less at the end of its path, if that is all that
-// the redirect asks for, and else nil. It is not followed twice, nor from a public path to a private one, whose rule
-// was not asked.
-func (s *sight) slashed(to redirect, status int, spec *function.Specification, stored *wire.StoredRequest) *sight {
-	if !mayRepeat(status, stored.GetMethod()) || s.followed || !to.own {
+// followSlashRedirect returns the view for repeating the request, if the redirect only adds or removes a
+// trailing slash. Otherwise it returns nil. It never follows a second redirect, nor one from a public path to
+// a private one, for which the caller was not authorized.
+func (s *requestView) followSlashRedirect(to redirect, status int, spec *function.Specification, stored *wire.StoredRequest) *requestView {
+	if !mayRepeat(status, stored.GetMethod()) || s.followedRedirect || !to.sameFunction {
 		return nil
 	}
-	path, empty := strings.CutSuffix(s.path, "?") // an empty query, which is sent again
-	path = otherSlash(path)
-	asked := to.EscapedPath()
-	if path == "" || !same(to.RawQuery, stored.GetQuery(), url.QueryUnescape) ||
-		!same(asked, path, url.PathUnescape) && !same(asked, strings.TrimSuffix(s.told, "/")+path, url.PathUnescape) {
+	path, emptyQuery := strings.CutSuffix(s.path, "?") // an empty query is preserved
+	path = toggleTrailingSlash(path)
+	redirectPath := to.EscapedPath()
+	if path == "" || !equalUnescaped(to.RawQuery, stored.GetQuery(), url.QueryUnescape) ||
+		!equalUnescaped(redirectPath, path, url.PathUnescape) && !equalUnescaped(redirectPath, strings.TrimSuffix(s.forwardedPrefix, "/")+path, url.PathUnescape) {
 		return nil
 	}
-	before, _ := strings.CutSuffix(stored.GetPath(), "?")
-	if spec.PathVisibility(before) == function.Public && spec.PathVisibility(otherSlash(before)) != function.Public {
+	originalPath, _ := strings.CutSuffix(stored.GetPath(), "?")
+	if spec.PathVisibility(originalPath) == function.Public && spec.PathVisibility(toggleTrailingSlash(originalPath)) != function.Public {
 		return nil
 	}
 	next := *s
-	next.path, next.followed = path, true
-	if empty {
+	next.path, next.followedRedirect = path, true
+	if emptyQuery {
 		next.path += "?"
 	}
 	return &next
 }
 
-// otherSlash takes the slash at the end of a path away, or adds one.
-func otherSlash(path string) string {
+// toggleTrailingSlash removes the trailing slash of path, or adds one if there is none.
+func toggleTrailingSlash(path string) string {
 	if without, had := strings.CutSuffix(path, "/"); had {
 		return without
 	}
 	return path + "/"
 }
 
-// same compares two texts that may be escaped in different ways.
-func same(a, b string, unescape func(string) (string, error)) bool {
+// equalUnescaped reports whether a and b are equal apart from their escaping.
+func equalUnescaped(a, b string, unescape func(string) (string, error)) bool {
 	if a == b {
 		return true
 	}

@@ -11,13 +11,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Redirects that only add or take a slash at the end are followed once, with method and body. Of the others it is told
-// where they point.
-func TestRedirects(t *testing.T) {
+// A redirect that only adds or removes a trailing slash is followed once, with method and body. For any other
+// redirect, the location is reported.
+func TestOnlyTrailingSlashRedirectsAreFollowed(t *testing.T) {
 	t.Parallel()
-	hidden := function.PathRule{Path: "/admin/x/", Visibility: function.Private}
-	kept := &function.Specification{KeepPrefix: true}
-	own := &function.Specification{Hosts: []string{"shop.example.com"}}
+	privateRule := function.PathRule{Path: "/admin/x/", Visibility: function.Private}
+	keepPrefix := &function.Specification{KeepPrefix: true}
+	ownHost := &function.Specification{Hosts: []string{"shop.example.com"}}
 	var status int
 	var location string // REPLICA stands for the address of the function
 	var seen []string
@@ -30,70 +30,70 @@ func TestRedirects(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	transport := through(t)
+	transport := newTestTransport(t)
 	for name, c := range map[string]struct {
-		spec     *function.Specification // nil: one without annotations
-		path     string                  // with its query
-		status   int                     // 0: 308
-		location string
-		sent     string // where the request went the second time; empty: nowhere
-		told     string
+		spec       *function.Specification // nil means no annotations
+		path       string                  // with its query
+		status     int                     // 0 means 308
+		location   string
+		followedTo string // target of the second request; empty if there is none
+		reported   string // expected Response.Redirect
 	}{
-		"adds a slash":           {path: "/hook", location: "/hook/", sent: "/hook/"},
-		"takes a slash":          {path: "/hook/", location: "/hook", sent: "/hook"},
-		"301":                    {path: "/hook", status: 301, location: "/hook/", sent: "/hook/"},
-		"302":                    {path: "/hook", status: 302, location: "/hook/", told: "/hook/"},
-		"303":                    {path: "/hook", status: 303, location: "/hook/", told: "/hook/"},
-		"307":                    {path: "/hook", status: 307, location: "/hook/", sent: "/hook/"},
-		"300 leaves a choice":    {path: "/hook", status: 300, location: "/hook/", told: "/hook/"},
-		"with the query":         {path: "/hook?a=%20b&c", location: "/hook/?a=+b&c", sent: "/hook/?a=%20b&c"},
-		"with an empty query":    {path: "/hook?", location: "/hook/", sent: "/hook/?"},
-		"without the query":      {path: "/hook?a=1", location: "/hook/", told: "/hook/"},
-		"with another query":     {path: "/hook?a=1", location: "/hook/?a=2", told: "/hook/"},
-		"relative":               {path: "/a/hook", location: "hook/", sent: "/a/hook/"},
-		"escaped in another way": {path: "/caf%c3%a9%2F1", location: "/caf%C3%A9%2f1/", sent: "/caf%c3%a9%2F1/"},
-		"by its own address":     {path: "/hook", location: "http://REPLICA/hook/", sent: "/hook/"},
-		"by the name that the caller has": {
-			path: "/hook", location: "https://EDGE.example:443/hook/", sent: "/hook/",
+		"adds a slash":           {path: "/hook", location: "/hook/", followedTo: "/hook/"},
+		"removes a slash":        {path: "/hook/", location: "/hook", followedTo: "/hook"},
+		"301":                    {path: "/hook", status: 301, location: "/hook/", followedTo: "/hook/"},
+		"302":                    {path: "/hook", status: 302, location: "/hook/", reported: "/hook/"},
+		"303":                    {path: "/hook", status: 303, location: "/hook/", reported: "/hook/"},
+		"307":                    {path: "/hook", status: 307, location: "/hook/", followedTo: "/hook/"},
+		"300 leaves a choice":    {path: "/hook", status: 300, location: "/hook/", reported: "/hook/"},
+		"with the query":         {path: "/hook?a=%20b&c", location: "/hook/?a=+b&c", followedTo: "/hook/?a=%20b&c"},
+		"with an empty query":    {path: "/hook?", location: "/hook/", followedTo: "/hook/?"},
+		"without the query":      {path: "/hook?a=1", location: "/hook/", reported: "/hook/"},
+		"with another query":     {path: "/hook?a=1", location: "/hook/?a=2", reported: "/hook/"},
+		"relative":               {path: "/a/hook", location: "hook/", followedTo: "/a/hook/"},
+		"escaped in another way": {path: "/caf%c3%a9%2F1", location: "/caf%C3%A9%2f1/", followedTo: "/caf%c3%a9%2F1/"},
+		"by its own address":     {path: "/hook", location: "http://REPLICA/hook/", followedTo: "/hook/"},
+		"by the public host name": {
+			path: "/hook", location: "https://EDGE.example:443/hook/", followedTo: "/hook/",
 		},
-		"with the prefix that it was told": {path: "/hook", location: "http://edge.example/function/f/hook/", sent: "/hook/"},
-		"with the prefix that it is sent":  {spec: kept, path: "/hook", location: "/function/f/hook/", sent: "/function/f/hook/"},
-		"under a name of its own":          {spec: own, path: "/hook", location: "https://shop.example.com/hook/", sent: "/hook/"},
-		"of its first page":                {path: "/", location: "/function/f", told: "/function/f"},
-		"to the same place":                {path: "/hook", location: "/hook", told: "/hook"},
-		"to a login":                       {path: "/hook", status: 302, location: "/login?next=/hook&secret=1", told: "/login"},
-		"to another host":                  {path: "/hook", location: "https://me:secret@sso.example/hook/", told: "https://sso.example/hook/"},
-		"to a file":                        {path: "/hook", location: "file://REPLICA/hook/", told: "file://REPLICA/hook/"},
+		"with X-Forwarded-Prefix": {path: "/hook", location: "http://edge.example/function/f/hook/", followedTo: "/hook/"},
+		"with KeepPrefix":         {spec: keepPrefix, path: "/hook", location: "/function/f/hook/", followedTo: "/function/f/hook/"},
+		"with a custom host":      {spec: ownHost, path: "/hook", location: "https://shop.example.com/hook/", followedTo: "/hook/"},
+		"from the root path":      {path: "/", location: "/function/f", reported: "/function/f"},
+		"to the same path":        {path: "/hook", location: "/hook", reported: "/hook"},
+		"to a login":              {path: "/hook", status: 302, location: "/login?next=/hook&secret=1", reported: "/login"},
+		"to another host":         {path: "/hook", location: "https://me:secret@sso.example/hook/", reported: "https://sso.example/hook/"},
+		"to a file":               {path: "/hook", location: "file://REPLICA/hook/", reported: "file://REPLICA/hook/"},
 		"to a path that is private": {
-			spec: &function.Specification{PathsStartWithVisibility: []function.PathRule{{Path: "/admin/x", Visibility: function.Public}, hidden}, DefaultVisibility: function.Private},
-			path: "/admin/x/", location: "/admin/x", sent: "/admin/x",
+			spec: &function.Specification{PathsStartWithVisibility: []function.PathRule{{Path: "/admin/x", Visibility: function.Public}, privateRule}, DefaultVisibility: function.Private},
+			path: "/admin/x/", location: "/admin/x", followedTo: "/admin/x",
 		},
 		"from a public path to a private one": {
 			spec: &function.Specification{DefaultVisibility: function.Private, PathsStartWithVisibility: []function.PathRule{{Path: "/docs/", Visibility: function.Public}}},
-			path: "/docs/", location: "/docs", told: "/docs",
+			path: "/docs/", location: "/docs", reported: "/docs",
 		},
-		"nowhere":  {path: "/hook", status: 304},
-		"nonsense": {path: "/hook", location: "http://[/hook/"},
-		"far":      {path: "/hook", location: "/" + strings.Repeat("x", 200), told: "/" + strings.Repeat("x", maxPlace-1) + "…"},
+		"no location":      {path: "/hook", status: 304},
+		"invalid location": {path: "/hook", location: "http://[/hook/"},
+		"long location":    {path: "/hook", location: "/" + strings.Repeat("x", 200), reported: "/" + strings.Repeat("x", maxRedirectDisplay-1) + "…"},
 	} {
 		seen, status, location = nil, c.status, c.location
 		if status == 0 {
 			status = http.StatusPermanentRedirect
 		}
 		address := server.Listener.Addr().String()
-		to := at(address)
+		to := targetAt(address)
 		if c.spec != nil {
 			to.Spec = c.spec
 		}
 		path, query, _ := strings.Cut(c.path, "?")
 		if strings.HasSuffix(c.path, "?") {
-			path = c.path // as From stores it
+			path = c.path // as NewStoredRequest stores it
 		}
 		host, prefix := "edge.example", "/function/f"
-		if c.spec == own {
-			host, prefix = own.Hosts[0], "/"
+		if c.spec == ownHost {
+			host, prefix = ownHost.Hosts[0], "/"
 		}
-		answer, err := transport.Send(t.Context(), to, &wire.StoredRequest{
+		resp, err := transport.SendEvent(t.Context(), to, &wire.StoredRequest{
 			Method: "PUT", Path: path, Query: query, Body: []byte("body"), Headers: []*wire.Header{
 				{Name: "Host", Values: []string{host}}, {Name: "X-Forwarded-Host", Values: []string{host}}, {Name: "X-Forwarded-Prefix", Values: []string{prefix}},
 			},
@@ -102,27 +102,27 @@ func TestRedirects(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		want, times, told := status, 1, strings.ReplaceAll(c.told, "REPLICA", address)
-		if c.sent != "" {
+		want, times, reported := status, 1, strings.ReplaceAll(c.reported, "REPLICA", address)
+		if c.followedTo != "" {
 			want, times = http.StatusOK, 2
 		}
-		if answer.Status != want || answer.Redirect != told || len(seen) != times || seen[times-1] != "PUT "+c.sent+" body" && c.sent != "" {
-			t.Errorf("%s: status %d, redirected to %q, the function got %q", name, answer.Status, answer.Redirect, seen)
+		if resp.Status != want || resp.Redirect != reported || len(seen) != times || seen[times-1] != "PUT "+c.followedTo+" body" && c.followedTo != "" {
+			t.Errorf("%s: status %d, redirected to %q, the function got %q", name, resp.Status, resp.Redirect, seen)
 		}
 	}
 }
 
-func TestAFunctionThatWantsBothSlashesGetsTheRequestTwice(t *testing.T) {
+func TestRedirectLoopIsFollowedOnlyOnce(t *testing.T) {
 	t.Parallel()
 	calls := 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		calls++
-		w.Header().Set("Location", otherSlash(r.URL.Path))
+		w.Header().Set("Location", toggleTrailingSlash(r.URL.Path))
 		w.WriteHeader(http.StatusMovedPermanently)
 	}))
 	defer server.Close()
-	answer, err := through(t).Send(t.Context(), at(server.Listener.Addr().String()), &wire.StoredRequest{Method: "GET", Path: "/a"}, nil)
-	if err != nil || calls != 2 || answer.Status != http.StatusMovedPermanently || answer.Redirect != "/a" {
-		t.Errorf("%d calls, %+v, %v", calls, answer, err)
+	resp, err := newTestTransport(t).SendEvent(t.Context(), targetAt(server.Listener.Addr().String()), &wire.StoredRequest{Method: "GET", Path: "/a"}, nil)
+	if err != nil || calls != 2 || resp.Status != http.StatusMovedPermanently || resp.Redirect != "/a" {
+		t.Errorf("%d calls, %+v, %v", calls, resp, err)
 	}
 }

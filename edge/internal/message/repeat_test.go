@@ -21,11 +21,11 @@ func TestRedirectNeverRepeatsFinishedWork(t *testing.T) {
 		w.WriteHeader(status)
 	}))
 	defer server.Close()
-	to := at(server.Listener.Addr().String())
+	to := targetAt(server.Listener.Addr().String())
 	to.Spec = &function.Specification{}
 	to.Spec.Configuration.DefaultAsync.HttpStatusSuccess = []int{307}
 	to.Spec.Configuration.DefaultPublish.HttpStatusSuccess = []int{308}
-	transport := through(t)
+	transport := newTestTransport(t)
 	for _, c := range []struct {
 		method       string
 		status       int
@@ -43,11 +43,11 @@ func TestRedirectNeverRepeatsFinishedWork(t *testing.T) {
 		{"POST", 308, 2, 1},
 	} {
 		request := &wire.StoredRequest{Method: c.method, Path: "/orders", Query: strconv.Itoa(c.status)}
-		if _, err := transport.SendKeeping(t.Context(), to, request, nil, nil, nil); err != nil {
+		if _, err := transport.SendCall(t.Context(), to, request, nil, nil, nil); err != nil {
 			t.Fatal(err)
 		}
 		async := requests.Swap(0)
-		if _, err := transport.Send(t.Context(), to, request, nil); err != nil {
+		if _, err := transport.SendEvent(t.Context(), to, request, nil); err != nil {
 			t.Fatal(err)
 		}
 		if event := requests.Swap(0); async != c.async || event != c.event {

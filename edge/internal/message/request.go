@@ -1,6 +1,8 @@
-// Package message holds a caller's request as a value, so that it can be stored, shared, and sent to a replica later.
-// It is read within limits, and is sent at most once, unchanged, and once more where the function only wants another
-// slash at the end of the path. Async calls and events both use it.
+// Package message turns a caller's request into a value that can be stored, shared with other edges, and sent
+// to a replica later. Async calls and events both use it.
+//
+// It reads request bodies within size, memory and time limits. Its Transport sends a stored request unchanged
+// and only once, except that it follows a redirect that merely adds or removes a trailing slash.
 package message
 
 import (
@@ -18,7 +20,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Headers of ours that a function receives with an async call. The case is upstream's, clients compare it.
+// Headers that a function receives with an async call. Their case is that of SlimFaas for .NET, because some
+// clients compare it.
 const (
 	HeaderElementID = "SlimFaas-Element-Id"
 	HeaderLastTry   = "Slimfaas-Last-Try"
@@ -27,19 +30,21 @@ const (
 	HeaderAcceptedAt = "SlimFaas-Accepted-At"
 )
 
-// HeaderEvent names an event on its way to a worker, escaped as in a query.
+// HeaderEvent carries the query-escaped name of an event on its way to a worker.
 const HeaderEvent = "Slimfaas-Event"
 
-// hostField keeps the name by which a call was called. It stands among the stored fields, where net/http has none of that name.
+// hostField stores the caller's Host among the stored headers. It cannot clash, because net/http removes Host
+// from Request.Header.
 const hostField = "Host"
 
-// From makes the value of a request whose body was read. path and query are raw, and path stands behind the function's name. What
-// functions are told of the caller is decided here, by the rules for sync calls; how the path and the Host look to a function is
-// decided when it is called.
-func From(r *http.Request, path, query string, body []byte, prefix string, viaProxy bool) *wire.StoredRequest {
-	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty where there is none, which says so
+// NewStoredRequest converts a request whose body has been read. path and query are raw, and path is the part
+// after the function's name. The forwarding headers that describe the caller are fixed here, by the same
+// rules as for sync calls. The path and Host that the function sees are decided only when the request is
+// sent.
+func From /*→NewStoredRequest*/ (r *http.Request, path, query string, body []byte, prefix string, viaProxy bool) *wire.StoredRequest {
+	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if the address is unknown
 	request := header.Request{Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: viaProxy, Prefix: prefix}
-	fields := newFields(len(r.Header) + forwarding)
+	fields := newHeaderBuilder(len(r.Header) + maxAddedFields)
 	if r.Host != "" {
 		fields.add(hostField, r.Host)
 	}
@@ -49,55 +54,56 @@ func From(r *http.Request, path, query string, body []byte, prefix string, viaPr
 		}
 	})
 	if query == "" && strings.HasSuffix(r.RequestURI, "?") {
-		path += "?" // of an empty query, which is not the same as none
+		path += "?" // an empty query differs from no query
 	}
-	return &wire.StoredRequest{Method: r.Method, Path: path, Query: query, Headers: fields.sorted(), Body: body}
+	return &wire.StoredRequest{Method: r.Method, Path: path, Query: query, Headers: fields.sortedHeaders(), Body: body}
 }
 
-// forwarding is how many fields From adds itself, at most.
-const forwarding = 6
+// maxAddedFields is the maximum number of header fields that NewStoredRequest adds.
+const maxAddedFields = 6
 
-// fields gathers header fields. Nearly all have one line, and these share their memory.
-type fields struct {
-	all   []*wire.Header
-	room  []wire.Header
-	lines []string
+// headerBuilder builds a list of wire.Header with few allocations. Nearly all fields have a single value, so
+// the fields and their first values come from preallocated slices.
+type headerBuilder struct {
+	headers       []*wire.Header
+	headerStorage []wire.Header
+	valueStorage  []string
 }
 
-func newFields(most int) *fields {
-	return &fields{all: make([]*wire.Header, 0, most), room: make([]wire.Header, most), lines: make([]string, 0, most)}
+func newHeaderBuilder(capacity int) *headerBuilder {
+	return &headerBuilder{headers: make([]*wire.Header, 0, capacity), headerStorage: make([]wire.Header, capacity), valueStorage: make([]string, 0, capacity)}
 }
 
-// add a line. The lines of one field come one after the other.
-func (f *fields) add(name, value string) {
-	n := len(f.all)
-	if n > 0 && f.all[n-1].GetName() == name {
-		f.all[n-1].Values = append(f.all[n-1].Values, value)
+// add adds one value. The values of a field must be added consecutively.
+func (f *headerBuilder) add(name, value string) {
+	n := len(f.headers)
+	if n > 0 && f.headers[n-1].GetName() == name {
+		f.headers[n-1].Values = append(f.headers[n-1].Values, value)
 		return
 	}
-	f.lines = append(f.lines, value)
-	field := &f.room[n]
-	field.Name, field.Values = name, f.lines[n:n+1:n+1]
-	f.all = append(f.all, field)
+	f.valueStorage = append(f.valueStorage, value)
+	field := &f.headerStorage[n]
+	field.Name, field.Values = name, f.valueStorage[n:n+1:n+1]
+	f.headers = append(f.headers, field)
 }
 
-func (f *fields) sorted() []*wire.Header {
-	slices.SortFunc(f.all, func(a, b *wire.Header) int { return strings.Compare(a.GetName(), b.GetName()) })
-	return f.all
+func (f *headerBuilder) sortedHeaders() []*wire.Header {
+	slices.SortFunc(f.headers, func(a, b *wire.Header) int { return strings.Compare(a.GetName(), b.GetName()) })
+	return f.headers
 }
 
-// answerHeaders are the fields of a function's answer that its caller reads later, sorted by name.
-func answerHeaders(answer http.Header) []*wire.Header {
+// storableResponseHeaders returns the end-to-end headers of a function's response, sorted by name.
+func storableResponseHeaders(h http.Header) []*wire.Header {
 	var kept []*wire.Header
-	for _, name := range slices.Sorted(maps.Keys(answer)) {
-		if !header.Hop(name) && !header.Ours(name) && !header.Listed(answer["Connection"], name) && name != "Content-Length" {
-			kept = append(kept, &wire.Header{Name: name, Values: answer[name]})
+	for _, name := range slices.Sorted(maps.Keys(h)) {
+		if !header.Hop(name) && !header.Ours(name) && !header.Listed(h["Connection"], name) && name != "Content-Length" {
+			kept = append(kept, &wire.Header{Name: name, Values: h[name]})
 		}
 	}
 	return kept
 }
 
-// WithoutCredentials is the request without its caller's Authorization and Cookie.
+// WithoutCredentials returns a shallow copy of stored without the Authorization and Cookie headers.
 func WithoutCredentials(stored *wire.StoredRequest) *wire.StoredRequest {
 	return &wire.StoredRequest{
 		Method: stored.GetMethod(), Path: stored.GetPath(), Query: stored.GetQuery(), Body: stored.GetBody(),
@@ -107,59 +113,60 @@ func WithoutCredentials(stored *wire.StoredRequest) *wire.StoredRequest {
 	}
 }
 
-// Target is a replica as a stored request goes to it.
+// Target is the replica to which a stored request is sent.
 type Target struct {
 	Function string
 	Spec     *function.Specification
 	Address  string // host:port
-	// Known says whether the replica may still be called; nil: nobody can tell.
+	// Known, if not nil, reports whether the replica may still be called.
 	Known interface{ Usable() bool }
 	// OnConnect, if not nil, is called when the replica has accepted the connection.
 	OnConnect func()
 }
 
-// To is where the calls of a lease go.
-func To(lease *replica.Lease) Target {
+// TargetOf returns the Target for the replica of a lease.
+func TargetOf(lease *replica.Lease) Target {
 	return Target{
 		Function: lease.Function.Name(), Spec: lease.Function.Spec(), Address: lease.Address, Known: lease.Replica,
 		OnConnect: lease.MarkReached,
 	}
 }
 
-// sight is what the function sees of a stored request, and where its caller finds the function.
-type sight struct {
-	host, path string
-	told       string // X-Forwarded-Prefix; empty: there is none
-	toldHost   string // X-Forwarded-Host; likewise
-	followed   bool   // the path is not the caller's: the function wanted another slash at its end
-	place      header.Place
+// requestView is a stored request's host and path as the function sees them, together with the public
+// location under which the caller reaches the function.
+type requestView struct {
+	host, path       string
+	forwardedPrefix  string // X-Forwarded-Prefix; empty if there is none
+	forwardedHost    string // X-Forwarded-Host; empty if there is none
+	followedRedirect bool   // path is the result of a trailing-slash redirect
+	rewriter         header.Place
 }
 
-// sees decides that for a target by the function's annotations of this moment: a call that failed for want of one is good after a
-// redrive.
-func (to Target) sees(stored *wire.StoredRequest) *sight {
-	asked, told := value(stored, hostField), value(stored, "X-Forwarded-Prefix")
+// newView computes the view from the function's current annotations, not those at the time of the accept. A
+// call that failed because of a missing annotation thus succeeds when it is redriven.
+func (to Target) newView(stored *wire.StoredRequest) *requestView {
+	callerHost, forwardedPrefix := headerValue(stored, hostField), headerValue(stored, "X-Forwarded-Prefix")
 	prefix := ""
-	if to.Spec.OwnsHost(asked) {
+	if to.Spec.OwnsHost(callerHost) {
 		prefix = header.Root
 	}
-	s := &sight{host: header.Host(to.Spec, asked, to.Address), path: stored.GetPath(), told: told}
-	s.toldHost = value(stored, "X-Forwarded-Host")
+	s := &requestView{host: header.Host(to.Spec, callerHost, to.Address), path: stored.GetPath(), forwardedPrefix: forwardedPrefix}
+	s.forwardedHost = headerValue(stored, "X-Forwarded-Host")
 	if !strings.HasPrefix(s.path, "/") {
 		s.path = "/" + s.path
 	}
 	if seen, _ := header.Seen(to.Spec, to.Function, prefix, s.path); seen != s.path {
-		s.told = strings.TrimSuffix(told, seen[:len(seen)-len(s.path)])
+		s.forwardedPrefix = strings.TrimSuffix(forwardedPrefix, seen[:len(seen)-len(s.path)])
 		s.path = seen
 	}
-	s.place = header.Place{Replica: to.Address, Host: asked, FixPaths: to.Spec.FixPaths}
-	if s.told != header.Root {
-		s.place.Prefix = s.told
+	s.rewriter = header.Place{Replica: to.Address, Host: callerHost, FixPaths: to.Spec.FixPaths}
+	if s.forwardedPrefix != header.Root {
+		s.rewriter.Prefix = s.forwardedPrefix
 	}
 	return s
 }
 
-func value(stored *wire.StoredRequest, name string) string {
+func headerValue(stored *wire.StoredRequest, name string) string {
 	for _, h := range stored.GetHeaders() {
 		if h.GetName() == name && len(h.GetValues()) > 0 {
 			return h.GetValues()[0]
@@ -168,8 +175,9 @@ func value(stored *wire.StoredRequest, name string) string {
 	return ""
 }
 
-// head of the request to the replica. Path and query go out byte for byte. extra is set over the request's own fields.
-func (s *sight) head(stored *wire.StoredRequest, extra http.Header) upstream.Head {
+// buildHead returns the request line and header for the replica. Path and query are sent byte for byte.
+// Fields in extra override those of the stored request.
+func (s *requestView) buildHead(stored *wire.StoredRequest, extra http.Header) upstream.Head {
 	target := s.path
 	if query := stored.GetQuery(); query != "" {
 		target += "?" + query
@@ -184,8 +192,8 @@ func (s *sight) head(stored *wire.StoredRequest, extra http.Header) upstream.Hea
 				yield(name, value)
 			}
 		}
-		if s.told != "" {
-			yield("X-Forwarded-Prefix", s.told)
+		if s.forwardedPrefix != "" {
+			yield("X-Forwarded-Prefix", s.forwardedPrefix)
 		}
 		for name, values := range extra {
 			for _, value := range values {

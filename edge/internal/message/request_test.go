@@ -27,7 +27,7 @@ func headersOf(stored *wire.StoredRequest) http.Header {
 	return all
 }
 
-func TestFromKeepsWhatIsTheCallersAndDropsWhatIsNot(t *testing.T) {
+func TestNewStoredRequestDropsHopByHopAndForgedHeaders(t *testing.T) {
 	t.Parallel()
 	r := httptest.NewRequest(http.MethodDelete, "http://edge.example/async-function/f/x", strings.NewReader("body"))
 	r.RemoteAddr = "203.0.113.9:4711"
@@ -54,7 +54,7 @@ func TestFromKeepsWhatIsTheCallersAndDropsWhatIsNot(t *testing.T) {
 	}
 }
 
-func TestFromBehindATrustedProxyAppends(t *testing.T) {
+func TestNewStoredRequestExtendsTrustedProxyHeaders(t *testing.T) {
 	t.Parallel()
 	r := httptest.NewRequest(http.MethodGet, "http://edge/x", nil)
 	r.RemoteAddr = "10.1.1.1:1"
@@ -69,16 +69,16 @@ func TestFromBehindATrustedProxyAppends(t *testing.T) {
 	}
 }
 
-// through is a transport with connections of its own.
-func through(t *testing.T) Transport {
+// newTestTransport returns a Transport with its own connection pool.
+func newTestTransport(t *testing.T) Transport {
 	t.Helper()
 	pool := upstream.New()
 	t.Cleanup(pool.Close)
-	return Transport{By: pool}
+	return Transport{Upstream: pool}
 }
 
-// at is a function without annotations.
-func at(address string) Target {
+// targetAt returns a Target for a function without annotations.
+func targetAt(address string) Target {
 	return Target{Function: "f", Spec: &function.Specification{}, Address: address}
 }
 
@@ -88,7 +88,7 @@ func TestPathAndQueryGoOutByteForByte(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = r.RequestURI }))
 	defer server.Close()
 	address := strings.TrimPrefix(server.URL, "http://")
-	transport := through(t)
+	transport := newTestTransport(t)
 	for _, c := range []struct{ path, query, want string }{
 		{"/", "", "/"},
 		{"/a/b/", "", "/a/b/"},
@@ -100,7 +100,7 @@ func TestPathAndQueryGoOutByteForByte(t *testing.T) {
 		{"//odd|", "x", "//odd|?x"},
 		{"/\xff\xe9", "q=\xfe", "/\xff\xe9?q=\xfe"},
 	} {
-		if _, err := transport.Send(t.Context(), at(address), kept(t, &wire.StoredRequest{Method: "GET", Path: c.path, Query: c.query}), nil); err != nil {
+		if _, err := transport.SendEvent(t.Context(), targetAt(address), marshalRoundTrip(t, &wire.StoredRequest{Method: "GET", Path: c.path, Query: c.query}), nil); err != nil {
 			t.Errorf("%s: %v", c.path, err)
 		}
 		if got != c.want {
@@ -109,8 +109,8 @@ func TestPathAndQueryGoOutByteForByte(t *testing.T) {
 	}
 }
 
-// kept is the request after it has been stored.
-func kept(t *testing.T, request *wire.StoredRequest) *wire.StoredRequest {
+// marshalRoundTrip returns request as it would come back from the queue.
+func marshalRoundTrip(t *testing.T, request *wire.StoredRequest) *wire.StoredRequest {
 	t.Helper()
 	raw, err := proto.Marshal(request)
 	if err != nil {
@@ -134,19 +134,19 @@ func TestMethodBodyAndHeadersArrive(t *testing.T) {
 	}))
 	defer server.Close()
 	address := strings.TrimPrefix(server.URL, "http://")
-	transport := through(t)
+	transport := newTestTransport(t)
 	for _, method := range []string{"GET", "HEAD", "OPTIONS", "POST", "PUT", "PATCH", "DELETE"} {
 		for _, text := range []string{"", "a body"} {
 			stored := &wire.StoredRequest{Method: method, Path: "/", Body: []byte(text), Headers: []*wire.Header{
 				{Name: "X-Mine", Values: []string{"a", "b"}}, {Name: "Idempotency-Key", Values: []string{"k"}}, {Name: "Connection", Values: []string{"close"}},
 				{Name: "X-Latin-1", Values: []string{"caf\xe9"}},
 			}}
-			answer, err := transport.Send(t.Context(), at(address), kept(t, stored), http.Header{HeaderElementID: {"the-id"}})
+			resp, err := transport.SendEvent(t.Context(), targetAt(address), marshalRoundTrip(t, stored), http.Header{HeaderElementID: {"the-id"}})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if answer.Status != http.StatusFound {
-				t.Errorf("%s: status %d, redirects are not followed", method, answer.Status)
+			if resp.Status != http.StatusFound {
+				t.Errorf("%s: status %d, redirects are not followed", method, resp.Status)
 			}
 			if got.Method != method || string(body) != text || got.Host != address || len(got.TransferEncoding) != 0 || got.ContentLength != int64(len(text)) {
 				t.Errorf("%s with %q arrived as %s with %q, host %s, %v %d", method, text, got.Method, body, got.Host, got.TransferEncoding, got.ContentLength)
@@ -159,23 +159,23 @@ func TestMethodBodyAndHeadersArrive(t *testing.T) {
 	}
 }
 
-// A server that reads a request on a kept connection and closes without an answer has seen it. It must not come again, unless its method
-// allows that: package upstream has the rule.
-func TestWhatMayNotBeRepeatedIsNotReplayed(t *testing.T) {
+// A server that reads a request on a reused connection and closes it without responding may have processed
+// the request. It must not be sent again unless its method allows that; package upstream has the rule.
+func TestUnsafeRequestIsNotReplayedOnReusedConnection(t *testing.T) {
 	t.Parallel()
 	for _, stored := range []*wire.StoredRequest{
 		{Method: "POST", Path: "/", Headers: []*wire.Header{{Name: "Idempotency-Key", Values: []string{"k"}}}},
 		{Method: "POST", Path: "/", Headers: []*wire.Header{{Name: "x-idempotency-key", Values: []string{"k"}}}},
 		{Method: "PUT", Path: "/", Body: []byte("body")},
 	} {
-		seen, address := rudeServer(t)
-		transport := through(t)
-		if _, err := transport.Send(t.Context(), at(address), &wire.StoredRequest{Method: "POST", Path: "/first"}, nil); err != nil {
+		seen, address := startDroppingServer(t)
+		transport := newTestTransport(t)
+		if _, err := transport.SendEvent(t.Context(), targetAt(address), &wire.StoredRequest{Method: "POST", Path: "/first"}, nil); err != nil {
 			t.Fatal(err)
 		}
-		_, err := transport.Send(t.Context(), at(address), stored, nil)
+		_, err := transport.SendEvent(t.Context(), targetAt(address), stored, nil)
 		if err == nil {
-			t.Errorf("%s: an answer that was never sent", stored.GetMethod())
+			t.Errorf("%s: got a response that the server never sent", stored.GetMethod())
 		}
 		if n := len(seen); n != 2 {
 			t.Errorf("%s: %d requests arrived, want the first and one more", stored.GetMethod(), n)
@@ -183,8 +183,9 @@ func TestWhatMayNotBeRepeatedIsNotReplayed(t *testing.T) {
 	}
 }
 
-// rudeServer answers the first request of each connection and closes after reading the second.
-func rudeServer(t *testing.T) (seen chan string, address string) {
+// startDroppingServer starts a server that responds to the first request on each connection, and closes the
+// connection after reading the second. seen receives the method of each request.
+func startDroppingServer(t *testing.T) (seen chan string, address string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -217,27 +218,27 @@ func rudeServer(t *testing.T) (seen chan string, address string) {
 	return seen, listener.Addr().String()
 }
 
-func TestExplainNamesTheReason(t *testing.T) {
+func TestDescribeErrorForDialFailures(t *testing.T) {
 	t.Parallel()
 	address := testkit.FreeAddresses(t, 1)[0]
-	transport := through(t)
-	_, err := transport.Send(t.Context(), at(address), &wire.StoredRequest{Method: "GET", Path: "/"}, nil)
-	if text := Explain(err, 0, "DefaultAsync"); text != "connection refused" || !Unreachable(err) {
+	transport := newTestTransport(t)
+	_, err := transport.SendEvent(t.Context(), targetAt(address), &wire.StoredRequest{Method: "GET", Path: "/"}, nil)
+	if text := DescribeError(err, 0, "DefaultAsync"); text != "connection refused" || !IsDialError(err) {
 		t.Errorf("%q for %v", text, err)
 	}
-	_, err = transport.Send(t.Context(), at("169.254.169.254:80"), &wire.StoredRequest{Method: "GET", Path: "/"}, nil)
-	if err == nil || !Unreachable(err) {
+	_, err = transport.SendEvent(t.Context(), targetAt("169.254.169.254:80"), &wire.StoredRequest{Method: "GET", Path: "/"}, nil)
+	if err == nil || !IsDialError(err) {
 		t.Errorf("a link-local address was called: %v", err)
 	}
 }
 
-// TestExplainIsTextWhateverAFunctionSends: what it says is stored in a message that takes valid UTF-8 only.
-func TestExplainIsTextWhateverAFunctionSends(t *testing.T) {
+// The description is stored in a protobuf string, which must be valid UTF-8.
+func TestDescribeErrorReturnsBoundedValidUTF8(t *testing.T) {
 	t.Parallel()
-	for name, said := range map[string]string{
-		"no UTF-8": "\xff\xfe", "half a letter at the cut": "x" + strings.Repeat("é", 300), "much": strings.Repeat("x", 10_000),
+	for name, errText := range map[string]string{
+		"no UTF-8": "\xff\xfe", "rune split by truncation": "x" + strings.Repeat("é", 300), "long": strings.Repeat("x", 10_000),
 	} {
-		if text := Explain(errors.New(said), 0, "DefaultAsync"); !utf8.ValidString(text) || text == "" || len(text) > 300 {
+		if text := DescribeError(errors.New(errText), 0, "DefaultAsync"); !utf8.ValidString(text) || text == "" || len(text) > 300 {
 			t.Errorf("%s: %d bytes, %q", name, len(text), text)
 		}
 	}

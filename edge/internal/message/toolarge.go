@@ -7,21 +7,22 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// Limit of a body, and what sets it.
+// Limit is a limit on the size of a request body.
 type Limit struct {
 	Bytes   int64
-	Setting string // names for the caller, as in "EDGE_MAX_ASYNC_BODY"; empty: none sets it
+	Setting string // the setting to name in the error, such as "EDGE_MAX_ASYNC_BODY"; may be empty
 }
 
-// OfSync is the limit of a sync call: that of its function, if it has one (over 0), or that of the edge.
-func OfSync(function, edge int64) Limit {
+// SyncLimit returns the body limit of a sync call: the function's limit if it is positive, and otherwise the
+// edge's.
+func OfSync /*→SyncLimit*/ (function, edge int64) Limit {
 	if function > 0 {
 		return Limit{function, "SlimFaas/MaxBodySize of this function"}
 	}
 	return Limit{edge, "EDGE_MAX_BODY_BYTES, or SlimFaas/MaxBodySize for one function"}
 }
 
-// TooLarge is the answer to a body over the limit.
+// TooLarge returns the error response for a body over the limit.
 func (l Limit) TooLarge() problem.Problem {
 	detail := fmt.Sprintf("A body may have %d bytes here", l.Bytes)
 	if l.Setting != "" {

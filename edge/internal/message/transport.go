@@ -18,121 +18,126 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxAnswerBody is how much of an answer nobody will see is read so that the connection can be used again, in bytes.
-const maxAnswerBody = 1 << 20
+// maxDiscardBytes is how much of an unneeded response body is read so that the connection can be reused.
+const maxDiscardBytes = 1 << 20
 
-// Transport sends stored requests, each at most once to one path.
+// Transport sends stored requests to replicas. It never sends a request twice to the same path.
 type Transport struct {
-	// By is how replicas are reached.
-	By upstream.Carrier
+	// Upstream provides the connections to replicas.
+	Upstream upstream.Carrier
 }
 
-// Answer is what is kept of a function's answer.
-type Answer struct {
+// Response summarizes a function's response.
+type Response struct {
 	Status     int
-	RetryAfter string // the header as the function sent it
-	Redirect   string // where a 3xx answer pointed, for people; empty: nowhere
-	// Stored is the answer for its caller to read later; nil unless it was sent with SendKeeping.
+	RetryAfter string // the Retry-After header, unparsed
+	Redirect   string // the location of a 3xx response, for display; may be empty
+	// Stored is the response for the caller to fetch later. It is nil unless SendCall was given a
+	// Reservation.
 	Stored *wire.StoredAnswer
 }
 
-// Send sends the stored request to a replica and waits for the whole answer, whose body is dropped (at most 1 MiB of it
-// is waited for). The headers decide: a body that breaks off or outlives ctx changes nothing. extra (may be nil) is set
-// over the request's own headers, in the case given. If the function redirects to the same path with a slash more or
-// less at its end, the request is sent there, with its method and body, and the second answer counts. Send is for
-// events: it does not follow a status that DefaultPublish lists as a success.
-func (t Transport) Send(ctx context.Context, to Target, request *wire.StoredRequest, extra http.Header) (Answer, error) {
-	s := t.sending(&to, request, extra)
-	s.success = to.Spec.Configuration.DefaultPublish.HttpStatusSuccess
-	err := s.do(ctx)
-	return s.answer, err
+// SendEvent sends an event's request to a replica and waits for the response, of whose body it discards up to
+// 1 MiB. Only the response header matters: a body that is truncated or outlasts ctx is not an error. Fields
+// in extra, which may be nil, override those of the request and keep their case.
+//
+// If the function redirects to the same path with a trailing slash added or removed, the request is repeated
+// there with its method and body, and the second response is returned. A status that DefaultPublish lists as
+// a success is never followed.
+func (t Transport) SendEvent(ctx context.Context, to Target, request *wire.StoredRequest, extra http.Header) (Response, error) {
+	s := t.newSendState(&to, request, extra)
+	s.successStatuses = to.Spec.Configuration.DefaultPublish.HttpStatusSuccess
+	err := s.run(ctx)
+	return s.response, err
 }
 
-// SendKeeping is Send, with a body from elsewhere unless it is nil. It keeps the answer, with a body of at most wire.MaxAnswerBody,
-// within share, which has it from then on. A nil share keeps nothing. It is for async calls, so DefaultAsync lists the successes.
-func (t Transport) SendKeeping(
-	ctx context.Context, to Target, request *wire.StoredRequest, body *upstream.Body, extra http.Header, share *Share,
-) (answer Answer, err error) {
-	s := t.sending(&to, request, extra)
-	s.share, s.success = share, to.Spec.Configuration.DefaultAsync.HttpStatusSuccess
+// SendCall is like SendEvent for an async call, so DefaultAsync lists the success statuses. If body is not
+// nil, it replaces the request's body. If memory is not nil, the response is stored with a body of up to
+// wire.MaxAnswerBody bytes, which stay charged to memory.
+func (t Transport) SendCall(
+	ctx context.Context, to Target, request *wire.StoredRequest, body *upstream.Body, extra http.Header, memory *Share,
+) (resp Response, err error) {
+	s := t.newSendState(&to, request, extra)
+	s.memory, s.successStatuses = memory, to.Spec.Configuration.DefaultAsync.HttpStatusSuccess
 	if body != nil {
 		s.body = *body
 	}
-	err = s.do(ctx)
-	return s.answer, err
+	err = s.run(ctx)
+	return s.response, err
 }
 
-// sending is a request on its way. It is on the heap: the stack of a new goroutine, which each call of an event has, would have to
-// grow for it once more.
-type sending struct {
-	by      upstream.Carrier
-	spec    *function.Specification
-	peer    upstream.Peer
-	request *wire.StoredRequest
-	extra   http.Header
-	head    upstream.Head
-	body    upstream.Body
-	share   *Share
-	success []int  // statuses that mean the work is done, and are never followed
-	sees    *sight // as the function sees it now
-	answer  Answer
-	next    *sight // the answer only wants another slash: the sight with that
+// sendState is the state of one request in flight. It lives on the heap because each call of an event runs in
+// a new goroutine, whose stack would otherwise have to grow once more.
+type sendState struct {
+	transport       upstream.Carrier
+	spec            *function.Specification
+	peer            upstream.Peer
+	request         *wire.StoredRequest
+	extra           http.Header
+	head            upstream.Head
+	body            upstream.Body
+	memory          *Share
+	successStatuses []int        // statuses that mean the work is done; never followed as redirects
+	view            *requestView // the view being sent
+	response        Response
+	nextView        *requestView // the view to send next; nil when done
 }
 
-func (t Transport) sending(to *Target, request *wire.StoredRequest, extra http.Header) *sending {
-	return &sending{
-		by: t.By, spec: to.Spec, peer: upstream.Peer{Address: to.Address, Known: to.Known, OnConnect: to.OnConnect},
+func (t Transport) newSendState(to *Target, request *wire.StoredRequest, extra http.Header) *sendState {
+	return &sendState{
+		transport: t.Upstream, spec: to.Spec, peer: upstream.Peer{Address: to.Address, Known: to.Known, OnConnect: to.OnConnect},
 		request: request, extra: extra,
-		body: upstream.Body{Size: int64(len(request.GetBody())), Bytes: request.GetBody()}, next: to.sees(request),
+		body: upstream.Body{Size: int64(len(request.GetBody())), Bytes: request.GetBody()}, nextView: to.newView(request),
 	}
 }
 
-// do sends the request, and once more where the function only wants another slash.
-func (s *sending) do(ctx context.Context) (err error) {
-	for err == nil && s.next != nil {
-		s.turn()
-		err = upstream.Once(ctx, s.by, s.peer, s.head, s.body, s.read)
+// run sends the request, and repeats it once after a trailing-slash redirect.
+func (s *sendState) run(ctx context.Context) (err error) {
+	for err == nil && s.nextView != nil {
+		s.advanceView()
+		err = upstream.Once(ctx, s.transport, s.peer, s.head, s.body, s.handleResponse)
 	}
-	return err // Explain says what it means
+	return err
 }
 
-// turn to the next sight.
-func (s *sending) turn() {
-	s.sees, s.next = s.next, nil
-	s.head = s.sees.head(s.request, s.extra)
+// advanceView makes nextView the current view.
+func (s *sendState) advanceView() {
+	s.view, s.nextView = s.nextView, nil
+	s.head = s.view.buildHead(s.request, s.extra)
 }
 
-func (s *sending) read(resp *http.Response) {
-	s.answer = Answer{Status: resp.StatusCode, RetryAfter: resp.Header.Get("Retry-After")}
+func (s *sendState) handleResponse(resp *http.Response) {
+	s.response = Response{Status: resp.StatusCode, RetryAfter: resp.Header.Get("Retry-After")}
 	if resp.StatusCode >= 300 && resp.StatusCode <= 399 {
-		s.redirected(resp)
+		s.handleRedirect(resp)
 	}
-	if s.share != nil && s.next == nil {
-		s.sees.place.Correct(resp.Header)
-		s.answer.Stored = stored(resp, s.share)
+	if s.memory != nil && s.nextView == nil {
+		s.view.rewriter.Correct(resp.Header)
+		s.response.Stored = toStoredResponse(resp, s.memory)
 		return
 	}
-	_, _ = io.CopyN(io.Discard, resp.Body, maxAnswerBody)
+	_, _ = io.CopyN(io.Discard, resp.Body, maxDiscardBytes)
 }
 
-func (s *sending) redirected(resp *http.Response) {
-	place, ok := s.sees.redirected(resp)
+func (s *sendState) handleRedirect(resp *http.Response) {
+	location, ok := s.view.parseRedirect(resp)
 	if !ok {
 		return
 	}
-	s.answer.Redirect = place.String()
-	if !slices.Contains(s.success, resp.StatusCode) {
-		s.next = s.sees.slashed(place, resp.StatusCode, s.spec, s.request)
+	s.response.Redirect = location.String()
+	if !slices.Contains(s.successStatuses, resp.StatusCode) {
+		s.nextView = s.view.followSlashRedirect(location, resp.StatusCode, s.spec, s.request)
 	}
 }
 
-// Explain says in a few words why no answer came, without addresses, fit to be stored and shown. timeout is what ctx
-// allowed, by section of SlimFaas/Configuration.
-func Explain(err error, timeout time.Duration, section string) string {
+// DescribeError returns a short description of why a request got no response. It contains no addresses and is
+// fit to be stored and shown to users. timeout is the timeout that applied, and section names the part of
+// SlimFaas/Configuration that sets it.
+func DescribeError(err error, timeout time.Duration, section string) string {
 	var dns *net.DNSError
 	var op *net.OpError
 	switch {
-	case errors.As(err, &op) && op.Op == "dial" && op.Timeout(): // first: it is a DeadlineExceeded too
+	case errors.As(err, &op) && op.Op == "dial" && op.Timeout(): // checked first, because it also matches DeadlineExceeded
 		return "the replica was ready, and took no connection in time: it does fewer things at once than it gets calls (SlimFaas/NumberParallelRequestPerPod)"
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("no answer within %s (%s.HttpTimeout of SlimFaas/Configuration)", timeout, section)
@@ -152,11 +157,11 @@ func Explain(err error, timeout time.Duration, section string) string {
 		err = wrapped.Err
 	}
 	text := err.Error()
-	return strings.ToValidUTF8(text[:min(len(text), 300)], "?") // cut first: half a letter is no letter, and no message may carry it
+	return strings.ToValidUTF8(text[:min(len(text), 300)], "?") // truncation can split a rune, and protobuf strings must be valid UTF-8
 }
 
-// Unreachable says that no connection came about.
-func Unreachable(err error) bool {
-	var dialing *upstream.DialError
-	return errors.As(err, &dialing)
+// IsDialError reports whether err means that no connection to the replica was established.
+func IsDialError(err error) bool {
+	var dialErr *upstream.DialError
+	return errors.As(err, &dialErr)
 }
