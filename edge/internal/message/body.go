@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	bodyrate "github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
+	"github.com/slimfaas/slimfaas/edge/internal/limit/bodyrate"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"

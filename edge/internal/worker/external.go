@@ -1,7 +1,7 @@
 package worker
 
 import (
-	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/function"
 )

@@ -1,5 +1,9 @@
-// Package dataapi answers the routes of /data on the leader of the queue. An edge has judged who asks. The package
-// decides about limits and times, makes the commands of fsm/data, reads, waits, and removes what is over.
+// Package dataapi implements the /data API on the queue's leader, for requests that an edge has already
+// authorized. The API stores items, which are values or files, in three tables: sets, hashsets and files.
+//
+// The package turns writes into commands for the state machine in fsm/data, enforces the size limits, serves
+// reads and long polls, and removes expired items. A large file is stored in parts. When a file is replaced
+// or deleted, its old version is retired, and its parts are freed once no edge is reading them.
 package dataapi
 
 import (
@@ -15,120 +19,123 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Node is the Raft node.
+// Node is the part of the Raft node that the Service uses. See rpc.Node for details.
 type Node interface {
 	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
-	// ReadBarrier returns when View shows all that was committed before.
+	// ReadBarrier returns once View reflects everything that was committed before the call.
 	ReadBarrier(ctx context.Context) error
 	View(read func(*fsm.Machine))
 	Payload(seq uint64) ([]byte, error)
 	Part(seq uint64, number uint32) ([]byte, error)
-	// Refusal is why no calls are accepted now; empty: they are.
+	// Refusal explains why no calls are accepted (the disk is nearly full), or returns "" if they are.
 	Refusal() string
-	// Room is how many more bytes the disk takes before calls are refused.
+	// Room returns how many more bytes the disk can take before calls are refused.
 	Room() int64
 	KindVersion(kind string) uint8
 	// SequenceFloor is the number that new ETags must exceed after a restore or a recovery, or 0.
 	SequenceFloor() uint64
 }
 
-// Limits of data.
+// Limits configures a Service.
 type Limits struct {
-	Bytes      uint64        // of everything together
-	Keys       uint64        // idempotency keys; 0: any number
-	UploadIdle time.Duration // a file of which no part comes for so long is dropped; 0: as late as possible
+	Bytes      uint64        // total size of all items
+	Keys       uint64        // number of idempotency keys; 0 means no limit
+	UploadIdle time.Duration // how long an upload may go without a part; 0 selects the maximum
 }
 
-// Service answers requests. Tell the service of Changed, and run Lead while the node leads.
+// Service serves the /data API. Call OnApplied with each applied change, and run RunSweeper while the node is
+// the leader.
 type Service struct {
-	node    Node
-	limits  Limits
-	log     *slog.Logger
-	watches watches
-	readers readers
-	pace    pace
+	node     Node
+	limits   Limits
+	log      *slog.Logger
+	watchers watchSet
+	readers  readerTracker
+	pacer    expiryPacer
 
-	lastRefused atomic.Pointer[refusedWrite] // for lack of capacity
+	lastRefused atomic.Pointer[refusedWrite] // the last write refused for lack of capacity
 
-	due   atomic.Int64  // when Lead looks next, in UTC milliseconds
-	early notify.Signal // something is due before that
+	nextSweepUnixMs atomic.Int64  // when RunSweeper wakes next
+	sweepNow        notify.Signal // wakes RunSweeper before that
 }
 
 // New returns a Service.
 func New(node Node, limits Limits, log *slog.Logger) *Service {
-	if limits.UploadIdle <= 0 || limits.UploadIdle > longestIdle {
-		limits.UploadIdle = longestIdle
+	if limits.UploadIdle <= 0 || limits.UploadIdle > maxUploadIdle {
+		limits.UploadIdle = maxUploadIdle
 	}
-	return &Service{node: node, limits: limits, log: log, early: notify.New()}
+	return &Service{node: node, limits: limits, log: log, sweepNow: notify.New()}
 }
 
-// request is one request with its answer.
-type request struct {
+// dataRequest is the state of one request, including the response being built.
+type dataRequest struct {
 	*wire.DataRequest
 	service *Service
 	id      string
 	query   data.Query
 	w       httpapi.Recorder
-	file    *wire.StoredFile
+	file    *wire.StoredFile // set if the edge must stream the body with ReadFile
 }
 
-// refusal is an answer that tells the caller what to do.
-type refusal problem.Problem
+// problemError is an error that is sent to the caller as a problem response.
+type problemError problem.Problem
 
-func (r *refusal) Error() string { return r.Detail }
+func (r *problemError) Error() string { return r.Detail }
 
-func refuse(p problem.Problem) error { return (*refusal)(&p) }
+func newProblemError(p problem.Problem) error { return (*problemError)(&p) }
 
-func badRequest(format string, args ...any) error {
-	return refuse(problem.Problem{
+func badRequestf(format string, args ...any) error {
+	return newProblemError(problem.Problem{
 		Status: http.StatusBadRequest, Type: "urn:slimfaas:bad-request", Title: "Bad request",
 		Detail: fmt.Sprintf(format, args...),
 	})
 }
 
-// originalError is a 400 whose body is a JSON string, as the original answers.
-type originalError string
+// legacyError is sent as a 400 whose body is a JSON string, as in SlimFaas for .NET.
+type legacyError string
 
-func (e originalError) Error() string { return string(e) }
+func (e legacyError) Error() string { return string(e) }
 
-// Read answers a GET or a trial. An error is that of Node.ReadBarrier, or the end of ctx.
-func (s *Service) Read(ctx context.Context, ask *wire.DataRequest) (*wire.DataResponse, error) {
-	r := s.request(ask)
+// Read serves a GET, or a trial, which checks whether a write would be accepted. An error comes from
+// Node.ReadBarrier or from ctx.
+func (s *Service) Read(ctx context.Context, req *wire.DataRequest) (*wire.DataResponse, error) {
+	r := s.newRequest(req)
 	barrier := func() error { return s.node.ReadBarrier(ctx) }
-	err := r.known(barrier)
+	err := r.checkTableSupported(barrier)
 	switch {
 	case err != nil:
 	case r.GetTrial():
-		err = r.trial(barrier)
+		err = r.serveTrial(barrier)
 	case r.id == "":
-		err = r.list(ctx)
+		err = r.serveList(ctx)
 	default:
-		err = r.read(ctx)
+		err = r.serveItem(ctx)
 	}
-	return r.response(err)
+	return r.buildResponse(err)
 }
 
-func (s *Service) request(ask *wire.DataRequest) *request {
-	return &request{
-		DataRequest: ask, service: s, id: string(ask.GetId()), query: data.ParseQuery(string(ask.GetQuery())),
+func (s *Service) newRequest(req *wire.DataRequest) *dataRequest {
+	return &dataRequest{
+		DataRequest: req, service: s, id: string(req.GetId()), query: data.ParseQuery(string(req.GetQuery())),
 		w: httpapi.NewRecorder(),
 	}
 }
 
-// response returns the answer, after a handler has ended with err. An error that is no refusal stays an error.
-func (r *request) response(err error) (*wire.DataResponse, error) {
-	if refused, ok := errors.AsType[*refusal](err); ok {
-		data.WriteProblem(r.w, problem.Problem(*refused))
-	} else if text, ok := errors.AsType[originalError](err); ok {
+// buildResponse returns the response after a handler has returned err. A problemError or legacyError becomes
+// the response; any other error is returned.
+func (r *dataRequest) buildResponse(err error) (*wire.DataResponse, error) {
+	if problemErr, ok := errors.AsType[*problemError](err); ok {
+		data.WriteProblem(r.w, problem.Problem(*problemErr))
+	} else if text, ok := errors.AsType[legacyError](err); ok {
 		data.WriteText(r.w, http.StatusBadRequest, string(text))
 	} else if err != nil {
 		return nil, err
@@ -136,99 +143,104 @@ func (r *request) response(err error) (*wire.DataResponse, error) {
 	return &wire.DataResponse{Answer: r.w.Response, File: r.file}, nil
 }
 
-// known refuses a request about data that a queue node does not know.
-func (r *request) known(barrier func() error) error {
+// checkTableSupported refuses the request if its table is unknown, or if a queue node does not support data
+// yet.
+func (r *dataRequest) checkTableSupported(barrier func() error) error {
 	t := r.GetTable()
 	if t >= wire.DataTable_DATA_TABLE_SETS && t <= wire.DataTable_DATA_TABLE_FILES &&
-		r.service.node.KindVersion(kind.Kind.Name) > 0 {
+		r.service.node.KindVersion(datafsm.Kind.Name) > 0 {
 		return nil
 	}
-	if err := barrier(); err != nil { // only the leader's word counts
+	if err := barrier(); err != nil { // a follower must redirect, not refuse
 		return err
 	}
-	return refuse(data.Unavailable(data.Older))
+	return newProblemError(data.Unavailable(data.Older))
 }
 
-// supports reports whether every queue node reads this version of the commands.
-func (s *Service) supports(version uint8) bool { return s.node.KindVersion(kind.Kind.Name) >= version }
+// allNodesSupport reports whether every queue node can read this version of the commands.
+func (s *Service) allNodesSupport(version uint8) bool {
+	return s.node.KindVersion(datafsm.Kind.Name) >= version
+}
 
-// checkID refuses an id that nothing can have.
-func (r *request) checkID() error {
+// checkID refuses an ID that is malformed or reserved.
+func (r *dataRequest) checkID() error {
 	reserved := r.GetTable() == wire.DataTable_DATA_TABLE_FILES && data.Reserved(r.id)
 	switch {
 	case !data.ValidID(r.id):
 		r.w.Header().Set(data.HeaderDetail, data.IDRule)
-		return originalError(data.InvalidID)
+		return legacyError(data.InvalidID)
 	case reserved && r.GetMethod() == http.MethodPost:
 		r.w.Header().Set(data.HeaderDetail, "Ids of the form sf-internal-*-internal are reserved.")
-		return originalError(data.InvalidID)
+		return legacyError(data.InvalidID)
 	case reserved:
-		return refuse(data.NotFound())
+		return newProblemError(data.NotFound())
 	}
 	return nil
 }
 
-// setETag names the version of an answer. 0: there is none.
-func (r *request) setETag(etag uint64) {
+// setETag sets the ETag header of the response, unless etag is 0.
+func (r *dataRequest) setETag(etag uint64) {
 	if etag != 0 {
 		r.w.Header().Set("ETag", `"`+strconv.FormatUint(etag, 10)+`"`)
 	}
 }
 
-func (s *Service) view(read func(*kind.State)) {
-	s.node.View(func(m *fsm.Machine) { read(fsm.StateOf[*kind.State](m)) })
+func (s *Service) viewState(read func(*datafsm.State)) {
+	s.node.View(func(m *fsm.Machine) { read(fsm.StateOf[*datafsm.State](m)) })
 }
 
-// room returns how many bytes data may take. Data gets at most half of the disk that calls have left.
-func (s *Service) room(used uint64) uint64 {
+// capacity returns how many bytes data may use in total, given that it uses used now. Data gets at most half
+// of the disk space that calls leave free.
+func (s *Service) capacity(used uint64) uint64 {
 	if s.node.Refusal() != "" {
 		return 0
 	}
 	return min(s.limits.Bytes, (used+uint64(s.node.Room()))/2)
 }
 
-func toKind(c *wire.DataCommand) (raftcmd.Command, error) {
+func toRaftCommand(c *wire.DataCommand) (raftcmd.Command, error) {
 	body, err := proto.Marshal(c)
 	if err != nil {
 		return nil, fmt.Errorf("encoding a command about data: %w", err)
 	}
-	return raftcmd.ToKind{Kind: kind.Kind.Number, Body: body}, nil
+	return raftcmd.ToKind{Kind: datafsm.Kind.Number, Body: body}, nil
 }
 
-// Changed follows the state machine, and never blocks. nil stands for a snapshot, after which anything may differ.
-func (s *Service) Changed(changes []fsm.Change) {
+// OnApplied wakes the long polls and the sweeper that changes affect. It never blocks. A nil slice means that
+// a snapshot was restored, so anything may have changed.
+func (s *Service) OnApplied(changes []fsm.Change) {
 	if changes == nil {
-		s.watches.wakeAll()
+		s.watchers.wakeAll()
 	}
 	for i := range changes {
 		if changes[i].Topic != fsm.TopicKind {
 			continue
 		}
-		switch what := changes[i].Kind.What.(type) {
-		case kind.Changed:
-			s.pace.changed()
-			s.watches.wake(what)
-		case kind.Due:
-			s.pace.changed()
-			if int64(what) < s.due.Load() {
-				s.early.Send()
+		switch change := changes[i].Kind.What.(type) {
+		case datafsm.Changed:
+			s.pacer.recordChange()
+			s.watchers.wake(change)
+		case datafsm.Due:
+			s.pacer.recordChange()
+			if int64(change) < s.nextSweepUnixMs.Load() {
+				s.sweepNow.Send()
 			}
 		}
 	}
 }
 
-// Summary says how much data there is.
+// Summary returns the size of each table and the items that expire next.
 func (s *Service) Summary(m *fsm.Machine) data.Summary {
 	const endingSoon = 10
-	state := fsm.StateOf[*kind.State](m)
-	all := data.Summary{UsedBytes: state.Used(), LimitBytes: s.limits.Bytes, EndingSoon: []data.Ending{}}
-	all.Sets.Count, all.Sets.Bytes = state.Sum(wire.DataTable_DATA_TABLE_SETS)
-	all.Hashsets.Count, all.Hashsets.Bytes = state.Sum(wire.DataTable_DATA_TABLE_HASHSETS)
-	all.Files.Count, all.Files.Bytes = state.Sum(wire.DataTable_DATA_TABLE_FILES)
+	state := fsm.StateOf[*datafsm.State](m)
+	summary := data.Summary{UsedBytes: state.Used(), LimitBytes: s.limits.Bytes, EndingSoon: []data.Ending{}}
+	summary.Sets.Count, summary.Sets.Bytes = state.Sum(wire.DataTable_DATA_TABLE_SETS)
+	summary.Hashsets.Count, summary.Hashsets.Bytes = state.Sum(wire.DataTable_DATA_TABLE_HASHSETS)
+	summary.Files.Count, summary.Files.Bytes = state.Sum(wire.DataTable_DATA_TABLE_FILES)
 	for _, e := range state.EndingSoon(endingSoon, time.Now().UnixMilli()) {
-		all.EndingSoon = append(all.EndingSoon, data.Ending{
+		summary.EndingSoon = append(summary.EndingSoon, data.Ending{
 			Table: data.Name(e.Table), Namespace: e.Namespace, ID: e.ID, Bytes: e.Size, EndsAt: time.UnixMilli(e.End).UTC(),
 		})
 	}
-	return all
+	return summary
 }

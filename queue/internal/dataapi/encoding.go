@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// A file's Content-Encoding is stored as the last parameter of its content type. The record keeps its format, so a
-// release that knows no encodings still replays the log to the same state, and serves a valid Content-Type.
+// A file's Content-Encoding is stored as the last parameter of its content type. The stored format is thus
+// unchanged, so a release without support for encodings still replays the log to the same state, and serves a
+// valid Content-Type.
 const (
 	encodingParameter = `; slimfaas-content-encoding="`
 	maxEncodingBytes  = 100

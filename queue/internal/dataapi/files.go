@@ -7,59 +7,62 @@ import (
 	"sync"
 	"time"
 
-	data "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
-	// longestIdle lets the parts of a dead edge go within a minute. A live edge gives a caller 45 s for a part.
-	longestIdle = 55 * time.Second
-	// readerComes is how long the parts of a file wait for an edge that is about to read, or to go on reading.
-	readerComes = 10 * time.Second
+	// maxUploadIdle ensures that the parts from a dead edge are dropped within a minute. It must exceed the
+	// 45 s that a live edge gives a caller for each part.
+	maxUploadIdle = 55 * time.Second
+	// readerGracePeriod is how long the parts of a file are kept for an edge that is about to start or resume
+	// reading.
+	readerGracePeriod = 10 * time.Second
 )
 
-// ErrFileGone says that the parts of a file are not there any more.
+// ErrFileGone means that the parts of a file have been freed.
 var ErrFileGone = errors.New("the parts of the file are gone")
 
-// PutPart returns the command for one part of a file.
+// PutPart returns the command that stores one part of a file.
 func (s *Service) PutPart(p *wire.PutPart) (raftcmd.Command, error) {
 	now := time.Now()
 	c := &wire.DataCommand{NowUnixMs: now.UnixMilli(), Command: &wire.DataCommand_Part{Part: &wire.DataPart{
 		Id: p.GetId(), Number: p.GetNumber(), Data: p.GetData(), EndUnixMs: now.Add(s.limits.UploadIdle).UnixMilli(),
 	}}}
-	s.view(func(state *data.State) {
-		c.MaxBytes = s.room(state.Used())
+	s.viewState(func(state *datafsm.State) {
+		c.MaxBytes = s.capacity(state.Used())
 		if state.Used()+wire.PartSize > c.MaxBytes {
-			s.pace.noRoom(now)
+			s.pacer.recordFull(now)
 		}
 	})
-	return toKind(c)
+	return toRaftCommand(c)
 }
 
-// DropUpload returns the command that forgets the parts of a file which will not be whole.
+// DropUpload returns the command that discards the parts of an abandoned upload.
 func DropUpload(id []byte) (raftcmd.Command, error) {
-	return toKind(&wire.DataCommand{Command: &wire.DataCommand_DropUpload{DropUpload: id}})
+	return toRaftCommand(&wire.DataCommand{Command: &wire.DataCommand_DropUpload{DropUpload: id}})
 }
 
-// promise keeps the parts of a file for the edge that is told of them.
-func (s *Service) promise(what data.Changed, it *data.Item) error {
-	s.readers.expect(it.Seq, time.Now())
-	if s.look(what).ETag != it.ETag { // the file was retired before the promise, and may be freed
+// pinFile keeps the parts of a file from being freed until the edge that gets the response has had time to
+// read them.
+func (s *Service) pinFile(key datafsm.Changed, item *datafsm.Item) error {
+	s.readers.expectReader(item.Seq, time.Now())
+	if s.getItem(key).ETag != item.ETag { // retired before it was pinned, so it may have been freed
 		return ErrFileGone
 	}
 	return nil
 }
 
-// ReadFile sends the parts of a file. One part is in memory at a time.
-func (s *Service) ReadFile(ctx context.Context, r *wire.ReadFileRequest, send func(piece []byte) error) (err error) {
+// ReadFile streams the content of a file to send. It holds one part in memory at a time.
+func (s *Service) ReadFile(ctx context.Context, r *wire.ReadFileRequest, send func(chunk []byte) error) (err error) {
 	if err := s.node.ReadBarrier(ctx); err != nil {
 		return err
 	}
-	s.readers.begin(r.GetSeq())
+	s.readers.beginRead(r.GetSeq())
 	defer func() {
-		s.readers.end(r.GetSeq(), err == nil, time.Now())
-		s.early.Send()
+		s.readers.endRead(r.GetSeq(), err == nil, time.Now())
+		s.sweepNow.Send()
 	}()
 	for offset := r.GetOffset(); offset < r.GetSize(); {
 		part, err := s.node.Part(r.GetSeq(), uint32(offset/wire.PartSize))
@@ -75,63 +78,66 @@ func (s *Service) ReadFile(ctx context.Context, r *wire.ReadFileRequest, send fu
 	return nil
 }
 
-// readers knows which files are being read through this node, by the sequence number of their parts. Nothing of this
-// is in the log, so a new leader keeps all parts until readers have had the time to come. The zero value has none.
-type readers struct {
-	mu sync.Mutex // guards by and its values
-	by map[uint64]*reading
+// readerTracker tracks which files are being read through this node, by the sequence number of their parts.
+// This is not replicated, so a new leader frees nothing for readerGracePeriod. The zero value is ready to
+// use.
+type readerTracker struct {
+	mu    sync.Mutex // guards bySeq and its values
+	bySeq map[uint64]*fileReaders
 }
 
-type reading struct {
-	open     int
-	expected int       // readers who are about to come
-	until    time.Time // for so long
+type fileReaders struct {
+	open          int       // streams in progress
+	expected      int       // readers that are about to start
+	expectedUntil time.Time // when the expected readers are given up on
 }
 
-// change changes what is known of one file.
-func (r *readers) change(seq uint64, change func(*reading)) {
+// updateFile applies change to the readers of one file, creating and deleting its entry as needed.
+func (r *readerTracker) updateFile(seq uint64, change func(*fileReaders)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.by == nil {
-		r.by = map[uint64]*reading{}
+	if r.bySeq == nil {
+		r.bySeq = map[uint64]*fileReaders{}
 	}
-	if r.by[seq] == nil {
-		r.by[seq] = &reading{}
+	if r.bySeq[seq] == nil {
+		r.bySeq[seq] = &fileReaders{}
 	}
-	one := r.by[seq]
-	change(one)
-	if one.open == 0 && one.expected == 0 {
-		delete(r.by, seq)
+	file := r.bySeq[seq]
+	change(file)
+	if file.open == 0 && file.expected == 0 {
+		delete(r.bySeq, seq)
 	}
 }
 
-func (r *readers) expect(seq uint64, now time.Time) {
-	r.change(seq, func(one *reading) { one.expected, one.until = one.expected+1, now.Add(readerComes) })
+func (r *readerTracker) expectReader(seq uint64, now time.Time) {
+	r.updateFile(seq, func(file *fileReaders) {
+		file.expected, file.expectedUntil = file.expected+1, now.Add(readerGracePeriod)
+	})
 }
 
-func (r *readers) begin(seq uint64) {
-	r.change(seq, func(one *reading) { one.open, one.expected = one.open+1, max(one.expected-1, 0) })
+func (r *readerTracker) beginRead(seq uint64) {
+	r.updateFile(seq, func(file *fileReaders) { file.open, file.expected = file.open+1, max(file.expected-1, 0) })
 }
 
-// end notes the end of a stream. After a broken stream, the edge may come again for the rest.
-func (r *readers) end(seq uint64, whole bool, now time.Time) {
-	if !whole {
-		r.expect(seq, now)
+// endRead records the end of a stream. After an incomplete one, the edge is expected to resume.
+func (r *readerTracker) endRead(seq uint64, complete bool, now time.Time) {
+	if !complete {
+		r.expectReader(seq, now)
 	}
-	r.change(seq, func(one *reading) { one.open-- })
+	r.updateFile(seq, func(file *fileReaders) { file.open-- })
 }
 
-// busy returns the files that somebody reads or may come for, and forgets the others.
-func (r *readers) busy(now time.Time) map[uint64]bool {
+// filesInUse returns the files that have open or expected readers, and forgets the others.
+func (r *readerTracker) filesInUse(now time.Time) map[uint64]bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	busy := make(map[uint64]bool, len(r.by))
-	for seq, one := range r.by {
-		if one.open > 0 || now.Before(one.until) {
-			busy[seq] = true
+	inUse := make(map[uint64]bool, len(r.bySeq))
+	for seq, file := range r.bySeq {
+		if file.open > 0 || now.Before(file.expectedUntil) {
+			inUse[seq] = true
 		} else {
-			delete(r.by, seq)
+			delete(r.bySeq, seq)
 		}
 	}
-	return busy
+	return inUse
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	data "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -24,19 +24,19 @@ func (s *Service) pendingFloor() uint64 {
 	return floor
 }
 
-// raiseSequence brings the node's floor into the state, once every member can apply it. Writes carry the floor until
-// then, but the next leader may be a node that was added after the restore and has none.
+// raiseSequence commits the node's sequence floor to the state, once every member can apply it. Writes carry
+// the floor until then, but the next leader may be a node that was added after the restore and has none.
 func (s *Service) raiseSequence(ctx context.Context) {
 	for floor := s.pendingFloor(); floor != 0; floor = s.pendingFloor() {
-		if s.supports(data.Version2) {
-			_, err := s.propose(ctx, time.Now(), []*wire.DataCommand{{SequenceFloor: floor}})
+		if s.allNodesSupport(datafsm.Version2) {
+			_, err := s.proposeCommands(ctx, time.Now(), []*wire.DataCommand{{SequenceFloor: floor}})
 			if err == nil {
 				s.log.Info("ETags continue from a higher number after a restore or recovery", "floor", floor)
 				return
 			}
 			s.log.Debug("raising the sequence of ETags failed, retrying", "err", err)
 		}
-		if !notify.Pause(ctx, again) {
+		if !notify.Pause(ctx, retryInterval) {
 			return
 		}
 	}

@@ -3,15 +3,17 @@ package dataapi
 import (
 	"time"
 
-	data "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
-	// nearlyFullPercent is the share of the capacity from which the store is reported before any write is refused.
+	// nearlyFullPercent is the usage from which the store is reported as nearly full, before any write is
+	// refused.
 	nearlyFullPercent = 95
-	// refusalMemory is how long a refused write is reported, unless it would fit earlier.
-	refusalMemory = time.Minute
+	// refusalReportPeriod is how long the store is reported as full after a refused write, unless that write
+	// would fit by then.
+	refusalReportPeriod = time.Minute
 )
 
 // refusedWrite is a write that only an emptier store would have accepted.
@@ -23,12 +25,12 @@ type refusedWrite struct {
 // FullStore describes the store if it is full or nearly full, and otherwise returns nil.
 func (s *Service) FullStore(now time.Time) *wire.FullDataStore {
 	var used uint64
-	s.view(func(state *data.State) { used = state.Used() })
+	s.viewState(func(state *datafsm.State) { used = state.Used() })
 	if used == 0 { // an empty store is not full, even if its capacity is 0
 		return nil
 	}
-	capacity, needed := s.room(used), data.Counts(0)
-	if last := s.lastRefused.Load(); last != nil && now.Sub(last.at) < refusalMemory {
+	capacity, needed := s.capacity(used), datafsm.Counts(0)
+	if last := s.lastRefused.Load(); last != nil && now.Sub(last.at) < refusalReportPeriod {
 		needed = last.bytes
 	}
 	refusing := used+needed > capacity

@@ -11,49 +11,50 @@ import (
 	"strconv"
 	"time"
 
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// longestList is how many lines one answer has at most.
-const longestList = 10_000
+// maxListSize limits the entries in one response.
+const maxListSize = 10_000
 
-// list answers with ids and their ends. Pages follow the order of ids. The original knows no pages, and orders values
-// by their ends, so a list without parameters has that order within itself.
-func (r *request) list(ctx context.Context) error {
-	limit := longestList
+// serveList responds with the IDs of a table and their expiry times. Pages are ordered by ID. SlimFaas for
+// .NET has no pages and orders values by expiry, so a list requested without parameters is sorted that way.
+func (r *dataRequest) serveList(ctx context.Context) error {
+	limit := maxListSize
 	if text := r.query["limit"]; text != "" {
 		var err error
-		if limit, err = strconv.Atoi(text); err != nil || limit < 1 {
-			return badRequest("limit is a whole number from 1 to %d.", longestList)
+		limit, err = strconv.Atoi(text)
+		if err != nil || limit < 1 {
+			return badRequestf("limit is a whole number from 1 to %d.", maxListSize)
 		}
-		limit = min(limit, longestList)
+		limit = min(limit, maxListSize)
 	}
 	if err := r.service.node.ReadBarrier(ctx); err != nil {
 		return err
 	}
-	type line struct {
+	type entry struct {
 		id  string
 		end int64
 	}
-	var lines []line
-	r.service.view(func(state *kind.State) {
+	var entries []entry
+	r.service.viewState(func(state *datafsm.State) {
 		now := time.Now().UnixMilli()
-		for id, end := range state.List(r.GetTable(), r.GetNamespace(), r.query["prefix"], r.query["after"], now) {
-			if len(lines) == limit {
-				r.linkToRest(lines[limit-1].id)
+		for id, expiresAt := range state.List(r.GetTable(), r.GetNamespace(), r.query["prefix"], r.query["after"], now) {
+			if len(entries) == limit {
+				r.setNextLink(entries[limit-1].id)
 				break
 			}
-			lines = append(lines, line{id, end})
+			entries = append(entries, entry{id, expiresAt})
 		}
 	})
 	paged := r.query["prefix"]+r.query["after"]+r.query["limit"] != ""
 	if !paged && r.GetTable() != wire.DataTable_DATA_TABLE_FILES {
-		slices.SortStableFunc(lines, func(a, b line) int { return cmp.Compare(a.end, b.end) })
+		slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.end, b.end) })
 	}
-	all := make([]data.Listed, len(lines))
-	for i, l := range lines {
+	all := make([]data.Listed, len(entries))
+	for i, l := range entries {
 		all[i].ID = l.id
 		if l.end != 0 {
 			all[i].Ticks = new(data.Ticks(l.end))
@@ -72,7 +73,7 @@ func (r *request) list(ctx context.Context) error {
 	return nil
 }
 
-func (r *request) linkToRest(last string) {
+func (r *dataRequest) setNextLink(last string) {
 	next := url.Values{"after": {last}}
 	for _, name := range []string{"prefix", "limit", "namespace"} {
 		if value := r.query[name]; value != "" {

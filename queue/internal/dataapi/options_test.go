@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	data "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -26,8 +26,8 @@ func (n *writableNode) SequenceFloor() uint64    { return n.floor }
 func (*writableNode) Refusal() string            { return "" }
 func (*writableNode) Room() int64                { return 1 << 40 }
 
-func newWritable(capacity uint64) (*writableNode, *Service) {
-	node := &writableNode{localNode: localNode{machine: fsm.New(data.Kind), applied: func() {}}, version: data.Version2}
+func newWritableService(capacity uint64) (*writableNode, *Service) {
+	node := &writableNode{localNode: localNode{machine: fsm.New(datafsm.Kind), onApplied: func() {}}, version: datafsm.Version2}
 	return node, New(node, Limits{Bytes: capacity}, slog.New(slog.DiscardHandler))
 }
 
@@ -52,12 +52,12 @@ func writeValue(t *testing.T, s *Service, id string, size int) uint64 {
 
 func TestSequenceFloorWaitsForAllMembers(t *testing.T) {
 	t.Parallel()
-	node, s := newWritable(1 << 20)
+	node, s := newWritableService(1 << 20)
 	node.version, node.floor = 1, 1000
 	if etag := writeValue(t, s, "a", 1); etag != 1 {
-		t.Errorf("beside an older member the ETag is %d, want 1", etag)
+		t.Errorf("with an older member, the ETag is %d, want 1", etag)
 	}
-	node.version = data.Version2
+	node.version = datafsm.Version2
 	for _, want := range []uint64{1001, 1002} {
 		if etag := writeValue(t, s, "a", 1); etag != want {
 			t.Errorf("the ETag is %d, want %d", etag, want)
@@ -67,7 +67,7 @@ func TestSequenceFloorWaitsForAllMembers(t *testing.T) {
 
 func TestLeaderRaisesSequenceOnceWithoutAWrite(t *testing.T) {
 	t.Parallel()
-	node, s := newWritable(1 << 20)
+	node, s := newWritableService(1 << 20)
 	node.floor = 1000
 	s.raiseSequence(t.Context())
 	s.raiseSequence(t.Context())
@@ -76,9 +76,9 @@ func TestLeaderRaisesSequenceOnceWithoutAWrite(t *testing.T) {
 	}
 }
 
-func TestFullStoreBeginsAndEnds(t *testing.T) {
+func TestFullStoreReportFollowsUsageAndRefusals(t *testing.T) {
 	t.Parallel()
-	_, s := newWritable(100_000)
+	_, s := newWritableService(100_000)
 	for i, step := range []struct {
 		id             string
 		size           int
@@ -86,12 +86,12 @@ func TestFullStoreBeginsAndEnds(t *testing.T) {
 		full, refusing bool
 	}{
 		{id: "a", size: 60_000},
-		{id: "b", size: 200_000}, // too large for any store
+		{id: "b", size: 200_000}, // too large even for an empty store
 		{id: "b", size: 50_000, full: true, refusing: true},
-		{id: "b", size: 50_000, later: refusalMemory},
+		{id: "b", size: 50_000, later: refusalReportPeriod},
 		{id: "a", size: 40_000}, // the refused write would fit now
-		{id: "a", size: 96_000, later: refusalMemory, full: true},
-		{id: "a", size: 99_500, later: refusalMemory, full: true, refusing: true},
+		{id: "a", size: 96_000, later: refusalReportPeriod, full: true},
+		{id: "a", size: 99_500, later: refusalReportPeriod, full: true, refusing: true},
 	} {
 		writeValue(t, s, step.id, step.size)
 		got := s.FullStore(time.Now().Add(step.later))

@@ -6,32 +6,33 @@ import (
 )
 
 const (
-	// A piece is how many items one entry of the log removes. Calls wait behind at most one piece.
-	smallPiece, largePiece = 48, 512
-	// betweenPieces leaves the log and the processors to calls.
-	betweenPieces = 15 * time.Millisecond
-	// hurryFor is how long pieces are large after a write has found no room.
-	hurryFor = 5 * time.Second
+	// A batch is the number of expired items that one log entry removes. Calls wait behind at most one batch.
+	minExpireBatch, maxExpireBatch = 48, 512
+	// expireBatchPause leaves the log and the CPUs to calls between two batches.
+	expireBatchPause = 15 * time.Millisecond
+	// urgentPeriod is how long batches have the maximum size after a write has found the store full.
+	urgentPeriod = 5 * time.Second
 )
 
-// pace says how quickly what is over is removed. Nobody can read such data, so removing is slow unless writes need the
-// room. Safe for concurrent use.
-type pace struct {
-	changes atomic.Int64 // since the last piece
-	refused atomic.Int64 // when a write has last found no room, in UTC milliseconds
+// expiryPacer decides how quickly expired items are removed. They are already invisible to readers, so
+// removal is slow unless writes need the space. It is safe for concurrent use.
+type expiryPacer struct {
+	changes        atomic.Int64 // since the last batch
+	lastFullUnixMs atomic.Int64 // when a write last found the store full
 }
 
-// changed notes that an item may have been added.
-func (p *pace) changed() { p.changes.Add(1) }
+// recordChange notes that an item may have been added.
+func (p *expiryPacer) recordChange() { p.changes.Add(1) }
 
-// noRoom notes that a write has found no room.
-func (p *pace) noRoom(now time.Time) { p.refused.Store(now.UnixMilli()) }
+// recordFull notes that a write has found the store full.
+func (p *expiryPacer) recordFull(now time.Time) { p.lastFullUnixMs.Store(now.UnixMilli()) }
 
-// piece returns the size of the next piece, which keeps up with the writes since the last piece.
-func (p *pace) piece(now time.Time) uint32 {
+// nextBatchSize returns the size of the next batch, which is large enough to keep up with the writes since
+// the last.
+func (p *expiryPacer) nextBatchSize(now time.Time) uint32 {
 	changes := p.changes.Swap(0)
-	if now.Sub(time.UnixMilli(p.refused.Load())).Abs() < hurryFor {
-		return largePiece
+	if now.Sub(time.UnixMilli(p.lastFullUnixMs.Load())).Abs() < urgentPeriod {
+		return maxExpireBatch
 	}
-	return uint32(min(smallPiece+changes, largePiece)) //nolint:gosec // the size is at most largePiece
+	return uint32(min(minExpireBatch+changes, maxExpireBatch)) //nolint:gosec // the size is at most maxExpireBatch
 }

@@ -5,25 +5,25 @@ import (
 	"time"
 )
 
-func TestRemovingIsSlowUnlessWritesNeedTheRoom(t *testing.T) {
+func TestExpiryIsSlowUnlessWritesNeedSpace(t *testing.T) {
 	t.Parallel()
-	var p pace
+	var p expiryPacer
 	now := time.UnixMilli(1_800_000_000_000)
-	want := func(what string, changes int, after time.Duration, piece uint32) {
+	checkBatch := func(what string, changes int, after time.Duration, want uint32) {
 		t.Helper()
 		for range changes {
-			p.changed()
+			p.recordChange()
 		}
-		if got := p.piece(now.Add(after)); got != piece {
-			t.Errorf("%s: a piece of %d, want %d", what, got, piece)
+		if got := p.nextBatchSize(now.Add(after)); got != want {
+			t.Errorf("%s: batch size %d, want %d", what, got, want)
 		}
 	}
-	want("without writes", 0, 0, smallPiece)
-	want("beside 100 writes", 100, 0, smallPiece+100)
-	want("after these writes", 0, 0, smallPiece)
-	want("beside a flood", 100_000, 0, largePiece)
-	p.noRoom(now)
-	want("after a refusal", 0, hurryFor-time.Millisecond, largePiece)
-	want("long after a refusal", 0, hurryFor, smallPiece)
-	want("after the clock has jumped back", 0, -time.Hour, smallPiece)
+	checkBatch("without writes", 0, 0, minExpireBatch)
+	checkBatch("after 100 writes", 100, 0, minExpireBatch+100)
+	checkBatch("idle again", 0, 0, minExpireBatch)
+	checkBatch("after a flood of writes", 100_000, 0, maxExpireBatch)
+	p.recordFull(now)
+	checkBatch("after a refusal", 0, urgentPeriod-time.Millisecond, maxExpireBatch)
+	checkBatch("long after a refusal", 0, urgentPeriod, minExpireBatch)
+	checkBatch("after the clock has jumped back", 0, -time.Hour, minExpireBatch)
 }

@@ -12,29 +12,29 @@ import (
 	"time"
 	"unicode/utf8"
 
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
-	// keyKept is how long an idempotency key is remembered.
-	keyKept = 10 * time.Minute
-	// mostTags bounds the ETags of one condition.
-	mostTags = 100
-	// mostDescription bounds the type and the name of a file together, in bytes. Both stay in memory.
-	mostDescription = 1 << 10
+	// idempotencyKeyTTL is how long an idempotency key is remembered.
+	idempotencyKeyTTL = 10 * time.Minute
+	// maxETags limits the ETags in one conditional header.
+	maxETags = 100
+	// maxFileMetadataBytes limits the combined size of a file's content type and name, which stay in memory.
+	maxFileMetadataBytes = 1 << 10
 	// digestBytes is how much of a SHA-256 is kept.
 	digestBytes = 16
 )
 
-// parseWrite turns the request into a write at this time, in UTC milliseconds.
-func (r *request) parseWrite(now int64) (w *wire.DataWrite, err error) {
+// parseWrite converts the request to a write. now is in Unix milliseconds.
+func (r *dataRequest) parseWrite(now int64) (w *wire.DataWrite, err error) {
 	w = &wire.DataWrite{Table: r.GetTable(), Namespace: r.GetNamespace()}
 	if strings.Contains(r.GetCount(), "by") && r.query["by"] == "" {
-		return nil, originalError(data.MissingBy)
+		return nil, legacyError(data.MissingBy)
 	}
-	named := r.id
+	requestedID := r.id
 	if r.id == "" && r.GetMethod() == http.MethodPost && r.GetCount() == "" {
 		var random [16]byte
 		_, _ = rand.Read(random[:]) // never fails
@@ -51,61 +51,61 @@ func (r *request) parseWrite(now int64) (w *wire.DataWrite, err error) {
 		return nil, err
 	}
 	var matchOK, noneOK bool
-	w.IfMatch, matchOK = parseTags(r.GetIfMatch())
-	w.IfNoneMatch, noneOK = parseTags(r.GetIfNoneMatch())
+	w.IfMatch, matchOK = parseETags(r.GetIfMatch())
+	w.IfNoneMatch, noneOK = parseETags(r.GetIfNoneMatch())
 	if !matchOK || !noneOK {
-		return nil, badRequest(`If-Match and If-None-Match take * or the ETag of an earlier answer, such as "17".`)
+		return nil, badRequestf(`If-Match and If-None-Match take * or the ETag of an earlier answer, such as "17".`)
 	}
 	if key := r.GetIdempotencyKey(); key != "" {
 		w.Key = &wire.DataKey{
-			Digest: digest(r.GetTable(), r.GetNamespace(), named, key),
-			Request: digest(r.GetMethod(), r.GetCount(), r.query["ttl"], r.query["by"], r.GetIfMatch(), r.GetIfNoneMatch(),
+			Digest: digestOf(r.GetTable(), r.GetNamespace(), requestedID, key),
+			Request: digestOf(r.GetMethod(), r.GetCount(), r.query["ttl"], r.query["by"], r.GetIfMatch(), r.GetIfNoneMatch(),
 				w.GetContentType(), r.GetContentDisposition(), r.bodyHash()),
-			EndUnixMs: now + keyKept.Milliseconds(), MaxKeys: r.service.limits.Keys,
+			EndUnixMs: now + idempotencyKeyTTL.Milliseconds(), MaxKeys: r.service.limits.Keys,
 		}
-		if w.GetKeepEnd() { // the digests of other writes stay those of earlier releases
-			w.Key.Request = digest(w.Key.GetRequest(), "create")
+		if w.GetKeepEnd() { // only here, so that other digests match those of earlier releases
+			w.Key.Request = digestOf(w.Key.GetRequest(), "create")
 		}
 	}
 	return w, nil
 }
 
 // parseTTLMode reads whether ttl applies to every write of a counter, or only to the one that creates it.
-func (r *request) parseTTLMode(w *wire.DataWrite) error {
+func (r *dataRequest) parseTTLMode(w *wire.DataWrite) error {
 	switch strings.ToLower(r.query["ttlmode"]) {
 	case "", "reset":
 		return nil
 	case "create":
 		if r.GetCount() == "" || w.GetEndUnixMs() == 0 {
-			return badRequest("ttlMode=create needs a counter and a ttl, as in /data/sets/ID/incr?ttl=60000&ttlMode=create.")
+			return badRequestf("ttlMode=create needs a counter and a ttl, as in /data/sets/ID/incr?ttl=60000&ttlMode=create.")
 		}
 		w.KeepEnd = true
 		return nil
 	}
-	return badRequest("ttlMode is reset (each write sets the TTL) or create (only the write that creates the counter does).")
+	return badRequestf("ttlMode is reset (each write sets the TTL) or create (only the write that creates the counter does).")
 }
 
-// addEncoding makes the write of a file keep its Content-Encoding. While an older node is a member, the encoding is
+// addEncoding stores the Content-Encoding with a file. While an older node is a member, the encoding is
 // dropped, as that node would do if it were the leader.
-func (r *request) addEncoding(w *wire.DataWrite) error {
+func (r *dataRequest) addEncoding(w *wire.DataWrite) error {
 	encoding := string(r.GetContentEncoding())
-	if w.GetContentType() == "" || encoding == "" || !r.service.supports(kind.Version2) {
+	if w.GetContentType() == "" || encoding == "" || !r.service.allNodesSupport(datafsm.Version2) {
 		return nil
 	}
 	if !isValidEncoding(encoding) {
-		return badRequest("Content-Encoding is a list of codings, such as gzip, of at most %d bytes.", maxEncodingBytes)
+		return badRequestf("Content-Encoding is a list of codings, such as gzip, of at most %d bytes.", maxEncodingBytes)
 	}
 	w.ContentType = joinEncoding(w.GetContentType(), encoding)
 	return nil
 }
 
-// digest hashes a list of values.
-func digest(values ...any) []byte {
+// digestOf returns a truncated SHA-256 of values.
+func digestOf(values ...any) []byte {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q", values))
 	return sum[:digestBytes]
 }
 
-func (r *request) bodyHash() []byte {
+func (r *dataRequest) bodyHash() []byte {
 	if r.GetUpload() != nil {
 		return r.GetUpload().GetHash()
 	}
@@ -113,8 +113,8 @@ func (r *request) bodyHash() []byte {
 	return sum[:]
 }
 
-// parseChange fills in what the write changes, and the end.
-func (r *request) parseChange(w *wire.DataWrite, now int64) error {
+// parseChange sets the operation and the expiry time of w.
+func (r *dataRequest) parseChange(w *wire.DataWrite, now int64) error {
 	if r.GetMethod() == http.MethodDelete {
 		w.Change = &wire.DataWrite_Delete{Delete: true}
 		return nil
@@ -123,10 +123,10 @@ func (r *request) parseChange(w *wire.DataWrite, now int64) error {
 		ttl, err := strconv.ParseInt(text, 10, 64)
 		switch {
 		case err != nil:
-			return badRequest("ttl is a whole number of milliseconds, such as 600000 for ten minutes.")
+			return badRequestf("ttl is a whole number of milliseconds, such as 600000 for ten minutes.")
 		case ttl <= 0 && r.GetCount() != "":
-			return originalError(data.InvalidTTL)
-		case ttl <= 0: // the value is gone at once
+			return legacyError(data.InvalidTTL)
+		case ttl <= 0: // expires immediately
 			w.Change = &wire.DataWrite_Delete{Delete: true}
 			return nil
 		}
@@ -134,7 +134,7 @@ func (r *request) parseChange(w *wire.DataWrite, now int64) error {
 	}
 	switch {
 	case r.GetCount() != "":
-		return r.parseCount(w)
+		return r.parseCounterOp(w)
 	case r.GetUpload() != nil:
 		w.Change = &wire.DataWrite_Upload{Upload: r.GetUpload()}
 	default:
@@ -145,31 +145,32 @@ func (r *request) parseChange(w *wire.DataWrite, now int64) error {
 	}
 	w.ContentType = cmp.Or(string(r.GetContentType()), "application/octet-stream")
 	w.Name = fileName(string(r.GetContentDisposition()))
-	if !utf8.ValidString(w.ContentType) || len(w.ContentType)+len(w.Name) > mostDescription {
-		return badRequest("Content-Type and the name of the file are UTF-8, and have at most %d bytes.", mostDescription)
+	if !utf8.ValidString(w.ContentType) || len(w.ContentType)+len(w.Name) > maxFileMetadataBytes {
+		return badRequestf("Content-Type and the name of the file are UTF-8, and have at most %d bytes.", maxFileMetadataBytes)
 	}
 	return nil
 }
 
-func (r *request) parseCount(w *wire.DataWrite) error {
+func (r *dataRequest) parseCounterOp(w *wire.DataWrite) error {
 	text, by := r.query["by"], int64(1)
 	switch r.GetCount() {
 	case "incr", "decr":
 	case "incrby", "decrby":
 		var err error
-		if by, err = strconv.ParseInt(text, 10, 64); err != nil {
-			return badRequest("by is a whole number within 64 bits. incrbyfloat takes decimals.")
+		by, err = strconv.ParseInt(text, 10, 64)
+		if err != nil {
+			return badRequestf("by is a whole number within 64 bits. incrbyfloat takes decimals.")
 		}
 	case "incrbyfloat":
-		if !kind.IsDecimal(text) {
-			return badRequest("by is a decimal number with a point, such as 1.5, and has at most 29 digits before the point.")
+		if !datafsm.IsDecimal(text) {
+			return badRequestf("by is a decimal number with a point, such as 1.5, and has at most 29 digits before the point.")
 		}
 		w.Change = &wire.DataWrite_AddDecimal{AddDecimal: text}
 		return nil
 	default:
 		p := data.NotFound()
 		p.Detail = "A counter knows incr, decr, incrby, decrby and incrbyfloat. An id cannot contain a slash. " + data.IDRule
-		return refuse(p)
+		return newProblemError(p)
 	}
 	if strings.HasPrefix(r.GetCount(), "incr") {
 		w.Change = &wire.DataWrite_Add{Add: by}
@@ -179,9 +180,10 @@ func (r *request) parseCount(w *wire.DataWrite) error {
 	return nil
 }
 
-// parseTags reads the lines of If-Match or If-None-Match. nil: there is no line. ok is false if a line has something
-// that is no ETag of ours. A proxy that compresses answers makes ETags weak, and a shell takes the quotes away.
-func parseTags(lines [][]byte) (tags *wire.DataTags, ok bool) {
+// parseETags parses the values of If-Match or If-None-Match. It returns nil if there are none. ok is false if
+// a value is not one of our ETags. Weak and unquoted tags are accepted, because a compressing proxy weakens
+// ETags and a shell strips quotes.
+func parseETags(lines [][]byte) (tags *wire.DataTags, ok bool) {
 	if len(lines) == 0 {
 		return nil, true
 	}
@@ -193,7 +195,7 @@ func parseTags(lines [][]byte) (tags *wire.DataTags, ok bool) {
 			switch {
 			case tag == "*":
 				tags.Any = true
-			case err != nil || len(tags.Tags) == mostTags:
+			case err != nil || len(tags.Tags) == maxETags:
 				ok = false
 			default:
 				tags.Tags = append(tags.Tags, number)

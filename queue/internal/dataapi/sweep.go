@@ -8,102 +8,105 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	data "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
-	// betweenSweeps lets items that end one after the other share an entry.
-	betweenSweeps = 100 * time.Millisecond
-	// again is when a file that has readers, or a failed proposal, is looked at again.
-	again = time.Second
-	// maxFreesPerEntry is how many old versions of files one entry of the log frees.
+	// minSweepInterval lets items that expire in quick succession share a log entry.
+	minSweepInterval = 100 * time.Millisecond
+	// retryInterval is the delay before a failed proposal, or a retired file that has readers, is tried
+	// again.
+	retryInterval = time.Second
+	// maxFreesPerEntry limits the retired files that one log entry frees.
 	maxFreesPerEntry = 64
-	// longestSleep bounds the harm of a jump of the clock.
-	longestSleep = time.Minute
+	// maxSweepInterval limits the delay that a clock jump can cause.
+	maxSweepInterval = time.Minute
 )
 
-// Lead removes what is over, until ctx ends with the leadership. Without data that ends, Lead sleeps.
-func (s *Service) Lead(ctx context.Context) {
-	defer s.watches.wakeAll() // the waiters find out that this node leads no more
-	defer s.due.Store(0)
+// RunSweeper removes expired items and frees retired files until ctx is canceled, which must happen when the
+// node loses the leadership. It sleeps while nothing is due to expire.
+func (s *Service) RunSweeper(ctx context.Context) {
+	defer s.watchers.wakeAll() // lets long polls notice the loss of leadership
+	defer s.nextSweepUnixMs.Store(0)
 	var raising sync.WaitGroup
 	defer raising.Wait()
 	raising.Go(func() { s.raiseSequence(ctx) })
-	var inherited bool // readers of the leader before may come
-	s.view(func(state *data.State) { inherited = state.Used() > 0 })
+	var hasData bool // if so, readers of the previous leader may resume here
+	s.viewState(func(state *datafsm.State) { hasData = state.Used() > 0 })
 	freeFrom := time.Now()
-	if inherited {
-		freeFrom = freeFrom.Add(readerComes)
+	if hasData {
+		freeFrom = freeFrom.Add(readerGracePeriod)
 	}
 	for {
-		s.due.Store(math.MaxInt64) // any change during the sweep leads to another one
+		s.nextSweepUnixMs.Store(math.MaxInt64) // any change during the sweep triggers another one
 		var timer <-chan time.Time
 		if next := s.sweep(ctx, freeFrom); !next.IsZero() {
-			s.due.Store(next.UnixMilli())
-			timer = time.After(min(time.Until(next), longestSleep))
+			s.nextSweepUnixMs.Store(next.UnixMilli())
+			timer = time.After(min(time.Until(next), maxSweepInterval))
 		}
 		select {
 		case <-timer:
-		case <-s.early:
+		case <-s.sweepNow:
 		case <-ctx.Done():
 		}
-		if !notify.Pause(ctx, betweenSweeps) {
+		if !notify.Pause(ctx, minSweepInterval) {
 			return
 		}
 	}
 }
 
-// sweep removes what can be removed now, and returns when to look again; zero: after a change. Each entry of the log
-// both frees old versions of files and expires items, so that neither starves the other.
+// sweep removes what can be removed now, but frees no files before freeFrom. It returns the time of the next
+// sweep, or the zero time if only a change makes one necessary. Each log entry both frees retired files and
+// expires items, so that neither starves the other.
 func (s *Service) sweep(ctx context.Context, freeFrom time.Time) (next time.Time) {
 	for {
-		var end int64
-		var ends bool
+		var nextExpiry int64
+		var hasExpiry bool
 		var retired []uint64
-		s.view(func(state *data.State) {
-			end, ends = state.NextEnd()
+		s.viewState(func(state *datafsm.State) {
+			nextExpiry, hasExpiry = state.NextEnd()
 			retired = slices.Collect(state.Retired)
 		})
 		now := time.Now()
-		busy := s.readers.busy(now) // after the view: see promise
+		inUse := s.readers.filesInUse(now) // must follow viewState; see pinFile
 		var commands []*wire.DataCommand
 		for _, seq := range retired {
-			if !busy[seq] && !now.Before(freeFrom) && len(commands) < maxFreesPerEntry {
+			if !inUse[seq] && !now.Before(freeFrom) && len(commands) < maxFreesPerEntry {
 				commands = append(commands, &wire.DataCommand{Command: &wire.DataCommand_Free{Free: seq}})
 			}
 		}
 		frees := len(commands)
 		switch {
-		case ends && end <= now.UnixMilli():
-			commands = append(commands, &wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: s.pace.piece(now)}})
+		case hasExpiry && nextExpiry <= now.UnixMilli():
+			commands = append(commands, &wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: s.pacer.nextBatchSize(now)}})
 		case frees > 0:
-		case len(retired) > 0 && (!ends || end > now.Add(again).UnixMilli()):
-			return now.Add(again)
-		case ends:
-			return time.UnixMilli(end)
+		case len(retired) > 0 && (!hasExpiry || nextExpiry > now.Add(retryInterval).UnixMilli()):
+			return now.Add(retryInterval)
+		case hasExpiry:
+			return time.UnixMilli(nextExpiry)
 		default:
 			return time.Time{}
 		}
-		last, err := s.propose(ctx, now, commands)
+		last, err := s.proposeCommands(ctx, now, commands)
 		if err != nil {
-			s.log.Debug("removing data failed, trying again later", "err", err)
-			return now.Add(again)
+			s.log.Debug("removing expired data failed; retrying later", "err", err)
+			return now.Add(retryInterval)
 		}
-		if frees == 0 && !last.More || !notify.Pause(ctx, betweenPieces) {
+		if frees == 0 && !last.More || !notify.Pause(ctx, expireBatchPause) {
 			return now
 		}
 	}
 }
 
-// propose logs the commands in one entry, and returns the result of the last one.
-func (s *Service) propose(ctx context.Context, now time.Time, all []*wire.DataCommand) (last fsm.Result, err error) {
+// proposeCommands commits the commands in one log entry, and returns the result of the last one.
+func (s *Service) proposeCommands(ctx context.Context, now time.Time, all []*wire.DataCommand) (last fsm.Result, err error) {
 	commands := make([]raftcmd.Command, len(all))
 	for i, c := range all {
 		c.NowUnixMs = now.UnixMilli()
-		commands[i], err = toKind(c)
+		commands[i], err = toRaftCommand(c)
 		if err != nil {
 			return fsm.Result{}, err
 		}

@@ -8,35 +8,35 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	data "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // localNode applies each proposal to a state machine as one entry, without Raft.
 type localNode struct {
 	Node
-	machine *fsm.Machine
-	applied func() // after each entry
+	machine   *fsm.Machine
+	onApplied func() // called after each entry
 }
 
 func (n *localNode) View(read func(*fsm.Machine)) { read(n.machine) }
 
 func (n *localNode) Propose(_ context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error) {
 	results, _, _ := n.machine.Apply(n.machine.Applied()+1, raftcmd.Batch{Commands: commands})
-	n.applied()
+	n.onApplied()
 	return results, n.machine.Applied(), nil
 }
 
-func TestSweepFreesManyVersionsPerEntryAndExpiresBeside(t *testing.T) {
+func TestSweepBatchesFreesWithoutStarvingExpiry(t *testing.T) {
 	t.Parallel()
-	node := &localNode{machine: fsm.New(data.Kind), applied: func() {}}
+	node := &localNode{machine: fsm.New(datafsm.Kind), onApplied: func() {}}
 	s := New(node, Limits{}, slog.New(slog.DiscardHandler))
 	past := time.Now().Add(-time.Minute)
 	apply := func(c *wire.DataCommand) {
 		t.Helper()
 		c.MaxBytes = 1 << 30
-		result, err := s.propose(t.Context(), past, []*wire.DataCommand{c})
+		result, err := s.proposeCommands(t.Context(), past, []*wire.DataCommand{c})
 		if err != nil || result.Code != fsm.OK {
 			t.Fatalf("%v: %+v, %v", c, result, err)
 		}
@@ -57,15 +57,15 @@ func TestSweepFreesManyVersionsPerEntryAndExpiresBeside(t *testing.T) {
 		Change: &wire.DataWrite_Body{Body: []byte("x")},
 	}}})
 
-	state, entries := fsm.StateOf[*data.State](node.machine), 0
-	node.applied = func() {
+	state, entries := fsm.StateOf[*datafsm.State](node.machine), 0
+	node.onApplied = func() {
 		entries++
 		if values, _ := state.Sum(wire.DataTable_DATA_TABLE_SETS); values > 0 {
 			t.Errorf("the expired value is still there after entry %d", entries)
 		}
 	}
 	s.sweep(t.Context(), past)
-	if entries != versions/maxFreesPerEntry || state.Used() > 2*data.Counts(1) {
+	if entries != versions/maxFreesPerEntry || state.Used() > 2*datafsm.Counts(1) {
 		t.Errorf("after %d entries, %d bytes are used", entries, state.Used())
 	}
 }

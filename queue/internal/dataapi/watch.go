@@ -6,98 +6,99 @@ import (
 	"sync"
 	"time"
 
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/shared/data"
 )
 
-// mostWaiting bounds the requests that wait for a change.
-const mostWaiting = 10_000
+// maxLongPolls limits the requests that wait for a change.
+const maxLongPolls = 10_000
 
-// await returns what is there when the item has changed or ended, or at the deadline. The result may be the same item.
-func (s *Service) await(ctx context.Context, what kind.Changed, it *kind.Item, deadline time.Time) (kind.Item, error) {
-	changed, leave, ok := s.watches.join(what)
+// awaitChange waits until the item changes or expires, or until the deadline. It returns the current item,
+// which may be unchanged.
+func (s *Service) awaitChange(ctx context.Context, key datafsm.Changed, item *datafsm.Item, deadline time.Time) (datafsm.Item, error) {
+	changed, unregister, ok := s.watchers.register(key)
 	if !ok {
-		why := fmt.Sprintf("%d requests wait for changes already. Ask again.", mostWaiting)
-		return kind.Item{}, refuse(data.Busy(why, time.Second))
+		detail := fmt.Sprintf("%d requests wait for changes already. Ask again.", maxLongPolls)
+		return datafsm.Item{}, newProblemError(data.Busy(detail, time.Second))
 	}
-	defer leave()
-	if now := s.look(what); now.ETag != it.ETag {
-		return now, nil
+	defer unregister()
+	if current := s.getItem(key); current.ETag != item.ETag {
+		return current, nil
 	}
-	if end := time.UnixMilli(it.End); it.End != 0 && end.Before(deadline) {
-		deadline = end
+	if expiresAt := time.UnixMilli(item.End); item.End != 0 && expiresAt.Before(deadline) {
+		deadline = expiresAt
 	}
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	select {
 	case <-changed:
-		// A write that this node has applied is committed, so the waiters need no barrier.
-		if now := s.look(what); now.ETag != it.ETag && now.ETag != 0 {
-			return now, nil
+		// A write that this node has applied is committed, so no read barrier is needed.
+		if current := s.getItem(key); current.ETag != item.ETag && current.ETag != 0 {
+			return current, nil
 		}
 	case <-timer.C:
 	case <-ctx.Done():
-		return kind.Item{}, fmt.Errorf("waiting for a change: %w", ctx.Err())
+		return datafsm.Item{}, fmt.Errorf("waiting for a change: %w", ctx.Err())
 	}
 	if err := s.node.ReadBarrier(ctx); err != nil {
-		return kind.Item{}, err
+		return datafsm.Item{}, err
 	}
-	return s.look(what), nil
+	return s.getItem(key), nil
 }
 
-// watches are the requests that wait, by what they wait for. The zero value has none.
-type watches struct {
-	mu      sync.Mutex // guards both, and watch.waiting
-	by      map[kind.Changed]*watch
+// watchSet holds the pending long polls, by the item that they wait for. The zero value is ready to use.
+type watchSet struct {
+	mu      sync.Mutex // guards the fields below, and watch.waiting
+	byKey   map[datafsm.Changed]*watch
 	waiting int
 }
 
 type watch struct {
-	changed chan struct{} // is closed at the next change
+	changed chan struct{} // closed on the next change
 	waiting int
 }
 
-func (w *watches) join(what kind.Changed) (changed <-chan struct{}, leave func(), ok bool) {
+func (w *watchSet) register(key datafsm.Changed) (changed <-chan struct{}, unregister func(), ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.waiting >= mostWaiting {
+	if w.waiting >= maxLongPolls {
 		return nil, nil, false
 	}
-	one := w.by[what]
-	if one == nil {
-		if w.by == nil {
-			w.by = map[kind.Changed]*watch{}
+	entry := w.byKey[key]
+	if entry == nil {
+		if w.byKey == nil {
+			w.byKey = map[datafsm.Changed]*watch{}
 		}
-		one = &watch{changed: make(chan struct{})}
-		w.by[what] = one
+		entry = &watch{changed: make(chan struct{})}
+		w.byKey[key] = entry
 	}
 	w.waiting++
-	one.waiting++
-	return one.changed, func() {
+	entry.waiting++
+	return entry.changed, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.waiting--
-		one.waiting--
-		if one.waiting == 0 && w.by[what] == one {
-			delete(w.by, what)
+		entry.waiting--
+		if entry.waiting == 0 && w.byKey[key] == entry {
+			delete(w.byKey, key)
 		}
 	}, true
 }
 
-func (w *watches) wake(what kind.Changed) {
+func (w *watchSet) wake(key datafsm.Changed) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if one := w.by[what]; one != nil {
-		close(one.changed)
-		delete(w.by, what)
+	if entry := w.byKey[key]; entry != nil {
+		close(entry.changed)
+		delete(w.byKey, key)
 	}
 }
 
-func (w *watches) wakeAll() {
+func (w *watchSet) wakeAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, one := range w.by {
-		close(one.changed)
+	for _, entry := range w.byKey {
+		close(entry.changed)
 	}
-	clear(w.by)
+	clear(w.byKey)
 }

@@ -6,37 +6,37 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// soon is within which time an end lets a caller without room come again.
-const soon = time.Minute
+// maxRetryWait is how soon an item must expire for a refused write to be told to retry.
+const maxRetryWait = time.Minute
 
-// Write is a write on its way through the log.
+// Write is a validated write. Propose its Command, and pass the result to Response.
 type Write struct {
-	Command    raftcmd.Command
-	request    *request
-	size, room uint64
+	Command        raftcmd.Command
+	request        *dataRequest
+	size, capacity uint64
 }
 
-// Prepare returns the command of a write, or else the answer that refuses the write. An error is that of barrier, which
-// stands for Node.ReadBarrier.
-func (s *Service) Prepare(ask *wire.DataRequest, barrier func() error) (*Write, *wire.DataResponse, error) {
-	r := s.request(ask)
-	w, err := r.prepare(barrier)
+// Prepare validates a write. It returns either the Write or the response that refuses it. barrier must act
+// like Node.ReadBarrier, and is the only source of errors.
+func (s *Service) Prepare(req *wire.DataRequest, barrier func() error) (*Write, *wire.DataResponse, error) {
+	r := s.newRequest(req)
+	w, err := r.prepareWrite(barrier)
 	if err != nil {
-		refusal, err := r.response(err)
+		refusal, err := r.buildResponse(err)
 		return nil, refusal, err
 	}
 	return w, nil, nil
 }
 
-func (r *request) prepare(barrier func() error) (*Write, error) {
-	if err := r.known(barrier); err != nil {
+func (r *dataRequest) prepareWrite(barrier func() error) (*Write, error) {
+	if err := r.checkTableSupported(barrier); err != nil {
 		return nil, err
 	}
 	s, now := r.service, time.Now().UnixMilli()
@@ -48,72 +48,73 @@ func (r *request) prepare(barrier func() error) (*Write, error) {
 		return nil, err
 	}
 	var floor uint64
-	if s.supports(kind.Version2) {
+	if s.allNodesSupport(datafsm.Version2) {
 		floor = s.pendingFloor()
 	} else if write.GetKeepEnd() {
 		if err := barrier(); err != nil { // a follower redirects instead
 			return nil, err
 		}
-		return nil, refuse(data.Unavailable(
+		return nil, newProblemError(data.Unavailable(
 			"a queue node runs an older release, which does not support ttlMode. Finish the upgrade of the queue nodes."))
 	}
 	w := &Write{request: r, size: max(uint64(len(write.GetBody())), write.GetUpload().GetSize())}
 	_, hasBody := write.GetChange().(*wire.DataWrite_Body)
 	fits := func() (fits bool) {
-		s.view(func(state *kind.State) {
-			w.room = s.room(state.Used())
-			fits = !hasBody && !r.GetTrial() || state.Fits(write, w.size, w.room)
+		s.viewState(func(state *datafsm.State) {
+			w.capacity = s.capacity(state.Used())
+			fits = !hasBody && !r.GetTrial() || state.Fits(write, w.size, w.capacity)
 		})
 		return fits
 	}
-	if !fits() { // bytes for which there is no room stay out of the log
+	if !fits() { // keep a body that does not fit out of the log
 		if err := barrier(); err != nil {
 			return nil, err
 		}
 		if !fits() {
-			return nil, s.noRoom(w.size, w.room)
+			return nil, s.storeFullError(w.size, w.capacity)
 		}
 	}
-	w.Command, err = toKind(&wire.DataCommand{
-		NowUnixMs: now, MaxBytes: w.room, SequenceFloor: floor, Command: &wire.DataCommand_Write{Write: write},
+	w.Command, err = toRaftCommand(&wire.DataCommand{
+		NowUnixMs: now, MaxBytes: w.capacity, SequenceFloor: floor, Command: &wire.DataCommand_Write{Write: write},
 	})
 	return w, err
 }
 
-// trial answers whether a write would be taken, before its parts come.
-func (r *request) trial(barrier func() error) error {
+// serveTrial responds with whether a write would be accepted, so that an edge can ask before it uploads the
+// parts.
+func (r *dataRequest) serveTrial(barrier func() error) error {
 	if err := barrier(); err != nil {
 		return err
 	}
-	if _, err := r.prepare(func() error { return nil }); err != nil {
+	if _, err := r.prepareWrite(func() error { return nil }); err != nil {
 		return err
 	}
 	r.w.WriteHeader(http.StatusNoContent)
 	return nil
 }
 
-// Answer returns the answer to a write that has this result.
-func (w *Write) Answer(result fsm.Result) *wire.DataResponse {
+// Response returns the response for the result of w.Command.
+func (w *Write) Response(result fsm.Result) *wire.DataResponse {
 	r := w.request
 	r.setETag(result.Index)
 	var err error
 	switch {
 	case result.Code == fsm.OK:
-		r.written(result.Detail)
-	case result.Detail == kind.NoRoom:
-		err = r.service.noRoom(w.size, w.room)
+		r.writeSuccess(result.Detail)
+	case result.Detail == datafsm.NoRoom:
+		err = r.service.storeFullError(w.size, w.capacity)
 	default:
-		if result.Detail == kind.NoRoomForKey {
-			r.service.pace.noRoom(time.Now())
+		if result.Detail == datafsm.NoRoomForKey {
+			r.service.pacer.recordFull(time.Now())
 		}
-		err = refused(result)
+		err = errorForResult(result)
 	}
-	response, _ := r.response(err) // each of these errors is a refusal
+	response, _ := r.buildResponse(err) // all of these errors become responses
 	return response
 }
 
-// written answers a write that is done. text is the id, or the value of a counter.
-func (r *request) written(text string) {
+// writeSuccess responds to a successful write. text is the ID, or the value of a counter.
+func (r *dataRequest) writeSuccess(text string) {
 	count := r.GetCount()
 	if by := r.query["by"]; (count == "incr" || count == "decr") && by != "" && by != "1" {
 		// SlimFaas for .NET ignores by here, and its clients must keep working.
@@ -131,57 +132,58 @@ func (r *request) written(text string) {
 	}
 }
 
-// refused explains the result of a write that has changed nothing.
-func refused(result fsm.Result) error {
+// errorForResult converts the result of a rejected write to a problemError.
+func errorForResult(result fsm.Result) error {
 	switch {
 	case result.Code == fsm.Stale:
-		return failedCondition(result.Index)
+		return preconditionFailed(result.Index)
 	case result.Code == fsm.Conflict:
 		p := problem.FromCode(wire.Code_CODE_CONFLICT, result.Detail)
 		p.Title = "Key/value command failed"
-		return refuse(p)
-	case result.Detail == kind.NoRoomForKey:
-		return refuse(data.Busy(result.Detail+" (QUEUE_MAX_IDEMPOTENCY_KEYS). Send the write again later.", time.Second))
-	case result.Detail == kind.UploadGone:
-		return refuse(data.Unavailable(result.Detail + ". Send the file again."))
-	case result.Detail == kind.KeyReused:
-		return refuse(problem.Problem{
+		return newProblemError(p)
+	case result.Detail == datafsm.NoRoomForKey:
+		return newProblemError(data.Busy(result.Detail+" (QUEUE_MAX_IDEMPOTENCY_KEYS). Send the write again later.", time.Second))
+	case result.Detail == datafsm.UploadGone:
+		return newProblemError(data.Unavailable(result.Detail + ". Send the file again."))
+	case result.Detail == datafsm.KeyReused:
+		return newProblemError(problem.Problem{
 			Type: "urn:slimfaas:idempotency-key-reused", Title: "The idempotency key was used for another request",
 			Status: http.StatusUnprocessableEntity,
 			Detail: "Nothing was done: another write to this id had this Idempotency-Key within the last 10 minutes. " +
 				"Use a new key for a new write.",
 		})
 	}
-	return refuse(problem.FromCode(wire.Code_CODE_INTERNAL, "The queue did not understand the write: "+result.Detail+"."))
+	return newProblemError(problem.FromCode(wire.Code_CODE_INTERNAL, "The queue did not understand the write: "+result.Detail+"."))
 }
 
-// failedCondition is the 412. etag is that of what is there; 0: nothing is.
-func failedCondition(etag uint64) error {
+// preconditionFailed returns the error for a 412. etag is that of the current item, or 0 if there is none.
+func preconditionFailed(etag uint64) error {
 	detail := "Nothing was done: nothing has this id now, so If-Match fails."
 	if etag != 0 {
 		detail = fmt.Sprintf(`Nothing was done: the id has the ETag "%d" now. Read the id again, and decide anew.`, etag)
 	}
-	return refuse(problem.Problem{
+	return newProblemError(problem.Problem{
 		Type: "urn:slimfaas:precondition-failed", Title: "Precondition failed", Status: http.StatusPreconditionFailed,
 		Detail: detail,
 	})
 }
 
-// noRoom tells a caller whether coming again may help, and hurries the removing of what is over.
-func (s *Service) noRoom(size, room uint64) error {
-	s.pace.noRoom(time.Now())
-	if kind.Counts(size) <= room {
-		s.lastRefused.Store(&refusedWrite{at: time.Now(), bytes: kind.Counts(size)})
+// storeFullError returns the error for a write that does not fit, which tells the caller whether a retry may
+// help. It also speeds up the removal of expired items.
+func (s *Service) storeFullError(size, capacity uint64) error {
+	s.pacer.recordFull(time.Now())
+	if datafsm.Counts(size) <= capacity {
+		s.lastRefused.Store(&refusedWrite{at: time.Now(), bytes: datafsm.Counts(size)})
 	}
-	var at int64
-	var ends bool
-	s.view(func(state *kind.State) { at, ends = state.NextRoom() })
-	why := fmt.Sprintf("all data together may have %d bytes (QUEUE_STORE_BYTES)", room)
-	if room < s.limits.Bytes {
-		why = fmt.Sprintf("the disk of the queue leaves %d bytes for data, less than QUEUE_STORE_BYTES", room)
+	var nextExpiry int64
+	var hasExpiry bool
+	s.viewState(func(state *datafsm.State) { nextExpiry, hasExpiry = state.NextRoom() })
+	reason := fmt.Sprintf("all data together may have %d bytes (QUEUE_STORE_BYTES)", capacity)
+	if capacity < s.limits.Bytes {
+		reason = fmt.Sprintf("the disk of the queue leaves %d bytes for data, less than QUEUE_STORE_BYTES", capacity)
 	}
-	if wait := time.Until(time.UnixMilli(at)); ends && wait <= soon && kind.Counts(size) <= room {
-		return refuse(data.Busy(why+". Something ends soon, so send the write again.", max(wait, time.Second)))
+	if wait := time.Until(time.UnixMilli(nextExpiry)); hasExpiry && wait <= maxRetryWait && datafsm.Counts(size) <= capacity {
+		return newProblemError(data.Busy(reason+". Something ends soon, so send the write again.", max(wait, time.Second)))
 	}
-	return refuse(data.TooLarge("Nothing was stored: " + why + ". Delete something, or make more room."))
+	return newProblemError(data.TooLarge("Nothing was stored: " + reason + ". Delete something, or make more room."))
 }

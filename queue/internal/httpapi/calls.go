@@ -8,45 +8,46 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// MaxPage is the most calls that one page lists.
-const MaxPage = 1000
+// MaxPageSize is the largest number of calls in one page.
+const MaxPageSize = 1000
 
-// ErrAfterUnknown says that the call behind which a page begins is not in the list.
-var ErrAfterUnknown = refuse(wire.Code_CODE_NOT_FOUND,
+// ErrAfterUnknown means that the call given as a page's cursor is not in the list.
+var ErrAfterUnknown = newRouteError(wire.Code_CODE_NOT_FOUND,
 	"The call in after is not known (any more). Begin again from the oldest, without after.")
 
-// Page of a list of calls.
+// Page selects one page of a list of calls.
 type Page struct {
-	After raftcmd.ID // the zero value: the page is the first
-	Limit uint32     // 0: the caller names none
+	After raftcmd.ID // the cursor; zero for the first page
+	Limit uint32     // 0 selects the default
 }
 
-// Calls is what the leader does with stored calls. The zero id stands for all dead calls of the function.
-type Calls interface {
-	Unfinished(context.Context, fsm.Selection, Page) ([]*wire.Call, error)
-	Cancel(context.Context, fsm.Selection, Page) (count uint64, err error)
-	Dead(ctx context.Context, function string, page Page) ([]*wire.Call, error)
+// CallStore lists and changes the stored calls. In RedriveDead and PurgeDead, a zero id selects all dead
+// letters of the function.
+type CallStore interface {
+	ListUnfinished(context.Context, fsm.Selection, Page) ([]*wire.Call, error)
+	CancelWaiting(context.Context, fsm.Selection, Page) (count uint64, err error)
+	ListDeadLetters(ctx context.Context, function string, page Page) ([]*wire.Call, error)
 	RedriveDead(ctx context.Context, function string, id raftcmd.ID) (count uint64, err error)
 	PurgeDead(ctx context.Context, function string, id raftcmd.ID) (count uint64, err error)
 }
 
-// unfinished are the states of calls that have not ended, by the names that people give them.
-var unfinished = map[string][]fsm.State{
+// statesByName maps the values of the state parameter to the states of unfinished calls.
+var statesByName = map[string][]fsm.State{
 	"": nil, "queued": {fsm.Queued}, "running": {fsm.Running, fsm.Awaiting}, "waiting": {fsm.Waiting},
 }
 
-func (r request) state() string { return strings.ToLower(r.query.Get("state")) }
+func (r request) stateParam() string { return strings.ToLower(r.query.Get("state")) }
 
-func (r request) selection() (fsm.Selection, Page, error) {
-	states, known := unfinished[r.state()]
-	page, err := r.page()
+func (r request) parseSelection() (fsm.Selection, Page, error) {
+	states, known := statesByName[r.stateParam()]
+	page, err := r.parsePage()
 	if !known {
 		err = badRequest("state is Queued, Running or Waiting, or Dead to list the calls of a function that failed.")
 	}
@@ -54,27 +55,27 @@ func (r request) selection() (fsm.Selection, Page, error) {
 }
 
 func (r request) listCalls(ctx context.Context) (any, error) {
-	if r.state() == "dead" {
+	if r.stateParam() == "dead" {
 		return r.listDead(ctx)
 	}
-	selection, page, err := r.selection()
+	selection, page, err := r.parseSelection()
 	if err != nil {
 		return nil, err
 	}
-	return lines(r.Unfinished(ctx, selection, page))
+	return toCallLines(r.ListUnfinished(ctx, selection, page))
 }
 
 func (r request) cancelCalls(ctx context.Context) (any, error) {
-	selection, page, err := r.selection()
+	selection, page, err := r.parseSelection()
 	switch {
 	case err != nil:
 		return nil, err
 	case r.function == "":
 		return nil, badRequest("Say whose calls to cancel: DELETE /async-calls?function=name.")
-	case r.state() == "running":
+	case r.stateParam() == "running":
 		return nil, badRequest("Calls that run cannot be cancelled; state is Queued or Waiting, or left out for both.")
 	}
-	count, err := r.Cancel(ctx, selection, page)
+	count, err := r.CancelWaiting(ctx, selection, page)
 	return struct {
 		Cancelled uint64 `json:"Cancelled"`
 	}{count}, err
@@ -84,16 +85,16 @@ func (r request) listDead(ctx context.Context) (any, error) {
 	if r.function == "" {
 		return nil, badRequest("Say whose dead calls: GET /async-calls?state=Dead&function=name.")
 	}
-	page, err := r.page()
+	page, err := r.parsePage()
 	if err != nil {
 		return nil, err
 	}
-	calls, err := r.Dead(ctx, r.function, page)
+	calls, err := r.ListDeadLetters(ctx, r.function, page)
 	if errors.Is(err, ErrAfterUnknown) {
-		err = refuse(wire.Code_CODE_NOT_FOUND,
+		err = newRouteError(wire.Code_CODE_NOT_FOUND,
 			"The call in after is no dead call of "+r.function+" (any more). Begin again from the newest, without after.")
 	}
-	return lines(calls, err)
+	return toCallLines(calls, err)
 }
 
 type deadCount struct {
@@ -101,7 +102,7 @@ type deadCount struct {
 	Dead     int    `json:"Dead"`
 }
 
-// countDead says which functions have dead calls, also functions that exist no more.
+// countDead lists the functions that have dead letters, including functions that no longer exist.
 func (r request) countDead(ctx context.Context) (any, error) {
 	all := []deadCount{}
 	err := r.Read(ctx, func(m *fsm.Machine) {
@@ -114,7 +115,7 @@ func (r request) countDead(ctx context.Context) (any, error) {
 	return all, err
 }
 
-func (r request) redrive(ctx context.Context) (any, error) {
+func (r request) redriveDead(ctx context.Context) (any, error) {
 	id, err := r.id("id")
 	if err != nil {
 		return nil, err
@@ -125,7 +126,7 @@ func (r request) redrive(ctx context.Context) (any, error) {
 	}{count}, err
 }
 
-func (r request) purge(ctx context.Context) (any, error) {
+func (r request) purgeDead(ctx context.Context) (any, error) {
 	id, err := r.id("id")
 	if err != nil {
 		return nil, err
@@ -136,20 +137,20 @@ func (r request) purge(ctx context.Context) (any, error) {
 	}{count}, err
 }
 
-// misdirected answers a POST that lacks /redrive.
+// misdirected responds with 405 to a POST that lacks the /redrive suffix.
 func (request) misdirected(context.Context) (any, error) {
-	return nil, &refusal{allow: "GET, DELETE", Problem: problem.Problem{
+	return nil, &routeError{allow: "GET, DELETE", Problem: problem.Problem{
 		Status: http.StatusMethodNotAllowed, Type: "urn:slimfaas:method-not-allowed", Title: "Method not allowed",
 		Detail: "GET lists dead calls, DELETE forgets them; " +
 			"POST /dead-letters/{function}/redrive puts them back into the queue.",
 	}}
 }
 
-func (r request) page() (page Page, err error) {
+func (r request) parsePage() (page Page, err error) {
 	if text := r.query.Get("limit"); text != "" {
 		n, err := strconv.ParseUint(text, 10, 32)
-		if err != nil || n < 1 || n > MaxPage {
-			return page, badRequest("limit is a number from 1 to " + strconv.Itoa(MaxPage) + ".")
+		if err != nil || n < 1 || n > MaxPageSize {
+			return page, badRequest("limit is a number from 1 to " + strconv.Itoa(MaxPageSize) + ".")
 		}
 		page.Limit = uint32(n)
 	}
@@ -157,7 +158,7 @@ func (r request) page() (page Page, err error) {
 	return page, err
 }
 
-// id reads a parameter of the query; the zero id: the query lacks the parameter.
+// id parses the named query parameter as a call ID. It returns the zero ID if the parameter is absent.
 func (r request) id(parameter string) (raftcmd.ID, error) {
 	if !r.query.Has(parameter) {
 		return raftcmd.ID{}, nil
@@ -166,13 +167,13 @@ func (r request) id(parameter string) (raftcmd.ID, error) {
 	switch {
 	case err != nil:
 		return raftcmd.ID{}, badRequest(parameter + ": " + err.Error() + ".")
-	case id == callid.ID{} && parameter == "id": // a script's empty variable must not mean all calls
+	case id == callid.ID{} && parameter == "id": // an unset variable in a script must not select all calls
 		return raftcmd.ID{}, badRequest("id: no call has this id. Leave id out for all dead calls of the function.")
 	}
 	return raftcmd.ID(id), nil
 }
 
-func lines(calls []*wire.Call, err error) (any, error) {
+func toCallLines(calls []*wire.Call, err error) (any, error) {
 	all := make([]callview.Line, len(calls))
 	for i, c := range calls {
 		all[i] = callview.LineOf(callid.ID(c.GetId()), c)

@@ -7,9 +7,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/data"
 )
 
-// sumData answers GET /data.
-func (r request) sumData(ctx context.Context) (any, error) {
+// summarizeData serves GET /data.
+func (r request) summarizeData(ctx context.Context) (any, error) {
 	var summary data.Summary
-	err := r.Read(ctx, func(m *fsm.Machine) { summary = r.Data(m) })
+	err := r.Read(ctx, func(m *fsm.Machine) { summary = r.DataSummary(m) })
 	return summary, err
 }

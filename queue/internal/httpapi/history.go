@@ -7,85 +7,86 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	kept "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
+	statsfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
 	"github.com/slimfaas/slimfaas/shared/stats"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// question about the statistics.
-type question struct {
-	function string // empty: all
-	within   kept.Range
-	now      int64
+// statsQuery selects a part of the statistics.
+type statsQuery struct {
+	function  string // empty selects all functions
+	window    statsfsm.Range
+	nowUnixMs int64
 }
 
-// readStats understands a request, and shows the statistics to read. usual is the range where the request names none.
-func (r request) readStats(ctx context.Context, usual kept.Range, read func(*kept.State, question)) (question, error) {
-	asked := question{function: r.function, within: usual}
+// readStats parses the request into a statsQuery, and calls read with the current statistics. defaultRange
+// applies if the request has no range parameter.
+func (r request) readStats(ctx context.Context, defaultRange statsfsm.Range, read func(*statsfsm.State, statsQuery)) (statsQuery, error) {
+	query := statsQuery{function: r.function, window: defaultRange}
 	switch strings.ToLower(r.query.Get("range")) {
 	case "":
 	case "hour":
-		asked.within = kept.Hour
+		query.window = statsfsm.Hour
 	case "week":
-		asked.within = kept.Week
+		query.window = statsfsm.Week
 	default:
-		return asked, badRequest("range is hour or week.")
+		return query, badRequest("range is hour or week.")
 	}
 	known := false
 	if err := r.Read(ctx, func(m *fsm.Machine) {
-		state := fsm.StateOf[*kept.State](m)
-		asked.now, known = max(time.Now().UnixMilli(), m.Now()), asked.function == "" || state.Knows(asked.function)
-		read(state, asked)
+		state := fsm.StateOf[*statsfsm.State](m)
+		query.nowUnixMs, known = max(time.Now().UnixMilli(), m.Now()), query.function == "" || state.Knows(query.function)
+		read(state, query)
 	}); err != nil {
-		return asked, err
+		return query, err
 	}
-	if why := r.NoStats(); why != "" {
-		return asked, refuse(wire.Code_CODE_CONFLICT, why)
+	if reason := r.StatsUnavailable(); reason != "" {
+		return query, newRouteError(wire.Code_CODE_CONFLICT, reason)
 	}
 	if !known {
-		return asked, refuse(wire.Code_CODE_NOT_FOUND, "The statistics have no function "+asked.function+".")
+		return query, newRouteError(wire.Code_CODE_NOT_FOUND, "The statistics have no function "+query.function+".")
 	}
-	return asked, nil
+	return query, nil
 }
 
-func (q question) period(since int64) stats.Period {
-	return stats.Period{Range: q.within.String(), Now: q.now, Since: since}
+func (q statsQuery) period(since int64) stats.Period {
+	return stats.Period{Range: q.window.String(), Now: q.nowUnixMs, Since: since}
 }
 
-// history answers the figures of each step.
-func (r request) history(ctx context.Context) (any, error) {
-	var steps []kept.Sums
+// getHistory serves GET /history: the figures for each time step of the range.
+func (r request) getHistory(ctx context.Context) (any, error) {
+	var steps []statsfsm.Sums
 	var since int64
-	asked, err := r.readStats(ctx, kept.Hour, func(s *kept.State, asked question) {
-		steps, since = s.Steps(asked.function, asked.within, asked.now)
+	query, err := r.readStats(ctx, statsfsm.Hour, func(s *statsfsm.State, query statsQuery) {
+		steps, since = s.Steps(query.function, query.window, query.nowUnixMs)
 	})
 	if err != nil {
 		return nil, err
 	}
-	h := stats.History{Period: asked.period(since), From: asked.within.From(asked.now), Step: asked.within.Step()}
-	var total kept.Sums
+	h := stats.History{Period: query.period(since), From: query.window.From(query.nowUnixMs), Step: query.window.Step()}
+	var total statsfsm.Sums
 	for i, sums := range steps {
-		begins := h.From + int64(i)*h.Step
-		f := figures(sums, min(begins+h.Step, h.Now)-max(begins, since))
+		stepStart := h.From + int64(i)*h.Step
+		f := figuresOf(sums, min(stepStart+h.Step, h.Now)-max(stepStart, since))
 		h.Calls, h.Errors, h.CallMs = append(h.Calls, f.Calls), append(h.Errors, f.Errors), append(h.CallMs, f.CallMs)
 		h.Wakes, h.WakeMs = append(h.Wakes, f.Wakes), append(h.WakeMs, f.WakeMs)
 		h.Replicas = append(h.Replicas, f.Replicas)
 		total.Add(sums)
 	}
-	h.Total = figures(total, h.Now-since)
+	h.Total = figuresOf(total, h.Now-since)
 	return h, nil
 }
 
-// figures of the sums of so many milliseconds.
-func figures(s kept.Sums, ms int64) stats.Figures {
+// figuresOf converts sums that cover ms milliseconds to counts and averages.
+func figuresOf(s statsfsm.Sums, ms int64) stats.Figures {
 	return stats.Figures{
-		Calls: s.Calls, Errors: s.Errors, Wakes: s.Wakes, Replicas: mean(float64(s.ReplicaMs), float64(ms)),
-		CallMs: mean(1000*s.CallSeconds, float64(s.Calls)), WakeMs: mean(1000*s.WakeSeconds, float64(s.Wakes)),
+		Calls: s.Calls, Errors: s.Errors, Wakes: s.Wakes, Replicas: roundedMean(float64(s.ReplicaMs), float64(ms)),
+		CallMs: roundedMean(1000*s.CallSeconds, float64(s.Calls)), WakeMs: roundedMean(1000*s.WakeSeconds, float64(s.Wakes)),
 	}
 }
 
-// mean has four decimals. The mean of nothing is 0.
-func mean(sum, n float64) float64 {
+// roundedMean returns sum/n rounded to four decimals, or 0 if n is not positive.
+func roundedMean(sum, n float64) float64 {
 	if n <= 0 {
 		return 0
 	}

@@ -1,5 +1,6 @@
-// Package httpapi has the routes that the leader of the queue answers itself. An edge judges who asks, and passes the
-// request on with the RPC Ask.
+// Package httpapi implements the operator routes that the queue's leader serves itself: lists of calls, dead
+// letters, statistics, the data summary and worker names. An edge authenticates the caller and forwards the
+// HTTP request with the Ask RPC.
 package httpapi
 
 import (
@@ -21,130 +22,131 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ErrNoRoute says that this release does not have a route that the edge has.
+// ErrNoRoute means that the edge forwarded a route that this release does not have.
 var ErrNoRoute = errors.New("this release has no such route")
 
-// Queue is what the routes need of the leader.
+// Queue is the part of the leader that the routes use.
 type Queue interface {
-	Calls
-	// Read shows the state with all that was committed before.
+	CallStore
+	// Read calls read with a state that includes everything committed so far.
 	Read(ctx context.Context, read func(*fsm.Machine)) error
-	// PublicName returns the name by which operators know the calls of a stored name.
+	// PublicName converts a stored name to the function name that operators see.
 	PublicName(stored string) string
-	// NoStats says why no statistics are kept, for people; empty: they are kept.
-	NoStats() string
-	// Data says how much data the state has.
-	Data(*fsm.Machine) data.Summary
+	// StatsUnavailable returns a message that explains why no statistics are kept, or "" if they are.
+	StatsUnavailable() string
+	// DataSummary summarizes the stored values and files.
+	DataSummary(*fsm.Machine) data.Summary
 	// ForgetWorkerNames removes names of departed workers.
 	ForgetWorkerNames(ctx context.Context, names []string) error
 }
 
-// request of an operator.
+// request is an operator's request. The route handlers are its methods.
 type request struct {
 	Queue
-	function string // empty: the request names none
+	function string // empty if the request names no function
 	query    url.Values
 }
 
-// route is one for operators.
+// route is an entry of the route table, whose keys are a method and a path with {} for a function name.
 type route struct {
-	// handle gives the value that is answered as JSON. A refusal is answered as a problem. Any other error goes back to
-	// the edge, which may ask another node.
+	// handle returns the value to send as JSON. A *routeError is sent as a problem response. Any other error
+	// fails the RPC, so that the edge can try another node.
 	handle func(request, context.Context) (any, error)
-	// answer has the type of that value, for Surface.
-	answer any
+	// responseType is a zero value of the response's type, for Surface.
+	responseType any
 }
 
 var routes = map[string]route{
 	"GET /async-calls":              {request.listCalls, []callview.Line{}},
 	"DELETE /async-calls":           {request.cancelCalls, struct{ Cancelled uint64 }{}},
-	"GET /data":                     {request.sumData, data.Summary{}},
+	"GET /data":                     {request.summarizeData, data.Summary{}},
 	"GET /dead-letters":             {request.countDead, []deadCount{}},
 	"GET /dead-letters/{}":          {request.listDead, []callview.Line{}},
-	"DELETE /dead-letters/{}":       {request.purge, struct{ Purged uint64 }{}},
+	"DELETE /dead-letters/{}":       {request.purgeDead, struct{ Purged uint64 }{}},
 	"POST /dead-letters/{}":         {request.misdirected, nil},
-	"POST /dead-letters/{}/redrive": {request.redrive, struct{ Redriven uint64 }{}},
-	"GET /history":                  {request.history, stats.History{}},
-	"GET /history/{}":               {request.history, stats.History{}},
-	"GET /savings":                  {request.savings, stats.Savings{}},
-	"GET /savings/{}":               {request.savings, stats.Savings{}},
+	"POST /dead-letters/{}/redrive": {request.redriveDead, struct{ Redriven uint64 }{}},
+	"GET /history":                  {request.getHistory, stats.History{}},
+	"GET /history/{}":               {request.getHistory, stats.History{}},
+	"GET /savings":                  {request.getSavings, stats.Savings{}},
+	"GET /savings/{}":               {request.getSavings, stats.Savings{}},
 	"GET /workers":                  {request.listWorkerNames, []workerName{}},
 	"DELETE /workers/{}":            {request.forgetWorkerNames, forgottenNames{}},
 }
 
-// Surface lists the members of the answers for package surface.
+// Surface lists the JSON fields of all responses, for the inventory of the public API in package surface.
 func Surface() (facts []string) {
 	for _, name := range slices.Sorted(maps.Keys(routes)) {
-		if answer := routes[name].answer; answer != nil {
-			facts = append(facts, surface.JSON("json "+name, answer)...)
+		if responseType := routes[name].responseType; responseType != nil {
+			facts = append(facts, surface.JSON("json "+name, responseType)...)
 		}
 	}
 	return append(facts, surface.JSON("json GET /data/sets", []data.Listed{})...)
 }
 
-// refusal is an answer that tells the caller what to do.
-type refusal struct {
+// routeError is an error that is sent to the caller as a problem response.
+type routeError struct {
 	problem.Problem
-	allow string // the header of a 405
+	allow string // the Allow header of a 405
 }
 
-func (r *refusal) Error() string { return r.Detail }
+func (r *routeError) Error() string { return r.Detail }
 
-func refuse(code wire.Code, detail string) error {
-	return &refusal{Problem: problem.FromCode(code, detail)}
+func newRouteError(code wire.Code, detail string) error {
+	return &routeError{Problem: problem.FromCode(code, detail)}
 }
 
 func badRequest(detail string) error {
-	return &refusal{Problem: problem.Problem{
+	return &routeError{Problem: problem.Problem{
 		Status: http.StatusBadRequest, Type: "urn:slimfaas:bad-request", Title: "Bad request", Detail: detail,
 	}}
 }
 
-// Answer one request.
-func Answer(ctx context.Context, q Queue, ask *wire.AskRequest) (*wire.AskResponse, error) {
+// Serve handles one forwarded request and returns the HTTP response.
+func Serve(ctx context.Context, q Queue, req *wire.AskRequest) (*wire.AskResponse, error) {
 	w := NewRecorder()
-	value, err := handle(ctx, q, ask)
+	value, err := dispatch(ctx, q, req)
 	if err == nil {
 		w.header.Set("Content-Type", "application/json; charset=utf-8")
 		w.WriteHeader(http.StatusOK)
-		if w.Response.Body, err = json.Marshal(value); err != nil {
-			err = refuse(wire.Code_CODE_INTERNAL, "Encoding the answer failed: "+err.Error()+".")
+		w.Response.Body, err = json.Marshal(value)
+		if err != nil {
+			err = newRouteError(wire.Code_CODE_INTERNAL, "Encoding the answer failed: "+err.Error()+".")
 		}
 	}
-	if refused, ok := errors.AsType[*refusal](err); ok {
-		if refused.allow != "" {
-			w.header.Set("Allow", refused.allow)
+	if routeErr, ok := errors.AsType[*routeError](err); ok {
+		if routeErr.allow != "" {
+			w.header.Set("Allow", routeErr.allow)
 		}
-		problem.Write(w, refused.Problem)
+		problem.Write(w, routeErr.Problem)
 	} else if err != nil {
 		return nil, err
 	}
 	return w.Response, nil
 }
 
-func handle(ctx context.Context, q Queue, ask *wire.AskRequest) (any, error) {
-	path := string(ask.GetRoute())
-	route := routes[ask.GetMethod()+" "+path].handle
-	query, err := url.ParseQuery(string(ask.GetQuery()))
+func dispatch(ctx context.Context, q Queue, req *wire.AskRequest) (any, error) {
+	path := string(req.GetRoute())
+	route := routes[req.GetMethod()+" "+path].handle
+	query, err := url.ParseQuery(string(req.GetQuery()))
 	switch {
-	case !ask.GetOperator(), route == nil && strings.Contains(path, "{}/"): // the edge passes on whatever follows a name
-		return nil, refuse(wire.Code_CODE_NOT_FOUND,
+	case !req.GetOperator(), route == nil && strings.Contains(path, "{}/"): // the edge forwards any path below a function name
+		return nil, newRouteError(wire.Code_CODE_NOT_FOUND,
 			"There is nothing at this path, or it is not for this caller. GET /status-functions lists the functions.")
 	case route == nil:
 		return nil, ErrNoRoute
 	case err != nil:
 		return nil, badRequest("The query cannot be read: " + err.Error() + ".")
 	}
-	return route(request{Queue: q, function: string(ask.GetFunction()), query: query}, ctx)
+	return route(request{Queue: q, function: string(req.GetFunction()), query: query}, ctx)
 }
 
-// Recorder is an http.ResponseWriter that fills a message.
+// Recorder is an http.ResponseWriter that records the response in a wire.AskResponse.
 type Recorder struct {
 	Response *wire.AskResponse
 	header   http.Header
 }
 
-// NewRecorder returns a Recorder with an empty message.
+// NewRecorder returns a Recorder with an empty response.
 func NewRecorder() Recorder {
 	return Recorder{&wire.AskResponse{Header: map[string]string{}}, http.Header{}}
 }

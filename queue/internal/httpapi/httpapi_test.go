@@ -7,21 +7,21 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	stats "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
+	statsfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// newQueue is a leader that has applied nothing.
-type newQueue struct{ Queue }
+// emptyQueue is a leader with an empty state.
+type emptyQueue struct{ Queue }
 
-func (newQueue) NoStats() string { return "" }
+func (emptyQueue) StatsUnavailable() string { return "" }
 
-func (newQueue) Read(_ context.Context, read func(*fsm.Machine)) error {
-	read(fsm.New(stats.Kind))
+func (emptyQueue) Read(_ context.Context, read func(*fsm.Machine)) error {
+	read(fsm.New(statsfsm.Kind))
 	return nil
 }
 
-func TestAnswers(t *testing.T) {
+func TestServeStatusAndBody(t *testing.T) {
 	ask := func(request string, operator bool) (*wire.AskResponse, error) {
 		method, target, _ := strings.Cut(request, " ")
 		route, query, _ := strings.Cut(target, "?")
@@ -29,13 +29,13 @@ func TestAnswers(t *testing.T) {
 		if strings.Contains(route, "{}") {
 			r.Function = []byte("nobody")
 		}
-		return Answer(t.Context(), newQueue{}, r)
+		return Serve(t.Context(), emptyQueue{}, r)
 	}
 	for _, c := range []struct {
 		target   string
 		operator bool
 		status   uint32
-		has      string
+		wantBody string
 	}{
 		{"GET /history?range=Week", true, 200, `"Step":600000`},
 		{"GET /savings", true, 200, `"Functions":[]`},
@@ -45,7 +45,7 @@ func TestAnswers(t *testing.T) {
 		{"DELETE /dead-letters/{}?id=00000000-0000-0000-0000-000000000000", true, 400, "Leave id out"},
 	} {
 		got, err := ask(c.target, c.operator)
-		if err != nil || got.GetStatus() != c.status || !strings.Contains(string(got.GetBody()), c.has) ||
+		if err != nil || got.GetStatus() != c.status || !strings.Contains(string(got.GetBody()), c.wantBody) ||
 			strings.Contains(got.GetHeader()["Content-Type"], "problem") != (c.status != 200) {
 			t.Errorf("%+v: %v, %v", c, got, err)
 		}
@@ -58,18 +58,18 @@ func TestAnswers(t *testing.T) {
 
 func TestSavingsAddUp(t *testing.T) {
 	const week = 7 * 86400_000
-	function := func(name, namespace string, since, awake, replicas int64, use *wire.StatsUse) stats.Sleep {
-		return stats.Sleep{
+	function := func(name, namespace string, since, awake, replicas int64, use *wire.StatsUse) statsfsm.Sleep {
+		return statsfsm.Sleep{
 			Name: name, Watched: [][2]int64{{week + since, 2 * week}}, AwakeMs: awake, ReplicaMs: awake * replicas,
 			Level: &wire.StatsLevel{ReplicasAtStart: 2, Namespace: namespace}, Use: use,
 		}
 	}
 	use := &wire.StatsUse{Bytes: &wire.StatsMean{Value: 1e9}, Microcores: &wire.StatsMean{Value: 5e5}, Requested: true}
 	paused := &wire.StatsUse{Bytes: use.GetBytes(), KeepsMemory: true}
-	asked := question{within: stats.Week, now: 2 * week}
-	s := savingsOf(asked, []stats.Sleep{
-		function("shop", "a", 0, week/10, 2, use), // 1.8 replicas are spared
-		function("new", "b", week/2, 0, 0, use),   // 1 over the whole week
+	query := statsQuery{window: statsfsm.Week, nowUnixMs: 2 * week}
+	s := computeSavings(query, []statsfsm.Sleep{
+		function("shop", "a", 0, week/10, 2, use), // saves 1.8 replicas
+		function("new", "b", week/2, 0, 0, use),   // saves 1 replica, averaged over the week
 		function("paused", "b", 0, 0, 0, paused),
 		function("unknown", "b", 0, 0, 0, nil),
 	}, use, true)
@@ -79,12 +79,12 @@ func TestSavingsAddUp(t *testing.T) {
 	if len(s.Functions) != 4 || s.Namespaces[0].Memory != 1.8e9 || s.Namespaces[1].Memory != 1e9 {
 		t.Errorf("%+v", s)
 	}
-	for _, says := range []string{"what others request", "1 of 4 functions", "paused", "itself requests 1 GB"} {
-		if !strings.Contains(s.Basis, says) {
-			t.Errorf("%q lacks %q", s.Basis, says)
+	for _, want := range []string{"what others request", "1 of 4 functions", "paused", "itself requests 1 GB"} {
+		if !strings.Contains(s.Basis, want) {
+			t.Errorf("%q lacks %q", s.Basis, want)
 		}
 	}
-	s = savingsOf(asked, []stats.Sleep{function("busy", "", 0, week, 4, use)}, nil, false)
+	s = computeSavings(query, []statsfsm.Sleep{function("busy", "", 0, week, 4, use)}, nil, false)
 	if want := "Asleep 0 % of the last week; further replicas took 2 GB of memory and 1 core on average."; s.Text != want {
 		t.Errorf("%q, want %q", s.Text, want)
 	}

@@ -8,52 +8,55 @@ import (
 	"slices"
 	"strings"
 
-	kept "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
+	statsfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
 	"github.com/slimfaas/slimfaas/shared/stats"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// savings answers what sleep has saved.
-func (r request) savings(ctx context.Context) (any, error) {
-	var sleeps []kept.Sleep
+// getSavings serves GET /savings: the resources that scaling to zero has saved.
+func (r request) getSavings(ctx context.Context) (any, error) {
+	var sleeps []statsfsm.Sleep
 	var own *wire.StatsUse
-	asked, err := r.readStats(ctx, kept.Week, func(s *kept.State, asked question) {
-		sleeps, own = s.Sleeps(asked.function, asked.within, asked.now), s.Own()
+	query, err := r.readStats(ctx, statsfsm.Week, func(s *statsfsm.State, query statsQuery) {
+		sleeps, own = s.Sleeps(query.function, query.window, query.nowUnixMs), s.Own()
 	})
 	if err != nil {
 		return nil, err
 	}
-	return savingsOf(asked, sleeps, own, !r.query.Has("total")), nil
+	return computeSavings(query, sleeps, own, !r.query.Has("total")), nil
 }
 
-// savingsOf functions. All means are over the time in which any of them existed, so the lines add up to the total.
-func savingsOf(asked question, sleeps []kept.Sleep, own *wire.StatsUse, listed bool) stats.Savings {
-	slices.SortFunc(sleeps, func(a, b kept.Sleep) int { return cmp.Compare(a.Name, b.Name) })
-	since, ms := watched(sleeps)
+// computeSavings totals the savings of the functions in sleeps. own is the resource use of SlimFaas itself.
+// All averages are over the time in which any of the functions existed, so that the breakdown adds up to the
+// total.
+func computeSavings(query statsQuery, sleeps []statsfsm.Sleep, own *wire.StatsUse, withBreakdown bool) stats.Savings {
+	slices.SortFunc(sleeps, func(a, b statsfsm.Sleep) int { return cmp.Compare(a.Name, b.Name) })
+	since, ms := observedSpan(sleeps)
 	s := stats.Savings{
-		Period: asked.period(cmp.Or(since, asked.now)), Total: saving(sleeps, ms), Own: resources(own),
+		Period: query.period(cmp.Or(since, query.nowUnixMs)), Total: averageSaving(sleeps, ms), Own: resourcesOf(own),
 		Namespaces: []stats.Saving{}, Functions: []stats.Saving{},
 	}
-	s.Text, s.Basis = sentence(s), basis(s, sleeps)
-	if !listed {
+	s.Text, s.Basis = summaryText(s), basisText(s, sleeps)
+	if !withBreakdown {
 		return s
 	}
-	namespaces := map[string][]kept.Sleep{}
+	namespaces := map[string][]statsfsm.Sleep{}
 	for i, f := range sleeps {
-		line := saving(sleeps[i:i+1], ms)
+		line := averageSaving(sleeps[i:i+1], ms)
 		line.Name, line.Namespace = f.Name, f.Level.GetNamespace()
 		s.Functions, namespaces[line.Namespace] = append(s.Functions, line), append(namespaces[line.Namespace], f)
 	}
 	for _, name := range slices.Sorted(maps.Keys(namespaces)) {
-		line := saving(namespaces[name], ms)
+		line := averageSaving(namespaces[name], ms)
 		line.Name, line.Namespace = name, name
 		s.Namespaces = append(s.Namespaces, line)
 	}
 	return s
 }
 
-// watched says since when, and for how long, at least one of the functions existed.
-func watched(sleeps []kept.Sleep) (since, ms int64) {
+// observedSpan returns since when, and for how many milliseconds in total, at least one of the functions
+// existed.
+func observedSpan(sleeps []statsfsm.Sleep) (since, ms int64) {
 	var spans [][2]int64
 	for _, f := range sleeps {
 		spans = append(spans, f.Watched...)
@@ -67,36 +70,37 @@ func watched(sleeps []kept.Sleep) (since, ms int64) {
 	return since, ms
 }
 
-// saving of some functions, as a mean over so many milliseconds.
-func saving(sleeps []kept.Sleep, over int64) (s stats.Saving) {
+// averageSaving returns what the functions saved compared with running ReplicasAtStart replicas all the time,
+// averaged over periodMs.
+func averageSaving(sleeps []statsfsm.Sleep, periodMs int64) (s stats.Saving) {
 	var existed, asleep, replicas, memory, cores float64
 	for i, f := range sleeps {
-		_, ms := watched(sleeps[i : i+1])
-		atStart, one := int64(f.Level.GetReplicasAtStart()), resources(f.Use)
-		spared := float64(atStart*ms - f.ReplicaMs)
+		_, ms := observedSpan(sleeps[i : i+1])
+		atStart, perReplica := int64(f.Level.GetReplicasAtStart()), resourcesOf(f.Use)
+		savedReplicaMs := float64(atStart*ms - f.ReplicaMs)
 		existed += float64(ms)
 		asleep += float64(max(0, ms-f.AwakeMs))
 		replicas += float64(f.ReplicaMs)
-		cores += spared * one.Cores
+		cores += savedReplicaMs * perReplica.Cores
 		if !f.Use.GetKeepsMemory() {
-			memory += spared * float64(one.Memory)
+			memory += savedReplicaMs * float64(perReplica.Memory)
 		}
 		s.ReplicasAtStart += atStart
-		s.Source = cmp.Or(s.Source, one.Source)
-		if one.Source != "" && one.Source != s.Source {
+		s.Source = cmp.Or(s.Source, perReplica.Source)
+		if perReplica.Source != "" && perReplica.Source != s.Source {
 			s.Source = stats.Mixed
 		}
 		if len(sleeps) == 1 {
-			s.ReplicaMemory, s.ReplicaCores = one.Memory, one.Cores
+			s.ReplicaMemory, s.ReplicaCores = perReplica.Memory, perReplica.Cores
 		}
 	}
-	_, ms := watched(sleeps)
-	s.Seconds, s.Asleep, s.Replicas = float64(ms)/1000, mean(asleep, existed), mean(replicas, float64(over))
-	s.Memory, s.Cores = int64(mean(memory, float64(over))), mean(cores, float64(over))
+	_, ms := observedSpan(sleeps)
+	s.Seconds, s.Asleep, s.Replicas = float64(ms)/1000, roundedMean(asleep, existed), roundedMean(replicas, float64(periodMs))
+	s.Memory, s.Cores = int64(roundedMean(memory, float64(periodMs))), roundedMean(cores, float64(periodMs))
 	return s
 }
 
-func resources(use *wire.StatsUse) stats.Resources {
+func resourcesOf(use *wire.StatsUse) stats.Resources {
 	r := stats.Resources{Memory: use.GetBytes().GetValue(), Cores: float64(use.GetMicrocores().GetValue()) / 1e6}
 	switch {
 	case use.GetRequested():
@@ -107,22 +111,22 @@ func resources(use *wire.StatsUse) stats.Resources {
 	return r
 }
 
-func sentence(s stats.Savings) string {
+func summaryText(s stats.Savings) string {
 	if s.Total.Seconds == 0 {
 		return "No function has been watched yet."
 	}
 	text := fmt.Sprintf("Asleep %s of %s", stats.Percent(s.Total.Asleep), s.Words())
-	if free := amounts(s.Total.Memory, s.Total.Cores); free != "" {
+	if free := formatResources(s.Total.Memory, s.Total.Cores); free != "" {
 		text += "; " + free + " free on average"
 	}
-	if taken := amounts(-s.Total.Memory, -s.Total.Cores); taken != "" {
+	if taken := formatResources(-s.Total.Memory, -s.Total.Cores); taken != "" {
 		text += "; further replicas took " + taken + " on average"
 	}
 	return text + "."
 }
 
-// amounts names what is large enough to speak of.
-func amounts(memory int64, cores float64) string {
+// formatResources describes memory and cores in words, omitting negligible or negative amounts.
+func formatResources(memory int64, cores float64) string {
 	var parts []string
 	if memory >= 1e5 {
 		parts = append(parts, stats.Bytes(memory)+" of memory")
@@ -137,15 +141,16 @@ func amounts(memory int64, cores float64) string {
 	return strings.Join(parts, " and ")
 }
 
-var sources = map[string]string{
+var sourceTexts = map[string]string{
 	stats.Measured: "The figures come from what replicas really used.",
 	stats.Requests: "The figures come from what replicas request.",
 	stats.Mixed:    "The figures come from what some replicas really used, and from what others request.",
 	"":             "What a replica uses is not known yet.",
 }
 
-func basis(s stats.Savings, sleeps []kept.Sleep) string {
-	sentences := []string{sources[s.Total.Source]}
+// basisText explains to the reader where the figures in s come from.
+func basisText(s stats.Savings, sleeps []statsfsm.Sleep) string {
+	sentences := []string{sourceTexts[s.Total.Source]}
 	var unknown, paused int
 	for _, f := range sleeps {
 		if f.Use == nil {
@@ -163,7 +168,7 @@ func basis(s stats.Savings, sleeps []kept.Sleep) string {
 	if paused > 0 {
 		sentences = append(sentences, "A paused container keeps its memory.")
 	}
-	if own := amounts(s.Own.Memory, s.Own.Cores); own != "" {
+	if own := formatResources(s.Own.Memory, s.Own.Cores); own != "" {
 		verb := map[string]string{stats.Measured: "uses", stats.Requests: "requests"}[s.Own.Source]
 		sentences = append(sentences, "SlimFaas itself "+verb+" "+own+".")
 	}

@@ -8,15 +8,15 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
+	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // workerName is one element of GET /workers.
 type workerName struct {
 	Name    string `json:"Name"`
-	Holder  string `json:"Holder"`  // whose cap the name counts against
-	Workers int    `json:"Workers"` // connected now
+	Holder  string `json:"Holder"`  // the party whose quota the name counts against
+	Workers int    `json:"Workers"` // currently connected
 	// HasCalls is set if unfinished calls or dead letters are stored under the name.
 	HasCalls bool `json:"HasCalls"`
 }
@@ -27,18 +27,19 @@ type forgottenNames struct {
 	Kept      int `json:"Kept"` // names that match, but have workers or stored calls
 }
 
-// findWorkerNames returns the names of workers that match the request's name, sorted. A final star matches any text.
+// findWorkerNames returns the worker names that match the name in the request, sorted. A trailing * matches
+// any suffix.
 func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
-	prefix, star := strings.CutSuffix(strings.ToLower(cmp.Or(r.function, "*")), "*")
+	prefix, wildcard := strings.CutSuffix(strings.ToLower(cmp.Or(r.function, "*")), "*")
 	if strings.Contains(prefix, "*") {
 		return nil, badRequest("A star is allowed only at the end of a name, as in reports-*.")
 	}
 	names := []workerName{}
 	err := r.Read(ctx, func(m *fsm.Machine) {
-		for one := range fsm.StateOf[*worker.State](m).Names() {
-			name := one.Record.GetName()
-			if name == prefix || star && strings.HasPrefix(name, prefix) {
-				names = append(names, workerName{name, worker.Holder(one.Record), one.Workers, worker.HasStoredCalls(m, name)})
+		for entry := range fsm.StateOf[*workerfsm.State](m).Names() {
+			name := entry.Record.GetName()
+			if name == prefix || wildcard && strings.HasPrefix(name, prefix) {
+				names = append(names, workerName{name, workerfsm.Holder(entry.Record), entry.Workers, workerfsm.HasStoredCalls(m, name)})
 			}
 		}
 	})
@@ -59,13 +60,13 @@ func (r request) forgetWorkerNames(ctx context.Context) (any, error) {
 	switch {
 	case strings.HasSuffix(r.function, "*"):
 	case len(names) == 0:
-		return nil, refuse(wire.Code_CODE_NOT_FOUND, fmt.Sprintf(
+		return nil, newRouteError(wire.Code_CODE_NOT_FOUND, fmt.Sprintf(
 			"No worker has registered the name %q. `slimfaas workers list` shows the names.", r.function))
 	case names[0].Workers > 0:
-		return nil, refuse(wire.Code_CODE_CONFLICT, fmt.Sprintf(
+		return nil, newRouteError(wire.Code_CODE_CONFLICT, fmt.Sprintf(
 			"Workers of %s are connected. Stop them first.", names[0].Name))
 	case names[0].HasCalls:
-		return nil, refuse(wire.Code_CODE_CONFLICT, fmt.Sprintf(
+		return nil, newRouteError(wire.Code_CODE_CONFLICT, fmt.Sprintf(
 			"Async calls of %s are stored. Cancel them and purge its dead letters first.", names[0].Name))
 	}
 	var forget []string

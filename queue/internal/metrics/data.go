@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -12,13 +12,13 @@ import (
 var (
 	dataItems = prometheus.NewDesc("slimfaas_data_items", "Values or files that are stored.", []string{"table"}, nil)
 	dataBytes = prometheus.NewDesc("slimfaas_data_bytes", "Bytes of these values or files.", []string{"table"}, nil)
-	dataUsed  = single("slimfaas_data_used_bytes", "Bytes that count against QUEUE_STORE_BYTES.")
-	dataKeys  = single("slimfaas_data_idempotency_keys", "Idempotency keys of writes that are remembered.")
+	dataUsed  = newDesc("slimfaas_data_used_bytes", "Bytes that count against QUEUE_STORE_BYTES.")
+	dataKeys  = newDesc("slimfaas_data_idempotency_keys", "Idempotency keys of writes that are remembered.")
 )
 
-// lookAtData reads the figures of data.
-func lookAtData(m *fsm.Machine) []prometheus.Metric {
-	state := fsm.StateOf[*kind.State](m)
+// collectData returns the metrics of stored values and files.
+func collectData(m *fsm.Machine) []prometheus.Metric {
+	state := fsm.StateOf[*datafsm.State](m)
 	if state == nil {
 		return nil
 	}

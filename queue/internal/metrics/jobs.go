@@ -7,85 +7,85 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	jobs "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
+	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxSchedules have series of their own: the first ones, of configurations or not.
+// maxSchedules limits how many schedules get their own series. The first ones do, whoever created them.
 const maxSchedules = 1_000
 
-func perJob(name, help string) *prometheus.Desc {
+func newJobDesc(name, help string) *prometheus.Desc {
 	return prometheus.NewDesc(name, help, []string{"job"}, nil)
 }
 
-func perSchedule(name, help string) *prometheus.Desc {
+func newScheduleDesc(name, help string) *prometheus.Desc {
 	return prometheus.NewDesc(name, help+" Only the node that leads has it, for the first 1000 schedules.", []string{"job", "schedule", "id"}, nil)
 }
 
-// The same law for jobs: accepted + fired = succeeded + failed + cancelled + queued + running.
+// For each job, accepted + fired = succeeded + failed + cancelled + queued + running.
 var (
-	runsAccepted  = perJob("slimfaas_job_accepted_total", "Runs that requests have asked for.")
-	runsFired     = perJob("slimfaas_job_fired_total", "Runs that schedules have started.")
-	runsSucceeded = perJob("slimfaas_job_succeeded_total", "Runs that succeeded.")
-	runsFailed    = perJob("slimfaas_job_failed_total", "Runs that failed, after all their attempts.")
-	runsCancelled = perJob("slimfaas_job_cancelled_total", "Runs that were cancelled.")
-	runsQueued    = perJob("slimfaas_job_queued", "Runs that wait for a place, their dependencies or their image.")
-	runsRunning   = perJob("slimfaas_job_running", "Runs that have one of the job's places: from before they start until their end is known.")
-	runsWait      = perJob("slimfaas_job_wait_seconds", "How long runs have waited until their first attempt began.")
+	runsAccepted  = newJobDesc("slimfaas_job_accepted_total", "Runs that requests have asked for.")
+	runsFired     = newJobDesc("slimfaas_job_fired_total", "Runs that schedules have started.")
+	runsSucceeded = newJobDesc("slimfaas_job_succeeded_total", "Runs that succeeded.")
+	runsFailed    = newJobDesc("slimfaas_job_failed_total", "Runs that failed, after all their attempts.")
+	runsCancelled = newJobDesc("slimfaas_job_cancelled_total", "Runs that were cancelled.")
+	runsQueued    = newJobDesc("slimfaas_job_queued", "Runs that wait for a place, their dependencies or their image.")
+	runsRunning   = newJobDesc("slimfaas_job_running", "Runs that have one of the job's places: from before they start until their end is known.")
+	runsWait      = newJobDesc("slimfaas_job_wait_seconds", "How long runs have waited until their first attempt began.")
 
-	lastSuccess = perSchedule("slimfaas_job_schedule_last_success_timestamp_seconds", "When a run of the schedule succeeded last; 0: never.")
-	overdue     = perSchedule("slimfaas_job_schedule_overdue_seconds", "For how long a run of the schedule should have succeeded; 0: the latest has, or goes on.")
+	lastSuccess = newScheduleDesc("slimfaas_job_schedule_last_success_timestamp_seconds", "When a run of the schedule succeeded last; 0: never.")
+	overdue     = newScheduleDesc("slimfaas_job_schedule_overdue_seconds", "For how long a run of the schedule should have succeeded; 0: the latest has, or goes on.")
 
-	ofJobs = []*prometheus.Desc{
+	jobDescs = []*prometheus.Desc{
 		runsAccepted, runsFired, runsSucceeded, runsFailed, runsCancelled, runsQueued, runsRunning, runsWait, lastSuccess, overdue,
 	}
 )
 
-// jobFigures are what is read of jobs in one look at the state machine.
-type jobFigures struct {
+// jobSnapshot is a copy of the jobs' state, taken in one view of the state machine.
+type jobSnapshot struct {
 	counts    map[string]jobCount
-	schedules []scheduleFigures
+	schedules []scheduleSnapshot
 }
 
 type jobCount struct {
-	jobs.Counts
+	jobfsm.Counts
 	queued, running int
 }
 
-type scheduleFigures struct {
-	job, id         string
-	text            []byte
-	succeeded, done int64
-	busy            bool
+type scheduleSnapshot struct {
+	job, id                     string
+	definition                  []byte // JSON
+	succeededUnixMs, doneUnixMs int64  // when the last successful run ended, and when it was due
+	running                     bool
 }
 
-// lookAtJobs copies the figures. schedules says whether those of schedules are wanted.
-func lookAtJobs(m *fsm.Machine, schedules bool) (f jobFigures) {
+// snapshotJobs copies the counters of all jobs and, if withSchedules is set, the state of the schedules.
+func snapshotJobs(m *fsm.Machine, withSchedules bool) (f jobSnapshot) {
 	f.counts = map[string]jobCount{}
-	state := fsm.StateOf[*jobs.State](m)
+	state := fsm.StateOf[*jobfsm.State](m)
 	if state == nil {
 		return f
 	}
-	for _, one := range state.Configured().GetJobs() {
-		f.counts[one.GetName()] = jobCount{} // a counter begins at 0, so that its first increase is seen
+	for _, jobConfig := range state.Configured().GetJobs() {
+		f.counts[jobConfig.GetName()] = jobCount{} // start counters at 0, so that the first increase is visible
 	}
 	for name, j := range state.Jobs() {
 		f.counts[name] = jobCount{Counts: j.Counts, queued: len(j.Queued), running: len(j.Begun)}
 	}
-	if !schedules {
+	if !withSchedules {
 		return f
 	}
-	for _, one := range state.Schedules()[:min(maxSchedules, len(state.Schedules()))] {
-		f.schedules = append(f.schedules, scheduleFigures{
-			job: one.GetJob(), id: hex.EncodeToString(one.GetId()), text: one.GetSchedule(), succeeded: one.GetSucceededUnixMs(), done: one.GetDoneUnixMs(),
-			busy: state.LastRun(one).GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN,
+	for _, sched := range state.Schedules()[:min(maxSchedules, len(state.Schedules()))] {
+		f.schedules = append(f.schedules, scheduleSnapshot{
+			job: sched.GetJob(), id: hex.EncodeToString(sched.GetId()), definition: sched.GetSchedule(), succeededUnixMs: sched.GetSucceededUnixMs(), doneUnixMs: sched.GetDoneUnixMs(),
+			running: state.LastRun(sched).GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN,
 		})
 	}
 	return f
 }
 
-func (f jobFigures) collect(out chan<- prometheus.Metric, now time.Time) {
+func (f jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
 	for name, c := range f.counts {
 		for d, n := range map[*prometheus.Desc]uint64{
 			runsAccepted: c.Accepted - c.Fired, runsFired: c.Fired, runsSucceeded: c.Succeeded, runsFailed: c.Failed, runsCancelled: c.Cancelled,
@@ -97,18 +97,18 @@ func (f jobFigures) collect(out chan<- prometheus.Metric, now time.Time) {
 		out <- prometheus.MustNewConstSummary(runsWait, c.Started, float64(c.WaitedMs)/1000, nil, name)
 	}
 	for i := range f.schedules {
-		one := &f.schedules[i]
-		schedule, err := job.ParseSchedule(one.text)
+		sched := &f.schedules[i]
+		schedule, err := job.ParseSchedule(sched.definition)
 		if err != nil {
-			continue // it was read when it was accepted
+			continue // it was valid when it was accepted
 		}
-		late := 0.0
-		if due, err := schedule.Check(); err == nil && !one.busy {
-			if next := due.Next(time.UnixMilli(one.done)); !next.IsZero() {
-				late = max(0, now.Sub(next).Seconds())
+		overdueSeconds := 0.0
+		if due, err := schedule.Check(); err == nil && !sched.running {
+			if next := due.Next(time.UnixMilli(sched.doneUnixMs)); !next.IsZero() {
+				overdueSeconds = max(0, now.Sub(next).Seconds())
 			}
 		}
-		out <- prometheus.MustNewConstMetric(lastSuccess, prometheus.GaugeValue, float64(one.succeeded)/1000, one.job, schedule.Schedule, one.id)
-		out <- prometheus.MustNewConstMetric(overdue, prometheus.GaugeValue, late, one.job, schedule.Schedule, one.id)
+		out <- prometheus.MustNewConstMetric(lastSuccess, prometheus.GaugeValue, float64(sched.succeededUnixMs)/1000, sched.job, schedule.Schedule, sched.id)
+		out <- prometheus.MustNewConstMetric(overdue, prometheus.GaugeValue, overdueSeconds, sched.job, schedule.Schedule, sched.id)
 	}
 }

@@ -19,33 +19,34 @@ import (
 )
 
 const (
-	// changeWithin bounds a change of the membership, and a hand-over.
-	changeWithin = 10 * time.Second
-	// A non-voter has caught up when it was closeLag entries or less behind in each of closeLooks looks, closePause apart.
-	closeLag   = 256
-	closeLooks = 10
-	closePause = 100 * time.Millisecond
-	// askWithin bounds one question to another node.
-	askWithin = time.Second
-	// maxMembers of one cluster, non-voters too.
+	// membershipChangeTimeout limits a membership change or a leadership transfer.
+	membershipChangeTimeout = 10 * time.Second
+	// A non-voter has caught up when it is at most maxCatchUpLag entries behind in each of catchUpChecks
+	// checks, catchUpInterval apart.
+	maxCatchUpLag   = 256
+	catchUpChecks   = 10
+	catchUpInterval = 100 * time.Millisecond
+	// peerQueryTimeout limits one request to another node.
+	peerQueryTimeout = time.Second
+	// maxMembers limits the size of a cluster, including non-voters.
 	maxMembers = 9
-	// backupPart is how many bytes of a backup go into one message.
-	backupPart = 256 << 10
+	// backupChunkSize is how many bytes of a backup are sent per message.
+	backupChunkSize = 256 << 10
 )
 
-// ErrChanged says that the membership is not the one a change was decided on; nothing was changed.
-var ErrChanged = errors.New("the membership has changed meanwhile")
+// ErrMembershipChanged means that a change was based on an outdated membership, and was not applied.
+var ErrChanged = /*→ErrMembershipChanged*/ errors.New("the membership has changed meanwhile")
 
-// Membership of the cluster as a node knows it.
+// Membership is a node's view of the cluster's Raft configuration.
 type Membership struct {
 	Members     []*wire.Member
-	Version     uint64 // differs for every membership; 0: none is known
-	Pending     bool   // not known to be committed
-	Leading     bool   // this node leads
-	LastContact time.Duration
+	Version     uint64        // changes with every configuration; 0 if none is known
+	Pending     bool          // not yet known to be committed
+	Leading     bool          // this node is the leader
+	LastContact time.Duration // since the leader was last heard from; negative if never
 }
 
-// ChangeKind says what a Change does.
+// ChangeKind is the type of a membership change.
 type ChangeKind uint8
 
 // Values of ChangeKind.
@@ -55,99 +56,103 @@ const (
 	Remove
 )
 
-// Change of the membership, decided on the one of Version. Promote and Remove need the name only.
+// Change is a membership change. It applies only if the membership still has the given Version. Promote and
+// Remove need only the member's name.
 type Change struct {
 	Kind    ChangeKind
 	Member  *wire.Member
 	Version uint64
 }
 
-// Copy of the state.
-type Copy struct {
+// Snapshot is a readable copy of the replicated state at a Raft index.
+type Copy /*→Snapshot*/ struct {
 	Index, Term uint64
 	Size        int64
 	io.ReadCloser
 }
 
-// Cluster is what operators change and copy. Its errors are those of Node, and ErrChanged.
+// Cluster is the part of the Raft node that Admin uses. Its methods return the same errors as those of Node,
+// or ErrMembershipChanged.
 type Cluster interface {
 	Membership() Membership
 	Change(ctx context.Context, c Change) error
-	// TransferTo a voter; empty: to whoever has most of the log.
+	// TransferTo transfers the leadership to the named voter or, if name is empty, to the most up-to-date
+	// one.
 	TransferTo(ctx context.Context, name string) error
-	// Backup has everything that was committed when it was called.
+	// Backup returns a snapshot that includes everything committed before the call.
 	Backup(ctx context.Context) (*Copy, error)
 }
 
-// Peers asks other nodes.
+// Peers queries other queue nodes.
 type Peers interface {
 	Cluster(ctx context.Context, address string) (*wire.ClusterResponse, error)
 }
 
-// AdminConfig of the Admin.
+// AdminConfig configures an Admin.
 type AdminConfig struct {
-	Name    string // of this node
+	Name    string // this node's name
 	Node    Node
 	Cluster Cluster
 	Peers   Peers
-	// NotLeader makes the error that tells where to go.
+	// NotLeader returns the error that redirects a client to the leader.
 	NotLeader func() error
-	Version   string // of the program
+	Version   string // the program's version
 	Log       *slog.Logger
 }
 
-// Admin answers the sub-commands of operators.
+// Admin implements the AdminService, which the queue's operator commands call to manage members and take
+// backups.
 type Admin struct{ config AdminConfig }
 
 var _ wireconnect.AdminServiceHandler = (*Admin)(nil)
 
-// NewAdmin makes one.
+// NewAdmin returns an Admin.
 func NewAdmin(c AdminConfig) *Admin { return &Admin{c} }
 
 // Node describes this node.
 func (a *Admin) Node(context.Context, *connect.Request[wire.NodeRequest]) (*connect.Response[wire.NodeResponse], error) {
 	m := a.config.Cluster.Membership()
-	answer := &wire.NodeResponse{
+	resp := &wire.NodeResponse{
 		Cluster: a.config.Node.Cluster(), ConfigurationVersion: m.Version, ConfigurationPending: m.Pending, Leading: m.Leading,
 		LastContactMs: m.LastContact.Milliseconds(), Version: a.config.Version,
 	}
 	if m.LastContact < 0 {
-		answer.LastContactMs = -1
+		resp.LastContactMs = -1
 	}
 	a.config.Node.View(func(m *fsm.Machine) {
-		answer.Cluster.Installation = m.Installation()
+		resp.Cluster.Installation = m.Installation()
 		unfinished, _, dead := m.Sizes()
-		answer.Unfinished, answer.Dead = uint64(unfinished), uint64(dead)
+		resp.Unfinished, resp.Dead = uint64(unfinished), uint64(dead)
 	})
-	return connect.NewResponse(answer), nil
+	return connect.NewResponse(resp), nil
 }
 
 // AddMember adds a non-voter.
 func (a *Admin) AddMember(ctx context.Context, r *connect.Request[wire.AddMemberRequest]) (*connect.Response[wire.ChangeResponse], error) {
-	asked, m := r.Msg.GetMember(), a.config.Cluster.Membership()
+	requested, m := r.Msg.GetMember(), a.config.Cluster.Membership()
 	if !m.Leading {
 		return nil, a.config.NotLeader()
 	}
-	if err := checkMember(asked); err != nil {
+	if err := validateMember(requested); err != nil {
 		return nil, connect.NewError(connect.CodeInvalidArgument, err)
 	}
 	for _, x := range m.Members {
 		switch {
-		case x.GetName() == asked.GetName() && x.GetRaftAddress() == asked.GetRaftAddress():
-			return unchanged(m)
-		case x.GetName() == asked.GetName():
+		case x.GetName() == requested.GetName() && x.GetRaftAddress() == requested.GetRaftAddress():
+			return unchangedResponse(m)
+		case x.GetName() == requested.GetName():
 			return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s is a member at %s: a node in another place needs another name", x.GetName(), x.GetRaftAddress()))
-		case x.GetRaftAddress() == asked.GetRaftAddress():
+		case x.GetRaftAddress() == requested.GetRaftAddress():
 			return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s is the address of %s", x.GetRaftAddress(), x.GetName()))
 		}
 	}
 	if len(m.Members) >= maxMembers {
 		return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("there are %d members; no more than %d are of use", len(m.Members), maxMembers))
 	}
-	return a.change(ctx, Change{Kind: Add, Member: asked, Version: r.Msg.GetConfigurationVersion()})
+	return a.applyChange(ctx, Change{Kind: Add, Member: requested, Version: r.Msg.GetConfigurationVersion()})
 }
 
-func checkMember(m *wire.Member) error {
+func validateMember(m *wire.Member) error {
 	if m.GetName() == "" || len(m.GetName()) > maxName || strings.ContainsAny(m.GetName(), ",= ") {
 		return fmt.Errorf("%q is no name of a member", m.GetName())
 	}
@@ -166,37 +171,38 @@ func (a *Admin) PromoteMember(ctx context.Context, r *connect.Request[wire.Promo
 	if !m.Leading {
 		return nil, a.config.NotLeader()
 	}
-	member := find(m.Members, r.Msg.GetName())
+	member := findMember(m.Members, r.Msg.GetName())
 	switch {
 	case member == nil:
 		return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s is no member", r.Msg.GetName()))
 	case member.GetVoter():
-		return unchanged(m)
+		return unchangedResponse(m)
 	}
-	if err := a.caughtUp(ctx, member); err != nil {
+	if err := a.checkCaughtUp(ctx, member); err != nil {
 		return nil, connect.NewError(connect.CodeUnavailable, err)
 	}
-	return a.change(ctx, Change{Kind: Promote, Member: member, Version: r.Msg.GetConfigurationVersion()})
+	return a.applyChange(ctx, Change{Kind: Promote, Member: member, Version: r.Msg.GetConfigurationVersion()})
 }
 
-// caughtUp asks the member itself, several times: the library does not tell how far a follower is.
-func (a *Admin) caughtUp(ctx context.Context, member *wire.Member) error {
-	pause := time.NewTicker(closePause)
+// checkCaughtUp returns an error unless member keeps up with the log. It polls the member itself, because the
+// Raft library does not expose a follower's progress.
+func (a *Admin) checkCaughtUp(ctx context.Context, member *wire.Member) error {
+	pause := time.NewTicker(catchUpInterval)
 	defer pause.Stop()
-	for range closeLooks {
-		want := a.config.Node.Cluster()
-		is, err := a.ask(ctx, member)
+	for range catchUpChecks {
+		own := a.config.Node.Cluster()
+		status, err := a.queryMember(ctx, member)
 		if err != nil {
 			return err
 		}
-		// The node of its own cluster, or of another one, has another term or another leader.
-		if is.GetLeader() != a.config.Name {
-			return fmt.Errorf("%s follows %q, not %s", member.GetName(), is.GetLeader(), a.config.Name)
+		// A node that formed its own cluster, or belongs to another one, reports a different leader.
+		if status.GetLeader() != a.config.Name {
+			return fmt.Errorf("%s follows %q, not %s", member.GetName(), status.GetLeader(), a.config.Name)
 		}
-		if lag := int64(want.GetCommitIndex()) - int64(is.GetCommitIndex()); lag > closeLag {
+		if lag := int64(own.GetCommitIndex()) - int64(status.GetCommitIndex()); lag > maxCatchUpLag {
 			return fmt.Errorf("%s is %d entries behind", member.GetName(), lag)
 		}
-		if lag := int64(want.GetCommitIndex()) - int64(is.GetAppliedIndex()); lag > closeLag {
+		if lag := int64(own.GetCommitIndex()) - int64(status.GetAppliedIndex()); lag > maxCatchUpLag {
 			return fmt.Errorf("%s has %d entries still to apply", member.GetName(), lag)
 		}
 		select {
@@ -208,44 +214,46 @@ func (a *Admin) caughtUp(ctx context.Context, member *wire.Member) error {
 	return nil
 }
 
-func (a *Admin) ask(ctx context.Context, member *wire.Member) (*wire.ClusterResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+// queryMember fetches a member's view of the cluster, and verifies that the expected node responded.
+func (a *Admin) queryMember(ctx context.Context, member *wire.Member) (*wire.ClusterResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, peerQueryTimeout)
 	defer cancel()
-	is, err := a.config.Peers.Cluster(ctx, member.GetApiAddress())
+	status, err := a.config.Peers.Cluster(ctx, member.GetApiAddress())
 	if err != nil {
 		return nil, err
 	}
-	if is.GetNode() != member.GetName() {
-		return nil, fmt.Errorf("%s is answered by %s", member.GetName(), is.GetNode())
+	if status.GetNode() != member.GetName() {
+		return nil, fmt.Errorf("%s is answered by %s", member.GetName(), status.GetNode())
 	}
-	return is, nil
+	return status, nil
 }
 
-// RemoveMember takes a member out.
+// RemoveMember removes a member. Unless forced, it refuses if the remaining voters would have no live
+// majority.
 func (a *Admin) RemoveMember(ctx context.Context, r *connect.Request[wire.RemoveMemberRequest]) (*connect.Response[wire.ChangeResponse], error) {
 	m := a.config.Cluster.Membership()
 	if !m.Leading {
 		return nil, a.config.NotLeader()
 	}
-	member := find(m.Members, r.Msg.GetName())
+	member := findMember(m.Members, r.Msg.GetName())
 	switch {
 	case member == nil:
-		return unchanged(m)
+		return unchangedResponse(m)
 	case member.GetName() == a.config.Name:
 		return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s leads: hand the leadership over first (queue transfer)", a.config.Name))
 	}
 	if member.GetVoter() && !r.Msg.GetForce() {
-		if err := a.survives(ctx, m.Members, member.GetName()); err != nil {
+		if err := a.checkQuorumWithout(ctx, m.Members, member.GetName()); err != nil {
 			return nil, connect.NewError(connect.CodeFailedPrecondition, err)
 		}
 	}
-	return a.change(ctx, Change{Kind: Remove, Member: member, Version: r.Msg.GetConfigurationVersion()})
+	return a.applyChange(ctx, Change{Kind: Remove, Member: member, Version: r.Msg.GetConfigurationVersion()})
 }
 
-// survives says why the cluster would have no majority without this voter.
-func (a *Admin) survives(ctx context.Context, members []*wire.Member, without string) error {
+// checkQuorumWithout returns an error if the voters other than without have no live majority.
+func (a *Admin) checkQuorumWithout(ctx context.Context, members []*wire.Member, without string) error {
 	voters, alive := 0, 0
-	var silent []error
+	var unreachable []error
 	for _, m := range members {
 		if !m.GetVoter() || m.GetName() == without {
 			continue
@@ -253,19 +261,19 @@ func (a *Admin) survives(ctx context.Context, members []*wire.Member, without st
 		voters++
 		if m.GetName() == a.config.Name {
 			alive++
-		} else if _, err := a.ask(ctx, m); err == nil {
+		} else if _, err := a.queryMember(ctx, m); err == nil {
 			alive++
 		} else {
-			silent = append(silent, err)
+			unreachable = append(unreachable, err)
 		}
 	}
 	if alive > voters/2 {
 		return nil
 	}
-	return fmt.Errorf("without %s only %d of %d voters would be alive: %w", without, alive, voters, errors.Join(silent...))
+	return fmt.Errorf("without %s only %d of %d voters would be alive: %w", without, alive, voters, errors.Join(unreachable...))
 }
 
-// Transfer hands the leadership over.
+// Transfer transfers the leadership to another voter.
 func (a *Admin) Transfer(ctx context.Context, r *connect.Request[wire.TransferRequest]) (*connect.Response[wire.TransferResponse], error) {
 	m, to := a.config.Cluster.Membership(), r.Msg.GetTo()
 	if !m.Leading {
@@ -274,34 +282,34 @@ func (a *Admin) Transfer(ctx context.Context, r *connect.Request[wire.TransferRe
 	if to == a.config.Name {
 		return connect.NewResponse(&wire.TransferResponse{}), nil
 	}
-	if member := find(m.Members, to); to != "" && (member == nil || !member.GetVoter()) {
+	if member := findMember(m.Members, to); to != "" && (member == nil || !member.GetVoter()) {
 		return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s is no voter", to))
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeWithin)
+	ctx, cancel := context.WithTimeout(ctx, membershipChangeTimeout)
 	defer cancel()
 	if err := a.config.Cluster.TransferTo(ctx, to); err != nil {
-		return nil, a.failed(err)
+		return nil, a.toRPCError(err)
 	}
-	a.config.Log.Info("leadership handed over", "to", to)
+	a.config.Log.Info("leadership transferred", "to", to)
 	return connect.NewResponse(&wire.TransferResponse{}), nil
 }
 
-// Backup sends the state.
+// Backup streams a snapshot of the state: a header, the data, and its SHA-256.
 func (a *Admin) Backup(ctx context.Context, _ *connect.Request[wire.BackupRequest], out *connect.ServerStream[wire.BackupResponse]) error {
 	state, err := a.config.Cluster.Backup(ctx)
 	if err != nil {
-		return a.failed(err)
+		return a.toRPCError(err)
 	}
-	defer func() { _ = state.Close() }() // only read from
-	head := &wire.BackupHeader{
+	defer func() { _ = state.Close() }() // read-only
+	header := &wire.BackupHeader{
 		Node: a.config.Name, Version: a.config.Version, Index: state.Index, Term: state.Term, Size: uint64(state.Size),
 		CreatedUnixMs: time.Now().UnixMilli(),
 	}
-	a.config.Node.View(func(m *fsm.Machine) { head.Installation = m.Installation() })
-	if err := out.Send(&wire.BackupResponse{Part: &wire.BackupResponse_Header{Header: head}}); err != nil {
+	a.config.Node.View(func(m *fsm.Machine) { header.Installation = m.Installation() })
+	if err := out.Send(&wire.BackupResponse{Part: &wire.BackupResponse_Header{Header: header}}); err != nil {
 		return err
 	}
-	sum, buffer := sha256.New(), make([]byte, backupPart)
+	sum, buffer := sha256.New(), make([]byte, backupChunkSize)
 	for {
 		n, err := io.ReadFull(state, buffer)
 		if n > 0 {
@@ -321,25 +329,25 @@ func (a *Admin) Backup(ctx context.Context, _ *connect.Request[wire.BackupReques
 	return out.Send(&wire.BackupResponse{Part: &wire.BackupResponse_End{End: &wire.BackupEnd{Sha256: sum.Sum(nil)}}})
 }
 
-func (a *Admin) change(ctx context.Context, c Change) (*connect.Response[wire.ChangeResponse], error) {
+func (a *Admin) applyChange(ctx context.Context, c Change) (*connect.Response[wire.ChangeResponse], error) {
 	if c.Version == 0 {
 		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("configuration_version is needed: a change says what it was decided on"))
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeWithin)
+	ctx, cancel := context.WithTimeout(ctx, membershipChangeTimeout)
 	defer cancel()
 	if err := a.config.Cluster.Change(ctx, c); err != nil {
-		return nil, a.failed(err)
+		return nil, a.toRPCError(err)
 	}
 	after := a.config.Cluster.Membership()
 	a.config.Log.Info("membership changed", "kind", c.Kind, "member", c.Member.GetName(), "version", after.Version)
 	return connect.NewResponse(&wire.ChangeResponse{ConfigurationVersion: after.Version}), nil
 }
 
-func unchanged(m Membership) (*connect.Response[wire.ChangeResponse], error) {
+func unchangedResponse(m Membership) (*connect.Response[wire.ChangeResponse], error) {
 	return connect.NewResponse(&wire.ChangeResponse{ConfigurationVersion: m.Version, Unchanged: true}), nil
 }
 
-func find(members []*wire.Member, name string) *wire.Member {
+func findMember(members []*wire.Member, name string) *wire.Member {
 	for _, m := range members {
 		if m.GetName() == name {
 			return m
@@ -348,7 +356,7 @@ func find(members []*wire.Member, name string) *wire.Member {
 	return nil
 }
 
-func (a *Admin) failed(err error) error {
+func (a *Admin) toRPCError(err error) error {
 	switch {
 	case errors.Is(err, ErrNotLeader):
 		return a.config.NotLeader()
@@ -361,7 +369,7 @@ func (a *Admin) failed(err error) error {
 	}
 }
 
-// String names the kind for the log.
+// String returns the name of the kind, for logs.
 func (k ChangeKind) String() string {
 	return [...]string{"", "add", "promote", "remove"}[k]
 }

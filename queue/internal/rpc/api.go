@@ -1,5 +1,11 @@
-// Package rpc serves the queue's RPC: QueueService and the node's copy of the function table. It turns operations into
-// commands and results into codes; it decides nothing that is replicated.
+// Package rpc implements the RPC services of a queue node, which edges, scalers and other nodes call. It
+// validates requests, turns them into Raft commands, and maps the results to response codes. All replicated
+// decisions are made by package fsm.
+//
+// Each client has a role (edge, scaler or queue), determined by its token. Methods that write, or that read
+// consistently, work only on the leader; other nodes return the error of Server.NotLeader, which redirects
+// the client. A read barrier is the wait that confirms the leadership and makes all committed entries
+// visible.
 package rpc
 
 import (
@@ -15,7 +21,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/table"
@@ -24,112 +30,123 @@ import (
 )
 
 const (
-	// answerWithin bounds every request but long polls and streams.
-	answerWithin = 5 * time.Second
-	// maxWait of a long poll.
+	// requestTimeout limits every request except long polls and streams.
+	requestTimeout = 5 * time.Second
+	// maxWait limits the duration of a long poll.
 	maxWait = 60 * time.Second
-	// maxWaiters are long polls under way at one time.
+	// maxWaiters limits the number of concurrent long polls.
 	maxWaiters = 10_000
-	// maxOps of one Submit: a batch, and the frames of its one larger accept.
+	// maxOps limits the operations of one Submit: a full batch, plus the frames of one large accept.
 	maxOps = 2 * wire.MaxBatchOps
-	// maxMessage one request may have, in bytes: a batch or one accept with the largest payload, and names.
-	maxMessage = wire.MaxPayload + wire.MaxBatchBytes
-	// maxUploads under way, all edges together: records of them are in memory.
+	// maxRequestSize limits a request, in bytes. It fits a full batch or one accept with the largest payload.
+	maxRequestSize = wire.MaxPayload + wire.MaxBatchBytes
+	// maxUploads limits the uploads in progress over all edges, because each has a record in memory.
 	maxUploads = 4096
-	// maxName of a function, session or lock, in bytes.
+	// maxName limits the name of a function, session or lock, in bytes.
 	maxName = 253
-	// maxStoredName leaves room for a namespace behind the name of a function.
+	// maxStoredName allows for a namespace after the name of a function.
 	maxStoredName = 2 * maxName
 )
 
-// How a proposal or a read can fail. Every other error means as well that nothing was handed over.
+// Errors of a proposal or a read. Any other error also means that nothing was proposed.
 var (
-	// ErrNotLeader: this node does not lead; nothing was handed over.
+	// ErrNotLeader means that this node is not the leader, and that nothing was proposed.
 	ErrNotLeader = errors.New("node does not lead")
-	// ErrUnknown: handed over, outcome unknown.
+	// ErrUnknown means that the commands were proposed, and may or may not have been committed.
 	ErrUnknown = errors.New("outcome unknown")
 )
 
-// Node is the Raft node.
+// Node is the part of the Raft node that the Server uses.
 type Node interface {
+	// Propose commits commands as one log entry, and returns their results and the entry's index.
 	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
-	// ReadBarrier returns when View shows all that was committed before.
+	// ReadBarrier returns once View reflects everything that was committed before the call.
 	ReadBarrier(ctx context.Context) error
+	// View calls read with this node's state machine, which read must not modify or retain.
 	View(read func(*fsm.Machine))
-	// Payload reads what is stored with this sequence number: of a call, or its kept answer.
+	// Payload reads the payload stored under a sequence number, such as a call's request or its kept
+	// response.
 	Payload(seq uint64) ([]byte, error)
-	// Refusal is why no calls are accepted now (the disk is nearly full), for people; empty: they are.
+	// Refusal returns a message that explains why no calls are accepted (the disk is nearly full), or "" if
+	// they are.
 	Refusal() string
-	// LogFull is why nothing at all can be written because disks are full; empty: the log can grow.
+	// LogFull returns a message that explains why full disks prevent all writes, or "" if the log can grow.
 	LogFull() string
-	// Room is how many more bytes the disk of this node takes before calls are refused.
+	// Room returns how many more bytes this node's disk can take before calls are refused.
 	Room() int64
-	// Encoding is the newest version of commands that every member reads.
+	// Encoding returns the newest command encoding that every member can read.
 	Encoding() byte
-	// KindVersion is the newest version of a durable kind's commands that every member reads; 0: one knows none of them.
+	// KindVersion returns the newest version of a kind's commands that every member can read, or 0 if a
+	// member does not know the kind.
 	KindVersion(kind string) uint8
 	// SequenceFloor is the number that new ETags must exceed after a restore or a recovery, or 0.
 	SequenceFloor() uint64
-	// Part reads one part of the body with this sequence number.
+	// Part reads one part of the body stored under a sequence number.
 	Part(seq uint64, number uint32) ([]byte, error)
-	// Cluster describes members and leader as this node sees them, without the installation.
+	// Cluster returns this node's view of the members and the leader. It leaves Installation unset.
 	Cluster() *wire.ClusterResponse
-	// IsLeader reports whether this node believes that it leads.
+	// IsLeader reports whether this node believes that it is the leader.
 	IsLeader() bool
 }
 
-// Dispatcher is what the leader does beside the log. Its errors mean that this node does not lead.
+// Dispatcher is the leader's in-memory scheduler of attempts and sessions. Its errors mean that this node is
+// not the leader.
 type Dispatcher interface {
-	Deliver(ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, cut func()) error
+	Deliver(ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, abort func()) error
 	Heartbeat(session uint64, incarnation string) (live bool, err error)
 	Callback(id raftcmd.ID, function string, success bool) (f raftcmd.Finish, found bool, err error)
 	Result(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error)
 	Demand() (*wire.DemandReport, error)
 	NoDemand() bool
-	// Reserve keeps a run slot for a call that is being accepted, to be settled with the result of its grant; nil: it takes its turn.
+	// Reserve reserves a concurrency slot for the first attempt of a call that is being accepted. It returns
+	// nil if the call has to wait in the queue. A reservation must be passed to Settle, with the result of
+	// its grant or nil.
 	Reserve(id raftcmd.ID, function string, session uint64) *dispatch.Reservation
 	Settle(r *dispatch.Reservation, granted *fsm.Result) *wire.Grant
 }
 
-// Config of the API.
+// Config configures a Server.
 type Config struct {
-	Name       string // of this node
+	Name       string // this node's name
 	Node       Node
 	Dispatcher Dispatcher
 	Table      *table.Table
 	Names      *naming.Resolver
-	Tokens     map[string]string // role → token
-	// WorkerFunctionsKept is how long a function stays in the table after its last worker has left.
-	WorkerFunctionsKept time.Duration
-	// MaxDepartedNames is how many names without workers each holder may keep; 0: any number.
+	Tokens     map[string]string // by role
+	// WorkerFunctionRetention is how long a function stays in the table after its last worker has left.
+	WorkerFunctionsKept/*→WorkerFunctionRetention*/ time.Duration
+	// MaxDepartedNames limits, per key holder, the function names that are retained without workers. 0 means
+	// no limit.
 	MaxDepartedNames int
-	// MaxUnfinished calls in the queue, all functions together; over it accepts are refused. 0: no limit.
+	// MaxUnfinished limits the unfinished calls of all functions together. 0 means no limit.
 	MaxUnfinished uint64
-	// SharePercent of the calls, the bytes and the idempotency keys is what one function may have at most, and what callers from outside
-	// without a key may have together. 0 and 100: all.
+	// SharePercent is the quota, as a percentage of the queue's calls, bytes and idempotency keys, of each
+	// function and of all anonymous external callers together. 0 and 100 mean no quota.
 	SharePercent uint64
-	// MaxKeys is how many idempotency keys are remembered; over it accepts with a new one are refused. 0: no limit.
+	// MaxKeys limits the stored idempotency keys; beyond it, accepts with a new key are refused. 0 means no
+	// limit.
 	MaxKeys uint64
-	// MaxUploadBytes of bodies whose calls are not accepted yet, all edges together; over it parts are refused. 0: no limit.
+	// MaxUploadBytes limits the total size of uploaded bodies whose calls are not accepted yet. 0 means no
+	// limit.
 	MaxUploadBytes uint64
-	// StatsBytes is how much memory statistics may take. 0: none are kept.
+	// StatsBytes limits the memory for statistics. 0 disables them.
 	StatsBytes int64
-	// Data bounds values and files.
+	// Data holds the limits for values and files.
 	Data dataapi.Limits
-	// ReadLog gets a log from the leading scaler, see Puller.
+	// ReadLog streams a log from the leading scaler; see Puller.
 	ReadLog func(ctx context.Context, what *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error
 	Log     *slog.Logger
 }
 
-// Server answers the RPC of one node.
+// Server implements the RPC services of one node, except for the AdminService.
 type Server struct {
 	config  Config
 	waiters waiters
 	data    *dataapi.Service
 
-	instants instants
-	watchers watchers
-	names    workerNames
+	dueTimes       dueTimeCache
+	workerWatchers workerWatchers
+	names          workerNames
 }
 
 var (
@@ -137,21 +154,21 @@ var (
 	_ wireconnect.TableServiceHandler = (*Server)(nil)
 )
 
-// New makes the API. The node must be told of Changed.
+// New returns a Server. The node must be set up to call its OnApplied method.
 func New(c Config) *Server {
 	return &Server{
-		config: c, waiters: waiters{by: map[raftcmd.ID][]notify.Signal{}}, data: dataapi.New(c.Node, c.Data, c.Log),
+		config: c, waiters: waiters{byID: map[raftcmd.ID][]notify.Signal{}}, data: dataapi.New(c.Node, c.Data, c.Log),
 		names: workerNames{claimed: notify.New()},
 	}
 }
 
-// Handler is what the API listener serves; every request needs the token of a role.
+// Handler returns the handler for the API listener. Every request must carry the token of a role.
 func (s *Server) Handler(admin *Admin) http.Handler {
 	options := []connect.HandlerOption{
 		connect.WithCodec(wire.Codec{}),
-		connect.WithReadMaxBytes(maxMessage),
-		connect.WithCompression("gzip", nil, nil), // payloads are the callers' and the network is near
-		connect.WithInterceptors(roleCheck{}),
+		connect.WithReadMaxBytes(maxRequestSize),
+		connect.WithCompression("gzip", nil, nil), // off: payloads are opaque and the network is local
+		connect.WithInterceptors(roleInterceptor{}),
 	}
 	mux := http.NewServeMux()
 	mux.Handle(wireconnect.NewQueueServiceHandler(s, options...))
@@ -163,14 +180,15 @@ func (s *Server) Handler(admin *Admin) http.Handler {
 	mux.Handle(wireconnect.NewDataServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewStatsServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewAdminServiceHandler(admin, options...))
-	return serve.RequireToken(s.config.Tokens, withCut(mux))
+	return serve.RequireToken(s.config.Tokens, withAbort(mux))
 }
 
-// NotLeader is the error that tells a client where to go; nothing was handed over.
+// NotLeader returns the error that redirects a client to the leader. It also tells the client that nothing
+// was proposed.
 func (s *Server) NotLeader() error {
 	cluster := s.config.Node.Cluster()
 	if cluster.GetLeader() == s.config.Name {
-		cluster.Leader, cluster.LeaderApi = "", "" // it begins to lead, or ceases
+		cluster.Leader, cluster.LeaderApi = "", "" // this node is just gaining or losing the leadership
 	}
 	text := "no leader is known"
 	if cluster.GetLeader() != "" {
@@ -184,8 +202,8 @@ func (s *Server) NotLeader() error {
 	return err
 }
 
-// failed read or proposal as an error of the whole request.
-func (s *Server) failed(err error) error {
+// toRPCError converts the error of a read or a proposal to the error of the whole request.
+func (s *Server) toRPCError(err error) error {
 	switch {
 	case errors.Is(err, ErrNotLeader):
 		return s.NotLeader()

@@ -11,28 +11,29 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Ask answers a person's request that an edge has passed on.
+// Ask serves an operator's HTTP request that an edge has forwarded; see package httpapi.
 func (s *Server) Ask(
 	ctx context.Context, r *connect.Request[wire.AskRequest],
 ) (*connect.Response[wire.AskResponse], error) {
-	answer, err := httpapi.Answer(ctx, leader{s}, r.Msg)
+	resp, err := httpapi.Serve(ctx, leaderAPI{s}, r.Msg)
 	if errors.Is(err, httpapi.ErrNoRoute) {
 		return nil, connect.NewError(connect.CodeUnimplemented, err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(answer), nil
+	return connect.NewResponse(resp), nil
 }
 
-// leader implements httpapi.Queue. Its errors are those of an RPC.
-type leader struct{ *Server }
+// leaderAPI implements httpapi.Queue. Its methods return RPC errors.
+type leaderAPI struct{ *Server }
 
-func (l leader) Read(ctx context.Context, read func(*fsm.Machine)) error {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+// Read calls read with a state that includes everything committed so far.
+func (l leaderAPI) Read(ctx context.Context, read func(*fsm.Machine)) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if err := l.config.Node.ReadBarrier(ctx); err != nil {
-		return l.failed(err)
+		return l.toRPCError(err)
 	}
 	l.config.Node.View(read)
 	return nil

@@ -7,24 +7,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// asker is who asks about jobs, as its edge judges it.
-type asker struct {
+// principal is the caller of a request about jobs, as identified by the edge that received it.
+type principal struct {
 	kind     wire.CallerKind
-	neighbor *wire.JobNeighbor // nil: kind holds for the jobs of every namespace
+	neighbor *wire.JobNeighbor // the caller's namespaces; if nil, kind applies in every namespace
 }
 
-func askerOf(request interface {
+func principalOf(request interface {
 	GetCallerKind() wire.CallerKind
 	GetNeighbor() *wire.JobNeighbor
 },
-) asker {
-	return asker{request.GetCallerKind(), request.GetNeighbor()}
+) principal {
+	return principal{request.GetCallerKind(), request.GetNeighbor()}
 }
 
-// to says what the caller counts as to a job; one is the job's configuration, nil where it has gone. Without open the job does not exist for
-// the caller.
-func (a asker) to(setup *wire.JobConfigure, one *wire.JobConfiguration) (kind wire.CallerKind, open bool) {
-	if a.neighbor == nil || !setup.GetNamespacesApart() || one != nil && slices.Contains(a.neighbor.GetNamespaces(), one.GetNamespace()) {
+// accessTo returns how the caller is classified for one job, which can depend on the job's namespace.
+// jobConfig is nil if the job no longer exists. If visible is false, the job must be hidden from the caller.
+func (a principal) accessTo(catalog *wire.JobConfigure, jobConfig *wire.JobConfiguration) (kind wire.CallerKind, visible bool) {
+	if a.neighbor == nil || !catalog.GetNamespacesApart() || jobConfig != nil && slices.Contains(a.neighbor.GetNamespaces(), jobConfig.GetNamespace()) {
 		return a.kind, true
 	}
 	kind = wire.CallerKind_CALLER_KIND_OUTSIDE
@@ -34,8 +34,9 @@ func (a asker) to(setup *wire.JobConfigure, one *wire.JobConfiguration) (kind wi
 	return kind, !a.neighbor.GetLockedOut()
 }
 
-// callerOf says what a caller may ask for. A key opens the door of the edge, and nothing that is private.
-func callerOf(kind wire.CallerKind) job.Caller {
+// jobCallerOf maps a caller kind to its permissions for jobs. An API key grants access to the edge, but not
+// to private jobs.
+func jobCallerOf(kind wire.CallerKind) job.Caller {
 	switch kind {
 	case wire.CallerKind_CALLER_KIND_OUTSIDE, wire.CallerKind_CALLER_KIND_KEY:
 		return job.Outside
@@ -44,31 +45,35 @@ func callerOf(kind wire.CallerKind) job.Caller {
 	}
 }
 
-// shownTo is the name of the configuration that a job has, if it may be shown to the caller; empty: there is no such job for it.
-func shownTo(setup *wire.JobConfigure, name string, who asker) string {
-	found, configuration, err := configured(setup, name)
+// visibleJobName returns the name of the configuration that applies to the job name, which may be
+// job.Default. It returns "" if there is none or the caller may not see it.
+func visibleJobName(catalog *wire.JobConfigure, name string, who principal) string {
+	found, configuration, err := parseJobConfig(catalog, name)
 	if err != nil {
 		return ""
 	}
-	kind, open := who.to(setup, configurationOf(setup, name))
-	if !open || configuration.Visibility == job.Private && callerOf(kind) == job.Outside {
+	kind, visible := who.accessTo(catalog, findJobConfig(catalog, name))
+	if !visible || configuration.Visibility == job.Private && jobCallerOf(kind) == job.Outside {
 		return ""
 	}
 	return found
 }
 
-// finds says whether the caller finds a schedule under the name of a job. found is the configuration behind that name, which may be that of
-// all other names, or empty: a schedule outlives its job, and who is inside can still drop it. For callers from outside without a key, only
-// schedules of such callers exist: the others hold what internal callers have written into them.
-func (a asker) finds(setup *wire.JobConfigure, one *wire.JobSchedule, named, found string) bool {
-	if one.GetConfigured() || one.GetJob() != found && one.GetJob() != named {
+// canSeeSchedule reports whether the caller sees schedule when it asks for the job requestedName.
+// resolvedName is the result of visibleJobName. It may be empty, because a schedule outlives its job and
+// internal callers can still delete it.
+//
+// Anonymous external callers see only the schedules of such callers, because the others hold data that
+// internal callers wrote.
+func (a principal) canSeeSchedule(catalog *wire.JobConfigure, schedule *wire.JobSchedule, requestedName, resolvedName string) bool {
+	if schedule.GetConfigured() || schedule.GetJob() != resolvedName && schedule.GetJob() != requestedName {
 		return false
 	}
-	own := configurationOf(setup, one.GetJob())
-	if own.GetName() != one.GetJob() {
-		own = nil // the job has gone, and nobody knows its namespace
+	jobConfig := findJobConfig(catalog, schedule.GetJob())
+	if jobConfig.GetName() != schedule.GetJob() {
+		jobConfig = nil // the job is gone, so its namespace is unknown
 	}
-	kind, open := a.to(setup, own)
-	return open && (found != "" || callerOf(kind) != job.Outside) &&
-		(kind != wire.CallerKind_CALLER_KIND_OUTSIDE || one.GetCallerKind() == kind)
+	kind, visible := a.accessTo(catalog, jobConfig)
+	return visible && (resolvedName != "" || jobCallerOf(kind) != job.Outside) &&
+		(kind != wire.CallerKind_CALLER_KIND_OUTSIDE || schedule.GetCallerKind() == kind)
 }

@@ -8,102 +8,106 @@ import (
 )
 
 const (
-	inside  = wire.CallerKind_CALLER_KIND_INTERNAL
-	key     = wire.CallerKind_CALLER_KIND_KEY
-	outside = wire.CallerKind_CALLER_KIND_OUTSIDE
+	internalCaller  = wire.CallerKind_CALLER_KIND_INTERNAL
+	keyHolder       = wire.CallerKind_CALLER_KIND_KEY
+	anonymousCaller = wire.CallerKind_CALLER_KIND_OUTSIDE
 )
 
-// teams is a setup in which two teams have a private job and a public one each.
-func teams(t *testing.T) *wire.JobConfigure {
+// twoTeamCatalog returns a catalog in which each of two namespaces has a private and a public job.
+func twoTeamCatalog(t *testing.T) *wire.JobConfigure {
 	t.Helper()
-	setup := setupOf(t, map[string]job.Configuration{
+	catalog := newJobCatalog(t, map[string]job.Configuration{
 		"a-private": {Image: "i"}, "a-public": {Image: "i", Visibility: job.Public},
 		"b-private": {Image: "i"}, "b-public": {Image: "i", Visibility: job.Public},
 	})
-	for _, one := range setup.GetJobs() {
-		one.Namespace = "team-" + one.GetName()[:1]
+	for _, jobConfig := range catalog.GetJobs() {
+		jobConfig.Namespace = "team-" + jobConfig.GetName()[:1]
 	}
-	setup.NamespacesApart = true
-	return setup
+	catalog.NamespacesApart = true
+	return catalog
 }
 
-// A caller that is internal by its address is so to the jobs of its own namespace, as with functions.
-func TestWhichJobsThereAreForWhom(t *testing.T) {
+// As with functions, a caller that is internal by its address is internal only for the jobs of its own
+// namespace.
+func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 	t.Parallel()
-	setup := teams(t)
-	ofA := func(n *wire.JobNeighbor) asker { n.Namespaces = []string{"team-a"}; return asker{inside, n} }
+	catalog := twoTeamCatalog(t)
+	inTeamA := func(n *wire.JobNeighbor) principal {
+		n.Namespaces = []string{"team-a"}
+		return principal{internalCaller, n}
+	}
 	for name, c := range map[string]struct {
-		who                asker
-		together           bool // the namespaces trust each other, or the scaler is of a release before
+		who                principal
+		sharedTrust        bool // the namespaces trust each other, or the scaler is of an older release
 		privateA, privateB bool
 		publicB            bool
-		countsAs           wire.CallerKind // to b-public
+		countsAs           wire.CallerKind // classification for b-public
 	}{
-		"an operator":                            {asker{kind: inside}, false, true, true, true, inside},
-		"an edge of a release before":            {asker{}, false, true, true, true, wire.CallerKind_CALLER_KIND_UNSPECIFIED},
-		"a stranger":                             {asker{kind: outside}, false, false, false, true, outside},
-		"who has a key":                          {asker{kind: key}, false, false, false, true, key},
-		"a function":                             {ofA(&wire.JobNeighbor{Elsewhere: outside}), false, true, false, true, outside},
-		"a function with a key":                  {ofA(&wire.JobNeighbor{Elsewhere: key}), false, true, false, true, key},
-		"a function without a key that it needs": {ofA(&wire.JobNeighbor{Elsewhere: outside, LockedOut: true}), false, true, false, false, outside},
-		"a function whose edge forgot":           {ofA(&wire.JobNeighbor{}), false, true, false, true, outside},
-		"a function that all trust":              {ofA(&wire.JobNeighbor{Elsewhere: outside, LockedOut: true}), true, true, true, true, inside},
-		"a replica that ended a moment ago":      {asker{inside, &wire.JobNeighbor{Elsewhere: outside}}, false, false, false, true, outside},
+		"an operator":                       {principal{kind: internalCaller}, false, true, true, true, internalCaller},
+		"an edge of an older release":       {principal{}, false, true, true, true, wire.CallerKind_CALLER_KIND_UNSPECIFIED},
+		"an anonymous caller":               {principal{kind: anonymousCaller}, false, false, false, true, anonymousCaller},
+		"a key holder":                      {principal{kind: keyHolder}, false, false, false, true, keyHolder},
+		"a function":                        {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller}), false, true, false, true, anonymousCaller},
+		"a function with a key":             {inTeamA(&wire.JobNeighbor{Elsewhere: keyHolder}), false, true, false, true, keyHolder},
+		"a function without a required key": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}), false, true, false, false, anonymousCaller},
+		"a function with Elsewhere unset":   {inTeamA(&wire.JobNeighbor{}), false, true, false, true, anonymousCaller},
+		"a function with shared trust":      {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}), true, true, true, true, internalCaller},
+		"a replica that ended a moment ago": {principal{internalCaller, &wire.JobNeighbor{Elsewhere: anonymousCaller}}, false, false, false, true, anonymousCaller},
 	} {
-		setup.NamespacesApart = !c.together
+		catalog.NamespacesApart = !c.sharedTrust
 		for job, want := range map[string]bool{"a-private": c.privateA, "a-public": true, "b-private": c.privateB, "b-public": c.publicB} {
-			if got := shownTo(setup, job, c.who) == job; got != want {
-				t.Errorf("%s finds %s: %v", name, job, got)
+			if got := visibleJobName(catalog, job, c.who) == job; got != want {
+				t.Errorf("%s sees %s: %v", name, job, got)
 			}
 		}
-		if kind, _ := c.who.to(setup, configurationOf(setup, "b-public")); kind != c.countsAs {
+		if kind, _ := c.who.accessTo(catalog, findJobConfig(catalog, "b-public")); kind != c.countsAs {
 			t.Errorf("%s counts as %v", name, kind)
 		}
 	}
 }
 
-func TestWhoseSchedulesThereAre(t *testing.T) {
+func TestScheduleVisibility(t *testing.T) {
 	t.Parallel()
-	setup := teams(t)
-	setup.Jobs = append(setup.Jobs, setupOf(t, map[string]job.Configuration{job.Default: {Image: "i", Visibility: job.Public}}).GetJobs()...)
-	setup.Jobs[len(setup.Jobs)-1].Namespace = "team-a"
-	neighbor := asker{inside, &wire.JobNeighbor{Namespaces: []string{"team-a"}, Elsewhere: outside}}
+	catalog := twoTeamCatalog(t)
+	catalog.Jobs = append(catalog.Jobs, newJobCatalog(t, map[string]job.Configuration{job.Default: {Image: "i", Visibility: job.Public}}).GetJobs()...)
+	catalog.Jobs[len(catalog.Jobs)-1].Namespace = "team-a"
+	neighbor := principal{internalCaller, &wire.JobNeighbor{Namespaces: []string{"team-a"}, Elsewhere: anonymousCaller}}
 	for _, c := range []struct {
-		job   string
-		from  wire.CallerKind
-		named string // by the caller
-		who   asker
-		want  bool
+		job           string
+		creator       wire.CallerKind
+		requestedName string
+		who           principal
+		want          bool
 	}{
-		{"a-public", inside, "a-public", asker{kind: inside}, true},
-		{"a-public", inside, "a-public", asker{kind: key}, true},
-		{"a-public", inside, "a-public", asker{kind: outside}, false},
-		{"a-public", outside, "a-public", asker{kind: outside}, true},
-		{"a-public", outside, "a-public", asker{kind: inside}, true},
-		{"a-public", inside, "b-public", asker{kind: inside}, false},
-		{"a-private", outside, "a-private", asker{kind: outside}, false}, // the job is private now
-		{"a-private", key, "a-private", asker{kind: key}, false},
-		{"a-private", inside, "a-private", neighbor, true},
-		{"b-private", inside, "b-private", neighbor, false},
-		{"b-public", inside, "b-public", neighbor, false}, // as for any stranger
-		{"b-public", outside, "b-public", neighbor, true},
-		{job.Default, inside, "rose", asker{kind: inside}, true},
-		{"gone", inside, "gone", asker{kind: inside}, true},
-		{"gone", inside, "gone", neighbor, false}, // nobody knows whose job that was
+		{"a-public", internalCaller, "a-public", principal{kind: internalCaller}, true},
+		{"a-public", internalCaller, "a-public", principal{kind: keyHolder}, true},
+		{"a-public", internalCaller, "a-public", principal{kind: anonymousCaller}, false},
+		{"a-public", anonymousCaller, "a-public", principal{kind: anonymousCaller}, true},
+		{"a-public", anonymousCaller, "a-public", principal{kind: internalCaller}, true},
+		{"a-public", internalCaller, "b-public", principal{kind: internalCaller}, false},
+		{"a-private", anonymousCaller, "a-private", principal{kind: anonymousCaller}, false}, // the job has become private
+		{"a-private", keyHolder, "a-private", principal{kind: keyHolder}, false},
+		{"a-private", internalCaller, "a-private", neighbor, true},
+		{"b-private", internalCaller, "b-private", neighbor, false},
+		{"b-public", internalCaller, "b-public", neighbor, false}, // like any anonymous caller
+		{"b-public", anonymousCaller, "b-public", neighbor, true},
+		{job.Default, internalCaller, "rose", principal{kind: internalCaller}, true},
+		{"gone", internalCaller, "gone", principal{kind: internalCaller}, true},
+		{"gone", internalCaller, "gone", neighbor, false}, // the job's namespace is unknown
 	} {
-		one := &wire.JobSchedule{Job: c.job, CallerKind: c.from}
-		if got := c.who.finds(setup, one, c.named, shownTo(setup, c.named, c.who)); got != c.want {
-			t.Errorf("a schedule of %s by %v, asked for as %s by %v: %v", c.job, c.from, c.named, c.who, got)
+		schedule := &wire.JobSchedule{Job: c.job, CallerKind: c.creator}
+		if got := c.who.canSeeSchedule(catalog, schedule, c.requestedName, visibleJobName(catalog, c.requestedName, c.who)); got != c.want {
+			t.Errorf("a schedule of %s by %v, asked for as %s by %v: %v", c.job, c.creator, c.requestedName, c.who, got)
 		}
-		one.Configured = true
-		if c.who.finds(setup, one, c.named, shownTo(setup, c.named, c.who)) {
+		schedule.Configured = true
+		if c.who.canSeeSchedule(catalog, schedule, c.requestedName, visibleJobName(catalog, c.requestedName, c.who)) {
 			t.Errorf("the schedule in the configuration of %s is found", c.job)
 		}
 	}
-	setup.Jobs = setup.GetJobs()[:4] // without a configuration for all other names
-	for who, want := range map[asker]bool{{kind: inside}: true, {kind: outside}: false, {kind: key}: false, neighbor: false} {
-		if got := who.finds(setup, &wire.JobSchedule{Job: "gone", CallerKind: outside}, "gone", ""); got != want {
-			t.Errorf("a schedule of a job that has gone is found by %v: %v", who, got)
+	catalog.Jobs = catalog.GetJobs()[:4] // remove job.Default
+	for who, want := range map[principal]bool{{kind: internalCaller}: true, {kind: anonymousCaller}: false, {kind: keyHolder}: false, neighbor: false} {
+		if got := who.canSeeSchedule(catalog, &wire.JobSchedule{Job: "gone", CallerKind: anonymousCaller}, "gone", ""); got != want {
+			t.Errorf("schedule of a deleted job visible to %v: %v", who, got)
 		}
 	}
 }

@@ -10,65 +10,67 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// putPart stores one part of a body whose call is accepted later.
+// putPart proposes one part of an upload: of a file, or of the body of a call that is accepted later.
 func (b *submission) putPart(p *wire.PutPart, i int) {
-	id, ok := b.id(p.GetId(), i, 1)
+	id, ok := b.parseID(p.GetId(), i, 1)
 	if !ok {
 		return
 	}
 	if n := len(p.GetData()); n == 0 || n > wire.PartSize {
-		b.refuse(i, 1, wire.Code_CODE_INVALID, fmt.Sprintf("part has %d bytes, 1 to %d are allowed", n, wire.PartSize))
+		b.refuseOps(i, 1, wire.Code_CODE_INVALID, fmt.Sprintf("part has %d bytes, 1 to %d are allowed", n, wire.PartSize))
 		return
 	}
 	if p.GetFile() {
 		c, err := b.server.data.PutPart(p)
-		b.ofFile(i, c, err)
+		b.proposeFileCommand(i, c, err)
 		return
 	}
 	part := raftcmd.PutPart{
 		ID: id, Session: p.GetSession(), Number: p.GetNumber(), Data: p.GetData(), MaxBytes: b.server.config.MaxUploadBytes, MaxUploads: maxUploads,
 	}
 	if c := &b.server.config; p.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
-		// Bodies that are nearly whole, and never quite, would else keep everybody's out. The rest is for functions and holders of keys.
-		part.MaxBytes, part.MaxUploads = cmp.Or(c.share(part.MaxBytes), part.MaxBytes), cmp.Or(c.share(part.MaxUploads), part.MaxUploads)
+		// Apply the quota, or anonymous callers could block all uploads with bodies that they never finish.
+		part.MaxBytes, part.MaxUploads = cmp.Or(c.quotaOf(part.MaxBytes), part.MaxBytes), cmp.Or(c.quotaOf(part.MaxUploads), part.MaxUploads)
 	}
-	b.propose(part, owner{first: i, count: 1})
+	b.addCommand(part, commandOrigin{first: i, count: 1})
 }
 
 func (b *submission) dropUpload(d *wire.DropUpload, i int) {
-	id, ok := b.id(d.GetId(), i, 1)
+	id, ok := b.parseID(d.GetId(), i, 1)
 	switch {
 	case !ok:
 	case d.GetFile():
 		c, err := dataapi.DropUpload(d.GetId())
-		b.ofFile(i, c, err)
+		b.proposeFileCommand(i, c, err)
 	default:
-		b.propose(raftcmd.DropUpload{ID: id}, owner{first: i, count: 1})
+		b.addCommand(raftcmd.DropUpload{ID: id}, commandOrigin{first: i, count: 1})
 	}
 }
 
-var errMovedOn = connect.NewError(connect.CodeNotFound, errors.New("no try of this call with this fence is under way, or it has no body of its own"))
+var errAttemptNotRunning = connect.NewError(connect.CodeNotFound, errors.New("no try of this call with this fence is under way, or it has no body of its own"))
 
-// ReadPayload sends a body part by part; the next is read when the one before is on its way, so that one is in memory however slow
-// the function is. That the fence is the running attempt's is what makes the bytes the right ones: this node has applied its grant, and
-// a body never changes. It ends when the attempt does.
+// ReadPayload streams the body of a running attempt. It reads a part only after sending the previous one, so
+// only one is in memory however slow the function is. The stream fails when the attempt ends.
+//
+// No read barrier is needed: if the fence matches, this node has applied the attempt's grant, and a body
+// never changes.
 func (s *Server) ReadPayload(
 	ctx context.Context, r *connect.Request[wire.ReadPayloadRequest], stream *connect.ServerStream[wire.ReadPayloadResponse],
 ) error {
-	id, err := oneCall(r.Msg.GetId())
+	id, err := parseCallID(r.Msg.GetId())
 	if err != nil {
 		return err
 	}
 	if s.config.Node.Cluster().GetLeader() != s.config.Name {
 		return s.NotLeader()
 	}
-	body := s.body(id, r.Msg.GetFence())
+	body := s.runningAttemptBody(id, r.Msg.GetFence())
 	if body == nil {
-		return errMovedOn
+		return errAttemptNotRunning
 	}
 	offset := r.Msg.GetOffset()
 	if offset >= body.Size {
@@ -81,10 +83,10 @@ func (s *Server) ReadPayload(
 		}
 		data, err := s.config.Node.Part(body.Seq, n)
 		if err != nil {
-			if s.body(id, r.Msg.GetFence()) == nil {
-				return errMovedOn
+			if s.runningAttemptBody(id, r.Msg.GetFence()) == nil {
+				return errAttemptNotRunning
 			}
-			s.config.Log.Error("a part of a body cannot be read", "id", id.String(), "part", n, "err", err)
+			s.config.Log.Error("reading a part of a stored body failed", "id", id.String(), "part", n, "err", err)
 			return connect.NewError(connect.CodeInternal, errors.New("a part of the body cannot be read; the reason is in the log of this node"))
 		}
 		if skip >= uint64(len(data)) {
@@ -98,8 +100,9 @@ func (s *Server) ReadPayload(
 	return nil
 }
 
-// body that the attempt with this fence reads; nil: there is no such attempt any more.
-func (s *Server) body(id raftcmd.ID, fence uint64) (body *fsm.Body) {
+// runningAttemptBody returns the body of the call if the attempt with this fence is still running, and
+// otherwise nil.
+func (s *Server) runningAttemptBody(id raftcmd.ID, fence uint64) (body *fsm.Body) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if c, ok := m.Call(id); ok && c.State == fsm.Running && c.Fence == fence {
 			body = c.Body

@@ -12,116 +12,120 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	jobs "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// callback is the call that tells a function how a run has ended, if the job names one. ended is the run's state at its end; what is absent
-// there is as the run's record has it.
+// buildJobCallback returns the async call that reports the end of a run to the job's callback function, or
+// nil if there is none to make. final is the run's final state; fields that it lacks are taken from the
+// stored run.
 //
-// A node that has just started knows neither all runs nor all functions. callback waits until it does: the end of a run is written once, and
-// whoever is not told then is never told. An error says that this node does not lead, or that no scaler has told it the functions in time.
-func (s *Server) callback(ctx context.Context, ended *wire.JobRun) (*wire.JobCallback, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+// A node that has just started may not know all runs and functions yet. buildJobCallback waits until it does,
+// because the end of a run is written only once and a callback missed then is lost. An error means that this
+// node is not the leader, or did not receive the function table in time.
+func (s *Server) buildJobCallback(ctx context.Context, final *wire.JobRun) (*wire.JobCallback, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	setup, told := s.runWithSetup(ended.GetId())
-	if told == nil && len(ended.GetId()) > 0 || !s.config.Table.Synced() {
+	catalog, run := s.lookupRun(final.GetId())
+	if run == nil && len(final.GetId()) > 0 || !s.config.Table.Synced() {
 		if err := s.config.Node.ReadBarrier(ctx); err != nil {
 			return nil, err
 		}
-		setup, told = s.runWithSetup(ended.GetId())
+		catalog, run = s.lookupRun(final.GetId())
 	}
-	if told == nil {
-		return nil, nil //nolint:nilnil // there is no such run, and nobody to tell of it
+	if run == nil {
+		return nil, nil //nolint:nilnil // there is no such run
 	}
-	wish, err := wantedCallback(setup, told.GetJob())
-	if err != nil || wish.function == "" {
+	target, err := callbackTargetOf(catalog, run.GetJob())
+	if err != nil || target.function == "" {
 		if err != nil {
-			s.config.Log.Error("nobody is told how a run has ended", "job", told.GetJob(), "err", err)
+			s.config.Log.Error("job completion callback not sent", "job", run.GetJob(), "err", err)
 		}
-		return nil, nil //nolint:nilnil // the job names nobody
+		return nil, nil //nolint:nilnil // the job has no callback function
 	}
 	if err := s.config.Table.WaitSynced(ctx); err != nil {
 		return nil, fmt.Errorf("find the function that is told how a run has ended: %w", table.ErrNotSynced)
 	}
-	name, err := s.calledBack(wish)
+	name, err := s.resolveCallbackFunction(target)
 	if err != nil {
-		s.config.Log.Error("nobody is told how a run has ended", "job", told.GetJob(), "err", err)
-		return nil, nil //nolint:nilnil // the annotation is wrong, and the run has ended all the same
+		s.config.Log.Error("job completion callback not sent", "job", run.GetJob(), "err", err)
+		return nil, nil //nolint:nilnil // a wrong annotation must not keep the run from ending
 	}
 	name, err = s.storedName(ctx, name, "")
 	if err != nil {
 		return nil, err
 	}
 	now := time.Now()
-	told.State, told.Detail, told.Output = ended.GetState(), ended.GetDetail(), ended.GetOutput()
-	if ended.GetAttempts() > 0 {
-		told.BegunUnixMs, told.Attempts, told.ExitCode = ended.GetBegunUnixMs(), ended.GetAttempts(), ended.GetExitCode()
+	run.State, run.Detail, run.Output = final.GetState(), final.GetDetail(), final.GetOutput()
+	if final.GetAttempts() > 0 {
+		run.BegunUnixMs, run.Attempts, run.ExitCode = final.GetBegunUnixMs(), final.GetAttempts(), final.GetExitCode()
 	}
-	told.EndedUnixMs = ended.GetEndedUnixMs()
-	if told.GetEndedUnixMs() == 0 {
-		told.EndedUnixMs = now.UnixMilli()
+	run.EndedUnixMs = final.GetEndedUnixMs()
+	if run.GetEndedUnixMs() == 0 {
+		run.EndedUnixMs = now.UnixMilli()
 	}
-	body, err := json.Marshal(job.StatusOf(told))
-	if err != nil { // plain strings and numbers: cannot be
+	body, err := json.Marshal(job.StatusOf(run))
+	if err != nil { // cannot happen with strings and numbers
 		return nil, fmt.Errorf("encode a run's status: %w", err)
 	}
 	payload, err := proto.Marshal(&wire.StoredRequest{
-		Method: "POST", Path: wish.path, Body: body, Headers: []*wire.Header{{Name: "Content-Type", Values: []string{"application/json"}}},
+		Method: "POST", Path: target.path, Body: body, Headers: []*wire.Header{{Name: "Content-Type", Values: []string{"application/json"}}},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("encode the call that tells of a run: %w", err)
 	}
-	id := newID(now)
+	id := newCallID(now)
 	return &wire.JobCallback{Id: id[:], Function: name, Payload: payload}, nil
 }
 
-// runWithSetup is a run as this node knows it, nil if it knows none, and the configurations of all jobs.
-func (s *Server) runWithSetup(id []byte) (setup *wire.JobConfigure, run *wire.JobRun) {
+// lookupRun returns the job configurations, and a copy of the run or nil if this node does not know it.
+func (s *Server) lookupRun(id []byte) (catalog *wire.JobConfigure, run *wire.JobRun) {
 	s.config.Node.View(func(m *fsm.Machine) {
-		if state := fsm.StateOf[*jobs.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
-			setup, run = state.Configured(), shown(state.Run(raftcmd.ID(id)))
+		if state := fsm.StateOf[*jobfsm.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
+			catalog, run = state.Configured(), runSummary(state.Run(raftcmd.ID(id)))
 		}
 	})
-	return setup, run
+	return catalog, run
 }
 
-// newID is a UUIDv7, as edges mint them for calls.
-func newID(now time.Time) (id raftcmd.ID) {
+// newCallID returns a UUIDv7, like the call IDs that edges generate.
+func newCallID(now time.Time) (id raftcmd.ID) {
 	_, _ = rand.Read(id[:]) // never fails
 	binary.BigEndian.PutUint64(id[:8], uint64(now.UnixMilli())<<16|uint64(binary.BigEndian.Uint16(id[6:8])))
 	id[6], id[8] = id[6]&0x0f|0x70, id[8]&0x3f|0x80
 	return id
 }
 
-// wanted is whom a job wants to be told how its runs end.
-type wanted struct{ function, path, namespace string }
+// callbackTarget is the function and path that are called when a run of a job ends. namespace is the job's.
+type callbackTarget struct{ function, path, namespace string }
 
-// wantedCallback reads a job's JobCallbackFunction. Without one, the function is empty.
-func wantedCallback(setup *wire.JobConfigure, name string) (w wanted, err error) {
-	for _, one := range setup.GetJobs() {
-		if one.GetName() != name {
+// callbackTargetOf parses the JobCallbackFunction of the named job. If there is none, the result's function
+// is empty.
+func callbackTargetOf(catalog *wire.JobConfigure, name string) (w callbackTarget, err error) {
+	for _, jobConfig := range catalog.GetJobs() {
+		if jobConfig.GetName() != name {
 			continue
 		}
 		var configuration struct {
 			JobCallbackFunction string `json:"JobCallbackFunction"`
 		}
-		if err := json.Unmarshal(one.GetConfiguration(), &configuration); err != nil {
+		if err := json.Unmarshal(jobConfig.GetConfiguration(), &configuration); err != nil {
 			return w, fmt.Errorf("read the configuration of job %s: %w", name, err)
 		}
 		function, path, _ := strings.Cut(configuration.JobCallbackFunction, "/")
-		return wanted{function, "/" + path, one.GetNamespace()}, nil
+		return callbackTarget{function, "/" + path, jobConfig.GetNamespace()}, nil
 	}
 	return w, nil
 }
 
-// calledBack is the function that a job wants to call. A job may call the functions of its own namespace.
-func (s *Server) calledBack(w wanted) (name string, err error) {
-	for _, known := range []string{w.function, w.function + "." + w.namespace} {
-		if entry, found := s.config.Table.Get(known); found {
+// resolveCallbackFunction returns the table name of a job's callback function. The function must be in the
+// job's namespace, or trust other namespaces.
+func (s *Server) resolveCallbackFunction(w callbackTarget) (name string, err error) {
+	for _, candidate := range []string{w.function, w.function + "." + w.namespace} {
+		if entry, found := s.config.Table.Get(candidate); found {
 			if record := entry.Record; record.GetNamespace() == w.namespace || record.GetTrustsOtherNamespaces() {
 				return record.GetName(), nil
 			}

@@ -12,16 +12,17 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// cancelsPerStep are proposed at one time, so that neither the reading of them nor an entry takes long.
-const cancelsPerStep = 5000
+// cancelBatchSize limits the cancellations per proposal, so that neither the scan nor the log entry takes
+// long.
+const cancelBatchSize = 5000
 
-// Unfinished lists calls that have not ended, the oldest first.
-func (l leader) Unfinished(ctx context.Context, selection fsm.Selection, page httpapi.Page) ([]*wire.Call, error) {
-	return l.page(ctx, func(m *fsm.Machine) ([]fsm.Call, bool) {
+// Unfinished lists unfinished calls, oldest first.
+func (l leaderAPI) ListUnfinished(ctx context.Context, selection fsm.Selection, page httpapi.Page) ([]*wire.Call, error) {
+	return l.listPage(ctx, func(m *fsm.Machine) ([]fsm.Call, bool) {
 		last, found := m.Call(page.After)
 		if !found && page.After != (raftcmd.ID{}) {
 			return nil, false
@@ -31,8 +32,9 @@ func (l leader) Unfinished(ctx context.Context, selection fsm.Selection, page ht
 	})
 }
 
-// page describes the calls that choose gives. found is false where the page's beginning is not known.
-func (l leader) page(ctx context.Context, choose func(*fsm.Machine) (_ []fsm.Call, found bool)) ([]*wire.Call, error) {
+// listPage describes the calls that choose returns. choose reports found as false if the page's cursor is
+// unknown.
+func (l leaderAPI) listPage(ctx context.Context, choose func(*fsm.Machine) (_ []fsm.Call, found bool)) ([]*wire.Call, error) {
 	var calls []fsm.Call
 	var found bool
 	if err := l.Read(ctx, func(m *fsm.Machine) { calls, found = choose(m) }); err != nil {
@@ -41,35 +43,36 @@ func (l leader) page(ctx context.Context, choose func(*fsm.Machine) (_ []fsm.Cal
 	if !found {
 		return nil, httpapi.ErrAfterUnknown
 	}
-	return l.list(calls), nil
+	return l.describeCalls(calls), nil
 }
 
-// Cancel cancels the calls of a function that are queued or wait now. A call whose attempt begins meanwhile goes on.
-func (l leader) Cancel(ctx context.Context, selection fsm.Selection, which httpapi.Page) (uint64, error) {
+// Cancel cancels the selected calls of one function that are currently queued or waiting, and returns their
+// number. A call whose attempt starts in the meantime is not canceled.
+func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, which httpapi.Page) (uint64, error) {
 	if selection.Function == "" || slices.Contains(selection.States, fsm.Running) {
 		return 0, connect.NewError(connect.CodeInvalidArgument, errors.New("only calls of one function that wait can be cancelled"))
 	}
 	if selection.States == nil {
 		selection.States = []fsm.State{fsm.Queued, fsm.Waiting}
 	}
-	function, after, left := selection.Function, which.After, int(which.Limit)
-	if left == 0 {
-		left = math.MaxInt
+	function, after, remaining := selection.Function, which.After, int(which.Limit)
+	if remaining == 0 {
+		remaining = math.MaxInt
 	}
-	var unknown error
-	count, err := l.untilDone(ctx, func(ctx context.Context) (done uint64, more bool, err error) {
+	var cursorErr error
+	count, err := l.runInBatches(ctx, func(ctx context.Context) (done uint64, more bool, err error) {
 		if selection.UpTo == 0 {
 			if err := l.config.Node.ReadBarrier(ctx); err != nil {
 				return 0, false, err
 			}
 		}
 		var page []fsm.Call
-		limit := min(left, cancelsPerStep)
+		limit := min(remaining, cancelBatchSize)
 		l.config.Node.View(func(m *fsm.Machine) {
 			if selection.UpTo == 0 {
 				last, ok := m.Call(after)
 				if !ok && after != (raftcmd.ID{}) {
-					unknown = httpapi.ErrAfterUnknown
+					cursorErr = httpapi.ErrAfterUnknown
 					return
 				}
 				selection.Function = l.config.Names.Parse(m, function)
@@ -94,17 +97,18 @@ func (l leader) Cancel(ctx context.Context, selection fsm.Selection, which httpa
 			}
 		}
 		selection.After = page[len(page)-1].Seq
-		left -= len(page)
-		return done, len(page) == limit && left > 0, nil
+		remaining -= len(page)
+		return done, len(page) == limit && remaining > 0, nil
 	})
-	return count, cmp.Or(err, unknown)
+	return count, cmp.Or(err, cursorErr)
 }
 
-// untilDone takes step after step until there is no more to do, and counts what was done. Its error has a NotLeader detail only while
-// nothing was handed over.
-func (s *Server) untilDone(ctx context.Context, step func(context.Context) (done uint64, more bool, err error)) (count uint64, err error) {
+// runInBatches calls step until it reports no more work, and returns the sum of its counts. The error
+// redirects to the leader only if nothing has been proposed yet, so that a client never repeats partial work
+// unknowingly.
+func (s *Server) runInBatches(ctx context.Context, step func(context.Context) (done uint64, more bool, err error)) (count uint64, err error) {
 	for {
-		bounded, cancel := context.WithTimeout(ctx, answerWithin)
+		bounded, cancel := context.WithTimeout(ctx, requestTimeout)
 		done, more, err := step(bounded)
 		cancel()
 		count += done
@@ -113,7 +117,7 @@ func (s *Server) untilDone(ctx context.Context, step func(context.Context) (done
 			return count, nil
 		case err == nil:
 		case count == 0 && !errors.Is(err, ErrUnknown) && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled):
-			return 0, s.failed(err)
+			return 0, s.toRPCError(err)
 		default:
 			return 0, connect.NewError(connect.CodeAborted, fmt.Errorf("%d calls were dealt with, and perhaps more: %w", count, err))
 		}

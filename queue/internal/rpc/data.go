@@ -8,35 +8,35 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	kind "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
+	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/data"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ReadData answers a request of /data that changes nothing.
+// ReadData serves a read-only request of the /data API.
 func (s *Server) ReadData(
 	ctx context.Context, r *connect.Request[wire.DataRequest],
 ) (*connect.Response[wire.DataResponse], error) {
-	answer, err := s.data.Read(ctx, r.Msg)
+	resp, err := s.data.Read(ctx, r.Msg)
 	if err != nil {
-		return nil, s.failed(err)
+		return nil, s.toRPCError(err)
 	}
-	return connect.NewResponse(answer), nil
+	return connect.NewResponse(resp), nil
 }
 
-// writeData proposes a write of /data, or refuses the write.
+// writeData adds a write of the /data API to the batch, or refuses it.
 func (b *submission) writeData(ctx context.Context, r *wire.DataRequest, i int) error {
-	if why := b.logFull(); why != "" {
-		b.results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: diskFullResponse(why)}
+	if reason := b.logFullReason(); reason != "" {
+		b.results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: diskFullResponse(reason)}
 		return nil
 	}
 	write, refusal, err := b.server.data.Prepare(r, func() error {
-		if b.confirmed { // all writes of the batch have come before the first barrier
+		if b.barrierDone { // one barrier covers all writes of the batch, which arrived before it
 			return nil
 		}
-		b.confirmed = true
+		b.barrierDone = true
 		return b.server.config.Node.ReadBarrier(ctx)
 	})
 	switch {
@@ -45,35 +45,37 @@ func (b *submission) writeData(ctx context.Context, r *wire.DataRequest, i int) 
 	case refusal != nil:
 		b.results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: refusal}
 	default:
-		b.propose(write.Command, owner{first: i, count: 1, write: write})
+		b.addCommand(write.Command, commandOrigin{first: i, count: 1, write: write})
 	}
 	return nil
 }
 
-// logFull returns Node.LogFull of a leader, once for each batch. A follower redirects instead, whatever its disk.
-func (b *submission) logFull() string {
-	if !b.askedLog {
-		b.askedLog = true
-		if why := b.server.config.Node.LogFull(); why != "" && b.server.config.Node.IsLeader() {
-			b.whyLogFull = why
+// logFullReason returns Node.LogFull, evaluated once per batch. On a follower it returns "", so that the
+// client is redirected whatever the state of the disk.
+func (b *submission) logFullReason() string {
+	if !b.logFullChecked {
+		b.logFullChecked = true
+		if reason := b.server.config.Node.LogFull(); reason != "" && b.server.config.Node.IsLeader() {
+			b.cachedLogFull = reason
 		}
 	}
-	return b.whyLogFull
+	return b.cachedLogFull
 }
 
-// diskFullResponse refuses a write of /data at once. The edge would otherwise retry it and blame a missing majority.
-func diskFullResponse(why string) *wire.DataResponse {
+// diskFullResponse returns the response that refuses a write immediately. The edge would otherwise retry the
+// write and then blame a missing majority.
+func diskFullResponse(reason string) *wire.DataResponse {
 	w := httpapi.NewRecorder()
-	data.WriteProblem(w, data.Unavailable(why+". Free or add disk space, then send the write again."))
+	data.WriteProblem(w, data.Unavailable(reason+". Free or add disk space, then send the write again."))
 	return &wire.DataResponse{Answer: w.Response}
 }
 
-// ReadFile sends the parts of a file.
+// ReadFile streams the content of a file.
 func (s *Server) ReadFile(
 	ctx context.Context, r *connect.Request[wire.ReadFileRequest], stream *connect.ServerStream[wire.ReadPayloadResponse],
 ) error {
-	err := s.data.ReadFile(ctx, r.Msg, func(piece []byte) error {
-		return stream.Send(&wire.ReadPayloadResponse{Data: piece})
+	err := s.data.ReadFile(ctx, r.Msg, func(chunk []byte) error {
+		return stream.Send(&wire.ReadPayloadResponse{Data: chunk})
 	})
 	switch {
 	case err == nil:
@@ -81,22 +83,24 @@ func (s *Server) ReadFile(
 	case errors.Is(err, dataapi.ErrFileGone):
 		return connect.NewError(connect.CodeNotFound, err)
 	}
-	return s.failed(err)
+	return s.toRPCError(err)
 }
 
-// LeadData removes data that is over, while this node leads.
-func (s *Server) LeadData(ctx context.Context) { s.data.Lead(ctx) }
+// RunDataSweeper removes expired data until ctx is canceled. It must run while this node is the leader.
+func (s *Server) LeadData /*→RunDataSweeper*/ (ctx context.Context) { s.data.RunSweeper(ctx) }
 
-func (l leader) Data(m *fsm.Machine) data.Summary { return l.data.Summary(m) }
+// Data summarizes the stored values and files.
+func (l leaderAPI) DataSummary(m *fsm.Machine) data.Summary { return l.data.Summary(m) }
 
-// ofFile proposes a command about the parts of a file.
-func (b *submission) ofFile(i int, c raftcmd.Command, err error) {
+// proposeFileCommand adds a command of a file upload to the batch. If err is not nil, it refuses the
+// operation instead.
+func (b *submission) proposeFileCommand(i int, c raftcmd.Command, err error) {
 	switch {
 	case err != nil:
-		b.refuse(i, 1, wire.Code_CODE_INVALID, err.Error())
-	case b.server.config.Node.KindVersion(kind.Kind.Name) == 0: // the command would hold up the calls of its batch
-		b.refuse(i, 1, wire.Code_CODE_INVALID, data.Older)
+		b.refuseOps(i, 1, wire.Code_CODE_INVALID, err.Error())
+	case b.server.config.Node.KindVersion(datafsm.Kind.Name) == 0: // an older member would block the whole batch
+		b.refuseOps(i, 1, wire.Code_CODE_INVALID, data.Older)
 	default:
-		b.propose(c, owner{first: i, count: 1})
+		b.addCommand(c, commandOrigin{first: i, count: 1})
 	}
 }

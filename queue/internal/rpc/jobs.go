@@ -12,9 +12,9 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	jobs "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -23,17 +23,19 @@ import (
 )
 
 const (
-	// maxRuns that have not ended, all jobs together.
+	// maxRuns limits the unfinished runs of all jobs together.
 	maxRuns = 500_000
-	// listedRuns is how many runs are listed where the caller does not say, maxListedRuns at most.
-	listedRuns, maxListedRuns = 1_000, 10_000
-	// maxQueuedWork bounds how many waiting runs of one job the scaler is told of.
+	// defaultListedRuns is the number of runs listed if the caller sets no limit, and maxListedRuns the
+	// largest limit.
+	defaultListedRuns, maxListedRuns = 1_000, 10_000
+	// maxQueuedWork limits the queued runs of one job that are reported to the scaler.
 	maxQueuedWork = job.MaxParallel
 )
 
 var _ wireconnect.JobServiceHandler = (*Server)(nil)
 
-// Change carries out changes of jobs. Edges submit and cancel runs, scalers do the rest.
+// Change applies a batch of changes to jobs. Edges submit and cancel runs, and put and drop schedules.
+// Scalers make all other changes.
 func (s *Server) Change(ctx context.Context, r *connect.Request[wire.JobChangeRequest]) (*connect.Response[wire.JobChangeResponse], error) {
 	role := serve.Role(ctx)
 	changes := r.Msg.GetChanges()
@@ -41,50 +43,50 @@ func (s *Server) Change(ctx context.Context, r *connect.Request[wire.JobChangeRe
 		return nil, connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("a request has 1 to %d changes", wire.MaxBatchOps))
 	}
 	for _, change := range changes {
-		if wants := roleOfJobChange(change); wants != role {
+		if required := roleOfJobChange(change); required != role {
 			return nil, connect.NewError(connect.CodePermissionDenied, fmt.Errorf("role %s may not ask for %T", role, change.GetChange()))
 		}
 	}
 	if role == RoleEdge {
-		s.awaitSetup(ctx)
+		s.awaitJobCatalog(ctx)
 	}
 	results := make([]*wire.OpResult, len(changes))
 	var commands []raftcmd.Command
-	var at []int
+	var changeIndexes []int
 	for i, change := range changes {
-		refused, err := s.admit(ctx, change)
+		refused, err := s.admitJobChange(ctx, change)
 		if err != nil {
-			return nil, s.failed(err)
+			return nil, s.toRPCError(err)
 		}
 		if refused != nil {
 			results[i] = refused
 			continue
 		}
-		c, err := jobs.Command(change)
+		c, err := jobfsm.Command(change)
 		if err != nil {
 			results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Detail: err.Error()}
 			continue
 		}
-		commands, at = append(commands, c), append(at, i)
+		commands, changeIndexes = append(commands, c), append(changeIndexes, i)
 	}
 	if len(commands) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, answerWithin)
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		done, _, err := s.config.Node.Propose(ctx, commands)
+		applied, _, err := s.config.Node.Propose(ctx, commands)
 		if errors.Is(err, ErrUnknown) {
 			return nil, connect.NewError(connect.CodeUnknown, err)
 		}
 		if err != nil {
-			return nil, s.failed(err)
+			return nil, s.toRPCError(err)
 		}
-		for i, result := range done {
-			results[at[i]] = &wire.OpResult{Code: code(result.Code), Detail: result.Detail, Repeated: result.Repeated, Id: result.ID[:]}
+		for i, result := range applied {
+			results[changeIndexes[i]] = &wire.OpResult{Code: toWireCode(result.Code), Detail: result.Detail, Repeated: result.Repeated, Id: result.ID[:]}
 		}
 	}
 	return connect.NewResponse(&wire.JobChangeResponse{Results: results}), nil
 }
 
-// roleOfJobChange is the one role that may ask for a change; empty: none may.
+// roleOfJobChange returns the only role that may request change, or "" if none may.
 func roleOfJobChange(change *wire.JobChange) string {
 	switch change.GetChange().(type) {
 	case *wire.JobChange_Submit, *wire.JobChange_Cancel, *wire.JobChange_Put, *wire.JobChange_Drop:
@@ -96,26 +98,27 @@ func roleOfJobChange(change *wire.JobChange) string {
 	}
 }
 
-func refusedRun(code wire.Code, detail string, args ...any) *wire.OpResult {
+func refusalf(code wire.Code, detail string, args ...any) *wire.OpResult {
 	return &wire.OpResult{Code: code, Detail: fmt.Sprintf(detail, args...)}
 }
 
-// admit checks a change, and completes it for the log. Neither result nor error: it may be proposed. An error is about the whole request.
-func (s *Server) admit(ctx context.Context, change *wire.JobChange) (refused *wire.OpResult, err error) {
+// admitJobChange validates a change and fills in the fields that the log entry needs. If both results are
+// nil, the change may be proposed. An error fails the whole request.
+func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (refused *wire.OpResult, err error) {
 	switch change := change.GetChange().(type) {
 	case *wire.JobChange_Submit:
 		return s.admitSubmit(change.Submit), nil
 	case *wire.JobChange_Cancel:
-		if !s.mayFind(change.Cancel.GetId(), change.Cancel.GetJob(), askerOf(change.Cancel)) {
-			return refusedRun(wire.Code_CODE_NOT_FOUND, "there is no such run"), nil
+		if !s.canSeeRun(change.Cancel.GetId(), change.Cancel.GetJob(), principalOf(change.Cancel)) {
+			return refusalf(wire.Code_CODE_NOT_FOUND, "there is no such run"), nil
 		}
-		change.Cancel.Callback, err = s.callback(ctx, &wire.JobRun{
-			Id: change.Cancel.GetId(), State: wire.JobRunState_JOB_RUN_STATE_CANCELLED, Detail: jobs.CancelledEarly,
+		change.Cancel.Callback, err = s.buildJobCallback(ctx, &wire.JobRun{
+			Id: change.Cancel.GetId(), State: wire.JobRunState_JOB_RUN_STATE_CANCELLED, Detail: jobfsm.CancelledEarly,
 		})
 	case *wire.JobChange_Report:
 		change.Report.Callback = nil
 		if change.Report.GetRun().GetState() >= wire.JobRunState_JOB_RUN_STATE_SUCCEEDED {
-			change.Report.Callback, err = s.callback(ctx, change.Report.GetRun())
+			change.Report.Callback, err = s.buildJobCallback(ctx, change.Report.GetRun())
 		}
 	case *wire.JobChange_Put:
 		return s.admitPut(change.Put), nil
@@ -129,137 +132,141 @@ func (s *Server) admit(ctx context.Context, change *wire.JobChange) (refused *wi
 
 func (s *Server) admitSubmit(submit *wire.JobSubmit) (refused *wire.OpResult) {
 	if len(submit.GetRequest()) > job.MaxRequest {
-		return refusedRun(wire.Code_CODE_TOO_LARGE, "the request has %d bytes, the limit is %d", len(submit.GetRequest()), job.MaxRequest)
+		return refusalf(wire.Code_CODE_TOO_LARGE, "the request has %d bytes, the limit is %d", len(submit.GetRequest()), job.MaxRequest)
 	}
 	request, err := job.ParseRequest(submit.GetRequest())
 	if err != nil {
-		return refusedRun(wire.Code_CODE_INVALID, "%v", err)
+		return refusalf(wire.Code_CODE_INVALID, "%v", err)
 	}
-	setup, refused := s.setup()
+	catalog, refused := s.usableJobCatalog()
 	if refused != nil {
 		return refused
 	}
-	kind, open := askerOf(submit).to(setup, configurationOf(setup, submit.GetJob()))
-	if !open {
-		return noJob(submit.GetJob())
+	kind, visible := principalOf(submit).accessTo(catalog, findJobConfig(catalog, submit.GetJob()))
+	if !visible {
+		return jobNotFound(submit.GetJob())
 	}
 	submit.CallerKind, submit.Neighbor = kind, nil
-	return s.admitRun(setup, submit, request, callerOf(kind))
+	return s.admitRun(catalog, submit, request, jobCallerOf(kind))
 }
 
-// admitRun checks a request against the job's configuration and the queue's limits, and puts the run that follows from it in its place.
-func (s *Server) admitRun(setup *wire.JobConfigure, submit *wire.JobSubmit, request job.Request, caller job.Caller) (refused *wire.OpResult) {
-	name, _, run, refused := checkRun(setup, submit.GetJob(), request, caller)
+// admitRun checks a request against the job's configuration and the quotas. On success, it replaces
+// submit.Request with the resulting run.
+func (s *Server) admitRun(catalog *wire.JobConfigure, submit *wire.JobSubmit, request job.Request, caller job.Caller) (refused *wire.OpResult) {
+	name, _, run, refused := buildRun(catalog, submit.GetJob(), request, caller)
 	if refused != nil {
 		return refused
 	}
-	if full := s.noRoomForRun(name, submit.GetCallerKind()); full != nil {
+	if full := s.checkRunQuota(name, submit.GetCallerKind()); full != nil {
 		return full
 	}
 	submit.Job = name
 	text, err := json.Marshal(run)
 	if err != nil {
-		return refusedRun(wire.Code_CODE_INTERNAL, "encode the run: %v", err)
+		return refusalf(wire.Code_CODE_INTERNAL, "encode the run: %v", err)
 	}
 	submit.Request = text
 	return nil
 }
 
-const olderNode = "a queue node runs an older release, which knows no jobs. They work when all queue nodes are upgraded"
+const olderNodeDetail = "a queue node runs an older release, which knows no jobs. They work when all queue nodes are upgraded"
 
-// configured is what the leading scaler has said of jobs; nil: nothing yet.
-func (s *Server) configured() (setup *wire.JobConfigure) {
+// jobCatalog returns the job configurations that the leading scaler has published, or nil if it has not yet.
+func (s *Server) jobCatalog() (catalog *wire.JobConfigure) {
 	s.config.Node.View(func(m *fsm.Machine) {
-		if state := fsm.StateOf[*jobs.State](m); state != nil {
-			setup = state.Configured()
+		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
+			catalog = state.Configured()
 		}
 	})
-	return setup
+	return catalog
 }
 
-// awaitSetup holds a request for up to a second while no scaler has named the jobs. The edges of a new installation are
-// ready with the function table, and the scaler names the jobs a moment after the table.
-func (s *Server) awaitSetup(ctx context.Context) {
-	const within, every = time.Second, 10 * time.Millisecond
-	if s.config.Node.KindVersion(jobs.Kind.Name) == 0 {
+// awaitJobCatalog waits up to a second for a scaler to publish the job configurations. The edges of a new
+// installation become ready with the function table, and the scaler publishes the jobs just after that.
+func (s *Server) awaitJobCatalog(ctx context.Context) {
+	const timeout, interval = time.Second, 10 * time.Millisecond
+	if s.config.Node.KindVersion(jobfsm.Kind.Name) == 0 {
 		return
 	}
-	for began := time.Now(); s.configured() == nil && time.Since(began) < within && notify.Pause(ctx, every); {
+	for began := time.Now(); s.jobCatalog() == nil && time.Since(began) < timeout && notify.Pause(ctx, interval); {
 	}
 }
 
-// setup is what can be run; refused says why nothing can be accepted.
-func (s *Server) setup() (setup *wire.JobConfigure, refused *wire.OpResult) {
+// usableJobCatalog returns the job configurations, or the reason why no run or schedule can be accepted now.
+func (s *Server) usableJobCatalog() (setup *wire.JobConfigure, refused *wire.OpResult) {
 	if reason := s.config.Node.Refusal(); reason != "" {
 		return nil, &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_DISK, Detail: reason}
 	}
-	setup = s.configured()
+	setup = s.jobCatalog()
 	switch {
-	case s.config.Node.KindVersion(jobs.Kind.Name) == 0:
-		return nil, refusedRun(wire.Code_CODE_UNAVAILABLE, olderNode)
+	case s.config.Node.KindVersion(jobfsm.Kind.Name) == 0:
+		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, olderNodeDetail)
 	case setup == nil:
-		return nil, refusedRun(wire.Code_CODE_UNAVAILABLE, "no scaler has said yet which jobs there are; try again in some seconds")
+		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, "no scaler has said yet which jobs there are; try again in some seconds")
 	case setup.GetUnavailable() != "":
-		return nil, refusedRun(wire.Code_CODE_UNAVAILABLE, "%s", setup.GetUnavailable())
+		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, "%s", setup.GetUnavailable())
 	}
 	return setup, nil
 }
 
-// checkRun is the run that a request makes of the job's configuration, with the name of that.
-func checkRun(setup *wire.JobConfigure, wanted string, request job.Request, caller job.Caller) (name string, c job.Configuration, run job.Run, refused *wire.OpResult) {
-	name, c, err := configured(setup, wanted)
+// buildRun combines a request with the job's configuration. It returns the configuration's name, the
+// configuration and the run, or a refusal.
+func buildRun(catalog *wire.JobConfigure, requestedName string, request job.Request, caller job.Caller) (name string, c job.Configuration, run job.Run, refused *wire.OpResult) {
+	name, c, err := parseJobConfig(catalog, requestedName)
 	if err != nil {
-		return "", c, run, refusedRun(wire.Code_CODE_NOT_FOUND, "%v", err)
+		return "", c, run, refusalf(wire.Code_CODE_NOT_FOUND, "%v", err)
 	}
 	run, err = c.Run(request, caller)
 	if errors.Is(err, job.ErrPrivate) {
-		return "", c, run, noJob(wanted)
+		return "", c, run, jobNotFound(requestedName)
 	}
 	if err != nil {
-		return "", c, run, refusedRun(wire.Code_CODE_INVALID, "%v", err)
+		return "", c, run, refusalf(wire.Code_CODE_INVALID, "%v", err)
 	}
 	return name, c, run, nil
 }
 
-func noJob(name string) *wire.OpResult {
-	return refusedRun(wire.Code_CODE_NOT_FOUND, "there is no job %s", name)
+func jobNotFound(name string) *wire.OpResult {
+	return refusalf(wire.Code_CODE_NOT_FOUND, "there is no job %s", name)
 }
 
-// configurationOf a job, or that of all names without one; nil: there is neither.
-func configurationOf(setup *wire.JobConfigure, name string) *wire.JobConfiguration {
-	for _, wanted := range []string{name, job.Default} {
-		for _, one := range setup.GetJobs() {
-			if one.GetName() == wanted {
-				return one
+// findJobConfig returns the configuration of the named job, falling back to job.Default. It returns nil if
+// there is neither.
+func findJobConfig(catalog *wire.JobConfigure, name string) *wire.JobConfiguration {
+	for _, requestedName := range []string{name, job.Default} {
+		for _, jobConfig := range catalog.GetJobs() {
+			if jobConfig.GetName() == requestedName {
+				return jobConfig
 			}
 		}
 	}
 	return nil
 }
 
-// configured reads the configuration of a job, or that of all names without one.
-func configured(setup *wire.JobConfigure, name string) (string, job.Configuration, error) {
-	one := configurationOf(setup, name)
-	if one == nil {
+// parseJobConfig decodes the configuration that findJobConfig selects, and returns it with its name.
+func parseJobConfig(catalog *wire.JobConfigure, name string) (string, job.Configuration, error) {
+	jobConfig := findJobConfig(catalog, name)
+	if jobConfig == nil {
 		return "", job.Configuration{}, fmt.Errorf("there is no job %s, and no configuration %q for all others", name, job.Default)
 	}
 	var configuration job.Configuration
-	if err := json.Unmarshal(one.GetConfiguration(), &configuration); err != nil {
-		return "", configuration, fmt.Errorf("the configuration of job %s cannot be read: %w", one.GetName(), err)
+	if err := json.Unmarshal(jobConfig.GetConfiguration(), &configuration); err != nil {
+		return "", configuration, fmt.Errorf("the configuration of job %s cannot be read: %w", jobConfig.GetName(), err)
 	}
-	complete, _ := configuration.Complete() // it was complete when it was written
-	return one.GetName(), complete, nil
+	complete, _ := configuration.Complete() // it was validated when it was written
+	return jobConfig.GetName(), complete, nil
 }
 
-// noRoomForRun: no job, and not all callers from outside together, may have more than their share of the runs that have not ended.
-func (s *Server) noRoomForRun(name string, kind wire.CallerKind) *wire.OpResult {
-	share := maxRuns
+// checkRunQuota returns a refusal if another run would exceed maxRuns, the job's quota, or the quota of
+// anonymous external callers.
+func (s *Server) checkRunQuota(name string, kind wire.CallerKind) *wire.OpResult {
+	quota := maxRuns
 	if percent := s.config.SharePercent; percent > 0 && percent < 100 {
-		share = maxRuns / 100 * int(percent)
+		quota = maxRuns / 100 * int(percent)
 	}
 	var all, ofJob, outside int
 	s.config.Node.View(func(m *fsm.Machine) {
-		for other, j := range fsm.StateOf[*jobs.State](m).Jobs() {
+		for other, j := range fsm.StateOf[*jobfsm.State](m).Jobs() {
 			all += j.Unfinished()
 			outside += j.Outside
 			if other == name {
@@ -269,38 +276,40 @@ func (s *Server) noRoomForRun(name string, kind wire.CallerKind) *wire.OpResult 
 	})
 	switch {
 	case all >= maxRuns:
-		return refusedRun(wire.Code_CODE_FULL, "%d runs have not ended, the limit is %d", all, maxRuns)
-	case ofJob >= share:
-		return &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_FUNCTION, Detail: fmt.Sprintf("%d runs of job %s have not ended, the limit is %d", ofJob, name, share)}
-	case kind == wire.CallerKind_CALLER_KIND_OUTSIDE && outside >= share:
-		return &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_OUTSIDE, Detail: fmt.Sprintf("%d runs of callers from outside without a key have not ended, the limit is %d", outside, share)}
+		return refusalf(wire.Code_CODE_FULL, "%d runs have not ended, the limit is %d", all, maxRuns)
+	case ofJob >= quota:
+		return &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_FUNCTION, Detail: fmt.Sprintf("%d runs of job %s have not ended, the limit is %d", ofJob, name, quota)}
+	case kind == wire.CallerKind_CALLER_KIND_OUTSIDE && outside >= quota:
+		return &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_OUTSIDE, Detail: fmt.Sprintf("%d runs of callers from outside without a key have not ended, the limit is %d", outside, quota)}
 	}
 	return nil
 }
 
-// mayFind says whether a run is of this job, and the job may be shown to the caller. What is not known yet is found by nobody.
-func (s *Server) mayFind(id []byte, name string, who asker) (found bool) {
+// canSeeRun reports whether the run exists on this node, belongs to the named job, and is visible to the
+// caller.
+func (s *Server) canSeeRun(id []byte, name string, who principal) (found bool) {
 	s.config.Node.View(func(m *fsm.Machine) {
-		if state := fsm.StateOf[*jobs.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
+		if state := fsm.StateOf[*jobfsm.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
 			run := state.Run(raftcmd.ID(id))
-			found = run != nil && shownTo(state.Configured(), name, who) == run.GetJob()
+			found = run != nil && visibleJobName(state.Configured(), name, who) == run.GetJob()
 		}
 	})
 	return found
 }
 
-// GetRun reads one run; with a wait it answers when the run has ended, or the time is up.
+// GetRun returns one run. If the request has a wait time, it responds when the run has finished or the time
+// is up.
 func (s *Server) GetRun(ctx context.Context, r *connect.Request[wire.GetJobRunRequest]) (*connect.Response[wire.GetJobRunResponse], error) {
 	if len(r.Msg.GetId()) != len(raftcmd.ID{}) {
 		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("id must have 16 bytes"))
 	}
 	id := raftcmd.ID(r.Msg.GetId())
 	var run *wire.JobRun
-	err := s.untilEnded(ctx, id, r.Msg.GetWaitMs(), func() (over bool, err error) {
-		err = s.readJobs(ctx, func(state *jobs.State) {
+	err := s.longPoll(ctx, id, r.Msg.GetWaitMs(), func() (finished bool, err error) {
+		err = s.readJobs(ctx, func(state *jobfsm.State) {
 			run = nil
-			if known := state.Run(id); known != nil && shownTo(state.Configured(), r.Msg.GetJob(), askerOf(r.Msg)) == known.GetJob() {
-				run = shown(known)
+			if known := state.Run(id); known != nil && visibleJobName(state.Configured(), r.Msg.GetJob(), principalOf(r.Msg)) == known.GetJob() {
+				run = runSummary(known)
 			}
 		})
 		return run == nil || run.GetEndedUnixMs() != 0, err
@@ -311,34 +320,35 @@ func (s *Server) GetRun(ctx context.Context, r *connect.Request[wire.GetJobRunRe
 	if seq := run.GetOutputSeq(); seq > 0 {
 		output, err := s.config.Node.Payload(seq)
 		if err != nil {
-			return nil, s.failed(err)
+			return nil, s.toRPCError(err)
 		}
 		run.Output, run.OutputSeq = output, 0
 	}
 	return connect.NewResponse(&wire.GetJobRunResponse{Run: run}), nil
 }
 
-// untilEnded looks until what has this id has ended or the time is up; look says whether it has.
-func (s *Server) untilEnded(ctx context.Context, id raftcmd.ID, waitMs uint64, look func() (over bool, err error)) error {
+// longPoll calls check until it reports that the call or run id has finished, or until waitMs have passed.
+// Between checks, it sleeps until OnApplied signals id.
+func (s *Server) longPoll(ctx context.Context, id raftcmd.ID, waitMs uint64, check func() (finished bool, err error)) error {
 	wait := time.Duration(min(waitMs, uint64(maxWait/time.Millisecond))) * time.Millisecond
 	var ended <-chan struct{}
 	if wait > 0 {
-		// Before the first look, so that no end is missed.
-		wakes, stop, ok := s.waiters.add(id)
+		// Register before the first check, so that no signal is missed.
+		wakeups, stop, ok := s.waiters.add(id)
 		if !ok {
 			return connect.NewError(connect.CodeResourceExhausted, errors.New("too many wait for an end; ask without a wait"))
 		}
 		defer stop()
-		ended = wakes
+		ended = wakeups
 	}
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	for last := wait == 0; ; {
-		over, err := look()
+		finished, err := check()
 		if err != nil {
-			return s.failed(err)
+			return s.toRPCError(err)
 		}
-		if over || last {
+		if finished || last {
 			return nil
 		}
 		select {
@@ -346,28 +356,29 @@ func (s *Server) untilEnded(ctx context.Context, id raftcmd.ID, waitMs uint64, l
 		case <-timer.C:
 			last = true
 		case <-ctx.Done():
-			return s.failed(ctx.Err())
+			return s.toRPCError(ctx.Err())
 		}
 	}
 }
 
-// readJobs shows all that was committed before.
-func (s *Server) readJobs(ctx context.Context, read func(*jobs.State)) error {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+// readJobs calls read with the jobs' state after a read barrier. It does not call read if there is no such
+// state yet.
+func (s *Server) readJobs(ctx context.Context, read func(*jobfsm.State)) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if err := s.config.Node.ReadBarrier(ctx); err != nil {
 		return err
 	}
 	s.config.Node.View(func(m *fsm.Machine) {
-		if state := fsm.StateOf[*jobs.State](m); state != nil {
+		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
 			read(state)
 		}
 	})
 	return nil
 }
 
-// shown is a copy of a run without its request.
-func shown(run *wire.JobRun) *wire.JobRun {
+// runSummary returns a copy of run without its request, or nil if run is nil.
+func runSummary(run *wire.JobRun) *wire.JobRun {
 	if run == nil {
 		return nil
 	}
@@ -377,95 +388,97 @@ func shown(run *wire.JobRun) *wire.JobRun {
 	}
 }
 
-func allShown(runs []*wire.JobRun) []*wire.JobRun {
+func runSummaries(runs []*wire.JobRun) []*wire.JobRun {
 	list := make([]*wire.JobRun, len(runs))
 	for i, run := range runs {
-		list[i] = shown(run)
+		list[i] = runSummary(run)
 		list[i].OutputSeq = 0
 	}
 	return list
 }
 
-// ListRuns lists the runs of a job: those that have begun or ended, newest first, then those that wait, oldest first.
+// ListRuns lists the runs of a job: first the started and finished ones, newest first, then the queued ones,
+// oldest first.
 func (s *Server) ListRuns(ctx context.Context, r *connect.Request[wire.ListJobRunsRequest]) (*connect.Response[wire.ListJobRunsResponse], error) {
 	limit := int(min(r.Msg.GetLimit(), maxListedRuns))
 	if limit == 0 {
-		limit = listedRuns
+		limit = defaultListedRuns
 	}
-	answer := &wire.ListJobRunsResponse{}
-	err := s.readJobs(ctx, func(state *jobs.State) {
-		name := shownTo(state.Configured(), r.Msg.GetJob(), askerOf(r.Msg))
-		answer.Found = name != ""
+	resp := &wire.ListJobRunsResponse{}
+	err := s.readJobs(ctx, func(state *jobfsm.State) {
+		name := visibleJobName(state.Configured(), r.Msg.GetJob(), principalOf(r.Msg))
+		resp.Found = name != ""
 		j := state.Jobs()[name]
 		if j == nil {
 			return
 		}
-		past := slices.Concat(last(j.Begun, limit), last(j.Ended, limit))
-		slices.SortFunc(past, func(a, b *wire.JobRun) int { return byPlace(b, a) })
-		answer.Runs, answer.Queued = allShown(slices.Concat(past[:min(limit, len(past))], j.Queued[:min(limit, len(j.Queued))])), uint64(len(j.Queued))
+		past := slices.Concat(lastN(j.Begun, limit), lastN(j.Ended, limit))
+		slices.SortFunc(past, func(a, b *wire.JobRun) int { return compareRunOrder(b, a) })
+		resp.Runs, resp.Queued = runSummaries(slices.Concat(past[:min(limit, len(past))], j.Queued[:min(limit, len(j.Queued))])), uint64(len(j.Queued))
 	})
 	if err != nil {
-		return nil, s.failed(err)
+		return nil, s.toRPCError(err)
 	}
-	return connect.NewResponse(answer), nil
+	return connect.NewResponse(resp), nil
 }
 
-func byPlace(a, b *wire.JobRun) int { return cmp.Compare(a.GetPlace(), b.GetPlace()) }
+func compareRunOrder(a, b *wire.JobRun) int { return cmp.Compare(a.GetPlace(), b.GetPlace()) }
 
-func last(list []*wire.JobRun, n int) []*wire.JobRun { return list[max(0, len(list)-n):] }
+func lastN(list []*wire.JobRun, n int) []*wire.JobRun { return list[max(0, len(list)-n):] }
 
 // ListJobs lists the jobs that can be run.
 func (s *Server) ListJobs(ctx context.Context, r *connect.Request[wire.ListJobsRequest]) (*connect.Response[wire.ListJobsResponse], error) {
-	answer := &wire.ListJobsResponse{}
-	var setup *wire.JobConfigure
-	err := s.readJobs(ctx, func(state *jobs.State) {
-		setup = state.Configured()
-		answer.Unavailable = setup.GetUnavailable()
-		if setup == nil {
-			answer.Unavailable = "no scaler has said yet which jobs there are"
+	resp := &wire.ListJobsResponse{}
+	var catalog *wire.JobConfigure
+	err := s.readJobs(ctx, func(state *jobfsm.State) {
+		catalog = state.Configured()
+		resp.Unavailable = catalog.GetUnavailable()
+		if catalog == nil {
+			resp.Unavailable = "no scaler has said yet which jobs there are"
 		}
-		if s.config.Node.KindVersion(jobs.Kind.Name) == 0 {
-			answer.Unavailable = olderNode
+		if s.config.Node.KindVersion(jobfsm.Kind.Name) == 0 {
+			resp.Unavailable = olderNodeDetail
 		}
-		schedules := firstSchedules(state)
-		for _, one := range setup.GetJobs() {
-			if shownTo(setup, one.GetName(), askerOf(r.Msg)) == "" {
+		schedules := statusSchedulesByJob(state)
+		for _, jobConfig := range catalog.GetJobs() {
+			if visibleJobName(catalog, jobConfig.GetName(), principalOf(r.Msg)) == "" {
 				continue
 			}
-			status := &wire.JobStatus{Job: one, Schedules: schedules[one.GetName()]}
-			if j := state.Jobs()[one.GetName()]; j != nil {
-				status.Queued, status.Begun = uint64(len(j.Queued)), allShown(j.Begun)
+			status := &wire.JobStatus{Job: jobConfig, Schedules: schedules[jobConfig.GetName()]}
+			if j := state.Jobs()[jobConfig.GetName()]; j != nil {
+				status.Queued, status.Begun = uint64(len(j.Queued)), runSummaries(j.Begun)
 				status.Accepted, status.Succeeded, status.Failed, status.Cancelled = j.Accepted, j.Succeeded, j.Failed, j.Cancelled
 			}
-			answer.Jobs = append(answer.Jobs, status)
+			resp.Jobs = append(resp.Jobs, status)
 		}
 	})
 	if err != nil {
-		return nil, s.failed(err)
+		return nil, s.toRPCError(err)
 	}
-	for _, status := range answer.GetJobs() {
-		complete(setup, status.GetSchedules())
-		wish, err := wantedCallback(setup, status.GetJob().GetName())
-		if err == nil && wish.function != "" && s.config.Table.Synced() {
-			_, err = s.calledBack(wish)
+	for _, status := range resp.GetJobs() {
+		fillScheduleDetails(catalog, status.GetSchedules())
+		target, err := callbackTargetOf(catalog, status.GetJob().GetName())
+		if err == nil && target.function != "" && s.config.Table.Synced() {
+			_, err = s.resolveCallbackFunction(target)
 		}
 		if err != nil {
-			told := status.GetJob()
+			original := status.GetJob()
 			status.Job = &wire.JobConfiguration{
-				Name: told.GetName(), Namespace: told.GetNamespace(), Configuration: told.GetConfiguration(), Problems: append(slices.Clone(told.GetProblems()), err.Error()),
+				Name: original.GetName(), Namespace: original.GetNamespace(), Configuration: original.GetConfiguration(), Problems: append(slices.Clone(original.GetProblems()), err.Error()),
 			}
 		}
 	}
-	return connect.NewResponse(answer), nil
+	return connect.NewResponse(resp), nil
 }
 
-// Work lists what the leading scaler has to look after.
+// Work returns the runs and schedules that the leading scaler must act on: the runs it asks about, started
+// runs that it does not know, and the next queued runs.
 func (s *Server) Work(ctx context.Context, r *connect.Request[wire.JobWorkRequest]) (*connect.Response[wire.JobWorkResponse], error) {
-	answer := &wire.JobWorkResponse{NowUnixMs: time.Now().UnixMilli()}
-	most := int(min(r.Msg.GetQueued(), maxQueuedWork))
+	resp := &wire.JobWorkResponse{NowUnixMs: time.Now().UnixMilli()}
+	maxQueued := int(min(r.Msg.GetQueued(), maxQueuedWork))
 	var missing, waiting, seen []*wire.JobRun
-	turns := map[*wire.JobRun]int{} // which of its job's places a run that waits would take
-	err := s.readJobs(ctx, func(state *jobs.State) {
+	positions := map[*wire.JobRun]int{} // position of each queued run within its job
+	err := s.readJobs(ctx, func(state *jobfsm.State) {
 		known := make(map[raftcmd.ID]bool, len(r.Msg.GetAlso()))
 		for _, id := range r.Msg.GetAlso() {
 			if len(id) != len(raftcmd.ID{}) || known[raftcmd.ID(id)] {
@@ -473,77 +486,82 @@ func (s *Server) Work(ctx context.Context, r *connect.Request[wire.JobWorkReques
 			}
 			known[raftcmd.ID(id)] = true
 			if run := state.Run(raftcmd.ID(id)); run != nil {
-				seen = append(seen, work(run))
+				seen = append(seen, runForScaler(run))
 			}
 		}
 		for _, j := range state.Jobs() {
-			for i, run := range slices.Concat(j.Begun, j.Queued[:min(most, len(j.Queued))]) {
+			for i, run := range slices.Concat(j.Begun, j.Queued[:min(maxQueued, len(j.Queued))]) {
 				switch {
 				case known[raftcmd.ID(run.GetId())]:
 				case i < len(j.Begun):
-					missing = append(missing, work(run))
+					missing = append(missing, runForScaler(run))
 				default:
-					waiting = append(waiting, work(run))
-					turns[waiting[len(waiting)-1]] = i
+					waiting = append(waiting, runForScaler(run))
+					positions[waiting[len(waiting)-1]] = i
 				}
 			}
 		}
-		answer.Schedules, answer.ScheduleCount = someSchedules(state.SchedulesAfter(r.Msg.GetSchedulesAfter())), uint64(len(state.Schedules()))
+		resp.Schedules, resp.ScheduleCount = schedulePage(state.SchedulesAfter(r.Msg.GetSchedulesAfter())), uint64(len(state.Schedules()))
 	})
 	if err != nil {
-		return nil, s.failed(err)
+		return nil, s.toRPCError(err)
 	}
-	// What the orchestrator does not have yet needs its request most. Then come runs that wait, in turns, so that one job with large requests
-	// does not hold up the others. One for whose request there is no room is left out.
-	slices.SortFunc(waiting, func(a, b *wire.JobRun) int { return cmp.Or(cmp.Compare(turns[a], turns[b]), byPlace(a, b)) })
-	read := make(map[string]bool, len(r.Msg.GetRead()))
+	// Fill in requests by priority until the size limit is reached. Started runs that the orchestrator lacks
+	// come first. Queued runs follow round-robin over the jobs, so that one job with large requests does not
+	// starve the others. A queued run whose request does not fit is omitted.
+	slices.SortFunc(waiting, func(a, b *wire.JobRun) int {
+		return cmp.Or(cmp.Compare(positions[a], positions[b]), compareRunOrder(a, b))
+	})
+	alreadySent := make(map[string]bool, len(r.Msg.GetRead()))
 	for _, id := range r.Msg.GetRead() {
-		read[string(id)] = true
+		alreadySent[string(id)] = true
 	}
-	room := maxRequestBytes
+	remainingBytes := maxWorkRequestBytes
 	for _, part := range [][]*wire.JobRun{missing, waiting, seen} {
-		if err := s.fillRequests(part, read, &room); err != nil {
-			return nil, s.failed(err)
+		if err := s.fillRequests(part, alreadySent, &remainingBytes); err != nil {
+			return nil, s.toRPCError(err)
 		}
 	}
-	waiting = slices.DeleteFunc(waiting, func(run *wire.JobRun) bool { return run.GetRequestSeq() > 0 && !read[string(run.GetId())] })
-	answer.Runs = slices.Concat(missing, waiting, seen)
-	slices.SortFunc(answer.Runs, byPlace)
-	return connect.NewResponse(answer), nil
+	waiting = slices.DeleteFunc(waiting, func(run *wire.JobRun) bool { return run.GetRequestSeq() > 0 && !alreadySent[string(run.GetId())] })
+	resp.Runs = slices.Concat(missing, waiting, seen)
+	slices.SortFunc(resp.Runs, compareRunOrder)
+	return connect.NewResponse(resp), nil
 }
 
-// maxRequestBytes bounds the requests in one answer to the scaler, which asks after every change.
-const maxRequestBytes = 2 << 20
+// maxWorkRequestBytes limits the total size of run requests in one response of Work, which the scaler calls
+// after every change.
+const maxWorkRequestBytes = 2 << 20
 
-// work is a run for the scaler. Its request follows, unless there is no room for it.
-func work(run *wire.JobRun) *wire.JobRun {
-	told := shown(run)
-	told.Request, told.RequestSeq, told.OutputSeq = run.GetRequest(), run.GetRequestSeq(), 0
-	return told
+// runForScaler returns a copy of run for Work. If its request is stored separately, fillRequests loads it.
+func runForScaler(run *wire.JobRun) *wire.JobRun {
+	summary := runSummary(run)
+	summary.Request, summary.RequestSeq, summary.OutputSeq = run.GetRequest(), run.GetRequestSeq(), 0
+	return summary
 }
 
-// fillRequests puts requests in the places of their numbers, but for those that were read before, and as long as there is room.
-func (s *Server) fillRequests(runs []*wire.JobRun, read map[string]bool, room *int) error {
+// fillRequests loads the requests that runs refer to by sequence number, skipping those in alreadySent, until
+// remainingBytes is used up.
+func (s *Server) fillRequests(runs []*wire.JobRun, alreadySent map[string]bool, remainingBytes *int) error {
 	for _, run := range runs {
-		if *room <= 0 {
+		if *remainingBytes <= 0 {
 			return nil
 		}
 		if run.GetRequestSeq() == 0 {
-			*room -= len(run.GetRequest()) // a run that was accepted when requests were kept in records
+			*remainingBytes -= len(run.GetRequest()) // accepted by a release that stored requests inline
 			continue
 		}
-		if read[string(run.GetId())] {
+		if alreadySent[string(run.GetId())] {
 			continue
 		}
 		request, err := s.config.Node.Payload(run.GetRequestSeq())
 		if errors.Is(err, statestore.ErrNotFound) {
-			continue // the run was forgotten a moment ago
+			continue // the run was just deleted
 		}
 		if err != nil {
 			return err
 		}
 		run.Request, run.RequestSeq = request, 0
-		*room -= len(request)
+		*remainingBytes -= len(request)
 	}
 	return nil
 }

@@ -8,119 +8,123 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	jobs "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// mostLate bounds the late schedules of one answer.
-const mostLate = 1000
+// maxLateSchedules limits the late schedules in one response.
+const maxLateSchedules = 1000
 
-// standing is how far a schedule has come, copied out of the state.
-type standing struct {
-	mark
-	job     string
-	text    []byte
-	running bool
-	failure string
+// scheduleProgress is the state of a schedule, copied out of the state machine.
+type scheduleProgress struct {
+	scheduleCursor
+	job        string
+	definition []byte // JSON
+	running    bool
+	failure    string // why the latest run failed; empty if it did not
 }
 
-// mark is a schedule with the last instant whose run has succeeded. The next instant follows from both.
-type mark struct {
-	id   raftcmd.ID
-	done int64
+// scheduleCursor identifies a schedule and the latest due time whose run succeeded. Together they determine
+// the next due time.
+type scheduleCursor struct {
+	id                raftcmd.ID
+	lastSuccessUnixMs int64
 }
 
-// lateSchedules are those that were due, and have not succeeded since. The edges judge which of them is a trouble.
+// lateSchedules returns the schedules that have become due and not succeeded since. The edges decide which of
+// them to report as a health issue.
 func (s *Server) lateSchedules(now time.Time) []*wire.LateSchedule {
-	var all []standing
+	var all []scheduleProgress
 	s.config.Node.View(func(m *fsm.Machine) {
-		if state := fsm.StateOf[*jobs.State](m); state != nil {
-			all = standings(state.Schedules(), state.Jobs())
+		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
+			all = collectProgress(state.Schedules(), state.Jobs())
 		}
 	})
-	return s.instants.late(all, now)
+	return s.dueTimes.findLate(all, now)
 }
 
-func standings(schedules []*wire.JobSchedule, runs map[string]*jobs.Job) []standing {
-	ended, running, seen := map[string]*wire.JobRun{}, map[string]bool{}, map[string]bool{}
-	all := make([]standing, len(schedules))
-	for i, one := range schedules {
-		name, done := one.GetJob(), one.GetDoneUnixMs()
-		if j := runs[name]; j != nil && one.GetLastUnixMs() > done && !seen[name] {
+func collectProgress(schedules []*wire.JobSchedule, runs map[string]*jobfsm.Job) []scheduleProgress {
+	lastEnded, running, seen := map[string]*wire.JobRun{}, map[string]bool{}, map[string]bool{}
+	all := make([]scheduleProgress, len(schedules))
+	for i, schedule := range schedules {
+		name, doneUnixMs := schedule.GetJob(), schedule.GetDoneUnixMs()
+		if j := runs[name]; j != nil && schedule.GetLastUnixMs() > doneUnixMs && !seen[name] {
 			seen[name] = true
 			for _, run := range j.Begun {
 				running[string(run.GetSchedule())] = true
 			}
 			for _, run := range j.Ended {
-				if run.GetInstantUnixMs() > ended[string(run.GetSchedule())].GetInstantUnixMs() {
-					ended[string(run.GetSchedule())] = run
+				if run.GetInstantUnixMs() > lastEnded[string(run.GetSchedule())].GetInstantUnixMs() {
+					lastEnded[string(run.GetSchedule())] = run
 				}
 			}
 		}
-		all[i] = standing{
-			mark: mark{raftcmd.ID(one.GetId()), done}, job: name, text: one.GetSchedule(),
-			running: running[string(one.GetId())],
+		all[i] = scheduleProgress{
+			scheduleCursor: scheduleCursor{raftcmd.ID(schedule.GetId()), doneUnixMs}, job: name, definition: schedule.GetSchedule(),
+			running: running[string(schedule.GetId())],
 		}
-		if run := ended[string(one.GetId())]; run.GetInstantUnixMs() > done {
+		if run := lastEnded[string(schedule.GetId())]; run.GetInstantUnixMs() > doneUnixMs {
 			all[i].failure = cmp.Or(run.GetDetail(), strings.ToLower(job.StateOf(run)))
 		}
 	}
 	return all
 }
 
-// instants remembers when schedules are due: each live page asks twice a second, and there may be 20,000 to parse.
-type instants struct {
-	mu    sync.Mutex
-	known map[mark]nextInstant // of the last question
+// dueTimeCache caches the next due time of each schedule. Every open dashboard asks twice a second, and there
+// may be 20,000 schedules to parse.
+type dueTimeCache struct {
+	mu      sync.Mutex
+	entries map[scheduleCursor]dueTime // the schedules seen by the last findLate
 }
 
-type nextInstant struct {
-	fields string
-	at     time.Time // zero: never
+type dueTime struct {
+	cronSpec string
+	at       time.Time // zero if the schedule is never due
 }
 
-func (k *instants) late(all []standing, now time.Time) []*wire.LateSchedule {
+// findLate returns the overdue schedules: first those whose run failed, then the others, most overdue first.
+func (k *dueTimeCache) findLate(all []scheduleProgress, now time.Time) []*wire.LateSchedule {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	known := make(map[mark]nextInstant, len(all))
+	known := make(map[scheduleCursor]dueTime, len(all))
 	var failed, others []*wire.LateSchedule
-	for _, one := range all {
-		next, ok := k.known[one.mark]
+	for _, progress := range all {
+		next, ok := k.entries[progress.scheduleCursor]
 		if !ok {
-			next = one.next()
+			next = progress.nextDueTime()
 		}
-		known[one.mark] = next
+		known[progress.scheduleCursor] = next
 		if next.at.IsZero() || next.at.After(now) {
 			continue
 		}
 		late := &wire.LateSchedule{
-			Job: one.job, Schedule: next.fields, OverdueMs: uint64(now.Sub(next.at).Milliseconds()),
-			Running: one.running, Failure: one.failure,
+			Job: progress.job, Schedule: next.cronSpec, OverdueMs: uint64(now.Sub(next.at).Milliseconds()),
+			Running: progress.running, Failure: progress.failure,
 		}
-		if one.failure != "" {
+		if progress.failure != "" {
 			failed = append(failed, late)
 		} else {
 			others = append(others, late)
 		}
 	}
-	k.known = known
+	k.entries = known
 	slices.SortStableFunc(others, func(a, b *wire.LateSchedule) int {
 		return cmp.Compare(b.GetOverdueMs(), a.GetOverdueMs())
 	})
 	late := slices.Concat(failed, others)
-	return late[:min(len(late), mostLate)]
+	return late[:min(len(late), maxLateSchedules)]
 }
 
-func (s standing) next() nextInstant {
-	schedule, err := job.ParseSchedule(s.text)
+func (s scheduleProgress) nextDueTime() dueTime {
+	schedule, err := job.ParseSchedule(s.definition)
 	if err != nil {
-		return nextInstant{} // it was read when it was accepted
+		return dueTime{} // it was valid when it was accepted
 	}
 	due, err := schedule.Check()
 	if err != nil {
-		return nextInstant{}
+		return dueTime{}
 	}
-	return nextInstant{fields: schedule.Schedule, at: due.Next(time.UnixMilli(s.done))}
+	return dueTime{cronSpec: schedule.Schedule, at: due.Next(time.UnixMilli(s.lastSuccessUnixMs))}
 }

@@ -4,170 +4,174 @@ import (
 	"fmt"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// admission decides which accepts of a batch there is room for. Its figures are those of the state machine and of the batch so far: two
-// batches that are decided at the same moment can go over a limit by as many calls as they have.
+// admission decides which accepts of a batch fit within the queue's limits and quotas. It counts the state
+// machine's usage plus the batch so far, so two concurrent batches can exceed a limit by their own size.
 type admission struct {
 	machine *fsm.Machine
 	config  *Config
 
-	most  fsm.Holding // that one function, or all callers from outside without a key, may have
-	added map[string]fsm.Holding
-	all   fsm.Holding
-	// outside has a share of its own, whatever the functions.
+	quota fsm.Holding            // for each function, and for all anonymous external callers together
+	added map[string]fsm.Holding // by this batch so far, per function
+	total fsm.Holding
+	// outside is the usage of anonymous external callers, over all functions.
 	outside fsm.Holding
 }
 
-// refuseWhenFull takes those accepts out for which there is no room, but for repeats, which enqueue nothing.
-func (b *submission) refuseWhenFull() {
-	room := b.server.config.Node.Room()
+// refuseOverQuota removes the accepts that exceed a limit from the batch. Duplicates of stored calls stay,
+// because they enqueue nothing.
+func (b *submission) refuseOverQuota() {
+	freeBytes := b.server.config.Node.Room()
 	b.server.config.Node.View(func(m *fsm.Machine) {
-		a := admission{machine: m, config: &b.server.config, all: m.All(), outside: m.Outside()}
-		a.most = a.shares(room)
+		a := admission{machine: m, config: &b.server.config, total: m.All(), outside: m.Outside()}
+		a.quota = a.computeQuota(freeBytes)
 		if a.fitsEveryLimit(b.commands) {
 			return
 		}
 		a.added = map[string]fsm.Holding{}
 		kept, refused := 0, false
 		for i, c := range b.commands {
-			if b.owners[i].run != nil && refused { // its accept
-				b.drop(&b.owners[i])
+			if b.origins[i].reservation != nil && refused { // a grant whose accept was just refused
+				b.releaseReservation(&b.origins[i])
 				continue
 			}
 			refused = false
-			if reason, why := a.refusal(c); why != "" {
-				o := b.owners[i]
-				b.refuse(o.first, o.count, wire.Code_CODE_FULL, why)
+			if reason, detail := a.checkCommand(c); detail != "" {
+				o := b.origins[i]
+				b.refuseOps(o.first, o.count, wire.Code_CODE_FULL, detail)
 				for j := range o.count {
 					b.results[o.first+j].Reason = reason
 				}
 				refused = true
 				continue
 			}
-			b.commands[kept], b.owners[kept] = c, b.owners[i]
+			b.commands[kept], b.origins[kept] = c, b.origins[i]
 			kept++
 		}
-		b.commands, b.owners = b.commands[:kept], b.owners[:kept]
+		b.commands, b.origins = b.commands[:kept], b.origins[:kept]
 	})
 }
 
-// share of a limit that one may have; 0: there is none.
-func (c *Config) share(of uint64) uint64 {
-	if p := c.SharePercent; of > 0 && p > 0 && p < 100 {
-		return max(1, of/100*p+of%100*p/100)
+// quotaOf returns SharePercent of limit, or 0 if no quota applies.
+func (c *Config) quotaOf(limit uint64) uint64 {
+	if p := c.SharePercent; limit > 0 && p > 0 && p < 100 {
+		return max(1, limit/100*p+limit%100*p/100)
 	}
 	return 0
 }
 
-// shares of what there is. room is what the disk still takes: with what the calls have of it, it is what there is for calls.
-func (a *admission) shares(room int64) fsm.Holding {
-	part := a.config.share
+// computeQuota returns the quota in calls, keys and bytes. The byte quota is a percentage of the space
+// available to calls, which is what they use already plus freeBytes.
+func (a *admission) computeQuota(freeBytes int64) fsm.Holding {
+	part := a.config.quotaOf
 	return fsm.Holding{
-		Calls: part(a.config.MaxUnfinished), Keys: part(a.config.MaxKeys), Bytes: part(a.all.Bytes + uint64(max(room, 1))),
+		Calls: part(a.config.MaxUnfinished), Keys: part(a.config.MaxKeys), Bytes: part(a.total.Bytes + uint64(max(freeBytes, 1))),
 	}
 }
 
-// NoRoomForResult says why there is no room for so many bytes that a call's function answered; empty: there is. Results have half of a
-// share at most, so that those who keep all they can still have their calls accepted. percent is Config.SharePercent; room is what the disk
-// takes before calls are refused, in bytes.
-func NoRoomForResult(m *fsm.Machine, percent uint64, room int64, c fsm.Call, bytes uint64) string {
-	if room <= 0 {
+// CheckResultQuota returns the reason why a response of the given size cannot be stored for c, or "" if it
+// can. Stored responses may use at most half of a quota, so that callers who keep all results can still
+// submit calls. percent is Config.SharePercent, and freeBytes is Node.Room.
+func NoRoomForResult /*→CheckResultQuota*/ (m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Call, bytes uint64) string {
+	if freeBytes <= 0 {
 		return "the disk of the queue is nearly full"
 	}
-	a := admission{config: &Config{SharePercent: percent}, all: m.All()}
-	most := a.shares(room)
-	ofFunction := most
+	a := admission{config: &Config{SharePercent: percent}, total: m.All()}
+	quota := a.computeQuota(freeBytes)
+	functionQuota := quota
 	if c.Outside {
-		ofFunction = anonymousLimit(most)
+		functionQuota = anonymousLimit(quota)
 	}
 	switch {
-	case most.Bytes == 0:
+	case quota.Bytes == 0:
 		return ""
-	case m.HoldingOf(c.Function).Results+bytes > ofFunction.Bytes/2:
+	case m.HoldingOf(c.Function).Results+bytes > functionQuota.Bytes/2:
 		return "the kept results of " + c.Function + " take as much of the queue as they may (QUEUE_SHARE_PERCENT)"
-	case c.Outside && m.Outside().Results+bytes > most.Bytes/2:
+	case c.Outside && m.Outside().Results+bytes > quota.Bytes/2:
 		return "the kept results of callers from outside without a key take as much of the queue as they may (QUEUE_SHARE_PERCENT)"
 	default:
 		return ""
 	}
 }
 
-// anonymousLimit returns a function's limit for calls from outside. The last tenth of the share is reserved for
-// functions and key holders, so anonymous callers cannot shut them out.
-func anonymousLimit(most fsm.Holding) fsm.Holding {
-	return fsm.Holding{Calls: most.Calls - most.Calls/10, Bytes: most.Bytes - most.Bytes/10, Keys: most.Keys - most.Keys/10}
+// anonymousLimit returns a function's limit for anonymous external calls. The last tenth of the quota is
+// reserved for functions and key holders, so anonymous callers cannot shut them out.
+func anonymousLimit(quota fsm.Holding) fsm.Holding {
+	return fsm.Holding{Calls: quota.Calls - quota.Calls/10, Bytes: quota.Bytes - quota.Bytes/10, Keys: quota.Keys - quota.Keys/10}
 }
 
 // fitsEveryLimit reports whether the whole batch fits under the strictest limit, which is the usual case. Then no
 // call needs a check of its own.
 func (a *admission) fitsEveryLimit(commands []raftcmd.Command) bool {
-	within := func(held, more, most uint64) bool { return most == 0 || held+more <= most }
+	fits := func(held, more, limit uint64) bool { return limit == 0 || held+more <= limit }
 	n, bytes := uint64(len(commands)), uint64(0)
-	if a.most.Bytes > 0 {
+	if a.quota.Bytes > 0 {
 		for _, c := range commands {
 			if accept, ok := c.(raftcmd.Accept); ok {
 				bytes += uint64(len(accept.Payload)) + accept.Body.Size
 			}
 		}
 	}
-	least := anonymousLimit(a.most)
-	return within(a.all.Calls, n, a.config.MaxUnfinished) && within(a.all.Calls, n, least.Calls) &&
-		within(a.all.Bytes, bytes, least.Bytes) && within(a.all.Keys, 2*n, least.Keys)
+	strictest := anonymousLimit(a.quota)
+	return fits(a.total.Calls, n, a.config.MaxUnfinished) && fits(a.total.Calls, n, strictest.Calls) &&
+		fits(a.total.Bytes, bytes, strictest.Bytes) && fits(a.total.Keys, 2*n, strictest.Keys)
 }
 
-// refusal of a command for which there is no room, for people; empty: there is, or it needs none.
-func (a *admission) refusal(c raftcmd.Command) (reason wire.Reason, why string) {
+// checkCommand admits c and adds it to the usage, or returns why it is refused. detail is empty if c is
+// admitted.
+func (a *admission) checkCommand(c raftcmd.Command) (reason wire.Reason, detail string) {
 	limit := a.config.MaxUnfinished
-	full := limit > 0 && a.all.Calls >= limit
-	if p, ok := c.(raftcmd.PutPart); ok && p.Number == 0 && full { // before the caller has sent the rest of it
-		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.all.Calls, limit)
+	full := limit > 0 && a.total.Calls >= limit
+	if p, ok := c.(raftcmd.PutPart); ok && p.Number == 0 && full { // refuse before the caller uploads the rest
+		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.total.Calls, limit)
 	}
 	accept, ok := c.(raftcmd.Accept)
 	if !ok || a.machine.Known(accept) {
 		return 0, ""
 	}
 	if full {
-		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.all.Calls, limit)
+		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.total.Calls, limit)
 	}
 	more := fsm.Holding{Calls: 1, Bytes: uint64(len(accept.Payload)) + accept.Body.Size}
 	if accept.Key != "" {
 		more.Keys = 1
 	}
-	added := sum(a.added[accept.Function], more)
-	most := a.most
+	added := addHoldings(a.added[accept.Function], more)
+	quota := a.quota
 	if accept.Outside {
-		most = anonymousLimit(most)
+		quota = anonymousLimit(quota)
 	}
-	if what := over(sum(a.machine.HoldingOf(accept.Function), added), more, most); what != "" {
+	if what := describeExceededQuota(addHoldings(a.machine.HoldingOf(accept.Function), added), more, quota); what != "" {
 		return wire.Reason_REASON_FUNCTION, fmt.Sprintf("function %s has %s", accept.Function, what)
 	}
 	if accept.Outside {
-		if what := over(sum(a.outside, more), more, a.most); what != "" {
+		if what := describeExceededQuota(addHoldings(a.outside, more), more, a.quota); what != "" {
 			return wire.Reason_REASON_OUTSIDE, "callers from outside without a key have " + what
 		}
-		a.outside = sum(a.outside, more)
+		a.outside = addHoldings(a.outside, more)
 	}
 	a.added[accept.Function] = added
-	a.all = sum(a.all, more)
+	a.total = addHoldings(a.total, more)
 	return 0, ""
 }
 
-func sum(a, b fsm.Holding) fsm.Holding {
+func addHoldings(a, b fsm.Holding) fsm.Holding {
 	return fsm.Holding{Calls: a.Calls + b.Calls, Bytes: a.Bytes + b.Bytes, Keys: a.Keys + b.Keys}
 }
 
-// over says of what there would be too much; empty: of nothing. Only what a call brings more of can keep it out.
-func over(would, more, most fsm.Holding) string {
+// describeExceededQuota names the quota that usage exceeds, or returns "". more is the new call's part of
+// usage; a call without an idempotency key is not held to the key quota.
+func describeExceededQuota(usage, more, quota fsm.Holding) string {
 	switch {
-	case most.Calls > 0 && would.Calls > most.Calls:
-		return fmt.Sprintf("as many calls in the queue as they may (%d, QUEUE_SHARE_PERCENT)", most.Calls)
-	case most.Bytes > 0 && would.Bytes > most.Bytes:
-		return fmt.Sprintf("as many bytes in the queue as they may (%d, QUEUE_SHARE_PERCENT)", most.Bytes)
-	case most.Keys > 0 && more.Keys > 0 && would.Keys > most.Keys:
-		return fmt.Sprintf("as many idempotency keys in the queue as they may (%d, QUEUE_SHARE_PERCENT)", most.Keys)
+	case quota.Calls > 0 && usage.Calls > quota.Calls:
+		return fmt.Sprintf("as many calls in the queue as they may (%d, QUEUE_SHARE_PERCENT)", quota.Calls)
+	case quota.Bytes > 0 && usage.Bytes > quota.Bytes:
+		return fmt.Sprintf("as many bytes in the queue as they may (%d, QUEUE_SHARE_PERCENT)", quota.Bytes)
+	case quota.Keys > 0 && more.Keys > 0 && usage.Keys > quota.Keys:
+		return fmt.Sprintf("as many idempotency keys in the queue as they may (%d, QUEUE_SHARE_PERCENT)", quota.Keys)
 	default:
 		return ""
 	}

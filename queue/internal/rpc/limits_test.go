@@ -5,28 +5,28 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Thirteen bodies of 64 MiB filled a disk of 1.2 GB. What one function, or all strangers, may have of it follows from what the disk takes
-// and what calls have of it already.
-func TestNobodyTakesMoreThanHalfOfTheDisk(t *testing.T) {
+// The byte quota of a function, and of all anonymous callers together, is a percentage of the free disk space
+// plus the space that calls already use.
+func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 	t.Parallel()
-	const room = 1000 // bytes, with nothing in the queue
+	const freeBytes = 1000 // bytes, with nothing in the queue
 	m := fsm.New()
 	index, held := uint64(0), int64(0)
-	take := func(function string, outside bool, size int) (reason wire.Reason, why string) {
+	tryAccept := func(function string, outside bool, size int) (reason wire.Reason, detail string) {
 		c := raftcmd.Accept{ID: raftcmd.ID{byte(index + 1)}, Function: function, Payload: make([]byte, size), Outside: outside}
-		a := admission{machine: m, config: &Config{SharePercent: 50}, all: m.All(), outside: m.Outside(), added: map[string]fsm.Holding{}}
-		a.most = a.shares(room - held)
-		roomy := a.fitsEveryLimit([]raftcmd.Command{c})
-		reason, why = a.refusal(c)
-		if why != "" {
-			if roomy {
-				t.Errorf("%d bytes of %s are refused at the second look only", size, function)
+		a := admission{machine: m, config: &Config{SharePercent: 50}, total: m.All(), outside: m.Outside(), added: map[string]fsm.Holding{}}
+		a.quota = a.computeQuota(freeBytes - held)
+		passedFastCheck := a.fitsEveryLimit([]raftcmd.Command{c})
+		reason, detail = a.checkCommand(c)
+		if detail != "" {
+			if passedFastCheck {
+				t.Errorf("%d bytes of %s passed fitsEveryLimit but were refused", size, function)
 			}
-			return reason, why
+			return reason, detail
 		}
 		index++
 		held += int64(size)
@@ -40,37 +40,37 @@ func TestNobodyTakesMoreThanHalfOfTheDisk(t *testing.T) {
 		refused  wire.Reason
 	}{
 		{"video", true, 400, 0},
-		{"video", true, 51, wire.Reason_REASON_FUNCTION}, // the last tenth of a function's share is not for strangers
+		{"video", true, 51, wire.Reason_REASON_FUNCTION}, // anonymous callers cannot use the last tenth
 		{"video", true, 50, 0},
-		{"other", true, 51, wire.Reason_REASON_OUTSIDE}, // strangers are one, whatever they call
+		{"other", true, 51, wire.Reason_REASON_OUTSIDE}, // they share one quota over all functions
 		{"other", true, 50, 0},
 		{"video", false, 51, wire.Reason_REASON_FUNCTION},
 		{"video", false, 50, 0},
 		{"shop", false, 400, 0},
 	} {
-		if reason, why := take(x.function, x.outside, x.size); reason != x.refused || (why != "") != (reason != 0) || why != "" && !strings.Contains(why, "bytes") {
-			t.Errorf("%d bytes of %s, outside %v: %v %q, want %v", x.size, x.function, x.outside, reason, why, x.refused)
+		if reason, detail := tryAccept(x.function, x.outside, x.size); reason != x.refused || (detail != "") != (reason != 0) || detail != "" && !strings.Contains(detail, "bytes") {
+			t.Errorf("%d bytes of %s, outside %v: %v %q, want %v", x.size, x.function, x.outside, reason, detail, x.refused)
 		}
 	}
-	// A large body counts, too, and one batch cannot have what two could not.
-	a := admission{machine: m, config: &Config{SharePercent: 50}, all: m.All(), added: map[string]fsm.Holding{}, most: fsm.Holding{Bytes: 500}}
+	// An uploaded body counts too, and so do earlier accepts of the same batch.
+	a := admission{machine: m, config: &Config{SharePercent: 50}, total: m.All(), added: map[string]fsm.Holding{}, quota: fsm.Holding{Bytes: 500}}
 	large := raftcmd.Accept{Function: "new", Body: raftcmd.Body{Parts: 1, Size: 300}}
-	if _, why := a.refusal(large); why != "" {
-		t.Error(why)
+	if _, detail := a.checkCommand(large); detail != "" {
+		t.Error(detail)
 	}
-	if _, why := a.refusal(large); why == "" {
-		t.Error("a batch goes over the share")
+	if _, detail := a.checkCommand(large); detail == "" {
+		t.Error("one batch exceeded the quota")
 	}
 }
 
-// Calls of a few bytes can be answered with a mebibyte each, and a caller can ask to keep that for a week.
-func TestKeptResultsTakeAtMostHalfOfAShare(t *testing.T) {
+// A call of a few bytes can have a response of 1 MiB, which its caller can ask to keep for a week.
+func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 	t.Parallel()
-	const room = 1000 // bytes, with nothing in the queue
+	const freeBytes = 1000 // bytes, with nothing in the queue
 	m := fsm.New()
 	index, held := uint64(0), int64(0)
 	m.Apply(1, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.OpenSession{Name: "edge"}}})
-	answer := func(function string, outside bool, size int) string {
+	tryKeepResult := func(function string, outside bool, size int) string {
 		id := raftcmd.ID{byte(index + 1)}
 		index += 3
 		m.Apply(index, raftcmd.Batch{Commands: []raftcmd.Command{
@@ -78,8 +78,8 @@ func TestKeptResultsTakeAtMostHalfOfAShare(t *testing.T) {
 			raftcmd.Grant{ID: id, Session: 1},
 		}})
 		call, _ := m.Call(id)
-		if why := NoRoomForResult(m, 50, room-held, call, uint64(size)); why != "" {
-			return why
+		if detail := NoRoomForResult(m, 50, freeBytes-held, call, uint64(size)); detail != "" {
+			return detail
 		}
 		held += int64(size)
 		m.Apply(index+1, raftcmd.Batch{Commands: []raftcmd.Command{
@@ -91,9 +91,9 @@ func TestKeptResultsTakeAtMostHalfOfAShare(t *testing.T) {
 		function string
 		outside  bool
 		size     int
-		why      string
+		detail   string
 	}{
-		{"video", true, 226, "the kept results of video"}, // the last tenth is not for strangers
+		{"video", true, 226, "the kept results of video"}, // anonymous callers cannot use the last tenth
 		{"video", true, 225, ""},
 		{"other", true, 26, "callers from outside"},
 		{"other", true, 25, ""},
@@ -101,22 +101,22 @@ func TestKeptResultsTakeAtMostHalfOfAShare(t *testing.T) {
 		{"video", false, 25, ""},
 		{"shop", false, 250, ""},
 	} {
-		if why := answer(x.function, x.outside, x.size); (why == "") != (x.why == "") || !strings.Contains(why, x.why) {
-			t.Errorf("%d bytes of %s, outside %v: %q, want %q", x.size, x.function, x.outside, why, x.why)
+		if detail := tryKeepResult(x.function, x.outside, x.size); (detail == "") != (x.detail == "") || !strings.Contains(detail, x.detail) {
+			t.Errorf("%d bytes of %s, outside %v: %q, want %q", x.size, x.function, x.outside, detail, x.detail)
 		}
 	}
-	if why := NoRoomForResult(m, 100, 0, fsm.Call{Function: "shop"}, 1); !strings.Contains(why, "disk") {
-		t.Errorf("with a full disk: %q", why)
+	if detail := NoRoomForResult(m, 100, 0, fsm.Call{Function: "shop"}, 1); !strings.Contains(detail, "disk") {
+		t.Errorf("with a full disk: %q", detail)
 	}
-	if why := NoRoomForResult(m, 100, 1, fsm.Call{Function: "shop"}, 1<<20); why != "" {
-		t.Errorf("where one may have all: %q", why)
+	if detail := NoRoomForResult(m, 100, 1, fsm.Call{Function: "shop"}, 1<<20); detail != "" {
+		t.Errorf("without a quota: %q", detail)
 	}
-	// They count as bytes of the queue, too, and give room when they go.
+	// Kept results count toward the queue's bytes until they expire.
 	if all := m.All(); all.Bytes != 525 || all.Results != 525 {
 		t.Errorf("all calls hold %+v", all)
 	}
 	m.Apply(index+2, raftcmd.Batch{NowUnixMs: 2000, Commands: []raftcmd.Command{raftcmd.Forget{}}})
 	if m.All().Results != 0 || m.All().Bytes != 0 || m.Outside().Results != 0 || m.HoldingOf("video").Results != 0 {
-		t.Errorf("when their time is up calls hold %+v", m.All())
+		t.Errorf("after expiry, calls hold %+v", m.All())
 	}
 }

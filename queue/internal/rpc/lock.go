@@ -4,15 +4,15 @@ import (
 	"context"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// acquireLock proposes to take a lock, because only the log gives a lock. But a scaler that does not lead asks twice
-// a second for a lock that another scaler holds. That refusal changes nothing, so the leader reads the refusal from
-// its state and writes no entry.
+// acquireLock adds the acquisition of a lock to the batch; only a log entry can grant a lock. A standby
+// scaler, however, asks twice a second for a lock that the leading scaler holds. Such a refusal changes
+// nothing, so the leader serves it from its state without writing an entry.
 func (b *submission) acquireLock(ctx context.Context, o *wire.AcquireLock, i int) error {
-	if !b.name("lock", o.GetLock(), i) {
+	if !b.checkName("lock", o.GetLock(), i) {
 		return nil
 	}
 	c := raftcmd.AcquireLock{Lock: o.GetLock(), Session: o.GetSession()}
@@ -22,11 +22,11 @@ func (b *submission) acquireLock(ctx context.Context, o *wire.AcquireLock, i int
 			return err
 		}
 		if r := b.lockRefusal(c); r.Code == fsm.Conflict {
-			b.refuse(i, 1, code(r.Code), r.Detail)
+			b.refuseOps(i, 1, toWireCode(r.Code), r.Detail)
 			return nil
 		}
 	}
-	b.propose(c, owner{first: i, count: 1})
+	b.addCommand(c, commandOrigin{first: i, count: 1})
 	return nil
 }
 

@@ -12,12 +12,12 @@ import (
 
 var _ wireconnect.LogServiceHandler = (*Server)(nil)
 
-// Read passes a log on from the leading scaler. This node needs no leader of the queue for it, and keeps nothing.
+// Read relays a log from the leading scaler. It needs no queue leader and stores nothing.
 func (s *Server) Read(ctx context.Context, r *connect.Request[wire.ReadLogRequest], stream *connect.ServerStream[wire.ReadLogResponse]) error {
 	err := s.config.ReadLog(ctx, r.Msg, stream.Send)
-	var said *connect.Error
-	if errors.As(err, &said) { // a new one, without what concerns the scaler's answer alone
-		return connect.NewError(said.Code(), errors.New(said.Message()))
+	var rpcErr *connect.Error
+	if errors.As(err, &rpcErr) { // rebuild the error, to drop the metadata of the scaler's response
+		return connect.NewError(rpcErr.Code(), errors.New(rpcErr.Message()))
 	}
 	return err
 }

@@ -17,24 +17,25 @@ import (
 )
 
 const (
-	pullDial  = 500 * time.Millisecond
-	pullPing  = time.Second      // a source that is silent for so long is asked, and given up after as much again
-	pullQuiet = 10 * time.Second // closes an unused connection, whose pings wake both programs
+	pullDialTimeout  = 500 * time.Millisecond
+	pullPingInterval = time.Second      // idle time before a ping, and the timeout of that ping
+	pullIdleTimeout  = 10 * time.Second // closes an unused connection, whose pings would wake both programs
 )
 
-// Puller reads the function table for this node: from the leading scaler, else from another queue node that has it.
+// Puller is this node's client for other programs. It fetches the function table from the leading scaler or,
+// failing that, from another queue node. It also relays logs and queries peers.
 type Puller struct {
 	client *http.Client
 	token  string
 	scheme string // http:// or https://
-	// Leader gives host:port of the leading scaler's API; empty: none is known.
-	leader func() string
-	peers  func() []string // host:port of the other nodes' APIs, today
-	next   int             // the peer to ask first
-	failed string          // the leader's address, when it did not answer the last time
+	// leader returns the host:port of the leading scaler's API, or "" if none is known.
+	leader       func() string
+	peers        func() []string // current host:port of the other nodes' APIs
+	nextPeer     int             // index of the peer to try next
+	failedSource string          // the source of the last Pull, if that failed
 }
 
-// NewPuller makes a puller that shows token. A nil configuration pulls unencrypted.
+// NewPuller returns a Puller that authenticates with token. If secure is nil, it does not use TLS.
 func NewPuller(token string, secure *tls.Config, leader func() string, peers func() []string) *Puller {
 	var protocols http.Protocols
 	protocols.SetHTTP2(secure != nil)
@@ -45,43 +46,44 @@ func NewPuller(token string, secure *tls.Config, leader func() string, peers fun
 	}
 	transport := &http.Transport{
 		Protocols:   &protocols,
-		DialContext: (&net.Dialer{Timeout: pullDial}).DialContext,
-		// Cloned: the transport adds what HTTP/2 needs to its own.
+		DialContext: (&net.Dialer{Timeout: pullDialTimeout}).DialContext,
+		// Cloned because the transport adds HTTP/2 settings to it.
 		TLSClientConfig:     secure.Clone(),
-		TLSHandshakeTimeout: pullDial + pullPing,
-		IdleConnTimeout:     pullQuiet,
-		HTTP2:               &http.HTTP2Config{SendPingTimeout: pullPing, PingTimeout: pullPing},
+		TLSHandshakeTimeout: pullDialTimeout + pullPingInterval,
+		IdleConnTimeout:     pullIdleTimeout,
+		HTTP2:               &http.HTTP2Config{SendPingTimeout: pullPingInterval, PingTimeout: pullPingInterval},
 	}
 	return &Puller{client: &http.Client{Transport: transport}, token: token, scheme: scheme, leader: leader, peers: peers}
 }
 
-// Close the connections that are idle.
+// Close closes idle connections.
 func (p *Puller) Close() { p.client.CloseIdleConnections() }
 
-// Pull yields the pages of one source. After a failure it is called again, and asks the next one.
+// Pull yields the pages of the function table from one source. After a failure, the next call tries another
+// source.
 func (p *Puller) Pull(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
 		source := p.leader()
-		if source == "" || source == p.failed {
+		if source == "" || source == p.failedSource {
 			if peers := p.peers(); len(peers) > 0 {
-				source = peers[p.next%len(peers)]
-				p.next++
+				source = peers[p.nextPeer%len(peers)]
+				p.nextPeer++
 			}
 		}
-		p.failed = ""
+		p.failedSource = ""
 		if source == "" {
 			yield(nil, errors.New("no scaler leads, as far as this node knows"))
 			return
 		}
-		if err := p.pull(ctx, source, since, yield); err != nil {
-			p.failed = source
+		if err := p.pullFrom(ctx, source, since, yield); err != nil {
+			p.failedSource = source
 			yield(nil, fmt.Errorf("pulling from %s: %w", source, err))
 		}
 	}
 }
 
-// pull gives the pages of a source to yield until it wants no more.
-func (p *Puller) pull(
+// pullFrom passes the pages from source to yield until yield returns false.
+func (p *Puller) pullFrom(
 	ctx context.Context, source string, since *wire.Version, yield func(*wire.PullResponse, error) bool,
 ) error {
 	request := connect.NewRequest(&wire.PullRequest{Since: since})
@@ -90,7 +92,7 @@ func (p *Puller) pull(
 	if err != nil {
 		return err
 	}
-	defer func() { _ = stream.Close() }() // read to its end, or given up
+	defer func() { _ = stream.Close() }() // fully read or abandoned
 	for stream.Receive() {
 		if !yield(stream.Msg(), nil) {
 			return nil
@@ -99,7 +101,7 @@ func (p *Puller) pull(
 	return stream.Err()
 }
 
-// Read copies a log from the leading scaler to send, one piece after another.
+// Read streams a log from the leading scaler to send.
 func (p *Puller) Read(ctx context.Context, what *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
 	source := p.leader()
 	if source == "" {
@@ -111,7 +113,7 @@ func (p *Puller) Read(ctx context.Context, what *wire.ReadLogRequest, send func(
 	if err != nil {
 		return err
 	}
-	defer func() { _ = stream.Close() }() // read to its end, or given up
+	defer func() { _ = stream.Close() }() // fully read or abandoned
 	for stream.Receive() {
 		if err := send(stream.Msg()); err != nil {
 			return err
@@ -120,13 +122,13 @@ func (p *Puller) Read(ctx context.Context, what *wire.ReadLogRequest, send func(
 	return stream.Err()
 }
 
-// Cluster asks another node, by host:port of its API, how it sees itself.
+// Cluster returns another node's view of the cluster. address is the host:port of its API.
 func (p *Puller) Cluster(ctx context.Context, address string) (*wire.ClusterResponse, error) {
 	request := connect.NewRequest(&wire.ClusterRequest{})
 	request.Header().Set("Authorization", "Bearer "+p.token)
-	answer, err := wireconnect.NewQueueServiceClient(p.client, p.scheme+address).Cluster(ctx, request)
+	resp, err := wireconnect.NewQueueServiceClient(p.client, p.scheme+address).Cluster(ctx, request)
 	if err != nil {
 		return nil, fmt.Errorf("asking %s: %w", address, err)
 	}
-	return answer.Msg, nil
+	return resp.Msg, nil
 }

@@ -10,14 +10,15 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	job "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// GetCall reads one call; with a wait it answers when the call has ended, or the time is up.
+// GetCall returns one call. If the request has a wait time, it responds when the call has finished or the
+// time is up.
 func (s *Server) GetCall(
 	ctx context.Context, r *connect.Request[wire.GetCallRequest],
 ) (*connect.Response[wire.GetCallResponse], error) {
@@ -27,8 +28,8 @@ func (s *Server) GetCall(
 	id := raftcmd.ID(r.Msg.GetId())
 	var call fsm.Call
 	var known bool
-	err := s.untilEnded(ctx, id, r.Msg.GetWaitMs(), func() (over bool, err error) {
-		call, known, err = s.call(ctx, id)
+	err := s.longPoll(ctx, id, r.Msg.GetWaitMs(), func() (finished bool, err error) {
+		call, known, err = s.lookupCall(ctx, id)
 		return !known || call.FinishedUnixMs != 0, err
 	})
 	if err != nil {
@@ -37,50 +38,51 @@ func (s *Server) GetCall(
 	if !known {
 		return connect.NewResponse(&wire.GetCallResponse{}), nil
 	}
-	answer := &wire.GetCallResponse{Call: s.describe(call)}
+	resp := &wire.GetCallResponse{Call: s.describeCall(call)}
 	if r.Msg.GetWithRequest() {
-		answer.Request = s.request(call)
+		resp.Request = s.loadRequest(call)
 	}
-	return connect.NewResponse(answer), nil
+	return connect.NewResponse(resp), nil
 }
 
-// request is the stored request of a call; nil: it is not kept any more.
-func (s *Server) request(c fsm.Call) []byte {
+// loadRequest returns the stored request of a call, or nil if it is no longer stored.
+func (s *Server) loadRequest(c fsm.Call) []byte {
 	if c.FinishedUnixMs != 0 && c.State != fsm.Dead {
 		return nil
 	}
 	payload, err := s.config.Node.Payload(c.Seq)
-	if err != nil { // the call has ended meanwhile
-		s.config.Log.Debug("a request cannot be shown", "id", c.ID.String(), "err", err)
+	if err != nil { // the call has just finished
+		s.config.Log.Debug("stored request not available", "id", c.ID.String(), "err", err)
 		return nil
 	}
 	return payload
 }
 
 const (
-	// beginning is how much of a request is in lists: enough for the method and most paths.
-	beginning = 2 << 10
-	// readForList is how many bytes of requests are read for one list. Behind them calls are listed without.
-	readForList = 32 << 20
+	// requestPreviewBytes is how much of each request a list includes: enough for the method and most paths.
+	requestPreviewBytes = 2 << 10
+	// maxListReadBytes limits the request bytes that are read for one list. Further calls are listed without
+	// a preview.
+	maxListReadBytes = 32 << 20
 )
 
-// list describes calls, with the beginnings of their requests.
-func (s *Server) list(calls []fsm.Call) []*wire.Call {
+// describeCalls converts calls for a list, each with a preview of its request.
+func (s *Server) describeCalls(calls []fsm.Call) []*wire.Call {
 	all := make([]*wire.Call, len(calls))
-	left := readForList
+	remaining := maxListReadBytes
 	for i, c := range calls {
-		all[i] = s.describe(c)
-		left -= int(c.Size)
-		if left >= 0 {
-			request := s.request(c)
-			all[i].Beginning = request[:min(len(request), beginning)]
+		all[i] = s.describeCall(c)
+		remaining -= int(c.Size)
+		if remaining >= 0 {
+			request := s.loadRequest(c)
+			all[i].Beginning = request[:min(len(request), requestPreviewBytes)]
 		}
 	}
 	return all
 }
 
-func (s *Server) call(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+func (s *Server) lookupCall(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if err := s.config.Node.ReadBarrier(ctx); err != nil {
 		return c, false, err
@@ -89,10 +91,10 @@ func (s *Server) call(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok bool, 
 	return c, ok, nil
 }
 
-func (s *Server) describe(c fsm.Call) *wire.Call {
+func (s *Server) describeCall(c fsm.Call) *wire.Call {
 	attempts := c.MaxAttempts
 	if attempts == 0 {
-		if e, ok := s.config.Names.Lookup(c.Function); ok { // no attempt yet: as the function asks today
+		if e, ok := s.config.Names.Lookup(c.Function); ok { // no attempt yet, so use the current configuration
 			attempts = uint32(1 + len(e.Spec.Configuration.DefaultAsync.TimeoutRetries))
 		}
 	}
@@ -107,13 +109,13 @@ func (s *Server) describe(c fsm.Call) *wire.Call {
 	}
 }
 
-// Facts reads sessions, locks, history and overrides from one applied index.
+// Facts returns a consistent snapshot of the sessions, locks, last activity of functions and scale overrides.
 func (s *Server) Facts(ctx context.Context, r *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if !r.Msg.GetAllowStale() {
 		if err := s.config.Node.ReadBarrier(ctx); err != nil {
-			return nil, s.failed(err)
+			return nil, s.toRPCError(err)
 		}
 	}
 	role := serve.Role(ctx)
@@ -133,7 +135,7 @@ func (s *Server) Facts(ctx context.Context, r *connect.Request[wire.FactsRequest
 			names[x.ID] = x.Name
 			incarnation := x.Incarnation
 			if role != RoleScaler || x.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE) {
-				incarnation = "" // closes the session; scalers tell load reports of edges by it
+				incarnation = "" // secret, as it can close the session; scalers need it to match edges' load reports
 			}
 			facts.Sessions = append(facts.Sessions, &wire.Session{
 				Id: x.ID, Name: x.Name, Incarnation: incarnation, Kind: wire.SessionKind(x.Kind), Address: x.Address,
@@ -150,21 +152,21 @@ func (s *Server) Facts(ctx context.Context, r *connect.Request[wire.FactsRequest
 	return connect.NewResponse(facts), nil
 }
 
-// Demand of every function that has calls.
+// Demand reports the demand of every function that has calls.
 func (s *Server) Demand(_ context.Context, r *connect.Request[wire.DemandRequest]) (*connect.Response[wire.DemandReport], error) {
 	report, err := s.config.Dispatcher.Demand()
 	if err != nil {
 		return nil, s.NotLeader()
 	}
 	if r.Msg.GetWithTrouble() {
-		s.trouble(report)
+		s.addHealthDetails(report)
 	}
 	return connect.NewResponse(report), nil
 }
 
-// trouble adds to a report what people look for: the members, late schedules and dead calls.
-// Functions that have only dead calls are new in it.
-func (s *Server) trouble(report *wire.DemandReport) {
+// addHealthDetails adds what health checks need to report: the members, late schedules, a full data store,
+// unwatched functions and dead letters. It adds an entry for each function that has only dead letters.
+func (s *Server) addHealthDetails(report *wire.DemandReport) {
 	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.lateSchedules(time.Now())
 	report.FullDataStore = s.data.FullStore(time.Now())
 	var functions []fsm.FunctionCounters
@@ -177,16 +179,16 @@ func (s *Server) trouble(report *wire.DemandReport) {
 		}
 	})
 	slices.Sort(report.Unwatched)
-	by := map[string]*wire.FunctionDemand{}
+	byFunction := map[string]*wire.FunctionDemand{}
 	for _, d := range report.GetFunctions() {
-		by[d.GetFunction()] = d
+		byFunction[d.GetFunction()] = d
 	}
 	for _, f := range functions {
 		if f.DeadLetters == 0 {
 			continue
 		}
 		name := s.config.Names.Public(f.Function)
-		d := by[name]
+		d := byFunction[name]
 		if d == nil {
 			d = &wire.FunctionDemand{Function: name}
 			report.Functions = append(report.Functions, d)
@@ -195,7 +197,7 @@ func (s *Server) trouble(report *wire.DemandReport) {
 	}
 }
 
-// Heartbeat keeps a scaler's session.
+// Heartbeat keeps a scaler's session alive.
 func (s *Server) Heartbeat(
 	_ context.Context, r *connect.Request[wire.HeartbeatRequest],
 ) (*connect.Response[wire.HeartbeatResponse], error) {
@@ -206,23 +208,23 @@ func (s *Server) Heartbeat(
 	if !live {
 		return connect.NewResponse(&wire.HeartbeatResponse{Code: wire.Code_CODE_STALE}), nil
 	}
-	answer := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.NoDemand()}
+	resp := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.NoDemand()}
 	lock := raftcmd.AcquireLock{Lock: wire.ScalerLock, Session: r.Msg.GetSession()}
-	s.config.Node.View(func(m *fsm.Machine) { answer.LockTaken = m.LockRefusal(lock).Code == fsm.Conflict })
-	return connect.NewResponse(answer), nil
+	s.config.Node.View(func(m *fsm.Machine) { resp.LockTaken = m.LockRefusal(lock).Code == fsm.Conflict })
+	return connect.NewResponse(resp), nil
 }
 
-// Cluster as this node sees it; no leader is needed.
+// Cluster returns this node's view of the cluster. It needs no leader.
 func (s *Server) Cluster(context.Context, *connect.Request[wire.ClusterRequest]) (*connect.Response[wire.ClusterResponse], error) {
 	cluster := s.config.Node.Cluster()
 	s.config.Node.View(func(m *fsm.Machine) { cluster.Installation = m.Installation() })
 	return connect.NewResponse(cluster), nil
 }
 
-// Changed ends the waiting for calls that have ended. It does not block.
-func (s *Server) Changed(_ uint64, changes []fsm.Change) {
-	s.data.Changed(changes)
-	if changes == nil { // a snapshot: everything may have ended
+// OnApplied wakes the long polls for the calls and runs that changes have finished. It does not block.
+func (s *Server) Changed /*→OnApplied*/ (_ uint64, changes []fsm.Change) {
+	s.data.OnApplied(changes)
+	if changes == nil { // a snapshot was restored, so anything may have finished
 		s.waiters.wakeAll()
 		return
 	}
@@ -231,28 +233,28 @@ func (s *Server) Changed(_ uint64, changes []fsm.Change) {
 			s.waiters.wake(c.Call.ID)
 		}
 		if c.Topic == fsm.TopicKind {
-			if run, ok := c.Kind.What.(job.Changed); ok && run.Ended {
+			if run, ok := c.Kind.What.(jobfsm.Changed); ok && run.Ended {
 				s.waiters.wake(run.ID)
 			}
 		}
 	}
 }
 
-// waiters are long polls, by the call they wait for.
+// waiters holds the pending long polls, by the ID of the call or run that they wait for.
 type waiters struct {
-	mu    sync.Mutex // guards both
-	by    map[raftcmd.ID][]notify.Signal
+	mu    sync.Mutex // guards the fields below
+	byID  map[raftcmd.ID][]notify.Signal
 	count int
 }
 
-func (w *waiters) add(id raftcmd.ID) (wakes <-chan struct{}, stop func(), ok bool) {
+func (w *waiters) add(id raftcmd.ID) (wakeups <-chan struct{}, stop func(), ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.count >= maxWaiters {
 		return nil, nil, false
 	}
 	c := notify.New()
-	w.by[id] = append(w.by[id], c)
+	w.byID[id] = append(w.byID[id], c)
 	w.count++
 	return c, func() { w.remove(id, c) }, true
 }
@@ -260,11 +262,11 @@ func (w *waiters) add(id raftcmd.ID) (wakes <-chan struct{}, stop func(), ok boo
 func (w *waiters) remove(id raftcmd.ID, c notify.Signal) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	left := slices.DeleteFunc(w.by[id], func(x notify.Signal) bool { return x == c })
-	if len(left) == 0 {
-		delete(w.by, id)
+	rest := slices.DeleteFunc(w.byID[id], func(x notify.Signal) bool { return x == c })
+	if len(rest) == 0 {
+		delete(w.byID, id)
 	} else {
-		w.by[id] = left
+		w.byID[id] = rest
 	}
 	w.count--
 }
@@ -272,7 +274,7 @@ func (w *waiters) remove(id raftcmd.ID, c notify.Signal) {
 func (w *waiters) wake(id raftcmd.ID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, c := range w.by[id] {
+	for _, c := range w.byID[id] {
 		c.Send()
 	}
 }
@@ -280,7 +282,7 @@ func (w *waiters) wake(id raftcmd.ID) {
 func (w *waiters) wakeAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, list := range w.by {
+	for _, list := range w.byID {
 		for _, c := range list {
 			c.Send()
 		}

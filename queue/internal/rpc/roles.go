@@ -13,16 +13,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// Roles that callers have by their token.
+// Client roles. A client's token determines its role.
 const (
 	RoleEdge   = "edge"
 	RoleQueue  = "queue"
 	RoleScaler = "scaler"
 )
 
-// roleOf is the one role that may ask for an operation of Submit. Empty: the operation is not known to this node, which is said
-// elsewhere.
-func roleOf(op *wire.Op) string {
+// roleOfOp returns the only role that may submit op. It returns "" for operations that are checked elsewhere:
+// CloseSession, and those that this node does not know.
+func roleOfOp(op *wire.Op) string {
 	switch op := op.GetOp().(type) {
 	case *wire.Op_Accept, *wire.Op_AcceptFrame, *wire.Op_PutPart, *wire.Op_DropUpload, *wire.Op_Callback, *wire.Op_Cancel,
 		*wire.Op_SetScale, *wire.Op_WriteData:
@@ -31,12 +31,12 @@ func roleOf(op *wire.Op) string {
 		return RoleScaler
 	case *wire.Op_OpenSession:
 		return roleOfSession(op.OpenSession.GetKind())
-	default: // Op_CloseSession: whoever owns the session, see closeSession
+	default: // for Op_CloseSession, see ownsSession
 		return ""
 	}
 }
 
-// roleOfSession is the role whose sessions are of this kind; empty: there is no such kind.
+// roleOfSession returns the role that opens sessions of kind k, or "" if k is unknown.
 func roleOfSession(k wire.SessionKind) string {
 	switch k {
 	case wire.SessionKind_SESSION_KIND_EDGE:
@@ -48,20 +48,20 @@ func roleOfSession(k wire.SessionKind) string {
 	}
 }
 
-// permitted is an error where one of the operations is another role's: nothing of the batch is done then, for no program of ours sends
-// such a batch.
-func permitted(role string, ops []*wire.Op) error {
+// authorizeOps returns an error if any operation is reserved for another role. The whole batch is then
+// rejected, because no SlimFaas program sends such a batch.
+func authorizeOps(role string, ops []*wire.Op) error {
 	for _, op := range ops {
-		if wants := roleOf(op); wants != "" && wants != role {
-			return connect.NewError(connect.CodePermissionDenied, fmt.Errorf("role %s may not ask for %T, which is for the role %s", role, op.GetOp(), wants))
+		if required := roleOfOp(op); required != "" && required != role {
+			return connect.NewError(connect.CodePermissionDenied, fmt.Errorf("role %s may not ask for %T, which is for the role %s", role, op.GetOp(), required))
 		}
 	}
 	return nil
 }
 
-// owns says whether the caller is the one that opened a session: it has the role of the session's kind, and knows the incarnation. A
-// session that is not there is nobody's, and the state machine says so.
-func (b *submission) owns(c *wire.CloseSession) bool {
+// ownsSession reports whether the caller opened the session: it has the role for the session's kind and knows
+// the incarnation. It returns true for an unknown session, which the state machine then reports.
+func (b *submission) ownsSession(c *wire.CloseSession) bool {
 	owned := true
 	b.server.config.Node.View(func(m *fsm.Machine) {
 		if s, ok := m.Session(c.GetSession()); ok {
@@ -71,8 +71,9 @@ func (b *submission) owns(c *wire.CloseSession) bool {
 	return owned
 }
 
-// taken says whether a name is that of a live session of another kind: opening one of this kind would end that.
-func (b *submission) taken(o *wire.OpenSession) (taken bool) {
+// isSessionNameTaken reports whether a live session of another kind has the name. Opening the new session
+// would end that one.
+func (b *submission) isSessionNameTaken(o *wire.OpenSession) (taken bool) {
 	b.server.config.Node.View(func(m *fsm.Machine) {
 		s, ok := m.SessionNamed(o.GetName())
 		taken = ok && !s.Vanished && wire.SessionKind(s.Kind) != o.GetKind()
@@ -80,11 +81,11 @@ func (b *submission) taken(o *wire.OpenSession) (taken bool) {
 	return taken
 }
 
-// roleCheck lets each role call what it needs.
-type roleCheck struct{}
+// roleInterceptor rejects calls of procedures that rolesByProcedure does not allow for the client's role.
+type roleInterceptor struct{}
 
-var allowed = map[string][]string{
-	wireconnect.QueueServiceSubmitProcedure:      {RoleEdge, RoleScaler}, // and each operation has its own role: roleOf
+var rolesByProcedure = map[string][]string{
+	wireconnect.QueueServiceSubmitProcedure:      {RoleEdge, RoleScaler}, // see also roleOfOp
 	wireconnect.QueueServiceDeliverProcedure:     {RoleEdge},
 	wireconnect.QueueServiceHeartbeatProcedure:   {RoleScaler},
 	wireconnect.QueueServiceGetCallProcedure:     {RoleEdge, RoleScaler, RoleQueue},
@@ -100,7 +101,7 @@ var allowed = map[string][]string{
 	wireconnect.QueueServiceReadPayloadProcedure: {RoleEdge},
 	wireconnect.TableServicePullProcedure:        {RoleEdge, RoleScaler, RoleQueue},
 
-	wireconnect.JobServiceChangeProcedure:        {RoleEdge, RoleScaler}, // and each change has its own role: roleOfJobChange
+	wireconnect.JobServiceChangeProcedure:        {RoleEdge, RoleScaler}, // see also roleOfJobChange
 	wireconnect.JobServiceGetRunProcedure:        {RoleEdge},
 	wireconnect.JobServiceListRunsProcedure:      {RoleEdge},
 	wireconnect.JobServiceListJobsProcedure:      {RoleEdge, RoleScaler},
@@ -113,7 +114,7 @@ var allowed = map[string][]string{
 
 	wireconnect.LogServiceReadProcedure:     {RoleEdge},
 	wireconnect.AskServiceAskProcedure:      {RoleEdge},
-	wireconnect.StatsServiceHandInProcedure: {RoleEdge, RoleScaler}, // and edges report calls only: checkReport
+	wireconnect.StatsServiceHandInProcedure: {RoleEdge, RoleScaler}, // see also validateStatsReport
 
 	wireconnect.DataServiceReadDataProcedure: {RoleEdge},
 	wireconnect.DataServiceReadFileProcedure: {RoleEdge},
@@ -126,9 +127,9 @@ var allowed = map[string][]string{
 	wireconnect.AdminServiceBackupProcedure:        {RoleQueue},
 }
 
-func (roleCheck) check(ctx context.Context, procedure string) error {
+func (roleInterceptor) authorize(ctx context.Context, procedure string) error {
 	role := serve.Role(ctx)
-	for _, r := range allowed[procedure] {
+	for _, r := range rolesByProcedure[procedure] {
 		if r == role {
 			return nil
 		}
@@ -136,22 +137,22 @@ func (roleCheck) check(ctx context.Context, procedure string) error {
 	return connect.NewError(connect.CodePermissionDenied, errors.New("role "+role+" may not call "+procedure))
 }
 
-func (g roleCheck) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
+func (g roleInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
-		if err := g.check(ctx, r.Spec().Procedure); err != nil {
+		if err := g.authorize(ctx, r.Spec().Procedure); err != nil {
 			return nil, err
 		}
 		return next(ctx, r)
 	}
 }
 
-func (roleCheck) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
+func (roleInterceptor) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
 	return next
 }
 
-func (g roleCheck) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+func (g roleInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, c connect.StreamingHandlerConn) error {
-		if err := g.check(ctx, c.Spec().Procedure); err != nil {
+		if err := g.authorize(ctx, c.Spec().Procedure); err != nil {
 			return err
 		}
 		return next(ctx, c)

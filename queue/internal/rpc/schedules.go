@@ -12,145 +12,149 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	jobs "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
-	// maxSchedules that callers have put, all jobs together. Those of configurations are not counted: operators write them.
+	// maxSchedules limits the schedules that callers have created, over all jobs. Schedules from job
+	// configurations do not count, because operators write them.
 	maxSchedules = 20_000
-	// statusSchedules of a job are listed with its status.
-	statusSchedules = 100
-	// maxScheduleBytes are told the scaler in one answer.
+	// maxStatusSchedules limits the schedules that are listed with a job's status.
+	maxStatusSchedules = 100
+	// maxScheduleBytes limits the total size of the schedules in one response to the scaler.
 	maxScheduleBytes = 1 << 20
 )
 
-// admitPut checks schedules as the runs that they will start, and completes them for the log.
+// admitPut validates new schedules, including the runs that they will start, and converts them to their
+// stored form.
 func (s *Server) admitPut(put *wire.JobPut) (refused *wire.OpResult) {
-	setup, refused := s.setup()
+	catalog, refused := s.usableJobCatalog()
 	if refused != nil {
 		return refused
 	}
 	key := put.GetKey()
 	put.Key = nil
-	if len(key) > 0 && s.config.Node.KindVersion(jobs.Kind.Name) < jobs.VersionKeys {
-		key = nil // the caller sees that by the result
+	if len(key) > 0 && s.config.Node.KindVersion(jobfsm.Kind.Name) < jobfsm.VersionKeys {
+		key = nil // the caller can tell from the result
 	}
 	if len(key) != 0 && len(key) != len(job.KeyOf("", "")) || len(put.GetSchedules()) == 0 {
-		return refusedRun(wire.Code_CODE_INVALID, "a key of schedules has 16 bytes, and there is at least one schedule")
+		return refusalf(wire.Code_CODE_INVALID, "a key of schedules has 16 bytes, and there is at least one schedule")
 	}
-	for i, one := range put.GetSchedules() {
-		if len(one.GetId()) != len(raftcmd.ID{}) {
-			return refusedRun(wire.Code_CODE_INVALID, "the id of a schedule has 16 bytes")
+	for i, sched := range put.GetSchedules() {
+		if len(sched.GetId()) != len(raftcmd.ID{}) {
+			return refusalf(wire.Code_CODE_INVALID, "the id of a schedule has 16 bytes")
 		}
-		if len(one.GetSchedule()) > job.MaxSchedule {
-			return refusedRun(wire.Code_CODE_TOO_LARGE, "the schedule has %d bytes, the limit is %d", len(one.GetSchedule()), job.MaxSchedule)
+		if len(sched.GetSchedule()) > job.MaxSchedule {
+			return refusalf(wire.Code_CODE_TOO_LARGE, "the schedule has %d bytes, the limit is %d", len(sched.GetSchedule()), job.MaxSchedule)
 		}
-		schedule, err := job.ParseSchedule(one.GetSchedule())
+		schedule, err := job.ParseSchedule(sched.GetSchedule())
 		if err == nil {
 			_, err = schedule.Check()
 		}
 		if err != nil {
-			return refusedRun(wire.Code_CODE_INVALID, "%v", err)
+			return refusalf(wire.Code_CODE_INVALID, "%v", err)
 		}
-		kind, open := asker{one.GetCallerKind(), put.GetNeighbor()}.to(setup, configurationOf(setup, one.GetJob()))
-		if !open {
-			return noJob(one.GetJob())
+		kind, visible := principal{sched.GetCallerKind(), put.GetNeighbor()}.accessTo(catalog, findJobConfig(catalog, sched.GetJob()))
+		if !visible {
+			return jobNotFound(sched.GetJob())
 		}
-		name, configuration, _, refused := checkRun(setup, one.GetJob(), schedule.Request, callerOf(kind))
+		name, configuration, _, refused := buildRun(catalog, sched.GetJob(), schedule.Request, jobCallerOf(kind))
 		if refused != nil {
 			return refused
 		}
-		stored := &wire.JobSchedule{Id: one.GetId(), Job: name, LastUnixMs: schedule.Begins(), CallerKind: kind, Key: key}
-		schedule.Since = "" // it is in what was fired last
-		if stored.Schedule, err = json.Marshal(configuration.Kept(schedule)); err != nil {
-			return refusedRun(wire.Code_CODE_INTERNAL, "encode the schedule: %v", err)
+		stored := &wire.JobSchedule{Id: sched.GetId(), Job: name, LastUnixMs: schedule.Begins(), CallerKind: kind, Key: key}
+		schedule.Since = "" // now stored as LastUnixMs
+		stored.Schedule, err = json.Marshal(configuration.Kept(schedule))
+		if err != nil {
+			return refusalf(wire.Code_CODE_INTERNAL, "encode the schedule: %v", err)
 		}
 		put.Schedules[i] = stored
 	}
 	put.Neighbor = nil
-	var under []*wire.JobSchedule // copies
+	var existing []*wire.JobSchedule // copies of the schedules under the same key
 	if len(key) > 0 {
 		s.config.Node.View(func(m *fsm.Machine) {
-			for _, one := range fsm.StateOf[*jobs.State](m).Under(key, put.GetSchedules()[0].GetCallerKind()) {
-				under = append(under, copied(one))
+			for _, sched := range fsm.StateOf[*jobfsm.State](m).Under(key, put.GetSchedules()[0].GetCallerKind()) {
+				existing = append(existing, publicScheduleCopy(sched))
 			}
 		})
-		succeed(put.GetSchedules(), under)
+		linkReplacedSchedules(put.GetSchedules(), existing)
 	}
-	return s.noRoomForSchedules(put.GetSchedules(), under)
+	return s.checkScheduleQuota(put.GetSchedules(), existing)
 }
 
-// succeed finds for each new schedule the one under the same key that is due at the same times: what was fired of that
-// one is not fired again, and what was not is not lost.
-func succeed(put, under []*wire.JobSchedule) {
-	times := func(one *wire.JobSchedule) string {
-		schedule, err := job.ParseSchedule(one.GetSchedule())
+// linkReplacedSchedules sets Replaces on each new schedule that has the same job, time zone and cron
+// expression as an existing one under the same key. The new schedule then continues where the old one
+// stopped, so that no due time is repeated or lost.
+func linkReplacedSchedules(put, existing []*wire.JobSchedule) {
+	timingKey := func(sched *wire.JobSchedule) string {
+		schedule, err := job.ParseSchedule(sched.GetSchedule())
 		if err != nil {
 			return ""
 		}
-		return one.GetJob() + "\x00" + schedule.TimeZone + "\x00" + schedule.Schedule
+		return sched.GetJob() + "\x00" + schedule.TimeZone + "\x00" + schedule.Schedule
 	}
-	same := func(id []byte) func(*wire.JobSchedule) bool {
-		return func(one *wire.JobSchedule) bool { return bytes.Equal(one.GetId(), id) }
+	hasID := func(id []byte) func(*wire.JobSchedule) bool {
+		return func(sched *wire.JobSchedule) bool { return bytes.Equal(sched.GetId(), id) }
 	}
-	left := slices.Clone(under)
-	for _, one := range put {
-		left = slices.DeleteFunc(left, same(one.GetId()))
+	unmatched := slices.Clone(existing)
+	for _, sched := range put {
+		unmatched = slices.DeleteFunc(unmatched, hasID(sched.GetId()))
 	}
-	for _, one := range put {
-		if one.GetLastUnixMs() > 0 || slices.ContainsFunc(under, same(one.GetId())) {
+	for _, sched := range put {
+		if sched.GetLastUnixMs() > 0 || slices.ContainsFunc(existing, hasID(sched.GetId())) {
 			continue
 		}
-		wanted := times(one)
-		if at := slices.IndexFunc(left, func(old *wire.JobSchedule) bool { return times(old) == wanted }); at >= 0 {
-			one.Replaces = left[at].GetId()
-			left = slices.Delete(left, at, at+1)
+		wanted := timingKey(sched)
+		if at := slices.IndexFunc(unmatched, func(old *wire.JobSchedule) bool { return timingKey(old) == wanted }); at >= 0 {
+			sched.Replaces = unmatched[at].GetId()
+			unmatched = slices.Delete(unmatched, at, at+1)
 		}
 	}
 }
 
-// noRoomForSchedules: as for runs, no job and not all callers from outside together may have more than their share.
-// gone are those whose place the new ones take.
-func (s *Server) noRoomForSchedules(more, gone []*wire.JobSchedule) *wire.OpResult {
-	share := maxSchedules
+// checkScheduleQuota returns a refusal if the change would exceed maxSchedules, a job's quota, or the quota
+// of anonymous external callers. replaced are the schedules that the added ones supersede.
+func (s *Server) checkScheduleQuota(added, replaced []*wire.JobSchedule) *wire.OpResult {
+	quota := maxSchedules
 	if percent := s.config.SharePercent; percent > 0 && percent < 100 {
-		share = maxSchedules / 100 * int(percent)
+		quota = maxSchedules / 100 * int(percent)
 	}
 	var all, outside int
 	ofJob := map[string]int{}
-	count := func(one *wire.JobSchedule, n int) {
-		if one.GetConfigured() {
+	count := func(sched *wire.JobSchedule, n int) {
+		if sched.GetConfigured() {
 			return
 		}
 		all += n
-		ofJob[one.GetJob()] += n
-		if one.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
+		ofJob[sched.GetJob()] += n
+		if sched.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
 			outside += n
 		}
 	}
 	s.config.Node.View(func(m *fsm.Machine) {
-		for _, one := range fsm.StateOf[*jobs.State](m).Schedules() {
-			count(one, 1)
+		for _, sched := range fsm.StateOf[*jobfsm.State](m).Schedules() {
+			count(sched, 1)
 		}
 	})
-	for _, one := range more {
-		count(one, 1)
+	for _, sched := range added {
+		count(sched, 1)
 	}
-	for _, one := range gone {
-		count(one, -1)
+	for _, sched := range replaced {
+		count(sched, -1)
 	}
 	if all > maxSchedules {
-		return refusedRun(wire.Code_CODE_FULL, "there would be %d schedules, the limit is %d", all, maxSchedules)
+		return refusalf(wire.Code_CODE_FULL, "there would be %d schedules, the limit is %d", all, maxSchedules)
 	}
-	for _, one := range more {
-		switch name := one.GetJob(); {
-		case ofJob[name] > share:
-			return &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_FUNCTION, Detail: fmt.Sprintf("job %s would have %d schedules, the limit is %d", name, ofJob[name], share)}
-		case one.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE && outside > share:
-			return &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_OUTSIDE, Detail: fmt.Sprintf("callers from outside without a key would have %d schedules, the limit is %d", outside, share)}
+	for _, sched := range added {
+		switch name := sched.GetJob(); {
+		case ofJob[name] > quota:
+			return &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_FUNCTION, Detail: fmt.Sprintf("job %s would have %d schedules, the limit is %d", name, ofJob[name], quota)}
+		case sched.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE && outside > quota:
+			return &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_OUTSIDE, Detail: fmt.Sprintf("callers from outside without a key would have %d schedules, the limit is %d", outside, quota)}
 		}
 	}
 	return nil
@@ -159,159 +163,164 @@ func (s *Server) noRoomForSchedules(more, gone []*wire.JobSchedule) *wire.OpResu
 func (s *Server) admitDrop(drop *wire.JobDrop) (refused *wire.OpResult) {
 	found := false
 	s.config.Node.View(func(m *fsm.Machine) {
-		if state := fsm.StateOf[*jobs.State](m); state != nil {
-			one := state.Schedule(drop.GetId())
-			setup, who := state.Configured(), askerOf(drop)
-			found = one != nil && who.finds(setup, one, drop.GetJob(), shownTo(setup, drop.GetJob(), who))
+		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
+			sched := state.Schedule(drop.GetId())
+			catalog, who := state.Configured(), principalOf(drop)
+			found = sched != nil && who.canSeeSchedule(catalog, sched, drop.GetJob(), visibleJobName(catalog, drop.GetJob(), who))
 		}
 	})
 	if !found {
-		return refusedRun(wire.Code_CODE_NOT_FOUND, "there is no such schedule")
+		return refusalf(wire.Code_CODE_NOT_FOUND, "there is no such schedule")
 	}
 	return nil
 }
 
-// admitFire completes the run that a schedule starts, by the job's configuration of this moment. What is refused here costs no entry of the
-// log; the state machine decides about the same again.
+// admitFire builds the run that a due schedule starts, from the job's current configuration. Refusing here
+// saves a log entry; the state machine repeats the checks.
 func (s *Server) admitFire(ctx context.Context, fire *wire.JobFire) (refused *wire.OpResult, err error) {
-	var one *wire.JobSchedule
-	var before []byte
+	var sched *wire.JobSchedule
+	var previousRun []byte
 	busy := false
 	s.config.Node.View(func(m *fsm.Machine) {
-		state := fsm.StateOf[*jobs.State](m)
+		state := fsm.StateOf[*jobfsm.State](m)
 		if found := state.Schedule(fire.GetSchedule()); found != nil {
-			one, before, busy = copied(found), found.GetLastRun(), state.Busy(found)
+			sched, previousRun, busy = publicScheduleCopy(found), found.GetLastRun(), state.Busy(found)
 		}
 	})
 	switch {
-	case one == nil:
-		return refusedRun(wire.Code_CODE_NOT_FOUND, "there is no such schedule"), nil
-	case fire.GetInstantUnixMs() <= one.GetLastUnixMs():
-		return refusedRun(wire.Code_CODE_CONFLICT, "this instant was fired before, or a later one"), nil
+	case sched == nil:
+		return refusalf(wire.Code_CODE_NOT_FOUND, "there is no such schedule"), nil
+	case fire.GetInstantUnixMs() <= sched.GetLastUnixMs():
+		return refusalf(wire.Code_CODE_CONFLICT, "this instant was fired before, or a later one"), nil
 	}
-	schedule, err := job.ParseSchedule(one.GetSchedule())
+	schedule, err := job.ParseSchedule(sched.GetSchedule())
 	if err != nil {
-		return refusedRun(wire.Code_CODE_INVALID, "%v", err), nil
+		return refusalf(wire.Code_CODE_INVALID, "%v", err), nil
 	}
 	fire.Callback = nil
 	switch schedule.ConcurrencyPolicy {
 	case job.Forbid:
 		if busy {
-			return refusedRun(wire.Code_CODE_FULL, "the run before has not ended"), nil
+			return refusalf(wire.Code_CODE_FULL, "the run before has not ended"), nil
 		}
 		fire.Concurrency = wire.JobConcurrency_JOB_CONCURRENCY_FORBID
 	case job.Replace:
 		fire.Concurrency = wire.JobConcurrency_JOB_CONCURRENCY_REPLACE
-		fire.Callback, err = s.callback(ctx, &wire.JobRun{Id: before, State: wire.JobRunState_JOB_RUN_STATE_CANCELLED, Detail: jobs.CancelledEarly})
+		fire.Callback, err = s.buildJobCallback(ctx, &wire.JobRun{Id: previousRun, State: wire.JobRunState_JOB_RUN_STATE_CANCELLED, Detail: jobfsm.CancelledEarly})
 		if err != nil {
 			return nil, err
 		}
 	}
-	setup, refused := s.setup()
+	catalog, refused := s.usableJobCatalog()
 	if refused != nil {
 		return refused, nil
 	}
-	fire.Run = &wire.JobSubmit{Id: fire.GetRun().GetId(), Job: one.GetJob(), CallerKind: one.GetCallerKind()}
-	refused = s.admitRun(setup, fire.GetRun(), schedule.Request, ownerOf(one))
+	fire.Run = &wire.JobSubmit{Id: fire.GetRun().GetId(), Job: sched.GetJob(), CallerKind: sched.GetCallerKind()}
+	refused = s.admitRun(catalog, fire.GetRun(), schedule.Request, scheduleCaller(sched))
 	switch {
 	case refused.GetCode() == wire.Code_CODE_NOT_FOUND:
-		refused.Code = wire.Code_CODE_UNAVAILABLE // the job may come back, the schedule is there
-	case refused == nil && fire.GetRun().GetJob() != one.GetJob():
-		return refusedRun(wire.Code_CODE_UNAVAILABLE, "%s", jobIsGone(one)), nil
+		refused.Code = wire.Code_CODE_UNAVAILABLE // the schedule exists, and its job may come back
+	case refused == nil && fire.GetRun().GetJob() != sched.GetJob():
+		return refusalf(wire.Code_CODE_UNAVAILABLE, "%s", missingJobDetail(sched)), nil
 	}
 	return refused, nil
 }
 
-// jobIsGone: the configuration for all other names is not what a schedule was made for.
-func jobIsGone(one *wire.JobSchedule) string { return "there is no job " + one.GetJob() + " any more" }
+// missingJobDetail returns the message for a schedule whose job no longer exists. Such a schedule does not
+// fall back to job.Default.
+func missingJobDetail(sched *wire.JobSchedule) string {
+	return "there is no job " + sched.GetJob() + " any more"
+}
 
-func ownerOf(one *wire.JobSchedule) job.Caller {
-	if one.GetConfigured() {
+func scheduleCaller(sched *wire.JobSchedule) job.Caller {
+	if sched.GetConfigured() {
 		return job.Owner
 	}
-	return callerOf(one.GetCallerKind())
+	return jobCallerOf(sched.GetCallerKind())
 }
 
-// someSchedules are copies of the first ones, as many as fit into an answer.
-func someSchedules(all []*wire.JobSchedule) (some []*wire.JobSchedule) {
-	for size := 0; len(some) < len(all) && size < maxScheduleBytes; {
-		one := all[len(some)]
-		size += len(one.GetSchedule())
-		some = append(some, &wire.JobSchedule{Id: one.GetId(), Job: one.GetJob(), Schedule: one.GetSchedule(), LastUnixMs: one.GetLastUnixMs(), Place: one.GetPlace()})
+// schedulePage returns copies of the first schedules of all, up to about maxScheduleBytes.
+func schedulePage(all []*wire.JobSchedule) (page []*wire.JobSchedule) {
+	for size := 0; len(page) < len(all) && size < maxScheduleBytes; {
+		sched := all[len(page)]
+		size += len(sched.GetSchedule())
+		page = append(page, &wire.JobSchedule{Id: sched.GetId(), Job: sched.GetJob(), Schedule: sched.GetSchedule(), LastUnixMs: sched.GetLastUnixMs(), Place: sched.GetPlace()})
 	}
-	return some
+	return page
 }
 
-// copied is what callers may see of a schedule.
-func copied(one *wire.JobSchedule) *wire.JobSchedule {
+// publicScheduleCopy returns a copy with only the fields that callers may see.
+func publicScheduleCopy(sched *wire.JobSchedule) *wire.JobSchedule {
 	return &wire.JobSchedule{
-		Id: one.GetId(), Job: one.GetJob(), Schedule: one.GetSchedule(), LastUnixMs: one.GetLastUnixMs(), Configured: one.GetConfigured(), CallerKind: one.GetCallerKind(),
+		Id: sched.GetId(), Job: sched.GetJob(), Schedule: sched.GetSchedule(), LastUnixMs: sched.GetLastUnixMs(), Configured: sched.GetConfigured(), CallerKind: sched.GetCallerKind(),
 	}
 }
 
-// complete schedules of one job for callers: with what they leave to its configuration, and with why they could not start a run now.
-func complete(setup *wire.JobConfigure, schedules []*wire.JobSchedule) {
+// fillScheduleDetails prepares schedules for display. It fills in the defaults from each job's configuration,
+// and sets Problem if a schedule could not start a run now.
+func fillScheduleDetails(catalog *wire.JobConfigure, schedules []*wire.JobSchedule) {
 	configurations := map[string]job.Configuration{}
-	for _, one := range schedules {
-		name := one.GetJob()
+	for _, sched := range schedules {
+		name := sched.GetJob()
 		configuration, known := configurations[name]
 		if !known {
-			if found, of, err := configured(setup, name); err == nil && found == name {
-				configuration = of
+			if found, parsed, err := parseJobConfig(catalog, name); err == nil && found == name {
+				configuration = parsed
 			}
 			configurations[name] = configuration
 		}
-		schedule, err := job.ParseSchedule(one.GetSchedule())
+		schedule, err := job.ParseSchedule(sched.GetSchedule())
 		if err == nil && configuration.NumberParallelJob == 0 {
-			err = errors.New(jobIsGone(one))
+			err = errors.New(missingJobDetail(sched))
 		}
 		if err == nil {
-			_, err = configuration.Run(schedule.Request, ownerOf(one))
+			_, err = configuration.Run(schedule.Request, scheduleCaller(sched))
 		}
 		if err != nil {
-			one.Problem = err.Error()
+			sched.Problem = err.Error()
 		}
 		schedule.Since = ""
-		if one.GetLastUnixMs() > time.Now().UnixMilli() {
-			schedule.Since = time.UnixMilli(one.GetLastUnixMs()).UTC().Format(time.RFC3339)
+		if sched.GetLastUnixMs() > time.Now().UnixMilli() {
+			schedule.Since = time.UnixMilli(sched.GetLastUnixMs()).UTC().Format(time.RFC3339)
 		}
 		if text, err := json.Marshal(configuration.Shown(schedule)); err == nil {
-			one.Schedule = text
+			sched.Schedule = text
 		}
 	}
 }
 
-// firstSchedules are copies of the first ones of each job: those of its configuration, then those that callers have put.
-func firstSchedules(state *jobs.State) map[string][]*wire.JobSchedule {
+// statusSchedulesByJob returns copies of up to maxStatusSchedules schedules per job: first those from its
+// configuration, then those that callers created.
+func statusSchedulesByJob(state *jobfsm.State) map[string][]*wire.JobSchedule {
 	lists := map[string][]*wire.JobSchedule{}
-	for _, fixed := range []bool{true, false} {
-		for _, one := range state.Schedules() {
-			if name := one.GetJob(); one.GetConfigured() == fixed && len(lists[name]) < statusSchedules {
-				lists[name] = append(lists[name], copied(one))
+	for _, fromConfig := range []bool{true, false} {
+		for _, sched := range state.Schedules() {
+			if name := sched.GetJob(); sched.GetConfigured() == fromConfig && len(lists[name]) < maxStatusSchedules {
+				lists[name] = append(lists[name], publicScheduleCopy(sched))
 			}
 		}
 	}
 	return lists
 }
 
-// ListSchedules lists the schedules of a job that callers have put, the oldest first.
+// ListSchedules lists the schedules that callers have created for a job, oldest first.
 func (s *Server) ListSchedules(ctx context.Context, r *connect.Request[wire.ListJobSchedulesRequest]) (*connect.Response[wire.ListJobSchedulesResponse], error) {
-	answer := &wire.ListJobSchedulesResponse{}
-	var setup *wire.JobConfigure
-	err := s.readJobs(ctx, func(state *jobs.State) {
-		setup = state.Configured()
-		who := askerOf(r.Msg)
-		name := shownTo(setup, r.Msg.GetJob(), who)
-		for _, one := range state.Schedules() {
-			if who.finds(setup, one, r.Msg.GetJob(), name) {
-				answer.Schedules = append(answer.Schedules, copied(one))
+	resp := &wire.ListJobSchedulesResponse{}
+	var catalog *wire.JobConfigure
+	err := s.readJobs(ctx, func(state *jobfsm.State) {
+		catalog = state.Configured()
+		who := principalOf(r.Msg)
+		name := visibleJobName(catalog, r.Msg.GetJob(), who)
+		for _, sched := range state.Schedules() {
+			if who.canSeeSchedule(catalog, sched, r.Msg.GetJob(), name) {
+				resp.Schedules = append(resp.Schedules, publicScheduleCopy(sched))
 			}
 		}
-		answer.Found = name != "" || len(answer.GetSchedules()) > 0
+		resp.Found = name != "" || len(resp.GetSchedules()) > 0
 	})
 	if err != nil {
-		return nil, s.failed(err)
+		return nil, s.toRPCError(err)
 	}
-	complete(setup, answer.GetSchedules())
-	return connect.NewResponse(answer), nil
+	fillScheduleDetails(catalog, resp.GetSchedules())
+	return connect.NewResponse(resp), nil
 }

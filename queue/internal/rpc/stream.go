@@ -10,34 +10,35 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-type cutKey struct{}
+type abortKey struct{}
 
-// withCut gives handlers a way to end their own reads and writes: the RPC library has none.
-func withCut(next http.Handler) http.Handler {
+// withAbort puts a function into the request's context with which a handler can interrupt its own blocked
+// reads and writes. The RPC library has no way to do that.
+func withAbort(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		controller := http.NewResponseController(w)
-		cut := func() {
+		abort := func() {
 			past := time.Unix(1, 0)
 			_ = controller.SetReadDeadline(past)
 			_ = controller.SetWriteDeadline(past)
 		}
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), cutKey{}, cut)))
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), abortKey{}, abort)))
 	})
 }
 
-// Deliver is an edge's stream: all of it is the dispatcher's.
+// Deliver serves an edge's delivery stream by passing it to the dispatcher.
 func (s *Server) Deliver(ctx context.Context, stream *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error {
-	cut, ok := ctx.Value(cutKey{}).(func())
+	abort, ok := ctx.Value(abortKey{}).(func())
 	if !ok {
-		cut = func() {}
+		abort = func() {}
 	}
-	if err := s.config.Dispatcher.Deliver(ctx, stream.Receive, stream.Send, cut); err != nil {
+	if err := s.config.Dispatcher.Deliver(ctx, stream.Receive, stream.Send, abort); err != nil {
 		return connect.NewError(connect.CodeAborted, err)
 	}
 	return nil
 }
 
-// Pull sends this node's copy of the table.
+// Pull streams this node's copy of the function table.
 func (s *Server) Pull(_ context.Context, r *connect.Request[wire.PullRequest], stream *connect.ServerStream[wire.PullResponse]) error {
 	pages, err := s.config.Table.Pages(r.Msg.GetSince())
 	if err != nil {

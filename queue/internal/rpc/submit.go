@@ -12,12 +12,13 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Submit carries out a batch: what is malformed is answered as such, the rest shares one proposal.
+// Submit executes a batch of operations. Invalid ones are refused individually, and the rest are committed in
+// one proposal.
 func (s *Server) Submit(
 	ctx context.Context, r *connect.Request[wire.SubmitRequest],
 ) (*connect.Response[wire.SubmitResponse], error) {
@@ -26,78 +27,80 @@ func (s *Server) Submit(
 		return nil, connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("%d operations, more than %d", len(ops), maxOps))
 	}
 	role := serve.Role(ctx)
-	if err := permitted(role, ops); err != nil {
+	if err := authorizeOps(role, ops); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	b := submission{
-		server: s, role: role, now: time.Now(), results: make([]*wire.OpResult, len(ops)), commands: make([]raftcmd.Command, 0, len(ops)), owners: make([]owner, 0, len(ops)),
+		server: s, role: role, now: time.Now(), results: make([]*wire.OpResult, len(ops)), commands: make([]raftcmd.Command, 0, len(ops)), origins: make([]commandOrigin, 0, len(ops)),
 	}
 	defer b.releaseReservations()
 	for i := 0; i < len(ops); {
-		n, err := b.add(ctx, ops, i)
+		n, err := b.addOp(ctx, ops, i)
 		if err != nil {
-			return nil, s.failed(err)
+			return nil, s.toRPCError(err)
 		}
 		i += n
 	}
-	b.refuseWhenFull()
+	b.refuseOverQuota()
 	if len(b.commands) > 0 {
 		results, index, err := s.config.Node.Propose(ctx, b.commands)
 		switch {
 		case err == nil:
-			b.answer(results, index)
+			b.setResults(results, index)
 		case errors.Is(err, ErrUnknown) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded):
-			b.answerAll(wire.Code_CODE_UNKNOWN, "handed over, and not known to be committed")
+			b.failProposed(wire.Code_CODE_UNKNOWN, "handed over, and not known to be committed")
 		case errors.Is(err, ErrNotLeader):
 			return nil, s.NotLeader()
 		default:
 			s.config.Log.Warn("proposal refused", "ops", len(b.commands), "err", err)
-			b.answerAll(wire.Code_CODE_UNAVAILABLE, err.Error())
+			b.failProposed(wire.Code_CODE_UNAVAILABLE, err.Error())
 		}
 	}
 	return connect.NewResponse(&wire.SubmitResponse{Results: b.results}), nil
 }
 
-// submission is one batch on its way: results in the order of the operations, commands with the operations they stand for.
+// submission is the state of one Submit request. Its methods take the index i of an operation, and either add
+// a command for it or store its refusal in results.
 type submission struct {
-	server   *Server
-	role     string // of the caller
-	now      time.Time
-	results  []*wire.OpResult
-	commands []raftcmd.Command
-	owners   []owner
-	asked    bool   // the node whether it takes more
-	refusal  string // what it said
+	server      *Server
+	role        string // the client's role
+	now         time.Time
+	results     []*wire.OpResult // one per operation
+	commands    []raftcmd.Command
+	origins     []commandOrigin
+	diskChecked bool   // diskRefusal is set
+	diskRefusal string // caches Node.Refusal
 
-	confirmed bool // a read barrier has confirmed the leadership
+	barrierDone bool // a read barrier has confirmed the leadership
 
-	stateUnixMs int64 // caches stateTime
-	askedLog    bool  // whyLogFull is set
-	whyLogFull  string
+	stateUnixMs    int64 // caches stateTime
+	logFullChecked bool  // cachedLogFull is set
+	cachedLogFull  string
 }
 
-// owner is the run of operations that one command stands for: an accept and its frames are several. The grant that goes with an
-// accept stands for none.
-type owner struct {
+// commandOrigin is the range of operations that a command stems from. An accept and its frames are several
+// operations; the grant that accompanies an accept has count 0.
+type commandOrigin struct {
 	first, count int
-	callback     bool
-	run          *dispatch.Reservation // of a grant, until it is settled
+	isCallback   bool
+	reservation  *dispatch.Reservation // for a grant, until it is settled
 	write        *dataapi.Write
 }
 
-// add turns the operation at i, and what belongs to it, into a command or a refusal. n operations are dealt with.
-func (b *submission) add(ctx context.Context, ops []*wire.Op, i int) (n int, err error) {
+// addOp turns the operation at i into a command or a refusal. It returns how many operations it consumed,
+// which is more than 1 for an accept with frames.
+func (b *submission) addOp(ctx context.Context, ops []*wire.Op, i int) (n int, err error) {
 	switch op := ops[i].GetOp().(type) {
 	case *wire.Op_Accept:
 		stored, err := b.server.storedName(ctx, op.Accept.GetFunction(), op.Accept.GetWorkload())
 		if err != nil {
 			return 0, err
 		}
-		return b.accept(op.Accept, stored, ops, i), nil
+		return b.addAccept(op.Accept, stored, ops, i), nil
 	case *wire.Op_AcceptFrame:
-		b.refuse(i, 1, wire.Code_CODE_INVALID, "frame does not follow its accept")
+		b.refuseOps(i, 1, wire.Code_CODE_INVALID, "frame does not follow its accept")
 	case *wire.Op_PutPart:
 		b.putPart(op.PutPart, i)
 	case *wire.Op_DropUpload:
@@ -105,95 +108,99 @@ func (b *submission) add(ctx context.Context, ops []*wire.Op, i int) (n int, err
 	case *wire.Op_WriteData:
 		return 1, b.writeData(ctx, op.WriteData, i)
 	case *wire.Op_Callback:
-		return 1, b.callback(ctx, op.Callback, i)
+		return 1, b.addCallback(ctx, op.Callback, i)
 	case *wire.Op_Cancel:
-		if id, ok := b.id(op.Cancel.GetId(), i, 1); ok {
-			b.propose(raftcmd.Cancel{ID: id}, owner{first: i, count: 1})
+		if id, ok := b.parseID(op.Cancel.GetId(), i, 1); ok {
+			b.addCommand(raftcmd.Cancel{ID: id}, commandOrigin{first: i, count: 1})
 		}
 	case *wire.Op_OpenSession:
 		o := op.OpenSession
 		if o.GetKind() != wire.SessionKind_SESSION_KIND_EDGE && o.GetKind() != wire.SessionKind_SESSION_KIND_SCALER {
-			b.refuse(i, 1, wire.Code_CODE_INVALID, "session needs a kind")
+			b.refuseOps(i, 1, wire.Code_CODE_INVALID, "session needs a kind")
 			break
 		}
-		if b.name("session", o.GetName(), i) && b.name("incarnation", o.GetIncarnation(), i) && b.short("address", o.GetAddress(), i) {
-			if b.taken(o) {
-				b.refuse(i, 1, wire.Code_CODE_CONFLICT, "the name is that of a live session of another kind")
+		if b.checkName("session", o.GetName(), i) && b.checkName("incarnation", o.GetIncarnation(), i) && b.checkLength("address", o.GetAddress(), i) {
+			if b.isSessionNameTaken(o) {
+				b.refuseOps(i, 1, wire.Code_CODE_CONFLICT, "the name is that of a live session of another kind")
 				break
 			}
-			b.propose(raftcmd.OpenSession{
+			b.addCommand(raftcmd.OpenSession{
 				Name: o.GetName(), Incarnation: o.GetIncarnation(), Kind: uint8(o.GetKind()), Address: o.GetAddress(),
-			}, owner{first: i, count: 1})
+			}, commandOrigin{first: i, count: 1})
 		}
 	case *wire.Op_CloseSession:
-		if !b.owns(op.CloseSession) {
-			b.refuse(i, 1, wire.Code_CODE_NOT_FOUND, "the caller has no such session: a session is closed by who opened it, with its incarnation")
+		if !b.ownsSession(op.CloseSession) {
+			b.refuseOps(i, 1, wire.Code_CODE_NOT_FOUND, "the caller has no such session: a session is closed by who opened it, with its incarnation")
 			break
 		}
-		b.propose(raftcmd.EndSession{Session: op.CloseSession.GetSession()}, owner{first: i, count: 1})
+		b.addCommand(raftcmd.EndSession{Session: op.CloseSession.GetSession()}, commandOrigin{first: i, count: 1})
 	case *wire.Op_AcquireLock:
 		return 1, b.acquireLock(ctx, op.AcquireLock, i)
 	case *wire.Op_ReleaseLock:
-		if b.name("lock", op.ReleaseLock.GetLock(), i) {
-			b.propose(raftcmd.ReleaseLock{Lock: op.ReleaseLock.GetLock(), Session: op.ReleaseLock.GetSession()}, owner{first: i, count: 1})
+		if b.checkName("lock", op.ReleaseLock.GetLock(), i) {
+			b.addCommand(raftcmd.ReleaseLock{Lock: op.ReleaseLock.GetLock(), Session: op.ReleaseLock.GetSession()}, commandOrigin{first: i, count: 1})
 		}
 	case *wire.Op_RecordActivity:
-		b.activity(op.RecordActivity, i)
+		b.addActivity(op.RecordActivity, i)
 	case *wire.Op_SetScale:
-		b.scale(op.SetScale, i)
+		b.addScaleOverride(op.SetScale, i)
 	default:
-		b.refuse(i, 1, wire.Code_CODE_INVALID, "operation is empty, or not known to this node")
+		b.refuseOps(i, 1, wire.Code_CODE_INVALID, "operation is empty, or not known to this node")
 	}
 	return 1, nil
 }
 
-func (b *submission) propose(c raftcmd.Command, o owner) {
+func (b *submission) addCommand(c raftcmd.Command, o commandOrigin) {
 	b.commands = append(b.commands, c)
-	b.owners = append(b.owners, o)
+	b.origins = append(b.origins, o)
 }
 
-func (b *submission) refuse(i, count int, code wire.Code, detail string) {
+func (b *submission) refuseOps(i, count int, code wire.Code, detail string) {
 	for j := range count {
 		b.results[i+j] = &wire.OpResult{Code: code, Detail: detail}
 	}
 }
 
-func (b *submission) id(raw []byte, i, count int) (id raftcmd.ID, ok bool) {
+// parseID converts raw to a call ID. If it is malformed, parseID refuses count operations from i on.
+func (b *submission) parseID(raw []byte, i, count int) (id raftcmd.ID, ok bool) {
 	if len(raw) != len(id) {
-		b.refuse(i, count, wire.Code_CODE_INVALID, fmt.Sprintf("id has %d bytes, want %d", len(raw), len(id)))
+		b.refuseOps(i, count, wire.Code_CODE_INVALID, fmt.Sprintf("id has %d bytes, want %d", len(raw), len(id)))
 		return id, false
 	}
 	return raftcmd.ID(raw), true
 }
 
-func (b *submission) name(what, value string, i int) bool {
+// checkName reports whether value is a valid name, and refuses operation i if not.
+func (b *submission) checkName(what, value string, i int) bool {
 	if value == "" {
-		b.refuse(i, 1, wire.Code_CODE_INVALID, what+" is empty")
+		b.refuseOps(i, 1, wire.Code_CODE_INVALID, what+" is empty")
 		return false
 	}
-	return b.short(what, value, i)
+	return b.checkLength(what, value, i)
 }
 
-func (b *submission) short(what, value string, i int) bool {
+// checkLength reports whether value is at most maxName bytes long, and refuses operation i if not.
+func (b *submission) checkLength(what, value string, i int) bool {
 	if len(value) > maxName {
-		b.refuse(i, 1, wire.Code_CODE_INVALID, fmt.Sprintf("%s has %d bytes, at most %d are allowed", what, len(value), maxName))
+		b.refuseOps(i, 1, wire.Code_CODE_INVALID, fmt.Sprintf("%s has %d bytes, at most %d are allowed", what, len(value), maxName))
 		return false
 	}
 	return true
 }
 
-// accept takes the frames behind it along. stored is the name under which the call is stored.
-func (b *submission) accept(a *wire.Accept, stored string, ops []*wire.Op, i int) (n int) {
+// addAccept adds an accept together with the frames that follow it, and returns the number of operations
+// consumed. stored is the function name under which the call is stored.
+func (b *submission) addAccept(a *wire.Accept, stored string, ops []*wire.Op, i int) (n int) {
 	n = 1
 	for i+n < len(ops) && bytes.Equal(ops[i+n].GetAcceptFrame().GetId(), a.GetId()) && ops[i+n].GetAcceptFrame() != nil {
 		n++
 	}
-	id, ok := b.id(a.GetId(), i, n)
+	id, ok := b.parseID(a.GetId(), i, n)
 	if !ok {
 		return n
 	}
 	refuse := func(code wire.Code, detail string) int {
-		b.refuse(i, n, code, detail)
+		b.refuseOps(i, n, code, detail)
 		return n
 	}
 	switch {
@@ -203,14 +210,14 @@ func (b *submission) accept(a *wire.Accept, stored string, ops []*wire.Op, i int
 		return refuse(wire.Code_CODE_INVALID, fmt.Sprintf("function has %d bytes, at most %d are allowed", len(a.GetFunction()), maxName))
 	case stored == "" || len(stored) > maxStoredName:
 		return refuse(wire.Code_CODE_INVALID, "workload is not of the form name.namespace")
-	case b.full(id, i, n):
+	case b.refuseIfDiskFull(id, i, n):
 		return n
 	case max(a.GetSize(), uint64(len(a.GetPayload()))) > wire.MaxPayload:
 		return refuse(wire.Code_CODE_TOO_LARGE, fmt.Sprintf("payload has %d bytes, at most %d are allowed", max(a.GetSize(), uint64(len(a.GetPayload()))), wire.MaxPayload))
 	}
-	options, wrong := b.options(a)
-	if wrong != "" {
-		return refuse(wire.Code_CODE_INVALID, wrong)
+	options, invalid := b.acceptOptions(a)
+	if invalid != "" {
+		return refuse(wire.Code_CODE_INVALID, invalid)
 	}
 	payload := a.GetPayload()
 	if n > 1 {
@@ -238,40 +245,41 @@ func (b *submission) accept(a *wire.Accept, stored string, ops []*wire.Op, i int
 			copy(accept.Caller[:], a.GetCaller())
 		}
 	}
-	b.propose(accept, owner{first: i, count: n})
+	b.addCommand(accept, commandOrigin{first: i, count: n})
 	if a.GetRunSession() != 0 && options.NotBeforeUnixMs == 0 && body.Parts == 0 {
-		if run := b.server.config.Dispatcher.Reserve(id, stored, a.GetRunSession()); run != nil {
-			b.propose(run.Grant(), owner{first: i, run: run})
+		if reservation := b.server.config.Dispatcher.Reserve(id, stored, a.GetRunSession()); reservation != nil {
+			b.addCommand(reservation.Grant(), commandOrigin{first: i, reservation: reservation})
 		}
 	}
 	return n
 }
 
-// releaseReservations gives up the grants that were not proposed, or whose outcome is not known.
+// releaseReservations releases the slots of grants that were not proposed, or whose outcome is unknown.
 func (b *submission) releaseReservations() {
-	for i := range b.owners {
-		b.drop(&b.owners[i])
+	for i := range b.origins {
+		b.releaseReservation(&b.origins[i])
 	}
 }
 
-func (b *submission) drop(o *owner) {
-	if o.run != nil {
-		b.server.config.Dispatcher.Settle(o.run, nil)
-		o.run = nil
+func (b *submission) releaseReservation(o *commandOrigin) {
+	if o.reservation != nil {
+		b.server.config.Dispatcher.Settle(o.reservation, nil)
+		o.reservation = nil
 	}
 }
 
-// options turns what a caller asks for into times on this leader's clock. wrong says why it cannot be had; empty: it can.
-func (b *submission) options(a *wire.Accept) (o raftcmd.AcceptOptions, wrong string) {
+// acceptOptions validates the caller's options and converts durations to times on this leader's clock.
+// invalid is empty on success, and otherwise the reason.
+func (b *submission) acceptOptions(a *wire.Accept) (o raftcmd.AcceptOptions, invalid string) {
 	for _, x := range []struct {
-		what string
-		ms   uint64
-		most time.Duration
+		what  string
+		ms    uint64
+		limit time.Duration
 	}{
 		{"delay", a.GetDelayMs(), wire.MaxDelay}, {"max age", a.GetMaxAgeMs(), wire.MaxAge}, {"keep result", a.GetKeepResultMs(), wire.MaxKeepResult},
 	} {
-		if x.ms > uint64(x.most.Milliseconds()) {
-			return o, fmt.Sprintf("%s is %d ms, at most %s is allowed", x.what, x.ms, x.most)
+		if x.ms > uint64(x.limit.Milliseconds()) {
+			return o, fmt.Sprintf("%s is %d ms, at most %s is allowed", x.what, x.ms, x.limit)
 		}
 	}
 	now := b.now.UnixMilli()
@@ -296,8 +304,9 @@ func (b *submission) options(a *wire.Accept) (o raftcmd.AcceptOptions, wrong str
 	return o, ""
 }
 
-// stateTime returns the time that the state machine will compare delays and idempotency keys with, in UTC milliseconds.
-// It is later than the wall clock after another clock was ahead, until the state's clock is rewound.
+// stateTime returns the time, in Unix milliseconds, against which the state machine will compare delays and
+// idempotency keys. It is later than the wall clock if a previous leader's clock was ahead, until the state's
+// clock is rewound.
 func (b *submission) stateTime() int64 {
 	if b.stateUnixMs == 0 {
 		b.server.config.Node.View(func(m *fsm.Machine) { b.stateUnixMs = max(m.Now(), b.now.UnixMilli()) })
@@ -305,13 +314,14 @@ func (b *submission) stateTime() int64 {
 	return b.stateUnixMs
 }
 
-// full refuses an accept while the disk has no room for more. One that is there already is told so, as ever.
-func (b *submission) full(id raftcmd.ID, i, count int) bool {
-	if !b.asked { // once a batch: it looks at the disks of all
-		b.asked, b.refusal = true, b.server.config.Node.Refusal()
+// refuseIfDiskFull refuses an accept while the disk is nearly full, and reports whether it did. A call that
+// is already stored passes, so that its retry is still confirmed.
+func (b *submission) refuseIfDiskFull(id raftcmd.ID, i, count int) bool {
+	if !b.diskChecked { // once per batch, because it checks the disks of all members
+		b.diskChecked, b.diskRefusal = true, b.server.config.Node.Refusal()
 	}
-	why := b.refusal
-	if why == "" {
+	detail := b.diskRefusal
+	if detail == "" {
 		return false
 	}
 	known := false
@@ -319,72 +329,74 @@ func (b *submission) full(id raftcmd.ID, i, count int) bool {
 	if known {
 		return false
 	}
-	b.refuse(i, count, wire.Code_CODE_FULL, why)
+	b.refuseOps(i, count, wire.Code_CODE_FULL, detail)
 	for j := range count {
 		b.results[i+j].Reason = wire.Reason_REASON_DISK
 	}
 	return true
 }
 
-// callback needs to know the attempt it ends. That none is known is said only by a node that is certain to lead.
-func (b *submission) callback(ctx context.Context, c *wire.Callback, i int) error {
-	id, ok := b.id(c.GetId(), i, 1)
+// addCallback adds the command that finishes the attempt a callback refers to. Before it reports that there
+// is no such attempt, it confirms the leadership with a read barrier.
+func (b *submission) addCallback(ctx context.Context, c *wire.Callback, i int) error {
+	id, ok := b.parseID(c.GetId(), i, 1)
 	if !ok {
 		return nil
 	}
-	dispatcher, stored := b.server.config.Dispatcher, b.server.parseName(c.GetFunction())
+	dispatcher, stored := b.server.config.Dispatcher, b.server.resolveStoredName(c.GetFunction())
 	f, found, err := dispatcher.Callback(id, stored, c.GetSuccess())
 	if err == nil && !found {
 		if err := b.server.config.Node.ReadBarrier(ctx); err != nil {
 			return err
 		}
-		f, found, err = dispatcher.Callback(id, b.server.parseName(c.GetFunction()), c.GetSuccess())
+		f, found, err = dispatcher.Callback(id, b.server.resolveStoredName(c.GetFunction()), c.GetSuccess())
 	}
 	if err != nil {
 		return ErrNotLeader
 	}
 	if !found {
-		b.refuse(i, 1, wire.Code_CODE_NOT_FOUND, noAttempt)
+		b.refuseOps(i, 1, wire.Code_CODE_NOT_FOUND, noAttemptDetail)
 		return nil
 	}
-	b.propose(f, owner{first: i, count: 1, callback: true})
+	b.addCommand(f, commandOrigin{first: i, count: 1, isCallback: true})
 	return nil
 }
 
-const noAttempt = "no try of this call of this function is under way"
+const noAttemptDetail = "no try of this call of this function is under way"
 
-func (b *submission) activity(a *wire.RecordActivity, i int) {
+func (b *submission) addActivity(a *wire.RecordActivity, i int) {
 	list := make([]raftcmd.Activity, 0, len(a.GetActivities()))
 	for _, x := range a.GetActivities() {
-		if !b.name("function", x.GetFunction(), i) {
+		if !b.checkName("function", x.GetFunction(), i) {
 			return
 		}
 		age := time.Duration(min(x.GetAgeMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
 		list = append(list, raftcmd.Activity{Function: x.GetFunction(), AtUnixMs: b.now.Add(-age).UnixMilli()})
 	}
-	b.propose(raftcmd.RecordActivity{Activities: list}, owner{first: i, count: 1})
+	b.addCommand(raftcmd.RecordActivity{Activities: list}, commandOrigin{first: i, count: 1})
 }
 
-func (b *submission) scale(o *wire.SetScale, i int) {
-	if !b.name("function", o.GetFunction(), i) {
+func (b *submission) addScaleOverride(o *wire.SetScale, i int) {
+	if !b.checkName("function", o.GetFunction(), i) {
 		return
 	}
 	length := time.Duration(min(o.GetForMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
-	b.propose(raftcmd.SetOverride{
+	b.addCommand(raftcmd.SetOverride{
 		Function: o.GetFunction(), Replicas: o.GetReplicas(), UntilUnixMs: b.now.Add(length).UnixMilli(),
-	}, owner{first: i, count: 1})
+	}, commandOrigin{first: i, count: 1})
 }
 
-func (b *submission) answer(results []fsm.Result, index uint64) {
-	slab := make([]wire.OpResult, len(b.owners)) // they go together
-	for i, o := range b.owners {
-		if o.run != nil {
-			b.owners[i].run = nil
-			b.results[o.first].Run = b.server.config.Dispatcher.Settle(o.run, &results[i])
+// setResults maps the results of the committed commands back to their operations.
+func (b *submission) setResults(results []fsm.Result, index uint64) {
+	slab := make([]wire.OpResult, len(b.origins)) // one allocation for all results
+	for i, o := range b.origins {
+		if o.reservation != nil {
+			b.origins[i].reservation = nil
+			b.results[o.first].Run = b.server.config.Dispatcher.Settle(o.reservation, &results[i])
 			continue
 		}
 		r := &slab[i]
-		r.Code, r.Detail, r.Repeated = code(results[i].Code), results[i].Detail, results[i].Repeated
+		r.Code, r.Detail, r.Repeated = toWireCode(results[i].Code), results[i].Detail, results[i].Repeated
 		if r.GetCode() == wire.Code_CODE_OK {
 			r.Index = index
 		}
@@ -396,10 +408,10 @@ func (b *submission) answer(results []fsm.Result, index uint64) {
 			r.Id = id[:]
 		}
 		if o.write != nil {
-			r.Detail, r.Data = "", o.write.Answer(results[i])
+			r.Detail, r.Data = "", o.write.Response(results[i])
 		}
-		if o.callback && r.GetCode() == wire.Code_CODE_STALE {
-			r.Code, r.Detail = wire.Code_CODE_NOT_FOUND, noAttempt
+		if o.isCallback && r.GetCode() == wire.Code_CODE_STALE {
+			r.Code, r.Detail = wire.Code_CODE_NOT_FOUND, noAttemptDetail
 		}
 		for j := range o.count {
 			b.results[o.first+j] = r
@@ -407,13 +419,13 @@ func (b *submission) answer(results []fsm.Result, index uint64) {
 	}
 }
 
-func (b *submission) answerAll(c wire.Code, detail string) {
-	for _, o := range b.owners {
-		b.refuse(o.first, o.count, c, detail)
+func (b *submission) failProposed(c wire.Code, detail string) {
+	for _, o := range b.origins {
+		b.refuseOps(o.first, o.count, c, detail)
 	}
 }
 
-func code(c fsm.Code) wire.Code {
+func toWireCode(c fsm.Code) wire.Code {
 	switch c {
 	case fsm.OK:
 		return wire.Code_CODE_OK

@@ -6,13 +6,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestARequestThatIsInTheRecordIsTold(t *testing.T) {
-	told := work(&wire.JobRun{Id: []byte("0123456789abcdef"), Request: []byte(`{"Args":["a"]}`)})
-	room := maxRequestBytes
-	if err := (&Server{}).fillRequests([]*wire.JobRun{told}, nil, &room); err != nil {
+func TestInlineRunRequestIsSentToScaler(t *testing.T) {
+	run := runForScaler(&wire.JobRun{Id: []byte("0123456789abcdef"), Request: []byte(`{"Args":["a"]}`)})
+	remaining := maxWorkRequestBytes
+	if err := (&Server{}).fillRequests([]*wire.JobRun{run}, nil, &remaining); err != nil {
 		t.Fatal(err)
 	}
-	if string(told.GetRequest()) != `{"Args":["a"]}` || told.GetRequestSeq() != 0 || room != maxRequestBytes-len(told.GetRequest()) {
-		t.Errorf("the scaler is told %q, and %d bytes of room are left", told.GetRequest(), room)
+	if string(run.GetRequest()) != `{"Args":["a"]}` || run.GetRequestSeq() != 0 || remaining != maxWorkRequestBytes-len(run.GetRequest()) {
+		t.Errorf("the scaler gets request %q, and %d bytes remain", run.GetRequest(), remaining)
 	}
 }

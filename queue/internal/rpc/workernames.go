@@ -7,26 +7,28 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
+	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// tidyGap is the shortest time between two scans of all names of workers. Registrations share a scan.
-const tidyGap = time.Second
+// minNameScanInterval is the shortest time between two scans of all worker names, so that registrations share
+// a scan.
+const minNameScanInterval = time.Second
 
-// workerNames is what the leader knows about the names of workers, beside the replicated state.
+// workerNames is the leader's unreplicated state about the function names of workers. A name is departed when
+// its last worker has left, and claimed when a workload takes it.
 type workerNames struct {
-	claimed notify.Signal // claims has a new name
+	claimed notify.Signal // signaled when claims grows
 
 	mu     sync.Mutex
-	claims map[string]bool // names that workloads have had since the last check; nil while this node does not lead
+	claims map[string]bool // names claimed since the last check; nil unless this node is the leader
 	full   map[string]bool // holders whose departed names exceed the cap and cannot be evicted
 }
 
-// claim notes that a workload has a name.
-func (n *workerNames) claim(name string) {
+// recordClaim notes that a workload has the name.
+func (n *workerNames) recordClaim(name string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.claims != nil {
@@ -35,7 +37,7 @@ func (n *workerNames) claim(name string) {
 	}
 }
 
-// swapClaims replaces the noted names and returns the previous ones.
+// swapClaims replaces the recorded claims and returns the previous ones.
 func (n *workerNames) swapClaims(next map[string]bool) map[string]bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -56,16 +58,16 @@ func (n *workerNames) isFull(holder string) bool {
 	return n.full[holder]
 }
 
-// FunctionChanged follows the function table, and never blocks. The table must be set up to call it.
-func (s *Server) FunctionChanged(e *table.Entry) {
+// OnFunctionChanged must be called for each change to the function table. It never blocks.
+func (s *Server) FunctionChanged /*→OnFunctionChanged*/ (e *table.Entry) {
 	if !e.Record.GetDeleted() && e.Record.GetKind() != wire.KindWorker {
-		s.names.claim(e.Record.GetName())
-		s.names.claim(s.config.Names.Stored(e.Record.GetName(), e.Record.GetWorkload()))
+		s.names.recordClaim(e.Record.GetName())
+		s.names.recordClaim(s.config.Names.Stored(e.Record.GetName(), e.Record.GetWorkload()))
 	}
 }
 
-// releaseClaimedNames takes a name away from workers as soon as a workload has it, until ctx ends. Otherwise the
-// workers would get the workload's stored calls when it is removed.
+// releaseClaimedNames unregisters workers as soon as a workload takes their name, until ctx is canceled.
+// Otherwise the workers would get the workload's stored calls once it is removed.
 func (s *Server) releaseClaimedNames(ctx context.Context) {
 	s.names.swapClaims(map[string]bool{})
 	defer s.names.swapClaims(nil)
@@ -81,60 +83,60 @@ func (s *Server) releaseClaimedNames(ctx context.Context) {
 		}
 		claims := s.names.swapClaims(map[string]bool{})
 		var release *wire.WorkerCommand
-		s.config.Node.View(func(m *fsm.Machine) { release = fsm.StateOf[*worker.State](m).Release(claims) })
+		s.config.Node.View(func(m *fsm.Machine) { release = fsm.StateOf[*workerfsm.State](m).Release(claims) })
 		if release == nil {
 			continue
 		}
 		_, err := s.proposeWorkers(ctx, release)
 		if err != nil {
-			s.config.Log.Debug("taking names from workers failed, trying again", "err", err)
-			notify.Pause(ctx, watchGap)
+			s.config.Log.Debug("releasing worker names failed; retrying", "err", err)
+			notify.Pause(ctx, maxWatchGap)
 		} else {
-			s.config.Log.Info("workloads have taken the names of workers", "names", release.GetForget())
+			s.config.Log.Info("worker names taken over by workloads", "names", release.GetForget())
 		}
 		for _, name := range release.GetForget() {
-			s.names.claim(name) // check again: a worker may have joined in between
+			s.names.recordClaim(name) // check again: a worker may have joined in between
 		}
 	}
 }
 
-// tidyNames forgets departed names that have expired or exceed a cap, until ctx ends.
-func (s *Server) tidyNames(ctx context.Context) {
+// expireWorkerNames deletes departed names that have expired or exceed the cap, until ctx is canceled.
+func (s *Server) expireWorkerNames(ctx context.Context) {
 	defer s.names.setFull(nil)
 	for ctx.Err() == nil {
-		news, _ := s.watchers.next()
+		changed, _ := s.workerWatchers.nextChange()
 		var forget []string
 		var full map[string]bool
-		var later <-chan time.Time
+		var rescan <-chan time.Time
 		s.config.Node.View(func(m *fsm.Machine) {
-			if !fsm.StateOf[*worker.State](m).Empty() {
-				later = time.After(tidyEvery)
+			if !fsm.StateOf[*workerfsm.State](m).Empty() {
+				rescan = time.After(nameExpiryInterval)
 			}
-			forget = worker.Expired(m, time.Now().UnixMilli())
+			forget = workerfsm.Expired(m, time.Now().UnixMilli())
 			var evict []string
-			evict, full = worker.Evictions(m, s.config.MaxDepartedNames)
+			evict, full = workerfsm.Evictions(m, s.config.MaxDepartedNames)
 			forget = append(forget, evict...)
 		})
 		s.names.setFull(full)
-		err := leader{s}.ForgetWorkerNames(ctx, forget)
+		err := leaderAPI{s}.ForgetWorkerNames(ctx, forget)
 		if err != nil {
-			s.config.Log.Debug("forgetting names of workers failed, trying again", "err", err)
+			s.config.Log.Debug("deleting departed worker names failed; retrying", "err", err)
 		}
-		notify.Pause(ctx, tidyGap)
+		notify.Pause(ctx, minNameScanInterval)
 		select {
-		case <-news:
-		case <-later:
+		case <-changed:
+		case <-rescan:
 		case <-ctx.Done():
 		}
 	}
 }
 
-// ForgetWorkerNames removes departed names. A name that has got a worker in the meantime stays.
-func (l leader) ForgetWorkerNames(ctx context.Context, names []string) error {
+// ForgetWorkerNames deletes departed names. A name that has gained a worker in the meantime stays.
+func (l leaderAPI) ForgetWorkerNames(ctx context.Context, names []string) error {
 	for chunk := range slices.Chunk(names, wire.MaxWorkerChanges) {
 		_, err := l.proposeWorkers(ctx, &wire.WorkerCommand{Forget: chunk})
 		if err != nil {
-			return l.failed(err)
+			return l.toRPCError(err)
 		}
 	}
 	return nil

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -21,40 +21,40 @@ func (s *Server) ChangeWorkers(
 	ctx context.Context, r *connect.Request[wire.ChangeWorkersRequest],
 ) (*connect.Response[wire.ChangeWorkersResponse], error) {
 	change := r.Msg
-	if err := checkWorkers(change); err != nil {
+	if err := validateWorkerChanges(change); err != nil {
 		return nil, connect.NewError(connect.CodeInvalidArgument, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if err := s.config.Node.ReadBarrier(ctx); err != nil {
-		return nil, s.failed(err)
+		return nil, s.toRPCError(err)
 	}
 	plan := workerPlan{server: s, session: change.GetSession()}
-	plan.answer.Verdicts = make([]wire.WorkerVerdict, len(change.GetJoins()))
+	plan.response.Verdicts = make([]wire.WorkerVerdict, len(change.GetJoins()))
 	if len(change.GetJoins()) > 0 {
-		plan.namespace, plan.watched = s.watchers.await(ctx)
+		plan.namespace, plan.watched = s.workerWatchers.awaitWatcher(ctx)
 	}
-	s.config.Node.View(func(m *fsm.Machine) { plan.make(m, change) })
+	s.config.Node.View(func(m *fsm.Machine) { plan.build(m, change) })
 	if len(plan.commands) > 0 {
 		results, err := s.proposeWorkers(ctx, plan.commands...)
 		if err != nil {
-			return nil, s.failed(err)
+			return nil, s.toRPCError(err)
 		}
-		for i, result := range results[len(results)-len(plan.joins):] {
-			//nolint:gosec // the count holds a verdict
-			plan.answer.Verdicts[plan.joins[i]] = wire.WorkerVerdict(result.Count)
+		for i, result := range results[len(results)-len(plan.joinIndexes):] {
+			//nolint:gosec // Count holds a verdict
+			plan.response.Verdicts[plan.joinIndexes[i]] = wire.WorkerVerdict(result.Count)
 			if result.Code != fsm.OK {
-				plan.answer.NotNow = result.Detail
+				plan.response.NotNow = result.Detail
 			}
-			if e, ok := s.config.Table.Get(change.GetJoins()[plan.joins[i]].GetFunction().GetName()); ok {
+			if e, ok := s.config.Table.Get(change.GetJoins()[plan.joinIndexes[i]].GetFunction().GetName()); ok {
 				s.FunctionChanged(e) // a workload may have taken the name since the plan was made
 			}
 		}
 	}
-	return connect.NewResponse(&plan.answer), nil
+	return connect.NewResponse(&plan.response), nil
 }
 
-func checkWorkers(change *wire.ChangeWorkersRequest) error {
+func validateWorkerChanges(change *wire.ChangeWorkersRequest) error {
 	if max(len(change.GetJoins()), len(change.GetLeaves())) > wire.MaxWorkerChanges {
 		return fmt.Errorf("more than %d workers join or leave", wire.MaxWorkerChanges)
 	}
@@ -68,65 +68,65 @@ func checkWorkers(change *wire.ChangeWorkersRequest) error {
 	return nil
 }
 
-// workerPlan is what the leader makes of one request.
+// workerPlan holds the commands and verdicts that the leader derives from one ChangeWorkers request.
 type workerPlan struct {
 	server    *Server
 	session   uint64
-	namespace string // of SlimFaas; empty: there is a single namespace
-	watched   bool   // a scaler hears of changes
+	namespace string // the namespace of SlimFaas; empty if there is only one
+	watched   bool   // a scaler is watching for changes
 
-	answer   wire.ChangeWorkersResponse
-	commands []*wire.WorkerCommand // those of joins come last
-	joins    []int                 // for each command of a join, its place in the request
+	response    wire.ChangeWorkersResponse
+	commands    []*wire.WorkerCommand // the joins come last
+	joinIndexes []int                 // for each join command, its index in the request
 }
 
-func (p *workerPlan) make(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
-	state := fsm.StateOf[*worker.State](m)
-	first := worker.Orphans(m) // workers of a dead edge must not cause a refusal
+func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
+	state := fsm.StateOf[*workerfsm.State](m)
+	removals := workerfsm.Orphans(m) // workers of a dead edge must not cause a refusal
 	for _, id := range change.GetLeaves() {
 		if state.Worker(id) == nil {
 			continue
 		}
-		if first == nil {
-			first = &wire.WorkerCommand{}
+		if removals == nil {
+			removals = &wire.WorkerCommand{}
 		}
-		first.Leaves = append(first.Leaves, id)
+		removals.Leaves = append(removals.Leaves, id)
 	}
-	if first != nil {
-		p.commands = append(p.commands, first)
+	if removals != nil {
+		p.commands = append(p.commands, removals)
 	}
-	notNow := p.notNow(m)
+	blocker := p.registrationBlocker(m)
 	for i, j := range change.GetJoins() {
 		known, f := state.Worker(j.GetWorker().GetId()), j.GetFunction()
 		if p.namespace == "" || f.GetNamespace() == p.namespace {
 			f.Namespace = ""
 		}
-		taken, isNew := p.server.workloadHas(f.GetName()), !state.Has(f.GetName())
+		taken, isNew := p.server.isWorkloadName(f.GetName()), !state.Has(f.GetName())
 		taken = taken || isNew && p.server.config.Names.IsOwnShortName(f.GetName())
 		switch {
-		case known != nil && known.GetSession() == p.session && !taken: // the worker has fallen silent, or answers again
-		case notNow != "":
-			p.answer.NotNow = notNow
+		case known != nil && known.GetSession() == p.session && !taken: // an update of its responsiveness
+		case blocker != "":
+			p.response.NotNow = blocker
 			continue
 		case taken:
-			p.answer.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD
+			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD
 			continue
-		case isNew && worker.HasStoredCalls(m, f.GetName()):
-			p.answer.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS
-			p.answer.NotNow = "calls of a workload are stored under the name" // for edges that do not know the verdict
+		case isNew && workerfsm.HasStoredCalls(m, f.GetName()):
+			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS
+			p.response.NotNow = "calls of a workload are stored under the name" // for edges that do not know the verdict
 			continue
-		case isNew && p.server.names.isFull(worker.Holder(f)):
-			p.answer.NotNow = "too many departed names have stored calls (QUEUE_MAX_DEPARTED_NAMES)"
+		case isNew && p.server.names.isFull(workerfsm.Holder(f)):
+			p.response.NotNow = "too many departed names have stored calls (QUEUE_MAX_DEPARTED_NAMES)"
 			continue
 		}
 		j.Worker.Session, j.CallsWait = p.session, m.CountersOf(f.GetName()).Unfinished() > 0
-		p.commands, p.joins = append(p.commands, &wire.WorkerCommand{Join: j}), append(p.joins, i)
+		p.commands, p.joinIndexes = append(p.commands, &wire.WorkerCommand{Join: j}), append(p.joinIndexes, i)
 	}
 }
 
-// notNow says why no new worker can register at the moment; empty: workers can.
-func (p *workerPlan) notNow(m *fsm.Machine) string {
-	if p.server.config.Node.KindVersion(worker.Kind.Name) == 0 {
+// registrationBlocker returns the reason why no new worker can register at the moment, or "".
+func (p *workerPlan) registrationBlocker(m *fsm.Machine) string {
+	if p.server.config.Node.KindVersion(workerfsm.Kind.Name) == 0 {
 		return "a queue node runs an older release"
 	}
 	for _, s := range m.Sessions() {
@@ -144,9 +144,9 @@ func (p *workerPlan) notNow(m *fsm.Machine) string {
 	return ""
 }
 
-// workloadHas says whether calls of this name are meant for somebody else: a workload has the name, its calls are
-// stored under the name, or a function is found under it as name.namespace.
-func (s *Server) workloadHas(name string) bool {
+// isWorkloadName reports whether name belongs to a workload: a workload has it, a workload's calls are stored
+// under it, or it addresses a function as name.namespace.
+func (s *Server) isWorkloadName(name string) bool {
 	if e, ok := s.config.Names.Lookup(name); ok && e.Record.GetWorkload() != "" {
 		return true
 	}
@@ -166,30 +166,30 @@ func (s *Server) proposeWorkers(ctx context.Context, all ...*wire.WorkerCommand)
 		if err != nil {
 			return nil, fmt.Errorf("encoding a change of workers: %w", err)
 		}
-		commands[i] = raftcmd.ToKind{Kind: worker.Kind.Number, Body: body}
+		commands[i] = raftcmd.ToKind{Kind: workerfsm.Kind.Number, Body: body}
 	}
 	results, _, err := s.config.Node.Propose(ctx, commands)
 	return results, err
 }
 
-// EndWorkerCall takes a result that a worker has sent over another connection than that of the attempt. A success
-// counts also while the call waits for its next attempt. A failure counts for an attempt that is under way.
+// EndWorkerCall records a result that a worker sent on a different connection than the attempt used. A
+// success counts even while the call waits for a retry. A failure counts only for a running attempt.
 func (s *Server) EndWorkerCall(
 	ctx context.Context, r *connect.Request[wire.EndWorkerCallRequest],
 ) (*connect.Response[wire.EndWorkerCallResponse], error) {
-	result, done := r.Msg, connect.NewResponse(&wire.EndWorkerCallResponse{})
+	result, resp := r.Msg, connect.NewResponse(&wire.EndWorkerCallResponse{})
 	if len(result.GetId()) != len(raftcmd.ID{}) {
 		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("the id is not that of a call"))
 	}
 	id := raftcmd.ID(result.GetId())
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var call fsm.Call
-	if err := (leader{s}).Read(ctx, func(m *fsm.Machine) { call, _ = m.Call(id) }); err != nil {
+	if err := (leaderAPI{s}).Read(ctx, func(m *fsm.Machine) { call, _ = m.Call(id) }); err != nil {
 		return nil, err
 	}
 	if !call.Attempted(result.GetFunction()) {
-		return done, nil
+		return resp, nil
 	}
 	finish, running, err := s.config.Dispatcher.Result(id, result.GetFunction(), result.GetStatus())
 	switch {
@@ -201,7 +201,7 @@ func (s *Server) EndWorkerCall(
 		_, _, err = s.config.Node.Propose(ctx, []raftcmd.Command{finish})
 	}
 	if err != nil {
-		return nil, s.failed(err)
+		return nil, s.toRPCError(err)
 	}
-	return done, nil
+	return resp, nil
 }

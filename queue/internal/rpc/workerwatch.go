@@ -8,139 +8,145 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
+	workerfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
-	// watchGap is how long a scaler may take from one WatchWorkers to the next, or to find a new leader.
-	watchGap = time.Second
-	// tidyEvery is how often the leader looks for functions whose time is up, while there are any functions.
-	tidyEvery = 5 * time.Second
+	// maxWatchGap is how long a scaler may take between two calls of WatchWorkers, or to find a new leader.
+	maxWatchGap = time.Second
+	// nameExpiryInterval is how often the leader scans for expired worker names, while there are any.
+	nameExpiryInterval = 5 * time.Second
 )
 
-// watchers are the scalers that wait for changes of workers. The zero value has none.
-type watchers struct {
-	mu        sync.Mutex
-	open      int
-	last      time.Time     // when the last watch was answered
-	namespace string        // of SlimFaas, as scalers say
-	news      chan struct{} // closed when somebody has to look again; nil: nobody waits
-	leading   bool
-	stopping  bool
+// workerWatchers tracks the scalers that long-poll WatchWorkers, and broadcasts changes to them and to the
+// leader's own loops. The zero value is ready to use.
+type workerWatchers struct {
+	mu           sync.Mutex
+	active       int           // watches in progress
+	lastResponse time.Time     // when the last watch returned
+	namespace    string        // the namespace of SlimFaas, as reported by scalers
+	changed      chan struct{} // closed on the next change; nil if there is no waiter
+	leading      bool
+	stopping     bool
 }
 
-// change runs f, and makes everybody look again.
-func (w *watchers) change(f func()) {
+// updateAndNotify calls f with the lock held, and then wakes all waiters.
+func (w *workerWatchers) updateAndNotify(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f()
-	if w.news != nil {
-		close(w.news)
-		w.news = nil
+	if w.changed != nil {
+		close(w.changed)
+		w.changed = nil
 	}
 }
 
-// next returns the channel that tells of the next change, and whether this node still serves watches.
-func (w *watchers) next() (news <-chan struct{}, serving bool) {
+// nextChange returns a channel that is closed on the next change, and whether this node still serves watches.
+func (w *workerWatchers) nextChange() (changed <-chan struct{}, serving bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.news == nil {
-		w.news = make(chan struct{})
+	if w.changed == nil {
+		w.changed = make(chan struct{})
 	}
-	return w.news, w.leading && !w.stopping
+	return w.changed, w.leading && !w.stopping
 }
 
-// await says whether a scaler watches, after waiting a moment for one.
-func (w *watchers) await(ctx context.Context) (namespace string, watched bool) {
-	ctx, cancel := context.WithTimeout(ctx, watchGap)
+// awaitWatcher reports whether a scaler is watching, after waiting up to maxWatchGap for one.
+func (w *workerWatchers) awaitWatcher(ctx context.Context) (namespace string, watched bool) {
+	ctx, cancel := context.WithTimeout(ctx, maxWatchGap)
 	defer cancel()
 	for {
-		news, _ := w.next()
+		changed, _ := w.nextChange()
 		w.mu.Lock()
-		namespace, watched = w.namespace, w.open > 0 || time.Since(w.last) < watchGap
+		namespace, watched = w.namespace, w.active > 0 || time.Since(w.lastResponse) < maxWatchGap
 		w.mu.Unlock()
 		if watched {
 			return namespace, true
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-ctx.Done():
 			return namespace, false
 		}
 	}
 }
 
-// WorkersChanged follows the state machine. The node must be set up to call it.
-func (s *Server) WorkersChanged(_ uint64, changes []fsm.Change) {
+// NotifyWorkerWatchers wakes the watches if changes affect workers or sessions. The node must be set up to
+// call it after applying entries.
+func (s *Server) WorkersChanged /*→NotifyWorkerWatchers*/ (_ uint64, changes []fsm.Change) {
 	for i := range changes {
 		c := &changes[i]
-		if c.Topic == fsm.TopicSession || c.Topic == fsm.TopicKind && c.Kind.Kind == worker.Kind.Number {
-			s.watchers.change(func() {})
+		if c.Topic == fsm.TopicSession || c.Topic == fsm.TopicKind && c.Kind.Kind == workerfsm.Kind.Number {
+			s.workerWatchers.updateAndNotify(func() {})
 			return
 		}
 	}
 }
 
-// Drain ends the watches of scalers, because the node stops.
-func (s *Server) Drain() { s.watchers.change(func() { s.watchers.stopping = true }) }
+// Drain ends the watches of scalers. It is called when the node shuts down.
+func (s *Server) Drain() {
+	s.workerWatchers.updateAndNotify(func() { s.workerWatchers.stopping = true })
+}
 
-// LeadWorkers removes the workers of edges that have ended, and looks after their names. ctx ends with the leadership.
+// LeadWorkers unregisters the workers of edges whose session has ended, and manages worker names. It must run
+// while this node is the leader, and returns when ctx is canceled.
 func (s *Server) LeadWorkers(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
-	w := &s.watchers
-	w.change(func() { w.leading = true })
-	defer w.change(func() { w.leading = false })
+	w := &s.workerWatchers
+	w.updateAndNotify(func() { w.leading = true })
+	defer w.updateAndNotify(func() { w.leading = false })
 	tasks.Go(func() { s.releaseClaimedNames(ctx) })
-	tasks.Go(func() { s.tidyNames(ctx) })
+	tasks.Go(func() { s.expireWorkerNames(ctx) })
 	for ctx.Err() == nil {
-		news, _ := w.next()
+		changed, _ := w.nextChange()
 		var orphans *wire.WorkerCommand
-		s.config.Node.View(func(m *fsm.Machine) { orphans = worker.Orphans(m) })
+		s.config.Node.View(func(m *fsm.Machine) { orphans = workerfsm.Orphans(m) })
 		if orphans != nil {
 			if _, err := s.proposeWorkers(ctx, orphans); err != nil {
-				s.config.Log.Debug("removing workers failed, trying again", "err", err)
-				notify.Pause(ctx, watchGap)
+				s.config.Log.Debug("removing orphaned workers failed; retrying", "err", err)
+				notify.Pause(ctx, maxWatchGap)
 			}
 			continue
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-ctx.Done():
 		}
 	}
 }
 
-// WatchWorkers tells a scaler who is registered.
+// WatchWorkers is a long poll that returns the registered workers to a scaler once they differ from the
+// revision it knows.
 func (s *Server) WatchWorkers(
 	ctx context.Context, r *connect.Request[wire.WatchWorkersRequest],
 ) (*connect.Response[wire.WatchWorkersResponse], error) {
-	if err := (leader{s}).Read(ctx, func(*fsm.Machine) {}); err != nil {
+	if err := (leaderAPI{s}).Read(ctx, func(*fsm.Machine) {}); err != nil {
 		return nil, err
 	}
-	w := &s.watchers
-	w.change(func() { w.open, w.namespace = w.open+1, r.Msg.GetNamespace() })
+	w := &s.workerWatchers
+	w.updateAndNotify(func() { w.active, w.namespace = w.active+1, r.Msg.GetNamespace() })
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.open--
-		if ctx.Err() == nil { // a scaler that has hung up does not ask again
-			w.last = time.Now()
+		w.active--
+		if ctx.Err() == nil { // a scaler that has disconnected will not poll again
+			w.lastResponse = time.Now()
 		}
 	}()
 	wait := min(r.Msg.GetWaitMs(), uint64(maxWait.Milliseconds()))
-	over := time.NewTimer(time.Duration(wait) * time.Millisecond) //nolint:gosec // the wait is bounded
-	defer over.Stop()
+	timeout := time.NewTimer(time.Duration(wait) * time.Millisecond) //nolint:gosec // the wait is bounded
+	defer timeout.Stop()
 	for {
-		news, serving := w.next()
+		changed, serving := w.nextChange()
 		if !serving {
 			return nil, s.NotLeader()
 		}
 		var list *wire.WatchWorkersResponse
 		s.config.Node.View(func(m *fsm.Machine) {
-			state := fsm.StateOf[*worker.State](m)
+			state := fsm.StateOf[*workerfsm.State](m)
 			if r.Msg.GetIncremental() {
 				list = state.Changes(time.Now().UnixMilli(), r.Msg.GetKnown())
 			} else {
@@ -151,14 +157,14 @@ func (s *Server) WatchWorkers(
 			return connect.NewResponse(list), nil
 		}
 		select {
-		case <-news:
-		case <-over.C:
+		case <-changed:
+		case <-timeout.C:
 			if r.Msg.GetIncremental() {
 				list.NowUnixMs = time.Now().UnixMilli()
 			}
 			return connect.NewResponse(list), nil
 		case <-ctx.Done():
-			return nil, s.failed(ctx.Err())
+			return nil, s.toRPCError(ctx.Err())
 		}
 	}
 }
