@@ -289,7 +289,7 @@ func (d *Deliverer) handleWelcome(c *connection, w *wire.Welcome) {
 		close(d.sessionOpened)
 	}
 	d.session, d.conn = w.GetSession(), c
-	d.opts.Log.Info("queue session established", "session", d.session, "node", c.node)
+	d.opts.Log.Info("session with the queue established", "session", d.session, "node", c.node)
 }
 
 func (d *Deliverer) clearConnection() {

@@ -361,7 +361,8 @@ func TestLargePayloadIsAssembledFromFrames(t *testing.T) {
 	checkResult(t, s.awaitResult(), g, outcomeReleased, 0, "the pieces of the request do not fit together")
 
 	g = begin(3)
-	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 3-1 }) // an attempt is held while it is assembled
+	// An attempt is held while it is assembled.
+	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 3-1 })
 	s.closeStream()
 	s = q.nextStream().sendWelcome(1)
 	for {

@@ -40,7 +40,8 @@ func TestFirstAttemptIsMadeFromMemory(t *testing.T) {
 	})
 	s := q.nextStream().sendWelcome(5)
 	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
-	for _, body := range []int{4, wire.MaxFrame + 10} { // a payload that fits into the accept, and one that needs frames
+	// A payload that fits into the accept, and one that needs frames.
+	for _, body := range []int{4, wire.MaxFrame + 10} {
 		request := postRequest("/x")
 		request.Body = make([]byte, body)
 		id, err := Accepter{Do: q.newClient().Do, Runs: e.Deliverer}.Accept(t.Context(), "f", request, message.CallOptions{})

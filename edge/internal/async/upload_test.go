@@ -109,7 +109,8 @@ func TestUploadStoresCompleteBody(t *testing.T) {
 // Two parts are in flight at once, on connections that do not preserve their order.
 func TestOutOfOrderPartIsResent(t *testing.T) {
 	t.Parallel()
-	for _, rejectErr := range []error{nil, queueclient.ErrUnknown} { // the client reports ErrUnknown if a retried part is rejected
+	// The client reports ErrUnknown if a retried part is rejected.
+	for _, rejectErr := range []error{nil, queueclient.ErrUnknown} {
 		p := &fakeUploadQueue{}
 		overtaken := make(chan struct{})
 		var once sync.Once

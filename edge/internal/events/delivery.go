@@ -118,7 +118,8 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 		d.result.Status, d.result.Error = message.StatusEventWithheld, ""
 		return false
 	}
-	d.fn.Calls.Count(counters.Event, counters.ClassOf(resp.Status), time.Since(began)) // the status is 0 if there was no response
+	// The status is 0 if there was no response.
+	d.fn.Calls.Count(counters.Event, counters.ClassOf(resp.Status), time.Since(began))
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		d.fn.Outcomes.Note(resp.Status)
 	}

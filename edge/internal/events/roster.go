@@ -29,7 +29,8 @@ func (r *Roster) Run(ctx context.Context) {
 	tick := notify.NewTicker(wire.HelloEvery)
 	defer tick.Stop()
 	for {
-		_ = r.Publish(&wire.EdgeHello{Edge: r.Edge, Incarnation: r.Incarnation}) // the next hello makes up for a lost one
+		// The next hello makes up for a lost one.
+		_ = r.Publish(&wire.EdgeHello{Edge: r.Edge, Incarnation: r.Incarnation})
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -137,7 +137,8 @@ func DescribeError(err error, timeout time.Duration, section string) string {
 	var dns *net.DNSError
 	var op *net.OpError
 	switch {
-	case errors.As(err, &op) && op.Op == "dial" && op.Timeout(): // checked first, because it also matches DeadlineExceeded
+	// Checked first, because it also matches DeadlineExceeded.
+	case errors.As(err, &op) && op.Op == "dial" && op.Timeout():
 		return "the replica was ready, and took no connection in time: it does fewer things at once than it gets calls (SlimFaas/NumberParallelRequestPerPod)"
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("no answer within %s (%s.HttpTimeout of SlimFaas/Configuration)", timeout, section)
@@ -157,7 +158,8 @@ func DescribeError(err error, timeout time.Duration, section string) string {
 		err = wrapped.Err
 	}
 	text := err.Error()
-	return strings.ToValidUTF8(text[:min(len(text), 300)], "?") // truncation can split a rune, and protobuf strings must be valid UTF-8
+	// Truncation can split a rune, and protobuf strings must be valid UTF-8.
+	return strings.ToValidUTF8(text[:min(len(text), 300)], "?")
 }
 
 // IsDialError reports whether err means that no connection to the replica was established.

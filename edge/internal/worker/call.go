@@ -97,7 +97,8 @@ func (x *call) buildRequest(h *upstream.Head) protocol.Request {
 			}
 		})
 	}
-	if h.Host != "" && !strings.Contains(h.Host, "@") { // if the caller's host is not preserved, Host is the worker's address
+	// If the caller's host is not preserved, Host is the worker's address.
+	if h.Host != "" && !strings.Contains(h.Host, "@") {
 		r.Headers["Host"] = []string{h.Host}
 	}
 	if h.Length > 0 { // lets a handler detect a truncated body

@@ -56,7 +56,8 @@ type conn struct {
 	backlogBytes   atomic.Int64 // size of the events that wait to be written
 	warnLostEvents sync.Once
 
-	mu sync.Mutex // mu guards the fields below. The first group is set during registration and is constant from phaseActive on.
+	// mu guards the fields below. The first group is set during registration and is constant from phaseActive on.
+	mu sync.Mutex
 
 	function                  *wire.WorkerFunction
 	external                  bool // admitted only by EDGE_WORKERS_OPEN

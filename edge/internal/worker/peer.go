@@ -69,7 +69,7 @@ func rejectPeerRequest(w http.ResponseWriter, status int, detail string) {
 // parsePeerRequest extracts the relayed call from r. It also reads the body, unless the other edge streams
 // it.
 //
-//nolint:wrapcheck // nobody reads the error: the other edge has gone, or is none
+//nolint:wrapcheck // the error is discarded: the peer has disconnected or is not an edge
 func parsePeerRequest(r *http.Request) (h upstream.Head, err error) {
 	target, err := url.QueryUnescape(r.Header.Get(headerTarget))
 	h = upstream.Head{Method: r.Method, Length: r.ContentLength, Fields: func(yield func(name, value string)) {

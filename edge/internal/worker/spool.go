@@ -94,7 +94,8 @@ func (s *spool) tryWrite(p []byte) error {
 //nolint:wrapcheck // the errors name the step and the file
 func (s *spool) writeToFile(p []byte) (err error) {
 	if s.file == nil {
-		if s.file, err = os.CreateTemp("", "slimfaas-answer-"); err != nil {
+		s.file, err = os.CreateTemp("", "slimfaas-answer-")
+		if err != nil {
 			return err
 		}
 		_ = os.Remove(s.file.Name()) // the file remains usable while it is open
@@ -173,7 +174,8 @@ func (s *spool) tryRead(p []byte) (n int, err error) {
 	case s.readOffset == s.writeOffset:
 		return 0, s.endErr
 	}
-	if n, err = s.file.ReadAt(p[:min(int64(len(p)), s.writeOffset-s.readOffset)], s.readOffset); err != nil {
+	n, err = s.file.ReadAt(p[:min(int64(len(p)), s.writeOffset-s.readOffset)], s.readOffset)
+	if err != nil {
 		return 0, fmt.Errorf("reading a response from its temporary file: %w", err)
 	}
 	s.readOffset += int64(n)

@@ -129,7 +129,8 @@ func dispatch(ctx context.Context, q Queue, req *wire.AskRequest) (any, error) {
 	route := routes[req.GetMethod()+" "+path].handle
 	query, err := url.ParseQuery(string(req.GetQuery()))
 	switch {
-	case !req.GetOperator(), route == nil && strings.Contains(path, "{}/"): // the edge forwards any path below a function name
+	// The edge forwards any path below a function name.
+	case !req.GetOperator(), route == nil && strings.Contains(path, "{}/"):
 		return nil, newRouteError(wire.Code_CODE_NOT_FOUND,
 			"There is nothing at this path, or it is not for this caller. GET /status-functions lists the functions.")
 	case route == nil:

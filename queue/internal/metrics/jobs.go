@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxSchedules limits how many schedules get their own series. The first ones do, whoever created them.
+// maxSchedules limits how many schedules get their own series. Later ones are omitted.
 const maxSchedules = 1_000
 
 func newJobDesc(name, help string) *prometheus.Desc {

@@ -3,9 +3,7 @@ package rpc
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"time"
 
 	"connectrpc.com/connect"
 
@@ -21,44 +19,6 @@ const (
 	// deadLetterBatchSize limits the calls that one command redrives or purges, so that applying it is quick.
 	deadLetterBatchSize = 5000
 )
-
-// GetResult returns a call, with the function's response if that is stored.
-func (s *Server) GetResult(
-	ctx context.Context, r *connect.Request[wire.GetResultRequest],
-) (*connect.Response[wire.GetResultResponse], error) {
-	id, err := parseCallID(r.Msg.GetId())
-	if err != nil {
-		return nil, err
-	}
-	call, ok, err := s.lookupCall(ctx, id)
-	switch {
-	case err != nil:
-		return nil, s.toRPCError(err)
-	case !ok:
-		return connect.NewResponse(&wire.GetResultResponse{}), nil
-	}
-	resp := &wire.GetResultResponse{Call: s.describeCall(call)}
-	if call.FinishedUnixMs == 0 || call.Answer == 0 || call.KeptUntilMs <= time.Now().UnixMilli() {
-		return connect.NewResponse(resp), nil
-	}
-	resp.Answer, err = s.config.Node.Payload(call.Answer)
-	if err != nil {
-		var current fsm.Call
-		s.config.Node.View(func(m *fsm.Machine) { current, _ = m.Call(id) })
-		if current.Answer == call.Answer { // the response did not just expire
-			s.config.Log.Error("reading a stored response failed", "id", id.String(), "err", err)
-			return nil, connect.NewError(connect.CodeInternal, errors.New("the kept answer cannot be read"))
-		}
-	}
-	return connect.NewResponse(resp), nil
-}
-
-func parseCallID(raw []byte) (raftcmd.ID, error) {
-	if len(raw) != len(raftcmd.ID{}) {
-		return raftcmd.ID{}, connect.NewError(connect.CodeInvalidArgument, errors.New("id must have 16 bytes"))
-	}
-	return raftcmd.ID(raw), nil
-}
 
 // pageSize returns the number of calls for a page, given the requested limit or 0.
 func pageSize(limit uint32) int {

@@ -14,7 +14,6 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -193,20 +192,20 @@ func (s *Server) awaitJobCatalog(ctx context.Context) {
 }
 
 // usableJobCatalog returns the job configurations, or the reason why no run or schedule can be accepted now.
-func (s *Server) usableJobCatalog() (setup *wire.JobConfigure, refused *wire.OpResult) {
+func (s *Server) usableJobCatalog() (catalog *wire.JobConfigure, refused *wire.OpResult) {
 	if reason := s.config.Node.Refusal(); reason != "" {
 		return nil, &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_DISK, Detail: reason}
 	}
-	setup = s.jobCatalog()
+	catalog = s.jobCatalog()
 	switch {
 	case s.config.Node.KindVersion(jobfsm.Kind.Name) == 0:
 		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, olderNodeDetail)
-	case setup == nil:
+	case catalog == nil:
 		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, "no scaler has said yet which jobs there are; try again in some seconds")
-	case setup.GetUnavailable() != "":
-		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, "%s", setup.GetUnavailable())
+	case catalog.GetUnavailable() != "":
+		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, "%s", catalog.GetUnavailable())
 	}
-	return setup, nil
+	return catalog, nil
 }
 
 // buildRun combines a request with the job's configuration. It returns the configuration's name, the
@@ -287,11 +286,11 @@ func (s *Server) checkRunQuota(name string, kind wire.CallerKind) *wire.OpResult
 
 // canSeeRun reports whether the run exists on this node, belongs to the named job, and is visible to the
 // caller.
-func (s *Server) canSeeRun(id []byte, name string, who principal) (found bool) {
+func (s *Server) canSeeRun(id []byte, name string, caller principal) (found bool) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
 			run := state.Run(raftcmd.ID(id))
-			found = run != nil && visibleJobName(state.Configured(), name, who) == run.GetJob()
+			found = run != nil && visibleJobName(state.Configured(), name, caller) == run.GetJob()
 		}
 	})
 	return found
@@ -325,40 +324,6 @@ func (s *Server) GetRun(ctx context.Context, r *connect.Request[wire.GetJobRunRe
 		run.Output, run.OutputSeq = output, 0
 	}
 	return connect.NewResponse(&wire.GetJobRunResponse{Run: run}), nil
-}
-
-// longPoll calls check until it reports that the call or run id has finished, or until waitMs have passed.
-// Between checks, it sleeps until OnApplied signals id.
-func (s *Server) longPoll(ctx context.Context, id raftcmd.ID, waitMs uint64, check func() (finished bool, err error)) error {
-	wait := time.Duration(min(waitMs, uint64(maxWait/time.Millisecond))) * time.Millisecond
-	var ended <-chan struct{}
-	if wait > 0 {
-		// Register before the first check, so that no signal is missed.
-		wakeups, stop, ok := s.waiters.add(id)
-		if !ok {
-			return connect.NewError(connect.CodeResourceExhausted, errors.New("too many wait for an end; ask without a wait"))
-		}
-		defer stop()
-		ended = wakeups
-	}
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	for last := wait == 0; ; {
-		finished, err := check()
-		if err != nil {
-			return s.toRPCError(err)
-		}
-		if finished || last {
-			return nil
-		}
-		select {
-		case <-ended:
-		case <-timer.C:
-			last = true
-		case <-ctx.Done():
-			return s.toRPCError(ctx.Err())
-		}
-	}
 }
 
 // readJobs calls read with the jobs' state after a read barrier. It does not call read if there is no such
@@ -469,99 +434,4 @@ func (s *Server) ListJobs(ctx context.Context, r *connect.Request[wire.ListJobsR
 		}
 	}
 	return connect.NewResponse(resp), nil
-}
-
-// Work returns the runs and schedules that the leading scaler must act on: the runs it asks about, started
-// runs that it does not know, and the next queued runs.
-func (s *Server) Work(ctx context.Context, r *connect.Request[wire.JobWorkRequest]) (*connect.Response[wire.JobWorkResponse], error) {
-	resp := &wire.JobWorkResponse{NowUnixMs: time.Now().UnixMilli()}
-	maxQueued := int(min(r.Msg.GetQueued(), maxQueuedWork))
-	var missing, waiting, seen []*wire.JobRun
-	positions := map[*wire.JobRun]int{} // position of each queued run within its job
-	err := s.readJobs(ctx, func(state *jobfsm.State) {
-		known := make(map[raftcmd.ID]bool, len(r.Msg.GetAlso()))
-		for _, id := range r.Msg.GetAlso() {
-			if len(id) != len(raftcmd.ID{}) || known[raftcmd.ID(id)] {
-				continue
-			}
-			known[raftcmd.ID(id)] = true
-			if run := state.Run(raftcmd.ID(id)); run != nil {
-				seen = append(seen, runForScaler(run))
-			}
-		}
-		for _, j := range state.Jobs() {
-			for i, run := range slices.Concat(j.Begun, j.Queued[:min(maxQueued, len(j.Queued))]) {
-				switch {
-				case known[raftcmd.ID(run.GetId())]:
-				case i < len(j.Begun):
-					missing = append(missing, runForScaler(run))
-				default:
-					waiting = append(waiting, runForScaler(run))
-					positions[waiting[len(waiting)-1]] = i
-				}
-			}
-		}
-		resp.Schedules, resp.ScheduleCount = schedulePage(state.SchedulesAfter(r.Msg.GetSchedulesAfter())), uint64(len(state.Schedules()))
-	})
-	if err != nil {
-		return nil, s.toRPCError(err)
-	}
-	// Fill in requests by priority until the size limit is reached. Started runs that the orchestrator lacks
-	// come first. Queued runs follow round-robin over the jobs, so that one job with large requests does not
-	// starve the others. A queued run whose request does not fit is omitted.
-	slices.SortFunc(waiting, func(a, b *wire.JobRun) int {
-		return cmp.Or(cmp.Compare(positions[a], positions[b]), compareRunOrder(a, b))
-	})
-	alreadySent := make(map[string]bool, len(r.Msg.GetRead()))
-	for _, id := range r.Msg.GetRead() {
-		alreadySent[string(id)] = true
-	}
-	remainingBytes := maxWorkRequestBytes
-	for _, part := range [][]*wire.JobRun{missing, waiting, seen} {
-		if err := s.fillRequests(part, alreadySent, &remainingBytes); err != nil {
-			return nil, s.toRPCError(err)
-		}
-	}
-	waiting = slices.DeleteFunc(waiting, func(run *wire.JobRun) bool { return run.GetRequestSeq() > 0 && !alreadySent[string(run.GetId())] })
-	resp.Runs = slices.Concat(missing, waiting, seen)
-	slices.SortFunc(resp.Runs, compareRunOrder)
-	return connect.NewResponse(resp), nil
-}
-
-// maxWorkRequestBytes limits the total size of run requests in one response of Work, which the scaler calls
-// after every change.
-const maxWorkRequestBytes = 2 << 20
-
-// runForScaler returns a copy of run for Work. If its request is stored separately, fillRequests loads it.
-func runForScaler(run *wire.JobRun) *wire.JobRun {
-	summary := runSummary(run)
-	summary.Request, summary.RequestSeq, summary.OutputSeq = run.GetRequest(), run.GetRequestSeq(), 0
-	return summary
-}
-
-// fillRequests loads the requests that runs refer to by sequence number, skipping those in alreadySent, until
-// remainingBytes is used up.
-func (s *Server) fillRequests(runs []*wire.JobRun, alreadySent map[string]bool, remainingBytes *int) error {
-	for _, run := range runs {
-		if *remainingBytes <= 0 {
-			return nil
-		}
-		if run.GetRequestSeq() == 0 {
-			*remainingBytes -= len(run.GetRequest()) // accepted by a release that stored requests inline
-			continue
-		}
-		if alreadySent[string(run.GetId())] {
-			continue
-		}
-		request, err := s.config.Node.Payload(run.GetRequestSeq())
-		if errors.Is(err, statestore.ErrNotFound) {
-			continue // the run was just deleted
-		}
-		if err != nil {
-			return err
-		}
-		run.Request, run.RequestSeq = request, 0
-		*remainingBytes -= len(request)
-	}
-	return nil
 }

@@ -47,12 +47,12 @@ func jobCallerOf(kind wire.CallerKind) job.Caller {
 
 // visibleJobName returns the name of the configuration that applies to the job name, which may be
 // job.Default. It returns "" if there is none or the caller may not see it.
-func visibleJobName(catalog *wire.JobConfigure, name string, who principal) string {
+func visibleJobName(catalog *wire.JobConfigure, name string, caller principal) string {
 	found, configuration, err := parseJobConfig(catalog, name)
 	if err != nil {
 		return ""
 	}
-	kind, visible := who.accessTo(catalog, findJobConfig(catalog, name))
+	kind, visible := caller.accessTo(catalog, findJobConfig(catalog, name))
 	if !visible || configuration.Visibility == job.Private && jobCallerOf(kind) == job.Outside {
 		return ""
 	}

@@ -37,7 +37,7 @@ func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 		return principal{internalCaller, n}
 	}
 	for name, c := range map[string]struct {
-		who                principal
+		caller             principal
 		sharedTrust        bool // the namespaces trust each other, or the scaler is of an older release
 		privateA, privateB bool
 		publicB            bool
@@ -56,11 +56,11 @@ func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 	} {
 		catalog.NamespacesApart = !c.sharedTrust
 		for job, want := range map[string]bool{"a-private": c.privateA, "a-public": true, "b-private": c.privateB, "b-public": c.publicB} {
-			if got := visibleJobName(catalog, job, c.who) == job; got != want {
+			if got := visibleJobName(catalog, job, c.caller) == job; got != want {
 				t.Errorf("%s sees %s: %v", name, job, got)
 			}
 		}
-		if kind, _ := c.who.accessTo(catalog, findJobConfig(catalog, "b-public")); kind != c.countsAs {
+		if kind, _ := c.caller.accessTo(catalog, findJobConfig(catalog, "b-public")); kind != c.countsAs {
 			t.Errorf("%s counts as %v", name, kind)
 		}
 	}
@@ -76,7 +76,7 @@ func TestScheduleVisibility(t *testing.T) {
 		job           string
 		creator       wire.CallerKind
 		requestedName string
-		who           principal
+		caller        principal
 		want          bool
 	}{
 		{"a-public", internalCaller, "a-public", principal{kind: internalCaller}, true},
@@ -85,7 +85,8 @@ func TestScheduleVisibility(t *testing.T) {
 		{"a-public", anonymousCaller, "a-public", principal{kind: anonymousCaller}, true},
 		{"a-public", anonymousCaller, "a-public", principal{kind: internalCaller}, true},
 		{"a-public", internalCaller, "b-public", principal{kind: internalCaller}, false},
-		{"a-private", anonymousCaller, "a-private", principal{kind: anonymousCaller}, false}, // the job has become private
+		// The job has become private.
+		{"a-private", anonymousCaller, "a-private", principal{kind: anonymousCaller}, false},
 		{"a-private", keyHolder, "a-private", principal{kind: keyHolder}, false},
 		{"a-private", internalCaller, "a-private", neighbor, true},
 		{"b-private", internalCaller, "b-private", neighbor, false},
@@ -96,18 +97,18 @@ func TestScheduleVisibility(t *testing.T) {
 		{"gone", internalCaller, "gone", neighbor, false}, // the job's namespace is unknown
 	} {
 		schedule := &wire.JobSchedule{Job: c.job, CallerKind: c.creator}
-		if got := c.who.canSeeSchedule(catalog, schedule, c.requestedName, visibleJobName(catalog, c.requestedName, c.who)); got != c.want {
-			t.Errorf("a schedule of %s by %v, asked for as %s by %v: %v", c.job, c.creator, c.requestedName, c.who, got)
+		if got := c.caller.canSeeSchedule(catalog, schedule, c.requestedName, visibleJobName(catalog, c.requestedName, c.caller)); got != c.want {
+			t.Errorf("a schedule of %s by %v, asked for as %s by %v: %v", c.job, c.creator, c.requestedName, c.caller, got)
 		}
 		schedule.Configured = true
-		if c.who.canSeeSchedule(catalog, schedule, c.requestedName, visibleJobName(catalog, c.requestedName, c.who)) {
+		if c.caller.canSeeSchedule(catalog, schedule, c.requestedName, visibleJobName(catalog, c.requestedName, c.caller)) {
 			t.Errorf("the schedule in the configuration of %s is found", c.job)
 		}
 	}
 	catalog.Jobs = catalog.GetJobs()[:4] // remove job.Default
-	for who, want := range map[principal]bool{{kind: internalCaller}: true, {kind: anonymousCaller}: false, {kind: keyHolder}: false, neighbor: false} {
-		if got := who.canSeeSchedule(catalog, &wire.JobSchedule{Job: "gone", CallerKind: anonymousCaller}, "gone", ""); got != want {
-			t.Errorf("schedule of a deleted job visible to %v: %v", who, got)
+	for caller, want := range map[principal]bool{{kind: internalCaller}: true, {kind: anonymousCaller}: false, {kind: keyHolder}: false, neighbor: false} {
+		if got := caller.canSeeSchedule(catalog, &wire.JobSchedule{Job: "gone", CallerKind: anonymousCaller}, "gone", ""); got != want {
+			t.Errorf("schedule of a deleted job visible to %v: %v", caller, got)
 		}
 	}
 }

@@ -3,17 +3,12 @@ package rpc
 import (
 	"context"
 	"errors"
-	"slices"
-	"sync"
 	"time"
 
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	jobfsm "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/notify"
-	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -109,182 +104,40 @@ func (s *Server) describeCall(c fsm.Call) *wire.Call {
 	}
 }
 
-// Facts returns a consistent snapshot of the sessions, locks, last activity of functions and scale overrides.
-func (s *Server) Facts(ctx context.Context, r *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	if !r.Msg.GetAllowStale() {
-		if err := s.config.Node.ReadBarrier(ctx); err != nil {
-			return nil, s.toRPCError(err)
-		}
-	}
-	role := serve.Role(ctx)
-	facts := &wire.FactsResponse{NowUnixMs: time.Now().UnixMilli()}
-	s.config.Node.View(func(m *fsm.Machine) {
-		facts.AppliedIndex = m.Applied()
-		for _, x := range m.Overrides() {
-			if x.UntilUnixMs > facts.GetNowUnixMs() {
-				facts.Overrides = append(facts.Overrides, &wire.Override{Function: x.Function, Replicas: x.Replicas, UntilUnixMs: x.UntilUnixMs})
-			}
-		}
-		if r.Msg.GetOverridesOnly() {
-			return
-		}
-		names := map[uint64]string{}
-		for _, x := range m.Sessions() {
-			names[x.ID] = x.Name
-			incarnation := x.Incarnation
-			if role != RoleScaler || x.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE) {
-				incarnation = "" // secret, as it can close the session; scalers need it to match edges' load reports
-			}
-			facts.Sessions = append(facts.Sessions, &wire.Session{
-				Id: x.ID, Name: x.Name, Incarnation: incarnation, Kind: wire.SessionKind(x.Kind), Address: x.Address,
-				Vanished: x.Vanished, EndedUnixMs: x.EndedUnixMs,
-			})
-		}
-		for _, x := range m.Locks() {
-			facts.Locks = append(facts.Locks, &wire.Lock{Name: x.Name, Session: x.Session, Token: x.Token, Holder: names[x.Session]})
-		}
-		for _, x := range m.Activities() {
-			facts.History = append(facts.History, &wire.LastActivity{Function: x.Function, AtUnixMs: x.AtUnixMs})
-		}
-	})
-	return connect.NewResponse(facts), nil
-}
-
-// Demand reports the demand of every function that has calls.
-func (s *Server) Demand(_ context.Context, r *connect.Request[wire.DemandRequest]) (*connect.Response[wire.DemandReport], error) {
-	report, err := s.config.Dispatcher.Demand()
+// GetResult returns a call, with the function's response if that is stored.
+func (s *Server) GetResult(
+	ctx context.Context, r *connect.Request[wire.GetResultRequest],
+) (*connect.Response[wire.GetResultResponse], error) {
+	id, err := parseCallID(r.Msg.GetId())
 	if err != nil {
-		return nil, s.NotLeader()
+		return nil, err
 	}
-	if r.Msg.GetWithTrouble() {
-		s.addHealthDetails(report)
+	call, ok, err := s.lookupCall(ctx, id)
+	switch {
+	case err != nil:
+		return nil, s.toRPCError(err)
+	case !ok:
+		return connect.NewResponse(&wire.GetResultResponse{}), nil
 	}
-	return connect.NewResponse(report), nil
-}
-
-// addHealthDetails adds what health checks need to report: the members, late schedules, a full data store,
-// unwatched functions and dead letters. It adds an entry for each function that has only dead letters.
-func (s *Server) addHealthDetails(report *wire.DemandReport) {
-	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.lateSchedules(time.Now())
-	report.FullDataStore = s.data.FullStore(time.Now())
-	var functions []fsm.FunctionCounters
-	s.config.Node.View(func(m *fsm.Machine) {
-		functions = m.Counters()
-		for _, f := range functions {
-			if f.Unfinished() > 0 && s.config.Names.IsUnwatched(m, f.Function) {
-				report.Unwatched = append(report.Unwatched, s.config.Names.Public(f.Function))
-			}
-		}
-	})
-	slices.Sort(report.Unwatched)
-	byFunction := map[string]*wire.FunctionDemand{}
-	for _, d := range report.GetFunctions() {
-		byFunction[d.GetFunction()] = d
+	resp := &wire.GetResultResponse{Call: s.describeCall(call)}
+	if call.FinishedUnixMs == 0 || call.Answer == 0 || call.KeptUntilMs <= time.Now().UnixMilli() {
+		return connect.NewResponse(resp), nil
 	}
-	for _, f := range functions {
-		if f.DeadLetters == 0 {
-			continue
-		}
-		name := s.config.Names.Public(f.Function)
-		d := byFunction[name]
-		if d == nil {
-			d = &wire.FunctionDemand{Function: name}
-			report.Functions = append(report.Functions, d)
-		}
-		d.Dead = uint64(f.DeadLetters)
-	}
-}
-
-// Heartbeat keeps a scaler's session alive.
-func (s *Server) Heartbeat(
-	_ context.Context, r *connect.Request[wire.HeartbeatRequest],
-) (*connect.Response[wire.HeartbeatResponse], error) {
-	live, err := s.config.Dispatcher.Heartbeat(r.Msg.GetSession(), r.Msg.GetIncarnation())
+	resp.Answer, err = s.config.Node.Payload(call.Answer)
 	if err != nil {
-		return nil, s.NotLeader()
+		var current fsm.Call
+		s.config.Node.View(func(m *fsm.Machine) { current, _ = m.Call(id) })
+		if current.Answer == call.Answer { // the response did not just expire
+			s.config.Log.Error("reading a stored response failed", "id", id.String(), "err", err)
+			return nil, connect.NewError(connect.CodeInternal, errors.New("the kept answer cannot be read"))
+		}
 	}
-	if !live {
-		return connect.NewResponse(&wire.HeartbeatResponse{Code: wire.Code_CODE_STALE}), nil
-	}
-	resp := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.NoDemand()}
-	lock := raftcmd.AcquireLock{Lock: wire.ScalerLock, Session: r.Msg.GetSession()}
-	s.config.Node.View(func(m *fsm.Machine) { resp.LockTaken = m.LockRefusal(lock).Code == fsm.Conflict })
 	return connect.NewResponse(resp), nil
 }
 
-// Cluster returns this node's view of the cluster. It needs no leader.
-func (s *Server) Cluster(context.Context, *connect.Request[wire.ClusterRequest]) (*connect.Response[wire.ClusterResponse], error) {
-	cluster := s.config.Node.Cluster()
-	s.config.Node.View(func(m *fsm.Machine) { cluster.Installation = m.Installation() })
-	return connect.NewResponse(cluster), nil
-}
-
-// OnApplied wakes the long polls for the calls and runs that changes have finished. It does not block.
-func (s *Server) Changed /*→OnApplied*/ (_ uint64, changes []fsm.Change) {
-	s.data.OnApplied(changes)
-	if changes == nil { // a snapshot was restored, so anything may have finished
-		s.waiters.wakeAll()
-		return
+func parseCallID(raw []byte) (raftcmd.ID, error) {
+	if len(raw) != len(raftcmd.ID{}) {
+		return raftcmd.ID{}, connect.NewError(connect.CodeInvalidArgument, errors.New("id must have 16 bytes"))
 	}
-	for _, c := range changes {
-		if c.Topic == fsm.TopicCall && c.Call.FinishedUnixMs != 0 {
-			s.waiters.wake(c.Call.ID)
-		}
-		if c.Topic == fsm.TopicKind {
-			if run, ok := c.Kind.What.(jobfsm.Changed); ok && run.Ended {
-				s.waiters.wake(run.ID)
-			}
-		}
-	}
-}
-
-// waiters holds the pending long polls, by the ID of the call or run that they wait for.
-type waiters struct {
-	mu    sync.Mutex // guards the fields below
-	byID  map[raftcmd.ID][]notify.Signal
-	count int
-}
-
-func (w *waiters) add(id raftcmd.ID) (wakeups <-chan struct{}, stop func(), ok bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.count >= maxWaiters {
-		return nil, nil, false
-	}
-	c := notify.New()
-	w.byID[id] = append(w.byID[id], c)
-	w.count++
-	return c, func() { w.remove(id, c) }, true
-}
-
-func (w *waiters) remove(id raftcmd.ID, c notify.Signal) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	rest := slices.DeleteFunc(w.byID[id], func(x notify.Signal) bool { return x == c })
-	if len(rest) == 0 {
-		delete(w.byID, id)
-	} else {
-		w.byID[id] = rest
-	}
-	w.count--
-}
-
-func (w *waiters) wake(id raftcmd.ID) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, c := range w.byID[id] {
-		c.Send()
-	}
-}
-
-func (w *waiters) wakeAll() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, list := range w.byID {
-		for _, c := range list {
-			c.Send()
-		}
-	}
+	return raftcmd.ID(raw), nil
 }

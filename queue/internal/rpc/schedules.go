@@ -165,8 +165,8 @@ func (s *Server) admitDrop(drop *wire.JobDrop) (refused *wire.OpResult) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
 			sched := state.Schedule(drop.GetId())
-			catalog, who := state.Configured(), principalOf(drop)
-			found = sched != nil && who.canSeeSchedule(catalog, sched, drop.GetJob(), visibleJobName(catalog, drop.GetJob(), who))
+			catalog, caller := state.Configured(), principalOf(drop)
+			found = sched != nil && caller.canSeeSchedule(catalog, sched, drop.GetJob(), visibleJobName(catalog, drop.GetJob(), caller))
 		}
 	})
 	if !found {
@@ -309,10 +309,10 @@ func (s *Server) ListSchedules(ctx context.Context, r *connect.Request[wire.List
 	var catalog *wire.JobConfigure
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
 		catalog = state.Configured()
-		who := principalOf(r.Msg)
-		name := visibleJobName(catalog, r.Msg.GetJob(), who)
+		caller := principalOf(r.Msg)
+		name := visibleJobName(catalog, r.Msg.GetJob(), caller)
 		for _, sched := range state.Schedules() {
-			if who.canSeeSchedule(catalog, sched, r.Msg.GetJob(), name) {
+			if caller.canSeeSchedule(catalog, sched, r.Msg.GetJob(), name) {
 				resp.Schedules = append(resp.Schedules, publicScheduleCopy(sched))
 			}
 		}

@@ -92,8 +92,12 @@ type Node interface {
 // Dispatcher is the leader's in-memory scheduler of attempts and sessions. Its errors mean that this node is
 // not the leader.
 type Dispatcher interface {
+	// Deliver serves the delivery stream of one edge. abort interrupts a blocked receive or send.
 	Deliver(ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, abort func()) error
+	// Heartbeat renews a session, and reports whether it is still live.
 	Heartbeat(session uint64, incarnation string) (live bool, err error)
+	// Callback and Result return the command that finishes the current attempt of a call, for a function's callback
+	// and for a worker's result respectively.
 	Callback(id raftcmd.ID, function string, success bool) (f raftcmd.Finish, found bool, err error)
 	Result(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error)
 	Demand() (*wire.DemandReport, error)

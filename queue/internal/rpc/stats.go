@@ -81,7 +81,8 @@ func validateStatsReport(role string, report *wire.StatsReport) error {
 		return connect.NewError(connect.CodePermissionDenied, fmt.Errorf("role %s may report calls only", role))
 	}
 	for _, e := range report.GetEntries() {
-		if len(e.GetFunction()) > 2*maxName || len(e.GetLevel().GetNamespace()) > maxName { // a name may include its namespace
+		// A name may include its namespace.
+		if len(e.GetFunction()) > 2*maxName || len(e.GetLevel().GetNamespace()) > maxName {
 			return connect.NewError(connect.CodeInvalidArgument, errors.New("a name in the report is too long"))
 		}
 	}

@@ -69,9 +69,9 @@ type submission struct {
 	now         time.Time
 	results     []*wire.OpResult // one per operation
 	commands    []raftcmd.Command
-	origins     []commandOrigin
-	diskChecked bool   // diskRefusal is set
-	diskRefusal string // caches Node.Refusal
+	origins     []commandOrigin // one per command
+	diskChecked bool            // diskRefusal is set
+	diskRefusal string          // caches Node.Refusal
 
 	barrierDone bool // a read barrier has confirmed the leadership
 

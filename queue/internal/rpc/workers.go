@@ -113,7 +113,8 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 			continue
 		case isNew && workerfsm.HasStoredCalls(m, f.GetName()):
 			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS
-			p.response.NotNow = "calls of a workload are stored under the name" // for edges that do not know the verdict
+			// For edges that do not know the verdict.
+			p.response.NotNow = "calls of a workload are stored under the name"
 			continue
 		case isNew && p.server.names.isFull(workerfsm.Holder(f)):
 			p.response.NotNow = "too many departed names have stored calls (QUEUE_MAX_DEPARTED_NAMES)"

@@ -106,7 +106,8 @@ func (l *pathRules) UnmarshalJSON(b []byte) error {
 	_, err := d.Token()
 	for err == nil && d.More() {
 		var path json.Token
-		if path, err = d.Token(); err == nil {
+		path, err = d.Token()
+		if err == nil {
 			rule := visibilityRule{Path: fmt.Sprint(path)}
 			err = d.Decode(&rule.Visibility)
 			*l = append(*l, rule)
