@@ -3,21 +3,17 @@ package rpc
 import (
 	"context"
 	"errors"
-	"slices"
-	"sync"
 	"time"
 
 	"connectrpc.com/connect"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	job "github.com/slimfaas/slimfaas/queue/internal/fsm/job"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/notify"
-	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// GetCall reads one call; with a wait it answers when the call has ended, or the time is up.
+// GetCall returns one call. If the request has a wait time, it responds when the call has finished or the
+// time is up.
 func (s *Server) GetCall(
 	ctx context.Context, r *connect.Request[wire.GetCallRequest],
 ) (*connect.Response[wire.GetCallResponse], error) {
@@ -27,8 +23,8 @@ func (s *Server) GetCall(
 	id := raftcmd.ID(r.Msg.GetId())
 	var call fsm.Call
 	var known bool
-	err := s.untilEnded(ctx, id, r.Msg.GetWaitMs(), func() (over bool, err error) {
-		call, known, err = s.call(ctx, id)
+	err := s.longPoll(ctx, id, r.Msg.GetWaitMs(), func() (finished bool, err error) {
+		call, known, err = s.lookupCall(ctx, id)
 		return !known || call.FinishedUnixMs != 0, err
 	})
 	if err != nil {
@@ -37,50 +33,51 @@ func (s *Server) GetCall(
 	if !known {
 		return connect.NewResponse(&wire.GetCallResponse{}), nil
 	}
-	answer := &wire.GetCallResponse{Call: s.describe(call)}
+	resp := &wire.GetCallResponse{Call: s.describeCall(call)}
 	if r.Msg.GetWithRequest() {
-		answer.Request = s.request(call)
+		resp.Request = s.loadRequest(call)
 	}
-	return connect.NewResponse(answer), nil
+	return connect.NewResponse(resp), nil
 }
 
-// request is the stored request of a call; nil: it is not kept any more.
-func (s *Server) request(c fsm.Call) []byte {
+// loadRequest returns the stored request of a call, or nil if it is no longer stored.
+func (s *Server) loadRequest(c fsm.Call) []byte {
 	if c.FinishedUnixMs != 0 && c.State != fsm.Dead {
 		return nil
 	}
 	payload, err := s.config.Node.Payload(c.Seq)
-	if err != nil { // the call has ended meanwhile
-		s.config.Log.Debug("a request cannot be shown", "id", c.ID.String(), "err", err)
+	if err != nil { // the call has just finished
+		s.config.Log.Debug("stored request not available", "id", c.ID.String(), "err", err)
 		return nil
 	}
 	return payload
 }
 
 const (
-	// beginning is how much of a request is in lists: enough for the method and most paths.
-	beginning = 2 << 10
-	// readForList is how many bytes of requests are read for one list. Behind them calls are listed without.
-	readForList = 32 << 20
+	// requestPreviewBytes is how much of each request a list includes: enough for the method and most paths.
+	requestPreviewBytes = 2 << 10
+	// maxListReadBytes limits the request bytes that are read for one list. Further calls are listed without
+	// a preview.
+	maxListReadBytes = 32 << 20
 )
 
-// list describes calls, with the beginnings of their requests.
-func (s *Server) list(calls []fsm.Call) []*wire.Call {
+// describeCalls converts calls for a list, each with a preview of its request.
+func (s *Server) describeCalls(calls []fsm.Call) []*wire.Call {
 	all := make([]*wire.Call, len(calls))
-	left := readForList
+	remaining := maxListReadBytes
 	for i, c := range calls {
-		all[i] = s.describe(c)
-		left -= int(c.Size)
-		if left >= 0 {
-			request := s.request(c)
-			all[i].Beginning = request[:min(len(request), beginning)]
+		all[i] = s.describeCall(c)
+		remaining -= int(c.Size)
+		if remaining >= 0 {
+			request := s.loadRequest(c)
+			all[i].Beginning = request[:min(len(request), requestPreviewBytes)]
 		}
 	}
 	return all
 }
 
-func (s *Server) call(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+func (s *Server) lookupCall(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if err := s.config.Node.ReadBarrier(ctx); err != nil {
 		return c, false, err
@@ -89,10 +86,10 @@ func (s *Server) call(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok bool, 
 	return c, ok, nil
 }
 
-func (s *Server) describe(c fsm.Call) *wire.Call {
+func (s *Server) describeCall(c fsm.Call) *wire.Call {
 	attempts := c.MaxAttempts
 	if attempts == 0 {
-		if e, ok := s.config.Names.Lookup(c.Function); ok { // no attempt yet: as the function asks today
+		if e, ok := s.config.Names.Lookup(c.Function); ok { // no attempt yet, so use the current configuration
 			attempts = uint32(1 + len(e.Spec.Configuration.DefaultAsync.TimeoutRetries))
 		}
 	}
@@ -107,182 +104,40 @@ func (s *Server) describe(c fsm.Call) *wire.Call {
 	}
 }
 
-// Facts reads sessions, locks, history and overrides from one applied index.
-func (s *Server) Facts(ctx context.Context, r *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
-	defer cancel()
-	if !r.Msg.GetAllowStale() {
-		if err := s.config.Node.ReadBarrier(ctx); err != nil {
-			return nil, s.failed(err)
-		}
-	}
-	role := serve.Role(ctx)
-	facts := &wire.FactsResponse{NowUnixMs: time.Now().UnixMilli()}
-	s.config.Node.View(func(m *fsm.Machine) {
-		facts.AppliedIndex = m.Applied()
-		for _, x := range m.Overrides() {
-			if x.UntilUnixMs > facts.GetNowUnixMs() {
-				facts.Overrides = append(facts.Overrides, &wire.Override{Function: x.Function, Replicas: x.Replicas, UntilUnixMs: x.UntilUnixMs})
-			}
-		}
-		if r.Msg.GetOverridesOnly() {
-			return
-		}
-		names := map[uint64]string{}
-		for _, x := range m.Sessions() {
-			names[x.ID] = x.Name
-			incarnation := x.Incarnation
-			if role != RoleScaler || x.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE) {
-				incarnation = "" // closes the session; scalers tell load reports of edges by it
-			}
-			facts.Sessions = append(facts.Sessions, &wire.Session{
-				Id: x.ID, Name: x.Name, Incarnation: incarnation, Kind: wire.SessionKind(x.Kind), Address: x.Address,
-				Vanished: x.Vanished, EndedUnixMs: x.EndedUnixMs,
-			})
-		}
-		for _, x := range m.Locks() {
-			facts.Locks = append(facts.Locks, &wire.Lock{Name: x.Name, Session: x.Session, Token: x.Token, Holder: names[x.Session]})
-		}
-		for _, x := range m.Activities() {
-			facts.History = append(facts.History, &wire.LastActivity{Function: x.Function, AtUnixMs: x.AtUnixMs})
-		}
-	})
-	return connect.NewResponse(facts), nil
-}
-
-// Demand of every function that has calls.
-func (s *Server) Demand(_ context.Context, r *connect.Request[wire.DemandRequest]) (*connect.Response[wire.DemandReport], error) {
-	report, err := s.config.Dispatcher.Demand()
+// GetResult returns a call, with the function's response if that is stored.
+func (s *Server) GetResult(
+	ctx context.Context, r *connect.Request[wire.GetResultRequest],
+) (*connect.Response[wire.GetResultResponse], error) {
+	id, err := parseCallID(r.Msg.GetId())
 	if err != nil {
-		return nil, s.NotLeader()
+		return nil, err
 	}
-	if r.Msg.GetWithTrouble() {
-		s.trouble(report)
+	call, ok, err := s.lookupCall(ctx, id)
+	switch {
+	case err != nil:
+		return nil, s.toRPCError(err)
+	case !ok:
+		return connect.NewResponse(&wire.GetResultResponse{}), nil
 	}
-	return connect.NewResponse(report), nil
-}
-
-// trouble adds to a report what people look for: the members, late schedules and dead calls.
-// Functions that have only dead calls are new in it.
-func (s *Server) trouble(report *wire.DemandReport) {
-	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.lateSchedules(time.Now())
-	report.FullDataStore = s.data.FullStore(time.Now())
-	var functions []fsm.FunctionCounters
-	s.config.Node.View(func(m *fsm.Machine) {
-		functions = m.Counters()
-		for _, f := range functions {
-			if f.Unfinished() > 0 && s.config.Names.IsUnwatched(m, f.Function) {
-				report.Unwatched = append(report.Unwatched, s.config.Names.Public(f.Function))
-			}
-		}
-	})
-	slices.Sort(report.Unwatched)
-	by := map[string]*wire.FunctionDemand{}
-	for _, d := range report.GetFunctions() {
-		by[d.GetFunction()] = d
+	resp := &wire.GetResultResponse{Call: s.describeCall(call)}
+	if call.FinishedUnixMs == 0 || call.Answer == 0 || call.KeptUntilMs <= time.Now().UnixMilli() {
+		return connect.NewResponse(resp), nil
 	}
-	for _, f := range functions {
-		if f.DeadLetters == 0 {
-			continue
-		}
-		name := s.config.Names.Public(f.Function)
-		d := by[name]
-		if d == nil {
-			d = &wire.FunctionDemand{Function: name}
-			report.Functions = append(report.Functions, d)
-		}
-		d.Dead = uint64(f.DeadLetters)
-	}
-}
-
-// Heartbeat keeps a scaler's session.
-func (s *Server) Heartbeat(
-	_ context.Context, r *connect.Request[wire.HeartbeatRequest],
-) (*connect.Response[wire.HeartbeatResponse], error) {
-	live, err := s.config.Dispatcher.Heartbeat(r.Msg.GetSession(), r.Msg.GetIncarnation())
+	resp.Answer, err = s.config.Node.Payload(call.Answer)
 	if err != nil {
-		return nil, s.NotLeader()
-	}
-	if !live {
-		return connect.NewResponse(&wire.HeartbeatResponse{Code: wire.Code_CODE_STALE}), nil
-	}
-	answer := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.NoDemand()}
-	lock := raftcmd.AcquireLock{Lock: wire.ScalerLock, Session: r.Msg.GetSession()}
-	s.config.Node.View(func(m *fsm.Machine) { answer.LockTaken = m.LockRefusal(lock).Code == fsm.Conflict })
-	return connect.NewResponse(answer), nil
-}
-
-// Cluster as this node sees it; no leader is needed.
-func (s *Server) Cluster(context.Context, *connect.Request[wire.ClusterRequest]) (*connect.Response[wire.ClusterResponse], error) {
-	cluster := s.config.Node.Cluster()
-	s.config.Node.View(func(m *fsm.Machine) { cluster.Installation = m.Installation() })
-	return connect.NewResponse(cluster), nil
-}
-
-// Changed ends the waiting for calls that have ended. It does not block.
-func (s *Server) Changed(_ uint64, changes []fsm.Change) {
-	s.data.Changed(changes)
-	if changes == nil { // a snapshot: everything may have ended
-		s.waiters.wakeAll()
-		return
-	}
-	for _, c := range changes {
-		if c.Topic == fsm.TopicCall && c.Call.FinishedUnixMs != 0 {
-			s.waiters.wake(c.Call.ID)
-		}
-		if c.Topic == fsm.TopicKind {
-			if run, ok := c.Kind.What.(job.Changed); ok && run.Ended {
-				s.waiters.wake(run.ID)
-			}
+		var current fsm.Call
+		s.config.Node.View(func(m *fsm.Machine) { current, _ = m.Call(id) })
+		if current.Answer == call.Answer { // the response did not just expire
+			s.config.Log.Error("reading a stored response failed", "id", id.String(), "err", err)
+			return nil, connect.NewError(connect.CodeInternal, errors.New("the kept answer cannot be read"))
 		}
 	}
+	return connect.NewResponse(resp), nil
 }
 
-// waiters are long polls, by the call they wait for.
-type waiters struct {
-	mu    sync.Mutex // guards both
-	by    map[raftcmd.ID][]notify.Signal
-	count int
-}
-
-func (w *waiters) add(id raftcmd.ID) (wakes <-chan struct{}, stop func(), ok bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.count >= maxWaiters {
-		return nil, nil, false
+func parseCallID(raw []byte) (raftcmd.ID, error) {
+	if len(raw) != len(raftcmd.ID{}) {
+		return raftcmd.ID{}, connect.NewError(connect.CodeInvalidArgument, errors.New("id must have 16 bytes"))
 	}
-	c := notify.New()
-	w.by[id] = append(w.by[id], c)
-	w.count++
-	return c, func() { w.remove(id, c) }, true
-}
-
-func (w *waiters) remove(id raftcmd.ID, c notify.Signal) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	left := slices.DeleteFunc(w.by[id], func(x notify.Signal) bool { return x == c })
-	if len(left) == 0 {
-		delete(w.by, id)
-	} else {
-		w.by[id] = left
-	}
-	w.count--
-}
-
-func (w *waiters) wake(id raftcmd.ID) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, c := range w.by[id] {
-		c.Send()
-	}
-}
-
-func (w *waiters) wakeAll() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, list := range w.by {
-		for _, c := range list {
-			c.Send()
-		}
-	}
+	return raftcmd.ID(raw), nil
 }

@@ -1,0 +1,117 @@
+package worker
+
+import (
+	"context"
+	"time"
+
+	"github.com/gorilla/websocket"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// A worker that does not answer pings is either unreachable, or blocked by a handler that stalls its whole
+// process. In both cases it gets no new calls, and its events are queued. Only TCP tells the two apart: the
+// host of a blocked worker still acknowledges the pings.
+const (
+	busyPingInterval  = time.Second      // inactivity after which a worker with calls is pinged
+	idlePingInterval  = 15 * time.Second // inactivity after which any other worker is pinged
+	unresponsiveAfter = 3 * time.Second  // time without a pong until the worker gets no new calls
+	unreachableAfter  = 10 * time.Second // time without a pong until a TCP-unreachable worker is closed
+	// minPongTimeout is how long an unresponsive but reachable worker keeps its connection. If the function's
+	// sync or async timeout is longer, that applies instead.
+	minPongTimeout = 2 * time.Minute
+)
+
+// pingTracker decides when a worker is pinged. It does not read the clock.
+type pingTracker struct {
+	lastActivity    time.Time
+	firstUnanswered time.Time // when the oldest unanswered ping was sent; zero if there is none
+	lastPing        time.Time
+}
+
+// tick is called about once a second. It reports whether to send a ping now, and how long a ping has been
+// unanswered. busy means that the worker has open calls or queued events.
+func (p *pingTracker) tick(now time.Time, sawActivity, busy bool) (ping bool, unanswered time.Duration) {
+	if sawActivity || p.lastActivity.IsZero() {
+		*p = pingTracker{lastActivity: now}
+	}
+	switch idle := now.Sub(p.lastActivity); {
+	case !p.firstUnanswered.IsZero():
+		ping, unanswered = now.Sub(p.lastPing) >= unresponsiveAfter, now.Sub(p.firstUnanswered)
+	case idle >= idlePingInterval || busy && idle >= busyPingInterval:
+		ping, p.firstUnanswered = true, now
+	}
+	if ping {
+		p.lastPing = now
+	}
+	return ping, unanswered
+}
+
+// monitorConns checks every connection once a second until ctx is canceled. It sleeps while there are no
+// connections.
+func (h *Hub) monitorConns(ctx context.Context) {
+	for notify.Pause(ctx, time.Until(notify.Due(time.Second))) {
+		conns := h.allConns()
+		session, _ := h.Session()
+		now := time.Now()
+		for _, c := range conns {
+			c.checkHealth(now, session)
+		}
+		if len(conns) == 0 {
+			select {
+			case <-h.connAdded:
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// checkHealth renews the registration after a change of session, drains the worker if its permissions may
+// have changed, and pings it. Depending on how long pings go unanswered, it marks the worker unresponsive or
+// closes it.
+func (c *conn) checkHealth(now time.Time, session uint64) {
+	c.mu.Lock()
+	phase, busy, registeredSession := c.phase, len(c.calls) > 0 || c.backlogBytes.Load() > 0, c.session
+	c.mu.Unlock()
+	if phase == phaseRegistering || phase == phaseClosed {
+		return
+	}
+	if registeredSession != session {
+		c.hub.scheduleJoin(c) // the registration expired with the old session
+	}
+	if c.identity.Outdated != nil && c.identity.Outdated() {
+		c.startDrain()
+	}
+	received, progressed := c.sawActivity.Swap(false), c.out.socket.peerMadeProgress.Swap(false)
+	ping, unanswered := c.pings.tick(now, received || progressed, busy)
+	if ping {
+		c.out.sendControl(websocket.PingMessage, "")
+	}
+	pongTimeout := max(minPongTimeout, c.syncTimeout, c.asyncTimeout)
+	if unanswered >= pongTimeout || unanswered >= unreachableAfter && isPeerUnreachable(c.out.socket.Conn) {
+		c.hub.Log.Warn("closing the connection of an unresponsive worker",
+			"fn", c.function.GetName(), "replica", wire.WorkerName(c.id), "after", unanswered.Round(time.Second))
+		c.close(websocket.CloseGoingAway, "no pong came")
+		return
+	}
+	c.setUnresponsive(unanswered >= unresponsiveAfter)
+}
+
+// recordActivity notes that something was received from the worker.
+func (c *conn) recordActivity() {
+	c.sawActivity.Store(true)
+	c.setUnresponsive(false)
+}
+
+// setUnresponsive updates the worker's state and, if it changed, reports it to the queue.
+func (c *conn) setUnresponsive(unresponsive bool) {
+	if c.unresponsive.Load() == unresponsive {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unresponsive.Store(unresponsive)
+	c.hub.scheduleJoin(c)
+	c.dispatchLocked()
+}

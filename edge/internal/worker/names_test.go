@@ -1,0 +1,23 @@
+package worker
+
+import "testing"
+
+func TestNamesRestrictEachKeyHolder(t *testing.T) {
+	names, err := ParseNames([]string{"partner=Billing", " partner = reports-* ", "all=*"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for c, want := range map[[2]string]bool{
+		{"partner", "billing"}: true, {"partner", "billing2"}: false, {"partner", "reports-a"}: true,
+		{"partner", "reports"}: false, {"all", "a"}: true, {"other", "billing"}: false,
+	} {
+		if refusal := names.checkAllowed(c[0], c[1]); (refusal == "") != want {
+			t.Errorf("%q: %q", c, refusal)
+		}
+	}
+	for _, invalid := range []string{"billing", "=billing", "partner=", "partner=*-reports", "partner=a b"} {
+		if _, err := ParseNames([]string{invalid}); err == nil {
+			t.Errorf("ParseNames accepted %q", invalid)
+		}
+	}
+}

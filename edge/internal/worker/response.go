@@ -1,0 +1,84 @@
+package worker
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+
+	"golang.org/x/net/http/httpguts"
+
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
+	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
+)
+
+// startResponse settles a sync call with the status and header in payload. A second ResponseStart frame is
+// ignored.
+func (x *call) startResponse(payload []byte) {
+	response, err := parseResponseHeader(payload) //nolint:bodyclose // the end of the call frees the body
+	if err != nil {
+		x.settle(nil, fmt.Errorf("%w: %w", upstream.ErrHeader, err))
+		return
+	}
+	if status := response.StatusCode; x.method != http.MethodHead &&
+		status != http.StatusNoContent && status != http.StatusNotModified {
+		response.Body = &responseBody{call: x, remaining: response.ContentLength}
+	}
+	x.settle(response, nil)
+}
+
+// parseResponseHeader converts the payload of a ResponseStart frame to a response without a body, and checks
+// that its header is valid HTTP.
+func parseResponseHeader(payload []byte) (*http.Response, error) {
+	start, err := protocol.ParseResponseHeader(payload)
+	if err != nil {
+		return nil, err //nolint:wrapcheck // the error names the step
+	}
+	r := &http.Response{StatusCode: start.StatusCode, Header: http.Header{}, Body: http.NoBody, ContentLength: -1}
+	for name, values := range start.Headers {
+		for _, value := range values {
+			if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
+				return nil, fmt.Errorf("the header field %.100q has characters that HTTP does not allow", name)
+			}
+			name = http.CanonicalHeaderKey(name)
+			if !header.Hop(name) && !header.Ours(name) {
+				r.Header[name] = append(r.Header[name], value)
+			}
+		}
+	}
+	if lengths := r.Header["Content-Length"]; lengths != nil {
+		length, err := strconv.ParseUint(lengths[0], 10, 63)
+		if err != nil || len(lengths) > 1 {
+			return nil, fmt.Errorf("the Content-Length %.100q is not one number", lengths)
+		}
+		r.ContentLength = int64(length) //nolint:gosec // the length was parsed with 63 bits
+	}
+	return r, nil
+}
+
+// responseBody reads the body of a worker's response from the call's spool.
+type responseBody struct {
+	call      *call
+	remaining int64 // unread bytes of the announced Content-Length; negative if unknown
+}
+
+func (b *responseBody) Read(p []byte) (int, error) {
+	if b.remaining == 0 {
+		return 0, io.EOF
+	}
+	if b.remaining > 0 {
+		p = p[:min(int64(len(p)), b.remaining)]
+	}
+	n, err := b.call.responseSpool.read(p, b.call.conn.syncTimeout)
+	if b.remaining > 0 {
+		b.remaining -= int64(n)
+		if err == io.EOF { //nolint:errorlint // the spool does not wrap EOF
+			err = io.ErrUnexpectedEOF
+		}
+	}
+	return n, err
+}
+
+// Close implements io.Closer. It does nothing, because ending the exchange frees the spool.
+func (*responseBody) Close() error { return nil }

@@ -1,0 +1,79 @@
+package rpc
+
+import (
+	"slices"
+
+	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// principal is the caller of a request about jobs, as identified by the edge that received it.
+type principal struct {
+	kind     wire.CallerKind
+	neighbor *wire.JobNeighbor // the caller's namespaces; if nil, kind applies in every namespace
+}
+
+func principalOf(request interface {
+	GetCallerKind() wire.CallerKind
+	GetNeighbor() *wire.JobNeighbor
+},
+) principal {
+	return principal{request.GetCallerKind(), request.GetNeighbor()}
+}
+
+// accessTo returns how the caller is classified for one job, which can depend on the job's namespace.
+// jobConfig is nil if the job no longer exists. If visible is false, the job must be hidden from the caller.
+func (a principal) accessTo(catalog *wire.JobConfigure, jobConfig *wire.JobConfiguration) (kind wire.CallerKind, visible bool) {
+	if a.neighbor == nil || !catalog.GetNamespacesApart() || jobConfig != nil && slices.Contains(a.neighbor.GetNamespaces(), jobConfig.GetNamespace()) {
+		return a.kind, true
+	}
+	kind = wire.CallerKind_CALLER_KIND_OUTSIDE
+	if a.neighbor.GetElsewhere() == wire.CallerKind_CALLER_KIND_KEY {
+		kind = a.neighbor.GetElsewhere()
+	}
+	return kind, !a.neighbor.GetLockedOut()
+}
+
+// jobCallerOf maps a caller kind to its permissions for jobs. An API key grants access to the edge, but not
+// to private jobs.
+func jobCallerOf(kind wire.CallerKind) job.Caller {
+	switch kind {
+	case wire.CallerKind_CALLER_KIND_OUTSIDE, wire.CallerKind_CALLER_KIND_KEY:
+		return job.Outside
+	default:
+		return job.Internal
+	}
+}
+
+// visibleJobName returns the name of the configuration that applies to the job name, which may be
+// job.Default. It returns "" if there is none or the caller may not see it.
+func visibleJobName(catalog *wire.JobConfigure, name string, caller principal) string {
+	found, configuration, err := parseJobConfig(catalog, name)
+	if err != nil {
+		return ""
+	}
+	kind, visible := caller.accessTo(catalog, findJobConfig(catalog, name))
+	if !visible || configuration.Visibility == job.Private && jobCallerOf(kind) == job.Outside {
+		return ""
+	}
+	return found
+}
+
+// canSeeSchedule reports whether the caller sees schedule when it asks for the job requestedName.
+// resolvedName is the result of visibleJobName. It may be empty, because a schedule outlives its job and
+// internal callers can still delete it.
+//
+// Anonymous external callers see only the schedules of such callers, because the others hold data that
+// internal callers wrote.
+func (a principal) canSeeSchedule(catalog *wire.JobConfigure, schedule *wire.JobSchedule, requestedName, resolvedName string) bool {
+	if schedule.GetConfigured() || schedule.GetJob() != resolvedName && schedule.GetJob() != requestedName {
+		return false
+	}
+	jobConfig := findJobConfig(catalog, schedule.GetJob())
+	if jobConfig.GetName() != schedule.GetJob() {
+		jobConfig = nil // the job is gone, so its namespace is unknown
+	}
+	kind, visible := a.accessTo(catalog, jobConfig)
+	return visible && (resolvedName != "" || jobCallerOf(kind) != job.Outside) &&
+		(kind != wire.CallerKind_CALLER_KIND_OUTSIDE || schedule.GetCallerKind() == kind)
+}

@@ -1,0 +1,114 @@
+package rpc
+
+import (
+	"testing"
+
+	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	internalCaller  = wire.CallerKind_CALLER_KIND_INTERNAL
+	keyHolder       = wire.CallerKind_CALLER_KIND_KEY
+	anonymousCaller = wire.CallerKind_CALLER_KIND_OUTSIDE
+)
+
+// twoTeamCatalog returns a catalog in which each of two namespaces has a private and a public job.
+func twoTeamCatalog(t *testing.T) *wire.JobConfigure {
+	t.Helper()
+	catalog := newJobCatalog(t, map[string]job.Configuration{
+		"a-private": {Image: "i"}, "a-public": {Image: "i", Visibility: job.Public},
+		"b-private": {Image: "i"}, "b-public": {Image: "i", Visibility: job.Public},
+	})
+	for _, jobConfig := range catalog.GetJobs() {
+		jobConfig.Namespace = "team-" + jobConfig.GetName()[:1]
+	}
+	catalog.NamespacesApart = true
+	return catalog
+}
+
+// As with functions, a caller that is internal by its address is internal only for the jobs of its own
+// namespace.
+func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
+	t.Parallel()
+	catalog := twoTeamCatalog(t)
+	inTeamA := func(n *wire.JobNeighbor) principal {
+		n.Namespaces = []string{"team-a"}
+		return principal{internalCaller, n}
+	}
+	for name, c := range map[string]struct {
+		caller             principal
+		sharedTrust        bool // the namespaces trust each other, or the scaler is of an older release
+		privateA, privateB bool
+		publicB            bool
+		countsAs           wire.CallerKind // classification for b-public
+	}{
+		"an operator":                       {principal{kind: internalCaller}, false, true, true, true, internalCaller},
+		"an edge of an older release":       {principal{}, false, true, true, true, wire.CallerKind_CALLER_KIND_UNSPECIFIED},
+		"an anonymous caller":               {principal{kind: anonymousCaller}, false, false, false, true, anonymousCaller},
+		"a key holder":                      {principal{kind: keyHolder}, false, false, false, true, keyHolder},
+		"a function":                        {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller}), false, true, false, true, anonymousCaller},
+		"a function with a key":             {inTeamA(&wire.JobNeighbor{Elsewhere: keyHolder}), false, true, false, true, keyHolder},
+		"a function without a required key": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}), false, true, false, false, anonymousCaller},
+		"a function with Elsewhere unset":   {inTeamA(&wire.JobNeighbor{}), false, true, false, true, anonymousCaller},
+		"a function with shared trust":      {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}), true, true, true, true, internalCaller},
+		"a replica that ended a moment ago": {principal{internalCaller, &wire.JobNeighbor{Elsewhere: anonymousCaller}}, false, false, false, true, anonymousCaller},
+	} {
+		catalog.NamespacesApart = !c.sharedTrust
+		for job, want := range map[string]bool{"a-private": c.privateA, "a-public": true, "b-private": c.privateB, "b-public": c.publicB} {
+			if got := visibleJobName(catalog, job, c.caller) == job; got != want {
+				t.Errorf("%s sees %s: %v", name, job, got)
+			}
+		}
+		if kind, _ := c.caller.accessTo(catalog, findJobConfig(catalog, "b-public")); kind != c.countsAs {
+			t.Errorf("%s counts as %v", name, kind)
+		}
+	}
+}
+
+func TestScheduleVisibility(t *testing.T) {
+	t.Parallel()
+	catalog := twoTeamCatalog(t)
+	catalog.Jobs = append(catalog.Jobs, newJobCatalog(t, map[string]job.Configuration{job.Default: {Image: "i", Visibility: job.Public}}).GetJobs()...)
+	catalog.Jobs[len(catalog.Jobs)-1].Namespace = "team-a"
+	neighbor := principal{internalCaller, &wire.JobNeighbor{Namespaces: []string{"team-a"}, Elsewhere: anonymousCaller}}
+	for _, c := range []struct {
+		job           string
+		creator       wire.CallerKind
+		requestedName string
+		caller        principal
+		want          bool
+	}{
+		{"a-public", internalCaller, "a-public", principal{kind: internalCaller}, true},
+		{"a-public", internalCaller, "a-public", principal{kind: keyHolder}, true},
+		{"a-public", internalCaller, "a-public", principal{kind: anonymousCaller}, false},
+		{"a-public", anonymousCaller, "a-public", principal{kind: anonymousCaller}, true},
+		{"a-public", anonymousCaller, "a-public", principal{kind: internalCaller}, true},
+		{"a-public", internalCaller, "b-public", principal{kind: internalCaller}, false},
+		// The job has become private.
+		{"a-private", anonymousCaller, "a-private", principal{kind: anonymousCaller}, false},
+		{"a-private", keyHolder, "a-private", principal{kind: keyHolder}, false},
+		{"a-private", internalCaller, "a-private", neighbor, true},
+		{"b-private", internalCaller, "b-private", neighbor, false},
+		{"b-public", internalCaller, "b-public", neighbor, false}, // like any anonymous caller
+		{"b-public", anonymousCaller, "b-public", neighbor, true},
+		{job.Default, internalCaller, "rose", principal{kind: internalCaller}, true},
+		{"gone", internalCaller, "gone", principal{kind: internalCaller}, true},
+		{"gone", internalCaller, "gone", neighbor, false}, // the job's namespace is unknown
+	} {
+		schedule := &wire.JobSchedule{Job: c.job, CallerKind: c.creator}
+		if got := c.caller.canSeeSchedule(catalog, schedule, c.requestedName, visibleJobName(catalog, c.requestedName, c.caller)); got != c.want {
+			t.Errorf("a schedule of %s by %v, asked for as %s by %v: %v", c.job, c.creator, c.requestedName, c.caller, got)
+		}
+		schedule.Configured = true
+		if c.caller.canSeeSchedule(catalog, schedule, c.requestedName, visibleJobName(catalog, c.requestedName, c.caller)) {
+			t.Errorf("the schedule in the configuration of %s is found", c.job)
+		}
+	}
+	catalog.Jobs = catalog.GetJobs()[:4] // remove job.Default
+	for caller, want := range map[principal]bool{{kind: internalCaller}: true, {kind: anonymousCaller}: false, {kind: keyHolder}: false, neighbor: false} {
+		if got := caller.canSeeSchedule(catalog, &wire.JobSchedule{Job: "gone", CallerKind: anonymousCaller}, "gone", ""); got != want {
+			t.Errorf("schedule of a deleted job visible to %v: %v", caller, got)
+		}
+	}
+}

@@ -1,0 +1,221 @@
+// Package rpc implements the RPC services of a queue node, which edges, scalers and other nodes call. It
+// validates requests, turns them into Raft commands, and maps the results to response codes. All replicated
+// decisions are made by package fsm.
+//
+// Each client has a role (edge, scaler or queue), determined by its token. Methods that write, or that read
+// consistently, work only on the leader; other nodes return the error of Server.NotLeader, which redirects
+// the client. A read barrier is the wait that confirms the leadership and makes all committed entries
+// visible.
+package rpc
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
+	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/naming"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/notify"
+	"github.com/slimfaas/slimfaas/shared/serve"
+	"github.com/slimfaas/slimfaas/shared/table"
+	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
+)
+
+const (
+	// requestTimeout limits every request except long polls and streams.
+	requestTimeout = 5 * time.Second
+	// maxWait limits the duration of a long poll.
+	maxWait = 60 * time.Second
+	// maxWaiters limits the number of concurrent long polls.
+	maxWaiters = 10_000
+	// maxOps limits the operations of one Submit: a full batch, plus the frames of one large accept.
+	maxOps = 2 * wire.MaxBatchOps
+	// maxRequestSize limits a request, in bytes. It fits a full batch or one accept with the largest payload.
+	maxRequestSize = wire.MaxPayload + wire.MaxBatchBytes
+	// maxUploads limits the uploads in progress over all edges, because each has a record in memory.
+	maxUploads = 4096
+	// maxName limits the name of a function, session or lock, in bytes.
+	maxName = 253
+	// maxStoredName allows for a namespace after the name of a function.
+	maxStoredName = 2 * maxName
+)
+
+// Errors of a proposal or a read. Any other error also means that nothing was proposed.
+var (
+	// ErrNotLeader means that this node is not the leader, and that nothing was proposed.
+	ErrNotLeader = errors.New("node does not lead")
+	// ErrUnknown means that the commands were proposed, and may or may not have been committed.
+	ErrUnknown = errors.New("outcome unknown")
+)
+
+// Node is the part of the Raft node that the Server uses.
+type Node interface {
+	// Propose commits commands as one log entry, and returns their results and the entry's index.
+	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
+	// ReadBarrier returns once View reflects everything that was committed before the call.
+	ReadBarrier(ctx context.Context) error
+	// View calls read with this node's state machine, which read must not modify or retain.
+	View(read func(*fsm.Machine))
+	// Payload reads the payload stored under a sequence number, such as a call's request or its kept
+	// response.
+	Payload(seq uint64) ([]byte, error)
+	// Refusal returns a message that explains why no calls are accepted (the disk is nearly full), or "" if
+	// they are.
+	Refusal() string
+	// LogFull returns a message that explains why full disks prevent all writes, or "" if the log can grow.
+	LogFull() string
+	// Room returns how many more bytes this node's disk can take before calls are refused.
+	Room() int64
+	// Encoding returns the newest command encoding that every member can read.
+	Encoding() byte
+	// KindVersion returns the newest version of a kind's commands that every member can read, or 0 if a
+	// member does not know the kind.
+	KindVersion(kind string) uint8
+	// SequenceFloor is the number that new ETags must exceed after a restore or a recovery, or 0.
+	SequenceFloor() uint64
+	// Part reads one part of the body stored under a sequence number.
+	Part(seq uint64, number uint32) ([]byte, error)
+	// Cluster returns this node's view of the members and the leader. It leaves Installation unset.
+	Cluster() *wire.ClusterResponse
+	// IsLeader reports whether this node believes that it is the leader.
+	IsLeader() bool
+}
+
+// Dispatcher is the leader's in-memory scheduler of attempts and sessions. Its errors mean that this node is
+// not the leader.
+type Dispatcher interface {
+	// Deliver serves the delivery stream of one edge. abort interrupts a blocked receive or send.
+	Deliver(ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, abort func()) error
+	// Heartbeat renews a session, and reports whether it is still live.
+	Heartbeat(session uint64, incarnation string) (live bool, err error)
+	// Callback and Result return the command that finishes the current attempt of a call, for a function's callback
+	// and for a worker's result respectively.
+	Callback(id raftcmd.ID, function string, success bool) (f raftcmd.Finish, found bool, err error)
+	Result(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error)
+	Demand() (*wire.DemandReport, error)
+	NoDemand() bool
+	// Reserve reserves a concurrency slot for the first attempt of a call that is being accepted. It returns
+	// nil if the call has to wait in the queue. A reservation must be passed to Settle, with the result of
+	// its grant or nil.
+	Reserve(id raftcmd.ID, function string, session uint64) *dispatch.Reservation
+	Settle(r *dispatch.Reservation, granted *fsm.Result) *wire.Grant
+}
+
+// Config configures a Server.
+type Config struct {
+	Name       string // this node's name
+	Node       Node
+	Dispatcher Dispatcher
+	Table      *table.Table
+	Names      *naming.Resolver
+	Tokens     map[string]string // by role
+	// WorkerFunctionRetention is how long a function stays in the table after its last worker has left.
+	WorkerFunctionsKept/*→WorkerFunctionRetention*/ time.Duration
+	// MaxDepartedNames limits, per key holder, the function names that are retained without workers. 0 means
+	// no limit.
+	MaxDepartedNames int
+	// MaxUnfinished limits the unfinished calls of all functions together. 0 means no limit.
+	MaxUnfinished uint64
+	// SharePercent is the quota, as a percentage of the queue's calls, bytes and idempotency keys, of each
+	// function and of all anonymous external callers together. 0 and 100 mean no quota.
+	SharePercent uint64
+	// MaxKeys limits the stored idempotency keys; beyond it, accepts with a new key are refused. 0 means no
+	// limit.
+	MaxKeys uint64
+	// MaxUploadBytes limits the total size of uploaded bodies whose calls are not accepted yet. 0 means no
+	// limit.
+	MaxUploadBytes uint64
+	// StatsBytes limits the memory for statistics. 0 disables them.
+	StatsBytes int64
+	// Data holds the limits for values and files.
+	Data dataapi.Limits
+	// ReadLog streams a log from the leading scaler; see Puller.
+	ReadLog func(ctx context.Context, what *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error
+	Log     *slog.Logger
+}
+
+// Server implements the RPC services of one node, except for the AdminService.
+type Server struct {
+	config  Config
+	waiters waiters
+	data    *dataapi.Service
+
+	dueTimes       dueTimeCache
+	workerWatchers workerWatchers
+	names          workerNames
+}
+
+var (
+	_ wireconnect.QueueServiceHandler = (*Server)(nil)
+	_ wireconnect.TableServiceHandler = (*Server)(nil)
+)
+
+// New returns a Server. The node must be set up to call its OnApplied method.
+func New(c Config) *Server {
+	return &Server{
+		config: c, waiters: waiters{byID: map[raftcmd.ID][]notify.Signal{}}, data: dataapi.New(c.Node, c.Data, c.Log),
+		names: workerNames{claimed: notify.New()},
+	}
+}
+
+// Handler returns the handler for the API listener. Every request must carry the token of a role.
+func (s *Server) Handler(admin *Admin) http.Handler {
+	options := []connect.HandlerOption{
+		connect.WithCodec(wire.Codec{}),
+		connect.WithReadMaxBytes(maxRequestSize),
+		connect.WithCompression("gzip", nil, nil), // off: payloads are opaque and the network is local
+		connect.WithInterceptors(roleInterceptor{}),
+	}
+	mux := http.NewServeMux()
+	mux.Handle(wireconnect.NewQueueServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewTableServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewJobServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewWorkerServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewLogServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewAskServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewDataServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewStatsServiceHandler(s, options...))
+	mux.Handle(wireconnect.NewAdminServiceHandler(admin, options...))
+	return serve.RequireToken(s.config.Tokens, withAbort(mux))
+}
+
+// NotLeader returns the error that redirects a client to the leader. It also tells the client that nothing
+// was proposed.
+func (s *Server) NotLeader() error {
+	cluster := s.config.Node.Cluster()
+	if cluster.GetLeader() == s.config.Name {
+		cluster.Leader, cluster.LeaderApi = "", "" // this node is just gaining or losing the leadership
+	}
+	text := "no leader is known"
+	if cluster.GetLeader() != "" {
+		text = cluster.GetLeader() + " leads"
+	}
+	err := connect.NewError(connect.CodeUnavailable, errors.New("node does not lead: "+text))
+	detail, detailErr := connect.NewErrorDetail(&wire.NotLeader{LeaderName: cluster.GetLeader(), LeaderApi: cluster.GetLeaderApi()})
+	if detailErr == nil {
+		err.AddDetail(detail)
+	}
+	return err
+}
+
+// toRPCError converts the error of a read or a proposal to the error of the whole request.
+func (s *Server) toRPCError(err error) error {
+	switch {
+	case errors.Is(err, ErrNotLeader):
+		return s.NotLeader()
+	case errors.Is(err, context.DeadlineExceeded):
+		return connect.NewError(connect.CodeUnavailable, errors.New("leadership could not be confirmed in time"))
+	case errors.Is(err, context.Canceled):
+		return connect.NewError(connect.CodeCanceled, err)
+	default:
+		return connect.NewError(connect.CodeUnavailable, err)
+	}
+}
