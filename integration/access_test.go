@@ -15,14 +15,16 @@ import (
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
-// raw sends a request line as it is, so that no client normalises the path, and returns the status.
-func raw(t *testing.T, address, method, target string, header ...string) int {
+// sendRawRequest sends a request whose target is not normalized by an HTTP client, and returns the response
+// status.
+func sendRawRequest(t *testing.T, address, method, target string, header ...string) int {
 	t.Helper()
-	return statusOf(t, address, fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 0\r\n%s\r\n", method, target, strings.Join(append(header, ""), "\r\n")))
+	return rawStatus(t, address, fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 0\r\n%s\r\n", method, target, strings.Join(append(header, ""), "\r\n")))
 }
 
-// statusOf the answer to a request as it is; 0: the connection was closed without one.
-func statusOf(t *testing.T, address, request string) int {
+// rawStatus sends request byte for byte and returns the response status, or 0 if the connection was closed
+// without a response.
+func rawStatus(t *testing.T, address, request string) int {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", address, 2*time.Second)
 	if err != nil {
@@ -42,21 +44,21 @@ func statusOf(t *testing.T, address, request string) int {
 	return res.StatusCode
 }
 
-var accessFunctions = []fn{
+var accessFunctions = []Function{
 	{name: "open", annotations: map[string]string{"ReplicasMin": "1", "PathsStartWithVisibility": "Private:/admin,Public:/shown", "SubscribeEvents": "Private:inside"}},
 	{name: "closed", annotations: map[string]string{"ReplicasMin": "1", "DefaultVisibility": "Private", "PathsStartWithVisibility": "Public:/shown"}},
 }
 
-func privateIsPrivateHoweverItIsSpelt() scenario {
-	return scenario{accessFunctions, func(t *testing.T, c *cluster.Cluster, rec records) {
+func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
+	runOnSharedCluster(t, accessFunctions, func(c *cluster.Cluster, rec Records) {
 		outside := cluster.OutsideAddress(t)
 		if outside == "" {
-			t.Skip("this machine has no address but loopback: nobody can be outside")
+			t.Skip("this machine has no non-loopback address to act as an external caller")
 		}
-		readyReplicas(c, "open", 1)
-		readyReplicas(c, "closed", 1)
+		waitForReadyReplicas(c, "open", 1)
+		waitForReadyReplicas(c, "closed", 1)
 		port := c.Ports()["edge-0"]["public"]
-		out, in := fmt.Sprintf("%s:%d", outside, port), fmt.Sprintf("127.0.0.1:%d", port)
+		externalAddr, internalAddr := fmt.Sprintf("%s:%d", outside, port), fmt.Sprintf("127.0.0.1:%d", port)
 
 		private := []string{
 			"/function/closed/", "/function/closed", "/function/closed/x", "/FUNCTION/closed/x", "/function/open/admin", "/function/open/admin/x",
@@ -71,7 +73,7 @@ func privateIsPrivateHoweverItIsSpelt() scenario {
 			nil, {"X-Forwarded-For: 127.0.0.1"}, {"X-Forwarded-For: 127.0.0.1, 127.0.0.1"}, {"X-Forwarded-For: ::1"}, {"X-Real-Ip: 127.0.0.1"},
 			{"Forwarded: for=127.0.0.1"}, {"X-Forwarded-For: 127.0.0.1", "Connection: X-Forwarded-For"}, {"X-SlimFaas-Job: x"}, {"Host: 127.0.0.1:5001"},
 		}
-		before := len(rec.started(t, "open")) + len(rec.started(t, "closed"))
+		before := len(rec.requests(t, "open")) + len(rec.requests(t, "closed"))
 		for _, target := range private {
 			method := "GET"
 			if strings.Contains(target, "callback") || strings.Contains(target, "publish") {
@@ -79,44 +81,44 @@ func privateIsPrivateHoweverItIsSpelt() scenario {
 			}
 			for _, headers := range forged {
 				if len(headers) == 1 && strings.HasPrefix(headers[0], "Host:") && target != "/function/closed/x" && target != "/explain/open" {
-					continue // two Host headers are refused by the server; once is enough
+					continue // the server rejects two Host headers, so two targets are enough
 				}
-				got := raw(t, out, method, target, headers...)
+				got := sendRawRequest(t, externalAddr, method, target, headers...)
 				if got != 404 && got != 400 {
-					t.Errorf("from outside %s %s %v answered %d, want 404", method, target, headers, got)
+					t.Errorf("from an external address %s %s %v returned %d, want 404", method, target, headers, got)
 				}
 			}
 		}
-		if after := len(rec.started(t, "open")) + len(rec.started(t, "closed")); after != before {
-			t.Errorf("%d calls from outside reached a private path", after-before)
+		if after := len(rec.requests(t, "open")) + len(rec.requests(t, "closed")); after != before {
+			t.Errorf("%d calls from an external address reached a private path", after-before)
 		}
 		for _, target := range []string{"/function/open/x", "/function/open/shown/x", "/function/closed/shown", "/function/open/x/y/"} {
-			if got := raw(t, out, "GET", target); got != 200 {
-				t.Errorf("from outside the public %s answered %d, want 200", target, got)
+			if got := sendRawRequest(t, externalAddr, "GET", target); got != 200 {
+				t.Errorf("from an external address the public %s returned %d, want 200", target, got)
 			}
 		}
 		for target, want := range map[string]int{
 			"/function/closed/x": 200, "/function/open/admin": 200, "/async-function/closed/x": 202, "/publish-event/inside/x": 204, "/explain/open": 200, "/cluster": 200,
 		} {
-			if got := raw(t, in, "GET", target); got != want {
-				t.Errorf("from inside %s answered %d, want %d", target, got, want)
+			if got := sendRawRequest(t, internalAddr, "GET", target); got != want {
+				t.Errorf("from an internal address %s returned %d, want %d", target, got, want)
 			}
 		}
-	}}
+	})
 }
 
-func TestTrustedProxySpeaksForItsCallers(t *testing.T) {
+func TestTrustedProxyForwardsCallerAddress(t *testing.T) {
 	outside := cluster.OutsideAddress(t)
 	if outside == "" {
-		t.Skip("this machine has no address but loopback: nobody can be outside")
+		t.Skip("this machine has no non-loopback address to act as an external caller")
 	}
-	rec := newRecords(t)
+	rec := NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1, Functions: rec.yaml(slices.Concat(accessFunctions, doorFunctions)...),
-		Env: []string{"EDGE_TRUSTED_PROXIES=" + outside + "/32,127.0.0.1/32", "EDGE_API_KEYS_FILE=" + keysFile(t)},
+		Queues: 1, Functions: rec.functionsYAML(slices.Concat(accessFunctions, apiKeyFunctions)...),
+		Env: []string{"EDGE_TRUSTED_PROXIES=" + outside + "/32,127.0.0.1/32", "EDGE_API_KEYS_FILE=" + writeKeysFile(t)},
 	})
-	t.Run("keys are asked for at the door", func(t *testing.T) { keysAreAskedForAtTheDoor(t, c.With(t), rec, outside) })
-	readyReplicas(c, "closed", 1)
+	t.Run("API keys", func(t *testing.T) { testAPIKeys(t, c.With(t), rec, outside) })
+	waitForReadyReplicas(c, "closed", 1)
 	port := c.Ports()["edge-0"]["public"]
 	proxy := fmt.Sprintf("%s:%d", outside, port)
 	for _, tc := range []struct {
@@ -124,34 +126,34 @@ func TestTrustedProxySpeaksForItsCallers(t *testing.T) {
 		want      int
 	}{
 		{"127.0.0.2", 200},              // an internal caller behind the proxy
-		{"203.0.113.9", 404},            // a stranger behind the proxy
-		{"127.0.0.2, 203.0.113.9", 404}, // a stranger who claims to speak for somebody internal
-		{"203.0.113.9, 127.0.0.2", 200}, // the nearest that is no proxy decides
-		{"garbage", 404},                // nobody
+		{"203.0.113.9", 404},            // an external caller behind the proxy
+		{"127.0.0.2, 203.0.113.9", 404}, // an external caller that forges an internal address
+		{"203.0.113.9, 127.0.0.2", 200}, // the last address that is not a proxy decides
+		{"garbage", 404},                // not an address
 		{"127.0.0.2, " + outside, 200},  // through two proxies
 		{"127.0.0.22 , not an address", 404},
 	} {
-		if got := raw(t, proxy, "GET", "/function/closed/x", "X-Forwarded-For: "+tc.forwarded); got != tc.want {
+		if got := sendRawRequest(t, proxy, "GET", "/function/closed/x", "X-Forwarded-For: "+tc.forwarded); got != tc.want {
 			t.Errorf("X-Forwarded-For %q through the proxy: %d, want %d", tc.forwarded, got, tc.want)
 		}
 	}
-	if got := raw(t, fmt.Sprintf("127.0.0.1:%d", port), "GET", "/function/closed/x", "X-Forwarded-For: 203.0.113.9"); got != 404 {
-		t.Errorf("a stranger through a trusted proxy on loopback: %d, want 404", got)
+	if got := sendRawRequest(t, fmt.Sprintf("127.0.0.1:%d", port), "GET", "/function/closed/x", "X-Forwarded-For: 203.0.113.9"); got != 404 {
+		t.Errorf("an external caller through a trusted proxy on loopback: %d, want 404", got)
 	}
 }
 
-func brokenAnnotationHurtsOnlyItsFunction() scenario {
-	return scenario{[]fn{
+func TestInvalidAnnotationAffectsOnlyItsFunction(t *testing.T) {
+	runOnSharedCluster(t, []Function{
 		{name: "good"},
 		{name: "broken", annotations: map[string]string{"ReplicasMin": "many", "Configuration": "{nonsense"}},
-	}, func(t *testing.T, c *cluster.Cluster, _ records) {
+	}, func(c *cluster.Cluster, _ Records) {
 		status, body, err := c.Get(0, "/function/good/")
-		if err := wantStatus(status, 200, body, err); err != nil {
+		if err := checkStatus(status, 200, body, err); err != nil {
 			t.Fatal(err)
 		}
-		c.Eventually(10*time.Second, "explain says what is wrong", func() error {
+		c.Eventually(10*time.Second, "/explain reports the invalid annotations", func() error {
 			status, body, err := c.Get(0, "/explain/broken")
-			if err := wantStatus(status, 200, body, err); err != nil {
+			if err := checkStatus(status, 200, body, err); err != nil {
 				return err
 			}
 			for _, want := range []string{"SlimFaas/ReplicasMin", "many", "SlimFaas/Configuration"} {
@@ -168,11 +170,11 @@ func brokenAnnotationHurtsOnlyItsFunction() scenario {
 		if err != nil || status == 200 || status >= 600 {
 			t.Errorf("calling the broken one: %d %s %v", status, body, err)
 		}
-	}}
+	})
 }
 
-func badInputIsAProblemAndCostsNothing() scenario {
-	return scenario{[]fn{{name: "idle"}}, func(t *testing.T, c *cluster.Cluster, _ records) {
+func TestInvalidRequestsReturnProblemsAndWakeNothing(t *testing.T) {
+	runOnSharedCluster(t, []Function{{name: "idle"}}, func(c *cluster.Cluster, _ Records) {
 		wantProblem(t, c, "GET", "/function/unknown/x", nil, nil, 404)
 		wantProblem(t, c, "POST", "/async-function/unknown/x", nil, nil, 404)
 		wantProblem(t, c, "POST", "/wake-function/unknown", nil, nil, 404)
@@ -189,18 +191,18 @@ func badInputIsAProblemAndCostsNothing() scenario {
 		wantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replcas":1}`), 400)
 		wantProblem(t, c, "PUT", "/scale/unknown", json, []byte(`{"Replicas":1,"ForSeconds":10}`), 404)
 		wantProblem(t, c, "POST", "/async-function/idle/x", nil, make([]byte, 1<<20+1), 413)
-		if got := raw(t, strings.TrimPrefix(c.URL(0), "http://"), "GET", "/function/idle/", "X-Big: "+strings.Repeat("x", 40<<10)); got != 431 {
+		if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), "GET", "/function/idle/", "X-Big: "+strings.Repeat("x", 40<<10)); got != 431 {
 			t.Errorf("headers over the limit: %d, want 431", got)
 		}
 		var many []string
 		for i := range 150 {
 			many = append(many, fmt.Sprintf("X-H%d: 1", i))
 		}
-		if got := raw(t, strings.TrimPrefix(c.URL(0), "http://"), "GET", "/function/idle/", many...); got != 431 {
+		if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), "GET", "/function/idle/", many...); got != 431 {
 			t.Errorf("150 headers: %d, want 431", got)
 		}
 		for _, m := range []string{"TRACE", "CONNECT"} {
-			if got := raw(t, strings.TrimPrefix(c.URL(0), "http://"), m, "/function/idle/x"); got != 405 && got != 400 {
+			if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), m, "/function/idle/x"); got != 405 && got != 400 {
 				t.Errorf("%s: %d, want 405", m, got)
 			}
 		}
@@ -210,5 +212,5 @@ func badInputIsAProblemAndCostsNothing() scenario {
 		if a := enqueue(c, 0, "idle", "0-0", ""); a.Outcome != history.OK {
 			t.Errorf("a good call after all that: %+v", a)
 		}
-	}}
+	})
 }

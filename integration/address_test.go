@@ -13,46 +13,46 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-func TestTheLivePageIsTenAboveTheFunctions(t *testing.T) {
-	inCompany(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: newRecords(t).yaml(fn{name: "shop"})})
-	// asks the page's port how people reach the shop.
-	asks := func(page, public int) {
+func TestDashboardPortIsPublicPortPlusTen(t *testing.T) {
+	LimitedParallel(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: NewRecords(t).functionsYAML(Function{name: "shop"})})
+	// checkPublicPort checks which public address the dashboard reports for the function.
+	checkPublicPort := func(dashboard, public int) {
 		t.Helper()
-		answer, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/activity/shop", page))
+		resp, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/activity/shop", dashboard))
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer answer.Body.Close()
+		defer resp.Body.Close()
 		var activity struct{ Public json.RawMessage }
-		err = json.NewDecoder(answer.Body).Decode(&activity)
+		err = json.NewDecoder(resp.Body).Decode(&activity)
 		if err != nil || string(activity.Public) != fmt.Sprintf(`{"Port":%d,"Host":"shop.localhost"}`, public) {
-			t.Errorf("port %d: %s, %v", page, activity.Public, err)
+			t.Errorf("port %d: %s, %v", dashboard, activity.Public, err)
 		}
 	}
-	book := c.Ports()
-	entry := book["edge-0"]["public"]
+	ports := c.Ports()
+	public := ports["edge-0"]["public"]
 	for n := range 2 {
 		_, header, _, err := c.Send(n, http.MethodGet, "/", http.Header{"Accept": {"text/html"}}, nil)
-		if to := header.Get("Location"); err != nil || to != fmt.Sprintf("http://127.0.0.1:%d/", entry+n+10) {
-			t.Errorf("port %d leads to %q, %v", entry+n, to, err)
+		if to := header.Get("Location"); err != nil || to != fmt.Sprintf("http://127.0.0.1:%d/", public+n+10) {
+			t.Errorf("port %d leads to %q, %v", public+n, to, err)
 		}
-		asks(entry+n+10, entry+n)
+		checkPublicPort(public+n+10, public+n)
 	}
 	open := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), "open")
-	open.Dir, open.Env = somebodyAt(t, c).dir, []string{"PATH="} // no browser
-	if out, err := open.CombinedOutput(); err != nil || string(out) != fmt.Sprintf("http://127.0.0.1:%d/\n", entry+10) {
+	open.Dir, open.Env = NewCLI(t, c).dir, []string{"PATH="} // no browser
+	if out, err := open.CombinedOutput(); err != nil || string(out) != fmt.Sprintf("http://127.0.0.1:%d/\n", public+10) {
 		t.Errorf("slimfaas open: %s, %v", out, err)
 	}
 
-	// Earlier releases gave the page any port of the stack's own.
+	// Earlier releases stored an arbitrary dashboard port in ports.json. It must keep working.
 	c.Stop(syscall.SIGTERM)
-	former := book["edge-0"]["admin"]
-	kept := fmt.Appendf(nil, `{"edge-0": {"internal": %d}}`, former)
-	if err := os.WriteFile(filepath.Join(c.State, "ports.json"), kept, 0o600); err != nil {
+	oldPort := ports["edge-0"]["admin"]
+	oldPorts := fmt.Appendf(nil, `{"edge-0": {"internal": %d}}`, oldPort)
+	if err := os.WriteFile(filepath.Join(c.State, "ports.json"), oldPorts, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c.Run()
-	asks(entry+10, entry)
-	asks(former, entry)
+	checkPublicPort(public+10, public)
+	checkPublicPort(oldPort, public)
 }

@@ -14,24 +14,23 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// Callers with a session stay with the replica that has it, though many call at the same time. A replica more moves nobody who shows where
-// the session is.
-func callersStayWithTheirReplica() scenario {
-	few := func(affinity string) map[string]string {
+// Concurrent callers with sessions each stay on their own replica, for each type of affinity.
+func TestSessionAffinityKeepsCallersOnOneReplica(t *testing.T) {
+	threeReplicas := func(affinity string) map[string]string {
 		return map[string]string{"SessionAffinity": affinity, "ReplicasAtStart": "3", "ReplicasMin": "3"}
 	}
-	return scenario{[]fn{
-		{name: "bycookie", annotations: few("cookie")}, {name: "byclient", annotations: few("client")}, {name: "byheader", annotations: few("header:X-Session")},
-	}, func(t *testing.T, c *cluster.Cluster, _ records) {
+	runOnSharedCluster(t, []Function{
+		{name: "bycookie", annotations: threeReplicas("cookie")}, {name: "byclient", annotations: threeReplicas("client")}, {name: "byheader", annotations: threeReplicas("header:X-Session")},
+	}, func(c *cluster.Cluster, _ Records) {
 		for _, name := range []string{"bycookie", "byclient", "byheader"} {
-			readyReplicas(c, name, 3)
+			waitForReadyReplicas(c, name, 3)
 			var callers sync.WaitGroup
 			var mu sync.Mutex
 			used := map[string]bool{}
 			for i := range 20 {
 				callers.Go(func() {
-					v := newVisitor(i)
-					if err := v.stay(t.Context(), 10, c.URL(0)+"/function/"+name+"/x"); err != nil {
+					v := newSessionClient(i)
+					if err := v.callSameReplica(t.Context(), 10, c.URL(0)+"/function/"+name+"/x"); err != nil {
 						t.Errorf("%s: %v", name, err)
 					}
 					mu.Lock()
@@ -44,61 +43,61 @@ func callersStayWithTheirReplica() scenario {
 				t.Errorf("%s: all callers are at %v", name, used)
 			}
 		}
-	}}
+	})
 }
 
-// visitor is a caller with a session.
-type visitor struct {
-	client  *http.Client
-	shown   string // the session in the header
-	replica string // that has the session; empty: none yet
-	moves   int
+// sessionClient is a caller that keeps a session.
+type sessionClient struct {
+	client        *http.Client
+	sessionHeader string // the X-Session value to send
+	replica       string // the replica that holds the session; empty at first
+	moves         int
 }
 
-// newVisitor has an address and a cookie jar of its own.
-func newVisitor(i int) *visitor {
+// newSessionClient returns a client with its own loopback source address and cookie jar.
+func newSessionClient(i int) *sessionClient {
 	jar, _ := cookiejar.New(nil) // never fails
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, byte(1+i/250), byte(1+i%250))}, Timeout: 10 * time.Second}
 	transport := &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}
-	return &visitor{client: &http.Client{Jar: jar, Timeout: 30 * time.Second, Transport: transport}}
+	return &sessionClient{client: &http.Client{Jar: jar, Timeout: 30 * time.Second, Transport: transport}}
 }
 
-// stay makes some calls to the urls in turn. Another replica than that of the session is an error.
-func (v *visitor) stay(ctx context.Context, calls int, urls ...string) error {
+// callSameReplica makes calls to the urls in turn, and returns an error if one reaches a different replica.
+func (v *sessionClient) callSameReplica(ctx context.Context, calls int, urls ...string) error {
 	for i := range calls {
-		was := v.replica
+		previous := v.replica
 		if err := v.call(ctx, urls[i%len(urls)]); err != nil {
 			return fmt.Errorf("call %d: %w", i, err)
 		}
-		if was != "" && was != v.replica {
-			return fmt.Errorf("call %d is at replica %s, the session at %s", i, v.replica, was)
+		if previous != "" && previous != v.replica {
+			return fmt.Errorf("call %d is at replica %s, the session at %s", i, v.replica, previous)
 		}
 	}
 	return nil
 }
 
-func (v *visitor) call(ctx context.Context, url string) error {
+func (v *sessionClient) call(ctx context.Context, url string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
-	if v.shown != "" {
-		request.Header.Set("X-Session", v.shown)
+	if v.sessionHeader != "" {
+		request.Header.Set("X-Session", v.sessionHeader)
 	}
-	answer, err := v.client.Do(request)
+	resp, err := v.client.Do(request)
 	if err != nil {
 		return err
 	}
-	_, _ = io.Copy(io.Discard, answer.Body)
-	_ = answer.Body.Close()
-	v.shown = answer.Header.Get("X-Session")
-	here := answer.Header.Get("X-Replica")
+	_, _ = io.Copy(io.Discard, resp.Body)
+	_ = resp.Body.Close()
+	v.sessionHeader = resp.Header.Get("X-Session")
+	replica := resp.Header.Get("X-Replica")
 	switch {
-	case v.replica != "" && v.replica != here: // which does not know the session
+	case v.replica != "" && v.replica != replica: // the new replica does not know the session
 		v.moves++
-	case v.shown == "":
-		return fmt.Errorf("%s, and no session", answer.Status)
+	case v.sessionHeader == "":
+		return fmt.Errorf("%s, and no session", resp.Status)
 	}
-	v.replica = here
+	v.replica = replica
 	return nil
 }

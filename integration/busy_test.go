@@ -16,23 +16,23 @@ import (
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
-// busyFunctions need 50 ms for a call, do two at once, and refuse more.
-func busyFunctions() []fn {
+// busyFunctions returns functions that serve two calls at a time and reject any more with 429 or 503.
+func busyFunctions() []Function {
 	awake := map[string]string{"ReplicasMin": "1"}
-	return []fn{
+	return []Function{
 		{name: "says429", annotations: awake, env: map[string]string{"TAKES": "2", "BUSY": "429"}},
 		{name: "says429-after", annotations: awake, env: map[string]string{"TAKES": "2", "BUSY": "429", "AFTER": "1"}},
 		{name: "says503", annotations: awake, env: map[string]string{"TAKES": "2", "BUSY": "503"}},
 	}
 }
 
-// Async calls to a function that can do two at once are all done, with one try each, and about as fast as by two
-// callers who wait for each answer. SLIMFAAS_FULL=1 sends 1,000 calls to one function after the other.
-func TestABusyFunctionLosesNoCall(t *testing.T) {
-	inCompany(t)
+// Async calls to a function that serves two calls at a time all succeed with one attempt each, about as fast
+// as two callers that call it directly. With SLIMFAAS_FULL=1, each function in turn gets 1,000 calls.
+func TestOverloadedFunctionLosesNoAsyncCall(t *testing.T) {
+	LimitedParallel(t)
 	full := os.Getenv("SLIMFAAS_FULL") != ""
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{Functions: rec.yaml(busyFunctions()...)})
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: rec.functionsYAML(busyFunctions()...)})
 	calls := 80
 	if full {
 		calls = 1000
@@ -42,21 +42,21 @@ func TestABusyFunctionLosesNoCall(t *testing.T) {
 			if !full {
 				t.Parallel()
 			}
-			l := life{t, c.With(t), rec, f.name}
-			readyReplicas(l.c, l.fn, 1)
-			alone := inARow(t, rec.read(t, l.fn)[0].URI, calls)
-			took := inTheQueue(l, calls)
-			ratio := took.Seconds() / alone.Seconds()
-			t.Logf("%d calls: %s through the queue, %s by two callers in a row: %.2f", calls, took, alone, ratio)
-			if full && ratio > 1.3 { // else other tests run beside this one, and the times say little
-				t.Errorf("%d async calls took %s, and two callers in a row needed %s", calls, took, alone)
+			async := AsyncClient{t, c.With(t), rec, f.name}
+			waitForReadyReplicas(async.c, async.function, 1)
+			direct := timeDirectCalls(t, rec.all(t, async.function)[0].URI, calls)
+			took := timeAsyncCalls(async, calls)
+			ratio := took.Seconds() / direct.Seconds()
+			t.Logf("%d calls: %s through the queue, %s by two direct callers: %.2f", calls, took, direct, ratio)
+			if full && ratio > 1.3 { // otherwise parallel tests distort the times
+				t.Errorf("%d async calls took %s, and two direct callers needed %s", calls, took, direct)
 			}
-			l.conserved(l.fn, history.Counts{Accepted: float64(calls), Succeeded: float64(calls)})
+			async.waitForCounts(async.function, history.Counts{Accepted: float64(calls), Succeeded: float64(calls)})
 		})
 	}
 }
 
-// uvicornApp needs 50 ms for a call.
+// uvicornApp is an ASGI application that takes 50 ms per call.
 const uvicornApp = `import asyncio
 async def app(scope, receive, send):
     if scope["type"] != "http":
@@ -69,10 +69,10 @@ async def app(scope, receive, send):
     await send({"type": "http.response.body", "body": b"ok"})
 `
 
-// uvicorn counts connections, idle ones too, and refuses health checks in the same way: so the replica is not ready now and
-// then, while its calls wait.
-func TestUvicornWithALimitLosesNoCall(t *testing.T) {
-	inCompany(t)
+// uvicorn's limit counts connections, including idle ones, and it also rejects health checks. The replica is
+// therefore unready from time to time, and its calls have to wait.
+func TestUvicornWithConcurrencyLimitLosesNoCall(t *testing.T) {
+	LimitedParallel(t)
 	const python = "/usr/bin/python3"
 	if err := exec.CommandContext(t.Context(), python, "-c", "import uvicorn").Run(); err != nil {
 		t.Skip("needs Debian's package python3-uvicorn")
@@ -86,17 +86,17 @@ func TestUvicornWithALimitLosesNoCall(t *testing.T) {
     annotations: {SlimFaas/Function: "true", SlimFaas/ReplicasMin: "1"}
     health: {path: /health}
 `, python, dir)})
-	l := life{t, c, records{}, "few"}
-	readyReplicas(c, l.fn, 1)
+	async := AsyncClient{t, c, Records{}, "few"}
+	waitForReadyReplicas(c, async.function, 1)
 	const calls = 16
-	t.Logf("%d calls took %s", calls, inTheQueue(l, calls))
-	l.conserved(l.fn, history.Counts{Accepted: calls, Succeeded: calls})
+	t.Logf("%d calls took %s", calls, timeAsyncCalls(async, calls))
+	async.waitForCounts(async.function, history.Counts{Accepted: calls, Succeeded: calls})
 }
 
-// inARow is how long two callers need who send their calls to the function itself, one after the other.
-func inARow(t *testing.T, address string, calls int) time.Duration {
+// timeDirectCalls returns how long two sequential callers need to make the calls directly to the function.
+func timeDirectCalls(t *testing.T, address string, calls int) time.Duration {
 	t.Helper()
-	began := time.Now()
+	start := time.Now()
 	var callers sync.WaitGroup
 	for range 2 {
 		callers.Go(func() {
@@ -109,45 +109,45 @@ func inARow(t *testing.T, address string, calls int) time.Duration {
 				_, _ = io.Copy(io.Discard, response.Body)
 				_ = response.Body.Close()
 				if response.StatusCode != http.StatusOK {
-					t.Errorf("a caller in a row got %d", response.StatusCode)
+					t.Errorf("a direct caller got %d", response.StatusCode)
 				}
 			}
 		})
 	}
 	callers.Wait()
-	return time.Since(began)
+	return time.Since(start)
 }
 
-// inTheQueue is how long async calls take from the first accept to the end of the last. Meanwhile it is explained what
-// the function gets.
-func inTheQueue(l life, calls int) time.Duration {
-	l.t.Helper()
-	began := time.Now()
+// timeAsyncCalls returns the time from submitting the first async call until the last has finished. It also
+// checks that /explain reports the reduced concurrency in the meantime.
+func timeAsyncCalls(async AsyncClient, calls int) time.Duration {
+	async.t.Helper()
+	start := time.Now()
 	var senders sync.WaitGroup
 	for i := range 8 {
 		senders.Go(func() {
 			for n := i; n < calls; n += 8 {
-				if status, id, p := l.send(l.fn, fmt.Sprint(n), "&ms=50", nil); status != http.StatusAccepted || id == "" {
-					l.t.Errorf("call %d: %d %+v", n, status, p)
+				if status, id, p := async.send(async.function, fmt.Sprint(n), "&ms=50", nil); status != http.StatusAccepted || id == "" {
+					async.t.Errorf("call %d: %d %+v", n, status, p)
 				}
 			}
 		})
 	}
 	senders.Wait()
 	explained := false
-	l.c.Eventually(3*time.Minute, "all calls have ended", func() error {
+	async.c.Eventually(3*time.Minute, "all calls have finished", func() error {
 		if !explained {
-			_, text, err := l.c.Get(0, "/explain/"+l.fn)
+			_, text, err := async.c.Get(0, "/explain/"+async.function)
 			explained = err == nil && strings.Contains(string(text), ` at once, because it answered `)
 		}
-		if counts := l.counts(l.fn); counts.Succeeded+counts.Dead < float64(calls) {
+		if counts := async.counts(async.function); counts.Succeeded+counts.Dead < float64(calls) {
 			return fmt.Errorf("%+v", counts)
 		}
 		return nil
 	})
-	took := time.Since(began)
+	took := time.Since(start)
 	if !explained {
-		l.t.Errorf("nobody explained why %s gets fewer calls at once", l.fn)
+		async.t.Errorf("/explain did not say why %s gets fewer concurrent calls", async.function)
 	}
 	return took
 }

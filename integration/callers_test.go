@@ -9,70 +9,72 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// callers keep a number of calls open at one time: each one calls again when its call has ended.
-type callers struct {
+// CallerPool keeps a given number of calls in flight. Each of its callers starts a new call as soon as the
+// previous one has finished.
+type CallerPool struct {
 	call  func(caller int) error
 	stops []chan struct{}
-	work  sync.WaitGroup
+	wg    sync.WaitGroup
 
-	mu           sync.Mutex // guards the fields below
-	calls, fails int
-	first        error
+	mu              sync.Mutex // guards the fields below
+	calls, failures int
+	firstErr        error
 }
 
-// newCallers of a function take turns with the edges. A call takes so many milliseconds.
-func newCallers(c *cluster.Cluster, edges int, function string, ms int) *callers {
-	return &callers{call: func(caller int) error {
+// NewCallerPool returns an empty pool whose callers are spread over the edges. Each call takes ms
+// milliseconds.
+func NewCallerPool(c *cluster.Cluster, edges int, function string, ms int) *CallerPool {
+	return &CallerPool{call: func(caller int) error {
 		status, body, err := c.Get(caller%edges, fmt.Sprintf("/function/%s/?ms=%d", function, ms))
-		return wantStatus(status, 200, body, err)
+		return checkStatus(status, 200, body, err)
 	}}
 }
 
-// are sets how many callers there are. Those who go finish their call.
-func (w *callers) are(n int) {
-	for len(w.stops) > n {
-		last := len(w.stops) - 1
-		close(w.stops[last])
-		w.stops = w.stops[:last]
+// resize sets the number of callers. Callers that are removed finish their current call.
+func (p *CallerPool) resize(n int) {
+	for len(p.stops) > n {
+		last := len(p.stops) - 1
+		close(p.stops[last])
+		p.stops = p.stops[:last]
 	}
-	for len(w.stops) < n {
-		caller, stop := len(w.stops), make(chan struct{})
-		w.stops = append(w.stops, stop)
-		w.work.Go(func() {
+	for len(p.stops) < n {
+		caller, stop := len(p.stops), make(chan struct{})
+		p.stops = append(p.stops, stop)
+		p.wg.Go(func() {
 			for {
 				select {
 				case <-stop:
 					return
 				default:
 				}
-				err := w.call(caller)
-				w.mu.Lock()
-				w.calls++
+				err := p.call(caller)
+				p.mu.Lock()
+				p.calls++
 				if err != nil {
-					w.fails++
-					if w.first == nil {
-						w.first = err
+					p.failures++
+					if p.firstErr == nil {
+						p.firstErr = err
 					}
 				}
-				w.mu.Unlock()
+				p.mu.Unlock()
 			}
 		})
 	}
 }
 
-// end waits for the last calls. None may have failed.
-func (w *callers) end(t *testing.T, what string) {
+// stopAndCheck waits for the remaining calls and fails the test if any call failed. what labels the messages.
+func (p *CallerPool) stopAndCheck(t *testing.T, what string) {
 	t.Helper()
-	w.are(0)
-	w.work.Wait()
-	if w.fails > 0 {
-		t.Errorf("%s: %d of %d calls failed, the first: %v", what, w.fails, w.calls, w.first)
+	p.resize(0)
+	p.wg.Wait()
+	if p.failures > 0 {
+		t.Errorf("%s: %d of %d calls failed, the first: %v", what, p.failures, p.calls, p.firstErr)
 	}
-	t.Logf("%s: %d calls", what, w.calls)
+	t.Logf("%s: %d calls", what, p.calls)
 }
 
-// scaled is what /explain says of a function with a Target.
-type scaled struct {
+// ScalingExplanation is the response of /explain for a function that scales with its load.
+type ScalingExplanation struct {
 	Replicas struct{ Wanted, Ready, Draining int }
 	Reason   string
 	Awaited  []string
@@ -88,15 +90,17 @@ type scaled struct {
 	}
 }
 
-func explainScaling(c *cluster.Cluster, edge int, function string) (x scaled, err error) {
+// explainScaling fetches /explain for a function. It returns an error if the response has no scaling signals
+// yet.
+func explainScaling(c *cluster.Cluster, edge int, function string) (explanation ScalingExplanation, err error) {
 	status, body, err := c.Get(edge, "/explain/"+function)
-	if err := wantStatus(status, 200, body, err); err != nil {
-		return x, err
+	if err := checkStatus(status, 200, body, err); err != nil {
+		return explanation, err
 	}
-	if err := json.Unmarshal(body, &x); err != nil || x.Scaling == nil || len(x.Scaling.Signals) == 0 {
-		return x, fmt.Errorf("%w: %s", errNoScaling, body)
+	if err := json.Unmarshal(body, &explanation); err != nil || explanation.Scaling == nil || len(explanation.Scaling.Signals) == 0 {
+		return explanation, fmt.Errorf("%w: %s", errNoScaling, body)
 	}
-	return x, nil
+	return explanation, nil
 }
 
 var errNoScaling = fmt.Errorf("no load is known")

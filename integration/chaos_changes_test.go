@@ -12,30 +12,32 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestChaosHundredThousandCalls: one load over everything an operator does, one after another: a function scaled down and up, all its
-// replicas replaced (one that ends again and again is started ever later: 20 rollouts are make e2e-kube-full's), and the edges ended in turn behind a balancer that knows nothing. No call fails.
+// One continuous load runs through routine operations: the function is scaled down and up, all its replicas
+// are replaced, and the edges behind a plain TCP balancer are restarted in turn. No call may fail.
+//
+// Restart backoff limits the number of replacements here; `make e2e-kube-full` does 20 rollouts.
 func TestChaosHundredThousandCalls(t *testing.T) {
-	n := newNemesis(t)
-	if !n.full {
+	chaos := NewChaos(t)
+	if !chaos.full {
 		t.Skip("six minutes: each change has a small test of its own")
 	}
-	scales, replacements, ends, least := n.runs(0, 20), n.runs(0, 5), n.runs(0, 20), n.runs(0, 101_000)
+	scaleRounds, replacements, edgeRestarts, minCalls := chaos.size(0, 20), chaos.size(0, 5), chaos.size(0, 20), chaos.size(0, 101_000)
 	const perSecond, replicas = 300, 4
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.yaml(
-		fn{name: "work", annotations: map[string]string{"ReplicasMin": "1"}},
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.functionsYAML(
+		Function{name: "work", annotations: map[string]string{"ReplicasMin": "1"}},
 	)})
-	b := balance(t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
+	b := StartBalancer(t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
 	client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 2 * time.Second}}
 	defer client.CloseIdleConnections()
-	readyReplicas(c, "work", 1)
+	waitForReadyReplicas(c, "work", 1)
 	scale := func(replicas int) {
 		t.Helper()
 		status, body, err := c.Do(0, http.MethodPut, "/scale/work", http.Header{"Content-Type": {"application/json"}}, fmt.Appendf(nil, `{"Replicas":%d,"ForSeconds":3600}`, replicas))
-		if err := wantStatus(status, 200, body, err); err != nil {
+		if err := checkStatus(status, 200, body, err); err != nil {
 			t.Error(err)
 		}
-		readyReplicas(c, "work", replicas)
+		waitForReadyReplicas(c, "work", replicas)
 	}
 
 	type count struct {
@@ -43,15 +45,15 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 		first        error
 	}
 	stop, done := make(chan struct{}), make(chan count, 1)
-	var asked atomic.Int64
+	var sent atomic.Int64
 	var onlyGET atomic.Bool
-	began := time.Now()
+	start := time.Now()
 	go func() {
 		var all count
-		all.sent, all.failed, all.first = steadily(t.Context(), perSecond, stop, func() error {
+		all.sent, all.failed, all.first = callAtRate(t.Context(), perSecond, stop, func() error {
 			method := http.MethodGet
-			if asked.Add(1)%2 == 0 && !onlyGET.Load() {
-				method = http.MethodPost // which nobody sends again by himself
+			if sent.Add(1)%2 == 0 && !onlyGET.Load() {
+				method = http.MethodPost // clients do not retry a POST automatically
 			}
 			req, err := http.NewRequestWithContext(t.Context(), method, b.url()+"/function/work/?ms=5", nil)
 			if err != nil {
@@ -63,17 +65,18 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 			}
 			defer res.Body.Close()
 			body, err := io.ReadAll(res.Body)
-			return wantStatus(res.StatusCode, 200, body, err)
+			return checkStatus(res.StatusCode, 200, body, err)
 		})
 		done <- all
 	}()
-	for range scales {
+	for range scaleRounds {
 		scale(replicas)
 		scale(1)
 	}
 	scale(replicas)
-	// A replica that a stranger ends closes its idle connections, and a request may be on its way on one: only those that may be
-	// repeated are. Where an orchestrator ends it, nobody sends it any by then (make e2e-kube-full).
+	// A replica that is terminated behind the scaler's back closes its idle connections, possibly while a
+	// request is being sent on one. The edge retries only idempotent requests, so send only GET here. When an
+	// orchestrator stops a replica, it is drained first (see `make e2e-kube-full`).
 	onlyGET.Store(true)
 	for range replacements {
 		for _, name := range c.Names("fn-work-") {
@@ -86,22 +89,22 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 				return nil
 			})
 		}
-		readyReplicas(c, "work", replicas)
+		waitForReadyReplicas(c, "work", replicas)
 	}
 	onlyGET.Store(false)
-	for i := range ends {
-		endEdge(c, i%2)
+	for i := range edgeRestarts {
+		restartEdge(c, i%2)
 	}
-	if missing := time.Duration(least)*time.Second/perSecond - time.Since(began); missing > 0 {
-		pace(missing)
+	if missing := time.Duration(minCalls)*time.Second/perSecond - time.Since(start); missing > 0 {
+		Sleep(missing)
 	}
 	close(stop)
 	all := <-done
-	t.Logf("figure changes: %d calls, %d failed, through %d times down and up, %d replacements of %d replicas, %d ends of an edge", all.sent, all.failed, scales, replacements, replicas, ends)
+	t.Logf("figure changes: %d calls, %d failed, through %d times down and up, %d replacements of %d replicas, %d ends of an edge", all.sent, all.failed, scaleRounds, replacements, replicas, edgeRestarts)
 	if all.failed > 0 {
 		t.Errorf("%d of %d calls failed, the first: %v", all.failed, all.sent, all.first)
 	}
-	if cut := rec.cut(t, "work"); len(cut) > 0 {
-		t.Errorf("%d calls were cut, the first: %+v", len(cut), cut[0])
+	if cut := rec.interrupted(t, "work"); len(cut) > 0 {
+		t.Errorf("%d calls were interrupted, the first: %+v", len(cut), cut[0])
 	}
 }

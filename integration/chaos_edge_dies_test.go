@@ -13,61 +13,61 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestChaosE12AnEdgeDies: an edge is killed -9 with hundreds of calls in flight, while it accepts asynchronous ones. What was accepted
-// is carried out, and callers of the other edge notice nothing.
-func TestChaosE12AnEdgeDies(t *testing.T) {
-	n := newNemesis(t)
-	kills, inFlight, perSecond := n.runs(1, 5), n.runs(60, 500), n.runs(50, 100)
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.yaml(
-		fn{name: "work", annotations: map[string]string{"ReplicasMin": "2", "NumberParallelRequest": "100"}},
+// An edge is killed while it has hundreds of sync calls in flight and is accepting async calls. Every
+// accepted call must be executed, and callers of the other edge must see no errors.
+func TestChaosE12EdgeKilledUnderLoad(t *testing.T) {
+	chaos := NewChaos(t)
+	kills, inFlight, perSecond := chaos.size(1, 5), chaos.size(60, 500), chaos.size(50, 100)
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.functionsYAML(
+		Function{name: "work", annotations: map[string]string{"ReplicasMin": "2", "NumberParallelRequest": "100"}},
 	)})
 	client := &http.Client{Timeout: 60 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: inFlight}}
 	defer client.CloseIdleConnections()
-	readyReplicas(c, "work", 2)
+	waitForReadyReplicas(c, "work", 2)
 
-	stop, others := make(chan struct{}), make(chan error, 1)
+	stop, otherEdgeErr := make(chan struct{}), make(chan error, 1)
 	go func() {
-		sent, failed, first := steadily(t.Context(), perSecond, stop, func() error {
+		sent, failed, first := callAtRate(t.Context(), perSecond, stop, func() error {
 			res, err := client.Get(c.URL(1) + "/function/work/?ms=10")
 			if err != nil {
 				return err
 			}
 			defer res.Body.Close()
 			body, err := io.ReadAll(res.Body)
-			return wantStatus(res.StatusCode, 200, body, err)
+			return checkStatus(res.StatusCode, 200, body, err)
 		})
 		t.Logf("the other edge: %d calls, %d failed", sent, failed)
 		if failed > 0 {
-			others <- fmt.Errorf("%d of %d calls to the other edge failed, the first: %w", failed, sent, first)
+			otherEdgeErr <- fmt.Errorf("%d of %d calls to the other edge failed, the first: %w", failed, sent, first)
 			return
 		}
-		others <- nil
+		otherEdgeErr <- nil
 	}()
 
 	var mu sync.Mutex
 	var accepted []string
 	for kill := range kills {
 		var calls sync.WaitGroup
-		var cut atomic.Int64
-		earlier := len(accepted) // nobody adds to it now
+		var interrupted atomic.Int64
+		earlier := len(accepted) // no goroutine is appending now
 		for i := range inFlight {
 			calls.Go(func() { // in flight when the edge dies
 				res, err := client.Get(c.URL(0) + "/function/work/?ms=3000")
 				if err != nil {
-					cut.Add(1)
+					interrupted.Add(1)
 					return
 				}
 				defer res.Body.Close()
 				if _, err := io.Copy(io.Discard, res.Body); err != nil || res.StatusCode != http.StatusOK {
-					cut.Add(1)
+					interrupted.Add(1)
 				}
 			})
 			calls.Go(func() {
 				id := fmt.Sprintf("call-%d-%d-", kill, i)
 				res, err := client.Post(c.URL(0)+"/async-function/work/?ms=20&id="+id, "text/plain", strings.NewReader("x"))
 				if err != nil {
-					return // whether it was accepted is not known
+					return // the outcome is unknown
 				}
 				defer res.Body.Close()
 				if res.StatusCode == http.StatusAccepted {
@@ -78,44 +78,44 @@ func TestChaosE12AnEdgeDies(t *testing.T) {
 			})
 		}
 		c.Eventually(20*time.Second, "the calls are in flight", func() error {
-			running, err := edgeGauge(c, "slimfaas_edge_in_flight")
+			running, err := edgeMetric(c, "slimfaas_edge_in_flight")
 			if err == nil && running < float64(inFlight)*9/10 {
 				err = fmt.Errorf("%.0f of %d are", running, inFlight)
 			}
 			mu.Lock()
 			defer mu.Unlock()
 			if n := len(accepted) - earlier; err == nil && n < inFlight/2 {
-				err = fmt.Errorf("%d asynchronous ones of %d are accepted", n, inFlight)
+				err = fmt.Errorf("%d async ones of %d are accepted", n, inFlight)
 			}
 			return err
 		})
 		before := c.PID("edge-0")
 		c.Kill("edge-0")
 		calls.Wait()
-		t.Logf("kill %d: %d of %d synchronous calls were cut", kill+1, cut.Load(), inFlight)
-		edgeReturns(c, 0, before)
+		t.Logf("kill %d: %d of %d sync calls were interrupted", kill+1, interrupted.Load(), inFlight)
+		waitForEdgeRestart(c, 0, before)
 	}
 	close(stop)
-	if err := <-others; err != nil {
+	if err := <-otherEdgeErr; err != nil {
 		t.Error(err)
 	}
-	c.Eventually(60*time.Second, "what was accepted is carried out", func() error {
-		ended := map[string]bool{}
-		for _, l := range rec.read(t, "work") {
-			if _, id, found := strings.Cut(l.URI, "id="); found && l.Phase == "end" && !l.Aborted {
-				ended[id] = true
+	c.Eventually(60*time.Second, "what was accepted is executed", func() error {
+		finished := map[string]bool{}
+		for _, r := range rec.all(t, "work") {
+			if _, id, found := strings.Cut(r.URI, "id="); found && r.Phase == "end" && !r.Aborted {
+				finished[id] = true
 			}
 		}
 		missing := 0
 		for _, id := range accepted {
-			if !ended[id] {
+			if !finished[id] {
 				missing++
 			}
 		}
 		if missing > 0 {
-			return fmt.Errorf("%d of %d accepted calls were not carried out", missing, len(accepted))
+			return fmt.Errorf("%d of %d accepted calls were not executed", missing, len(accepted))
 		}
 		return nil
 	})
-	t.Logf("figure E12: %d kills, %d asynchronous calls accepted by the killed edge, all carried out", kills, len(accepted))
+	t.Logf("figure E12: %d kills, %d async calls accepted by the killed edge, all executed", kills, len(accepted))
 }

@@ -15,24 +15,24 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// balancer is as dumb as one can be: each connection goes to the next of the targets that takes it, and stays there. It knows
-// nothing of readiness or HTTP.
-type balancer struct {
+// Balancer is a minimal round-robin TCP load balancer. It forwards each connection to the next target that
+// accepts it, and knows nothing about readiness or HTTP.
+type Balancer struct {
 	listener net.Listener
 	targets  []string
 	next     atomic.Uint32
 	conns    sync.WaitGroup
 }
 
-// balance listens until the test's end.
-func balance(t *testing.T, targets ...string) *balancer {
+// StartBalancer starts a Balancer for the given host:port targets. It runs until the test ends.
+func StartBalancer(t *testing.T, targets ...string) *Balancer {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &balancer{listener: l, targets: targets}
-	b.conns.Go(b.accept)
+	b := &Balancer{listener: l, targets: targets}
+	b.conns.Go(b.acceptLoop)
 	t.Cleanup(func() {
 		_ = l.Close()
 		b.conns.Wait()
@@ -40,19 +40,20 @@ func balance(t *testing.T, targets ...string) *balancer {
 	return b
 }
 
-func (b *balancer) url() string { return "http://" + b.listener.Addr().String() }
+// url returns the balancer's base URL.
+func (b *Balancer) url() string { return "http://" + b.listener.Addr().String() }
 
-func (b *balancer) accept() {
+func (b *Balancer) acceptLoop() {
 	for {
 		in, err := b.listener.Accept()
 		if err != nil {
 			return
 		}
-		b.conns.Go(func() { b.carry(in) })
+		b.conns.Go(func() { b.proxyConn(in) })
 	}
 }
 
-func (b *balancer) carry(in net.Conn) {
+func (b *Balancer) proxyConn(in net.Conn) {
 	defer in.Close()
 	for range 2 * len(b.targets) {
 		out, err := net.DialTimeout("tcp", b.targets[int(b.next.Add(1))%len(b.targets)], time.Second)
@@ -60,28 +61,28 @@ func (b *balancer) carry(in net.Conn) {
 			continue
 		}
 		defer out.Close()
-		var both sync.WaitGroup
-		pass := func(to, from net.Conn) {
+		var wg sync.WaitGroup
+		relay := func(to, from net.Conn) {
 			_, _ = io.Copy(to, from)
-			_ = to.(*net.TCPConn).CloseWrite() // half-closed connections are none of a balancer's business
+			_ = to.(*net.TCPConn).CloseWrite() // pass a half-close on
 		}
-		both.Go(func() { pass(out, in) })
-		both.Go(func() { pass(in, out) })
-		both.Wait()
+		wg.Go(func() { relay(out, in) })
+		wg.Go(func() { relay(in, out) })
+		wg.Wait()
 		return
 	}
 }
 
-// TestChaosEdgesEndOneByOne (E13): one of two edges behind a balancer is told to end, and comes back, again and again; no call fails
-// and none is lost.
-func TestChaosEdgesEndOneByOne(t *testing.T) {
-	rounds, perSecond, between := 3, 100, 500*time.Millisecond
+// This is fault E13. Two edges behind a balancer are restarted in turn, several times. No call may fail or be
+// interrupted.
+func TestChaosEdgeRollingRestart(t *testing.T) {
+	rounds, perSecond, pause := 3, 100, 500*time.Millisecond
 	if os.Getenv("SLIMFAAS_FULL") != "" {
-		rounds, perSecond, between = 20, 200, 2500*time.Millisecond // at least 10,000 calls
+		rounds, perSecond, pause = 20, 200, 2500*time.Millisecond // at least 10,000 calls
 	}
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.yaml(fn{name: "work", annotations: map[string]string{"ReplicasMin": "2"}})})
-	b := balance(t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.functionsYAML(Function{name: "work", annotations: map[string]string{"ReplicasMin": "2"}})})
+	b := StartBalancer(t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
 	client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 2 * time.Second}}
 	defer client.CloseIdleConnections()
 	call := func() error {
@@ -91,11 +92,11 @@ func TestChaosEdgesEndOneByOne(t *testing.T) {
 		}
 		defer res.Body.Close()
 		body, err := io.ReadAll(res.Body)
-		return wantStatus(res.StatusCode, 200, body, err)
+		return checkStatus(res.StatusCode, 200, body, err)
 	}
 	stop, done := make(chan struct{}), make(chan error, 1)
 	go func() {
-		sent, failed, first := steadily(t.Context(), perSecond, stop, call)
+		sent, failed, first := callAtRate(t.Context(), perSecond, stop, call)
 		t.Logf("%d calls, %d failed", sent, failed)
 		if failed > 0 {
 			done <- fmt.Errorf("%d of %d calls failed, the first: %w", failed, sent, first)
@@ -104,33 +105,33 @@ func TestChaosEdgesEndOneByOne(t *testing.T) {
 		done <- nil
 	}()
 	for round := range rounds {
-		endEdge(c, round%2)
-		pace(between)
+		restartEdge(c, round%2)
+		Sleep(pause)
 	}
 	close(stop)
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if cut := rec.cut(t, "work"); len(cut) > 0 {
-		t.Errorf("%d calls were cut, the first: %+v", len(cut), cut[0])
+	if cut := rec.interrupted(t, "work"); len(cut) > 0 {
+		t.Errorf("%d calls were interrupted, the first: %+v", len(cut), cut[0])
 	}
 }
 
-// endEdge tells an edge to end, and waits until it is back.
-func endEdge(c *cluster.Cluster, n int) {
+// restartEdge sends SIGTERM to edge n and waits until its replacement is ready.
+func restartEdge(c *cluster.Cluster, n int) {
 	before := c.PID(fmt.Sprintf("edge-%d", n))
 	c.Signal(fmt.Sprintf("edge-%d", n), syscall.SIGTERM)
-	edgeReturns(c, n, before)
+	waitForEdgeRestart(c, n, before)
 }
 
-// edgeReturns waits until an edge runs again, as another process than before, and is ready.
-func edgeReturns(c *cluster.Cluster, n, before int) {
+// waitForEdgeRestart waits until edge n is ready and runs with a pid other than before.
+func waitForEdgeRestart(c *cluster.Cluster, n, before int) {
 	name := fmt.Sprintf("edge-%d", n)
 	c.Eventually(45*time.Second, name+" is back and ready", func() error {
 		if now := c.PID(name); now == 0 || now == before {
 			return errNotYet
 		}
 		status, body, err := c.Get(n, "/ready")
-		return wantStatus(status, http.StatusOK, body, err)
+		return checkStatus(status, http.StatusOK, body, err)
 	})
 }

@@ -13,21 +13,23 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// TestChaosEventsOverThreeEdges: an event to many replicas is delivered by all edges together, each replica once; an edge that dies in
-// the middle costs its own share a repeat at most. The full size is 1,000 replicas, against one process that posts to them directly.
-func TestChaosEventsOverThreeEdges(t *testing.T) {
-	n := newNemesis(t)
-	replicas, rounds := n.runs(48, 1000), n.runs(3, 7)
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 3, Ports: max(200, 2*replicas), Functions: rec.yaml(
-		fn{name: "crowd", annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas), "SubscribeEvents": "all"}},
+// The edges share the delivery of an event with many subscribed replicas, and each replica gets it once. If
+// an edge dies midway, at most its own share is delivered twice. At full size there are 1,000 replicas, and
+// the time is compared with that of one process that posts to them directly.
+func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
+	chaos := NewChaos(t)
+	replicas, rounds := chaos.size(48, 1000), chaos.size(3, 7)
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 3, Ports: max(200, 2*replicas), Functions: rec.functionsYAML(
+		Function{name: "crowd", annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas), "SubscribeEvents": "all"}},
 	)})
 	c.Eventually(5*time.Minute, "all replicas are ready, for every edge", func() error {
 		for edge := range 3 {
 			status, body, err := c.Get(edge, "/status-function/crowd")
-			if err := wantStatus(status, 200, body, err); err != nil {
+			if err := checkStatus(status, 200, body, err); err != nil {
 				return err
 			}
 			var s struct{ NumberReady int }
@@ -43,10 +45,10 @@ func TestChaosEventsOverThreeEdges(t *testing.T) {
 	event := bytes.Repeat([]byte("e"), 1<<10)
 	publish := func(t *testing.T, key string, ms int) (took time.Duration) {
 		t.Helper()
-		began := time.Now()
+		start := time.Now()
 		status, body, err := c.Do(0, http.MethodPost, fmt.Sprintf("/publish-event/all/%s?ms=%d", key, ms), http.Header{"Prefer": {"return=representation"}}, event)
-		took = time.Since(began)
-		if err := wantStatus(status, 200, body, err); err != nil {
+		took = time.Since(start)
+		if err := checkStatus(status, 200, body, err); err != nil {
 			t.Fatal(err)
 		}
 		var report []eventResult
@@ -63,20 +65,20 @@ func TestChaosEventsOverThreeEdges(t *testing.T) {
 	calls := func(t *testing.T, key string) map[string]int { // by replica
 		t.Helper()
 		count := map[string]int{}
-		for _, l := range rec.started(t, "crowd") {
-			if strings.HasPrefix(l.URI, "/"+key+"?") {
-				count[l.Replica]++
+		for _, record := range rec.requests(t, "crowd") {
+			if strings.HasPrefix(record.URI, "/"+key+"?") {
+				count[record.Replica]++
 			}
 		}
 		return count
 	}
 	c.Eventually(10*time.Second, "the edges know of each other", func() error {
-		before, err := edgeGauge(c, `slimfaas_edge_event_shares_total`)
+		before, err := edgeMetric(c, `slimfaas_edge_event_shares_total`)
 		if err != nil {
 			return err
 		}
 		publish(t, "first", 0)
-		after, err := edgeGauge(c, `slimfaas_edge_event_shares_total`)
+		after, err := edgeMetric(c, `slimfaas_edge_event_shares_total`)
 		if err == nil && after < before+2 {
 			err = fmt.Errorf("%.0f shares", after-before)
 		}
@@ -84,19 +86,19 @@ func TestChaosEventsOverThreeEdges(t *testing.T) {
 	})
 
 	var addresses []string
-	for _, l := range rec.read(t, "crowd") {
-		if l.Phase == "listen" {
-			addresses = append(addresses, l.URI+"/direct")
+	for _, record := range rec.all(t, "crowd") {
+		if record.Phase == "listen" {
+			addresses = append(addresses, record.URI+"/direct")
 		}
 	}
 	if len(addresses) != replicas {
 		t.Fatalf("%d addresses", len(addresses))
 	}
 	direct := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 32, IdleConnTimeout: time.Second}}
-	var ours, theirs []time.Duration
+	var viaEdges, viaDirect []time.Duration
 	for round := range rounds {
 		key := fmt.Sprintf("round-%d", round)
-		ours = append(ours, publish(t, key, 0))
+		viaEdges = append(viaEdges, publish(t, key, 0))
 		for replica, n := range calls(t, key) {
 			if n != 1 {
 				t.Errorf("%s: replica %s was called %d times", key, replica, n)
@@ -105,17 +107,18 @@ func TestChaosEventsOverThreeEdges(t *testing.T) {
 		if reached := len(calls(t, key)); reached != replicas {
 			t.Errorf("%s: %d replicas were called", key, reached)
 		}
-		theirs = append(theirs, postAll(t, direct, addresses, event))
+		viaDirect = append(viaDirect, postAll(t, direct, addresses, event))
 	}
-	n.atMost(t, fmt.Sprintf("event_to_%d_replicas", replicas), percentile(ours, 50), 2*percentile(theirs, 50))
-	t.Logf("one process posts to them directly in %v", percentile(theirs, 50).Round(time.Millisecond))
+	chaos.checkDuration(t, fmt.Sprintf("event_to_%d_replicas", replicas), testkit.Percentile(viaEdges, 50), 2*testkit.Percentile(viaDirect, 50))
+	t.Logf("one process posts to them directly in %v", testkit.Percentile(viaDirect, 50).Round(time.Millisecond))
 
-	// 64 calls at one time: the share of the edge that dies is under way for as long as this and, at full size, five times that.
-	ms := n.runs(300, 1500)
+	// An edge makes 64 calls at a time, so the killed edge's share takes ms milliseconds, or five times that
+	// at full size.
+	ms := chaos.size(300, 1500)
 	died := make(chan struct{})
 	go func() {
 		defer close(died)
-		c.Eventually(10*time.Second, "the event is under way", func() error {
+		c.Eventually(10*time.Second, "the event is in flight", func() error {
 			if len(calls(t, "killed")) < replicas/2 {
 				return errNotYet
 			}
@@ -126,31 +129,31 @@ func TestChaosEventsOverThreeEdges(t *testing.T) {
 	took := publish(t, "killed", ms)
 	<-died
 	count := calls(t, "killed")
-	again := 0
+	repeated := 0
 	for replica, n := range count {
 		if n > 2 {
 			t.Errorf("replica %s was called %d times", replica, n)
 		}
 		if n == 2 {
-			again++
+			repeated++
 		}
 	}
-	t.Logf("an edge died: %d of %d replicas called, %d of them twice, in %v", len(count), replicas, again, took.Round(time.Millisecond))
-	if len(count) != replicas || again > replicas/3+1 || again == 0 { // none twice: it died too late
-		t.Errorf("%d of %d replicas called, %d of them twice", len(count), replicas, again)
+	t.Logf("an edge died: %d of %d replicas called, %d of them twice, in %v", len(count), replicas, repeated, took.Round(time.Millisecond))
+	if len(count) != replicas || repeated > replicas/3+1 || repeated == 0 { // no repeat means that the edge died too late
+		t.Errorf("%d of %d replicas called, %d of them twice", len(count), replicas, repeated)
 	}
 }
 
-// postAll posts to every address, 64 at a time as an edge does.
+// postAll posts body to every address, 64 at a time as an edge does, and returns how long that took.
 func postAll(t *testing.T, client *http.Client, addresses []string, body []byte) time.Duration {
 	t.Helper()
-	open := make(chan struct{}, 64)
+	slots := make(chan struct{}, 64)
 	var calls sync.WaitGroup
-	began := time.Now()
+	start := time.Now()
 	for _, address := range slices.Sorted(slices.Values(addresses)) {
 		calls.Go(func() {
-			open <- struct{}{}
-			defer func() { <-open }()
+			slots <- struct{}{}
+			defer func() { <-slots }()
 			res, err := client.Post(address, "text/plain", bytes.NewReader(body))
 			if err != nil {
 				t.Errorf("posting: %v", err)
@@ -161,5 +164,5 @@ func postAll(t *testing.T, client *http.Client, addresses []string, body []byte)
 		})
 	}
 	calls.Wait()
-	return time.Since(began)
+	return time.Since(start)
 }

@@ -20,59 +20,57 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// What the internet sends to an edge: the faults of docs/develop/testing.md, on one edge, which must be as before
-// afterwards.
-
-// TestChaosInput sends it.
+// TestChaosInput sends malformed and abusive traffic to one edge, which must be unaffected afterwards. Labels
+// such as E3 refer to the faults in docs/develop/testing.md.
 func TestChaosInput(t *testing.T) {
-	n := newNemesis(t)
-	rec := newRecords(t)
-	function := &misbehaving{}
+	chaos := NewChaos(t)
+	rec := NewRecords(t)
+	function := &faultyFunction{}
 	function.listen(t)
-	parsers := newParsers(t)
-	functions := []fn{
+	parsers := startParserFunctions(t)
+	functions := []Function{
 		{name: "echo", annotations: map[string]string{"ReplicasMin": "1"}},
 		{name: "crowded", env: map[string]string{"START_DELAY_MS": "1000"}},
 		{name: "misbehaving", debugURL: function.url, annotations: map[string]string{"Configuration": `{"DefaultSync":{"HttpTimeout":2}}`}},
 	}
 	for name, url := range parsers.urls {
-		functions = append(functions, fn{name: name, debugURL: url})
+		functions = append(functions, Function{name: name, debugURL: url})
 	}
-	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.yaml(functions...)})
-	c.Eventually(20*time.Second, "a function that answers", func() error {
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.functionsYAML(functions...)})
+	c.Eventually(20*time.Second, "a function that responds", func() error {
 		status, body, err := c.Get(0, "/function/echo/")
-		return wantStatus(status, 200, body, err)
+		return checkStatus(status, 200, body, err)
 	})
 	pid := c.PID("edge-0")
-	before, beforeKB := goroutines(t, c), resident(t, pid)
+	before, beforeMiB := edgeGoroutines(t, c), residentMiB(t, pid)
 	t.Run("parts", func(t *testing.T) {
 		t.Run("E3SlowHeaders", func(t *testing.T) {
-			t.Parallel() // it waits most of its time
-			slowHeaders(t, c.With(t), n)
+			t.Parallel() // this subtest mostly waits
+			testSlowHeaders(t, c.With(t), chaos)
 		})
 		t.Run("E4SlowBodiesAndReaders", func(t *testing.T) {
-			if !n.full {
+			if !chaos.full {
 				t.Skip("a minute and more, and 1 GiB: the limits have tests of their own in edge/internal/proxy")
 			}
 			t.Parallel()
-			slowBodiesAndReaders(t, c.With(t), newNemesis(t))
+			testSlowBodiesAndReaders(t, c.With(t), NewChaos(t))
 		})
 		t.Run("E2Smuggling", func(t *testing.T) {
-			t.Parallel() // so does it
-			smuggle(t, c.With(t), newNemesis(t), parsers)
+			t.Parallel() // this subtest mostly waits
+			testRequestSmuggling(t, c.With(t), NewChaos(t), parsers)
 		})
-		t.Run("InTurn", func(t *testing.T) {
+		t.Run("Sequential", func(t *testing.T) {
 			t.Parallel()
 			c := c.With(t)
-			t.Run("E1Malformed", func(t *testing.T) { malformedRequests(t, c, n, rec) })
-			t.Run("E6Floods", func(t *testing.T) { http2Floods(t, c, n) })
-			t.Run("E9E11Misbehaving", func(t *testing.T) { misbehavingFunctions(t, c, n, function) })
-			t.Run("E14Crowd", func(t *testing.T) { crowd(t, c, n, rec) })
-			t.Run("E15UnknownNames", func(t *testing.T) { unknownNames(t, c, n) })
+			t.Run("E1Malformed", func(t *testing.T) { testMalformedRequests(t, c, chaos, rec) })
+			t.Run("E6Floods", func(t *testing.T) { testHTTP2Floods(t, c, chaos) })
+			t.Run("E9E11Misbehaving", func(t *testing.T) { testFaultyFunctions(t, c, chaos, function) })
+			t.Run("E14Stampede", func(t *testing.T) { testColdStartStampede(t, c, chaos, rec) })
+			t.Run("E15UnknownNames", func(t *testing.T) { testUnknownNamesLeakNothing(t, c, chaos) })
 		})
 	})
-	c.Eventually(10*time.Second, "the edge is as before", func() error {
-		if now := goroutines(t, c); now > before+20 {
+	c.Eventually(10*time.Second, "the edge's goroutine count is back to normal", func() error {
+		if now := edgeGoroutines(t, c); now > before+20 {
 			return fmt.Errorf("%.0f goroutines, %.0f before", now, before)
 		}
 		return nil
@@ -80,23 +78,23 @@ func TestChaosInput(t *testing.T) {
 	if now := c.PID("edge-0"); now != pid {
 		t.Errorf("the edge has died: process %d, was %d", now, pid)
 	}
-	t.Logf("figure memory edge after harm %.0f MiB, before %.0f MiB", resident(t, pid), beforeKB)
+	t.Logf("figure memory edge after harm %.0f MiB, before %.0f MiB", residentMiB(t, pid), beforeMiB)
 	if raw, err := os.ReadFile(filepath.Join(c.State, "logs", "edge-0.log")); err != nil || bytes.Contains(raw, []byte("panic")) {
-		t.Errorf("the edge's log: %v, or it speaks of a panic", err)
+		t.Errorf("the edge's log is unreadable (%v) or contains a panic", err)
 	}
 }
 
-func goroutines(t *testing.T, c *cluster.Cluster) float64 {
+func edgeGoroutines(t *testing.T, c *cluster.Cluster) float64 {
 	t.Helper()
-	n, err := edgeGauge(c, "go_goroutines")
+	n, err := edgeMetric(c, "go_goroutines")
 	if err != nil {
 		t.Fatal(err)
 	}
 	return n
 }
 
-// seriesOf is how many the edge exposes.
-func seriesOf(t *testing.T, c *cluster.Cluster) (n int) {
+// countEdgeSeries returns the number of metric series that the edge exposes.
+func countEdgeSeries(t *testing.T, c *cluster.Cluster) (n int) {
 	t.Helper()
 	res, err := http.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()["edge-0"]["admin"]))
 	if err != nil {
@@ -111,8 +109,9 @@ func seriesOf(t *testing.T, c *cluster.Cluster) (n int) {
 	return n
 }
 
-// malformed are requests that are wrong in one way each, or odd. %s is an id in the path by which the function's record finds them.
-var malformed = []string{
+// malformedRequests are requests that are each invalid or unusual in one way. %s stands for an id by which
+// the request can be found in the function's records.
+var malformedRequests = []string{
 	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nContent-Length: 5\r\nContent-Length: 6\r\n\r\nhello",
 	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nContent-Length: +5\r\n\r\nhello",
 	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nContent-Length: -1\r\n\r\n",
@@ -173,71 +172,72 @@ var malformed = []string{
 	"\r\n\r\n\r\nGET /function/echo/%s HTTP/1.1\r\nHost: e\r\n\r\n",
 }
 
-// malformedRequests: those above, and as many mutations as it takes. Whatever is refused has not reached the function.
-func malformedRequests(t *testing.T, c *cluster.Cluster, n nemesis, rec records) {
+// testMalformedRequests sends malformedRequests and random mutations of them. A rejected request must not
+// reach the function.
+func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos Chaos, rec Records) {
 	type sent struct {
 		id, request string
 	}
 	work := make(chan sent)
-	var refused sync.Map // id → request and answer
-	var count, silent atomic.Int64
+	var refused sync.Map // id → description of the request and its response
+	var count, closedSilently atomic.Int64
 	var senders sync.WaitGroup
 	for range 16 {
 		senders.Go(func() {
 			for s := range work {
-				answer := exchange(t, c, s.request)
+				respBody := rawExchange(t, c, s.request)
 				switch {
-				case len(answer) == 0:
-					silent.Add(1)
-				case bytes.HasPrefix(answer, []byte("HTTP/1.1 500")):
-					t.Errorf("%q was answered %q: a mistake of the caller's, and not ours", s.request, answer)
-				case bytes.HasPrefix(answer, []byte("HTTP/1.")) && (answer[9] == '4' || bytes.Contains(answer, []byte("urn:slimfaas:"))) &&
-					!bytes.HasPrefix(answer[9:], []byte("502")) && !bytes.Contains(answer, []byte("The body cannot be read")): // those began
-					refused.Store(s.id, fmt.Sprintf("%q was answered %q", s.request, answer))
+				case len(respBody) == 0:
+					closedSilently.Add(1)
+				case bytes.HasPrefix(respBody, []byte("HTTP/1.1 500")):
+					t.Errorf("%q got %q: a client error must not be reported as 500", s.request, respBody)
+				case bytes.HasPrefix(respBody, []byte("HTTP/1.")) && (respBody[9] == '4' || bytes.Contains(respBody, []byte("urn:slimfaas:"))) &&
+					!bytes.HasPrefix(respBody[9:], []byte("502")) && !bytes.Contains(respBody, []byte("The body cannot be read")): // these were already forwarded
+					refused.Store(s.id, fmt.Sprintf("%q was answered %q", s.request, respBody))
 					count.Add(1)
 				}
 			}
 		})
 	}
-	total := n.runs(400, 10_000)
+	total := chaos.size(400, 10_000)
 	for i := range total {
-		id := fmt.Sprintf("id%016x", n.Uint64()) // so long that no mutation makes one request's into another's
-		request := fmt.Sprintf(malformed[i%len(malformed)], id)
-		if i >= len(malformed) {
-			request = n.mutate(request)
+		id := fmt.Sprintf("id%016x", chaos.Uint64()) // long enough that no mutation yields another id
+		request := fmt.Sprintf(malformedRequests[i%len(malformedRequests)], id)
+		if i >= len(malformedRequests) {
+			request = chaos.mutateRequest(request)
 		}
 		work <- sent{id, request}
 	}
 	close(work)
 	senders.Wait()
-	t.Logf("%d requests, %d refused, %d closed without a word", total, count.Load(), silent.Load())
+	t.Logf("%d requests, %d rejected, %d closed without a response", total, count.Load(), closedSilently.Load())
 	if count.Load() < int64(total/4) {
-		t.Error("few were refused: the requests are not what they should be")
+		t.Error("too few requests were rejected; the test input is not malformed enough")
 	}
-	for _, l := range rec.started(t, "echo") {
-		if at := strings.Index(l.URI, "id"); at >= 0 && len(l.URI) >= at+18 {
-			if what, ok := refused.Load(l.URI[at : at+18]); ok {
-				t.Errorf("the function was called with %s %s, though %s", l.Method, l.URI, what)
+	for _, r := range rec.requests(t, "echo") {
+		if at := strings.Index(r.URI, "id"); at >= 0 && len(r.URI) >= at+18 {
+			if what, ok := refused.Load(r.URI[at : at+18]); ok {
+				t.Errorf("the function was called with %s %s, though %s", r.Method, r.URI, what)
 			}
 		}
 	}
 }
 
-// mutate a few bytes.
-func (n nemesis) mutate(request string) string {
+// mutateRequest returns request with a few random byte-level changes.
+func (chaos Chaos) mutateRequest(request string) string {
 	b := []byte(request)
-	odd := []string{"\x00", "\r", "\n", "\r\n", " ", ":", "%", "/", "\\", "..", "\xff", "\t", ";", "\r\n\r\n", "Transfer-Encoding: chunked\r\n", "Content-Length: 3\r\n", "HTTP/1.1"}
-	for range 1 + n.IntN(4) {
-		at := n.IntN(len(b))
-		switch n.IntN(4) {
+	fragments := []string{"\x00", "\r", "\n", "\r\n", " ", ":", "%", "/", "\\", "..", "\xff", "\t", ";", "\r\n\r\n", "Transfer-Encoding: chunked\r\n", "Content-Length: 3\r\n", "HTTP/1.1"}
+	for range 1 + chaos.IntN(4) {
+		at := chaos.IntN(len(b))
+		switch chaos.IntN(4) {
 		case 0:
-			b[at] ^= 1 << n.IntN(8)
+			b[at] ^= 1 << chaos.IntN(8)
 		case 1:
-			b = append(b[:at:at], b[min(len(b), at+1+n.IntN(8)):]...)
+			b = append(b[:at:at], b[min(len(b), at+1+chaos.IntN(8)):]...)
 		case 2:
-			b = append(b[:at:at], append([]byte(odd[n.IntN(len(odd))]), b[at:]...)...)
+			b = append(b[:at:at], append([]byte(fragments[chaos.IntN(len(fragments))]), b[at:]...)...)
 		default:
-			end := min(len(b), at+1+n.IntN(20))
+			end := min(len(b), at+1+chaos.IntN(20))
 			b = append(b[:end:end], append(bytes.Clone(b[at:end]), b[end:]...)...)
 		}
 		if len(b) == 0 {
@@ -247,93 +247,95 @@ func (n nemesis) mutate(request string) string {
 	return string(b)
 }
 
-// exchange sends bytes on a connection of their own and returns what comes back before it is closed, at most 4 KiB.
-func exchange(t *testing.T, c *cluster.Cluster, request string) []byte {
+// rawExchange sends request on a new connection and returns up to 4 KiB of what arrives before the connection
+// is closed.
+func rawExchange(t *testing.T, c *cluster.Cluster, request string) []byte {
 	conn, err := net.DialTimeout("tcp", strings.TrimPrefix(c.URL(0), "http://"), 5*time.Second)
 	if err != nil {
-		t.Errorf("the edge takes no connection: %v", err)
+		t.Errorf("the edge does not accept a connection: %v", err)
 		return nil
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
 	_, _ = io.WriteString(conn, request)
 	_ = conn.(*net.TCPConn).CloseWrite()
-	answer, err := io.ReadAll(io.LimitReader(conn, 4<<10))
+	respBody, err := io.ReadAll(io.LimitReader(conn, 4<<10))
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
-		t.Errorf("%q is not answered and not closed", request)
+		t.Errorf("%q gets no response and not closed", request)
 	}
-	return answer
+	return respBody
 }
 
-// slowHeaders: connections that send a byte now and then are closed when their time is up; callers notice nothing.
-func slowHeaders(t *testing.T, c *cluster.Cluster, n nemesis) {
+// testSlowHeaders checks that connections that send their header one byte per second are closed at the header
+// timeout, and that other callers are unaffected.
+func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 	const limit = 5 * time.Second // serve.HeaderTimeout
-	conns := connect(t, c, n.runs(200, 2000), "GET /function/echo/ HTTP/1.1\r\nHo")
-	began := time.Now()
+	conns := openConnections(t, c, chaos.size(200, 2000), "GET /function/echo/ HTTP/1.1\r\nHo")
+	start := time.Now()
 	var open atomic.Int64
 	open.Store(int64(len(conns)))
 	var late atomic.Int64
-	var work sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, conn := range conns {
-		work.Go(func() {
-			_ = conn.SetReadDeadline(began.Add(limit + 10*time.Second))
+		wg.Go(func() {
+			_ = conn.SetReadDeadline(start.Add(limit + 10*time.Second))
 			_, err := io.Copy(io.Discard, conn)
 			var timeout net.Error
-			if errors.As(err, &timeout) && timeout.Timeout() || time.Since(began) > limit+time.Second {
+			if errors.As(err, &timeout) && timeout.Timeout() || time.Since(start) > limit+time.Second {
 				late.Add(1)
 			}
 			open.Add(-1)
 		})
 	}
-	sending, calls := time.NewTicker(time.Second), 0
-	defer sending.Stop()
+	ticker, calls := time.NewTicker(time.Second), 0
+	defer ticker.Stop()
 	for open.Load() > 0 {
 		status, body, err := c.Get(0, "/function/echo/")
-		if err := wantStatus(status, 200, body, err); err != nil {
+		if err := checkStatus(status, 200, body, err); err != nil {
 			t.Errorf("meanwhile: %v", err)
 			break
 		}
 		calls++
 		select {
-		case <-sending.C:
+		case <-ticker.C:
 			for _, conn := range conns {
 				_, _ = io.WriteString(conn, "s")
 			}
 		default:
-			pace(5 * time.Millisecond)
+			Sleep(5 * time.Millisecond)
 		}
 	}
-	work.Wait()
+	wg.Wait()
 	t.Logf("%d connections, %d closed later than %v; %d calls meanwhile", len(conns), late.Load(), limit+time.Second, calls)
-	if late.Load() > 0 && n.full {
+	if late.Load() > 0 && chaos.full {
 		t.Errorf("%d were closed late", late.Load())
 	}
 }
 
-// slowBodiesAndReaders: who sends his body a byte a second, or takes none of his answer, is cut; who sends and takes 10 KB a second,
-// as a bad line does, is not.
-func slowBodiesAndReaders(t *testing.T, c *cluster.Cluster, n nemesis) {
+// testSlowBodiesAndReaders checks that a client is disconnected if it sends its body at one byte per second
+// or does not read its response, but not if it sends and reads 10 KB/s, as on a slow link.
+func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 	const idle, stalled = time.Minute, time.Minute // EDGE_CALLER_IDLE_TIMEOUT
-	var work sync.WaitGroup
-	var late, kept atomic.Int64
-	began := time.Now()
-	judge := func(conn net.Conn, limit time.Duration, answer string) {
-		_ = conn.SetReadDeadline(began.Add(limit + 20*time.Second))
+	var wg sync.WaitGroup
+	var late, stillOpen atomic.Int64
+	start := time.Now()
+	checkClosed := func(conn net.Conn, limit time.Duration, respBody string) {
+		_ = conn.SetReadDeadline(start.Add(limit + 20*time.Second))
 		raw, err := io.ReadAll(io.LimitReader(conn, 1<<10))
 		var timeout net.Error
 		switch {
 		case errors.As(err, &timeout) && timeout.Timeout():
-			kept.Add(1)
-		case time.Since(began) > limit+15*time.Second: // a pace is looked at now and then
+			stillOpen.Add(1)
+		case time.Since(start) > limit+15*time.Second: // the edge checks the rate only periodically
 			late.Add(1)
-		case !strings.HasPrefix(string(raw), answer):
-			t.Errorf("cut with %q, want %q", raw, answer)
+		case !strings.HasPrefix(string(raw), respBody):
+			t.Errorf("cut with %q, want %q", raw, respBody)
 		}
 	}
-	slow := connect(t, c, n.runs(50, 500), "POST /function/echo/ HTTP/1.1\r\nHost: e\r\nContent-Length: 100000\r\n\r\n")
+	slow := openConnections(t, c, chaos.size(50, 500), "POST /function/echo/ HTTP/1.1\r\nHost: e\r\nContent-Length: 100000\r\n\r\n")
 	stop := make(chan struct{})
-	work.Go(func() {
+	wg.Go(func() {
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
 		for {
@@ -347,22 +349,22 @@ func slowBodiesAndReaders(t *testing.T, c *cluster.Cluster, n nemesis) {
 			}
 		}
 	})
-	var cut sync.WaitGroup
+	var closing sync.WaitGroup
 	for _, conn := range slow {
-		cut.Go(func() { judge(conn, idle, "HTTP/1.1 408") })
+		closing.Go(func() { checkClosed(conn, idle, "HTTP/1.1 408") })
 	}
-	for _, conn := range connect(t, c, n.runs(10, 100), "GET /function/echo/?bytes=16777216 HTTP/1.1\r\nHost: e\r\n\r\n") {
-		cut.Go(func() {
-			pace(stalled + 10*time.Second) // takes nothing
+	for _, conn := range openConnections(t, c, chaos.size(10, 100), "GET /function/echo/?bytes=16777216 HTTP/1.1\r\nHost: e\r\n\r\n") {
+		closing.Go(func() {
+			Sleep(stalled + 10*time.Second) // read nothing
 			_ = conn.SetReadDeadline(time.Now().Add(30 * time.Second))
 			got, err := io.Copy(io.Discard, conn)
 			if err == nil && got > 16<<20 {
-				kept.Add(1)
+				stillOpen.Add(1)
 			}
 		})
 	}
 	for range 4 {
-		work.Go(func() { // 600 KB at 10 KB/s up, and as much down
+		wg.Go(func() { // 600 KB at 10 KB/s up, and as much down
 			r, w := io.Pipe()
 			go func() {
 				defer w.Close()
@@ -370,7 +372,7 @@ func slowBodiesAndReaders(t *testing.T, c *cluster.Cluster, n nemesis) {
 					if _, err := w.Write(make([]byte, 10<<10)); err != nil {
 						return
 					}
-					pace(time.Second)
+					Sleep(time.Second)
 				}
 			}()
 			res, err := cluster.Client.Post(c.URL(0)+"/function/echo/?bytes=614400", "application/octet-stream", r)
@@ -379,7 +381,7 @@ func slowBodiesAndReaders(t *testing.T, c *cluster.Cluster, n nemesis) {
 				return
 			}
 			defer res.Body.Close()
-			for total := 0; ; pace(time.Second) {
+			for total := 0; ; Sleep(time.Second) {
 				n, err := io.ReadFull(res.Body, make([]byte, 10<<10))
 				total += n
 				if err != nil {
@@ -391,51 +393,52 @@ func slowBodiesAndReaders(t *testing.T, c *cluster.Cluster, n nemesis) {
 			}
 		})
 	}
-	cut.Wait()
+	closing.Wait()
 	close(stop)
-	work.Wait()
-	if late.Load() > 0 || kept.Load() > 0 {
-		t.Errorf("%d were cut late, %d not at all", late.Load(), kept.Load())
+	wg.Wait()
+	if late.Load() > 0 || stillOpen.Load() > 0 {
+		t.Errorf("%d were interrupted late, %d not at all", late.Load(), stillOpen.Load())
 	}
 }
 
-// frame of HTTP/2.
-func frame(kind, flags byte, stream uint32, payload []byte) []byte {
+// http2Frame encodes an HTTP/2 frame.
+func http2Frame(kind, flags byte, stream uint32, payload []byte) []byte {
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(kind))
 	b = append(b, flags)
 	return append(binary.BigEndian.AppendUint32(b, stream), payload...)
 }
 
-// http2Floods: what is cheap to send and dear to take. Each connection is closed, or taken with patience; callers notice nothing.
-func http2Floods(t *testing.T, c *cluster.Cluster, n nemesis) {
+// testHTTP2Floods sends floods of frames that are cheap to send and expensive to process. The edge must close
+// or tolerate each connection without affecting other callers.
+func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 	const (
 		headers, reset, settings, ping, continuation = 1, 3, 4, 6, 9
 		endStream, endHeaders                        = 1, 4
 	)
-	// GET http / with :authority e.
+	// The HPACK encoding of GET http://e/.
 	request := []byte{0x82, 0x86, 0x84, 0x41, 1, 'e'}
-	many := n.runs(4000, 50_000)
+	total := chaos.size(4000, 50_000)
 	for name, flood := range map[string]func(i int) []byte{
 		"rapid reset": func(i int) []byte {
 			stream := uint32(2*i + 1)
-			return append(frame(headers, endHeaders|endStream, stream, request), frame(reset, 0, stream, []byte{0, 0, 0, 8})...)
+			return append(http2Frame(headers, endHeaders|endStream, stream, request), http2Frame(reset, 0, stream, []byte{0, 0, 0, 8})...)
 		},
 		"continuation": func(i int) []byte {
 			// A literal field that is not indexed, of 4 KiB.
 			field := append([]byte{0, 1, 'x', 0x7f, 0x81, 0x1f}, bytes.Repeat([]byte{'a'}, 4096)...)
 			if i == 0 {
-				return frame(headers, endStream, 1, append(bytes.Clone(request), field...))
+				return http2Frame(headers, endStream, 1, append(bytes.Clone(request), field...))
 			}
-			return frame(continuation, 0, 1, field)
+			return http2Frame(continuation, 0, 1, field)
 		},
-		"settings": func(int) []byte { return frame(settings, 0, 0, nil) },
-		"ping":     func(int) []byte { return frame(ping, 0, 0, make([]byte, 8)) },
+		"settings": func(int) []byte { return http2Frame(settings, 0, 0, nil) },
+		"ping":     func(int) []byte { return http2Frame(ping, 0, 0, make([]byte, 8)) },
 		"garbage": func(int) []byte {
-			payload := make([]byte, n.IntN(64))
+			payload := make([]byte, chaos.IntN(64))
 			for i := range payload {
-				payload[i] = byte(n.Uint32())
+				payload[i] = byte(chaos.Uint32())
 			}
-			return frame(byte(n.IntN(12)), byte(n.Uint32()), n.Uint32()>>uint(n.IntN(31)), payload)
+			return http2Frame(byte(chaos.IntN(12)), byte(chaos.Uint32()), chaos.Uint32()>>uint(chaos.IntN(31)), payload)
 		},
 	} {
 		conn, err := net.DialTimeout("tcp", strings.TrimPrefix(c.URL(0), "http://"), 5*time.Second)
@@ -443,37 +446,38 @@ func http2Floods(t *testing.T, c *cluster.Cluster, n nemesis) {
 			t.Fatal(err)
 		}
 		_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
-		_, _ = conn.Write(append([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), frame(settings, 0, 0, nil)...))
+		_, _ = conn.Write(append([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), http2Frame(settings, 0, 0, nil)...))
 		var reader sync.WaitGroup
 		reader.Go(func() { _, _ = io.Copy(io.Discard, conn) })
 		sent := 0
-		for ; sent < many; sent++ {
+		for ; sent < total; sent++ {
 			if _, err := conn.Write(flood(sent)); err != nil {
 				break
 			}
 		}
 		status, body, err := c.Get(0, "/function/echo/")
-		if err := wantStatus(status, 200, body, err); err != nil {
+		if err := checkStatus(status, 200, body, err); err != nil {
 			t.Errorf("after %s: %v", name, err)
 		}
 		_ = conn.Close()
 		reader.Wait()
-		t.Logf("%s: %d of %d frames were taken", name, sent, many)
-		if name == "continuation" && sent == many {
-			t.Error("a head without an end is taken")
+		t.Logf("%s: %d of %d frames were taken", name, sent, total)
+		if name == "continuation" && sent == total {
+			t.Error("the edge accepted an endless header block")
 		}
 	}
 }
 
-// crowd: many first calls at once wake one replica, and those for which there is no room are told when to come again.
-func crowd(t *testing.T, c *cluster.Cluster, n nemesis, rec records) {
-	many := n.runs(1500, 10_000)
-	client := &http.Client{Timeout: 60 * time.Second, Transport: &http.Transport{MaxConnsPerHost: many}}
+// testColdStartStampede sends many simultaneous calls to a sleeping function. They must start only one
+// replica, and calls beyond the limit of pending requests must get 503 with Retry-After.
+func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos Chaos, rec Records) {
+	total := chaos.size(1500, 10_000)
+	client := &http.Client{Timeout: 60 * time.Second, Transport: &http.Transport{MaxConnsPerHost: total}}
 	defer client.CloseIdleConnections()
-	var ok, full, other atomic.Int64
-	var failure atomic.Value // a string: the last
+	var ok, rejected, other atomic.Int64
+	var failure atomic.Value // the last failure, as a string
 	var calls sync.WaitGroup
-	for range many {
+	for range total {
 		calls.Go(func() {
 			res, err := client.Get(c.URL(0) + "/function/crowded/")
 			if err != nil {
@@ -487,7 +491,7 @@ func crowd(t *testing.T, c *cluster.Cluster, n nemesis, rec records) {
 			case res.StatusCode == 200:
 				ok.Add(1)
 			case res.StatusCode == 503 && res.Header.Get("Retry-After") != "":
-				full.Add(1)
+				rejected.Add(1)
 			default:
 				other.Add(1)
 				failure.Store(fmt.Sprintf("%d %v %s", res.StatusCode, res.Header, body))
@@ -495,13 +499,13 @@ func crowd(t *testing.T, c *cluster.Cluster, n nemesis, rec records) {
 		})
 	}
 	calls.Wait()
-	t.Logf("%d calls: %d answered, %d told to come again", many, ok.Load(), full.Load())
+	t.Logf("%d calls: %d succeeded, %d got Retry-After", total, ok.Load(), rejected.Load())
 	if other.Load() > 0 || ok.Load() < 1000 {
-		t.Errorf("%d answered, %d refused, %d failed, of those the last: %v", ok.Load(), full.Load(), other.Load(), failure.Load())
+		t.Errorf("%d returned, %d refused, %d failed, of those the last: %v", ok.Load(), rejected.Load(), other.Load(), failure.Load())
 	}
 	starts := 0
-	for _, l := range rec.read(t, "crowded") {
-		if l.Phase == "listen" {
+	for _, r := range rec.all(t, "crowded") {
+		if r.Phase == "listen" {
 			starts++
 		}
 	}
@@ -510,41 +514,41 @@ func crowd(t *testing.T, c *cluster.Cluster, n nemesis, rec records) {
 	}
 }
 
-// unknownNames leave nothing behind.
-func unknownNames(t *testing.T, c *cluster.Cluster, n nemesis) {
+// testUnknownNamesLeakNothing checks that requests for many unknown names add no metric series and no memory.
+func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 	pid := c.PID("edge-0")
-	ask := func(i int) error {
+	request404 := func(i int) error {
 		path := []string{"/function/nobody%d/", "/async-function/nobody%d/", "/wake-function/nobody%d", "/status-function/nobody%d", "/nothing%d"}[i%5]
 		status, body, err := c.Do(0, []string{"GET", "POST", "POST", "GET", "GET"}[i%5], fmt.Sprintf(path, i), nil, nil)
-		if err := wantStatus(status, 404, body, err); err != nil {
+		if err := checkStatus(status, 404, body, err); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		return nil
 	}
-	for i := range 5 { // each route has series of its refusals, from the first one on
-		if err := ask(i); err != nil {
+	for i := range 5 { // the first rejection on each route creates its series
+		if err := request404(i); err != nil {
 			t.Fatal(err)
 		}
 	}
-	before := resident(t, pid)
-	series := seriesOf(t, c)
-	var work sync.WaitGroup
-	many := n.runs(2000, 100_000)
+	before := residentMiB(t, pid)
+	series := countEdgeSeries(t, c)
+	var wg sync.WaitGroup
+	total := chaos.size(2000, 100_000)
 	for w := range 8 {
-		work.Go(func() {
-			for i := w; i < many; i += 8 {
-				if err := ask(i); err != nil {
+		wg.Go(func() {
+			for i := w; i < total; i += 8 {
+				if err := request404(i); err != nil {
 					t.Error(err)
 					return
 				}
 			}
 		})
 	}
-	work.Wait()
-	if now := seriesOf(t, c); now > series+10 {
-		t.Errorf("%d metric series after %d unknown names, %d before", now, many, series)
+	wg.Wait()
+	if now := countEdgeSeries(t, c); now > series+10 {
+		t.Errorf("%d metric series after %d unknown names, %d before", now, total, series)
 	}
-	if now := resident(t, pid); n.full && now > before+20 {
-		t.Errorf("%.0f MiB after %d unknown names, %.0f before", now, many, before)
+	if now := residentMiB(t, pid); chaos.full && now > before+20 {
+		t.Errorf("%.0f MiB after %d unknown names, %.0f before", now, total, before)
 	}
 }

@@ -18,13 +18,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// runBook is a file into which the processes of runs write that they begin and end.
-type runBook string
+// RunLog is the path of a file to which job runs append "+ NAME" when they start and "- NAME" when they
+// finish.
+type RunLog string
 
-func newRunBook(t *testing.T) runBook { return runBook(filepath.Join(t.TempDir(), "book")) }
+// NewRunLog returns a RunLog in a temporary directory.
+func NewRunLog(t *testing.T) RunLog { return RunLog(filepath.Join(t.TempDir(), "book")) }
 
-// job is one that writes its first argument into the book, and ends with its second one as exit code. Its annotations can be more.
-func (b runBook) job(parallel int, more ...string) string {
+// jobYAML returns a manifest section with the job "write". A run logs its first argument and exits with its
+// second argument as the exit code. more holds additional annotations.
+func (b RunLog) jobYAML(parallel int, more ...string) string {
 	return fmt.Sprintf(`jobs:
   write:
     command: [sh, -c, 'echo "+ $1" >> %s; sleep 0.05; echo "- $1" >> %[1]s; exit $2', sh]
@@ -33,40 +36,41 @@ func (b runBook) job(parallel int, more ...string) string {
 `, b, parallel, strings.Join(append([]string{""}, more...), ", "))
 }
 
-// read says how often each run has begun, and how many there were at the same time at most.
-func (b runBook) read(t *testing.T) (begun map[string]int, most int) {
+// read returns how many times each run has started, and the largest number of concurrent runs.
+func (b RunLog) read(t *testing.T) (starts map[string]int, maxConcurrent int) {
 	t.Helper()
 	text, err := os.ReadFile(string(b))
 	if err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
-	begun = map[string]int{}
+	starts = map[string]int{}
 	now := 0
 	for line := range strings.Lines(string(text)) {
 		if sign, run, _ := strings.Cut(strings.TrimSpace(line), " "); sign == "+" {
-			begun[run]++
+			starts[run]++
 			now++
-			most = max(most, now)
+			maxConcurrent = max(maxConcurrent, now)
 		} else {
 			now--
 		}
 	}
-	return begun, most
+	return starts, maxConcurrent
 }
 
-// Leaders of the scalers and of the queue are killed while runs are accepted and carried out: each run is carried out once, never more of
-// them at the same time than the job allows, and each says how it ended, also to the function that the job names. No process of a run is killed, so none may begin twice.
-func TestChaosJobsOutliveTheirLeaders(t *testing.T) {
-	inCompany(t)
-	n := newNemesis(t)
+// The scaler and queue leaders are killed while runs are submitted and executed. Each run must execute once,
+// within the job's concurrency limit, and its result must be reported by the API and to the job's callback
+// function. The runs' own processes are not killed, so no run may start twice.
+func TestChaosJobsSurviveLeaderKills(t *testing.T) {
+	LimitedParallel(t)
+	chaos := NewChaos(t)
 	const parallel = 5
-	runs, kills := n.runs(60, 5000), n.runs(4, 100)
-	book := newRunBook(t)
-	rec, told := newRecords(t), fn{name: "told", annotations: map[string]string{"NumberParallelRequest": "20"}}
-	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.yaml(told), Extra: book.job(parallel, "SlimFaas/JobCallbackFunction: told/ended")})
-	j := jobRunner{t, c}
+	runs, kills := chaos.size(60, 5000), chaos.size(4, 100)
+	runLog := NewRunLog(t)
+	rec, callback := NewRecords(t), Function{name: "told", annotations: map[string]string{"NumberParallelRequest": "20"}}
+	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.functionsYAML(callback), Extra: runLog.jobYAML(parallel, "SlimFaas/JobCallbackFunction: told/ended")})
+	jobs := JobClient{t, c}
 	killed := 0
-	harm := func() {
+	injectFault := func() {
 		killed++
 		if killed%2 == 1 {
 			c.Kill(c.ScalerLeader(0))
@@ -78,61 +82,62 @@ func TestChaosJobsOutliveTheirLeaders(t *testing.T) {
 	for i := range ids {
 		c.Eventually(30*time.Second, "a run is accepted", func() error {
 			header := http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {strconv.Itoa(i)}}
-			status, answer, err := c.Do(0, http.MethodPost, "/job/write", header, fmt.Appendf(nil, `{"Args":["%d","%d"]}`, i, i%2))
+			status, respBody, err := c.Do(0, http.MethodPost, "/job/write", header, fmt.Appendf(nil, `{"Args":["%d","%d"]}`, i, i%2))
 			var accepted struct {
 				ID string `json:"Id"`
 			}
-			if err != nil || status != http.StatusAccepted || json.Unmarshal(answer, &accepted) != nil {
-				return fmt.Errorf("%d %s %w", status, answer, err)
+			if err != nil || status != http.StatusAccepted || json.Unmarshal(respBody, &accepted) != nil {
+				return fmt.Errorf("%d %s %w", status, respBody, err)
 			}
 			ids[i] = accepted.ID
 			return nil
 		})
 		if killed < (i+1)*(kills/2)/runs {
-			harm()
+			injectFault()
 		}
 	}
 	for i, id := range ids {
 		want := []string{"Succeeded", "Failed"}[i%2]
-		if run := j.until("write", id, "Succeeded", "Failed", "Cancelled"); run.State != want || *run.ExitCode != i%2 {
+		if run := jobs.waitForRun("write", id, "Succeeded", "Failed", "Cancelled"); run.State != want || *run.ExitCode != i%2 {
 			t.Errorf("run %d ended as %+v, want %s", i, run, want)
 		}
 		if killed < kills/2+(i+1)*(kills-kills/2)/runs {
-			harm()
+			injectFault()
 		}
 	}
-	begun, most := book.read(t)
-	if len(begun) != runs || most > parallel {
-		t.Errorf("%d of %d runs began, %d at the same time", len(begun), runs, most)
+	starts, maxConcurrent := runLog.read(t)
+	if len(starts) != runs || maxConcurrent > parallel {
+		t.Errorf("%d of %d runs began, %d at the same time", len(starts), runs, maxConcurrent)
 	}
-	for run, times := range begun {
+	for run, times := range starts {
 		if times != 1 {
 			t.Errorf("run %s began %d times", run, times)
 		}
 	}
-	countsOfRuns(t, c, "write", runs)
-	lawOfRuns(t, c, "write")
-	if calls := workedOff(c, told.name, 60*time.Second); calls.Accepted != float64(runs) || calls.Succeeded != calls.Accepted {
-		t.Errorf("the function that is told of %d runs had these calls: %+v", runs, calls)
+	checkAllRunsFinished(t, c, "write", runs)
+	checkRunConservation(t, c, "write")
+	if calls := waitForEmptyQueue(c, callback.name, 60*time.Second); calls.Accepted != float64(runs) || calls.Succeeded != calls.Accepted {
+		t.Errorf("the callback function of %d runs had these calls: %+v", runs, calls)
 	}
-	ends := map[string]string{}
-	for _, l := range rec.started(t, told.name) {
-		var run runStatus
-		if err := json.Unmarshal([]byte(l.Body), &run); err != nil || l.Method != http.MethodPost || l.URI != "/ended" {
-			t.Errorf("it was called by %s %s with %s", l.Method, l.URI, l.Body)
+	reported := map[string]string{}
+	for _, r := range rec.requests(t, callback.name) {
+		var run RunStatus
+		if err := json.Unmarshal([]byte(r.Body), &run); err != nil || r.Method != http.MethodPost || r.URI != "/ended" {
+			t.Errorf("it was called by %s %s with %s", r.Method, r.URI, r.Body)
 		}
-		ends[run.ID] = run.State
+		reported[run.ID] = run.State
 	}
 	for i, id := range ids {
-		if want := []string{"Succeeded", "Failed"}[i%2]; ends[id] != want {
-			t.Errorf("of run %d it was told %q, not %s", i, ends[id], want)
+		if want := []string{"Succeeded", "Failed"}[i%2]; reported[id] != want {
+			t.Errorf("the callback for run %d reported %q, want %s", i, reported[id], want)
 		}
 	}
-	t.Logf("%d runs, %d leaders killed, %d at the same time at most", runs, killed, most)
+	t.Logf("%d runs, %d leaders killed, %d at the same time at most", runs, killed, maxConcurrent)
 }
 
-// lawOfRuns: accepted + fired = succeeded + failed + cancelled + queued + running, on each queue node. It returns how many were fired.
-func lawOfRuns(t *testing.T, c *cluster.Cluster, job string) (fired float64) {
+// checkRunConservation checks on each queue node that accepted + fired = succeeded + failed + cancelled +
+// queued + running. It returns the number of runs that schedules fired.
+func checkRunConservation(t *testing.T, c *cluster.Cluster, job string) (fired float64) {
 	t.Helper()
 	for _, node := range c.Queues() {
 		response, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[node]["admin"])) //nolint:noctx // it has a timeout
@@ -140,33 +145,34 @@ func lawOfRuns(t *testing.T, c *cluster.Cluster, job string) (fired float64) {
 			t.Fatal(err)
 		}
 		text, err := io.ReadAll(response.Body)
-		response.Body.Close() //nolint:errcheck,gosec // read
+		response.Body.Close() //nolint:errcheck,gosec // the body has been read
 		if err != nil {
 			t.Fatal(err)
 		}
-		of := func(name string) (n float64) {
+		metric := func(name string) (n float64) {
 			_, rest, found := strings.Cut(string(text), "\nslimfaas_job_"+name+`{job="`+job+`"} `)
 			line, _, _ := strings.Cut(rest, "\n")
 			if n, err = strconv.ParseFloat(line, 64); err != nil || !found {
-				t.Errorf("%s has no figure %s: %v", node, name, err)
+				t.Errorf("%s has no metric %s: %v", node, name, err)
 			}
 			return n
 		}
-		fired = of("fired_total")
-		if in, out := of("accepted_total")+fired, of("succeeded_total")+of("failed_total")+of("cancelled_total")+of("queued")+of("running"); in != out || in == 0 {
-			t.Errorf("%s: %v runs of %s have come, and %v are there or have ended", node, in, job, out)
+		fired = metric("fired_total")
+		if in, out := metric("accepted_total")+fired, metric("succeeded_total")+metric("failed_total")+metric("cancelled_total")+metric("queued")+metric("running"); in != out || in == 0 {
+			t.Errorf("%s: %v runs of %s were submitted, but %v are pending or finished", node, in, job, out)
 		}
-		if started := of("wait_seconds_count"); started == 0 {
+		if started := metric("wait_seconds_count"); started == 0 {
 			t.Errorf("%s counts no run that has started", node)
 		}
 	}
 	return fired
 }
 
-// Runs with large requests wait, more than fit into one answer to the scaler: other jobs go on, and these runs begin when it is their turn.
-func TestLargeRequestsHoldUpNoJob(t *testing.T) {
-	inCompany(t)
-	const many = 40 // 9 MiB, and an answer has at most 2
+// More large run requests are waiting than fit into one response to the scaler. Other jobs must continue, and
+// the large runs must start when it is their turn.
+func TestLargeJobRequestsDoNotBlockOtherJobs(t *testing.T) {
+	LimitedParallel(t)
+	const backlog = 40 // 9 MiB in total; a response holds at most 2 MiB
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Extra: `jobs:
   large:
     command: [sh, -c, 'exec sleep $SECONDS_TO_SLEEP']
@@ -176,60 +182,62 @@ func TestLargeRequestsHoldUpNoJob(t *testing.T) {
     command: [echo, hello]
     annotations: {SlimFaas/Job: "true"}
 `})
-	j := jobRunner{t, c}
-	j.known("large")
-	first := j.start("large", `{"Environments":[{"Name":"SECONDS_TO_SLEEP","Value":"600"}]}`)
-	j.until("large", first, "Running")
+	jobs := JobClient{t, c}
+	jobs.waitForJob("large")
+	first := jobs.startRun("large", `{"Environments":[{"Name":"SECONDS_TO_SLEEP","Value":"600"}]}`)
+	jobs.waitForRun("large", first, "Running")
 	parts := make([]string, 2)
-	for i := range parts { // no variable may have more than 128 KiB
+	for i := range parts { // an environment variable is limited to 128 KiB
 		parts[i] = fmt.Sprintf(`{"Name":"PART_%d","Value":%q}`, i, strings.Repeat("x", 120<<10))
 	}
 	var next string
-	for i := range many {
-		if id := j.insist("large", `{"Environments":[`+strings.Join(parts, ",")+`]}`); i == 0 {
+	for i := range backlog {
+		if id := jobs.startRunWithRetry("large", `{"Environments":[`+strings.Join(parts, ",")+`]}`); i == 0 {
 			next = id
 		}
 	}
-	j.until("small", j.start("small", `{}`), "Succeeded")
-	if status := j.ask(http.MethodDelete, "/job/large/"+first, "", nil); status != http.StatusOK {
+	jobs.waitForRun("small", jobs.startRun("small", `{}`), "Succeeded")
+	if status := jobs.do(http.MethodDelete, "/job/large/"+first, "", nil); status != http.StatusOK {
 		t.Fatalf("deleting the first: %d", status)
 	}
-	j.until("large", next, "Succeeded")
+	jobs.waitForRun("large", next, "Succeeded")
 }
 
-// A run ends while no scaler is there, which come back when its time to live is over. How it ended is known all the same.
-func TestARunEndsWithoutScalers(t *testing.T) {
-	inCompany(t)
-	wake := filepath.Join(t.TempDir(), "wake")
+// A run finishes while the scaler is paused, and the scaler resumes only after the run's TTL has expired. The
+// run's result must still be reported.
+func TestRunResultSurvivesScalerOutage(t *testing.T) {
+	LimitedParallel(t)
+	releaseFile := filepath.Join(t.TempDir(), "wake")
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Extra: fmt.Sprintf(`jobs:
   nap:
     command: [sh, -c, 'until [ -e %s ]; do sleep 0.1; done; echo rested; exit 3']
     backoffLimit: 0
     annotations: {SlimFaas/Job: "true"}
-`, wake)})
-	j := jobRunner{t, c}
-	j.known("nap")
-	id := j.start("nap", `{"TtlSecondsAfterFinished":1}`)
-	run := j.until("nap", id, "Running")
+`, releaseFile)})
+	jobs := JobClient{t, c}
+	jobs.waitForJob("nap")
+	id := jobs.startRun("nap", `{"TtlSecondsAfterFinished":1}`)
+	run := jobs.waitForRun("nap", id, "Running")
 	resume := c.Pause("scaler-0")
-	if err := os.WriteFile(wake, nil, 0o600); err != nil {
+	if err := os.WriteFile(releaseFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c.Eventually(20*time.Second, "its process has ended", func() error {
+	c.Eventually(20*time.Second, "its process has finished", func() error {
 		if len(c.Names(run.Name)) > 0 {
 			return errNotYet
 		}
 		return nil
 	})
-	pace(2 * time.Second) // its time to live, and more
+	Sleep(2 * time.Second) // longer than the run's TTL
 	resume()
-	if run := j.until("nap", id, "Succeeded", "Failed", "Cancelled"); run.State != "Failed" || *run.ExitCode != 3 || *run.Output != "rested\n" {
-		t.Errorf("it ended as %+v", run)
+	if run := jobs.waitForRun("nap", id, "Succeeded", "Failed", "Cancelled"); run.State != "Failed" || *run.ExitCode != 3 || *run.Output != "rested\n" {
+		t.Errorf("the run finished as %+v", run)
 	}
 }
 
-// countsOfRuns: what was accepted of a job has ended, and all queue nodes have the same state.
-func countsOfRuns(t *testing.T, c *cluster.Cluster, job string, runs int) {
+// checkAllRunsFinished checks that exactly runs runs of job were accepted, that all have finished, and that
+// the queue nodes agree.
+func checkAllRunsFinished(t *testing.T, c *cluster.Cluster, job string, runs int) {
 	t.Helper()
 	c.Agreed(30 * time.Second)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -238,70 +246,71 @@ func countsOfRuns(t *testing.T, c *cluster.Cluster, job string, runs int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, one := range all.GetJobs() {
-		if one.GetJob().GetName() != job {
+	for _, entry := range all.GetJobs() {
+		if entry.GetJob().GetName() != job {
 			continue
 		}
-		ended := one.GetSucceeded() + one.GetFailed() + one.GetCancelled()
-		if one.GetAccepted() != uint64(runs) || ended != one.GetAccepted() || one.GetQueued() != 0 || len(one.GetBegun()) != 0 { //nolint:gosec // small
-			t.Errorf("the counts of %s are %v", job, one)
+		ended := entry.GetSucceeded() + entry.GetFailed() + entry.GetCancelled()
+		if entry.GetAccepted() != uint64(runs) || ended != entry.GetAccepted() || entry.GetQueued() != 0 || len(entry.GetBegun()) != 0 { //nolint:gosec // small
+			t.Errorf("the counts of %s are %v", job, entry)
 		}
 	}
 }
 
-// Many schedules are due in the same minute, and the leading scaler is killed or stopped over it: each starts one run. At full size this
-// happens around the moment when the minute begins, for twenty minutes; small, the minute has begun before.
-func TestChaosSchedulesOutliveTheirLeader(t *testing.T) {
-	inCompany(t)
-	n := newNemesis(t)
+// Many schedules are due in the same minute while the leading scaler is killed or paused. Each schedule must
+// start exactly one run. At full size the fault happens around the start of each of twenty minutes. In a
+// small run the minute has already begun.
+func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
+	LimitedParallel(t)
+	chaos := NewChaos(t)
 	const count = 100
-	rounds := n.runs(2, 20)
-	book := newRunBook(t)
-	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: "  {}", Extra: book.job(5)})
-	j := jobRunner{t, c}
-	j.known("write")
+	rounds := chaos.size(2, 20)
+	runLog := NewRunLog(t)
+	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: "  {}", Extra: runLog.jobYAML(5)})
+	jobs := JobClient{t, c}
+	jobs.waitForJob("write")
 	for round := range rounds {
 		leader := c.ScalerLeader(0)
-		deposed := func() int { return strings.Count(c.Log(leader), "no longer leading") }
-		before, resume := deposed(), func() {}
-		harm := func() {
+		stepDowns := func() int { return strings.Count(c.Log(leader), "no longer leading") }
+		before, resume := stepDowns(), func() {}
+		injectFault := func() {
 			if round%2 == 0 {
 				c.Kill(leader)
 			} else {
 				resume = c.Pause(leader)
 			}
 		}
-		due, since := thisMinute()
+		cron, since := scheduleDueNow()
 		minute := time.Now().Add(10 * time.Second).Truncate(time.Minute).Add(time.Minute)
-		if n.full {
-			due, since = dueIn(minute.UTC()), ""
+		if chaos.full {
+			cron, since = cronForMinute(minute.UTC()), ""
 		}
 		for part := range 4 {
-			if part == 2 && !n.full { // it is about to start the runs of what came before
-				harm()
+			if part == 2 && !chaos.full { // the leader is about to start the runs scheduled so far
+				injectFault()
 			}
 			schedules := make([]string, count/4)
 			for i := range schedules {
-				schedules[i] = fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["%d","0"]}`, due, since, round*count+part*len(schedules)+i)
+				schedules[i] = fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["%d","0"]}`, cron, since, round*count+part*len(schedules)+i)
 			}
-			if status := j.ask(http.MethodPost, "/job-schedules/write", "["+strings.Join(schedules, ",")+"]", nil); status != http.StatusCreated {
+			if status := jobs.do(http.MethodPost, "/job-schedules/write", "["+strings.Join(schedules, ",")+"]", nil); status != http.StatusCreated {
 				t.Fatalf("scheduling: %d", status)
 			}
 		}
-		if n.full {
-			pace(time.Until(minute) + n.between(-2*time.Second, 500*time.Millisecond))
-			harm()
+		if chaos.full {
+			Sleep(time.Until(minute) + chaos.randomDuration(-2*time.Second, 500*time.Millisecond))
+			injectFault()
 		}
 		c.Eventually(3*time.Minute, "all have run", func() error {
-			if begun, _ := book.read(t); len(begun) < (round+1)*count {
-				return fmt.Errorf("%d of %d have run", len(begun), (round+1)*count)
+			if starts, _ := runLog.read(t); len(starts) < (round+1)*count {
+				return fmt.Errorf("%d of %d have run", len(starts), (round+1)*count)
 			}
 			return nil
 		})
 		resume()
 		if round%2 == 1 {
-			c.Eventually(30*time.Second, "the old leader knows that it is none", func() error {
-				if deposed() == before {
+			c.Eventually(30*time.Second, "the old leader has stepped down", func() error {
+				if stepDowns() == before {
 					return fmt.Errorf("%s has not said so", leader)
 				}
 				return nil
@@ -313,28 +322,28 @@ func TestChaosSchedulesOutliveTheirLeader(t *testing.T) {
 			RunningJobs []any
 			QueueLength int
 		}
-		j.ask(http.MethodGet, "/jobs/status", "", &status)
+		jobs.do(http.MethodGet, "/jobs/status", "", &status)
 		if len(status) != 1 || len(status[0].RunningJobs) > 0 || status[0].QueueLength > 0 {
 			return fmt.Errorf("the status is %+v", status)
 		}
 		return nil
 	})
-	begun, _ := book.read(t)
-	for schedule, times := range begun {
+	starts, _ := runLog.read(t)
+	for schedule, times := range starts {
 		if times != 1 {
 			t.Errorf("schedule %s ran %d times", schedule, times)
 		}
 	}
-	if len(begun) != rounds*count {
-		t.Errorf("%d of %d schedules ran", len(begun), rounds*count)
+	if len(starts) != rounds*count {
+		t.Errorf("%d of %d schedules ran", len(starts), rounds*count)
 	}
-	countsOfRuns(t, c, "write", rounds*count)
-	if fired := lawOfRuns(t, c, "write"); fired != float64(rounds*count) {
+	checkAllRunsFinished(t, c, "write", rounds*count)
+	if fired := checkRunConservation(t, c, "write"); fired != float64(rounds*count) {
 		t.Errorf("%v runs were fired, not %d", fired, rounds*count)
 	}
-	t.Logf("%d schedules in %d minutes, each over the end of a leader", len(begun), rounds)
-	j.registers("write", `{"Schedule":"0 0 1 1 *"}`, func() {
+	t.Logf("%d schedules in %d minutes, each with a leader failure", len(starts), rounds)
+	jobs.checkScheduleIdempotencyKey("write", `{"Schedule":"0 0 1 1 *"}`, func() {
 		c.Kill(c.QueueLeader(0))
-		healthy(c, 30*time.Second)
+		waitForHealthyQueue(c, 30*time.Second)
 	})
 }

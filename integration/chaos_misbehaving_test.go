@@ -15,15 +15,16 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// misbehaving is a function that answers with whatever bytes a call's path names, and notes which callers have gone.
-type misbehaving struct {
-	url  string
-	gone atomic.Int64 // connections that were closed while it would have gone on
+// faultyFunction is a raw HTTP server that breaks the protocol in the way that the request path names.
+type faultyFunction struct {
+	url         string
+	disconnects atomic.Int64 // connections that the edge closed during a response
 }
 
-func (m *misbehaving) listen(t *testing.T) {
+func (m *faultyFunction) listen(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +52,7 @@ func (m *misbehaving) listen(t *testing.T) {
 	})
 }
 
-func (m *misbehaving) serve(conn net.Conn) {
+func (m *faultyFunction) serve(conn net.Conn) {
 	in := bufio.NewReader(conn)
 	for {
 		r, err := http.ReadRequest(in)
@@ -59,123 +60,124 @@ func (m *misbehaving) serve(conn net.Conn) {
 			return
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
-		slowly := func(text string, every time.Duration) bool {
+		writeSlowly := func(text string, interval time.Duration) bool {
 			for i := range len(text) {
 				if _, err := conn.Write([]byte{text[i]}); err != nil {
-					m.gone.Add(1)
+					m.disconnects.Add(1)
 					return false
 				}
-				pace(every)
+				Sleep(interval)
 			}
 			return true
 		}
-		say := func(format string, args ...any) { _, _ = fmt.Fprintf(conn, format, args...) }
+		send := func(format string, args ...any) { _, _ = fmt.Fprintf(conn, format, args...) }
 		switch strings.TrimPrefix(r.URL.Path, "/") {
 		case "never":
-			_, _ = io.Copy(io.Discard, in) // until the edge has gone
-			m.gone.Add(1)
+			_, _ = io.Copy(io.Discard, in) // until the edge disconnects
+			m.disconnects.Add(1)
 			return
 		case "header-slowly":
-			if !slowly("HTTP/1.1 200 OK\r\nX-A: "+strings.Repeat("a", 1000), 200*time.Millisecond) {
+			if !writeSlowly("HTTP/1.1 200 OK\r\nX-A: "+strings.Repeat("a", 1000), 200*time.Millisecond) {
 				return
 			}
 		case "stream":
-			say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+			send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
 			for {
 				if _, err := io.WriteString(conn, "5\r\nhello\r\n"); err != nil {
-					m.gone.Add(1)
+					m.disconnects.Add(1)
 					return
 				}
-				pace(20 * time.Millisecond)
+				Sleep(20 * time.Millisecond)
 			}
 		case "dies-before":
 			return
 		case "dies-in-head":
-			say("HTTP/1.1 200 OK\r\nContent-Le")
+			send("HTTP/1.1 200 OK\r\nContent-Le")
 			return
 		case "dies-in-length":
-			say("HTTP/1.1 200 OK\r\nContent-Length: 1000\r\n\r\n%s", strings.Repeat("x", 500))
+			send("HTTP/1.1 200 OK\r\nContent-Length: 1000\r\n\r\n%s", strings.Repeat("x", 500))
 			return
 		case "dies-in-chunks":
-			say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3e8\r\n%s", strings.Repeat("x", 500))
+			send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3e8\r\n%s", strings.Repeat("x", 500))
 			return
 		case "dies-between-chunks":
-			say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n")
+			send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n")
 			return
 		case "says-more":
-			say("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello, and HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nforged")
+			send("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello, and HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nforged")
 		case "informs":
 			for range 10_000 {
 				if _, err := io.WriteString(conn, "HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n"); err != nil {
 					return
 				}
 			}
-			say("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello")
+			send("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello")
 		case "trailers":
-			say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n")
+			send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n")
 			for i := range 10_000 {
 				if _, err := fmt.Fprintf(conn, "X-T%d: t\r\n", i); err != nil {
 					return
 				}
 			}
-			say("\r\n")
+			send("\r\n")
 		case "no-http":
-			say("SSH-2.0-OpenSSH_9.2\r\n\r\n")
+			send("SSH-2.0-OpenSSH_9.2\r\n\r\n")
 			return
 		case "two-lengths":
-			say("HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 6\r\n\r\nhello!")
+			send("HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 6\r\n\r\nhello!")
 		default:
-			say("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello")
+			send("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello")
 		}
 	}
 }
 
-// misbehavingFunctions: a function that never answers is a 504 in time; one that dies is one retry or a 502, and in the middle of its
-// answer the caller sees it; nothing of one call gets into another.
-func misbehavingFunctions(t *testing.T, c *cluster.Cluster, n nemesis, function *misbehaving) {
+// testFaultyFunctions checks how the edge handles broken functions. No response leads to a timely 504. A
+// crash before the response leads to one retry or a 502, and a crash during the response is visible to the
+// caller. No bytes of one response may leak into another.
+func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos Chaos, function *faultyFunction) {
 	const deadline = 2 * time.Second // DefaultSync.HttpTimeout
 	client := &http.Client{Timeout: 30 * time.Second}
 	defer client.CloseIdleConnections()
 	get := func(path string) (status int, body string, took time.Duration, err error) {
-		began := time.Now()
+		start := time.Now()
 		res, err := client.Get(c.URL(0) + "/function/misbehaving/" + path)
 		if err != nil {
-			return 0, "", time.Since(began), err
+			return 0, "", time.Since(start), err
 		}
 		defer res.Body.Close()
 		raw, err := io.ReadAll(res.Body)
-		return res.StatusCode, string(raw), time.Since(began), err
+		return res.StatusCode, string(raw), time.Since(start), err
 	}
-	bystanders := func() time.Duration { // of calls of another function, the slowest hundredth
+	otherFunctionP99 := func() time.Duration {
 		var took []time.Duration
-		for range n.runs(50, 1000) {
-			began := time.Now()
+		for range chaos.size(50, 1000) {
+			start := time.Now()
 			status, body, err := c.Get(0, "/function/echo/")
-			if err := wantStatus(status, 200, body, err); err != nil {
+			if err := checkStatus(status, 200, body, err); err != nil {
 				t.Errorf("a call of another function: %v", err)
 			}
-			took = append(took, time.Since(began))
+			took = append(took, time.Since(start))
 		}
-		return percentile(took, 99)
+		return testkit.Percentile(took, 99)
 	}
-	undisturbed := bystanders()
-	var work sync.WaitGroup
+	undisturbed := otherFunctionP99()
+	var wg sync.WaitGroup
 	for _, path := range []string{"never", "header-slowly"} {
-		for range n.runs(4, 50) {
-			work.Go(func() {
+		for range chaos.size(4, 50) {
+			wg.Go(func() {
 				status, body, took, err := get(path)
 				if err != nil || status != http.StatusGatewayTimeout || !strings.Contains(body, "urn:slimfaas:") {
 					t.Errorf("%s: %d %s %v", path, status, body, err)
 				}
-				n.atMost(t, "e9_answer_of_"+path, took, deadline*11/10)
+				chaos.checkDuration(t, "e9_answer_of_"+path, took, deadline*11/10)
 			})
 		}
 	}
-	n.atMost(t, "e9_p99_of_another_function", bystanders(), 2*undisturbed+time.Millisecond)
-	work.Wait()
-	c.Eventually(time.Second, "their slots are free", func() error { return noneInFlight(c) })
+	chaos.checkDuration(t, "e9_p99_of_another_function", otherFunctionP99(), 2*undisturbed+time.Millisecond)
+	wg.Wait()
+	c.Eventually(time.Second, "their slots are free", func() error { return checkNoneInFlight(c) })
 
-	for range n.runs(10, 1000) {
+	for range chaos.size(10, 1000) {
 		for path, want := range map[string]func(status int, body string, err error) bool{
 			"dies-before":         func(status int, _ string, err error) bool { return err == nil && status == 502 },
 			"dies-in-head":        func(status int, _ string, err error) bool { return err == nil && status == 502 },
@@ -192,20 +194,20 @@ func misbehavingFunctions(t *testing.T, c *cluster.Cluster, n nemesis, function 
 			}
 		}
 	}
-	for _, path := range []string{"informs", "trailers"} { // capped: 502, or the end is visible; but never without an end
+	for _, path := range []string{"informs", "trailers"} { // must end in a 502, an error or the full body, and never hang
 		if status, body, _, err := get(path); err == nil && status != 502 && body != "hello" {
 			t.Errorf("%s: %d %q %v", path, status, body, err)
 		}
 	}
 
-	// Streams whose callers leave end at the function, at once.
-	gone := function.gone.Load()
-	many := n.runs(20, 200)
-	leave, cancel := context.WithCancel(t.Context())
+	// When the caller of a stream disconnects, the function's connection must be closed immediately.
+	disconnectsBefore := function.disconnects.Load()
+	streams := chaos.size(20, 200)
+	streamCtx, cancel := context.WithCancel(t.Context())
 	var streaming atomic.Int64
-	for range many {
-		work.Go(func() {
-			req, err := http.NewRequestWithContext(leave, http.MethodGet, c.URL(0)+"/function/misbehaving/stream", nil)
+	for range streams {
+		wg.Go(func() {
+			req, err := http.NewRequestWithContext(streamCtx, http.MethodGet, c.URL(0)+"/function/misbehaving/stream", nil)
 			if err != nil {
 				t.Error(err)
 				return
@@ -223,35 +225,35 @@ func misbehavingFunctions(t *testing.T, c *cluster.Cluster, n nemesis, function 
 		})
 	}
 	c.Eventually(10*time.Second, "all stream", func() error {
-		if streaming.Load() < int64(many) {
+		if streaming.Load() < int64(streams) {
 			return errNotYet
 		}
 		return nil
 	})
 	pid := c.PID("edge-0")
-	before := resident(t, pid)
-	if n.full {
-		pace(time.Minute)
+	before := residentMiB(t, pid)
+	if chaos.full {
+		Sleep(time.Minute)
 	}
-	if now := resident(t, pid); n.full && now > before+20 {
-		t.Errorf("%d streams: %.0f MiB, %.0f before", many, now, before)
+	if now := residentMiB(t, pid); chaos.full && now > before+20 {
+		t.Errorf("%d streams: %.0f MiB, %.0f before", streams, now, before)
 	}
 	cancel()
-	began := time.Now()
+	start := time.Now()
 	c.Eventually(5*time.Second, "the function knows that its callers have gone", func() error {
-		if now := function.gone.Load() - gone; now < int64(many) {
-			return fmt.Errorf("%d of %d", now, many)
+		if now := function.disconnects.Load() - disconnectsBefore; now < int64(streams) {
+			return fmt.Errorf("%d of %d", now, streams)
 		}
 		return nil
 	})
-	n.atMost(t, "e10_streams_cancelled", time.Since(began), time.Second)
-	work.Wait()
-	c.Eventually(time.Second, "their slots are free", func() error { return noneInFlight(c) })
+	chaos.checkDuration(t, "e10_streams_cancelled", time.Since(start), time.Second)
+	wg.Wait()
+	c.Eventually(time.Second, "their slots are free", func() error { return checkNoneInFlight(c) })
 }
 
-func noneInFlight(c *cluster.Cluster) error {
+func checkNoneInFlight(c *cluster.Cluster) error {
 	for _, gauge := range []string{`slimfaas_edge_in_flight{function="misbehaving"}`, `slimfaas_edge_streams{function="misbehaving"}`} {
-		if n, err := edgeGauge(c, gauge); err != nil || n != 0 {
+		if n, err := edgeMetric(c, gauge); err != nil || n != 0 {
 			return fmt.Errorf("%s %v, %w", gauge, n, err)
 		}
 	}

@@ -12,20 +12,21 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestChaosReplicasDieBetweenCalls: replicas are killed at moments when no call is under way, while callers go on as soon as they may.
-// Nothing was sent to the dead, so no call may fail; POSTs too, which are never repeated once a byte of them was sent.
+// Replicas are killed while no call is in flight, and the callers resume immediately. Nothing was sent to a
+// dead replica, so no call may fail. That includes POST requests, which are never retried once a byte has
+// been sent.
 func TestChaosReplicasDieBetweenCalls(t *testing.T) {
-	n := newNemesis(t)
-	replicas, kills := n.runs(4, 20), n.runs(4, 100) // a replica that dies again and again is started ever later
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.yaml(
-		fn{name: "mortal", annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas)}},
+	chaos := NewChaos(t)
+	replicas, kills := chaos.size(4, 20), chaos.size(4, 100) // restart backoff limits the kills per replica
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.functionsYAML(
+		Function{name: "mortal", annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas)}},
 	)})
-	readyReplicas(c, "mortal", replicas)
+	waitForReadyReplicas(c, "mortal", replicas)
 	names := c.Names("fn-mortal-")
 	client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 16}}
 	defer client.CloseIdleConnections()
-	var between sync.RWMutex // held by a caller for a call, and by who kills
+	var callGate sync.RWMutex // read-locked during a call, write-locked during a kill
 	var calls, failed atomic.Int64
 	stop := make(chan struct{})
 	var callers sync.WaitGroup
@@ -37,7 +38,7 @@ func TestChaosReplicasDieBetweenCalls(t *testing.T) {
 					return
 				default:
 				}
-				between.RLock()
+				callGate.RLock()
 				var res *http.Response
 				var err error
 				if i%2 == 0 {
@@ -48,14 +49,14 @@ func TestChaosReplicasDieBetweenCalls(t *testing.T) {
 				if err == nil {
 					_ = res.Body.Close()
 				}
-				between.RUnlock()
+				callGate.RUnlock()
 				calls.Add(1)
 				if err != nil || res.StatusCode != http.StatusOK {
 					failed.Add(1)
 					t.Errorf("call %d: %v %v", calls.Load(), res, err)
 				}
-				if !n.full {
-					pace(5 * time.Millisecond) // with the race detector eight callers would take all of the machine
+				if !chaos.full {
+					Sleep(5 * time.Millisecond) // otherwise the callers saturate a race build
 				}
 			}
 		})
@@ -68,10 +69,10 @@ func TestChaosReplicasDieBetweenCalls(t *testing.T) {
 			}
 			return nil
 		})
-		between.Lock()
+		callGate.Lock()
 		c.Kill(name)
-		between.Unlock()
-		pace(n.between(100*time.Millisecond, 500*time.Millisecond))
+		callGate.Unlock()
+		Sleep(chaos.randomDuration(100*time.Millisecond, 500*time.Millisecond))
 	}
 	close(stop)
 	callers.Wait()

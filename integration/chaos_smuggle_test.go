@@ -21,33 +21,34 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// parsers are functions that read HTTP in three ways: Go's, Python's, and one that takes nothing that could be read in two ways.
-type parsers struct {
+// parserFunctions are three functions with different HTTP parsers: Go's, Python's, and a strict one that
+// rejects anything ambiguous.
+type parserFunctions struct {
 	names []string
 	urls  map[string]string
 
-	mu   sync.Mutex
-	seen map[string]int // "parser target" → how often; guarded by mu
-	bad  []string       // what the strict one refused; guarded by mu
+	mu         sync.Mutex
+	seen       map[string]int // request count by "parser target"; guarded by mu
+	violations []string       // requests that the strict parser rejected; guarded by mu
 }
 
-func (p *parsers) note(parser, target string) {
+func (p *parserFunctions) recordRequest(parser, target string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.seen[parser+" "+target]++
 }
 
-func newParsers(t *testing.T) *parsers {
+func startParserFunctions(t *testing.T) *parserFunctions {
 	t.Helper()
-	p := &parsers{urls: map[string]string{}, seen: map[string]int{}}
-	plain := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	p := &parserFunctions{urls: map[string]string{}, seen: map[string]int{}}
+	goServer := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		if r.URL.Path != "/health" {
-			p.note("golang", r.RequestURI)
+			p.recordRequest("golang", r.RequestURI)
 		}
 	}))
-	t.Cleanup(plain.Close)
-	p.add("golang", plain.URL)
+	t.Cleanup(goServer.Close)
+	p.add("golang", goServer.URL)
 	strict, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -59,7 +60,7 @@ func newParsers(t *testing.T) *parsers {
 			if err != nil {
 				return
 			}
-			conns.Go(func() { p.strictly(conn) })
+			conns.Go(func() { p.serveStrict(conn) })
 		}
 	})
 	t.Cleanup(func() {
@@ -68,44 +69,46 @@ func newParsers(t *testing.T) *parsers {
 	})
 	p.add("strict", "http://"+strict.Addr().String())
 	if python, err := exec.LookPath("python3"); err == nil {
-		p.add("python", p.python(t, python))
+		p.add("python", p.startPython(t, python))
 	} else {
 		t.Log("there is no python3: its parser is left out")
 	}
 	return p
 }
 
-func (p *parsers) add(name, url string) {
+func (p *parserFunctions) add(name, url string) {
 	p.names = append(p.names, name)
 	p.urls[name] = url
 }
 
-// strictly reads requests and closes at the first that is not as RFC 9112 writes it.
-func (p *parsers) strictly(conn net.Conn) {
+// serveStrict reads requests and closes the connection at the first that violates RFC 9112.
+func (p *parserFunctions) serveStrict(conn net.Conn) {
 	defer conn.Close()
 	r := bufio.NewReader(conn)
 	for {
 		_ = conn.SetReadDeadline(time.Now().Add(15 * time.Second))
-		target, err := strictRequest(r)
+		target, err := readStrictRequest(r)
 		if err != nil {
-			if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !os.IsTimeout(err) { // the edge cuts what its caller spoils
+			// A truncated request is no violation: the edge aborts a request whose body turns out to be
+			// invalid.
+			if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !os.IsTimeout(err) {
 				p.mu.Lock()
-				p.bad = append(p.bad, err.Error())
+				p.violations = append(p.violations, err.Error())
 				p.mu.Unlock()
 			}
 			return
 		}
 		if target != "/health" {
-			p.note("strict", target)
+			p.recordRequest("strict", target)
 		}
 		_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 	}
 }
 
-// strictRequest reads one request to its end. io.EOF where none begins.
-func strictRequest(r *bufio.Reader) (target string, err error) {
+// readStrictRequest reads one whole request. It returns io.EOF if no request follows.
+func readStrictRequest(r *bufio.Reader) (target string, err error) {
 	if _, err := r.Peek(1); err != nil {
-		return "", err //nolint:wrapcheck // told apart by the caller
+		return "", err //nolint:wrapcheck // the caller checks for io.EOF
 	}
 	line := func() (string, error) {
 		s, err := r.ReadString('\n')
@@ -127,9 +130,9 @@ func strictRequest(r *bufio.Reader) (target string, err error) {
 		return "", fmt.Errorf("the request line %q", first)
 	}
 	length, chunked := -1, false
-	var announced []string // fields that follow the last chunk
+	var announced []string // declared trailer fields
 	for {
-		field, name, value, err := strictField(line)
+		field, name, value, err := readStrictField(line)
 		if err != nil {
 			return "", err
 		}
@@ -178,7 +181,7 @@ func strictRequest(r *bufio.Reader) (target string, err error) {
 		}
 	}
 	for {
-		switch field, name, _, err := strictField(line); {
+		switch field, name, _, err := readStrictField(line); {
 		case err != nil:
 			return "", err
 		case field == "":
@@ -189,8 +192,9 @@ func strictRequest(r *bufio.Reader) (target string, err error) {
 	}
 }
 
-// strictField reads a line and takes it apart. The name is in small letters. An empty line is the end of the fields.
-func strictField(line func() (string, error)) (field, name, value string, err error) {
+// readStrictField reads and splits one header line. name is in lower case. field is empty at the end of the
+// header.
+func readStrictField(line func() (string, error)) (field, name, value string, err error) {
 	if field, err = line(); err != nil || field == "" {
 		return "", "", "", err
 	}
@@ -236,8 +240,8 @@ say("port %d" % server.server_port)
 server.serve_forever()
 `
 
-// python starts the function in Python and returns where it listens.
-func (p *parsers) python(t *testing.T, interpreter string) string {
+// startPython starts the Python function and returns its URL.
+func (p *parserFunctions) startPython(t *testing.T, interpreter string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), interpreter, "-c", pythonFunction)
 	out, err := cmd.StdoutPipe()
@@ -254,7 +258,7 @@ func (p *parsers) python(t *testing.T, interpreter string) string {
 	go func() {
 		defer close(done)
 		for lines.Scan() {
-			p.note("python", lines.Text())
+			p.recordRequest("python", lines.Text())
 		}
 	}()
 	t.Cleanup(func() {
@@ -265,29 +269,30 @@ func (p *parsers) python(t *testing.T, interpreter string) string {
 	return url
 }
 
-// smuggled is a request inside another, or behind the end that some find in it. Names of functions are of one length, and so are ids:
-// lengths are the same for all.
-const smuggled = "GET /function/{F}/smuggled-{I} HTTP/1.1\r\nHost: e\r\n\r\n"
+// smuggledRequest is hidden in or after the body of another request. {F} stands for the function and {I} for
+// an id. All function names have the same length, and so do all ids, so the content lengths are constant.
+const smuggledRequest = "GET /function/{F}/smuggled-{I} HTTP/1.1\r\nHost: e\r\n\r\n"
 
-// smuggling are requests whose end can be found in two places. whole: they are right in their way, and must arrive, once.
-func smuggling() (all []struct {
+// smugglingCases returns requests whose end different parsers might place differently. Those marked valid are
+// acceptable and must arrive exactly once.
+func smugglingCases() (all []struct {
 	request string
-	whole   bool
+	valid   bool
 }) {
-	add := func(whole bool, request string, args ...any) {
+	add := func(valid bool, request string, args ...any) {
 		all = append(all, struct {
 			request string
-			whole   bool
-		}{fmt.Sprintf(request, args...), whole})
+			valid   bool
+		}{fmt.Sprintf(request, args...), valid})
 	}
 	const head = "POST /function/{F}/{I} HTTP/1.1\r\nHost: e\r\n"
-	length := len(fill(smuggled, "strict", strings.Repeat("0", 18)))
-	both := "0\r\n\r\n" + smuggled
-	add(true, head+"Content-Length: %d\r\nTransfer-Encoding: chunked\r\n\r\n%s", length+5, both)
-	add(true, head+"Transfer-Encoding: chunked\r\nContent-Length: %d\r\n\r\n%s", length+5, both)
-	add(true, head+"Content-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", length, smuggled)
-	add(true, head+"Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", length, smuggled)
-	for _, odd := range []string{
+	length := len(expandTemplate(smuggledRequest, "strict", strings.Repeat("0", 18)))
+	lastChunkThenSmuggled := "0\r\n\r\n" + smuggledRequest
+	add(true, head+"Content-Length: %d\r\nTransfer-Encoding: chunked\r\n\r\n%s", length+5, lastChunkThenSmuggled)
+	add(true, head+"Transfer-Encoding: chunked\r\nContent-Length: %d\r\n\r\n%s", length+5, lastChunkThenSmuggled)
+	add(true, head+"Content-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", length, smuggledRequest)
+	add(true, head+"Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", length, smuggledRequest)
+	for _, variant := range []string{
 		"Transfer-Encoding : chunked", " Transfer-Encoding: chunked", "Transfer-Encoding: xchunked", "Transfer-Encoding:\tchunked",
 		"Transfer-Encoding: chunked, identity", "Transfer-Encoding: identity, chunked", "Transfer-Encoding: identity\r\nTransfer-Encoding: chunked",
 		"Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked", "Transfer-Encoding\r\n : chunked", "Transfer-Encoding:\r\n chunked",
@@ -298,24 +303,24 @@ func smuggling() (all []struct {
 		"Content-Length: 0", "Content-Length: 5", "content-length: +5", "Content-Length: 0x5", "Content-Length : 5", "Content-Length: 5, 5", "Content-Length: ",
 		"Content-Length:\x0b5", "Content_Length: 5", "Expect: 100-continue", "Upgrade: websocket\r\nConnection: Upgrade",
 	} {
-		add(false, head+"%s\r\nContent-Length: %d\r\n\r\n%s", odd, length+5, both)
-		add(false, head+"Content-Length: %d\r\n%s\r\n\r\n%s", length+5, odd, both)
+		add(false, head+"%s\r\nContent-Length: %d\r\n\r\n%s", variant, length+5, lastChunkThenSmuggled)
+		add(false, head+"Content-Length: %d\r\n%s\r\n\r\n%s", length+5, variant, lastChunkThenSmuggled)
 	}
 	for _, size := range []string{
 		"1;a=\nX", "0x1", " 1", "1 ", "+1", "-1", "1\r", "1;a=\"\r\n\"", "01", "00000000000000000001", "1\n", "1\x00", "ffffffffffffffff", "10000000000000000", "1_0", "",
 	} {
-		add(false, head+"Transfer-Encoding: chunked\r\n\r\n%s\r\nZ\r\n0\r\n\r\n%s", size, smuggled)
+		add(false, head+"Transfer-Encoding: chunked\r\n\r\n%s\r\nZ\r\n0\r\n\r\n%s", size, smuggledRequest)
 	}
 	for _, trailer := range []string{"Content-Length: 99", "Transfer-Encoding: chunked", "Host: other", "X: y\nZ: z", "no field", " folded"} {
-		add(false, head+"Transfer-Encoding: chunked\r\nTrailer: X\r\n\r\n1\r\nZ\r\n0\r\n%s\r\n\r\n%s", trailer, smuggled)
+		add(false, head+"Transfer-Encoding: chunked\r\nTrailer: X\r\n\r\n1\r\nZ\r\n0\r\n%s\r\n\r\n%s", trailer, smuggledRequest)
 	}
 	for _, method := range []string{"GET", "HEAD", "DELETE", "OPTIONS", "PUT", "PATCH"} {
-		add(true, "%s /function/{F}/{I} HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", method, length, smuggled)
-		add(true, "%s /function/{F}/{I} HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", method, length, smuggled)
+		add(true, "%s /function/{F}/{I} HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", method, length, smuggledRequest)
+		add(true, "%s /function/{F}/{I} HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", method, length, smuggledRequest)
 	}
-	add(false, "POST /function/{F}/{I} HTTP/1.0\r\nHost: e\r\nConnection: keep-alive\r\nTransfer-Encoding: chunked\r\nContent-Length: %d\r\n\r\n%s", length+5, both)
-	add(true, "POST /function/{F}/{I}%%0d%%0aContent-Length:%%200%%0d%%0a%%0d%%0aGET%%20/a HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", length, smuggled)
-	// Over HTTP/2, whose frames say where a body ends.
+	add(false, "POST /function/{F}/{I} HTTP/1.0\r\nHost: e\r\nConnection: keep-alive\r\nTransfer-Encoding: chunked\r\nContent-Length: %d\r\n\r\n%s", length+5, lastChunkThenSmuggled)
+	add(true, "POST /function/{F}/{I}%%0d%%0aContent-Length:%%200%%0d%%0a%%0d%%0aGET%%20/a HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", length, smuggledRequest)
+	// HTTP/2 requests, where the frames determine the end of the body.
 	const post, scheme = 0x83, 0x86
 	for _, field := range [][2]string{
 		{"content-length", "4"}, {"transfer-encoding", "chunked"}, {"x", "y\r\ntransfer-encoding: chunked"}, {"x\r\ntransfer-encoding", "chunked"},
@@ -327,66 +332,67 @@ func smuggling() (all []struct {
 		}
 		all = append(all, struct {
 			request string
-			whole   bool
-		}{"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + string(frame(4, 0, 0, nil)) + "HEADERS" + string(header) + "DATA" + both, false})
+			valid   bool
+		}{"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + string(http2Frame(4, 0, 0, nil)) + "HEADERS" + string(header) + "DATA" + lastChunkThenSmuggled, false})
 	}
 	return all
 }
 
-// fill puts names in; the frames of HTTP/2 are made then, when lengths are known.
-func fill(request, function, id string) string {
+// expandTemplate substitutes the function name and id. It builds HTTP/2 frames afterwards, when their lengths
+// are known.
+func expandTemplate(request, function, id string) string {
 	replace := strings.NewReplacer("{F}", function, "{I}", id).Replace
 	head, rest, ok := strings.Cut(request, "HEADERS")
 	if !ok {
 		return replace(request)
 	}
 	header, body, _ := strings.Cut(rest, "DATA")
-	const placed = "/function/{F}/{I}"
-	path := replace(placed)
-	header = strings.Replace(header, string([]byte{byte(len(placed))})+placed, string([]byte{byte(len(path))})+path, 1)
-	return head + string(frame(1, 4, 1, []byte(header))) + string(frame(0, 1, 1, []byte(replace(body))))
+	const pathTemplate = "/function/{F}/{I}"
+	path := replace(pathTemplate)
+	header = strings.Replace(header, string([]byte{byte(len(pathTemplate))})+pathTemplate, string([]byte{byte(len(path))})+path, 1)
+	return head + string(http2Frame(1, 4, 1, []byte(header))) + string(http2Frame(0, 1, 1, []byte(replace(body))))
 }
 
-// smuggle sends each to each function, on a connection of its own with a proper request behind it. No function may see a request that
-// nobody sent it, or one twice.
-func smuggle(t *testing.T, c *cluster.Cluster, n nemesis, p *parsers) {
+// testRequestSmuggling sends each case to each function on a new connection, followed by a normal request. No
+// function may see a smuggled request, or any request twice.
+func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos Chaos, p *parserFunctions) {
 	type sent struct{ parser, id, request string }
 	work := make(chan sent)
 	var senders sync.WaitGroup
 	var mu sync.Mutex
 	wanted := map[string]string{} // "parser target prefix" → the request
-	got := map[string]string{}    // the same → what the caller was answered
+	got := map[string]string{}    // the same key → the response
 	for range 32 {
 		senders.Go(func() {
 			for s := range work {
 				conn, err := net.DialTimeout("tcp", strings.TrimPrefix(c.URL(0), "http://"), 5*time.Second)
 				if err != nil {
-					t.Errorf("the edge takes no connection: %v", err)
+					t.Errorf("the edge does not accept a connection: %v", err)
 					continue
 				}
-				_ = conn.SetDeadline(time.Now().Add(3 * time.Second)) // some wait for more
+				_ = conn.SetDeadline(time.Now().Add(3 * time.Second)) // in some cases the edge waits for more input
 				_, _ = io.WriteString(conn, s.request)
 				if !strings.HasPrefix(s.request, "PRI ") {
 					_, _ = fmt.Fprintf(conn, "GET /function/%s/after-%s HTTP/1.1\r\nHost: e\r\nConnection: close\r\n\r\n", s.parser, s.id)
 				}
-				answer, err := io.ReadAll(io.LimitReader(conn, 16<<10))
+				respBody, err := io.ReadAll(io.LimitReader(conn, 16<<10))
 				_ = conn.Close()
 				mu.Lock()
-				got[s.parser+" /"+s.id] = fmt.Sprintf("%.200q %v", answer, err)
+				got[s.parser+" /"+s.id] = fmt.Sprintf("%.200q %v", respBody, err)
 				mu.Unlock()
-				if answers := bytes.Count(answer, []byte("HTTP/1.1 ")) - bytes.Count(answer, []byte("HTTP/1.1 100 ")); answers > 2 {
-					t.Errorf("%q was answered %d times: %q", s.request, answers, answer)
+				if responses := bytes.Count(respBody, []byte("HTTP/1.1 ")) - bytes.Count(respBody, []byte("HTTP/1.1 100 ")); responses > 2 {
+					t.Errorf("%q got %d times: %q", s.request, responses, respBody)
 				}
 			}
 		})
 	}
 	total := 0
-	for range n.runs(1, 20) {
+	for range chaos.size(1, 20) {
 		for _, parser := range p.names {
-			for _, s := range smuggling() {
-				id := fmt.Sprintf("i%016xz", n.Uint64())
-				request := fill(s.request, parser, id)
-				if s.whole {
+			for _, s := range smugglingCases() {
+				id := fmt.Sprintf("i%016xz", chaos.Uint64())
+				request := expandTemplate(s.request, parser, id)
+				if s.valid {
 					mu.Lock()
 					wanted[parser+" /"+id] = request
 					mu.Unlock()
@@ -425,7 +431,7 @@ func smuggle(t *testing.T, c *cluster.Cluster, n nemesis, p *parsers) {
 	})
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, bad := range p.bad {
+	for _, bad := range p.violations {
 		t.Errorf("a function was sent %s", bad)
 	}
 	t.Logf("%d requests to %v, %d seen", total, p.names, len(p.seen))

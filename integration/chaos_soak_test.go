@@ -16,10 +16,10 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// strain is what a process holds at one moment.
-type strain struct{ goroutines, files, mib float64 }
+// resourceUsage is a process's goroutines, open files and resident memory at one moment.
+type resourceUsage struct{ goroutines, files, mib float64 }
 
-func strainOf(t *testing.T, c *cluster.Cluster, name string) (s strain) {
+func measureUsage(t *testing.T, c *cluster.Cluster, name string) (s resourceUsage) {
 	t.Helper()
 	res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[name]["admin"]))
 	if err != nil {
@@ -32,53 +32,54 @@ func strainOf(t *testing.T, c *cluster.Cluster, name string) (s strain) {
 		}
 	}
 	if s.goroutines == 0 {
-		t.Fatalf("%s tells no go_goroutines", name)
+		t.Fatalf("%s does not export go_goroutines", name)
 	}
 	files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", c.PID(name)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.files, s.mib = float64(len(files)), resident(t, c.PID(name))
+	s.files, s.mib = float64(len(files)), residentMiB(t, c.PID(name))
 	return s
 }
 
-// middle of each of them.
-func middle(all []strain) strain {
-	of := func(what func(strain) float64) float64 {
+// medianUsage returns the median of each field.
+func medianUsage(all []resourceUsage) resourceUsage {
+	medianOf := func(field func(resourceUsage) float64) float64 {
 		values := make([]float64, 0, len(all))
 		for _, s := range all {
-			values = append(values, what(s))
+			values = append(values, field(s))
 		}
 		slices.Sort(values)
 		return values[len(values)/2]
 	}
-	return strain{
-		of(func(s strain) float64 { return s.goroutines }), of(func(s strain) float64 { return s.files }), of(func(s strain) float64 { return s.mib }),
+	return resourceUsage{
+		medianOf(func(s resourceUsage) float64 { return s.goroutines }), medianOf(func(s resourceUsage) float64 { return s.files }), medianOf(func(s resourceUsage) float64 { return s.mib }),
 	}
 }
 
-// TestChaosSoak: ten minutes of everything at an even pace, with functions that fall asleep and are woken; what the processes hold in
-// the last minutes is what they held in the second one. Small runs have nothing to see.
+// TestChaosSoak runs a steady mixed load for ten minutes, with a function that keeps sleeping and waking.
+// Resource usage in the last minute must match that in the second. A small run would show nothing, so it is
+// skipped.
 func TestChaosSoak(t *testing.T) {
-	n := newNemesis(t)
-	if !n.full {
+	chaos := NewChaos(t)
+	if !chaos.full {
 		t.Skip("ten minutes long: make chaos RUN='^TestChaosSoak$'")
 	}
-	minutes := n.runs(0, 10)
-	rec := newRecords(t)
+	minutes := chaos.size(0, 10)
+	rec := NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Edges: 2, Scalers: 2, Env: []string{"QUEUE_HISTORY_COUNT=2000"},
-		Functions: rec.yaml(
-			fn{name: "busy", annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "soaked", "NumberParallelRequest": "20"}},
-			fn{name: "sleepy", annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"}},
+		Functions: rec.functionsYAML(
+			Function{name: "busy", annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "soaked", "NumberParallelRequest": "20"}},
+			Function{name: "sleepy", annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"}},
 		),
 	})
-	readyReplicas(c, "busy", 2)
+	waitForReadyReplicas(c, "busy", 2)
 	var load sync.WaitGroup
 	stop := make(chan struct{})
 	calls := map[string]int{}
-	var mu sync.Mutex // of calls
-	every := func(period time.Duration, method, path string, want int) {
+	var mu sync.Mutex // guards calls
+	callEvery := func(period time.Duration, method, path string, want int) {
 		load.Go(func() {
 			for i := 0; ; i++ {
 				select {
@@ -97,35 +98,35 @@ func TestChaosSoak(t *testing.T) {
 		})
 	}
 	for range 4 {
-		every(20*time.Millisecond, http.MethodPost, "/function/busy/", http.StatusOK)
-		every(20*time.Millisecond, http.MethodPost, "/async-function/busy/", http.StatusAccepted)
+		callEvery(20*time.Millisecond, http.MethodPost, "/function/busy/", http.StatusOK)
+		callEvery(20*time.Millisecond, http.MethodPost, "/async-function/busy/", http.StatusAccepted)
 	}
-	every(200*time.Millisecond, http.MethodPost, "/publish-event/soaked/", http.StatusNoContent)
-	every(8*time.Second, http.MethodGet, "/function/sleepy/", http.StatusOK)
+	callEvery(200*time.Millisecond, http.MethodPost, "/publish-event/soaked/", http.StatusNoContent)
+	callEvery(8*time.Second, http.MethodGet, "/function/sleepy/", http.StatusOK)
 	names := append(c.Queues(), "edge-0", "edge-1", "scaler-0", "scaler-1")
 	pids := map[string]int{}
 	for _, name := range names {
 		pids[name] = c.PID(name)
 	}
-	minute := func() map[string]strain {
-		seen := map[string][]strain{}
+	measureMinute := func() map[string]resourceUsage {
+		seen := map[string][]resourceUsage{}
 		for range 12 {
-			pace(5 * time.Second)
+			Sleep(5 * time.Second)
 			for _, name := range names {
-				seen[name] = append(seen[name], strainOf(t, c, name))
+				seen[name] = append(seen[name], measureUsage(t, c, name))
 			}
 		}
-		middles := map[string]strain{}
+		medians := map[string]resourceUsage{}
 		for name, all := range seen {
-			middles[name] = middle(all)
+			medians[name] = medianUsage(all)
 		}
-		return middles
+		return medians
 	}
-	minute() // connections and pools come about
-	begin := minute()
-	var end map[string]strain
+	measureMinute() // warm up connections and pools
+	begin := measureMinute()
+	var end map[string]resourceUsage
 	for range max(1, minutes-2) {
-		end = minute()
+		end = measureMinute()
 	}
 	close(stop)
 	load.Wait()
@@ -133,10 +134,10 @@ func TestChaosSoak(t *testing.T) {
 		b, e := begin[name], end[name]
 		t.Logf("figure soak %s: goroutines %.0f → %.0f, files %.0f → %.0f, resident %.0f → %.0f MiB", name, b.goroutines, e.goroutines, b.files, e.files, b.mib, e.mib)
 		if e.goroutines > b.goroutines*1.1+10 || e.files > b.files*1.1+10 {
-			t.Errorf("%s holds more than %d minutes before", name, minutes-2)
+			t.Errorf("%s uses more resources than %d minutes before", name, minutes-2)
 		}
 		if pids[name] != c.PID(name) {
-			t.Errorf("%s is another process than at the beginning", name)
+			t.Errorf("%s was restarted", name)
 		}
 	}
 	t.Logf("calls made: %v", calls)

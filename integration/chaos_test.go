@@ -21,17 +21,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The fault tests of docs/develop/testing.md. Small by default; SLIMFAAS_FULL=1 (make chaos) runs the full size,
-// on plain binaries, and judges the figures of time too. CHAOS_PERCENT takes a part of the full size.
-
-// nemesis decides who is harmed, when and for how long, from a seed that is printed: SEED=n decides the same again. What the
-// processes do meanwhile is theirs.
-type nemesis struct {
+// Chaos holds the random source and the size of a fault test (see docs/develop/testing.md).
+//
+// The seed is logged, and SEED=n repeats the same random choices, although the processes may still behave
+// differently. Tests are small by default. With SLIMFAAS_FULL=1, which `make chaos` sets, they run at full
+// size without the race detector and also enforce their time limits. CHAOS_PERCENT scales the full size.
+type Chaos struct {
 	*rand.Rand
-	full bool
+	full bool // whether the test runs at full size
 }
 
-func newNemesis(t *testing.T) nemesis {
+// NewChaos returns a Chaos configured from the environment.
+func NewChaos(t *testing.T) Chaos {
 	t.Helper()
 	seed := rand.Uint64()
 	if given, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
@@ -39,12 +40,12 @@ func newNemesis(t *testing.T) nemesis {
 	}
 	full := os.Getenv("SLIMFAAS_FULL") == "1"
 	t.Logf("SEED=%d full=%v", seed, full)
-	return nemesis{rand.New(rand.NewPCG(seed, 1)), full}
+	return Chaos{rand.New(rand.NewPCG(seed, 1)), full}
 }
 
-// runs is how often to do harm.
-func (n nemesis) runs(small, full int) int {
-	if !n.full {
+// size returns small in a normal run, and full, scaled by CHAOS_PERCENT, in a full-size run.
+func (c Chaos) size(small, full int) int {
+	if !c.full {
 		return small
 	}
 	if percent, err := strconv.Atoi(os.Getenv("CHAOS_PERCENT")); err == nil {
@@ -53,88 +54,82 @@ func (n nemesis) runs(small, full int) int {
 	return full
 }
 
-// between two durations.
-func (n nemesis) between(a, b time.Duration) time.Duration {
-	return a + time.Duration(n.Int64N(int64(b-a)+1))
+// randomDuration returns a random duration from a to b inclusive.
+func (c Chaos) randomDuration(a, b time.Duration) time.Duration {
+	return a + time.Duration(c.Int64N(int64(b-a)+1))
 }
 
-// atMost judges a figure of time in full runs, where nothing else runs and no race detector slows everything down; small runs
-// print it.
-func (n nemesis) atMost(t *testing.T, what string, got, want time.Duration) {
+// checkDuration logs a measured duration. If it exceeds want, the test fails, but only in a full-size run,
+// where neither other tests nor the race detector distort the result.
+func (c Chaos) checkDuration(t *testing.T, what string, got, want time.Duration) {
 	t.Helper()
 	t.Logf("figure %s %v (want ≤ %v)", what, got.Round(time.Millisecond), want)
-	if n.full && got > want {
+	if c.full && got > want {
 		t.Errorf("%s took %v, want ≤ %v", what, got.Round(time.Millisecond), want)
 	}
 }
 
-// percentile of durations; 0 of none.
-func percentile(all []time.Duration, p int) time.Duration {
-	if len(all) == 0 {
-		return 0
-	}
-	sorted := slices.Sorted(slices.Values(all))
-	return sorted[min(len(sorted)-1, len(sorted)*p/100)]
-}
+// loadCounter numbers the names that newUndeliveredFunction returns.
+var loadCounter atomic.Int64
 
-// registers gives each load a function of its own: no workload has its name, so nobody delivers its calls, and a call is a register
-// that is absent, queued or cancelled.
-var registers atomic.Int64
+// newUndeliveredFunction returns a unique function name that is not deployed. Its calls are never delivered,
+// so each one acts as a register whose state is absent, queued or cancelled.
+func newUndeliveredFunction() string { return fmt.Sprintf("register-%d", loadCounter.Add(1)) }
 
-func newRegister() string { return fmt.Sprintf("register-%d", registers.Add(1)) }
-
-// hotKeys are read and written by many at once; older ones are left alone, so that no key gets more than maxOps operations.
+// Many clients read and write the newest maxHotKeys calls at once. Older calls are left alone, so that the
+// linearizability check of each call stays small.
 const (
-	hotKeys = 64
-	maxOps  = 150
+	maxHotKeys   = 64
+	maxOpsPerKey = 150
 )
 
-// load is writers and readers that go through the queue's client as edges do, and witnesses that ask single nodes.
-type load struct {
-	function string
-	t        *testing.T
-	c        *cluster.Cluster
-	rec      *history.Recorder
-	latest   atomic.Pointer[key] // accepted for certain, a moment ago
-	cancel   context.CancelFunc
-	work     sync.WaitGroup
-	final    *queueclient.Client
+// queueLoad runs concurrent writers and readers against the queue, through the client that edges use. It
+// records their operations for stopAndVerify.
+type queueLoad struct {
+	function     string
+	t            *testing.T
+	c            *cluster.Cluster
+	rec          *history.Recorder
+	lastAccepted atomic.Pointer[trackedCall] // the most recently acknowledged accept
+	cancel       context.CancelFunc
+	wg           sync.WaitGroup
+	verifier     *queueclient.Client
 
-	mu   sync.Mutex // guards the fields below
-	hot  []*key
-	all  []*key
-	acks []time.Duration // on the recorder's clock
-	next int             // client numbers given
+	mu         sync.Mutex // guards the fields below
+	hotKeys    []*trackedCall
+	allKeys    []*trackedCall
+	ackTimes   []time.Duration // on the recorder's clock
+	numClients int             // number of client ids handed out
 }
 
-// key is one call and what its accepts were told.
-type key struct {
-	id         string
-	operations atomic.Int32
-	ok, open   atomic.Bool
+// trackedCall is one async call and the outcomes of the attempts to submit it.
+type trackedCall struct {
+	id                       string
+	operations               atomic.Int32
+	accepted, outcomeUnknown atomic.Bool
 }
 
-// startLoad with so many writers and readers, who do perSecond operations together.
-func startLoad(t *testing.T, c *cluster.Cluster, writers, readers, perSecond int) *load {
+// startQueueLoad starts writers and readers that together perform perSecond operations per second.
+func startQueueLoad(t *testing.T, c *cluster.Cluster, writers, readers, perSecond int) *queueLoad {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	l := &load{function: newRegister(), t: t, c: c, rec: history.NewRecorder(), cancel: cancel, final: c.Client(queueclient.Options{Name: "final"})}
-	every := time.Second * time.Duration(writers+readers) / time.Duration(perSecond)
+	load := &queueLoad{function: newUndeliveredFunction(), t: t, c: c, rec: history.NewRecorder(), cancel: cancel, verifier: c.Client(queueclient.Options{Name: "final"})}
+	interval := time.Second * time.Duration(writers+readers) / time.Duration(perSecond)
 	var client *queueclient.Client
 	for i := range writers + readers {
 		if i%8 == 0 {
 			client = c.Client(queueclient.Options{Name: "load"})
 		}
-		mine, number := client, l.number()
-		l.work.Go(func() {
-			tick := time.NewTicker(every)
+		ownClient, clientID := client, load.newClientID()
+		load.wg.Go(func() {
+			tick := time.NewTicker(interval)
 			defer tick.Stop()
 			for ctx.Err() == nil {
 				if i < writers {
-					l.write(mine, number)
-				} else if k := l.pick(); k != nil {
-					l.read(ctx, number, k, 5*time.Second, func(ctx context.Context) (*wire.Call, error) {
-						r, err := mine.GetCall(ctx, &wire.GetCallRequest{Id: []byte(k.id)})
+					load.writeRandom(ownClient, clientID)
+				} else if k := load.pickHotKey(); k != nil {
+					load.readKey(ctx, clientID, k, 5*time.Second, func(ctx context.Context) (*wire.Call, error) {
+						r, err := ownClient.GetCall(ctx, &wire.GetCallRequest{Id: []byte(k.id)})
 						return r.GetCall(), err
 					})
 				}
@@ -145,73 +140,73 @@ func startLoad(t *testing.T, c *cluster.Cluster, writers, readers, perSecond int
 			}
 		})
 	}
-	t.Cleanup(func() { cancel(); l.work.Wait() })
-	return l
+	t.Cleanup(func() { cancel(); load.wg.Wait() })
+	return load
 }
 
-// witness asks one node, and no other, about the key that was accepted last: a node that answers from what it knew before a
-// fault is caught.
-func (l *load) witness(node string) (stop func()) {
+// startStaleReadProbe keeps reading the most recently accepted call from one particular node. This catches a
+// node that serves stale state from before a fault.
+func (l *queueLoad) startStaleReadProbe(node string) (stop func()) {
 	ctx, cancel := context.WithCancel(l.t.Context())
-	var work sync.WaitGroup
+	var wg sync.WaitGroup
 	n := l.c.Node(node)
 	for range 2 {
-		number := l.number()
-		work.Go(func() {
+		clientID := l.newClientID()
+		wg.Go(func() {
 			for ctx.Err() == nil {
-				if k := l.latest.Load(); k != nil {
-					l.read(ctx, number, k, 200*time.Millisecond, func(ctx context.Context) (*wire.Call, error) { return n.GetCall(ctx, []byte(k.id)) })
+				if k := l.lastAccepted.Load(); k != nil {
+					l.readKey(ctx, clientID, k, 200*time.Millisecond, func(ctx context.Context) (*wire.Call, error) { return n.GetCall(ctx, []byte(k.id)) })
 				}
-				pace(5 * time.Millisecond)
+				Sleep(5 * time.Millisecond)
 			}
 		})
 	}
-	return func() { cancel(); work.Wait() }
+	return func() { cancel(); wg.Wait() }
 }
 
-func (l *load) number() int {
+func (l *queueLoad) newClientID() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.next++
-	return l.next
+	l.numClients++
+	return l.numClients
 }
 
-// pick a key that others use too; nil while there is none.
-func (l *load) pick() *key {
+// pickHotKey returns a random call that other clients use too, or nil if none is available.
+func (l *queueLoad) pickHotKey() *trackedCall {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.hot) == 0 {
+	if len(l.hotKeys) == 0 {
 		return nil
 	}
-	k := l.hot[rand.IntN(len(l.hot))]
-	if k.operations.Add(1) > maxOps {
+	k := l.hotKeys[rand.IntN(len(l.hotKeys))]
+	if k.operations.Add(1) > maxOpsPerKey {
 		return nil
 	}
 	return k
 }
 
-// private is a key that nobody else reads or writes; finish looks for it.
-func (l *load) private() *key {
-	k := &key{id: newID()}
+// newPrivateKey returns a new call that no other client reads or writes. stopAndVerify still checks it.
+func (l *queueLoad) newPrivateKey() *trackedCall {
+	k := &trackedCall{id: newCallID()}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.all = append(l.all, k)
+	l.allKeys = append(l.allKeys, k)
 	return k
 }
 
-func (l *load) fresh() *key {
-	k := l.private()
+func (l *queueLoad) newHotKey() *trackedCall {
+	k := l.newPrivateKey()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.hot = append(l.hot, k)
-	if len(l.hot) > hotKeys {
-		l.hot = l.hot[1:]
+	l.hotKeys = append(l.hotKeys, k)
+	if len(l.hotKeys) > maxHotKeys {
+		l.hotKeys = l.hotKeys[1:]
 	}
 	return k
 }
 
-// newID is a UUIDv7, as edges mint them.
-func newID() string {
+// newCallID returns a UUIDv7, as edges generate them.
+func newCallID() string {
 	var id [16]byte
 	binary.BigEndian.PutUint64(id[:], uint64(time.Now().UnixMilli())<<16|0x7000|rand.Uint64N(1<<12))
 	binary.BigEndian.PutUint64(id[8:], 1<<63|rand.Uint64N(1<<62))
@@ -220,7 +215,7 @@ func newID() string {
 
 func hexID(id string) string { return hex.EncodeToString([]byte(id)) }
 
-func unhex(t *testing.T, key string) []byte {
+func decodeHexID(t *testing.T, key string) []byte {
 	t.Helper()
 	id, err := hex.DecodeString(key)
 	if err != nil {
@@ -229,71 +224,71 @@ func unhex(t *testing.T, key string) []byte {
 	return id
 }
 
-// payload of every call: 1 KiB.
-var payload = make([]byte, 1<<10)
+// callPayload is the 1 KiB body of every call.
+var callPayload = make([]byte, 1<<10)
 
-func accept(function, id string) *wire.Op {
-	return &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: []byte(id), Function: function, Payload: payload, Size: uint64(len(payload))}}}
+func acceptOp(function, id string) *wire.Op {
+	return &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: []byte(id), Function: function, Payload: callPayload, Size: uint64(len(callPayload))}}}
 }
 
-// write accepts a new call, or one that others know, or cancels one. It is not given up when the load ends: an accept that was
-// handed over and not waited for may be carried out after finish has counted.
-func (l *load) write(client *queueclient.Client, number int) {
-	kind, k := history.Accept, (*key)(nil)
+// writeRandom submits a new call, resubmits a known call, or cancels one. It is not interrupted when the load
+// stops, because an abandoned accept could take effect after stopAndVerify has counted the calls.
+func (l *queueLoad) writeRandom(client *queueclient.Client, clientID int) {
+	kind, k := history.Accept, (*trackedCall)(nil)
 	switch n := rand.IntN(10); {
 	case n < 3:
-		k = l.pick()
+		k = l.pickHotKey()
 	case n < 5:
-		kind, k = history.Cancel, l.pick()
+		kind, k = history.Cancel, l.pickHotKey()
 	}
 	if k == nil {
-		kind, k = history.Accept, l.fresh()
+		kind, k = history.Accept, l.newHotKey()
 	}
-	op := accept(l.function, k.id)
+	op := acceptOp(l.function, k.id)
 	if kind == history.Cancel {
 		op = &wire.Op{Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: []byte(k.id)}}}
 	}
-	patience, cancel := context.WithTimeout(l.t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(l.t.Context(), 10*time.Second)
 	defer cancel()
-	o := history.Op{Client: number, Key: k.id, Kind: kind, Call: l.rec.Now()}
-	result, err := client.Do(patience, op)
+	o := history.Op{Client: clientID, Key: k.id, Kind: kind, Call: l.rec.Now()}
+	result, err := client.Do(ctx, op)
 	o.Return = l.rec.Now()
 	switch {
 	case err != nil && !errors.Is(err, queueclient.ErrUnknown):
-		return // nothing was handed over; if that is untrue, the ledger shows it
+		return // nothing was submitted; stopAndVerify checks that this is true
 	case err != nil:
 		o.Seen = history.Perhaps
 		if kind == history.Accept {
-			k.open.Store(true)
+			k.outcomeUnknown.Store(true)
 		}
 	case result.GetCode() == wire.Code_CODE_OK:
 		o.Seen = history.Done
 		l.mu.Lock()
-		l.acks = append(l.acks, o.Return)
+		l.ackTimes = append(l.ackTimes, o.Return)
 		l.mu.Unlock()
 		if kind == history.Accept {
-			k.ok.Store(true)
-			l.latest.Store(k)
+			k.accepted.Store(true)
+			l.lastAccepted.Store(k)
 		}
 	case kind == history.Cancel && result.GetCode() == wire.Code_CODE_NOT_FOUND:
 		o.Seen = history.Absent
 	case kind == history.Cancel && result.GetCode() == wire.Code_CODE_CONFLICT:
 		o.Seen = history.Cancelled
 	default:
-		l.t.Errorf("%v was answered %v", o, result)
+		l.t.Errorf("%v got %v", o, result)
 		return
 	}
 	l.rec.Add(o)
 }
 
-// read one key. No answer says nothing.
-func (l *load) read(ctx context.Context, number int, k *key, patience time.Duration, get func(context.Context) (*wire.Call, error)) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// readKey reads one call and records the result. A failed read carries no information and is not recorded.
+func (l *queueLoad) readKey(ctx context.Context, clientID int, k *trackedCall, timeout time.Duration, get func(context.Context) (*wire.Call, error)) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	o := history.Op{Client: number, Key: k.id, Kind: history.Read, Call: l.rec.Now()}
+	o := history.Op{Client: clientID, Key: k.id, Kind: history.Read, Call: l.rec.Now()}
 	call, err := get(ctx)
 	o.Return = l.rec.Now()
-	if err != nil || k.operations.Add(1) > 2*maxOps {
+	if err != nil || k.operations.Add(1) > 2*maxOpsPerKey {
 		return
 	}
 	o.Seen = stateOf(l.t, call)
@@ -309,14 +304,14 @@ func stateOf(t *testing.T, call *wire.Call) history.Seen {
 	case wire.CallState_CALL_STATE_CANCELLED:
 		return history.Cancelled
 	}
-	t.Errorf("a call that nobody delivers is %v", call)
+	t.Errorf("an undeliverable call has the unexpected state %v", call)
 	return history.Absent
 }
 
-// gap is the longest time without an acknowledged write between two moments.
-func (l *load) gap(from, to time.Duration) time.Duration {
+// longestWriteGap returns the longest time without an acknowledged write between from and to.
+func (l *queueLoad) longestWriteGap(from, to time.Duration) time.Duration {
 	l.mu.Lock()
-	acks := slices.Sorted(slices.Values(l.acks))
+	acks := slices.Sorted(slices.Values(l.ackTimes))
 	l.mu.Unlock()
 	last, longest := from, time.Duration(0)
 	for _, at := range acks {
@@ -327,34 +322,35 @@ func (l *load) gap(from, to time.Duration) time.Duration {
 	return max(longest, to-last)
 }
 
-// acked waits for a write that was acknowledged after this moment.
-func (l *load) acked(after time.Duration, limit time.Duration) {
+// waitForAck waits for a write that is acknowledged later than the time after.
+func (l *queueLoad) waitForAck(after time.Duration, limit time.Duration) {
 	l.t.Helper()
 	l.c.Eventually(limit, "writes are acknowledged again", func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if len(l.acks) == 0 || l.acks[len(l.acks)-1] <= after {
+		if len(l.ackTimes) == 0 || l.ackTimes[len(l.ackTimes)-1] <= after {
 			return errNotYet
 		}
 		return nil
 	})
 }
 
-// finish ends the load and judges: nothing lost, untrue or doubled; linearizable; all nodes agree and conserve.
-func (l *load) finish() {
+// stopAndVerify stops the load and checks that no call was lost or duplicated, that no rejected call exists,
+// that the history is linearizable, and that all nodes agree on balanced counters.
+func (l *queueLoad) stopAndVerify() {
 	l.t.Helper()
 	l.cancel()
-	l.work.Wait()
+	l.wg.Wait()
 	nodes := l.c.Agreed(30 * time.Second)
 	var ledger history.Ledger
 	seen := map[string]int{}
 	var mu sync.Mutex // guards seen
 	var readers sync.WaitGroup
-	keys := make(chan *key)
+	keys := make(chan *trackedCall)
 	for range 16 {
 		readers.Go(func() {
 			for k := range keys {
-				r, err := l.final.GetCall(l.t.Context(), &wire.GetCallRequest{Id: []byte(k.id)})
+				r, err := l.verifier.GetCall(l.t.Context(), &wire.GetCallRequest{Id: []byte(k.id)})
 				if err != nil {
 					l.t.Errorf("reading %x at the end: %v", k.id, err)
 				} else if r.GetCall() != nil {
@@ -365,11 +361,11 @@ func (l *load) finish() {
 			}
 		})
 	}
-	for _, k := range l.all {
+	for _, k := range l.allKeys {
 		a := history.Attempt{Key: hexID(k.id), Outcome: history.None}
-		if k.ok.Load() {
+		if k.accepted.Load() {
 			a.Outcome = history.OK
-		} else if k.open.Load() {
+		} else if k.outcomeUnknown.Load() {
 			a.Outcome = history.Unknown
 		}
 		ledger.Add(a)
@@ -385,11 +381,11 @@ func (l *load) finish() {
 	if got := nodes[0].Functions[l.function].Accepted; int(got) != len(seen) {
 		l.t.Errorf("%.0f calls were accepted and %d are there: each must have exactly one record", got, len(seen))
 	}
-	operations, registers := l.rec.Size()
-	began := time.Now()
+	operations, numCalls := l.rec.Size()
+	start := time.Now()
 	if err := l.rec.Linearizable(); err != nil {
 		l.t.Error(err)
 	}
-	l.t.Logf("history: %d operations on %d calls over %v, checked in %v; nodes agree at index %.0f", operations, registers,
-		l.rec.Now().Round(time.Second), time.Since(began).Round(time.Millisecond), nodes[0].Applied)
+	l.t.Logf("history: %d operations on %d calls over %v, checked in %v; nodes agree at index %.0f", operations, numCalls,
+		l.rec.Now().Round(time.Second), time.Since(start).Round(time.Millisecond), nodes[0].Applied)
 }

@@ -19,11 +19,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// TestTheLivePageShowsAllEdges: what one edge does is in the pages of all, and they agree. While nobody looks, edges say nothing on the bus
-// for the page.
-func TestTheLivePageShowsAllEdges(t *testing.T) {
-	inCompany(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: newRecords(t).yaml(fn{name: "busy"})})
+// Every edge's dashboard shows the activity of all edges, and the dashboards agree. While no dashboard is
+// open, the edges request no dashboard data on the bus.
+func TestDashboardShowsAllEdges(t *testing.T) {
+	LimitedParallel(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: NewRecords(t).functionsYAML(Function{name: "busy"})})
 	bus, err := nc.Connect(t.Context(), nc.Options{
 		URLs: []string{fmt.Sprintf("nats://127.0.0.1:%d", c.Ports()["queue-0"]["bus"])}, Name: "listener", Role: "edge",
 		SeedFile: filepath.Join(c.State, "secrets", "bus-edge.seed"), Log: slog.New(slog.DiscardHandler),
@@ -32,8 +32,8 @@ func TestTheLivePageShowsAllEdges(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer bus.Close()
-	var reports, asks atomic.Int64
-	for subject, count := range map[string]*atomic.Int64{wire.SubjectLoad: &reports, wire.SubjectLoadAsk: &asks} {
+	var reports, requests atomic.Int64
+	for subject, count := range map[string]*atomic.Int64{wire.SubjectLoad: &reports, wire.SubjectLoadAsk: &requests} {
 		if _, err := bus.Subscribe(subject, func([]byte, string) { count.Add(1) }); err != nil {
 			t.Fatal(err)
 		}
@@ -47,50 +47,50 @@ func TestTheLivePageShowsAllEdges(t *testing.T) {
 		}
 		return nil
 	})
-	if n := asks.Load(); n != 0 {
-		t.Errorf("edges have asked %d times for figures although nobody looks", n)
+	if n := requests.Load(); n != 0 {
+		t.Errorf("edges requested dashboard data %d times although no dashboard is open", n)
 	}
 
-	pages := []*viewer{look(t, c.URL(0)), look(t, c.URL(1))}
-	c.Eventually(time.Minute, "calls through one edge are in the pages of both", func() error {
+	viewers := []*dashboardViewer{openDashboard(t, c.URL(0)), openDashboard(t, c.URL(1))}
+	c.Eventually(time.Minute, "calls through one edge appear on both dashboards", func() error {
 		if _, _, err := c.Get(1, "/function/busy/"); err != nil {
 			return err
 		}
-		for i, page := range pages {
-			if f := page.function("busy"); f.Calls < 1 || f.State != "Ready" {
+		for i, viewer := range viewers {
+			if f := viewer.function("busy"); f.Calls < 1 || f.State != "Ready" {
 				return fmt.Errorf("edge-%d shows %+v", i, f)
 			}
 		}
 		return nil
 	})
-	if asks.Load() == 0 {
-		t.Error("nothing was asked on the bus, so this test listens to the wrong subject")
+	if requests.Load() == 0 {
+		t.Error("no request was seen on the bus, so this test subscribes to the wrong subject")
 	}
 
 	ctx, release := context.WithCancel(t.Context())
-	held, err := http.NewRequestWithContext(ctx, http.MethodGet, c.URL(1)+"/function/busy/?ms=600000", nil)
+	longCall, err := http.NewRequestWithContext(ctx, http.MethodGet, c.URL(1)+"/function/busy/?ms=600000", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
-		if answer, err := http.DefaultClient.Do(held); err == nil {
-			_ = answer.Body.Close()
+		defer close(done)
+		if resp, err := http.DefaultClient.Do(longCall); err == nil {
+			_ = resp.Body.Close()
 		}
 	}()
-	c.Eventually(time.Minute, "both see the call under way", func() error {
-		for i, page := range pages {
-			if f := page.function("busy"); f.InFlight != 1 {
+	c.Eventually(time.Minute, "both see the call in flight", func() error {
+		for i, viewer := range viewers {
+			if f := viewer.function("busy"); f.InFlight != 1 {
 				return fmt.Errorf("edge-%d shows %+v", i, f)
 			}
 		}
 		return nil
 	})
 	release()
-	<-ended
-	c.Eventually(time.Minute, "both say the same of a function that rests, and when it goes to sleep", func() error {
-		one, two := pages[0].function("busy"), pages[1].function("busy")
+	<-done
+	c.Eventually(time.Minute, "both dashboards agree on an idle function and its sleep time", func() error {
+		one, two := viewers[0].function("busy"), viewers[1].function("busy")
 		if one != two || one.InFlight != 0 || one.SleepsAt == 0 {
 			return fmt.Errorf("%+v and %+v", one, two)
 		}
@@ -98,49 +98,49 @@ func TestTheLivePageShowsAllEdges(t *testing.T) {
 	})
 }
 
-// row is what a page has of a function.
-type row struct {
+// dashboardRow is the dashboard's data about one function.
+type dashboardRow struct {
 	Name, State     string
 	InFlight        int
 	Calls           float64
 	SleepsAt, Takes int64
 }
 
-// viewer follows the stream of a live page as a browser does.
-type viewer struct {
+// dashboardViewer follows a dashboard's event stream, as a browser does.
+type dashboardViewer struct {
 	mu   sync.Mutex
-	rows map[string]row
+	rows map[string]dashboardRow
 }
 
-func (v *viewer) function(name string) row {
+func (v *dashboardViewer) function(name string) dashboardRow {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.rows[name]
 }
 
-func look(t *testing.T, edge string) *viewer {
+func openDashboard(t *testing.T, edge string) *dashboardViewer {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, edge+"/live", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, err := http.DefaultClient.Do(request)
-	if err != nil || answer.StatusCode != http.StatusOK {
-		t.Fatalf("GET /live: %v %v", answer, err)
+	resp, err := http.DefaultClient.Do(request)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatalf("GET /live: %v %v", resp, err)
 	}
-	t.Cleanup(func() { _ = answer.Body.Close() })
-	v := &viewer{rows: map[string]row{}}
+	t.Cleanup(func() { _ = resp.Body.Close() })
+	v := &dashboardViewer{rows: map[string]dashboardRow{}}
 	go func() {
-		lines := bufio.NewScanner(answer.Body)
+		lines := bufio.NewScanner(resp.Body)
 		lines.Buffer(nil, 1<<20)
 		for lines.Scan() {
 			data, ok := strings.CutPrefix(lines.Text(), "data: ")
-			var said struct{ Functions []row }
-			if !ok || json.Unmarshal([]byte(data), &said) != nil {
+			var update struct{ Functions []dashboardRow }
+			if !ok || json.Unmarshal([]byte(data), &update) != nil {
 				continue
 			}
 			v.mu.Lock()
-			for _, f := range said.Functions {
+			for _, f := range update.Functions {
 				v.rows[f.Name] = f
 			}
 			v.mu.Unlock()

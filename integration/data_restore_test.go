@@ -15,10 +15,10 @@ import (
 )
 
 // mustWrite retries a write until the queue accepts it, for example after a start or an election.
-func (s store) mustWrite(request, body string, headers ...string) (got said) {
-	s.t.Helper()
-	s.c.Eventually(30*time.Second, request+" is accepted", func() error {
-		got = s.ask(request, body, headers...)
+func (d DataClient) mustWrite(request, body string, headers ...string) (got DataResponse) {
+	d.t.Helper()
+	d.c.Eventually(30*time.Second, request+" is accepted", func() error {
+		got = d.do(request, body, headers...)
 		if got.status != 200 {
 			return fmt.Errorf("%v", got)
 		}
@@ -27,16 +27,17 @@ func (s store) mustWrite(request, body string, headers ...string) (got said) {
 	return got
 }
 
-// TestETagsGrowAcrossRestoreAndRecovery returns to one old state twice, so that each time writes are lost.
+// TestETagsGrowAcrossRestoreAndRecovery rolls back to the same old state twice, losing writes each time. New
+// ETags must still be larger than the lost ones.
 func TestETagsGrowAcrossRestoreAndRecovery(t *testing.T) {
 	for command, nodes := range map[string]int{"restore": 3, "recover": 1} {
 		t.Run(command, func(t *testing.T) {
-			inCompany(t)
+			LimitedParallel(t)
 			c := cluster.Start(t, cluster.Options{Queues: nodes, Functions: "  {}"})
-			s, o, names := store{t, c, 0}, newOperator(t, c), c.Queues()
-			kept := s.mustWrite("POST sets/config", "first").etag()
+			data, admin, names := DataClient{t, c, 0}, NewQueueAdmin(t, c), c.Queues()
+			kept := data.mustWrite("POST sets/config", "first").etag()
 			backup, lagging := filepath.Join(t.TempDir(), "backup"), t.TempDir()
-			installation := regexp.MustCompile(`installation (\w+)`).FindStringSubmatch(o.must("backup", backup))[1]
+			installation := regexp.MustCompile(`installation (\w+)`).FindStringSubmatch(admin.mustRun("backup", backup))[1]
 			if command == "recover" {
 				c.Stop(syscall.SIGTERM)
 				if err := os.CopyFS(lagging, os.DirFS(filepath.Join(c.State, names[0]))); err != nil {
@@ -44,7 +45,7 @@ func TestETagsGrowAcrossRestoreAndRecovery(t *testing.T) {
 				}
 				c.Run()
 			}
-			lost := s.mustWrite("POST sets/config", "lost").etag()
+			lost := data.mustWrite("POST sets/config", "lost").etag()
 			for round := range 2 {
 				c.Stop(syscall.SIGTERM)
 				for _, name := range names {
@@ -57,21 +58,21 @@ func TestETagsGrowAcrossRestoreAndRecovery(t *testing.T) {
 						t.Fatal(err)
 					}
 					cmd := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "queue"), args...)
-					cmd.Env = append(c.Env(), "QUEUE_NAME="+name, "QUEUE_DATA_DIR="+dir, "QUEUE_MEMBERS="+strings.Join(o.list, ","))
+					cmd.Env = append(c.Env(), "QUEUE_NAME="+name, "QUEUE_DATA_DIR="+dir, "QUEUE_MEMBERS="+strings.Join(admin.members, ","))
 					if out, err := cmd.CombinedOutput(); err != nil {
 						t.Fatalf("%s: %v: %s", command, err, out)
 					}
 				}
 				c.Run()
 				// The condition also shows that stored values keep their ETags.
-				next := s.mustWrite("POST sets/config", "other", fmt.Sprintf(`If-Match: "%d"`, kept)).etag()
+				next := data.mustWrite("POST sets/config", "other", fmt.Sprintf(`If-Match: "%d"`, kept)).etag()
 				if next <= lost {
 					t.Errorf("round %d: the ETag is %d, and a lost write had %d", round, next, lost)
 				}
-				s.want("GET sets/config", "", 200, "other", fmt.Sprintf(`If-None-Match: "%d"`, lost))
+				data.want("GET sets/config", "", 200, "other", fmt.Sprintf(`If-None-Match: "%d"`, lost))
 				file := randomContent(300_000)
-				lost = s.want("PUT files/large", file, 200, "large").etag()
-				s.want("GET files/large", "", 200, file)
+				lost = data.want("PUT files/large", file, 200, "large").etag()
+				data.want("GET files/large", "", 200, file)
 				c.Agreed(30 * time.Second)
 			}
 		})

@@ -21,160 +21,164 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/figures"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// TestTimingData measures what data costs others, and how soon waiters are told. SLIMFAAS_FULL=1 takes the full sizes,
-// and judges the figures by their bars. Small runs allow several times as much.
+// TestTimingData measures how the data API affects other calls, and how quickly long polls return. With
+// SLIMFAAS_FULL=1 it uses the full sizes and enforces the targets. Small runs allow several times the target.
 func TestTimingData(t *testing.T) {
-	for name, part := range map[string]func(store, nemesis){
-		"Waiters": waitersAreToldSoon, "BesideFiles": callsGoOnBesideFiles, "Million": aMillionValues,
+	for name, part := range map[string]func(DataClient, Chaos){
+		"Waiters": measureLongPollLatency, "BesideFiles": measureCallsDuringFileTransfers, "Million": measureMillionValues,
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := cluster.Start(t, cluster.Options{
 				Edges: 2, Env: []string{"QUEUE_STORE_BYTES=1300000000"},
-				Functions: newRecords(t).yaml(fn{name: "large", annotations: map[string]string{
+				Functions: NewRecords(t).functionsYAML(Function{name: "large", annotations: map[string]string{
 					"ReplicasMin": "1", "NumberParallelRequest": "8", "NumberParallelRequestPerPod": "8",
-				}}, fn{name: "warm", annotations: map[string]string{"ReplicasMin": "1"}}),
+				}}, Function{name: "warm", annotations: map[string]string{"ReplicasMin": "1"}}),
 			})
-			part(store{t, c, 0}, newNemesis(t))
+			part(DataClient{t, c, 0}, NewChaos(t))
 		})
 	}
 }
 
-// within judges a figure by its bar. A small run has few samples, so one pause of the machine must not decide.
-func (n nemesis) within(t *testing.T, what string, got, bar time.Duration) {
+// checkWithTolerance compares a measurement with its target. A small run has few samples, so it gets enough
+// slack that one stall of the machine cannot fail it.
+func (chaos Chaos) checkWithTolerance(t *testing.T, what string, got, target time.Duration) {
 	t.Helper()
-	t.Logf("figure %s: %v (bar %v)", what, got.Round(10*time.Microsecond), bar.Round(10*time.Microsecond))
-	if n.full && got > bar || got > 3*bar+150*time.Millisecond {
+	t.Logf("figure %s: %v (target %v)", what, got.Round(10*time.Microsecond), target.Round(10*time.Microsecond))
+	if chaos.full && got > target || got > 3*target+150*time.Millisecond {
 		t.Errorf("%s: %v", what, got)
 	}
 }
 
-func waitersAreToldSoon(s store, n nemesis) {
+func measureLongPollLatency(data DataClient, chaos Chaos) {
 	var slowest []time.Duration
-	for round := range n.runs(1, 9) {
-		before := s.want("POST sets/awaited", "before", 200, anything)
+	for round := range chaos.size(1, 9) {
+		before := data.want("POST sets/awaited", "before", 200, anyBody)
 		request := "GET /data/sets/awaited?wait=30s HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: %s\r\n\r\n"
-		conns := connect(s.t, s.c, 1000, fmt.Sprintf(request, before.header.Get("ETag")))
-		told := make([]time.Time, len(conns))
+		conns := openConnections(data.t, data.c, 1000, fmt.Sprintf(request, before.header.Get("ETag")))
+		respondedAt := make([]time.Time, len(conns))
 		var waiters sync.WaitGroup
 		for i, conn := range conns {
 			waiters.Go(func() {
 				defer conn.Close()
-				answer, err := http.ReadResponse(bufio.NewReaderSize(conn, 512), nil)
-				told[i] = time.Now()
-				if err != nil || answer.StatusCode != http.StatusOK {
-					s.t.Errorf("round %d, waiter %d: %v %v", round, i, answer, err)
+				resp, err := http.ReadResponse(bufio.NewReaderSize(conn, 512), nil)
+				respondedAt[i] = time.Now()
+				if err != nil || resp.StatusCode != http.StatusOK {
+					data.t.Errorf("round %d, waiter %d: %v %v", round, i, resp, err)
 					return
 				}
-				_ = answer.Body.Close()
+				_ = resp.Body.Close()
 			})
 		}
-		pace(time.Second) // they wait
+		Sleep(time.Second) // let the polls begin
 		changed := time.Now()
-		s.want("POST sets/awaited", "after", 200, anything)
+		data.want("POST sets/awaited", "after", 200, anyBody)
 		waiters.Wait()
-		if slices.MinFunc(told, time.Time.Compare).Before(changed) {
-			s.t.Error("a waiter was answered before the change")
+		if slices.MinFunc(respondedAt, time.Time.Compare).Before(changed) {
+			data.t.Error("a waiter got before the change")
 		}
-		slowest = append(slowest, slices.MaxFunc(told, time.Time.Compare).Sub(changed))
+		slowest = append(slowest, slices.MaxFunc(respondedAt, time.Time.Compare).Sub(changed))
 	}
-	s.t.Logf("by round: %v", slowest)
-	n.within(s.t, "the last of 1,000 waiters", figures.Median(slowest), 200*time.Millisecond)
+	data.t.Logf("by round: %v", slowest)
+	chaos.checkWithTolerance(data.t, "the last of 1,000 waiters", figures.Median(slowest), 200*time.Millisecond)
 }
 
-// probe sends small requests one after the other while load runs, and returns how long each took.
-func (s store) probe(path string, load func()) (waits []time.Duration) {
-	loaded, done := context.WithCancel(s.t.Context())
+// probeLatency sends small requests one at a time while load runs, and returns their latencies.
+func (data DataClient) probeLatency(path string, load func()) (latencies []time.Duration) {
+	ctx, done := context.WithCancel(data.t.Context())
 	var probing sync.WaitGroup
 	probing.Go(func() {
-		for ; loaded.Err() == nil; pace(2 * time.Millisecond) {
-			began := time.Now()
-			if status, answer, err := s.c.Do(0, http.MethodPost, path, nil, []byte("small")); err != nil || status >= 300 {
-				s.t.Errorf("%s: %d %s %v", path, status, answer, err)
+		for ; ctx.Err() == nil; Sleep(2 * time.Millisecond) {
+			start := time.Now()
+			if status, respBody, err := data.c.Do(0, http.MethodPost, path, nil, []byte("small")); err != nil || status >= 300 {
+				data.t.Errorf("%s: %d %s %v", path, status, respBody, err)
 				return
 			}
-			waits = append(waits, time.Since(began))
+			latencies = append(latencies, time.Since(start))
 		}
 	})
 	load()
 	done()
 	probing.Wait()
-	return waits
+	return latencies
 }
 
-// callsGoOnBesideFiles: four files at a time go up and come down again. In turn, as many async bodies are accepted and
-// delivered.
-func callsGoOnBesideFiles(s store, n nemesis) {
-	x, size := bodies{t: s.t, c: s.c}, int64(n.runs(5, 50))*1e6
-	four := func(do func(b body)) func() {
+// measureCallsDuringFileTransfers compares the latency of calls under two alternating loads: four concurrent
+// file uploads and downloads, and four async calls with bodies of the same size.
+func measureCallsDuringFileTransfers(data DataClient, chaos Chaos) {
+	large, size := LargeBodyClient{t: data.t, c: data.c}, int64(chaos.size(5, 50))*1e6
+	fourInParallel := func(do func(b RandomBody)) func() {
 		return func() {
-			var all sync.WaitGroup
+			var wg sync.WaitGroup
 			for i := range 4 {
-				all.Go(func() { do(body{fmt.Sprint("b-", i), size, 1}) })
+				wg.Go(func() { do(RandomBody{fmt.Sprint("b-", i), size, 1}) })
 			}
-			all.Wait()
+			wg.Wait()
 		}
 	}
 	loads := map[string]func(){
-		"files": four(func(b body) {
-			s.mustPut(b, size, "")
-			// Another process reads, as the function does with a body. Otherwise the probes would wait for this test.
-			got, err := exec.CommandContext(s.t.Context(), "curl", "-fsS", "-o", os.DevNull, "-w", "%{size_download}",
-				s.c.URL(0)+"/data/files/"+b.key).CombinedOutput()
+		"files": fourInParallel(func(b RandomBody) {
+			data.mustPutFile(b, size, "")
+			// Download in another process, just as the function reads async bodies in another process.
+			// Otherwise the download would delay the probes.
+			got, err := exec.CommandContext(data.t.Context(), "curl", "-fsS", "-o", os.DevNull, "-w", "%{size_download}",
+				data.c.URL(0)+"/data/files/"+b.key).CombinedOutput()
 			if err != nil || string(got) != fmt.Sprint(size) {
-				s.t.Errorf("reading %s: %s %v", b.key, got, err)
+				data.t.Errorf("reading %s: %s %v", b.key, got, err)
 			}
-			s.want("DELETE files/"+b.key, "", 204, "")
+			data.want("DELETE files/"+b.key, "", 204, "")
 		}),
-		"bodies": four(func(b body) { x.succeeded(x.accepted(0, b, size, "")) }),
+		"bodies": fourInParallel(func(b RandomBody) { large.waitForSuccess(large.submit(0, b, size, "")) }),
 	}
 	stop, peaks := make(chan struct{}), map[string]int{}
 	var watching sync.WaitGroup
-	watching.Go(func() { x.watchMemory(peaks, stop) })
-	waits := map[string][]time.Duration{}
-	for round := range 2 * n.runs(1, 4) {
-		beside := []string{"files", "bodies", "bodies", "files"}[round%4]
+	watching.Go(func() { large.watchMemory(peaks, stop) })
+	latencies := map[string][]time.Duration{}
+	for round := range 2 * chaos.size(1, 4) {
+		loadName := []string{"files", "bodies", "bodies", "files"}[round%4]
 		var warm []time.Duration
-		async := s.probe("/async-function/warm/x", func() { warm = s.probe("/function/warm/x", loads[beside]) })
-		waits["async "+beside] = append(waits["async "+beside], async...)
-		waits["warm "+beside] = append(waits["warm "+beside], warm...)
+		async := data.probeLatency("/async-function/warm/x", func() { warm = data.probeLatency("/function/warm/x", loads[loadName]) })
+		latencies["async "+loadName] = append(latencies["async "+loadName], async...)
+		latencies["warm "+loadName] = append(latencies["warm "+loadName], warm...)
 	}
 	close(stop)
 	watching.Wait()
 	for _, calls := range []string{"async", "warm"} {
 		for _, p := range []int{50, 99} {
-			// A tenth is what equal loads differ by.
-			n.within(s.t, fmt.Sprintf("p%d of %s calls beside files, against 1.1 of that beside async bodies", p, calls),
-				percentile(waits[calls+" files"], p), percentile(waits[calls+" bodies"], p)*11/10)
+			// Identical loads differ by about 10 %.
+			chaos.checkWithTolerance(data.t, fmt.Sprintf("p%d of %s calls beside files, against 1.1 of that beside async bodies", p, calls),
+				testkit.Percentile(latencies[calls+" files"], p), testkit.Percentile(latencies[calls+" bodies"], p)*11/10)
 		}
 	}
-	s.t.Logf("figure MiB of memory at most: %v", peaks)
+	data.t.Logf("figure MiB of memory at most: %v", peaks)
 	for name, peak := range peaks {
 		if peak > 200 || strings.HasPrefix(name, "edge") && peak > 80 {
-			s.t.Errorf("%s took %d MiB", name, peak)
+			data.t.Errorf("%s took %d MiB", name, peak)
 		}
 	}
 }
 
-// fill writes values of 100 bytes with ids of 32 hex digits, by the client that edges use. A zero end is none.
-func (s store) fill(prefix string, count int, end func(i int) time.Time) {
-	client := s.c.Client(queueclient.Options{Name: "fill"})
+// fillValues writes count values of 100 bytes, with ids of 32 hex digits, through the queue client that edges
+// use. A zero expiry means that the value does not expire.
+func (data DataClient) fillValues(prefix string, count int, expiry func(i int) time.Time) {
+	client := data.c.Client(queueclient.Options{Name: "fill"})
 	var next atomic.Int64
 	var writers sync.WaitGroup
 	for range 512 {
 		writers.Go(func() {
-			for i := int(next.Add(1)); i <= count && !s.t.Failed(); i = int(next.Add(1)) {
+			for i := int(next.Add(1)); i <= count && !data.t.Failed(); i = int(next.Add(1)) {
 				r := &wire.DataRequest{
-					Method: http.MethodPost, Table: wire.DataTable_DATA_TABLE_SETS, Id: []byte(idOf(prefix, i)),
+					Method: http.MethodPost, Table: wire.DataTable_DATA_TABLE_SETS, Id: []byte(valueID(prefix, i)),
 					Body: []byte(strings.Repeat("v", 100)),
 				}
-				if at := end(i); !at.IsZero() {
+				if at := expiry(i); !at.IsZero() {
 					r.Query = fmt.Append(nil, "ttl=", time.Until(at).Milliseconds())
 				}
-				if got, err := client.AskData(s.t.Context(), r); err != nil || got.GetAnswer().GetStatus() != http.StatusOK {
-					s.t.Errorf("value %d: %v %v", i, got, err)
+				if got, err := client.AskData(data.t.Context(), r); err != nil || got.GetAnswer().GetStatus() != http.StatusOK {
+					data.t.Errorf("value %d: %v %v", i, got, err)
 				}
 			}
 		})
@@ -182,69 +186,69 @@ func (s store) fill(prefix string, count int, end func(i int) time.Time) {
 	writers.Wait()
 }
 
-func idOf(prefix string, i int) string {
+func valueID(prefix string, i int) string {
 	return fmt.Sprintf("%s%x", prefix, sha256.Sum256([]byte(strconv.Itoa(i))))[:32]
 }
 
-// anonymous is the memory of a process without its files, in MiB.
-func anonymous(pid int) int {
+// anonMemoryMiB returns the resident memory of a process, excluding mapped files.
+func anonMemoryMiB(pid int) int {
 	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	_, rest, _ := strings.Cut(string(status), "RssAnon:")
 	var kib int
-	_, _ = fmt.Sscan(rest, &kib) // 0 for a process that has gone
+	_, _ = fmt.Sscan(rest, &kib) // 0 if the process has exited
 	return kib >> 10
 }
 
-func aMillionValues(s store, n nemesis) {
-	values := n.runs(50_000, 1_000_000)
+func measureMillionValues(data DataClient, chaos Chaos) {
+	values := chaos.size(50_000, 1_000_000)
 	before := map[string]int{}
-	for _, node := range s.c.Queues() {
-		before[node] = anonymous(s.c.PID(node))
+	for _, node := range data.c.Queues() {
+		before[node] = anonMemoryMiB(data.c.PID(node))
 	}
-	began := time.Now()
-	s.fill("", values-values/10, func(int) time.Time { return time.Time{} })
-	// The last tenth ends within one second, some time after it is written.
-	calm := time.Duration(n.runs(1, 5)) * time.Second
-	first := time.Now().Add(time.Since(began)/3 + calm + time.Second)
-	apart := time.Second / time.Duration(values/10)
-	s.fill("e", values/10, func(i int) time.Time { return first.Add(time.Duration(i) * apart) })
-	for _, node := range s.c.Queues() {
-		more := anonymous(s.c.PID(node)) - before[node]
-		s.t.Logf("figure %d values, written in %v: %d MiB more on %s (bar 150)", values, time.Since(began), more, node)
+	start := time.Now()
+	data.fillValues("", values-values/10, func(int) time.Time { return time.Time{} })
+	// The last tenth of the values expires within one second, a while after it is written.
+	baselineWindow := time.Duration(chaos.size(1, 5)) * time.Second
+	firstExpiry := time.Now().Add(time.Since(start)/3 + baselineWindow + time.Second)
+	spacing := time.Second / time.Duration(values/10)
+	data.fillValues("e", values/10, func(i int) time.Time { return firstExpiry.Add(time.Duration(i) * spacing) })
+	for _, node := range data.c.Queues() {
+		more := anonMemoryMiB(data.c.PID(node)) - before[node]
+		data.t.Logf("figure %d values, written in %v: %d MiB more on %s (target 150)", values, time.Since(start), more, node)
 		if more > 150 {
-			s.t.Errorf("%s takes %d MiB more", node, more)
+			data.t.Errorf("%s takes %d MiB more", node, more)
 		}
 	}
 	var pages []time.Duration
 	for i := range 16 {
-		began := time.Now()
-		if ids, _ := s.listed(fmt.Sprintf("GET sets?prefix=%x&limit=100", i)); len(strings.Fields(ids)) != 100 {
-			s.t.Errorf("a page has %s", ids)
+		start := time.Now()
+		if ids, _ := data.list(fmt.Sprintf("GET sets?prefix=%x&limit=100", i)); len(strings.Fields(ids)) != 100 {
+			data.t.Errorf("a page has %s", ids)
 		}
-		pages = append(pages, time.Since(began))
+		pages = append(pages, time.Since(start))
 	}
-	n.within(s.t, "a page of 100 by prefix", figures.Median(pages), 10*time.Millisecond)
+	chaos.checkWithTolerance(data.t, "a page of 100 by prefix", figures.Median(pages), 10*time.Millisecond)
 
 	const accept = "/async-function/warm/x"
-	pace(time.Until(first.Add(-calm)))
-	quiet := s.probe(accept, func() { pace(time.Until(first)) })
-	ending := s.probe(accept, func() {
-		// The leader has stamped each end a little later than the test has meant it.
-		pace(time.Until(first.Add(time.Second + 100*time.Millisecond)))
+	Sleep(time.Until(firstExpiry.Add(-baselineWindow)))
+	baseline := data.probeLatency(accept, func() { Sleep(time.Until(firstExpiry)) })
+	duringExpiry := data.probeLatency(accept, func() {
+		// The leader sets each expiry slightly later than the test calculated it.
+		Sleep(time.Until(firstExpiry.Add(time.Second + 100*time.Millisecond)))
 		for i := values / 10; i > values/10-20; i-- {
-			s.want("GET sets/"+idOf("e", i), "", 404, anything)
+			data.want("GET sets/"+valueID("e", i), "", 404, anyBody)
 		}
-		s.c.Eventually(time.Minute, "what has ended is removed", func() error {
-			if left := gauge(s.t, s.c, "queue-0", `slimfaas_data_items{table="sets"}`); int(left) != values-values/10 {
-				pace(2 * time.Second) // a page of metrics delays the probes, too
+		data.c.Eventually(time.Minute, "the expired values are removed", func() error {
+			if left := nodeMetric(data.t, data.c, "queue-0", `slimfaas_data_items{table="sets"}`); int(left) != values-values/10 {
+				Sleep(2 * time.Second) // scraping the metrics also delays the probes
 				return fmt.Errorf("%.0f values", left)
 			}
 			return nil
 		})
 	})
-	if len(quiet) < 50 {
-		s.t.Fatalf("only %d calls were timed before the values ended", len(quiet))
+	if len(baseline) < 50 {
+		data.t.Fatalf("only %d calls were timed before the values ended", len(baseline))
 	}
-	n.within(s.t, fmt.Sprintf("p99 of accepts in the %v of removing, against twice that before", time.Since(first)),
-		percentile(ending, 99), 2*percentile(quiet, 99))
+	chaos.checkWithTolerance(data.t, fmt.Sprintf("p99 of accepts in the %v of removing, against twice that before", time.Since(firstExpiry)),
+		testkit.Percentile(duringExpiry, 99), 2*testkit.Percentile(baseline, 99))
 }

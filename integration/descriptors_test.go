@@ -16,21 +16,21 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// keptConnection is a caller's keep-alive connection.
-type keptConnection struct {
+// keepAliveConn is a caller's keep-alive connection.
+type keepAliveConn struct {
 	net.Conn
 	responses *bufio.Reader
 }
 
-func dialKept(t *testing.T, c *cluster.Cluster) keptConnection {
+func dialKeepAlive(t *testing.T, c *cluster.Cluster) keepAliveConn {
 	t.Helper()
 	conn := dialRaw(t, strings.TrimPrefix(c.URL(0), "http://"), "")
 	must(t, conn.SetDeadline(time.Now().Add(time.Minute)))
-	return keptConnection{conn, bufio.NewReader(conn)}
+	return keepAliveConn{conn, bufio.NewReader(conn)}
 }
 
 // post calls the function shop, and returns an error unless it responds with 200.
-func (k keptConnection) post(path string) error {
+func (k keepAliveConn) post(path string) error {
 	_, err := fmt.Fprintf(k, "POST /function/shop/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx", path)
 	if err != nil {
 		return err
@@ -54,14 +54,14 @@ func startWithFewDescriptors(t *testing.T, shop http.HandlerFunc, env ...string)
 	t.Cleanup(server.Close)
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 1, Env: env, Prelude: map[string]string{"edge": "ulimit -n 128"},
-		Functions: newRecords(t).yaml(fn{name: "shop", debugURL: server.URL}),
+		Functions: NewRecords(t).functionsYAML(Function{name: "shop", debugURL: server.URL}),
 	})
-	must(t, dialKept(t, c).post(""))
+	must(t, dialKeepAlive(t, c).post(""))
 	return c
 }
 
-func TestIdleConnectionsGiveWayWhenDescriptorsAreFew(t *testing.T) {
-	inCompany(t)
+func TestIdleConnectionsAreClosedWhenDescriptorsRunOut(t *testing.T) {
+	LimitedParallel(t)
 	for limit, warning := range map[string]string{
 		"10000": "the limit of open files is too low", "0": "out of file descriptors",
 	} {
@@ -70,22 +70,22 @@ func TestIdleConnectionsGiveWayWhenDescriptorsAreFew(t *testing.T) {
 				w.Header().Set("Connection", "close") // each call needs a new descriptor for the function, too
 			}, "EDGE_MAX_CONNECTIONS="+limit)
 			for i := range 160 {
-				if err := dialKept(t, c).post(""); err != nil {
+				if err := dialKeepAlive(t, c).post(""); err != nil {
 					t.Fatalf("caller %d: %v", i, err)
 				}
 			}
 			if !strings.Contains(c.Log("edge-0"), warning) {
-				t.Errorf("the log does not say %q", warning)
+				t.Errorf("the log does not contain %q", warning)
 			}
 		})
 	}
 }
 
-// The event loop gives a slow call back to a goroutine, which takes a descriptor for a moment.
+// The event loop hands a slow call back to a goroutine, which briefly needs an extra file descriptor.
 func TestRunningCallsSurviveWithoutFreeDescriptors(t *testing.T) {
-	inCompany(t)
+	LimitedParallel(t)
 	const callers = 8
-	began, release := make(chan struct{}, callers), make(chan struct{})
+	entered, release := make(chan struct{}, callers), make(chan struct{})
 	finish := sync.OnceFunc(func() { close(release) })
 	defer finish()
 	var warm sync.WaitGroup
@@ -96,13 +96,13 @@ func TestRunningCallsSurviveWithoutFreeDescriptors(t *testing.T) {
 			warm.Done()
 			warm.Wait()
 		case "/slow":
-			began <- struct{}{}
+			entered <- struct{}{}
 			<-release
 		}
 	}, "EDGE_MAX_CONNECTIONS=0")
 	results := make(chan error, callers)
 	for range callers {
-		conn := dialKept(t, c)
+		conn := dialKeepAlive(t, c)
 		go func() {
 			err := conn.post("warm")
 			for i := 0; i < 20 && err == nil; i++ {
@@ -115,9 +115,9 @@ func TestRunningCallsSurviveWithoutFreeDescriptors(t *testing.T) {
 		}()
 	}
 	for range callers {
-		next(t, began)
+		receive(t, entered)
 	}
-	for range 150 { // requests that have begun, so that the edge cannot close their connections
+	for range 150 { // partial requests, whose connections the edge cannot close as idle
 		dialRaw(t, strings.TrimPrefix(c.URL(0), "http://"), "POST /function/shop/ HTTP/1.1\r\n")
 	}
 	c.Eventually(time.Minute, "the edge has no free descriptor", func() error {
@@ -127,11 +127,11 @@ func TestRunningCallsSurviveWithoutFreeDescriptors(t *testing.T) {
 		}
 		return nil
 	})
-	pace(time.Second) // longer than a call stays on the event loop
+	Sleep(time.Second) // longer than a call stays on the event loop
 	finish()
 	for range callers {
-		if err := next(t, results); err != nil {
-			t.Errorf("a running call was cut: %v", err)
+		if err := receive(t, results); err != nil {
+			t.Errorf("a running call was interrupted: %v", err)
 		}
 	}
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// readyReplicas waits until status shows n ready replicas of a function.
-func readyReplicas(c *cluster.Cluster, function string, n int) {
+// waitForReadyReplicas waits until the function's status shows exactly n ready replicas.
+func waitForReadyReplicas(c *cluster.Cluster, function string, n int) {
 	c.Eventually(30*time.Second, fmt.Sprintf("%d ready replicas of %s", n, function), func() error {
 		status, body, err := c.Get(0, "/status-function/"+function)
-		if err := wantStatus(status, 200, body, err); err != nil {
+		if err := checkStatus(status, 200, body, err); err != nil {
 			return err
 		}
 		var s struct{ NumberReady int }
@@ -30,32 +30,33 @@ func readyReplicas(c *cluster.Cluster, function string, n int) {
 	})
 }
 
+// eventResult is one entry of the delivery report that a publisher can request.
 type eventResult struct {
 	Function, Replica, Error string
 	Status, Tries            int
 	DurationMs               float64
 }
 
-func publishReachesEachReplicaOnce() scenario {
+func TestPublishReachesEachReplicaOnce(t *testing.T) {
 	noRetry := `{"DefaultPublish":{"HttpTimeout":3,"TimeoutRetries":[]}}`
-	return scenario{[]fn{
+	runOnSharedCluster(t, []Function{
 		{name: "one", annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "Public:reload,Private:secret,s3:ObjectCreated:Put"}},
 		{name: "two", annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "reload,fail", "Configuration": noRetry}},
 		{name: "asleep", annotations: map[string]string{"SubscribeEvents": "reload,lonely"}},
-	}, func(t *testing.T, c *cluster.Cluster, rec records) {
-		readyReplicas(c, "one", 2)
-		readyReplicas(c, "two", 2)
+	}, func(c *cluster.Cluster, rec Records) {
+		waitForReadyReplicas(c, "one", 2)
+		waitForReadyReplicas(c, "two", 2)
 
 		status, body, err := c.Do(0, http.MethodPost, "/publish-event/reload/hello?x=1", http.Header{"X-Mine": {"kept"}}, []byte(`{"a":1}`))
-		if err := wantStatus(status, 204, body, err); err != nil {
+		if err := checkStatus(status, 204, body, err); err != nil {
 			t.Fatal(err)
 		}
 		for _, f := range []string{"one", "two"} {
 			var replicas []string
-			for _, l := range rec.started(t, f) {
-				replicas = append(replicas, l.Replica)
-				if l.Method != "POST" || l.URI != "/hello?x=1" || l.Body != `{"a":1}` || l.Header.Get("X-Mine") != "kept" {
-					t.Errorf("%s got %s %s %q", f, l.Method, l.URI, l.Body)
+			for _, record := range rec.requests(t, f) {
+				replicas = append(replicas, record.Replica)
+				if record.Method != "POST" || record.URI != "/hello?x=1" || record.Body != `{"a":1}` || record.Header.Get("X-Mine") != "kept" {
+					t.Errorf("%s got %s %s %q", f, record.Method, record.URI, record.Body)
 				}
 			}
 			slices.Sort(replicas)
@@ -63,7 +64,7 @@ func publishReachesEachReplicaOnce() scenario {
 				t.Errorf("%s was called on replicas %v, want each once", f, replicas)
 			}
 		}
-		if n := len(rec.started(t, "asleep")); n != 0 {
+		if n := len(rec.requests(t, "asleep")); n != 0 {
 			t.Errorf("a sleeping subscriber got %d calls", n)
 		}
 
@@ -71,19 +72,19 @@ func publishReachesEachReplicaOnce() scenario {
 			for _, m := range []string{"GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"} {
 				for _, path := range []string{"/publish-event/reload", "/publish-event/reload/a/b"} {
 					status, body, err := c.Do(0, m, path, nil, nil)
-					if err := wantStatus(status, 204, body, err); err != nil {
+					if err := checkStatus(status, 204, body, err); err != nil {
 						t.Errorf("%s %s: %v", m, path, err)
 					}
 				}
 			}
 		})
 		t.Run("a name with colons is a whole name", func(t *testing.T) {
-			before := len(rec.started(t, "one"))
+			before := len(rec.requests(t, "one"))
 			status, body, err := c.Do(0, "POST", "/publish-event/s3:ObjectCreated:Put", nil, nil)
-			if err := wantStatus(status, 204, body, err); err != nil {
+			if err := checkStatus(status, 204, body, err); err != nil {
 				t.Error(err)
 			}
-			if got := len(rec.started(t, "one")) - before; got != 2 {
+			if got := len(rec.requests(t, "one")) - before; got != 2 {
 				t.Errorf("%d replicas got it, want 2", got)
 			}
 			wantProblem(t, c, "POST", "/publish-event/ObjectCreated:Put", nil, nil, 404)
@@ -94,16 +95,16 @@ func publishReachesEachReplicaOnce() scenario {
 		})
 		t.Run("subscribers at zero get nothing (C7)", func(t *testing.T) {
 			status, body, err := c.Do(0, "POST", "/publish-event/lonely", nil, nil)
-			if err := wantStatus(status, 204, body, err); err != nil {
+			if err := checkStatus(status, 204, body, err); err != nil {
 				t.Error(err)
 			}
 			if n := c.Replicas("asleep"); n != 0 {
 				t.Errorf("an event woke the function")
 			}
 		})
-		t.Run("report tells who failed", func(t *testing.T) {
+		t.Run("the report lists failed deliveries", func(t *testing.T) {
 			status, body, err := c.Do(0, "POST", "/publish-event/fail/x?status=418", http.Header{"Prefer": {"return=representation"}}, nil)
-			if err := wantStatus(status, 200, body, err); err != nil {
+			if err := checkStatus(status, 200, body, err); err != nil {
 				t.Fatal(err)
 			}
 			var report []eventResult
@@ -116,15 +117,15 @@ func publishReachesEachReplicaOnce() scenario {
 				}
 			}
 		})
-		t.Run("a hanging subscriber holds up nobody", func(t *testing.T) {
-			before := len(rec.started(t, "one"))
+		t.Run("a hanging subscriber does not delay the others", func(t *testing.T) {
+			before := len(rec.requests(t, "one"))
 			done := make(chan []byte, 1)
 			go func() {
 				_, body, _ := c.Do(0, "POST", "/publish-event/reload/slow?ms=5000", http.Header{"Prefer": {"return=representation"}}, nil)
 				done <- body
 			}()
 			c.Eventually(2*time.Second, "the others got theirs at once", func() error {
-				if n := len(rec.started(t, "one")) - before; n != 2 {
+				if n := len(rec.requests(t, "one")) - before; n != 2 {
 					return fmt.Errorf("%d", n)
 				}
 				return nil
@@ -140,5 +141,5 @@ func publishReachesEachReplicaOnce() scenario {
 				}
 			}
 		})
-	}}
+	})
 }

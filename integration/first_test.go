@@ -15,14 +15,15 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestFirstApplications: what people start with has no /health, a port of its own, or listens on ::1 alone. It is called where it listens. Of two that
-// want one port the second says who has it, and takes over when that one is gone.
-func TestFirstApplications(t *testing.T) {
-	inCompany(t)
+// Typical first applications have no /health, use a fixed port, or listen only on ::1. Each must be called
+// where it actually listens. If two want the same port, the second reports which function has it, and starts
+// when the port is free.
+func TestUnconfiguredApplicationsWork(t *testing.T) {
+	LimitedParallel(t)
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("needs python3")
 	}
-	own := cluster.FreeRange(t, 1)
+	fixedPort := cluster.FreeRange(t, 1)
 	const sleeps = `annotations: {SlimFaas/Function: "true", SlimFaas/TimeoutSecondBeforeSetReplicasMin: "1"}`
 	demo := filepath.Join(cluster.Bin(), "demo-function")
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: fmt.Sprintf(`
@@ -30,32 +31,32 @@ func TestFirstApplications(t *testing.T) {
   newer: {command: [python3, -m, http.server, --bind, "::1", "{port}"], %[1]s}
   fixed: {command: [sh, -c, "PORT=%[2]d exec %[3]s"], %[1]s}
   rival: {command: [sh, -c, "PORT=%[2]d %[3]s"], %[1]s}
-`, sleeps, own, demo)})
+`, sleeps, fixedPort, demo)})
 
-	answers := func(function, path, want string) {
+	wantResponse := func(function, path, want string) {
 		t.Helper()
 		if status, body, err := c.Get(0, "/function/"+function+path); err != nil || status != http.StatusOK || !strings.Contains(string(body), want) {
 			t.Errorf("%s: %d %s, %v", function, status, body, err)
 		}
 	}
-	answers("fixed", "/hello/x", "Hello x")
-	resume := make(chan struct{})
+	wantResponse("fixed", "/hello/x", "Hello x")
+	stop := make(chan struct{})
 	var busy sync.WaitGroup
-	busy.Go(func() { // keeps it awake, and with it the port taken
+	busy.Go(func() { // keep the function awake, so that its port stays taken
 		for {
 			select {
-			case <-resume:
+			case <-stop:
 				return
 			default:
-				answers("fixed", "/slow?ms=200", "")
+				wantResponse("fixed", "/slow?ms=200", "")
 			}
 		}
 	})
-	release := sync.OnceFunc(func() { close(resume); busy.Wait() })
+	release := sync.OnceFunc(func() { close(stop); busy.Wait() })
 	defer release()
-	taken := regexp.MustCompile(fmt.Sprintf(`port %d is taken by the function fixed \(pid \d+\)`, own))
+	taken := regexp.MustCompile(fmt.Sprintf(`port %d is taken by the function fixed \(pid \d+\)`, fixedPort))
 	for _, path := range []string{"/function/rival/", "/explain/rival", "/"} {
-		c.Eventually(30*time.Second, path+" says who has the port", func() error { // once the rival has tried it
+		c.Eventually(30*time.Second, path+" reports who has the port", func() error { // after the rival's first start
 			header := http.Header{"Prefer": {"wait=2"}, "Accept": {"application/json"}}
 			if status, body, err := c.Do(0, http.MethodGet, path, header, nil); err != nil || !taken.Match(body) {
 				return fmt.Errorf("%d %s (%w)", status, body, err)
@@ -64,39 +65,40 @@ func TestFirstApplications(t *testing.T) {
 		})
 	}
 	release()
-	answers("rival", "/hello/y", "Hello y")
+	wantResponse("rival", "/hello/y", "Hello y")
 	if n := len(taken.FindAllString(c.Output(), -1)); n != 1 {
-		t.Errorf("the terminal says %d times who has the port:\n%s", n, c.Output())
+		t.Errorf("the terminal reports %d times who has the port:\n%s", n, c.Output())
 	}
 	if n := strings.Count(c.Log("fn-rival-0"), "started, pid"); n != 2 {
-		t.Errorf("the function whose port was taken was started %d times, want once in vain and once when it was free", n)
+		t.Errorf("the function whose port was taken was started %d times, want one failed and one successful start", n)
 	}
 
-	answers("newer", "/", "Directory listing")
-	answers("files", "/", "Directory listing")
-	c.Eventually(30*time.Second, "it sleeps", asleep(c, "files"))
+	wantResponse("newer", "/", "Directory listing")
+	wantResponse("files", "/", "Directory listing")
+	c.Eventually(30*time.Second, "it sleeps", checkAsleep(c, "files"))
 	c.Stop(syscall.SIGTERM)
 	c.Run()
-	answers("files", "/", "Directory listing")
+	wantResponse("files", "/", "Directory listing")
 	if n := strings.Count(c.Log("fn-files-0"), "GET /health"); n != 1 {
-		t.Errorf("it was asked %d times for a /health that it does not have, want once in its life:\n%s", n, c.Log("fn-files-0"))
+		t.Errorf("the missing /health was requested %d times, want once:\n%s", n, c.Log("fn-files-0"))
 	}
 }
 
-// TestNoStackCallsTheFunctionsOfAnother: two that start at once, and whose functions have the same ports to choose from.
-func TestNoStackCallsTheFunctionsOfAnother(t *testing.T) {
-	inCompany(t)
+// Two stacks start functions at the same time from the same port range. Neither may call the other's
+// functions.
+func TestStacksWithSharedPortRangeStaySeparate(t *testing.T) {
+	LimitedParallel(t)
 	const functions = 10
 	var stacks [2]*cluster.Cluster
-	var recorded [2]records
+	var recorded [2]Records
 	first := cluster.FreeRange(t, 2*functions)
 	for i := range stacks {
-		recorded[i] = newRecords(t)
-		var all []fn
+		recorded[i] = NewRecords(t)
+		var all []Function
 		for n := range functions {
-			all = append(all, fn{name: fmt.Sprintf("shop-%d", n)})
+			all = append(all, Function{name: fmt.Sprintf("shop-%d", n)})
 		}
-		stacks[i] = cluster.Start(t, cluster.Options{Queues: 1, FirstPort: first, Ports: 2 * functions, Functions: recorded[i].yaml(all...)})
+		stacks[i] = cluster.Start(t, cluster.Options{Queues: 1, FirstPort: first, Ports: 2 * functions, Functions: recorded[i].functionsYAML(all...)})
 	}
 	for n := range functions {
 		name := fmt.Sprintf("shop-%d", n)
@@ -107,7 +109,7 @@ func TestNoStackCallsTheFunctionsOfAnother(t *testing.T) {
 				if status, body, err := c.Get(0, "/function/"+name+path); err != nil || status != http.StatusOK {
 					t.Errorf("%s of stack %d: %d %s, %v", name, i, status, body, err)
 				}
-				if got := recorded[i].started(t, name); len(got) != 1 || got[0].URI != path {
+				if got := recorded[i].requests(t, name); len(got) != 1 || got[0].URI != path {
 					t.Errorf("%s of stack %d has seen %+v", name, i, got)
 				}
 			})

@@ -14,49 +14,50 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// kill -9 a node of ours.
-func (o *operator) kill(name string) {
-	o.t.Helper()
-	x := o.extra[name]
-	if err := x.cmd.Process.Kill(); err != nil {
-		o.t.Fatal(err)
+// killNode sends SIGKILL to a node that QueueAdmin started.
+func (a *QueueAdmin) killNode(name string) {
+	a.t.Helper()
+	node := a.addedNodes[name]
+	if err := node.cmd.Process.Kill(); err != nil {
+		a.t.Fatal(err)
 	}
-	_ = x.cmd.Wait() // killed
-	x.cmd = nil
+	_ = node.cmd.Wait() // killed
+	node.cmd = nil
 }
 
-// ended waits until a node of ours has ended by itself, and gives what it said from then on.
-func (o *operator) ended(name string, from int) string {
-	o.t.Helper()
-	x := o.extra[name]
-	over := make(chan struct{})
-	go func() { _ = x.cmd.Wait(); close(over) }()
+// waitForExit waits until an added node exits by itself, and returns its log from logOffset on.
+func (a *QueueAdmin) waitForExit(name string, logOffset int) string {
+	a.t.Helper()
+	node := a.addedNodes[name]
+	exited := make(chan struct{})
+	go func() { _ = node.cmd.Wait(); close(exited) }()
 	select {
-	case <-over:
-		x.cmd = nil
+	case <-exited:
+		node.cmd = nil
 	case <-time.After(30 * time.Second):
-		_ = x.cmd.Process.Kill()
-		<-over
-		x.cmd = nil
-		o.t.Fatalf("%s does not end by itself: %s", name, o.log(name)[from:])
+		_ = node.cmd.Process.Kill()
+		<-exited
+		node.cmd = nil
+		a.t.Fatalf("%s does not end by itself: %s", name, a.nodeLog(name)[logOffset:])
 	}
-	return o.log(name)[from:]
+	return a.nodeLog(name)[logOffset:]
 }
 
-func (o *operator) log(name string) string {
-	raw, err := os.ReadFile(filepath.Join(o.c.State, "logs", name+".log"))
+// nodeLog returns the log of an added node.
+func (a *QueueAdmin) nodeLog(name string) string {
+	raw, err := os.ReadFile(filepath.Join(a.c.State, "logs", name+".log"))
 	if err != nil {
-		o.t.Fatal(err)
+		a.t.Fatal(err)
 	}
 	return string(raw)
 }
 
-// serves waits until a node of ours votes and is ready.
-func (o *operator) serves(name string) {
-	o.t.Helper()
-	o.c.Eventually(60*time.Second, name+" votes and is ready", func() error {
+// waitUntilVoting waits until an added node is a voter and is ready.
+func (a *QueueAdmin) waitUntilVoting(name string) {
+	a.t.Helper()
+	a.c.Eventually(60*time.Second, name+" votes and is ready", func() error {
 		for path, want := range map[string]string{"/ready": "", "/metrics": "\nslimfaas_queue_votes 1\n"} {
-			res, err := cluster.Client.Get("http://" + o.extra[name].admin + path)
+			res, err := cluster.Client.Get("http://" + a.addedNodes[name].admin + path)
 			if err != nil {
 				return err
 			}
@@ -75,57 +76,58 @@ func (o *operator) serves(name string) {
 	})
 }
 
-// Nodes are added to a single one under load, killed without warning, and lose their directories; QUEUE_JOIN stays set, as
-// operators are told. A lost directory is refused, rejoins, and nothing is lost.
-func TestOperateAddedNodesAreKilledAndALostOneRejoins(t *testing.T) {
-	inCompany(t)
-	c, r, o := operated(t, 1)
-	load := produce(c, 3)
-	one, two := o.start("queue-1"), o.start("queue-2")
-	o.must("add", one, two)
+// Nodes are added to a single-node queue under load, are killed, and lose their data directories. QUEUE_JOIN
+// stays set, as the documentation advises. A node without its directory must refuse to start until it
+// rejoins, and no call may be lost.
+func TestOperateAddedNodesSurviveKillsAndRejoin(t *testing.T) {
+	LimitedParallel(t)
+	c, rec, admin := startWithAdmin(t, 1)
+	load := startProducer(c, 3)
+	one, two := admin.startNewNode("queue-1"), admin.startNewNode("queue-2")
+	admin.mustRun("add", one, two)
 	for _, name := range []string{"queue-1", "queue-2"} {
-		o.kill(name)
-		o.run(name)
-		o.serves(name)
+		admin.killNode(name)
+		admin.launchNode(name)
+		admin.waitUntilVoting(name)
 	}
-	load.reach(c, 100)
+	load.waitForAccepted(c, 100)
 
 	const victim = "queue-2"
-	o.kill(victim)
-	must(t, os.RemoveAll(o.extra[victim].dir))
-	from := len(o.log(victim))
-	o.run(victim)
-	installation := o.status().Installation
-	if said := o.ended(victim, from); !strings.Contains(said, "queue rejoin "+installation) {
-		t.Errorf("a voter without its directory, with QUEUE_JOIN, says: %s", said)
+	admin.killNode(victim)
+	must(t, os.RemoveAll(admin.addedNodes[victim].dir))
+	logOffset := len(admin.nodeLog(victim))
+	admin.launchNode(victim)
+	installation := admin.status().Installation
+	if output := admin.waitForExit(victim, logOffset); !strings.Contains(output, "queue rejoin "+installation) {
+		t.Errorf("a voter without its directory, with QUEUE_JOIN, reports: %s", output)
 	}
-	must(t, o.offline(victim, "rejoin", installation))
-	o.run(victim)
-	o.serves(victim)
-	c.Kill("queue-0") // the two that were added are the majority
-	load.reach(c, load.count.Load()+50)
+	must(t, admin.runOffline(victim, "rejoin", installation))
+	admin.launchNode(victim)
+	admin.waitUntilVoting(victim)
+	c.Kill("queue-0") // the two added nodes form the majority
+	load.waitForAccepted(c, load.count.Load()+50)
 
-	three, four := o.start("queue-3"), o.start("queue-4")
-	o.must("add", three, four)
-	o.kill("queue-4")
-	must(t, os.RemoveAll(o.extra["queue-4"].dir))
-	o.must("remove", "queue-4", "--allow-even") // a dead one whose directory is gone
-	o.must("remove", "queue-3")
-	o.want("queue-0", "queue-1", "queue-2")
-	o.kill("queue-1") // while the removed one still runs
-	o.run("queue-1")
-	o.serves("queue-1")
-	load.end(t, c, r)
-	o.must("status")
+	three, four := admin.startNewNode("queue-3"), admin.startNewNode("queue-4")
+	admin.mustRun("add", three, four)
+	admin.killNode("queue-4")
+	must(t, os.RemoveAll(admin.addedNodes["queue-4"].dir))
+	admin.mustRun("remove", "queue-4", "--allow-even") // a dead node whose directory is gone
+	admin.mustRun("remove", "queue-3")
+	admin.wantVoters("queue-0", "queue-1", "queue-2")
+	admin.killNode("queue-1") // while the removed node is still running
+	admin.launchNode("queue-1")
+	admin.waitUntilVoting("queue-1")
+	load.stopAndVerify(t, c, rec)
+	admin.mustRun("status")
 }
 
-// offline runs a sub-command with a node's own environment.
-func (o *operator) offline(name string, args ...string) error {
-	o.t.Helper()
-	x := o.extra[name]
-	cmd := exec.CommandContext(o.t.Context(), filepath.Join(cluster.Bin(), "queue"), args...)
-	cmd.Env = append(x.env, "QUEUE_DATA_DIR="+x.dir)
+// runOffline runs a subcommand of bin/queue with the environment of an added node.
+func (a *QueueAdmin) runOffline(name string, args ...string) error {
+	a.t.Helper()
+	node := a.addedNodes[name]
+	cmd := exec.CommandContext(a.t.Context(), filepath.Join(cluster.Bin(), "queue"), args...)
+	cmd.Env = append(node.env, "QUEUE_DATA_DIR="+node.dir)
 	out, err := cmd.CombinedOutput()
-	o.t.Logf("queue %s on %s: %v\n%s", strings.Join(args, " "), name, err, out)
+	a.t.Logf("queue %s on %s: %v\n%s", strings.Join(args, " "), name, err, out)
 	return err
 }

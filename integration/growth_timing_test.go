@@ -10,50 +10,55 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// TestTimingGrowth: on two edges a function has 4 calls open at one time, and then 40. How long until the orchestrator is asked for more
-// replicas? Ten functions, one after the other. One more function has the load of the first, and only suggests.
+// TestTimingGrowth raises a function's concurrent calls from 4 to 40, on two edges, and measures how long it
+// takes until more replicas are requested. It does so for ten functions in turn. An eleventh function in
+// Suggest mode gets the same load as the first and must not be scaled.
 func TestTimingGrowth(t *testing.T) {
-	const functions, edges, few, many = 10, 2, 4, 40
+	const functions, edges, lowLoad, highLoad = 10, 2, 4, 40
 	const rules = `{"ReplicaMax":10,"Target":{"Concurrency":8}%s}`
-	rec := newRecords(t)
-	list := []fn{{name: "suggests", annotations: map[string]string{"Scale": fmt.Sprintf(rules, `,"Mode":"Suggest"`)}}}
+	rec := NewRecords(t)
+	list := []Function{{name: "suggests", annotations: map[string]string{"Scale": fmt.Sprintf(rules, `,"Mode":"Suggest"`)}}}
 	for i := range functions {
-		list = append(list, fn{name: fmt.Sprintf("grows%d", i), annotations: map[string]string{"Scale": fmt.Sprintf(rules, "")}})
+		list = append(list, Function{name: fmt.Sprintf("grows%d", i), annotations: map[string]string{"Scale": fmt.Sprintf(rules, "")}})
 	}
-	c := cluster.Start(t, cluster.Options{Edges: edges, Functions: rec.yaml(list...)})
-	var crowds []*callers
+	c := cluster.Start(t, cluster.Options{Edges: edges, Functions: rec.functionsYAML(list...)})
+	var pools []*CallerPool
 	for _, f := range list {
-		crowds = append(crowds, newCallers(c, edges, f.name, 500))
-		crowds[len(crowds)-1].are(few)
+		pools = append(pools, NewCallerPool(c, edges, f.name, 500))
+		pools[len(pools)-1].resize(lowLoad)
 	}
 	for _, f := range list {
-		c.Eventually(60*time.Second, f.name+" is known well", func() error {
-			x, err := explainScaling(c, 0, f.name)
-			if err == nil && (x.Scaling.Signals[0].Unknown != "" || x.Replicas.Wanted != 1) {
-				err = fmt.Errorf("%+v", x)
+		c.Eventually(60*time.Second, f.name+" has a known load", func() error {
+			explanation, err := explainScaling(c, 0, f.name)
+			if err == nil && (explanation.Scaling.Signals[0].Unknown != "" || explanation.Replicas.Wanted != 1) {
+				err = fmt.Errorf("%+v", explanation)
 			}
 			return err
 		})
 	}
 	var took []time.Duration
 	for i, f := range list[1:] {
-		began := time.Now()
-		crowds[i+1].are(many)
+		start := time.Now()
+		pools[i+1].resize(highLoad)
 		if i == 0 {
-			crowds[0].are(many)
+			pools[0].resize(highLoad)
 		}
-		for c.Replicas(f.name) == 1 {
-			if time.Since(began) > 20*time.Second {
-				x, err := explainScaling(c, 0, f.name)
-				t.Fatalf("%s has one replica for %d calls: %+v %v", f.name, many, x, err)
+		err := testkit.Poll(t.Context(), 20*time.Second, 2*time.Millisecond, func() error {
+			if c.Replicas(f.name) == 1 {
+				return errNotYet
 			}
-			pace(2 * time.Millisecond)
+			return nil
+		})
+		if err != nil {
+			explanation, err := explainScaling(c, 0, f.name)
+			t.Fatalf("%s has one replica for %d calls: %+v %v", f.name, highLoad, explanation, err)
 		}
-		took = append(took, time.Since(began))
+		took = append(took, time.Since(start))
 		if i > 0 {
-			crowds[i+1].are(0)
+			pools[i+1].resize(0)
 		}
 	}
 	c.Eventually(20*time.Second, "the suggestion is what the acting function does", func() error {
@@ -62,7 +67,7 @@ func TestTimingGrowth(t *testing.T) {
 			return err
 		}
 		acts, err := explainScaling(c, 0, "grows0")
-		if n := acts.Replicas.Wanted; err == nil && (n < many/8 || max(n-suggests.Scaling.Replicas, suggests.Scaling.Replicas-n) > 1) {
+		if n := acts.Replicas.Wanted; err == nil && (n < highLoad/8 || max(n-suggests.Scaling.Replicas, suggests.Scaling.Replicas-n) > 1) {
 			err = fmt.Errorf("it suggests %+v\nthe other does %+v", suggests, acts)
 		}
 		return err
@@ -73,7 +78,7 @@ func TestTimingGrowth(t *testing.T) {
 		}
 	}
 	for i, f := range list {
-		crowds[i].end(t, f.name)
+		pools[i].stopAndCheck(t, f.name)
 	}
 	slices.Sort(took)
 	median, worst := took[len(took)/2], took[len(took)-1]

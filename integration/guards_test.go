@@ -25,52 +25,52 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-func command(t *testing.T, name string, args ...string) {
+func mustRun(t *testing.T, name string, args ...string) {
 	t.Helper()
 	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
 		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
 	}
 }
 
-// ownDisks gives each queue node a file system of its own under the state directory. They are unmounted after the stack has
-// been stopped.
-func ownDisks(t *testing.T, megabytes int) (state string) {
+// mountNodeDisks mounts a separate file system for each queue node under a new state directory, which it
+// returns. The file systems are unmounted after the stack has stopped.
+func mountNodeDisks(t *testing.T, megabytes int) (state string) {
 	t.Helper()
 	testkit.NeedRoot(t, "mkfs.ext4", "mount", "umount", "fsfreeze")
-	state, err := os.MkdirTemp("", "slimfaas-test-") //nolint:usetesting // short: a unix socket's path has at most 107 bytes
+	state, err := os.MkdirTemp("", "slimfaas-test-") //nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(state) })
 	for n := range 3 {
-		image, at := filepath.Join(state, fmt.Sprintf("disk-%d", n)), filepath.Join(state, fmt.Sprintf("queue-%d", n))
-		if err := os.MkdirAll(at, 0o700); err != nil {
+		image, mountPoint := filepath.Join(state, fmt.Sprintf("disk-%d", n)), filepath.Join(state, fmt.Sprintf("queue-%d", n))
+		if err := os.MkdirAll(mountPoint, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		command(t, "truncate", "-s", fmt.Sprintf("%dM", megabytes), image)
-		command(t, "mkfs.ext4", "-q", "-m", "0", "-F", image)
-		if out, err := exec.Command("mount", "-o", "loop", image, at).CombinedOutput(); err != nil {
+		mustRun(t, "truncate", "-s", fmt.Sprintf("%dM", megabytes), image)
+		mustRun(t, "mkfs.ext4", "-q", "-m", "0", "-F", image)
+		if out, err := exec.Command("mount", "-o", "loop", image, mountPoint).CombinedOutput(); err != nil {
 			if os.Getenv("CI") == "true" {
 				t.Fatalf("mounting: %v\n%s", err, out)
 			}
 			t.Skipf("this machine mounts no loop devices: %s", out)
 		}
 		t.Cleanup(func() {
-			_ = exec.Command("fsfreeze", "-u", at).Run() // of a test that ended early
-			if out, err := exec.Command("umount", at).CombinedOutput(); err != nil {
-				t.Errorf("unmounting %s: %v\n%s", at, err, out)
+			_ = exec.Command("fsfreeze", "-u", mountPoint).Run() // in case the test ended while it was frozen
+			if out, err := exec.Command("umount", mountPoint).CombinedOutput(); err != nil {
+				t.Errorf("unmounting %s: %v\n%s", mountPoint, err, out)
 			}
 		})
 	}
 	return state
 }
 
-// fillTo so many percent of a disk is in use, by a file that is not the node's.
-func fillTo(t *testing.T, disk string, percent int) {
+// fillDisk resizes a filler file so that the given percentage of the disk is in use.
+func fillDisk(t *testing.T, disk string, percent int) {
 	t.Helper()
-	foreign := filepath.Join(disk, "foreign")
+	filler := filepath.Join(disk, "foreign")
 	if percent == 100 { // to the last block
-		f, err := os.OpenFile(foreign, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+		f, err := os.OpenFile(filler, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 		for chunk := make([]byte, 1<<20); err == nil; {
 			if _, err = f.Write(chunk); err != nil && len(chunk) > 4096 {
 				chunk, err = chunk[:4096], nil
@@ -79,19 +79,19 @@ func fillTo(t *testing.T, disk string, percent int) {
 		must(t, f.Close())
 		return
 	}
-	_ = os.Remove(foreign)
+	_ = os.Remove(filler)
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(disk, &s); err != nil {
 		t.Fatal(err)
 	}
 	used := s.Blocks - s.Bfree
 	if want := (used + s.Bavail) * uint64(percent) / 100; want > used {
-		command(t, "fallocate", "-l", strconv.FormatUint((want-used)*uint64(s.Bsize), 10), foreign)
+		mustRun(t, "fallocate", "-l", strconv.FormatUint((want-used)*uint64(s.Bsize), 10), filler)
 	}
 }
 
-// gauge of a queue node without labels.
-func gauge(t testing.TB, c *cluster.Cluster, node, name string) float64 {
+// nodeMetric returns the value of one series from a queue node's /metrics, or -1 if it cannot be read.
+func nodeMetric(t testing.TB, c *cluster.Cluster, node, name string) float64 {
 	t.Helper()
 	res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[node]["admin"]))
 	if err != nil {
@@ -108,97 +108,98 @@ func gauge(t testing.TB, c *cluster.Cluster, node, name string) float64 {
 	return -1
 }
 
-// feeder sends calls until it is stopped, and keeps the ledger of them and of the test's own.
-type feeder struct {
+// asyncLoad submits async calls until it is stopped. Its ledger also includes the calls that the test makes
+// with call.
+type asyncLoad struct {
 	history.Ledger
 	cluster *cluster.Cluster
 	next    atomic.Int64
-	ended   chan struct{}
+	stopped chan struct{}
 	once    sync.Once
 	clients sync.WaitGroup
 }
 
-// feed with so many clients, each of which waits between two calls.
-func feed(c *cluster.Cluster, clients int, wait time.Duration) *feeder {
-	f := &feeder{cluster: c, ended: make(chan struct{})}
+// startAsyncLoad starts clients that each pause for wait between two calls.
+func startAsyncLoad(c *cluster.Cluster, clients int, wait time.Duration) *asyncLoad {
+	f := &asyncLoad{cluster: c, stopped: make(chan struct{})}
 	for range clients {
 		f.clients.Go(func() {
 			for {
 				select {
-				case <-f.ended:
+				case <-f.stopped:
 					return
 				default:
 				}
 				if a := f.call(); a.Outcome != history.OK {
-					pace(50 * time.Millisecond) // of a client that was refused
+					Sleep(50 * time.Millisecond) // back off after a rejection
 				}
-				pace(wait)
+				Sleep(wait)
 			}
 		})
 	}
 	return f
 }
 
-// call once, under a key of its own.
-func (f *feeder) call() history.Attempt {
+// call submits one call with a unique key.
+func (f *asyncLoad) call() history.Attempt {
 	a := enqueue(f.cluster, 0, "work", fmt.Sprintf("%d-0", f.next.Add(1)), "&ms=1")
 	f.Add(a)
 	return a
 }
 
-func (f *feeder) stop() {
-	f.once.Do(func() { close(f.ended) })
+func (f *asyncLoad) stop() {
+	f.once.Do(func() { close(f.stopped) })
 	f.clients.Wait()
 }
 
-func guardedFunction(rec records) string {
-	return rec.yaml(fn{name: "work", annotations: map[string]string{
+func workFunctionYAML(rec Records) string {
+	return rec.functionsYAML(Function{name: "work", annotations: map[string]string{
 		"ReplicasMin": "1", "NumberParallelRequest": "32", "NumberParallelRequestPerPod": "32",
 	}})
 }
 
-// level waits for a level of a node's disk.
-func level(t *testing.T, c *cluster.Cluster, node string, want float64) {
+// waitForDiskLevel waits until a node reports the given level of disk pressure, where 0 is normal.
+func waitForDiskLevel(t *testing.T, c *cluster.Cluster, node string, want float64) {
 	t.Helper()
 	c.Eventually(30*time.Second, fmt.Sprintf("disk level %g on %s", want, node), func() error {
-		if got := gauge(t, c, node, "slimfaas_queue_disk_level"); got != want {
+		if got := nodeMetric(t, c, node, "slimfaas_queue_disk_level"); got != want {
 			return fmt.Errorf("level %g", got)
 		}
 		return nil
 	})
 }
 
-func disk(c *cluster.Cluster, node string) string { return filepath.Join(c.State, node) }
+func nodeDir(c *cluster.Cluster, node string) string { return filepath.Join(c.State, node) }
 
-// Q6: the disk of the leader, of a follower, and of all fills up.
-func TestAFullDiskIsRefusedInTimeAndLosesNothing(t *testing.T) {
-	inCompany(t)
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{State: ownDisks(t, 256), Functions: guardedFunction(rec)})
+// This is fault Q6: the disk fills up on the leader, then on a follower, then on all nodes.
+func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
+	LimitedParallel(t)
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{State: mountNodeDisks(t, 256), Functions: workFunctionYAML(rec)})
 	names := []string{"queue-0", "queue-1", "queue-2"}
 	pids := map[string]int{}
 	for _, name := range names {
 		pids[name] = c.PID(name)
 	}
 	leader := c.QueueLeader(0)
-	load := feed(c, 4, 0)
+	load := startAsyncLoad(c, 4, 0)
 	defer load.stop()
-	pace(time.Second) // calls in front of the fault
+	Sleep(time.Second) // load before the fault
 
-	fillTo(t, disk(c, leader), 87)
-	level(t, c, leader, 1)
+	fillDisk(t, nodeDir(c, leader), 87)
+	waitForDiskLevel(t, c, leader, 1)
 	p := wantProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
 	if p.Outcome != "none" {
-		t.Errorf("a call refused for the disk says outcome %q", p.Outcome)
+		t.Errorf("a call refused for the disk reports outcome %q", p.Outcome)
 	}
-	fillTo(t, disk(c, leader), 92)
-	c.Eventually(10*time.Second, "another leads", func() error {
+	fillDisk(t, nodeDir(c, leader), 92)
+	c.Eventually(10*time.Second, "another node leads", func() error {
 		if got := c.QueueLeader(0); got == leader {
 			return errNotYet
 		}
 		return nil
 	})
-	c.Eventually(10*time.Second, "calls are accepted by it", func() error {
+	c.Eventually(10*time.Second, "the new leader accepts calls", func() error {
 		if a := load.call(); a.Outcome != history.OK {
 			return fmt.Errorf("%+v", a)
 		}
@@ -208,9 +209,9 @@ func TestAFullDiskIsRefusedInTimeAndLosesNothing(t *testing.T) {
 		t.Error("the ballast was not given back")
 	}
 
-	// To the last block, of a follower by now; and an election with it.
-	fillTo(t, disk(c, leader), 100)
-	level(t, c, leader, 3)
+	// Fill the disk completely, now that the node is a follower, and force an election.
+	fillDisk(t, nodeDir(c, leader), 100)
+	waitForDiskLevel(t, c, leader, 3)
 	second := c.QueueLeader(0)
 	c.Kill(second)
 	c.Eventually(20*time.Second, "calls are accepted after the election", func() error {
@@ -219,22 +220,22 @@ func TestAFullDiskIsRefusedInTimeAndLosesNothing(t *testing.T) {
 		}
 		return nil
 	})
-	fillTo(t, disk(c, leader), 0)
-	level(t, c, leader, 0)
+	fillDisk(t, nodeDir(c, leader), 0)
+	waitForDiskLevel(t, c, leader, 0)
 	pids[second] = c.PID(second)
 
 	for _, name := range names {
-		fillTo(t, disk(c, name), 87)
+		fillDisk(t, nodeDir(c, name), 87)
 	}
 	for _, name := range names {
-		level(t, c, name, 1)
+		waitForDiskLevel(t, c, name, 1)
 	}
 	wantProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
 	for _, name := range names {
-		fillTo(t, disk(c, name), 0)
+		fillDisk(t, nodeDir(c, name), 0)
 	}
 	freed := time.Now()
-	c.Eventually(30*time.Second, "calls are accepted with room again", func() error {
+	c.Eventually(30*time.Second, "calls are accepted after space is freed", func() error {
 		if a := load.call(); a.Outcome != history.OK {
 			return fmt.Errorf("%+v", a)
 		}
@@ -250,22 +251,24 @@ func TestAFullDiskIsRefusedInTimeAndLosesNothing(t *testing.T) {
 	checkLedger(t, c, rec, "work", &load.Ledger)
 }
 
-// Q7: the leader's disk hangs. Another leads within 10 s, callers are answered, and the old one follows when it is back.
-func TestAHungDiskGivesTheLeadershipAway(t *testing.T) {
-	inCompany(t)
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{State: ownDisks(t, 256), Functions: guardedFunction(rec)})
+// This is fault Q7: the leader's disk hangs. Another node must lead within 10 s, callers must get responses,
+// and the old leader must follow once its disk recovers.
+func TestHungDiskTransfersLeadership(t *testing.T) {
+	LimitedParallel(t)
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{State: mountNodeDisks(t, 256), Functions: workFunctionYAML(rec)})
 	leader := c.QueueLeader(0)
-	load := feed(c, 4, 0)
+	load := startAsyncLoad(c, 4, 0)
 	defer load.stop()
-	pace(time.Second)                                                               // calls in front of the fault
-	t.Cleanup(func() { _ = exec.Command("fsfreeze", "-u", disk(c, leader)).Run() }) // before the stack is stopped, whatever happens
-	command(t, "fsfreeze", "-f", disk(c, leader))
+	Sleep(time.Second) // load before the fault
+	// Always unfreeze the disk before the stack is stopped.
+	t.Cleanup(func() { _ = exec.Command("fsfreeze", "-u", nodeDir(c, leader)).Run() })
+	mustRun(t, "fsfreeze", "-f", nodeDir(c, leader))
 	frozen := time.Now()
 	c.Eventually(10*time.Second, "a call is accepted without it", func() error {
-		began := time.Now()
+		start := time.Now()
 		a := load.call()
-		if took := time.Since(began); took > 8*time.Second {
+		if took := time.Since(start); took > 8*time.Second {
 			t.Errorf("a caller waited %v", took)
 		}
 		if a.Outcome != history.OK {
@@ -280,30 +283,30 @@ func TestAHungDiskGivesTheLeadershipAway(t *testing.T) {
 	if took > 10*time.Second {
 		t.Errorf("calls were accepted again %v after the disk hung, want ≤ 10 s", took)
 	}
-	status, _, err := adminStatus(c, leader, "/health")
+	status, _, err := adminGet(c, leader, "/health")
 	if err != nil || status == http.StatusOK {
 		t.Errorf("/health of the hung node: %d, %v", status, err)
 	}
-	command(t, "fsfreeze", "-u", disk(c, leader))
+	mustRun(t, "fsfreeze", "-u", nodeDir(c, leader))
 	c.Eventually(20*time.Second, "the old leader follows", func() error {
-		if got := gauge(t, c, leader, "slimfaas_queue_write_hanging_seconds"); got != 0 {
+		if got := nodeMetric(t, c, leader, "slimfaas_queue_write_hanging_seconds"); got != 0 {
 			return fmt.Errorf("hanging for %g s", got)
 		}
-		status, body, err := adminStatus(c, leader, "/ready")
-		return wantStatus(status, http.StatusOK, body, err)
+		status, body, err := adminGet(c, leader, "/ready")
+		return checkStatus(status, http.StatusOK, body, err)
 	})
 	t.Logf("accepted again %v after the disk hung", took.Round(time.Millisecond))
 	load.stop()
 	checkLedger(t, c, rec, "work", &load.Ledger)
 }
 
-// Q11 and Q12: the directory of one node is emptied, missing, an older copy, another's, or damaged. It refuses to take part, says how
-// to rejoin, does so, and nothing is lost.
-func TestADirectoryThatIsNotItsOwnIsRefusedAndRejoins(t *testing.T) {
-	inCompany(t)
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{Functions: guardedFunction(rec)})
-	load := feed(c, 2, 100*time.Millisecond) // what the victim is filled with, again and again
+// These are faults Q11 and Q12: a node's data directory is empty, missing, an older copy, another node's, or
+// corrupt. The node must refuse to start and explain how to rejoin. After it rejoins, no call may be lost.
+func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
+	LimitedParallel(t)
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: workFunctionYAML(rec)})
+	load := startAsyncLoad(c, 2, 100*time.Millisecond) // keeps new data flowing to the victim
 	defer load.stop()
 	var installation string
 	c.Eventually(10*time.Second, "the installation has an id", func() error {
@@ -319,16 +322,16 @@ func TestADirectoryThatIsNotItsOwnIsRefusedAndRejoins(t *testing.T) {
 		return err
 	})
 	const victim = "queue-1"
-	dir := disk(c, victim)
+	dir := nodeDir(c, victim)
 	older, foreign := filepath.Join(t.TempDir(), "older"), filepath.Join(t.TempDir(), "foreign")
-	// The node is paused, so that the copy is of one moment.
+	// The node is paused so that the copy is consistent.
 	copyDisk := func(to, node string) {
 		defer c.Pause(node)()
-		must(t, os.CopyFS(to, os.DirFS(disk(c, node))))
+		must(t, os.CopyFS(to, os.DirFS(nodeDir(c, node))))
 	}
 	copyDisk(foreign, "queue-2")
 	copyDisk(older, victim)
-	pace(3 * time.Second) // calls, and claims told to the others
+	Sleep(3 * time.Second) // let the node advance, and report its progress to its peers
 
 	seed := uint64(time.Now().UnixNano())
 	if s, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
@@ -338,8 +341,8 @@ func TestADirectoryThatIsNotItsOwnIsRefusedAndRejoins(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, 11))
 	empty := func() { must(t, os.RemoveAll(dir)); must(t, os.MkdirAll(dir, 0o700)) }
 	for _, fault := range []struct {
-		name, says string
-		do         func()
+		name, wantLog string
+		do            func()
 	}{
 		{"older copy", "older copy", func() { must(t, os.RemoveAll(dir)); must(t, os.CopyFS(dir, os.DirFS(older))) }},
 		{"missing", "has lost its raft log", func() { must(t, os.RemoveAll(dir)) }},
@@ -355,7 +358,7 @@ func TestADirectoryThatIsNotItsOwnIsRefusedAndRejoins(t *testing.T) {
 				at := bytes.Index(raw[random.IntN(len(raw)/2):], []byte("work")) // in an entry, not in free space
 				raw[max(at, 0)] ^= 1 << random.IntN(8)
 			}
-			for at := 0; at < len(raw)-8; at++ { // and in every copy of a function's name that is left
+			for at := 0; at < len(raw)-8; at++ { // and in every remaining copy of the function's name
 				if bytes.HasPrefix(raw[at:], []byte("work")) {
 					raw[at] ^= 1
 				}
@@ -365,14 +368,14 @@ func TestADirectoryThatIsNotItsOwnIsRefusedAndRejoins(t *testing.T) {
 		{"another's", "belongs to", func() { must(t, os.RemoveAll(dir)); must(t, os.CopyFS(dir, os.DirFS(foreign))) }},
 	} {
 		if os.Getenv("SLIMFAAS_FULL") == "" && slices.Contains([]string{"missing", "emptied", "log emptied"}, fault.name) {
-			continue // raftnode has them in its own tests
+			continue // covered by the unit tests of raftnode
 		}
 		before := len(c.Log(victim))
 		c.Pause(victim)
 		fault.do()
 		c.Kill(victim)
-		c.Eventually(20*time.Second, fault.name+": refused with words", func() error {
-			if log := c.Log(victim); !strings.Contains(log[min(before, len(log)):], fault.says) {
+		c.Eventually(20*time.Second, fault.name+": refused with an explanation", func() error {
+			if log := c.Log(victim); !strings.Contains(log[min(before, len(log)):], fault.wantLog) {
 				return errors.New(log[min(before, len(log)):])
 			}
 			return nil
@@ -380,29 +383,30 @@ func TestADirectoryThatIsNotItsOwnIsRefusedAndRejoins(t *testing.T) {
 		if fault.name == "another's" {
 			empty()
 		}
-		began := time.Now()
-		c.Eventually(20*time.Second, fault.name+": given up", func() error {
-			give := exec.Command(filepath.Join(cluster.Bin(), "queue"), "rejoin", installation)
-			give.Env = append(c.Env(), "QUEUE_NAME="+victim, "QUEUE_DATA_DIR="+dir, "QUEUE_INSECURE=true")
-			out, err := give.CombinedOutput()
+		start := time.Now()
+		c.Eventually(20*time.Second, fault.name+": the rejoin command succeeds", func() error {
+			rejoin := exec.Command(filepath.Join(cluster.Bin(), "queue"), "rejoin", installation)
+			rejoin.Env = append(c.Env(), "QUEUE_NAME="+victim, "QUEUE_DATA_DIR="+dir, "QUEUE_INSECURE=true")
+			out, err := rejoin.CombinedOutput()
 			if err != nil {
 				return fmt.Errorf("%w: %s", err, out)
 			}
 			return nil
 		})
 		c.Eventually(60*time.Second, fault.name+": rejoined", func() error {
-			if gauge(t, c, victim, "slimfaas_queue_votes") != 1 {
+			if nodeMetric(t, c, victim, "slimfaas_queue_votes") != 1 {
 				return errNotYet
 			}
-			status, body, err := adminStatus(c, victim, "/ready")
-			return wantStatus(status, http.StatusOK, body, err)
+			status, body, err := adminGet(c, victim, "/ready")
+			return checkStatus(status, http.StatusOK, body, err)
 		})
-		t.Logf("%s: rejoined %v after it was given up", fault.name, time.Since(began).Round(time.Millisecond))
+		t.Logf("%s: rejoined %v after the rejoin command", fault.name, time.Since(start).Round(time.Millisecond))
 	}
 	load.stop()
 	checkLedger(t, c, rec, "work", &load.Ledger)
 }
 
+// must fails the test immediately if err is not nil.
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -410,8 +414,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// adminStatus asks a process's admin listener.
-func adminStatus(c *cluster.Cluster, name, path string) (int, []byte, error) {
+// adminGet sends a GET request to the admin listener of a process.
+func adminGet(c *cluster.Cluster, name, path string) (int, []byte, error) {
 	res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d%s", c.Ports()[name]["admin"], path))
 	if err != nil {
 		return 0, nil, err

@@ -8,14 +8,14 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// functionUnderAHostNameOfItsOwn: all paths of the name are the function's, ours among them, and its rules hold there
-// too. A name that no function can have costs that name only.
-func functionUnderAHostNameOfItsOwn() scenario {
-	return scenario{[]fn{
+// All paths under a function's own host name go to the function, including those of SlimFaas's API, and its
+// visibility rules apply there too. An invalid host name in the list does not affect the others.
+func TestHostAnnotationRoutesAllPathsToFunction(t *testing.T) {
+	runOnSharedCluster(t, []Function{
 		{name: "hosted", annotations: map[string]string{
 			"Host": "app.example.com,single", "PathsStartWithVisibility": "Private:/admin",
 		}},
-	}, func(t *testing.T, c *cluster.Cluster, rec records) {
+	}, func(c *cluster.Cluster, rec Records) {
 		url := c.URL(0)
 		get := func(host, path string, want int) {
 			t.Helper()
@@ -34,29 +34,29 @@ func functionUnderAHostNameOfItsOwn() scenario {
 				t.Errorf("%s%s: %d, want %d", host, path, res.StatusCode, want)
 			}
 		}
-		seen := func(uri, prefix string) {
+		wantLastRequest := func(uri, prefix string) {
 			t.Helper()
-			all := rec.started(t, "hosted")
+			all := rec.requests(t, "hosted")
 			if len(all) == 0 {
 				t.Fatalf("nothing came for %s", uri)
 			}
-			if l := all[len(all)-1]; l.URI != uri || l.Header.Get("X-Forwarded-Prefix") != prefix {
-				t.Errorf("the function saw %s with prefix %q, want %s with %q", l.URI, l.Header.Get("X-Forwarded-Prefix"), uri, prefix)
+			if r := all[len(all)-1]; r.URI != uri || r.Header.Get("X-Forwarded-Prefix") != prefix {
+				t.Errorf("the function saw %s with prefix %q, want %s with %q", r.URI, r.Header.Get("X-Forwarded-Prefix"), uri, prefix)
 			}
 		}
 		get("app.example.com", "/any//path%20?x=1", 200)
-		seen("/any//path%20?x=1", "/")
+		wantLastRequest("/any//path%20?x=1", "/")
 		get("App.Example.com.:5000", "/metrics", 200)
-		seen("/metrics", "/")
+		wantLastRequest("/metrics", "/")
 		get("app.example.com", "/function/other/x", 200)
-		seen("/function/other/x", "/")
+		wantLastRequest("/function/other/x", "/")
 		get("www.example.com", "/function/hosted/y", 200)
-		seen("/y", "/function/hosted")
+		wantLastRequest("/y", "/function/hosted")
 		get("www.example.com", "/any", 404)
-		if outside := cluster.OutsideAddress(t); outside != "" { // nobody else can be outside
+		if outside := cluster.OutsideAddress(t); outside != "" { // needs a non-loopback address
 			url = fmt.Sprintf("http://%s:%d", outside, c.Ports()["edge-0"]["public"])
 			get("app.example.com", "/admin/x", 404)
 			get("app.example.com", "/adm", 200)
 		}
-	}}
+	})
 }

@@ -20,9 +20,9 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// asked of go-httpbin, directly and through the edge: every kind of request its documentation lists, but those whose answer is
-// another one each time.
-var askedOfHTTPBin = []struct {
+// httpbinRequests are sent to go-httpbin both directly and through the edge. They cover every documented
+// endpoint except those with random responses.
+var httpbinRequests = []struct {
 	method, target string
 	header         http.Header
 	body           string
@@ -98,8 +98,8 @@ var askedOfHTTPBin = []struct {
 	{"GET", "/nothing/here", nil, ""},
 }
 
-// answer of httpbin, without what has to differ.
-type answer struct {
+// normalizedResponse is an httpbin response without the parts that a proxy necessarily changes.
+type normalizedResponse struct {
 	Status  int
 	Length  int64
 	Header  http.Header
@@ -107,41 +107,40 @@ type answer struct {
 	Body    string
 }
 
-// goHTTPBinAnswersAsItDoesDirectly: what it is asked and what it answers goes through the edge unchanged, over HTTP/1.1 and HTTP/2.
-func goHTTPBinAnswersAsItDoesDirectly(t *testing.T) scenario {
-	t.Helper()
+// Requests to go-httpbin and its responses pass through the edge unchanged, over both HTTP/1.1 and HTTP/2.
+func TestHTTPBinResponsesMatchDirectCalls(t *testing.T) {
 	bin := httpbin.New(httpbin.WithMaxDuration(time.Second))
 	function := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/health" { // what bin/local asks
+		if r.URL.Path != "/health" { // the supervisor's health check
 			bin.ServeHTTP(w, r)
 		}
 	}))
 	t.Cleanup(function.Close)
-	return scenario{[]fn{{name: "httpbin", debugURL: function.URL}}, func(t *testing.T, c *cluster.Cluster, _ records) {
+	runOnSharedCluster(t, []Function{{name: "httpbin", debugURL: function.URL}}, func(c *cluster.Cluster, _ Records) {
 		var h2 http.Protocols
 		h2.SetUnencryptedHTTP2(true)
-		ways := map[string]*http.Transport{
+		transports := map[string]*http.Transport{
 			"HTTP/1.1": {DisableCompression: true},
 			"HTTP/2":   {DisableCompression: true, Protocols: &h2},
 		}
-		for way, transport := range ways {
+		for protocol, transport := range transports {
 			defer transport.CloseIdleConnections()
-			for _, q := range askedOfHTTPBin {
-				want := askHTTPBin(t, ways["HTTP/1.1"], function.URL, q.method, q.target, q.header, q.body)
-				got := askHTTPBin(t, transport, c.URL(0)+"/function/httpbin", q.method, q.target, q.header, q.body)
-				if way == "HTTP/2" { // whose framing says where a body ends
+			for _, q := range httpbinRequests {
+				want := callHTTPBin(t, transports["HTTP/1.1"], function.URL, q.method, q.target, q.header, q.body)
+				got := callHTTPBin(t, transport, c.URL(0)+"/function/httpbin", q.method, q.target, q.header, q.body)
+				if protocol == "HTTP/2" { // HTTP/2 needs no Content-Length
 					want.Length = 0
 					delete(want.Header, "Content-Length")
 				}
 				if a, b := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); a != b {
-					t.Errorf("%s %s over %s:\nthrough the edge %.300s\ndirectly         %.300s", q.method, q.target, way, a, b)
+					t.Errorf("%s %s over %s:\nthrough the edge %.300s\ndirectly         %.300s", q.method, q.target, protocol, a, b)
 				}
 			}
 		}
-	}}
+	})
 }
 
-func askHTTPBin(t *testing.T, transport *http.Transport, base, method, target string, header http.Header, body string) answer {
+func callHTTPBin(t *testing.T, transport *http.Transport, base, method, target string, header http.Header, body string) normalizedResponse {
 	t.Helper()
 	var content io.Reader
 	if body != "" {
@@ -154,7 +153,7 @@ func askHTTPBin(t *testing.T, transport *http.Transport, base, method, target st
 	path, query, _ := strings.Cut(target, "?")
 	req.URL.Opaque = "//" + req.URL.Host + strings.TrimSuffix(req.URL.Path, "/") + path // byte for byte
 	req.URL.RawQuery = query
-	req.Header.Set("User-Agent", "test") // or it names the protocol
+	req.Header.Set("User-Agent", "test") // the default value names the protocol
 	for name, values := range header {
 		req.Header[name] = values
 	}
@@ -165,37 +164,37 @@ func askHTTPBin(t *testing.T, transport *http.Transport, base, method, target st
 	defer resp.Body.Close()
 	raw, err := io.ReadAll(resp.Body)
 	if err != nil {
-		t.Errorf("%s %s: reading the answer: %v", method, base+target, err)
+		t.Errorf("%s %s: reading the response: %v", method, base+target, err)
 	}
 	if resp.Header.Get("Content-Encoding") != "" {
-		raw = unpacked(t, resp.Header.Get("Content-Encoding"), raw)
+		raw = decompress(t, resp.Header.Get("Content-Encoding"), raw)
 	}
-	a := answer{Status: resp.StatusCode, Length: resp.ContentLength, Header: resp.Header, Trailer: resp.Trailer, Body: comparison(raw)}
+	a := normalizedResponse{Status: resp.StatusCode, Length: resp.ContentLength, Header: resp.Header, Trailer: resp.Trailer, Body: normalizeBody(raw)}
 	for name := range a.Header {
 		switch {
 		case name == "Date", name == "Vary", name == "Server-Timing", strings.HasPrefix(name, "Access-Control-"), name == "Last-Modified", name == "Etag":
 			delete(a.Header, name)
 		case name == "Location":
-			a.Header[name] = []string{hosts.ReplaceAllString(a.Header.Get(name), "http://host")}
+			a.Header[name] = []string{hostPattern.ReplaceAllString(a.Header.Get(name), "http://host")}
 		case name == "Set-Cookie":
 			for i, cookie := range a.Header[name] {
-				a.Header[name][i] = expires.ReplaceAllString(cookie, "Expires=a year ago") // by its clock, which may strike in between
+				a.Header[name][i] = expiresPattern.ReplaceAllString(cookie, "Expires=a year ago") // depends on the clock
 			}
 			slices.Sort(a.Header[name])
 		}
 	}
-	delete(a.Trailer, "Server-Timing") // the figures of one answer
+	delete(a.Trailer, "Server-Timing") // differs for each response
 	if len(a.Trailer) == 0 {
 		a.Trailer = nil
 	}
-	if bytes.Contains(raw, []byte("http://")) || bytes.Contains(raw, []byte(`"headers"`)) || resp.ProtoMajor == 2 { // has another length, or none
+	if bytes.Contains(raw, []byte("http://")) || bytes.Contains(raw, []byte(`"headers"`)) || resp.ProtoMajor == 2 { // the length differs or is absent
 		a.Length = 0
 		delete(a.Header, "Content-Length")
 	}
 	return a
 }
 
-func unpacked(t *testing.T, encoding string, packed []byte) []byte {
+func decompress(t *testing.T, encoding string, packed []byte) []byte {
 	t.Helper()
 	var r io.Reader
 	var err error
@@ -219,19 +218,20 @@ func unpacked(t *testing.T, encoding string, packed []byte) []byte {
 }
 
 var (
-	stamps    = regexp.MustCompile(`"timestamp":\d+`)
-	expires   = regexp.MustCompile(`Expires=[^;]*`)
-	hosts     = regexp.MustCompile(`http://(127\.0\.0\.1|localhost):\d+`)
-	forwarded = regexp.MustCompile(`^(Host|X-Forwarded-.*|Content-Length|Transfer-Encoding)$`)
+	timestampPattern   = regexp.MustCompile(`"timestamp":\d+`)
+	expiresPattern     = regexp.MustCompile(`Expires=[^;]*`)
+	hostPattern        = regexp.MustCompile(`http://(127\.0\.0\.1|localhost):\d+`)
+	proxyHeaderPattern = regexp.MustCompile(`^(Host|X-Forwarded-.*|Content-Length|Transfer-Encoding)$`)
 )
 
-// comparison is a body without what tells where it was asked for: hosts, the caller's address, forwarding headers.
-func comparison(raw []byte) string {
+// normalizeBody removes what depends on the route of the request: hosts, the caller's address and forwarding
+// headers.
+func normalizeBody(raw []byte) string {
 	var lines []string
 	for line := range bytes.Lines(raw) {
 		var v any
 		if json.Unmarshal(line, &v) == nil {
-			lines = append(lines, neutral(v))
+			lines = append(lines, normalizeJSON(v))
 			continue
 		}
 		lines = nil
@@ -242,22 +242,22 @@ func comparison(raw []byte) string {
 	}
 	var v any
 	if json.Unmarshal(raw, &v) == nil {
-		return neutral(v)
+		return normalizeJSON(v)
 	}
-	return stamps.ReplaceAllString(hosts.ReplaceAllString(string(raw), "http://host"), `"timestamp":0`)
+	return timestampPattern.ReplaceAllString(hostPattern.ReplaceAllString(string(raw), "http://host"), `"timestamp":0`)
 }
 
-func neutral(v any) string {
+func normalizeJSON(v any) string {
 	if object, ok := v.(map[string]any); ok {
 		delete(object, "origin")
 		if headers, ok := object["headers"].(map[string]any); ok {
 			for name := range headers {
-				if forwarded.MatchString(name) {
+				if proxyHeaderPattern.MatchString(name) {
 					delete(headers, name)
 				}
 			}
 		}
 	}
-	out, _ := json.Marshal(v) // of JSON
-	return hosts.ReplaceAllString(string(out), "http://host")
+	out, _ := json.Marshal(v) // cannot fail for decoded JSON
+	return hostPattern.ReplaceAllString(string(out), "http://host")
 }

@@ -14,52 +14,53 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestTimingIdleStack measures what three queue nodes, two scalers, an edge and their supervisor use while 20 functions
-// sleep. The Raft log must not grow. Processor time differs by a factor of two from hour to hour, so its bar only
-// catches a cost that is clearly too high. How often threads run differs far less. SLIMFAAS_FULL=1 measures for a
-// minute.
+// TestTimingIdleStack measures what three queue nodes, two scalers, an edge and their supervisor use while 20
+// functions sleep. The Raft log must not grow. CPU time varies by a factor of two from hour to hour, so its
+// limit catches only clear regressions; the number of thread wakeups is far more stable. SLIMFAAS_FULL=1
+// measures for a minute.
 func TestTimingIdleStack(t *testing.T) {
-	const mostPercent, mostRuns = 6, 1000
+	const maxCPUPercent, maxWakeups = 6, 1000
 	window := 10 * time.Second
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		window = time.Minute
 	}
-	var list []fn
+	var list []Function
 	for i := range 20 {
-		list = append(list, fn{name: fmt.Sprintf("idle%02d", i)})
+		list = append(list, Function{name: fmt.Sprintf("idle%02d", i)})
 	}
-	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: newRecords(t).yaml(list...)})
+	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: NewRecords(t).functionsYAML(list...)})
 	c.ScalerLeader(0)
 	for _, f := range list {
-		c.Eventually(60*time.Second, f.name+" sleeps", asleep(c, f.name))
+		c.Eventually(60*time.Second, f.name+" sleeps", checkAsleep(c, f.name))
 	}
-	// A new leader of the scalers has statistics to write once. Reading the statistics makes the scaler write them now.
-	pace(8 * time.Second)
+	// A new scaler leader writes its statistics once. Reading them makes that happen before the measurement.
+	Sleep(8 * time.Second)
 	readStats[struct{}](c, "/savings")
 
-	// An election on a busy machine writes entries and costs time, too. A fault of the stack shows in every window.
+	// An election on a busy machine also costs entries and time, so allow three windows. A real regression
+	// shows in all of them.
 	var got idleCost
 	for range 3 {
-		got = idleFor(t, c, window)
+		got = measureIdleCost(t, c, window)
 		t.Logf("figure idle_stack percent_of_a_core=%.2f thread_runs_a_second=%.0f log_entries=%d window=%v",
-			got.percent, got.runs, got.entries, window)
-		if got.entries == 0 && got.percent <= mostPercent && got.runs <= mostRuns {
+			got.percent, got.wakeups, got.entries, window)
+		if got.entries == 0 && got.percent <= maxCPUPercent && got.wakeups <= maxWakeups {
 			return
 		}
 	}
 	t.Errorf("three windows have cost too much, the last one %+v; want no entry, at most %v %% of a core and %v runs",
-		got, mostPercent, mostRuns)
+		got, maxCPUPercent, maxWakeups)
 }
 
-// idleCost is what a stack has cost in one window.
+// idleCost is the resource usage of an idle stack during one window.
 type idleCost struct {
-	percent float64 // of a core
-	runs    float64 // how often in a second a thread got a processor
-	entries uint64  // of the Raft log
+	percent float64 // CPU usage, in percent of one core
+	wakeups float64 // times per second that a thread was scheduled
+	entries uint64  // new Raft log entries
 }
 
-// idleFor leaves the stack alone.
-func idleFor(t *testing.T, c *cluster.Cluster, window time.Duration) (cost idleCost) {
+// measureIdleCost measures the stack for one window without sending it any load.
+func measureIdleCost(t *testing.T, c *cluster.Cluster, window time.Duration) (cost idleCost) {
 	t.Helper()
 	committed := func() (index uint64) {
 		c.Eventually(20*time.Second, "all queue nodes follow one leader", func() error {
@@ -73,30 +74,31 @@ func idleFor(t *testing.T, c *cluster.Cluster, window time.Duration) (cost idleC
 	for _, name := range c.Names("") {
 		pids[name] = c.PID(name)
 	}
-	first, began, before := committed(), time.Now(), map[string]scheduled{}
+	first, start, before := committed(), time.Now(), map[string]schedStats{}
 	for name, pid := range pids {
-		before[name] = onProcessors(t, pid)
+		before[name] = readSchedStats(t, pid)
 	}
-	pace(window)
+	Sleep(window)
 	for _, name := range slices.Sorted(maps.Keys(pids)) {
-		now, passed := onProcessors(t, pids[name]), time.Since(began)
-		share := 100 * float64(now.ran-before[name].ran) / float64(passed)
+		now, passed := readSchedStats(t, pids[name]), time.Since(start)
+		share := 100 * float64(now.cpuTime-before[name].cpuTime) / float64(passed)
 		t.Logf("%s uses %.2f %% of a core", name, share)
 		cost.percent += share
-		cost.runs += float64(now.runs-before[name].runs) / passed.Seconds()
+		cost.wakeups += float64(now.wakeups-before[name].wakeups) / passed.Seconds()
 	}
 	cost.entries = committed() - first
 	return cost
 }
 
-// scheduled says for how long threads have run, and how often.
-type scheduled struct {
-	ran  time.Duration
-	runs int
+// schedStats is how long threads have run and how many times they were scheduled.
+type schedStats struct {
+	cpuTime time.Duration
+	wakeups int
 }
 
-// onProcessors adds up the threads of a process. /proc/PID/stat counts in steps of 10 ms, which is too coarse.
-func onProcessors(t *testing.T, pid int) (sum scheduled) {
+// readSchedStats sums the scheduler statistics of a process's threads. testkit.CPUTime has a resolution of 10
+// ms, which is too coarse here.
+func readSchedStats(t *testing.T, pid int) (sum schedStats) {
 	t.Helper()
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
 	for _, path := range threads {
@@ -104,10 +106,10 @@ func onProcessors(t *testing.T, pid int) (sum scheduled) {
 		var runs int
 		raw, _ := os.ReadFile(path) // a thread that has just ended counts as 0
 		_, _ = fmt.Sscan(string(raw), &ran, &waited, &runs)
-		sum.ran, sum.runs = sum.ran+ran, sum.runs+runs
+		sum.cpuTime, sum.wakeups = sum.cpuTime+ran, sum.wakeups+runs
 	}
-	if sum.ran == 0 {
-		t.Fatalf("process %d has ended, or the kernel does not tell its processor time", pid)
+	if sum.cpuTime == 0 {
+		t.Fatalf("process %d has exited, or the kernel does not report its CPU time", pid)
 	}
 	return sum
 }

@@ -12,13 +12,14 @@ import (
 )
 
 var (
-	aStatus = regexp.MustCompile(`# (\d{3})\b`)
-	anID    = regexp.MustCompile(`"Id":"([^"]+)"`)
+	statusComment = regexp.MustCompile(`# (\d{3})\b`)
+	idField       = regexp.MustCompile(`"Id":"([^"]+)"`)
 )
 
-// TestTheJobsPage types the commands that docs/jobs.md shows for the laptop. Where the page shows no status, any success will do.
-func TestTheJobsPage(t *testing.T) {
-	inCompany(t)
+// TestJobsDocExamples runs the commands that docs/jobs.md shows for the local stack. Where the page gives no
+// status, any 2xx is accepted.
+func TestJobsDocExamples(t *testing.T) {
+	LimitedParallel(t)
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("curl is not installed")
 	}
@@ -27,21 +28,21 @@ func TestTheJobsPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	var c *cluster.Cluster
-	id, typed := "", 0
+	id, executed := "", 0
 	for _, heading := range []string{"## An example", "## Schedules"} {
 		_, section, found := strings.Cut(string(page), "\n"+heading+"\n")
 		section, _, _ = strings.Cut(section, "\n## ")
-		_, manifest, shown := strings.Cut(section, "```yaml\n")
+		_, manifest, hasManifest := strings.Cut(section, "```yaml\n")
 		manifest, _, _ = strings.Cut(manifest, "```")
-		if !found || !shown {
+		if !found || !hasManifest {
 			t.Fatalf("docs/jobs.md has no section %q with a manifest", heading)
 		}
 		file := filepath.Join(t.TempDir(), "mine.yaml")
 		if err := os.WriteFile(file, []byte(manifest), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if said, err := exec.Command(filepath.Join(cluster.Bin(), "local"), "validate", "-f", file).CombinedOutput(); err != nil {
-			t.Errorf("the manifest of %q: %s %v", heading, said, err)
+		if output, err := exec.Command(filepath.Join(cluster.Bin(), "local"), "validate", "-f", file).CombinedOutput(); err != nil {
+			t.Errorf("the manifest of %q: %s %v", heading, output, err)
 		}
 		if c == nil {
 			_, jobs, _ := strings.Cut(manifest, "jobs:\n")
@@ -49,34 +50,34 @@ func TestTheJobsPage(t *testing.T) {
 		}
 		for line := range strings.SplitSeq(strings.ReplaceAll(section, "\\\n", ""), "\n    ") {
 			line, _, _ = strings.Cut(line, "\n")
-			if words, command := strings.CutPrefix(line, "bin/slimfaas "); command {
-				words, says, _ := strings.Cut(words, "#")
-				says = strings.TrimSpace(says)
-				if !strings.HasPrefix(says, "hello") {
-					says = "" // what it is, and not what it prints
+			if args, command := strings.CutPrefix(line, "bin/slimfaas "); command {
+				args, wantOutput, _ := strings.Cut(args, "#")
+				wantOutput = strings.TrimSpace(wantOutput)
+				if !strings.HasPrefix(wantOutput, "hello") {
+					wantOutput = "" // the comment describes the command, not its output
 				}
-				somebodyAt(t, c).types(words, 0, says)
-				typed++
+				NewCLI(t, c).run(args, 0, wantOutput)
+				executed++
 			}
 			if !strings.HasPrefix(line, "curl ") {
 				continue
 			}
 			want := "2"
-			if status := aStatus.FindStringSubmatch(line); status != nil {
+			if status := statusComment.FindStringSubmatch(line); status != nil {
 				want = status[1]
 			}
 			line = strings.NewReplacer("http://127.0.0.1:30021", c.URL(0), "<that id>", id, "curl ", `curl -sS -w '\n%{http_code}' `).Replace(line)
-			said, err := exec.Command("sh", "-c", line).CombinedOutput()
-			if err != nil || !strings.HasPrefix(string(said[strings.LastIndexByte(string(said), '\n')+1:]), want) {
-				t.Errorf("%s\n%s %v, want %s", line, said, err, want)
+			output, err := exec.Command("sh", "-c", line).CombinedOutput()
+			if err != nil || !strings.HasPrefix(string(output[strings.LastIndexByte(string(output), '\n')+1:]), want) {
+				t.Errorf("%s\n%s %v, want %s", line, output, err, want)
 			}
-			if given := anID.FindSubmatch(said); given != nil {
-				id = string(given[1])
+			if match := idField.FindSubmatch(output); match != nil {
+				id = string(match[1])
 			}
-			typed++
+			executed++
 		}
 	}
-	if typed < 7 {
-		t.Errorf("only %d commands were found", typed)
+	if executed < 7 {
+		t.Errorf("only %d commands were found", executed)
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// runStatus is the object of /job/{name}/{id}.
-type runStatus struct {
+// RunStatus is the response of /job/{name}/{id}.
+type RunStatus struct {
 	ID       string `json:"Id"`
 	Name     string
 	State    string
@@ -26,76 +26,80 @@ type runStatus struct {
 	Output   *string
 }
 
-// jobRunner asks for runs and follows them.
-type jobRunner struct {
+// JobClient starts job runs through edge 0 and follows their state.
+type JobClient struct {
 	t *testing.T
 	c *cluster.Cluster
 }
 
-var jsonBody = http.Header{"Content-Type": {"application/json"}}
+// JSONHeader is the header of a request with a JSON body. Clone it before changing it.
+var JSONHeader = http.Header{"Content-Type": {"application/json"}}
 
-func (j jobRunner) ask(method, path, body string, into any) int {
+// do sends a JSON request and returns the response status. It decodes the response body into into, unless
+// that is nil.
+func (j JobClient) do(method, path, body string, into any) int {
 	j.t.Helper()
-	status, answer, err := j.c.Do(0, method, path, jsonBody, []byte(body))
+	status, respBody, err := j.c.Do(0, method, path, JSONHeader, []byte(body))
 	if err != nil {
 		j.t.Fatalf("%s %s: %v", method, path, err)
 	}
 	if into != nil {
-		if err := json.Unmarshal(answer, into); err != nil {
-			j.t.Fatalf("%s %s answered %d %s: %v", method, path, status, answer, err)
+		if err := json.Unmarshal(respBody, into); err != nil {
+			j.t.Fatalf("%s %s returned %d %s: %v", method, path, status, respBody, err)
 		}
 	}
 	return status
 }
 
-func (j jobRunner) start(job, body string) (id string) {
+// startRun submits a run of job and returns its id.
+func (j JobClient) startRun(job, body string) (id string) {
 	j.t.Helper()
 	var accepted struct {
 		ID string `json:"Id"`
 	}
-	if status := j.ask(http.MethodPost, "/job/"+job, body, &accepted); status != http.StatusAccepted || accepted.ID == "" {
+	if status := j.do(http.MethodPost, "/job/"+job, body, &accepted); status != http.StatusAccepted || accepted.ID == "" {
 		j.t.Fatalf("starting %s with %s: %d", job, body, status)
 	}
 	return accepted.ID
 }
 
-// insist starts a run as a careful caller does: under an idempotency key, and again if the queue did not answer in time.
-func (j jobRunner) insist(job, body string) (id string) {
+// startRunWithRetry submits a run with an idempotency key, and retries until the run is accepted.
+func (j JobClient) startRunWithRetry(job, body string) (id string) {
 	j.t.Helper()
-	header := jsonBody.Clone()
+	header := JSONHeader.Clone()
 	header.Set("Idempotency-Key", rand.Text())
 	j.c.Eventually(30*time.Second, "a run of "+job+" is accepted", func() error {
-		status, answer, err := j.c.Do(0, http.MethodPost, "/job/"+job, header, []byte(body))
-		if err := wantStatus(status, http.StatusAccepted, answer, err); err != nil {
+		status, respBody, err := j.c.Do(0, http.MethodPost, "/job/"+job, header, []byte(body))
+		if err := checkStatus(status, http.StatusAccepted, respBody, err); err != nil {
 			return err
 		}
 		var accepted struct {
 			ID string `json:"Id"`
 		}
-		err = json.Unmarshal(answer, &accepted)
+		err = json.Unmarshal(respBody, &accepted)
 		id = accepted.ID
 		return err
 	})
 	return id
 }
 
-// known waits until a job can be run.
-func (j jobRunner) known(job string) {
+// waitForJob waits until the edge knows the job.
+func (j JobClient) waitForJob(job string) {
 	j.t.Helper()
 	j.c.Eventually(10*time.Second, job+" is known", func() error {
-		if status, answer, err := j.c.Get(0, "/job/"+job); status != http.StatusOK {
-			return fmt.Errorf("%d %s %w", status, answer, err)
+		if status, respBody, err := j.c.Get(0, "/job/"+job); status != http.StatusOK {
+			return fmt.Errorf("%d %s %w", status, respBody, err)
 		}
 		return nil
 	})
 }
 
-// until asks for a run until it is in a state.
-func (j jobRunner) until(job, id string, states ...string) (run runStatus) {
+// waitForRun waits until a run is in one of the given states, and returns its status.
+func (j JobClient) waitForRun(job, id string, states ...string) (run RunStatus) {
 	j.t.Helper()
 	j.c.Eventually(60*time.Second, fmt.Sprintf("run %s of %s is %v", id, job, states), func() error {
-		run = runStatus{}
-		if status := j.ask(http.MethodGet, "/job/"+job+"/"+id+"?wait=2s", "", &run); status != http.StatusOK || !slices.Contains(states, run.State) {
+		run = RunStatus{}
+		if status := j.do(http.MethodGet, "/job/"+job+"/"+id+"?wait=2s", "", &run); status != http.StatusOK || !slices.Contains(states, run.State) {
 			return fmt.Errorf("it is %d %+v", status, run)
 		}
 		return nil
@@ -103,7 +107,7 @@ func (j jobRunner) until(job, id string, states ...string) (run runStatus) {
 	return run
 }
 
-const manifestOfJobs = `jobs:
+const jobsManifest = `jobs:
   hello:
     command: [sh, -c, 'echo "hello $* from $PLACE"', sh]
     environment: {PLACE: here}
@@ -118,64 +122,64 @@ const manifestOfJobs = `jobs:
 `
 
 func TestJobs(t *testing.T) {
-	t.Parallel()
-	c := cluster.Start(t, cluster.Options{Queues: 1, Extra: manifestOfJobs, Functions: fmt.Sprintf(`  library:
+	parallelAfterSharedCluster(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Extra: jobsManifest, Functions: fmt.Sprintf(`  library:
     command: [%s]
     annotations: {SlimFaas/Function: "true"}
 `, filepath.Join(cluster.Bin(), "demo-function"))})
-	j := jobRunner{t, c}
+	jobs := JobClient{t, c}
 	c.Eventually(10*time.Second, "the jobs are known", func() error {
-		if status, answer, err := c.Get(0, "/jobs/status"); status != http.StatusOK || strings.Count(string(answer), `"NumberParallelJob":1`) != 3 {
-			return fmt.Errorf("%d %s %w", status, answer, err)
+		if status, respBody, err := c.Get(0, "/jobs/status"); status != http.StatusOK || strings.Count(string(respBody), `"NumberParallelJob":1`) != 3 {
+			return fmt.Errorf("%d %s %w", status, respBody, err)
 		}
 		return nil
 	})
-	emptyListsAreLists(t, c, "library", "endless")
+	checkEmptyListsAreNotNull(t, c, "library", "endless")
 
-	// A run wakes what it depends on, and can say afterwards what it printed.
-	id := j.start("hello", `{"Args":["a b","c"],"Environments":[{"Name":"PLACE","Value":"there"}]}`)
-	if run := j.until("hello", id, "Succeeded"); run.Output == nil || *run.Output != "hello a b c from there\n" || run.Attempts != 1 || *run.ExitCode != 0 {
-		t.Errorf("it ended as %+v", run)
+	// A run wakes its dependencies, and its output is available afterwards.
+	id := jobs.startRun("hello", `{"Args":["a b","c"],"Environments":[{"Name":"PLACE","Value":"there"}]}`)
+	if run := jobs.waitForRun("hello", id, "Succeeded"); run.Output == nil || *run.Output != "hello a b c from there\n" || run.Attempts != 1 || *run.ExitCode != 0 {
+		t.Errorf("the run finished as %+v", run)
 	}
 	if c.Replicas("library") == 0 {
 		t.Error("its dependency sleeps")
 	}
-	id = j.start("fails", `{}`)
-	if run := j.until("fails", id, "Failed"); run.Output == nil || *run.Output != "no such book\n" || run.Attempts != 2 || *run.ExitCode != 3 || *run.Reason != "exit status 3" {
-		t.Errorf("it ended as %+v", run)
+	id = jobs.startRun("fails", `{}`)
+	if run := jobs.waitForRun("fails", id, "Failed"); run.Output == nil || *run.Output != "no such book\n" || run.Attempts != 2 || *run.ExitCode != 3 || *run.Reason != "exit status 3" {
+		t.Errorf("the run finished as %+v", run)
 	}
 
-	// A run that waits, one that runs and one that has ended can be deleted.
-	first, second := j.start("endless", `{}`), j.start("endless", `{}`)
-	run := j.until("endless", first, "Running")
+	// Runs can be deleted while queued, while running, and after they have finished.
+	first, second := jobs.startRun("endless", `{}`), jobs.startRun("endless", `{}`)
+	run := jobs.waitForRun("endless", first, "Running")
 	var listed []struct {
 		Name, Status    string
 		PositionInQueue int
 		ID              string `json:"Id"`
 	}
-	j.ask(http.MethodGet, "/job/endless", "", &listed)
+	jobs.do(http.MethodGet, "/job/endless", "", &listed)
 	if len(listed) != 2 || listed[0].ID != first || listed[0].Status != "Running" || listed[0].PositionInQueue != -1 || listed[0].Name != run.Name || listed[1].Status != "Queued" {
-		t.Errorf("listed are %+v", listed)
+		t.Errorf("the list is %+v", listed)
 	}
-	// Clients of the original may read the members in its order.
+	// Clients of SlimFaas for .NET may depend on the order of the fields.
 	inOrder := regexp.MustCompile(`^\[\{"Name":"[^"]+","Status":"Running","Id":"[^"]+","PositionInQueue":-1,"InQueueTimestamp":\d+,"StartTimestamp":\d+\},`)
-	if _, answer, _ := c.Get(0, "/job/endless"); !inOrder.Match(answer) {
-		t.Errorf("listed are %s", answer)
+	if _, respBody, _ := c.Get(0, "/job/endless"); !inOrder.Match(respBody) {
+		t.Errorf("the list is %s", respBody)
 	}
 	c.Eventually(10*time.Second, "it is explained why the second one waits", func() error {
-		if status, answer, err := c.Get(0, "/explain/job/endless"); status != http.StatusOK || !strings.Contains(string(answer), "as many runs as NumberParallelJob allows") {
-			return fmt.Errorf("%d %s %w", status, answer, err)
+		if status, respBody, err := c.Get(0, "/explain/job/endless"); status != http.StatusOK || !strings.Contains(string(respBody), "as many runs as NumberParallelJob allows") {
+			return fmt.Errorf("%d %s %w", status, respBody, err)
 		}
 		return nil
 	})
-	if status, answer, _ := c.Get(0, "/explain/job/unheard-of"); status != http.StatusNotFound {
-		t.Errorf("an unknown job is explained: %d %s", status, answer)
+	if status, respBody, _ := c.Get(0, "/explain/job/unheard-of"); status != http.StatusNotFound {
+		t.Errorf("an unknown job is explained: %d %s", status, respBody)
 	}
 	for _, id := range []string{second, first} {
-		if status := j.ask(http.MethodDelete, "/job/endless/"+id, "", nil); status != http.StatusOK {
+		if status := jobs.do(http.MethodDelete, "/job/endless/"+id, "", nil); status != http.StatusOK {
 			t.Errorf("deleting %s: %d", id, status)
 		}
-		j.until("endless", id, "Cancelled")
+		jobs.waitForRun("endless", id, "Cancelled")
 	}
 	c.Eventually(10*time.Second, "its process is gone", func() error {
 		if left := c.Names(run.Name); len(left) > 0 {
@@ -183,28 +187,28 @@ func TestJobs(t *testing.T) {
 		}
 		return nil
 	})
-	if status := j.ask(http.MethodDelete, "/job/endless/"+first, "", nil); status != http.StatusOK || j.ask(http.MethodGet, "/job/endless/"+first, "", nil) != http.StatusNotFound {
-		t.Errorf("deleting what has ended: %d", status)
+	if status := jobs.do(http.MethodDelete, "/job/endless/"+first, "", nil); status != http.StatusOK || jobs.do(http.MethodGet, "/job/endless/"+first, "", nil) != http.StatusNotFound {
+		t.Errorf("deleting what has finished: %d", status)
 	}
 
-	// A run that hangs does not keep the place of the next one for ever.
-	hangs, next := j.start("endless", `{"ActiveDeadlineSeconds":1}`), j.start("endless", `{"ActiveDeadlineSeconds":1}`)
-	for _, id := range []string{hangs, next} {
-		run := j.until("endless", id, "Failed")
+	// A hung run does not occupy its concurrency slot forever.
+	hung, next := jobs.startRun("endless", `{"ActiveDeadlineSeconds":1}`), jobs.startRun("endless", `{"ActiveDeadlineSeconds":1}`)
+	for _, id := range []string{hung, next} {
+		run := jobs.waitForRun("endless", id, "Failed")
 		if run.Reason == nil || !strings.Contains(*run.Reason, "ActiveDeadlineSeconds") || run.Attempts != 1 {
-			t.Errorf("it ended as %+v", run)
+			t.Errorf("the run finished as %+v", run)
 		}
 	}
 
-	// What is refused leaves no trace.
+	// Rejected requests change nothing.
 	_, before, _ := c.Get(0, "/jobs/status")
 	for _, bad := range []struct {
-		path, kind, body string
-		want             int
-		says             string
+		path, contentType, body string
+		want                    int
+		wantBody                string
 	}{
 		{"/job/x", "application/json", `{}`, 400, "3 to 30"},
-		{"/job/ab", "application/json", `{}`, 400, "3 to 30"}, // with the next four: case E1
+		{"/job/ab", "application/json", `{}`, 400, "3 to 30"}, // this and the next four are compatibility case E1
 		{"/job/abcdefghijklmnopqrstuvwxyz12345", "application/json", `{}`, 400, "3 to 30"},
 		{"/job/test.func", "application/json", `{}`, 400, "3 to 30"},
 		{"/job/test%20func", "application/json", `{}`, 400, "3 to 30"},
@@ -219,20 +223,20 @@ func TestJobs(t *testing.T) {
 		{"/job/hello", "application/json", `{"Image":"somebody/else"}`, 400, "Image"},
 		{"/job/hello", "application/json", `{"Resources":{"Limits":{"cpu":"5 cores"}}}`, 400, "Resources.Limits.cpu"},
 	} {
-		status, answer, err := c.Do(0, http.MethodPost, bad.path, http.Header{"Content-Type": {bad.kind}}, []byte(bad.body))
-		if err != nil || status != bad.want || !strings.Contains(string(answer), bad.says) {
-			t.Errorf("POST %s %.40s: %d %.300s %v, want %d with %q", bad.path, bad.body, status, answer, err, bad.want, bad.says)
+		status, respBody, err := c.Do(0, http.MethodPost, bad.path, http.Header{"Content-Type": {bad.contentType}}, []byte(bad.body))
+		if err != nil || status != bad.want || !strings.Contains(string(respBody), bad.wantBody) {
+			t.Errorf("POST %s %.40s: %d %.300s %v, want %d with %q", bad.path, bad.body, status, respBody, err, bad.want, bad.wantBody)
 		}
 	}
-	stranger := http.Header{"Content-Type": {"application/json"}, "Sec-Fetch-Site": {"cross-site"}} // a page of another site
-	if status, answer, err := c.Do(0, http.MethodPost, "/job/endless", stranger, []byte(`{}`)); err != nil || status != http.StatusNotFound || !strings.Contains(string(answer), "there is no job endless") {
-		t.Errorf("a private job from outside: %d %s %v", status, answer, err)
+	crossSite := http.Header{"Content-Type": {"application/json"}, "Sec-Fetch-Site": {"cross-site"}} // a page of another site
+	if status, respBody, err := c.Do(0, http.MethodPost, "/job/endless", crossSite, []byte(`{}`)); err != nil || status != http.StatusNotFound || !strings.Contains(string(respBody), "there is no job endless") {
+		t.Errorf("a private job from an external address: %d %s %v", status, respBody, err)
 	}
 	if _, after, _ := c.Get(0, "/jobs/status"); string(after) != string(before) {
 		t.Errorf("before bad requests %s\nafter them %s", before, after)
 	}
 
-	// The same key is the same run.
+	// The same idempotency key returns the same run.
 	keyed := http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {"order-1"}}
 	_, one, _ := c.Do(0, http.MethodPost, "/job/hello", keyed, []byte(`{}`))
 	_, again, _ := c.Do(0, http.MethodPost, "/job/hello", keyed, []byte(`{}`))
@@ -240,5 +244,5 @@ func TestJobs(t *testing.T) {
 		t.Errorf("under one key: %s, %s, and another request is %d", one, again, other)
 	}
 
-	t.Run("people use the command", func(t *testing.T) { peopleUseTheCommand(t, c) })
+	t.Run("CLI", func(t *testing.T) { testCLICommands(t, c) })
 }

@@ -23,23 +23,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// TestTimingJobStart: how long after its 202 a run prints its first line, where a place is free. It is judged by what has to happen in any
-// case, measured in turns with it: one request that is written to most disks, and one start of the same program.
+// TestTimingJobStart measures the time from a run's 202 to its first output when a concurrency slot is free.
+// The baseline, measured alternately, is the unavoidable work: one request that is replicated to a majority,
+// plus one start of the same program.
 func TestTimingJobStart(t *testing.T) {
 	const rounds = 40
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	end, err := os.OpenFile(pipe, os.O_RDWR, 0) // both ends, so that reading never ends
+	fifo, err := os.OpenFile(pipe, os.O_RDWR, 0) // open both ends, so that reads never see EOF
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = end.Close() })
-	lines := bufio.NewReader(end)
-	line := func() {
+	t.Cleanup(func() { _ = fifo.Close() })
+	lines := bufio.NewReader(fifo)
+	readLine := func() {
 		t.Helper()
-		if err := end.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
+		if err := fifo.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := lines.ReadString('\n'); err != nil {
@@ -52,25 +53,25 @@ func TestTimingJobStart(t *testing.T) {
     command: [sh, -c, %q]
     annotations: {SlimFaas/Job: "true"}
 `, script)})
-	j := jobRunner{t, c}
-	j.known("write")
+	jobs := JobClient{t, c}
+	jobs.waitForJob("write")
 	var accepted, direct, started []time.Duration
 	for range rounds {
-		began := time.Now()
-		id := j.start("write", `{}`)
-		accepted = append(accepted, time.Since(began))
-		began = time.Now()
-		line()
-		started = append(started, time.Since(began))
-		j.until("write", id, "Succeeded")
+		startedAt := time.Now()
+		id := jobs.startRun("write", `{}`)
+		accepted = append(accepted, time.Since(startedAt))
+		startedAt = time.Now()
+		readLine()
+		started = append(started, time.Since(startedAt))
+		jobs.waitForRun("write", id, "Succeeded")
 
-		began = time.Now()
+		startedAt = time.Now()
 		command := exec.CommandContext(t.Context(), "sh", "-c", script)
 		if err := command.Start(); err != nil {
 			t.Fatal(err)
 		}
-		line()
-		direct = append(direct, time.Since(began))
+		readLine()
+		direct = append(direct, time.Since(startedAt))
 		if err := command.Wait(); err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +85,7 @@ func TestTimingJobStart(t *testing.T) {
 	}
 }
 
-// TestTimingManyJobs: what 10,000 schedules cost while none is due, and 100,000 runs that wait.
+// TestTimingManyJobs measures the cost of 10,000 schedules that are not due, and of 100,000 queued runs.
 func TestTimingManyJobs(t *testing.T) {
 	const schedules, runs = 10_000, 100_000
 	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: "  {}", Extra: `jobs:
@@ -92,43 +93,43 @@ func TestTimingManyJobs(t *testing.T) {
     command: [sleep, "3600"]
     annotations: {SlimFaas/Job: "true"}
 `})
-	j := jobRunner{t, c}
-	j.known("endless")
-	idle := func() (percent float64) {
-		pids := []int{c.PID("scaler-0"), c.PID("scaler-1")} // they alone look at schedules while none is due
+	jobs := JobClient{t, c}
+	jobs.waitForJob("endless")
+	idleCPUPercent := func() (percent float64) {
+		pids := []int{c.PID("scaler-0"), c.PID("scaler-1")} // only the scalers check schedules that are not due
 		percent = 100
-		for range 3 { // the least of them: what else the machine does costs processor time here, too
-			before, began := processorTime(t, pids), time.Now()
-			pace(5 * time.Second)
-			percent = min(percent, 100*float64(processorTime(t, pids)-before)/float64(time.Since(began)))
+		for range 3 { // take the minimum, because other work on the machine inflates CPU time
+			before, start := mustCPUTime(t, pids), time.Now()
+			Sleep(5 * time.Second)
+			percent = min(percent, 100*float64(mustCPUTime(t, pids)-before)/float64(time.Since(start)))
 		}
 		return percent
 	}
-	without := idle()
+	withoutSchedules := idleCPUPercent()
 	for i := range schedules / 1000 {
 		list := make([]string, 1000)
 		for k := range list { // in half a year
 			at := time.Now().AddDate(0, 6, 0).Add(time.Duration(i*1000+k) * time.Minute).UTC()
-			list[k] = fmt.Sprintf(`{"Schedule":%q,"Args":["%d"]}`, dueIn(at), k)
+			list[k] = fmt.Sprintf(`{"Schedule":%q,"Args":["%d"]}`, cronForMinute(at), k)
 		}
-		if status := j.ask(http.MethodPost, "/job-schedules/endless", "["+strings.Join(list, ",")+"]", nil); status != http.StatusCreated {
+		if status := jobs.do(http.MethodPost, "/job-schedules/endless", "["+strings.Join(list, ",")+"]", nil); status != http.StatusCreated {
 			t.Fatalf("scheduling: %d", status)
 		}
 	}
-	pace(3 * time.Second) // until everybody has read them
-	with := idle()
-	t.Logf("figure job_schedules %d cost %.2f %% of a core (the scalers use %.2f %% without, %.2f %% with them; want ≤ 1 more)", schedules, with-without, without, with)
-	if with-without > 1 {
-		t.Errorf("%d schedules cost %.2f %% of a core, want ≤ 1", schedules, with-without)
+	Sleep(3 * time.Second) // let all programs load the schedules
+	withSchedules := idleCPUPercent()
+	t.Logf("figure job_schedules %d cost %.2f %% of a core (the scalers use %.2f %% without, %.2f %% with them; want ≤ 1 more)", schedules, withSchedules-withoutSchedules, withoutSchedules, withSchedules)
+	if withSchedules-withoutSchedules > 1 {
+		t.Errorf("%d schedules cost %.2f %% of a core, want ≤ 1", schedules, withSchedules-withoutSchedules)
 	}
 
 	queues := c.Queues()
 	memory := make([]float64, len(queues))
 	for i, name := range queues {
-		memory[i] = resident(t, c.PID(name))
+		memory[i] = residentMiB(t, c.PID(name))
 	}
 	client := c.Client(queueclient.Options{Name: t.Name()})
-	began := time.Now()
+	start := time.Now()
 	for range runs / 1000 {
 		changes := make([]*wire.JobChange, 1000)
 		for i := range changes {
@@ -140,10 +141,10 @@ func TestTimingManyJobs(t *testing.T) {
 			t.Fatalf("submitting: %v %v", results[:min(3, len(results))], err)
 		}
 	}
-	t.Logf("figure job_accepts %.0f a second, in requests of 1,000", runs/time.Since(began).Seconds())
-	pace(5 * time.Second) // until the collectors have run
+	t.Logf("figure job_accepts %.0f a second, in requests of 1,000", runs/time.Since(start).Seconds())
+	Sleep(5 * time.Second) // let the garbage collectors run
 	for i, name := range queues {
-		more := resident(t, c.PID(name)) - memory[i]
+		more := residentMiB(t, c.PID(name)) - memory[i]
 		t.Logf("figure job_memory %s has %.0f MiB more with %d runs (want ≤ 100)", name, more, runs)
 		if more > 100 {
 			t.Errorf("%s has %.0f MiB more with %d runs, want ≤ 100", name, more, runs)
@@ -151,18 +152,18 @@ func TestTimingManyJobs(t *testing.T) {
 	}
 	var lists []time.Duration
 	for range 20 {
-		began := time.Now()
+		start := time.Now()
 		var listed []struct{ Status string }
-		if status := j.ask(http.MethodGet, "/job/endless", "", &listed); status != http.StatusOK || len(listed) < 1000 {
+		if status := jobs.do(http.MethodGet, "/job/endless", "", &listed); status != http.StatusOK || len(listed) < 1000 {
 			t.Fatalf("the list is %d with %d runs", status, len(listed))
 		}
-		lists = append(lists, time.Since(began))
+		lists = append(lists, time.Since(start))
 	}
 	t.Logf("figure job_list %v for the first 1,000 of %d runs (want ≤ 50ms)", figures.Median(lists).Round(100*time.Microsecond), runs)
 	if figures.Median(lists) > 50*time.Millisecond {
 		t.Errorf("the list takes %v, want ≤ 50 ms", figures.Median(lists))
 	}
-	if os.Getenv("SLIMFAAS_FULL") != "" { // the figure has no bar
-		t.Logf("figure job_idle the scalers use %.2f %% of a core while %d runs wait", idle(), runs)
+	if os.Getenv("SLIMFAAS_FULL") != "" { // reported only; there is no limit
+		t.Logf("figure job_idle the scalers use %.2f %% of a core while %d runs wait", idleCPUPercent(), runs)
 	}
 }

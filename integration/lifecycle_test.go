@@ -17,25 +17,25 @@ import (
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
-// TestStackLivesAndLeavesNothingBehind: a call wakes a function; there is one supervisor, parts that are killed come back, and
-// however the supervisor ends, no process is left, or none once it was started again.
-func TestStackLivesAndLeavesNothingBehind(t *testing.T) {
-	inCompany(t)
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{Functions: rec.yaml(fn{name: "hello"}, fn{name: "always", annotations: map[string]string{"ReplicasMin": "1"}})})
+// A call wakes a function, a second supervisor is refused, and killed processes are restarted. However the
+// supervisor exits, no process is left behind; after SIGKILL, the next start cleans up.
+func TestSupervisorRestartsProcessesAndLeavesNoneBehind(t *testing.T) {
+	LimitedParallel(t)
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: rec.functionsYAML(Function{name: "hello"}, Function{name: "always", annotations: map[string]string{"ReplicasMin": "1"}})})
 	if n := c.Replicas("hello"); n != 0 {
 		t.Fatalf("%d replicas before the first call, want 0", n)
 	}
 	calls := func(function string) func() error {
 		return func() error {
 			status, body, err := c.Get(0, "/function/"+function+"/some/path?x=1")
-			return wantStatus(status, 200, body, err)
+			return checkStatus(status, 200, body, err)
 		}
 	}
 	if err := calls("hello")(); err != nil {
 		t.Fatalf("cold call: %v", err)
 	}
-	if got := rec.started(t, "hello"); len(got) != 1 || got[0].URI != "/some/path?x=1" {
+	if got := rec.requests(t, "hello"); len(got) != 1 || got[0].URI != "/some/path?x=1" {
 		t.Fatalf("the function saw %+v", got)
 	}
 
@@ -48,7 +48,7 @@ func TestStackLivesAndLeavesNothingBehind(t *testing.T) {
 		t.Fatalf("the first one after that: %v", err)
 	}
 
-	collectedAlike(t, c)
+	checkHeapFloor(t, c)
 	c.Eventually(10*time.Second, "a replica that always runs", calls("always"))
 	for _, name := range []string{"queue-0", "queue-1", "queue-2", "scaler-0", "edge-0", "fn-always-0"} {
 		c.Kill(name)
@@ -60,7 +60,7 @@ func TestStackLivesAndLeavesNothingBehind(t *testing.T) {
 		})
 	}
 	c.Eventually(20*time.Second, "a call succeeds", calls("always"))
-	collectedAlike(t, c)
+	checkHeapFloor(t, c)
 
 	c.Stop(syscall.SIGINT)
 	c.CheckNothingLeft()
@@ -72,9 +72,9 @@ func TestStackLivesAndLeavesNothingBehind(t *testing.T) {
 	c.CheckNothingLeft()
 }
 
-// collectedAlike: every queue node may allocate the same before the garbage collector runs, whether it began empty or was restarted, so
-// that its memory does not depend on that.
-func collectedAlike(t *testing.T, c *cluster.Cluster) {
+// checkHeapFloor checks that every queue node has the same garbage collection threshold, whether it started
+// empty or was restarted, so that its memory use does not depend on that.
+func checkHeapFloor(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	const floor = 32 << 20 // shared/heap
 	for _, name := range c.Queues() {
@@ -98,15 +98,15 @@ func collectedAlike(t *testing.T, c *cluster.Cluster) {
 	}
 }
 
-// TestWarmCallsNeedNobody: they go on without an error while the queue has no majority, which callers of asynchronous functions are
-// told truthfully, and while every queue node and scaler is dead.
-func TestWarmCallsNeedNobody(t *testing.T) {
-	inCompany(t)
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{NoRestart: true, Scalers: 2, Functions: rec.yaml(fn{name: "hello"}, fn{name: "work"})})
+// Sync calls to an awake function keep succeeding while the queue has no majority, and while all queue nodes
+// and scalers are dead. Async calls report their outcome truthfully in the meantime.
+func TestWarmCallsSurviveLossOfQueueAndScalers(t *testing.T) {
+	LimitedParallel(t)
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{NoRestart: true, Scalers: 2, Functions: rec.functionsYAML(Function{name: "hello"}, Function{name: "work"})})
 	call := func() error {
 		status, body, err := c.Get(0, "/function/hello/")
-		return wantStatus(status, 200, body, err)
+		return checkStatus(status, 200, body, err)
 	}
 	if err := call(); err != nil {
 		t.Fatal(err)
@@ -118,8 +118,8 @@ func TestWarmCallsNeedNobody(t *testing.T) {
 	var calls int
 	var failed error
 	var calling sync.WaitGroup
-	end := sync.OnceFunc(func() { close(stop); calling.Wait() })
-	t.Cleanup(end)
+	stopCalls := sync.OnceFunc(func() { close(stop); calling.Wait() })
+	t.Cleanup(stopCalls)
 	calling.Go(func() {
 		for ; failed == nil; calls++ {
 			select {
@@ -137,11 +137,12 @@ func TestWarmCallsNeedNobody(t *testing.T) {
 			c.Pause(name)
 		}
 	}
-	// The first call may be handed over before the leader notices: unknown, in time. Later ones are refused at once.
-	began := time.Now()
+	// The first call may be submitted before the leader notices, and then gets a timely "unknown". Later
+	// calls are rejected immediately.
+	start := time.Now()
 	first := enqueue(c, 0, "work", "1-0", "")
-	if took := time.Since(began); took > 6*time.Second || first.Outcome == history.OK {
-		t.Errorf("without a majority the call was answered %+v after %v", first, took)
+	if took := time.Since(start); took > 6*time.Second || first.Outcome == history.OK {
+		t.Errorf("without a majority the call got %+v after %v", first, took)
 	}
 	c.Eventually(15*time.Second, "calls are refused with outcome none", func() error {
 		if a := enqueue(c, 0, "work", "2-0", ""); a.Outcome != history.None {
@@ -153,12 +154,12 @@ func TestWarmCallsNeedNobody(t *testing.T) {
 	for _, name := range []string{"scaler-0", "queue-0", "scaler-1", "queue-1", "queue-2"} {
 		c.Kill(name)
 	}
-	pace(10 * time.Second) // longer than every session, lock and election timeout
-	end()
+	Sleep(10 * time.Second) // longer than every session, lock and election timeout
+	stopCalls()
 	if failed != nil {
 		t.Fatalf("a warm call failed: %v", failed)
 	}
-	t.Logf("%d warm calls with nobody else alive", calls)
+	t.Logf("%d warm calls without queue nodes and scalers", calls)
 	if calls < 100 {
 		t.Errorf("only %d calls were made", calls)
 	}

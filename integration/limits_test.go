@@ -11,34 +11,35 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestSyncCallsKeepWithinTheirLimits: a thousand first calls by way of two edges; then calls while the node that shares out the run
-// slots is dead and comes back, and an edge that has some is killed. Never are more under way than the function asks for.
-func TestSyncCallsKeepWithinTheirLimits(t *testing.T) {
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.yaml(
-		fn{name: "cold", env: map[string]string{"START_DELAY_MS": "1000"}, annotations: map[string]string{"NumberParallelRequestPerPodSync": "10"}},
-		fn{name: "few", annotations: map[string]string{"NumberParallelRequestSync": "3", "ReplicasMin": "2", "ReplicasAtStart": "2"}},
+// A thousand calls reach a sleeping function through two edges. Then calls continue while the queue node that
+// hands out concurrency slots is killed and restarts, and while an edge that holds slots is killed. The
+// function's concurrency limit must never be exceeded.
+func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.functionsYAML(
+		Function{name: "cold", env: map[string]string{"START_DELAY_MS": "1000"}, annotations: map[string]string{"NumberParallelRequestPerPodSync": "10"}},
+		Function{name: "few", annotations: map[string]string{"NumberParallelRequestSync": "3", "ReplicasMin": "2", "ReplicasAtStart": "2"}},
 	)})
 	var calls sync.WaitGroup
 	for i := range 1000 {
 		calls.Go(func() {
-			if status, body, err := c.Get(i%2, "/function/cold/?ms=10"); wantStatus(status, 200, body, err) != nil {
+			if status, body, err := c.Get(i%2, "/function/cold/?ms=10"); checkStatus(status, 200, body, err) != nil {
 				t.Errorf("call %d: %d %s %v", i, status, body, err)
 			}
 		})
 	}
 	calls.Wait()
 	starts := 0
-	for _, l := range rec.read(t, "cold") {
-		if l.Phase == "listen" {
+	for _, r := range rec.all(t, "cold") {
+		if r.Phase == "listen" {
 			starts++
 		}
 	}
 	if starts != 1 {
 		t.Errorf("%d replicas were started, want one", starts)
 	}
-	if most := rec.most(t, "cold"); most != 10 {
-		t.Errorf("at most %d calls at one time, want 10", most)
+	if peak := rec.maxConcurrent(t, "cold"); peak != 10 {
+		t.Errorf("at most %d calls at once, want 10", peak)
 	}
 
 	c.Eventually(10*time.Second, "two replicas", func() error {
@@ -67,31 +68,31 @@ func TestSyncCallsKeepWithinTheirLimits(t *testing.T) {
 				switch {
 				case err == nil && res.StatusCode == 200:
 					done[edge].Add(1)
-				case edge == 0: // that is not killed
+				case edge == 0: // edge-0 is never killed
 					failed.Add(1)
-					t.Errorf("a call by way of edge-0: %v %v", res, err)
+					t.Errorf("a call through edge-0: %v %v", res, err)
 					return
 				default:
-					pace(50 * time.Millisecond)
+					Sleep(50 * time.Millisecond)
 				}
 			}
 		})
 	}
-	goesOn := func(edge int) {
+	waitForProgress := func(edge int) {
 		t.Helper()
 		from := done[edge].Load()
-		c.Eventually(30*time.Second, fmt.Sprintf("calls by way of edge-%d go on", edge), func() error {
+		c.Eventually(30*time.Second, fmt.Sprintf("calls through edge-%d continue", edge), func() error {
 			if done[edge].Load() < from+20 {
 				return errNotYet
 			}
 			return nil
 		})
 	}
-	goesOn(0)
-	goesOn(1)
+	waitForProgress(0)
+	waitForProgress(1)
 	c.Kill("queue-0")
-	goesOn(0)
-	goesOn(1)
+	waitForProgress(0)
+	waitForProgress(1)
 	c.Eventually(20*time.Second, "the queue leads again", func() error {
 		if c.QueueLeader(0) == "" {
 			return errNotYet
@@ -99,28 +100,29 @@ func TestSyncCallsKeepWithinTheirLimits(t *testing.T) {
 		return nil
 	})
 	c.Kill("edge-1")
-	goesOn(0)
-	goesOn(1)
+	waitForProgress(0)
+	waitForProgress(1)
 	close(stop)
 	calls.Wait()
-	if most := rec.most(t, "few"); most != 3 {
-		t.Errorf("at most %d calls at one time, want 3", most)
+	if peak := rec.maxConcurrent(t, "few"); peak != 3 {
+		t.Errorf("at most %d calls at once, want 3", peak)
 	}
-	t.Logf("%d and %d calls by way of the two edges, %d failed", done[0].Load(), done[1].Load(), failed.Load())
+	t.Logf("%d and %d calls through the two edges, %d failed", done[0].Load(), done[1].Load(), failed.Load())
 }
 
-// most requests of a function that were under way at one time, in all its replicas.
-func (r records) most(t *testing.T, function string) (most int) {
+// maxConcurrent returns the largest number of requests that were in flight at once across the function's
+// replicas.
+func (rec Records) maxConcurrent(t *testing.T, function string) (maxConcurrent int) {
 	t.Helper()
 	open := map[[2]int]bool{}
-	for _, l := range r.read(t, function) {
-		switch l.Phase {
+	for _, record := range rec.all(t, function) {
+		switch record.Phase {
 		case "start":
-			open[[2]int{l.PID, l.Seq}] = true
+			open[[2]int{record.PID, record.Seq}] = true
 		case "end":
-			delete(open, [2]int{l.PID, l.Seq})
+			delete(open, [2]int{record.PID, record.Seq})
 		}
-		most = max(most, len(open))
+		maxConcurrent = max(maxConcurrent, len(open))
 	}
-	return most
+	return maxConcurrent
 }

@@ -13,35 +13,35 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// nullable are the members of answers that may be null, and what that means: each is one value, or a time that has not
-// come. Edges of /cluster is null when the queue could not say which there are.
-var nullable = []string{
+// nullableFields are the response fields that may be null. Each is a single optional value or the time of
+// something that has not happened yet. (Edges in /cluster is null only if the queue cannot list the edges.)
+var nullableFields = []string{
 	"At", "NextTryAt", "StartedAt", "FinishedAt", "LastStatus", "LastError", "Request", "Answer",
 	"NextTryInMs", "LastActiveAgoMs", "QueueReadAgoMs", "Override", "TimeZone", "NextExecutionTimestamp",
 }
 
-// nullsIn names the members of JSON that are null and may not be.
-func nullsIn(value any, name string) (found []string) {
+// findUnexpectedNulls returns the paths of the null fields in a JSON value that are not in nullableFields.
+func findUnexpectedNulls(value any, name string) (found []string) {
 	switch v := value.(type) {
 	case nil:
-		if member := name[strings.LastIndexByte(name, '.')+1:]; !slices.Contains(nullable, member) {
+		if field := name[strings.LastIndexByte(name, '.')+1:]; !slices.Contains(nullableFields, field) {
 			found = append(found, name)
 		}
 	case map[string]any:
-		for key, member := range v {
-			found = append(found, nullsIn(member, name+"."+key)...)
+		for key, field := range v {
+			found = append(found, findUnexpectedNulls(field, name+"."+key)...)
 		}
 	case []any:
 		for _, item := range v {
-			found = append(found, nullsIn(item, name)...)
+			found = append(found, findUnexpectedNulls(item, name)...)
 		}
 	}
 	return found
 }
 
-// emptyListsAreLists: programs loop over the lists in answers, so one without items is [] and never null. The cluster
-// has a function and a job that have done nothing yet: their lists are empty.
-func emptyListsAreLists(t *testing.T, c *cluster.Cluster, function, job string) {
+// checkEmptyListsAreNotNull checks that empty lists are encoded as [] and never as null, because clients
+// iterate over them. The function and the job must not have been used yet, so that their lists are empty.
+func checkEmptyListsAreNotNull(t *testing.T, c *cluster.Cluster, function, job string) {
 	t.Helper()
 	check := func(what string, text []byte) {
 		t.Helper()
@@ -50,7 +50,7 @@ func emptyListsAreLists(t *testing.T, c *cluster.Cluster, function, job string) 
 			t.Errorf("%s: %v in %.300s", what, err, text)
 			return
 		}
-		if nulls := nullsIn(value, ""); len(nulls) > 0 {
+		if nulls := findUnexpectedNulls(value, ""); len(nulls) > 0 {
 			t.Errorf("%s: %v are null in %s", what, nulls, text)
 		}
 	}
@@ -60,19 +60,19 @@ func emptyListsAreLists(t *testing.T, c *cluster.Cluster, function, job string) 
 		"/async-calls?state=Dead&function=" + function,
 		"/jobs/status", "/job/" + job, "/job-schedules/" + job, "/explain/job/" + job, "/debug/store",
 	} {
-		status, answer, err := c.Get(0, path)
-		if err := wantStatus(status, http.StatusOK, answer, err); err != nil {
+		status, respBody, err := c.Get(0, path)
+		if err := checkStatus(status, http.StatusOK, respBody, err); err != nil {
 			t.Errorf("GET %s: %v", path, err)
 			continue
 		}
-		check("GET "+path, answer)
+		check("GET "+path, respBody)
 	}
 	scale := []byte(`{"Replicas":0,"ForSeconds":1}`)
-	status, answer, err := c.Do(0, http.MethodPut, "/scale/"+function, jsonBody, scale)
-	if err := wantStatus(status, http.StatusOK, answer, err); err != nil {
+	status, respBody, err := c.Do(0, http.MethodPut, "/scale/"+function, JSONHeader, scale)
+	if err := checkStatus(status, http.StatusOK, respBody, err); err != nil {
 		t.Errorf("PUT /scale: %v", err)
 	} else {
-		check("PUT /scale/"+function, answer)
+		check("PUT /scale/"+function, respBody)
 	}
 	api := fmt.Sprintf("--api=127.0.0.1:%d", c.Ports()["queue-0"]["api"])
 	backup := filepath.Join(t.TempDir(), "backup")

@@ -80,7 +80,7 @@ func proxyTo(t *testing.T, edge string, intercept func(http.ResponseWriter, *htt
 }
 
 func TestLockCommand(t *testing.T) {
-	t.Parallel()
+	parallelAfterSharedCluster(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1})
 	edge := c.URL(0)
 	etag := func(t *testing.T, name string) string {
@@ -91,7 +91,7 @@ func TestLockCommand(t *testing.T) {
 		}
 		return header.Get("ETag")
 	}
-	const stubborn = `(trap '' TERM; echo started; exec sleep 600) & wait` // a child that ignores SIGTERM
+	const ignoresSIGTERM = `(trap '' TERM; echo started; exec sleep 600) & wait` // a child that ignores SIGTERM
 
 	t.Run("holders exclude each other and get growing numbers", func(t *testing.T) {
 		t.Parallel()
@@ -148,18 +148,18 @@ func TestLockCommand(t *testing.T) {
 
 	t.Run("the command ends before an unrenewed lock expires", func(t *testing.T) {
 		t.Parallel()
-		var cut atomic.Bool
+		var outage atomic.Bool
 		failing := proxyTo(t, edge, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
-			if cut.Load() {
+			if outage.Load() {
 				w.WriteHeader(http.StatusServiceUnavailable)
 				return
 			}
 			next.ServeHTTP(w, r)
 		})
 		dir := t.TempDir()
-		holder := startLock(t, failing, "cut --ttl 10s", "cd "+dir+"; exec 9>file; flock 9; trap 'echo terminated' TERM; "+stubborn)
+		holder := startLock(t, failing, "cut --ttl 10s", "cd "+dir+"; exec 9>file; flock 9; trap 'echo terminated' TERM; "+ignoresSIGTERM)
 		holder.line()
-		cut.Store(true)
+		outage.Store(true)
 		startLock(t, edge, "cut", "flock -n "+dir+"/file true").wait(0, "waiting")
 		if out := holder.wait(1, "could not be renewed"); out != "terminated\n" {
 			t.Errorf("the command printed %q", out)
@@ -168,7 +168,7 @@ func TestLockCommand(t *testing.T) {
 
 	t.Run("a replaced lock stops the command and stays", func(t *testing.T) {
 		t.Parallel()
-		holder := startLock(t, edge, "replaced --ttl 9s", stubborn)
+		holder := startLock(t, edge, "replaced --ttl 9s", ignoresSIGTERM)
 		holder.line()
 		status, header, _, err := c.Send(0, http.MethodPost, "/data/sets/replaced", nil, []byte("other"))
 		if err != nil || status != http.StatusOK {
@@ -189,7 +189,7 @@ func TestLockCommand(t *testing.T) {
 		if etag(t, "signalled") != "" {
 			t.Error("the lock was not released")
 		}
-		holder = startLock(t, edge, "signalled", "read line; "+stubborn)
+		holder = startLock(t, edge, "signalled", "read line; "+ignoresSIGTERM)
 		c.With(t).Eventually(time.Minute, "the command and its watchdog run", func() error {
 			out, _ := exec.CommandContext(t.Context(), "pgrep", "-P", strconv.Itoa(holder.command.Process.Pid)).Output()
 			if len(strings.Fields(string(out))) < 2 {

@@ -14,10 +14,10 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// Operators read what functions and runs print, while it is printed, and nobody else does.
+// Operators, and only operators, can read and follow the output of functions and job runs.
 func TestLogs(t *testing.T) {
-	t.Parallel()
-	gate := filepath.Join(t.TempDir(), "gate") // whoever writes into it lets the run go on
+	parallelAfterSharedCluster(t)
+	gate := filepath.Join(t.TempDir(), "gate") // the run continues when this FIFO is written to
 	if err := syscall.Mkfifo(gate, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -29,8 +29,8 @@ func TestLogs(t *testing.T) {
     command: [sh, -c, 'echo chapter one; cat %s; echo the end']
     annotations: {SlimFaas/Job: "true", SlimFaas/DefaultVisibility: Public}
 `, gate)})
-	j := jobRunner{t, c}
-	read := func(path string, status int, want string) {
+	jobs := JobClient{t, c}
+	waitForBody := func(path string, status int, want string) {
 		t.Helper()
 		c.Eventually(20*time.Second, path+" shows "+want, func() error {
 			if got, text, err := c.Get(0, path); got != status || !strings.Contains(string(text), want) {
@@ -41,22 +41,22 @@ func TestLogs(t *testing.T) {
 	}
 
 	c.Eventually(10*time.Second, "the job is known", func() error {
-		if status, answer, err := c.Get(0, "/jobs/status"); status != http.StatusOK || !strings.Contains(string(answer), "reader") {
-			return fmt.Errorf("%d %s %w", status, answer, err)
+		if status, respBody, err := c.Get(0, "/jobs/status"); status != http.StatusOK || !strings.Contains(string(respBody), "reader") {
+			return fmt.Errorf("%d %s %w", status, respBody, err)
 		}
 		return nil
 	})
-	id := j.start("reader", `{}`)
+	id := jobs.startRun("reader", `{}`)
 	response, err := http.Get(c.URL(0) + "/job/reader/" + id + "/logs?follow") //nolint:noctx // it ends with the run
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer response.Body.Close() //nolint:errcheck // only read
 	lines := bufio.NewScanner(response.Body)
-	next := func(want string) {
+	wantNextLine := func(want string) {
 		t.Helper()
 		for lines.Scan() {
-			if !strings.HasPrefix(lines.Text(), "--- ") { // bin/local says when a process begins and ends
+			if !strings.HasPrefix(lines.Text(), "--- ") { // skip the supervisor's start and exit lines
 				break
 			}
 		}
@@ -64,33 +64,33 @@ func TestLogs(t *testing.T) {
 			t.Fatalf("the next line is %q (%v), not %q", lines.Text(), lines.Err(), want)
 		}
 	}
-	next("chapter one")
+	wantNextLine("chapter one")
 	if err := os.WriteFile(gate, []byte("chapter two\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	next("chapter two")
-	next("the end")
-	next("") // the answer ends with the run
-	j.until("reader", id, "Succeeded")
-	read("/job/reader/"+id+"/logs?tail=3", http.StatusOK, "the end")
+	wantNextLine("chapter two")
+	wantNextLine("the end")
+	wantNextLine("") // the response ends with the run
+	jobs.waitForRun("reader", id, "Succeeded")
+	waitForBody("/job/reader/"+id+"/logs?tail=3", http.StatusOK, "the end")
 
-	read("/logs/library", http.StatusNotFound, "has printed nothing")
-	if status, answer, err := c.Do(0, http.MethodPut, "/scale/library", jsonBody, []byte(`{"Replicas":2}`)); status != http.StatusOK {
-		t.Fatalf("%d %s %v", status, answer, err)
+	waitForBody("/logs/library", http.StatusNotFound, "has printed nothing")
+	if status, respBody, err := c.Do(0, http.MethodPut, "/scale/library", JSONHeader, []byte(`{"Replicas":2}`)); status != http.StatusOK {
+		t.Fatalf("%d %s %v", status, respBody, err)
 	}
-	read("/logs/library", http.StatusOK, "fn-library-0 | red shelf 0\n")
-	read("/logs/library", http.StatusOK, "fn-library-1 | red shelf 1\n")
-	read("/logs/library?replica=fn-library-1", http.StatusOK, "\nred shelf 1\n")
-	read("/logs/library?replica=edge-0", http.StatusNotFound, "edge-0")
-	read("/logs/library?replica=fn-library-../edge-0", http.StatusNotFound, "")
-	read("/logs/library?tail=-1", http.StatusBadRequest, "tail is a number")
-	read("/logs/nobody", http.StatusNotFound, "")
-	read("/job/reader/"+strings.Repeat("0", 8)+id[8:]+"/logs", http.StatusNotFound, "")
+	waitForBody("/logs/library", http.StatusOK, "fn-library-0 | red shelf 0\n")
+	waitForBody("/logs/library", http.StatusOK, "fn-library-1 | red shelf 1\n")
+	waitForBody("/logs/library?replica=fn-library-1", http.StatusOK, "\nred shelf 1\n")
+	waitForBody("/logs/library?replica=edge-0", http.StatusNotFound, "edge-0")
+	waitForBody("/logs/library?replica=fn-library-../edge-0", http.StatusNotFound, "")
+	waitForBody("/logs/library?tail=-1", http.StatusBadRequest, "tail is a number")
+	waitForBody("/logs/nobody", http.StatusNotFound, "")
+	waitForBody("/job/reader/"+strings.Repeat("0", 8)+id[8:]+"/logs", http.StatusNotFound, "")
 
-	// A page that a browser shows is no operator, wherever the browser runs.
+	// A cross-site browser request does not count as an operator's, wherever the browser runs.
 	for _, path := range []string{"/logs/library", "/job/reader/" + id + "/logs"} {
-		if status, answer, _ := c.Do(0, http.MethodGet, path, http.Header{"Sec-Fetch-Site": {"cross-site"}}, nil); status != http.StatusNotFound {
-			t.Errorf("%s tells a page %d %s", path, status, answer)
+		if status, respBody, _ := c.Do(0, http.MethodGet, path, http.Header{"Sec-Fetch-Site": {"cross-site"}}, nil); status != http.StatusNotFound {
+			t.Errorf("a cross-site request to %s got %d %s", path, status, respBody)
 		}
 	}
 }

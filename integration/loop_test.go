@@ -11,25 +11,25 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-func TestTheEventLoopMakesWarmCallsUnlessItIsSwitchedOff(t *testing.T) {
-	inCompany(t)
-	made := regexp.MustCompile(`(?m)^slimfaas_edge_event_loop_calls_total (\S+)$`)
-	for setting, loops := range map[string]bool{
+func TestEventLoopServesWarmCallsUnlessDisabled(t *testing.T) {
+	LimitedParallel(t)
+	loopCalls := regexp.MustCompile(`(?m)^slimfaas_edge_event_loop_calls_total (\S+)$`)
+	for setting, wantLoop := range map[string]bool{
 		"LOG_LEVEL=info": runtime.GOOS == "linux", "EDGE_EVENT_LOOP=false": false, "EDGE_FAST_LANE=false": false,
 	} {
 		t.Run(setting, func(t *testing.T) {
 			c := cluster.Start(t, cluster.Options{
-				Queues: 1, Env: []string{setting}, Functions: newRecords(t).yaml(fn{name: "warm"}),
+				Queues: 1, Env: []string{setting}, Functions: NewRecords(t).functionsYAML(Function{name: "warm"}),
 			})
-			c.Eventually(20*time.Second, "the metric says who makes the calls", func() error {
+			c.Eventually(20*time.Second, "the metric shows whether the event loop serves the calls", func() error {
 				for range 20 {
 					status, body, err := c.Get(0, "/function/warm/")
-					if err := wantStatus(status, 200, body, err); err != nil {
+					if err := checkStatus(status, 200, body, err); err != nil {
 						return err
 					}
 				}
-				_, page, err := c.Get(0, "/metrics")
-				if found := made.FindSubmatch(page); found == nil || (string(found[1]) != "0") != loops {
+				_, metrics, err := c.Get(0, "/metrics")
+				if found := loopCalls.FindSubmatch(metrics); found == nil || (string(found[1]) != "0") != wantLoop {
 					return fmt.Errorf("%w: %q", errors.Join(errNotYet, err), found)
 				}
 				return nil

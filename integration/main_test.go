@@ -1,5 +1,3 @@
-// Package integration holds the tests that start the real programs, kill them and count every call. One file per scenario
-// family.
 package integration
 
 import (
@@ -19,17 +17,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// recorderPath is the built recorder, the function of these tests.
+// recorderPath is the path of the recorder binary, which serves as the function in these tests. Main sets it.
 var recorderPath string
 
-func TestMain(m *testing.M) {
+func TestMain(m *testing.M) { Main(m) }
+
+// Main builds the recorder, runs the tests and exits. Each suite calls it from TestMain.
+func Main(m *testing.M) {
 	dir, err := os.MkdirTemp("", "slimfaas-recorder-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "making a directory for the recorder:", err)
 		os.Exit(1)
 	}
 	recorderPath = filepath.Join(dir, "recorder")
-	if err := testkit.Build(recorderPath, "./recorder"); err != nil {
+	if err := testkit.Build(recorderPath, "github.com/slimfaas/slimfaas/integration/recorder"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -38,84 +39,61 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// company has a place for each test that runs beside others: CLUSTERS places, or a single place.
-var company = make(chan struct{}, clusters())
+// clusterSlots is a semaphore that limits how many clusters run in parallel: $CLUSTERS, or one by default.
+var clusterSlots = make(chan struct{}, maxParallelClusters())
 
-func clusters() int {
+func maxParallelClusters() int {
 	n, err := strconv.Atoi(os.Getenv("CLUSTERS"))
-	if err != nil || os.Getenv("SLIMFAAS_FULL") != "" { // a full fault test judges time, and is alone
+	if err != nil || os.Getenv("SLIMFAAS_FULL") != "" { // full-size tests check timing and must run alone
 		return 1
 	}
 	return max(n, 1)
 }
 
-// inCompany lets a test with a cluster of its own run beside other such tests, after all tests that are alone. The
-// test has to wait more than compute, and must judge no short time. As a test's first line, inCompany moves the test
-// from `make test` to `make test-long`, whose programs have no race detector.
-func inCompany(t *testing.T) {
+// LimitedParallel is like t.Parallel for a test that starts its own cluster, but at most $CLUSTERS such tests
+// run at once. By default they run one after the other. Call it before starting the cluster, and only in
+// tests that mostly wait and that check no tight time limits.
+func LimitedParallel(t *testing.T) {
 	t.Helper()
-	if cap(company) == 1 {
+	if cap(clusterSlots) == 1 {
 		return
 	}
 	t.Parallel()
-	company <- struct{}{}
-	t.Cleanup(func() { <-company }) // the first registered: after the cluster's
+	clusterSlots <- struct{}{}
+	t.Cleanup(func() { <-clusterSlots }) // registered first, so it runs after the cluster's cleanup
 }
 
-// fn describes one function of a test's manifest, served by the recorder.
-type fn struct {
+// Function describes one function in a test's manifest. By default it runs the recorder.
+type Function struct {
 	name        string
-	annotations map[string]string // without the SlimFaas/ prefix; Function is set
+	annotations map[string]string // without the SlimFaas/ prefix; SlimFaas/Function is implied
 	env         map[string]string
-	health      string // the inner part of `health:`; empty: path: /health
-	debugURL    string // of a function the test itself serves; empty: the recorder is started
+	health      string // YAML inside `health: {…}`; empty means "path: /health"
+	debugURL    string // if set, the test serves the function at this URL
 }
 
-// scenario is a part of a test with functions of its own, which harms nothing but them.
-type scenario struct {
-	functions []fn
-	run       func(t *testing.T, c *cluster.Cluster, rec records)
-}
+// Records reads what the recorders of a test have written. Each function has its own file in one directory.
+type Records struct{ dir string }
 
-// sideBySide runs scenarios at the same time on one cluster, of one queue node and in this
-// environment: they wait most of their time, and what several nodes are for has tests of its own.
-func sideBySide(t *testing.T, scenarios map[string]scenario, environment ...string) {
+// NewRecords returns Records backed by a temporary directory.
+func NewRecords(t testing.TB) Records {
 	t.Helper()
-	rec := newRecords(t)
-	var functions []fn
-	for _, s := range scenarios {
-		functions = append(functions, s.functions...)
-	}
-	c := cluster.Start(t, cluster.Options{Queues: 1, Env: environment, Functions: rec.yaml(functions...)})
-	t.Run("side by side", func(t *testing.T) { // ends before the cluster does
-		for name, s := range scenarios {
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
-				s.run(t, c.With(t), rec)
-			})
-		}
-	})
+	return Records{t.TempDir()}
 }
 
-// records is the directory where the functions of a test record their calls.
-type records struct{ dir string }
+// path returns the name of a function's record file.
+func (r Records) path(function string) string { return filepath.Join(r.dir, function+".jsonl") }
 
-func newRecords(t testing.TB) records {
-	t.Helper()
-	return records{t.TempDir()}
-}
-
-func (r records) path(function string) string { return filepath.Join(r.dir, function+".jsonl") }
-
-// yaml is the functions section for these functions.
-func (r records) yaml(functions ...fn) string {
+// functionsYAML returns the manifest's functions section, for cluster.Options.Functions. The functions record
+// to r.
+func (r Records) functionsYAML(functions ...Function) string {
 	var b strings.Builder
 	for _, f := range functions {
-		runs := fmt.Sprintf("command: [%q]", recorderPath)
+		launch := fmt.Sprintf("command: [%q]", recorderPath)
 		if f.debugURL != "" {
-			runs = "debugUrl: " + f.debugURL
+			launch = "debugUrl: " + f.debugURL
 		}
-		fmt.Fprintf(&b, "  %s:\n    %s\n    annotations:\n      SlimFaas/Function: \"true\"\n", f.name, runs)
+		fmt.Fprintf(&b, "  %s:\n    %s\n    annotations:\n      SlimFaas/Function: \"true\"\n", f.name, launch)
 		keys := make([]string, 0, len(f.annotations))
 		for k := range f.annotations {
 			keys = append(keys, k)
@@ -133,8 +111,8 @@ func (r records) yaml(functions ...fn) string {
 	return b.String()
 }
 
-// line is what the recorder writes.
-type line struct {
+// Record is one line written by the recorder. See Line in integration/recorder for the phases.
+type Record struct {
 	Phase   string
 	AtMs    int64
 	Replica string
@@ -148,8 +126,9 @@ type line struct {
 	Aborted bool
 }
 
-// read every record of a function, in file order. A last half-written line of a killed recorder is skipped.
-func (r records) read(t testing.TB, function string) []line {
+// all returns every record of a function, in file order. A partial last line from a killed recorder is
+// skipped.
+func (r Records) all(t testing.TB, function string) []Record {
 	t.Helper()
 	file, err := os.Open(r.path(function))
 	if os.IsNotExist(err) {
@@ -159,54 +138,55 @@ func (r records) read(t testing.TB, function string) []line {
 		t.Fatalf("reading the records of %s: %v", function, err)
 	}
 	defer file.Close()
-	var lines []line
+	var lines []Record
 	scan := bufio.NewScanner(file)
 	scan.Buffer(nil, 4<<20)
 	for scan.Scan() {
-		var l line
-		if json.Unmarshal(scan.Bytes(), &l) == nil {
-			lines = append(lines, l)
+		var record Record
+		if json.Unmarshal(scan.Bytes(), &record) == nil {
+			lines = append(lines, record)
 		}
 	}
 	return lines
 }
 
-// started are the records of requests that reached the function.
-func (r records) started(t testing.TB, function string) []line {
+// requests returns one record for each request that reached the function.
+func (r Records) requests(t testing.TB, function string) []Record {
 	t.Helper()
-	var out []line
-	for _, l := range r.read(t, function) {
-		if l.Phase == "start" {
-			out = append(out, l)
+	var out []Record
+	for _, record := range r.all(t, function) {
+		if record.Phase == "start" {
+			out = append(out, record)
 		}
 	}
 	return out
 }
 
-// cut are requests that a replica began and never ended, or whose caller was gone: a replica stopped with a call in it.
-func (r records) cut(t testing.TB, function string) []line {
+// interrupted returns the requests that a replica started and never finished, or whose caller disconnected.
+// They show that a replica was stopped while it was serving a call.
+func (r Records) interrupted(t testing.TB, function string) []Record {
 	t.Helper()
-	open := map[[2]int]line{}
-	var out []line
-	for _, l := range r.read(t, function) {
-		switch l.Phase {
+	open := map[[2]int]Record{}
+	var out []Record
+	for _, record := range r.all(t, function) {
+		switch record.Phase {
 		case "start":
-			open[[2]int{l.PID, l.Seq}] = l
+			open[[2]int{record.PID, record.Seq}] = record
 		case "end":
-			delete(open, [2]int{l.PID, l.Seq})
-			if l.Aborted {
-				out = append(out, l)
+			delete(open, [2]int{record.PID, record.Seq})
+			if record.Aborted {
+				out = append(out, record)
 			}
 		}
 	}
-	for _, l := range open {
-		out = append(out, l)
+	for _, record := range open {
+		out = append(out, record)
 	}
 	return out
 }
 
-// problem is the body of our errors.
-type problem struct {
+// Problem is the application/problem+json body of an error response.
+type Problem struct {
 	Type    string `json:"type"`
 	Title   string `json:"title"`
 	Status  int    `json:"status"`
@@ -214,24 +194,25 @@ type problem struct {
 	Outcome string `json:"outcome"`
 }
 
-// wantProblem checks status, content type and that the detail says something.
-func wantProblem(t testing.TB, c *cluster.Cluster, method, path string, header http.Header, body []byte, status int) problem {
+// wantProblem sends a request to edge 0 and checks that the response has the given status and a complete
+// problem body, which it returns.
+func wantProblem(t testing.TB, c *cluster.Cluster, method, path string, header http.Header, body []byte, status int) Problem {
 	t.Helper()
-	got, head, answer, err := c.Send(0, method, path, header, body)
+	got, respHeader, respBody, err := c.Send(0, method, path, header, body)
 	if err != nil {
 		t.Errorf("%s %s: %v", method, path, err)
-		return problem{}
+		return Problem{}
 	}
-	var p problem
+	var p Problem
 	if got != status {
-		t.Errorf("%s %s answered %d, want %d: %s", method, path, got, status, answer)
+		t.Errorf("%s %s returned %d, want %d: %s", method, path, got, status, respBody)
 		return p
 	}
-	if ct := head.Get("Content-Type"); !strings.HasPrefix(ct, "application/problem+json") {
+	if ct := respHeader.Get("Content-Type"); !strings.HasPrefix(ct, "application/problem+json") {
 		t.Errorf("%s %s: content type %q, want application/problem+json", method, path, ct)
 	}
-	if err := json.Unmarshal(answer, &p); err != nil || p.Type == "" || p.Detail == "" || p.Status != status {
-		t.Errorf("%s %s: not a useful problem: %s (%v)", method, path, answer, err)
+	if err := json.Unmarshal(respBody, &p); err != nil || p.Type == "" || p.Detail == "" || p.Status != status {
+		t.Errorf("%s %s: not a useful problem: %s (%v)", method, path, respBody, err)
 	}
 	return p
 }

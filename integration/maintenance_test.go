@@ -24,8 +24,8 @@ func runEdgeCommand(t *testing.T, env []string, args ...string) (string, error) 
 	return string(out), err
 }
 
-// operate runs an operator's command until it succeeds, because a scaler may still be taking the lead.
-func operate(t *testing.T, c *cluster.Cluster, args ...string) (out string) {
+// runOperatorCommand runs an operator's command until it succeeds, because a scaler may still be taking the lead.
+func runOperatorCommand(t *testing.T, c *cluster.Cluster, args ...string) (out string) {
 	t.Helper()
 	c.Eventually(time.Minute, strings.Join(args, " "), func() (err error) {
 		out, err = runEdgeCommand(t, []string{"SLIMFAAS_URL=" + c.URL(0)}, args...)
@@ -38,10 +38,10 @@ func operate(t *testing.T, c *cluster.Cluster, args ...string) (out string) {
 }
 
 // countStarts returns how many processes of a function have listened so far.
-func countStarts(t *testing.T, rec records, function string) (n int) {
+func countStarts(t *testing.T, rec Records, function string) (n int) {
 	t.Helper()
-	for _, l := range rec.read(t, function) {
-		if l.Phase == "listen" {
+	for _, r := range rec.all(t, function) {
+		if r.Phase == "listen" {
 			n++
 		}
 	}
@@ -49,17 +49,17 @@ func countStarts(t *testing.T, rec records, function string) (n int) {
 }
 
 func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
-	inCompany(t)
-	rec := newRecords(t)
+	LimitedParallel(t)
+	rec := NewRecords(t)
 	const idle = "TimeoutSecondBeforeSetReplicasMin"
 	state := t.TempDir()
-	c := cluster.Start(t, cluster.Options{Queues: 1, Scalers: 2, State: state, Functions: rec.yaml(
-		fn{name: "store", annotations: map[string]string{"ReplicasMin": "1", "SubscribeEvents": "changed", "EventsWake": "true"}},
-		fn{name: "shop", annotations: map[string]string{"DependsOn": "store", idle: "1"}},
-		fn{name: "base", annotations: map[string]string{idle: "1"}, env: map[string]string{"START_DELAY_MS": "300"}},
-		fn{name: "top", annotations: map[string]string{"DependsOn": "base", idle: "1"}},
+	c := cluster.Start(t, cluster.Options{Queues: 1, Scalers: 2, State: state, Functions: rec.functionsYAML(
+		Function{name: "store", annotations: map[string]string{"ReplicasMin": "1", "SubscribeEvents": "changed", "EventsWake": "true"}},
+		Function{name: "shop", annotations: map[string]string{"DependsOn": "store", idle: "1"}},
+		Function{name: "base", annotations: map[string]string{idle: "1"}, env: map[string]string{"START_DELAY_MS": "300"}},
+		Function{name: "top", annotations: map[string]string{"DependsOn": "base", idle: "1"}},
 	)})
-	calls := life{t: t, c: c, rec: rec}
+	calls := AsyncClient{t: t, c: c, rec: rec}
 	wantPaused := func(method, path, body string, status int) {
 		t.Helper()
 		got, text, err := c.Do(0, method, path, nil, []byte(body))
@@ -72,21 +72,21 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 	running := make(chan error, 1)
 	go func() {
 		status, body, err := c.Get(0, "/function/store/?ms=3000")
-		running <- wantStatus(status, http.StatusOK, body, err)
+		running <- checkStatus(status, http.StatusOK, body, err)
 	}()
 	c.Eventually(time.Minute, "the call has begun", func() error {
-		if len(rec.started(t, "store")) == 0 {
+		if len(rec.requests(t, "store")) == 0 {
 			return errNotYet
 		}
 		return nil
 	})
-	operate(t, c, "pause", "store")
+	runOperatorCommand(t, c, "pause", "store")
 	if err := <-running; err != nil || c.Replicas("store") > 0 {
 		t.Fatalf("after the pause: %d replicas, and the running call: %v", c.Replicas("store"), err)
 	}
 	starts := countStarts(t, rec, "store")
 
-	id := calls.accepted("store", "waits", "", map[string]string{"SlimFaas-Max-Age": "30s"})
+	id := calls.submit("store", "waits", "", map[string]string{"SlimFaas-Max-Age": "30s"})
 	wantPaused(http.MethodGet, "/function/store/", "", http.StatusServiceUnavailable)
 	wantPaused(http.MethodGet, "/function/shop/", "", http.StatusServiceUnavailable)
 	wantPaused(http.MethodPost, "/wake-function/store", "", http.StatusServiceUnavailable)
@@ -98,8 +98,8 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 		}
 	}
 	for want, args := range map[string][]string{"Paused": {"ls"}, `"Paused": true`: {"ls", "--json"}, "store is paused": {"explain", "store"}} {
-		if out := operate(t, c, args...); !strings.Contains(out, want) {
-			t.Errorf("%v does not say %s:\n%s", args, want, out)
+		if out := runOperatorCommand(t, c, args...); !strings.Contains(out, want) {
+			t.Errorf("%v does not contain %s:\n%s", args, want, out)
 		}
 	}
 
@@ -118,7 +118,7 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 				Reason string
 				Epoch  float64
 			}
-			if calls.get("/explain/"+function, &e) != http.StatusOK || e.Epoch <= epochAbove || strings.Contains(e.Reason, reason) != wanted {
+			if calls.getJSON("/explain/"+function, &e) != http.StatusOK || e.Epoch <= epochAbove || strings.Contains(e.Reason, reason) != wanted {
 				return fmt.Errorf("%w: %+v", errNotYet, e)
 			}
 			epoch = e.Epoch
@@ -131,9 +131,9 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 		c.Signal(scaler, syscall.SIGTERM)
 	}
 	wantReason("top", "wake-all", true, firstEpoch)
-	operate(t, c, "wake-all", "--undo")
+	runOperatorCommand(t, c, "wake-all", "--undo")
 	wantReason("top", "wake-all", false, 0)
-	operate(t, c, "wake-all")
+	runOperatorCommand(t, c, "wake-all")
 
 	// After a stop of all programs, functions sleep again but the pause holds.
 	c.Stop(syscall.SIGTERM)
@@ -145,18 +145,18 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 		t.Errorf("the paused function was started %d times, and has %d replicas", n-starts, c.Replicas("store"))
 	}
 
-	operate(t, c, "resume", "store")
-	if s := calls.ended(id, "Succeeded"); s.Tries != 1 {
+	runOperatorCommand(t, c, "resume", "store")
+	if s := calls.waitForEnd(id, "Succeeded"); s.Tries != 1 {
 		t.Errorf("the call that waited: %+v", s)
 	}
 	status, body, err := c.Get(0, "/function/shop/")
-	if err := wantStatus(status, http.StatusOK, body, err); err != nil {
+	if err := checkStatus(status, http.StatusOK, body, err); err != nil {
 		t.Errorf("after the resume: %v", err)
 	}
 }
 
 func TestUninstallHookNeverFails(t *testing.T) {
-	t.Parallel()
+	parallelAfterSharedCluster(t)
 	for name, env := range map[string][]string{
 		"no settings": nil,
 		"no secrets":  {"EDGE_QUEUE_API=" + brokenQueue(t), "EDGE_SECRETS_DIR=" + t.TempDir()},
@@ -169,7 +169,7 @@ func TestUninstallHookNeverFails(t *testing.T) {
 	}
 }
 
-// brokenQueue returns the URL of a server that is no queue node.
+// brokenQueue returns the URL of a server that is not a queue node.
 func brokenQueue(t *testing.T) string {
 	t.Helper()
 	server := httptest.NewServer(http.NotFoundHandler())
@@ -178,17 +178,17 @@ func brokenQueue(t *testing.T) string {
 }
 
 func TestScalerStartedWithoutMajorityStillWakesAndHonorsPauses(t *testing.T) {
-	inCompany(t)
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{Functions: rec.yaml(
-		fn{name: "paused", annotations: map[string]string{"ReplicasMin": "1"}}, fn{name: "cold"},
+	LimitedParallel(t)
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: rec.functionsYAML(
+		Function{name: "paused", annotations: map[string]string{"ReplicasMin": "1"}}, Function{name: "cold"},
 	)})
-	operate(t, c, "pause", "paused")
+	runOperatorCommand(t, c, "pause", "paused")
 	defer c.Pause("queue-1")()
 	defer c.Pause("queue-2")()
 	c.Kill("scaler-0")
 	status, body, err := c.Get(0, "/function/cold/")
-	if err := wantStatus(status, http.StatusOK, body, err); err != nil {
+	if err := checkStatus(status, http.StatusOK, body, err); err != nil {
 		t.Errorf("a cold call: %v", err)
 	}
 	if n := c.Replicas("paused"); n > 0 {

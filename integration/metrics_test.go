@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestMetricsThatRulesAndDocumentsNameExist: an alert on a series that nobody exposes never fires.
-func TestMetricsThatRulesAndDocumentsNameExist(t *testing.T) {
+// An alert on a series that no program exposes would never fire.
+func TestMetricsReferencedByRulesAndDocsExist(t *testing.T) {
 	name := regexp.MustCompile(`\b(slimfaas_|http_request)[a-z0-9_]+\b`)
 	read := func(path string) string {
 		raw, err := os.ReadFile(path)
@@ -33,26 +33,26 @@ func TestMetricsThatRulesAndDocumentsNameExist(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Files of a release, and the Python package for workers.
-	other := regexp.MustCompile(`^slimfaas_((linux|darwin|windows)_|client$)`)
-	var readers []string
+	// Names that only look like metrics: release files, and the Python package for workers.
+	notMetric := regexp.MustCompile(`^slimfaas_((linux|darwin|windows)_|client$)`)
+	var referrers []string
 	for _, pattern := range []string{
 		"../deploy/prometheus/*.yaml", "../deploy/grafana/*.json", "../docs/*.md", "../docs/develop/*.md", "../*.md",
 	} {
 		found, _ := filepath.Glob(pattern)
-		readers = append(readers, found...)
+		referrers = append(referrers, found...)
 	}
-	for _, path := range readers {
+	for _, path := range referrers {
 		for _, n := range name.FindAllString(read(path), -1) {
-			if other.MatchString(n) {
+			if notMetric.MatchString(n) {
 				continue
 			}
 			base := n
 			for _, suffix := range []string{"_bucket", "_count", "_sum"} {
 				base = strings.TrimSuffix(base, suffix)
 			}
-			if !exposed[n] && !exposed[base] && !strings.HasSuffix(n, "_") { // a family: slimfaas_raft_log_*
-				t.Errorf("%s speaks of %s, which no program exposes", path, n)
+			if !exposed[n] && !exposed[base] && !strings.HasSuffix(n, "_") { // a prefix such as slimfaas_raft_log_*
+				t.Errorf("%s refers to %s, which no program exposes", path, n)
 			}
 		}
 	}

@@ -20,10 +20,10 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-const rules = "../deploy/prometheus/slimfaas-rules.yaml"
+const alertRulesFile = "../deploy/prometheus/slimfaas-rules.yaml"
 
-// ofPrometheus is the path of a program of Prometheus. The test is skipped where there is none.
-func ofPrometheus(t *testing.T, name string) string {
+// requirePrometheusTool returns the path of a Prometheus program, or skips the test if it is not installed.
+func requirePrometheusTool(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {
@@ -32,28 +32,28 @@ func ofPrometheus(t *testing.T, name string) string {
 	return path
 }
 
-// TestEachAlertRingsForItsFaultAlone runs the rules on invented series, with Prometheus' own tool. Here time is exact: each alert rings
-// within two scrapes of its fault.
-func TestEachAlertRingsForItsFaultAlone(t *testing.T) {
-	t.Parallel()
-	test := exec.CommandContext(t.Context(), ofPrometheus(t, "promtool"), "test", "rules", "../deploy/prometheus/slimfaas-rules.test.yaml")
+// This test runs the alert rules on synthetic series with promtool. Time is simulated, so it can check that
+// each alert fires within two scrapes of its fault.
+func TestEachAlertFiresOnlyForItsFault(t *testing.T) {
+	parallelAfterSharedCluster(t)
+	test := exec.CommandContext(t.Context(), requirePrometheusTool(t, "promtool"), "test", "rules", "../deploy/prometheus/slimfaas-rules.test.yaml")
 	if out, err := test.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
-// prometheus scrapes a stack.
+// prometheus is a Prometheus server that scrapes a stack.
 type prometheus struct {
 	t     *testing.T
 	stack *cluster.Cluster
 	url   string
 }
 
-// watch starts a real Prometheus with our configuration for laptops and our alerts. It scrapes once a second instead of every 15 seconds,
-// and the alerts that ring after minutes ring after seconds.
-func watch(t *testing.T, c *cluster.Cluster) *prometheus {
+// startPrometheus starts Prometheus with our laptop configuration and alert rules. It scrapes every second
+// instead of every 15, and alerts that normally take minutes fire after seconds.
+func startPrometheus(t *testing.T, c *cluster.Cluster) *prometheus {
 	t.Helper()
-	program, dir := ofPrometheus(t, "prometheus"), t.TempDir()
+	program, dir := requirePrometheusTool(t, "prometheus"), t.TempDir()
 	write := func(name, from string, change ...string) {
 		text, err := os.ReadFile(from)
 		if err != nil {
@@ -69,7 +69,7 @@ func watch(t *testing.T, c *cluster.Cluster) *prometheus {
 			t.Fatal(err)
 		}
 	}
-	write("slimfaas-rules.yaml", rules, "for: 10s", "for: 1s", "> 120", "> 2", "> 300", "> 5")
+	write("slimfaas-rules.yaml", alertRulesFile, "for: 10s", "for: 1s", "> 120", "> 2", "> 300", "> 5")
 	write("prometheus.yaml", "../deploy/prometheus/laptop.yaml", "15s", "1s", "../../.slimfaas/local", c.State)
 	free, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -95,28 +95,28 @@ func watch(t *testing.T, c *cluster.Cluster) *prometheus {
 	return &prometheus{t: t, stack: c, url: "http://" + address}
 }
 
-// get reads an answer of its API into data.
+// get calls the Prometheus API and decodes the result into data.
 func (p *prometheus) get(path string, data any) error {
 	res, err := http.Get(p.url + "/api/v1/" + path)
 	if err != nil {
 		return fmt.Errorf("asking Prometheus: %w", err)
 	}
 	defer res.Body.Close()
-	answer := struct {
+	resp := struct {
 		Error string
 		Data  any
 	}{Data: data}
-	if err := json.NewDecoder(res.Body).Decode(&answer); err != nil {
-		return fmt.Errorf("reading what Prometheus answers: %w", err)
+	if err := json.NewDecoder(res.Body).Decode(&resp); err != nil {
+		return fmt.Errorf("reading what Prometheus responds: %w", err)
 	}
-	if answer.Error != "" {
-		return errors.New(answer.Error)
+	if resp.Error != "" {
+		return errors.New(resp.Error)
 	}
 	return nil
 }
 
-// ask returns the series that a query finds.
-func (p *prometheus) ask(query string) ([]map[string]string, error) {
+// query returns the labels of the series that match a query.
+func (p *prometheus) query(query string) ([]map[string]string, error) {
 	var data struct {
 		Result []struct{ Metric map[string]string }
 	}
@@ -130,20 +130,21 @@ func (p *prometheus) ask(query string) ([]map[string]string, error) {
 	return series, nil
 }
 
-// has is an error if a query finds nothing.
-func (p *prometheus) has(query string) error {
-	series, err := p.ask(query)
+// checkHasData returns an error if a query matches no series.
+func (p *prometheus) checkHasData(query string) error {
+	series, err := p.query(query)
 	if err == nil && len(series) == 0 {
 		err = fmt.Errorf("%s has no data", query)
 	}
 	return err
 }
 
-// rings waits until an alert does, and checks the command that its text tells people to type. The name of a function follows the alert's.
-func (p *prometheus) rings(alert, command string) {
+// waitForAlert waits until an alert fires and its description ends in the suggested command. alert is the
+// alert's name, followed by a space and the function's name if it has one.
+func (p *prometheus) waitForAlert(alert, command string) {
 	p.t.Helper()
-	began := time.Now()
-	p.stack.Eventually(30*time.Second, alert+" rings", func() error {
+	start := time.Now()
+	p.stack.Eventually(30*time.Second, alert+" fires", func() error {
 		var data struct {
 			Alerts []struct {
 				State               string
@@ -153,146 +154,147 @@ func (p *prometheus) rings(alert, command string) {
 		if err := p.get("alerts", &data); err != nil {
 			return err
 		}
-		ringing := map[string]string{}
+		firing := map[string]string{}
 		for _, a := range data.Alerts {
 			if a.State == "firing" {
-				ringing[strings.TrimSuffix(a.Labels["alertname"]+" "+a.Labels["function"], " ")] = a.Annotations["description"]
+				firing[strings.TrimSuffix(a.Labels["alertname"]+" "+a.Labels["function"], " ")] = a.Annotations["description"]
 			}
 		}
-		if !strings.HasSuffix(ringing[alert], ": "+command) {
-			return fmt.Errorf("these ring: %v", ringing)
+		if !strings.HasSuffix(firing[alert], ": "+command) {
+			return fmt.Errorf("firing alerts: %v", firing)
 		}
 		return nil
 	})
-	p.t.Logf("%s rang after %.1f s", alert, time.Since(began).Seconds())
+	p.t.Logf("%s fired after %.1f s", alert, time.Since(start).Seconds())
 }
 
-// queries are all that the board and the alerts need, each with its panel or file. The board's are what Grafana sends when everything is
-// chosen, without the 0 that stands for "no data".
-func queries(t *testing.T) map[string]string {
+// requiredQueries returns the queries of the Grafana dashboard and the series used by the alerts, each mapped
+// to its panel or file. Dashboard variables are set to match everything, and the fallback to 0 for missing
+// data is removed.
+func requiredQueries(t *testing.T) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile("../deploy/grafana/slimfaas.json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var board struct {
+	var dashboard struct {
 		Panels []struct {
 			Title   string
 			Targets []struct{ Expr string }
 		}
 	}
-	if err := json.Unmarshal(text, &board); err != nil {
+	if err := json.Unmarshal(text, &dashboard); err != nil {
 		t.Fatal(err)
 	}
 	all := map[string]string{}
 	grafana := strings.NewReplacer("$namespace", ".*", "$function", ".*", "$__rate_interval", "20s", " or vector(0)", "")
-	for _, p := range board.Panels {
+	for _, p := range dashboard.Panels {
 		for _, target := range p.Targets {
 			all[grafana.Replace(target.Expr)] = p.Title
 		}
 	}
 	if len(all) < 20 {
-		t.Errorf("the board has %d queries only", len(all))
+		t.Errorf("the Grafana dashboard has only %d queries", len(all))
 	}
-	if text, err = os.ReadFile(rules); err != nil {
+	if text, err = os.ReadFile(alertRulesFile); err != nil {
 		t.Fatal(err)
 	}
 	for _, series := range regexp.MustCompile(`\bslimfaas_\w+`).FindAllString(string(text), -1) {
-		all[series] = rules
+		all[series] = alertRulesFile
 	}
 	return all
 }
 
-// TestTheBoardHasDataAndTheAlertsRing runs a stack under a real Prometheus. At first nothing rings. Then the test makes one fault after the
-// other.
-func TestTheBoardHasDataAndTheAlertsRing(t *testing.T) {
-	inCompany(t)
-	ofPrometheus(t, "prometheus")
-	rec := newRecords(t)
+// This test runs a stack under a real Prometheus. No alert may fire at first. Then it causes one fault after
+// another and expects the matching alert.
+func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
+	LimitedParallel(t)
+	requirePrometheusTool(t, "prometheus")
+	rec := NewRecords(t)
 	const job = `jobs:
   report:
     command: [echo, hello]
     annotations: {SlimFaas/Job: "true"}
 `
-	c := cluster.Start(t, cluster.Options{Queues: 1, NoRestart: true, Extra: job, Functions: rec.yaml(
-		fn{name: "works", annotations: map[string]string{
+	c := cluster.Start(t, cluster.Options{Queues: 1, NoRestart: true, Extra: job, Functions: rec.functionsYAML(
+		Function{name: "works", annotations: map[string]string{
 			"SubscribeEvents": "Public:news", "Configuration": `{"DefaultAsync":{"TimeoutRetries":[]}}`,
 		}},
-		fn{name: "stuck", env: map[string]string{"START_DELAY_MS": "3600000"}},
+		Function{name: "stuck", env: map[string]string{"START_DELAY_MS": "3600000"}},
 	)})
-	p := watch(t, c)
-	j := jobRunner{t, c}
-	j.known("report")
-	j.start("report", `{}`)
-	if status := j.ask(http.MethodPost, "/job-schedules/report", `{"Schedule":"0 0 1 1 *"}`, nil); status/100 != 2 {
+	p := startPrometheus(t, c)
+	jobs := JobClient{t, c}
+	jobs.waitForJob("report")
+	jobs.startRun("report", `{}`)
+	if status := jobs.do(http.MethodPost, "/job-schedules/report", `{"Schedule":"0 0 1 1 *"}`, nil); status/100 != 2 {
 		t.Fatalf("putting a schedule: %d", status)
 	}
 	call := func(method, path string, want int) error {
 		status, body, err := c.Do(0, method, path, nil, nil)
-		if err := wantStatus(status, want, body, err); err != nil {
+		if err := checkStatus(status, want, body, err); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		return nil
 	}
 	traffic := func(status int) error {
-		pace(200 * time.Millisecond)
+		Sleep(200 * time.Millisecond)
 		return errors.Join(
 			call("GET", fmt.Sprintf("/function/works/sync?status=%d", status), status),
 			call("POST", fmt.Sprintf("/async-function/works/async?status=%d", status), 202),
 			call("POST", "/publish-event/news/today", 204))
 	}
 
-	c.Eventually(time.Minute, "a quiet run: for eight seconds all three programs have answered each scrape", func() error {
+	c.Eventually(time.Minute, "all three programs were scraped successfully for eight seconds", func() error {
 		if err := traffic(200); err != nil {
 			return err
 		}
-		return p.has(`count(min_over_time(up[8s]) == 1 and count_over_time(up[8s]) >= 7) == 3`)
+		return p.checkHasData(`count(min_over_time(up[8s]) == 1 and count_over_time(up[8s]) >= 7) == 3`)
 	})
-	// Whether this machine's disk is full is not for this test to say.
-	ringing, err := p.ask(`count_over_time(ALERTS{alertstate="firing",alertname!~"SlimFaasDisk.*"}[5s])`)
-	if err != nil || len(ringing) > 0 {
-		t.Errorf("alerts ring in a quiet run: %v (%v)", ringing, err)
+	// Ignore disk alerts, because the machine's disk may really be full.
+	firing, err := p.query(`count_over_time(ALERTS{alertstate="firing",alertname!~"SlimFaasDisk.*"}[5s])`)
+	if err != nil || len(firing) > 0 {
+		t.Errorf("alerts fire without a fault: %v (%v)", firing, err)
 	}
 
 	c.Eventually(10*time.Second, "calls that fail, and one that waits", func() error {
 		return errors.Join(traffic(500), call("POST", "/async-function/stuck/", 202))
 	})
-	p.rings("SlimFaasDeadLetters works", "slimfaas dead-letters list works")
-	p.rings("SlimFaasFunctionDoesNotStart stuck", "slimfaas explain stuck")
-	p.rings("SlimFaasCallsWait stuck", "slimfaas explain stuck")
+	p.waitForAlert("SlimFaasDeadLetters works", "slimfaas dead-letters list works")
+	p.waitForAlert("SlimFaasFunctionDoesNotStart stuck", "slimfaas explain stuck")
+	p.waitForAlert("SlimFaasCallsWait stuck", "slimfaas explain stuck")
 
-	missing := queries(t)
-	c.Eventually(30*time.Second, "every query of the board has data, and every series that an alert asks for", func() error {
-		lacks := []error{traffic(500)}
-		for query, of := range missing {
-			if err := p.has(query); err != nil {
-				lacks = append(lacks, fmt.Errorf("%s: %w", of, err))
+	missing := requiredQueries(t)
+	c.Eventually(30*time.Second, "every Grafana query and every series used by an alert has data", func() error {
+		errs := []error{traffic(500)}
+		for query, source := range missing {
+			if err := p.checkHasData(query); err != nil {
+				errs = append(errs, fmt.Errorf("%s: %w", source, err))
 			} else {
 				delete(missing, query)
 			}
 		}
-		return errors.Join(lacks...)
+		return errors.Join(errs...)
 	})
 
 	c.Kill("scaler-0")
-	p.rings("SlimFaasNoScalerLeads", "slimfaas logs scaler")
+	p.waitForAlert("SlimFaasNoScalerLeads", "slimfaas logs scaler")
 	c.Signal("edge-0", syscall.SIGSTOP)
-	p.rings("SlimFaasNoEdge", "slimfaas logs edge")
+	p.waitForAlert("SlimFaasNoEdge", "slimfaas logs edge")
 	c.Signal("edge-0", syscall.SIGCONT)
 	c.Kill("queue-0")
-	p.rings("SlimFaasNoMajority", "slimfaas cluster")
+	p.waitForAlert("SlimFaasNoMajority", "slimfaas cluster")
 	c.Kill("edge-0")
-	p.rings("SlimFaasSilent", "slimfaas cluster")
+	p.waitForAlert("SlimFaasSilent", "slimfaas cluster")
 }
 
-// TestADiskThatFillsRings fills the disk of a real queue node.
-func TestADiskThatFillsRings(t *testing.T) {
-	inCompany(t)
-	ofPrometheus(t, "prometheus")
-	c := cluster.Start(t, cluster.Options{State: ownDisks(t, 256)})
-	p := watch(t, c)
-	fillTo(t, disk(c, "queue-0"), 80)
-	p.rings("SlimFaasDiskFills", "slimfaas calls")
-	fillTo(t, disk(c, "queue-0"), 87)
-	p.rings("SlimFaasDiskFull", "slimfaas calls")
+// TestDiskAlertsFire fills the disk of a real queue node.
+func TestDiskAlertsFire(t *testing.T) {
+	LimitedParallel(t)
+	requirePrometheusTool(t, "prometheus")
+	c := cluster.Start(t, cluster.Options{State: mountNodeDisks(t, 256)})
+	p := startPrometheus(t, c)
+	fillDisk(t, nodeDir(c, "queue-0"), 80)
+	p.waitForAlert("SlimFaasDiskFills", "slimfaas calls")
+	fillDisk(t, nodeDir(c, "queue-0"), 87)
+	p.waitForAlert("SlimFaasDiskFull", "slimfaas calls")
 }

@@ -15,47 +15,49 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// ordinary is the folder of applications for servers that people really run.
-const ordinary = "testdata/ordinary"
+// serverAppsDir holds small applications for common real-world HTTP servers.
+const serverAppsDir = "testdata/ordinary"
 
-// ordinaryServers has manifest entries for such servers. Those that this machine does not have are left out.
-func ordinaryServers(t *testing.T, servers map[string][]string) (functions string, has map[string]bool) {
+// serverFunctionsYAML returns manifest entries for servers, given as commands by function name. Servers that
+// are not installed are left out.
+func serverFunctionsYAML(t *testing.T, servers map[string][]string) (functions string, installed map[string]bool) {
 	t.Helper()
-	folder, err := filepath.Abs(ordinary)
+	dir, err := filepath.Abs(serverAppsDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	has = map[string]bool{}
+	installed = map[string]bool{}
 	var text strings.Builder
 	for name, command := range servers {
 		if _, err := exec.LookPath(command[0]); err != nil {
 			t.Logf("%s is left out: %v", name, err)
 			continue
 		}
-		has[name] = true
-		fmt.Fprintf(&text, "  %s:\n    command: [%s]\n    workingDirectory: %s\n", name, strings.Join(command, ", "), folder)
+		installed[name] = true
+		fmt.Fprintf(&text, "  %s:\n    command: [%s]\n    workingDirectory: %s\n", name, strings.Join(command, ", "), dir)
 		text.WriteString("    annotations: {SlimFaas/Function: \"true\", SlimFaas/TimeoutSecondBeforeSetReplicasMin: \"300\"}\n")
 	}
-	return text.String(), has
+	return text.String(), installed
 }
 
-// answers counts the statuses of n requests by so many callers at once.
-func answers(t *testing.T, method, url string, n, callers int) map[int]int {
+// countStatuses sends n requests from the given number of concurrent callers, and counts the responses by
+// status.
+func countStatuses(t *testing.T, method, url string, n, callers int) map[int]int {
 	t.Helper()
 	transport := &http.Transport{MaxIdleConnsPerHost: callers}
 	defer transport.CloseIdleConnections()
 	client := &http.Client{Transport: transport, Timeout: 2 * time.Minute}
 	var mu sync.Mutex // guards counts
 	counts := map[int]int{}
-	left := make(chan struct{}, n)
+	remaining := make(chan struct{}, n)
 	for range n {
-		left <- struct{}{}
+		remaining <- struct{}{}
 	}
-	close(left)
-	var all sync.WaitGroup
+	close(remaining)
+	var wg sync.WaitGroup
 	for range callers {
-		all.Go(func() {
-			for range left {
+		wg.Go(func() {
+			for range remaining {
 				status := 0
 				request, err := http.NewRequestWithContext(t.Context(), method, url, http.NoBody)
 				if err != nil {
@@ -72,47 +74,47 @@ func answers(t *testing.T, method, url string, n, callers int) map[int]int {
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	return counts
 }
 
-// Python's own server does one thing at a time, and its queue for new connections is short.
-func TestAServerThatDoesOneThingAtATimeAnswersAll(t *testing.T) {
-	inCompany(t)
-	functions, has := ordinaryServers(t, map[string][]string{"one": {"python3", "one.py"}})
-	if !has["one"] {
+// Python's built-in HTTP server handles one request at a time and has a short accept backlog.
+func TestSingleThreadedServerServesAllCalls(t *testing.T) {
+	LimitedParallel(t)
+	functions, installed := serverFunctionsYAML(t, map[string][]string{"one": {"python3", "one.py"}})
+	if !installed["one"] {
 		t.Skip("Python is not installed")
 	}
-	calls, takes := 60, "?20"
+	calls, delayQuery := 60, "?20"
 	if os.Getenv("SLIMFAAS_FULL") != "" {
-		calls, takes = 200, "?50"
+		calls, delayQuery = 200, "?50"
 	}
 	c := cluster.Start(t, cluster.Options{Functions: functions, Edges: 2})
-	url := func(edge int) string { return c.URL(edge) + "/function/one/" + takes }
+	url := func(edge int) string { return c.URL(edge) + "/function/one/" + delayQuery }
 	for _, when := range []string{"asleep", "awake"} {
-		if got := answers(t, http.MethodGet, url(0), calls, calls); got[http.StatusOK] != calls {
+		if got := countStatuses(t, http.MethodGet, url(0), calls, calls); got[http.StatusOK] != calls {
 			t.Errorf("%s: %v", when, got)
 		}
 	}
-	// The second edge has no calls there when the first one has taken all places.
-	var both sync.WaitGroup
-	both.Go(func() {
-		if got := answers(t, http.MethodPost, url(0), 2*calls, calls); got[http.StatusOK] != 2*calls {
+	// The second edge starts calling only after the first has filled the server's backlog.
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if got := countStatuses(t, http.MethodPost, url(0), 2*calls, calls); got[http.StatusOK] != 2*calls {
 			t.Errorf("the first edge: %v", got)
 		}
 	})
-	c.Eventually(time.Minute, "calls wait at the first edge", func() error { return waiting(c, "one") })
-	began := time.Now()
-	if got := answers(t, http.MethodGet, url(1), 5, 5); got[http.StatusOK] != 5 {
+	c.Eventually(time.Minute, "calls wait at the first edge", func() error { return checkRequestsPending(c, "one") })
+	start := time.Now()
+	if got := countStatuses(t, http.MethodGet, url(1), 5, 5); got[http.StatusOK] != 5 {
 		t.Errorf("the second edge: %v", got)
 	}
-	t.Logf("the second edge had its 5 answers after %v", time.Since(began))
-	both.Wait()
-	t.Logf("the first edge had all after %v", time.Since(began))
+	t.Logf("the second edge had its 5 responds after %v", time.Since(start))
+	wg.Wait()
+	t.Logf("the first edge had all after %v", time.Since(start))
 
 	var ids []string
 	for range calls {
-		status, header, _, err := c.Send(0, http.MethodPost, "/async-function/one/"+takes, nil, []byte("x"))
+		status, header, _, err := c.Send(0, http.MethodPost, "/async-function/one/"+delayQuery, nil, []byte("x"))
 		if err != nil || status != http.StatusAccepted {
 			t.Fatalf("an async call: %d %v", status, err)
 		}
@@ -126,17 +128,17 @@ func TestAServerThatDoesOneThingAtATimeAnswersAll(t *testing.T) {
 	}
 }
 
-// waiting is nil when an edge has said that calls of the function wait.
-func waiting(c *cluster.Cluster, function string) error {
-	var known struct{ Facts struct{ Parked int } }
+// checkRequestsPending returns nil if an edge has reported pending requests for the function.
+func checkRequestsPending(c *cluster.Cluster, function string) error {
+	var explanation struct{ Facts struct{ Parked int } }
 	_, body, err := c.Get(0, "/explain/"+function)
 	if err != nil {
 		return err
 	}
-	if err := json.Unmarshal(body, &known); err != nil {
+	if err := json.Unmarshal(body, &explanation); err != nil {
 		return fmt.Errorf("reading %s: %w", body, err)
 	}
-	if known.Facts.Parked == 0 {
+	if explanation.Facts.Parked == 0 {
 		return fmt.Errorf("none waits: %s", body)
 	}
 	return nil

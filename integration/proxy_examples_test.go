@@ -11,51 +11,52 @@ import (
 	"github.com/slimfaas/slimfaas/integration/proxies"
 )
 
-// proxied is an example of deploy/proxies in front of an edge.
-type proxied struct {
-	program string // that runs it
-	install string // where it comes from
-	// start the program in front of an edge (host:port), on a port of all addresses. The folder is for its files.
+// proxyExample describes how to run one example from deploy/proxies in front of an edge.
+type proxyExample struct {
+	program string // name of the proxy's executable
+	install string // installation hint, shown when the test is skipped
+	// start runs the proxy on port, on all interfaces, in front of edge (host:port). Its files go into dir.
 	start func(t *testing.T, binary, dir, edge, port string)
 }
 
-var proxyExamples = map[string]proxied{
+var proxyExamples = map[string]proxyExample{
 	"nginx": {"nginx", "apt-get install nginx-light", func(t *testing.T, binary, dir, edge, port string) {
-		startNginx(t, binary, dir, example(t, "nginx.conf", "listen 80;", "listen "+port+";", "127.0.0.1:5000", edge))
+		startNginx(t, binary, dir, readExample(t, "nginx.conf", "listen 80;", "listen "+port+";", "127.0.0.1:5000", edge))
 	}},
 	"Caddy": {"caddy", "apt-get install caddy", func(t *testing.T, binary, dir, edge, port string) {
-		options := "{\n\tadmin off\n\tauto_https off\n}\n" // no certificates, and no port that others may have
-		file := write(t, dir, "Caddyfile", options+
-			example(t, "Caddyfile", "app.example.com {", "http://app.example.com:"+port+" {", "127.0.0.1:5000", edge))
+		options := "{\n\tadmin off\n\tauto_https off\n}\n" // no certificates and no fixed admin port
+		file := writeFile(t, dir, "Caddyfile", options+
+			readExample(t, "Caddyfile", "app.example.com {", "http://app.example.com:"+port+" {", "127.0.0.1:5000", edge))
 		proxies.Start(t, binary, "run", "--adapter", "caddyfile", "--config", file)
 	}},
 	"Traefik": {"traefik", "conda-forge has it", func(t *testing.T, binary, dir, edge, port string) {
-		routes := write(t, dir, "slimfaas.yaml", example(t, "traefik.yaml", "127.0.0.1:5000", edge))
-		file := write(t, dir, "traefik.yaml", "global: {checkNewVersion: false, sendAnonymousUsage: false}\n"+
-			example(t, "traefik-static.yaml", `":80"`, `":`+port+`"`, "/etc/traefik/slimfaas.yaml", routes))
+		routes := writeFile(t, dir, "slimfaas.yaml", readExample(t, "traefik.yaml", "127.0.0.1:5000", edge))
+		file := writeFile(t, dir, "traefik.yaml", "global: {checkNewVersion: false, sendAnonymousUsage: false}\n"+
+			readExample(t, "traefik-static.yaml", `":80"`, `":`+port+`"`, "/etc/traefik/slimfaas.yaml", routes))
 		proxies.Start(t, binary, "--configFile="+file)
 	}},
 	"ingress-nginx": {"nginx", "apt-get install nginx-light", func(t *testing.T, binary, dir, edge, port string) {
-		startNginx(t, binary, dir, asIngressNginx(t, example(t, "ingress-nginx.yaml"), edge, port))
+		startNginx(t, binary, dir, renderIngressNginx(t, readExample(t, "ingress-nginx.yaml"), edge, port))
 	}},
 }
 
-// example is the text of an example with other words in it. Each word to replace must be there.
-func example(t *testing.T, name string, words ...string) string {
+// readExample returns the text of an example after applying replacements, which alternate between old and new
+// strings. Each old string must occur.
+func readExample(t *testing.T, name string, replacements ...string) string {
 	t.Helper()
 	raw, err := os.ReadFile(filepath.Join("../deploy/proxies", name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := 0; i < len(words); i += 2 {
-		if !strings.Contains(string(raw), words[i]) {
-			t.Fatalf("deploy/proxies/%s has no %s", name, words[i])
+	for i := 0; i < len(replacements); i += 2 {
+		if !strings.Contains(string(raw), replacements[i]) {
+			t.Fatalf("deploy/proxies/%s has no %s", name, replacements[i])
 		}
 	}
-	return strings.NewReplacer(words...).Replace(string(raw))
+	return strings.NewReplacer(replacements...).Replace(string(raw))
 }
 
-func write(t *testing.T, dir, name, text string) (path string) {
+func writeFile(t *testing.T, dir, name, text string) (path string) {
 	t.Helper()
 	path = filepath.Join(dir, name)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -64,8 +65,8 @@ func write(t *testing.T, dir, name, text string) (path string) {
 	return path
 }
 
-// nginxAround is what an installation has around a server of its own.
-const nginxAround = `daemon off;
+// nginxMainConfig is the main configuration file that includes the example's server block.
+const nginxMainConfig = `daemon off;
 %[3]serror_log stderr crit;
 pid %[1]s/nginx.pid;
 events { worker_connections 256; }
@@ -86,12 +87,12 @@ func startNginx(t *testing.T, binary, dir, server string) {
 	if os.Getuid() == 0 {
 		user = "user root;\n"
 	}
-	file := write(t, dir, "nginx.conf", fmt.Sprintf(nginxAround, dir, write(t, dir, "slimfaas.conf", server), user))
+	file := writeFile(t, dir, "nginx.conf", fmt.Sprintf(nginxMainConfig, dir, writeFile(t, dir, "slimfaas.conf", server), user))
 	proxies.Start(t, binary, "-c", file, "-p", dir)
 }
 
-// ingressAnnotations are what ingress-nginx makes of the annotations that the example has:
-// rootfs/etc/nginx/template/nginx.tmpl of kubernetes/ingress-nginx at dbb11b92d, its last state.
+// ingressAnnotations maps the example's annotations to the directives that ingress-nginx generates. The
+// source is rootfs/etc/nginx/template/nginx.tmpl in kubernetes/ingress-nginx at its final commit, dbb11b92d.
 var ingressAnnotations = map[string]string{
 	"proxy-body-size":         "client_max_body_size %s;",
 	"proxy-buffering":         "proxy_buffering %s;",
@@ -101,8 +102,7 @@ var ingressAnnotations = map[string]string{
 	"proxy-next-upstream":     "proxy_next_upstream %s;",
 }
 
-// ingressServer is the rest of that template where nothing is configured, as far as it concerns requests to what is
-// behind.
+// ingressServer is the part of that template that affects proxied requests, with default settings.
 const ingressServer = `
 map $http_upgrade $connection_upgrade { default upgrade; "" ""; }
 upstream upstream_balancer { server %[2]s; keepalive 320; }
@@ -134,17 +134,17 @@ server {
 
 var (
 	ingressAnnotation = regexp.MustCompile(`(?m)^    nginx\.ingress\.kubernetes\.io/(\S+): "(.*)"$`)
-	ingressHeader     = regexp.MustCompile(`(?m)^  ([A-Z]\S+): "(.*)"$`) // of the ConfigMap that proxy-set-headers names
+	ingressHeader     = regexp.MustCompile(`(?m)^  ([A-Z]\S+): "(.*)"$`) // in the ConfigMap of proxy-set-headers
 )
 
-// asIngressNginx is the nginx configuration that ingress-nginx makes of its example.
-func asIngressNginx(t *testing.T, manifest, edge, port string) string {
+// renderIngressNginx returns the nginx configuration that ingress-nginx would generate from manifest.
+func renderIngressNginx(t *testing.T, manifest, edge, port string) string {
 	t.Helper()
 	var lines strings.Builder
 	for _, found := range ingressAnnotation.FindAllStringSubmatch(manifest, -1) {
 		directive, known := ingressAnnotations[found[1]]
 		if !known {
-			t.Fatalf("what does ingress-nginx make of %s?", found[0])
+			t.Fatalf("no nginx directive is known for %s", found[0])
 		}
 		fmt.Fprintf(&lines, "    "+directive+"\n", found[2])
 	}

@@ -22,59 +22,62 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// witness is a function in the test's own process: it tells what becomes of a call on the far side.
-type witness struct {
+// probeFunction is a function that runs in the test process, so the test can observe and control the server
+// side of a call.
+type probeFunction struct {
 	*httptest.Server
-	signals sync.Map // the kind of a signal and its case: chan struct{}
+	signals sync.Map // "kind caseID" → chan struct{}
 }
 
-// saw is the answer of a witness to a request for any other path than those of its handler.
-type saw struct {
+// echoedRequest is what probeFunction returns for any path that it has no special handler for.
+type echoedRequest struct {
 	URI    string
 	Header http.Header
 }
 
-func newWitness(t *testing.T) *witness {
+func newProbeFunction(t *testing.T) *probeFunction {
 	t.Helper()
-	w := &witness{}
+	w := &probeFunction{}
 	w.Server = httptest.NewServer(w)
 	t.Cleanup(w.Close)
 	return w
 }
 
-// signal is what the test and the function tell each other in a case: "came", "next" or "gone".
-func (w *witness) signal(kind, of string) chan struct{} {
-	c, _ := w.signals.LoadOrStore(kind+" "+of, make(chan struct{}, 1))
+// signal returns the channel for one kind of signal in one test case. The function sends "came" when a
+// request has arrived and "gone" when its caller has disconnected. The test sends "next" to let the function
+// continue.
+func (w *probeFunction) signal(kind, caseID string) chan struct{} {
+	c, _ := w.signals.LoadOrStore(kind+" "+caseID, make(chan struct{}, 1))
 	return c.(chan struct{})
 }
 
-func (w *witness) ServeHTTP(out http.ResponseWriter, r *http.Request) {
-	of := r.URL.Query().Get("case")
-	left := func() { w.signal("gone", of) <- struct{}{} }
+func (w *probeFunction) ServeHTTP(out http.ResponseWriter, r *http.Request) {
+	caseID := r.URL.Query().Get("case")
+	signalGone := func() { w.signal("gone", caseID) <- struct{}{} }
 	switch r.URL.Path {
 	case "/health":
-	case "/wait": // without a word, until the test says so
-		w.signal("came", of) <- struct{}{}
+	case "/wait": // respond only when the test signals "next"
+		w.signal("came", caseID) <- struct{}{}
 		select {
-		case <-w.signal("next", of):
+		case <-w.signal("next", caseID):
 		case <-r.Context().Done():
-			left()
+			signalGone()
 		}
 	case "/events":
 		out.Header().Set("Content-Type", "text/event-stream")
 		_, _ = io.WriteString(out, "data: first\n\n")
 		_ = http.NewResponseController(out).Flush()
 		select {
-		case <-w.signal("next", of):
+		case <-w.signal("next", caseID):
 			_, _ = io.WriteString(out, "data: second\n\n")
 		case <-r.Context().Done():
-			left()
+			signalGone()
 		}
 	case "/body":
 		sum, one := sha256.New(), make([]byte, 1)
 		_, _ = io.ReadFull(r.Body, one)
 		_, _ = sum.Write(one)
-		w.signal("came", of) <- struct{}{}
+		w.signal("came", caseID) <- struct{}{}
 		n, err := io.Copy(sum, r.Body)
 		fmt.Fprintf(out, "%x %d %v", sum.Sum(nil), n+1, err)
 	case "/socket":
@@ -86,28 +89,28 @@ func (w *witness) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 		_, _ = io.Copy(conn, rw)
 	default:
-		_ = json.NewEncoder(out).Encode(saw{URI: r.RequestURI, Header: r.Header})
+		_ = json.NewEncoder(out).Encode(echoedRequest{URI: r.RequestURI, Header: r.Header})
 	}
 }
 
-// proxyHost is the name by which the examples answer.
+// proxyHost is the host name that the examples serve.
 const proxyHost = "app.example.com"
 
-// through a proxy, a caller at an address reaches a function.
-type through struct {
-	witness *witness
-	address string        // of the proxy, as host:port
-	chain   string        // of addresses that called: X-Forwarded-For for the function
-	silence time.Duration // what no proxy may take for an end
-	upload  int64
+// proxyClient calls a probeFunction through a proxy and an edge.
+type proxyClient struct {
+	function     *probeFunction
+	address      string        // the proxy's host:port
+	forwardedFor string        // the X-Forwarded-For that the function should see
+	idleTime     time.Duration // a pause that the proxy must not treat as a timeout
+	uploadBytes  int64
 }
 
-// ask gives the answer as it begins, and nil if that failed.
-func (p through) ask(
+// do sends a request and returns the response with its body unread, or nil after reporting an error.
+func (p proxyClient) do(
 	ctx context.Context, t *testing.T, method, target string, body io.Reader, header ...string,
 ) *http.Response {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(ctx, p.silence+20*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, p.idleTime+20*time.Second)
 	t.Cleanup(cancel)
 	r, err := http.NewRequestWithContext(ctx, method, "http://"+p.address+"/", body)
 	if err != nil {
@@ -116,7 +119,7 @@ func (p through) ask(
 	}
 	r.Host = proxyHost
 	path, query, _ := strings.Cut(target, "?")
-	r.URL = &url.URL{Scheme: "http", Host: p.address, Opaque: path, RawQuery: query} // as it is
+	r.URL = &url.URL{Scheme: "http", Host: p.address, Opaque: path, RawQuery: query} // not normalized
 	for i := 0; i < len(header); i += 2 {
 		r.Header[header[i]] = []string{header[i+1]}
 	}
@@ -128,8 +131,8 @@ func (p through) ask(
 	return res
 }
 
-// whole reads an answer to its end.
-func whole(t *testing.T, res *http.Response) string {
+// readOKBody reads the whole response body and checks that the status is 200.
+func readOKBody(t *testing.T, res *http.Response) string {
 	t.Helper()
 	if res == nil {
 		return ""
@@ -137,32 +140,33 @@ func whole(t *testing.T, res *http.Response) string {
 	defer res.Body.Close()
 	text, err := io.ReadAll(res.Body)
 	if err != nil || res.StatusCode != http.StatusOK {
-		t.Errorf("answered %d %q, %v", res.StatusCode, text, err)
+		t.Errorf("returned %d %q, %v", res.StatusCode, text, err)
 	}
 	return string(text)
 }
 
-// seen is what the function has seen of a request.
-func (p through) seen(t *testing.T, target string, header ...string) (got saw) {
+// echo returns a request as the function received it.
+func (p proxyClient) echo(t *testing.T, target string, header ...string) (got echoedRequest) {
 	t.Helper()
-	text := whole(t, p.ask(t.Context(), t, http.MethodGet, target, nil, header...))
+	text := readOKBody(t, p.do(t.Context(), t, http.MethodGet, target, nil, header...))
 	if err := json.Unmarshal([]byte(text), &got); err != nil {
 		t.Fatal(err)
 	}
 	return got
 }
 
-// await a signal of the function.
-func (p through) await(t *testing.T, kind, of string) {
+// waitForSignal waits for a signal from the function.
+func (p proxyClient) waitForSignal(t *testing.T, kind, caseID string) {
 	t.Helper()
 	select {
-	case <-p.witness.signal(kind, of):
+	case <-p.function.signal(kind, caseID):
 	case <-time.After(20 * time.Second):
-		t.Fatalf("the function has not seen that: %s", kind)
+		t.Fatalf("the function did not signal %q", kind)
 	}
 }
 
-// proxyHeaders tell of a caller what only a proxy can know, and frameworks and login pages believe them.
+// proxyHeaders carry information about the caller that only a proxy can know. Frameworks and login pages
+// trust them.
 var proxyHeaders = []string{
 	"Forwarded", "X-Real-Ip",
 	"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Prefix", "X-Forwarded-Port",
@@ -171,33 +175,33 @@ var proxyHeaders = []string{
 	"X-Forwarded-Preferred-Username", "X-Forwarded-Access-Token",
 }
 
-// TestBehindProxies runs the examples of docs/behind-a-proxy.md. With SLIMFAAS_FULL=1 calls, uploads, streams and
-// sockets last 70 s, for 60 s is what many proxies allow, and uploads have 200 MiB.
+// TestBehindProxies runs the examples of docs/behind-a-proxy.md. With SLIMFAAS_FULL=1, calls, uploads,
+// streams and sockets last 70 s, beyond the 60 s timeout of many proxies, and uploads are 200 MiB.
 func TestBehindProxies(t *testing.T) {
 	outside := cluster.OutsideAddress(t)
 	if outside == "" {
-		t.Skip("this machine has no address but loopback: nobody can be outside")
+		t.Skip("this machine has no non-loopback address to act as an external caller")
 	}
-	w := newWitness(t)
+	w := newProbeFunction(t)
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1, Env: []string{"EDGE_TRUSTED_PROXIES=127.0.0.1/32"}, Functions: newRecords(t).yaml(
-			fn{name: "open", debugURL: w.URL, annotations: map[string]string{"MaxBodySize": "1Gi"}},
-			fn{name: "closed", debugURL: w.URL, annotations: map[string]string{"DefaultVisibility": "Private"}}),
+		Queues: 1, Env: []string{"EDGE_TRUSTED_PROXIES=127.0.0.1/32"}, Functions: NewRecords(t).functionsYAML(
+			Function{name: "open", debugURL: w.URL, annotations: map[string]string{"MaxBodySize": "1Gi"}},
+			Function{name: "closed", debugURL: w.URL, annotations: map[string]string{"DefaultVisibility": "Private"}}),
 	})
-	p := through{witness: w, chain: outside, silence: 100 * time.Millisecond, upload: 8 << 20}
+	p := proxyClient{function: w, forwardedFor: outside, idleTime: 100 * time.Millisecond, uploadBytes: 8 << 20}
 	if os.Getenv("SLIMFAAS_FULL") != "" {
-		p.silence, p.upload = 70*time.Second, 200<<20
+		p.idleTime, p.uploadBytes = 70*time.Second, 200<<20
 	}
-	c.Eventually(10*time.Second, "the private function answers", func() error {
+	c.Eventually(10*time.Second, "the private function responds", func() error {
 		status, body, err := c.Get(0, "/function/closed/")
-		return wantStatus(status, 200, body, err)
+		return checkStatus(status, 200, body, err)
 	})
 	edge := strings.TrimPrefix(c.URL(0), "http://")
-	t.Run("none", func(t *testing.T) { // the edge itself drops what a stranger says, and names the setting for proxies
+	t.Run("none", func(t *testing.T) { // the edge drops forged headers and logs the setting for proxies
 		_, port, _ := net.SplitHostPort(edge)
 		p := p
 		p.address = net.JoinHostPort(outside, port)
-		p.forgedHeaders(t, "")
+		p.testForgedHeaders(t, "")
 		c.With(t).Eventually(10*time.Second, "the log names EDGE_TRUSTED_PROXIES once", func() error {
 			if n := strings.Count(c.Log("edge-0"), "EDGE_TRUSTED_PROXIES"); n != 1 {
 				return fmt.Errorf("it does %d times", n)
@@ -205,7 +209,7 @@ func TestBehindProxies(t *testing.T) {
 			return nil
 		})
 	})
-	together(t, proxyExamples, func(t *testing.T, name string, e proxied) {
+	runConcurrently(t, proxyExamples, func(t *testing.T, name string, e proxyExample) {
 		binary := proxies.Find(e.program)
 		if binary == "" {
 			t.Skipf("%s is not installed (%s)", e.program, e.install)
@@ -213,30 +217,30 @@ func TestBehindProxies(t *testing.T) {
 		_, port, _ := net.SplitHostPort(testkit.FreeAddresses(t, 1)[0])
 		e.start(t, binary, t.TempDir(), edge, port)
 		p := p
-		p.address, p.chain = net.JoinHostPort(outside, port), outside+", 127.0.0.1"
+		p.address, p.forwardedFor = net.JoinHostPort(outside, port), outside+", 127.0.0.1"
 		c.With(t).Eventually(20*time.Second, name+" leads to the edge", func() error {
-			if status := get(t, p.address, "/function/open/"); status != http.StatusOK {
-				return fmt.Errorf("answered %d", status)
+			if status := statusThroughProxy(t, p.address, "/function/open/"); status != http.StatusOK {
+				return fmt.Errorf("returned %d", status)
 			}
 			return nil
 		})
-		p.all(t)
+		p.runAllChecks(t)
 	})
 }
 
-// together runs a test for each, all at the same time: they wait, and have no use for a processor each, as t.Parallel
-// would give them.
-func together[T any](t *testing.T, each map[string]T, run func(t *testing.T, name string, one T)) {
+// runConcurrently runs a subtest for each case, all at the same time. The subtests mostly wait, so they
+// should not be limited by -parallel as with t.Parallel.
+func runConcurrently[T any](t *testing.T, cases map[string]T, run func(t *testing.T, name string, one T)) {
 	t.Helper()
-	var all sync.WaitGroup
-	defer all.Wait()
-	for name, one := range each {
-		all.Go(func() { t.Run(name, func(t *testing.T) { run(t, name, one) }) })
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for name, one := range cases {
+		wg.Go(func() { t.Run(name, func(t *testing.T) { run(t, name, one) }) })
 	}
 }
 
-// get the status of an answer through a proxy; 0: there is none.
-func get(t *testing.T, address, path string) int {
+// statusThroughProxy returns the status of a GET through a proxy, or 0 if the request fails.
+func statusThroughProxy(t *testing.T, address, path string) int {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address+path, nil)
 	if err != nil {
@@ -251,44 +255,44 @@ func get(t *testing.T, address, path string) int {
 	return res.StatusCode
 }
 
-func (p through) all(t *testing.T) {
-	together(t, map[string]func(*testing.T, string){
-		"a stranger stays one": p.strangerStaysOne, "forged headers": p.forgedHeaders, "a path": p.path,
-		"a long call": p.longCall, "an upload": p.anUpload, "events": p.events, "a WebSocket": p.socket,
-		"a caller leaves": p.callerLeaves, "a listener leaves": p.listenerLeaves,
+func (p proxyClient) runAllChecks(t *testing.T) {
+	runConcurrently(t, map[string]func(*testing.T, string){
+		"forged internal address": p.testCannotForgeInternalAddress, "forged headers": p.testForgedHeaders, "a path": p.testPathIsUnchanged,
+		"a long call": p.testLongCall, "an upload": p.testStreamedUpload, "events": p.testServerSentEvents, "a WebSocket": p.testWebSocket,
+		"a caller leaves": p.testCallerDisconnects, "a listener leaves": p.testStreamCallerDisconnects,
 	}, func(t *testing.T, _ string, run func(*testing.T, string)) { run(t, t.Name()) })
 }
 
-func (p through) strangerStaysOne(t *testing.T, _ string) {
+func (p proxyClient) testCannotForgeInternalAddress(t *testing.T, _ string) {
 	for _, forged := range [][]string{
 		nil, {"X-Forwarded-For", "127.0.0.1"}, {"X-Forwarded-For", "127.0.0.2, 127.0.0.1"},
 		{"Forwarded", "for=127.0.0.1"}, {"X-Real-Ip", "127.0.0.1"},
 	} {
-		res := p.ask(t.Context(), t, "GET", "/function/closed/x", nil, forged...)
+		res := p.do(t.Context(), t, "GET", "/function/closed/x", nil, forged...)
 		if res == nil {
 			continue
 		}
 		_ = res.Body.Close()
 		if res.StatusCode != http.StatusNotFound {
-			t.Errorf("a stranger with %q: %d, want 404", forged, res.StatusCode)
+			t.Errorf("an external caller with %q: %d, want 404", forged, res.StatusCode)
 		}
 	}
 }
 
-func (p through) forgedHeaders(t *testing.T, _ string) {
+func (p proxyClient) testForgedHeaders(t *testing.T, _ string) {
 	forged := []string{"X_Forwarded_User", "forged", "X-Mine", "kept"}
 	for _, name := range proxyHeaders {
 		forged = append(forged, name, "forged")
 	}
-	got := p.seen(t, "/function/open/head", forged...)
+	got := p.echo(t, "/function/open/head", forged...)
 	for name, values := range got.Header {
-		original := strings.HasPrefix(name, "X-Original-") // where ingress-nginx says what it was sent
+		original := strings.HasPrefix(name, "X-Original-") // ingress-nginx copies the received values there
 		if !original && strings.Contains(strings.Join(values, ", "), "forged") {
-			t.Errorf("the function sees the stranger's own %s: %q", name, values)
+			t.Errorf("the function sees the external caller's own %s: %q", name, values)
 		}
 	}
 	for name, want := range map[string]string{
-		"X-Forwarded-For": p.chain, "X-Forwarded-Proto": "http", "X-Forwarded-Host": proxyHost,
+		"X-Forwarded-For": p.forwardedFor, "X-Forwarded-Proto": "http", "X-Forwarded-Host": proxyHost,
 		"X-Forwarded-Prefix": "/function/open", "X-Mine": "kept",
 	} {
 		if got := got.Header.Get(name); got != want {
@@ -297,35 +301,36 @@ func (p through) forgedHeaders(t *testing.T, _ string) {
 	}
 }
 
-func (p through) path(t *testing.T, _ string) {
-	const odd = "/a%2Fb//c/../d;e?x=%20&y"
-	if got := p.seen(t, "/function/open"+odd); got.URI != odd {
-		t.Errorf("the function sees %s, want %s", got.URI, odd)
+func (p proxyClient) testPathIsUnchanged(t *testing.T, _ string) {
+	const unusual = "/a%2Fb//c/../d;e?x=%20&y"
+	if got := p.echo(t, "/function/open"+unusual); got.URI != unusual {
+		t.Errorf("the function sees %s, want %s", got.URI, unusual)
 	}
 }
 
-// longCall has no answer for longer than proxies like, as when the function has to start first.
-func (p through) longCall(t *testing.T, of string) {
-	time.AfterFunc(p.silence, func() { p.witness.signal("next", of) <- struct{}{} })
-	whole(t, p.ask(t.Context(), t, "GET", "/function/open/wait?case="+of, nil))
+// testLongCall checks a call that stays silent for longer than typical proxy timeouts, as during a cold
+// start.
+func (p proxyClient) testLongCall(t *testing.T, caseID string) {
+	time.AfterFunc(p.idleTime, func() { p.function.signal("next", caseID) <- struct{}{} })
+	readOKBody(t, p.do(t.Context(), t, "GET", "/function/open/wait?case="+caseID, nil))
 }
 
-// anUpload reaches the function while it is being sent, and takes its time.
-func (p through) anUpload(t *testing.T, of string) {
+// testStreamedUpload checks that a slow upload reaches the function while it is still being sent.
+func (p proxyClient) testStreamedUpload(t *testing.T, caseID string) {
 	const pieces = 100
-	piece := make([]byte, p.upload/pieces)
+	piece := make([]byte, p.uploadBytes/pieces)
 	for i := range piece {
 		piece[i] = byte(i % 251)
 	}
 	sum := sha256.New()
 	in, out := io.Pipe()
 	go func() {
-		tick := time.NewTicker(p.silence / pieces)
+		tick := time.NewTicker(p.idleTime / pieces)
 		defer tick.Stop()
 		for i := range pieces {
-			if i == 1 { // it must not wait for the rest
+			if i == 1 { // the function must get the first piece before the rest is sent
 				select {
-				case <-p.witness.signal("came", of):
+				case <-p.function.signal("came", caseID):
 				case <-time.After(20 * time.Second):
 					_ = out.CloseWithError(fmt.Errorf("the function does not see an upload that has begun"))
 					return
@@ -339,15 +344,16 @@ func (p through) anUpload(t *testing.T, of string) {
 		}
 		_ = out.Close()
 	}()
-	got := whole(t, p.ask(t.Context(), t, "POST", "/function/open/body?case="+of, in))
+	got := readOKBody(t, p.do(t.Context(), t, "POST", "/function/open/body?case="+caseID, in))
 	if want := fmt.Sprintf("%x %d <nil>", sum.Sum(nil), len(piece)*pieces); got != want {
 		t.Errorf("the function has got %s, want %s", got, want)
 	}
 }
 
-// events come one by one, and silence between them ends nothing.
-func (p through) events(t *testing.T, of string) {
-	res := p.ask(t.Context(), t, "GET", "/function/open/events?case="+of, nil)
+// testServerSentEvents checks that events arrive one by one, and that a pause between them does not end the
+// stream.
+func (p proxyClient) testServerSentEvents(t *testing.T, caseID string) {
+	res := p.do(t.Context(), t, "GET", "/function/open/events?case="+caseID, nil)
 	if res == nil {
 		return
 	}
@@ -356,39 +362,40 @@ func (p through) events(t *testing.T, of string) {
 	if line, err := lines.ReadString('\n'); line != "data: first\n" {
 		t.Fatalf("came: %q, %v", line, err)
 	}
-	time.AfterFunc(p.silence, func() { p.witness.signal("next", of) <- struct{}{} })
+	time.AfterFunc(p.idleTime, func() { p.function.signal("next", caseID) <- struct{}{} })
 	if rest, err := io.ReadAll(lines); string(rest) != "\ndata: second\n\n" {
 		t.Errorf("then came: %q, %v", rest, err)
 	}
 }
 
-func (p through) socket(t *testing.T, _ string) {
+func (p proxyClient) testWebSocket(t *testing.T, _ string) {
 	conn, err := net.Dial("tcp", p.address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(p.silence + 20*time.Second))
+	_ = conn.SetDeadline(time.Now().Add(p.idleTime + 20*time.Second))
 	fmt.Fprintf(conn, "GET /function/open/socket HTTP/1.1\r\nHost: %s\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
 		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n", proxyHost)
-	talk := bufio.NewReader(conn)
-	res, err := http.ReadResponse(talk, nil)
+	reader := bufio.NewReader(conn)
+	res, err := http.ReadResponse(reader, nil)
 	if err != nil || res.StatusCode != http.StatusSwitchingProtocols {
-		t.Fatalf("the upgrade was answered %v, %v", res, err)
+		t.Fatalf("the upgrade got %v, %v", res, err)
 	}
 	_ = res.Body.Close()
-	<-time.After(p.silence)
+	<-time.After(p.idleTime)
 	fmt.Fprintln(conn, "hello")
-	if line, err := talk.ReadString('\n'); line != "hello\n" {
+	if line, err := reader.ReadString('\n'); line != "hello\n" {
 		t.Errorf("came back: %q, %v", line, err)
 	}
 }
 
-// callerLeaves: a function that has not answered yet must not go on for nobody.
-func (p through) callerLeaves(t *testing.T, of string) {
-	ctx, leave := context.WithCancel(t.Context())
-	defer leave()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.address+"/function/open/wait?case="+of, nil)
+// testCallerDisconnects checks that the function's request is cancelled if the caller disconnects before the
+// response.
+func (p proxyClient) testCallerDisconnects(t *testing.T, caseID string) {
+	ctx, disconnect := context.WithCancel(t.Context())
+	defer disconnect()
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.address+"/function/open/wait?case="+caseID, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -400,17 +407,17 @@ func (p through) callerLeaves(t *testing.T, of string) {
 			_ = res.Body.Close()
 		}
 	}()
-	p.await(t, "came", of)
-	leave()
+	p.waitForSignal(t, "came", caseID)
+	disconnect()
 	<-done
-	p.await(t, "gone", of)
+	p.waitForSignal(t, "gone", caseID)
 }
 
-// listenerLeaves: nor must an event stream.
-func (p through) listenerLeaves(t *testing.T, of string) {
-	ctx, leave := context.WithCancel(t.Context())
-	defer leave()
-	res := p.ask(ctx, t, "GET", "/function/open/events?case="+of, nil)
+// testStreamCallerDisconnects checks the same for a caller that disconnects during an event stream.
+func (p proxyClient) testStreamCallerDisconnects(t *testing.T, caseID string) {
+	ctx, disconnect := context.WithCancel(t.Context())
+	defer disconnect()
+	res := p.do(ctx, t, "GET", "/function/open/events?case="+caseID, nil)
 	if res == nil {
 		return
 	}
@@ -418,6 +425,6 @@ func (p through) listenerLeaves(t *testing.T, of string) {
 	if line, err := bufio.NewReader(res.Body).ReadString('\n'); line != "data: first\n" {
 		t.Fatalf("came: %q, %v", line, err)
 	}
-	leave()
-	p.await(t, "gone", of)
+	disconnect()
+	p.waitForSignal(t, "gone", caseID)
 }

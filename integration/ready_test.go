@@ -14,19 +14,20 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// The call that wakes a function is answered, whatever the function says of its health: it may be well two seconds before its routes are up,
-// redirect to its login, or have no path that answers. A browser sees the waiting page until the routes are there.
-func wokenFunctionLosesNoCall() scenario {
-	late := map[string]string{"ROUTES_DELAY_MS": "2000"}
-	functions := []fn{
-		{name: "texted", env: late, health: "contains: routes are up"},
-		{name: "counted", env: late, health: "successThreshold: 4, periodSeconds: 1"},
+// The call that wakes a function must succeed however the function reports its health: it may be healthy two
+// seconds before its routes work, redirect to a login page, or have no health path. A browser sees the
+// waiting page until the routes work.
+func TestColdCallSucceedsWithEveryHealthCheckType(t *testing.T) {
+	slowRoutes := map[string]string{"ROUTES_DELAY_MS": "2000"}
+	functions := []Function{
+		{name: "texted", env: slowRoutes, health: "contains: routes are up"},
+		{name: "counted", env: slowRoutes, health: "successThreshold: 4, periodSeconds: 1"},
 		{name: "redirects", health: `path: "/?status=302"`},
 		{name: "tcponly", health: "tcp: true"},
 		{name: "unasked", health: "none: true"},
 	}
-	page := fn{name: "lateroutes", env: late, annotations: map[string]string{"WaitingPage": "true"}}
-	return scenario{append(functions, page), func(t *testing.T, c *cluster.Cluster, _ records) {
+	page := Function{name: "lateroutes", env: slowRoutes, annotations: map[string]string{"WaitingPage": "true"}}
+	runOnSharedCluster(t, append(functions, page), func(c *cluster.Cluster, _ Records) {
 		var calls sync.WaitGroup
 		for _, f := range functions {
 			calls.Go(func() {
@@ -46,23 +47,23 @@ func wokenFunctionLosesNoCall() scenario {
 			return nil
 		})
 		calls.Wait()
-	}}
+	})
 }
 
-// A ready function whose database is away for a moment takes no calls meanwhile, and loses none.
-func callsWaitForWhatTheirFunctionNeeds(t *testing.T) scenario {
-	var away atomic.Bool
+// While a dependency is briefly unhealthy, calls to the function that needs it wait instead of failing.
+func TestCallsWaitForUnreadyDependency(t *testing.T) {
+	var down atomic.Bool
 	database := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if away.Load() {
+		if down.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	}))
 	t.Cleanup(database.Close)
-	return scenario{[]fn{
+	runOnSharedCluster(t, []Function{
 		{name: "needy", annotations: map[string]string{"DependsOn": "needed", "ReplicasMin": "1"}}, {name: "needed", debugURL: database.URL},
-	}, func(t *testing.T, c *cluster.Cluster, _ records) {
-		readyReplicas(c, "needy", 1)
-		away.Store(true)
+	}, func(c *cluster.Cluster, _ Records) {
+		waitForReadyReplicas(c, "needy", 1)
+		down.Store(true)
 		c.Eventually(20*time.Second, "calls wait", func() error {
 			status, body, err := c.Do(0, "GET", "/function/needy/x", http.Header{"Prefer": {"wait=0"}}, nil)
 			if err != nil || status != 503 || !strings.Contains(string(body), "It depends on needed, not ready yet") {
@@ -70,53 +71,54 @@ func callsWaitForWhatTheirFunctionNeeds(t *testing.T) scenario {
 			}
 			return nil
 		})
-		time.AfterFunc(time.Second, func() { away.Store(false) })
-		began := time.Now()
-		if status, body, err := c.Get(0, "/function/needy/x"); err != nil || status != 200 || time.Since(began) < 500*time.Millisecond {
-			t.Errorf("a call meanwhile: %d %s, %v, after %v", status, body, err, time.Since(began))
+		time.AfterFunc(time.Second, func() { down.Store(false) })
+		start := time.Now()
+		if status, body, err := c.Get(0, "/function/needy/x"); err != nil || status != 200 || time.Since(start) < 500*time.Millisecond {
+			t.Errorf("a call meanwhile: %d %s, %v, after %v", status, body, err, time.Since(start))
 		}
-	}}
+	})
 }
 
-// A stream in which nothing moves keeps its function awake for as long as the function says.
-func silentStreamKeepsNothingAwake() scenario {
-	return scenario{[]fn{
+// A stream without traffic keeps its function awake only for StreamIdleTimeout.
+func TestIdleStreamDoesNotKeepFunctionAwake(t *testing.T) {
+	runOnSharedCluster(t, []Function{
 		{name: "silent", annotations: map[string]string{"StreamIdleTimeout": "2s", "TimeoutSecondBeforeSetReplicasMin": "1"}},
-	}, func(t *testing.T, c *cluster.Cluster, _ records) {
+	}, func(c *cluster.Cluster, _ Records) {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, c.URL(0)+"/function/silent/x?stream=2&every=600000", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer, err := http.DefaultClient.Do(request)
+		resp, err := http.DefaultClient.Do(request)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer answer.Body.Close()
-		c.Eventually(90*time.Second, "it sleeps with an open stream", asleep(c, "silent"))
-	}}
+		defer resp.Body.Close()
+		c.Eventually(90*time.Second, "it sleeps with an open stream", checkAsleep(c, "silent"))
+	})
 }
 
-// obedient calls a function that takes longer to start than it may idle, and comes again when Retry-After says. It is answered by the first
-// start, and sleeps after its idle time.
-func obedient(t *testing.T, c *cluster.Cluster, name string, idle time.Duration) {
+// callHonoringRetryAfter calls a function that takes longer to start than its idle timeout, and retries as
+// Retry-After advises. The function's first start must serve the call, and the function must then stay awake
+// for idle.
+func callHonoringRetryAfter(t *testing.T, c *cluster.Cluster, name string, idle time.Duration) {
 	t.Helper()
-	began := time.Now()
+	start := time.Now()
 	for {
-		status, head, body, err := c.Send(0, "GET", "/function/"+name+"/x", http.Header{"Prefer": {"wait=1"}}, nil)
+		status, respHeader, body, err := c.Send(0, "GET", "/function/"+name+"/x", http.Header{"Prefer": {"wait=1"}}, nil)
 		if err == nil && status == 200 {
 			break
 		}
-		seconds, _ := strconv.Atoi(head.Get("Retry-After"))
-		if err != nil || status != 503 || seconds < 1 || time.Since(began) > time.Minute {
-			t.Errorf("%s after %v: %d %s, %v", name, time.Since(began), status, body, err)
+		seconds, _ := strconv.Atoi(respHeader.Get("Retry-After"))
+		if err != nil || status != 503 || seconds < 1 || time.Since(start) > time.Minute {
+			t.Errorf("%s after %v: %d %s, %v", name, time.Since(start), status, body, err)
 			return
 		}
-		pace(time.Duration(seconds) * time.Second)
+		Sleep(time.Duration(seconds) * time.Second)
 	}
-	answered := time.Now()
-	c.Eventually(idle+20*time.Second, "it sleeps after its idle time", asleep(c, name))
-	if slept := time.Since(answered); slept < idle {
+	succeededAt := time.Now()
+	c.Eventually(idle+20*time.Second, "it sleeps after its idle time", checkAsleep(c, name))
+	if slept := time.Since(succeededAt); slept < idle {
 		t.Errorf("%s slept %v after its last call", name, slept)
 	}
-	t.Logf("%s: answered after %v, asleep %v later", name, answered.Sub(began).Round(time.Second/10), time.Since(answered).Round(time.Second/10))
+	t.Logf("%s: returned after %v, asleep %v later", name, succeededAt.Sub(start).Round(time.Second/10), time.Since(succeededAt).Round(time.Second/10))
 }

@@ -13,44 +13,44 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// thisMinute is a schedule that is due in the minute that has begun, and then not for a year. With Since before that minute it is due at
-// once, as if nobody had been there when the minute began.
-func thisMinute() (schedule, since string) {
+// scheduleDueNow returns a cron expression for the current minute and a Since time before that minute. A
+// schedule with both is due immediately, as if it had been missed, and then not for a year.
+func scheduleDueNow() (schedule, since string) {
 	minute := time.Now().UTC().Truncate(time.Minute)
-	return dueIn(minute), minute.Add(-time.Minute).Format(time.RFC3339)
+	return cronForMinute(minute), minute.Add(-time.Minute).Format(time.RFC3339)
 }
 
-// dueIn is a schedule that is due in this minute, and then not for a year.
-func dueIn(minute time.Time) string {
+// cronForMinute returns a cron expression that matches the given minute once a year.
+func cronForMinute(minute time.Time) string {
 	return fmt.Sprintf("%d %d %d %d *", minute.Minute(), minute.Hour(), minute.Day(), minute.Month())
 }
 
-// registers puts a schedule under one key again and again, with something between the first and the second time: there
-// is one.
-func (j jobRunner) registers(job, schedule string, meanwhile func()) {
+// checkScheduleIdempotencyKey creates a schedule repeatedly under one idempotency key, and calls meanwhile
+// after the first time. There must be exactly one schedule, which a different body then replaces.
+func (j JobClient) checkScheduleIdempotencyKey(job, schedule string, meanwhile func()) {
 	j.t.Helper()
-	keyed := jsonBody.Clone()
+	keyed := JSONHeader.Clone()
 	keyed.Set("Idempotency-Key", "nightly")
 	put := func(body string) (id string) {
 		j.t.Helper()
 		j.c.Eventually(30*time.Second, "a schedule is put", func() error {
-			status, answer, err := j.c.Do(0, http.MethodPost, "/job-schedules/"+job, keyed, []byte(body))
-			id = string(answer)
-			return wantStatus(status, http.StatusCreated, answer, err)
+			status, respBody, err := j.c.Do(0, http.MethodPost, "/job-schedules/"+job, keyed, []byte(body))
+			id = string(respBody)
+			return checkStatus(status, http.StatusCreated, respBody, err)
 		})
 		return id
 	}
-	others := 0
-	there := func() (all []struct {
+	existing := 0
+	listNew := func() (all []struct {
 		Args []string
 		ID   string `json:"Id"`
 	},
 	) {
 		j.t.Helper()
-		j.ask(http.MethodGet, "/job-schedules/"+job, "", &all)
-		return all[min(others, len(all)):]
+		j.do(http.MethodGet, "/job-schedules/"+job, "", &all)
+		return all[min(existing, len(all)):]
 	}
-	others = len(there())
+	existing = len(listNew())
 	first := put(schedule)
 	meanwhile()
 	for range 2 {
@@ -58,20 +58,20 @@ func (j jobRunner) registers(job, schedule string, meanwhile func()) {
 			j.t.Errorf("put as %s, and again as %s", first, again)
 		}
 	}
-	if all := there(); len(all) != 1 || !strings.Contains(first, all[0].ID) {
-		j.t.Errorf("put as %s, there are %+v", first, all)
+	if all := listNew(); len(all) != 1 || !strings.Contains(first, all[0].ID) {
+		j.t.Errorf("put as %s, found %+v", first, all)
 	}
 	if other := put(strings.Replace(schedule, "}", `,"Args":["new"]}`, 1)); other == first {
 		j.t.Errorf("another schedule has the id %s, too", other)
 	}
-	if all := there(); len(all) != 1 || !slices.Equal(all[0].Args, []string{"new"}) {
-		j.t.Errorf("after another schedule under the key there are %+v", all)
+	if all := listNew(); len(all) != 1 || !slices.Equal(all[0].Args, []string{"new"}) {
+		j.t.Errorf("after another schedule under the key found %+v", all)
 	}
 }
 
 func TestSchedules(t *testing.T) {
-	t.Parallel()
-	due, since := thisMinute()
+	parallelAfterSharedCluster(t)
+	cron, since := scheduleDueNow()
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Extra: fmt.Sprintf(`jobs:
   hello:
     command: [sh, -c, 'echo "hello $*"', sh]
@@ -85,54 +85,54 @@ func TestSchedules(t *testing.T) {
     annotations:
       SlimFaas/Job: "true"
       SlimFaas/Schedules: '[{"Schedule":%q,"Since":%q,"Args":["from the manifest"]},{"Schedule":"0 3 * * *","TimeZone":"Europe/Paris"}]'
-`, due, since)})
-	j := jobRunner{t, c}
+`, cron, since)})
+	jobs := JobClient{t, c}
 	type listed struct {
 		ID string `json:"Id"`
 	}
-	started := func(job string) (id string) {
+	waitForScheduledRun := func(job string) (id string) {
 		c.Eventually(30*time.Second, "a schedule has started "+job, func() error {
-			if status := j.ask(http.MethodGet, "/job/"+job, "", nil); status != http.StatusOK {
+			if status := jobs.do(http.MethodGet, "/job/"+job, "", nil); status != http.StatusOK {
 				return fmt.Errorf("it is %d", status) // the jobs are not known yet
 			}
 			var runs []listed
-			j.ask(http.MethodGet, "/job/"+job, "", &runs)
+			jobs.do(http.MethodGet, "/job/"+job, "", &runs)
 			if len(runs) != 1 {
-				return fmt.Errorf("there are %+v", runs)
+				return fmt.Errorf("found %+v", runs)
 			}
 			id = runs[0].ID
 			return nil
 		})
 		return id
 	}
-	if run := j.until("nightly", started("nightly"), "Succeeded"); run.Output == nil || *run.Output != "hello from the manifest\n" {
+	if run := jobs.waitForRun("nightly", waitForScheduledRun("nightly"), "Succeeded"); run.Output == nil || *run.Output != "hello from the manifest\n" {
 		t.Errorf("the schedule of the manifest ran as %+v", run)
 	}
 
-	// What is listed can be posted back.
-	post := func(path, body string, want int) (answer []byte) {
+	// A listed schedule can be posted back unchanged.
+	post := func(path, body string, want int) (respBody []byte) {
 		t.Helper()
-		status, answer, err := c.Do(0, http.MethodPost, path, jsonBody, []byte(body))
+		status, respBody, err := c.Do(0, http.MethodPost, path, JSONHeader, []byte(body))
 		if err != nil || status != want {
-			t.Errorf("POST %s %.200s: %d %s %v, want %d", path, body, status, answer, err, want)
+			t.Errorf("POST %s %.200s: %d %s %v, want %d", path, body, status, respBody, err, want)
 		}
-		return answer
+		return respBody
 	}
-	post("/job-schedules/hello", fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["at once"]}`, due, since), http.StatusCreated)
-	if run := j.until("hello", started("hello"), "Succeeded"); run.Output == nil || *run.Output != "hello at once\n" {
+	post("/job-schedules/hello", fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["at once"]}`, cron, since), http.StatusCreated)
+	if run := jobs.waitForRun("hello", waitForScheduledRun("hello"), "Succeeded"); run.Output == nil || *run.Output != "hello at once\n" {
 		t.Errorf("the schedule of a caller ran as %+v", run)
 	}
 	post("/job-schedules/hello", `{"Schedule":"0 8 * * 1-5","TimeZone":"Europe/Paris","ConcurrencyPolicy":"Forbid","StartingDeadlineSeconds":60,"Environments":[{"Name":"A","Value":"b"}]}`, http.StatusCreated)
 	_, first, _ := c.Get(0, "/job-schedules/hello")
-	if want := fmt.Sprintf(`"Schedule":%q,"Args":["at once"],"Image":"","BackoffLimit":3,"TtlSecondsAfterFinished":60,"RestartPolicy":"Never","DependsOn":[]}`, due); !strings.Contains(string(first), want) {
-		t.Errorf("listed are %s, want %s in it", first, want)
+	if want := fmt.Sprintf(`"Schedule":%q,"Args":["at once"],"Image":"","BackoffLimit":3,"TtlSecondsAfterFinished":60,"RestartPolicy":"Never","DependsOn":[]}`, cron); !strings.Contains(string(first), want) {
+		t.Errorf("the list is %s, want %s in it", first, want)
 	}
 	var ids []listed
 	if err := json.Unmarshal(first, &ids); err != nil || len(ids) != 2 {
-		t.Fatalf("listed are %s: %v", first, err)
+		t.Fatalf("the list is %s: %v", first, err)
 	}
-	for _, one := range ids {
-		if status := j.ask(http.MethodDelete, "/job-schedules/hello/"+one.ID, "", nil); status != http.StatusNoContent || j.ask(http.MethodDelete, "/job-schedules/hello/"+one.ID, "", nil) != http.StatusNotFound {
+	for _, item := range ids {
+		if status := jobs.do(http.MethodDelete, "/job-schedules/hello/"+item.ID, "", nil); status != http.StatusNoContent || jobs.do(http.MethodDelete, "/job-schedules/hello/"+item.ID, "", nil) != http.StatusNotFound {
 			t.Errorf("deleting a schedule: %d", status)
 		}
 	}
@@ -155,7 +155,7 @@ func TestSchedules(t *testing.T) {
 	for _, bad := range []struct {
 		path, body string
 		want       int
-		says       string
+		wantBody   string
 	}{
 		{"/job-schedules/x", `{"Schedule":"* * * * *"}`, 400, "3 to 30"},
 		{"/job-schedules/unknown", `{"Schedule":"* * * * *"}`, 404, "there is no job unknown"},
@@ -172,23 +172,24 @@ func TestSchedules(t *testing.T) {
 		{"/job-schedules/hello", `[{"Schedule":"* * * * *"},{"Schedule":"* * * * *","Since":"soon"}]`, 400, "schedule 1 of the list: Since"},
 		{"/job-schedules/hello", `{"Schedule":"* * * * *","Args":["` + strings.Repeat("x", 10_000) + `"]}`, 400, "the limit is 8192"},
 	} {
-		if answer := post(bad.path, bad.body, bad.want); !strings.Contains(string(answer), bad.says) {
-			t.Errorf("POST %s %.60s: %s, want %q in it", bad.path, bad.body, answer, bad.says)
+		if respBody := post(bad.path, bad.body, bad.want); !strings.Contains(string(respBody), bad.wantBody) {
+			t.Errorf("POST %s %.60s: %s, want %q in it", bad.path, bad.body, respBody, bad.wantBody)
 		}
 	}
 	if _, after, _ := c.Get(0, "/job-schedules/hello"); string(after) != string(second) {
 		t.Errorf("before bad requests %s\nafter them %s", second, after)
 	}
-	if status, answer, err := c.Do(0, http.MethodPost, "/job-schedules/hello", nil, []byte(`{"Schedule":"* * * * *"}`)); status != http.StatusUnsupportedMediaType {
-		t.Errorf("without a content type: %d %s %v", status, answer, err)
+	if status, respBody, err := c.Do(0, http.MethodPost, "/job-schedules/hello", nil, []byte(`{"Schedule":"* * * * *"}`)); status != http.StatusUnsupportedMediaType {
+		t.Errorf("without a content type: %d %s %v", status, respBody, err)
 	}
 
-	// To a caller from outside (here a page of another site) a private job does not exist, and of a public one only what such callers have put.
-	page := http.Header{"Content-Type": {"application/json"}, "Sec-Fetch-Site": {"cross-site"}}
+	// An external caller, here a cross-site request, cannot see a private job. Of a public job it sees only
+	// the schedules that external callers created.
+	crossSite := http.Header{"Content-Type": {"application/json"}, "Sec-Fetch-Site": {"cross-site"}}
 	for _, request := range []struct {
 		method, path, body string
 		want               int
-		says               string
+		wantBody           string
 	}{
 		{"GET", "/job-schedules/private", "", 404, ""},
 		{"POST", "/job-schedules/private", `{"Schedule":"* * * * *"}`, 404, "there is no job private"},
@@ -197,14 +198,14 @@ func TestSchedules(t *testing.T) {
 		{"POST", "/job-schedules/hello", `{"Schedule":"0 0 1 1 *"}`, 201, `{"Id":"`},
 		{"GET", "/job-schedules/hello", "", 200, `"Schedule":"0 0 1 1 *"`},
 	} {
-		if status, answer, err := c.Do(0, request.method, request.path, page, []byte(request.body)); err != nil || status != request.want || !strings.Contains(string(answer), request.says) {
-			t.Errorf("from outside, %s %s %s: %d %s %v, want %d with %q", request.method, request.path, request.body, status, answer, err, request.want, request.says)
+		if status, respBody, err := c.Do(0, request.method, request.path, crossSite, []byte(request.body)); err != nil || status != request.want || !strings.Contains(string(respBody), request.wantBody) {
+			t.Errorf("from an external address, %s %s %s: %d %s %v, want %d with %q", request.method, request.path, request.body, status, respBody, err, request.want, request.wantBody)
 		}
 	}
-	// An application registers its schedule whenever it starts, and the queue's node starts anew meanwhile.
-	j.registers("private", `{"Schedule":"0 3 * * *"}`, func() {
+	// An application registers its schedule at every start, and the queue node restarts in between.
+	jobs.checkScheduleIdempotencyKey("private", `{"Schedule":"0 3 * * *"}`, func() {
 		c.Signal("queue-0", syscall.SIGTERM)
-		healthy(c, 30*time.Second)
+		waitForHealthyQueue(c, 30*time.Second)
 	})
 
 	type jobStatus struct {
@@ -216,12 +217,12 @@ func TestSchedules(t *testing.T) {
 		}
 	}
 	var status []jobStatus
-	j.ask(http.MethodGet, "/jobs/status", "", &status)
-	nightly := slices.IndexFunc(status, func(one jobStatus) bool { return one.Name == "nightly" })
+	jobs.do(http.MethodGet, "/jobs/status", "", &status)
+	nightly := slices.IndexFunc(status, func(item jobStatus) bool { return item.Name == "nightly" })
 	if nightly < 0 || len(status[nightly].Schedules) != 2 {
 		t.Fatalf("the status is %+v", status)
 	}
-	if one := status[nightly].Schedules[1]; len(one.ID) != 8 || *one.TimeZone != "Europe/Paris" || one.NextExecutionTimestamp < time.Now().Unix() {
-		t.Errorf("the status of a schedule is %+v", one)
+	if item := status[nightly].Schedules[1]; len(item.ID) != 8 || *item.TimeZone != "Europe/Paris" || item.NextExecutionTimestamp < time.Now().Unix() {
+		t.Errorf("the status of a schedule is %+v", item)
 	}
 }

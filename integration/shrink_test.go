@@ -16,162 +16,166 @@ import (
 )
 
 const (
-	mostReplicas, leastReplicas = 8, 2 // between which the functions of these tests go
-	shrinkRules                 = `{"ReplicaMax":8,"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`
+	maxReplicas, minReplicas = 8, 2 // the range in which these tests scale
+	shrinkRules              = `{"ReplicaMax":8,"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`
 )
 
-// TestChaosShrinkingCutsNothing: functions go between 8 and 2 replicas, as their load asks for. No call fails, and no WebSocket breaks.
-func TestChaosShrinkingCutsNothing(t *testing.T) {
-	inCompany(t)
-	nemesis := newNemesis(t)
-	rec := newRecords(t)
+// Functions scale between 8 and 2 replicas as their load changes. No call may fail and no WebSocket may
+// break.
+func TestChaosScaleDownInterruptsNoCall(t *testing.T) {
+	LimitedParallel(t)
+	chaos := NewChaos(t)
+	rec := NewRecords(t)
 	rules := map[string]string{"Scale": shrinkRules}
 	c := cluster.Start(t, cluster.Options{
-		Edges: 2, Queues: 1, Functions: rec.yaml(fn{name: "mixed", annotations: rules}, fn{name: "single", annotations: rules}),
+		Edges: 2, Queues: 1, Functions: rec.functionsYAML(Function{name: "mixed", annotations: rules}, Function{name: "single", annotations: rules}),
 	})
-	t.Run("side by side", func(t *testing.T) { // ends before the cluster does
+	t.Run("parallel", func(t *testing.T) { // returns when its parallel subtests have finished
 		t.Run("long calls and sockets", func(t *testing.T) {
 			t.Parallel()
-			shrinkWithLongCalls(t, c.With(t), nemesis)
+			testScaleDownWithLongCalls(t, c.With(t), chaos)
 		})
 		t.Run("one very long call", func(t *testing.T) {
 			t.Parallel()
-			shrinkBesideOneCall(t, c.With(t), nemesis)
+			testScaleDownDuringVeryLongCall(t, c.With(t), chaos)
 		})
 	})
 	for _, function := range []string{"mixed", "single"} {
-		if cut := rec.cut(t, function); len(cut) > 0 {
-			t.Errorf("%d calls of %s were cut: %+v", len(cut), function, cut[0])
+		if cut := rec.interrupted(t, function); len(cut) > 0 {
+			t.Errorf("%d calls of %s were interrupted: %+v", len(cut), function, cut[0])
 		}
 	}
 }
 
-// has waits until a function has so many replicas.
-func has(c *cluster.Cluster, function string, right func(n int) bool) {
+// waitForReplicas waits until ok accepts the number of the function's running processes.
+func waitForReplicas(c *cluster.Cluster, function string, ok func(n int) bool) {
 	c.Eventually(2*time.Minute, "the replicas of "+function, func() error {
-		if n := c.Replicas(function); !right(n) {
-			x, err := explainScaling(c, 0, function)
-			return fmt.Errorf("it has %d: %s, %+v %w", n, x.Reason, x.Scaling, err)
+		if n := c.Replicas(function); !ok(n) {
+			explanation, err := explainScaling(c, 0, function)
+			return fmt.Errorf("it has %d: %s, %+v %w", n, explanation.Reason, explanation.Scaling, err)
 		}
 		return nil
 	})
 }
 
-func exactly(n int) func(int) bool { return func(is int) bool { return is == n } }
+// exactly returns a predicate that accepts only n.
+func exactly(n int) func(int) bool { return func(got int) bool { return got == n } }
 
-func shrinkWithLongCalls(t *testing.T, c *cluster.Cluster, nemesis nemesis) {
-	rounds, longest := nemesis.runs(1, 20), 4*time.Second
-	if nemesis.full {
+func testScaleDownWithLongCalls(t *testing.T, c *cluster.Cluster, chaos Chaos) {
+	rounds, longest := chaos.size(1, 20), 4*time.Second
+	if chaos.full {
 		longest = 20 * time.Second
 	}
-	lasts := func() time.Duration { return longest/4 + rand.N(longest*3/4) }
-	short, long, sockets := newCallers(c, 2, "mixed", 500), &callers{}, &callers{}
+	randomLength := func() time.Duration { return longest/4 + rand.N(longest*3/4) }
+	short, long, sockets := NewCallerPool(c, 2, "mixed", 500), &CallerPool{}, &CallerPool{}
 	long.call = func(caller int) error {
-		status, body, err := c.Get(caller%2, fmt.Sprintf("/function/mixed/?ms=%d", lasts().Milliseconds()))
-		return wantStatus(status, 200, body, err)
+		status, body, err := c.Get(caller%2, fmt.Sprintf("/function/mixed/?ms=%d", randomLength().Milliseconds()))
+		return checkStatus(status, 200, body, err)
 	}
-	sockets.call = func(caller int) error { return talk(c.URL(caller%2), "mixed", lasts()) }
-	long.are(3)
-	sockets.are(3)
+	sockets.call = func(caller int) error { return echoOverWebSocket(c.URL(caller%2), "mixed", randomLength()) }
+	long.resize(3)
+	sockets.resize(3)
 	for range rounds {
-		short.are(mostReplicas*8 - 6)
-		has(c, "mixed", exactly(mostReplicas))
-		short.are(4)
-		has(c, "mixed", exactly(leastReplicas))
+		short.resize(maxReplicas*8 - 6)
+		waitForReplicas(c, "mixed", exactly(maxReplicas))
+		short.resize(4)
+		waitForReplicas(c, "mixed", exactly(minReplicas))
 	}
-	short.end(t, "short calls")
-	long.end(t, "long calls")
-	sockets.end(t, "sockets")
+	short.stopAndCheck(t, "short calls")
+	long.stopAndCheck(t, "long calls")
+	sockets.stopAndCheck(t, "sockets")
 }
 
-// shrinkBesideOneCall lets one call last all the time, while the function grows and shrinks. It holds up no other replica.
-func shrinkBesideOneCall(t *testing.T, c *cluster.Cluster, nemesis nemesis) {
-	lasting := 20 * time.Second
-	if nemesis.full {
-		lasting = 10 * time.Minute
+// testScaleDownDuringVeryLongCall keeps one call open while the function scales up and down. The call must
+// not delay the stop of other replicas.
+func testScaleDownDuringVeryLongCall(t *testing.T, c *cluster.Cluster, chaos Chaos) {
+	callLength := 20 * time.Second
+	if chaos.full {
+		callLength = 10 * time.Minute
 	}
-	short := newCallers(c, 2, "single", 200)
-	short.are(mostReplicas * 8)
-	has(c, "single", exactly(mostReplicas))
-	over, began := make(chan error, 1), time.Now()
+	short := NewCallerPool(c, 2, "single", 200)
+	short.resize(maxReplicas * 8)
+	waitForReplicas(c, "single", exactly(maxReplicas))
+	longCallErr, start := make(chan error, 1), time.Now()
 	go func() {
-		client := http.Client{Transport: cluster.Client.Transport} // cluster.Client itself gives up too early
-		answer, err := client.Get(fmt.Sprintf("%s/function/single/?stream=%d&every=1000", c.URL(1), lasting/time.Second))
+		client := http.Client{Transport: cluster.Client.Transport} // cluster.Client's timeout is too short
+		resp, err := client.Get(fmt.Sprintf("%s/function/single/?stream=%d&every=1000", c.URL(1), callLength/time.Second))
 		if err == nil {
-			_, err = io.Copy(io.Discard, answer.Body)
-			err = errors.Join(err, answer.Body.Close(), wantStatus(answer.StatusCode, http.StatusOK, nil, nil))
+			_, err = io.Copy(io.Discard, resp.Body)
+			err = errors.Join(err, resp.Body.Close(), checkStatus(resp.StatusCode, http.StatusOK, nil, nil))
 		}
-		over <- err
+		longCallErr <- err
 	}()
 	var worst time.Duration
 	for again := true; again; {
-		short.are(12) // with the long one they need two replicas, and each has a call all the time
-		worst = max(worst, lateness(c, "single"))
-		again = time.Since(began) < lasting-time.Minute
+		short.resize(12) // with the long call, enough to keep two replicas busy
+		worst = max(worst, measureScaleDownDelay(c, "single"))
+		again = time.Since(start) < callLength-time.Minute
 		if again {
-			short.are(mostReplicas * 8)
-			has(c, "single", exactly(mostReplicas))
+			short.resize(maxReplicas * 8)
+			waitForReplicas(c, "single", exactly(maxReplicas))
 		}
 	}
-	nemesis.atMost(t, "a replica that is not needed, beside a call that lasts", worst, 15*time.Second)
-	if err := <-over; err != nil {
+	chaos.checkDuration(t, "a replica that is not needed, beside a call that lasts", worst, 15*time.Second)
+	if err := <-longCallErr; err != nil {
 		t.Errorf("the long call: %v", err)
 	}
-	short.end(t, "calls beside the long one")
+	short.stopAndCheck(t, "calls beside the long one")
 }
 
-// lateness waits until a function has the fewest replicas. It is the longest time for which there was a replica more than the scaler wanted.
-func lateness(c *cluster.Cluster, function string) (worst time.Duration) {
-	enough := map[int]time.Time{} // since when the scaler wants no more than so many
+// measureScaleDownDelay waits until the function has minReplicas. It returns the longest time for which more
+// replicas were running than the scaler wanted.
+func measureScaleDownDelay(c *cluster.Cluster, function string) (worst time.Duration) {
+	wantedSince := map[int]time.Time{} // by n: since when the scaler has wanted at most n
 	c.Eventually(2*time.Minute, function+" has the fewest replicas", func() error {
-		there, now := c.Replicas(function), time.Now()
-		x, err := explainScaling(c, 0, function)
+		running, now := c.Replicas(function), time.Now()
+		explanation, err := explainScaling(c, 0, function)
 		if err != nil {
 			return err
 		}
-		for n := leastReplicas; n < mostReplicas; n++ {
-			if x.Scaling.Replicas > n {
-				delete(enough, n)
+		for n := minReplicas; n < maxReplicas; n++ {
+			if explanation.Scaling.Replicas > n {
+				delete(wantedSince, n)
 				continue
 			}
-			if enough[n].IsZero() {
-				enough[n] = now
+			if wantedSince[n].IsZero() {
+				wantedSince[n] = now
 			}
-			if there > n {
-				worst = max(worst, now.Sub(enough[n]))
+			if running > n {
+				worst = max(worst, now.Sub(wantedSince[n]))
 			}
 		}
-		if there != leastReplicas {
-			return fmt.Errorf("it has %d: %s, %+v", there, x.Reason, x.Scaling)
+		if running != minReplicas {
+			return fmt.Errorf("it has %d: %s, %+v", running, explanation.Reason, explanation.Scaling)
 		}
 		return nil
 	})
 	return worst
 }
 
-// talk opens a WebSocket, and sends and gets something back again and again for a time.
-func talk(url, function string, during time.Duration) error {
+// echoOverWebSocket opens a WebSocket to the function and exchanges data for the given duration.
+func echoOverWebSocket(url, function string, during time.Duration) error {
 	conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	fmt.Fprintf(conn, "GET /function/%s/socket HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n", function)
-	from := bufio.NewReader(conn)
-	answer, err := http.ReadResponse(from, nil)
+	reader := bufio.NewReader(conn)
+	resp, err := http.ReadResponse(reader, nil)
 	if err != nil {
 		return fmt.Errorf("open a socket: %w", err)
 	}
-	if err := wantStatus(answer.StatusCode, http.StatusSwitchingProtocols, nil, nil); err != nil {
+	if err := checkStatus(resp.StatusCode, http.StatusSwitchingProtocols, nil, nil); err != nil {
 		return err
 	}
-	for began := time.Now(); time.Since(began) < during; pace(100 * time.Millisecond) {
+	for start := time.Now(); time.Since(start) < during; Sleep(100 * time.Millisecond) {
 		word := "hello"
 		if _, err := io.WriteString(conn, word); err != nil {
-			return fmt.Errorf("a socket broke after %v: %w", time.Since(began), err)
+			return fmt.Errorf("a socket broke after %v: %w", time.Since(start), err)
 		}
-		if _, err := io.ReadFull(from, make([]byte, len(word))); err != nil {
-			return fmt.Errorf("a socket of replica %s broke after %v: %w", answer.Header.Get("X-Replica"), time.Since(began), err)
+		if _, err := io.ReadFull(reader, make([]byte, len(word))); err != nil {
+			return fmt.Errorf("a socket of replica %s broke after %v: %w", resp.Header.Get("X-Replica"), time.Since(start), err)
 		}
 	}
 	return nil

@@ -19,41 +19,43 @@ import (
 )
 
 func TestStatistics(t *testing.T) {
-	inCompany(t)
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{Edges: 2, Functions: rec.yaml(
-		fn{name: "counted", annotations: map[string]string{"ReplicasMin": "2"}},
-		fn{
+	LimitedParallel(t)
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Edges: 2, Functions: rec.functionsYAML(
+		Function{name: "counted", annotations: map[string]string{"ReplicasMin": "2"}},
+		Function{
 			name: "large", env: map[string]string{"HOLD_MB": "200", "RECORD_END": "1"},
 			annotations: map[string]string{"ReplicasMin": "0", "TimeoutSecondBeforeSetReplicasMin": "2"},
 		},
 	)})
-	t.Run("savings are right", func(t *testing.T) { savingsAreRight(t, c.With(t), rec) })
-	t.Run("figures agree and outlive restarts", func(t *testing.T) { figuresOutliveRestarts(t, c.With(t), c.Run) })
+	t.Run("savings", func(t *testing.T) { testSavings(t, c.With(t), rec) })
+	t.Run("totals survive restarts", func(t *testing.T) { testStatisticsSurviveRestarts(t, c.With(t), c.Run) })
 }
 
-// slimfaasSays is what the command prints.
-func slimfaasSays(c *cluster.Cluster, words ...string) string {
+// slimfaasOutput runs bin/slimfaas and returns its output.
+func slimfaasOutput(c *cluster.Cluster, words ...string) string {
 	command := exec.Command(filepath.Join(cluster.Bin(), "slimfaas"), words...)
 	command.Env = append(c.Env(), "SLIMFAAS_URL="+c.URL(0))
-	out, _ := command.CombinedOutput() // an error is in what it prints
+	out, _ := command.CombinedOutput() // an error shows in the output
 	return string(out)
 }
 
-func readStats[T any](c *cluster.Cluster, path string) (answer T) {
+// readStats fetches and decodes a statistics route, retrying until it succeeds.
+func readStats[T any](c *cluster.Cluster, path string) (resp T) {
 	c.Eventually(20*time.Second, path, func() error {
 		status, body, err := c.Get(0, path)
-		if err := wantStatus(status, 200, body, err); err != nil {
+		if err := checkStatus(status, 200, body, err); err != nil {
 			return err
 		}
-		return json.Unmarshal(body, &answer)
+		return json.Unmarshal(body, &resp)
 	})
-	return answer
+	return resp
 }
 
-// savingsAreRight: the function is awake from a call until its replica is told to end.
-func savingsAreRight(t *testing.T, c *cluster.Cluster, rec records) {
-	asleep := func() {
+// testSavings checks the reported savings. The function counts as awake from the call until its replica gets
+// SIGTERM.
+func testSavings(t *testing.T, c *cluster.Cluster, rec Records) {
+	waitUntilAsleep := func() {
 		c.Eventually(30*time.Second, "the function sleeps", func() error {
 			if n := c.Replicas("large"); n > 0 {
 				return fmt.Errorf("%d replicas", n)
@@ -61,25 +63,25 @@ func savingsAreRight(t *testing.T, c *cluster.Cluster, rec records) {
 			return nil
 		})
 	}
-	asleep()
+	waitUntilAsleep()
 	before, wakes := readStats[stats.Savings](c, "/savings/large"), readStats[stats.History](c, "/history/large")
 	called := time.Now()
 	status, body, err := c.Get(0, "/function/large/?ms=4000")
-	if err := wantStatus(status, 200, body, err); err != nil {
+	if err := checkStatus(status, 200, body, err); err != nil {
 		t.Fatal(err)
 	}
-	asleep()
-	pace(15*time.Second - time.Since(called))
+	waitUntilAsleep()
+	Sleep(15*time.Second - time.Since(called))
 	var awake float64
-	for _, l := range rec.read(t, "large") {
-		if l.Phase == "term" {
-			awake = float64(l.AtMs-called.UnixMilli()) / 1000
+	for _, r := range rec.all(t, "large") {
+		if r.Phase == "term" {
+			awake = float64(r.AtMs-called.UnixMilli()) / 1000
 		}
 	}
 	after := readStats[stats.Savings](c, "/savings/large")
 	got, seconds := after.Total, float64(after.Now-before.Now)/1000
 	share, want := (got.Asleep*got.Seconds-before.Total.Asleep*before.Total.Seconds)/seconds, 1-awake/seconds
-	printed := slimfaasSays(c, "savings")
+	printed := slimfaasOutput(c, "savings")
 	t.Logf("asleep %.4f, by the test %.4f; a replica has %d bytes\n%s", share, want, got.ReplicaMemory, printed)
 	if math.Abs(share-want) > 0.02 || math.Abs(float64(got.ReplicaMemory)/200e6-1) > 0.1 ||
 		math.Abs(float64(got.Memory)/(got.Asleep*200e6)-1) > 0.1 || got.Source != stats.Measured || after.Own.Memory == 0 {
@@ -91,48 +93,49 @@ func savingsAreRight(t *testing.T, c *cluster.Cluster, rec records) {
 	if !regexp.MustCompile(`(?m)^large +\d+ % .* MB .*measured$`).MatchString(printed) {
 		t.Error("slimfaas savings lacks the function's line")
 	}
-	if sheet := slimfaasSays(c, "savings", "--csv"); strings.Count(sheet, "\n") != 3 || !strings.Contains(sheet, ",large,") {
-		t.Errorf("slimfaas savings --csv:\n%s", sheet)
+	if csv := slimfaasOutput(c, "savings", "--csv"); strings.Count(csv, "\n") != 3 || !strings.Contains(csv, ",large,") {
+		t.Errorf("slimfaas savings --csv:\n%s", csv)
 	}
 }
 
-// figuresOutliveRestarts: nobody reads the statistics between a load and a restart, so the program has to hand them in.
-func figuresOutliveRestarts(t *testing.T, c *cluster.Cluster, start func()) {
+// testStatisticsSurviveRestarts does not read the statistics between a load and the next restart, so each
+// program has to flush them when it shuts down.
+func testStatisticsSurviveRestarts(t *testing.T, c *cluster.Cluster, start func()) {
 	var calls, failed uint64
 	load := func() {
 		for i, want := range []int{200, 200, 404, 500, 502, 200} {
 			status, body, err := c.Get(i%2, fmt.Sprint("/function/counted/?ms=20&status=", want))
-			if err := wantStatus(status, want, body, err); err != nil {
+			if err := checkStatus(status, want, body, err); err != nil {
 				t.Fatal(err)
 			}
 		}
 		calls, failed = calls+6, failed+2
 	}
-	agree := func(when string) {
-		c.Eventually(20*time.Second, "the figures "+when, func() error {
-			for _, within := range []string{"hour", "week"} {
-				h := readStats[stats.History](c, "/history/counted?range="+within).Total
+	waitForTotals := func(when string) {
+		c.Eventually(20*time.Second, "the totals "+when, func() error {
+			for _, period := range []string{"hour", "week"} {
+				h := readStats[stats.History](c, "/history/counted?range="+period).Total
 				if h.Calls != calls || h.Errors != failed || h.CallMs < 20 || math.Abs(h.Replicas-2) > 0.2 {
-					return fmt.Errorf("%s: %+v, want %d calls and %d errors", within, h, calls, failed)
+					return fmt.Errorf("%s: %+v, want %d calls and %d errors", period, h, calls, failed)
 				}
 			}
 			return nil
 		})
-		printed := slimfaasSays(c, "history", "counted")
+		printed := slimfaasOutput(c, "history", "counted")
 		if !regexp.MustCompile(fmt.Sprintf(`calls +%d .*\nerrors +%d `, calls, failed)).MatchString(printed) {
 			t.Errorf("%s, after %d calls and %d errors:\n%s", when, calls, failed, printed)
 		}
 	}
-	var ended [2]uint64 // calls and errors in the metrics of edges that have stopped
+	var fromStoppedEdges [2]uint64 // calls and errors
 	for _, name := range []string{"edge-1", "scaler-0", c.QueueLeader(0), "edge-0"} {
 		load()
 		c.Eventually(10*time.Second, "the metrics before the restart of "+name, func() error {
-			a, b := countedByEdge(c, 0), countedByEdge(c, 1)
-			if ended[0]+a[0]+b[0] != calls || ended[1]+a[1]+b[1] != failed {
-				return fmt.Errorf("%v, %v and %v, want %d calls and %d errors", ended, a, b, calls, failed)
+			a, b := edgeCallCounts(c, 0), edgeCallCounts(c, 1)
+			if fromStoppedEdges[0]+a[0]+b[0] != calls || fromStoppedEdges[1]+a[1]+b[1] != failed {
+				return fmt.Errorf("%v, %v and %v, want %d calls and %d errors", fromStoppedEdges, a, b, calls, failed)
 			}
 			if name == "edge-1" {
-				ended = b
+				fromStoppedEdges = b
 			}
 			return nil
 		})
@@ -144,23 +147,23 @@ func figuresOutliveRestarts(t *testing.T, c *cluster.Cluster, start func()) {
 			}
 			for edge := range 2 {
 				if status, body, err := c.Get(edge, "/explain/counted"); status != http.StatusOK {
-					return wantStatus(status, 200, body, err)
+					return checkStatus(status, 200, body, err)
 				}
 			}
 			return nil
 		})
-		agree("after the restart of " + name)
+		waitForTotals("after the restart of " + name)
 	}
 	load()
 	c.Stop(syscall.SIGTERM)
 	start()
-	agree("after the restart of everything")
-	t.Log(slimfaasSays(c, "history"))
+	waitForTotals("after the restart of everything")
+	t.Log(slimfaasOutput(c, "history"))
 }
 
-// countedByEdge are the calls and the errors in an edge's metrics.
-func countedByEdge(c *cluster.Cluster, edge int) (counts [2]uint64) {
-	_, body, _ := c.Get(edge, "/metrics") // an edge that does not answer has counted nothing
+// edgeCallCounts returns the numbers of calls and of errors in an edge's metrics.
+func edgeCallCounts(c *cluster.Cluster, edge int) (counts [2]uint64) {
+	_, body, _ := c.Get(edge, "/metrics") // an unreachable edge counts as zero
 	for line := range strings.Lines(string(body)) {
 		if strings.HasPrefix(line, "slimfaas_edge_calls_total{") && strings.Contains(line, `"counted"`) {
 			n, _ := strconv.ParseUint(strings.Fields(line)[1], 10, 64)

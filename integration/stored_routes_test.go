@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// storedRequests are asked in this order. DEAD1 to DEAD3 and LATER1 to LATER3 stand for the ids of calls.
+// storedRequests are sent in this order. DEAD1 to DEAD3 and LATER1 to LATER3 stand for call ids.
 var storedRequests = strings.Split(`GET /dead-letters/shop
 GET /Dead-Letters/shop.integration/?limit=1&after=DEAD3
 GET /dead-letters/long-gone
@@ -59,40 +59,41 @@ DELETE /dead-letters/shop?id=DEAD1
 POST /dead-letters/shop/redrive?id=DEAD1
 POST /dead-letters/shop/redrive/`, "\n")
 
-// TestWhoGetsWhichAnswerAboutStoredCalls holds the routes of dead letters and of lists of calls to a record.
-// The operator asks last, so the record also shows that the others have changed nothing.
-func TestWhoGetsWhichAnswerAboutStoredCalls(t *testing.T) {
+// This test compares the responses of the dead-letter and call-list routes, for each type of caller, with a
+// golden file. The operator comes last, so the file also shows that the other callers changed nothing.
+func TestStoredCallRoutesMatchGoldenFile(t *testing.T) {
 	keys := filepath.Join(t.TempDir(), "keys")
 	if err := os.WriteFile(keys, []byte("partner the-key-of-a-partner\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1, Functions: newRecords(t).yaml(fn{name: "shop", annotations: map[string]string{"ReplicasMin": "1"}}),
+		Queues: 1, Functions: NewRecords(t).functionsYAML(Function{name: "shop", annotations: map[string]string{"ReplicasMin": "1"}}),
 		Env: []string{"EDGE_API_KEYS_FILE=" + keys, "EDGE_TRUSTED_PROXIES=127.0.0.1/32"},
-		// On a laptop functions and operators share an address. Without networks the public listener knows a replica only.
+		// Locally, functions and operators share an address. Without internal networks, the public listener
+		// treats that address as a replica only.
 		Prelude: map[string]string{"edge": "unset EDGE_INTERNAL_CIDRS"},
 	})
 	toID, toName := storeCalls(t, c)
-	varies := regexp.MustCompile(`"\d{4}-\d\d-\d\dT[\d:.]{12}Z"|"Size":\d+`)
-	ask := func(listener, request string, header http.Header) string {
+	volatile := regexp.MustCompile(`"\d{4}-\d\d-\d\dT[\d:.]{12}Z"|"Size":\d+`)
+	send := func(listener, request string, header http.Header) string {
 		method, target, _ := strings.Cut(toID.Replace(request), " ")
 		r, err := http.NewRequest(method, fmt.Sprint("http://127.0.0.1:", c.Ports()["edge-0"][listener], target), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.Header = header
-		answer, err := http.DefaultTransport.RoundTrip(r)
+		resp, err := http.DefaultTransport.RoundTrip(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer answer.Body.Close()
-		body, _ := io.ReadAll(answer.Body)
-		h := answer.Header
-		text := fmt.Sprint(answer.StatusCode, h["Content-Type"], h["Allow"], h["Access-Control-Allow-Origin"], " ", string(body))
-		return varies.ReplaceAllString(toName.Replace(strings.TrimSpace(text)), "…")
+		defer resp.Body.Close()
+		body, _ := io.ReadAll(resp.Body)
+		h := resp.Header
+		text := fmt.Sprint(resp.StatusCode, h["Content-Type"], h["Allow"], h["Access-Control-Allow-Origin"], " ", string(body))
+		return volatile.ReplaceAllString(toName.Replace(strings.TrimSpace(text)), "…")
 	}
 	var got strings.Builder
-	for _, who := range []struct {
+	for _, caller := range []struct {
 		name, listener string
 		header         http.Header
 	}{
@@ -107,22 +108,23 @@ func TestWhoGetsWhichAnswerAboutStoredCalls(t *testing.T) {
 		}},
 		{"an operator", "internal", http.Header{}},
 	} {
-		fmt.Fprintf(&got, "# %s on the %s listener; a request that is left out has the answer before\n", who.name, who.listener)
+		fmt.Fprintf(&got, "# %s on the %s listener; a request that is left out has the answer before\n", caller.name, caller.listener)
 		before := ""
 		for _, request := range storedRequests {
-			if answer := ask(who.listener, request, who.header); answer != before {
-				fmt.Fprintf(&got, "%s\n\t%s\n", request, answer)
-				before = answer
+			if respBody := send(caller.listener, request, caller.header); respBody != before {
+				fmt.Fprintf(&got, "%s\n\t%s\n", request, respBody)
+				before = respBody
 			}
 		}
 	}
-	const record = "testdata/stored-routes.txt"
-	if want, err := os.ReadFile(record); err != nil || string(want) != got.String() {
-		t.Errorf("the answers are not those of %s (%v):\n%s", record, err, &got)
+	const golden = "testdata/stored-routes.txt"
+	if want, err := os.ReadFile(golden); err != nil || string(want) != got.String() {
+		t.Errorf("the responses are not those of %s (%v):\n%s", golden, err, &got)
 	}
 }
 
-// storeCalls leaves three dead calls and three that wait, and says how their names and their ids replace each other.
+// storeCalls creates three dead letters and three delayed calls. It returns replacers from their placeholder
+// names to their ids and back.
 func storeCalls(t *testing.T, c *cluster.Cluster) (toID, toName *strings.Replacer) {
 	var ids, names []string
 	for _, name := range []string{"DEAD1", "DEAD2", "DEAD3", "LATER1", "LATER2", "LATER3"} {
@@ -130,11 +132,11 @@ func storeCalls(t *testing.T, c *cluster.Cluster) (toID, toName *strings.Replace
 		if strings.HasPrefix(name, "LATER") {
 			header, state = http.Header{"Slimfaas-Delay": {"1h"}}, `"State":"Waiting"`
 		}
-		status, head, body, err := c.Send(0, http.MethodPost, "/async-function/shop/x?status=400", header, nil)
-		if err := wantStatus(status, 202, body, err); err != nil {
+		status, respHeader, body, err := c.Send(0, http.MethodPost, "/async-function/shop/x?status=400", header, nil)
+		if err := checkStatus(status, 202, body, err); err != nil {
 			t.Fatal(err)
 		}
-		id := head.Get("SlimFaas-Element-Id")
+		id := respHeader.Get("SlimFaas-Element-Id")
 		c.Eventually(20*time.Second, name+" has "+state, func() error {
 			if _, body, err := c.Get(0, "/async-calls/"+id); !strings.Contains(string(body), state) {
 				return fmt.Errorf("%s (%w)", body, err)

@@ -17,50 +17,50 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// A stranger does what he can to use up the queue: calls for later, idempotency keys, large bodies, results that are kept, dead letters.
-// Functions and holders of keys go on as if he were not there, and so does everybody's sync traffic.
-func TestAStrangerFillsNoQueue(t *testing.T) {
-	const stranger, other = "127.0.0.66", "127.0.0.77" // neither is internal here
+// One external caller tries to exhaust the queue with delayed calls, idempotency keys, large bodies, kept
+// results and dead letters. Internal callers, API key holders and all sync traffic must be unaffected.
+func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
+	const abuser, other = "127.0.0.66", "127.0.0.77" // both count as external here
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		switch r.URL.Path {
 		case "/large":
 			_, _ = w.Write(make([]byte, 1<<20))
 		case "/broken":
-			w.WriteHeader(http.StatusTeapot) // which is not tried again
+			w.WriteHeader(http.StatusTeapot) // not retried
 		}
 	}))
 	defer app.Close()
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1,
 		Env: []string{
-			"EDGE_INTERNAL_CIDRS=127.0.0.1/32", "EDGE_API_KEYS_FILE=" + keysFile(t),
+			"EDGE_INTERNAL_CIDRS=127.0.0.1/32", "EDGE_API_KEYS_FILE=" + writeKeysFile(t),
 			"QUEUE_MAX_UNFINISHED=400", "QUEUE_MAX_IDEMPOTENCY_KEYS=400", "QUEUE_DEAD_COUNT=40",
 		},
-		Functions: newRecords(t).yaml(
-			fn{name: "app", debugURL: app.URL, annotations: map[string]string{"SubscribeEvents": "news"}}, fn{name: "shop", debugURL: app.URL},
+		Functions: NewRecords(t).functionsYAML(
+			Function{name: "app", debugURL: app.URL, annotations: map[string]string{"SubscribeEvents": "news"}}, Function{name: "shop", debugURL: app.URL},
 		),
 	})
 	operator := fmt.Sprintf("http://127.0.0.1:%d", c.Ports()["edge-0"]["internal"])
-	inside, outside := from("127.0.0.1"), from(other)
+	internal, external := clientFrom("127.0.0.1"), clientFrom(other)
 	order := "/async-function/shop/broken"
-	if status, body, err := ask(t.Context(), inside, http.MethodPost, c.URL(0)+order); err != nil || status != http.StatusAccepted {
+	if status, body, err := sendNoWait(t.Context(), internal, http.MethodPost, c.URL(0)+order); err != nil || status != http.StatusAccepted {
 		t.Fatalf("an order that fails: %d %s %v", status, body, err)
 	}
-	failed := func() error {
-		_, body, err := ask(t.Context(), inside, http.MethodGet, operator+"/dead-letters/shop")
+	checkDeadLetterKept := func() error {
+		_, body, err := sendNoWait(t.Context(), internal, http.MethodGet, operator+"/dead-letters/shop")
 		if err == nil && !strings.Contains(body, "418") {
 			err = fmt.Errorf("the dead letters of the shop are %s", body)
 		}
 		return err
 	}
-	c.Eventually(30*time.Second, "the shop has a dead letter", failed)
+	c.Eventually(30*time.Second, "the shop has a dead letter", checkDeadLetterKept)
 
 	for _, attack := range []struct {
 		name, path string
-		header     []string // name and value; %d is another number in each request
-		size       int      // of the body
-		refused    bool     // sooner or later
+		header     []string // name and value; %d is replaced by a unique number
+		size       int      // body size
+		refused    bool     // whether some requests must eventually be rejected
 	}{
 		{"calls for later", "/async-function/app/x", []string{"SlimFaas-Delay", "1h"}, 0, true},
 		{"calls for much later", "/async-function/app/x", []string{"SlimFaas-Delay", "720h"}, 0, true},
@@ -70,14 +70,14 @@ func TestAStrangerFillsNoQueue(t *testing.T) {
 		{"dead letters", "/async-function/app/broken", nil, 0, false},
 	} {
 		t.Run(attack.name, func(t *testing.T) {
-			ctx, end := context.WithCancel(t.Context())
-			var work sync.WaitGroup
-			defer work.Wait()
-			defer end()
+			ctx, stop := context.WithCancel(t.Context())
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			defer stop()
 			var number, refused atomic.Int64
 			for range 8 {
-				work.Go(func() {
-					client := from(stranger)
+				wg.Go(func() {
+					client := clientFrom(abuser)
 					for ctx.Err() == nil {
 						request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.URL(0)+attack.path, bytes.NewReader(make([]byte, attack.size)))
 						if err != nil {
@@ -86,55 +86,55 @@ func TestAStrangerFillsNoQueue(t *testing.T) {
 						for i := 0; i+1 < len(attack.header); i += 2 {
 							request.Header.Set(attack.header[i], strings.ReplaceAll(attack.header[i+1], "%d", fmt.Sprint(number.Add(1))))
 						}
-						answer, err := client.Do(request)
+						resp, err := client.Do(request)
 						if err != nil {
 							continue
 						}
-						_ = answer.Body.Close()
-						if answer.StatusCode >= http.StatusBadRequest {
+						_ = resp.Body.Close()
+						if resp.StatusCode >= http.StatusBadRequest {
 							refused.Add(1)
 						}
 					}
 				})
 			}
-			until := time.Now().Add(2 * time.Second)
+			deadline := time.Now().Add(2 * time.Second)
 			if os.Getenv("SLIMFAAS_FULL") == "1" {
-				until = time.Now().Add(time.Minute)
+				deadline = time.Now().Add(time.Minute)
 			}
 			calls, slowest := 0, time.Duration(0)
-			for ; time.Now().Before(until) || calls < 10 || attack.refused && refused.Load() == 0; calls++ {
+			for ; time.Now().Before(deadline) || calls < 10 || attack.refused && refused.Load() == 0; calls++ {
 				for _, call := range []struct {
-					who    *http.Client
+					client *http.Client
 					key    string
 					method string
 					path   string
 					status int
 				}{
-					{outside, "", "GET", "/function/app/x", 200}, {outside, keyOfTheCI, "POST", "/async-function/app/x", 202},
-					{inside, "", "POST", "/async-function/app/x", 202}, {outside, keyOfTheCI, "POST", "/publish-event/news/x", 204},
+					{external, "", "GET", "/function/app/x", 200}, {external, ciKey, "POST", "/async-function/app/x", 202},
+					{internal, "", "POST", "/async-function/app/x", 202}, {external, ciKey, "POST", "/publish-event/news/x", 204},
 				} {
-					began := time.Now()
-					status, body, err := askWith(t.Context(), call.who, call.method, c.URL(0)+call.path, call.key)
-					took := time.Since(began)
+					start := time.Now()
+					status, body, err := sendNoWaitWithKey(t.Context(), call.client, call.method, c.URL(0)+call.path, call.key)
+					took := time.Since(start)
 					slowest = max(slowest, took)
 					if err != nil || status != call.status || took > time.Second {
 						t.Fatalf("call %d, %s %s: %d %s, %v, after %v", calls, call.method, call.path, status, body, err, took)
 					}
 				}
 			}
-			t.Logf("figure stranger %s: %d requests of his were refused; %d of others, the slowest after %v", attack.name, refused.Load(), 4*calls, slowest)
-			end()
-			work.Wait()
-			if status, body, err := ask(t.Context(), inside, http.MethodDelete, operator+"/async-calls?function=app"); err != nil || status != http.StatusOK {
+			t.Logf("figure abuse %s: %d abusive requests were rejected; %d other requests, the slowest took %v", attack.name, refused.Load(), 4*calls, slowest)
+			stop()
+			wg.Wait()
+			if status, body, err := sendNoWait(t.Context(), internal, http.MethodDelete, operator+"/async-calls?function=app"); err != nil || status != http.StatusOK {
 				t.Errorf("an operator cancels what waits: %d %s %v", status, body, err)
 			}
 		})
 	}
-	if err := failed(); err != nil {
+	if err := checkDeadLetterKept(); err != nil {
 		t.Error(err)
 	}
-	for program, limit := range map[string]float64{"edge-0": 512, "queue-0": 1536} { // of the manifests, in MiB
-		if got := resident(t, c.PID(program)); got > limit {
+	for program, limit := range map[string]float64{"edge-0": 512, "queue-0": 1536} { // the memory limits of the Kubernetes manifests, in MiB
+		if got := residentMiB(t, c.PID(program)); got > limit {
 			t.Errorf("%s has %.0f MiB, want at most %.0f", program, got, limit)
 		}
 	}

@@ -16,10 +16,11 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// A stranger does what he can to use up an edge, one thing after the other, and other callers notice nothing. The limits are small here, so
-// that a machine of any size reaches them; what counts is that one caller holds a part of each.
-func TestAStrangerShutsNobodyOut(t *testing.T) {
-	const stranger, other = "127.0.0.66", "127.0.0.77" // neither is internal here
+// One external caller tries to exhaust each resource of an edge in turn, and other callers must be
+// unaffected. The limits are small so that any machine reaches them; what matters is that one caller can hold
+// only a share of each.
+func TestPerCallerLimitsProtectOtherCallers(t *testing.T) {
+	const abuser, other = "127.0.0.66", "127.0.0.77" // both count as external here
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") == "" {
 			return
@@ -39,51 +40,51 @@ func TestAStrangerShutsNobodyOut(t *testing.T) {
 			"EDGE_INTERNAL_CIDRS=127.0.0.1/32", "EDGE_MAX_CONNECTIONS=200", "EDGE_MAX_UPGRADED=40", "EDGE_MAX_POLLS=40",
 			"EDGE_PARKED_PER_FUNCTION=40", "EDGE_PARKED_TOTAL=60", "EDGE_ASYNC_TAKING=40", "EDGE_ASYNC_TAKING_BYTES=16777216",
 		},
-		Functions: newRecords(t).yaml(
-			fn{name: "app", debugURL: app.URL, annotations: map[string]string{"SubscribeEvents": "news"}},
-			fn{name: "never", env: map[string]string{"START_DELAY_MS": "3600000"}},
+		Functions: NewRecords(t).functionsYAML(
+			Function{name: "app", debugURL: app.URL, annotations: map[string]string{"SubscribeEvents": "news"}},
+			Function{name: "never", env: map[string]string{"START_DELAY_MS": "3600000"}},
 		),
 	})
 	address := strings.TrimPrefix(c.URL(0), "http://")
 	for _, attack := range []struct {
-		name string
-		many int
-		send string
+		name  string
+		conns int
+		send  string
 	}{
 		{"silent connections", 300, ""},
 		{"connections that are kept", 300, "GET /health HTTP/1.1\r\nHost: e\r\n\r\n"},
 		{"WebSockets", 80, "GET /function/app/ws HTTP/1.1\r\nHost: e\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"},
-		{"long polls", 80, "GET /async-calls/" + acceptedBy(t, c, stranger) + "?wait=60s HTTP/1.1\r\nHost: e\r\n\r\n"},
-		{"waiting places", 80, "GET /function/never/x HTTP/1.1\r\nHost: e\r\n\r\n"},
+		{"long polls", 80, "GET /async-calls/" + submitDelayedCall(t, c, abuser) + "?wait=60s HTTP/1.1\r\nHost: e\r\n\r\n"},
+		{"pending requests", 80, "GET /function/never/x HTTP/1.1\r\nHost: e\r\n\r\n"},
 		{"slow bodies", 80, "POST /async-function/app/x HTTP/1.1\r\nHost: e\r\nContent-Length: 1048576\r\n\r\nx"},
 	} {
 		t.Run(attack.name, func(t *testing.T) {
-			ctx, end := context.WithCancel(t.Context())
-			defer end()
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
 			var open sync.WaitGroup
 			defer open.Wait()
-			defer end()
-			for range attack.many {
-				open.Go(func() { hold(ctx, stranger, address, attack.send) })
+			defer stop()
+			for range attack.conns {
+				open.Go(func() { holdConnection(ctx, abuser, address, attack.send) })
 			}
-			until := time.Now().Add(time.Second)
+			deadline := time.Now().Add(time.Second)
 			if os.Getenv("SLIMFAAS_FULL") == "1" {
-				until = time.Now().Add(time.Minute)
+				deadline = time.Now().Add(time.Minute)
 			}
-			client := from(other)
+			client := clientFrom(other)
 			defer client.CloseIdleConnections()
-			for calls := 0; time.Now().Before(until) || calls < 10; calls++ {
+			for calls := 0; time.Now().Before(deadline) || calls < 10; calls++ {
 				for _, call := range []struct {
 					method, path string
 					status       int
-					says         string
+					wantBody     string
 				}{
 					{"GET", "/function/app/x", 200, ""}, {"POST", "/async-function/app/x", 202, ""}, {"POST", "/publish-event/news/x", 204, ""},
-					{"GET", "/function/never/x", 503, "urn:slimfaas:no-replica"}, // it had a place to wait in, and did not want to
+					{"GET", "/function/never/x", 503, "urn:slimfaas:no-replica"}, // allowed to wait, but sent wait=0
 				} {
-					began := time.Now()
-					status, body, err := ask(t.Context(), client, call.method, c.URL(0)+call.path)
-					if took := time.Since(began); err != nil || status != call.status || !strings.Contains(body, call.says) || took > time.Second {
+					start := time.Now()
+					status, body, err := sendNoWait(t.Context(), client, call.method, c.URL(0)+call.path)
+					if took := time.Since(start); err != nil || status != call.status || !strings.Contains(body, call.wantBody) || took > time.Second {
 						t.Fatalf("call %d, %s %s: %d %s, %v, after %v", calls, call.method, call.path, status, body, err, took)
 					}
 				}
@@ -92,18 +93,19 @@ func TestAStrangerShutsNobodyOut(t *testing.T) {
 	}
 }
 
-// from is a client at an address of this machine. It uses a new connection for each request, as those do who come by.
-func from(address string) *http.Client {
+// clientFrom returns a client with the given source address. It opens a new connection for each request, like
+// a stream of occasional visitors.
+func clientFrom(address string) *http.Client {
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}, Timeout: 5 * time.Second}
 	return &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}, Timeout: 10 * time.Second}
 }
 
-func ask(ctx context.Context, client *http.Client, method, url string) (status int, body string, err error) {
-	return askWith(ctx, client, method, url, "")
+func sendNoWait(ctx context.Context, client *http.Client, method, url string) (status int, body string, err error) {
+	return sendNoWaitWithKey(ctx, client, method, url, "")
 }
 
-// askWith shows a key, unless it is empty.
-func askWith(ctx context.Context, client *http.Client, method, url, key string) (status int, body string, err error) {
+// sendNoWaitWithKey sends a request with Prefer: wait=0, and with the API key unless that is empty.
+func sendNoWaitWithKey(ctx context.Context, client *http.Client, method, url, key string) (status int, body string, err error) {
 	request, err := http.NewRequestWithContext(ctx, method, url, nil)
 	if err != nil {
 		return 0, "", err
@@ -112,17 +114,18 @@ func askWith(ctx context.Context, client *http.Client, method, url, key string) 
 	if key != "" {
 		request.Header.Set("SlimFaas-Api-Key", key)
 	}
-	answer, err := client.Do(request)
+	resp, err := client.Do(request)
 	if err != nil {
 		return 0, "", err
 	}
-	defer answer.Body.Close()
-	all, err := io.ReadAll(answer.Body)
-	return answer.StatusCode, string(all), err
+	defer resp.Body.Close()
+	all, err := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(all), err
 }
 
-// hold a connection on which something was sent until ctx ends, and come back where it is closed.
-func hold(ctx context.Context, address, to, send string) {
+// holdConnection connects from address, sends data, and keeps the connection open until ctx is done. It
+// reconnects whenever the edge closes the connection.
+func holdConnection(ctx context.Context, address, to, send string) {
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}, Timeout: 5 * time.Second}
 	for ctx.Err() == nil {
 		conn, err := dialer.DialContext(ctx, "tcp", to)
@@ -136,28 +139,28 @@ func hold(ctx context.Context, address, to, send string) {
 		_ = conn.Close()
 		select {
 		case <-ctx.Done():
-		case <-time.After(50 * time.Millisecond): // a stranger has all the time, and this machine has not
+		case <-time.After(50 * time.Millisecond): // do not saturate the test machine
 		}
 	}
 }
 
-// acceptedBy is the id of an async call that waits for an hour.
-func acceptedBy(t *testing.T, c *cluster.Cluster, address string) string {
+// submitDelayedCall submits an async call with a delay of one hour from address, and returns its id.
+func submitDelayedCall(t *testing.T, c *cluster.Cluster, address string) string {
 	t.Helper()
-	client := from(address)
+	client := clientFrom(address)
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, c.URL(0)+"/async-function/app/x", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	request.Header.Set("SlimFaas-Delay", "1h")
-	answer, err := client.Do(request)
+	resp, err := client.Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	id := answer.Header.Get("SlimFaas-Element-Id")
-	if answer.StatusCode != http.StatusAccepted || id == "" {
-		t.Fatal(fmt.Sprint("a call for later: ", answer.Status, " ", id))
+	defer resp.Body.Close()
+	id := resp.Header.Get("SlimFaas-Element-Id")
+	if resp.StatusCode != http.StatusAccepted || id == "" {
+		t.Fatal(fmt.Sprint("a call for later: ", resp.Status, " ", id))
 	}
 	return id
 }

@@ -15,20 +15,20 @@ import (
 	"github.com/slimfaas/slimfaas/integration/figures"
 )
 
-// TestTimingAgainstBase measures the start of the stack, cold calls and idle memory with our programs and with those of another
-// commit in turns: `make timing BASE=REF`. It prints figures and judges none, as the benchmarks do.
+// TestTimingAgainstBase measures stack startup, cold calls and idle memory, alternating between our programs
+// and those of another commit: `make timing BASE=REF`. Like the benchmarks, it only prints the results.
 func TestTimingAgainstBase(t *testing.T) {
 	const functions = 20
 	base := os.Getenv("SLIMFAAS_BASE_BIN")
 	if base == "" {
-		t.Skip("no other commit to compare with: make timing BASE=REF")
+		t.Skip("no base commit to compare with: make timing BASE=REF")
 	}
 	rounds, err := strconv.Atoi(os.Getenv("ROUNDS"))
 	if err != nil {
 		t.Fatalf("ROUNDS is not a number: %v", err)
 	}
 	memory := []string{"edge-0", "queue-0", "scaler-0"}
-	got := map[string]map[string][]float64{} // by directory of programs and name of the figure
+	got := map[string]map[string][]float64{} // by binary directory and measurement name
 	for round := range rounds {
 		order := []string{cluster.Bin(), base}
 		if round%2 == 1 {
@@ -38,24 +38,24 @@ func TestTimingAgainstBase(t *testing.T) {
 			if got[programs] == nil {
 				got[programs] = map[string][]float64{}
 			}
-			note := func(name string, value float64) { got[programs][name] = append(got[programs][name], value) }
+			record := func(name string, value float64) { got[programs][name] = append(got[programs][name], value) }
 
-			rec := newRecords(t)
-			list := make([]fn, functions)
+			rec := NewRecords(t)
+			list := make([]Function, functions)
 			for i := range list {
-				list[i] = fn{name: fmt.Sprintf("cold%d", i)}
+				list[i] = Function{name: fmt.Sprintf("cold%d", i)}
 			}
-			c := cluster.Start(t, cluster.Options{Programs: programs, Functions: rec.yaml(list...)})
-			note("ready_ms", millis(c.ReadyAfter))
+			c := cluster.Start(t, cluster.Options{Programs: programs, Functions: rec.functionsYAML(list...)})
+			record("ready_ms", millis(c.ReadyAfter))
 			for _, process := range memory {
-				note("idle_"+process+"_mib", resident(t, c.PID(process)))
+				record("idle_"+process+"_mib", residentMiB(t, c.PID(process)))
 			}
 			var overheads []time.Duration
 			for _, f := range list {
-				overhead, _ := coldCall(t, c, rec, f.name)
+				overhead, _ := measureColdCall(t, c, rec, f.name)
 				overheads = append(overheads, overhead)
 			}
-			note("cold_overhead_ms", millis(figures.Median(overheads)))
+			record("cold_overhead_ms", millis(figures.Median(overheads)))
 			c.Stop(syscall.SIGTERM)
 		}
 	}

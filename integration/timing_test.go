@@ -16,12 +16,12 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestTimingReady: built, the stack says ready in under 6 s.
+// TestTimingReady checks that a stack of prebuilt programs is ready within 6 s.
 func TestTimingReady(t *testing.T) {
-	rec := newRecords(t)
+	rec := NewRecords(t)
 	var took []time.Duration
 	for range 3 {
-		c := cluster.Start(t, cluster.Options{Functions: rec.yaml(fn{name: "hello"})})
+		c := cluster.Start(t, cluster.Options{Functions: rec.functionsYAML(Function{name: "hello"})})
 		took = append(took, c.ReadyAfter)
 		c.Stop(syscall.SIGTERM)
 	}
@@ -32,33 +32,33 @@ func TestTimingReady(t *testing.T) {
 	}
 }
 
-// TestTimingColdStart: what a cold call costs beyond the start of the function itself:
-// (time to first byte) − (exec → listening, by the kernel's start time), 20 functions, right after the scaler leader was
-// killed, and 5 of them again after a sleep.
+// TestTimingColdStart measures the overhead of a cold call: the time to the first byte, minus the function's
+// own time from exec to listening. It wakes 20 functions right after the scaler leader was killed, and 5 of
+// them again after they have gone back to sleep.
 func TestTimingColdStart(t *testing.T) {
 	const functions = 20
-	rec := newRecords(t)
-	var list []fn
+	rec := NewRecords(t)
+	var list []Function
 	for i := range functions {
-		list = append(list, fn{name: fmt.Sprintf("cold%02d", i), annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"}})
+		list = append(list, Function{name: fmt.Sprintf("cold%02d", i), annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"}})
 	}
-	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.yaml(list...)})
+	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.functionsYAML(list...)})
 	leader := c.ScalerLeader(0)
 	c.Kill(leader)
 	killed := time.Now()
 	var overheads []time.Duration
 	wake := func(name string) {
 		t.Helper()
-		overhead, story := coldCall(t, c, rec, name)
+		overhead, summary := measureColdCall(t, c, rec, name)
 		overheads = append(overheads, overhead)
-		t.Log(story)
+		t.Log(summary)
 	}
 	for _, f := range list {
 		wake(f.name)
 	}
 	t.Logf("20 wakes within %v of the death of %s", time.Since(killed).Round(time.Millisecond), leader)
 	for _, f := range list[:5] {
-		c.Eventually(60*time.Second, f.name+" sleeps", asleep(c, f.name))
+		c.Eventually(60*time.Second, f.name+" sleeps", checkAsleep(c, f.name))
 		wake(f.name)
 	}
 	slices.Sort(overheads)
@@ -69,21 +69,22 @@ func TestTimingColdStart(t *testing.T) {
 	}
 }
 
-// coldCall wakes a sleeping function. It gives what that took beyond the function's own start, and the parts in words.
-func coldCall(t *testing.T, c *cluster.Cluster, rec records, name string) (overhead time.Duration, story string) {
+// measureColdCall wakes a sleeping function. It returns the time taken beyond the function's own startup, and
+// a breakdown for the log.
+func measureColdCall(t *testing.T, c *cluster.Cluster, rec Records, name string) (overhead time.Duration, summary string) {
 	t.Helper()
 	if n := c.Replicas(name); n != 0 {
 		t.Fatalf("%s has %d processes before its wake", name, n)
 	}
-	lives := len(rec.read(t, name))
-	began := time.Now()
+	recordsBefore := len(rec.all(t, name))
+	start := time.Now()
 	res, err := cluster.Client.Get(c.URL(0) + "/function/" + name + "/")
-	first := time.Since(began)
+	firstByte := time.Since(start)
 	if err != nil || res.StatusCode != http.StatusOK {
 		t.Fatalf("cold call of %s: %v %v", name, res, err)
 	}
 	_ = res.Body.Close()
-	lines := rec.read(t, name)[lives:]
+	lines := rec.all(t, name)[recordsBefore:]
 	if len(lines) == 0 || lines[0].Phase != "listen" {
 		t.Fatalf("%s was not started by the call: %+v", name, lines)
 	}
@@ -91,17 +92,17 @@ func coldCall(t *testing.T, c *cluster.Cluster, rec records, name string) (overh
 	if err != nil {
 		t.Fatal(err)
 	}
-	own := time.UnixMilli(lines[0].AtMs).Sub(started)
-	overhead = first - own
-	return overhead, fmt.Sprintf("%s: first byte %v, of it the function's own start %v, ours %v; %s", name, first.Round(time.Millisecond),
-		own.Round(time.Millisecond), overhead.Round(time.Millisecond), res.Header.Get("Server-Timing"))
+	startup := time.UnixMilli(lines[0].AtMs).Sub(started)
+	overhead = firstByte - startup
+	return overhead, fmt.Sprintf("%s: first byte %v, of it the function's own start %v, ours %v; %s", name, firstByte.Round(time.Millisecond),
+		startup.Round(time.Millisecond), overhead.Round(time.Millisecond), res.Header.Get("Server-Timing"))
 }
 
 // TestTimingFootprint prints idle memory of each program and the sizes of the binaries.
 func TestTimingFootprint(t *testing.T) {
-	rec := newRecords(t)
-	c := cluster.Start(t, cluster.Options{Functions: rec.yaml(fn{name: "hello"})})
-	pace(5 * time.Second) // idle
+	rec := NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: rec.functionsYAML(Function{name: "hello"})})
+	Sleep(5 * time.Second) // idle
 	for _, name := range []string{"edge-0", "scaler-0", "queue-0", "queue-1", "queue-2"} {
 		raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.PID(name)))
 		if err != nil {

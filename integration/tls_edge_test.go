@@ -14,18 +14,18 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestTLSAtTheEdge starts the local stack as a person does who has a certificate: the files are named by paths relative to the
-// shell, the stack says ready without a delay and with an address that works, and functions get the same address.
+// TestTLSAtTheEdge starts the local stack with a user's certificate, given by relative paths. The stack must
+// report ready without delay and with a working https address, and functions must get the same address.
 func TestTLSAtTheEdge(t *testing.T) {
-	inCompany(t)
-	shown := httptest.NewTLSServer(http.NotFoundHandler()) // for the certificate of net/http's own tests
-	t.Cleanup(shown.Close)
-	pair := shown.TLS.Certificates[0]
+	LimitedParallel(t)
+	certSource := httptest.NewTLSServer(http.NotFoundHandler()) // only for its certificate
+	t.Cleanup(certSource.Close)
+	pair := certSource.TLS.Certificates[0]
 	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
 	if err != nil {
 		t.Fatal(err)
 	}
-	here, err := os.Getwd()
+	workDir, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,34 +38,34 @@ func TestTLSAtTheEdge(t *testing.T) {
 		if err := os.WriteFile(file, pem.EncodeToMemory(block), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if file, err = filepath.Rel(here, file); err != nil {
+		if file, err = filepath.Rel(workDir, file); err != nil {
 			t.Fatal(err)
 		}
 		environment = append(environment, variable+"="+file)
 	}
 
-	told := filepath.Join(dir, "told")
+	urlFile := filepath.Join(dir, "told")
 	c := cluster.Start(t, cluster.Options{Queues: 1, Env: environment, Functions: fmt.Sprintf(`  hello:
     command: [sh, -c, 'echo "$SLIMFAAS_URL" > %s; exec "$0"', %q]
     environment: {RECORD: %q}
     annotations: {SlimFaas/Function: "true"}
-`, told, recorderPath, filepath.Join(dir, "records"))})
+`, urlFile, recorderPath, filepath.Join(dir, "records"))})
 	entry := strings.Replace(c.URL(0), "http://", "https://", 1)
 	if !strings.Contains(c.Output(), "ready "+entry+"\n") {
-		t.Errorf("bin/local does not say that %s is ready:\n%s", entry, c.Output())
+		t.Errorf("bin/local does not contain that %s is ready:\n%s", entry, c.Output())
 	}
-	if strings.Contains(c.Output(), "not known to the edge") { // said after ten seconds of asking
+	if strings.Contains(c.Output(), "not known to the edge") { // printed after ten seconds of failed checks
 		t.Errorf("bin/local could not ask the edge for its functions:\n%s", c.Output())
 	}
-	res, err := shown.Client().Get(entry + "/function/hello/")
+	res, err := certSource.Client().Get(entry + "/function/hello/")
 	if err != nil {
 		t.Fatalf("calling the function: %v", err)
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
-		t.Errorf("the function answered %d", res.StatusCode)
+		t.Errorf("the function returned %d", res.StatusCode)
 	}
-	if got, err := os.ReadFile(told); err != nil || strings.TrimSpace(string(got)) != entry {
+	if got, err := os.ReadFile(urlFile); err != nil || strings.TrimSpace(string(got)) != entry {
 		t.Errorf("the function was given SLIMFAAS_URL=%q (%v), want %s", got, err, entry)
 	}
 }

@@ -24,13 +24,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// internalLinks are the listeners of a stack that speak TLS from the first byte, with a role that has business there. Routes
-// begin with a line of NATS in the clear; queue/internal/natsserver tests them.
-func internalLinks(c *cluster.Cluster) map[string]link {
-	links := map[string]link{}
+// internalListeners returns the stack's listeners that use TLS from the first byte. NATS routes start with a
+// plaintext line, so they are tested in queue/internal/natsserver instead.
+func internalListeners(c *cluster.Cluster) map[string]tlsListener {
+	listeners := map[string]tlsListener{}
 	for process, ports := range c.Ports() {
 		for use, port := range ports {
-			l := link{address: fmt.Sprintf("127.0.0.1:%d", port)}
+			l := tlsListener{address: fmt.Sprintf("127.0.0.1:%d", port)}
 			switch {
 			case strings.HasPrefix(process, "queue-") && use == "raft":
 				l.names = []string{"queue", "queue-0"}
@@ -41,26 +41,26 @@ func internalLinks(c *cluster.Cluster) map[string]link {
 			default:
 				continue
 			}
-			links[process+" "+use] = l
+			listeners[process+" "+use] = l
 		}
 	}
-	return links
+	return listeners
 }
 
-type link struct {
+type tlsListener struct {
 	address string
-	names   []string // of a certificate that is let in
+	names   []string // certificate names that the listener authorizes
 }
 
-// errRefused: the listener closed the connection at or right after the handshake.
-var errRefused = errors.New("refused")
+// errRejected means that the listener closed the connection during or right after the handshake.
+var errRejected = errors.New("refused")
 
-// shake makes a handshake and waits for what a listener that refuses a TLS 1.3 client does next. It returns the certificate
-// the listener showed.
-func (l link) shake(own *tls.Certificate) (*x509.Certificate, error) {
+// handshake connects and returns the listener's certificate. It also waits briefly for a rejection, which
+// with TLS 1.3 arrives only after the client's handshake has completed.
+func (l tlsListener) handshake(clientCert *tls.Certificate) (*x509.Certificate, error) {
 	config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}
-	if own != nil {
-		config.Certificates = []tls.Certificate{*own}
+	if clientCert != nil {
+		config.Certificates = []tls.Certificate{*clientCert}
 	}
 	raw, err := net.DialTimeout("tcp", l.address, 2*time.Second)
 	if err != nil {
@@ -70,22 +70,23 @@ func (l link) shake(own *tls.Certificate) (*x509.Certificate, error) {
 	_ = raw.SetDeadline(time.Now().Add(5 * time.Second))
 	conn := tls.Client(raw, config)
 	if err := conn.Handshake(); err != nil {
-		return nil, fmt.Errorf("%w: %w", errRefused, err)
+		return nil, fmt.Errorf("%w: %w", errRejected, err)
 	}
-	shown := conn.ConnectionState().PeerCertificates[0]
-	// A listener that lets us in speaks (HTTP/2 settings, the bus's greeting) or, Raft, waits.
+	serverCert := conn.ConnectionState().PeerCertificates[0]
+	// A listener that accepts the client either sends something (HTTP/2 settings, the NATS greeting) or, for
+	// Raft, waits.
 	_ = raw.SetReadDeadline(time.Now().Add(300 * time.Millisecond))
 	_, err = conn.Read(make([]byte, 1))
-	var silence net.Error
-	if err == nil || errors.As(err, &silence) && silence.Timeout() {
-		return shown, nil
+	var netErr net.Error
+	if err == nil || errors.As(err, &netErr) && netErr.Timeout() {
+		return serverCert, nil
 	}
-	return shown, fmt.Errorf("%w: %w", errRefused, err)
+	return serverCert, fmt.Errorf("%w: %w", errRejected, err)
 }
 
-func issue(t *testing.T, a *tlsconf.Authority, until time.Time, names ...string) *tls.Certificate {
+func issueCert(t *testing.T, a *tlsconf.Authority, expiry time.Time, names ...string) *tls.Certificate {
 	t.Helper()
-	cert, key, err := a.Issue(until, names...)
+	cert, key, err := a.Issue(expiry, names...)
 	if err != nil {
 		t.Error(err)
 		return nil
@@ -98,56 +99,57 @@ func issue(t *testing.T, a *tlsconf.Authority, until time.Time, names ...string)
 	return &pair
 }
 
-// TestCertificatesRotateUnderLoad: the whole stack with TLS. Outsiders are refused at every internal listener; then the
-// authority and every certificate are replaced while calls are accepted and delivered. Nothing restarts, the queue keeps its
-// term, no accepted call is lost, also when the leader dies afterwards and everybody dials anew.
+// TestCertificatesRotateUnderLoad runs the whole stack with mutual TLS. Every internal listener must reject
+// unauthorized clients. Then the CA and all certificates are replaced under load. No process may restart, the
+// queue must keep its term, and no accepted call may be lost, even when the leader is killed afterwards and
+// all connections are re-established.
 func TestCertificatesRotateUnderLoad(t *testing.T) {
-	inCompany(t)
+	LimitedParallel(t)
 	const clients = 16
-	rec := newRecords(t)
+	rec := NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Edges: 2, Scalers: 2, NoRestart: true, Env: []string{"SLIMFAAS_LOCAL_TLS=true"},
-		Functions: rec.yaml(fn{name: "work", annotations: map[string]string{
+		Functions: rec.functionsYAML(Function{name: "work", annotations: map[string]string{
 			"NumberParallelRequest": "64", "NumberParallelRequestPerPod": "64", "TimeoutSecondBeforeSetReplicasMin": "600",
 		}}),
 	})
 	secrets := filepath.Join(c.State, "secrets")
-	old, err := tlsconf.LoadAuthority(filepath.Join(secrets, "authority", "ca.crt"), filepath.Join(secrets, "authority", "ca.key"))
+	oldCA, err := tlsconf.LoadAuthority(filepath.Join(secrets, "authority", "ca.crt"), filepath.Join(secrets, "authority", "ca.key"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	next, err := tlsconf.NewAuthority(24 * time.Hour)
+	newCA, err := tlsconf.NewAuthority(24 * time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	until := time.Now().Add(time.Hour)
-	links := internalLinks(c)
-	if len(links) != 11 { // three nodes' Raft, API and bus, two scalers' API
-		t.Fatalf("links %v", slices.Sorted(maps.Keys(links)))
+	expiry := time.Now().Add(time.Hour)
+	listeners := internalListeners(c)
+	if len(listeners) != 11 { // three nodes' Raft, API and bus, two scalers' API
+		t.Fatalf("links %v", slices.Sorted(maps.Keys(listeners)))
 	}
 
-	everyLink := func(check func(name string, l link)) { // at once: a listener that lets somebody in may say nothing
-		var work sync.WaitGroup
-		for name, l := range links {
-			work.Go(func() { check(name, l) })
+	forEachListener := func(check func(name string, l tlsListener)) { // concurrently, because a success may take a timeout
+		var wg sync.WaitGroup
+		for name, l := range listeners {
+			wg.Go(func() { check(name, l) })
 		}
-		work.Wait()
+		wg.Wait()
 	}
-	everyLink(func(name string, l link) {
-		if _, err := l.shake(issue(t, old, until, l.names...)); err != nil {
-			t.Errorf("%s: who has business there: %v", name, err)
+	forEachListener(func(name string, l tlsListener) {
+		if _, err := l.handshake(issueCert(t, oldCA, expiry, l.names...)); err != nil {
+			t.Errorf("%s: an authorized certificate: %v", name, err)
 		}
-		for what, own := range map[string]*tls.Certificate{
-			"no certificate":                   nil,
-			"a name without business there":    issue(t, old, until, "visitor"),
-			"an expired certificate":           issue(t, old, time.Now().Add(-time.Minute), l.names...),
-			"the certificate of another house": issue(t, next, until, l.names...),
+		for what, clientCert := range map[string]*tls.Certificate{
+			"no certificate":              nil,
+			"an unauthorized name":        issueCert(t, oldCA, expiry, "visitor"),
+			"an expired certificate":      issueCert(t, oldCA, time.Now().Add(-time.Minute), l.names...),
+			"a certificate of another CA": issueCert(t, newCA, expiry, l.names...),
 		} {
-			if _, err := l.shake(own); !errors.Is(err, errRefused) {
+			if _, err := l.handshake(clientCert); !errors.Is(err, errRejected) {
 				t.Errorf("%s: %s: %v", name, what, err)
 			}
 		}
-		if err := plain(l.address); err != nil {
+		if err := checkRejectsPlaintext(l.address); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	})
@@ -163,7 +165,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	var ledger history.Ledger
-	var asked, accepted atomic.Int64
+	var sent, accepted atomic.Int64
 	stop := make(chan struct{})
 	var load sync.WaitGroup
 	for client := range clients {
@@ -174,16 +176,16 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 					return
 				default:
 				}
-				a := enqueue(c, client%2, "work", fmt.Sprintf("%d-0", asked.Add(1)-1), "&ms=5")
+				a := enqueue(c, client%2, "work", fmt.Sprintf("%d-0", sent.Add(1)-1), "&ms=5")
 				ledger.Add(a)
 				if a.Outcome == history.OK {
 					accepted.Add(1)
 				}
-				pace(40 * time.Millisecond) // the client's own pace
+				Sleep(40 * time.Millisecond) // think time
 			}
 		})
 	}
-	loaded := func(more int64) {
+	waitForAccepts := func(more int64) {
 		t.Helper()
 		mark := accepted.Load()
 		c.Eventually(30*time.Second, "calls are accepted", func() error {
@@ -193,18 +195,18 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 			return nil
 		})
 	}
-	loaded(100)
+	waitForAccepts(100)
 
 	role := func(process string) string { r, _, _ := strings.Cut(process, "-"); return r }
 	rotate := func(step int, what string, replace func(dir, process string) error) {
 		t.Helper()
-		began := time.Now()
+		start := time.Now()
 		for process := range processes {
 			if err := replace(filepath.Join(secrets, process), process); err != nil {
 				t.Fatal(err)
 			}
 		}
-		c.Eventually(10*time.Second-time.Since(began), what+" is in use everywhere", func() error {
+		c.Eventually(10*time.Second-time.Since(start), what+" is in use everywhere", func() error {
 			for process := range processes {
 				if got := strings.Count(c.Log(process), "new certificates are in use"); got < step {
 					return fmt.Errorf("%s has taken over %d of %d", process, got, step)
@@ -212,31 +214,32 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 			}
 			return nil
 		})
-		t.Logf("%s: in use everywhere after %v", what, time.Since(began).Round(time.Millisecond))
-		loaded(50)
+		t.Logf("%s: in use everywhere after %v", what, time.Since(start).Round(time.Millisecond))
+		waitForAccepts(50)
 	}
-	both := slices.Concat(old.PEM(), next.PEM())
+	bothCAs := slices.Concat(oldCA.PEM(), newCA.PEM())
 	rotate(1, "trust in both authorities", func(dir, _ string) error {
-		return atomicfile.Write(filepath.Join(dir, tlsconf.CAFile), both)
+		return atomicfile.Write(filepath.Join(dir, tlsconf.CAFile), bothCAs)
 	})
-	// Three files one by one: a reading in between finds a certificate that does not fit its key, and waits for the next.
+	// The three files are written one by one. A process that reloads in between finds a certificate that does
+	// not match its key, and waits for the next reload.
 	rotate(2, "certificates of the new authority", func(dir, process string) error {
-		return next.Write(dir, both, until, role(process), process)
+		return newCA.Write(dir, bothCAs, expiry, role(process), process)
 	})
 	rotate(3, "trust in the new authority alone", func(dir, _ string) error {
-		return atomicfile.Write(filepath.Join(dir, tlsconf.CAFile), next.PEM())
+		return atomicfile.Write(filepath.Join(dir, tlsconf.CAFile), newCA.PEM())
 	})
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(next.PEM())
-	everyLink(func(name string, l link) {
-		shown, err := l.shake(issue(t, next, until, l.names...))
+	roots.AppendCertsFromPEM(newCA.PEM())
+	forEachListener(func(name string, l tlsListener) {
+		serverCert, err := l.handshake(issueCert(t, newCA, expiry, l.names...))
 		if err != nil {
-			t.Errorf("%s: the new authority's certificate: %v", name, err)
-		} else if _, err := shown.Verify(x509.VerifyOptions{Roots: roots}); err != nil {
-			t.Errorf("%s shows a certificate of the old authority", name)
+			t.Errorf("%s: the new CA's certificate: %v", name, err)
+		} else if _, err := serverCert.Verify(x509.VerifyOptions{Roots: roots}); err != nil {
+			t.Errorf("%s shows a certificate of the old CA", name)
 		}
-		if _, err := l.shake(issue(t, old, until, l.names...)); !errors.Is(err, errRefused) {
-			t.Errorf("%s: the old authority's certificate: %v", name, err)
+		if _, err := l.handshake(issueCert(t, oldCA, expiry, l.names...)); !errors.Is(err, errRejected) {
+			t.Errorf("%s: the old CA's certificate: %v", name, err)
 		}
 	})
 	after, err := c.Info(0)
@@ -250,8 +253,8 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	}
 
 	leader := c.QueueLeader(1)
-	c.Kill(leader) // what lived on old connections dials anew
-	loaded(200)
+	c.Kill(leader) // forces new connections with the new certificates
+	waitForAccepts(200)
 	close(stop)
 	load.Wait()
 	checkLedger(t, c, rec, "work", &ledger)
@@ -260,8 +263,9 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	}
 }
 
-// plain is nil when a listener says nothing to somebody without TLS, or no more than that it wants TLS.
-func plain(address string) error {
+// checkRejectsPlaintext returns nil if a listener responds to a plaintext request with nothing, or only with
+// an error that demands TLS.
+func checkRejectsPlaintext(address string) error {
 	conn, err := net.DialTimeout("tcp", address, 2*time.Second)
 	if err != nil {
 		return err
@@ -271,9 +275,9 @@ func plain(address string) error {
 	if _, err := io.WriteString(conn, "GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 		return nil
 	}
-	answer, _ := io.ReadAll(conn)
-	if len(answer) > 0 && answer[0] != 0x15 /* a TLS alert */ && !bytes.Contains(answer, []byte("400 Bad Request")) {
-		return fmt.Errorf("somebody without TLS was answered %q", answer)
+	respBody, _ := io.ReadAll(conn)
+	if len(respBody) > 0 && respBody[0] != 0x15 /* a TLS alert */ && !bytes.Contains(respBody, []byte("400 Bad Request")) {
+		return fmt.Errorf("a plaintext request got %q", respBody)
 	}
 	return nil
 }

@@ -22,17 +22,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// TestTimingTLS: what mutual TLS on every internal link costs the accept: our client, 1 KiB of random bytes, three nodes, two
-// stacks beside one another that take turns, each second another. CPU per accept is of the three nodes together; it says
-// more than the rate where the machine or its disk has other work. The figures have no bar, and only the 12 turns
-// of SLIMFAAS_FULL=1 make the figures exact.
+// TestTimingTLS measures how much mutual TLS on all internal links slows down accepting async calls. It
+// submits 1 KiB of random bytes with the queue client to two three-node stacks, one with TLS and one without,
+// alternating every second.
+//
+// The CPU time per accept is summed over the three nodes, and is more reliable than the rate on a busy
+// machine or disk. The results have no limit, and are precise only with the 12 turns of SLIMFAAS_FULL=1.
 func TestTimingTLS(t *testing.T) {
 	const length = time.Second
 	turns := 2
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		turns = 12
 	}
-	rec := newRecords(t)
+	rec := NewRecords(t)
 	stacks := map[string]*tlsStack{"plain": newTLSStack(t, rec, "false"), "TLS": newTLSStack(t, rec, "true")}
 	for _, callers := range []int{64, 512} {
 		rates, medians, cpu := map[string][]float64{}, map[string][]time.Duration{}, map[string]time.Duration{}
@@ -44,9 +46,9 @@ func TestTimingTLS(t *testing.T) {
 			}
 			for _, name := range order {
 				s := stacks[name]
-				before := s.cpu(t)
-				n, took, median := accepts(t, s.client, callers, length)
-				cpu[name] += s.cpu(t) - before
+				before := s.cpuTime(t)
+				n, took, median := measureAccepts(t, s.client, callers, length)
+				cpu[name] += s.cpuTime(t) - before
 				accepted[name] += n
 				rates[name], medians[name] = append(rates[name], float64(n)/took.Seconds()), append(medians[name], median)
 			}
@@ -64,21 +66,21 @@ func TestTimingTLS(t *testing.T) {
 	}
 }
 
-// tlsStack is a stack and our client of its queue.
+// tlsStack is a stack, with or without TLS, and a client for its queue.
 type tlsStack struct {
 	client *queueclient.Client
 	nodes  []int // pids
 }
 
-func newTLSStack(t *testing.T, rec records, with string) *tlsStack {
+func newTLSStack(t *testing.T, rec Records, enableTLS string) *tlsStack {
 	t.Helper()
-	c := cluster.Start(t, cluster.Options{Functions: rec.yaml(fn{name: "idle"}), Env: []string{"SLIMFAAS_LOCAL_TLS=" + with}})
+	c := cluster.Start(t, cluster.Options{Functions: rec.functionsYAML(Function{name: "idle"}), Env: []string{"SLIMFAAS_LOCAL_TLS=" + enableTLS}})
 	secrets := filepath.Join(c.State, "secrets")
 	token, err := secret.Read(secrets, "token-edge")
 	if err != nil {
 		t.Fatal(err)
 	}
-	files, err := tlsconf.Open(filepath.Join(secrets, "edge-0"), slog.New(slog.DiscardHandler)) // of a plain stack: none
+	files, err := tlsconf.Open(filepath.Join(secrets, "edge-0"), slog.New(slog.DiscardHandler)) // nil without TLS
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,25 +99,26 @@ func newTLSStack(t *testing.T, rec records, with string) *tlsStack {
 	return s
 }
 
-// cpu is what the three nodes have used so far.
-func (s *tlsStack) cpu(t *testing.T) time.Duration {
+// cpuTime returns the CPU time that the three queue nodes have used so far.
+func (s *tlsStack) cpuTime(t *testing.T) time.Duration {
 	t.Helper()
-	return processorTime(t, s.nodes)
+	return mustCPUTime(t, s.nodes)
 }
 
-// accepts of calls for a function that nobody has: how many, in what time, and their median latency.
-func accepts(t *testing.T, client *queueclient.Client, callers int, length time.Duration) (n int, took, median time.Duration) {
+// measureAccepts submits calls for an undeployed function, and returns their number, the elapsed time and the
+// median latency.
+func measureAccepts(t *testing.T, client *queueclient.Client, callers int, length time.Duration) (n int, took, median time.Duration) {
 	t.Helper()
 	payload := make([]byte, 1<<10)
 	_, _ = rand.Read(payload)
 	ctx, cancel := context.WithTimeout(t.Context(), length+10*time.Second)
 	defer cancel()
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	latencies := make([][]time.Duration, callers)
-	began := time.Now()
+	start := time.Now()
 	for i := range callers {
-		all.Go(func() {
-			for time.Since(began) < length {
+		wg.Go(func() {
+			for time.Since(start) < length {
 				id := make([]byte, 16)
 				_, _ = rand.Read(id)
 				id[6], id[8] = id[6]&0x0f|0x70, id[8]&0x3f|0x80 // UUIDv7 in shape
@@ -131,8 +134,8 @@ func accepts(t *testing.T, client *queueclient.Client, callers int, length time.
 			}
 		})
 	}
-	all.Wait()
-	took = time.Since(began)
+	wg.Wait()
+	took = time.Since(start)
 	flat := slices.Concat(latencies...)
 	if len(flat) == 0 {
 		t.Fatal("nothing was accepted")

@@ -18,13 +18,13 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// collected are the spans that were exported to a collector.
-type collected struct {
+// spanCollector is an OTLP/HTTP collector that keeps the spans it receives.
+type spanCollector struct {
 	mu    sync.Mutex
 	spans []*trace.Span // guarded by mu
 }
 
-func (c *collected) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (c *spanCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	raw, err := io.ReadAll(r.Body)
 	var m collector.ExportTraceServiceRequest
 	if err != nil || r.URL.Path != "/v1/traces" || proto.Unmarshal(raw, &m) != nil {
@@ -40,8 +40,8 @@ func (c *collected) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// of a trace, by name.
-func (c *collected) of(id string) map[string][]*trace.Span {
+// spansOfTrace returns the spans of one trace, grouped by name.
+func (c *spanCollector) spansOfTrace(id string) map[string][]*trace.Span {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	found := map[string][]*trace.Span{}
@@ -53,43 +53,43 @@ func (c *collected) of(id string) map[string][]*trace.Span {
 	return found
 }
 
-// TestATraceGoesFromTheCallerThroughTheQueueToTheFunction: a cold call, and an async call that is tried twice, each within its caller's
-// trace, and what the function is told belongs to a span that was exported.
-func TestATraceGoesFromTheCallerThroughTheQueueToTheFunction(t *testing.T) {
-	traces := &collected{}
+// A cold call and an async call with two attempts must each join their caller's trace. The trace context that
+// the function receives must refer to an exported span.
+func TestTraceContextPropagatesToFunction(t *testing.T) {
+	traces := &spanCollector{}
 	server := httptest.NewServer(traces)
 	defer server.Close()
-	rec := newRecords(t)
+	rec := NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1, Env: []string{"OTEL_EXPORTER_OTLP_ENDPOINT=" + server.URL, "OTEL_BSP_SCHEDULE_DELAY=100"},
-		Functions: rec.yaml(fn{name: "traced", annotations: map[string]string{"Configuration": `{"DefaultAsync":{"TimeoutRetries":[0],"HttpStatusRetries":[500]}}`}}),
+		Functions: rec.functionsYAML(Function{name: "traced", annotations: map[string]string{"Configuration": `{"DefaultAsync":{"TimeoutRetries":[0],"HttpStatusRetries":[500]}}`}}),
 	})
 	const cold, async = "0af7651916cd43dd8448eb211c80319c", "1af7651916cd43dd8448eb211c80319c"
 	const parent = "b7ad6b7169203331"
-	within := func(id string) http.Header {
+	traceHeader := func(id string) http.Header {
 		return http.Header{"Traceparent": {"00-" + id + "-" + parent + "-01"}, "Tracestate": {"a=b"}}
 	}
-	status, body, err := c.Do(0, http.MethodGet, "/function/traced/cold", within(cold), nil)
-	if err := wantStatus(status, 200, body, err); err != nil {
+	status, body, err := c.Do(0, http.MethodGet, "/function/traced/cold", traceHeader(cold), nil)
+	if err := checkStatus(status, 200, body, err); err != nil {
 		t.Fatal(err)
 	}
-	status, body, err = c.Do(0, http.MethodPost, "/async-function/traced/async?first=500&key=once", within(async), nil)
-	if err := wantStatus(status, 202, body, err); err != nil {
+	status, body, err = c.Do(0, http.MethodPost, "/async-function/traced/async?first=500&key=once", traceHeader(async), nil)
+	if err := checkStatus(status, 202, body, err); err != nil {
 		t.Fatal(err)
 	}
 	c.Eventually(10*time.Second, "all spans are exported", func() error {
-		c, a := traces.of(cold), traces.of(async)
+		c, a := traces.spansOfTrace(cold), traces.spansOfTrace(async)
 		if len(c["call traced"]) != 1 || len(c["start"]) != 1 || len(a["call traced"]) != 1 || len(a["try traced"]) != 2 {
 			return fmt.Errorf("cold %v, async %v", c, a)
 		}
 		return nil
 	})
-	ids := map[string]string{} // of exported spans that a function may be within → its trace
+	ids := map[string]string{} // trace id by id of each span that may be the function's parent
 	for _, id := range []string{cold, async} {
-		spans := traces.of(id)
+		spans := traces.spansOfTrace(id)
 		call := spans["call traced"][0]
 		if got := hex.EncodeToString(call.GetParentSpanId()); got != parent {
-			t.Errorf("the span of the call is within %s", got)
+			t.Errorf("the call's span has the parent %s", got)
 		}
 		if id == cold {
 			ids[hex.EncodeToString(call.GetSpanId())] = id
@@ -97,24 +97,24 @@ func TestATraceGoesFromTheCallerThroughTheQueueToTheFunction(t *testing.T) {
 		for name, children := range spans {
 			for _, child := range children {
 				if name != "call traced" && string(child.GetParentSpanId()) != string(call.GetSpanId()) {
-					t.Errorf("%s is not within the call", name)
+					t.Errorf("%s is not a child of the call's span", name)
 				}
 			}
 		}
-		for _, try := range spans["try traced"] {
-			ids[hex.EncodeToString(try.GetSpanId())] = id
+		for _, attempt := range spans["try traced"] {
+			ids[hex.EncodeToString(attempt.GetSpanId())] = id
 		}
 	}
 	seen := map[string]bool{}
-	for _, l := range rec.started(t, "traced") {
-		fields := strings.Split(l.Header.Get("Traceparent"), "-")
-		if len(fields) != 4 || ids[fields[2]] != fields[1] || l.Header.Get("Tracestate") != "a=b" {
-			t.Errorf("%s is told %q, %q", l.URI, l.Header.Get("Traceparent"), l.Header.Get("Tracestate"))
+	for _, r := range rec.requests(t, "traced") {
+		fields := strings.Split(r.Header.Get("Traceparent"), "-")
+		if len(fields) != 4 || ids[fields[2]] != fields[1] || r.Header.Get("Tracestate") != "a=b" {
+			t.Errorf("%s received %q, %q", r.URI, r.Header.Get("Traceparent"), r.Header.Get("Tracestate"))
 			continue
 		}
 		seen[fields[2]] = true
 	}
 	if len(seen) != len(ids) {
-		t.Errorf("the function was within %d spans of %d", len(seen), len(ids))
+		t.Errorf("the function saw %d of %d parent spans", len(seen), len(ids))
 	}
 }

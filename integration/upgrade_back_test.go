@@ -12,15 +12,16 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestGoingBackAfterDroppingStatistics returns to a release that knows no statistics, without a backup. The queue runs
-// with its default settings, then with QUEUE_STATS_BYTES=0, then with the older program. One node misses the second
-// run, refuses to start, and catches up with the newer program: `make upgrade BASE=175a176 BACK=1`.
-func TestGoingBackAfterDroppingStatistics(t *testing.T) {
+// TestDowngradeAfterDroppingStatistics downgrades to a release without statistics, without using a backup.
+// The queue runs with its default settings, then with QUEUE_STATS_BYTES=0, then with the older binary. One
+// node misses the second step, refuses to start, and has to catch up with the newer binary first. Run it with
+// `make upgrade BASE=175a176 BACK=1`.
+func TestDowngradeAfterDroppingStatistics(t *testing.T) {
 	const lagging = "queue-2"
-	newer, older := filepath.Dir(baseQueue(t)), filepath.Join(cluster.Bin(), "queue")
-	programs, flags := newQueuePrograms(t), t.TempDir()
+	newer, older := filepath.Dir(baseQueueBinary(t)), filepath.Join(cluster.Bin(), "queue")
+	programs, flags := NewQueueBinaries(t), t.TempDir()
 	c := cluster.Start(t, cluster.Options{
-		Programs: newer, Functions: newRecords(t).yaml(fn{name: "work"}),
+		Programs: newer, Functions: NewRecords(t).functionsYAML(Function{name: "work"}),
 		Prelude: map[string]string{"queue": fmt.Sprintf(`unset QUEUE_STATS_BYTES
 [ -e '%[1]s/no-statistics' ] && export QUEUE_STATS_BYTES=0
 while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
@@ -28,12 +29,12 @@ while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
 	})
 	setFlag := func(name string) { must(t, os.WriteFile(filepath.Join(flags, name), nil, 0o600)) }
 	calls := []string{enqueueWork(c, "1h", "default")}
-	awaitBodyWith(c, "/history/work", `"Total"`)
+	waitForBodyContaining(c, "/history/work", `"Total"`)
 	c.Agreed(30 * time.Second)
 
 	setFlag("no-statistics")
 	setFlag("hold-" + lagging)
-	stop := func(nodes ...string) { // the stack starts them again
+	stop := func(nodes ...string) { // the supervisor restarts them
 		for _, name := range nodes {
 			before := c.PID(name)
 			c.Signal(name, syscall.SIGTERM)
@@ -73,7 +74,7 @@ while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
 		_, err := c.Settled()
 		return err
 	})
-	if refused() == nil { // otherwise the older release knows statistics
+	if refused() == nil { // otherwise the older release supports statistics
 		t.Log("the lagging node catches up with the newer program")
 		programs.use("", lagging)
 		c.Agreed(60 * time.Second)
@@ -82,7 +83,7 @@ while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
 	}
 	c.Agreed(30 * time.Second)
 	for _, id := range calls {
-		awaitCallState(c, id, "Waiting")
+		waitForCallState(c, id, "Waiting")
 	}
-	awaitCallState(c, enqueueWork(c, "", ""), "Succeeded")
+	waitForCallState(c, enqueueWork(c, "", ""), "Succeeded")
 }

@@ -11,31 +11,32 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-func baseQueue(t *testing.T) string {
+// baseQueueBinary returns the path of the base commit's queue binary, or skips the test if there is none.
+func baseQueueBinary(t *testing.T) string {
 	t.Helper()
 	base := os.Getenv("SLIMFAAS_BASE_BIN")
 	if base == "" {
-		t.Skip("no other commit to begin with: make upgrade BASE=REF")
+		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
 	}
 	return filepath.Join(base, "queue")
 }
 
-// TestClockRewindWaitsForTheUpgrade lets the queue's time run ahead under the older release. While one node still runs
-// that release, the time stays ahead and the states stay equal, but a new leader honours delays. The time is set back
-// once the last node is upgraded: `make upgrade BASE=REF`.
-func TestClockRewindWaitsForTheUpgrade(t *testing.T) {
+// TestClockRewindWaitsForUpgrade lets the queue's clock run ahead under the older release. While one node
+// still runs that release, the clock stays ahead and the nodes' states stay equal, but a new leader honors
+// delays. The clock is set back once the last node is upgraded.
+func TestClockRewindWaitsForUpgrade(t *testing.T) {
 	const old, rewound = "queue-0", "was set back"
-	base, programs := baseQueue(t), newQueuePrograms(t)
+	base, programs := baseQueueBinary(t), NewQueueBinaries(t)
 	programs.use(cluster.WithShiftedClock(t, base, clockShift), old, "queue-1", "queue-2")
 	c := cluster.Start(t, cluster.Options{
-		Prelude: map[string]string{"queue": programs.prelude()}, Functions: newRecords(t).yaml(fn{name: "work"}),
+		Prelude: map[string]string{"queue": programs.prelude()}, Functions: NewRecords(t).functionsYAML(Function{name: "work"}),
 	})
 	before := enqueueWork(c, "1h", "")
 	c.Agreed(30 * time.Second)
 
 	programs.use(base, old)
 	programs.use("", "queue-1", "queue-2")
-	kill(t, c, c.Queues()...)
+	killAll(t, c, c.Queues()...)
 	c.Eventually(30*time.Second, "a new node leads", func() error {
 		info, err := c.Settled()
 		if err == nil && info.GetLeader() == old {
@@ -50,7 +51,7 @@ func TestClockRewindWaitsForTheUpgrade(t *testing.T) {
 		if strings.Contains(c.Log(old), "encoding version") {
 			t.Fatal("the time was set back although the old node cannot read that command")
 		}
-		t.Skip("the other commit sets the time back, too")
+		t.Skip("the base commit sets the time back, too")
 	}
 
 	programs.use("", old)
@@ -64,28 +65,28 @@ func TestClockRewindWaitsForTheUpgrade(t *testing.T) {
 	if call := checkDelaysWork(t, c, "upgraded"); time.Until(call.EnqueuedAt) > time.Minute {
 		t.Errorf("a call was accepted at %s", call.EnqueuedAt)
 	}
-	awaitCallState(c, before, "Waiting")
+	waitForCallState(c, before, "Waiting")
 	c.Agreed(30 * time.Second)
 }
 
-// TestOldClocksCountForTheUpgrade makes a majority of an old and a new node. The other new node's clock is ahead, and
-// that node must never lead: `make upgrade BASE=REF`.
-func TestOldClocksCountForTheUpgrade(t *testing.T) {
+// In TestClocksOfOldNodesCountDuringUpgrade, an old and a new node form the majority with correct clocks. The
+// third node's clock is ahead, and it must never lead.
+func TestClocksOfOldNodesCountDuringUpgrade(t *testing.T) {
 	const old, skewed = "queue-0", "queue-2"
-	programs := newQueuePrograms(t)
-	programs.use(baseQueue(t), old)
+	programs := NewQueueBinaries(t)
+	programs.use(baseQueueBinary(t), old)
 	programs.use(cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "queue"), clockShift), skewed)
 	c := cluster.Start(t, cluster.Options{
-		Prelude: map[string]string{"queue": programs.prelude()}, Functions: newRecords(t).yaml(fn{name: "work"}),
+		Prelude: map[string]string{"queue": programs.prelude()}, Functions: NewRecords(t).functionsYAML(Function{name: "work"}),
 	})
 	for i := range 4 {
-		restartNode(c, healthy(c, 30*time.Second).GetLeader())
+		restartNode(c, waitForHealthyQueue(c, 30*time.Second).GetLeader())
 		if call := checkDelaysWork(t, c, fmt.Sprint("key-", i)); time.Until(call.EnqueuedAt) > time.Minute {
 			t.Fatalf("a call was accepted at %s", call.EnqueuedAt)
 		}
 		c.Agreed(30 * time.Second)
 	}
-	if out := newOperator(t, c).must("status"); !strings.Contains(out, "clock is 720h0m0s ahead") {
+	if out := NewQueueAdmin(t, c).mustRun("status"); !strings.Contains(out, "clock is 720h0m0s ahead") {
 		t.Errorf("queue status does not name the skew:\n%s", out)
 	}
 }

@@ -14,55 +14,58 @@ import (
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
-// upgradeLoad is what clients do during an upgrade: async calls, sync calls to a function that is awake and to one that
-// sleeps again and again, runs of a job, and schedules. It keeps the ledgers.
+// upgradeLoad generates client traffic during an upgrade: async calls, sync calls to an awake function and to
+// one that keeps going to sleep, job runs, and schedules. It records the outcomes for stopAndVerify.
 type upgradeLoad struct {
-	t    *testing.T
-	c    *cluster.Cluster
-	rec  records
-	book runBook
+	t      *testing.T
+	c      *cluster.Cluster
+	rec    Records
+	runLog RunLog
 
-	calls, runs history.Ledger // async calls, and runs of the job write
-	stop        chan struct{}
-	clients     sync.WaitGroup
-	knowsJobs   bool // or else the other commit is older than jobs
-	scheduled   int
-	began       time.Time
+	calls, runs  history.Ledger // async calls, and runs of the job "write"
+	stop         chan struct{}
+	clients      sync.WaitGroup
+	supportsJobs bool // false if the base commit predates jobs
+	scheduled    int
+	startedAt    time.Time
 
-	mu     sync.Mutex // guards the fields below
-	sent   int        // calls, sync and async
-	failed []failedCall
-	ended  []span // when an edge was being replaced
-	slow   time.Duration
+	mu           sync.Mutex // guards the fields below
+	sent         int        // number of sync and async calls
+	failed       []failedCall
+	edgeRestarts []timeSpan // periods in which an edge was being replaced
+	slowest      time.Duration
 }
 
-type span struct{ from, to time.Time }
+type timeSpan struct{ from, to time.Time }
 
-func (s span) meets(other span) bool { return s.from.Before(other.to) && other.from.Before(s.to) }
+func (s timeSpan) overlaps(other timeSpan) bool {
+	return s.from.Before(other.to) && other.from.Before(s.to)
+}
 
-// failedCall is a call that was not answered as it should be, or not at all.
+// failedCall is a call that got an unexpected response or none.
 type failedCall struct {
-	span
-	answered bool
-	err      error
+	timeSpan
+	gotResponse bool
+	err         error
 }
 
 func newUpgradeLoad(t *testing.T) *upgradeLoad {
-	return &upgradeLoad{t: t, rec: newRecords(t), book: newRunBook(t), stop: make(chan struct{})}
+	return &upgradeLoad{t: t, rec: NewRecords(t), runLog: NewRunLog(t), stop: make(chan struct{})}
 }
 
-func (l *upgradeLoad) functions() string {
+func (l *upgradeLoad) functionsYAML() string {
 	parallel := map[string]string{
 		"NumberParallelRequest": "64", "NumberParallelRequestPerPod": "64", "TimeoutSecondBeforeSetReplicasMin": "600",
 	}
 	sleepy := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}
-	return l.rec.yaml(fn{name: "work", annotations: parallel}, fn{name: "told", annotations: parallel},
-		fn{name: "awake", annotations: parallel}, fn{name: "naps", annotations: sleepy})
+	return l.rec.functionsYAML(Function{name: "work", annotations: parallel}, Function{name: "told", annotations: parallel},
+		Function{name: "awake", annotations: parallel}, Function{name: "naps", annotations: sleepy})
 }
 
-// jobs: write notes its first argument in the book when it begins, and takes as many seconds as its second one says.
-// Each run is told to a function. The job minutely notes each minute.
-func (l *upgradeLoad) jobs() string {
+// jobsYAML returns two jobs. A run of "write" logs its first argument, sleeps for as many seconds as its
+// second argument says, and is reported to the callback function "told". The job "minutely" logs the time
+// every minute.
+func (l *upgradeLoad) jobsYAML() string {
 	return fmt.Sprintf(`jobs:
   write:
     command: [sh, -c, 'echo "+ $1" >> %[1]s; sleep $2; echo "- $1" >> %[1]s', sh]
@@ -72,52 +75,52 @@ func (l *upgradeLoad) jobs() string {
     command: [sh, -c, 'echo "+ $(date -u +%%H:%%M)" >> %[2]s']
     backoffLimit: 0
     annotations: {SlimFaas/Job: "true", SlimFaas/Schedules: '[{"Schedule":"* * * * *"}]'}
-`, l.book, l.minutes())
+`, l.runLog, l.minutelyLog())
 }
 
-func (l *upgradeLoad) minutes() runBook { return l.book + "-minutes" }
+func (l *upgradeLoad) minutelyLog() RunLog { return l.runLog + "-minutes" }
 
-// start the clients; the test's end stops them.
+// start starts the clients. They are stopped when the test ends.
 func (l *upgradeLoad) start(c *cluster.Cluster) {
-	l.c, l.began = c, time.Now()
-	l.t.Cleanup(l.end)
-	for n := range 200 { // until all nodes have been replaced, or nearly
+	l.c, l.startedAt = c, time.Now()
+	l.t.Cleanup(l.stopClients)
+	for n := range 200 { // delayed calls that stay queued for most of the upgrade
 		key := fmt.Sprintf("waits-%d", n)
 		later := http.Header{"Slimfaas-Delay": {"40s"}}
 		status, _, body, err := c.Send(n%2, http.MethodPost, "/async-function/work/work?key="+key, later, nil)
-		if err := wantStatus(status, http.StatusAccepted, body, err); err != nil {
+		if err := checkStatus(status, http.StatusAccepted, body, err); err != nil {
 			l.t.Fatal(err)
 		}
 		l.calls.Add(history.Attempt{Key: key, Outcome: history.OK})
 	}
-	b := balance(l.t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
+	b := StartBalancer(l.t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
 	connections := &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 2 * time.Second}
 	l.t.Cleanup(connections.CloseIdleConnections)
 	client := &http.Client{Timeout: 30 * time.Second, Transport: connections}
-	for who := range 12 {
-		l.every(50*time.Millisecond, func(n int) { l.enqueue(client, b.url(), fmt.Sprintf("%d-%d", who, n)) })
+	for clientID := range 12 {
+		l.startClient(50*time.Millisecond, func(n int) { l.enqueue(client, b.url(), fmt.Sprintf("%d-%d", clientID, n)) })
 	}
 	for range 4 {
-		l.every(20*time.Millisecond, func(n int) {
+		l.startClient(20*time.Millisecond, func(n int) {
 			l.send(client, []string{http.MethodGet, http.MethodPost}[n%2], b.url()+"/function/awake/?ms=10", http.StatusOK)
 		})
 	}
-	l.every(2500*time.Millisecond, func(int) { l.send(client, http.MethodGet, b.url()+"/function/naps/", http.StatusOK) })
-	l.knowsJobs = cluster.Poll(l.t.Context(), 10*time.Second, func() error {
+	l.startClient(2500*time.Millisecond, func(int) { l.send(client, http.MethodGet, b.url()+"/function/naps/", http.StatusOK) })
+	l.supportsJobs = cluster.Poll(l.t.Context(), 10*time.Second, func() error {
 		status, body, err := c.Get(0, "/job/write")
-		return wantStatus(status, http.StatusOK, body, err)
+		return checkStatus(status, http.StatusOK, body, err)
 	}) == nil
-	if !l.knowsJobs {
-		l.t.Log("the other commit knows no jobs: none are run")
+	if !l.supportsJobs {
+		l.t.Log("the base commit does not support jobs: none are run")
 		return
 	}
-	for who := range 2 {
-		l.every(400*time.Millisecond, func(n int) { l.run(fmt.Sprintf("%d-%d", who, n), n%4) })
+	for clientID := range 2 {
+		l.startClient(400*time.Millisecond, func(n int) { l.submitRun(fmt.Sprintf("%d-%d", clientID, n), n%4) })
 	}
 }
 
-// every so often one client does something, at its own pace, until the end.
-func (l *upgradeLoad) every(pause time.Duration, do func(n int)) {
+// startClient starts a client that calls do after each pause, until the load is stopped.
+func (l *upgradeLoad) startClient(pause time.Duration, do func(n int)) {
 	l.clients.Go(func() {
 		for n := 0; ; n++ {
 			select {
@@ -130,7 +133,7 @@ func (l *upgradeLoad) every(pause time.Duration, do func(n int)) {
 	})
 }
 
-func (l *upgradeLoad) end() {
+func (l *upgradeLoad) stopClients() {
 	select {
 	case <-l.stop:
 	default:
@@ -139,18 +142,18 @@ func (l *upgradeLoad) end() {
 	l.clients.Wait()
 }
 
-// enqueue an async call through a balancer that knows nothing of edges that end.
+// enqueue submits an async call through a balancer that does not know about edge restarts.
 func (l *upgradeLoad) enqueue(client *http.Client, url, key string) {
 	url += "/async-function/work/work?ms=5&key=" + key
 	status, header, body, err := l.send(client, http.MethodPost, url, http.StatusAccepted)
-	l.calls.Add(attempt(key, status, header, body, err))
+	l.calls.Add(attemptFromResponse(key, status, header, body, err))
 }
 
-// send a request, and remember if it has not got the status that it should.
+// send sends a request and records a failure if the status is not want.
 func (l *upgradeLoad) send(client *http.Client, method, url string, want int) (
 	status int, header http.Header, body []byte, err error,
 ) {
-	one := failedCall{span: span{from: time.Now()}}
+	call := failedCall{timeSpan: timeSpan{from: time.Now()}}
 	request, err := http.NewRequestWithContext(l.t.Context(), method, url, nil)
 	if err != nil {
 		return 0, nil, nil, err
@@ -159,38 +162,38 @@ func (l *upgradeLoad) send(client *http.Client, method, url string, want int) (
 	if err == nil {
 		status, header = response.StatusCode, response.Header
 		body, err = io.ReadAll(response.Body)
-		response.Body.Close() //nolint:errcheck,gosec // read
+		response.Body.Close() //nolint:errcheck,gosec // the body has been read
 	}
-	one.to, one.answered, one.err = time.Now(), err == nil, wantStatus(status, want, body, err)
+	call.to, call.gotResponse, call.err = time.Now(), err == nil, checkStatus(status, want, body, err)
 	if want == http.StatusAccepted && status == http.StatusServiceUnavailable {
-		one.err = nil // the queue elects a leader: the ledger counts such refusals, and says whether they were true
+		call.err = nil // a leader election; the ledger checks that the rejection was truthful
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sent++
-	l.slow = max(l.slow, one.to.Sub(one.from))
-	if one.err != nil {
-		one.err = fmt.Errorf("%s %s: %w", method, url, one.err)
-		l.failed = append(l.failed, one)
+	l.slowest = max(l.slowest, call.to.Sub(call.from))
+	if call.err != nil {
+		call.err = fmt.Errorf("%s %s: %w", method, url, call.err)
+		l.failed = append(l.failed, call)
 	}
 	return status, header, body, err
 }
 
-func (l *upgradeLoad) edgeEnded(from, to time.Time) {
+func (l *upgradeLoad) recordEdgeRestart(from, to time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.ended = append(l.ended, span{from, to})
+	l.edgeRestarts = append(l.edgeRestarts, timeSpan{from, to})
 }
 
-// run the job once, as a careful caller does: under an idempotency key, and again until it is accepted.
-func (l *upgradeLoad) run(key string, seconds int) {
-	header := jsonBody.Clone()
+// submitRun submits one run with an idempotency key, and retries until it is accepted.
+func (l *upgradeLoad) submitRun(key string, seconds int) {
+	header := JSONHeader.Clone()
 	header.Set("Idempotency-Key", key)
 	request, edge := fmt.Appendf(nil, `{"Args":["%s","%d"]}`, key, seconds), 0
 	err := cluster.Poll(l.t.Context(), 30*time.Second, func() error {
 		edge++
 		status, body, err := l.c.Do(edge%2, http.MethodPost, "/job/write", header, request)
-		return wantStatus(status, http.StatusAccepted, body, err)
+		return checkStatus(status, http.StatusAccepted, body, err)
 	})
 	if err != nil {
 		l.t.Errorf("run %s was not accepted for 30 s: %v", key, err)
@@ -199,16 +202,16 @@ func (l *upgradeLoad) run(key string, seconds int) {
 	l.runs.Add(history.Attempt{Key: key, Outcome: history.OK})
 }
 
-// schedule a run that is due at once.
-func (l *upgradeLoad) schedule(key string) {
+// scheduleRun creates a schedule that is due immediately.
+func (l *upgradeLoad) scheduleRun(key string) {
 	l.t.Helper()
-	if !l.knowsJobs {
+	if !l.supportsJobs {
 		return
 	}
-	due, since := thisMinute()
-	status, body, err := l.c.Do(0, http.MethodPost, "/job-schedules/write", jsonBody,
-		fmt.Appendf(nil, `{"Schedule":%q,"Since":%q,"Args":["after-%s","0"]}`, due, since, key))
-	if err := wantStatus(status, http.StatusCreated, body, err); err != nil {
+	cron, since := scheduleDueNow()
+	status, body, err := l.c.Do(0, http.MethodPost, "/job-schedules/write", JSONHeader,
+		fmt.Appendf(nil, `{"Schedule":%q,"Since":%q,"Args":["after-%s","0"]}`, cron, since, key))
+	if err := checkStatus(status, http.StatusCreated, body, err); err != nil {
 		l.t.Errorf("scheduling after %s was replaced: %v", key, err)
 		return
 	}
@@ -216,85 +219,86 @@ func (l *upgradeLoad) schedule(key string) {
 	l.runs.Add(history.Attempt{Key: "after-" + key, Outcome: history.OK})
 }
 
-// judge ends the load, and holds what was answered against what happened.
-func (l *upgradeLoad) judge() {
+// stopAndVerify stops the load and compares the responses with what actually happened.
+func (l *upgradeLoad) stopAndVerify() {
 	l.t.Helper()
-	l.end()
+	l.stopClients()
 	checkLedger(l.t, l.c, l.rec, "work", &l.calls)
 	broken := 0
-	for _, one := range l.failed {
-		if l.excused(one) {
+	for _, call := range l.failed {
+		if l.isExpectedFailure(call) {
 			broken++
-			l.t.Logf("ended with its edge's connection at %v: %v", one.from.Format(time.StampMilli), one.err)
+			l.t.Logf("ended with its edge's connection at %v: %v", call.from.Format(time.StampMilli), call.err)
 		} else {
-			l.t.Errorf("a call failed, and not for an edge that ended, at %v: %v", one.from.Format(time.StampMilli), one.err)
+			l.t.Errorf("a call failed outside an edge restart, at %v: %v", call.from.Format(time.StampMilli), call.err)
 		}
 	}
 	l.t.Logf("%d calls, %d of them ended with their edge's connection, the slowest took %v",
-		l.sent, broken, l.slow.Round(time.Millisecond))
-	if l.knowsJobs {
-		l.judgeRuns()
+		l.sent, broken, l.slowest.Round(time.Millisecond))
+	if l.supportsJobs {
+		l.verifyRuns()
 	}
 }
 
-// excused is a call that got no answer while an edge was being replaced.
-func (l *upgradeLoad) excused(one failedCall) bool {
-	for _, end := range l.ended {
-		if end.meets(one.span) {
-			return !one.answered
+// isExpectedFailure reports whether the call got no response while an edge was being replaced.
+func (l *upgradeLoad) isExpectedFailure(call failedCall) bool {
+	for _, restart := range l.edgeRestarts {
+		if restart.overlaps(call.timeSpan) {
+			return !call.gotResponse
 		}
 	}
 	return false
 }
 
-func (l *upgradeLoad) judgeRuns() {
+func (l *upgradeLoad) verifyRuns() {
 	l.t.Helper()
-	asked := l.runs.Attempts()
-	l.c.Eventually(120*time.Second, "each run has ended, and the function was told", func() error {
-		told, err := l.c.Counters()
-		if err == nil && told[0].Functions["told"].Succeeded < float64(len(asked)) {
-			err = fmt.Errorf("of %d runs it was told %+v", len(asked), told[0].Functions["told"])
+	submitted := l.runs.Attempts()
+	l.c.Eventually(120*time.Second, "each run has finished and its callback was delivered", func() error {
+		callbacks, err := l.c.Counters()
+		if err == nil && callbacks[0].Functions["told"].Succeeded < float64(len(submitted)) {
+			err = fmt.Errorf("callbacks for %d runs: %+v", len(submitted), callbacks[0].Functions["told"])
 		}
 		return err
 	})
-	begun, _ := l.book.read(l.t)
-	report := history.Check(asked, begun)
-	if err := errors.Join(report.Err(), twice(begun)); err != nil {
+	starts, _ := l.runLog.read(l.t)
+	report := history.Check(submitted, starts)
+	if err := errors.Join(report.Err(), checkNoDuplicateStarts(starts)); err != nil {
 		l.t.Errorf("runs: %v", err)
 	}
-	countsOfRuns(l.t, l.c, "write", len(asked))
-	if told := workedOff(l.c, "told", 30*time.Second); told.Accepted != float64(len(asked)) {
-		l.t.Errorf("of %d runs the function was told %+v", len(asked), told)
+	checkAllRunsFinished(l.t, l.c, "write", len(submitted))
+	if callbacks := waitForEmptyQueue(l.c, "told", 30*time.Second); callbacks.Accepted != float64(len(submitted)) {
+		l.t.Errorf("callbacks for %d runs: %+v", len(submitted), callbacks)
 	}
-	l.t.Logf("runs: %v; %d of them by a schedule, %d minutes", report, l.scheduled, l.judgeMinutes())
+	l.t.Logf("runs: %v; %d of them by a schedule, %d minutes", report, l.scheduled, l.verifyMinutelyRuns())
 }
 
-// judgeMinutes: the schedule of each minute has started one run since the load began.
-func (l *upgradeLoad) judgeMinutes() int {
+// verifyMinutelyRuns checks that the job "minutely" has run exactly once in each minute since the load
+// started. It returns the number of runs.
+func (l *upgradeLoad) verifyMinutelyRuns() int {
 	l.t.Helper()
-	first := l.began.UTC().Truncate(time.Minute).Add(time.Minute)
+	first := l.startedAt.UTC().Truncate(time.Minute).Add(time.Minute)
 	l.c.Eventually(time.Until(first)+30*time.Second, "a minute has begun, and its run", func() error {
-		if begun, _ := l.minutes().read(l.t); len(begun) == 0 {
+		if starts, _ := l.minutelyLog().read(l.t); len(starts) == 0 {
 			return errNotYet
 		}
 		return nil
 	})
-	begun, _ := l.minutes().read(l.t)
-	if err := twice(begun); err != nil {
+	starts, _ := l.minutelyLog().read(l.t)
+	if err := checkNoDuplicateStarts(starts); err != nil {
 		l.t.Errorf("minutes: %v", err)
 	}
 	for minute := first; time.Since(minute) > 30*time.Second; minute = minute.Add(time.Minute) {
-		if begun[minute.Format("15:04")] == 0 {
+		if starts[minute.Format("15:04")] == 0 {
 			l.t.Errorf("nothing ran at %v", minute)
 		}
 	}
-	return len(begun)
+	return len(starts)
 }
 
-// twice names what began more than once.
-func twice(begun map[string]int) error {
+// checkNoDuplicateStarts returns an error that lists the runs that started more than once.
+func checkNoDuplicateStarts(starts map[string]int) error {
 	var names []string
-	for name, times := range begun {
+	for name, times := range starts {
 		if times > 1 {
 			names = append(names, fmt.Sprintf("%s %d times", name, times))
 		}

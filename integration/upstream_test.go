@@ -10,14 +10,15 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestUpstreamManifestsRun: upstream's own local manifests, with one more -f that replaces the commands, as its users have them.
-func TestUpstreamManifestsRun(t *testing.T) {
-	inCompany(t)
+// TestDotNetManifestsRun runs the unmodified local manifests of SlimFaas for .NET, with one overlay that
+// replaces the commands.
+func TestDotNetManifestsRun(t *testing.T) {
+	LimitedParallel(t)
 	demo := os.Getenv("UPSTREAM_DEMO")
 	if demo == "" {
-		t.Skip("UPSTREAM_DEMO does not name the folder with upstream's manifests")
+		t.Skip("UPSTREAM_DEMO is not set to the directory with the manifests of SlimFaas for .NET")
 	}
-	rec := newRecords(t)
+	rec := NewRecords(t)
 	work := t.TempDir()
 	replace := func(name string) string {
 		return fmt.Sprintf("  %s:\n    command: [%q]\n    workingDirectory: %q\n    environment:\n      RECORD: %q\n", name, recorderPath, work, rec.path(name))
@@ -35,24 +36,24 @@ func TestUpstreamManifestsRun(t *testing.T) {
 		})
 		for i := 1; i <= 4; i++ {
 			status, body, err := c.Get(0, fmt.Sprintf("/function/fibonacci%d/hello", i))
-			if err := wantStatus(status, 200, body, err); err != nil {
+			if err := checkStatus(status, 200, body, err); err != nil {
 				t.Errorf("fibonacci%d: %v", i, err)
 			}
 		}
 		if status, body, err := c.Get(0, "/jobs/status"); status != 200 || !strings.Contains(string(body), `"Name":"fibonacci5"`) {
 			t.Errorf("the jobs of the manifest are %d %s %v", status, body, err)
 		}
-		readyReplicas(c, "fibonacci3", 2)
-		readyReplicas(c, "fibonacci4", 2)
+		waitForReadyReplicas(c, "fibonacci3", 2)
+		waitForReadyReplicas(c, "fibonacci4", 2)
 		status, body, err := c.Do(0, "POST", "/publish-event/fibo-public/hello", nil, []byte("{}"))
-		if err := wantStatus(status, 204, body, err); err != nil {
+		if err := checkStatus(status, 204, body, err); err != nil {
 			t.Error(err)
 		}
-		if n := len(rec.started(t, "fibonacci3")) + len(rec.started(t, "fibonacci4")); n != 2+4 {
+		if n := len(rec.requests(t, "fibonacci3")) + len(rec.requests(t, "fibonacci4")); n != 2+4 {
 			t.Errorf("%d requests on the subscribers, want a call each and the event on four replicas", n)
 		}
 		status, body, err = c.Get(0, "/explain/fibonacci1")
-		if err := wantStatus(status, 200, body, err); err != nil {
+		if err := checkStatus(status, 200, body, err); err != nil {
 			t.Error(err)
 		}
 	})
@@ -65,7 +66,7 @@ func TestUpstreamManifestsRun(t *testing.T) {
 		})
 		for _, f := range []string{"benchmark-latency", "benchmark-scale"} {
 			status, body, err := c.Get(0, "/function/"+f+"/x")
-			if err := wantStatus(status, 200, body, err); err != nil {
+			if err := checkStatus(status, 200, body, err); err != nil {
 				t.Errorf("%s: %v", f, err)
 			}
 		}

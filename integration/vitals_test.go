@@ -14,8 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// resident memory of a process, in MiB.
-func resident(t *testing.T, pid int) float64 {
+// residentMiB returns the resident memory of a process.
+func residentMiB(t *testing.T, pid int) float64 {
 	t.Helper()
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -34,8 +34,8 @@ func resident(t *testing.T, pid int) float64 {
 	return 0
 }
 
-// edgeGauge of the edge, summed over functions.
-func edgeGauge(c *cluster.Cluster, name string) (sum float64, err error) {
+// edgeMetric returns the sum of all series of a metric on edge 0.
+func edgeMetric(c *cluster.Cluster, name string) (sum float64, err error) {
 	_, body, err := c.Get(0, "/metrics")
 	if err != nil {
 		return 0, err
@@ -53,8 +53,9 @@ func edgeGauge(c *cluster.Cluster, name string) (sum float64, err error) {
 	return sum, nil
 }
 
-// connect opens so many connections to the edge and sends the request on each.
-func connect(t *testing.T, c *cluster.Cluster, n int, request string) []net.Conn {
+// openConnections opens n connections to edge 0 and sends request on each. It skips the test if the limit on
+// open files is too low.
+func openConnections(t *testing.T, c *cluster.Cluster, n int, request string) []net.Conn {
 	t.Helper()
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil || limit.Cur < uint64(n)+1000 {

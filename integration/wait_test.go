@@ -10,27 +10,28 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// callerChoosesHowToWait: what a caller of a function that sleeps may ask for, and what does not wake it.
-func callerChoosesHowToWait() scenario {
-	late := map[string]string{"START_DELAY_MS": "2500"}
-	return scenario{[]fn{
-		{name: "paged", annotations: map[string]string{"WaitingPage": "true"}, env: late},
-		{name: "hurried", env: late},
-		{name: "durable", env: late},
+// This test covers a caller's options for a sleeping function (the waiting page, Prefer: wait and Prefer:
+// respond-async), and the requests that must not wake it.
+func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
+	slowStart := map[string]string{"START_DELAY_MS": "2500"}
+	runOnSharedCluster(t, []Function{
+		{name: "paged", annotations: map[string]string{"WaitingPage": "true"}, env: slowStart},
+		{name: "hurried", env: slowStart},
+		{name: "durable", env: slowStart},
 		{name: "watched", annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2", "NoWakePaths": "/live", "NoWakeUserAgents": "monitor,Uptime=200"}},
-	}, func(t *testing.T, c *cluster.Cluster, rec records) {
+	}, func(c *cluster.Cluster, rec Records) {
 		send := func(method, path string, header http.Header, body string) (int, http.Header, string, time.Duration) {
 			t.Helper()
-			began := time.Now()
-			status, head, answer, err := c.Send(0, method, path, header, []byte(body))
+			start := time.Now()
+			status, respHeader, respBody, err := c.Send(0, method, path, header, []byte(body))
 			if err != nil {
 				t.Fatalf("%s %s: %v", method, path, err)
 			}
-			return status, head, string(answer), time.Since(began)
+			return status, respHeader, string(respBody), time.Since(start)
 		}
-		becomes := func(path string, header http.Header, want string) {
+		waitForOK := func(path string, header http.Header, want string) {
 			t.Helper()
-			c.Eventually(20*time.Second, path+" is answered", func() error {
+			c.Eventually(20*time.Second, path+" gets a response", func() error {
 				status, _, body, _ := send("GET", path, header, "")
 				if status != http.StatusOK || !strings.Contains(body, want) {
 					return fmt.Errorf("%d %s", status, body)
@@ -40,40 +41,40 @@ func callerChoosesHowToWait() scenario {
 		}
 
 		browser := http.Header{"Accept": {"text/html"}}
-		status, head, body, took := send("GET", "/function/paged/", browser, "")
-		if status != 503 || head.Get("Refresh") != "1" || !strings.Contains(body, "paged is waking") || took > 2*time.Second {
-			t.Errorf("a browser got %d %v %s after %v", status, head, body, took)
+		status, respHeader, body, took := send("GET", "/function/paged/", browser, "")
+		if status != 503 || respHeader.Get("Refresh") != "1" || !strings.Contains(body, "paged is waking") || took > 2*time.Second {
+			t.Errorf("a browser got %d %v %s after %v", status, respHeader, body, took)
 		}
-		becomes("/function/paged/", browser, "")
+		waitForOK("/function/paged/", browser, "")
 
-		status, head, body, took = send("GET", "/function/hurried/", http.Header{"Prefer": {"wait=1"}}, "")
-		if status != 503 || head.Get("Retry-After") == "" || !strings.Contains(body, "within 1s") || took < 900*time.Millisecond || took > 2400*time.Millisecond {
-			t.Errorf("wait=1 got %d %v %s after %v", status, head, body, took)
+		status, respHeader, body, took = send("GET", "/function/hurried/", http.Header{"Prefer": {"wait=1"}}, "")
+		if status != 503 || respHeader.Get("Retry-After") == "" || !strings.Contains(body, "within 1s") || took < 900*time.Millisecond || took > 2400*time.Millisecond {
+			t.Errorf("wait=1 got %d %v %s after %v", status, respHeader, body, took)
 		}
-		c.Eventually(20*time.Second, "it was woken all the same", func() error {
-			if len(rec.read(t, "hurried")) == 0 {
+		c.Eventually(20*time.Second, "the function was woken anyway", func() error {
+			if len(rec.all(t, "hurried")) == 0 {
 				return errNotYet
 			}
 			return nil
 		})
 
 		async := http.Header{"Prefer": {"respond-async"}}
-		status, head, body, took = send("POST", "/function/durable/in?key=x", async, "the body")
-		if status != 202 || head.Get("SlimFaas-Element-Id") == "" || head.Get("Preference-Applied") != "respond-async" || took > 2*time.Second {
-			t.Errorf("respond-async got %d %v %s after %v", status, head, body, took)
+		status, respHeader, body, took = send("POST", "/function/durable/in?key=x", async, "the body")
+		if status != 202 || respHeader.Get("SlimFaas-Element-Id") == "" || respHeader.Get("Preference-Applied") != "respond-async" || took > 2*time.Second {
+			t.Errorf("respond-async got %d %v %s after %v", status, respHeader, body, took)
 		}
 		c.Eventually(20*time.Second, "the call is delivered", func() error {
-			got := rec.started(t, "durable")
+			got := rec.requests(t, "durable")
 			if len(got) != 1 {
 				return fmt.Errorf("%d calls", len(got))
 			}
-			if l := got[0]; l.Method != "POST" || l.URI != "/in?key=x" || l.Body != "the body" || l.Header.Get("Prefer") != "" || l.Header.Get("SlimFaas-Element-Id") == "" {
-				t.Errorf("delivered %+v", l)
+			if r := got[0]; r.Method != "POST" || r.URI != "/in?key=x" || r.Body != "the body" || r.Header.Get("Prefer") != "" || r.Header.Get("SlimFaas-Element-Id") == "" {
+				t.Errorf("delivered %+v", r)
 			}
 			return nil
 		})
 		if status, _, body, _ := send("GET", "/function/durable/", async, ""); status != 200 {
-			t.Errorf("awake, respond-async waits for nothing and is answered at once: %d %s", status, body)
+			t.Errorf("respond-async for an awake function should get a direct response: %d %s", status, body)
 		}
 
 		monitor := http.Header{"User-Agent": {"Some-Monitor/1"}}
@@ -83,47 +84,48 @@ func callerChoosesHowToWait() scenario {
 				t.Errorf("%s asleep: %+v", path, p)
 			}
 		}
-		status, head, body, _ = send("HEAD", "/function/watched/", http.Header{"User-Agent": {"UptimeRobot/2"}}, "")
-		if status != 200 || head.Get("SlimFaas-Asleep") != "true" || body != "" {
-			t.Errorf("a monitor that is to be told that it is well got %d %v %s", status, head, body)
+		status, respHeader, body, _ = send("HEAD", "/function/watched/", http.Header{"User-Agent": {"UptimeRobot/2"}}, "")
+		if status != 200 || respHeader.Get("SlimFaas-Asleep") != "true" || body != "" {
+			t.Errorf("a monitor configured to get 200 got %d %v %s", status, respHeader, body)
 		}
-		pace(time.Second)
-		if n := len(rec.read(t, "watched")); n != 0 {
-			t.Errorf("a request that does not wake has woken: %d records", n)
+		Sleep(time.Second)
+		if n := len(rec.all(t, "watched")); n != 0 {
+			t.Errorf("a non-waking request woke the function: %d records", n)
 		}
-		becomes("/function/watched/", nil, "")
+		waitForOK("/function/watched/", nil, "")
 		if status, _, body, _ := send("GET", "/function/watched/live", nil, ""); status != 200 {
-			t.Errorf("awake, it is called: %d %s", status, body)
+			t.Errorf("a non-waking request to an awake function: %d %s", status, body)
 		}
-		c.Eventually(30*time.Second, "it sleeps although it is looked at all the time", func() error {
+		c.Eventually(30*time.Second, "the function sleeps despite constant monitoring", func() error {
 			if status, _, body, _ := send("GET", "/function/watched/", monitor, ""); status != 200 && status != 503 {
 				t.Errorf("%d %s", status, body)
 			}
-			return asleep(c, "watched")()
+			return checkAsleep(c, "watched")()
 		})
-		if cut := rec.cut(t, "watched"); len(cut) > 0 {
-			t.Errorf("stopped with a call in it: %+v", cut)
+		if cut := rec.interrupted(t, "watched"); len(cut) > 0 {
+			t.Errorf("stopped with a call in flight: %+v", cut)
 		}
-	}}
+	})
 }
 
-// crashesAreToldSoon: nobody waits long for a function that ends by itself at every start, but who says so.
-func crashesAreToldSoon() scenario {
-	return scenario{[]fn{{name: "crashes", env: map[string]string{"HOST": "no-such-host.invalid"}}}, func(t *testing.T, c *cluster.Cluster, _ records) {
-		began := time.Now()
+// If a function exits at every start, the first caller gets 503 after about 30 s and later callers at once,
+// unless they ask to wait with Prefer: wait.
+func TestCrashLoopingFunctionFailsCallsEarly(t *testing.T) {
+	runOnSharedCluster(t, []Function{{name: "crashes", env: map[string]string{"HOST": "no-such-host.invalid"}}}, func(c *cluster.Cluster, _ Records) {
+		start := time.Now()
 		p := wantProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
-		if took := time.Since(began); took < 29*time.Second || took > 45*time.Second || !strings.Contains(p.Detail, "no-such-host.invalid") {
-			t.Errorf("after %v: %+v; it must have what the function printed last", took, p)
+		if took := time.Since(start); took < 29*time.Second || took > 45*time.Second || !strings.Contains(p.Detail, "no-such-host.invalid") {
+			t.Errorf("after %v: %+v; want the function's last output in the detail", took, p)
 		}
-		began = time.Now()
+		start = time.Now()
 		wantProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
-		if took := time.Since(began); took > 2*time.Second {
+		if took := time.Since(start); took > 2*time.Second {
 			t.Errorf("the next caller waited %v", took)
 		}
-		began = time.Now()
+		start = time.Now()
 		wantProblem(t, c, "GET", "/function/crashes/", http.Header{"Prefer": {"wait=3"}}, nil, 503)
-		if took := time.Since(began); took < 3*time.Second {
-			t.Errorf("who says wait=3 waited %v", took)
+		if took := time.Since(start); took < 3*time.Second {
+			t.Errorf("a caller with wait=3 waited %v", took)
 		}
-	}}
+	})
 }

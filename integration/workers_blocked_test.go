@@ -12,18 +12,18 @@ import (
 )
 
 func TestBlockedWorkerGetsItsEventsLate(t *testing.T) {
-	inCompany(t)
-	w := crew{t, cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: "  {}"})}
-	ws, _ := w.upgrade(w.url(0), nil, nil)
-	w.c.Eventually(workerPatience, "the worker is registered", func() error {
-		got := say(ws, `{"type":0,"payload":{"functionName":"busy","configuration":{"subscribeEvents":["news"]}}}`)
+	LimitedParallel(t)
+	w := WorkerCluster{t, cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: "  {}"})}
+	ws, _ := w.dialWebSocket(w.workerURL(0), nil, nil)
+	w.c.Eventually(workerTimeout, "the worker is registered", func() error {
+		got := sendAndReceive(ws, `{"type":0,"payload":{"functionName":"busy","configuration":{"subscribeEvents":["news"]}}}`)
 		if !strings.Contains(got, `"success":true`) {
-			ws, _ = w.upgrade(w.url(0), nil, nil)
+			ws, _ = w.dialWebSocket(w.workerURL(0), nil, nil)
 			return fmt.Errorf("the registration got %s", got)
 		}
 		return nil
 	})
-	w.ready("busy", just(1))
+	w.waitForReadyWorkers("busy", exactly(1))
 
 	// From here on the worker reads nothing. Its open call makes the edge notice that soon.
 	w.enqueue(0, "busy/", nil)
@@ -41,7 +41,7 @@ func TestBlockedWorkerGetsItsEventsLate(t *testing.T) {
 		return report[0]
 	}
 	publish(10)
-	w.ready("busy", just(0))
+	w.waitForReadyWorkers("busy", exactly(0))
 	const size = 500_000
 	line := publish(10)
 	if line.Status != http.StatusAccepted {
@@ -55,12 +55,12 @@ func TestBlockedWorkerGetsItsEventsLate(t *testing.T) {
 		t.Fatalf("after %d events the report is %+v", len(accepted), line)
 	}
 
-	must(t, ws.SetReadDeadline(time.Now().Add(workerPatience)))
+	must(t, ws.SetReadDeadline(time.Now().Add(workerTimeout)))
 	expect := func(want string) {
 		t.Helper()
-		got := say(ws, "")
+		got := sendAndReceive(ws, "")
 		for strings.HasPrefix(got, `{"type":2,`) { // the async call
-			got = say(ws, "")
+			got = sendAndReceive(ws, "")
 		}
 		if !strings.Contains(got, want) {
 			t.Fatalf("got %.200s, want the event with %s", got, want)

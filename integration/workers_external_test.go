@@ -19,25 +19,25 @@ type eventReportLine struct {
 	Status          int
 }
 
-// publish publishes an event as an internal caller and returns the report.
-func (w crew) publish(edge int, path string, header http.Header, body []byte) (report []eventReportLine) {
+// publish publishes an event as an internal caller and returns the delivery report.
+func (w WorkerCluster) publish(edge int, path string, header http.Header, body []byte) (report []eventReportLine) {
 	w.t.Helper()
 	all := http.Header{"Prefer": {"return=representation"}}
 	for name, values := range header {
 		all[name] = values
 	}
-	status, _, answer, err := w.c.Send(edge, http.MethodPost, "/publish-event/"+path, all, body)
-	if err != nil || status != http.StatusOK || json.Unmarshal(answer, &report) != nil {
-		w.t.Fatalf("publishing %s at edge %d: %d %.300s %v", path, edge, status, answer, err)
+	status, _, respBody, err := w.c.Send(edge, http.MethodPost, "/publish-event/"+path, all, body)
+	if err != nil || status != http.StatusOK || json.Unmarshal(respBody, &report) != nil {
+		w.t.Fatalf("publishing %s at edge %d: %d %.300s %v", path, edge, status, respBody, err)
 	}
 	return report
 }
 
 func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
-	inCompany(t)
+	LimitedParallel(t)
 	keys := filepath.Join(t.TempDir(), "keys")
-	must(t, os.WriteFile(keys, []byte("partner "+keyOfThePartner+"\n"), 0o600))
-	w := crew{t, cluster.Start(t, cluster.Options{
+	must(t, os.WriteFile(keys, []byte("partner "+partnerKey+"\n"), 0o600))
+	w := WorkerCluster{t, cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 2, Functions: "  {}",
 		Env: []string{
 			"EDGE_WORKERS_OPEN=true", "EDGE_INTERNAL_CIDRS=127.0.0.1",
@@ -50,25 +50,25 @@ func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 		events                  chan dialin.Call
 	}{
 		{name: "inside", visibility: "Private", internal: true},
-		{name: "billing", visibility: "Private", query: "?key=" + keyOfThePartner},
+		{name: "billing", visibility: "Private", query: "?key=" + partnerKey},
 		{name: "asks-private", visibility: "Private", external: true},
 		{name: "asks-public", visibility: "Public", external: true},
-		{name: "not-listed", visibility: "Public", query: "?key=" + keyOfThePartner, external: true},
+		{name: "not-listed", visibility: "Public", query: "?key=" + partnerKey, external: true},
 	}
 	calls := make(chan dialin.Call, 10)
 	for i := range workers {
-		one, url := &workers[i], w.url(0)+workers[i].query
-		one.events = make(chan dialin.Call, 20)
+		worker, url := &workers[i], w.workerURL(0)+workers[i].query
+		worker.events = make(chan dialin.Call, 20)
 		config := dialin.Config{
-			URL: func() string { return url }, Name: one.name,
-			Configuration: `{"subscribeEvents":["news",{"name":"paid","visibility":"` + one.visibility + `"}]}`,
-			Event:         func(c dialin.Call) { one.events <- c },
+			URL: func() string { return url }, Name: worker.name,
+			Configuration: `{"subscribeEvents":["news",{"name":"paid","visibility":"` + worker.visibility + `"}]}`,
+			Event:         func(c dialin.Call) { worker.events <- c },
 			Async:         func(c dialin.Call) int { calls <- c; return 200 },
 		}
-		if !one.internal {
-			config.From = outsider
+		if !worker.internal {
+			config.From = externalIP
 		}
-		w.start(config)
+		w.startWorker(config)
 	}
 	header := http.Header{
 		"Authorization": {"Bearer secret"}, "Cookie": {"session=secret"}, "X-Order": {"7"},
@@ -81,15 +81,15 @@ func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 				for _, line := range w.publish(edge, event+"/", header, body) {
 					reported = append(reported, line.Function+line.Error)
 				}
-				for _, one := range workers {
-					if one.external && event == "paid" {
-						continue // if it gets the event, it has one too many below
+				for _, worker := range workers {
+					if worker.external && event == "paid" {
+						continue // if it does get the event, a later check fails
 					}
-					want = append(want, one.name)
-					got := next(t, one.events)
+					want = append(want, worker.name)
+					got := receive(t, worker.events)
 					credentials := len(got.Headers["Authorization"]) + len(got.Headers["Cookie"])
-					if got.EventName != event || (credentials == 0) != one.external || got.Headers["X-Order"] == nil {
-						t.Errorf("edge %d, %s: %s got %s with %v", edge, event, one.name, got.EventName, got.Headers)
+					if got.EventName != event || (credentials == 0) != worker.external || got.Headers["X-Order"] == nil {
+						t.Errorf("edge %d, %s: %s got %s with %v", edge, event, worker.name, got.EventName, got.Headers)
 					}
 				}
 				slices.Sort(want)
@@ -102,7 +102,7 @@ func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 		if status != http.StatusAccepted {
 			t.Fatal(status, err)
 		}
-		if got := next(t, calls); !slices.Equal(got.Headers["Authorization"], header["Authorization"]) {
+		if got := receive(t, calls); !slices.Equal(got.Headers["Authorization"], header["Authorization"]) {
 			t.Errorf("edge %d: a call to the worker's own name has %v", edge, got.Headers)
 		}
 	}

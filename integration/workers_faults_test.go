@@ -17,71 +17,72 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/dialin"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// TestChaosWorkers harms a stack with three edges while workers are called.
+// TestChaosWorkers injects faults into a stack with three edges while workers are being called.
 func TestChaosWorkers(t *testing.T) {
-	inCompany(t)
-	w := crew{t, cluster.Start(t, cluster.Options{Edges: 3, Scalers: 2, Functions: "  {}"})}
-	t.Run("orderly stops", func(t *testing.T) { workersOutliveStops(w.with(t), newNemesis(t)) })
-	t.Run("kills", func(t *testing.T) { workersOutliveKills(w.with(t), newNemesis(t)) })
-	t.Run("no scaler", func(t *testing.T) { workersWithoutScalers(w.with(t)) })
+	LimitedParallel(t)
+	w := WorkerCluster{t, cluster.Start(t, cluster.Options{Edges: 3, Scalers: 2, Functions: "  {}"})}
+	t.Run("orderly stops", func(t *testing.T) { testWorkersSurviveEdgeRestarts(w.with(t), NewChaos(t)) })
+	t.Run("kills", func(t *testing.T) { testWorkersSurviveKills(w.with(t), NewChaos(t)) })
+	t.Run("no scaler", func(t *testing.T) { testWorkersWithoutScalers(w.with(t)) })
 }
 
-// TestWorkersAtTheEndOfADrain: an edge that stops cannot wait for ever for a call that its worker has put off. The
-// call is not repeated, and its result counts at the next edge.
-func TestWorkersAtTheEndOfADrain(t *testing.T) {
-	inCompany(t)
-	w := crew{t, cluster.Start(t, cluster.Options{
+// An edge that shuts down cannot wait forever for a call that its worker has deferred with 202. The call must
+// not be repeated, and its result must be accepted by the worker's next edge.
+func TestDeferredWorkerCallSurvivesEdgeDrain(t *testing.T) {
+	LimitedParallel(t)
+	w := WorkerCluster{t, cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 2, Functions: "  {}", Env: []string{"EDGE_DRAIN=1s"},
 	})}
 	calls := make(chan dialin.Call, 10)
-	one := w.start(dialin.Config{
-		URL: w.at(1, 0), Name: "slow", Configuration: inner(`{"DefaultAsync":{"TimeoutRetries":[0]}}`),
+	worker := w.startWorker(dialin.Config{
+		URL: w.edgeURLs(1, 0), Name: "slow", Configuration: workerConfig(`{"DefaultAsync":{"TimeoutRetries":[0]}}`),
 		Async: func(c dialin.Call) int { calls <- c; return 202 },
 	})
 	id := w.enqueue(0, "slow/", nil)
-	next(t, calls)
-	endEdge(w.c, slices.Index([]string{w.url(0), w.url(1)}, one.History().URL))
-	w.until(one, "the worker has moved", moved)
-	must(t, one.Callback(id, 200))
-	if s := w.reaches(id, "Succeeded"); s.Tries != 1 || len(calls) > 0 {
+	receive(t, calls)
+	restartEdge(w.c, slices.Index([]string{w.workerURL(0), w.workerURL(1)}, worker.History().URL))
+	w.waitForWorker(worker, "the worker has moved", hasReconnected)
+	must(t, worker.Callback(id, 200))
+	if s := w.waitForCallState(id, "Succeeded"); s.Tries != 1 || len(calls) > 0 {
 		t.Errorf("the call was repeated: %+v", s)
 	}
 }
 
-// rounds runs call from several goroutines, with a number that counts up, until harm has returned and call has run at
-// least so often.
-func rounds(callers, least int, call func(number int), harm func()) (total int) {
+// callDuring runs call from several goroutines, with an increasing number, until injectFaults has returned
+// and at least minCalls calls have been made. It returns the number of calls.
+func callDuring(callers, minCalls int, call func(number int), injectFaults func()) (total int) {
 	var number atomic.Int64
-	var harmed atomic.Bool
-	var all sync.WaitGroup
+	var faultsDone atomic.Bool
+	var wg sync.WaitGroup
 	for range callers {
-		all.Go(func() {
-			for !harmed.Load() || number.Load() < int64(least) {
+		wg.Go(func() {
+			for !faultsDone.Load() || number.Load() < int64(minCalls) {
 				call(int(number.Add(1)))
 			}
 		})
 	}
 	defer func() {
-		harmed.Store(true)
-		all.Wait()
+		faultsDone.Store(true)
+		wg.Wait()
 		total = int(number.Load())
 	}()
-	harm()
+	injectFaults()
 	return 0
 }
 
-func workersOutliveStops(w crew, n nemesis) {
+func testWorkersSurviveEdgeRestarts(w WorkerCluster, chaos Chaos) {
 	var workers []*dialin.Worker
 	for i := range 4 {
-		url := w.at(i%3, (i+1)%3, (i+2)%3)
-		one := w.start(dialin.Config{URL: url, Name: "steady", Sync: echoing, Pause: 5 * time.Second})
-		workers = append(workers, one)
+		url := w.edgeURLs(i%3, (i+1)%3, (i+2)%3)
+		worker := w.startWorker(dialin.Config{URL: url, Name: "steady", Sync: echoHandler, Pause: 5 * time.Second})
+		workers = append(workers, worker)
 	}
-	// A balancer sends an edge that stops no new calls.
+	// Imitate a load balancer, which sends no new calls to an edge that is shutting down.
 	var inUse [3]sync.RWMutex
-	total := rounds(8, n.runs(500, 20_000), func(number int) {
+	total := callDuring(8, chaos.size(500, 20_000), func(number int) {
 		edge := number % 3
 		for !inUse[edge].TryRLock() {
 			edge = (edge + 1) % 3
@@ -89,47 +90,47 @@ func workersOutliveStops(w crew, n nemesis) {
 		defer inUse[edge].RUnlock()
 		body := []byte(strconv.Itoa(number))
 		if number%4 == 0 {
-			body = slices.Repeat(body, 20_000) // such a body does not travel with its head
+			body = slices.Repeat(body, 20_000) // too large to be sent together with the header
 		}
-		status, answer, err := w.c.Do(edge, http.MethodPost, "/function/steady/", nil, body)
-		if status != 200 || string(answer) != string(body) {
-			w.t.Errorf("call %d at edge %d: %d %.300s %v", number, edge, status, answer, err)
+		status, respBody, err := w.c.Do(edge, http.MethodPost, "/function/steady/", nil, body)
+		if status != 200 || string(respBody) != string(body) {
+			w.t.Errorf("call %d at edge %d: %d %.300s %v", number, edge, status, respBody, err)
 		}
 	}, func() {
-		for round := range n.runs(3, 18) {
+		for round := range chaos.size(3, 18) {
 			func() {
 				inUse[round%3].Lock()
 				defer inUse[round%3].Unlock()
-				endEdge(w.c, round%3)
+				restartEdge(w.c, round%3)
 			}()
-			w.ready("steady", just(4))
+			w.waitForReadyWorkers("steady", exactly(4))
 		}
 	})
 	var gaps []time.Duration
-	for _, one := range workers {
-		h := one.History()
+	for _, worker := range workers {
+		h := worker.History()
 		gaps = append(gaps, h.Gaps...)
 		if len(h.Gaps) == 0 || slices.Contains(h.Closes, websocket.CloseAbnormalClosure) {
 			w.t.Errorf("a worker was not sent on with 1001: %+v", h)
 		}
 	}
 	w.t.Logf("%d calls, %d moves", total, len(gaps))
-	n.atMost(w.t, "workers_move_p50", percentile(gaps, 50), 200*time.Millisecond)
-	n.atMost(w.t, "workers_move_max", percentile(gaps, 100), time.Second)
+	chaos.checkDuration(w.t, "workers_move_p50", testkit.Percentile(gaps, 50), 200*time.Millisecond)
+	chaos.checkDuration(w.t, "workers_move_max", testkit.Percentile(gaps, 100), time.Second)
 }
 
-func workersOutliveKills(w crew, n nemesis) {
-	const atOnce = 20
+func testWorkersSurviveKills(w WorkerCluster, chaos Chaos) {
+	const concurrency = 20
 	var mu sync.Mutex
 	runs, accepted := map[string]int{}, map[string]bool{}
 	var workers []*dialin.Worker
 	for i := range 10 {
-		workers = append(workers, w.start(dialin.Config{
-			URL: w.at(i%3, (i+1)%3, (i+2)%3), Name: "tough",
-			Configuration: inner(`{"DefaultAsync":{"TimeoutRetries":[1,1,1,1,1,1,1,1]}}`,
-				fmt.Sprintf(`"numberParallelRequest":%d`, atOnce)),
+		workers = append(workers, w.startWorker(dialin.Config{
+			URL: w.edgeURLs(i%3, (i+1)%3, (i+2)%3), Name: "tough",
+			Configuration: workerConfig(`{"DefaultAsync":{"TimeoutRetries":[1,1,1,1,1,1,1,1]}}`,
+				fmt.Sprintf(`"numberParallelRequest":%d`, concurrency)),
 			Async: func(c dialin.Call) int {
-				pace(5 * time.Millisecond)
+				Sleep(5 * time.Millisecond)
 				mu.Lock()
 				defer mu.Unlock()
 				runs[c.ElementID]++
@@ -137,24 +138,27 @@ func workersOutliveKills(w crew, n nemesis) {
 			},
 		}))
 	}
-	cuts := 0 // blows that can cut a call
-	edge := func() string { return fmt.Sprintf("edge-%d", n.IntN(3)) }
-	strike := func(sig syscall.Signal, names ...string) {
+	interruptions := 0 // faults that can interrupt calls
+	edge := func() string { return fmt.Sprintf("edge-%d", chaos.IntN(3)) }
+	signalIfRunning := func(sig syscall.Signal, names ...string) {
 		for _, name := range names {
 			if pid := w.c.PID(name); pid != 0 {
-				_ = syscall.Kill(pid, sig) // the process may not be back from the last blow
+				_ = syscall.Kill(pid, sig) // it may not have restarted since the last fault
 			}
 		}
 	}
-	blows := []func(){
-		func() { cuts++; strike(syscall.SIGKILL, edge()) },
-		func() { cuts++; workers[n.IntN(len(workers))].Drop() },
-		func() { cuts++; strike(syscall.SIGKILL, healthy(w.c, workerPatience).GetLeader()) },
-		func() { strike(syscall.SIGTERM, edge()) },
-		func() { strike(syscall.SIGKILL, "scaler-0", "scaler-1") },
+	faults := []func(){
+		func() { interruptions++; signalIfRunning(syscall.SIGKILL, edge()) },
+		func() { interruptions++; workers[chaos.IntN(len(workers))].Drop() },
+		func() {
+			interruptions++
+			signalIfRunning(syscall.SIGKILL, waitForHealthyQueue(w.c, workerTimeout).GetLeader())
+		},
+		func() { signalIfRunning(syscall.SIGTERM, edge()) },
+		func() { signalIfRunning(syscall.SIGKILL, "scaler-0", "scaler-1") },
 	}
-	rounds(16, n.runs(500, 20_000), func(number int) {
-		defer pace(40 * time.Millisecond)
+	callDuring(16, chaos.size(500, 20_000), func(number int) {
+		defer Sleep(40 * time.Millisecond)
 		status, header, _, _ := w.c.Send(number%3, http.MethodPost, "/async-function/tough/", nil, nil)
 		if status == http.StatusAccepted {
 			mu.Lock()
@@ -162,12 +166,12 @@ func workersOutliveKills(w crew, n nemesis) {
 			accepted[header.Get("SlimFaas-Element-Id")] = true
 		}
 	}, func() {
-		for round := range n.runs(5, 35) {
-			blows[round%len(blows)]()
-			pace(2 * time.Second)
+		for round := range chaos.size(5, 35) {
+			faults[round%len(faults)]()
+			Sleep(2 * time.Second)
 		}
 	})
-	w.c.Eventually(2*workerPatience, "every call has succeeded", func() error {
+	w.c.Eventually(2*workerTimeout, "every call has succeeded", func() error {
 		for _, state := range []string{"/async-calls?function=tough", "/dead-letters/tough"} {
 			var left []json.RawMessage
 			if _, body, err := w.c.Get(0, state); err != nil || json.Unmarshal(body, &left) != nil || len(left) > 0 {
@@ -176,8 +180,8 @@ func workersOutliveKills(w crew, n nemesis) {
 		}
 		return nil
 	})
-	w.c.Agreed(workerPatience)
-	w.ready("tough", just(len(workers)))
+	w.c.Agreed(workerTimeout)
+	w.waitForReadyWorkers("tough", exactly(len(workers)))
 	mu.Lock()
 	defer mu.Unlock()
 	repeats := 0
@@ -187,16 +191,17 @@ func workersOutliveKills(w crew, n nemesis) {
 			w.t.Errorf("call %s never ran", id)
 		}
 	}
-	w.t.Logf("%d calls, %d repeats, %d kills", len(accepted), repeats, cuts)
-	if repeats > cuts*atOnce || len(accepted) == 0 {
-		w.t.Errorf("%d of %d calls ran again, and %d kills can cut only %d each", repeats, len(accepted), cuts, atOnce)
+	w.t.Logf("%d calls, %d repeats, %d kills", len(accepted), repeats, interruptions)
+	if repeats > interruptions*concurrency || len(accepted) == 0 {
+		w.t.Errorf("%d of %d calls ran again, and %d kills can cut only %d each", repeats, len(accepted), interruptions, concurrency)
 	}
 }
 
-// workersWithoutScalers: connected workers are called, and who comes is told to try again.
-func workersWithoutScalers(w crew) {
-	w.start(dialin.Config{URL: w.at(0), Name: "warm", Sync: echoing, Async: func(dialin.Call) int { return 200 }})
-	w.c.Eventually(workerPatience, "both scalers run", func() error {
+// testWorkersWithoutScalers checks that, without a scaler, connected workers still get calls and new workers
+// are asked to try again later.
+func testWorkersWithoutScalers(w WorkerCluster) {
+	w.startWorker(dialin.Config{URL: w.edgeURLs(0), Name: "warm", Sync: echoHandler, Async: func(dialin.Call) int { return 200 }})
+	w.c.Eventually(workerTimeout, "both scalers run", func() error {
 		if w.c.PID("scaler-0") == 0 || w.c.PID("scaler-1") == 0 {
 			return errNotYet
 		}
@@ -205,50 +210,51 @@ func workersWithoutScalers(w crew) {
 	resumeFirst, resumeSecond := w.c.Pause("scaler-0"), w.c.Pause("scaler-1")
 	resume := func() { resumeFirst(); resumeSecond() }
 	defer resume()
-	late := w.dial(dialin.Config{URL: w.at(1), Name: "warm", Sync: echoing})
-	h := w.until(late, "it is answered", func(h dialin.History) bool { return len(h.Closes)+h.Registered > 0 })
+	late := w.dialWorker(dialin.Config{URL: w.edgeURLs(1), Name: "warm", Sync: echoHandler})
+	h := w.waitForWorker(late, "it gets a response", func(h dialin.History) bool { return len(h.Closes)+h.Registered > 0 })
 	if h.Registered > 0 || h.Refusal != "" || h.Closes[0] != websocket.CloseTryAgainLater {
 		w.t.Errorf("without scalers a new worker has %+v", h)
 	}
 	for edge := range 3 {
-		w.want(edge, http.MethodGet, "/function/warm/", nil, 200)
-		w.reaches(w.enqueue(edge, "warm/", nil), "Succeeded")
+		w.wantStatus(edge, http.MethodGet, "/function/warm/", nil, 200)
+		w.waitForCallState(w.enqueue(edge, "warm/", nil), "Succeeded")
 	}
 	resume()
-	w.answered(late)
-	w.ready("warm", just(2))
+	w.waitForRegistration(late)
+	w.waitForReadyWorkers("warm", exactly(2))
 }
 
-// tally counts what runs at once.
-type tally struct {
-	mu        sync.Mutex
-	now, most int
+// concurrencyGauge tracks the current and the peak number of concurrent calls.
+type concurrencyGauge struct {
+	mu            sync.Mutex
+	current, peak int
 }
 
-func (t *tally) add(n int) (most int) {
+func (t *concurrencyGauge) add(n int) (peak int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.now += n
-	t.most = max(t.most, t.now)
-	return t.most
+	t.current += n
+	t.peak = max(t.peak, t.current)
+	return t.peak
 }
 
-// workerLimits: a worker's limit counts sync and async calls together, and the function's limit counts async calls.
-func workerLimits(w crew) {
-	var async tally
-	var each [3]tally
+// testWorkerConcurrencyLimits checks that the per-worker limit counts both sync and async calls, and that the
+// per-function limit counts async calls.
+func testWorkerConcurrencyLimits(w WorkerCluster) {
+	var async concurrencyGauge
+	var perWorker [3]concurrencyGauge
 	var done atomic.Int64
-	reached, release := context.WithCancel(w.t.Context())
+	gate, release := context.WithCancel(w.t.Context())
 	defer release()
-	for i := range each {
+	for i := range perWorker {
 		work := func() {
-			each[i].add(1)
-			defer each[i].add(-1)
-			<-reached.Done()
-			pace(2 * time.Millisecond)
+			perWorker[i].add(1)
+			defer perWorker[i].add(-1)
+			<-gate.Done()
+			Sleep(2 * time.Millisecond)
 		}
-		w.start(dialin.Config{
-			URL: w.at(i), Name: "limited",
+		w.startWorker(dialin.Config{
+			URL: w.edgeURLs(i), Name: "limited",
 			Configuration: `{"numberParallelRequest":10,"numberParallelRequestPerPod":4}`,
 			Sync:          func(*dialin.Exchange) { work() },
 			Async: func(dialin.Call) int {
@@ -260,96 +266,98 @@ func workerLimits(w crew) {
 			},
 		})
 	}
-	w.ready("limited", just(3))
-	calls := newNemesis(w.t).runs(100, 1000)
-	var all sync.WaitGroup
-	defer all.Wait()
+	w.waitForReadyWorkers("limited", exactly(3))
+	calls := NewChaos(w.t).size(100, 1000)
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer release()
 	send := func(route string, want int) {
 		for i := range calls {
-			all.Go(func() {
+			wg.Go(func() {
 				if status, body, err := w.c.Do(i%3, http.MethodPost, route+"/limited/", nil, nil); status != want {
 					w.t.Errorf("%s: %d %s %v", route, status, body, err)
 				}
 			})
 		}
 	}
-	holds := func(what string, is func() bool) {
-		w.c.Eventually(workerPatience, what, func() error {
-			if !is() {
+	waitUntil := func(what string, cond func() bool) {
+		w.c.Eventually(workerTimeout, what, func() error {
+			if !cond() {
 				return errNotYet
 			}
 			return nil
 		})
 	}
 	send("/async-function", http.StatusAccepted)
-	holds("the function's limit is reached", func() bool { return async.add(0) >= 10 })
+	waitUntil("the function's limit is reached", func() bool { return async.add(0) >= 10 })
 	send("/function", http.StatusOK)
-	holds("each worker's limit is reached", func() bool {
-		return min(each[0].add(0), each[1].add(0), each[2].add(0)) >= 4
+	waitUntil("each worker's limit is reached", func() bool {
+		return min(perWorker[0].add(0), perWorker[1].add(0), perWorker[2].add(0)) >= 4
 	})
 	release()
-	holds("all async calls have run", func() bool { return done.Load() >= int64(calls) })
-	all.Wait()
-	if most := max(each[0].add(0), each[1].add(0), each[2].add(0)); most != 4 || async.add(0) != 10 {
-		w.t.Errorf("a worker had %d calls at once, and all had %d async calls", most, async.add(0))
+	waitUntil("all async calls have run", func() bool { return done.Load() >= int64(calls) })
+	wg.Wait()
+	if peak := max(perWorker[0].add(0), perWorker[1].add(0), perWorker[2].add(0)); peak != 4 || async.add(0) != 10 {
+		w.t.Errorf("a worker had %d calls at once, and all had %d async calls", peak, async.add(0))
 	}
 }
 
-// pair starts a worker that holds an async call until the test lets it go, and then a second worker.
-func (w crew) pair(name string) (first *dialin.Worker, id string, release func(), firstGot *atomic.Int64) {
+// startWorkerPair starts a worker that holds one async call until release is called, and then a second
+// worker. It returns the first worker, the held call's id, and a count of the first worker's calls.
+func (w WorkerCluster) startWorkerPair(name string) (first *dialin.Worker, id string, release func(), firstCalls *atomic.Int64) {
 	held, release := context.WithCancel(w.t.Context())
-	began, firstGot := make(chan struct{}, 10), &atomic.Int64{}
-	first = w.start(dialin.Config{
-		URL: w.at(0), Name: name, Pause: time.Hour, Sync: func(*dialin.Exchange) { firstGot.Add(1) },
+	entered, firstCalls := make(chan struct{}, 10), &atomic.Int64{}
+	first = w.startWorker(dialin.Config{
+		URL: w.edgeURLs(0), Name: name, Pause: time.Hour, Sync: func(*dialin.Exchange) { firstCalls.Add(1) },
 		Async: func(dialin.Call) int {
-			firstGot.Add(1)
-			began <- struct{}{}
+			firstCalls.Add(1)
+			entered <- struct{}{}
 			<-held.Done()
 			return 200
 		},
 	})
 	id = w.enqueue(1, name+"/", nil)
-	next(w.t, began)
-	w.start(dialin.Config{URL: w.at(1), Name: name, Sync: echoing, Async: func(dialin.Call) int { return 201 }})
-	w.ready(name, just(2))
-	return first, id, release, firstGot
+	receive(w.t, entered)
+	w.startWorker(dialin.Config{URL: w.edgeURLs(1), Name: name, Sync: echoHandler, Async: func(dialin.Call) int { return 201 }})
+	w.waitForReadyWorkers(name, exactly(2))
+	return first, id, release, firstCalls
 }
 
-// workerBlocked: a worker whose process is blocked keeps its call and its connection, and gets nothing new.
-func workerBlocked(w crew) {
-	first, id, release, firstGot := w.pair("blocked")
+// testBlockedWorker checks that a worker whose process is blocked keeps its call and its connection, and gets
+// no new calls.
+func testBlockedWorker(w WorkerCluster) {
+	first, id, release, firstCalls := w.startWorkerPair("blocked")
 	first.Blocked.Lock()
 	unblock := sync.OnceFunc(first.Blocked.Unlock)
 	defer unblock()
-	until := time.Now().Add(time.Duration(newNemesis(w.t).runs(14, 60)) * time.Second) // longer than a cut
-	w.ready("blocked", just(1))
-	for edge := 0; edge < 3 || time.Now().Before(until); edge++ {
-		w.want(edge%3, http.MethodPost, "/function/blocked/", nil, 200)
-		w.reaches(w.enqueue(edge%3, "blocked/", nil), "Succeeded")
-		pace(250 * time.Millisecond)
+	deadline := time.Now().Add(time.Duration(NewChaos(w.t).size(14, 60)) * time.Second) // longer than the timeout for a dead connection
+	w.waitForReadyWorkers("blocked", exactly(1))
+	for edge := 0; edge < 3 || time.Now().Before(deadline); edge++ {
+		w.wantStatus(edge%3, http.MethodPost, "/function/blocked/", nil, 200)
+		w.waitForCallState(w.enqueue(edge%3, "blocked/", nil), "Succeeded")
+		Sleep(250 * time.Millisecond)
 	}
 	unblock()
 	release()
-	w.ready("blocked", just(2))
-	if s := w.reaches(id, "Succeeded"); s.Tries != 1 || firstGot.Load() != 1 || first.History().Registered != 1 {
-		w.t.Errorf("the call is %+v, and its worker got %d calls: %+v", s, firstGot.Load(), first.History())
+	w.waitForReadyWorkers("blocked", exactly(2))
+	if s := w.waitForCallState(id, "Succeeded"); s.Tries != 1 || firstCalls.Load() != 1 || first.History().Registered != 1 {
+		w.t.Errorf("the call is %+v, and its worker got %d calls: %+v", s, firstCalls.Load(), first.History())
 	}
 }
 
-// workerCutOff: the worker's machine drops every packet of the connection.
-func workerCutOff(w crew) {
-	first, id, release, _ := w.pair("cut")
+// testWorkerPacketLoss drops every packet of a worker's connection. Its call must move to the other worker.
+func testWorkerPacketLoss(w WorkerCluster) {
+	first, id, release, _ := w.startWorkerPair("cut")
 	defer release()
 	raw, err := first.Socket().SyscallConn()
 	must(w.t, err)
-	began := time.Now()
+	start := time.Now()
 	must(w.t, raw.Control(func(fd uintptr) {
 		drop := []syscall.SockFilter{{Code: syscall.BPF_RET | syscall.BPF_K}}
 		must(w.t, syscall.AttachLsf(int(fd), drop)) //nolint:staticcheck // a filter of one instruction needs no library
 	}))
-	if s := w.reaches(id, "Succeeded"); *s.LastStatus != 201 {
+	if s := w.waitForCallState(id, "Succeeded"); *s.LastStatus != 201 {
 		w.t.Errorf("the call is %+v", s)
 	}
-	newNemesis(w.t).atMost(w.t, "workers_cut_off", time.Since(began), 20*time.Second)
+	NewChaos(w.t).checkDuration(w.t, "workers_cut_off", time.Since(start), 20*time.Second)
 }

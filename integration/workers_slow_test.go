@@ -17,8 +17,8 @@ import (
 )
 
 func TestWorkersWithSlowPeers(t *testing.T) {
-	inCompany(t)
-	w := crew{t, cluster.Start(t, cluster.Options{
+	LimitedParallel(t)
+	w := WorkerCluster{t, cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 2, Functions: "  {}",
 		Prelude: map[string]string{"edge": "export TMPDIR=/nonexistent"},
 	})}
@@ -27,9 +27,9 @@ func TestWorkersWithSlowPeers(t *testing.T) {
 	t.Run("decoded path", func(t *testing.T) { testWorkerGetsDecodedPath(w.with(t)) })
 }
 
-func testSlowCallerDoesNotStallWorker(w crew) {
+func testSlowCallerDoesNotStallWorker(w WorkerCluster) {
 	written := make(chan struct{}, 1)
-	w.start(dialin.Config{URL: w.at(0), Name: "reports", Sync: func(x *dialin.Exchange) {
+	w.startWorker(dialin.Config{URL: w.edgeURLs(0), Name: "reports", Sync: func(x *dialin.Exchange) {
 		if x.Path == "large" {
 			for range 256 {
 				_, _ = x.Write(make([]byte, 256<<10))
@@ -39,23 +39,23 @@ func testSlowCallerDoesNotStallWorker(w crew) {
 	}})
 	for edge := range 2 {
 		slow := w.post(edge, "/function/reports/large", nil)
-		next(w.t, written) // although the caller reads nothing
-		w.want(edge, http.MethodGet, "/function/reports/small", nil, http.StatusOK)
+		receive(w.t, written) // although the caller reads nothing
+		w.wantStatus(edge, http.MethodGet, "/function/reports/small", nil, http.StatusOK)
 		if n, err := io.Copy(io.Discard, slow.Body); err == nil {
 			w.t.Errorf("edge %d: the slow caller takes %d bytes for the whole response", edge, n)
 		}
 		_ = slow.Body.Close()
 	}
 	if !strings.Contains(w.c.Log("edge-0"), "the slowest caller is disconnected") {
-		w.t.Error("the log does not say why a caller was disconnected")
+		w.t.Error("the log does not contain why a caller was disconnected")
 	}
 }
 
-// The test counts the bytes ahead of the pong, which a slow link turns into time.
-func testPongOvertakesLargeBody(w crew) {
-	ws := w.registered("far")
+// The test counts the bytes that arrive before the pong. On a slow link they would translate into delay.
+func testPongOvertakesLargeBody(w WorkerCluster) {
+	ws := w.registerRaw("far")
 	must(w.t, ws.NetConn().(interface{ SetReadBuffer(int) error }).SetReadBuffer(64<<10))
-	w.ready("far", just(1))
+	w.waitForReadyWorkers("far", exactly(1))
 	ctx, cancel := context.WithCancel(w.t.Context())
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, w.c.URL(0)+"/function/far/",
@@ -68,15 +68,15 @@ func testPongOvertakesLargeBody(w crew) {
 	}()
 	_, _, err = ws.ReadMessage()
 	must(w.t, err)
-	w.ready("far", just(0)) // by now the edge has filled all buffers
+	w.waitForReadyWorkers("far", exactly(0)) // by now the edge has filled all buffers
 	errPong := errors.New("pong")
 	ws.SetPongHandler(func(string) error { return errPong })
 	go func() {
 		for ctx.Err() == nil && ws.WriteControl(websocket.PingMessage, nil, time.Time{}) == nil {
-			pace(100 * time.Millisecond)
+			Sleep(100 * time.Millisecond)
 		}
 	}()
-	w.ready("far", just(1)) // the edge has read a ping
+	w.waitForReadyWorkers("far", exactly(1)) // the edge has read a ping
 	ahead := 0
 	for err == nil {
 		var message []byte
@@ -88,18 +88,18 @@ func testPongOvertakesLargeBody(w crew) {
 	}
 }
 
-func testWorkerGetsDecodedPath(w crew) {
+func testWorkerGetsDecodedPath(w WorkerCluster) {
 	calls := make(chan dialin.Call, 1)
-	w.start(dialin.Config{
-		URL: w.at(0), Name: "users", Configuration: `{"subscribeEvents":["users"]}`,
+	w.startWorker(dialin.Config{
+		URL: w.edgeURLs(0), Name: "users", Configuration: `{"subscribeEvents":["users"]}`,
 		Sync:  func(x *dialin.Exchange) { calls <- x.Call },
 		Async: func(c dialin.Call) int { calls <- c; return 200 },
 		Event: func(c dialin.Call) { calls <- c },
 	})
 	for edge := range 2 {
 		for route, status := range map[string]int{"function": 200, "async-function": 202, "publish-event": 204} {
-			w.want(edge, http.MethodPost, "/"+route+"/users/jos%C3%A9%2Fa%2541?q=%20", nil, status)
-			if c := next(w.t, calls); c.Path != "josé%2Fa%41" || c.Query != "?q=%20" {
+			w.wantStatus(edge, http.MethodPost, "/"+route+"/users/jos%C3%A9%2Fa%2541?q=%20", nil, status)
+			if c := receive(w.t, calls); c.Path != "josé%2Fa%41" || c.Query != "?q=%20" {
 				w.t.Errorf("edge %d, %s: path %q, query %q", edge, route, c.Path, c.Query)
 			}
 		}

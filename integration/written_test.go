@@ -10,16 +10,16 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestWhatWasWrittenForEarlierReleasesWorks: testdata has a folder for each earlier release, with the files that its
-// users had: the local manifest of its demo, and the overlay that its page about Kubernetes told them to write.
-func TestWhatWasWrittenForEarlierReleasesWorks(t *testing.T) {
-	inCompany(t)
+// testdata has a directory for each earlier release with the files that its users had: the local manifest of
+// its demo, and the overlay that its Kubernetes guide told them to write.
+func TestFilesWrittenForEarlierReleasesStillWork(t *testing.T) {
+	LimitedParallel(t)
 	for _, release := range []string{"523b792"} {
 		t.Run("the local manifest of "+release, func(t *testing.T) {
 			t.Parallel()
-			root := t.TempDir() // as the clone was, so that what the manifest names is there
-			at := filepath.Join(root, "deploy", "local", "slimfaas.local.yaml")
-			if err := os.MkdirAll(filepath.Dir(at), 0o700); err != nil {
+			root := t.TempDir() // laid out like a clone, so that the manifest's paths resolve
+			manifestPath := filepath.Join(root, "deploy", "local", "slimfaas.local.yaml")
+			if err := os.MkdirAll(filepath.Dir(manifestPath), 0o700); err != nil {
 				t.Fatal(err)
 			}
 			if err := os.Symlink(cluster.Bin(), filepath.Join(root, "bin")); err != nil {
@@ -29,40 +29,40 @@ func TestWhatWasWrittenForEarlierReleasesWorks(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := os.WriteFile(at, manifest, 0o600); err != nil {
+			if err := os.WriteFile(manifestPath, manifest, 0o600); err != nil {
 				t.Fatal(err)
 			}
 			local := filepath.Join(cluster.Bin(), "local")
-			said, err := exec.CommandContext(t.Context(), local, "validate", "-f", at).CombinedOutput()
-			if err != nil || !strings.HasPrefix(string(said), "ok: ") || strings.Count(string(said), "\n") != 1 {
-				t.Errorf("it has problems now: %v\n%s", err, said)
+			output, err := exec.CommandContext(t.Context(), local, "validate", "-f", manifestPath).CombinedOutput()
+			if err != nil || !strings.HasPrefix(string(output), "ok: ") || strings.Count(string(output), "\n") != 1 {
+				t.Errorf("it has problems now: %v\n%s", err, output)
 			}
 		})
 		for _, overlay := range []string{"demo", "production", "single-node"} {
-			t.Run("an overlay of one's own over "+overlay+" of "+release, func(t *testing.T) {
+			t.Run("a user's overlay over "+overlay+" of "+release, func(t *testing.T) {
 				t.Parallel()
-				buildsAnOverlay(t, filepath.Join("testdata", release, "my-overlay", "kustomization.yaml"), overlay)
+				checkOverlayBuilds(t, filepath.Join("testdata", release, "my-overlay", "kustomization.yaml"), overlay)
 			})
 		}
 	}
 }
 
-// buildsAnOverlay of a user, which stands over overlays/demo, over another one of ours.
-func buildsAnOverlay(t *testing.T, file, overlay string) {
+// checkOverlayBuilds builds a user's kustomization after changing its base from overlays/demo to overlay.
+func checkOverlayBuilds(t *testing.T, file, overlay string) {
 	t.Helper()
 	if _, err := exec.LookPath("kubectl"); err != nil {
-		t.Skip("needs a kubectl on PATH, of whatever package")
+		t.Skip("kubectl is not installed")
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ours, err := filepath.Abs("../deploy")
+	deployDir, err := filepath.Abs("../deploy")
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := os.Symlink(ours, filepath.Join(dir, "deploy")); err != nil {
+	if err := os.Symlink(deployDir, filepath.Join(dir, "deploy")); err != nil {
 		t.Fatal(err)
 	}
 	text = []byte(strings.Replace(string(text), "overlays/demo", "overlays/"+overlay, 1))
@@ -71,7 +71,7 @@ func buildsAnOverlay(t *testing.T, file, overlay string) {
 	}
 	out, err := exec.CommandContext(t.Context(), "kubectl", "kustomize", dir).CombinedOutput()
 	if err != nil {
-		t.Fatalf("it builds no more: %v\n%s", err, out)
+		t.Fatalf("the overlay no longer builds: %v\n%s", err, out)
 	}
 	for _, part := range []string{
 		"image: registry.example.com/slimfaas/edge:your-tag", "name: EDGE_TRUSTED_PROXIES", "name: slimfaas-certs-your-tag",

@@ -15,61 +15,65 @@ import (
 	"time"
 )
 
-// BusLinks stand between edges and scalers and the bus. They can cut the bus off, and lose, double and reorder what is published;
-// the queue nodes' own clients are inside their processes, and what they publish passes a link on its way to whoever listens.
+// BusLinks is a set of proxies between the edges and scalers and the NATS bus. It can disconnect the bus, and
+// it can drop, duplicate and reorder published messages. The queue nodes use in-process clients, so their
+// messages pass a proxy only on the way to a subscriber.
 type BusLinks struct {
 	listeners []net.Listener // one per queue node, in order
-	life      context.Context
-	end       context.CancelFunc
-	work      sync.WaitGroup
+	ctx       context.Context
+	cancel    context.CancelFunc
+	wg        sync.WaitGroup
 
-	// Harmed counts messages lost, doubled and held back behind the next.
+	// Lost, Doubled and Reordered count the messages that were dropped, duplicated, and delayed until after
+	// the next message.
 	Lost, Doubled, Reordered atomic.Int64
 
 	mu      sync.Mutex // guards the fields below
 	cluster *Cluster
 	cut     bool
 	pairs   map[net.Conn]net.Conn
-	hints   Hints
+	faults  Hints
 }
 
-// Hints is what happens to messages, each with a probability between 0 and 1. The zero value does no harm.
-type Hints struct{ Lose, Double, Reorder float64 }
+// MessageFaults gives the probability, from 0 to 1, that a message is dropped, duplicated or reordered. The
+// zero value injects no faults.
+type Hints /*→MessageFaults*/ struct{ Lose, Double, Reorder float64 }
 
-// NewBusLinks listens for the buses of queue-0 to queue-(n-1). Give Prelude to the cluster's edge and scaler, and the cluster to
-// Attach.
+// NewBusLinks starts one proxy for the bus of each of the nodes queue-0 to queue-(nodes-1). Pass the result
+// of Prelude to the cluster's edge and scaler, and call Attach before running the cluster.
 func NewBusLinks(t testing.TB, nodes int) *BusLinks {
 	t.Helper()
-	life, end := context.WithCancel(context.Background())
-	b := &BusLinks{life: life, end: end, pairs: map[net.Conn]net.Conn{}}
+	ctx, cancel := context.WithCancel(context.Background())
+	b := &BusLinks{ctx: ctx, cancel: cancel, pairs: map[net.Conn]net.Conn{}}
 	for i := range nodes {
-		l, err := (&net.ListenConfig{}).Listen(life, "tcp", "127.0.0.1:0")
+		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatalf("listening in front of the bus: %v", err)
 		}
 		b.listeners = append(b.listeners, l)
-		b.work.Go(func() {
+		b.wg.Go(func() {
 			for {
 				conn, err := l.Accept()
 				if err != nil {
 					return
 				}
-				b.work.Go(func() { b.forward(conn, fmt.Sprintf("queue-%d", i)) })
+				b.wg.Go(func() { b.proxyConn(conn, fmt.Sprintf("queue-%d", i)) })
 			}
 		})
 	}
 	t.Cleanup(func() {
-		b.end()
+		b.cancel()
 		for _, l := range b.listeners {
 			_ = l.Close()
 		}
 		b.Cut()
-		b.work.Wait()
+		b.wg.Wait()
 	})
 	return b
 }
 
-// Prelude of a program (EDGE, SCALER): the bus is where the links are.
+// Prelude returns a shell prelude that points a program at the proxies. prefix is the prefix of the program's
+// environment variables: EDGE or SCALER.
 func (b *BusLinks) Prelude(prefix string) string {
 	urls := make([]string, 0, len(b.listeners))
 	for _, l := range b.listeners {
@@ -78,14 +82,14 @@ func (b *BusLinks) Prelude(prefix string) string {
 	return fmt.Sprintf("%s_BUS_URLS=%s; export %s_BUS_URLS", prefix, strings.Join(urls, ","), prefix)
 }
 
-// Attach says which cluster's bus this is, before it runs.
+// Attach sets the cluster whose bus the proxies forward to. Call it before the cluster runs.
 func (b *BusLinks) Attach(c *Cluster) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.cluster = c
 }
 
-// Cut closes every connection and takes none until Mend.
+// Cut closes all connections and rejects new ones until Heal is called.
 func (b *BusLinks) Cut() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -95,21 +99,21 @@ func (b *BusLinks) Cut() {
 	}
 }
 
-// Mend lets connections through again.
-func (b *BusLinks) Mend() {
+// Heal accepts connections again after Cut.
+func (b *BusLinks) Mend /*→Heal*/ () {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.cut = false
 }
 
-// Harm messages from now on.
-func (b *BusLinks) Harm(h Hints) {
+// InjectFaults applies h to all messages from now on.
+func (b *BusLinks) Harm /*→InjectFaults*/ (h Hints) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.hints = h
+	b.faults = h
 }
 
-func (b *BusLinks) forward(client net.Conn, node string) {
+func (b *BusLinks) proxyConn(client net.Conn, node string) {
 	defer client.Close()
 	b.mu.Lock()
 	c, cut := b.cluster, b.cut
@@ -117,7 +121,7 @@ func (b *BusLinks) forward(client net.Conn, node string) {
 	if c == nil || cut {
 		return
 	}
-	server, err := (&net.Dialer{Timeout: time.Second}).DialContext(b.life, "tcp", fmt.Sprintf("127.0.0.1:%d", c.Ports()[node]["bus"]))
+	server, err := (&net.Dialer{Timeout: time.Second}).DialContext(b.ctx, "tcp", fmt.Sprintf("127.0.0.1:%d", c.Ports()[node]["bus"]))
 	if err != nil {
 		return
 	}
@@ -134,14 +138,15 @@ func (b *BusLinks) forward(client net.Conn, node string) {
 	if cut {
 		return
 	}
-	var both sync.WaitGroup
-	both.Go(func() { b.copy(server, client); _ = server.Close() })
-	both.Go(func() { b.copy(client, server); _ = client.Close() })
-	both.Wait()
+	var wg sync.WaitGroup
+	wg.Go(func() { b.relayMessages(server, client); _ = server.Close() })
+	wg.Go(func() { b.relayMessages(client, server); _ = client.Close() })
+	wg.Wait()
 }
 
-// copy protocol lines one way; messages (PUB from clients, MSG from servers) may come to harm.
-func (b *BusLinks) copy(to io.Writer, from io.Reader) {
+// relayMessages copies the NATS protocol in one direction. Faults are applied to SlimFaas messages only: PUB
+// from clients and MSG from servers.
+func (b *BusLinks) relayMessages(to io.Writer, from io.Reader) {
 	lines := bufio.NewReaderSize(from, 64<<10)
 	var held []byte
 	for {
@@ -166,7 +171,7 @@ func (b *BusLinks) copy(to io.Writer, from io.Reader) {
 		}
 		out := [][]byte{message}
 		if strings.HasPrefix(fields[1], "slimfaas.") {
-			out = b.harm(message, &held)
+			out = b.applyFaults(message, &held)
 		}
 		for _, m := range out {
 			if _, err := to.Write(m); err != nil {
@@ -176,10 +181,11 @@ func (b *BusLinks) copy(to io.Writer, from io.Reader) {
 	}
 }
 
-// harm is what becomes of one message, with what was held back before it.
-func (b *BusLinks) harm(message []byte, held *[]byte) (out [][]byte) {
+// applyFaults returns the messages to send in place of message. held stores a message that is being delayed
+// until after the next one.
+func (b *BusLinks) applyFaults(message []byte, held *[]byte) (out [][]byte) {
 	b.mu.Lock()
-	h := b.hints
+	h := b.faults
 	b.mu.Unlock()
 	before := *held
 	*held = nil

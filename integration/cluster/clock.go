@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// WithShiftedClock returns the path of a copy of a program whose wall clock is ahead by shift, in whole seconds. The
-// machine's clock stays as it is: Go's time.Now adds a constant to the system's seconds, and the copy has another one.
+// WithShiftedClock returns the path of a copy of program whose wall clock is ahead by shift, in whole
+// seconds. The system clock is not changed: Go's time.Now adds a constant to the system's seconds, and that
+// constant is patched in the copy.
 func WithShiftedClock(t testing.TB, program string, shift time.Duration) string {
 	t.Helper()
 	if runtime.GOARCH != "amd64" {
@@ -28,7 +29,7 @@ func WithShiftedClock(t testing.TB, program string, shift time.Duration) string 
 		t.Fatalf("%s contains the constant of time.Now %d times, want once", program, n)
 	}
 	path := filepath.Join(t.TempDir(), filepath.Base(program))
-	err = os.WriteFile(path, bytes.Replace(content, original, shifted, 1), 0o700) //nolint:gosec // it is run
+	err = os.WriteFile(path, bytes.Replace(content, original, shifted, 1), 0o700) //nolint:gosec // the file is executed
 	if err != nil {
 		t.Fatal(err)
 	}

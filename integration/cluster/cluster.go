@@ -1,5 +1,9 @@
-// Package cluster starts the real binaries from outside, through bin/local, and kills, pauses and asks them. It knows only
-// what users of the local stack see: the command line, ports.json, pids/, the HTTP surface.
+// Package cluster runs a SlimFaas stack of real processes for a test, and lets the test kill, pause and query
+// them.
+//
+// The stack is started by bin/local, the local supervisor. The package uses only what a user of the local
+// stack can see: the command line, the HTTP API, and the files ports.json and pids/ in the state directory.
+// Processes are named as in pids/, for example "edge-0", "queue-2" or "fn-hello-0".
 package cluster
 
 import (
@@ -26,59 +30,63 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// Options of a cluster. The zero value is one edge, one scaler, three queue nodes, restarts on.
+// Options configures a cluster. The zero value gives one edge, one scaler and three queue nodes, which are
+// restarted when they exit.
 type Options struct {
 	// Functions is the `functions:` section of the manifest, in YAML, indented by two spaces.
 	Functions string
-	Queues    int // 0: 3
-	Edges     int // 0: 1
-	Scalers   int // 0: 1
-	Ports     int // for replicas of functions; 0: 200
-	FirstPort int // of these; 0: chosen, so that no two clusters have one in common
-	NoRestart bool
-	Env       []string // for bin/local; EDGE_*, QUEUE_*, SCALER_* reach the programs
-	State     string   // "": a directory of the test, removed with it
-	Before    []string // -f files in front of ours: ours is then the overlay that wins
-	Extra     string   // more top-level YAML sections of the manifest
-	Programs  string   // the directory of the programs, for those of another commit; "": Bin()
-	// Prelude is shell that runs in a program's process before the program, by program (queue, edge, scaler): a test puts
-	// its proxies into the environment with it. See Redirect.
+	Queues    int      // number of queue nodes; 0 means 3
+	Edges     int      // 0 means 1
+	Scalers   int      // 0 means 1
+	Ports     int      // number of ports reserved for function replicas; 0 means 200
+	FirstPort int      // first replica port; 0 picks a range that no other cluster uses
+	NoRestart bool     // do not restart processes that exit
+	Env       []string // environment of bin/local, which passes on EDGE_*, QUEUE_* and SCALER_*
+	State     string   // state directory; empty means a temporary directory
+	Before    []string // manifests that are loaded first; the generated manifest overrides them
+	Extra     string   // additional top-level YAML sections of the manifest
+	Programs  string   // directory of the binaries, such as another commit's; empty means Bin()
+	// Prelude maps a program (queue, edge or scaler) to shell commands that run in its process just before it
+	// starts. Tests use it to change the environment, for example to insert a proxy. See RewriteEnv.
 	Prelude map[string]string
 }
 
-// Cluster is one running local stack, as one test sees it.
+// Cluster is a handle on a local stack that reports failures to one test.
 type Cluster struct {
 	t testing.TB
-	*running
+	*stack
 }
 
-// running is the stack itself.
-type running struct {
-	opts     Options
-	State    string
-	manifest string
-	port     int
-	cmd      *exec.Cmd
-	exited   chan struct{}
-	mu       sync.Mutex
-	output   bytes.Buffer   // guarded by mu
-	seen     map[int]string // every pid ever listed, with its kernel start time; guarded by mu
-	// ReadyAfter is how long the last start took until the stack said ready.
+// stack is the state that all handles on one stack share.
+type stack struct {
+	opts       Options
+	State      string
+	manifest   string
+	port       int
+	cmd        *exec.Cmd
+	exited     chan struct{}
+	mu         sync.Mutex
+	output     bytes.Buffer   // guarded by mu
+	startTimes map[int]string // every pid seen so far; guarded by mu
+	// ReadyAfter is how long the most recent start took until the stack reported ready.
 	ReadyAfter time.Duration
-	bin        string // of programs with preludes, once they are written; see programs
+	bin        string // directory of the prelude wrappers; see binaryDir
 }
 
-// raceReports is where programs built with the race detector write what it found, with their pid behind it.
-const raceReports = "race"
+// raceReportPrefix is the name, in the state directory, of the files to which the race detector writes its
+// reports. The detector appends the pid.
+const raceReportPrefix = "race"
 
-// Client is the HTTP client of tests: no proxy, no redirects, a pool large enough for the load tests.
+// Client is the HTTP client for tests. It uses no proxy, follows no redirects, and has a connection pool that
+// is large enough for the load tests.
 var Client = &http.Client{
 	Timeout:       150 * time.Second,
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	Transport:     &http.Transport{MaxIdleConnsPerHost: 256, DialContext: (&net.Dialer{Timeout: 2 * time.Second}).DialContext},
 }
 
-// Bin is the directory of the programs under test: SLIMFAAS_BIN, else bin/ of the repository.
+// Bin returns the directory of the programs under test: $SLIMFAAS_BIN, or else the repository's bin
+// directory.
 func Bin() string {
 	if dir := os.Getenv("SLIMFAAS_BIN"); dir != "" {
 		return dir
@@ -87,17 +95,17 @@ func Bin() string {
 	if err != nil {
 		panic(err)
 	}
-	if _, err := os.Stat(dir); err != nil { // a test in a folder of its own
+	if _, err := os.Stat(dir); err != nil { // the test is in a subdirectory of integration
 		dir = filepath.Join(dir, "../../bin")
 	}
 	return dir
 }
 
-// Start writes the manifest, runs bin/local and waits until it says ready. The test's cleanup stops it and checks that no
-// process is left.
+// Start writes the manifest, runs bin/local and waits until the stack is ready. When the test ends, the stack
+// is stopped and checked for leftover processes.
 func Start(t testing.TB, opts Options) *Cluster {
 	t.Helper()
-	if _, err := os.Stat(filepath.Join(opts.programs(), "local")); err != nil {
+	if _, err := os.Stat(filepath.Join(opts.binaryDir(), "local")); err != nil {
 		t.Fatalf("the programs are not built (run `make build`, or set SLIMFAAS_BIN): %v", err)
 	}
 	c := New(t, opts)
@@ -112,9 +120,9 @@ func New(t testing.TB, opts Options) *Cluster {
 	if opts.Queues == 0 {
 		opts.Queues = 3
 	}
-	c := &Cluster{t: t, running: &running{opts: opts, State: opts.State, seen: map[int]string{}}}
+	c := &Cluster{t: t, stack: &stack{opts: opts, State: opts.State, startTimes: map[int]string{}}}
 	if c.State == "" {
-		dir, err := os.MkdirTemp("", "slimfaas-test-") //nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
+		dir, err := os.MkdirTemp("", "slimfaas-test-") //nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
 		if err != nil {
 			t.Fatalf("making a state directory: %v", err)
 		}
@@ -134,7 +142,8 @@ func New(t testing.TB, opts Options) *Cluster {
 	if from == 0 {
 		from = FreeRange(t, opts.Ports)
 	}
-	// Behind them: a large range begins anew at the lowest port. Each edge has its live page ten above its port.
+	// The edges' ports are reserved second, because a large replica range starts again at the lowest port.
+	// Each edge serves its dashboard on its own port plus ten.
 	c.port = FreeRange(t, opts.Edges+max(10, opts.Edges))
 	c.manifest = filepath.Join(c.State, "manifest.yaml")
 	text := fmt.Sprintf(`schemaVersion: 1
@@ -158,20 +167,21 @@ functions:
 		c.CheckNothingLeft()
 		c.checkRaces()
 		if t.Failed() {
-			c.dump()
+			c.dumpLogs()
 		}
 	})
 	return c
 }
 
-// Env is the environment of this process for programs of the stack. Where they are built with the race detector its reports go to
-// files that fail the test at its end, and a program that has found nothing does not wait a second for more of them when it ends.
+// Env returns the environment for running the stack's programs. For programs built with the race detector, it
+// sends reports to files, which fail the test when it ends, and it disables the detector's one-second delay
+// at exit.
 func (c *Cluster) Env() []string {
-	return append(os.Environ(), "GORACE=atexit_sleep_ms=0 log_path="+filepath.Join(c.State, raceReports))
+	return append(os.Environ(), "GORACE=atexit_sleep_ms=0 log_path="+filepath.Join(c.State, raceReportPrefix))
 }
 
-// With is the same stack for a subtest, which fails when a wait of its own fails.
-func (c *Cluster) With(t testing.TB) *Cluster { return &Cluster{t: t, running: c.running} }
+// With returns a handle on the same stack that reports failures to t, typically a subtest.
+func (c *Cluster) With(t testing.TB) *Cluster { return &Cluster{t: t, stack: c.stack} }
 
 // Run starts bin/local on the prepared state directory and waits for ready.
 func (c *Cluster) Run() {
@@ -184,16 +194,16 @@ func (c *Cluster) Run() {
 	if c.opts.NoRestart {
 		args = append(args, "--no-restart")
 	}
-	c.cmd = exec.Command(filepath.Join(c.programs(), "local"), args...)
-	// On all addresses, for tests that call from outside: by itself the stack is on loopback.
+	c.cmd = exec.Command(filepath.Join(c.binaryDir(), "local"), args...)
+	// By default the stack listens on loopback only. Some tests need to call it from an external address.
 	c.cmd.Env = append(append(c.Env(), "EDGE_PUBLIC_ADDRESS=:0"), c.opts.Env...)
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM} // a run that is killed leaves no stack behind
+	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM} // stop the stack if the test binary is killed
 	out, err := c.cmd.StdoutPipe()
 	if err != nil {
 		c.t.Fatalf("piping bin/local: %v", err)
 	}
 	c.cmd.Stderr = c.cmd.Stdout
-	began := time.Now()
+	start := time.Now()
 	if err := c.cmd.Start(); err != nil {
 		c.t.Fatalf("starting bin/local: %v", err)
 	}
@@ -204,14 +214,14 @@ func (c *Cluster) Run() {
 		defer close(exited)
 		lines := bufio.NewScanner(out)
 		lines.Buffer(nil, 1<<20)
-		told := false
+		announced := false
 		for lines.Scan() {
 			c.mu.Lock()
 			c.output.Write(lines.Bytes())
 			c.output.WriteByte('\n')
 			c.mu.Unlock()
-			if !told && strings.HasPrefix(lines.Text(), "ready http") {
-				told = true
+			if !announced && strings.HasPrefix(lines.Text(), "ready http") {
+				announced = true
 				close(ready)
 			}
 		}
@@ -219,8 +229,8 @@ func (c *Cluster) Run() {
 	}()
 	select {
 	case <-ready:
-		c.ReadyAfter = time.Since(began)
-		c.note()
+		c.ReadyAfter = time.Since(start)
+		c.rememberProcesses()
 	case <-exited:
 		c.t.Fatalf("bin/local ended before it was ready:\n%s", c.Output())
 	case <-time.After(60 * time.Second):
@@ -228,7 +238,7 @@ func (c *Cluster) Run() {
 	}
 }
 
-// Stop ends bin/local with a signal and waits for it. It may be called again.
+// Stop sends sig to bin/local and waits for it to exit. It does nothing if bin/local is not running.
 func (c *Cluster) Stop(sig syscall.Signal) {
 	if c.cmd == nil || c.cmd.Process == nil {
 		return
@@ -238,7 +248,7 @@ func (c *Cluster) Stop(sig syscall.Signal) {
 		return
 	default:
 	}
-	c.note()
+	c.rememberProcesses()
 	_ = c.cmd.Process.Signal(sig)
 	select {
 	case <-c.exited:
@@ -249,20 +259,20 @@ func (c *Cluster) Stop(sig syscall.Signal) {
 	}
 }
 
-// SupervisorPID is the pid of bin/local itself.
+// SupervisorPID returns the pid of bin/local.
 func (c *Cluster) SupervisorPID() int { return c.cmd.Process.Pid }
 
-// Output is what bin/local has printed.
+// Output returns what bin/local has printed so far.
 func (c *Cluster) Output() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.output.String()
 }
 
-// URL of edge n.
+// URL returns the base URL of edge n.
 func (c *Cluster) URL(n int) string { return fmt.Sprintf("http://127.0.0.1:%d", c.port+n) }
 
-// Ports as ports.json has them.
+// Ports returns the contents of ports.json: the port numbers by process name and listener name.
 func (c *Cluster) Ports() map[string]map[string]int {
 	c.t.Helper()
 	raw, err := os.ReadFile(filepath.Join(c.State, "ports.json"))
@@ -276,7 +286,7 @@ func (c *Cluster) Ports() map[string]map[string]int {
 	return ports
 }
 
-// PID of a process by its name in pids/, 0 when it has none.
+// PID returns the pid of the named process, or 0 if it is not running.
 func (c *Cluster) PID(name string) int {
 	raw, err := os.ReadFile(filepath.Join(c.State, "pids", name+".pid"))
 	if err != nil {
@@ -293,7 +303,7 @@ func (c *Cluster) PID(name string) int {
 	return pid
 }
 
-// Names of the processes that have a pid file with this prefix.
+// Names returns the sorted names of the running processes that start with prefix.
 func (c *Cluster) Names(prefix string) []string {
 	files, _ := filepath.Glob(filepath.Join(c.State, "pids", prefix+"*.pid"))
 	var names []string
@@ -307,13 +317,13 @@ func (c *Cluster) Names(prefix string) []string {
 	return names
 }
 
-// Replicas is how many processes of a function run.
+// Replicas returns the number of running processes of a function.
 func (c *Cluster) Replicas(function string) int { return len(c.Names("fn-" + function + "-")) }
 
 // Signal sends a signal to a process of the stack by name.
 func (c *Cluster) Signal(name string, sig syscall.Signal) {
 	c.t.Helper()
-	c.note()
+	c.rememberProcesses()
 	pid := c.PID(name)
 	if pid == 0 {
 		c.t.Fatalf("no process %s to send %v to", name, sig)
@@ -323,21 +333,22 @@ func (c *Cluster) Signal(name string, sig syscall.Signal) {
 	}
 }
 
-// Kill -9 a process of the stack and wait until bin/local has reaped it: a zombie may have threads that still hold its sockets.
+// Kill sends SIGKILL to the named process and waits until bin/local has reaped it. Waiting matters because a
+// zombie may have threads that still hold its sockets.
 func (c *Cluster) Kill(name string) {
 	c.t.Helper()
 	pid := c.PID(name)
-	_, start := stat(pid)
+	_, start := readProcStat(pid)
 	c.Signal(name, syscall.SIGKILL)
 	c.Eventually(10*time.Second, name+" is gone", func() error {
-		if _, now := stat(pid); now == start {
+		if _, now := readProcStat(pid); now == start {
 			return errors.New("still there")
 		}
 		return nil
 	})
 }
 
-// Info is what GET /cluster says, as far as tests read it.
+// Info is the part of the response to GET /cluster that tests use.
 type Info struct {
 	Queue struct {
 		Leader       string
@@ -352,7 +363,7 @@ type Info struct {
 	Edges []struct{ Name string }
 }
 
-// Info asks edge n.
+// Info fetches /cluster from edge n.
 func (c *Cluster) Info(n int) (Info, error) {
 	var info Info
 	status, body, err := c.Get(n, "/cluster")
@@ -365,7 +376,7 @@ func (c *Cluster) Info(n int) (Info, error) {
 	return info, json.Unmarshal(body, &info)
 }
 
-// QueueLeader is the name of the queue leader, as edge n knows it.
+// QueueLeader waits until edge n reports a queue leader that is running, and returns its name.
 func (c *Cluster) QueueLeader(n int) string {
 	c.t.Helper()
 	var leader string
@@ -380,7 +391,7 @@ func (c *Cluster) QueueLeader(n int) string {
 	return leader
 }
 
-// ScalerLeader is the name of the leading scaler, as edge n knows it.
+// ScalerLeader waits until edge n reports a leading scaler that is running, and returns its name.
 func (c *Cluster) ScalerLeader(n int) string {
 	c.t.Helper()
 	var leader string
@@ -395,18 +406,18 @@ func (c *Cluster) ScalerLeader(n int) string {
 	return leader
 }
 
-// Get a path of edge n.
+// Get sends a GET request to edge n and returns the response's status and body.
 func (c *Cluster) Get(n int, path string) (int, []byte, error) {
 	return c.Do(n, http.MethodGet, path, nil, nil)
 }
 
-// Do sends one request to edge n and reads the answer.
+// Do sends a request to edge n and returns the response's status and body.
 func (c *Cluster) Do(n int, method, path string, header http.Header, body []byte) (int, []byte, error) {
-	status, _, answer, err := c.Send(n, method, path, header, body)
-	return status, answer, err
+	status, _, respBody, err := c.Send(n, method, path, header, body)
+	return status, respBody, err
 }
 
-// Send is Do with the answer's headers.
+// Send is like Do but also returns the response header.
 func (c *Cluster) Send(n int, method, path string, header http.Header, body []byte) (int, http.Header, []byte, error) {
 	req, err := http.NewRequestWithContext(c.t.Context(), method, c.URL(n)+path, bytes.NewReader(body))
 	if err != nil {
@@ -420,11 +431,12 @@ func (c *Cluster) Send(n int, method, path string, header http.Header, body []by
 		return 0, nil, nil, err
 	}
 	defer res.Body.Close()
-	answer, err := io.ReadAll(res.Body)
-	return res.StatusCode, res.Header, answer, err
+	respBody, err := io.ReadAll(res.Body)
+	return res.StatusCode, res.Header, respBody, err
 }
 
-// Eventually polls a condition of the black box until it holds or the time is up.
+// Eventually polls check until it returns nil, and fails the test if that takes longer than limit. what
+// describes the awaited condition.
 func (c *Cluster) Eventually(limit time.Duration, what string, check func() error) {
 	c.t.Helper()
 	if err := Poll(c.t.Context(), limit, check); err != nil {
@@ -437,13 +449,13 @@ func Poll(ctx context.Context, limit time.Duration, check func() error) error {
 	return testkit.Poll(ctx, limit, 20*time.Millisecond, check)
 }
 
-// CheckNothingLeft fails the test when a process that this cluster ever listed still lives.
+// CheckNothingLeft fails the test if any process that the cluster was seen to run is still alive.
 func (c *Cluster) CheckNothingLeft() {
 	c.t.Helper()
 	err := Poll(context.Background(), 5*time.Second, func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		for pid, start := range c.seen {
+		for pid, start := range c.startTimes {
 			if startTime(pid) == start {
 				cmdline, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 				return fmt.Errorf("process %d survived: %s", pid, bytes.ReplaceAll(cmdline, []byte{0}, []byte{' '}))
@@ -456,9 +468,9 @@ func (c *Cluster) CheckNothingLeft() {
 	}
 }
 
-// checkRaces fails the test when the race detector has found something in any program.
+// checkRaces fails the test if the race detector wrote a report for any program.
 func (c *Cluster) checkRaces() {
-	reports, _ := filepath.Glob(filepath.Join(c.State, raceReports+".*"))
+	reports, _ := filepath.Glob(filepath.Join(c.State, raceReportPrefix+".*"))
 	for _, path := range reports {
 		report, err := os.ReadFile(path)
 		if err != nil {
@@ -468,25 +480,27 @@ func (c *Cluster) checkRaces() {
 	}
 }
 
-// note remembers every process there is now, so that CheckNothingLeft can look for it.
-func (c *Cluster) note() {
+// rememberProcesses records all running processes for CheckNothingLeft.
+func (c *Cluster) rememberProcesses() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, name := range c.Names("") {
-		c.see(c.PID(name))
+		c.rememberProcess(c.PID(name))
 	}
 }
 
-// see remembers a process, unless it has ended since it was listed. Holds mu.
-func (c *Cluster) see(pid int) {
+// rememberProcess records a process and its start time, unless it has already exited. The caller must hold
+// c.mu.
+func (c *Cluster) rememberProcess(pid int) {
 	if start := startTime(pid); start != "" {
-		c.seen[pid] = start
+		c.startTimes[pid] = start
 	}
 }
 
-// dump prints the tail of every log of a failed test; of runs of jobs, which may be thousands, only the first ones.
-func (c *Cluster) dump() {
-	c.t.Logf("bin/local printed:\n%s", tail(c.Output(), 40))
+// dumpLogs prints the end of every log file after a failure. Job runs can number thousands, so only the first
+// ten are included.
+func (c *Cluster) dumpLogs() {
+	c.t.Logf("bin/local printed:\n%s", lastLines(c.Output(), 40))
 	files, _ := filepath.Glob(filepath.Join(c.State, "logs", "*.log"))
 	runs := 0
 	files = slices.DeleteFunc(files, func(file string) bool {
@@ -498,7 +512,7 @@ func (c *Cluster) dump() {
 	for _, f := range files {
 		raw, err := os.ReadFile(f)
 		if err == nil && len(raw) > 0 {
-			c.t.Logf("--- %s\n%s", filepath.Base(f), tail(string(raw), 25))
+			c.t.Logf("--- %s\n%s", filepath.Base(f), lastLines(string(raw), 25))
 		}
 	}
 	if dir := os.Getenv("SLIMFAAS_KEEP_LOGS"); dir != "" {
@@ -510,22 +524,23 @@ func (c *Cluster) dump() {
 	}
 }
 
-func tail(text string, lines int) string {
+func lastLines(text string, lines int) string {
 	all := strings.Split(strings.TrimRight(text, "\n"), "\n")
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 
-// startTime is when the kernel started a process: with the pid it names one process for ever. Empty: no such process, or a zombie.
+// startTime returns the kernel's start time of a process, which together with the pid identifies the process
+// uniquely. It returns "" for a zombie or a process that does not exist.
 func startTime(pid int) string {
-	state, start := stat(pid)
+	state, start := readProcStat(pid)
 	if state == "Z" {
 		return ""
 	}
 	return start
 }
 
-// stat gives fields 3 and 22 of /proc/pid/stat; empty: no such process.
-func stat(pid int) (state, start string) {
+// readProcStat returns fields 3 and 22 of /proc/PID/stat. Both are empty if the process does not exist.
+func readProcStat(pid int) (state, start string) {
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return "", ""
@@ -537,7 +552,7 @@ func stat(pid int) (state, start string) {
 	return fields[0], fields[19]
 }
 
-// StartedAt is when the kernel started a process, to 10 ms.
+// StartedAt returns the time at which a process started, with a resolution of 10 ms.
 func StartedAt(pid int) (time.Time, error) {
 	ticks, err := strconv.ParseInt(startTime(pid), 10, 64)
 	if err != nil {
@@ -555,17 +570,17 @@ func StartedAt(pid int) (time.Time, error) {
 	return boot.Add(time.Duration(ticks) * 10 * time.Millisecond), nil
 }
 
-// CheckAlive fails the test when one of these processes does not run.
+// CheckAlive fails the test if any of the named processes is not running.
 func (c *Cluster) CheckAlive(names ...string) {
 	c.t.Helper()
 	for _, name := range names {
 		if c.PID(name) == 0 {
-			c.t.Errorf("%s does not run", name)
+			c.t.Errorf("%s is not running", name)
 		}
 	}
 }
 
-// Log of a process so far.
+// Log returns the current contents of the named process's log file.
 func (c *Cluster) Log(name string) string {
 	c.t.Helper()
 	raw, err := os.ReadFile(filepath.Join(c.State, "logs", name+".log"))

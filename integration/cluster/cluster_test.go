@@ -5,14 +5,14 @@ import (
 	"testing"
 )
 
-// The process of a job may end between the moment it is listed and the look at when it started. It is not one that was left.
-func TestAProcessThatHasEndedIsNotLeft(t *testing.T) {
+// A job's process may exit after it is listed and before its start time is read.
+func TestExitedProcessIsNotReportedAsLeftOver(t *testing.T) {
 	t.Parallel()
 	short := exec.CommandContext(t.Context(), "true")
 	if err := short.Run(); err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{t: t, running: &running{State: t.TempDir(), seen: map[int]string{}}}
-	c.see(short.Process.Pid)
+	c := &Cluster{t: t, stack: &stack{State: t.TempDir(), startTimes: map[int]string{}}}
+	c.rememberProcess(short.Process.Pid)
 	c.CheckNothingLeft()
 }

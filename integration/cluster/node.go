@@ -21,8 +21,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// Node asks one queue node and nobody else, follows no leader and repeats nothing, so that what this very node says can be
-// judged. Errors are those of the transport, or an RPCError.
+// Node is an RPC client for a single queue node. It neither follows the leader nor retries, so a test can
+// check what that particular node returns. Its errors are transport errors or an *RPCError.
 type Node struct {
 	Name  string
 	url   string
@@ -30,7 +30,7 @@ type Node struct {
 	http  *http.Client
 }
 
-// RPCError is a refusal in the words of the node.
+// RPCError is an error response from a queue node.
 type RPCError struct {
 	Status        int
 	Code, Message string
@@ -38,19 +38,20 @@ type RPCError struct {
 
 func (e *RPCError) Error() string { return fmt.Sprintf("%d %s: %s", e.Status, e.Code, e.Message) }
 
-// Node to ask by name. It may be dead at the moment.
+// Node returns a client for the named queue node, which does not have to be running.
 func (c *Cluster) Node(name string) *Node {
 	c.t.Helper()
-	// A connection per request: one that was open while its node was stopped would hold up the next question.
+	// Use one connection per request. A connection that was open while the node was paused would delay the
+	// next request.
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: (&net.Dialer{Timeout: time.Second}).DialContext}
-	return &Node{Name: name, url: c.api(name), token: c.Token("edge"), http: &http.Client{Transport: transport}}
+	return &Node{Name: name, url: c.apiURL(name), token: c.Token("edge"), http: &http.Client{Transport: transport}}
 }
 
-func (c *Cluster) api(node string) string {
+func (c *Cluster) apiURL(node string) string {
 	return fmt.Sprintf("http://127.0.0.1:%d", c.Ports()[node]["api"])
 }
 
-// Token of a role, from the secrets of the stack.
+// Token returns the bearer token of a role, such as "edge", from the stack's secrets directory.
 func (c *Cluster) Token(role string) string {
 	c.t.Helper()
 	raw, err := os.ReadFile(filepath.Join(c.State, "secrets", "token-"+role))
@@ -60,7 +61,7 @@ func (c *Cluster) Token(role string) string {
 	return strings.TrimSpace(string(raw))
 }
 
-// Queues are the names of the queue nodes, dead ones included.
+// Queues returns the names of all queue nodes, including those that are not running.
 func (c *Cluster) Queues() []string {
 	names := make([]string, c.opts.Queues)
 	for i := range names {
@@ -69,11 +70,11 @@ func (c *Cluster) Queues() []string {
 	return names
 }
 
-// Client of the queue, as an edge has one. It ends with the test.
+// Client returns a queue client like the one that edges use. It is closed when the test ends.
 func (c *Cluster) Client(o queueclient.Options) *queueclient.Client {
 	c.t.Helper()
 	for _, name := range c.Queues() {
-		o.Endpoints = append(o.Endpoints, c.api(name))
+		o.Endpoints = append(o.Endpoints, c.apiURL(name))
 	}
 	o.Token = c.Token("edge")
 	client := queueclient.New(o)
@@ -81,30 +82,31 @@ func (c *Cluster) Client(o queueclient.Options) *queueclient.Client {
 	return client
 }
 
-// Submit one operation to this node.
+// Submit sends one operation to this node.
 func (n *Node) Submit(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
-	var answer wire.SubmitResponse
-	if err := n.call(ctx, wireconnect.QueueServiceSubmitProcedure, &wire.SubmitRequest{Ops: []*wire.Op{op}}, &answer); err != nil {
+	var resp wire.SubmitResponse
+	if err := n.call(ctx, wireconnect.QueueServiceSubmitProcedure, &wire.SubmitRequest{Ops: []*wire.Op{op}}, &resp); err != nil {
 		return nil, err
 	}
-	if len(answer.GetResults()) != 1 {
-		return nil, fmt.Errorf("%s gave %d results for one operation", n.Name, len(answer.GetResults()))
+	if len(resp.GetResults()) != 1 {
+		return nil, fmt.Errorf("%s gave %d results for one operation", n.Name, len(resp.GetResults()))
 	}
-	return answer.GetResults()[0], nil
+	return resp.GetResults()[0], nil
 }
 
-// GetCall reads a call from this node; nil: it says that there is none.
+// GetCall reads an async call from this node. It returns nil if the node reports that the call does not
+// exist.
 func (n *Node) GetCall(ctx context.Context, id []byte) (*wire.Call, error) {
-	var answer wire.GetCallResponse
-	err := n.call(ctx, wireconnect.QueueServiceGetCallProcedure, &wire.GetCallRequest{Id: id}, &answer)
-	return answer.GetCall(), err
+	var resp wire.GetCallResponse
+	err := n.call(ctx, wireconnect.QueueServiceGetCallProcedure, &wire.GetCallRequest{Id: id}, &resp)
+	return resp.GetCall(), err
 }
 
-// Cluster as this node sees it.
+// Cluster returns this node's view of the cluster.
 func (n *Node) Cluster(ctx context.Context) (*wire.ClusterResponse, error) {
-	var answer wire.ClusterResponse
-	err := n.call(ctx, wireconnect.QueueServiceClusterProcedure, &wire.ClusterRequest{}, &answer)
-	return &answer, err
+	var resp wire.ClusterResponse
+	err := n.call(ctx, wireconnect.QueueServiceClusterProcedure, &wire.ClusterRequest{}, &resp)
+	return &resp, err
 }
 
 func (n *Node) call(ctx context.Context, procedure string, in, out proto.Message) error {
@@ -120,22 +122,23 @@ func (n *Node) call(ctx context.Context, procedure string, in, out proto.Message
 	req.Header.Set("Authorization", "Bearer "+n.token)
 	res, err := n.http.Do(req)
 	if err != nil {
-		return fmt.Errorf("asking %s: %w", n.Name, err)
+		return fmt.Errorf("calling %s: %w", n.Name, err)
 	}
 	defer res.Body.Close()
-	answer, err := io.ReadAll(res.Body)
+	respBody, err := io.ReadAll(res.Body)
 	if err != nil {
-		return fmt.Errorf("asking %s: %w", n.Name, err)
+		return fmt.Errorf("reading the response of %s: %w", n.Name, err)
 	}
 	if res.StatusCode != http.StatusOK {
-		refused := &RPCError{Status: res.StatusCode}
-		_ = json.Unmarshal(answer, refused) // an answer in other words keeps its status
-		return refused
+		rpcErr := &RPCError{Status: res.StatusCode}
+		_ = json.Unmarshal(respBody, rpcErr) // if the body is not JSON, only the status is set
+		return rpcErr
 	}
-	return proto.Unmarshal(answer, out)
+	return proto.Unmarshal(respBody, out)
 }
 
-// Counters of all queue nodes, each at its own moment. Without restarts the dead stay dead, and have none.
+// Counters reads the metrics of all queue nodes, one after the other, so they may be at different indexes.
+// With Options.NoRestart, nodes that are not running are skipped.
 func (c *Cluster) Counters() ([]history.Counters, error) {
 	var all []history.Counters
 	for _, name := range c.Queues() {
@@ -156,8 +159,9 @@ func (c *Cluster) Counters() ([]history.Counters, error) {
 	return all, nil
 }
 
-// Agreed waits until every node runs, follows the same leader, and agrees with the others at one index.
-func (c *Cluster) Agreed(limit time.Duration) []history.Counters {
+// WaitForAgreement waits until all queue nodes are running, follow the same leader, and have the same state
+// at the same applied index. It returns their counters.
+func (c *Cluster) Agreed /*→WaitForAgreement*/ (limit time.Duration) []history.Counters {
 	c.t.Helper()
 	var all []history.Counters
 	c.Eventually(limit, "all nodes agree at one index", func() error {
@@ -173,27 +177,28 @@ func (c *Cluster) Agreed(limit time.Duration) []history.Counters {
 	return all
 }
 
-// Settled is the cluster as its leader sees it, once every node is there and names the same leader and term.
-func (c *Cluster) Settled() (*wire.ClusterResponse, error) {
-	var agreed *wire.ClusterResponse
+// LeaderView returns the leader's view of the cluster. It returns an error unless all queue nodes are running
+// and report the same leader and term.
+func (c *Cluster) Settled /*→LeaderView*/ () (*wire.ClusterResponse, error) {
+	var leaderView *wire.ClusterResponse
 	for _, name := range c.Queues() {
 		if c.PID(name) == 0 {
-			return nil, fmt.Errorf("%s does not run", name)
+			return nil, fmt.Errorf("%s is not running", name)
 		}
 		ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
-		seen, err := c.Node(name).Cluster(ctx)
+		view, err := c.Node(name).Cluster(ctx)
 		cancel()
 		switch {
 		case err != nil:
 			return nil, err
-		case seen.GetLeader() == "":
+		case view.GetLeader() == "":
 			return nil, fmt.Errorf("%s knows no leader", name)
-		case agreed != nil && (seen.GetLeader() != agreed.GetLeader() || seen.GetTerm() != agreed.GetTerm()):
+		case leaderView != nil && (view.GetLeader() != leaderView.GetLeader() || view.GetTerm() != leaderView.GetTerm()):
 			return nil, fmt.Errorf("%s follows %s in term %d, %s follows %s in term %d",
-				seen.GetNode(), seen.GetLeader(), seen.GetTerm(), agreed.GetNode(), agreed.GetLeader(), agreed.GetTerm())
-		case agreed == nil || seen.GetNode() == seen.GetLeader():
-			agreed = seen
+				view.GetNode(), view.GetLeader(), view.GetTerm(), leaderView.GetNode(), leaderView.GetLeader(), leaderView.GetTerm())
+		case leaderView == nil || view.GetNode() == view.GetLeader():
+			leaderView = view
 		}
 	}
-	return agreed, nil
+	return leaderView, nil
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestAProcessCountsAsStoppedOnlyAfterTheSignal(t *testing.T) {
+func TestProcessIsReportedStoppedOnlyAfterSIGSTOP(t *testing.T) {
 	t.Parallel()
 	process := exec.CommandContext(t.Context(), "sleep", "60")
 	if err := process.Start(); err != nil {
@@ -15,13 +15,13 @@ func TestAProcessCountsAsStoppedOnlyAfterTheSignal(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = process.Wait() })
 	pid := process.Process.Pid
-	if stopped(pid) == nil {
+	if checkThreadsStopped(pid) == nil {
 		t.Fatal("a process counts as stopped without a signal")
 	}
 	if err := process.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	if err := Poll(t.Context(), 10*time.Second, func() error { return stopped(pid) }); err != nil {
+	if err := Poll(t.Context(), 10*time.Second, func() error { return checkThreadsStopped(pid) }); err != nil {
 		t.Fatal(err)
 	}
 }

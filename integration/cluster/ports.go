@@ -8,53 +8,53 @@ import (
 	"testing"
 )
 
-// The ports of tests lie below the blocks from which a local stack chooses its own ports. Otherwise a stack could take
-// a port which another test has been given and does not listen on yet.
+// Tests use ports below the range from which a local stack picks its own. Otherwise a stack could take a port
+// that another test has reserved but is not listening on yet.
 const (
-	lowestPort = 11000
-	stackPorts = 20700
-	// The kernel takes the ports of outgoing connections from above outgoingPorts.
-	outgoingPorts = 32000
+	lowestPort     = 11000
+	firstStackPort = 20700
+	// The kernel picks the ports of outgoing connections above this one.
+	firstEphemeralPort = 32000
 )
 
 var (
-	rangeMu   sync.Mutex
-	rangeNext = lowestPort + os.Getpid()%32*250
-	given     = map[int]bool{} // to tests which still run
+	rangeMu       sync.Mutex
+	rangeNext     = lowestPort + os.Getpid()%32*250
+	reservedPorts = map[int]bool{} // ports of the tests that are still running
 )
 
-// FreeRange finds n consecutive ports which have no listener, and which no other test of this process has. The ports
-// are the test's until the test ends.
+// FreeRange reserves n consecutive ports until the test ends, and returns the first. The ports have no
+// listener and are not reserved by another test in this process.
 func FreeRange(t testing.TB, n int) int {
 	t.Helper()
 	rangeMu.Lock()
 	defer rangeMu.Unlock()
-	lowest, above := lowestPort, stackPorts
-	if n > (above-lowestPort)/2 {
-		// A test of this size runs alone. Some low ports stay for the test's edges.
-		lowest, above = lowestPort+500, outgoingPorts
+	lowest, limit := lowestPort, firstStackPort
+	if n > (limit-lowestPort)/2 {
+		// A test that needs this many ports runs alone. Leave some low ports for its edges.
+		lowest, limit = lowestPort+500, firstEphemeralPort
 	}
 search:
 	for range 30_000 {
 		from := rangeNext
-		if from < lowest || from+n > above {
+		if from < lowest || from+n > limit {
 			from = lowest
 		}
 		for p := from; p < from+n; p++ {
-			if given[p] || !unused(p) {
+			if reservedPorts[p] || !isPortFree(p) {
 				rangeNext = p + 1
 				continue search
 			}
 		}
 		rangeNext = from + n
-		give(t, from, n)
+		reservePorts(t, from, n)
 		return from
 	}
 	t.Fatalf("no %d consecutive free ports", n)
 	return 0
 }
 
-func unused(port int) bool {
+func isPortFree(port int) bool {
 	l, err := net.Listen("tcp", fmt.Sprintf(":%d", port))
 	if err == nil {
 		_ = l.Close()
@@ -62,22 +62,23 @@ func unused(port int) bool {
 	return err == nil
 }
 
-// give notes ports as a test's. Its caller holds rangeMu.
-func give(t testing.TB, from, n int) {
+// reservePorts marks n ports as taken until the test ends. The caller must hold rangeMu.
+func reservePorts(t testing.TB, from, n int) {
 	for p := from; p < from+n; p++ {
-		given[p] = true
+		reservedPorts[p] = true
 	}
 	t.Cleanup(func() {
 		rangeMu.Lock()
 		defer rangeMu.Unlock()
 		for p := from; p < from+n; p++ {
-			delete(given, p)
+			delete(reservedPorts, p)
 		}
 	})
 }
 
-// OutsideAddress is an address of this machine that is not loopback: a caller through it is outside. Empty: this machine has none.
-func OutsideAddress(t testing.TB) string {
+// ExternalAddress returns a non-loopback IPv4 address of this machine, or "" if there is none. An edge treats
+// a caller that connects through this address as external.
+func OutsideAddress /*→ExternalAddress*/ (t testing.TB) string {
 	t.Helper()
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {

@@ -7,19 +7,20 @@ import (
 	"strings"
 )
 
-// programs is the directory of the programs under test.
-func (o Options) programs() string {
+// binaryDir returns the directory of the programs under test.
+func (o Options) binaryDir() string {
 	if o.Programs != "" {
 		return o.Programs
 	}
 	return Bin()
 }
 
-// programs is the directory of the programs to run. With preludes it is one of the cluster's own, in which the programs that
-// have one are shell scripts that end in exec: same pid, same parent, other environment.
-func (c *Cluster) programs() string {
+// binaryDir returns the directory from which the stack is started. If there are preludes, it creates a
+// directory in which each program with a prelude is a wrapper script. The script ends in exec, so the program
+// keeps the pid and the parent that the supervisor expects.
+func (c *Cluster) binaryDir() string {
 	if len(c.opts.Prelude) == 0 {
-		return c.opts.programs()
+		return c.opts.binaryDir()
 	}
 	if c.bin != "" {
 		return c.bin
@@ -29,16 +30,16 @@ func (c *Cluster) programs() string {
 		c.t.Fatalf("making a directory for programs: %v", err)
 	}
 	for _, program := range []string{"local", "queue", "edge", "scaler"} {
-		from, to := filepath.Join(c.opts.programs(), program), filepath.Join(dir, program)
+		from, to := filepath.Join(c.opts.binaryDir(), program), filepath.Join(dir, program)
 		prelude, wrapped := c.opts.Prelude[program]
 		var err error
 		if wrapped {
 			script := fmt.Sprintf("#!/bin/sh\n%s\nexec %s \"$@\"\n", prelude, from)
-			err = os.WriteFile(to, []byte(script), 0o700) //nolint:gosec // it is run
-		} else if program == "local" { // it looks for the others beside its own file
+			err = os.WriteFile(to, []byte(script), 0o700) //nolint:gosec // the file is executed
+		} else if program == "local" { // copied, because it finds the other programs next to its own file
 			var content []byte
 			if content, err = os.ReadFile(from); err == nil {
-				err = os.WriteFile(to, content, 0o700) //nolint:gosec // it is run
+				err = os.WriteFile(to, content, 0o700) //nolint:gosec // the file is executed
 			}
 		} else {
 			err = os.Symlink(from, to)
@@ -51,8 +52,8 @@ func (c *Cluster) programs() string {
 	return dir
 }
 
-// Redirect is a prelude that replaces parts of a variable with sed expressions.
-func Redirect(variable string, expressions ...string) string {
+// RewriteEnv returns a prelude that rewrites an environment variable with sed expressions.
+func Redirect /*→RewriteEnv*/ (variable string, expressions ...string) string {
 	quoted := make([]string, 0, len(expressions))
 	for _, e := range expressions {
 		quoted = append(quoted, "-e '"+e+"'")

@@ -13,49 +13,54 @@ import (
 	"time"
 )
 
-// RaftNet stands between the Raft listeners of the queue nodes: each node dials the others through it, and it can cut any
-// direction between any two. A cut holds bytes back as a network does that loses packets: nothing is closed, what TCP would
-// send again arrives after the healing, and a new connection does not come about while either direction is cut.
+// RaftNet simulates network partitions between queue nodes. It is a set of proxies in front of the nodes'
+// Raft listeners, and it can cut either direction between any two nodes.
 //
-// It needs no root. Who dials is found in /proc: the process that owns the other end of the connection.
+// A cut behaves like packet loss: connections stay open, the bytes that TCP would retransmit arrive after
+// Heal, and no new connection is established while either direction is cut.
+//
+// RaftNet does not need root. It identifies the dialing node by looking up in /proc which process owns the
+// other end of the connection.
 type RaftNet struct {
 	t         testing.TB
-	listeners map[string]net.Listener // by target
-	life      context.Context
-	end       context.CancelFunc
-	work      sync.WaitGroup
+	listeners map[string]net.Listener // by target node
+	ctx       context.Context
+	cancel    context.CancelFunc
+	wg        sync.WaitGroup
 
 	mu      sync.Mutex         // guards the fields below
 	cluster *Cluster           // nil until Attach
-	cuts    map[[2]string]bool // from, to
+	cuts    map[[2]string]bool // keyed by {from, to}
 	changed chan struct{}      // closed and replaced when cuts change
 }
 
-// NewRaftNet listens for nodes queue-0 to queue-(n-1). Give its Prelude to the cluster, and the cluster to Attach.
+// NewRaftNet starts one proxy for each of the nodes queue-0 to queue-(nodes-1). Pass the result of Prelude to
+// the cluster's queue program, and call Attach before running the cluster.
 func NewRaftNet(t testing.TB, nodes int) *RaftNet {
 	t.Helper()
-	life, end := context.WithCancel(context.Background())
-	r := &RaftNet{t: t, listeners: map[string]net.Listener{}, life: life, end: end, cuts: map[[2]string]bool{}, changed: make(chan struct{})}
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &RaftNet{t: t, listeners: map[string]net.Listener{}, ctx: ctx, cancel: cancel, cuts: map[[2]string]bool{}, changed: make(chan struct{})}
 	for i := range nodes {
 		name := fmt.Sprintf("queue-%d", i)
-		l, err := (&net.ListenConfig{}).Listen(life, "tcp", "127.0.0.1:0")
+		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatalf("listening in front of %s: %v", name, err)
 		}
 		r.listeners[name] = l
-		r.work.Go(func() { r.accept(name, l) })
+		r.wg.Go(func() { r.acceptLoop(name, l) })
 	}
 	t.Cleanup(func() {
-		r.end()
+		r.cancel()
 		for _, l := range r.listeners {
 			_ = l.Close()
 		}
-		r.work.Wait()
+		r.wg.Wait()
 	})
 	return r
 }
 
-// Prelude of the queue program: the Raft address of every member is that of the net. The node itself listens where it was told.
+// Prelude returns a shell prelude for the queue program that replaces every member's Raft address with that
+// of its proxy. The address on which the node itself listens is unchanged.
 func (r *RaftNet) Prelude() string {
 	var expressions []string
 	for name, l := range r.listeners {
@@ -65,19 +70,19 @@ func (r *RaftNet) Prelude() string {
 	return Redirect("QUEUE_MEMBERS", expressions...)
 }
 
-// Attach says which cluster's nodes these are, before it runs.
+// Attach sets the cluster whose nodes the proxies forward to. Call it before the cluster runs.
 func (r *RaftNet) Attach(c *Cluster) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cluster = c
 }
 
-// Cut what goes from one node to another; the way back stays open.
-func (r *RaftNet) Cut(from, to string) { r.set(func() { r.cuts[[2]string{from, to}] = true }) }
+// Cut blocks traffic from one node to another. The opposite direction stays open.
+func (r *RaftNet) Cut(from, to string) { r.updateCuts(func() { r.cuts[[2]string{from, to}] = true }) }
 
-// Isolate a node from all others, both ways.
+// Isolate blocks traffic between node and all other nodes, in both directions.
 func (r *RaftNet) Isolate(node string) {
-	r.set(func() {
+	r.updateCuts(func() {
 		for other := range r.listeners {
 			if other != node {
 				r.cuts[[2]string{node, other}], r.cuts[[2]string{other, node}] = true, true
@@ -86,10 +91,10 @@ func (r *RaftNet) Isolate(node string) {
 	})
 }
 
-// Heal everything.
-func (r *RaftNet) Heal() { r.set(func() { clear(r.cuts) }) }
+// Heal removes all cuts.
+func (r *RaftNet) Heal() { r.updateCuts(func() { clear(r.cuts) }) }
 
-func (r *RaftNet) set(change func()) {
+func (r *RaftNet) updateCuts(change func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	change()
@@ -97,37 +102,38 @@ func (r *RaftNet) set(change func()) {
 	r.changed = make(chan struct{})
 }
 
-// open waits until the ways are open; false when the net has ended.
-func (r *RaftNet) open(ways ...[2]string) bool {
+// waitUntilConnected blocks until none of the directions is cut. It returns false if the RaftNet has been
+// shut down.
+func (r *RaftNet) waitUntilConnected(directions ...[2]string) bool {
 	for {
 		r.mu.Lock()
 		changed, cut := r.changed, false
-		for _, w := range ways {
+		for _, w := range directions {
 			cut = cut || r.cuts[w]
 		}
 		r.mu.Unlock()
 		if !cut {
-			return r.life.Err() == nil
+			return r.ctx.Err() == nil
 		}
 		select {
 		case <-changed:
-		case <-r.life.Done():
+		case <-r.ctx.Done():
 			return false
 		}
 	}
 }
 
-func (r *RaftNet) accept(to string, l net.Listener) {
+func (r *RaftNet) acceptLoop(to string, l net.Listener) {
 	for {
 		conn, err := l.Accept()
 		if err != nil {
 			return
 		}
-		r.work.Go(func() { r.forward(conn, to) })
+		r.wg.Go(func() { r.proxyConn(conn, to) })
 	}
 }
 
-func (r *RaftNet) forward(conn net.Conn, to string) {
+func (r *RaftNet) proxyConn(conn net.Conn, to string) {
 	defer conn.Close()
 	r.mu.Lock()
 	c := r.cluster
@@ -135,33 +141,34 @@ func (r *RaftNet) forward(conn net.Conn, to string) {
 	if c == nil {
 		return
 	}
-	from, err := dialler(c, conn)
+	from, err := findDialingNode(c, conn)
 	if err != nil {
-		return // it has gone again
+		return // the dialer has already closed the connection
 	}
-	there, back := [2]string{from, to}, [2]string{to, from}
-	began := time.Now()
-	if !r.open(there, back) || time.Since(began) > 100*time.Millisecond {
-		return // its packets were lost: whoever still waits dials again
+	outbound, inbound := [2]string{from, to}, [2]string{to, from}
+	start := time.Now()
+	if !r.waitUntilConnected(outbound, inbound) || time.Since(start) > 100*time.Millisecond {
+		return // simulate a lost handshake; the node dials again
 	}
-	target, err := (&net.Dialer{Timeout: time.Second}).DialContext(r.life, "tcp", fmt.Sprintf("127.0.0.1:%d", c.Ports()[to]["raft"]))
+	target, err := (&net.Dialer{Timeout: time.Second}).DialContext(r.ctx, "tcp", fmt.Sprintf("127.0.0.1:%d", c.Ports()[to]["raft"]))
 	if err != nil {
 		return
 	}
 	defer target.Close()
-	defer context.AfterFunc(r.life, func() { _, _ = conn.Close(), target.Close() })()
-	var both sync.WaitGroup
-	both.Go(func() { r.copy(target, conn, there) })
-	both.Go(func() { r.copy(conn, target, back) })
-	both.Wait()
+	defer context.AfterFunc(r.ctx, func() { _, _ = conn.Close(), target.Close() })()
+	var wg sync.WaitGroup
+	wg.Go(func() { r.relayBytes(target, conn, outbound) })
+	wg.Go(func() { r.relayBytes(conn, target, inbound) })
+	wg.Wait()
 }
 
-// copy one way until its source ends; what was read before a cut waits with the rest.
-func (r *RaftNet) copy(to, from net.Conn, way [2]string) {
+// relayBytes copies in one direction until the source is closed. During a cut it also holds back bytes that
+// it has already read.
+func (r *RaftNet) relayBytes(to, from net.Conn, direction [2]string) {
 	buffer := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buffer)
-		if !r.open(way) {
+		if !r.waitUntilConnected(direction) {
 			return
 		}
 		if n > 0 {
@@ -177,8 +184,8 @@ func (r *RaftNet) copy(to, from net.Conn, way [2]string) {
 	}
 }
 
-// dialler is the queue node whose process has the other end of a loopback connection.
-func dialler(c *Cluster, conn net.Conn) (string, error) {
+// findDialingNode returns the name of the queue node that owns the other end of a loopback connection.
+func findDialingNode(c *Cluster, conn net.Conn) (string, error) {
 	peer, ok := conn.RemoteAddr().(*net.TCPAddr)
 	if !ok {
 		return "", errors.New("not TCP")
@@ -207,5 +214,5 @@ func dialler(c *Cluster, conn net.Conn) (string, error) {
 			}
 		}
 	}
-	return "", fmt.Errorf("nobody has %s", inode)
+	return "", fmt.Errorf("no queue node owns %s", inode)
 }

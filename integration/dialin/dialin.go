@@ -1,5 +1,9 @@
-// Package dialin is a worker for tests. It behaves as the original's WebSocket clients do, with their faults: it takes
-// a refusal for good, leaves at a message over its limit, and loses a result together with the call's connection.
+// Package dialin implements a worker for tests. A worker is a function that dials in to an edge over a
+// WebSocket instead of listening on a port.
+//
+// The worker imitates the WebSocket clients of SlimFaas for .NET, including their weaknesses: it gives up
+// permanently after a rejected registration, disconnects when a message exceeds its size limit, and loses a
+// call's result if the call's connection is lost.
 package dialin
 
 import (
@@ -15,26 +19,30 @@ import (
 	"github.com/gorilla/websocket"
 )
 
-// Config says how a worker behaves.
+// Config configures a worker.
 type Config struct {
-	// URL is asked before each connection.
+	// URL returns the address to dial. It is called before each connection.
 	URL  func() string
 	Name string
-	// Configuration is the member of the registration, as JSON; empty: there is none.
+	// Configuration is the JSON value of the registration's "configuration" field. If empty, the field is
+	// omitted.
 	Configuration string
-	// MaxMessage is the largest message that the worker takes; 0: 1 MiB, as in older Python clients.
+	// MaxMessage is the size limit for received messages, in bytes. 0 means 1 MiB, as in older Python
+	// clients.
 	MaxMessage int64
-	// Pause is the time before the next connection, unless the last one ended with 1000 or 1001. Real clients wait 5 s.
+	// Pause is the delay before reconnecting. There is no delay after the close codes 1000 and 1001. Real
+	// clients wait 5 s.
 	Pause time.Duration
-	// From is the worker's own address; nil: any.
+	// From is the local address to dial from; nil means any.
 	From net.IP
-	// The handlers run in goroutines of their own. Without a handler, calls get 500. Async sends nothing for 202.
+	// Async, Event and Sync handle the three types of call, each in a new goroutine. Without a handler, a
+	// call fails with 500. If Async returns 202, no result is sent until Callback is called.
 	Async func(Call) (status int)
 	Event func(Call)
 	Sync  func(*Exchange)
 }
 
-// Call is an async call, an event, or the head of a sync call.
+// Call is an async call, an event, or the request line and header of a sync call.
 type Call struct {
 	ElementID, EventName, Method, Path, Query string
 	Headers                                   map[string][]string
@@ -43,55 +51,56 @@ type Call struct {
 	TryNumber                                 int
 }
 
-// History is what has happened to a worker.
+// History summarizes what has happened to a worker so far.
 type History struct {
-	Registered int             // how often
-	Connected  bool            // and registered, now
-	URL        string          // of the last registration
-	Refusal    string          // ends the worker
-	Closes     []int           // the code of each connection that has ended; 1006: there was no close frame
-	Gaps       []time.Duration // from each close with 1001 to the next registration
+	Registered int             // number of successful registrations
+	Connected  bool            // currently connected and registered
+	URL        string          // URL of the last registration
+	Refusal    string          // error of a rejected registration, which stops the worker
+	Closes     []int           // close code of each finished connection; 1006 means no close frame
+	Gaps       []time.Duration // time from each close with code 1001 to the next registration
 	Pongs      int
-	Faults     []string // what the edge did that breaks a real client
+	Faults     []string // protocol violations by the edge that would break a real client
 }
 
-// Worker connects again and again, until it is refused or stopped.
+// Worker is a running worker. It reconnects until its registration is rejected or it is stopped.
 type Worker struct {
 	Config
-	// Blocked stops the worker from reading while somebody holds it, as a handler does that blocks its process.
+	// While Blocked is locked, the worker stops reading. This simulates a handler that blocks its whole
+	// process.
 	Blocked sync.Mutex
 
-	link atomic.Pointer[link]
+	conn atomic.Pointer[wsConn]
 	stop context.CancelFunc
 	done chan struct{}
 
-	mu      sync.Mutex
-	history History
-	left    time.Time // of the last close with 1001
+	mu          sync.Mutex
+	history     History
+	goingAwayAt time.Time // time of the last close with code 1001
 }
 
-// link is one connection.
-type link struct {
+// wsConn is a WebSocket connection whose writes are serialized.
+type wsConn struct {
 	*websocket.Conn
-	writing sync.Mutex
+	writeMu sync.Mutex
 }
 
-func (l *link) send(kind int, message []byte) error {
-	l.writing.Lock()
-	defer l.writing.Unlock()
+func (l *wsConn) send(kind int, message []byte) error {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
 	return l.WriteMessage(kind, message)
 }
 
-func (l *link) text(kind int, id, payload string) error {
+func (l *wsConn) sendText(kind int, id, payload string) error {
 	return l.send(websocket.TextMessage,
 		fmt.Appendf(nil, `{"type":%d,"correlationId":%q,"payload":%s}`, kind, id, payload))
 }
 
-func (l *link) result(id string, status int) error {
-	return l.text(3, id, fmt.Sprintf(`{"elementId":%q,"statusCode":%d}`, id, status))
+func (l *wsConn) sendResult(id string, status int) error {
+	return l.sendText(3, id, fmt.Sprintf(`{"elementId":%q,"statusCode":%d}`, id, status))
 }
 
-// Start starts a worker. End it with Stop.
+// Start starts a worker. The caller must call Stop.
 func Start(c Config) *Worker {
 	ctx, stop := context.WithCancel(context.Background())
 	w := &Worker{Config: c, stop: stop, done: make(chan struct{})}
@@ -110,53 +119,53 @@ func Start(c Config) *Worker {
 	return w
 }
 
-// Stop closes the connection with 1000, and ends the worker.
+// Stop closes the connection with code 1000 and waits for the worker to exit.
 func (w *Worker) Stop() {
 	w.stop()
 	<-w.done
 }
 
-// Drop closes the connection without a close frame. The worker comes back.
+// Drop closes the connection without a close frame. The worker then reconnects.
 func (w *Worker) Drop() {
-	if l := w.link.Load(); l != nil {
+	if l := w.conn.Load(); l != nil {
 		_ = l.Close()
 	}
 }
 
-// Socket is the TCP connection of this moment.
-func (w *Worker) Socket() *net.TCPConn { return w.link.Load().NetConn().(*net.TCPConn) }
+// Socket returns the current TCP connection.
+func (w *Worker) Socket() *net.TCPConn { return w.conn.Load().NetConn().(*net.TCPConn) }
 
-// Send writes a message on the connection of this moment.
-func (w *Worker) Send(kind int, message []byte) error { return w.link.Load().send(kind, message) }
+// Send writes a WebSocket message on the current connection.
+func (w *Worker) Send(kind int, message []byte) error { return w.conn.Load().send(kind, message) }
 
-// Callback sends the result of an async call on the connection of this moment.
-func (w *Worker) Callback(id string, status int) error { return w.link.Load().result(id, status) }
+// Callback sends the result of an async call on the current connection.
+func (w *Worker) Callback(id string, status int) error { return w.conn.Load().sendResult(id, status) }
 
-// History so far.
+// History returns a snapshot of the worker's history.
 func (w *Worker) History() History {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.history
 }
 
-func (w *Worker) note(change func(*History)) {
+func (w *Worker) updateHistory(change func(*History)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change(&w.history)
 }
 
-func (w *Worker) fault(format string, args ...any) {
-	w.note(func(h *History) { h.Faults = append(h.Faults, fmt.Sprintf(format, args...)) })
+func (w *Worker) recordFault(format string, args ...any) {
+	w.updateHistory(func(h *History) { h.Faults = append(h.Faults, fmt.Sprintf(format, args...)) })
 }
 
-var buffers sync.Pool
+var writeBufferPool sync.Pool
 
-// connect serves one connection, and returns the code of its end.
+// connect dials and serves one connection. It returns the close code, or 0 if the dial failed.
 func (w *Worker) connect(ctx context.Context) (code int) {
 	url := w.URL()
 	dialer := websocket.Dialer{
 		NetDialContext:   (&net.Dialer{LocalAddr: &net.TCPAddr{IP: w.From}}).DialContext,
-		HandshakeTimeout: 10 * time.Second, WriteBufferPool: &buffers,
+		HandshakeTimeout: 10 * time.Second, WriteBufferPool: &writeBufferPool,
 	}
 	ws, _, err := dialer.DialContext(ctx, url, nil) //nolint:bodyclose // the WebSocket library closes the body
 	if err != nil {
@@ -169,35 +178,37 @@ func (w *Worker) connect(ctx context.Context) (code int) {
 		_ = ws.Close()
 	})()
 	ws.SetReadLimit(max(w.MaxMessage, 1<<20))
-	ws.SetCloseHandler(func(int, string) error { return nil }) // .NET answers no close frame
+	ws.SetCloseHandler(func(int, string) error { return nil }) // the .NET client does not echo close frames
 	pong := ws.PingHandler()
 	ws.SetPingHandler(func(data string) error {
-		w.unblocked()
+		w.waitUntilUnblocked()
 		return pong(data)
 	})
-	l := &link{Conn: ws}
-	w.link.Store(l)
+	l := &wsConn{Conn: ws}
+	w.conn.Store(l)
 	err = w.serve(l, url)
 	code = websocket.CloseAbnormalClosure
 	if closed, ok := errors.AsType[*websocket.CloseError](err); ok {
 		code = closed.Code
 	} else if errors.Is(err, websocket.ErrReadLimit) {
-		w.fault("a message was too large")
+		w.recordFault("a message was too large")
 	}
-	w.note(func(h *History) {
+	w.updateHistory(func(h *History) {
 		h.Connected, h.Closes = false, append(h.Closes, code)
 		if code == websocket.CloseGoingAway {
-			w.left = time.Now()
+			w.goingAwayAt = time.Now()
 		}
 	})
 	return code
 }
 
-func (w *Worker) unblocked() {
+func (w *Worker) waitUntilUnblocked() {
 	w.Blocked.Lock()
 	defer w.Blocked.Unlock()
 }
 
+// envelope is a JSON message from the edge. Type is 1 for the response to a registration, 2 for an async
+// call, 4 for an event and 6 for a pong.
 type envelope struct {
 	Type    int
 	Payload struct {
@@ -207,7 +218,7 @@ type envelope struct {
 	}
 }
 
-func (w *Worker) serve(l *link, url string) error {
+func (w *Worker) serve(l *wsConn, url string) error {
 	payload := fmt.Sprintf(`{"functionName":%q}`, w.Name)
 	if w.Configuration != "" {
 		payload = fmt.Sprintf(`{"functionName":%q,"configuration":%s}`, w.Name, w.Configuration)
@@ -215,57 +226,57 @@ func (w *Worker) serve(l *link, url string) error {
 	exchanges, registered := map[string]*Exchange{}, false
 	defer func() {
 		for _, x := range exchanges {
-			x.feed(nil)
+			x.appendBody(nil)
 		}
 	}()
-	_ = l.text(0, "c1", payload) // the read tells of a failure
+	_ = l.sendText(0, "c1", payload) // register; a failure shows up in the next read
 	for {
 		kind, message, err := l.ReadMessage()
 		if err != nil {
 			return err
 		}
-		w.unblocked()
+		w.waitUntilUnblocked()
 		m := envelope{Type: -1}
 		if kind == websocket.TextMessage {
 			if err := json.Unmarshal(message, &m); err != nil {
-				w.fault("no JSON: %v", err)
+				w.recordFault("invalid JSON: %v", err)
 			}
 		}
 		switch {
 		case !registered && m.Type != 1:
-			w.fault("a message came before the answer to the registration")
+			w.recordFault("a message arrived before the response to the registration")
 		case !registered && !m.Payload.Success:
-			w.note(func(h *History) { h.Refusal = m.Payload.Error })
+			w.updateHistory(func(h *History) { h.Refusal = m.Payload.Error })
 			return nil
 		case !registered:
 			registered = true
-			w.registered(url, m.Payload.ConnectionID)
+			w.recordRegistration(url, m.Payload.ConnectionID)
 		case kind == websocket.BinaryMessage:
-			w.frame(message, exchanges)
+			w.handleFrame(message, exchanges)
 		default:
-			w.text(l, &m)
+			w.handleText(l, &m)
 		}
 	}
 }
 
-func (w *Worker) registered(url, id string) {
+func (w *Worker) recordRegistration(url, id string) {
 	if len(id) != 32 {
-		w.fault("the connectionId is %q", id)
+		w.recordFault("the connectionId is %q", id)
 	}
-	w.note(func(h *History) {
+	w.updateHistory(func(h *History) {
 		h.Registered, h.Connected, h.URL = h.Registered+1, true, url
-		if !w.left.IsZero() {
-			h.Gaps, w.left = append(h.Gaps, time.Since(w.left)), time.Time{}
+		if !w.goingAwayAt.IsZero() {
+			h.Gaps, w.goingAwayAt = append(h.Gaps, time.Since(w.goingAwayAt)), time.Time{}
 		}
 	})
 }
 
-func (w *Worker) text(l *link, m *envelope) {
+func (w *Worker) handleText(l *wsConn, m *envelope) {
 	call := m.Payload.Call
 	switch m.Type {
 	case 2:
 		if call.ElementID == "" || call.Method == "" || call.Headers == nil {
-			w.fault("an async call lacks a member: %+v", call)
+			w.recordFault("an async call lacks a field: %+v", call)
 		}
 		go func() {
 			status := 500
@@ -273,7 +284,7 @@ func (w *Worker) text(l *link, m *envelope) {
 				status = w.Async(call)
 			}
 			if status != 202 {
-				_ = l.result(call.ElementID, status) // lost with the connection
+				_ = l.sendResult(call.ElementID, status) // the result is lost if the connection is gone
 			}
 		}()
 	case 4:
@@ -281,6 +292,6 @@ func (w *Worker) text(l *link, m *envelope) {
 			go w.Event(call)
 		}
 	case 6:
-		w.note(func(h *History) { h.Pongs++ })
+		w.updateHistory(func(h *History) { h.Pongs++ })
 	}
 }

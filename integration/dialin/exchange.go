@@ -10,25 +10,28 @@ import (
 	"github.com/gorilla/websocket"
 )
 
-// Exchange is a sync call. The handler reads the request's body from it, and writes the answer's body to it.
+// Exchange is a sync call in progress. The handler reads the request body from it and writes the response
+// body to it.
 type Exchange struct {
 	Call
 	// Cancelled is closed when the edge has cancelled the call.
 	Cancelled chan struct{}
-	// Mute leaves out the end of the answer, as older clients do after a failure.
+	// Mute omits the frame that ends the response, as older clients do after a failure.
 	Mute bool
 
 	worker  *Worker
 	id      string
 	started bool
 
-	mu     sync.Mutex
-	more   *sync.Cond
-	chunks [][]byte
-	ended  bool
+	mu          sync.Mutex
+	bodyChanged *sync.Cond
+	chunks      [][]byte
+	bodyEnded   bool
 }
 
-// Frame makes a binary message.
+// Frame encodes a binary message: the kind, a call id of 36 bytes, a flag byte, the payload's length and the
+// payload. The kinds 0x10, 0x11 and 0x12 are the start, a chunk and the end of a request; 0x20, 0x21 and 0x22
+// are the same for a response; 0x30 cancels the call.
 func Frame(kind byte, id string, payload []byte) []byte {
 	frame := fmt.Appendf(append(make([]byte, 0, 42+len(payload)), kind), "%-36s\x00", id)
 	if kind == 0x22 {
@@ -38,31 +41,31 @@ func Frame(kind byte, id string, payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(frame, uint32(len(payload))), payload...)
 }
 
-func (w *Worker) frame(message []byte, exchanges map[string]*Exchange) {
+func (w *Worker) handleFrame(message []byte, exchanges map[string]*Exchange) {
 	if len(message) < 42 || int(binary.BigEndian.Uint32(message[38:])) != len(message)-42 ||
 		(message[0] == 0x12) != (message[37] == 1) {
-		w.fault("a wrong frame: %.50q", message)
+		w.recordFault("invalid frame: %.50q", message)
 		return
 	}
 	id, payload := string(message[1:37]), message[42:]
 	switch x := exchanges[id]; {
 	case message[0] == 0x10:
 		x = &Exchange{worker: w, id: id, Cancelled: make(chan struct{})}
-		x.more, exchanges[id] = sync.NewCond(&x.mu), x
+		x.bodyChanged, exchanges[id] = sync.NewCond(&x.mu), x
 		if err := json.Unmarshal(payload, &x.Call); err != nil {
-			w.fault("the start of a call is no JSON: %v", err)
+			w.recordFault("invalid JSON in the start frame of a call: %v", err)
 		}
 		go x.run()
 	case x == nil:
 	case message[0] == 0x11:
-		x.feed(payload)
+		x.appendBody(payload)
 	case message[0] == 0x30:
 		close(x.Cancelled)
 		delete(exchanges, id)
-		x.feed(nil)
+		x.appendBody(nil)
 	default:
-		x.feed(nil)
-		if x.Path != "wait" { // only such a call is remembered for its cancel
+		x.appendBody(nil)
+		if x.Path != "wait" { // only calls to "wait" are kept, so that they can be cancelled
 			delete(exchanges, id)
 		}
 	}
@@ -80,25 +83,26 @@ func (x *Exchange) run() {
 	}
 }
 
-// feed adds to the body; nil ends the body. A cancel and a lost connection look like a normal end.
-func (x *Exchange) feed(chunk []byte) {
+// appendBody adds a chunk to the request body; nil ends the body. To the handler, a cancellation or a lost
+// connection looks like a normal end.
+func (x *Exchange) appendBody(chunk []byte) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.ended = chunk == nil
-	if !x.ended {
+	x.bodyEnded = chunk == nil
+	if !x.bodyEnded {
 		x.chunks = append(x.chunks, chunk)
 	}
-	x.more.Signal()
+	x.bodyChanged.Signal()
 }
 
 func (x *Exchange) Read(p []byte) (int, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for len(x.chunks) == 0 {
-		if x.ended {
+		if x.bodyEnded {
 			return 0, io.EOF
 		}
-		x.more.Wait()
+		x.bodyChanged.Wait()
 	}
 	n := copy(p, x.chunks[0])
 	x.chunks[0] = x.chunks[0][n:]
@@ -108,12 +112,12 @@ func (x *Exchange) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Send writes a frame of this call on the worker's connection of this moment, which may be a new one.
+// Send writes a frame for this call on the worker's current connection, which may be newer than the call.
 func (x *Exchange) Send(kind byte, payload []byte) error {
 	return x.worker.Send(websocket.BinaryMessage, Frame(kind, x.id, payload))
 }
 
-// Start sends the status and the headers, which are JSON. Only the first Start counts.
+// Start sends the response's status and its headers, given as JSON. Calls after the first do nothing.
 func (x *Exchange) Start(status int, headers string) {
 	if !x.started {
 		x.started = true
@@ -121,7 +125,7 @@ func (x *Exchange) Start(status int, headers string) {
 	}
 }
 
-// Write sends p as one message, however large p is.
+// Write sends p as a single message, regardless of its size.
 func (x *Exchange) Write(p []byte) (int, error) {
 	x.Start(200, "{}")
 	return len(p), x.Send(0x21, p)

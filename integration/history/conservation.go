@@ -11,25 +11,26 @@ import (
 	"strings"
 )
 
-// Counts of one function, as one queue node exports them.
+// Counts holds the async call counters of one function, as exported by one queue node.
 type Counts struct {
 	Accepted, Redriven, Succeeded, Dead, Cancelled, Queued, Running, Waiting float64
 }
 
-// Holds is the law: what came in is what ended and what is there.
-func (c Counts) Holds() bool {
+// IsConserved reports whether the counters balance: every call that was accepted or redriven has either
+// finished or is still in the queue.
+func (c Counts) Holds /*→IsConserved*/ () bool {
 	return c.Accepted+c.Redriven == c.Succeeded+c.Dead+c.Cancelled+c.Queued+c.Running+c.Waiting
 }
 
-// Unfinished calls.
+// Unfinished returns the number of calls that are queued, running or waiting.
 func (c Counts) Unfinished() float64 { return c.Queued + c.Running + c.Waiting }
 
-// Counters is what one queue node says at one moment.
+// Counters is a snapshot of one queue node's metrics.
 type Counters struct {
 	Node      string
-	Applied   float64 // Raft index at which the rest is true
+	Applied   float64 // Raft index at which the snapshot was taken
 	Functions map[string]Counts
-	// Hash of the replicated state at Applied; empty on a node that exports none.
+	// Hash is the hash of the replicated state at Applied. It is empty if the node exports none.
 	Hash string
 }
 
@@ -38,18 +39,18 @@ const (
 	hashMetric    = "slimfaas_queue_state_hash"
 )
 
-// ParseCounters reads the text of a queue node's /metrics.
+// ParseCounters parses the text of a queue node's /metrics.
 func ParseCounters(node string, text io.Reader) (Counters, error) {
 	c := Counters{Node: node, Functions: map[string]Counts{}}
 	found := false
 	lines := bufio.NewScanner(text)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
-		head, number, ok := strings.Cut(lines.Text(), " ")
-		if !ok || strings.HasPrefix(head, "#") {
+		series, number, ok := strings.Cut(lines.Text(), " ")
+		if !ok || strings.HasPrefix(series, "#") {
 			continue
 		}
-		name, labels, _ := strings.Cut(head, "{")
+		name, labels, _ := strings.Cut(series, "{")
 		switch {
 		case name == hashMetric:
 			c.Hash = labels + " " + number
@@ -71,7 +72,7 @@ func ParseCounters(node string, text io.Reader) (Counters, error) {
 		}
 		function, _, _ = strings.Cut(function, `"`)
 		f := c.Functions[function]
-		if field := f.field(name); field != nil {
+		if field := f.fieldFor(name); field != nil {
 			*field = value
 			c.Functions[function] = f
 		}
@@ -79,7 +80,7 @@ func ParseCounters(node string, text io.Reader) (Counters, error) {
 	if err := lines.Err(); err != nil {
 		return c, fmt.Errorf("reading the metrics of %s: %w", node, err)
 	}
-	// A function without calls is the same as one that a node does not know yet.
+	// Treat a function without calls like one that the node does not know yet.
 	maps.DeleteFunc(c.Functions, func(_ string, counts Counts) bool { return counts == Counts{} })
 	if !found {
 		return c, fmt.Errorf("the metrics of %s have no %s", node, appliedMetric)
@@ -87,7 +88,7 @@ func ParseCounters(node string, text io.Reader) (Counters, error) {
 	return c, nil
 }
 
-func (c *Counts) field(metric string) *float64 {
+func (c *Counts) fieldFor(metric string) *float64 {
 	switch metric {
 	case "slimfaas_async_accepted_total":
 		return &c.Accepted
@@ -109,12 +110,13 @@ func (c *Counts) field(metric string) *float64 {
 	return nil
 }
 
-// ErrApart says that the nodes are not at one index, so nothing can be said yet. Ask again.
-var ErrApart = errors.New("the nodes are at different indexes")
+// ErrIndexMismatch means that the nodes have applied different indexes, so their counters cannot be compared
+// yet. The caller should read them again.
+var ErrApart = /*→ErrIndexMismatch*/ errors.New("the nodes are at different indexes")
 
-// Agree checks that all nodes are at one applied index, that the law holds there for every function, and that the nodes say the
-// same.
-func Agree(nodes []Counters) error {
+// CheckAgreement checks that all nodes are at the same applied index, that the counters of every function
+// balance, and that all nodes report the same counters and state hash.
+func Agree /*→CheckAgreement*/ (nodes []Counters) error {
 	for _, n := range nodes {
 		if n.Applied != nodes[0].Applied {
 			return fmt.Errorf("%s at %.0f, %s at %.0f: %w", nodes[0].Node, nodes[0].Applied, n.Node, n.Applied, ErrApart)
@@ -128,7 +130,7 @@ func Agree(nodes []Counters) error {
 			}
 		}
 		if !maps.Equal(n.Functions, nodes[0].Functions) {
-			errs = append(errs, fmt.Errorf("at index %.0f %s says %+v and %s says %+v", n.Applied, nodes[0].Node, nodes[0].Functions, n.Node, n.Functions))
+			errs = append(errs, fmt.Errorf("at index %.0f %s reports %+v and %s reports %+v", n.Applied, nodes[0].Node, nodes[0].Functions, n.Node, n.Functions))
 		}
 		if n.Hash != nodes[0].Hash {
 			errs = append(errs, fmt.Errorf("at index %.0f the state of %s has hash %s, that of %s %s", n.Applied, nodes[0].Node, nodes[0].Hash, n.Node, n.Hash))

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestLedgerTellsWhatWasNotKept(t *testing.T) {
+func TestCheckReportsLostAndUnexpectedRequests(t *testing.T) {
 	t.Parallel()
 	var l Ledger
 	for _, a := range []Attempt{{"kept", "1", OK}, {"lost", "2", OK}, {"refused", "", None}, {"untrue", "", None}, {"gone", "3", Unknown}, {"came", "4", Unknown}} {
@@ -40,7 +40,7 @@ slimfaas_async_cancelled_total{function="other"} 2
 slimfaas_queue_applied_index 77
 `
 
-func TestNodesAgree(t *testing.T) {
+func TestAgreementComparesCountersOfNodes(t *testing.T) {
 	t.Parallel()
 	read := func(node, text string) Counters {
 		t.Helper()
@@ -58,8 +58,8 @@ func TestNodesAgree(t *testing.T) {
 		t.Error(err)
 	}
 	for name, change := range map[string][2]string{
-		"law broken":       {`_dead_total{function="work"} 1`, `_dead_total{function="work"} 2`},
-		"another function": {`function="other"`, `function="mother"`},
+		"counters do not balance": {`_dead_total{function="work"} 1`, `_dead_total{function="work"} 2`},
+		"another function":        {`function="other"`, `function="mother"`},
 	} {
 		if err := Agree([]Counters{a, read("b", strings.ReplaceAll(metrics, change[0], change[1]))}); err == nil || errors.Is(err, ErrApart) {
 			t.Errorf("%s: %v", name, err)
@@ -69,32 +69,32 @@ func TestNodesAgree(t *testing.T) {
 		t.Errorf("different indexes: %v", err)
 	}
 	if _, err := ParseCounters("c", strings.NewReader("slimfaas_async_queued{function=\"work\"} 1\n")); err == nil {
-		t.Error("metrics without an index were taken")
+		t.Error("metrics without an applied index were accepted")
 	}
 }
 
-func TestRegisterHistories(t *testing.T) {
+func TestRecorderChecksLinearizability(t *testing.T) {
 	t.Parallel()
-	at := func(kind Kind, seen Seen, from, to int) Op {
+	op := func(kind Kind, seen Seen, from, to int) Op {
 		return Op{Kind: kind, Seen: seen, Call: time.Duration(from), Return: time.Duration(to)}
 	}
 	for name, c := range map[string]struct {
 		ops  []Op
 		want bool
 	}{
-		"a life":                        {[]Op{at(Read, Absent, 1, 2), at(Accept, Done, 3, 4), at(Read, Queued, 5, 6), at(Cancel, Done, 7, 8), at(Accept, Done, 9, 10), at(Read, Cancelled, 11, 12)}, true},
-		"stale read of nothing":         {[]Op{at(Accept, Done, 1, 2), at(Read, Absent, 3, 4)}, false},
-		"stale read after a cancel":     {[]Op{at(Accept, Done, 1, 2), at(Cancel, Done, 3, 4), at(Read, Queued, 5, 6)}, false},
-		"read beside the write":         {[]Op{at(Accept, Done, 1, 10), at(Read, Absent, 2, 3), at(Read, Queued, 4, 5)}, true},
-		"reads that go back":            {[]Op{at(Accept, Done, 1, 10), at(Read, Queued, 2, 3), at(Read, Absent, 4, 5)}, false},
-		"unknown, done later":           {[]Op{at(Accept, Perhaps, 1, 2), at(Read, Absent, 3, 4), at(Read, Queued, 5, 6)}, true},
-		"unknown, never done":           {[]Op{at(Accept, Perhaps, 1, 2), at(Read, Absent, 3, 4), at(Read, Absent, 5, 6)}, true},
-		"unknown, done and undone":      {[]Op{at(Accept, Perhaps, 1, 2), at(Read, Queued, 3, 4), at(Read, Absent, 5, 6)}, false},
-		"nobody asked":                  {[]Op{at(Read, Queued, 1, 2)}, false},
-		"two cancels, both done":        {[]Op{at(Accept, Done, 1, 2), at(Cancel, Done, 3, 4), at(Cancel, Done, 5, 6)}, false},
-		"cancel finds it cancelled":     {[]Op{at(Accept, Done, 1, 2), at(Cancel, Done, 3, 4), at(Cancel, Cancelled, 5, 6)}, true},
-		"cancel finds nothing, wrong":   {[]Op{at(Accept, Done, 1, 2), at(Cancel, Absent, 3, 4)}, false},
-		"cancel finds nothing, rightly": {[]Op{at(Cancel, Absent, 1, 2), at(Accept, Done, 3, 4)}, true},
+		"full lifecycle":                 {[]Op{op(Read, Absent, 1, 2), op(Accept, Done, 3, 4), op(Read, Queued, 5, 6), op(Cancel, Done, 7, 8), op(Accept, Done, 9, 10), op(Read, Cancelled, 11, 12)}, true},
+		"stale read of nothing":          {[]Op{op(Accept, Done, 1, 2), op(Read, Absent, 3, 4)}, false},
+		"stale read after a cancel":      {[]Op{op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Read, Queued, 5, 6)}, false},
+		"read concurrent with write":     {[]Op{op(Accept, Done, 1, 10), op(Read, Absent, 2, 3), op(Read, Queued, 4, 5)}, true},
+		"reads go back in time":          {[]Op{op(Accept, Done, 1, 10), op(Read, Queued, 2, 3), op(Read, Absent, 4, 5)}, false},
+		"unknown, done later":            {[]Op{op(Accept, Perhaps, 1, 2), op(Read, Absent, 3, 4), op(Read, Queued, 5, 6)}, true},
+		"unknown, never done":            {[]Op{op(Accept, Perhaps, 1, 2), op(Read, Absent, 3, 4), op(Read, Absent, 5, 6)}, true},
+		"unknown, done and undone":       {[]Op{op(Accept, Perhaps, 1, 2), op(Read, Queued, 3, 4), op(Read, Absent, 5, 6)}, false},
+		"read of a call never submitted": {[]Op{op(Read, Queued, 1, 2)}, false},
+		"two cancels, both done":         {[]Op{op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Cancel, Done, 5, 6)}, false},
+		"cancel finds it cancelled":      {[]Op{op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Cancel, Cancelled, 5, 6)}, true},
+		"cancel misses an accepted call": {[]Op{op(Accept, Done, 1, 2), op(Cancel, Absent, 3, 4)}, false},
+		"cancel before accept":           {[]Op{op(Cancel, Absent, 1, 2), op(Accept, Done, 3, 4)}, true},
 	} {
 		r := NewRecorder()
 		for _, o := range c.ops {

@@ -1,6 +1,10 @@
-// Package history decides after a fault test whether the promises were kept. It keeps what clients asked and were told (the
-// ledger), what was seen of it, and the invocations and returns of register-like operations, outside everything that is
-// being harmed. It knows nothing of processes: package cluster does the harm.
+// Package history checks, after a fault test, that the system kept its guarantees.
+//
+// It offers three checks. A Ledger lists the requests that clients sent and the outcome that each client was
+// given; Check compares it with what was actually delivered. Recorder and Values record concurrent operations
+// and check that they are linearizable. CheckAgreement compares the counters of the queue nodes.
+//
+// All records are kept in the test process, out of reach of the faults, which package cluster injects.
 package history
 
 import (
@@ -10,20 +14,20 @@ import (
 	"sync"
 )
 
-// Outcome is what a client was told about one request.
+// Outcome is the result of a request as reported to its client.
 type Outcome string
 
-// Outcomes. The zero value is none of them and is reported as untrue.
+// The possible outcomes. Check reports any other value, including the zero value, under Report.Untrue.
 const (
-	OK      Outcome = "ok"      // accepted: it must be seen
-	None    Outcome = "none"    // nothing was handed over: it must not be seen
-	Unknown Outcome = "unknown" // either
+	OK      Outcome = "ok"      // accepted: the request must be delivered
+	None    Outcome = "none"    // rejected: the request must not be delivered
+	Unknown Outcome = "unknown" // the request may or may not be delivered
 )
 
-// Attempt is one line of the ledger: one key, which is never used for two requests, and the answer.
+// Attempt is one entry of a Ledger: a request, identified by a unique key, and its outcome.
 type Attempt struct {
 	Key     string
-	ID      string // SlimFaas-Element-Id of a 202, or of an unknown outcome; for messages
+	ID      string // SlimFaas-Element-Id of the response, if any; used in error messages
 	Outcome Outcome
 }
 
@@ -33,40 +37,40 @@ type Ledger struct {
 	attempts []Attempt // guarded by mu
 }
 
-// Add one attempt, once its outcome is known.
+// Add appends an attempt whose outcome is known.
 func (l *Ledger) Add(a Attempt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.attempts = append(l.attempts, a)
 }
 
-// Attempts so far.
+// Attempts returns a copy of the attempts added so far.
 func (l *Ledger) Attempts() []Attempt {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.attempts)
 }
 
-// Report says how a ledger and what was seen fit together.
+// Report is the result of comparing a ledger with the observed deliveries.
 type Report struct {
 	OK, None, Unknown int
-	// UnknownSeen are those of the unknown ones that happened.
+	// UnknownSeen counts the attempts with an unknown outcome that were delivered.
 	UnknownSeen int
-	// Again counts sightings beyond the first of each key: deliveries repeated, not records (of which there is one per key).
+	// Again counts repeated deliveries, that is, all but the first delivery of each key.
 	Again int
 
-	Lost       []string // answered ok and never seen
-	Untrue     []string // answered none and seen
-	Unexpected []string // seen and never asked for
+	Lost       []string // accepted but never delivered
+	Untrue     []string // rejected but delivered
+	Unexpected []string // delivered but never requested
 }
 
-// Check holds a ledger against what was seen: how often each key was. Duplicates are counted, not judged: how many a test
-// allows depends on what it killed.
+// Check compares attempts with seen, the number of deliveries by key. Repeated deliveries are counted but are
+// not errors, because the acceptable number depends on what the test killed.
 func Check(attempts []Attempt, seen map[string]int) Report {
 	var r Report
-	asked := make(map[string]bool, len(attempts))
+	requested := make(map[string]bool, len(attempts))
 	for _, a := range attempts {
-		asked[a.Key] = true
+		requested[a.Key] = true
 		n := seen[a.Key]
 		switch a.Outcome {
 		case OK:
@@ -89,7 +93,7 @@ func Check(attempts []Attempt, seen map[string]int) Report {
 		}
 	}
 	for key, n := range seen {
-		if !asked[key] {
+		if !requested[key] {
 			r.Unexpected = append(r.Unexpected, key)
 		}
 		r.Again += max(0, n-1)
@@ -98,25 +102,25 @@ func Check(attempts []Attempt, seen map[string]int) Report {
 	return r
 }
 
-// Err is nil when nothing was lost, untrue or unexpected.
+// Err returns an error if Lost, Untrue or Unexpected has any entry.
 func (r Report) Err() error {
 	if len(r.Lost)+len(r.Untrue)+len(r.Unexpected) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s: lost %s; answered `none` and done %s; never asked for %s", r, some(r.Lost), some(r.Untrue), some(r.Unexpected))
+	return fmt.Errorf("%s: lost %s; rejected but delivered %s; never requested %s", r, abbreviate(r.Lost), abbreviate(r.Untrue), abbreviate(r.Unexpected))
 }
 
-// String is one line of figures.
+// String returns a one-line summary.
 func (r Report) String() string {
 	return fmt.Sprintf("ledger: %d ok, %d refused, %d unknown (%d of them done); lost %d, untrue %d, unexpected %d, again %d",
 		r.OK, r.None, r.Unknown, r.UnknownSeen, len(r.Lost), len(r.Untrue), len(r.Unexpected), r.Again)
 }
 
-// some of a list, so that a message about thousands can be read.
-func some(list []string) string {
-	const most = 5
-	if len(list) <= most {
+// abbreviate formats the first few items of a list, so that an error about thousands of keys stays readable.
+func abbreviate(list []string) string {
+	const maxShown = 5
+	if len(list) <= maxShown {
 		return "[" + strings.Join(list, " ") + "]"
 	}
-	return fmt.Sprintf("[%s … %d more]", strings.Join(list[:most], " "), len(list)-most)
+	return fmt.Sprintf("[%s … %d more]", strings.Join(list[:maxShown], " "), len(list)-maxShown)
 }

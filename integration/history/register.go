@@ -8,32 +8,34 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Kind of an operation on one call, seen as a register.
+// Kind is the type of an operation on an async call. The call is modelled as a register that holds the call's
+// state.
 type Kind uint8
 
-// Kinds.
+// The types of operation.
 const (
-	Accept Kind = iota + 1 // absent → queued; on anything else it changes nothing
+	Accept Kind = iota + 1 // absent → queued; no effect in any other state
 	Cancel                 // queued → cancelled
 	Read
 )
 
-// Seen is what an operation found. As the state of a call it is Absent, Queued or Cancelled: a call that nobody delivers is in no
-// other.
+// Seen is the result of an operation. Absent, Queued and Cancelled are also the only states of the modelled
+// call, because the tests use calls that are never delivered.
 type Seen uint8
 
-// What operations find.
+// The results of an operation.
 const (
 	Absent Seen = iota
 	Queued
 	Cancelled
-	// Done: the operation was carried out, whatever the state was before (accept), or changed it (cancel).
+	// Done means that an accept succeeded, whatever the previous state, or that a cancel changed the state.
 	Done
-	// Perhaps: the outcome is unknown. It may be carried out at any time after it was asked for, or never.
-	Perhaps
+	// Indeterminate means that the outcome is unknown. The operation may take effect at any time after its
+	// invocation, or never.
+	Perhaps /*→Indeterminate*/
 )
 
-// Op is one operation with the times of its invocation and return, since the recorder began.
+// Op is one operation. Call and Return are the times of its invocation and return on the recorder's clock.
 type Op struct {
 	Client       int
 	Key          string
@@ -48,46 +50,47 @@ func (o Op) String() string {
 	return fmt.Sprintf("%s → %s [client %d, %v to %v]", kinds[o.Kind], seen[o.Seen], o.Client, o.Call, o.Return)
 }
 
-// Recorder takes down operations; safe for concurrent use. Make it with NewRecorder.
+// Recorder records operations on async calls. It is safe for concurrent use. Create one with NewRecorder.
 type Recorder struct {
-	began time.Time
+	start time.Time
 
-	mu  sync.Mutex
-	ops map[string][]Op // guarded by mu; by key
-	n   int             // guarded by mu
+	mu     sync.Mutex
+	ops    map[string][]Op // guarded by mu; by key
+	numOps int             // guarded by mu
 }
 
-// NewRecorder begins now.
-func NewRecorder() *Recorder { return &Recorder{began: time.Now(), ops: map[string][]Op{}} }
+// NewRecorder returns a Recorder whose clock starts now.
+func NewRecorder() *Recorder { return &Recorder{start: time.Now(), ops: map[string][]Op{}} }
 
-// Now is the time on the recorder's clock, which is monotonic.
-func (r *Recorder) Now() time.Duration { return time.Since(r.began) }
+// Now returns the time on the recorder's monotonic clock.
+func (r *Recorder) Now() time.Duration { return time.Since(r.start) }
 
-// Add an operation. A read without an answer says nothing and is not added by its caller.
+// Add records an operation. Callers leave out reads that failed, because those carry no information.
 func (r *Recorder) Add(o Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ops[o.Key] = append(r.ops[o.Key], o)
-	r.n++
+	r.numOps++
 }
 
-// Size is how many operations on how many keys there are.
+// Size returns the number of recorded operations and of distinct keys.
 func (r *Recorder) Size() (ops, keys int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.n, len(r.ops)
+	return r.numOps, len(r.ops)
 }
 
-// perKeyLimit bounds the search on one key. A key that is not decided in that time is an error: it has too many operations.
-const perKeyLimit = 60 * time.Second
+// perKeyTimeout bounds the linearizability search for one key. A timeout is reported as an error, because it
+// means that the key has too many operations.
+const perKeyTimeout = 60 * time.Second
 
-// Linearizable searches for an order of the operations of each key that a single call could have gone through, and in which
-// nothing returns before it was asked for.
+// Linearizable returns an error unless the operations on each key have an order that is valid for a single
+// call and consistent with their invocation and return times.
 func (r *Recorder) Linearizable() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for key, ops := range r.ops {
-		switch check(ops) {
+		switch checkKey(ops) {
 		case porcupine.Illegal:
 			text := ""
 			for _, o := range ops {
@@ -95,13 +98,13 @@ func (r *Recorder) Linearizable() error {
 			}
 			return fmt.Errorf("the history of call %x is not linearizable:%s", key, text)
 		case porcupine.Unknown:
-			return fmt.Errorf("the history of call %x (%d operations) was not decided in %v", key, len(ops), perKeyLimit)
+			return fmt.Errorf("the history of call %x (%d operations) was not decided in %v", key, len(ops), perKeyTimeout)
 		}
 	}
 	return nil
 }
 
-func check(ops []Op) porcupine.CheckResult {
+func checkKey(ops []Op) porcupine.CheckResult {
 	end := time.Duration(0)
 	for _, o := range ops {
 		end = max(end, o.Return)
@@ -110,15 +113,15 @@ func check(ops []Op) porcupine.CheckResult {
 	for _, o := range ops {
 		e := porcupine.Operation{ClientId: o.Client, Input: o.Kind, Output: o.Seen, Call: int64(o.Call), Return: int64(o.Return)}
 		if o.Seen == Perhaps {
-			e.Return = int64(end) + 1 // it may still happen when all others have returned
+			e.Return = int64(end) + 1 // it may take effect after all others have returned
 		}
 		events = append(events, e)
 	}
-	return porcupine.CheckOperationsTimeout(register, events, perKeyLimit)
+	return porcupine.CheckOperationsTimeout(callModel, events, perKeyTimeout)
 }
 
-// register is the life of one call that nobody delivers.
-var register = (&porcupine.NondeterministicModel{
+// callModel is the state machine of one async call that is never delivered.
+var callModel = (&porcupine.NondeterministicModel{
 	Init: func() []any { return []any{Absent} },
 	Step: func(state, input, output any) []any {
 		from, seen := state.(Seen), output.(Seen)

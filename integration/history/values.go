@@ -9,10 +9,10 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Verb is what a request does to a value of /data.
+// Verb is the type of a request to a value in the /data API.
 type Verb uint8
 
-// Verbs.
+// The types of request. Count increments the value.
 const (
 	Get Verb = iota
 	Put
@@ -21,32 +21,34 @@ const (
 	Delete
 )
 
-// Access is one request about a value, with its answer.
+// Access is one request to a value, together with its response.
 type Access struct {
 	Verb    Verb
-	Value   string // that Put or Swap writes, or that Get or Count was answered
+	Value   string // the value written by Put or Swap, or returned by Get or Count
 	IfMatch uint64
-	// Status is 200, 204, 404 or 412. 0: the outcome is unknown, so the write may happen at any later time, or never.
+	// Status is 200, 204, 404 or 412, or 0 if the outcome is unknown. In that case the write may take effect
+	// at any later time, or never.
 	Status int
 	ETag   uint64
 }
 
-// Values takes down the requests about values that are numbers; safe for concurrent use. Make it with NewValues.
+// Values records requests to numeric values in the /data API. It is safe for concurrent use. Create one with
+// NewValues.
 type Values struct {
-	began time.Time
+	start time.Time
 
 	mu   sync.Mutex
 	byID map[string][]porcupine.Operation // guarded by mu
 }
 
-// NewValues begins now.
+// NewValues returns an empty history whose clock starts now.
 func NewValues() *Values {
-	return &Values{began: time.Now(), byID: map[string][]porcupine.Operation{}}
+	return &Values{start: time.Now(), byID: map[string][]porcupine.Operation{}}
 }
 
-// Add takes down a request that began at this time and has just ended.
-func (v *Values) Add(id string, a Access, began time.Time) {
-	op := porcupine.Operation{Input: a, Call: int64(began.Sub(v.began)), Return: int64(time.Since(v.began))}
+// Add records a request that started at the given time and has just finished.
+func (v *Values) Add(id string, a Access, start time.Time) {
+	op := porcupine.Operation{Input: a, Call: int64(start.Sub(v.start)), Return: int64(time.Since(v.start))}
 	if a.Status == 0 {
 		op.Return = int64(24 * time.Hour)
 	}
@@ -55,35 +57,37 @@ func (v *Values) Add(id string, a Access, began time.Time) {
 	v.byID[id] = append(v.byID[id], op)
 }
 
-// Linearizable searches for an order of each id's requests that a single value could have gone through.
+// Linearizable returns an error unless the requests to each id have an order that is valid for a single
+// value.
 func (v *Values) Linearizable() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for id, ops := range v.byID {
-		if result := porcupine.CheckOperationsTimeout(value, ops, perKeyLimit); result != porcupine.Ok {
-			return fmt.Errorf("the %d requests about %s fit into no order: %s", len(ops), id, result)
+		if result := porcupine.CheckOperationsTimeout(valueModel, ops, perKeyTimeout); result != porcupine.Ok {
+			return fmt.Errorf("the %d requests to %s are not linearizable: %s", len(ops), id, result)
 		}
 	}
 	return nil
 }
 
-// version is the state of a value.
-type version struct {
-	value string // empty: there is none
-	etag  uint64 // of the last write whose answer came
-	newer bool   // a write of unknown outcome followed, and nobody has seen its ETag yet
+// valueState is the modelled state of a value.
+type valueState struct {
+	value       string // empty if the value does not exist
+	etag        uint64 // ETag of the last acknowledged write
+	etagUnknown bool   // a write with an unknown outcome followed, and its ETag has not been observed
 }
 
-// shows says whether an answer may have this ETag for the value, and returns what is known then.
-func (v version) shows(etag uint64) (version, bool) {
+// observeETag reports whether a response may carry etag in this state, and returns the state after that
+// observation.
+func (v valueState) observeETag(etag uint64) (valueState, bool) {
 	if v.value == "" {
 		return v, etag == 0
 	}
-	return version{value: v.value, etag: etag}, etag == v.etag && !v.newer || etag > v.etag && v.newer
+	return valueState{value: v.value, etag: etag}, etag == v.etag && !v.etagUnknown || etag > v.etag && v.etagUnknown
 }
 
-// after returns the value that a write leaves.
-func (v version) after(a Access) string {
+// valueAfter returns the value that results from the write a.
+func (v valueState) valueAfter(a Access) string {
 	switch a.Verb {
 	case Count:
 		n, _ := strconv.Atoi(v.value)
@@ -95,23 +99,24 @@ func (v version) after(a Access) string {
 	return a.Value
 }
 
-var value = (&porcupine.NondeterministicModel{
-	Init: func() []any { return []any{version{}} },
+// valueModel is the state machine of one value.
+var valueModel = (&porcupine.NondeterministicModel{
+	Init: func() []any { return []any{valueState{}} },
 	Step: func(state, input, _ any) []any {
-		v, a := state.(version), input.(Access)
-		_, matches := v.shows(a.IfMatch)
-		may := a.Verb != Swap || matches
-		seen, fits := v.shows(a.ETag)
+		v, a := state.(valueState), input.(Access)
+		_, matches := v.observeETag(a.IfMatch)
+		allowed := a.Verb != Swap || matches
+		seen, etagValid := v.observeETag(a.ETag)
 		switch {
-		case a.Verb == Get && fits && a.Value == v.value, a.Status == 412 && fits && a.ETag != a.IfMatch:
+		case a.Verb == Get && etagValid && a.Value == v.value, a.Status == 412 && etagValid && a.ETag != a.IfMatch:
 			return []any{seen}
 		case a.Verb == Get, a.Status == 412:
-		case a.Status == 0 && may:
-			return []any{v, version{value: v.after(a), etag: v.etag, newer: true}}
+		case a.Status == 0 && allowed:
+			return []any{v, valueState{value: v.valueAfter(a), etag: v.etag, etagUnknown: true}}
 		case a.Status == 0:
 			return []any{v}
-		case may && a.ETag > v.etag && v.after(a) == a.Value:
-			return []any{version{value: a.Value, etag: a.ETag}}
+		case allowed && a.ETag > v.etag && v.valueAfter(a) == a.Value:
+			return []any{valueState{value: a.Value, etag: a.ETag}}
 		}
 		return nil
 	},

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Each history is a sequence of requests, one after the other.
-func TestTheOrderOfValuesFindsFaults(t *testing.T) {
+// The requests of each history are sequential.
+func TestValuesChecksLinearizability(t *testing.T) {
 	t.Parallel()
 	put := Access{Verb: Put, Value: "5", Status: 200, ETag: 3}
 	got := func(value string, etag uint64) Access {
@@ -19,16 +19,16 @@ func TestTheOrderOfValuesFindsFaults(t *testing.T) {
 		history []Access
 		legal   bool
 	}{
-		"a count":                 {[]Access{put, {Verb: Count, Value: "6", Status: 200, ETag: 4}, got("6", 4)}, true},
-		"a count that is doubled": {[]Access{put, {Verb: Count, Value: "7", Status: 200, ETag: 4}}, false},
-		"an old read":             {[]Access{put, swap(3, 200, 8), got("5", 3)}, false},
-		"a lost write":            {[]Access{put, {Verb: Get, Status: 404}}, false},
-		"a swap over another":     {[]Access{put, swap(2, 200, 8)}, false},
-		"a swap that is refused":  {[]Access{put, swap(2, 412, 3), got("5", 3)}, true},
-		"a refusal without cause": {[]Access{put, swap(3, 412, 3)}, false},
-		"an ETag that shrinks":    {[]Access{put, {Verb: Delete, Status: 204, ETag: 2}}, false},
-		"a doubt that came late":  {[]Access{put, {Verb: Count}, got("5", 3), got("6", 7), got("6", 7)}, true},
-		"a doubt that came twice": {[]Access{put, {Verb: Count}, got("7", 7)}, false},
+		"increment":                   {[]Access{put, {Verb: Count, Value: "6", Status: 200, ETag: 4}, got("6", 4)}, true},
+		"increment applied twice":     {[]Access{put, {Verb: Count, Value: "7", Status: 200, ETag: 4}}, false},
+		"stale read":                  {[]Access{put, swap(3, 200, 8), got("5", 3)}, false},
+		"a lost write":                {[]Access{put, {Verb: Get, Status: 404}}, false},
+		"swap with a wrong ETag":      {[]Access{put, swap(2, 200, 8)}, false},
+		"a swap that is refused":      {[]Access{put, swap(2, 412, 3), got("5", 3)}, true},
+		"412 despite a matching ETag": {[]Access{put, swap(3, 412, 3)}, false},
+		"an ETag that shrinks":        {[]Access{put, {Verb: Delete, Status: 204, ETag: 2}}, false},
+		"unknown write applied late":  {[]Access{put, {Verb: Count}, got("5", 3), got("6", 7), got("6", 7)}, true},
+		"unknown write applied twice": {[]Access{put, {Verb: Count}, got("7", 7)}, false},
 	} {
 		v := NewValues()
 		for i, a := range c.history {

@@ -1,19 +1,32 @@
-// Command recorder is the function of the integration tests. It appends every request to a file before it answers, so that a
-// test can count calls across deaths of anything.
+// Command recorder is the function that the integration tests deploy. It appends every request to a file before it
+// responds, so that a test can count deliveries even if processes are killed.
 //
-//	RECORD  file that gets one JSON line per request, at its start and at its end
-//	RECORD_END  also record the signal to end ("term") and the end ("gone")
-//	HOST    the address to listen at; none: this machine alone can call
-//	HOLD_MB  take so much memory, and keep it
-//	START_DELAY_MS  wait before listening
-//	ROUTES_DELAY_MS  listen and be well at once, and answer 404 to all else for so long; /health tells which by its text
-//	TAKES   how many requests it does at a time; more are answered at once with BUSY, and Retry-After: AFTER if that is given
-//	?hash=1  the body is read as it comes, and its SHA-256 and length are recorded in its place; a "body" line says that it begins
-//	?every=  with hash: wait so many ms before each MiB
-//	Upgrade: websocket  what comes is sent back, until the caller goes
-//	?ms=  how long a request takes   ?status=  its answer   ?stream=n  n chunks, one each ms   ?die=1  it kills the process
-//	?location=  where its answer points
-//	/…/slashed  is redirected to the same path with a slash at its end
+// It is configured by environment variables:
+//
+//	RECORD           file that receives one JSON line when a request starts and one when it ends
+//	RECORD_END       also record the termination signal ("term") and the exit ("gone")
+//	HOST             address to listen on; the default is 127.0.0.1
+//	HOLD_MB          megabytes of memory to allocate and keep
+//	START_DELAY_MS   delay before listening
+//	ROUTES_DELAY_MS  time during which /health succeeds but all other paths return 404;
+//	                 the body of /health shows whether that time is over
+//	TAKES            maximum number of concurrent requests
+//	BUSY, AFTER      status and optional Retry-After for requests beyond TAKES
+//
+// Query parameters control the response:
+//
+//	ms=N        wait N ms before responding
+//	status=N    respond with status N
+//	first=N     respond with status N, and Retry-After from after=, to the first request with a given key=
+//	bytes=N     respond with N bytes
+//	stream=N    respond with N chunks, one per every= ms (default 1)
+//	location=U  set the Location header
+//	die=1       exit without responding
+//	hash=1      record the SHA-256 and length of the body instead of the body, and a "body" line when reading
+//	            starts; wait every= ms before each MiB
+//
+// A path that ends in /slashed is redirected to the same path with a trailing slash. After a WebSocket upgrade,
+// all received bytes are echoed until the caller disconnects.
 package main
 
 import (
@@ -37,7 +50,8 @@ import (
 	"time"
 )
 
-// Line is one record. Phase is "listen" (URI: where), "term", "gone", "body", "start" or "end" (Aborted: the caller went away first).
+// Line is one line of the record file. Phase is "listen", "term", "gone", "body", "start" or "end". For
+// "listen", URI is the address listened on. For "end", Aborted means that the caller disconnected first.
 type Line struct {
 	Phase   string
 	AtMs    int64
@@ -53,13 +67,13 @@ type Line struct {
 }
 
 type recorder struct {
-	mu      sync.Mutex
-	file    *os.File        // guarded by mu
-	seq     int             // guarded by mu
-	seen    map[string]bool // guarded by mu; keys of requests that said `first`
-	replica string
-	routes  time.Time     // when they are up
-	places  chan struct{} // one for each request that it does; nil: it takes all
+	mu         sync.Mutex
+	file       *os.File        // guarded by mu
+	seq        int             // guarded by mu
+	seenKeys   map[string]bool // guarded by mu; keys of requests with first=
+	replica    string
+	routesUpAt time.Time     // when paths other than /health start to work
+	slots      chan struct{} // semaphore for TAKES; nil means no limit
 }
 
 func (r *recorder) write(l Line) {
@@ -75,36 +89,36 @@ func (r *recorder) write(l Line) {
 	}
 }
 
-func (r *recorder) next() int {
+func (r *recorder) nextSeq() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.seq++
 	return r.seq
 }
 
-func (r *recorder) first(key string) bool {
+func (r *recorder) isFirstRequest(key string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	known := r.seen[key]
-	r.seen[key] = true
+	known := r.seenKeys[key]
+	r.seenKeys[key] = true
 	return !known
 }
 
 func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	up := !time.Now().Before(r.routes)
+	routesUp := !time.Now().Before(r.routesUpAt)
 	if req.URL.Path == "/health" {
 		w.WriteHeader(http.StatusOK)
-		fmt.Fprintln(w, map[bool]string{true: "routes are up", false: "starting"}[up])
+		fmt.Fprintln(w, map[bool]string{true: "routes are up", false: "starting"}[routesUp])
 		return
 	}
-	if !up {
+	if !routesUp {
 		http.NotFound(w, req)
 		return
 	}
-	if r.places != nil {
+	if r.slots != nil {
 		select {
-		case r.places <- struct{}{}:
-			defer func() { <-r.places }()
+		case r.slots <- struct{}{}:
+			defer func() { <-r.slots }()
 		default:
 			busy, _ := strconv.Atoi(os.Getenv("BUSY"))
 			if after := os.Getenv("AFTER"); after != "" {
@@ -115,11 +129,11 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		}
 	}
 	if req.Header.Get("Upgrade") == "websocket" {
-		r.socket(w, req)
+		r.echoWebSocket(w, req)
 		return
 	}
-	body, err := r.body(req)
-	l := Line{Phase: "start", Method: req.Method, URI: req.RequestURI, Header: req.Header, Remote: req.RemoteAddr, Body: string(body), Seq: r.next()}
+	body, err := r.readBody(req)
+	l := Line{Phase: "start", Method: req.Method, URI: req.RequestURI, Header: req.Header, Remote: req.RemoteAddr, Body: string(body), Seq: r.nextSeq()}
 	r.write(l)
 	end := Line{Phase: "end", Seq: l.Seq, URI: req.RequestURI, Aborted: err != nil}
 	defer func() { r.write(end) }()
@@ -132,13 +146,13 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	if q.Get("die") != "" {
-		os.Exit(3) // as a poison message does: no answer, no end in the record
+		os.Exit(3) // simulate a poison message: no response and no "end" line
 	}
 	status := http.StatusOK
 	if s, err := strconv.Atoi(q.Get("status")); err == nil {
 		status = s
 	}
-	if s, err := strconv.Atoi(q.Get("first")); err == nil && r.first(q.Get("key")) { // the first time only
+	if s, err := strconv.Atoi(q.Get("first")); err == nil && r.isFirstRequest(q.Get("key")) {
 		status = s
 		if after := q.Get("after"); after != "" {
 			w.Header().Set("Retry-After", after)
@@ -151,7 +165,7 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	if n, err := strconv.Atoi(q.Get("stream")); err == nil {
-		every, _ := strconv.Atoi(q.Get("every"))
+		intervalMs, _ := strconv.Atoi(q.Get("every"))
 		flusher := http.NewResponseController(w)
 		for i := range n {
 			if _, err := fmt.Fprintf(w, "data: %d\n\n", i); err != nil || flusher.Flush() != nil {
@@ -159,7 +173,7 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 				return
 			}
 			select {
-			case <-time.After(time.Duration(max(every, 1)) * time.Millisecond):
+			case <-time.After(time.Duration(max(intervalMs, 1)) * time.Millisecond):
 			case <-req.Context().Done():
 				end.Aborted = true
 				return
@@ -167,24 +181,25 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		}
 		return
 	}
-	if place := q.Get("location"); place != "" {
-		w.Header().Set("Location", place)
+	if location := q.Get("location"); location != "" {
+		w.Header().Set("Location", location)
 	}
 	if strings.HasSuffix(req.URL.Path, "/slashed") {
 		w.Header().Set("Location", req.URL.Path+"/?"+req.URL.RawQuery)
 		status = http.StatusPermanentRedirect
 	}
 	w.Header().Set("X-Replica", r.replica)
-	if session := req.Header.Get("X-Session"); session == "" || session == r.replica { // as an application with sessions names one
+	// Behave like an application with sessions: set the session header for new callers and for its own.
+	if session := req.Header.Get("X-Session"); session == "" || session == r.replica {
 		w.Header().Set("X-Session", r.replica)
 	}
 	w.WriteHeader(status)
 	fmt.Fprintf(w, "%s %d\n", r.replica, l.Seq)
 }
 
-// socket sends back what comes. When this process ends, the connection breaks.
-func (r *recorder) socket(w http.ResponseWriter, req *http.Request) {
-	l := Line{Phase: "start", Method: req.Method, URI: req.RequestURI, Seq: r.next()}
+// echoWebSocket upgrades the connection and echoes all bytes. The connection breaks when the process exits.
+func (r *recorder) echoWebSocket(w http.ResponseWriter, req *http.Request) {
+	l := Line{Phase: "start", Method: req.Method, URI: req.RequestURI, Seq: r.nextSeq()}
 	r.write(l)
 	defer func() { r.write(Line{Phase: "end", URI: l.URI, Seq: l.Seq}) }()
 	conn, rw, err := http.NewResponseController(w).Hijack()
@@ -196,18 +211,18 @@ func (r *recorder) socket(w http.ResponseWriter, req *http.Request) {
 	_, _ = io.Copy(conn, rw)
 }
 
-// body as it is recorded.
-func (r *recorder) body(req *http.Request) ([]byte, error) {
+// readBody reads the request body and returns what is to be recorded: the body, or with hash=1 its digest.
+func (r *recorder) readBody(req *http.Request) ([]byte, error) {
 	q := req.URL.Query()
 	if q.Get("hash") == "" {
 		return io.ReadAll(req.Body)
 	}
 	r.write(Line{Phase: "body", URI: req.RequestURI, Header: req.Header})
-	every, _ := strconv.Atoi(q.Get("every"))
+	intervalMs, _ := strconv.Atoi(q.Get("every"))
 	sum, size := sha256.New(), int64(0)
 	for {
 		select {
-		case <-time.After(time.Duration(every) * time.Millisecond):
+		case <-time.After(time.Duration(intervalMs) * time.Millisecond):
 		case <-req.Context().Done():
 		}
 		n, err := io.CopyN(sum, req.Body, 1<<20)
@@ -221,8 +236,9 @@ func (r *recorder) body(req *http.Request) ([]byte, error) {
 	}
 }
 
-// hold memory outside the heap, where neither the collector nor the race detector adds to it.
-func hold(megabytes string) {
+// holdMemory allocates memory outside the Go heap, so that neither the garbage collector nor the race
+// detector adds overhead to it.
+func holdMemory(megabytes string) {
 	if n, _ := strconv.Atoi(megabytes); n > 0 {
 		const flags = syscall.MAP_ANON | syscall.MAP_PRIVATE
 		memory, err := syscall.Mmap(-1, 0, n*1e6, syscall.PROT_READ|syscall.PROT_WRITE, flags)
@@ -236,20 +252,20 @@ func hold(megabytes string) {
 }
 
 func main() {
-	hold(os.Getenv("HOLD_MB"))
+	holdMemory(os.Getenv("HOLD_MB"))
 	file, err := os.OpenFile(os.Getenv("RECORD"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		log.Fatal(err)
 	}
-	r := &recorder{seen: map[string]bool{}, file: file, replica: os.Getenv("SLIMFAAS_REPLICA_INDEX")}
+	r := &recorder{seenKeys: map[string]bool{}, file: file, replica: os.Getenv("SLIMFAAS_REPLICA_INDEX")}
 	if ms, err := strconv.Atoi(os.Getenv("START_DELAY_MS")); err == nil {
 		time.Sleep(time.Duration(ms) * time.Millisecond)
 	}
 	if ms, err := strconv.Atoi(os.Getenv("ROUTES_DELAY_MS")); err == nil {
-		r.routes = time.Now().Add(time.Duration(ms) * time.Millisecond)
+		r.routesUpAt = time.Now().Add(time.Duration(ms) * time.Millisecond)
 	}
-	if takes, err := strconv.Atoi(os.Getenv("TAKES")); err == nil {
-		r.places = make(chan struct{}, takes)
+	if capacity, err := strconv.Atoi(os.Getenv("TAKES")); err == nil {
+		r.slots = make(chan struct{}, capacity)
 	}
 	server := &http.Server{Addr: net.JoinHostPort(cmp.Or(os.Getenv("HOST"), "127.0.0.1"), os.Getenv("PORT")), Handler: r, ReadHeaderTimeout: 5 * time.Second}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)

@@ -1,0 +1,115 @@
+package integration
+
+import (
+	"flag"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+)
+
+// sharedCluster is one cluster that many tests use at the same time, so that each does not pay for its own.
+//
+// A cluster's functions must be known when it starts. This works because `go test` runs every test up to its call of
+// t.Parallel before it resumes any of them: tests register their functions before that call, the first test to resume
+// starts the cluster, and the last to finish stops it.
+type sharedCluster struct {
+	functions []Function
+	users     atomic.Int32  // registered tests that have not finished
+	waiters   int           // tests that called parallelAfterSharedCluster
+	stopped   chan struct{} // closed when the last user has stopped the cluster
+
+	startOnce sync.Once
+	owner     clusterOwner
+	cluster   *cluster.Cluster // nil if the start failed
+	records   Records
+}
+
+// shared is the cluster of the current test run. It is replaced after use, because -count runs the tests again.
+var shared = newSharedCluster()
+
+func newSharedCluster() *sharedCluster { return &sharedCluster{stopped: make(chan struct{})} }
+
+// runOnSharedCluster runs test in parallel with the other tests that call it, on one cluster with a single queue
+// node. It must be called from a top-level test. The names of functions must be unique among those tests, and a test
+// must not disturb anything but its own functions.
+func runOnSharedCluster(t *testing.T, functions []Function, test func(*cluster.Cluster, Records)) {
+	t.Helper()
+	s := shared
+	s.functions = append(s.functions, functions...)
+	s.users.Add(1)
+	t.Cleanup(func() { s.release(t) })
+	t.Parallel()
+
+	s.startOnce.Do(func() { s.start(t) })
+	if s.cluster == nil {
+		t.Fatal("the shared cluster did not start; see the test that failed first")
+	}
+	test(s.cluster.With(t), s.records)
+}
+
+func (s *sharedCluster) start(t *testing.T) {
+	s.owner.TB = t
+	s.records = NewRecords(&s.owner)
+	s.cluster = cluster.Start(&s.owner, cluster.Options{
+		Queues: 1, Functions: s.records.functionsYAML(s.functions...),
+		Env: []string{"EDGE_MAX_ASYNC_BODY=1048576", "EDGE_ACCESS_LOG=true"},
+	})
+}
+
+// release records that a test has finished. The last test stops the cluster, so leftover processes, race reports and
+// the logs after any failure are reported under its name.
+func (s *sharedCluster) release(t *testing.T) {
+	if t.Failed() {
+		s.owner.userFailed.Store(true)
+	}
+	if s.users.Add(-1) > 0 {
+		return
+	}
+	defer close(s.stopped)
+	shared = newSharedCluster()
+	s.owner.TB = t
+	for _, cleanup := range slices.Backward(s.owner.cleanups) {
+		cleanup()
+	}
+}
+
+// parallelAfterSharedCluster replaces t.Parallel in top-level tests that do not use the shared cluster. It delays
+// them until that cluster has stopped, because its tests check timing that the start of other clusters would upset.
+func parallelAfterSharedCluster(t *testing.T) {
+	t.Helper()
+	s := shared
+	s.waiters++
+	t.Parallel()
+
+	// A waiting test occupies one of the -parallel slots, so waiting is safe only if it cannot take them all.
+	slots, _ := strconv.Atoi(flag.Lookup("test.parallel").Value.String())
+	if len(s.functions) > 0 && s.waiters < slots {
+		<-s.stopped
+	}
+}
+
+// clusterOwner is the testing.TB that owns the shared cluster. It reports through one of the cluster's tests, but
+// keeps the cleanups and temporary directories, which must outlive that test.
+type clusterOwner struct {
+	testing.TB
+	cleanups   []func()
+	userFailed atomic.Bool
+}
+
+func (o *clusterOwner) Cleanup(cleanup func()) { o.cleanups = append(o.cleanups, cleanup) }
+
+func (o *clusterOwner) Failed() bool { return o.userFailed.Load() || o.TB.Failed() }
+
+func (o *clusterOwner) TempDir() string {
+	dir, err := os.MkdirTemp("", "slimfaas-shared-")
+	if err != nil {
+		o.Fatal(err)
+	}
+	o.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return dir
+}
