@@ -1,11 +1,11 @@
-# Tests of the packages and of real processes. The Makefile of the root includes this file.
+# Targets for unit tests and for tests of the real programs. The root Makefile includes this file.
 results = grep --line-buffered -vE '^(=== |\?)'
 
 # Without a C compiler there is no race detector, and the tests run without the detector.
 bin/race/detector: FORCE
 	@mkdir -p $(@D) && .tools/race.sh >$@
 race = $(filter -race,$(shell cat bin/race/detector 2>/dev/null))
-# A program with the detector would wait a second at its end for more reports, and hundreds of programs are started.
+# By default a program with the race detector sleeps for a second at exit, and the tests start hundreds of programs.
 race_env = GORACE=atexit_sleep_ms=0 $(filter CC=%,$(shell cat bin/race/detector 2>/dev/null))
 .PHONY: build-race
 build-race: bin/race/detector ## the programs with the race detector, in bin/race
@@ -13,8 +13,8 @@ build-race: bin/race/detector ## the programs with the race detector, in bin/rac
 	  $(race_env) go build $(race) -trimpath -ldflags '$(LDFLAGS)' -o bin/race/$(p) $(package_$(p)) &&) true
 
 .PHONY: unit
-# Tests wait more than they compute, so more tests run at once than there are cores. The queue's tests hold elections,
-# and get the machine to themselves.
+# Most tests wait more than they compute, so more run in parallel than there are cores. The queue's tests run on their
+# own, because their elections are sensitive to load.
 unit_flags := -trimpath -ldflags="-s -w" -timeout 5m -parallel 6
 sequential = $(sort $(dir $(shell grep -rl --include='*_test.go' 'testkit\.Sequential' $(addprefix ./,$(MODULES)))))
 unit: bin/race/detector ## the tests of the packages, with the race detector where goroutines meet
@@ -24,18 +24,17 @@ unit: bin/race/detector ## the tests of the packages, with the race detector whe
 	@$(if $(race),CGO_ENABLED=0 go test $(unit_flags) $(sequential))
 
 .PHONY: integration integration-short integration-long
-# The long tests are the tests which begin with inCompany, and the packages install and servers.
-company = ^($(shell grep -hB1 'inCompany(t)$$' integration/*_test.go | grep -oE 'Test\w+' | paste -sd'|' -))$$
-quick_packages = $$(go list ./... | grep -vE '/(integration|clients|install|servers)$$')
+# The directory selects the suite: e2e and clients are short, and faults, install and servers are long. The tests in
+# upgrade skip themselves without BASE. All other packages are quick, and run with the short tests.
+quick_packages = $$(go list ./... | grep -vE '/(e2e|upgrade|clients|faults|install|servers)$$')
 processes = CGO_ENABLED=0 go test -trimpath -ldflags="-s -w" -p 1 -parallel 48 -count=1 -timeout 20m
 integration-short: build build-race
 	@echo "testing real processes"
-	@cd integration && $(race_env) SLIMFAAS_BIN=$(CURDIR)/bin/race $(processes) -skip '$(company)' . ./clients
+	@cd integration && $(race_env) SLIMFAAS_BIN=$(CURDIR)/bin/race $(processes) ./e2e ./upgrade ./clients
 	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin $(processes) $(quick_packages)
-# A test which waits for a place among the CLUSTERS counts as parallel already, so -parallel is far above their number.
+# A test that waits for one of the CLUSTERS slots already counts against -parallel, so that limit is much higher.
 integration-long: build
-	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin CLUSTERS=$(or $(CLUSTERS),4) \
-	  $(processes) -parallel 128 -run '$(company)' .
+	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin CLUSTERS=$(or $(CLUSTERS),4) $(processes) -parallel 128 ./faults
 	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin $(processes) ./install ./servers
 integration: build-race ## short and long tests, all with the race detector, a stack at a time or CLUSTERS=n
 	@echo "testing real processes"
@@ -43,7 +42,7 @@ integration: build-race ## short and long tests, all with the race detector, a s
 	  go test $(race) -trimpath -p 1 -parallel $(if $(CLUSTERS),128,48) -count=1 -timeout 30m ./...
 
 .PHONY: chaos fuzz apps
-chaos_tests := ^Test(Chaos|Workers$$|AFullDisk|AHungDisk|ADirectory|AStranger|Clients|OrdinaryServers)
+chaos_tests := ^Test(Chaos|Workers$$|FullDisk|HungDisk|InvalidDataDirectory|PerCaller|Clients|OrdinaryServers)
 chaos: build ## the fault tests at full size: SEED=n again the same, RUN=regexp some, CHAOS_PERCENT=n smaller
 	@cd integration && SLIMFAAS_FULL=1 SLIMFAAS_BIN=$(CURDIR)/bin \
 	  go test -p 1 -count=1 -timeout 8h -run '$(or $(RUN),$(chaos_tests))' -v ./... | $(results)
@@ -58,7 +57,7 @@ apps: build ## real applications (docs/apps.md) behind the local stack; names wh
 	@cd integration/apps && GOWORK=off SLIMFAAS_BIN=$(CURDIR)/bin \
 	  go test -count=1 -timeout 40m -run '$(or $(RUN),.)' -v . | $(results)
 
-# BASE=REF names a commit whose programs are compared with ours, replaced by ours, or asked to write data.
+# BASE=REF names the base commit. Its programs are compared with ours, upgraded to ours, or used to write stored data.
 ifdef BASE
 base_commit := $(shell git rev-parse --verify --quiet '$(BASE)^{commit}')
 BASE_BIN := $(CURDIR)/bin/base/$(or $(base_commit),$(error BASE=$(BASE) is not a commit of this clone))
@@ -72,13 +71,13 @@ LENGTH ?= 3s
 timing: build $(BASE_BIN) ## the figures which a race detector would spoil; or BASE=REF
 	@cd integration && SLIMFAAS_BIN=$(CURDIR)/bin SLIMFAAS_BASE_BIN=$(BASE_BIN) ROUNDS=$(ROUNDS) \
 	  go test -p 1 -count=1 -timeout 20m -tags timing \
-	  -run '$(if $(BASE),^TestTimingAgainstBase$$,^TestTiming)' -v $(if $(BASE),.,./...) | $(results)
+	  -run '$(if $(BASE),^TestTimingAgainstBase$$,^TestTiming)' -v $(if $(BASE),./timing,./...) | $(results)
 surface: build ## integration/surface/list.txt anew: all that people can build on (docs/develop/develop.md)
 	@cd integration && UPDATE=1 SLIMFAAS_BIN=$(CURDIR)/bin $(processes) -run '^TestSurface$$' ./surface
-upgrade_tests = ^Test(UpgradeUnderLoad$(if $(BACK),|GoingBack.*,|.*ForTheUpgrade|KeysOfSchedulesDuringAnUpgrade))$$
+upgrade_tests = $(if $(BACK),-run '^Test(UpgradeUnderLoad$$|Downgrade)',-skip '^TestDowngrade')
 upgrade: build $(BASE_BIN) ## our programs replace those of BASE=REF under load, in three orders; BACK=1: the way back
 	@cd integration && $(if $(BACK),QUEUE_STATS_BYTES=0) \
 	  SLIMFAAS_BIN=$(if $(BACK),$(BASE_BIN),$(CURDIR)/bin) SLIMFAAS_BASE_BIN=$(if $(BACK),$(CURDIR)/bin,$(BASE_BIN)) \
-	  $(processes) -run '$(upgrade_tests)' -v .
+	  $(processes) $(upgrade_tests) -v ./upgrade
 data: $(BASE_BIN) ## the programs of BASE=REF store one of everything, for the tests of integration/stored
 	@cd integration && SLIMFAAS_BASE_BIN=$(BASE_BIN) go test -count=1 -run '^TestWriteFolders$$' -v ./stored

@@ -20,7 +20,7 @@ func WithShiftedClock(t testing.TB, program string, shift time.Duration) string 
 	}
 	const secondsFrom1885To1970 = 2_682_288_000 // wallToInternal and unixToInternal in package time
 	original := binary.LittleEndian.AppendUint32(nil, secondsFrom1885To1970)
-	shifted := binary.LittleEndian.AppendUint32(nil, uint32(secondsFrom1885To1970+shift/time.Second)) //nolint:gosec // decades fit
+	shifted := binary.LittleEndian.AppendUint32(nil, uint32(secondsFrom1885To1970+shift/time.Second)) //nolint:gosec // a shift of decades fits
 	content, err := os.ReadFile(program)
 	if err != nil {
 		t.Fatal(err)

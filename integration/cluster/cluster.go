@@ -197,7 +197,8 @@ func (c *Cluster) Run() {
 	c.cmd = exec.Command(filepath.Join(c.binaryDir(), "local"), args...)
 	// By default the stack listens on loopback only. Some tests need to call it from an external address.
 	c.cmd.Env = append(append(c.Env(), "EDGE_PUBLIC_ADDRESS=:0"), c.opts.Env...)
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM} // stop the stack if the test binary is killed
+	// Stop the stack if the test binary is killed.
+	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 	out, err := c.cmd.StdoutPipe()
 	if err != nil {
 		c.t.Fatalf("piping bin/local: %v", err)

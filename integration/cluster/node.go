@@ -169,7 +169,8 @@ func (c *Cluster) Agreed /*→WaitForAgreement*/ (limit time.Duration) []history
 			return err
 		}
 		var err error
-		if all, err = c.Counters(); err != nil {
+		all, err = c.Counters()
+		if err != nil {
 			return err
 		}
 		return history.Agree(all)

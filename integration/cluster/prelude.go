@@ -38,7 +38,8 @@ func (c *Cluster) binaryDir() string {
 			err = os.WriteFile(to, []byte(script), 0o700) //nolint:gosec // the file is executed
 		} else if program == "local" { // copied, because it finds the other programs next to its own file
 			var content []byte
-			if content, err = os.ReadFile(from); err == nil {
+			content, err = os.ReadFile(from)
+			if err == nil {
 				err = os.WriteFile(to, content, 0o700) //nolint:gosec // the file is executed
 			}
 		} else {

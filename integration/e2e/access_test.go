@@ -1,10 +1,7 @@
-package integration
+package e2e
 
 import (
-	"bufio"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,6 +9,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
@@ -19,44 +17,22 @@ import (
 // status.
 func sendRawRequest(t *testing.T, address, method, target string, header ...string) int {
 	t.Helper()
-	return rawStatus(t, address, fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 0\r\n%s\r\n", method, target, strings.Join(append(header, ""), "\r\n")))
+	return harness.RawStatus(t, address, fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 0\r\n%s\r\n", method, target, strings.Join(append(header, ""), "\r\n")))
 }
 
-// rawStatus sends request byte for byte and returns the response status, or 0 if the connection was closed
-// without a response.
-func rawStatus(t *testing.T, address, request string) int {
-	t.Helper()
-	conn, err := net.DialTimeout("tcp", address, 2*time.Second)
-	if err != nil {
-		t.Errorf("dialing %s: %v", address, err)
-		return 0
-	}
-	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(15 * time.Second))
-	_, _ = io.WriteString(conn, request)
-	method, _, _ := strings.Cut(request, " ")
-	res, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: method})
-	if err != nil {
-		return 0
-	}
-	defer res.Body.Close()
-	_, _ = io.Copy(io.Discard, res.Body)
-	return res.StatusCode
-}
-
-var accessFunctions = []Function{
-	{name: "open", annotations: map[string]string{"ReplicasMin": "1", "PathsStartWithVisibility": "Private:/admin,Public:/shown", "SubscribeEvents": "Private:inside"}},
-	{name: "closed", annotations: map[string]string{"ReplicasMin": "1", "DefaultVisibility": "Private", "PathsStartWithVisibility": "Public:/shown"}},
+var accessFunctions = []harness.Function{
+	{Name: "open", Annotations: map[string]string{"ReplicasMin": "1", "PathsStartWithVisibility": "Private:/admin,Public:/shown", "SubscribeEvents": "Private:inside"}},
+	{Name: "closed", Annotations: map[string]string{"ReplicasMin": "1", "DefaultVisibility": "Private", "PathsStartWithVisibility": "Public:/shown"}},
 }
 
 func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
-	runOnSharedCluster(t, accessFunctions, func(c *cluster.Cluster, rec Records) {
+	runOnSharedCluster(t, accessFunctions, func(c *cluster.Cluster, rec harness.Records) {
 		outside := cluster.OutsideAddress(t)
 		if outside == "" {
 			t.Skip("this machine has no non-loopback address to act as an external caller")
 		}
-		waitForReadyReplicas(c, "open", 1)
-		waitForReadyReplicas(c, "closed", 1)
+		harness.WaitForReadyReplicas(c, "open", 1)
+		harness.WaitForReadyReplicas(c, "closed", 1)
 		port := c.Ports()["edge-0"]["public"]
 		externalAddr, internalAddr := fmt.Sprintf("%s:%d", outside, port), fmt.Sprintf("127.0.0.1:%d", port)
 
@@ -73,7 +49,7 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 			nil, {"X-Forwarded-For: 127.0.0.1"}, {"X-Forwarded-For: 127.0.0.1, 127.0.0.1"}, {"X-Forwarded-For: ::1"}, {"X-Real-Ip: 127.0.0.1"},
 			{"Forwarded: for=127.0.0.1"}, {"X-Forwarded-For: 127.0.0.1", "Connection: X-Forwarded-For"}, {"X-SlimFaas-Job: x"}, {"Host: 127.0.0.1:5001"},
 		}
-		before := len(rec.requests(t, "open")) + len(rec.requests(t, "closed"))
+		before := len(rec.Requests(t, "open")) + len(rec.Requests(t, "closed"))
 		for _, target := range private {
 			method := "GET"
 			if strings.Contains(target, "callback") || strings.Contains(target, "publish") {
@@ -89,7 +65,7 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 				}
 			}
 		}
-		if after := len(rec.requests(t, "open")) + len(rec.requests(t, "closed")); after != before {
+		if after := len(rec.Requests(t, "open")) + len(rec.Requests(t, "closed")); after != before {
 			t.Errorf("%d calls from an external address reached a private path", after-before)
 		}
 		for _, target := range []string{"/function/open/x", "/function/open/shown/x", "/function/closed/shown", "/function/open/x/y/"} {
@@ -112,13 +88,13 @@ func TestTrustedProxyForwardsCallerAddress(t *testing.T) {
 	if outside == "" {
 		t.Skip("this machine has no non-loopback address to act as an external caller")
 	}
-	rec := NewRecords(t)
+	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1, Functions: rec.functionsYAML(slices.Concat(accessFunctions, apiKeyFunctions)...),
+		Queues: 1, Functions: rec.FunctionsYAML(slices.Concat(accessFunctions, apiKeyFunctions)...),
 		Env: []string{"EDGE_TRUSTED_PROXIES=" + outside + "/32,127.0.0.1/32", "EDGE_API_KEYS_FILE=" + writeKeysFile(t)},
 	})
 	t.Run("API keys", func(t *testing.T) { testAPIKeys(t, c.With(t), rec, outside) })
-	waitForReadyReplicas(c, "closed", 1)
+	harness.WaitForReadyReplicas(c, "closed", 1)
 	port := c.Ports()["edge-0"]["public"]
 	proxy := fmt.Sprintf("%s:%d", outside, port)
 	for _, tc := range []struct {
@@ -143,17 +119,17 @@ func TestTrustedProxyForwardsCallerAddress(t *testing.T) {
 }
 
 func TestInvalidAnnotationAffectsOnlyItsFunction(t *testing.T) {
-	runOnSharedCluster(t, []Function{
-		{name: "good"},
-		{name: "broken", annotations: map[string]string{"ReplicasMin": "many", "Configuration": "{nonsense"}},
-	}, func(c *cluster.Cluster, _ Records) {
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "good"},
+		{Name: "broken", Annotations: map[string]string{"ReplicasMin": "many", "Configuration": "{nonsense"}},
+	}, func(c *cluster.Cluster, _ harness.Records) {
 		status, body, err := c.Get(0, "/function/good/")
-		if err := checkStatus(status, 200, body, err); err != nil {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Fatal(err)
 		}
 		c.Eventually(10*time.Second, "/explain reports the invalid annotations", func() error {
 			status, body, err := c.Get(0, "/explain/broken")
-			if err := checkStatus(status, 200, body, err); err != nil {
+			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				return err
 			}
 			for _, want := range []string{"SlimFaas/ReplicasMin", "many", "SlimFaas/Configuration"} {
@@ -174,23 +150,23 @@ func TestInvalidAnnotationAffectsOnlyItsFunction(t *testing.T) {
 }
 
 func TestInvalidRequestsReturnProblemsAndWakeNothing(t *testing.T) {
-	runOnSharedCluster(t, []Function{{name: "idle"}}, func(c *cluster.Cluster, _ Records) {
-		wantProblem(t, c, "GET", "/function/unknown/x", nil, nil, 404)
-		wantProblem(t, c, "POST", "/async-function/unknown/x", nil, nil, 404)
-		wantProblem(t, c, "POST", "/wake-function/unknown", nil, nil, 404)
-		wantProblem(t, c, "GET", "/status-function/unknown", nil, nil, 404)
-		wantProblem(t, c, "GET", "/explain/unknown", nil, nil, 404)
-		wantProblem(t, c, "GET", "/async-calls/01890000-0000-7000-8000-000000000000", nil, nil, 404)
-		wantProblem(t, c, "GET", "/async-calls/not-an-id", nil, nil, 404)
-		wantProblem(t, c, "GET", "/no/such/route", nil, nil, 404)
+	runOnSharedCluster(t, []harness.Function{{Name: "idle"}}, func(c *cluster.Cluster, _ harness.Records) {
+		harness.WantProblem(t, c, "GET", "/function/unknown/x", nil, nil, 404)
+		harness.WantProblem(t, c, "POST", "/async-function/unknown/x", nil, nil, 404)
+		harness.WantProblem(t, c, "POST", "/wake-function/unknown", nil, nil, 404)
+		harness.WantProblem(t, c, "GET", "/status-function/unknown", nil, nil, 404)
+		harness.WantProblem(t, c, "GET", "/explain/unknown", nil, nil, 404)
+		harness.WantProblem(t, c, "GET", "/async-calls/01890000-0000-7000-8000-000000000000", nil, nil, 404)
+		harness.WantProblem(t, c, "GET", "/async-calls/not-an-id", nil, nil, 404)
+		harness.WantProblem(t, c, "GET", "/no/such/route", nil, nil, 404)
 		json := http.Header{"Content-Type": {"application/json"}}
-		wantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":`), 400)
-		wantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":-1,"ForSeconds":10}`), 400)
-		wantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":1000000,"ForSeconds":10}`), 400)
-		wantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":1,"ForSeconds":0}`), 400)
-		wantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replcas":1}`), 400)
-		wantProblem(t, c, "PUT", "/scale/unknown", json, []byte(`{"Replicas":1,"ForSeconds":10}`), 404)
-		wantProblem(t, c, "POST", "/async-function/idle/x", nil, make([]byte, 1<<20+1), 413)
+		harness.WantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":`), 400)
+		harness.WantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":-1,"ForSeconds":10}`), 400)
+		harness.WantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":1000000,"ForSeconds":10}`), 400)
+		harness.WantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":1,"ForSeconds":0}`), 400)
+		harness.WantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replcas":1}`), 400)
+		harness.WantProblem(t, c, "PUT", "/scale/unknown", json, []byte(`{"Replicas":1,"ForSeconds":10}`), 404)
+		harness.WantProblem(t, c, "POST", "/async-function/idle/x", nil, make([]byte, 1<<20+1), 413)
 		if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), "GET", "/function/idle/", "X-Big: "+strings.Repeat("x", 40<<10)); got != 431 {
 			t.Errorf("headers over the limit: %d, want 431", got)
 		}
@@ -209,7 +185,7 @@ func TestInvalidRequestsReturnProblemsAndWakeNothing(t *testing.T) {
 		if n := c.Replicas("idle"); n != 0 {
 			t.Errorf("bad input woke the function: %d replicas", n)
 		}
-		if a := enqueue(c, 0, "idle", "0-0", ""); a.Outcome != history.OK {
+		if a := harness.Enqueue(c, 0, "idle", "0-0", ""); a.Outcome != history.OK {
 			t.Errorf("a good call after all that: %+v", a)
 		}
 	})

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // Concurrent callers with sessions each stay on their own replica, for each type of affinity.
@@ -19,11 +20,11 @@ func TestSessionAffinityKeepsCallersOnOneReplica(t *testing.T) {
 	threeReplicas := func(affinity string) map[string]string {
 		return map[string]string{"SessionAffinity": affinity, "ReplicasAtStart": "3", "ReplicasMin": "3"}
 	}
-	runOnSharedCluster(t, []Function{
-		{name: "bycookie", annotations: threeReplicas("cookie")}, {name: "byclient", annotations: threeReplicas("client")}, {name: "byheader", annotations: threeReplicas("header:X-Session")},
-	}, func(c *cluster.Cluster, _ Records) {
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "bycookie", Annotations: threeReplicas("cookie")}, {Name: "byclient", Annotations: threeReplicas("client")}, {Name: "byheader", Annotations: threeReplicas("header:X-Session")},
+	}, func(c *cluster.Cluster, _ harness.Records) {
 		for _, name := range []string{"bycookie", "byclient", "byheader"} {
-			waitForReadyReplicas(c, name, 3)
+			harness.WaitForReadyReplicas(c, name, 3)
 			var callers sync.WaitGroup
 			var mu sync.Mutex
 			used := map[string]bool{}
@@ -100,4 +101,58 @@ func (v *sessionClient) call(ctx context.Context, url string) error {
 	}
 	v.replica = replica
 	return nil
+}
+
+// A thousand callers with sessions use five replicas through two edges. No caller may switch replicas while
+// its replica is ready, and adding a replica may not move a caller that sends a cookie or session header.
+func TestChaosSessions(t *testing.T) {
+	chaos := harness.NewChaos(t)
+	if !chaos.Full {
+		t.Skip("runs with make chaos")
+	}
+	const replicas = 5
+	var functions []harness.Function
+	kinds := map[string]string{"bycookie": "cookie", "byclient": "client", "byheader": "header:X-Session"}
+	for name, kind := range kinds {
+		fiveReplicas := map[string]string{"SessionAffinity": kind, "ReplicasAtStart": "5", "ReplicasMin": "5"}
+		functions = append(functions, harness.Function{Name: name, Annotations: fiveReplicas})
+	}
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: harness.NewRecords(t).FunctionsYAML(functions...)})
+	for name, kind := range kinds {
+		harness.WaitForReadyReplicas(c, name, replicas)
+		urls := []string{c.URL(0) + "/function/" + name + "/x", c.URL(1) + "/function/" + name + "/x"}
+		clients := make([]*sessionClient, chaos.Size(100, 1000))
+		forEachClient := func(visit func(*sessionClient) error) {
+			var callers sync.WaitGroup
+			for first := range 32 {
+				callers.Go(func() {
+					for i := first; i < len(clients); i += 32 {
+						if clients[i] == nil {
+							clients[i] = newSessionClient(i)
+						}
+						if err := visit(clients[i]); err != nil {
+							t.Errorf("%s, visitor %d: %v", name, i, err)
+						}
+					}
+				})
+			}
+			callers.Wait()
+		}
+		forEachClient(func(v *sessionClient) error { return v.callSameReplica(t.Context(), 6, urls...) })
+		harness.SetScale(t, c, name, replicas+1)
+		harness.WaitForReadyReplicas(c, name, replicas+1)
+		forEachClient(func(v *sessionClient) error { return v.call(t.Context(), urls[0]) })
+		moved := 0
+		for _, v := range clients {
+			moved += v.moves
+		}
+		maxMoved := 0
+		if kind == "client" {
+			maxMoved = 2 * len(clients) / (replicas + 1)
+		}
+		if moved > maxMoved {
+			t.Errorf("%s: a new replica moved %d of %d callers, at most %d may", name, moved, len(clients), maxMoved)
+		}
+		t.Logf("%s: %d callers, a new replica moved %d", name, len(clients), moved)
+	}
 }

@@ -1,18 +1,16 @@
-package integration
+package e2e
 
 import (
-	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // ciKey is the API key of the key holder "ci".
@@ -28,89 +26,54 @@ func writeKeysFile(t *testing.T) string {
 	return file
 }
 
-var apiKeyFunctions = []Function{
-	{name: "keyed", annotations: map[string]string{"RequireKey": "ci"}},
-	{name: "doorless"},
+var apiKeyFunctions = []harness.Function{
+	{Name: "keyed", Annotations: map[string]string{"RequireKey": "ci"}},
+	{Name: "doorless"},
 }
 
 // testAPIKeys checks that external callers need an API key where the function requires one, and that the
 // edge's index page and `edge ls` list the functions.
-func testAPIKeys(t *testing.T, c *cluster.Cluster, rec Records, outside string) {
+func testAPIKeys(t *testing.T, c *cluster.Cluster, rec harness.Records, outside string) {
 	t.Helper()
-	if status, _, body := getRoot(t, c.URL(0), nil); status != 200 || !strings.Contains(body, `"Name":"keyed"`) {
+	if status, _, body := harness.GetRoot(t, c.URL(0), nil); status != 200 || !strings.Contains(body, `"Name":"keyed"`) {
 		t.Errorf("GET / as JSON: %d %s", status, body)
 	}
-	if status, respHeader, body := getRoot(t, c.URL(0), http.Header{"Accept": {"text/html"}}); status != 200 ||
+	if status, respHeader, body := harness.GetRoot(t, c.URL(0), http.Header{"Accept": {"text/html"}}); status != 200 ||
 		!strings.HasPrefix(respHeader.Get("Content-Type"), "text/html") || !strings.Contains(body, "<td>keyed") {
 		t.Errorf("GET / as a page: %d %s", status, body)
 	}
-	if out, err := runEdgeClient(t, c.URL(0), "", "ls"); err != nil || !strings.Contains(out, "keyed") {
+	if out, err := harness.RunEdgeClient(t, c.URL(0), "", "ls"); err != nil || !strings.Contains(out, "keyed") {
 		t.Errorf("edge ls: %v %s", err, out)
 	}
-	if out, err := runEdgeClient(t, c.URL(0), "", "call", "keyed", "/from/inside"); err != nil {
+	if out, err := harness.RunEdgeClient(t, c.URL(0), "", "call", "keyed", "/from/inside"); err != nil {
 		t.Errorf("an internal caller needs a key: %v %s", err, out)
 	}
 	url := fmt.Sprintf("http://%s:%d", outside, c.Ports()["edge-0"]["public"])
 	for _, args := range [][]string{{"call", "keyed", "/x"}, {"call", "keyed", "/x", "--async", "-d", "b"}, {"wake", "doorless"}} {
-		if out, err := runEdgeClient(t, url, "", args...); err == nil || !strings.Contains(out, "401") {
+		if out, err := harness.RunEdgeClient(t, url, "", args...); err == nil || !strings.Contains(out, "401") {
 			t.Errorf("edge %v without a key: %v %s", args, err, out)
 		}
-		if out, err := runEdgeClient(t, url, "another-key-0123456789", args...); err == nil || !strings.Contains(out, "401") {
+		if out, err := harness.RunEdgeClient(t, url, "another-key-0123456789", args...); err == nil || !strings.Contains(out, "401") {
 			t.Errorf("edge %v with another key: %v %s", args, err, out)
 		}
-		if out, err := runEdgeClient(t, url, ciKey, args...); err != nil {
+		if out, err := harness.RunEdgeClient(t, url, ciKey, args...); err != nil {
 			t.Errorf("edge %v with the key: %v %s", args, err, out)
 		}
 	}
-	if out, err := runEdgeClient(t, url, "", "call", "doorless", "/x"); err != nil {
+	if out, err := harness.RunEdgeClient(t, url, "", "call", "doorless", "/x"); err != nil {
 		t.Errorf("a function that asks for no key: %v %s", err, out)
 	}
-	c.Eventually(20*time.Second, "the queued call has come", func() error {
-		if n := len(rec.requests(t, "keyed")); n < 3 {
+	c.Eventually(20*time.Second, "the async call is delivered", func() error {
+		if n := len(rec.Requests(t, "keyed")); n < 3 {
 			return fmt.Errorf("%d calls", n)
 		}
 		return nil
 	})
-	for _, r := range rec.requests(t, "keyed") {
+	for _, r := range rec.Requests(t, "keyed") {
 		for name, values := range r.Header {
 			if strings.Contains(strings.Join(values, " "), ciKey) {
 				t.Errorf("the function saw the key in %s", name)
 			}
 		}
 	}
-}
-
-// getRoot sends GET for url with a slash appended, and returns the response's status, header and body.
-func getRoot(t *testing.T, url string, header http.Header) (int, http.Header, string) {
-	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url+"/", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	req.Header = header
-	if header == nil {
-		req.Header = http.Header{}
-	}
-	res, err := cluster.Client.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return res.StatusCode, res.Header, string(body)
-}
-
-// runEdgeClient runs a client command of bin/edge against url, with an optional API key, and returns its
-// output.
-func runEdgeClient(t *testing.T, url, key string, args ...string) (string, error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, filepath.Join(cluster.Bin(), "edge"), args...)
-	cmd.Env = append(os.Environ(), "SLIMFAAS_URL="+url, "SLIMFAAS_API_KEY="+key)
-	out, err := cmd.CombinedOutput()
-	return string(out), err
 }

@@ -1,7 +1,6 @@
-package integration
+package e2e
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -10,132 +9,36 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 )
-
-// CallStatus is an async call as returned by /async-calls and /dead-letters.
-type CallStatus struct {
-	ID         string `json:"Id"`
-	Function   string
-	State      string
-	Tries      int
-	MaxTries   int
-	LastStatus *int
-	LastError  *string
-}
-
-// AsyncClient submits async calls to recorder functions through edge 0 and inspects their state.
-type AsyncClient struct {
-	t        *testing.T
-	c        *cluster.Cluster
-	rec      Records
-	function string // the function that this test or subtest uses
-}
-
-// send submits an async call identified by key. query is appended to the URL, so it must start with "&". It
-// returns the response status, the call's id, and the problem if the call was rejected.
-func (a AsyncClient) send(function, key, query string, header map[string]string) (status int, id string, p Problem) {
-	a.t.Helper()
-	h := http.Header{}
-	for k, v := range header {
-		h.Set(k, v)
-	}
-	status, respHeader, body, err := a.c.Send(0, http.MethodPost, "/async-function/"+function+"/work?key="+key+query, h, []byte(key))
-	if err != nil {
-		a.t.Fatalf("call %s: %v", key, err)
-	}
-	_ = json.Unmarshal(body, &p)
-	return status, respHeader.Get("SlimFaas-Element-Id"), p
-}
-
-// submit is like send but fails the test unless the call is accepted.
-func (a AsyncClient) submit(function, key, query string, header map[string]string) (id string) {
-	a.t.Helper()
-	status, id, p := a.send(function, key, query, header)
-	if status != http.StatusAccepted || id == "" {
-		a.t.Fatalf("call %s: %d %+v", key, status, p)
-	}
-	return id
-}
-
-// getJSON sends a GET request and returns the status. If it is 200, the body is decoded into into, unless
-// that is nil.
-func (a AsyncClient) getJSON(path string, into any) int {
-	a.t.Helper()
-	status, body, err := a.c.Get(0, path)
-	if err != nil {
-		a.t.Fatalf("GET %s: %v", path, err)
-	}
-	if status == http.StatusOK && into != nil {
-		if err := json.Unmarshal(body, into); err != nil {
-			a.t.Fatalf("GET %s: %s: %v", path, body, err)
-		}
-	}
-	return status
-}
-
-// callStatus returns the current status of a call.
-func (a AsyncClient) callStatus(id string) (s CallStatus) {
-	a.t.Helper()
-	if status := a.getJSON("/async-calls/"+id, &s); status != http.StatusOK {
-		a.t.Fatalf("status of %s: %d", id, status)
-	}
-	return s
-}
-
-// waitForEnd long-polls until a call has finished, and checks that it has the given state.
-func (a AsyncClient) waitForEnd(id, state string) (s CallStatus) {
-	a.t.Helper()
-	if status := a.getJSON("/async-calls/"+id+"?wait=30s", &s); status != http.StatusOK || s.State != state {
-		a.t.Fatalf("call %s: %d %+v, want %s", id, status, s, state)
-	}
-	return s
-}
-
-// adminRequest sends an operator request, such as a redrive, and returns the counts in its response.
-func (a AsyncClient) adminRequest(method, path string) (count map[string]int) {
-	a.t.Helper()
-	status, body, err := a.c.Do(0, method, path, nil, nil)
-	if err != nil || status != http.StatusOK || json.Unmarshal(body, &count) != nil {
-		a.t.Fatalf("%s %s: %d %s %v", method, path, status, body, err)
-	}
-	return count
-}
-
-// deliveryCount returns how many times the function has received the call with this key.
-func (a AsyncClient) deliveryCount(function, key string) (n int) {
-	for _, record := range a.rec.requests(a.t, function) {
-		if requestKey(record) == key {
-			n++
-		}
-	}
-	return n
-}
 
 // TestCalls runs the compatibility cases, and checks delays, cancellation, dead letters, redirects,
 // idempotency keys and kept results. The subtests share a cluster, and each has its own functions.
 func TestCalls(t *testing.T) {
-	rec := NewRecords(t)
+	rec := harness.NewRecords(t)
 	functions := compatibilityFunctions()
 	for _, name := range []string{"delayed", "dead", "later", "redirects", "keyed", "kept"} {
-		functions = append(functions, Function{name: name, annotations: map[string]string{
+		functions = append(functions, harness.Function{Name: name, Annotations: map[string]string{
 			"ReplicasMin": "1", "NumberParallelRequest": "4", "NumberParallelRequestPerPod": "4",
 			"Configuration": `{"DefaultAsync":{"TimeoutRetries":[1],"HttpStatusRetries":[500]}}`,
 		}})
 	}
 	c := cluster.Start(t, cluster.Options{
 		Env:       []string{"QUEUE_MAX_IDEMPOTENCY_KEYS=2", "QUEUE_SHARE_PERCENT=100"},
-		Functions: rec.functionsYAML(functions...), Extra: jobWithCallback,
+		Functions: rec.FunctionsYAML(functions...), Extra: jobWithCallback,
 	})
-	part := func(name string, test func(*testing.T, AsyncClient)) func(*testing.T) {
-		return func(t *testing.T) { test(t, AsyncClient{t, c.With(t), rec, name}) }
+	part := func(name string, test func(*testing.T, harness.AsyncClient)) func(*testing.T) {
+		return func(t *testing.T) {
+			test(t, harness.AsyncClient{T: t, Cluster: c.With(t), Records: rec, Function: name})
+		}
 	}
 	t.Run("without faults", func(t *testing.T) {
 		t.Run("contract", func(t *testing.T) {
 			t.Parallel()
 			testCompatibilityCases(t, c.With(t), rec, len(functions))
 		})
-		for name, test := range map[string]func(*testing.T, AsyncClient){
+		for name, test := range map[string]func(*testing.T, harness.AsyncClient){
 			"delayed": testDelayAndCancel, "dead": testDeadLetters, "later": testRetryAfter,
 			"redirects": testRedirectedCalls,
 		} {
@@ -149,75 +52,49 @@ func TestCalls(t *testing.T) {
 	t.Run("kept", part("kept", testKeptResult))
 }
 
-// waitForCounts waits until every queue node reports the counters want for the function, and they balance.
-func (a AsyncClient) waitForCounts(function string, want history.Counts) {
-	a.t.Helper()
-	a.c.Eventually(10*time.Second, "the counters of every node", func() error {
-		nodes, err := a.c.Counters()
-		if err != nil {
-			return err
-		}
-		for _, node := range nodes {
-			if got := node.Functions[function]; !got.Holds() || got != want {
-				return fmt.Errorf("%s: %+v, want %+v", node.Node, got, want)
-			}
-		}
-		return nil
-	})
-}
-
-// counts returns the function's counters on one queue node, or zero if they cannot be read.
-func (a AsyncClient) counts(function string) history.Counts {
-	nodes, err := a.c.Counters()
-	if err != nil || len(nodes) == 0 {
-		return history.Counts{}
-	}
-	return nodes[0].Functions[function]
-}
-
-func testDelayAndCancel(t *testing.T, async AsyncClient) {
+func testDelayAndCancel(t *testing.T, async harness.AsyncClient) {
 	start := time.Now()
-	delayed := async.submit(async.function, "delayed", "", map[string]string{"SlimFaas-Delay": "3s"})
-	cancelled := async.submit(async.function, "cancelled", "", map[string]string{"SlimFaas-Delay": "1h"})
-	if s := async.callStatus(delayed); s.State != "Waiting" || s.Tries != 0 {
+	delayed := async.Submit(async.Function, "delayed", "", map[string]string{"SlimFaas-Delay": "3s"})
+	cancelled := async.Submit(async.Function, "cancelled", "", map[string]string{"SlimFaas-Delay": "1h"})
+	if s := async.CallStatus(delayed); s.State != "Waiting" || s.Tries != 0 {
 		t.Errorf("delayed: %+v", s)
 	}
 	for i, want := range []int{204, 409} {
-		if status, body, err := async.c.Do(0, http.MethodDelete, "/async-calls/"+cancelled, nil, nil); status != want || err != nil {
+		if status, body, err := async.Cluster.Do(0, http.MethodDelete, "/async-calls/"+cancelled, nil, nil); status != want || err != nil {
 			t.Errorf("cancel %d: %d %s %v, want %d", i, status, body, err, want)
 		}
 	}
-	if s := async.callStatus(cancelled); s.State != "Cancelled" {
+	if s := async.CallStatus(cancelled); s.State != "Cancelled" {
 		t.Errorf("cancelled: %+v", s)
 	}
-	async.waitForEnd(delayed, "Succeeded")
-	first := async.rec.requests(t, async.function)[0]
+	async.WaitForEnd(delayed, "Succeeded")
+	first := async.Records.Requests(t, async.Function)[0]
 	if took := time.UnixMilli(first.AtMs).Sub(start); took < 2900*time.Millisecond || took > 8*time.Second {
 		t.Errorf("the delayed call ran after %v, want 3 s", took)
 	}
-	running := async.submit(async.function, "running", "&ms=3000", nil)
-	async.c.Eventually(10*time.Second, "it runs", func() error {
-		if async.callStatus(running).State != "Running" {
-			return errNotYet
+	running := async.Submit(async.Function, "running", "&ms=3000", nil)
+	async.Cluster.Eventually(10*time.Second, "it runs", func() error {
+		if async.CallStatus(running).State != "Running" {
+			return harness.ErrNotYet
 		}
 		return nil
 	})
 	for path, status := range map[string]int{running: 409, "01990000-0000-7000-8000-00000000abcd": 404, "17": 404} {
-		wantProblem(t, async.c, http.MethodDelete, "/async-calls/"+path, nil, nil, status)
+		harness.WantProblem(t, async.Cluster, http.MethodDelete, "/async-calls/"+path, nil, nil, status)
 	}
-	async.waitForEnd(running, "Succeeded")
-	if n := async.deliveryCount(async.function, "cancelled"); n != 0 {
+	async.WaitForEnd(running, "Succeeded")
+	if n := async.DeliveryCount(async.Function, "cancelled"); n != 0 {
 		t.Errorf("the cancelled call ran %d times", n)
 	}
-	async.waitForCounts(async.function, history.Counts{Accepted: 3, Succeeded: 2, Cancelled: 1})
+	async.WaitForCounts(async.Function, history.Counts{Accepted: 3, Succeeded: 2, Cancelled: 1})
 }
 
-func testIdempotencyKey(t *testing.T, async AsyncClient) {
+func testIdempotencyKey(t *testing.T, async harness.AsyncClient) {
 	key := map[string]string{"Idempotency-Key": "order 17"}
 	ids := make([]string, 8)
 	var wg sync.WaitGroup
 	for i := range ids { // at the same moment
-		wg.Go(func() { _, ids[i], _ = async.send(async.function, "same", "", key) })
+		wg.Go(func() { _, ids[i], _ = async.Send(async.Function, "same", "", key) })
 	}
 	wg.Wait()
 	for _, id := range ids {
@@ -225,51 +102,51 @@ func testIdempotencyKey(t *testing.T, async AsyncClient) {
 			t.Fatalf("one request under one key got ids %q", ids)
 		}
 	}
-	async.waitForEnd(ids[0], "Succeeded")
-	if status, id, _ := async.send(async.function, "same", "", key); status != 202 || id != ids[0] {
+	async.WaitForEnd(ids[0], "Succeeded")
+	if status, id, _ := async.Send(async.Function, "same", "", key); status != 202 || id != ids[0] {
 		t.Errorf("a repeat after the end: %d %s", status, id)
 	}
-	if status, _, p := async.send(async.function, "other", "", key); status != 422 || p.Outcome != "none" {
+	if status, _, p := async.Send(async.Function, "other", "", key); status != 422 || p.Outcome != "none" {
 		t.Errorf("another request: %d %+v", status, p)
 	}
 	// The key survives a change of leader.
-	leader := async.c.QueueLeader(0)
-	async.c.Kill(leader)
-	async.c.Eventually(15*time.Second, "a repeat is recognised by the next leader", func() error {
-		if status, id, p := async.send(async.function, "same", "", key); status != 202 || id != ids[0] {
+	leader := async.Cluster.QueueLeader(0)
+	async.Cluster.Kill(leader)
+	async.Cluster.Eventually(15*time.Second, "a repeat is recognised by the next leader", func() error {
+		if status, id, p := async.Send(async.Function, "same", "", key); status != 202 || id != ids[0] {
 			return fmt.Errorf("%d %s %+v", status, id, p)
 		}
 		return nil
 	})
-	async.submit(async.function, "second", "", map[string]string{"Idempotency-Key": "b"})
-	if status, _, p := async.send(async.function, "third", "", map[string]string{"Idempotency-Key": "c"}); status != 429 || p.Outcome != "none" {
-		t.Errorf("a key too many: %d %+v", status, p)
+	async.Submit(async.Function, "second", "", map[string]string{"Idempotency-Key": "b"})
+	if status, _, p := async.Send(async.Function, "third", "", map[string]string{"Idempotency-Key": "c"}); status != 429 || p.Outcome != "none" {
+		t.Errorf("a key beyond the limit: %d %+v", status, p)
 	}
-	async.waitForEnd(async.submit(async.function, "unkeyed", "", nil), "Succeeded")
-	if n := async.deliveryCount(async.function, "same"); n != 1 {
+	async.WaitForEnd(async.Submit(async.Function, "unkeyed", "", nil), "Succeeded")
+	if n := async.DeliveryCount(async.Function, "same"); n != 1 {
 		t.Errorf("the call ran %d times", n)
 	}
-	async.c.Eventually(15*time.Second, "all ended", func() error {
-		if v := async.counts(async.function); v.Succeeded != 3 {
+	async.Cluster.Eventually(15*time.Second, "all ended", func() error {
+		if v := async.Counts(async.Function); v.Succeeded != 3 {
 			return fmt.Errorf("%+v", v)
 		}
 		return nil
 	})
-	async.waitForCounts(async.function, history.Counts{Accepted: 3, Succeeded: 3})
+	async.WaitForCounts(async.Function, history.Counts{Accepted: 3, Succeeded: 3})
 }
 
-func testKeptResult(t *testing.T, async AsyncClient) {
+func testKeptResult(t *testing.T, async harness.AsyncClient) {
 	keep := map[string]string{"SlimFaas-Keep-Result": "1h"}
-	id := async.submit(async.function, "kept", "&status=203", keep)
-	large := async.submit(async.function, "large", "&bytes=1048576", keep)
-	larger := async.submit(async.function, "larger", "&bytes=1048577", keep)
-	bad := async.submit(async.function, "bad", "&status=404", keep)
-	slow := async.submit(async.function, "slow", "&ms=2000", keep)
-	plain := async.submit(async.function, "plain", "", nil)
-	wantProblem(t, async.c, http.MethodGet, "/async-calls/"+slow+"/result", nil, nil, 409)
-	async.waitForEnd(id, "Succeeded")
+	id := async.Submit(async.Function, "kept", "&status=203", keep)
+	large := async.Submit(async.Function, "large", "&bytes=1048576", keep)
+	larger := async.Submit(async.Function, "larger", "&bytes=1048577", keep)
+	bad := async.Submit(async.Function, "bad", "&status=404", keep)
+	slow := async.Submit(async.Function, "slow", "&ms=2000", keep)
+	plain := async.Submit(async.Function, "plain", "", nil)
+	harness.WantProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+slow+"/result", nil, nil, 409)
+	async.WaitForEnd(id, "Succeeded")
 	result := func(id string) (int, http.Header, []byte) {
-		status, header, body, err := async.c.Send(0, http.MethodGet, "/async-calls/"+id+"/result", nil, nil)
+		status, header, body, err := async.Cluster.Send(0, http.MethodGet, "/async-calls/"+id+"/result", nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -278,22 +155,22 @@ func testKeptResult(t *testing.T, async AsyncClient) {
 	if status, header, body := result(id); status != 203 || header.Get("X-Replica") != "0" || !strings.HasPrefix(string(body), "0 ") {
 		t.Errorf("result: %d %v %q", status, header, body)
 	}
-	async.waitForEnd(large, "Succeeded")
+	async.WaitForEnd(large, "Succeeded")
 	if status, header, body := result(large); status != 200 || len(body) != 1<<20 || header.Get("Content-Type") != "application/octet-stream" {
 		t.Errorf("result of 1 MiB: %d %v, %d bytes", status, header, len(body))
 	}
-	async.waitForEnd(larger, "Succeeded")
-	if p := wantProblem(t, async.c, http.MethodGet, "/async-calls/"+larger+"/result", nil, nil, 404); !strings.Contains(p.Detail, "1 MiB") {
+	async.WaitForEnd(larger, "Succeeded")
+	if p := harness.WantProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+larger+"/result", nil, nil, 404); !strings.Contains(p.Detail, "1 MiB") {
 		t.Errorf("one byte more: %+v", p)
 	}
-	async.waitForEnd(bad, "Dead")
-	if status, _, _ := result(bad); status != 404 || async.callStatus(bad).State != "Dead" {
+	async.WaitForEnd(bad, "Dead")
+	if status, _, _ := result(bad); status != 404 || async.CallStatus(bad).State != "Dead" {
 		t.Errorf("result of a dead call: %d", status)
 	}
-	async.waitForEnd(plain, "Succeeded")
-	wantProblem(t, async.c, http.MethodGet, "/async-calls/"+plain+"/result", nil, nil, 404)
-	async.c.Kill(async.c.QueueLeader(0))
-	async.c.Eventually(15*time.Second, "the next leader has the result", func() error {
+	async.WaitForEnd(plain, "Succeeded")
+	harness.WantProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+plain+"/result", nil, nil, 404)
+	async.Cluster.Kill(async.Cluster.QueueLeader(0))
+	async.Cluster.Eventually(15*time.Second, "the next leader has the result", func() error {
 		if status, _, body := result(large); status != 200 || len(body) != 1<<20 {
 			return fmt.Errorf("%d, %d bytes", status, len(body))
 		}
@@ -301,65 +178,65 @@ func testKeptResult(t *testing.T, async AsyncClient) {
 	})
 }
 
-func testDeadLetters(t *testing.T, async AsyncClient) {
+func testDeadLetters(t *testing.T, async harness.AsyncClient) {
 	// Three calls become dead letters: one exceeds its maximum age before it is due, one is rejected, and one
 	// fails twice.
-	aged := async.submit(async.function, "aged", "", map[string]string{"SlimFaas-Max-Age": "1s", "SlimFaas-Delay": "30s"})
-	if s := async.waitForEnd(aged, "Dead"); s.Tries != 0 || s.LastError == nil || !strings.Contains(*s.LastError, "expired") {
-		t.Errorf("over its age: %+v", s)
+	aged := async.Submit(async.Function, "aged", "", map[string]string{"SlimFaas-Max-Age": "1s", "SlimFaas-Delay": "30s"})
+	if s := async.WaitForEnd(aged, "Dead"); s.Tries != 0 || s.LastError == nil || !strings.Contains(*s.LastError, "expired") {
+		t.Errorf("expired call: %+v", s)
 	}
-	refused := async.submit(async.function, "refused", "&first=400", nil)
-	async.waitForEnd(refused, "Dead")
-	failing := async.submit(async.function, "failing", "&status=500", nil)
-	if s := async.waitForEnd(failing, "Dead"); s.Tries != 2 {
+	refused := async.Submit(async.Function, "refused", "&first=400", nil)
+	async.WaitForEnd(refused, "Dead")
+	failing := async.Submit(async.Function, "failing", "&status=500", nil)
+	if s := async.WaitForEnd(failing, "Dead"); s.Tries != 2 {
 		t.Errorf("failing: %+v", s)
 	}
-	var list []CallStatus
-	async.getJSON("/dead-letters/"+async.function, &list)
+	var list []harness.CallStatus
+	async.GetJSON("/dead-letters/"+async.Function, &list)
 	if len(list) != 3 || list[0].ID != failing || list[1].ID != refused || list[2].ID != aged || list[0].LastError == nil || *list[0].LastError != "status 500" {
 		t.Fatalf("dead letters, newest first: %+v", list)
 	}
-	var page []CallStatus
-	async.getJSON("/dead-letters/"+async.function+"?limit=1&after="+failing, &page)
+	var page []harness.CallStatus
+	async.GetJSON("/dead-letters/"+async.Function+"?limit=1&after="+failing, &page)
 	if len(page) != 1 || page[0].ID != refused {
 		t.Errorf("second page of one: %+v", page)
 	}
-	if n := async.adminRequest(http.MethodPost, "/dead-letters/"+async.function+"/redrive?id="+refused)["Redriven"]; n != 1 {
+	if n := async.AdminRequest(http.MethodPost, "/dead-letters/"+async.Function+"/redrive?id="+refused)["Redriven"]; n != 1 {
 		t.Errorf("redriven %d", n)
 	}
-	if s := async.waitForEnd(refused, "Succeeded"); s.Tries != 1 {
+	if s := async.WaitForEnd(refused, "Succeeded"); s.Tries != 1 {
 		t.Errorf("redriven: %+v", s)
 	}
-	if n := async.adminRequest(http.MethodPost, "/dead-letters/"+async.function+"/redrive")["Redriven"]; n != 2 {
+	if n := async.AdminRequest(http.MethodPost, "/dead-letters/"+async.Function+"/redrive")["Redriven"]; n != 2 {
 		t.Errorf("redriven %d", n)
 	}
-	async.waitForEnd(aged, "Succeeded") // a redrive ignores the maximum age
-	if s := async.waitForEnd(failing, "Dead"); s.Tries != 2 {
+	async.WaitForEnd(aged, "Succeeded") // a redrive ignores the maximum age
+	if s := async.WaitForEnd(failing, "Dead"); s.Tries != 2 {
 		t.Errorf("redriven and dead again: %+v", s)
 	}
-	if n := async.adminRequest(http.MethodDelete, "/dead-letters/"+async.function)["Purged"]; n != 1 {
+	if n := async.AdminRequest(http.MethodDelete, "/dead-letters/"+async.Function)["Purged"]; n != 1 {
 		t.Errorf("purged %d", n)
 	}
-	if status := async.getJSON("/async-calls/"+failing, nil); status != 404 {
+	if status := async.GetJSON("/async-calls/"+failing, nil); status != 404 {
 		t.Errorf("a purged call: %d", status)
 	}
-	async.getJSON("/dead-letters/"+async.function, &list)
+	async.GetJSON("/dead-letters/"+async.Function, &list)
 	if len(list) != 0 {
 		t.Errorf("left: %+v", list)
 	}
-	async.waitForCounts(async.function, history.Counts{Accepted: 3, Redriven: 3, Succeeded: 2, Dead: 4})
+	async.WaitForCounts(async.Function, history.Counts{Accepted: 3, Redriven: 3, Succeeded: 2, Dead: 4})
 }
 
-func testRetryAfter(t *testing.T, async AsyncClient) {
+func testRetryAfter(t *testing.T, async harness.AsyncClient) {
 	for _, status := range []string{"429", "503"} {
-		id := async.submit(async.function, status, "&after=3&first="+status, nil)
-		s := async.waitForEnd(id, "Succeeded")
+		id := async.Submit(async.Function, status, "&after=3&first="+status, nil)
+		s := async.WaitForEnd(id, "Succeeded")
 		if s.Tries != 1 {
 			t.Errorf("%s with Retry-After used up an attempt: %+v", status, s)
 		}
 		var at []int64
-		for _, record := range async.rec.requests(t, async.function) {
-			if requestKey(record) == status {
+		for _, record := range async.Records.Requests(t, async.Function) {
+			if harness.RequestKey(record) == status {
 				at = append(at, record.AtMs)
 			}
 		}
@@ -367,5 +244,5 @@ func testRetryAfter(t *testing.T, async AsyncClient) {
 			t.Errorf("%s: ran at %v, want 3 s apart", status, at)
 		}
 	}
-	async.waitForCounts(async.function, history.Counts{Accepted: 2, Succeeded: 2})
+	async.WaitForCounts(async.Function, history.Counts{Accepted: 2, Succeeded: 2})
 }

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"fmt"
@@ -8,18 +8,19 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // This test covers a caller's options for a sleeping function (the waiting page, Prefer: wait and Prefer:
 // respond-async), and the requests that must not wake it.
 func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 	slowStart := map[string]string{"START_DELAY_MS": "2500"}
-	runOnSharedCluster(t, []Function{
-		{name: "paged", annotations: map[string]string{"WaitingPage": "true"}, env: slowStart},
-		{name: "hurried", env: slowStart},
-		{name: "durable", env: slowStart},
-		{name: "watched", annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2", "NoWakePaths": "/live", "NoWakeUserAgents": "monitor,Uptime=200"}},
-	}, func(c *cluster.Cluster, rec Records) {
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "paged", Annotations: map[string]string{"WaitingPage": "true"}, Env: slowStart},
+		{Name: "hurried", Env: slowStart},
+		{Name: "durable", Env: slowStart},
+		{Name: "watched", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2", "NoWakePaths": "/live", "NoWakeUserAgents": "monitor,Uptime=200"}},
+	}, func(c *cluster.Cluster, rec harness.Records) {
 		send := func(method, path string, header http.Header, body string) (int, http.Header, string, time.Duration) {
 			t.Helper()
 			start := time.Now()
@@ -52,8 +53,8 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 			t.Errorf("wait=1 got %d %v %s after %v", status, respHeader, body, took)
 		}
 		c.Eventually(20*time.Second, "the function was woken anyway", func() error {
-			if len(rec.all(t, "hurried")) == 0 {
-				return errNotYet
+			if len(rec.All(t, "hurried")) == 0 {
+				return harness.ErrNotYet
 			}
 			return nil
 		})
@@ -64,7 +65,7 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 			t.Errorf("respond-async got %d %v %s after %v", status, respHeader, body, took)
 		}
 		c.Eventually(20*time.Second, "the call is delivered", func() error {
-			got := rec.requests(t, "durable")
+			got := rec.Requests(t, "durable")
 			if len(got) != 1 {
 				return fmt.Errorf("%d calls", len(got))
 			}
@@ -79,7 +80,7 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 
 		monitor := http.Header{"User-Agent": {"Some-Monitor/1"}}
 		for path, header := range map[string]http.Header{"/function/watched/live": nil, "/function/watched/": monitor} {
-			p := wantProblem(t, c, "GET", path, header, nil, 503)
+			p := harness.WantProblem(t, c, "GET", path, header, nil, 503)
 			if p.Type != "urn:slimfaas:asleep" || !strings.Contains(p.Detail, "NoWake") {
 				t.Errorf("%s asleep: %+v", path, p)
 			}
@@ -88,8 +89,8 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 		if status != 200 || respHeader.Get("SlimFaas-Asleep") != "true" || body != "" {
 			t.Errorf("a monitor configured to get 200 got %d %v %s", status, respHeader, body)
 		}
-		Sleep(time.Second)
-		if n := len(rec.all(t, "watched")); n != 0 {
+		harness.Sleep(time.Second)
+		if n := len(rec.All(t, "watched")); n != 0 {
 			t.Errorf("a non-waking request woke the function: %d records", n)
 		}
 		waitForOK("/function/watched/", nil, "")
@@ -100,9 +101,9 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 			if status, _, body, _ := send("GET", "/function/watched/", monitor, ""); status != 200 && status != 503 {
 				t.Errorf("%d %s", status, body)
 			}
-			return checkAsleep(c, "watched")()
+			return harness.CheckAsleep(c, "watched")()
 		})
-		if cut := rec.interrupted(t, "watched"); len(cut) > 0 {
+		if cut := rec.Interrupted(t, "watched"); len(cut) > 0 {
 			t.Errorf("stopped with a call in flight: %+v", cut)
 		}
 	})
@@ -111,19 +112,19 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 // If a function exits at every start, the first caller gets 503 after about 30 s and later callers at once,
 // unless they ask to wait with Prefer: wait.
 func TestCrashLoopingFunctionFailsCallsEarly(t *testing.T) {
-	runOnSharedCluster(t, []Function{{name: "crashes", env: map[string]string{"HOST": "no-such-host.invalid"}}}, func(c *cluster.Cluster, _ Records) {
+	runOnSharedCluster(t, []harness.Function{{Name: "crashes", Env: map[string]string{"HOST": "no-such-host.invalid"}}}, func(c *cluster.Cluster, _ harness.Records) {
 		start := time.Now()
-		p := wantProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
+		p := harness.WantProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
 		if took := time.Since(start); took < 29*time.Second || took > 45*time.Second || !strings.Contains(p.Detail, "no-such-host.invalid") {
 			t.Errorf("after %v: %+v; want the function's last output in the detail", took, p)
 		}
 		start = time.Now()
-		wantProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
+		harness.WantProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
 		if took := time.Since(start); took > 2*time.Second {
 			t.Errorf("the next caller waited %v", took)
 		}
 		start = time.Now()
-		wantProblem(t, c, "GET", "/function/crashes/", http.Header{"Prefer": {"wait=3"}}, nil, 503)
+		harness.WantProblem(t, c, "GET", "/function/crashes/", http.Header{"Prefer": {"wait=3"}}, nil, 503)
 		if took := time.Since(start); took < 3*time.Second {
 			t.Errorf("a caller with wait=3 waited %v", took)
 		}

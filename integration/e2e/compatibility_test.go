@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"bufio"
@@ -16,19 +16,20 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 const compatibilityRetries = `{"DefaultAsync":{"HttpTimeout":3,"TimeoutRetries":[1,1],"HttpStatusRetries":[500,502,503]}}`
 
 // compatibilityFunctions returns the functions that testCompatibilityCases needs.
-func compatibilityFunctions() []Function {
-	return []Function{
-		{name: "fibonacci", annotations: map[string]string{
+func compatibilityFunctions() []harness.Function {
+	return []harness.Function{
+		{Name: "fibonacci", Annotations: map[string]string{
 			"PathsStartWithVisibility": "Public:/compute,Private:/private,/noprefix", "Configuration": compatibilityRetries, "TimeoutSecondBeforeSetReplicasMin": "600",
 		}},
-		{name: "sleeper"}, {name: "other"},
-		{name: "accepting", annotations: map[string]string{"Configuration": `{"DefaultAsync":{"HttpTimeout":3,"TimeoutRetries":[0],"WaitForCallback":false}}`}},
-		{name: "gateway", annotations: map[string]string{"Configuration": `{"DefaultAsync":{"TimeoutRetries":[0]}}`}},
+		{Name: "sleeper"}, {Name: "other"},
+		{Name: "accepting", Annotations: map[string]string{"Configuration": `{"DefaultAsync":{"HttpTimeout":3,"TimeoutRetries":[0],"WaitForCallback":false}}`}},
+		{Name: "gateway", Annotations: map[string]string{"Configuration": `{"DefaultAsync":{"TimeoutRetries":[0]}}`}},
 	}
 }
 
@@ -37,18 +38,18 @@ func compatibilityFunctions() []Function {
 //
 // Labels such as A12 are the numbers of the compatibility cases. The remaining cases are unit tests, or are
 // listed in docs/compatibility.md with the reason for the difference.
-func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, functions int) {
-	lastRequest := func() Record {
-		all := rec.requests(t, "fibonacci")
+func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Records, functions int) {
+	lastRequest := func() harness.Record {
+		all := rec.Requests(t, "fibonacci")
 		if len(all) == 0 {
-			return Record{}
+			return harness.Record{}
 		}
 		return all[len(all)-1]
 	}
 	get := func(t *testing.T, path string, want int) {
 		t.Helper()
 		status, body, err := c.Get(0, path)
-		if err := checkStatus(status, want, body, err); err != nil {
+		if err := harness.CheckStatus(status, want, body, err); err != nil {
 			t.Errorf("GET %s: %v", path, err)
 		}
 	}
@@ -61,7 +62,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 	t.Run("A12 methods and headers are forwarded", func(t *testing.T) {
 		for _, m := range []string{"GET", "POST", "DELETE", "PATCH", "HEAD", "PUT", "OPTIONS"} {
 			status, body, err := c.Do(0, m, "/function/fibonacci/x?m="+m, http.Header{"Authorization": {"bearer value1"}, "X-Slimfaas-Job": {"forged"}, "Slimfaas-Element-Id": {"forged"}}, nil)
-			if err := checkStatus(status, 200, body, err); err != nil {
+			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				t.Errorf("%s: %v", m, err)
 			}
 			if r := lastRequest(); r.Method != m || r.Header.Get("Authorization") != "bearer value1" || r.Header.Get("X-Slimfaas-Job") != "" || r.Header.Get("Slimfaas-Element-Id") != "" {
@@ -75,7 +76,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 		go func() {
 			_ = cluster.Poll(t.Context(), 10*time.Second, func() error {
 				if !strings.HasPrefix(lastRequest().URI, "/abort") {
-					return errNotYet
+					return harness.ErrNotYet
 				}
 				return nil
 			})
@@ -87,12 +88,12 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 			t.Fatalf("returned %d", res.StatusCode)
 		}
 		c.Eventually(3*time.Second, "the function notices", func() error {
-			for _, r := range rec.all(t, "fibonacci") {
+			for _, r := range rec.All(t, "fibonacci") {
 				if r.Phase == "end" && r.Aborted && strings.HasPrefix(r.URI, "/abort") {
 					return nil
 				}
 			}
-			return errNotYet
+			return harness.ErrNotYet
 		})
 	})
 	t.Run("A22 path and query arrive as they were sent (quirk fixed)", func(t *testing.T) {
@@ -110,7 +111,8 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 		random := rand.NewChaCha8([32]byte{1})
 		_, _ = random.Read(body)
 		text := []byte(fmt.Sprintf("%x", body))[:3<<20]
-		req, _ := http.NewRequestWithContext(t.Context(), "POST", c.URL(0)+"/function/fibonacci/large", io.MultiReader(bytes.NewReader(text))) // no length: chunked
+		// No length: chunked.
+		req, _ := http.NewRequestWithContext(t.Context(), "POST", c.URL(0)+"/function/fibonacci/large", io.MultiReader(bytes.NewReader(text)))
 		res, err := cluster.Client.Do(req)
 		if err != nil || res.StatusCode != 200 {
 			t.Fatalf("%v %v", res, err)
@@ -125,13 +127,13 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 			t.Errorf("TRACE: %d, want 405", got)
 		}
 	})
-	waitForDeliveries := func(t *testing.T, key string, attempts int) []Record {
+	waitForDeliveries := func(t *testing.T, key string, attempts int) []harness.Record {
 		t.Helper()
-		var got []Record
+		var got []harness.Record
 		c.Eventually(20*time.Second, fmt.Sprintf("%d deliveries of %s", attempts, key), func() error {
 			got = nil
-			for _, r := range rec.requests(t, "fibonacci") {
-				if requestKey(r) == key {
+			for _, r := range rec.Requests(t, "fibonacci") {
+				if harness.RequestKey(r) == key {
 					got = append(got, r)
 				}
 			}
@@ -144,7 +146,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 	}
 	getCall := func(id string) (map[string]any, error) {
 		status, body, err := c.Get(0, "/async-calls/"+id)
-		if err := checkStatus(status, 200, body, err); err != nil {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			return nil, err
 		}
 		var v map[string]any
@@ -155,7 +157,8 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 		var v map[string]any
 		c.Eventually(20*time.Second, id+" is "+state, func() error {
 			var err error
-			if v, err = getCall(id); err != nil {
+			v, err = getCall(id)
+			if err != nil {
 				return err
 			}
 			if v["State"] != state {
@@ -169,7 +172,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 		t.Run("B1 async call is queued and delivered whole", func(t *testing.T) {
 			t.Parallel()
 			status, header, body, err := c.Send(0, "PUT", "/async-function/fibonacci/download/x%20y/?key=b1&z=%2F", http.Header{"Accept": {"text/x"}, "User-Agent": {"me"}, "Range": {"bytes=1-"}, "X-Mine": {"a", "b"}}, []byte("the body"))
-			if err := checkStatus(status, 202, body, err); err != nil {
+			if err := harness.CheckStatus(status, 202, body, err); err != nil {
 				t.Fatal(err)
 			}
 			id := header.Get("SlimFaas-Element-Id")
@@ -194,7 +197,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 		t.Run("B6 B7 attempts carry their number and a last-attempt flag, also for GET", func(t *testing.T) {
 			t.Parallel()
 			status, header, body, err := c.Send(0, "GET", "/async-function/fibonacci/x?key=b6&status=503", nil, nil)
-			if err := checkStatus(status, 202, body, err); err != nil {
+			if err := harness.CheckStatus(status, 202, body, err); err != nil {
 				t.Fatal(err)
 			}
 			for i, r := range waitForDeliveries(t, "b6", 3) {
@@ -210,7 +213,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 			t.Parallel()
 			startPendingCall := func(key string) string {
 				status, header, body, err := c.Send(0, "POST", "/async-function/fibonacci/x?status=202&key="+key, nil, nil)
-				if err := checkStatus(status, 202, body, err); err != nil {
+				if err := harness.CheckStatus(status, 202, body, err); err != nil {
 					t.Fatal(err)
 				}
 				waitForDeliveries(t, key, 1)
@@ -222,7 +225,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 			}
 			callback := func(id, status string) {
 				got, body, err := c.Do(0, "POST", "/async-function-callback/fibonacci/"+id+"/"+status, nil, nil)
-				if err := checkStatus(got, 200, body, err); err != nil {
+				if err := harness.CheckStatus(got, 200, body, err); err != nil {
 					t.Errorf("callback %s: %v", status, err)
 				}
 			}
@@ -248,20 +251,20 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 		t.Run("202 is the end where the function does not call back", func(t *testing.T) {
 			t.Parallel()
 			status, header, body, err := c.Send(0, "POST", "/async-function/accepting/x?status=202", nil, nil)
-			if err := checkStatus(status, 202, body, err); err != nil {
+			if err := harness.CheckStatus(status, 202, body, err); err != nil {
 				t.Fatal(err)
 			}
 			if v := waitForState(t, header.Get("SlimFaas-Element-Id"), "Succeeded"); v["Tries"] != 1.0 || v["LastStatus"] != 202.0 {
 				t.Errorf("%v", v)
 			}
-			if n := len(rec.requests(t, "accepting")); n != 1 {
+			if n := len(rec.Requests(t, "accepting")); n != 1 {
 				t.Errorf("the function was called %d times", n)
 			}
 		})
 		t.Run("504 is retried by default", func(t *testing.T) {
 			t.Parallel()
 			status, header, body, err := c.Send(0, "POST", "/async-function/gateway/x?status=504", nil, nil)
-			if err := checkStatus(status, 202, body, err); err != nil {
+			if err := harness.CheckStatus(status, 202, body, err); err != nil {
 				t.Fatal(err)
 			}
 			if v := waitForState(t, header.Get("SlimFaas-Element-Id"), "Dead"); v["Tries"] != 2.0 || v["LastStatus"] != 504.0 {
@@ -271,22 +274,22 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 		t.Run("B15 a status that is not retried ends the call", func(t *testing.T) {
 			t.Parallel()
 			status, header, body, err := c.Send(0, "POST", "/async-function/fibonacci/x?status=404&key=b15", nil, nil)
-			if err := checkStatus(status, 202, body, err); err != nil {
+			if err := harness.CheckStatus(status, 202, body, err); err != nil {
 				t.Fatal(err)
 			}
 			if v := waitForState(t, header.Get("SlimFaas-Element-Id"), "Dead"); v["Tries"] != 1.0 || v["LastStatus"] != 404.0 {
 				t.Errorf("%v", v)
 			}
 		})
-		t.Run("long poll answers when the call ends", func(t *testing.T) {
+		t.Run("long poll returns when the call ends", func(t *testing.T) {
 			t.Parallel()
 			status, header, body, err := c.Send(0, "POST", "/async-function/fibonacci/x?ms=1500&key=wait", nil, nil)
-			if err := checkStatus(status, 202, body, err); err != nil {
+			if err := harness.CheckStatus(status, 202, body, err); err != nil {
 				t.Fatal(err)
 			}
 			start := time.Now()
 			status, body, err = c.Get(0, "/async-calls/"+header.Get("SlimFaas-Element-Id")+"?wait=30s")
-			if err := checkStatus(status, 200, body, err); err != nil || !bytes.Contains(body, []byte(`"Succeeded"`)) || time.Since(start) > 10*time.Second {
+			if err := harness.CheckStatus(status, 200, body, err); err != nil || !bytes.Contains(body, []byte(`"Succeeded"`)) || time.Since(start) > 10*time.Second {
 				t.Errorf("%s %v after %v", body, err, time.Since(start))
 			}
 		})
@@ -294,33 +297,33 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 	t.Run("D4 D5 D6 D7 wake", func(t *testing.T) {
 		for _, m := range []string{"POST", "POST", "GET"} {
 			status, body, err := c.Do(0, m, "/wake-function/sleeper", nil, nil)
-			if err := checkStatus(status, 204, body, err); err != nil {
+			if err := harness.CheckStatus(status, 204, body, err); err != nil {
 				t.Errorf("%s: %v", m, err)
 			}
 		}
 		if status, body, err := c.Do(0, "POST", "/wake-function/sleeper?wait=30s", nil, nil); err != nil || status != 204 {
 			t.Errorf("waiting for it: %d %s, %v", status, body, err)
 		}
-		waitForReadyReplicas(c, "sleeper", 1)
-		wantProblem(t, c, "POST", "/wake-function/wrong", nil, nil, 404)
+		harness.WaitForReadyReplicas(c, "sleeper", 1)
+		harness.WantProblem(t, c, "POST", "/wake-function/wrong", nil, nil, 404)
 		if n := c.Replicas("sleeper"); n != 1 {
 			t.Errorf("%d replicas after three wakes", n)
 		}
 		status, body, err := c.Do(0, "POST", "/wake-functions", nil, nil)
-		if err := checkStatus(status, 204, body, err); err != nil {
+		if err := harness.CheckStatus(status, 204, body, err); err != nil {
 			t.Error(err)
 		}
-		waitForReadyReplicas(c, "other", 1)
+		harness.WaitForReadyReplicas(c, "other", 1)
 	})
 	t.Run("D1 D2 D3 status", func(t *testing.T) {
 		status, body, err := c.Get(0, "/status-function/other")
-		if err := checkStatus(status, 200, body, err); err != nil {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Fatal(err)
 		}
 		if want := `{"NumberReady":1,"NumberRequested":1,"PodType":"Deployment","Visibility":"Public","Name":"other"}`; strings.TrimSpace(string(body)) != want {
 			t.Errorf("status-function: %s, want %s", body, want)
 		}
-		wantProblem(t, c, "GET", "/status-function/wrong", nil, nil, 404)
+		harness.WantProblem(t, c, "GET", "/status-function/wrong", nil, nil, 404)
 		_, body, err = c.Get(0, "/status-functions?level=detailed")
 		var all []map[string]any
 		if err != nil || json.Unmarshal(body, &all) != nil || len(all) != functions {
@@ -330,7 +333,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 	t.Run("D8 status stream", func(t *testing.T) {
 		delayed := http.Header{"SlimFaas-Delay": {"1h"}}
 		status, body, err := c.Do(0, "POST", "/async-function/other/later", delayed, []byte("x"))
-		if err := checkStatus(status, 202, body, err); err != nil {
+		if err := harness.CheckStatus(status, 202, body, err); err != nil {
 			t.Fatal(err)
 		}
 		stream, err := cluster.Client.Get(c.URL(0) + "/status-functions-stream?activity=false")
@@ -357,7 +360,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 	t.Run("health and ready match SlimFaas for .NET", func(t *testing.T) {
 		for path, want := range map[string]string{"/health": "OK", "/ready": "READY", "/HEALTH": "OK"} {
 			status, body, err := c.Get(0, path)
-			if err := checkStatus(status, 200, body, err); err != nil || string(body) != want {
+			if err := harness.CheckStatus(status, 200, body, err); err != nil || string(body) != want {
 				t.Errorf("%s: %q %v", path, body, err)
 			}
 		}
@@ -366,18 +369,18 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec Records, funct
 }
 
 func TestDependenciesWakeFirstAndStayAwake(t *testing.T) {
-	runOnSharedCluster(t, []Function{
-		{name: "front", annotations: map[string]string{"DependsOn": "middle,unknown", "TimeoutSecondBeforeSetReplicasMin": "2"}},
-		{name: "middle", annotations: map[string]string{"DependsOn": "base", "TimeoutSecondBeforeSetReplicasMin": "2"}},
-		{name: "base", annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2"}, env: map[string]string{"START_DELAY_MS": "1000"}},
-		{name: "ring1", annotations: map[string]string{"DependsOn": "ring2"}}, {name: "ring2", annotations: map[string]string{"DependsOn": "ring1"}},
-	}, func(c *cluster.Cluster, rec Records) {
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "front", Annotations: map[string]string{"DependsOn": "middle,unknown", "TimeoutSecondBeforeSetReplicasMin": "2"}},
+		{Name: "middle", Annotations: map[string]string{"DependsOn": "base", "TimeoutSecondBeforeSetReplicasMin": "2"}},
+		{Name: "base", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2"}, Env: map[string]string{"START_DELAY_MS": "1000"}},
+		{Name: "ring1", Annotations: map[string]string{"DependsOn": "ring2"}}, {Name: "ring2", Annotations: map[string]string{"DependsOn": "ring1"}},
+	}, func(c *cluster.Cluster, rec harness.Records) {
 		status, body, err := c.Get(0, "/function/front/?ms=12000")
-		if err := checkStatus(status, 200, body, err); err != nil {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Fatal(err)
 		}
-		first := func(f string) Record {
-			lines := rec.all(t, f)
+		first := func(f string) harness.Record {
+			lines := rec.All(t, f)
 			if len(lines) == 0 {
 				t.Fatalf("%s never listened", f)
 			}
@@ -388,16 +391,16 @@ func TestDependenciesWakeFirstAndStayAwake(t *testing.T) {
 			t.Errorf("listening in the order base %d, middle %d, front %d", base.AtMs, middle.AtMs, front.AtMs)
 		}
 		for _, f := range []string{"base", "middle"} {
-			if n := len(rec.all(t, f)); n != 1 {
+			if n := len(rec.All(t, f)); n != 1 {
 				t.Errorf("%s was restarted while front was busy: %d", f, n)
 			}
 		}
 		status, body, err = c.Get(0, "/function/ring1/")
-		if err := checkStatus(status, 200, body, err); err != nil {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Errorf("a function in a ring of dependencies: %v", err)
 		}
 		for _, f := range []string{"front", "middle", "base"} {
-			c.Eventually(30*time.Second, f+" sleeps", checkAsleep(c, f))
+			c.Eventually(30*time.Second, f+" sleeps", harness.CheckAsleep(c, f))
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // A database with a shorter idle timeout than its application still sleeps only after the application. Also,
@@ -14,11 +15,11 @@ import (
 //
 // A new scaler leader stops nothing in its first seconds, so the application's timeout is longer than that.
 func TestDependencyStopsAfterItsDependent(t *testing.T) {
-	runOnSharedCluster(t, []Function{
-		{name: "shop", annotations: map[string]string{"DependsOn": "database", "TimeoutSecondBeforeSetReplicasMin": "10"}},
-		{name: "database", annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}},
-		{name: "late", annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}, env: map[string]string{"START_DELAY_MS": "4000"}},
-	}, func(c *cluster.Cluster, _ Records) {
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "shop", Annotations: map[string]string{"DependsOn": "database", "TimeoutSecondBeforeSetReplicasMin": "10"}},
+		{Name: "database", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}},
+		{Name: "late", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}, Env: map[string]string{"START_DELAY_MS": "4000"}},
+	}, func(c *cluster.Cluster, _ harness.Records) {
 		if status, body, err := c.Get(0, "/function/shop/x"); err != nil || status != 200 {
 			t.Fatalf("the first call: %d %s, %v", status, body, err)
 		}
@@ -27,7 +28,7 @@ func TestDependencyStopsAfterItsDependent(t *testing.T) {
 			database := c.Replicas("database") // read first, so that a stop between the two reads is harmless
 			shop := c.Replicas("shop")
 			if shop > 0 && database == 0 {
-				t.Fatalf("the database has finished %v after the last call, and the shop has not", time.Since(start))
+				t.Fatalf("the database was stopped %v after the last call, and the shop has not", time.Since(start))
 			}
 			if shop+database > 0 {
 				return fmt.Errorf("%d of the shop, %d of the database", shop, database)

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // One external caller tries to exhaust each resource of an edge in turn, and other callers must be
@@ -40,9 +41,9 @@ func TestPerCallerLimitsProtectOtherCallers(t *testing.T) {
 			"EDGE_INTERNAL_CIDRS=127.0.0.1/32", "EDGE_MAX_CONNECTIONS=200", "EDGE_MAX_UPGRADED=40", "EDGE_MAX_POLLS=40",
 			"EDGE_PARKED_PER_FUNCTION=40", "EDGE_PARKED_TOTAL=60", "EDGE_ASYNC_TAKING=40", "EDGE_ASYNC_TAKING_BYTES=16777216",
 		},
-		Functions: NewRecords(t).functionsYAML(
-			Function{name: "app", debugURL: app.URL, annotations: map[string]string{"SubscribeEvents": "news"}},
-			Function{name: "never", env: map[string]string{"START_DELAY_MS": "3600000"}},
+		Functions: harness.NewRecords(t).FunctionsYAML(
+			harness.Function{Name: "app", DebugURL: app.URL, Annotations: map[string]string{"SubscribeEvents": "news"}},
+			harness.Function{Name: "never", Env: map[string]string{"START_DELAY_MS": "3600000"}},
 		),
 	})
 	address := strings.TrimPrefix(c.URL(0), "http://")
@@ -52,7 +53,7 @@ func TestPerCallerLimitsProtectOtherCallers(t *testing.T) {
 		send  string
 	}{
 		{"silent connections", 300, ""},
-		{"connections that are kept", 300, "GET /health HTTP/1.1\r\nHost: e\r\n\r\n"},
+		{"keep-alive connections", 300, "GET /health HTTP/1.1\r\nHost: e\r\n\r\n"},
 		{"WebSockets", 80, "GET /function/app/ws HTTP/1.1\r\nHost: e\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"},
 		{"long polls", 80, "GET /async-calls/" + submitDelayedCall(t, c, abuser) + "?wait=60s HTTP/1.1\r\nHost: e\r\n\r\n"},
 		{"pending requests", 80, "GET /function/never/x HTTP/1.1\r\nHost: e\r\n\r\n"},
@@ -160,7 +161,7 @@ func submitDelayedCall(t *testing.T, c *cluster.Cluster, address string) string 
 	defer resp.Body.Close()
 	id := resp.Header.Get("SlimFaas-Element-Id")
 	if resp.StatusCode != http.StatusAccepted || id == "" {
-		t.Fatal(fmt.Sprint("a call for later: ", resp.Status, " ", id))
+		t.Fatal(fmt.Sprint("a delayed call: ", resp.Status, " ", id))
 	}
 	return id
 }

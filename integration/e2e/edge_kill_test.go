@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"fmt"
@@ -11,31 +11,32 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // An edge is killed while it has hundreds of sync calls in flight and is accepting async calls. Every
 // accepted call must be executed, and callers of the other edge must see no errors.
 func TestChaosE12EdgeKilledUnderLoad(t *testing.T) {
-	chaos := NewChaos(t)
-	kills, inFlight, perSecond := chaos.size(1, 5), chaos.size(60, 500), chaos.size(50, 100)
-	rec := NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.functionsYAML(
-		Function{name: "work", annotations: map[string]string{"ReplicasMin": "2", "NumberParallelRequest": "100"}},
+	chaos := harness.NewChaos(t)
+	kills, inFlight, perSecond := chaos.Size(1, 5), chaos.Size(60, 500), chaos.Size(50, 100)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.FunctionsYAML(
+		harness.Function{Name: "work", Annotations: map[string]string{"ReplicasMin": "2", "NumberParallelRequest": "100"}},
 	)})
 	client := &http.Client{Timeout: 60 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: inFlight}}
 	defer client.CloseIdleConnections()
-	waitForReadyReplicas(c, "work", 2)
+	harness.WaitForReadyReplicas(c, "work", 2)
 
 	stop, otherEdgeErr := make(chan struct{}), make(chan error, 1)
 	go func() {
-		sent, failed, first := callAtRate(t.Context(), perSecond, stop, func() error {
+		sent, failed, first := harness.CallAtRate(t.Context(), perSecond, stop, func() error {
 			res, err := client.Get(c.URL(1) + "/function/work/?ms=10")
 			if err != nil {
 				return err
 			}
 			defer res.Body.Close()
 			body, err := io.ReadAll(res.Body)
-			return checkStatus(res.StatusCode, 200, body, err)
+			return harness.CheckStatus(res.StatusCode, 200, body, err)
 		})
 		t.Logf("the other edge: %d calls, %d failed", sent, failed)
 		if failed > 0 {
@@ -78,7 +79,7 @@ func TestChaosE12EdgeKilledUnderLoad(t *testing.T) {
 			})
 		}
 		c.Eventually(20*time.Second, "the calls are in flight", func() error {
-			running, err := edgeMetric(c, "slimfaas_edge_in_flight")
+			running, err := harness.EdgeMetric(c, "slimfaas_edge_in_flight")
 			if err == nil && running < float64(inFlight)*9/10 {
 				err = fmt.Errorf("%.0f of %d are", running, inFlight)
 			}
@@ -93,15 +94,15 @@ func TestChaosE12EdgeKilledUnderLoad(t *testing.T) {
 		c.Kill("edge-0")
 		calls.Wait()
 		t.Logf("kill %d: %d of %d sync calls were interrupted", kill+1, interrupted.Load(), inFlight)
-		waitForEdgeRestart(c, 0, before)
+		harness.WaitForEdgeRestart(c, 0, before)
 	}
 	close(stop)
 	if err := <-otherEdgeErr; err != nil {
 		t.Error(err)
 	}
-	c.Eventually(60*time.Second, "what was accepted is executed", func() error {
+	c.Eventually(60*time.Second, "every accepted call is executed", func() error {
 		finished := map[string]bool{}
-		for _, r := range rec.all(t, "work") {
+		for _, r := range rec.All(t, "work") {
 			if _, id, found := strings.Cut(r.URI, "id="); found && r.Phase == "end" && !r.Aborted {
 				finished[id] = true
 			}

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"encoding/json"
@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // nullableFields are the response fields that may be null. Each is a single optional value or the time of
@@ -61,15 +62,15 @@ func checkEmptyListsAreNotNull(t *testing.T, c *cluster.Cluster, function, job s
 		"/jobs/status", "/job/" + job, "/job-schedules/" + job, "/explain/job/" + job, "/debug/store",
 	} {
 		status, respBody, err := c.Get(0, path)
-		if err := checkStatus(status, http.StatusOK, respBody, err); err != nil {
+		if err := harness.CheckStatus(status, http.StatusOK, respBody, err); err != nil {
 			t.Errorf("GET %s: %v", path, err)
 			continue
 		}
 		check("GET "+path, respBody)
 	}
 	scale := []byte(`{"Replicas":0,"ForSeconds":1}`)
-	status, respBody, err := c.Do(0, http.MethodPut, "/scale/"+function, JSONHeader, scale)
-	if err := checkStatus(status, http.StatusOK, respBody, err); err != nil {
+	status, respBody, err := c.Do(0, http.MethodPut, "/scale/"+function, harness.JSONHeader, scale)
+	if err := harness.CheckStatus(status, http.StatusOK, respBody, err); err != nil {
 		t.Errorf("PUT /scale: %v", err)
 	} else {
 		check("PUT /scale/"+function, respBody)

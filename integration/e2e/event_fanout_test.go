@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -20,16 +21,16 @@ import (
 // an edge dies midway, at most its own share is delivered twice. At full size there are 1,000 replicas, and
 // the time is compared with that of one process that posts to them directly.
 func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
-	chaos := NewChaos(t)
-	replicas, rounds := chaos.size(48, 1000), chaos.size(3, 7)
-	rec := NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 3, Ports: max(200, 2*replicas), Functions: rec.functionsYAML(
-		Function{name: "crowd", annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas), "SubscribeEvents": "all"}},
+	chaos := harness.NewChaos(t)
+	replicas, rounds := chaos.Size(48, 1000), chaos.Size(3, 7)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 3, Ports: max(200, 2*replicas), Functions: rec.FunctionsYAML(
+		harness.Function{Name: "crowd", Annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas), "SubscribeEvents": "all"}},
 	)})
 	c.Eventually(5*time.Minute, "all replicas are ready, for every edge", func() error {
 		for edge := range 3 {
 			status, body, err := c.Get(edge, "/status-function/crowd")
-			if err := checkStatus(status, 200, body, err); err != nil {
+			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				return err
 			}
 			var s struct{ NumberReady int }
@@ -48,7 +49,7 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 		start := time.Now()
 		status, body, err := c.Do(0, http.MethodPost, fmt.Sprintf("/publish-event/all/%s?ms=%d", key, ms), http.Header{"Prefer": {"return=representation"}}, event)
 		took = time.Since(start)
-		if err := checkStatus(status, 200, body, err); err != nil {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Fatal(err)
 		}
 		var report []eventResult
@@ -62,10 +63,10 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 		}
 		return took
 	}
-	calls := func(t *testing.T, key string) map[string]int { // by replica
+	calls := func(t *testing.T, key string) map[string]int { // calls by replica
 		t.Helper()
 		count := map[string]int{}
-		for _, record := range rec.requests(t, "crowd") {
+		for _, record := range rec.Requests(t, "crowd") {
 			if strings.HasPrefix(record.URI, "/"+key+"?") {
 				count[record.Replica]++
 			}
@@ -73,12 +74,12 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 		return count
 	}
 	c.Eventually(10*time.Second, "the edges know of each other", func() error {
-		before, err := edgeMetric(c, `slimfaas_edge_event_shares_total`)
+		before, err := harness.EdgeMetric(c, `slimfaas_edge_event_shares_total`)
 		if err != nil {
 			return err
 		}
 		publish(t, "first", 0)
-		after, err := edgeMetric(c, `slimfaas_edge_event_shares_total`)
+		after, err := harness.EdgeMetric(c, `slimfaas_edge_event_shares_total`)
 		if err == nil && after < before+2 {
 			err = fmt.Errorf("%.0f shares", after-before)
 		}
@@ -86,7 +87,7 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 	})
 
 	var addresses []string
-	for _, record := range rec.all(t, "crowd") {
+	for _, record := range rec.All(t, "crowd") {
 		if record.Phase == "listen" {
 			addresses = append(addresses, record.URI+"/direct")
 		}
@@ -109,18 +110,18 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 		}
 		viaDirect = append(viaDirect, postAll(t, direct, addresses, event))
 	}
-	chaos.checkDuration(t, fmt.Sprintf("event_to_%d_replicas", replicas), testkit.Percentile(viaEdges, 50), 2*testkit.Percentile(viaDirect, 50))
+	chaos.CheckDuration(t, fmt.Sprintf("event_to_%d_replicas", replicas), testkit.Percentile(viaEdges, 50), 2*testkit.Percentile(viaDirect, 50))
 	t.Logf("one process posts to them directly in %v", testkit.Percentile(viaDirect, 50).Round(time.Millisecond))
 
 	// An edge makes 64 calls at a time, so the killed edge's share takes ms milliseconds, or five times that
 	// at full size.
-	ms := chaos.size(300, 1500)
+	ms := chaos.Size(300, 1500)
 	died := make(chan struct{})
 	go func() {
 		defer close(died)
 		c.Eventually(10*time.Second, "the event is in flight", func() error {
 			if len(calls(t, "killed")) < replicas/2 {
-				return errNotYet
+				return harness.ErrNotYet
 			}
 			return nil
 		})
@@ -139,7 +140,8 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 		}
 	}
 	t.Logf("an edge died: %d of %d replicas called, %d of them twice, in %v", len(count), replicas, repeated, took.Round(time.Millisecond))
-	if len(count) != replicas || repeated > replicas/3+1 || repeated == 0 { // no repeat means that the edge died too late
+	// No repeat means that the edge died too late.
+	if len(count) != replicas || repeated > replicas/3+1 || repeated == 0 {
 		t.Errorf("%d of %d replicas called, %d of them twice", len(count), replicas, repeated)
 	}
 }

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"encoding/json"
@@ -10,25 +10,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
-
-// waitForReadyReplicas waits until the function's status shows exactly n ready replicas.
-func waitForReadyReplicas(c *cluster.Cluster, function string, n int) {
-	c.Eventually(30*time.Second, fmt.Sprintf("%d ready replicas of %s", n, function), func() error {
-		status, body, err := c.Get(0, "/status-function/"+function)
-		if err := checkStatus(status, 200, body, err); err != nil {
-			return err
-		}
-		var s struct{ NumberReady int }
-		if err := json.Unmarshal(body, &s); err != nil {
-			return err
-		}
-		if s.NumberReady != n {
-			return fmt.Errorf("%s", body)
-		}
-		return nil
-	})
-}
 
 // eventResult is one entry of the delivery report that a publisher can request.
 type eventResult struct {
@@ -39,21 +22,21 @@ type eventResult struct {
 
 func TestPublishReachesEachReplicaOnce(t *testing.T) {
 	noRetry := `{"DefaultPublish":{"HttpTimeout":3,"TimeoutRetries":[]}}`
-	runOnSharedCluster(t, []Function{
-		{name: "one", annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "Public:reload,Private:secret,s3:ObjectCreated:Put"}},
-		{name: "two", annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "reload,fail", "Configuration": noRetry}},
-		{name: "asleep", annotations: map[string]string{"SubscribeEvents": "reload,lonely"}},
-	}, func(c *cluster.Cluster, rec Records) {
-		waitForReadyReplicas(c, "one", 2)
-		waitForReadyReplicas(c, "two", 2)
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "one", Annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "Public:reload,Private:secret,s3:ObjectCreated:Put"}},
+		{Name: "two", Annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "reload,fail", "Configuration": noRetry}},
+		{Name: "asleep", Annotations: map[string]string{"SubscribeEvents": "reload,lonely"}},
+	}, func(c *cluster.Cluster, rec harness.Records) {
+		harness.WaitForReadyReplicas(c, "one", 2)
+		harness.WaitForReadyReplicas(c, "two", 2)
 
 		status, body, err := c.Do(0, http.MethodPost, "/publish-event/reload/hello?x=1", http.Header{"X-Mine": {"kept"}}, []byte(`{"a":1}`))
-		if err := checkStatus(status, 204, body, err); err != nil {
+		if err := harness.CheckStatus(status, 204, body, err); err != nil {
 			t.Fatal(err)
 		}
 		for _, f := range []string{"one", "two"} {
 			var replicas []string
-			for _, record := range rec.requests(t, f) {
+			for _, record := range rec.Requests(t, f) {
 				replicas = append(replicas, record.Replica)
 				if record.Method != "POST" || record.URI != "/hello?x=1" || record.Body != `{"a":1}` || record.Header.Get("X-Mine") != "kept" {
 					t.Errorf("%s got %s %s %q", f, record.Method, record.URI, record.Body)
@@ -64,7 +47,7 @@ func TestPublishReachesEachReplicaOnce(t *testing.T) {
 				t.Errorf("%s was called on replicas %v, want each once", f, replicas)
 			}
 		}
-		if n := len(rec.requests(t, "asleep")); n != 0 {
+		if n := len(rec.Requests(t, "asleep")); n != 0 {
 			t.Errorf("a sleeping subscriber got %d calls", n)
 		}
 
@@ -72,30 +55,30 @@ func TestPublishReachesEachReplicaOnce(t *testing.T) {
 			for _, m := range []string{"GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"} {
 				for _, path := range []string{"/publish-event/reload", "/publish-event/reload/a/b"} {
 					status, body, err := c.Do(0, m, path, nil, nil)
-					if err := checkStatus(status, 204, body, err); err != nil {
+					if err := harness.CheckStatus(status, 204, body, err); err != nil {
 						t.Errorf("%s %s: %v", m, path, err)
 					}
 				}
 			}
 		})
-		t.Run("a name with colons is a whole name", func(t *testing.T) {
-			before := len(rec.requests(t, "one"))
+		t.Run("colons are part of the event name", func(t *testing.T) {
+			before := len(rec.Requests(t, "one"))
 			status, body, err := c.Do(0, "POST", "/publish-event/s3:ObjectCreated:Put", nil, nil)
-			if err := checkStatus(status, 204, body, err); err != nil {
+			if err := harness.CheckStatus(status, 204, body, err); err != nil {
 				t.Error(err)
 			}
-			if got := len(rec.requests(t, "one")) - before; got != 2 {
+			if got := len(rec.Requests(t, "one")) - before; got != 2 {
 				t.Errorf("%d replicas got it, want 2", got)
 			}
-			wantProblem(t, c, "POST", "/publish-event/ObjectCreated:Put", nil, nil, 404)
+			harness.WantProblem(t, c, "POST", "/publish-event/ObjectCreated:Put", nil, nil, 404)
 		})
 		t.Run("no subscriber is 404 (C4)", func(t *testing.T) {
-			wantProblem(t, c, "POST", "/publish-event/toto/hello", nil, nil, 404)
-			wantProblem(t, c, "POST", "/publish-event/Reload/hello", nil, nil, 404) // exact, case-sensitive
+			harness.WantProblem(t, c, "POST", "/publish-event/toto/hello", nil, nil, 404)
+			harness.WantProblem(t, c, "POST", "/publish-event/Reload/hello", nil, nil, 404) // exact, case-sensitive
 		})
 		t.Run("subscribers at zero get nothing (C7)", func(t *testing.T) {
 			status, body, err := c.Do(0, "POST", "/publish-event/lonely", nil, nil)
-			if err := checkStatus(status, 204, body, err); err != nil {
+			if err := harness.CheckStatus(status, 204, body, err); err != nil {
 				t.Error(err)
 			}
 			if n := c.Replicas("asleep"); n != 0 {
@@ -104,7 +87,7 @@ func TestPublishReachesEachReplicaOnce(t *testing.T) {
 		})
 		t.Run("the report lists failed deliveries", func(t *testing.T) {
 			status, body, err := c.Do(0, "POST", "/publish-event/fail/x?status=418", http.Header{"Prefer": {"return=representation"}}, nil)
-			if err := checkStatus(status, 200, body, err); err != nil {
+			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				t.Fatal(err)
 			}
 			var report []eventResult
@@ -118,14 +101,14 @@ func TestPublishReachesEachReplicaOnce(t *testing.T) {
 			}
 		})
 		t.Run("a hanging subscriber does not delay the others", func(t *testing.T) {
-			before := len(rec.requests(t, "one"))
+			before := len(rec.Requests(t, "one"))
 			done := make(chan []byte, 1)
 			go func() {
 				_, body, _ := c.Do(0, "POST", "/publish-event/reload/slow?ms=5000", http.Header{"Prefer": {"return=representation"}}, nil)
 				done <- body
 			}()
 			c.Eventually(2*time.Second, "the others got theirs at once", func() error {
-				if n := len(rec.requests(t, "one")) - before; n != 2 {
+				if n := len(rec.Requests(t, "one")) - before; n != 2 {
 					return fmt.Errorf("%d", n)
 				}
 				return nil
@@ -136,7 +119,7 @@ func TestPublishReachesEachReplicaOnce(t *testing.T) {
 				t.Fatalf("report %s: %v", body, err)
 			}
 			for _, r := range report {
-				if ok := r.Status == 200; ok != (r.Function == "one") { // two has HttpTimeout 3 s and no retries
+				if ok := r.Status == 200; ok != (r.Function == "one") { // the function "two" has HttpTimeout 3 s and no retries
 					t.Errorf("report line %+v", r)
 				}
 			}

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"bufio"
@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -66,7 +67,7 @@ func (m *faultyFunction) serve(conn net.Conn) {
 					m.disconnects.Add(1)
 					return false
 				}
-				Sleep(interval)
+				harness.Sleep(interval)
 			}
 			return true
 		}
@@ -87,7 +88,7 @@ func (m *faultyFunction) serve(conn net.Conn) {
 					m.disconnects.Add(1)
 					return
 				}
-				Sleep(20 * time.Millisecond)
+				harness.Sleep(20 * time.Millisecond)
 			}
 		case "dies-before":
 			return
@@ -134,7 +135,7 @@ func (m *faultyFunction) serve(conn net.Conn) {
 // testFaultyFunctions checks how the edge handles broken functions. No response leads to a timely 504. A
 // crash before the response leads to one retry or a 502, and a crash during the response is visible to the
 // caller. No bytes of one response may leak into another.
-func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos Chaos, function *faultyFunction) {
+func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, function *faultyFunction) {
 	const deadline = 2 * time.Second // DefaultSync.HttpTimeout
 	client := &http.Client{Timeout: 30 * time.Second}
 	defer client.CloseIdleConnections()
@@ -150,10 +151,10 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos Chaos, function
 	}
 	otherFunctionP99 := func() time.Duration {
 		var took []time.Duration
-		for range chaos.size(50, 1000) {
+		for range chaos.Size(50, 1000) {
 			start := time.Now()
 			status, body, err := c.Get(0, "/function/echo/")
-			if err := checkStatus(status, 200, body, err); err != nil {
+			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				t.Errorf("a call of another function: %v", err)
 			}
 			took = append(took, time.Since(start))
@@ -163,21 +164,21 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos Chaos, function
 	undisturbed := otherFunctionP99()
 	var wg sync.WaitGroup
 	for _, path := range []string{"never", "header-slowly"} {
-		for range chaos.size(4, 50) {
+		for range chaos.Size(4, 50) {
 			wg.Go(func() {
 				status, body, took, err := get(path)
 				if err != nil || status != http.StatusGatewayTimeout || !strings.Contains(body, "urn:slimfaas:") {
 					t.Errorf("%s: %d %s %v", path, status, body, err)
 				}
-				chaos.checkDuration(t, "e9_answer_of_"+path, took, deadline*11/10)
+				chaos.CheckDuration(t, "e9_answer_of_"+path, took, deadline*11/10)
 			})
 		}
 	}
-	chaos.checkDuration(t, "e9_p99_of_another_function", otherFunctionP99(), 2*undisturbed+time.Millisecond)
+	chaos.CheckDuration(t, "e9_p99_of_another_function", otherFunctionP99(), 2*undisturbed+time.Millisecond)
 	wg.Wait()
 	c.Eventually(time.Second, "their slots are free", func() error { return checkNoneInFlight(c) })
 
-	for range chaos.size(10, 1000) {
+	for range chaos.Size(10, 1000) {
 		for path, want := range map[string]func(status int, body string, err error) bool{
 			"dies-before":         func(status int, _ string, err error) bool { return err == nil && status == 502 },
 			"dies-in-head":        func(status int, _ string, err error) bool { return err == nil && status == 502 },
@@ -194,7 +195,8 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos Chaos, function
 			}
 		}
 	}
-	for _, path := range []string{"informs", "trailers"} { // must end in a 502, an error or the full body, and never hang
+	// Must end in a 502, an error or the full body, and never hang.
+	for _, path := range []string{"informs", "trailers"} {
 		if status, body, _, err := get(path); err == nil && status != 502 && body != "hello" {
 			t.Errorf("%s: %d %q %v", path, status, body, err)
 		}
@@ -202,7 +204,7 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos Chaos, function
 
 	// When the caller of a stream disconnects, the function's connection must be closed immediately.
 	disconnectsBefore := function.disconnects.Load()
-	streams := chaos.size(20, 200)
+	streams := chaos.Size(20, 200)
 	streamCtx, cancel := context.WithCancel(t.Context())
 	var streaming atomic.Int64
 	for range streams {
@@ -226,34 +228,34 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos Chaos, function
 	}
 	c.Eventually(10*time.Second, "all stream", func() error {
 		if streaming.Load() < int64(streams) {
-			return errNotYet
+			return harness.ErrNotYet
 		}
 		return nil
 	})
 	pid := c.PID("edge-0")
-	before := residentMiB(t, pid)
-	if chaos.full {
-		Sleep(time.Minute)
+	before := harness.ResidentMiB(t, pid)
+	if chaos.Full {
+		harness.Sleep(time.Minute)
 	}
-	if now := residentMiB(t, pid); chaos.full && now > before+20 {
+	if now := harness.ResidentMiB(t, pid); chaos.Full && now > before+20 {
 		t.Errorf("%d streams: %.0f MiB, %.0f before", streams, now, before)
 	}
 	cancel()
 	start := time.Now()
-	c.Eventually(5*time.Second, "the function knows that its callers have gone", func() error {
+	c.Eventually(5*time.Second, "the function sees the disconnects", func() error {
 		if now := function.disconnects.Load() - disconnectsBefore; now < int64(streams) {
 			return fmt.Errorf("%d of %d", now, streams)
 		}
 		return nil
 	})
-	chaos.checkDuration(t, "e10_streams_cancelled", time.Since(start), time.Second)
+	chaos.CheckDuration(t, "e10_streams_cancelled", time.Since(start), time.Second)
 	wg.Wait()
 	c.Eventually(time.Second, "their slots are free", func() error { return checkNoneInFlight(c) })
 }
 
 func checkNoneInFlight(c *cluster.Cluster) error {
 	for _, gauge := range []string{`slimfaas_edge_in_flight{function="misbehaving"}`, `slimfaas_edge_streams{function="misbehaving"}`} {
-		if n, err := edgeMetric(c, gauge); err != nil || n != 0 {
+		if n, err := harness.EdgeMetric(c, gauge); err != nil || n != 0 {
 			return fmt.Errorf("%s %v, %w", gauge, n, err)
 		}
 	}

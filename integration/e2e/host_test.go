@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"fmt"
@@ -6,16 +6,17 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // All paths under a function's own host name go to the function, including those of SlimFaas's API, and its
 // visibility rules apply there too. An invalid host name in the list does not affect the others.
 func TestHostAnnotationRoutesAllPathsToFunction(t *testing.T) {
-	runOnSharedCluster(t, []Function{
-		{name: "hosted", annotations: map[string]string{
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "hosted", Annotations: map[string]string{
 			"Host": "app.example.com,single", "PathsStartWithVisibility": "Private:/admin",
 		}},
-	}, func(c *cluster.Cluster, rec Records) {
+	}, func(c *cluster.Cluster, rec harness.Records) {
 		url := c.URL(0)
 		get := func(host, path string, want int) {
 			t.Helper()
@@ -36,9 +37,9 @@ func TestHostAnnotationRoutesAllPathsToFunction(t *testing.T) {
 		}
 		wantLastRequest := func(uri, prefix string) {
 			t.Helper()
-			all := rec.requests(t, "hosted")
+			all := rec.Requests(t, "hosted")
 			if len(all) == 0 {
-				t.Fatalf("nothing came for %s", uri)
+				t.Fatalf("the function got no request for %s", uri)
 			}
 			if r := all[len(all)-1]; r.URI != uri || r.Header.Get("X-Forwarded-Prefix") != prefix {
 				t.Errorf("the function saw %s with prefix %q, want %s with %q", r.URI, r.Header.Get("X-Forwarded-Prefix"), uri, prefix)

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"bytes"
@@ -18,6 +18,7 @@ import (
 	"github.com/mccutchen/go-httpbin/v2/httpbin"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // httpbinRequests are sent to go-httpbin both directly and through the edge. They cover every documented
@@ -116,7 +117,7 @@ func TestHTTPBinResponsesMatchDirectCalls(t *testing.T) {
 		}
 	}))
 	t.Cleanup(function.Close)
-	runOnSharedCluster(t, []Function{{name: "httpbin", debugURL: function.URL}}, func(c *cluster.Cluster, _ Records) {
+	runOnSharedCluster(t, []harness.Function{{Name: "httpbin", DebugURL: function.URL}}, func(c *cluster.Cluster, _ harness.Records) {
 		var h2 http.Protocols
 		h2.SetUnencryptedHTTP2(true)
 		transports := map[string]*http.Transport{
@@ -178,7 +179,8 @@ func callHTTPBin(t *testing.T, transport *http.Transport, base, method, target s
 			a.Header[name] = []string{hostPattern.ReplaceAllString(a.Header.Get(name), "http://host")}
 		case name == "Set-Cookie":
 			for i, cookie := range a.Header[name] {
-				a.Header[name][i] = expiresPattern.ReplaceAllString(cookie, "Expires=a year ago") // depends on the clock
+				// Depends on the clock.
+				a.Header[name][i] = expiresPattern.ReplaceAllString(cookie, "Expires=a year ago")
 			}
 			slices.Sort(a.Header[name])
 		}
@@ -187,7 +189,8 @@ func callHTTPBin(t *testing.T, transport *http.Transport, base, method, target s
 	if len(a.Trailer) == 0 {
 		a.Trailer = nil
 	}
-	if bytes.Contains(raw, []byte("http://")) || bytes.Contains(raw, []byte(`"headers"`)) || resp.ProtoMajor == 2 { // the length differs or is absent
+	// The length differs or is absent.
+	if bytes.Contains(raw, []byte("http://")) || bytes.Contains(raw, []byte(`"headers"`)) || resp.ProtoMajor == 2 {
 		a.Length = 0
 		delete(a.Header, "Content-Length")
 	}

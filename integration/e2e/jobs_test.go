@@ -1,111 +1,17 @@
-package integration
+package e2e
 
 import (
-	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
-
-// RunStatus is the response of /job/{name}/{id}.
-type RunStatus struct {
-	ID       string `json:"Id"`
-	Name     string
-	State    string
-	Attempts int
-	ExitCode *int
-	Reason   *string
-	Output   *string
-}
-
-// JobClient starts job runs through edge 0 and follows their state.
-type JobClient struct {
-	t *testing.T
-	c *cluster.Cluster
-}
-
-// JSONHeader is the header of a request with a JSON body. Clone it before changing it.
-var JSONHeader = http.Header{"Content-Type": {"application/json"}}
-
-// do sends a JSON request and returns the response status. It decodes the response body into into, unless
-// that is nil.
-func (j JobClient) do(method, path, body string, into any) int {
-	j.t.Helper()
-	status, respBody, err := j.c.Do(0, method, path, JSONHeader, []byte(body))
-	if err != nil {
-		j.t.Fatalf("%s %s: %v", method, path, err)
-	}
-	if into != nil {
-		if err := json.Unmarshal(respBody, into); err != nil {
-			j.t.Fatalf("%s %s returned %d %s: %v", method, path, status, respBody, err)
-		}
-	}
-	return status
-}
-
-// startRun submits a run of job and returns its id.
-func (j JobClient) startRun(job, body string) (id string) {
-	j.t.Helper()
-	var accepted struct {
-		ID string `json:"Id"`
-	}
-	if status := j.do(http.MethodPost, "/job/"+job, body, &accepted); status != http.StatusAccepted || accepted.ID == "" {
-		j.t.Fatalf("starting %s with %s: %d", job, body, status)
-	}
-	return accepted.ID
-}
-
-// startRunWithRetry submits a run with an idempotency key, and retries until the run is accepted.
-func (j JobClient) startRunWithRetry(job, body string) (id string) {
-	j.t.Helper()
-	header := JSONHeader.Clone()
-	header.Set("Idempotency-Key", rand.Text())
-	j.c.Eventually(30*time.Second, "a run of "+job+" is accepted", func() error {
-		status, respBody, err := j.c.Do(0, http.MethodPost, "/job/"+job, header, []byte(body))
-		if err := checkStatus(status, http.StatusAccepted, respBody, err); err != nil {
-			return err
-		}
-		var accepted struct {
-			ID string `json:"Id"`
-		}
-		err = json.Unmarshal(respBody, &accepted)
-		id = accepted.ID
-		return err
-	})
-	return id
-}
-
-// waitForJob waits until the edge knows the job.
-func (j JobClient) waitForJob(job string) {
-	j.t.Helper()
-	j.c.Eventually(10*time.Second, job+" is known", func() error {
-		if status, respBody, err := j.c.Get(0, "/job/"+job); status != http.StatusOK {
-			return fmt.Errorf("%d %s %w", status, respBody, err)
-		}
-		return nil
-	})
-}
-
-// waitForRun waits until a run is in one of the given states, and returns its status.
-func (j JobClient) waitForRun(job, id string, states ...string) (run RunStatus) {
-	j.t.Helper()
-	j.c.Eventually(60*time.Second, fmt.Sprintf("run %s of %s is %v", id, job, states), func() error {
-		run = RunStatus{}
-		if status := j.do(http.MethodGet, "/job/"+job+"/"+id+"?wait=2s", "", &run); status != http.StatusOK || !slices.Contains(states, run.State) {
-			return fmt.Errorf("it is %d %+v", status, run)
-		}
-		return nil
-	})
-	return run
-}
 
 const jobsManifest = `jobs:
   hello:
@@ -127,7 +33,7 @@ func TestJobs(t *testing.T) {
     command: [%s]
     annotations: {SlimFaas/Function: "true"}
 `, filepath.Join(cluster.Bin(), "demo-function"))})
-	jobs := JobClient{t, c}
+	jobs := harness.JobClient{T: t, Cluster: c}
 	c.Eventually(10*time.Second, "the jobs are known", func() error {
 		if status, respBody, err := c.Get(0, "/jobs/status"); status != http.StatusOK || strings.Count(string(respBody), `"NumberParallelJob":1`) != 3 {
 			return fmt.Errorf("%d %s %w", status, respBody, err)
@@ -137,27 +43,27 @@ func TestJobs(t *testing.T) {
 	checkEmptyListsAreNotNull(t, c, "library", "endless")
 
 	// A run wakes its dependencies, and its output is available afterwards.
-	id := jobs.startRun("hello", `{"Args":["a b","c"],"Environments":[{"Name":"PLACE","Value":"there"}]}`)
-	if run := jobs.waitForRun("hello", id, "Succeeded"); run.Output == nil || *run.Output != "hello a b c from there\n" || run.Attempts != 1 || *run.ExitCode != 0 {
+	id := jobs.StartRun("hello", `{"Args":["a b","c"],"Environments":[{"Name":"PLACE","Value":"there"}]}`)
+	if run := jobs.WaitForRun("hello", id, "Succeeded"); run.Output == nil || *run.Output != "hello a b c from there\n" || run.Attempts != 1 || *run.ExitCode != 0 {
 		t.Errorf("the run finished as %+v", run)
 	}
 	if c.Replicas("library") == 0 {
 		t.Error("its dependency sleeps")
 	}
-	id = jobs.startRun("fails", `{}`)
-	if run := jobs.waitForRun("fails", id, "Failed"); run.Output == nil || *run.Output != "no such book\n" || run.Attempts != 2 || *run.ExitCode != 3 || *run.Reason != "exit status 3" {
+	id = jobs.StartRun("fails", `{}`)
+	if run := jobs.WaitForRun("fails", id, "Failed"); run.Output == nil || *run.Output != "no such book\n" || run.Attempts != 2 || *run.ExitCode != 3 || *run.Reason != "exit status 3" {
 		t.Errorf("the run finished as %+v", run)
 	}
 
 	// Runs can be deleted while queued, while running, and after they have finished.
-	first, second := jobs.startRun("endless", `{}`), jobs.startRun("endless", `{}`)
-	run := jobs.waitForRun("endless", first, "Running")
+	first, second := jobs.StartRun("endless", `{}`), jobs.StartRun("endless", `{}`)
+	run := jobs.WaitForRun("endless", first, "Running")
 	var listed []struct {
 		Name, Status    string
 		PositionInQueue int
 		ID              string `json:"Id"`
 	}
-	jobs.do(http.MethodGet, "/job/endless", "", &listed)
+	jobs.Do(http.MethodGet, "/job/endless", "", &listed)
 	if len(listed) != 2 || listed[0].ID != first || listed[0].Status != "Running" || listed[0].PositionInQueue != -1 || listed[0].Name != run.Name || listed[1].Status != "Queued" {
 		t.Errorf("the list is %+v", listed)
 	}
@@ -166,7 +72,7 @@ func TestJobs(t *testing.T) {
 	if _, respBody, _ := c.Get(0, "/job/endless"); !inOrder.Match(respBody) {
 		t.Errorf("the list is %s", respBody)
 	}
-	c.Eventually(10*time.Second, "it is explained why the second one waits", func() error {
+	c.Eventually(10*time.Second, "/explain reports why the second run waits", func() error {
 		if status, respBody, err := c.Get(0, "/explain/job/endless"); status != http.StatusOK || !strings.Contains(string(respBody), "as many runs as NumberParallelJob allows") {
 			return fmt.Errorf("%d %s %w", status, respBody, err)
 		}
@@ -176,10 +82,10 @@ func TestJobs(t *testing.T) {
 		t.Errorf("an unknown job is explained: %d %s", status, respBody)
 	}
 	for _, id := range []string{second, first} {
-		if status := jobs.do(http.MethodDelete, "/job/endless/"+id, "", nil); status != http.StatusOK {
+		if status := jobs.Do(http.MethodDelete, "/job/endless/"+id, "", nil); status != http.StatusOK {
 			t.Errorf("deleting %s: %d", id, status)
 		}
-		jobs.waitForRun("endless", id, "Cancelled")
+		jobs.WaitForRun("endless", id, "Cancelled")
 	}
 	c.Eventually(10*time.Second, "its process is gone", func() error {
 		if left := c.Names(run.Name); len(left) > 0 {
@@ -187,14 +93,14 @@ func TestJobs(t *testing.T) {
 		}
 		return nil
 	})
-	if status := jobs.do(http.MethodDelete, "/job/endless/"+first, "", nil); status != http.StatusOK || jobs.do(http.MethodGet, "/job/endless/"+first, "", nil) != http.StatusNotFound {
-		t.Errorf("deleting what has finished: %d", status)
+	if status := jobs.Do(http.MethodDelete, "/job/endless/"+first, "", nil); status != http.StatusOK || jobs.Do(http.MethodGet, "/job/endless/"+first, "", nil) != http.StatusNotFound {
+		t.Errorf("deleting a finished run: %d", status)
 	}
 
 	// A hung run does not occupy its concurrency slot forever.
-	hung, next := jobs.startRun("endless", `{"ActiveDeadlineSeconds":1}`), jobs.startRun("endless", `{"ActiveDeadlineSeconds":1}`)
+	hung, next := jobs.StartRun("endless", `{"ActiveDeadlineSeconds":1}`), jobs.StartRun("endless", `{"ActiveDeadlineSeconds":1}`)
 	for _, id := range []string{hung, next} {
-		run := jobs.waitForRun("endless", id, "Failed")
+		run := jobs.WaitForRun("endless", id, "Failed")
 		if run.Reason == nil || !strings.Contains(*run.Reason, "ActiveDeadlineSeconds") || run.Attempts != 1 {
 			t.Errorf("the run finished as %+v", run)
 		}
@@ -228,7 +134,8 @@ func TestJobs(t *testing.T) {
 			t.Errorf("POST %s %.40s: %d %.300s %v, want %d with %q", bad.path, bad.body, status, respBody, err, bad.want, bad.wantBody)
 		}
 	}
-	crossSite := http.Header{"Content-Type": {"application/json"}, "Sec-Fetch-Site": {"cross-site"}} // a page of another site
+	// A page of another site.
+	crossSite := http.Header{"Content-Type": {"application/json"}, "Sec-Fetch-Site": {"cross-site"}}
 	if status, respBody, err := c.Do(0, http.MethodPost, "/job/endless", crossSite, []byte(`{}`)); err != nil || status != http.StatusNotFound || !strings.Contains(string(respBody), "there is no job endless") {
 		t.Errorf("a private job from an external address: %d %s %v", status, respBody, err)
 	}

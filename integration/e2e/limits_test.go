@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"fmt"
@@ -9,28 +9,29 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // A thousand calls reach a sleeping function through two edges. Then calls continue while the queue node that
 // hands out concurrency slots is killed and restarts, and while an edge that holds slots is killed. The
 // function's concurrency limit must never be exceeded.
 func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
-	rec := NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.functionsYAML(
-		Function{name: "cold", env: map[string]string{"START_DELAY_MS": "1000"}, annotations: map[string]string{"NumberParallelRequestPerPodSync": "10"}},
-		Function{name: "few", annotations: map[string]string{"NumberParallelRequestSync": "3", "ReplicasMin": "2", "ReplicasAtStart": "2"}},
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.FunctionsYAML(
+		harness.Function{Name: "cold", Env: map[string]string{"START_DELAY_MS": "1000"}, Annotations: map[string]string{"NumberParallelRequestPerPodSync": "10"}},
+		harness.Function{Name: "few", Annotations: map[string]string{"NumberParallelRequestSync": "3", "ReplicasMin": "2", "ReplicasAtStart": "2"}},
 	)})
 	var calls sync.WaitGroup
 	for i := range 1000 {
 		calls.Go(func() {
-			if status, body, err := c.Get(i%2, "/function/cold/?ms=10"); checkStatus(status, 200, body, err) != nil {
+			if status, body, err := c.Get(i%2, "/function/cold/?ms=10"); harness.CheckStatus(status, 200, body, err) != nil {
 				t.Errorf("call %d: %d %s %v", i, status, body, err)
 			}
 		})
 	}
 	calls.Wait()
 	starts := 0
-	for _, r := range rec.all(t, "cold") {
+	for _, r := range rec.All(t, "cold") {
 		if r.Phase == "listen" {
 			starts++
 		}
@@ -38,7 +39,7 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 	if starts != 1 {
 		t.Errorf("%d replicas were started, want one", starts)
 	}
-	if peak := rec.maxConcurrent(t, "cold"); peak != 10 {
+	if peak := maxConcurrent(rec, t, "cold"); peak != 10 {
 		t.Errorf("at most %d calls at once, want 10", peak)
 	}
 
@@ -73,7 +74,7 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 					t.Errorf("a call through edge-0: %v %v", res, err)
 					return
 				default:
-					Sleep(50 * time.Millisecond)
+					harness.Sleep(50 * time.Millisecond)
 				}
 			}
 		})
@@ -83,7 +84,7 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 		from := done[edge].Load()
 		c.Eventually(30*time.Second, fmt.Sprintf("calls through edge-%d continue", edge), func() error {
 			if done[edge].Load() < from+20 {
-				return errNotYet
+				return harness.ErrNotYet
 			}
 			return nil
 		})
@@ -95,7 +96,7 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 	waitForProgress(1)
 	c.Eventually(20*time.Second, "the queue leads again", func() error {
 		if c.QueueLeader(0) == "" {
-			return errNotYet
+			return harness.ErrNotYet
 		}
 		return nil
 	})
@@ -104,7 +105,7 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 	waitForProgress(1)
 	close(stop)
 	calls.Wait()
-	if peak := rec.maxConcurrent(t, "few"); peak != 3 {
+	if peak := maxConcurrent(rec, t, "few"); peak != 3 {
 		t.Errorf("at most %d calls at once, want 3", peak)
 	}
 	t.Logf("%d and %d calls through the two edges, %d failed", done[0].Load(), done[1].Load(), failed.Load())
@@ -112,10 +113,10 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 
 // maxConcurrent returns the largest number of requests that were in flight at once across the function's
 // replicas.
-func (rec Records) maxConcurrent(t *testing.T, function string) (maxConcurrent int) {
+func maxConcurrent(rec harness.Records, t *testing.T, function string) (maxConcurrent int) {
 	t.Helper()
 	open := map[[2]int]bool{}
-	for _, record := range rec.all(t, function) {
+	for _, record := range rec.All(t, function) {
 		switch record.Phase {
 		case "start":
 			open[[2]int{record.PID, record.Seq}] = true

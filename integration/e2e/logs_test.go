@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"bufio"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // Operators, and only operators, can read and follow the output of functions and job runs.
@@ -29,7 +30,7 @@ func TestLogs(t *testing.T) {
     command: [sh, -c, 'echo chapter one; cat %s; echo the end']
     annotations: {SlimFaas/Job: "true", SlimFaas/DefaultVisibility: Public}
 `, gate)})
-	jobs := JobClient{t, c}
+	jobs := harness.JobClient{T: t, Cluster: c}
 	waitForBody := func(path string, status int, want string) {
 		t.Helper()
 		c.Eventually(20*time.Second, path+" shows "+want, func() error {
@@ -46,7 +47,7 @@ func TestLogs(t *testing.T) {
 		}
 		return nil
 	})
-	id := jobs.startRun("reader", `{}`)
+	id := jobs.StartRun("reader", `{}`)
 	response, err := http.Get(c.URL(0) + "/job/reader/" + id + "/logs?follow") //nolint:noctx // it ends with the run
 	if err != nil {
 		t.Fatal(err)
@@ -71,11 +72,11 @@ func TestLogs(t *testing.T) {
 	wantNextLine("chapter two")
 	wantNextLine("the end")
 	wantNextLine("") // the response ends with the run
-	jobs.waitForRun("reader", id, "Succeeded")
+	jobs.WaitForRun("reader", id, "Succeeded")
 	waitForBody("/job/reader/"+id+"/logs?tail=3", http.StatusOK, "the end")
 
 	waitForBody("/logs/library", http.StatusNotFound, "has printed nothing")
-	if status, respBody, err := c.Do(0, http.MethodPut, "/scale/library", JSONHeader, []byte(`{"Replicas":2}`)); status != http.StatusOK {
+	if status, respBody, err := c.Do(0, http.MethodPut, "/scale/library", harness.JSONHeader, []byte(`{"Replicas":2}`)); status != http.StatusOK {
 		t.Fatalf("%d %s %v", status, respBody, err)
 	}
 	waitForBody("/logs/library", http.StatusOK, "fn-library-0 | red shelf 0\n")

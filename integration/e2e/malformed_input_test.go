@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"bufio"
@@ -18,46 +18,47 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // TestChaosInput sends malformed and abusive traffic to one edge, which must be unaffected afterwards. Labels
 // such as E3 refer to the faults in docs/develop/testing.md.
 func TestChaosInput(t *testing.T) {
-	chaos := NewChaos(t)
-	rec := NewRecords(t)
+	chaos := harness.NewChaos(t)
+	rec := harness.NewRecords(t)
 	function := &faultyFunction{}
 	function.listen(t)
 	parsers := startParserFunctions(t)
-	functions := []Function{
-		{name: "echo", annotations: map[string]string{"ReplicasMin": "1"}},
-		{name: "crowded", env: map[string]string{"START_DELAY_MS": "1000"}},
-		{name: "misbehaving", debugURL: function.url, annotations: map[string]string{"Configuration": `{"DefaultSync":{"HttpTimeout":2}}`}},
+	functions := []harness.Function{
+		{Name: "echo", Annotations: map[string]string{"ReplicasMin": "1"}},
+		{Name: "crowded", Env: map[string]string{"START_DELAY_MS": "1000"}},
+		{Name: "misbehaving", DebugURL: function.url, Annotations: map[string]string{"Configuration": `{"DefaultSync":{"HttpTimeout":2}}`}},
 	}
 	for name, url := range parsers.urls {
-		functions = append(functions, Function{name: name, debugURL: url})
+		functions = append(functions, harness.Function{Name: name, DebugURL: url})
 	}
-	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.functionsYAML(functions...)})
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.FunctionsYAML(functions...)})
 	c.Eventually(20*time.Second, "a function that responds", func() error {
 		status, body, err := c.Get(0, "/function/echo/")
-		return checkStatus(status, 200, body, err)
+		return harness.CheckStatus(status, 200, body, err)
 	})
 	pid := c.PID("edge-0")
-	before, beforeMiB := edgeGoroutines(t, c), residentMiB(t, pid)
+	before, beforeMiB := edgeGoroutines(t, c), harness.ResidentMiB(t, pid)
 	t.Run("parts", func(t *testing.T) {
 		t.Run("E3SlowHeaders", func(t *testing.T) {
 			t.Parallel() // this subtest mostly waits
 			testSlowHeaders(t, c.With(t), chaos)
 		})
 		t.Run("E4SlowBodiesAndReaders", func(t *testing.T) {
-			if !chaos.full {
+			if !chaos.Full {
 				t.Skip("a minute and more, and 1 GiB: the limits have tests of their own in edge/internal/proxy")
 			}
 			t.Parallel()
-			testSlowBodiesAndReaders(t, c.With(t), NewChaos(t))
+			testSlowBodiesAndReaders(t, c.With(t), harness.NewChaos(t))
 		})
 		t.Run("E2Smuggling", func(t *testing.T) {
 			t.Parallel() // this subtest mostly waits
-			testRequestSmuggling(t, c.With(t), NewChaos(t), parsers)
+			testRequestSmuggling(t, c.With(t), harness.NewChaos(t), parsers)
 		})
 		t.Run("Sequential", func(t *testing.T) {
 			t.Parallel()
@@ -78,7 +79,7 @@ func TestChaosInput(t *testing.T) {
 	if now := c.PID("edge-0"); now != pid {
 		t.Errorf("the edge has died: process %d, was %d", now, pid)
 	}
-	t.Logf("figure memory edge after harm %.0f MiB, before %.0f MiB", residentMiB(t, pid), beforeMiB)
+	t.Logf("figure memory edge after the faults %.0f MiB, before %.0f MiB", harness.ResidentMiB(t, pid), beforeMiB)
 	if raw, err := os.ReadFile(filepath.Join(c.State, "logs", "edge-0.log")); err != nil || bytes.Contains(raw, []byte("panic")) {
 		t.Errorf("the edge's log is unreadable (%v) or contains a panic", err)
 	}
@@ -86,7 +87,7 @@ func TestChaosInput(t *testing.T) {
 
 func edgeGoroutines(t *testing.T, c *cluster.Cluster) float64 {
 	t.Helper()
-	n, err := edgeMetric(c, "go_goroutines")
+	n, err := harness.EdgeMetric(c, "go_goroutines")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +175,7 @@ var malformedRequests = []string{
 
 // testMalformedRequests sends malformedRequests and random mutations of them. A rejected request must not
 // reach the function.
-func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos Chaos, rec Records) {
+func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, rec harness.Records) {
 	type sent struct {
 		id, request string
 	}
@@ -192,19 +193,20 @@ func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos Chaos, rec Re
 				case bytes.HasPrefix(respBody, []byte("HTTP/1.1 500")):
 					t.Errorf("%q got %q: a client error must not be reported as 500", s.request, respBody)
 				case bytes.HasPrefix(respBody, []byte("HTTP/1.")) && (respBody[9] == '4' || bytes.Contains(respBody, []byte("urn:slimfaas:"))) &&
-					!bytes.HasPrefix(respBody[9:], []byte("502")) && !bytes.Contains(respBody, []byte("The body cannot be read")): // these were already forwarded
+					// These were already forwarded.
+					!bytes.HasPrefix(respBody[9:], []byte("502")) && !bytes.Contains(respBody, []byte("The body cannot be read")):
 					refused.Store(s.id, fmt.Sprintf("%q was answered %q", s.request, respBody))
 					count.Add(1)
 				}
 			}
 		})
 	}
-	total := chaos.size(400, 10_000)
+	total := chaos.Size(400, 10_000)
 	for i := range total {
 		id := fmt.Sprintf("id%016x", chaos.Uint64()) // long enough that no mutation yields another id
 		request := fmt.Sprintf(malformedRequests[i%len(malformedRequests)], id)
 		if i >= len(malformedRequests) {
-			request = chaos.mutateRequest(request)
+			request = mutateRequest(chaos, request)
 		}
 		work <- sent{id, request}
 	}
@@ -214,7 +216,7 @@ func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos Chaos, rec Re
 	if count.Load() < int64(total/4) {
 		t.Error("too few requests were rejected; the test input is not malformed enough")
 	}
-	for _, r := range rec.requests(t, "echo") {
+	for _, r := range rec.Requests(t, "echo") {
 		if at := strings.Index(r.URI, "id"); at >= 0 && len(r.URI) >= at+18 {
 			if what, ok := refused.Load(r.URI[at : at+18]); ok {
 				t.Errorf("the function was called with %s %s, though %s", r.Method, r.URI, what)
@@ -224,7 +226,7 @@ func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos Chaos, rec Re
 }
 
 // mutateRequest returns request with a few random byte-level changes.
-func (chaos Chaos) mutateRequest(request string) string {
+func mutateRequest(chaos harness.Chaos, request string) string {
 	b := []byte(request)
 	fragments := []string{"\x00", "\r", "\n", "\r\n", " ", ":", "%", "/", "\\", "..", "\xff", "\t", ";", "\r\n\r\n", "Transfer-Encoding: chunked\r\n", "Content-Length: 3\r\n", "HTTP/1.1"}
 	for range 1 + chaos.IntN(4) {
@@ -262,16 +264,16 @@ func rawExchange(t *testing.T, c *cluster.Cluster, request string) []byte {
 	respBody, err := io.ReadAll(io.LimitReader(conn, 4<<10))
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
-		t.Errorf("%q gets no response and not closed", request)
+		t.Errorf("%q got neither a response nor a close", request)
 	}
 	return respBody
 }
 
 // testSlowHeaders checks that connections that send their header one byte per second are closed at the header
 // timeout, and that other callers are unaffected.
-func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos Chaos) {
+func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	const limit = 5 * time.Second // serve.HeaderTimeout
-	conns := openConnections(t, c, chaos.size(200, 2000), "GET /function/echo/ HTTP/1.1\r\nHo")
+	conns := harness.OpenConnections(t, c, chaos.Size(200, 2000), "GET /function/echo/ HTTP/1.1\r\nHo")
 	start := time.Now()
 	var open atomic.Int64
 	open.Store(int64(len(conns)))
@@ -292,7 +294,7 @@ func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 	defer ticker.Stop()
 	for open.Load() > 0 {
 		status, body, err := c.Get(0, "/function/echo/")
-		if err := checkStatus(status, 200, body, err); err != nil {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Errorf("meanwhile: %v", err)
 			break
 		}
@@ -303,19 +305,19 @@ func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 				_, _ = io.WriteString(conn, "s")
 			}
 		default:
-			Sleep(5 * time.Millisecond)
+			harness.Sleep(5 * time.Millisecond)
 		}
 	}
 	wg.Wait()
 	t.Logf("%d connections, %d closed later than %v; %d calls meanwhile", len(conns), late.Load(), limit+time.Second, calls)
-	if late.Load() > 0 && chaos.full {
+	if late.Load() > 0 && chaos.Full {
 		t.Errorf("%d were closed late", late.Load())
 	}
 }
 
 // testSlowBodiesAndReaders checks that a client is disconnected if it sends its body at one byte per second
 // or does not read its response, but not if it sends and reads 10 KB/s, as on a slow link.
-func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos Chaos) {
+func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	const idle, stalled = time.Minute, time.Minute // EDGE_CALLER_IDLE_TIMEOUT
 	var wg sync.WaitGroup
 	var late, stillOpen atomic.Int64
@@ -330,10 +332,10 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 		case time.Since(start) > limit+15*time.Second: // the edge checks the rate only periodically
 			late.Add(1)
 		case !strings.HasPrefix(string(raw), respBody):
-			t.Errorf("cut with %q, want %q", raw, respBody)
+			t.Errorf("disconnected with %q, want %q", raw, respBody)
 		}
 	}
-	slow := openConnections(t, c, chaos.size(50, 500), "POST /function/echo/ HTTP/1.1\r\nHost: e\r\nContent-Length: 100000\r\n\r\n")
+	slow := harness.OpenConnections(t, c, chaos.Size(50, 500), "POST /function/echo/ HTTP/1.1\r\nHost: e\r\nContent-Length: 100000\r\n\r\n")
 	stop := make(chan struct{})
 	wg.Go(func() {
 		tick := time.NewTicker(time.Second)
@@ -353,9 +355,9 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 	for _, conn := range slow {
 		closing.Go(func() { checkClosed(conn, idle, "HTTP/1.1 408") })
 	}
-	for _, conn := range openConnections(t, c, chaos.size(10, 100), "GET /function/echo/?bytes=16777216 HTTP/1.1\r\nHost: e\r\n\r\n") {
+	for _, conn := range harness.OpenConnections(t, c, chaos.Size(10, 100), "GET /function/echo/?bytes=16777216 HTTP/1.1\r\nHost: e\r\n\r\n") {
 		closing.Go(func() {
-			Sleep(stalled + 10*time.Second) // read nothing
+			harness.Sleep(stalled + 10*time.Second) // read nothing
 			_ = conn.SetReadDeadline(time.Now().Add(30 * time.Second))
 			got, err := io.Copy(io.Discard, conn)
 			if err == nil && got > 16<<20 {
@@ -372,7 +374,7 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 					if _, err := w.Write(make([]byte, 10<<10)); err != nil {
 						return
 					}
-					Sleep(time.Second)
+					harness.Sleep(time.Second)
 				}
 			}()
 			res, err := cluster.Client.Post(c.URL(0)+"/function/echo/?bytes=614400", "application/octet-stream", r)
@@ -381,7 +383,7 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 				return
 			}
 			defer res.Body.Close()
-			for total := 0; ; Sleep(time.Second) {
+			for total := 0; ; harness.Sleep(time.Second) {
 				n, err := io.ReadFull(res.Body, make([]byte, 10<<10))
 				total += n
 				if err != nil {
@@ -397,7 +399,7 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 	close(stop)
 	wg.Wait()
 	if late.Load() > 0 || stillOpen.Load() > 0 {
-		t.Errorf("%d were interrupted late, %d not at all", late.Load(), stillOpen.Load())
+		t.Errorf("%d were disconnected late, %d not at all", late.Load(), stillOpen.Load())
 	}
 }
 
@@ -410,14 +412,14 @@ func http2Frame(kind, flags byte, stream uint32, payload []byte) []byte {
 
 // testHTTP2Floods sends floods of frames that are cheap to send and expensive to process. The edge must close
 // or tolerate each connection without affecting other callers.
-func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos Chaos) {
+func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	const (
 		headers, reset, settings, ping, continuation = 1, 3, 4, 6, 9
 		endStream, endHeaders                        = 1, 4
 	)
 	// The HPACK encoding of GET http://e/.
 	request := []byte{0x82, 0x86, 0x84, 0x41, 1, 'e'}
-	total := chaos.size(4000, 50_000)
+	total := chaos.Size(4000, 50_000)
 	for name, flood := range map[string]func(i int) []byte{
 		"rapid reset": func(i int) []byte {
 			stream := uint32(2*i + 1)
@@ -456,7 +458,7 @@ func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 			}
 		}
 		status, body, err := c.Get(0, "/function/echo/")
-		if err := checkStatus(status, 200, body, err); err != nil {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Errorf("after %s: %v", name, err)
 		}
 		_ = conn.Close()
@@ -470,8 +472,8 @@ func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos Chaos) {
 
 // testColdStartStampede sends many simultaneous calls to a sleeping function. They must start only one
 // replica, and calls beyond the limit of pending requests must get 503 with Retry-After.
-func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos Chaos, rec Records) {
-	total := chaos.size(1500, 10_000)
+func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, rec harness.Records) {
+	total := chaos.Size(1500, 10_000)
 	client := &http.Client{Timeout: 60 * time.Second, Transport: &http.Transport{MaxConnsPerHost: total}}
 	defer client.CloseIdleConnections()
 	var ok, rejected, other atomic.Int64
@@ -501,10 +503,10 @@ func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos Chaos, rec Re
 	calls.Wait()
 	t.Logf("%d calls: %d succeeded, %d got Retry-After", total, ok.Load(), rejected.Load())
 	if other.Load() > 0 || ok.Load() < 1000 {
-		t.Errorf("%d returned, %d refused, %d failed, of those the last: %v", ok.Load(), rejected.Load(), other.Load(), failure.Load())
+		t.Errorf("%d succeeded, %d rejected, %d failed; the last failure: %v", ok.Load(), rejected.Load(), other.Load(), failure.Load())
 	}
 	starts := 0
-	for _, r := range rec.all(t, "crowded") {
+	for _, r := range rec.All(t, "crowded") {
 		if r.Phase == "listen" {
 			starts++
 		}
@@ -515,12 +517,12 @@ func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos Chaos, rec Re
 }
 
 // testUnknownNamesLeakNothing checks that requests for many unknown names add no metric series and no memory.
-func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos Chaos) {
+func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	pid := c.PID("edge-0")
 	request404 := func(i int) error {
 		path := []string{"/function/nobody%d/", "/async-function/nobody%d/", "/wake-function/nobody%d", "/status-function/nobody%d", "/nothing%d"}[i%5]
 		status, body, err := c.Do(0, []string{"GET", "POST", "POST", "GET", "GET"}[i%5], fmt.Sprintf(path, i), nil, nil)
-		if err := checkStatus(status, 404, body, err); err != nil {
+		if err := harness.CheckStatus(status, 404, body, err); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		return nil
@@ -530,10 +532,10 @@ func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos Chaos) 
 			t.Fatal(err)
 		}
 	}
-	before := residentMiB(t, pid)
+	before := harness.ResidentMiB(t, pid)
 	series := countEdgeSeries(t, c)
 	var wg sync.WaitGroup
-	total := chaos.size(2000, 100_000)
+	total := chaos.Size(2000, 100_000)
 	for w := range 8 {
 		wg.Go(func() {
 			for i := w; i < total; i += 8 {
@@ -548,7 +550,7 @@ func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos Chaos) 
 	if now := countEdgeSeries(t, c); now > series+10 {
 		t.Errorf("%d metric series after %d unknown names, %d before", now, total, series)
 	}
-	if now := residentMiB(t, pid); chaos.full && now > before+20 {
+	if now := harness.ResidentMiB(t, pid); chaos.Full && now > before+20 {
 		t.Errorf("%.0f MiB after %d unknown names, %.0f before", now, total, before)
 	}
 }

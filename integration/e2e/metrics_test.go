@@ -1,12 +1,15 @@
-package integration
+package e2e
 
 import (
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // An alert on a series that no program exposes would never fire.
@@ -21,7 +24,7 @@ func TestMetricsReferencedByRulesAndDocsExist(t *testing.T) {
 	}
 	exposed := map[string]bool{}
 	for _, module := range []string{"edge", "queue", "scaler", "shared"} {
-		err := filepath.WalkDir("../"+module, func(path string, entry fs.DirEntry, err error) error {
+		err := filepath.WalkDir("../../"+module, func(path string, entry fs.DirEntry, err error) error {
 			if err == nil && !entry.IsDir() && strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
 				for _, n := range name.FindAllString(read(path), -1) {
 					exposed[n] = true
@@ -37,7 +40,7 @@ func TestMetricsReferencedByRulesAndDocsExist(t *testing.T) {
 	notMetric := regexp.MustCompile(`^slimfaas_((linux|darwin|windows)_|client$)`)
 	var referrers []string
 	for _, pattern := range []string{
-		"../deploy/prometheus/*.yaml", "../deploy/grafana/*.json", "../docs/*.md", "../docs/develop/*.md", "../*.md",
+		"../../deploy/prometheus/*.yaml", "../../deploy/grafana/*.json", "../../docs/*.md", "../../docs/develop/*.md", "../../*.md",
 	} {
 		found, _ := filepath.Glob(pattern)
 		referrers = append(referrers, found...)
@@ -55,5 +58,15 @@ func TestMetricsReferencedByRulesAndDocsExist(t *testing.T) {
 				t.Errorf("%s refers to %s, which no program exposes", path, n)
 			}
 		}
+	}
+}
+
+// This test runs the alert rules on synthetic series with promtool. Time is simulated, so it can check that
+// each alert fires within two scrapes of its fault.
+func TestEachAlertFiresOnlyForItsFault(t *testing.T) {
+	parallelAfterSharedCluster(t)
+	test := exec.CommandContext(t.Context(), harness.RequirePrometheusTool(t, "promtool"), "test", "rules", "../../deploy/prometheus/slimfaas-rules.test.yaml")
+	if out, err := test.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
 	}
 }

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // One continuous load runs through routine operations: the function is scaled down and up, all its replicas
@@ -17,27 +18,27 @@ import (
 //
 // Restart backoff limits the number of replacements here; `make e2e-kube-full` does 20 rollouts.
 func TestChaosHundredThousandCalls(t *testing.T) {
-	chaos := NewChaos(t)
-	if !chaos.full {
+	chaos := harness.NewChaos(t)
+	if !chaos.Full {
 		t.Skip("six minutes: each change has a small test of its own")
 	}
-	scaleRounds, replacements, edgeRestarts, minCalls := chaos.size(0, 20), chaos.size(0, 5), chaos.size(0, 20), chaos.size(0, 101_000)
+	scaleRounds, replacements, edgeRestarts, minCalls := chaos.Size(0, 20), chaos.Size(0, 5), chaos.Size(0, 20), chaos.Size(0, 101_000)
 	const perSecond, replicas = 300, 4
-	rec := NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.functionsYAML(
-		Function{name: "work", annotations: map[string]string{"ReplicasMin": "1"}},
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.FunctionsYAML(
+		harness.Function{Name: "work", Annotations: map[string]string{"ReplicasMin": "1"}},
 	)})
-	b := StartBalancer(t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
+	b := harness.StartBalancer(t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
 	client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 2 * time.Second}}
 	defer client.CloseIdleConnections()
-	waitForReadyReplicas(c, "work", 1)
+	harness.WaitForReadyReplicas(c, "work", 1)
 	scale := func(replicas int) {
 		t.Helper()
 		status, body, err := c.Do(0, http.MethodPut, "/scale/work", http.Header{"Content-Type": {"application/json"}}, fmt.Appendf(nil, `{"Replicas":%d,"ForSeconds":3600}`, replicas))
-		if err := checkStatus(status, 200, body, err); err != nil {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Error(err)
 		}
-		waitForReadyReplicas(c, "work", replicas)
+		harness.WaitForReadyReplicas(c, "work", replicas)
 	}
 
 	type count struct {
@@ -50,12 +51,12 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 	start := time.Now()
 	go func() {
 		var all count
-		all.sent, all.failed, all.first = callAtRate(t.Context(), perSecond, stop, func() error {
+		all.sent, all.failed, all.first = harness.CallAtRate(t.Context(), perSecond, stop, func() error {
 			method := http.MethodGet
 			if sent.Add(1)%2 == 0 && !onlyGET.Load() {
 				method = http.MethodPost // clients do not retry a POST automatically
 			}
-			req, err := http.NewRequestWithContext(t.Context(), method, b.url()+"/function/work/?ms=5", nil)
+			req, err := http.NewRequestWithContext(t.Context(), method, b.URL()+"/function/work/?ms=5", nil)
 			if err != nil {
 				return err
 			}
@@ -65,7 +66,7 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 			}
 			defer res.Body.Close()
 			body, err := io.ReadAll(res.Body)
-			return checkStatus(res.StatusCode, 200, body, err)
+			return harness.CheckStatus(res.StatusCode, 200, body, err)
 		})
 		done <- all
 	}()
@@ -84,27 +85,27 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 			c.Signal(name, syscall.SIGTERM)
 			c.Eventually(60*time.Second, name+" is replaced", func() error {
 				if now := c.PID(name); now == before || c.Replicas("work") < replicas {
-					return errNotYet
+					return harness.ErrNotYet
 				}
 				return nil
 			})
 		}
-		waitForReadyReplicas(c, "work", replicas)
+		harness.WaitForReadyReplicas(c, "work", replicas)
 	}
 	onlyGET.Store(false)
 	for i := range edgeRestarts {
-		restartEdge(c, i%2)
+		harness.RestartEdge(c, i%2)
 	}
 	if missing := time.Duration(minCalls)*time.Second/perSecond - time.Since(start); missing > 0 {
-		Sleep(missing)
+		harness.Sleep(missing)
 	}
 	close(stop)
 	all := <-done
-	t.Logf("figure changes: %d calls, %d failed, through %d times down and up, %d replacements of %d replicas, %d ends of an edge", all.sent, all.failed, scaleRounds, replacements, replicas, edgeRestarts)
+	t.Logf("figure changes: %d calls, %d failed, through %d times down and up, %d replacements of %d replicas, %d edge restarts", all.sent, all.failed, scaleRounds, replacements, replicas, edgeRestarts)
 	if all.failed > 0 {
 		t.Errorf("%d of %d calls failed, the first: %v", all.failed, all.sent, all.first)
 	}
-	if cut := rec.interrupted(t, "work"); len(cut) > 0 {
+	if cut := rec.Interrupted(t, "work"); len(cut) > 0 {
 		t.Errorf("%d calls were interrupted, the first: %+v", len(cut), cut[0])
 	}
 }

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // Spellings of the three parts of a path: the route, the function name and the remainder. The first of each
@@ -31,18 +32,18 @@ var (
 // However an external caller spells a path, the request either reaches the function that it names, with the
 // rest of the path unchanged, or is rejected and reaches no function. See docs/develop/testing.md.
 func TestUnusualPathsReachOnlyTheNamedFunction(t *testing.T) {
-	runOnSharedCluster(t, []Function{
-		{name: "doors", annotations: map[string]string{"ReplicasMin": "1", "PathsStartWithVisibility": "Private:/admin"}},
-		{name: "vault", annotations: map[string]string{"ReplicasMin": "1", "DefaultVisibility": "Private"}},
-	}, func(c *cluster.Cluster, rec Records) {
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "doors", Annotations: map[string]string{"ReplicasMin": "1", "PathsStartWithVisibility": "Private:/admin"}},
+		{Name: "vault", Annotations: map[string]string{"ReplicasMin": "1", "DefaultVisibility": "Private"}},
+	}, func(c *cluster.Cluster, rec harness.Records) {
 		outside := cluster.OutsideAddress(t)
 		if outside == "" {
 			t.Skip("this machine has no non-loopback address to act as an external caller")
 		}
-		waitForReadyReplicas(c, "doors", 1)
-		waitForReadyReplicas(c, "vault", 1)
+		harness.WaitForReadyReplicas(c, "doors", 1)
+		harness.WaitForReadyReplicas(c, "vault", 1)
 		address := fmt.Sprintf("%s:%d", outside, c.Ports()["edge-0"]["public"])
-		chaos := NewChaos(t)
+		chaos := harness.NewChaos(t)
 		type call struct {
 			route, name, rest string
 			status            int
@@ -52,7 +53,7 @@ func TestUnusualPathsReachOnlyTheNamedFunction(t *testing.T) {
 			for j, name := range nameSpellings {
 				for k, rest := range suffixSpellings {
 					unusualParts := min(i, 1) + min(j, 1) + min(k, 1)
-					if chaos.full || unusualParts <= 1 || chaos.IntN(20) == 0 {
+					if chaos.Full || unusualParts <= 1 || chaos.IntN(20) == 0 {
 						calls = append(calls, &call{route: route, name: name, rest: rest})
 					}
 				}
@@ -75,7 +76,7 @@ func TestUnusualPathsReachOnlyTheNamedFunction(t *testing.T) {
 		senders.Wait()
 
 		seen := map[int][]string{}
-		for _, r := range rec.requests(t, "doors") {
+		for _, r := range rec.Requests(t, "doors") {
 			if _, id, ok := strings.Cut(r.URI, "?call="); ok {
 				i, err := strconv.Atoi(id)
 				if err != nil {
@@ -84,7 +85,7 @@ func TestUnusualPathsReachOnlyTheNamedFunction(t *testing.T) {
 				seen[i] = append(seen[i], strings.TrimSuffix(r.URI, "?call="+id))
 			}
 		}
-		for _, r := range rec.requests(t, "vault") {
+		for _, r := range rec.Requests(t, "vault") {
 			t.Errorf("a call from an external address reached the private function: %q", r.URI)
 		}
 		succeeded := 0
@@ -103,7 +104,7 @@ func TestUnusualPathsReachOnlyTheNamedFunction(t *testing.T) {
 				if rest == "" {
 					rest = "/"
 				}
-				rest = strings.ToValidUTF8(rest, "\ufffd") // the record is JSON
+				rest = strings.ToValidUTF8(rest, "\ufffd") // the recorder writes JSON, which replaces invalid UTF-8
 				if name, err := url.PathUnescape(x.name); uri != rest || err != nil || name != "doors" {
 					t.Errorf("%.200q was seen by doors as %.200q", target, uri)
 				}
@@ -119,7 +120,7 @@ func TestUnusualPathsReachOnlyTheNamedFunction(t *testing.T) {
 
 // checkForgedHeadersAreReplaced checks that the edge sets the headers that identify the caller, whatever the
 // caller sent.
-func checkForgedHeadersAreReplaced(t *testing.T, address, outside string, rec Records) {
+func checkForgedHeadersAreReplaced(t *testing.T, address, outside string, rec harness.Records) {
 	t.Helper()
 	forged := [][]string{
 		{"X-Forwarded-For: 127.0.0.1", "X-Forwarded-For: 10.0.0.1"}, {"x-forwarded-for: 127.0.0.1", "X-FORWARDED-HOST: vault"}, {"X-Forwarded-Proto: https", "X-Forwarded-Prefix: /vault"},
@@ -132,7 +133,7 @@ func checkForgedHeadersAreReplaced(t *testing.T, address, outside string, rec Re
 			t.Errorf("with %q: %d, want 200", headers, got)
 			continue
 		}
-		for _, r := range rec.requests(t, "doors") {
+		for _, r := range rec.Requests(t, "doors") {
 			if r.URI != mark {
 				continue
 			}
@@ -149,10 +150,10 @@ func checkForgedHeadersAreReplaced(t *testing.T, address, outside string, rec Re
 	}
 	for _, host := range []string{"169.254.169.254", "127.0.0.1:1", "vault", "doors.svc", "[::1]", "evil.example"} {
 		// Send a single Host header that names a foreign host.
-		if got := rawStatus(t, address, "GET /function/doors/host HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n"); got != 200 {
+		if got := harness.RawStatus(t, address, "GET /function/doors/host HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n"); got != 200 {
 			t.Errorf("Host %s: %d, want 200: the Host header must not affect routing", host, got)
 		}
-		if got := rawStatus(t, address, "GET http://"+host+"/function/vault/host HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n"); got != 404 {
+		if got := harness.RawStatus(t, address, "GET http://"+host+"/function/vault/host HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n"); got != 404 {
 			t.Errorf("Host %s: the private function returned %d, want 404", host, got)
 		}
 	}

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"fmt"
@@ -44,7 +44,7 @@ var proxyExamples = map[string]proxyExample{
 // strings. Each old string must occur.
 func readExample(t *testing.T, name string, replacements ...string) string {
 	t.Helper()
-	raw, err := os.ReadFile(filepath.Join("../deploy/proxies", name))
+	raw, err := os.ReadFile(filepath.Join("../../deploy/proxies", name))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"bufio"
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/proxies"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -184,9 +185,9 @@ func TestBehindProxies(t *testing.T) {
 	}
 	w := newProbeFunction(t)
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1, Env: []string{"EDGE_TRUSTED_PROXIES=127.0.0.1/32"}, Functions: NewRecords(t).functionsYAML(
-			Function{name: "open", debugURL: w.URL, annotations: map[string]string{"MaxBodySize": "1Gi"}},
-			Function{name: "closed", debugURL: w.URL, annotations: map[string]string{"DefaultVisibility": "Private"}}),
+		Queues: 1, Env: []string{"EDGE_TRUSTED_PROXIES=127.0.0.1/32"}, Functions: harness.NewRecords(t).FunctionsYAML(
+			harness.Function{Name: "open", DebugURL: w.URL, Annotations: map[string]string{"MaxBodySize": "1Gi"}},
+			harness.Function{Name: "closed", DebugURL: w.URL, Annotations: map[string]string{"DefaultVisibility": "Private"}}),
 	})
 	p := proxyClient{function: w, forwardedFor: outside, idleTime: 100 * time.Millisecond, uploadBytes: 8 << 20}
 	if os.Getenv("SLIMFAAS_FULL") != "" {
@@ -194,7 +195,7 @@ func TestBehindProxies(t *testing.T) {
 	}
 	c.Eventually(10*time.Second, "the private function responds", func() error {
 		status, body, err := c.Get(0, "/function/closed/")
-		return checkStatus(status, 200, body, err)
+		return harness.CheckStatus(status, 200, body, err)
 	})
 	edge := strings.TrimPrefix(c.URL(0), "http://")
 	t.Run("none", func(t *testing.T) { // the edge drops forged headers and logs the setting for proxies
@@ -204,7 +205,7 @@ func TestBehindProxies(t *testing.T) {
 		p.testForgedHeaders(t, "")
 		c.With(t).Eventually(10*time.Second, "the log names EDGE_TRUSTED_PROXIES once", func() error {
 			if n := strings.Count(c.Log("edge-0"), "EDGE_TRUSTED_PROXIES"); n != 1 {
-				return fmt.Errorf("it does %d times", n)
+				return fmt.Errorf("it is logged %d times", n)
 			}
 			return nil
 		})
@@ -218,7 +219,7 @@ func TestBehindProxies(t *testing.T) {
 		e.start(t, binary, t.TempDir(), edge, port)
 		p := p
 		p.address, p.forwardedFor = net.JoinHostPort(outside, port), outside+", 127.0.0.1"
-		c.With(t).Eventually(20*time.Second, name+" leads to the edge", func() error {
+		c.With(t).Eventually(20*time.Second, name+" forwards to the edge", func() error {
 			if status := statusThroughProxy(t, p.address, "/function/open/"); status != http.StatusOK {
 				return fmt.Errorf("returned %d", status)
 			}
@@ -259,7 +260,7 @@ func (p proxyClient) runAllChecks(t *testing.T) {
 	runConcurrently(t, map[string]func(*testing.T, string){
 		"forged internal address": p.testCannotForgeInternalAddress, "forged headers": p.testForgedHeaders, "a path": p.testPathIsUnchanged,
 		"a long call": p.testLongCall, "an upload": p.testStreamedUpload, "events": p.testServerSentEvents, "a WebSocket": p.testWebSocket,
-		"a caller leaves": p.testCallerDisconnects, "a listener leaves": p.testStreamCallerDisconnects,
+		"caller disconnects": p.testCallerDisconnects, "stream caller disconnects": p.testStreamCallerDisconnects,
 	}, func(t *testing.T, _ string, run func(*testing.T, string)) { run(t, t.Name()) })
 }
 
@@ -360,11 +361,11 @@ func (p proxyClient) testServerSentEvents(t *testing.T, caseID string) {
 	defer res.Body.Close()
 	lines := bufio.NewReader(res.Body)
 	if line, err := lines.ReadString('\n'); line != "data: first\n" {
-		t.Fatalf("came: %q, %v", line, err)
+		t.Fatalf("first event: %q, %v", line, err)
 	}
 	time.AfterFunc(p.idleTime, func() { p.function.signal("next", caseID) <- struct{}{} })
 	if rest, err := io.ReadAll(lines); string(rest) != "\ndata: second\n\n" {
-		t.Errorf("then came: %q, %v", rest, err)
+		t.Errorf("second event: %q, %v", rest, err)
 	}
 }
 
@@ -386,7 +387,7 @@ func (p proxyClient) testWebSocket(t *testing.T, _ string) {
 	<-time.After(p.idleTime)
 	fmt.Fprintln(conn, "hello")
 	if line, err := reader.ReadString('\n'); line != "hello\n" {
-		t.Errorf("came back: %q, %v", line, err)
+		t.Errorf("echo: %q, %v", line, err)
 	}
 }
 
@@ -423,7 +424,7 @@ func (p proxyClient) testStreamCallerDisconnects(t *testing.T, caseID string) {
 	}
 	defer res.Body.Close()
 	if line, err := bufio.NewReader(res.Body).ReadString('\n'); line != "data: first\n" {
-		t.Fatalf("came: %q, %v", line, err)
+		t.Fatalf("first event: %q, %v", line, err)
 	}
 	disconnect()
 	p.waitForSignal(t, "gone", caseID)

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // One external caller tries to exhaust the queue with delayed calls, idempotency keys, large bodies, kept
@@ -37,15 +38,15 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 			"EDGE_INTERNAL_CIDRS=127.0.0.1/32", "EDGE_API_KEYS_FILE=" + writeKeysFile(t),
 			"QUEUE_MAX_UNFINISHED=400", "QUEUE_MAX_IDEMPOTENCY_KEYS=400", "QUEUE_DEAD_COUNT=40",
 		},
-		Functions: NewRecords(t).functionsYAML(
-			Function{name: "app", debugURL: app.URL, annotations: map[string]string{"SubscribeEvents": "news"}}, Function{name: "shop", debugURL: app.URL},
+		Functions: harness.NewRecords(t).FunctionsYAML(
+			harness.Function{Name: "app", DebugURL: app.URL, Annotations: map[string]string{"SubscribeEvents": "news"}}, harness.Function{Name: "shop", DebugURL: app.URL},
 		),
 	})
 	operator := fmt.Sprintf("http://127.0.0.1:%d", c.Ports()["edge-0"]["internal"])
 	internal, external := clientFrom("127.0.0.1"), clientFrom(other)
 	order := "/async-function/shop/broken"
 	if status, body, err := sendNoWait(t.Context(), internal, http.MethodPost, c.URL(0)+order); err != nil || status != http.StatusAccepted {
-		t.Fatalf("an order that fails: %d %s %v", status, body, err)
+		t.Fatalf("submitting a call that will fail: %d %s %v", status, body, err)
 	}
 	checkDeadLetterKept := func() error {
 		_, body, err := sendNoWait(t.Context(), internal, http.MethodGet, operator+"/dead-letters/shop")
@@ -62,8 +63,8 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 		size       int      // body size
 		refused    bool     // whether some requests must eventually be rejected
 	}{
-		{"calls for later", "/async-function/app/x", []string{"SlimFaas-Delay", "1h"}, 0, true},
-		{"calls for much later", "/async-function/app/x", []string{"SlimFaas-Delay", "720h"}, 0, true},
+		{"delayed calls", "/async-function/app/x", []string{"SlimFaas-Delay", "1h"}, 0, true},
+		{"calls with a very long delay", "/async-function/app/x", []string{"SlimFaas-Delay", "720h"}, 0, true},
 		{"junk keys", "/async-function/app/x", []string{"Idempotency-Key", "order-%d"}, 0, true},
 		{"large bodies", "/async-function/app/x", []string{"SlimFaas-Delay", "1h"}, 2 << 20, false},
 		{"kept results", "/async-function/app/large", []string{"SlimFaas-Keep-Result", "168h"}, 0, false},
@@ -126,15 +127,16 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 			stop()
 			wg.Wait()
 			if status, body, err := sendNoWait(t.Context(), internal, http.MethodDelete, operator+"/async-calls?function=app"); err != nil || status != http.StatusOK {
-				t.Errorf("an operator cancels what waits: %d %s %v", status, body, err)
+				t.Errorf("cancelling the waiting calls: %d %s %v", status, body, err)
 			}
 		})
 	}
 	if err := checkDeadLetterKept(); err != nil {
 		t.Error(err)
 	}
-	for program, limit := range map[string]float64{"edge-0": 512, "queue-0": 1536} { // the memory limits of the Kubernetes manifests, in MiB
-		if got := residentMiB(t, c.PID(program)); got > limit {
+	// The memory limits of the Kubernetes manifests, in MiB.
+	for program, limit := range map[string]float64{"edge-0": 512, "queue-0": 1536} {
+		if got := harness.ResidentMiB(t, c.PID(program)); got > limit {
 			t.Errorf("%s has %.0f MiB, want at most %.0f", program, got, limit)
 		}
 	}

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // The call that wakes a function must succeed however the function reports its health: it may be healthy two
@@ -19,20 +20,20 @@ import (
 // waiting page until the routes work.
 func TestColdCallSucceedsWithEveryHealthCheckType(t *testing.T) {
 	slowRoutes := map[string]string{"ROUTES_DELAY_MS": "2000"}
-	functions := []Function{
-		{name: "texted", env: slowRoutes, health: "contains: routes are up"},
-		{name: "counted", env: slowRoutes, health: "successThreshold: 4, periodSeconds: 1"},
-		{name: "redirects", health: `path: "/?status=302"`},
-		{name: "tcponly", health: "tcp: true"},
-		{name: "unasked", health: "none: true"},
+	functions := []harness.Function{
+		{Name: "texted", Env: slowRoutes, Health: "contains: routes are up"},
+		{Name: "counted", Env: slowRoutes, Health: "successThreshold: 4, periodSeconds: 1"},
+		{Name: "redirects", Health: `path: "/?status=302"`},
+		{Name: "tcponly", Health: "tcp: true"},
+		{Name: "unasked", Health: "none: true"},
 	}
-	page := Function{name: "lateroutes", env: slowRoutes, annotations: map[string]string{"WaitingPage": "true"}}
-	runOnSharedCluster(t, append(functions, page), func(c *cluster.Cluster, _ Records) {
+	page := harness.Function{Name: "lateroutes", Env: slowRoutes, Annotations: map[string]string{"WaitingPage": "true"}}
+	runOnSharedCluster(t, append(functions, page), func(c *cluster.Cluster, _ harness.Records) {
 		var calls sync.WaitGroup
 		for _, f := range functions {
 			calls.Go(func() {
-				if status, body, err := c.Get(0, "/function/"+f.name+"/x"); err != nil || status != 200 {
-					t.Errorf("%s: %d %s, %v", f.name, status, body, err)
+				if status, body, err := c.Get(0, "/function/"+f.Name+"/x"); err != nil || status != 200 {
+					t.Errorf("%s: %d %s, %v", f.Name, status, body, err)
 				}
 			})
 		}
@@ -59,10 +60,10 @@ func TestCallsWaitForUnreadyDependency(t *testing.T) {
 		}
 	}))
 	t.Cleanup(database.Close)
-	runOnSharedCluster(t, []Function{
-		{name: "needy", annotations: map[string]string{"DependsOn": "needed", "ReplicasMin": "1"}}, {name: "needed", debugURL: database.URL},
-	}, func(c *cluster.Cluster, _ Records) {
-		waitForReadyReplicas(c, "needy", 1)
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "needy", Annotations: map[string]string{"DependsOn": "needed", "ReplicasMin": "1"}}, {Name: "needed", DebugURL: database.URL},
+	}, func(c *cluster.Cluster, _ harness.Records) {
+		harness.WaitForReadyReplicas(c, "needy", 1)
 		down.Store(true)
 		c.Eventually(20*time.Second, "calls wait", func() error {
 			status, body, err := c.Do(0, "GET", "/function/needy/x", http.Header{"Prefer": {"wait=0"}}, nil)
@@ -81,9 +82,9 @@ func TestCallsWaitForUnreadyDependency(t *testing.T) {
 
 // A stream without traffic keeps its function awake only for StreamIdleTimeout.
 func TestIdleStreamDoesNotKeepFunctionAwake(t *testing.T) {
-	runOnSharedCluster(t, []Function{
-		{name: "silent", annotations: map[string]string{"StreamIdleTimeout": "2s", "TimeoutSecondBeforeSetReplicasMin": "1"}},
-	}, func(c *cluster.Cluster, _ Records) {
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "silent", Annotations: map[string]string{"StreamIdleTimeout": "2s", "TimeoutSecondBeforeSetReplicasMin": "1"}},
+	}, func(c *cluster.Cluster, _ harness.Records) {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, c.URL(0)+"/function/silent/x?stream=2&every=600000", nil)
 		if err != nil {
 			t.Fatal(err)
@@ -93,7 +94,7 @@ func TestIdleStreamDoesNotKeepFunctionAwake(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer resp.Body.Close()
-		c.Eventually(90*time.Second, "it sleeps with an open stream", checkAsleep(c, "silent"))
+		c.Eventually(90*time.Second, "it sleeps with an open stream", harness.CheckAsleep(c, "silent"))
 	})
 }
 
@@ -113,12 +114,49 @@ func callHonoringRetryAfter(t *testing.T, c *cluster.Cluster, name string, idle 
 			t.Errorf("%s after %v: %d %s, %v", name, time.Since(start), status, body, err)
 			return
 		}
-		Sleep(time.Duration(seconds) * time.Second)
+		harness.Sleep(time.Duration(seconds) * time.Second)
 	}
 	succeededAt := time.Now()
-	c.Eventually(idle+20*time.Second, "it sleeps after its idle time", checkAsleep(c, name))
+	c.Eventually(idle+20*time.Second, "it sleeps after its idle time", harness.CheckAsleep(c, name))
 	if slept := time.Since(succeededAt); slept < idle {
 		t.Errorf("%s slept %v after its last call", name, slept)
 	}
-	t.Logf("%s: returned after %v, asleep %v later", name, succeededAt.Sub(start).Round(time.Second/10), time.Since(succeededAt).Round(time.Second/10))
+	t.Logf("%s: succeeded after %v, asleep %v later", name, succeededAt.Sub(start).Round(time.Second/10), time.Since(succeededAt).Round(time.Second/10))
+}
+
+// Fifty calls wake functions whose health check passes two seconds before their routes work. No call may be
+// lost.
+func TestChaosColdCalls(t *testing.T) {
+	chaos := harness.NewChaos(t)
+	if !chaos.Full {
+		t.Skip("runs with make chaos")
+	}
+	const functions = 10
+	slowRoutes, shortIdle := map[string]string{"ROUTES_DELAY_MS": "2000"}, map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}
+	all := []harness.Function{{
+		Name: "slow", Env: map[string]string{"START_DELAY_MS": "12000"},
+		Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"},
+	}}
+	for i := range functions {
+		health := "contains: routes are up"
+		if i%2 == 1 {
+			health = "successThreshold: 4, periodSeconds: 1"
+		}
+		all = append(all, harness.Function{Name: fmt.Sprintf("late-%d", i), Env: slowRoutes, Annotations: shortIdle, Health: health})
+	}
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(all...)})
+	var callers sync.WaitGroup
+	for i := range functions {
+		callers.Go(func() {
+			for round := range chaos.Size(1, 5) {
+				name := fmt.Sprintf("late-%d", i)
+				c.Eventually(time.Minute, "it sleeps", harness.CheckAsleep(c, name))
+				if status, body, err := c.Get(0, "/function/"+name+"/x"); err != nil || status != 200 {
+					t.Errorf("round %d, %s: %d %s, %v", round, name, status, body, err)
+				}
+			}
+		})
+	}
+	callers.Go(func() { callHonoringRetryAfter(t, c, "slow", 3*time.Second) })
+	callers.Wait()
 }

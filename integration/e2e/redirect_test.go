@@ -1,10 +1,11 @@
-package integration
+package e2e
 
 import (
 	"net/http"
 	"strings"
 	"testing"
 
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
@@ -16,31 +17,31 @@ const jobWithCallback = `jobs:
 
 // A redirect to a login page means that the work was not done, so the call fails. A redirect that only adds a
 // trailing slash is followed with the same request.
-func testRedirectedCalls(t *testing.T, async AsyncClient) {
-	login := async.submit(async.function, "login", "&first=302&location=/login%3Fnext=x", nil)
-	s := async.waitForEnd(login, "Dead")
+func testRedirectedCalls(t *testing.T, async harness.AsyncClient) {
+	login := async.Submit(async.Function, "login", "&first=302&location=/login%3Fnext=x", nil)
+	s := async.WaitForEnd(login, "Dead")
 	if s.Tries != 1 || s.LastStatus == nil || *s.LastStatus != 302 || s.LastError == nil ||
 		!strings.Contains(*s.LastError, "redirected to /login:") || !strings.Contains(*s.LastError, "DefaultAsync.HttpStatusSuccess") {
 		t.Errorf("redirected to a login: %+v, %v", s, s.LastError)
 	}
-	if n := async.adminRequest(http.MethodPost, "/dead-letters/"+async.function+"/redrive?id="+login)["Redriven"]; n != 1 {
+	if n := async.AdminRequest(http.MethodPost, "/dead-letters/"+async.Function+"/redrive?id="+login)["Redriven"]; n != 1 {
 		t.Errorf("redriven %d", n)
 	}
-	async.waitForEnd(login, "Succeeded")
+	async.WaitForEnd(login, "Succeeded")
 
-	status, header, body, err := async.c.Send(0, http.MethodPut, "/async-function/"+async.function+"/hooks/slashed?key=slash", nil, []byte("paid"))
-	if err := checkStatus(status, http.StatusAccepted, body, err); err != nil {
+	status, header, body, err := async.Cluster.Send(0, http.MethodPut, "/async-function/"+async.Function+"/hooks/slashed?key=slash", nil, []byte("paid"))
+	if err := harness.CheckStatus(status, http.StatusAccepted, body, err); err != nil {
 		t.Fatal(err)
 	}
-	if s := async.waitForEnd(header.Get("SlimFaas-Element-Id"), "Succeeded"); s.Tries != 1 || *s.LastStatus != 200 {
+	if s := async.WaitForEnd(header.Get("SlimFaas-Element-Id"), "Succeeded"); s.Tries != 1 || *s.LastStatus != 200 {
 		t.Errorf("with another slash: %+v", s)
 	}
-	jobs := JobClient{t, async.c}
-	jobs.waitForRun("tells", jobs.startRun("tells", `{}`), "Succeeded")
-	async.waitForCounts(async.function, history.Counts{Accepted: 3, Redriven: 1, Succeeded: 3, Dead: 1})
+	jobs := harness.JobClient{T: t, Cluster: async.Cluster}
+	jobs.WaitForRun("tells", jobs.StartRun("tells", `{}`), "Succeeded")
+	async.WaitForCounts(async.Function, history.Counts{Accepted: 3, Redriven: 1, Succeeded: 3, Dead: 1})
 
 	var seen []string
-	for _, record := range async.rec.requests(t, async.function) {
+	for _, record := range async.Records.Requests(t, async.Function) {
 		if path, _, _ := strings.Cut(record.URI, "?"); strings.Contains(path, "slashed") {
 			hasBody := record.Body == "paid" || strings.Contains(record.Body, `"State":"Succeeded"`)
 			seen = append(seen, record.Method+" "+path)

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"fmt"
@@ -10,19 +10,20 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // Replicas are killed while no call is in flight, and the callers resume immediately. Nothing was sent to a
 // dead replica, so no call may fail. That includes POST requests, which are never retried once a byte has
 // been sent.
 func TestChaosReplicasDieBetweenCalls(t *testing.T) {
-	chaos := NewChaos(t)
-	replicas, kills := chaos.size(4, 20), chaos.size(4, 100) // restart backoff limits the kills per replica
-	rec := NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.functionsYAML(
-		Function{name: "mortal", annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas)}},
+	chaos := harness.NewChaos(t)
+	replicas, kills := chaos.Size(4, 20), chaos.Size(4, 100) // restart backoff limits the kills per replica
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.FunctionsYAML(
+		harness.Function{Name: "mortal", Annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas)}},
 	)})
-	waitForReadyReplicas(c, "mortal", replicas)
+	harness.WaitForReadyReplicas(c, "mortal", replicas)
 	names := c.Names("fn-mortal-")
 	client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 16}}
 	defer client.CloseIdleConnections()
@@ -55,15 +56,15 @@ func TestChaosReplicasDieBetweenCalls(t *testing.T) {
 					failed.Add(1)
 					t.Errorf("call %d: %v %v", calls.Load(), res, err)
 				}
-				if !chaos.full {
-					Sleep(5 * time.Millisecond) // otherwise the callers saturate a race build
+				if !chaos.Full {
+					harness.Sleep(5 * time.Millisecond) // otherwise the callers saturate a race build
 				}
 			}
 		})
 	}
 	for i := range kills {
 		name := names[i%len(names)]
-		c.Eventually(60*time.Second, name+" runs, and others", func() error {
+		c.Eventually(60*time.Second, name+" and enough other replicas are running", func() error {
 			if running := c.Replicas("mortal"); c.PID(name) == 0 || running < min(3, replicas) {
 				return fmt.Errorf("%d run", running)
 			}
@@ -72,7 +73,7 @@ func TestChaosReplicasDieBetweenCalls(t *testing.T) {
 		callGate.Lock()
 		c.Kill(name)
 		callGate.Unlock()
-		Sleep(chaos.randomDuration(100*time.Millisecond, 500*time.Millisecond))
+		harness.Sleep(chaos.RandomDuration(100*time.Millisecond, 500*time.Millisecond))
 	}
 	close(stop)
 	callers.Wait()

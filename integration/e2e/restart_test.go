@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"encoding/json"
@@ -10,28 +10,29 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // After an operator's restart no old process may be left, and no caller may notice the restart.
 func TestRestartReplacesEveryReplica(t *testing.T) {
-	functions := []Function{
-		{name: "single", annotations: map[string]string{"ReplicasMin": "1"}},
-		{name: "several", annotations: map[string]string{"ReplicasMin": "3"}},
+	functions := []harness.Function{
+		{Name: "single", Annotations: map[string]string{"ReplicasMin": "1"}},
+		{Name: "several", Annotations: map[string]string{"ReplicasMin": "3"}},
 	}
-	runOnSharedCluster(t, functions, func(c *cluster.Cluster, rec Records) {
+	runOnSharedCluster(t, functions, func(c *cluster.Cluster, rec harness.Records) {
 		for _, f := range functions {
-			t.Run(f.name, func(t *testing.T) {
+			t.Run(f.Name, func(t *testing.T) {
 				t.Parallel()
-				testRestartUnderLoad(t, c.With(t), rec, f.name)
+				testRestartUnderLoad(t, c.With(t), rec, f.Name)
 			})
 		}
 	})
 }
 
-func testRestartUnderLoad(t *testing.T, c *cluster.Cluster, rec Records, name string) {
+func testRestartUnderLoad(t *testing.T, c *cluster.Cluster, rec harness.Records, name string) {
 	path := "/function/" + name + "/?ms=20"
 	processes := func(since int) (pids []int) {
-		for _, line := range rec.requests(t, name)[since:] {
+		for _, line := range rec.Requests(t, name)[since:] {
 			if !slices.Contains(pids, line.PID) {
 				pids = append(pids, line.PID)
 			}
@@ -49,7 +50,7 @@ func testRestartUnderLoad(t *testing.T, c *cluster.Cluster, rec Records, name st
 				default:
 				}
 				status, body, err := c.Get(0, path)
-				if err := checkStatus(status, 200, body, err); err != nil {
+				if err := harness.CheckStatus(status, 200, body, err); err != nil {
 					t.Errorf("a call during the restart: %v", err)
 				}
 			}
@@ -57,25 +58,25 @@ func testRestartUnderLoad(t *testing.T, c *cluster.Cluster, rec Records, name st
 	}
 	stopCallers := sync.OnceFunc(func() { close(stop); callers.Wait() })
 	defer stopCallers()
-	Sleep(300 * time.Millisecond) // so that every replica has calls
+	harness.Sleep(300 * time.Millisecond) // so that every replica has calls
 	old := processes(0)
 	c.Eventually(30*time.Second, "the restart begins", func() error { // a busy scaler asks the caller to retry
 		status, body, err := c.Do(0, http.MethodPost, "/restart/"+name, nil, nil)
-		return checkStatus(status, 200, body, err)
+		return harness.CheckStatus(status, 200, body, err)
 	})
 	c.Eventually(60*time.Second, "the restart ends", func() error {
 		status, body, err := c.Get(0, "/explain/"+name)
 		var explanation struct{ Restarting bool }
-		if err := checkStatus(status, 200, body, err); err != nil {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			return err
 		}
 		if err := json.Unmarshal(body, &explanation); err != nil || explanation.Restarting {
-			return fmt.Errorf("%w: %s", errNotYet, body)
+			return fmt.Errorf("%w: %s", harness.ErrNotYet, body)
 		}
 		return nil
 	})
 	stopCallers()
-	before := len(rec.requests(t, name))
+	before := len(rec.Requests(t, name))
 	for range 6 {
 		if status, body, err := c.Get(0, path); err != nil || status != 200 {
 			t.Errorf("after the restart: %d %s, %v", status, body, err)
@@ -86,7 +87,7 @@ func testRestartUnderLoad(t *testing.T, c *cluster.Cluster, rec Records, name st
 			t.Errorf("process %d responds, and was there before the restart: %v", pid, old)
 		}
 	}
-	if cut := rec.interrupted(t, name); len(cut) > 0 {
+	if cut := rec.Interrupted(t, name); len(cut) > 0 {
 		t.Errorf("stopped with calls in flight: %+v", cut)
 	}
 }

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"encoding/json"
@@ -11,67 +11,12 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
-
-// scheduleDueNow returns a cron expression for the current minute and a Since time before that minute. A
-// schedule with both is due immediately, as if it had been missed, and then not for a year.
-func scheduleDueNow() (schedule, since string) {
-	minute := time.Now().UTC().Truncate(time.Minute)
-	return cronForMinute(minute), minute.Add(-time.Minute).Format(time.RFC3339)
-}
-
-// cronForMinute returns a cron expression that matches the given minute once a year.
-func cronForMinute(minute time.Time) string {
-	return fmt.Sprintf("%d %d %d %d *", minute.Minute(), minute.Hour(), minute.Day(), minute.Month())
-}
-
-// checkScheduleIdempotencyKey creates a schedule repeatedly under one idempotency key, and calls meanwhile
-// after the first time. There must be exactly one schedule, which a different body then replaces.
-func (j JobClient) checkScheduleIdempotencyKey(job, schedule string, meanwhile func()) {
-	j.t.Helper()
-	keyed := JSONHeader.Clone()
-	keyed.Set("Idempotency-Key", "nightly")
-	put := func(body string) (id string) {
-		j.t.Helper()
-		j.c.Eventually(30*time.Second, "a schedule is put", func() error {
-			status, respBody, err := j.c.Do(0, http.MethodPost, "/job-schedules/"+job, keyed, []byte(body))
-			id = string(respBody)
-			return checkStatus(status, http.StatusCreated, respBody, err)
-		})
-		return id
-	}
-	existing := 0
-	listNew := func() (all []struct {
-		Args []string
-		ID   string `json:"Id"`
-	},
-	) {
-		j.t.Helper()
-		j.do(http.MethodGet, "/job-schedules/"+job, "", &all)
-		return all[min(existing, len(all)):]
-	}
-	existing = len(listNew())
-	first := put(schedule)
-	meanwhile()
-	for range 2 {
-		if again := put(schedule); again != first {
-			j.t.Errorf("put as %s, and again as %s", first, again)
-		}
-	}
-	if all := listNew(); len(all) != 1 || !strings.Contains(first, all[0].ID) {
-		j.t.Errorf("put as %s, found %+v", first, all)
-	}
-	if other := put(strings.Replace(schedule, "}", `,"Args":["new"]}`, 1)); other == first {
-		j.t.Errorf("another schedule has the id %s, too", other)
-	}
-	if all := listNew(); len(all) != 1 || !slices.Equal(all[0].Args, []string{"new"}) {
-		j.t.Errorf("after another schedule under the key found %+v", all)
-	}
-}
 
 func TestSchedules(t *testing.T) {
 	parallelAfterSharedCluster(t)
-	cron, since := scheduleDueNow()
+	cron, since := harness.ScheduleDueNow()
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Extra: fmt.Sprintf(`jobs:
   hello:
     command: [sh, -c, 'echo "hello $*"', sh]
@@ -86,17 +31,17 @@ func TestSchedules(t *testing.T) {
       SlimFaas/Job: "true"
       SlimFaas/Schedules: '[{"Schedule":%q,"Since":%q,"Args":["from the manifest"]},{"Schedule":"0 3 * * *","TimeZone":"Europe/Paris"}]'
 `, cron, since)})
-	jobs := JobClient{t, c}
+	jobs := harness.JobClient{T: t, Cluster: c}
 	type listed struct {
 		ID string `json:"Id"`
 	}
 	waitForScheduledRun := func(job string) (id string) {
 		c.Eventually(30*time.Second, "a schedule has started "+job, func() error {
-			if status := jobs.do(http.MethodGet, "/job/"+job, "", nil); status != http.StatusOK {
+			if status := jobs.Do(http.MethodGet, "/job/"+job, "", nil); status != http.StatusOK {
 				return fmt.Errorf("it is %d", status) // the jobs are not known yet
 			}
 			var runs []listed
-			jobs.do(http.MethodGet, "/job/"+job, "", &runs)
+			jobs.Do(http.MethodGet, "/job/"+job, "", &runs)
 			if len(runs) != 1 {
 				return fmt.Errorf("found %+v", runs)
 			}
@@ -105,21 +50,21 @@ func TestSchedules(t *testing.T) {
 		})
 		return id
 	}
-	if run := jobs.waitForRun("nightly", waitForScheduledRun("nightly"), "Succeeded"); run.Output == nil || *run.Output != "hello from the manifest\n" {
+	if run := jobs.WaitForRun("nightly", waitForScheduledRun("nightly"), "Succeeded"); run.Output == nil || *run.Output != "hello from the manifest\n" {
 		t.Errorf("the schedule of the manifest ran as %+v", run)
 	}
 
 	// A listed schedule can be posted back unchanged.
 	post := func(path, body string, want int) (respBody []byte) {
 		t.Helper()
-		status, respBody, err := c.Do(0, http.MethodPost, path, JSONHeader, []byte(body))
+		status, respBody, err := c.Do(0, http.MethodPost, path, harness.JSONHeader, []byte(body))
 		if err != nil || status != want {
 			t.Errorf("POST %s %.200s: %d %s %v, want %d", path, body, status, respBody, err, want)
 		}
 		return respBody
 	}
 	post("/job-schedules/hello", fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["at once"]}`, cron, since), http.StatusCreated)
-	if run := jobs.waitForRun("hello", waitForScheduledRun("hello"), "Succeeded"); run.Output == nil || *run.Output != "hello at once\n" {
+	if run := jobs.WaitForRun("hello", waitForScheduledRun("hello"), "Succeeded"); run.Output == nil || *run.Output != "hello at once\n" {
 		t.Errorf("the schedule of a caller ran as %+v", run)
 	}
 	post("/job-schedules/hello", `{"Schedule":"0 8 * * 1-5","TimeZone":"Europe/Paris","ConcurrencyPolicy":"Forbid","StartingDeadlineSeconds":60,"Environments":[{"Name":"A","Value":"b"}]}`, http.StatusCreated)
@@ -132,7 +77,7 @@ func TestSchedules(t *testing.T) {
 		t.Fatalf("the list is %s: %v", first, err)
 	}
 	for _, item := range ids {
-		if status := jobs.do(http.MethodDelete, "/job-schedules/hello/"+item.ID, "", nil); status != http.StatusNoContent || jobs.do(http.MethodDelete, "/job-schedules/hello/"+item.ID, "", nil) != http.StatusNotFound {
+		if status := jobs.Do(http.MethodDelete, "/job-schedules/hello/"+item.ID, "", nil); status != http.StatusNoContent || jobs.Do(http.MethodDelete, "/job-schedules/hello/"+item.ID, "", nil) != http.StatusNotFound {
 			t.Errorf("deleting a schedule: %d", status)
 		}
 	}
@@ -203,9 +148,9 @@ func TestSchedules(t *testing.T) {
 		}
 	}
 	// An application registers its schedule at every start, and the queue node restarts in between.
-	jobs.checkScheduleIdempotencyKey("private", `{"Schedule":"0 3 * * *"}`, func() {
+	jobs.CheckScheduleIdempotencyKey("private", `{"Schedule":"0 3 * * *"}`, func() {
 		c.Signal("queue-0", syscall.SIGTERM)
-		waitForHealthyQueue(c, 30*time.Second)
+		harness.WaitForHealthyQueue(c, 30*time.Second)
 	})
 
 	type jobStatus struct {
@@ -217,7 +162,7 @@ func TestSchedules(t *testing.T) {
 		}
 	}
 	var status []jobStatus
-	jobs.do(http.MethodGet, "/jobs/status", "", &status)
+	jobs.Do(http.MethodGet, "/jobs/status", "", &status)
 	nightly := slices.IndexFunc(status, func(item jobStatus) bool { return item.Name == "nightly" })
 	if nightly < 0 || len(status[nightly].Schedules) != 2 {
 		t.Fatalf("the status is %+v", status)

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"flag"
@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // sharedCluster is one cluster that many tests use at the same time, so that each does not pay for its own.
@@ -18,7 +19,7 @@ import (
 // t.Parallel before it resumes any of them: tests register their functions before that call, the first test to resume
 // starts the cluster, and the last to finish stops it.
 type sharedCluster struct {
-	functions []Function
+	functions []harness.Function
 	users     atomic.Int32  // registered tests that have not finished
 	waiters   int           // tests that called parallelAfterSharedCluster
 	stopped   chan struct{} // closed when the last user has stopped the cluster
@@ -26,7 +27,7 @@ type sharedCluster struct {
 	startOnce sync.Once
 	owner     clusterOwner
 	cluster   *cluster.Cluster // nil if the start failed
-	records   Records
+	records   harness.Records
 }
 
 // shared is the cluster of the current test run. It is replaced after use, because -count runs the tests again.
@@ -37,7 +38,7 @@ func newSharedCluster() *sharedCluster { return &sharedCluster{stopped: make(cha
 // runOnSharedCluster runs test in parallel with the other tests that call it, on one cluster with a single queue
 // node. It must be called from a top-level test. The names of functions must be unique among those tests, and a test
 // must not disturb anything but its own functions.
-func runOnSharedCluster(t *testing.T, functions []Function, test func(*cluster.Cluster, Records)) {
+func runOnSharedCluster(t *testing.T, functions []harness.Function, test func(*cluster.Cluster, harness.Records)) {
 	t.Helper()
 	s := shared
 	s.functions = append(s.functions, functions...)
@@ -54,9 +55,9 @@ func runOnSharedCluster(t *testing.T, functions []Function, test func(*cluster.C
 
 func (s *sharedCluster) start(t *testing.T) {
 	s.owner.TB = t
-	s.records = NewRecords(&s.owner)
+	s.records = harness.NewRecords(&s.owner)
 	s.cluster = cluster.Start(&s.owner, cluster.Options{
-		Queues: 1, Functions: s.records.functionsYAML(s.functions...),
+		Queues: 1, Functions: s.records.FunctionsYAML(s.functions...),
 		Env: []string{"EDGE_MAX_ASYNC_BODY=1048576", "EDGE_ACCESS_LOG=true"},
 	})
 }

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"bufio"
@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // parserFunctions are three functions with different HTTP parsers: Go's, Python's, and a strict one that
@@ -177,7 +178,7 @@ func readStrictRequest(r *bufio.Reader) (target string, err error) {
 			break
 		}
 		if end, err := line(); err != nil || end != "" {
-			return "", fmt.Errorf("behind a chunk: %q, %w", end, err)
+			return "", fmt.Errorf("after a chunk: %q, %w", end, err)
 		}
 	}
 	for {
@@ -187,7 +188,7 @@ func readStrictRequest(r *bufio.Reader) (target string, err error) {
 		case field == "":
 			return parts[1], nil
 		case !slices.Contains(announced, name) || name == "content-length" || name == "transfer-encoding" || name == "host":
-			return "", fmt.Errorf("behind the last chunk: %q", field)
+			return "", fmt.Errorf("after the last chunk: %q", field)
 		}
 	}
 }
@@ -195,7 +196,8 @@ func readStrictRequest(r *bufio.Reader) (target string, err error) {
 // readStrictField reads and splits one header line. name is in lower case. field is empty at the end of the
 // header.
 func readStrictField(line func() (string, error)) (field, name, value string, err error) {
-	if field, err = line(); err != nil || field == "" {
+	field, err = line()
+	if err != nil || field == "" {
 		return "", "", "", err
 	}
 	name, value, ok := strings.Cut(field, ": ")
@@ -355,7 +357,7 @@ func expandTemplate(request, function, id string) string {
 
 // testRequestSmuggling sends each case to each function on a new connection, followed by a normal request. No
 // function may see a smuggled request, or any request twice.
-func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos Chaos, p *parserFunctions) {
+func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, p *parserFunctions) {
 	type sent struct{ parser, id, request string }
 	work := make(chan sent)
 	var senders sync.WaitGroup
@@ -387,7 +389,7 @@ func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos Chaos, p *pars
 		})
 	}
 	total := 0
-	for range chaos.size(1, 20) {
+	for range chaos.Size(1, 20) {
 		for _, parser := range p.names {
 			for _, s := range smugglingCases() {
 				id := fmt.Sprintf("i%016xz", chaos.Uint64())

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"bufio"
@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // resourceUsage is a process's goroutines, open files and resident memory at one moment.
@@ -38,7 +39,7 @@ func measureUsage(t *testing.T, c *cluster.Cluster, name string) (s resourceUsag
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.files, s.mib = float64(len(files)), residentMiB(t, c.PID(name))
+	s.files, s.mib = float64(len(files)), harness.ResidentMiB(t, c.PID(name))
 	return s
 }
 
@@ -61,20 +62,20 @@ func medianUsage(all []resourceUsage) resourceUsage {
 // Resource usage in the last minute must match that in the second. A small run would show nothing, so it is
 // skipped.
 func TestChaosSoak(t *testing.T) {
-	chaos := NewChaos(t)
-	if !chaos.full {
+	chaos := harness.NewChaos(t)
+	if !chaos.Full {
 		t.Skip("ten minutes long: make chaos RUN='^TestChaosSoak$'")
 	}
-	minutes := chaos.size(0, 10)
-	rec := NewRecords(t)
+	minutes := chaos.Size(0, 10)
+	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Edges: 2, Scalers: 2, Env: []string{"QUEUE_HISTORY_COUNT=2000"},
-		Functions: rec.functionsYAML(
-			Function{name: "busy", annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "soaked", "NumberParallelRequest": "20"}},
-			Function{name: "sleepy", annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"}},
+		Functions: rec.FunctionsYAML(
+			harness.Function{Name: "busy", Annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "soaked", "NumberParallelRequest": "20"}},
+			harness.Function{Name: "sleepy", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"}},
 		),
 	})
-	waitForReadyReplicas(c, "busy", 2)
+	harness.WaitForReadyReplicas(c, "busy", 2)
 	var load sync.WaitGroup
 	stop := make(chan struct{})
 	calls := map[string]int{}
@@ -111,7 +112,7 @@ func TestChaosSoak(t *testing.T) {
 	measureMinute := func() map[string]resourceUsage {
 		seen := map[string][]resourceUsage{}
 		for range 12 {
-			Sleep(5 * time.Second)
+			harness.Sleep(5 * time.Second)
 			for _, name := range names {
 				seen[name] = append(seen[name], measureUsage(t, c, name))
 			}

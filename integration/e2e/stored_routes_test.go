@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // storedRequests are sent in this order. DEAD1 to DEAD3 and LATER1 to LATER3 stand for call ids.
@@ -67,7 +68,7 @@ func TestStoredCallRoutesMatchGoldenFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1, Functions: NewRecords(t).functionsYAML(Function{name: "shop", annotations: map[string]string{"ReplicasMin": "1"}}),
+		Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "shop", Annotations: map[string]string{"ReplicasMin": "1"}}),
 		Env: []string{"EDGE_API_KEYS_FILE=" + keys, "EDGE_TRUSTED_PROXIES=127.0.0.1/32"},
 		// Locally, functions and operators share an address. Without internal networks, the public listener
 		// treats that address as a replica only.
@@ -133,7 +134,7 @@ func storeCalls(t *testing.T, c *cluster.Cluster) (toID, toName *strings.Replace
 			header, state = http.Header{"Slimfaas-Delay": {"1h"}}, `"State":"Waiting"`
 		}
 		status, respHeader, body, err := c.Send(0, http.MethodPost, "/async-function/shop/x?status=400", header, nil)
-		if err := checkStatus(status, 202, body, err); err != nil {
+		if err := harness.CheckStatus(status, 202, body, err); err != nil {
 			t.Fatal(err)
 		}
 		id := respHeader.Get("SlimFaas-Element-Id")

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"encoding/hex"
@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // spanCollector is an OTLP/HTTP collector that keeps the spans it receives.
@@ -59,10 +60,10 @@ func TestTraceContextPropagatesToFunction(t *testing.T) {
 	traces := &spanCollector{}
 	server := httptest.NewServer(traces)
 	defer server.Close()
-	rec := NewRecords(t)
+	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1, Env: []string{"OTEL_EXPORTER_OTLP_ENDPOINT=" + server.URL, "OTEL_BSP_SCHEDULE_DELAY=100"},
-		Functions: rec.functionsYAML(Function{name: "traced", annotations: map[string]string{"Configuration": `{"DefaultAsync":{"TimeoutRetries":[0],"HttpStatusRetries":[500]}}`}}),
+		Functions: rec.FunctionsYAML(harness.Function{Name: "traced", Annotations: map[string]string{"Configuration": `{"DefaultAsync":{"TimeoutRetries":[0],"HttpStatusRetries":[500]}}`}}),
 	})
 	const cold, async = "0af7651916cd43dd8448eb211c80319c", "1af7651916cd43dd8448eb211c80319c"
 	const parent = "b7ad6b7169203331"
@@ -70,11 +71,11 @@ func TestTraceContextPropagatesToFunction(t *testing.T) {
 		return http.Header{"Traceparent": {"00-" + id + "-" + parent + "-01"}, "Tracestate": {"a=b"}}
 	}
 	status, body, err := c.Do(0, http.MethodGet, "/function/traced/cold", traceHeader(cold), nil)
-	if err := checkStatus(status, 200, body, err); err != nil {
+	if err := harness.CheckStatus(status, 200, body, err); err != nil {
 		t.Fatal(err)
 	}
 	status, body, err = c.Do(0, http.MethodPost, "/async-function/traced/async?first=500&key=once", traceHeader(async), nil)
-	if err := checkStatus(status, 202, body, err); err != nil {
+	if err := harness.CheckStatus(status, 202, body, err); err != nil {
 		t.Fatal(err)
 	}
 	c.Eventually(10*time.Second, "all spans are exported", func() error {
@@ -106,7 +107,7 @@ func TestTraceContextPropagatesToFunction(t *testing.T) {
 		}
 	}
 	seen := map[string]bool{}
-	for _, r := range rec.requests(t, "traced") {
+	for _, r := range rec.Requests(t, "traced") {
 		fields := strings.Split(r.Header.Get("Traceparent"), "-")
 		if len(fields) != 4 || ids[fields[2]] != fields[1] || r.Header.Get("Tracestate") != "a=b" {
 			t.Errorf("%s received %q, %q", r.URI, r.Header.Get("Traceparent"), r.Header.Get("Tracestate"))

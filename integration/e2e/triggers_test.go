@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"encoding/json"
@@ -12,23 +12,24 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
 // This test uses the trigger from the demo of SlimFaas for .NET, which reads the queue length.
 func TestReplicasFollowQueueLengthTrigger(t *testing.T) {
 	const query = `max_over_time(slimfaas_function_queue_ready_items{function=\"triggered\"}[30s])`
-	runOnSharedCluster(t, []Function{{name: "triggered", annotations: map[string]string{
+	runOnSharedCluster(t, []harness.Function{{Name: "triggered", Annotations: map[string]string{
 		"NumberParallelRequest": "1",
 		"Scale":                 `{"ReplicaMax":2,"ScrapeIntervalMilliseconds":1000,"Triggers":[{"MetricName":"backlog","Query":"` + query + `","Threshold":5}]}`,
-	}}}, func(c *cluster.Cluster, _ Records) {
+	}}}, func(c *cluster.Cluster, _ harness.Records) {
 		for n := range 20 { // one at a time
-			if a := enqueue(c, 0, "triggered", fmt.Sprintf("%d-0", n), "&ms=300"); a.Outcome != history.OK {
+			if a := harness.Enqueue(c, 0, "triggered", fmt.Sprintf("%d-0", n), "&ms=300"); a.Outcome != history.OK {
 				t.Fatalf("%+v", a)
 			}
 		}
 		c.Eventually(30*time.Second, "it has the replicas that its trigger asks for", func() error {
-			explanation, err := explainScaling(c, 0, "triggered")
+			explanation, err := harness.ExplainScaling(c, 0, "triggered")
 			if err == nil && (explanation.Replicas.Wanted != 2 || explanation.Scaling.Wanted < 2 || !strings.Contains(explanation.Scaling.Signals[0].Formula, "÷ 5")) {
 				err = fmt.Errorf("%+v", explanation)
 			}
@@ -36,12 +37,12 @@ func TestReplicasFollowQueueLengthTrigger(t *testing.T) {
 		})
 		status, body, err := c.Do(0, "POST", "/debug/promql/eval", nil, []byte(`{"query":"`+query+`","deployment":"triggered"}`))
 		var resp struct{ Value float64 }
-		if err := checkStatus(status, 200, body, err); err != nil || json.Unmarshal(body, &resp) != nil || resp.Value < 5 {
-			t.Errorf("an operator asks the same: %v %s", err, body)
+		if err := harness.CheckStatus(status, 200, body, err); err != nil || json.Unmarshal(body, &resp) != nil || resp.Value < 5 {
+			t.Errorf("evaluating the query as an operator: %v %s", err, body)
 		}
 		status, body, err = c.Get(0, "/debug/store")
-		if err := checkStatus(status, 200, body, err); err != nil || !strings.Contains(string(body), `"slimfaas_function_queue_ready_items"`) {
-			t.Errorf("what is kept: %v %s", err, body)
+		if err := harness.CheckStatus(status, 200, body, err); err != nil || !strings.Contains(string(body), `"slimfaas_function_queue_ready_items"`) {
+			t.Errorf("/debug/store: %v %s", err, body)
 		}
 	})
 }
@@ -82,8 +83,9 @@ func TestInvalidScalingRulesAffectOnlyTheirFunction(t *testing.T) {
 	// busy machine.
 	withLongInterval := strings.NewReplacer(`Milliseconds":1000`, `Milliseconds":5000`).Replace
 	bad := map[string]struct{ rule, want string }{
-		"bad-query":    {triggerRule("/jobs", "sum("), "parse error"},
-		"bad-dear":     {triggerRule("/wide", "sum_over_time(jobs[1m:1ms])"), "use a shorter range, or fewer series"}, // a million samples
+		"bad-query": {triggerRule("/jobs", "sum("), "parse error"},
+		// A million samples.
+		"bad-dear":     {triggerRule("/wide", "sum_over_time(jobs[1m:1ms])"), "use a shorter range, or fewer series"},
 		"bad-gigabyte": {withLongInterval(triggerRule("/gigabyte", "jobs")), "more than 8388608 bytes"},
 		"bad-moved":    {triggerRule("/moved", "jobs"), "redirects are not followed"},
 		"bad-vast":     {triggerRule("/vast", "jobs"), "1e+308"},
@@ -91,26 +93,27 @@ func TestInvalidScalingRulesAffectOnlyTheirFunction(t *testing.T) {
 		"bad-zero":     {`{"Target":{"Concurrency":0}}`, "SlimFaas/Scale.Target.Concurrency"},
 		"bad-negative": {`{"Target":{"Concurrency":-1}}`, "SlimFaas/Scale.Target.Concurrency"},
 	}
-	functions := []Function{{name: "good-jobs", annotations: map[string]string{"ReplicasMin": "1", "Scale": triggerRule("/jobs", "jobs")}}}
+	functions := []harness.Function{{Name: "good-jobs", Annotations: map[string]string{"ReplicasMin": "1", "Scale": triggerRule("/jobs", "jobs")}}}
 	for name, tc := range bad {
-		functions = append(functions, Function{name: name, annotations: map[string]string{"ReplicasMin": "1", "Scale": tc.rule}})
+		functions = append(functions, harness.Function{Name: name, Annotations: map[string]string{"ReplicasMin": "1", "Scale": tc.rule}})
 	}
-	runOnSharedCluster(t, functions, func(c *cluster.Cluster, _ Records) {
-		waitForReplicas(c, "good-jobs", exactly(2))
+	runOnSharedCluster(t, functions, func(c *cluster.Cluster, _ harness.Records) {
+		harness.WaitForReplicas(c, "good-jobs", harness.Exactly(2))
 		for name, tc := range bad {
 			c.Eventually(30*time.Second, name+" reports the problem", func() error {
 				status, body, err := c.Get(0, "/explain/"+name)
-				if err = checkStatus(status, 200, body, err); err == nil && !strings.Contains(string(body), tc.want) {
+				err = harness.CheckStatus(status, 200, body, err)
+				if err == nil && !strings.Contains(string(body), tc.want) {
 					err = fmt.Errorf("no %q in %s", tc.want, body)
 				}
 				return err
 			})
 		}
 		jobs.Store(3)
-		waitForReplicas(c, "good-jobs", exactly(3))
+		harness.WaitForReplicas(c, "good-jobs", harness.Exactly(3))
 		for name := range bad {
 			status, body, err := c.Get(0, "/function/"+name+"/")
-			if err := checkStatus(status, 200, body, err); err != nil {
+			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				t.Errorf("a call of %s: %v", name, err)
 			}
 			if n := c.Replicas(name); n != 1 {

@@ -1,4 +1,4 @@
-package integration
+package e2e
 
 import (
 	"fmt"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // A function's only replica is down for a second while it is still listed as ready. No byte of a call can
@@ -35,9 +36,9 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 	t.Cleanup(func() { _ = function.Close() })
 	healthyServer := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(healthyServer.Close)
-	runOnSharedCluster(t, []Function{
-		{name: "back", debugURL: "http://" + address}, {name: "gone", debugURL: healthyServer.URL, annotations: map[string]string{"Port": wrongPort}},
-	}, func(c *cluster.Cluster, _ Records) {
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "back", DebugURL: "http://" + address}, {Name: "gone", DebugURL: healthyServer.URL, Annotations: map[string]string{"Port": wrongPort}},
+	}, func(c *cluster.Cluster, _ harness.Records) {
 		time.AfterFunc(time.Second, func() {
 			if reopened, err := net.Listen("tcp", address); err != nil {
 				t.Error(err)
@@ -58,11 +59,11 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 		}
 		c.Eventually(20*time.Second, "the wrong port is explained", func() error {
 			status, body, err := c.Get(0, "/explain/gone")
-			if err := checkStatus(status, 200, body, err); err != nil {
+			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				return err
 			}
 			if !strings.Contains(string(body), "refuses connections to its port "+wrongPort) {
-				return fmt.Errorf("%w: %s", errNotYet, body)
+				return fmt.Errorf("%w: %s", harness.ErrNotYet, body)
 			}
 			return nil
 		})

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"bytes"
@@ -18,29 +18,10 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
-const alertRulesFile = "../deploy/prometheus/slimfaas-rules.yaml"
-
-// requirePrometheusTool returns the path of a Prometheus program, or skips the test if it is not installed.
-func requirePrometheusTool(t *testing.T, name string) string {
-	t.Helper()
-	path, err := exec.LookPath(name)
-	if err != nil {
-		t.Skipf("%s is not installed (apt-get install prometheus)", name)
-	}
-	return path
-}
-
-// This test runs the alert rules on synthetic series with promtool. Time is simulated, so it can check that
-// each alert fires within two scrapes of its fault.
-func TestEachAlertFiresOnlyForItsFault(t *testing.T) {
-	parallelAfterSharedCluster(t)
-	test := exec.CommandContext(t.Context(), requirePrometheusTool(t, "promtool"), "test", "rules", "../deploy/prometheus/slimfaas-rules.test.yaml")
-	if out, err := test.CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
-	}
-}
+const alertRulesFile = "../../deploy/prometheus/slimfaas-rules.yaml"
 
 // prometheus is a Prometheus server that scrapes a stack.
 type prometheus struct {
@@ -53,7 +34,7 @@ type prometheus struct {
 // instead of every 15, and alerts that normally take minutes fire after seconds.
 func startPrometheus(t *testing.T, c *cluster.Cluster) *prometheus {
 	t.Helper()
-	program, dir := requirePrometheusTool(t, "prometheus"), t.TempDir()
+	program, dir := harness.RequirePrometheusTool(t, "prometheus"), t.TempDir()
 	write := func(name, from string, change ...string) {
 		text, err := os.ReadFile(from)
 		if err != nil {
@@ -70,7 +51,7 @@ func startPrometheus(t *testing.T, c *cluster.Cluster) *prometheus {
 		}
 	}
 	write("slimfaas-rules.yaml", alertRulesFile, "for: 10s", "for: 1s", "> 120", "> 2", "> 300", "> 5")
-	write("prometheus.yaml", "../deploy/prometheus/laptop.yaml", "15s", "1s", "../../.slimfaas/local", c.State)
+	write("prometheus.yaml", "../../deploy/prometheus/laptop.yaml", "15s", "1s", "../../.slimfaas/local", c.State)
 	free, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +80,7 @@ func startPrometheus(t *testing.T, c *cluster.Cluster) *prometheus {
 func (p *prometheus) get(path string, data any) error {
 	res, err := http.Get(p.url + "/api/v1/" + path)
 	if err != nil {
-		return fmt.Errorf("asking Prometheus: %w", err)
+		return fmt.Errorf("querying Prometheus: %w", err)
 	}
 	defer res.Body.Close()
 	resp := struct {
@@ -107,7 +88,7 @@ func (p *prometheus) get(path string, data any) error {
 		Data  any
 	}{Data: data}
 	if err := json.NewDecoder(res.Body).Decode(&resp); err != nil {
-		return fmt.Errorf("reading what Prometheus responds: %w", err)
+		return fmt.Errorf("decoding the response of Prometheus: %w", err)
 	}
 	if resp.Error != "" {
 		return errors.New(resp.Error)
@@ -173,7 +154,7 @@ func (p *prometheus) waitForAlert(alert, command string) {
 // data is removed.
 func requiredQueries(t *testing.T) map[string]string {
 	t.Helper()
-	text, err := os.ReadFile("../deploy/grafana/slimfaas.json")
+	text, err := os.ReadFile("../../deploy/grafana/slimfaas.json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,7 +177,8 @@ func requiredQueries(t *testing.T) map[string]string {
 	if len(all) < 20 {
 		t.Errorf("the Grafana dashboard has only %d queries", len(all))
 	}
-	if text, err = os.ReadFile(alertRulesFile); err != nil {
+	text, err = os.ReadFile(alertRulesFile)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, series := range regexp.MustCompile(`\bslimfaas_\w+`).FindAllString(string(text), -1) {
@@ -208,36 +190,36 @@ func requiredQueries(t *testing.T) map[string]string {
 // This test runs a stack under a real Prometheus. No alert may fire at first. Then it causes one fault after
 // another and expects the matching alert.
 func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
-	LimitedParallel(t)
-	requirePrometheusTool(t, "prometheus")
-	rec := NewRecords(t)
+	harness.LimitedParallel(t)
+	harness.RequirePrometheusTool(t, "prometheus")
+	rec := harness.NewRecords(t)
 	const job = `jobs:
   report:
     command: [echo, hello]
     annotations: {SlimFaas/Job: "true"}
 `
-	c := cluster.Start(t, cluster.Options{Queues: 1, NoRestart: true, Extra: job, Functions: rec.functionsYAML(
-		Function{name: "works", annotations: map[string]string{
+	c := cluster.Start(t, cluster.Options{Queues: 1, NoRestart: true, Extra: job, Functions: rec.FunctionsYAML(
+		harness.Function{Name: "works", Annotations: map[string]string{
 			"SubscribeEvents": "Public:news", "Configuration": `{"DefaultAsync":{"TimeoutRetries":[]}}`,
 		}},
-		Function{name: "stuck", env: map[string]string{"START_DELAY_MS": "3600000"}},
+		harness.Function{Name: "stuck", Env: map[string]string{"START_DELAY_MS": "3600000"}},
 	)})
 	p := startPrometheus(t, c)
-	jobs := JobClient{t, c}
-	jobs.waitForJob("report")
-	jobs.startRun("report", `{}`)
-	if status := jobs.do(http.MethodPost, "/job-schedules/report", `{"Schedule":"0 0 1 1 *"}`, nil); status/100 != 2 {
-		t.Fatalf("putting a schedule: %d", status)
+	jobs := harness.JobClient{T: t, Cluster: c}
+	jobs.WaitForJob("report")
+	jobs.StartRun("report", `{}`)
+	if status := jobs.Do(http.MethodPost, "/job-schedules/report", `{"Schedule":"0 0 1 1 *"}`, nil); status/100 != 2 {
+		t.Fatalf("creating a schedule: %d", status)
 	}
 	call := func(method, path string, want int) error {
 		status, body, err := c.Do(0, method, path, nil, nil)
-		if err := checkStatus(status, want, body, err); err != nil {
+		if err := harness.CheckStatus(status, want, body, err); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		return nil
 	}
 	traffic := func(status int) error {
-		Sleep(200 * time.Millisecond)
+		harness.Sleep(200 * time.Millisecond)
 		return errors.Join(
 			call("GET", fmt.Sprintf("/function/works/sync?status=%d", status), status),
 			call("POST", fmt.Sprintf("/async-function/works/async?status=%d", status), 202),
@@ -289,8 +271,8 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
 
 // TestDiskAlertsFire fills the disk of a real queue node.
 func TestDiskAlertsFire(t *testing.T) {
-	LimitedParallel(t)
-	requirePrometheusTool(t, "prometheus")
+	harness.LimitedParallel(t)
+	harness.RequirePrometheusTool(t, "prometheus")
 	c := cluster.Start(t, cluster.Options{State: mountNodeDisks(t, 256)})
 	p := startPrometheus(t, c)
 	fillDisk(t, nodeDir(c, "queue-0"), 80)

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"bufio"
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -39,29 +40,29 @@ func startWithBusLinks(t *testing.T, functions string) (*cluster.Cluster, *clust
 // Without the bus, calls to awake functions continue, and async calls to sleeping functions are delayed by at
 // most one poll interval.
 func TestChaosB1BusOutage(t *testing.T) {
-	LimitedParallel(t)
-	chaos := NewChaos(t)
-	rec := NewRecords(t)
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
+	rec := harness.NewRecords(t)
 	sleeper := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "600"}
-	rounds := chaos.size(2, 20)
-	functions := []Function{{name: "warm", annotations: map[string]string{"ReplicasMin": "1"}}}
+	rounds := chaos.Size(2, 20)
+	functions := []harness.Function{{Name: "warm", Annotations: map[string]string{"ReplicasMin": "1"}}}
 	for i := range 2*rounds + 1 {
-		functions = append(functions, Function{name: fmt.Sprintf("cold%d", i), annotations: sleeper})
+		functions = append(functions, harness.Function{Name: fmt.Sprintf("cold%d", i), Annotations: sleeper})
 	}
-	c, links := startWithBusLinks(t, rec.functionsYAML(functions...))
-	waitForReadyReplicas(c, "warm", 1)
+	c, links := startWithBusLinks(t, rec.FunctionsYAML(functions...))
+	harness.WaitForReadyReplicas(c, "warm", 1)
 
 	// timeColdDelivery returns how long an async call takes to reach a sleeping function.
 	timeColdDelivery := func(i int) time.Duration {
 		name := fmt.Sprintf("cold%d", i)
 		start := time.Now()
-		a := enqueue(c, i%2, name, "0-0", "")
+		a := harness.Enqueue(c, i%2, name, "0-0", "")
 		if a.Outcome != history.OK {
 			t.Fatalf("%s: %+v", name, a)
 		}
 		c.Eventually(20*time.Second, name+" has its call", func() error {
-			if len(rec.requests(t, name)) == 0 {
-				return errNotYet
+			if len(rec.Requests(t, name)) == 0 {
+				return harness.ErrNotYet
 			}
 			return nil
 		})
@@ -84,28 +85,29 @@ func TestChaosB1BusOutage(t *testing.T) {
 				default:
 				}
 				status, body, err := c.Get(edge, "/function/warm/")
-				if err := checkStatus(status, 200, body, err); err != nil {
+				if err := harness.CheckStatus(status, 200, body, err); err != nil {
 					t.Errorf("a warm call without the bus: %v", err)
 					return
 				}
 				calls.Add(1)
-				Sleep(5 * time.Millisecond)
+				harness.Sleep(5 * time.Millisecond)
 			}
 		})
 	}
 	links.Cut()
 	down := time.Now()
 	first := timeColdDelivery(2 * rounds) // table polling starts only after 3 s without a digest
-	Sleep(time.Until(down.Add(3500 * time.Millisecond)))
+	harness.Sleep(time.Until(down.Add(3500 * time.Millisecond)))
 	for i := range rounds {
 		withoutBus = append(withoutBus, timeColdDelivery(rounds+i))
-		Sleep(chaos.randomDuration(100*time.Millisecond, time.Second)) // vary the phase within the poll interval
+		// Vary the phase within the poll interval.
+		harness.Sleep(chaos.RandomDuration(100*time.Millisecond, time.Second))
 	}
-	if chaos.full { // outlast every session and digest timeout
-		Sleep(time.Until(down.Add(5 * time.Minute * time.Duration(chaos.size(100, 100)) / 100)))
+	if chaos.Full { // outlast every session and digest timeout
+		harness.Sleep(time.Until(down.Add(5 * time.Minute * time.Duration(chaos.Size(100, 100)) / 100)))
 	}
 	links.Mend()
-	Sleep(2 * time.Second)
+	harness.Sleep(2 * time.Second)
 	close(stop)
 	wg.Wait()
 	t.Logf("%d warm calls in %v without the bus; from 202 to the function: with the bus %v, just cut %v, without %v",
@@ -118,39 +120,39 @@ func TestChaosB1BusOutage(t *testing.T) {
 		t.Errorf("right after the cut work was late by %v, want ≤ %v", first, limit)
 	}
 	for i := range 2*rounds + 1 {
-		waitForEmptyQueue(c, fmt.Sprintf("cold%d", i), 20*time.Second)
+		harness.WaitForEmptyQueue(c, fmt.Sprintf("cold%d", i), 20*time.Second)
 	}
 }
 
 // The system still works when about a third of the bus messages are dropped, a third duplicated and a third
 // reordered.
 func TestChaosB2UnreliableBus(t *testing.T) {
-	LimitedParallel(t)
-	chaos := NewChaos(t)
-	rec := NewRecords(t)
-	c, links := startWithBusLinks(t, rec.functionsYAML(
-		Function{name: "work", annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2", "NumberParallelRequest": "16", "NumberParallelRequestPerPod": "16"}},
-		Function{name: "cold", annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2"}},
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
+	rec := harness.NewRecords(t)
+	c, links := startWithBusLinks(t, rec.FunctionsYAML(
+		harness.Function{Name: "work", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2", "NumberParallelRequest": "16", "NumberParallelRequestPerPod": "16"}},
+		harness.Function{Name: "cold", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2"}},
 	))
 	links.Harm(cluster.Hints{Lose: 0.3, Double: 0.3, Reorder: 0.3})
 	var ledger history.Ledger
-	for round := range chaos.size(1, 20) {
+	for round := range chaos.Size(1, 20) {
 		for i := range 100 {
-			ledger.Add(enqueue(c, i%2, "work", fmt.Sprintf("%d-%d", round, i), "&ms=5"))
+			ledger.Add(harness.Enqueue(c, i%2, "work", fmt.Sprintf("%d-%d", round, i), "&ms=5"))
 		}
 		status, body, err := c.Get(1, "/function/cold/")
-		if err := checkStatus(status, 200, body, err); err != nil {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Errorf("a cold call: %v", err)
 		}
 		c.Eventually(30*time.Second, "both sleep again", func() error {
-			return errors.Join(checkAsleep(c, "work")(), checkAsleep(c, "cold")())
+			return errors.Join(harness.CheckAsleep(c, "work")(), harness.CheckAsleep(c, "cold")())
 		})
 	}
-	report := checkLedger(t, c, rec, "work", &ledger)
+	report := harness.CheckLedger(t, c, rec, "work", &ledger)
 	if report.Again > 0 {
 		t.Errorf("%d deliveries were repeated although no process died", report.Again)
 	}
-	if cut := rec.interrupted(t, "work"); len(cut) > 0 {
+	if cut := rec.Interrupted(t, "work"); len(cut) > 0 {
 		t.Errorf("%d calls were interrupted by a sleep", len(cut))
 	}
 	t.Logf("%d messages lost, %d doubled, %d reordered", links.Lost.Load(), links.Doubled.Load(), links.Reordered.Load())
@@ -194,7 +196,7 @@ func testBusRejectsUnauthenticatedPeers(t *testing.T, c *cluster.Cluster) {
 		}
 		return nil
 	})
-	waitForHealthyQueue(c, 5*time.Second)
+	harness.WaitForHealthyQueue(c, 5*time.Second)
 }
 
 // forgedRouteHandshake returns the NATS route protocol of a made-up server that subscribes to table digests.
@@ -238,35 +240,35 @@ func checkBusRejects(t *testing.T, name string, port int, send string) {
 // Functions crash on a poison call, and edges are killed while they deliver calls. Interrupted calls must be
 // delivered again, and a poison call must become a dead letter after exactly its maximum number of attempts.
 func TestChaosQ19ConsumersCrash(t *testing.T) {
-	LimitedParallel(t)
-	chaos := NewChaos(t)
-	rec := NewRecords(t)
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
+	rec := harness.NewRecords(t)
 	policy := map[string]string{
 		"ReplicasMin": "1", "NumberParallelRequest": "8", "NumberParallelRequestPerPod": "8",
 		"Configuration": `{"DefaultAsync":{"TimeoutRetries":[1,1],"HttpTimeout":30}}`,
 	}
-	c := cluster.Start(t, cluster.Options{Edges: 2, Functions: rec.functionsYAML(Function{name: "work", annotations: policy}, Function{name: "poison", annotations: policy})})
-	waitForReadyReplicas(c, "work", 1)
-	waitForReadyReplicas(c, "poison", 1)
+	c := cluster.Start(t, cluster.Options{Edges: 2, Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: policy}, harness.Function{Name: "poison", Annotations: policy})})
+	harness.WaitForReadyReplicas(c, "work", 1)
+	harness.WaitForReadyReplicas(c, "poison", 1)
 	var ledger history.Ledger
-	poisoned := chaos.size(2, 50)
+	poisoned := chaos.Size(2, 50)
 	var ids []string
 	for i := range poisoned {
-		a := enqueue(c, 1, "poison", fmt.Sprintf("%d-0", i), "&die=1&ms=20")
+		a := harness.Enqueue(c, 1, "poison", fmt.Sprintf("%d-0", i), "&die=1&ms=20")
 		if a.Outcome != history.OK {
 			t.Fatalf("%+v", a)
 		}
 		ids = append(ids, a.ID)
 	}
-	deaths := chaos.size(2, 50)
+	deaths := chaos.Size(2, 50)
 	for i := range deaths {
 		for j := range 20 {
-			ledger.Add(enqueue(c, 1, "work", fmt.Sprintf("%d-%d", i, j), "&ms=400"))
+			ledger.Add(harness.Enqueue(c, 1, "work", fmt.Sprintf("%d-%d", i, j), "&ms=400"))
 		}
-		before := len(rec.requests(t, "work"))
+		before := len(rec.Requests(t, "work"))
 		c.Eventually(45*time.Second, "calls are in flight", func() error { // restart backoff can reach 30 s
-			if len(rec.requests(t, "work")) < before+1 && before < 20*(i+1) {
-				return errNotYet
+			if len(rec.Requests(t, "work")) < before+1 && before < 20*(i+1) {
+				return harness.ErrNotYet
 			}
 			return nil
 		})
@@ -278,17 +280,18 @@ func TestChaosQ19ConsumersCrash(t *testing.T) {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // the process may be restarting
 		}
 	}
-	report := checkLedger(t, c, rec, "work", &ledger)
+	report := harness.CheckLedger(t, c, rec, "work", &ledger)
 	if maxRepeats := deaths * 8; report.Again > maxRepeats {
 		t.Errorf("%d deliveries were repeated after %d deaths, each with at most 8 in flight", report.Again, deaths)
 	}
-	counts := waitForEmptyQueue(c, "poison", time.Minute+time.Duration(poisoned)*30*time.Second) // up to 30 s of backoff per crash
+	// Up to 30 s of backoff per crash.
+	counts := harness.WaitForEmptyQueue(c, "poison", time.Minute+time.Duration(poisoned)*30*time.Second)
 	if int(counts.Dead) != poisoned {
 		t.Errorf("of %d poison calls %+v", poisoned, counts)
 	}
 	for i, id := range ids {
 		status, body, err := c.Get(1, "/async-calls/"+id)
-		if err := checkStatus(status, 200, body, err); err != nil || !strings.Contains(string(body), `"State":"Dead"`) || !strings.Contains(string(body), `"Tries":3,"MaxTries":3`) {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil || !strings.Contains(string(body), `"State":"Dead"`) || !strings.Contains(string(body), `"Tries":3,"MaxTries":3`) {
 			t.Errorf("poison call %d: %v %s", i, err, body)
 		}
 	}

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"encoding/json"
@@ -11,11 +11,12 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 func TestDashboardPortIsPublicPortPlusTen(t *testing.T) {
-	LimitedParallel(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: NewRecords(t).functionsYAML(Function{name: "shop"})})
+	harness.LimitedParallel(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "shop"})})
 	// checkPublicPort checks which public address the dashboard reports for the function.
 	checkPublicPort := func(dashboard, public int) {
 		t.Helper()
@@ -40,7 +41,7 @@ func TestDashboardPortIsPublicPortPlusTen(t *testing.T) {
 		checkPublicPort(public+n+10, public+n)
 	}
 	open := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), "open")
-	open.Dir, open.Env = NewCLI(t, c).dir, []string{"PATH="} // no browser
+	open.Dir, open.Env = harness.NewCLI(t, c).Dir, []string{"PATH="} // so that no browser is found
 	if out, err := open.CombinedOutput(); err != nil || string(out) != fmt.Sprintf("http://127.0.0.1:%d/\n", public+10) {
 		t.Errorf("slimfaas open: %s, %v", out, err)
 	}

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"bufio"
@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -22,8 +23,8 @@ import (
 // Every edge's dashboard shows the activity of all edges, and the dashboards agree. While no dashboard is
 // open, the edges request no dashboard data on the bus.
 func TestDashboardShowsAllEdges(t *testing.T) {
-	LimitedParallel(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: NewRecords(t).functionsYAML(Function{name: "busy"})})
+	harness.LimitedParallel(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "busy"})})
 	bus, err := nc.Connect(t.Context(), nc.Options{
 		URLs: []string{fmt.Sprintf("nats://127.0.0.1:%d", c.Ports()["queue-0"]["bus"])}, Name: "listener", Role: "edge",
 		SeedFile: filepath.Join(c.State, "secrets", "bus-edge.seed"), Log: slog.New(slog.DiscardHandler),
@@ -43,7 +44,7 @@ func TestDashboardShowsAllEdges(t *testing.T) {
 	}
 	c.Eventually(time.Minute, "some reports of the edges", func() error {
 		if n := reports.Load(); n < 6 {
-			return fmt.Errorf("%d reports were heard", n)
+			return fmt.Errorf("%d reports were received", n)
 		}
 		return nil
 	})

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
@@ -23,42 +24,46 @@ const dataEdges = 3
 
 // TestChaosData injects queue faults while callers use values and files through three edges.
 func TestChaosData(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	network := cluster.NewRaftNet(t, 3)
 	c := cluster.New(t, cluster.Options{
-		Edges: dataEdges, Functions: NewRecords(t).functionsYAML(Function{name: "large"}),
+		Edges: dataEdges, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "large"}),
 		Prelude: map[string]string{"queue": network.Prelude()},
 	})
 	network.Attach(c)
 	c.Run()
 	t.Run("Linearizable", func(t *testing.T) { testDataIsLinearizable(t, c.With(t), network) })
 	t.Run("Lock", func(t *testing.T) { testLockIsExclusive(t, c.With(t)) })
-	t.Run("Readers", func(t *testing.T) { testDownloadSurvivesReplaceAndFailover(DataClient{t, c.With(t), 0}) })
-	t.Run("NoMajority", func(t *testing.T) { testNoStaleReadsWithoutQuorum(DataClient{t, c.With(t), 0}) })
+	t.Run("Readers", func(t *testing.T) {
+		testDownloadSurvivesReplaceAndFailover(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0})
+	})
+	t.Run("NoMajority", func(t *testing.T) {
+		testNoStaleReadsWithoutQuorum(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0})
+	})
 	t.Run("Kills", func(t *testing.T) { testDataSurvivesKillOfAllNodes(t, c.With(t)) })
 	c.Agreed(30 * time.Second)
 }
 
 // writeUntilCertain retries a write under one idempotency key until its outcome is known. done is false if
 // the write was not executed.
-func (data DataClient) writeUntilCertain(request, body, key string, headers ...string) (got DataResponse, done bool) {
+func writeUntilCertain(data harness.DataClient, request, body, key string, headers ...string) (got harness.DataResponse, done bool) {
 	wasUnknown := false
-	for start := time.Now(); time.Since(start) < time.Minute; Sleep(20 * time.Millisecond) {
-		got = data.do(request, body, append(headers, "Idempotency-Key: "+key)...)
-		wasUnknown = wasUnknown || got.outcomeUnknown()
-		if !got.outcomeUnknown() && got.status != http.StatusServiceUnavailable {
+	for start := time.Now(); time.Since(start) < time.Minute; harness.Sleep(20 * time.Millisecond) {
+		got = data.Do(request, body, append(headers, "Idempotency-Key: "+key)...)
+		wasUnknown = wasUnknown || got.OutcomeUnknown()
+		if !got.OutcomeUnknown() && got.Status != http.StatusServiceUnavailable {
 			return got, true
 		} else if !wasUnknown {
 			return got, false
 		}
 	}
-	data.t.Errorf("the outcome of %s stays unknown: %v", request, got)
+	data.T.Errorf("the outcome of %s stays unknown: %v", request, got)
 	return got, false
 }
 
 // randomAccess sends one random request to a value, records it, and reports whether its outcome is unknown.
 // seen holds the ETags that this client knows.
-func (data DataClient) randomAccess(values *history.Values, seen map[string]uint64, keyed bool) (unknown bool) {
+func randomAccess(data harness.DataClient, values *history.Values, seen map[string]uint64, keyed bool) (unknown bool) {
 	id := fmt.Sprint("order-", rand.IntN(20))
 	a := history.Access{Verb: history.Verb(rand.IntN(5))}
 	request, headers := "POST sets/"+id, []string(nil)
@@ -77,22 +82,22 @@ func (data DataClient) randomAccess(values *history.Values, seen map[string]uint
 		a.Value = strconv.Itoa(rand.IntN(1 << 40))
 	}
 	start := time.Now()
-	var got DataResponse
+	var got harness.DataResponse
 	if keyed && a.Verb != history.Get {
-		got, _ = data.writeUntilCertain(request, a.Value, strconv.FormatUint(rand.Uint64(), 36), headers...)
+		got, _ = writeUntilCertain(data, request, a.Value, strconv.FormatUint(rand.Uint64(), 36), headers...)
 	} else {
-		got = data.do(request, a.Value, headers...)
+		got = data.Do(request, a.Value, headers...)
 	}
 	switch {
-	case got.outcomeUnknown() && a.Verb != history.Get:
-	case got.status == http.StatusServiceUnavailable:
+	case got.OutcomeUnknown() && a.Verb != history.Get:
+	case got.Status == http.StatusServiceUnavailable:
 		return false
-	case !slices.Contains([]int{200, 204, 404, 412}, got.status):
-		data.t.Errorf("%s: %v", request, got)
+	case !slices.Contains([]int{200, 204, 404, 412}, got.Status):
+		data.T.Errorf("%s: %v", request, got)
 	default:
-		a.Status, a.ETag, seen[id] = got.status, got.etag(), got.etag()
-		if got.status == http.StatusOK && (a.Verb == history.Get || a.Verb == history.Count) {
-			a.Value = got.body
+		a.Status, a.ETag, seen[id] = got.Status, got.ETag(), got.ETag()
+		if got.Status == http.StatusOK && (a.Verb == history.Get || a.Verb == history.Count) {
+			a.Value = got.Body
 		}
 	}
 	values.Add(id, a, start)
@@ -102,20 +107,20 @@ func (data DataClient) randomAccess(values *history.Values, seen map[string]uint
 // testDataIsLinearizable kills, pauses and isolates the leader in turn. Half of the clients send idempotency
 // keys.
 func testDataIsLinearizable(t *testing.T, c *cluster.Cluster, network *cluster.RaftNet) {
-	chaos := NewChaos(t)
-	values, increments := history.NewValues(), int64(chaos.size(1500, 100_000))
+	chaos := harness.NewChaos(t)
+	values, increments := history.NewValues(), int64(chaos.Size(1500, 100_000))
 	faultPhase, done := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	defer done()
 	var requests, unknowns, started atomic.Int64
-	interval := time.Duration(chaos.size(200, 50)) * time.Millisecond
+	interval := time.Duration(chaos.Size(200, 50)) * time.Millisecond
 	for client := range 64 {
-		data, seen := DataClient{t, c, client % dataEdges}, map[string]uint64{}
+		data, seen := harness.DataClient{T: t, Cluster: c, Edge: client % dataEdges}, map[string]uint64{}
 		clients.Go(func() {
-			for ; faultPhase.Err() == nil; Sleep(rand.N(2 * interval)) {
+			for ; faultPhase.Err() == nil; harness.Sleep(rand.N(2 * interval)) {
 				requests.Add(1)
-				if data.randomAccess(values, seen, client%2 == 0) {
+				if randomAccess(data, values, seen, client%2 == 0) {
 					unknowns.Add(1)
 				}
 			}
@@ -123,41 +128,41 @@ func testDataIsLinearizable(t *testing.T, c *cluster.Cluster, network *cluster.R
 		clients.Go(func() {
 			for number := started.Add(1); number <= increments && !t.Failed(); number = started.Add(1) {
 				for counted := false; !counted && !t.Failed(); {
-					var got DataResponse
-					got, counted = data.writeUntilCertain("POST sets/counted/incr", "", fmt.Sprint(number))
-					if counted && got.status != 200 {
+					var got harness.DataResponse
+					got, counted = writeUntilCertain(data, "POST sets/counted/incr", "", fmt.Sprint(number))
+					if counted && got.Status != 200 {
 						t.Errorf("increment %d: %v", number, got)
 					}
 				}
 				if faultPhase.Err() == nil { // spread the increments over the fault phase
-					Sleep(rand.N(time.Duration(chaos.size(1000, 70)) * time.Millisecond))
+					harness.Sleep(rand.N(time.Duration(chaos.Size(1000, 70)) * time.Millisecond))
 				}
 			}
 		})
 	}
-	faultDuration := time.Duration(chaos.size(3, 10)) * time.Second
-	for fault := range chaos.size(3, 9) {
-		Sleep(time.Second)
-		switch leader := waitForHealthyQueue(c, time.Minute).GetLeader(); fault % 3 {
+	faultDuration := time.Duration(chaos.Size(3, 10)) * time.Second
+	for fault := range chaos.Size(3, 9) {
+		harness.Sleep(time.Second)
+		switch leader := harness.WaitForHealthyQueue(c, time.Minute).GetLeader(); fault % 3 {
 		case 0:
 			c.Kill(leader)
 		case 1:
 			resume := c.Pause(leader)
-			Sleep(faultDuration)
+			harness.Sleep(faultDuration)
 			resume()
 		case 2:
 			network.Isolate(leader)
-			Sleep(faultDuration)
+			harness.Sleep(faultDuration)
 			network.Heal()
 		}
 	}
-	waitForHealthyQueue(c, time.Minute)
+	harness.WaitForHealthyQueue(c, time.Minute)
 	during := min(started.Load(), increments)
 	done()
 	clients.Wait()
 	t.Logf("figure data: %d requests, %d of unknown outcome; %d of %d increments began during the faults",
 		requests.Load(), unknowns.Load(), during, increments)
-	DataClient{t, c, 0}.want("GET sets/counted", "", 200, fmt.Sprint(increments))
+	harness.DataClient{T: t, Cluster: c, Edge: 0}.Want("GET sets/counted", "", 200, fmt.Sprint(increments))
 	if err := values.Linearizable(); err != nil {
 		t.Error(err)
 	}
@@ -175,29 +180,29 @@ func testLockIsExclusive(t *testing.T, c *cluster.Cluster) {
 	var mu sync.Mutex // guards leases and lastRejected
 	var leases []lease
 	lastRejected := map[uint64]time.Time{} // by holder's ETag: when the last rejected request was sent
-	want := NewChaos(t).size(9, 150)
+	want := harness.NewChaos(t).Size(9, 150)
 	var holders sync.WaitGroup
 	for holder := range 6 {
-		data := DataClient{t, c, holder % dataEdges}
+		data := harness.DataClient{T: t, Cluster: c, Edge: holder % dataEdges}
 		holders.Go(func() {
-			for more := true; more && !t.Failed(); Sleep(20 * time.Millisecond) {
+			for more := true; more && !t.Failed(); harness.Sleep(20 * time.Millisecond) {
 				asked := time.Now()
-				got, _ := data.writeUntilCertain("POST sets/lock?ttl=300", "", fmt.Sprint(rand.Uint64()), "If-None-Match: *")
+				got, _ := writeUntilCertain(data, "POST sets/lock?ttl=300", "", fmt.Sprint(rand.Uint64()), "If-None-Match: *")
 				mu.Lock()
 				fate := len(leases) % 3
 				more = len(leases) < want
-				if got.status == http.StatusOK {
-					leases = append(leases, lease{got.etag(), asked, time.Now(), fate == 0})
-				} else if asked.After(lastRejected[got.etag()]) {
-					lastRejected[got.etag()] = asked
+				if got.Status == http.StatusOK {
+					leases = append(leases, lease{got.ETag(), asked, time.Now(), fate == 0})
+				} else if asked.After(lastRejected[got.ETag()]) {
+					lastRejected[got.ETag()] = asked
 				}
 				mu.Unlock()
-				if got.status != http.StatusOK || fate == 2 {
+				if got.Status != http.StatusOK || fate == 2 {
 					continue
 				}
-				Sleep(time.Duration(fate) * 2 * ttl)
-				if late := data.do("DELETE sets/lock", "", "If-Match: "+got.header.Get("ETag")); fate == 1 && late.status == 204 {
-					t.Errorf("a holder has released the lock %v after its end", ttl)
+				harness.Sleep(time.Duration(fate) * 2 * ttl)
+				if late := data.Do("DELETE sets/lock", "", "If-Match: "+got.Header.Get("ETag")); fate == 1 && late.Status == 204 {
+					t.Errorf("a holder has released the lock %v after its expiry", ttl)
 				}
 			}
 		})
@@ -213,84 +218,88 @@ func testLockIsExclusive(t *testing.T, c *cluster.Cluster) {
 		}
 		latest = max(latest, lastRejected[before.etag].Sub(before.grantedAt.Add(ttl)))
 	}
-	t.Logf("figure lock: %d holders; the last refused request was sent %v after an end", len(leases), latest)
+	t.Logf("figure lock: %d holders; the last refused request was sent %v after an expiry", len(leases), latest)
 	if latest > time.Second {
-		t.Errorf("the lock was still held %v after its end", latest)
+		t.Errorf("the lock was still held %v after its expiry", latest)
 	}
 }
 
 // testDownloadSurvivesReplaceAndFailover replaces a file and kills the leader during a download of that file.
 // A pending long poll must survive too.
-func testDownloadSurvivesReplaceAndFailover(data DataClient) {
-	old := RandomBody{"read", 24 << 20, 1}
-	data.mustPutFile(old, old.size, "")
-	first := data.want("POST sets/awaited", "first", 200, anyBody)
-	waited := make(chan DataResponse, 1)
-	go func() { waited <- data.do("GET sets/awaited?wait=60s", "", "If-None-Match: "+first.header.Get("ETag")) }()
-	data.wantFile(old, func() {
-		data.want("POST files?id=read", "new", 200, "read")
-		data.c.Kill(waitForHealthyQueue(data.c, time.Minute).GetLeader())
-		waitForHealthyQueue(data.c, time.Minute)
+func testDownloadSurvivesReplaceAndFailover(data harness.DataClient) {
+	old := harness.RandomBody{Key: "read", Size: 24 << 20, Seed: 1}
+	data.MustPutFile(old, old.Size, "")
+	first := data.Want("POST sets/awaited", "first", 200, harness.AnyBody)
+	waited := make(chan harness.DataResponse, 1)
+	go func() { waited <- data.Do("GET sets/awaited?wait=60s", "", "If-None-Match: "+first.Header.Get("ETag")) }()
+	data.WantFile(old, func() {
+		data.Want("POST files?id=read", "new", 200, "read")
+		data.Cluster.Kill(harness.WaitForHealthyQueue(data.Cluster, time.Minute).GetLeader())
+		harness.WaitForHealthyQueue(data.Cluster, time.Minute)
 	})
-	data.want("GET files/read", "", 200, "new")
-	data.want("POST sets/awaited", "second", 200, anyBody, "Idempotency-Key: second")
+	data.Want("GET files/read", "", 200, "new")
+	data.Want("POST sets/awaited", "second", 200, harness.AnyBody, "Idempotency-Key: second")
 	// If the election takes more than 2 s on a busy machine, the response is 503.
-	if got := <-waited; got.body != "second" && got.status != http.StatusServiceUnavailable {
-		data.t.Errorf("the waiter got %v", got)
+	if got := <-waited; got.Body != "second" && got.Status != http.StatusServiceUnavailable {
+		data.T.Errorf("the waiter got %v", got)
 	}
 }
 
-func testNoStaleReadsWithoutQuorum(data DataClient) {
-	data.want("POST sets/old", "old", 200, anyBody, "Idempotency-Key: old")
-	leader := waitForHealthyQueue(data.c, time.Minute).GetLeader()
+func testNoStaleReadsWithoutQuorum(data harness.DataClient) {
+	data.Want("POST sets/old", "old", 200, harness.AnyBody, "Idempotency-Key: old")
+	leader := harness.WaitForHealthyQueue(data.Cluster, time.Minute).GetLeader()
 	var resumes []func()
-	for _, node := range data.c.Queues() {
+	for _, node := range data.Cluster.Queues() {
 		if node != leader {
-			resumes = append(resumes, data.c.Pause(node))
+			resumes = append(resumes, data.Cluster.Pause(node))
 		}
 	}
 	var asking sync.WaitGroup
 	for _, request := range []string{"GET sets/old", "GET sets", "GET files/read", "POST sets/old/incr"} {
-		asking.Go(func() { data.want(request, "", 503, "SlimData is unavailable") })
+		asking.Go(func() { data.Want(request, "", 503, "SlimData is unavailable") })
 	}
 	asking.Wait()
 	for _, resume := range resumes {
 		resume()
 	}
-	waitForHealthyQueue(data.c, time.Minute)
+	harness.WaitForHealthyQueue(data.Cluster, time.Minute)
 }
 
 // testDataSurvivesKillOfAllNodes writes while single nodes are killed, and then kills all nodes at once.
 // Every acknowledged write must still be there.
 func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
-	chaos := NewChaos(t)
-	values, files, largest := chaos.size(100, 1000), chaos.size(3, 20), int64(chaos.size(3, 50))
+	chaos := harness.NewChaos(t)
+	values, files, largest := chaos.Size(100, 1000), chaos.Size(3, 20), int64(chaos.Size(3, 50))
 	var outcomes sync.Map // RandomBody → whether it was acknowledged; unknown outcomes are omitted
 	var writers sync.WaitGroup
-	write := func(table string, count int, size func(i int) int64, put func(DataClient, RandomBody) DataResponse) {
+	write := func(table string, count int, size func(i int) int64, put func(harness.DataClient, harness.RandomBody) harness.DataResponse) {
 		writers.Go(func() {
 			for i, acknowledged := 0, 0; acknowledged < count && !t.Failed(); i++ {
-				b := RandomBody{fmt.Sprintf("%s-%d", table, i), size(acknowledged), uint64(i)}
-				got := put(DataClient{t, c, i % dataEdges}, b)
-				if !got.outcomeUnknown() {
-					outcomes.Store(b, got.status == http.StatusOK)
+				b := harness.RandomBody{Key: fmt.Sprintf("%s-%d", table, i), Size: size(acknowledged), Seed: uint64(i)}
+				got := put(harness.DataClient{T: t, Cluster: c, Edge: i % dataEdges}, b)
+				if !got.OutcomeUnknown() {
+					outcomes.Store(b, got.Status == http.StatusOK)
 				}
-				if got.status == http.StatusOK {
+				if got.Status == http.StatusOK {
 					acknowledged++
 				}
-				Sleep(20 * time.Millisecond)
+				harness.Sleep(20 * time.Millisecond)
 			}
 		})
 	}
 	write("file", files, func(i int) int64 { return 1e6 + (largest-1)*1e6*int64(i)/int64(files-1) },
-		func(data DataClient, b RandomBody) DataResponse { return data.putFile(b, b.size, "") })
+		func(data harness.DataClient, b harness.RandomBody) harness.DataResponse {
+			return data.PutFile(b, b.Size, "")
+		})
 	write("value", values, func(i int) int64 { return int64(i) * 7 },
-		func(data DataClient, b RandomBody) DataResponse { return data.do("POST sets/"+b.key, b.text()) })
+		func(data harness.DataClient, b harness.RandomBody) harness.DataResponse {
+			return data.Do("POST sets/"+b.Key, b.Text())
+		})
 	written := make(chan struct{})
 	go func() { writers.Wait(); close(written) }()
 	kills := 0
 	for finished := false; !finished; kills++ {
-		victim := waitForHealthyQueue(c, time.Minute).GetLeader()
+		victim := harness.WaitForHealthyQueue(c, time.Minute).GetLeader()
 		if kills%2 == 1 {
 			victim = c.Queues()[chaos.IntN(3)]
 		}
@@ -301,28 +310,28 @@ func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 		case <-time.After(3 * time.Second):
 		}
 	}
-	waitForHealthyQueue(c, time.Minute)
+	harness.WaitForHealthyQueue(c, time.Minute)
 	before := c.Agreed(time.Minute)[0].Applied
-	killAll(t, c, c.Queues()...)
+	harness.KillAll(t, c, c.Queues()...)
 	c.Eventually(time.Minute, "the queue is back", func() error {
 		if info, err := c.Settled(); err != nil || float64(info.GetCommitIndex()) <= before {
-			return fmt.Errorf("%v: %w", info, errNotYet)
+			return fmt.Errorf("%v: %w", info, harness.ErrNotYet)
 		}
 		return nil
 	})
 	refused := 0
 	for key, acknowledged := range outcomes.Range {
-		b, isFile := key.(RandomBody), strings.HasPrefix(key.(RandomBody).key, "file")
+		b, isFile := key.(harness.RandomBody), strings.HasPrefix(key.(harness.RandomBody).Key, "file")
 		for edge := range dataEdges {
-			switch data := (DataClient{t, c, edge}); {
+			switch data := (harness.DataClient{T: t, Cluster: c, Edge: edge}); {
 			case acknowledged == false && isFile:
-				data.want("GET files/"+b.key, "", 404, anyBody)
+				data.Want("GET files/"+b.Key, "", 404, harness.AnyBody)
 			case acknowledged == false:
-				data.want("GET sets/"+b.key, "", 404, anyBody)
+				data.Want("GET sets/"+b.Key, "", 404, harness.AnyBody)
 			case isFile:
-				data.wantFile(b, nil)
+				data.WantFile(b, nil)
 			default:
-				data.want("GET sets/"+b.key, "", 200, b.text())
+				data.Want("GET sets/"+b.Key, "", 200, b.Text())
 			}
 		}
 		if acknowledged == false {
@@ -334,36 +343,36 @@ func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 
 // Files that expire after seconds and uploads that are abandoned must not use up storage.
 func TestChaosExpiredAndAbandonedFilesFreeSpace(t *testing.T) {
-	LimitedParallel(t)
-	chaos := NewChaos(t)
-	capacity := chaos.size(16, 256) * 1e6
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
+	capacity := chaos.Size(16, 256) * 1e6
 	environment := []string{fmt.Sprint("QUEUE_STORE_BYTES=", capacity), "EDGE_MAX_CONNECTIONS=20000"}
-	if !chaos.full {
+	if !chaos.Full {
 		environment = append(environment, "QUEUE_UPLOAD_IDLE=5s", "EDGE_FILE_TRANSFERS=8")
 	}
-	c := cluster.Start(t, cluster.Options{Edges: 2, Env: environment, Functions: NewRecords(t).functionsYAML(Function{name: "large"})})
-	data := DataClient{t, c, 0}
+	c := cluster.Start(t, cluster.Options{Edges: 2, Env: environment, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "large"})})
+	data := harness.DataClient{T: t, Cluster: c, Edge: 0}
 
-	abandoning := DataClient{t, c, 1}
-	for i := range chaos.size(100, 10_000) {
-		abandoning.startUpload(fmt.Sprint("left-", i), 300<<10)
+	abandoning := harness.DataClient{T: t, Cluster: c, Edge: 1}
+	for i := range chaos.Size(100, 10_000) {
+		abandoning.StartUpload(fmt.Sprint("left-", i), 300<<10)
 		if i == 10 {
-			data.waitForUsedBytes(time.Minute, 256<<10, float64(capacity))
+			data.WaitForUsedBytes(time.Minute, 256<<10, float64(capacity))
 		}
 	}
-	LargeBodyClient{t: t, c: c}.submit(1, RandomBody{"beside", 3 << 20, 1}, 3<<20, "")
-	abandoning.want("POST sets/beside?ttl=1", "x", 200, anyBody)
-	abandoning.wantList("GET files", "")
+	harness.LargeBodyClient{T: t, Cluster: c}.Submit(1, harness.RandomBody{Key: "beside", Size: 3 << 20, Seed: 1}, 3<<20, "")
+	abandoning.Want("POST sets/beside?ttl=1", "x", 200, harness.AnyBody)
+	abandoning.WantList("GET files", "")
 	c.Kill("edge-1") // so that the edge cannot discard the parts itself
 	killed := time.Now()
-	data.waitForUsedBytes(time.Minute, 0, 0)
+	data.WaitForUsedBytes(time.Minute, 0, 0)
 	t.Logf("figure files: the parts of a dead edge were gone after %v", time.Since(killed).Round(time.Second))
 
-	size, files := int64(capacity/16), chaos.size(48, 250)
+	size, files := int64(capacity/16), chaos.Size(48, 250)
 	largest, retries := int64(0), 0
 	for i := 0; i < files && !t.Failed(); {
-		b := RandomBody{fmt.Sprint("passes-", i), size, uint64(i)}
-		switch got := data.putFile(b, size, fmt.Sprint("&ttl=", chaos.size(500, 3000))); got.status {
+		b := harness.RandomBody{Key: fmt.Sprint("passes-", i), Size: size, Seed: uint64(i)}
+		switch got := data.PutFile(b, size, fmt.Sprint("&ttl=", chaos.Size(500, 3000))); got.Status {
 		case http.StatusOK:
 			i++
 		case http.StatusTooManyRequests, 0: // an early response may be lost with the connection
@@ -371,7 +380,7 @@ func TestChaosExpiredAndAbandonedFilesFreeSpace(t *testing.T) {
 			if retries > 100*files {
 				t.Fatalf("file %d: %v", i, got)
 			}
-			Sleep(100 * time.Millisecond)
+			harness.Sleep(100 * time.Millisecond)
 		default:
 			t.Fatalf("file %d: %v", i, got)
 		}
@@ -379,15 +388,15 @@ func TestChaosExpiredAndAbandonedFilesFreeSpace(t *testing.T) {
 			largest = max(largest, dirSize(filepath.Join(c.State, node)))
 		}
 	}
-	data.waitForUsedBytes(time.Minute, 0, 0)
+	data.WaitForUsedBytes(time.Minute, 0, 0)
 	t.Logf("figure files: %d MB passed through %d MB, with %d waits; the largest directory had %d MB",
 		size*int64(files)/1e6, capacity/1e6, retries, largest/1e6)
 	if largest > 1500e6 {
 		t.Errorf("a node's directory had %d bytes", largest)
 	}
 	// A small run does not fill the log, so check page reuse through the size of the state file.
-	if used := nodeMetric(t, c, "queue-0", "slimfaas_queue_state_file_bytes"); used > float64(capacity)*2+16e6 {
-		t.Errorf("the state's file has %.0f bytes", used)
+	if used := harness.NodeMetric(t, c, "queue-0", "slimfaas_queue_state_file_bytes"); used > float64(capacity)*2+16e6 {
+		t.Errorf("the state file has %.0f bytes", used)
 	}
 }
 

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"bufio"
@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // keepAliveConn is a caller's keep-alive connection.
@@ -24,8 +25,8 @@ type keepAliveConn struct {
 
 func dialKeepAlive(t *testing.T, c *cluster.Cluster) keepAliveConn {
 	t.Helper()
-	conn := dialRaw(t, strings.TrimPrefix(c.URL(0), "http://"), "")
-	must(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+	conn := harness.DialRaw(t, strings.TrimPrefix(c.URL(0), "http://"), "")
+	harness.Must(t, conn.SetDeadline(time.Now().Add(time.Minute)))
 	return keepAliveConn{conn, bufio.NewReader(conn)}
 }
 
@@ -54,14 +55,14 @@ func startWithFewDescriptors(t *testing.T, shop http.HandlerFunc, env ...string)
 	t.Cleanup(server.Close)
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 1, Env: env, Prelude: map[string]string{"edge": "ulimit -n 128"},
-		Functions: NewRecords(t).functionsYAML(Function{name: "shop", debugURL: server.URL}),
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "shop", DebugURL: server.URL}),
 	})
-	must(t, dialKeepAlive(t, c).post(""))
+	harness.Must(t, dialKeepAlive(t, c).post(""))
 	return c
 }
 
 func TestIdleConnectionsAreClosedWhenDescriptorsRunOut(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	for limit, warning := range map[string]string{
 		"10000": "the limit of open files is too low", "0": "out of file descriptors",
 	} {
@@ -83,7 +84,7 @@ func TestIdleConnectionsAreClosedWhenDescriptorsRunOut(t *testing.T) {
 
 // The event loop hands a slow call back to a goroutine, which briefly needs an extra file descriptor.
 func TestRunningCallsSurviveWithoutFreeDescriptors(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	const callers = 8
 	entered, release := make(chan struct{}, callers), make(chan struct{})
 	finish := sync.OnceFunc(func() { close(release) })
@@ -115,10 +116,10 @@ func TestRunningCallsSurviveWithoutFreeDescriptors(t *testing.T) {
 		}()
 	}
 	for range callers {
-		receive(t, entered)
+		harness.Receive(t, entered)
 	}
 	for range 150 { // partial requests, whose connections the edge cannot close as idle
-		dialRaw(t, strings.TrimPrefix(c.URL(0), "http://"), "POST /function/shop/ HTTP/1.1\r\n")
+		harness.DialRaw(t, strings.TrimPrefix(c.URL(0), "http://"), "POST /function/shop/ HTTP/1.1\r\n")
 	}
 	c.Eventually(time.Minute, "the edge has no free descriptor", func() error {
 		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", c.PID("edge-0")))
@@ -127,10 +128,10 @@ func TestRunningCallsSurviveWithoutFreeDescriptors(t *testing.T) {
 		}
 		return nil
 	})
-	Sleep(time.Second) // longer than a call stays on the event loop
+	harness.Sleep(time.Second) // longer than a call stays on the event loop
 	finish()
 	for range callers {
-		if err := receive(t, results); err != nil {
+		if err := harness.Receive(t, results); err != nil {
 			t.Errorf("a running call was interrupted: %v", err)
 		}
 	}

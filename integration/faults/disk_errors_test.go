@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"bufio"
@@ -13,15 +13,16 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // TestChaosDiskErrors is fault Q8 on a single node, where no other node can take over.
 func TestChaosDiskErrors(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	requireStrace(t)
 	testFsyncErrorLosesNoCall(t, cluster.Start(t, cluster.Options{
-		Queues: 1, Functions: NewRecords(t).functionsYAML(Function{name: "other"}), Env: keepAllHistoryEnv,
+		Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}), Env: keepAllHistoryEnv,
 	}))
 }
 
@@ -29,27 +30,27 @@ func TestChaosDiskErrors(t *testing.T) {
 // contents of the disk are then unknown, so the node must exit and restart without losing an accepted call.
 func testFsyncErrorLosesNoCall(t *testing.T, c *cluster.Cluster) {
 	requireStrace(t)
-	chaos := NewChaos(t)
-	load := startQueueLoad(t, c, 16, 8, chaos.loadRate())
+	chaos := harness.NewChaos(t)
+	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
 	var gaps []time.Duration
-	for i := range chaos.size(1, 50) {
-		victim := waitForHealthyQueue(c, 20*time.Second).GetLeader()
+	for i := range chaos.Size(1, 50) {
+		victim := harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader()
 		if i%2 == 1 {
 			victim = c.Queues()[chaos.IntN(len(c.Queues()))]
 		}
-		Sleep(chaos.randomDuration(200*time.Millisecond, time.Second)) // load before the fault
+		harness.Sleep(chaos.RandomDuration(200*time.Millisecond, time.Second)) // load before the fault
 		pid, at := c.PID(victim), load.rec.Now()
 		injectFsyncError(t, c, victim)
 		c.Eventually(20*time.Second, victim+" has started again", func() error {
 			if now := c.PID(victim); now == 0 || now == pid {
-				return errNotYet
+				return harness.ErrNotYet
 			}
 			return nil
 		})
 		load.waitForAck(load.rec.Now(), 10*time.Second)
 		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
 	}
-	chaos.checkDuration(t, fmt.Sprintf("q8_write_gap_max_of_%d", len(c.Queues())), testkit.Percentile(gaps, 100), 5*time.Second)
+	chaos.CheckDuration(t, fmt.Sprintf("q8_write_gap_max_of_%d", len(c.Queues())), testkit.Percentile(gaps, 100), 5*time.Second)
 	load.stopAndVerify()
 }
 
@@ -57,26 +58,26 @@ func testFsyncErrorLosesNoCall(t *testing.T, c *cluster.Cluster) {
 // keeps the data in its cache and marks it as written. No call accepted before or after may be lost when that
 // cache is dropped.
 func TestChaosDiskDropsUnsyncedWrites(t *testing.T) {
-	LimitedParallel(t)
-	chaos := NewChaos(t)
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
 	state, err := os.MkdirTemp("", "slimfaas-test-") //nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
-	must(t, err)
+	harness.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(state) })
 	disk := testkit.NewFragileDisk(t, filepath.Join(state, "queue-0"))
 	c := cluster.Start(t, cluster.Options{
-		State: state, Queues: 1, Functions: NewRecords(t).functionsYAML(Function{name: "other"}), Env: keepAllHistoryEnv,
+		State: state, Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}), Env: keepAllHistoryEnv,
 	})
-	load := startQueueLoad(t, c, 16, 8, chaos.loadRate())
+	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
 	var gaps []time.Duration
-	for range chaos.size(1, 50) {
-		waitForHealthyQueue(c, 20*time.Second)
-		Sleep(chaos.randomDuration(200*time.Millisecond, time.Second)) // load before the fault
+	for range chaos.Size(1, 50) {
+		harness.WaitForHealthyQueue(c, 20*time.Second)
+		harness.Sleep(chaos.RandomDuration(200*time.Millisecond, time.Second)) // load before the fault
 		before, at := len(c.Log("queue-0")), load.rec.Now()
 		disk.Fail()
 		// Poll often, so that the failure is short.
 		err := testkit.Poll(t.Context(), 10*time.Second, time.Millisecond, func() error {
 			if !strings.Contains(c.Log("queue-0")[before:], "queue node cannot go on") {
-				return errNotYet
+				return harness.ErrNotYet
 			}
 			return nil
 		})
@@ -86,12 +87,12 @@ func TestChaosDiskDropsUnsyncedWrites(t *testing.T) {
 		disk.Work()
 		load.waitForAck(load.rec.Now(), 10*time.Second)
 		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
-		Sleep(200 * time.Millisecond) // store more calls after the failure
+		harness.Sleep(200 * time.Millisecond) // store more calls after the failure
 		c.Stop(syscall.SIGTERM)
 		disk.Forget()
 		c.Run()
 	}
-	chaos.checkDuration(t, "q9_write_gap_max", testkit.Percentile(gaps, 100), 5*time.Second)
+	chaos.CheckDuration(t, "q9_write_gap_max", testkit.Percentile(gaps, 100), 5*time.Second)
 	load.stopAndVerify()
 }
 
@@ -120,8 +121,8 @@ func injectFsyncError(t *testing.T, c *cluster.Cluster, program string) {
 	tracer := exec.Command("strace", "-f", "-p", strconv.Itoa(c.PID(program)),
 		"-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO:when=1")
 	stderr, err := tracer.StderrPipe()
-	must(t, err)
-	must(t, tracer.Start())
+	harness.Must(t, err)
+	harness.Must(t, tracer.Start())
 	watchdog := time.AfterFunc(20*time.Second, func() { _ = tracer.Process.Kill() })
 	defer watchdog.Stop()
 	failed := false

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"bytes"
@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -69,14 +70,15 @@ func mountNodeDisks(t *testing.T, megabytes int) (state string) {
 func fillDisk(t *testing.T, disk string, percent int) {
 	t.Helper()
 	filler := filepath.Join(disk, "foreign")
-	if percent == 100 { // to the last block
+	if percent == 100 { // fill every block
 		f, err := os.OpenFile(filler, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 		for chunk := make([]byte, 1<<20); err == nil; {
-			if _, err = f.Write(chunk); err != nil && len(chunk) > 4096 {
+			_, err = f.Write(chunk)
+			if err != nil && len(chunk) > 4096 {
 				chunk, err = chunk[:4096], nil
 			}
 		}
-		must(t, f.Close())
+		harness.Must(t, f.Close())
 		return
 	}
 	_ = os.Remove(filler)
@@ -88,24 +90,6 @@ func fillDisk(t *testing.T, disk string, percent int) {
 	if want := (used + s.Bavail) * uint64(percent) / 100; want > used {
 		mustRun(t, "fallocate", "-l", strconv.FormatUint((want-used)*uint64(s.Bsize), 10), filler)
 	}
-}
-
-// nodeMetric returns the value of one series from a queue node's /metrics, or -1 if it cannot be read.
-func nodeMetric(t testing.TB, c *cluster.Cluster, node, name string) float64 {
-	t.Helper()
-	res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[node]["admin"]))
-	if err != nil {
-		return -1
-	}
-	defer res.Body.Close()
-	text, _ := io.ReadAll(res.Body)
-	for _, l := range strings.Split(string(text), "\n") {
-		if v, ok := strings.CutPrefix(l, name+" "); ok {
-			f, _ := strconv.ParseFloat(v, 64)
-			return f
-		}
-	}
-	return -1
 }
 
 // asyncLoad submits async calls until it is stopped. Its ledger also includes the calls that the test makes
@@ -131,9 +115,9 @@ func startAsyncLoad(c *cluster.Cluster, clients int, wait time.Duration) *asyncL
 				default:
 				}
 				if a := f.call(); a.Outcome != history.OK {
-					Sleep(50 * time.Millisecond) // back off after a rejection
+					harness.Sleep(50 * time.Millisecond) // back off after a rejection
 				}
-				Sleep(wait)
+				harness.Sleep(wait)
 			}
 		})
 	}
@@ -142,7 +126,7 @@ func startAsyncLoad(c *cluster.Cluster, clients int, wait time.Duration) *asyncL
 
 // call submits one call with a unique key.
 func (f *asyncLoad) call() history.Attempt {
-	a := enqueue(f.cluster, 0, "work", fmt.Sprintf("%d-0", f.next.Add(1)), "&ms=1")
+	a := harness.Enqueue(f.cluster, 0, "work", fmt.Sprintf("%d-0", f.next.Add(1)), "&ms=1")
 	f.Add(a)
 	return a
 }
@@ -152,8 +136,8 @@ func (f *asyncLoad) stop() {
 	f.clients.Wait()
 }
 
-func workFunctionYAML(rec Records) string {
-	return rec.functionsYAML(Function{name: "work", annotations: map[string]string{
+func workFunctionYAML(rec harness.Records) string {
+	return rec.FunctionsYAML(harness.Function{Name: "work", Annotations: map[string]string{
 		"ReplicasMin": "1", "NumberParallelRequest": "32", "NumberParallelRequestPerPod": "32",
 	}})
 }
@@ -162,7 +146,7 @@ func workFunctionYAML(rec Records) string {
 func waitForDiskLevel(t *testing.T, c *cluster.Cluster, node string, want float64) {
 	t.Helper()
 	c.Eventually(30*time.Second, fmt.Sprintf("disk level %g on %s", want, node), func() error {
-		if got := nodeMetric(t, c, node, "slimfaas_queue_disk_level"); got != want {
+		if got := harness.NodeMetric(t, c, node, "slimfaas_queue_disk_level"); got != want {
 			return fmt.Errorf("level %g", got)
 		}
 		return nil
@@ -173,8 +157,8 @@ func nodeDir(c *cluster.Cluster, node string) string { return filepath.Join(c.St
 
 // This is fault Q6: the disk fills up on the leader, then on a follower, then on all nodes.
 func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
-	LimitedParallel(t)
-	rec := NewRecords(t)
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{State: mountNodeDisks(t, 256), Functions: workFunctionYAML(rec)})
 	names := []string{"queue-0", "queue-1", "queue-2"}
 	pids := map[string]int{}
@@ -184,18 +168,18 @@ func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 	leader := c.QueueLeader(0)
 	load := startAsyncLoad(c, 4, 0)
 	defer load.stop()
-	Sleep(time.Second) // load before the fault
+	harness.Sleep(time.Second) // load before the fault
 
 	fillDisk(t, nodeDir(c, leader), 87)
 	waitForDiskLevel(t, c, leader, 1)
-	p := wantProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
+	p := harness.WantProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
 	if p.Outcome != "none" {
 		t.Errorf("a call refused for the disk reports outcome %q", p.Outcome)
 	}
 	fillDisk(t, nodeDir(c, leader), 92)
 	c.Eventually(10*time.Second, "another node leads", func() error {
 		if got := c.QueueLeader(0); got == leader {
-			return errNotYet
+			return harness.ErrNotYet
 		}
 		return nil
 	})
@@ -206,7 +190,7 @@ func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 		return nil
 	})
 	if log := c.Log(leader); !strings.Contains(log, "ballast given back") {
-		t.Error("the ballast was not given back")
+		t.Error("the ballast file was not released")
 	}
 
 	// Fill the disk completely, now that the node is a follower, and force an election.
@@ -230,7 +214,7 @@ func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 	for _, name := range names {
 		waitForDiskLevel(t, c, name, 1)
 	}
-	wantProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
+	harness.WantProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
 	for _, name := range names {
 		fillDisk(t, nodeDir(c, name), 0)
 	}
@@ -244,23 +228,23 @@ func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 	t.Logf("normal %v after freeing", time.Since(freed).Round(time.Millisecond))
 	for _, name := range names {
 		if pid := c.PID(name); pid != pids[name] {
-			t.Errorf("%s ended: pid %d was %d\n%s", name, pid, pids[name], c.Log(name))
+			t.Errorf("%s was restarted: pid %d was %d\n%s", name, pid, pids[name], c.Log(name))
 		}
 	}
 	load.stop()
-	checkLedger(t, c, rec, "work", &load.Ledger)
+	harness.CheckLedger(t, c, rec, "work", &load.Ledger)
 }
 
 // This is fault Q7: the leader's disk hangs. Another node must lead within 10 s, callers must get responses,
 // and the old leader must follow once its disk recovers.
 func TestHungDiskTransfersLeadership(t *testing.T) {
-	LimitedParallel(t)
-	rec := NewRecords(t)
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{State: mountNodeDisks(t, 256), Functions: workFunctionYAML(rec)})
 	leader := c.QueueLeader(0)
 	load := startAsyncLoad(c, 4, 0)
 	defer load.stop()
-	Sleep(time.Second) // load before the fault
+	harness.Sleep(time.Second) // load before the fault
 	// Always unfreeze the disk before the stack is stopped.
 	t.Cleanup(func() { _ = exec.Command("fsfreeze", "-u", nodeDir(c, leader)).Run() })
 	mustRun(t, "fsfreeze", "-f", nodeDir(c, leader))
@@ -289,22 +273,22 @@ func TestHungDiskTransfersLeadership(t *testing.T) {
 	}
 	mustRun(t, "fsfreeze", "-u", nodeDir(c, leader))
 	c.Eventually(20*time.Second, "the old leader follows", func() error {
-		if got := nodeMetric(t, c, leader, "slimfaas_queue_write_hanging_seconds"); got != 0 {
+		if got := harness.NodeMetric(t, c, leader, "slimfaas_queue_write_hanging_seconds"); got != 0 {
 			return fmt.Errorf("hanging for %g s", got)
 		}
 		status, body, err := adminGet(c, leader, "/ready")
-		return checkStatus(status, http.StatusOK, body, err)
+		return harness.CheckStatus(status, http.StatusOK, body, err)
 	})
 	t.Logf("accepted again %v after the disk hung", took.Round(time.Millisecond))
 	load.stop()
-	checkLedger(t, c, rec, "work", &load.Ledger)
+	harness.CheckLedger(t, c, rec, "work", &load.Ledger)
 }
 
 // These are faults Q11 and Q12: a node's data directory is empty, missing, an older copy, another node's, or
 // corrupt. The node must refuse to start and explain how to rejoin. After it rejoins, no call may be lost.
 func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
-	LimitedParallel(t)
-	rec := NewRecords(t)
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Functions: workFunctionYAML(rec)})
 	load := startAsyncLoad(c, 2, 100*time.Millisecond) // keeps new data flowing to the victim
 	defer load.stop()
@@ -327,11 +311,11 @@ func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
 	// The node is paused so that the copy is consistent.
 	copyDisk := func(to, node string) {
 		defer c.Pause(node)()
-		must(t, os.CopyFS(to, os.DirFS(nodeDir(c, node))))
+		harness.Must(t, os.CopyFS(to, os.DirFS(nodeDir(c, node))))
 	}
 	copyDisk(foreign, "queue-2")
 	copyDisk(older, victim)
-	Sleep(3 * time.Second) // let the node advance, and report its progress to its peers
+	harness.Sleep(3 * time.Second) // let the node advance, and report its progress to its peers
 
 	seed := uint64(time.Now().UnixNano())
 	if s, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
@@ -339,21 +323,21 @@ func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
 	}
 	t.Logf("SEED=%d", seed)
 	random := rand.New(rand.NewPCG(seed, 11))
-	empty := func() { must(t, os.RemoveAll(dir)); must(t, os.MkdirAll(dir, 0o700)) }
+	empty := func() { harness.Must(t, os.RemoveAll(dir)); harness.Must(t, os.MkdirAll(dir, 0o700)) }
 	for _, fault := range []struct {
 		name, wantLog string
 		do            func()
 	}{
-		{"older copy", "older copy", func() { must(t, os.RemoveAll(dir)); must(t, os.CopyFS(dir, os.DirFS(older))) }},
-		{"missing", "has lost its raft log", func() { must(t, os.RemoveAll(dir)) }},
+		{"older copy", "older copy", func() { harness.Must(t, os.RemoveAll(dir)); harness.Must(t, os.CopyFS(dir, os.DirFS(older))) }},
+		{"missing", "has lost its raft log", func() { harness.Must(t, os.RemoveAll(dir)) }},
 		{"emptied", "has lost its raft log", empty},
-		{"log emptied", "has lost its raft log", func() { must(t, os.Truncate(filepath.Join(dir, "raft.db"), 0)) }},
+		{"log emptied", "has lost its raft log", func() { harness.Must(t, os.Truncate(filepath.Join(dir, "raft.db"), 0)) }},
 		{"flipped bits", "damaged", func() {
 			segments, err := filepath.Glob(filepath.Join(dir, "log", "*.log"))
-			must(t, err)
+			harness.Must(t, err)
 			path := segments[0]
 			raw, err := os.ReadFile(path)
-			must(t, err)
+			harness.Must(t, err)
 			for range 1 + random.IntN(16) {
 				at := bytes.Index(raw[random.IntN(len(raw)/2):], []byte("work")) // in an entry, not in free space
 				raw[max(at, 0)] ^= 1 << random.IntN(8)
@@ -363,9 +347,9 @@ func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
 					raw[at] ^= 1
 				}
 			}
-			must(t, os.WriteFile(path, raw, 0o600))
+			harness.Must(t, os.WriteFile(path, raw, 0o600))
 		}},
-		{"another's", "belongs to", func() { must(t, os.RemoveAll(dir)); must(t, os.CopyFS(dir, os.DirFS(foreign))) }},
+		{"another's", "belongs to", func() { harness.Must(t, os.RemoveAll(dir)); harness.Must(t, os.CopyFS(dir, os.DirFS(foreign))) }},
 	} {
 		if os.Getenv("SLIMFAAS_FULL") == "" && slices.Contains([]string{"missing", "emptied", "log emptied"}, fault.name) {
 			continue // covered by the unit tests of raftnode
@@ -394,24 +378,16 @@ func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
 			return nil
 		})
 		c.Eventually(60*time.Second, fault.name+": rejoined", func() error {
-			if nodeMetric(t, c, victim, "slimfaas_queue_votes") != 1 {
-				return errNotYet
+			if harness.NodeMetric(t, c, victim, "slimfaas_queue_votes") != 1 {
+				return harness.ErrNotYet
 			}
 			status, body, err := adminGet(c, victim, "/ready")
-			return checkStatus(status, http.StatusOK, body, err)
+			return harness.CheckStatus(status, http.StatusOK, body, err)
 		})
 		t.Logf("%s: rejoined %v after the rejoin command", fault.name, time.Since(start).Round(time.Millisecond))
 	}
 	load.stop()
-	checkLedger(t, c, rec, "work", &load.Ledger)
-}
-
-// must fails the test immediately if err is not nil.
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	harness.CheckLedger(t, c, rec, "work", &load.Ledger)
 }
 
 // adminGet sends a GET request to the admin listener of a process.

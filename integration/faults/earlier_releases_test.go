@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"os"
@@ -8,12 +8,13 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // testdata has a directory for each earlier release with the files that its users had: the local manifest of
 // its demo, and the overlay that its Kubernetes guide told them to write.
 func TestFilesWrittenForEarlierReleasesStillWork(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	for _, release := range []string{"523b792"} {
 		t.Run("the local manifest of "+release, func(t *testing.T) {
 			t.Parallel()
@@ -35,7 +36,7 @@ func TestFilesWrittenForEarlierReleasesStillWork(t *testing.T) {
 			local := filepath.Join(cluster.Bin(), "local")
 			output, err := exec.CommandContext(t.Context(), local, "validate", "-f", manifestPath).CombinedOutput()
 			if err != nil || !strings.HasPrefix(string(output), "ok: ") || strings.Count(string(output), "\n") != 1 {
-				t.Errorf("it has problems now: %v\n%s", err, output)
+				t.Errorf("the manifest is no longer valid: %v\n%s", err, output)
 			}
 		})
 		for _, overlay := range []string{"demo", "production", "single-node"} {
@@ -57,7 +58,7 @@ func checkOverlayBuilds(t *testing.T, file, overlay string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	deployDir, err := filepath.Abs("../deploy")
+	deployDir, err := filepath.Abs("../../deploy")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +79,7 @@ func checkOverlayBuilds(t *testing.T, file, overlay string) {
 		"name: slimfaas-deletion-cost",
 	} {
 		if !strings.Contains(string(out), part) {
-			t.Errorf("what it builds has no %q", part)
+			t.Errorf("the built manifests lack %q", part)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"errors"
@@ -9,28 +9,29 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 func TestEventLoopServesWarmCallsUnlessDisabled(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	loopCalls := regexp.MustCompile(`(?m)^slimfaas_edge_event_loop_calls_total (\S+)$`)
 	for setting, wantLoop := range map[string]bool{
 		"LOG_LEVEL=info": runtime.GOOS == "linux", "EDGE_EVENT_LOOP=false": false, "EDGE_FAST_LANE=false": false,
 	} {
 		t.Run(setting, func(t *testing.T) {
 			c := cluster.Start(t, cluster.Options{
-				Queues: 1, Env: []string{setting}, Functions: NewRecords(t).functionsYAML(Function{name: "warm"}),
+				Queues: 1, Env: []string{setting}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "warm"}),
 			})
 			c.Eventually(20*time.Second, "the metric shows whether the event loop serves the calls", func() error {
 				for range 20 {
 					status, body, err := c.Get(0, "/function/warm/")
-					if err := checkStatus(status, 200, body, err); err != nil {
+					if err := harness.CheckStatus(status, 200, body, err); err != nil {
 						return err
 					}
 				}
 				_, metrics, err := c.Get(0, "/metrics")
 				if found := loopCalls.FindSubmatch(metrics); found == nil || (string(found[1]) != "0") != wantLoop {
-					return fmt.Errorf("%w: %q", errors.Join(errNotYet, err), found)
+					return fmt.Errorf("%w: %q", errors.Join(harness.ErrNotYet, err), found)
 				}
 				return nil
 			})

@@ -1,10 +1,9 @@
-package integration
+package faults
 
 import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"hash"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -16,34 +15,8 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
-
-// PatternReader generates a body of any size without holding it in memory, and hashes the bytes that it
-// returns.
-type PatternReader struct {
-	remaining int64
-	nextByte  byte
-	sum       hash.Hash
-}
-
-// NewPatternReader returns a reader of size bytes.
-func NewPatternReader(size int64) *PatternReader {
-	return &PatternReader{remaining: size, sum: sha256.New()}
-}
-
-func (p *PatternReader) Read(into []byte) (int, error) {
-	if p.remaining == 0 {
-		return 0, io.EOF
-	}
-	n := min(int64(len(into)), p.remaining, 64<<10)
-	for i := range n {
-		into[i] = p.nextByte
-		p.nextByte++
-	}
-	p.remaining -= n
-	p.sum.Write(into[:n])
-	return int(n), nil
-}
 
 // peakMemoryMiB returns the peak resident memory of a process. If reset is set, it first resets the peak to
 // the current value.
@@ -74,18 +47,18 @@ func peakMemoryMiB(t *testing.T, pid int, reset bool) float64 {
 // Very large sync bodies are uploaded and downloaded, with and without Content-Length. Every byte must
 // arrive, and the edge's memory must not grow. TestLargeBodies covers async bodies.
 func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
-	LimitedParallel(t)
-	chaos := NewChaos(t)
-	size := int64(chaos.size(24, 1024)) << 20
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
+	size := int64(chaos.Size(24, 1024)) << 20
 	var got atomic.Pointer[string]
 	sink := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/down" {
 			if r.URL.Query().Has("length") {
 				w.Header().Set("Content-Length", fmt.Sprint(size))
 			}
-			body := NewPatternReader(size)
+			body := harness.NewPatternReader(size)
 			_, _ = io.Copy(w, body)
-			sum := hex.EncodeToString(body.sum.Sum(nil))
+			sum := hex.EncodeToString(body.Sum.Sum(nil))
 			got.Store(&sum)
 			return
 		}
@@ -95,14 +68,14 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 		got.Store(&text)
 	}))
 	t.Cleanup(sink.Close)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Env: []string{fmt.Sprintf("EDGE_MAX_BODY_BYTES=%d", size)}, Functions: NewRecords(t).functionsYAML(Function{
-		name: "big", debugURL: sink.URL, annotations: map[string]string{"Configuration": `{"DefaultSync":{"HttpTimeout":600}}`},
+	c := cluster.Start(t, cluster.Options{Queues: 1, Env: []string{fmt.Sprintf("EDGE_MAX_BODY_BYTES=%d", size)}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{
+		Name: "big", DebugURL: sink.URL, Annotations: map[string]string{"Configuration": `{"DefaultSync":{"HttpTimeout":600}}`},
 	})})
 	client := &http.Client{Timeout: 10 * time.Minute, Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
 	c.Eventually(20*time.Second, "a function that responds", func() error {
 		status, body, err := c.Get(0, "/function/big/")
-		return checkStatus(status, 200, body, err)
+		return harness.CheckStatus(status, 200, body, err)
 	})
 	pid := c.PID("edge-0")
 	for _, tc := range []struct {
@@ -115,9 +88,9 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			before := peakMemoryMiB(t, pid, true)
 			start := time.Now()
-			method, sent := http.MethodGet, NewPatternReader(0)
+			method, sent := http.MethodGet, harness.NewPatternReader(0)
 			if tc.up {
-				method, sent = http.MethodPost, NewPatternReader(size)
+				method, sent = http.MethodPost, harness.NewPatternReader(size)
 			}
 			request, err := http.NewRequestWithContext(t.Context(), method, c.URL(0)+"/function/big"+tc.path, sent)
 			if err != nil {
@@ -138,22 +111,22 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 			if err != nil || resp.StatusCode != http.StatusOK {
 				t.Fatalf("%d, %d bytes: %v", resp.StatusCode, read, err)
 			}
-			want := hex.EncodeToString(sent.sum.Sum(nil))
+			want := hex.EncodeToString(sent.Sum.Sum(nil))
 			if !tc.up {
 				want = hex.EncodeToString(received.Sum(nil))
 				if read != size {
 					t.Errorf("%d bytes came down", read)
 				}
 			}
-			c.Eventually(10*time.Second, "the function has seen the end", func() error {
+			c.Eventually(10*time.Second, "the function has processed the whole body", func() error {
 				if sum := got.Load(); sum == nil || *sum != want {
-					return errNotYet
+					return harness.ErrNotYet
 				}
 				return nil
 			})
 			after := peakMemoryMiB(t, pid, false)
 			t.Logf("figure E5 %s: %d MiB in %v, peak RSS of the edge %.0f MiB, before %.0f", tc.name, size>>20, time.Since(start).Round(time.Millisecond), after, before)
-			if chaos.full && after > before+50 {
+			if chaos.Full && after > before+50 {
 				t.Errorf("the edge took %.0f MiB more", after-before)
 			}
 		})

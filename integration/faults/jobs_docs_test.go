@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"os"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 var (
@@ -19,11 +20,11 @@ var (
 // TestJobsDocExamples runs the commands that docs/jobs.md shows for the local stack. Where the page gives no
 // status, any 2xx is accepted.
 func TestJobsDocExamples(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("curl is not installed")
 	}
-	page, err := os.ReadFile("../docs/jobs.md")
+	page, err := os.ReadFile("../../docs/jobs.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +57,7 @@ func TestJobsDocExamples(t *testing.T) {
 				if !strings.HasPrefix(wantOutput, "hello") {
 					wantOutput = "" // the comment describes the command, not its output
 				}
-				NewCLI(t, c).run(args, 0, wantOutput)
+				harness.NewCLI(t, c).Run(args, 0, wantOutput)
 				executed++
 			}
 			if !strings.HasPrefix(line, "curl ") {

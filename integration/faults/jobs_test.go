@@ -1,7 +1,6 @@
-package integration
+package faults
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -14,61 +13,21 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
-	"github.com/slimfaas/slimfaas/shared/queueclient"
-	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
-
-// RunLog is the path of a file to which job runs append "+ NAME" when they start and "- NAME" when they
-// finish.
-type RunLog string
-
-// NewRunLog returns a RunLog in a temporary directory.
-func NewRunLog(t *testing.T) RunLog { return RunLog(filepath.Join(t.TempDir(), "book")) }
-
-// jobYAML returns a manifest section with the job "write". A run logs its first argument and exits with its
-// second argument as the exit code. more holds additional annotations.
-func (b RunLog) jobYAML(parallel int, more ...string) string {
-	return fmt.Sprintf(`jobs:
-  write:
-    command: [sh, -c, 'echo "+ $1" >> %s; sleep 0.05; echo "- $1" >> %[1]s; exit $2', sh]
-    backoffLimit: 0
-    annotations: {SlimFaas/Job: "true", SlimFaas/NumberParallelJob: "%d"%s}
-`, b, parallel, strings.Join(append([]string{""}, more...), ", "))
-}
-
-// read returns how many times each run has started, and the largest number of concurrent runs.
-func (b RunLog) read(t *testing.T) (starts map[string]int, maxConcurrent int) {
-	t.Helper()
-	text, err := os.ReadFile(string(b))
-	if err != nil && !os.IsNotExist(err) {
-		t.Fatal(err)
-	}
-	starts = map[string]int{}
-	now := 0
-	for line := range strings.Lines(string(text)) {
-		if sign, run, _ := strings.Cut(strings.TrimSpace(line), " "); sign == "+" {
-			starts[run]++
-			now++
-			maxConcurrent = max(maxConcurrent, now)
-		} else {
-			now--
-		}
-	}
-	return starts, maxConcurrent
-}
 
 // The scaler and queue leaders are killed while runs are submitted and executed. Each run must execute once,
 // within the job's concurrency limit, and its result must be reported by the API and to the job's callback
 // function. The runs' own processes are not killed, so no run may start twice.
 func TestChaosJobsSurviveLeaderKills(t *testing.T) {
-	LimitedParallel(t)
-	chaos := NewChaos(t)
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
 	const parallel = 5
-	runs, kills := chaos.size(60, 5000), chaos.size(4, 100)
-	runLog := NewRunLog(t)
-	rec, callback := NewRecords(t), Function{name: "told", annotations: map[string]string{"NumberParallelRequest": "20"}}
-	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.functionsYAML(callback), Extra: runLog.jobYAML(parallel, "SlimFaas/JobCallbackFunction: told/ended")})
-	jobs := JobClient{t, c}
+	runs, kills := chaos.Size(60, 5000), chaos.Size(4, 100)
+	runLog := harness.NewRunLog(t)
+	rec, callback := harness.NewRecords(t), harness.Function{Name: "told", Annotations: map[string]string{"NumberParallelRequest": "20"}}
+	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.FunctionsYAML(callback), Extra: runLog.JobYAML(parallel, "SlimFaas/JobCallbackFunction: told/ended")})
+	jobs := harness.JobClient{T: t, Cluster: c}
 	killed := 0
 	injectFault := func() {
 		killed++
@@ -98,30 +57,30 @@ func TestChaosJobsSurviveLeaderKills(t *testing.T) {
 	}
 	for i, id := range ids {
 		want := []string{"Succeeded", "Failed"}[i%2]
-		if run := jobs.waitForRun("write", id, "Succeeded", "Failed", "Cancelled"); run.State != want || *run.ExitCode != i%2 {
+		if run := jobs.WaitForRun("write", id, "Succeeded", "Failed", "Cancelled"); run.State != want || *run.ExitCode != i%2 {
 			t.Errorf("run %d ended as %+v, want %s", i, run, want)
 		}
 		if killed < kills/2+(i+1)*(kills-kills/2)/runs {
 			injectFault()
 		}
 	}
-	starts, maxConcurrent := runLog.read(t)
+	starts, maxConcurrent := runLog.Read(t)
 	if len(starts) != runs || maxConcurrent > parallel {
-		t.Errorf("%d of %d runs began, %d at the same time", len(starts), runs, maxConcurrent)
+		t.Errorf("%d of %d runs started, up to %d concurrently", len(starts), runs, maxConcurrent)
 	}
 	for run, times := range starts {
 		if times != 1 {
-			t.Errorf("run %s began %d times", run, times)
+			t.Errorf("run %s started %d times", run, times)
 		}
 	}
-	checkAllRunsFinished(t, c, "write", runs)
+	harness.CheckAllRunsFinished(t, c, "write", runs)
 	checkRunConservation(t, c, "write")
-	if calls := waitForEmptyQueue(c, callback.name, 60*time.Second); calls.Accepted != float64(runs) || calls.Succeeded != calls.Accepted {
+	if calls := harness.WaitForEmptyQueue(c, callback.Name, 60*time.Second); calls.Accepted != float64(runs) || calls.Succeeded != calls.Accepted {
 		t.Errorf("the callback function of %d runs had these calls: %+v", runs, calls)
 	}
 	reported := map[string]string{}
-	for _, r := range rec.requests(t, callback.name) {
-		var run RunStatus
+	for _, r := range rec.Requests(t, callback.Name) {
+		var run harness.RunStatus
 		if err := json.Unmarshal([]byte(r.Body), &run); err != nil || r.Method != http.MethodPost || r.URI != "/ended" {
 			t.Errorf("it was called by %s %s with %s", r.Method, r.URI, r.Body)
 		}
@@ -140,7 +99,7 @@ func TestChaosJobsSurviveLeaderKills(t *testing.T) {
 func checkRunConservation(t *testing.T, c *cluster.Cluster, job string) (fired float64) {
 	t.Helper()
 	for _, node := range c.Queues() {
-		response, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[node]["admin"])) //nolint:noctx // it has a timeout
+		response, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[node]["admin"])) //nolint:noctx // the client has a timeout
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,7 +111,8 @@ func checkRunConservation(t *testing.T, c *cluster.Cluster, job string) (fired f
 		metric := func(name string) (n float64) {
 			_, rest, found := strings.Cut(string(text), "\nslimfaas_job_"+name+`{job="`+job+`"} `)
 			line, _, _ := strings.Cut(rest, "\n")
-			if n, err = strconv.ParseFloat(line, 64); err != nil || !found {
+			n, err = strconv.ParseFloat(line, 64)
+			if err != nil || !found {
 				t.Errorf("%s has no metric %s: %v", node, name, err)
 			}
 			return n
@@ -171,7 +131,7 @@ func checkRunConservation(t *testing.T, c *cluster.Cluster, job string) (fired f
 // More large run requests are waiting than fit into one response to the scaler. Other jobs must continue, and
 // the large runs must start when it is their turn.
 func TestLargeJobRequestsDoNotBlockOtherJobs(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	const backlog = 40 // 9 MiB in total; a response holds at most 2 MiB
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Extra: `jobs:
   large:
@@ -182,31 +142,31 @@ func TestLargeJobRequestsDoNotBlockOtherJobs(t *testing.T) {
     command: [echo, hello]
     annotations: {SlimFaas/Job: "true"}
 `})
-	jobs := JobClient{t, c}
-	jobs.waitForJob("large")
-	first := jobs.startRun("large", `{"Environments":[{"Name":"SECONDS_TO_SLEEP","Value":"600"}]}`)
-	jobs.waitForRun("large", first, "Running")
+	jobs := harness.JobClient{T: t, Cluster: c}
+	jobs.WaitForJob("large")
+	first := jobs.StartRun("large", `{"Environments":[{"Name":"SECONDS_TO_SLEEP","Value":"600"}]}`)
+	jobs.WaitForRun("large", first, "Running")
 	parts := make([]string, 2)
 	for i := range parts { // an environment variable is limited to 128 KiB
 		parts[i] = fmt.Sprintf(`{"Name":"PART_%d","Value":%q}`, i, strings.Repeat("x", 120<<10))
 	}
 	var next string
 	for i := range backlog {
-		if id := jobs.startRunWithRetry("large", `{"Environments":[`+strings.Join(parts, ",")+`]}`); i == 0 {
+		if id := jobs.StartRunWithRetry("large", `{"Environments":[`+strings.Join(parts, ",")+`]}`); i == 0 {
 			next = id
 		}
 	}
-	jobs.waitForRun("small", jobs.startRun("small", `{}`), "Succeeded")
-	if status := jobs.do(http.MethodDelete, "/job/large/"+first, "", nil); status != http.StatusOK {
+	jobs.WaitForRun("small", jobs.StartRun("small", `{}`), "Succeeded")
+	if status := jobs.Do(http.MethodDelete, "/job/large/"+first, "", nil); status != http.StatusOK {
 		t.Fatalf("deleting the first: %d", status)
 	}
-	jobs.waitForRun("large", next, "Succeeded")
+	jobs.WaitForRun("large", next, "Succeeded")
 }
 
 // A run finishes while the scaler is paused, and the scaler resumes only after the run's TTL has expired. The
 // run's result must still be reported.
 func TestRunResultSurvivesScalerOutage(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	releaseFile := filepath.Join(t.TempDir(), "wake")
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Extra: fmt.Sprintf(`jobs:
   nap:
@@ -214,46 +174,24 @@ func TestRunResultSurvivesScalerOutage(t *testing.T) {
     backoffLimit: 0
     annotations: {SlimFaas/Job: "true"}
 `, releaseFile)})
-	jobs := JobClient{t, c}
-	jobs.waitForJob("nap")
-	id := jobs.startRun("nap", `{"TtlSecondsAfterFinished":1}`)
-	run := jobs.waitForRun("nap", id, "Running")
+	jobs := harness.JobClient{T: t, Cluster: c}
+	jobs.WaitForJob("nap")
+	id := jobs.StartRun("nap", `{"TtlSecondsAfterFinished":1}`)
+	run := jobs.WaitForRun("nap", id, "Running")
 	resume := c.Pause("scaler-0")
 	if err := os.WriteFile(releaseFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c.Eventually(20*time.Second, "its process has finished", func() error {
+	c.Eventually(20*time.Second, "its process has exited", func() error {
 		if len(c.Names(run.Name)) > 0 {
-			return errNotYet
+			return harness.ErrNotYet
 		}
 		return nil
 	})
-	Sleep(2 * time.Second) // longer than the run's TTL
+	harness.Sleep(2 * time.Second) // longer than the run's TTL
 	resume()
-	if run := jobs.waitForRun("nap", id, "Succeeded", "Failed", "Cancelled"); run.State != "Failed" || *run.ExitCode != 3 || *run.Output != "rested\n" {
+	if run := jobs.WaitForRun("nap", id, "Succeeded", "Failed", "Cancelled"); run.State != "Failed" || *run.ExitCode != 3 || *run.Output != "rested\n" {
 		t.Errorf("the run finished as %+v", run)
-	}
-}
-
-// checkAllRunsFinished checks that exactly runs runs of job were accepted, that all have finished, and that
-// the queue nodes agree.
-func checkAllRunsFinished(t *testing.T, c *cluster.Cluster, job string, runs int) {
-	t.Helper()
-	c.Agreed(30 * time.Second)
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	all, err := c.Client(queueclient.Options{Name: t.Name()}).ListJobs(ctx, &wire.ListJobsRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, entry := range all.GetJobs() {
-		if entry.GetJob().GetName() != job {
-			continue
-		}
-		ended := entry.GetSucceeded() + entry.GetFailed() + entry.GetCancelled()
-		if entry.GetAccepted() != uint64(runs) || ended != entry.GetAccepted() || entry.GetQueued() != 0 || len(entry.GetBegun()) != 0 { //nolint:gosec // small
-			t.Errorf("the counts of %s are %v", job, entry)
-		}
 	}
 }
 
@@ -261,14 +199,14 @@ func checkAllRunsFinished(t *testing.T, c *cluster.Cluster, job string, runs int
 // start exactly one run. At full size the fault happens around the start of each of twenty minutes. In a
 // small run the minute has already begun.
 func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
-	LimitedParallel(t)
-	chaos := NewChaos(t)
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
 	const count = 100
-	rounds := chaos.size(2, 20)
-	runLog := NewRunLog(t)
-	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: "  {}", Extra: runLog.jobYAML(5)})
-	jobs := JobClient{t, c}
-	jobs.waitForJob("write")
+	rounds := chaos.Size(2, 20)
+	runLog := harness.NewRunLog(t)
+	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: "  {}", Extra: runLog.JobYAML(5)})
+	jobs := harness.JobClient{T: t, Cluster: c}
+	jobs.WaitForJob("write")
 	for round := range rounds {
 		leader := c.ScalerLeader(0)
 		stepDowns := func() int { return strings.Count(c.Log(leader), "no longer leading") }
@@ -280,29 +218,29 @@ func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 				resume = c.Pause(leader)
 			}
 		}
-		cron, since := scheduleDueNow()
+		cron, since := harness.ScheduleDueNow()
 		minute := time.Now().Add(10 * time.Second).Truncate(time.Minute).Add(time.Minute)
-		if chaos.full {
-			cron, since = cronForMinute(minute.UTC()), ""
+		if chaos.Full {
+			cron, since = harness.CronForMinute(minute.UTC()), ""
 		}
 		for part := range 4 {
-			if part == 2 && !chaos.full { // the leader is about to start the runs scheduled so far
+			if part == 2 && !chaos.Full { // the leader is about to start the runs scheduled so far
 				injectFault()
 			}
 			schedules := make([]string, count/4)
 			for i := range schedules {
 				schedules[i] = fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["%d","0"]}`, cron, since, round*count+part*len(schedules)+i)
 			}
-			if status := jobs.do(http.MethodPost, "/job-schedules/write", "["+strings.Join(schedules, ",")+"]", nil); status != http.StatusCreated {
+			if status := jobs.Do(http.MethodPost, "/job-schedules/write", "["+strings.Join(schedules, ",")+"]", nil); status != http.StatusCreated {
 				t.Fatalf("scheduling: %d", status)
 			}
 		}
-		if chaos.full {
-			Sleep(time.Until(minute) + chaos.randomDuration(-2*time.Second, 500*time.Millisecond))
+		if chaos.Full {
+			harness.Sleep(time.Until(minute) + chaos.RandomDuration(-2*time.Second, 500*time.Millisecond))
 			injectFault()
 		}
 		c.Eventually(3*time.Minute, "all have run", func() error {
-			if starts, _ := runLog.read(t); len(starts) < (round+1)*count {
+			if starts, _ := runLog.Read(t); len(starts) < (round+1)*count {
 				return fmt.Errorf("%d of %d have run", len(starts), (round+1)*count)
 			}
 			return nil
@@ -311,7 +249,7 @@ func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 		if round%2 == 1 {
 			c.Eventually(30*time.Second, "the old leader has stepped down", func() error {
 				if stepDowns() == before {
-					return fmt.Errorf("%s has not said so", leader)
+					return fmt.Errorf("%s has not logged it", leader)
 				}
 				return nil
 			})
@@ -322,13 +260,13 @@ func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 			RunningJobs []any
 			QueueLength int
 		}
-		jobs.do(http.MethodGet, "/jobs/status", "", &status)
+		jobs.Do(http.MethodGet, "/jobs/status", "", &status)
 		if len(status) != 1 || len(status[0].RunningJobs) > 0 || status[0].QueueLength > 0 {
 			return fmt.Errorf("the status is %+v", status)
 		}
 		return nil
 	})
-	starts, _ := runLog.read(t)
+	starts, _ := runLog.Read(t)
 	for schedule, times := range starts {
 		if times != 1 {
 			t.Errorf("schedule %s ran %d times", schedule, times)
@@ -337,13 +275,13 @@ func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 	if len(starts) != rounds*count {
 		t.Errorf("%d of %d schedules ran", len(starts), rounds*count)
 	}
-	checkAllRunsFinished(t, c, "write", rounds*count)
+	harness.CheckAllRunsFinished(t, c, "write", rounds*count)
 	if fired := checkRunConservation(t, c, "write"); fired != float64(rounds*count) {
 		t.Errorf("%v runs were fired, not %d", fired, rounds*count)
 	}
 	t.Logf("%d schedules in %d minutes, each with a leader failure", len(starts), rounds)
-	jobs.checkScheduleIdempotencyKey("write", `{"Schedule":"0 0 1 1 *"}`, func() {
+	jobs.CheckScheduleIdempotencyKey("write", `{"Schedule":"0 0 1 1 *"}`, func() {
 		c.Kill(c.QueueLeader(0))
-		waitForHealthyQueue(c, 30*time.Second)
+		harness.WaitForHealthyQueue(c, 30*time.Second)
 	})
 }

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"bytes"
@@ -14,28 +14,29 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
 // A call wakes a function, a second supervisor is refused, and killed processes are restarted. However the
 // supervisor exits, no process is left behind; after SIGKILL, the next start cleans up.
 func TestSupervisorRestartsProcessesAndLeavesNoneBehind(t *testing.T) {
-	LimitedParallel(t)
-	rec := NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Functions: rec.functionsYAML(Function{name: "hello"}, Function{name: "always", annotations: map[string]string{"ReplicasMin": "1"}})})
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: rec.FunctionsYAML(harness.Function{Name: "hello"}, harness.Function{Name: "always", Annotations: map[string]string{"ReplicasMin": "1"}})})
 	if n := c.Replicas("hello"); n != 0 {
 		t.Fatalf("%d replicas before the first call, want 0", n)
 	}
 	calls := func(function string) func() error {
 		return func() error {
 			status, body, err := c.Get(0, "/function/"+function+"/some/path?x=1")
-			return checkStatus(status, 200, body, err)
+			return harness.CheckStatus(status, 200, body, err)
 		}
 	}
 	if err := calls("hello")(); err != nil {
 		t.Fatalf("cold call: %v", err)
 	}
-	if got := rec.requests(t, "hello"); len(got) != 1 || got[0].URI != "/some/path?x=1" {
+	if got := rec.Requests(t, "hello"); len(got) != 1 || got[0].URI != "/some/path?x=1" {
 		t.Fatalf("the function saw %+v", got)
 	}
 
@@ -54,7 +55,7 @@ func TestSupervisorRestartsProcessesAndLeavesNoneBehind(t *testing.T) {
 		c.Kill(name)
 		c.Eventually(5*time.Second, name+" runs again", func() error {
 			if c.PID(name) == 0 {
-				return errNotYet
+				return harness.ErrNotYet
 			}
 			return nil
 		})
@@ -101,17 +102,17 @@ func checkHeapFloor(t *testing.T, c *cluster.Cluster) {
 // Sync calls to an awake function keep succeeding while the queue has no majority, and while all queue nodes
 // and scalers are dead. Async calls report their outcome truthfully in the meantime.
 func TestWarmCallsSurviveLossOfQueueAndScalers(t *testing.T) {
-	LimitedParallel(t)
-	rec := NewRecords(t)
-	c := cluster.Start(t, cluster.Options{NoRestart: true, Scalers: 2, Functions: rec.functionsYAML(Function{name: "hello"}, Function{name: "work"})})
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{NoRestart: true, Scalers: 2, Functions: rec.FunctionsYAML(harness.Function{Name: "hello"}, harness.Function{Name: "work"})})
 	call := func() error {
 		status, body, err := c.Get(0, "/function/hello/")
-		return checkStatus(status, 200, body, err)
+		return harness.CheckStatus(status, 200, body, err)
 	}
 	if err := call(); err != nil {
 		t.Fatal(err)
 	}
-	if a := enqueue(c, 0, "work", "0-0", ""); a.Outcome != history.OK {
+	if a := harness.Enqueue(c, 0, "work", "0-0", ""); a.Outcome != history.OK {
 		t.Fatalf("with all nodes: %+v", a)
 	}
 	stop := make(chan struct{})
@@ -140,12 +141,12 @@ func TestWarmCallsSurviveLossOfQueueAndScalers(t *testing.T) {
 	// The first call may be submitted before the leader notices, and then gets a timely "unknown". Later
 	// calls are rejected immediately.
 	start := time.Now()
-	first := enqueue(c, 0, "work", "1-0", "")
+	first := harness.Enqueue(c, 0, "work", "1-0", "")
 	if took := time.Since(start); took > 6*time.Second || first.Outcome == history.OK {
 		t.Errorf("without a majority the call got %+v after %v", first, took)
 	}
 	c.Eventually(15*time.Second, "calls are refused with outcome none", func() error {
-		if a := enqueue(c, 0, "work", "2-0", ""); a.Outcome != history.None {
+		if a := harness.Enqueue(c, 0, "work", "2-0", ""); a.Outcome != history.None {
 			return fmt.Errorf("%+v", a)
 		}
 		return nil
@@ -154,7 +155,7 @@ func TestWarmCallsSurviveLossOfQueueAndScalers(t *testing.T) {
 	for _, name := range []string{"scaler-0", "queue-0", "scaler-1", "queue-1", "queue-2"} {
 		c.Kill(name)
 	}
-	Sleep(10 * time.Second) // longer than every session, lock and election timeout
+	harness.Sleep(10 * time.Second) // longer than every session, lock and election timeout
 	stopCalls()
 	if failed != nil {
 		t.Fatalf("a warm call failed: %v", failed)

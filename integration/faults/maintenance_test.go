@@ -1,11 +1,9 @@
-package integration
+package faults
 
 import (
 	"bytes"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -13,22 +11,14 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
-
-// runEdgeCommand runs bin/edge with only the given environment.
-func runEdgeCommand(t *testing.T, env []string, args ...string) (string, error) {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "edge"), args...)
-	cmd.Env = append([]string{}, env...)
-	out, err := cmd.CombinedOutput()
-	return string(out), err
-}
 
 // runOperatorCommand runs an operator's command until it succeeds, because a scaler may still be taking the lead.
 func runOperatorCommand(t *testing.T, c *cluster.Cluster, args ...string) (out string) {
 	t.Helper()
 	c.Eventually(time.Minute, strings.Join(args, " "), func() (err error) {
-		out, err = runEdgeCommand(t, []string{"SLIMFAAS_URL=" + c.URL(0)}, args...)
+		out, err = harness.RunEdgeCommand(t, []string{"SLIMFAAS_URL=" + c.URL(0)}, args...)
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
@@ -38,9 +28,9 @@ func runOperatorCommand(t *testing.T, c *cluster.Cluster, args ...string) (out s
 }
 
 // countStarts returns how many processes of a function have listened so far.
-func countStarts(t *testing.T, rec Records, function string) (n int) {
+func countStarts(t *testing.T, rec harness.Records, function string) (n int) {
 	t.Helper()
-	for _, r := range rec.all(t, function) {
+	for _, r := range rec.All(t, function) {
 		if r.Phase == "listen" {
 			n++
 		}
@@ -49,17 +39,17 @@ func countStarts(t *testing.T, rec Records, function string) (n int) {
 }
 
 func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
-	LimitedParallel(t)
-	rec := NewRecords(t)
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
 	const idle = "TimeoutSecondBeforeSetReplicasMin"
 	state := t.TempDir()
-	c := cluster.Start(t, cluster.Options{Queues: 1, Scalers: 2, State: state, Functions: rec.functionsYAML(
-		Function{name: "store", annotations: map[string]string{"ReplicasMin": "1", "SubscribeEvents": "changed", "EventsWake": "true"}},
-		Function{name: "shop", annotations: map[string]string{"DependsOn": "store", idle: "1"}},
-		Function{name: "base", annotations: map[string]string{idle: "1"}, env: map[string]string{"START_DELAY_MS": "300"}},
-		Function{name: "top", annotations: map[string]string{"DependsOn": "base", idle: "1"}},
+	c := cluster.Start(t, cluster.Options{Queues: 1, Scalers: 2, State: state, Functions: rec.FunctionsYAML(
+		harness.Function{Name: "store", Annotations: map[string]string{"ReplicasMin": "1", "SubscribeEvents": "changed", "EventsWake": "true"}},
+		harness.Function{Name: "shop", Annotations: map[string]string{"DependsOn": "store", idle: "1"}},
+		harness.Function{Name: "base", Annotations: map[string]string{idle: "1"}, Env: map[string]string{"START_DELAY_MS": "300"}},
+		harness.Function{Name: "top", Annotations: map[string]string{"DependsOn": "base", idle: "1"}},
 	)})
-	calls := AsyncClient{t: t, c: c, rec: rec}
+	calls := harness.AsyncClient{T: t, Cluster: c, Records: rec}
 	wantPaused := func(method, path, body string, status int) {
 		t.Helper()
 		got, text, err := c.Do(0, method, path, nil, []byte(body))
@@ -72,11 +62,11 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 	running := make(chan error, 1)
 	go func() {
 		status, body, err := c.Get(0, "/function/store/?ms=3000")
-		running <- checkStatus(status, http.StatusOK, body, err)
+		running <- harness.CheckStatus(status, http.StatusOK, body, err)
 	}()
 	c.Eventually(time.Minute, "the call has begun", func() error {
-		if len(rec.requests(t, "store")) == 0 {
-			return errNotYet
+		if len(rec.Requests(t, "store")) == 0 {
+			return harness.ErrNotYet
 		}
 		return nil
 	})
@@ -86,7 +76,7 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 	}
 	starts := countStarts(t, rec, "store")
 
-	id := calls.submit("store", "waits", "", map[string]string{"SlimFaas-Max-Age": "30s"})
+	id := calls.Submit("store", "waits", "", map[string]string{"SlimFaas-Max-Age": "30s"})
 	wantPaused(http.MethodGet, "/function/store/", "", http.StatusServiceUnavailable)
 	wantPaused(http.MethodGet, "/function/shop/", "", http.StatusServiceUnavailable)
 	wantPaused(http.MethodPost, "/wake-function/store", "", http.StatusServiceUnavailable)
@@ -107,7 +97,7 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 	hookEnv := []string{
 		fmt.Sprintf("EDGE_QUEUE_API=http://127.0.0.1:%d", c.Ports()["queue-0"]["api"]), "EDGE_SECRETS_DIR=" + filepath.Join(state, "secrets"),
 	}
-	out, err := runEdgeCommand(t, hookEnv, "pre-uninstall", "--timeout", "1m")
+	out, err := harness.RunEdgeCommand(t, hookEnv, "pre-uninstall", "--timeout", "1m")
 	if err != nil || !strings.Contains(out, "store is skipped") || !strings.Contains(out, "3 functions ready") {
 		t.Fatalf("the hook: %v\n%s", err, out)
 	}
@@ -118,8 +108,8 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 				Reason string
 				Epoch  float64
 			}
-			if calls.getJSON("/explain/"+function, &e) != http.StatusOK || e.Epoch <= epochAbove || strings.Contains(e.Reason, reason) != wanted {
-				return fmt.Errorf("%w: %+v", errNotYet, e)
+			if calls.GetJSON("/explain/"+function, &e) != http.StatusOK || e.Epoch <= epochAbove || strings.Contains(e.Reason, reason) != wanted {
+				return fmt.Errorf("%w: %+v", harness.ErrNotYet, e)
 			}
 			epoch = e.Epoch
 			return nil
@@ -146,49 +136,27 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 	}
 
 	runOperatorCommand(t, c, "resume", "store")
-	if s := calls.waitForEnd(id, "Succeeded"); s.Tries != 1 {
+	if s := calls.WaitForEnd(id, "Succeeded"); s.Tries != 1 {
 		t.Errorf("the call that waited: %+v", s)
 	}
 	status, body, err := c.Get(0, "/function/shop/")
-	if err := checkStatus(status, http.StatusOK, body, err); err != nil {
+	if err := harness.CheckStatus(status, http.StatusOK, body, err); err != nil {
 		t.Errorf("after the resume: %v", err)
 	}
 }
 
-func TestUninstallHookNeverFails(t *testing.T) {
-	parallelAfterSharedCluster(t)
-	for name, env := range map[string][]string{
-		"no settings": nil,
-		"no secrets":  {"EDGE_QUEUE_API=" + brokenQueue(t), "EDGE_SECRETS_DIR=" + t.TempDir()},
-		"no queue":    {"EDGE_QUEUE_API=" + brokenQueue(t)},
-	} {
-		out, err := runEdgeCommand(t, env, "pre-uninstall", "--timeout", "300ms")
-		if err != nil || !strings.Contains(out, "The uninstall goes on") {
-			t.Errorf("%s: %v\n%s", name, err, out)
-		}
-	}
-}
-
-// brokenQueue returns the URL of a server that is not a queue node.
-func brokenQueue(t *testing.T) string {
-	t.Helper()
-	server := httptest.NewServer(http.NotFoundHandler())
-	t.Cleanup(server.Close)
-	return server.URL
-}
-
 func TestScalerStartedWithoutMajorityStillWakesAndHonorsPauses(t *testing.T) {
-	LimitedParallel(t)
-	rec := NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Functions: rec.functionsYAML(
-		Function{name: "paused", annotations: map[string]string{"ReplicasMin": "1"}}, Function{name: "cold"},
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: rec.FunctionsYAML(
+		harness.Function{Name: "paused", Annotations: map[string]string{"ReplicasMin": "1"}}, harness.Function{Name: "cold"},
 	)})
 	runOperatorCommand(t, c, "pause", "paused")
 	defer c.Pause("queue-1")()
 	defer c.Pause("queue-2")()
 	c.Kill("scaler-0")
 	status, body, err := c.Get(0, "/function/cold/")
-	if err := checkStatus(status, http.StatusOK, body, err); err != nil {
+	if err := harness.CheckStatus(status, http.StatusOK, body, err); err != nil {
 		t.Errorf("a cold call: %v", err)
 	}
 	if n := c.Replicas("paused"); n > 0 {

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"fmt"
@@ -10,14 +10,15 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // A trigger asks for 8 replicas, and then the /metrics page that it reads fails in several ways. The function
 // must keep its replicas, and /explain must report why the value is unknown. When the page reports a lower
 // value, the function scales down.
 func TestChaosFailingMetricsSourceCausesNoScaleDown(t *testing.T) {
-	LimitedParallel(t)
-	chaos := NewChaos(t)
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
 	const function = "metered"
 	serveWork := func(work int) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, "work %d\n", work) }
@@ -26,16 +27,16 @@ func TestChaosFailingMetricsSourceCausesNoScaleDown(t *testing.T) {
 	handler.Store(new(serveWork(40)))
 	metrics := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*handler.Load())(w, r) }))
 	t.Cleanup(metrics.Close)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: NewRecords(t).functionsYAML(Function{name: function, annotations: map[string]string{
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: function, Annotations: map[string]string{
 		"Scale": `{"ReplicaMax":16,"ScrapeIntervalMilliseconds":1000,"Sources":[{"Name":"work","Url":"` + metrics.URL + `/metrics"}],
 			"Triggers":[{"Source":"work","Query":"max(work)","Threshold":5}],"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`,
 	}})})
-	load := NewCallerPool(c, 1, function, 200)
-	load.resize(2) // so that the function stays awake
-	waitForReplicas(c, function, exactly(8))
+	load := harness.NewCallerPool(c, 1, function, 200)
+	load.Resize(2) // so that the function stays awake
+	harness.WaitForReplicas(c, function, harness.Exactly(8))
 
 	faultDuration := 8 * time.Second // treating unknown as zero would scale down after 5 s
-	if chaos.full {
+	if chaos.Full {
 		faultDuration = 2 * time.Minute
 	}
 	for _, fault := range []struct {
@@ -49,19 +50,19 @@ func TestChaosFailingMetricsSourceCausesNoScaleDown(t *testing.T) {
 	} {
 		handler.Store(&fault.handler)
 		c.Eventually(time.Minute, "explain reports that /metrics "+fault.name, func() error {
-			explanation, err := explainScaling(c, 0, function)
+			explanation, err := harness.ExplainScaling(c, 0, function)
 			if err == nil && !strings.Contains(explanation.Scaling.Signals[0].Unknown, fault.wantReason) {
 				err = fmt.Errorf("%+v", explanation.Scaling)
 			}
 			return err
 		})
-		for since := time.Now(); time.Since(since) < faultDuration; Sleep(50 * time.Millisecond) {
+		for since := time.Now(); time.Since(since) < faultDuration; harness.Sleep(50 * time.Millisecond) {
 			if n := c.Replicas(function); n < 8 {
 				t.Fatalf("/metrics %s: the function has %d replicas, and it had 8", fault.name, n)
 			}
 		}
 	}
 	handler.Store(new(serveWork(10)))
-	waitForReplicas(c, function, exactly(2))
-	load.stopAndCheck(t, "calls")
+	harness.WaitForReplicas(c, function, harness.Exactly(2))
+	load.StopAndCheck(t, "calls")
 }

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"fmt"
@@ -13,45 +13,46 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
 // busyFunctions returns functions that serve two calls at a time and reject any more with 429 or 503.
-func busyFunctions() []Function {
+func busyFunctions() []harness.Function {
 	awake := map[string]string{"ReplicasMin": "1"}
-	return []Function{
-		{name: "says429", annotations: awake, env: map[string]string{"TAKES": "2", "BUSY": "429"}},
-		{name: "says429-after", annotations: awake, env: map[string]string{"TAKES": "2", "BUSY": "429", "AFTER": "1"}},
-		{name: "says503", annotations: awake, env: map[string]string{"TAKES": "2", "BUSY": "503"}},
+	return []harness.Function{
+		{Name: "says429", Annotations: awake, Env: map[string]string{"TAKES": "2", "BUSY": "429"}},
+		{Name: "says429-after", Annotations: awake, Env: map[string]string{"TAKES": "2", "BUSY": "429", "AFTER": "1"}},
+		{Name: "says503", Annotations: awake, Env: map[string]string{"TAKES": "2", "BUSY": "503"}},
 	}
 }
 
 // Async calls to a function that serves two calls at a time all succeed with one attempt each, about as fast
 // as two callers that call it directly. With SLIMFAAS_FULL=1, each function in turn gets 1,000 calls.
 func TestOverloadedFunctionLosesNoAsyncCall(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	full := os.Getenv("SLIMFAAS_FULL") != ""
-	rec := NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Functions: rec.functionsYAML(busyFunctions()...)})
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: rec.FunctionsYAML(busyFunctions()...)})
 	calls := 80
 	if full {
 		calls = 1000
 	}
 	for _, f := range busyFunctions() {
-		t.Run(f.name, func(t *testing.T) {
+		t.Run(f.Name, func(t *testing.T) {
 			if !full {
 				t.Parallel()
 			}
-			async := AsyncClient{t, c.With(t), rec, f.name}
-			waitForReadyReplicas(async.c, async.function, 1)
-			direct := timeDirectCalls(t, rec.all(t, async.function)[0].URI, calls)
+			async := harness.AsyncClient{T: t, Cluster: c.With(t), Records: rec, Function: f.Name}
+			harness.WaitForReadyReplicas(async.Cluster, async.Function, 1)
+			direct := timeDirectCalls(t, rec.All(t, async.Function)[0].URI, calls)
 			took := timeAsyncCalls(async, calls)
 			ratio := took.Seconds() / direct.Seconds()
 			t.Logf("%d calls: %s through the queue, %s by two direct callers: %.2f", calls, took, direct, ratio)
 			if full && ratio > 1.3 { // otherwise parallel tests distort the times
 				t.Errorf("%d async calls took %s, and two direct callers needed %s", calls, took, direct)
 			}
-			async.waitForCounts(async.function, history.Counts{Accepted: float64(calls), Succeeded: float64(calls)})
+			async.WaitForCounts(async.Function, history.Counts{Accepted: float64(calls), Succeeded: float64(calls)})
 		})
 	}
 }
@@ -72,7 +73,7 @@ async def app(scope, receive, send):
 // uvicorn's limit counts connections, including idle ones, and it also rejects health checks. The replica is
 // therefore unready from time to time, and its calls have to wait.
 func TestUvicornWithConcurrencyLimitLosesNoCall(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	const python = "/usr/bin/python3"
 	if err := exec.CommandContext(t.Context(), python, "-c", "import uvicorn").Run(); err != nil {
 		t.Skip("needs Debian's package python3-uvicorn")
@@ -86,11 +87,11 @@ func TestUvicornWithConcurrencyLimitLosesNoCall(t *testing.T) {
     annotations: {SlimFaas/Function: "true", SlimFaas/ReplicasMin: "1"}
     health: {path: /health}
 `, python, dir)})
-	async := AsyncClient{t, c, Records{}, "few"}
-	waitForReadyReplicas(c, async.function, 1)
+	async := harness.AsyncClient{T: t, Cluster: c, Records: harness.Records{}, Function: "few"}
+	harness.WaitForReadyReplicas(c, async.Function, 1)
 	const calls = 16
 	t.Logf("%d calls took %s", calls, timeAsyncCalls(async, calls))
-	async.waitForCounts(async.function, history.Counts{Accepted: calls, Succeeded: calls})
+	async.WaitForCounts(async.Function, history.Counts{Accepted: calls, Succeeded: calls})
 }
 
 // timeDirectCalls returns how long two sequential callers need to make the calls directly to the function.
@@ -120,34 +121,34 @@ func timeDirectCalls(t *testing.T, address string, calls int) time.Duration {
 
 // timeAsyncCalls returns the time from submitting the first async call until the last has finished. It also
 // checks that /explain reports the reduced concurrency in the meantime.
-func timeAsyncCalls(async AsyncClient, calls int) time.Duration {
-	async.t.Helper()
+func timeAsyncCalls(async harness.AsyncClient, calls int) time.Duration {
+	async.T.Helper()
 	start := time.Now()
 	var senders sync.WaitGroup
 	for i := range 8 {
 		senders.Go(func() {
 			for n := i; n < calls; n += 8 {
-				if status, id, p := async.send(async.function, fmt.Sprint(n), "&ms=50", nil); status != http.StatusAccepted || id == "" {
-					async.t.Errorf("call %d: %d %+v", n, status, p)
+				if status, id, p := async.Send(async.Function, fmt.Sprint(n), "&ms=50", nil); status != http.StatusAccepted || id == "" {
+					async.T.Errorf("call %d: %d %+v", n, status, p)
 				}
 			}
 		})
 	}
 	senders.Wait()
 	explained := false
-	async.c.Eventually(3*time.Minute, "all calls have finished", func() error {
+	async.Cluster.Eventually(3*time.Minute, "all calls have finished", func() error {
 		if !explained {
-			_, text, err := async.c.Get(0, "/explain/"+async.function)
+			_, text, err := async.Cluster.Get(0, "/explain/"+async.Function)
 			explained = err == nil && strings.Contains(string(text), ` at once, because it answered `)
 		}
-		if counts := async.counts(async.function); counts.Succeeded+counts.Dead < float64(calls) {
+		if counts := async.Counts(async.Function); counts.Succeeded+counts.Dead < float64(calls) {
 			return fmt.Errorf("%+v", counts)
 		}
 		return nil
 	})
 	took := time.Since(start)
 	if !explained {
-		async.t.Errorf("/explain did not say why %s gets fewer concurrent calls", async.function)
+		async.T.Errorf("/explain did not say why %s gets fewer concurrent calls", async.Function)
 	}
 	return took
 }

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"context"
@@ -7,67 +7,18 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
-
-// Chaos holds the random source and the size of a fault test (see docs/develop/testing.md).
-//
-// The seed is logged, and SEED=n repeats the same random choices, although the processes may still behave
-// differently. Tests are small by default. With SLIMFAAS_FULL=1, which `make chaos` sets, they run at full
-// size without the race detector and also enforce their time limits. CHAOS_PERCENT scales the full size.
-type Chaos struct {
-	*rand.Rand
-	full bool // whether the test runs at full size
-}
-
-// NewChaos returns a Chaos configured from the environment.
-func NewChaos(t *testing.T) Chaos {
-	t.Helper()
-	seed := rand.Uint64()
-	if given, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
-		seed = given
-	}
-	full := os.Getenv("SLIMFAAS_FULL") == "1"
-	t.Logf("SEED=%d full=%v", seed, full)
-	return Chaos{rand.New(rand.NewPCG(seed, 1)), full}
-}
-
-// size returns small in a normal run, and full, scaled by CHAOS_PERCENT, in a full-size run.
-func (c Chaos) size(small, full int) int {
-	if !c.full {
-		return small
-	}
-	if percent, err := strconv.Atoi(os.Getenv("CHAOS_PERCENT")); err == nil {
-		return max(1, full*percent/100)
-	}
-	return full
-}
-
-// randomDuration returns a random duration from a to b inclusive.
-func (c Chaos) randomDuration(a, b time.Duration) time.Duration {
-	return a + time.Duration(c.Int64N(int64(b-a)+1))
-}
-
-// checkDuration logs a measured duration. If it exceeds want, the test fails, but only in a full-size run,
-// where neither other tests nor the race detector distort the result.
-func (c Chaos) checkDuration(t *testing.T, what string, got, want time.Duration) {
-	t.Helper()
-	t.Logf("figure %s %v (want ≤ %v)", what, got.Round(time.Millisecond), want)
-	if c.full && got > want {
-		t.Errorf("%s took %v, want ≤ %v", what, got.Round(time.Millisecond), want)
-	}
-}
 
 // loadCounter numbers the names that newUndeliveredFunction returns.
 var loadCounter atomic.Int64
@@ -157,7 +108,7 @@ func (l *queueLoad) startStaleReadProbe(node string) (stop func()) {
 				if k := l.lastAccepted.Load(); k != nil {
 					l.readKey(ctx, clientID, k, 200*time.Millisecond, func(ctx context.Context) (*wire.Call, error) { return n.GetCall(ctx, []byte(k.id)) })
 				}
-				Sleep(5 * time.Millisecond)
+				harness.Sleep(5 * time.Millisecond)
 			}
 		})
 	}
@@ -329,7 +280,7 @@ func (l *queueLoad) waitForAck(after time.Duration, limit time.Duration) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if len(l.ackTimes) == 0 || l.ackTimes[len(l.ackTimes)-1] <= after {
-			return errNotYet
+			return harness.ErrNotYet
 		}
 		return nil
 	})

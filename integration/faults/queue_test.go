@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -25,9 +26,9 @@ var keepAllHistoryEnv = []string{"QUEUE_HISTORY_AGE=24h", "QUEUE_HISTORY_COUNT=0
 // TestChaosQueue injects one type of queue fault after another, each under its own load. In a small run the
 // subtests share a cluster. Labels such as Q1 refer to the faults in docs/develop/testing.md.
 func TestChaosQueue(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	start := func(t *testing.T) *cluster.Cluster {
-		return cluster.Start(t, cluster.Options{Functions: NewRecords(t).functionsYAML(Function{name: "other"}), Env: keepAllHistoryEnv})
+		return cluster.Start(t, cluster.Options{Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}), Env: keepAllHistoryEnv})
 	}
 	clusterFor := start
 	if os.Getenv("SLIMFAAS_FULL") == "" {
@@ -48,91 +49,72 @@ func TestChaosQueue(t *testing.T) {
 
 // loadRate returns the operations per second of the queue load: the documented rate at full size, and
 // otherwise a rate that the race detector can sustain.
-func (chaos Chaos) loadRate() int {
-	if chaos.full {
+func loadRate(chaos harness.Chaos) int {
+	if chaos.Full {
 		return 1200
 	}
 	return 300
 }
 
-// waitForHealthyQueue waits until all queue nodes are running and follow one leader. It returns the leader's
-// view of the cluster.
-func waitForHealthyQueue(c *cluster.Cluster, limit time.Duration) *wire.ClusterResponse {
-	var info *wire.ClusterResponse
-	c.Eventually(limit, "all queue nodes run and follow one leader", func() (err error) {
-		info, err = c.Settled()
-		return err
-	})
-	return info
-}
-
-// killAll sends SIGKILL to the named processes without waiting in between.
-func killAll(t *testing.T, c *cluster.Cluster, names ...string) {
-	t.Helper()
-	for _, name := range names {
-		c.Signal(name, syscall.SIGKILL) // Signal rejects pid 0, which would kill our own process group
-	}
-}
-
 // testLeaderKilled repeatedly kills the leader under 32 writers and 16 readers.
 func testLeaderKilled(t *testing.T, c *cluster.Cluster) {
-	chaos := NewChaos(t)
-	load := startQueueLoad(t, c, 32, 16, chaos.loadRate())
+	chaos := harness.NewChaos(t)
+	load := startQueueLoad(t, c, 32, 16, loadRate(chaos))
 	var gaps []time.Duration
-	for range chaos.size(2, 200) {
-		leader := waitForHealthyQueue(c, 20*time.Second).GetLeader()
-		Sleep(chaos.randomDuration(300*time.Millisecond, 1200*time.Millisecond)) // load before the fault
+	for range chaos.Size(2, 200) {
+		leader := harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader()
+		harness.Sleep(chaos.RandomDuration(300*time.Millisecond, 1200*time.Millisecond)) // load before the fault
 		at := load.rec.Now()
-		killAll(t, c, leader)
-		waitForHealthyQueue(c, 20*time.Second)
+		harness.KillAll(t, c, leader)
+		harness.WaitForHealthyQueue(c, 20*time.Second)
 		load.waitForAck(load.rec.Now(), 10*time.Second)
 		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
 	}
-	chaos.checkDuration(t, "q1_write_gap_p50", testkit.Percentile(gaps, 50), 1500*time.Millisecond)
-	chaos.checkDuration(t, "q1_write_gap_p99", testkit.Percentile(gaps, 99), 3*time.Second)
+	chaos.CheckDuration(t, "q1_write_gap_p50", testkit.Percentile(gaps, 50), 1500*time.Millisecond)
+	chaos.CheckDuration(t, "q1_write_gap_p99", testkit.Percentile(gaps, 99), 3*time.Second)
 	load.stopAndVerify()
 }
 
 // testNodesKilled kills one random node, then two, then all three.
 func testNodesKilled(t *testing.T, c *cluster.Cluster) {
-	chaos := NewChaos(t)
-	load := startQueueLoad(t, c, 32, 16, chaos.loadRate())
-	for _, part := range []struct{ victims, runs int }{{1, chaos.size(1, 200)}, {2, chaos.size(1, 50)}, {3, chaos.size(1, 50)}} {
+	chaos := harness.NewChaos(t)
+	load := startQueueLoad(t, c, 32, 16, loadRate(chaos))
+	for _, part := range []struct{ victims, runs int }{{1, chaos.Size(1, 200)}, {2, chaos.Size(1, 50)}, {3, chaos.Size(1, 50)}} {
 		var recoveryTimes []time.Duration
 		for range part.runs {
-			waitForHealthyQueue(c, 30*time.Second)
-			Sleep(chaos.randomDuration(200*time.Millisecond, time.Second))
+			harness.WaitForHealthyQueue(c, 30*time.Second)
+			harness.Sleep(chaos.RandomDuration(200*time.Millisecond, time.Second))
 			var names []string
 			for _, i := range chaos.Perm(3)[:part.victims] {
 				names = append(names, c.Queues()[i])
 			}
 			at := load.rec.Now()
-			killAll(t, c, names...)
-			waitForHealthyQueue(c, 30*time.Second)
+			harness.KillAll(t, c, names...)
+			harness.WaitForHealthyQueue(c, 30*time.Second)
 			load.waitForAck(load.rec.Now(), 10*time.Second)
 			recoveryTimes = append(recoveryTimes, load.rec.Now()-at)
 		}
-		chaos.checkDuration(t, fmt.Sprintf("q2_ready_after_%d_killed_max", part.victims), testkit.Percentile(recoveryTimes, 100), 10*time.Second)
+		chaos.CheckDuration(t, fmt.Sprintf("q2_ready_after_%d_killed_max", part.victims), testkit.Percentile(recoveryTimes, 100), 10*time.Second)
 	}
 	load.stopAndVerify()
 }
 
 // testLeaderPaused pauses the leader with SIGSTOP. After resuming, it must not serve stale reads.
 func testLeaderPaused(t *testing.T, c *cluster.Cluster) {
-	chaos := NewChaos(t)
-	load := startQueueLoad(t, c, 16, 8, chaos.loadRate())
+	chaos := harness.NewChaos(t)
+	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
 	longest := 4 * time.Second
-	if chaos.full {
+	if chaos.Full {
 		longest = 15 * time.Second
 	}
-	for range chaos.size(2, 100) {
-		leader := waitForHealthyQueue(c, 20*time.Second).GetLeader()
-		Sleep(chaos.randomDuration(100*time.Millisecond, 500*time.Millisecond))
+	for range chaos.Size(2, 100) {
+		leader := harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader()
+		harness.Sleep(chaos.RandomDuration(100*time.Millisecond, 500*time.Millisecond))
 		stop := load.startStaleReadProbe(leader)
 		resume := c.Pause(leader)
-		Sleep(chaos.randomDuration(time.Second, longest))
+		harness.Sleep(chaos.RandomDuration(time.Second, longest))
 		resume()
-		waitForHealthyQueue(c, 20*time.Second)
+		harness.WaitForHealthyQueue(c, 20*time.Second)
 		stop()
 	}
 	load.waitForAck(load.rec.Now(), 10*time.Second)
@@ -144,7 +126,7 @@ func startWithRaftNet(t *testing.T) (*cluster.Cluster, *cluster.RaftNet) {
 	t.Helper()
 	network := cluster.NewRaftNet(t, 3)
 	c := cluster.New(t, cluster.Options{
-		Functions: NewRecords(t).functionsYAML(Function{name: "other"}), Prelude: map[string]string{"queue": network.Prelude()}, Env: keepAllHistoryEnv,
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}), Prelude: map[string]string{"queue": network.Prelude()}, Env: keepAllHistoryEnv,
 	})
 	network.Attach(c)
 	c.Run()
@@ -154,16 +136,16 @@ func startWithRaftNet(t *testing.T) (*cluster.Cluster, *cluster.RaftNet) {
 // TestChaosQ4Partitions isolates the leader, cuts links in one direction, cuts the link between two of the
 // three nodes, and finally flaps the network.
 func TestChaosQ4Partitions(t *testing.T) {
-	LimitedParallel(t)
-	chaos := NewChaos(t)
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
 	c, network := startWithRaftNet(t)
-	load := startQueueLoad(t, c, 16, 8, chaos.loadRate())
+	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
 
 	var gaps, acknowledged []time.Duration
-	for range chaos.size(1, 100) {
-		before := waitForHealthyQueue(c, 20*time.Second)
+	for range chaos.Size(1, 100) {
+		before := harness.WaitForHealthyQueue(c, 20*time.Second)
 		leader := before.GetLeader()
-		Sleep(chaos.randomDuration(100*time.Millisecond, 500*time.Millisecond))
+		harness.Sleep(chaos.RandomDuration(100*time.Millisecond, 500*time.Millisecond))
 		stop := load.startStaleReadProbe(leader)
 		at := load.rec.Now()
 		network.Isolate(leader)
@@ -177,18 +159,18 @@ func TestChaosQ4Partitions(t *testing.T) {
 			}
 		}
 		network.Heal()
-		after := waitForHealthyQueue(c, 20*time.Second)
+		after := harness.WaitForHealthyQueue(c, 20*time.Second)
 		stop()
 		if after.GetTerm() > maxTerm+1 {
-			t.Errorf("the term rose from %d to %d by the healing, want at most one", maxTerm, after.GetTerm())
+			t.Errorf("the term rose from %d to %d after the partition healed, want at most one", maxTerm, after.GetTerm())
 		}
 	}
-	chaos.checkDuration(t, "q4_isolated_leader_acknowledges_max", testkit.Percentile(acknowledged, 100), time.Second)
-	chaos.checkDuration(t, "q4_write_gap_max", testkit.Percentile(gaps, 100), 3*time.Second)
+	chaos.CheckDuration(t, "q4_isolated_leader_acknowledges_max", testkit.Percentile(acknowledged, 100), time.Second)
+	chaos.CheckDuration(t, "q4_write_gap_max", testkit.Percentile(gaps, 100), 3*time.Second)
 
 	gaps = nil
-	for range chaos.size(2, 100) { // about 50 in each direction
-		leader := waitForHealthyQueue(c, 20*time.Second).GetLeader()
+	for range chaos.Size(2, 100) { // about 50 in each direction
+		leader := harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader()
 		other := c.Queues()[chaos.IntN(3)]
 		for other == leader {
 			other = c.Queues()[chaos.IntN(3)]
@@ -199,35 +181,35 @@ func TestChaosQ4Partitions(t *testing.T) {
 		} else {
 			network.Cut(other, leader)
 		}
-		Sleep(chaos.randomDuration(time.Second, 2*time.Second))
+		harness.Sleep(chaos.RandomDuration(time.Second, 2*time.Second))
 		load.waitForAck(load.rec.Now(), 10*time.Second)
 		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
 		network.Heal()
 	}
-	chaos.checkDuration(t, "q4_one_way_write_gap_max", testkit.Percentile(gaps, 100), 3*time.Second)
+	chaos.CheckDuration(t, "q4_one_way_write_gap_max", testkit.Percentile(gaps, 100), 3*time.Second)
 
 	gaps = nil
-	for range chaos.size(1, 50) {
-		waitForHealthyQueue(c, 20*time.Second)
+	for range chaos.Size(1, 50) {
+		harness.WaitForHealthyQueue(c, 20*time.Second)
 		order := chaos.Perm(3)
 		a, b := c.Queues()[order[0]], c.Queues()[order[1]]
 		at := load.rec.Now()
 		network.Cut(a, b)
 		network.Cut(b, a)
-		Sleep(chaos.randomDuration(2*time.Second, 3*time.Second))
+		harness.Sleep(chaos.RandomDuration(2*time.Second, 3*time.Second))
 		load.waitForAck(load.rec.Now(), 10*time.Second)
 		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
 		network.Heal()
 	}
-	chaos.checkDuration(t, "q4_bridge_write_gap_max", testkit.Percentile(gaps, 100), 3*time.Second)
+	chaos.CheckDuration(t, "q4_bridge_write_gap_max", testkit.Percentile(gaps, 100), 3*time.Second)
 
-	for range chaos.size(2, 120) { // 1 Hz
+	for range chaos.Size(2, 120) { // flap once a second
 		network.Isolate(c.Queues()[chaos.IntN(3)])
-		Sleep(500 * time.Millisecond)
+		harness.Sleep(500 * time.Millisecond)
 		network.Heal()
-		Sleep(500 * time.Millisecond)
+		harness.Sleep(500 * time.Millisecond)
 	}
-	waitForHealthyQueue(c, 20*time.Second)
+	harness.WaitForHealthyQueue(c, 20*time.Second)
 	load.waitForAck(load.rec.Now(), 10*time.Second)
 	load.stopAndVerify()
 }
@@ -254,7 +236,7 @@ func timeOfLastAck(t *testing.T, load *queueLoad, node string, during time.Durat
 				} else {
 					k.outcomeUnknown.Store(true) // it may have been replicated before the cut
 				}
-				Sleep(10 * time.Millisecond)
+				harness.Sleep(10 * time.Millisecond)
 			}
 		})
 	}
@@ -265,7 +247,7 @@ func timeOfLastAck(t *testing.T, load *queueLoad, node string, during time.Durat
 // testRollingRestart sends SIGTERM to each node in turn under load. A client with a timeout of 3 s must never
 // fail.
 func testRollingRestart(t *testing.T, c *cluster.Cluster) {
-	chaos := NewChaos(t)
+	chaos := harness.NewChaos(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	load := startQueueLoad(t, c, 1, 1, 20) // only for verification; the measured load is below
@@ -291,25 +273,25 @@ func testRollingRestart(t *testing.T, c *cluster.Cluster) {
 					load.mu.Lock()
 					load.ackTimes = append(load.ackTimes, load.rec.Now())
 					load.mu.Unlock()
-					Sleep(20 * time.Millisecond)
+					harness.Sleep(20 * time.Millisecond)
 				}
 			})
 		}
 	}
 	var gaps []time.Duration
-	for range chaos.size(1, 20) {
+	for range chaos.Size(1, 20) {
 		for _, name := range c.Queues() {
-			waitForHealthyQueue(c, 20*time.Second)
-			Sleep(500 * time.Millisecond)
+			harness.WaitForHealthyQueue(c, 20*time.Second)
+			harness.Sleep(500 * time.Millisecond)
 			pid, at := c.PID(name), load.rec.Now()
 			c.Signal(name, syscall.SIGTERM)
 			c.Eventually(20*time.Second, name+" has started again", func() error {
 				if now := c.PID(name); now == 0 || now == pid {
-					return errNotYet
+					return harness.ErrNotYet
 				}
 				return nil
 			})
-			waitForHealthyQueue(c, 20*time.Second)
+			harness.WaitForHealthyQueue(c, 20*time.Second)
 			load.waitForAck(load.rec.Now(), 10*time.Second)
 			gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
 		}
@@ -317,20 +299,20 @@ func testRollingRestart(t *testing.T, c *cluster.Cluster) {
 	cancel()
 	wg.Wait()
 	t.Logf("%d writes, %d failed", calls.Load(), failed.Load())
-	chaos.checkDuration(t, "q14_write_gap_p99", testkit.Percentile(gaps, 99), 500*time.Millisecond)
+	chaos.CheckDuration(t, "q14_write_gap_p99", testkit.Percentile(gaps, 99), 500*time.Millisecond)
 	load.stopAndVerify()
 }
 
 // testRetryAfterUnknownOutcome lets clients time out after milliseconds and retry with the same id while
 // leaders are killed. Each id must be stored exactly once.
 func testRetryAfterUnknownOutcome(t *testing.T, c *cluster.Cluster) {
-	chaos := NewChaos(t)
+	chaos := harness.NewChaos(t)
 	const clients = 16
-	function, calls := newUndeliveredFunction(), int64(chaos.size(200, 10_000))
+	function, calls := newUndeliveredFunction(), int64(chaos.Size(200, 10_000))
 	var ledger history.Ledger
 	var next, unknown, repeated atomic.Int64
 	var wg sync.WaitGroup
-	before := waitForHealthyQueue(c, 20*time.Second)
+	before := harness.WaitForHealthyQueue(c, 20*time.Second)
 	for range clients {
 		client := c.Client(queueclient.Options{Name: "hasty"})
 		random := chaos.Uint64()
@@ -366,8 +348,8 @@ func testRetryAfterUnknownOutcome(t *testing.T, c *cluster.Cluster) {
 	for kills := 0; ; kills++ {
 		select {
 		case <-done:
-		case <-time.After(chaos.randomDuration(time.Second, 3*time.Second)):
-			killAll(t, c, waitForHealthyQueue(c, 20*time.Second).GetLeader())
+		case <-time.After(chaos.RandomDuration(time.Second, 3*time.Second)):
+			harness.KillAll(t, c, harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader())
 			continue
 		}
 		t.Logf("%d kills from term %d on", kills, before.GetTerm())
@@ -385,7 +367,7 @@ func testRetryAfterUnknownOutcome(t *testing.T, c *cluster.Cluster) {
 		}
 	}
 	report := history.Check(ledger.Attempts(), seen)
-	t.Logf("%v; %d unknown responds, %d repeats recognised", report, unknown.Load(), repeated.Load())
+	t.Logf("%v; %d unknown outcomes, %d repeats recognised", report, unknown.Load(), repeated.Load())
 	if err := report.Err(); err != nil {
 		t.Error(err)
 	}

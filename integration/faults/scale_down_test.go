@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"bufio"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 const (
@@ -23,12 +24,12 @@ const (
 // Functions scale between 8 and 2 replicas as their load changes. No call may fail and no WebSocket may
 // break.
 func TestChaosScaleDownInterruptsNoCall(t *testing.T) {
-	LimitedParallel(t)
-	chaos := NewChaos(t)
-	rec := NewRecords(t)
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
+	rec := harness.NewRecords(t)
 	rules := map[string]string{"Scale": shrinkRules}
 	c := cluster.Start(t, cluster.Options{
-		Edges: 2, Queues: 1, Functions: rec.functionsYAML(Function{name: "mixed", annotations: rules}, Function{name: "single", annotations: rules}),
+		Edges: 2, Queues: 1, Functions: rec.FunctionsYAML(harness.Function{Name: "mixed", Annotations: rules}, harness.Function{Name: "single", Annotations: rules}),
 	})
 	t.Run("parallel", func(t *testing.T) { // returns when its parallel subtests have finished
 		t.Run("long calls and sockets", func(t *testing.T) {
@@ -41,86 +42,72 @@ func TestChaosScaleDownInterruptsNoCall(t *testing.T) {
 		})
 	})
 	for _, function := range []string{"mixed", "single"} {
-		if cut := rec.interrupted(t, function); len(cut) > 0 {
+		if cut := rec.Interrupted(t, function); len(cut) > 0 {
 			t.Errorf("%d calls of %s were interrupted: %+v", len(cut), function, cut[0])
 		}
 	}
 }
 
-// waitForReplicas waits until ok accepts the number of the function's running processes.
-func waitForReplicas(c *cluster.Cluster, function string, ok func(n int) bool) {
-	c.Eventually(2*time.Minute, "the replicas of "+function, func() error {
-		if n := c.Replicas(function); !ok(n) {
-			explanation, err := explainScaling(c, 0, function)
-			return fmt.Errorf("it has %d: %s, %+v %w", n, explanation.Reason, explanation.Scaling, err)
-		}
-		return nil
-	})
-}
-
-// exactly returns a predicate that accepts only n.
-func exactly(n int) func(int) bool { return func(got int) bool { return got == n } }
-
-func testScaleDownWithLongCalls(t *testing.T, c *cluster.Cluster, chaos Chaos) {
-	rounds, longest := chaos.size(1, 20), 4*time.Second
-	if chaos.full {
+func testScaleDownWithLongCalls(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
+	rounds, longest := chaos.Size(1, 20), 4*time.Second
+	if chaos.Full {
 		longest = 20 * time.Second
 	}
 	randomLength := func() time.Duration { return longest/4 + rand.N(longest*3/4) }
-	short, long, sockets := NewCallerPool(c, 2, "mixed", 500), &CallerPool{}, &CallerPool{}
-	long.call = func(caller int) error {
+	short, long, sockets := harness.NewCallerPool(c, 2, "mixed", 500), &harness.CallerPool{}, &harness.CallerPool{}
+	long.Call = func(caller int) error {
 		status, body, err := c.Get(caller%2, fmt.Sprintf("/function/mixed/?ms=%d", randomLength().Milliseconds()))
-		return checkStatus(status, 200, body, err)
+		return harness.CheckStatus(status, 200, body, err)
 	}
-	sockets.call = func(caller int) error { return echoOverWebSocket(c.URL(caller%2), "mixed", randomLength()) }
-	long.resize(3)
-	sockets.resize(3)
+	sockets.Call = func(caller int) error { return echoOverWebSocket(c.URL(caller%2), "mixed", randomLength()) }
+	long.Resize(3)
+	sockets.Resize(3)
 	for range rounds {
-		short.resize(maxReplicas*8 - 6)
-		waitForReplicas(c, "mixed", exactly(maxReplicas))
-		short.resize(4)
-		waitForReplicas(c, "mixed", exactly(minReplicas))
+		short.Resize(maxReplicas*8 - 6)
+		harness.WaitForReplicas(c, "mixed", harness.Exactly(maxReplicas))
+		short.Resize(4)
+		harness.WaitForReplicas(c, "mixed", harness.Exactly(minReplicas))
 	}
-	short.stopAndCheck(t, "short calls")
-	long.stopAndCheck(t, "long calls")
-	sockets.stopAndCheck(t, "sockets")
+	short.StopAndCheck(t, "short calls")
+	long.StopAndCheck(t, "long calls")
+	sockets.StopAndCheck(t, "sockets")
 }
 
 // testScaleDownDuringVeryLongCall keeps one call open while the function scales up and down. The call must
 // not delay the stop of other replicas.
-func testScaleDownDuringVeryLongCall(t *testing.T, c *cluster.Cluster, chaos Chaos) {
+func testScaleDownDuringVeryLongCall(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	callLength := 20 * time.Second
-	if chaos.full {
+	if chaos.Full {
 		callLength = 10 * time.Minute
 	}
-	short := NewCallerPool(c, 2, "single", 200)
-	short.resize(maxReplicas * 8)
-	waitForReplicas(c, "single", exactly(maxReplicas))
+	short := harness.NewCallerPool(c, 2, "single", 200)
+	short.Resize(maxReplicas * 8)
+	harness.WaitForReplicas(c, "single", harness.Exactly(maxReplicas))
 	longCallErr, start := make(chan error, 1), time.Now()
 	go func() {
 		client := http.Client{Transport: cluster.Client.Transport} // cluster.Client's timeout is too short
 		resp, err := client.Get(fmt.Sprintf("%s/function/single/?stream=%d&every=1000", c.URL(1), callLength/time.Second))
 		if err == nil {
 			_, err = io.Copy(io.Discard, resp.Body)
-			err = errors.Join(err, resp.Body.Close(), checkStatus(resp.StatusCode, http.StatusOK, nil, nil))
+			err = errors.Join(err, resp.Body.Close(), harness.CheckStatus(resp.StatusCode, http.StatusOK, nil, nil))
 		}
 		longCallErr <- err
 	}()
 	var worst time.Duration
 	for again := true; again; {
-		short.resize(12) // with the long call, enough to keep two replicas busy
+		short.Resize(12) // with the long call, enough to keep two replicas busy
 		worst = max(worst, measureScaleDownDelay(c, "single"))
 		again = time.Since(start) < callLength-time.Minute
 		if again {
-			short.resize(maxReplicas * 8)
-			waitForReplicas(c, "single", exactly(maxReplicas))
+			short.Resize(maxReplicas * 8)
+			harness.WaitForReplicas(c, "single", harness.Exactly(maxReplicas))
 		}
 	}
-	chaos.checkDuration(t, "a replica that is not needed, beside a call that lasts", worst, 15*time.Second)
+	chaos.CheckDuration(t, "a replica that is not needed, beside a call that lasts", worst, 15*time.Second)
 	if err := <-longCallErr; err != nil {
 		t.Errorf("the long call: %v", err)
 	}
-	short.stopAndCheck(t, "calls beside the long one")
+	short.StopAndCheck(t, "calls beside the long one")
 }
 
 // measureScaleDownDelay waits until the function has minReplicas. It returns the longest time for which more
@@ -129,7 +116,7 @@ func measureScaleDownDelay(c *cluster.Cluster, function string) (worst time.Dura
 	wantedSince := map[int]time.Time{} // by n: since when the scaler has wanted at most n
 	c.Eventually(2*time.Minute, function+" has the fewest replicas", func() error {
 		running, now := c.Replicas(function), time.Now()
-		explanation, err := explainScaling(c, 0, function)
+		explanation, err := harness.ExplainScaling(c, 0, function)
 		if err != nil {
 			return err
 		}
@@ -166,10 +153,10 @@ func echoOverWebSocket(url, function string, during time.Duration) error {
 	if err != nil {
 		return fmt.Errorf("open a socket: %w", err)
 	}
-	if err := checkStatus(resp.StatusCode, http.StatusSwitchingProtocols, nil, nil); err != nil {
+	if err := harness.CheckStatus(resp.StatusCode, http.StatusSwitchingProtocols, nil, nil); err != nil {
 		return err
 	}
-	for start := time.Now(); time.Since(start) < during; Sleep(100 * time.Millisecond) {
+	for start := time.Now(); time.Since(start) < during; harness.Sleep(100 * time.Millisecond) {
 		word := "hello"
 		if _, err := io.WriteString(conn, word); err != nil {
 			return fmt.Errorf("a socket broke after %v: %w", time.Since(start), err)

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"encoding/json"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // serverAppsDir holds small applications for common real-world HTTP servers.
@@ -80,7 +81,7 @@ func countStatuses(t *testing.T, method, url string, n, callers int) map[int]int
 
 // Python's built-in HTTP server handles one request at a time and has a short accept backlog.
 func TestSingleThreadedServerServesAllCalls(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	functions, installed := serverFunctionsYAML(t, map[string][]string{"one": {"python3", "one.py"}})
 	if !installed["one"] {
 		t.Skip("Python is not installed")
@@ -108,7 +109,7 @@ func TestSingleThreadedServerServesAllCalls(t *testing.T) {
 	if got := countStatuses(t, http.MethodGet, url(1), 5, 5); got[http.StatusOK] != 5 {
 		t.Errorf("the second edge: %v", got)
 	}
-	t.Logf("the second edge had its 5 responds after %v", time.Since(start))
+	t.Logf("the second edge had its 5 responses after %v", time.Since(start))
 	wg.Wait()
 	t.Logf("the first edge had all after %v", time.Since(start))
 

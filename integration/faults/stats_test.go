@@ -1,7 +1,6 @@
-package integration
+package faults
 
 import (
-	"encoding/json"
 	"fmt"
 	"math"
 	"net/http"
@@ -15,17 +14,18 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/stats"
 )
 
 func TestStatistics(t *testing.T) {
-	LimitedParallel(t)
-	rec := NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Edges: 2, Functions: rec.functionsYAML(
-		Function{name: "counted", annotations: map[string]string{"ReplicasMin": "2"}},
-		Function{
-			name: "large", env: map[string]string{"HOLD_MB": "200", "RECORD_END": "1"},
-			annotations: map[string]string{"ReplicasMin": "0", "TimeoutSecondBeforeSetReplicasMin": "2"},
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Edges: 2, Functions: rec.FunctionsYAML(
+		harness.Function{Name: "counted", Annotations: map[string]string{"ReplicasMin": "2"}},
+		harness.Function{
+			Name: "large", Env: map[string]string{"HOLD_MB": "200", "RECORD_END": "1"},
+			Annotations: map[string]string{"ReplicasMin": "0", "TimeoutSecondBeforeSetReplicasMin": "2"},
 		},
 	)})
 	t.Run("savings", func(t *testing.T) { testSavings(t, c.With(t), rec) })
@@ -40,21 +40,9 @@ func slimfaasOutput(c *cluster.Cluster, words ...string) string {
 	return string(out)
 }
 
-// readStats fetches and decodes a statistics route, retrying until it succeeds.
-func readStats[T any](c *cluster.Cluster, path string) (resp T) {
-	c.Eventually(20*time.Second, path, func() error {
-		status, body, err := c.Get(0, path)
-		if err := checkStatus(status, 200, body, err); err != nil {
-			return err
-		}
-		return json.Unmarshal(body, &resp)
-	})
-	return resp
-}
-
 // testSavings checks the reported savings. The function counts as awake from the call until its replica gets
 // SIGTERM.
-func testSavings(t *testing.T, c *cluster.Cluster, rec Records) {
+func testSavings(t *testing.T, c *cluster.Cluster, rec harness.Records) {
 	waitUntilAsleep := func() {
 		c.Eventually(30*time.Second, "the function sleeps", func() error {
 			if n := c.Replicas("large"); n > 0 {
@@ -64,21 +52,21 @@ func testSavings(t *testing.T, c *cluster.Cluster, rec Records) {
 		})
 	}
 	waitUntilAsleep()
-	before, wakes := readStats[stats.Savings](c, "/savings/large"), readStats[stats.History](c, "/history/large")
+	before, wakes := harness.ReadStats[stats.Savings](c, "/savings/large"), harness.ReadStats[stats.History](c, "/history/large")
 	called := time.Now()
 	status, body, err := c.Get(0, "/function/large/?ms=4000")
-	if err := checkStatus(status, 200, body, err); err != nil {
+	if err := harness.CheckStatus(status, 200, body, err); err != nil {
 		t.Fatal(err)
 	}
 	waitUntilAsleep()
-	Sleep(15*time.Second - time.Since(called))
+	harness.Sleep(15*time.Second - time.Since(called))
 	var awake float64
-	for _, r := range rec.all(t, "large") {
+	for _, r := range rec.All(t, "large") {
 		if r.Phase == "term" {
 			awake = float64(r.AtMs-called.UnixMilli()) / 1000
 		}
 	}
-	after := readStats[stats.Savings](c, "/savings/large")
+	after := harness.ReadStats[stats.Savings](c, "/savings/large")
 	got, seconds := after.Total, float64(after.Now-before.Now)/1000
 	share, want := (got.Asleep*got.Seconds-before.Total.Asleep*before.Total.Seconds)/seconds, 1-awake/seconds
 	printed := slimfaasOutput(c, "savings")
@@ -87,7 +75,7 @@ func testSavings(t *testing.T, c *cluster.Cluster, rec Records) {
 		math.Abs(float64(got.Memory)/(got.Asleep*200e6)-1) > 0.1 || got.Source != stats.Measured || after.Own.Memory == 0 {
 		t.Errorf("%+v", after)
 	}
-	if h := readStats[stats.History](c, "/history/large").Total; h.Wakes != wakes.Total.Wakes+1 || h.WakeMs <= 0 {
+	if h := harness.ReadStats[stats.History](c, "/history/large").Total; h.Wakes != wakes.Total.Wakes+1 || h.WakeMs <= 0 {
 		t.Errorf("after one wake: %+v", h)
 	}
 	if !regexp.MustCompile(`(?m)^large +\d+ % .* MB .*measured$`).MatchString(printed) {
@@ -105,7 +93,7 @@ func testStatisticsSurviveRestarts(t *testing.T, c *cluster.Cluster, start func(
 	load := func() {
 		for i, want := range []int{200, 200, 404, 500, 502, 200} {
 			status, body, err := c.Get(i%2, fmt.Sprint("/function/counted/?ms=20&status=", want))
-			if err := checkStatus(status, want, body, err); err != nil {
+			if err := harness.CheckStatus(status, want, body, err); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -114,7 +102,7 @@ func testStatisticsSurviveRestarts(t *testing.T, c *cluster.Cluster, start func(
 	waitForTotals := func(when string) {
 		c.Eventually(20*time.Second, "the totals "+when, func() error {
 			for _, period := range []string{"hour", "week"} {
-				h := readStats[stats.History](c, "/history/counted?range="+period).Total
+				h := harness.ReadStats[stats.History](c, "/history/counted?range="+period).Total
 				if h.Calls != calls || h.Errors != failed || h.CallMs < 20 || math.Abs(h.Replicas-2) > 0.2 {
 					return fmt.Errorf("%s: %+v, want %d calls and %d errors", period, h, calls, failed)
 				}
@@ -147,7 +135,7 @@ func testStatisticsSurviveRestarts(t *testing.T, c *cluster.Cluster, start func(
 			}
 			for edge := range 2 {
 				if status, body, err := c.Get(edge, "/explain/counted"); status != http.StatusOK {
-					return checkStatus(status, 200, body, err)
+					return harness.CheckStatus(status, 200, body, err)
 				}
 			}
 			return nil

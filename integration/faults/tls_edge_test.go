@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"crypto/x509"
@@ -12,12 +12,13 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // TestTLSAtTheEdge starts the local stack with a user's certificate, given by relative paths. The stack must
 // report ready without delay and with a working https address, and functions must get the same address.
 func TestTLSAtTheEdge(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	certSource := httptest.NewTLSServer(http.NotFoundHandler()) // only for its certificate
 	t.Cleanup(certSource.Close)
 	pair := certSource.TLS.Certificates[0]
@@ -38,7 +39,8 @@ func TestTLSAtTheEdge(t *testing.T) {
 		if err := os.WriteFile(file, pem.EncodeToMemory(block), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if file, err = filepath.Rel(workDir, file); err != nil {
+		file, err = filepath.Rel(workDir, file)
+		if err != nil {
 			t.Fatal(err)
 		}
 		environment = append(environment, variable+"="+file)
@@ -49,10 +51,10 @@ func TestTLSAtTheEdge(t *testing.T) {
     command: [sh, -c, 'echo "$SLIMFAAS_URL" > %s; exec "$0"', %q]
     environment: {RECORD: %q}
     annotations: {SlimFaas/Function: "true"}
-`, urlFile, recorderPath, filepath.Join(dir, "records"))})
+`, urlFile, harness.RecorderPath, filepath.Join(dir, "records"))})
 	entry := strings.Replace(c.URL(0), "http://", "https://", 1)
 	if !strings.Contains(c.Output(), "ready "+entry+"\n") {
-		t.Errorf("bin/local does not contain that %s is ready:\n%s", entry, c.Output())
+		t.Errorf("bin/local does not report that %s is ready:\n%s", entry, c.Output())
 	}
 	if strings.Contains(c.Output(), "not known to the edge") { // printed after ten seconds of failed checks
 		t.Errorf("bin/local could not ask the edge for its functions:\n%s", c.Output())

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"bytes"
@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
@@ -104,12 +105,12 @@ func issueCert(t *testing.T, a *tlsconf.Authority, expiry time.Time, names ...st
 // queue must keep its term, and no accepted call may be lost, even when the leader is killed afterwards and
 // all connections are re-established.
 func TestCertificatesRotateUnderLoad(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	const clients = 16
-	rec := NewRecords(t)
+	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Edges: 2, Scalers: 2, NoRestart: true, Env: []string{"SLIMFAAS_LOCAL_TLS=true"},
-		Functions: rec.functionsYAML(Function{name: "work", annotations: map[string]string{
+		Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: map[string]string{
 			"NumberParallelRequest": "64", "NumberParallelRequestPerPod": "64", "TimeoutSecondBeforeSetReplicasMin": "600",
 		}}),
 	})
@@ -128,7 +129,8 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		t.Fatalf("links %v", slices.Sorted(maps.Keys(listeners)))
 	}
 
-	forEachListener := func(check func(name string, l tlsListener)) { // concurrently, because a success may take a timeout
+	// Concurrently, because a success may take a timeout.
+	forEachListener := func(check func(name string, l tlsListener)) {
 		var wg sync.WaitGroup
 		for name, l := range listeners {
 			wg.Go(func() { check(name, l) })
@@ -154,7 +156,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		}
 	})
 
-	processes := map[string]int{} // pids
+	processes := map[string]int{} // pid by name
 	for _, prefix := range []string{"queue-", "edge-", "scaler-"} {
 		for _, name := range c.Names(prefix) {
 			processes[name] = c.PID(name)
@@ -176,12 +178,12 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 					return
 				default:
 				}
-				a := enqueue(c, client%2, "work", fmt.Sprintf("%d-0", sent.Add(1)-1), "&ms=5")
+				a := harness.Enqueue(c, client%2, "work", fmt.Sprintf("%d-0", sent.Add(1)-1), "&ms=5")
 				ledger.Add(a)
 				if a.Outcome == history.OK {
 					accepted.Add(1)
 				}
-				Sleep(40 * time.Millisecond) // think time
+				harness.Sleep(40 * time.Millisecond) // think time
 			}
 		})
 	}
@@ -209,7 +211,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		c.Eventually(10*time.Second-time.Since(start), what+" is in use everywhere", func() error {
 			for process := range processes {
 				if got := strings.Count(c.Log(process), "new certificates are in use"); got < step {
-					return fmt.Errorf("%s has taken over %d of %d", process, got, step)
+					return fmt.Errorf("%s has loaded %d of %d rotations", process, got, step)
 				}
 			}
 			return nil
@@ -257,7 +259,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	waitForAccepts(200)
 	close(stop)
 	load.Wait()
-	checkLedger(t, c, rec, "work", &ledger)
+	harness.CheckLedger(t, c, rec, "work", &ledger)
 	if status, body, err := c.Get(0, "/cluster"); err != nil || status != http.StatusOK || !bytes.Contains(body, []byte("scaler-")) {
 		t.Errorf("GET /cluster: %d %s %v", status, body, err)
 	}

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"fmt"
@@ -13,13 +13,14 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // Typical first applications have no /health, use a fixed port, or listen only on ::1. Each must be called
 // where it actually listens. If two want the same port, the second reports which function has it, and starts
 // when the port is free.
 func TestUnconfiguredApplicationsWork(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("needs python3")
 	}
@@ -75,7 +76,7 @@ func TestUnconfiguredApplicationsWork(t *testing.T) {
 
 	wantResponse("newer", "/", "Directory listing")
 	wantResponse("files", "/", "Directory listing")
-	c.Eventually(30*time.Second, "it sleeps", checkAsleep(c, "files"))
+	c.Eventually(30*time.Second, "it sleeps", harness.CheckAsleep(c, "files"))
 	c.Stop(syscall.SIGTERM)
 	c.Run()
 	wantResponse("files", "/", "Directory listing")
@@ -87,18 +88,18 @@ func TestUnconfiguredApplicationsWork(t *testing.T) {
 // Two stacks start functions at the same time from the same port range. Neither may call the other's
 // functions.
 func TestStacksWithSharedPortRangeStaySeparate(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	const functions = 10
 	var stacks [2]*cluster.Cluster
-	var recorded [2]Records
+	var recorded [2]harness.Records
 	first := cluster.FreeRange(t, 2*functions)
 	for i := range stacks {
-		recorded[i] = NewRecords(t)
-		var all []Function
+		recorded[i] = harness.NewRecords(t)
+		var all []harness.Function
 		for n := range functions {
-			all = append(all, Function{name: fmt.Sprintf("shop-%d", n)})
+			all = append(all, harness.Function{Name: fmt.Sprintf("shop-%d", n)})
 		}
-		stacks[i] = cluster.Start(t, cluster.Options{Queues: 1, FirstPort: first, Ports: 2 * functions, Functions: recorded[i].functionsYAML(all...)})
+		stacks[i] = cluster.Start(t, cluster.Options{Queues: 1, FirstPort: first, Ports: 2 * functions, Functions: recorded[i].FunctionsYAML(all...)})
 	}
 	for n := range functions {
 		name := fmt.Sprintf("shop-%d", n)
@@ -109,7 +110,7 @@ func TestStacksWithSharedPortRangeStaySeparate(t *testing.T) {
 				if status, body, err := c.Get(0, "/function/"+name+path); err != nil || status != http.StatusOK {
 					t.Errorf("%s of stack %d: %d %s, %v", name, i, status, body, err)
 				}
-				if got := recorded[i].requests(t, name); len(got) != 1 || got[0].URI != path {
+				if got := recorded[i].Requests(t, name); len(got) != 1 || got[0].URI != path {
 					t.Errorf("%s of stack %d has seen %+v", name, i, got)
 				}
 			})

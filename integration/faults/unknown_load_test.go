@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"encoding/json"
@@ -11,34 +11,38 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // A function needs 8 replicas for its load. An edge is killed, then the leading scaler, then a majority of
 // the queue nodes. Finally the bus is cut and all scalers restart, so that none knows the load. The function
 // must never have fewer replicas, and must still be able to scale up.
 func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
-	LimitedParallel(t)
-	chaos := NewChaos(t)
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
 	const function = "guarded"
-	c, links := startWithBusLinks(t, NewRecords(t).functionsYAML(Function{name: function, annotations: map[string]string{
+	c, links := startWithBusLinks(t, harness.NewRecords(t).FunctionsYAML(harness.Function{Name: function, Annotations: map[string]string{
 		"Scale": `{"ReplicaMax":16,"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`,
 	}}))
-	load := &CallerPool{}
-	load.call = func(caller int) error { // fail over to the other edge
+	load := &harness.CallerPool{}
+	load.Call = func(caller int) error { // fail over to the other edge
 		var errs error
 		for attempt := range 20 {
 			status, body, err := c.Get((caller+attempt)%2, "/function/"+function+"/?ms=500")
-			if err = checkStatus(status, 200, body, err); err == nil {
+			err = harness.CheckStatus(status, 200, body, err)
+			if err == nil {
 				return nil
 			}
 			errs = errors.Join(errs, err)
-			Sleep(50 * time.Millisecond)
+			harness.Sleep(50 * time.Millisecond)
 		}
 		return errs
 	}
-	load.resize(60)                                                              // needs 8 replicas, even with some measurement noise
-	c.Eventually(time.Minute, "the number of replicas is stable", func() error { // it may overshoot by two and stay there
-		explanation, err := explainScaling(c, 0, function)
+	// Needs 8 replicas, even with some measurement noise.
+	load.Resize(60)
+	// It may overshoot by two and stay there.
+	c.Eventually(time.Minute, "the number of replicas is stable", func() error {
+		explanation, err := harness.ExplainScaling(c, 0, function)
 		if n := c.Replicas(function); err == nil && (explanation.Scaling.Signals[0].Unknown != "" || explanation.Scaling.Replicas != n || n < 8 || n > 10) {
 			err = fmt.Errorf("%d: %+v", n, explanation.Scaling)
 		}
@@ -48,7 +52,7 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 	var watching sync.WaitGroup
 	stop, fewest := make(chan struct{}), 8
 	watching.Go(func() {
-		for ; ; Sleep(50 * time.Millisecond) {
+		for ; ; harness.Sleep(50 * time.Millisecond) {
 			select {
 			case <-stop:
 				return
@@ -64,10 +68,10 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 		}
 	})
 	holdFault := func(duration time.Duration) {
-		if chaos.full {
+		if chaos.Full {
 			duration = 2 * time.Minute
 		}
-		Sleep(duration)
+		harness.Sleep(duration)
 	}
 
 	c.Kill("edge-1")
@@ -75,17 +79,17 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 
 	c.Kill(c.ScalerLeader(0))
 	killed := time.Now()
-	load.resize(12 * 8)
-	c.Eventually(30*time.Second, "a new leader reports what it does not know", func() error {
-		explanation, err := explainScaling(c, 0, function)
+	load.Resize(12 * 8)
+	c.Eventually(30*time.Second, "the new leader reports that the load is unknown", func() error {
+		explanation, err := harness.ExplainScaling(c, 0, function)
 		if err == nil && explanation.Scaling.Signals[0].Unknown == "" {
 			err = fmt.Errorf("%+v", explanation)
 		}
 		return err
 	})
-	waitForReplicas(c, function, func(n int) bool { return n > 10 })
+	harness.WaitForReplicas(c, function, func(n int) bool { return n > 10 })
 	electedAt, scaledAt := firstScalerLogTime(t, c, killed, "stating the table"), firstScalerLogTime(t, c, killed, "fn="+function+" from=")
-	chaos.checkDuration(t, "from a new leader to more replicas", scaledAt.Sub(electedAt), 3*time.Second)
+	chaos.CheckDuration(t, "from a new leader to more replicas", scaledAt.Sub(electedAt), 3*time.Second)
 	holdFault(0)
 
 	c.Kill("queue-0")
@@ -103,7 +107,7 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 	if fewest < 8 {
 		t.Errorf("it had %d replicas for a while, and its calls need 8", fewest)
 	}
-	load.stopAndCheck(t, "calls")
+	load.StopAndCheck(t, "calls")
 }
 
 // firstScalerLogTime returns the time of the first scaler log line after since that contains substr.

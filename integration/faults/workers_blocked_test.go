@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"fmt"
@@ -9,29 +9,30 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 func TestBlockedWorkerGetsItsEventsLate(t *testing.T) {
-	LimitedParallel(t)
-	w := WorkerCluster{t, cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: "  {}"})}
-	ws, _ := w.dialWebSocket(w.workerURL(0), nil, nil)
-	w.c.Eventually(workerTimeout, "the worker is registered", func() error {
-		got := sendAndReceive(ws, `{"type":0,"payload":{"functionName":"busy","configuration":{"subscribeEvents":["news"]}}}`)
+	harness.LimitedParallel(t)
+	w := harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: "  {}"})}
+	ws, _ := w.DialWebSocket(w.WorkerURL(0), nil, nil)
+	w.Cluster.Eventually(harness.WorkerTimeout, "the worker is registered", func() error {
+		got := harness.SendAndReceive(ws, `{"type":0,"payload":{"functionName":"busy","configuration":{"subscribeEvents":["news"]}}}`)
 		if !strings.Contains(got, `"success":true`) {
-			ws, _ = w.dialWebSocket(w.workerURL(0), nil, nil)
+			ws, _ = w.DialWebSocket(w.WorkerURL(0), nil, nil)
 			return fmt.Errorf("the registration got %s", got)
 		}
 		return nil
 	})
-	w.waitForReadyWorkers("busy", exactly(1))
+	w.WaitForReadyWorkers("busy", harness.Exactly(1))
 
 	// From here on the worker reads nothing. Its open call makes the edge notice that soon.
-	w.enqueue(0, "busy/", nil)
+	w.Enqueue(0, "busy/", nil)
 	var accepted []string
 	publish := func(size int) eventReportLine {
 		t.Helper()
 		n := len(accepted)
-		report := w.publish(n%2, "news/"+strconv.Itoa(n), nil, make([]byte, size))
+		report := publish(w, n%2, "news/"+strconv.Itoa(n), nil, make([]byte, size))
 		if len(report) != 1 {
 			t.Fatalf("event %d has the report %+v", n, report)
 		}
@@ -41,7 +42,7 @@ func TestBlockedWorkerGetsItsEventsLate(t *testing.T) {
 		return report[0]
 	}
 	publish(10)
-	w.waitForReadyWorkers("busy", exactly(0))
+	w.WaitForReadyWorkers("busy", harness.Exactly(0))
 	const size = 500_000
 	line := publish(10)
 	if line.Status != http.StatusAccepted {
@@ -55,12 +56,12 @@ func TestBlockedWorkerGetsItsEventsLate(t *testing.T) {
 		t.Fatalf("after %d events the report is %+v", len(accepted), line)
 	}
 
-	must(t, ws.SetReadDeadline(time.Now().Add(workerTimeout)))
+	harness.Must(t, ws.SetReadDeadline(time.Now().Add(harness.WorkerTimeout)))
 	expect := func(want string) {
 		t.Helper()
-		got := sendAndReceive(ws, "")
+		got := harness.SendAndReceive(ws, "")
 		for strings.HasPrefix(got, `{"type":2,`) { // the async call
-			got = sendAndReceive(ws, "")
+			got = harness.SendAndReceive(ws, "")
 		}
 		if !strings.Contains(got, want) {
 			t.Fatalf("got %.200s, want the event with %s", got, want)

@@ -1,4 +1,4 @@
-package integration
+package faults
 
 import (
 	"encoding/json"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/dialin"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // eventReportLine is one line of the report that a publisher can ask for.
@@ -20,24 +21,24 @@ type eventReportLine struct {
 }
 
 // publish publishes an event as an internal caller and returns the delivery report.
-func (w WorkerCluster) publish(edge int, path string, header http.Header, body []byte) (report []eventReportLine) {
-	w.t.Helper()
+func publish(w harness.WorkerCluster, edge int, path string, header http.Header, body []byte) (report []eventReportLine) {
+	w.T.Helper()
 	all := http.Header{"Prefer": {"return=representation"}}
 	for name, values := range header {
 		all[name] = values
 	}
-	status, _, respBody, err := w.c.Send(edge, http.MethodPost, "/publish-event/"+path, all, body)
+	status, _, respBody, err := w.Cluster.Send(edge, http.MethodPost, "/publish-event/"+path, all, body)
 	if err != nil || status != http.StatusOK || json.Unmarshal(respBody, &report) != nil {
-		w.t.Fatalf("publishing %s at edge %d: %d %.300s %v", path, edge, status, respBody, err)
+		w.T.Fatalf("publishing %s at edge %d: %d %.300s %v", path, edge, status, respBody, err)
 	}
 	return report
 }
 
 func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
-	LimitedParallel(t)
+	harness.LimitedParallel(t)
 	keys := filepath.Join(t.TempDir(), "keys")
-	must(t, os.WriteFile(keys, []byte("partner "+partnerKey+"\n"), 0o600))
-	w := WorkerCluster{t, cluster.Start(t, cluster.Options{
+	harness.Must(t, os.WriteFile(keys, []byte("partner "+harness.PartnerKey+"\n"), 0o600))
+	w := harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 2, Functions: "  {}",
 		Env: []string{
 			"EDGE_WORKERS_OPEN=true", "EDGE_INTERNAL_CIDRS=127.0.0.1",
@@ -50,14 +51,14 @@ func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 		events                  chan dialin.Call
 	}{
 		{name: "inside", visibility: "Private", internal: true},
-		{name: "billing", visibility: "Private", query: "?key=" + partnerKey},
+		{name: "billing", visibility: "Private", query: "?key=" + harness.PartnerKey},
 		{name: "asks-private", visibility: "Private", external: true},
 		{name: "asks-public", visibility: "Public", external: true},
-		{name: "not-listed", visibility: "Public", query: "?key=" + partnerKey, external: true},
+		{name: "not-listed", visibility: "Public", query: "?key=" + harness.PartnerKey, external: true},
 	}
 	calls := make(chan dialin.Call, 10)
 	for i := range workers {
-		worker, url := &workers[i], w.workerURL(0)+workers[i].query
+		worker, url := &workers[i], w.WorkerURL(0)+workers[i].query
 		worker.events = make(chan dialin.Call, 20)
 		config := dialin.Config{
 			URL: func() string { return url }, Name: worker.name,
@@ -66,9 +67,9 @@ func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 			Async:         func(c dialin.Call) int { calls <- c; return 200 },
 		}
 		if !worker.internal {
-			config.From = externalIP
+			config.From = harness.ExternalIP
 		}
-		w.startWorker(config)
+		w.StartWorker(config)
 	}
 	header := http.Header{
 		"Authorization": {"Bearer secret"}, "Cookie": {"session=secret"}, "X-Order": {"7"},
@@ -78,7 +79,7 @@ func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 		for _, body := range [][]byte{[]byte("small"), make([]byte, 100_000)} {
 			for _, event := range []string{"paid", "news"} {
 				var reported, want []string
-				for _, line := range w.publish(edge, event+"/", header, body) {
+				for _, line := range publish(w, edge, event+"/", header, body) {
 					reported = append(reported, line.Function+line.Error)
 				}
 				for _, worker := range workers {
@@ -86,7 +87,7 @@ func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 						continue // if it does get the event, a later check fails
 					}
 					want = append(want, worker.name)
-					got := receive(t, worker.events)
+					got := harness.Receive(t, worker.events)
 					credentials := len(got.Headers["Authorization"]) + len(got.Headers["Cookie"])
 					if got.EventName != event || (credentials == 0) != worker.external || got.Headers["X-Order"] == nil {
 						t.Errorf("edge %d, %s: %s got %s with %v", edge, event, worker.name, got.EventName, got.Headers)
@@ -98,15 +99,15 @@ func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 				}
 			}
 		}
-		status, _, err := w.c.Do(edge, http.MethodPost, "/async-function/asks-public/", header, nil)
+		status, _, err := w.Cluster.Do(edge, http.MethodPost, "/async-function/asks-public/", header, nil)
 		if status != http.StatusAccepted {
 			t.Fatal(status, err)
 		}
-		if got := receive(t, calls); !slices.Equal(got.Headers["Authorization"], header["Authorization"]) {
+		if got := harness.Receive(t, calls); !slices.Equal(got.Headers["Authorization"], header["Authorization"]) {
 			t.Errorf("edge %d: a call to the worker's own name has %v", edge, got.Headers)
 		}
 	}
-	if !strings.Contains(w.c.Log("edge-0"), "an external worker gets no private events") {
+	if !strings.Contains(w.Cluster.Log("edge-0"), "an external worker gets no private events") {
 		t.Error("the edge does not warn of a private subscription that has no effect")
 	}
 }

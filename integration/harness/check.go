@@ -1,25 +1,33 @@
-package integration
+package harness
 
 import (
 	"errors"
-	"fmt"
+	"testing"
 	"time"
 )
 
-// errNotYet is returned by a polled check whose condition does not hold yet.
-var errNotYet = errors.New("not yet")
-
-// checkStatus returns err if it is not nil, or else an error if the response status got differs from want.
-func checkStatus(got, want int, body []byte, err error) error {
-	switch {
-	case err != nil:
-		return err
-	case got != want:
-		return fmt.Errorf("returned %d, want %d: %.300s", got, want, body)
-	}
-	return nil
-}
+// ErrNotYet is returned by a polled check whose condition does not hold yet.
+var ErrNotYet = errors.New("not yet")
 
 // Sleep pauses in order to shape load, such as a client's think time or the duration of a fault. Do not use
 // it to wait for the system to reach a state; use Cluster.Eventually for that.
 func Sleep(d time.Duration) { <-time.After(d) }
+
+// Must fails the test immediately if err is not nil.
+func Must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Receive returns the next value from a channel, or fails the test after WorkerTimeout.
+func Receive[T any](t *testing.T, from <-chan T) (v T) {
+	t.Helper()
+	select {
+	case v = <-from:
+	case <-time.After(WorkerTimeout):
+		t.Fatal("timed out waiting for a value on the channel")
+	}
+	return v
+}

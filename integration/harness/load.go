@@ -1,10 +1,11 @@
-package integration
+package harness
 
 import (
-	"encoding/json"
+	"context"
 	"fmt"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
@@ -12,7 +13,7 @@ import (
 // CallerPool keeps a given number of calls in flight. Each of its callers starts a new call as soon as the
 // previous one has finished.
 type CallerPool struct {
-	call  func(caller int) error
+	Call  func(caller int) error
 	stops []chan struct{}
 	wg    sync.WaitGroup
 
@@ -24,14 +25,14 @@ type CallerPool struct {
 // NewCallerPool returns an empty pool whose callers are spread over the edges. Each call takes ms
 // milliseconds.
 func NewCallerPool(c *cluster.Cluster, edges int, function string, ms int) *CallerPool {
-	return &CallerPool{call: func(caller int) error {
+	return &CallerPool{Call: func(caller int) error {
 		status, body, err := c.Get(caller%edges, fmt.Sprintf("/function/%s/?ms=%d", function, ms))
-		return checkStatus(status, 200, body, err)
+		return CheckStatus(status, 200, body, err)
 	}}
 }
 
-// resize sets the number of callers. Callers that are removed finish their current call.
-func (p *CallerPool) resize(n int) {
+// Resize sets the number of callers. Callers that are removed finish their current call.
+func (p *CallerPool) Resize(n int) {
 	for len(p.stops) > n {
 		last := len(p.stops) - 1
 		close(p.stops[last])
@@ -47,7 +48,7 @@ func (p *CallerPool) resize(n int) {
 					return
 				default:
 				}
-				err := p.call(caller)
+				err := p.Call(caller)
 				p.mu.Lock()
 				p.calls++
 				if err != nil {
@@ -62,10 +63,10 @@ func (p *CallerPool) resize(n int) {
 	}
 }
 
-// stopAndCheck waits for the remaining calls and fails the test if any call failed. what labels the messages.
-func (p *CallerPool) stopAndCheck(t *testing.T, what string) {
+// StopAndCheck waits for the remaining calls and fails the test if any call failed. what labels the messages.
+func (p *CallerPool) StopAndCheck(t *testing.T, what string) {
 	t.Helper()
-	p.resize(0)
+	p.Resize(0)
 	p.wg.Wait()
 	if p.failures > 0 {
 		t.Errorf("%s: %d of %d calls failed, the first: %v", what, p.failures, p.calls, p.firstErr)
@@ -73,34 +74,41 @@ func (p *CallerPool) stopAndCheck(t *testing.T, what string) {
 	t.Logf("%s: %d calls", what, p.calls)
 }
 
-// ScalingExplanation is the response of /explain for a function that scales with its load.
-type ScalingExplanation struct {
-	Replicas struct{ Wanted, Ready, Draining int }
-	Reason   string
-	Awaited  []string
-	Scaling  *struct {
-		Wanted, Replicas int
-		Suggested        bool
-		Signals          []struct{ Formula, Unknown string }
-		Limits           []struct{ Name, Words string }
-		Changes          []struct {
-			From, To int
-			Reason   string
+// CallFunctionAtRate is CallAtRate for short sync calls to a function.
+func CallFunctionAtRate(ctx context.Context, c *cluster.Cluster, function string, perSecond int, stop <-chan struct{}) (sent, failed int, first error) {
+	return CallAtRate(ctx, perSecond, stop, func() error {
+		status, body, err := c.Get(0, "/function/"+function+"/?ms=5")
+		return CheckStatus(status, 200, body, err)
+	})
+}
+
+// CallAtRate starts call perSecond times a second, without waiting for earlier calls, until stop is closed.
+// It returns the number of calls and failures, and the first error.
+func CallAtRate(ctx context.Context, perSecond int, stop <-chan struct{}, call func() error) (sent, failed int, first error) {
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	tick := time.NewTicker(time.Second / time.Duration(perSecond))
+	defer tick.Stop()
+	for {
+		select {
+		case <-stop:
+			wg.Wait()
+			return sent, failed, first
+		case <-ctx.Done():
+			wg.Wait()
+			return sent, failed, ctx.Err()
+		case <-tick.C:
 		}
+		sent++
+		wg.Go(func() {
+			if err := call(); err != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				failed++
+				if first == nil {
+					first = err
+				}
+			}
+		})
 	}
 }
-
-// explainScaling fetches /explain for a function. It returns an error if the response has no scaling signals
-// yet.
-func explainScaling(c *cluster.Cluster, edge int, function string) (explanation ScalingExplanation, err error) {
-	status, body, err := c.Get(edge, "/explain/"+function)
-	if err := checkStatus(status, 200, body, err); err != nil {
-		return explanation, err
-	}
-	if err := json.Unmarshal(body, &explanation); err != nil || explanation.Scaling == nil || len(explanation.Scaling.Signals) == 0 {
-		return explanation, fmt.Errorf("%w: %s", errNoScaling, body)
-	}
-	return explanation, nil
-}
-
-var errNoScaling = fmt.Errorf("no load is known")

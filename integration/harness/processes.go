@@ -1,16 +1,99 @@
-package integration
+package harness
 
 import (
+	"fmt"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// mustCPUTime is like testkit.CPUTime but fails the test if a process cannot be read.
-func mustCPUTime(t *testing.T, pids []int) time.Duration {
+// RaceEnabled reports whether the programs were built with the race detector, which makes them slower and
+// larger.
+func RaceEnabled() bool { return strings.Contains(cluster.Bin(), "race") }
+
+// RestartEdge sends SIGTERM to edge n and waits until its replacement is ready.
+func RestartEdge(c *cluster.Cluster, n int) {
+	before := c.PID(fmt.Sprintf("edge-%d", n))
+	c.Signal(fmt.Sprintf("edge-%d", n), syscall.SIGTERM)
+	WaitForEdgeRestart(c, n, before)
+}
+
+// WaitForEdgeRestart waits until edge n is ready and runs with a pid other than before.
+func WaitForEdgeRestart(c *cluster.Cluster, n, before int) {
+	name := fmt.Sprintf("edge-%d", n)
+	c.Eventually(45*time.Second, name+" is back and ready", func() error {
+		if now := c.PID(name); now == 0 || now == before {
+			return ErrNotYet
+		}
+		status, body, err := c.Get(n, "/ready")
+		return CheckStatus(status, http.StatusOK, body, err)
+	})
+}
+
+// WaitForHealthyQueue waits until all queue nodes are running and follow one leader. It returns the leader's
+// view of the cluster.
+func WaitForHealthyQueue(c *cluster.Cluster, limit time.Duration) *wire.ClusterResponse {
+	var info *wire.ClusterResponse
+	c.Eventually(limit, "all queue nodes run and follow one leader", func() (err error) {
+		info, err = c.Settled()
+		return err
+	})
+	return info
+}
+
+// KillAll sends SIGKILL to the named processes without waiting in between.
+func KillAll(t *testing.T, c *cluster.Cluster, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		c.Signal(name, syscall.SIGKILL) // Signal rejects pid 0, which would kill our own process group
+	}
+}
+
+// RestartNode restarts a queue node with SIGTERM and waits until all nodes follow one leader again.
+func RestartNode(c *cluster.Cluster, name string) {
+	before := c.PID(name)
+	c.Signal(name, syscall.SIGTERM)
+	c.Eventually(30*time.Second, name+" has restarted", func() error {
+		if pid := c.PID(name); pid == 0 || pid == before {
+			return ErrNotYet
+		}
+		return nil
+	})
+	WaitForHealthyQueue(c, 30*time.Second)
+}
+
+// MustCPUTime is like testkit.CPUTime but fails the test if a process cannot be read.
+func MustCPUTime(t *testing.T, pids []int) time.Duration {
 	t.Helper()
 	used, err := testkit.CPUTime(pids...)
-	must(t, err)
+	Must(t, err)
 	return used
+}
+
+// ResidentMiB returns the resident memory of a process.
+func ResidentMiB(t *testing.T, pid int) float64 {
+	t.Helper()
+	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(raw)) {
+		if value, ok := strings.CutPrefix(line, "VmRSS:"); ok {
+			kib, err := strconv.ParseFloat(strings.Fields(value)[0], 64)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return kib / 1024
+		}
+	}
+	t.Fatal("no VmRSS")
+	return 0
 }

@@ -1,6 +1,6 @@
 //go:build timing
 
-package integration
+package timing
 
 import (
 	"fmt"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/figures"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // TestTimingAgainstBase measures stack startup, cold calls and idle memory, alternating between our programs
@@ -40,19 +41,19 @@ func TestTimingAgainstBase(t *testing.T) {
 			}
 			record := func(name string, value float64) { got[programs][name] = append(got[programs][name], value) }
 
-			rec := NewRecords(t)
-			list := make([]Function, functions)
+			rec := harness.NewRecords(t)
+			list := make([]harness.Function, functions)
 			for i := range list {
-				list[i] = Function{name: fmt.Sprintf("cold%d", i)}
+				list[i] = harness.Function{Name: fmt.Sprintf("cold%d", i)}
 			}
-			c := cluster.Start(t, cluster.Options{Programs: programs, Functions: rec.functionsYAML(list...)})
+			c := cluster.Start(t, cluster.Options{Programs: programs, Functions: rec.FunctionsYAML(list...)})
 			record("ready_ms", millis(c.ReadyAfter))
 			for _, process := range memory {
-				record("idle_"+process+"_mib", residentMiB(t, c.PID(process)))
+				record("idle_"+process+"_mib", harness.ResidentMiB(t, c.PID(process)))
 			}
 			var overheads []time.Duration
 			for _, f := range list {
-				overhead, _ := measureColdCall(t, c, rec, f.name)
+				overhead, _ := measureColdCall(t, c, rec, f.Name)
 				overheads = append(overheads, overhead)
 			}
 			record("cold_overhead_ms", millis(figures.Median(overheads)))

@@ -1,6 +1,6 @@
 //go:build timing
 
-package integration
+package timing
 
 import (
 	"bufio"
@@ -20,6 +20,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/figures"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -28,37 +29,37 @@ import (
 // TestTimingData measures how the data API affects other calls, and how quickly long polls return. With
 // SLIMFAAS_FULL=1 it uses the full sizes and enforces the targets. Small runs allow several times the target.
 func TestTimingData(t *testing.T) {
-	for name, part := range map[string]func(DataClient, Chaos){
+	for name, part := range map[string]func(harness.DataClient, harness.Chaos){
 		"Waiters": measureLongPollLatency, "BesideFiles": measureCallsDuringFileTransfers, "Million": measureMillionValues,
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := cluster.Start(t, cluster.Options{
 				Edges: 2, Env: []string{"QUEUE_STORE_BYTES=1300000000"},
-				Functions: NewRecords(t).functionsYAML(Function{name: "large", annotations: map[string]string{
+				Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "large", Annotations: map[string]string{
 					"ReplicasMin": "1", "NumberParallelRequest": "8", "NumberParallelRequestPerPod": "8",
-				}}, Function{name: "warm", annotations: map[string]string{"ReplicasMin": "1"}}),
+				}}, harness.Function{Name: "warm", Annotations: map[string]string{"ReplicasMin": "1"}}),
 			})
-			part(DataClient{t, c, 0}, NewChaos(t))
+			part(harness.DataClient{T: t, Cluster: c, Edge: 0}, harness.NewChaos(t))
 		})
 	}
 }
 
 // checkWithTolerance compares a measurement with its target. A small run has few samples, so it gets enough
 // slack that one stall of the machine cannot fail it.
-func (chaos Chaos) checkWithTolerance(t *testing.T, what string, got, target time.Duration) {
+func checkWithTolerance(chaos harness.Chaos, t *testing.T, what string, got, target time.Duration) {
 	t.Helper()
 	t.Logf("figure %s: %v (target %v)", what, got.Round(10*time.Microsecond), target.Round(10*time.Microsecond))
-	if chaos.full && got > target || got > 3*target+150*time.Millisecond {
+	if chaos.Full && got > target || got > 3*target+150*time.Millisecond {
 		t.Errorf("%s: %v", what, got)
 	}
 }
 
-func measureLongPollLatency(data DataClient, chaos Chaos) {
+func measureLongPollLatency(data harness.DataClient, chaos harness.Chaos) {
 	var slowest []time.Duration
-	for round := range chaos.size(1, 9) {
-		before := data.want("POST sets/awaited", "before", 200, anyBody)
+	for round := range chaos.Size(1, 9) {
+		before := data.Want("POST sets/awaited", "before", 200, harness.AnyBody)
 		request := "GET /data/sets/awaited?wait=30s HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: %s\r\n\r\n"
-		conns := openConnections(data.t, data.c, 1000, fmt.Sprintf(request, before.header.Get("ETag")))
+		conns := harness.OpenConnections(data.T, data.Cluster, 1000, fmt.Sprintf(request, before.Header.Get("ETag")))
 		respondedAt := make([]time.Time, len(conns))
 		var waiters sync.WaitGroup
 		for i, conn := range conns {
@@ -67,34 +68,34 @@ func measureLongPollLatency(data DataClient, chaos Chaos) {
 				resp, err := http.ReadResponse(bufio.NewReaderSize(conn, 512), nil)
 				respondedAt[i] = time.Now()
 				if err != nil || resp.StatusCode != http.StatusOK {
-					data.t.Errorf("round %d, waiter %d: %v %v", round, i, resp, err)
+					data.T.Errorf("round %d, waiter %d: %v %v", round, i, resp, err)
 					return
 				}
 				_ = resp.Body.Close()
 			})
 		}
-		Sleep(time.Second) // let the polls begin
+		harness.Sleep(time.Second) // let the polls begin
 		changed := time.Now()
-		data.want("POST sets/awaited", "after", 200, anyBody)
+		data.Want("POST sets/awaited", "after", 200, harness.AnyBody)
 		waiters.Wait()
 		if slices.MinFunc(respondedAt, time.Time.Compare).Before(changed) {
-			data.t.Error("a waiter got before the change")
+			data.T.Error("a long poll returned before the change")
 		}
 		slowest = append(slowest, slices.MaxFunc(respondedAt, time.Time.Compare).Sub(changed))
 	}
-	data.t.Logf("by round: %v", slowest)
-	chaos.checkWithTolerance(data.t, "the last of 1,000 waiters", figures.Median(slowest), 200*time.Millisecond)
+	data.T.Logf("by round: %v", slowest)
+	checkWithTolerance(chaos, data.T, "the last of 1,000 waiters", figures.Median(slowest), 200*time.Millisecond)
 }
 
 // probeLatency sends small requests one at a time while load runs, and returns their latencies.
-func (data DataClient) probeLatency(path string, load func()) (latencies []time.Duration) {
-	ctx, done := context.WithCancel(data.t.Context())
+func probeLatency(data harness.DataClient, path string, load func()) (latencies []time.Duration) {
+	ctx, done := context.WithCancel(data.T.Context())
 	var probing sync.WaitGroup
 	probing.Go(func() {
-		for ; ctx.Err() == nil; Sleep(2 * time.Millisecond) {
+		for ; ctx.Err() == nil; harness.Sleep(2 * time.Millisecond) {
 			start := time.Now()
-			if status, respBody, err := data.c.Do(0, http.MethodPost, path, nil, []byte("small")); err != nil || status >= 300 {
-				data.t.Errorf("%s: %d %s %v", path, status, respBody, err)
+			if status, respBody, err := data.Cluster.Do(0, http.MethodPost, path, nil, []byte("small")); err != nil || status >= 300 {
+				data.T.Errorf("%s: %d %s %v", path, status, respBody, err)
 				return
 			}
 			latencies = append(latencies, time.Since(start))
@@ -108,39 +109,39 @@ func (data DataClient) probeLatency(path string, load func()) (latencies []time.
 
 // measureCallsDuringFileTransfers compares the latency of calls under two alternating loads: four concurrent
 // file uploads and downloads, and four async calls with bodies of the same size.
-func measureCallsDuringFileTransfers(data DataClient, chaos Chaos) {
-	large, size := LargeBodyClient{t: data.t, c: data.c}, int64(chaos.size(5, 50))*1e6
-	fourInParallel := func(do func(b RandomBody)) func() {
+func measureCallsDuringFileTransfers(data harness.DataClient, chaos harness.Chaos) {
+	large, size := harness.LargeBodyClient{T: data.T, Cluster: data.Cluster}, int64(chaos.Size(5, 50))*1e6
+	fourInParallel := func(do func(b harness.RandomBody)) func() {
 		return func() {
 			var wg sync.WaitGroup
 			for i := range 4 {
-				wg.Go(func() { do(RandomBody{fmt.Sprint("b-", i), size, 1}) })
+				wg.Go(func() { do(harness.RandomBody{Key: fmt.Sprint("b-", i), Size: size, Seed: 1}) })
 			}
 			wg.Wait()
 		}
 	}
 	loads := map[string]func(){
-		"files": fourInParallel(func(b RandomBody) {
-			data.mustPutFile(b, size, "")
+		"files": fourInParallel(func(b harness.RandomBody) {
+			data.MustPutFile(b, size, "")
 			// Download in another process, just as the function reads async bodies in another process.
 			// Otherwise the download would delay the probes.
-			got, err := exec.CommandContext(data.t.Context(), "curl", "-fsS", "-o", os.DevNull, "-w", "%{size_download}",
-				data.c.URL(0)+"/data/files/"+b.key).CombinedOutput()
+			got, err := exec.CommandContext(data.T.Context(), "curl", "-fsS", "-o", os.DevNull, "-w", "%{size_download}",
+				data.Cluster.URL(0)+"/data/files/"+b.Key).CombinedOutput()
 			if err != nil || string(got) != fmt.Sprint(size) {
-				data.t.Errorf("reading %s: %s %v", b.key, got, err)
+				data.T.Errorf("reading %s: %s %v", b.Key, got, err)
 			}
-			data.want("DELETE files/"+b.key, "", 204, "")
+			data.Want("DELETE files/"+b.Key, "", 204, "")
 		}),
-		"bodies": fourInParallel(func(b RandomBody) { large.waitForSuccess(large.submit(0, b, size, "")) }),
+		"bodies": fourInParallel(func(b harness.RandomBody) { large.WaitForSuccess(large.Submit(0, b, size, "")) }),
 	}
 	stop, peaks := make(chan struct{}), map[string]int{}
 	var watching sync.WaitGroup
-	watching.Go(func() { large.watchMemory(peaks, stop) })
+	watching.Go(func() { large.WatchMemory(peaks, stop) })
 	latencies := map[string][]time.Duration{}
-	for round := range 2 * chaos.size(1, 4) {
+	for round := range 2 * chaos.Size(1, 4) {
 		loadName := []string{"files", "bodies", "bodies", "files"}[round%4]
 		var warm []time.Duration
-		async := data.probeLatency("/async-function/warm/x", func() { warm = data.probeLatency("/function/warm/x", loads[loadName]) })
+		async := probeLatency(data, "/async-function/warm/x", func() { warm = probeLatency(data, "/function/warm/x", loads[loadName]) })
 		latencies["async "+loadName] = append(latencies["async "+loadName], async...)
 		latencies["warm "+loadName] = append(latencies["warm "+loadName], warm...)
 	}
@@ -149,27 +150,27 @@ func measureCallsDuringFileTransfers(data DataClient, chaos Chaos) {
 	for _, calls := range []string{"async", "warm"} {
 		for _, p := range []int{50, 99} {
 			// Identical loads differ by about 10 %.
-			chaos.checkWithTolerance(data.t, fmt.Sprintf("p%d of %s calls beside files, against 1.1 of that beside async bodies", p, calls),
+			checkWithTolerance(chaos, data.T, fmt.Sprintf("p%d of %s calls beside files, against 1.1 of that beside async bodies", p, calls),
 				testkit.Percentile(latencies[calls+" files"], p), testkit.Percentile(latencies[calls+" bodies"], p)*11/10)
 		}
 	}
-	data.t.Logf("figure MiB of memory at most: %v", peaks)
+	data.T.Logf("figure MiB of memory at most: %v", peaks)
 	for name, peak := range peaks {
 		if peak > 200 || strings.HasPrefix(name, "edge") && peak > 80 {
-			data.t.Errorf("%s took %d MiB", name, peak)
+			data.T.Errorf("%s took %d MiB", name, peak)
 		}
 	}
 }
 
 // fillValues writes count values of 100 bytes, with ids of 32 hex digits, through the queue client that edges
 // use. A zero expiry means that the value does not expire.
-func (data DataClient) fillValues(prefix string, count int, expiry func(i int) time.Time) {
-	client := data.c.Client(queueclient.Options{Name: "fill"})
+func fillValues(data harness.DataClient, prefix string, count int, expiry func(i int) time.Time) {
+	client := data.Cluster.Client(queueclient.Options{Name: "fill"})
 	var next atomic.Int64
 	var writers sync.WaitGroup
 	for range 512 {
 		writers.Go(func() {
-			for i := int(next.Add(1)); i <= count && !data.t.Failed(); i = int(next.Add(1)) {
+			for i := int(next.Add(1)); i <= count && !data.T.Failed(); i = int(next.Add(1)) {
 				r := &wire.DataRequest{
 					Method: http.MethodPost, Table: wire.DataTable_DATA_TABLE_SETS, Id: []byte(valueID(prefix, i)),
 					Body: []byte(strings.Repeat("v", 100)),
@@ -177,8 +178,8 @@ func (data DataClient) fillValues(prefix string, count int, expiry func(i int) t
 				if at := expiry(i); !at.IsZero() {
 					r.Query = fmt.Append(nil, "ttl=", time.Until(at).Milliseconds())
 				}
-				if got, err := client.AskData(data.t.Context(), r); err != nil || got.GetAnswer().GetStatus() != http.StatusOK {
-					data.t.Errorf("value %d: %v %v", i, got, err)
+				if got, err := client.AskData(data.T.Context(), r); err != nil || got.GetAnswer().GetStatus() != http.StatusOK {
+					data.T.Errorf("value %d: %v %v", i, got, err)
 				}
 			}
 		})
@@ -199,56 +200,56 @@ func anonMemoryMiB(pid int) int {
 	return kib >> 10
 }
 
-func measureMillionValues(data DataClient, chaos Chaos) {
-	values := chaos.size(50_000, 1_000_000)
+func measureMillionValues(data harness.DataClient, chaos harness.Chaos) {
+	values := chaos.Size(50_000, 1_000_000)
 	before := map[string]int{}
-	for _, node := range data.c.Queues() {
-		before[node] = anonMemoryMiB(data.c.PID(node))
+	for _, node := range data.Cluster.Queues() {
+		before[node] = anonMemoryMiB(data.Cluster.PID(node))
 	}
 	start := time.Now()
-	data.fillValues("", values-values/10, func(int) time.Time { return time.Time{} })
+	fillValues(data, "", values-values/10, func(int) time.Time { return time.Time{} })
 	// The last tenth of the values expires within one second, a while after it is written.
-	baselineWindow := time.Duration(chaos.size(1, 5)) * time.Second
+	baselineWindow := time.Duration(chaos.Size(1, 5)) * time.Second
 	firstExpiry := time.Now().Add(time.Since(start)/3 + baselineWindow + time.Second)
 	spacing := time.Second / time.Duration(values/10)
-	data.fillValues("e", values/10, func(i int) time.Time { return firstExpiry.Add(time.Duration(i) * spacing) })
-	for _, node := range data.c.Queues() {
-		more := anonMemoryMiB(data.c.PID(node)) - before[node]
-		data.t.Logf("figure %d values, written in %v: %d MiB more on %s (target 150)", values, time.Since(start), more, node)
+	fillValues(data, "e", values/10, func(i int) time.Time { return firstExpiry.Add(time.Duration(i) * spacing) })
+	for _, node := range data.Cluster.Queues() {
+		more := anonMemoryMiB(data.Cluster.PID(node)) - before[node]
+		data.T.Logf("figure %d values, written in %v: %d MiB more on %s (target 150)", values, time.Since(start), more, node)
 		if more > 150 {
-			data.t.Errorf("%s takes %d MiB more", node, more)
+			data.T.Errorf("%s takes %d MiB more", node, more)
 		}
 	}
 	var pages []time.Duration
 	for i := range 16 {
 		start := time.Now()
-		if ids, _ := data.list(fmt.Sprintf("GET sets?prefix=%x&limit=100", i)); len(strings.Fields(ids)) != 100 {
-			data.t.Errorf("a page has %s", ids)
+		if ids, _ := data.List(fmt.Sprintf("GET sets?prefix=%x&limit=100", i)); len(strings.Fields(ids)) != 100 {
+			data.T.Errorf("a page has %s", ids)
 		}
 		pages = append(pages, time.Since(start))
 	}
-	chaos.checkWithTolerance(data.t, "a page of 100 by prefix", figures.Median(pages), 10*time.Millisecond)
+	checkWithTolerance(chaos, data.T, "a page of 100 by prefix", figures.Median(pages), 10*time.Millisecond)
 
 	const accept = "/async-function/warm/x"
-	Sleep(time.Until(firstExpiry.Add(-baselineWindow)))
-	baseline := data.probeLatency(accept, func() { Sleep(time.Until(firstExpiry)) })
-	duringExpiry := data.probeLatency(accept, func() {
+	harness.Sleep(time.Until(firstExpiry.Add(-baselineWindow)))
+	baseline := probeLatency(data, accept, func() { harness.Sleep(time.Until(firstExpiry)) })
+	duringExpiry := probeLatency(data, accept, func() {
 		// The leader sets each expiry slightly later than the test calculated it.
-		Sleep(time.Until(firstExpiry.Add(time.Second + 100*time.Millisecond)))
+		harness.Sleep(time.Until(firstExpiry.Add(time.Second + 100*time.Millisecond)))
 		for i := values / 10; i > values/10-20; i-- {
-			data.want("GET sets/"+valueID("e", i), "", 404, anyBody)
+			data.Want("GET sets/"+valueID("e", i), "", 404, harness.AnyBody)
 		}
-		data.c.Eventually(time.Minute, "the expired values are removed", func() error {
-			if left := nodeMetric(data.t, data.c, "queue-0", `slimfaas_data_items{table="sets"}`); int(left) != values-values/10 {
-				Sleep(2 * time.Second) // scraping the metrics also delays the probes
+		data.Cluster.Eventually(time.Minute, "the expired values are removed", func() error {
+			if left := harness.NodeMetric(data.T, data.Cluster, "queue-0", `slimfaas_data_items{table="sets"}`); int(left) != values-values/10 {
+				harness.Sleep(2 * time.Second) // scraping the metrics also delays the probes
 				return fmt.Errorf("%.0f values", left)
 			}
 			return nil
 		})
 	})
 	if len(baseline) < 50 {
-		data.t.Fatalf("only %d calls were timed before the values ended", len(baseline))
+		data.T.Fatalf("only %d calls were timed before the values expired", len(baseline))
 	}
-	chaos.checkWithTolerance(data.t, fmt.Sprintf("p99 of accepts in the %v of removing, against twice that before", time.Since(firstExpiry)),
+	checkWithTolerance(chaos, data.T, fmt.Sprintf("p99 of accepts in the %v of removing, against twice that before", time.Since(firstExpiry)),
 		testkit.Percentile(duringExpiry, 99), 2*testkit.Percentile(baseline, 99))
 }

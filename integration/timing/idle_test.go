@@ -1,6 +1,6 @@
 //go:build timing
 
-package integration
+package timing
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // TestTimingIdleStack measures what three queue nodes, two scalers, an edge and their supervisor use while 20
@@ -24,18 +25,18 @@ func TestTimingIdleStack(t *testing.T) {
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		window = time.Minute
 	}
-	var list []Function
+	var list []harness.Function
 	for i := range 20 {
-		list = append(list, Function{name: fmt.Sprintf("idle%02d", i)})
+		list = append(list, harness.Function{Name: fmt.Sprintf("idle%02d", i)})
 	}
-	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: NewRecords(t).functionsYAML(list...)})
+	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: harness.NewRecords(t).FunctionsYAML(list...)})
 	c.ScalerLeader(0)
 	for _, f := range list {
-		c.Eventually(60*time.Second, f.name+" sleeps", checkAsleep(c, f.name))
+		c.Eventually(60*time.Second, f.Name+" sleeps", harness.CheckAsleep(c, f.Name))
 	}
 	// A new scaler leader writes its statistics once. Reading them makes that happen before the measurement.
-	Sleep(8 * time.Second)
-	readStats[struct{}](c, "/savings")
+	harness.Sleep(8 * time.Second)
+	harness.ReadStats[struct{}](c, "/savings")
 
 	// An election on a busy machine also costs entries and time, so allow three windows. A real regression
 	// shows in all of them.
@@ -78,7 +79,7 @@ func measureIdleCost(t *testing.T, c *cluster.Cluster, window time.Duration) (co
 	for name, pid := range pids {
 		before[name] = readSchedStats(t, pid)
 	}
-	Sleep(window)
+	harness.Sleep(window)
 	for _, name := range slices.Sorted(maps.Keys(pids)) {
 		now, passed := readSchedStats(t, pids[name]), time.Since(start)
 		share := 100 * float64(now.cpuTime-before[name].cpuTime) / float64(passed)

@@ -1,6 +1,6 @@
 //go:build timing
 
-package integration
+package timing
 
 import (
 	"bufio"
@@ -19,6 +19,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/figures"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -53,17 +54,17 @@ func TestTimingJobStart(t *testing.T) {
     command: [sh, -c, %q]
     annotations: {SlimFaas/Job: "true"}
 `, script)})
-	jobs := JobClient{t, c}
-	jobs.waitForJob("write")
+	jobs := harness.JobClient{T: t, Cluster: c}
+	jobs.WaitForJob("write")
 	var accepted, direct, started []time.Duration
 	for range rounds {
 		startedAt := time.Now()
-		id := jobs.startRun("write", `{}`)
+		id := jobs.StartRun("write", `{}`)
 		accepted = append(accepted, time.Since(startedAt))
 		startedAt = time.Now()
 		readLine()
 		started = append(started, time.Since(startedAt))
-		jobs.waitForRun("write", id, "Succeeded")
+		jobs.WaitForRun("write", id, "Succeeded")
 
 		startedAt = time.Now()
 		command := exec.CommandContext(t.Context(), "sh", "-c", script)
@@ -93,15 +94,15 @@ func TestTimingManyJobs(t *testing.T) {
     command: [sleep, "3600"]
     annotations: {SlimFaas/Job: "true"}
 `})
-	jobs := JobClient{t, c}
-	jobs.waitForJob("endless")
+	jobs := harness.JobClient{T: t, Cluster: c}
+	jobs.WaitForJob("endless")
 	idleCPUPercent := func() (percent float64) {
 		pids := []int{c.PID("scaler-0"), c.PID("scaler-1")} // only the scalers check schedules that are not due
 		percent = 100
 		for range 3 { // take the minimum, because other work on the machine inflates CPU time
-			before, start := mustCPUTime(t, pids), time.Now()
-			Sleep(5 * time.Second)
-			percent = min(percent, 100*float64(mustCPUTime(t, pids)-before)/float64(time.Since(start)))
+			before, start := harness.MustCPUTime(t, pids), time.Now()
+			harness.Sleep(5 * time.Second)
+			percent = min(percent, 100*float64(harness.MustCPUTime(t, pids)-before)/float64(time.Since(start)))
 		}
 		return percent
 	}
@@ -110,13 +111,13 @@ func TestTimingManyJobs(t *testing.T) {
 		list := make([]string, 1000)
 		for k := range list { // in half a year
 			at := time.Now().AddDate(0, 6, 0).Add(time.Duration(i*1000+k) * time.Minute).UTC()
-			list[k] = fmt.Sprintf(`{"Schedule":%q,"Args":["%d"]}`, cronForMinute(at), k)
+			list[k] = fmt.Sprintf(`{"Schedule":%q,"Args":["%d"]}`, harness.CronForMinute(at), k)
 		}
-		if status := jobs.do(http.MethodPost, "/job-schedules/endless", "["+strings.Join(list, ",")+"]", nil); status != http.StatusCreated {
+		if status := jobs.Do(http.MethodPost, "/job-schedules/endless", "["+strings.Join(list, ",")+"]", nil); status != http.StatusCreated {
 			t.Fatalf("scheduling: %d", status)
 		}
 	}
-	Sleep(3 * time.Second) // let all programs load the schedules
+	harness.Sleep(3 * time.Second) // let all programs load the schedules
 	withSchedules := idleCPUPercent()
 	t.Logf("figure job_schedules %d cost %.2f %% of a core (the scalers use %.2f %% without, %.2f %% with them; want ≤ 1 more)", schedules, withSchedules-withoutSchedules, withoutSchedules, withSchedules)
 	if withSchedules-withoutSchedules > 1 {
@@ -126,7 +127,7 @@ func TestTimingManyJobs(t *testing.T) {
 	queues := c.Queues()
 	memory := make([]float64, len(queues))
 	for i, name := range queues {
-		memory[i] = residentMiB(t, c.PID(name))
+		memory[i] = harness.ResidentMiB(t, c.PID(name))
 	}
 	client := c.Client(queueclient.Options{Name: t.Name()})
 	start := time.Now()
@@ -142,9 +143,9 @@ func TestTimingManyJobs(t *testing.T) {
 		}
 	}
 	t.Logf("figure job_accepts %.0f a second, in requests of 1,000", runs/time.Since(start).Seconds())
-	Sleep(5 * time.Second) // let the garbage collectors run
+	harness.Sleep(5 * time.Second) // let the garbage collectors run
 	for i, name := range queues {
-		more := residentMiB(t, c.PID(name)) - memory[i]
+		more := harness.ResidentMiB(t, c.PID(name)) - memory[i]
 		t.Logf("figure job_memory %s has %.0f MiB more with %d runs (want ≤ 100)", name, more, runs)
 		if more > 100 {
 			t.Errorf("%s has %.0f MiB more with %d runs, want ≤ 100", name, more, runs)
@@ -154,7 +155,7 @@ func TestTimingManyJobs(t *testing.T) {
 	for range 20 {
 		start := time.Now()
 		var listed []struct{ Status string }
-		if status := jobs.do(http.MethodGet, "/job/endless", "", &listed); status != http.StatusOK || len(listed) < 1000 {
+		if status := jobs.Do(http.MethodGet, "/job/endless", "", &listed); status != http.StatusOK || len(listed) < 1000 {
 			t.Fatalf("the list is %d with %d runs", status, len(listed))
 		}
 		lists = append(lists, time.Since(start))

@@ -1,6 +1,6 @@
 //go:build timing
 
-package integration
+package timing
 
 import (
 	"bufio"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 func checkEdgeMemory(t *testing.T, what string, got, want float64) {
@@ -25,19 +26,19 @@ func checkEdgeMemory(t *testing.T, what string, got, want float64) {
 
 func TestTimingMemoryOfPendingRequests(t *testing.T) {
 	const pending = 10_000
-	rec := NewRecords(t)
+	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Env:       []string{"EDGE_PARKED_PER_FUNCTION=20000", "EDGE_PARKED_TOTAL=20000", "EDGE_MAX_CONNECTIONS=20000"},
-		Functions: rec.functionsYAML(Function{name: "late", env: map[string]string{"START_DELAY_MS": "3600000"}}),
+		Functions: rec.FunctionsYAML(harness.Function{Name: "late", Env: map[string]string{"START_DELAY_MS": "3600000"}}),
 	})
-	openConnections(t, c, pending, "GET /function/late/ HTTP/1.1\r\nHost: e\r\nUser-Agent: test\r\nAccept: */*\r\n\r\n")
+	harness.OpenConnections(t, c, pending, "GET /function/late/ HTTP/1.1\r\nHost: e\r\nUser-Agent: test\r\nAccept: */*\r\n\r\n")
 	c.Eventually(60*time.Second, "all requests are pending", func() error {
-		if n, err := edgeMetric(c, "slimfaas_edge_parked"); err != nil || n < pending {
+		if n, err := harness.EdgeMetric(c, "slimfaas_edge_parked"); err != nil || n < pending {
 			return fmt.Errorf("%v are, %w", n, err)
 		}
 		return nil
 	})
-	checkEdgeMemory(t, "10,000 parked requests", residentMiB(t, c.PID("edge-0")), 250)
+	checkEdgeMemory(t, "10,000 parked requests", harness.ResidentMiB(t, c.PID("edge-0")), 250)
 }
 
 func TestTimingMemoryOfWebSockets(t *testing.T) {
@@ -57,32 +58,32 @@ func TestTimingMemoryOfWebSockets(t *testing.T) {
 	t.Cleanup(function.Close)
 	c := cluster.Start(t, cluster.Options{
 		Env:       []string{"EDGE_MAX_CONNECTIONS=20000"},
-		Functions: NewRecords(t).functionsYAML(Function{name: "sockets", debugURL: function.URL}),
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "sockets", DebugURL: function.URL}),
 	})
-	for i, conn := range openConnections(t, c, sockets, "GET /function/sockets/ HTTP/1.1\r\nHost: e\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n") {
+	for i, conn := range harness.OpenConnections(t, c, sockets, "GET /function/sockets/ HTTP/1.1\r\nHost: e\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n") {
 		_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
 		line, err := bufio.NewReaderSize(conn, 16).ReadString('\n')
 		if err != nil || !strings.Contains(line, "101") {
 			t.Fatalf("socket %d: %q %v", i, line, err)
 		}
 	}
-	checkEdgeMemory(t, "5,000 open WebSockets", residentMiB(t, c.PID("edge-0")), 250)
+	checkEdgeMemory(t, "5,000 open WebSockets", harness.ResidentMiB(t, c.PID("edge-0")), 250)
 }
 
 func TestTimingMemoryOfIdleFunctions(t *testing.T) {
 	const functions = 1000
-	rec := NewRecords(t)
-	list := make([]Function, functions)
+	rec := harness.NewRecords(t)
+	list := make([]harness.Function, functions)
 	for i := range list {
-		list[i] = Function{name: fmt.Sprintf("idle%d", i)}
+		list[i] = harness.Function{Name: fmt.Sprintf("idle%d", i)}
 	}
-	c := cluster.Start(t, cluster.Options{Ports: functions, Functions: rec.functionsYAML(list...)})
+	c := cluster.Start(t, cluster.Options{Ports: functions, Functions: rec.FunctionsYAML(list...)})
 	c.Eventually(30*time.Second, "the edge knows all functions", func() error {
-		if n, err := edgeMetric(c, "slimfaas_edge_functions"); err != nil || n < functions {
+		if n, err := harness.EdgeMetric(c, "slimfaas_edge_functions"); err != nil || n < functions {
 			return fmt.Errorf("%v, %w", n, err)
 		}
 		return nil
 	})
-	Sleep(5 * time.Second) // idle
-	checkEdgeMemory(t, "1,000 idle functions", residentMiB(t, c.PID("edge-0")), 40)
+	harness.Sleep(5 * time.Second) // idle
+	checkEdgeMemory(t, "1,000 idle functions", harness.ResidentMiB(t, c.PID("edge-0")), 40)
 }

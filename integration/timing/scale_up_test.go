@@ -1,6 +1,6 @@
 //go:build timing
 
-package integration
+package timing
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -19,20 +20,20 @@ import (
 func TestTimingGrowth(t *testing.T) {
 	const functions, edges, lowLoad, highLoad = 10, 2, 4, 40
 	const rules = `{"ReplicaMax":10,"Target":{"Concurrency":8}%s}`
-	rec := NewRecords(t)
-	list := []Function{{name: "suggests", annotations: map[string]string{"Scale": fmt.Sprintf(rules, `,"Mode":"Suggest"`)}}}
+	rec := harness.NewRecords(t)
+	list := []harness.Function{{Name: "suggests", Annotations: map[string]string{"Scale": fmt.Sprintf(rules, `,"Mode":"Suggest"`)}}}
 	for i := range functions {
-		list = append(list, Function{name: fmt.Sprintf("grows%d", i), annotations: map[string]string{"Scale": fmt.Sprintf(rules, "")}})
+		list = append(list, harness.Function{Name: fmt.Sprintf("grows%d", i), Annotations: map[string]string{"Scale": fmt.Sprintf(rules, "")}})
 	}
-	c := cluster.Start(t, cluster.Options{Edges: edges, Functions: rec.functionsYAML(list...)})
-	var pools []*CallerPool
+	c := cluster.Start(t, cluster.Options{Edges: edges, Functions: rec.FunctionsYAML(list...)})
+	var pools []*harness.CallerPool
 	for _, f := range list {
-		pools = append(pools, NewCallerPool(c, edges, f.name, 500))
-		pools[len(pools)-1].resize(lowLoad)
+		pools = append(pools, harness.NewCallerPool(c, edges, f.Name, 500))
+		pools[len(pools)-1].Resize(lowLoad)
 	}
 	for _, f := range list {
-		c.Eventually(60*time.Second, f.name+" has a known load", func() error {
-			explanation, err := explainScaling(c, 0, f.name)
+		c.Eventually(60*time.Second, f.Name+" has a known load", func() error {
+			explanation, err := harness.ExplainScaling(c, 0, f.Name)
 			if err == nil && (explanation.Scaling.Signals[0].Unknown != "" || explanation.Replicas.Wanted != 1) {
 				err = fmt.Errorf("%+v", explanation)
 			}
@@ -42,31 +43,31 @@ func TestTimingGrowth(t *testing.T) {
 	var took []time.Duration
 	for i, f := range list[1:] {
 		start := time.Now()
-		pools[i+1].resize(highLoad)
+		pools[i+1].Resize(highLoad)
 		if i == 0 {
-			pools[0].resize(highLoad)
+			pools[0].Resize(highLoad)
 		}
 		err := testkit.Poll(t.Context(), 20*time.Second, 2*time.Millisecond, func() error {
-			if c.Replicas(f.name) == 1 {
-				return errNotYet
+			if c.Replicas(f.Name) == 1 {
+				return harness.ErrNotYet
 			}
 			return nil
 		})
 		if err != nil {
-			explanation, err := explainScaling(c, 0, f.name)
-			t.Fatalf("%s has one replica for %d calls: %+v %v", f.name, highLoad, explanation, err)
+			explanation, err := harness.ExplainScaling(c, 0, f.Name)
+			t.Fatalf("%s has one replica for %d calls: %+v %v", f.Name, highLoad, explanation, err)
 		}
 		took = append(took, time.Since(start))
 		if i > 0 {
-			pools[i+1].resize(0)
+			pools[i+1].Resize(0)
 		}
 	}
-	c.Eventually(20*time.Second, "the suggestion is what the acting function does", func() error {
-		suggests, err := explainScaling(c, 0, "suggests")
+	c.Eventually(20*time.Second, "the suggestion matches the function that really scales", func() error {
+		suggests, err := harness.ExplainScaling(c, 0, "suggests")
 		if err != nil {
 			return err
 		}
-		acts, err := explainScaling(c, 0, "grows0")
+		acts, err := harness.ExplainScaling(c, 0, "grows0")
 		if n := acts.Replicas.Wanted; err == nil && (n < highLoad/8 || max(n-suggests.Scaling.Replicas, suggests.Scaling.Replicas-n) > 1) {
 			err = fmt.Errorf("it suggests %+v\nthe other does %+v", suggests, acts)
 		}
@@ -78,7 +79,7 @@ func TestTimingGrowth(t *testing.T) {
 		}
 	}
 	for i, f := range list {
-		pools[i].stopAndCheck(t, f.name)
+		pools[i].StopAndCheck(t, f.Name)
 	}
 	slices.Sort(took)
 	median, worst := took[len(took)/2], took[len(took)-1]

@@ -1,6 +1,6 @@
 //go:build timing
 
-package integration
+package timing
 
 import (
 	"fmt"
@@ -14,14 +14,15 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // TestTimingReady checks that a stack of prebuilt programs is ready within 6 s.
 func TestTimingReady(t *testing.T) {
-	rec := NewRecords(t)
+	rec := harness.NewRecords(t)
 	var took []time.Duration
 	for range 3 {
-		c := cluster.Start(t, cluster.Options{Functions: rec.functionsYAML(Function{name: "hello"})})
+		c := cluster.Start(t, cluster.Options{Functions: rec.FunctionsYAML(harness.Function{Name: "hello"})})
 		took = append(took, c.ReadyAfter)
 		c.Stop(syscall.SIGTERM)
 	}
@@ -37,12 +38,12 @@ func TestTimingReady(t *testing.T) {
 // them again after they have gone back to sleep.
 func TestTimingColdStart(t *testing.T) {
 	const functions = 20
-	rec := NewRecords(t)
-	var list []Function
+	rec := harness.NewRecords(t)
+	var list []harness.Function
 	for i := range functions {
-		list = append(list, Function{name: fmt.Sprintf("cold%02d", i), annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"}})
+		list = append(list, harness.Function{Name: fmt.Sprintf("cold%02d", i), Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"}})
 	}
-	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.functionsYAML(list...)})
+	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.FunctionsYAML(list...)})
 	leader := c.ScalerLeader(0)
 	c.Kill(leader)
 	killed := time.Now()
@@ -54,12 +55,12 @@ func TestTimingColdStart(t *testing.T) {
 		t.Log(summary)
 	}
 	for _, f := range list {
-		wake(f.name)
+		wake(f.Name)
 	}
 	t.Logf("20 wakes within %v of the death of %s", time.Since(killed).Round(time.Millisecond), leader)
 	for _, f := range list[:5] {
-		c.Eventually(60*time.Second, f.name+" sleeps", checkAsleep(c, f.name))
-		wake(f.name)
+		c.Eventually(60*time.Second, f.Name+" sleeps", harness.CheckAsleep(c, f.Name))
+		wake(f.Name)
 	}
 	slices.Sort(overheads)
 	median, worst := overheads[len(overheads)/2], overheads[len(overheads)-1]
@@ -71,12 +72,12 @@ func TestTimingColdStart(t *testing.T) {
 
 // measureColdCall wakes a sleeping function. It returns the time taken beyond the function's own startup, and
 // a breakdown for the log.
-func measureColdCall(t *testing.T, c *cluster.Cluster, rec Records, name string) (overhead time.Duration, summary string) {
+func measureColdCall(t *testing.T, c *cluster.Cluster, rec harness.Records, name string) (overhead time.Duration, summary string) {
 	t.Helper()
 	if n := c.Replicas(name); n != 0 {
 		t.Fatalf("%s has %d processes before its wake", name, n)
 	}
-	recordsBefore := len(rec.all(t, name))
+	recordsBefore := len(rec.All(t, name))
 	start := time.Now()
 	res, err := cluster.Client.Get(c.URL(0) + "/function/" + name + "/")
 	firstByte := time.Since(start)
@@ -84,7 +85,7 @@ func measureColdCall(t *testing.T, c *cluster.Cluster, rec Records, name string)
 		t.Fatalf("cold call of %s: %v %v", name, res, err)
 	}
 	_ = res.Body.Close()
-	lines := rec.all(t, name)[recordsBefore:]
+	lines := rec.All(t, name)[recordsBefore:]
 	if len(lines) == 0 || lines[0].Phase != "listen" {
 		t.Fatalf("%s was not started by the call: %+v", name, lines)
 	}
@@ -100,9 +101,9 @@ func measureColdCall(t *testing.T, c *cluster.Cluster, rec Records, name string)
 
 // TestTimingFootprint prints idle memory of each program and the sizes of the binaries.
 func TestTimingFootprint(t *testing.T) {
-	rec := NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Functions: rec.functionsYAML(Function{name: "hello"})})
-	Sleep(5 * time.Second) // idle
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: rec.FunctionsYAML(harness.Function{Name: "hello"})})
+	harness.Sleep(5 * time.Second) // idle
 	for _, name := range []string{"edge-0", "scaler-0", "queue-0", "queue-1", "queue-2"} {
 		raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.PID(name)))
 		if err != nil {

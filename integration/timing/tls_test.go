@@ -1,6 +1,6 @@
 //go:build timing
 
-package integration
+package timing
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
@@ -34,7 +35,7 @@ func TestTimingTLS(t *testing.T) {
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		turns = 12
 	}
-	rec := NewRecords(t)
+	rec := harness.NewRecords(t)
 	stacks := map[string]*tlsStack{"plain": newTLSStack(t, rec, "false"), "TLS": newTLSStack(t, rec, "true")}
 	for _, callers := range []int{64, 512} {
 		rates, medians, cpu := map[string][]float64{}, map[string][]time.Duration{}, map[string]time.Duration{}
@@ -69,12 +70,12 @@ func TestTimingTLS(t *testing.T) {
 // tlsStack is a stack, with or without TLS, and a client for its queue.
 type tlsStack struct {
 	client *queueclient.Client
-	nodes  []int // pids
+	nodes  []int // pid by name
 }
 
-func newTLSStack(t *testing.T, rec Records, enableTLS string) *tlsStack {
+func newTLSStack(t *testing.T, rec harness.Records, enableTLS string) *tlsStack {
 	t.Helper()
-	c := cluster.Start(t, cluster.Options{Functions: rec.functionsYAML(Function{name: "idle"}), Env: []string{"SLIMFAAS_LOCAL_TLS=" + enableTLS}})
+	c := cluster.Start(t, cluster.Options{Functions: rec.FunctionsYAML(harness.Function{Name: "idle"}), Env: []string{"SLIMFAAS_LOCAL_TLS=" + enableTLS}})
 	secrets := filepath.Join(c.State, "secrets")
 	token, err := secret.Read(secrets, "token-edge")
 	if err != nil {
@@ -102,7 +103,7 @@ func newTLSStack(t *testing.T, rec Records, enableTLS string) *tlsStack {
 // cpuTime returns the CPU time that the three queue nodes have used so far.
 func (s *tlsStack) cpuTime(t *testing.T) time.Duration {
 	t.Helper()
-	return mustCPUTime(t, s.nodes)
+	return harness.MustCPUTime(t, s.nodes)
 }
 
 // measureAccepts submits calls for an undeployed function, and returns their number, the elapsed time and the
@@ -121,7 +122,7 @@ func measureAccepts(t *testing.T, client *queueclient.Client, callers int, lengt
 			for time.Since(start) < length {
 				id := make([]byte, 16)
 				_, _ = rand.Read(id)
-				id[6], id[8] = id[6]&0x0f|0x70, id[8]&0x3f|0x80 // UUIDv7 in shape
+				id[6], id[8] = id[6]&0x0f|0x70, id[8]&0x3f|0x80 // set the version and variant bits of a UUIDv7
 				sent := time.Now()
 				r, err := client.Do(ctx, &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{
 					Id: id, Function: "nobody", Payload: bytes.Clone(payload), Size: uint64(len(payload)),

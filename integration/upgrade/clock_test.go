@@ -1,4 +1,4 @@
-package integration
+package upgrade
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // baseQueueBinary returns the path of the base commit's queue binary, or skips the test if there is none.
@@ -26,26 +27,26 @@ func baseQueueBinary(t *testing.T) string {
 // delays. The clock is set back once the last node is upgraded.
 func TestClockRewindWaitsForUpgrade(t *testing.T) {
 	const old, rewound = "queue-0", "was set back"
-	base, programs := baseQueueBinary(t), NewQueueBinaries(t)
-	programs.use(cluster.WithShiftedClock(t, base, clockShift), old, "queue-1", "queue-2")
+	base, programs := baseQueueBinary(t), harness.NewQueueBinaries(t)
+	programs.Use(cluster.WithShiftedClock(t, base, harness.ClockShift), old, "queue-1", "queue-2")
 	c := cluster.Start(t, cluster.Options{
-		Prelude: map[string]string{"queue": programs.prelude()}, Functions: NewRecords(t).functionsYAML(Function{name: "work"}),
+		Prelude: map[string]string{"queue": programs.Prelude()}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 	})
-	before := enqueueWork(c, "1h", "")
+	before := harness.EnqueueWork(c, "1h", "")
 	c.Agreed(30 * time.Second)
 
-	programs.use(base, old)
-	programs.use("", "queue-1", "queue-2")
-	killAll(t, c, c.Queues()...)
+	programs.Use(base, old)
+	programs.Use("", "queue-1", "queue-2")
+	harness.KillAll(t, c, c.Queues()...)
 	c.Eventually(30*time.Second, "a new node leads", func() error {
 		info, err := c.Settled()
 		if err == nil && info.GetLeader() == old {
-			restartNode(c, old)
-			return errNotYet
+			harness.RestartNode(c, old)
+			return harness.ErrNotYet
 		}
 		return err
 	})
-	call := checkDelaysWork(t, c, "mixed")
+	call := harness.CheckDelaysWork(t, c, "mixed")
 	c.Agreed(30 * time.Second)
 	if time.Until(call.EnqueuedAt) < time.Minute {
 		if strings.Contains(c.Log(old), "encoding version") {
@@ -54,18 +55,18 @@ func TestClockRewindWaitsForUpgrade(t *testing.T) {
 		t.Skip("the base commit sets the time back, too")
 	}
 
-	programs.use("", old)
-	restartNode(c, old)
-	c.Eventually(30*time.Second, "the time is set back", func() error {
+	programs.Use("", old)
+	harness.RestartNode(c, old)
+	c.Eventually(30*time.Second, "the queue's clock is set back", func() error {
 		if !strings.Contains(c.Log(c.QueueLeader(0)), rewound) {
-			return errNotYet
+			return harness.ErrNotYet
 		}
 		return nil
 	})
-	if call := checkDelaysWork(t, c, "upgraded"); time.Until(call.EnqueuedAt) > time.Minute {
+	if call := harness.CheckDelaysWork(t, c, "upgraded"); time.Until(call.EnqueuedAt) > time.Minute {
 		t.Errorf("a call was accepted at %s", call.EnqueuedAt)
 	}
-	waitForCallState(c, before, "Waiting")
+	harness.WaitForCallState(c, before, "Waiting")
 	c.Agreed(30 * time.Second)
 }
 
@@ -73,20 +74,20 @@ func TestClockRewindWaitsForUpgrade(t *testing.T) {
 // third node's clock is ahead, and it must never lead.
 func TestClocksOfOldNodesCountDuringUpgrade(t *testing.T) {
 	const old, skewed = "queue-0", "queue-2"
-	programs := NewQueueBinaries(t)
-	programs.use(baseQueueBinary(t), old)
-	programs.use(cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "queue"), clockShift), skewed)
+	programs := harness.NewQueueBinaries(t)
+	programs.Use(baseQueueBinary(t), old)
+	programs.Use(cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "queue"), harness.ClockShift), skewed)
 	c := cluster.Start(t, cluster.Options{
-		Prelude: map[string]string{"queue": programs.prelude()}, Functions: NewRecords(t).functionsYAML(Function{name: "work"}),
+		Prelude: map[string]string{"queue": programs.Prelude()}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 	})
 	for i := range 4 {
-		restartNode(c, waitForHealthyQueue(c, 30*time.Second).GetLeader())
-		if call := checkDelaysWork(t, c, fmt.Sprint("key-", i)); time.Until(call.EnqueuedAt) > time.Minute {
+		harness.RestartNode(c, harness.WaitForHealthyQueue(c, 30*time.Second).GetLeader())
+		if call := harness.CheckDelaysWork(t, c, fmt.Sprint("key-", i)); time.Until(call.EnqueuedAt) > time.Minute {
 			t.Fatalf("a call was accepted at %s", call.EnqueuedAt)
 		}
 		c.Agreed(30 * time.Second)
 	}
-	if out := NewQueueAdmin(t, c).mustRun("status"); !strings.Contains(out, "clock is 720h0m0s ahead") {
+	if out := harness.NewQueueAdmin(t, c).MustRun("status"); !strings.Contains(out, "clock is 720h0m0s ahead") {
 		t.Errorf("queue status does not name the skew:\n%s", out)
 	}
 }

@@ -1,4 +1,4 @@
-package integration
+package upgrade
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // TestDataOptionsWaitForUpgrade uses newer features of data and async calls while an old queue node is a
@@ -23,83 +24,83 @@ func TestDataOptionsWaitForUpgrade(t *testing.T) {
 		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
 	}
 	const old, window = "queue-0", "POST sets/window/incr?ttl=600000&ttlMode=create"
-	upgraded, rec := filepath.Join(t.TempDir(), "upgraded"), NewRecords(t)
+	upgraded, rec := filepath.Join(t.TempDir(), "upgraded"), harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Prelude: map[string]string{
 			"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s/queue' "$@"`, old, upgraded, base),
 		},
-		Functions: rec.functionsYAML(Function{name: "work"}),
+		Functions: rec.FunctionsYAML(harness.Function{Name: "work"}),
 	})
-	data, admin := DataClient{t, c, 0}, NewQueueAdmin(t, c)
-	if got := data.do("POST sets/a", "x"); strings.Contains(got.body, "keeps no data") {
+	data, admin := harness.DataClient{T: t, Cluster: c, Edge: 0}, harness.NewQueueAdmin(t, c)
+	if got := data.Do("POST sets/a", "x"); strings.Contains(got.Body, "keeps no data") {
 		t.Skip("the base commit keeps no data")
 	}
 	makeLeader := func(name string) {
-		if waitForHealthyQueue(c, 30*time.Second).GetLeader() != name {
-			admin.mustRun("transfer", "--to", name)
+		if harness.WaitForHealthyQueue(c, 30*time.Second).GetLeader() != name {
+			admin.MustRun("transfer", "--to", name)
 		}
-		data.mustWrite("POST sets/a", "x")
+		data.MustWrite("POST sets/a", "x")
 	}
-	packed := gzipped(randomContent(300_000))
+	packed := harness.Gzipped(harness.RandomContent(300_000))
 	putPacked := func() {
-		data.want("PUT files/packed", packed, 200, "packed", "Content-Type: text/plain", "Content-Encoding: gzip")
+		data.Want("PUT files/packed", packed, 200, "packed", "Content-Type: text/plain", "Content-Encoding: gzip")
 	}
 	for _, leader := range []string{old, "queue-1"} {
 		makeLeader(leader)
 		if leader != old {
-			data.want(window, "", 503, "does not support ttlMode")
-		} else if data.do("POST sets/a/incr?ttlMode=unknown", "").status == http.StatusBadRequest {
+			data.Want(window, "", 503, "does not support ttlMode")
+		} else if data.Do("POST sets/a/incr?ttlMode=unknown", "").Status == http.StatusBadRequest {
 			t.Skip("the base commit already supports ttlMode")
 		} else {
-			data.want(window, "", 200, "1")
+			data.Want(window, "", 200, "1")
 		}
 		putPacked()
-		data.wantEncoding("packed", packed, "")
-		testFileRanges(data)
-		testRedirectsAndAcceptedAt(AsyncClient{t, c, rec, "work"}, leader)
+		data.WantEncoding("packed", packed, "")
+		harness.CheckFileRanges(data)
+		testRedirectsAndAcceptedAt(harness.AsyncClient{T: t, Cluster: c, Records: rec, Function: "work"}, leader)
 		c.Agreed(30 * time.Second)
 	}
 
 	for range 20 { // the new leader frees several versions in one entry
-		data.want("PUT files/packed", packed, 200, "packed")
+		data.Want("PUT files/packed", packed, 200, "packed")
 	}
-	data.waitForUsedBytes(30*time.Second, 0, 2<<20)
+	data.WaitForUsedBytes(30*time.Second, 0, 2<<20)
 	c.Agreed(30 * time.Second)
 
 	if err := os.WriteFile(upgraded, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c.Signal(old, syscall.SIGTERM)
-	data.mustWrite(window, "")
+	data.MustWrite(window, "")
 	putPacked()
-	data.wantEncoding("packed", packed, "gzip")
+	data.WantEncoding("packed", packed, "gzip")
 	c.Agreed(30 * time.Second)
 }
 
 // testRedirectsAndAcceptedAt sends an async call that the function redirects with 303, which must not repeat it, and
 // one that it redirects with a final slash, which must be followed.
-func testRedirectsAndAcceptedAt(async AsyncClient, key string) {
+func testRedirectsAndAcceptedAt(async harness.AsyncClient, key string) {
 	before := time.Now().UnixMilli()
-	id := async.submit(async.function, key, "&first=303&location=/work/", nil)
+	id := async.Submit(async.Function, key, "&first=303&location=/work/", nil)
 	after := time.Now().UnixMilli()
-	async.waitForEnd(id, "Dead")
+	async.WaitForEnd(id, "Dead")
 	deliveries := 0
-	for _, request := range async.rec.requests(async.t, async.function) {
+	for _, request := range async.Records.Requests(async.T, async.Function) {
 		if request.Header.Get("SlimFaas-Element-Id") != id {
 			continue
 		}
 		deliveries++
 		at, err := strconv.ParseInt(request.Header.Get("SlimFaas-Accepted-At"), 10, 64)
 		if err != nil || at < before || at > after {
-			async.t.Errorf("accepted between %d and %d, and the function received %d: %v", before, after, at, err)
+			async.T.Errorf("accepted between %d and %d, and the function received %d: %v", before, after, at, err)
 		}
 	}
 	if deliveries != 1 {
-		async.t.Errorf("a call that got 303 was delivered %d times", deliveries)
+		async.T.Errorf("a call that got 303 was delivered %d times", deliveries)
 	}
-	status, header, body, err := async.c.Send(0, http.MethodPut, "/async-function/"+async.function+"/hooks/slashed?key=slash-"+key, nil, nil)
-	if err := checkStatus(status, http.StatusAccepted, body, err); err != nil {
-		async.t.Fatal(err)
+	status, header, body, err := async.Cluster.Send(0, http.MethodPut, "/async-function/"+async.Function+"/hooks/slashed?key=slash-"+key, nil, nil)
+	if err := harness.CheckStatus(status, http.StatusAccepted, body, err); err != nil {
+		async.T.Fatal(err)
 	}
-	async.waitForEnd(header.Get("SlimFaas-Element-Id"), "Succeeded")
+	async.WaitForEnd(header.Get("SlimFaas-Element-Id"), "Succeeded")
 }

@@ -1,4 +1,4 @@
-package integration
+package upgrade
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // TestDowngradeAfterDroppingStatistics downgrades to a release without statistics, without using a backup.
@@ -19,16 +20,16 @@ import (
 func TestDowngradeAfterDroppingStatistics(t *testing.T) {
 	const lagging = "queue-2"
 	newer, older := filepath.Dir(baseQueueBinary(t)), filepath.Join(cluster.Bin(), "queue")
-	programs, flags := NewQueueBinaries(t), t.TempDir()
+	programs, flags := harness.NewQueueBinaries(t), t.TempDir()
 	c := cluster.Start(t, cluster.Options{
-		Programs: newer, Functions: NewRecords(t).functionsYAML(Function{name: "work"}),
+		Programs: newer, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 		Prelude: map[string]string{"queue": fmt.Sprintf(`unset QUEUE_STATS_BYTES
 [ -e '%[1]s/no-statistics' ] && export QUEUE_STATS_BYTES=0
 while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
-%[2]s`, flags, programs.prelude())},
+%[2]s`, flags, programs.Prelude())},
 	})
-	setFlag := func(name string) { must(t, os.WriteFile(filepath.Join(flags, name), nil, 0o600)) }
-	calls := []string{enqueueWork(c, "1h", "default")}
+	setFlag := func(name string) { harness.Must(t, os.WriteFile(filepath.Join(flags, name), nil, 0o600)) }
+	calls := []string{harness.EnqueueWork(c, "1h", "default")}
 	waitForBodyContaining(c, "/history/work", `"Total"`)
 	c.Agreed(30 * time.Second)
 
@@ -40,7 +41,7 @@ while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
 			c.Signal(name, syscall.SIGTERM)
 			c.Eventually(30*time.Second, name+" has stopped", func() error {
 				if c.PID(name) == before {
-					return errNotYet
+					return harness.ErrNotYet
 				}
 				return nil
 			})
@@ -53,19 +54,19 @@ while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
 					return nil
 				}
 			}
-			return errNotYet
+			return harness.ErrNotYet
 		}
 	}
 	stop(lagging, "queue-0", "queue-1")
-	enqueueWork(c, "", "") // the next report of a call deletes the statistics
+	harness.EnqueueWork(c, "", "") // the next report of a call deletes the statistics
 	c.Eventually(60*time.Second, "the statistics are deleted", logHas("statistics deleted", "queue-0", "queue-1"))
-	calls = append(calls, enqueueWork(c, "1h", "without statistics"))
+	calls = append(calls, harness.EnqueueWork(c, "1h", "without statistics"))
 
-	programs.use(older, c.Queues()...)
+	programs.Use(older, c.Queues()...)
 	stop("queue-0", "queue-1")
-	calls = append(calls, enqueueWork(c, "1h", "older"))
+	calls = append(calls, harness.EnqueueWork(c, "1h", "older"))
 
-	must(t, os.Remove(filepath.Join(flags, "hold-"+lagging)))
+	harness.Must(t, os.Remove(filepath.Join(flags, "hold-"+lagging)))
 	refused := logHas("is not known to this program", lagging)
 	c.Eventually(60*time.Second, lagging+" has refused its directory, or has joined", func() error {
 		if refused() == nil {
@@ -76,14 +77,24 @@ while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
 	})
 	if refused() == nil { // otherwise the older release supports statistics
 		t.Log("the lagging node catches up with the newer program")
-		programs.use("", lagging)
+		programs.Use("", lagging)
 		c.Agreed(60 * time.Second)
-		programs.use(older, lagging)
-		restartNode(c, lagging)
+		programs.Use(older, lagging)
+		harness.RestartNode(c, lagging)
 	}
 	c.Agreed(30 * time.Second)
 	for _, id := range calls {
-		waitForCallState(c, id, "Waiting")
+		harness.WaitForCallState(c, id, "Waiting")
 	}
-	waitForCallState(c, enqueueWork(c, "", ""), "Succeeded")
+	harness.WaitForCallState(c, harness.EnqueueWork(c, "", ""), "Succeeded")
+}
+
+func waitForBodyContaining(c *cluster.Cluster, path, text string) {
+	c.Eventually(30*time.Second, path+" has "+text, func() error {
+		_, body, err := c.Get(0, path)
+		if err == nil && !strings.Contains(string(body), text) {
+			err = fmt.Errorf("%w: %.500s", harness.ErrNotYet, body)
+		}
+		return err
+	})
 }

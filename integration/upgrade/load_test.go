@@ -1,4 +1,4 @@
-package integration
+package upgrade
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
@@ -19,8 +20,8 @@ import (
 type upgradeLoad struct {
 	t      *testing.T
 	c      *cluster.Cluster
-	rec    Records
-	runLog RunLog
+	rec    harness.Records
+	runLog harness.RunLog
 
 	calls, runs  history.Ledger // async calls, and runs of the job "write"
 	stop         chan struct{}
@@ -50,7 +51,7 @@ type failedCall struct {
 }
 
 func newUpgradeLoad(t *testing.T) *upgradeLoad {
-	return &upgradeLoad{t: t, rec: NewRecords(t), runLog: NewRunLog(t), stop: make(chan struct{})}
+	return &upgradeLoad{t: t, rec: harness.NewRecords(t), runLog: harness.NewRunLog(t), stop: make(chan struct{})}
 }
 
 func (l *upgradeLoad) functionsYAML() string {
@@ -58,8 +59,8 @@ func (l *upgradeLoad) functionsYAML() string {
 		"NumberParallelRequest": "64", "NumberParallelRequestPerPod": "64", "TimeoutSecondBeforeSetReplicasMin": "600",
 	}
 	sleepy := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}
-	return l.rec.functionsYAML(Function{name: "work", annotations: parallel}, Function{name: "told", annotations: parallel},
-		Function{name: "awake", annotations: parallel}, Function{name: "naps", annotations: sleepy})
+	return l.rec.FunctionsYAML(harness.Function{Name: "work", Annotations: parallel}, harness.Function{Name: "told", Annotations: parallel},
+		harness.Function{Name: "awake", Annotations: parallel}, harness.Function{Name: "naps", Annotations: sleepy})
 }
 
 // jobsYAML returns two jobs. A run of "write" logs its first argument, sleeps for as many seconds as its
@@ -78,7 +79,7 @@ func (l *upgradeLoad) jobsYAML() string {
 `, l.runLog, l.minutelyLog())
 }
 
-func (l *upgradeLoad) minutelyLog() RunLog { return l.runLog + "-minutes" }
+func (l *upgradeLoad) minutelyLog() harness.RunLog { return l.runLog + "-minutes" }
 
 // start starts the clients. They are stopped when the test ends.
 func (l *upgradeLoad) start(c *cluster.Cluster) {
@@ -88,27 +89,27 @@ func (l *upgradeLoad) start(c *cluster.Cluster) {
 		key := fmt.Sprintf("waits-%d", n)
 		later := http.Header{"Slimfaas-Delay": {"40s"}}
 		status, _, body, err := c.Send(n%2, http.MethodPost, "/async-function/work/work?key="+key, later, nil)
-		if err := checkStatus(status, http.StatusAccepted, body, err); err != nil {
+		if err := harness.CheckStatus(status, http.StatusAccepted, body, err); err != nil {
 			l.t.Fatal(err)
 		}
 		l.calls.Add(history.Attempt{Key: key, Outcome: history.OK})
 	}
-	b := StartBalancer(l.t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
+	b := harness.StartBalancer(l.t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
 	connections := &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 2 * time.Second}
 	l.t.Cleanup(connections.CloseIdleConnections)
 	client := &http.Client{Timeout: 30 * time.Second, Transport: connections}
 	for clientID := range 12 {
-		l.startClient(50*time.Millisecond, func(n int) { l.enqueue(client, b.url(), fmt.Sprintf("%d-%d", clientID, n)) })
+		l.startClient(50*time.Millisecond, func(n int) { l.enqueue(client, b.URL(), fmt.Sprintf("%d-%d", clientID, n)) })
 	}
 	for range 4 {
 		l.startClient(20*time.Millisecond, func(n int) {
-			l.send(client, []string{http.MethodGet, http.MethodPost}[n%2], b.url()+"/function/awake/?ms=10", http.StatusOK)
+			l.send(client, []string{http.MethodGet, http.MethodPost}[n%2], b.URL()+"/function/awake/?ms=10", http.StatusOK)
 		})
 	}
-	l.startClient(2500*time.Millisecond, func(int) { l.send(client, http.MethodGet, b.url()+"/function/naps/", http.StatusOK) })
+	l.startClient(2500*time.Millisecond, func(int) { l.send(client, http.MethodGet, b.URL()+"/function/naps/", http.StatusOK) })
 	l.supportsJobs = cluster.Poll(l.t.Context(), 10*time.Second, func() error {
 		status, body, err := c.Get(0, "/job/write")
-		return checkStatus(status, http.StatusOK, body, err)
+		return harness.CheckStatus(status, http.StatusOK, body, err)
 	}) == nil
 	if !l.supportsJobs {
 		l.t.Log("the base commit does not support jobs: none are run")
@@ -146,7 +147,7 @@ func (l *upgradeLoad) stopClients() {
 func (l *upgradeLoad) enqueue(client *http.Client, url, key string) {
 	url += "/async-function/work/work?ms=5&key=" + key
 	status, header, body, err := l.send(client, http.MethodPost, url, http.StatusAccepted)
-	l.calls.Add(attemptFromResponse(key, status, header, body, err))
+	l.calls.Add(harness.AttemptFromResponse(key, status, header, body, err))
 }
 
 // send sends a request and records a failure if the status is not want.
@@ -164,7 +165,7 @@ func (l *upgradeLoad) send(client *http.Client, method, url string, want int) (
 		body, err = io.ReadAll(response.Body)
 		response.Body.Close() //nolint:errcheck,gosec // the body has been read
 	}
-	call.to, call.gotResponse, call.err = time.Now(), err == nil, checkStatus(status, want, body, err)
+	call.to, call.gotResponse, call.err = time.Now(), err == nil, harness.CheckStatus(status, want, body, err)
 	if want == http.StatusAccepted && status == http.StatusServiceUnavailable {
 		call.err = nil // a leader election; the ledger checks that the rejection was truthful
 	}
@@ -187,13 +188,13 @@ func (l *upgradeLoad) recordEdgeRestart(from, to time.Time) {
 
 // submitRun submits one run with an idempotency key, and retries until it is accepted.
 func (l *upgradeLoad) submitRun(key string, seconds int) {
-	header := JSONHeader.Clone()
+	header := harness.JSONHeader.Clone()
 	header.Set("Idempotency-Key", key)
 	request, edge := fmt.Appendf(nil, `{"Args":["%s","%d"]}`, key, seconds), 0
 	err := cluster.Poll(l.t.Context(), 30*time.Second, func() error {
 		edge++
 		status, body, err := l.c.Do(edge%2, http.MethodPost, "/job/write", header, request)
-		return checkStatus(status, http.StatusAccepted, body, err)
+		return harness.CheckStatus(status, http.StatusAccepted, body, err)
 	})
 	if err != nil {
 		l.t.Errorf("run %s was not accepted for 30 s: %v", key, err)
@@ -208,10 +209,10 @@ func (l *upgradeLoad) scheduleRun(key string) {
 	if !l.supportsJobs {
 		return
 	}
-	cron, since := scheduleDueNow()
-	status, body, err := l.c.Do(0, http.MethodPost, "/job-schedules/write", JSONHeader,
+	cron, since := harness.ScheduleDueNow()
+	status, body, err := l.c.Do(0, http.MethodPost, "/job-schedules/write", harness.JSONHeader,
 		fmt.Appendf(nil, `{"Schedule":%q,"Since":%q,"Args":["after-%s","0"]}`, cron, since, key))
-	if err := checkStatus(status, http.StatusCreated, body, err); err != nil {
+	if err := harness.CheckStatus(status, http.StatusCreated, body, err); err != nil {
 		l.t.Errorf("scheduling after %s was replaced: %v", key, err)
 		return
 	}
@@ -223,7 +224,7 @@ func (l *upgradeLoad) scheduleRun(key string) {
 func (l *upgradeLoad) stopAndVerify() {
 	l.t.Helper()
 	l.stopClients()
-	checkLedger(l.t, l.c, l.rec, "work", &l.calls)
+	harness.CheckLedger(l.t, l.c, l.rec, "work", &l.calls)
 	broken := 0
 	for _, call := range l.failed {
 		if l.isExpectedFailure(call) {
@@ -260,13 +261,13 @@ func (l *upgradeLoad) verifyRuns() {
 		}
 		return err
 	})
-	starts, _ := l.runLog.read(l.t)
+	starts, _ := l.runLog.Read(l.t)
 	report := history.Check(submitted, starts)
 	if err := errors.Join(report.Err(), checkNoDuplicateStarts(starts)); err != nil {
 		l.t.Errorf("runs: %v", err)
 	}
-	checkAllRunsFinished(l.t, l.c, "write", len(submitted))
-	if callbacks := waitForEmptyQueue(l.c, "told", 30*time.Second); callbacks.Accepted != float64(len(submitted)) {
+	harness.CheckAllRunsFinished(l.t, l.c, "write", len(submitted))
+	if callbacks := harness.WaitForEmptyQueue(l.c, "told", 30*time.Second); callbacks.Accepted != float64(len(submitted)) {
 		l.t.Errorf("callbacks for %d runs: %+v", len(submitted), callbacks)
 	}
 	l.t.Logf("runs: %v; %d of them by a schedule, %d minutes", report, l.scheduled, l.verifyMinutelyRuns())
@@ -277,13 +278,13 @@ func (l *upgradeLoad) verifyRuns() {
 func (l *upgradeLoad) verifyMinutelyRuns() int {
 	l.t.Helper()
 	first := l.startedAt.UTC().Truncate(time.Minute).Add(time.Minute)
-	l.c.Eventually(time.Until(first)+30*time.Second, "a minute has begun, and its run", func() error {
-		if starts, _ := l.minutelyLog().read(l.t); len(starts) == 0 {
-			return errNotYet
+	l.c.Eventually(time.Until(first)+30*time.Second, "the first minutely run has started", func() error {
+		if starts, _ := l.minutelyLog().Read(l.t); len(starts) == 0 {
+			return harness.ErrNotYet
 		}
 		return nil
 	})
-	starts, _ := l.minutelyLog().read(l.t)
+	starts, _ := l.minutelyLog().Read(l.t)
 	if err := checkNoDuplicateStarts(starts); err != nil {
 		l.t.Errorf("minutes: %v", err)
 	}
@@ -306,5 +307,5 @@ func checkNoDuplicateStarts(starts map[string]int) error {
 	if len(names) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d began more than once: %s", len(names), strings.Join(names, ", "))
+	return fmt.Errorf("%d started more than once: %s", len(names), strings.Join(names, ", "))
 }

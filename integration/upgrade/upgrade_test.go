@@ -1,4 +1,4 @@
-package integration
+package upgrade
 
 import (
 	"errors"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
 // upgradeOrders has each program first once and last once.
@@ -43,7 +44,7 @@ func TestUpgradeUnderLoad(t *testing.T) {
 						load.recordEdgeRestart(start, time.Now())
 					}
 					load.scheduleRun(name)
-					Sleep(3 * time.Second) // load on both builds together
+					harness.Sleep(3 * time.Second) // load on both builds together
 				}
 			}
 			load.stopAndVerify()
@@ -92,7 +93,7 @@ func (u upgrader) replace(program, name string) {
 	u.c.Eventually(60*time.Second, name+" runs the new program", func() error {
 		pid := u.c.PID(name)
 		if pid == 0 || pid == before {
-			return errNotYet
+			return harness.ErrNotYet
 		}
 		running, err := os.Stat(fmt.Sprintf("/proc/%d/exe", pid))
 		if err == nil && !os.SameFile(running, ours) {
@@ -102,11 +103,11 @@ func (u upgrader) replace(program, name string) {
 	})
 	switch program {
 	case "queue":
-		waitForHealthyQueue(u.c, 60*time.Second)
+		harness.WaitForHealthyQueue(u.c, 60*time.Second)
 	case "scaler":
 		u.c.ScalerLeader(0)
 	case "edge":
-		waitForEdgeRestart(u.c, slices.Index(u.c.Names("edge-"), name), before)
+		harness.WaitForEdgeRestart(u.c, slices.Index(u.c.Names("edge-"), name), before)
 	}
 }
 
@@ -121,7 +122,7 @@ func TestJobsWaitForUpgrade(t *testing.T) {
 	const old = "queue-0"
 	c := cluster.Start(t, cluster.Options{
 		Prelude:   map[string]string{"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s' "$@"`, old, upgraded, filepath.Join(base, "queue"))},
-		Functions: NewRecords(t).functionsYAML(Function{name: "work"}),
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 		Extra: `jobs:
   hello:
     command: [echo, hello]
@@ -129,7 +130,7 @@ func TestJobsWaitForUpgrade(t *testing.T) {
 `,
 	})
 	submitRun := func() (int, string) {
-		status, respBody, err := c.Do(0, http.MethodPost, "/job/hello", JSONHeader, []byte(`{}`))
+		status, respBody, err := c.Do(0, http.MethodPost, "/job/hello", harness.JSONHeader, []byte(`{}`))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -138,7 +139,7 @@ func TestJobsWaitForUpgrade(t *testing.T) {
 	for _, oldLeads := range []bool{true, false} {
 		for (c.QueueLeader(0) == old) != oldLeads {
 			c.Signal(c.QueueLeader(0), syscall.SIGTERM)
-			waitForHealthyQueue(c, 30*time.Second)
+			harness.WaitForHealthyQueue(c, 30*time.Second)
 		}
 		c.Eventually(20*time.Second, fmt.Sprintf("jobs are refused with the reason (the old node leads: %t)", oldLeads), func() error {
 			if status, reply := submitRun(); status == http.StatusAccepted {
@@ -158,14 +159,14 @@ func TestJobsWaitForUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Signal(old, syscall.SIGTERM)
-	jobs := JobClient{t, c}
+	jobs := harness.JobClient{T: t, Cluster: c}
 	c.Eventually(30*time.Second, "jobs are accepted", func() error {
 		if status, reply := submitRun(); status != http.StatusAccepted {
 			return fmt.Errorf("%d %s", status, reply)
 		}
 		return nil
 	})
-	jobs.waitForRun("hello", jobs.startRun("hello", `{}`), "Succeeded")
+	jobs.WaitForRun("hello", jobs.StartRun("hello", `{}`), "Succeeded")
 }
 
 // While one queue node runs a release without the data API, /data returns 503 with that reason, whichever
@@ -181,31 +182,31 @@ func TestDataWaitsForUpgrade(t *testing.T) {
 		Prelude: map[string]string{
 			"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s/queue' "$@"`, old, upgraded, base),
 		},
-		Functions: NewRecords(t).functionsYAML(Function{name: "large"}),
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "large"}),
 	})
-	data := DataClient{t, c, 0}
-	if data.do("POST sets/a", "x").status == http.StatusOK {
+	data := harness.DataClient{T: t, Cluster: c, Edge: 0}
+	if data.Do("POST sets/a", "x").Status == http.StatusOK {
 		t.Skip("the base commit already supports data")
 	}
 	for _, oldLeads := range []bool{true, false} {
-		for (waitForHealthyQueue(c, 30*time.Second).GetLeader() == old) != oldLeads {
+		for (harness.WaitForHealthyQueue(c, 30*time.Second).GetLeader() == old) != oldLeads {
 			c.Kill(c.QueueLeader(0))
 		}
 		for _, request := range []string{"GET sets/a", "GET files", "POST sets/a/incr", "DELETE hashsets/a", "POST files"} {
-			data.want(request, "", 503, "older release")
+			data.Want(request, "", 503, "older release")
 		}
-		if got := data.earlyUploadStatus("large", 2<<20); got != http.StatusServiceUnavailable {
+		if got := data.EarlyUploadStatus("large", 2<<20); got != http.StatusServiceUnavailable {
 			t.Errorf("a large file: %d", got)
 		}
-		large := LargeBodyClient{t: t, c: c}
-		large.waitForSuccess(large.submit(0, RandomBody{"beside", 2 << 20, 1}, 2<<20, ""))
+		large := harness.LargeBodyClient{T: t, Cluster: c}
+		large.WaitForSuccess(large.Submit(0, harness.RandomBody{Key: "beside", Size: 2 << 20, Seed: 1}, 2<<20, ""))
 	}
 	if err := os.WriteFile(upgraded, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c.Signal(old, syscall.SIGTERM)
-	c.Eventually(30*time.Second, "data is taken", func() error {
-		if got := data.do("POST sets/a/incr", "", "Idempotency-Key: first"); got.body != "1" {
+	c.Eventually(30*time.Second, "a data write is accepted", func() error {
+		if got := data.Do("POST sets/a/incr", "", "Idempotency-Key: first"); got.Body != "1" {
 			return fmt.Errorf("%v", got)
 		}
 		return nil
@@ -234,14 +235,14 @@ func TestScheduleIdempotencyKeysDuringUpgrade(t *testing.T) {
     annotations: {SlimFaas/Job: "true"}
 `,
 	})
-	jobs := JobClient{t, c}
-	jobs.waitForJob("hello")
-	keyed := JSONHeader.Clone()
+	jobs := harness.JobClient{T: t, Cluster: c}
+	jobs.WaitForJob("hello")
+	keyed := harness.JSONHeader.Clone()
 	keyed.Set("Idempotency-Key", "nightly")
 	first, start := "", time.Now()
 	put := func(body string, warned bool) (id string) {
 		t.Helper()
-		c.Eventually(30*time.Second, fmt.Sprintf("a schedule is put (with a warning: %t)", warned), func() error {
+		c.Eventually(30*time.Second, fmt.Sprintf("a schedule is created (with a warning: %t)", warned), func() error {
 			status, header, respBody, err := c.Send(0, http.MethodPost, "/job-schedules/hello", keyed, []byte(body))
 			id = string(respBody)
 			if err == nil && status == http.StatusCreated && (header.Get("Warning") != "") != warned {
@@ -250,14 +251,14 @@ func TestScheduleIdempotencyKeysDuringUpgrade(t *testing.T) {
 				}
 				return fmt.Errorf("the warning is %q", header.Get("Warning"))
 			}
-			return checkStatus(status, http.StatusCreated, respBody, err)
+			return harness.CheckStatus(status, http.StatusCreated, respBody, err)
 		})
 		return id
 	}
 	wantOneSchedule := func(want ...string) {
 		t.Helper()
 		var all []struct{ Args []string }
-		jobs.do(http.MethodGet, "/job-schedules/hello", "", &all)
+		jobs.Do(http.MethodGet, "/job-schedules/hello", "", &all)
 		if len(all) != 1 || !slices.Equal(all[0].Args, want) {
 			t.Errorf("found %+v, want one with %q", all, want)
 		}
@@ -266,12 +267,12 @@ func TestScheduleIdempotencyKeysDuringUpgrade(t *testing.T) {
 	for _, oldLeads := range []bool{true, false, true} {
 		for (c.QueueLeader(0) == old) != oldLeads {
 			c.Signal(c.QueueLeader(0), syscall.SIGTERM)
-			waitForHealthyQueue(c, 30*time.Second)
+			harness.WaitForHealthyQueue(c, 30*time.Second)
 		}
 		id := put(schedule, true)
 		wantOneSchedule()
 		if first != "" && id != first {
-			t.Errorf("put as %s, and again as %s (the old node leads: %t)", first, id, oldLeads)
+			t.Errorf("created as %s, and again as %s (the old node leads: %t)", first, id, oldLeads)
 		}
 		first = id
 	}
@@ -280,7 +281,7 @@ func TestScheduleIdempotencyKeysDuringUpgrade(t *testing.T) {
 	}
 	c.Signal(old, syscall.SIGTERM)
 	if id := put(schedule, false); id != first {
-		t.Errorf("put as %s, and after the upgrade as %s", first, id)
+		t.Errorf("created as %s, and after the upgrade as %s", first, id)
 	}
 	put(`{"Schedule":"0 3 * * *","Args":["new"]}`, false)
 	wantOneSchedule("new")

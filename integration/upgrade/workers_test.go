@@ -1,14 +1,18 @@
-package integration
+package upgrade
 
 import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/gorilla/websocket"
+
 	"github.com/slimfaas/slimfaas/integration/cluster"
 	"github.com/slimfaas/slimfaas/integration/dialin"
+	"github.com/slimfaas/slimfaas/integration/harness"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -22,43 +26,94 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 	}
 	u := upgrader{t: t, markerDir: t.TempDir()}
 	for _, name := range []string{"edge-0", "queue-1", "queue-2", "scaler-0"} {
-		must(t, os.WriteFile(filepath.Join(u.markerDir, name), nil, 0o600))
+		harness.Must(t, os.WriteFile(filepath.Join(u.markerDir, name), nil, 0o600))
 	}
-	u.c = cluster.Start(t, cluster.Options{Programs: base, Prelude: u.preludes(), Functions: "  {}", Env: cappedNamesEnv(t)})
-	w, admin := WorkerCluster{t, u.c}, NewQueueAdmin(t, u.c)
+	u.c = cluster.Start(t, cluster.Options{Programs: base, Prelude: u.preludes(), Functions: "  {}", Env: harness.CappedNamesEnv(t)})
+	w, admin := harness.WorkerCluster{T: t, Cluster: u.c}, harness.NewQueueAdmin(t, u.c)
 	makeLeader := func(node string) {
 		if u.c.QueueLeader(0) != node {
-			admin.mustRun("transfer", "--to", node)
+			admin.MustRun("transfer", "--to", node)
 		}
-		waitForHealthyQueue(u.c, time.Minute)
+		harness.WaitForHealthyQueue(u.c, time.Minute)
 	}
 	makeLeader("queue-1")
-	probe := w.dialWorker(dialin.Config{URL: w.edgeURLs(0), Name: "probe"})
-	if !w.waitForWorker(probe, "the first worker gets a response", func(h dialin.History) bool { return h.Connected || len(h.Closes) > 100 }).Connected {
+	probe := w.DialWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "probe"})
+	if !w.WaitForWorker(probe, "the first worker gets a response", func(h dialin.History) bool { return h.Connected || len(h.Closes) > 100 }).Connected {
 		t.Skip("the base commit does not support workers")
 	}
 	probe.Stop()
-	w.waitForDeparted("probe")
-	w.wantStatus(0, http.MethodDelete, "/workers/probe", nil, http.StatusOK)
+	w.WaitForDeparted("probe")
+	w.WantStatus(0, http.MethodDelete, "/workers/probe", nil, http.StatusOK)
 
-	w.checkCapAndForget()
+	w.CheckCapAndForget()
 	accept := &wire.Accept{Id: []byte("0123456789abcdef"), Function: "absent", Payload: []byte("x")}
 	result, err := u.c.Client(queueclient.Options{}).Do(t.Context(), &wire.Op{Op: &wire.Op_Accept{Accept: accept}})
 	if err != nil || result.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("storing a call of an absent workload: %v %v", result, err)
 	}
-	w.wantRejected(dialin.Config{URL: w.edgeURLs(0), Name: "absent"}, "still stored")
+	w.WantRejected(dialin.Config{URL: w.EdgeURLs(0), Name: "absent"}, "still stored")
 	u.c.Agreed(time.Minute)
 
 	// With the older node as leader, our scaler gets complete lists, and our edge's records have a field that
 	// the leader does not know.
 	makeLeader("queue-0")
-	partner := w.workerURL(0) + "?key=" + partnerKey
-	w.startWorker(dialin.Config{URL: func() string { return partner }, From: externalIP, Name: "reports-late"}).Stop()
-	w.waitForReadyWorkers("reports-late", exactly(0))
+	partner := w.WorkerURL(0) + "?key=" + harness.PartnerKey
+	w.StartWorker(dialin.Config{URL: func() string { return partner }, From: harness.ExternalIP, Name: "reports-late"}).Stop()
+	w.WaitForReadyWorkers("reports-late", harness.Exactly(0))
 	u.c.Agreed(time.Minute)
 
 	u.replace("queue", "queue-0")
-	w.waitForDeparted("reports-late", "reports-live")
+	w.WaitForDeparted("reports-late", "reports-live")
 	u.c.Agreed(time.Minute)
+}
+
+// While an edge or a queue node of a release without workers is running, workers are closed with code 1013
+// (try again later), and calls are unaffected.
+func TestWorkersWaitForUpgrade(t *testing.T) {
+	base := os.Getenv("SLIMFAAS_BASE_BIN")
+	if base == "" {
+		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
+	}
+	for _, last := range []string{"edge-1", "queue-0", "scaler-0"} {
+		t.Run(last, func(t *testing.T) {
+			u := upgrader{t: t, markerDir: t.TempDir()}
+			for _, name := range []string{"edge-0", "edge-1", "queue-0", "queue-1", "queue-2", "scaler-0"} {
+				if name != last {
+					harness.Must(t, os.WriteFile(u.markerDir+"/"+name, nil, 0o600))
+				}
+			}
+			u.c = cluster.Start(t, cluster.Options{
+				Edges: 2, Programs: base, Prelude: u.preludes(), Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
+			})
+			w := harness.WorkerCluster{T: t, Cluster: u.c}
+			status, _, _ := harness.GetRoot(t, "http"+w.WorkerURL(1)[len("ws"):], nil)
+			if last == "edge-1" && status != http.StatusNotImplemented {
+				t.Skip("the base commit already supports workers")
+			}
+			u.c.Eventually(harness.WorkerTimeout, "the queue knows edge-1", func() error {
+				if !strings.Contains(u.c.Log("edge-1"), "session with the queue") {
+					return harness.ErrNotYet
+				}
+				return nil
+			})
+			worker := w.DialWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "early", Sync: harness.EchoHandler})
+			h := w.WaitForWorker(worker, "the worker is asked to wait", func(h dialin.History) bool {
+				return len(h.Closes) > 2 || h.Connected
+			})
+			if h.Connected && last != "edge-1" {
+				t.Skip("the base commit already supports workers")
+			}
+			if h.Registered > 0 || h.Closes[0] != websocket.CloseTryAgainLater {
+				t.Fatalf("beside an older %s: %+v", last, h)
+			}
+			for edge := range 2 {
+				w.WantStatus(edge, http.MethodGet, "/function/work/", nil, 200)
+				w.WaitForCallState(w.Enqueue(edge, "work/", nil), "Succeeded")
+			}
+			kind, _, _ := strings.Cut(last, "-")
+			u.replace(kind, last)
+			w.WaitForReadyWorkers("early", harness.Exactly(1))
+			w.WantStatus(1, http.MethodGet, "/function/early/", nil, 200)
+		})
+	}
 }

@@ -1,0 +1,9 @@
+package e2e
+
+import (
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }

@@ -1,0 +1,32 @@
+package e2e
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+func TestUninstallHookNeverFails(t *testing.T) {
+	parallelAfterSharedCluster(t)
+	for name, env := range map[string][]string{
+		"no settings": nil,
+		"no secrets":  {"EDGE_QUEUE_API=" + brokenQueue(t), "EDGE_SECRETS_DIR=" + t.TempDir()},
+		"no queue":    {"EDGE_QUEUE_API=" + brokenQueue(t)},
+	} {
+		out, err := harness.RunEdgeCommand(t, env, "pre-uninstall", "--timeout", "300ms")
+		if err != nil || !strings.Contains(out, "The uninstall goes on") {
+			t.Errorf("%s: %v\n%s", name, err, out)
+		}
+	}
+}
+
+// brokenQueue returns the URL of a server that is not a queue node.
+func brokenQueue(t *testing.T) string {
+	t.Helper()
+	server := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(server.Close)
+	return server.URL
+}

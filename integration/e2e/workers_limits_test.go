@@ -1,0 +1,152 @@
+package e2e
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/dialin"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// concurrencyGauge tracks the current and the peak number of concurrent calls.
+type concurrencyGauge struct {
+	mu            sync.Mutex
+	current, peak int
+}
+
+func (t *concurrencyGauge) add(n int) (peak int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.current += n
+	t.peak = max(t.peak, t.current)
+	return t.peak
+}
+
+// testWorkerConcurrencyLimits checks that the per-worker limit counts both sync and async calls, and that the
+// per-function limit counts async calls.
+func testWorkerConcurrencyLimits(w harness.WorkerCluster) {
+	var async concurrencyGauge
+	var perWorker [3]concurrencyGauge
+	var done atomic.Int64
+	gate, release := context.WithCancel(w.T.Context())
+	defer release()
+	for i := range perWorker {
+		work := func() {
+			perWorker[i].add(1)
+			defer perWorker[i].add(-1)
+			<-gate.Done()
+			harness.Sleep(2 * time.Millisecond)
+		}
+		w.StartWorker(dialin.Config{
+			URL: w.EdgeURLs(i), Name: "limited",
+			Configuration: `{"numberParallelRequest":10,"numberParallelRequestPerPod":4}`,
+			Sync:          func(*dialin.Exchange) { work() },
+			Async: func(dialin.Call) int {
+				defer done.Add(1)
+				async.add(1)
+				defer async.add(-1)
+				work()
+				return 200
+			},
+		})
+	}
+	w.WaitForReadyWorkers("limited", harness.Exactly(3))
+	calls := harness.NewChaos(w.T).Size(100, 1000)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer release()
+	send := func(route string, want int) {
+		for i := range calls {
+			wg.Go(func() {
+				if status, body, err := w.Cluster.Do(i%3, http.MethodPost, route+"/limited/", nil, nil); status != want {
+					w.T.Errorf("%s: %d %s %v", route, status, body, err)
+				}
+			})
+		}
+	}
+	waitUntil := func(what string, cond func() bool) {
+		w.Cluster.Eventually(harness.WorkerTimeout, what, func() error {
+			if !cond() {
+				return harness.ErrNotYet
+			}
+			return nil
+		})
+	}
+	send("/async-function", http.StatusAccepted)
+	waitUntil("the function's limit is reached", func() bool { return async.add(0) >= 10 })
+	send("/function", http.StatusOK)
+	waitUntil("each worker's limit is reached", func() bool {
+		return min(perWorker[0].add(0), perWorker[1].add(0), perWorker[2].add(0)) >= 4
+	})
+	release()
+	waitUntil("all async calls have run", func() bool { return done.Load() >= int64(calls) })
+	wg.Wait()
+	if peak := max(perWorker[0].add(0), perWorker[1].add(0), perWorker[2].add(0)); peak != 4 || async.add(0) != 10 {
+		w.T.Errorf("a worker had %d calls at once, and all had %d async calls", peak, async.add(0))
+	}
+}
+
+// startWorkerPair starts a worker that holds one async call until release is called, and then a second
+// worker. It returns the first worker, the held call's id, and a count of the first worker's calls.
+func startWorkerPair(w harness.WorkerCluster, name string) (first *dialin.Worker, id string, release func(), firstCalls *atomic.Int64) {
+	held, release := context.WithCancel(w.T.Context())
+	entered, firstCalls := make(chan struct{}, 10), &atomic.Int64{}
+	first = w.StartWorker(dialin.Config{
+		URL: w.EdgeURLs(0), Name: name, Pause: time.Hour, Sync: func(*dialin.Exchange) { firstCalls.Add(1) },
+		Async: func(dialin.Call) int {
+			firstCalls.Add(1)
+			entered <- struct{}{}
+			<-held.Done()
+			return 200
+		},
+	})
+	id = w.Enqueue(1, name+"/", nil)
+	harness.Receive(w.T, entered)
+	w.StartWorker(dialin.Config{URL: w.EdgeURLs(1), Name: name, Sync: harness.EchoHandler, Async: func(dialin.Call) int { return 201 }})
+	w.WaitForReadyWorkers(name, harness.Exactly(2))
+	return first, id, release, firstCalls
+}
+
+// testBlockedWorker checks that a worker whose process is blocked keeps its call and its connection, and gets
+// no new calls.
+func testBlockedWorker(w harness.WorkerCluster) {
+	first, id, release, firstCalls := startWorkerPair(w, "blocked")
+	first.Blocked.Lock()
+	unblock := sync.OnceFunc(first.Blocked.Unlock)
+	defer unblock()
+	// Longer than the timeout for a dead connection.
+	deadline := time.Now().Add(time.Duration(harness.NewChaos(w.T).Size(14, 60)) * time.Second)
+	w.WaitForReadyWorkers("blocked", harness.Exactly(1))
+	for edge := 0; edge < 3 || time.Now().Before(deadline); edge++ {
+		w.WantStatus(edge%3, http.MethodPost, "/function/blocked/", nil, 200)
+		w.WaitForCallState(w.Enqueue(edge%3, "blocked/", nil), "Succeeded")
+		harness.Sleep(250 * time.Millisecond)
+	}
+	unblock()
+	release()
+	w.WaitForReadyWorkers("blocked", harness.Exactly(2))
+	if s := w.WaitForCallState(id, "Succeeded"); s.Tries != 1 || firstCalls.Load() != 1 || first.History().Registered != 1 {
+		w.T.Errorf("the call is %+v, and its worker got %d calls: %+v", s, firstCalls.Load(), first.History())
+	}
+}
+
+// testWorkerPacketLoss drops every packet of a worker's connection. Its call must move to the other worker.
+func testWorkerPacketLoss(w harness.WorkerCluster) {
+	first, id, release, _ := startWorkerPair(w, "cut")
+	defer release()
+	raw, err := first.Socket().SyscallConn()
+	harness.Must(w.T, err)
+	start := time.Now()
+	harness.Must(w.T, raw.Control(func(fd uintptr) {
+		drop := []syscall.SockFilter{{Code: syscall.BPF_RET | syscall.BPF_K}}
+		harness.Must(w.T, syscall.AttachLsf(int(fd), drop)) //nolint:staticcheck // a filter of one instruction needs no library
+	}))
+	if s := w.WaitForCallState(id, "Succeeded"); *s.LastStatus != 201 {
+		w.T.Errorf("the call is %+v", s)
+	}
+	harness.NewChaos(w.T).CheckDuration(w.T, "workers_cut_off", time.Since(start), 20*time.Second)
+}

@@ -1,0 +1,105 @@
+package faults
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/gorilla/websocket"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/dialin"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// registerAndDisconnect registers a worker name and disconnects immediately.
+func registerAndDisconnect(w harness.WorkerCluster, url, name string) error {
+	return cluster.Poll(w.T.Context(), harness.WorkerTimeout, func() error {
+		conn, response, err := websocket.DefaultDialer.DialContext(w.T.Context(), url, nil)
+		if err != nil {
+			return fmt.Errorf("dialing for %s: %w", name, err)
+		}
+		defer response.Body.Close()
+		defer conn.Close()
+		_ = conn.SetReadDeadline(time.Now().Add(harness.WorkerTimeout))
+		err = conn.WriteMessage(websocket.TextMessage,
+			fmt.Appendf(nil, `{"type":0,"correlationId":"1","payload":{"functionName":%q}}`, name))
+		if err != nil {
+			return fmt.Errorf("registering %s: %w", name, err)
+		}
+		_, reply, err := conn.ReadMessage()
+		if err != nil || !strings.Contains(string(reply), `"success":true`) {
+			return fmt.Errorf("registering %s: %s %w", name, reply, err)
+		}
+		return nil
+	})
+}
+
+func TestDepartedWorkerNamesAreCappedAndCanBeForgotten(t *testing.T) {
+	harness.LimitedParallel(t)
+	harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Env: harness.CappedNamesEnv(t)})}.CheckCapAndForget()
+}
+
+// TestChaosDepartedWorkerNames measures the scaler's cost of names whose workers have all disconnected. The
+// limits are enforced only at full size.
+func TestChaosDepartedWorkerNames(t *testing.T) {
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
+	names, probes := chaos.Size(300, 20_000), chaos.Size(10, 400)
+	w := harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Env: []string{"QUEUE_MAX_DEPARTED_NAMES=0"}})}
+	url, scaler := w.WorkerURL(0), w.Cluster.PID("scaler-0")
+	measure := func() time.Duration {
+		before := harness.MustCPUTime(t, []int{scaler})
+		for range probes {
+			harness.Must(t, registerAndDisconnect(w, url, "probe"))
+		}
+		return (harness.MustCPUTime(t, []int{scaler}) - before) / time.Duration(probes)
+	}
+	empty := measure()
+	const clients = 64
+	var wg sync.WaitGroup
+	for first := range clients {
+		wg.Go(func() {
+			for i := first; i < names && !t.Failed(); i += clients {
+				if err := registerAndDisconnect(w, url, fmt.Sprint("r", i)); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	waitForAllNames := func() {
+		w.Cluster.Eventually(harness.WorkerTimeout, "all names are stored", func() error {
+			stored, err := w.DepartedNames()
+			if len(stored) != names+1 {
+				return fmt.Errorf("%d names %w", len(stored), err)
+			}
+			return nil
+		})
+	}
+	waitForAllNames()
+	loaded := measure()
+	t.Logf("a registration costs the scaler %v with no departed names, and %v with %d", empty, loaded, names)
+	ratio := float64(loaded) / float64(max(empty, 1))
+	checkMeasurement(chaos, t, "workers_departed_cost", ratio, "≤ 2", ratio <= 2)
+	checkMemory := func(figure string) {
+		used := peakMemoryMiB(t, w.Cluster.PID("scaler-0"), false)
+		checkMeasurement(chaos, t, figure, used, "< 128", used < 128)
+	}
+	checkMemory("workers_departed_scaler_mib")
+
+	// A new scaler reads all names at once and republishes their records.
+	w.Cluster.Kill("scaler-0")
+	harness.Must(t, registerAndDisconnect(w, url, "probe"))
+	waitForAllNames()
+	call := w.Enqueue(0, "r0/", nil)
+	if _, got := w.WantStatus(0, http.MethodGet, "/explain/r1", nil, 200); !strings.Contains(got, "none is connected") {
+		t.Errorf("explain: %s", got)
+	}
+	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "r0", Async: func(dialin.Call) int { return 200 }})
+	w.WaitForCallState(call, "Succeeded")
+	checkMemory("workers_departed_new_scaler_mib")
+}

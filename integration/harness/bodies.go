@@ -1,0 +1,139 @@
+package harness
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"hash"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+)
+
+// RandomBody describes a reproducible pseudo-random request body. The key identifies it in requests and
+// records.
+type RandomBody struct {
+	Key  string
+	Size int64
+	Seed uint64
+}
+
+// Reader returns a new reader of the body's bytes.
+func (b RandomBody) Reader() io.Reader {
+	var seed [32]byte
+	binary.BigEndian.PutUint64(seed[:], b.Seed)
+	return io.LimitReader(rand.NewChaCha8(seed), b.Size)
+}
+
+// Text returns the whole body as a string.
+func (b RandomBody) Text() string {
+	all, _ := io.ReadAll(b.Reader()) // cannot fail
+	return string(all)
+}
+
+// Digest returns the SHA-256 and length of the body, in the format that the recorder writes.
+func (b RandomBody) Digest() string {
+	sum := sha256.New()
+	_, _ = io.Copy(sum, b.Reader())
+	return fmt.Sprintf("%x %d", sum.Sum(nil), b.Size)
+}
+
+// LargeBodyClient submits async calls with large bodies to the function "large".
+type LargeBodyClient struct {
+	T       *testing.T
+	Cluster *cluster.Cluster
+	Records Records
+}
+
+// Post submits an async call for b with the content read from src. A length of -1 sends it chunked. header
+// holds alternating names and values.
+func (l LargeBodyClient) Post(ctx context.Context, edge int, b RandomBody, src io.Reader, length int64, query string, header ...string) (status int, id string, respBody string, err error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, l.Cluster.URL(edge)+"/async-function/large/in?hash=1&key="+b.Key+query, src)
+	if err != nil {
+		return 0, "", "", err
+	}
+	req.ContentLength = length
+	for i := 0; i < len(header); i += 2 {
+		req.Header.Set(header[i], header[i+1])
+	}
+	res, err := cluster.Client.Do(req)
+	if err != nil {
+		return 0, "", "", err
+	}
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	return res.StatusCode, res.Header.Get("SlimFaas-Element-Id"), string(text), err
+}
+
+// Submit posts b, checks that it is accepted, and returns the call's id.
+func (l LargeBodyClient) Submit(edge int, b RandomBody, length int64, query string, header ...string) (id string) {
+	l.T.Helper()
+	status, id, respBody, err := l.Post(l.T.Context(), edge, b, b.Reader(), length, query, header...)
+	if err != nil || status != http.StatusAccepted {
+		l.T.Errorf("%s: %d %s %v", b.Key, status, respBody, err)
+	}
+	return id
+}
+
+// WaitForSuccess waits for a call to finish and checks that it succeeded.
+func (l LargeBodyClient) WaitForSuccess(id string) (s CallStatus) {
+	l.T.Helper()
+	return AsyncClient{l.T, l.Cluster, l.Records, "large"}.WaitForEnd(id, "Succeeded")
+}
+
+// WatchMemory records the peak anonymous memory of each queue node and edge in peaks, in MiB, until stop is
+// closed.
+func (l LargeBodyClient) WatchMemory(peaks map[string]int, stop <-chan struct{}) {
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		for _, name := range append(l.Cluster.Queues(), "edge-0", "edge-1") {
+			raw, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", l.Cluster.PID(name)))
+			_, rest, _ := strings.Cut(string(raw), "RssAnon:")
+			if fields := strings.Fields(rest); len(fields) > 0 {
+				kib, _ := strconv.Atoi(fields[0])
+				peaks[name] = max(peaks[name], kib>>10)
+			}
+		}
+		select {
+		case <-tick.C:
+		case <-stop:
+			return
+		}
+	}
+}
+
+// PatternReader generates a body of any size without holding it in memory, and hashes the bytes that it
+// returns.
+type PatternReader struct {
+	remaining int64
+	nextByte  byte
+	Sum       hash.Hash
+}
+
+// NewPatternReader returns a reader of size bytes.
+func NewPatternReader(size int64) *PatternReader {
+	return &PatternReader{remaining: size, Sum: sha256.New()}
+}
+
+func (p *PatternReader) Read(into []byte) (int, error) {
+	if p.remaining == 0 {
+		return 0, io.EOF
+	}
+	n := min(int64(len(into)), p.remaining, 64<<10)
+	for i := range n {
+		into[i] = p.nextByte
+		p.nextByte++
+	}
+	p.remaining -= n
+	p.Sum.Write(into[:n])
+	return int(n), nil
+}

@@ -1,0 +1,102 @@
+package harness
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+)
+
+// RunStatus is the response of /job/{name}/{id}.
+type RunStatus struct {
+	ID       string `json:"Id"`
+	Name     string
+	State    string
+	Attempts int
+	ExitCode *int
+	Reason   *string
+	Output   *string
+}
+
+// JobClient starts job runs through edge 0 and follows their state.
+type JobClient struct {
+	T       *testing.T
+	Cluster *cluster.Cluster
+}
+
+// Do sends a JSON request and returns the response status. It decodes the response body into out, unless
+// that is nil.
+func (j JobClient) Do(method, path, body string, out any) int {
+	j.T.Helper()
+	status, respBody, err := j.Cluster.Do(0, method, path, JSONHeader, []byte(body))
+	if err != nil {
+		j.T.Fatalf("%s %s: %v", method, path, err)
+	}
+	if out != nil {
+		if err := json.Unmarshal(respBody, out); err != nil {
+			j.T.Fatalf("%s %s returned %d %s: %v", method, path, status, respBody, err)
+		}
+	}
+	return status
+}
+
+// StartRun submits a run of job and returns its id.
+func (j JobClient) StartRun(job, body string) (id string) {
+	j.T.Helper()
+	var accepted struct {
+		ID string `json:"Id"`
+	}
+	if status := j.Do(http.MethodPost, "/job/"+job, body, &accepted); status != http.StatusAccepted || accepted.ID == "" {
+		j.T.Fatalf("starting %s with %s: %d", job, body, status)
+	}
+	return accepted.ID
+}
+
+// StartRunWithRetry submits a run with an idempotency key, and retries until the run is accepted.
+func (j JobClient) StartRunWithRetry(job, body string) (id string) {
+	j.T.Helper()
+	header := JSONHeader.Clone()
+	header.Set("Idempotency-Key", rand.Text())
+	j.Cluster.Eventually(30*time.Second, "a run of "+job+" is accepted", func() error {
+		status, respBody, err := j.Cluster.Do(0, http.MethodPost, "/job/"+job, header, []byte(body))
+		if err := CheckStatus(status, http.StatusAccepted, respBody, err); err != nil {
+			return err
+		}
+		var accepted struct {
+			ID string `json:"Id"`
+		}
+		err = json.Unmarshal(respBody, &accepted)
+		id = accepted.ID
+		return err
+	})
+	return id
+}
+
+// WaitForJob waits until the edge knows the job.
+func (j JobClient) WaitForJob(job string) {
+	j.T.Helper()
+	j.Cluster.Eventually(10*time.Second, job+" is known", func() error {
+		if status, respBody, err := j.Cluster.Get(0, "/job/"+job); status != http.StatusOK {
+			return fmt.Errorf("%d %s %w", status, respBody, err)
+		}
+		return nil
+	})
+}
+
+// WaitForRun waits until a run is in one of the given states, and returns its status.
+func (j JobClient) WaitForRun(job, id string, states ...string) (run RunStatus) {
+	j.T.Helper()
+	j.Cluster.Eventually(60*time.Second, fmt.Sprintf("run %s of %s is %v", id, job, states), func() error {
+		run = RunStatus{}
+		if status := j.Do(http.MethodGet, "/job/"+job+"/"+id+"?wait=2s", "", &run); status != http.StatusOK || !slices.Contains(states, run.State) {
+			return fmt.Errorf("it is %d %+v", status, run)
+		}
+		return nil
+	})
+	return run
+}

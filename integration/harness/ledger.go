@@ -1,0 +1,95 @@
+package harness
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/history"
+)
+
+// Enqueue submits one async call through an edge and returns its ledger entry. query is appended to the URL,
+// so it must start with "&".
+func Enqueue(c *cluster.Cluster, edge int, function, key, query string) history.Attempt {
+	status, header, body, err := c.Send(edge, http.MethodPost, "/async-function/"+function+"/work?key="+key+query, nil, []byte(key))
+	return AttemptFromResponse(key, status, header, body, err)
+}
+
+// AttemptFromResponse converts the response to an async call into a ledger entry.
+func AttemptFromResponse(key string, status int, header http.Header, body []byte, err error) history.Attempt {
+	a := history.Attempt{Key: key}
+	switch {
+	case errors.Is(err, syscall.ECONNREFUSED):
+		a.Outcome = history.None // the edge is down, so nothing was sent
+	case err != nil:
+		a.Outcome = history.Unknown // the edge died during the request
+	case status == http.StatusAccepted:
+		a.Outcome, a.ID = history.OK, header.Get("SlimFaas-Element-Id")
+	default:
+		var p Problem
+		if json.Unmarshal(body, &p) == nil && p.Outcome != "" {
+			a.Outcome, a.ID = history.Outcome(p.Outcome), header.Get("SlimFaas-Element-Id")
+		} else {
+			a.Outcome = history.None
+		}
+	}
+	return a
+}
+
+// RequestKey returns the query parameter "key" of a recorded request.
+func RequestKey(r Record) string {
+	_, query, _ := strings.Cut(r.URI, "?")
+	for _, part := range strings.Split(query, "&") {
+		if k, v, _ := strings.Cut(part, "="); k == "key" {
+			return v
+		}
+	}
+	return ""
+}
+
+// countDeliveries returns how many times the function received each key.
+func countDeliveries(t testing.TB, rec Records, function string) map[string]int {
+	t.Helper()
+	seen := map[string]int{}
+	for _, r := range rec.Requests(t, function) {
+		seen[RequestKey(r)]++
+	}
+	return seen
+}
+
+// WaitForEmptyQueue waits until the function has no unfinished calls and all queue nodes agree. It returns
+// the function's counters.
+func WaitForEmptyQueue(c *cluster.Cluster, function string, limit time.Duration) history.Counts {
+	var counts history.Counts
+	c.Eventually(limit, "the queue is empty and its counters balance", func() error {
+		nodes, err := c.Counters()
+		if err != nil {
+			return err
+		}
+		counts = nodes[0].Functions[function]
+		if counts.Unfinished() > 0 {
+			return fmt.Errorf("%+v", counts)
+		}
+		return history.Agree(nodes)
+	})
+	return counts
+}
+
+// CheckLedger waits until the function's queue is empty, and then compares the ledger with the requests that
+// the function received.
+func CheckLedger(t *testing.T, c *cluster.Cluster, rec Records, function string, ledger *history.Ledger) history.Report {
+	t.Helper()
+	WaitForEmptyQueue(c, function, 120*time.Second)
+	report := history.Check(ledger.Attempts(), countDeliveries(t, rec, function))
+	if err := report.Err(); err != nil {
+		t.Error(err)
+	}
+	t.Log(report)
+	return report
+}

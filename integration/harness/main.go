@@ -1,0 +1,55 @@
+package harness
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+// RecorderPath is the path of the recorder binary, which serves as the function in these tests. Main sets it.
+var RecorderPath string
+
+// Main builds the recorder, runs the tests and exits. Each suite calls it from TestMain.
+func Main(m *testing.M) {
+	dir, err := os.MkdirTemp("", "slimfaas-recorder-")
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "making a directory for the recorder:", err)
+		os.Exit(1)
+	}
+	RecorderPath = filepath.Join(dir, "recorder")
+	if err := testkit.Build(RecorderPath, "github.com/slimfaas/slimfaas/integration/recorder"); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	code := m.Run()
+	_ = os.RemoveAll(dir)
+	os.Exit(code)
+}
+
+// clusterSlots is a semaphore that limits how many clusters run in parallel: $CLUSTERS, or one by default.
+var clusterSlots = make(chan struct{}, maxParallelClusters())
+
+func maxParallelClusters() int {
+	n, err := strconv.Atoi(os.Getenv("CLUSTERS"))
+	if err != nil || os.Getenv("SLIMFAAS_FULL") != "" { // full-size tests check timing and must run alone
+		return 1
+	}
+	return max(n, 1)
+}
+
+// LimitedParallel is like t.Parallel for a test that starts its own cluster, but at most $CLUSTERS such tests
+// run at once. By default they run one after the other. Call it before starting the cluster, and only in
+// tests that mostly wait and that check no tight time limits.
+func LimitedParallel(t *testing.T) {
+	t.Helper()
+	if cap(clusterSlots) == 1 {
+		return
+	}
+	t.Parallel()
+	clusterSlots <- struct{}{}
+	t.Cleanup(func() { <-clusterSlots }) // registered first, so it runs after the cluster's cleanup
+}

@@ -1,0 +1,73 @@
+package harness
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+)
+
+// NodeMetric returns the value of one series from a queue node's /metrics, or -1 if it cannot be read.
+func NodeMetric(t testing.TB, c *cluster.Cluster, node, name string) float64 {
+	t.Helper()
+	res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[node]["admin"]))
+	if err != nil {
+		return -1
+	}
+	defer res.Body.Close()
+	text, _ := io.ReadAll(res.Body)
+	for _, l := range strings.Split(string(text), "\n") {
+		if v, ok := strings.CutPrefix(l, name+" "); ok {
+			f, _ := strconv.ParseFloat(v, 64)
+			return f
+		}
+	}
+	return -1
+}
+
+// RequirePrometheusTool returns the path of a Prometheus program, or skips the test if it is not installed.
+func RequirePrometheusTool(t *testing.T, name string) string {
+	t.Helper()
+	path, err := exec.LookPath(name)
+	if err != nil {
+		t.Skipf("%s is not installed (apt-get install prometheus)", name)
+	}
+	return path
+}
+
+// ReadStats fetches and decodes a statistics route, retrying until it succeeds.
+func ReadStats[T any](c *cluster.Cluster, path string) (resp T) {
+	c.Eventually(20*time.Second, path, func() error {
+		status, body, err := c.Get(0, path)
+		if err := CheckStatus(status, 200, body, err); err != nil {
+			return err
+		}
+		return json.Unmarshal(body, &resp)
+	})
+	return resp
+}
+
+// EdgeMetric returns the sum of all series of a metric on edge 0.
+func EdgeMetric(c *cluster.Cluster, name string) (sum float64, err error) {
+	_, body, err := c.Get(0, "/metrics")
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(body)) {
+		if rest, ok := strings.CutPrefix(line, name); ok && (rest[0] == '{' || rest[0] == ' ') {
+			fields := strings.Fields(line)
+			v, err := strconv.ParseFloat(fields[len(fields)-1], 64)
+			if err != nil {
+				return 0, err
+			}
+			sum += v
+		}
+	}
+	return sum, nil
+}

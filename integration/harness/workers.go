@@ -1,0 +1,171 @@
+package harness
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/dialin"
+)
+
+// WorkerTimeout bounds the waits in worker tests that do not check timing.
+const WorkerTimeout = time.Minute
+
+// WorkerCluster wraps a cluster with helpers for tests of workers, which are functions that connect to an
+// edge over a WebSocket.
+type WorkerCluster struct {
+	T       *testing.T
+	Cluster *cluster.Cluster
+}
+
+// With returns a WorkerCluster for the same stack that reports failures to t.
+func (w WorkerCluster) With(t *testing.T) WorkerCluster { return WorkerCluster{t, w.Cluster.With(t)} }
+
+// WorkerURL returns the WebSocket URL at which workers connect to an edge.
+func (w WorkerCluster) WorkerURL(edge int) string {
+	return fmt.Sprintf("ws://127.0.0.1:%d/ws", w.Cluster.Ports()[fmt.Sprintf("edge-%d", edge)]["websocket"])
+}
+
+// EdgeURLs returns a function for dialin.Config.URL that cycles through the given edges.
+func (w WorkerCluster) EdgeURLs(edges ...int) func() string {
+	urls, turn := make([]string, len(edges)), -1
+	for i, edge := range edges {
+		urls[i] = w.WorkerURL(edge)
+	}
+	return func() string {
+		turn++
+		return urls[turn%len(urls)]
+	}
+}
+
+// DialWorker starts a worker without waiting for its registration. When the test ends, it stops the worker
+// and reports any protocol violations that the worker saw.
+func (w WorkerCluster) DialWorker(c dialin.Config) *dialin.Worker {
+	c.Pause = cmp.Or(c.Pause, 100*time.Millisecond)
+	worker := dialin.Start(c)
+	w.T.Cleanup(func() {
+		worker.Stop()
+		if len(worker.History().Faults) > 0 {
+			w.T.Errorf("a real client of %s would break: %q", c.Name, worker.History().Faults)
+		}
+	})
+	return worker
+}
+
+// WaitForWorker waits until the worker's history satisfies cond, and returns that history.
+func (w WorkerCluster) WaitForWorker(worker *dialin.Worker, what string, cond func(dialin.History) bool) dialin.History {
+	w.T.Helper()
+	var h dialin.History
+	w.Cluster.Eventually(WorkerTimeout, what, func() error {
+		h = worker.History()
+		if !cond(h) {
+			return fmt.Errorf("%+v", h)
+		}
+		return nil
+	})
+	return h
+}
+
+// StartWorker starts a worker and waits until every edge has a ready worker of its function.
+func (w WorkerCluster) StartWorker(c dialin.Config) *dialin.Worker {
+	w.T.Helper()
+	worker := w.DialWorker(c)
+	if h := w.WaitForRegistration(worker); h.Refusal != "" {
+		w.T.Fatalf("%s was refused: %s", c.Name, h.Refusal)
+	}
+	w.WaitForReadyWorkers(c.Name, func(n int) bool { return n > 0 })
+	return worker
+}
+
+// WaitForRegistration waits until the worker's registration has been accepted or rejected.
+func (w WorkerCluster) WaitForRegistration(worker *dialin.Worker) dialin.History {
+	w.T.Helper()
+	return w.WaitForWorker(worker, "the registration gets a response", func(h dialin.History) bool {
+		return h.Connected || h.Refusal != ""
+	})
+}
+
+// WantRejected starts a worker and checks that its registration is rejected with an error that contains want.
+func (w WorkerCluster) WantRejected(c dialin.Config, want string) {
+	w.T.Helper()
+	if h := w.WaitForRegistration(w.DialWorker(c)); !strings.Contains(h.Refusal, want) {
+		w.T.Errorf("the worker %q has %+v, want a refusal with %q", c.Name, h, want)
+	}
+}
+
+// WaitForReadyWorkers waits until ok accepts the number of the function's ready workers on every edge.
+func (w WorkerCluster) WaitForReadyWorkers(function string, ok func(int) bool) {
+	w.T.Helper()
+	for edge := range w.Cluster.Names("edge-") {
+		w.Cluster.Eventually(WorkerTimeout, "the workers of "+function+" are listed", func() error {
+			var s struct {
+				NumberReady int
+				PodType     string
+			}
+			_, body, err := w.Cluster.Get(edge, "/status-function/"+function)
+			if err != nil || json.Unmarshal(body, &s) != nil || s.PodType != "WebSocket" || !ok(s.NumberReady) {
+				return fmt.Errorf("edge %d: %s %w", edge, body, err)
+			}
+			return nil
+		})
+	}
+}
+
+// HasReconnected reports whether a worker is connected after its second registration.
+func HasReconnected(h dialin.History) bool { return h.Connected && h.Registered == 2 }
+
+// WantStatus sends a request to an edge and fails the test unless the response has the given status. It
+// returns the response's header and body.
+func (w WorkerCluster) WantStatus(edge int, method, path string, body []byte, status int) (http.Header, string) {
+	w.T.Helper()
+	got, header, respBody, err := w.Cluster.Send(edge, method, path, nil, body)
+	if err != nil || got != status {
+		w.T.Fatalf("%s %s at edge %d: %d %.400s %v, want %d", method, path, edge, got, respBody, err, status)
+	}
+	return header, string(respBody)
+}
+
+// Enqueue submits an async call and returns its id. path starts with the function's name.
+func (w WorkerCluster) Enqueue(edge int, path string, body []byte) (id string) {
+	w.T.Helper()
+	header, _ := w.WantStatus(edge, http.MethodPost, "/async-function/"+path, body, http.StatusAccepted)
+	return header.Get("SlimFaas-Element-Id")
+}
+
+// WaitForCallState waits until an async call has the given state, and returns its status.
+func (w WorkerCluster) WaitForCallState(id, state string) (s CallStatus) {
+	w.T.Helper()
+	w.Cluster.Eventually(WorkerTimeout, "the call is "+state, func() error {
+		_, body, err := w.Cluster.Get(0, "/async-calls/"+id)
+		if err != nil || json.Unmarshal(body, &s) != nil || s.State != state {
+			return fmt.Errorf("%s %w", body, err)
+		}
+		return nil
+	})
+	return s
+}
+
+// WorkerConfig returns the JSON configuration for a worker's registration. configuration is the value of
+// SlimFaas/Configuration, and more holds additional JSON fields.
+func WorkerConfig(configuration string, more ...string) string {
+	return "{" + strings.Join(append(more, fmt.Sprintf(`"configuration":%q`, configuration)), ",") + "}"
+}
+
+// EchoHandler responds to a sync call with the request body.
+func EchoHandler(x *dialin.Exchange) { _, _ = io.Copy(x, x) }
+
+// Post sends a POST request to an edge and returns the response with its body unread.
+func (w WorkerCluster) Post(edge int, path string, body io.Reader) *http.Response {
+	w.T.Helper()
+	request, err := http.NewRequestWithContext(w.T.Context(), http.MethodPost, w.Cluster.URL(edge)+path, body)
+	Must(w.T, err)
+	resp, err := cluster.Client.Do(request)
+	Must(w.T, err)
+	return resp
+}

@@ -1,0 +1,11 @@
+//go:build timing
+
+package timing
+
+import (
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }

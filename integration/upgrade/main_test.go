@@ -1,0 +1,9 @@
+package upgrade
+
+import (
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
