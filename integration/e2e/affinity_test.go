@@ -1,0 +1,158 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/cookiejar"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// Concurrent callers with sessions each stay on their own replica, for each type of affinity.
+func TestSessionAffinityKeepsCallersOnOneReplica(t *testing.T) {
+	threeReplicas := func(affinity string) map[string]string {
+		return map[string]string{"SessionAffinity": affinity, "ReplicasAtStart": "3", "ReplicasMin": "3"}
+	}
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "bycookie", Annotations: threeReplicas("cookie")}, {Name: "byclient", Annotations: threeReplicas("client")}, {Name: "byheader", Annotations: threeReplicas("header:X-Session")},
+	}, func(c *cluster.Cluster, _ harness.Records) {
+		for _, name := range []string{"bycookie", "byclient", "byheader"} {
+			harness.WaitForReadyReplicas(c, name, 3)
+			var callers sync.WaitGroup
+			var mu sync.Mutex
+			used := map[string]bool{}
+			for i := range 20 {
+				callers.Go(func() {
+					v := newSessionClient(i)
+					if err := v.callSameReplica(t.Context(), 10, c.URL(0)+"/function/"+name+"/x"); err != nil {
+						t.Errorf("%s: %v", name, err)
+					}
+					mu.Lock()
+					defer mu.Unlock()
+					used[v.replica] = true
+				})
+			}
+			callers.Wait()
+			if len(used) < 2 {
+				t.Errorf("%s: all callers are at %v", name, used)
+			}
+		}
+	})
+}
+
+// sessionClient is a caller that keeps a session.
+type sessionClient struct {
+	client        *http.Client
+	sessionHeader string // the X-Session value to send
+	replica       string // the replica that holds the session; empty at first
+	moves         int
+}
+
+// newSessionClient returns a client with its own loopback source address and cookie jar.
+func newSessionClient(i int) *sessionClient {
+	jar, _ := cookiejar.New(nil) // never fails
+	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, byte(1+i/250), byte(1+i%250))}, Timeout: 10 * time.Second}
+	transport := &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}
+	return &sessionClient{client: &http.Client{Jar: jar, Timeout: 30 * time.Second, Transport: transport}}
+}
+
+// callSameReplica makes calls to the urls in turn, and returns an error if one reaches a different replica.
+func (v *sessionClient) callSameReplica(ctx context.Context, calls int, urls ...string) error {
+	for i := range calls {
+		previous := v.replica
+		if err := v.call(ctx, urls[i%len(urls)]); err != nil {
+			return fmt.Errorf("call %d: %w", i, err)
+		}
+		if previous != "" && previous != v.replica {
+			return fmt.Errorf("call %d is at replica %s, the session at %s", i, v.replica, previous)
+		}
+	}
+	return nil
+}
+
+func (v *sessionClient) call(ctx context.Context, url string) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	if v.sessionHeader != "" {
+		request.Header.Set("X-Session", v.sessionHeader)
+	}
+	resp, err := v.client.Do(request)
+	if err != nil {
+		return err
+	}
+	_, _ = io.Copy(io.Discard, resp.Body)
+	_ = resp.Body.Close()
+	v.sessionHeader = resp.Header.Get("X-Session")
+	replica := resp.Header.Get("X-Replica")
+	switch {
+	case v.replica != "" && v.replica != replica: // the new replica does not know the session
+		v.moves++
+	case v.sessionHeader == "":
+		return fmt.Errorf("%s, and no session", resp.Status)
+	}
+	v.replica = replica
+	return nil
+}
+
+// A thousand callers with sessions use five replicas through two edges. No caller may switch replicas while
+// its replica is ready, and adding a replica may not move a caller that sends a cookie or session header.
+func TestChaosSessions(t *testing.T) {
+	chaos := harness.NewChaos(t)
+	if !chaos.Full {
+		t.Skip("runs with make chaos")
+	}
+	const replicas = 5
+	var functions []harness.Function
+	kinds := map[string]string{"bycookie": "cookie", "byclient": "client", "byheader": "header:X-Session"}
+	for name, kind := range kinds {
+		fiveReplicas := map[string]string{"SessionAffinity": kind, "ReplicasAtStart": "5", "ReplicasMin": "5"}
+		functions = append(functions, harness.Function{Name: name, Annotations: fiveReplicas})
+	}
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: harness.NewRecords(t).FunctionsYAML(functions...)})
+	for name, kind := range kinds {
+		harness.WaitForReadyReplicas(c, name, replicas)
+		urls := []string{c.URL(0) + "/function/" + name + "/x", c.URL(1) + "/function/" + name + "/x"}
+		clients := make([]*sessionClient, chaos.Size(100, 1000))
+		forEachClient := func(visit func(*sessionClient) error) {
+			var callers sync.WaitGroup
+			for first := range 32 {
+				callers.Go(func() {
+					for i := first; i < len(clients); i += 32 {
+						if clients[i] == nil {
+							clients[i] = newSessionClient(i)
+						}
+						if err := visit(clients[i]); err != nil {
+							t.Errorf("%s, visitor %d: %v", name, i, err)
+						}
+					}
+				})
+			}
+			callers.Wait()
+		}
+		forEachClient(func(v *sessionClient) error { return v.callSameReplica(t.Context(), 6, urls...) })
+		harness.SetScale(t, c, name, replicas+1)
+		harness.WaitForReadyReplicas(c, name, replicas+1)
+		forEachClient(func(v *sessionClient) error { return v.call(t.Context(), urls[0]) })
+		moved := 0
+		for _, v := range clients {
+			moved += v.moves
+		}
+		maxMoved := 0
+		if kind == "client" {
+			maxMoved = 2 * len(clients) / (replicas + 1)
+		}
+		if moved > maxMoved {
+			t.Errorf("%s: a new replica moved %d of %d callers, at most %d may", name, moved, len(clients), maxMoved)
+		}
+		t.Logf("%s: %d callers, a new replica moved %d", name, len(clients), moved)
+	}
+}

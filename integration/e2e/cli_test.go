@@ -1,0 +1,62 @@
+package e2e
+
+import (
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// testCLICommands runs each slimfaas command against a stack that has the function "library" and the job
+// "hello".
+func testCLICommands(t *testing.T, c *cluster.Cluster) {
+	cli := harness.NewCLI(t, c)
+	cli.Run("ls", 0, "library")
+	cli.Run("wake library", 0, "library wakes")
+	cli.Run("call library /hello/you", 0, "Hello you")
+	cli.Run("explain library", 0, "library is awake: ")
+	cli.Run("scale library 2 --for 5s", 0, "library gets 2 replicas for 5s")
+	cli.Run("scale library 1000000", 1, "is possible for library")
+	cli.Run("publish nothing", 1, "nobody subscribes")
+
+	id := cli.Run("call library /hello/later --async", 0, "")
+	cli.Run("calls "+id+" --wait", 0, "Succeeded")
+	cli.Run("calls library", 0, "No call waits or runs.")
+	dead := cli.Run("call library /status/400 --async", 0, "")
+	cli.Run("calls "+dead+" --wait", 0, "Dead")
+	cli.Run("dead-letters list", 0, dead)
+	cli.Run("dead-letters redrive library", 0, "1 dead letter of library will be delivered again")
+	cli.Run("calls "+dead+" --wait", 0, "Dead")
+	cli.Run("dead-letters purge library "+dead, 0, "1 dead letter of library forgotten")
+	cli.Run("dead-letters list library", 0, "There are no dead letters.")
+
+	cli.Run("jobs", 0, "hello")
+	cli.Run("run hello to you --wait", 0, "hello to you from here")
+	cli.Run("run fails --wait", 1, "has failed with exit code 3")
+	cli.Run("run hello to me --logs", 0, "hello to me from here")
+	cli.Run("jobs hello", 0, "Succeeded")
+	cli.Run("explain job/hello", 0, "hello: nobody has asked for a run")
+	cli.Run("logs hello", 0, "hello to me from here")
+	cli.Run("logs library --tail 5", 0, "started, pid")
+
+	cli.Run("cluster", 0, "queue-0")
+	cli.Run("logs queue", 0, "starting")
+	cli.Run("local status", 0, "fn-library-0")
+	readme, err := os.ReadFile("../../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(readme), "\n## Look after it\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	lines := regexp.MustCompile(`(?m)^    bin/slimfaas (.*)$`).FindAllStringSubmatch(section, -1)
+	if len(lines) < 6 {
+		t.Errorf("README.md shows %d lines", len(lines))
+	}
+	for _, line := range lines {
+		cli.Run(regexp.MustCompile(`fibonacci\d`).ReplaceAllString(line[1], "library"), 0, "")
+	}
+	cli.Run("explain nobody", 1, "there is no function \"nobody\" here; `slimfaas ls` lists them")
+}

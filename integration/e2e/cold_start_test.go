@@ -1,0 +1,132 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// This test covers a caller's options for a sleeping function (the waiting page, Prefer: wait and Prefer:
+// respond-async), and the requests that must not wake it.
+func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
+	slowStart := map[string]string{"START_DELAY_MS": "2500"}
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "paged", Annotations: map[string]string{"WaitingPage": "true"}, Env: slowStart},
+		{Name: "hurried", Env: slowStart},
+		{Name: "durable", Env: slowStart},
+		{Name: "watched", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2", "NoWakePaths": "/live", "NoWakeUserAgents": "monitor,Uptime=200"}},
+	}, func(c *cluster.Cluster, rec harness.Records) {
+		send := func(method, path string, header http.Header, body string) (int, http.Header, string, time.Duration) {
+			t.Helper()
+			start := time.Now()
+			status, respHeader, respBody, err := c.Send(0, method, path, header, []byte(body))
+			if err != nil {
+				t.Fatalf("%s %s: %v", method, path, err)
+			}
+			return status, respHeader, string(respBody), time.Since(start)
+		}
+		waitForOK := func(path string, header http.Header, want string) {
+			t.Helper()
+			c.Eventually(20*time.Second, path+" gets a response", func() error {
+				status, _, body, _ := send("GET", path, header, "")
+				if status != http.StatusOK || !strings.Contains(body, want) {
+					return fmt.Errorf("%d %s", status, body)
+				}
+				return nil
+			})
+		}
+
+		browser := http.Header{"Accept": {"text/html"}}
+		status, respHeader, body, took := send("GET", "/function/paged/", browser, "")
+		if status != 503 || respHeader.Get("Refresh") != "1" || !strings.Contains(body, "paged is waking") || took > 2*time.Second {
+			t.Errorf("a browser got %d %v %s after %v", status, respHeader, body, took)
+		}
+		waitForOK("/function/paged/", browser, "")
+
+		status, respHeader, body, took = send("GET", "/function/hurried/", http.Header{"Prefer": {"wait=1"}}, "")
+		if status != 503 || respHeader.Get("Retry-After") == "" || !strings.Contains(body, "within 1s") || took < 900*time.Millisecond || took > 2400*time.Millisecond {
+			t.Errorf("wait=1 got %d %v %s after %v", status, respHeader, body, took)
+		}
+		c.Eventually(20*time.Second, "the function was woken anyway", func() error {
+			if len(rec.All(t, "hurried")) == 0 {
+				return harness.ErrNotYet
+			}
+			return nil
+		})
+
+		async := http.Header{"Prefer": {"respond-async"}}
+		status, respHeader, body, took = send("POST", "/function/durable/in?key=x", async, "the body")
+		if status != 202 || respHeader.Get("SlimFaas-Element-Id") == "" || respHeader.Get("Preference-Applied") != "respond-async" || took > 2*time.Second {
+			t.Errorf("respond-async got %d %v %s after %v", status, respHeader, body, took)
+		}
+		c.Eventually(20*time.Second, "the call is delivered", func() error {
+			got := rec.Requests(t, "durable")
+			if len(got) != 1 {
+				return fmt.Errorf("%d calls", len(got))
+			}
+			if r := got[0]; r.Method != "POST" || r.URI != "/in?key=x" || r.Body != "the body" || r.Header.Get("Prefer") != "" || r.Header.Get("SlimFaas-Element-Id") == "" {
+				t.Errorf("delivered %+v", r)
+			}
+			return nil
+		})
+		if status, _, body, _ := send("GET", "/function/durable/", async, ""); status != 200 {
+			t.Errorf("respond-async for an awake function should get a direct response: %d %s", status, body)
+		}
+
+		monitor := http.Header{"User-Agent": {"Some-Monitor/1"}}
+		for path, header := range map[string]http.Header{"/function/watched/live": nil, "/function/watched/": monitor} {
+			p := harness.WantProblem(t, c, "GET", path, header, nil, 503)
+			if p.Type != "urn:slimfaas:asleep" || !strings.Contains(p.Detail, "NoWake") {
+				t.Errorf("%s asleep: %+v", path, p)
+			}
+		}
+		status, respHeader, body, _ = send("HEAD", "/function/watched/", http.Header{"User-Agent": {"UptimeRobot/2"}}, "")
+		if status != 200 || respHeader.Get("SlimFaas-Asleep") != "true" || body != "" {
+			t.Errorf("a monitor configured to get 200 got %d %v %s", status, respHeader, body)
+		}
+		harness.Sleep(time.Second)
+		if n := len(rec.All(t, "watched")); n != 0 {
+			t.Errorf("a non-waking request woke the function: %d records", n)
+		}
+		waitForOK("/function/watched/", nil, "")
+		if status, _, body, _ := send("GET", "/function/watched/live", nil, ""); status != 200 {
+			t.Errorf("a non-waking request to an awake function: %d %s", status, body)
+		}
+		c.Eventually(30*time.Second, "the function sleeps despite constant monitoring", func() error {
+			if status, _, body, _ := send("GET", "/function/watched/", monitor, ""); status != 200 && status != 503 {
+				t.Errorf("%d %s", status, body)
+			}
+			return harness.CheckAsleep(c, "watched")()
+		})
+		if cut := rec.Interrupted(t, "watched"); len(cut) > 0 {
+			t.Errorf("stopped with a call in flight: %+v", cut)
+		}
+	})
+}
+
+// If a function exits at every start, the first caller gets 503 after about 30 s and later callers at once,
+// unless they ask to wait with Prefer: wait.
+func TestCrashLoopingFunctionFailsCallsEarly(t *testing.T) {
+	runOnSharedCluster(t, []harness.Function{{Name: "crashes", Env: map[string]string{"HOST": "no-such-host.invalid"}}}, func(c *cluster.Cluster, _ harness.Records) {
+		start := time.Now()
+		p := harness.WantProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
+		if took := time.Since(start); took < 29*time.Second || took > 45*time.Second || !strings.Contains(p.Detail, "no-such-host.invalid") {
+			t.Errorf("after %v: %+v; want the function's last output in the detail", took, p)
+		}
+		start = time.Now()
+		harness.WantProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
+		if took := time.Since(start); took > 2*time.Second {
+			t.Errorf("the next caller waited %v", took)
+		}
+		start = time.Now()
+		harness.WantProblem(t, c, "GET", "/function/crashes/", http.Header{"Prefer": {"wait=3"}}, nil, 503)
+		if took := time.Since(start); took < 3*time.Second {
+			t.Errorf("a caller with wait=3 waited %v", took)
+		}
+	})
+}

@@ -1,0 +1,91 @@
+package e2e
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// otherDataBytes is an upper bound on what the other subtests of TestData leave in the store.
+const otherDataBytes = 1 << 20
+
+func testLargeFiles(data harness.DataClient) {
+	other := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
+	data.WaitForUsedBytes(20*time.Second, 0, otherDataBytes)
+	for i, size := range []int64{256 << 10, 256<<10 + 1, 512 << 10} {
+		for _, length := range []int64{size, -1} {
+			b := harness.RandomBody{Key: "large", Size: size, Seed: uint64(i) + uint64(length)}
+			data.MustPutFile(b, length, "")
+			other.WantFile(b, nil)
+		}
+	}
+	data.Want("DELETE files/large", "", 204, "")
+
+	conn := data.StartUpload("broken", 3<<19)
+	data.WaitForUsedBytes(20*time.Second, 3<<19, storeCapacity)
+	data.WantList("GET files?prefix=broken", "")
+	_ = conn.(*net.TCPConn).CloseWrite()
+	data.WaitForUsedBytes(20*time.Second, 0, otherDataBytes)
+	data.Want("GET files/broken", "", 404, harness.AnyBody)
+}
+
+func testStoreCapacity(data harness.DataClient) {
+	const size = 9 << 20
+	first, second := harness.RandomBody{Key: "first", Size: size, Seed: 1}, harness.RandomBody{Key: "second", Size: size, Seed: 2}
+	data.MustPutFile(first, size, "")
+	data.Cluster.Eventually(70*time.Second, "a file that cannot fit gets 413", func() error {
+		// Delete the counter from the docs/data.md example. It expires soon, which would turn the 413 into a
+		// 429.
+		data.Want("DELETE sets/visits", "", 204, "")
+		if got := data.EarlyUploadStatus("second", size); got != http.StatusRequestEntityTooLarge {
+			return fmt.Errorf("%d", got)
+		}
+		return nil
+	})
+	data.Want("POST sets/soon?ttl=50000", "x", 200, harness.AnyBody)
+	if got := data.EarlyUploadStatus("second", size); got != http.StatusTooManyRequests {
+		data.T.Errorf("a file that may fit after an expiry: %d", got)
+	}
+	for i := 0; ; i++ {
+		got := data.Do(fmt.Sprint("POST sets/fills-", i), strings.Repeat("x", 1<<20))
+		if got.Status == http.StatusOK && i < storeCapacity>>20 {
+			continue
+		}
+		if got.Status != http.StatusTooManyRequests || got.Header.Get("Retry-After") == "" ||
+			!strings.Contains(got.Body, "QUEUE_STORE_BYTES") {
+			data.T.Fatalf("value %d: %v", i, got)
+		}
+		break
+	}
+	waitForFullStoreProblem(data, true)
+	large := make([]byte, 2<<20)
+	if status, respBody, err := data.Cluster.Do(0, http.MethodPost, "/async-function/fibonacci1/x", nil, large); status != 202 {
+		data.T.Errorf("an async call beside a full store: %d %s %v", status, respBody, err)
+	}
+	data.WantFile(first, func() { data.Want("DELETE files/first", "", 204, "") })
+	data.WaitForUsedBytes(20*time.Second, 0, storeCapacity-size)
+	waitForFullStoreProblem(data, false)
+	data.MustPutFile(second, -1, "")
+}
+
+// waitForFullStoreProblem waits until `slimfaas ls` reports a full store, or no longer does.
+func waitForFullStoreProblem(data harness.DataClient, want bool) {
+	data.T.Helper()
+	dir := harness.NewCLI(data.T, data.Cluster).Dir
+	data.Cluster.Eventually(30*time.Second, fmt.Sprintf("ls reports a full store: %t", want), func() error {
+		ls := exec.CommandContext(data.T.Context(), filepath.Join(cluster.Bin(), "slimfaas"), "ls")
+		ls.Dir = dir
+		out, err := ls.CombinedOutput()
+		if err != nil || strings.Contains(string(out), "The data store is full") != want {
+			return fmt.Errorf("%v: %s", err, out) //nolint:errorlint // err may be nil
+		}
+		return nil
+	})
+}

@@ -1,0 +1,128 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// eventResult is one entry of the delivery report that a publisher can request.
+type eventResult struct {
+	Function, Replica, Error string
+	Status, Tries            int
+	DurationMs               float64
+}
+
+func TestPublishReachesEachReplicaOnce(t *testing.T) {
+	noRetry := `{"DefaultPublish":{"HttpTimeout":3,"TimeoutRetries":[]}}`
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "one", Annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "Public:reload,Private:secret,s3:ObjectCreated:Put"}},
+		{Name: "two", Annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "reload,fail", "Configuration": noRetry}},
+		{Name: "asleep", Annotations: map[string]string{"SubscribeEvents": "reload,lonely"}},
+	}, func(c *cluster.Cluster, rec harness.Records) {
+		harness.WaitForReadyReplicas(c, "one", 2)
+		harness.WaitForReadyReplicas(c, "two", 2)
+
+		status, body, err := c.Do(0, http.MethodPost, "/publish-event/reload/hello?x=1", http.Header{"X-Mine": {"kept"}}, []byte(`{"a":1}`))
+		if err := harness.CheckStatus(status, 204, body, err); err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range []string{"one", "two"} {
+			var replicas []string
+			for _, record := range rec.Requests(t, f) {
+				replicas = append(replicas, record.Replica)
+				if record.Method != "POST" || record.URI != "/hello?x=1" || record.Body != `{"a":1}` || record.Header.Get("X-Mine") != "kept" {
+					t.Errorf("%s got %s %s %q", f, record.Method, record.URI, record.Body)
+				}
+			}
+			slices.Sort(replicas)
+			if !slices.Equal(replicas, []string{"0", "1"}) {
+				t.Errorf("%s was called on replicas %v, want each once", f, replicas)
+			}
+		}
+		if n := len(rec.Requests(t, "asleep")); n != 0 {
+			t.Errorf("a sleeping subscriber got %d calls", n)
+		}
+
+		t.Run("every method (C5)", func(t *testing.T) {
+			for _, m := range []string{"GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"} {
+				for _, path := range []string{"/publish-event/reload", "/publish-event/reload/a/b"} {
+					status, body, err := c.Do(0, m, path, nil, nil)
+					if err := harness.CheckStatus(status, 204, body, err); err != nil {
+						t.Errorf("%s %s: %v", m, path, err)
+					}
+				}
+			}
+		})
+		t.Run("colons are part of the event name", func(t *testing.T) {
+			before := len(rec.Requests(t, "one"))
+			status, body, err := c.Do(0, "POST", "/publish-event/s3:ObjectCreated:Put", nil, nil)
+			if err := harness.CheckStatus(status, 204, body, err); err != nil {
+				t.Error(err)
+			}
+			if got := len(rec.Requests(t, "one")) - before; got != 2 {
+				t.Errorf("%d replicas got it, want 2", got)
+			}
+			harness.WantProblem(t, c, "POST", "/publish-event/ObjectCreated:Put", nil, nil, 404)
+		})
+		t.Run("no subscriber is 404 (C4)", func(t *testing.T) {
+			harness.WantProblem(t, c, "POST", "/publish-event/toto/hello", nil, nil, 404)
+			harness.WantProblem(t, c, "POST", "/publish-event/Reload/hello", nil, nil, 404) // exact, case-sensitive
+		})
+		t.Run("subscribers at zero get nothing (C7)", func(t *testing.T) {
+			status, body, err := c.Do(0, "POST", "/publish-event/lonely", nil, nil)
+			if err := harness.CheckStatus(status, 204, body, err); err != nil {
+				t.Error(err)
+			}
+			if n := c.Replicas("asleep"); n != 0 {
+				t.Errorf("an event woke the function")
+			}
+		})
+		t.Run("the report lists failed deliveries", func(t *testing.T) {
+			status, body, err := c.Do(0, "POST", "/publish-event/fail/x?status=418", http.Header{"Prefer": {"return=representation"}}, nil)
+			if err := harness.CheckStatus(status, 200, body, err); err != nil {
+				t.Fatal(err)
+			}
+			var report []eventResult
+			if err := json.Unmarshal(body, &report); err != nil || len(report) != 2 {
+				t.Fatalf("report %s: %v", body, err)
+			}
+			for _, r := range report {
+				if r.Function != "two" || r.Status != 418 || r.Tries != 1 || !strings.HasPrefix(r.Replica, "fn-two-") {
+					t.Errorf("report line %+v", r)
+				}
+			}
+		})
+		t.Run("a hanging subscriber does not delay the others", func(t *testing.T) {
+			before := len(rec.Requests(t, "one"))
+			done := make(chan []byte, 1)
+			go func() {
+				_, body, _ := c.Do(0, "POST", "/publish-event/reload/slow?ms=5000", http.Header{"Prefer": {"return=representation"}}, nil)
+				done <- body
+			}()
+			c.Eventually(2*time.Second, "the others got theirs at once", func() error {
+				if n := len(rec.Requests(t, "one")) - before; n != 2 {
+					return fmt.Errorf("%d", n)
+				}
+				return nil
+			})
+			var report []eventResult
+			body := <-done
+			if err := json.Unmarshal(body, &report); err != nil || len(report) != 4 {
+				t.Fatalf("report %s: %v", body, err)
+			}
+			for _, r := range report {
+				if ok := r.Status == 200; ok != (r.Function == "one") { // the function "two" has HttpTimeout 3 s and no retries
+					t.Errorf("report line %+v", r)
+				}
+			}
+		})
+	})
+}

@@ -1,0 +1,263 @@
+package e2e
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+// faultyFunction is a raw HTTP server that breaks the protocol in the way that the request path names.
+type faultyFunction struct {
+	url         string
+	disconnects atomic.Int64 // connections that the edge closed during a response
+}
+
+func (m *faultyFunction) listen(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.url = "http://" + l.Addr().String()
+	ctx, cancel := context.WithCancel(t.Context())
+	var conns sync.WaitGroup
+	conns.Go(func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			conns.Go(func() {
+				defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+				defer conn.Close()
+				m.serve(conn)
+			})
+		}
+	})
+	t.Cleanup(func() {
+		cancel()
+		_ = l.Close()
+		conns.Wait()
+	})
+}
+
+func (m *faultyFunction) serve(conn net.Conn) {
+	in := bufio.NewReader(conn)
+	for {
+		r, err := http.ReadRequest(in)
+		if err != nil {
+			return
+		}
+		_, _ = io.Copy(io.Discard, r.Body)
+		writeSlowly := func(text string, interval time.Duration) bool {
+			for i := range len(text) {
+				if _, err := conn.Write([]byte{text[i]}); err != nil {
+					m.disconnects.Add(1)
+					return false
+				}
+				harness.Sleep(interval)
+			}
+			return true
+		}
+		send := func(format string, args ...any) { _, _ = fmt.Fprintf(conn, format, args...) }
+		switch strings.TrimPrefix(r.URL.Path, "/") {
+		case "never":
+			_, _ = io.Copy(io.Discard, in) // until the edge disconnects
+			m.disconnects.Add(1)
+			return
+		case "header-slowly":
+			if !writeSlowly("HTTP/1.1 200 OK\r\nX-A: "+strings.Repeat("a", 1000), 200*time.Millisecond) {
+				return
+			}
+		case "stream":
+			send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+			for {
+				if _, err := io.WriteString(conn, "5\r\nhello\r\n"); err != nil {
+					m.disconnects.Add(1)
+					return
+				}
+				harness.Sleep(20 * time.Millisecond)
+			}
+		case "dies-before":
+			return
+		case "dies-in-head":
+			send("HTTP/1.1 200 OK\r\nContent-Le")
+			return
+		case "dies-in-length":
+			send("HTTP/1.1 200 OK\r\nContent-Length: 1000\r\n\r\n%s", strings.Repeat("x", 500))
+			return
+		case "dies-in-chunks":
+			send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3e8\r\n%s", strings.Repeat("x", 500))
+			return
+		case "dies-between-chunks":
+			send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n")
+			return
+		case "says-more":
+			send("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello, and HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nforged")
+		case "informs":
+			for range 10_000 {
+				if _, err := io.WriteString(conn, "HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n"); err != nil {
+					return
+				}
+			}
+			send("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello")
+		case "trailers":
+			send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n")
+			for i := range 10_000 {
+				if _, err := fmt.Fprintf(conn, "X-T%d: t\r\n", i); err != nil {
+					return
+				}
+			}
+			send("\r\n")
+		case "no-http":
+			send("SSH-2.0-OpenSSH_9.2\r\n\r\n")
+			return
+		case "two-lengths":
+			send("HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 6\r\n\r\nhello!")
+		default:
+			send("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello")
+		}
+	}
+}
+
+// testFaultyFunctions checks how the edge handles broken functions. No response leads to a timely 504. A
+// crash before the response leads to one retry or a 502, and a crash during the response is visible to the
+// caller. No bytes of one response may leak into another.
+func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, function *faultyFunction) {
+	const deadline = 2 * time.Second // DefaultSync.HttpTimeout
+	client := &http.Client{Timeout: 30 * time.Second}
+	defer client.CloseIdleConnections()
+	get := func(path string) (status int, body string, took time.Duration, err error) {
+		start := time.Now()
+		res, err := client.Get(c.URL(0) + "/function/misbehaving/" + path)
+		if err != nil {
+			return 0, "", time.Since(start), err
+		}
+		defer res.Body.Close()
+		raw, err := io.ReadAll(res.Body)
+		return res.StatusCode, string(raw), time.Since(start), err
+	}
+	otherFunctionP99 := func() time.Duration {
+		var took []time.Duration
+		for range chaos.Size(50, 1000) {
+			start := time.Now()
+			status, body, err := c.Get(0, "/function/echo/")
+			if err := harness.CheckStatus(status, 200, body, err); err != nil {
+				t.Errorf("a call of another function: %v", err)
+			}
+			took = append(took, time.Since(start))
+		}
+		return testkit.Percentile(took, 99)
+	}
+	undisturbed := otherFunctionP99()
+	var wg sync.WaitGroup
+	for _, path := range []string{"never", "header-slowly"} {
+		for range chaos.Size(4, 50) {
+			wg.Go(func() {
+				status, body, took, err := get(path)
+				if err != nil || status != http.StatusGatewayTimeout || !strings.Contains(body, "urn:slimfaas:") {
+					t.Errorf("%s: %d %s %v", path, status, body, err)
+				}
+				chaos.CheckDuration(t, "e9_answer_of_"+path, took, deadline*11/10)
+			})
+		}
+	}
+	chaos.CheckDuration(t, "e9_p99_of_another_function", otherFunctionP99(), 2*undisturbed+time.Millisecond)
+	wg.Wait()
+	c.Eventually(time.Second, "their slots are free", func() error { return checkNoneInFlight(c) })
+
+	for range chaos.Size(10, 1000) {
+		for path, want := range map[string]func(status int, body string, err error) bool{
+			"dies-before":         func(status int, _ string, err error) bool { return err == nil && status == 502 },
+			"dies-in-head":        func(status int, _ string, err error) bool { return err == nil && status == 502 },
+			"no-http":             func(status int, _ string, err error) bool { return err == nil && status == 502 },
+			"two-lengths":         func(status int, _ string, err error) bool { return err == nil && status == 502 },
+			"dies-in-length":      func(_ int, _ string, err error) bool { return err != nil },
+			"dies-in-chunks":      func(_ int, _ string, err error) bool { return err != nil },
+			"dies-between-chunks": func(_ int, _ string, err error) bool { return err != nil },
+			"says-more":           func(status int, body string, err error) bool { return err == nil && status == 200 && body == "hello" },
+			"fine":                func(status int, body string, err error) bool { return err == nil && status == 200 && body == "hello" },
+		} {
+			if status, body, _, err := get(path); !want(status, body, err) {
+				t.Errorf("%s: %d %q %v", path, status, body, err)
+			}
+		}
+	}
+	// Must end in a 502, an error or the full body, and never hang.
+	for _, path := range []string{"informs", "trailers"} {
+		if status, body, _, err := get(path); err == nil && status != 502 && body != "hello" {
+			t.Errorf("%s: %d %q %v", path, status, body, err)
+		}
+	}
+
+	// When the caller of a stream disconnects, the function's connection must be closed immediately.
+	disconnectsBefore := function.disconnects.Load()
+	streams := chaos.Size(20, 200)
+	streamCtx, cancel := context.WithCancel(t.Context())
+	var streaming atomic.Int64
+	for range streams {
+		wg.Go(func() {
+			req, err := http.NewRequestWithContext(streamCtx, http.MethodGet, c.URL(0)+"/function/misbehaving/stream", nil)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			res, err := http.DefaultTransport.RoundTrip(req)
+			if err != nil {
+				t.Errorf("a stream: %v", err)
+				return
+			}
+			defer res.Body.Close()
+			streaming.Add(1)
+			if _, err := io.Copy(io.Discard, res.Body); !errors.Is(err, context.Canceled) {
+				t.Errorf("a stream ended by itself: %v", err)
+			}
+		})
+	}
+	c.Eventually(10*time.Second, "all stream", func() error {
+		if streaming.Load() < int64(streams) {
+			return harness.ErrNotYet
+		}
+		return nil
+	})
+	pid := c.PID("edge-0")
+	before := harness.ResidentMiB(t, pid)
+	if chaos.Full {
+		harness.Sleep(time.Minute)
+	}
+	if now := harness.ResidentMiB(t, pid); chaos.Full && now > before+20 {
+		t.Errorf("%d streams: %.0f MiB, %.0f before", streams, now, before)
+	}
+	cancel()
+	start := time.Now()
+	c.Eventually(5*time.Second, "the function sees the disconnects", func() error {
+		if now := function.disconnects.Load() - disconnectsBefore; now < int64(streams) {
+			return fmt.Errorf("%d of %d", now, streams)
+		}
+		return nil
+	})
+	chaos.CheckDuration(t, "e10_streams_cancelled", time.Since(start), time.Second)
+	wg.Wait()
+	c.Eventually(time.Second, "their slots are free", func() error { return checkNoneInFlight(c) })
+}
+
+func checkNoneInFlight(c *cluster.Cluster) error {
+	for _, gauge := range []string{`slimfaas_edge_in_flight{function="misbehaving"}`, `slimfaas_edge_streams{function="misbehaving"}`} {
+		if n, err := harness.EdgeMetric(c, gauge); err != nil || n != 0 {
+			return fmt.Errorf("%s %v, %w", gauge, n, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,556 @@
+package e2e
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// TestChaosInput sends malformed and abusive traffic to one edge, which must be unaffected afterwards. Labels
+// such as E3 refer to the faults in docs/develop/testing.md.
+func TestChaosInput(t *testing.T) {
+	chaos := harness.NewChaos(t)
+	rec := harness.NewRecords(t)
+	function := &faultyFunction{}
+	function.listen(t)
+	parsers := startParserFunctions(t)
+	functions := []harness.Function{
+		{Name: "echo", Annotations: map[string]string{"ReplicasMin": "1"}},
+		{Name: "crowded", Env: map[string]string{"START_DELAY_MS": "1000"}},
+		{Name: "misbehaving", DebugURL: function.url, Annotations: map[string]string{"Configuration": `{"DefaultSync":{"HttpTimeout":2}}`}},
+	}
+	for name, url := range parsers.urls {
+		functions = append(functions, harness.Function{Name: name, DebugURL: url})
+	}
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.FunctionsYAML(functions...)})
+	c.Eventually(20*time.Second, "a function that responds", func() error {
+		status, body, err := c.Get(0, "/function/echo/")
+		return harness.CheckStatus(status, 200, body, err)
+	})
+	pid := c.PID("edge-0")
+	before, beforeMiB := edgeGoroutines(t, c), harness.ResidentMiB(t, pid)
+	t.Run("parts", func(t *testing.T) {
+		t.Run("E3SlowHeaders", func(t *testing.T) {
+			t.Parallel() // this subtest mostly waits
+			testSlowHeaders(t, c.With(t), chaos)
+		})
+		t.Run("E4SlowBodiesAndReaders", func(t *testing.T) {
+			if !chaos.Full {
+				t.Skip("a minute and more, and 1 GiB: the limits have tests of their own in edge/internal/proxy")
+			}
+			t.Parallel()
+			testSlowBodiesAndReaders(t, c.With(t), harness.NewChaos(t))
+		})
+		t.Run("E2Smuggling", func(t *testing.T) {
+			t.Parallel() // this subtest mostly waits
+			testRequestSmuggling(t, c.With(t), harness.NewChaos(t), parsers)
+		})
+		t.Run("Sequential", func(t *testing.T) {
+			t.Parallel()
+			c := c.With(t)
+			t.Run("E1Malformed", func(t *testing.T) { testMalformedRequests(t, c, chaos, rec) })
+			t.Run("E6Floods", func(t *testing.T) { testHTTP2Floods(t, c, chaos) })
+			t.Run("E9E11Misbehaving", func(t *testing.T) { testFaultyFunctions(t, c, chaos, function) })
+			t.Run("E14Stampede", func(t *testing.T) { testColdStartStampede(t, c, chaos, rec) })
+			t.Run("E15UnknownNames", func(t *testing.T) { testUnknownNamesLeakNothing(t, c, chaos) })
+		})
+	})
+	c.Eventually(10*time.Second, "the edge's goroutine count is back to normal", func() error {
+		if now := edgeGoroutines(t, c); now > before+20 {
+			return fmt.Errorf("%.0f goroutines, %.0f before", now, before)
+		}
+		return nil
+	})
+	if now := c.PID("edge-0"); now != pid {
+		t.Errorf("the edge has died: process %d, was %d", now, pid)
+	}
+	t.Logf("figure memory edge after the faults %.0f MiB, before %.0f MiB", harness.ResidentMiB(t, pid), beforeMiB)
+	if raw, err := os.ReadFile(filepath.Join(c.State, "logs", "edge-0.log")); err != nil || bytes.Contains(raw, []byte("panic")) {
+		t.Errorf("the edge's log is unreadable (%v) or contains a panic", err)
+	}
+}
+
+func edgeGoroutines(t *testing.T, c *cluster.Cluster) float64 {
+	t.Helper()
+	n, err := harness.EdgeMetric(c, "go_goroutines")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+// countEdgeSeries returns the number of metric series that the edge exposes.
+func countEdgeSeries(t *testing.T, c *cluster.Cluster) (n int) {
+	t.Helper()
+	res, err := http.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()["edge-0"]["admin"]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	for lines := bufio.NewScanner(res.Body); lines.Scan(); {
+		if !strings.HasPrefix(lines.Text(), "#") {
+			n++
+		}
+	}
+	return n
+}
+
+// malformedRequests are requests that are each invalid or unusual in one way. %s stands for an id by which
+// the request can be found in the function's records.
+var malformedRequests = []string{
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nContent-Length: 5\r\nContent-Length: 6\r\n\r\nhello",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nContent-Length: +5\r\n\r\nhello",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nContent-Length: -1\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nContent-Length: 1e3\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nContent-Length: 99999999999999999999\r\n\r\n",
+	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: gzip\r\n\r\n",
+	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked, chunked\r\n\r\n0\r\n\r\n",
+	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\nTransfer-Encoding: identity\r\n\r\n0\r\n\r\n",
+	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: xchunked\r\n\r\n0\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nX-A:\x0b1\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\nHost : e\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nX-A: a\x00b\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nX-A: a\rb\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nHost: f\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e/f\r\n\r\n",
+	"GET /function/echo/%s%%zz HTTP/1.1\r\nHost: e\r\n\r\n",
+	"G(T /function/echo/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nExpect: the unexpected\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nConnection: Upgrade\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABk\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nConnection: Upgrade\r\nUpgrade: TLS/1.0\r\n\r\n",
+	"CONNECT /function/echo/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"CONNECT e:443 HTTP/1.1\r\nHost: e\r\nX-Id: %s\r\n\r\n",
+	"TRACE /function/echo/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"BREW /function/echo/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"get /function/echo/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"PRI /function/echo/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.2\r\nHost: e\r\n\r\n",
+	"GET /function/echo/%s HTTP/3.0\r\nHost: e\r\n\r\n",
+	"GET /function/echo/%s\r\n\r\n",
+	"GET  /function/echo/%s  HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET function/echo/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET http://user:pass@other/function/echo/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET * HTTP/1.1\r\nHost: e\r\nX-Id: %s\r\n\r\n",
+	"GET /function/echo/../echo/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET //function//echo//%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET /function/%%65cho/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET /function/echo%%2f%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET /function/echo%%00/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET /function/echo\\%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nX-Fold: a\r\n b\r\n\r\n",
+	"GET /function/echo/%s HTTP/1.1\nHost: e\n\n",
+	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\nhello\r\n0\r\n\r\n",
+	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n5;" + "ext=aaaaaaaa" + "\r\nhello\r\n0\r\n\r\n",
+	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff1\r\n",
+	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n0\r\n\r\n",
+	"POST /function/echo/%s HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n",
+	"POST /async-function/echo/%s HTTP/1.1\r\nHost: e\r\nSlimFaas-Delay: soon\r\nContent-Length: 0\r\n\r\n",
+	"POST /publish-event/%s HTTP/1.1\r\nHost: e\r\nContent-Length: 3\r\n\r\na",
+	"GET /async-calls/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET /async-calls/%s\xff HTTP/1.1\r\nHost: e\r\n\r\n",
+	"GET /dead-letters/echo\xff/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+	"POST /wake-function/\xff%s HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\n\r\n",
+	"POST /publish-event/\xff%s HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\n\r\n",
+	"POST /async-function/echo/%s\xff?q=\xfe HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\nX-Latin-1: caf\xe9\r\nIdempotency-Key: \xff\r\n\r\n",
+	"POST /async-function/echo/%s HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\nSlimFaas-Delay: \xff\r\nTraceparent: \xff\r\nTracestate: \xff\r\n\r\n",
+	"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03 %s",
+	"\r\n\r\n\r\nGET /function/echo/%s HTTP/1.1\r\nHost: e\r\n\r\n",
+}
+
+// testMalformedRequests sends malformedRequests and random mutations of them. A rejected request must not
+// reach the function.
+func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, rec harness.Records) {
+	type sent struct {
+		id, request string
+	}
+	work := make(chan sent)
+	var refused sync.Map // id → description of the request and its response
+	var count, closedSilently atomic.Int64
+	var senders sync.WaitGroup
+	for range 16 {
+		senders.Go(func() {
+			for s := range work {
+				respBody := rawExchange(t, c, s.request)
+				switch {
+				case len(respBody) == 0:
+					closedSilently.Add(1)
+				case bytes.HasPrefix(respBody, []byte("HTTP/1.1 500")):
+					t.Errorf("%q got %q: a client error must not be reported as 500", s.request, respBody)
+				case bytes.HasPrefix(respBody, []byte("HTTP/1.")) && (respBody[9] == '4' || bytes.Contains(respBody, []byte("urn:slimfaas:"))) &&
+					// These were already forwarded.
+					!bytes.HasPrefix(respBody[9:], []byte("502")) && !bytes.Contains(respBody, []byte("The body cannot be read")):
+					refused.Store(s.id, fmt.Sprintf("%q was answered %q", s.request, respBody))
+					count.Add(1)
+				}
+			}
+		})
+	}
+	total := chaos.Size(400, 10_000)
+	for i := range total {
+		id := fmt.Sprintf("id%016x", chaos.Uint64()) // long enough that no mutation yields another id
+		request := fmt.Sprintf(malformedRequests[i%len(malformedRequests)], id)
+		if i >= len(malformedRequests) {
+			request = mutateRequest(chaos, request)
+		}
+		work <- sent{id, request}
+	}
+	close(work)
+	senders.Wait()
+	t.Logf("%d requests, %d rejected, %d closed without a response", total, count.Load(), closedSilently.Load())
+	if count.Load() < int64(total/4) {
+		t.Error("too few requests were rejected; the test input is not malformed enough")
+	}
+	for _, r := range rec.Requests(t, "echo") {
+		if at := strings.Index(r.URI, "id"); at >= 0 && len(r.URI) >= at+18 {
+			if what, ok := refused.Load(r.URI[at : at+18]); ok {
+				t.Errorf("the function was called with %s %s, though %s", r.Method, r.URI, what)
+			}
+		}
+	}
+}
+
+// mutateRequest returns request with a few random byte-level changes.
+func mutateRequest(chaos harness.Chaos, request string) string {
+	b := []byte(request)
+	fragments := []string{"\x00", "\r", "\n", "\r\n", " ", ":", "%", "/", "\\", "..", "\xff", "\t", ";", "\r\n\r\n", "Transfer-Encoding: chunked\r\n", "Content-Length: 3\r\n", "HTTP/1.1"}
+	for range 1 + chaos.IntN(4) {
+		at := chaos.IntN(len(b))
+		switch chaos.IntN(4) {
+		case 0:
+			b[at] ^= 1 << chaos.IntN(8)
+		case 1:
+			b = append(b[:at:at], b[min(len(b), at+1+chaos.IntN(8)):]...)
+		case 2:
+			b = append(b[:at:at], append([]byte(fragments[chaos.IntN(len(fragments))]), b[at:]...)...)
+		default:
+			end := min(len(b), at+1+chaos.IntN(20))
+			b = append(b[:end:end], append(bytes.Clone(b[at:end]), b[end:]...)...)
+		}
+		if len(b) == 0 {
+			return "x"
+		}
+	}
+	return string(b)
+}
+
+// rawExchange sends request on a new connection and returns up to 4 KiB of what arrives before the connection
+// is closed.
+func rawExchange(t *testing.T, c *cluster.Cluster, request string) []byte {
+	conn, err := net.DialTimeout("tcp", strings.TrimPrefix(c.URL(0), "http://"), 5*time.Second)
+	if err != nil {
+		t.Errorf("the edge does not accept a connection: %v", err)
+		return nil
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
+	_, _ = io.WriteString(conn, request)
+	_ = conn.(*net.TCPConn).CloseWrite()
+	respBody, err := io.ReadAll(io.LimitReader(conn, 4<<10))
+	var timeout net.Error
+	if errors.As(err, &timeout) && timeout.Timeout() {
+		t.Errorf("%q got neither a response nor a close", request)
+	}
+	return respBody
+}
+
+// testSlowHeaders checks that connections that send their header one byte per second are closed at the header
+// timeout, and that other callers are unaffected.
+func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
+	const limit = 5 * time.Second // serve.HeaderTimeout
+	conns := harness.OpenConnections(t, c, chaos.Size(200, 2000), "GET /function/echo/ HTTP/1.1\r\nHo")
+	start := time.Now()
+	var open atomic.Int64
+	open.Store(int64(len(conns)))
+	var late atomic.Int64
+	var wg sync.WaitGroup
+	for _, conn := range conns {
+		wg.Go(func() {
+			_ = conn.SetReadDeadline(start.Add(limit + 10*time.Second))
+			_, err := io.Copy(io.Discard, conn)
+			var timeout net.Error
+			if errors.As(err, &timeout) && timeout.Timeout() || time.Since(start) > limit+time.Second {
+				late.Add(1)
+			}
+			open.Add(-1)
+		})
+	}
+	ticker, calls := time.NewTicker(time.Second), 0
+	defer ticker.Stop()
+	for open.Load() > 0 {
+		status, body, err := c.Get(0, "/function/echo/")
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
+			t.Errorf("meanwhile: %v", err)
+			break
+		}
+		calls++
+		select {
+		case <-ticker.C:
+			for _, conn := range conns {
+				_, _ = io.WriteString(conn, "s")
+			}
+		default:
+			harness.Sleep(5 * time.Millisecond)
+		}
+	}
+	wg.Wait()
+	t.Logf("%d connections, %d closed later than %v; %d calls meanwhile", len(conns), late.Load(), limit+time.Second, calls)
+	if late.Load() > 0 && chaos.Full {
+		t.Errorf("%d were closed late", late.Load())
+	}
+}
+
+// testSlowBodiesAndReaders checks that a client is disconnected if it sends its body at one byte per second
+// or does not read its response, but not if it sends and reads 10 KB/s, as on a slow link.
+func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
+	const idle, stalled = time.Minute, time.Minute // EDGE_CALLER_IDLE_TIMEOUT
+	var wg sync.WaitGroup
+	var late, stillOpen atomic.Int64
+	start := time.Now()
+	checkClosed := func(conn net.Conn, limit time.Duration, respBody string) {
+		_ = conn.SetReadDeadline(start.Add(limit + 20*time.Second))
+		raw, err := io.ReadAll(io.LimitReader(conn, 1<<10))
+		var timeout net.Error
+		switch {
+		case errors.As(err, &timeout) && timeout.Timeout():
+			stillOpen.Add(1)
+		case time.Since(start) > limit+15*time.Second: // the edge checks the rate only periodically
+			late.Add(1)
+		case !strings.HasPrefix(string(raw), respBody):
+			t.Errorf("disconnected with %q, want %q", raw, respBody)
+		}
+	}
+	slow := harness.OpenConnections(t, c, chaos.Size(50, 500), "POST /function/echo/ HTTP/1.1\r\nHost: e\r\nContent-Length: 100000\r\n\r\n")
+	stop := make(chan struct{})
+	wg.Go(func() {
+		tick := time.NewTicker(time.Second)
+		defer tick.Stop()
+		for {
+			select {
+			case <-tick.C:
+				for _, conn := range slow {
+					_, _ = io.WriteString(conn, "s")
+				}
+			case <-stop:
+				return
+			}
+		}
+	})
+	var closing sync.WaitGroup
+	for _, conn := range slow {
+		closing.Go(func() { checkClosed(conn, idle, "HTTP/1.1 408") })
+	}
+	for _, conn := range harness.OpenConnections(t, c, chaos.Size(10, 100), "GET /function/echo/?bytes=16777216 HTTP/1.1\r\nHost: e\r\n\r\n") {
+		closing.Go(func() {
+			harness.Sleep(stalled + 10*time.Second) // read nothing
+			_ = conn.SetReadDeadline(time.Now().Add(30 * time.Second))
+			got, err := io.Copy(io.Discard, conn)
+			if err == nil && got > 16<<20 {
+				stillOpen.Add(1)
+			}
+		})
+	}
+	for range 4 {
+		wg.Go(func() { // 600 KB at 10 KB/s up, and as much down
+			r, w := io.Pipe()
+			go func() {
+				defer w.Close()
+				for range 60 {
+					if _, err := w.Write(make([]byte, 10<<10)); err != nil {
+						return
+					}
+					harness.Sleep(time.Second)
+				}
+			}()
+			res, err := cluster.Client.Post(c.URL(0)+"/function/echo/?bytes=614400", "application/octet-stream", r)
+			if err != nil {
+				t.Errorf("a slow but honest caller: %v", err)
+				return
+			}
+			defer res.Body.Close()
+			for total := 0; ; harness.Sleep(time.Second) {
+				n, err := io.ReadFull(res.Body, make([]byte, 10<<10))
+				total += n
+				if err != nil {
+					if total != 614400 || res.StatusCode != 200 {
+						t.Errorf("a slow but honest caller: %d, %d bytes, %v", res.StatusCode, total, err)
+					}
+					return
+				}
+			}
+		})
+	}
+	closing.Wait()
+	close(stop)
+	wg.Wait()
+	if late.Load() > 0 || stillOpen.Load() > 0 {
+		t.Errorf("%d were disconnected late, %d not at all", late.Load(), stillOpen.Load())
+	}
+}
+
+// http2Frame encodes an HTTP/2 frame.
+func http2Frame(kind, flags byte, stream uint32, payload []byte) []byte {
+	b := binary.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(kind))
+	b = append(b, flags)
+	return append(binary.BigEndian.AppendUint32(b, stream), payload...)
+}
+
+// testHTTP2Floods sends floods of frames that are cheap to send and expensive to process. The edge must close
+// or tolerate each connection without affecting other callers.
+func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
+	const (
+		headers, reset, settings, ping, continuation = 1, 3, 4, 6, 9
+		endStream, endHeaders                        = 1, 4
+	)
+	// The HPACK encoding of GET http://e/.
+	request := []byte{0x82, 0x86, 0x84, 0x41, 1, 'e'}
+	total := chaos.Size(4000, 50_000)
+	for name, flood := range map[string]func(i int) []byte{
+		"rapid reset": func(i int) []byte {
+			stream := uint32(2*i + 1)
+			return append(http2Frame(headers, endHeaders|endStream, stream, request), http2Frame(reset, 0, stream, []byte{0, 0, 0, 8})...)
+		},
+		"continuation": func(i int) []byte {
+			// A literal field that is not indexed, of 4 KiB.
+			field := append([]byte{0, 1, 'x', 0x7f, 0x81, 0x1f}, bytes.Repeat([]byte{'a'}, 4096)...)
+			if i == 0 {
+				return http2Frame(headers, endStream, 1, append(bytes.Clone(request), field...))
+			}
+			return http2Frame(continuation, 0, 1, field)
+		},
+		"settings": func(int) []byte { return http2Frame(settings, 0, 0, nil) },
+		"ping":     func(int) []byte { return http2Frame(ping, 0, 0, make([]byte, 8)) },
+		"garbage": func(int) []byte {
+			payload := make([]byte, chaos.IntN(64))
+			for i := range payload {
+				payload[i] = byte(chaos.Uint32())
+			}
+			return http2Frame(byte(chaos.IntN(12)), byte(chaos.Uint32()), chaos.Uint32()>>uint(chaos.IntN(31)), payload)
+		},
+	} {
+		conn, err := net.DialTimeout("tcp", strings.TrimPrefix(c.URL(0), "http://"), 5*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
+		_, _ = conn.Write(append([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), http2Frame(settings, 0, 0, nil)...))
+		var reader sync.WaitGroup
+		reader.Go(func() { _, _ = io.Copy(io.Discard, conn) })
+		sent := 0
+		for ; sent < total; sent++ {
+			if _, err := conn.Write(flood(sent)); err != nil {
+				break
+			}
+		}
+		status, body, err := c.Get(0, "/function/echo/")
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
+			t.Errorf("after %s: %v", name, err)
+		}
+		_ = conn.Close()
+		reader.Wait()
+		t.Logf("%s: %d of %d frames were taken", name, sent, total)
+		if name == "continuation" && sent == total {
+			t.Error("the edge accepted an endless header block")
+		}
+	}
+}
+
+// testColdStartStampede sends many simultaneous calls to a sleeping function. They must start only one
+// replica, and calls beyond the limit of pending requests must get 503 with Retry-After.
+func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, rec harness.Records) {
+	total := chaos.Size(1500, 10_000)
+	client := &http.Client{Timeout: 60 * time.Second, Transport: &http.Transport{MaxConnsPerHost: total}}
+	defer client.CloseIdleConnections()
+	var ok, rejected, other atomic.Int64
+	var failure atomic.Value // the last failure, as a string
+	var calls sync.WaitGroup
+	for range total {
+		calls.Go(func() {
+			res, err := client.Get(c.URL(0) + "/function/crowded/")
+			if err != nil {
+				other.Add(1)
+				failure.Store(err.Error())
+				return
+			}
+			defer res.Body.Close()
+			body, _ := io.ReadAll(res.Body)
+			switch {
+			case res.StatusCode == 200:
+				ok.Add(1)
+			case res.StatusCode == 503 && res.Header.Get("Retry-After") != "":
+				rejected.Add(1)
+			default:
+				other.Add(1)
+				failure.Store(fmt.Sprintf("%d %v %s", res.StatusCode, res.Header, body))
+			}
+		})
+	}
+	calls.Wait()
+	t.Logf("%d calls: %d succeeded, %d got Retry-After", total, ok.Load(), rejected.Load())
+	if other.Load() > 0 || ok.Load() < 1000 {
+		t.Errorf("%d succeeded, %d rejected, %d failed; the last failure: %v", ok.Load(), rejected.Load(), other.Load(), failure.Load())
+	}
+	starts := 0
+	for _, r := range rec.All(t, "crowded") {
+		if r.Phase == "listen" {
+			starts++
+		}
+	}
+	if starts != 1 {
+		t.Errorf("%d replicas were started, want one", starts)
+	}
+}
+
+// testUnknownNamesLeakNothing checks that requests for many unknown names add no metric series and no memory.
+func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
+	pid := c.PID("edge-0")
+	request404 := func(i int) error {
+		path := []string{"/function/nobody%d/", "/async-function/nobody%d/", "/wake-function/nobody%d", "/status-function/nobody%d", "/nothing%d"}[i%5]
+		status, body, err := c.Do(0, []string{"GET", "POST", "POST", "GET", "GET"}[i%5], fmt.Sprintf(path, i), nil, nil)
+		if err := harness.CheckStatus(status, 404, body, err); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		return nil
+	}
+	for i := range 5 { // the first rejection on each route creates its series
+		if err := request404(i); err != nil {
+			t.Fatal(err)
+		}
+	}
+	before := harness.ResidentMiB(t, pid)
+	series := countEdgeSeries(t, c)
+	var wg sync.WaitGroup
+	total := chaos.Size(2000, 100_000)
+	for w := range 8 {
+		wg.Go(func() {
+			for i := w; i < total; i += 8 {
+				if err := request404(i); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+	if now := countEdgeSeries(t, c); now > series+10 {
+		t.Errorf("%d metric series after %d unknown names, %d before", now, total, series)
+	}
+	if now := harness.ResidentMiB(t, pid); chaos.Full && now > before+20 {
+		t.Errorf("%.0f MiB after %d unknown names, %.0f before", now, total, before)
+	}
+}

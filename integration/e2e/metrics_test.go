@@ -1,0 +1,72 @@
+package e2e
+
+import (
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// An alert on a series that no program exposes would never fire.
+func TestMetricsReferencedByRulesAndDocsExist(t *testing.T) {
+	name := regexp.MustCompile(`\b(slimfaas_|http_request)[a-z0-9_]+\b`)
+	read := func(path string) string {
+		raw, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(raw)
+	}
+	exposed := map[string]bool{}
+	for _, module := range []string{"edge", "queue", "scaler", "shared"} {
+		err := filepath.WalkDir("../../"+module, func(path string, entry fs.DirEntry, err error) error {
+			if err == nil && !entry.IsDir() && strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
+				for _, n := range name.FindAllString(read(path), -1) {
+					exposed[n] = true
+				}
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	// Names that only look like metrics: release files, and the Python package for workers.
+	notMetric := regexp.MustCompile(`^slimfaas_((linux|darwin|windows)_|client$)`)
+	var referrers []string
+	for _, pattern := range []string{
+		"../../deploy/prometheus/*.yaml", "../../deploy/grafana/*.json", "../../docs/*.md", "../../docs/develop/*.md", "../../*.md",
+	} {
+		found, _ := filepath.Glob(pattern)
+		referrers = append(referrers, found...)
+	}
+	for _, path := range referrers {
+		for _, n := range name.FindAllString(read(path), -1) {
+			if notMetric.MatchString(n) {
+				continue
+			}
+			base := n
+			for _, suffix := range []string{"_bucket", "_count", "_sum"} {
+				base = strings.TrimSuffix(base, suffix)
+			}
+			if !exposed[n] && !exposed[base] && !strings.HasSuffix(n, "_") { // a prefix such as slimfaas_raft_log_*
+				t.Errorf("%s refers to %s, which no program exposes", path, n)
+			}
+		}
+	}
+}
+
+// This test runs the alert rules on synthetic series with promtool. Time is simulated, so it can check that
+// each alert fires within two scrapes of its fault.
+func TestEachAlertFiresOnlyForItsFault(t *testing.T) {
+	parallelAfterSharedCluster(t)
+	test := exec.CommandContext(t.Context(), harness.RequirePrometheusTool(t, "promtool"), "test", "rules", "../../deploy/prometheus/slimfaas-rules.test.yaml")
+	if out, err := test.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}

@@ -1,0 +1,155 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/proxies"
+)
+
+// proxyExample describes how to run one example from deploy/proxies in front of an edge.
+type proxyExample struct {
+	program string // name of the proxy's executable
+	install string // installation hint, shown when the test is skipped
+	// start runs the proxy on port, on all interfaces, in front of edge (host:port). Its files go into dir.
+	start func(t *testing.T, binary, dir, edge, port string)
+}
+
+var proxyExamples = map[string]proxyExample{
+	"nginx": {"nginx", "apt-get install nginx-light", func(t *testing.T, binary, dir, edge, port string) {
+		startNginx(t, binary, dir, readExample(t, "nginx.conf", "listen 80;", "listen "+port+";", "127.0.0.1:5000", edge))
+	}},
+	"Caddy": {"caddy", "apt-get install caddy", func(t *testing.T, binary, dir, edge, port string) {
+		options := "{\n\tadmin off\n\tauto_https off\n}\n" // no certificates and no fixed admin port
+		file := writeFile(t, dir, "Caddyfile", options+
+			readExample(t, "Caddyfile", "app.example.com {", "http://app.example.com:"+port+" {", "127.0.0.1:5000", edge))
+		proxies.Start(t, binary, "run", "--adapter", "caddyfile", "--config", file)
+	}},
+	"Traefik": {"traefik", "conda-forge has it", func(t *testing.T, binary, dir, edge, port string) {
+		routes := writeFile(t, dir, "slimfaas.yaml", readExample(t, "traefik.yaml", "127.0.0.1:5000", edge))
+		file := writeFile(t, dir, "traefik.yaml", "global: {checkNewVersion: false, sendAnonymousUsage: false}\n"+
+			readExample(t, "traefik-static.yaml", `":80"`, `":`+port+`"`, "/etc/traefik/slimfaas.yaml", routes))
+		proxies.Start(t, binary, "--configFile="+file)
+	}},
+	"ingress-nginx": {"nginx", "apt-get install nginx-light", func(t *testing.T, binary, dir, edge, port string) {
+		startNginx(t, binary, dir, renderIngressNginx(t, readExample(t, "ingress-nginx.yaml"), edge, port))
+	}},
+}
+
+// readExample returns the text of an example after applying replacements, which alternate between old and new
+// strings. Each old string must occur.
+func readExample(t *testing.T, name string, replacements ...string) string {
+	t.Helper()
+	raw, err := os.ReadFile(filepath.Join("../../deploy/proxies", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := 0; i < len(replacements); i += 2 {
+		if !strings.Contains(string(raw), replacements[i]) {
+			t.Fatalf("deploy/proxies/%s has no %s", name, replacements[i])
+		}
+	}
+	return strings.NewReplacer(replacements...).Replace(string(raw))
+}
+
+func writeFile(t *testing.T, dir, name, text string) (path string) {
+	t.Helper()
+	path = filepath.Join(dir, name)
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// nginxMainConfig is the main configuration file that includes the example's server block.
+const nginxMainConfig = `daemon off;
+%[3]serror_log stderr crit;
+pid %[1]s/nginx.pid;
+events { worker_connections 256; }
+http {
+  access_log off;
+  client_body_temp_path %[1]s/body;
+  proxy_temp_path %[1]s/proxy;
+  fastcgi_temp_path %[1]s/fastcgi;
+  uwsgi_temp_path %[1]s/uwsgi;
+  scgi_temp_path %[1]s/scgi;
+  include %[2]s;
+}
+`
+
+func startNginx(t *testing.T, binary, dir, server string) {
+	t.Helper()
+	user := ""
+	if os.Getuid() == 0 {
+		user = "user root;\n"
+	}
+	file := writeFile(t, dir, "nginx.conf", fmt.Sprintf(nginxMainConfig, dir, writeFile(t, dir, "slimfaas.conf", server), user))
+	proxies.Start(t, binary, "-c", file, "-p", dir)
+}
+
+// ingressAnnotations maps the example's annotations to the directives that ingress-nginx generates. The
+// source is rootfs/etc/nginx/template/nginx.tmpl in kubernetes/ingress-nginx at its final commit, dbb11b92d.
+var ingressAnnotations = map[string]string{
+	"proxy-body-size":         "client_max_body_size %s;",
+	"proxy-buffering":         "proxy_buffering %s;",
+	"proxy-request-buffering": "proxy_request_buffering %s;",
+	"proxy-read-timeout":      "proxy_read_timeout %ss;",
+	"proxy-send-timeout":      "proxy_send_timeout %ss;",
+	"proxy-next-upstream":     "proxy_next_upstream %s;",
+}
+
+// ingressServer is the part of that template that affects proxied requests, with default settings.
+const ingressServer = `
+map $http_upgrade $connection_upgrade { default upgrade; "" ""; }
+upstream upstream_balancer { server %[2]s; keepalive 320; }
+client_header_timeout 60s;
+client_body_timeout 60s;
+server {
+  listen %[1]s;
+  server_name app.example.com;
+  location / {
+    proxy_set_header Host $http_host;
+    proxy_set_header Upgrade $http_upgrade;
+    proxy_set_header Connection $connection_upgrade;
+    proxy_set_header X-Request-ID $request_id;
+    proxy_set_header X-Real-IP $remote_addr;
+    proxy_set_header X-Forwarded-For $remote_addr;
+    proxy_set_header X-Forwarded-Host $http_host;
+    proxy_set_header X-Forwarded-Port $server_port;
+    proxy_set_header X-Forwarded-Proto $scheme;
+    proxy_set_header X-Forwarded-Scheme $scheme;
+    proxy_set_header X-Scheme $scheme;
+    proxy_set_header X-Original-Forwarded-For $http_x_forwarded_for;
+    proxy_set_header X-Original-Forwarded-Host $http_x_forwarded_host;
+    proxy_set_header Proxy "";
+    proxy_http_version 1.1;
+%[3]s    proxy_pass http://upstream_balancer;
+  }
+}
+`
+
+var (
+	ingressAnnotation = regexp.MustCompile(`(?m)^    nginx\.ingress\.kubernetes\.io/(\S+): "(.*)"$`)
+	ingressHeader     = regexp.MustCompile(`(?m)^  ([A-Z]\S+): "(.*)"$`) // in the ConfigMap of proxy-set-headers
+)
+
+// renderIngressNginx returns the nginx configuration that ingress-nginx would generate from manifest.
+func renderIngressNginx(t *testing.T, manifest, edge, port string) string {
+	t.Helper()
+	var lines strings.Builder
+	for _, found := range ingressAnnotation.FindAllStringSubmatch(manifest, -1) {
+		directive, known := ingressAnnotations[found[1]]
+		if !known {
+			t.Fatalf("no nginx directive is known for %s", found[0])
+		}
+		fmt.Fprintf(&lines, "    "+directive+"\n", found[2])
+	}
+	for _, found := range ingressHeader.FindAllStringSubmatch(manifest, -1) {
+		fmt.Fprintf(&lines, "    proxy_set_header %s %q;\n", found[1], found[2])
+	}
+	return fmt.Sprintf(ingressServer, port, edge, &lines)
+}

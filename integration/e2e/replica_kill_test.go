@@ -1,0 +1,81 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// Replicas are killed while no call is in flight, and the callers resume immediately. Nothing was sent to a
+// dead replica, so no call may fail. That includes POST requests, which are never retried once a byte has
+// been sent.
+func TestChaosReplicasDieBetweenCalls(t *testing.T) {
+	chaos := harness.NewChaos(t)
+	replicas, kills := chaos.Size(4, 20), chaos.Size(4, 100) // restart backoff limits the kills per replica
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.FunctionsYAML(
+		harness.Function{Name: "mortal", Annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas)}},
+	)})
+	harness.WaitForReadyReplicas(c, "mortal", replicas)
+	names := c.Names("fn-mortal-")
+	client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 16}}
+	defer client.CloseIdleConnections()
+	var callGate sync.RWMutex // read-locked during a call, write-locked during a kill
+	var calls, failed atomic.Int64
+	stop := make(chan struct{})
+	var callers sync.WaitGroup
+	for i := range 8 {
+		callers.Go(func() {
+			for {
+				select {
+				case <-stop:
+					return
+				default:
+				}
+				callGate.RLock()
+				var res *http.Response
+				var err error
+				if i%2 == 0 {
+					res, err = client.Get(c.URL(0) + "/function/mortal/")
+				} else {
+					res, err = client.Post(c.URL(0)+"/function/mortal/", "text/plain", strings.NewReader("a body"))
+				}
+				if err == nil {
+					_ = res.Body.Close()
+				}
+				callGate.RUnlock()
+				calls.Add(1)
+				if err != nil || res.StatusCode != http.StatusOK {
+					failed.Add(1)
+					t.Errorf("call %d: %v %v", calls.Load(), res, err)
+				}
+				if !chaos.Full {
+					harness.Sleep(5 * time.Millisecond) // otherwise the callers saturate a race build
+				}
+			}
+		})
+	}
+	for i := range kills {
+		name := names[i%len(names)]
+		c.Eventually(60*time.Second, name+" and enough other replicas are running", func() error {
+			if running := c.Replicas("mortal"); c.PID(name) == 0 || running < min(3, replicas) {
+				return fmt.Errorf("%d run", running)
+			}
+			return nil
+		})
+		callGate.Lock()
+		c.Kill(name)
+		callGate.Unlock()
+		harness.Sleep(chaos.RandomDuration(100*time.Millisecond, 500*time.Millisecond))
+	}
+	close(stop)
+	callers.Wait()
+	t.Logf("%d kills, %d calls, %d failed", kills, calls.Load(), failed.Load())
+}

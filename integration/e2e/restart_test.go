@@ -1,0 +1,93 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// After an operator's restart no old process may be left, and no caller may notice the restart.
+func TestRestartReplacesEveryReplica(t *testing.T) {
+	functions := []harness.Function{
+		{Name: "single", Annotations: map[string]string{"ReplicasMin": "1"}},
+		{Name: "several", Annotations: map[string]string{"ReplicasMin": "3"}},
+	}
+	runOnSharedCluster(t, functions, func(c *cluster.Cluster, rec harness.Records) {
+		for _, f := range functions {
+			t.Run(f.Name, func(t *testing.T) {
+				t.Parallel()
+				testRestartUnderLoad(t, c.With(t), rec, f.Name)
+			})
+		}
+	})
+}
+
+func testRestartUnderLoad(t *testing.T, c *cluster.Cluster, rec harness.Records, name string) {
+	path := "/function/" + name + "/?ms=20"
+	processes := func(since int) (pids []int) {
+		for _, line := range rec.Requests(t, name)[since:] {
+			if !slices.Contains(pids, line.PID) {
+				pids = append(pids, line.PID)
+			}
+		}
+		return pids
+	}
+	stop := make(chan struct{})
+	var callers sync.WaitGroup
+	for range 4 {
+		callers.Go(func() {
+			for {
+				select {
+				case <-stop:
+					return
+				default:
+				}
+				status, body, err := c.Get(0, path)
+				if err := harness.CheckStatus(status, 200, body, err); err != nil {
+					t.Errorf("a call during the restart: %v", err)
+				}
+			}
+		})
+	}
+	stopCallers := sync.OnceFunc(func() { close(stop); callers.Wait() })
+	defer stopCallers()
+	harness.Sleep(300 * time.Millisecond) // so that every replica has calls
+	old := processes(0)
+	c.Eventually(30*time.Second, "the restart begins", func() error { // a busy scaler asks the caller to retry
+		status, body, err := c.Do(0, http.MethodPost, "/restart/"+name, nil, nil)
+		return harness.CheckStatus(status, 200, body, err)
+	})
+	c.Eventually(60*time.Second, "the restart ends", func() error {
+		status, body, err := c.Get(0, "/explain/"+name)
+		var explanation struct{ Restarting bool }
+		if err := harness.CheckStatus(status, 200, body, err); err != nil {
+			return err
+		}
+		if err := json.Unmarshal(body, &explanation); err != nil || explanation.Restarting {
+			return fmt.Errorf("%w: %s", harness.ErrNotYet, body)
+		}
+		return nil
+	})
+	stopCallers()
+	before := len(rec.Requests(t, name))
+	for range 6 {
+		if status, body, err := c.Get(0, path); err != nil || status != 200 {
+			t.Errorf("after the restart: %d %s, %v", status, body, err)
+		}
+	}
+	for _, pid := range processes(before) {
+		if slices.Contains(old, pid) {
+			t.Errorf("process %d responds, and was there before the restart: %v", pid, old)
+		}
+	}
+	if cut := rec.Interrupted(t, name); len(cut) > 0 {
+		t.Errorf("stopped with calls in flight: %+v", cut)
+	}
+}

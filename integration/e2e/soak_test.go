@@ -1,0 +1,152 @@
+package e2e
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// resourceUsage is a process's goroutines, open files and resident memory at one moment.
+type resourceUsage struct{ goroutines, files, mib float64 }
+
+func measureUsage(t *testing.T, c *cluster.Cluster, name string) (s resourceUsage) {
+	t.Helper()
+	res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[name]["admin"]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	for lines := bufio.NewScanner(res.Body); lines.Scan(); {
+		if value, ok := strings.CutPrefix(lines.Text(), "go_goroutines "); ok {
+			s.goroutines, _ = strconv.ParseFloat(value, 64)
+		}
+	}
+	if s.goroutines == 0 {
+		t.Fatalf("%s does not export go_goroutines", name)
+	}
+	files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", c.PID(name)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.files, s.mib = float64(len(files)), harness.ResidentMiB(t, c.PID(name))
+	return s
+}
+
+// medianUsage returns the median of each field.
+func medianUsage(all []resourceUsage) resourceUsage {
+	medianOf := func(field func(resourceUsage) float64) float64 {
+		values := make([]float64, 0, len(all))
+		for _, s := range all {
+			values = append(values, field(s))
+		}
+		slices.Sort(values)
+		return values[len(values)/2]
+	}
+	return resourceUsage{
+		medianOf(func(s resourceUsage) float64 { return s.goroutines }), medianOf(func(s resourceUsage) float64 { return s.files }), medianOf(func(s resourceUsage) float64 { return s.mib }),
+	}
+}
+
+// TestChaosSoak runs a steady mixed load for ten minutes, with a function that keeps sleeping and waking.
+// Resource usage in the last minute must match that in the second. A small run would show nothing, so it is
+// skipped.
+func TestChaosSoak(t *testing.T) {
+	chaos := harness.NewChaos(t)
+	if !chaos.Full {
+		t.Skip("ten minutes long: make chaos RUN='^TestChaosSoak$'")
+	}
+	minutes := chaos.Size(0, 10)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{
+		Edges: 2, Scalers: 2, Env: []string{"QUEUE_HISTORY_COUNT=2000"},
+		Functions: rec.FunctionsYAML(
+			harness.Function{Name: "busy", Annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "soaked", "NumberParallelRequest": "20"}},
+			harness.Function{Name: "sleepy", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"}},
+		),
+	})
+	harness.WaitForReadyReplicas(c, "busy", 2)
+	var load sync.WaitGroup
+	stop := make(chan struct{})
+	calls := map[string]int{}
+	var mu sync.Mutex // guards calls
+	callEvery := func(period time.Duration, method, path string, want int) {
+		load.Go(func() {
+			for i := 0; ; i++ {
+				select {
+				case <-stop:
+					return
+				case <-time.After(period):
+				}
+				status, body, err := c.Do(i%2, method, path, nil, bytes.Repeat([]byte("x"), 200))
+				if err != nil || status != want {
+					t.Errorf("%s %s: %d %s %v", method, path, status, body, err)
+				}
+				mu.Lock()
+				calls[path]++
+				mu.Unlock()
+			}
+		})
+	}
+	for range 4 {
+		callEvery(20*time.Millisecond, http.MethodPost, "/function/busy/", http.StatusOK)
+		callEvery(20*time.Millisecond, http.MethodPost, "/async-function/busy/", http.StatusAccepted)
+	}
+	callEvery(200*time.Millisecond, http.MethodPost, "/publish-event/soaked/", http.StatusNoContent)
+	callEvery(8*time.Second, http.MethodGet, "/function/sleepy/", http.StatusOK)
+	names := append(c.Queues(), "edge-0", "edge-1", "scaler-0", "scaler-1")
+	pids := map[string]int{}
+	for _, name := range names {
+		pids[name] = c.PID(name)
+	}
+	measureMinute := func() map[string]resourceUsage {
+		seen := map[string][]resourceUsage{}
+		for range 12 {
+			harness.Sleep(5 * time.Second)
+			for _, name := range names {
+				seen[name] = append(seen[name], measureUsage(t, c, name))
+			}
+		}
+		medians := map[string]resourceUsage{}
+		for name, all := range seen {
+			medians[name] = medianUsage(all)
+		}
+		return medians
+	}
+	measureMinute() // warm up connections and pools
+	begin := measureMinute()
+	var end map[string]resourceUsage
+	for range max(1, minutes-2) {
+		end = measureMinute()
+	}
+	close(stop)
+	load.Wait()
+	for _, name := range names {
+		b, e := begin[name], end[name]
+		t.Logf("figure soak %s: goroutines %.0f → %.0f, files %.0f → %.0f, resident %.0f → %.0f MiB", name, b.goroutines, e.goroutines, b.files, e.files, b.mib, e.mib)
+		if e.goroutines > b.goroutines*1.1+10 || e.files > b.files*1.1+10 {
+			t.Errorf("%s uses more resources than %d minutes before", name, minutes-2)
+		}
+		if pids[name] != c.PID(name) {
+			t.Errorf("%s was restarted", name)
+		}
+	}
+	t.Logf("calls made: %v", calls)
+	for _, counters := range c.Agreed(30 * time.Second) {
+		for function, f := range counters.Functions {
+			if !f.Holds() {
+				t.Errorf("%s: %s counts %+v", counters.Node, function, f)
+			}
+		}
+	}
+}

@@ -1,0 +1,78 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// A function's only replica is down for a second while it is still listed as ready. No byte of a call can
+// have been sent, so calls wait for it. If a ready replica refuses connections for ten seconds, something
+// else is wrong, such as the port, and calls fail immediately.
+func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
+	function := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(w, r.Body)
+	})}
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	address := listener.Addr().String()
+	_ = listener.Close()
+	unused, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, wrongPort, _ := net.SplitHostPort(unused.Addr().String()) // cannot fail for a listener's address
+	_ = unused.Close()
+	t.Cleanup(func() { _ = function.Close() })
+	healthyServer := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(healthyServer.Close)
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "back", DebugURL: "http://" + address}, {Name: "gone", DebugURL: healthyServer.URL, Annotations: map[string]string{"Port": wrongPort}},
+	}, func(c *cluster.Cluster, _ harness.Records) {
+		time.AfterFunc(time.Second, func() {
+			if reopened, err := net.Listen("tcp", address); err != nil {
+				t.Error(err)
+			} else {
+				_ = function.Serve(reopened)
+			}
+		})
+		start := time.Now()
+		if status, body, err := c.Do(0, "POST", "/function/back/x", nil, []byte("hello")); err != nil || status != 200 || string(body) != "hello" {
+			t.Errorf("a call while the replica was away: %d %s, %v", status, body, err)
+		}
+		if took := time.Since(start); took < 500*time.Millisecond || took > 5*time.Second {
+			t.Errorf("it was away for a second, and the call took %v", took)
+		}
+		status, body, err := c.Do(0, "GET", "/function/gone/x", http.Header{"Prefer": {"wait=5"}}, nil)
+		if err != nil || status != 503 || !strings.Contains(string(body), "refuses connections to its port "+wrongPort+`: if its application listens on another port, write that one: SlimFaas/Port`) {
+			t.Errorf("a wrong port, after five seconds: %d %s, %v", status, body, err)
+		}
+		c.Eventually(20*time.Second, "the wrong port is explained", func() error {
+			status, body, err := c.Get(0, "/explain/gone")
+			if err := harness.CheckStatus(status, 200, body, err); err != nil {
+				return err
+			}
+			if !strings.Contains(string(body), "refuses connections to its port "+wrongPort) {
+				return fmt.Errorf("%w: %s", harness.ErrNotYet, body)
+			}
+			return nil
+		})
+		if status, body, err := c.Get(0, "/function/gone/x"); err != nil || status != 503 || !strings.Contains(string(body), "urn:slimfaas:unreachable") {
+			t.Errorf("a wrong port: %d %s, %v", status, body, err)
+		}
+		start = time.Now()
+		if status, body, err := c.Get(0, "/function/gone/x"); err != nil || status != 503 || time.Since(start) > time.Second {
+			t.Errorf("after the replica is known to be unreachable: %d %s, %v, after %v", status, body, err, time.Since(start))
+		}
+	})
+}

@@ -1,0 +1,282 @@
+package faults
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+const alertRulesFile = "../../deploy/prometheus/slimfaas-rules.yaml"
+
+// prometheus is a Prometheus server that scrapes a stack.
+type prometheus struct {
+	t     *testing.T
+	stack *cluster.Cluster
+	url   string
+}
+
+// startPrometheus starts Prometheus with our laptop configuration and alert rules. It scrapes every second
+// instead of every 15, and alerts that normally take minutes fire after seconds.
+func startPrometheus(t *testing.T, c *cluster.Cluster) *prometheus {
+	t.Helper()
+	program, dir := harness.RequirePrometheusTool(t, "prometheus"), t.TempDir()
+	write := func(name, from string, change ...string) {
+		text, err := os.ReadFile(from)
+		if err != nil {
+			t.Fatal(err)
+		}
+		changed := strings.NewReplacer(change...).Replace(string(text))
+		for i := 0; i < len(change); i += 2 {
+			if !strings.Contains(string(text), change[i]) {
+				t.Fatalf("%s has no %q any more", from, change[i])
+			}
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(changed), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("slimfaas-rules.yaml", alertRulesFile, "for: 10s", "for: 1s", "> 120", "> 2", "> 300", "> 5")
+	write("prometheus.yaml", "../../deploy/prometheus/laptop.yaml", "15s", "1s", "../../.slimfaas/local", c.State)
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	address := free.Addr().String()
+	_ = free.Close()
+	cmd := exec.Command(program, "--config.file="+filepath.Join(dir, "prometheus.yaml"),
+		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+address)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	var log bytes.Buffer // read once the process has ended
+	cmd.Stderr = &log
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+		if t.Failed() {
+			t.Logf("Prometheus said:\n%s", log.Bytes()[max(0, log.Len()-3000):])
+		}
+	})
+	return &prometheus{t: t, stack: c, url: "http://" + address}
+}
+
+// get calls the Prometheus API and decodes the result into data.
+func (p *prometheus) get(path string, data any) error {
+	res, err := http.Get(p.url + "/api/v1/" + path)
+	if err != nil {
+		return fmt.Errorf("querying Prometheus: %w", err)
+	}
+	defer res.Body.Close()
+	resp := struct {
+		Error string
+		Data  any
+	}{Data: data}
+	if err := json.NewDecoder(res.Body).Decode(&resp); err != nil {
+		return fmt.Errorf("decoding the response of Prometheus: %w", err)
+	}
+	if resp.Error != "" {
+		return errors.New(resp.Error)
+	}
+	return nil
+}
+
+// query returns the labels of the series that match a query.
+func (p *prometheus) query(query string) ([]map[string]string, error) {
+	var data struct {
+		Result []struct{ Metric map[string]string }
+	}
+	if err := p.get("query?query="+url.QueryEscape(query), &data); err != nil {
+		return nil, fmt.Errorf("%s: %w", query, err)
+	}
+	var series []map[string]string
+	for _, r := range data.Result {
+		series = append(series, r.Metric)
+	}
+	return series, nil
+}
+
+// checkHasData returns an error if a query matches no series.
+func (p *prometheus) checkHasData(query string) error {
+	series, err := p.query(query)
+	if err == nil && len(series) == 0 {
+		err = fmt.Errorf("%s has no data", query)
+	}
+	return err
+}
+
+// waitForAlert waits until an alert fires and its description ends in the suggested command. alert is the
+// alert's name, followed by a space and the function's name if it has one.
+func (p *prometheus) waitForAlert(alert, command string) {
+	p.t.Helper()
+	start := time.Now()
+	p.stack.Eventually(30*time.Second, alert+" fires", func() error {
+		var data struct {
+			Alerts []struct {
+				State               string
+				Labels, Annotations map[string]string
+			}
+		}
+		if err := p.get("alerts", &data); err != nil {
+			return err
+		}
+		firing := map[string]string{}
+		for _, a := range data.Alerts {
+			if a.State == "firing" {
+				firing[strings.TrimSuffix(a.Labels["alertname"]+" "+a.Labels["function"], " ")] = a.Annotations["description"]
+			}
+		}
+		if !strings.HasSuffix(firing[alert], ": "+command) {
+			return fmt.Errorf("firing alerts: %v", firing)
+		}
+		return nil
+	})
+	p.t.Logf("%s fired after %.1f s", alert, time.Since(start).Seconds())
+}
+
+// requiredQueries returns the queries of the Grafana dashboard and the series used by the alerts, each mapped
+// to its panel or file. Dashboard variables are set to match everything, and the fallback to 0 for missing
+// data is removed.
+func requiredQueries(t *testing.T) map[string]string {
+	t.Helper()
+	text, err := os.ReadFile("../../deploy/grafana/slimfaas.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var dashboard struct {
+		Panels []struct {
+			Title   string
+			Targets []struct{ Expr string }
+		}
+	}
+	if err := json.Unmarshal(text, &dashboard); err != nil {
+		t.Fatal(err)
+	}
+	all := map[string]string{}
+	grafana := strings.NewReplacer("$namespace", ".*", "$function", ".*", "$__rate_interval", "20s", " or vector(0)", "")
+	for _, p := range dashboard.Panels {
+		for _, target := range p.Targets {
+			all[grafana.Replace(target.Expr)] = p.Title
+		}
+	}
+	if len(all) < 20 {
+		t.Errorf("the Grafana dashboard has only %d queries", len(all))
+	}
+	text, err = os.ReadFile(alertRulesFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, series := range regexp.MustCompile(`\bslimfaas_\w+`).FindAllString(string(text), -1) {
+		all[series] = alertRulesFile
+	}
+	return all
+}
+
+// This test runs a stack under a real Prometheus. No alert may fire at first. Then it causes one fault after
+// another and expects the matching alert.
+func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
+	harness.LimitedParallel(t)
+	harness.RequirePrometheusTool(t, "prometheus")
+	rec := harness.NewRecords(t)
+	const job = `jobs:
+  report:
+    command: [echo, hello]
+    annotations: {SlimFaas/Job: "true"}
+`
+	c := cluster.Start(t, cluster.Options{Queues: 1, NoRestart: true, Extra: job, Functions: rec.FunctionsYAML(
+		harness.Function{Name: "works", Annotations: map[string]string{
+			"SubscribeEvents": "Public:news", "Configuration": `{"DefaultAsync":{"TimeoutRetries":[]}}`,
+		}},
+		harness.Function{Name: "stuck", Env: map[string]string{"START_DELAY_MS": "3600000"}},
+	)})
+	p := startPrometheus(t, c)
+	jobs := harness.JobClient{T: t, Cluster: c}
+	jobs.WaitForJob("report")
+	jobs.StartRun("report", `{}`)
+	if status := jobs.Do(http.MethodPost, "/job-schedules/report", `{"Schedule":"0 0 1 1 *"}`, nil); status/100 != 2 {
+		t.Fatalf("creating a schedule: %d", status)
+	}
+	call := func(method, path string, want int) error {
+		status, body, err := c.Do(0, method, path, nil, nil)
+		if err := harness.CheckStatus(status, want, body, err); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		return nil
+	}
+	traffic := func(status int) error {
+		harness.Sleep(200 * time.Millisecond)
+		return errors.Join(
+			call("GET", fmt.Sprintf("/function/works/sync?status=%d", status), status),
+			call("POST", fmt.Sprintf("/async-function/works/async?status=%d", status), 202),
+			call("POST", "/publish-event/news/today", 204))
+	}
+
+	c.Eventually(time.Minute, "all three programs were scraped successfully for eight seconds", func() error {
+		if err := traffic(200); err != nil {
+			return err
+		}
+		return p.checkHasData(`count(min_over_time(up[8s]) == 1 and count_over_time(up[8s]) >= 7) == 3`)
+	})
+	// Ignore disk alerts, because the machine's disk may really be full.
+	firing, err := p.query(`count_over_time(ALERTS{alertstate="firing",alertname!~"SlimFaasDisk.*"}[5s])`)
+	if err != nil || len(firing) > 0 {
+		t.Errorf("alerts fire without a fault: %v (%v)", firing, err)
+	}
+
+	c.Eventually(10*time.Second, "calls that fail, and one that waits", func() error {
+		return errors.Join(traffic(500), call("POST", "/async-function/stuck/", 202))
+	})
+	p.waitForAlert("SlimFaasDeadLetters works", "slimfaas dead-letters list works")
+	p.waitForAlert("SlimFaasFunctionDoesNotStart stuck", "slimfaas explain stuck")
+	p.waitForAlert("SlimFaasCallsWait stuck", "slimfaas explain stuck")
+
+	missing := requiredQueries(t)
+	c.Eventually(30*time.Second, "every Grafana query and every series used by an alert has data", func() error {
+		errs := []error{traffic(500)}
+		for query, source := range missing {
+			if err := p.checkHasData(query); err != nil {
+				errs = append(errs, fmt.Errorf("%s: %w", source, err))
+			} else {
+				delete(missing, query)
+			}
+		}
+		return errors.Join(errs...)
+	})
+
+	c.Kill("scaler-0")
+	p.waitForAlert("SlimFaasNoScalerLeads", "slimfaas logs scaler")
+	c.Signal("edge-0", syscall.SIGSTOP)
+	p.waitForAlert("SlimFaasNoEdge", "slimfaas logs edge")
+	c.Signal("edge-0", syscall.SIGCONT)
+	c.Kill("queue-0")
+	p.waitForAlert("SlimFaasNoMajority", "slimfaas cluster")
+	c.Kill("edge-0")
+	p.waitForAlert("SlimFaasSilent", "slimfaas cluster")
+}
+
+// TestDiskAlertsFire fills the disk of a real queue node.
+func TestDiskAlertsFire(t *testing.T) {
+	harness.LimitedParallel(t)
+	harness.RequirePrometheusTool(t, "prometheus")
+	c := cluster.Start(t, cluster.Options{State: mountNodeDisks(t, 256)})
+	p := startPrometheus(t, c)
+	fillDisk(t, nodeDir(c, "queue-0"), 80)
+	p.waitForAlert("SlimFaasDiskFills", "slimfaas calls")
+	fillDisk(t, nodeDir(c, "queue-0"), 87)
+	p.waitForAlert("SlimFaasDiskFull", "slimfaas calls")
+}

@@ -1,0 +1,130 @@
+package faults
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+func TestFileTransfers(t *testing.T) {
+	harness.LimitedParallel(t)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 1, Functions: "  {}"})
+	t.Run("replaced versions", func(t *testing.T) {
+		testReplacedVersionsAreFreed(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0})
+	})
+	t.Run("ranges", func(t *testing.T) { harness.CheckFileRanges(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0}) })
+	t.Run("curl", func(t *testing.T) { testCurlUploadsAndResumes(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0}) })
+	t.Run("encodings", func(t *testing.T) {
+		testFilesKeepContentEncoding(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0})
+	})
+	t.Run("counters", func(t *testing.T) { testCounterOptions(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0}) })
+	t.Run("invalid ids", func(t *testing.T) {
+		testInvalidIDErrorsStateTheRule(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0})
+	})
+}
+
+// The leader keeps a replaced version for 10 s if it expects a download. Neither HEAD nor a range request may
+// trigger that.
+func testReplacedVersionsAreFreed(data harness.DataClient) {
+	const size, versions = 300_000, 160
+	content := harness.RandomContent(size)
+	var writers sync.WaitGroup
+	for range 16 {
+		writers.Go(func() {
+			for range versions / 16 {
+				data.Want("PUT files/frame", content, 200, "frame")
+				data.Want("HEAD files/frame", "", 200, "")
+				data.Want("GET files/frame", "", 206, content[:1], "Range: bytes=0-0")
+			}
+		})
+	}
+	writers.Wait()
+	data.WaitForUsedBytes(8*time.Second, size, 10*size)
+}
+
+func testCurlUploadsAndResumes(data harness.DataClient) {
+	if _, err := exec.LookPath("curl"); err != nil {
+		data.T.Skip("curl is not installed")
+	}
+	curl := func(args ...string) {
+		data.T.Helper()
+		if out, err := exec.CommandContext(data.T.Context(), "curl", append(args, "-fsS")...).CombinedOutput(); err != nil {
+			data.T.Fatalf("curl %q: %v: %s", args, err, out)
+		}
+	}
+	content, path := harness.RandomContent(3_000_000), filepath.Join(data.T.TempDir(), "report.pdf")
+	harness.Must(data.T, os.WriteFile(path, []byte(content), 0o600))
+	curl("-T", path, data.Cluster.URL(0)+"/data/files/")
+	harness.Must(data.T, os.Truncate(path, 1_000_000))
+	curl("-C", "-", "-o", path, data.Cluster.URL(0)+"/data/files/report.pdf")
+	if got, err := os.ReadFile(path); err != nil || string(got) != content {
+		data.T.Errorf("the resumed download has %d bytes, %v", len(got), err)
+	}
+}
+
+func testInvalidIDErrorsStateTheRule(data harness.DataClient) {
+	const rule = "An id has 1 to 200 letters, digits, dots, underscores and hyphens."
+	for _, request := range []string{"POST sets/user:1", "GET sets/user:1", "PUT files/user:1", "PUT files/%20"} {
+		if got := data.Want(request, "", 400, `"Invalid id."`); got.Header.Get("SlimFaas-Detail") != rule {
+			data.T.Errorf("%s: %v", request, got.Header)
+		}
+	}
+	data.Want("POST sets/user/1", "", 404, rule)
+	data.Want("GET sets/user/1", "", 405, rule)
+}
+
+func testFilesKeepContentEncoding(data harness.DataClient) {
+	const plain = "Content-Type: text/plain"
+	for _, size := range []int{100, 600_000} {
+		content := harness.RandomContent(size)
+		packed := harness.Gzipped(content)
+		data.Want("PUT files/packed", packed, 200, "packed", plain, "Content-Encoding: gzip")
+		data.WantEncoding("packed", packed, "gzip")
+		data.Want("GET files/packed", "", 416, "none of them", "Range: bytes=9999999-")
+		if _, err := exec.LookPath("curl"); err == nil {
+			url := data.Cluster.URL(data.Edge) + "/data/files/packed"
+			out, err := exec.CommandContext(data.T.Context(), "curl", "-fsS", "--compressed", url).Output()
+			if err != nil || string(out) != content {
+				data.T.Errorf("curl --compressed got %d bytes of %d: %v", len(out), size, err)
+			}
+		}
+	}
+	data.Want("PUT files/packed", "bytes", 200, "packed", plain, "Content-Encoding: gzip", "Content-Encoding: br")
+	data.WantEncoding("packed", "bytes", "gzip, br")
+	data.Want("PUT files/packed", "bytes", 200, "packed", plain, "Content-Encoding: identity")
+	data.WantEncoding("packed", "bytes", "")
+	data.Want("PUT files/packed", "bytes", 400, "Content-Encoding is a list", `Content-Encoding: "gzip"`)
+}
+
+func testCounterOptions(data harness.DataClient) {
+	expiry := func() string { return data.Want("GET sets?prefix=window", "", 200, harness.AnyBody).Body }
+	data.Want("POST sets/window/incr?ttl=600000&ttlMode=create", "", 200, "1", "Idempotency-Key: a")
+	created := expiry()
+	data.Want("POST sets/window/incrby?by=2&ttl=900000&ttlMode=create", "", 200, "3")
+	if got := expiry(); got != created || strings.Contains(got, ":-1") {
+		data.T.Errorf("the counter was created as %s, and is now %s", created, got)
+	}
+	data.Want("POST sets/window/incr?ttl=600000", "", 422, harness.AnyBody, "Idempotency-Key: a")
+	data.Want("POST sets/window/incr?ttl=1&ttlMode=reset", "", 200, "4")
+	data.WaitForExpiry("sets/window")
+	data.Want("POST sets/window/incr?ttl=600000&ttlMode=create", "", 200, "1")
+	data.WantList("GET sets?prefix=window", "window=later")
+
+	data.Want("POST sets/window/incr?ttlMode=create", "", 400, "needs a counter and a ttl")
+	data.Want("POST sets/window?ttl=1000&ttlMode=create", "1", 400, "needs a counter and a ttl")
+	data.Want("POST sets/window/incr?ttl=1000&ttlMode=nx", "", 400, "ttlMode is reset")
+
+	if got := data.Want("POST sets/window/incr?by=5", "", 200, "2"); !strings.Contains(got.Header.Get("Warning"), "Use incrby") {
+		data.T.Errorf("incr ignores by without a warning: %v", got.Header)
+	}
+	if got := data.Want("POST sets/window/incrby?by=5", "", 200, "7"); got.Header.Get("Warning") != "" {
+		data.T.Errorf("incrby warns: %v", got.Header)
+	}
+}

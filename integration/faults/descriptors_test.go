@@ -1,0 +1,138 @@
+package faults
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// keepAliveConn is a caller's keep-alive connection.
+type keepAliveConn struct {
+	net.Conn
+	responses *bufio.Reader
+}
+
+func dialKeepAlive(t *testing.T, c *cluster.Cluster) keepAliveConn {
+	t.Helper()
+	conn := harness.DialRaw(t, strings.TrimPrefix(c.URL(0), "http://"), "")
+	harness.Must(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+	return keepAliveConn{conn, bufio.NewReader(conn)}
+}
+
+// post calls the function shop, and returns an error unless it responds with 200.
+func (k keepAliveConn) post(path string) error {
+	_, err := fmt.Fprintf(k, "POST /function/shop/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx", path)
+	if err != nil {
+		return err
+	}
+	response, err := http.ReadResponse(k.responses, nil)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s", response.Status, body)
+	}
+	return err
+}
+
+// startWithFewDescriptors starts a stack whose edge may open 128 files, with the function shop.
+func startWithFewDescriptors(t *testing.T, shop http.HandlerFunc, env ...string) *cluster.Cluster {
+	t.Helper()
+	server := httptest.NewServer(shop)
+	t.Cleanup(server.Close)
+	c := cluster.Start(t, cluster.Options{
+		Queues: 1, Edges: 1, Env: env, Prelude: map[string]string{"edge": "ulimit -n 128"},
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "shop", DebugURL: server.URL}),
+	})
+	harness.Must(t, dialKeepAlive(t, c).post(""))
+	return c
+}
+
+func TestIdleConnectionsAreClosedWhenDescriptorsRunOut(t *testing.T) {
+	harness.LimitedParallel(t)
+	for limit, warning := range map[string]string{
+		"10000": "the limit of open files is too low", "0": "out of file descriptors",
+	} {
+		t.Run("EDGE_MAX_CONNECTIONS="+limit, func(t *testing.T) {
+			c := startWithFewDescriptors(t, func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Connection", "close") // each call needs a new descriptor for the function, too
+			}, "EDGE_MAX_CONNECTIONS="+limit)
+			for i := range 160 {
+				if err := dialKeepAlive(t, c).post(""); err != nil {
+					t.Fatalf("caller %d: %v", i, err)
+				}
+			}
+			if !strings.Contains(c.Log("edge-0"), warning) {
+				t.Errorf("the log does not contain %q", warning)
+			}
+		})
+	}
+}
+
+// The event loop hands a slow call back to a goroutine, which briefly needs an extra file descriptor.
+func TestRunningCallsSurviveWithoutFreeDescriptors(t *testing.T) {
+	harness.LimitedParallel(t)
+	const callers = 8
+	entered, release := make(chan struct{}, callers), make(chan struct{})
+	finish := sync.OnceFunc(func() { close(release) })
+	defer finish()
+	var warm sync.WaitGroup
+	warm.Add(callers)
+	c := startWithFewDescriptors(t, func(_ http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/warm": // leaves a connection to the function for each caller
+			warm.Done()
+			warm.Wait()
+		case "/slow":
+			entered <- struct{}{}
+			<-release
+		}
+	}, "EDGE_MAX_CONNECTIONS=0")
+	results := make(chan error, callers)
+	for range callers {
+		conn := dialKeepAlive(t, c)
+		go func() {
+			err := conn.post("warm")
+			for i := 0; i < 20 && err == nil; i++ {
+				err = conn.post("")
+			}
+			if err == nil {
+				err = conn.post("slow")
+			}
+			results <- err
+		}()
+	}
+	for range callers {
+		harness.Receive(t, entered)
+	}
+	for range 150 { // partial requests, whose connections the edge cannot close as idle
+		harness.DialRaw(t, strings.TrimPrefix(c.URL(0), "http://"), "POST /function/shop/ HTTP/1.1\r\n")
+	}
+	c.Eventually(time.Minute, "the edge has no free descriptor", func() error {
+		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", c.PID("edge-0")))
+		if len(open) < 128 {
+			return fmt.Errorf("%d are open: %w", len(open), err)
+		}
+		return nil
+	})
+	harness.Sleep(time.Second) // longer than a call stays on the event loop
+	finish()
+	for range callers {
+		if err := harness.Receive(t, results); err != nil {
+			t.Errorf("a running call was interrupted: %v", err)
+		}
+	}
+}

@@ -1,0 +1,402 @@
+package faults
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/history"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+func mustRun(t *testing.T, name string, args ...string) {
+	t.Helper()
+	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
+	}
+}
+
+// mountNodeDisks mounts a separate file system for each queue node under a new state directory, which it
+// returns. The file systems are unmounted after the stack has stopped.
+func mountNodeDisks(t *testing.T, megabytes int) (state string) {
+	t.Helper()
+	testkit.NeedRoot(t, "mkfs.ext4", "mount", "umount", "fsfreeze")
+	state, err := os.MkdirTemp("", "slimfaas-test-") //nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(state) })
+	for n := range 3 {
+		image, mountPoint := filepath.Join(state, fmt.Sprintf("disk-%d", n)), filepath.Join(state, fmt.Sprintf("queue-%d", n))
+		if err := os.MkdirAll(mountPoint, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		mustRun(t, "truncate", "-s", fmt.Sprintf("%dM", megabytes), image)
+		mustRun(t, "mkfs.ext4", "-q", "-m", "0", "-F", image)
+		if out, err := exec.Command("mount", "-o", "loop", image, mountPoint).CombinedOutput(); err != nil {
+			if os.Getenv("CI") == "true" {
+				t.Fatalf("mounting: %v\n%s", err, out)
+			}
+			t.Skipf("this machine mounts no loop devices: %s", out)
+		}
+		t.Cleanup(func() {
+			_ = exec.Command("fsfreeze", "-u", mountPoint).Run() // in case the test ended while it was frozen
+			if out, err := exec.Command("umount", mountPoint).CombinedOutput(); err != nil {
+				t.Errorf("unmounting %s: %v\n%s", mountPoint, err, out)
+			}
+		})
+	}
+	return state
+}
+
+// fillDisk resizes a filler file so that the given percentage of the disk is in use.
+func fillDisk(t *testing.T, disk string, percent int) {
+	t.Helper()
+	filler := filepath.Join(disk, "foreign")
+	if percent == 100 { // fill every block
+		f, err := os.OpenFile(filler, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+		for chunk := make([]byte, 1<<20); err == nil; {
+			_, err = f.Write(chunk)
+			if err != nil && len(chunk) > 4096 {
+				chunk, err = chunk[:4096], nil
+			}
+		}
+		harness.Must(t, f.Close())
+		return
+	}
+	_ = os.Remove(filler)
+	var s syscall.Statfs_t
+	if err := syscall.Statfs(disk, &s); err != nil {
+		t.Fatal(err)
+	}
+	used := s.Blocks - s.Bfree
+	if want := (used + s.Bavail) * uint64(percent) / 100; want > used {
+		mustRun(t, "fallocate", "-l", strconv.FormatUint((want-used)*uint64(s.Bsize), 10), filler)
+	}
+}
+
+// asyncLoad submits async calls until it is stopped. Its ledger also includes the calls that the test makes
+// with call.
+type asyncLoad struct {
+	history.Ledger
+	cluster *cluster.Cluster
+	next    atomic.Int64
+	stopped chan struct{}
+	once    sync.Once
+	clients sync.WaitGroup
+}
+
+// startAsyncLoad starts clients that each pause for wait between two calls.
+func startAsyncLoad(c *cluster.Cluster, clients int, wait time.Duration) *asyncLoad {
+	f := &asyncLoad{cluster: c, stopped: make(chan struct{})}
+	for range clients {
+		f.clients.Go(func() {
+			for {
+				select {
+				case <-f.stopped:
+					return
+				default:
+				}
+				if a := f.call(); a.Outcome != history.OK {
+					harness.Sleep(50 * time.Millisecond) // back off after a rejection
+				}
+				harness.Sleep(wait)
+			}
+		})
+	}
+	return f
+}
+
+// call submits one call with a unique key.
+func (f *asyncLoad) call() history.Attempt {
+	a := harness.Enqueue(f.cluster, 0, "work", fmt.Sprintf("%d-0", f.next.Add(1)), "&ms=1")
+	f.Add(a)
+	return a
+}
+
+func (f *asyncLoad) stop() {
+	f.once.Do(func() { close(f.stopped) })
+	f.clients.Wait()
+}
+
+func workFunctionYAML(rec harness.Records) string {
+	return rec.FunctionsYAML(harness.Function{Name: "work", Annotations: map[string]string{
+		"ReplicasMin": "1", "NumberParallelRequest": "32", "NumberParallelRequestPerPod": "32",
+	}})
+}
+
+// waitForDiskLevel waits until a node reports the given level of disk pressure, where 0 is normal.
+func waitForDiskLevel(t *testing.T, c *cluster.Cluster, node string, want float64) {
+	t.Helper()
+	c.Eventually(30*time.Second, fmt.Sprintf("disk level %g on %s", want, node), func() error {
+		if got := harness.NodeMetric(t, c, node, "slimfaas_queue_disk_level"); got != want {
+			return fmt.Errorf("level %g", got)
+		}
+		return nil
+	})
+}
+
+func nodeDir(c *cluster.Cluster, node string) string { return filepath.Join(c.State, node) }
+
+// This is fault Q6: the disk fills up on the leader, then on a follower, then on all nodes.
+func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{State: mountNodeDisks(t, 256), Functions: workFunctionYAML(rec)})
+	names := []string{"queue-0", "queue-1", "queue-2"}
+	pids := map[string]int{}
+	for _, name := range names {
+		pids[name] = c.PID(name)
+	}
+	leader := c.QueueLeader(0)
+	load := startAsyncLoad(c, 4, 0)
+	defer load.stop()
+	harness.Sleep(time.Second) // load before the fault
+
+	fillDisk(t, nodeDir(c, leader), 87)
+	waitForDiskLevel(t, c, leader, 1)
+	p := harness.WantProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
+	if p.Outcome != "none" {
+		t.Errorf("a call refused for the disk reports outcome %q", p.Outcome)
+	}
+	fillDisk(t, nodeDir(c, leader), 92)
+	c.Eventually(10*time.Second, "another node leads", func() error {
+		if got := c.QueueLeader(0); got == leader {
+			return harness.ErrNotYet
+		}
+		return nil
+	})
+	c.Eventually(10*time.Second, "the new leader accepts calls", func() error {
+		if a := load.call(); a.Outcome != history.OK {
+			return fmt.Errorf("%+v", a)
+		}
+		return nil
+	})
+	if log := c.Log(leader); !strings.Contains(log, "ballast given back") {
+		t.Error("the ballast file was not released")
+	}
+
+	// Fill the disk completely, now that the node is a follower, and force an election.
+	fillDisk(t, nodeDir(c, leader), 100)
+	waitForDiskLevel(t, c, leader, 3)
+	second := c.QueueLeader(0)
+	c.Kill(second)
+	c.Eventually(20*time.Second, "calls are accepted after the election", func() error {
+		if a := load.call(); a.Outcome != history.OK {
+			return fmt.Errorf("%+v", a)
+		}
+		return nil
+	})
+	fillDisk(t, nodeDir(c, leader), 0)
+	waitForDiskLevel(t, c, leader, 0)
+	pids[second] = c.PID(second)
+
+	for _, name := range names {
+		fillDisk(t, nodeDir(c, name), 87)
+	}
+	for _, name := range names {
+		waitForDiskLevel(t, c, name, 1)
+	}
+	harness.WantProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
+	for _, name := range names {
+		fillDisk(t, nodeDir(c, name), 0)
+	}
+	freed := time.Now()
+	c.Eventually(30*time.Second, "calls are accepted after space is freed", func() error {
+		if a := load.call(); a.Outcome != history.OK {
+			return fmt.Errorf("%+v", a)
+		}
+		return nil
+	})
+	t.Logf("normal %v after freeing", time.Since(freed).Round(time.Millisecond))
+	for _, name := range names {
+		if pid := c.PID(name); pid != pids[name] {
+			t.Errorf("%s was restarted: pid %d was %d\n%s", name, pid, pids[name], c.Log(name))
+		}
+	}
+	load.stop()
+	harness.CheckLedger(t, c, rec, "work", &load.Ledger)
+}
+
+// This is fault Q7: the leader's disk hangs. Another node must lead within 10 s, callers must get responses,
+// and the old leader must follow once its disk recovers.
+func TestHungDiskTransfersLeadership(t *testing.T) {
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{State: mountNodeDisks(t, 256), Functions: workFunctionYAML(rec)})
+	leader := c.QueueLeader(0)
+	load := startAsyncLoad(c, 4, 0)
+	defer load.stop()
+	harness.Sleep(time.Second) // load before the fault
+	// Always unfreeze the disk before the stack is stopped.
+	t.Cleanup(func() { _ = exec.Command("fsfreeze", "-u", nodeDir(c, leader)).Run() })
+	mustRun(t, "fsfreeze", "-f", nodeDir(c, leader))
+	frozen := time.Now()
+	c.Eventually(10*time.Second, "a call is accepted without it", func() error {
+		start := time.Now()
+		a := load.call()
+		if took := time.Since(start); took > 8*time.Second {
+			t.Errorf("a caller waited %v", took)
+		}
+		if a.Outcome != history.OK {
+			return fmt.Errorf("%+v", a)
+		}
+		return nil
+	})
+	took := time.Since(frozen)
+	if now := c.QueueLeader(0); now == leader {
+		t.Errorf("%s still leads", leader)
+	}
+	if took > 10*time.Second {
+		t.Errorf("calls were accepted again %v after the disk hung, want ≤ 10 s", took)
+	}
+	status, _, err := adminGet(c, leader, "/health")
+	if err != nil || status == http.StatusOK {
+		t.Errorf("/health of the hung node: %d, %v", status, err)
+	}
+	mustRun(t, "fsfreeze", "-u", nodeDir(c, leader))
+	c.Eventually(20*time.Second, "the old leader follows", func() error {
+		if got := harness.NodeMetric(t, c, leader, "slimfaas_queue_write_hanging_seconds"); got != 0 {
+			return fmt.Errorf("hanging for %g s", got)
+		}
+		status, body, err := adminGet(c, leader, "/ready")
+		return harness.CheckStatus(status, http.StatusOK, body, err)
+	})
+	t.Logf("accepted again %v after the disk hung", took.Round(time.Millisecond))
+	load.stop()
+	harness.CheckLedger(t, c, rec, "work", &load.Ledger)
+}
+
+// These are faults Q11 and Q12: a node's data directory is empty, missing, an older copy, another node's, or
+// corrupt. The node must refuse to start and explain how to rejoin. After it rejoins, no call may be lost.
+func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: workFunctionYAML(rec)})
+	load := startAsyncLoad(c, 2, 100*time.Millisecond) // keeps new data flowing to the victim
+	defer load.stop()
+	var installation string
+	c.Eventually(10*time.Second, "the installation has an id", func() error {
+		_, body, err := c.Get(0, "/cluster")
+		var info struct{ Installation string }
+		if err == nil {
+			err = json.Unmarshal(body, &info)
+		}
+		installation = info.Installation
+		if err == nil && installation == "" {
+			err = fmt.Errorf("%s", body)
+		}
+		return err
+	})
+	const victim = "queue-1"
+	dir := nodeDir(c, victim)
+	older, foreign := filepath.Join(t.TempDir(), "older"), filepath.Join(t.TempDir(), "foreign")
+	// The node is paused so that the copy is consistent.
+	copyDisk := func(to, node string) {
+		defer c.Pause(node)()
+		harness.Must(t, os.CopyFS(to, os.DirFS(nodeDir(c, node))))
+	}
+	copyDisk(foreign, "queue-2")
+	copyDisk(older, victim)
+	harness.Sleep(3 * time.Second) // let the node advance, and report its progress to its peers
+
+	seed := uint64(time.Now().UnixNano())
+	if s, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
+		seed = s
+	}
+	t.Logf("SEED=%d", seed)
+	random := rand.New(rand.NewPCG(seed, 11))
+	empty := func() { harness.Must(t, os.RemoveAll(dir)); harness.Must(t, os.MkdirAll(dir, 0o700)) }
+	for _, fault := range []struct {
+		name, wantLog string
+		do            func()
+	}{
+		{"older copy", "older copy", func() { harness.Must(t, os.RemoveAll(dir)); harness.Must(t, os.CopyFS(dir, os.DirFS(older))) }},
+		{"missing", "has lost its raft log", func() { harness.Must(t, os.RemoveAll(dir)) }},
+		{"emptied", "has lost its raft log", empty},
+		{"log emptied", "has lost its raft log", func() { harness.Must(t, os.Truncate(filepath.Join(dir, "raft.db"), 0)) }},
+		{"flipped bits", "damaged", func() {
+			segments, err := filepath.Glob(filepath.Join(dir, "log", "*.log"))
+			harness.Must(t, err)
+			path := segments[0]
+			raw, err := os.ReadFile(path)
+			harness.Must(t, err)
+			for range 1 + random.IntN(16) {
+				at := bytes.Index(raw[random.IntN(len(raw)/2):], []byte("work")) // in an entry, not in free space
+				raw[max(at, 0)] ^= 1 << random.IntN(8)
+			}
+			for at := 0; at < len(raw)-8; at++ { // and in every remaining copy of the function's name
+				if bytes.HasPrefix(raw[at:], []byte("work")) {
+					raw[at] ^= 1
+				}
+			}
+			harness.Must(t, os.WriteFile(path, raw, 0o600))
+		}},
+		{"another's", "belongs to", func() { harness.Must(t, os.RemoveAll(dir)); harness.Must(t, os.CopyFS(dir, os.DirFS(foreign))) }},
+	} {
+		if os.Getenv("SLIMFAAS_FULL") == "" && slices.Contains([]string{"missing", "emptied", "log emptied"}, fault.name) {
+			continue // covered by the unit tests of raftnode
+		}
+		before := len(c.Log(victim))
+		c.Pause(victim)
+		fault.do()
+		c.Kill(victim)
+		c.Eventually(20*time.Second, fault.name+": refused with an explanation", func() error {
+			if log := c.Log(victim); !strings.Contains(log[min(before, len(log)):], fault.wantLog) {
+				return errors.New(log[min(before, len(log)):])
+			}
+			return nil
+		})
+		if fault.name == "another's" {
+			empty()
+		}
+		start := time.Now()
+		c.Eventually(20*time.Second, fault.name+": the rejoin command succeeds", func() error {
+			rejoin := exec.Command(filepath.Join(cluster.Bin(), "queue"), "rejoin", installation)
+			rejoin.Env = append(c.Env(), "QUEUE_NAME="+victim, "QUEUE_DATA_DIR="+dir, "QUEUE_INSECURE=true")
+			out, err := rejoin.CombinedOutput()
+			if err != nil {
+				return fmt.Errorf("%w: %s", err, out)
+			}
+			return nil
+		})
+		c.Eventually(60*time.Second, fault.name+": rejoined", func() error {
+			if harness.NodeMetric(t, c, victim, "slimfaas_queue_votes") != 1 {
+				return harness.ErrNotYet
+			}
+			status, body, err := adminGet(c, victim, "/ready")
+			return harness.CheckStatus(status, http.StatusOK, body, err)
+		})
+		t.Logf("%s: rejoined %v after the rejoin command", fault.name, time.Since(start).Round(time.Millisecond))
+	}
+	load.stop()
+	harness.CheckLedger(t, c, rec, "work", &load.Ledger)
+}
+
+// adminGet sends a GET request to the admin listener of a process.
+func adminGet(c *cluster.Cluster, name, path string) (int, []byte, error) {
+	res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d%s", c.Ports()[name]["admin"], path))
+	if err != nil {
+		return 0, nil, err
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	return res.StatusCode, body, err
+}

@@ -1,0 +1,134 @@
+package faults
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// peakMemoryMiB returns the peak resident memory of a process. If reset is set, it first resets the peak to
+// the current value.
+func peakMemoryMiB(t *testing.T, pid int, reset bool) float64 {
+	t.Helper()
+	if reset {
+		if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(raw)) {
+		if value, ok := strings.CutPrefix(line, "VmHWM:"); ok {
+			kib, err := strconv.ParseFloat(strings.Fields(value)[0], 64)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return kib / 1024
+		}
+	}
+	t.Fatal("no VmHWM")
+	return 0
+}
+
+// Very large sync bodies are uploaded and downloaded, with and without Content-Length. Every byte must
+// arrive, and the edge's memory must not grow. TestLargeBodies covers async bodies.
+func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
+	size := int64(chaos.Size(24, 1024)) << 20
+	var got atomic.Pointer[string]
+	sink := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/down" {
+			if r.URL.Query().Has("length") {
+				w.Header().Set("Content-Length", fmt.Sprint(size))
+			}
+			body := harness.NewPatternReader(size)
+			_, _ = io.Copy(w, body)
+			sum := hex.EncodeToString(body.Sum.Sum(nil))
+			got.Store(&sum)
+			return
+		}
+		sum := sha256.New()
+		_, _ = io.Copy(sum, r.Body)
+		text := hex.EncodeToString(sum.Sum(nil))
+		got.Store(&text)
+	}))
+	t.Cleanup(sink.Close)
+	c := cluster.Start(t, cluster.Options{Queues: 1, Env: []string{fmt.Sprintf("EDGE_MAX_BODY_BYTES=%d", size)}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{
+		Name: "big", DebugURL: sink.URL, Annotations: map[string]string{"Configuration": `{"DefaultSync":{"HttpTimeout":600}}`},
+	})})
+	client := &http.Client{Timeout: 10 * time.Minute, Transport: &http.Transport{}}
+	defer client.CloseIdleConnections()
+	c.Eventually(20*time.Second, "a function that responds", func() error {
+		status, body, err := c.Get(0, "/function/big/")
+		return harness.CheckStatus(status, 200, body, err)
+	})
+	pid := c.PID("edge-0")
+	for _, tc := range []struct {
+		name, path string
+		up, length bool
+	}{
+		{"up, with a length", "/up", true, true}, {"up, without", "/up", true, false},
+		{"down, with a length", "/down?length", false, true}, {"down, without", "/down", false, false},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			before := peakMemoryMiB(t, pid, true)
+			start := time.Now()
+			method, sent := http.MethodGet, harness.NewPatternReader(0)
+			if tc.up {
+				method, sent = http.MethodPost, harness.NewPatternReader(size)
+			}
+			request, err := http.NewRequestWithContext(t.Context(), method, c.URL(0)+"/function/big"+tc.path, sent)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if tc.up && tc.length {
+				request.ContentLength = size
+			} else if !tc.up {
+				request.Body = nil
+			}
+			resp, err := client.Do(request)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			received := sha256.New()
+			read, err := io.Copy(received, resp.Body)
+			if err != nil || resp.StatusCode != http.StatusOK {
+				t.Fatalf("%d, %d bytes: %v", resp.StatusCode, read, err)
+			}
+			want := hex.EncodeToString(sent.Sum.Sum(nil))
+			if !tc.up {
+				want = hex.EncodeToString(received.Sum(nil))
+				if read != size {
+					t.Errorf("%d bytes came down", read)
+				}
+			}
+			c.Eventually(10*time.Second, "the function has processed the whole body", func() error {
+				if sum := got.Load(); sum == nil || *sum != want {
+					return harness.ErrNotYet
+				}
+				return nil
+			})
+			after := peakMemoryMiB(t, pid, false)
+			t.Logf("figure E5 %s: %d MiB in %v, peak RSS of the edge %.0f MiB, before %.0f", tc.name, size>>20, time.Since(start).Round(time.Millisecond), after, before)
+			if chaos.Full && after > before+50 {
+				t.Errorf("the edge took %.0f MiB more", after-before)
+			}
+		})
+	}
+}

@@ -1,0 +1,167 @@
+package faults
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/integration/history"
+)
+
+// A call wakes a function, a second supervisor is refused, and killed processes are restarted. However the
+// supervisor exits, no process is left behind; after SIGKILL, the next start cleans up.
+func TestSupervisorRestartsProcessesAndLeavesNoneBehind(t *testing.T) {
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Functions: rec.FunctionsYAML(harness.Function{Name: "hello"}, harness.Function{Name: "always", Annotations: map[string]string{"ReplicasMin": "1"}})})
+	if n := c.Replicas("hello"); n != 0 {
+		t.Fatalf("%d replicas before the first call, want 0", n)
+	}
+	calls := func(function string) func() error {
+		return func() error {
+			status, body, err := c.Get(0, "/function/"+function+"/some/path?x=1")
+			return harness.CheckStatus(status, 200, body, err)
+		}
+	}
+	if err := calls("hello")(); err != nil {
+		t.Fatalf("cold call: %v", err)
+	}
+	if got := rec.Requests(t, "hello"); len(got) != 1 || got[0].URI != "/some/path?x=1" {
+		t.Fatalf("the function saw %+v", got)
+	}
+
+	second := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "local"), "-f", filepath.Join(c.State, "manifest.yaml"), "--state", c.State)
+	second.Env = c.Env()
+	if out, err := second.CombinedOutput(); err == nil || !bytes.Contains(out, []byte(c.State)) {
+		t.Fatalf("a second bin/local: err %v, printed %s", err, out)
+	}
+	if err := calls("hello")(); err != nil {
+		t.Fatalf("the first one after that: %v", err)
+	}
+
+	checkHeapFloor(t, c)
+	c.Eventually(10*time.Second, "a replica that always runs", calls("always"))
+	for _, name := range []string{"queue-0", "queue-1", "queue-2", "scaler-0", "edge-0", "fn-always-0"} {
+		c.Kill(name)
+		c.Eventually(5*time.Second, name+" runs again", func() error {
+			if c.PID(name) == 0 {
+				return harness.ErrNotYet
+			}
+			return nil
+		})
+	}
+	c.Eventually(20*time.Second, "a call succeeds", calls("always"))
+	checkHeapFloor(t, c)
+
+	c.Stop(syscall.SIGINT)
+	c.CheckNothingLeft()
+	c.Run()
+	c.Stop(syscall.SIGKILL)
+	c.Run()
+	c.CheckAlive("queue-0", "queue-1", "queue-2", "edge-0", "scaler-0")
+	c.Stop(syscall.SIGTERM)
+	c.CheckNothingLeft()
+}
+
+// checkHeapFloor checks that every queue node has the same garbage collection threshold, whether it started
+// empty or was restarted, so that its memory use does not depend on that.
+func checkHeapFloor(t *testing.T, c *cluster.Cluster) {
+	t.Helper()
+	const floor = 32 << 20 // shared/heap
+	for _, name := range c.Queues() {
+		c.Eventually(10*time.Second, name+" lets its heap grow by the floor", func() error {
+			res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[name]["admin"]))
+			if err != nil {
+				return err
+			}
+			defer res.Body.Close()
+			body, err := io.ReadAll(res.Body)
+			if err != nil {
+				return err
+			}
+			_, after, _ := strings.Cut(string(body), "\ngo_memstats_next_gc_bytes ")
+			value, _, _ := strings.Cut(after, "\n")
+			if next, err := strconv.ParseFloat(value, 64); err != nil || next < floor || next > 3*floor {
+				return fmt.Errorf("the next collection is at %q bytes, want %d and some more: %w", value, floor, err)
+			}
+			return nil
+		})
+	}
+}
+
+// Sync calls to an awake function keep succeeding while the queue has no majority, and while all queue nodes
+// and scalers are dead. Async calls report their outcome truthfully in the meantime.
+func TestWarmCallsSurviveLossOfQueueAndScalers(t *testing.T) {
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{NoRestart: true, Scalers: 2, Functions: rec.FunctionsYAML(harness.Function{Name: "hello"}, harness.Function{Name: "work"})})
+	call := func() error {
+		status, body, err := c.Get(0, "/function/hello/")
+		return harness.CheckStatus(status, 200, body, err)
+	}
+	if err := call(); err != nil {
+		t.Fatal(err)
+	}
+	if a := harness.Enqueue(c, 0, "work", "0-0", ""); a.Outcome != history.OK {
+		t.Fatalf("with all nodes: %+v", a)
+	}
+	stop := make(chan struct{})
+	var calls int
+	var failed error
+	var calling sync.WaitGroup
+	stopCalls := sync.OnceFunc(func() { close(stop); calling.Wait() })
+	t.Cleanup(stopCalls)
+	calling.Go(func() {
+		for ; failed == nil; calls++ {
+			select {
+			case <-stop:
+				return
+			default:
+			}
+			failed = call()
+		}
+	})
+
+	leader := c.QueueLeader(0)
+	for _, name := range c.Queues() {
+		if name != leader {
+			c.Pause(name)
+		}
+	}
+	// The first call may be submitted before the leader notices, and then gets a timely "unknown". Later
+	// calls are rejected immediately.
+	start := time.Now()
+	first := harness.Enqueue(c, 0, "work", "1-0", "")
+	if took := time.Since(start); took > 6*time.Second || first.Outcome == history.OK {
+		t.Errorf("without a majority the call got %+v after %v", first, took)
+	}
+	c.Eventually(15*time.Second, "calls are refused with outcome none", func() error {
+		if a := harness.Enqueue(c, 0, "work", "2-0", ""); a.Outcome != history.None {
+			return fmt.Errorf("%+v", a)
+		}
+		return nil
+	})
+
+	for _, name := range []string{"scaler-0", "queue-0", "scaler-1", "queue-1", "queue-2"} {
+		c.Kill(name)
+	}
+	harness.Sleep(10 * time.Second) // longer than every session, lock and election timeout
+	stopCalls()
+	if failed != nil {
+		t.Fatalf("a warm call failed: %v", failed)
+	}
+	t.Logf("%d warm calls without queue nodes and scalers", calls)
+	if calls < 100 {
+		t.Errorf("only %d calls were made", calls)
+	}
+}

@@ -1,0 +1,169 @@
+package faults
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+const (
+	maxReplicas, minReplicas = 8, 2 // the range in which these tests scale
+	shrinkRules              = `{"ReplicaMax":8,"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`
+)
+
+// Functions scale between 8 and 2 replicas as their load changes. No call may fail and no WebSocket may
+// break.
+func TestChaosScaleDownInterruptsNoCall(t *testing.T) {
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
+	rec := harness.NewRecords(t)
+	rules := map[string]string{"Scale": shrinkRules}
+	c := cluster.Start(t, cluster.Options{
+		Edges: 2, Queues: 1, Functions: rec.FunctionsYAML(harness.Function{Name: "mixed", Annotations: rules}, harness.Function{Name: "single", Annotations: rules}),
+	})
+	t.Run("parallel", func(t *testing.T) { // returns when its parallel subtests have finished
+		t.Run("long calls and sockets", func(t *testing.T) {
+			t.Parallel()
+			testScaleDownWithLongCalls(t, c.With(t), chaos)
+		})
+		t.Run("one very long call", func(t *testing.T) {
+			t.Parallel()
+			testScaleDownDuringVeryLongCall(t, c.With(t), chaos)
+		})
+	})
+	for _, function := range []string{"mixed", "single"} {
+		if cut := rec.Interrupted(t, function); len(cut) > 0 {
+			t.Errorf("%d calls of %s were interrupted: %+v", len(cut), function, cut[0])
+		}
+	}
+}
+
+func testScaleDownWithLongCalls(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
+	rounds, longest := chaos.Size(1, 20), 4*time.Second
+	if chaos.Full {
+		longest = 20 * time.Second
+	}
+	randomLength := func() time.Duration { return longest/4 + rand.N(longest*3/4) }
+	short, long, sockets := harness.NewCallerPool(c, 2, "mixed", 500), &harness.CallerPool{}, &harness.CallerPool{}
+	long.Call = func(caller int) error {
+		status, body, err := c.Get(caller%2, fmt.Sprintf("/function/mixed/?ms=%d", randomLength().Milliseconds()))
+		return harness.CheckStatus(status, 200, body, err)
+	}
+	sockets.Call = func(caller int) error { return echoOverWebSocket(c.URL(caller%2), "mixed", randomLength()) }
+	long.Resize(3)
+	sockets.Resize(3)
+	for range rounds {
+		short.Resize(maxReplicas*8 - 6)
+		harness.WaitForReplicas(c, "mixed", harness.Exactly(maxReplicas))
+		short.Resize(4)
+		harness.WaitForReplicas(c, "mixed", harness.Exactly(minReplicas))
+	}
+	short.StopAndCheck(t, "short calls")
+	long.StopAndCheck(t, "long calls")
+	sockets.StopAndCheck(t, "sockets")
+}
+
+// testScaleDownDuringVeryLongCall keeps one call open while the function scales up and down. The call must
+// not delay the stop of other replicas.
+func testScaleDownDuringVeryLongCall(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
+	callLength := 20 * time.Second
+	if chaos.Full {
+		callLength = 10 * time.Minute
+	}
+	short := harness.NewCallerPool(c, 2, "single", 200)
+	short.Resize(maxReplicas * 8)
+	harness.WaitForReplicas(c, "single", harness.Exactly(maxReplicas))
+	longCallErr, start := make(chan error, 1), time.Now()
+	go func() {
+		client := http.Client{Transport: cluster.Client.Transport} // cluster.Client's timeout is too short
+		resp, err := client.Get(fmt.Sprintf("%s/function/single/?stream=%d&every=1000", c.URL(1), callLength/time.Second))
+		if err == nil {
+			_, err = io.Copy(io.Discard, resp.Body)
+			err = errors.Join(err, resp.Body.Close(), harness.CheckStatus(resp.StatusCode, http.StatusOK, nil, nil))
+		}
+		longCallErr <- err
+	}()
+	var worst time.Duration
+	for again := true; again; {
+		short.Resize(12) // with the long call, enough to keep two replicas busy
+		worst = max(worst, measureScaleDownDelay(c, "single"))
+		again = time.Since(start) < callLength-time.Minute
+		if again {
+			short.Resize(maxReplicas * 8)
+			harness.WaitForReplicas(c, "single", harness.Exactly(maxReplicas))
+		}
+	}
+	chaos.CheckDuration(t, "a replica that is not needed, beside a call that lasts", worst, 15*time.Second)
+	if err := <-longCallErr; err != nil {
+		t.Errorf("the long call: %v", err)
+	}
+	short.StopAndCheck(t, "calls beside the long one")
+}
+
+// measureScaleDownDelay waits until the function has minReplicas. It returns the longest time for which more
+// replicas were running than the scaler wanted.
+func measureScaleDownDelay(c *cluster.Cluster, function string) (worst time.Duration) {
+	wantedSince := map[int]time.Time{} // by n: since when the scaler has wanted at most n
+	c.Eventually(2*time.Minute, function+" has the fewest replicas", func() error {
+		running, now := c.Replicas(function), time.Now()
+		explanation, err := harness.ExplainScaling(c, 0, function)
+		if err != nil {
+			return err
+		}
+		for n := minReplicas; n < maxReplicas; n++ {
+			if explanation.Scaling.Replicas > n {
+				delete(wantedSince, n)
+				continue
+			}
+			if wantedSince[n].IsZero() {
+				wantedSince[n] = now
+			}
+			if running > n {
+				worst = max(worst, now.Sub(wantedSince[n]))
+			}
+		}
+		if running != minReplicas {
+			return fmt.Errorf("it has %d: %s, %+v", running, explanation.Reason, explanation.Scaling)
+		}
+		return nil
+	})
+	return worst
+}
+
+// echoOverWebSocket opens a WebSocket to the function and exchanges data for the given duration.
+func echoOverWebSocket(url, function string, during time.Duration) error {
+	conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	fmt.Fprintf(conn, "GET /function/%s/socket HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n", function)
+	reader := bufio.NewReader(conn)
+	resp, err := http.ReadResponse(reader, nil)
+	if err != nil {
+		return fmt.Errorf("open a socket: %w", err)
+	}
+	if err := harness.CheckStatus(resp.StatusCode, http.StatusSwitchingProtocols, nil, nil); err != nil {
+		return err
+	}
+	for start := time.Now(); time.Since(start) < during; harness.Sleep(100 * time.Millisecond) {
+		word := "hello"
+		if _, err := io.WriteString(conn, word); err != nil {
+			return fmt.Errorf("a socket broke after %v: %w", time.Since(start), err)
+		}
+		if _, err := io.ReadFull(reader, make([]byte, len(word))); err != nil {
+			return fmt.Errorf("a socket of replica %s broke after %v: %w", resp.Header.Get("X-Replica"), time.Since(start), err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,165 @@
+package faults
+
+import (
+	"fmt"
+	"math"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/stats"
+)
+
+func TestStatistics(t *testing.T) {
+	harness.LimitedParallel(t)
+	rec := harness.NewRecords(t)
+	c := cluster.Start(t, cluster.Options{Edges: 2, Functions: rec.FunctionsYAML(
+		harness.Function{Name: "counted", Annotations: map[string]string{"ReplicasMin": "2"}},
+		harness.Function{
+			Name: "large", Env: map[string]string{"HOLD_MB": "200", "RECORD_END": "1"},
+			Annotations: map[string]string{"ReplicasMin": "0", "TimeoutSecondBeforeSetReplicasMin": "2"},
+		},
+	)})
+	t.Run("savings", func(t *testing.T) { testSavings(t, c.With(t), rec) })
+	t.Run("totals survive restarts", func(t *testing.T) { testStatisticsSurviveRestarts(t, c.With(t), c.Run) })
+}
+
+// slimfaasOutput runs bin/slimfaas and returns its output.
+func slimfaasOutput(c *cluster.Cluster, words ...string) string {
+	command := exec.Command(filepath.Join(cluster.Bin(), "slimfaas"), words...)
+	command.Env = append(c.Env(), "SLIMFAAS_URL="+c.URL(0))
+	out, _ := command.CombinedOutput() // an error shows in the output
+	return string(out)
+}
+
+// testSavings checks the reported savings. The function counts as awake from the call until its replica gets
+// SIGTERM.
+func testSavings(t *testing.T, c *cluster.Cluster, rec harness.Records) {
+	waitUntilAsleep := func() {
+		c.Eventually(30*time.Second, "the function sleeps", func() error {
+			if n := c.Replicas("large"); n > 0 {
+				return fmt.Errorf("%d replicas", n)
+			}
+			return nil
+		})
+	}
+	waitUntilAsleep()
+	before, wakes := harness.ReadStats[stats.Savings](c, "/savings/large"), harness.ReadStats[stats.History](c, "/history/large")
+	called := time.Now()
+	status, body, err := c.Get(0, "/function/large/?ms=4000")
+	if err := harness.CheckStatus(status, 200, body, err); err != nil {
+		t.Fatal(err)
+	}
+	waitUntilAsleep()
+	harness.Sleep(15*time.Second - time.Since(called))
+	var awake float64
+	for _, r := range rec.All(t, "large") {
+		if r.Phase == "term" {
+			awake = float64(r.AtMs-called.UnixMilli()) / 1000
+		}
+	}
+	after := harness.ReadStats[stats.Savings](c, "/savings/large")
+	got, seconds := after.Total, float64(after.Now-before.Now)/1000
+	share, want := (got.Asleep*got.Seconds-before.Total.Asleep*before.Total.Seconds)/seconds, 1-awake/seconds
+	printed := slimfaasOutput(c, "savings")
+	t.Logf("asleep %.4f, by the test %.4f; a replica has %d bytes\n%s", share, want, got.ReplicaMemory, printed)
+	if math.Abs(share-want) > 0.02 || math.Abs(float64(got.ReplicaMemory)/200e6-1) > 0.1 ||
+		math.Abs(float64(got.Memory)/(got.Asleep*200e6)-1) > 0.1 || got.Source != stats.Measured || after.Own.Memory == 0 {
+		t.Errorf("%+v", after)
+	}
+	if h := harness.ReadStats[stats.History](c, "/history/large").Total; h.Wakes != wakes.Total.Wakes+1 || h.WakeMs <= 0 {
+		t.Errorf("after one wake: %+v", h)
+	}
+	if !regexp.MustCompile(`(?m)^large +\d+ % .* MB .*measured$`).MatchString(printed) {
+		t.Error("slimfaas savings lacks the function's line")
+	}
+	if csv := slimfaasOutput(c, "savings", "--csv"); strings.Count(csv, "\n") != 3 || !strings.Contains(csv, ",large,") {
+		t.Errorf("slimfaas savings --csv:\n%s", csv)
+	}
+}
+
+// testStatisticsSurviveRestarts does not read the statistics between a load and the next restart, so each
+// program has to flush them when it shuts down.
+func testStatisticsSurviveRestarts(t *testing.T, c *cluster.Cluster, start func()) {
+	var calls, failed uint64
+	load := func() {
+		for i, want := range []int{200, 200, 404, 500, 502, 200} {
+			status, body, err := c.Get(i%2, fmt.Sprint("/function/counted/?ms=20&status=", want))
+			if err := harness.CheckStatus(status, want, body, err); err != nil {
+				t.Fatal(err)
+			}
+		}
+		calls, failed = calls+6, failed+2
+	}
+	waitForTotals := func(when string) {
+		c.Eventually(20*time.Second, "the totals "+when, func() error {
+			for _, period := range []string{"hour", "week"} {
+				h := harness.ReadStats[stats.History](c, "/history/counted?range="+period).Total
+				if h.Calls != calls || h.Errors != failed || h.CallMs < 20 || math.Abs(h.Replicas-2) > 0.2 {
+					return fmt.Errorf("%s: %+v, want %d calls and %d errors", period, h, calls, failed)
+				}
+			}
+			return nil
+		})
+		printed := slimfaasOutput(c, "history", "counted")
+		if !regexp.MustCompile(fmt.Sprintf(`calls +%d .*\nerrors +%d `, calls, failed)).MatchString(printed) {
+			t.Errorf("%s, after %d calls and %d errors:\n%s", when, calls, failed, printed)
+		}
+	}
+	var fromStoppedEdges [2]uint64 // calls and errors
+	for _, name := range []string{"edge-1", "scaler-0", c.QueueLeader(0), "edge-0"} {
+		load()
+		c.Eventually(10*time.Second, "the metrics before the restart of "+name, func() error {
+			a, b := edgeCallCounts(c, 0), edgeCallCounts(c, 1)
+			if fromStoppedEdges[0]+a[0]+b[0] != calls || fromStoppedEdges[1]+a[1]+b[1] != failed {
+				return fmt.Errorf("%v, %v and %v, want %d calls and %d errors", fromStoppedEdges, a, b, calls, failed)
+			}
+			if name == "edge-1" {
+				fromStoppedEdges = b
+			}
+			return nil
+		})
+		pid := c.PID(name)
+		c.Signal(name, syscall.SIGTERM)
+		c.Eventually(30*time.Second, name+" is back", func() error {
+			if now := c.PID(name); now == pid || now == 0 {
+				return fmt.Errorf("its pid is %d", now)
+			}
+			for edge := range 2 {
+				if status, body, err := c.Get(edge, "/explain/counted"); status != http.StatusOK {
+					return harness.CheckStatus(status, 200, body, err)
+				}
+			}
+			return nil
+		})
+		waitForTotals("after the restart of " + name)
+	}
+	load()
+	c.Stop(syscall.SIGTERM)
+	start()
+	waitForTotals("after the restart of everything")
+	t.Log(slimfaasOutput(c, "history"))
+}
+
+// edgeCallCounts returns the numbers of calls and of errors in an edge's metrics.
+func edgeCallCounts(c *cluster.Cluster, edge int) (counts [2]uint64) {
+	_, body, _ := c.Get(edge, "/metrics") // an unreachable edge counts as zero
+	for line := range strings.Lines(string(body)) {
+		if strings.HasPrefix(line, "slimfaas_edge_calls_total{") && strings.Contains(line, `"counted"`) {
+			n, _ := strconv.ParseUint(strings.Fields(line)[1], 10, 64)
+			counts[0] += n
+			if strings.Contains(line, `"5xx"`) {
+				counts[1] += n
+			}
+		}
+	}
+	return counts
+}

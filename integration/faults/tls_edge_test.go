@@ -1,0 +1,73 @@
+package faults
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// TestTLSAtTheEdge starts the local stack with a user's certificate, given by relative paths. The stack must
+// report ready without delay and with a working https address, and functions must get the same address.
+func TestTLSAtTheEdge(t *testing.T) {
+	harness.LimitedParallel(t)
+	certSource := httptest.NewTLSServer(http.NotFoundHandler()) // only for its certificate
+	t.Cleanup(certSource.Close)
+	pair := certSource.TLS.Certificates[0]
+	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	workDir, err := os.Getwd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	environment := []string{}
+	for variable, block := range map[string]*pem.Block{
+		"EDGE_TLS_CERT_FILE": {Type: "CERTIFICATE", Bytes: pair.Certificate[0]}, "EDGE_TLS_KEY_FILE": {Type: "PRIVATE KEY", Bytes: key},
+	} {
+		file := filepath.Join(dir, variable)
+		if err := os.WriteFile(file, pem.EncodeToMemory(block), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		file, err = filepath.Rel(workDir, file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		environment = append(environment, variable+"="+file)
+	}
+
+	urlFile := filepath.Join(dir, "told")
+	c := cluster.Start(t, cluster.Options{Queues: 1, Env: environment, Functions: fmt.Sprintf(`  hello:
+    command: [sh, -c, 'echo "$SLIMFAAS_URL" > %s; exec "$0"', %q]
+    environment: {RECORD: %q}
+    annotations: {SlimFaas/Function: "true"}
+`, urlFile, harness.RecorderPath, filepath.Join(dir, "records"))})
+	entry := strings.Replace(c.URL(0), "http://", "https://", 1)
+	if !strings.Contains(c.Output(), "ready "+entry+"\n") {
+		t.Errorf("bin/local does not report that %s is ready:\n%s", entry, c.Output())
+	}
+	if strings.Contains(c.Output(), "not known to the edge") { // printed after ten seconds of failed checks
+		t.Errorf("bin/local could not ask the edge for its functions:\n%s", c.Output())
+	}
+	res, err := certSource.Client().Get(entry + "/function/hello/")
+	if err != nil {
+		t.Fatalf("calling the function: %v", err)
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		t.Errorf("the function returned %d", res.StatusCode)
+	}
+	if got, err := os.ReadFile(urlFile); err != nil || strings.TrimSpace(string(got)) != entry {
+		t.Errorf("the function was given SLIMFAAS_URL=%q (%v), want %s", got, err, entry)
+	}
+}

@@ -1,0 +1,120 @@
+package faults
+
+import (
+	"fmt"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// Typical first applications have no /health, use a fixed port, or listen only on ::1. Each must be called
+// where it actually listens. If two want the same port, the second reports which function has it, and starts
+// when the port is free.
+func TestUnconfiguredApplicationsWork(t *testing.T) {
+	harness.LimitedParallel(t)
+	if _, err := exec.LookPath("python3"); err != nil {
+		t.Skip("needs python3")
+	}
+	fixedPort := cluster.FreeRange(t, 1)
+	const sleeps = `annotations: {SlimFaas/Function: "true", SlimFaas/TimeoutSecondBeforeSetReplicasMin: "1"}`
+	demo := filepath.Join(cluster.Bin(), "demo-function")
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: fmt.Sprintf(`
+  files: {command: [python3, -m, http.server, "{port}"], %[1]s}
+  newer: {command: [python3, -m, http.server, --bind, "::1", "{port}"], %[1]s}
+  fixed: {command: [sh, -c, "PORT=%[2]d exec %[3]s"], %[1]s}
+  rival: {command: [sh, -c, "PORT=%[2]d %[3]s"], %[1]s}
+`, sleeps, fixedPort, demo)})
+
+	wantResponse := func(function, path, want string) {
+		t.Helper()
+		if status, body, err := c.Get(0, "/function/"+function+path); err != nil || status != http.StatusOK || !strings.Contains(string(body), want) {
+			t.Errorf("%s: %d %s, %v", function, status, body, err)
+		}
+	}
+	wantResponse("fixed", "/hello/x", "Hello x")
+	stop := make(chan struct{})
+	var busy sync.WaitGroup
+	busy.Go(func() { // keep the function awake, so that its port stays taken
+		for {
+			select {
+			case <-stop:
+				return
+			default:
+				wantResponse("fixed", "/slow?ms=200", "")
+			}
+		}
+	})
+	release := sync.OnceFunc(func() { close(stop); busy.Wait() })
+	defer release()
+	taken := regexp.MustCompile(fmt.Sprintf(`port %d is taken by the function fixed \(pid \d+\)`, fixedPort))
+	for _, path := range []string{"/function/rival/", "/explain/rival", "/"} {
+		c.Eventually(30*time.Second, path+" reports who has the port", func() error { // after the rival's first start
+			header := http.Header{"Prefer": {"wait=2"}, "Accept": {"application/json"}}
+			if status, body, err := c.Do(0, http.MethodGet, path, header, nil); err != nil || !taken.Match(body) {
+				return fmt.Errorf("%d %s (%w)", status, body, err)
+			}
+			return nil
+		})
+	}
+	release()
+	wantResponse("rival", "/hello/y", "Hello y")
+	if n := len(taken.FindAllString(c.Output(), -1)); n != 1 {
+		t.Errorf("the terminal reports %d times who has the port:\n%s", n, c.Output())
+	}
+	if n := strings.Count(c.Log("fn-rival-0"), "started, pid"); n != 2 {
+		t.Errorf("the function whose port was taken was started %d times, want one failed and one successful start", n)
+	}
+
+	wantResponse("newer", "/", "Directory listing")
+	wantResponse("files", "/", "Directory listing")
+	c.Eventually(30*time.Second, "it sleeps", harness.CheckAsleep(c, "files"))
+	c.Stop(syscall.SIGTERM)
+	c.Run()
+	wantResponse("files", "/", "Directory listing")
+	if n := strings.Count(c.Log("fn-files-0"), "GET /health"); n != 1 {
+		t.Errorf("the missing /health was requested %d times, want once:\n%s", n, c.Log("fn-files-0"))
+	}
+}
+
+// Two stacks start functions at the same time from the same port range. Neither may call the other's
+// functions.
+func TestStacksWithSharedPortRangeStaySeparate(t *testing.T) {
+	harness.LimitedParallel(t)
+	const functions = 10
+	var stacks [2]*cluster.Cluster
+	var recorded [2]harness.Records
+	first := cluster.FreeRange(t, 2*functions)
+	for i := range stacks {
+		recorded[i] = harness.NewRecords(t)
+		var all []harness.Function
+		for n := range functions {
+			all = append(all, harness.Function{Name: fmt.Sprintf("shop-%d", n)})
+		}
+		stacks[i] = cluster.Start(t, cluster.Options{Queues: 1, FirstPort: first, Ports: 2 * functions, Functions: recorded[i].FunctionsYAML(all...)})
+	}
+	for n := range functions {
+		name := fmt.Sprintf("shop-%d", n)
+		var calls sync.WaitGroup
+		for i, c := range stacks {
+			calls.Go(func() {
+				path := fmt.Sprintf("/stack-%d", i)
+				if status, body, err := c.Get(0, "/function/"+name+path); err != nil || status != http.StatusOK {
+					t.Errorf("%s of stack %d: %d %s, %v", name, i, status, body, err)
+				}
+				if got := recorded[i].Requests(t, name); len(got) != 1 || got[0].URI != path {
+					t.Errorf("%s of stack %d has seen %+v", name, i, got)
+				}
+			})
+		}
+		calls.Wait()
+	}
+}

@@ -1,0 +1,132 @@
+package faults
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// A function needs 8 replicas for its load. An edge is killed, then the leading scaler, then a majority of
+// the queue nodes. Finally the bus is cut and all scalers restart, so that none knows the load. The function
+// must never have fewer replicas, and must still be able to scale up.
+func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
+	harness.LimitedParallel(t)
+	chaos := harness.NewChaos(t)
+	const function = "guarded"
+	c, links := startWithBusLinks(t, harness.NewRecords(t).FunctionsYAML(harness.Function{Name: function, Annotations: map[string]string{
+		"Scale": `{"ReplicaMax":16,"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`,
+	}}))
+	load := &harness.CallerPool{}
+	load.Call = func(caller int) error { // fail over to the other edge
+		var errs error
+		for attempt := range 20 {
+			status, body, err := c.Get((caller+attempt)%2, "/function/"+function+"/?ms=500")
+			err = harness.CheckStatus(status, 200, body, err)
+			if err == nil {
+				return nil
+			}
+			errs = errors.Join(errs, err)
+			harness.Sleep(50 * time.Millisecond)
+		}
+		return errs
+	}
+	// Needs 8 replicas, even with some measurement noise.
+	load.Resize(60)
+	// It may overshoot by two and stay there.
+	c.Eventually(time.Minute, "the number of replicas is stable", func() error {
+		explanation, err := harness.ExplainScaling(c, 0, function)
+		if n := c.Replicas(function); err == nil && (explanation.Scaling.Signals[0].Unknown != "" || explanation.Scaling.Replicas != n || n < 8 || n > 10) {
+			err = fmt.Errorf("%d: %+v", n, explanation.Scaling)
+		}
+		return err
+	})
+
+	var watching sync.WaitGroup
+	stop, fewest := make(chan struct{}), 8
+	watching.Go(func() {
+		for ; ; harness.Sleep(50 * time.Millisecond) {
+			select {
+			case <-stop:
+				return
+			default:
+			}
+			fewest = min(fewest, c.Replicas(function))
+			// A draining replica still runs but serves no new calls, so check the ready count too.
+			status, body, err := c.Get(0, "/status-function/"+function)
+			var functionStatus struct{ NumberReady int }
+			if err == nil && status == http.StatusOK && json.Unmarshal(body, &functionStatus) == nil {
+				fewest = min(fewest, functionStatus.NumberReady)
+			}
+		}
+	})
+	holdFault := func(duration time.Duration) {
+		if chaos.Full {
+			duration = 2 * time.Minute
+		}
+		harness.Sleep(duration)
+	}
+
+	c.Kill("edge-1")
+	holdFault(5 * time.Second)
+
+	c.Kill(c.ScalerLeader(0))
+	killed := time.Now()
+	load.Resize(12 * 8)
+	c.Eventually(30*time.Second, "the new leader reports that the load is unknown", func() error {
+		explanation, err := harness.ExplainScaling(c, 0, function)
+		if err == nil && explanation.Scaling.Signals[0].Unknown == "" {
+			err = fmt.Errorf("%+v", explanation)
+		}
+		return err
+	})
+	harness.WaitForReplicas(c, function, func(n int) bool { return n > 10 })
+	electedAt, scaledAt := firstScalerLogTime(t, c, killed, "stating the table"), firstScalerLogTime(t, c, killed, "fn="+function+" from=")
+	chaos.CheckDuration(t, "from a new leader to more replicas", scaledAt.Sub(electedAt), 3*time.Second)
+	holdFault(0)
+
+	c.Kill("queue-0")
+	c.Kill("queue-1")
+	holdFault(5 * time.Second)
+
+	links.Cut()
+	c.Kill("scaler-0")
+	c.Kill("scaler-1")
+	holdFault(25 * time.Second) // until a scaler leads again and its grace period is over
+	links.Mend()
+	holdFault(5 * time.Second)
+	close(stop)
+	watching.Wait()
+	if fewest < 8 {
+		t.Errorf("it had %d replicas for a while, and its calls need 8", fewest)
+	}
+	load.StopAndCheck(t, "calls")
+}
+
+// firstScalerLogTime returns the time of the first scaler log line after since that contains substr.
+func firstScalerLogTime(t *testing.T, c *cluster.Cluster, since time.Time, substr string) (first time.Time) {
+	t.Helper()
+	for _, name := range []string{"scaler-0", "scaler-1"} {
+		for line := range strings.Lines(c.Log(name)) {
+			text, found := strings.CutPrefix(line, "time=")
+			if !found || !strings.Contains(line, substr) {
+				continue
+			}
+			text, _, _ = strings.Cut(text, " ")
+			if at, err := time.Parse(time.RFC3339, text); err == nil && at.After(since) && (first.IsZero() || at.Before(first)) {
+				first = at
+			}
+		}
+	}
+	if first.IsZero() {
+		t.Errorf("no scaler has logged %q", substr)
+	}
+	return first
+}

@@ -1,0 +1,78 @@
+package faults
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+func TestBlockedWorkerGetsItsEventsLate(t *testing.T) {
+	harness.LimitedParallel(t)
+	w := harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: "  {}"})}
+	ws, _ := w.DialWebSocket(w.WorkerURL(0), nil, nil)
+	w.Cluster.Eventually(harness.WorkerTimeout, "the worker is registered", func() error {
+		got := harness.SendAndReceive(ws, `{"type":0,"payload":{"functionName":"busy","configuration":{"subscribeEvents":["news"]}}}`)
+		if !strings.Contains(got, `"success":true`) {
+			ws, _ = w.DialWebSocket(w.WorkerURL(0), nil, nil)
+			return fmt.Errorf("the registration got %s", got)
+		}
+		return nil
+	})
+	w.WaitForReadyWorkers("busy", harness.Exactly(1))
+
+	// From here on the worker reads nothing. Its open call makes the edge notice that soon.
+	w.Enqueue(0, "busy/", nil)
+	var accepted []string
+	publish := func(size int) eventReportLine {
+		t.Helper()
+		n := len(accepted)
+		report := publish(w, n%2, "news/"+strconv.Itoa(n), nil, make([]byte, size))
+		if len(report) != 1 {
+			t.Fatalf("event %d has the report %+v", n, report)
+		}
+		if report[0].Error == "" {
+			accepted = append(accepted, fmt.Sprintf(`"path":"%d"`, n))
+		}
+		return report[0]
+	}
+	publish(10)
+	w.WaitForReadyWorkers("busy", harness.Exactly(0))
+	const size = 500_000
+	line := publish(10)
+	if line.Status != http.StatusAccepted {
+		t.Errorf("an event that waits is reported as %+v", line)
+	}
+	for line.Error == "" && len(accepted) < 200 {
+		line = publish(size)
+	}
+	if line.Status != http.StatusInsufficientStorage || !strings.Contains(line.Error, "backlog") ||
+		len(accepted)*size < 8<<20 {
+		t.Fatalf("after %d events the report is %+v", len(accepted), line)
+	}
+
+	harness.Must(t, ws.SetReadDeadline(time.Now().Add(harness.WorkerTimeout)))
+	expect := func(want string) {
+		t.Helper()
+		got := harness.SendAndReceive(ws, "")
+		for strings.HasPrefix(got, `{"type":2,`) { // the async call
+			got = harness.SendAndReceive(ws, "")
+		}
+		if !strings.Contains(got, want) {
+			t.Fatalf("got %.200s, want the event with %s", got, want)
+		}
+	}
+	for _, want := range accepted {
+		expect(want)
+	}
+	line = publish(size)
+	if line.Error != "" {
+		t.Fatalf("the backlog is still full: %+v", line)
+	}
+	expect(accepted[len(accepted)-1])
+}

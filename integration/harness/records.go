@@ -1,0 +1,136 @@
+package harness
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Function describes one function in a test's manifest. By default it runs the recorder.
+type Function struct {
+	Name        string
+	Annotations map[string]string // without the SlimFaas/ prefix; SlimFaas/Function is implied
+	Env         map[string]string
+	Health      string // YAML inside `health: {…}`; empty means "path: /health"
+	DebugURL    string // if set, the test serves the function at this URL
+}
+
+// Records reads what the recorders of a test have written. Each function has its own file in one directory.
+type Records struct{ dir string }
+
+// NewRecords returns Records backed by a temporary directory.
+func NewRecords(t testing.TB) Records {
+	t.Helper()
+	return Records{t.TempDir()}
+}
+
+// Path returns the name of a function's record file.
+func (r Records) Path(function string) string { return filepath.Join(r.dir, function+".jsonl") }
+
+// FunctionsYAML returns the manifest's functions section, for cluster.Options.Functions. The functions record
+// to r.
+func (r Records) FunctionsYAML(functions ...Function) string {
+	var b strings.Builder
+	for _, f := range functions {
+		launch := fmt.Sprintf("command: [%q]", RecorderPath)
+		if f.DebugURL != "" {
+			launch = "debugUrl: " + f.DebugURL
+		}
+		fmt.Fprintf(&b, "  %s:\n    %s\n    annotations:\n      SlimFaas/Function: \"true\"\n", f.Name, launch)
+		keys := make([]string, 0, len(f.Annotations))
+		for k := range f.Annotations {
+			keys = append(keys, k)
+		}
+		slices.Sort(keys)
+		for _, k := range keys {
+			fmt.Fprintf(&b, "      SlimFaas/%s: %q\n", k, f.Annotations[k])
+		}
+		fmt.Fprintf(&b, "    environment:\n      RECORD: %q\n", r.Path(f.Name))
+		for k, v := range f.Env {
+			fmt.Fprintf(&b, "      %s: %q\n", k, v)
+		}
+		fmt.Fprintf(&b, "    health: {%s}\n", cmp.Or(f.Health, "path: /health"))
+	}
+	return b.String()
+}
+
+// Record is one line written by the recorder. See Line in integration/recorder for the phases.
+type Record struct {
+	Phase   string
+	AtMs    int64
+	Replica string
+	PID     int
+	Method  string
+	URI     string
+	Header  http.Header
+	Remote  string
+	Body    string
+	Seq     int
+	Aborted bool
+}
+
+// All returns every record of a function, in file order. A partial last line from a killed recorder is
+// skipped.
+func (r Records) All(t testing.TB, function string) []Record {
+	t.Helper()
+	file, err := os.Open(r.Path(function))
+	if os.IsNotExist(err) {
+		return nil
+	}
+	if err != nil {
+		t.Fatalf("reading the records of %s: %v", function, err)
+	}
+	defer file.Close()
+	var lines []Record
+	scan := bufio.NewScanner(file)
+	scan.Buffer(nil, 4<<20)
+	for scan.Scan() {
+		var record Record
+		if json.Unmarshal(scan.Bytes(), &record) == nil {
+			lines = append(lines, record)
+		}
+	}
+	return lines
+}
+
+// Requests returns one record for each request that reached the function.
+func (r Records) Requests(t testing.TB, function string) []Record {
+	t.Helper()
+	var out []Record
+	for _, record := range r.All(t, function) {
+		if record.Phase == "start" {
+			out = append(out, record)
+		}
+	}
+	return out
+}
+
+// Interrupted returns the requests that a replica started and never finished, or whose caller disconnected.
+// They show that a replica was stopped while it was serving a call.
+func (r Records) Interrupted(t testing.TB, function string) []Record {
+	t.Helper()
+	open := map[[2]int]Record{}
+	var out []Record
+	for _, record := range r.All(t, function) {
+		switch record.Phase {
+		case "start":
+			open[[2]int{record.PID, record.Seq}] = record
+		case "end":
+			delete(open, [2]int{record.PID, record.Seq})
+			if record.Aborted {
+				out = append(out, record)
+			}
+		}
+	}
+	for _, record := range open {
+		out = append(out, record)
+	}
+	return out
+}

@@ -1,0 +1,72 @@
+//go:build timing
+
+package timing
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/figures"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// TestTimingAgainstBase measures stack startup, cold calls and idle memory, alternating between our programs
+// and those of another commit: `make timing BASE=REF`. Like the benchmarks, it only prints the results.
+func TestTimingAgainstBase(t *testing.T) {
+	const functions = 20
+	base := os.Getenv("SLIMFAAS_BASE_BIN")
+	if base == "" {
+		t.Skip("no base commit to compare with: make timing BASE=REF")
+	}
+	rounds, err := strconv.Atoi(os.Getenv("ROUNDS"))
+	if err != nil {
+		t.Fatalf("ROUNDS is not a number: %v", err)
+	}
+	memory := []string{"edge-0", "queue-0", "scaler-0"}
+	got := map[string]map[string][]float64{} // by binary directory and measurement name
+	for round := range rounds {
+		order := []string{cluster.Bin(), base}
+		if round%2 == 1 {
+			slices.Reverse(order)
+		}
+		for _, programs := range order {
+			if got[programs] == nil {
+				got[programs] = map[string][]float64{}
+			}
+			record := func(name string, value float64) { got[programs][name] = append(got[programs][name], value) }
+
+			rec := harness.NewRecords(t)
+			list := make([]harness.Function, functions)
+			for i := range list {
+				list[i] = harness.Function{Name: fmt.Sprintf("cold%d", i)}
+			}
+			c := cluster.Start(t, cluster.Options{Programs: programs, Functions: rec.FunctionsYAML(list...)})
+			record("ready_ms", millis(c.ReadyAfter))
+			for _, process := range memory {
+				record("idle_"+process+"_mib", harness.ResidentMiB(t, c.PID(process)))
+			}
+			var overheads []time.Duration
+			for _, f := range list {
+				overhead, _ := measureColdCall(t, c, rec, f.Name)
+				overheads = append(overheads, overhead)
+			}
+			record("cold_overhead_ms", millis(figures.Median(overheads)))
+			c.Stop(syscall.SIGTERM)
+		}
+	}
+	names := []string{"ready_ms", "cold_overhead_ms"}
+	for _, process := range memory {
+		names = append(names, "idle_"+process+"_mib")
+	}
+	for _, name := range names {
+		figures.AgainstBase(os.Stdout, name, figures.Smaller, got[cluster.Bin()][name], got[base][name])
+	}
+}
+
+func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

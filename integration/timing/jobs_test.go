@@ -1,0 +1,170 @@
+//go:build timing
+
+package timing
+
+import (
+	"bufio"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/figures"
+	"github.com/slimfaas/slimfaas/integration/harness"
+	"github.com/slimfaas/slimfaas/shared/queueclient"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// TestTimingJobStart measures the time from a run's 202 to its first output when a concurrency slot is free.
+// The baseline, measured alternately, is the unavoidable work: one request that is replicated to a majority,
+// plus one start of the same program.
+func TestTimingJobStart(t *testing.T) {
+	const rounds = 40
+	pipe := filepath.Join(t.TempDir(), "pipe")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	fifo, err := os.OpenFile(pipe, os.O_RDWR, 0) // open both ends, so that reads never see EOF
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = fifo.Close() })
+	lines := bufio.NewReader(fifo)
+	readLine := func() {
+		t.Helper()
+		if err := fifo.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := lines.ReadString('\n'); err != nil {
+			t.Fatal(err)
+		}
+	}
+	script := "echo here > " + pipe
+	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: "  {}", Extra: fmt.Sprintf(`jobs:
+  write:
+    command: [sh, -c, %q]
+    annotations: {SlimFaas/Job: "true"}
+`, script)})
+	jobs := harness.JobClient{T: t, Cluster: c}
+	jobs.WaitForJob("write")
+	var accepted, direct, started []time.Duration
+	for range rounds {
+		startedAt := time.Now()
+		id := jobs.StartRun("write", `{}`)
+		accepted = append(accepted, time.Since(startedAt))
+		startedAt = time.Now()
+		readLine()
+		started = append(started, time.Since(startedAt))
+		jobs.WaitForRun("write", id, "Succeeded")
+
+		startedAt = time.Now()
+		command := exec.CommandContext(t.Context(), "sh", "-c", script)
+		if err := command.Start(); err != nil {
+			t.Fatal(err)
+		}
+		readLine()
+		direct = append(direct, time.Since(startedAt))
+		if err := command.Wait(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, accept, start := figures.Median(started), figures.Median(accepted), figures.Median(direct)
+	ratio := float64(got) / float64(accept+start)
+	t.Logf("figure job_start %v after the 202; an accept takes %v, a start %v; ratio %.2f (want ≤ 3)",
+		got.Round(10*time.Microsecond), accept.Round(10*time.Microsecond), start.Round(10*time.Microsecond), ratio)
+	if ratio > 3 {
+		t.Errorf("a run starts after %.1f times the time of an accept and a start, want ≤ 3", ratio)
+	}
+}
+
+// TestTimingManyJobs measures the cost of 10,000 schedules that are not due, and of 100,000 queued runs.
+func TestTimingManyJobs(t *testing.T) {
+	const schedules, runs = 10_000, 100_000
+	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: "  {}", Extra: `jobs:
+  endless:
+    command: [sleep, "3600"]
+    annotations: {SlimFaas/Job: "true"}
+`})
+	jobs := harness.JobClient{T: t, Cluster: c}
+	jobs.WaitForJob("endless")
+	idleCPUPercent := func() (percent float64) {
+		pids := []int{c.PID("scaler-0"), c.PID("scaler-1")} // only the scalers check schedules that are not due
+		percent = 100
+		for range 3 { // take the minimum, because other work on the machine inflates CPU time
+			before, start := harness.MustCPUTime(t, pids), time.Now()
+			harness.Sleep(5 * time.Second)
+			percent = min(percent, 100*float64(harness.MustCPUTime(t, pids)-before)/float64(time.Since(start)))
+		}
+		return percent
+	}
+	withoutSchedules := idleCPUPercent()
+	for i := range schedules / 1000 {
+		list := make([]string, 1000)
+		for k := range list { // in half a year
+			at := time.Now().AddDate(0, 6, 0).Add(time.Duration(i*1000+k) * time.Minute).UTC()
+			list[k] = fmt.Sprintf(`{"Schedule":%q,"Args":["%d"]}`, harness.CronForMinute(at), k)
+		}
+		if status := jobs.Do(http.MethodPost, "/job-schedules/endless", "["+strings.Join(list, ",")+"]", nil); status != http.StatusCreated {
+			t.Fatalf("scheduling: %d", status)
+		}
+	}
+	harness.Sleep(3 * time.Second) // let all programs load the schedules
+	withSchedules := idleCPUPercent()
+	t.Logf("figure job_schedules %d cost %.2f %% of a core (the scalers use %.2f %% without, %.2f %% with them; want ≤ 1 more)", schedules, withSchedules-withoutSchedules, withoutSchedules, withSchedules)
+	if withSchedules-withoutSchedules > 1 {
+		t.Errorf("%d schedules cost %.2f %% of a core, want ≤ 1", schedules, withSchedules-withoutSchedules)
+	}
+
+	queues := c.Queues()
+	memory := make([]float64, len(queues))
+	for i, name := range queues {
+		memory[i] = harness.ResidentMiB(t, c.PID(name))
+	}
+	client := c.Client(queueclient.Options{Name: t.Name()})
+	start := time.Now()
+	for range runs / 1000 {
+		changes := make([]*wire.JobChange, 1000)
+		for i := range changes {
+			id := uuid.Must(uuid.NewV7())
+			changes[i] = &wire.JobChange{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: id[:], Job: "endless", Request: []byte(`{"Args":["0"]}`)}}}
+		}
+		results, err := client.ChangeJobs(t.Context(), changes)
+		if err != nil || slices.ContainsFunc(results, func(r *wire.OpResult) bool { return r.GetCode() != wire.Code_CODE_OK }) {
+			t.Fatalf("submitting: %v %v", results[:min(3, len(results))], err)
+		}
+	}
+	t.Logf("figure job_accepts %.0f a second, in requests of 1,000", runs/time.Since(start).Seconds())
+	harness.Sleep(5 * time.Second) // let the garbage collectors run
+	for i, name := range queues {
+		more := harness.ResidentMiB(t, c.PID(name)) - memory[i]
+		t.Logf("figure job_memory %s has %.0f MiB more with %d runs (want ≤ 100)", name, more, runs)
+		if more > 100 {
+			t.Errorf("%s has %.0f MiB more with %d runs, want ≤ 100", name, more, runs)
+		}
+	}
+	var lists []time.Duration
+	for range 20 {
+		start := time.Now()
+		var listed []struct{ Status string }
+		if status := jobs.Do(http.MethodGet, "/job/endless", "", &listed); status != http.StatusOK || len(listed) < 1000 {
+			t.Fatalf("the list is %d with %d runs", status, len(listed))
+		}
+		lists = append(lists, time.Since(start))
+	}
+	t.Logf("figure job_list %v for the first 1,000 of %d runs (want ≤ 50ms)", figures.Median(lists).Round(100*time.Microsecond), runs)
+	if figures.Median(lists) > 50*time.Millisecond {
+		t.Errorf("the list takes %v, want ≤ 50 ms", figures.Median(lists))
+	}
+	if os.Getenv("SLIMFAAS_FULL") != "" { // reported only; there is no limit
+		t.Logf("figure job_idle the scalers use %.2f %% of a core while %d runs wait", idleCPUPercent(), runs)
+	}
+}

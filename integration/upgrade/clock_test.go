@@ -1,0 +1,93 @@
+package upgrade
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/integration/harness"
+)
+
+// baseQueueBinary returns the path of the base commit's queue binary, or skips the test if there is none.
+func baseQueueBinary(t *testing.T) string {
+	t.Helper()
+	base := os.Getenv("SLIMFAAS_BASE_BIN")
+	if base == "" {
+		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
+	}
+	return filepath.Join(base, "queue")
+}
+
+// TestClockRewindWaitsForUpgrade lets the queue's clock run ahead under the older release. While one node
+// still runs that release, the clock stays ahead and the nodes' states stay equal, but a new leader honors
+// delays. The clock is set back once the last node is upgraded.
+func TestClockRewindWaitsForUpgrade(t *testing.T) {
+	const old, rewound = "queue-0", "was set back"
+	base, programs := baseQueueBinary(t), harness.NewQueueBinaries(t)
+	programs.Use(cluster.WithShiftedClock(t, base, harness.ClockShift), old, "queue-1", "queue-2")
+	c := cluster.Start(t, cluster.Options{
+		Prelude: map[string]string{"queue": programs.Prelude()}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
+	})
+	before := harness.EnqueueWork(c, "1h", "")
+	c.Agreed(30 * time.Second)
+
+	programs.Use(base, old)
+	programs.Use("", "queue-1", "queue-2")
+	harness.KillAll(t, c, c.Queues()...)
+	c.Eventually(30*time.Second, "a new node leads", func() error {
+		info, err := c.Settled()
+		if err == nil && info.GetLeader() == old {
+			harness.RestartNode(c, old)
+			return harness.ErrNotYet
+		}
+		return err
+	})
+	call := harness.CheckDelaysWork(t, c, "mixed")
+	c.Agreed(30 * time.Second)
+	if time.Until(call.EnqueuedAt) < time.Minute {
+		if strings.Contains(c.Log(old), "encoding version") {
+			t.Fatal("the time was set back although the old node cannot read that command")
+		}
+		t.Skip("the base commit sets the time back, too")
+	}
+
+	programs.Use("", old)
+	harness.RestartNode(c, old)
+	c.Eventually(30*time.Second, "the queue's clock is set back", func() error {
+		if !strings.Contains(c.Log(c.QueueLeader(0)), rewound) {
+			return harness.ErrNotYet
+		}
+		return nil
+	})
+	if call := harness.CheckDelaysWork(t, c, "upgraded"); time.Until(call.EnqueuedAt) > time.Minute {
+		t.Errorf("a call was accepted at %s", call.EnqueuedAt)
+	}
+	harness.WaitForCallState(c, before, "Waiting")
+	c.Agreed(30 * time.Second)
+}
+
+// In TestClocksOfOldNodesCountDuringUpgrade, an old and a new node form the majority with correct clocks. The
+// third node's clock is ahead, and it must never lead.
+func TestClocksOfOldNodesCountDuringUpgrade(t *testing.T) {
+	const old, skewed = "queue-0", "queue-2"
+	programs := harness.NewQueueBinaries(t)
+	programs.Use(baseQueueBinary(t), old)
+	programs.Use(cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "queue"), harness.ClockShift), skewed)
+	c := cluster.Start(t, cluster.Options{
+		Prelude: map[string]string{"queue": programs.Prelude()}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
+	})
+	for i := range 4 {
+		harness.RestartNode(c, harness.WaitForHealthyQueue(c, 30*time.Second).GetLeader())
+		if call := harness.CheckDelaysWork(t, c, fmt.Sprint("key-", i)); time.Until(call.EnqueuedAt) > time.Minute {
+			t.Fatalf("a call was accepted at %s", call.EnqueuedAt)
+		}
+		c.Agreed(30 * time.Second)
+	}
+	if out := harness.NewQueueAdmin(t, c).MustRun("status"); !strings.Contains(out, "clock is 720h0m0s ahead") {
+		t.Errorf("queue status does not name the skew:\n%s", out)
+	}
+}
