@@ -19,50 +19,53 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// ringSize is for how many entries the sizes are remembered. No more entries are ever kept behind a snapshot.
-const ringSize = 8192
+// maxTrailingEntries is the number of recent entries whose sizes are tracked, and the limit on the trailing
+// log when it is derived from those sizes.
+const maxTrailingEntries = 8192
 
 var errFailed = errors.New("node has failed, see its log")
 
-// applier is the state machine as raft sees it. Raft calls it from one goroutine, and Persist from another.
+// applier implements raft.FSM on top of the state machine and its store. Raft calls it from one goroutine,
+// and calls Persist from another.
 type applier struct {
 	store *statestore.Store
 	log   *slog.Logger
 	fail  func(error)
 
-	// committing is held while the machine has entries that are not all in the store yet. It is taken before mu.
-	committing sync.Mutex
-	mu         sync.RWMutex // guards machine
-	machine    *fsm.Machine
+	// commitMu is held while the machine has applied entries that are not all in the store yet. Lock it
+	// before mu.
+	commitMu sync.Mutex
+	mu       sync.RWMutex // guards machine
+	machine  *fsm.Machine
 
-	failed    atomic.Bool
-	listeners atomic.Pointer[[]func(uint64, []fsm.Change)]
-	index     waitIndex
-	sizes     logSizes
-	members   atomic.Uint64 // version of the membership that was applied last; 0: none since the start
+	failed            atomic.Bool
+	listeners         atomic.Pointer[[]func(uint64, []fsm.Change)]
+	applied           watchedIndex
+	growth            logGrowth
+	membershipVersion atomic.Uint64 // of the last applied membership entry; 0 if none since startup
 }
 
 var (
 	_ raft.BatchingFSM = (*applier)(nil)
-	_ raft.FSMSnapshot = snapshot{}
+	_ raft.FSMSnapshot = fsmSnapshot{}
 )
 
-// newApplier begins at the index of the store's file. Log entries above it are applied again.
+// newApplier loads the state from the store's file. Log entries above the file's index will be applied again.
 func newApplier(s *statestore.Store, log *slog.Logger, fail func(error)) (*applier, error) {
-	machine, err := load(s)
+	machine, err := loadMachine(s)
 	if err != nil {
 		return nil, fmt.Errorf("loading the state: %w", err)
 	}
 	a := &applier{store: s, log: log, fail: fail, machine: machine}
 	a.listeners.Store(&[]func(uint64, []fsm.Change){})
-	a.index.init()
-	a.index.advance(machine.Applied())
-	a.sizes.due = notify.New()
+	a.applied.init()
+	a.applied.advance(machine.Applied())
+	a.growth.snapshotDue = notify.New()
 	return a, nil
 }
 
-// load makes a machine from the store's file.
-func load(s *statestore.Store) (*fsm.Machine, error) {
+// loadMachine builds a state machine from the store's file.
+func loadMachine(s *statestore.Store) (*fsm.Machine, error) {
 	machine, err := fsm.Load(s.Durable(), s.Each, kinds...)
 	if err != nil {
 		return nil, err
@@ -76,28 +79,28 @@ func (a *applier) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0
 // ApplyBatch returns []fsm.Result or an error for each entry. After the first entry that cannot be applied, it applies
 // nothing more.
 func (a *applier) ApplyBatch(logs []*raft.Log) []any {
-	answers := make([]any, len(logs))
-	for i := range answers {
-		answers[i] = errFailed
+	responses := make([]any, len(logs))
+	for i := range responses {
+		responses[i] = errFailed
 	}
 	if a.failed.Load() {
-		return answers
+		return responses
 	}
-	if err := a.applyBatch(logs, answers); err != nil {
+	if err := a.applyBatch(logs, responses); err != nil {
 		a.failed.Store(true)
 		a.fail(err)
 	}
-	return answers
+	return responses
 }
 
-func (a *applier) applyBatch(logs []*raft.Log, answers []any) (err error) {
-	a.sizes.add(logs)
+func (a *applier) applyBatch(logs []*raft.Log, responses []any) (err error) {
+	a.growth.add(logs)
 	for _, l := range logs {
 		if l.Type == raft.LogConfiguration {
-			a.members.Store(version(l.Data))
+			a.membershipVersion.Store(hashMembership(l.Data))
 		}
 	}
-	logs, answers = a.news(logs, answers)
+	logs, responses = a.skipApplied(logs, responses)
 	if len(logs) == 0 {
 		return nil
 	}
@@ -106,28 +109,28 @@ func (a *applier) applyBatch(logs []*raft.Log, answers []any) (err error) {
 		if l.Type != raft.LogCommand {
 			continue
 		}
-		if batches[i], err = a.decode(l.Data); err != nil {
+		if batches[i], err = a.decodeEntry(l.Data); err != nil {
 			// The entries before it are not applied here. The next start applies them.
 			return fmt.Errorf("reading entry %d (term %d): %w", l.Index, l.Term, err)
 		}
 	}
 	changes := make([][]fsm.Change, len(logs))
 	results := make([]any, len(logs))
-	if err := a.execute(logs, batches, results, changes); err != nil {
+	if err := a.applyAndStore(logs, batches, results, changes); err != nil {
 		return err
 	}
-	copy(answers, results)
+	copy(responses, results)
 	for i, l := range logs {
 		if l.Type == raft.LogCommand {
-			a.tell(l.Index, changes[i])
+			a.notifyListeners(l.Index, changes[i])
 		}
 	}
-	a.index.advance(logs[len(logs)-1].Index)
+	a.applied.advance(logs[len(logs)-1].Index)
 	return nil
 }
 
-// decode decodes an entry, if this program knows all of its commands.
-func (a *applier) decode(entry []byte) (b raftcmd.Batch, err error) {
+// decodeEntry decodes an entry. It fails if this release does not know all of the entry's commands.
+func (a *applier) decodeEntry(entry []byte) (b raftcmd.Batch, err error) {
 	b, err = raftcmd.Decode(entry)
 	if err == nil && entry[0] >= raftcmd.VersionKinds {
 		a.view(func(m *fsm.Machine) { err = m.Readable(b) })
@@ -135,27 +138,28 @@ func (a *applier) decode(entry []byte) (b raftcmd.Batch, err error) {
 	return b, err
 }
 
-// news returns the entries that the state does not have yet. After a start, and after a snapshot for a node that went
-// on, the log brings some entries again. These get no answer, because nobody asked.
-func (a *applier) news(logs []*raft.Log, answers []any) ([]*raft.Log, []any) {
+// skipApplied drops the leading entries that the state already contains. Raft replays such entries after a
+// restart, and after a snapshot whose state was ahead of its index. No proposer is waiting for their
+// responses.
+func (a *applier) skipApplied(logs []*raft.Log, responses []any) ([]*raft.Log, []any) {
 	known := 0
 	a.view(func(m *fsm.Machine) {
 		for known < len(logs) && logs[known].Index <= m.Applied() {
 			known++
 		}
 	})
-	return logs[known:], answers[known:]
+	return logs[known:], responses[known:]
 }
 
-// execute brings the machine and the store to the new state.
-func (a *applier) execute(logs []*raft.Log, batches []raftcmd.Batch, results []any, changes [][]fsm.Change) (err error) {
+// applyAndStore applies the batches to the machine and commits the resulting writes to the store.
+func (a *applier) applyAndStore(logs []*raft.Log, batches []raftcmd.Batch, results []any, changes [][]fsm.Change) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("applying entries %d to %d: panic: %v\n%s", logs[0].Index, logs[len(logs)-1].Index, p, debug.Stack())
 		}
 	}()
-	a.committing.Lock()
-	defer a.committing.Unlock()
+	a.commitMu.Lock()
+	defer a.commitMu.Unlock()
 	var all []fsm.Op
 	last := uint64(0)
 	func() {
@@ -187,13 +191,13 @@ func (a *applier) execute(logs []*raft.Log, batches []raftcmd.Batch, results []a
 	return nil
 }
 
-func (a *applier) tell(index uint64, changes []fsm.Change) {
+func (a *applier) notifyListeners(index uint64, changes []fsm.Change) {
 	for _, f := range *a.listeners.Load() {
 		f(index, changes)
 	}
 }
 
-func (a *applier) onChange(f func(uint64, []fsm.Change)) {
+func (a *applier) addListener(f func(uint64, []fsm.Change)) {
 	for {
 		old := a.listeners.Load()
 		added := append(slices.Clone(*old), f)
@@ -209,23 +213,24 @@ func (a *applier) view(read func(*fsm.Machine)) {
 	read(a.machine)
 }
 
-// payload returns the payload of a call. Damage ends the node, because nobody may be served such data.
-func (a *applier) payload(seq uint64) ([]byte, error) {
-	return a.stored(func() ([]byte, error) { return a.store.Payload(seq) })
+// readPayload returns the payload of a call. Corruption stops the node, so that corrupt data is never served.
+func (a *applier) readPayload(seq uint64) ([]byte, error) {
+	return a.readFromStore(func() ([]byte, error) { return a.store.Payload(seq) })
 }
 
-// part returns a part of a body in the same way.
-func (a *applier) part(seq uint64, number uint32) ([]byte, error) {
-	return a.stored(func() ([]byte, error) { return a.store.Part(seq, number) })
+// readPart is like readPayload for one part of a multi-part body.
+func (a *applier) readPart(seq uint64, number uint32) ([]byte, error) {
+	return a.readFromStore(func() ([]byte, error) { return a.store.Part(seq, number) })
 }
 
-func (a *applier) stored(read func() ([]byte, error)) ([]byte, error) {
+// readFromStore calls read, retries it if a commit may be in progress, and stops the node on corruption.
+func (a *applier) readFromStore(read func() ([]byte, error)) ([]byte, error) {
 	payload, err := read()
 	if errors.Is(err, statestore.ErrNotFound) {
 		// The machine may know a call whose operations are still on their way into the store.
-		a.committing.Lock()
+		a.commitMu.Lock()
 		payload, err = read()
-		a.committing.Unlock()
+		a.commitMu.Unlock()
 	}
 	if errors.Is(err, statestore.ErrDamaged) {
 		a.failed.Store(true)
@@ -237,15 +242,16 @@ func (a *applier) stored(read func() ([]byte, error)) ([]byte, error) {
 // Snapshot returns a reference to the store's file, once the file is flushed.
 func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 	if a.failed.Load() {
-		return nil, errFailed // nobody else may get what this node has
+		return nil, errFailed // a failed node's state must not reach other nodes
 	}
-	return snapshot{a}, nil
+	return fsmSnapshot{a}, nil
 }
 
-type snapshot struct{ a *applier }
+// fsmSnapshot is a snapshot by reference: it copies no data. See snapshotStore.
+type fsmSnapshot struct{ a *applier }
 
-// Persist makes the store's file durable up to the sink's index, because raft cuts the log next.
-func (s snapshot) Persist(sink raft.SnapshotSink) error {
+// Persist makes the store's file durable up to the sink's index, because Raft compacts the log next.
+func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if s.a.failed.Load() {
 		return errors.Join(errFailed, sink.Cancel())
 	}
@@ -255,15 +261,16 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	return nil
 }
 
-// Release has nothing to give back.
-func (snapshot) Release() {}
+// Release implements raft.FSMSnapshot. It does nothing.
+func (fsmSnapshot) Release() {}
 
-// Restore replaces store and machine by the snapshot that the sink received. It reads nothing. If none was received,
-// raft.RecoverCluster restores the node's own snapshot offline, and the state has that already.
+// Restore replaces the store and the machine with the snapshot that the sink has already received; it does
+// not read r. If no snapshot was received, the caller is raft.RecoverCluster restoring the node's own
+// snapshot, which the state already contains.
 func (a *applier) Restore(r io.ReadCloser) error {
 	defer func() { _ = r.Close() }()
-	a.committing.Lock()
-	defer a.committing.Unlock()
+	a.commitMu.Lock()
+	defer a.commitMu.Unlock()
 	if !a.store.Incoming() {
 		return nil
 	}
@@ -273,7 +280,7 @@ func (a *applier) Restore(r io.ReadCloser) error {
 		return err
 	}
 	index := a.store.Durable()
-	restored, err := load(a.store)
+	restored, err := loadMachine(a.store)
 	if err != nil {
 		a.failed.Store(true)
 		err = fmt.Errorf("loading the restored state: %w", err)
@@ -283,23 +290,23 @@ func (a *applier) Restore(r io.ReadCloser) error {
 	a.mu.Lock()
 	a.machine = restored
 	a.mu.Unlock()
-	a.sizes.restored()
-	a.members.Store(0)
-	a.tell(index, nil)
-	a.index.advance(index)
+	a.growth.reset()
+	a.membershipVersion.Store(0)
+	a.notifyListeners(index, nil)
+	a.applied.advance(index)
 	return nil
 }
 
-// waitIndex is the applied index, and those who wait for it.
-type waitIndex struct {
-	mu      sync.Mutex // guards both
+// watchedIndex is an increasing log index that goroutines can wait for.
+type watchedIndex struct {
+	mu      sync.Mutex // guards the fields below
 	value   uint64
 	changed chan struct{} // closed and replaced at each advance
 }
 
-func (w *waitIndex) init() { w.changed = make(chan struct{}) }
+func (w *watchedIndex) init() { w.changed = make(chan struct{}) }
 
-func (w *waitIndex) advance(index uint64) {
+func (w *watchedIndex) advance(index uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if index <= w.value {
@@ -310,13 +317,13 @@ func (w *waitIndex) advance(index uint64) {
 	w.changed = make(chan struct{})
 }
 
-func (w *waitIndex) get() (uint64, <-chan struct{}) {
+func (w *watchedIndex) get() (uint64, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.value, w.changed
 }
 
-func (w *waitIndex) wait(ctx context.Context, index uint64) error {
+func (w *watchedIndex) wait(ctx context.Context, index uint64) error {
 	for {
 		value, changed := w.get()
 		if value >= index {

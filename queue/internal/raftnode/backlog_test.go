@@ -13,15 +13,17 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// backlogEnv is how many calls TestBacklog queues; it does not run without.
+// backlogEnv sets the number of calls that TestBacklog queues. The test is skipped if it is not set.
 const backlogEnv = "QUEUE_TEST_BACKLOG"
 
-func controlBacklog(n *Node, verb string, number uint64) string {
+// handleBacklogCommand runs the control commands "fill", "state" and "payloads"; see runNodeProcess.
+func handleBacklogCommand(n *Node, verb string, number uint64) string {
 	switch verb {
 	case "fill":
-		if err := fill(n, number); err != nil {
+		if err := fillBacklog(n, number); err != nil {
 			return err.Error()
 		}
 		return "ok"
@@ -35,10 +37,10 @@ func controlBacklog(n *Node, verb string, number uint64) string {
 	case "payloads":
 		var calls []fsm.Call
 		n.View(func(m *fsm.Machine) {
-			every := 0
+			seen := 0
 			for c := range m.Unfinished() {
-				every++
-				if every%100 == 0 {
+				seen++
+				if seen%100 == 0 {
 					calls = append(calls, c)
 				}
 			}
@@ -51,11 +53,11 @@ func controlBacklog(n *Node, verb string, number uint64) string {
 		}
 		return fmt.Sprintf("ok %d payloads, %v each", len(calls), time.Since(begin)/time.Duration(max(1, len(calls))))
 	}
-	return "what?"
+	return "unknown command"
 }
 
-// fill queues so many calls more.
-func fill(n *Node, calls uint64) error {
+// fillBacklog queues the given number of additional calls.
+func fillBacklog(n *Node, calls uint64) error {
 	var next atomic.Uint64
 	n.View(func(m *fsm.Machine) {
 		unfinished, _, _ := m.Sizes()
@@ -64,7 +66,7 @@ func fill(n *Node, calls uint64) error {
 	end := next.Load() + calls
 	errs := make(chan error, 8)
 	for range cap(errs) {
-		go func() { errs <- fillSome(n, &next, end) }()
+		go func() { errs <- proposeUntil(n, &next, end) }()
 	}
 	for range cap(errs) {
 		if err := <-errs; err != nil {
@@ -74,7 +76,7 @@ func fill(n *Node, calls uint64) error {
 	return nil
 }
 
-func fillSome(n *Node, next *atomic.Uint64, end uint64) error {
+func proposeUntil(n *Node, next *atomic.Uint64, end uint64) error {
 	random := rand.NewChaCha8([32]byte{byte(rand.Uint32())})
 	for {
 		last := next.Add(200)
@@ -85,7 +87,7 @@ func fillSome(n *Node, next *atomic.Uint64, end uint64) error {
 		for i := range commands {
 			payload := make([]byte, 1024)
 			_, _ = random.Read(payload)
-			commands[i] = raftcmd.Accept{ID: idOf(last - uint64(i)), Function: "asleep", Payload: payload}
+			commands[i] = raftcmd.Accept{ID: callID(last - uint64(i)), Function: "asleep", Payload: payload}
 		}
 		if _, _, err := n.Propose(context.Background(), commands); err != nil {
 			return err
@@ -93,29 +95,29 @@ func fillSome(n *Node, next *atomic.Uint64, end uint64) error {
 	}
 }
 
-// The backlog of the queue issue, point 3, as far as it is the node's: memory and restarts. Without bus, dispatcher and API.
+// TestBacklog measures memory use and restart time with a large backlog, without the bus, dispatcher and API.
 func TestBacklog(t *testing.T) {
 	calls, err := strconv.Atoi(os.Getenv(backlogEnv))
 	if err != nil {
 		t.Skipf("set %s to a number of calls", backlogEnv)
 	}
-	nodes := startProcesses(t, 3, func(c *processConfig) { c.Large = true })
-	leader := leading(t, nodes)
+	nodes := startProcesses(t, 3, func(c *processConfig) { c.DefaultLimits = true })
+	leader := waitForLeaderProcess(t, nodes)
 	for step := range 4 {
 		begin, cpu := time.Now(), cpuTime(t, nodes)
-		if answer, _, err := leader.ask(fmt.Sprintf("fill %d", calls/4), time.Minute*5); err != nil || answer != "ok" {
-			t.Fatal(answer, err)
+		if resp, _, err := leader.request(fmt.Sprintf("fill %d", calls/4), time.Minute*5); err != nil || resp != "ok" {
+			t.Fatal(resp, err)
 		}
 		t.Logf("filled quarter %d: %.0f calls/s, %.1f µs CPU of all three nodes a call", step+1,
 			float64(calls/4)/time.Since(begin).Seconds(), float64((cpuTime(t, nodes)-cpu).Microseconds())/float64(calls/4))
 	}
-	state := settled(t, nodes)
+	state := waitForEqualStates(t, nodes)
 	t.Logf("state: applied, hash, calls: %s", state)
 	for _, n := range nodes {
-		t.Logf("%s: %s", n.config.Name, memory(t, n))
+		t.Logf("%s: %s", n.config.Name, memoryUsage(t, n))
 	}
-	answer, _, err := leader.ask("payloads", time.Minute)
-	t.Log(answer, err)
+	resp, _, err := leader.request("payloads", time.Minute)
+	t.Log(resp, err)
 
 	for _, n := range nodes {
 		if n != leader {
@@ -123,10 +125,10 @@ func TestBacklog(t *testing.T) {
 			n.start()
 			begin := time.Now()
 			eventually(t, "the old state after a kill", func() bool {
-				answer, _, err := n.ask("state", time.Second)
-				return err == nil && answer == state
+				resp, _, err := n.request("state", time.Second)
+				return err == nil && resp == state
 			})
-			t.Logf("%s killed, at the same state again after %v: %s", n.config.Name, time.Since(begin).Round(time.Millisecond), memory(t, n))
+			t.Logf("%s killed, at the same state again after %v: %s", n.config.Name, time.Since(begin).Round(time.Millisecond), memoryUsage(t, n))
 			break
 		}
 	}
@@ -139,7 +141,7 @@ func TestBacklog(t *testing.T) {
 	}
 	eventually(t, "a leader", func() bool {
 		for _, n := range nodes {
-			if answer, _, err := n.ask("leading", time.Second); err == nil && answer == "yes" {
+			if resp, _, err := n.request("leading", time.Second); err == nil && resp == "yes" {
 				return true
 			}
 		}
@@ -147,45 +149,41 @@ func TestBacklog(t *testing.T) {
 	})
 	t.Logf("all three killed, a leader that has caught up after %v", time.Since(begin).Round(time.Millisecond))
 	for _, n := range nodes {
-		t.Logf("%s: %s", n.config.Name, memory(t, n))
+		t.Logf("%s: %s", n.config.Name, memoryUsage(t, n))
 	}
 }
 
-func settled(t *testing.T, nodes []*process) (state string) {
+func waitForEqualStates(t *testing.T, nodes []*nodeProcess) (state string) {
 	t.Helper()
 	eventually(t, "equal states", func() bool {
 		seen := map[string]bool{}
 		for _, n := range nodes {
-			answer, _, err := n.ask("state", time.Second)
+			resp, _, err := n.request("state", time.Second)
 			if err != nil {
 				return false
 			}
-			seen[answer], state = true, answer
+			seen[resp], state = true, resp
 		}
 		return len(seen) == 1
 	})
 	return state
 }
 
-// cpuTime of all nodes; the kernel counts in hundredths of a second.
-func cpuTime(t *testing.T, nodes []*process) (sum time.Duration) {
+// cpuTime returns the total CPU time used by the nodes.
+func cpuTime(t *testing.T, nodes []*nodeProcess) time.Duration {
 	t.Helper()
+	var pids []int
 	for _, n := range nodes {
-		content, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.command.Process.Pid))
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, after, _ := strings.Cut(string(content), ") ") // fields from the third
-		fields := strings.Fields(after)
-		for _, field := range fields[11:13] {
-			ticks, _ := strconv.Atoi(field)
-			sum += time.Duration(ticks) * 10 * time.Millisecond
-		}
+		pids = append(pids, n.command.Process.Pid)
+	}
+	sum, err := testkit.CPUTime(pids...)
+	if err != nil {
+		t.Fatal(err)
 	}
 	return sum
 }
 
-func memory(t *testing.T, p *process) string {
+func memoryUsage(t *testing.T, p *nodeProcess) string {
 	t.Helper()
 	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.command.Process.Pid))
 	if err != nil {

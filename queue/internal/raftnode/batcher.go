@@ -17,26 +17,27 @@ import (
 )
 
 const (
-	// batchesInFlight entries are under way at a time. Meanwhile the next one gathers, without a timer.
+	// batchesInFlight is the number of entries being committed at a time. Meanwhile the next batch
+	// accumulates, so batching needs no timer.
 	batchesInFlight = wire.MaxBatchesInFlight
-	// proposeTimeout is when every proposal has an answer.
+	// proposeTimeout bounds how long Propose may take.
 	proposeTimeout = 5 * time.Second
-	// enqueueTimeout is when raft has taken an entry, or never will.
+	// enqueueTimeout bounds the wait for Raft to accept an entry.
 	enqueueTimeout = 2 * time.Second
-	// maxWaitingBytes and maxWaiting limit the proposals that wait for their turn.
+	// maxWaitingBytes and maxWaiting limit the size and number of queued proposals.
 	maxWaitingBytes = 64 << 20
 	maxWaiting      = 64 << 10
 )
 
-// proposal is one caller's commands on their way into one entry.
+// proposal holds one caller's encoded commands, which go into a single entry.
 type proposal struct {
 	commands [][]byte
 	size     int
-	answer   chan answer // buffered, for one answer
+	result   chan proposalResult // buffered; receives one value
 	state    proposalState
 }
 
-type answer struct {
+type proposalResult struct {
 	results []fsm.Result
 	index   uint64
 	err     error
@@ -45,16 +46,16 @@ type answer struct {
 type proposalState uint8
 
 const (
-	waiting proposalState = iota
-	handed                // on its way into the log; only raft knows what becomes of it
-	abandoned
+	proposalWaiting   proposalState = iota
+	proposalSubmitted               // passed to Raft; can no longer be withdrawn
+	proposalAbandoned
 )
 
-// batcher puts the commands of all callers into entries. Callers wait in Propose. Each of two workers carries one entry
-// at a time.
+// batcher combines the commands of concurrent Propose calls into log entries. Each of its batchesInFlight
+// workers commits one entry at a time.
 type batcher struct {
-	node *Node
-	more notify.Signal // something waits
+	node      *Node
+	workReady notify.Signal // the queue is not empty
 
 	mu       sync.Mutex // guards the fields below, and proposal.state
 	queue    []*proposal
@@ -63,23 +64,22 @@ type batcher struct {
 	inFlight int
 	idle     chan struct{} // not nil while close waits; closed when nothing is in flight
 
-	abandoned chan struct{} // closed when raft has shut down; futures without an answer will never get one
+	raftStopped chan struct{} // closed after Raft has shut down; pending futures will never complete
 }
 
 func newBatcher(n *Node) *batcher {
-	return &batcher{node: n, more: notify.New(), abandoned: make(chan struct{})}
+	return &batcher{node: n, workReady: notify.New(), raftStopped: make(chan struct{})}
 }
 
-// Propose writes the commands into the log, in order. It returns their results and the index of the last entry when a
-// majority has them on disk and this node has applied them. The commands of one call share an entry if they fit into
-// one.
+// Propose appends the commands to the log, in order. It returns their results and the index of the last entry
+// once a majority has them on disk and this node has applied them. The commands share one entry if they fit.
 //
-// With ErrNotLeader, ErrBusy, ErrFull, ErrStopped, ErrNotYet or the context's error, nothing was handed over. With
-// command.ErrTooLarge and the like, the command is impossible. With ErrUnknown, some of it may have happened, or may
-// still happen.
+// With ErrNotLeader, ErrBusy, ErrFull, ErrStopped, ErrNotYet or the context's error, nothing was submitted to
+// Raft. With raftcmd.ErrTooLarge and similar errors, a command cannot be encoded. With ErrUnknown, some of
+// the commands may have been applied, or may still be.
 func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error) {
 	if !n.IsLeader() {
-		return nil, 0, n.notLeader()
+		return nil, 0, n.notLeaderError()
 	}
 	if n.disk.Level() >= disk.Halted {
 		return nil, 0, ErrFull
@@ -87,7 +87,7 @@ func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.R
 	if len(commands) == 0 {
 		return nil, 0, nil
 	}
-	if err := n.understood(commands); err != nil {
+	if err := n.checkKindsSupported(commands); err != nil {
 		return nil, 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
@@ -102,7 +102,7 @@ func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.R
 	results := make([]fsm.Result, 0, len(commands))
 	for first := true; ; first = false {
 		var part [][]byte
-		part, encoded = cut(encoded)
+		part, encoded = splitEntry(encoded)
 		a := n.batcher.propose(ctx, part)
 		if a.err != nil {
 			if !first {
@@ -118,8 +118,8 @@ func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.R
 	}
 }
 
-// cut takes as many commands as fit into one entry, but at least one.
-func cut(encoded [][]byte) (part, rest [][]byte) {
+// splitEntry splits off as many commands as fit into one entry, but at least one.
+func splitEntry(encoded [][]byte) (part, rest [][]byte) {
 	size := 0
 	for i, c := range encoded {
 		size += len(c)
@@ -130,30 +130,30 @@ func cut(encoded [][]byte) (part, rest [][]byte) {
 	return encoded, nil
 }
 
-func (b *batcher) propose(ctx context.Context, commands [][]byte) answer {
-	p := &proposal{commands: commands, answer: make(chan answer, 1)}
+func (b *batcher) propose(ctx context.Context, commands [][]byte) proposalResult {
+	p := &proposal{commands: commands, result: make(chan proposalResult, 1)}
 	for _, c := range commands {
 		p.size += len(c)
 	}
 	if err := b.add(p); err != nil {
-		return answer{err: err}
+		return proposalResult{err: err}
 	}
 	select {
-	case a := <-p.answer:
+	case a := <-p.result:
 		return a
 	case <-ctx.Done():
 	}
 	if b.withdraw(p) {
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return answer{err: ErrBusy}
+			return proposalResult{err: ErrBusy}
 		}
-		return answer{err: ctx.Err()}
+		return proposalResult{err: ctx.Err()}
 	}
 	select {
-	case a := <-p.answer: // the answer came in the same moment
+	case a := <-p.result: // the result arrived at the same moment
 		return a
 	default:
-		return answer{err: ErrUnknown}
+		return proposalResult{err: ErrUnknown}
 	}
 }
 
@@ -168,34 +168,35 @@ func (b *batcher) add(p *proposal) error {
 	}
 	b.queue = append(b.queue, p)
 	b.bytes += p.size
-	b.more.Send()
+	b.workReady.Send()
 	return nil
 }
 
-// withdraw takes back a proposal that no worker has taken yet. It stays in the queue, empty, until its turn.
+// withdraw cancels a proposal that no worker has taken yet, and reports whether it succeeded. The emptied
+// proposal stays in the queue until a worker skips it.
 func (b *batcher) withdraw(p *proposal) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if p.state != waiting {
+	if p.state != proposalWaiting {
 		return false
 	}
-	p.state = abandoned
+	p.state = proposalAbandoned
 	p.commands = nil
 	return true
 }
 
-// take returns the proposals of the next entry, or none if nothing waits.
-func (b *batcher) take() []*proposal {
+// takeBatch removes and returns the proposals for the next entry. It returns nil if none are waiting.
+func (b *batcher) takeBatch() []*proposal {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var batch []*proposal
 	size, commands, taken := 0, 0, 0
 	for _, p := range b.queue {
-		if p.state == waiting {
+		if p.state == proposalWaiting {
 			if len(batch) > 0 && (size+p.size > wire.MaxBatchBytes || commands+len(p.commands) > wire.MaxBatchOps) {
 				break
 			}
-			p.state = handed
+			p.state = proposalSubmitted
 			batch = append(batch, p)
 			size += p.size
 			commands += len(p.commands)
@@ -208,7 +209,7 @@ func (b *batcher) take() []*proposal {
 	if len(b.queue) == 0 {
 		b.queue = nil // frees the array
 	} else {
-		b.more.Send()
+		b.workReady.Send()
 	}
 	if len(batch) > 0 {
 		b.inFlight++
@@ -218,14 +219,14 @@ func (b *batcher) take() []*proposal {
 	return batch
 }
 
-func (b *batcher) landed() {
+func (b *batcher) finishBatch() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.inFlight--
 	b.signalIfIdle()
 }
 
-// signalIfIdle wakes close when nothing waits or is under way any more. The caller holds mu.
+// signalIfIdle wakes close once no proposals are queued or in flight. The caller holds mu.
 func (b *batcher) signalIfIdle() {
 	if b.idle != nil && b.inFlight == 0 && len(b.queue) == 0 {
 		close(b.idle)
@@ -233,40 +234,41 @@ func (b *batcher) signalIfIdle() {
 	}
 }
 
-// work carries entries, one at a time, until the node's life ends.
-func (b *batcher) work() {
+// runWorker commits batches, one at a time, until the node stops.
+func (b *batcher) runWorker() {
 	for {
 		select {
-		case <-b.node.life.Done():
-			b.refuse()
+		case <-b.node.lifetime.Done():
+			b.rejectWaiting()
 			return
-		case <-b.more:
+		case <-b.workReady:
 		}
-		for batch := b.take(); len(batch) > 0; batch = b.take() {
-			b.carry(batch)
-			b.landed()
+		for batch := b.takeBatch(); len(batch) > 0; batch = b.takeBatch() {
+			b.commitBatch(batch)
+			b.finishBatch()
 		}
 	}
 }
 
-// refuse answers everything that waited when the node stopped.
-func (b *batcher) refuse() {
+// rejectWaiting fails all queued proposals with ErrStopped.
+func (b *batcher) rejectWaiting() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.queue {
-		if p.state == waiting {
-			p.state = abandoned
-			p.answer <- answer{err: ErrStopped}
+		if p.state == proposalWaiting {
+			p.state = proposalAbandoned
+			p.result <- proposalResult{err: ErrStopped}
 		}
 	}
 	b.queue, b.bytes = nil, 0
 	b.signalIfIdle()
 }
 
-func (b *batcher) carry(batch []*proposal) {
-	now, leads := b.node.leaderTime()
-	if !leads {
-		b.answerAll(batch, answer{err: b.node.notLeader()})
+// commitBatch submits the proposals to Raft as one entry and gives each proposal its results.
+func (b *batcher) commitBatch(batch []*proposal) {
+	now, isLeader := b.node.leaderTime()
+	if !isLeader {
+		b.completeAll(batch, proposalResult{err: b.node.notLeaderError()})
 		return
 	}
 	var commands [][]byte
@@ -276,42 +278,43 @@ func (b *batcher) carry(batch []*proposal) {
 	entry := raftcmd.Assemble(now.UnixMilli(), commands)
 	future := b.node.raft.Apply(entry, enqueueTimeout)
 	failed := make(chan error, 1)
-	// This stays behind only if raft shuts down with the entry in it, because its future is then never answered.
+	// This goroutine leaks only if Raft shuts down with the entry pending, because the future then never
+	// completes.
 	go func() { failed <- future.Error() }()
 	var err error
 	select {
 	case err = <-failed:
-	case <-b.abandoned:
+	case <-b.raftStopped:
 		err = raft.ErrRaftShutdown
 	}
 	if err != nil {
-		b.answerAll(batch, answer{err: b.node.proposeError(err)})
+		b.completeAll(batch, proposalResult{err: b.node.translateApplyError(err)})
 		return
 	}
 	results, ok := future.Response().([]fsm.Result)
 	if !ok || len(results) != len(commands) {
-		b.answerAll(batch, answer{err: fmt.Errorf("entry %d was committed and not applied here: %w", future.Index(), ErrUnknown)})
+		b.completeAll(batch, proposalResult{err: fmt.Errorf("entry %d was committed and not applied here: %w", future.Index(), ErrUnknown)})
 		return
 	}
 	for _, p := range batch {
-		own := len(p.commands)
-		p.answer <- answer{results: results[:own:own], index: future.Index()}
-		results = results[own:]
+		count := len(p.commands)
+		p.result <- proposalResult{results: results[:count:count], index: future.Index()}
+		results = results[count:]
 	}
 }
 
-func (b *batcher) answerAll(batch []*proposal, a answer) {
+func (b *batcher) completeAll(batch []*proposal, a proposalResult) {
 	for _, p := range batch {
-		p.answer <- a
+		p.result <- a
 	}
 }
 
-// proposeError says what raft's error means for the commands. If they are not known to have been refused, their outcome
-// is unknown.
-func (n *Node) proposeError(err error) error {
+// translateApplyError maps an error from raft.Apply to one of Propose's errors. Unless Raft is known to have
+// rejected the entry, the outcome is unknown.
+func (n *Node) translateApplyError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):
-		return n.notLeader()
+		return n.notLeaderError()
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return ErrNotLeader{}
 	case errors.Is(err, raft.ErrEnqueueTimeout):
@@ -321,7 +324,7 @@ func (n *Node) proposeError(err error) error {
 	}
 }
 
-// close refuses new proposals. It waits until the others have an answer, or ctx ends.
+// close rejects new proposals, and waits until the pending ones have completed or ctx is done.
 func (b *batcher) close(ctx context.Context) {
 	idle := make(chan struct{})
 	b.mu.Lock()
@@ -335,5 +338,5 @@ func (b *batcher) close(ctx context.Context) {
 	}
 }
 
-// abandon answers everything that is still in flight after raft has shut down: the outcome is unknown.
-func (b *batcher) abandon() { close(b.abandoned) }
+// abandonInFlight fails the proposals still in flight with ErrUnknown. Call it after Raft has shut down.
+func (b *batcher) abandonInFlight() { close(b.raftStopped) }

@@ -10,71 +10,71 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-// becomeMember carries out what admission decides, from one state to the next, until this node is a member.
-func (p *peers) becomeMember(life context.Context) {
-	tick := time.NewTicker(askSoon / 2)
+// runAdmission performs the state transitions that package admission decides on, until this node is a member.
+func (p *peers) runAdmission(ctx context.Context) {
+	tick := time.NewTicker(admissionStatusInterval / 2)
 	defer tick.Stop()
 	began := time.Now()
-	var filledSince time.Time
-	told := false
+	var refillStart time.Time
+	warned := false
 	for {
-		var filled admission.Filled
-		if heard := p.node.filter.heard.Load(); heard != nil {
-			if filledSince.IsZero() {
-				filledSince = time.Now()
+		var refill admission.RefillProgress
+		if leaderProgress := p.node.transport.leaderProgress.Load(); leaderProgress != nil {
+			if refillStart.IsZero() {
+				refillStart = time.Now()
 			}
-			filled = p.filled(*heard)
-			filled.For = time.Since(filledSince)
+			refill = p.refillProgress(*leaderProgress)
+			refill.Elapsed = time.Since(refillStart)
 		}
-		var is, next admission.State
+		var state, next admission.State
 		var err error
-		p.decide(func(rules *admission.Node) {
-			is = rules.State
-			next, err = rules.Next(filled)
+		p.withAdmission(func(rules *admission.Node) {
+			state = rules.State
+			next, err = rules.NextState(refill)
 		})
-		if err == nil && next != is {
-			err = p.node.step(is, next)
+		if err == nil && next != state {
+			err = p.node.transition(state, next)
 		}
 		if err != nil {
 			p.node.fail(err)
 			return
 		}
 		if next == admission.Member {
-			p.node.log.Info("this node is a member", "after", time.Since(began).String())
+			p.node.log.Info("node admitted as a member", "after", time.Since(began).String())
 			return
 		}
-		if trusted, waitsFor := p.node.Trusted(); !trusted && !told && time.Since(began) > 5*time.Second {
-			told = true
-			p.node.log.Warn("this node has no vote yet", "standing", is.String(), "why", waitsFor, "answered", p.count(func(o *admission.Peer) bool { return o.Answered }))
+		if trusted, waitsFor := p.node.Trusted(); !trusted && !warned && time.Since(began) > 5*time.Second {
+			warned = true
+			p.node.log.Warn("node cannot vote yet", "standing", state.String(), "why", waitsFor, "answered", p.countVoters(func(o *admission.Peer) bool { return o.Responded }))
 		}
-		if next != is {
+		if next != state {
 			continue
 		}
 		select {
 		case <-tick.C:
-		case <-life.Done():
+		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// step from one state to the next, with what has to be on disk before.
-func (n *Node) step(from, to admission.State) error {
+// transition changes the admission state, after writing to disk whatever the new state requires.
+func (n *Node) transition(from, to admission.State) error {
 	switch from {
 	case admission.Empty:
-		return n.found()
+		return n.bootstrapCluster()
 	case admission.Refilling, admission.New:
-		return n.joined()
+		return n.finishRefill()
 	default:
-		n.peers.become(to)
+		n.peers.setState(to)
 		return nil
 	}
 }
 
-// filled says how much this node has of what the leader has committed.
-func (p *peers) filled(leader admission.Progress) admission.Filled {
-	f := admission.Filled{Leader: leader}
-	r := p.node.where.raft.Load()
+// refillProgress returns how much of the leader's committed log this node has.
+func (p *peers) refillProgress(leader admission.Progress) admission.RefillProgress {
+	f := admission.RefillProgress{Leader: leader}
+	r := p.node.addresses.raft.Load()
 	if r == nil {
 		return f
 	}
@@ -87,7 +87,7 @@ func (p *peers) filled(leader admission.Progress) admission.Filled {
 	case err == nil:
 		f.Term = l.Term
 	case errors.Is(err, raft.ErrLogNotFound):
-		if index, term, err := newestSnapshot(p.node.snapshots); err == nil && index == leader.Commit {
+		if index, term, err := latestSnapshot(p.node.snapshots); err == nil && index == leader.Commit {
 			f.Term = term
 		}
 	}

@@ -7,73 +7,75 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-// While two nodes have no news for each other, the node with the lower name asks each calmEvery, and the other node
-// each calmSeldom. Both hear the other with each question, and edges call a node away after 3 s of silence.
-const calmEvery, calmSeldom = 2 * askEvery, 10 * askEvery
+// While neither node's status changes, the node with the lower name polls the other every idlePollInterval,
+// and is polled back every idleReversePollInterval. Each poll counts as contact for both nodes. Edges report
+// a node as down after 3 s without contact.
+const idlePollInterval, idleReversePollInterval = 2 * statusInterval, 10 * statusInterval
 
-// news is the part of a status on which another node acts.
-type news struct {
-	life, cluster, state string
-	progress             admission.Progress
-	disk                 uint8
+// statusSummary is the part of a status that other nodes act on.
+type statusSummary struct {
+	incarnation, cluster, state string
+	progress                    admission.Progress
+	diskLevel                   uint8
 }
 
-func newsOf(s admission.Status) news {
-	return news{s.Life, s.Cluster, s.State, s.Progress, s.DiskLevel}
+func summarizeStatus(s admission.Status) statusSummary {
+	return statusSummary{s.Incarnation, s.Cluster, s.State, s.Progress, s.DiskLevel}
 }
 
-// calm finds the questions to other nodes that can be left out. The zero calm is ready, and safe for concurrent use.
-type calm struct {
+// statusPollFilter polls a peer less often while neither node's status changes. The zero value is ready to
+// use and safe for concurrent use.
+type statusPollFilter struct {
 	mu   sync.Mutex
-	last map[string]exchanged // by the other node's name; absent: the next question is needed
+	last map[string]statusExchange // by peer name; without an entry, the next poll is required
 }
 
-// exchanged is what two nodes have said in an answered question.
-type exchanged struct {
-	at        time.Time
-	own, said news
+// statusExchange records the statuses from a successful poll.
+type statusExchange struct {
+	at          time.Time
+	own, remote statusSummary
 }
 
-// answered notes a question of this node, and its answer.
-func (c *calm) answered(other string, now time.Time, own, said admission.Status) {
+// recordResponse records a successful poll by this node.
+func (c *statusPollFilter) recordResponse(peer string, now time.Time, own, remote admission.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last == nil {
-		c.last = map[string]exchanged{}
+		c.last = map[string]statusExchange{}
 	}
-	c.last[other] = exchanged{now, newsOf(own), newsOf(said)}
+	c.last[peer] = statusExchange{now, summarizeStatus(own), summarizeStatus(remote)}
 }
 
-// asked notes the question of another node. Only answers count for the rules, so news in a question calls for a
-// question in return.
-func (c *calm) asked(other string, said admission.Status) {
+// recordRequest handles a poll from a peer. Admission relies on responses only, so if the request shows a
+// changed status, this node must poll the peer in return.
+func (c *statusPollFilter) recordRequest(peer string, remote admission.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.last[other].said != newsOf(said) {
-		delete(c.last, other)
+	if c.last[peer].remote != summarizeStatus(remote) {
+		delete(c.last, peer)
 	}
 }
 
-// reset makes the next question to the other node necessary.
-func (c *calm) reset(other string) {
+// reset forces the next poll of the peer.
+func (c *statusPollFilter) reset(peer string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.last, other)
+	delete(c.last, peer)
 }
 
-// needless says whether the node with this name and status can leave out a question now.
-func (c *calm) needless(name, other string, now time.Time, own admission.Status) bool {
+// canSkip reports whether the node with the given name and status can skip polling peer now.
+func (c *statusPollFilter) canSkip(name, peer string, now time.Time, own admission.Status) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	every := calmSeldom
-	if name < other {
-		every = calmEvery
+	interval := idleReversePollInterval
+	if name < peer {
+		interval = idlePollInterval
 	}
-	last, member := c.last[other], admission.Member.String()
-	if last.own == newsOf(own) && own.State == member && last.said.state == member &&
-		now.Sub(last.at) < every-askEvery/2 {
+	last, member := c.last[peer], admission.Member.String()
+	if last.own == summarizeStatus(own) && own.State == member && last.remote.state == member &&
+		now.Sub(last.at) < interval-statusInterval/2 {
 		return true
 	}
-	delete(c.last, other) // until the question is answered
+	delete(c.last, peer) // keep polling until a poll succeeds
 	return false
 }

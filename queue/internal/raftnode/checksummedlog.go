@@ -13,10 +13,10 @@ import (
 	wal "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
-// ErrDamaged means that the log's file returned something else than was written to it.
+// ErrDamaged means that data read from the log differs from what was written.
 var ErrDamaged = errors.New("the raft log is damaged")
 
-// These write to the log's files. Each has at most one write under way.
+// Slots in the disk.Watch, one for each kind of write. At most one write of each kind is in progress.
 const (
 	slotAppend = iota
 	slotTruncate
@@ -24,10 +24,10 @@ const (
 	writeSlots
 )
 
-// sumSize is the size of a checksum, in bytes.
-const sumSize = 4
+// checksumSize is in bytes.
+const checksumSize = 4
 
-// logFile is the log and the stable store on disk.
+// logFile is the on-disk Raft log and stable store.
 type logFile interface {
 	raft.LogStore
 	raft.MonotonicLogStore
@@ -35,26 +35,28 @@ type logFile interface {
 	Get(key []byte) ([]byte, error)
 }
 
-// checksummedLog adds three protections to the log's file (ADR 15). It adds a checksum to everything, and checks it on each
-// read. It watches how long writes take. And it tries writes that must not fail a second time.
+// checksummedLog adds three protections to the on-disk log (ADR 15): it checksums every entry and value and
+// verifies them on each read, it tracks how long writes take, and it retries writes that must not fail.
 //
-// The checksum of an entry is in its Extensions, on disk only: it never leaves this node. The checksum of a value
-// follows the value.
+// An entry's checksum is appended to its Extensions, on disk only, so it never leaves this node. A value's
+// checksum follows the value.
 //
-// On a full disk an append fails, and Raft copes with that. But the library panics if it cannot save a term, and an
-// append behind a cut must not fail either: so these get the space of the ballast. After any other error nobody knows
-// what the disk has, and Raft would go on: so the node has to end, and its next start finds out.
+// Raft copes with an append that fails on a full disk. But it panics if it cannot save its term, and the
+// append after a truncation must not fail either, so these writes may use the space reserved by the ballast
+// file. After any other write error the disk's contents are unknown, yet Raft would carry on. The node must
+// therefore stop, and its next start checks the disk.
 type checksummedLog struct {
 	file  logFile
-	disk  *disk.Disk // nil if no node runs: then there is no ballast to give back
+	disk  *disk.Disk // nil in offline use, where there is no ballast to release
 	watch *disk.Watch
-	// fail hears of wrong checksums and failed writes. The node must stop before it answers with such data.
+	// fail is called on checksum mismatches and failed writes. It must stop the node.
 	fail func(error)
-	// cutting hears that the log is about to lose its front up to an entry, and returns up to which entry it may; nil:
-	// it always may.
-	cutting func(last uint64) (uint64, error)
-	// shortened says that the log has lost its end. Raft's last entry is then wrong until the next append.
-	shortened atomic.Bool
+	// beforeCompact, if not nil, is called before the entries up to last are removed from the front of the
+	// log. It returns the index up to which they may actually be removed.
+	beforeCompact func(last uint64) (uint64, error)
+	// tailTruncated is set when the end of the log has been removed. Raft's cached last entry is then wrong
+	// until the next append succeeds.
+	tailTruncated atomic.Bool
 }
 
 var (
@@ -63,55 +65,56 @@ var (
 	_ raft.StableStore       = (*checksummedLog)(nil)
 )
 
-// offlineLog is the log of a directory that no node uses.
-func offlineLog(file logFile) *checksummedLog {
-	fail := func(error) {} // whoever reads or writes gets the error, too
+// newOfflineLog wraps the log of a directory on which no node is running.
+func newOfflineLog(file logFile) *checksummedLog {
+	fail := func(error) {} // the error is also returned to the caller
 	return &checksummedLog{file: file, watch: disk.NewWatch(writeSlots), fail: fail}
 }
 
-// write runs a write that must not fail for lack of space.
-func (g *checksummedLog) write(slot int, f func() error) error {
-	if g.disk == nil {
+// writeWithBallast runs a write that must not fail for lack of space, releasing ballast if necessary.
+func (c *checksummedLog) writeWithBallast(slot int, f func() error) error {
+	if c.disk == nil {
 		return f()
 	}
-	return g.written(g.watch.Slot(slot).Write(func() error { return g.disk.Write(f) }))
+	return c.checkWriteError(c.watch.Slot(slot).Write(func() error { return c.disk.Write(f) }))
 }
 
-// written ends the node after a write that has failed, unless the disk was full.
-func (g *checksummedLog) written(err error) error {
+// checkWriteError stops the node if a write failed for any reason other than a full disk. It returns err.
+func (c *checksummedLog) checkWriteError(err error) error {
 	if err != nil && (!disk.Full(err) || errors.Is(err, wal.ErrFailed)) {
-		g.fail(fmt.Errorf("writing the raft log: %w", err))
+		c.fail(fmt.Errorf("writing the raft log: %w", err))
 	}
 	return err
 }
 
-func (g *checksummedLog) damage(what string, args ...any) error {
-	err := fmt.Errorf("%s: %w", fmt.Sprintf(what, args...), ErrDamaged)
-	g.fail(err)
+// reportCorruption stops the node with an error that wraps ErrDamaged, and returns that error.
+func (c *checksummedLog) reportCorruption(format string, args ...any) error {
+	err := fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), ErrDamaged)
+	c.fail(err)
 	return err
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
-func (g *checksummedLog) IsMonotonic() bool { return g.file.IsMonotonic() }
+func (c *checksummedLog) IsMonotonic() bool { return c.file.IsMonotonic() }
 
 // FirstIndex implements raft.LogStore.
-func (g *checksummedLog) FirstIndex() (uint64, error) { return g.file.FirstIndex() }
+func (c *checksummedLog) FirstIndex() (uint64, error) { return c.file.FirstIndex() }
 
 // LastIndex implements raft.LogStore.
-func (g *checksummedLog) LastIndex() (uint64, error) { return g.file.LastIndex() }
+func (c *checksummedLog) LastIndex() (uint64, error) { return c.file.LastIndex() }
 
 // GetLog implements raft.LogStore.
-func (g *checksummedLog) GetLog(index uint64, l *raft.Log) error {
-	err := g.file.GetLog(index, l)
+func (c *checksummedLog) GetLog(index uint64, l *raft.Log) error {
+	err := c.file.GetLog(index, l)
 	if errors.Is(err, raft.ErrLogNotFound) {
-		return err // a leader asks for it to find out whether a snapshot is needed; verify looks for gaps
+		return err // normal when a leader checks whether a follower needs a snapshot; verify detects gaps
 	}
 	if err != nil {
-		return g.damage("reading entry %d: %v", index, err)
+		return c.reportCorruption("reading entry %d: %v", index, err)
 	}
-	n := len(l.Extensions) - sumSize
-	if l.Index != index || n < 0 || !g.fits(l, l.Extensions[:n], binary.BigEndian.Uint32(l.Extensions[n:])) {
-		return g.damage("entry %d fails its checksum", index)
+	n := len(l.Extensions) - checksumSize
+	if l.Index != index || n < 0 || !c.checksumMatches(l, l.Extensions[:n], binary.BigEndian.Uint32(l.Extensions[n:])) {
+		return c.reportCorruption("entry %d fails its checksum", index)
 	}
 	l.Extensions = l.Extensions[:n]
 	if n == 0 {
@@ -121,38 +124,38 @@ func (g *checksummedLog) GetLog(index uint64, l *raft.Log) error {
 }
 
 // StoreLog implements raft.LogStore.
-func (g *checksummedLog) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
+func (c *checksummedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs implements raft.LogStore. It does not change the given entries, because others read them at the same time.
-func (g *checksummedLog) StoreLogs(logs []*raft.Log) error {
+func (c *checksummedLog) StoreLogs(logs []*raft.Log) error {
 	summed := make([]*raft.Log, len(logs))
 	copies := make([]raft.Log, len(logs))
 	for i, l := range logs {
 		copies[i] = *l
-		copies[i].Extensions = binary.BigEndian.AppendUint32(l.Extensions[:len(l.Extensions):len(l.Extensions)], g.sum(l))
+		copies[i].Extensions = binary.BigEndian.AppendUint32(l.Extensions[:len(l.Extensions):len(l.Extensions)], c.checksum(l))
 		summed[i] = &copies[i]
 	}
-	store := func() error { return g.file.StoreLogs(summed) }
-	if !g.shortened.Load() {
-		return g.written(g.watch.Slot(slotAppend).Write(store))
+	store := func() error { return c.file.StoreLogs(summed) }
+	if !c.tailTruncated.Load() {
+		return c.checkWriteError(c.watch.Slot(slotAppend).Write(store))
 	}
-	err := g.write(slotAppend, store)
+	err := c.writeWithBallast(slotAppend, store)
 	if err != nil {
-		g.fail(fmt.Errorf("writing the raft log, behind entries that were replaced: %w", err))
+		c.fail(fmt.Errorf("writing the raft log, behind entries that were replaced: %w", err))
 	}
-	g.shortened.Store(err != nil)
+	c.tailTruncated.Store(err != nil)
 	return err
 }
 
 // DeleteRange implements raft.LogStore.
-func (g *checksummedLog) DeleteRange(first, last uint64) error {
-	from, err := g.file.FirstIndex()
+func (c *checksummedLog) DeleteRange(first, last uint64) error {
+	from, err := c.file.FirstIndex()
 	if err != nil {
 		return err
 	}
-	if g.cutting != nil && first <= from {
+	if c.beforeCompact != nil && first <= from {
 		wanted := last
-		if last, err = g.cutting(wanted); err != nil {
+		if last, err = c.beforeCompact(wanted); err != nil {
 			return fmt.Errorf("before cutting the log up to %d: %w", wanted, err)
 		}
 		if last < first {
@@ -160,104 +163,105 @@ func (g *checksummedLog) DeleteRange(first, last uint64) error {
 		}
 	}
 	if from != 0 && first > from {
-		g.shortened.Store(true)
+		c.tailTruncated.Store(true)
 	}
-	return g.write(slotTruncate, func() error { return g.file.DeleteRange(first, last) })
+	return c.writeWithBallast(slotTruncate, func() error { return c.file.DeleteRange(first, last) })
 }
 
-// sum is the checksum for an entry that is to be written. Segments have a checksum over every record, and check it on
-// each read. So it is enough there to know that the record is the right entry.
-func (g *checksummedLog) sum(l *raft.Log) uint32 {
-	if g.IsMonotonic() {
-		return headSum(l, l.Extensions)
+// checksum returns the checksum to store with an entry. Segments already checksum each record, so for them it
+// only has to prove that the record holds the right entry.
+func (c *checksummedLog) checksum(l *raft.Log) uint32 {
+	if c.IsMonotonic() {
+		return metadataChecksum(l, l.Extensions)
 	}
-	return entrySum(l, l.Extensions)
+	return fullChecksum(l, l.Extensions)
 }
 
-// fits says whether an entry that was read is as it was written. Earlier releases used entrySum for all entries.
-func (g *checksummedLog) fits(l *raft.Log, extensions []byte, sum uint32) bool {
-	return g.IsMonotonic() && sum == headSum(l, extensions) || sum == entrySum(l, extensions)
+// checksumMatches reports whether sum is valid for the entry. Earlier releases used fullChecksum in segments
+// too.
+func (c *checksummedLog) checksumMatches(l *raft.Log, extensions []byte, sum uint32) bool {
+	return c.IsMonotonic() && sum == metadataChecksum(l, extensions) || sum == fullChecksum(l, extensions)
 }
 
-// entrySum covers everything in an entry that has a meaning.
-func entrySum(l *raft.Log, extensions []byte) uint32 {
-	return crc32.Update(crc32.Update(headOf(l), castagnoli, l.Data), castagnoli, extensions)
+// fullChecksum covers an entry's header, data and extensions.
+func fullChecksum(l *raft.Log, extensions []byte) uint32 {
+	return crc32.Update(crc32.Update(headerChecksum(l), castagnoli, l.Data), castagnoli, extensions)
 }
 
-// headSum covers the same without the data.
-func headSum(l *raft.Log, extensions []byte) uint32 {
-	return crc32.Update(headOf(l), castagnoli, extensions)
+// metadataChecksum covers an entry's header and extensions, but not its data.
+func metadataChecksum(l *raft.Log, extensions []byte) uint32 {
+	return crc32.Update(headerChecksum(l), castagnoli, extensions)
 }
 
-func headOf(l *raft.Log) uint32 {
-	var head [25]byte
-	binary.BigEndian.PutUint64(head[:], l.Index)
-	binary.BigEndian.PutUint64(head[8:], l.Term)
-	head[16] = byte(l.Type)
-	binary.BigEndian.PutUint64(head[17:], uint64(len(l.Data)))
-	return crc32.Checksum(head[:], castagnoli)
+func headerChecksum(l *raft.Log) uint32 {
+	var header [25]byte
+	binary.BigEndian.PutUint64(header[:], l.Index)
+	binary.BigEndian.PutUint64(header[8:], l.Term)
+	header[16] = byte(l.Type)
+	binary.BigEndian.PutUint64(header[17:], uint64(len(l.Data)))
+	return crc32.Checksum(header[:], castagnoli)
 }
 
 // Set implements raft.StableStore.
-func (g *checksummedLog) Set(key, value []byte) error {
-	stored := binary.BigEndian.AppendUint32(value[:len(value):len(value)], valueSum(key, value))
-	return g.write(slotStable, func() error { return g.file.Set(key, stored) })
+func (c *checksummedLog) Set(key, value []byte) error {
+	stored := binary.BigEndian.AppendUint32(value[:len(value):len(value)], valueChecksum(key, value))
+	return c.writeWithBallast(slotStable, func() error { return c.file.Set(key, stored) })
 }
 
 // Get implements raft.StableStore.
-func (g *checksummedLog) Get(key []byte) ([]byte, error) {
-	stored, err := g.file.Get(key)
+func (c *checksummedLog) Get(key []byte) ([]byte, error) {
+	stored, err := c.file.Get(key)
 	if err != nil {
 		return nil, err // raft compares "not found" with ==
 	}
-	n := len(stored) - sumSize
-	if n < 0 || binary.BigEndian.Uint32(stored[n:]) != valueSum(key, stored[:n]) {
-		return nil, g.damage("value %q fails its checksum", key)
+	n := len(stored) - checksumSize
+	if n < 0 || binary.BigEndian.Uint32(stored[n:]) != valueChecksum(key, stored[:n]) {
+		return nil, c.reportCorruption("value %q fails its checksum", key)
 	}
 	return stored[:n], nil
 }
 
 // SetUint64 implements raft.StableStore.
-func (g *checksummedLog) SetUint64(key []byte, value uint64) error {
-	return g.Set(key, binary.BigEndian.AppendUint64(nil, value))
+func (c *checksummedLog) SetUint64(key []byte, value uint64) error {
+	return c.Set(key, binary.BigEndian.AppendUint64(nil, value))
 }
 
 // GetUint64 implements raft.StableStore.
-func (g *checksummedLog) GetUint64(key []byte) (uint64, error) {
-	value, err := g.Get(key)
+func (c *checksummedLog) GetUint64(key []byte) (uint64, error) {
+	value, err := c.Get(key)
 	if err != nil {
 		return 0, err
 	}
 	if len(value) != 8 {
-		return 0, g.damage("value %q has %d bytes", key, len(value))
+		return 0, c.reportCorruption("value %q has %d bytes", key, len(value))
 	}
 	return binary.BigEndian.Uint64(value), nil
 }
 
-func valueSum(key, value []byte) uint32 {
+func valueChecksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
 
-// verify reads the log behind the newest snapshot, so that a start does not find damage half-way. No entry may be
-// missing there. Older entries are checked when a follower needs them. It returns index and term of the last entry, or
-// of the snapshot if that is newer.
+// verify reads all entries after the latest snapshot, so that corruption or gaps are found before the node
+// starts. Older entries are checked when a follower needs them. It returns the index and term of the last
+// entry, or of the snapshot if that is newer.
 //
-// A log that ends before the snapshot is of a node that ended while it took one from the leader. It is removed, as Raft
-// would have done then, because the entries that come next leave a gap.
-func (g *checksummedLog) verify(snapshots raft.SnapshotStore) (last, term uint64, err error) {
-	snapshot, term, err := newestSnapshot(snapshots)
+// A log that ends before the snapshot was left by a crash while installing a snapshot from the leader. verify
+// removes it, as Raft would have done, because the next entries would leave a gap.
+func (c *checksummedLog) verify(snapshots raft.SnapshotStore) (last, term uint64, err error) {
+	snapshot, term, err := latestSnapshot(snapshots)
 	if err != nil {
 		return 0, 0, err
 	}
-	first, err := g.file.FirstIndex()
+	first, err := c.file.FirstIndex()
 	if err != nil {
 		return 0, 0, fmt.Errorf("finding the first entry: %w", err)
 	}
-	if last, err = g.file.LastIndex(); err != nil {
+	if last, err = c.file.LastIndex(); err != nil {
 		return 0, 0, fmt.Errorf("finding the last entry: %w", err)
 	}
-	if last != 0 && last < snapshot && g.IsMonotonic() {
-		if err := g.DeleteRange(first, last); err != nil {
+	if last != 0 && last < snapshot && c.IsMonotonic() {
+		if err := c.DeleteRange(first, last); err != nil {
 			return 0, 0, fmt.Errorf("removing the log before the newest snapshot: %w", err)
 		}
 	}
@@ -269,7 +273,7 @@ func (g *checksummedLog) verify(snapshots raft.SnapshotStore) (last, term uint64
 	}
 	for index := snapshot + 1; index <= last; index++ {
 		var l raft.Log
-		if err := g.GetLog(index, &l); errors.Is(err, raft.ErrLogNotFound) {
+		if err := c.GetLog(index, &l); errors.Is(err, raft.ErrLogNotFound) {
 			return 0, 0, fmt.Errorf("entry %d of %d to %d is missing: %w", index, snapshot+1, last, ErrDamaged)
 		} else if err != nil {
 			return 0, 0, err
@@ -279,8 +283,8 @@ func (g *checksummedLog) verify(snapshots raft.SnapshotStore) (last, term uint64
 	return last, term, nil
 }
 
-// newestSnapshot returns index and term of the newest snapshot, or 0 if there is none.
-func newestSnapshot(snapshots raft.SnapshotStore) (index, term uint64, err error) {
+// latestSnapshot returns the index and term of the latest snapshot, or zeros if there is none.
+func latestSnapshot(snapshots raft.SnapshotStore) (index, term uint64, err error) {
 	list, err := snapshots.List()
 	if err != nil {
 		return 0, 0, fmt.Errorf("listing the snapshots: %w", err)

@@ -14,7 +14,7 @@ import (
 
 const day = 24 * time.Hour
 
-func readingsOf(offsets ...time.Duration) (readings []clockReading) {
+func voterReadings(offsets ...time.Duration) (readings []clockReading) {
 	for i, offset := range offsets {
 		readings = append(readings, clockReading{name: string(rune('a' + i)), voter: true, offset: offset})
 	}
@@ -30,18 +30,18 @@ func TestFindSkewedClocks(t *testing.T) {
 		state    time.Duration
 		want     skews
 	}{
-		"alone":                    {readingsOf(0), 1, day, nil},
-		"within the tolerance":     {readingsOf(0, time.Second, -3*time.Second), 2, 0, nil},
-		"each agrees with another": {readingsOf(0, 4*time.Second, 8*time.Second), 2, 0, nil},
-		"one ahead":                {readingsOf(0, 0, day), 2, 0, skews{"c": day}},
-		"one behind":               {readingsOf(0, day, day), 2, 0, skews{"a": -day}},
-		"majority beats the state": {readingsOf(0, 0, day), 2, day, skews{"c": day}},
-		"tie: the earlier clock":   {readingsOf(0, day), 2, 0, skews{"b": day}},
-		"tie: not behind state":    {readingsOf(0, -day), 2, 0, skews{"b": -day}},
-		"tie: all behind state":    {readingsOf(0, day), 2, 3 * day, skews{"a": -day}},
-		"no majority: largest":     {readingsOf(0, day, day), 3, 0, skews{"a": -day}},
+		"alone":                    {voterReadings(0), 1, day, nil},
+		"within the tolerance":     {voterReadings(0, time.Second, -3*time.Second), 2, 0, nil},
+		"each agrees with another": {voterReadings(0, 4*time.Second, 8*time.Second), 2, 0, nil},
+		"one ahead":                {voterReadings(0, 0, day), 2, 0, skews{"c": day}},
+		"one behind":               {voterReadings(0, day, day), 2, 0, skews{"a": -day}},
+		"majority beats the state": {voterReadings(0, 0, day), 2, day, skews{"c": day}},
+		"tie: the earlier clock":   {voterReadings(0, day), 2, 0, skews{"b": day}},
+		"tie: not behind state":    {voterReadings(0, -day), 2, 0, skews{"b": -day}},
+		"tie: all behind state":    {voterReadings(0, day), 2, 3 * day, skews{"a": -day}},
+		"no majority: largest":     {voterReadings(0, day, day), 3, 0, skews{"a": -day}},
 		"non-voters do not count": {
-			append(readingsOf(0), clockReading{name: "x", offset: day}, clockReading{name: "y", offset: day}), 1, 0,
+			append(voterReadings(0), clockReading{name: "x", offset: day}, clockReading{name: "y", offset: day}), 1, 0,
 			skews{"x": day, "y": day},
 		},
 	} {
@@ -62,12 +62,12 @@ func TestAllNodesAgreeOnATrustedClock(t *testing.T) {
 			offsets[i] = offset()
 		}
 		state, majority := offset(), len(offsets)/2+1+random.IntN(2)
-		want := findSkewedClocks(readingsOf(offsets...), majority, state)
+		want := findSkewedClocks(voterReadings(offsets...), majority, state)
 		if len(want) == len(offsets) {
 			t.Fatalf("offsets %v: no clock is trusted", offsets)
 		}
 		for _, own := range offsets {
-			seen := readingsOf(offsets...)
+			seen := voterReadings(offsets...)
 			for i := range seen {
 				seen[i].offset -= own
 			}
@@ -79,7 +79,7 @@ func TestAllNodesAgreeOnATrustedClock(t *testing.T) {
 	}
 }
 
-func TestAPeerThatReportsNoTimeAgrees(t *testing.T) {
+func TestPeerWithoutReportedTimeHasZeroOffset(t *testing.T) {
 	t.Parallel()
 	var clocks peerClocks
 	clocks.record("old", 0, time.Now(), time.Second)
@@ -111,10 +111,10 @@ func (c *clockCluster) setClock(i int, offset time.Duration) { c.offsets[i].Stor
 // wantStateClock proposes a call, and checks the offset of the time that the state gives it.
 func (c *clockCluster) wantStateClock(id uint64, want time.Duration) {
 	c.t.Helper()
-	c.mustPropose(accept(id, nil))
+	c.mustPropose(acceptCall(id, nil))
 	var call fsm.Call
-	c.settle()
-	c.nodes[c.leader()].View(func(m *fsm.Machine) { call, _ = m.Call(idOf(id)) })
+	c.waitForEqualStates()
+	c.nodes[c.waitForLeader()].View(func(m *fsm.Machine) { call, _ = m.Call(callID(id)) })
 	if got := time.Until(time.UnixMilli(call.EnqueuedUnixMs)); (got - want).Abs() > time.Minute {
 		c.t.Fatalf("call %d was accepted at an offset of %s, want %s", id, got, want)
 	}
@@ -131,23 +131,23 @@ func (c *clockCluster) forbidFutureState() {
 	}
 }
 
-func TestALeaderWhoseClockJumpsWritesNothingAndHandsOver(t *testing.T) {
+func TestLeaderWithClockJumpWritesNothingAndTransfersLeadership(t *testing.T) {
 	t.Parallel()
 	c := newClockCluster(t, 0, 0, 0)
-	c.votes()
+	c.waitForAdmission()
 	c.forbidFutureState()
 	for i, jump := range []time.Duration{30 * day, -day} {
-		old := c.leader()
+		old := c.waitForLeader()
 		n := c.nodes[old]
-		eventually(t, "samples of all clocks", func() bool { return len(n.judgeClocks().successors) == 2 })
+		eventually(t, "samples of all clocks", func() bool { return len(n.compareClocks().successors) == 2 })
 		c.setClock(old, jump)
 		if err := n.ReadBarrier(t.Context()); err == nil {
 			t.Errorf("a read passed after a jump of %s", jump)
 		}
-		if _, _, err := n.Propose(t.Context(), accept(100, nil)); !isNotHandedOver(err) {
+		if _, _, err := n.Propose(t.Context(), acceptCall(100, nil)); !isNotSubmitted(err) {
 			t.Errorf("a proposal after a jump of %s: %v", jump, err)
 		}
-		eventually(t, "another leader", func() bool { return c.leader() != old })
+		eventually(t, "another leader", func() bool { return c.waitForLeader() != old })
 		c.wantStateClock(uint64(i), 0)
 		for _, other := range c.nodes {
 			eventually(t, "a report of the skew", func() bool {
@@ -155,7 +155,7 @@ func TestALeaderWhoseClockJumpsWritesNothingAndHandsOver(t *testing.T) {
 				return len(skewed) == 1 && (skewed[n.Name()]-jump).Abs() < clockTolerance
 			})
 		}
-		if err := c.nodes[c.leader()].TransferTo(t.Context(), n.Name()); err == nil {
+		if err := c.nodes[c.waitForLeader()].TransferTo(t.Context(), n.Name()); err == nil {
 			t.Error("the leadership was transferred to the skewed node")
 		}
 		c.setClock(old, 0)
@@ -165,22 +165,22 @@ func TestALeaderWhoseClockJumpsWritesNothingAndHandsOver(t *testing.T) {
 	}
 }
 
-func TestASkewedElectionWinnerRunsNoDuty(t *testing.T) {
+func TestSkewedElectionWinnerDoesNotServe(t *testing.T) {
 	t.Parallel()
 	c := newClockCluster(t, 0, 0, 30*day)
 	skewed := c.nodes[2]
 	skewed.OnLeading(func(context.Context) { t.Error("the skewed node served as the leader") })
-	c.votes()
+	c.waitForAdmission()
 	c.forbidFutureState()
 	eventually(t, "an election of the skewed node", func() bool {
-		return c.nodes[c.leader()].handOver(t.Context(), skewed.Name()) == nil
+		return c.nodes[c.waitForLeader()].transferLeadership(t.Context(), skewed.Name()) == nil
 	})
 	c.wantStateClock(1, 0)
 
 	// The two nodes that are left disagree, and the skewed one wins again.
 	c.kill(0)
 	eventually(t, "an election of the skewed node", func() bool {
-		return c.nodes[c.leader()].handOver(t.Context(), skewed.Name()) == nil
+		return c.nodes[c.waitForLeader()].transferLeadership(t.Context(), skewed.Name()) == nil
 	})
 	c.wantStateClock(2, 0)
 }
@@ -201,11 +201,11 @@ func TestTheStateClockFollowsACorrection(t *testing.T) {
 			}
 			c.wantStateClock(uint64(id), offset)
 		}
-		hash := c.settle()
+		hash := c.waitForEqualStates()
 		c.kill(0)
 		c.start(0)
-		c.leader()
-		if again := c.settle(); again != hash {
+		c.waitForLeader()
+		if again := c.waitForEqualStates(); again != hash {
 			t.Errorf("%d nodes: the state's hash is %x after a restart, and was %x", size, again, hash)
 		}
 	}
@@ -215,7 +215,7 @@ func TestLogFullNamesTheDisk(t *testing.T) {
 	t.Parallel()
 	var used atomic.Int64
 	n := newCluster(t, 1, func(config *Config) {
-		config.stat = func(string) (disk.Space, error) {
+		config.statDisk = func(string) (disk.Space, error) {
 			return disk.Space{Used: float64(used.Load()), Free: 1 << 30, Total: 2 << 30}, nil
 		}
 	}).nodes[0]

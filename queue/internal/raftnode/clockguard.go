@@ -34,8 +34,8 @@ type clockLease struct {
 	disturbed bool
 }
 
-// covers reports whether the wall clock, which shows wall now, has kept pace with the monotonic clock.
-func (l clockLease) covers(wall time.Time) bool {
+// isValidAt reports whether the wall clock, which shows wall now, has kept pace with the monotonic clock.
+func (l clockLease) isValidAt(wall time.Time) bool {
 	return clocksAgree(wall.Sub(l.wall), time.Since(l.monotonic))
 }
 
@@ -51,7 +51,7 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 			n.peers.sampleClocks(ctx) // all clocks may have jumped together
 		}
 		lease := clockLease{wall: n.config.Clock().Round(0), monotonic: time.Now(), disturbed: attempt > 0}
-		verdict := n.judgeClocks()
+		verdict := n.compareClocks()
 		lease.lostTieBreak = verdict.quorum && !verdict.majority && time.Since(began) > tieBreakTimeout
 		switch {
 		case !lease.allows(verdict, n.config.Name):
@@ -59,11 +59,11 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 				continue
 			}
 			if !warned {
-				n.log.Warn("this node's clock differs from the other nodes': handing over the leadership",
+				n.log.Warn("local clock disagrees with the other nodes; transferring leadership",
 					"skew", verdict.skewed[n.config.Name].Round(time.Second).String())
 				warned = true
 			}
-			n.handOverToOneOf(ctx, verdict.successors)
+			n.transferToOneOf(ctx, verdict.successors)
 		case n.needsRewind(lease.wall):
 			n.rewindStateClock(ctx, lease.wall)
 		default:
@@ -73,15 +73,17 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 	return clockLease{}, false
 }
 
+// allows reports whether the named node may lead, given the verdict and the outcome of the tie-break.
 func (l clockLease) allows(v clockVerdict, name string) bool {
 	return v.allowsLeader(name) || l.lostTieBreak && !v.majority
 }
 
-// handOverToOneOf picks the successor at random, so that one that cannot take over does not block the others.
-func (n *Node) handOverToOneOf(ctx context.Context, successors []string) {
+// transferToOneOf transfers leadership to a random successor, so that one that cannot take over does not
+// block the others.
+func (n *Node) transferToOneOf(ctx context.Context, successors []string) {
 	to := successors[rand.N(len(successors))] //nolint:gosec // not a secret
-	if err := n.handOver(ctx, to); err != nil {
-		n.log.Debug("leadership not handed over", "to", to, "err", err)
+	if err := n.transferLeadership(ctx, to); err != nil {
+		n.log.Debug("leadership transfer failed", "to", to, "err", err)
 	}
 }
 
@@ -95,9 +97,9 @@ func (n *Node) holdClockLease(ctx context.Context, lease clockLease) {
 		case <-ctx.Done():
 			return
 		}
-		wall, verdict := n.config.Clock(), n.judgeClocks()
+		wall, verdict := n.config.Clock(), n.compareClocks()
 		outvoted := verdict.quorum && !lease.allows(verdict, n.config.Name) // a new member may have no sample yet
-		if !lease.covers(wall) || outvoted || n.needsRewind(wall) {
+		if !lease.isValidAt(wall) || outvoted || n.needsRewind(wall) {
 			return
 		}
 	}
@@ -121,24 +123,24 @@ func (n *Node) rewindStateClock(ctx context.Context, wall time.Time) {
 		NowUnixMs: wall.UnixMilli(), Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: wall.UnixMilli()}},
 	})
 	if err == nil {
-		err = n.await(ctx, func() error { return n.raft.Apply(entry, enqueueTimeout).Error() })
+		err = n.awaitFuture(ctx, func() error { return n.raft.Apply(entry, enqueueTimeout).Error() })
 	}
 	if err != nil {
-		n.log.Debug("the queue's time was not set back", "err", err)
+		n.log.Debug("failed to rewind the queue's clock", "err", err)
 		return
 	}
-	n.log.Warn("the queue's time was ahead of this node's clock and was set back", "by", lead.Round(time.Second).String())
+	n.log.Warn("queue's clock was ahead of the local clock and has been rewound", "by", lead.Round(time.Second).String())
 }
 
 // leaderTime returns the time for a log entry or a read. It returns false if this node does not serve as the leader.
 // If the clock has jumped, it also stops the leader's duties until the clock is trusted again.
 func (n *Node) leaderTime() (time.Time, bool) {
-	t, _ := n.leadership.current()
+	t, _ := n.leadership.currentTerm()
 	if t == nil || t.ctx.Err() != nil {
 		return time.Time{}, false
 	}
 	wall := n.config.Clock()
-	if !t.clock.covers(wall) {
+	if !t.clock.isValidAt(wall) {
 		t.cancel()
 		return time.Time{}, false
 	}
@@ -148,8 +150,8 @@ func (n *Node) leaderTime() (time.Time, bool) {
 // awaitServing waits until a node that was just elected serves as the leader. It fails if the clock was disturbed
 // meanwhile, so that the caller's client prepares its request again.
 func (n *Node) awaitServing(ctx context.Context) error {
-	before, _ := n.leadership.current()
-	t, err := n.leading(ctx)
+	before, _ := n.leadership.currentTerm()
+	t, err := n.awaitLeaderTerm(ctx)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return ErrBusy

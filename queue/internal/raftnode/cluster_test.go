@@ -16,18 +16,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// cluster of nodes in this process, on loopback, each with its own directory.
+// cluster is a set of nodes that run in this process on loopback, each with its own directory.
 type cluster struct {
 	t       testing.TB
 	configs []Config
-	nodes   []*Node // nil: down
+	nodes   []*Node // nil while the node is down
 }
 
 func newCluster(t testing.TB, size int, adjust func(*Config)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, nodes: make([]*Node, size)}
 	var members []Member
-	for i, address := range testkit.FreeAddresses(t, size) { // none of which a node of another test had, and another's leader calls
+	for i, address := range testkit.FreeAddresses(t, size) { // never reused, so no other test's leader dials them
 		members = append(members, Member{Name: fmt.Sprintf("queue-%d", i), RaftAddress: address})
 	}
 	log := testLog(t)
@@ -53,7 +53,7 @@ func newCluster(t testing.TB, size int, adjust func(*Config)) *cluster {
 	return c
 }
 
-// testLog is shown if the test fails, or all of it at once with TEST_LOG.
+// testLog returns a logger whose output is shown if the test fails, or immediately if TEST_LOG is set.
 func testLog(t testing.TB) *slog.Logger {
 	if os.Getenv("TEST_LOG") != "" {
 		return verboseLog()
@@ -75,7 +75,7 @@ func (c *cluster) start(i int) *Node {
 	return n
 }
 
-// kill ends a node without a hand-over, as a crash would; what it has not fsynced stays in the page cache, though.
+// kill stops a node without transferring leadership, like a crash, except that unsynced writes survive.
 func (c *cluster) kill(i int) {
 	n := c.nodes[i]
 	if n == nil {
@@ -83,17 +83,18 @@ func (c *cluster) kill(i int) {
 	}
 	c.nodes[i] = nil
 	n.stopOnce.Do(func() {
-		n.endLife()
+		n.cancelLifetime()
 		n.stopErr = n.raft.Shutdown().Error()
-		n.batcher.abandon()
+		n.batcher.abandonInFlight()
 		n.background.Wait()
-		_ = n.transport.Close()
+		_ = n.network.Close()
 		_ = n.store.Close()
 		_ = n.logStore.Close()
 	})
 }
 
-func (c *cluster) leader() int {
+// waitForLeader waits for a leader that has caught up, and returns its index.
+func (c *cluster) waitForLeader() int {
 	c.t.Helper()
 	found := -1
 	eventually(c.t, "a leader that has caught up", func() bool {
@@ -108,8 +109,8 @@ func (c *cluster) leader() int {
 	return found
 }
 
-// settle waits until all nodes that are up have applied the same, and gives the hash of it.
-func (c *cluster) settle() (hash uint64) {
+// waitForEqualStates waits until all running nodes have the same state, and returns its hash.
+func (c *cluster) waitForEqualStates() (hash uint64) {
 	c.t.Helper()
 	eventually(c.t, "equal states on all nodes", func() bool {
 		var hashes []uint64
@@ -129,32 +130,29 @@ func (c *cluster) settle() (hash uint64) {
 	return hash
 }
 
-// eventually polls: raft's own timers are real.
-func eventually(t testing.TB, what string, holds func() bool) {
+// eventually waits up to 20 s for cond. These tests run in real time, because Raft's timers cannot be faked.
+func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !holds(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("no %s within 20 s", what)
-		}
-	}
+	testkit.Eventually(t, 20*time.Second, what, cond)
 }
 
-func idOf(n uint64) (id raftcmd.ID) {
+func callID(n uint64) (id raftcmd.ID) {
 	binary.BigEndian.PutUint64(id[8:], n)
 	return id
 }
 
-func accept(n uint64, payload []byte) []raftcmd.Command {
-	return []raftcmd.Command{raftcmd.Accept{ID: idOf(n), Function: "f", Payload: payload}}
+// acceptCall returns the command that queues a call with the ID callID(n).
+func acceptCall(n uint64, payload []byte) []raftcmd.Command {
+	return []raftcmd.Command{raftcmd.Accept{ID: callID(n), Function: "f", Payload: payload}}
 }
 
-// mustPropose to the leader, whoever it is; for set-up only.
+// mustPropose proposes to the current leader, retrying until it succeeds. Use it for test setup only.
 func (c *cluster) mustPropose(commands []raftcmd.Command) []fsm.Result {
 	c.t.Helper()
 	var results []fsm.Result
 	eventually(c.t, "accepted proposal", func() bool {
-		r, _, err := c.nodes[c.leader()].Propose(context.Background(), commands)
-		if err != nil && !isNotHandedOver(err) && !errors.Is(err, ErrUnknown) { // unknown: the ids are the same, it may be repeated
+		r, _, err := c.nodes[c.waitForLeader()].Propose(context.Background(), commands)
+		if err != nil && !isNotSubmitted(err) && !errors.Is(err, ErrUnknown) { // retries are idempotent
 			c.t.Fatal(err)
 		}
 		results = r
@@ -163,7 +161,7 @@ func (c *cluster) mustPropose(commands []raftcmd.Command) []fsm.Result {
 	return results
 }
 
-func isNotHandedOver(err error) bool {
+func isNotSubmitted(err error) bool {
 	var notLeader ErrNotLeader
 	return errors.As(err, &notLeader) || errors.Is(err, ErrBusy) || errors.Is(err, ErrStopped)
 }

@@ -9,58 +9,61 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-// confirmations are the last answers of the others to this node's claim to lead. The library's VerifyLeader accepts any
-// answer that arrives after the question, even one to a much older message. A leader that was paused while another one
-// took over finds such answers in its sockets, and would read old data. So the time counts at which a message was sent.
+// confirmations tracks, for each follower, the latest message by which it acknowledged this node as leader.
+//
+// The library's VerifyLeader accepts any response that arrives after the call, even one to a much older
+// request. A leader that was paused while another took over finds such responses in its sockets and would
+// serve stale reads. Confirmations are therefore dated by when the request was sent.
 type confirmations struct {
 	mu      sync.Mutex // guards the fields below
-	by      map[string]confirmation
-	changed chan struct{} // closed with the next answer; nil: nobody waits
+	byNode  map[string]confirmation
+	changed chan struct{} // closed at the next confirmation; nil if there are no waiters
 }
 
-// confirmation says that a node knew of no term above this one when it answered a message sent at that time.
+// confirmation records that a node was still in term when it responded to a request sent at the given time.
 type confirmation struct {
 	term uint64
 	sent time.Time // on this node's monotonic clock
 }
 
-// answered notes that a node answered a message of this term, sent at this time, and which term it was in.
-func (c *confirmations) answered(node string, sent time.Time, term, answer uint64) {
-	if answer != term {
+// record notes a node's response to a request of the given term. It ignores responses from another term.
+func (c *confirmations) record(node string, sent time.Time, term, responseTerm uint64) {
+	if responseTerm != term {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if last := c.by[node]; last.term > term || last.term == term && !sent.After(last.sent) {
+	if last := c.byNode[node]; last.term > term || last.term == term && !sent.After(last.sent) {
 		return
 	}
-	if c.by == nil {
-		c.by = map[string]confirmation{}
+	if c.byNode == nil {
+		c.byNode = map[string]confirmation{}
 	}
-	c.by[node] = confirmation{term, sent}
+	c.byNode[node] = confirmation{term, sent}
 	if c.changed != nil {
 		close(c.changed)
 		c.changed = nil
 	}
 }
 
-// last returns when the newest message of this term was sent that the node has answered; zero: there is none.
-func (c *confirmations) last(node string, term uint64) (sent time.Time) {
+// lastConfirmed returns the send time of the latest request in term that the node acknowledged, or the zero
+// time.
+func (c *confirmations) lastConfirmed(node string, term uint64) (sent time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if last := c.by[node]; last.term == term {
+	if last := c.byNode[node]; last.term == term {
 		return last.sent
 	}
 	return time.Time{}
 }
 
-// since returns how many of the nodes have confirmed the term with an answer to a message sent after this time. The
-// channel closes when that may have changed.
-func (c *confirmations) since(nodes []string, term uint64, after time.Time) (confirmed int, changed <-chan struct{}) {
+// countSince returns how many of the nodes have acknowledged a request in term that was sent after the given
+// time. The channel is closed when the count may have changed.
+func (c *confirmations) countSince(nodes []string, term uint64, after time.Time) (confirmed int, changed <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, node := range nodes {
-		if last := c.by[node]; last.term == term && last.sent.After(after) {
+		if last := c.byNode[node]; last.term == term && last.sent.After(after) {
 			confirmed++
 		}
 	}
@@ -70,15 +73,15 @@ func (c *confirmations) since(nodes []string, term uint64, after time.Time) (con
 	return confirmed, c.changed
 }
 
-// confirmed returns when a majority of the voters knew of no term above this one after this time. VerifyLeader makes
-// this node ask them.
-func (n *Node) confirmed(ctx context.Context, term uint64, after time.Time) error {
-	others, needed := n.peers.voters()
-	if n.where.suffrage(n.config.Name) == admission.Voter {
+// awaitConfirmation waits until a majority of voters has acknowledged term in response to requests sent after
+// the given time. It sends nothing itself; VerifyLeader triggers the heartbeats.
+func (n *Node) awaitConfirmation(ctx context.Context, term uint64, after time.Time) error {
+	others, needed := n.peers.otherVoters()
+	if n.addresses.suffrageOf(n.config.Name) == admission.Voter {
 		needed-- // this node confirms itself
 	}
 	for {
-		count, changed := n.filter.confirmations.since(others, term, after)
+		count, changed := n.transport.confirmations.countSince(others, term, after)
 		if count >= needed {
 			return nil
 		}

@@ -17,12 +17,12 @@ func copyDir(t *testing.T, from string) string {
 	return copyFiles(t, os.DirFS(from))
 }
 
-// copyOpenDir copies the directory of a running node that gets no commands. The copy is of one moment, as kill -9
-// would leave the directory. Such a node still replaces a file now and then, so two readings must agree.
+// copyOpenDir copies the directory of a running but idle node, as kill -9 would leave it. An idle node still
+// replaces a file now and then, so the directory is read until two passes match.
 func copyOpenDir(t *testing.T, from string) string {
 	t.Helper()
 	var last fstest.MapFS
-	eventually(t, "a directory at rest", func() bool {
+	eventually(t, "an unchanged directory", func() bool {
 		before := last
 		last = readDir(t, from)
 		return last != nil && before != nil &&
@@ -63,16 +63,17 @@ func copyFiles(t *testing.T, files fs.FS) string {
 	return to
 }
 
-// replaceDir replaces dir with a copy of by, which no node may have open. With an empty by, dir is only removed.
-func replaceDir(t *testing.T, dir, by string) {
+// replaceDir replaces dir with a copy of source, which no node may have open. If source is empty, it only
+// removes dir.
+func replaceDir(t *testing.T, dir, source string) {
 	t.Helper()
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
-	if by == "" {
+	if source == "" {
 		return
 	}
-	if err := os.CopyFS(dir, os.DirFS(by)); err != nil {
+	if err := os.CopyFS(dir, os.DirFS(source)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -14,22 +14,21 @@ import (
 	wal "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
-// LogKind says where the entries of the Raft log are kept (ADR 13). Term and vote are
-// always in raft.db.
+// LogKind selects where Raft log entries are stored (ADR 13). The term and vote are always in raft.db.
 type LogKind string
 
 const (
 	// LogSegments keeps entries in segment files. An append is one write and one fsync.
 	LogSegments LogKind = "segments"
-	// LogBolt keeps entries in raft.db. An append is two fsyncs, and writes a tree anew.
+	// LogBolt keeps entries in raft.db. An append takes two fsyncs and rewrites B-tree pages.
 	LogBolt LogKind = "bolt"
 )
 
-// These are in a data directory: term, vote and, with LogBolt, the entries; the segments; the store.
+// Names within a data directory.
 const (
-	boltFile    = "raft.db"
-	segmentsDir = "log"
-	stateDir    = "state"
+	boltFile    = "raft.db" // term, vote and, with LogBolt, the entries
+	segmentsDir = "log"     // segment files
+	stateDir    = "state"   // the state store
 )
 
 // UnmarshalText implements encoding.TextUnmarshaler.
@@ -43,21 +42,22 @@ func (k *LogKind) UnmarshalText(text []byte) error {
 	}
 }
 
-// diskLog is the log and the stable store of a node.
+// diskLog is a node's Raft log and stable store, backed by raft.db and, usually, segment files.
 type diskLog struct {
 	raft.LogStore
 	raft.StableStore
-	bolt     *raftboltdb.BoltStore
-	segments *wal.Log // nil with LogBolt
-	// fsyncs is how many one append needs.
-	fsyncs uint64
+	bolt            *raftboltdb.BoltStore
+	segments        *wal.Log // nil with LogBolt
+	fsyncsPerAppend uint64
 }
 
-// IsMonotonic implements raft.MonotonicLogStore. Segments have no gaps, so raft clears them before it would leave one.
+// IsMonotonic implements raft.MonotonicLogStore. Segments cannot have gaps, so Raft must clear them after
+// installing a snapshot.
 func (d *diskLog) IsMonotonic() bool { return d.segments != nil }
 
-// trailing is how many entries the newest size bytes of the log hold. known is false if this log cannot tell.
-func (d *diskLog) trailing(size int64) (entries uint64, known bool) {
+// trailingEntries returns the number of entries in the last size bytes of the log. known is false with
+// LogBolt.
+func (d *diskLog) trailingEntries(size int64) (entries uint64, known bool) {
 	if d.segments == nil {
 		return 0, false
 	}
@@ -74,22 +74,22 @@ func (d *diskLog) Close() error {
 	return err
 }
 
-// openLog opens raft.db and the segments. If raft.db has entries, they move into the segments first. If the file is
-// damaged, the library of raft.db panics, or reads outside of it.
+// openLog opens raft.db and the segments. With LogSegments, any entries in raft.db are migrated to segments
+// first. bbolt may panic or fault on a corrupt file; openLog turns that into an error.
 func openLog(dir string, kind LogKind) (_ *diskLog, err error) {
-	defer loudly(&err)()
+	defer recoverCorruption(&err)()
 	d := &diskLog{}
 	d.bolt, err = raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, boltFile), BoltOptions: statestore.LogOptions()})
 	if err != nil {
 		return nil, fmt.Errorf("opening the raft log (is another process using %s?): %w", dir, err)
 	}
-	d.LogStore, d.StableStore, d.fsyncs = d.bolt, d.bolt, boltFsyncs
+	d.LogStore, d.StableStore, d.fsyncsPerAppend = d.bolt, d.bolt, boltFsyncs
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, d.Close())
 		}
 	}()
-	segments, err := wal.Open(filepath.Join(dir, segmentsDir), newestSegment{d.bolt})
+	segments, err := wal.Open(filepath.Join(dir, segmentsDir), newestSegmentStore{d.bolt})
 	if errors.Is(err, wal.ErrMissing) {
 		return nil, fmt.Errorf("opening the raft log: %w: %w", ErrLostLog, err)
 	}
@@ -107,18 +107,19 @@ func openLog(dir string, kind LogKind) (_ *diskLog, err error) {
 		return d, nil
 	}
 	entries := segmentLog{segments}
-	d.segments, d.LogStore, d.fsyncs = segments, entries, 1
-	if err := move(d.bolt, entries); err != nil {
+	d.segments, d.LogStore, d.fsyncsPerAppend = segments, entries, 1
+	if err := migrateToSegments(d.bolt, entries); err != nil {
 		return nil, fmt.Errorf("moving the raft log into segments: %w", err)
 	}
 	return d, nil
 }
 
-// movedAtOnce is how many entries move between two stores at once.
-const movedAtOnce = 64
+// migrationBatchSize is the number of entries that migrateToSegments appends at a time.
+const migrationBatchSize = 64
 
-// move copies the entries of a raft.db, and then removes them there. After a crash in between it copies them again.
-func move(from *raftboltdb.BoltStore, to segmentLog) error {
+// migrateToSegments copies the entries from raft.db and then deletes them there. After a crash in between, it
+// starts over.
+func migrateToSegments(from *raftboltdb.BoltStore, to segmentLog) error {
 	first, err := from.FirstIndex()
 	if err != nil || first == 0 {
 		return err
@@ -127,12 +128,12 @@ func move(from *raftboltdb.BoltStore, to segmentLog) error {
 	if err != nil {
 		return err
 	}
-	if err := to.log.CutFront(last); err != nil { // from a move that did not finish
+	if err := to.log.CutFront(last); err != nil { // left by an interrupted migration
 		return err
 	}
 	for next := first; next <= last; {
 		var logs []*raft.Log
-		for ; next <= last && len(logs) < movedAtOnce; next++ {
+		for ; next <= last && len(logs) < migrationBatchSize; next++ {
 			l := &raft.Log{}
 			if err := from.GetLog(next, l); err != nil {
 				return fmt.Errorf("reading entry %d: %w", next, err)
@@ -146,13 +147,14 @@ func move(from *raftboltdb.BoltStore, to segmentLog) error {
 	return from.DeleteRange(first, last)
 }
 
-// newestSegment is kept in raft.db, beside term and vote.
-type newestSegment struct{ bolt *raftboltdb.BoltStore }
+// newestSegmentStore keeps the first index of the newest segment in raft.db, so that a lost segment is
+// detected.
+type newestSegmentStore struct{ bolt *raftboltdb.BoltStore }
 
 var keyNewestSegment = []byte("NewestSegment")
 
-// Load implements logfile.Newest.
-func (n newestSegment) Load() (uint64, error) {
+// Load implements wal.NewestSegmentStore.
+func (n newestSegmentStore) Load() (uint64, error) {
 	first, err := n.bolt.GetUint64(keyNewestSegment)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return 0, nil
@@ -160,10 +162,12 @@ func (n newestSegment) Load() (uint64, error) {
 	return first, err
 }
 
-// Store implements logfile.Newest.
-func (n newestSegment) Store(first uint64) error { return n.bolt.SetUint64(keyNewestSegment, first) }
+// Store implements wal.NewestSegmentStore.
+func (n newestSegmentStore) Store(first uint64) error {
+	return n.bolt.SetUint64(keyNewestSegment, first)
+}
 
-// segmentLog makes the segments a raft.LogStore.
+// segmentLog adapts a wal.Log to raft.LogStore.
 type segmentLog struct{ log *wal.Log }
 
 // FirstIndex implements raft.LogStore.
@@ -178,8 +182,9 @@ func (s segmentLog) LastIndex() (uint64, error) {
 	return last, nil
 }
 
-// entryHeader is the term (8 bytes), the time of the append (8), the type (1), and the length of the extensions (4).
-const entryHeader = 21
+// entryHeaderSize is the size of an entry's header: term (8 bytes), append time (8), type (1) and length of
+// the extensions (4).
+const entryHeaderSize = 21
 
 // GetLog implements raft.LogStore.
 func (s segmentLog) GetLog(index uint64, l *raft.Log) error {
@@ -190,14 +195,14 @@ func (s segmentLog) GetLog(index uint64, l *raft.Log) error {
 	if err != nil {
 		return err
 	}
-	if len(raw) < entryHeader || uint64(len(raw)-entryHeader) < uint64(binary.BigEndian.Uint32(raw[17:])) {
+	if len(raw) < entryHeaderSize || uint64(len(raw)-entryHeaderSize) < uint64(binary.BigEndian.Uint32(raw[17:])) {
 		return fmt.Errorf("entry %d has %d bytes: %w", index, len(raw), wal.ErrDamaged)
 	}
 	*l = raft.Log{Index: index, Term: binary.BigEndian.Uint64(raw), Type: raft.LogType(raw[16])}
-	if at := int64(binary.BigEndian.Uint64(raw[8:])); at != 0 {
-		l.AppendedAt = time.Unix(0, at)
+	if appendedAt := int64(binary.BigEndian.Uint64(raw[8:])); appendedAt != 0 {
+		l.AppendedAt = time.Unix(0, appendedAt)
 	}
-	rest := raw[entryHeader:]
+	rest := raw[entryHeaderSize:]
 	if n := binary.BigEndian.Uint32(raw[17:]); n > 0 {
 		l.Extensions, rest = rest[:n:n], rest[n:]
 	}
@@ -216,18 +221,18 @@ func (s segmentLog) StoreLogs(logs []*raft.Log) error {
 		return nil
 	}
 	records := make([][][]byte, len(logs))
-	headers := make([]byte, 0, len(logs)*entryHeader)
+	headers := make([]byte, 0, len(logs)*entryHeaderSize)
 	for i, l := range logs {
 		if l.Index != logs[0].Index+uint64(i) {
-			return fmt.Errorf("appending entry %d behind %d", l.Index, logs[0].Index+uint64(i)-1)
+			return fmt.Errorf("entry %d does not follow entry %d", l.Index, logs[0].Index+uint64(i)-1)
 		}
-		at := int64(0)
+		appendedAt := int64(0)
 		if !l.AppendedAt.IsZero() {
-			at = l.AppendedAt.UnixNano()
+			appendedAt = l.AppendedAt.UnixNano()
 		}
 		from := len(headers)
 		headers = binary.BigEndian.AppendUint64(headers, l.Term)
-		headers = binary.BigEndian.AppendUint64(headers, uint64(at))
+		headers = binary.BigEndian.AppendUint64(headers, uint64(appendedAt))
 		headers = append(headers, byte(l.Type))
 		headers = binary.BigEndian.AppendUint32(headers, uint32(len(l.Extensions)))
 		records[i] = [][]byte{headers[from:], l.Extensions, l.Data}

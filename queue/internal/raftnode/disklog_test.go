@@ -20,7 +20,8 @@ func openTestLog(t *testing.T, dir string, kind LogKind) *diskLog {
 	return d
 }
 
-func entriesOf(t *testing.T, s raft.LogStore) (all []uint64) {
+// checkedIndexes verifies that all entries in s match makeEntries, and returns their indexes.
+func checkedIndexes(t *testing.T, s raft.LogStore) (all []uint64) {
 	t.Helper()
 	first, err := s.FirstIndex()
 	if err != nil {
@@ -40,14 +41,14 @@ func entriesOf(t *testing.T, s raft.LogStore) (all []uint64) {
 	return all
 }
 
-func someEntries(first, last uint64) (logs []*raft.Log) {
+func makeEntries(first, last uint64) (logs []*raft.Log) {
 	for i := first; i <= last; i++ {
 		logs = append(logs, &raft.Log{Index: i, Term: i / 3, Type: raft.LogCommand, Data: []byte(string(rune('a' + i)))})
 	}
 	return logs
 }
 
-func TestAnEntryComesBackAsItWas(t *testing.T) {
+func TestEntryRoundTrip(t *testing.T) {
 	t.Parallel()
 	d := openTestLog(t, t.TempDir(), LogSegments)
 	defer d.Close()
@@ -74,31 +75,31 @@ func TestEntriesAreDeletedAtTheEndsOnly(t *testing.T) {
 	t.Parallel()
 	d := openTestLog(t, t.TempDir(), LogSegments)
 	defer d.Close()
-	if err := d.StoreLogs(someEntries(1, 9)); err != nil {
+	if err := d.StoreLogs(makeEntries(1, 9)); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.DeleteRange(3, 4); err == nil {
-		t.Error("a hole was cut")
+		t.Error("entries in the middle were deleted")
 	}
 	for _, r := range [][2]uint64{{1, 2}, {8, 9}, {20, 30}} {
 		if err := d.DeleteRange(r[0], r[1]); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got := entriesOf(t, d); !slices.Equal(got, []uint64{3, 4, 5, 6, 7}) {
+	if got := checkedIndexes(t, d); !slices.Equal(got, []uint64{3, 4, 5, 6, 7}) {
 		t.Errorf("entries %v", got)
 	}
 }
 
-func TestALogInBoltMovesIntoSegmentsAndNotBack(t *testing.T) {
+func TestBoltLogMigratesToSegmentsButNotBack(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	old := openTestLog(t, dir, LogBolt)
-	if err := errors.Join(old.StoreLogs(someEntries(3, 12)), old.SetUint64([]byte("CurrentTerm"), 4), old.Close()); err != nil {
+	if err := errors.Join(old.StoreLogs(makeEntries(3, 12)), old.SetUint64([]byte("CurrentTerm"), 4), old.Close()); err != nil {
 		t.Fatal(err)
 	}
 	moved := openTestLog(t, dir, LogSegments)
-	if got := entriesOf(t, moved); len(got) != 10 || got[0] != 3 {
+	if got := checkedIndexes(t, moved); len(got) != 10 || got[0] != 3 {
 		t.Errorf("entries %v", got)
 	}
 	if term, err := moved.GetUint64([]byte("CurrentTerm")); err != nil || term != 4 {
@@ -116,12 +117,12 @@ func TestALogInBoltMovesIntoSegmentsAndNotBack(t *testing.T) {
 	}
 }
 
-func TestTheLossOfEitherPartOfTheLogIsNoticed(t *testing.T) {
+func TestMissingBoltFileOrSegmentsAreDetected(t *testing.T) {
 	t.Parallel()
 	for _, part := range []string{"raft.db", "log"} {
 		dir := t.TempDir()
 		d := openTestLog(t, dir, LogSegments)
-		if err := errors.Join(d.StoreLogs(someEntries(1, 3)), d.Close(), os.RemoveAll(filepath.Join(dir, part))); err != nil {
+		if err := errors.Join(d.StoreLogs(makeEntries(1, 3)), d.Close(), os.RemoveAll(filepath.Join(dir, part))); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := openLog(dir, LogSegments); !errors.Is(err, ErrLostLog) {

@@ -7,35 +7,35 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-// A cluster is upgraded node by node: an entry that one member cannot read would end it.
-func TestANewEncodingIsUsedWhenEveryMemberReadsIt(t *testing.T) {
+// Clusters are upgraded one node at a time, and an entry that a member cannot read would stop that member.
+func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	t.Parallel()
 	n := &Node{}
-	n.peers = &peers{node: n, rules: admission.Node{Remembered: map[string]admission.Memory{"c": {Encoding: raftcmd.Version}}}}
+	n.peers = &peers{node: n, admission: admission.Node{FormerPeers: map[string]admission.PeerRecord{"c": {Encoding: raftcmd.Version}}}}
 	want := func(what string, encoding byte) {
 		t.Helper()
 		if got := n.Encoding(); got != encoding {
 			t.Errorf("%s: version %d, want %d", what, got, encoding)
 		}
 	}
-	others := []admission.Seat{{Name: "a"}, {Name: "b"}}
-	say := func(name string, encoding byte) {
-		n.peers.rules.Asked(name, admission.Status{}, admission.Status{State: admission.Member.String(), Life: "1", Encoding: encoding})
+	others := []admission.Server{{Name: "a"}, {Name: "b"}}
+	report := func(name string, encoding byte) {
+		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{State: admission.Member.String(), Incarnation: "1", Encoding: encoding})
 		n.peers.setMembers(others)
 	}
-	want("before the first look", oldestEncoding)
+	want("before the membership is known", oldestEncoding)
 	n.peers.setMembers(nil)
 	want("alone", raftcmd.Version)
 	n.peers.setMembers(others)
-	want("nobody was heard", oldestEncoding)
-	say("a", raftcmd.Version)
-	want("one was", oldestEncoding)
-	say("b", raftcmd.Version)
-	want("all were", raftcmd.Version)
-	say("a", 0)
-	want("one went back to a release before", oldestEncoding)
-	say("a", raftcmd.Version)
-	others = append(others, admission.Seat{Name: "c"})
+	want("no peer has reported", oldestEncoding)
+	report("a", raftcmd.Version)
+	want("one peer has reported", oldestEncoding)
+	report("b", raftcmd.Version)
+	want("all peers have reported", raftcmd.Version)
+	report("a", 0)
+	want("one peer was downgraded", oldestEncoding)
+	report("a", raftcmd.Version)
+	others = append(others, admission.Server{Name: "c"})
 	n.peers.setMembers(others)
-	want("one that was heard in a life before", raftcmd.Version)
+	want("new member known from before the restart", raftcmd.Version)
 }

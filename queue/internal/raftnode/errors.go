@@ -2,21 +2,21 @@ package raftnode
 
 import "errors"
 
-// These are the errors of a proposal. Only ErrUnknown leaves open whether it happened.
+// Errors returned by Propose. All except ErrUnknown guarantee that the proposal was not submitted to Raft.
 var (
-	// ErrUnknown: raft has the proposal, and nobody knows whether it was or will be committed.
+	// ErrUnknown means that the proposal was submitted, but may or may not be committed.
 	ErrUnknown = errors.New("outcome unknown: handed over, not known to be committed")
-	// ErrBusy: the proposal was not handed over, because too much is waiting, or its turn did not come in time.
+	// ErrBusy means that too many proposals are queued, or that the proposal timed out in the queue.
 	ErrBusy = errors.New("not handed over: too much is waiting")
-	// ErrFull: the proposal was not handed over, because the disk has no room for the log to grow.
+	// ErrFull means that the disk is too full for the log to grow.
 	ErrFull = errors.New("not handed over: the disk of this node is full")
-	// ErrStopped: the proposal was not handed over, because the node stops.
+	// ErrStopped means that the node is stopping.
 	ErrStopped = errors.New("not handed over: node is stopping")
 )
 
-// ErrNotLeader means that this node does not lead. Nothing was handed over.
+// ErrNotLeader means that this node is not the leader. Nothing was submitted to Raft.
 type ErrNotLeader struct {
-	Leader string // name of the leader; empty: not known
+	Leader string // name of the leader; empty if unknown
 }
 
 func (e ErrNotLeader) Error() string {

@@ -17,102 +17,102 @@ import (
 	wal "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
-// faultyFile fails each write with this error, as long as there is one.
+// faultyFile fails appends with appendErr and stable store writes with setErr, while these are not nil.
 type faultyFile struct {
 	logFile
-	entries, values *atomic.Pointer[error]
+	appendErr, setErr *atomic.Pointer[error]
 }
 
 func (f faultyFile) StoreLogs(logs []*raft.Log) error {
-	if err := f.entries.Load(); err != nil {
+	if err := f.appendErr.Load(); err != nil {
 		return *err
 	}
 	return f.logFile.StoreLogs(logs)
 }
 
 func (f faultyFile) Set(key, value []byte) error {
-	if err := f.values.Load(); err != nil {
+	if err := f.setErr.Load(); err != nil {
 		return *err
 	}
 	return f.logFile.Set(key, value)
 }
 
-// After a failed fsync nobody knows what the disk has, and Raft would go on: the node ends. On a full disk it refuses,
-// and goes on when there is room.
-func TestAWriteOfTheLogThatFailsEndsTheNodeUnlessTheDiskIsFull(t *testing.T) {
+// After a failed fsync the disk's contents are unknown, so the node must stop. On a full disk it only rejects
+// proposals, and resumes when there is space.
+func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 	t.Parallel()
-	var entries, values atomic.Pointer[error]
+	var appendErr, setErr atomic.Pointer[error]
 	c := newCluster(t, 1, func(config *Config) {
-		config.file = func(f logFile) logFile { return faultyFile{f, &entries, &values} }
+		config.wrapLogFile = func(f logFile) logFile { return faultyFile{f, &appendErr, &setErr} }
 	})
-	n := c.nodes[c.leader()]
+	n := c.nodes[c.waitForLeader()]
 	full := fmt.Errorf("writing: %w", syscall.ENOSPC)
-	entries.Store(&full)
-	if _, _, err := n.Propose(t.Context(), accept(1, nil)); err == nil {
+	appendErr.Store(&full)
+	if _, _, err := n.Propose(t.Context(), acceptCall(1, nil)); err == nil {
 		t.Fatal("accepted on a full disk")
 	}
-	entries.Store(nil)
-	c.leader()
-	c.mustPropose(accept(2, nil))
+	appendErr.Store(nil)
+	c.waitForLeader()
+	c.mustPropose(acceptCall(2, nil))
 	select {
 	case err := <-n.Done():
-		t.Fatalf("a full disk has ended the node: %v", err)
+		t.Fatalf("a full disk stopped the node: %v", err)
 	default:
 	}
 	failed := fmt.Errorf("syncing: %w", syscall.EIO)
-	entries.Store(&failed)
-	_, _, _ = n.Propose(t.Context(), accept(3, nil))
+	appendErr.Store(&failed)
+	_, _, _ = n.Propose(t.Context(), acceptCall(3, nil))
 	select {
 	case err := <-n.Done():
 		if !errors.Is(err, syscall.EIO) {
 			t.Errorf("ended with %v", err)
 		}
 	case <-time.After(10 * time.Second):
-		t.Fatal("the node goes on with a log that has failed")
+		t.Fatal("the node kept running after a failed log write")
 	}
-	entries.Store(nil)
-	// The next starts read the disk, and not what the kernel has kept, until one of them finds the disk in order.
-	distrusted := func(want bool) {
+	appendErr.Store(nil)
+	// Later starts bypass the page cache, until one of them succeeds.
+	wantMarked := func(want bool) {
 		t.Helper()
 		c.kill(0)
-		eventually(t, fmt.Sprintf("directory that is distrusted: %t", want), func() bool {
+		eventually(t, fmt.Sprintf("disk failure marker present: %t", want), func() bool {
 			reread, err := disk.Reread(copyDir(t, c.configs[0].Dir))
 			return reread == want && err == nil
 		})
 	}
-	distrusted(true)
-	values.Store(&failed)
+	wantMarked(true)
+	setErr.Store(&failed)
 	if n, err := Open(c.configs[0]); err == nil {
 		c.nodes[0] = n
 		t.Fatal("started without writing to its log")
 	}
-	distrusted(true)
-	values.Store(nil)
+	wantMarked(true)
+	setErr.Store(nil)
 	c.start(0)
-	distrusted(false)
+	wantMarked(false)
 }
 
-// A log whose own repair has failed is at its end, also when the disk was full.
-func TestAnErrorEndsTheNode(t *testing.T) {
+// A full disk is not fatal, unless the log also failed to undo the partial write.
+func TestWhichWriteErrorsAreFatal(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		err  error
-		ends bool
+		err   error
+		fatal bool
 	}{
 		{nil, false}, {syscall.ENOSPC, false}, {syscall.EDQUOT, false}, {syscall.EIO, true}, {errors.New("a gap"), true},
 		{errors.Join(wal.ErrFailed, syscall.ENOSPC), true},
 	} {
-		var ended error
-		g := &checksummedLog{fail: func(err error) { ended = err }}
-		if got := g.written(c.err); !errors.Is(got, c.err) || (ended != nil) != c.ends {
-			t.Errorf("%v: returned %v, ended the node with %v", c.err, got, ended)
+		var fatalErr error
+		g := &checksummedLog{fail: func(err error) { fatalErr = err }}
+		if got := g.checkWriteError(c.err); !errors.Is(got, c.err) || (fatalErr != nil) != c.fatal {
+			t.Errorf("%v: returned %v, fatal error %v", c.err, got, fatalErr)
 		}
 	}
 }
 
-// Raft has cut the end of the log, and takes its old last entry for the last until the next append. That one gets the
-// ballast.
-func TestAnAppendBehindACutGetsTheBallast(t *testing.T) {
+// After truncating the log's tail, Raft's cached last entry is wrong until the next append. That append must
+// not fail, so it may use the ballast.
+func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	full := fmt.Errorf("writing: %w", syscall.ENOSPC)
@@ -124,37 +124,37 @@ func TestAnAppendBehindACutGetsTheBallast(t *testing.T) {
 	}
 	segments := openTestLog(t, dir, LogSegments)
 	defer segments.Close()
-	var ended error
+	var fatalErr error
 	g := &checksummedLog{
 		file: fullFile{segments, func() bool { return d.Ballast() > 0 }, full},
-		disk: d, watch: disk.NewWatch(writeSlots), fail: func(err error) { ended = err },
+		disk: d, watch: disk.NewWatch(writeSlots), fail: func(err error) { fatalErr = err },
 	}
-	if err := segments.StoreLogs(someEntries(1, 9)); err != nil {
+	if err := segments.StoreLogs(makeEntries(1, 9)); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.StoreLogs(someEntries(10, 10)); !errors.Is(err, syscall.ENOSPC) || d.Ballast() == 0 {
+	if err := g.StoreLogs(makeEntries(10, 10)); !errors.Is(err, syscall.ENOSPC) || d.Ballast() == 0 {
 		t.Fatalf("an ordinary append: %v, a ballast of %d bytes", err, d.Ballast())
 	}
 	if err := g.DeleteRange(5, 9); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.StoreLogs(someEntries(5, 6)); err != nil || d.Ballast() != 0 || ended != nil {
-		t.Fatalf("behind a cut: %v, a ballast of %d bytes, the node ended with %v", err, d.Ballast(), ended)
+	if err := g.StoreLogs(makeEntries(5, 6)); err != nil || d.Ballast() != 0 || fatalErr != nil {
+		t.Fatalf("append after truncation: %v, ballast %d bytes, fatal error %v", err, d.Ballast(), fatalErr)
 	}
-	// Without a ballast, only a restart puts Raft right.
+	// Without ballast the append fails, and only a restart corrects Raft's cached last entry.
 	g.file = fullFile{segments, func() bool { return true }, full}
-	if err := errors.Join(g.StoreLogs(someEntries(7, 7)), ended); !errors.Is(err, syscall.ENOSPC) || ended != nil {
-		t.Fatalf("an ordinary append: %v, the node ended with %v", err, ended)
+	if err := errors.Join(g.StoreLogs(makeEntries(7, 7)), fatalErr); !errors.Is(err, syscall.ENOSPC) || fatalErr != nil {
+		t.Fatalf("ordinary append: %v, fatal error %v", err, fatalErr)
 	}
 	if err := g.DeleteRange(6, 6); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.StoreLogs(someEntries(6, 6)); err == nil || ended == nil {
-		t.Errorf("behind a cut, without a ballast: %v, the node ended with %v", err, ended)
+	if err := g.StoreLogs(makeEntries(6, 6)); err == nil || fatalErr == nil {
+		t.Errorf("append after truncation without ballast: %v, fatal error %v", err, fatalErr)
 	}
 }
 
-// fullFile has no room for entries while full says so.
+// fullFile fails appends with err while full returns true.
 type fullFile struct {
 	logFile
 	full func() bool
@@ -168,54 +168,54 @@ func (f fullFile) StoreLogs(logs []*raft.Log) error {
 	return f.logFile.StoreLogs(logs)
 }
 
-// A node that ended while it took a snapshot from the leader has an old log behind which nothing fits. It goes.
-func TestALogThatEndsBeforeTheSnapshotIsRemoved(t *testing.T) {
+// A node that crashed while installing a snapshot has an old log to which later entries cannot be appended.
+func TestVerifyRemovesLogOlderThanSnapshot(t *testing.T) {
 	t.Parallel()
 	d := openTestLog(t, t.TempDir(), LogSegments)
 	defer d.Close()
-	g := offlineLog(d)
-	if err := g.StoreLogs(someEntries(1, 10)); err != nil {
+	g := newOfflineLog(d)
+	if err := g.StoreLogs(makeEntries(1, 10)); err != nil {
 		t.Fatal(err)
 	}
 	snapshot := func(index uint64) raft.SnapshotStore {
-		return &snapshots{latest: &raft.SnapshotMeta{ID: "s", Index: index, Term: 7}}
+		return &snapshotStore{latest: &raft.SnapshotMeta{ID: "s", Index: index, Term: 7}}
 	}
-	if last, _, err := g.verify(snapshot(10)); err != nil || last != 10 || len(entriesOf(t, d)) != 10 {
+	if last, _, err := g.verify(snapshot(10)); err != nil || last != 10 || len(checkedIndexes(t, d)) != 10 {
 		t.Fatalf("with a snapshot at its end, the log ends at %d (%v)", last, err)
 	}
 	if last, term, err := g.verify(snapshot(100)); err != nil || last != 100 || term != 7 {
 		t.Fatalf("ends at %d in term %d, %v", last, term, err)
 	}
-	if err := g.StoreLogs(someEntries(101, 102)); err != nil {
-		t.Errorf("what the leader sends does not fit: %v", err)
+	if err := g.StoreLogs(makeEntries(101, 102)); err != nil {
+		t.Errorf("appending after the snapshot: %v", err)
 	}
 }
 
-// A disk that fails at several starts, one after the other, leaves a directory that is still the node's own.
-func TestStartsThatFailLeaveTheDirectoryItsOwn(t *testing.T) {
+// Several failed starts in a row must not make the directory look like a foreign or rolled-back one.
+func TestRepeatedFailedStartsKeepDirectoryUsable(t *testing.T) {
 	t.Parallel()
-	for _, first := range []bool{true, false} { // of all starts, or of a node that has run
+	for _, firstStart := range []bool{true, false} { // on a new directory, and on one that has been used
 		dir := t.TempDir()
 		c := &cluster{t: t, nodes: make([]*Node, 1), configs: []Config{{
 			Name: "queue-0", Members: []Member{{Name: "queue-0", RaftAddress: "127.0.0.1:0"}},
 			ListenAddress: "127.0.0.1:0", Dir: dir, Log: testLog(t),
 		}}}
-		if !first {
+		if !firstStart {
 			c.start(0)
 			c.kill(0)
 		}
-		inTheWay := filepath.Join(dir, disk.IdentityFile+".new")
-		if err := os.Mkdir(inTheWay, 0o700); err != nil {
+		obstacle := filepath.Join(dir, disk.IdentityFile+".new")
+		if err := os.Mkdir(obstacle, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		for range 3 {
 			if n, err := Open(c.configs[0]); err == nil {
 				c.nodes[0] = n
 				c.kill(0)
-				t.Fatal("started without writing who it is")
+				t.Fatal("started without writing the identity file")
 			}
 		}
-		if err := os.Remove(inTheWay); err != nil {
+		if err := os.Remove(obstacle); err != nil {
 			t.Fatal(err)
 		}
 		c.start(0)

@@ -15,72 +15,77 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// dialEvery is the pause between two attempts to connect to a member for which there are entries.
-const dialEvery = 100 * time.Millisecond
+// redialInterval is the delay between attempts to connect to a member that has entries waiting.
+const redialInterval = 100 * time.Millisecond
 
-// filter stands between Raft and the transport. The library does not ask whether a node may vote, and goes on sending
-// heartbeats while its disk hangs (ADR 15). The filter refuses both.
-type filter struct {
+// guardedTransport wraps the library's network transport and blocks the messages that this node must not send
+// or receive. The library lets any node vote, even one that has lost its data, and keeps sending heartbeats
+// while its disk is stalled (ADR 15).
+type guardedTransport struct {
 	*raft.NetworkTransport
-	node *Node
-	log  raft.LogStore // for fill
-	in   chan raft.RPC
+	node     *Node
+	log      raft.LogStore // read by extendBatch
+	incoming chan raft.RPC
 
-	mute atomic.Bool
-	pace pacer
-	// confirmations of this node's leadership.
+	// muted is set while a disk write is stalled. The node then neither sends nor accepts Raft messages.
+	muted atomic.Bool
+	pacer pacer
+	// confirmations tracks the followers' acknowledgements of this node's leadership.
 	confirmations confirmations
-	// failures counts the heartbeats and other single append messages that got no answer.
+	// failures counts the heartbeats and other non-pipelined AppendEntries requests that failed.
 	failures atomic.Uint64
-	// heard is what the leader said last about what is committed, for a node that is being filled.
-	heard atomic.Pointer[admission.Progress]
-	// caller is the leader that last sent something to a node that accepts nothing. For a node that is alone in its
-	// cluster, it is also the member of another cluster that asked last.
-	caller atomic.Pointer[Member]
+	// leaderProgress is the leader's latest term and commit index. It is only recorded while this node is
+	// being filled.
+	leaderProgress atomic.Pointer[admission.Progress]
+	// rejectedLeader is the last leader whose messages were rejected because this node is not admitted to its
+	// cluster. On a single-node cluster, it may also be the last member of another cluster that requested
+	// this node's status.
+	rejectedLeader atomic.Pointer[Member]
 }
 
 var (
-	_ raft.Transport   = (*filter)(nil)
-	_ raft.WithPreVote = (*filter)(nil)
+	_ raft.Transport   = (*guardedTransport)(nil)
+	_ raft.WithPreVote = (*guardedTransport)(nil)
 )
 
-func newFilter(n *Node, transport *raft.NetworkTransport) *filter {
-	return &filter{
-		NetworkTransport: transport, node: n, in: make(chan raft.RPC),
-		pace: pacer{every: n.config.ElectionTimeout / beatsPerTimeout, held: notify.New()},
+func newGuardedTransport(n *Node, transport *raft.NetworkTransport) *guardedTransport {
+	return &guardedTransport{
+		NetworkTransport: transport, node: n, incoming: make(chan raft.RPC),
+		pacer: pacer{interval: n.config.ElectionTimeout / beatsPerTimeout, heartbeatHeld: notify.New()},
 	}
 }
 
 // Consumer implements raft.Transport.
-func (g *filter) Consumer() <-chan raft.RPC { return g.in }
+func (g *guardedTransport) Consumer() <-chan raft.RPC { return g.incoming }
 
-// pass passes incoming messages on, until the node's life ends.
-func (g *filter) pass(life context.Context) {
+// forwardIncoming passes permitted RPCs on to Raft until ctx is done. It responds to status requests itself.
+func (g *guardedTransport) forwardIncoming(ctx context.Context) {
 	for {
 		select {
 		case rpc := <-g.NetworkTransport.Consumer():
-			if question, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && question.Term == 0 {
-				rpc.Respond(g.node.peers.answer(question), nil)
+			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 {
+				rpc.Respond(g.node.peers.handleStatusRequest(req), nil)
 				continue
 			}
-			if response, err := g.refuse(rpc.Command); response != nil || err != nil {
+			if response, err := g.rejectIncoming(rpc.Command); response != nil || err != nil {
 				rpc.Respond(response, err)
 				continue
 			}
 			select {
-			case g.in <- rpc:
-			case <-life.Done():
+			case g.incoming <- rpc:
+			case <-ctx.Done():
 				return
 			}
-		case <-life.Done():
+		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// refuse returns the answer to a message that must not reach Raft.
-func (g *filter) refuse(message any) (response any, err error) {
-	m, known := kindOf(message)
+// rejectIncoming returns a response or an error for a message that must not reach Raft, and nil, nil for any
+// other.
+func (g *guardedTransport) rejectIncoming(message any) (response any, err error) {
+	m, known := classifyMessage(message)
 	if !known {
 		return nil, nil
 	}
@@ -88,37 +93,37 @@ func (g *filter) refuse(message any) (response any, err error) {
 	if header, ok := message.(raft.WithRPCHeader); ok {
 		from = string(header.GetRPCHeader().ID)
 	}
-	var is admission.State
-	g.node.peers.decide(func(rules *admission.Node) { is, err = rules.State, rules.Refuses(m, from, g.trouble()) })
-	switch q := message.(type) {
+	var state admission.State
+	g.node.peers.withAdmission(func(rules *admission.Node) { state, err = rules.State, rules.CheckIncoming(m, from, g.diskHealth()) })
+	switch req := message.(type) {
 	case *raft.RequestVoteRequest:
 		if errors.Is(err, admission.ErrNoVote) {
-			return &raft.RequestVoteResponse{RPCHeader: g.header()}, nil
+			return &raft.RequestVoteResponse{RPCHeader: g.rpcHeader()}, nil
 		}
 	case *raft.RequestPreVoteRequest:
 		if errors.Is(err, admission.ErrNoVote) {
-			return &raft.RequestPreVoteResponse{RPCHeader: g.header()}, nil
+			return &raft.RequestPreVoteResponse{RPCHeader: g.rpcHeader()}, nil
 		}
 	case *raft.AppendEntriesRequest:
 		switch {
-		case errors.Is(err, admission.ErrTakesNothing), errors.Is(err, admission.ErrAlone), errors.Is(err, admission.ErrUnknownLeader):
-			g.called(q)
-		case err == nil && q.LeaderCommitIndex > 0 && (is == admission.Refilling || is == admission.New): // a heartbeat does not say it
-			g.heard.Store(&admission.Progress{Term: q.Term, Commit: q.LeaderCommitIndex})
+		case errors.Is(err, admission.ErrNotAccepting), errors.Is(err, admission.ErrAlone), errors.Is(err, admission.ErrUnknownLeader):
+			g.recordRejectedLeader(req)
+		case err == nil && req.LeaderCommitIndex > 0 && (state == admission.Refilling || state == admission.New): // heartbeats carry no commit index
+			g.leaderProgress.Store(&admission.Progress{Term: req.Term, Commit: req.LeaderCommitIndex})
 		}
 	}
 	return nil, err
 }
 
-// kindOf returns the kind of a message. known is false for messages that are never refused.
-func kindOf(message any) (m admission.Message, known bool) {
-	switch q := message.(type) {
+// classifyMessage returns the type of a message. known is false for messages that are never rejected.
+func classifyMessage(message any) (m admission.Message, known bool) {
+	switch req := message.(type) {
 	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
-		return admission.AskVote, true
+		return admission.VoteRequest, true
 	case *raft.TimeoutNowRequest:
-		return admission.Stand, true
+		return admission.TimeoutNow, true
 	case *raft.AppendEntriesRequest:
-		if len(q.Entries) == 0 {
+		if len(req.Entries) == 0 {
 			return admission.Heartbeat, true
 		}
 		return admission.Entries, true
@@ -129,47 +134,49 @@ func kindOf(message any) (m admission.Message, known bool) {
 	}
 }
 
-// trouble is what is wrong with this node's disk.
-func (g *filter) trouble() admission.Own {
-	return admission.Own{Silent: g.mute.Load(), DiskFull: g.node.disk.Level() >= disk.Halted}
+func (g *guardedTransport) diskHealth() admission.DiskHealth {
+	return admission.DiskHealth{Muted: g.muted.Load(), DiskFull: g.node.disk.Level() >= disk.Halted}
 }
 
-// called notes that a leader has called. The leader is then asked in turn.
-func (g *filter) called(m *raft.AppendEntriesRequest) {
+// recordRejectedLeader records the sender of a rejected request, and wakes the goroutine that will query its
+// status.
+func (g *guardedTransport) recordRejectedLeader(m *raft.AppendEntriesRequest) {
 	address, _, _ := decodeAddress(raft.ServerAddress(m.Addr))
-	g.caller.Store(&Member{Name: string(m.ID), RaftAddress: address})
-	g.node.peers.stirred.Send()
+	g.rejectedLeader.Store(&Member{Name: string(m.ID), RaftAddress: address})
+	g.node.peers.recheck.Send()
 }
 
-func (g *filter) header() raft.RPCHeader {
+func (g *guardedTransport) rpcHeader() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.node.config.Name), Addr: []byte(g.LocalAddr())}
 }
 
-// SetHeartbeatHandler implements raft.Transport. Heartbeats that change nothing go past Consumer, so that a follower
-// with a slow disk still answers them. The others must not. The library handles them beside its own loop. If one of
-// them deposes a leader between two steps of that loop, the leader writes its next entry with its successor's term. Two
-// entries with the same index and term are never told apart, and the nodes' states differ for good (ADR 28).
-func (g *filter) SetHeartbeatHandler(handle func(raft.RPC)) {
+// SetHeartbeatHandler implements raft.Transport. Heartbeats that change no state bypass Consumer, so that a
+// follower with a slow disk still responds to them. All others must go through Raft's main loop, because the
+// library runs the handler concurrently with that loop. If a heartbeat deposed a leader between two steps of
+// the loop, the leader would write its next entry with its successor's term. Raft cannot distinguish two
+// entries with the same index and term, so the nodes' states would diverge permanently (ADR 28).
+func (g *guardedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	g.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if response, err := g.refuse(rpc.Command); response != nil || err != nil {
+		if response, err := g.rejectIncoming(rpc.Command); response != nil || err != nil {
 			rpc.Respond(response, err)
 			return
 		}
-		if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && g.routine(q.Term) {
+		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && g.isRoutineHeartbeat(req.Term) {
 			handle(rpc)
 			return
 		}
 		select {
-		case g.in <- rpc:
-		case <-g.node.life.Done():
+		case g.incoming <- rpc:
+		case <-g.node.lifetime.Done():
 			rpc.Respond(nil, raft.ErrRaftShutdown)
 		}
 	})
 }
 
-// routine says that a heartbeat of this term changes neither this node's state nor its term.
-func (g *filter) routine(term uint64) bool {
-	r := g.node.where.raft.Load()
+// isRoutineHeartbeat reports whether a heartbeat of this term changes neither this node's Raft state nor its
+// term.
+func (g *guardedTransport) isRoutineHeartbeat(term uint64) bool {
+	r := g.node.addresses.raft.Load()
 	if r == nil {
 		return false
 	}
@@ -178,92 +185,95 @@ func (g *filter) routine(term uint64) bool {
 }
 
 // RequestVote implements raft.Transport.
-func (g *filter) RequestVote(id raft.ServerID, at raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
-	if err := g.mayStand(id); err != nil {
+func (g *guardedTransport) RequestVote(id raft.ServerID, address raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if err := g.checkCampaign(id); err != nil {
 		return err
 	}
-	return g.NetworkTransport.RequestVote(id, at, q, a)
+	return g.NetworkTransport.RequestVote(id, address, req, resp)
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (g *filter) RequestPreVote(id raft.ServerID, at raft.ServerAddress, q *raft.RequestPreVoteRequest, a *raft.RequestPreVoteResponse) error {
-	if err := g.mayStand(id); err != nil {
+func (g *guardedTransport) RequestPreVote(id raft.ServerID, address raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if err := g.checkCampaign(id); err != nil {
 		return err
 	}
-	return g.NetworkTransport.RequestPreVote(id, at, q, a)
+	return g.NetworkTransport.RequestPreVote(id, address, req, resp)
 }
 
-func (g *filter) mayStand(before raft.ServerID) error {
+// checkCampaign returns an error if this node must not ask the given node for its vote.
+func (g *guardedTransport) checkCampaign(to raft.ServerID) error {
 	switch {
 	case !g.node.peers.state().MayVote():
 		return admission.ErrNoVote
-	case g.node.disk.Level() >= disk.Halted && g.node.peers.anyRoomier():
+	case g.node.disk.Level() >= disk.Halted && g.node.peers.hasVoterWithSpace():
 		return admission.ErrDiskFull
 	}
-	return g.maySend(before)
+	return g.checkOutgoing(to)
 }
 
-func (g *filter) maySend(to raft.ServerID) error {
+func (g *guardedTransport) checkOutgoing(to raft.ServerID) error {
 	g.node.peers.mu.Lock()
 	defer g.node.peers.mu.Unlock()
-	return g.node.peers.rules.RefusesToSend(string(to), admission.Own{Silent: g.mute.Load()})
+	return g.node.peers.admission.CheckOutgoing(string(to), admission.DiskHealth{Muted: g.muted.Load()})
 }
 
-// AppendEntries implements raft.Transport. Entries for a member that cannot be reached wait here. The library would try
-// again, too, but after pauses that double up to 10 s. A node that was down for some seconds would then answer
-// heartbeats at once, and get entries only so much later, when the next node may be down already.
-func (g *filter) AppendEntries(id raft.ServerID, at raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-	if isHeartbeat(q) {
-		g.pace.holdHeartbeat(g.node.life, g.confirmations.last(string(id), q.Term))
+// AppendEntries implements raft.Transport. It keeps redialing an unreachable member for which there are
+// entries. The library would retry too, but with a backoff of up to 10 s. A node that was down for a few
+// seconds would then respond to heartbeats at once but get its entries much later, when the next node may
+// already be down.
+func (g *guardedTransport) AppendEntries(id raft.ServerID, address raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if isHeartbeat(req) {
+		g.pacer.holdHeartbeat(g.node.lifetime, g.confirmations.lastConfirmed(string(id), req.Term))
 	}
-	g.fill(q)
+	g.extendBatch(req)
 	for {
-		if err := g.maySend(id); err != nil {
+		if err := g.checkOutgoing(id); err != nil {
 			return err
 		}
 		sent := time.Now()
-		err := g.NetworkTransport.AppendEntries(id, at, q, a)
+		err := g.NetworkTransport.AppendEntries(id, address, req, resp)
 		if err == nil {
-			g.confirmations.answered(string(id), sent, q.Term, a.Term)
+			g.confirmations.record(string(id), sent, req.Term, resp.Term)
 		} else {
 			g.failures.Add(1)
 		}
 		var op *net.OpError
-		if err == nil || isHeartbeat(q) || !errors.As(err, &op) || op.Op != "dial" || !g.dialAgain(string(id), q.Term) {
+		if err == nil || isHeartbeat(req) || !errors.As(err, &op) || op.Op != "dial" || !g.waitToRedial(string(id), req.Term) {
 			return err
 		}
 	}
 }
 
-// isHeartbeat recognises a heartbeat: in it the library says only who leads.
-func isHeartbeat(q *raft.AppendEntriesRequest) bool {
-	return len(q.Entries) == 0 && q.PrevLogEntry == 0 && q.PrevLogTerm == 0 && q.LeaderCommitIndex == 0
+// isHeartbeat reports whether req is a heartbeat, which carries only the leader's identity and term.
+func isHeartbeat(req *raft.AppendEntriesRequest) bool {
+	return len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.PrevLogTerm == 0 && req.LeaderCommitIndex == 0
 }
 
-// dialAgain waits. It returns whether this node still leads in the term, and the other node is still a member.
-func (g *filter) dialAgain(other string, term uint64) bool {
-	pause := time.NewTimer(dialEvery)
+// waitToRedial waits for redialInterval, then reports whether this node still leads in term and peer is still
+// a member.
+func (g *guardedTransport) waitToRedial(peer string, term uint64) bool {
+	pause := time.NewTimer(redialInterval)
 	defer pause.Stop()
 	select {
 	case <-pause.C:
-	case <-g.node.life.Done():
+	case <-g.node.lifetime.Done():
 		return false
 	}
-	return g.leads(term) && g.node.where.suffrage(other) != admission.NoMember
+	return g.isLeaderIn(term) && g.node.addresses.suffrageOf(peer) != admission.NoMember
 }
 
-// leads says whether this node leads in the term.
-func (g *filter) leads(term uint64) bool {
-	r := g.node.where.raft.Load()
+// isLeaderIn reports whether this node is the leader in the given term.
+func (g *guardedTransport) isLeaderIn(term uint64) bool {
+	r := g.node.addresses.raft.Load()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
 // InstallSnapshot implements raft.Transport.
-func (g *filter) InstallSnapshot(
-	id raft.ServerID, at raft.ServerAddress, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse, data io.Reader,
+func (g *guardedTransport) InstallSnapshot(
+	id raft.ServerID, address raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
-	if err := g.maySend(id); err != nil {
+	if err := g.checkOutgoing(id); err != nil {
 		return err
 	}
-	return g.NetworkTransport.InstallSnapshot(id, at, q, a, data)
+	return g.NetworkTransport.InstallSnapshot(id, address, req, resp, data)
 }

@@ -10,9 +10,10 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// GiveUp gives up the content of a data directory, so that the leader fills the node at its next start. cluster is the
-// installation id that an operator typed. The directory's identity must agree, if it can be read. The node must not run.
-func GiveUp(dir, name, cluster string) error {
+// PrepareRejoin discards the contents of a data directory, so that the leader refills the node at its next
+// start. cluster is the installation ID given by the operator; it must match the directory's identity, if
+// that is readable. The node must not be running.
+func GiveUp /*→PrepareRejoin*/ (dir, name, cluster string) error {
 	if cluster == "" {
 		return errors.New("giving up a data directory: the installation id of the cluster is needed")
 	}
@@ -21,7 +22,7 @@ func GiveUp(dir, name, cluster string) error {
 	}
 	identity, found, err := disk.ReadIdentity(dir)
 	switch {
-	case errors.Is(err, disk.ErrIdentity): // what is given up may be damaged
+	case errors.Is(err, disk.ErrIdentity): // a corrupt identity file is no obstacle
 	case err != nil:
 		return err
 	case found && identity.Node != name:
@@ -29,15 +30,16 @@ func GiveUp(dir, name, cluster string) error {
 	case found && identity.Cluster != "" && identity.Cluster != cluster:
 		return fmt.Errorf("%s is of cluster %s: %w", dir, identity.Cluster, ErrForeignDir)
 	}
-	log := filepath.Join(dir, boltFile)
-	if f, err := os.OpenFile(log, os.O_RDWR, 0); err == nil {
-		locked := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	logPath := filepath.Join(dir, boltFile)
+	if f, err := os.OpenFile(logPath, os.O_RDWR, 0); err == nil {
+		lockErr := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		_ = f.Close() // this also unlocks it
-		if locked != nil {
-			return fmt.Errorf("%s is in use by a running node: stop it first: %w", log, locked)
+		if lockErr != nil {
+			return fmt.Errorf("%s is in use by a running node: stop it first: %w", logPath, lockErr)
 		}
 	}
-	// The identity file goes last. Until then the directory is one that lost its log, and is refused.
+	// The identity file is replaced last. If this is interrupted, the directory is rejected as having lost
+	// its log.
 	for _, name := range []string{boltFile, segmentsDir, snapshotFile, snapshotFile + ".new", "snapshots", stateDir, peersFile} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			return fmt.Errorf("removing what is given up: %w", err)

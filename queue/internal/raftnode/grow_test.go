@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// join starts a node that waits to be added, and gives its place.
-func (c *cluster) join(name string) int {
+// startJoiner starts a node that waits to be added, and returns its index.
+func (c *cluster) startJoiner(name string) int {
 	c.t.Helper()
 	self := Member{Name: name, RaftAddress: testkit.FreeAddresses(c.t, 1)[0]}
 	config := c.configs[0]
@@ -31,26 +31,26 @@ func (c *cluster) join(name string) int {
 	return len(c.nodes) - 1
 }
 
-func (c *cluster) at(i int) Member {
-	m, _ := c.configs[i].member(c.configs[i].Name)
+func (c *cluster) member(i int) Member {
+	m, _ := c.configs[i].findMember(c.configs[i].Name)
 	return m
 }
 
-// change the membership, repeating the step until it is done.
-func (c *cluster) change(what string, step func(leader *Node, version uint64) error) {
+// changeMembership runs step on the current leader until it succeeds.
+func (c *cluster) changeMembership(what string, step func(leader *Node, version uint64) error) {
 	c.t.Helper()
 	eventually(c.t, what, func() bool {
-		leader := c.nodes[c.leader()]
+		leader := c.nodes[c.waitForLeader()]
 		return step(leader, leader.Membership().Version) == nil
 	})
 }
 
-// add nodes as voters, each once it has what the leader has.
-func (c *cluster) add(nodes ...int) {
+// addVoters adds each node as a non-voter, and promotes it once it has caught up.
+func (c *cluster) addVoters(nodes ...int) {
 	c.t.Helper()
 	for _, i := range nodes {
-		c.change("addition", func(leader *Node, version uint64) error {
-			return leader.AddNonvoter(c.t.Context(), c.at(i), version)
+		c.changeMembership("addition", func(leader *Node, version uint64) error {
+			return leader.AddNonvoter(c.t.Context(), c.member(i), version)
 		})
 		eventually(c.t, "all entries on the new node", func() bool {
 			select {
@@ -58,70 +58,72 @@ func (c *cluster) add(nodes ...int) {
 				c.t.Fatalf("%s stops with %v", c.nodes[i].Name(), err)
 			default:
 			}
-			return c.nodes[i].Applied() >= c.nodes[c.leader()].Applied()
+			return c.nodes[i].Applied() >= c.nodes[c.waitForLeader()].Applied()
 		})
-		c.change("promotion", func(leader *Node, version uint64) error {
+		c.changeMembership("promotion", func(leader *Node, version uint64) error {
 			return leader.Promote(c.t.Context(), c.configs[i].Name, version)
 		})
 	}
 }
 
-func TestANodeIsAddedKilledAndComesBackAndTheClusterShrinksAgain(t *testing.T) {
+func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) {
 		config.SnapshotEntries, config.TrailingBytes, config.PayloadLogBytes = 20, 1<<10, 1<<10
 	})
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	for i := range uint64(50) { // more than the log keeps: the first node that is added gets a snapshot
-		c.mustPropose(accept(i+1, make([]byte, 100)))
+		c.mustPropose(acceptCall(i+1, make([]byte, 100)))
 	}
-	one, two := c.join("queue-1"), c.join("queue-2")
-	if is := c.nodes[one].peers.state(); is != admission.Waiting {
-		t.Fatalf("a node that waits is %v", is)
+	one, two := c.startJoiner("queue-1"), c.startJoiner("queue-2")
+	if state := c.nodes[one].peers.state(); state != admission.Waiting {
+		t.Fatalf("a node that waits is %v", state)
 	}
-	c.change("addition", func(leader *Node, version uint64) error { return leader.AddNonvoter(t.Context(), c.at(one), version) })
+	c.changeMembership("addition", func(leader *Node, version uint64) error {
+		return leader.AddNonvoter(t.Context(), c.member(one), version)
+	})
 	eventually(t, "first entry", func() bool { return c.nodes[one].peers.state() != admission.Waiting })
-	c.kill(one) // while it is filled
+	c.kill(one) // during the refill
 	c.configs[one].Join = false
 	c.start(one)
-	c.add(one, two)
+	c.addVoters(one, two)
 	for range 2 { // before and after they have everything
 		if votes, standing := c.nodes[one].Votes(); !votes {
 			t.Errorf("a voter with a new directory has no vote: %s", standing)
 		}
 		c.kill(one)
 		c.start(one)
-		c.mustPropose(accept(100, nil))
-		c.votes()
+		c.mustPropose(acceptCall(100, nil))
+		c.waitForAdmission()
 	}
 	if identity, _, err := disk.ReadIdentity(c.configs[two].Dir); err != nil || identity.Joining || identity.Added || identity.Node != "queue-2" {
 		t.Errorf("identified as %+v, %v", identity, err)
 	}
-	c.kill(c.leader())
-	c.mustPropose(accept(101, nil)) // the nodes that were added are a majority
+	c.kill(c.waitForLeader())
+	c.mustPropose(acceptCall(101, nil)) // the nodes that were added are a majority
 
-	three, four := c.join("queue-3"), c.join("queue-4")
+	three, four := c.startJoiner("queue-3"), c.startJoiner("queue-4")
 	for i := range c.nodes {
 		if c.nodes[i] == nil {
 			c.start(i)
 		}
 	}
-	c.add(three, four)
-	c.votes()
+	c.addVoters(three, four)
+	c.waitForAdmission()
 	for _, name := range []string{"queue-1", "queue-3"} {
-		if lead := c.nodes[c.leader()]; lead.Name() == name {
+		if lead := c.nodes[c.waitForLeader()]; lead.Name() == name {
 			if err := lead.TransferTo(t.Context(), "queue-2"); err != nil {
 				t.Fatal(err)
 			}
 		}
-		c.change("removal", func(leader *Node, version uint64) error { return leader.Remove(t.Context(), name, version) })
+		c.changeMembership("removal", func(leader *Node, version uint64) error { return leader.Remove(t.Context(), name, version) })
 	}
-	eventually(t, "forgetting of the removed", func() bool {
+	eventually(t, "removed nodes to be forgotten", func() bool {
 		for _, i := range []int{0, two, four} {
 			if skews := c.nodes[i].Skews(); len(skews) != 2 {
 				return false
 			}
-			if _, majority := c.nodes[i].peers.voters(); majority != 2 {
+			if _, majority := c.nodes[i].peers.otherVoters(); majority != 2 {
 				return false
 			}
 		}
@@ -129,102 +131,104 @@ func TestANodeIsAddedKilledAndComesBackAndTheClusterShrinksAgain(t *testing.T) {
 	})
 	c.kill(one)
 	c.kill(three)
-	c.kill(c.leader())
-	c.mustPropose(accept(102, nil)) // two of three
+	c.kill(c.waitForLeader())
+	c.mustPropose(acceptCall(102, nil)) // two of three
 }
 
-// Two voters, of which the second is just promoted: the first needs its vote when it comes back.
-func TestAPromotedNodeVotesBeforeItHasBeenHeardForLong(t *testing.T) {
+// In a cluster of two, the first node needs the newly promoted node's vote after a restart.
+func TestPromotedNodeVotesImmediately(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
-	c.mustPropose(accept(1, nil))
-	c.add(c.join("queue-1"))
-	if is := c.nodes[1].peers.state(); is != admission.New {
-		t.Logf("this machine is slow: the node is %v already", is)
+	c.mustPropose(acceptCall(1, nil))
+	c.addVoters(c.startJoiner("queue-1"))
+	if state := c.nodes[1].peers.state(); state != admission.New {
+		t.Logf("this machine is slow: the node is %v already", state)
 	}
-	// Eventually: the leader, alone until then, commits the change before the new voter has read it.
+	// The leader may commit the promotion before the new voter has received it.
 	eventually(t, "vote of a voter with a new directory", func() bool {
 		votes, _ := c.nodes[1].Votes()
 		return votes
 	})
 	c.kill(0)
 	c.start(0)
-	c.mustPropose(accept(2, nil))
-	c.votes()
-	c.settle()
+	c.mustPropose(acceptCall(2, nil))
+	c.waitForAdmission()
+	c.waitForEqualStates()
 }
 
-func TestAnEmptyDirectoryIsToldWhetherToJoinOrToRejoin(t *testing.T) {
+func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
-	c.votes()
+	c.waitForAdmission()
 	first := c.configs
 
-	stranger := c.join("queue-9")
-	c.kill(stranger)
-	c.configs[stranger].Join = false
-	if err := c.refusal(stranger); !errors.Is(err, ErrLostLog) || !strings.Contains(err.Error(), "QUEUE_JOIN") || strings.Contains(err.Error(), "queue rejoin") {
+	nonMember := c.startJoiner("queue-9")
+	c.kill(nonMember)
+	c.configs[nonMember].Join = false
+	if err := c.startExpectingRefusal(nonMember); !errors.Is(err, ErrLostLog) || !strings.Contains(err.Error(), "QUEUE_JOIN") || strings.Contains(err.Error(), "queue rejoin") {
 		t.Errorf("a node the cluster does not know: %v", err)
 	}
 
 	const victim = 1
-	eventually(t, "claims told", func() bool {
+	eventually(t, "peers to record the node's progress", func() bool {
 		n := c.nodes[0]
 		n.peers.mu.Lock()
 		defer n.peers.mu.Unlock()
-		return n.peers.rules.Peers[first[victim].Name].Now.Commit > 0
+		return n.peers.admission.Peers[first[victim].Name].Current.Commit > 0
 	})
 	c.kill(victim)
 	replaceDir(t, first[victim].Dir, "")
 	for _, join := range []bool{true, false} {
 		c.configs[victim].Join = join
-		if err := c.refusal(victim); !errors.Is(err, ErrLostLog) || !strings.Contains(err.Error(), "queue rejoin the-cluster") {
+		if err := c.startExpectingRefusal(victim); !errors.Is(err, ErrLostLog) || !strings.Contains(err.Error(), "queue rejoin the-cluster") {
 			t.Errorf("a voter that lost its directory, QUEUE_JOIN=%v: %v", join, err)
 		}
 	}
 	c.configs[victim].Join, c.configs[victim].Rejoin = true, "the-cluster"
 	c.start(victim)
-	c.votes()
-	c.settle()
+	c.waitForAdmission()
+	c.waitForEqualStates()
 }
 
-// A node that rejoins after the cluster has grown is filled by a leader its own list does not have.
-func TestANodeRejoinsAClusterThatHasGrown(t *testing.T) {
+// A node that rejoins after the cluster has grown is refilled by a leader that its configuration does not
+// list.
+func TestNodeRejoinsGrownCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
-	c.add(c.join("queue-1"), c.join("queue-2"))
-	c.votes()
-	if err := c.nodes[c.leader()].TransferTo(t.Context(), "queue-2"); err != nil && !isNotHandedOver(err) {
+	c.addVoters(c.startJoiner("queue-1"), c.startJoiner("queue-2"))
+	c.waitForAdmission()
+	if err := c.nodes[c.waitForLeader()].TransferTo(t.Context(), "queue-2"); err != nil && !isNotSubmitted(err) {
 		t.Fatal(err)
 	}
-	c.mustPropose(accept(1, nil))
+	c.mustPropose(acceptCall(1, nil))
 	c.kill(0)
 	if err := GiveUp(c.configs[0].Dir, c.configs[0].Name, "the-cluster"); err != nil {
 		t.Fatal(err)
 	}
-	n := c.start(0) // with a list of itself only
-	c.votes()
-	c.settle()
+	n := c.start(0) // its configuration lists only itself
+	c.waitForAdmission()
+	c.waitForEqualStates()
 	n.View(func(m *fsm.Machine) {
-		if _, ok := m.Call(idOf(1)); !ok {
+		if _, ok := m.Call(callID(1)); !ok {
 			t.Error("an acknowledged call is lost")
 		}
 	})
 }
 
-// The first node of a cluster that has grown, with the list of its first start and an empty directory, begins a cluster of its own.
-// It takes nothing of the old one, which would make it a voter without a memory, and stops.
-func TestTheFirstNodeDoesNotBeginAnewBesideTheClusterItBegan(t *testing.T) {
+// If the first node of a grown cluster restarts with an empty directory and its original configuration, it
+// bootstraps a new cluster. It must stop without accepting entries from the old one, where it would be a
+// voter that has forgotten its promises.
+func TestWipedFirstNodeStopsInsteadOfFormingSecondCluster(t *testing.T) {
 	t.Parallel()
-	c, n, stopped := beginsAnew(t, func(*cluster) {})
-	if err := stopped; !errors.Is(err, ErrForeignDir) || !strings.Contains(err.Error(), "queue rejoin the-cluster") {
+	c, n, stopErr := wipeAndRestartFirstNode(t, func(*cluster) {})
+	if err := stopErr; !errors.Is(err, ErrForeignDir) || !strings.Contains(err.Error(), "queue rejoin the-cluster") {
 		t.Errorf("it stops with %v", err)
 	}
 	n.View(func(m *fsm.Machine) {
-		if _, ok := m.Call(idOf(1)); ok {
-			t.Error("it took what the others have")
+		if _, ok := m.Call(callID(1)); ok {
+			t.Error("the node accepted entries from the old cluster")
 		}
 	})
 	for _, other := range c.nodes[1:] {
@@ -236,31 +240,33 @@ func TestTheFirstNodeDoesNotBeginAnewBesideTheClusterItBegan(t *testing.T) {
 	}
 }
 
-// The same, where the others ask first: what asks for a word is enough, for a stranger is sent nothing else.
-func TestANodeAloneHearsOfTheClusterItBeganFromWhoeverAsks(t *testing.T) {
+// As above, but the others already treat the node as foreign and send it only status requests. These must be
+// enough.
+func TestWipedFirstNodeDetectsClusterFromStatusRequest(t *testing.T) {
 	t.Parallel()
-	_, _, stopped := beginsAnew(t, func(c *cluster) {
+	_, _, stopErr := wipeAndRestartFirstNode(t, func(c *cluster) {
 		for _, other := range c.nodes[1:] {
-			other.peers.decide(func(rules *admission.Node) {
-				_, _ = rules.Answered(c.configs[0].Name, admission.Status{Cluster: "the-cluster"}, admission.Status{Cluster: "another"})
+			other.peers.withAdmission(func(rules *admission.Node) {
+				_, _ = rules.HandleStatusResponse(c.configs[0].Name, admission.Status{Cluster: "the-cluster"}, admission.Status{Cluster: "another"})
 			})
 		}
 	})
-	if !errors.Is(stopped, ErrForeignDir) {
-		t.Errorf("it stops with %v", stopped)
+	if !errors.Is(stopErr, ErrForeignDir) {
+		t.Errorf("it stops with %v", stopErr)
 	}
 }
 
-// beginsAnew is a cluster whose first node has lost its directory, and begins another beside the two that were added; before that,
-// prepare harms what is left. stopped is what the node ends with, nil after 30 s.
-func beginsAnew(t *testing.T, prepare func(*cluster)) (c *cluster, n *Node, stopped error) {
+// wipeAndRestartFirstNode grows a cluster from one node to three, calls prepare, and restarts the first node
+// on an empty directory, so that it bootstraps a second cluster. stopErr is the node's fatal error, or nil
+// after 30 s.
+func wipeAndRestartFirstNode(t *testing.T, prepare func(*cluster)) (c *cluster, n *Node, stopErr error) {
 	t.Helper()
 	c = newCluster(t, 1, nil)
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
-	c.add(c.join("queue-1"), c.join("queue-2"))
-	c.votes()
+	c.addVoters(c.startJoiner("queue-1"), c.startJoiner("queue-2"))
+	c.waitForAdmission()
 	c.kill(0)
-	c.mustPropose(accept(1, nil))
+	c.mustPropose(acceptCall(1, nil))
 	prepare(c)
 	replaceDir(t, c.configs[0].Dir, "")
 	n, err := Open(c.configs[0])
@@ -273,33 +279,33 @@ func beginsAnew(t *testing.T, prepare func(*cluster)) (c *cluster, n *Node, stop
 		t.Fatal(err)
 	}
 	select {
-	case stopped = <-n.Done():
+	case stopErr = <-n.Done():
 	case <-time.After(30 * time.Second):
 	}
-	return c, n, stopped
+	return c, n, stopErr
 }
 
-// What a removed node remembers of others, however wrong, is asked for by nobody.
-func TestARemovedNodesMemoryBlocksNobody(t *testing.T) {
+// A removed node's records of its peers must have no effect, however wrong they are.
+func TestRemovedNodeRecordsAreIgnored(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	c.votes()
-	leader := c.leader()
+	c.waitForAdmission()
+	leader := c.waitForLeader()
 	removed, other := (leader+1)%3, (leader+2)%3
-	c.change("removal", func(leader *Node, version uint64) error {
+	c.changeMembership("removal", func(leader *Node, version uint64) error {
 		return leader.Remove(t.Context(), c.configs[removed].Name, version)
 	})
-	memory := c.nodes[removed].peers
-	eventually(t, "removal on the members", func() bool { // the removed one may never hear of it: its leader sends it nothing more
+	removedPeers := c.nodes[removed].peers
+	eventually(t, "removal on the members", func() bool { // the removed node may never learn of it
 		return len(c.nodes[leader].Members()) == 2 && len(c.nodes[other].Members()) == 2
 	})
-	memory.mu.Lock()
-	memory.rules.Peers[c.configs[other].Name].Before = admission.Progress{Term: math.MaxUint64, Commit: math.MaxUint64}
-	memory.mu.Unlock()
+	removedPeers.mu.Lock()
+	removedPeers.admission.Peers[c.configs[other].Name].Earlier = admission.Progress{Term: math.MaxUint64, Commit: math.MaxUint64}
+	removedPeers.mu.Unlock()
 	c.kill(other)
 	n := c.start(other)
 	eventually(t, "its vote", func() bool { return n.peers.state() == admission.Member })
-	c.mustPropose(accept(1, nil))
+	c.mustPropose(acceptCall(1, nil))
 	select {
 	case err := <-n.Done():
 		t.Errorf("a removed node has stopped a member: %v", err)
@@ -307,12 +313,12 @@ func TestARemovedNodesMemoryBlocksNobody(t *testing.T) {
 	}
 }
 
-// One node of another cluster among three is the one that is wrong.
-func TestANodeOfAnotherClusterStopsItselfAndNobodyElse(t *testing.T) {
+// If one of three nodes has a different cluster ID, only that node stops.
+func TestForeignNodeStopsOnlyItself(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
-	c.votes()
+	c.waitForAdmission()
 	const victim = 2
 	c.kill(victim)
 	c.configs[victim].Dir = filepath.Join(t.TempDir(), "other")
@@ -320,13 +326,13 @@ func TestANodeOfAnotherClusterStopsItselfAndNobodyElse(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := c.start(victim)
-	eventually(t, "notice by the others", func() bool {
-		return c.nodes[0].filter.maySend(raft.ServerID(n.Name())) != nil && c.nodes[1].filter.maySend(raft.ServerID(n.Name())) != nil
+	eventually(t, "the others to detect the foreign node", func() bool {
+		return c.nodes[0].transport.checkOutgoing(raft.ServerID(n.Name())) != nil && c.nodes[1].transport.checkOutgoing(raft.ServerID(n.Name())) != nil
 	})
 	if err := <-n.Done(); !errors.Is(err, ErrForeignDir) {
 		t.Errorf("it stops with %v", err)
 	}
-	c.mustPropose(accept(1, nil))
+	c.mustPropose(acceptCall(1, nil))
 	for _, healthy := range c.nodes[:2] {
 		select {
 		case err := <-healthy.Done():
@@ -339,17 +345,18 @@ func TestANodeOfAnotherClusterStopsItselfAndNobodyElse(t *testing.T) {
 	}
 }
 
-// restore the state of a node into new directories of all.
-func (c *cluster) restore() {
+// restoreFromBackup backs up the leader, restores it into new directories, and points all configurations at
+// them.
+func (c *cluster) restoreFromBackup() {
 	c.t.Helper()
-	copied, err := c.nodes[c.leader()].Backup(c.t.Context())
+	backup, err := c.nodes[c.waitForLeader()].Backup(c.t.Context())
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	defer func() { _ = copied.Close() }()
+	defer func() { _ = backup.Close() }()
 	file, err := os.Create(filepath.Join(c.t.TempDir(), "backup"))
 	if err == nil {
-		_, err = file.ReadFrom(copied)
+		_, err = file.ReadFrom(backup)
 	}
 	if err != nil {
 		c.t.Fatal(err)
@@ -360,37 +367,37 @@ func (c *cluster) restore() {
 		if _, err := file.Seek(0, 0); err != nil {
 			c.t.Fatal(err)
 		}
-		if err := Restore(c.configs[i].Dir, c.configs[i].Name, c.configs[i].Members, copied.Index, copied.Term, file, c.configs[i].Log); err != nil {
+		if err := Restore(c.configs[i].Dir, c.configs[i].Name, c.configs[i].Members, backup.Index, backup.Term, file, c.configs[i].Log); err != nil {
 			c.t.Fatal(err)
 		}
 	}
 }
 
-func TestRestoredDirectoriesAreNewOnesAndStartAsACluster(t *testing.T) {
+func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
-	c.mustPropose(accept(1, []byte("payload")))
-	c.votes()
+	c.mustPropose(acceptCall(1, []byte("payload")))
+	c.waitForAdmission()
 	before := [3]Config(c.configs)
-	c.restore()
+	c.restoreFromBackup()
 	for i := range uint64(20) {
-		c.mustPropose(accept(i+10, nil))
+		c.mustPropose(acceptCall(i+10, nil))
 	}
-	c.settle()
-	eventually(t, "claims told to both: one that has not heard of them confirms an older copy", func() bool {
-		told := 0
+	c.waitForEqualStates()
+	eventually(t, "both peers to record the node's progress, so that neither confirms an older copy", func() bool {
+		upToDate := 0
 		for _, n := range c.nodes[1:] {
 			n.peers.mu.Lock()
-			if n.peers.rules.Peers["queue-0"].Now.Commit >= c.nodes[0].Commit() {
-				told++
+			if n.peers.admission.Peers["queue-0"].Current.Commit >= c.nodes[0].Commit() {
+				upToDate++
 			}
 			n.peers.mu.Unlock()
 		}
-		return told == 2
+		return upToDate == 2
 	})
 	for i := range c.nodes {
-		c.nodes[i].peers.save() // as every few seconds
+		c.nodes[i].peers.save() // normally done every few seconds
 		c.kill(i)
 	}
 	ids := map[string]bool{}
@@ -408,39 +415,39 @@ func TestRestoredDirectoriesAreNewOnesAndStartAsACluster(t *testing.T) {
 	if len(ids) != 6 {
 		t.Errorf("%d ids of six directories", len(ids))
 	}
-	for range 2 { // and once more, as any directory
+	for range 2 { // a restored directory also survives a restart
 		for i := range c.configs {
 			c.start(i)
 		}
-		c.votes()
-		c.mustPropose(accept(2, nil))
-		c.settle()
+		c.waitForAdmission()
+		c.mustPropose(acceptCall(2, nil))
+		c.waitForEqualStates()
 		for i := range c.nodes {
 			c.kill(i)
 		}
 	}
-	for i := range c.configs { // a restored one beside those it was made of is what it is: an older copy
+	for i := range c.configs { // next to the original nodes, a restored node counts as an older copy
 		if i > 0 {
 			c.configs[i].Dir = before[i].Dir
 			c.start(i)
 		}
 	}
-	if err := c.refusal(0); !errors.Is(err, ErrOlderCopy) {
+	if err := c.startExpectingRefusal(0); !errors.Is(err, ErrOlderCopy) {
 		t.Errorf("a restored node beside old ones: %v", err)
 	}
 }
 
-func TestADamagedDirectoryIsInspectedAndNotRecovered(t *testing.T) {
+func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.LogKind = LogBolt })
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	payload := []byte("a payload that is easy to find")
-	c.mustPropose(accept(1, nil))
-	c.mustPropose(accept(2, payload))
+	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCall(2, payload))
 	c.kill(0)
 	dir := c.configs[0].Dir
 	if r, err := Inspect(dir, t.TempDir(), testLog(t)); err != nil || len(r.Problems) != 0 || r.State.Installation() != "the-cluster" {
-		t.Fatalf("whole: %+v, %v", r, err)
+		t.Fatalf("intact directory: %+v, %v", r, err)
 	}
 	path := filepath.Join(dir, boltFile)
 	raw, err := os.ReadFile(path)
@@ -461,19 +468,19 @@ func TestADamagedDirectoryIsInspectedAndNotRecovered(t *testing.T) {
 	if err := os.WriteFile(path, raw, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(filepath.Join(dir, disk.IdentityFile)); err != nil { // the last survivor's; an operator vouches for it
+	if err := os.Remove(filepath.Join(dir, disk.IdentityFile)); err != nil { // Recover works without it
 		t.Fatal(err)
 	}
 	if r, err := Inspect(dir, t.TempDir(), testLog(t)); err != nil || len(r.Problems) != 1 || r.Name != "" {
 		t.Fatalf("without an identity: %+v, %v", r, err)
 	}
-	if _, err := Recover(dir, c.at(0), testLog(t)); err != nil {
+	if _, err := Recover(dir, c.member(0), testLog(t)); err != nil {
 		t.Fatal(err)
 	}
 	n := c.start(0)
 	eventually(t, "a leader alone", n.Leading)
 	n.View(func(m *fsm.Machine) {
-		if _, ok := m.Call(idOf(2)); !ok {
+		if _, ok := m.Call(callID(2)); !ok {
 			t.Error("a call is lost")
 		}
 	})

@@ -12,136 +12,139 @@ import (
 )
 
 const (
-	// diskEvery is how often the disk is looked at.
-	diskEvery = time.Second
-	// electionsWithin is the time in which elections are counted. From tooManyElections on the log has a warning.
-	electionsWithin, tooManyElections = time.Minute, 5
+	diskCheckInterval = time.Second
+	// A warning is logged if tooManyElections or more take place within electionWindow.
+	electionWindow, tooManyElections = time.Minute, 5
 )
 
-// watchWrites makes a leader whose disk hangs go silent, as if it were cut off: its main loop is stuck in the write, so that it
-// cannot hand over, while its heartbeats go on without it. The others elect; when the write comes back it follows.
+// watchWrites mutes the node while a disk write is stalled, as if it were partitioned. A leader's main loop
+// is stuck in the write and cannot transfer leadership, while its heartbeats would keep it in office. Once it
+// is muted, the others elect a new leader, and this node rejoins as a follower when the write returns.
 func (n *Node) watchWrites() {
-	muteAtLeast := 2 * n.config.ElectionTimeout // the others have elected by then, or there is nobody to
-	var since time.Time
-	n.watch.Follow(n.life, n.config.WriteTimeout, func(longest time.Duration) (alarmed bool) {
-		switch hanging := longest > n.config.WriteTimeout; {
-		case hanging && since.IsZero():
-			since = time.Now()
-			n.log.Error("a write to the data directory hangs", "for", longest.String(), "dir", n.config.Dir, "leading", n.IsLeader())
-			if n.voters() > 1 { // else there is nobody who could lead instead
-				n.filter.mute.Store(true)
-				n.leadership.leave()
+	minMuteDuration := 2 * n.config.ElectionTimeout // long enough for the others to elect a leader, if they can
+	var stalledSince time.Time
+	n.writeWatch.Follow(n.lifetime, n.config.WriteTimeout, func(longest time.Duration) (alarmed bool) {
+		switch stalled := longest > n.config.WriteTimeout; {
+		case stalled && stalledSince.IsZero():
+			stalledSince = time.Now()
+			n.log.Error("write to the data directory is stalled", "for", longest.String(), "dir", n.config.Dir, "leading", n.IsLeader())
+			if n.voterCount() > 1 { // otherwise no other node could take over
+				n.transport.muted.Store(true)
+				n.leadership.stopLeading()
 			}
-		case !hanging && !since.IsZero() && longest == 0 && time.Since(since) > muteAtLeast && (!n.filter.mute.Load() || n.raft.State() != raft.Leader):
-			n.log.Warn("writes to the data directory come back again", "after", time.Since(since).String())
-			n.filter.mute.Store(false)
-			since = time.Time{}
+		case !stalled && !stalledSince.IsZero() && longest == 0 && time.Since(stalledSince) > minMuteDuration && (!n.transport.muted.Load() || n.raft.State() != raft.Leader):
+			n.log.Warn("writes to the data directory have resumed", "after", time.Since(stalledSince).String())
+			n.transport.muted.Store(false)
+			stalledSince = time.Time{}
 		}
-		return !since.IsZero()
+		return !stalledSince.IsZero()
 	})
 }
 
-// watchDisk looks at the space, and hands over where another node has more of it.
+// watchDisk monitors disk usage. If the leader's disk is nearly full, it transfers leadership to a node with
+// more space.
 func (n *Node) watchDisk() {
-	tick := notify.NewTicker(diskEvery)
+	tick := notify.NewTicker(diskCheckInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-		case <-n.life.Done():
+		case <-n.lifetime.Done():
 			return
 		}
 		if err := n.disk.Check(); err != nil {
-			n.log.Warn("the disk's space is not known", "err", err)
+			n.log.Warn("failed to check disk usage", "err", err)
 			continue
 		}
 		if n.disk.Level() < disk.HandOver || n.raft.State() != raft.Leader {
 			continue
 		}
-		to := n.peers.roomier()
+		to := n.peers.voterWithMostSpace()
 		if to == "" {
-			continue // nobody is better off
+			continue // no other node has enough space
 		}
-		n.log.Warn("disk nearly full: handing the leadership over", "to", to, "used_percent", int(n.disk.Space().Used))
-		if err := n.handOver(n.life, to); err != nil {
-			n.log.Warn("the leadership was not handed over", "to", to, "err", err)
+		n.log.Warn("disk nearly full; transferring leadership", "to", to, "used_percent", int(n.disk.Space().Used))
+		if err := n.transferLeadership(n.lifetime, to); err != nil {
+			n.log.Warn("leadership transfer failed", "to", to, "err", err)
 		}
 	}
 }
 
-// watchElections says when the nodes elect again and again. A leader that hears nothing from a majority for ElectionTimeout gives up,
-// and on nodes that get too little processor time this happens although all of them live.
+// watchElections warns about frequent elections. A leader steps down when it has no contact with a majority
+// for ElectionTimeout, which happens even with all nodes up if they are starved of CPU.
 func (n *Node) watchElections() {
-	tick := time.NewTicker(electionsWithin)
+	tick := time.NewTicker(electionWindow)
 	defer tick.Stop()
 	for before := n.raft.CurrentTerm(); ; {
 		select {
 		case <-tick.C:
-		case <-n.life.Done():
+		case <-n.lifetime.Done():
 			return
 		}
 		term := n.raft.CurrentTerm()
-		if held := term - before; held >= tooManyElections {
-			n.log.Warn("the queue elects a new leader again and again: give its nodes more processor time, a faster disk or network, or raise QUEUE_ELECTION_TIMEOUT",
-				"elections", held, "within", electionsWithin.String(), "election_timeout", n.config.ElectionTimeout.String())
+		if elections := term - before; elections >= tooManyElections {
+			n.log.Warn("frequent leader elections: give the queue nodes more CPU, a faster disk or network, or raise QUEUE_ELECTION_TIMEOUT",
+				"elections", elections, "within", electionWindow.String(), "election_timeout", n.config.ElectionTimeout.String())
 		}
 		before = term
 	}
 }
 
-// Refusal is why this node accepts no calls now: its own disk, or those of so many others that no majority has room. Empty:
-// it accepts.
+// Refusal returns the reason why this node currently rejects new calls, or "" if it accepts them. It rejects
+// calls when its own disk is nearly full, or when no majority of nodes has enough space.
 func (n *Node) Refusal() string {
 	if n.disk.Level() >= disk.Refusing {
 		return fmt.Sprintf("the disk of %s is %.0f %% full", n.config.Name, n.disk.Space().Used)
 	}
-	if n.peers.short(disk.Refusing) {
+	if n.peers.lacksQuorumBelow(disk.Refusing) {
 		return "the disks of most nodes are nearly full"
 	}
 	return ""
 }
 
-// LogFull says why the log takes no entries at all: this node's disk is full, or no majority has room. It returns ""
-// if the log can grow.
+// LogFull returns the reason why the log accepts no entries at all, or "" if it can grow. The log stops when
+// this node's disk is full, or when no majority of nodes has space.
 func (n *Node) LogFull() string {
 	if n.disk.Level() >= disk.Halted {
 		return fmt.Sprintf("the disk of the queue node %s is %.0f %% full", n.config.Name, n.disk.Space().Used)
 	}
-	if n.peers.short(disk.Halted) {
+	if n.peers.lacksQuorumBelow(disk.Halted) {
 		return "the disks of most queue nodes are full"
 	}
 	return ""
 }
 
-// Room is how many more bytes the disk takes before this node refuses calls.
-func (n *Node) Room() int64 {
+// AvailableBytes returns how many more bytes fit on the disk before this node rejects calls.
+func (n *Node) Room /*→AvailableBytes*/ () int64 {
 	space := n.disk.Space()
 	return int64(max(0, n.config.Disk.Refuse-space.Used) / 100 * float64(space.Total))
 }
 
-// Disk as last looked at: its space, and how much of it is ballast.
+// Disk returns the disk usage and level from the last check, and the size of the ballast file in bytes.
 func (n *Node) Disk() (space disk.Space, level disk.Level, ballast int64) {
 	return n.disk.Space(), n.disk.Level(), n.disk.Ballast()
 }
 
-// Hanging is how long the longest write under way has taken, once that is too long; 0: none.
-func (n *Node) Hanging() time.Duration {
-	if longest := n.watch.Longest(); longest > n.config.WriteTimeout {
+// WriteStall returns the duration of the longest write in progress if it exceeds WriteTimeout, and 0
+// otherwise.
+func (n *Node) Hanging /*→WriteStall*/ () time.Duration {
+	if longest := n.writeWatch.Longest(); longest > n.config.WriteTimeout {
 		return longest
 	}
 	return 0
 }
 
-// Votes says whether this node takes part in elections, and how it stands among the others.
+// Votes reports whether this node takes part in elections, and returns the name of its admission state.
 func (n *Node) Votes() (votes bool, standing string) {
 	_, votes = n.Member()
-	is := n.peers.state()
-	return votes && is.MayVote(), is.String()
+	state := n.peers.state()
+	return votes && state.MayVote(), state.String()
 }
 
-// Trusted says whether what this node votes would count, were it a voter; if not, what it waits for.
+// Trusted reports whether admission allows this node to vote. If not, waitsFor explains what the node is
+// waiting for.
 func (n *Node) Trusted() (trusted bool, waitsFor string) {
-	switch is := n.peers.state(); is {
+	switch state := n.peers.state(); state {
 	case admission.Empty:
 		return false, "the data directory is empty: waits until all other nodes of the first start are up"
 	case admission.Waiting:

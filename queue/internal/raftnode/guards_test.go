@@ -26,18 +26,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// votes waits until every node that is up votes.
-func (c *cluster) votes() {
+// waitForAdmission waits until every running node has reached the state Member.
+func (c *cluster) waitForAdmission() {
 	c.t.Helper()
 	defer func() {
 		for _, n := range c.nodes {
 			if n != nil && c.t.Failed() {
-				heard := n.filter.heard.Load()
-				c.t.Logf("%s is %v, heard %+v, raft %v", n.Name(), n.peers.state(), heard, n.raft.Stats())
+				progress := n.transport.leaderProgress.Load()
+				c.t.Logf("%s is %v, leader progress %+v, raft %v", n.Name(), n.peers.state(), progress, n.raft.Stats())
 			}
 		}
 	}()
-	eventually(c.t, "vote of every node", func() bool {
+	eventually(c.t, "admission of every node", func() bool {
 		for _, n := range c.nodes {
 			if n != nil && n.peers.state() != admission.Member {
 				return false
@@ -47,8 +47,9 @@ func (c *cluster) votes() {
 	})
 }
 
-// refusal of a directory, at the start or as soon as others have been asked.
-func (c *cluster) refusal(i int) error {
+// startExpectingRefusal starts node i and returns the error with which it rejects its directory, either in
+// Open or after consulting its peers.
+func (c *cluster) startExpectingRefusal(i int) error {
 	c.t.Helper()
 	n, err := Open(c.configs[i])
 	if err != nil {
@@ -68,16 +69,16 @@ func (c *cluster) refusal(i int) error {
 	}
 }
 
-func TestALostOrOlderDirectoryIsRefusedAndTheNodeRejoins(t *testing.T) {
+func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) {
 		config.SnapshotEntries, config.TrailingBytes, config.PayloadLogBytes = 50, 4<<10, 4<<10
 	})
-	c.leader()
-	c.votes()
+	c.waitForLeader()
+	c.waitForAdmission()
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	for i := range uint64(30) {
-		c.mustPropose(accept(i+1, []byte("payload")))
+		c.mustPropose(acceptCall(i+1, []byte("payload")))
 	}
 	const victim = 1
 	dir := c.configs[victim].Dir
@@ -85,18 +86,18 @@ func TestALostOrOlderDirectoryIsRefusedAndTheNodeRejoins(t *testing.T) {
 	older := copyDir(t, dir)
 	c.start(victim)
 	for i := range uint64(200) {
-		c.mustPropose(accept(1000+i, []byte("payload")))
+		c.mustPropose(acceptCall(1000+i, []byte("payload")))
 	}
-	c.settle()
-	eventually(t, "claims told", func() bool {
+	c.waitForEqualStates()
+	eventually(t, "peers to record the node's progress", func() bool {
 		for i, n := range c.nodes {
 			if i == victim {
 				continue
 			}
 			n.peers.mu.Lock()
-			told := n.peers.rules.Peers[c.configs[victim].Name].Now.Commit
+			recorded := n.peers.admission.Peers[c.configs[victim].Name].Current.Commit
 			n.peers.mu.Unlock()
-			if told < c.nodes[victim].Commit() {
+			if recorded < c.nodes[victim].Commit() {
 				return false
 			}
 		}
@@ -117,13 +118,13 @@ func TestALostOrOlderDirectoryIsRefusedAndTheNodeRejoins(t *testing.T) {
 		name := damage.name
 		c.kill(victim)
 		damage.prepare()
-		err := c.refusal(victim)
+		err := c.startExpectingRefusal(victim)
 		if name == "log older" && errors.Is(err, ErrLostLog) {
-			t.Log("a segment that the older log counts on was cut off since: lost, and rightly refused")
+			t.Log("the older raft.db refers to a segment that has been compacted, so ErrLostLog is correct")
 			damage.want = ErrLostLog
 		}
 		if !errors.Is(err, damage.want) || (!errors.Is(damage.want, ErrForeignDir) && !strings.Contains(err.Error(), "queue rejoin ")) {
-			t.Fatalf("%s: refused with %v, want %v and the way back", name, err, damage.want)
+			t.Fatalf("%s: rejected with %v, want %v and rejoin advice", name, err, damage.want)
 		}
 		if name == "another's dir" {
 			replaceDir(t, dir, "")
@@ -133,16 +134,16 @@ func TestALostOrOlderDirectoryIsRefusedAndTheNodeRejoins(t *testing.T) {
 		}
 		began := time.Now()
 		c.start(victim)
-		c.votes()
-		c.settle()
+		c.waitForAdmission()
+		c.waitForEqualStates()
 		t.Logf("%s: refused, rejoined after %v", name, time.Since(began).Round(10*time.Millisecond))
-		c.mustPropose(accept(uint64(10_000+began.UnixNano()), nil))
-		eventually(t, "claims told again", func() bool {
+		c.mustPropose(acceptCall(uint64(10_000+began.UnixNano()), nil))
+		eventually(t, "peers to record the node's new progress", func() bool {
 			ok := true
 			for i, n := range c.nodes {
 				if i != victim {
 					n.peers.mu.Lock()
-					ok = ok && n.peers.rules.Peers[c.configs[victim].Name].Now.Commit >= c.nodes[victim].Commit()
+					ok = ok && n.peers.admission.Peers[c.configs[victim].Name].Current.Commit >= c.nodes[victim].Commit()
 					n.peers.mu.Unlock()
 				}
 			}
@@ -154,14 +155,14 @@ func TestALostOrOlderDirectoryIsRefusedAndTheNodeRejoins(t *testing.T) {
 	if err := GiveUp(c.configs[victim].Dir, c.configs[victim].Name, "another-cluster"); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.refusal(victim); !errors.Is(err, ErrForeignDir) {
+	if err := c.startExpectingRefusal(victim); !errors.Is(err, ErrForeignDir) {
 		t.Fatalf("joining another cluster: %v", err)
 	}
 }
 
-func replaceFile(t *testing.T, path, by string) {
+func replaceFile(t *testing.T, path, source string) {
 	t.Helper()
-	raw, err := os.ReadFile(by)
+	raw, err := os.ReadFile(source)
 	if err == nil {
 		err = os.WriteFile(path, raw, 0o600)
 	}
@@ -170,22 +171,22 @@ func replaceFile(t *testing.T, path, by string) {
 	}
 }
 
-// A blank node under an old name, together with one that lacks an entry, is a majority that never saw it.
-func TestABlankNodeHasNoVote(t *testing.T) {
+// A wiped node and a lagging node would form a majority that lacks a committed entry.
+func TestEmptyNodeDoesNotVote(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	c.votes()
-	leader := c.leader()
+	c.waitForAdmission()
+	leader := c.waitForLeader()
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}}) // what a leader does first
-	lagging, blank := (leader+1)%3, (leader+2)%3
+	lagging, wiped := (leader+1)%3, (leader+2)%3
 	c.kill(lagging)
-	c.mustPropose(accept(1, nil)) // on the leader and the one that will be blank
+	c.mustPropose(acceptCall(1, nil)) // reaches only the leader and the node that will be wiped
 	c.kill(leader)
-	c.kill(blank)
-	replaceDir(t, c.configs[blank].Dir, "")
+	c.kill(wiped)
+	replaceDir(t, c.configs[wiped].Dir, "")
 	c.start(lagging)
-	// The blank one knows nobody who leads: it neither votes nor stands, and says so.
-	n := c.start(blank)
+	// The wiped node must neither vote nor campaign, and must report its lost log.
+	n := c.start(wiped)
 	select {
 	case err := <-n.Done():
 		if !errors.Is(err, ErrLostLog) {
@@ -197,38 +198,38 @@ func TestABlankNodeHasNoVote(t *testing.T) {
 	if c.nodes[lagging].IsLeader() || n.IsLeader() {
 		t.Fatal("a leader was elected that lacks what was acknowledged")
 	}
-	c.kill(blank)
-	if err := GiveUp(c.configs[blank].Dir, c.configs[blank].Name, "the-cluster"); err != nil {
+	c.kill(wiped)
+	if err := GiveUp(c.configs[wiped].Dir, c.configs[wiped].Name, "the-cluster"); err != nil {
 		t.Fatal(err)
 	}
-	n = c.start(blank)
-	heard := c.nodes[lagging].peers
-	eventually(t, "acquaintance", func() bool {
-		return heard.count(func(o *admission.Peer) bool { return o.Answered && o.Last.State == admission.Refilling.String() }) == 1
+	n = c.start(wiped)
+	laggingPeers := c.nodes[lagging].peers
+	eventually(t, "status exchange with the refilling node", func() bool {
+		return laggingPeers.countVoters(func(o *admission.Peer) bool { return o.Responded && o.LastStatus.State == admission.Refilling.String() }) == 1
 	})
 	c.start(leader)
-	c.votes()
-	c.settle()
+	c.waitForAdmission()
+	c.waitForEqualStates()
 	n.View(func(m *fsm.Machine) {
-		if _, ok := m.Call(idOf(1)); !ok {
+		if _, ok := m.Call(callID(1)); !ok {
 			t.Fatal("an acknowledged call is lost")
 		}
 	})
 }
 
-// Whatever bit flips in the log's file, the node comes back with the same state or refuses it.
+// Whichever bits flip in the log's files, the node either serves the same state or refuses to start.
 func TestFlippedBitsAreNeverServed(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.SnapshotEntries = 60 })
-	c.leader()
+	c.waitForLeader()
 	for i := range uint64(100) {
-		c.mustPropose(accept(i+1, []byte(strings.Repeat("payload ", 40))))
+		c.mustPropose(acceptCall(i+1, []byte(strings.Repeat("payload ", 40))))
 	}
-	sum, err := payloadSum(c.nodes[0])
+	sum, err := payloadChecksum(c.nodes[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := strconv.FormatUint(sum, 10) + "-" + strconv.FormatUint(c.settle(), 10)
+	want := strconv.FormatUint(sum, 10) + "-" + strconv.FormatUint(c.waitForEqualStates(), 10)
 	c.kill(0)
 	good := copyDir(t, c.configs[0].Dir)
 	const seed = 7
@@ -244,12 +245,12 @@ func TestFlippedBitsAreNeverServed(t *testing.T) {
 			name := flipBits(t, dir, random)
 			t.Run(fmt.Sprintf("%d in %s (seed %d)", i, name, seed), func(t *testing.T) {
 				t.Parallel() // each waits for an election most of its time
-				got, said := serveOnce(t, processConfig{Name: c.configs[0].Name, Members: c.configs[0].Members, Dir: dir})
+				got, stderr := startAndReadHash(t, processConfig{Name: c.configs[0].Name, Members: c.configs[0].Members, Dir: dir})
 				switch {
 				case got == "":
 					refused.Add(1)
-					if said == "" {
-						t.Error("refused without a word")
+					if stderr == "" {
+						t.Error("exited without an error message")
 					}
 				case got != want:
 					t.Error("served another state")
@@ -268,7 +269,7 @@ func TestFlippedBitsAreNeverServed(t *testing.T) {
 	}
 }
 
-// flipBits of one of a data directory's files, and say which.
+// flipBits flips random bits in one file of a data directory, and returns the file's name.
 func flipBits(t *testing.T, dir string, random *rand.Rand) (name string) {
 	t.Helper()
 	files := []string{filepath.Join(dir, "raft.db")}
@@ -279,7 +280,7 @@ func flipBits(t *testing.T, dir string, random *rand.Rand) (name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	used := len(bytes.TrimRight(raw, "\x00")) // a segment's space is taken before it is written
+	used := len(bytes.TrimRight(raw, "\x00")) // segments are preallocated
 	for range 1 + random.IntN(16) {
 		raw[random.IntN(used)] ^= 1 << random.IntN(8)
 	}
@@ -289,70 +290,70 @@ func flipBits(t *testing.T, dir string, random *rand.Rand) (name string) {
 	return filepath.Base(path)
 }
 
-// serveOnce starts a node in a process of its own, for the log's library panics in goroutines of its own, and gives the hash of
-// the state it serves; empty when it ends instead, with what it said.
-func serveOnce(t *testing.T, config processConfig) (hash, said string) {
+// startAndReadHash starts a node and returns the hash of the state it serves. If the node exits instead, hash
+// is empty and stderr has its output. It uses a separate process, because the libraries may panic in their
+// own goroutines.
+func startAndReadHash(t *testing.T, config processConfig) (hash, stderr string) {
 	t.Helper()
 	config.Control = testkit.FreeAddresses(t, 1)[0]
-	p := &process{t: t, config: config}
+	p := &nodeProcess{t: t, config: config}
 	encoded, err := json.Marshal(config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var words bytes.Buffer
+	var output bytes.Buffer
 	p.command = exec.Command(os.Args[0])
 	p.command.Env = append(os.Environ(), nodeProcessEnv+"="+string(encoded))
-	p.command.Stderr = &words
+	p.command.Stderr = &output
 	if p.stdin, err = p.command.StdinPipe(); err == nil {
 		err = p.command.Start()
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan struct{})
-	go func() { defer close(ended); _ = p.command.Wait() }()
+	exited := make(chan struct{})
+	go func() { defer close(exited); _ = p.command.Wait() }()
 	defer func() {
 		_ = p.command.Process.Kill()
 		_ = p.stdin.Close()
-		<-ended
+		<-exited
 	}()
-	for deadline := time.After(20 * time.Second); ; {
+	eventually(t, "the node to lead or exit", func() bool {
 		select {
-		case <-ended:
-			return "", words.String()
-		case <-deadline:
-			t.Fatal("neither leading nor ended after 20 s")
+		case <-exited:
+			hash, stderr = "", output.String()
+			return true
 		default:
 		}
-		if answer, _, err := p.ask("leading", time.Second); err == nil && answer == "yes" {
-			if hash, _, err = p.ask("hash", time.Second); err == nil {
-				return hash, ""
-			}
+		if resp, _, err := p.request("leading", time.Second); err != nil || resp != "yes" {
+			return false
 		}
-		time.Sleep(5 * time.Millisecond) // between questions to another process
-	}
+		hash, _, err = p.request("hash", time.Second)
+		return err == nil
+	})
+	return hash, stderr
 }
 
-// A leader whose disk hangs is followed by another within seconds, and its callers get an answer in time.
-func TestALeaderWhoseWritesHangIsReplaced(t *testing.T) {
+// A leader with a stalled disk is replaced within seconds, and its pending proposals fail in time.
+func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	t.Parallel()
 	var hangs [3]sync.RWMutex // held for writing: the disk hangs
 	var next atomic.Int32
 	c := newCluster(t, 3, func(config *Config) {
 		config.WriteTimeout = 500 * time.Millisecond
 		disk := &hangs[next.Add(1)-1]
-		config.file = func(f logFile) logFile { return hangingFile{f, disk} }
+		config.wrapLogFile = func(f logFile) logFile { return hangingFile{f, disk} }
 	})
-	c.votes()
-	old := c.leader()
+	c.waitForAdmission()
+	old := c.waitForLeader()
 	n := c.nodes[old]
 	hangs[old].Lock()
-	free := sync.OnceFunc(hangs[old].Unlock)
-	defer free()
+	resume := sync.OnceFunc(hangs[old].Unlock)
+	defer resume()
 	began := time.Now()
 	var caller sync.WaitGroup
 	caller.Go(func() {
-		_, _, err := n.Propose(t.Context(), accept(1, nil))
+		_, _, err := n.Propose(t.Context(), acceptCall(1, nil))
 		if took := time.Since(began); took > proposeTimeout+time.Second || !errors.Is(err, ErrUnknown) {
 			t.Errorf("the caller was answered %v after %v", err, took)
 		}
@@ -370,12 +371,13 @@ func TestALeaderWhoseWritesHangIsReplaced(t *testing.T) {
 	}
 	t.Logf("another leads after %v", time.Since(began).Round(time.Millisecond))
 	caller.Wait()
-	free()
-	eventually(t, "the old one follows", func() bool { return !n.filter.mute.Load() && n.Hanging() == 0 })
-	c.mustPropose(accept(2, nil))
-	c.settle()
+	resume()
+	eventually(t, "the old one follows", func() bool { return !n.transport.muted.Load() && n.Hanging() == 0 })
+	c.mustPropose(acceptCall(2, nil))
+	c.waitForEqualStates()
 }
 
+// hangingFile blocks appends while disk is locked for writing.
 type hangingFile struct {
 	logFile
 	disk *sync.RWMutex
@@ -387,20 +389,20 @@ func (h hangingFile) StoreLogs(logs []*raft.Log) error {
 	return h.logFile.StoreLogs(logs)
 }
 
-func TestAFullDiskRefusesHandsOverAndHalts(t *testing.T) {
+func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 	t.Parallel()
-	var said lines
+	var logs logBuffer
 	var all [3]atomic.Int64
 	var next atomic.Int32
 	c := newCluster(t, 3, func(config *Config) {
 		used := &all[next.Add(1)-1]
-		config.Log = slog.New(slog.NewTextHandler(&said, nil))
-		config.stat = func(string) (disk.Space, error) {
+		config.Log = slog.New(slog.NewTextHandler(&logs, nil))
+		config.statDisk = func(string) (disk.Space, error) {
 			return disk.Space{Used: float64(used.Load()), Free: 1 << 30, Total: 2 << 30}, nil
 		}
 	})
-	c.votes()
-	leader := c.leader()
+	c.waitForAdmission()
+	leader := c.waitForLeader()
 	n, used := c.nodes[leader], &all[leader]
 	used.Store(86)
 	eventually(t, "refusal", func() bool { return n.Refusal() != "" })
@@ -409,10 +411,10 @@ func TestAFullDiskRefusesHandsOverAndHalts(t *testing.T) {
 	}
 	used.Store(91)
 	eventually(t, "another leader", func() bool { return !n.IsLeader() })
-	if !said.have("handing the leadership over") { // and did not lose it to this machine's load
+	if !logs.contains("disk nearly full; transferring leadership") { // rather than lost under load
 		t.Error("the leadership was not handed over")
 	}
-	c.mustPropose(accept(1, nil))
+	c.mustPropose(acceptCall(1, nil))
 	used.Store(97)
 	eventually(t, "halt", func() bool { return n.disk.Level() == disk.Halted })
 	before, err := n.logStore.LastIndex()
@@ -420,55 +422,56 @@ func TestAFullDiskRefusesHandsOverAndHalts(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range uint64(20) {
-		c.mustPropose(accept(10+i, nil))
+		c.mustPropose(acceptCall(10+i, nil))
 	}
 	if after, _ := n.logStore.LastIndex(); after > before+2 { // one message may have been on its way
 		t.Errorf("the log of the full node grew from %d to %d", before, after)
 	}
 	used.Store(20)
-	c.settle()
-	eventually(t, "room again", func() bool { return n.Refusal() == "" })
+	c.waitForEqualStates()
+	eventually(t, "calls to be accepted again", func() bool { return n.Refusal() == "" })
 }
 
-// lines of a log.
-type lines struct {
+// logBuffer collects log output. It is safe for concurrent use.
+type logBuffer struct {
 	mu   sync.Mutex // guards text
 	text strings.Builder
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *lines) have(part string) bool { return l.count(part) > 0 }
+func (l *logBuffer) contains(part string) bool { return l.count(part) > 0 }
 
-func (l *lines) count(part string) int {
+func (l *logBuffer) count(part string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Count(l.text.String(), part)
 }
 
-// Large entries and small ones: no message to a node that is behind has more bytes than the limit, and it has few messages to wait for.
-func TestAnAppendMessageIsBoundedInBytes(t *testing.T) { // not parallel: heavy
+// Requests to a lagging follower stay within the size limit for large entries, and are extended for small
+// ones.
+func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
 	var largest, entries atomic.Int64
 	c := newCluster(t, 3, func(config *Config) {
-		config.file = func(f logFile) logFile { return measuredFile{f, &largest, &entries} }
+		config.wrapLogFile = func(f logFile) logFile { return measuredFile{f, &largest, &entries} }
 	})
-	c.votes()
-	leader := c.leader()
-	away := (leader + 1) % 3
-	c.kill(away)
+	c.waitForAdmission()
+	leader := c.waitForLeader()
+	lagging := (leader + 1) % 3
+	c.kill(lagging)
 	for i := range uint64(18) {
-		c.mustPropose(accept(i+1, make([]byte, 1<<20)))
+		c.mustPropose(acceptCall(i+1, make([]byte, 1<<20)))
 	}
 	for i := range uint64(10 * maxAppendEntries) {
-		c.mustPropose(accept(i+100, nil))
+		c.mustPropose(acceptCall(i+100, nil))
 	}
 	largest.Store(0)
-	c.start(away)
-	c.settle()
+	c.start(lagging)
+	c.waitForEqualStates()
 	if entries.Load() < 5*maxAppendEntries {
 		t.Errorf("no message was long: %d entries at most", entries.Load())
 	}
@@ -477,7 +480,8 @@ func TestAnAppendMessageIsBoundedInBytes(t *testing.T) { // not parallel: heavy
 	}
 }
 
-// measuredFile notes how large what is stored at once was: a follower stores one message at once.
+// measuredFile records the largest append in bytes and in entries. A follower stores each request in one
+// append.
 type measuredFile struct {
 	logFile
 	largest, entries *atomic.Int64
@@ -493,11 +497,11 @@ func (m measuredFile) StoreLogs(logs []*raft.Log) error {
 	return m.logFile.StoreLogs(logs)
 }
 
-// Raft accepts the shortest and the longest QUEUE_ELECTION_TIMEOUT, and waits for so long.
-func TestTheElectionTimeoutIsRafts(t *testing.T) {
+// Raft accepts the minimum and maximum QUEUE_ELECTION_TIMEOUT, and uses it for all three of its timeouts.
+func TestElectionTimeoutIsPassedToRaft(t *testing.T) {
 	t.Parallel()
 	for _, timeout := range []time.Duration{100 * time.Millisecond, 30 * time.Second} {
-		rc := raftConfig(Config{Name: "queue-0", ElectionTimeout: timeout}, hclogger(slog.New(slog.DiscardHandler)))
+		rc := raftConfig(Config{Name: "queue-0", ElectionTimeout: timeout}, newRaftLogger(slog.New(slog.DiscardHandler)))
 		if err := raft.ValidateConfig(rc); err != nil {
 			t.Errorf("%v: %v", timeout, err)
 		}

@@ -8,24 +8,24 @@ import (
 	"time"
 )
 
-// A hand-over that begins among writes waits for the follower's last answers, and no entry comes after them. The
-// election timeout is long here, so a busy machine spoils no hand-over. Only a hang fails the test.
-func TestAHandOverAmongWritesWaitsForNoRestingRepeat(t *testing.T) {
+// A transfer that starts during writes waits for the follower's last responses, and no further entry follows
+// to wake replication. The election timeout is long, so that only a hang fails the test, not a busy machine.
+func TestLeadershipTransferDuringWritesDoesNotBlock(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) { config.ElectionTimeout = 30 * time.Second })
-	c.votes()
-	c.nodes[0].standNow()
+	c.waitForAdmission()
+	c.nodes[0].campaignNow()
 	var written atomic.Uint64
 	for round := range 20 {
 		leader := c.nodes[round%3]
 		eventually(t, "leader", leader.Leading)
-		ctx, cancel := context.WithTimeout(t.Context(), repeatEvery/2)
+		ctx, cancel := context.WithTimeout(t.Context(), repeatInterval/2)
 		var writers sync.WaitGroup
 		before := leader.Commit()
 		for range 4 {
 			writers.Go(func() {
 				for err := error(nil); err == nil; {
-					_, _, err = leader.Propose(ctx, accept(written.Add(1), []byte("x")))
+					_, _, err = leader.Propose(ctx, acceptCall(written.Add(1), []byte("x")))
 				}
 			})
 		}

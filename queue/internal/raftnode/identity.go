@@ -17,21 +17,21 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// These are the reasons for refusing a data directory.
+// Reasons for rejecting a data directory.
 var (
 	ErrForeignDir = admission.ErrForeignDir
 	ErrLostLog    = admission.ErrLostLog
 	ErrOlderCopy  = admission.ErrOlderCopy
 )
 
-// identityCopyKey is where the log's own file says to which directory it belongs, and to which start of it.
+// identityCopyKey is the stable store key under which the log records its directory ID and epoch.
 var identityCopyKey = []byte("slimfaas-directory")
 
-type identityCopy = admission.Copy
+type identityCopy = admission.IdentityCopy
 
-// afterFirst is the first epoch of a directory that did not begin empty. If the identity file is lost, a log at epoch 1
-// counts as one that was just begun.
-const afterFirst = 2
+// firstRefilledEpoch is the first epoch of a directory that was refilled or restored. It is above 1 because a
+// log at epoch 1 without an identity file is taken for an interrupted first start.
+const firstRefilledEpoch = 2
 
 func randomID() string {
 	var id [16]byte
@@ -39,119 +39,119 @@ func randomID() string {
 	return hex.EncodeToString(id[:])
 }
 
-// identify finds out whose directory this is, and so what this node may do in Raft.
-func (n *Node) identify(rc *raft.Config) error {
+// checkDataDir verifies the data directory's identity and log, and sets the node's initial admission state.
+func (n *Node) checkDataDir(rc *raft.Config) error {
 	dir := n.config.Dir
-	identity, identified, err := disk.ReadIdentity(dir)
+	identity, hasIdentity, err := disk.ReadIdentity(dir)
 	if err != nil {
-		return fmt.Errorf("%w. %s", err, admission.HowToRejoin(""))
+		return fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
-	stored, copied, err := n.checksummed.identityCopy()
+	stored, hasCopy, err := n.checksummed.readIdentityCopy()
 	if err != nil {
-		return fmt.Errorf("%w. %s", err, admission.HowToRejoin(identity.Cluster))
+		return fmt.Errorf("%w. %s", err, admission.RejoinAdvice(identity.Cluster))
 	}
-	exists, err := raft.HasExistingState(n.checksummed, n.checksummed, n.snapshots)
+	hasLog, err := raft.HasExistingState(n.checksummed, n.checksummed, n.snapshots)
 	if err != nil {
-		return fmt.Errorf("looking for state: %w. %s", err, admission.HowToRejoin(identity.Cluster))
+		return fmt.Errorf("looking for state: %w. %s", err, admission.RejoinAdvice(identity.Cluster))
 	}
-	found := admission.Directory{Path: dir, Node: n.config.Name, HasLog: exists, Rejoin: n.config.Rejoin != "", Join: n.config.Join, Others: len(n.config.Members) - 1}
-	if identified {
-		found.Identity = admissible(identity)
+	found := admission.Directory{Path: dir, Node: n.config.Name, HasLog: hasLog, Rejoin: n.config.Rejoin != "", Join: n.config.Join, OtherMembers: len(n.config.Members) - 1}
+	if hasIdentity {
+		found.Identity = toAdmissionIdentity(identity)
 	}
-	if copied {
-		found.Copy = &stored
+	if hasCopy {
+		found.IdentityCopy = &stored
 	}
-	state, err := found.State()
+	state, err := found.InitialState()
 	switch {
 	case err != nil:
 		return err
-	case !identified && !exists:
-		return n.begin(rc, state)
-	case identified && identity.Joining && identity.Epoch == 0: // GiveUp wrote it
-		n.peers.become(state)
-		return n.identifyAs(identity)
+	case !hasIdentity && !hasLog:
+		return n.initEmptyDir(rc, state)
+	case hasIdentity && identity.Joining && identity.Epoch == 0: // written by PrepareRejoin
+		n.peers.setState(state)
+		return n.startEpoch(identity)
 	}
-	refuse := func(err error) error {
-		return fmt.Errorf("%s: %w. %s", dir, err, admission.HowToRejoin(identity.Cluster))
+	refusalError := func(err error) error {
+		return fmt.Errorf("%s: %w. %s", dir, err, admission.RejoinAdvice(identity.Cluster))
 	}
-	if err := n.snapshots.checkRecordSum(); err != nil {
-		return refuse(err)
+	if err := n.snapshots.verifyRecord(); err != nil {
+		return refusalError(err)
 	}
 	commit, term, err := n.checksummed.verify(n.snapshots)
 	if err != nil {
-		return refuse(fmt.Errorf("reading the raft log: %w", err))
+		return refusalError(fmt.Errorf("reading the raft log: %w", err))
 	}
 	if current, err := n.checksummed.GetUint64(keyCurrentTerm); err == nil {
 		term = max(term, current)
 	}
-	// The file's epoch counts, not the log's. So a start that wrote only the log's is no start, however often that
-	// happens.
+	// Continue from the identity file's epoch, not the log's. Starts that failed after writing only the log's
+	// copy then do not widen the gap, however many there are.
 	identity.Node = n.config.Name
 	if stored.Directory != "" {
 		identity.Directory = stored.Directory
 	}
-	n.peers.rules.Began = admission.Progress{Term: term, Commit: commit}
-	n.peers.become(state)
-	return n.identifyAs(identity)
+	n.peers.admission.StartProgress = admission.Progress{Term: term, Commit: commit}
+	n.peers.setState(state)
+	return n.startEpoch(identity)
 }
 
-// admissible returns the identity in the form that admission needs.
-func admissible(m disk.Identity) *admission.Identity {
-	return &admission.Identity{Node: m.Node, Directory: m.Directory, Cluster: m.Cluster, Epoch: m.Epoch, Refilled: m.Joining, New: m.Added}
+func toAdmissionIdentity(m disk.Identity) *admission.Identity {
+	return &admission.Identity{Node: m.Node, Directory: m.Directory, Cluster: m.Cluster, Epoch: m.Epoch, Refilling: m.Joining, New: m.Added}
 }
 
-// begin starts on an empty directory.
-func (n *Node) begin(rc *raft.Config, state admission.State) error {
-	n.peers.become(state)
+// initEmptyDir prepares an empty data directory for the given initial state.
+func (n *Node) initEmptyDir(rc *raft.Config, state admission.State) error {
+	n.peers.setState(state)
 	switch state {
 	case admission.Refilling:
-		n.log.Warn("the data directory is empty, and this node was told to rejoin: the leader fills it", "cluster", n.config.Rejoin)
-		return n.identifyAs(disk.Identity{Node: n.config.Name, Cluster: n.config.Rejoin, Joining: true})
-	case admission.Unconfirmed: // the node is the whole cluster
-		if err := raft.BootstrapCluster(rc, n.checksummed, n.checksummed, n.snapshots, n.transport, configuration(n.config.Members)); err != nil {
+		n.log.Warn("rejoining with an empty data directory; the leader will fill it", "cluster", n.config.Rejoin)
+		return n.startEpoch(disk.Identity{Node: n.config.Name, Cluster: n.config.Rejoin, Joining: true})
+	case admission.Unconfirmed: // a single-node cluster
+		if err := raft.BootstrapCluster(rc, n.checksummed, n.checksummed, n.snapshots, n.network, toRaftConfiguration(n.config.Members)); err != nil {
 			return fmt.Errorf("bootstrapping: %w", err)
 		}
-		return n.identifyAs(disk.Identity{Node: n.config.Name})
+		return n.startEpoch(disk.Identity{Node: n.config.Name})
 	default: // nothing is written, because there is nothing yet that could be lost
 		return nil
 	}
 }
 
-// found founds the cluster. It writes the fixed configuration into the empty log, as every other node does.
-func (n *Node) found() error {
-	err := n.raft.BootstrapCluster(configuration(n.config.Members)).Error()
+// bootstrapCluster writes the initial membership into the empty log. Every node of a new cluster writes the
+// same one.
+func (n *Node) bootstrapCluster() error {
+	err := n.raft.BootstrapCluster(toRaftConfiguration(n.config.Members)).Error()
 	if err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
 		return fmt.Errorf("bootstrapping: %w", err)
 	}
-	if err := n.identifyAs(disk.Identity{Node: n.config.Name}); err != nil {
+	if err := n.startEpoch(disk.Identity{Node: n.config.Name}); err != nil {
 		return err
 	}
-	n.peers.become(admission.Unconfirmed)
+	n.peers.setState(admission.Unconfirmed)
 	return nil
 }
 
-// enter enters the cluster as a new node.
-func (n *Node) enter(cluster string) error {
-	if err := n.identifyAs(disk.Identity{Node: n.config.Name, Cluster: cluster, Joining: true, Added: true}); err != nil {
+// joinCluster records that this node has been added to the cluster as a new node.
+func (n *Node) joinCluster(cluster string) error {
+	if err := n.startEpoch(disk.Identity{Node: n.config.Name, Cluster: cluster, Joining: true, Added: true}); err != nil {
 		return err
 	}
-	n.peers.become(admission.New)
+	n.peers.setState(admission.New)
 	return nil
 }
 
-// joined notes that this node has all data, and is a member like the others.
-func (n *Node) joined() error {
-	if err := n.changeIdentity(func(m *disk.Identity) { m.Joining, m.Added = false, false }); err != nil {
+// finishRefill records that this node has caught up and is a full member.
+func (n *Node) finishRefill() error {
+	if err := n.updateIdentity(func(m *disk.Identity) { m.Joining, m.Added = false, false }); err != nil {
 		return err
 	}
-	n.peers.become(admission.Member)
+	n.peers.setState(admission.Member)
 	return nil
 }
 
-// changeIdentity changes the identity within its epoch.
-func (n *Node) changeIdentity(change func(*disk.Identity)) error {
-	n.identifying.Lock()
-	defer n.identifying.Unlock()
+// updateIdentity modifies the identity file without starting a new epoch.
+func (n *Node) updateIdentity(change func(*disk.Identity)) error {
+	n.identityMu.Lock()
+	defer n.identityMu.Unlock()
 	identity := *n.identity.Load()
 	change(&identity)
 	if err := n.disk.Write(func() error { return disk.WriteIdentity(n.config.Dir, identity) }); err != nil {
@@ -161,31 +161,32 @@ func (n *Node) changeIdentity(change func(*disk.Identity)) error {
 	return nil
 }
 
-// learnCluster notes the installation id in the identity file as soon as it is known. It refuses the state of another
-// installation.
-func (n *Node) learnCluster() {
-	known, identified := n.cluster(), n.identity.Load()
+// recordClusterID writes the installation ID to the identity file once it is known. It stops the node if the
+// state belongs to another installation.
+func (n *Node) recordClusterID() {
+	known, identity := n.clusterID(), n.identity.Load()
 	switch {
-	case known == "" || identified.Epoch == 0 || known == identified.Cluster:
-	case identified.Cluster != "":
-		n.fail(fmt.Errorf("%s is of cluster %s and has the state of cluster %s: %w", n.config.Dir, identified.Cluster, known, ErrForeignDir))
+	case known == "" || identity.Epoch == 0 || known == identity.Cluster:
+	case identity.Cluster != "":
+		n.fail(fmt.Errorf("%s is of cluster %s and has the state of cluster %s: %w", n.config.Dir, identity.Cluster, known, ErrForeignDir))
 	default:
-		if err := n.changeIdentity(func(m *disk.Identity) { m.Cluster = known }); err != nil {
-			n.log.Warn("the identity file does not name the cluster yet", "err", err)
+		if err := n.updateIdentity(func(m *disk.Identity) { m.Cluster = known }); err != nil {
+			n.log.Warn("failed to write the cluster ID to the identity file", "err", err)
 		}
 	}
 }
 
-// identifyAs writes the next epoch into the log's file, and then into the directory.
-func (n *Node) identifyAs(identity disk.Identity) error {
-	n.identifying.Lock()
-	defer n.identifying.Unlock()
+// startEpoch increments the identity's epoch and writes it, first to the log's copy and then to the identity
+// file.
+func (n *Node) startEpoch(identity disk.Identity) error {
+	n.identityMu.Lock()
+	defer n.identityMu.Unlock()
 	if identity.Directory == "" {
 		identity.Directory = randomID()
 	}
 	identity.Epoch++
 	if identity.Joining {
-		identity.Epoch = max(identity.Epoch, afterFirst)
+		identity.Epoch = max(identity.Epoch, firstRefilledEpoch)
 	}
 	if err := n.checksummed.writeIdentityCopy(identity); err != nil {
 		return err
@@ -198,20 +199,20 @@ func (n *Node) identifyAs(identity disk.Identity) error {
 	return nil
 }
 
-// renew gives a directory that an operator has filled an identity of its own. Nothing fits it that others remember of
-// the directory it came from, and it has heard nothing from others yet.
-func renew(dir string, log *checksummedLog, identity disk.Identity) error {
+// resetIdentity gives a restored or recovered directory a new identity, and deletes its records of other
+// nodes.
+func resetIdentity(dir string, log *checksummedLog, identity disk.Identity) error {
 	if err := os.RemoveAll(filepath.Join(dir, peersFile)); err != nil {
 		return fmt.Errorf("forgetting the other nodes: %w", err)
 	}
-	identity.Directory, identity.Epoch = randomID(), afterFirst
+	identity.Directory, identity.Epoch = randomID(), firstRefilledEpoch
 	if err := log.writeIdentityCopy(identity); err != nil {
 		return err
 	}
 	return disk.WriteIdentity(dir, identity)
 }
 
-// writeIdentityCopy writes the identity into the log's file.
+// writeIdentityCopy stores the directory ID and epoch in the log's stable store.
 func (g *checksummedLog) writeIdentityCopy(m disk.Identity) error {
 	raw, err := json.Marshal(identityCopy{Directory: m.Directory, Epoch: m.Epoch})
 	if err != nil {
@@ -223,7 +224,7 @@ func (g *checksummedLog) writeIdentityCopy(m disk.Identity) error {
 	return nil
 }
 
-func (g *checksummedLog) identityCopy() (i identityCopy, found bool, err error) {
+func (g *checksummedLog) readIdentityCopy() (i identityCopy, found bool, err error) {
 	raw, err := g.Get(identityCopyKey)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return i, false, nil
@@ -237,23 +238,25 @@ func (g *checksummedLog) identityCopy() (i identityCopy, found bool, err error) 
 	return i, true, nil
 }
 
-// startRaft starts Raft, which panics if it cannot read its log.
-func startRaft(c *raft.Config, a *applier, logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore, g *filter) (r *raft.Raft, err error) {
-	defer loudly(&err)()
+// startRaft starts Raft. The library panics if it cannot read its log; startRaft returns an error instead.
+func startRaft(c *raft.Config, a *applier, logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore, g *guardedTransport) (r *raft.Raft, err error) {
+	defer recoverCorruption(&err)()
 	if r, err = raft.NewRaft(c, a, logs, stable, snapshots, g); err != nil {
-		return nil, fmt.Errorf("starting raft: %w. %s", err, admission.HowToRejoin(""))
+		return nil, fmt.Errorf("starting raft: %w. %s", err, admission.RejoinAdvice(""))
 	}
 	return r, nil
 }
 
-// loudly turns a panic of this goroutine, or a read outside of a mapped file, into an error. Use it as `defer
-// loudly(&err)()`.
-func loudly(err *error) func() {
+// recoverCorruption turns a panic in this goroutine, or a fault in a memory-mapped file, into an error that
+// wraps ErrDamaged. Use it as:
+//
+// defer recoverCorruption(&err)()
+func recoverCorruption(err *error) func() {
 	before := debug.SetPanicOnFault(true)
 	return func() {
 		debug.SetPanicOnFault(before)
 		if p := recover(); p != nil {
-			*err = fmt.Errorf("reading the raft log: %v: %w. %s", p, ErrDamaged, admission.HowToRejoin(""))
+			*err = fmt.Errorf("reading the raft log: %v: %w. %s", p, ErrDamaged, admission.RejoinAdvice(""))
 		}
 	}
 }

@@ -9,48 +9,50 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// logSizes counts the log in bytes, because raft counts only entries.
-type logSizes struct {
-	mu      sync.Mutex // guards the fields below, except due
-	ring    [ringSize]uint32
-	next    int   // in ring
-	bytes   int64 // applied since the last snapshot
-	entries int   // the same, in entries
+// logGrowth measures the log's growth since the last snapshot, to decide when the next one is needed. Raft's
+// own threshold counts only entries, not bytes.
+type logGrowth struct {
+	mu         sync.Mutex // guards the fields below, except snapshotDue
+	entrySizes [maxTrailingEntries]uint32
+	next       int   // next position in the ring buffer entrySizes
+	bytes      int64 // applied since the last snapshot
+	entries    int   // the same, in entries
 
 	limitBytes   int64
 	limitEntries int
-	due          notify.Signal // holds one; a snapshot is due
+	snapshotDue  notify.Signal // sent when a limit is reached
 }
 
-func (s *logSizes) add(logs []*raft.Log) {
+func (s *logGrowth) add(logs []*raft.Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range logs {
-		s.ring[s.next] = uint32(len(l.Data))
-		s.next = (s.next + 1) % ringSize
+		s.entrySizes[s.next] = uint32(len(l.Data))
+		s.next = (s.next + 1) % maxTrailingEntries
 		s.bytes += int64(len(l.Data))
 	}
 	s.entries += len(logs)
 	if s.limitBytes == 0 {
-		return // keepSnapshots has not started yet
+		return // runSnapshots has not started yet
 	}
 	if s.bytes >= s.limitBytes || s.entries >= s.limitEntries {
-		s.due.Send()
+		s.snapshotDue.Send()
 	}
 }
 
-// begin returns how many entries the newest trailingBytes of the log hold, and starts counting anew.
-func (s *logSizes) begin(trailingBytes int64) (trailing uint64) {
+// startSnapshot resets the counters and returns the number of entries in the last trailingBytes of the log,
+// but at least maxAppendEntries.
+func (s *logGrowth) startSnapshot(trailingBytes int64) (trailing uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.bytes, s.entries = 0, 0
 	select {
-	case <-s.due: // it was said again in the meantime
+	case <-s.snapshotDue: // drop a signal sent in the meantime
 	default:
 	}
 	left := trailingBytes
-	for i := range ringSize {
-		left -= int64(s.ring[(s.next-1-i+ringSize)%ringSize])
+	for i := range maxTrailingEntries {
+		left -= int64(s.entrySizes[(s.next-1-i+maxTrailingEntries)%maxTrailingEntries])
 		if left < 0 {
 			break
 		}
@@ -59,38 +61,39 @@ func (s *logSizes) begin(trailingBytes int64) (trailing uint64) {
 	return max(trailing, maxAppendEntries)
 }
 
-func (s *logSizes) restored() {
+func (s *logGrowth) reset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.bytes, s.entries = 0, 0
 }
 
-func (s *logSizes) limit(bytes int64, entries int) {
+func (s *logGrowth) setLimits(bytes int64, entries int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.limitBytes, s.limitEntries = bytes, entries
 }
 
-// keepSnapshots makes a snapshot whenever the log has grown enough, until the node stops.
-func (n *Node) keepSnapshots() {
-	sizes := &n.applier.sizes
-	sizes.limit(n.config.SnapshotBytes, n.config.SnapshotEntries)
+// runSnapshots takes a snapshot whenever the log has grown enough, until the node stops.
+func (n *Node) runSnapshots() {
+	growth := &n.applier.growth
+	growth.setLimits(n.config.SnapshotBytes, n.config.SnapshotEntries)
 	for {
 		select {
-		case <-n.life.Done():
+		case <-n.lifetime.Done():
 			return
-		case <-sizes.due:
+		case <-growth.snapshotDue:
 		}
-		if err := n.snapshot(); err != nil && n.life.Err() == nil {
-			n.log.Warn("snapshot failed, the log keeps growing until the next", "err", err)
+		if err := n.takeSnapshot(); err != nil && n.lifetime.Err() == nil {
+			n.log.Warn("snapshot failed; the log will grow until the next attempt", "err", err)
 		}
 	}
 }
 
-func (n *Node) snapshot() error {
+// takeSnapshot takes a snapshot and compacts the log down to about Config.TrailingBytes.
+func (n *Node) takeSnapshot() error {
 	reload := n.raft.ReloadableConfig()
-	reload.TrailingLogs = n.applier.sizes.begin(n.config.TrailingBytes)
-	if entries, ok := n.logStore.trailing(n.config.TrailingBytes); ok {
+	reload.TrailingLogs = n.applier.growth.startSnapshot(n.config.TrailingBytes)
+	if entries, ok := n.logStore.trailingEntries(n.config.TrailingBytes); ok {
 		reload.TrailingLogs = max(entries, maxAppendEntries)
 	}
 	if err := n.raft.ReloadConfig(reload); err != nil {

@@ -13,13 +13,15 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// kinds are the durable kinds of this program beside calls. A new one is a line here (docs/extending.md).
+// kinds lists the pluggable state machines that run beside the call queue. Register new ones here
+// (docs/extending.md).
 var kinds = []fsm.Kind{job.Kind, stats.Kind, data.Kind, worker.Kind}
 
-// ErrNotYet says that nothing was handed over, because a member of the cluster runs a program that does not know this kind of command.
+// ErrNotYet means that a proposal was not submitted because a member runs a release that does not know its
+// kind.
 var ErrNotYet = errors.New("not handed over: a member of the cluster runs a release that does not know this command yet")
 
-// kindVersions says which kinds this program reads, and up to which version of their commands.
+// kindVersions returns the newest command version that this release can read for each kind.
 func kindVersions() map[string]uint8 {
 	versions := make(map[string]uint8, len(kinds))
 	for _, k := range kinds {
@@ -28,8 +30,9 @@ func kindVersions() map[string]uint8 {
 	return versions
 }
 
-// KindVersion is the newest version of a kind's commands that every member reads, as far as this node knows: what a member that is down
-// read when it was last heard. 0: a member does not know the kind, and commands to it are refused with ErrNotYet.
+// KindVersion returns the newest command version of a kind that every member can read. For a member that is
+// down, its last report counts. It returns 0 if some member does not know the kind; such commands fail with
+// ErrNotYet.
 func (n *Node) KindVersion(name string) uint8 {
 	if all := n.peers.kinds.Load(); all != nil {
 		return (*all)[name]
@@ -37,8 +40,8 @@ func (n *Node) KindVersion(name string) uint8 {
 	return 0
 }
 
-// understood says whether every member can read the commands.
-func (n *Node) understood(commands []raftcmd.Command) error {
+// checkKindsSupported returns ErrNotYet if a command belongs to a kind that some member does not know.
+func (n *Node) checkKindsSupported(commands []raftcmd.Command) error {
 	for _, c := range commands {
 		to, ok := c.(raftcmd.ToKind)
 		if !ok {
@@ -53,8 +56,8 @@ func (n *Node) understood(commands []raftcmd.Command) error {
 	return nil
 }
 
-// common kinds of two nodes, each with the older version.
-func common(a, b map[string]uint8) map[string]uint8 {
+// commonKinds returns the kinds present in both a and b, each with the lower version.
+func commonKinds(a, b map[string]uint8) map[string]uint8 {
 	both := maps.Clone(a)
 	for name, version := range both {
 		both[name] = min(version, b[name])

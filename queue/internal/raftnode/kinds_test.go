@@ -13,30 +13,30 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-// notes are a durable kind that only this file knows. A note has a name, a text, and an attachment with the same text. The note "told"
-// brings a call with it.
-var notes = fsm.Kind{Number: fsm.MaxKind, Name: "note", Version: 2, New: func() fsm.KindState { return &notebook{notes: map[string]note{}} }}
+// noteKind is an example kind, defined entirely in this file. A note has a name, a text, and a payload with
+// the same text. Writing the note named "notify" also queues a call.
+var noteKind = fsm.Kind{Number: fsm.MaxKind, Name: "note", Version: 2, New: func() fsm.KindState { return &notebook{notes: map[string]note{}} }}
 
-func init() { kinds = append(kinds, notes) }
+func init() { kinds = append(kinds, noteKind) }
 
 type notebook struct{ notes map[string]note }
 
 type note struct {
-	text  string
-	until int64  // UTC milliseconds
-	seq   uint64 // of its attachment among the payloads
+	text        string
+	expiresAtMs int64  // Unix time
+	seq         uint64 // sequence number of its payload
 }
 
-// writeNote: first letter 'w', then until (8 bytes), then name=text.
-func writeNote(name, text string, until int64) []raftcmd.Command {
-	body := binary.BigEndian.AppendUint64([]byte{'w'}, uint64(until))
-	return []raftcmd.Command{raftcmd.ToKind{Kind: notes.Number, Body: append(body, name+"="+text...)}}
+// writeNote returns the command that writes a note: 'w', the expiry time (8 bytes), then name=text.
+func writeNote(name, text string, expiresAtMs int64) []raftcmd.Command {
+	body := binary.BigEndian.AppendUint64([]byte{'w'}, uint64(expiresAtMs))
+	return []raftcmd.Command{raftcmd.ToKind{Kind: noteKind.Number, Body: append(body, name+"="+text...)}}
 }
 
 func (b *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
-	if bytes.Equal(body, []byte("tidy")) {
-		for name, n := range b.notes { // each is deleted, in whatever order
-			if n.until <= e.NowUnixMs() {
+	if bytes.Equal(body, []byte("expire")) {
+		for name, n := range b.notes { // deletes one expired note per command
+			if n.expiresAtMs <= e.NowUnixMs() {
 				delete(b.notes, name)
 				e.Delete([]byte(name))
 				e.DeletePayload(n.seq)
@@ -46,20 +46,20 @@ func (b *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return fsm.Result{}
 	}
 	if len(body) < 9 || body[0] != 'w' {
-		return fsm.Result{Code: fsm.Invalid, Detail: "no command of notes"}
+		return fsm.Result{Code: fsm.Invalid, Detail: "unknown note command"}
 	}
 	name, text, _ := bytes.Cut(body[9:], []byte("="))
-	if known := e.UseKey(raftcmd.Accept{Function: "note", ID: idOf(e.Index()), AcceptOptions: raftcmd.AcceptOptions{
+	if known := e.UseKey(raftcmd.Accept{Function: "note", ID: callID(e.Index()), AcceptOptions: raftcmd.AcceptOptions{
 		Key: string(name), KeyUntilUnixMs: e.NowUnixMs() + 1e6,
 	}}); known != nil {
 		return *known
 	}
-	n := note{text: string(text), until: int64(binary.BigEndian.Uint64(body[1:])), seq: e.PutPayload(text)}
+	n := note{text: string(text), expiresAtMs: int64(binary.BigEndian.Uint64(body[1:])), seq: e.PutPayload(text)}
 	b.notes[string(name)] = n
-	e.Put(name, append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.seq), uint64(n.until)), text...))
+	e.Put(name, append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.seq), uint64(n.expiresAtMs)), text...))
 	e.Changed(string(name))
-	if string(name) == "told" {
-		return e.Accept(raftcmd.Accept{ID: idOf(1000), Function: "teller", Payload: text})
+	if string(name) == "notify" {
+		return e.Accept(raftcmd.Accept{ID: callID(1000), Function: "notifier", Payload: text})
 	}
 	return fsm.Result{Index: e.Index()}
 }
@@ -69,39 +69,39 @@ func (b *notebook) Load(key, value []byte) error {
 		return errors.New("note is too short")
 	}
 	b.notes[string(key)] = note{
-		seq: binary.BigEndian.Uint64(value), until: int64(binary.BigEndian.Uint64(value[8:])), text: string(value[16:]),
+		seq: binary.BigEndian.Uint64(value), expiresAtMs: int64(binary.BigEndian.Uint64(value[8:])), text: string(value[16:]),
 	}
 	return nil
 }
 
 func (b *notebook) Expired(nowUnixMs int64) []byte {
 	for _, n := range b.notes {
-		if n.until <= nowUnixMs {
-			return []byte("tidy")
+		if n.expiresAtMs <= nowUnixMs {
+			return []byte("expire")
 		}
 	}
 	return nil
 }
 
-// What a durable kind is promised: its facts are accepted, applied on every node, and there after a restart, on a node that was away
-// until the log was cut, and in a cluster that was restored from a backup.
-func TestADurableKindNeedsOneFile(t *testing.T) {
+// A kind's records are applied on every node. They survive a restart, reach a lagging node by snapshot, and
+// are restored from a backup.
+func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) {
 		config.SnapshotBytes, config.TrailingBytes, config.PayloadLogBytes = 1<<20, 64<<10, 64<<10
 	})
-	heardAll := func() {
+	waitForKindSupport := func() {
 		t.Helper()
-		eventually(t, "word of all nodes to all nodes that they know notes", func() bool {
+		eventually(t, "all nodes to learn that their peers support the kind", func() bool {
 			return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return n.KindVersion("note") != 2 })
 		})
 	}
-	heardAll()
-	heard := make(chan any, 10)
+	waitForKindSupport()
+	changed := make(chan any, 10)
 	c.nodes[0].OnChange(func(_ uint64, changes []fsm.Change) {
 		for _, change := range changes {
 			if change.Topic == fsm.TopicKind {
-				heard <- change.Kind.What
+				changed <- change.Kind.What
 			}
 		}
 	})
@@ -116,7 +116,7 @@ func TestADurableKindNeedsOneFile(t *testing.T) {
 	}
 	check := func(where string) {
 		t.Helper()
-		c.settle() // equal hashes of all nodes
+		c.waitForEqualStates() // equal hashes of all nodes
 		for i, n := range c.nodes {
 			if n == nil {
 				continue
@@ -128,8 +128,8 @@ func TestADurableKindNeedsOneFile(t *testing.T) {
 					got[name] = note.text
 					seq = note.seq
 				}
-				if call, ok := m.Call(idOf(1000)); !ok || call.Function != "teller" {
-					t.Errorf("%s: node %d has not the call that a note brought: %+v", where, i, call)
+				if call, ok := m.Call(callID(1000)); !ok || call.Function != "notifier" {
+					t.Errorf("%s: node %d lacks the call queued by a note: %+v", where, i, call)
 				}
 			})
 			if !maps.Equal(got, want) {
@@ -140,16 +140,16 @@ func TestADurableKindNeedsOneFile(t *testing.T) {
 			}
 		}
 	}
-	put("told", "hello")
+	put("notify", "hello")
 	put("a", "1")
 	check("applied")
-	if first, second := <-heard, <-heard; first != "told" || second != "a" {
-		t.Errorf("heard of %v and %v", first, second)
+	if first, second := <-changed, <-changed; first != "notify" || second != "a" {
+		t.Errorf("got changes %v and %v", first, second)
 	}
 	if r := c.mustPropose(writeNote("a", "2", forever))[0]; !r.Repeated {
 		t.Errorf("the key of a note: %+v", r)
 	}
-	if r := c.mustPropose([]raftcmd.Command{raftcmd.ToKind{Kind: notes.Number, Body: []byte("?")}})[0]; r.Code != fsm.Invalid {
+	if r := c.mustPropose([]raftcmd.Command{raftcmd.ToKind{Kind: noteKind.Number, Body: []byte("?")}})[0]; r.Code != fsm.Invalid {
 		t.Errorf("nonsense: %+v", r)
 	}
 
@@ -161,39 +161,39 @@ func TestADurableKindNeedsOneFile(t *testing.T) {
 	}
 	check("after a restart")
 
-	heardAll()
-	away := (c.leader() + 1) % 3
-	c.kill(away)
+	waitForKindSupport()
+	lagging := (c.waitForLeader() + 1) % 3
+	c.kill(lagging)
 	put("while one was away", "3")
 	for i := range uint64(40) {
-		c.mustPropose(accept(100+i, make([]byte, 100<<10)))
+		c.mustPropose(acceptCall(100+i, make([]byte, 100<<10)))
 	}
-	leader := c.nodes[c.leader()]
-	eventually(t, "a cut log", func() bool {
+	leader := c.nodes[c.waitForLeader()]
+	eventually(t, "log compaction", func() bool {
 		first, err := leader.logStore.FirstIndex()
 		return err == nil && first > 10
 	})
-	c.start(away)
+	c.start(lagging)
 	check("after a snapshot")
 
-	eventually(t, "votes of all", func() bool { // a restored node is told what the others remember
-		voting, _ := c.nodes[away].Votes()
+	eventually(t, "votes of all", func() bool { // wait until the restarted node is admitted
+		voting, _ := c.nodes[lagging].Votes()
 		return voting
 	})
-	c.restore()
+	c.restoreFromBackup()
 	for i := range c.nodes {
 		c.kill(i)
 	}
 	for i := range c.nodes {
 		c.start(i)
 	}
-	c.leader()
+	c.waitForLeader()
 	check("after a restored backup")
 }
 
-func TestAKindForgetsWhatIsOver(t *testing.T) {
+func TestKindDeletesExpiredRecords(t *testing.T) {
 	t.Parallel()
-	m := fsm.New(notes)
+	m := fsm.New(noteKind)
 	empty := m.Hash()
 	apply := func(index uint64, commands []raftcmd.Command) fsm.Result {
 		results, _, _ := m.Apply(index, raftcmd.Batch{NowUnixMs: 100, Commands: commands})
@@ -202,62 +202,63 @@ func TestAKindForgetsWhatIsOver(t *testing.T) {
 	apply(1, writeNote("soon", "x", 50))
 	apply(2, writeNote("later", "y", 200))
 	if m.Hash() == empty || len(m.Expired(49)) != 0 {
-		t.Fatal("the hash is as before, or a note is over before its time")
+		t.Fatal("the hash did not change, or a note expired early")
 	}
 	if r := apply(3, m.Expired(100)); !r.More {
-		t.Fatalf("a note was not forgotten: %+v", r)
+		t.Fatalf("the expired note was not deleted: %+v", r)
 	}
 	if len(m.Expired(100)) != 0 || len(fsm.StateOf[*notebook](m).notes) != 1 {
 		t.Fatal("the wrong notes are left")
 	}
 }
 
-// A cluster is upgraded node by node: a command to a kind that one member does not know would end that member.
-func TestAKindIsUsedWhenEveryMemberKnowsIt(t *testing.T) {
+// Clusters are upgraded one node at a time, and a command of a kind that a member does not know would stop
+// that member.
+func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 	t.Parallel()
 	n := &Node{}
 	n.peers = &peers{node: n}
-	others := []admission.Seat{{Name: "a"}, {Name: "b"}}
+	others := []admission.Server{{Name: "a"}, {Name: "b"}}
 	want := func(what string, version uint8) {
 		t.Helper()
 		if got := n.KindVersion("note"); got != version {
 			t.Errorf("%s: version %d, want %d", what, got, version)
 		}
-		if err := n.understood(writeNote("a", "b", 0)); errors.Is(err, ErrNotYet) != (version == 0) {
+		if err := n.checkKindsSupported(writeNote("a", "b", 0)); errors.Is(err, ErrNotYet) != (version == 0) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	say := func(name string, versions map[string]uint8) {
-		n.peers.rules.Asked(name, admission.Status{}, admission.Status{State: admission.Member.String(), Life: "1", Kinds: versions})
+	report := func(name string, versions map[string]uint8) {
+		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{State: admission.Member.String(), Incarnation: "1", Kinds: versions})
 		n.peers.setMembers(others)
 	}
-	want("before the first look", 0)
+	want("before the membership is known", 0)
 	n.peers.setMembers(nil)
 	want("alone", 2)
 	n.peers.setMembers(others)
-	want("nobody was heard", 0)
-	say("a", kindVersions())
-	say("b", nil)
+	want("no peer has reported", 0)
+	report("a", kindVersions())
+	report("b", nil)
 	want("one does not know it", 0)
-	say("b", map[string]uint8{"note": 1})
+	report("b", map[string]uint8{"note": 1})
 	want("one knows an older version", 1)
-	say("b", kindVersions())
+	report("b", kindVersions())
 	want("all know it", 2)
 }
 
-func TestAnEntryOfAnUnknownKindIsNotPassedOver(t *testing.T) {
+func TestUnknownKindIsAnError(t *testing.T) {
 	t.Parallel()
 	m := fsm.New()
 	if err := m.Readable(raftcmd.Batch{Commands: writeNote("a", "b", 0)}); err == nil {
-		t.Error("the command of a kind that the machine does not keep can be read")
+		t.Error("a command of an unknown kind was accepted")
 	}
 	load := func(yield func(fsm.Op) error) error {
-		return yield(fsm.Op{Bucket: fsm.BucketKind, Key: []byte{notes.Number, 'a'}, Value: make([]byte, 16)})
+		return yield(fsm.Op{Bucket: fsm.BucketKind, Key: []byte{noteKind.Number, 'a'}, Value: make([]byte, 16)})
 	}
 	if _, err := fsm.Load(1, load); err == nil {
-		t.Error("a record of a kind that the machine does not keep is passed over")
+		t.Error("a record of an unknown kind was ignored")
 	}
-	if _, err := fsm.Load(1, load, notes); err != nil {
+	if _, err := fsm.Load(1, load, noteKind); err != nil {
 		t.Error(err)
 	}
 }

@@ -11,7 +11,7 @@ type leaderChecks struct {
 	verify func() error
 
 	mu      sync.Mutex   // guards the fields below
-	next    *leaderCheck // has not begun yet; nil: no reader waits for one
+	next    *leaderCheck // not started yet; nil if no reader is waiting
 	running bool
 }
 

@@ -49,10 +49,10 @@ func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 	c := newCluster(t, 3, func(config *Config) {
 		config.ElectionTimeout, config.WriteTimeout = electionTimeout, time.Minute
 		disk := &disks[opened.Add(1)-1]
-		config.file = func(f logFile) logFile { return hangingFile{f, disk} }
+		config.wrapLogFile = func(f logFile) logFile { return hangingFile{f, disk} }
 	})
-	c.votes()
-	at := c.leader()
+	c.waitForAdmission()
+	at := c.waitForLeader()
 	leader, follower := c.nodes[at], c.nodes[(at+1)%3]
 	term := leader.Term()
 
@@ -77,7 +77,7 @@ func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 	disks[at].Lock()
 	resume := sync.OnceFunc(disks[at].Unlock)
 	defer resume()
-	all.Go(func() { _, _, _ = leader.Propose(ctx, accept(1, nil)) })
+	all.Go(func() { _, _, _ = leader.Propose(ctx, acceptCall(1, nil)) })
 	// Each reader times out twice, which takes two election timeouts.
 	eventually(t, "timeouts or an election", func() bool {
 		return timeouts.Load() >= 2*200 || follower.Leader() != leader.Name()

@@ -8,25 +8,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// barrierPause is between attempts of a leader whose barrier was refused, as during a hand-over.
-const barrierPause = 20 * time.Millisecond
+// barrierRetryInterval is the delay before a new leader retries a rejected barrier, as during a leadership
+// transfer.
+const barrierRetryInterval = 20 * time.Millisecond
 
-// leadership is Raft's leadership with the duties of a leader. A node leads once it has applied everything that was committed
-// before, and leaves at once when it loses the leadership.
+// leadership runs the leader's duties, which are the functions registered with OnLeading. They start once the
+// node has won an election and applied everything committed before, and are canceled as soon as it loses
+// leadership.
 type leadership struct {
 	node *Node
 
-	mu       sync.Mutex // guards the fields below
-	duties   []func(context.Context)
-	cancel   context.CancelFunc // of the current or last term; nil before the first
-	previous chan struct{}      // closed when the last term's duties have returned
-	ended    bool
-	term     *term         // nil: this node does not lead
-	changed  chan struct{} // closed and replaced when term changes
+	mu           sync.Mutex // guards the fields below
+	duties       []func(context.Context)
+	cancel       context.CancelFunc // cancels the current term; may be nil
+	prevTermDone chan struct{}      // closed when the last term's duties have returned
+	closed       bool
+	term         *leaderTerm   // nil unless the node is serving as leader
+	changed      chan struct{} // closed and replaced when term changes
 }
 
-// term in which this node leads. A jump of the clock begins a new one within the same Raft term.
-type term struct {
+// leaderTerm is a period in which this node serves as leader. A clock jump starts a new one within the same
+// Raft term.
+type leaderTerm struct {
 	number uint64
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -37,140 +40,141 @@ type term struct {
 func newLeadership(n *Node) *leadership {
 	first := make(chan struct{})
 	close(first)
-	return &leadership{node: n, previous: first, changed: make(chan struct{})}
+	return &leadership{node: n, prevTermDone: first, changed: make(chan struct{})}
 }
 
-func (o *leadership) add(duty func(context.Context)) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.duties = append(o.duties, duty)
-	if t := o.term; t != nil {
+func (l *leadership) addDuty(duty func(context.Context)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.duties = append(l.duties, duty)
+	if t := l.term; t != nil {
 		t.duties.Go(func() { duty(t.ctx) })
 	}
 }
 
-// watch follows raft's notices about leadership until the node's life ends, and then waits for the last duties. It
-// never blocks between two notices, because raft waits for it.
-func (o *leadership) watch(notify <-chan bool) {
+// run follows Raft's leadership notifications until the node stops, then waits for the duties to return. It
+// never blocks between notifications, because Raft waits for each one to be received.
+func (l *leadership) run(leaderCh <-chan bool) {
 	for {
 		select {
-		case leading := <-notify:
-			o.leave()
+		case leading := <-leaderCh:
+			l.stopLeading()
 			if leading {
-				o.enter()
+				l.startLeading()
 			}
-		case <-o.node.life.Done():
-			o.end()
-			o.mu.Lock()
-			last := o.previous
-			o.mu.Unlock()
+		case <-l.node.lifetime.Done():
+			l.close()
+			l.mu.Lock()
+			last := l.prevTermDone
+			l.mu.Unlock()
 			<-last
 			return
 		}
 	}
 }
 
-// end ends leading for good.
-func (o *leadership) end() {
-	o.mu.Lock()
-	o.ended = true
-	o.mu.Unlock()
-	o.leave()
+// close stops leading and ignores any later election wins.
+func (l *leadership) close() {
+	l.mu.Lock()
+	l.closed = true
+	l.mu.Unlock()
+	l.stopLeading()
 }
 
-func (o *leadership) leave() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.cancel != nil {
-		o.cancel()
-		o.cancel = nil
+func (l *leadership) stopLeading() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.cancel != nil {
+		l.cancel()
+		l.cancel = nil
 	}
 }
 
-func (o *leadership) enter() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.ended {
+func (l *leadership) startLeading() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
 		return
 	}
-	ctx, cancel := context.WithCancel(o.node.life)
-	o.cancel = cancel
-	before, after := o.previous, make(chan struct{})
-	o.previous = after
-	o.node.background.Go(func() {
-		defer close(after)
+	ctx, cancel := context.WithCancel(l.node.lifetime)
+	l.cancel = cancel
+	prevDone, done := l.prevTermDone, make(chan struct{})
+	l.prevTermDone = done
+	l.node.background.Go(func() {
+		defer close(done)
 		defer cancel()
-		<-before
-		o.serve(ctx)
+		<-prevDone
+		l.serveTerm(ctx)
 	})
 }
 
-// serve does the work of one term, from the barrier to the return of the last duty.
-func (o *leadership) serve(ctx context.Context) {
-	defer o.set(nil) // releases the requests that wait for a term which never began
+// serveTerm serves one Raft term, from the initial barrier until the last duty returns.
+func (l *leadership) serveTerm(ctx context.Context) {
+	defer l.setTerm(nil) // releases the requests that wait for a term which never began
 	for restarted := false; ; restarted = true {
-		number, ok := o.barrier(ctx)
+		number, ok := l.awaitBarrier(ctx)
 		if !ok {
 			return
 		}
-		lease, ok := o.node.acquireClockLease(ctx)
+		lease, ok := l.node.acquireClockLease(ctx)
 		if !ok {
 			return
 		}
 		lease.disturbed = lease.disturbed || restarted
-		o.runDuties(ctx, number, lease)
+		l.runDuties(ctx, number, lease)
 	}
 }
 
 // runDuties runs the leader's duties until ctx or the clock lease ends.
-func (o *leadership) runDuties(ctx context.Context, number uint64, lease clockLease) {
-	t := &term{number: number, clock: lease}
+func (l *leadership) runDuties(ctx context.Context, number uint64, lease clockLease) {
+	t := &leaderTerm{number: number, clock: lease}
 	t.ctx, t.cancel = context.WithCancel(ctx)
-	o.set(t)
-	o.node.log.Info("leads", "term", number)
-	o.node.holdClockLease(t.ctx, lease)
+	l.setTerm(t)
+	l.node.log.Info("became leader", "term", number)
+	l.node.holdClockLease(t.ctx, lease)
 	t.cancel()
 	if ctx.Err() == nil {
-		o.node.log.Warn("a clock has changed: comparing the clocks before leading on", "term", number)
+		l.node.log.Warn("clock change detected; comparing clocks before resuming as leader", "term", number)
 	}
-	o.set(nil)
+	l.setTerm(nil)
 	t.duties.Wait()
-	o.node.log.Info("leads no more", "term", number)
+	l.node.log.Info("no longer leader", "term", number)
 }
 
-func (o *leadership) set(t *term) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.term = t
-	close(o.changed)
-	o.changed = make(chan struct{})
+// setTerm publishes the current term and, unless t is nil, starts the duties.
+func (l *leadership) setTerm(t *leaderTerm) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.term = t
+	close(l.changed)
+	l.changed = make(chan struct{})
 	if t != nil {
-		for _, duty := range o.duties {
+		for _, duty := range l.duties {
 			t.duties.Go(func() { duty(t.ctx) })
 		}
 	}
 }
 
-func (o *leadership) current() (*term, <-chan struct{}) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.term, o.changed
+func (l *leadership) currentTerm() (*leaderTerm, <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.term, l.changed
 }
 
-// barrier waits until everything that was committed before this term is applied here. It notes the barrier's index as
-// applied, because the entries that raft keeps to itself are below it.
-func (o *leadership) barrier(ctx context.Context) (term uint64, ok bool) {
-	for ctx.Err() == nil && o.node.raft.State() == raft.Leader {
-		term = o.node.raft.CurrentTerm()
-		future := o.node.raft.Barrier(enqueueTimeout)
-		answer := make(chan error, 1)
-		go func() { answer <- future.Error() }() // stays behind only if raft shuts down with the barrier in it
+// awaitBarrier waits until everything committed before this term has been applied locally. It advances the
+// applied index to the barrier's, because Raft's internal entries never reach the applier.
+func (l *leadership) awaitBarrier(ctx context.Context) (term uint64, ok bool) {
+	for ctx.Err() == nil && l.node.raft.State() == raft.Leader {
+		term = l.node.raft.CurrentTerm()
+		future := l.node.raft.Barrier(enqueueTimeout)
+		result := make(chan error, 1)
+		go func() { result <- future.Error() }() // leaks only if Raft shuts down with the barrier pending
 		select {
-		case err := <-answer:
+		case err := <-result:
 			if err != nil {
-				o.node.log.Debug("barrier failed", "term", term, "err", err)
+				l.node.log.Debug("barrier failed", "term", term, "err", err)
 				select { // losing the leadership ends the loop
-				case <-time.After(barrierPause):
+				case <-time.After(barrierRetryInterval):
 				case <-ctx.Done():
 				}
 				continue
@@ -178,11 +182,11 @@ func (o *leadership) barrier(ctx context.Context) (term uint64, ok bool) {
 		case <-ctx.Done():
 			return 0, false
 		}
-		if o.node.raft.CurrentTerm() != term {
+		if l.node.raft.CurrentTerm() != term {
 			continue
 		}
 		if entry, indexed := future.(raft.IndexFuture); indexed {
-			o.node.applier.index.advance(entry.Index())
+			l.node.applier.applied.advance(entry.Index())
 		}
 		return term, true
 	}

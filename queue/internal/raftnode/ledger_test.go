@@ -14,21 +14,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// ledger is what the writers were told, outside of everything that is killed.
-type ledger struct {
+// writeLedger records the outcome of every write. It lives in the test process, which is never killed.
+type writeLedger struct {
 	next atomic.Uint64
 
 	mu                   sync.Mutex // guards the rest
 	ok, refused, unknown []uint64
 	lastOK               time.Time
 	longestGap           time.Duration
-	stale                []string
+	staleReads           []string
 }
 
-func (l *ledger) record(id uint64, answer string) {
+func (l *writeLedger) record(id uint64, resp string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	switch answer {
+	switch resp {
 	case "ok":
 		if gap := time.Since(l.lastOK); !l.lastOK.IsZero() && gap > l.longestGap {
 			l.longestGap = gap
@@ -42,72 +42,73 @@ func (l *ledger) record(id uint64, answer string) {
 	}
 }
 
-func (l *ledger) acknowledged() int {
+func (l *writeLedger) acknowledgedCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.ok)
 }
 
-// underLoad lets so many writers write until end is called, which waits for them.
-func underLoad(nodes []*process, writers int) (l *ledger, end func()) {
-	l = &ledger{}
+// startWriters starts concurrent writers. stopWriters stops them and waits for them to return.
+func startWriters(nodes []*nodeProcess, writers int) (l *writeLedger, stopWriters func()) {
+	l = &writeLedger{}
 	stop := make(chan struct{})
 	var all sync.WaitGroup
 	for w := range writers {
-		all.Go(func() { write(nodes, l, w, stop) })
+		all.Go(func() { runWriter(nodes, l, w, stop) })
 	}
 	return l, sync.OnceFunc(func() { close(stop); all.Wait() })
 }
 
-// progress is so many more acknowledged writes.
-func (l *ledger) progress(t *testing.T, limit time.Duration, what string, more int) {
+// waitForWrites waits until more further writes have been acknowledged.
+func (l *writeLedger) waitForWrites(t *testing.T, limit time.Duration, what string, more int) {
 	t.Helper()
-	before := l.acknowledged()
-	within(t, limit, what, func() bool { return l.acknowledged() >= before+more })
+	before := l.acknowledgedCount()
+	testkit.Eventually(t, limit, what, func() bool { return l.acknowledgedCount() >= before+more })
 }
 
-// Three processes, 32 writers; the leader is killed with -9 and paused in turn. What was acknowledged is on every node at the
-// end, what was refused on none, nothing else is there, and no linearizable read ever missed what was acknowledged before it.
-func TestLedgerOfThreeProcessesWhoseLeadersAreKilledAndPaused(t *testing.T) {
+// Three processes serve 32 writers while the leader is alternately killed and paused. At the end, every node
+// has all acknowledged writes, no rejected write, and nothing that was never sent. No linearizable read may
+// miss a write acknowledged before it.
+func TestAcknowledgedWritesSurviveKilledAndPausedLeaders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes about 20 s")
 	}
 	nodes := startProcesses(t, 3, nil)
-	ledger, end := underLoad(nodes, 32)
-	defer end()
-	progress := func(what string, more int) { t.Helper(); ledger.progress(t, 20*time.Second, what, more) }
+	ledger, stopWriters := startWriters(nodes, 32)
+	defer stopWriters()
+	waitForWrites := func(what string, more int) { t.Helper(); ledger.waitForWrites(t, 20*time.Second, what, more) }
 
 	for round := range 3 {
-		progress("writes before a fault", 500)
-		victim := leading(t, nodes)
+		waitForWrites("writes before a fault", 500)
+		victim := waitForLeaderProcess(t, nodes)
 		victim.kill()
-		progress(fmt.Sprintf("writes after kill %d", round), 200)
+		waitForWrites(fmt.Sprintf("writes after kill %d", round), 200)
 		victim.start()
 
-		progress("writes before a fault", 500)
-		victim = leading(t, nodes)
-		signal(t, victim, syscall.SIGSTOP)
-		progress(fmt.Sprintf("writes in pause %d", round), 200)
-		signal(t, victim, syscall.SIGCONT)
+		waitForWrites("writes before a fault", 500)
+		victim = waitForLeaderProcess(t, nodes)
+		sendSignal(t, victim, syscall.SIGSTOP)
+		waitForWrites(fmt.Sprintf("writes in pause %d", round), 200)
+		sendSignal(t, victim, syscall.SIGCONT)
 	}
-	progress("writes at the end", 200)
-	end()
+	waitForWrites("writes at the end", 200)
+	stopWriters()
 
 	var hash string
 	eventually(t, "equal states", func() bool {
 		seen := map[string]bool{}
 		for _, n := range nodes {
-			answer, _, err := n.ask("hash", time.Second)
+			resp, _, err := n.request("hash", time.Second)
 			if err != nil {
 				return false
 			}
-			seen[answer], hash = true, answer
+			seen[resp], hash = true, resp
 		}
 		return len(seen) == 1
 	})
 	t.Logf("acknowledged %d, refused %d, unknown %d, longest gap %v, state %s", len(ledger.ok), len(ledger.refused),
 		len(ledger.unknown), ledger.longestGap.Round(time.Millisecond), hash)
-	for _, s := range ledger.stale {
+	for _, s := range ledger.staleReads {
 		t.Error(s)
 	}
 	for _, n := range nodes {
@@ -115,14 +116,14 @@ func TestLedgerOfThreeProcessesWhoseLeadersAreKilledAndPaused(t *testing.T) {
 	}
 }
 
-func checkLedger(t *testing.T, n *process, l *ledger) {
+func checkLedger(t *testing.T, n *nodeProcess, l *writeLedger) {
 	t.Helper()
-	answer, _, err := n.ask("ids", 10*time.Second)
+	resp, _, err := n.request("ids", 10*time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}
 	present := map[string]bool{}
-	for id := range strings.FieldsSeq(answer) {
+	for id := range strings.FieldsSeq(resp) {
 		present[id] = true
 	}
 	for _, id := range l.ok {
@@ -133,7 +134,7 @@ func checkLedger(t *testing.T, n *process, l *ledger) {
 	}
 	for _, id := range l.refused {
 		if present[fmt.Sprint(id)] {
-			t.Errorf("%s has %d, of which was said that it was not handed over", n.config.Name, id)
+			t.Errorf("%s has %d, which was reported as not submitted", n.config.Name, id)
 		}
 	}
 	for _, id := range l.unknown {
@@ -144,22 +145,22 @@ func checkLedger(t *testing.T, n *process, l *ledger) {
 	}
 }
 
-// write until stopped: one id after the other, at the node that took the last, else at the next. Every tenth acknowledged one
-// is read back from whichever node answers.
-func write(nodes []*process, l *ledger, writer int, stop <-chan struct{}) {
-	at := writer
+// runWriter proposes calls until stop is closed, moving to the next node after each failure. It reads every
+// tenth acknowledged call back from one of the nodes.
+func runWriter(nodes []*nodeProcess, l *writeLedger, writer int, stop <-chan struct{}) {
+	nodeIndex := writer
 	var conn net.Conn
 	defer func() {
 		if conn != nil {
 			_ = conn.Close()
 		}
 	}()
-	elsewhere := func() {
+	switchNode := func() {
 		if conn != nil {
 			_ = conn.Close()
 			conn = nil
 		}
-		at++
+		nodeIndex++
 	}
 	for {
 		select {
@@ -169,40 +170,40 @@ func write(nodes []*process, l *ledger, writer int, stop <-chan struct{}) {
 		}
 		if conn == nil {
 			var err error
-			if conn, err = net.DialTimeout("tcp", nodes[at%len(nodes)].config.Control, time.Second); err != nil {
+			if conn, err = net.DialTimeout("tcp", nodes[nodeIndex%len(nodes)].config.Control, time.Second); err != nil {
 				conn = nil
-				elsewhere()
+				switchNode()
 				time.Sleep(20 * time.Millisecond) // a client's pause
 				continue
 			}
 		}
 		id := l.next.Add(1)
-		answer, _, err := converse(conn, fmt.Sprintf("propose %d", id), time.Second)
+		resp, _, err := roundTrip(conn, fmt.Sprintf("propose %d", id), time.Second)
 		if err != nil {
-			answer = "unknown" // heard or not, it may have been
+			resp = "unknown" // the node may have received the request
 		}
-		l.record(id, answer)
-		if answer != "ok" {
-			elsewhere()
+		l.record(id, resp)
+		if resp != "ok" {
+			switchNode()
 			time.Sleep(20 * time.Millisecond)
 			continue
 		}
 		if id%10 == 0 {
 			reader := nodes[int(id/10)%len(nodes)]
-			if answer, _, err := reader.ask(fmt.Sprintf("read %d", id), time.Second); err == nil && answer == "no" {
+			if resp, _, err := reader.request(fmt.Sprintf("read %d", id), time.Second); err == nil && resp == "no" {
 				l.mu.Lock()
-				l.stale = append(l.stale, fmt.Sprintf("%s read linearizably and missed acknowledged %d", reader.config.Name, id))
+				l.staleReads = append(l.staleReads, fmt.Sprintf("%s read linearizably and missed acknowledged %d", reader.config.Name, id))
 				l.mu.Unlock()
 			}
 		}
 	}
 }
 
-func leading(t *testing.T, nodes []*process) (leader *process) {
+func waitForLeaderProcess(t *testing.T, nodes []*nodeProcess) (leader *nodeProcess) {
 	t.Helper()
 	eventually(t, "a leader that has caught up", func() bool {
 		for _, n := range nodes {
-			if answer, _, err := n.ask("leading", 200*time.Millisecond); err == nil && answer == "yes" {
+			if resp, _, err := n.request("leading", 200*time.Millisecond); err == nil && resp == "yes" {
 				leader = n
 				return true
 			}
@@ -212,14 +213,14 @@ func leading(t *testing.T, nodes []*process) (leader *process) {
 	return leader
 }
 
-func signal(t *testing.T, p *process, s syscall.Signal) {
+func sendSignal(t *testing.T, p *nodeProcess, s syscall.Signal) {
 	t.Helper()
 	if err := p.command.Process.Signal(s); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func startProcesses(t *testing.T, size int, mutate func(*processConfig)) (nodes []*process) {
+func startProcesses(t *testing.T, size int, mutate func(*processConfig)) (nodes []*nodeProcess) {
 	t.Helper()
 	dir := t.TempDir()
 	var members []Member
@@ -230,7 +231,7 @@ func startProcesses(t *testing.T, size int, mutate func(*processConfig)) (nodes 
 		controls = append(controls, addresses[1])
 	}
 	for i, m := range members {
-		p := &process{t: t, config: processConfig{
+		p := &nodeProcess{t: t, config: processConfig{
 			Name: m.Name, Members: members, Dir: filepath.Join(dir, m.Name), Control: controls[i],
 		}}
 		if mutate != nil {

@@ -10,41 +10,43 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 
-// hclogger passes raft's lines on. Its Info is our Debug: it tells every step of every election, and the node tells
-// the ones that matter itself. Below Warn nothing is even formatted unless debug is on.
-func hclogger(log *slog.Logger) hclog.Logger {
+// newRaftLogger adapts log for the Raft library. The library's Info level maps to Debug, because it reports
+// every step of every election and the node logs the important ones itself. Messages below Warn are not even
+// formatted unless debug logging is on.
+func newRaftLogger(log *slog.Logger) hclog.Logger {
 	level := hclog.Warn
-	if log.Enabled(context.Background(), slog.LevelDebug) { // no I/O: a question to the handler
+	if log.Enabled(context.Background(), slog.LevelDebug) { // does no I/O, so no context is needed
 		level = hclog.Debug
 	}
 	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: level, Output: io.Discard})
-	logger.RegisterSink(&sink{log: log})
+	logger.RegisterSink(&slogSink{log: log})
 	return logger
 }
 
-// sink takes raft's lines. Whoever reaches the port can make it write one for each connection, so each message comes once a second.
-type sink struct {
-	log    *slog.Logger
-	seldom obs.Seldom
+// slogSink forwards the library's messages to slog. Anyone who can reach the Raft port can trigger a message
+// per connection, so each distinct warning or error is limited to one line a second.
+type slogSink struct {
+	log     *slog.Logger
+	limiter obs.Seldom
 }
 
-func (s *sink) Accept(_ string, level hclog.Level, message string, args ...any) {
-	to := slog.LevelDebug
+func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...any) {
+	slogLevel := slog.LevelDebug
 	switch level {
 	case hclog.Warn:
-		to = slog.LevelWarn
+		slogLevel = slog.LevelWarn
 	case hclog.Error:
-		to = slog.LevelError
+		slogLevel = slog.LevelError
 	}
 	args = append([]any{"from", "raft"}, args...)
-	if to == slog.LevelDebug {
+	if slogLevel == slog.LevelDebug {
 		s.log.Debug(message, args...) //nolint:sloglint // the message is the library's
 		return
 	}
-	s.seldom.Write(message, func(repeated int) {
+	s.limiter.Write(message, func(repeated int) {
 		if repeated > 0 {
 			args = append(args, "repeated", repeated)
 		}
-		s.log.Log(context.Background(), to, message, args...) //nolint:sloglint // as above
+		s.log.Log(context.Background(), slogLevel, message, args...) //nolint:sloglint // as above
 	})
 }

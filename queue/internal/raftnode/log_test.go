@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-func TestALibrarysFloodOfOneMessageIsALineASecond(t *testing.T) {
+func TestRepeatedRaftLogMessageIsRateLimited(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		log := hclogger(slog.New(slog.NewTextHandler(&out, nil)))
+		log := newRaftLogger(slog.New(slog.NewTextHandler(&out, nil)))
 		for range 40_000 {
 			log.Error("failed to decode incoming command", "error", "tls: first record does not look like a TLS handshake")
 		}

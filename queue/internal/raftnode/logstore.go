@@ -7,14 +7,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// boltFsyncs of an append: one transaction is one fdatasync for its pages and one for its meta page.
+// boltFsyncs is the number of fsyncs in a bbolt transaction: one for its data pages and one for its meta
+// page.
 const boltFsyncs = 2
 
-// countedLog is the log on disk, and what was asked of it. Raft appends from one goroutine.
+// countedLog wraps a log store and collects statistics on appends. Raft appends from one goroutine.
 type countedLog struct {
 	raft.LogStore
-	pace                                 *pacer // hears of entries before they are written
-	fsyncs                               uint64 // of one append
+	pacer                                *pacer // notified of entries before they are written
+	fsyncsPerAppend                      uint64
 	appends, entries, bytes, nanoseconds atomic.Uint64
 }
 
@@ -24,7 +25,7 @@ func (c *countedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Lo
 // StoreLogs appends entries with one commit.
 func (c *countedLog) StoreLogs(logs []*raft.Log) error {
 	if len(logs) > 0 {
-		c.pace.logging(logs[len(logs)-1].Index)
+		c.pacer.noteAppend(logs[len(logs)-1].Index)
 	}
 	began := time.Now()
 	if err := c.LogStore.StoreLogs(logs); err != nil {
@@ -50,15 +51,15 @@ func (c *countedLog) IsMonotonic() bool {
 // LogStats is what this node has written to its log since it started.
 type LogStats struct {
 	Appends, Fsyncs, Entries, Bytes uint64
-	Spent                           time.Duration // in appends, fsyncs included
+	Spent                           time.Duration // total time in appends, including fsyncs
 }
 
-// LogStats of this node.
+// LogStats returns the statistics of this node's log.
 func (n *Node) LogStats() LogStats {
 	c := n.counted
 	appends := c.appends.Load()
 	return LogStats{
-		Appends: appends, Fsyncs: appends * c.fsyncs, Entries: c.entries.Load(), Bytes: c.bytes.Load(),
+		Appends: appends, Fsyncs: appends * c.fsyncsPerAppend, Entries: c.entries.Load(), Bytes: c.bytes.Load(),
 		Spent: time.Duration(c.nanoseconds.Load()),
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-// ErrChanged means that the membership is not the one on which the change was decided. Nothing was changed.
+// ErrChanged means that the membership no longer has the expected version. Nothing was changed.
 var ErrChanged = errors.New("the membership has changed meanwhile")
 
 // Member is a member of the cluster. Addresses are host:port, and are resolved at each dial. API and routes are empty
@@ -27,23 +27,23 @@ type Member struct {
 	Voter         bool   `json:"Voter"` // ignored in a Config: at a first start all members vote
 }
 
-// Membership is the membership as the log has it.
+// Membership is the cluster membership recorded in the log.
 type Membership struct {
 	Members []Member
-	Version uint64 // a hash of it; 0: this node knows of none, because it was not added yet
-	Pending bool   // it may not be committed
+	Version uint64 // hash of the membership; 0 if this node has not been added to a cluster yet
+	Pending bool   // the membership may not be committed yet
 }
 
-// version is the hash of an encoded membership. The library does not tell the index of the newest one: its future says
-// 0.
-func version(encoded []byte) uint64 {
+// hashMembership returns a non-zero hash of an encoded membership. It serves as the version, because the
+// library's configuration future always reports index 0.
+func hashMembership(encoded []byte) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write(encoded)
 	return max(1, h.Sum64())
 }
 
-// encodeAddress puts all addresses of a member where raft keeps one. They are then replicated with the membership, in
-// the same entry, and no node can know a member without knowing where it is.
+// encodeAddress packs all of a member's addresses into Raft's single address field. They are then replicated
+// in the same entry as the membership, so a node that knows a member also knows how to reach it.
 func encodeAddress(m Member) raft.ServerAddress {
 	if m.APIAddress == "" && m.RoutesAddress == "" {
 		return raft.ServerAddress(m.RaftAddress)
@@ -51,7 +51,7 @@ func encodeAddress(m Member) raft.ServerAddress {
 	return raft.ServerAddress(m.RaftAddress + "," + m.APIAddress + "," + m.RoutesAddress)
 }
 
-// decodeMember reads a server from raft's configuration. A plain address is the one for Raft.
+// decodeMember converts a server in Raft's configuration. An address without commas is just the Raft address.
 func decodeMember(s raft.Server) Member {
 	m := Member{Name: string(s.ID), Voter: s.Suffrage == raft.Voter}
 	m.RaftAddress, m.APIAddress, m.RoutesAddress = decodeAddress(s.Address)
@@ -72,7 +72,7 @@ func decodeMembers(c raft.Configuration) []Member {
 	return list
 }
 
-func configuration(members []Member) raft.Configuration {
+func toRaftConfiguration(members []Member) raft.Configuration {
 	var c raft.Configuration
 	for _, m := range members {
 		c.Servers = append(c.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(m.Name), Address: encodeAddress(m)})
@@ -80,49 +80,49 @@ func configuration(members []Member) raft.Configuration {
 	return c
 }
 
-// addresses knows where members are. For those that this start's configuration lists, the configuration counts, because
-// a host may have moved. For the others the log counts.
-type addresses struct {
-	listed []Member
-	raft   atomic.Pointer[raft.Raft] // nil until raft runs
+// addressBook resolves members' addresses. The node's configuration takes precedence over the log, because a
+// host may have moved.
+type addressBook struct {
+	configured []Member
+	raft       atomic.Pointer[raft.Raft] // nil until raft runs
 }
 
-// all returns the members that are listed, and then those that only the log has.
-func (a *addresses) all() []Member {
+// allKnown returns the configured members, followed by those that appear only in the log.
+func (a *addressBook) allKnown() []Member {
 	r := a.raft.Load()
 	if r == nil {
-		return a.listed
+		return a.configured
 	}
-	all := slices.Clone(a.listed)
+	all := slices.Clone(a.configured)
 	for _, m := range decodeMembers(r.GetConfiguration().Configuration()) {
-		if !slices.ContainsFunc(a.listed, func(l Member) bool { return l.Name == m.Name }) {
+		if !slices.ContainsFunc(a.configured, func(l Member) bool { return l.Name == m.Name }) {
 			all = append(all, m)
 		}
 	}
 	return all
 }
 
-// members returns the members of the newest configuration in the log, committed or not, because Raft acts on that one.
-// Before there is one, it returns those of a first start, all with a vote.
-func (a *addresses) members() []Member {
+// currentMembers returns the latest membership in the log, committed or not, because that is the one Raft
+// acts on. If the log has none yet, it returns the configured members, all as voters.
+func (a *addressBook) currentMembers() []Member {
 	var c raft.Configuration
 	if r := a.raft.Load(); r != nil {
 		c = r.GetConfiguration().Configuration()
 	}
 	if len(c.Servers) == 0 {
-		list := slices.Clone(a.listed)
+		list := slices.Clone(a.configured)
 		for i := range list {
 			list[i].Voter = true
 		}
 		return list
 	}
-	return a.placed(decodeMembers(c))
+	return a.withConfiguredAddresses(decodeMembers(c))
 }
 
-// placed gives members from the log the addresses of this start's configuration, if it lists them.
-func (a *addresses) placed(members []Member) []Member {
+// withConfiguredAddresses overwrites the addresses of those members that the node's configuration lists.
+func (a *addressBook) withConfiguredAddresses(members []Member) []Member {
 	for i, m := range members {
-		for _, l := range a.listed {
+		for _, l := range a.configured {
 			if l.Name == m.Name {
 				l.Voter = m.Voter
 				members[i] = l
@@ -132,8 +132,8 @@ func (a *addresses) placed(members []Member) []Member {
 	return members
 }
 
-// suffrage says whether a node votes, by the newest configuration in this node's log.
-func (a *addresses) suffrage(name string) admission.Suffrage {
+// suffrageOf returns a node's role in the latest membership in this node's log.
+func (a *addressBook) suffrageOf(name string) admission.Suffrage {
 	r := a.raft.Load()
 	if r == nil {
 		return admission.NoMember
@@ -151,13 +151,13 @@ func (a *addresses) suffrage(name string) admission.Suffrage {
 }
 
 // ServerAddr implements raft.ServerAddressProvider.
-func (a *addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
-	named := func(m Member) bool { return m.Name == string(id) }
-	members := a.listed // each heartbeat asks, so the log's members are decoded only for a node that is not listed
-	if !slices.ContainsFunc(members, named) {
-		members = a.all()
+func (a *addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
+	hasID := func(m Member) bool { return m.Name == string(id) }
+	members := a.configured // called for every heartbeat, so decode the log's members only if necessary
+	if !slices.ContainsFunc(members, hasID) {
+		members = a.allKnown()
 	}
-	if i := slices.IndexFunc(members, named); i >= 0 {
+	if i := slices.IndexFunc(members, hasID); i >= 0 {
 		return raft.ServerAddress(members[i].RaftAddress), nil
 	}
 	return "", fmt.Errorf("node %q is not a member", id)
@@ -167,11 +167,11 @@ func (a *addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 // the addresses from there.
 func (n *Node) Membership() Membership {
 	c := n.raft.GetConfiguration().Configuration()
-	m := Membership{Members: n.where.placed(decodeMembers(c))}
+	m := Membership{Members: n.addresses.withConfiguredAddresses(decodeMembers(c))}
 	if len(c.Servers) > 0 {
-		m.Version = version(raft.EncodeConfiguration(c))
+		m.Version = hashMembership(raft.EncodeConfiguration(c))
 	}
-	applied := n.applier.members.Load()
+	applied := n.applier.membershipVersion.Load()
 	m.Pending = applied != 0 && applied != m.Version
 	return m
 }
@@ -179,13 +179,13 @@ func (n *Node) Membership() Membership {
 // Members returns the members of Membership.
 func (n *Node) Members() []Member { return n.Membership().Members }
 
-// Member says whether this node is in the membership it knows, and whether it votes.
-func (n *Node) Member() (is, votes bool) {
-	s := n.where.suffrage(n.config.Name)
+// Member reports whether this node is in the latest membership it knows, and whether it is a voter.
+func (n *Node) Member() (isMember, votes bool) {
+	s := n.addresses.suffrageOf(n.config.Name)
 	return s != admission.NoMember, s == admission.Voter
 }
 
-func (n *Node) voters() int {
+func (n *Node) voterCount() int {
 	count := 0
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {
@@ -195,19 +195,20 @@ func (n *Node) voters() int {
 	return count
 }
 
-// AddNonvoter adds a member without a vote, if the membership still has the version decidedOn. Errors are ErrNotLeader,
-// ErrChanged, ErrUnknown, and the context's, after which the outcome is unknown, too.
-func (n *Node) AddNonvoter(ctx context.Context, m Member, decidedOn uint64) error {
-	return n.change(ctx, "adding a member", decidedOn, func() raft.IndexFuture {
+// AddNonvoter adds a non-voting member, provided that the membership still has expectedVersion. It fails with
+// ErrNotLeader, ErrChanged, ErrUnknown or the context's error; after the last two, the outcome is unknown.
+func (n *Node) AddNonvoter(ctx context.Context, m Member, expectedVersion uint64) error {
+	return n.changeMembership(ctx, "adding a member", expectedVersion, func() raft.IndexFuture {
 		return n.raft.AddNonvoter(raft.ServerID(m.Name), encodeAddress(m), 0, enqueueTimeout)
 	})
 }
 
-// Promote gives a member its vote, with the errors of AddNonvoter. The caller must know that the member has caught up.
-func (n *Node) Promote(ctx context.Context, name string, decidedOn uint64) error {
+// Promote makes a member a voter, with the same errors as AddNonvoter. The caller must check that it has
+// caught up.
+func (n *Node) Promote(ctx context.Context, name string, expectedVersion uint64) error {
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
 		if string(s.ID) == name {
-			return n.change(ctx, "promoting a member", decidedOn, func() raft.IndexFuture {
+			return n.changeMembership(ctx, "promoting a member", expectedVersion, func() raft.IndexFuture {
 				return n.raft.AddVoter(s.ID, s.Address, 0, enqueueTimeout)
 			})
 		}
@@ -216,29 +217,29 @@ func (n *Node) Promote(ctx context.Context, name string, decidedOn uint64) error
 }
 
 // Remove removes a member, with the errors of AddNonvoter.
-func (n *Node) Remove(ctx context.Context, name string, decidedOn uint64) error {
-	return n.change(ctx, "removing a member", decidedOn, func() raft.IndexFuture {
+func (n *Node) Remove(ctx context.Context, name string, expectedVersion uint64) error {
+	return n.changeMembership(ctx, "removing a member", expectedVersion, func() raft.IndexFuture {
 		return n.raft.RemoveServer(raft.ServerID(name), 0, enqueueTimeout)
 	})
 }
 
-// change holds n.changing until the change is committed or given up. So two changes that were decided on the same
-// membership cannot both happen.
-func (n *Node) change(ctx context.Context, step string, decidedOn uint64, begin func() raft.IndexFuture) error {
-	n.changing.Lock()
-	defer n.changing.Unlock()
+// changeMembership holds n.membershipMu until the change is committed or abandoned, so that two changes based
+// on the same version cannot both succeed.
+func (n *Node) changeMembership(ctx context.Context, step string, expectedVersion uint64, begin func() raft.IndexFuture) error {
+	n.membershipMu.Lock()
+	defer n.membershipMu.Unlock()
 	if n.raft.State() != raft.Leader {
-		return n.notLeader()
+		return n.notLeaderError()
 	}
-	if n.Membership().Version != decidedOn {
+	if n.Membership().Version != expectedVersion {
 		return fmt.Errorf("%s: %w", step, ErrChanged)
 	}
-	err := n.await(ctx, func() error { return begin().Error() })
+	err := n.awaitFuture(ctx, func() error { return begin().Error() })
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return n.notLeader()
+		return n.notLeaderError()
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return fmt.Errorf("%s: %w", step, ErrBusy)
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown), errors.Is(err, ctx.Err()):
@@ -248,12 +249,12 @@ func (n *Node) change(ctx context.Context, step string, decidedOn uint64, begin 
 	}
 }
 
-// await waits for one of raft's futures, but not longer than ctx. The future itself may take for ever.
-func (n *Node) await(ctx context.Context, future func() error) error {
-	answer := make(chan error, 1)
-	go func() { answer <- future() }() // stays behind only if raft shuts down with the future in it
+// awaitFuture waits for a Raft future, which may block forever, or until ctx is done.
+func (n *Node) awaitFuture(ctx context.Context, future func() error) error {
+	result := make(chan error, 1)
+	go func() { result <- future() }() // leaks only if Raft shuts down with the future pending
 	select {
-	case err := <-answer:
+	case err := <-result:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()

@@ -12,25 +12,25 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-func TestAMemberTravelsWithAllItsAddresses(t *testing.T) {
+func TestMemberAddressesRoundTrip(t *testing.T) {
 	t.Parallel()
 	for _, m := range []Member{
 		{Name: "q", RaftAddress: "host:1", APIAddress: "host:2", RoutesAddress: "[::1]:3", Voter: true},
 		{Name: "of-an-older-version", RaftAddress: "host:1", Voter: true},
 	} {
-		if got := decodeMembers(configuration([]Member{m})); len(got) != 1 || got[0] != m {
+		if got := decodeMembers(toRaftConfiguration([]Member{m})); len(got) != 1 || got[0] != m {
 			t.Errorf("%+v became %+v", m, got)
 		}
 	}
 	if m := decodeMember(raft.Server{ID: "q", Address: "host:1", Suffrage: raft.Nonvoter}); m.Voter {
-		t.Error("votes")
+		t.Error("a non-voter was decoded as a voter")
 	}
 }
 
-func TestAChangeDecidedOnAnOldMembershipIsRefused(t *testing.T) {
+func TestMembershipChangeWithStaleVersionIsRejected(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	leader := c.nodes[c.leader()]
+	leader := c.nodes[c.waitForLeader()]
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	first := leader.Membership()
@@ -42,7 +42,7 @@ func TestAChangeDecidedOnAnOldMembershipIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := leader.Remove(ctx, "queue-9", first.Version); !errors.Is(err, ErrChanged) {
-		t.Fatalf("decided on the first: %v", err)
+		t.Fatalf("change with a stale version: %v", err)
 	}
 	second := leader.Membership()
 	if second.Members[3] != added {
@@ -57,17 +57,17 @@ func TestAChangeDecidedOnAnOldMembershipIsRefused(t *testing.T) {
 		return true
 	})
 	for _, n := range c.nodes {
-		var elsewhere ErrNotLeader
-		if err := n.Remove(ctx, "queue-9", second.Version); n != leader && !errors.As(err, &elsewhere) {
+		var notLeader ErrNotLeader
+		if err := n.Remove(ctx, "queue-9", second.Version); n != leader && !errors.As(err, &notLeader) {
 			t.Errorf("a follower changes the membership: %v", err)
 		}
 	}
 }
 
-func TestANodeThatJoinsBeginsNoClusterAndIsMarkedOnceItHasAnything(t *testing.T) {
+func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
-	leader := c.nodes[c.leader()]
+	leader := c.nodes[c.waitForLeader()]
 	config := c.configs[0]
 	config.Name, config.Dir, config.Join = "queue-9", t.TempDir(), true
 	config.Members = append([]Member{{Name: "queue-9", RaftAddress: testkit.FreeAddresses(t, 1)[0]}}, config.Members...)
@@ -78,7 +78,7 @@ func TestANodeThatJoinsBeginsNoClusterAndIsMarkedOnceItHasAnything(t *testing.T)
 			t.Fatal(err)
 		}
 		if m := n.Membership(); len(m.Members) != 0 || m.Version != 0 || n.IsLeader() {
-			t.Fatalf("it begins a cluster: %+v", m)
+			t.Fatalf("the node bootstrapped a cluster: %+v", m)
 		}
 		if err := n.Stop(t.Context()); err != nil {
 			t.Fatal(err)
@@ -92,7 +92,7 @@ func TestANodeThatJoinsBeginsNoClusterAndIsMarkedOnceItHasAnything(t *testing.T)
 	if err := leader.AddNonvoter(t.Context(), config.Members[0], leader.Membership().Version); err != nil {
 		t.Fatal(err)
 	}
-	c.mustPropose(accept(1, []byte("x")))
+	c.mustPropose(acceptCall(1, []byte("x")))
 	eventually(t, "the entry on the new node", func() bool { return n.Applied() >= leader.Applied() })
 	identity, found, err := disk.ReadIdentity(config.Dir)
 	if err != nil || !found || identity.Node != "queue-9" || !identity.Added {

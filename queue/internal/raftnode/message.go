@@ -3,41 +3,42 @@ package raftnode
 import "github.com/hashicorp/raft"
 
 const (
-	// filledBytes is how large an append message may become if the library made it smaller.
-	filledBytes = 4 << 20
-	// maxMessageEntries is the most entries in one append message, however small they are.
+	// maxExtendedBytes is the size up to which extendBatch adds entries to a request.
+	maxExtendedBytes = 4 << 20
+	// maxMessageEntries is the maximum number of entries in one request, however small they are.
 	maxMessageEntries = 1024
 )
 
-// fill adds entries to a message that is full by the library's count, as long as they are small.
+// extendBatch adds further small entries to a request that has reached the library's limit on the entry
+// count.
 //
-// The library sends one message of maxAppendEntries when something is written, and otherwise one every 50 to 100 ms. A
-// leader whose batches wait for the one follower that is behind writes nothing. Sending 1,000 entries then took five
-// seconds, and no call was accepted meanwhile (chaos Q4). The library reads from the message itself what it has sent,
-// so a longer message is all that is needed.
-func (g *filter) fill(q *raft.AppendEntriesRequest) {
-	r := g.node.where.raft.Load()
-	if r == nil || len(q.Entries) < maxAppendEntries {
+// The library sends one request of at most maxAppendEntries after each write, and otherwise one every 50 to
+// 100 ms. A leader whose batches are waiting for a lagging follower writes nothing, so sending 1,000 entries
+// would take five seconds, during which no call is accepted. The library derives its progress from the
+// request itself, so extending the request is enough.
+func (g *guardedTransport) extendBatch(req *raft.AppendEntriesRequest) {
+	r := g.node.addresses.raft.Load()
+	if r == nil || len(req.Entries) < maxAppendEntries {
 		return
 	}
 	bytes := 0
-	for _, e := range q.Entries {
+	for _, e := range req.Entries {
 		bytes += len(e.Data)
 	}
-	entries, end := q.Entries, r.LastIndex()
+	entries, end := req.Entries, r.LastIndex()
 	for index := entries[len(entries)-1].Index + 1; index <= end && len(entries) < maxMessageEntries; index++ {
 		next := new(raft.Log)
 		if err := g.log.GetLog(index, next); err != nil {
-			break // the library comes to this entry later, and knows what to do
+			break // the library handles the error when it reaches this entry
 		}
 		bytes += len(next.Data)
-		if bytes > filledBytes {
+		if bytes > maxExtendedBytes {
 			break
 		}
 		entries = append(entries, next)
 	}
-	// The log of a leader only grows. A node that does not lead any more may have read what its successor wrote.
-	if r.State() == raft.Leader && r.CurrentTerm() == q.Term {
-		q.Entries = entries
+	// A leader's log only grows, but a deposed leader may have read entries that its successor wrote.
+	if r.State() == raft.Leader && r.CurrentTerm() == req.Term {
+		req.Entries = entries
 	}
 }

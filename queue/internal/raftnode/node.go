@@ -1,5 +1,12 @@
-// Package raftnode runs the state machine of a queue node on the Raft library: log, snapshots, leadership, one batcher for the
-// commands of everybody, linearizable reads. No other package imports hashicorp/raft.
+// Package raftnode runs a queue node's state machine on hashicorp/raft. It provides snapshots, leadership,
+// membership changes, batching of proposals, and linearizable reads, and it inspects, recovers and restores
+// the data directories of stopped nodes. Only this package and its subpackages import the Raft library.
+//
+// Open starts a Node. Propose writes commands, ReadBarrier followed by View reads the state, and OnLeading
+// registers a duty: a function that runs while the node is the leader.
+//
+// The subpackage logstore stores the log, transport wraps the library's network transport, and admission
+// decides whether a node whose directory may have been lost or rolled back can vote.
 package raftnode
 
 import (
@@ -24,251 +31,266 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// House values, in tests too.
+// Fixed tuning parameters. Tests use the same values.
 const (
-	// electionTimeout is the default of Config.ElectionTimeout.
-	electionTimeout = 500 * time.Millisecond
-	// ioTimeout of one RPC between nodes.
+	// defaultElectionTimeout is the default of Config.ElectionTimeout.
+	defaultElectionTimeout = 500 * time.Millisecond
+	// ioTimeout bounds one RPC between nodes.
 	ioTimeout = 5 * time.Second
-	// maxAppendEntries is what the library puts into one append message, for it has no limit in bytes: 16 of command.MaxEntry are
-	// 18 MiB. The filter adds more as long as they are small.
+	// maxAppendEntries limits the entries that the library puts into one request. It is low because the
+	// library has no limit in bytes: 16 entries of raftcmd.MaxEntry are 18 MiB. The transport adds more if
+	// they are small.
 	maxAppendEntries = 16
-	// logCacheEntries in memory, of at most 512 KiB each (rarely more).
+	// logCacheEntries is the number of entries cached in memory. An entry rarely exceeds 512 KiB.
 	logCacheEntries = 32
-	// connectionsPerPeer kept open.
+	// connectionsPerPeer is the size of the connection pool for each peer.
 	connectionsPerPeer = 3
-	// stopTimeout bounds each step of Stop whatever its context says.
+	// stopTimeout bounds the waiting in Stop, regardless of its context.
 	stopTimeout = 5 * time.Second
 )
 
-// Config of a node.
+// Config configures a Node.
 type Config struct {
 	Name string
-	// Members of a first start, the same list on every node, this one included. Later the log says who is a member, and this
-	// where those are that it lists.
+	// Members is the initial membership, including this node. It must be the same on every node. After the
+	// first start, the log determines the membership and this list only supplies addresses.
 	Members []Member
-	// Join: a directory without state does not begin a cluster, it waits until it is added to one.
+	// Join makes a node with an empty directory wait to be added to a cluster instead of bootstrapping one.
 	Join bool
-	// ListenAddress for the other nodes, host:port.
+	// ListenAddress is the host:port on which the node accepts Raft connections.
 	ListenAddress string
-	// TLS between the nodes; nil: unencrypted. Each shows a certificate that carries its name.
+	// TLS secures connections between nodes; nil disables it. Each node's certificate must carry its name.
 	TLS *tlsconf.Files
-	// Dir holds log, snapshots and state; made if absent, one process at a time.
+	// Dir holds the log, snapshots and state. It is created if needed, and only one process may use it at a
+	// time.
 	Dir string
 	Log *slog.Logger
-	// LogKind is where entries are kept; empty: segments.
+	// LogKind selects where entries are stored. The default is LogSegments.
 	LogKind LogKind
-	// Clock is the wall clock, which stamps proposals and is compared with the other nodes'; nil: time.Now.
+	// Clock is the wall clock that timestamps proposals and is compared with other nodes. The default is
+	// time.Now.
 	Clock func() time.Time
 
-	// SnapshotBytes of log after which a snapshot is made; 0: 64 MiB. It is by reference: the state is flushed, the log cut.
+	// SnapshotBytes is the log growth that triggers a snapshot. The default is 64 MiB. A snapshot copies
+	// nothing: it flushes the state and compacts the log.
 	SnapshotBytes int64
-	// SnapshotEntries of log after which a snapshot is made however small they are; 0: 32,768.
+	// SnapshotEntries is the number of entries that triggers a snapshot, however small they are. The default
+	// is 32,768.
 	SnapshotEntries int
-	// TrailingBytes of log kept behind a snapshot, so that a node that was away a moment needs none; 0: 64 MiB.
+	// TrailingBytes is how much log is kept after a snapshot, so that a node that was briefly down can catch
+	// up from the log. The default is 64 MiB.
 	TrailingBytes int64
-	// PayloadLogBytes of log kept behind a snapshot while payloads of calls are in it that are not finished, and no more than four
-	// times what these are; 0: 2 GiB, or a quarter of the disk where that is less.
+	// PayloadLogBytes limits how much log is kept because it holds payloads of unfinished calls. At most four
+	// times the size of those payloads is kept. The default is 2 GiB or a quarter of the disk, whichever is
+	// less.
 	PayloadLogBytes int64
 
-	// ElectionTimeout is how long the others wait for a silent leader before they elect, and a leader for a majority before it gives
-	// up; 0: 500 ms, with which a dead leader is replaced in about a second. The same on every node.
+	// ElectionTimeout is how long followers wait for the leader before starting an election, and how long a
+	// leader waits for a majority before stepping down. It must be the same on every node. The default is 500
+	// ms, which replaces a dead leader in about a second.
 	ElectionTimeout time.Duration
-	// WriteTimeout is how long one write may take before a leader goes silent, so that another is elected; 0: 3 s.
+	// WriteTimeout is how long a disk write may take before the node mutes itself, so that another leader can
+	// be elected. The default is 3 s.
 	WriteTimeout time.Duration
-	// Disk limits; zero: refuse at 85 %, hand over at 90 %, a ballast of 64 MiB.
+	// Disk sets the disk usage limits. The defaults reject calls at 85 %, transfer leadership at 90 %, and
+	// reserve 64 MiB of ballast.
 	Disk disk.Limits
-	// Rejoin is the installation id of the cluster that fills an empty directory; empty: an empty directory is refused where
-	// there is a cluster already.
+	// Rejoin is the installation ID of the cluster that should refill an empty directory. Without it, an
+	// empty directory is rejected if the cluster already exists.
 	Rejoin string
 
-	// Of tests: faults of the disk.
-	stat func(dir string) (disk.Space, error)
-	file func(logFile) logFile
-	// Of tests: another value for the constant meetSeldom.
-	meetSeldom time.Duration
+	// Tests set these to inject disk faults.
+	statDisk    func(dir string) (disk.Space, error)
+	wrapLogFile func(logFile) logFile
+	// Tests set this to override membershipResyncInterval.
+	membershipResync time.Duration
 }
 
-// Node is one member. Its methods may be called from any goroutine until Stop has returned.
+// Node is one member of the cluster. Its methods are safe for concurrent use until Stop has returned.
 type Node struct {
-	config      Config
-	log         *slog.Logger
-	raft        *raft.Raft
-	transport   *raft.NetworkTransport
-	logStore    *diskLog
-	counted     *countedLog // on checksummed
-	store       *statestore.Store
-	checksummed *checksummedLog
-	snapshots   *snapshots
-	disk        *disk.Disk
-	watch       *disk.Watch
-	filter      *filter
-	peers       *peers
-	lifeID      string // random, of this Open
-	identity    atomic.Pointer[disk.Identity]
-	identifying sync.Mutex // held while the identity is changed
-	where       *addresses
-	applier     *applier
-	batcher     *batcher
-	leadership  *leadership
-	checks      leaderChecks
-	changing    sync.Mutex // held while the membership is being changed, I/O included: one change at a time
+	config       Config
+	log          *slog.Logger
+	raft         *raft.Raft
+	network      *raft.NetworkTransport
+	logStore     *diskLog
+	counted      *countedLog // wraps checksummed
+	store        *statestore.Store
+	checksummed  *checksummedLog
+	snapshots    *snapshotStore
+	disk         *disk.Disk
+	writeWatch   *disk.Watch
+	transport    *guardedTransport
+	peers        *peers
+	incarnation  string // random for each Open
+	identity     atomic.Pointer[disk.Identity]
+	identityMu   sync.Mutex // held while the identity is changed
+	addresses    *addressBook
+	applier      *applier
+	batcher      *batcher
+	leadership   *leadership
+	leaderChecks leaderChecks
+	membershipMu sync.Mutex // serializes membership changes, including their I/O
 
-	done     chan error // buffered: one failure
+	done     chan error // buffered; receives the first fatal error
 	failOnce sync.Once
-	// life ends first thing in Stop; background is what Stop waits for.
-	life       context.Context
-	endLife    context.CancelFunc
-	background sync.WaitGroup
-	stopOnce   sync.Once
-	stopErr    error
+	// lifetime is canceled during Stop, which then waits for the goroutines in background.
+	lifetime       context.Context
+	cancelLifetime context.CancelFunc
+	background     sync.WaitGroup
+	stopOnce       sync.Once
+	stopErr        error
 }
 
-// Open starts the node: the state on disk, then the log above it as far as the cluster has committed it. A directory without state
-// begins the cluster of the configuration together with the others, or waits to be added to one; one that lost its log is refused.
+// Open starts a node. It loads the state from disk, then applies the rest of the log as far as the cluster
+// has committed it. With an empty directory, the node bootstraps the configured cluster together with the
+// other members, or waits to be added to one. A directory that has lost its log is rejected.
 func Open(config Config) (_ *Node, err error) {
-	config, err = config.complete()
+	config, err = config.withDefaults()
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{config: config, log: config.Log, done: make(chan error, 1), lifeID: randomID()}
+	n := &Node{config: config, log: config.Log, done: make(chan error, 1), incarnation: randomID()}
 	n.identity.Store(&disk.Identity{})
-	// Not a child of any caller's context: the node's life ends with Stop, which has work to do in it.
-	n.life, n.endLife = context.WithCancel(context.Background())
-	var opened []func() error
+	// The lifetime is independent of any caller's context, because Stop needs a working node to shut down
+	// cleanly.
+	n.lifetime, n.cancelLifetime = context.WithCancel(context.Background())
+	var closers []func() error
 	defer func() {
 		if err == nil {
 			return
 		}
-		n.endLife()
-		for i := len(opened) - 1; i >= 0; i-- {
-			err = errors.Join(err, opened[i]())
+		n.cancelLifetime()
+		for i := len(closers) - 1; i >= 0; i-- {
+			err = errors.Join(err, closers[i]())
 		}
-		n.distrust(err)
+		n.markDirIfDiskError(err)
 	}()
 
 	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the data directory: %w", err)
 	}
-	if reread, err := disk.Reread(config.Dir); err != nil {
-		return nil, err
-	} else if reread {
-		config.Log.Warn("a write has failed before: the data directory is read anew from the disk", "dir", config.Dir)
-	}
-	if n.disk, err = disk.NewDisk(config.Dir, config.Disk, config.stat, config.Log); err != nil {
-		return nil, fmt.Errorf("looking at the disk: %w", err)
-	}
-	if n.config.PayloadLogBytes == 0 {
-		n.config.PayloadLogBytes = min(payloadLogBytes, n.disk.Space().Total/payloadLogShare)
-	}
-	n.watch = disk.NewWatch(writeSlots)
-	if n.logStore, err = openLog(config.Dir, config.LogKind); err != nil {
-		return nil, fmt.Errorf("%w. %s", err, admission.HowToRejoin(""))
-	}
-	opened = append(opened, n.logStore.Close)
-	file := logFile(n.logStore)
-	if config.file != nil {
-		file = config.file(file)
-	}
-	n.checksummed = &checksummedLog{file: file, disk: n.disk, watch: n.watch, fail: n.fail}
-	if n.snapshots, err = openSnapshots(config.Dir, n.checksummed); err != nil {
-		return nil, fmt.Errorf("%w. %s", err, admission.HowToRejoin(""))
-	}
-	if n.store, err = statestore.Open(filepath.Join(config.Dir, stateDir), n.snapshots.index(), n.logStore.payloads()); err != nil {
-		return nil, fmt.Errorf("opening the store: %w. %s", err, admission.HowToRejoin(""))
-	}
-	opened = append(opened, n.store.Close)
-	n.snapshots.store = n.store
-	n.checksummed.cutting = n.cutting
-	if n.applier, err = newApplier(n.store, config.Log, n.fail); err != nil {
-		return nil, fmt.Errorf("%w. %s", err, admission.HowToRejoin(""))
-	}
-
-	logger := hclogger(config.Log)
-	n.where = &addresses{listed: config.Members}
-	stream, err := newStream(n.life, config, n.where)
+	reread, err := disk.Reread(config.Dir)
 	if err != nil {
 		return nil, err
 	}
-	n.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		ServerAddressProvider: n.where,
+	if reread {
+		config.Log.Warn("a write failed in an earlier run; rereading the data directory from disk", "dir", config.Dir)
+	}
+	if n.disk, err = disk.NewDisk(config.Dir, config.Disk, config.statDisk, config.Log); err != nil {
+		return nil, fmt.Errorf("checking the disk: %w", err)
+	}
+	if n.config.PayloadLogBytes == 0 {
+		n.config.PayloadLogBytes = min(defaultPayloadLogBytes, n.disk.Space().Total/payloadLogDiskDivisor)
+	}
+	n.writeWatch = disk.NewWatch(writeSlots)
+	if n.logStore, err = openLog(config.Dir, config.LogKind); err != nil {
+		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
+	}
+	closers = append(closers, n.logStore.Close)
+	file := logFile(n.logStore)
+	if config.wrapLogFile != nil {
+		file = config.wrapLogFile(file)
+	}
+	n.checksummed = &checksummedLog{file: file, disk: n.disk, watch: n.writeWatch, fail: n.fail}
+	if n.snapshots, err = openSnapshotStore(config.Dir, n.checksummed); err != nil {
+		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
+	}
+	if n.store, err = statestore.Open(filepath.Join(config.Dir, stateDir), n.snapshots.latestIndex(), n.logStore.payloadReader()); err != nil {
+		return nil, fmt.Errorf("opening the store: %w. %s", err, admission.RejoinAdvice(""))
+	}
+	closers = append(closers, n.store.Close)
+	n.snapshots.store = n.store
+	n.checksummed.beforeCompact = n.prepareCompaction
+	if n.applier, err = newApplier(n.store, config.Log, n.fail); err != nil {
+		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
+	}
+
+	logger := newRaftLogger(config.Log)
+	n.addresses = &addressBook{configured: config.Members}
+	stream, err := newStreamLayer(n.lifetime, config, n.addresses)
+	if err != nil {
+		return nil, err
+	}
+	n.network = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		ServerAddressProvider: n.addresses,
 		Logger:                logger,
 		Stream:                stream,
 		MaxPool:               connectionsPerPeer,
 		Timeout:               ioTimeout,
 	})
-	opened = append(opened, n.transport.Close)
-	n.filter = newFilter(n, n.transport)
+	closers = append(closers, n.network.Close)
+	n.transport = newGuardedTransport(n, n.network)
 
-	notify := make(chan bool, 16)
+	leaderCh := make(chan bool, 16)
 	rc := raftConfig(config, logger)
-	rc.NotifyCh = notify
+	rc.NotifyCh = leaderCh
 
 	n.peers = newPeers(n)
-	if err := n.identify(rc); err != nil {
+	if err := n.checkDataDir(rc); err != nil {
 		return nil, err
 	}
-	n.counted = &countedLog{LogStore: n.checksummed, pace: &n.filter.pace, fsyncs: n.logStore.fsyncs}
+	n.counted = &countedLog{LogStore: n.checksummed, pacer: &n.transport.pacer, fsyncsPerAppend: n.logStore.fsyncsPerAppend}
 	cache, err := raft.NewLogCache(logCacheEntries, n.counted)
 	if err != nil {
 		return nil, fmt.Errorf("making the log cache: %w", err)
 	}
-	n.filter.log = cache
-	if n.raft, err = startRaft(rc, n.applier, cache, n.checksummed, n.snapshots, n.filter); err != nil {
+	n.transport.log = cache
+	if n.raft, err = startRaft(rc, n.applier, cache, n.checksummed, n.snapshots, n.transport); err != nil {
 		return nil, err
 	}
-	n.checks.verify = func() error { return n.raft.VerifyLeader().Error() }
-	n.where.raft.Store(n.raft)
-	n.peers.setMembers(n.peers.seats())
+	n.leaderChecks.verify = func() error { return n.raft.VerifyLeader().Error() }
+	n.addresses.raft.Store(n.raft)
+	n.peers.setMembers(n.peers.servers())
 	n.batcher = newBatcher(n)
 	n.leadership = newLeadership(n)
-	if len(config.Members) == 1 && len(n.where.members()) == 1 { // no other leader can call
-		n.standNow()
+	if len(config.Members) == 1 && len(n.addresses.currentMembers()) == 1 { // no other node can be leader
+		n.campaignNow()
 	}
-	n.background.Go(func() { n.filter.pass(n.life) })
-	n.background.Go(func() { n.filter.pace.orderHeartbeats(n.life, func() { n.raft.VerifyLeader() }) })
-	n.background.Go(func() { n.peers.becomeMember(n.life) })
-	n.background.Go(func() { n.peers.keep(n.life) })
-	n.background.Go(func() { n.peers.meet(n.life) })
+	n.background.Go(func() { n.transport.forwardIncoming(n.lifetime) })
+	n.background.Go(func() { n.transport.pacer.triggerHeartbeats(n.lifetime, func() { n.raft.VerifyLeader() }) })
+	n.background.Go(func() { n.peers.runAdmission(n.lifetime) })
+	n.background.Go(func() { n.peers.savePeriodically(n.lifetime) })
+	n.background.Go(func() { n.peers.watchMembership(n.lifetime) })
 	n.background.Go(n.watchWrites)
 	n.background.Go(n.watchDisk)
 	n.background.Go(n.watchElections)
-	n.background.Go(func() { n.leadership.watch(notify) })
-	n.background.Go(n.keepSnapshots)
+	n.background.Go(func() { n.leadership.run(leaderCh) })
+	n.background.Go(n.runSnapshots)
 	for range batchesInFlight {
-		n.background.Go(n.batcher.work)
+		n.background.Go(n.batcher.runWorker)
 	}
 	return n, nil
 }
 
-// standNow begins an election unless a leader has called. Raft checks for a silent leader at once when its timeout gets
-// shorter.
-func (n *Node) standNow() {
+// campaignNow starts an election unless a leader has been in contact. It relies on Raft checking the leader's
+// liveness immediately whenever its timeout is shortened.
+func (n *Node) campaignNow() {
 	usual := n.raft.ReloadableConfig()
 	longer := usual
 	longer.HeartbeatTimeout++
 	longer.ElectionTimeout++
 	if err := errors.Join(n.raft.ReloadConfig(longer), n.raft.ReloadConfig(usual)); err != nil {
-		n.log.Warn("the first election waits for its timeout", "err", err)
+		n.log.Warn("failed to start the first election early", "err", err)
 	}
 }
 
-// raftConfig is the house's.
+// raftConfig returns the Raft library's configuration for a node.
 func raftConfig(config Config, logger hclog.Logger) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(config.Name)
 	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = config.ElectionTimeout, config.ElectionTimeout, config.ElectionTimeout
 	rc.MaxAppendEntries = maxAppendEntries
-	rc.SnapshotThreshold = math.MaxUint64 // the keeper decides, by bytes
-	rc.TrailingLogs = uint64(ringSize)
+	rc.SnapshotThreshold = math.MaxUint64 // runSnapshots decides instead, by bytes
+	rc.TrailingLogs = uint64(maxTrailingEntries)
 	rc.NoSnapshotRestoreOnStart = true // the store is at the snapshot's index or later
 	rc.Logger = logger
 	rc.NoLegacyTelemetry = true
-	rc.ShutdownOnRemove = false // a node that was removed stays, says so, and waits to be stopped (ADR 11)
+	rc.ShutdownOnRemove = false // a removed node keeps running and reports its removal (ADR 11)
 	return rc
 }
 
-func (c Config) complete() (Config, error) {
+// withDefaults fills in the defaults and validates the result.
+func (c Config) withDefaults() (Config, error) {
 	if c.Log == nil {
 		return c, errors.New("no logger given")
 	}
@@ -288,16 +310,16 @@ func (c Config) complete() (Config, error) {
 		c.TrailingBytes = 64 << 20
 	}
 	if c.ElectionTimeout == 0 {
-		c.ElectionTimeout = electionTimeout
+		c.ElectionTimeout = defaultElectionTimeout
 	}
 	if c.WriteTimeout == 0 {
 		c.WriteTimeout = 3 * time.Second
 	}
-	if c.meetSeldom == 0 {
-		c.meetSeldom = meetSeldom
+	if c.membershipResync == 0 {
+		c.membershipResync = membershipResyncInterval
 	}
-	if c.stat == nil {
-		c.stat = disk.Stat
+	if c.statDisk == nil {
+		c.statDisk = disk.Stat
 	}
 	if c.Disk == (disk.Limits{}) {
 		c.Disk = disk.Limits{Refuse: 85, HandOver: 90, Ballast: 64 << 20}
@@ -305,13 +327,13 @@ func (c Config) complete() (Config, error) {
 	if err := c.Disk.Validate(); err != nil {
 		return c, err
 	}
-	if _, ok := c.member(c.Name); !ok {
+	if _, ok := c.findMember(c.Name); !ok {
 		return c, fmt.Errorf("node %q is not among its members", c.Name)
 	}
 	return c, nil
 }
 
-func (c Config) member(name string) (Member, bool) {
+func (c Config) findMember(name string) (Member, bool) {
 	for _, m := range c.Members {
 		if m.Name == name {
 			return m, true
@@ -320,30 +342,32 @@ func (c Config) member(name string) (Member, bool) {
 	return Member{}, false
 }
 
-// Done gives the error of a node that cannot go on: an entry it cannot read, a panic in apply, a log or store that does
-// not write. The program must stop; nothing more is applied.
+// Done returns a channel that receives the node's fatal error, such as an unreadable entry, a panic while
+// applying, or a failed write. Nothing more is applied after that, and the program must exit.
 func (n *Node) Done() <-chan error { return n.done }
 
-// distrust lets the next start read the data directory from the disk, if this error is of the disk.
-func (n *Node) distrust(err error) {
+// markDirIfDiskError makes the next start bypass the page cache if err is a disk failure.
+func (n *Node) markDirIfDiskError(err error) {
 	if !disk.Failed(err) {
 		return
 	}
 	if err := disk.Distrust(n.config.Dir); err != nil {
-		n.log.Error("the next start may read what the disk does not have", "err", err)
+		n.log.Error("failed to mark the data directory; the next start may read cached data that is not on disk", "err", err)
 	}
 }
 
+// fail reports a fatal error on Done. Only the first call has an effect.
 func (n *Node) fail(err error) {
 	n.failOnce.Do(func() {
-		n.log.Error("queue node cannot go on", "err", err)
+		n.log.Error("queue node failed", "err", err)
 		n.done <- err
-		n.distrust(err)
+		n.markDirIfDiskError(err)
 	})
 }
 
-// Stop refuses new proposals, waits for those under way, hands leadership over, ends what OnLeading started and closes the
-// files. ctx bounds the waiting, not the closing. A second call returns what the first did.
+// Stop rejects new proposals, waits for those in flight, transfers leadership, ends the OnLeading functions
+// and closes the files. ctx bounds the waiting but not the closing. Later calls return the result of the
+// first.
 func (n *Node) Stop(ctx context.Context) error {
 	n.stopOnce.Do(func() { n.stopErr = n.stop(ctx) })
 	return n.stopErr
@@ -355,42 +379,45 @@ func (n *Node) stop(ctx context.Context) error {
 	n.batcher.close(ctx)
 	transferErr := n.Transfer(ctx)
 	if transferErr != nil {
-		n.log.Warn("stopping without a hand-over", "err", transferErr)
+		n.log.Warn("stopping without transferring leadership", "err", transferErr)
 	}
-	n.leadership.end()
-	n.endLife()
+	n.leadership.close()
+	n.cancelLifetime()
 	n.store.Hurry()
 	err := n.raft.Shutdown().Error()
-	n.batcher.abandon()
+	n.batcher.abandonInFlight()
 	n.background.Wait()
 	n.peers.save()
-	err = errors.Join(err, n.transport.Close(), n.store.Close(), n.logStore.Close())
-	n.distrust(err)
+	err = errors.Join(err, n.network.Close(), n.store.Close(), n.logStore.Close())
+	n.markDirIfDiskError(err)
 	return err
 }
 
-// View runs a function on the state, which does not move meanwhile. It must be short and keep nothing of the machine.
+// View calls read with the state machine locked for reading. read must return quickly and must not retain
+// references into the machine.
 func (n *Node) View(read func(*fsm.Machine)) { n.applier.view(read) }
 
-// Payload of the call with this sequence number. store.ErrNotFound when it is gone.
-func (n *Node) Payload(seq uint64) ([]byte, error) { return n.applier.payload(seq) }
+// Payload returns the payload of the call with this sequence number, or statestore.ErrNotFound if it was
+// deleted.
+func (n *Node) Payload(seq uint64) ([]byte, error) { return n.applier.readPayload(seq) }
 
-// StateSize is the state's file and what of it is free, in bytes.
+// StateSize returns the size of the state file and the free space within it, in bytes.
 func (n *Node) StateSize() (file, free int64) { return n.applier.store.Space() }
 
-// PayloadsInLog are the bytes of payloads that lie in the log only.
+// PayloadsInLog returns the total size of the payloads that are stored only in the log.
 func (n *Node) PayloadsInLog() int64 { return n.applier.store.InLog() }
 
-// Part of the body with this sequence number. store.ErrNotFound when it is gone.
+// Part returns one part of the body with this sequence number, or statestore.ErrNotFound if it was deleted.
 func (n *Node) Part(seq uint64, number uint32) ([]byte, error) {
-	return n.applier.part(seq, number)
+	return n.applier.readPart(seq, number)
 }
 
-// OnChange adds a function that is called after every applied entry, in order, with the entry's index and what it changed.
-// State and payloads are readable by then. It runs in the apply goroutine: it must not block or propose. Nil changes at an
-// index mean that the whole state was replaced by a snapshot.
-func (n *Node) OnChange(f func(index uint64, changes []fsm.Change)) { n.applier.onChange(f) }
+// OnChange registers a function that is called after every applied entry, in order, with the entry's index
+// and changes. The state and payloads are readable by then. f runs in the apply goroutine, so it must not
+// block or propose. Nil changes mean that a snapshot replaced the whole state.
+func (n *Node) OnChange(f func(index uint64, changes []fsm.Change)) { n.applier.addListener(f) }
 
-// OnLeading adds a function that is called in its own goroutine each time this node begins to lead: it leads, and has applied
-// everything committed before. Its context ends with the leadership. The next term, and Stop, wait until it has returned.
-func (n *Node) OnLeading(f func(ctx context.Context)) { n.leadership.add(f) }
+// OnLeading registers a function that runs in its own goroutine each time this node has become leader and
+// applied everything committed before. Its context is canceled when leadership ends. The next term and Stop
+// wait for it to return.
+func (n *Node) OnLeading(f func(ctx context.Context)) { n.leadership.addDuty(f) }

@@ -19,21 +19,21 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-func TestNothingAcknowledgedIsLostAndNothingRefusedIsKeptWhenLeadersDie(t *testing.T) {
+func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) {
 		config.SnapshotEntries, config.TrailingBytes, config.PayloadLogBytes = 200, 64<<10, 64<<10
 	})
-	c.leader()
+	c.waitForLeader()
 
-	// Each attempt has an id of its own, so that what one answer said about it can be held against the end.
+	// Each attempt has its own ID, so that its reported outcome can be compared with the final state.
 	var (
-		mu                     sync.Mutex
-		acked, refused, unsure []uint64
-		next                   atomic.Uint64
-		stop                   = make(chan struct{})
-		writers                sync.WaitGroup
-		nodes                  atomic.Pointer[[]*Node]
+		mu                      sync.Mutex
+		acked, refused, unknown []uint64
+		next                    atomic.Uint64
+		stop                    = make(chan struct{})
+		writers                 sync.WaitGroup
+		nodes                   atomic.Pointer[[]*Node]
 	)
 	publish := func() {
 		up := slices.Clone(c.nodes)
@@ -42,28 +42,28 @@ func TestNothingAcknowledgedIsLostAndNothingRefusedIsKeptWhenLeadersDie(t *testi
 	publish()
 	for w := range 64 {
 		writers.Go(func() {
-			for try := w; ; try++ {
+			for attempt := w; ; attempt++ {
 				select {
 				case <-stop:
 					return
 				default:
 				}
 				up := *nodes.Load()
-				n := up[try%len(up)]
-				if n == nil || !n.IsLeader() && try%50 != 0 {
+				n := up[attempt%len(up)]
+				if n == nil || !n.IsLeader() && attempt%50 != 0 {
 					time.Sleep(time.Millisecond) // a client's pause
 					continue
 				}
 				id := next.Add(1)
-				_, _, err := n.Propose(t.Context(), accept(id, bytes.Repeat([]byte{byte(id)}, 300)))
+				_, _, err := n.Propose(t.Context(), acceptCall(id, bytes.Repeat([]byte{byte(id)}, 300)))
 				mu.Lock()
 				switch {
 				case err == nil:
 					acked = append(acked, id)
-				case isNotHandedOver(err):
+				case isNotSubmitted(err):
 					refused = append(refused, id)
 				case errors.Is(err, ErrUnknown):
-					unsure = append(unsure, id)
+					unknown = append(unknown, id)
 				default:
 					t.Errorf("unexpected: %v", err)
 				}
@@ -79,7 +79,7 @@ func TestNothingAcknowledgedIsLostAndNothingRefusedIsKeptWhenLeadersDie(t *testi
 	for range 3 {
 		before := count()
 		eventually(t, "progress", func() bool { return count() > before+2000 })
-		victim := c.leader()
+		victim := c.waitForLeader()
 		c.kill(victim)
 		publish()
 		before = count()
@@ -89,20 +89,20 @@ func TestNothingAcknowledgedIsLostAndNothingRefusedIsKeptWhenLeadersDie(t *testi
 	}
 	close(stop)
 	writers.Wait()
-	c.mustPropose(accept(next.Add(1), nil)) // everybody learns the last commit
-	c.settle()
+	c.mustPropose(acceptCall(next.Add(1), nil)) // propagates the last commit index
+	c.waitForEqualStates()
 
-	t.Logf("acknowledged %d, refused %d, unknown %d", len(acked), len(refused), len(unsure))
+	t.Logf("acknowledged %d, refused %d, unknown %d", len(acked), len(refused), len(unknown))
 	for i, n := range c.nodes {
 		n.View(func(m *fsm.Machine) {
 			for _, id := range acked {
-				if _, ok := m.Call(idOf(id)); !ok {
+				if _, ok := m.Call(callID(id)); !ok {
 					t.Fatalf("node %d lost acknowledged call %d", i, id)
 				}
 			}
 			for _, id := range refused {
-				if _, ok := m.Call(idOf(id)); ok {
-					t.Fatalf("node %d has call %d, which was said not to be handed over", i, id)
+				if _, ok := m.Call(callID(id)); ok {
+					t.Fatalf("node %d has call %d, which was reported as not submitted", i, id)
 				}
 			}
 			for _, counters := range m.Counters() {
@@ -111,7 +111,7 @@ func TestNothingAcknowledgedIsLostAndNothingRefusedIsKeptWhenLeadersDie(t *testi
 				}
 			}
 		})
-		for call := range c.calls(n) {
+		for call := range c.unfinishedCalls(n) {
 			payload, err := n.Payload(call.Seq)
 			if err != nil || uint32(len(payload)) != call.Size {
 				t.Fatalf("node %d, payload of %d: %d bytes, %v", i, call.Seq, len(payload), err)
@@ -120,8 +120,9 @@ func TestNothingAcknowledgedIsLostAndNothingRefusedIsKeptWhenLeadersDie(t *testi
 	}
 }
 
-// calls, collected so that payloads are read outside of View.
-func (c *cluster) calls(n *Node) func(func(fsm.Call) bool) {
+// unfinishedCalls returns a copy of the node's unfinished calls, so that their payloads can be read outside
+// View.
+func (c *cluster) unfinishedCalls(n *Node) func(func(fsm.Call) bool) {
 	var all []fsm.Call
 	n.View(func(m *fsm.Machine) { all = slices.Collect(m.Unfinished()) })
 	return slices.Values(all)
@@ -131,12 +132,12 @@ func TestRestartAndSnapshotGiveTheSameState(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	for i := range uint64(50) {
-		c.mustPropose(accept(i+1, []byte("payload")))
+		c.mustPropose(acceptCall(i+1, []byte("payload")))
 	}
-	want := c.settle()
+	want := c.waitForEqualStates()
 	for i := range c.nodes {
 		if i == 0 { // one restarts from its snapshot and the rest of the log, two from the log alone
-			if err := c.nodes[i].snapshot(); err != nil {
+			if err := c.nodes[i].takeSnapshot(); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -145,66 +146,66 @@ func TestRestartAndSnapshotGiveTheSameState(t *testing.T) {
 	for i := range c.nodes {
 		c.start(i)
 	}
-	eventually(t, "the old state", func() bool { return c.settle() == want })
+	eventually(t, "the old state", func() bool { return c.waitForEqualStates() == want })
 	if payload, err := c.nodes[0].Payload(50); err != nil || string(payload) != "payload" {
 		t.Fatalf("payload %q, %v", payload, err)
 	}
-	if results := c.mustPropose(accept(7, nil)); !results[0].Repeated {
+	if results := c.mustPropose(acceptCall(7, nil)); !results[0].Repeated {
 		t.Fatalf("an id from before the restart: %+v", results)
 	}
 }
 
-func TestAFollowerFarBehindCatchesUpBySnapshot(t *testing.T) {
+func TestLaggingFollowerCatchesUpBySnapshot(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) {
 		config.SnapshotBytes, config.TrailingBytes, config.PayloadLogBytes = 1<<20, 64<<10, 64<<10
 	})
-	away := (c.leader() + 1) % 3
-	c.mustPropose(accept(1, nil))
-	c.kill(away)
+	lagging := (c.waitForLeader() + 1) % 3
+	c.mustPropose(acceptCall(1, nil))
+	c.kill(lagging)
 	for i := range uint64(40) {
-		c.mustPropose(accept(100+i, make([]byte, 100<<10)))
+		c.mustPropose(acceptCall(100+i, make([]byte, 100<<10)))
 	}
-	leader := c.nodes[c.leader()]
+	leader := c.nodes[c.waitForLeader()]
 	eventually(t, "compacted log", func() bool {
 		first, err := leader.logStore.FirstIndex()
 		return err == nil && first > 10
 	})
-	back := c.start(away)
+	restarted := c.start(lagging)
 	var restored atomic.Bool
-	back.OnChange(func(_ uint64, changes []fsm.Change) {
+	restarted.OnChange(func(_ uint64, changes []fsm.Change) {
 		if changes == nil {
 			restored.Store(true)
 		}
 	})
-	c.settle()
+	c.waitForEqualStates()
 	eventually(t, "all calls on the returned node", func() bool {
 		unfinished := 0
-		back.View(func(m *fsm.Machine) { unfinished, _, _ = m.Sizes() })
+		restarted.View(func(m *fsm.Machine) { unfinished, _, _ = m.Sizes() })
 		return unfinished == 41
 	})
-	eventually(t, "word to the listeners that the state came by a snapshot", restored.Load) // after the state can be seen
-	for call := range c.calls(back) {
-		if payload, err := back.Payload(call.Seq); err != nil || uint32(len(payload)) != call.Size {
+	eventually(t, "listeners to be notified of the snapshot", restored.Load) // after the state can be seen
+	for call := range c.unfinishedCalls(restarted) {
+		if payload, err := restarted.Payload(call.Seq); err != nil || uint32(len(payload)) != call.Size {
 			t.Fatalf("payload of %d: %d bytes, %v", call.Seq, len(payload), err)
 		}
 	}
 }
 
-func TestANodeLeadsAfterEverythingIsAppliedAndEndsWithTheLeadership(t *testing.T) {
+func TestOnLeadingStartsAfterCatchUpAndEndsWithLeadership(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	leader := c.leader()
-	c.mustPropose(accept(1, nil))
+	leader := c.waitForLeader()
+	c.mustPropose(acceptCall(1, nil))
 
 	type event struct {
-		node  int
-		taken bool
-		calls int
+		node    int
+		leading bool
+		calls   int
 	}
 	events := make(chan event, 64)
 	for i, n := range c.nodes {
-		n.OnLeading(func(ctx context.Context) { // added late: the one that leads starts it at once
+		n.OnLeading(func(ctx context.Context) { // the current leader starts it immediately
 			calls := 0
 			n.View(func(m *fsm.Machine) { calls, _, _ = m.Sizes() })
 			events <- event{i, true, calls}
@@ -220,25 +221,25 @@ func TestANodeLeadsAfterEverythingIsAppliedAndEndsWithTheLeadership(t *testing.T
 		t.Fatal(err)
 	}
 	c.nodes[leader] = nil
-	// The old one leaves and the new one enters in either order.
+	// The old leader's function may end before or after the new leader's starts.
 	first, second := <-events, <-events
-	if first.taken {
+	if first.leading {
 		first, second = second, first
 	}
-	if first != (event{leader, false, 0}) || second.node == leader || !second.taken || second.calls != 1 {
+	if first != (event{leader, false, 0}) || second.node == leader || !second.leading || second.calls != 1 {
 		t.Fatalf("%+v, %+v", first, second)
 	}
 	t.Logf("hand-over on stop took %v", time.Since(begin).Round(time.Millisecond))
 }
 
-func TestAFollowerRefusesAndNamesTheLeader(t *testing.T) {
+func TestFollowerReturnsErrNotLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	leader := c.leader()
+	leader := c.waitForLeader()
 	follower := c.nodes[(leader+1)%3]
 	want := ErrNotLeader{Leader: fmt.Sprintf("queue-%d", leader)}
 	eventually(t, "known leader", func() bool { return follower.Leader() == want.Leader })
-	if _, _, err := follower.Propose(t.Context(), accept(1, nil)); !errors.Is(err, want) {
+	if _, _, err := follower.Propose(t.Context(), acceptCall(1, nil)); !errors.Is(err, want) {
 		t.Fatalf("propose: %v", err)
 	}
 	if err := follower.ReadBarrier(t.Context()); !errors.Is(err, want) {
@@ -254,42 +255,42 @@ func TestReadBarrierShowsWhatWasCommittedBefore(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	read := 0
 	for i := uint64(0); read < 200; i++ {
-		n := c.nodes[c.leader()]
-		if _, _, err := n.Propose(t.Context(), accept(i+1, nil)); err != nil {
-			if t.Context().Err() != nil || !errors.Is(err, ErrUnknown) && !isNotHandedOver(err) {
+		n := c.nodes[c.waitForLeader()]
+		if _, _, err := n.Propose(t.Context(), acceptCall(i+1, nil)); err != nil {
+			if t.Context().Err() != nil || !errors.Is(err, ErrUnknown) && !isNotSubmitted(err) {
 				t.Fatal(err)
 			}
 			continue // the leader changed, as it may on a busy machine
 		}
 		if err := n.ReadBarrier(t.Context()); err != nil {
-			if !isNotHandedOver(err) {
+			if !isNotSubmitted(err) {
 				t.Fatal(err)
 			}
 			continue
 		}
 		read++
 		n.View(func(m *fsm.Machine) {
-			if _, ok := m.Call(idOf(i + 1)); !ok {
+			if _, ok := m.Call(callID(i + 1)); !ok {
 				t.Fatalf("call %d missing", i+1)
 			}
 		})
 	}
 }
 
-func TestWithoutAMajorityEveryProposalIsAnsweredTruthfullyInTime(t *testing.T) {
+func TestProposalsFailInTimeWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	leader := c.leader()
+	leader := c.waitForLeader()
 	n := c.nodes[leader]
-	c.mustPropose(accept(1, nil))
+	c.mustPropose(acceptCall(1, nil))
 	c.kill((leader + 1) % 3)
 	c.kill((leader + 2) % 3)
 	begin := time.Now()
 	var calls sync.WaitGroup
 	for i := range uint64(100) {
 		calls.Go(func() {
-			_, _, err := n.Propose(t.Context(), accept(10+i, nil))
-			if err == nil || !errors.Is(err, ErrUnknown) && !isNotHandedOver(err) {
+			_, _, err := n.Propose(t.Context(), acceptCall(10+i, nil))
+			if err == nil || !errors.Is(err, ErrUnknown) && !isNotSubmitted(err) {
 				t.Errorf("got %v", err)
 			}
 		})
@@ -299,7 +300,7 @@ func TestWithoutAMajorityEveryProposalIsAnsweredTruthfullyInTime(t *testing.T) {
 		t.Errorf("answers took %v", took)
 	}
 	if err := n.ReadBarrier(t.Context()); err == nil {
-		t.Error("a read without a majority went well")
+		t.Error("a read succeeded without a quorum")
 	}
 	begin = time.Now()
 	if err := n.Stop(t.Context()); err != nil {
@@ -309,10 +310,10 @@ func TestWithoutAMajorityEveryProposalIsAnsweredTruthfullyInTime(t *testing.T) {
 	t.Logf("stop took %v", time.Since(begin).Round(time.Millisecond))
 }
 
-func TestAHungPeerDoesNotHoldUpStopping(t *testing.T) {
+func TestUnresponsivePeerDoesNotDelayStop(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	leader := c.leader()
+	leader := c.waitForLeader()
 	hung := (leader + 1) % 3
 	c.kill(hung)
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", c.configs[hung].ListenAddress)
@@ -352,38 +353,38 @@ func TestAHungPeerDoesNotHoldUpStopping(t *testing.T) {
 	accepting.Wait()
 }
 
-func TestALargeProposalIsSplitAndATooLargeCommandRefused(t *testing.T) {
+func TestLargeProposalIsSplitAndOversizedCommandRejected(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
-	n := c.nodes[c.leader()]
+	n := c.nodes[c.waitForLeader()]
 	var commands []raftcmd.Command
 	for i := range uint64(2500) {
-		commands = append(commands, accept(i+1, make([]byte, 1000))...)
+		commands = append(commands, acceptCall(i+1, make([]byte, 1000))...)
 	}
 	results, _, err := n.Propose(t.Context(), commands)
 	if err != nil || len(results) != len(commands) {
 		t.Fatalf("%d results, %v", len(results), err)
 	}
 	last := uint64(0)
-	for call := range c.calls(n) {
-		if call.ID != idOf(call.Seq) || call.Seq != last+1 {
-			t.Fatalf("call %v at place %d after %d", call.ID, call.Seq, last)
+	for call := range c.unfinishedCalls(n) {
+		if call.ID != callID(call.Seq) || call.Seq != last+1 {
+			t.Fatalf("call %v has sequence number %d after %d", call.ID, call.Seq, last)
 		}
 		last = call.Seq
 	}
-	if _, _, err := n.Propose(t.Context(), accept(9999, make([]byte, 1<<20+64<<10))); err != nil {
+	if _, _, err := n.Propose(t.Context(), acceptCall(9999, make([]byte, 1<<20+64<<10))); err != nil {
 		t.Fatalf("the largest payload: %v", err)
 	}
-	if _, _, err := n.Propose(t.Context(), accept(9998, make([]byte, 2<<20))); !errors.Is(err, raftcmd.ErrTooLarge) {
+	if _, _, err := n.Propose(t.Context(), acceptCall(9998, make([]byte, 2<<20))); !errors.Is(err, raftcmd.ErrTooLarge) {
 		t.Fatalf("too large: %v", err)
 	}
 }
 
-func TestAnEntryThatCannotBeReadStopsTheNodeBeforeItApplies(t *testing.T) {
+func TestUnreadableEntryStopsNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
-	n := c.nodes[c.leader()]
-	c.mustPropose(accept(1, nil))
+	n := c.nodes[c.waitForLeader()]
+	c.mustPropose(acceptCall(1, nil))
 	var before uint64
 	n.View(func(m *fsm.Machine) { before = m.Hash() })
 	future := n.raft.Apply([]byte{99, 1, 2, 3}, time.Second)
@@ -394,7 +395,7 @@ func TestAnEntryThatCannotBeReadStopsTheNodeBeforeItApplies(t *testing.T) {
 	if err := <-n.Done(); !errors.As(err, &version) || version.Version != 99 {
 		t.Fatalf("done: %v", err)
 	}
-	if _, _, err := n.Propose(t.Context(), accept(2, nil)); !errors.Is(err, ErrUnknown) {
+	if _, _, err := n.Propose(t.Context(), acceptCall(2, nil)); !errors.Is(err, ErrUnknown) {
 		t.Fatalf("propose on a failed node: %v", err)
 	}
 	n.View(func(m *fsm.Machine) {
@@ -402,15 +403,15 @@ func TestAnEntryThatCannotBeReadStopsTheNodeBeforeItApplies(t *testing.T) {
 			t.Fatal("state changed")
 		}
 	})
-	if err := n.snapshot(); err == nil {
+	if err := n.takeSnapshot(); err == nil {
 		t.Fatal("a failed node made a snapshot")
 	}
 }
 
-func TestADirectoryWithoutItsLogOrOfAnotherNodeIsRefused(t *testing.T) {
+func TestForeignDirectoryOrMissingLogIsRejected(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
-	c.leader()
+	c.waitForLeader()
 	c.kill(0)
 
 	foreign := c.configs[0]
@@ -427,12 +428,12 @@ func TestADirectoryWithoutItsLogOrOfAnotherNodeIsRefused(t *testing.T) {
 	}
 }
 
-// BenchmarkPropose: 1 KiB payloads from 64 callers on three nodes that share one disk, fsync on.
+// BenchmarkPropose proposes 1 KiB payloads to three nodes that share one disk, with fsync enabled.
 func BenchmarkPropose(b *testing.B) {
 	for _, callers := range []int{1, 64, 512} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
 			c := newCluster(b, 3, nil)
-			n := c.nodes[c.leader()]
+			n := c.nodes[c.waitForLeader()]
 			var next atomic.Uint64
 			payload := make([]byte, 1024)
 			b.ResetTimer()
@@ -440,7 +441,7 @@ func BenchmarkPropose(b *testing.B) {
 			for range callers {
 				group.Go(func() {
 					for id := next.Add(1); id <= uint64(b.N); id = next.Add(1) {
-						if _, _, err := n.Propose(b.Context(), accept(id, payload)); err != nil {
+						if _, _, err := n.Propose(b.Context(), acceptCall(id, payload)); err != nil {
 							b.Error(err)
 							return
 						}
@@ -453,19 +454,20 @@ func BenchmarkPropose(b *testing.B) {
 	}
 }
 
-// The library's pauses between attempts double up to 10 s; entries that wait in the filter go as soon as their node is back.
-func TestEntriesForANodeThatIsDownDoNotWaitLongerAndLonger(t *testing.T) {
+// The library's retry backoff doubles up to 10 s. The transport redials by itself instead, so that entries
+// are sent as soon as the follower is back.
+func TestUnreachableFollowerCausesNoReplicationBackoff(t *testing.T) {
 	t.Parallel()
-	log := &lines{}
+	log := &logBuffer{}
 	c := newCluster(t, 3, func(config *Config) { config.Log = slog.New(slog.NewTextHandler(log, nil)) })
-	c.votes()
-	away := (c.leader() + 1) % 3
-	c.kill(away)
-	c.mustPropose(accept(1, nil))
-	eventually(t, "three seconds of heartbeats nobody answers", func() bool { return log.count("failed to heartbeat to") >= 15 })
+	c.waitForAdmission()
+	lagging := (c.waitForLeader() + 1) % 3
+	c.kill(lagging)
+	c.mustPropose(acceptCall(1, nil))
+	eventually(t, "three seconds of failed heartbeats", func() bool { return log.count("failed to heartbeat to") >= 15 })
 	if n := log.count("failed to appendEntries to"); n > 4 {
-		t.Errorf("the library was told %d times that the node is down, and pauses %v", n, 10*time.Millisecond<<(n-2))
+		t.Errorf("the library saw %d failed appends, and backs off for %v", n, 10*time.Millisecond<<(n-2))
 	}
-	c.start(away)
-	c.settle()
+	c.start(lagging)
+	c.waitForEqualStates()
 }

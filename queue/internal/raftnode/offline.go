@@ -19,36 +19,37 @@ import (
 	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
-// Why a directory is not worked on.
+// Errors from the functions that work on a stopped node's directory.
 var (
 	ErrNoState  = errors.New("the data directory holds no raft log")
 	ErrHasState = errors.New("the data directory is not empty")
 )
 
-// Names that raft keeps its term and vote under.
+// Keys under which Raft stores its term and vote.
 var (
 	keyCurrentTerm  = []byte("CurrentTerm")
 	keyLastVoteTerm = []byte("LastVoteTerm")
 	keyLastVoteCand = []byte("LastVoteCand")
 )
 
-// Report on a data directory that no node uses.
+// Report describes the data directory of a stopped node.
 type Report struct {
-	Name                       string // of the node whose directory it is; empty: not identified yet
+	Name                       string // of the owning node; empty if the directory has no identity
 	Term                       uint64
 	VotedTerm                  uint64
 	VotedFor                   string
-	FirstLog, LastLog, LogTerm uint64         // of the log, 0 when it is empty; the term is the last entry's
-	LogFileBytes               int64          // of all its files
-	LogPayloadBytes            int64          // of payloads that lie in the log only
-	Snapshots                  []SnapshotInfo // the newest one, if any: by reference, of the state on disk
-	Members                    []Member       // as the newest membership entry or snapshot says, committed or not
+	FirstLog, LastLog, LogTerm uint64         // 0 if the log is empty; LogTerm is the last entry's term
+	LogFileBytes               int64          // total size of the log's files
+	LogPayloadBytes            int64          // total size of the payloads stored only in the log
+	Snapshots                  []SnapshotInfo // the latest snapshot, if any
+	Members                    []Member       // the latest membership, committed or not
 	MembersIndex               uint64
-	// State after the last entry of the log. The last entries may not be committed.
+	// State is the state after the last log entry, including entries that may not be committed.
 	State *fsm.Machine
 	// StateIndex is the last entry in State.
 	StateIndex uint64
-	// Problems that a node would refuse the directory for, and that it was being filled. State has what is before them.
+	// Problems lists the reasons why a node would reject the directory, and notes an unfinished refill. If an
+	// entry is corrupt, State ends before it.
 	Problems []error
 }
 
@@ -60,9 +61,10 @@ type SnapshotInfo struct {
 	Size  int64  `json:"Size"` // in bytes
 }
 
-// Inspect reads a copy of a data directory, for opening one repairs what a crash has left. scratch is an empty directory for it.
+// Inspect reports on a stopped node's data directory. Opening a directory repairs crash damage, so Inspect
+// works on a copy in scratch, which must be an empty directory.
 func Inspect(dir, scratch string, log *slog.Logger) (r *Report, err error) {
-	if err := duplicate(dir, scratch); err != nil {
+	if err := copyDataDir(dir, scratch); err != nil {
 		return nil, err
 	}
 	d, err := openOffline(scratch, log)
@@ -70,18 +72,19 @@ func Inspect(dir, scratch string, log *slog.Logger) (r *Report, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
-	r = &Report{Name: d.identity.Node, Problems: d.problems()}
-	if r.LogFileBytes, err = logBytes(dir); err != nil {
+	r = &Report{Name: d.identity.Node, Problems: d.findProblems()}
+	if r.LogFileBytes, err = logSizeOnDisk(dir); err != nil {
 		return nil, err
 	}
-	if err := r.tolerate(d.describe(r)); err != nil {
+	if err := r.recordIfDamaged(d.describeLog(r)); err != nil {
 		return nil, err
 	}
-	return r, r.tolerate(d.replay(r))
+	return r, r.recordIfDamaged(d.replayLog(r))
 }
 
-// tolerate damage, which is a problem of the directory and no reason to say nothing of it.
-func (r *Report) tolerate(err error) error {
+// recordIfDamaged adds a corruption error to Problems and returns nil, so that the rest of the report is
+// still produced. It returns other errors unchanged.
+func (r *Report) recordIfDamaged(err error) error {
 	if errors.Is(err, ErrDamaged) {
 		if !slices.ContainsFunc(r.Problems, func(p error) bool { return p.Error() == err.Error() }) {
 			r.Problems = append(r.Problems, err)
@@ -91,32 +94,33 @@ func (r *Report) tolerate(err error) error {
 	return err
 }
 
-// problems of who the directory belongs to.
-func (d *offline) problems() (found []error) {
+// findProblems checks the directory's identity and snapshot record.
+func (d *offlineDir) findProblems() (found []error) {
 	add := func(err error) {
 		if err != nil {
 			found = append(found, err)
 		}
 	}
-	add(d.unidentified)
-	stored, copied, err := d.checksummed.identityCopy()
+	add(d.identityErr)
+	stored, hasCopy, err := d.checksummed.readIdentityCopy()
 	add(err)
-	if err == nil && d.unidentified == nil {
-		var c *admission.Copy
-		if copied {
+	if err == nil && d.identityErr == nil {
+		var c *admission.IdentityCopy
+		if hasCopy {
 			c = &stored
 		}
-		add(admission.Agree(admissible(d.identity), c))
+		add(admission.CheckIdentity(toAdmissionIdentity(d.identity), c))
 	}
 	if d.identity.Joining {
 		add(errors.New("the leader was filling the directory: it may lack what was accepted"))
 	}
-	add(d.snapshots.checkRecordSum())
+	add(d.snapshots.verifyRecord())
 	return found
 }
 
-// duplicate what a node needs of a directory, which no node may use meanwhile.
-func duplicate(dir, to string) (err error) {
+// copyDataDir copies the files that make up a node's data. It locks raft.db, so it fails if a node is
+// running.
+func copyDataDir(dir, to string) (err error) {
 	path := filepath.Join(dir, boltFile)
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%s: %w", dir, ErrNoState)
@@ -129,15 +133,15 @@ func duplicate(dir, to string) (err error) {
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
 	for _, name := range []string{boltFile, disk.IdentityFile, snapshotFile, segmentsDir, stateDir} {
-		if err := duplicateTree(filepath.Join(dir, name), filepath.Join(to, name)); err != nil {
+		if err := copyFileOrDir(filepath.Join(dir, name), filepath.Join(to, name)); err != nil {
 			return fmt.Errorf("copying the data directory: %w", err)
 		}
 	}
 	return nil
 }
 
-// duplicateTree copies a file, or a directory of files; nothing when it is not there.
-func duplicateTree(from, to string) error {
+// copyFileOrDir copies a file, or a directory's regular files. It does nothing if from does not exist.
+func copyFileOrDir(from, to string) error {
 	info, err := os.Stat(from)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -145,7 +149,7 @@ func duplicateTree(from, to string) error {
 	case err != nil:
 		return err
 	case !info.IsDir():
-		return duplicateFile(from, to)
+		return copyFile(from, to)
 	}
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
@@ -158,14 +162,14 @@ func duplicateTree(from, to string) error {
 		if !e.Type().IsRegular() {
 			continue
 		}
-		if err := duplicateFile(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {
+		if err := copyFile(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func duplicateFile(from, to string) (err error) {
+func copyFile(from, to string) (err error) {
 	in, err := os.Open(from)
 	if err != nil {
 		return err
@@ -180,7 +184,7 @@ func duplicateFile(from, to string) (err error) {
 	return err
 }
 
-func logBytes(dir string) (sum int64, err error) {
+func logSizeOnDisk(dir string) (sum int64, err error) {
 	names := []string{filepath.Join(dir, boltFile)}
 	segments, err := os.ReadDir(filepath.Join(dir, segmentsDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -199,32 +203,33 @@ func logBytes(dir string) (sum int64, err error) {
 	return sum, nil
 }
 
-// Recovered is what a node is after Recover.
+// Recovered is the result of Recover.
 type Recovered struct {
 	Index, Term uint64 // of the last entry it kept
-	Member      Member // the only one
+	Member      Member // the cluster's only member
 }
 
-// Recover makes the node of a data directory the only member of its cluster. The cluster's other nodes, and what only they
-// had, are forgotten; entries of this node's log that no majority ever had become committed. self replaces the member's
-// addresses unless it has none, and is who it is where the identity is lost. What is damaged is refused before anything is changed.
+// Recover turns a stopped node into the only member of its cluster. Entries that only other nodes had are
+// lost, and uncommitted entries in this node's log become committed. self supplies the member's addresses, if
+// it has any, and its name, if the identity file is lost. A corrupt directory is rejected before anything is
+// changed.
 func Recover(dir string, self Member, log *slog.Logger) (out *Recovered, err error) {
 	d, err := openOffline(dir, log)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
-	if err := d.snapshots.checkRecordSum(); err != nil {
+	if err := d.snapshots.verifyRecord(); err != nil {
 		return nil, err
 	}
 	if _, _, err := d.checksummed.verify(d.snapshots); err != nil {
 		return nil, fmt.Errorf("reading the raft log: %w", err)
 	}
 	var r Report
-	if err := d.describe(&r); err != nil {
+	if err := d.describeLog(&r); err != nil {
 		return nil, err
 	}
-	only, err := survivor(d.identity.Node, self, r.Members)
+	only, err := resolveSurvivor(d.identity.Node, self, r.Members)
 	if err != nil {
 		return nil, err
 	}
@@ -233,9 +238,9 @@ func Recover(dir string, self Member, log *slog.Logger) (out *Recovered, err err
 	if err != nil {
 		return nil, err
 	}
-	machine := recovering{applier}
-	rc := raftConfig(Config{Name: only.Name, ElectionTimeout: electionTimeout}, hclogger(log))
-	if err := raft.RecoverCluster(rc, machine, d.checksummed, d.checksummed, d.snapshots, d.transport, configuration([]Member{only})); err != nil {
+	machine := recoveryFSM{applier}
+	rc := raftConfig(Config{Name: only.Name, ElectionTimeout: defaultElectionTimeout}, newRaftLogger(log))
+	if err := raft.RecoverCluster(rc, machine, d.checksummed, d.checksummed, d.snapshots, d.transport, toRaftConfiguration([]Member{only})); err != nil {
 		return nil, fmt.Errorf("recovering: %w", errors.Join(err, failure))
 	}
 	list, err := d.snapshots.List()
@@ -246,33 +251,36 @@ func Recover(dir string, self Member, log *slog.Logger) (out *Recovered, err err
 	applier.view(func(m *fsm.Machine) {
 		identity.Cluster, identity.SequenceFloor = m.Installation(), chooseSequenceFloor(m.Sequence(), time.Now())
 	})
-	if err := renew(dir, d.checksummed, identity); err != nil {
+	if err := resetIdentity(dir, d.checksummed, identity); err != nil {
 		return nil, err
 	}
 	return &Recovered{Index: list[0].Index, Term: list[0].Term, Member: only}, nil
 }
 
-// recovering releases its snapshot when it is written: RecoverCluster never does.
-type recovering struct{ *applier }
+// recoveryFSM returns snapshots that release themselves once persisted, because raft.RecoverCluster never
+// does.
+type recoveryFSM struct{ *applier }
 
 // Snapshot implements raft.FSM.
-func (r recovering) Snapshot() (raft.FSMSnapshot, error) {
+func (r recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
 	s, err := r.applier.Snapshot()
-	return releasing{s}, err
+	return selfReleasingSnapshot{s}, err
 }
 
-type releasing struct{ raft.FSMSnapshot }
+type selfReleasingSnapshot struct{ raft.FSMSnapshot }
 
 // Persist implements raft.FSMSnapshot.
-func (r releasing) Persist(sink raft.SnapshotSink) error {
+func (r selfReleasingSnapshot) Persist(sink raft.SnapshotSink) error {
 	defer r.FSMSnapshot.Release()
 	return r.FSMSnapshot.Persist(sink)
 }
 
 // Release implements raft.FSMSnapshot.
-func (releasing) Release() {}
+func (selfReleasingSnapshot) Release() {}
 
-func survivor(name string, self Member, known []Member) (Member, error) {
+// resolveSurvivor returns the member that remains after Recover. name comes from the identity file and may be
+// empty.
+func resolveSurvivor(name string, self Member, known []Member) (Member, error) {
 	if name == "" {
 		name = self.Name
 	}
@@ -290,26 +298,26 @@ func survivor(name string, self Member, known []Member) (Member, error) {
 	return Member{}, fmt.Errorf("the address of %q is not known: set QUEUE_MEMBERS", name)
 }
 
-// Restore fills an empty data directory with a state, of which members is the membership. Every one of them must be given the
-// same. The directory is a new one: it has an id of its own and no memory of other nodes, so nobody takes it for an older copy.
-// content must fail instead of ending when it is not whole.
+// Restore initializes an empty data directory from a backup, with the given membership. Every member must be
+// restored from the same backup. The directory gets a new ID and no records of other nodes, so that it is not
+// mistaken for a rolled-back copy. If content is truncated, it must return an error other than io.EOF.
 func Restore(dir, name string, members []Member, index, term uint64, content io.Reader, log *slog.Logger) (err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("making the data directory: %w", err)
 	}
-	// "snapshots" is an older version's.
+	// Earlier releases had a "snapshots" directory.
 	for _, left := range []string{boltFile, disk.IdentityFile, snapshotFile, "snapshots", segmentsDir, stateDir, peersFile} {
 		if _, err := os.Stat(filepath.Join(dir, left)); !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("%s has %s: %w", dir, left, errors.Join(ErrHasState, err))
 		}
 	}
-	logs, err := openLog(dir, LogBolt) // without entries it is a log of either kind
+	logs, err := openLog(dir, LogBolt) // an empty log can later be opened as either kind
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	checksummed := offlineLog(logs)
-	snapshots, err := openSnapshots(dir, checksummed)
+	checksummed := newOfflineLog(logs)
+	snapshots, err := openSnapshotStore(dir, checksummed)
 	if err != nil {
 		return err
 	}
@@ -320,7 +328,7 @@ func Restore(dir, name string, members []Member, index, term uint64, content io.
 	defer func() { err = errors.Join(err, s.Close()) }()
 	snapshots.store = s
 	_, transport := raft.NewInmemTransport("")
-	sink, err := snapshots.Create(raft.SnapshotVersionMax, index, term, configuration(members), 1, transport)
+	sink, err := snapshots.Create(raft.SnapshotVersionMax, index, term, toRaftConfiguration(members), 1, transport)
 	if err != nil {
 		return fmt.Errorf("making the snapshot: %w", err)
 	}
@@ -330,71 +338,71 @@ func Restore(dir, name string, members []Member, index, term uint64, content io.
 	if err := sink.Close(); err != nil {
 		return fmt.Errorf("finishing the snapshot: %w", err)
 	}
-	state, err := adopt(s, log)
+	state, err := adoptAndLoad(s, log)
 	if err != nil {
 		return err
 	}
 	if err := checksummed.SetUint64(keyCurrentTerm, term); err != nil {
 		return fmt.Errorf("writing the term: %w", err)
 	}
-	return renew(dir, checksummed, disk.Identity{
+	return resetIdentity(dir, checksummed, disk.Identity{
 		Node: name, Cluster: state.Installation(), SequenceFloor: chooseSequenceFloor(state.Sequence(), time.Now()),
 	})
 }
 
-// offline is a data directory that no node uses.
-type offline struct {
-	identity     disk.Identity
-	unidentified error // why there is no identity
-	logs         *diskLog
-	checksummed  *checksummedLog // on logs
-	snapshots    *snapshots
-	store        *statestore.Store
-	transport    raft.Transport
-	log          *slog.Logger
+// offlineDir is the opened data directory of a stopped node.
+type offlineDir struct {
+	identity    disk.Identity
+	identityErr error // why identity could not be read
+	logs        *diskLog
+	checksummed *checksummedLog // wraps logs
+	snapshots   *snapshotStore
+	store       *statestore.Store
+	transport   raft.Transport
+	log         *slog.Logger
 }
 
-func openOffline(dir string, log *slog.Logger) (_ *offline, err error) {
+func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 	if _, err := os.Stat(filepath.Join(dir, boltFile)); errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", dir, ErrNoState)
 	}
 	if _, err := disk.Reread(dir); err != nil {
 		return nil, err
 	}
-	d := &offline{log: log}
+	d := &offlineDir{log: log}
 	identity, identified, err := disk.ReadIdentity(dir)
 	switch {
 	case errors.Is(err, disk.ErrIdentity):
-		d.unidentified = err
+		d.identityErr = err
 	case err != nil:
 		return nil, err
 	case !identified:
-		d.unidentified = errors.New("there is no identity file")
+		d.identityErr = errors.New("there is no identity file")
 	default:
 		d.identity = identity
 	}
 	_, d.transport = raft.NewInmemTransport("")
-	kind, err := kindIn(dir)
+	kind, err := detectLogKind(dir)
 	if err != nil {
 		return nil, err
 	}
 	if d.logs, err = openLog(dir, kind); err != nil {
 		return nil, fmt.Errorf("%w (does a node run on it?)", err)
 	}
-	d.checksummed = offlineLog(d.logs)
-	if d.snapshots, err = openSnapshots(dir, d.checksummed); err != nil {
+	d.checksummed = newOfflineLog(d.logs)
+	if d.snapshots, err = openSnapshotStore(dir, d.checksummed); err != nil {
 		return nil, errors.Join(err, d.logs.Close())
 	}
-	if d.store, err = statestore.Open(filepath.Join(dir, stateDir), d.snapshots.index(), d.logs.payloads()); err != nil {
+	if d.store, err = statestore.Open(filepath.Join(dir, stateDir), d.snapshots.latestIndex(), d.logs.payloadReader()); err != nil {
 		return nil, errors.Join(fmt.Errorf("opening the store: %w", err), d.logs.Close())
 	}
 	d.snapshots.store = d.store
-	d.checksummed.cutting = func(last uint64) (uint64, error) { return last, d.store.Forget(last) }
+	d.checksummed.beforeCompact = func(last uint64) (uint64, error) { return last, d.store.Forget(last) }
 	return d, nil
 }
 
-// kindIn is where the directory has its entries, so that they are not moved.
-func kindIn(dir string) (LogKind, error) {
+// detectLogKind returns the kind of log in dir, so that opening it does not migrate the entries.
+func detectLogKind(dir string) (LogKind, error) {
 	segments, err := os.ReadDir(filepath.Join(dir, segmentsDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return "", fmt.Errorf("looking for the log: %w", err)
@@ -405,15 +413,15 @@ func kindIn(dir string) (LogKind, error) {
 	return LogBolt, nil
 }
 
-func (d *offline) close() error { return errors.Join(d.store.Close(), d.logs.Close()) }
+func (d *offlineDir) close() error { return errors.Join(d.store.Close(), d.logs.Close()) }
 
-// describe all but the state.
-func (d *offline) describe(r *Report) (err error) {
+// describeLog fills in the report's term, vote, log range, snapshots and membership.
+func (d *offlineDir) describeLog(r *Report) (err error) {
 	r.LogPayloadBytes = d.store.InLog()
-	if r.Term, err = number(d.checksummed.GetUint64(keyCurrentTerm)); err != nil {
+	if r.Term, err = zeroIfNotFound(d.checksummed.GetUint64(keyCurrentTerm)); err != nil {
 		return fmt.Errorf("reading the term: %w", err)
 	}
-	if r.VotedTerm, err = number(d.checksummed.GetUint64(keyLastVoteTerm)); err != nil {
+	if r.VotedTerm, err = zeroIfNotFound(d.checksummed.GetUint64(keyLastVoteTerm)); err != nil {
 		return fmt.Errorf("reading the vote: %w", err)
 	}
 	if candidate, err := d.checksummed.Get(keyLastVoteCand); err == nil {
@@ -435,19 +443,20 @@ func (d *offline) describe(r *Report) (err error) {
 	if len(list) > 0 {
 		r.Members, r.MembersIndex = decodeMembers(list[0].Configuration), list[0].ConfigurationIndex
 	}
-	err = d.each(r.FirstLog, r.LastLog, func(l *raft.Log) error {
+	err = d.forEachEntry(r.FirstLog, r.LastLog, func(l *raft.Log) error {
 		r.LogTerm = l.Term
 		if l.Type == raft.LogConfiguration && l.Index > r.MembersIndex {
 			r.Members, r.MembersIndex = decodeMembers(raft.DecodeConfiguration(l.Data)), l.Index
 		}
 		return nil
 	})
-	r.VotedFor = named(r.VotedFor, r.Members)
+	r.VotedFor = nameForAddress(r.VotedFor, r.Members)
 	return err
 }
 
-// named is the member of an address, where one has it: raft notes its vote by address.
-func named(address string, members []Member) string {
+// nameForAddress returns the name of the member with this Raft address, or else the address. Raft records its
+// vote by address.
+func nameForAddress(address string, members []Member) string {
 	for _, m := range members {
 		if m.RaftAddress == address {
 			return m.Name
@@ -456,15 +465,15 @@ func named(address string, members []Member) string {
 	return address
 }
 
-// number is 0 where nothing was ever written: the log store has an error for it, not a value.
-func number(n uint64, err error) (uint64, error) {
+// zeroIfNotFound maps the stable store's error for a missing key to the value 0.
+func zeroIfNotFound(n uint64, err error) (uint64, error) {
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return 0, nil
 	}
 	return n, err
 }
 
-func (d *offline) each(first, last uint64, f func(*raft.Log) error) error {
+func (d *offlineDir) forEachEntry(first, last uint64, f func(*raft.Log) error) error {
 	for i := first; i <= last && i > 0; i++ {
 		var l raft.Log
 		if err := d.checksummed.GetLog(i, &l); err != nil {
@@ -477,15 +486,15 @@ func (d *offline) each(first, last uint64, f func(*raft.Log) error) error {
 	return nil
 }
 
-// replay brings the log after the state on disk into it.
-func (d *offline) replay(r *Report) error {
+// replayLog applies the entries that the stored state lacks, and puts the resulting state into the report.
+func (d *offlineDir) replayLog(r *Report) error {
 	var failure error
 	a, err := newApplier(d.store, d.log, func(err error) { failure = err })
 	if err != nil {
 		return err
 	}
 	r.StateIndex = d.store.Durable()
-	err = d.each(max(r.FirstLog, r.StateIndex+1), r.LastLog, func(l *raft.Log) error {
+	err = d.forEachEntry(max(r.FirstLog, r.StateIndex+1), r.LastLog, func(l *raft.Log) error {
 		if l.Index > r.StateIndex+1 {
 			return fmt.Errorf("entries %d to %d are missing", r.StateIndex+1, l.Index-1)
 		}
@@ -499,8 +508,8 @@ func (d *offline) replay(r *Report) error {
 	return err
 }
 
-// ReadState gives the state in a Copy's content, of this index. scratch is an empty directory for it. content must fail instead
-// of ending when it is not whole.
+// ReadState loads the state from a backup taken at index. scratch must be an empty directory. If content is
+// truncated, it must return an error other than io.EOF.
 func ReadState(content io.Reader, index uint64, scratch string, log *slog.Logger) (state *fsm.Machine, err error) {
 	s, err := statestore.Open(scratch, 0, nil)
 	if err != nil {
@@ -517,11 +526,11 @@ func ReadState(content io.Reader, index uint64, scratch string, log *slog.Logger
 	if err := incoming.Finish(index); err != nil {
 		return nil, err
 	}
-	return adopt(s, log)
+	return adoptAndLoad(s, log)
 }
 
-// adopt the received state, and read it.
-func adopt(s *statestore.Store, log *slog.Logger) (state *fsm.Machine, err error) {
+// adoptAndLoad installs the snapshot that the store has received and loads a state machine from it.
+func adoptAndLoad(s *statestore.Store, log *slog.Logger) (state *fsm.Machine, err error) {
 	if err := s.Adopt(); err != nil {
 		return nil, err
 	}

@@ -8,37 +8,38 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// beatsPerTimeout is how many beats an election timeout has. Followers and the leader's lease then bear a stall of
-// three quarters of the timeout. With the library's longest pause between two heartbeats, they bear four fifths.
+// beatsPerTimeout is the number of beats in an election timeout. With four, followers and the leader's lease
+// tolerate a stall of three quarters of the timeout, compared with four fifths under the library's own
+// timing.
 const beatsPerTimeout = 4
 
-// pacer lets the messages of an idle leader wait for common beats. The library has two random timers for each
-// follower, and each timer would wake the leader alone. A message is only delayed: the follower itself answers.
-// Safe for concurrent use.
+// pacer aligns an idle leader's messages on common ticks, called beats, to save CPU wake-ups. The library has
+// two random timers for each follower, each of which would wake the process separately. Messages are only
+// delayed; responses always come from the follower. It is safe for concurrent use.
 type pacer struct {
-	every time.Duration // from one beat to the next
-	held  notify.Signal // a heartbeat waits for its beat
+	interval      time.Duration // between two beats
+	heartbeatHeld notify.Signal // a heartbeat is waiting for its beat
 
-	mu      sync.Mutex    // guards the fields below
-	readers int           // who wait for heartbeats now
-	awake   int           // counts the hand-overs under way
-	newest  uint64        // index of the last entry that was given to the log
-	read    chan struct{} // closed when a reader comes; nil: nobody waits
-	logged  chan struct{} // closed with the next entry, and by keepAwake; nil: nobody waits
+	mu            sync.Mutex    // guards the fields below
+	readers       int           // reads waiting for a leadership confirmation
+	transfers     int           // leadership transfers in progress
+	lastIndex     uint64        // index of the last entry passed to the log
+	readerArrived chan struct{} // closed by beginRead; nil if there are no waiters
+	logChanged    chan struct{} // closed by noteAppend and beginTransfer; nil if there are no waiters
 }
 
-// hurry lets heartbeats go without a wait, until done is called.
-func (p *pacer) hurry() (done func()) { return p.waitAmong(&p.readers, &p.read) }
+// beginRead lets heartbeats go out without delay until done is called.
+func (p *pacer) beginRead() (done func()) { return p.addWaiter(&p.readers, &p.readerArrived) }
 
-// keepAwake lets no repeat rest, until done is called.
-func (p *pacer) keepAwake() (done func()) { return p.waitAmong(&p.awake, &p.logged) }
+// beginTransfer keeps holdRepeat from blocking until done is called.
+func (p *pacer) beginTransfer() (done func()) { return p.addWaiter(&p.transfers, &p.logChanged) }
 
-// waitAmong raises a count of waiters until done is called. The messages that are held for the event go at once.
-func (p *pacer) waitAmong(waiting *int, event *chan struct{}) (done func()) {
+// addWaiter increments a counter until done is called, and releases the messages that are waiting for event.
+func (p *pacer) addWaiter(waiting *int, event *chan struct{}) (done func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	*waiting++
-	release(event)
+	signalEvent(event)
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -46,50 +47,52 @@ func (p *pacer) waitAmong(waiting *int, event *chan struct{}) (done func()) {
 	}
 }
 
-// logging notes that the log gets entries up to this index.
-func (p *pacer) logging(index uint64) {
+// noteAppend records that entries up to index are about to be appended.
+func (p *pacer) noteAppend(index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.newest = index
-	release(&p.logged)
+	p.lastIndex = index
+	signalEvent(&p.logChanged)
 }
 
-// holdHeartbeat waits for the first beat after confirmed, which is when the newest answered message was sent. So a
-// new leader does not wait, and neither does a heartbeat to a follower that is late.
-func (p *pacer) holdHeartbeat(life context.Context, confirmed time.Time) {
-	beat := notify.Next(confirmed, p.every)
+// holdHeartbeat waits for the first beat after confirmed, the send time of the last acknowledged request.
+// Heartbeats from a new leader, or to a follower that is late, are therefore not delayed.
+func (p *pacer) holdHeartbeat(ctx context.Context, confirmed time.Time) {
+	beat := notify.Next(confirmed, p.interval)
 	if time.Until(beat) <= 0 {
 		return
 	}
-	if reader := p.unless(&p.read, func() bool { return p.readers > 0 }); reader != nil {
-		p.held.Send()
-		waitForBeat(beat, reader, life.Done())
+	if reader := p.eventChan(&p.readerArrived, func() bool { return p.readers > 0 }); reader != nil {
+		p.heartbeatHeld.Send()
+		waitForBeat(beat, reader, ctx.Done())
 	}
 }
 
-// orderHeartbeats calls order whenever a heartbeat is held, until life ends. order makes Raft bring the next heartbeat
-// right after the held one, so that Raft's timer does not wake the leader between two beats. order may hang with the
-// disk. Then Raft's timer brings the heartbeats, at the same beats.
-func (p *pacer) orderHeartbeats(life context.Context, order func()) {
+// triggerHeartbeats calls trigger whenever a heartbeat is held, until ctx is done. trigger makes Raft queue
+// the next heartbeat right after the held one, so that Raft's timer does not wake the leader between beats.
+// If trigger blocks on a stalled disk, Raft's timer takes over, and heartbeats still go out on the same
+// beats.
+func (p *pacer) triggerHeartbeats(ctx context.Context, trigger func()) {
 	for {
 		select {
-		case <-p.held:
-			order()
-		case <-life.Done():
+		case <-p.heartbeatHeld:
+			trigger()
+		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// holdRepeat waits for the next beat. holdRepeat returns false as soon as the log has an entry above index, a
-// hand-over begins, or stop is closed.
+// holdRepeat waits for the next beat and returns true. It returns false as soon as the log has an entry above
+// index, a leadership transfer begins, or stop is closed.
 func (p *pacer) holdRepeat(stop <-chan struct{}, index uint64) bool {
-	entry := p.unless(&p.logged, func() bool { return p.newest > index || p.awake > 0 })
-	return entry != nil && waitForBeat(notify.Next(time.Now(), p.every), entry, stop)
+	entry := p.eventChan(&p.logChanged, func() bool { return p.lastIndex > index || p.transfers > 0 })
+	return entry != nil && waitForBeat(notify.Next(time.Now(), p.interval), entry, stop)
 }
 
-// unless returns the channel of an event, or nil if the event has happened. happened is called under the lock.
-func (p *pacer) unless(event *chan struct{}, happened func() bool) <-chan struct{} {
+// eventChan returns the channel for an event, or nil if happened reports true. happened is called with mu
+// held.
+func (p *pacer) eventChan(event *chan struct{}, happened func() bool) <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if happened() {
@@ -101,7 +104,7 @@ func (p *pacer) unless(event *chan struct{}, happened func() bool) <-chan struct
 	return *event
 }
 
-// waitForBeat says whether the beat came first.
+// waitForBeat reports whether the beat came before event or stop.
 func waitForBeat(beat time.Time, event, stop <-chan struct{}) bool {
 	timer := time.NewTimer(time.Until(beat))
 	defer timer.Stop()
@@ -114,7 +117,7 @@ func waitForBeat(beat time.Time, event, stop <-chan struct{}) bool {
 	return false
 }
 
-func release(event *chan struct{}) {
+func signalEvent(event *chan struct{}) {
 	if *event != nil {
 		close(*event)
 		*event = nil

@@ -10,17 +10,19 @@ import (
 )
 
 const (
-	testBeat = electionTimeout / beatsPerTimeout
-	// soonAfter is when the tests of the pacer begin to hold after a beat, and how much later something happens.
-	soonAfter = testBeat / 10
-	toTheBeat = testBeat - soonAfter
+	testBeat = defaultElectionTimeout / beatsPerTimeout
+	// smallDelay is the time from a beat to the start of a hold, and from there to the event that interrupts
+	// it.
+	smallDelay    = testBeat / 10
+	untilNextBeat = testBeat - smallDelay
 )
 
-// held measures a hold that begins soon after a beat. Meanwhile, something may happen.
-func held(hold, meanwhile func()) time.Duration {
-	<-time.After(time.Until(notify.Next(time.Now(), testBeat).Add(soonAfter)))
+// measureHold calls hold shortly after a beat and returns how long it blocked. If meanwhile is not nil, it is
+// called shortly after hold starts.
+func measureHold(hold, meanwhile func()) time.Duration {
+	<-time.After(time.Until(notify.Next(time.Now(), testBeat).Add(smallDelay)))
 	if meanwhile != nil {
-		defer time.AfterFunc(soonAfter, meanwhile).Stop()
+		defer time.AfterFunc(smallDelay, meanwhile).Stop()
 	}
 	began := time.Now()
 	hold()
@@ -34,69 +36,69 @@ func wantHeld(t *testing.T, what string, got, want time.Duration) {
 	}
 }
 
-func TestAHeartbeatWaitsForItsBeatOnlyWhileNobodyNeedsIt(t *testing.T) {
+func TestHeartbeatIsHeldOnlyWhileIdle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		life, end := context.WithCancel(t.Context())
-		p := &pacer{every: testBeat, held: notify.New()}
-		punctual := func() { p.holdHeartbeat(life, time.Now().Add(-soonAfter)) }
-		wantHeld(t, "all is well", held(punctual, nil), toTheBeat)
-		wantHeld(t, "a new leader", held(func() { p.holdHeartbeat(life, time.Time{}) }, nil), 0)
-		wantHeld(t, "a late follower", held(func() { p.holdHeartbeat(life, time.Now().Add(-testBeat)) }, nil), 0)
+		ctx, cancel := context.WithCancel(t.Context())
+		p := &pacer{interval: testBeat, heartbeatHeld: notify.New()}
+		holdOnTime := func() { p.holdHeartbeat(ctx, time.Now().Add(-smallDelay)) }
+		wantHeld(t, "idle cluster", measureHold(holdOnTime, nil), untilNextBeat)
+		wantHeld(t, "a new leader", measureHold(func() { p.holdHeartbeat(ctx, time.Time{}) }, nil), 0)
+		wantHeld(t, "a late follower", measureHold(func() { p.holdHeartbeat(ctx, time.Now().Add(-testBeat)) }, nil), 0)
 		done := make(chan func(), 1)
-		wantHeld(t, "a reader comes", held(punctual, func() { done <- p.hurry() }), soonAfter)
-		p.hurry()()
-		wantHeld(t, "one of two readers is left", held(punctual, nil), 0)
+		wantHeld(t, "a reader comes", measureHold(holdOnTime, func() { done <- p.beginRead() }), smallDelay)
+		p.beginRead()()
+		wantHeld(t, "one of two readers is left", measureHold(holdOnTime, nil), 0)
 		(<-done)()
-		wantHeld(t, "no reader is left", held(punctual, nil), toTheBeat)
-		wantHeld(t, "the node stops", held(punctual, end), soonAfter)
+		wantHeld(t, "no reader is left", measureHold(holdOnTime, nil), untilNextBeat)
+		wantHeld(t, "the node stops", measureHold(holdOnTime, cancel), smallDelay)
 	})
 }
 
-func TestAHangingOrderDelaysNoHeartbeat(t *testing.T) {
+func TestBlockedTriggerDoesNotDelayHeartbeats(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := &pacer{every: testBeat, held: notify.New()}
-		ordered := notify.New()
-		go p.orderHeartbeats(t.Context(), func() {
-			ordered.Send()
+		p := &pacer{interval: testBeat, heartbeatHeld: notify.New()}
+		triggered := notify.New()
+		go p.triggerHeartbeats(t.Context(), func() {
+			triggered.Send()
 			<-t.Context().Done()
 		})
 		for range 3 {
-			wantHeld(t, "the disk hangs", held(func() { p.holdHeartbeat(t.Context(), time.Now()) }, nil), toTheBeat)
+			wantHeld(t, "the disk hangs", measureHold(func() { p.holdHeartbeat(t.Context(), time.Now()) }, nil), untilNextBeat)
 		}
-		if len(ordered) == 0 {
-			t.Error("the next heartbeat was not ordered")
+		if len(triggered) == 0 {
+			t.Error("the next heartbeat was not triggered")
 		}
 	})
 }
 
-func TestARepeatRestsUntilTheLogGrows(t *testing.T) {
+func TestRepeatIsHeldUntilLogGrows(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p, stop := &pacer{every: testBeat}, make(chan struct{})
+		p, stop := &pacer{interval: testBeat}, make(chan struct{})
 		repeat := func(index uint64, want bool) func() {
 			return func() {
 				if got := p.holdRepeat(stop, index); got != want {
-					t.Errorf("the repeat of %d may rest again: %v, want %v", index, got, want)
+					t.Errorf("holdRepeat(%d) = %v, want %v", index, got, want)
 				}
 			}
 		}
-		p.logging(7)
-		wantHeld(t, "nothing happens", held(repeat(7, true), nil), toTheBeat)
-		wantHeld(t, "an entry comes", held(repeat(7, false), func() { p.logging(8) }), soonAfter)
-		wantHeld(t, "an entry has come", held(repeat(7, false), nil), 0)
+		p.noteAppend(7)
+		wantHeld(t, "nothing happens", measureHold(repeat(7, true), nil), untilNextBeat)
+		wantHeld(t, "an entry comes", measureHold(repeat(7, false), func() { p.noteAppend(8) }), smallDelay)
+		wantHeld(t, "an entry has come", measureHold(repeat(7, false), nil), 0)
 		done := make(chan func(), 1)
-		wantHeld(t, "a hand-over begins", held(repeat(8, false), func() { done <- p.keepAwake() }), soonAfter)
-		wantHeld(t, "a hand-over has begun", held(repeat(8, false), nil), 0)
+		wantHeld(t, "a transfer begins", measureHold(repeat(8, false), func() { done <- p.beginTransfer() }), smallDelay)
+		wantHeld(t, "a transfer is in progress", measureHold(repeat(8, false), nil), 0)
 		(<-done)()
-		wantHeld(t, "a hand-over has failed", held(repeat(8, true), nil), toTheBeat)
-		wantHeld(t, "the pipeline ends", held(repeat(8, false), func() { close(stop) }), soonAfter)
+		wantHeld(t, "a transfer has failed", measureHold(repeat(8, true), nil), untilNextBeat)
+		wantHeld(t, "the pipeline ends", measureHold(repeat(8, false), func() { close(stop) }), smallDelay)
 	})
 }
 
-// Beats are 7.5 s apart here, so whatever waits for a beat is noticed on the busiest machine.
-func TestReadsAndWritesOfAnIdleClusterWaitForNoBeat(t *testing.T) {
+// Beats are 7.5 s apart here, so waiting for one is noticeable even on a busy machine.
+func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 	t.Parallel()
 	const timeout = 30 * time.Second
 	c := newCluster(t, 3, func(config *Config) { config.ElectionTimeout = timeout })
@@ -108,36 +110,36 @@ func TestReadsAndWritesOfAnIdleClusterWaitForNoBeat(t *testing.T) {
 		}
 		return true
 	})
-	c.nodes[0].standNow()
-	leader := c.nodes[c.leader()]
+	c.nodes[0].campaignNow()
+	leader := c.nodes[c.waitForLeader()]
 	waitsIn := func(event *chan struct{}) func() bool {
 		return func() bool {
-			leader.filter.pace.mu.Lock()
-			defer leader.filter.pace.mu.Unlock()
+			leader.transport.pacer.mu.Lock()
+			defer leader.transport.pacer.mu.Unlock()
 			return *event != nil
 		}
 	}
 	for i := range uint64(3) {
 		leader.raft.VerifyLeader()
-		eventually(t, "held heartbeat", waitsIn(&leader.filter.pace.read))
+		eventually(t, "held heartbeat", waitsIn(&leader.transport.pacer.readerArrived))
 		if err := leader.ReadBarrier(t.Context()); err != nil { // which gives up after 2 s
 			t.Fatal(err)
 		}
-		eventually(t, "resting repeat", waitsIn(&leader.filter.pace.logged))
+		eventually(t, "held repeat", waitsIn(&leader.transport.pacer.logChanged))
 		began := time.Now()
-		c.mustPropose(accept(i+1, []byte("x")))
-		c.settle()
+		c.mustPropose(acceptCall(i+1, []byte("x")))
+		c.waitForEqualStates()
 		if took := time.Since(began); took > timeout/beatsPerTimeout/2 {
 			t.Errorf("the followers have applied a write after %v", took)
 		}
 	}
 }
 
-func TestANodeThatIsTheWholeClusterLeadsWithoutATimeout(t *testing.T) {
+func TestSingleNodeLeadsWithoutElectionTimeout(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.ElectionTimeout = 30 * time.Second })
-	c.leader() // which gives up after 20 s
+	c.waitForLeader() // which gives up after 20 s
 	c.kill(0)
 	c.start(0)
-	c.leader()
+	c.waitForLeader()
 }

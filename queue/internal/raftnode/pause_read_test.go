@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// A leader that was paused while another took over has answers of its followers in its sockets, from before, and a clock that says it
-// leads still. Reads that wait for it when it goes on must not be confirmed by those (hashicorp/raft's VerifyLeader is).
-// SIGSTOP 3 times, SLIMFAAS_FULL=1 40 times.
-func TestALeaderThatWasPausedReadsNothingOld(t *testing.T) {
+// A leader that was paused while another took over still believes that it leads, and has stale responses from
+// its followers in its sockets. These satisfy the library's VerifyLeader, but must not confirm the reads that
+// are waiting when it resumes. The test pauses the leader 3 times, or 40 times with SLIMFAAS_FULL=1.
+func TestPausedLeaderServesNoStaleReads(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes about 10 s")
 	}
@@ -22,36 +22,36 @@ func TestALeaderThatWasPausedReadsNothingOld(t *testing.T) {
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		rounds = 40
 	}
-	const questions = 100
+	const readers = 100
 	nodes := startProcesses(t, 3, nil)
-	ledger, end := underLoad(nodes, 16)
-	defer end()
-	progress := func(what string, more int) { t.Helper(); ledger.progress(t, 20*time.Second, what, more) }
+	ledger, stopWriters := startWriters(nodes, 16)
+	defer stopWriters()
+	waitForWrites := func(what string, more int) { t.Helper(); ledger.waitForWrites(t, 20*time.Second, what, more) }
 	stale := 0
 	for round := range rounds {
-		progress("writes before the pause", 300)
-		paused := leading(t, nodes)
-		conns := make([]net.Conn, questions)
-		for i := range conns { // each with somebody who waits behind it
+		waitForWrites("writes before the pause", 300)
+		paused := waitForLeaderProcess(t, nodes)
+		conns := make([]net.Conn, readers)
+		for i := range conns { // each connection gets a goroutine in the node before the pause
 			c, err := net.DialTimeout("tcp", paused.config.Control, time.Second)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer func() { _ = c.Close() }()
-			if _, _, err := converse(c, "leading", 10*time.Second); err != nil {
+			if _, _, err := roundTrip(c, "leading", 10*time.Second); err != nil {
 				t.Fatal(err)
 			}
 			conns[i] = c
 		}
-		signal(t, paused, syscall.SIGSTOP)
-		others := make([]*process, 0, 2)
+		sendSignal(t, paused, syscall.SIGSTOP)
+		others := make([]*nodeProcess, 0, 2)
 		for _, n := range nodes {
 			if n != paused {
 				others = append(others, n)
 			}
 		}
-		leading(t, others)
-		progress(fmt.Sprintf("writes in pause %d", round), 50)
+		waitForLeaderProcess(t, others)
+		waitForWrites(fmt.Sprintf("writes in pause %d", round), 50)
 		ledger.mu.Lock()
 		newest := ledger.ok[len(ledger.ok)-1]
 		ledger.mu.Unlock()
@@ -60,22 +60,22 @@ func TestALeaderThatWasPausedReadsNothingOld(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		signal(t, paused, syscall.SIGCONT)
+		sendSignal(t, paused, syscall.SIGCONT)
 		for _, c := range conns {
 			if err := c.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
 				t.Fatal(err)
 			}
-			answer, err := bufio.NewReader(c).ReadString('\n')
+			resp, err := bufio.NewReader(c).ReadString('\n')
 			if err != nil {
 				t.Fatal(err)
 			}
-			if strings.TrimSpace(answer) == "no" {
+			if strings.TrimSpace(resp) == "no" {
 				stale++
 			}
 			_ = c.Close()
 		}
 	}
 	if stale > 0 {
-		t.Errorf("%d of %d reads missed what another leader had acknowledged", stale, rounds*questions)
+		t.Errorf("%d of %d reads missed what another leader had acknowledged", stale, rounds*readers)
 	}
 }

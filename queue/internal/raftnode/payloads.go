@@ -8,32 +8,33 @@ import (
 )
 
 const (
-	// payloadLogBytes is PayloadLogBytes if the disk is large enough for it.
-	payloadLogBytes = 2 << 30
-	// payloadLogShare limits it to a part of the disk: one byte in so many.
-	payloadLogShare = 4
-	// payloadLogFactor limits the log that is kept for payloads to so many times their size. If most of the log belongs
-	// to finished calls, the payloads are copied instead.
+	// defaultPayloadLogBytes is the default of Config.PayloadLogBytes on a large disk.
+	defaultPayloadLogBytes = 2 << 30
+	// On a small disk, the default is the disk's size divided by payloadLogDiskDivisor.
+	payloadLogDiskDivisor = 4
+	// payloadLogFactor limits the log kept for payloads to this multiple of their size. If most of the log
+	// belongs to finished calls, the remaining payloads are copied into the state instead.
 	payloadLogFactor = 4
 )
 
 // payloadLog lets the store read payloads from the log (ADR 32).
 type payloadLog struct{ segments *wal.Log }
 
-// payloads returns the log for the store. It is nil with LogBolt, and payloads are then copied.
-func (d *diskLog) payloads() statestore.Log {
+// payloadReader returns the state store's view of the log. It returns nil with LogBolt, so that the store
+// copies payloads.
+func (d *diskLog) payloadReader() statestore.Log {
 	if d.segments == nil {
 		return nil
 	}
 	return payloadLog{d.segments}
 }
 
-// Bounds implements store.Log.
+// Bounds implements statestore.Log.
 func (p payloadLog) Bounds() (first, last uint64) { return p.segments.Bounds() }
 
-// ReadData implements store.Log. An entry's data follows the header and the checksum that checksummedLog adds.
+// ReadData implements statestore.Log. An entry's data follows its header and checksum.
 func (p payloadLog) ReadData(index uint64, offset uint32, part []byte) error {
-	err := p.segments.ReadPart(index, entryHeader+sumSize+int64(offset), part)
+	err := p.segments.ReadPart(index, entryHeaderSize+checksumSize+int64(offset), part)
 	switch {
 	case errors.Is(err, wal.ErrNotFound):
 		return statestore.ErrCut
@@ -43,9 +44,10 @@ func (p payloadLog) ReadData(index uint64, offset uint32, part []byte) error {
 	return err
 }
 
-// cutting says up to which entry the log may be cut if raft wants to cut it up to last. The payloads that are worth it
-// stay in the log. The others are in the state when cutting returns.
-func (n *Node) cutting(last uint64) (uint64, error) {
+// prepareCompaction returns the index up to which the log may be compacted when Raft asks for last. It keeps
+// as much log for payloads as the limits allow, and copies the older payloads into the state before it
+// returns.
+func (n *Node) prepareCompaction(last uint64) (uint64, error) {
 	first, size, err := n.store.Referenced()
 	if err != nil {
 		return 0, err
@@ -56,7 +58,7 @@ func (n *Node) cutting(last uint64) (uint64, error) {
 	}
 	err = n.store.Forget(last)
 	if errors.Is(err, statestore.ErrDamaged) {
-		n.fail(err) // the node must stop, whether or not somebody asks for the payload
+		n.fail(err) // stop now, even if the payload is never read
 	}
 	return last, err
 }

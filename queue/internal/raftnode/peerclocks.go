@@ -89,22 +89,22 @@ type clockVerdict struct {
 // allowsLeader reports whether the named node may lead.
 func (v clockVerdict) allowsLeader(name string) bool { return v.quorum && v.skewed[name] == 0 }
 
-// judgeClocks compares the clocks of the reachable members. If these are no majority, which for a leader lasts only
+// compareClocks compares the clocks of the reachable members. If these are no majority, which for a leader lasts only
 // until the next status request, it also uses the last samples of the others.
-func (n *Node) judgeClocks() clockVerdict {
+func (n *Node) compareClocks() clockVerdict {
 	var stateUnixMs int64
 	n.View(func(m *fsm.Machine) { stateUnixMs = m.Now() })
 	wall := n.config.Clock()
 	var reachable, unreachable []clockReading
 	voters := 0
-	for _, seat := range n.peers.seats() {
-		if seat.Voter {
+	for _, server := range n.peers.servers() {
+		if server.Voter {
 			voters++
 		}
-		sample, known := n.peers.clocks.get(seat.Name)
-		reading := clockReading{name: seat.Name, voter: seat.Voter, offset: sample.offset(wall)}
+		sample, known := n.peers.clocks.get(server.Name)
+		reading := clockReading{name: server.Name, voter: server.Voter, offset: sample.offset(wall)}
 		switch {
-		case seat.Name == n.config.Name, sample.reachable:
+		case server.Name == n.config.Name, sample.reachable:
 			reachable = append(reachable, reading)
 		case known:
 			unreachable = append(unreachable, reading)
@@ -135,33 +135,33 @@ func countVoters(readings []clockReading, except map[string]time.Duration) (n in
 
 // SkewedClocks returns the members, this node included, whose clocks keep them from leading. The value is how far the
 // member's clock is ahead of a trusted one.
-func (n *Node) SkewedClocks() map[string]time.Duration { return n.judgeClocks().skewed }
+func (n *Node) SkewedClocks() map[string]time.Duration { return n.compareClocks().skewed }
 
 // exchangeStatus sends this node's status to a member, and samples the member's clock from the response.
-func (p *peers) exchangeStatus(name string, own admission.Status) (said admission.Status, err error) {
-	address, err := p.node.where.ServerAddr(raft.ServerID(name))
+func (p *peers) exchangeStatus(name string, own admission.Status) (remote admission.Status, err error) {
+	address, err := p.node.addresses.ServerAddr(raft.ServerID(name))
 	if err != nil {
-		return said, err
+		return remote, err
 	}
 	sent := time.Now()
-	said, err = p.question(Member{Name: name, RaftAddress: string(address)}, own)
-	if err != nil || said.OtherCluster(own) {
+	remote, err = p.requestStatus(Member{Name: name, RaftAddress: string(address)}, own)
+	if err != nil || remote.IsOtherCluster(own) {
 		p.clocks.markUnreachable(name)
-		return said, err
+		return remote, err
 	}
-	p.clocks.record(name, said.UnixMs, sent, max(time.Second, p.node.config.ElectionTimeout))
-	return said, nil
+	p.clocks.record(name, remote.UnixMs, sent, max(time.Second, p.node.config.ElectionTimeout))
+	return remote, nil
 }
 
 // sampleClocks samples the clocks of all other voters now. It waits for at most an election timeout.
 func (p *peers) sampleClocks(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, p.node.config.ElectionTimeout)
 	defer cancel()
-	others, _ := p.voters()
+	others, _ := p.otherVoters()
 	done := make(chan struct{}, len(others))
 	for _, name := range others {
 		p.node.background.Go(func() {
-			_, _ = p.exchangeStatus(name, p.status()) // a failure marks the peer as unreachable
+			_, _ = p.exchangeStatus(name, p.ownStatus()) // a failure marks the peer as unreachable
 			done <- struct{}{}
 		})
 	}

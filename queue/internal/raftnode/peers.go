@@ -21,218 +21,222 @@ import (
 )
 
 const (
-	// Another node is asked after askEvery while all is well, and after askSoon while this node has no vote. See calm.
-	askEvery = time.Second
-	askSoon  = 50 * time.Millisecond
-	// The membership is looked at for nodes to ask: each meetEvery while something is going on, else each meetSeldom.
-	meetEvery  = 100 * time.Millisecond
-	meetSeldom = time.Second
-	// keepEvery is how often the answers of the others are saved.
-	keepEvery = 5 * time.Second
+	// Peers are polled every statusInterval, or every admissionStatusInterval while this node is waiting for
+	// admission. See also statusPollFilter.
+	statusInterval          = time.Second
+	admissionStatusInterval = 50 * time.Millisecond
+	// The membership is rechecked on demand, at most every membershipMinInterval and at least every
+	// membershipResyncInterval.
+	membershipMinInterval    = 100 * time.Millisecond
+	membershipResyncInterval = time.Second
+	// peerSaveInterval is how often the peer records are saved.
+	peerSaveInterval = 5 * time.Second
 	// maxSkew is how far the clocks of two nodes may differ before there is a warning.
 	maxSkew = 2 * time.Second
-	// peersFile keeps the answers of the others in the data directory.
+	// peersFile is the file in the data directory that holds the peer records.
 	peersFile = "peers"
 )
 
-// peers is what this node and the other members know of each other. Package admission decides what follows from that.
-// peers asks the questions, and carries out the decisions. addresses.members says who is a member.
+// peers exchanges status reports with the other members. It feeds them to package admission and carries out
+// the resulting decisions. The membership comes from addressBook.currentMembers.
 type peers struct {
-	node     *Node
-	silences silences
-	calm     calm
-	clocks   peerClocks
-	stirred  notify.Signal // the membership may have changed, or a leader has called: see meet
+	node       *Node
+	contacts   contactTimes
+	pollFilter statusPollFilter
+	clocks     peerClocks
+	recheck    notify.Signal // wakes watchMembership after a membership change or a rejected leader
 
-	mu    sync.Mutex // guards rules and met
-	rules admission.Node
-	met   []admission.Seat // the membership that setMembers took over last
+	mu          sync.Mutex // guards admission and lastServers
+	admission   admission.Node
+	lastServers []admission.Server // as of the last setMembers
 
-	// encoding is the newest version of commands that this node and all others can read; 0: nobody has looked yet.
+	// encoding is the newest command encoding that all members can read; 0 until it is first computed.
 	encoding atomic.Uint32
-	// kinds are the durable kinds that this node and all others know; nil: nobody has looked yet.
+	// kinds holds the kinds that all members know, with their common versions; nil until it is first
+	// computed.
 	kinds atomic.Pointer[map[string]uint8]
 }
 
-// oldestEncoding counts for a node that does not say what it can read.
+// oldestEncoding is assumed for a node that has not reported its encoding.
 const oldestEncoding = raftcmd.VersionCallers - 1
 
 func newPeers(n *Node) *peers {
-	p := &peers{node: n, stirred: notify.New(), rules: admission.Node{Name: n.config.Name, Dir: n.config.Dir}}
-	raw, err := os.ReadFile(p.path())
+	p := &peers{node: n, recheck: notify.New(), admission: admission.Node{Name: n.config.Name, Dir: n.config.Dir}}
+	raw, err := os.ReadFile(p.filePath())
 	if err != nil {
 		return p
 	}
-	if err := json.Unmarshal(raw, &p.rules.Remembered); err != nil {
-		n.log.Warn("what the other nodes said before cannot be read; they will say it again", "err", err)
+	if err := json.Unmarshal(raw, &p.admission.FormerPeers); err != nil {
+		n.log.Warn("failed to read the saved peer records; they will be rebuilt", "err", err)
 	}
 	return p
 }
 
-// seats returns all members, this node included.
-func (p *peers) seats() []admission.Seat {
-	members := p.node.where.members()
-	seats := make([]admission.Seat, len(members))
+// servers returns all members, including this node.
+func (p *peers) servers() []admission.Server {
+	members := p.node.addresses.currentMembers()
+	seats := make([]admission.Server, len(members))
 	for i, m := range members {
-		seats[i] = admission.Seat{Name: m.Name, Voter: m.Voter}
+		seats[i] = admission.Server{Name: m.Name, Voter: m.Voter}
 	}
 	return seats
 }
 
-// decide lets f decide something with the newest membership. Every message of a leader passes here, so here a follower
-// notices that the membership has changed.
-func (p *peers) decide(f func(rules *admission.Node)) {
-	seats := p.seats()
+// withAdmission calls f with the admission state locked and its membership up to date. Every message from a
+// leader passes through here, so this is also where a follower notices membership changes.
+func (p *peers) withAdmission(f func(rules *admission.Node)) {
+	servers := p.servers()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !slices.Equal(seats, p.met) {
-		p.stirred.Send()
+	if !slices.Equal(servers, p.lastServers) {
+		p.recheck.Send()
 	}
-	p.rules.Members = seats
-	f(&p.rules)
+	p.admission.Members = servers
+	f(&p.admission)
 }
 
-// state is this node's state.
+// state returns this node's admission state.
 func (p *peers) state() admission.State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.rules.State
+	return p.admission.State
 }
 
-func (p *peers) become(s admission.State) {
+func (p *peers) setState(s admission.State) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.rules.Become(s)
+	p.admission.SetState(s)
 }
 
-// voters returns the other voters, and how many voters are a majority.
-func (p *peers) voters() (others []string, majority int) {
-	p.decide(func(rules *admission.Node) { others, majority = rules.Voters(), rules.Majority() })
+// otherVoters returns the names of the other voters and the quorum size.
+func (p *peers) otherVoters() (others []string, majority int) {
+	p.withAdmission(func(rules *admission.Node) { others, majority = rules.OtherVoters(), rules.Majority() })
 	return others, majority
 }
 
-// setMembers takes over the membership, and finds out what all members can read.
-func (p *peers) setMembers(seats []admission.Seat) {
+// setMembers updates the membership and the versions that all members can read.
+func (p *peers) setMembers(servers []admission.Server) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.met = seats
-	p.rules.SetMembers(seats)
-	p.agree()
+	p.lastServers = servers
+	p.admission.SetMembers(servers)
+	p.updateCommonVersions()
 }
 
-// agree finds out what all members can read. The caller holds mu.
-func (p *peers) agree() {
+// updateCommonVersions recomputes the encoding and kinds that all members can read. The caller holds mu.
+func (p *peers) updateCommonVersions() {
 	all, allKinds := byte(raftcmd.Version), kindVersions()
-	for _, other := range p.rules.Peers {
+	for _, other := range p.admission.Peers {
 		all = min(all, max(other.Encoding, oldestEncoding))
-		allKinds = common(allKinds, other.Kinds)
+		allKinds = commonKinds(allKinds, other.Kinds)
 	}
 	p.encoding.Store(uint32(all))
 	p.kinds.Store(&allKinds)
 }
 
-// Encoding is the newest version of commands that every member can read, as far as this node knows. For a member that
-// is down, its last word counts. An entry of a newer version would stop the members that do not know it.
+// Encoding returns the newest command encoding that every member can read. For a member that is down, its
+// last report counts. An entry in a newer encoding would stop the members that cannot read it.
 func (n *Node) Encoding() byte { return max(byte(n.peers.encoding.Load()), oldestEncoding) }
 
-func (p *peers) path() string { return filepath.Join(p.node.config.Dir, peersFile) }
+func (p *peers) filePath() string { return filepath.Join(p.node.config.Dir, peersFile) }
 
-// status is what this node tells the others about itself.
-func (p *peers) status() admission.Status {
+// ownStatus returns the status that this node reports to its peers.
+func (p *peers) ownStatus() admission.Status {
 	n := p.node
 	space := n.disk.Space()
 	s := admission.Status{
-		Cluster: n.cluster(), State: p.state().String(), DiskPercent: space.Used, DiskLevel: uint8(n.disk.Level()),
-		UnixMs: n.config.Clock().UnixMilli(), Life: n.lifeID, Encoding: raftcmd.Version, Kinds: kindVersions(),
+		Cluster: n.clusterID(), State: p.state().String(), DiskPercent: space.Used, DiskLevel: uint8(n.disk.Level()),
+		UnixMs: n.config.Clock().UnixMilli(), Incarnation: n.incarnation, Encoding: raftcmd.Version, Kinds: kindVersions(),
 	}
-	s.Address, _, _ = decodeAddress(n.filter.LocalAddr())
-	if r := n.where.raft.Load(); r != nil {
+	s.Address, _, _ = decodeAddress(n.transport.LocalAddr())
+	if r := n.addresses.raft.Load(); r != nil {
 		s.Progress = admission.Progress{Term: r.CurrentTerm(), Commit: r.CommitIndex()}
 	}
 	return s
 }
 
-// answer answers another node's status with that of this node. Both travel in a pre-vote for term 0, which Raft itself
-// never sends. So the connection between nodes needs no second protocol.
-func (p *peers) answer(q *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
-	own := p.status()
-	own.Asker = p.node.where.suffrage(string(q.ID))
-	var said admission.Status
-	if err := json.Unmarshal(q.Addr, &said); err == nil {
-		if !said.OtherCluster(own) {
-			p.silences.hear(string(q.ID))
+// handleStatusRequest records a peer's status and responds with this node's. Statuses travel in pre-vote
+// messages for term 0, which Raft itself never sends, so nodes need no second protocol.
+func (p *peers) handleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
+	own := p.ownStatus()
+	own.RequesterSuffrage = p.node.addresses.suffrageOf(string(req.ID))
+	var remote admission.Status
+	if err := json.Unmarshal(req.Addr, &remote); err == nil {
+		if !remote.IsOtherCluster(own) {
+			p.contacts.touch(string(req.ID))
 		}
-		p.calm.asked(string(q.ID), said)
-		if p.clocks.hasJumped(string(q.ID), said.UnixMs) {
-			p.calm.reset(string(q.ID))
+		p.pollFilter.recordRequest(string(req.ID), remote)
+		if p.clocks.hasJumped(string(req.ID), remote.UnixMs) {
+			p.pollFilter.reset(string(req.ID))
 		}
-		p.decide(func(rules *admission.Node) {
-			if said.OtherCluster(own) && said.Address != "" && rules.Alone() {
-				// The other node may now see this one as part of another cluster. Its leader then sends nothing here.
-				p.node.filter.caller.Store(&Member{Name: string(q.ID), RaftAddress: said.Address})
-				p.stirred.Send()
+		p.withAdmission(func(rules *admission.Node) {
+			if remote.IsOtherCluster(own) && remote.Address != "" && rules.IsAlone() {
+				// The peer's cluster may already treat this node as foreign, and then its leader sends
+				// nothing. Query the peer instead.
+				p.node.transport.rejectedLeader.Store(&Member{Name: string(req.ID), RaftAddress: remote.Address})
+				p.recheck.Send()
 			}
-			own.Known = rules.Asked(string(q.ID), own, said)
-			p.agree()
+			own.RequesterProgress = rules.HandleStatusRequest(string(req.ID), own, remote)
+			p.updateCommonVersions()
 		})
 	}
-	header := p.node.filter.header()
+	header := p.node.transport.rpcHeader()
 	header.Addr, _ = json.Marshal(own) // cannot fail with these fields
 	return &raft.RequestPreVoteResponse{RPCHeader: header, Term: own.Term}
 }
 
-// meet asks each other node, from the moment when this node knows of it until it is no member any more, or this node
-// stops.
-func (p *peers) meet(life context.Context) {
-	asked := map[string]context.CancelFunc{}
-	var asking sync.WaitGroup
-	defer asking.Wait()
-	// Raft tells a leader of each member that comes or goes. The observer wants no more than that moment.
+// watchMembership keeps one polling goroutine running for each other member, until ctx is done.
+func (p *peers) watchMembership(ctx context.Context) {
+	pollers := map[string]context.CancelFunc{}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	// On a leader, Raft emits an observation for each added or removed member. Only the wake-up is needed.
 	observer := raft.NewObserver(nil, false, func(*raft.Observation) bool {
-		p.stirred.Send()
+		p.recheck.Send()
 		return false
 	})
 	p.node.raft.RegisterObserver(observer)
 	defer p.node.raft.DeregisterObserver(observer)
-	whenStirred(life, p.stirred, p.node.config.meetSeldom, func() (soon bool) {
-		seats := p.seats()
-		p.setMembers(seats)
-		for name, end := range asked {
-			if !slices.ContainsFunc(seats, func(s admission.Seat) bool { return s.Name == name }) {
-				end()
-				delete(asked, name)
-				p.silences.forget(name)
+	runOnSignal(ctx, p.recheck, p.node.config.membershipResync, func() (soon bool) {
+		servers := p.servers()
+		p.setMembers(servers)
+		for name, cancel := range pollers {
+			if !slices.ContainsFunc(servers, func(s admission.Server) bool { return s.Name == name }) {
+				cancel()
+				delete(pollers, name)
+				p.contacts.forget(name)
 				p.clocks.forget(name)
 			}
 		}
-		for _, s := range seats {
-			if asked[s.Name] == nil && s.Name != p.node.config.Name {
-				membership, end := context.WithCancel(life)
-				asked[s.Name] = end
-				p.silences.expect(s.Name)
-				asking.Go(func() {
-					defer end()
-					p.ask(membership, s.Name)
+		for _, s := range servers {
+			if pollers[s.Name] == nil && s.Name != p.node.config.Name {
+				pollCtx, cancel := context.WithCancel(ctx)
+				pollers[s.Name] = cancel
+				p.contacts.track(s.Name)
+				wg.Go(func() {
+					defer cancel()
+					p.pollPeer(pollCtx, s.Name)
 				})
 			}
 		}
-		unanswered := p.askCaller()
-		return unanswered || p.state() != admission.Member
+		retry := p.queryRejectedLeader()
+		return retry || p.state() != admission.Member
 	})
 }
 
-// whenStirred calls look until ctx ends: at once, after each signal, and at notify.Due(rest). Two looks begin at least
-// meetEvery apart. If look says soon, the next look follows after that time.
-func whenStirred(ctx context.Context, stirred notify.Signal, rest time.Duration, look func() (soon bool)) {
-	seldom := time.NewTimer(rest)
-	defer seldom.Stop()
+// runOnSignal calls check until ctx is done: immediately, after each signal on wake, and at aligned ticks of
+// idleInterval. Calls start at least membershipMinInterval apart. If check returns true, it is called again
+// after that minimum.
+func runOnSignal(ctx context.Context, wake notify.Signal, idleInterval time.Duration, check func() (soon bool)) {
+	idle := time.NewTimer(idleInterval)
+	defer idle.Stop()
 	for {
-		earliest := time.Now().Add(meetEvery)
-		if soon := look(); !soon {
-			seldom.Reset(time.Until(notify.Due(rest)))
+		earliest := time.Now().Add(membershipMinInterval)
+		if soon := check(); !soon {
+			idle.Reset(time.Until(notify.Due(idleInterval)))
 			select {
-			case <-stirred:
-			case <-seldom.C:
+			case <-wake:
+			case <-idle.C:
 			case <-ctx.Done():
 			}
 		}
@@ -242,34 +246,35 @@ func whenStirred(ctx context.Context, stirred notify.Signal, rest time.Duration,
 	}
 }
 
-// askCaller asks a leader whose messages this node refuses: to which cluster does it belong, and what is this node
-// there?
-func (p *peers) askCaller() (unanswered bool) {
-	leader := p.node.filter.caller.Load()
+// queryRejectedLeader asks a leader whose messages this node rejects for its cluster ID and for this node's
+// role in that cluster. It returns true if the request failed and should be retried.
+func (p *peers) queryRejectedLeader() (retry bool) {
+	leader := p.node.transport.rejectedLeader.Load()
 	if leader == nil {
 		return false
 	}
-	must := false
-	p.decide(func(rules *admission.Node) { must = rules.MustAsk(leader.Name) })
-	if !must {
+	mustQuery := false
+	p.withAdmission(func(rules *admission.Node) { mustQuery = rules.MustQueryLeader(leader.Name) })
+	if !mustQuery {
 		return false
 	}
-	own := p.status()
-	said, err := p.question(*leader, own)
+	own := p.ownStatus()
+	remote, err := p.requestStatus(*leader, own)
 	if err != nil {
-		p.node.log.Debug("the leader that calls did not answer", "peer", leader.Name, "err", err)
+		p.node.log.Debug("status request to the leader failed", "peer", leader.Name, "err", err)
 		return true
 	}
-	p.node.filter.caller.CompareAndSwap(leader, nil) // until it, or another one, calls again
+	p.node.transport.rejectedLeader.CompareAndSwap(leader, nil) // until the next rejected message
 	var next admission.State
-	p.decide(func(rules *admission.Node) {
-		if next, err = rules.LeaderAnswered(leader.Name, own, said); next == rules.State {
+	p.withAdmission(func(rules *admission.Node) {
+		next, err = rules.HandleLeaderStatus(leader.Name, own, remote)
+		if next == rules.State {
 			next = 0
 		}
 	})
 	if err == nil && next == admission.New {
-		p.node.log.Info("added to a cluster: its leader fills the data directory", "leader", leader.Name, "cluster", said.Cluster)
-		err = p.node.enter(said.Cluster)
+		p.node.log.Info("added to a cluster; the leader will fill the data directory", "leader", leader.Name, "cluster", remote.Cluster)
+		err = p.node.joinCluster(remote.Cluster)
 	}
 	if err != nil {
 		p.node.fail(err)
@@ -277,60 +282,61 @@ func (p *peers) askCaller() (unanswered bool) {
 	return false
 }
 
-// ask asks one node again and again, as long as it is a member.
-func (p *peers) ask(membership context.Context, name string) {
+// pollPeer polls one peer's status until ctx is done.
+func (p *peers) pollPeer(ctx context.Context, name string) {
 	for {
-		if err := p.askOnce(name); err != nil && membership.Err() == nil {
-			p.node.log.Debug("node did not answer", "peer", name, "err", err)
+		if err := p.pollPeerOnce(name); err != nil && ctx.Err() == nil {
+			p.node.log.Debug("status request failed", "peer", name, "err", err)
 		}
-		pause := time.Until(notify.Due(askEvery))
-		if is := p.state(); is != admission.Member && is != admission.Waiting { // a Waiting node depends on its leader, not on the others
-			pause = askSoon
+		pause := time.Until(notify.Due(statusInterval))
+		if state := p.state(); state != admission.Member && state != admission.Waiting { // Waiting depends only on the leader
+			pause = admissionStatusInterval
 		}
-		if !notify.Pause(membership, pause) {
+		if !notify.Pause(ctx, pause) {
 			return
 		}
 	}
 }
 
-// question asks another node once, wherever it is.
-func (p *peers) question(m Member, own admission.Status) (said admission.Status, err error) {
-	header := p.node.filter.header()
+// requestStatus sends own to m, which need not be a known member, and returns m's status.
+func (p *peers) requestStatus(m Member, own admission.Status) (remote admission.Status, err error) {
+	header := p.node.transport.rpcHeader()
 	header.Addr, _ = json.Marshal(own) // cannot fail with these fields
 	var response raft.RequestPreVoteResponse
-	err = p.node.filter.NetworkTransport.RequestPreVote(raft.ServerID(m.Name), raft.ServerAddress(m.RaftAddress),
+	err = p.node.transport.NetworkTransport.RequestPreVote(raft.ServerID(m.Name), raft.ServerAddress(m.RaftAddress),
 		&raft.RequestPreVoteRequest{RPCHeader: header}, &response)
 	if err != nil {
-		return said, err // the library says which step failed
+		return remote, err // the library says which step failed
 	}
-	if err := json.Unmarshal(response.Addr, &said); err != nil {
-		return said, fmt.Errorf("reading the answer: %w", err)
+	if err := json.Unmarshal(response.Addr, &remote); err != nil {
+		return remote, fmt.Errorf("decoding the status response: %w", err)
 	}
-	return said, nil
+	return remote, nil
 }
 
-func (p *peers) askOnce(name string) error {
-	own := p.status()
-	if p.calm.needless(p.node.config.Name, name, time.Now(), own) {
+func (p *peers) pollPeerOnce(name string) error {
+	own := p.ownStatus()
+	if p.pollFilter.canSkip(p.node.config.Name, name, time.Now(), own) {
 		return nil
 	}
 	began := p.node.config.Clock()
-	said, err := p.exchangeStatus(name, own)
+	remote, err := p.exchangeStatus(name, own)
 	if err != nil {
 		return err
 	}
 	took := p.node.config.Clock().Sub(began)
 	var foreign, skewed bool
 	var skew time.Duration
-	p.decide(func(rules *admission.Node) {
-		if foreign, err = rules.Answered(name, own, said); err != nil || said.OtherCluster(own) {
+	p.withAdmission(func(rules *admission.Node) {
+		foreign, err = rules.HandleStatusResponse(name, own, remote)
+		if err != nil || remote.IsOtherCluster(own) {
 			return
 		}
-		p.agree()
-		p.silences.hear(name)
-		p.calm.answered(name, time.Now(), own, said)
-		if other := rules.Peers[name]; other != nil && said.UnixMs != 0 {
-			skew = time.UnixMilli(said.UnixMs).Sub(began.Add(took / 2))
+		p.updateCommonVersions()
+		p.contacts.touch(name)
+		p.pollFilter.recordResponse(name, time.Now(), own, remote)
+		if other := rules.Peers[name]; other != nil && remote.UnixMs != 0 {
+			skew = time.UnixMilli(remote.UnixMs).Sub(began.Add(took / 2))
 			was := other.Skewed
 			other.Skew, other.Skewed = skew, skew.Abs() > maxSkew+took/2
 			skewed = other.Skewed && !was
@@ -340,8 +346,8 @@ func (p *peers) askOnce(name string) error {
 	case err != nil:
 		p.node.fail(err)
 	case foreign:
-		p.node.log.Error("a member is of another cluster: nothing is taken from it or sent to it. Give it its own data directory back, or have it rejoin",
-			"peer", name, "cluster", own.Cluster, "says", said.Cluster)
+		p.node.log.Error("member belongs to another cluster and is ignored: restore its own data directory, or have it rejoin",
+			"peer", name, "cluster", own.Cluster, "says", remote.Cluster)
 	case skewed:
 		p.node.log.Warn("clocks of two nodes differ: synchronize them. A node whose clock is too far from the others' does not lead",
 			"peer", name, "skew", skew.String(), "tolerance", clockTolerance.String())
@@ -349,90 +355,90 @@ func (p *peers) askOnce(name string) error {
 	return nil
 }
 
-// count counts the other voters for which what is true.
-func (p *peers) count(what func(*admission.Peer) bool) (n int) {
-	p.decide(func(rules *admission.Node) { n = rules.Count(what) })
+// countVoters returns the number of other voters for which match returns true.
+func (p *peers) countVoters(match func(*admission.Peer) bool) (n int) {
+	p.withAdmission(func(rules *admission.Node) { n = rules.CountVoters(match) })
 	return n
 }
 
-// anyRoomier says whether another node answers whose disk is not nearly full.
-func (p *peers) anyRoomier() bool { return p.roomier() != "" }
+// hasVoterWithSpace reports whether another voter is a candidate for leadership; see voterWithMostSpace.
+func (p *peers) hasVoterWithSpace() bool { return p.voterWithMostSpace() != "" }
 
-// roomier is the best voter to hand over to: the one with the most room on its disk, among those whose clock lets
-// them lead. Empty: none is below the limit.
-func (p *peers) roomier() (name string) {
+// voterWithMostSpace returns the other voter with the lowest disk usage among those whose clock allows them
+// to lead. It returns "" if none is below the level at which leadership is transferred.
+func (p *peers) voterWithMostSpace() (name string) {
 	best, skewed := 101.0, p.node.SkewedClocks()
-	p.decide(func(rules *admission.Node) {
-		for _, voter := range rules.Voters() {
+	p.withAdmission(func(rules *admission.Node) {
+		for _, voter := range rules.OtherVoters() {
 			if skewed[voter] != 0 {
 				continue
 			}
 			other := rules.Peers[voter]
-			if other != nil && other.Answered && other.Last.State == admission.Member.String() && disk.Level(other.Last.DiskLevel) < disk.HandOver && other.Last.DiskPercent < best {
-				name, best = voter, other.Last.DiskPercent
+			if other != nil && other.Responded && other.LastStatus.State == admission.Member.String() && disk.Level(other.LastStatus.DiskLevel) < disk.HandOver && other.LastStatus.DiskPercent < best {
+				name, best = voter, other.LastStatus.DiskPercent
 			}
 		}
 	})
 	return name
 }
 
-// short says that so many other voters have reached this disk level that no majority is below it. This node checks its
-// own disk first.
-func (p *peers) short(level disk.Level) bool {
-	others, majority := p.voters()
-	full := p.count(func(o *admission.Peer) bool { return o.Answered && disk.Level(o.Last.DiskLevel) >= level })
+// lacksQuorumBelow reports whether so many other voters have reached this disk level that no majority is
+// below it. It assumes that this node is below the level, so callers check the local disk first.
+func (p *peers) lacksQuorumBelow(level disk.Level) bool {
+	others, majority := p.otherVoters()
+	full := p.countVoters(func(o *admission.Peer) bool { return o.Responded && disk.Level(o.LastStatus.DiskLevel) >= level })
 	return len(others)+1-full < majority
 }
 
-// keep saves the answers of the others, until the node stops.
-func (p *peers) keep(life context.Context) {
-	tick := notify.NewTicker(keepEvery)
+// savePeriodically saves the peer records and the cluster ID until ctx is done.
+func (p *peers) savePeriodically(ctx context.Context) {
+	tick := notify.NewTicker(peerSaveInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-		case <-life.Done():
+		case <-ctx.Done():
 			return
 		}
 		if p.node.disk.Level() < disk.Halted {
 			p.save()
-			p.node.learnCluster()
+			p.node.recordClusterID()
 		}
 	}
 }
 
 func (p *peers) save() {
 	p.mu.Lock()
-	changed, kept := p.rules.Changed, p.rules.Memories()
-	p.rules.Changed = false
+	changed, records := p.admission.Dirty, p.admission.PeerRecords()
+	p.admission.Dirty = false
 	p.mu.Unlock()
 	if !changed {
 		return
 	}
-	raw, err := json.Marshal(kept)
+	raw, err := json.Marshal(records)
 	if err == nil {
-		err = disk.Replace(p.path(), raw)
+		err = disk.Replace(p.filePath(), raw)
 	}
 	if err != nil {
-		p.node.log.Warn("what the other nodes said was not written down", "err", err)
+		p.node.log.Warn("failed to save the peer records", "err", err)
 	}
 }
 
-// Skews returns how far the clocks of the other nodes are from this one's, by name, for all that have answered.
+// Skews returns, for each peer that has responded, how far its clock is ahead of this node's.
 func (n *Node) Skews() map[string]time.Duration {
 	n.peers.mu.Lock()
 	defer n.peers.mu.Unlock()
 	skews := map[string]time.Duration{}
-	for name, other := range n.peers.rules.Peers {
-		if other.Answered {
+	for name, other := range n.peers.admission.Peers {
+		if other.Responded {
 			skews[name] = other.Skew
 		}
 	}
 	return skews
 }
 
-// cluster is the installation id, from the state machine or else from the identity.
-func (n *Node) cluster() (id string) {
+// clusterID returns the installation ID from the state machine, or else from the identity file.
+func (n *Node) clusterID() (id string) {
 	n.View(func(m *fsm.Machine) { id = m.Installation() })
 	if id == "" {
 		id = n.identity.Load().Cluster

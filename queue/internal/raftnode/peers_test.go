@@ -11,61 +11,61 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-func TestTheMembershipIsLookedAtWhenSomethingHappensAndElseSeldom(t *testing.T) {
+func TestRunOnSignalSchedule(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		began, stirred, looks := time.Now(), notify.New(), make(chan int64, 100)
-		go whenStirred(t.Context(), stirred, meetSeldom, func() (soon bool) {
-			looks <- time.Since(began).Milliseconds()
-			return len(looks) < 3
+		began, wake, checks := time.Now(), notify.New(), make(chan int64, 100)
+		go runOnSignal(t.Context(), wake, membershipResyncInterval, func() (soon bool) {
+			checks <- time.Since(began).Milliseconds()
+			return len(checks) < 3
 		})
 		for _, ms := range []time.Duration{1510, 1520, 1530} {
-			time.AfterFunc(ms*time.Millisecond, stirred.Send)
+			time.AfterFunc(ms*time.Millisecond, wake.Send)
 		}
 		<-time.After(3500 * time.Millisecond)
 		var got []int64
-		for len(looks) > 0 {
-			got = append(got, <-looks)
+		for len(checks) > 0 {
+			got = append(got, <-checks)
 		}
-		// The signal of 1530 comes when the one of 1520 has been taken, and gets a look of its own.
-		// A rest ends at a whole second.
+		// The signal at 1530 ms arrives after the one at 1520 ms was consumed, so it causes its own check.
+		// Idle checks are aligned on whole seconds.
 		if want := []int64{0, 100, 200, 1000, 1510, 1610, 1710, 2000, 3000}; !slices.Equal(got, want) {
-			t.Errorf("looks at %v ms, want %v", got, want)
+			t.Errorf("checks at %v ms, want %v", got, want)
 		}
 	})
 }
 
-// The slow look is only a net: without it, every node follows each change of the membership.
-func TestEveryNodeNoticesMembersThatComeAndGoWithoutTheSlowLook(t *testing.T) {
+// The periodic resync is only a safety net. Every node must notice membership changes without it.
+func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(c *Config) { c.meetSeldom = time.Hour })
+	c := newCluster(t, 1, func(c *Config) { c.membershipResync = time.Hour })
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
-	everyNode := func(what string, holds func(*Node) bool) {
+	waitForAllNodes := func(what string, cond func(*Node) bool) {
 		t.Helper()
 		eventually(t, what, func() bool {
-			return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return !holds(n) })
+			return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return !cond(n) })
 		})
 	}
-	newest := func(n *Node) bool { return n.Encoding() == raftcmd.Version }
-	comesAndGoes := func() {
+	hasNewestEncoding := func(n *Node) bool { return n.Encoding() == raftcmd.Version }
+	addAndRemoveMember := func() {
 		t.Helper()
-		silent := Member{Name: "queue-9", RaftAddress: "127.0.0.1:1"}
-		c.change("addition", func(leader *Node, version uint64) error {
-			return leader.AddNonvoter(t.Context(), silent, version)
+		unreachable := Member{Name: "queue-9", RaftAddress: "127.0.0.1:1"}
+		c.changeMembership("addition", func(leader *Node, version uint64) error {
+			return leader.AddNonvoter(t.Context(), unreachable, version)
 		})
-		everyNode("older encoding for a member that has not spoken", func(n *Node) bool {
-			return n.Encoding() == oldestEncoding && n.Silence(silent.Name) > 0
+		waitForAllNodes("oldest encoding while a member has not reported", func(n *Node) bool {
+			return n.Encoding() == oldestEncoding && n.Silence(unreachable.Name) > 0
 		})
-		c.change("removal", func(leader *Node, version uint64) error {
-			return leader.Remove(t.Context(), silent.Name, version)
+		c.changeMembership("removal", func(leader *Node, version uint64) error {
+			return leader.Remove(t.Context(), unreachable.Name, version)
 		})
-		everyNode("newest encoding", func(n *Node) bool { return newest(n) && n.Silence(silent.Name) == 0 })
+		waitForAllNodes("newest encoding", func(n *Node) bool { return hasNewestEncoding(n) && n.Silence(unreachable.Name) == 0 })
 	}
-	everyNode("member", func(n *Node) bool { return n.peers.state() == admission.Member })
-	comesAndGoes() // nobody sends this leader anything
-	c.add(c.join("queue-1"), c.join("queue-2"))
-	everyNode("answers of both others", func(n *Node) bool {
-		return n.peers.state() == admission.Member && len(n.Skews()) == 2 && newest(n)
+	waitForAllNodes("member", func(n *Node) bool { return n.peers.state() == admission.Member })
+	addAndRemoveMember() // a single-node leader receives no messages that could wake it
+	c.addVoters(c.startJoiner("queue-1"), c.startJoiner("queue-2"))
+	waitForAllNodes("answers of both others", func(n *Node) bool {
+		return n.peers.state() == admission.Member && len(n.Skews()) == 2 && hasNewestEncoding(n)
 	})
-	comesAndGoes()
+	addAndRemoveMember()
 }

@@ -8,92 +8,95 @@ import (
 )
 
 // AppendEntriesPipeline implements raft.Transport.
-func (g *filter) AppendEntriesPipeline(id raft.ServerID, at raft.ServerAddress) (raft.AppendPipeline, error) {
-	if err := g.maySend(id); err != nil {
+func (g *guardedTransport) AppendEntriesPipeline(id raft.ServerID, address raft.ServerAddress) (raft.AppendPipeline, error) {
+	if err := g.checkOutgoing(id); err != nil {
 		return nil, err
 	}
-	p, err := g.NetworkTransport.AppendEntriesPipeline(id, at)
+	p, err := g.NetworkTransport.AppendEntriesPipeline(id, address)
 	if err != nil {
 		return nil, err
 	}
-	return newFilteredPipeline(g, id, p), nil
+	return newGuardedPipeline(g, id, p), nil
 }
 
-// filteredPipeline is a pipeline of append messages to one follower. It ends with the first message that the follower
-// refuses.
+// guardedPipeline is an AppendEntries pipeline to one follower that closes itself at the first rejected
+// request.
 //
-// The library's own pipeline does not end then (hashicorp/raft #612). Its reader goes away, and the next message waits
-// for that reader, for ever. Heartbeats go on, so the follower stays quiet, but it never gets an entry again.
-type filteredPipeline struct {
+// The library's pipeline stays open in that case (hashicorp/raft #612). Its reader exits, and a later request
+// blocks forever waiting for that reader. Heartbeats continue, so the follower starts no election, but it
+// never receives another entry.
+type guardedPipeline struct {
 	raft.AppendPipeline
-	filter   *filter
-	to       raft.ServerID
-	answered chan raft.AppendFuture
-	closed   chan struct{}
-	once     sync.Once
-	repeats  repeats // belongs to the one goroutine of Raft that sends
+	transport *guardedTransport
+	to        raft.ServerID
+	responses chan raft.AppendFuture
+	closed    chan struct{}
+	once      sync.Once
+	repeats   repeatFilter // used only by Raft's sending goroutine
 }
 
-func newFilteredPipeline(g *filter, to raft.ServerID, p raft.AppendPipeline) *filteredPipeline {
-	out := &filteredPipeline{AppendPipeline: p, filter: g, to: to, answered: make(chan raft.AppendFuture), closed: make(chan struct{})}
-	go out.pass() // until Close, which raft always calls
+func newGuardedPipeline(g *guardedTransport, to raft.ServerID, p raft.AppendPipeline) *guardedPipeline {
+	out := &guardedPipeline{AppendPipeline: p, transport: g, to: to, responses: make(chan raft.AppendFuture), closed: make(chan struct{})}
+	go out.forwardResponses() // until Close, which raft always calls
 	return out
 }
 
-// AppendEntries implements raft.AppendPipeline. A needless repeat is not sent, and has no future. Raft takes futures
-// only from Consumer.
-func (p *filteredPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	p.filter.fill(q)
+// AppendEntries implements raft.AppendPipeline. A redundant repeat is not sent and returns a nil future,
+// which is safe because Raft only takes futures from Consumer.
+func (p *guardedPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	p.transport.extendBatch(req)
 	for {
-		if err := p.filter.maySend(p.to); err != nil {
+		if err := p.transport.checkOutgoing(p.to); err != nil {
 			return nil, err
 		}
-		if !p.repeats.needless(time.Now(), q, p.contact(q.Term)) {
-			return p.AppendPipeline.AppendEntries(q, a)
+		if !p.repeats.canSkip(time.Now(), req, p.followerContact(req.Term)) {
+			return p.AppendPipeline.AppendEntries(req, resp)
 		}
-		if !p.rest(q) {
+		if !p.holdRepeat(req) {
 			return nil, nil
 		}
 	}
 }
 
-// rest keeps a needless repeat until the next beat, and says whether the repeat is still all there is to tell. Raft
-// would only set a timer for the same repeat. When everything is committed, only a new entry can bring news.
-func (p *filteredPipeline) rest(q *raft.AppendEntriesRequest) bool {
-	return q.LeaderCommitIndex == q.PrevLogEntry && p.filter.leads(q.Term) &&
-		p.filter.pace.holdRepeat(p.closed, q.PrevLogEntry) && p.filter.leads(q.Term)
+// holdRepeat holds a redundant repeat until the next beat, and reports whether there is still nothing new to
+// send. Returning to Raft would only set a timer for the same repeat. Once everything is committed, only a
+// new entry can change the request.
+func (p *guardedPipeline) holdRepeat(req *raft.AppendEntriesRequest) bool {
+	return req.LeaderCommitIndex == req.PrevLogEntry && p.transport.isLeaderIn(req.Term) &&
+		p.transport.pacer.holdRepeat(p.closed, req.PrevLogEntry) && p.transport.isLeaderIn(req.Term)
 }
 
-func (p *filteredPipeline) contact(term uint64) contact {
-	return contact{
-		confirmed: p.filter.confirmations.last(string(p.to), term),
-		failures:  p.filter.failures.Load(),
-		timeout:   p.filter.node.config.ElectionTimeout,
+func (p *guardedPipeline) followerContact(term uint64) followerContact {
+	return followerContact{
+		confirmed:       p.transport.confirmations.lastConfirmed(string(p.to), term),
+		failures:        p.transport.failures.Load(),
+		electionTimeout: p.transport.node.config.ElectionTimeout,
 	}
 }
 
 // Consumer implements raft.AppendPipeline.
-func (p *filteredPipeline) Consumer() <-chan raft.AppendFuture { return p.answered }
+func (p *guardedPipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
 
 // Close implements raft.AppendPipeline.
-func (p *filteredPipeline) Close() error {
+func (p *guardedPipeline) Close() error {
 	p.once.Do(func() { close(p.closed) })
 	return p.AppendPipeline.Close()
 }
 
-// pass passes answers on, and ends with the first refusal, because raft's reader goes away with it.
-func (p *filteredPipeline) pass() {
+// forwardResponses passes responses on to Raft. It closes the pipeline after the first rejection, because
+// Raft's reader exits at that point.
+func (p *guardedPipeline) forwardResponses() {
 	for {
 		select {
-		case answer := <-p.AppendPipeline.Consumer():
-			p.filter.confirmations.answered(string(p.to), answer.Start(), answer.Request().Term, answer.Response().Term)
-			taken := answer.Response().Success
+		case future := <-p.AppendPipeline.Consumer():
+			p.transport.confirmations.record(string(p.to), future.Start(), future.Request().Term, future.Response().Term)
+			accepted := future.Response().Success
 			select {
-			case p.answered <- answer:
+			case p.responses <- future:
 			case <-p.closed:
 				return
 			}
-			if !taken {
+			if !accepted {
 				_ = p.Close() // never fails
 				return
 			}

@@ -9,8 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The library's pipeline, left alone by its reader after a refusal as raft leaves it, takes two messages more and then waits for ever.
-func TestAPipelineEndsWithTheFirstMessageThatIsNotTaken(t *testing.T) {
+// After a rejection, Raft stops reading from the pipeline. The library's own pipeline then accepts two more
+// requests and blocks forever.
+func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 	t.Parallel()
 	transport := func() *raft.NetworkTransport {
 		l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -18,8 +19,8 @@ func TestAPipelineEndsWithTheFirstMessageThatIsNotTaken(t *testing.T) {
 			t.Fatal(err)
 		}
 		out := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: &stream{Listener: l, advertise: advertised(l.Addr().String()), life: t.Context()}, MaxPool: 1, Timeout: ioTimeout,
-			Logger: hclogger(slog.New(slog.DiscardHandler)),
+			Stream: &streamLayer{Listener: l, advertise: advertisedAddr(l.Addr().String()), lifetime: t.Context()}, MaxPool: 1, Timeout: ioTimeout,
+			Logger: newRaftLogger(slog.New(slog.DiscardHandler)),
 		})
 		t.Cleanup(func() { _ = out.Close() })
 		return out
@@ -39,10 +40,10 @@ func TestAPipelineEndsWithTheFirstMessageThatIsNotTaken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &Node{config: Config{Name: "leader"}, where: &addresses{}}
+	n := &Node{config: Config{Name: "leader"}, addresses: &addressBook{}}
 	n.peers = &peers{node: n}
-	n.filter = newFilter(n, leader)
-	p := newFilteredPipeline(n.filter, "follower", inner)
+	n.transport = newGuardedTransport(n, leader)
+	p := newGuardedPipeline(n.transport, "follower", inner)
 	defer func() { _ = p.Close() }()
 	send := func() error {
 		_, err := p.AppendEntries(&raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{})
@@ -51,21 +52,21 @@ func TestAPipelineEndsWithTheFirstMessageThatIsNotTaken(t *testing.T) {
 	if err := send(); err != nil {
 		t.Fatal(err)
 	}
-	if answer := <-p.Consumer(); answer.Response().Success {
-		t.Fatal("the follower took it")
+	if future := <-p.Consumer(); future.Response().Success {
+		t.Fatal("the follower accepted the request")
 	}
-	ended := make(chan error, 1)
+	sendErr := make(chan error, 1)
 	go func() {
 		for {
 			if err := send(); err != nil {
-				ended <- err
+				sendErr <- err
 				return
 			}
 		}
 	}()
 	select {
-	case <-ended:
+	case <-sendErr:
 	case <-time.After(10 * time.Second):
-		t.Fatal("the pipeline waits for ever")
+		t.Fatal("the pipeline is blocked")
 	}
 }

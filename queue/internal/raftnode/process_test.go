@@ -26,18 +26,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/heap"
 )
 
-// nodeProcessEnv makes the test binary be a node: its value is a processConfig.
+// nodeProcessEnv makes the test binary run as a node. Its value is a JSON-encoded processConfig.
 const nodeProcessEnv = "RAFTNODE_TEST_PROCESS"
 
 type processConfig struct {
-	Name    string
-	Members []Member
-	Dir     string
-	Control string // address of the line protocol below
-	Large   bool   // house limits of the log instead of the small ones of tests
-	// SnapshotEntries instead of 500, Payload bytes of a proposal instead of 7; 0: those.
+	Name          string
+	Members       []Member
+	Dir           string
+	Control       string // address of the line protocol below
+	DefaultLimits bool   // use the production log limits instead of small ones
+	// SnapshotEntries defaults to 500. PayloadBytes is the size of each proposed payload and defaults to 7.
 	SnapshotEntries int
-	Payload         int
+	PayloadBytes    int
 }
 
 func TestMain(m *testing.M) {
@@ -52,18 +52,26 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// runNodeProcess serves one node until its standard input ends, as it does when the test dies.
+// runNodeProcess runs one node until its standard input is closed, as happens when the test exits.
 //
-// Protocol, one line each way: `propose ID` → ok | none | unknown; `read ID` → yes | no | none (linearizable); `leading` → yes | no;
-// `hash` → number, of state and payloads; `ids` → all ids, space-separated; `fill N` → ok (calls of 1 KiB); `state` → applied
-// index, its hash, calls; `payloads` → ok (of all unfinished calls); `restored` → how often the state came by a snapshot.
+// The test controls it with a protocol of one line in each direction:
+//
+//	propose ID  ok, none (not submitted) or unknown
+//	read ID     yes, no or none (the linearizable read failed)
+//	leading     yes or no
+//	hash        hash of the payloads and the state
+//	ids         IDs of all unfinished calls, separated by spaces
+//	fill N      ok, after queuing N calls of 1 KiB
+//	state       applied index, state hash and number of calls
+//	payloads    ok, after reading a sample of the payloads
+//	restored    number of snapshots installed
 func runNodeProcess(encoded string) error {
 	var config processConfig
 	if err := json.Unmarshal([]byte(encoded), &config); err != nil {
 		return err
 	}
 	self := Config{Name: config.Name, Members: config.Members, Dir: config.Dir, Log: processLog(), SnapshotEntries: 500, TrailingBytes: 64 << 10, PayloadLogBytes: 256 << 10}
-	if config.Large {
+	if config.DefaultLimits {
 		self.SnapshotEntries, self.TrailingBytes, self.PayloadLogBytes = 0, 0, 0
 	}
 	self.SnapshotEntries = cmp.Or(config.SnapshotEntries, self.SnapshotEntries)
@@ -77,8 +85,8 @@ func runNodeProcess(encoded string) error {
 		return err
 	}
 	payload := []byte("payload")
-	if config.Payload > 0 {
-		payload = bytes.Repeat([]byte{'x'}, config.Payload)
+	if config.PayloadBytes > 0 {
+		payload = bytes.Repeat([]byte{'x'}, config.PayloadBytes)
 	}
 	var restored atomic.Uint64
 	n.OnChange(func(_ uint64, changes []fsm.Change) {
@@ -86,60 +94,60 @@ func runNodeProcess(encoded string) error {
 			restored.Add(1)
 		}
 	})
-	control, err := net.Listen("tcp", config.Control)
+	listener, err := net.Listen("tcp", config.Control)
 	if err != nil {
 		return err
 	}
 	go func() {
 		for {
-			conn, err := control.Accept()
+			conn, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			go serveControl(&controlled{n, payload, &restored}, conn)
+			go serveControl(&controlledNode{n, payload, &restored}, conn)
 		}
 	}()
-	ended := make(chan struct{})
+	stdinClosed := make(chan struct{})
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
-		close(ended)
+		close(stdinClosed)
 	}()
 	select {
-	case <-ended:
-		return nil // as a crash: nothing is stopped
+	case <-stdinClosed:
+		return nil // exit without stopping the node, like a crash
 	case err := <-n.Done():
 		return err
 	}
 }
 
-// controlled is a node, what it proposes, and how often its state came by a snapshot.
-type controlled struct {
+// controlledNode is a node with the payload that it proposes and a count of the snapshots it has installed.
+type controlledNode struct {
 	*Node
 	payload  []byte
 	restored *atomic.Uint64
 }
 
-func serveControl(n *controlled, conn net.Conn) {
+func serveControl(n *controlledNode, conn net.Conn) {
 	defer func() { _ = conn.Close() }()
 	lines := bufio.NewScanner(conn)
 	for lines.Scan() {
 		verb, arg, _ := strings.Cut(lines.Text(), " ")
 		id, _ := strconv.ParseUint(arg, 10, 64)
-		if _, err := fmt.Fprintln(conn, control(n, verb, id)); err != nil {
+		if _, err := fmt.Fprintln(conn, handleControlCommand(n, verb, id)); err != nil {
 			return
 		}
 	}
 }
 
-func control(n *controlled, verb string, id uint64) string {
+func handleControlCommand(n *controlledNode, verb string, id uint64) string {
 	yesNo := map[bool]string{true: "yes", false: "no"}
 	switch verb {
 	case "propose":
-		_, _, err := n.Propose(context.Background(), accept(id, n.payload))
+		_, _, err := n.Propose(context.Background(), acceptCall(id, n.payload))
 		switch {
 		case err == nil:
 			return "ok"
-		case isNotHandedOver(err):
+		case isNotSubmitted(err):
 			return "none"
 		default:
 			return "unknown"
@@ -149,14 +157,14 @@ func control(n *controlled, verb string, id uint64) string {
 			return "none"
 		}
 		known := false
-		n.View(func(m *fsm.Machine) { _, known = m.Call(idOf(id)) })
+		n.View(func(m *fsm.Machine) { _, known = m.Call(callID(id)) })
 		return yesNo[known]
 	case "leading":
 		return yesNo[n.Leading()]
 	case "hash":
 		var hash uint64
 		n.View(func(m *fsm.Machine) { hash = m.Hash() })
-		sum, err := payloadSum(n.Node)
+		sum, err := payloadChecksum(n.Node)
 		if err != nil {
 			return err.Error()
 		}
@@ -172,19 +180,19 @@ func control(n *controlled, verb string, id uint64) string {
 	case "restored":
 		return strconv.FormatUint(n.restored.Load(), 10)
 	}
-	return controlBacklog(n.Node, verb, id)
+	return handleBacklogCommand(n.Node, verb, id)
 }
 
-func payloadSum(n *Node) (sum uint64, err error) {
-	var places []uint64
+func payloadChecksum(n *Node) (sum uint64, err error) {
+	var seqs []uint64
 	n.View(func(m *fsm.Machine) {
 		for c := range m.Unfinished() {
-			places = append(places, c.Seq)
+			seqs = append(seqs, c.Seq)
 		}
 	})
-	for _, seq := range places {
+	for _, seq := range seqs {
 		payload, err := n.Payload(seq)
-		if err != nil && !errors.Is(err, statestore.ErrNotFound) { // gone since
+		if err != nil && !errors.Is(err, statestore.ErrNotFound) { // deleted in the meantime
 			return 0, err
 		}
 		sum += uint64(crc32.ChecksumIEEE(payload)) * (seq | 1)
@@ -192,15 +200,15 @@ func payloadSum(n *Node) (sum uint64, err error) {
 	return sum, nil
 }
 
-// process is one node as the test sees it.
-type process struct {
+// nodeProcess is the test's handle on a node that runs in a child process.
+type nodeProcess struct {
 	t       *testing.T
 	config  processConfig
 	command *exec.Cmd
 	stdin   io.Closer
 }
 
-func (p *process) start() {
+func (p *nodeProcess) start() {
 	p.t.Helper()
 	encoded, err := json.Marshal(p.config)
 	if err != nil {
@@ -217,37 +225,37 @@ func (p *process) start() {
 	}
 }
 
-func (p *process) kill() {
+func (p *nodeProcess) kill() {
 	_ = p.command.Process.Kill()
 	_ = p.command.Wait()
 	_ = p.stdin.Close()
 }
 
-// ask is one question on a connection of its own. sent false: the node never heard it.
-func (p *process) ask(question string, patience time.Duration) (answer string, sent bool, err error) {
-	conn, err := net.DialTimeout("tcp", p.config.Control, patience)
+// request sends one control command on a new connection. sent is false if the node cannot have received it.
+func (p *nodeProcess) request(line string, timeout time.Duration) (resp string, sent bool, err error) {
+	conn, err := net.DialTimeout("tcp", p.config.Control, timeout)
 	if err != nil {
 		return "", false, err
 	}
 	defer func() { _ = conn.Close() }()
-	return converse(conn, question, patience)
+	return roundTrip(conn, line, timeout)
 }
 
-func converse(conn net.Conn, question string, patience time.Duration) (answer string, sent bool, err error) {
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
+func roundTrip(conn net.Conn, line string, timeout time.Duration) (resp string, sent bool, err error) {
+	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return "", false, err
 	}
-	if _, err := io.WriteString(conn, question+"\n"); err != nil {
+	if _, err := io.WriteString(conn, line+"\n"); err != nil {
 		return "", true, err
 	}
-	answer, err = bufio.NewReader(conn).ReadString('\n')
-	if err == nil && answer == "\n" && question != "ids" {
-		err = errors.New("empty answer")
+	resp, err = bufio.NewReader(conn).ReadString('\n')
+	if err == nil && resp == "\n" && line != "ids" {
+		err = errors.New("empty response")
 	}
-	return strings.TrimSpace(answer), true, err
+	return strings.TrimSpace(resp), true, err
 }
 
-// processLog goes where the process's other output does, with TEST_LOG.
+// processLog logs to standard error if TEST_LOG is set, and discards everything otherwise.
 func processLog() *slog.Logger {
 	if os.Getenv("TEST_LOG") != "" {
 		return verboseLog()

@@ -8,51 +8,52 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// readTimeout limits ReadBarrier, whatever its context says.
+// readTimeout bounds ReadBarrier, regardless of its context.
 const readTimeout = 2 * time.Second
 
-// ReadBarrier returns when View shows everything that was committed at the time of the call. Errors are ErrNotLeader,
-// or the context's (its own limit is 2 s).
+// ReadBarrier waits until View reflects everything committed before the call. It fails with ErrNotLeader or
+// the context's error, and takes at most 2 s.
 //
-// The library has no ReadIndex, so this follows the recipe of Raft's dissertation. An entry of this term is committed
-// and applied (the new leader's barrier). Note the commit index. Let a majority confirm the leadership. Check that the term
-// is the same, and wait until the noted index is applied. Only answers to messages sent after the index was noted
-// confirm the leadership: see confirmations.
+// The library has no ReadIndex, so this implements it as described in the Raft dissertation: wait until an
+// entry of this term is applied (the new leader's barrier), note the commit index, have a majority confirm
+// the leadership, check that the term is unchanged, and wait until the noted index is applied. Only responses
+// to requests sent after the index was noted count as confirmation.
 func (n *Node) ReadBarrier(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	t, err := n.leading(ctx)
+	t, err := n.awaitLeaderTerm(ctx)
 	if err != nil {
 		return err
 	}
 	commit := n.raft.CommitIndex()
-	noted := time.Now()
-	check := n.checks.join()
-	defer n.filter.pace.hurry()()
+	start := time.Now()
+	check := n.leaderChecks.join()
+	defer n.transport.pacer.beginRead()()
 	select {
 	case <-check.done:
 		if check.err != nil {
-			return n.notLeader()
+			return n.notLeaderError()
 		}
 	case <-ctx.Done():
 		return fmt.Errorf("confirming the leadership: %w", ctx.Err())
 	}
-	if err := n.confirmed(ctx, t.number, noted); err != nil {
+	if err := n.awaitConfirmation(ctx, t.number, start); err != nil {
 		return err
 	}
-	_, leads := n.leaderTime()
-	if !leads || n.raft.CurrentTerm() != t.number || t.ctx.Err() != nil {
-		return n.notLeader()
+	_, isLeader := n.leaderTime()
+	if !isLeader || n.raft.CurrentTerm() != t.number || t.ctx.Err() != nil {
+		return n.notLeaderError()
 	}
-	return n.applier.index.wait(ctx, commit)
+	return n.applier.applied.wait(ctx, commit)
 }
 
-// leading waits until a leader that was just elected has applied all that was committed before.
-func (n *Node) leading(ctx context.Context) (*term, error) {
+// awaitLeaderTerm waits until a newly elected leader has applied everything committed before, and returns its
+// term.
+func (n *Node) awaitLeaderTerm(ctx context.Context) (*leaderTerm, error) {
 	for {
-		t, changed := n.leadership.current()
+		t, changed := n.leadership.currentTerm()
 		if !n.IsLeader() {
-			return nil, n.notLeader()
+			return nil, n.notLeaderError()
 		}
 		if t != nil && t.ctx.Err() == nil {
 			return t, nil
@@ -65,44 +66,45 @@ func (n *Node) leading(ctx context.Context) (*term, error) {
 	}
 }
 
-func (n *Node) notLeader() error {
+func (n *Node) notLeaderError() error {
 	leader := n.Leader()
 	if leader == n.config.Name {
-		leader = "" // it does not lead any more, or not yet
+		leader = "" // it has just stepped down, or is not serving yet
 	}
 	return ErrNotLeader{Leader: leader}
 }
 
-// Leader is the name of the leader, as far as this node knows; empty: none.
+// Leader returns the name of the current leader, or "" if this node knows of none.
 func (n *Node) Leader() string {
 	_, id := n.raft.LeaderWithID()
 	return string(id)
 }
 
-// IsLeader says whether this node leads, as far as it knows. It may not have applied yet all that was committed before.
-func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader && !n.filter.mute.Load() }
+// IsLeader reports whether this node believes that it is the leader. It may still be applying earlier
+// entries.
+func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader && !n.transport.muted.Load() }
 
-// Leading says whether this node leads and has applied all that was committed before.
+// Leading reports whether this node is the leader and has applied everything committed before its term.
 func (n *Node) Leading() bool {
-	t, _ := n.leadership.current()
+	t, _ := n.leadership.currentTerm()
 	return t != nil
 }
 
-// Term is raft's current term.
+// Term returns Raft's current term.
 func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
 
-// Applied is the index up to which everything is in View and Payload. Entries that raft keeps to itself may be above
-// it.
+// Applied returns the index up to which entries are visible through View and Payload. Raft's internal entries
+// may be above it.
 func (n *Node) Applied() uint64 {
-	index, _ := n.applier.index.get()
+	index, _ := n.applier.applied.get()
 	return index
 }
 
-// Commit is the index that a majority has, as far as this node knows.
+// Commit returns the highest index that this node knows to be committed.
 func (n *Node) Commit() uint64 { return n.raft.CommitIndex() }
 
-// LastContact is how long ago this follower heard from its leader. It is 0 on the leader, and negative if the follower
-// never did.
+// LastContact returns the time since this follower last heard from its leader. It is 0 on the leader, and
+// negative if there has been no contact.
 func (n *Node) LastContact() time.Duration {
 	if n.IsLeader() {
 		return 0
@@ -119,7 +121,7 @@ const minStaleAfter = 3 * time.Second
 
 // StaleAfter returns the LastContact above which a follower has lost its leader. It allows for two heartbeats, whose
 // interval grows with the election timeout.
-func (n *Node) StaleAfter() time.Duration { return max(minStaleAfter, 2*n.filter.pace.every) }
+func (n *Node) StaleAfter() time.Duration { return max(minStaleAfter, 2*n.transport.pacer.interval) }
 
-// Name is the name of this node.
+// Name returns the name of this node.
 func (n *Node) Name() string { return n.config.Name }

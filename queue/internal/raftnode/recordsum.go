@@ -10,36 +10,38 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// recordSumKey is where the log's file keeps the checksums of the snapshot's record.
-var recordSumKey = []byte("slimfaas-snapshots")
+// recordChecksumKey is the stable store key for the checksums of the snapshot record.
+var recordChecksumKey = []byte("slimfaas-snapshots")
 
-// recordSum is the checksum of a snapshot's record. The record has a checksum of its own. It proves that it belongs to this
-// log, and was neither lost nor taken from an older copy.
-type recordSum struct {
+// recordChecksum identifies a snapshot record. The record's own checksum detects corruption. This one is
+// stored with the log, and detects a record that is missing or comes from another or an older copy of the
+// directory.
+type recordChecksum struct {
 	ID  string `json:"id"`
 	Sum uint32 `json:"sum"`
 }
 
-// recordSums has two, because the record before counts until the new one is on the disk.
-type recordSums struct {
-	Newest *recordSum `json:"newest,omitempty"`
-	Next   *recordSum `json:"next,omitempty"`
+// recordChecksums holds the checksums of the valid records. While the record is being replaced, both the old
+// and the new one are valid.
+type recordChecksums struct {
+	Newest *recordChecksum `json:"newest,omitempty"`
+	Next   *recordChecksum `json:"next,omitempty"`
 }
 
-func recordSumOf(m *raft.SnapshotMeta) *recordSum {
+func checksumRecord(m *raft.SnapshotMeta) *recordChecksum {
 	if m == nil {
 		return nil
 	}
 	raw, _ := json.Marshal(m) // cannot fail with these fields
-	return &recordSum{m.ID, crc32.Checksum(raw, castagnoli)}
+	return &recordChecksum{m.ID, crc32.Checksum(raw, castagnoli)}
 }
 
-func (s *recordSum) is(other *recordSum) bool {
+func (s *recordChecksum) equal(other *recordChecksum) bool {
 	return s == nil && other == nil || s != nil && other != nil && *s == *other
 }
 
-func (g *checksummedLog) recordSums() (s recordSums, err error) {
-	raw, err := g.Get(recordSumKey)
+func (g *checksummedLog) readRecordChecksums() (s recordChecksums, err error) {
+	raw, err := g.Get(recordChecksumKey)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return s, nil
 	}
@@ -52,32 +54,32 @@ func (g *checksummedLog) recordSums() (s recordSums, err error) {
 	return s, nil
 }
 
-func (g *checksummedLog) writeRecordSums(s recordSums) error {
+func (g *checksummedLog) writeRecordChecksums(s recordChecksums) error {
 	raw, err := json.Marshal(s)
 	if err != nil {
 		return fmt.Errorf("encoding the checksums of the snapshot's record: %w", err)
 	}
-	if err := g.Set(recordSumKey, raw); err != nil {
+	if err := g.Set(recordChecksumKey, raw); err != nil {
 		return fmt.Errorf("writing the checksum of the snapshot's record: %w", err)
 	}
 	return nil
 }
 
-// checkRecordSum compares the record with the checksums that the log has.
-func (s *snapshots) checkRecordSum() error {
-	sealed, err := s.log.recordSums()
+// verifyRecord checks the snapshot record against the checksums stored with the log.
+func (s *snapshotStore) verifyRecord() error {
+	stored, err := s.log.readRecordChecksums()
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
-	found := recordSumOf(s.latest)
+	found := checksumRecord(s.latest)
 	s.mu.Unlock()
 	switch {
-	case found.is(sealed.Newest), found.is(sealed.Next) && found != nil:
+	case found.equal(stored.Newest), found.equal(stored.Next) && found != nil:
 		return nil
 	case found == nil:
-		return s.log.damage("the record of snapshot %s is missing", sealed.Newest.ID)
+		return s.log.reportCorruption("the record of snapshot %s is missing", stored.Newest.ID)
 	default:
-		return s.log.damage("the record of snapshot %s is not the one this log was cut by", found.ID)
+		return s.log.reportCorruption("the record of snapshot %s is not the one this log was cut by", found.ID)
 	}
 }

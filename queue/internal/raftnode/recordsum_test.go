@@ -8,27 +8,27 @@ import (
 	"testing"
 )
 
-// A record that is whole and of this node may still not be the one the log was cut by.
-func TestASnapshotsRecordIsTheOneTheLogWasCutBy(t *testing.T) {
+// An intact record from the same node may still be older than the snapshot at which the log was compacted.
+func TestStaleOrMissingSnapshotRecordIsRejected(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []LogKind{LogSegments, LogBolt} {
 		c := newCluster(t, 1, func(config *Config) { config.LogKind = kind })
 		record := filepath.Join(c.configs[0].Dir, snapshotFile)
-		var kept [2][]byte
-		for i := range kept {
+		var records [2][]byte
+		for i := range records {
 			for j := range uint64(20) {
-				c.mustPropose(accept(100*uint64(i)+j+1, nil))
+				c.mustPropose(acceptCall(100*uint64(i)+j+1, nil))
 			}
-			if err := c.nodes[0].snapshot(); err != nil {
+			if err := c.nodes[0].takeSnapshot(); err != nil {
 				t.Fatal(err)
 			}
 			var err error
-			if kept[i], err = os.ReadFile(record); err != nil {
+			if records[i], err = os.ReadFile(record); err != nil {
 				t.Fatal(err)
 			}
 		}
 		c.kill(0)
-		refused := func(what string) {
+		wantRejected := func(what string) {
 			t.Helper()
 			n, err := Open(c.configs[0])
 			if err == nil {
@@ -38,52 +38,52 @@ func TestASnapshotsRecordIsTheOneTheLogWasCutBy(t *testing.T) {
 				t.Errorf("%s, %s: %v", kind, what, err)
 			}
 		}
-		if err := os.WriteFile(record, kept[0], 0o600); err != nil {
+		if err := os.WriteFile(record, records[0], 0o600); err != nil {
 			t.Fatal(err)
 		}
-		refused("an older record")
+		wantRejected("an older record")
 		if err := os.Remove(record); err != nil {
 			t.Fatal(err)
 		}
-		refused("no record")
-		if err := os.WriteFile(record, kept[1], 0o600); err != nil {
+		wantRejected("no record")
+		if err := os.WriteFile(record, records[1], 0o600); err != nil {
 			t.Fatal(err)
 		}
 		c.start(0)
-		c.mustPropose(accept(1000, nil))
+		c.mustPropose(acceptCall(1000, nil))
 	}
 }
 
-// The power may go between any two of the three writes.
-func TestASnapshotIsWholeWhereverItsWritingEnds(t *testing.T) {
+// Power may fail between any two of the three writes in saveRecord.
+func TestSnapshotRecordIsValidAfterInterruptedSave(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
-	c.mustPropose(accept(1, nil))
+	c.mustPropose(acceptCall(1, nil))
 	n := c.nodes[0]
-	if err := n.snapshot(); err != nil {
+	if err := n.takeSnapshot(); err != nil {
 		t.Fatal(err)
 	}
 	older := *n.snapshots.latest
 	newer := older
 	newer.ID, newer.Index = "newer", older.Index+1
-	found := &snapshots{log: n.checksummed}
-	for _, s := range []recordSums{{recordSumOf(&older), recordSumOf(&newer)}, {nil, recordSumOf(&older)}, {recordSumOf(&older), nil}} {
-		if err := n.checksummed.writeRecordSums(s); err != nil {
+	found := &snapshotStore{log: n.checksummed}
+	for _, s := range []recordChecksums{{checksumRecord(&older), checksumRecord(&newer)}, {nil, checksumRecord(&older)}, {checksumRecord(&older), nil}} {
+		if err := n.checksummed.writeRecordChecksums(s); err != nil {
 			t.Fatal(err)
 		}
 		found.latest = &older
-		if err := found.checkRecordSum(); err != nil {
+		if err := found.verifyRecord(); err != nil {
 			t.Errorf("the older one: %v", err)
 		}
-		if s.Next.is(recordSumOf(&newer)) {
+		if s.Next.equal(checksumRecord(&newer)) {
 			found.latest = &newer
-			if err := found.checkRecordSum(); err != nil {
+			if err := found.verifyRecord(); err != nil {
 				t.Errorf("the newer one: %v", err)
 			}
 		}
 		if s.Newest == nil {
 			found.latest = nil
-			if err := found.checkRecordSum(); err != nil {
+			if err := found.verifyRecord(); err != nil {
 				t.Errorf("before the first: %v", err)
 			}
 		}

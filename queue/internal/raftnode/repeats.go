@@ -6,44 +6,47 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// repeatEvery is how often a follower hears the same commit index again while all is well.
-const repeatEvery = 10 * time.Second
+// repeatInterval is how often an unchanged commit index is resent to a healthy follower.
+const repeatInterval = 10 * time.Second
 
-// repeats finds the messages of one pipeline that would tell the follower nothing.
+// repeatFilter suppresses repeats in one pipeline. A repeat is an AppendEntries request that has no entries
+// and is identical to the previous one.
 //
-// Beside its heartbeats, the library repeats how far the log is committed, every 50 to 100 ms. These repeats are half
-// of the messages of an idle cluster. A longer CommitTimeout would also delay the first message, for which a follower
-// waits before it applies an entry. So the first message goes out as the library wants, and only repeats are left out.
-type repeats struct {
-	last     position  // of the last message that was sent
-	sent     time.Time // zero: there was no message, or the last one had entries
-	failures uint64    // of contact, at that time
+// In addition to heartbeats, the library resends the commit index every 50 to 100 ms, which makes up half of
+// an idle cluster's messages. A longer CommitTimeout would also delay the first such request, which a
+// follower needs before it can apply an entry. So the first request goes out on the library's schedule, and
+// only repeats are dropped.
+type repeatFilter struct {
+	last     logPosition // of the last request sent
+	sent     time.Time   // zero if nothing was sent, or if the last request had entries
+	failures uint64      // followerContact.failures at that time
 }
 
-// position is all that a message without entries says.
-type position struct{ term, entry, entryTerm, commit uint64 }
+// logPosition is the entire content of a request without entries.
+type logPosition struct{ term, entry, entryTerm, commit uint64 }
 
-// contact is what a leader knows of its way to a follower.
-type contact struct {
-	confirmed time.Time     // when the newest message was sent that the follower has answered
-	failures  uint64        // grows with each heartbeat that fails
-	timeout   time.Duration // of elections; heartbeats follow each other after at most a quarter of that time
+// followerContact describes the health of the leader's connection to a follower.
+type followerContact struct {
+	confirmed       time.Time     // send time of the last acknowledged request
+	failures        uint64        // number of failed heartbeats
+	electionTimeout time.Duration // heartbeats are at most a quarter of this apart
 }
 
-// needless says whether the message can be left out. Otherwise the message counts as sent.
+// canSkip reports whether req can be dropped. If not, it records req as sent.
 //
-// Repeats go on while heartbeats are late, because a repeat keeps the leader in office as a heartbeat does. A repeat
-// also follows a failed heartbeat: the follower may have started again, and only a message finds the pipeline broken.
-func (r *repeats) needless(now time.Time, q *raft.AppendEntriesRequest, c contact) bool {
-	if len(q.Entries) > 0 {
-		*r = repeats{}
+// Repeats are sent while heartbeats are late, because they renew the leader's lease as heartbeats do. A
+// repeat is also sent after a failed heartbeat: the follower may have restarted, and only sending reveals a
+// broken pipeline.
+func (r *repeatFilter) canSkip(now time.Time, req *raft.AppendEntriesRequest, c followerContact) bool {
+	if len(req.Entries) > 0 {
+		*r = repeatFilter{}
 		return false
 	}
-	at := position{q.Term, q.PrevLogEntry, q.PrevLogTerm, q.LeaderCommitIndex}
-	well := c.failures == r.failures && now.Sub(c.confirmed) < c.timeout/3
-	if well && at == r.last && now.Sub(r.sent) < repeatEvery {
+	position := logPosition{req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex}
+	healthy := c.failures == r.failures && now.Sub(c.confirmed) < c.electionTimeout/3
+	if healthy && position == r.last && now.Sub(r.sent) < repeatInterval {
 		return true
 	}
-	*r = repeats{last: at, sent: now, failures: c.failures}
+	*r = repeatFilter{last: position, sent: now, failures: c.failures}
 	return false
 }

@@ -6,17 +6,18 @@ const (
 	// maxClockFloor bounds the floor that a wrong clock can cause. Records of data have 56 bits for an ETag, and
 	// JavaScript's numbers are exact up to 53 bits.
 	maxClockFloor = 1 << 52
-	// blindJump is how far the sequence jumps when the clock is of no help.
-	blindJump = 1 << 40
+	// fallbackJump is how far the sequence advances if the clock is not ahead of it.
+	fallbackJump = 1 << 40
 )
 
-// chooseSequenceFloor returns a number above all sequence numbers that were given out after a state with the sequence
-// last, and then lost. The floor is the time in microseconds: a queue uses less than one number per microsecond, so
-// the clock stays ahead of every history, including that of an earlier restore of the same backup.
+// chooseSequenceFloor returns a number above all sequence numbers that may have been issued after last and
+// then lost in a restore or recovery. The floor is the time in microseconds. A queue issues less than one
+// number per microsecond, so the clock stays ahead of every history, including that of an earlier restore of
+// the same backup.
 func chooseSequenceFloor(last uint64, now time.Time) uint64 {
 	floor := uint64(min(max(now.UnixMicro(), 0), maxClockFloor)) //nolint:gosec // not negative
 	if floor <= last {
-		return last + blindJump
+		return last + fallbackJump
 	}
 	return floor
 }

@@ -5,28 +5,30 @@ import (
 	"time"
 )
 
-// silences remembers when this node has last heard each other member. Safe for concurrent use.
-type silences struct {
-	heard sync.Map // name → time.Time
+// contactTimes records when this node last exchanged a status with each other member. It is safe for
+// concurrent use.
+type contactTimes struct {
+	last sync.Map // name → time.Time
 }
 
-// expect a member from now on.
-func (s *silences) expect(name string) { s.heard.Store(name, time.Now()) }
+// track starts tracking a member, counting from now.
+func (s *contactTimes) track(name string) { s.last.Store(name, time.Now()) }
 
-// forget a node that is no member any more.
-func (s *silences) forget(name string) { s.heard.Delete(name) }
+// forget stops tracking a removed member.
+func (s *contactTimes) forget(name string) { s.last.Delete(name) }
 
-// hear a node. One that is not expected leaves no trace.
-func (s *silences) hear(name string) {
-	if last, expected := s.heard.Load(name); expected {
-		s.heard.CompareAndSwap(name, last, time.Now())
+// touch records contact with a node. It ignores nodes that are not tracked.
+func (s *contactTimes) touch(name string) {
+	if previous, tracked := s.last.Load(name); tracked {
+		s.last.CompareAndSwap(name, previous, time.Now())
 	}
 }
 
-// Silence is for how long this node has not heard another member; 0 for this node itself.
+// Silence returns the time since this node last had contact with the named member. It returns 0 for this node
+// itself.
 func (n *Node) Silence(name string) time.Duration {
-	if last, expected := n.peers.silences.heard.Load(name); expected {
-		return time.Since(last.(time.Time))
+	if previous, tracked := n.peers.contacts.last.Load(name); tracked {
+		return time.Since(previous.(time.Time))
 	}
 	return 0
 }

@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// snapshotFile describes the newest snapshot. The state itself is in the store.
+	// snapshotFile holds the snapshot record, which is the metadata of the latest snapshot. The state is in
+	// the store.
 	snapshotFile = "snapshot"
 	// snapshotVersion is the version of that file.
 	snapshotVersion = 1
@@ -25,12 +26,13 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// snapshots are references. A snapshot is the fact that the store's file has everything up to an index, so the log
-// before it is not needed. Bytes are read from the store only when another node is far behind and asks. They are then
-// of a later index. Apply skips the entries that such a state already has. Vault's Raft backend works in the same way.
-type snapshots struct {
+// snapshotStore implements raft.SnapshotStore without copying the state. A snapshot merely records that the
+// store's file contains everything up to an index, so that the log before it can be compacted. The state is
+// read only when a lagging node needs it, and may by then be at a later index; the applier skips the entries
+// that it already contains. Vault's Raft backend works the same way.
+type snapshotStore struct {
 	dir   string
-	log   *checksummedLog   // has the checksums of the record
+	log   *checksummedLog   // holds the record's checksums
 	store *statestore.Store // set after open
 
 	mu     sync.Mutex // guards latest
@@ -38,20 +40,21 @@ type snapshots struct {
 }
 
 var (
-	_ raft.SnapshotStore = (*snapshots)(nil)
+	_ raft.SnapshotStore = (*snapshotStore)(nil)
 	_ raft.SnapshotSink  = (*snapshotSink)(nil)
 )
 
-// snapshotRecord is the content of that file. A damaged one is worse than none, because the log before it is gone.
+// snapshotRecord is the content of snapshotFile. A corrupt record cannot be ignored, because the log before
+// it is gone.
 type snapshotRecord struct {
 	Version int             `json:"Version"`
 	Sum     uint32          `json:"Sum"` // CRC-32C of Meta
 	Meta    json.RawMessage `json:"Meta"`
 }
 
-func openSnapshots(dir string, log *checksummedLog) (*snapshots, error) {
-	s := &snapshots{dir: dir, log: log}
-	content, err := os.ReadFile(s.path())
+func openSnapshotStore(dir string, log *checksummedLog) (*snapshotStore, error) {
+	s := &snapshotStore{dir: dir, log: log}
+	content, err := os.ReadFile(s.recordPath())
 	if errors.Is(err, os.ErrNotExist) {
 		return s, nil
 	}
@@ -74,10 +77,10 @@ func openSnapshots(dir string, log *checksummedLog) (*snapshots, error) {
 	return s, nil
 }
 
-func (s *snapshots) path() string { return filepath.Join(s.dir, snapshotFile) }
+func (s *snapshotStore) recordPath() string { return filepath.Join(s.dir, snapshotFile) }
 
-// index is that of the newest snapshot; 0: there is none.
-func (s *snapshots) index() uint64 {
+// latestIndex returns the index of the latest snapshot, or 0 if there is none.
+func (s *snapshotStore) latestIndex() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.latest == nil {
@@ -87,7 +90,7 @@ func (s *snapshots) index() uint64 {
 }
 
 // List returns the newest snapshot.
-func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
+func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.latest == nil {
@@ -97,8 +100,8 @@ func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
 	return []*raft.SnapshotMeta{&meta}, nil
 }
 
-// Open reads the state for a node that is behind.
-func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+// Open streams the state, for sending to a lagging node.
+func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	s.mu.Lock()
 	if s.latest == nil || s.latest.ID != id {
 		s.mu.Unlock()
@@ -108,7 +111,7 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	s.mu.Unlock()
 	if s.store.Incoming() {
 		// Raft opens what it has just received. Restore then adopts it.
-		return &meta, io.NopCloser(eof{}), nil
+		return &meta, io.NopCloser(emptyReader{}), nil
 	}
 	snapshot, err := s.store.Snapshot(statestore.Replica)
 	if err != nil {
@@ -119,23 +122,23 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		return nil, nil, fmt.Errorf("opening snapshot %s of state at %d: %w", id, snapshot.Index(), statestore.ErrLost)
 	}
 	meta.Size = snapshot.Size()
-	return &meta, send(snapshot), nil
+	return &meta, streamSnapshot(snapshot), nil
 }
 
-type eof struct{}
+type emptyReader struct{}
 
-func (eof) Read([]byte) (int, error) { return 0, io.EOF }
+func (emptyReader) Read([]byte) (int, error) { return 0, io.EOF }
 
-// streamed is a snapshot on its way to another node.
-type streamed struct {
+// snapshotStream is the read end of a snapshot that a goroutine is writing.
+type snapshotStream struct {
 	*io.PipeReader
-	written sync.WaitGroup
+	writer sync.WaitGroup
 }
 
-func send(snapshot *statestore.Snapshot) io.ReadCloser {
+func streamSnapshot(snapshot *statestore.Snapshot) io.ReadCloser {
 	r, w := io.Pipe()
-	s := &streamed{PipeReader: r}
-	s.written.Go(func() {
+	s := &snapshotStream{PipeReader: r}
+	s.writer.Go(func() {
 		defer snapshot.Release()
 		_, err := snapshot.WriteTo(w)
 		_ = w.CloseWithError(err) // never fails
@@ -144,85 +147,85 @@ func send(snapshot *statestore.Snapshot) io.ReadCloser {
 }
 
 // Close ends the writer and waits for it.
-func (s *streamed) Close() error {
+func (s *snapshotStream) Close() error {
 	err := s.PipeReader.Close()
-	s.written.Wait()
+	s.writer.Wait()
 	return err
 }
 
-// Create begins a snapshot, of this node or from another.
-func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
+// Create starts a snapshot, either a local one or one received from the leader.
+func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, _ raft.Transport,
 ) (raft.SnapshotSink, error) {
 	if version != raft.SnapshotVersionMax {
 		return nil, fmt.Errorf("snapshot version %d is not known", version)
 	}
-	return &snapshotSink{of: s, meta: raft.SnapshotMeta{
+	return &snapshotSink{parent: s, meta: raft.SnapshotMeta{
 		Version: version, ID: fmt.Sprintf("%d-%d", term, index), Index: index, Term: term,
 		Configuration: configuration, ConfigurationIndex: configurationIndex,
 	}}, nil
 }
 
-// snapshotSink takes a snapshot. It is a reference, until the first byte is written to it: then it is one that is
-// received.
+// snapshotSink implements raft.SnapshotSink. If nothing is written to it, it records a local snapshot.
+// Otherwise it receives the leader's state.
 type snapshotSink struct {
-	of       *snapshots
+	parent   *snapshotStore
 	meta     raft.SnapshotMeta
 	incoming *statestore.Incoming
-	ended    bool
+	finished bool
 	err      error
 }
 
-func (k *snapshotSink) ID() string { return k.meta.ID }
+func (sink *snapshotSink) ID() string { return sink.meta.ID }
 
-func (k *snapshotSink) Write(p []byte) (int, error) {
-	if k.incoming == nil {
-		incoming, err := k.of.store.Receive()
+func (sink *snapshotSink) Write(p []byte) (int, error) {
+	if sink.incoming == nil {
+		incoming, err := sink.parent.store.Receive()
 		if err != nil {
 			return 0, err
 		}
-		k.incoming = incoming
+		sink.incoming = incoming
 	}
-	n, err := k.incoming.Write(p)
-	k.meta.Size += int64(n)
+	n, err := sink.incoming.Write(p)
+	sink.meta.Size += int64(n)
 	return n, err
 }
 
 // Close makes the snapshot the newest one. Raft and Persist both call it.
-func (k *snapshotSink) Close() error {
-	if k.ended {
-		return k.err
+func (sink *snapshotSink) Close() error {
+	if sink.finished {
+		return sink.err
 	}
-	k.ended = true
-	k.err = k.finish()
-	return k.err
+	sink.finished = true
+	sink.err = sink.finish()
+	return sink.err
 }
 
-func (k *snapshotSink) finish() error {
-	if k.incoming != nil {
-		if err := k.incoming.Finish(k.meta.Index); err != nil {
+func (sink *snapshotSink) finish() error {
+	if sink.incoming != nil {
+		if err := sink.incoming.Finish(sink.meta.Index); err != nil {
 			return err
 		}
-	} else if err := k.of.store.Flush(k.meta.Index); err != nil {
-		return fmt.Errorf("flushing the state up to %d: %w", k.meta.Index, err)
+	} else if err := sink.parent.store.Flush(sink.meta.Index); err != nil {
+		return fmt.Errorf("flushing the state up to %d: %w", sink.meta.Index, err)
 	}
-	return k.of.save(&k.meta)
+	return sink.parent.saveRecord(&sink.meta)
 }
 
 // Cancel leaves the previous snapshot as the newest.
-func (k *snapshotSink) Cancel() error {
-	if k.ended {
+func (sink *snapshotSink) Cancel() error {
+	if sink.finished {
 		return nil
 	}
-	k.ended, k.err = true, errors.New("snapshot was cancelled")
-	if k.incoming != nil {
-		return k.incoming.Cancel()
+	sink.finished, sink.err = true, errors.New("snapshot was cancelled")
+	if sink.incoming != nil {
+		return sink.incoming.Cancel()
 	}
 	return nil
 }
 
-// save writes the record durably, before raft cuts the log.
-func (s *snapshots) save(meta *raft.SnapshotMeta) error {
+// saveRecord writes the snapshot record durably, before Raft compacts the log.
+func (s *snapshotStore) saveRecord(meta *raft.SnapshotMeta) error {
 	encoded, err := json.Marshal(meta)
 	if err != nil {
 		return fmt.Errorf("encoding the snapshot's record: %w", err)
@@ -234,14 +237,14 @@ func (s *snapshots) save(meta *raft.SnapshotMeta) error {
 	s.mu.Lock()
 	before := s.latest
 	s.mu.Unlock()
-	if err := s.log.writeRecordSums(recordSums{Newest: recordSumOf(before), Next: recordSumOf(meta)}); err != nil {
+	if err := s.log.writeRecordChecksums(recordChecksums{Newest: checksumRecord(before), Next: checksumRecord(meta)}); err != nil {
 		return err
 	}
-	if err := disk.Replace(s.path(), content); err != nil {
+	if err := disk.Replace(s.recordPath(), content); err != nil {
 		return fmt.Errorf("writing the snapshot's record: %w", err)
 	}
 	s.mu.Lock()
 	s.latest = meta
 	s.mu.Unlock()
-	return s.log.writeRecordSums(recordSums{Newest: recordSumOf(meta)})
+	return s.log.writeRecordChecksums(recordChecksums{Newest: checksumRecord(meta)})
 }

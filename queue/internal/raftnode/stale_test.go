@@ -16,8 +16,8 @@ func TestIdleFollowerIsNotStaleWithALongElectionTimeout(t *testing.T) {
 		}
 		return true
 	})
-	c.nodes[0].standNow()
-	follower := c.nodes[(c.leader()+1)%3]
+	c.nodes[0].campaignNow()
+	follower := c.nodes[(c.waitForLeader()+1)%3]
 	eventually(t, "a long pause between two heartbeats", func() bool { return follower.LastContact() > minStaleAfter })
 	if contact := follower.LastContact(); contact > follower.StaleAfter() {
 		t.Errorf("the follower counts as stale after %v", contact)

@@ -15,42 +15,42 @@ import (
 	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
-func TestARestartBeginsWhereTheStateOnDiskIs(t *testing.T) {
+func TestRestartResumesFromStoredState(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	for i := range uint64(20) {
-		c.mustPropose(accept(i+1, []byte("payload")))
+		c.mustPropose(acceptCall(i+1, []byte("payload")))
 	}
-	c.settle()
+	c.waitForEqualStates()
 	var hash, applied uint64
 	c.nodes[0].View(func(m *fsm.Machine) { hash, applied = m.Hash(), m.Applied() })
 	for i := range c.nodes {
 		c.kill(i)
 	}
-	alone := c.start(0) // and without the others nothing of the log can be applied
+	alone := c.start(0) // without a quorum, no entry can be applied from the log
 	alone.View(func(m *fsm.Machine) {
 		if m.Hash() != hash || m.Applied() != applied {
 			t.Fatalf("at %d, was at %d", m.Applied(), applied)
 		}
 	})
 	if alone.Applied() != applied {
-		t.Fatalf("says %d", alone.Applied())
+		t.Fatalf("Applied() = %d", alone.Applied())
 	}
 	if payload, err := alone.Payload(20); err != nil || string(payload) != "payload" {
 		t.Fatalf("payload %q, %v", payload, err)
 	}
 	c.start(1)
-	c.mustPropose(accept(21, nil))
+	c.mustPropose(acceptCall(21, nil))
 }
 
-func TestStateThatIsGoneAfterTheLogWasCutIsRefused(t *testing.T) {
+func TestMissingStateOrCorruptRecordIsRejectedAfterCompaction(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	for i := range uint64(20) {
-		c.mustPropose(accept(i+1, nil))
+		c.mustPropose(acceptCall(i+1, nil))
 	}
 	dir := c.configs[0].Dir
-	if err := c.nodes[0].snapshot(); err != nil {
+	if err := c.nodes[0].takeSnapshot(); err != nil {
 		t.Fatal(err)
 	}
 	c.kill(0)
@@ -74,7 +74,7 @@ func TestStateThatIsGoneAfterTheLogWasCutIsRefused(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, snapshotFile), damaged, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if s, err := openSnapshots(dir, nil); err == nil {
+		if s, err := openSnapshotStore(dir, nil); err == nil {
 			t.Fatalf("flipped bit in byte %d: read as %+v", at, s.latest)
 		}
 	}
@@ -82,22 +82,22 @@ func TestStateThatIsGoneAfterTheLogWasCutIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(0)
-	c.mustPropose(accept(21, nil))
+	c.mustPropose(acceptCall(21, nil))
 }
 
-// What the log brings again after a start would not be the same the second time: a session's older incarnation ends the newer.
-func TestEntriesThatTheStateHasAreNotAppliedAgain(t *testing.T) {
+// Applying an entry twice would change the state: a session's older incarnation would end the newer one.
+func TestReplayedEntriesAreNotAppliedTwice(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	for i := range 20 {
 		if i == 10 {
-			if err := c.nodes[0].snapshot(); err != nil {
+			if err := c.nodes[0].takeSnapshot(); err != nil {
 				t.Fatal(err)
 			}
 		}
 		c.mustPropose([]raftcmd.Command{raftcmd.OpenSession{Name: "edge", Incarnation: string(rune('a' + i))}})
 	}
-	want := c.settle()
+	want := c.waitForEqualStates()
 	c.kill(0)
 	n := c.start(0)
 	eventually(t, "leading", n.Leading) // all of the log is applied by then
@@ -108,36 +108,36 @@ func TestEntriesThatTheStateHasAreNotAppliedAgain(t *testing.T) {
 	})
 }
 
-// The directory as kill -9 would leave it after a snapshot: the state must be no older than what the log was cut by.
-func TestTheStateIsDurableBeforeTheLogIsCut(t *testing.T) {
+// After a snapshot and a kill -9, the stored state must include every entry that was compacted.
+func TestStateIsDurableBeforeCompaction(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.PayloadLogBytes = 1, 1 })
 	for i := range uint64(40) {
-		c.mustPropose(accept(i+1, []byte("payload")))
+		c.mustPropose(acceptCall(i+1, []byte("payload")))
 	}
-	if err := c.nodes[0].snapshot(); err != nil {
+	if err := c.nodes[0].takeSnapshot(); err != nil {
 		t.Fatal(err)
 	}
 	first, err := c.nodes[0].logStore.FirstIndex()
 	if err != nil || first < 10 {
-		t.Fatalf("the log was not cut: begins at %d, %v", first, err)
+		t.Fatalf("the log was not compacted: begins at %d, %v", first, err)
 	}
-	left := copyOpenDir(t, c.configs[0].Dir)
-	want := c.settle()
+	crashImage := copyOpenDir(t, c.configs[0].Dir)
+	want := c.waitForEqualStates()
 	c.kill(0)
-	c.configs[0].Dir = left
+	c.configs[0].Dir = crashImage
 	n := c.start(0)
 	eventually(t, "leading", n.Leading)
-	if c.settle() != want {
+	if c.waitForEqualStates() != want {
 		t.Fatal("another state")
 	}
 }
 
-func TestADamagedPayloadEndsTheNodeInsteadOfBeingServed(t *testing.T) {
+func TestCorruptPayloadStopsNodeInsteadOfBeingServed(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	payload := []byte("a payload that is easily found")
-	c.mustPropose(accept(1, payload))
+	c.mustPropose(acceptCall(1, payload))
 	c.kill(0)
 	file := filepath.Join(c.configs[0].Dir, "state", "state.db")
 	content, err := os.ReadFile(file)
@@ -157,40 +157,40 @@ func TestADamagedPayloadEndsTheNodeInsteadOfBeingServed(t *testing.T) {
 	}
 }
 
-func TestAClusterIsRecoveredFromOneNodesStateAndLog(t *testing.T) {
+func TestRecoverFromSingleNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	for i := range uint64(20) {
 		if i == 10 {
-			if err := c.nodes[0].snapshot(); err != nil {
+			if err := c.nodes[0].takeSnapshot(); err != nil {
 				t.Fatal(err)
 			}
 		}
-		c.mustPropose(accept(i+1, bytes.Repeat([]byte{byte(i + 1)}, 1000)))
+		c.mustPropose(acceptCall(i+1, bytes.Repeat([]byte{byte(i + 1)}, 1000)))
 	}
-	c.settle()
+	c.waitForEqualStates()
 	for i := range c.nodes {
 		c.kill(i)
 	}
-	// As the offline sub-command: node 0 is the whole cluster from now on.
+	// As `queue recover` does, make node 0 the only member.
 	if _, err := Recover(c.configs[0].Dir, Member{}, c.configs[0].Log); err != nil {
 		t.Fatal(err)
 	}
 	n := c.start(0)
 	eventually(t, "a leader alone", n.Leading)
-	for i := range uint64(20) { // which lay in the log that is gone
+	for i := range uint64(20) { // these payloads were stored in the log, which recovery discards
 		if payload, err := n.Payload(i + 1); err != nil || !bytes.Equal(payload, bytes.Repeat([]byte{byte(i + 1)}, 1000)) {
 			t.Fatalf("payload %d: %q: %v", i+1, payload, err)
 		}
 	}
 	for i := range uint64(20) {
 		n.View(func(m *fsm.Machine) {
-			if _, ok := m.Call(idOf(i + 1)); !ok {
+			if _, ok := m.Call(callID(i + 1)); !ok {
 				t.Fatalf("call %d is lost", i+1)
 			}
 		})
 	}
-	if _, _, err := n.Propose(t.Context(), accept(21, nil)); err != nil {
+	if _, _, err := n.Propose(t.Context(), acceptCall(21, nil)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -213,9 +213,9 @@ func TestHashesAreEqualAtEqualIndex(t *testing.T) {
 		})
 	}
 	for i := range uint64(30) {
-		c.mustPropose(accept(i+1, []byte("payload")))
+		c.mustPropose(acceptCall(i+1, []byte("payload")))
 	}
-	c.settle()
+	c.waitForEqualStates()
 	mu.Lock()
 	defer mu.Unlock()
 	compared, different := 0, map[uint64]bool{}

@@ -15,50 +15,51 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// maxHandshakes is how many accepted connections may be in their handshake. More are closed. The nodes need only a few.
+// maxHandshakes limits the incoming connections that may be in the TLS handshake at once. Further ones are
+// closed. A cluster needs only a few.
 const maxHandshakes = 64
 
-// stream carries bytes between nodes: TCP, with TLS if the node has certificates. Raft itself does not ask who is
-// calling. Whoever gets through here can write to the log.
-type stream struct {
+// streamLayer implements raft.StreamLayer over TCP, with mutual TLS if the node has certificates. Raft does
+// no authentication of its own, so anyone who gets through this layer can write to the log.
+type streamLayer struct {
 	net.Listener
-	advertise advertised
-	// life ends connection attempts when the node stops, because the library's interface has no context.
-	life context.Context
+	advertise advertisedAddr
+	// lifetime cancels dials when the node stops; the library's interface has no context.
+	lifetime context.Context
 	// tls is nil without encryption.
 	tls     *tlsconf.Files
-	members *addresses
+	members *addressBook
 
-	server     *tls.Config
+	serverTLS  *tls.Config
 	handshakes atomic.Int32
 }
 
-var _ raft.StreamLayer = (*stream)(nil)
+var _ raft.StreamLayer = (*streamLayer)(nil)
 
-// advertised is a node's own name and port. It is never resolved here.
-type advertised string
+// advertisedAddr is the host:port under which others reach this node. It is never resolved here.
+type advertisedAddr string
 
-func (advertised) Network() string  { return "tcp" }
-func (a advertised) String() string { return string(a) }
+func (advertisedAddr) Network() string  { return "tcp" }
+func (a advertisedAddr) String() string { return string(a) }
 
-func newStream(life context.Context, config Config, members *addresses) (*stream, error) {
-	listener, err := (&net.ListenConfig{}).Listen(life, "tcp", config.ListenAddress)
+func newStreamLayer(lifetime context.Context, config Config, members *addressBook) (*streamLayer, error) {
+	listener, err := (&net.ListenConfig{}).Listen(lifetime, "tcp", config.ListenAddress)
 	if err != nil {
 		return nil, fmt.Errorf("listening for raft: %w", err)
 	}
-	self, _ := config.member(config.Name)
-	s := &stream{
-		Listener: listener, advertise: advertised(self.RaftAddress), life: life, tls: config.TLS, members: members,
+	self, _ := config.findMember(config.Name)
+	s := &streamLayer{
+		Listener: listener, advertise: advertisedAddr(self.RaftAddress), lifetime: lifetime, tls: config.TLS, members: members,
 	}
 	if s.tls != nil {
-		s.server = s.tls.Server(s.names)
+		s.serverTLS = s.tls.Server(s.memberNames)
 	}
 	return s, nil
 }
 
-// names are the names of all members, from the list and from the log. Every peer must carry one of them.
-func (s *stream) names() []string {
-	members := s.members.all()
+// memberNames returns the names of all known members. A peer's certificate must carry one of them.
+func (s *streamLayer) memberNames() []string {
+	members := s.members.allKnown()
 	names := make([]string, len(members))
 	for i, m := range members {
 		names[i] = m.Name
@@ -67,10 +68,11 @@ func (s *stream) names() []string {
 }
 
 // Addr is the address that others dial, not the one on which this node listens.
-func (s *stream) Addr() net.Addr { return s.advertise }
+func (s *streamLayer) Addr() net.Addr { return s.advertise }
 
-// Accept returns at once. The goroutine that reads the connection makes the handshake, so a slow peer delays no other.
-func (s *stream) Accept() (net.Conn, error) {
+// Accept returns the next connection without waiting for its TLS handshake. The handshake runs on the first
+// Read, so a slow peer delays no other.
+func (s *streamLayer) Accept() (net.Conn, error) {
 	for {
 		conn, err := s.Listener.Accept()
 		if err != nil {
@@ -85,25 +87,25 @@ func (s *stream) Accept() (net.Conn, error) {
 			_ = conn.Close()
 			continue
 		}
-		return &accepted{Conn: tls.Server(conn, s.server), stream: s}, nil
+		return &incomingTLSConn{Conn: tls.Server(conn, s.serverTLS), layer: s}, nil
 	}
 }
 
-// Dial resolves the name each time, because pods come back with other addresses. The other side must prove that it is
-// the member that was meant.
-func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(s.life, timeout)
+// Dial resolves the host name each time, because restarted pods get new addresses. With TLS, the peer must
+// prove that it is the member with that address.
+func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(s.lifetime, timeout)
 	defer cancel()
 	host, _, _ := decodeAddress(address)
-	dialled, err := (&socket.Dialer{}).DialContext(ctx, "tcp", host)
+	raw, err := (&socket.Dialer{}).DialContext(ctx, "tcp", host)
 	if err != nil {
 		return nil, err // the library says which step failed
 	}
-	c := &connection{Conn: dialled, forget: context.AfterFunc(s.life, func() { _ = dialled.Close() })}
+	c := &outgoingConn{Conn: raw, stopAfterFunc: context.AfterFunc(s.lifetime, func() { _ = raw.Close() })}
 	if s.tls == nil {
 		return c, nil
 	}
-	secure := tls.Client(dialled, s.tls.Client(func() []string { return s.at(address) }))
+	secure := tls.Client(raw, s.tls.Client(func() []string { return s.expectedNames(address) }))
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = c.Close()
 		return nil, fmt.Errorf("TLS with %s: %w", address, err)
@@ -112,58 +114,60 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	return c, nil
 }
 
-// at is the name of the member with this address. If nobody has the address, as after a removal, any member's name will
-// do.
-func (s *stream) at(address raft.ServerAddress) []string {
+// expectedNames returns the certificate names to accept from address: the name of the member with that
+// address or, if there is none (as after a removal), any member's name.
+func (s *streamLayer) expectedNames(address raft.ServerAddress) []string {
 	host, _, _ := decodeAddress(address)
-	for _, m := range s.members.all() {
+	for _, m := range s.members.allKnown() {
 		if m.RaftAddress == host {
 			return []string{m.Name}
 		}
 	}
-	return s.names()
+	return s.memberNames()
 }
 
-// connection ends with the node's life. Raft waits for its RPCs when it shuts down, and a hanging peer answers none.
-type connection struct {
+// outgoingConn is a connection that is closed when the node stops. Raft waits for its RPCs at shutdown, and
+// an unresponsive peer would otherwise block it.
+type outgoingConn struct {
 	net.Conn
-	forget func() bool
+	stopAfterFunc func() bool
 }
 
-func (c *connection) Close() error {
-	c.forget()
+func (c *outgoingConn) Close() error {
+	c.stopAfterFunc()
 	return c.Conn.Close()
 }
 
-// accepted makes its handshake at the first Read, within ioTimeout. Until then nothing that it carries is looked at.
-type accepted struct {
+// incomingTLSConn performs its handshake on the first Read, within ioTimeout. No data is passed on before
+// that.
+type incomingTLSConn struct {
 	*tls.Conn
-	stream *stream
-	once   sync.Once
-	failed error
+	layer        *streamLayer
+	once         sync.Once
+	handshakeErr error
 }
 
-func (a *accepted) Read(p []byte) (int, error) {
+func (a *incomingTLSConn) Read(p []byte) (int, error) {
 	a.once.Do(func() {
-		defer a.stream.handshakes.Add(-1)
-		ctx, cancel := context.WithTimeout(a.stream.life, ioTimeout)
+		defer a.layer.handshakes.Add(-1)
+		ctx, cancel := context.WithTimeout(a.layer.lifetime, ioTimeout)
 		defer cancel()
-		a.failed = a.HandshakeContext(ctx)
-		if a.failed != nil {
-			a.failed = fmt.Errorf("TLS with %s: %w", a.RemoteAddr(), a.failed)
+		a.handshakeErr = a.HandshakeContext(ctx)
+		if a.handshakeErr != nil {
+			a.handshakeErr = fmt.Errorf("TLS with %s: %w", a.RemoteAddr(), a.handshakeErr)
 		}
 	})
-	if a.failed != nil {
-		return 0, a.failed
+	if a.handshakeErr != nil {
+		return 0, a.handshakeErr
 	}
 	return a.Conn.Read(p)
 }
 
-// Close also frees the place among the handshakes, if the connection was never read.
-func (a *accepted) Close() error {
+// Close closes the connection, and releases its handshake slot if it was never read.
+func (a *incomingTLSConn) Close() error {
 	a.once.Do(func() {
-		a.stream.handshakes.Add(-1)
-		a.failed = net.ErrClosed
+		a.layer.handshakes.Add(-1)
+		a.handshakeErr = net.ErrClosed
 	})
 	return a.Conn.Close()
 }

@@ -15,11 +15,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// certify writes a certificate into a new directory.
-func certify(t *testing.T, a *tlsconf.Authority, names ...string) (*tlsconf.Files, string) {
+// issueCert writes a certificate for the given names into a new directory.
+func issueCert(t *testing.T, ca *tlsconf.Authority, names ...string) (*tlsconf.Files, string) {
 	t.Helper()
 	dir := t.TempDir()
-	if err := a.Write(dir, nil, time.Now().Add(time.Hour), names...); err != nil {
+	if err := ca.Write(dir, nil, time.Now().Add(time.Hour), names...); err != nil {
 		t.Fatal(err)
 	}
 	f, err := tlsconf.Open(dir, testLog(t), names...)
@@ -29,80 +29,80 @@ func certify(t *testing.T, a *tlsconf.Authority, names ...string) (*tlsconf.File
 	return f, dir
 }
 
-// secureCluster has TLS; dirs are the nodes' certificates.
-func secureCluster(t *testing.T, a *tlsconf.Authority) (c *cluster, dirs []string) {
+// newTLSCluster starts three nodes with TLS. dirs are their certificate directories.
+func newTLSCluster(t *testing.T, ca *tlsconf.Authority) (c *cluster, dirs []string) {
 	c = newCluster(t, 3, func(config *Config) {
 		var dir string
-		config.TLS, dir = certify(t, a, "queue", config.Name)
+		config.TLS, dir = issueCert(t, ca, "queue", config.Name)
 		dirs = append(dirs, dir)
 	})
 	return c, dirs
 }
 
-func TestOnlyMembersSpeakRaft(t *testing.T) {
+func TestOnlyMembersMayConnect(t *testing.T) {
 	t.Parallel()
-	a := tlstest.NewAuthority(t)
-	c, _ := secureCluster(t, a)
-	c.mustPropose(accept(1, []byte("x")))
-	c.settle()
+	ca := tlstest.NewAuthority(t)
+	c, _ := newTLSCluster(t, ca)
+	c.mustPropose(acceptCall(1, []byte("x")))
+	c.waitForEqualStates()
 	address := c.configs[0].Members[0].RaftAddress
-	member, _ := certify(t, a, "queue", "queue-1")
-	outsider, _ := certify(t, a, "queue", "queue-9")
-	edge, _ := certify(t, a, "edge")
-	stranger, _ := certify(t, tlstest.NewAuthority(t), "queue-1")
-	for _, d := range []struct {
-		what   string
-		config *tls.Config // nil: no TLS
-		in     bool
+	member, _ := issueCert(t, ca, "queue", "queue-1")
+	nonMember, _ := issueCert(t, ca, "queue", "queue-9")
+	edge, _ := issueCert(t, ca, "edge")
+	otherCA, _ := issueCert(t, tlstest.NewAuthority(t), "queue-1")
+	for _, tc := range []struct {
+		what         string
+		config       *tls.Config // nil: no TLS
+		wantAccepted bool
 	}{
 		{"a member", member.Client(tlsconf.Names("queue-0")), true},
-		{"a queue node that is no member", outsider.Client(tlsconf.Names("queue-0")), false},
+		{"a queue node that is no member", nonMember.Client(tlsconf.Names("queue-0")), false},
 		{"an edge", edge.Client(tlsconf.Names("queue-0")), false},
-		{"a member's name from another authority", trusting(stranger), false},
-		{"nobody", &tls.Config{InsecureSkipVerify: true}, false},
-		{"somebody without TLS", nil, false},
+		{"a member's name from another CA", clientWithoutVerification(otherCA), false},
+		{"no client certificate", &tls.Config{InsecureSkipVerify: true}, false},
+		{"no TLS", nil, false},
 	} {
-		// Let in, a connection waits for a command and says nothing; refused, it is closed.
+		// An accepted connection stays open and waits for a command; a rejected one is closed.
 		raw, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", address)
 		if err != nil {
 			t.Fatal(err)
 		}
 		conn := raw
-		if d.config != nil {
-			conn = tls.Client(raw, d.config)
+		if tc.config != nil {
+			conn = tls.Client(raw, tc.config)
 		}
-		patience := 500 * time.Millisecond // for the silence of one that is in
-		if !d.in {
-			patience = 5 * time.Second
+		timeout := 500 * time.Millisecond // an accepted connection runs into this timeout
+		if !tc.wantAccepted {
+			timeout = 5 * time.Second
 		}
-		_ = raw.SetDeadline(time.Now().Add(patience))
-		if d.config == nil {
+		_ = raw.SetDeadline(time.Now().Add(timeout))
+		if tc.config == nil {
 			_, _ = conn.Write(make([]byte, 256)) // RPC type 0: an append
 		}
 		_, err = io.ReadFull(conn, make([]byte, 1))
-		if in := isTimeout(err); in != d.in {
-			t.Errorf("%s: %v", d.what, err)
+		if accepted := isTimeout(err); accepted != tc.wantAccepted {
+			t.Errorf("%s: %v", tc.what, err)
 		}
 		_ = raw.Close()
 	}
 }
 
-func trusting(f *tlsconf.Files) *tls.Config {
+func clientWithoutVerification(f *tlsconf.Files) *tls.Config {
 	c := f.Client(tlsconf.Names())
 	c.VerifyConnection = nil
 	return c
 }
 
-func TestANodeDialsTheMemberItMeansAndNoOther(t *testing.T) {
+func TestDialVerifiesMemberName(t *testing.T) {
 	t.Parallel()
-	a := tlstest.NewAuthority(t)
-	impostor, _ := certify(t, a, "queue", "queue-1")
+	ca := tlstest.NewAuthority(t)
+	impostor, _ := issueCert(t, ca, "queue", "queue-1")
 	l, err := tls.Listen("tcp", "127.0.0.1:0", impostor.Server(tlsconf.Names("queue-0")))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	own, _ := certify(t, a, "queue", "queue-0")
+	own, _ := issueCert(t, ca, "queue", "queue-0")
 	go func() { // ends with the listener
 		for {
 			conn, err := l.Accept()
@@ -113,12 +113,12 @@ func TestANodeDialsTheMemberItMeansAndNoOther(t *testing.T) {
 			_ = conn.Close()
 		}
 	}()
-	for name, well := range map[string]bool{"queue-1": true, "queue-2": false} {
+	for name, wantOK := range map[string]bool{"queue-1": true, "queue-2": false} {
 		members := []Member{{Name: "queue-0"}, {Name: "queue-1"}, {Name: "queue-2"}}
 		members[slices.IndexFunc(members, func(m Member) bool { return m.Name == name })].RaftAddress = l.Addr().String()
-		s := &stream{life: t.Context(), tls: own, members: &addresses{listed: members}}
+		s := &streamLayer{lifetime: t.Context(), tls: own, members: &addressBook{configured: members}}
 		conn, err := s.Dial(raft.ServerAddress(l.Addr().String()), 5*time.Second)
-		if (err == nil) != well {
+		if (err == nil) != wantOK {
 			t.Errorf("%s: %v", name, err)
 		}
 		if conn != nil {
@@ -127,11 +127,11 @@ func TestANodeDialsTheMemberItMeansAndNoOther(t *testing.T) {
 	}
 }
 
-func TestASilentDiallerIsCutAndManyHoldUpNobody(t *testing.T) {
+func TestStalledHandshakesTimeOutAndBlockNoMember(t *testing.T) {
 	t.Parallel()
-	a := tlstest.NewAuthority(t)
-	c, _ := secureCluster(t, a)
-	first := c.leader()
+	ca := tlstest.NewAuthority(t)
+	c, _ := newTLSCluster(t, ca)
+	first := c.waitForLeader()
 	address := c.configs[first].Members[first].RaftAddress
 	var silent []net.Conn
 	for range 2 * maxHandshakes {
@@ -141,7 +141,7 @@ func TestASilentDiallerIsCutAndManyHoldUpNobody(t *testing.T) {
 		}
 		silent = append(silent, conn)
 	}
-	c.mustPropose(accept(1, []byte("x"))) // connections that stand are not in the way of the bound
+	c.mustPropose(acceptCall(1, []byte("x"))) // established connections are not affected by the limit
 	for _, conn := range silent {
 		_ = conn.SetReadDeadline(time.Now().Add(2 * ioTimeout))
 		if _, err := conn.Read(make([]byte, 1)); isTimeout(err) {
@@ -150,10 +150,10 @@ func TestASilentDiallerIsCutAndManyHoldUpNobody(t *testing.T) {
 		_ = conn.Close()
 	}
 	next := (first + 1) % 3
-	c.kill(next) // its connections are made anew
+	c.kill(next) // forces new connections
 	c.start(next)
-	c.mustPropose(accept(2, []byte("y")))
-	c.settle()
+	c.mustPropose(acceptCall(2, []byte("y")))
+	c.waitForEqualStates()
 }
 
 func isTimeout(err error) bool {
@@ -161,11 +161,11 @@ func isTimeout(err error) bool {
 	return errors.As(err, &e) && e.Timeout()
 }
 
-func TestCertificatesAndAuthorityRotateWithoutARestart(t *testing.T) {
+func TestCertificatesAndCARotateWithoutRestart(t *testing.T) {
 	t.Parallel()
 	old, next := tlstest.NewAuthority(t), tlstest.NewAuthority(t)
-	c, dirs := secureCluster(t, old)
-	c.mustPropose(accept(1, []byte("x")))
+	c, dirs := newTLSCluster(t, old)
+	c.mustPropose(acceptCall(1, []byte("x")))
 	both := append(append([]byte{}, old.PEM()...), next.PEM()...)
 	until := time.Now().Add(time.Hour)
 	for _, step := range []func(dir, name string) error{
@@ -182,20 +182,20 @@ func TestCertificatesAndAuthorityRotateWithoutARestart(t *testing.T) {
 			}
 		}
 	}
-	first := c.leader()
-	c.kill(first) // the two others go on with the files they read while they ran
-	c.mustPropose(accept(2, []byte("y")))
+	first := c.waitForLeader()
+	c.kill(first) // the other two continue with the reloaded certificates
+	c.mustPropose(acceptCall(2, []byte("y")))
 	c.start(first)
-	c.mustPropose(accept(3, []byte("z")))
-	c.settle()
-	late, _ := certify(t, old, "queue", "queue-1")
-	conn, err := tls.Dial("tcp", c.configs[0].Members[0].RaftAddress, trusting(late))
+	c.mustPropose(acceptCall(3, []byte("z")))
+	c.waitForEqualStates()
+	outdated, _ := issueCert(t, old, "queue", "queue-1")
+	conn, err := tls.Dial("tcp", c.configs[0].Members[0].RaftAddress, clientWithoutVerification(outdated))
 	if err == nil {
 		_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
 		_, err = conn.Read(make([]byte, 1))
 		_ = conn.Close()
 	}
 	if err == nil || isTimeout(err) {
-		t.Errorf("a certificate of the authority that went: %v", err)
+		t.Errorf("a certificate from the retired CA was not rejected: %v", err)
 	}
 }

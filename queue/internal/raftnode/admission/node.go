@@ -9,42 +9,46 @@ import (
 	"time"
 )
 
-// refillAtLeast so long a directory is filled before its node votes: what its lost life had acknowledged has reached the leader by then.
-const refillAtLeast = 2 * time.Second
+// minRefillDuration is the minimum time between a refilling node's first contact with the leader and its
+// first vote. By then, acknowledgements that it sent before losing its directory have reached the leader.
+const minRefillDuration = 2 * time.Second
 
-// Node is all that the decisions about one node follow from. It knows no clock and does no I/O. Its owner locks.
+// Node holds all inputs to the admission decisions for one node. It reads no clock and does no I/O. It is not
+// safe for concurrent use.
 type Node struct {
 	Name  string
-	Dir   string // for the errors
+	Dir   string // data directory, used in error messages
 	State State
-	// Began is where the log ended when the node started.
-	Began Progress
-	// Members of the cluster by the newest membership in the log, this node included; its owner brings them up to date.
-	Members []Seat
+	// StartProgress is the end of the log at the time the node started.
+	StartProgress Progress
+	// Members is the latest membership in the log, including this node. The caller keeps it up to date.
+	Members []Server
 	// Peers are the other members, by name.
 	Peers map[string]*Peer
-	// Remembered are nodes of an earlier life that are no members yet: they may be in entries still to come.
-	Remembered map[string]Memory
-	// Changed: what the node remembers of others is not what was written down.
-	Changed bool
+	// FormerPeers holds records saved before the last restart for nodes that are not members now. Entries
+	// that have yet to be read may make them members.
+	FormerPeers map[string]PeerRecord
+	// Dirty is set when the peer records have changed since they were last saved.
+	Dirty bool
 
-	// sameCluster are leaders that are no known members, and have said that they are of this node's cluster.
-	sameCluster map[string]bool
+	// verifiedLeaders are leaders that are not known members but have reported this node's cluster ID.
+	verifiedLeaders map[string]bool
 }
 
-// Seat in the membership.
-type Seat struct {
+// Server is one entry in the cluster membership.
+type Server struct {
 	Name  string
 	Voter bool
 }
 
-// SetMembers brings the membership up to date. What a removed node remembers, or was heard to say, binds nobody.
-func (n *Node) SetMembers(members []Seat) {
+// SetMembers updates the membership. It drops the records of removed nodes, so that they no longer affect
+// decisions.
+func (n *Node) SetMembers(members []Server) {
 	n.Members = members
 	for name := range n.Peers {
-		if !slices.ContainsFunc(members, func(s Seat) bool { return s.Name == name }) {
+		if !slices.ContainsFunc(members, func(s Server) bool { return s.Name == name }) {
 			delete(n.Peers, name)
-			n.Changed = true
+			n.Dirty = true
 		}
 	}
 	for _, s := range members {
@@ -52,25 +56,25 @@ func (n *Node) SetMembers(members []Seat) {
 			if n.Peers == nil {
 				n.Peers = map[string]*Peer{}
 			}
-			n.Peers[s.Name] = &Peer{Memory: n.Remembered[s.Name]}
-			delete(n.Remembered, s.Name)
+			n.Peers[s.Name] = &Peer{PeerRecord: n.FormerPeers[s.Name]}
+			delete(n.FormerPeers, s.Name)
 		}
 	}
 }
 
-// Memories of all other nodes, to be written down.
-func (n *Node) Memories() map[string]Memory {
-	all := maps.Clone(n.Remembered)
+// PeerRecords returns the records of all other nodes, for saving to disk.
+func (n *Node) PeerRecords() map[string]PeerRecord {
+	all := maps.Clone(n.FormerPeers)
 	if all == nil {
-		all = map[string]Memory{}
+		all = map[string]PeerRecord{}
 	}
 	for name, other := range n.Peers {
-		all[name] = other.Memory
+		all[name] = other.PeerRecord
 	}
 	return all
 }
 
-// Majority of all voters.
+// Majority returns the number of voters that form a quorum.
 func (n *Node) Majority() int {
 	voters := 0
 	for _, s := range n.Members {
@@ -81,8 +85,8 @@ func (n *Node) Majority() int {
 	return voters/2 + 1
 }
 
-// Voters are the names of the other voters.
-func (n *Node) Voters() (others []string) {
+// OtherVoters returns the names of all voters except this node.
+func (n *Node) OtherVoters() (others []string) {
 	for _, s := range n.Members {
 		if s.Voter && s.Name != n.Name {
 			others = append(others, s.Name)
@@ -91,156 +95,163 @@ func (n *Node) Voters() (others []string) {
 	return others
 }
 
-// Count the other voters of which something holds.
-func (n *Node) Count(holds func(*Peer) bool) (count int) {
-	for _, name := range n.Voters() {
-		if other := n.Peers[name]; other != nil && holds(other) {
+// CountVoters returns the number of other voters for which match returns true.
+func (n *Node) CountVoters(match func(*Peer) bool) (count int) {
+	for _, name := range n.OtherVoters() {
+		if other := n.Peers[name]; other != nil && match(other) {
 			count++
 		}
 	}
 	return count
 }
 
-// Alone says whether this node is the whole cluster, so that nobody can lead it. One that is being filled reads of such times in the log.
-func (n *Node) Alone() bool {
+// IsAlone reports whether this node is the only member, so that no other node can be its leader. It is false
+// during a refill, when the node may be replaying a single-node membership from the cluster's past.
+func (n *Node) IsAlone() bool {
 	return (n.State == Unconfirmed || n.State == Member) && len(n.Members) == 1 && n.Members[0].Name == n.Name
 }
 
-// Become something else. While the leader fills a directory, what the others remember of an earlier one is no reproach to the node.
-func (n *Node) Become(s State) {
+// SetState changes the node's state. A directory that the leader fills is exempt from the rollback check,
+// because what peers remember refers to the lost directory.
+func (n *Node) SetState(s State) {
 	if s == Refilling || s == New {
-		n.Began = Progress{Term: math.MaxUint64, Commit: math.MaxUint64}
+		n.StartProgress = Progress{Term: math.MaxUint64, Commit: math.MaxUint64}
 	}
 	n.State = s
 }
 
-// note what a node says of itself.
-func (n *Node) note(other *Peer, said Status) {
-	other.WasEmpty = other.WasEmpty || said.neverCommitted()
-	if said.Encoding != other.Encoding || !maps.Equal(said.Kinds, other.Kinds) {
-		other.Encoding, other.Kinds, n.Changed = said.Encoding, said.Kinds, true
+// recordStatus updates a peer's record from the status that the peer reported.
+func (n *Node) recordStatus(other *Peer, remote Status) {
+	other.WasEmpty = other.WasEmpty || remote.hasNeverCommitted()
+	if remote.Encoding != other.Encoding || !maps.Equal(remote.Kinds, other.Kinds) {
+		other.Encoding, other.Kinds, n.Dirty = remote.Encoding, remote.Kinds, true
 	}
-	if said.State != Member.String() {
-		return // nobody has confirmed yet what it says
+	if remote.State != Member.String() {
+		return // the peer's progress has not been confirmed yet
 	}
-	if said.Life != other.Life {
-		other.Before, other.Life, other.Now, n.Changed = other.expected(said.Life), said.Life, Progress{}, true
+	if remote.Incarnation != other.Incarnation {
+		other.Earlier, other.Incarnation, other.Current, n.Dirty = other.expectedProgress(remote.Incarnation), remote.Incarnation, Progress{}, true
 	}
-	if grown := other.Now.max(said.Progress); grown != other.Now {
-		other.Now, n.Changed = grown, true
+	if grown := other.Current.max(remote.Progress); grown != other.Current {
+		other.Current, n.Dirty = grown, true
 	}
 }
 
-// Asked by another node, which says this of itself: the answer has what this node remembers of it.
-func (n *Node) Asked(name string, own, said Status) (known Progress) {
+// HandleStatusRequest records the status that a peer sent in a request. It returns the progress that this
+// node remembers from the peer's earlier incarnations, for use in the response.
+func (n *Node) HandleStatusRequest(name string, own, remote Status) (known Progress) {
 	other := n.Peers[name]
-	if other == nil || said.OtherCluster(own) {
+	if other == nil || remote.IsOtherCluster(own) {
 		return Progress{}
 	}
-	known = other.expected(said.Life)
-	n.note(other, said)
+	known = other.expectedProgress(remote.Incarnation)
+	n.recordStatus(other, remote)
 	return known
 }
 
-// Answered takes what a member answers to the status that this node has sent. An error: this node must stop. foreign: the member says for
-// the first time that it is of another cluster; nothing is taken from it or sent to it from now on.
-func (n *Node) Answered(name string, own, said Status) (foreign bool, err error) {
+// HandleStatusResponse records a member's response to the status own. An error means that this node must
+// stop. foreign is true the first time the member reports a different cluster ID; from then on, no Raft
+// messages are exchanged with it.
+func (n *Node) HandleStatusResponse(name string, own, remote Status) (foreign bool, err error) {
 	other := n.Peers[name]
-	if said.OtherCluster(own) {
+	if remote.IsOtherCluster(own) {
 		if other != nil {
 			foreign = !other.OtherCluster
 			other.OtherCluster, other.Confirmed = true, false
 		}
-		// Where most others say so, this node is the one that is wrong.
-		if 2*n.Count(func(o *Peer) bool { return o.OtherCluster }) > len(n.Voters()) {
-			return foreign, fmt.Errorf("%s is of cluster %s, %s says this is cluster %s: %w", n.Dir, own.Cluster, name, said.Cluster, ErrForeignDir)
+		// If most other voters belong to another cluster, this node has the wrong directory.
+		if 2*n.CountVoters(func(o *Peer) bool { return o.OtherCluster }) > len(n.OtherVoters()) {
+			return foreign, fmt.Errorf("%s is of cluster %s, %s says this is cluster %s: %w", n.Dir, own.Cluster, name, remote.Cluster, ErrForeignDir)
 		}
 		return foreign, nil
 	}
-	if (n.State == Unconfirmed || n.State == Member) && !own.sentWhileEmpty() && (said.Known.Commit > n.Began.Commit || said.Known.Term > n.Began.Term) {
+	if (n.State == Unconfirmed || n.State == Member) && !own.wasSentWhileEmpty() && (remote.RequesterProgress.Commit > n.StartProgress.Commit || remote.RequesterProgress.Term > n.StartProgress.Term) {
 		return false, fmt.Errorf("%s ends at entry %d of term %d, and %s remembers that %q had come to entry %d and term %d: %w. %s",
-			n.Dir, n.Began.Commit, n.Began.Term, name, n.Name, said.Known.Commit, said.Known.Term, ErrOlderCopy, HowToRejoin(said.Cluster))
+			n.Dir, n.StartProgress.Commit, n.StartProgress.Term, name, n.Name, remote.RequesterProgress.Commit, remote.RequesterProgress.Term, ErrOlderCopy, RejoinAdvice(remote.Cluster))
 	}
 	if other == nil {
 		return false, nil // it was removed meanwhile
 	}
-	n.note(other, said)
-	other.Last, other.Answered, other.OtherCluster = said, true, false
-	other.Confirmed = other.Confirmed || !own.sentWhileEmpty()
+	n.recordStatus(other, remote)
+	other.LastStatus, other.Responded, other.OtherCluster = remote, true, false
+	other.Confirmed = other.Confirmed || !own.wasSentWhileEmpty()
 	return false, nil
 }
 
-// MustAsk says whether a leader whose message was refused has to say first which cluster it is of, and what this node is there.
-func (n *Node) MustAsk(leader string) bool {
-	return n.State == Waiting || n.State == Refilling && n.unknownCluster(leader) || n.Alone()
+// MustQueryLeader reports whether this node must ask a leader whose message it rejected for the leader's
+// cluster ID and for its own role in that cluster.
+func (n *Node) MustQueryLeader(leader string) bool {
+	return n.State == Waiting || n.State == Refilling && n.isClusterUnknown(leader) || n.IsAlone()
 }
 
-// LeaderAnswered takes what such a leader says. next is the node's state from now on. An error: this node must stop.
-func (n *Node) LeaderAnswered(leader string, own, said Status) (next State, err error) {
-	other := said.OtherCluster(own)
+// HandleLeaderStatus processes the response to such a query and returns the node's next state. An error means
+// that this node must stop.
+func (n *Node) HandleLeaderStatus(leader string, own, remote Status) (next State, err error) {
+	other := remote.IsOtherCluster(own)
 	switch {
-	case n.State == Waiting && said.Asker == NonVoter:
+	case n.State == Waiting && remote.RequesterSuffrage == NonVoter:
 		return New, nil
-	case n.State == Waiting && said.Asker == Voter:
-		return n.State, n.hadVote(said.Cluster)
+	case n.State == Waiting && remote.RequesterSuffrage == Voter:
+		return n.State, n.lostVoterError(remote.Cluster)
 	case n.State == Refilling && other:
 		return n.State, fmt.Errorf("%s was given up for cluster %s, and its leader %s says that it is cluster %s: %w. %s",
-			n.Dir, own.Cluster, leader, said.Cluster, ErrForeignDir, HowToRejoin(said.Cluster))
-	case n.State == Refilling && said.Cluster != "": // else it does not know yet
-		if n.sameCluster == nil {
-			n.sameCluster = map[string]bool{}
+			n.Dir, own.Cluster, leader, remote.Cluster, ErrForeignDir, RejoinAdvice(remote.Cluster))
+	case n.State == Refilling && remote.Cluster != "": // an empty ID means that the leader does not know it yet
+		if n.verifiedLeaders == nil {
+			n.verifiedLeaders = map[string]bool{}
 		}
-		n.sameCluster[leader] = true
-	case n.Alone() && other && said.Asker != NoMember:
-		// This node has lost its directory, and has begun a cluster of its own with an empty one.
+		n.verifiedLeaders[leader] = true
+	case n.IsAlone() && other && remote.RequesterSuffrage != NoMember:
+		// This node lost its directory and bootstrapped a new cluster on the empty one.
 		return n.State, fmt.Errorf("%s is of cluster %s, which has no other member, and %s says that %q is a member of cluster %s: %w. %s",
-			n.Dir, own.Cluster, leader, n.Name, said.Cluster, ErrForeignDir, HowToRejoin(said.Cluster))
+			n.Dir, own.Cluster, leader, n.Name, remote.Cluster, ErrForeignDir, RejoinAdvice(remote.Cluster))
 	}
 	return n.State, nil
 }
 
-// unknownCluster: a node has not said yet of which cluster it is; one that has just started may not know. A directory that was given up for
-// a cluster takes nothing from such a node.
-func (n *Node) unknownCluster(name string) bool {
-	if other := n.Peers[name]; other != nil && other.Last.Cluster != "" {
+// isClusterUnknown reports whether the named node has yet to report its cluster ID, which a node that has
+// just started may not know. A rejoining node accepts nothing from such a node.
+func (n *Node) isClusterUnknown(name string) bool {
+	if other := n.Peers[name]; other != nil && other.LastStatus.Cluster != "" {
 		return false
 	}
-	return !n.sameCluster[name]
+	return !n.verifiedLeaders[name]
 }
 
-// Filled is how much a node has of what the leader has committed.
-type Filled struct {
-	For     time.Duration // since the leader first said what is committed; 0: it has not
-	Leader  Progress      // what the leader said last: its term, and the last committed entry
-	Applied uint64        // the last entry that the node has applied
-	Term    uint64        // of the node's own entry at Leader.Commit; 0: it has none
+// RefillProgress describes how much of the leader's committed log a node has.
+type RefillProgress struct {
+	Elapsed time.Duration // since the leader first sent its commit index; 0 if it has not
+	Leader  Progress      // the leader's latest term and commit index
+	Applied uint64        // index of the last entry that the node has applied
+	Term    uint64        // term of the node's own entry at Leader.Commit; 0 if it has none
 }
 
-// enough: the node has everything that the leader had committed, something of the leader's own term among it. Before that a new leader does
-// not know what is committed.
-func (f Filled) enough() bool {
-	return f.For >= refillAtLeast && f.Leader.Commit != 0 && f.Applied >= f.Leader.Commit && f.Term == f.Leader.Term
+// isComplete reports whether the node has everything that the leader had committed, including an entry from
+// the leader's own term. Until it commits such an entry, a new leader does not know the true commit index.
+func (f RefillProgress) isComplete() bool {
+	return f.Elapsed >= minRefillDuration && f.Leader.Commit != 0 && f.Applied >= f.Leader.Commit && f.Term == f.Leader.Term
 }
 
-// Next is the state that the node has from now on, if it is another one. An error: this node must stop.
-func (n *Node) Next(f Filled) (State, error) {
+// NextState returns the state that the node should move to, or its current state. An error means that it must
+// stop.
+func (n *Node) NextState(f RefillProgress) (State, error) {
 	switch n.State {
 	case Empty:
-		return n.nextOfEmpty()
+		return n.nextStateFromEmpty()
 	case Waiting:
 		for _, other := range n.Peers {
-			if other.Last.Asker == Voter {
-				return n.State, n.hadVote(other.Last.Cluster)
+			if other.LastStatus.RequesterSuffrage == Voter {
+				return n.State, n.lostVoterError(other.LastStatus.Cluster)
 			}
 		}
 	case Refilling, New:
-		if f.enough() {
+		if f.isComplete() {
 			return Member, nil
 		}
 	case Unconfirmed:
-		confirmed := n.Count(func(o *Peer) bool { return o.Confirmed })
-		if slices.Contains(n.Members, Seat{Name: n.Name, Voter: true}) {
-			confirmed++ // it remembers nothing newer than it has
+		confirmed := n.CountVoters(func(o *Peer) bool { return o.Confirmed })
+		if slices.Contains(n.Members, Server{Name: n.Name, Voter: true}) {
+			confirmed++ // a voter confirms itself
 		}
 		if confirmed >= n.Majority() {
 			return Member, nil
@@ -250,39 +261,41 @@ func (n *Node) Next(f Filled) (State, error) {
 	return n.State, nil
 }
 
-// nextOfEmpty: the node founds the cluster once it is certain that there is none, because all others are empty, too. Most of them would do
-// for that (four of five), but the one that comes a moment later would find a cluster that it has no memory of, as if it had lost its data.
-func (n *Node) nextOfEmpty() (State, error) {
-	need := len(n.Voters())
-	if n.Count(func(o *Peer) bool { return o.WasEmpty }) >= need {
+// nextStateFromEmpty lets the node bootstrap the cluster once all other nodes have reported empty
+// directories, which proves that no cluster exists. A large majority (four of five) would prove it too, but a
+// node starting a moment later would then find a running cluster and conclude that it had lost its data.
+func (n *Node) nextStateFromEmpty() (State, error) {
+	need := len(n.OtherVoters())
+	if n.CountVoters(func(o *Peer) bool { return o.WasEmpty }) >= need {
 		return Unconfirmed, nil
 	}
-	if n.Count(func(o *Peer) bool { return o.WasEmpty || !o.Answered || o.Last.State == Waiting.String() }) >= need {
+	if n.CountVoters(func(o *Peer) bool { return o.WasEmpty || !o.Responded || o.LastStatus.State == Waiting.String() }) >= need {
 		return Empty, nil
 	}
 	cluster, known := "", false
 	for _, other := range n.Peers {
-		if other.Last.Cluster != "" {
-			cluster = other.Last.Cluster
+		if other.LastStatus.Cluster != "" {
+			cluster = other.LastStatus.Cluster
 		}
-		known = known || other.Last.Asker != NoMember
+		known = known || other.LastStatus.RequesterSuffrage != NoMember
 	}
-	way := HowToRejoin(cluster)
+	advice := RejoinAdvice(cluster)
 	if !known {
-		way = howToJoin(n.Name)
+		advice = joinAdvice(n.Name)
 	}
-	return Empty, fmt.Errorf("%s is empty, and the other nodes are a cluster already: %w. %s", n.Dir, ErrLostLog, way)
+	return Empty, fmt.Errorf("%s is empty, and the other nodes are a cluster already: %w. %s", n.Dir, ErrLostLog, advice)
 }
 
-// hadVote is why a node that waits to be added must stop: its directory stands for a lost one, and what that had promised must not be
-// forgotten.
-func (n *Node) hadVote(cluster string) error {
+// lostVoterError is the error for a node that waits to be added although its name already has a vote. Its
+// empty directory replaces a lost one, and joining as a new node would forget that voter's promises.
+func (n *Node) lostVoterError(cluster string) error {
 	return fmt.Errorf("%s is empty, and %q has a vote in the cluster: it is no new node, it has lost its data: %w. %s",
-		n.Dir, n.Name, ErrLostLog, HowToRejoin(cluster))
+		n.Dir, n.Name, ErrLostLog, RejoinAdvice(cluster))
 }
 
-// HowToRejoin ends every refusal of a data directory. cluster is the installation id; empty: not known.
-func HowToRejoin(cluster string) string {
+// RejoinAdvice returns the instructions that end every error about a rejected data directory. cluster is the
+// installation ID, or empty if it is not known.
+func RejoinAdvice(cluster string) string {
 	if cluster == "" {
 		cluster = "<installation id, as GET /cluster shows it>"
 	}
@@ -290,48 +303,48 @@ func HowToRejoin(cluster string) string {
 		"` on it, or start it with an empty data directory and QUEUE_REJOIN set to that id (docs/operations.md)"
 }
 
-// howToJoin ends the refusal of a node that the cluster does not know.
-func howToJoin(name string) string {
+// joinAdvice returns the instructions for a node that the cluster does not know.
+func joinAdvice(name string) string {
 	return "The cluster has no member " + name + ": to add this node under a name that was never used, start it with QUEUE_JOIN=true " +
 		"and an empty data directory, and run `queue add` at a member (docs/operations.md)"
 }
 
-// Reasons for refusing a message.
+// Reasons for rejecting a Raft message.
 var (
 	ErrNoVote        = errors.New("this node has no vote yet")
-	ErrTakesNothing  = errors.New("this node's directory is empty and it takes nothing yet")
-	ErrSilent        = errors.New("a write of this node hangs, it is mute")
+	ErrNotAccepting  = errors.New("this node's directory is empty and it takes nothing yet")
+	ErrMuted         = errors.New("a write of this node hangs, it is mute")
 	ErrDiskFull      = errors.New("this node's disk is full")
 	ErrAlone         = errors.New("this node has a cluster of its own, and no other member")
 	ErrOtherCluster  = errors.New("the other node is of another cluster")
 	ErrUnknownLeader = errors.New("the other node has not said yet which cluster it is of")
 )
 
-// Message of another node to Raft.
+// Message is the type of an incoming Raft message.
 type Message uint8
 
 // Values of Message.
 const (
-	AskVote   Message = iota // vote for the sender, or say whether you would
-	Stand                    // for election, at once
-	Heartbeat                // also an empty message of entries
+	VoteRequest Message = iota // a vote or pre-vote request
+	TimeoutNow                 // an order to start an election immediately
+	Heartbeat                  // any AppendEntries request without entries
 	Entries
 	Snapshot
 )
 
-// Own trouble, for which a node refuses what it would take otherwise.
-type Own struct {
-	Silent   bool // a write hangs: the node behaves as if it were cut off
+// DiskHealth describes local disk problems that make a node reject messages it would otherwise accept.
+type DiskHealth struct {
+	Muted    bool // a write is stalled, so the node behaves as if it were partitioned
 	DiskFull bool
 }
 
-// Refuses says why a message must not reach Raft; nil: it may.
-func (n *Node) Refuses(m Message, from string, own Own) error {
-	if err := n.RefusesToSend(from, own); err != nil {
+// CheckIncoming returns an error if the message must not reach Raft.
+func (n *Node) CheckIncoming(m Message, from string, health DiskHealth) error {
+	if err := n.CheckOutgoing(from, health); err != nil {
 		return err
 	}
 	switch m {
-	case AskVote, Stand:
+	case VoteRequest, TimeoutNow:
 		if !n.State.MayVote() {
 			return ErrNoVote
 		}
@@ -339,24 +352,24 @@ func (n *Node) Refuses(m Message, from string, own Own) error {
 	case Heartbeat, Entries, Snapshot:
 	}
 	switch {
-	case n.State.takesNothing():
-		return ErrTakesNothing
-	case n.Alone():
+	case n.State.rejectsEntries():
+		return ErrNotAccepting
+	case n.IsAlone():
 		return ErrAlone
-	case n.State == Refilling && n.unknownCluster(from):
+	case n.State == Refilling && n.isClusterUnknown(from):
 		return ErrUnknownLeader
-	case m != Heartbeat && own.DiskFull:
+	case m != Heartbeat && health.DiskFull:
 		return ErrDiskFull
 	}
 	return nil
 }
 
-// RefusesToSend says why this node sends another one nothing; nil: it does.
-func (n *Node) RefusesToSend(to string, own Own) error {
+// CheckOutgoing returns an error if this node must not send Raft messages to the named node.
+func (n *Node) CheckOutgoing(to string, health DiskHealth) error {
 	other := n.Peers[to]
 	switch {
-	case own.Silent:
-		return ErrSilent
+	case health.Muted:
+		return ErrMuted
 	case other != nil && other.OtherCluster:
 		return ErrOtherCluster
 	}

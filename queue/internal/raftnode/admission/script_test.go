@@ -13,17 +13,18 @@ import (
 	"time"
 )
 
-var update = flag.Bool("update", false, "write what is decided into testdata/*.txt")
+var update = flag.Bool("update", false, "rewrite the expected output in testdata/*.txt")
 
-// A script is blocks of "input, ----, expected output", separated by empty lines. A line of input is a command and fields key=value:
+// TestScripts runs the scripts in testdata. A script consists of blocks separated by empty lines; each block has
+// input lines, "----", and the expected output. An input line is a command followed by key=value fields:
 //
-//	start …            the node begins on a directory: identity=, copy=epoch, log, rejoin, join, epoch=, refilled, new
-//	members a,b,c+     the newest membership; a + marks a member without a vote
-//	NAME says …        an answer to this node's status: standing= cluster= term= commit= known=term/commit asker= life=
-//	NAME leads …       what a leader says whose messages this node refuses
-//	filled …           seconds= leader=term/commit applied= term=
-//	next               the next state, as long as there is another one
-//	take NAME …        which messages of another node this one takes: silent, full
+//	start …         start the node on a directory: identity=, copy=epoch, log, rejoin, join, epoch=, refilled, new
+//	members a,b,c+  set the membership; + marks a non-voter
+//	NAME says …     deliver a status response: standing= cluster= at=term/commit known=term/commit asker= life=
+//	NAME leads …    deliver the status of a leader whose messages this node rejects
+//	filled …        set the refill progress: seconds= leader=term/commit applied= term=
+//	next            advance the state until it is stable
+//	take NAME …     print which messages from NAME are accepted, given the disk problems: silent, full
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*.txt")
@@ -37,7 +38,7 @@ func TestScripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := play(t, string(content))
+			got := runScript(t, string(content))
 			if *update {
 				if err := os.WriteFile(file, []byte(got), 0o600); err != nil {
 					t.Fatal(err)
@@ -51,9 +52,9 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-func play(t *testing.T, script string) string {
+func runScript(t *testing.T, script string) string {
 	t.Helper()
-	s := stage{t: t}
+	s := scriptRunner{t: t}
 	var blocks []string
 	for block := range strings.SplitSeq(strings.TrimRight(script, "\n"), "\n\n") {
 		input, _, _ := strings.Cut(block, "\n----")
@@ -63,7 +64,7 @@ func play(t *testing.T, script string) string {
 			out.WriteString("----\n")
 			for line := range strings.SplitSeq(input, "\n") {
 				if !strings.HasPrefix(line, "#") {
-					s.do(&out, line)
+					s.runLine(&out, line)
 				}
 			}
 		}
@@ -72,31 +73,32 @@ func play(t *testing.T, script string) string {
 	return strings.Join(blocks, "\n")
 }
 
-type stage struct {
+// scriptRunner holds the state of the node under test while a script runs.
+type scriptRunner struct {
 	t      *testing.T
 	node   Node
-	filled Filled
+	refill RefillProgress
 }
 
-func (s *stage) do(out *strings.Builder, line string) {
+func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 	words := strings.Fields(line)
-	f := fieldsOf(words)
+	f := parseFields(words)
 	switch {
 	case words[0] == "start":
-		s.start(out, f)
+		s.startNode(out, f)
 	case words[0] == "members":
-		var seats []Seat
+		var seats []Server
 		for name := range strings.SplitSeq(words[1], ",") {
-			seats = append(seats, Seat{Name: strings.TrimSuffix(name, "+"), Voter: !strings.HasSuffix(name, "+")})
+			seats = append(seats, Server{Name: strings.TrimSuffix(name, "+"), Voter: !strings.HasSuffix(name, "+")})
 		}
 		s.node.SetMembers(seats)
 	case words[0] == "filled":
-		s.filled = Filled{For: time.Duration(f.uint("seconds")) * time.Second, Leader: f.progress("leader"), Applied: f.uint("applied"), Term: f.uint("term")}
+		s.refill = RefillProgress{Elapsed: time.Duration(f.parseUint("seconds")) * time.Second, Leader: f.parseProgress("leader"), Applied: f.parseUint("applied"), Term: f.parseUint("term")}
 	case words[0] == "next":
 		for {
-			next, err := s.node.Next(s.filled)
+			next, err := s.node.NextState(s.refill)
 			if err != nil {
-				fmt.Fprintf(out, "stops: %s\n", reason(err))
+				fmt.Fprintf(out, "stops: %s\n", summarizeError(err))
 				return
 			}
 			if next == s.node.State {
@@ -104,41 +106,41 @@ func (s *stage) do(out *strings.Builder, line string) {
 				return
 			}
 			fmt.Fprintf(out, "%s → %s\n", s.node.State, next)
-			s.node.Become(next)
+			s.node.SetState(next)
 		}
 	case words[0] == "take":
-		own := Own{Silent: f["silent"] != "", DiskFull: f["full"] != ""}
+		own := DiskHealth{Muted: f["silent"] != "", DiskFull: f["full"] != ""}
 		for m, name := range []string{"a request for its vote", "the order to stand", "heartbeats", "entries", "a snapshot"} {
-			fmt.Fprintf(out, "%s: %s\n", name, cmp.Or(text(s.node.Refuses(Message(m), words[1], own)), "yes"))
+			fmt.Fprintf(out, "%s: %s\n", name, cmp.Or(errorText(s.node.CheckIncoming(Message(m), words[1], own)), "yes"))
 		}
 	case words[1] == "says":
-		foreign, err := s.node.Answered(words[0], s.own(), f.status())
+		foreign, err := s.node.HandleStatusResponse(words[0], s.ownStatus(), f.parseStatus())
 		if err != nil {
-			fmt.Fprintf(out, "stops: %s\n", reason(err))
+			fmt.Fprintf(out, "stops: %s\n", summarizeError(err))
 		} else if foreign {
 			fmt.Fprintf(out, "%s is of another cluster\n", words[0])
 		}
 	case words[1] == "leads":
-		if !s.node.MustAsk(words[0]) {
+		if !s.node.MustQueryLeader(words[0]) {
 			fmt.Fprintln(out, "need not be asked")
 			return
 		}
-		next, err := s.node.LeaderAnswered(words[0], s.own(), f.status())
+		next, err := s.node.HandleLeaderStatus(words[0], s.ownStatus(), f.parseStatus())
 		if err != nil {
-			fmt.Fprintf(out, "stops: %s\n", reason(err))
+			fmt.Fprintf(out, "stops: %s\n", summarizeError(err))
 		} else if next != s.node.State {
 			fmt.Fprintf(out, "%s → %s\n", s.node.State, next)
-			s.node.Become(next)
+			s.node.SetState(next)
 		}
 	default:
 		s.t.Fatalf("unknown input %q", line)
 	}
 }
 
-func (s *stage) start(out *strings.Builder, f fields) {
-	d := Directory{Path: "/data", Node: "a", HasLog: f["log"] != "", Rejoin: f["rejoin"] != "", Join: f["join"] != "", Others: int(f.uint("others"))}
+func (s *scriptRunner) startNode(out *strings.Builder, f fields) {
+	d := Directory{Path: "/data", Node: "a", HasLog: f["log"] != "", Rejoin: f["rejoin"] != "", Join: f["join"] != "", OtherMembers: int(f.parseUint("others"))}
 	if name, ok := f["identity"]; ok {
-		d.Identity = &Identity{Node: name, Directory: "d", Cluster: f["cluster"], Epoch: f.uint("epoch"), Refilled: f["refilled"] != "", New: f["new"] != ""}
+		d.Identity = &Identity{Node: name, Directory: "d", Cluster: f["cluster"], Epoch: f.parseUint("epoch"), Refilling: f["refilled"] != "", New: f["new"] != ""}
 	}
 	if epoch, ok := f["copy"]; ok {
 		directory, number, other := strings.Cut(epoch, "/")
@@ -146,23 +148,25 @@ func (s *stage) start(out *strings.Builder, f fields) {
 			directory, number = "d", epoch
 		}
 		n, _ := strconv.ParseUint(number, 10, 64)
-		d.Copy = &Copy{Directory: directory, Epoch: n}
+		d.IdentityCopy = &IdentityCopy{Directory: directory, Epoch: n}
 	}
-	state, err := d.State()
+	state, err := d.InitialState()
 	if err != nil {
-		fmt.Fprintf(out, "does not start: %s\n", reason(err))
+		fmt.Fprintf(out, "does not start: %s\n", summarizeError(err))
 		return
 	}
-	s.node = Node{Name: "a", Dir: "/data", Began: f.progress("at")}
-	s.node.Become(state)
+	s.node = Node{Name: "a", Dir: "/data", StartProgress: f.parseProgress("at")}
+	s.node.SetState(state)
 	fmt.Fprintf(out, "starts as %s\n", state)
 }
 
-// own status, as the node sends it.
-func (s *stage) own() Status { return Status{Cluster: "ours", State: s.node.State.String()} }
+// ownStatus returns the status that the node under test sends.
+func (s *scriptRunner) ownStatus() Status {
+	return Status{Cluster: "ours", State: s.node.State.String()}
+}
 
-// reason of an error without the advice behind it, and which of the three it is.
-func reason(err error) string {
+// summarizeError returns the error's category and its text without the advice for operators.
+func summarizeError(err error) string {
 	for name, sentinel := range map[string]error{"foreign": ErrForeignDir, "lost log": ErrLostLog, "older copy": ErrOlderCopy} {
 		if errors.Is(err, sentinel) {
 			before, _, _ := strings.Cut(err.Error(), ". ")
@@ -172,16 +176,17 @@ func reason(err error) string {
 	return err.Error()
 }
 
-func text(err error) string {
+func errorText(err error) string {
 	if err == nil {
 		return ""
 	}
 	return err.Error()
 }
 
+// fields are the key=value pairs of an input line. A bare key has the value "yes".
 type fields map[string]string
 
-func fieldsOf(words []string) fields {
+func parseFields(words []string) fields {
 	f := fields{}
 	for _, word := range words[1:] {
 		key, value, ok := strings.Cut(word, "=")
@@ -193,22 +198,22 @@ func fieldsOf(words []string) fields {
 	return f
 }
 
-func (f fields) uint(key string) uint64 {
+func (f fields) parseUint(key string) uint64 {
 	n, _ := strconv.ParseUint(f[key], 10, 64)
 	return n
 }
 
-// progress is written as term/commit.
-func (f fields) progress(key string) (p Progress) {
+// parseProgress parses a field of the form term/commit.
+func (f fields) parseProgress(key string) (p Progress) {
 	term, commit, _ := strings.Cut(f[key], "/")
 	p.Term, _ = strconv.ParseUint(term, 10, 64)
 	p.Commit, _ = strconv.ParseUint(commit, 10, 64)
 	return p
 }
 
-func (f fields) status() Status {
+func (f fields) parseStatus() Status {
 	return Status{
-		Cluster: f["cluster"], State: cmp.Or(f["standing"], "member"), Progress: f.progress("at"), Life: cmp.Or(f["life"], "1"),
-		Known: f.progress("known"), Asker: Suffrage(f["asker"]),
+		Cluster: f["cluster"], State: cmp.Or(f["standing"], "member"), Progress: f.parseProgress("at"), Incarnation: cmp.Or(f["life"], "1"),
+		RequesterProgress: f.parseProgress("known"), RequesterSuffrage: Suffrage(f["asker"]),
 	}
 }

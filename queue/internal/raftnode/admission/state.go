@@ -1,8 +1,13 @@
-// Package admission decides whether a node may take entries of the Raft log, whether it may vote, and whether it must stop. Pure.
+// Package admission decides whether a node may accept Raft log entries, whether it may vote, and whether it
+// must stop. It does no I/O and reads no clock.
 //
-// Raft counts on each voter to remember what it has promised. A voter whose data directory was lost, or was replaced by an older copy, does
-// not remember, and its vote can undo what was committed. The Raft library asks nobody before it lets a node vote, so this package decides
-// by what the directory says, what the other members say, and who is a member (ADR 15).
+// Raft relies on each voter to remember its promises. A voter whose data directory was lost or rolled back to
+// an older copy does not, and its vote can undo committed entries. The Raft library has no such check, so
+// this package decides from the directory's contents, the other members' reports, and the membership (ADR
+// 15).
+//
+// An incarnation is one run of a node's process. To refill a node is to replace its lost directory with data
+// from the leader.
 package admission
 
 import (
@@ -10,129 +15,137 @@ import (
 	"time"
 )
 
-// State of a node among the others: what it may do in Raft.
+// State is a node's admission state, which determines what it may do in Raft.
 type State uint8
 
-// States, in the order of a node's life.
+// The states, in the order in which a node passes through them.
 const (
-	// Empty: the data directory is empty. The node takes nothing and has no vote until all others have said that theirs are empty, too.
+	// Empty means that the data directory is empty. The node neither accepts entries nor votes until all
+	// other nodes have reported empty directories too.
 	Empty State = iota
-	// Waiting: the data directory is empty, and the node is to be added to a cluster. It takes nothing and has no vote until the leader
-	// has said that no node of its name has a vote.
+	// Waiting means that the data directory is empty and the node is to be added to a cluster. It neither
+	// accepts entries nor votes until the leader confirms that its name is not already a voter.
 	Waiting
-	// Refilling: the data directory was lost, and an operator has said so. The node takes what the leader sends, and has no vote before it
-	// has all of it.
+	// Refilling means that an operator has declared the data directory lost. The node accepts entries, but
+	// does not vote until it has caught up with the leader.
 	Refilling
-	// New: the node and its directory are new. The node takes what the leader sends, and votes as soon as Raft lets it: there was no life
-	// in which it could have promised anything.
+	// New means that both the node and its directory are new. The node accepts entries and votes as soon as
+	// Raft lets it, because it has no earlier promises to forget.
 	New
-	// Unconfirmed: the node has a log. It has no vote before a majority has said that it remembers nothing newer of the node.
+	// Unconfirmed means that the node has a log. It does not vote until a majority confirms that the log is
+	// no older than they remember.
 	Unconfirmed
-	// Member: the node votes if it is a voter.
+	// Member means that the node is fully admitted, and votes if it is a voter.
 	Member
 )
 
-// String is the word that nodes tell each other and operators read. It never changes.
+// String returns the name that nodes exchange and operators see. These names must not change.
 func (s State) String() string {
 	return [...]string{"blank", "newcomer", "joining", "added", "returning", "member"}[s]
 }
 
-// MayVote says whether the node's vote counts. Whether the node is a voter is Raft's to know.
+// MayVote reports whether a node in this state is allowed to vote. Whether it is a voter is up to Raft.
 func (s State) MayVote() bool { return s == New || s == Member }
 
-// takesNothing: the node has no entries and takes none.
-func (s State) takesNothing() bool { return s == Empty || s == Waiting }
+// rejectsEntries reports whether a node in this state has no entries and accepts none.
+func (s State) rejectsEntries() bool { return s == Empty || s == Waiting }
 
-// Why a node must stop. The errors around them say what to do.
+// Reasons why a node must stop. They are wrapped in errors that tell the operator what to do.
 var (
 	ErrForeignDir = errors.New("the data directory is another node's")
 	ErrLostLog    = errors.New("the data directory has lost its raft log")
 	ErrOlderCopy  = errors.New("the data directory is an older copy")
 )
 
-// Suffrage of a node in the membership.
+// Suffrage is a node's role in the membership.
 type Suffrage string
 
-// Values of Suffrage, as nodes tell each other.
+// Values of Suffrage. They are sent between nodes.
 const (
 	NoMember Suffrage = ""
 	NonVoter Suffrage = "non-voter"
 	Voter    Suffrage = "voter"
 )
 
-// Progress is how far a node has come. It never goes back on a directory that is what it was.
+// Progress is a node's position in the log. It never decreases unless the data directory is lost or rolled
+// back.
 type Progress struct {
 	Term   uint64 `json:"term"`
-	Commit uint64 `json:"commit"` // index of the last entry on its disk that is committed
+	Commit uint64 `json:"commit"` // index of the last committed entry on the node's disk
 }
 
 func (p Progress) max(other Progress) Progress {
 	return Progress{max(p.Term, other.Term), max(p.Commit, other.Commit)}
 }
 
-// Status is what nodes tell each other once a second, as question and as answer.
+// Status is the report that nodes exchange up to once a second, in both the request and the response.
 type Status struct {
-	Cluster string `json:"cluster,omitempty"` // installation id, as far as known
-	Address string `json:"address,omitempty"` // where Raft reaches the node
+	Cluster string `json:"cluster,omitempty"` // installation ID, if known
+	Address string `json:"address,omitempty"` // the node's Raft address
 	State   string `json:"standing"`
 	Progress
-	Life        string  `json:"life"` // of the process: each start has another
+	Incarnation string  `json:"life"` // random for each process start
 	DiskPercent float64 `json:"disk_percent"`
 	DiskLevel   uint8   `json:"disk_level"`
 	UnixMs      int64   `json:"unix_ms"`
-	// Encoding is the newest version of commands that the node reads. Absent: a release that reads 3.
+	// Encoding is the newest command encoding that the node can read. Releases that omit it read version 3.
 	Encoding byte `json:"encoding,omitempty"`
-	// Kinds that the node knows, by name, each with the newest version of its commands that the node reads.
+	// Kinds maps each kind that the node knows to the newest command version that it can read.
 	Kinds map[string]uint8 `json:"kinds,omitempty"`
-	// Known is what the answering node remembers of the asking one from its lives before. In answers.
-	Known Progress `json:"known"`
-	// Asker is what the asking node is in the newest membership that the answering one knows of. In answers.
-	Asker Suffrage `json:"asker,omitempty"`
+	// RequesterProgress is what the responder remembers of the requester's earlier incarnations. It is only
+	// set in responses.
+	RequesterProgress Progress `json:"known"`
+	// RequesterSuffrage is the requester's role in the responder's latest membership. It is only set in
+	// responses.
+	RequesterSuffrage Suffrage `json:"asker,omitempty"`
 }
 
-// neverCommitted: the node can never have taken part in a commit, because it was empty, or had just been told who the members are.
-func (s Status) neverCommitted() bool {
+// hasNeverCommitted reports whether the node cannot have taken part in a commit, because it is empty or has
+// only just bootstrapped.
+func (s Status) hasNeverCommitted() bool {
 	return s.State == Empty.String() || s.State == Unconfirmed.String() && s.Term <= 1 && s.Commit <= 1
 }
 
-// sentWhileEmpty: the sender had no data yet, so an answer to this message proves nothing about the data that the sender has now.
-func (s Status) sentWhileEmpty() bool {
+// wasSentWhileEmpty reports whether the sender had no data yet. The response to such a status proves nothing
+// about the data that the sender has now.
+func (s Status) wasSentWhileEmpty() bool {
 	return s.State == Empty.String() || s.State == Waiting.String()
 }
 
-// OtherCluster says whether two nodes are known to be of different clusters.
-func (s Status) OtherCluster(other Status) bool {
+// IsOtherCluster reports whether the two nodes are known to belong to different clusters.
+func (s Status) IsOtherCluster(other Status) bool {
 	return s.Cluster != "" && other.Cluster != "" && s.Cluster != other.Cluster
 }
 
-// Memory of another node, kept across restarts.
-type Memory struct {
-	Before Progress `json:"before"` // in lives before the last
-	Life   string   `json:"life"`   // the last one heard
-	Now    Progress `json:"now"`    // in it
-	// Encoding and Kinds that the node said it reads.
+// PeerRecord is what a node remembers about another node across restarts.
+type PeerRecord struct {
+	Earlier     Progress `json:"before"` // highest progress before Incarnation
+	Incarnation string   `json:"life"`   // the latest incarnation seen
+	Current     Progress `json:"now"`    // highest progress in Incarnation
+	// Encoding and Kinds are the versions that the node last reported it can read.
 	Encoding byte             `json:"encoding,omitempty"`
 	Kinds    map[string]uint8 `json:"kinds,omitempty"`
 }
 
-// expected is what the node should find on its disk at least when it is in this life.
-func (m Memory) expected(life string) Progress {
-	if life == m.Life {
-		return m.Before
+// expectedProgress returns the minimum progress that the given incarnation should have found on its disk at
+// startup.
+func (m PeerRecord) expectedProgress(incarnation string) Progress {
+	if incarnation == m.Incarnation {
+		return m.Earlier
 	}
-	return m.Before.max(m.Now)
+	return m.Earlier.max(m.Current)
 }
 
-// Peer is another member, as this node knows it.
+// Peer is this node's view of another member.
 type Peer struct {
-	Memory
-	Answered bool   // in this life of ours
-	Last     Status // its last answer
+	PeerRecord
+	Responded  bool   // the peer has responded since this node started
+	LastStatus Status // its latest response
 
-	WasEmpty     bool // it said so in this life of ours
-	Confirmed    bool // it remembers nothing newer of us than we have
-	OtherCluster bool // it says that it is of another cluster
+	WasEmpty     bool // it has reported an empty directory since this node started
+	Confirmed    bool // it remembers no more progress of this node than this node has
+	OtherCluster bool // it reports a different cluster ID
 
-	Skew   time.Duration // its wall clock against ours
-	Skewed bool          // by too much
+	Skew   time.Duration // how far its wall clock is ahead of this node's
+	Skewed bool          // Skew is large enough for a warning
 }
