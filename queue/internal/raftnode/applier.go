@@ -271,7 +271,7 @@ func (a *applier) Restore(r io.ReadCloser) error {
 	defer func() { _ = r.Close() }()
 	a.commitMu.Lock()
 	defer a.commitMu.Unlock()
-	if !a.store.Incoming() {
+	if !a.store.HasIncoming() {
 		return nil
 	}
 	if err := a.store.Adopt(); err != nil {

@@ -81,7 +81,7 @@ func (c *checksummedLog) writeWithBallast(slot int, f func() error) error {
 
 // checkWriteError stops the node if a write failed for any reason other than a full disk. It returns err.
 func (c *checksummedLog) checkWriteError(err error) error {
-	if err != nil && (!disk.Full(err) || errors.Is(err, wal.ErrFailed)) {
+	if err != nil && (!disk.IsFull(err) || errors.Is(err, wal.ErrFailed)) {
 		c.fail(fmt.Errorf("writing the raft log: %w", err))
 	}
 	return err

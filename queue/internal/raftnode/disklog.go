@@ -128,7 +128,7 @@ func migrateToSegments(from *raftboltdb.BoltStore, to segmentLog) error {
 	if err != nil {
 		return err
 	}
-	if err := to.log.CutFront(last); err != nil { // left by an interrupted migration
+	if err := to.log.TruncateFront(last); err != nil { // left by an interrupted migration
 		return err
 	}
 	for next := first; next <= last; {
@@ -247,9 +247,9 @@ func (s segmentLog) DeleteRange(first, last uint64) error {
 	case to == 0 || last < from || first > to:
 		return nil
 	case first <= from:
-		return s.log.CutFront(last)
+		return s.log.TruncateFront(last)
 	case last >= to:
-		return s.log.CutBack(first)
+		return s.log.TruncateBack(first)
 	default:
 		return fmt.Errorf("deleting entries %d to %d in the middle of %d to %d", first, last, from, to)
 	}

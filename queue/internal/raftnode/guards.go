@@ -23,7 +23,7 @@ const (
 func (n *Node) watchWrites() {
 	minMuteDuration := 2 * n.config.ElectionTimeout // long enough for the others to elect a leader, if they can
 	var stalledSince time.Time
-	n.writeWatch.Follow(n.lifetime, n.config.WriteTimeout, func(longest time.Duration) (alarmed bool) {
+	n.writeWatch.Monitor(n.lifetime, n.config.WriteTimeout, func(longest time.Duration) (alarmed bool) {
 		switch stalled := longest > n.config.WriteTimeout; {
 		case stalled && stalledSince.IsZero():
 			stalledSince = time.Now()

@@ -169,7 +169,7 @@ func Open(config Config) (_ *Node, err error) {
 	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the data directory: %w", err)
 	}
-	reread, err := disk.Reread(config.Dir)
+	reread, err := disk.DropCacheIfMarked(config.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -348,10 +348,10 @@ func (n *Node) Done() <-chan error { return n.done }
 
 // markDirIfDiskError makes the next start bypass the page cache if err is a disk failure.
 func (n *Node) markDirIfDiskError(err error) {
-	if !disk.Failed(err) {
+	if !disk.IsDiskError(err) {
 		return
 	}
-	if err := disk.Distrust(n.config.Dir); err != nil {
+	if err := disk.MarkWriteFailure(n.config.Dir); err != nil {
 		n.log.Error("failed to mark the data directory; the next start may read cached data that is not on disk", "err", err)
 	}
 }
@@ -383,7 +383,7 @@ func (n *Node) stop(ctx context.Context) error {
 	}
 	n.leadership.close()
 	n.cancelLifetime()
-	n.store.Hurry()
+	n.store.StopRetrying()
 	err := n.raft.Shutdown().Error()
 	n.batcher.abandonInFlight()
 	n.background.Wait()
@@ -405,7 +405,7 @@ func (n *Node) Payload(seq uint64) ([]byte, error) { return n.applier.readPayloa
 func (n *Node) StateSize() (file, free int64) { return n.applier.store.Space() }
 
 // PayloadsInLog returns the total size of the payloads that are stored only in the log.
-func (n *Node) PayloadsInLog() int64 { return n.applier.store.InLog() }
+func (n *Node) PayloadsInLog() int64 { return n.applier.store.ReferencedBytes() }
 
 // Part returns one part of the body with this sequence number, or statestore.ErrNotFound if it was deleted.
 func (n *Node) Part(seq uint64, number uint32) ([]byte, error) {

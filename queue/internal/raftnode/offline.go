@@ -366,7 +366,7 @@ func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 	if _, err := os.Stat(filepath.Join(dir, boltFile)); errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", dir, ErrNoState)
 	}
-	if _, err := disk.Reread(dir); err != nil {
+	if _, err := disk.DropCacheIfMarked(dir); err != nil {
 		return nil, err
 	}
 	d := &offlineDir{log: log}
@@ -397,7 +397,7 @@ func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 		return nil, errors.Join(fmt.Errorf("opening the store: %w", err), d.logs.Close())
 	}
 	d.snapshots.store = d.store
-	d.checksummed.beforeCompact = func(last uint64) (uint64, error) { return last, d.store.Forget(last) }
+	d.checksummed.beforeCompact = func(last uint64) (uint64, error) { return last, d.store.ReleaseLog(last) }
 	return d, nil
 }
 
@@ -417,7 +417,7 @@ func (d *offlineDir) close() error { return errors.Join(d.store.Close(), d.logs.
 
 // describeLog fills in the report's term, vote, log range, snapshots and membership.
 func (d *offlineDir) describeLog(r *Report) (err error) {
-	r.LogPayloadBytes = d.store.InLog()
+	r.LogPayloadBytes = d.store.ReferencedBytes()
 	if r.Term, err = zeroIfNotFound(d.checksummed.GetUint64(keyCurrentTerm)); err != nil {
 		return fmt.Errorf("reading the term: %w", err)
 	}

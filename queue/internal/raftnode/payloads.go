@@ -37,7 +37,7 @@ func (p payloadLog) ReadData(index uint64, offset uint32, part []byte) error {
 	err := p.segments.ReadPart(index, entryHeaderSize+checksumSize+int64(offset), part)
 	switch {
 	case errors.Is(err, wal.ErrNotFound):
-		return statestore.ErrCut
+		return statestore.ErrCompacted
 	case errors.Is(err, wal.ErrDamaged):
 		return errors.Join(statestore.ErrDamaged, err)
 	}
@@ -56,7 +56,7 @@ func (n *Node) prepareCompaction(last uint64) (uint64, error) {
 		keep := min(max(n.config.TrailingBytes, payloadLogFactor*size), n.config.PayloadLogBytes)
 		last = min(last, max(first, n.logStore.segments.Tail(keep))-1)
 	}
-	err = n.store.Forget(last)
+	err = n.store.ReleaseLog(last)
 	if errors.Is(err, statestore.ErrDamaged) {
 		n.fail(err) // stop now, even if the payload is never read
 	}

@@ -417,7 +417,7 @@ func (p *peers) save() {
 	}
 	raw, err := json.Marshal(records)
 	if err == nil {
-		err = disk.Replace(p.filePath(), raw)
+		err = disk.ReplaceFile(p.filePath(), raw)
 	}
 	if err != nil {
 		p.node.log.Warn("failed to save the peer records", "err", err)

@@ -109,7 +109,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	meta := *s.latest
 	s.mu.Unlock()
-	if s.store.Incoming() {
+	if s.store.HasIncoming() {
 		// Raft opens what it has just received. Restore then adopts it.
 		return &meta, io.NopCloser(emptyReader{}), nil
 	}
@@ -240,7 +240,7 @@ func (s *snapshotStore) saveRecord(meta *raft.SnapshotMeta) error {
 	if err := s.log.writeRecordChecksums(recordChecksums{Newest: checksumRecord(before), Next: checksumRecord(meta)}); err != nil {
 		return err
 	}
-	if err := disk.Replace(s.recordPath(), content); err != nil {
+	if err := disk.ReplaceFile(s.recordPath(), content); err != nil {
 		return fmt.Errorf("writing the snapshot's record: %w", err)
 	}
 	s.mu.Lock()

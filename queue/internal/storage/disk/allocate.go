@@ -2,8 +2,8 @@ package disk
 
 import "os"
 
-// fill a file with zeros, for file systems that cannot allocate.
-func fill(f *os.File, size int64) error {
+// writeZeros writes size zero bytes to f. It is the fallback for file systems without fallocate.
+func writeZeros(f *os.File, size int64) error {
 	zeros := make([]byte, 1<<20)
 	for left := size; left > 0; left -= int64(len(zeros)) {
 		if _, err := f.Write(zeros[:min(left, int64(len(zeros)))]); err != nil {

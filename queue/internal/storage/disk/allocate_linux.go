@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// allocate makes a file whose blocks are really there.
+// allocate creates a file of the given size that is not sparse.
 func allocate(path string, size int64) (err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -16,7 +16,7 @@ func allocate(path string, size int64) (err error) {
 	defer func() { err = errors.Join(err, f.Close()) }()
 	err = syscall.Fallocate(int(f.Fd()), 0, 0, size)
 	if errors.Is(err, syscall.EOPNOTSUPP) {
-		err = fill(f, size)
+		err = writeZeros(f, size)
 	}
 	if err != nil {
 		return fmt.Errorf("allocating: %w", err)
@@ -24,8 +24,8 @@ func allocate(path string, size int64) (err error) {
 	return nil
 }
 
-// blockSize is the unit in which a file system counts its blocks. Bsize is the best size for a read, and far larger on
-// file systems that come from another machine, as virtiofs does. Frsize is 0 where a file system does not say.
+// blockSize returns the unit of the block counts in s. That is Frsize, unless the file system leaves it 0.
+// Bsize is the preferred I/O size, which is much larger on shared file systems such as virtiofs.
 func blockSize(s *syscall.Statfs_t) int64 {
 	if s.Frsize > 0 {
 		return s.Frsize

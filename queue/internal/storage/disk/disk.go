@@ -11,27 +11,29 @@ import (
 )
 
 const (
-	// ballastFile lies in the data directory and is given back when the disk is nearly full, so that terms and votes, which a
-	// node must be able to save, still find room.
+	// ballastFile reserves space in the data directory. It is released when the disk is nearly full, so that
+	// the node can still save its term and vote.
 	ballastFile = "ballast"
-	// ballastShare of a small disk is the most the ballast takes.
-	ballastShare = 20
-	// slack a level falls only this far below its threshold, in percent: it must not flutter.
-	slack = 2
+	// The ballast takes at most the disk's size divided by ballastDiskDivisor.
+	ballastDiskDivisor = 20
+	// hysteresisPercent is how far usage must fall below a threshold before the level drops. It prevents
+	// flapping.
+	hysteresisPercent = 2
 )
 
-// Level of a disk. Each includes what those below it refuse.
+// Level classifies disk usage. Each level includes the restrictions of the levels below it.
 type Level uint8
 
 // The levels, in the order they are reached.
 const (
-	// Roomy: everything goes.
-	Roomy Level = iota
-	// Refusing: no new calls are accepted.
+	// Normal means that there are no restrictions.
+	Normal Level = iota
+	// Refusing means that new calls are rejected.
 	Refusing
-	// HandOver: another node should lead; half of the ballast is given back.
+	// HandOver means that another node should lead. Half of the ballast is released.
 	HandOver
-	// Halted: the log does not grow any more, half-way between the hand-over and a full disk.
+	// Halted means that the log stops growing. It begins halfway between the HandOver threshold and a full
+	// disk.
 	Halted
 )
 
@@ -39,14 +41,14 @@ func (l Level) String() string {
 	return [...]string{"roomy", "refusing", "hand-over", "halted"}[l]
 }
 
-// Limits of a disk.
+// Limits configures the usage thresholds and the ballast.
 type Limits struct {
-	Refuse   float64 // percent in use from which no calls are accepted
-	HandOver float64 // percent in use from which another node leads
-	Ballast  int64   // bytes set aside, at most a twentieth of the disk; 0: none
+	Refuse   float64 // usage in percent at which calls are rejected
+	HandOver float64 // usage in percent at which leadership is transferred
+	Ballast  int64   // bytes to reserve, at most a twentieth of the disk; 0 for none
 }
 
-// Validate says what is wrong with them.
+// Validate returns an error if the limits are out of range or inconsistent.
 func (l Limits) Validate() error {
 	if l.Refuse > 0 && l.Refuse < 1 || l.HandOver > 0 && l.HandOver < 1 {
 		return fmt.Errorf("disk limits: refuse at %g %%, hand over at %g %%: expected percent, 85 and not 0.85", l.Refuse, l.HandOver)
@@ -58,23 +60,23 @@ func (l Limits) Validate() error {
 	return nil
 }
 
-// Space of a file system.
+// Space is the usage of a file system.
 type Space struct {
-	Used  float64 // percent, of what a process without privileges can use
+	Used  float64 // percent of the space available to unprivileged processes
 	Free  int64   // bytes
 	Total int64   // bytes
 }
 
-// Stat asks the file system of a directory.
+// Stat returns the usage of the file system that contains dir.
 func Stat(dir string) (Space, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
-		return Space{}, fmt.Errorf("asking for the space of %s: %w", dir, err)
+		return Space{}, fmt.Errorf("checking the free space of %s: %w", dir, err)
 	}
-	return spaceOf(&s), nil
+	return spaceFromStatfs(&s), nil
 }
 
-func spaceOf(s *syscall.Statfs_t) Space {
+func spaceFromStatfs(s *syscall.Statfs_t) Space {
 	used := s.Blocks - s.Bfree
 	size := blockSize(s)
 	space := Space{Free: int64(s.Bavail) * size, Total: int64(s.Blocks) * size}
@@ -84,56 +86,58 @@ func spaceOf(s *syscall.Statfs_t) Space {
 	return space
 }
 
-// Full says whether an error means that there was no room. Any other error of a write means that nobody knows what the
-// disk has.
-func Full(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+// IsFull reports whether err means that the disk or quota is full. After any other write error, the disk's
+// contents are unknown.
+func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// Disk watches the space under a data directory. Safe for any goroutine.
+// Disk tracks the usage of a data directory's file system and manages its ballast. It is safe for concurrent
+// use.
 type Disk struct {
 	dir    string
 	limits Limits
 	log    *slog.Logger
 	stat   func(dir string) (Space, error)
 
-	mu      sync.Mutex // guards all below, and the ballast's file
+	mu      sync.Mutex // guards the fields below and the ballast file
 	space   Space
 	level   Level
-	ballast int64 // bytes set aside now
+	ballast int64 // current size in bytes
 }
 
-// NewDisk looks once, with stat (Stat, but in tests), and sets the ballast aside where there is room.
+// NewDisk checks the usage once and reserves the ballast if there is enough space. stat is Stat, except in
+// tests.
 func NewDisk(dir string, limits Limits, stat func(dir string) (Space, error), log *slog.Logger) (*Disk, error) {
 	d := &Disk{dir: dir, limits: limits, log: log, stat: stat}
-	if info, err := os.Stat(d.path()); err == nil {
+	if info, err := os.Stat(d.ballastPath()); err == nil {
 		d.ballast = info.Size()
 	}
 	return d, d.Check()
 }
 
-func (d *Disk) path() string { return filepath.Join(d.dir, ballastFile) }
+func (d *Disk) ballastPath() string { return filepath.Join(d.dir, ballastFile) }
 
-// Level of the last look.
+// Level returns the level as of the last Check.
 func (d *Disk) Level() Level {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.level
 }
 
-// Space of the last look.
+// Space returns the usage as of the last Check.
 func (d *Disk) Space() Space {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.space
 }
 
-// Ballast set aside now, in bytes.
+// Ballast returns the current size of the ballast in bytes.
 func (d *Disk) Ballast() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.ballast
 }
 
-// Check looks again.
+// Check measures the usage, updates the level, and shrinks or restores the ballast accordingly.
 func (d *Disk) Check() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -142,82 +146,83 @@ func (d *Disk) Check() error {
 		return err
 	}
 	before := d.level
-	d.space, d.level = space, d.limits.level(space.Used, d.level)
+	d.space, d.level = space, d.limits.levelFor(space.Used, d.level)
 	if d.level >= HandOver && before < HandOver {
-		d.release(d.ballast / 2)
-	} else if d.level == Roomy {
-		d.setAside()
+		d.shrinkBallast(d.ballast / 2)
+	} else if d.level == Normal {
+		d.reserveBallast()
 	}
 	if d.level != before {
-		d.log.Warn("disk changed its level", "level", d.level.String(), "was", before.String(), "used_percent", int(space.Used), "free_bytes", space.Free)
+		d.log.Warn("disk usage level changed", "level", d.level.String(), "was", before.String(), "used_percent", int(space.Used), "free_bytes", space.Free)
 	}
 	return nil
 }
 
-// level for so many percent, coming from another.
-func (l Limits) level(used float64, from Level) Level {
+// levelFor returns the level for a usage in percent, given the previous level.
+func (l Limits) levelFor(used float64, from Level) Level {
 	thresholds := [...]float64{Refusing: l.Refuse, HandOver: l.HandOver, Halted: (l.HandOver + 100) / 2}
-	for level := Halted; level > Roomy; level-- {
-		at := thresholds[level]
+	for level := Halted; level > Normal; level-- {
+		threshold := thresholds[level]
 		if level <= from {
-			at -= slack
+			threshold -= hysteresisPercent
 		}
-		if used >= at {
+		if used >= threshold {
 			return level
 		}
 	}
-	return Roomy
+	return Normal
 }
 
-// Write runs a write without which the node cannot go on; one that finds the disk full is tried once more with all of the
-// ballast given back.
+// Write runs a write that the node depends on. If the disk is full, it releases all ballast and retries once.
 func (d *Disk) Write(write func() error) error {
 	err := write()
-	if !Full(err) || !d.giveBack() {
+	if !IsFull(err) || !d.releaseAllBallast() {
 		return err
 	}
-	if again := write(); again != nil {
-		return fmt.Errorf("%w (the ballast was given back and did not suffice)", again)
+	if retryErr := write(); retryErr != nil {
+		return fmt.Errorf("%w (even after releasing the ballast)", retryErr)
 	}
 	return nil
 }
 
-func (d *Disk) giveBack() bool {
+func (d *Disk) releaseAllBallast() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.release(0)
+	return d.shrinkBallast(0)
 }
 
-// release the ballast but for so many bytes. Called with mu held.
-func (d *Disk) release(keep int64) (released bool) {
+// shrinkBallast shrinks the ballast to keep bytes, and reports whether that freed any space. The caller holds
+// mu.
+func (d *Disk) shrinkBallast(keep int64) (released bool) {
 	if d.ballast <= keep {
 		return false
 	}
-	err := os.Truncate(d.path(), keep)
+	err := os.Truncate(d.ballastPath(), keep)
 	if keep == 0 {
-		err = os.Remove(d.path())
+		err = os.Remove(d.ballastPath())
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		d.log.Error("the ballast cannot be given back", "err", err)
+		d.log.Error("failed to release the ballast", "err", err)
 		return false
 	}
-	d.log.Warn("disk nearly full: ballast given back", "bytes", d.ballast-keep, "left_bytes", keep)
+	d.log.Warn("disk nearly full; ballast released", "bytes", d.ballast-keep, "left_bytes", keep)
 	d.ballast = keep
 	return true
 }
 
-// setAside the ballast where it leaves enough room. Called with mu held. Without it the node works as well, until it is needed.
-func (d *Disk) setAside() {
-	size := min(d.limits.Ballast, d.space.Total/ballastShare)
+// reserveBallast creates the ballast, unless that would bring usage close to the Refuse threshold. A failure
+// is only logged, because the node does not need the ballast until the disk fills. The caller holds mu.
+func (d *Disk) reserveBallast() {
+	size := min(d.limits.Ballast, d.space.Total/ballastDiskDivisor)
 	if d.ballast >= size || size <= 0 {
 		return
 	}
-	if after := d.space.Used + 100*float64(size)/float64(d.space.Total); after >= d.limits.Refuse-slack {
+	if after := d.space.Used + 100*float64(size)/float64(d.space.Total); after >= d.limits.Refuse-hysteresisPercent {
 		return
 	}
-	if err := allocate(d.path(), size); err != nil {
-		_ = os.Remove(d.path())
-		d.log.Warn("no ballast could be set aside", "bytes", size, "err", err)
+	if err := allocate(d.ballastPath(), size); err != nil {
+		_ = os.Remove(d.ballastPath())
+		d.log.Warn("failed to reserve the ballast", "bytes", size, "err", err)
 		return
 	}
 	d.ballast = size

@@ -13,26 +13,26 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-func TestSpaceIsCountedInTheFileSystemsOwnBlocks(t *testing.T) {
+func TestSpaceUsesFragmentSize(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		frsize, bsize int64
 		total, free   int64
 	}{
-		"folder of the host on virtiofs": {4 << 10, 1 << 20, 4_096_000, 1_638_400},
-		"ext4":                           {4 << 10, 4 << 10, 4_096_000, 1_638_400},
-		"one that names no such size":    {0, 512, 512_000, 204_800},
+		"host directory on virtiofs": {4 << 10, 1 << 20, 4_096_000, 1_638_400},
+		"ext4":                       {4 << 10, 4 << 10, 4_096_000, 1_638_400},
+		"no fragment size":           {0, 512, 512_000, 204_800},
 	} {
 		s := &syscall.Statfs_t{Frsize: c.frsize, Bsize: c.bsize, Blocks: 1000, Bfree: 400, Bavail: 400}
 		want := Space{Used: 60, Free: c.free, Total: c.total}
-		if got := spaceOf(s); got != want {
+		if got := spaceFromStatfs(s); got != want {
 			t.Errorf("%s: %+v, want %+v", name, got, want)
 		}
 	}
 }
 
-// The test is not parallel, for it counts what the whole process reads from disks.
-func TestADistrustedFileComesFromTheDisk(t *testing.T) {
+// This test is not parallel, because it counts the disk reads of the whole process.
+func TestMarkedDirectoryIsReadFromDisk(t *testing.T) {
 	dir := t.TempDir()
 	f, err := os.Create(filepath.Join(dir, "entries"))
 	if err != nil {
@@ -40,11 +40,11 @@ func TestADistrustedFileComesFromTheDisk(t *testing.T) {
 	}
 	defer f.Close()
 	content := make([]byte, 1<<20)
-	fromDisk := func() bool {
+	readHitsDisk := func() bool {
 		var before, after unix.Rusage
-		began := unix.Getrusage(unix.RUSAGE_SELF, &before)
+		usageErr := unix.Getrusage(unix.RUSAGE_SELF, &before)
 		_, err := f.ReadAt(content, 0)
-		if err := errors.Join(began, err, unix.Getrusage(unix.RUSAGE_SELF, &after)); err != nil {
+		if err := errors.Join(usageErr, err, unix.Getrusage(unix.RUSAGE_SELF, &after)); err != nil {
 			t.Fatal(err)
 		}
 		return after.Inblock > before.Inblock
@@ -53,25 +53,25 @@ func TestADistrustedFileComesFromTheDisk(t *testing.T) {
 	if err := errors.Join(err, f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)); err != nil {
 		t.Fatal(err)
 	}
-	if !fromDisk() {
+	if !readHitsDisk() {
 		t.Skip("the kernel counts no reads from a disk in TMPDIR")
 	}
-	if err := Distrust(dir); err != nil {
+	if err := MarkWriteFailure(dir); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Reread(dir); err != nil {
+	if _, err := DropCacheIfMarked(dir); err != nil {
 		t.Fatal(err)
 	}
-	if !fromDisk() {
+	if !readHitsDisk() {
 		t.Error("the file comes from the kernel's cache")
 	}
 }
 
-// A write fails in a block which was reserved, or behind the file's end. The file can be read afterwards, and the next
-// write to the same place reaches the disk.
-func TestABlockWhoseFirstWriteFailedCanBeUsedAgain(t *testing.T) {
+// A write fails in a preallocated block, or past the end of the file. Afterwards the file must be readable,
+// and the next write to the same offset must reach the disk.
+func TestBlockIsUsableAfterFailedFirstWrite(t *testing.T) {
 	t.Parallel()
-	for name, reserved := range map[string]int64{"reserved": 1 << 20, "behind the end": 1} {
+	for name, reserved := range map[string]int64{"reserved": 1 << 20, "past the end": 1} {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "mount")
 			fragile := testkit.NewFragileDisk(t, dir)
@@ -99,14 +99,14 @@ func TestABlockWhoseFirstWriteFailedCanBeUsedAgain(t *testing.T) {
 			}
 
 			fragile.Fail()
-			if err := write(lost, len(kept)); !Failed(err) {
+			if err := write(lost, len(kept)); !IsDiskError(err) {
 				t.Fatalf("a write to the failing disk returned %v", err)
 			}
 			fragile.Work()
-			if err := Distrust(dir); err != nil {
+			if err := MarkWriteFailure(dir); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := Reread(dir); err != nil {
+			if _, err := DropCacheIfMarked(dir); err != nil {
 				t.Fatal(err)
 			}
 			check("after the failure", kept)

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-func TestLevelsRiseAtTheirThresholdsAndFallBelowThem(t *testing.T) {
+func TestLevelThresholdsAndHysteresis(t *testing.T) {
 	t.Parallel()
 	limits := Limits{Refuse: 85, HandOver: 90}
 	for _, c := range []struct {
@@ -20,17 +20,17 @@ func TestLevelsRiseAtTheirThresholdsAndFallBelowThem(t *testing.T) {
 		from Level
 		want Level
 	}{
-		{84.9, Roomy, Roomy}, {85, Roomy, Refusing}, {83.1, Refusing, Refusing}, {82.9, Refusing, Roomy},
-		{90, Roomy, HandOver}, {88.5, HandOver, HandOver}, {87.5, HandOver, Refusing}, {95, Refusing, Halted}, {93.5, Halted, Halted},
-		{92, Halted, HandOver}, {20, Halted, Roomy}, {100, Roomy, Halted},
+		{84.9, Normal, Normal}, {85, Normal, Refusing}, {83.1, Refusing, Refusing}, {82.9, Refusing, Normal},
+		{90, Normal, HandOver}, {88.5, HandOver, HandOver}, {87.5, HandOver, Refusing}, {95, Refusing, Halted}, {93.5, Halted, Halted},
+		{92, Halted, HandOver}, {20, Halted, Normal}, {100, Normal, Halted},
 	} {
-		if got := limits.level(c.used, c.from); got != c.want {
+		if got := limits.levelFor(c.used, c.from); got != c.want {
 			t.Errorf("%g %% from %v: %v, want %v", c.used, c.from, got, c.want)
 		}
 	}
 }
 
-func TestBallastIsGivenBackWhenTheDiskFillsAndSetAsideAgain(t *testing.T) {
+func TestBallastShrinksWhenDiskFillsAndIsRestored(t *testing.T) {
 	t.Parallel()
 	space := Space{Used: 20, Total: 100 << 20}
 	d := &Disk{dir: t.TempDir(), limits: Limits{Refuse: 85, HandOver: 90, Ballast: 1 << 20}, log: slog.New(slog.DiscardHandler),
@@ -56,7 +56,7 @@ func TestBallastIsGivenBackWhenTheDiskFillsAndSetAsideAgain(t *testing.T) {
 	}
 }
 
-func TestAWriteOnAFullDiskIsTriedAgainOnceTheBallastIsGone(t *testing.T) {
+func TestWriteRetriesAfterReleasingBallast(t *testing.T) {
 	t.Parallel()
 	d, err := NewDisk(t.TempDir(), Limits{Refuse: 98, HandOver: 99, Ballast: 4096}, Stat, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -65,30 +65,30 @@ func TestAWriteOnAFullDiskIsTriedAgainOnceTheBallastIsGone(t *testing.T) {
 	if d.Ballast() == 0 {
 		t.Skip("this machine's disk is too full for a ballast")
 	}
-	tries := 0
+	attempts := 0
 	full := fmt.Errorf("writing: %w", syscall.ENOSPC)
 	write := func() error {
-		tries++
+		attempts++
 		if d.Ballast() > 0 {
 			return full
 		}
 		return nil
 	}
-	if err := d.Write(write); err != nil || tries != 2 {
-		t.Fatalf("%d tries, %v", tries, err)
+	if err := d.Write(write); err != nil || attempts != 2 {
+		t.Fatalf("%d attempts, %v", attempts, err)
 	}
 	if err := d.Write(func() error { return full }); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("without a ballast: %v", err)
 	}
 }
 
-func TestWatchTellsOfTheLongestWriteUnderWay(t *testing.T) {
+func TestWatchReportsLongestWrite(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := NewWatch(2)
 		release := make(chan struct{})
 		go func() { _ = w.Slot(0).Write(func() error { <-release; return nil }) }()
-		time.Sleep(2 * time.Second) // of the bubble
+		time.Sleep(2 * time.Second) // fake time
 		go func() { _ = w.Slot(1).Write(func() error { <-release; return nil }) }()
 		time.Sleep(time.Second)
 		if got := w.Longest(); got != 3*time.Second {
@@ -102,7 +102,7 @@ func TestWatchTellsOfTheLongestWriteUnderWay(t *testing.T) {
 	})
 }
 
-func TestAnIdentityComesBackAndADamagedOneIsRefused(t *testing.T) {
+func TestIdentityRoundTripAndCorruption(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if _, found, err := ReadIdentity(dir); found || err != nil {
@@ -120,7 +120,7 @@ func TestAnIdentityComesBackAndADamagedOneIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for at := range len(good) - 1 { // the last byte is a line's end
+	for at := range len(good) - 1 { // skip the final newline
 		bad := append([]byte{}, good...)
 		bad[at] ^= 4
 		if err := os.WriteFile(path, bad, 0o600); err != nil {
@@ -132,13 +132,13 @@ func TestAnIdentityComesBackAndADamagedOneIsRefused(t *testing.T) {
 	}
 }
 
-func TestADistrustedDirectoryIsReadAnewOnce(t *testing.T) {
+func TestCacheIsDroppedOncePerMarker(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	if err := os.Mkdir(filepath.Join(dir, "lost+found"), 0); err != nil { // of the file system, which only root reads
+	if err := os.Mkdir(filepath.Join(dir, "lost+found"), 0); err != nil { // unreadable, like the real one
 		t.Fatal(err)
 	}
-	for _, step := range []struct{ distrust, want bool }{{false, false}, {true, true}, {false, false}} {
+	for _, step := range []struct{ mark, want bool }{{false, false}, {true, true}, {false, false}} {
 		if err := os.MkdirAll(filepath.Join(dir, "log"), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -146,13 +146,13 @@ func TestADistrustedDirectoryIsReadAnewOnce(t *testing.T) {
 		if err := os.WriteFile(path, []byte("written"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if step.distrust {
-			if err := errors.Join(Distrust(dir), Distrust(dir)); err != nil {
+		if step.mark {
+			if err := errors.Join(MarkWriteFailure(dir), MarkWriteFailure(dir)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if reread, err := Reread(dir); reread != step.want || err != nil {
-			t.Errorf("distrusted %t: read anew %t, %v", step.distrust, reread, err)
+		if dropped, err := DropCacheIfMarked(dir); dropped != step.want || err != nil {
+			t.Errorf("marked %t: dropped %t, %v", step.mark, dropped, err)
 		}
 		if content, err := os.ReadFile(path); string(content) != "written" {
 			t.Errorf("a file has %q now, %v", content, err)

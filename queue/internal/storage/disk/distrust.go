@@ -9,34 +9,36 @@ import (
 	"syscall"
 )
 
-// distrustFile lies in a data directory whose files the kernel may have in another form than the disk.
-const distrustFile = "distrusted"
+// writeFailureMarker is a file whose presence means that the directory's cached pages may differ from the
+// disk.
+const writeFailureMarker = "distrusted"
 
-// Failed says whether an error is one of the disk.
-func Failed(err error) bool { return errors.Is(err, syscall.EIO) || Full(err) }
+// IsDiskError reports whether err is an I/O error or a full disk.
+func IsDiskError(err error) bool { return errors.Is(err, syscall.EIO) || IsFull(err) }
 
-// Distrust notes that a write to a data directory has failed. The kernel keeps such data, takes it for written, and
-// gives it to whoever reads the file, until the power goes. On ext4 it may be lost even if the same bytes are written
-// once more, and synced.
+// MarkWriteFailure records that a write to a data directory has failed. The kernel marks the affected pages
+// clean and keeps serving them to readers, although they are not on disk. On ext4, the data may be lost even
+// if the same bytes are written and synced again.
 //
-// The note itself is not synced: when the power goes, what it warns of goes, too.
-func Distrust(dir string) error {
-	f, err := os.OpenFile(filepath.Join(dir, distrustFile), os.O_CREATE|os.O_WRONLY, 0o600)
+// The marker is not synced, because a power failure also clears the page cache.
+func MarkWriteFailure(dir string) error {
+	f, err := os.OpenFile(filepath.Join(dir, writeFailureMarker), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
-		return fmt.Errorf("noting that a write has failed: %w", err)
+		return fmt.Errorf("creating the write failure marker: %w", err)
 	}
 	return f.Close()
 }
 
-// Reread lets the kernel forget the files of a distrusted data directory, so that whoever opens them next reads what
-// the disk has. No process may use them. reread says whether that was necessary.
-func Reread(dir string) (reread bool, err error) {
+// DropCacheIfMarked evicts the directory's files from the page cache if MarkWriteFailure was called on it, so
+// that later reads see what is on disk. It then removes the marker. No process may have the files in use.
+// dropped reports whether the marker was present.
+func DropCacheIfMarked(dir string) (dropped bool, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return false, fmt.Errorf("opening the data directory: %w", err)
 	}
 	defer func() { _ = root.Close() }() // nothing was written through it
-	if _, err := root.Stat(distrustFile); errors.Is(err, fs.ErrNotExist) {
+	if _, err := root.Stat(writeFailureMarker); errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	err = fs.WalkDir(root.FS(), ".", func(path string, entry fs.DirEntry, err error) error {
@@ -46,13 +48,13 @@ func Reread(dir string) (reread bool, err error) {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
-		return forget(root, path)
+		return dropPageCache(root, path)
 	})
 	if err == nil {
-		err = root.Remove(distrustFile)
+		err = root.Remove(writeFailureMarker)
 	}
 	if err != nil {
-		return true, fmt.Errorf("reading the data directory anew after a failed write: %w", err)
+		return true, fmt.Errorf("dropping the data directory's cached pages after a failed write: %w", err)
 	}
 	return true, nil
 }

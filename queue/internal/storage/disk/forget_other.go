@@ -4,5 +4,5 @@ package disk
 
 import "os"
 
-// forget would remove a file from the system's cache, where there is a way to.
-func forget(*os.Root, string) error { return nil }
+// dropPageCache does nothing on systems other than Linux.
+func dropPageCache(*os.Root, string) error { return nil }

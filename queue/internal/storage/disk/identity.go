@@ -10,35 +10,39 @@ import (
 	"strings"
 )
 
-// IdentityFile in a data directory says whose directory this is, and which log belongs to it. A log store opens a missing or emptied file as
-// an empty log, without an error. The node would then vote as if it had never promised anything (ADR 15).
+// IdentityFile is the file that records which node and which log a data directory belongs to. It is needed
+// because a log store opens a missing or truncated file as an empty log, and the node would then vote as if
+// it had never promised anything (ADR 15).
 const IdentityFile = "member"
 
 const identityVersion = 1
 
-// ErrIdentity is an identity file that cannot be read.
+// ErrIdentity means that the identity file is corrupt or has an unknown version.
 var ErrIdentity = errors.New("the identity file is damaged")
 
-// Identity of a data directory, kept beside the log. The log's own file carries Directory and Epoch as well: what does not agree
-// is not of one directory, or not of one time.
+// Identity is the content of IdentityFile. The log stores a copy of Directory and Epoch; a mismatch means
+// that the two come from different directories or different starts.
 type Identity struct {
 	Version   int    `json:"version"`
 	Node      string `json:"node"`
-	Directory string `json:"directory"` // random, made with the directory
-	// Cluster is the installation id; empty until the node has learnt it.
+	Directory string `json:"directory"` // random ID, chosen at creation
+	// Cluster is the installation ID. It is empty until the node has learned it.
 	Cluster string `json:"cluster,omitempty"`
-	// Epoch counts the starts on this directory. The log's file is written first: it may be one ahead, never behind.
+	// Epoch counts the starts on this directory. The log's copy is written first, so it may be one ahead but
+	// never behind.
 	Epoch uint64 `json:"epoch"`
-	// Joining: the directory is being filled by the leader, and what the others remember of its node is no reproach to it.
+	// Joining is set while the leader fills the directory. Meanwhile the node may have less than its peers
+	// remember.
 	Joining bool `json:"joining,omitempty"`
-	// Added, with Joining: no node of this name had a vote when the directory was made, so this one has the vote Raft gives it.
-	// Without it the directory stands for a lost one, and its node has no vote before it is filled.
+	// Added is set with Joining if no node of this name was a voter when the directory was created, so the
+	// node may vote at once. Otherwise the directory replaces a lost one, and the node must catch up before
+	// it votes.
 	Added bool `json:"added,omitempty"`
 	// SequenceFloor is set by a restore or a recovery: new ETags must be higher, because lower ones may have been lost.
 	SequenceFloor uint64 `json:"sequenceFloor,omitempty"`
 }
 
-// ReadIdentity gives the identity of a directory, and whether there is one.
+// ReadIdentity returns the identity of a directory, and whether it has one.
 func ReadIdentity(dir string) (Identity, bool, error) {
 	raw, err := os.ReadFile(filepath.Join(dir, IdentityFile))
 	if errors.Is(err, os.ErrNotExist) {
@@ -51,24 +55,24 @@ func ReadIdentity(dir string) (Identity, bool, error) {
 	if !ok || strings.TrimSpace(sum) != checksum(body) {
 		return Identity{}, false, fmt.Errorf("reading the identity file %s: %w", filepath.Join(dir, IdentityFile), ErrIdentity)
 	}
-	var m Identity
-	if err := json.Unmarshal([]byte(body), &m); err != nil {
+	var identity Identity
+	if err := json.Unmarshal([]byte(body), &identity); err != nil {
 		return Identity{}, false, fmt.Errorf("decoding the identity file: %w", errors.Join(ErrIdentity, err))
 	}
-	if m.Version != identityVersion {
-		return Identity{}, false, fmt.Errorf("identity file has version %d, this program knows %d: %w", m.Version, identityVersion, ErrIdentity)
+	if identity.Version != identityVersion {
+		return Identity{}, false, fmt.Errorf("identity file has version %d, this program knows %d: %w", identity.Version, identityVersion, ErrIdentity)
 	}
-	return m, true, nil
+	return identity, true, nil
 }
 
-// WriteIdentity replaces the identity file of a directory; it is on disk when this returns.
-func WriteIdentity(dir string, m Identity) error {
-	m.Version = identityVersion
-	body, err := json.Marshal(m)
+// WriteIdentity atomically and durably replaces the identity file of a directory.
+func WriteIdentity(dir string, identity Identity) error {
+	identity.Version = identityVersion
+	body, err := json.Marshal(identity)
 	if err != nil {
 		return fmt.Errorf("encoding the identity file: %w", err)
 	}
-	if err := Replace(filepath.Join(dir, IdentityFile), fmt.Appendf(nil, "%s\n%s\n", body, checksum(string(body)))); err != nil {
+	if err := ReplaceFile(filepath.Join(dir, IdentityFile), fmt.Appendf(nil, "%s\n%s\n", body, checksum(string(body)))); err != nil {
 		return fmt.Errorf("writing the identity file: %w", err)
 	}
 	return nil
@@ -78,13 +82,14 @@ func checksum(body string) string {
 	return fmt.Sprintf("%08x", crc32.Checksum([]byte(body), crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// Replace writes a file whole or not at all: beside it, synced, renamed, and the directory synced.
-func Replace(path string, content []byte) error {
-	beside := path + ".new"
-	if err := writeSynced(beside, content); err != nil {
+// ReplaceFile atomically and durably replaces a file: it writes and syncs a temporary file, renames it, and
+// syncs the directory.
+func ReplaceFile(path string, content []byte) error {
+	tmp := path + ".new"
+	if err := writeSynced(tmp, content); err != nil {
 		return err
 	}
-	if err := os.Rename(beside, path); err != nil {
+	if err := os.Rename(tmp, path); err != nil {
 		return err
 	}
 	dir, err := os.Open(filepath.Dir(path))

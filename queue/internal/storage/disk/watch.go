@@ -1,5 +1,8 @@
-// Package disk checks the disk of a queue node: whose directory this is, how full the disk is, and whether writes hang. It decides nothing
-// about Raft; raftnode acts on what it says.
+// Package disk looks after a queue node's data directory: its identity file, how full the disk is, stalled
+// writes, and the page cache after a failed write. It makes no decisions about Raft; raftnode acts on what it
+// reports.
+//
+// The ballast is a file that reserves space, and is released to let essential writes succeed on a full disk.
 package disk
 
 import (
@@ -11,19 +14,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/rest"
 )
 
-// Watch tells how long the longest write under way has taken. A hung disk answers nothing, so nobody else would say.
+// Watch tracks how long writes have been in progress. A stalled disk returns no error, so it can only be
+// detected by timing.
 type Watch struct {
-	start time.Time // of this watch: the slots count from it, on the monotonic clock
+	start time.Time // base for the slots' times, on the monotonic clock
 	slots []*Slot
 }
 
-// Slot is one writer, which has at most one write under way.
+// Slot tracks one writer, which has at most one write in progress.
 type Slot struct {
-	watch *Watch
-	since atomic.Int64 // nanoseconds after start, plus one; 0: nothing under way
+	watch     *Watch
+	startedAt atomic.Int64 // nanoseconds after Watch.start, plus one; 0 if idle
 }
 
-// NewWatch over a fixed number of writers.
+// NewWatch returns a Watch with one slot for each writer.
 func NewWatch(writers int) *Watch {
 	w := &Watch{start: time.Now()}
 	for range writers {
@@ -32,37 +36,38 @@ func NewWatch(writers int) *Watch {
 	return w
 }
 
-// Slot of one writer.
+// Slot returns the slot of writer i.
 func (w *Watch) Slot(i int) *Slot { return w.slots[i] }
 
-// Write runs a write under watch.
+// Write calls f and tracks it as a write in progress.
 func (s *Slot) Write(f func() error) error {
-	rest.Work() // a write keeps its processor for a while
-	s.since.Store(int64(time.Since(s.watch.start)) + 1)
-	defer s.since.Store(0)
+	rest.Work() // a blocking write occupies a scheduler thread, so leave idle mode
+	s.startedAt.Store(int64(time.Since(s.watch.start)) + 1)
+	defer s.startedAt.Store(0)
 	return f()
 }
 
-// Longest write under way; 0: none.
+// Longest returns the age of the oldest write in progress, or 0 if there is none.
 func (w *Watch) Longest() (longest time.Duration) {
 	now := time.Since(w.start)
 	for _, s := range w.slots {
-		if since := s.since.Load(); since != 0 {
+		if since := s.startedAt.Load(); since != 0 {
 			longest = max(longest, now-time.Duration(since-1))
 		}
 	}
 	return longest
 }
 
-// Follow tells look of the longest write again and again, until ctx ends. look hears of a write that takes longer than
-// limit at most a tenth of the limit later. Follow rests while no write can reach the limit, unless look is alarmed.
-func (w *Watch) Follow(ctx context.Context, limit time.Duration, look func(longest time.Duration) (alarmed bool)) {
-	often := max(limit/10, time.Millisecond)
-	for pause := often; notify.Pause(ctx, pause); {
+// Monitor calls report with the result of Longest repeatedly, until ctx is done. A write that exceeds limit
+// is reported at most limit/10 later. Monitor sleeps for as long as no write can reach the limit, unless
+// report returns true; then it polls every limit/10.
+func (w *Watch) Monitor(ctx context.Context, limit time.Duration, report func(longest time.Duration) (alarmed bool)) {
+	minInterval := max(limit/10, time.Millisecond)
+	for delay := minInterval; notify.Pause(ctx, delay); {
 		began, longest := time.Now(), w.Longest()
-		pause = often
-		if !look(longest) {
-			pause = max(limit-longest-time.Since(began), often)
+		delay = minInterval
+		if !report(longest) {
+			delay = max(limit-longest-time.Since(began), minInterval)
 		}
 	}
 }

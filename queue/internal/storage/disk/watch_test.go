@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-const hangs = 3 * time.Second
+const stallLimit = 3 * time.Second
 
-func TestAWriteThatHangsIsNoticedInTimeWheneverItBegins(t *testing.T) {
+func TestMonitorDetectsStallPromptly(t *testing.T) {
 	t.Parallel()
-	for begins := time.Duration(0); begins < 3*hangs; begins += 50 * time.Millisecond {
+	for start := time.Duration(0); start < 3*stallLimit; start += 50 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
 			w, noticed := NewWatch(1), make(chan time.Duration, 100)
-			go w.Follow(t.Context(), hangs, func(longest time.Duration) bool {
-				if longest > hangs {
+			go w.Monitor(t.Context(), stallLimit, func(longest time.Duration) bool {
+				if longest > stallLimit {
 					noticed <- longest
 				}
 				return false
 			})
-			<-time.After(begins)
+			<-time.After(start)
 			_ = w.Slot(0).Write(func() error {
-				if after := <-noticed; after > hangs+hangs/10 {
-					t.Errorf("a write that begins at %v is noticed after %v", begins, after)
+				if after := <-noticed; after > stallLimit+stallLimit/10 {
+					t.Errorf("a write that begins at %v is noticed after %v", start, after)
 				}
 				return nil
 			})
@@ -31,18 +31,18 @@ func TestAWriteThatHangsIsNoticedInTimeWheneverItBegins(t *testing.T) {
 	}
 }
 
-func TestAWatchRestsWithoutWritesUnlessItIsAlarmed(t *testing.T) {
+func TestMonitorPollsFasterOnlyWhenAlarmed(t *testing.T) {
 	t.Parallel()
 	for alarmed, want := range map[bool]int32{false: 10, true: 100} {
 		synctest.Test(t, func(t *testing.T) {
-			var looks atomic.Int32
-			go NewWatch(1).Follow(t.Context(), hangs, func(time.Duration) bool {
-				looks.Add(1)
+			var reports atomic.Int32
+			go NewWatch(1).Monitor(t.Context(), stallLimit, func(time.Duration) bool {
+				reports.Add(1)
 				return alarmed
 			})
-			<-time.After(10*hangs + time.Millisecond)
-			if got := looks.Load(); got != want {
-				t.Errorf("alarmed %v: %d looks, want %d", alarmed, got, want)
+			<-time.After(10*stallLimit + time.Millisecond)
+			if got := reports.Load(); got != want {
+				t.Errorf("alarmed %v: %d reports, want %d", alarmed, got, want)
 			}
 		})
 	}

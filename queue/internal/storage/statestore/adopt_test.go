@@ -14,25 +14,25 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// A snapshot is received, and the process dies at each step on the way to having it as its state.
-func TestAReceivedSnapshotIsTheStateOnceItsRecordSaysSo(t *testing.T) {
+// The process crashes at each step between receiving a snapshot and adopting it.
+func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 	t.Parallel()
-	source, m := open(t), fsm.New()
-	accept(t, m, source, 1, "one")
-	accept(t, m, source, 5, "five")
-	sent := snapshotOf(t, source)
+	source, m := openTestStore(t), fsm.New()
+	commitCall(t, m, source, 1, "one")
+	commitCall(t, m, source, 5, "five")
+	sent := encodeSnapshot(t, source)
 
 	dir := t.TempDir()
-	begin := func(atLeast uint64) *Store {
+	reopen := func(minIndex uint64) *Store {
 		t.Helper()
-		s, err := Open(dir, atLeast, nil)
+		s, err := Open(dir, minIndex, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return s
 	}
-	s, own := begin(0), fsm.New()
-	accept(t, own, s, 2, "own")
+	s, own := reopen(0), fsm.New()
+	commitCall(t, own, s, 2, "own")
 	in, err := s.Receive()
 	if err != nil {
 		t.Fatal(err)
@@ -40,54 +40,54 @@ func TestAReceivedSnapshotIsTheStateOnceItsRecordSaysSo(t *testing.T) {
 	if _, err := in.Write(sent[:len(sent)-10]); err != nil {
 		t.Fatal(err)
 	}
-	// Dies half way: nothing came.
+	// Crash while receiving: the snapshot is discarded.
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s = begin(0)
+	s = reopen(0)
 	if _, err := os.Stat(s.path(incomingFile)); !errors.Is(err, os.ErrNotExist) || s.Durable() != 2 {
 		t.Fatalf("at %d, %v", s.Durable(), err)
 	}
-	// Dies before raft's record of it: nothing came.
-	if err := receive(s, bytes.NewReader(sent), 5); err != nil || !s.Incoming() {
+	// Crash before Raft has recorded the snapshot: it is discarded.
+	if err := receiveSnapshot(s, bytes.NewReader(sent), 5); err != nil || !s.HasIncoming() {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s = begin(0)
-	if s.Durable() != 2 || s.Incoming() {
+	s = reopen(0)
+	if s.Durable() != 2 || s.HasIncoming() {
 		t.Fatalf("at %d", s.Durable())
 	}
-	// Dies after it: the state is the received one.
-	if err := receive(s, bytes.NewReader(sent), 7); err != nil {
+	// Crash after Raft has recorded it: Open requires its index and installs it.
+	if err := receiveSnapshot(s, bytes.NewReader(sent), 7); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s = begin(7)
-	if s.Durable() != 7 || load(t, s).Hash() != m.Hash() {
+	s = reopen(7)
+	if s.Durable() != 7 || flushAndLoad(t, s).Hash() != m.Hash() {
 		t.Fatalf("at %d", s.Durable())
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// The log was cut and the state is older: there is nothing to go on from.
+	// The log was compacted beyond the state, so the gap cannot be replayed.
 	if _, err := Open(dir, 8, nil); !errors.Is(err, ErrLost) {
 		t.Fatalf("older than the log goes back: %v", err)
 	}
-	s = begin(7)
-	accept(t, load(t, s), s, 8, "goes on")
+	s = reopen(7)
+	commitCall(t, flushAndLoad(t, s), s, 8, "goes on")
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestABackupIsAtTheIndexOfTheLogThatAdoptsIt(t *testing.T) {
+func TestAdoptedIndexDependsOnPurpose(t *testing.T) {
 	t.Parallel()
-	source, m := open(t), fsm.New()
-	accept(t, m, source, 500, "one")
+	source, m := openTestStore(t), fsm.New()
+	commitCall(t, m, source, 500, "one")
 	for _, c := range []struct {
 		purpose Purpose
 		want    uint64
@@ -101,8 +101,8 @@ func TestABackupIsAtTheIndexOfTheLogThatAdoptsIt(t *testing.T) {
 			t.Fatalf("%d bytes, said %d: %v", n, snapshot.Size(), err)
 		}
 		snapshot.Release()
-		s := open(t)
-		if err := errors.Join(receive(s, &b, 3), s.Adopt()); err != nil {
+		s := openTestStore(t)
+		if err := errors.Join(receiveSnapshot(s, &b, 3), s.Adopt()); err != nil {
 			t.Fatal(err)
 		}
 		if s.Durable() != c.want {
@@ -111,12 +111,12 @@ func TestABackupIsAtTheIndexOfTheLogThatAdoptsIt(t *testing.T) {
 	}
 }
 
-func TestCommitKeepsItsPaceWhileTheFileIsWritten(t *testing.T) {
+func TestFullLayersAreWrittenInBackground(t *testing.T) {
 	t.Parallel()
-	s, m := open(t), fsm.New()
+	s, m := openTestStore(t), fsm.New()
 	payload := string(make([]byte, 1<<20))
 	for index := range uint64(64) { // many layers
-		accept(t, m, s, index+1, payload)
+		commitCall(t, m, s, index+1, payload)
 		if s.Applied() != index+1 || s.Durable() > index+1 {
 			t.Fatalf("applied %d, durable %d", s.Applied(), s.Durable())
 		}
@@ -124,15 +124,15 @@ func TestCommitKeepsItsPaceWhileTheFileIsWritten(t *testing.T) {
 	if s.Durable() < 30 {
 		t.Fatalf("durable is %d of 64 MiB", s.Durable())
 	}
-	if err := s.Flush(70); err != nil || s.Durable() != 70 { // entries that are not ours are in between
+	if err := s.Flush(70); err != nil || s.Durable() != 70 { // entries 65 to 70 stand for Raft's internal entries
 		t.Fatalf("durable %d: %v", s.Durable(), err)
 	}
-	if load(t, s).Hash() != m.Hash() {
+	if flushAndLoad(t, s).Hash() != m.Hash() {
 		t.Fatal("state differs")
 	}
 }
 
-func TestADrainedBacklogGivesItsSpaceBackAtTheNextStart(t *testing.T) {
+func TestOpenCompactsMostlyFreeFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, err := Open(dir, 0, nil)
@@ -142,7 +142,7 @@ func TestADrainedBacklogGivesItsSpaceBackAtTheNextStart(t *testing.T) {
 	m := fsm.New()
 	payload := string(make([]byte, 1<<20))
 	for index := range uint64(90) {
-		accept(t, m, s, index+1, payload)
+		commitCall(t, m, s, index+1, payload)
 	}
 	if err := s.Flush(90); err != nil {
 		t.Fatal(err)
@@ -162,16 +162,16 @@ func TestADrainedBacklogGivesItsSpaceBackAtTheNextStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = s.Close() }()
-	if s.Size() > before/8 || load(t, s).Hash() != m.Hash() {
+	if s.Size() > before/8 || flushAndLoad(t, s).Hash() != m.Hash() {
 		t.Fatalf("%d bytes, were %d; or another state", s.Size(), before)
 	}
 	if p, err := s.Payload(90); err != nil || string(p) != payload {
 		t.Fatalf("%d bytes, %v", len(p), err)
 	}
-	accept(t, m, s, 180, "goes on")
+	commitCall(t, m, s, 180, "goes on")
 }
 
-func TestAFullDiskIsWaitedForAndABrokenOneIsNot(t *testing.T) {
+func TestFullDiskIsRetriedButIOErrorIsFatal(t *testing.T) {
 	t.Parallel()
 	full := fmt.Errorf("write state.db: %w", syscall.ENOSPC)
 	synctest.Test(t, func(t *testing.T) {
@@ -179,25 +179,25 @@ func TestAFullDiskIsWaitedForAndABrokenOneIsNot(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		left := 3
-		var broken error
+		failuresLeft := 3
+		var injectedErr error
 		s.mu.Lock()
-		s.writeTo = func(l *layer) error {
-			left--
-			if left >= 0 {
+		s.writeLayerFunc = func(l *layer) error {
+			failuresLeft--
+			if failuresLeft >= 0 {
 				return full
 			}
-			return errors.Join(broken, s.writeLayer(l))
+			return errors.Join(injectedErr, s.writeLayer(l))
 		}
 		s.mu.Unlock()
 		m := fsm.New()
-		accept(t, m, s, 1, "one")
+		commitCall(t, m, s, 1, "one")
 		begin := time.Now()
-		if err := s.Flush(1); err != nil || left != -1 || time.Since(begin) != 3*fullPause {
-			t.Fatalf("after %v, %d attempts left: %v", time.Since(begin), left, err)
+		if err := s.Flush(1); err != nil || failuresLeft != -1 || time.Since(begin) != 3*diskFullRetryInterval {
+			t.Fatalf("after %v, %d attempts left: %v", time.Since(begin), failuresLeft, err)
 		}
-		broken = syscall.EIO
-		accept(t, m, s, 2, "two")
+		injectedErr = syscall.EIO
+		commitCall(t, m, s, 2, "two")
 		if err := s.Flush(2); !errors.Is(err, syscall.EIO) {
 			t.Fatalf("a broken disk: %v", err)
 		}
@@ -214,9 +214,9 @@ func TestAFullDiskIsWaitedForAndABrokenOneIsNot(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.mu.Lock()
-		s.writeTo = func(*layer) error { return full }
+		s.writeLayerFunc = func(*layer) error { return full }
 		s.mu.Unlock()
-		accept(t, fsm.New(), s, 1, "one")
+		commitCall(t, fsm.New(), s, 1, "one")
 		if err := s.Close(); !errors.Is(err, syscall.ENOSPC) { // does not wait for space
 			t.Fatalf("close: %v", err)
 		}

@@ -7,70 +7,70 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// arenaPiece is how much memory an arena takes at once, in bytes.
-const arenaPiece = 1 << 20
+// arenaChunkSize is the minimum size of an arena's allocations, in bytes.
+const arenaChunkSize = 1 << 20
 
-// arena is the memory for the values that one transaction writes. bbolt reads them until it has committed. The next
-// transaction uses the memory again, as much as this one needed.
+// arena holds the values written in one transaction, which bbolt references until it commits. The next
+// transaction reuses as many chunks as this one needed.
 type arena struct {
-	pieces [][]byte
-	used   int // number of pieces in use; the last may have room
+	chunks [][]byte
+	used   int // number of chunks in use; only the last has free space
 }
 
-// take returns memory for n bytes, with length 0.
-func (a *arena) take(n int) []byte {
+// alloc returns a slice with length 0 and capacity n.
+func (a *arena) alloc(n int) []byte {
 	if a.used > 0 {
-		if piece := a.pieces[a.used-1]; cap(piece)-len(piece) >= n {
-			return a.cut(n)
+		if chunk := a.chunks[a.used-1]; cap(chunk)-len(chunk) >= n {
+			return a.allocFromLast(n)
 		}
 	}
-	if a.used == len(a.pieces) {
-		a.pieces = append(a.pieces, nil)
+	if a.used == len(a.chunks) {
+		a.chunks = append(a.chunks, nil)
 	}
-	if cap(a.pieces[a.used]) < n {
-		a.pieces[a.used] = make([]byte, 0, max(n, arenaPiece))
+	if cap(a.chunks[a.used]) < n {
+		a.chunks[a.used] = make([]byte, 0, max(n, arenaChunkSize))
 	}
 	a.used++
-	return a.cut(n)
+	return a.allocFromLast(n)
 }
 
-func (a *arena) cut(n int) []byte {
-	piece := &a.pieces[a.used-1]
-	from := len(*piece)
-	*piece = (*piece)[:from+n]
-	return (*piece)[from : from : from+n]
+func (a *arena) allocFromLast(n int) []byte {
+	chunk := &a.chunks[a.used-1]
+	from := len(*chunk)
+	*chunk = (*chunk)[:from+n]
+	return (*chunk)[from : from : from+n]
 }
 
-// reset makes the memory free after a transaction.
+// reset makes the memory available for the next transaction.
 func (a *arena) reset() {
-	a.pieces = a.pieces[:a.used:a.used]
-	for i, piece := range a.pieces {
-		a.pieces[i] = piece[:0]
+	a.chunks = a.chunks[:a.used:a.used]
+	for i, chunk := range a.chunks {
+		a.chunks[i] = chunk[:0]
 	}
 	a.used = 0
 }
 
-// sealed returns the value with its checksum.
-func (a *arena) sealed(b fsm.Bucket, key, value []byte) []byte {
-	return appendSealed(a.take(len(value)+sumSize), b, key, value)
+// copyWithChecksum returns a copy of value in the arena, followed by its checksum.
+func (a *arena) copyWithChecksum(b fsm.Bucket, key, value []byte) []byte {
+	return appendWithChecksum(a.alloc(len(value)+checksumSize), b, key, value)
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// sumSize is the size of the CRC-32C behind each value in the file.
-const sumSize = 4
+// checksumSize is the size of the CRC-32C that follows each value in the file.
+const checksumSize = 4
 
-// sum is the checksum of a value at its sequence number. A value that turns up elsewhere does not fit.
-func sum(b fsm.Bucket, key, value []byte) uint32 {
+// valueChecksum covers a value together with its bucket and key, so that a misplaced value is detected too.
+func valueChecksum(b fsm.Bucket, key, value []byte) uint32 {
 	c := crc32.Update(uint32(b), castagnoli, key)
 	return crc32.Update(c, castagnoli, value)
 }
 
-func appendSealed(to []byte, b fsm.Bucket, key, value []byte) []byte {
-	return binary.BigEndian.AppendUint32(append(to, value...), sum(b, key, value))
+func appendWithChecksum(to []byte, b fsm.Bucket, key, value []byte) []byte {
+	return binary.BigEndian.AppendUint32(append(to, value...), valueChecksum(b, key, value))
 }
 
-// withSum is appendSealed into memory of its own.
-func withSum(b fsm.Bucket, key, value []byte) []byte {
-	return appendSealed(make([]byte, 0, len(value)+sumSize), b, key, value)
+// withChecksum returns a newly allocated copy of value, followed by its checksum.
+func withChecksum(b fsm.Bucket, key, value []byte) []byte {
+	return appendWithChecksum(make([]byte, 0, len(value)+checksumSize), b, key, value)
 }

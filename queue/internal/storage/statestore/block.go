@@ -12,144 +12,145 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// A sequence number is a number that only grows; payloads and the records of calls have one each. bbolt needs four times as long
-// for a key and a page for each small value. So small values that are written together share one value of the file, a
-// block.
+// Payloads and call records are keyed by an increasing sequence number. Storing each small value under its
+// own bbolt key takes four times as long, so small values that are written together are packed into one bbolt
+// value, a block. Other values are stored standalone, under their own key.
 //
-// Blocks have a bucket of their own, under the sequence number of their first value, and never overlap. A second bucket says with
-// one bit for each value which of them are alive. A block without an entry there is alive as a whole. A block without
-// living values is removed. If most of its values are dead, the others become single values in the bucket of the larger
-// ones. A value that is written again goes there, too. So each sequence number is either in a block or in that bucket, never in
-// both.
+// Blocks have their own bucket, are keyed by their first sequence number, and never overlap. A second bucket
+// holds a bitmap of each block's live (not deleted) values; a block without a bitmap is entirely live. When
+// most of a block is deleted, it is dissolved: the remaining values become standalone. An overwritten value
+// also becomes standalone. A sequence number is therefore live in a block or standalone, never both.
 //
-// A block begins with the number of its values (4 bytes). For each value follow its sequence number (8) and where it ends,
-// counted from the end of this head (4). Then come a CRC-32C over bucket, key and head (4), and the values, each with
-// the checksum that it would have alone. Numbers are big endian.
+// A block starts with its number of values (4 bytes). Then, for each value, come its sequence number (8) and
+// its end offset within the value area (4). A CRC-32C of the bucket, key and this header (4) follows, and
+// then the values, each with the checksum that it would have standalone. Integers are big-endian.
 
 const (
-	// blockBytes is the size at which a block is full.
-	blockBytes = 64 << 10
-	// largest is the largest value that goes into a block, in bytes. Larger ones would gain little, because most of
-	// their cost is their bytes.
-	largest = 8 << 10
-	// fewest is how many values make a block.
-	fewest = 3
-	// sparse blocks are dissolved: those with less than one living byte in so many.
-	sparse = 4
+	// targetBlockBytes is the size at which a block is full.
+	targetBlockBytes = 64 << 10
+	// maxBlockValueBytes is the size of the largest value that goes into a block. Larger ones would gain
+	// little, because their size dominates the cost.
+	maxBlockValueBytes = 8 << 10
+	// minBlockValues is the smallest number of values worth a block.
+	minBlockValues = 3
+	// A block is dissolved when less than 1/sparseBlockRatio of its bytes are live.
+	sparseBlockRatio = 4
 
-	blockHead  = 4
-	blockEntry = 12
+	blockCountSize = 4
+	blockEntrySize = 12
 )
 
-// family is a kind of values that go into blocks.
-type family struct {
-	bucket       fsm.Bucket // where single values are
-	blocks, live []byte     // names of buckets
-	sumBlock     fsm.Bucket // stands for the bucket of blocks in their checksums
-	sumLive      fsm.Bucket
+// blockLayout names the buckets that hold one type of value that can be packed into blocks.
+type blockLayout struct {
+	bucket           fsm.Bucket // holds the standalone values
+	blocks, liveBits []byte     // names of the buckets for blocks and their bitmaps
+	blockChecksumID  fsm.Bucket // identify those two buckets in checksums
+	liveChecksumID   fsm.Bucket
 }
 
 var (
-	payloads = family{bucket: fsm.BucketPayload, blocks: []byte("blocks"), live: []byte("live"), sumBlock: 254, sumLive: 253}
-	records  = family{bucket: fsm.BucketCall, blocks: []byte("records"), live: []byte("records-live"), sumBlock: 252, sumLive: 251}
+	payloadLayout = blockLayout{bucket: fsm.BucketPayload, blocks: []byte("blocks"), liveBits: []byte("live"), blockChecksumID: 254, liveChecksumID: 253}
+	callLayout    = blockLayout{bucket: fsm.BucketCall, blocks: []byte("records"), liveBits: []byte("records-live"), blockChecksumID: 252, liveChecksumID: 251}
 )
 
-// familyOf returns the family of a bucket, or false if all its values are single.
-func familyOf(b fsm.Bucket) (family, bool) {
+// blockLayoutOf returns the layout for a bucket, or false if the bucket does not use blocks.
+func blockLayoutOf(b fsm.Bucket) (blockLayout, bool) {
 	switch b {
 	case fsm.BucketPayload:
-		return payloads, true
+		return payloadLayout, true
 	case fsm.BucketCall:
-		return records, true
+		return callLayout, true
 	default:
-		return family{}, false
+		return blockLayout{}, false
 	}
 }
 
-func (f family) single(tx *bbolt.Tx) *bbolt.Bucket { return tx.Bucket(bucketNames[f.bucket]) }
+func (f blockLayout) standaloneBucket(tx *bbolt.Tx) *bbolt.Bucket {
+	return tx.Bucket(bucketNames[f.bucket])
+}
 
 func seqKey(seq uint64) []byte { return binary.BigEndian.AppendUint64(nil, seq) }
 
-// seqValue is a value with its sequence number.
+// seqValue is a value with its sequence number and, if known, its position in the log.
 type seqValue struct {
 	seq    uint64
 	value  []byte
 	source fsm.Source
 }
 
-// newBlock makes a block of values in the order of their sequence numbers.
-func (f family) newBlock(values []seqValue, memory *arena) (key, value []byte) {
+// newBlock encodes values, which must be sorted by sequence number, as a block.
+func (f blockLayout) newBlock(values []seqValue, memory *arena) (key, value []byte) {
 	key = seqKey(values[0].seq)
-	size := blockHead + blockEntry*len(values) + sumSize
+	size := blockCountSize + blockEntrySize*len(values) + checksumSize
 	for _, p := range values {
-		size += len(p.value) + sumSize
+		size += len(p.value) + checksumSize
 	}
-	b := binary.BigEndian.AppendUint32(memory.take(size), uint32(len(values)))
+	b := binary.BigEndian.AppendUint32(memory.alloc(size), uint32(len(values)))
 	end := 0
 	for _, p := range values {
-		end += len(p.value) + sumSize
+		end += len(p.value) + checksumSize
 		b = binary.BigEndian.AppendUint64(b, p.seq)
 		b = binary.BigEndian.AppendUint32(b, uint32(end))
 	}
-	b = binary.BigEndian.AppendUint32(b, sum(f.sumBlock, key, b))
-	var seq [numberSize]byte
+	b = binary.BigEndian.AppendUint32(b, valueChecksum(f.blockChecksumID, key, b))
+	var seq [seqKeySize]byte
 	for _, p := range values {
 		binary.BigEndian.PutUint64(seq[:], p.seq)
-		b = appendSealed(b, f.bucket, seq[:], p.value)
+		b = appendWithChecksum(b, f.bucket, seq[:], p.value)
 	}
 	return key, b
 }
 
-// block is a block as it was read. Its memory belongs to the file.
+// block is a parsed block. It points into bbolt's memory and is only valid during the transaction.
 type block struct {
 	key     []byte
 	entries []byte
 	bodies  []byte
 }
 
-func (f family) readBlock(key, value []byte) (block, error) {
+func (f blockLayout) readBlock(key, value []byte) (block, error) {
 	damaged := fmt.Errorf("checking the block at %x: %w", key, ErrDamaged)
-	if len(value) < blockHead {
+	if len(value) < blockCountSize {
 		return block{}, damaged
 	}
 	n := uint64(binary.BigEndian.Uint32(value))
-	head := blockHead + blockEntry*n
-	if n == 0 || head+sumSize > uint64(len(value)) || binary.BigEndian.Uint32(value[head:]) != sum(f.sumBlock, key, value[:head]) {
+	headerSize := blockCountSize + blockEntrySize*n
+	if n == 0 || headerSize+checksumSize > uint64(len(value)) || binary.BigEndian.Uint32(value[headerSize:]) != valueChecksum(f.blockChecksumID, key, value[:headerSize]) {
 		return block{}, damaged
 	}
-	b := block{key: key, entries: value[blockHead:head], bodies: value[head+sumSize:]}
-	if b.end(b.len()-1) != len(b.bodies) {
+	b := block{key: key, entries: value[blockCountSize:headerSize], bodies: value[headerSize+checksumSize:]}
+	if b.endOffset(b.len()-1) != len(b.bodies) {
 		return block{}, damaged
 	}
 	return b, nil
 }
 
-func (b block) len() int         { return len(b.entries) / blockEntry }
-func (b block) seq(i int) uint64 { return binary.BigEndian.Uint64(b.entries[i*blockEntry:]) }
-func (b block) last() uint64     { return b.seq(b.len() - 1) }
+func (b block) len() int           { return len(b.entries) / blockEntrySize }
+func (b block) seqAt(i int) uint64 { return binary.BigEndian.Uint64(b.entries[i*blockEntrySize:]) }
+func (b block) lastSeq() uint64    { return b.seqAt(b.len() - 1) }
 
-// end is where the i-th value ends in bodies, with its checksum. For i = -1 it is 0.
-func (b block) end(i int) int {
+// endOffset returns the offset in bodies at which value i and its checksum end. For i = -1 it returns 0.
+func (b block) endOffset(i int) int {
 	if i < 0 {
 		return 0
 	}
-	return int(binary.BigEndian.Uint32(b.entries[i*blockEntry+8:]))
+	return int(binary.BigEndian.Uint32(b.entries[i*blockEntrySize+8:]))
 }
 
-// sealed is the i-th value with its checksum.
-func (b block) sealed(i int) []byte { return b.bodies[b.end(i-1):b.end(i)] }
+// storedValue returns value i followed by its checksum.
+func (b block) storedValue(i int) []byte { return b.bodies[b.endOffset(i-1):b.endOffset(i)] }
 
 func (b block) find(seq uint64) (i int, ok bool) {
-	return findSeq(b.len(), seq, b.seq)
+	return findSeq(b.len(), seq, b.seqAt)
 }
 
-// findSeq searches n sequence numbers that are in order.
+// findSeq does a binary search for seq among n sorted sequence numbers.
 func findSeq(n int, seq uint64, at func(i int) uint64) (i int, ok bool) {
 	i = sort.Search(n, func(i int) bool { return at(i) >= seq })
 	return i, i < n && at(i) == seq
 }
 
-// seekUpTo returns the pair whose key is the sequence number, or else the last pair before it. The key is nil if there is none.
+// seekUpTo returns the last pair whose key is at most seq. The key is nil if there is none.
 func seekUpTo(c *bbolt.Cursor, seq uint64) (key, value []byte) {
 	want := seqKey(seq)
 	key, value = c.Seek(want)
@@ -162,8 +163,9 @@ func seekUpTo(c *bbolt.Cursor, seq uint64) (key, value []byte) {
 	return key, value
 }
 
-// blockOf returns the block that has the sequence number, and the number of the value in it.
-func (f family) blockOf(c *bbolt.Cursor, seq uint64) (b block, i int, ok bool, err error) {
+// findBlock returns the last block that starts at or before seq. If it contains seq, ok is true and i is the
+// position.
+func (f blockLayout) findBlock(c *bbolt.Cursor, seq uint64) (b block, i int, ok bool, err error) {
 	key, value := seekUpTo(c, seq)
 	if key == nil {
 		return block{}, 0, false, nil
@@ -175,173 +177,174 @@ func (f family) blockOf(c *bbolt.Cursor, seq uint64) (b block, i int, ok bool, e
 	return b, i, ok, nil
 }
 
-// alive returns a copy of the bits that say which values of a block are alive.
-func (f family) alive(tx *bbolt.Tx, b block) ([]byte, error) {
+// readLiveBits returns a copy of the block's bitmap of live values.
+func (f blockLayout) readLiveBits(tx *bbolt.Tx, b block) ([]byte, error) {
 	size := (b.len() + 7) / 8
-	sealed := tx.Bucket(f.live).Get(b.key)
-	if sealed == nil {
+	stored := tx.Bucket(f.liveBits).Get(b.key)
+	if stored == nil {
 		return bytes.Repeat([]byte{0xff}, size), nil
 	}
-	bits, err := checkSum(f.sumLive, b.key, sealed)
+	bits, err := verifyChecksum(f.liveChecksumID, b.key, stored)
 	if err != nil {
 		return nil, err
 	}
 	if len(bits) != size {
-		return nil, fmt.Errorf("checking what is alive of the block at %x: %w", b.key, ErrDamaged)
+		return nil, fmt.Errorf("checking the bitmap of the block at %x: %w", b.key, ErrDamaged)
 	}
 	return bytes.Clone(bits), nil
 }
 
-func isAlive(bits []byte, i int) bool { return bits[i/8]&(1<<(i%8)) != 0 }
+func isLive(bits []byte, i int) bool { return bits[i/8]&(1<<(i%8)) != 0 }
 
-// at returns the value of a key, where it lies in the file. Errors are ErrNotFound and ErrDamaged.
-func (f family) at(tx *bbolt.Tx, key []byte) ([]byte, error) {
-	if sealed := f.single(tx).Get(key); sealed != nil {
-		return checkSum(f.bucket, key, sealed)
+// get returns the value of a key, without copying it out of bbolt's memory. It fails with ErrNotFound or
+// ErrDamaged.
+func (f blockLayout) get(tx *bbolt.Tx, key []byte) ([]byte, error) {
+	if stored := f.standaloneBucket(tx).Get(key); stored != nil {
+		return verifyChecksum(f.bucket, key, stored)
 	}
-	if len(key) != numberSize { // a part of a body
+	if len(key) != seqKeySize { // parts of a body are always standalone
 		return nil, ErrNotFound
 	}
-	b, i, ok, err := f.blockOf(tx.Bucket(f.blocks).Cursor(), binary.BigEndian.Uint64(key))
+	b, i, ok, err := f.findBlock(tx.Bucket(f.blocks).Cursor(), binary.BigEndian.Uint64(key))
 	if err != nil {
 		return nil, err
 	}
 	if !ok {
 		return nil, ErrNotFound
 	}
-	bits, err := f.alive(tx, b)
+	bits, err := f.readLiveBits(tx, b)
 	if err != nil {
 		return nil, err
 	}
-	if !isAlive(bits, i) {
+	if !isLive(bits, i) {
 		return nil, ErrNotFound
 	}
-	return checkSum(f.bucket, key, b.sealed(i))
+	return verifyChecksum(f.bucket, key, b.storedValue(i))
 }
 
-// each yields every pair in the order of the keys, and checks each.
-func (f family) each(tx *bbolt.Tx, yield func(key, value []byte) error) error {
-	checked := func(key, sealed []byte) error {
-		value, err := checkSum(f.bucket, key, sealed)
+// forEach verifies and yields every pair in key order, merging blocks and standalone values.
+func (f blockLayout) forEach(tx *bbolt.Tx, yield func(key, value []byte) error) error {
+	verifyAndYield := func(key, stored []byte) error {
+		value, err := verifyChecksum(f.bucket, key, stored)
 		if err != nil {
 			return err
 		}
 		return yield(key, value)
 	}
-	singles := f.single(tx).Cursor()
-	single, sealed := singles.First()
+	cursor := f.standaloneBucket(tx).Cursor()
+	standaloneKey, stored := cursor.First()
 	err := tx.Bucket(f.blocks).ForEach(func(key, value []byte) error {
 		b, err := f.readBlock(key, value)
 		if err != nil {
 			return err
 		}
-		bits, err := f.alive(tx, b)
+		bits, err := f.readLiveBits(tx, b)
 		if err != nil {
 			return err
 		}
 		for i := range b.len() {
-			if !isAlive(bits, i) {
+			if !isLive(bits, i) {
 				continue
 			}
-			key := seqKey(b.seq(i))
-			for ; single != nil && bytes.Compare(single, key) < 0; single, sealed = singles.Next() {
-				if err := checked(single, sealed); err != nil {
+			key := seqKey(b.seqAt(i))
+			for ; standaloneKey != nil && bytes.Compare(standaloneKey, key) < 0; standaloneKey, stored = cursor.Next() {
+				if err := verifyAndYield(standaloneKey, stored); err != nil {
 					return err
 				}
 			}
-			if err := checked(key, b.sealed(i)); err != nil {
+			if err := verifyAndYield(key, b.storedValue(i)); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	for ; err == nil && single != nil; single, sealed = singles.Next() {
-		err = checked(single, sealed)
+	for ; err == nil && standaloneKey != nil; standaloneKey, stored = cursor.Next() {
+		err = verifyAndYield(standaloneKey, stored)
 	}
 	return err
 }
 
-// writeFamily writes the values of a layer, in the order of their sequence numbers.
-// A nil value removes its sequence number.
-func (w *writing) writeFamily(f family, values []seqValue) error {
-	single, blocks := f.single(w.tx), w.tx.Bucket(f.blocks)
-	single.FillPercent, blocks.FillPercent = fillPercent, fillPercent
-	beyond, err := f.firstFree(blocks)
+// writeBlockBucket writes a layer's values, which are sorted by sequence number. A nil value is a deletion.
+// New values are stored as log references, in blocks, or standalone.
+func (w *writeTx) writeBlockBucket(f blockLayout, values []seqValue) error {
+	standaloneBucket, blocks := f.standaloneBucket(w.tx), w.tx.Bucket(f.blocks)
+	standaloneBucket.FillPercent, blocks.FillPercent = fillPercent, fillPercent
+	nextBlockSeq, err := f.seqAfterBlocks(blocks)
 	if err != nil {
 		return err
 	}
 	var last reference
-	if f.refers() {
+	if f.allowsReferences() {
 		if last, err = lastReference(w.tx); err != nil {
 			return err
 		}
-		beyond = max(beyond, last.seq+1)
+		nextBlockSeq = max(nextBlockSeq, last.seq+1)
 	}
-	unused := max(beyond, firstUnused(single))
-	var gone []uint64
-	var alone, referred []seqValue
+	nextUnusedSeq := max(nextBlockSeq, seqAfterStandalone(standaloneBucket))
+	var deleted []uint64
+	var standalone, referenced []seqValue
 	small := make([]seqValue, 0, len(values))
 	for _, p := range values {
-		if p.value == nil && p.seq < unused || p.seq < beyond { // otherwise it came and went within the layer
-			gone = append(gone, p.seq)
+		if p.value == nil && p.seq < nextUnusedSeq || p.seq < nextBlockSeq { // otherwise the file has nothing to delete
+			deleted = append(deleted, p.seq)
 		}
 		switch {
 		case p.value == nil:
-		case p.seq < unused:
-			alone = append(alone, p)
-		case f.refers() && p.source.Index > w.mayRefer && p.source.Index >= last.index && len(p.value) >= fewestReferred:
-			referred = append(referred, p)
+		case p.seq < nextUnusedSeq:
+			standalone = append(standalone, p)
+		case f.allowsReferences() && p.source.Index > w.referenceFloor && p.source.Index >= last.index && len(p.value) >= minReferencedBytes:
+			referenced = append(referenced, p)
 			last.index = p.source.Index
-		case len(p.value) > largest:
-			alone = append(alone, p)
+		case len(p.value) > maxBlockValueBytes:
+			standalone = append(standalone, p)
 		default:
 			small = append(small, p)
 		}
 	}
-	if f.refers() {
-		if gone, err = w.unrefer(gone); err != nil {
+	if f.allowsReferences() {
+		if deleted, err = w.removeReferences(deleted); err != nil {
 			return err
 		}
-		if err := w.refer(referred); err != nil {
+		if err := w.addReferences(referenced); err != nil {
 			return err
 		}
 	}
-	removal, err := w.remove(f, gone)
+	removal, err := w.planRemoval(f, deleted)
 	if err != nil {
 		return err
 	}
-	if err := w.carry(f, removal); err != nil {
+	if err := w.applyRemoval(f, removal); err != nil {
 		return err
 	}
-	return w.bring(f, small, alone)
+	return w.insertValues(f, small, standalone)
 }
 
-// bring writes new values. Small ones go into blocks, which must not overlap with others.
-func (w *writing) bring(f family, small, alone []seqValue) error {
-	single, blocks := f.single(w.tx), w.tx.Bucket(f.blocks)
+// insertValues writes new values. It packs small into blocks, whose range must not overlap existing blocks.
+func (w *writeTx) insertValues(f blockLayout, small, standalone []seqValue) error {
+	standaloneBucket, blocks := f.standaloneBucket(w.tx), w.tx.Bucket(f.blocks)
 	for len(small) > 0 {
 		n, size := 0, 0
-		for n < len(small) && size < blockBytes {
-			size += blockEntry + len(small[n].value) + sumSize
+		for n < len(small) && size < targetBlockBytes {
+			size += blockEntrySize + len(small[n].value) + checksumSize
 			n++
 		}
-		if n < fewest {
-			alone = append(alone, small[:n]...)
+		if n < minBlockValues {
+			standalone = append(standalone, small[:n]...)
 		} else if err := blocks.Put(f.newBlock(small[:n], w.arena)); err != nil {
 			return fmt.Errorf("writing a block: %w", err)
 		}
 		small = small[n:]
 	}
-	for _, p := range alone {
-		if err := w.put(single, f.bucket, seqKey(p.seq), p.value); err != nil {
+	for _, p := range standalone {
+		if err := w.put(standaloneBucket, f.bucket, seqKey(p.seq), p.value); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// firstFree is the first sequence number behind all blocks.
-func (f family) firstFree(blocks *bbolt.Bucket) (uint64, error) {
+// seqAfterBlocks returns the first sequence number after all blocks.
+func (f blockLayout) seqAfterBlocks(blocks *bbolt.Bucket) (uint64, error) {
 	key, value := blocks.Cursor().Last()
 	if key == nil {
 		return 0, nil
@@ -350,47 +353,47 @@ func (f family) firstFree(blocks *bbolt.Bucket) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return b.last() + 1, nil
+	return b.lastSeq() + 1, nil
 }
 
-// firstUnused is the first sequence number behind all single values.
-func firstUnused(single *bbolt.Bucket) uint64 {
-	key, _ := single.Cursor().Last()
-	if len(key) < numberSize {
+// seqAfterStandalone returns the first sequence number after all standalone values.
+func seqAfterStandalone(standaloneBucket *bbolt.Bucket) uint64 {
+	key, _ := standaloneBucket.Cursor().Last()
+	if len(key) < seqKeySize {
 		return 0
 	}
-	return binary.BigEndian.Uint64(key) + 1 // the key of a part is longer than its sequence number
+	return binary.BigEndian.Uint64(key) + 1 // a part's key starts with its sequence number
 }
 
-// removal is what removing values changes in the file. All of it is found before anything is written, because a cursor
-// of bbolt may run for ever over pages that its own transaction has emptied.
-type removal struct {
-	single    []uint64   // sequence numbers that may have a single value
-	live      []named    // blocks whose living values change
-	dissolved [][]byte   // blocks that go
-	survivors []seqValue // their living values, with checksums
+// removalPlan lists the changes needed to delete some values. It is completed before anything is written,
+// because a bbolt cursor can loop forever on pages that its own transaction has emptied.
+type removalPlan struct {
+	standalone []uint64   // sequence numbers that may be stored standalone
+	bitmaps    []keyValue // updated bitmaps, by block key
+	dissolved  [][]byte   // keys of the blocks to delete
+	survivors  []seqValue // live values of those blocks, with checksums
 }
 
-type named struct{ key, value []byte }
+type keyValue struct{ key, value []byte }
 
-// remove finds out how to remove values, wherever they are. The sequence numbers are in order.
-func (w *writing) remove(f family, seqs []uint64) (r removal, err error) {
+// planRemoval plans the deletion of the values with the given sorted sequence numbers.
+func (w *writeTx) planRemoval(f blockLayout, seqs []uint64) (r removalPlan, err error) {
 	cursor := w.tx.Bucket(f.blocks).Cursor()
 	for len(seqs) > 0 {
-		b, _, in, err := f.blockOf(cursor, seqs[0])
+		b, _, inBlock, err := f.findBlock(cursor, seqs[0])
 		if err != nil {
 			return r, err
 		}
-		if !in {
-			r.single = append(r.single, seqs[0])
+		if !inBlock {
+			r.standalone = append(r.standalone, seqs[0])
 			seqs = seqs[1:]
 			continue
 		}
 		n := 1
-		for n < len(seqs) && seqs[n] <= b.last() {
+		for n < len(seqs) && seqs[n] <= b.lastSeq() {
 			n++
 		}
-		if err := r.from(f, w.tx, b, seqs[:n]); err != nil {
+		if err := r.addBlock(f, w.tx, b, seqs[:n]); err != nil {
 			return r, err
 		}
 		seqs = seqs[n:]
@@ -398,44 +401,44 @@ func (w *writing) remove(f family, seqs []uint64) (r removal, err error) {
 	return r, nil
 }
 
-// from adds to the removal those sequence numbers that this block has.
-func (r *removal) from(f family, tx *bbolt.Tx, b block, seqs []uint64) error {
-	bits, err := f.alive(tx, b)
+// addBlock plans the deletion of seqs, which all lie within the range of block b.
+func (r *removalPlan) addBlock(f blockLayout, tx *bbolt.Tx, b block, seqs []uint64) error {
+	bits, err := f.readLiveBits(tx, b)
 	if err != nil {
 		return err
 	}
 	for _, seq := range seqs {
-		if i, ok := b.find(seq); ok && isAlive(bits, i) {
+		if i, ok := b.find(seq); ok && isLive(bits, i) {
 			bits[i/8] &^= 1 << (i % 8)
 		} else {
-			r.single = append(r.single, seq)
+			r.standalone = append(r.standalone, seq)
 		}
 	}
-	left := 0 // bytes
+	liveBytes := 0
 	for i := range b.len() {
-		if isAlive(bits, i) {
-			left += len(b.sealed(i))
+		if isLive(bits, i) {
+			liveBytes += len(b.storedValue(i))
 		}
 	}
 	key := bytes.Clone(b.key)
-	if left*sparse >= len(b.bodies) {
-		r.live = append(r.live, named{key, bits})
+	if liveBytes*sparseBlockRatio >= len(b.bodies) {
+		r.bitmaps = append(r.bitmaps, keyValue{key, bits})
 		return nil
 	}
 	r.dissolved = append(r.dissolved, key)
 	for i := range b.len() {
-		if isAlive(bits, i) {
-			r.survivors = append(r.survivors, seqValue{seq: b.seq(i), value: bytes.Clone(b.sealed(i))})
+		if isLive(bits, i) {
+			r.survivors = append(r.survivors, seqValue{seq: b.seqAt(i), value: bytes.Clone(b.storedValue(i))})
 		}
 	}
 	return nil
 }
 
-// carry carries out a removal.
-func (w *writing) carry(f family, r removal) error {
-	single, blocks, live := f.single(w.tx), w.tx.Bucket(f.blocks), w.tx.Bucket(f.live)
-	for _, seq := range r.single {
-		if err := single.Delete(seqKey(seq)); err != nil {
+// applyRemoval executes a removalPlan.
+func (w *writeTx) applyRemoval(f blockLayout, r removalPlan) error {
+	standaloneBucket, blocks, live := f.standaloneBucket(w.tx), w.tx.Bucket(f.blocks), w.tx.Bucket(f.liveBits)
+	for _, seq := range r.standalone {
+		if err := standaloneBucket.Delete(seqKey(seq)); err != nil {
 			return fmt.Errorf("removing the value at %d: %w", seq, err)
 		}
 	}
@@ -445,12 +448,12 @@ func (w *writing) carry(f family, r removal) error {
 		}
 	}
 	for _, p := range r.survivors {
-		if err := single.Put(seqKey(p.seq), p.value); err != nil {
+		if err := standaloneBucket.Put(seqKey(p.seq), p.value); err != nil {
 			return fmt.Errorf("moving the value at %d out of its block: %w", p.seq, err)
 		}
 	}
-	for _, n := range r.live {
-		if err := w.put(live, f.sumLive, n.key, n.value); err != nil {
+	for _, n := range r.bitmaps {
+		if err := w.put(live, f.liveChecksumID, n.key, n.value); err != nil {
 			return err
 		}
 	}

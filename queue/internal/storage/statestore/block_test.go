@@ -18,21 +18,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// payloadWorld is a store and what must be in it.
-type payloadWorld struct {
-	t      *testing.T
-	s      *Store
-	dir    string
-	rand   *rand.Rand
-	alive  map[uint64][]byte
-	gone   map[uint64]bool
-	next   uint64 // sequence number
-	index  uint64
-	log    *wal.Log // nil: there is none to refer to
-	logDir string
+// payloadModel is a store together with a model of the payloads that it should contain.
+type payloadModel struct {
+	t       *testing.T
+	s       *Store
+	dir     string
+	rand    *rand.Rand
+	live    map[uint64][]byte
+	deleted map[uint64]bool
+	lastSeq uint64
+	index   uint64
+	log     *wal.Log // nil if the store uses no references
+	logDir  string
 }
 
-func (w *payloadWorld) random(size int) []byte {
+func (w *payloadModel) randomBytes(size int) []byte {
 	b := make([]byte, size)
 	for i := range b {
 		b[i] = byte(w.rand.Uint32())
@@ -40,39 +40,39 @@ func (w *payloadWorld) random(size int) []byte {
 	return b
 }
 
-// layer commits some payloads, and the end of some that were there, and writes them.
-func (w *payloadWorld) layer() {
+// commitRandomLayer commits random insertions and deletions as one entry, and flushes them.
+func (w *payloadModel) commitRandomLayer() {
 	w.t.Helper()
 	var ops []fsm.Op
 	w.index++
 	entry := []byte("an entry")
 	put := func(seq uint64, payload []byte) {
-		w.alive[seq] = payload
-		delete(w.gone, seq)
+		w.live[seq] = payload
+		delete(w.deleted, seq)
 		op := fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(seq), Value: payload}
-		if w.log != nil && w.rand.IntN(8) > 0 { // the others are answers, which nobody asks for in the log
+		if w.log != nil && w.rand.IntN(8) > 0 { // the rest stand for stored responses, which have no source in the log
 			op.Source = fsm.Source{Index: w.index, Offset: uint32(len(entry))}
 			entry = append(entry, payload...)
 		}
 		ops = append(ops, op)
 	}
 	remove := func(seq uint64) {
-		delete(w.alive, seq)
-		w.gone[seq] = true
+		delete(w.live, seq)
+		w.deleted[seq] = true
 		ops = append(ops, fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(seq)})
 	}
 	for range w.rand.IntN(300) {
-		w.next += 1 + w.rand.Uint64N(3)
+		w.lastSeq += 1 + w.rand.Uint64N(3)
 		size := w.rand.IntN(2000)
 		if w.rand.IntN(10) == 0 {
-			size = w.rand.IntN(2 * largest)
+			size = w.rand.IntN(2 * maxBlockValueBytes)
 		}
-		put(w.next, w.random(size))
-		if w.rand.IntN(5) == 0 { // over before it was written
-			remove(w.next)
+		put(w.lastSeq, w.randomBytes(size))
+		if w.rand.IntN(5) == 0 { // deleted within the same layer
+			remove(w.lastSeq)
 		}
 	}
-	seqs := slices.Sorted(maps.Keys(w.alive))
+	seqs := slices.Sorted(maps.Keys(w.live))
 	switch w.rand.IntN(4) {
 	case 0: // the oldest, as a queue does
 		for _, seq := range seqs[:w.rand.IntN(len(seqs)+1)] {
@@ -91,8 +91,8 @@ func (w *payloadWorld) layer() {
 			}
 		}
 	}
-	if w.next > 0 && w.rand.IntN(3) == 0 { // what nobody does: a sequence number anew, before others
-		put(1+w.rand.Uint64N(w.next), w.random(w.rand.IntN(2000)))
+	if w.lastSeq > 0 && w.rand.IntN(3) == 0 { // unusual: write a sequence number below existing ones
+		put(1+w.rand.Uint64N(w.lastSeq), w.randomBytes(w.rand.IntN(2000)))
 	}
 	if w.log != nil {
 		if err := w.log.Append(w.index, [][][]byte{{entry}}); err != nil {
@@ -104,22 +104,22 @@ func (w *payloadWorld) layer() {
 	}
 }
 
-// cut the log somewhere, as a node does.
-func (w *payloadWorld) cut() {
+// compactLog compacts the log up to a random index, as a node does.
+func (w *payloadModel) compactLog() {
 	w.t.Helper()
 	upTo := w.rand.Uint64N(w.index + 1)
-	if err := errors.Join(w.s.Forget(upTo), w.log.CutFront(upTo)); err != nil {
+	if err := errors.Join(w.s.ReleaseLog(upTo), w.log.TruncateFront(upTo)); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// readableLog is a log as the store reads it.
+// readableLog adapts a wal.Log to Log.
 type readableLog struct{ *wal.Log }
 
 func (l readableLog) ReadData(index uint64, offset uint32, part []byte) error {
 	err := l.ReadPart(index, int64(offset), part)
 	if errors.Is(err, wal.ErrNotFound) {
-		return ErrCut
+		return ErrCompacted
 	}
 	return err
 }
@@ -129,7 +129,7 @@ type newestSegment struct{ first uint64 }
 func (n *newestSegment) Load() (uint64, error)    { return n.first, nil }
 func (n *newestSegment) Store(first uint64) error { n.first = first; return nil }
 
-func (w *payloadWorld) open() {
+func (w *payloadModel) open() {
 	w.t.Helper()
 	var log Log
 	if w.log != nil {
@@ -142,7 +142,7 @@ func (w *payloadWorld) open() {
 	w.s = s
 }
 
-func (w *payloadWorld) reopen() {
+func (w *payloadModel) reopen() {
 	w.t.Helper()
 	if err := w.s.Close(); err != nil {
 		w.t.Fatal(err)
@@ -150,10 +150,11 @@ func (w *payloadWorld) reopen() {
 	w.open()
 }
 
-// check that each payload is where it should be, and none in two sequence numbers.
-func (w *payloadWorld) check() (blocks int) {
+// check compares the store with the model, and verifies that no payload is stored twice. It returns the
+// number of blocks.
+func (w *payloadModel) check() (blocks int) {
 	w.t.Helper()
-	for seq, want := range w.alive {
+	for seq, want := range w.live {
 		if got, err := w.s.Payload(seq); err != nil || !bytes.Equal(got, want) {
 			w.t.Fatalf("payload %d: %d bytes, want %d: %v", seq, len(got), len(want), err)
 		}
@@ -161,66 +162,66 @@ func (w *payloadWorld) check() (blocks int) {
 			w.t.Fatalf("payload %d: its size is %d, want %d: %v", seq, size, len(want), err)
 		}
 	}
-	for seq := range w.gone {
+	for seq := range w.deleted {
 		if _, err := w.s.Payload(seq); !errors.Is(err, ErrNotFound) {
 			w.t.Fatalf("payload %d, which is gone: %v", seq, err)
 		}
 	}
 	err := w.s.db.View(func(tx *bbolt.Tx) error {
 		found, last := 0, uint64(0)
-		err := tx.Bucket(payloads.blocks).ForEach(func(key, value []byte) error {
-			b, err := payloads.readBlock(key, value)
+		err := tx.Bucket(payloadLayout.blocks).ForEach(func(key, value []byte) error {
+			b, err := payloadLayout.readBlock(key, value)
 			if err != nil {
 				return err
 			}
-			bits, err := payloads.alive(tx, b)
+			bits, err := payloadLayout.readLiveBits(tx, b)
 			if err != nil {
 				return err
 			}
-			left := 0
+			liveBytes := 0
 			for i := range b.len() {
-				if b.seq(i) <= last {
-					w.t.Errorf("the block at %x has seq %d, which is not beyond %d", key, b.seq(i), last)
+				if b.seqAt(i) <= last {
+					w.t.Errorf("the block at %x has seq %d, which is not beyond %d", key, b.seqAt(i), last)
 				}
-				last = b.seq(i)
-				if isAlive(bits, i) {
+				last = b.seqAt(i)
+				if isLive(bits, i) {
 					found++
-					left += len(b.sealed(i))
-					if _, ok := w.alive[b.seq(i)]; !ok || tx.Bucket(bucketNames[fsm.BucketPayload]).Get(seqKey(b.seq(i))) != nil {
-						w.t.Errorf("payload %d of the block at %x is dead, or lies in two seqs", b.seq(i), key)
+					liveBytes += len(b.storedValue(i))
+					if _, ok := w.live[b.seqAt(i)]; !ok || tx.Bucket(bucketNames[fsm.BucketPayload]).Get(seqKey(b.seqAt(i))) != nil {
+						w.t.Errorf("payload %d of the block at %x was deleted, or is stored twice", b.seqAt(i), key)
 					}
 				}
 			}
-			if left*sparse < len(b.bodies) {
-				w.t.Errorf("the block at %x has %d bytes alive of %d", key, left, len(b.bodies))
+			if liveBytes*sparseBlockRatio < len(b.bodies) {
+				w.t.Errorf("the block at %x has %d bytes alive of %d", key, liveBytes, len(b.bodies))
 			}
 			blocks++
 			return nil
 		})
 		found += tx.Bucket(bucketNames[fsm.BucketPayload]).Stats().KeyN
-		referred := int64(0)
-		err = errors.Join(err, tx.Bucket(bucketReferences).ForEach(func(key, sealed []byte) error {
-			list, err := readReferences(key, sealed)
+		referenced := int64(0)
+		err = errors.Join(err, tx.Bucket(bucketReferences).ForEach(func(key, stored []byte) error {
+			list, err := readReferences(key, stored)
 			if err != nil {
 				return err
 			}
 			for i := range list.len() {
 				found++
-				referred += int64(list.at(i).length)
-				if _, err := payloads.at(tx, seqKey(list.at(i).seq)); !errors.Is(err, ErrNotFound) {
-					w.t.Errorf("payload %d lies in the file, and a reference is to it: %v", list.at(i).seq, err)
+				referenced += int64(list.at(i).length)
+				if _, err := payloadLayout.get(tx, seqKey(list.at(i).seq)); !errors.Is(err, ErrNotFound) {
+					w.t.Errorf("payload %d is both stored and referenced: %v", list.at(i).seq, err)
 				}
 			}
 			return nil
 		}))
-		if referred != w.s.referred.Load() {
-			w.t.Errorf("references to %d bytes, counted as %d", referred, w.s.referred.Load())
+		if referenced != w.s.referencedBytes.Load() {
+			w.t.Errorf("references to %d bytes, counted as %d", referenced, w.s.referencedBytes.Load())
 		}
-		if found != len(w.alive) {
-			w.t.Errorf("the file has %d payloads, want %d", found, len(w.alive))
+		if found != len(w.live) {
+			w.t.Errorf("the file has %d payloads, want %d", found, len(w.live))
 		}
-		if n := tx.Bucket(payloads.live).Stats().KeyN; n > blocks {
-			w.t.Errorf("%d records of what is alive for %d blocks", n, blocks)
+		if n := tx.Bucket(payloadLayout.liveBits).Stats().KeyN; n > blocks {
+			w.t.Errorf("%d bitmaps for %d blocks", n, blocks)
 		}
 		return err
 	})
@@ -233,9 +234,9 @@ func (w *payloadWorld) check() (blocks int) {
 	return blocks
 }
 
-func newPayloadWorld(t *testing.T, seed uint64, withLog bool) *payloadWorld {
+func newPayloadModel(t *testing.T, seed uint64, withLog bool) *payloadModel {
 	t.Helper()
-	w := &payloadWorld{t: t, dir: t.TempDir(), rand: rand.New(rand.NewPCG(seed, 1)), alive: map[uint64][]byte{}, gone: map[uint64]bool{}}
+	w := &payloadModel{t: t, dir: t.TempDir(), rand: rand.New(rand.NewPCG(seed, 1)), live: map[uint64][]byte{}, deleted: map[uint64]bool{}}
 	if withLog {
 		w.logDir = t.TempDir()
 		log, err := wal.Open(w.logDir, &newestSegment{})
@@ -250,54 +251,54 @@ func newPayloadWorld(t *testing.T, seed uint64, withLog bool) *payloadWorld {
 	return w
 }
 
-func TestPayloadsComeAndGoInAnyOrder(t *testing.T) {
+func TestRandomPayloadOperationsMatchModel(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	w := newPayloadWorld(t, seed, false)
-	most := 0
+	w := newPayloadModel(t, seed, false)
+	maxBlocks := 0
 	for i := range 60 {
-		w.layer()
-		most = max(most, w.check())
+		w.commitRandomLayer()
+		maxBlocks = max(maxBlocks, w.check())
 		if i%10 == 9 {
 			w.reopen()
 			w.check()
 		}
 	}
-	if most < 3 {
-		t.Errorf("never more than %d blocks: this tests nothing", most)
+	if maxBlocks < 3 {
+		t.Errorf("never more than %d blocks: this tests nothing", maxBlocks)
 	}
 	var ops []fsm.Op
-	for seq := range w.alive {
+	for seq := range w.live {
 		ops = append(ops, fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(seq)})
-		w.gone[seq] = true
+		w.deleted[seq] = true
 	}
-	clear(w.alive)
+	clear(w.live)
 	w.index++
 	if err := errors.Join(w.s.Commit(w.index, ops), w.s.Flush(w.index)); err != nil {
 		t.Fatal(err)
 	}
 	if blocks := w.check(); blocks != 0 {
-		t.Errorf("%d blocks are left of nothing", blocks)
+		t.Errorf("%d blocks remain after deleting all payloads", blocks)
 	}
 }
 
-// A bit that is flipped in a block, or in its record of what is alive, is damage, or nothing: never another payload.
-func TestADamagedBlockServesNothingWrong(t *testing.T) {
+// Every flipped bit in a block is detected, and never yields a wrong payload.
+func TestBlockCorruptionIsDetected(t *testing.T) {
 	t.Parallel()
 	values := []seqValue{{seq: 7, value: []byte("one")}, {seq: 9, value: []byte("the other")}, {seq: 12, value: bytes.Repeat([]byte("x"), 99)}}
-	key, good := payloads.newBlock(values, &arena{})
+	key, good := payloadLayout.newBlock(values, &arena{})
 	for bit := range len(good) * 8 {
 		value := bytes.Clone(good)
 		value[bit/8] ^= 1 << (bit % 8)
-		b, err := payloads.readBlock(key, value)
+		b, err := payloadLayout.readBlock(key, value)
 		if err != nil {
 			continue
 		}
 		intact := 0
 		for i, p := range values {
-			got, err := checkSum(fsm.BucketPayload, seqKey(p.seq), b.sealed(i))
+			got, err := verifyChecksum(fsm.BucketPayload, seqKey(p.seq), b.storedValue(i))
 			if err == nil && !bytes.Equal(got, p.value) {
 				t.Fatalf("bit %d: payload %d is %q", bit, p.seq, got)
 			}
@@ -306,41 +307,41 @@ func TestADamagedBlockServesNothingWrong(t *testing.T) {
 			}
 		}
 		if intact == len(values) {
-			t.Fatalf("bit %d is not missed", bit)
+			t.Fatalf("flipping bit %d was not detected", bit)
 		}
 	}
 	for size := range len(good) {
-		if _, err := payloads.readBlock(key, good[:size]); err == nil {
+		if _, err := payloadLayout.readBlock(key, good[:size]); err == nil {
 			t.Fatalf("the first %d bytes of %d are a block", size, len(good))
 		}
 	}
-	if _, err := payloads.readBlock(seqKey(8), good); !errors.Is(err, ErrDamaged) {
-		t.Errorf("a block in another's seq: %v", err)
+	if _, err := payloadLayout.readBlock(seqKey(8), good); !errors.Is(err, ErrDamaged) {
+		t.Errorf("block under the wrong key: %v", err)
 	}
 }
 
-func TestStateOfANewerProgramIsRefusedAndOfAnOlderOneTaken(t *testing.T) {
+func TestOpenUpgradesOlderAndRejectsNewerVersion(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	change := func(with func(tx *bbolt.Tx) error) {
+	editFile := func(edit func(tx *bbolt.Tx) error) {
 		t.Helper()
 		db, err := bbolt.Open(dir+"/"+stateFile, fileMode, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := errors.Join(db.Update(with), db.Close()); err != nil {
+		if err := errors.Join(db.Update(edit), db.Close()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	// Version 1 is without blocks and without a record of its version.
-	change(func(tx *bbolt.Tx) error {
-		for _, name := range append(bucketNames[:], bucketApplied) {
+	// Version 1 has no blocks and does not record its version.
+	editFile(func(tx *bbolt.Tx) error {
+		for _, name := range append(bucketNames[:], bucketMeta) {
 			if _, err := tx.CreateBucket(name); err != nil {
 				return err
 			}
 		}
 		key := seqKey(3)
-		return errors.Join(putNumber(tx, keyApplied, 5), tx.Bucket(bucketNames[fsm.BucketPayload]).Put(key, withSum(fsm.BucketPayload, key, []byte("old"))))
+		return errors.Join(putMeta(tx, keyApplied, 5), tx.Bucket(bucketNames[fsm.BucketPayload]).Put(key, withChecksum(fsm.BucketPayload, key, []byte("old"))))
 	})
 	s, err := Open(dir, 5, nil)
 	if err != nil {
@@ -352,7 +353,7 @@ func TestStateOfANewerProgramIsRefusedAndOfAnOlderOneTaken(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	change(func(tx *bbolt.Tx) error { return putNumber(tx, keyVersion, kindsVersion+1) })
+	editFile(func(tx *bbolt.Tx) error { return putMeta(tx, keyVersion, kindsVersion+1) })
 	if _, err := Open(dir, 5, nil); !errors.Is(err, ErrVersion) {
 		t.Errorf("a newer version: %v", err)
 	}
@@ -382,9 +383,9 @@ func BenchmarkWriteLayer(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N)/calls, "µs/call")
 }
 
-// Records are written again with each step of a call: whatever comes and goes, the file gives each once, as it was written last, in
-// the order of the calls.
-func TestRecordsComeChangeAndGoInAnyOrder(t *testing.T) {
+// A call's record is rewritten at each step of the call. After any sequence of writes and deletions, Each
+// must yield the latest version of every record exactly once, in order.
+func TestRandomCallRecordOperationsMatchModel(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -395,28 +396,28 @@ func TestRecordsComeChangeAndGoInAnyOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = s.Close() }()
-	now, seq, index, most := map[uint64]string{}, uint64(0), uint64(0), 0
+	model, seq, index, maxBlocks := map[uint64]string{}, uint64(0), uint64(0), 0
 	for round := range 80 {
 		var ops []fsm.Op
 		put := func(at uint64) {
 			value := fmt.Sprintf("%d in round %d %s", at, round, strings.Repeat("x", random.IntN(200)))
-			now[at] = value
+			model[at] = value
 			ops = append(ops, fsm.Op{Bucket: fsm.BucketCall, Key: seqKey(at), Value: []byte(value)})
 		}
 		for range []int{0, 1, 2, 700}[random.IntN(4)] {
 			seq += 1 + random.Uint64N(3)
 			put(seq)
 		}
-		all := slices.Sorted(maps.Keys(now))
-		fresh := all[max(0, len(all)-random.IntN(900)):]
-		for _, at := range fresh {
+		all := slices.Sorted(maps.Keys(model))
+		recent := all[max(0, len(all)-random.IntN(900)):]
+		for _, at := range recent {
 			if random.IntN(3) == 0 {
 				put(at)
 			}
 		}
 		for _, at := range all[:random.IntN(len(all)+1)] {
 			if random.IntN(2) == 0 {
-				delete(now, at)
+				delete(model, at)
 				ops = append(ops, fsm.Op{Bucket: fsm.BucketCall, Key: seqKey(at)})
 			}
 		}
@@ -432,9 +433,9 @@ func TestRecordsComeChangeAndGoInAnyOrder(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		want := slices.Sorted(maps.Keys(now))
+		want := slices.Sorted(maps.Keys(model))
 		err := s.Each(func(op fsm.Op) error {
-			if len(want) == 0 || string(op.Key) != string(seqKey(want[0])) || string(op.Value) != now[want[0]] {
+			if len(want) == 0 || string(op.Key) != string(seqKey(want[0])) || string(op.Value) != model[want[0]] {
 				return fmt.Errorf("round %d: %x is %.40q, want the record of %v", round, op.Key, op.Value, want[:min(1, len(want))])
 			}
 			want = want[1:]
@@ -444,16 +445,17 @@ func TestRecordsComeChangeAndGoInAnyOrder(t *testing.T) {
 			t.Fatalf("round %d: %d records are missing: %v", round, len(want), err)
 		}
 		_ = s.db.View(func(tx *bbolt.Tx) error {
-			most = max(most, tx.Bucket(records.blocks).Stats().KeyN)
+			maxBlocks = max(maxBlocks, tx.Bucket(callLayout.blocks).Stats().KeyN)
 			return nil
 		})
 	}
-	if most < 2 {
-		t.Errorf("never more than %d blocks: this tests nothing", most)
+	if maxBlocks < 2 {
+		t.Errorf("never more than %d blocks: this tests nothing", maxBlocks)
 	}
 }
 
-// BenchmarkWriteRecords: calls of which each layer begins as many as it changes of the layer before, in blocks and single.
+// BenchmarkWriteRecords compares block and standalone storage. Each layer adds new records, updates those of
+// the previous layer, and deletes older ones.
 func BenchmarkWriteRecords(b *testing.B) {
 	record := bytes.Repeat([]byte("y"), 120)
 	for name, bucket := range map[string]fsm.Bucket{"blocks": fsm.BucketCall, "single": fsm.BucketSession} {

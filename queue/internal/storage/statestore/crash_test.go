@@ -18,12 +18,13 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// crashProcessEnv makes the test binary be the process that is killed: its value is the store's directory.
+// crashProcessEnv makes the test binary run as the child process to be killed. Its value is the store's
+// directory.
 const crashProcessEnv = "STORE_TEST_PROCESS"
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(crashProcessEnv); dir != "" {
-		if err := applyForEver(dir, os.Stdout); err != nil {
+		if err := applyUntilKilled(dir, os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -32,8 +33,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// entry of the log at an index: the same in every process.
-func entry(index uint64) raftcmd.Batch {
+// entryAt returns the log entry at index. It is deterministic, so that all processes see the same log.
+func entryAt(index uint64) raftcmd.Batch {
 	b := raftcmd.Batch{NowUnixMs: int64(index)}
 	if index == 1 {
 		b.Commands = append(b.Commands, raftcmd.OpenSession{Name: "edge", Incarnation: "a", Kind: 1})
@@ -43,7 +44,7 @@ func entry(index uint64) raftcmd.Batch {
 		payload := bytes.Repeat(binary.BigEndian.AppendUint64(nil, random.Uint64()), random.IntN(2<<10))
 		b.Commands = append(b.Commands, raftcmd.Accept{ID: entryID(index, i), Function: fmt.Sprintf("f-%d", i%2), Payload: payload})
 	}
-	for i := range uint64(5) { // every sixth waits for ever
+	for i := range uint64(5) { // the sixth call of each entry stays queued
 		if index > 3 {
 			b.Commands = append(b.Commands, raftcmd.Grant{ID: entryID(index-3, i), Session: 1, Replica: "r-0", MaxAttempts: 2})
 		}
@@ -66,8 +67,8 @@ func entryID(index, i uint64) (id raftcmd.ID) {
 	return id
 }
 
-// applyForEver goes on from what the store has, and says each index it has committed, and those that are flushed.
-func applyForEver(dir string, out io.Writer) error {
+// applyUntilKilled applies entries from where the store left off, and prints each committed or flushed index.
+func applyUntilKilled(dir string, out io.Writer) error {
 	s, err := Open(dir, 0, nil)
 	if err != nil {
 		return err
@@ -77,32 +78,32 @@ func applyForEver(dir string, out io.Writer) error {
 		return err
 	}
 	for index := m.Applied() + 1; ; index++ {
-		_, _, ops := m.Apply(index, entry(index))
+		_, _, ops := m.Apply(index, entryAt(index))
 		if err := s.Commit(index, ops); err != nil {
 			return err
 		}
-		word := "committed"
-		if index%97 == 0 { // as before the log is cut
+		status := "committed"
+		if index%97 == 0 { // as before a log compaction
 			if err := s.Flush(index); err != nil {
 				return err
 			}
-			word = "flushed"
+			status = "flushed"
 		}
-		if _, err := fmt.Fprintln(out, word, index); err != nil {
+		if _, err := fmt.Fprintln(out, status, index); err != nil {
 			return err
 		}
 	}
 }
 
-// pure is the state and the payloads after so many entries, of which no disk knows.
-type pure struct {
+// memoryModel is the expected state and records, computed without a store.
+type memoryModel struct {
 	machine *fsm.Machine
 	records map[string][]byte
 }
 
-func (p *pure) reach(index uint64) {
+func (p *memoryModel) advanceTo(index uint64) {
 	for next := p.machine.Applied() + 1; next <= index; next++ {
-		_, _, ops := p.machine.Apply(next, entry(next))
+		_, _, ops := p.machine.Apply(next, entryAt(next))
 		for _, op := range ops {
 			key := string([]byte{byte(op.Bucket)}) + string(op.Key)
 			if op.Value == nil {
@@ -114,9 +115,10 @@ func (p *pure) reach(index uint64) {
 	}
 }
 
-// A process is killed with -9 at random moments while it applies. What the next one finds is the state at one index, that of a
-// pure replay, byte for byte with every payload; no flushed entry is missing; and it goes on from there.
-func TestWhatAKilledProcessLeavesIsTheStateAtOneIndex(t *testing.T) {
+// A process is killed at random moments while it applies entries. Each time, the store must equal an
+// in-memory replay up to some index, including every payload. No flushed entry may be missing, and the next
+// process continues from there.
+func TestKilledProcessLeavesConsistentState(t *testing.T) {
 	t.Parallel()
 	rounds := 12
 	if testing.Short() {
@@ -126,10 +128,10 @@ func TestWhatAKilledProcessLeavesIsTheStateAtOneIndex(t *testing.T) {
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	dir := t.TempDir()
-	replay := &pure{machine: fsm.New(), records: map[string][]byte{}}
+	replay := &memoryModel{machine: fsm.New(), records: map[string][]byte{}}
 	lost := uint64(0)
 	for range rounds {
-		committed, flushed := killAfter(t, dir, 1+random.IntN(300))
+		committed, flushed := runAndKill(t, dir, 1+random.IntN(300))
 		s, err := Open(dir, flushed, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -139,8 +141,8 @@ func TestWhatAKilledProcessLeavesIsTheStateAtOneIndex(t *testing.T) {
 			t.Fatalf("state is at %d, was at %d before, %d was committed", at, replay.machine.Applied(), committed)
 		}
 		lost += committed - min(at, committed)
-		replay.reach(at)
-		compare(t, s, replay)
+		replay.advanceTo(at)
+		checkMatchesModel(t, s, replay)
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -148,7 +150,9 @@ func TestWhatAKilledProcessLeavesIsTheStateAtOneIndex(t *testing.T) {
 	t.Logf("at entry %d in the end; %d entries to replay after each kill, on average", replay.machine.Applied(), lost/uint64(rounds))
 }
 
-func killAfter(t *testing.T, dir string, lines int) (committed, flushed uint64) {
+// runAndKill starts the child process, kills it after it has printed the given number of lines, and returns
+// the last indexes that it reported.
+func runAndKill(t *testing.T, dir string, lines int) (committed, flushed uint64) {
 	t.Helper()
 	process := exec.Command(os.Args[0])
 	process.Env = append(os.Environ(), crashProcessEnv+"="+dir)
@@ -162,18 +166,18 @@ func killAfter(t *testing.T, dir string, lines int) (committed, flushed uint64) 
 	}
 	in := bufio.NewScanner(out)
 	for in.Scan() {
-		word, number, _ := strings.Cut(in.Text(), " ")
+		status, number, _ := strings.Cut(in.Text(), " ")
 		index, err := strconv.ParseUint(number, 10, 64)
 		if err != nil {
-			break // cut in the middle
+			break // truncated line
 		}
 		committed = index
-		if word == "flushed" {
+		if status == "flushed" {
 			flushed = index
 		}
 		lines--
 		if lines == 0 {
-			_ = process.Process.Kill() // and read on what it said before
+			_ = process.Process.Kill() // keep reading its buffered output
 		}
 	}
 	_ = process.Wait()
@@ -183,7 +187,7 @@ func killAfter(t *testing.T, dir string, lines int) (committed, flushed uint64) 
 	return committed, flushed
 }
 
-func compare(t *testing.T, s *Store, want *pure) {
+func checkMatchesModel(t *testing.T, s *Store, want *memoryModel) {
 	t.Helper()
 	loaded, err := fsm.Load(s.Durable(), s.Each)
 	if err != nil {
@@ -218,7 +222,7 @@ func compare(t *testing.T, s *Store, want *pure) {
 	}
 }
 
-func TestOneFlippedBitIsNeverServed(t *testing.T) {
+func TestFlippedBitIsDetected(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, err := Open(dir, 0, nil)

@@ -8,8 +8,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// The release before durable kinds reads the file until it has a record of one, and refuses it afterwards instead of losing the record.
-func TestAFileIsOfANewerVersionOnceItHasARecordOfAKind(t *testing.T) {
+// A release without kinds can open the file until it contains a kind's record. After that, it must reject the
+// file rather than lose the record.
+func TestFirstKindRecordRaisesFileVersion(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, err := Open(dir, 0, nil)
@@ -18,7 +19,7 @@ func TestAFileIsOfANewerVersionOnceItHasARecordOfAKind(t *testing.T) {
 	}
 	version := func() (version uint64) {
 		_ = s.db.View(func(tx *bbolt.Tx) error {
-			version, err = numberIn(tx, keyVersion)
+			version, err = getMeta(tx, keyVersion)
 			return err
 		})
 		if err != nil {

@@ -16,50 +16,51 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// layerBytes is the size at which a layer is full. Overwritten values count, too, because their memory may belong to a
-// piece that is still in use: all payloads of an entry share one. There are at most two layers, so a crash costs the
-// replay of about as much log. A call that is accepted and finished within one layer never has its payload written.
-const layerBytes = 8 << 20
+// maxLayerBytes is the size at which a layer is full. Overwritten values count too, because they may share an
+// allocation with values still in use: all payloads of an entry share one. There are at most two layers,
+// which bounds the log to replay after a crash. A call that is accepted and finished within one layer never
+// has its payload written.
+const maxLayerBytes = 8 << 20
 
-// numberSize is the size of keys that are numbers, in bytes.
-const numberSize = 8
+// seqKeySize is the size of a numeric key, in bytes.
+const seqKeySize = 8
 
-// fullPause is the time between attempts to write to a full disk.
-const fullPause = time.Second
+// diskFullRetryInterval is the time between attempts to write to a full disk.
+const diskFullRetryInterval = time.Second
 
-// opBytes is about how much memory an operation takes besides key and value.
-const opBytes = 40
+// opOverheadBytes estimates the memory that an operation takes besides its key and value.
+const opOverheadBytes = 40
 
-// layer holds operations on their way to the file: the newest value of each key, or nil if it was deleted.
+// layer is an in-memory write buffer. It holds the latest value of each key, or nil if the key was deleted.
 type layer struct {
-	numbers [fsm.Buckets]numbered          // for keys of eight bytes, which nearly all are
-	names   [fsm.Buckets]map[string][]byte // for all other keys
-	bytes   int
-	index   uint64 // the index of the state with this layer; 0: the layer is empty
+	bySeq  [fsm.Buckets]seqMap            // for keys of eight bytes, which nearly all are
+	byName [fsm.Buckets]map[string][]byte // for all other keys
+	bytes  int
+	index  uint64 // log index of the state including this layer; 0 if empty
 }
 
 func newLayer() *layer { return &layer{} }
 
-func (l *layer) full() bool { return l.bytes >= layerBytes }
+func (l *layer) isFull() bool { return l.bytes >= maxLayerBytes }
 
 func (l *layer) put(op fsm.Op) {
-	if len(op.Key) == numberSize {
-		l.bytes += l.numbers[op.Bucket].put(binary.BigEndian.Uint64(op.Key), op.Value, op.Source)
+	if len(op.Key) == seqKeySize {
+		l.bytes += l.bySeq[op.Bucket].put(binary.BigEndian.Uint64(op.Key), op.Value, op.Source)
 	} else {
-		if l.names[op.Bucket] == nil {
-			l.names[op.Bucket] = map[string][]byte{}
+		if l.byName[op.Bucket] == nil {
+			l.byName[op.Bucket] = map[string][]byte{}
 		}
-		l.names[op.Bucket][string(op.Key)] = op.Value
+		l.byName[op.Bucket][string(op.Key)] = op.Value
 	}
-	l.bytes += opBytes + len(op.Key) + len(op.Value)
+	l.bytes += opOverheadBytes + len(op.Key) + len(op.Value)
 }
 
-// get returns a copy of what the layer knows of a key.
+// get returns a copy of a key's value. known is false if the layer has no operation on the key.
 func (l *layer) get(b fsm.Bucket, key []byte) (value []byte, known bool) {
-	if len(key) == numberSize {
-		value, known = l.numbers[b].get(binary.BigEndian.Uint64(key))
+	if len(key) == seqKeySize {
+		value, known = l.bySeq[b].get(binary.BigEndian.Uint64(key))
 	} else {
-		value, known = l.names[b][string(key)]
+		value, known = l.byName[b][string(key)]
 	}
 	if value != nil {
 		value = append([]byte{}, value...)
@@ -67,16 +68,16 @@ func (l *layer) get(b fsm.Bucket, key []byte) (value []byte, known bool) {
 	return value, known
 }
 
-// write writes layers until the store closes or writing fails.
-func (s *Store) write() {
+// runWriter writes layers to the file until the store is closed or a write fails.
+func (s *Store) runWriter() {
 	for {
-		l := s.seal()
+		l := s.awaitSealedLayer()
 		if l == nil {
 			return
 		}
-		err := s.writeTo(l)
-		for disk.Full(err) && s.pause() {
-			err = s.writeTo(l)
+		err := s.writeLayerFunc(l)
+		for disk.IsFull(err) && s.waitToRetry() {
+			err = s.writeLayerFunc(l)
 		}
 		s.mu.Lock()
 		if err != nil {
@@ -84,7 +85,7 @@ func (s *Store) write() {
 		} else {
 			s.sealed, s.durable = nil, l.index
 		}
-		s.moved.Broadcast()
+		s.changed.Broadcast()
 		s.mu.Unlock()
 		if err != nil {
 			return
@@ -92,87 +93,89 @@ func (s *Store) write() {
 	}
 }
 
-// pause waits before a full disk is tried again. A node that ended because of a full disk would end again after each
-// start. So this one stands still, and goes on when there is space. Any other error ends it, because nobody knows what
-// a failed fsync has lost. pause returns false if there is no time to wait.
-func (s *Store) pause() bool {
-	timer := time.NewTimer(fullPause)
+// waitToRetry waits before retrying a write to a full disk. It returns false if the node is stopping.
+//
+// A full disk is retried because a node that exited would only fail again after each restart. Any other error
+// is fatal, because it is unknown what a failed fsync has lost.
+func (s *Store) waitToRetry() bool {
+	timer := time.NewTimer(diskFullRetryInterval)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 		return true
-	case <-s.hurry:
+	case <-s.stopRetrying:
 		return false
 	}
 }
 
-// seal waits for a layer that must be written. It returns nil if none will come.
-func (s *Store) seal() *layer {
+// awaitSealedLayer waits until the active layer must be written, replaces it with an empty one, and returns
+// it. It returns nil when the store is closing and nothing is left to write.
+func (s *Store) awaitSealedLayer() *layer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for {
-		due := s.active.full() || s.wanted > s.durable || s.closing
+		mustWrite := s.active.isFull() || s.flushTarget > s.durable || s.closing
 		switch {
-		case due && !s.adopting && s.active.index != 0:
+		case mustWrite && !s.adopting && s.active.index != 0:
 			s.sealed, s.active = s.active, newLayer()
-			s.moved.Broadcast()
+			s.changed.Broadcast()
 			return s.sealed
 		case s.closing && !s.adopting:
 			return nil
 		}
-		s.moved.Wait()
+		s.changed.Wait()
 	}
 }
 
 // writeLayer writes a layer in one synced transaction.
 func (s *Store) writeLayer(l *layer) (err error) {
-	s.files.RLock()
-	defer s.files.RUnlock()
-	defer caught(&err)
+	s.dbMu.RLock()
+	defer s.dbMu.RUnlock()
+	defer recoverBoltPanic(&err)
 	defer s.arena.reset()
-	var w writing
+	var w writeTx
 	err = s.db.Update(func(tx *bbolt.Tx) error {
-		w = writing{tx: tx, arena: &s.arena, mayRefer: s.mayRefer()}
+		w = writeTx{tx: tx, arena: &s.arena, referenceFloor: s.referenceFloor()}
 		for i := range fsm.Bucket(fsm.Buckets) {
-			if err := w.bucket(i, l.numbers[i].sorted(), l.names[i]); err != nil {
+			if err := w.writeBucket(i, l.bySeq[i].sorted(), l.byName[i]); err != nil {
 				return err
 			}
 		}
-		return putNumber(tx, keyApplied, l.index)
+		return putMeta(tx, keyApplied, l.index)
 	})
 	if err == nil {
-		s.referred.Add(w.referred)
+		s.referencedBytes.Add(w.referencedDelta)
 	}
 	return err
 }
 
-// writing is the transaction of one layer.
-type writing struct {
+// writeTx is a write transaction on the state file.
+type writeTx struct {
 	tx    *bbolt.Tx
 	arena *arena
-	// mayRefer: the file may refer to log entries above this index. With none, it may refer to no entry.
-	mayRefer uint64
-	referred int64 // by how many bytes the referred payloads have grown
+	// referenceFloor is the log index above which entries may be referenced; maxIndex forbids all references.
+	referenceFloor  uint64
+	referencedDelta int64 // change in the total size of referenced payloads
 }
 
-// none is an index that no entry has.
-const none = math.MaxUint64
+// maxIndex is higher than the index of any entry.
+const maxIndex = math.MaxUint64
 
-func (w *writing) bucket(bucket fsm.Bucket, numbers []seqValue, names map[string][]byte) error {
+func (w *writeTx) writeBucket(bucket fsm.Bucket, numbers []seqValue, names map[string][]byte) error {
 	if len(numbers)+len(names) == 0 {
 		return nil
 	}
-	b, err := w.open(bucket)
+	b, err := w.openBucket(bucket)
 	if err != nil {
 		return err
 	}
 	b.FillPercent = fillPercent
-	if f, ok := familyOf(bucket); ok {
-		if err := w.writeFamily(f, numbers); err != nil {
+	if f, ok := blockLayoutOf(bucket); ok {
+		if err := w.writeBlockBucket(f, numbers); err != nil {
 			return err
 		}
 	} else {
-		var key [numberSize]byte
+		var key [seqKeySize]byte
 		for _, n := range numbers {
 			binary.BigEndian.PutUint64(key[:], n.seq)
 			if err := w.put(b, bucket, key[:], n.value); err != nil {
@@ -188,8 +191,9 @@ func (w *writing) bucket(bucket fsm.Bucket, numbers []seqValue, names map[string
 	return nil
 }
 
-// open opens a bucket for writing.
-func (w *writing) open(bucket fsm.Bucket) (*bbolt.Bucket, error) {
+// openBucket returns a bucket for writing. The bucket for kinds is created on first use, which raises the
+// file's version.
+func (w *writeTx) openBucket(bucket fsm.Bucket) (*bbolt.Bucket, error) {
 	b := w.tx.Bucket(bucketNames[bucket])
 	if b != nil || bucket != fsm.BucketKind {
 		return b, nil
@@ -198,15 +202,15 @@ func (w *writing) open(bucket fsm.Bucket) (*bbolt.Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("making the bucket of durable kinds: %w", err)
 	}
-	return b, putNumber(w.tx, keyVersion, kindsVersion)
+	return b, putMeta(w.tx, keyVersion, kindsVersion)
 }
 
-// put stores a value, or deletes the key if the value is nil. The caller may use the key's memory again.
-func (w *writing) put(b *bbolt.Bucket, bucket fsm.Bucket, key, value []byte) (err error) {
+// put stores a value, or deletes the key if the value is nil. The caller may reuse key afterwards.
+func (w *writeTx) put(b *bbolt.Bucket, bucket fsm.Bucket, key, value []byte) (err error) {
 	if value == nil {
 		err = b.Delete(key)
 	} else {
-		err = b.Put(key, w.arena.sealed(bucket, key, value))
+		err = b.Put(key, w.arena.copyWithChecksum(bucket, key, value))
 	}
 	if err != nil {
 		return fmt.Errorf("writing key %x of bucket %d: %w", key, bucket, err)
@@ -214,16 +218,18 @@ func (w *writing) put(b *bbolt.Bucket, bucket fsm.Bucket, key, value []byte) (er
 	return nil
 }
 
-func checkSum(b fsm.Bucket, key, sealed []byte) ([]byte, error) {
-	at := len(sealed) - sumSize
-	if at < 0 || binary.BigEndian.Uint32(sealed[at:]) != sum(b, key, sealed[:at]) {
+// verifyChecksum checks a stored value and returns it without its checksum.
+func verifyChecksum(b fsm.Bucket, key, stored []byte) ([]byte, error) {
+	at := len(stored) - checksumSize
+	if at < 0 || binary.BigEndian.Uint32(stored[at:]) != valueChecksum(b, key, stored[:at]) {
 		return nil, fmt.Errorf("checking key %x of bucket %d: %w", key, b, ErrDamaged)
 	}
-	return sealed[:at:at], nil
+	return stored[:at:at], nil
 }
 
-// caught turns a panic of bbolt into an error. bbolt panics on a page that makes no sense.
-func caught(err *error) {
+// recoverBoltPanic turns a panic into an error that wraps ErrDamaged, because bbolt panics on corrupt pages.
+// It must be deferred directly.
+func recoverBoltPanic(err *error) {
 	if p := recover(); p != nil {
 		*err = errors.Join(*err, fmt.Errorf("bbolt: %v: %w\n%s", p, ErrDamaged, debug.Stack()))
 	}

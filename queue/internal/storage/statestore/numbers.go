@@ -8,87 +8,87 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// numbered maps numbers to values. Places mostly lie close together, so it keeps them in pieces of consecutive numbers.
-// A map with each number took four times as long, and its keys had to be sorted. nil values are values. The zero value
-// is empty.
-type numbered struct {
-	pieces map[uint64]*piece // by number/pieceSize
-	last   *piece            // the piece of the last put or get, and its key
-	at     uint64
-	size   int
+// seqMap maps sequence numbers to values, which may be nil. The numbers are mostly close together, so it
+// stores them in pages of consecutive numbers; a plain map was four times slower and needed sorting. The zero
+// value is an empty map.
+type seqMap struct {
+	pages   map[uint64]*seqPage // by seq/seqPageSize
+	last    *seqPage            // most recently used page; lastKey is its key
+	lastKey uint64
+	size    int
 }
 
 const (
-	pieceSize = 64
-	// pieceBytes is about how much memory a piece takes.
-	pieceBytes = pieceSize*24 + 64
-	// sourceBytes is about how much more it takes if it has sources.
-	sourceBytes = pieceSize * 16
+	seqPageSize = 64
+	// seqPageBytes estimates the memory of a page.
+	seqPageBytes = seqPageSize*24 + 64
+	// sourceBytes estimates the additional memory of a page with sources.
+	sourceBytes = seqPageSize * 16
 )
 
-type piece struct {
-	known   uint64 // one bit for each value
-	values  [pieceSize][]byte
-	sources *[pieceSize]fsm.Source // nil: none has one
+type seqPage struct {
+	present uint64 // one bit for each value
+	values  [seqPageSize][]byte
+	sources *[seqPageSize]fsm.Source // nil until a value has a source
 }
 
-func (n *numbered) piece(number uint64) *piece {
-	if at := number / pieceSize; n.last == nil || n.at != at {
-		p := n.pieces[at]
+func (n *seqMap) findPage(seq uint64) *seqPage {
+	if key := seq / seqPageSize; n.last == nil || n.lastKey != key {
+		p := n.pages[key]
 		if p == nil {
 			return nil
 		}
-		n.last, n.at = p, at
+		n.last, n.lastKey = p, key
 	}
 	return n.last
 }
 
-// put stores a value, and where in the log it lies. grown is how much memory this took, in bytes.
-func (n *numbered) put(number uint64, value []byte, source fsm.Source) (grown int) {
-	p := n.piece(number)
+// put stores a value and its position in the log. It returns an estimate of the bytes that it allocated.
+func (n *seqMap) put(seq uint64, value []byte, source fsm.Source) (allocated int) {
+	p := n.findPage(seq)
 	if p == nil {
-		if n.pieces == nil {
-			n.pieces = map[uint64]*piece{}
+		if n.pages == nil {
+			n.pages = map[uint64]*seqPage{}
 		}
-		p = &piece{}
-		at := number / pieceSize
-		n.pieces[at] = p
-		n.last, n.at = p, at
-		grown = pieceBytes
+		p = &seqPage{}
+		key := seq / seqPageSize
+		n.pages[key] = p
+		n.last, n.lastKey = p, key
+		allocated = seqPageBytes
 	}
-	i := number % pieceSize
-	if p.known&(1<<i) == 0 {
-		p.known |= 1 << i
+	i := seq % seqPageSize
+	if p.present&(1<<i) == 0 {
+		p.present |= 1 << i
 		n.size++
 	}
 	p.values[i] = value
 	if p.sources == nil && source != (fsm.Source{}) {
-		p.sources = &[pieceSize]fsm.Source{}
-		grown += sourceBytes
+		p.sources = &[seqPageSize]fsm.Source{}
+		allocated += sourceBytes
 	}
 	if p.sources != nil {
 		p.sources[i] = source
 	}
-	return grown
+	return allocated
 }
 
-func (n *numbered) get(number uint64) (value []byte, known bool) {
-	p := n.piece(number)
+func (n *seqMap) get(seq uint64) (value []byte, known bool) {
+	p := n.findPage(seq)
 	if p == nil {
 		return nil, false
 	}
-	i := number % pieceSize
-	return p.values[i], p.known&(1<<i) != 0
+	i := seq % seqPageSize
+	return p.values[i], p.present&(1<<i) != 0
 }
 
-// sorted returns all values in the order of their numbers.
-func (n *numbered) sorted() []seqValue {
+// sorted returns all values, ordered by sequence number.
+func (n *seqMap) sorted() []seqValue {
 	all := make([]seqValue, 0, n.size)
-	for _, at := range slices.Sorted(maps.Keys(n.pieces)) {
-		p := n.pieces[at]
-		for left := p.known; left != 0; left &= left - 1 {
+	for _, key := range slices.Sorted(maps.Keys(n.pages)) {
+		p := n.pages[key]
+		for left := p.present; left != 0; left &= left - 1 {
 			i := bits.TrailingZeros64(left)
-			next := seqValue{seq: at*pieceSize + uint64(i), value: p.values[i]}
+			next := seqValue{seq: key*seqPageSize + uint64(i), value: p.values[i]}
 			if p.sources != nil {
 				next.source = p.sources[i]
 			}

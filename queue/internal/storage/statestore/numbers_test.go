@@ -1,18 +1,19 @@
 package statestore
 
 import (
-	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-func TestNumberedIsAMapInOrder(t *testing.T) {
+func TestSeqMapMatchesBuiltinMap(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(3, 4))
 	for range 50 {
-		var n numbered
+		var n seqMap
 		want := map[uint64][]byte{}
 		span := []uint64{10, 1000, 1 << 40}[random.IntN(3)]
 		for range random.IntN(500) {
@@ -23,10 +24,10 @@ func TestNumberedIsAMapInOrder(t *testing.T) {
 			}
 			n.put(number, value, fsm.Source{})
 			want[number] = value
-			asked := random.Uint64N(span)
-			got, known := n.get(asked)
-			if value, there := want[asked]; known != there || string(got) != string(value) || (got == nil) != (value == nil) {
-				t.Fatalf("%d is %v (%t), want %v (%t)", asked, got, known, value, there)
+			probe := random.Uint64N(span)
+			got, known := n.get(probe)
+			if value, present := want[probe]; known != present || string(got) != string(value) || (got == nil) != (value == nil) {
+				t.Fatalf("%d is %v (%t), want %v (%t)", probe, got, known, value, present)
 			}
 		}
 		all := n.sorted()

@@ -9,10 +9,11 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// Parts can be read one by one, from memory and from the file; they go with their call, and their space is used again.
-func TestPartsOfABody(t *testing.T) {
+// Parts can be read individually, from memory and from the file. Deleting the call deletes them and frees
+// their space.
+func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 	t.Parallel()
-	s, m := open(t), fsm.New()
+	s, m := openTestStore(t), fsm.New()
 	index := uint64(0)
 	commit := func(commands ...raftcmd.Command) {
 		t.Helper()
@@ -48,24 +49,24 @@ func TestPartsOfABody(t *testing.T) {
 		}
 	}
 	check(m)
-	loaded := load(t, s)
+	loaded := flushAndLoad(t, s)
 	check(loaded)
 	if loaded.Hash() != m.Hash() {
 		t.Error("loaded state differs")
 	}
 	c, _ := m.Call(id)
 	commit(raftcmd.Cancel{ID: id})
-	gone := func() {
+	wantDeleted := func() {
 		t.Helper()
 		if _, err := s.Part(c.Body.Seq, parts-1); !errors.Is(err, ErrNotFound) {
-			t.Errorf("a part of a call that is over: %v", err)
+			t.Errorf("part of a canceled call: %v", err)
 		}
 	}
-	gone()
+	wantDeleted()
 	if err := s.Flush(index); err != nil {
 		t.Fatal(err)
 	}
-	gone()
+	wantDeleted()
 	if file, free := s.Space(); free < parts*size || free > file {
 		t.Errorf("%d bytes of %d are free", free, file)
 	}

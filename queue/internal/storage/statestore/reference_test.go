@@ -16,23 +16,25 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-func TestPayloadsStayInTheLogUntilItIsCut(t *testing.T) {
+func TestPayloadsAreReferencedUntilCompaction(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	w := newPayloadWorld(t, seed, true)
-	referred, blocks := 0, 0
+	w := newPayloadModel(t, seed, true)
+	layersWithReferences, blocks := 0, 0
 	for i := range 60 {
-		w.layer()
+		w.commitRandomLayer()
 		w.check()
-		if _, size, err := w.s.Referenced(); err != nil {
+		_, size, err := w.s.Referenced()
+		if err != nil {
 			t.Fatal(err)
-		} else if size > 0 {
-			referred++
+		}
+		if size > 0 {
+			layersWithReferences++
 		}
 		if i%4 == 3 {
-			w.cut()
+			w.compactLog()
 			blocks = max(blocks, w.check())
 		}
 		if i%10 == 9 {
@@ -40,10 +42,10 @@ func TestPayloadsStayInTheLogUntilItIsCut(t *testing.T) {
 			w.check()
 		}
 	}
-	if referred < 20 || blocks < 3 {
-		t.Errorf("%d layers with references, never more than %d blocks: this tests nothing", referred, blocks)
+	if layersWithReferences < 20 || blocks < 3 {
+		t.Errorf("%d layers with references, never more than %d blocks: this tests nothing", layersWithReferences, blocks)
 	}
-	if err := w.s.Forget(w.index); err != nil {
+	if err := w.s.ReleaseLog(w.index); err != nil {
 		t.Fatal(err)
 	}
 	w.check()
@@ -52,12 +54,12 @@ func TestPayloadsStayInTheLogUntilItIsCut(t *testing.T) {
 	}
 }
 
-// payloadInLog commits one payload that is in the log.
-func payloadInLog(t *testing.T) (w *payloadWorld, payload []byte) {
+// newModelWithReference returns a store whose only payload, number 7, is a reference to log entry 1.
+func newModelWithReference(t *testing.T) (w *payloadModel, payload []byte) {
 	t.Helper()
-	w = newPayloadWorld(t, 1, true)
-	payload = w.random(1000)
-	w.index, w.next = 1, 7
+	w = newPayloadModel(t, 1, true)
+	payload = w.randomBytes(1000)
+	w.index, w.lastSeq = 1, 7
 	op := fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(7), Value: payload, Source: fsm.Source{Index: 1, Offset: 5}}
 	if err := errors.Join(w.log.Append(1, [][][]byte{{[]byte("entry"), payload}}), w.s.Commit(1, []fsm.Op{op}), w.s.Flush(1)); err != nil {
 		t.Fatal(err)
@@ -68,15 +70,15 @@ func payloadInLog(t *testing.T) (w *payloadWorld, payload []byte) {
 	return w, payload
 }
 
-func TestASnapshotHasWhatLiesInTheLog(t *testing.T) {
+func TestSnapshotIncludesReferencedPayloads(t *testing.T) {
 	t.Parallel()
-	w, payload := payloadInLog(t)
+	w, payload := newModelWithReference(t)
 	snapshot, err := w.s.Snapshot(Replica)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer snapshot.Release()
-	other := newPayloadWorld(t, 1, false)
+	other := newPayloadModel(t, 1, false)
 	incoming, err := other.s.Receive()
 	if err != nil {
 		t.Fatal(err)
@@ -96,16 +98,16 @@ func TestASnapshotHasWhatLiesInTheLog(t *testing.T) {
 			t.Errorf("%d bytes, want %d: %v", len(got), len(payload), err)
 		}
 	}
-	w.layer() // goes on to refer
+	w.commitRandomLayer() // references are written again after the snapshot
 	if _, size, err := w.s.Referenced(); size == 0 || err != nil {
 		t.Errorf("%d bytes are referred to after the snapshot: %v", size, err)
 	}
 }
 
-func TestAStateWhoseLogLacksItsPayloadsIsRefused(t *testing.T) {
+func TestDanglingReferenceIsAnError(t *testing.T) {
 	t.Parallel()
-	w, _ := payloadInLog(t)
-	if err := errors.Join(w.log.Append(2, [][][]byte{{[]byte("entry")}}), w.log.CutFront(1)); err != nil {
+	w, _ := newModelWithReference(t)
+	if err := errors.Join(w.log.Append(2, [][][]byte{{[]byte("entry")}}), w.log.TruncateFront(1)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := w.s.Payload(7); !errors.Is(err, ErrDamaged) {
@@ -122,9 +124,9 @@ func TestAStateWhoseLogLacksItsPayloadsIsRefused(t *testing.T) {
 	}
 }
 
-func TestAPayloadThatTheLogHasDamagedIsNotGiven(t *testing.T) {
+func TestCorruptReferencedPayloadIsDetected(t *testing.T) {
 	t.Parallel()
-	w, payload := payloadInLog(t)
+	w, payload := newModelWithReference(t)
 	files, err := filepath.Glob(filepath.Join(w.logDir, "*.log"))
 	if err != nil || len(files) != 1 {
 		t.Fatal(files, err)
@@ -140,23 +142,23 @@ func TestAPayloadThatTheLogHasDamagedIsNotGiven(t *testing.T) {
 	if _, err := w.s.Payload(7); !errors.Is(err, ErrDamaged) {
 		t.Errorf("reading it: %v", err)
 	}
-	if err := w.s.Forget(1); !errors.Is(err, ErrDamaged) {
+	if err := w.s.ReleaseLog(1); !errors.Is(err, ErrDamaged) {
 		t.Errorf("bringing it into the file: %v", err)
 	}
 }
 
-func TestPayloadsAreReadWhileTheyMove(t *testing.T) {
+func TestPayloadsAreReadableDuringCompaction(t *testing.T) {
 	t.Parallel()
-	w := newPayloadWorld(t, 3, true)
+	w := newPayloadModel(t, 3, true)
 	for range 10 {
-		w.layer()
+		w.commitRandomLayer()
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var reading sync.WaitGroup
 	for range 4 {
 		reading.Go(func() {
 			for ctx.Err() == nil {
-				for seq, want := range w.alive {
+				for seq, want := range w.live {
 					if got, err := w.s.Payload(seq); err != nil || !bytes.Equal(got, want) {
 						t.Errorf("payload %d: %d bytes, want %d: %v", seq, len(got), len(want), err)
 						return
@@ -166,7 +168,7 @@ func TestPayloadsAreReadWhileTheyMove(t *testing.T) {
 		})
 	}
 	for upTo := range w.index {
-		if err := errors.Join(w.s.Forget(upTo+1), w.log.CutFront(upTo+1)); err != nil {
+		if err := errors.Join(w.s.ReleaseLog(upTo+1), w.log.TruncateFront(upTo+1)); err != nil {
 			t.Error(err)
 		}
 	}
@@ -175,26 +177,26 @@ func TestPayloadsAreReadWhileTheyMove(t *testing.T) {
 	w.check()
 }
 
-// cutBefore is a log that is cut before it is read the first time.
-type cutBefore struct {
+// compactOnReadLog is a Log that calls compact just before its first read.
+type compactOnReadLog struct {
 	Log
-	done atomic.Bool
-	cut  func()
+	done    atomic.Bool
+	compact func()
 }
 
-func (l *cutBefore) ReadData(index uint64, offset uint32, part []byte) error {
+func (l *compactOnReadLog) ReadData(index uint64, offset uint32, part []byte) error {
 	if !l.done.Swap(true) {
-		l.cut() // reads, too
+		l.compact() // calls ReadData again
 	}
 	return l.Log.ReadData(index, offset, part)
 }
 
-func TestAPayloadThatMovesBeforeTheLogIsReadIsFoundInTheFile(t *testing.T) {
+func TestReadRetriesAfterConcurrentCompaction(t *testing.T) {
 	t.Parallel()
-	w, payload := payloadInLog(t)
-	log := &cutBefore{Log: w.s.log}
-	log.cut = func() {
-		if err := errors.Join(w.s.Forget(1), w.log.CutFront(1)); err != nil {
+	w, payload := newModelWithReference(t)
+	log := &compactOnReadLog{Log: w.s.log}
+	log.compact = func() {
+		if err := errors.Join(w.s.ReleaseLog(1), w.log.TruncateFront(1)); err != nil {
 			t.Error(err)
 		}
 	}
@@ -204,13 +206,13 @@ func TestAPayloadThatMovesBeforeTheLogIsReadIsFoundInTheFile(t *testing.T) {
 	}
 }
 
-func TestWhatIsForgottenBeforeItIsWrittenIsNotReferredTo(t *testing.T) {
+func TestReleasedEntriesAreNotReferenced(t *testing.T) {
 	t.Parallel()
-	w := newPayloadWorld(t, 1, true)
-	payload := w.random(1000)
+	w := newPayloadModel(t, 1, true)
+	payload := w.randomBytes(1000)
 	op := fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(7), Value: payload, Source: fsm.Source{Index: 1, Offset: 5}}
 	if err := errors.Join(w.log.Append(1, [][][]byte{{[]byte("entry"), payload}}), w.s.Commit(1, []fsm.Op{op}),
-		w.s.Forget(1), w.log.CutFront(1), w.s.Flush(1)); err != nil {
+		w.s.ReleaseLog(1), w.log.TruncateFront(1), w.s.Flush(1)); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := w.s.Payload(7); err != nil || !bytes.Equal(got, payload) {

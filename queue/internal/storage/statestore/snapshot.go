@@ -12,79 +12,81 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A snapshot as bytes has these parts: magic with the version, purpose, applied index, length of the file (8 bytes
-// each), the file, and a CRC-32C of everything before it (4 bytes). Numbers are big endian.
+// An encoded snapshot consists of the magic with the version, the purpose, the applied index and the file's
+// length (8 bytes each), then the state file, then a CRC-32C of everything before it (4 bytes). Integers are
+// big-endian.
 const (
 	snapshotMagic  = "SLIMQ\x00\x00\x04"
 	snapshotHeader = 32
 )
 
-// olderMagics are accepted, too. They begin files without blocks for records, or without any blocks.
+// olderMagics are also accepted. They mark files without blocks for call records, and without any blocks.
 var olderMagics = []string{"SLIMQ\x00\x00\x03", "SLIMQ\x00\x00\x02"}
 
 // ErrSnapshot means that a snapshot is damaged, incomplete, or of an unknown version.
 var ErrSnapshot = errors.New("snapshot cannot be used")
 
-// Purpose says what a written snapshot is for.
+// Purpose says what a snapshot is for, which determines its index after it is installed.
 type Purpose uint64
 
 // Values of Purpose.
 const (
-	// Replica is for another node with the same log. That node's state is then at the snapshot's index or at the log's,
-	// whichever is higher.
+	// Replica is for another node with the same log. The installed state gets the higher of the snapshot's
+	// index and the index passed to Finish.
 	Replica Purpose = 1 + iota
-	// Backup is for any log. The index of that log counts.
+	// Backup is for a node with any log. The installed state gets the index passed to Finish.
 	Backup
 )
 
-// Snapshot is the state at one index, whatever is applied later. Call Release soon: until then the file reuses no page.
+// Snapshot is a consistent view of the state at one index. Call Release promptly, because the file cannot
+// reuse freed pages until then.
 type Snapshot struct {
 	tx      *bbolt.Tx
 	index   uint64
 	purpose Purpose
 }
 
-// Snapshot begins a snapshot of everything that is committed. It flushes, and moves all payloads from the log into the
-// file. Nothing is copied before WriteTo.
+// Snapshot returns a snapshot of everything committed so far. It flushes the layers and copies all referenced
+// payloads into the file. The file itself is not read until WriteTo.
 func (s *Store) Snapshot(purpose Purpose) (*Snapshot, error) {
-	s.want(1)
-	defer s.want(-1)
-	if err := s.Flush(s.Applied()); err != nil { // this waits for the layers that were begun before
+	s.addSnapshotUser(1)
+	defer s.addSnapshotUser(-1)
+	if err := s.Flush(s.Applied()); err != nil { // also waits for layers already being written
 		return nil, fmt.Errorf("flushing for a snapshot: %w", err)
 	}
-	if err := s.moveAll(none); err != nil {
+	if err := s.copyAllFromLog(maxIndex); err != nil {
 		return nil, fmt.Errorf("completing the file for a snapshot: %w", err)
 	}
-	s.files.RLock()
-	defer s.files.RUnlock()
+	s.dbMu.RLock()
+	defer s.dbMu.RUnlock()
 	tx, err := s.db.Begin(false)
 	if err != nil {
 		return nil, fmt.Errorf("beginning a snapshot: %w", err)
 	}
-	index, err := numberIn(tx, keyApplied)
+	index, err := getMeta(tx, keyApplied)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("beginning a snapshot: %w", err), tx.Rollback())
 	}
 	return &Snapshot{tx: tx, index: index, purpose: purpose}, nil
 }
 
-// want counts who needs a file without references: +1 or -1.
-func (s *Store) want(whole int) {
+// addSnapshotUser adjusts the number of callers that need a file without references.
+func (s *Store) addSnapshotUser(delta int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.whole += whole
+	s.snapshotUsers += delta
 }
 
-// Index of the state.
+// Index returns the log index of the snapshot's state.
 func (s *Snapshot) Index() uint64 { return s.index }
 
-// Size of what WriteTo writes, in bytes.
-func (s *Snapshot) Size() int64 { return snapshotHeader + s.tx.Size() + sumSize }
+// Size returns the number of bytes that WriteTo writes.
+func (s *Snapshot) Size() int64 { return snapshotHeader + s.tx.Size() + checksumSize }
 
 // WriteTo writes the snapshot.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	sum := crc32.New(castagnoli)
-	out := &counting{w: io.MultiWriter(w, sum)}
+	out := &countingWriter{w: io.MultiWriter(w, sum)}
 	header := make([]byte, 0, snapshotHeader)
 	header = append(header, snapshotMagic...)
 	header = binary.BigEndian.AppendUint64(header, uint64(s.purpose))
@@ -105,34 +107,34 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 
 // Release ends the snapshot. Call it once.
 func (s *Snapshot) Release() {
-	_ = s.tx.Rollback() // of a read transaction: cannot fail the first time
+	_ = s.tx.Rollback() // cannot fail for an open read transaction
 }
 
-type counting struct {
+type countingWriter struct {
 	w io.Writer
 	n int64
 }
 
-func (c *counting) Write(p []byte) (int, error) {
+func (c *countingWriter) Write(p []byte) (int, error) {
 	n, err := c.w.Write(p)
 	c.n += int64(n)
 	return n, err
 }
 
-// Incoming is a snapshot that is being received. It lies beside the state, and replaces it after Finish, by Store.Adopt
-// or at the next Open.
+// Incoming is a snapshot being received into a separate file. After Finish, it replaces the state at
+// Store.Adopt or at the next Open.
 type Incoming struct {
-	store   *Store
-	file    *os.File
-	sum     uint32
-	head    []byte
-	purpose Purpose
-	left    int64 // of the file, in bytes
-	trailer []byte
-	ended   bool
+	store     *Store
+	file      *os.File
+	checksum  uint32
+	header    []byte
+	purpose   Purpose
+	remaining int64 // bytes of the state file still expected
+	trailer   []byte
+	finished  bool
 }
 
-// Receive begins to receive a snapshot. An older one that was not finished is deleted.
+// Receive starts receiving a snapshot. It discards any earlier one that was not adopted.
 func (s *Store) Receive() (*Incoming, error) {
 	f, err := os.OpenFile(s.path(incomingFile), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, fileMode)
 	if err != nil {
@@ -142,61 +144,60 @@ func (s *Store) Receive() (*Incoming, error) {
 	return &Incoming{store: s, file: f}, nil
 }
 
-// Write takes the next bytes of the snapshot. Errors are ErrSnapshot, or come from the disk.
+// Write consumes the next bytes of the snapshot. It fails with ErrSnapshot or a disk error.
 func (i *Incoming) Write(p []byte) (int, error) {
 	n := len(p)
-	if len(i.head) < snapshotHeader {
-		part := p[:min(len(p), snapshotHeader-len(i.head))]
-		i.head, p = append(i.head, part...), p[len(part):]
-		if len(i.head) < snapshotHeader {
+	if len(i.header) < snapshotHeader {
+		part := p[:min(len(p), snapshotHeader-len(i.header))]
+		i.header, p = append(i.header, part...), p[len(part):]
+		if len(i.header) < snapshotHeader {
 			return n, nil
 		}
-		if err := i.begin(); err != nil {
+		if err := i.parseHeader(); err != nil {
 			return 0, err
 		}
 	}
-	part := p[:min(int64(len(p)), i.left)]
+	part := p[:min(int64(len(p)), i.remaining)]
 	if _, err := i.file.Write(part); err != nil {
 		return 0, fmt.Errorf("writing the received state: %w", err)
 	}
-	i.sum = crc32.Update(i.sum, castagnoli, part)
-	i.left -= int64(len(part))
+	i.checksum = crc32.Update(i.checksum, castagnoli, part)
+	i.remaining -= int64(len(part))
 	i.trailer = append(i.trailer, p[len(part):]...)
-	if len(i.trailer) > sumSize {
-		return 0, fmt.Errorf("snapshot goes on after its end: %w", ErrSnapshot)
+	if len(i.trailer) > checksumSize {
+		return 0, fmt.Errorf("snapshot has trailing data: %w", ErrSnapshot)
 	}
 	return n, nil
 }
 
-// begin reads the header.
-func (i *Incoming) begin() error {
-	if magic := string(i.head[:8]); magic != snapshotMagic && !slices.Contains(olderMagics, magic) {
-		return fmt.Errorf("snapshot begins with %q, want %q: %w", i.head[:8], snapshotMagic, ErrSnapshot)
+func (i *Incoming) parseHeader() error {
+	if magic := string(i.header[:8]); magic != snapshotMagic && !slices.Contains(olderMagics, magic) {
+		return fmt.Errorf("snapshot begins with %q, want %q: %w", i.header[:8], snapshotMagic, ErrSnapshot)
 	}
-	i.purpose = Purpose(binary.BigEndian.Uint64(i.head[8:]))
-	i.left = int64(binary.BigEndian.Uint64(i.head[24:]))
-	if i.left <= 0 || i.purpose != Replica && i.purpose != Backup {
-		return fmt.Errorf("snapshot says it has %d bytes for purpose %d: %w", i.left, i.purpose, ErrSnapshot)
+	i.purpose = Purpose(binary.BigEndian.Uint64(i.header[8:]))
+	i.remaining = int64(binary.BigEndian.Uint64(i.header[24:]))
+	if i.remaining <= 0 || i.purpose != Replica && i.purpose != Backup {
+		return fmt.Errorf("snapshot says it has %d bytes for purpose %d: %w", i.remaining, i.purpose, ErrSnapshot)
 	}
-	i.sum = crc32.Checksum(i.head, castagnoli)
+	i.checksum = crc32.Checksum(i.header, castagnoli)
 	return nil
 }
 
-// Finish checks the whole snapshot and makes it durable, at this index of the log. The state does not change before
+// Finish verifies the snapshot and makes it durable at the given log index. The state does not change until
 // Adopt.
 func (i *Incoming) Finish(index uint64) error {
-	if i.ended {
+	if i.finished {
 		return nil
 	}
-	if len(i.head) < snapshotHeader || i.left > 0 || len(i.trailer) < sumSize || binary.BigEndian.Uint32(i.trailer) != i.sum {
+	if len(i.header) < snapshotHeader || i.remaining > 0 || len(i.trailer) < checksumSize || binary.BigEndian.Uint32(i.trailer) != i.checksum {
 		return errors.Join(fmt.Errorf("checking the snapshot's checksum: %w", ErrSnapshot), i.Cancel())
 	}
-	i.ended = true
+	i.finished = true
 	if err := errors.Join(i.file.Sync(), i.file.Close()); err != nil {
-		return errors.Join(fmt.Errorf("finishing the received state: %w", err), discard(i.path()))
+		return errors.Join(fmt.Errorf("finishing the received state: %w", err), removeIfExists(i.path()))
 	}
 	if err := i.writeIndex(index); err != nil {
-		return errors.Join(fmt.Errorf("finishing the received state: %w", err), discard(i.path()))
+		return errors.Join(fmt.Errorf("finishing the received state: %w", err), removeIfExists(i.path()))
 	}
 	if err := syncDir(i.store.dir); err != nil {
 		return err
@@ -207,7 +208,7 @@ func (i *Incoming) Finish(index uint64) error {
 
 func (i *Incoming) path() string { return i.store.path(incomingFile) }
 
-// writeIndex writes into the received state at which index it is.
+// writeIndex sets the applied index in the received file.
 func (i *Incoming) writeIndex(index uint64) error {
 	db, applied, err := openState(i.path())
 	if err != nil {
@@ -217,13 +218,13 @@ func (i *Incoming) writeIndex(index uint64) error {
 		index = max(index, applied)
 	}
 	if index != applied {
-		err = db.Update(func(tx *bbolt.Tx) error { return putNumber(tx, keyApplied, index) })
+		err = db.Update(func(tx *bbolt.Tx) error { return putMeta(tx, keyApplied, index) })
 	}
 	return errors.Join(err, db.Close())
 }
 
-// Incoming says whether a received snapshot waits for Adopt.
-func (s *Store) Incoming() bool {
+// HasIncoming reports whether a received snapshot is waiting for Adopt.
+func (s *Store) HasIncoming() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.incoming
@@ -237,46 +238,46 @@ func (s *Store) setIncoming(finished bool) {
 
 // Cancel deletes what was received. After Finish it does nothing.
 func (i *Incoming) Cancel() error {
-	if i.ended {
+	if i.finished {
 		return nil
 	}
-	i.ended = true
-	return errors.Join(i.file.Close(), discard(i.path()))
+	i.finished = true
+	return errors.Join(i.file.Close(), removeIfExists(i.path()))
 }
 
-// Adopt replaces the whole state by the received snapshot. It waits for snapshots that are being written. After an
-// error the store cannot be used any more.
+// Adopt replaces the state with the received snapshot. It waits until all open snapshots are released. After
+// an error, the store is unusable.
 func (s *Store) Adopt() error {
 	s.mu.Lock()
 	s.adopting = true
 	for s.sealed != nil && s.err == nil {
-		s.moved.Wait()
+		s.changed.Wait()
 	}
 	err := s.err
 	s.mu.Unlock()
 	var applied uint64
 	if err == nil {
-		applied, err = s.replace()
+		applied, err = s.replaceFile()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.adopting, s.incoming = false, false
-	s.moved.Broadcast()
+	s.changed.Broadcast()
 	if err != nil {
 		s.err = fmt.Errorf("adopting the received state: %w", err)
 		return s.err
 	}
-	s.active, s.applied, s.durable, s.wanted = newLayer(), applied, applied, applied
+	s.active, s.applied, s.durable, s.flushTarget = newLayer(), applied, applied, applied
 	return nil
 }
 
-func (s *Store) replace() (applied uint64, err error) {
-	s.files.Lock()
-	defer s.files.Unlock()
+func (s *Store) replaceFile() (applied uint64, err error) {
+	s.dbMu.Lock()
+	defer s.dbMu.Unlock()
 	if err := s.db.Close(); err != nil {
 		return 0, err
 	}
-	if err := s.install(); err != nil {
+	if err := s.installIncoming(); err != nil {
 		return 0, err
 	}
 	db, applied, err := openState(s.path(stateFile))
@@ -287,7 +288,7 @@ func (s *Store) replace() (applied uint64, err error) {
 	return applied, s.checkReferences()
 }
 
-func discard(path string) error {
+func removeIfExists(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("removing state: %w", err)
 	}

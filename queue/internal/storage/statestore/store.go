@@ -1,10 +1,14 @@
-// Package statestore keeps the state of a queue node on disk: what fsm's operations say, together with the applied index
-// they bring it to.
+// Package statestore persists a queue node's state machine: the key-value operations that package fsm emits,
+// together with the log index that they bring the state to.
 //
-// Nothing is fsynced for each entry, because the Raft log holds the truth. Commit puts operations into a layer in
-// memory, where they can be read at once. A goroutine writes full layers into a bbolt file, each in one synced
-// transaction with its applied index. So the file is always the state at one index. A crash or a power cut loses only
-// the newest layers, and the log replays them. The file is flushed before the log is cut (ADR 9).
+// Entries are not synced one by one, because the Raft log is the source of truth. Commit adds operations to a
+// layer, an in-memory write buffer that is readable at once. A goroutine writes each full layer and its index
+// to a bbolt file in one synced transaction, so the file always holds the state at exactly one index. A crash
+// loses only the newest layers, which are replayed from the log. The file is flushed before the log is
+// compacted (ADR 9).
+//
+// Small values are packed into blocks (see block.go), and payloads that are still in the log are stored as
+// references to it (see reference.go).
 package statestore
 
 import (
@@ -23,37 +27,38 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// These are the errors of reading.
+// Errors from opening and reading the store.
 var (
-	// ErrNotFound: there is no payload at this sequence number.
+	// ErrNotFound means that there is no payload with this sequence number.
 	ErrNotFound = errors.New("payload not found")
-	// ErrDamaged: the file does not hold what was written to it. Stop the node and empty its directory.
+	// ErrDamaged means that the file is corrupt. The node must stop, and its directory must be emptied.
 	ErrDamaged = errors.New("state on disk is damaged: stop this node, empty its data directory and let it join again")
-	// ErrLost: the file is older than the beginning of the log, so the rest cannot be replayed.
+	// ErrLost means that the file is older than the start of the log, so the missing entries cannot be
+	// replayed.
 	ErrLost = errors.New("state on disk is missing or older than the log goes back: empty this node's data directory and let it join again")
-	// ErrVersion: a newer program wrote the file.
+	// ErrVersion means that a newer release wrote the file.
 	ErrVersion = errors.New("state on disk is of a version this program does not know: run the program that wrote it, or a newer one")
 )
 
 const (
-	// fileMode is for everything written here, because payloads are secrets of their callers.
+	// fileMode keeps all files private, because payloads may contain secrets.
 	fileMode = 0o600
 	// lockTimeout is how long to wait for a file that another process has open.
 	lockTimeout = 2 * time.Second
-	// mapSize is address space in bytes, not memory. A map that grows would have to wait for the reader of a running
-	// snapshot.
+	// mapSize is the initial size of the memory map. It reserves address space, not memory. It is large
+	// because growing the map would have to wait for any open snapshot.
 	mapSize = 32 << 30
-	// fillPercent leaves pages nearly full, because keys only ever grow.
+	// fillPercent packs pages nearly full, which suits keys that only increase.
 	fillPercent = 0.9
 
 	stateFile     = "state.db"
 	incomingFile  = "incoming.db"
 	compactedFile = "compacted.db"
 
-	// compactBytes of free pages, and three quarters of the file, are worth copying the rest when the node starts.
-	compactBytes = 64 << 20
-	// compactStep is how much of the file one transaction copies, in bytes.
-	compactStep = 16 << 20
+	// The file is compacted at startup if at least minFreeBytesToCompact and three quarters of it are free.
+	minFreeBytesToCompact = 64 << 20
+	// compactTxBytes is how much one transaction copies during compaction.
+	compactTxBytes = 16 << 20
 )
 
 var (
@@ -63,81 +68,84 @@ var (
 		}
 		return names
 	}()
-	bucketApplied = []byte("applied")
-	keyApplied    = []byte("index")
-	keyVersion    = []byte("version")
+	bucketMeta = []byte("applied")
+	keyApplied = []byte("index")
+	keyVersion = []byte("version")
 )
 
 // stateVersion is the version of a new file. Version 1 has no blocks and does not record its version, 2 has no blocks
 // of records, and 3 has no references.
 const stateVersion = 4
 
-// kindsVersion is that of a file which has records of durable kinds. It becomes one with the first of them, so that a release which knows
-// no kinds can be started again until then, and refuses the file afterwards.
+// kindsVersion is the version of a file that contains records of kinds. The version is only raised with the
+// first such record, so that a release without kinds can open the file until then, and rejects it afterwards.
 const kindsVersion = 5
 
-// sumApplied stands for bucketApplied in the checksum of its value.
-const sumApplied fsm.Bucket = 255
+// metaChecksumID identifies bucketMeta in checksums.
+const metaChecksumID fsm.Bucket = 255
 
-// Store is the state of one node. One goroutine calls Commit and Adopt. Any goroutine may call the rest.
+// Store is the persistent state of one node. Commit and Adopt must be called from a single goroutine; the
+// other methods are safe for concurrent use.
 type Store struct {
 	dir string
-	log Log // nil: all payloads are in the file
-	// referred is the size of all payloads to which the file only refers, in bytes.
-	referred atomic.Int64
+	log Log // if nil, all payloads are stored in the file
+	// referencedBytes is the total size of the payloads that are stored only in the log.
+	referencedBytes atomic.Int64
 
-	// writeTo is writeLayer, except in tests of a full disk.
-	writeTo func(*layer) error
-	arena   arena // for writeLayer
-	// hurry is closed when nobody waits for a full disk any more.
-	hurry     chan struct{}
-	hurryOnce sync.Once
+	// writeLayerFunc is writeLayer, except in tests of a full disk.
+	writeLayerFunc func(*layer) error
+	arena          arena // for writeLayer
+	// stopRetrying is closed to stop retrying writes to a full disk.
+	stopRetrying     chan struct{}
+	stopRetryingOnce sync.Once
 
-	files sync.RWMutex // files guards db. It is held for reading while a transaction begins or a payload is read. It is taken before mu.
-	db    *bbolt.DB
+	// dbMu guards db. Transactions hold it for reading, and replacing or closing the file for writing. Lock
+	// it before mu.
+	dbMu sync.RWMutex
+	db   *bbolt.DB
 
-	mu      sync.Mutex // guards the fields below
-	moved   sync.Cond  // signals that one of them has changed
-	active  *layer     // takes operations
-	sealed  *layer     // is being written; nil: none is
-	applied uint64     // index of the last Commit
-	durable uint64     // index that the file has, fsynced
-	wanted  uint64     // durable must reach this index, even if the active layer is not full
-	err     error      // why writing has ended for good
-	closing bool
-	// adopting says that the file is being replaced. Nothing is written meanwhile.
+	mu          sync.Mutex // guards the fields below
+	changed     sync.Cond  // broadcast when any of them changes
+	active      *layer     // receives new operations
+	sealed      *layer     // being written to the file; may be nil
+	applied     uint64     // index of the last Commit
+	durable     uint64     // index of the synced file
+	flushTarget uint64     // index that durable must reach, even if the active layer is not full
+	err         error      // the write error that stopped the store
+	closing     bool
+	// adopting is set while the file is being replaced. No layer is written meanwhile.
 	adopting bool
 	incoming bool // a received snapshot waits for Adopt
-	// Log entries up to forgotten may be deleted, so the file must not refer to them. While whole is above 0, the file
-	// refers to no entry at all: so many snapshots and backups need it complete.
-	forgotten uint64
-	whole     int
-	written   sync.WaitGroup
+	// Log entries up to releasedIndex may be deleted, so the file must not reference them. While
+	// snapshotUsers is above 0, a snapshot needs a self-contained file, so no references are written at all.
+	releasedIndex uint64
+	snapshotUsers int
+	writer        sync.WaitGroup
 }
 
-// Open opens the state in dir, and creates dir if it is missing. The applied index must be at least atLeast. If only a
-// received snapshot that was not adopted yet has that index, it becomes the state. Otherwise Open returns ErrLost.
-// Payloads that log has stay there; with a nil log, all of them must be in the file.
-func Open(dir string, atLeast uint64, log Log) (*Store, error) {
+// Open opens the state in dir, creating dir if needed. If the state's index is below minIndex, Open installs
+// a received snapshot that reaches minIndex, or else returns ErrLost. Payloads that are in log are stored as
+// references; if log is nil, all payloads must be in the file.
+func Open(dir string, minIndex uint64, log Log) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the state directory: %w", err)
 	}
-	s := &Store{dir: dir, log: log, active: newLayer(), hurry: make(chan struct{})}
-	s.moved.L = &s.mu
-	s.writeTo = s.writeLayer
+	s := &Store{dir: dir, log: log, active: newLayer(), stopRetrying: make(chan struct{})}
+	s.changed.L = &s.mu
+	s.writeLayerFunc = s.writeLayer
 	db, applied, err := openState(s.path(stateFile))
 	if err != nil {
 		return nil, err
 	}
-	if applied < atLeast {
+	if applied < minIndex {
 		if err := db.Close(); err != nil {
 			return nil, fmt.Errorf("closing old state: %w", err)
 		}
-		if db, applied, err = s.openIncoming(atLeast); err != nil {
-			return nil, fmt.Errorf("state is at %d, want %d: %w", applied, atLeast, err)
+		if db, applied, err = s.openIncoming(minIndex); err != nil {
+			return nil, fmt.Errorf("state is at %d, want %d: %w", applied, minIndex, err)
 		}
 	}
-	if err := errors.Join(discard(s.path(incomingFile)), discard(s.path(compactedFile))); err != nil {
+	if err := errors.Join(removeIfExists(s.path(incomingFile)), removeIfExists(s.path(compactedFile))); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	if db, err = s.compact(db); err != nil {
@@ -147,12 +155,12 @@ func Open(dir string, atLeast uint64, log Log) (*Store, error) {
 	if err := s.checkReferences(); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	s.written.Go(s.write)
+	s.writer.Go(s.runWriter)
 	return s, nil
 }
 
-// openIncoming makes the received snapshot the state.
-func (s *Store) openIncoming(atLeast uint64) (*bbolt.DB, uint64, error) {
+// openIncoming installs and opens the received snapshot, if it reaches minIndex.
+func (s *Store) openIncoming(minIndex uint64) (*bbolt.DB, uint64, error) {
 	path := s.path(incomingFile)
 	if _, err := os.Stat(path); err != nil {
 		return nil, 0, errors.Join(ErrLost, err)
@@ -164,32 +172,33 @@ func (s *Store) openIncoming(atLeast uint64) (*bbolt.DB, uint64, error) {
 	if err := db.Close(); err != nil {
 		return nil, applied, fmt.Errorf("closing the received snapshot: %w", err)
 	}
-	if applied < atLeast {
+	if applied < minIndex {
 		return nil, applied, ErrLost
 	}
-	if err := s.install(); err != nil {
+	if err := s.installIncoming(); err != nil {
 		return nil, applied, err
 	}
 	return openState(s.path(stateFile))
 }
 
-// compact gives the space of a finished backlog back to the disk, because the file itself never shrinks.
+// compact rewrites the file if it is mostly free, as after a drained backlog. bbolt never shrinks a file by
+// itself.
 func (s *Store) compact(db *bbolt.DB) (*bbolt.DB, error) {
 	var size, free int64
 	err := db.View(func(tx *bbolt.Tx) error {
 		size, free = tx.Size(), int64(db.Stats().FreePageN)*int64(db.Info().PageSize)
 		return nil
 	})
-	if err != nil || free < compactBytes || free < size/4*3 {
+	if err != nil || free < minFreeBytesToCompact || free < size/4*3 {
 		return db, err
 	}
-	small, err := bbolt.Open(s.path(compactedFile), fileMode, &bbolt.Options{
+	compacted, err := bbolt.Open(s.path(compactedFile), fileMode, &bbolt.Options{
 		NoSync: true, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: lockTimeout,
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("making the compacted state: %w", err), db.Close())
 	}
-	err = errors.Join(bbolt.Compact(small, db, compactStep), small.Sync(), small.Close(), db.Close())
+	err = errors.Join(bbolt.Compact(compacted, db, compactTxBytes), compacted.Sync(), compacted.Close(), db.Close())
 	if err != nil {
 		return nil, fmt.Errorf("compacting the state: %w", err)
 	}
@@ -203,8 +212,8 @@ func (s *Store) compact(db *bbolt.DB) (*bbolt.DB, error) {
 	return db, err
 }
 
-// install puts the received file in the place of the state's.
-func (s *Store) install() error {
+// installIncoming renames the received file over the state file.
+func (s *Store) installIncoming() error {
 	if err := os.Rename(s.path(incomingFile), s.path(stateFile)); err != nil {
 		return fmt.Errorf("putting the received state in place: %w", err)
 	}
@@ -213,30 +222,30 @@ func (s *Store) install() error {
 
 func (s *Store) path(name string) string { return filepath.Join(s.dir, name) }
 
-// openState opens the file with all its buckets, and returns its index.
+// openState opens a state file, creates any missing buckets, and returns the file's applied index.
 func openState(path string) (_ *bbolt.DB, index uint64, err error) {
-	defer caught(&err) // bbolt panics on pages it cannot make sense of
+	defer recoverBoltPanic(&err)
 	db, err := bbolt.Open(path, fileMode, &bbolt.Options{
 		NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: lockTimeout, InitialMmapSize: mapSize,
 	})
 	if err != nil {
 		return nil, 0, fmt.Errorf("opening %s (is another process using it?): %w", filepath.Base(path), err)
 	}
-	old := false
+	outdated := false
 	err = db.View(func(tx *bbolt.Tx) error {
-		version, err := numberIn(tx, keyVersion)
+		version, err := getMeta(tx, keyVersion)
 		if err != nil {
 			return err
 		}
 		if version > kindsVersion {
 			return fmt.Errorf("version %d, this program knows %d: %w", version, kindsVersion, ErrVersion)
 		}
-		old = version < stateVersion
-		index, err = numberIn(tx, keyApplied)
+		outdated = version < stateVersion
+		index, err = getMeta(tx, keyApplied)
 		return err
 	})
-	if err == nil && old {
-		err = db.Update(prepare)
+	if err == nil && outdated {
+		err = db.Update(initSchema)
 	}
 	if err != nil {
 		return nil, 0, errors.Join(fmt.Errorf("preparing %s: %w", filepath.Base(path), err), db.Close())
@@ -244,19 +253,19 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 	return db, index, nil
 }
 
-// prepare prepares a new file, or brings an older version up to date.
-func prepare(tx *bbolt.Tx) error {
-	for _, name := range append(slices.Clone(bucketNames[:fsm.BucketKind]), bucketApplied, bucketReferences, payloads.blocks, payloads.live, records.blocks, records.live) {
+// initSchema creates the buckets of a new file, or upgrades a file of an older version.
+func initSchema(tx *bbolt.Tx) error {
+	for _, name := range append(slices.Clone(bucketNames[:fsm.BucketKind]), bucketMeta, bucketReferences, payloadLayout.blocks, payloadLayout.liveBits, callLayout.blocks, callLayout.liveBits) {
 		if _, err := tx.CreateBucketIfNotExists(name); err != nil {
 			return fmt.Errorf("making its buckets: %w", err)
 		}
 	}
-	return putNumber(tx, keyVersion, stateVersion)
+	return putMeta(tx, keyVersion, stateVersion)
 }
 
-// numberIn reads a number that the file keeps about itself; 0: there is none.
-func numberIn(tx *bbolt.Tx, key []byte) (uint64, error) {
-	b := tx.Bucket(bucketApplied)
+// getMeta reads a number from bucketMeta. It returns 0 if the key is missing.
+func getMeta(tx *bbolt.Tx, key []byte) (uint64, error) {
+	b := tx.Bucket(bucketMeta)
 	if b == nil {
 		return 0, nil
 	}
@@ -264,33 +273,34 @@ func numberIn(tx *bbolt.Tx, key []byte) (uint64, error) {
 	if value == nil {
 		return 0, nil
 	}
-	value, err := checkSum(sumApplied, key, value)
+	value, err := verifyChecksum(metaChecksumID, key, value)
 	if err != nil || len(value) != 8 {
 		return 0, errors.Join(ErrDamaged, err)
 	}
 	return binary.BigEndian.Uint64(value), nil
 }
 
-func putNumber(tx *bbolt.Tx, key []byte, n uint64) error {
-	if err := tx.Bucket(bucketApplied).Put(key, withSum(sumApplied, key, binary.BigEndian.AppendUint64(nil, n))); err != nil {
+func putMeta(tx *bbolt.Tx, key []byte, n uint64) error {
+	if err := tx.Bucket(bucketMeta).Put(key, withChecksum(metaChecksumID, key, binary.BigEndian.AppendUint64(nil, n))); err != nil {
 		return fmt.Errorf("writing the %s of the state: %w", key, err)
 	}
 	return nil
 }
 
-// LogOptions are our options for the Raft log's file: fsync on, the list of free pages in memory, and no endless wait
-// for a lock.
+// LogOptions returns the bbolt options for the Raft log's file: fsync on, the freelist in memory only, and a
+// timeout for the file lock.
 func LogOptions() *bbolt.Options {
 	return &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: lockTimeout}
 }
 
-// Commit executes the operations in order, and records the index to which they bring the state. It keeps their memory.
-// It waits only if a full layer has to wait for the one before it. An error is final.
+// Commit applies the operations in order and records the index that they bring the state to. It retains their
+// memory. It blocks only if the active layer is full while the previous one is still being written. Errors
+// are permanent.
 func (s *Store) Commit(index uint64, ops []fsm.Op) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.active.full() && s.err == nil && !s.closing {
-		s.moved.Wait()
+	for s.active.isFull() && s.err == nil && !s.closing {
+		s.changed.Wait()
 	}
 	switch {
 	case s.err != nil:
@@ -302,24 +312,24 @@ func (s *Store) Commit(index uint64, ops []fsm.Op) error {
 		s.active.put(op)
 	}
 	s.active.index, s.applied = index, index
-	if s.active.full() {
-		s.moved.Broadcast()
+	if s.active.isFull() {
+		s.changed.Broadcast()
 	}
 	return nil
 }
 
-// Flush returns when the file has the state at this index or a later one. The index may be above that of the last
-// Commit if the caller knows that nothing up to it is missing.
+// Flush waits until the file holds the state at index or later. index may exceed that of the last Commit if
+// the caller knows that the entries in between change nothing.
 func (s *Store) Flush(index uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.active.index < index {
 		s.active.index = max(s.applied, index)
 	}
-	s.wanted = max(s.wanted, index)
-	s.moved.Broadcast()
+	s.flushTarget = max(s.flushTarget, index)
+	s.changed.Broadcast()
 	for s.durable < index && s.err == nil && !s.closing {
-		s.moved.Wait()
+		s.changed.Wait()
 	}
 	if s.durable < index {
 		return errors.Join(errors.New("store is closed"), s.err)
@@ -329,31 +339,31 @@ func (s *Store) Flush(index uint64) error {
 
 // Payload returns a copy of the payload with this sequence number, or ErrNotFound or ErrDamaged.
 func (s *Store) Payload(seq uint64) ([]byte, error) {
-	payload, err := s.payload(binary.BigEndian.AppendUint64(nil, seq))
+	payload, err := s.lookupPayload(binary.BigEndian.AppendUint64(nil, seq))
 	if err != nil {
 		return nil, fmt.Errorf("reading payload %d: %w", seq, err)
 	}
 	return payload, nil
 }
 
-// PayloadSize returns the length of a payload in bytes, without reading the payload. It asks only the file, as Each
-// does.
+// PayloadSize returns the length of a payload in bytes, without copying it. Like Each, it ignores unflushed
+// layers.
 func (s *Store) PayloadSize(seq uint64) (size uint64, err error) {
-	s.files.RLock()
-	defer s.files.RUnlock()
-	defer caught(&err)
+	s.dbMu.RLock()
+	defer s.dbMu.RUnlock()
+	defer recoverBoltPanic(&err)
 	key := seqKey(seq)
 	err = s.db.View(func(tx *bbolt.Tx) error {
-		r, referred, err := referenceTo(tx, key)
-		if err != nil || referred {
+		r, isReference, err := findReference(tx, key)
+		if err != nil || isReference {
 			size = uint64(r.length)
 			return err
 		}
-		if sealed := payloads.single(tx).Get(key); sealed != nil {
-			size = uint64(max(0, len(sealed)-sumSize))
+		if stored := payloadLayout.standaloneBucket(tx).Get(key); stored != nil {
+			size = uint64(max(0, len(stored)-checksumSize))
 			return nil
 		}
-		value, err := payloads.at(tx, key)
+		value, err := payloadLayout.get(tx, key)
 		size = uint64(len(value))
 		return err
 	})
@@ -363,38 +373,39 @@ func (s *Store) PayloadSize(seq uint64) (size uint64, err error) {
 	return size, nil
 }
 
-// Part returns a copy of one part of a body, so that no body is in memory as a whole. Errors are ErrNotFound and
-// ErrDamaged.
+// Part returns a copy of one part of a large body. Bodies are stored in parts so that they need not fit in
+// memory. It fails with ErrNotFound or ErrDamaged.
 func (s *Store) Part(seq uint64, number uint32) ([]byte, error) {
-	part, err := s.payload(fsm.PartKey(seq, number))
+	part, err := s.lookupPayload(fsm.PartKey(seq, number))
 	if err != nil {
 		return nil, fmt.Errorf("reading part %d of the body at %d: %w", number, seq, err)
 	}
 	return part, nil
 }
 
-func (s *Store) payload(key []byte) ([]byte, error) {
-	// The newest place comes first. What leaves a layer during the search is then in the next place.
-	if value, known := s.pending(fsm.BucketPayload, key); known {
+func (s *Store) lookupPayload(key []byte) ([]byte, error) {
+	// Search from newest to oldest, so that a value that is flushed meanwhile is found in the next place.
+	if value, known := s.getFromLayers(fsm.BucketPayload, key); known {
 		if value == nil {
 			return nil, ErrNotFound
 		}
 		return value, nil
 	}
-	for range readsOfMoved {
-		if value, err := s.read(key); !errors.Is(err, ErrCut) {
+	for range maxReadAttempts {
+		if value, err := s.readStoredPayload(key); !errors.Is(err, ErrCompacted) {
 			return value, err
 		}
 	}
-	return nil, fmt.Errorf("the log does not have the entry it is in: %w", ErrDamaged)
+	return nil, fmt.Errorf("the referenced log entry is missing: %w", ErrDamaged)
 }
 
-// readsOfMoved is how often a payload is read. If the log does not have it any more, it has moved into the file in the
-// meantime.
-const readsOfMoved = 3
+// maxReadAttempts bounds the attempts to read a payload. A read is retried if the referenced entry has just
+// been compacted, because the payload is then in the file.
+const maxReadAttempts = 3
 
-// pending looks in the layers. If known is true and value is nil, the key was deleted.
-func (s *Store) pending(b fsm.Bucket, key []byte) (value []byte, known bool) {
+// getFromLayers looks a key up in the in-memory layers. If known is true and value is nil, the key was
+// deleted.
+func (s *Store) getFromLayers(b fsm.Bucket, key []byte) (value []byte, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range []*layer{s.active, s.sealed} {
@@ -409,21 +420,21 @@ func (s *Store) pending(b fsm.Bucket, key []byte) (value []byte, known bool) {
 	return nil, false
 }
 
-// read returns a copy of a payload in the file.
-func (s *Store) read(key []byte) (value []byte, err error) {
-	s.files.RLock()
-	defer s.files.RUnlock()
-	defer caught(&err)
+// readStoredPayload returns a copy of a payload that the file contains or references.
+func (s *Store) readStoredPayload(key []byte) (value []byte, err error) {
+	s.dbMu.RLock()
+	defer s.dbMu.RUnlock()
+	defer recoverBoltPanic(&err)
 	err = s.db.View(func(tx *bbolt.Tx) error {
-		found, err := payloads.at(tx, key)
+		found, err := payloadLayout.get(tx, key)
 		if errors.Is(err, ErrNotFound) {
-			r, referred, lookErr := referenceTo(tx, key)
-			if lookErr != nil {
-				return lookErr
+			r, isReference, refErr := findReference(tx, key)
+			if refErr != nil {
+				return refErr
 			}
-			if referred {
+			if isReference {
 				value = make([]byte, r.length)
-				return s.inLog(r, value)
+				return s.readFromLog(r, value)
 			}
 		}
 		value = append([]byte{}, found...)
@@ -435,45 +446,45 @@ func (s *Store) read(key []byte) (value []byte, err error) {
 	return value, nil
 }
 
-// Applied is the index of the last Commit; 0 for a new state.
+// Applied returns the index of the last Commit, or 0 for a new state.
 func (s *Store) Applied() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.applied
 }
 
-// Durable is the index of the file, which is what a crash leaves.
+// Durable returns the index of the state in the file, which is what survives a crash.
 func (s *Store) Durable() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.durable
 }
 
-// Each yields every pair of the file except the payloads, with buckets and keys in order, and checks each. fsm.Load
-// takes them, at the index Durable. The memory of an operation is valid only during the call. Nothing may be committed
-// meanwhile.
+// Each verifies and yields every pair in the file except payloads, ordered by bucket and key. They form the
+// state at index Durable, as input for fsm.Load. An operation's memory is only valid during the call to
+// yield. Nothing may be committed meanwhile.
 func (s *Store) Each(yield func(fsm.Op) error) (err error) {
-	s.files.RLock()
-	defer s.files.RUnlock()
-	defer caught(&err)
+	s.dbMu.RLock()
+	defer s.dbMu.RUnlock()
+	defer recoverBoltPanic(&err)
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		for i, name := range bucketNames {
 			b := fsm.Bucket(i)
 			if b == fsm.BucketPayload {
 				continue
 			}
-			if f, ok := familyOf(b); ok {
-				if err := f.each(tx, func(key, value []byte) error { return yield(fsm.Op{Bucket: b, Key: key, Value: value}) }); err != nil {
+			if f, ok := blockLayoutOf(b); ok {
+				if err := f.forEach(tx, func(key, value []byte) error { return yield(fsm.Op{Bucket: b, Key: key, Value: value}) }); err != nil {
 					return err
 				}
 				continue
 			}
-			single := tx.Bucket(name)
-			if single == nil && b == fsm.BucketKind {
+			bucket := tx.Bucket(name)
+			if bucket == nil && b == fsm.BucketKind {
 				continue
 			}
-			err := single.ForEach(func(key, sealed []byte) error {
-				value, err := checkSum(b, key, sealed)
+			err := bucket.ForEach(func(key, stored []byte) error {
+				value, err := verifyChecksum(b, key, stored)
 				if err != nil {
 					return err
 				}
@@ -491,14 +502,14 @@ func (s *Store) Each(yield func(fsm.Op) error) (err error) {
 	return nil
 }
 
-// Size is how much of the state's file is in use, in bytes. A snapshot that is sent has this size.
+// Size returns the size of the database in bytes, which is about the size of a snapshot.
 func (s *Store) Size() int64 {
-	s.files.RLock()
-	defer s.files.RUnlock()
-	return s.size()
+	s.dbMu.RLock()
+	defer s.dbMu.RUnlock()
+	return s.usedBytes()
 }
 
-func (s *Store) size() (size int64) {
+func (s *Store) usedBytes() (size int64) {
 	_ = s.db.View(func(tx *bbolt.Tx) error {
 		size = tx.Size()
 		return nil
@@ -506,27 +517,29 @@ func (s *Store) size() (size int64) {
 	return size
 }
 
-// Space returns the size of the state's file, and how much of it is free, in bytes. Memory does not count.
+// Space returns the size of the state file and the free space within it, in bytes. It ignores unflushed
+// layers.
 func (s *Store) Space() (file, free int64) {
-	s.files.RLock()
-	defer s.files.RUnlock()
+	s.dbMu.RLock()
+	defer s.dbMu.RUnlock()
 	stats := s.db.Stats()
-	return s.size(), int64(stats.FreePageN+stats.PendingPageN) * int64(s.db.Info().PageSize)
+	return s.usedBytes(), int64(stats.FreePageN+stats.PendingPageN) * int64(s.db.Info().PageSize)
 }
 
-// Hurry ends all waiting for space on a full disk, now and later, because the node stops.
-func (s *Store) Hurry() { s.hurryOnce.Do(func() { close(s.hurry) }) }
+// StopRetrying makes current and future writes to a full disk fail instead of waiting. Call it when the node
+// stops.
+func (s *Store) StopRetrying() { s.stopRetryingOnce.Do(func() { close(s.stopRetrying) }) }
 
-// Close writes what is in memory, and waits for readers.
+// Close flushes the layers, waits for readers, and closes the file.
 func (s *Store) Close() error {
-	s.Hurry()
+	s.StopRetrying()
 	s.mu.Lock()
 	s.closing = true
-	s.moved.Broadcast()
+	s.changed.Broadcast()
 	s.mu.Unlock()
-	s.written.Wait()
-	s.files.Lock()
-	defer s.files.Unlock()
+	s.writer.Wait()
+	s.dbMu.Lock()
+	defer s.dbMu.Unlock()
 	if err := s.db.Close(); err != nil {
 		return errors.Join(fmt.Errorf("closing state: %w", err), s.err)
 	}

@@ -11,7 +11,7 @@ import (
 	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-func open(t *testing.T) *Store {
+func openTestStore(t *testing.T) *Store {
 	t.Helper()
 	s, err := Open(t.TempDir(), 0, nil)
 	if err != nil {
@@ -21,7 +21,8 @@ func open(t *testing.T) *Store {
 	return s
 }
 
-func accept(t *testing.T, m *fsm.Machine, s *Store, index uint64, payload string) {
+// commitCall applies an entry that queues one call, and commits it to the store.
+func commitCall(t *testing.T, m *fsm.Machine, s *Store, index uint64, payload string) {
 	t.Helper()
 	_, _, ops := m.Apply(index, raftcmd.Batch{NowUnixMs: int64(index), Commands: []raftcmd.Command{
 		raftcmd.Accept{ID: raftcmd.ID{byte(index)}, Function: "f", Payload: []byte(payload)},
@@ -31,7 +32,7 @@ func accept(t *testing.T, m *fsm.Machine, s *Store, index uint64, payload string
 	}
 }
 
-func load(t *testing.T, s *Store) *fsm.Machine {
+func flushAndLoad(t *testing.T, s *Store) *fsm.Machine {
 	t.Helper()
 	if err := s.Flush(s.Applied()); err != nil {
 		t.Fatal(err)
@@ -43,7 +44,7 @@ func load(t *testing.T, s *Store) *fsm.Machine {
 	return m
 }
 
-func snapshotOf(t *testing.T, s *Store) []byte {
+func encodeSnapshot(t *testing.T, s *Store) []byte {
 	t.Helper()
 	snapshot, err := s.Snapshot(Replica)
 	if err != nil {
@@ -58,8 +59,8 @@ func snapshotOf(t *testing.T, s *Store) []byte {
 	return b.Bytes()
 }
 
-// receive a snapshot in pieces.
-func receive(s *Store, r io.Reader, index uint64) error {
+// receiveSnapshot feeds a snapshot to the store in small chunks, and finishes it at index.
+func receiveSnapshot(s *Store, r io.Reader, index uint64) error {
 	in, err := s.Receive()
 	if err != nil {
 		return err
@@ -70,12 +71,12 @@ func receive(s *Store, r io.Reader, index uint64) error {
 	return in.Finish(index)
 }
 
-func TestStateAndPayloadsComeBack(t *testing.T) {
+func TestStateAndPayloadsRoundTrip(t *testing.T) {
 	t.Parallel()
-	s, m := open(t), fsm.New()
-	accept(t, m, s, 1, "one")
-	accept(t, m, s, 2, "")
-	loaded := load(t, s)
+	s, m := openTestStore(t), fsm.New()
+	commitCall(t, m, s, 1, "one")
+	commitCall(t, m, s, 2, "")
+	loaded := flushAndLoad(t, s)
 	if loaded.Hash() != m.Hash() || loaded.Applied() != 2 {
 		t.Fatal("loaded state differs")
 	}
@@ -90,16 +91,16 @@ func TestStateAndPayloadsComeBack(t *testing.T) {
 	}
 }
 
-func TestSnapshotIsOfItsMomentAndRestores(t *testing.T) {
+func TestSnapshotIsIsolatedAndRestorable(t *testing.T) {
 	t.Parallel()
-	s, m := open(t), fsm.New()
-	accept(t, m, s, 1, "one")
+	s, m := openTestStore(t), fsm.New()
+	commitCall(t, m, s, 1, "one")
 	want := m.Hash()
 	snapshot, err := s.Snapshot(Replica)
 	if err != nil {
 		t.Fatal(err)
 	}
-	accept(t, m, s, 2, "two")
+	commitCall(t, m, s, 2, "two")
 	var b bytes.Buffer
 	if _, err := snapshot.WriteTo(&b); err != nil {
 		t.Fatal(err)
@@ -109,15 +110,15 @@ func TestSnapshotIsOfItsMomentAndRestores(t *testing.T) {
 	}
 	snapshot.Release()
 
-	other, otherMachine := open(t), fsm.New()
-	accept(t, otherMachine, other, 7, "gone after the restore")
-	if err := receive(other, &b, 0); err != nil {
+	other, otherMachine := openTestStore(t), fsm.New()
+	commitCall(t, otherMachine, other, 7, "gone after the restore")
+	if err := receiveSnapshot(other, &b, 0); err != nil {
 		t.Fatal(err)
 	}
 	if err := other.Adopt(); err != nil {
 		t.Fatal(err)
 	}
-	if got := load(t, other); got.Hash() != want || got.Applied() != 1 {
+	if got := flushAndLoad(t, other); got.Hash() != want || got.Applied() != 1 {
 		t.Fatal("restored state differs")
 	}
 	if p, err := other.Payload(1); err != nil || string(p) != "one" {
@@ -127,30 +128,30 @@ func TestSnapshotIsOfItsMomentAndRestores(t *testing.T) {
 	if len(files) != 1 {
 		t.Fatalf("files left: %v", files)
 	}
-	accept(t, load(t, other), other, 8, "goes on")
+	commitCall(t, flushAndLoad(t, other), other, 8, "goes on")
 }
 
 func TestDamagedSnapshotIsRefusedAndChangesNothing(t *testing.T) {
 	t.Parallel()
-	source, m := open(t), fsm.New()
-	accept(t, m, source, 1, "one")
-	good := snapshotOf(t, source)
+	source, m := openTestStore(t), fsm.New()
+	commitCall(t, m, source, 1, "one")
+	good := encodeSnapshot(t, source)
 
-	s, own := open(t), fsm.New()
-	accept(t, own, s, 3, "own")
+	s, own := openTestStore(t), fsm.New()
+	commitCall(t, own, s, 3, "own")
 	for _, at := range []int{0, 7, 9, 17, 23, snapshotHeader, snapshotHeader + 4096, len(good) - 5, len(good) - 1} {
 		damaged := bytes.Clone(good)
 		damaged[at] ^= 1
-		if err := receive(s, bytes.NewReader(damaged), 0); !errors.Is(err, ErrSnapshot) {
+		if err := receiveSnapshot(s, bytes.NewReader(damaged), 0); !errors.Is(err, ErrSnapshot) {
 			t.Fatalf("byte %d: %v", at, err)
 		}
 	}
 	for _, cut := range []int{0, 5, snapshotHeader, len(good) / 2, len(good) - 1} {
-		if err := receive(s, bytes.NewReader(good[:cut]), 0); !errors.Is(err, ErrSnapshot) {
+		if err := receiveSnapshot(s, bytes.NewReader(good[:cut]), 0); !errors.Is(err, ErrSnapshot) {
 			t.Fatalf("cut at %d: %v", cut, err)
 		}
 	}
-	if load(t, s).Hash() != own.Hash() {
+	if flushAndLoad(t, s).Hash() != own.Hash() {
 		t.Fatal("state changed")
 	}
 }

@@ -9,61 +9,61 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// CutFront forgets the records up to last. A file is deleted when all of its records are forgotten. Records whose file
-// stays may be back after the next Open.
-func (l *Log) CutFront(last uint64) error {
-	l.writing.Lock()
-	defer l.writing.Unlock()
+// TruncateFront removes the records up to and including last. A segment file is only released once all its
+// records are removed, so the others may reappear after the next Open.
+func (l *Log) TruncateFront(last uint64) error {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
 	if l.failed != nil {
-		return fmt.Errorf("cutting the log: %w", l.failed)
+		return fmt.Errorf("truncating the log: %w", l.failed)
 	}
-	gone := 0
-	for gone < len(l.segments) && l.segments[gone].last() <= last {
-		gone++
+	count := 0
+	for count < len(l.segments) && l.segments[count].lastIndex() <= last {
+		count++
 	}
-	if err := l.note(l.segments[gone:]); err != nil {
-		return l.uncut(err)
+	if err := l.recordNewest(l.segments[count:]); err != nil {
+		return l.failUnlessFull(err)
 	}
 	l.mu.Lock()
-	away := l.segments[:gone]
-	l.segments = l.segments[gone:]
+	removed := l.segments[:count]
+	l.segments = l.segments[count:]
 	if len(l.segments) > 0 {
 		l.first = max(l.first, last+1)
 	}
 	l.mu.Unlock()
-	return l.drop(away, l.retire)
+	return l.disposeSegments(removed, l.retireSegment)
 }
 
-// CutBack forgets the records from first on, for good.
-func (l *Log) CutBack(first uint64) error {
-	l.writing.Lock()
-	defer l.writing.Unlock()
+// TruncateBack durably removes the records from first onward.
+func (l *Log) TruncateBack(first uint64) error {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
 	if l.failed != nil {
-		return fmt.Errorf("cutting the log: %w", l.failed)
+		return fmt.Errorf("truncating the log: %w", l.failed)
 	}
 	kept := len(l.segments)
 	for kept > 0 && (l.segments[kept-1].first >= first || first <= l.first) {
 		kept--
 	}
-	if err := l.note(l.segments[:kept]); err != nil {
-		return l.uncut(err)
+	if err := l.recordNewest(l.segments[:kept]); err != nil {
+		return l.failUnlessFull(err)
 	}
 	l.mu.Lock()
-	gone := slices.Clone(l.segments[kept:])
-	slices.Reverse(gone) // the newest first, so that a crash in between leaves no gap
+	removed := slices.Clone(l.segments[kept:])
+	slices.Reverse(removed) // newest first, so that a crash in between leaves no gap
 	l.segments = l.segments[:kept]
-	var cut *segment
-	if kept > 0 && l.segments[kept-1].last() >= first {
-		cut = l.segments[kept-1]
-		records := first - cut.first
-		cut.end = int64(cut.offsets[records])
-		cut.offsets = cut.offsets[:records]
+	var partial *segment
+	if kept > 0 && l.segments[kept-1].lastIndex() >= first {
+		partial = l.segments[kept-1]
+		records := first - partial.first
+		partial.end = int64(partial.offsets[records])
+		partial.offsets = partial.offsets[:records]
 	}
 	l.mu.Unlock()
-	err := l.drop(gone, remove)
-	if err == nil && cut != nil {
-		cut.awaitReaders() // because this part becomes zeros
-		err = cut.clear()
+	err := l.disposeSegments(removed, deleteSegment)
+	if err == nil && partial != nil {
+		partial.awaitReaders() // the removed records are about to be zeroed
+		err = partial.zeroTail()
 	}
 	if err != nil {
 		return l.fail(err)
@@ -71,27 +71,29 @@ func (l *Log) CutBack(first uint64) error {
 	return nil
 }
 
-// uncut returns why nothing was cut. On a full disk that may be tried again.
-func (l *Log) uncut(err error) error {
-	if disk.Full(err) {
+// failUnlessFull returns err and marks the log as failed, unless the disk is merely full and the caller can
+// retry.
+func (l *Log) failUnlessFull(err error) error {
+	if disk.IsFull(err) {
 		return err
 	}
 	return l.fail(err)
 }
 
-// remove deletes a segment's file.
-func remove(s *segment) error { return errors.Join(s.file.Close(), os.Remove(s.path)) }
+// deleteSegment closes and deletes a segment's file.
+func deleteSegment(s *segment) error { return errors.Join(s.file.Close(), os.Remove(s.path)) }
 
-// drop removes the files of segments that are out of the log, one by one. Its caller holds writing, and has noted the
-// newest segment that stays: a note about a deleted file would stop the next start.
-func (l *Log) drop(gone []*segment, away func(*segment) error) error {
-	if len(gone) == 0 {
+// disposeSegments calls dispose on each segment once its readers are done. The segments must already be out
+// of the log. The caller holds writeMu and has recorded the newest remaining segment, because Open fails if
+// the recorded one is missing.
+func (l *Log) disposeSegments(segments []*segment, dispose func(*segment) error) error {
+	if len(segments) == 0 {
 		return nil
 	}
 	var errs []error
-	for _, s := range gone {
+	for _, s := range segments {
 		s.awaitReaders()
-		errs = append(errs, away(s))
+		errs = append(errs, dispose(s))
 		if err := syncDir(l.dir); err != nil {
 			errs = append(errs, err)
 		}
@@ -102,7 +104,7 @@ func (l *Log) drop(gone []*segment, away func(*segment) error) error {
 	return nil
 }
 
-// syncDir makes the names in a directory durable.
+// syncDir makes a directory's entries durable.
 func syncDir(dir string) (err error) {
 	d, err := os.Open(dir)
 	if err != nil {

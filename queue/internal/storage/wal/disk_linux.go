@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// datasync flushes what was written, and of the file's description only what is needed to read it back.
+// datasync flushes a file's data, and only the metadata needed to read it back.
 func datasync(f *os.File) error {
 	for {
 		if err := syscall.Fdatasync(int(f.Fd())); !errors.Is(err, syscall.EINTR) {
@@ -15,9 +15,9 @@ func datasync(f *os.File) error {
 	}
 }
 
-// reserve gives a file its size and, where the file system can, its blocks: a disk that is full says so here, and an append
-// changes neither.
-func reserve(f *os.File, size int64) error {
+// preallocate sets a file's size and, if the file system supports it, allocates its blocks. A full disk is
+// then detected here, and appends change no metadata.
+func preallocate(f *os.File, size int64) error {
 	for {
 		err := syscall.Fallocate(int(f.Fd()), 0, 0, size)
 		switch {

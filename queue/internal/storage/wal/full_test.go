@@ -9,74 +9,74 @@ import (
 	"testing"
 )
 
-func TestASegmentThatCouldNotBeBegunIsNotInTheWay(t *testing.T) {
+func TestFailedSegmentCreationLeavesLogUsable(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	b := newTestLog(t)
 	b.append(1, "a")
-	b.note.fails = syscall.ENOSPC
+	b.newestStore.nextErr = syscall.ENOSPC
 	if err := b.Append(2, [][][]byte{{make([]byte, smallSegment)}}); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("appended without a note: %v", err)
+		t.Fatalf("append although the new segment could not be recorded: %v", err)
 	}
-	b.append(2, "b", "c") // of another leader, and small enough for the segment before
+	b.append(2, "b", "c") // different records, which fit into the previous segment
 	b.reopen()
-	b.want(1, "a", "b", "c")
-	// Earlier releases have left such a file, as the newest one.
-	s, err := create(b.dir, 3, smallSegment)
+	b.wantRecords(1, "a", "b", "c")
+	// Earlier releases could leave an empty segment as the newest file.
+	s, err := createSegment(b.dir, 3, smallSegment)
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.note.first = 3
+	b.newestStore.first = 3
 	_ = s.file.Close()
 	b.reopen()
-	b.want(1, "a", "b", "c")
+	b.wantRecords(1, "a", "b", "c")
 
-	b.note.fails = syscall.ENOSPC
+	b.newestStore.nextErr = syscall.ENOSPC
 	if err := b.Append(4, [][][]byte{{make([]byte, smallSegment)}}); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("appended without a note: %v", err)
+		t.Fatalf("append although the new segment could not be recorded: %v", err)
 	}
 	b.append(4, "d")
 	long := strings.Repeat("x", smallSegment)
-	b.append(5, long) // a file behind the one that could not be begun
+	b.append(5, long) // starts a segment after the one that failed
 	b.reopen()
-	b.want(1, "a", "b", "c", "d", long)
+	b.wantRecords(1, "a", "b", "c", "d", long)
 }
 
-func TestACutThatFindsTheDiskFullCanBeTriedAgain(t *testing.T) {
+func TestTruncationOnFullDiskCanBeRetried(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("x", smallSegment/2)
-	b := setup(t)
+	b := newTestLog(t)
 	b.append(1, "a")
 	b.append(2, long)
 	b.append(3, long)
-	for _, cut := range []struct {
-		name string
-		do   func() error
-		left []string
+	for _, tc := range []struct {
+		name     string
+		truncate func() error
+		want     []string
 	}{
-		{"back", func() error { return b.CutBack(3) }, []string{"a", long}},
-		{"front", func() error { return b.CutFront(2) }, nil},
+		{"back", func() error { return b.TruncateBack(3) }, []string{"a", long}},
+		{"front", func() error { return b.TruncateFront(2) }, nil},
 	} {
 		_, last := b.Bounds()
-		b.note.fails = syscall.ENOSPC
-		if err := cut.do(); !errors.Is(err, syscall.ENOSPC) {
-			t.Fatalf("%s: %v", cut.name, err)
+		b.newestStore.nextErr = syscall.ENOSPC
+		if err := tc.truncate(); !errors.Is(err, syscall.ENOSPC) {
+			t.Fatalf("%s: %v", tc.name, err)
 		}
 		if _, now := b.Bounds(); now != last {
-			t.Fatalf("%s: the log ends at %d, not %d, and its files are there", cut.name, now, last)
+			t.Fatalf("%s: the log ends at %d after a failed truncation, want %d", tc.name, now, last)
 		}
-		if err := cut.do(); err != nil {
-			t.Fatalf("%s, tried again: %v", cut.name, err)
+		if err := tc.truncate(); err != nil {
+			t.Fatalf("%s, tried again: %v", tc.name, err)
 		}
 		b.reopen()
-		b.want(1, cut.left...)
+		b.wantRecords(1, tc.want...)
 	}
 }
 
-// TestOnAFullDisk uses one of some kilobytes.
-func TestOnAFullDisk(t *testing.T) {
-	b := &bundle{t: t, dir: t.TempDir(), note: &note{}}
+// This test fills a real 64 KiB tmpfs.
+func TestAppendAndTruncateOnFullDisk(t *testing.T) {
+	b := &testLog{t: t, dir: t.TempDir(), newestStore: &memoryNewestStore{}}
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=64k", "tmpfs", b.dir).CombinedOutput(); err != nil {
-		t.Skipf("this machine mounts no file system of a test: %v %s", err, out)
+		t.Skipf("cannot mount a tmpfs: %v %s", err, out)
 	}
 	defer func() {
 		_ = b.Close()
@@ -86,35 +86,35 @@ func TestOnAFullDisk(t *testing.T) {
 	}()
 	b.reopen()
 	b.append(1, "a", "b")
-	foreign, err := os.Create(b.dir + "/foreign")
+	filler, err := os.Create(b.dir + "/foreign")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer foreign.Close()
+	defer filler.Close()
 	for err == nil {
-		_, err = foreign.Write(make([]byte, 4096))
+		_, err = filler.Write(make([]byte, 4096))
 	}
 	if err := b.Append(3, [][][]byte{{make([]byte, smallSegment)}}); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("appended more than there is room for: %v", err)
 	}
 	b.append(3, "c")
-	b.want(1, "a", "b", "c")
+	b.wantRecords(1, "a", "b", "c")
 	b.reopen()
-	b.want(1, "a", "b", "c")
-	if err := b.CutBack(2); err != nil {
+	b.wantRecords(1, "a", "b", "c")
+	if err := b.TruncateBack(2); err != nil {
 		t.Fatal(err)
 	}
 	b.reopen()
-	b.want(1, "a")
+	b.wantRecords(1, "a")
 	b.append(2, "d")
-	b.segments[len(b.segments)-1].size = 1 << 20 // so the cut cannot reserve the rest of its segment again
-	if err := b.CutBack(2); err != nil {
+	b.segments[len(b.segments)-1].size = 1 << 20 // too large to preallocate again after truncation
+	if err := b.TruncateBack(2); err != nil {
 		t.Fatal(err)
 	}
-	if err := foreign.Truncate(0); err != nil {
+	if err := filler.Truncate(0); err != nil {
 		t.Fatal(err)
 	}
 	b.append(2, "e")
 	b.reopen()
-	b.want(1, "a", "e")
+	b.wantRecords(1, "a", "e")
 }

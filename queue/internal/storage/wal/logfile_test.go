@@ -14,35 +14,35 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// note is a Newest in memory.
-type note struct {
-	first uint64
-	fails error // the next Store does, with this
+// memoryNewestStore is an in-memory NewestSegmentStore.
+type memoryNewestStore struct {
+	first   uint64
+	nextErr error // if set, the next Store fails with it
 }
 
-func (n *note) Load() (uint64, error) { return n.first, nil }
-func (n *note) Store(first uint64) error {
-	if err := n.fails; err != nil {
-		n.fails = nil
+func (n *memoryNewestStore) Load() (uint64, error) { return n.first, nil }
+func (n *memoryNewestStore) Store(first uint64) error {
+	if err := n.nextErr; err != nil {
+		n.nextErr = nil
 		return err
 	}
 	n.first = first
 	return nil
 }
 
-// bundle is a log on a directory, opened again and again.
-type bundle struct {
-	t    *testing.T
-	dir  string
-	note *note
+// testLog is a Log with small segments that a test can reopen.
+type testLog struct {
+	t           *testing.T
+	dir         string
+	newestStore *memoryNewestStore
 	*Log
 }
 
 const smallSegment = 4 << 10
 
-func setup(t *testing.T) *bundle {
+func newTestLog(t *testing.T) *testLog {
 	t.Helper()
-	b := &bundle{t: t, dir: filepath.Join(t.TempDir(), "log"), note: &note{}}
+	b := &testLog{t: t, dir: filepath.Join(t.TempDir(), "log"), newestStore: &memoryNewestStore{}}
 	b.reopen()
 	t.Cleanup(func() {
 		if b.Log != nil {
@@ -52,25 +52,25 @@ func setup(t *testing.T) *bundle {
 	return b
 }
 
-func (b *bundle) reopen() {
+func (b *testLog) reopen() {
 	b.t.Helper()
 	if err := b.tryReopen(); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-func (b *bundle) tryReopen() (err error) {
+func (b *testLog) tryReopen() (err error) {
 	b.t.Helper()
 	if b.Log != nil {
 		if err := b.Close(); err != nil {
 			b.t.Fatal(err)
 		}
 	}
-	b.Log, err = open(b.dir, b.note, smallSegment)
+	b.Log, err = open(b.dir, b.newestStore, smallSegment)
 	return err
 }
 
-func (b *bundle) append(first uint64, data ...string) {
+func (b *testLog) append(first uint64, data ...string) {
 	b.t.Helper()
 	var records [][][]byte
 	for _, d := range data {
@@ -81,8 +81,8 @@ func (b *bundle) append(first uint64, data ...string) {
 	}
 }
 
-// want the log to hold exactly these, the first of them at this index.
-func (b *bundle) want(first uint64, data ...string) {
+// wantRecords checks that the log holds exactly data, starting at index first.
+func (b *testLog) wantRecords(first uint64, data ...string) {
 	b.t.Helper()
 	gotFirst, gotLast := b.Bounds()
 	if len(data) == 0 {
@@ -107,15 +107,15 @@ func (b *bundle) want(first uint64, data ...string) {
 	}
 }
 
-// newestFile is the newest segment's path.
-func (b *bundle) newestFile() string {
+// newestFile returns the path of the newest segment.
+func (b *testLog) newestFile() string {
 	paths, _ := filepath.Glob(filepath.Join(b.dir, "*.log"))
 	slices.Sort(paths)
 	return paths[len(paths)-1]
 }
 
-// edit a file behind the log's back.
-func (b *bundle) edit(path string, f func(content []byte)) {
+// editFile modifies a file without going through the log.
+func (b *testLog) editFile(path string, f func(content []byte)) {
 	b.t.Helper()
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -127,72 +127,73 @@ func (b *bundle) edit(path string, f func(content []byte)) {
 	}
 }
 
-func TestWhatWasAppendedIsThereAfterAStart(t *testing.T) {
+func TestRecordsSurviveReopen(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	b.want(0)
+	b := newTestLog(t)
+	b.wantRecords(0)
 	b.append(7, "a", "", "ccc")
 	b.append(10, "d")
-	b.want(7, "a", "", "ccc", "d")
+	b.wantRecords(7, "a", "", "ccc", "d")
 	b.reopen()
-	b.want(7, "a", "", "ccc", "d")
+	b.wantRecords(7, "a", "", "ccc", "d")
 	if err := b.Append(12, [][][]byte{{{1}}}); err == nil {
-		t.Error("a hole was appended")
+		t.Error("an append that leaves a gap succeeded")
 	}
 	b.append(11, "e")
 	b.reopen()
-	b.want(7, "a", "", "ccc", "d", "e")
+	b.wantRecords(7, "a", "", "ccc", "d", "e")
 }
 
-func TestATornAppendIsCutAndLeavesNothingBehind(t *testing.T) {
+func TestTornAppendIsDiscarded(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	b := newTestLog(t)
 	b.append(1, "first")
 	b.append(2, "second", "third", "fourth")
-	// The power went before the whole append was on the disk: its second record is not, its third is.
-	b.edit(b.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("third"))] = 0 })
+	// Simulate a power failure during the append: its third record reached the disk, but its second did not.
+	b.editFile(b.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("third"))] = 0 })
 	b.reopen()
-	b.want(1, "first", "second")
+	b.wantRecords(1, "first", "second")
 	b.append(3, "THIRD")
 	b.reopen()
-	b.want(1, "first", "second", "THIRD") // and not "fourth", whose index, place and append fit
+	b.wantRecords(1, "first", "second", "THIRD") // "fourth" must not reappear, although its index and offset fit
 }
 
-// The power goes while an append of some forty kilobytes is written: of its sectors any are on the disk, the others as they were. What
-// was there before is there afterwards, with records of the append up to one that is not whole, and the log goes on.
-func TestAnAppendTornAtAnySector(t *testing.T) {
+// Power fails during an append of about 40 KB, leaving an arbitrary subset of its sectors on disk. All
+// earlier records must survive, along with the append's records up to the first incomplete one, and the log
+// must accept new appends.
+func TestAppendTornAtAnySector(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
-	for name, used := range map[string]bool{"of a new file": false, "of a used file": true} {
+	for name, reused := range map[string]bool{"new file": false, "reused file": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			tornAtAnySector(t, used)
+			testTornAppend(t, reused)
 		})
 	}
 }
 
-func tornAtAnySector(t *testing.T, used bool) {
-	const sector, large = 512, 256 << 10
-	b := setup(t)
+func testTornAppend(t *testing.T, reused bool) {
+	const sector, segmentSize = 512, 256 << 10
+	b := newTestLog(t)
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
 	var err error
-	if b.Log, err = open(b.dir, b.note, large); err != nil {
+	if b.Log, err = open(b.dir, b.newestStore, segmentSize); err != nil {
 		t.Fatal(err)
 	}
 	random := rand.New(rand.NewPCG(10, 10))
 	first := uint64(1) // index
-	if used {
-		for i := range uint64(200) { // appends of their own, so that each would be damage behind a torn one
+	if reused {
+		for i := range uint64(200) { // separate appends, which would look like corruption after a torn one
 			b.append(1+i, string(bytes.Repeat([]byte{byte(i)}, 1000)))
 		}
-		if err := b.CutFront(200); err != nil {
+		if err := b.TruncateFront(200); err != nil {
 			t.Fatal(err)
 		}
 		first = 201
 	}
-	long := func(n int) (all []string) {
+	randomRecords := func(n int) (all []string) {
 		for range n {
 			data := make([]byte, random.IntN(2000))
 			for i := range data {
@@ -209,17 +210,17 @@ func tornAtAnySector(t *testing.T, used bool) {
 		}
 		return content
 	}
-	early, late := long(5), long(40)
+	early, late := randomRecords(5), randomRecords(40)
 	b.append(first, early...)
 	before := read()
 	b.append(first+5, late...)
 	after := read()
 	end := b.segments[0].end
-	if used != b.segments[0].reused {
-		t.Fatalf("used: %t, want %t", b.segments[0].reused, used)
+	if reused != b.segments[0].reused {
+		t.Fatalf("used: %t, want %t", b.segments[0].reused, reused)
 	}
 	if len(before) != len(after) {
-		t.Fatalf("the file grew from %d to %d bytes: it is not made in one piece any more", len(before), len(after))
+		t.Fatalf("the file grew from %d to %d bytes, so it was not preallocated", len(before), len(after))
 	}
 	from, last := 0, 0 // sectors that the append changed
 	for i := range len(after) / sector {
@@ -231,7 +232,7 @@ func tornAtAnySector(t *testing.T, used bool) {
 		}
 	}
 	cases := 0
-	try := func(what string, written func(i int) bool) {
+	checkTorn := func(what string, written func(i int) bool) {
 		t.Helper()
 		cases++
 		torn := bytes.Clone(before)
@@ -240,79 +241,79 @@ func tornAtAnySector(t *testing.T, used bool) {
 				copy(torn[i*sector:(i+1)*sector], after[i*sector:])
 			}
 		}
-		b.edit(b.newestFile(), func(c []byte) { copy(c, torn) })
+		b.editFile(b.newestFile(), func(c []byte) { copy(c, torn) })
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if b.Log, err = open(b.dir, b.note, large); err != nil {
+		if b.Log, err = open(b.dir, b.newestStore, segmentSize); err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
-		_, ends := b.Bounds()
-		kept := int(ends-first) + 1 - len(early)
+		_, lastIndex := b.Bounds()
+		kept := int(lastIndex-first) + 1 - len(early)
 		if kept < 0 || kept > len(late) || (kept == len(late)) != bytes.Equal(torn[:end], after[:end]) {
-			t.Fatalf("%s: the log ends at %d", what, ends)
+			t.Fatalf("%s: the log ends at %d", what, lastIndex)
 		}
 		all := slices.Concat(early, late[:kept])
-		b.want(first, all...)
+		b.wantRecords(first, all...)
 		b.append(first+uint64(len(all)), "goes on")
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if b.Log, err = open(b.dir, b.note, large); err != nil {
+		if b.Log, err = open(b.dir, b.newestStore, segmentSize); err != nil {
 			t.Fatalf("%s, gone on: %v", what, err)
 		}
-		b.want(first, append(slices.Clone(all), "goes on")...)
+		b.wantRecords(first, append(slices.Clone(all), "goes on")...)
 	}
 	for i := from; i <= last+1; i++ {
-		try(fmt.Sprintf("the first %d sectors", i-from), func(j int) bool { return j < i })
-		try(fmt.Sprintf("all but sector %d", i-from), func(j int) bool { return j != i })
-		try(fmt.Sprintf("sector %d only", i-from), func(j int) bool { return j == i })
+		checkTorn(fmt.Sprintf("the first %d sectors", i-from), func(j int) bool { return j < i })
+		checkTorn(fmt.Sprintf("all but sector %d", i-from), func(j int) bool { return j != i })
+		checkTorn(fmt.Sprintf("sector %d only", i-from), func(j int) bool { return j == i })
 	}
 	for n := range 50 {
-		try(fmt.Sprintf("some, %d", n), func(int) bool { return random.IntN(2) == 0 })
+		checkTorn(fmt.Sprintf("some, %d", n), func(int) bool { return random.IntN(2) == 0 })
 	}
 	if cases < 200 {
 		t.Errorf("%d cases", cases)
 	}
 }
 
-func TestDamageThatNoTornWriteExplainsIsAnError(t *testing.T) {
+func TestCorruptionOtherThanTornWriteFailsOpen(t *testing.T) {
 	t.Parallel()
 	long := string(bytes.Repeat([]byte("x"), smallSegment/2))
-	for name, damage := range map[string]func(b *bundle){
-		"record of an append that was complete": func(b *bundle) {
-			b.edit(b.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("early"))] ^= 1 })
+	for name, damage := range map[string]func(b *testLog){
+		"record of an append that was complete": func(b *testLog) {
+			b.editFile(b.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("early"))] ^= 1 })
 		},
-		"zeros over a record": func(b *bundle) {
-			b.edit(b.newestFile(), func(c []byte) { clear(c[segmentHeader : segmentHeader+recordHeader+8]) })
+		"zeros over a record": func(b *testLog) {
+			b.editFile(b.newestFile(), func(c []byte) { clear(c[segmentHeaderSize : segmentHeaderSize+recordHeaderSize+8]) })
 		},
-		"older segment": func(b *bundle) {
+		"older segment": func(b *testLog) {
 			b.append(3, long, long)
-			b.edit(filepath.Join(b.dir, name(1)), func(c []byte) { c[bytes.Index(c, []byte("late"))] ^= 1 })
+			b.editFile(filepath.Join(b.dir, segmentName(1)), func(c []byte) { c[bytes.Index(c, []byte("late"))] ^= 1 })
 		},
-		"file of zeros": func(b *bundle) {
-			b.edit(b.newestFile(), func(c []byte) { clear(c) })
+		"file of zeros": func(b *testLog) {
+			b.editFile(b.newestFile(), func(c []byte) { clear(c) })
 		},
-		"empty file": func(b *bundle) {
+		"empty file": func(b *testLog) {
 			if err := os.Truncate(b.newestFile(), 0); err != nil {
 				b.t.Fatal(err)
 			}
 		},
-		"header": func(b *bundle) {
-			b.edit(b.newestFile(), func(c []byte) { c[9] ^= 1 })
+		"header": func(b *testLog) {
+			b.editFile(b.newestFile(), func(c []byte) { c[9] ^= 1 })
 		},
-		"segment in the middle": func(b *bundle) {
+		"segment in the middle": func(b *testLog) {
 			b.append(3, long)
 			b.append(4, long)
 			b.append(5, long)
-			if err := os.Remove(filepath.Join(b.dir, name(4))); err != nil {
+			if err := os.Remove(filepath.Join(b.dir, segmentName(4))); err != nil {
 				b.t.Fatal(err)
 			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := setup(t)
+			b := newTestLog(t)
 			b.append(1, "early")
 			b.append(2, "late")
 			damage(b)
@@ -323,20 +324,20 @@ func TestDamageThatNoTornWriteExplainsIsAnError(t *testing.T) {
 	}
 }
 
-func TestABitThatFlipsWhileOpenIsNotServed(t *testing.T) {
+func TestReadDetectsFlippedBit(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	b := newTestLog(t)
 	b.append(1, "right")
-	b.edit(b.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("right"))] ^= 1 })
+	b.editFile(b.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("right"))] ^= 1 })
 	if data, err := b.Read(1); !errors.Is(err, ErrDamaged) {
 		t.Errorf("read %q, %v", data, err)
 	}
 }
 
-func TestALostFileIsNoticed(t *testing.T) {
+func TestMissingSegmentIsDetected(t *testing.T) {
 	t.Parallel()
 	long := string(bytes.Repeat([]byte("x"), smallSegment/2))
-	b := setup(t)
+	b := newTestLog(t)
 	b.append(1, long)
 	b.append(2, long)
 	if err := os.Remove(b.newestFile()); err != nil {
@@ -351,41 +352,41 @@ func TestALostFileIsNoticed(t *testing.T) {
 	if err := b.tryReopen(); !errors.Is(err, ErrMissing) {
 		t.Errorf("opened without any segment: %v", err)
 	}
-	c := setup(t)
+	c := newTestLog(t)
 	c.append(1, "a")
-	c.note.first = 0
+	c.newestStore.first = 0
 	if err := c.tryReopen(); !errors.Is(err, ErrMissing) {
-		t.Errorf("opened without the note: %v", err)
+		t.Errorf("opened without a recorded newest segment: %v", err)
 	}
 }
 
-func TestASegmentThatWasNeverWrittenToIsNoRecord(t *testing.T) {
+func TestEmptyNewestSegmentIsIgnored(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	b := newTestLog(t)
 	b.append(1, "a")
 	for _, content := range [][]byte{nil, make([]byte, smallSegment)} {
-		if err := os.WriteFile(filepath.Join(b.dir, name(2)), content, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(b.dir, segmentName(2)), content, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		b.reopen()
-		b.want(1, "a")
+		b.wantRecords(1, "a")
 	}
-	s, err := create(b.dir, 2, smallSegment) // with a header, too
+	s, err := createSegment(b.dir, 2, smallSegment) // a header but no records
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.note.first = 2
+	b.newestStore.first = 2
 	_ = s.file.Close()
 	b.reopen()
-	b.want(1, "a")
+	b.wantRecords(1, "a")
 	b.reopen()
 	b.append(2, "b")
-	b.want(1, "a", "b")
+	b.wantRecords(1, "a", "b")
 }
 
-func TestAWriteThatFailsLeavesNothingAndMayBeTriedAgain(t *testing.T) {
+func TestFailedAppendLeavesNoRecords(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	b := newTestLog(t)
 	b.append(1, "a")
 	s := b.segments[0]
 	writable := s.file
@@ -395,38 +396,38 @@ func TestAWriteThatFailsLeavesNothingAndMayBeTriedAgain(t *testing.T) {
 	}
 	s.file = readOnly
 	if err := b.Append(2, [][][]byte{{[]byte("b")}}); err == nil {
-		t.Fatal("appended to a file that takes no writes")
+		t.Fatal("appended to a read-only file")
 	}
 	s.file = writable
 	_ = readOnly.Close()
-	if b.failed == nil { // a file that cannot be cleared either ends the log
-		t.Error("the rest of the segment is unknown, and the log goes on")
+	if b.failed == nil { // an error other than a full disk is fatal
+		t.Error("the log was not marked as failed")
 	}
-	b.failed = nil // as if it could have been cleared
+	b.failed = nil // continue as if the error had been recoverable
 	b.append(2, "B")
 	b.reopen()
-	b.want(1, "a", "B")
+	b.wantRecords(1, "a", "B")
 	if err := os.Chmod(b.dir, 0o500); err != nil {
 		t.Fatal(err)
 	}
 	big := [][][]byte{{make([]byte, smallSegment)}}
-	if err := os.Mkdir(filepath.Join(b.dir, name(3)), 0o700); err == nil { // root writes anywhere: stand in the way
-		defer func() { _ = os.Remove(filepath.Join(b.dir, name(3))) }()
+	if err := os.Mkdir(filepath.Join(b.dir, segmentName(3)), 0o700); err == nil { // root ignores permissions, so block the name
+		defer func() { _ = os.Remove(filepath.Join(b.dir, segmentName(3))) }()
 	}
 	if err := b.Append(3, big); err == nil {
 		t.Fatal("a segment was made where there is a directory")
 	}
-	if err := errors.Join(os.Chmod(b.dir, 0o700), os.RemoveAll(filepath.Join(b.dir, name(3)))); err != nil {
+	if err := errors.Join(os.Chmod(b.dir, 0o700), os.RemoveAll(filepath.Join(b.dir, segmentName(3)))); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.Append(3, big); err != nil {
-		t.Errorf("a segment that could not be made is not made later: %v", err)
+		t.Errorf("retrying the segment creation: %v", err)
 	}
 }
 
-func TestAFailedWriteEndsTheLog(t *testing.T) {
+func TestLogRejectsAppendsAfterFailedWrite(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	b := newTestLog(t)
 	b.append(1, "a")
 	_ = b.segments[0].file.Close() // every write to it fails
 	if err := b.Append(2, [][][]byte{{[]byte("b")}}); err == nil {
@@ -437,22 +438,22 @@ func TestAFailedWriteEndsTheLog(t *testing.T) {
 	}
 	b.Log = nil
 	b.reopen()
-	b.want(1, "a")
+	b.wantRecords(1, "a")
 }
 
-// TestLikeAModel: random appends, cuts and starts leave what a slice would hold.
-func TestLikeAModel(t *testing.T) {
+// After random appends, truncations and reopens, the log must hold the same records as a slice.
+func TestRandomOperationsMatchModel(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 0))
-			b := setup(t)
+			b := newTestLog(t)
 			model, first := []string{}, uint64(1)
 			for range 150 {
-				switch what := r.IntN(10); {
-				case what < 6:
+				switch op := r.IntN(10); {
+				case op < 6:
 					if len(model) == 0 {
 						first += r.Uint64N(5)
 					}
@@ -462,55 +463,56 @@ func TestLikeAModel(t *testing.T) {
 					}
 					b.append(first+uint64(len(model)), add...)
 					model = append(model, add...)
-				case what == 6 && len(model) > 0:
+				case op == 6 && len(model) > 0:
 					n := r.IntN(len(model) + 1)
-					if err := b.CutBack(first + uint64(len(model)-n)); err != nil {
+					if err := b.TruncateBack(first + uint64(len(model)-n)); err != nil {
 						t.Fatal(err)
 					}
 					model = model[:len(model)-n]
-				case what == 7 && len(model) > 0:
+				case op == 7 && len(model) > 0:
 					n := r.IntN(len(model) + 1)
-					if err := b.CutFront(first + uint64(n) - 1); err != nil {
+					if err := b.TruncateFront(first + uint64(n) - 1); err != nil {
 						t.Fatal(err)
 					}
 					model, first = model[n:], first+uint64(n)
-				case what == 8:
+				case op == 8:
 					before, _ := b.Bounds()
 					b.reopen()
 					after, _ := b.Bounds()
-					if after > before { // fewer than before: never at the front
+					if after > before { // reopening must not lose records at the front
 						t.Fatalf("begins at %d, was %d", after, before)
 					}
-					if len(model) > 0 { // what was cut in the middle of a file may be there again
-						if err := b.CutFront(first - 1); err != nil {
+					if len(model) > 0 { // truncated records in a remaining file may have reappeared
+						if err := b.TruncateFront(first - 1); err != nil {
 							t.Fatal(err)
 						}
 					} else if after != 0 {
-						if err := b.CutFront(first); err != nil {
+						if err := b.TruncateFront(first); err != nil {
 							t.Fatal(err)
 						}
 					}
 				}
-				b.want(first, model...)
+				b.wantRecords(first, model...)
 			}
 		})
 	}
 }
 
-// FuzzOpen: whatever is in a segment, Open gives an error or a log that can be read as a whole.
+// FuzzOpen checks that for any segment content, Open either fails or returns a log whose records are all
+// readable.
 func FuzzOpen(f *testing.F) {
 	salt := [8]byte{1}
-	header := make([]byte, segmentHeader)
+	header := make([]byte, segmentHeaderSize)
 	copy(header, magic[:])
 	binary.LittleEndian.PutUint64(header[8:], 1)
 	f.Add(header)
-	f.Add(appendRecord(slices.Clone(header), 1, segmentHeader, salt, [][]byte{[]byte("abc")}))
+	f.Add(appendRecord(slices.Clone(header), 1, segmentHeaderSize, salt, [][]byte{[]byte("abc")}))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		b := &bundle{t: t, dir: filepath.Join(t.TempDir(), "log"), note: &note{first: 1}}
+		b := &testLog{t: t, dir: filepath.Join(t.TempDir(), "log"), newestStore: &memoryNewestStore{first: 1}}
 		if err := os.Mkdir(b.dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(b.dir, name(1)), content, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(b.dir, segmentName(1)), content, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if b.tryReopen() != nil {

@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-func TestAPartOfARecordIsRead(t *testing.T) {
+func TestReadPart(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	b := newTestLog(t)
 	b.append(5, "the first record", "the second")
 	part := make([]byte, 5)
 	if err := b.ReadPart(5, 4, part); err != nil || string(part) != "first" {
@@ -27,7 +27,7 @@ func TestAPartOfARecordIsRead(t *testing.T) {
 			t.Errorf("at %d, outside of the record: %v", offset, err)
 		}
 	}
-	if err := b.CutFront(5); err != nil {
+	if err := b.TruncateFront(5); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.ReadPart(5, 4, part); !errors.Is(err, ErrNotFound) {
@@ -35,32 +35,32 @@ func TestAPartOfARecordIsRead(t *testing.T) {
 	}
 }
 
-func TestTheTailIsAsLongAsAsked(t *testing.T) {
+func TestTailFitsRequestedSize(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	b := newTestLog(t)
 	if first := b.Tail(1 << 20); first != 0 {
 		t.Errorf("of an empty log: %d", first)
 	}
-	const records, each = 20, recordHeader + 1000
-	for i := range uint64(records) { // some to a segment
+	const records, recordSize = 20, recordHeaderSize + 1000
+	for i := range uint64(records) { // several per segment
 		b.append(1+i, strings.Repeat("x", 1000))
 	}
 	for _, c := range []struct {
 		size int64
 		want uint64
-	}{{0, records + 1}, {each - 1, records + 1}, {each, records}, {1 << 20, 1}} {
+	}{{0, records + 1}, {recordSize - 1, records + 1}, {recordSize, records}, {1 << 20, 1}} {
 		if first := b.Tail(c.size); first != c.want {
 			t.Errorf("of %d bytes: from %d, want %d", c.size, first, c.want)
 		}
 	}
 	for last, size := uint64(records+1), int64(0); size < 30_000; size += 500 {
 		first := b.Tail(size)
-		if first > last || int64(records+1-first)*each > size {
+		if first > last || int64(records+1-first)*recordSize > size {
 			t.Errorf("of %d bytes: from %d, after %d", size, first, last)
 		}
 		last = first
 	}
-	if err := b.CutFront(10); err != nil {
+	if err := b.TruncateFront(10); err != nil {
 		t.Fatal(err)
 	}
 	if first := b.Tail(1 << 20); first != 11 {
@@ -68,10 +68,10 @@ func TestTheTailIsAsLongAsAsked(t *testing.T) {
 	}
 }
 
-// What is read while the log is cut at both ends, and goes on, is the record, or that there is none.
-func TestRecordsAreReadWhileTheLogIsCut(t *testing.T) {
+// A read that races with appends and truncations returns either the correct record or ErrNotFound.
+func TestConcurrentReadsDuringTruncation(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	b := newTestLog(t)
 	record := func(index uint64) string { return strings.Repeat(strconv.FormatUint(index, 10)+" ", 100) }
 	var newest, found atomic.Uint64
 	ctx, cancel := context.WithCancel(t.Context())
@@ -103,13 +103,13 @@ func TestRecordsAreReadWhileTheLogIsCut(t *testing.T) {
 		next += 3
 		newest.Store(next - 1)
 		if next%7 == 0 {
-			if err := b.CutBack(next - 2); err != nil {
+			if err := b.TruncateBack(next - 2); err != nil {
 				t.Fatal(err)
 			}
 			next -= 2
 		}
 		if next > 20 && next%5 == 0 {
-			if err := b.CutFront(next - 20); err != nil {
+			if err := b.TruncateFront(next - 20); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -121,40 +121,39 @@ func TestRecordsAreReadWhileTheLogIsCut(t *testing.T) {
 	}
 }
 
-// Whatever takes bytes away waits for whoever reads them.
-func TestAReaderIsWaitedFor(t *testing.T) {
+func TestTruncateAndCloseWaitForReaders(t *testing.T) {
 	t.Parallel()
-	for name, take := range map[string]func(*Log) error{
-		"the front is cut":                      func(l *Log) error { return l.CutFront(l.segments[0].last()) },
-		"the end is cut, and a file with it":    func(l *Log) error { return l.CutBack(1) },
-		"the end is cut, and its file is wiped": func(l *Log) error { return l.CutBack(2) },
-		"the log is closed":                     (*Log).Close,
+	for name, op := range map[string]func(*Log) error{
+		"truncate front":                          func(l *Log) error { return l.TruncateFront(l.segments[0].lastIndex()) },
+		"truncate back, deleting the file":        func(l *Log) error { return l.TruncateBack(1) },
+		"truncate back, zeroing part of the file": func(l *Log) error { return l.TruncateBack(2) },
+		"close": (*Log).Close,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := setup(t)
+			b := newTestLog(t)
 			b.append(1, "a", "b", "c") // in one file
 			for next := uint64(4); len(b.segments) == 1; next++ {
 				b.append(next, strings.Repeat("x", 1000))
 			}
-			read, _, _, err := b.find(3)
+			segment, _, _, err := b.locateForRead(3)
 			if err != nil {
 				t.Fatal(err)
 			}
-			taken := make(chan error, 1)
-			go func() { taken <- take(b.Log) }()
-			for read.reading.TryRLock() { // until somebody waits for the lock
-				read.reading.RUnlock()
+			done := make(chan error, 1)
+			go func() { done <- op(b.Log) }()
+			for segment.readMu.TryRLock() { // until op is waiting for the lock
+				segment.readMu.RUnlock()
 				select {
-				case err := <-taken:
-					read.reading.RUnlock()
-					t.Fatalf("it did not wait, and gave %v", err)
+				case err := <-done:
+					segment.readMu.RUnlock()
+					t.Fatalf("returned %v without waiting for the reader", err)
 				default:
 					runtime.Gosched()
 				}
 			}
-			read.reading.RUnlock()
-			if err := <-taken; err != nil {
+			segment.readMu.RUnlock()
+			if err := <-done; err != nil {
 				t.Error(err)
 			}
 		})

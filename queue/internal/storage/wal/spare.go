@@ -9,51 +9,51 @@ import (
 )
 
 const (
-	// maxSpares is how many old files are kept for new segments. With a snapshot after each 64 MiB of log, as many are
-	// needed until the next ones become free.
+	// maxSpares is the number of obsolete files kept for reuse. With a snapshot after every 64 MiB of log,
+	// that many segments are filled before the next ones become obsolete.
 	maxSpares = 4
-	// spareSuffix replaces ".log" in the name of a file that is no segment any more.
+	// spareSuffix replaces ".log" in the name of a spare file.
 	spareSuffix = ".spare"
-	// page is the size of a page in the kernel's cache, in bytes.
-	page = 4 << 10
+	// pageSize is the size of a page in the page cache, in bytes.
+	pageSize = 4 << 10
 )
 
-// spare is a file that was a segment, and will be one again. Its blocks were written before, so the fdatasync of an
-// append changes nothing in the file system's own records (ADR 30). A start deletes it.
-type spare struct {
+// spareFile is the file of an obsolete segment, kept for reuse. Its blocks have been written before, so
+// syncing an append to it updates no file system metadata (ADR 30). Open deletes spare files.
+type spareFile struct {
 	file *os.File
 	path string
 }
 
-// retire keeps the file of a segment without records as a spare, or deletes it. Its caller holds writing.
-func (l *Log) retire(s *segment) error {
-	if len(l.spares) >= maxSpares || s.size > l.size {
-		return remove(s)
+// retireSegment keeps an obsolete segment's file as a spare, or deletes it. The caller holds writeMu.
+func (l *Log) retireSegment(s *segment) error {
+	if len(l.spares) >= maxSpares || s.size > l.segmentSize {
+		return deleteSegment(s)
 	}
 	path := strings.TrimSuffix(s.path, ".log") + spareSuffix
 	if err := os.Rename(s.path, path); err != nil {
-		return errors.Join(err, remove(s))
+		return errors.Join(err, deleteSegment(s))
 	}
-	l.spares = append(l.spares, spare{s.file, path})
+	l.spares = append(l.spares, spareFile{s.file, path})
 	return nil
 }
 
-// reuse makes a segment from a spare file. The header is on the disk before the file gets its name, and the name before
-// the file is used.
-func reuse(taken spare, dir string, first uint64, size int64) (_ *segment, err error) {
-	s := &segment{file: taken.file, path: taken.path, first: first, size: size, end: segmentHeader, reused: true}
+// reuseSpare turns a spare file into a segment. It syncs the new header before renaming the file, and syncs
+// the new name before returning.
+func reuseSpare(spare spareFile, dir string, first uint64, size int64) (_ *segment, err error) {
+	s := &segment{file: spare.file, path: spare.path, first: first, size: size, end: segmentHeaderSize, reused: true}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.file.Close(), os.Remove(s.path))
 		}
 	}()
-	if err := reserve(s.file, size); err != nil { // gives back what seal has cut off
+	if err := preallocate(s.file, size); err != nil { // restores the space that trimTail removed
 		return nil, fmt.Errorf("reserving %d bytes for a segment: %w", size, err)
 	}
-	if err := s.begin(); err != nil {
+	if err := s.writeHeader(); err != nil {
 		return nil, err
 	}
-	path := filepath.Join(dir, name(first))
+	path := filepath.Join(dir, segmentName(first))
 	if err := os.Rename(s.path, path); err != nil {
 		return nil, fmt.Errorf("naming a segment: %w", err)
 	}
@@ -61,14 +61,14 @@ func reuse(taken spare, dir string, first uint64, size int64) (_ *segment, err e
 	return s, syncDir(dir)
 }
 
-// seal ends a segment before another one follows. Only the newest segment may have anything but zeros behind its last
-// record.
-func (s *segment) seal() error {
+// trimTail removes old data after the last record of a reused segment, before the next segment is started.
+// Only the newest segment may have anything but zeros there.
+func (s *segment) trimTail() error {
 	if !s.reused || s.size == s.end {
 		return nil
 	}
 	if err := s.file.Truncate(s.end); err != nil {
-		return fmt.Errorf("cutting the rest of a segment: %w", err)
+		return fmt.Errorf("trimming a segment: %w", err)
 	}
 	s.size = s.end
 	if err := s.file.Sync(); err != nil {
@@ -77,15 +77,15 @@ func (s *segment) seal() error {
 	return nil
 }
 
-// pad fills the buffer up to whole pages, if the file is used again. Otherwise the kernel would have to read the rest
-// of the last page first. b has room for it.
-func (s *segment) pad(b []byte) []byte {
+// padToPage extends b with zeros to a page boundary if the file is reused. Otherwise the kernel would first
+// have to read the rest of the last page. b must have enough capacity.
+func (s *segment) padToPage(b []byte) []byte {
 	if !s.reused {
 		return b
 	}
 	end := s.end + int64(len(b))
-	whole := min((end+page-1)/page*page, s.size)
-	return append(b, make([]byte, whole-end)...)
+	paddedEnd := min((end+pageSize-1)/pageSize*pageSize, s.size)
+	return append(b, make([]byte, paddedEnd-end)...)
 }
 
 // removeSpares deletes the spare files of an earlier run.

@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// Files that the front of the log has left are used again, and what they held is never read.
-func TestUsedFilesAreUsedAgain(t *testing.T) {
+// Files of obsolete segments are reused, and their old content is never read.
+func TestObsoleteSegmentFilesAreReused(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	b := newTestLog(t)
 	big := func(i uint64) string { return string(bytes.Repeat([]byte{byte(i)}, smallSegment/2)) }
 	spares := func() int {
 		paths, err := filepath.Glob(filepath.Join(b.dir, "*"+spareSuffix))
@@ -35,10 +35,10 @@ func TestUsedFilesAreUsedAgain(t *testing.T) {
 		for i := first; i <= last; i++ {
 			data = append(data, big(i))
 		}
-		b.want(first, data...)
+		b.wantRecords(first, data...)
 	}
-	add(8) // a file each
-	if err := b.CutFront(6); err != nil {
+	add(8) // one file each
+	if err := b.TruncateFront(6); err != nil {
 		t.Fatal(err)
 	}
 	if n := spares(); n != maxSpares {
@@ -58,59 +58,59 @@ func TestUsedFilesAreUsedAgain(t *testing.T) {
 	}
 	want(7)
 	add(2)
-	sealed, err := os.Stat(filepath.Join(b.dir, name(last-1)))
+	sealed, err := os.Stat(filepath.Join(b.dir, segmentName(last-1)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if end := b.segments[len(b.segments)-2].end; sealed.Size() != end {
 		t.Errorf("a full segment that was used before has %d bytes, of which %d are records", sealed.Size(), end)
 	}
-	b.append(last+1, "short") // into what is left of a used file
-	b.want(7, big(7), big(8), big(9), big(10), big(11), "short")
+	b.append(last+1, "short") // fits into the rest of a reused file
+	b.wantRecords(7, big(7), big(8), big(9), big(10), big(11), "short")
 	b.reopen()
-	b.want(7, big(7), big(8), big(9), big(10), big(11), "short")
+	b.wantRecords(7, big(7), big(8), big(9), big(10), big(11), "short")
 	if n := spares(); n != 0 {
 		t.Errorf("%d spare files after a start", n)
 	}
 	b.append(last+2, "goes on")
 	b.reopen()
-	b.want(7, big(7), big(8), big(9), big(10), big(11), "short", "goes on")
+	b.wantRecords(7, big(7), big(8), big(9), big(10), big(11), "short", "goes on")
 }
 
-// The power goes when a used file has its new name and nothing else.
-func TestAUsedFileThatWasNeverWrittenToIsNoRecord(t *testing.T) {
+// Power fails after a spare file has been renamed, but before any record is written to it.
+func TestReusedFileWithoutRecordsIsIgnored(t *testing.T) {
 	t.Parallel()
 	long := string(bytes.Repeat([]byte("x"), smallSegment/2))
-	for _, noted := range []uint64{3, 4} { // before and after the note
-		b := setup(t)
+	for _, recorded := range []uint64{3, 4} { // before and after the new segment is recorded
+		b := newTestLog(t)
 		b.append(1, long)
 		b.append(2, long)
 		b.append(3, long)
-		if err := b.CutFront(2); err != nil {
+		if err := b.TruncateFront(2); err != nil {
 			t.Fatal(err)
 		}
-		b.writing.Lock()
-		s, err := b.create(4, smallSegment)
-		b.writing.Unlock()
+		b.writeMu.Lock()
+		s, err := b.nextSegment(4, smallSegment)
+		b.writeMu.Unlock()
 		if err != nil || !s.reused {
 			t.Fatalf("%v, of a used file: %t", err, s.reused)
 		}
 		_ = s.file.Close()
-		b.note.first = noted
+		b.newestStore.first = recorded
 		b.reopen()
-		b.want(3, long)
+		b.wantRecords(3, long)
 		b.append(4, "other")
 		b.reopen()
-		b.want(3, long, "other")
+		b.wantRecords(3, long, "other")
 	}
 }
 
-// BenchmarkAppend of one record, fdatasync included, into files that are new and such that were segments before.
+// BenchmarkAppend appends one record at a time, including fdatasync, to new and to reused files.
 func BenchmarkAppend(b *testing.B) {
 	for _, size := range []int{32 << 10, 220 << 10} {
-		for name, used := range map[string]bool{"new": false, "used": true} {
+		for name, reuse := range map[string]bool{"new": false, "used": true} {
 			b.Run(fmt.Sprintf("%d KiB/%s", size>>10, name), func(b *testing.B) {
-				l, err := Open(filepath.Join(b.TempDir(), "log"), &note{})
+				l, err := Open(filepath.Join(b.TempDir(), "log"), &memoryNewestStore{})
 				if err != nil {
 					b.Fatal(err)
 				}
@@ -130,10 +130,10 @@ func BenchmarkAppend(b *testing.B) {
 						return
 					}
 					b.StopTimer()
-					if err := l.CutFront(index - 2*perFile); err != nil {
+					if err := l.TruncateFront(index - 2*perFile); err != nil {
 						b.Fatal(err)
 					}
-					for ; !used && len(l.spares) > 0; l.spares = l.spares[1:] {
+					for ; !reuse && len(l.spares) > 0; l.spares = l.spares[1:] {
 						if err := errors.Join(l.spares[0].file.Close(), os.Remove(l.spares[0].path)); err != nil {
 							b.Fatal(err)
 						}
